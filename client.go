@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/term"
 	"github.com/pawlock/pawl/internal/workers"
 )
 
@@ -31,12 +33,11 @@ type shared struct {
 	queues   queues
 	workers  *workers.Workers // make its requests
 
-	closed context.Context // ends when Close is called
-	close  context.CancelFunc
-	mu     sync.Mutex
-	done   bool          // guarded by mu: Close was called
-	busy   int           // guarded by mu: acquires under way, and detached work
-	idle   chan struct{} // closed when busy is 0 after Close was called
+	closing atomic.Bool     // Close was called
+	closed  context.Context // ends when Close is called
+	close   context.CancelFunc
+	busy    atomic.Int64  // acquires under way, work in the background, and 1 until Close has released all
+	idle    chan struct{} // has a value once busy has been 0
 }
 
 // New returns a client that keeps its locks in b. Nil options are the defaults. If the
@@ -49,7 +50,7 @@ func New(b driver.Backend, opts *Options) (*Client, error) {
 	if opts == nil {
 		opts = new(Options)
 	}
-	s := &shared{backend: b, traits: limits(b.Traits()), identity: driver.NewIdentity(""), idle: make(chan struct{})}
+	s := &shared{backend: b, traits: limits(b.Traits()), identity: driver.NewIdentity(""), idle: make(chan struct{}, 1)}
 	c := &Client{shared: s, opts: opts.or(defaults(s.traits))}
 	if err := c.opts.validate(s.traits); err != nil {
 		return nil, err
@@ -57,8 +58,11 @@ func New(b driver.Backend, opts *Options) (*Client, error) {
 	s.clock, c.opts.Clock = c.opts.Clock, nil
 	s.start, s.slept0 = s.clock.Now(), s.clock.Slept()
 	s.closed, s.close = context.WithCancel(context.Background())
-	s.keeper.shared = s
+	s.busy.Store(1)
+	s.keeper = keeper{shared: s, at: never, servers: make(map[string]*server)}
+	s.queues.byKey = make(map[string]*queue)
 	s.workers = workers.New(s.closed.Done(), restTime)
+	s.workers.Punctual = s.traits.Punctual
 	return c, nil
 }
 
@@ -132,14 +136,9 @@ const closeTimeout = 5 * time.Second
 // the locks that could not be released: they end with their TTL. The backend and its
 // connections stay open, because they belong to the caller.
 func (c *Client) Close() error {
-	c.mu.Lock()
-	if c.done {
-		c.mu.Unlock()
+	if c.closing.Swap(true) {
 		return nil
 	}
-	c.done = true
-	c.busy++ // until its own releases are done
-	c.mu.Unlock()
 	c.close()
 
 	claims := c.keeper.all()
@@ -156,10 +155,10 @@ func (c *Client) Close() error {
 	defer timer.Stop()
 	select {
 	case <-c.idle:
+		return errors.Join(failed...)
 	case <-timer.C:
 		return errors.New("pawl: close: the store did not confirm every release within 5s; what it still holds ends with its TTL")
 	}
-	return errors.Join(failed...)
 }
 
 // whileOpen returns a context that ends with ctx, or with [ErrClosed] when c is closed.
@@ -177,9 +176,9 @@ func (c *Client) whileOpen(ctx context.Context) (context.Context, context.Cancel
 // long.
 const restTime = time.Second
 
-// detach runs f on a goroutine that Close waits for. It runs f even after Close, because
+// background runs f on a goroutine that Close waits for. It runs f even after Close, because
 // f cleans up.
-func (c *Client) detach(f func()) {
+func (c *Client) background(f func()) {
 	c.begin()
 	go func() {
 		defer c.end()
@@ -189,22 +188,30 @@ func (c *Client) detach(f func()) {
 
 // begin notes work that Close has to wait for: an acquire that Close interrupts may have
 // a claim to withdraw.
-func (c *Client) begin() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.busy++
-}
+func (c *Client) begin() { c.busy.Add(1) }
 
 func (c *Client) end() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.busy--
-	if c.busy > 0 || !c.done {
-		return
-	}
-	select {
-	case <-c.idle: // it was closed before: this began after Close
-	default:
-		close(c.idle)
+	if c.busy.Add(-1) == 0 {
+		select {
+		case c.idle <- struct{}{}:
+		default: // this work began after Close
+		}
 	}
 }
+
+// now returns the time since the client was made, suspensions included.
+func (s *shared) now() term.Instant {
+	slept := s.clock.Slept() - s.slept0
+	return term.Instant{At: s.clock.Now().Sub(s.start) + slept, Slept: slept}
+}
+
+// time turns an instant of the client's clock into a time.Time with a monotonic reading.
+// The result is right as long as the machine is not suspended.
+func (s *shared) time(at time.Duration) time.Time {
+	now := s.clock.Now()
+	slept := s.clock.Slept() - s.slept0
+	return now.Add(at - now.Sub(s.start) - slept)
+}
+
+// at is the inverse of time, for the deadline of a context.
+func (s *shared) at(deadline time.Time) time.Duration { return time.Until(deadline) + s.now().At }

@@ -10,18 +10,18 @@ import (
 // by setting it back when the kernel is asked again.
 func TestSleepMeterSeesASleep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := newSleepMeter()
-		if got := m.sleptAt(time.Now()); got != 0 {
+		c := newRealClock()
+		if got := c.Slept(); got != 0 {
 			t.Fatalf("slept for %v at first", got)
 		}
-		m.base -= time.Hour // as if the boot clock had gone on for so long
-		m.wall.Add(-int64(time.Hour))
-		if got := m.sleptAt(time.Now()).Round(time.Second); got != time.Hour {
+		c.base -= time.Hour // as if the boot clock had gone on for so long
+		c.wall.Add(-int64(time.Hour))
+		if got := c.Slept().Round(time.Second); got != time.Hour {
 			t.Errorf("after an hour: got %v", got)
 		}
-		m.base -= time.Hour
+		c.base -= time.Hour
 		time.Sleep(readingLife)
-		if got := m.sleptAt(time.Now()).Round(time.Second); got != 2*time.Hour {
+		if got := c.Slept().Round(time.Second); got != 2*time.Hour {
 			t.Errorf("after another, with the wall clock set back: got %v", got)
 		}
 	})

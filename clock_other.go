@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// A sleepMeter measures how long the machine has been suspended. This system has no clock
-// that counts suspensions. So if the wall clock gets more than a second ahead of the
-// monotonic clock, the meter takes that for a suspension. A wall clock that somebody sets
-// forward looks the same: then a lease may end early, but never late.
-type sleepMeter struct {
+// A realClock is the default [Clock]. This system has no clock that counts suspensions. So
+// if the wall clock gets more than a second ahead of the monotonic clock, that counts as a
+// suspension. A wall clock that somebody sets forward looks the same: then a lease may end
+// early, but never late.
+type realClock struct {
 	mu    sync.Mutex
 	last  time.Time     // guarded by mu
 	total time.Duration // guarded by mu
@@ -19,17 +19,19 @@ type sleepMeter struct {
 
 const wallJump = time.Second
 
-func newSleepMeter() *sleepMeter { return &sleepMeter{last: time.Now()} }
+func newRealClock() *realClock { return &realClock{last: time.Now()} }
 
-// sleptAt returns how long the machine has been suspended until now.
-func (m *sleepMeter) sleptAt(now time.Time) time.Duration {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	wall := now.Round(0).Sub(m.last.Round(0))
-	ahead := wall - now.Sub(m.last)
+func (*realClock) Now() time.Time { return time.Now() }
+
+func (c *realClock) Slept() time.Duration {
+	now := time.Now()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	wall := now.Round(0).Sub(c.last.Round(0))
+	ahead := wall - now.Sub(c.last)
 	if ahead > wallJump {
-		m.total += ahead
+		c.total += ahead
 	}
-	m.last = now
-	return m.total
+	c.last = now
+	return c.total
 }

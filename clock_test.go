@@ -8,18 +8,18 @@ import (
 )
 
 // A machine that is not suspended has not slept, however long its processes
-// wait, and the meter never goes back, whoever reads it.
+// wait, and the clock never goes back, whoever reads it.
 // Case U14.
 func TestSleepMeter(t *testing.T) {
-	m := newSleepMeter()
+	c := newRealClock()
 	var wg sync.WaitGroup
 	for range 4 {
 		wg.Go(func() {
 			last := time.Duration(0)
 			for range 5_000 {
-				now := m.sleptAt(time.Now())
+				now := c.Slept()
 				if now < last {
-					t.Errorf("the meter went back from %v to %v", last, now)
+					t.Errorf("the clock went back from %v to %v", last, now)
 				}
 				last = now
 			}
@@ -27,7 +27,7 @@ func TestSleepMeter(t *testing.T) {
 	}
 	wg.Wait()
 	// A machine that is suspended during the test would have slept.
-	if got := m.sleptAt(time.Now()); got != 0 {
+	if got := c.Slept(); got != 0 {
 		t.Errorf("slept for %v without a suspension", got)
 	}
 }
@@ -36,10 +36,10 @@ func TestSleepMeter(t *testing.T) {
 // sleep.
 func TestSleepMeterInABubble(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := newSleepMeter()
+		c := newRealClock()
 		for range 100 {
 			time.Sleep(time.Hour)
-			if got := m.sleptAt(time.Now()); got != 0 {
+			if got := c.Slept(); got != 0 {
 				t.Fatalf("slept for %v of the bubble's time", got)
 			}
 		}
@@ -75,7 +75,7 @@ func (*fixed) Now() time.Time         { return time.Now() }
 func (f *fixed) Slept() time.Duration { return f.slept }
 
 func BenchmarkNow(b *testing.B) {
-	clock := realClock{newSleepMeter()}
+	clock := newRealClock()
 	c := &shared{clock: clock, start: clock.Now(), slept0: clock.Slept()}
 	for b.Loop() {
 		c.now()

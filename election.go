@@ -88,17 +88,10 @@ const lookEvery = time.Second
 func (e *Election) Observe(ctx context.Context) iter.Seq2[Holder, error] {
 	return func(yield func(Holder, error) bool) {
 		c := e.lock.client
-		timer := time.NewTimer(0)
-		defer timer.Stop()
+		ctx, cancel := c.whileOpen(ctx)
+		defer cancel()
 		var last Holder
-		for known := false; ; {
-			select {
-			case <-timer.C:
-			case <-ctx.Done():
-				return
-			case <-c.closed.Done():
-				return
-			}
+		for known := false; ctx.Err() == nil && c.closed.Err() == nil; {
 			now, err := e.Leader(ctx)
 			switch {
 			case ctx.Err() != nil:
@@ -111,7 +104,7 @@ func (e *Election) Observe(ctx context.Context) iter.Seq2[Holder, error] {
 			if err == nil {
 				known, last = true, now
 			}
-			timer.Reset(min(lookEvery, c.opts.TTL/3))
+			_ = sleep(ctx, min(lookEvery, c.opts.TTL/3))
 		}
 	}
 }

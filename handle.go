@@ -7,7 +7,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/handle"
-	"github.com/pawlock/pawl/internal/term"
+	"github.com/pawlock/pawl/internal/workers"
 )
 
 // errDetached is the cause of the context of a lease that was detached.
@@ -53,7 +53,7 @@ func (l *Lease) Detach(ctx context.Context) (text string, err error) {
 	k.term.Release(now)
 	k.end(errDetached)
 	k.gone = true // for this client
-	c.queues.ended(l)
+	k.queue.ended(l)
 	h := handle.Handle{
 		Backend: c.traits.Name, Key: k.Key, ID: k.ID, Weight: k.Weight, Capacity: k.Capacity, TTL: c.opts.TTL,
 		Grant: k.Grant.Token, Token: l.token, Ref: k.Grant.Ref,
@@ -83,50 +83,39 @@ func (c *Client) Resume(ctx context.Context, text string) (*Lease, error) {
 	if err = cmp.Or(c.bad, err); err != nil {
 		return nil, c.fail("resume", h.Key, err)
 	}
-	c.begin()
-	defer c.end()
-	ctx, cancel := c.whileOpen(ctx)
-	defer cancel()
-	began := c.now().At
-	c.opts.Observer.acquiring(ctx, h.Key)
-	lease, err := c.resume(ctx, h)
-	if err != nil {
-		err = c.fail("resume", h.Key, err)
-		c.opts.Observer.notAcquired(ctx, h.Key, c.now().At-began, err)
-		return nil, err
-	}
-	lease, err = lease.take()
-	return lease, c.fail("resume", h.Key, err)
-}
-
-func (c *Client) resume(ctx context.Context, h handle.Handle) (*Lease, error) {
 	// All holders of a claim keep the same TTL. A renewal of the last holder may still be on
 	// its way, and with a shorter TTL it would end our lease before its time.
 	same := *c
 	same.opts.TTL, same.opts.MinHold = h.TTL, max(h.MinHold, c.opts.MinHold)
 	lock := &Lock{client: &same, key: h.Key, weight: h.Weight, capacity: h.Capacity, every: h.Every}
-	wanted := h.Claim()
-	wanted.TTL = lock.ttl(h.Age)
-	r, _ := ask(ctx, c, min(h.TTL/3, attemptTimeout), func(ctx context.Context) (driver.Grant, error) {
-		return c.backend.Renew(ctx, wanted)
+	w := &waiter{ctx: ctx, lock: lock, attempts: 1}
+	return w.obtain("resume", func() (*Lease, error) { return w.resume(h) })
+}
+
+// resume renews the claim of h, and returns a lease of it.
+func (w *waiter) resume(h handle.Handle) (*Lease, error) {
+	c, claim := w.lock.client, h.Claim()
+	ctx, cancel := c.whileOpen(w.ctx)
+	defer cancel()
+	claim.TTL = w.lock.ttl(h.Age)
+	sent := c.now()
+	r, _ := workers.Ask(ctx, c.workers, min(h.TTL/3, attemptTimeout), func(ctx context.Context) (driver.Grant, error) {
+		return c.backend.Renew(ctx, claim)
 	})
 	switch {
 	case c.closed.Err() != nil:
 		return nil, ErrClosed // and the lock stays for another client to resume
-	case r.err != nil:
-		return nil, r.err
+	case r.Err != nil:
+		return nil, r.Err
 	}
-	now := c.now()
-	t, ok := term.Start(same.opts.term(), r.v.TTL, r.sent, now)
-	if !ok {
+	r.Value.Token, r.Value.Block = claim.Grant.Token, claim.Grant.Block // a renewal never changes them
+	w.claim = claim
+	w.claim.Grant = r.Value
+	l := newLease(w, sent)
+	if l == nil {
 		return nil, errTooLate
 	}
-	r.v.Token, r.v.Block = wanted.Grant.Token, wanted.Grant.Block // a renewal never changes them
-	wanted.Grant = r.v
-	away := min(max(0, r.v.Now.Sub(h.Now)), wanted.TTL) // from one renewal to the other, by the store's clock
-	k := &claim{client: &same, Claim: wanted, term: t, index: -1}
-	l := k.lend(ctx, lock, h.Token, r.sent.At-h.Age-away)
-	c.opts.Observer.acquired(ctx, l, now.At-r.sent.At, 1)
-	k.keep()
+	away := min(max(0, r.Value.Now.Sub(h.Now)), claim.TTL) // from one renewal to the other, by the store's clock
+	l.token, l.began = h.Token, sent.At-h.Age-away
 	return l, nil
 }

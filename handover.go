@@ -1,23 +1,35 @@
 package pawl
 
 import (
-	"context"
 	"runtime"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/pawlock/pawl/internal/term"
+	"github.com/pawlock/pawl/internal/workers"
 )
 
-// Goroutines of one client that want the same key exclusively wait in a queue here. Only
-// the leader of the queue has a claim in the store.
+// A queue has the goroutines of one client that want the same key exclusively. Only its head
+// has a claim in the store. It exists while one of them asks for the key or holds it.
 //
-// When the leader releases its lease, the next goroutine gets the same claim, without a
+// When the holder releases its lease, the next goroutine gets the same claim, without a
 // round trip. Its token is the next of a block that the store reserved with the grant. So
 // 64 goroutines on one key take turns ten times as often as with any other library
 // (docs/performance.md). After Options.Handover leases the client releases the claim in
 // the store, so that other processes get their turn.
+//
+// A lock that can't be handed over has a nil queue.
+type queue struct {
+	*queues // their mutex guards all fields
+	key     string
+	head    *waiter   // asks the store, or waits in the store's queue; nil if nobody does
+	waiters []*waiter // behind the head, in order of arrival
+	lease   *Lease    // the last lease of this key here; nil once it has ended
+	last    *Lease    // the same, but kept after the end
+	watched bool      // a timer looks whether the lease lasts
+	answer  answer    // the last one that the head heard
+}
 
 // Queues are the queues of one client. Their mutex may be taken while the mutex of a
 // claim is held, never the other way round.
@@ -26,35 +38,14 @@ type queues struct {
 	byKey map[string]*queue // guarded by mu
 }
 
-// A queue belongs to one key. It exists while a goroutine of this client leads or holds
-// the key. All its fields are guarded by queues.mu.
-type queue struct {
-	waiters []*waiter    // in order of arrival
-	leader  *acquisition // asks the store, or waits in the store's queue; nil if nobody does
-	lease   *Lease       // the last lease of this key here; nil once it has ended
-	last    *Lease       // the same, but kept after the end
-	watched bool         // a timer looks whether the lease lasts
-	news    news         // the last answer that the leader heard
-}
-
-// After scoutAfter the first in the queue asks the store, instead of waiting any longer
-// for the holder. The store may know what the holder does not: somebody has taken the
-// lock by force, or the turn of this client is over.
-const scoutAfter = 100 * time.Millisecond
-
-// A waiter is a goroutine that waits for its turn.
-type waiter struct {
-	ctx  context.Context
-	a    *acquisition
-	from time.Duration // leases that began since then are in its way
-	turn chan turn     // receives one turn, from the goroutine that takes the waiter out of the queue
-}
-
-// A turn is what a waiter receives: a lease, or an error. If it has neither, the waiter
-// leads.
-type turn struct {
-	lease *Lease
-	err   error
+// A place is the part of a waiter that belongs to its queue.
+type place struct {
+	queue  *queue
+	from   time.Duration // leases that began since then are in its way
+	behind *Lease        // the lease that it waited for before it became the head; nil if none
+	turn   chan struct{} // closed by the goroutine that takes the waiter out of the queue
+	handed *Lease        // after turn: the lease that was handed over
+	failed error         // after turn: why it has to give up. With neither, it is the head
 }
 
 // handsOver reports whether l waits with the others of its client for the key. It does
@@ -67,206 +58,168 @@ func (l *Lock) handsOver() bool {
 	return l.exclusive() && c.opts.Handover > 1 && c.opts.RenewEvery >= 0 && l.minHold() == 0 && !l.alone
 }
 
-// inTurn waits for a's turn. It returns the lease that it is handed, or runs a as the
-// leader.
-func (a *acquisition) inTurn(ctx context.Context) (*Lease, error) {
-	c := a.lock.client
-	if w := c.queues.join(ctx, a); w != nil {
-		t, err := a.await(ctx, w)
-		switch {
-		case err != nil:
-			return nil, err
-		case t.lease != nil || t.err != nil:
-			return t.lease, t.err
-		}
+// awaitTurn waits until w is handed a lease, or may ask the store: then both results are
+// nil. If the caller gives up at the moment of a hand-over, it still gets the lease.
+func (w *waiter) awaitTurn() (*Lease, error) {
+	c := w.lock.client
+	if !w.waits || !w.lock.handsOver() || c.queues.join(w) {
+		return nil, nil
 	}
-	a.leads = true
-	lease, err := a.run(ctx)
-	if err != nil {
-		c.queues.resign(a)
-	}
-	return lease, err
-}
-
-// await waits for a's turn. If the caller gives up, the next in the queue leads instead.
-// If a lease was handed over at the same moment, a still owns it.
-func (a *acquisition) await(ctx context.Context, w *waiter) (turn, error) {
-	c := a.lock.client
 	if c.opts.Observer.Waiting != nil { // only then, because this takes longer than being handed a lease
-		a.tell(c.queues.held(w))
+		w.tell(w.queue.held(w))
 	}
 	select {
-	case t := <-w.turn:
-		return t, nil
-	case <-ctx.Done():
+	case <-w.turn:
+		return w.handed, w.failed
+	case <-w.ctx.Done():
 	case <-c.closed.Done():
 	}
-	err, held := over(ctx), c.queues.held(w)
+	err, held := workers.Why(w.ctx), w.queue.held(w)
 	if c.closed.Err() != nil {
 		err = ErrClosed
 	}
-	if !c.queues.leave(w) {
-		t := <-w.turn // somebody has taken w out of the queue, and will send soon
-		if t.lease != nil || t.err != nil {
-			return t, nil
+	if !w.queue.leave(w) {
+		<-w.turn // somebody has taken w out of the queue, and will close it soon
+		if w.handed != nil || w.failed != nil {
+			return w.handed, w.failed
 		}
-		c.queues.resign(a)
+		w.queue.resign(w)
 	}
-	if a.news.trouble == nil && held != nil {
-		a.news.held = held
+	if w.answer.trouble == nil && held != nil {
+		w.answer.held = held
 	}
-	return turn{}, a.why(err)
+	return nil, w.why(err)
 }
 
-// join puts a into the queue of its key. It returns nil if a leads.
-func (qs *queues) join(ctx context.Context, a *acquisition) *waiter {
+// join puts w into the queue of its key, and reports whether it is the head.
+func (qs *queues) join(w *waiter) bool {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
-	q := qs.byKey[a.claim.Key]
+	q := qs.byKey[w.lock.key]
 	if q == nil {
-		if qs.byKey == nil {
-			qs.byKey = make(map[string]*queue)
-		}
-		qs.byKey[a.claim.Key] = &queue{leader: a}
-		return nil
+		w.queue = &queue{queues: qs, key: w.lock.key, head: w}
+		qs.byKey[w.lock.key] = w.queue
+		return true
 	}
-	w := &waiter{ctx: ctx, a: a, from: a.began, turn: make(chan turn, 1)}
+	w.place = place{queue: q, from: w.began, turn: make(chan struct{})}
 	if q.lease != nil {
 		w.from = q.lease.began
 	}
 	q.waiters = append(q.waiters, w)
-	qs.watch(q)
-	return w
+	q.advance()
+	return false
 }
 
-// leave takes w out of the queue. It reports false if w was no longer in it. The
-// acquisition of w learns the last answer that the leader heard.
-func (qs *queues) leave(w *waiter) bool {
-	qs.mu.Lock()
-	defer qs.mu.Unlock()
-	q := qs.byKey[w.a.claim.Key]
-	if q == nil {
-		return false
-	}
-	if q.leader != w.a { // else it was told when it became the leader
-		w.a.news = q.news
-	}
+// leave takes w out of the queue, and tells it the last answer that the head heard. It
+// reports false if w was no longer in the queue.
+func (q *queue) leave(w *waiter) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
 	i := slices.Index(q.waiters, w)
-	if i < 0 {
-		return false
+	if i >= 0 {
+		q.waiters, w.answer = slices.Delete(q.waiters, i, i+1), q.answer
 	}
-	q.waiters = slices.Delete(q.waiters, i, i+1)
-	return true
+	return i >= 0
 }
 
-// next makes the first in the queue the leader, unless somebody leads or holds the key.
-// It is called with mu held.
-func (qs *queues) next(key string, q *queue) {
-	switch {
-	case q.leader != nil || q.lease != nil:
-	case len(q.waiters) == 0:
-		delete(qs.byKey, key)
-	default:
-		q.promote()
-	}
-}
-
-// promote makes the first in the queue the leader. The new leader starts with the news of
-// the last one. If the store is in trouble, the trouble counts from its beginning, but
-// not from before the new leader arrived. It is called with queues.mu held.
-func (q *queue) promote() {
-	w := q.waiters[0]
-	q.waiters = slices.Delete(q.waiters, 0, 1)
-	q.leader = w.a
-	w.a.news = q.news
-	w.a.news.since = max(q.news.since, w.a.began)
-	w.a.behind = q.inTheWay(w)
-	w.turn <- turn{}
-}
-
-// hear notes the store's last answer to the leader a.
-func (qs *queues) hear(a *acquisition) {
-	qs.mu.Lock()
-	defer qs.mu.Unlock()
-	qs.byKey[a.claim.Key].news = a.news
-}
-
-// block returns how many tokens the leader a asks for: one, unless others in the queue
-// can use more. Don't waste tokens, because people read them.
-func (qs *queues) block(a *acquisition) int {
-	qs.mu.Lock()
-	defer qs.mu.Unlock()
-	opts := &a.lock.client.opts
-	if q := qs.byKey[a.claim.Key]; len(q.waiters) == 0 || q.waiters[0].a.lock.client.opts != *opts {
-		return 1
-	}
-	return opts.Handover
-}
-
-// resign ends the lead of a, which has given up. Waiters that were here during all of the
-// trouble fail with the same error, so they don't all wait for it one after the other.
-func (qs *queues) resign(a *acquisition) {
-	qs.mu.Lock()
-	defer qs.mu.Unlock()
-	q := qs.byKey[a.claim.Key]
-	if q == nil || q.leader != a {
-		return // it had a lease, which has ended
-	}
-	q.leader, q.news = nil, a.news
-	if trouble := a.news.trouble; trouble != nil && a.lock.client.now().At-a.news.since >= a.lock.client.opts.TTL {
-		q.waiters = slices.DeleteFunc(q.waiters, func(w *waiter) bool {
-			through := w.a.began <= a.news.since
-			if through {
-				w.turn <- turn{err: trouble}
-			}
-			return through
-		})
-	}
-	qs.watch(q)
-	qs.next(a.claim.Key, q)
-}
-
-// granted notes that the leader of a queue has got l.
-func (qs *queues) granted(l *Lease) {
-	qs.mu.Lock()
-	defer qs.mu.Unlock()
-	q := qs.byKey[l.lock.key]
-	q.leader, q.lease, q.last, q.news = nil, l, l, news{}
-	qs.watch(q)
-}
-
-// ended notes that l is over, and was not handed on.
-func (qs *queues) ended(l *Lease) {
-	qs.mu.Lock()
-	defer qs.mu.Unlock()
-	if q := qs.byKey[l.lock.key]; q != nil && q.lease == l {
-		q.lease = nil
-		qs.next(l.lock.key, q)
-	}
-}
-
-// watch starts a timer that sends somebody to the store if the lease lasts long. It is
-// called with mu held.
-func (qs *queues) watch(q *queue) {
-	if q.watched || q.leader != nil || q.lease == nil || len(q.waiters) == 0 {
+// change calls f with mu held, and then lets the queue advance. It does nothing if q is nil.
+func (q *queue) change(f func()) {
+	if q == nil {
 		return
 	}
-	c := q.lease.lock.client
-	q.watched = true
-	time.AfterFunc(q.lease.began+scoutAfter-c.now().At, func() {
-		qs.mu.Lock()
-		defer qs.mu.Unlock()
-		q.watched = false
-		if q.lease != nil && c.now().At-q.lease.began < scoutAfter {
-			qs.watch(q) // another lease has begun
-		} else if q.lease != nil && q.leader == nil && len(q.waiters) > 0 {
-			q.promote()
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	f()
+	q.advance()
+}
+
+// After askAfter the first in the queue asks the store, instead of waiting any longer
+// for the holder. The store may know what the holder does not: somebody has taken the
+// lock by force, or the turn of this client is over.
+const askAfter = 100 * time.Millisecond
+
+// advance makes the first waiter the head, unless there is one, or the lease may be handed
+// over soon. It is called with mu held.
+func (q *queue) advance() {
+	switch {
+	case q.head != nil:
+	case len(q.waiters) == 0:
+		if q.lease == nil && q.byKey[q.key] == q {
+			delete(q.byKey, q.key)
+		}
+	case q.lease == nil || !q.watched && q.lease.age() >= askAfter:
+		// If the store is in trouble, that counts from its beginning, but not from before
+		// the new head arrived.
+		w := q.waiters[0]
+		q.head, q.waiters = w, slices.Delete(q.waiters, 0, 1)
+		w.answer, w.behind = q.answer, q.inTheWay(w)
+		w.answer.since = max(q.answer.since, w.began)
+		close(w.turn)
+	case !q.watched:
+		q.watched = true
+		time.AfterFunc(askAfter-q.lease.age(), func() { q.change(func() { q.watched = false }) })
+	}
+}
+
+func (l *Lease) age() time.Duration { return l.lock.client.now().At - l.began }
+
+// hear notes the store's last answer to the head w, also for the waiters behind it.
+func (q *queue) hear(w *waiter, a answer) {
+	w.answer = a
+	q.change(func() { q.answer = a })
+}
+
+// block returns how many tokens the head w asks for: one, unless others in the queue
+// can use more. Don't waste tokens, because people read them.
+func (q *queue) block(w *waiter) int {
+	n, opts := 1, &w.lock.client.opts
+	q.change(func() {
+		if len(q.waiters) > 0 && q.waiters[0].lock.client.opts == *opts {
+			n = opts.Handover
+		}
+	})
+	return n
+}
+
+// granted notes that the head has got l.
+func (q *queue) granted(l *Lease) {
+	q.change(func() { q.head, q.lease, q.last, q.answer = nil, l, l, answer{} })
+}
+
+// resign notes that head has given up, unless it has got a lease. Waiters that were here
+// during all of the trouble fail with the same error, so they don't all wait for it one after
+// the other.
+func (q *queue) resign(head *waiter) {
+	q.change(func() {
+		if q.head != head {
+			return
+		}
+		c, a := head.lock.client, head.answer
+		q.head, q.answer = nil, a
+		if a.trouble == nil || c.now().At-a.since < c.opts.TTL {
+			return
+		}
+		q.waiters = slices.DeleteFunc(q.waiters, func(w *waiter) bool {
+			if w.began <= a.since {
+				w.failed = a.trouble
+				close(w.turn)
+			}
+			return w.failed != nil
+		})
+	})
+}
+
+// ended notes that l is over, and was not handed over.
+func (q *queue) ended(l *Lease) {
+	q.change(func() {
+		if q.lease == l {
+			q.lease = nil
 		}
 	})
 }
 
 // inTheWay returns the lease of this client that w waits for, or has waited for, or nil.
-// It is called with queues.mu held.
+// It is called with mu held.
 func (q *queue) inTheWay(w *waiter) *Lease {
 	if q.last == nil || q.last.began < w.from {
 		return nil
@@ -275,18 +228,13 @@ func (q *queue) inTheWay(w *waiter) *Lease {
 }
 
 // held returns the holder that w waits for, or nil if this client does not know it.
-func (qs *queues) held(w *waiter) *HeldError {
-	qs.mu.Lock()
-	q := qs.byKey[w.a.claim.Key]
-	if q == nil {
-		qs.mu.Unlock()
-		return nil
-	}
-	l, held, place := q.inTheWay(w), q.news.held, slices.Index(q.waiters, w)+1
-	if q.leader != nil {
+func (q *queue) held(w *waiter) *HeldError {
+	q.mu.Lock()
+	l, held, place := q.inTheWay(w), q.answer.held, slices.Index(q.waiters, w)+1
+	if q.head != nil {
 		place++
 	}
-	qs.mu.Unlock()
+	q.mu.Unlock()
 	if l == nil || held != nil && l.Check(0) != nil {
 		return held
 	}
@@ -311,43 +259,37 @@ func (l *Lease) held(place int) *HeldError {
 }
 
 // handOver ends the lease of k as released, and gives k to the first in the queue. It
-// reports false if nobody waits, or if the claim must be released in the store. That is so
+// returns nil if nobody waits, or if the claim must be released in the store. That is so
 // if somebody has asked for the claim, if its tokens are used up, or if an attempt without
-// an answer may still reach the store. It is called with k.mu held. Call tell after unlocking.
-func (k *claim) handOver(now term.Instant) (tell func(), ok bool) {
+// an answer may still reach the store. It is called with k.mu held. Call wake after unlocking.
+func (q *queue) handOver(k *claim, now term.Instant) (wake func()) {
 	c, l := k.client, k.lease
 	left := k.Grant.Token + uint64(max(k.Grant.Block, 1)) - 1 - l.token // tokens left in the block
-	if left == 0 || k.notice != nil || c.closed.Err() != nil || k.late > now.At {
-		return nil, false
-	}
 	t, ok := k.term.HandOver(now)
-	if !ok {
-		return nil, false
+	if q == nil || !ok || left == 0 || k.notice != nil || c.closed.Err() != nil || k.late > now.At {
+		return nil
 	}
-	c.queues.mu.Lock()
-	defer c.queues.mu.Unlock()
-	q := c.queues.byKey[k.Key]
-	if q == nil || q.lease != l || q.leader != nil { // a leader waits in the store's queue, ahead of all who wait here
-		return nil, false
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.lease != l || q.head != nil { // a head waits in the store's queue, ahead of all who wait here
+		return nil
 	}
 	i := slices.IndexFunc(q.waiters, func(w *waiter) bool { return w.ctx.Err() == nil })
-	if i < 0 || q.waiters[i].a.lock.client.opts != c.opts {
-		return nil, false // nobody is there, or it wants another TTL, say
+	if i < 0 || q.waiters[i].lock.client.opts != c.opts {
+		return nil // nobody is there, or it wants another TTL, say
 	}
 	w := q.waiters[i]
 	q.waiters = slices.Delete(q.waiters, i, i+1)
 	useUp := uint64(len(q.waiters)) >= left-1 // without the caller of l
 	l.end(ErrReleased)
 	k.term = t
-	next := k.lend(w.ctx, w.a.lock, l.token+1, now.At)
-	q.lease, q.last, q.news = next, next, news{}
-	c.queues.watch(q)
+	w.handed = k.lend(w, l.token+1, now.At)
+	q.lease, q.last, q.answer = w.handed, w.handed, answer{}
+	q.advance()
 	return func() {
-		c.opts.Observer.released(l, now.At-l.began, nil)
-		c.opts.Observer.acquired(w.ctx, next, now.At-w.a.began, 0)
-		w.turn <- turn{lease: next}
+		close(w.turn)
 		if useUp {
 			runtime.Gosched() // let the others run, which all wait for the next lease
 		}
-	}, true
+	}
 }

@@ -498,3 +498,27 @@ func TestCloseEndsFollowers(t *testing.T) {
 		wantFree(t, store, "k")
 	})
 }
+
+// A lease that was handed over can end before its goroutine has run.
+func TestAHandedOverLeaseIsAcquiredBeforeItIsLost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store, events := new(memory.Store), make(chan string, 3)
+		other := newClient(t, memory.New(store), nil)
+		defer other.Close()
+		c := newClient(t, memory.New(store), &pawl.Options{Observer: &pawl.Observer{
+			Acquired: func(context.Context, *pawl.Lease, time.Duration, int) { events <- "acquired" },
+			Released: func(*pawl.Lease, time.Duration, error) { time.Sleep(time.Second) },
+			Lost:     func(*pawl.Lease, *pawl.LostError) { events <- "lost" },
+		}})
+		held := acquire(t, other.Mutex("k"))
+		two := gather(t.Context(), c.Mutex("k"), 2)
+		held.Release(t.Context())
+		go (<-two.leases).Release(t.Context())
+		synctest.Wait() // the lease is handed over, and Released sleeps
+		c.Close()
+		got := []string{<-events, <-events, <-events}
+		if want := []string{"acquired", "acquired", "lost"}; !slices.Equal(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	})
+}

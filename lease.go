@@ -12,6 +12,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/dice"
 	"github.com/pawlock/pawl/internal/term"
+	"github.com/pawlock/pawl/internal/workers"
 )
 
 // A Lease is one hold of a [Lock]. The client renews it in the background until it is
@@ -22,7 +23,8 @@ type Lease struct {
 	root   *Lease          // for a re-entrant lease, the lease around it; else nil
 	values context.Context // those that the requests for it have: of the acquire, but without an end
 	token  uint64
-	began  time.Duration // when the request that was granted was sent, or when the claim was handed over
+	began  time.Duration  // when the request that was granted was sent, or when the claim was handed over
+	told   sync.WaitGroup // done when the observer has heard of the grant
 
 	used  bool                    // guarded by claim.mu: its caller has got it, and can use it
 	cause error                   // guarded by claim.mu: why it has ended, nil before
@@ -34,6 +36,7 @@ type Lease struct {
 // it share. One lease has it at a time.
 type claim struct {
 	client *Client
+	queue  *queue // of the goroutines that may have it next; nil if it is not handed over
 
 	mu           sync.Mutex    // never held across I/O; taken before the mutexes of the queues and the keeper
 	driver.Claim               // only Grant ever changes; guarded by mu
@@ -47,10 +50,11 @@ type claim struct {
 	late         time.Duration // guarded by mu: until when an attempt without an answer may reach the store
 	asked        chan struct{} // guarded by mu: closed when somebody has asked for the lease; made by Revoked
 	notice       *Notice       // guarded by mu: the last request for the lease
+	renewing     bool          // guarded by mu: a renewal of the keeper waits for a place, or is under way
+	stopRenewal  func()        // guarded by mu: cancels that renewal; nil unless it is under way
 
-	due     time.Duration // guarded by keeper.mu
-	index   int           // guarded by keeper.mu: its place in the heap, -1 if removed
-	renewal *renewal      // guarded by keeper.mu: waits for a place, or is under way; nil if there is none
+	due   time.Duration // guarded by keeper.mu
+	index int           // guarded by keeper.mu: its place in the heap, -1 if removed
 }
 
 // never is later than all other times.
@@ -75,61 +79,36 @@ func (c carrier) Value(key any) any {
 	return c.Context.Value(key)
 }
 
-// newLease starts a lease for a, whose request was sent at sent and was granted. It
+// newLease starts a lease for w, whose request was sent at sent and was granted. It
 // returns nil if nothing useful is left of the grant.
-func newLease(ctx context.Context, a *acquisition, sent term.Instant) *Lease {
-	c := a.lock.client
-	t, ok := term.Start(c.opts.term(), a.claim.Grant.TTL, sent, c.now())
+func newLease(w *waiter, sent term.Instant) *Lease {
+	c, o := w.lock.client, &w.lock.client.opts
+	config := term.Config{RenewEvery: o.renewEvery(), Grace: o.Grace, Drift: o.Drift, MaxHold: o.MaxHold}
+	t, ok := term.Start(config, w.claim.Grant.TTL, sent, c.now())
 	if !ok {
 		return nil
 	}
-	k := &claim{client: c, Claim: a.claim, term: t, late: a.late, index: -1}
-	l := k.lend(ctx, a.lock, k.Grant.Token, sent.At)
-	if a.leads {
-		c.queues.granted(l)
-	}
-	// The observer must hear of the grant before anything can end the lease.
-	c.opts.Observer.acquired(ctx, l, c.now().At-a.began, a.attempts)
-	k.keep()
-	return l
+	k := &claim{client: c, queue: w.queue, Claim: w.claim, term: t, late: w.late, index: -1}
+	return k.lend(w, k.Grant.Token, sent.At)
 }
 
 // renewEvery returns the time between renewals, or a negative one if there are none.
 func (o *Options) renewEvery() time.Duration { return cmp.Or(o.RenewEvery, o.TTL/3) }
 
-// term returns what the term of a lease needs to know.
-func (o *Options) term() term.Config {
-	return term.Config{RenewEvery: o.renewEvery(), Grace: o.Grace, Drift: o.Drift, MaxHold: o.MaxHold}
-}
-
-// keep begins to look after k, unless its lease has ended already.
-func (k *claim) keep() {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.lease.cause == nil {
-		k.client.keeper.add(k, k.term.Next())
-	}
-}
-
-// take returns l for its caller. If the client has been closed meanwhile, it ends l in the
-// background instead: Close may not have seen it.
-func (l *Lease) take() (*Lease, error) {
-	k := l.claim
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.client.closed.Err() != nil {
-		k.client.detach(func() { _ = k.endClosed() })
-		return nil, ErrClosed
-	}
-	l.used = true
-	return l, nil
-}
-
-// lend gives k to a new lease.
-func (k *claim) lend(ctx context.Context, lock *Lock, token uint64, began time.Duration) *Lease {
-	l := &Lease{lock: lock, claim: k, values: context.WithoutCancel(ctx), token: token, began: began, over: never}
+// lend gives k to a new lease for w.
+func (k *claim) lend(w *waiter, token uint64, began time.Duration) *Lease {
+	l := &Lease{lock: w.lock, claim: k, values: context.WithoutCancel(w.ctx), token: token, began: began, over: never}
+	l.told.Add(1)
 	k.lease, k.asked = l, nil // nobody has asked for l
 	return l
+}
+
+// announce tells the observer that w has got l.
+func (l *Lease) announce(w *waiter) {
+	defer l.told.Done()
+	if c := l.lock.client; c.opts.Observer.Acquired != nil {
+		c.opts.Observer.Acquired(w.ctx, l, c.now().At-w.began, w.attempts)
+	}
 }
 
 // Context returns ctx for work that needs the lock. It ends when ctx or the lease ends,
@@ -186,12 +165,7 @@ func (l *Lease) Token() Token {
 }
 
 // exclusive reports whether l holds all of its key.
-func (l *Lease) exclusive() bool {
-	if l.root != nil {
-		l = l.root
-	}
-	return l.lock.exclusive()
-}
+func (l *Lease) exclusive() bool { return cmp.Or(l.root, l).lock.exclusive() }
 
 // Key returns the name of the lock.
 func (l *Lease) Key() string { return l.lock.key }
@@ -236,33 +210,38 @@ func (l *Lease) Check(d time.Duration) error {
 	return nil
 }
 
-// look ends the lease if its time is over. It reports whether a renewal is due, and returns
-// when to look again. It is called with mu held.
-func (k *claim) look(now term.Instant) (renew bool, next time.Duration) {
-	action, next := k.term.Due(now)
-	if action == term.Lose { // Due says so only once
+// look ends the lease if its time is over, and reports whether a renewal is due. It is
+// called with mu held.
+func (k *claim) look(now term.Instant) (renew bool) {
+	renew = k.term.Due(now)
+	if k.term.State() == term.Lost && k.lost == nil {
 		k.lose(&LostError{Reason: k.term.Reason()})
 	}
-	return action == term.Renew, next
+	return renew
 }
 
-// lose ends the lease as lost. Only the first call has an effect. It is called with mu
-// held.
+// lose ends the lease as lost. It is called once, with mu held.
 func (k *claim) lose(err *LostError) {
-	if k.lost != nil {
-		return
-	}
-	k.lost = err
 	l := k.lease
+	k.term.Lose(err.Reason)
+	k.lost = err
 	k.end(k.client.fail("hold", k.Key, err))
-	k.client.queues.ended(l)
-	k.client.detach(func() { k.client.opts.Observer.lost(l, err) })
+	k.queue.ended(l)
+	if f := k.client.opts.Observer.Lost; f != nil {
+		k.client.background(func() {
+			l.told.Wait() // a lease that was handed over can be lost before its goroutine runs
+			f(l, err)
+		})
+	}
 }
 
 // end ends the lease, and stops its renewals. It is called with mu held.
 func (k *claim) end(why error) {
 	k.lease.end(why)
 	k.client.keeper.remove(k)
+	if k.stopRenewal != nil {
+		k.stopRenewal()
+	}
 }
 
 // Renew restarts the lease now, before the next renewal is due. If the store says that
@@ -274,21 +253,22 @@ func (l *Lease) Renew(ctx context.Context) error {
 		return err
 	}
 	k := l.claim
-	if err := over(ctx); err != nil {
+	if err := workers.Why(ctx); err != nil {
 		return k.client.fail("renew", k.Key, err)
 	}
 	k.mu.Lock()
 	timeout := k.term.Patience(k.client.now())
 	k.mu.Unlock()
-	r, later := ask(ctx, k.client, timeout, func(ctx context.Context) (struct{}, error) { return struct{}{}, k.renew(ctx) })
+	r, later := workers.Ask(ctx, k.client.workers, timeout, func(ctx context.Context) (struct{}, error) { return struct{}{}, k.renew(ctx) })
 	if later != nil {
-		return k.client.fail("renew", k.Key, r.err)
+		return k.client.fail("renew", k.Key, r.Err)
 	}
-	return cmp.Or(l.Check(0), r.err)
+	return cmp.Or(l.Check(0), r.Err)
 }
 
-// renew sends one renewal and applies the answer. The lease ends in time even if renew
-// never returns.
+// renew sends one renewal and applies the answer: renewed, lost, refused or unknown. The last
+// two change nothing. The lease ends in time even if renew never returns. It calls the
+// observer without mu, because the observer may be slow or call the lease.
 func (k *claim) renew(ctx context.Context) error {
 	c := k.client
 	k.mu.Lock()
@@ -300,26 +280,18 @@ func (k *claim) renew(ctx context.Context) error {
 	sent := c.now()
 	claim.TTL = l.lock.ttl(sent.At - l.began)
 	grant, err := c.backend.Renew(ctx, claim)
-	return k.settle(grant, err, sent)
-}
 
-// settle applies the answer to a renewal that was sent at sent. The answer can be renewed,
-// lost, refused or unknown. The last two change nothing. settle calls the observer without
-// mu, because the observer may be slow or call the lease.
-func (k *claim) settle(grant driver.Grant, err error, sent term.Instant) error {
-	c := k.client
 	k.mu.Lock()
 	l, now := k.lease, c.now()
 	left := k.term.Left(now)
 	switch {
 	case errors.Is(err, driver.ErrLost):
 		if k.term.State() == term.Live {
-			lost := asLost(err)
-			k.term.Deny(lost.Reason)
 			k.gone = true
-			k.lose(lost)
+			k.lose(asLost(err))
 		}
 	case err == nil:
+		k.look(now)
 		every := max(c.opts.renewEvery(), minRenewEvery)
 		jitter := dice.N(l.values, every/5) - every/10
 		if !k.term.Renewed(grant.TTL, sent, now, jitter) {
@@ -328,20 +300,24 @@ func (k *claim) settle(grant driver.Grant, err error, sent term.Instant) error {
 		}
 		grant.Token, grant.Block = k.Grant.Token, k.Grant.Block // a renewal never changes them
 		k.Grant = grant
-		c.keeper.move(k, k.term.Next())
-		news := k.hear(grant.Notice)
+		c.keeper.schedule(k)
+		asked := k.hear(grant.Notice)
 		k.mu.Unlock()
-		c.opts.Observer.renewed(l, now.At-sent.At, left)
-		if news {
-			c.opts.Observer.asked(l, *grant.Notice)
+		if f := c.opts.Observer.Renewed; f != nil {
+			f(l, now.At-sent.At, left)
+		}
+		if f := c.opts.Observer.Asked; f != nil && asked {
+			f(l, *grant.Notice)
 		}
 		return nil
 	case k.term.State() == term.Live:
 		k.term.Failed(now)
-		c.keeper.move(k, k.term.Next())
+		c.keeper.schedule(k)
 		k.mu.Unlock()
 		err = c.fail("renew", k.Key, err)
-		c.opts.Observer.renewFailed(l, err, left)
+		if f := c.opts.Observer.RenewFailed; f != nil {
+			f(l, err, left)
+		}
 		return err
 	}
 	defer k.mu.Unlock()
@@ -353,13 +329,9 @@ func (k *claim) settle(grant driver.Grant, err error, sent term.Instant) error {
 // which it would have ended without this renewal, grace included. It is called with mu
 // held.
 func (k *claim) tooLate(now term.Instant) {
-	if k.term.State() != term.Lost {
-		return // it was released
-	}
-	k.lose(&LostError{Reason: k.term.Reason()})
-	if !k.gone {
+	if k.lost != nil && !k.gone {
 		end, claim := k.term.Deadline()+k.client.opts.Grace, k.kept(now)
-		k.client.detach(func() {
+		k.client.background(func() {
 			_ = sleep(context.Background(), end-k.client.now().At)
 			k.client.withdraw(claim, 0)
 		})
@@ -400,38 +372,34 @@ func (l *Lease) Release(ctx context.Context) error {
 		return l.leave()
 	}
 	k, c := l.claim, l.claim.client
-	for {
-		k.mu.Lock()
-		if k.lease != l { // it was released before, and handed on
-			k.mu.Unlock()
-			return nil
-		}
-		if wait := k.releasing; wait != nil {
-			k.mu.Unlock()
-			<-wait // bounded by releaseTimeout
-			continue
-		}
-		if k.gone || k.lost != nil {
-			defer k.mu.Unlock()
-			return k.ended()
-		}
-		now := c.now()
-		if tell, ok := k.handOver(now); ok {
-			k.mu.Unlock()
-			tell()
-			return nil
-		}
-		if !k.term.Release(now) {
-			k.lose(&LostError{Reason: k.term.Reason()})
-			k.mu.Unlock()
-			continue
-		}
-		k.end(ErrReleased)
-		k.releasing = make(chan struct{})
-		claim, end := k.kept(now), min(now.At+releaseTimeout, k.term.Deadline()+c.opts.Grace)
+	k.mu.Lock()
+	for k.lease == l && k.releasing != nil {
+		other := k.releasing
 		k.mu.Unlock()
-		return k.endRelease(claim, c.release(ctx, claim, end))
+		<-other // bounded by releaseTimeout
+		k.mu.Lock()
 	}
+	if k.lease != l { // it was released before, and handed over
+		k.mu.Unlock()
+		return nil
+	}
+	now := c.now()
+	if k.look(now); k.gone || k.lost != nil {
+		defer k.mu.Unlock()
+		return k.ended()
+	}
+	if wake := k.queue.handOver(k, now); wake != nil {
+		k.mu.Unlock()
+		c.opts.Observer.released(l, now.At-l.began, nil)
+		wake()
+		return nil
+	}
+	k.term.Release(now)
+	k.end(ErrReleased)
+	k.releasing = make(chan struct{})
+	claim, end := k.kept(now), min(now.At+releaseTimeout, k.term.Deadline()+c.opts.Grace)
+	k.mu.Unlock()
+	return k.endRelease(claim, c.release(ctx, claim, end))
 }
 
 // endRelease notes the outcome of a release.
@@ -452,12 +420,12 @@ func (k *claim) endRelease(claim driver.Claim, err error) error {
 		k.gone, k.released = true, err
 	}
 	l, end, late := k.lease, k.term.Deadline()+c.opts.Grace, k.late
-	c.queues.ended(l)
+	k.queue.ended(l)
 	k.mu.Unlock()
 	if decided {
 		c.releaseAgain(claim, late)
 	} else {
-		c.detach(func() {
+		c.background(func() {
 			if end > c.now().At {
 				_ = c.release(context.Background(), claim, end) // the caller already knows that the outcome is unknown
 			}
@@ -474,7 +442,7 @@ func (k *claim) endRelease(claim driver.Claim, err error) error {
 // an answer may reach the store until late, and take the key again.
 func (c *Client) releaseAgain(claim driver.Claim, late time.Duration) {
 	if late > c.now().At && claim.Keep == 0 {
-		c.detach(func() { c.withdraw(claim, late) })
+		c.background(func() { c.withdraw(claim, late) })
 	}
 }
 
@@ -488,7 +456,7 @@ func (k *claim) ended() error {
 	if !k.gone {
 		k.gone = true
 		claim, late := k.kept(k.client.now()), k.late
-		k.client.detach(func() { k.client.withdraw(claim, late) })
+		k.client.background(func() { k.client.withdraw(claim, late) })
 	}
 	return k.client.fail("release", k.Key, k.lost)
 }
@@ -503,7 +471,6 @@ func (k *claim) endClosed() error {
 		k.mu.Unlock()
 		return nil
 	}
-	k.term.Deny(driver.Closed)
 	k.gone = true
 	k.lose(&LostError{Reason: driver.Closed})
 	claim, end, late := k.kept(now), min(now.At+closeTimeout-time.Second, k.term.Deadline()), k.late
@@ -533,19 +500,17 @@ func (k *claim) kept(now term.Instant) driver.Claim {
 // that.
 func (c *Client) withdraw(claim driver.Claim, late time.Duration) {
 	end := max(c.now().At, late) + claim.TTL
-	err := c.withdrawOnce(claim, end)
-	if last := late + lateSlack; late > 0 && last > c.now().At && !driver.Final(err) {
-		_ = sleep(context.Background(), last-c.now().At)
-		_ = c.withdrawOnce(claim, end)
+	for again := late > 0; ; again = false {
+		err := c.release(context.Background(), claim, end)
+		if err != nil && !errors.Is(err, driver.ErrLost) { // a claim that has ended needs no withdrawal
+			c.opts.Observer.trouble("withdraw", claim.Key, err)
+		}
+		pause := late + lateSlack - c.now().At
+		if !again || pause <= 0 || driver.Final(err) {
+			return
+		}
+		_ = sleep(context.Background(), pause)
 	}
-}
-
-func (c *Client) withdrawOnce(claim driver.Claim, end time.Duration) error {
-	err := c.release(context.Background(), claim, end)
-	if err != nil && !errors.Is(err, driver.ErrLost) { // a claim that has ended needs no withdrawal
-		c.opts.Observer.trouble("withdraw", claim.Key, err)
-	}
-	return err
 }
 
 // lateSlack allows for the difference between our deadline and the store's view of it.
@@ -562,8 +527,8 @@ func (c *Client) release(ctx context.Context, claim driver.Claim, end time.Durat
 		// The timeout ends at end, but is long enough for one attempt. It does not grow
 		// with long TTLs, because a request may be lost with any TTL.
 		timeout := max(50*time.Millisecond, min(c.opts.TTL/6, 2*time.Second, end-c.now().At))
-		r, _ := ask(ctx, c, timeout, func(ctx context.Context) (struct{}, error) { return struct{}{}, c.backend.Release(ctx, claim) })
-		err := r.err
+		r, _ := workers.Ask(ctx, c.workers, timeout, func(ctx context.Context) (struct{}, error) { return struct{}{}, c.backend.Release(ctx, claim) })
+		err := r.Err
 		if doubt {
 			err = afterDoubt(err)
 		}
@@ -587,8 +552,7 @@ func afterDoubt(err error) error {
 
 // asLost returns the details in a backend's ErrLost.
 func asLost(err error) *LostError {
-	var lost *LostError
-	if errors.As(err, &lost) {
+	if lost, ok := errors.AsType[*LostError](err); ok {
 		return lost
 	}
 	return &LostError{Reason: driver.Expired}

@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"iter"
 	"time"
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/dice"
+	"github.com/pawlock/pawl/internal/workers"
 )
 
 // A Lock is the name of a key, and how much of it you want to hold. It has no state: any
@@ -78,29 +80,29 @@ func (l *Lock) Do(ctx context.Context, f func(ctx context.Context, lease *Lease)
 	return lease.do(ctx, f)
 }
 
-// An acquisition is one call of Acquire: a claim, and the attempts to get it granted.
-type acquisition struct {
+// A waiter is one call of Acquire: a claim, and the attempts to get it granted.
+type waiter struct {
+	ctx      context.Context // of the call
 	lock     *Lock
 	claim    driver.Claim
 	waits    bool          // until there is room, in the store's queue or without a place there
 	inside   bool          // its caller runs under a lease of the same key
-	leads    bool          // it asks the store for all goroutines that queue here
 	began    time.Duration // when it was called
 	attempts int
-	news     news
-	behind   *Lease        // the lease of this client that it has waited for; nil if none
+	answer   answer        // the last one of the store
 	fails    int           // how often the store has failed in a row
 	late     time.Duration // until when an attempt without an answer may reach the store
 	told     bool          // the observer knows that it waits
 	spins    int           // how many waits in a row ended at once
 	last     bool          // it has made its last try before the deadline
+	place                  // among the goroutines of this client
 }
 
-// News is the last answer of the store to those who wait for a key: either that the key
-// is held, or an error.
-type news struct {
-	held    *HeldError    // nil if the last answer was another
-	trouble error         // nil if the store has answered since
+// An answer is the reason why the store has not granted a claim: the key is held, or the
+// store has failed.
+type answer struct {
+	held    *HeldError
+	trouble error
 	since   time.Duration // when the trouble began
 }
 
@@ -109,36 +111,82 @@ func (l *Lock) acquire(ctx context.Context, wait bool) (*Lease, error) {
 	if c.bad != nil {
 		return nil, c.fail("acquire", l.key, c.bad)
 	}
-	if lease, err := l.reenter(ctx); lease != nil || err != nil {
-		return lease, c.fail("acquire", l.key, err)
-	}
-	c.begin()
-	defer c.end()
-	began := c.now().At
-	c.opts.Observer.acquiring(ctx, l.key)
-	lease, err := l.grant(ctx, wait, began)
-	if err != nil {
-		err = c.fail("acquire", l.key, err)
-		c.opts.Observer.notAcquired(ctx, l.key, c.now().At-began, err)
-		return nil, err
-	}
-	lease, err = lease.take()
-	return lease, c.fail("acquire", l.key, err)
-}
-
-func (l *Lock) grant(ctx context.Context, wait bool, began time.Duration) (*Lease, error) {
-	if l.client.closed.Err() != nil {
-		return nil, ErrClosed
+	if l.reentrant {
+		if lease, err := l.reenter(ctx); lease != nil || err != nil {
+			return lease, c.fail("acquire", l.key, err)
+		}
 	}
 	inside, stuck := l.within(ctx)
-	if wait && stuck {
-		return nil, ErrDeadlock
+	w := &waiter{ctx: ctx, lock: l, claim: l.claim(wait), waits: wait, inside: inside}
+	return w.obtain("acquire", func() (*Lease, error) {
+		switch {
+		case c.closed.Err() != nil:
+			return nil, ErrClosed
+		case wait && stuck:
+			return nil, ErrDeadlock
+		}
+		if lease, err := w.awaitTurn(); lease != nil || err != nil {
+			return lease, err
+		}
+		defer w.queue.resign(w)
+		return w.run()
+	})
+}
+
+// obtain calls get for a lease, tells the observer, and gives the lease to the keeper.
+func (w *waiter) obtain(op string, get func() (*Lease, error)) (*Lease, error) {
+	c, key := w.lock.client, w.lock.key
+	c.begin()
+	defer c.end()
+	w.began = c.now().At
+	if f := c.opts.Observer.Acquiring; f != nil {
+		f(w.ctx, key)
 	}
-	a := &acquisition{lock: l, claim: l.claim(wait), waits: wait, inside: inside, began: began}
-	if wait && l.handsOver() {
-		return a.inTurn(ctx)
+	l, err := get()
+	if err != nil {
+		err = c.fail(op, key, err)
+		if f := c.opts.Observer.NotAcquired; f != nil {
+			f(w.ctx, key, c.now().At-w.began, err)
+		}
+		return nil, err
 	}
-	return a.run(ctx)
+	l.announce(w)
+	k := l.claim
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	c.keeper.schedule(k)
+	if c.closed.Err() != nil { // Close may have asked the keeper too early to find k
+		c.background(func() { _ = k.endClosed() })
+		return nil, c.fail(op, key, ErrClosed)
+	}
+	l.used = true
+	return l, nil
+}
+
+// within reports whether ctx belongs to a live lease of l's key, and whether code under ctx
+// would be stuck if it waited for l: it would wait for itself. That is so if one of the two
+// wants all of the key, and l is not re-entrant there.
+func (l *Lock) within(ctx context.Context) (inside, stuck bool) {
+	for at := range l.around(ctx) {
+		if at.Valid() {
+			held := at.exclusive()
+			inside, stuck = true, stuck || (l.exclusive() || held) && !(l.reentrant && held)
+		}
+	}
+	return inside, stuck
+}
+
+// around yields the leases of l's key that ctx belongs to, the innermost first.
+func (l *Lock) around(ctx context.Context) iter.Seq[*Lease] {
+	return func(yield func(*Lease) bool) {
+		for {
+			c, ok := ctx.Value(leaseKey{}).(carrier)
+			if !ok || c.lease.lock.client.shared == l.client.shared && c.lease.lock.key == l.key && !yield(c.lease) {
+				return
+			}
+			ctx = c.Context
+		}
+	}
 }
 
 // claim returns a claim on l, without an ID. A Once takes no place in the store's queue:
@@ -152,7 +200,6 @@ func (l *Lock) claim(wait bool) driver.Claim {
 		Capacity: l.capacity,
 		TTL:      l.ttl(0),
 		Queue:    wait && l.every == 0,
-		Block:    1,
 	}
 }
 
@@ -175,64 +222,63 @@ var errTooLate = errors.New("the store answered so late that nothing was left of
 
 // run makes attempts until one is granted, or there is a reason to stop. If it returns
 // without a lease, the claim is being withdrawn from the store.
-func (a *acquisition) run(ctx context.Context) (*Lease, error) {
-	c := a.lock.client
-	asking := ctx
-	ctx, cancel := c.whileOpen(ctx)
+func (w *waiter) run() (*Lease, error) {
+	c, asking := w.lock.client, w.ctx
+	ctx, cancel := c.whileOpen(w.ctx)
 	defer cancel()
-	if !c.asksByItself(asking) {
+	if c.workers.Needed(asking) {
 		asking = ctx // so that Close interrupts the request too
 	}
-	a.claim.ID = c.nextID()
+	w.claim.ID = c.nextID()
 	for {
-		if err := over(ctx); err != nil {
-			return nil, a.giveUp(err)
+		if err := workers.Why(ctx); err != nil {
+			return nil, w.giveUp(err)
 		}
-		claim := a.claim
-		if a.leads {
-			claim.Block = c.queues.block(a)
-		}
-		a.attempts++
-		r, later := ask(asking, c, min(c.opts.TTL/3, attemptTimeout), func(ctx context.Context) (driver.Grant, error) {
+		claim := w.claim
+		claim.Block = w.queue.block(w)
+		w.attempts++
+		sent := c.now()
+		r, later := workers.Ask(asking, c.workers, min(c.opts.TTL/3, attemptTimeout), func(ctx context.Context) (driver.Grant, error) {
 			return c.backend.Acquire(ctx, claim)
 		})
-		if err := over(ctx); later != nil && err != nil {
-			a.withdraw(later, r.until)
-			return nil, a.why(err)
+		if err := workers.Why(ctx); later != nil && err != nil {
+			w.withdraw(later, c.at(r.Deadline))
+			return nil, w.why(err)
 		}
-		if unknown(r.err) {
-			a.late = max(a.late, r.until)
+		if unknown(r.Err) {
+			w.late = max(w.late, c.at(r.Deadline))
 		}
-		switch err := r.err; {
+		switch err := r.Err; {
 		case err == nil:
-			a.claim.Grant = r.v
-			if lease := newLease(ctx, a, r.sent); lease != nil {
+			w.claim.Grant = r.Value
+			if lease := newLease(w, sent); lease != nil {
+				w.queue.granted(lease)
 				return lease, nil
 			}
-			if err := a.again(ctx, errTooLate, r.sent.At); err != nil {
+			if err := w.again(ctx, errTooLate, sent.At); err != nil {
 				return nil, err
 			}
 		case errors.Is(err, driver.ErrHeld):
-			a.fails = 0
-			a.hear(news{held: asHeld(err)})
-			a.compareCapacities()
+			w.fails = 0
+			w.queue.hear(w, answer{held: asHeld(err)})
+			w.compareCapacities()
 			switch {
-			case !a.waits:
-				return nil, a.news.held // this attempt left no trace
-			case a.inside:
-				a.withdraw(nil, 0) // the one ahead of us may wait for the lease that we run under
-				return nil, fmt.Errorf("%w: %w", ErrDeadlock, a.news.held)
+			case !w.waits:
+				return nil, w.answer.held // this attempt left no trace
+			case w.inside:
+				w.withdraw(nil, 0) // the one ahead of us may wait for the lease that we run under
+				return nil, fmt.Errorf("%w: %w", ErrDeadlock, w.answer.held)
 			}
-			if err := a.wait(ctx, c.now().At-r.sent.At); err != nil {
-				return nil, a.giveUp(err)
+			if err := w.wait(ctx, c.now().At-sent.At); err != nil {
+				return nil, w.giveUp(err)
 			}
-		case driver.Final(err), errors.Is(err, fs.ErrPermission), !a.waits:
-			if a.attempts > 1 || unknown(err) || errors.Is(err, driver.ErrLost) {
-				a.withdraw(nil, 0) // the claim may be in the store
+		case driver.Final(err), errors.Is(err, fs.ErrPermission), !w.waits:
+			if w.attempts > 1 || unknown(err) || errors.Is(err, driver.ErrLost) {
+				w.withdraw(nil, 0) // the claim may be in the store
 			}
 			return nil, err
 		default:
-			if err := a.again(ctx, err, r.sent.At); err != nil {
+			if err := w.again(ctx, err, sent.At); err != nil {
 				return nil, err
 			}
 		}
@@ -243,34 +289,34 @@ func (a *acquisition) run(ctx context.Context) (*Lease, error) {
 // after a pause, if another attempt makes sense, or an error if the trouble has lasted too
 // long. The next attempt uses the same claim, so it finds a grant whose answer was lost.
 // Only if the store says that the claim has ended, it gets a new ID.
-func (a *acquisition) again(ctx context.Context, err error, sent time.Duration) error {
-	c := a.lock.client
-	if why := over(ctx); why != nil && (a.news.held != nil || a.behind != nil) {
-		return a.giveUp(why) // the request failed because its time was over: the key is held as before
+func (w *waiter) again(ctx context.Context, err error, sent time.Duration) error {
+	c := w.lock.client
+	if why := workers.Why(ctx); why != nil && (w.answer.held != nil || w.behind != nil) {
+		return w.giveUp(why) // the request failed because its time was over: the key is held as before
 	}
-	since := a.news.since
-	if a.news.trouble == nil {
+	since := w.answer.since
+	if w.answer.trouble == nil {
 		since = sent
 	}
-	a.hear(news{trouble: err, since: since})
-	a.fails++
-	if !a.waits || c.now().At-since >= c.opts.TTL {
-		a.withdraw(nil, 0)
+	w.queue.hear(w, answer{trouble: err, since: since})
+	w.fails++
+	if !w.waits || c.now().At-since >= c.opts.TTL {
+		w.withdraw(nil, 0)
 		return err
 	}
-	c.opts.Observer.trouble("acquire", a.claim.Key, err)
+	c.opts.Observer.trouble("acquire", w.claim.Key, err)
 	if errors.Is(err, driver.ErrLost) || errors.Is(err, errTooLate) {
-		a.withdraw(nil, 0)
-		a.claim.ID, a.claim.Grant = c.nextID(), driver.Grant{}
+		w.withdraw(nil, 0)
+		w.claim.ID, w.claim.Grant = c.nextID(), driver.Grant{}
 	}
-	pause := min(time.Second, 20*time.Millisecond<<min(a.fails-1, 6))
+	pause := min(time.Second, 20*time.Millisecond<<min(w.fails-1, 6))
 	if err := sleep(ctx, pause/2+dice.N(ctx, pause)); err != nil {
-		return a.giveUp(err)
+		return w.giveUp(err)
 	}
 	return nil
 }
 
-// lastTry is how long before its deadline an acquisition tries for the last time, besides
+// lastTry is how long before its deadline a waiter tries for the last time, besides
 // the time that two answers take.
 const lastTry = 20 * time.Millisecond
 
@@ -278,11 +324,11 @@ const lastTry = 20 * time.Millisecond
 // Without an attempt the store does not keep our place in the queue any longer. It also
 // returns shortly before the deadline of ctx, once: if another program frees the key, or
 // a message is lost, the store wakes nobody. took is the time that its last answer took.
-func (a *acquisition) wait(ctx context.Context, took time.Duration) error {
-	c, claim, held := a.lock.client, a.claim, a.news.held
-	a.tell(held)
+func (w *waiter) wait(ctx context.Context, took time.Duration) error {
+	c, claim, held := w.lock.client, w.claim, w.answer.held
+	w.tell(held)
 	limit, last := c.opts.TTL/3, false
-	if end, ok := ctx.Deadline(); ok && !a.last {
+	if end, ok := ctx.Deadline(); ok && !w.last {
 		left := time.Until(end)
 		if early := left - min(left/2, lastTry+2*took); early <= limit {
 			limit, last = early, true
@@ -290,24 +336,25 @@ func (a *acquisition) wait(ctx context.Context, took time.Duration) error {
 	}
 	bounded, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	r, later := ask(bounded, c, limit, func(context.Context) (struct{}, error) {
+	sent := c.now()
+	r, later := workers.Ask(bounded, c.workers, limit, func(context.Context) (struct{}, error) {
 		return struct{}{}, c.backend.Wait(bounded, claim, held)
 	})
-	ended := over(bounded) != nil
-	a.last = a.last || last && ended
+	ended := workers.Why(bounded) != nil
+	w.last = w.last || last && ended
 	switch {
 	case later != nil || ended:
-		return over(ctx)
-	case r.err != nil:
+		return workers.Why(ctx)
+	case r.Err != nil:
 		// If the backend can't wait, pause, so that we don't send requests without end.
 		return sleep(ctx, 50*time.Millisecond+dice.N(ctx, 100*time.Millisecond))
-	case c.now().At-r.sent.At >= time.Millisecond:
-		a.spins = 0
+	case c.now().At-sent.At >= time.Millisecond:
+		w.spins = 0
 		return nil
 	}
 	// Do the same if the backend always wakes us too early. Once or twice is normal:
 	// another client may have been faster.
-	if a.spins++; a.spins > 5 {
+	if w.spins++; w.spins > 5 {
 		return sleep(ctx, 5*time.Millisecond+dice.N(ctx, 10*time.Millisecond))
 	}
 	return nil
@@ -321,59 +368,50 @@ func sleep(ctx context.Context, d time.Duration) error {
 	case <-timer.C:
 		return nil
 	case <-ctx.Done():
-		return over(ctx)
-	}
-}
-
-// hear notes the last answer of the store, also for those who wait behind a in this
-// process.
-func (a *acquisition) hear(n news) {
-	a.news = n
-	if a.leads {
-		a.lock.client.queues.hear(a)
+		return workers.Why(ctx)
 	}
 }
 
 // compareCapacities tells the observer, once, if the holder in the way has another
 // capacity for the key than we do. It ignores exclusive claims, because a mutex may share
 // its key with a semaphore.
-func (a *acquisition) compareCapacities() {
-	h := a.news.held.Holder
-	if a.told || h.Foreign || h.Capacity == 0 || h.Capacity == a.claim.Capacity || h.Exclusive() || a.claim.Exclusive() {
+func (w *waiter) compareCapacities() {
+	h := w.answer.held.Holder
+	if w.told || h.Foreign || h.Capacity == 0 || h.Capacity == w.claim.Capacity || h.Exclusive() || w.claim.Exclusive() {
 		return
 	}
-	a.lock.client.opts.Observer.trouble("acquire", a.claim.Key, fmt.Errorf(
-		"this client counts %d units of the key, and %s counts %d: give all clients the same number", a.claim.Capacity, h.Label, h.Capacity))
+	w.lock.client.opts.Observer.trouble("acquire", w.claim.Key, fmt.Errorf(
+		"this client counts %d units of the key, and %s counts %d: give all clients the same number", w.claim.Capacity, h.Label, h.Capacity))
 }
 
-// tell tells the observer, once, that a waits.
-func (a *acquisition) tell(held *HeldError) {
-	if !a.told && held != nil {
-		a.told = true
-		a.lock.client.opts.Observer.waiting(a.claim.Key, held)
+// tell tells the observer, once, that w waits.
+func (w *waiter) tell(held *HeldError) {
+	if f := w.lock.client.opts.Observer.Waiting; f != nil && !w.told && held != nil {
+		f(w.claim.Key, held)
 	}
+	w.told = w.told || held != nil
 }
 
 // giveUp withdraws the claim, and returns err with the reason of the wait.
-func (a *acquisition) giveUp(err error) error {
-	if a.attempts > 0 {
-		a.withdraw(nil, 0)
+func (w *waiter) giveUp(err error) error {
+	if w.attempts > 0 {
+		w.withdraw(nil, 0)
 	}
-	return a.why(err)
+	return w.why(err)
 }
 
-func (a *acquisition) why(err error) error {
-	held := a.news.held
-	if held == nil && a.news.trouble == nil && a.behind != nil {
-		held = a.behind.held(1)
+func (w *waiter) why(err error) error {
+	held := w.answer.held
+	if held == nil && w.answer.trouble == nil && w.behind != nil {
+		held = w.behind.held(1)
 	}
 	switch {
 	case held != nil:
 		return fmt.Errorf("%w while waiting: %w", err, held)
-	case a.news.trouble != nil && !errors.Is(a.news.trouble, errNoAnswer):
-		return fmt.Errorf("%w while the store was in trouble: %w", err, a.news.trouble)
-	case a.attempts > 0:
-		return fmt.Errorf("%w: %w", err, errNoAnswer)
+	case w.answer.trouble != nil && !errors.Is(w.answer.trouble, workers.ErrNoAnswer):
+		return fmt.Errorf("%w while the store was in trouble: %w", err, w.answer.trouble)
+	case w.attempts > 0:
+		return fmt.Errorf("%w: %w", err, workers.ErrNoAnswer)
 	}
 	return err
 }
@@ -381,20 +419,20 @@ func (a *acquisition) why(err error) error {
 // withdraw takes the claim back in the background. If an attempt is under way, its answer
 // comes on later, and withdraw waits for that first. A release that overtook the acquire
 // would leave a lock that nobody holds. After until the store won't grant it any more.
-func (a *acquisition) withdraw(later <-chan reply[driver.Grant], until time.Duration) {
-	c, claim, late, first := a.lock.client, a.claim, a.late, a.attempts == 1
-	c.detach(func() {
+func (w *waiter) withdraw(later <-chan workers.Reply[driver.Grant], until time.Duration) {
+	c, claim, late, first := w.lock.client, w.claim, w.late, w.attempts == 1
+	c.background(func() {
 		if later != nil {
 			timer := time.NewTimer(until + lateSlack - c.now().At)
 			defer timer.Stop()
 			select {
 			case r := <-later:
 				switch {
-				case r.err == nil:
-					claim.Grant = r.v
-				case unknown(r.err):
+				case r.Err == nil:
+					claim.Grant = r.Value
+				case unknown(r.Err):
 					late = max(late, until)
-				case first && (errors.Is(r.err, driver.ErrRefused) || errors.Is(r.err, driver.ErrHeld) && !claim.Queue):
+				case first && (errors.Is(r.Err, driver.ErrRefused) || errors.Is(r.Err, driver.ErrHeld) && !claim.Queue):
 					return // it left no trace, and no attempt before it is in the queue
 				}
 			case <-timer.C:
@@ -406,8 +444,7 @@ func (a *acquisition) withdraw(later <-chan reply[driver.Grant], until time.Dura
 
 // asHeld returns the details in a backend's ErrHeld.
 func asHeld(err error) *HeldError {
-	var held *HeldError
-	if errors.As(err, &held) {
+	if held, ok := errors.AsType[*HeldError](err); ok {
 		return held
 	}
 	return &HeldError{Left: -1}

@@ -116,7 +116,7 @@ func (m *Multi) acquire(ctx context.Context, queue bool) (MultiLease, error) {
 // does not wait. MinHold does not keep these locks, because nothing was done with them.
 func (m *Multi) abandon(ctx context.Context, held MultiLease) {
 	done := make(chan struct{})
-	m.client.detach(func() {
+	m.client.background(func() {
 		defer close(done)
 		for _, l := range held {
 			l.freeAtOnce()
@@ -146,7 +146,7 @@ func (m MultiLease) Context(ctx context.Context) context.Context {
 		ctx = l.Context(ctx)
 	}
 	if len(m) > 1 {
-		ctx = context.WithValue(ctx, tokenKey{}, severalTokens{})
+		ctx = context.WithValue(ctx, tokenKey{}, nil) // hides the token of the last lease
 	}
 	return ctx
 }

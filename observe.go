@@ -59,54 +59,6 @@ type Observer struct {
 	Trouble func(op, key string, err error)
 }
 
-func (o *Observer) acquiring(ctx context.Context, key string) {
-	if o.Acquiring != nil {
-		o.Acquiring(ctx, key)
-	}
-}
-
-func (o *Observer) waiting(key string, held *HeldError) {
-	if o.Waiting != nil {
-		o.Waiting(key, held)
-	}
-}
-
-func (o *Observer) acquired(ctx context.Context, l *Lease, waited time.Duration, attempts int) {
-	if o.Acquired != nil {
-		o.Acquired(ctx, l, waited, attempts)
-	}
-}
-
-func (o *Observer) notAcquired(ctx context.Context, key string, waited time.Duration, err error) {
-	if o.NotAcquired != nil {
-		o.NotAcquired(ctx, key, waited, err)
-	}
-}
-
-func (o *Observer) renewed(l *Lease, took, left time.Duration) {
-	if o.Renewed != nil {
-		o.Renewed(l, took, left)
-	}
-}
-
-func (o *Observer) renewFailed(l *Lease, err error, left time.Duration) {
-	if o.RenewFailed != nil {
-		o.RenewFailed(l, err, left)
-	}
-}
-
-func (o *Observer) asked(l *Lease, n Notice) {
-	if o.Asked != nil {
-		o.Asked(l, n)
-	}
-}
-
-func (o *Observer) lost(l *Lease, err *LostError) {
-	if o.Lost != nil {
-		o.Lost(l, err)
-	}
-}
-
 func (o *Observer) released(l *Lease, held time.Duration, err error) {
 	if o.Released != nil {
 		o.Released(l, held, err)

@@ -21,11 +21,16 @@ type Once struct{ lock *Lock }
 
 // Once returns the key for one run in each period of length every.
 func (c *Client) Once(key string, every time.Duration) *Once {
-	l := c.Mutex(key)
-	l.every = every
-	if err := c.checkPeriod(every); err != nil && c.bad == nil {
-		l.client = &Client{shared: c.shared, opts: c.opts, bad: err}
+	checked := *c
+	switch longest := c.traits.MaxTTL - c.opts.Grace; {
+	case c.bad != nil:
+	case every <= 0:
+		checked.bad = &FieldError{Field: "Every", Why: fmt.Sprintf("is %v: a period must be positive", every)}
+	case every > longest:
+		checked.bad = &FieldError{Field: "Every", Why: fmt.Sprintf("is %v: the longest period in this store is %v", every, longest)}
 	}
+	l := checked.Mutex(key)
+	l.every = every
 	return &Once{l}
 }
 
@@ -76,16 +81,4 @@ func (l *Lease) freeAtOnce() {
 	l.claim.mu.Lock()
 	defer l.claim.mu.Unlock()
 	l.used = false
-}
-
-// checkPeriod returns a [*FieldError] if the store can't keep a period of length every.
-func (c *Client) checkPeriod(every time.Duration) error {
-	longest := c.traits.MaxTTL - c.opts.Grace
-	switch {
-	case every <= 0:
-		return &FieldError{Field: "Every", Why: fmt.Sprintf("is %v: a period must be positive", every)}
-	case every > longest:
-		return &FieldError{Field: "Every", Why: fmt.Sprintf("is %v: the longest period in this store is %v", every, longest)}
-	}
-	return nil
 }

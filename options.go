@@ -25,6 +25,19 @@ type Options struct {
 	Clock      Clock         // for simulations. Default the real clock
 }
 
+// A Clock tells a client the time. Replace it in simulations. Timers are still those of
+// package time. If a Clock runs at another rate, a timer fires early or late, and the
+// client then looks at the Clock to decide. The methods must be safe for concurrent use.
+type Clock interface {
+	// Now returns the time with a monotonic reading, as time.Now does.
+	Now() time.Time
+
+	// Slept returns how long the machine has been suspended since some fixed moment. The
+	// monotonic reading of Now does not count that time, but the store does. The result
+	// never decreases.
+	Slept() time.Duration
+}
+
 // DefaultTTL is the TTL of a lock, unless the store keeps only longer or shorter ones.
 const DefaultTTL = 30 * time.Second
 
@@ -44,7 +57,7 @@ const minRenewEvery = time.Millisecond
 func defaults(t driver.Traits) Options {
 	return Options{
 		TTL: min(max(DefaultTTL, t.MinTTL), t.MaxTTL), Drift: 0.01, Handover: 16, Label: defaultLabel(),
-		Observer: new(Observer), Clock: realClock{newSleepMeter()},
+		Observer: new(Observer), Clock: newRealClock(),
 	}
 }
 

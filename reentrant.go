@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 )
 
 // Reentrant returns l as a lock that code may acquire again while it already holds the
@@ -34,9 +33,6 @@ const maxDepth = 100
 // reenter returns a lease within one that ctx belongs to, if that one holds what l wants.
 // Otherwise it returns nil.
 func (l *Lock) reenter(ctx context.Context) (*Lease, error) {
-	if !l.reentrant {
-		return nil, nil
-	}
 	depth := 1
 	for at := range l.around(ctx) {
 		if at.root != nil {
@@ -78,34 +74,8 @@ func (l *Lease) leave() error {
 	k.look(k.client.now()) // it may have been lost
 	l.end(ErrReleased)
 	delete(l.root.under, l)
-	if lost := new(LostError); errors.As(l.cause, &lost) {
+	if lost, ok := errors.AsType[*LostError](l.cause); ok {
 		return k.client.fail("release", k.Key, lost)
 	}
 	return nil
-}
-
-// within reports whether ctx belongs to a live lease of l's key, and whether code under ctx
-// would be stuck if it waited for l: it would wait for itself. That is so if one of the two
-// wants all of the key, and l is not re-entrant there.
-func (l *Lock) within(ctx context.Context) (inside, stuck bool) {
-	for at := range l.around(ctx) {
-		if at.Valid() {
-			held := at.exclusive()
-			inside, stuck = true, stuck || (l.exclusive() || held) && !(l.reentrant && held)
-		}
-	}
-	return inside, stuck
-}
-
-// around yields the leases of l's key that ctx belongs to, the innermost first.
-func (l *Lock) around(ctx context.Context) iter.Seq[*Lease] {
-	return func(yield func(*Lease) bool) {
-		for {
-			c, ok := ctx.Value(leaseKey{}).(carrier)
-			if !ok || c.lease.lock.client.shared == l.client.shared && c.lease.lock.key == l.key && !yield(c.lease) {
-				return
-			}
-			ctx = c.Context
-		}
-	}
 }

@@ -85,10 +85,6 @@ func (t Token) Compare(u Token) (int, error) {
 
 type tokenKey struct{}
 
-// severalTokens is the value at tokenKey if ctx has several tokens, and none is the right
-// one.
-type severalTokens struct{}
-
 // ContextWithToken returns a context that carries t. Use it if another process holds the
 // lease, and you only have its token.
 func ContextWithToken(ctx context.Context, t Token) context.Context {

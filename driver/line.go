@@ -1,6 +1,7 @@
 package driver
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -183,11 +184,7 @@ func (l *Line) NextExpiry() (time.Duration, bool) {
 	if len(l.Entries) == 0 {
 		return 0, false
 	}
-	first := l.Entries[0].Expires
-	for _, e := range l.Entries[1:] {
-		first = min(first, e.Expires)
-	}
-	return first, true
+	return slices.MinFunc(l.Entries, func(a, b Entry) int { return cmp.Compare(a.Expires, b.Expires) }).Expires, true
 }
 
 // room is the one rule. Nothing is added up beyond what has to fit an int64:

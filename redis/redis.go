@@ -60,7 +60,7 @@ type backend struct {
 	wakeup     *subscriber
 	waiting    atomic.Int64  // calls of Wait under way
 	waiters    atomic.Uint64 // that have waited in no line
-	solitude   solitude
+	fast       fastPath
 }
 
 // New returns a backend on node. It does no I/O: a server that can't be
@@ -169,33 +169,24 @@ func (b *backend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, er
 	return b.durably(ctx, c, keys, ask)
 }
 
-// A solitude tells whether to take the fast path. Mostly nobody else wants a key, and then
-// take.lua and leave.lua do: they keep the server busy half as long as acquire.lua and
-// release.lua. If there is more to do, they do nothing, and the whole script has to be sent
-// after all. So the next few requests leave out the fast path when others have been met.
-// The zero value has met nobody.
-type solitude struct{ disturbed atomic.Int32 } // requests that still leave out the fast path
+// A fastPath tells whether to send take.lua and leave.lua. Mostly nobody else wants a key,
+// and then they do: they keep the server busy half as long as acquire.lua and release.lua. If
+// there is more to do, they do nothing, and the whole script has to be sent after all. So
+// the next few requests leave them out after a key was contended. The zero value is open.
+type fastPath struct{ skips atomic.Int32 } // requests that still leave it out
 
-// company is how many requests leave out the fast path after others have been met.
-const company = 8
+// open reports whether the next request takes the fast path.
+func (p *fastPath) open() bool { return p.skips.Load() <= 0 || p.skips.Add(-1) < 0 }
 
-// alone reports whether to take the fast path.
-func (s *solitude) alone() bool {
-	if s.disturbed.Load() <= 0 { // mostly, and nobody has to hear of it
-		return true
-	}
-	return s.disturbed.Add(-1) < 0
-}
-
-// meet notes that there are others.
-func (s *solitude) meet() { s.disturbed.Store(company) }
+// skip lets the next eight requests leave out the fast path.
+func (p *fastPath) skip() { p.skips.Store(8) }
 
 // take is the fast path to a grant of c. It reports false if that takes more.
 func (b *backend) take(ctx context.Context, on Evaluator, c driver.Claim, k keys, clock *clock) (driver.Grant, bool, error) {
 	plain := clock.known() && // a server that is too old has refused what tells it
 		c.Exclusive() && (c.Block <= 1 || c.Floor == 0) && c.TTL <= fenceLife/fenceTTLs && b.quarantine == nil &&
 		(c.Floor == 0 || c.Floor >= 1e15) // of 16 digits, as the script wants it
-	if !plain || !b.solitude.alone() {
+	if !plain || !b.fast.open() {
 		return driver.Grant{}, false, nil
 	}
 	args := []any{c.ID, milliseconds(c.TTL), clock.deadline(ctx), c.Floor, c.Block}
@@ -251,7 +242,7 @@ func (b *backend) acquire(ctx context.Context, on Evaluator, c driver.Claim, key
 			g.Token, g.Block, g.Notice = uint64(r.int()), int(r.int()), r.notice()
 			return g, r.err
 		case codeHeld:
-			b.solitude.meet()
+			b.fast.skip()
 			h := r.held(c.Key, time.UnixMicro(now))
 			if r.err != nil {
 				return driver.Grant{}, r.err
@@ -330,7 +321,7 @@ func (b *backend) Release(ctx context.Context, c driver.Claim) error {
 
 // leave is the fast path to a release of c. It reports false if that takes more.
 func (b *backend) leave(ctx context.Context, c driver.Claim) (bool, error) {
-	if c.Keep > 0 || c.Grant.Token == 0 || !c.Exclusive() || !b.solitude.alone() {
+	if c.Keep > 0 || c.Grant.Token == 0 || !c.Exclusive() || !b.fast.open() {
 		return false, nil
 	}
 	lock := b.names.lock(c.Key)

@@ -132,7 +132,7 @@ func (b *backend) brief(ctx context.Context, on Evaluator, s *script, k keys, ar
 		return 0, fmt.Errorf("%s: the server's answer is %v, which is no number from 0 up", s.name, answer)
 	}
 	if n == 0 {
-		b.solitude.meet()
+		b.fast.skip()
 	}
 	return n, nil
 }

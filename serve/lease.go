@@ -18,6 +18,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/handle"
 	"github.com/pawlock/pawl/internal/term"
+	"github.com/pawlock/pawl/internal/workers"
 )
 
 type acquireIn struct {
@@ -225,34 +226,14 @@ func pause(ctx context.Context, d time.Duration) {
 	}
 }
 
-// request calls f on another goroutine, because a backend need not return when its context
-// ends. It waits for the answer until timeout or the end of ctx. The request itself goes on
-// when ctx ends: its outcome must not depend on the moment at which a caller left.
+// request waits for the answer of f until timeout or the end of ctx. The request itself goes
+// on when ctx ends: its outcome must not depend on the moment at which a caller left.
 func request[T any](ctx context.Context, timeout time.Duration, f func(context.Context) (T, error)) (T, error) {
-	type reply struct {
-		v   T
-		err error
+	r, later := workers.Ask(ctx, new(workers.Workers), timeout, f)
+	if later != nil {
+		return r.Value, context.DeadlineExceeded
 	}
-	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
-	replies := make(chan reply, 1)
-	go func() {
-		defer cancel()
-		v, err := f(bounded)
-		replies <- reply{v, err}
-	}()
-	select {
-	case r := <-replies:
-		return r.v, r.err
-	case <-ctx.Done():
-	case <-bounded.Done():
-	}
-	select {
-	case r := <-replies: // both were ready
-		return r.v, r.err
-	default:
-		var none T
-		return none, context.DeadlineExceeded
-	}
+	return r.Value, r.Err
 }
 
 type handleIn struct {

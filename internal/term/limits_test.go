@@ -17,11 +17,11 @@ func TestSilenceIsTriedAgain(t *testing.T) {
 	if got, want := timeout, 10*sec/6; got != want {
 		t.Errorf("patience: got %v, want %v", got, want)
 	}
-	if action, next := tm.Due(now); action != term.Nothing || next != now.At+timeout {
-		t.Errorf("due at once after a try: got %v, %v; want nothing until %v", action, next, now.At+timeout)
+	if due, next := tm.Due(now), tm.Next(); due || next != now.At+timeout {
+		t.Errorf("due at once after a try: got %v, %v; want nothing until %v", due, next, now.At+timeout)
 	}
-	if action, _ := tm.Due(at(now.At + timeout)); action != term.Renew {
-		t.Errorf("due after the patience: got %v, want a renewal", action)
+	if !tm.Due(at(now.At + timeout)) {
+		t.Error("no renewal is due after the patience")
 	}
 	if got, want := tm.Try(at(8*sec)), 898*ms; got != want {
 		t.Errorf("patience near the end: got %v, want what is left, %v", got, want)
@@ -67,7 +67,7 @@ func TestMaxHoldEndsALeaseThatIsRenewed(t *testing.T) {
 	cfg.MaxHold = 15 * sec
 	tm := start(t, cfg, 10*sec, 2*sec, 2*sec)
 	for now := 2 * sec; now < 17*sec; now += sec {
-		if action, _ := tm.Due(at(now)); action == term.Lose {
+		if tm.Due(at(now)); tm.State() == term.Lost {
 			t.Fatalf("lost at %v", now)
 		}
 		if !tm.Renewed(10*sec, at(now), at(now), 0) {
@@ -77,11 +77,11 @@ func TestMaxHoldEndsALeaseThatIsRenewed(t *testing.T) {
 	if got := tm.Left(at(17*sec - 1)); got != 1 {
 		t.Errorf("left a nanosecond before: got %v, want 1ns", got)
 	}
-	if action, _ := tm.Due(at(17 * sec)); action != term.Lose || tm.Reason() != driver.MaxHold {
-		t.Errorf("at its end: got %v, reason %q, want lost, max-hold", action, tm.Reason())
+	if tm.Due(at(17*sec)) || tm.State() != term.Lost || tm.Reason() != driver.MaxHold {
+		t.Errorf("at its end: got %v, reason %q, want lost, max-hold", tm.State(), tm.Reason())
 	}
-	if action, _ := tm.Due(at(18 * sec)); action != term.Nothing {
-		t.Errorf("told twice: got %v, want nothing", action)
+	if tm.Due(at(18 * sec)) {
+		t.Error("a renewal is due after the loss")
 	}
 }
 
@@ -109,8 +109,8 @@ func TestReasonIsWhatEndedTheLeaseFirst(t *testing.T) {
 		if got := tm.Left(tt.now); got != 0 {
 			t.Errorf("%s: left: got %v, want 0 before anything is due", tt.name, got)
 		}
-		if action, _ := tm.Due(tt.now); action != term.Lose || tm.Reason() != tt.want {
-			t.Errorf("%s: got %v, reason %q, want lost, %s", tt.name, action, tm.Reason(), tt.want)
+		if tm.Due(tt.now) || tm.State() != term.Lost || tm.Reason() != tt.want {
+			t.Errorf("%s: got %v, reason %q, want lost, %s", tt.name, tm.State(), tm.Reason(), tt.want)
 		}
 	}
 }
@@ -123,8 +123,8 @@ func TestSleepBeforeARenewalIsForgiven(t *testing.T) {
 		t.Fatal("refused")
 	}
 	now := term.Instant{At: 17 * sec, Slept: 7 * sec}
-	if action, _ := tm.Due(now); action != term.Lose || tm.Reason() != driver.Expired {
-		t.Errorf("got %v, reason %q, want lost, expired", action, tm.Reason())
+	if tm.Due(now) || tm.State() != term.Lost || tm.Reason() != driver.Expired {
+		t.Errorf("got %v, reason %q, want lost, expired", tm.State(), tm.Reason())
 	}
 }
 

@@ -67,7 +67,7 @@ type game struct {
 	sent  []term.Instant // of each request, in order
 	bound time.Duration  // the longest time that the store promised
 	end   time.Duration  // the last that End said
-	lost  bool           // Lose was told, or it was denied
+	lost  bool           // its time was over, or the store said no
 	over  bool           // lost or released
 }
 
@@ -109,7 +109,7 @@ func (g *game) event(ttl time.Duration, what int, much time.Duration) {
 			if !g.over {
 				g.lost, g.over = true, true
 			}
-			g.tm.Deny(driver.Stolen)
+			g.tm.Lose(driver.Stolen)
 		case much == 30:
 			alive := !g.over && g.tm.Left(g.now) > 0
 			released := g.over && !g.lost
@@ -127,20 +127,22 @@ func (g *game) event(ttl time.Duration, what int, much time.Duration) {
 // due does what the keeper does, and checks that it comes to an end.
 func (g *game) due() {
 	for range 2 {
-		switch action, next := g.tm.Due(g.now); action {
-		case term.Lose:
-			if g.over {
-				g.t.Error("loss told twice, or after the release")
-			}
+		switch due, next := g.tm.Due(g.now), g.tm.Next(); {
+		case !g.over && g.now.At >= g.tm.End():
 			g.lost, g.over = true, true
-		case term.Renew:
+			fallthrough
+		case g.over:
+			if due {
+				g.t.Error("a renewal is due after the end")
+			}
+		case due:
 			g.sent = append(g.sent, g.now)
 			if timeout := g.tm.Try(g.now); timeout <= 0 {
 				g.t.Errorf("patience of %v for a renewal", timeout)
 			}
 			continue // it must not be due again now
 		default:
-			if !g.over && next <= g.now.At {
+			if next <= g.now.At {
 				g.t.Errorf("due again at %v, now is %v", next, g.now.At)
 			}
 		}
@@ -182,7 +184,7 @@ func (g *game) ends() {
 		if g.due(); g.over {
 			break
 		}
-		_, g.now.At = g.tm.Due(g.now)
+		g.now.At = g.tm.Next()
 	}
 	if !g.over {
 		g.t.Error("the lease does not end")

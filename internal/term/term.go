@@ -51,16 +51,6 @@ const (
 	Released
 )
 
-// An Action is what is due.
-type Action int
-
-// The actions that Due asks for.
-const (
-	Nothing Action = iota
-	Renew          // call Try, send a renewal, and report what became of it
-	Lose           // the lease has ended: Reason says why
-)
-
 // A Term is one lease. The zero value is of no use; Start makes one.
 type Term struct {
 	cfg    Config
@@ -86,19 +76,13 @@ func Start(cfg Config, ttl time.Duration, sent, now Instant) (Term, bool) {
 	return t, now.At < t.End()
 }
 
-// Due returns what is to be done at now and, if that is nothing, when to ask
-// again. Lose is returned once; the term is lost from then on.
-func (t *Term) Due(now Instant) (Action, time.Duration) {
-	switch {
-	case t.state != Live:
-		return Nothing, 0
-	case now.At >= t.End():
-		t.lose(t.cause(now))
-		return Lose, 0
-	case t.cfg.RenewEvery >= 0 && now.At >= t.next:
-		return Renew, 0
+// Due reports whether a renewal is due at now: then call Try, send it, and report what
+// became of it. If the time of the lease is over, the term is lost from then on.
+func (t *Term) Due(now Instant) bool {
+	if now.At >= t.End() {
+		t.Lose(t.cause(now))
 	}
-	return Nothing, t.Next()
+	return t.state == Live && now.At >= t.Next()
 }
 
 // Next returns when to call Due.
@@ -142,10 +126,10 @@ func (t *Term) Failed(now Instant) {
 	t.next = min(t.next, now.At+min(t.ttl/6, t.ttl/40<<min(t.fails-1, 3)))
 }
 
-// Deny reports that the store says the claim is not granted.
-func (t *Term) Deny(reason string) {
+// Lose ends a live term for reason, one of those of driver.LostError.
+func (t *Term) Lose(reason string) {
 	if t.state == Live {
-		t.lose(reason)
+		t.state, t.reason = Lost, reason
 	}
 }
 
@@ -155,7 +139,6 @@ func (t *Term) Release(now Instant) bool {
 	t.Due(now)
 	if t.state == Live {
 		t.state = Released
-		return true
 	}
 	return t.state == Released
 }
@@ -237,10 +220,6 @@ func Drift(rate float64, ttl time.Duration) time.Duration {
 // TTL but no more than a second, and two round trips where those are longer.
 func (t *Term) margin() time.Duration {
 	return min(max(min(t.ttl/10, time.Second), 2*t.rtt), t.ttl/2)
-}
-
-func (t *Term) lose(reason string) {
-	t.state, t.reason = Lost, reason
 }
 
 // cause returns why the clock has ended the lease. It tells a machine that slept past the

@@ -113,14 +113,14 @@ func TestOutcomesOfARenewal(t *testing.T) {
 	}
 
 	denied := start(t, config, 10*sec, 0, 0)
-	denied.Deny(driver.Stolen)
+	denied.Lose(driver.Stolen)
 	if denied.State() != term.Lost || denied.Reason() != driver.Stolen || denied.Left(now) != 0 {
 		t.Errorf("denied: got state %v, reason %q, left %v, want lost at once", denied.State(), denied.Reason(), denied.Left(now))
 	}
 	if denied.Renewed(10*sec, sent, now, 0) {
 		t.Error("a renewal revived a denied lease")
 	}
-	denied.Deny(driver.Forced)
+	denied.Lose(driver.Forced)
 	if got := denied.Reason(); got != driver.Stolen {
 		t.Errorf("reason after a second denial: got %q, want the first", got)
 	}
@@ -147,7 +147,7 @@ func TestNothingRevivesALease(t *testing.T) {
 	if tm.Renewed(10*sec, at(sec), at(2*sec), 0) || tm.State() != term.Released {
 		t.Error("a renewal revived a released lease")
 	}
-	tm.Deny(driver.Stolen)
+	tm.Lose(driver.Stolen)
 	if tm.State() != term.Released {
 		t.Error("a released lease was lost")
 	}
@@ -183,18 +183,12 @@ func TestARenewalNeverShortensTheLease(t *testing.T) {
 func TestCadenceOfRetries(t *testing.T) {
 	tm := start(t, config, 10*sec, 0, 0)
 	var tries []time.Duration
-	for now := at(0); ; {
-		action, next := tm.Due(now)
-		if action == term.Lose {
-			break
-		}
-		if action == term.Renew {
+	for now := at(0); tm.State() == term.Live; now.At = tm.Next() {
+		if tm.Due(now) {
 			tries = append(tries, now.At)
 			tm.Try(now)
 			tm.Failed(now) // refused at once
-			next = tm.Next()
 		}
-		now.At = next
 	}
 	want := []time.Duration{3333333333, 3583333333, 4083333333, 5083333333, 6749999999, 8416666665}
 	if len(tries) != len(want) {

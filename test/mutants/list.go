@@ -69,16 +69,16 @@ local exclusive = cur`}},
 			"local exclusive = mine ~= nil\n"}},
 			redis("TestScripts")},
 		{"a renewal counts from its answer", "lease.go", []change{{
-			`k.settle(grant, err, sent)`,
-			`k.settle(grant, err, c.now())`}},
+			`k.term.Renewed(grant.TTL, sent, now, jitter)`,
+			`k.term.Renewed(grant.TTL, now, now, jitter)`}},
 			suite{".", "TestARenewalCountsFromItsRequest"}},
 		{"a lease is valid until a timer says that it is not", "lease.go", []change{{
 			"now := k.client.now()\n	k.look(now)",
 			"now := k.term.Sent()\n	k.look(now)"}},
 			suite{".", "TestALeaseDoesNotSurviveASuspension"}},
 		{"renewals for all servers wait in one line", "keeper.go", []change{{
-			"s := kp.servers[r.home]\n	if s == nil",
-			"r.home = \"\"\n	s := kp.servers[r.home]\n	if s == nil"}},
+			"kp.enqueue(k, k.Grant.Home)",
+			`kp.enqueue(k, "")`}},
 			suite{".", "TestADeadServerKeepsNoOtherWaiting"}},
 		{"a resumed lease has the TTL of its new client", "handle.go", []change{{
 			"same.opts.TTL, same.opts.MinHold = h.TTL,",

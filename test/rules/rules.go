@@ -190,7 +190,7 @@ func clockIsASeam(r *repository, report func(string, int, string)) {
 				return true
 			}
 			if x, ok := sel.X.(*ast.Ident); ok && x.Name == name {
-				report(f.path, f.line(sel), "time."+sel.Sel.Name+" bypasses the clock: only clock.go reads the time")
+				report(f.path, f.line(sel), "time."+sel.Sel.Name+" bypasses the clock: only a Clock reads the time")
 			}
 			return true
 		})
