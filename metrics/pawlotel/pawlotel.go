@@ -38,7 +38,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/measure"
+	"github.com/pawlock/pawl/metrics/internal/measure"
 )
 
 // Options configure [Telemetry]. A nil *Options means the defaults.
@@ -131,53 +131,29 @@ func (t *Telemetry) class(key string) attribute.KeyValue {
 // Observer returns the Observer for [pawl.Options]. If next is not nil, it also hears each
 // event.
 func (t *Telemetry) Observer(next *pawl.Observer) *pawl.Observer {
-	if next == nil {
-		next = new(pawl.Observer)
-	}
-	o := *next
-	o.Acquiring = func(ctx context.Context, key string) {
-		t.waiting.Add(ctx, 1, metric.WithAttributes(t.class(key)))
-		if next.Acquiring != nil {
-			next.Acquiring(ctx, key)
-		}
-	}
-	o.Acquired = func(ctx context.Context, lease *pawl.Lease, waited time.Duration, attempts int) {
-		t.acquired(ctx, lease, waited)
-		if next.Acquired != nil {
-			next.Acquired(ctx, lease, waited, attempts)
-		}
-	}
-	o.NotAcquired = func(ctx context.Context, key string, waited time.Duration, err error) {
-		t.attempted(ctx, key, waited, err)
-		if next.NotAcquired != nil {
-			next.NotAcquired(ctx, key, waited, err)
-		}
-	}
-	o.Renewed = func(lease *pawl.Lease, took, left time.Duration) {
-		t.margin.Record(context.Background(), left.Seconds(), metric.WithAttributes(t.class(lease.Key())))
-		if next.Renewed != nil {
-			next.Renewed(lease, took, left)
-		}
-	}
-	o.RenewFailed = func(lease *pawl.Lease, err error, left time.Duration) {
-		t.renewErrors.Add(context.Background(), 1, metric.WithAttributes(t.class(lease.Key())))
-		if next.RenewFailed != nil {
-			next.RenewFailed(lease, err, left)
-		}
-	}
-	o.Lost = func(lease *pawl.Lease, err *pawl.LostError) {
-		t.ended(lease, err)
-		if next.Lost != nil {
-			next.Lost(lease, err)
-		}
-	}
-	o.Released = func(lease *pawl.Lease, held time.Duration, err error) {
-		t.ended(lease, err)
-		if next.Released != nil {
-			next.Released(lease, held, err)
-		}
-	}
-	return &o
+	return measure.Join(pawl.Observer{
+		Acquiring: func(ctx context.Context, key string) {
+			t.waiting.Add(ctx, 1, metric.WithAttributes(t.class(key)))
+		},
+		Acquired: func(ctx context.Context, lease *pawl.Lease, waited time.Duration, attempts int) {
+			t.acquired(ctx, lease, waited)
+		},
+		NotAcquired: func(ctx context.Context, key string, waited time.Duration, err error) {
+			t.attempted(ctx, key, waited, err)
+		},
+		Renewed: func(lease *pawl.Lease, took, left time.Duration) {
+			t.margin.Record(context.Background(), left.Seconds(), metric.WithAttributes(t.class(lease.Key())))
+		},
+		RenewFailed: func(lease *pawl.Lease, err error, left time.Duration) {
+			t.renewErrors.Add(context.Background(), 1, metric.WithAttributes(t.class(lease.Key())))
+		},
+		Lost: func(lease *pawl.Lease, err *pawl.LostError) {
+			t.ended(lease, err)
+		},
+		Released: func(lease *pawl.Lease, held time.Duration, err error) {
+			t.ended(lease, err)
+		},
+	}, next)
 }
 
 // attempted records an attempt that has just ended with err, and returns its span.

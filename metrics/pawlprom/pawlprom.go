@@ -32,7 +32,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/measure"
+	"github.com/pawlock/pawl/metrics/internal/measure"
 )
 
 // Options configure [Metrics]. A nil *Options means the defaults.
@@ -149,56 +149,32 @@ func (m *Metrics) Backend(b driver.Backend) driver.Backend {
 // Observer returns the Observer for [pawl.Options]. If next is not nil, it also hears each
 // event.
 func (m *Metrics) Observer(next *pawl.Observer) *pawl.Observer {
-	if next == nil {
-		next = new(pawl.Observer)
-	}
-	o := *next
-	o.Acquiring = func(ctx context.Context, key string) {
-		m.waiting.WithLabelValues(m.class(key)).Inc()
-		if next.Acquiring != nil {
-			next.Acquiring(ctx, key)
-		}
-	}
-	o.Acquired = func(ctx context.Context, lease *pawl.Lease, waited time.Duration, attempts int) {
-		m.held.WithLabelValues(m.class(lease.Key())).Inc()
-		m.attempted(lease.Key(), waited, nil)
-		if next.Acquired != nil {
-			next.Acquired(ctx, lease, waited, attempts)
-		}
-	}
-	o.NotAcquired = func(ctx context.Context, key string, waited time.Duration, err error) {
-		m.attempted(key, waited, err)
-		if next.NotAcquired != nil {
-			next.NotAcquired(ctx, key, waited, err)
-		}
-	}
-	o.Renewed = func(lease *pawl.Lease, took, left time.Duration) {
-		m.renewed.WithLabelValues("renewed").Inc()
-		m.margin.WithLabelValues(m.class(lease.Key())).Observe(left.Seconds())
-		if next.Renewed != nil {
-			next.Renewed(lease, took, left)
-		}
-	}
-	o.RenewFailed = func(lease *pawl.Lease, err error, left time.Duration) {
-		m.renewed.WithLabelValues("error").Inc()
-		if next.RenewFailed != nil {
-			next.RenewFailed(lease, err, left)
-		}
-	}
-	o.Lost = func(lease *pawl.Lease, err *pawl.LostError) {
-		m.ended(lease.Key(), err)
-		if next.Lost != nil {
-			next.Lost(lease, err)
-		}
-	}
-	o.Released = func(lease *pawl.Lease, held time.Duration, err error) {
-		m.hold.WithLabelValues(m.class(lease.Key())).Observe(held.Seconds())
-		m.ended(lease.Key(), err)
-		if next.Released != nil {
-			next.Released(lease, held, err)
-		}
-	}
-	return &o
+	return measure.Join(pawl.Observer{
+		Acquiring: func(ctx context.Context, key string) {
+			m.waiting.WithLabelValues(m.class(key)).Inc()
+		},
+		Acquired: func(ctx context.Context, lease *pawl.Lease, waited time.Duration, attempts int) {
+			m.held.WithLabelValues(m.class(lease.Key())).Inc()
+			m.attempted(lease.Key(), waited, nil)
+		},
+		NotAcquired: func(ctx context.Context, key string, waited time.Duration, err error) {
+			m.attempted(key, waited, err)
+		},
+		Renewed: func(lease *pawl.Lease, took, left time.Duration) {
+			m.renewed.WithLabelValues("renewed").Inc()
+			m.margin.WithLabelValues(m.class(lease.Key())).Observe(left.Seconds())
+		},
+		RenewFailed: func(lease *pawl.Lease, err error, left time.Duration) {
+			m.renewed.WithLabelValues("error").Inc()
+		},
+		Lost: func(lease *pawl.Lease, err *pawl.LostError) {
+			m.ended(lease.Key(), err)
+		},
+		Released: func(lease *pawl.Lease, held time.Duration, err error) {
+			m.hold.WithLabelValues(m.class(lease.Key())).Observe(held.Seconds())
+			m.ended(lease.Key(), err)
+		},
+	}, next)
 }
 
 // attempted counts an attempt that ended with err.

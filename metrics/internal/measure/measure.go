@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
 )
 
@@ -86,6 +87,58 @@ func LostReason(err error) string {
 		return driver.Expired
 	}
 	return ""
+}
+
+// Join returns an Observer that tells first and then next, which may be nil. first has
+// functions for the seven events that are measured, and no others.
+func Join(first pawl.Observer, next *pawl.Observer) *pawl.Observer {
+	if next == nil {
+		return &first
+	}
+	o := *next
+	o.Acquiring = func(ctx context.Context, key string) {
+		first.Acquiring(ctx, key)
+		if next.Acquiring != nil {
+			next.Acquiring(ctx, key)
+		}
+	}
+	o.Acquired = func(ctx context.Context, lease *pawl.Lease, waited time.Duration, attempts int) {
+		first.Acquired(ctx, lease, waited, attempts)
+		if next.Acquired != nil {
+			next.Acquired(ctx, lease, waited, attempts)
+		}
+	}
+	o.NotAcquired = func(ctx context.Context, key string, waited time.Duration, err error) {
+		first.NotAcquired(ctx, key, waited, err)
+		if next.NotAcquired != nil {
+			next.NotAcquired(ctx, key, waited, err)
+		}
+	}
+	o.Renewed = func(lease *pawl.Lease, took, left time.Duration) {
+		first.Renewed(lease, took, left)
+		if next.Renewed != nil {
+			next.Renewed(lease, took, left)
+		}
+	}
+	o.RenewFailed = func(lease *pawl.Lease, err error, left time.Duration) {
+		first.RenewFailed(lease, err, left)
+		if next.RenewFailed != nil {
+			next.RenewFailed(lease, err, left)
+		}
+	}
+	o.Lost = func(lease *pawl.Lease, err *pawl.LostError) {
+		first.Lost(lease, err)
+		if next.Lost != nil {
+			next.Lost(lease, err)
+		}
+	}
+	o.Released = func(lease *pawl.Lease, held time.Duration, err error) {
+		first.Released(lease, held, err)
+		if next.Released != nil {
+			next.Released(lease, held, err)
+		}
+	}
+	return &o
 }
 
 // Backend returns b, and calls done after each request. served says whether the store did
