@@ -51,7 +51,7 @@ func TestGrantedAtTheInstantOfCancellation(t *testing.T) {
 }
 
 // An attempt that the store refuses because it came late says nothing about the
-// place in line that an attempt before it has taken, nor about who holds.
+// place in the queue that an attempt before it has taken, nor about who holds.
 func TestALateAttemptDoesNotHideThePlaceInLine(t *testing.T) {
 	for range 50 { // the deadlines of the attempt and of the wait are the same moment
 		synctest.Test(t, func(t *testing.T) {

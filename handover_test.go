@@ -391,12 +391,12 @@ func TestLongHoldSendsOneToTheStore(t *testing.T) {
 		}
 		time.Sleep(99 * time.Millisecond)
 		if got := waiting(); got != 0 {
-			t.Errorf("in line after 99ms: got %d, want none", got)
+			t.Errorf("in the queue after 99ms: got %d, want none", got)
 		}
 		time.Sleep(time.Millisecond)
 		synctest.Wait()
 		if got := waiting(); got != 1 {
-			t.Errorf("in line after 100ms: got %d, want 1", got)
+			t.Errorf("in the queue after 100ms: got %d, want 1", got)
 		}
 		alone := gather(t.Context(), other.Mutex("k"), 1)
 		if err := other.ForceRelease(t.Context(), "k", first.ID(), "test"); err != nil {

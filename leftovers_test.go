@@ -60,7 +60,7 @@ func slow(inner driver.Backend, seed uint64) *faulty {
 }
 
 // However an acquire is cut short, at any moment and with any answer lost, it
-// leaves no key, no place in line and, since the bubble ends, no goroutine.
+// leaves no key, no place in the queue and, since the bubble ends, no goroutine.
 // Cases B02, E01, E07, E08, T6b.
 func TestACancelledAcquireLeavesNothing(t *testing.T) {
 	if testing.Short() {

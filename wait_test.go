@@ -39,7 +39,7 @@ func TestAcquireWaitsItsFullTime(t *testing.T) {
 		wantOneError(t, err, "acquire")
 		synctest.Wait()
 		if st, err := waiter.Inspect(t.Context(), "k"); err != nil || st.Waiting != 0 {
-			t.Errorf("after the wait: got %d in line, %v, want none", st.Waiting, err)
+			t.Errorf("after the wait: got %d in the queue, %v, want none", st.Waiting, err)
 		}
 		lease.Release(t.Context())
 		synctest.Wait()
@@ -255,7 +255,7 @@ func TestTryAcquireMakesOneAttempt(t *testing.T) {
 			b.acquire = func(_ context.Context, c driver.Claim) (driver.Grant, error) {
 				attempts++
 				if c.Queue {
-					t.Error("TryAcquire asks for a place in line")
+					t.Error("TryAcquire asks for a place in the queue")
 				}
 				return driver.Grant{}, answer
 			}

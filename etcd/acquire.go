@@ -126,7 +126,7 @@ func (a *attempt) next(ctx context.Context, l *line) (driver.Grant, error) {
 	return a.take(ctx, l)
 }
 
-// take has a claim granted that is not in line, on the condition that nobody else
+// take has a claim granted that is not in the queue, on the condition that nobody else
 // came since the line was read. Those who were there never become more, and a crowd of
 // them that renews keeps nobody out.
 func (a *attempt) take(ctx context.Context, l *line) (driver.Grant, error) {
@@ -170,9 +170,9 @@ func (a *attempt) queue(ctx context.Context, l *line) (driver.Grant, error) {
 	return a.confirm(ctx, l, own)
 }
 
-// confirm has a claim granted that is in line and has room. Nobody can come in
+// confirm has a claim granted that is in the queue and has room. Nobody can come in
 // ahead of it, and those ahead all hold and never become more: the only condition
-// is that it is still in line itself.
+// is that it is still in the queue itself.
 func (a *attempt) confirm(ctx context.Context, l *line, own *entry) (driver.Grant, error) {
 	lease, ttl, err := a.grant(ctx, clientv3.NoLease, seconds(a.claim.TTL)) // not the old one: see Renew
 	if err != nil {
@@ -313,14 +313,14 @@ func (b *backend) replaced(ctx context.Context, own *entry, lease clientv3.Lease
 }
 
 // rewrite changes the record of an entry, and what lease it hangs on. Its token
-// and its place in line stay.
+// and its place in the queue stay.
 func (b *backend) rewrite(ctx context.Context, own *entry, rec record, lease clientv3.LeaseID) error {
 	rec.Token = own.token()
 	_, err := b.write(ctx, []clientv3.Cmp{unmodified(own)}, clientv3.OpPut(own.key, rec.encode(), clientv3.WithLease(lease)))
 	return err
 }
 
-// unmodified is true while e stands in line as it was read.
+// unmodified is true while e stands in the queue as it was read.
 func unmodified(e *entry) clientv3.Cmp {
 	return clientv3.Compare(clientv3.ModRevision(e.key), "=", e.mod)
 }

@@ -80,7 +80,7 @@ func TestAHeldLockSurvivesTheLossOfOneMember(t *testing.T) {
 						t.Errorf("token: got %d after %d", second.Token().Number, lease.Token().Number)
 					}
 				case <-time.After(patience):
-					t.Error("the next in line did not get the lock")
+					t.Error("the next in the queue did not get the lock")
 				}
 			})
 		}
@@ -184,7 +184,7 @@ func TestACutOffHolderIsToldBeforeTheNextIsGranted(t *testing.T) {
 					t.Errorf("token: got %d after %d", second.Token().Number, lease.Token().Number)
 				}
 			case <-time.After(patience):
-				t.Fatal("the next in line did not get the lock of a holder that is cut off")
+				t.Fatal("the next in the queue did not get the lock of a holder that is cut off")
 			}
 			for _, p := range proxies {
 				p.Heal()

@@ -84,7 +84,7 @@ func (l *line) setNotice(kvs []*mvccpb.KeyValue) {
 	}
 }
 
-// find returns the claim id, nil if it is not in line.
+// find returns the claim id, nil if it is not in the queue.
 func (l *line) find(id string) *entry {
 	if i := l.index(id); i >= 0 {
 		return &l.entries[i]

@@ -159,7 +159,7 @@ func TestAWaiterWhoseLeaseEndsGoesToTheEnd(t *testing.T) {
 	}
 	refused(t, b, first)
 	if second.Grant, err = b.Acquire(t.Context(), second); err != nil {
-		t.Errorf("Acquire of the next in line: %v", err)
+		t.Errorf("Acquire of the next in the queue: %v", err)
 	}
 }
 

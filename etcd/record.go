@@ -29,11 +29,11 @@ type record struct {
 	At       int64  `json:"at"`              // since when it is held or waits, in µs since 1970, on the clock of its client
 }
 
-// An entry is a claim that stands in line.
+// An entry is a claim that stands in the queue.
 type entry struct {
 	record
 	key     string
-	create  int64 // revision, and so the place in line
+	create  int64 // revision, and so the place in the queue
 	mod     int64 // revision
 	lease   clientv3.LeaseID
 	foreign bool // written by another program: an exclusive claim, its ID the end of its key

@@ -42,7 +42,7 @@ func (b *backend) Wait(ctx context.Context, c driver.Claim, _ *driver.HeldError)
 }
 
 // watch returns when something has happened to l that may give room to the entry
-// own, or to a claim that is not in line if own is negative.
+// own, or to a claim that is not in the queue if own is negative.
 func (b *backend) watch(ctx context.Context, l *line, own int) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // ends the watches

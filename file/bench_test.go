@@ -39,7 +39,7 @@ func BenchmarkFirstAcquireOfAKey(b *testing.B) {
 }
 
 // BenchmarkHandover measures from the start of a Release to the return of
-// the Wait of who is next in line.
+// the Wait of who is next in the queue.
 func BenchmarkHandover(b *testing.B) {
 	for _, unwatched := range []bool{false, true} {
 		b.Run(map[bool]string{false: "watched", true: "unwatched"}[unwatched], func(b *testing.B) {

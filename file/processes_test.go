@@ -56,7 +56,7 @@ func TestMain(m *testing.M) {
 	os.Exit(0)
 }
 
-// queueAsUser makes one attempt on the key name, and stays in line if it is held.
+// queueAsUser makes one attempt on the key name, and stays in the queue if it is held.
 func queueAsUser(b driver.Backend, _, name string) error {
 	c := mutex(name, driver.NewIdentity("user").Next())
 	c.TTL, c.Queue = time.Hour, true
@@ -140,7 +140,7 @@ func work(b driver.Backend, dir, name string) error {
 	return nil
 }
 
-// acquireInTurn waits in line for c, and returns when the request that was
+// acquireInTurn waits in the queue for c, and returns when the request that was
 // granted was sent.
 func acquireInTurn(b driver.Backend, c *driver.Claim) (sent time.Time, err error) {
 	for {
@@ -154,7 +154,7 @@ func acquireInTurn(b driver.Backend, c *driver.Claim) (sent time.Time, err error
 		if !errors.As(err, &held) {
 			return sent, err
 		}
-		ctx, cancel := context.WithTimeout(context.Background(), c.TTL/3) // to keep the place in line
+		ctx, cancel := context.WithTimeout(context.Background(), c.TTL/3) // to keep the place in the queue
 		err = b.Wait(ctx, *c, held)
 		cancel()
 		if err != nil && !errors.Is(err, context.DeadlineExceeded) {
@@ -320,7 +320,7 @@ func TestClaimOfAKilledHolderEndsWithItsTTL(t *testing.T) {
 	}
 }
 
-// stayInLine takes a place in line and keeps it for an hour.
+// stayInLine takes a place in the queue and keeps it for an hour.
 func stayInLine(b driver.Backend, dir, name string) error {
 	c := mutex("k", driver.NewIdentity(name).Next())
 	c.TTL, c.Queue = time.Hour, true
@@ -348,7 +348,7 @@ func TestKilledWaitersDelayNobody(t *testing.T) {
 	var waiters []*process
 	for i := range 3 {
 		p := start(t, dir, "waiter", fmt.Sprintf("w%d", i))
-		eventually(t, "in line", func() bool { return exists(filepath.Join(dir, "in-line-"+p.name)) })
+		eventually(t, "in the queue", func() bool { return exists(filepath.Join(dir, "in-line-"+p.name)) })
 		waiters = append(waiters, p)
 	}
 	last := mutex("k", "last")
@@ -361,7 +361,7 @@ func TestKilledWaitersDelayNobody(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err := b.Acquire(t.Context(), last)
-	wantErr(t, "while the first in line lives", err, driver.ErrHeld)
+	wantErr(t, "while the first in the queue lives", err, driver.ErrHeld)
 	for _, p := range waiters {
 		p.kill()
 	}

@@ -14,7 +14,7 @@ import (
 
 // Inspect implements driver.Backend. A claim holds if a majority of the nodes
 // has it, or may have: one that did not answer is counted for it. Nobody waits
-// in line.
+// in the queue.
 func (b *Backend) Inspect(ctx context.Context, key string, limit int) (driver.State, error) {
 	s, err := b.inspect(ctx, key)
 	if err != nil {

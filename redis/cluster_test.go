@@ -77,7 +77,7 @@ func TestAChannelThatMovesIsFollowed(t *testing.T) {
 		if got := s.wait(t, c, h); got != 0 {
 			t.Errorf("Wait at the new master: got %v, want 0", got)
 		}
-		time.Sleep(c.TTL + 11*time.Second) // its place in line has ended
+		time.Sleep(c.TTL + 11*time.Second) // its place in the queue has ended
 		for i, sub := range []*fakeSubscription{one, two} {
 			select {
 			case <-sub.closed:

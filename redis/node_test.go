@@ -133,7 +133,7 @@ type serverError string
 func (e serverError) Error() string { return string(e) }
 func (serverError) RedisError()     {}
 
-// held answers every acquire with no room, at a place in line. The holder is foreign if
+// held answers every acquire with no room, at a place in the queue. The holder is foreign if
 // value is not one of pawl.
 func held(value string, place int, left time.Duration) func(context.Context, string, []string, []any) (any, error) {
 	return func(context.Context, string, []string, []any) (any, error) {

@@ -59,7 +59,7 @@ type backend struct {
 	clocks     clocks
 	wakeup     *subscriber
 	waiting    atomic.Int64  // calls of Wait under way
-	waiters    atomic.Uint64 // that have waited in no line
+	waiters    atomic.Uint64 // that have waited in no queue
 	fast       fastPath
 }
 
@@ -326,7 +326,7 @@ func (b *backend) leave(ctx context.Context, c driver.Claim) (bool, error) {
 	}
 	lock := b.names.lock(c.Key)
 	args := []any{c.ID + ":" + strconv.FormatUint(c.Grant.Token, 10)}
-	if strings.Contains(c.ID, "~") { // others of a quorum wait in no line
+	if strings.Contains(c.ID, "~") { // others of a quorum wait in no queue
 		args = append(args, freeChannel+lock)
 	}
 	done, err := b.brief(ctx, b.node, leaveScript, keys{lock: lock, claims: claimsOf(lock)}, args...)

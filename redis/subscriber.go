@@ -47,7 +47,7 @@ type subscriber struct {
 // A latch keeps the last call for a claim until it waits.
 type latch struct {
 	calls   chan call // holds one
-	expires time.Time // when its place in line is gone
+	expires time.Time // when its place in the queue is gone
 	channel string
 	session *session
 }

@@ -15,7 +15,7 @@ func attempt(ids *driver.Identity) driver.Claim {
 	return driver.Claim{Key: "k", ID: ids.Next() + "~1", Weight: 1, Capacity: 1, TTL: time.Minute}
 }
 
-// refused makes an attempt that finds no room; it stays in no line.
+// refused makes an attempt that finds no room; it stays in no queue.
 func (s *stage) refused(t *testing.T, c driver.Claim) *driver.HeldError {
 	t.Helper()
 	h := s.acquire(t, c)

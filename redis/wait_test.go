@@ -146,7 +146,7 @@ func TestTheFirstWaitLastsUntilTheSubscriptionIsConfirmed(t *testing.T) {
 
 // A waiter sends one request to keep its place, however many other keys have a single
 // user.
-func TestWhoWaitsDoesNotTryTheShortWay(t *testing.T) {
+func TestAWaiterLeavesOutTheFastPath(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStage(t, 0)
 		c := waiter(s.ids)
@@ -165,7 +165,7 @@ func TestWhoWaitsDoesNotTryTheShortWay(t *testing.T) {
 			}
 			short = 0
 			if s.acquire(t, c); short != 0 {
-				t.Errorf("a claim in line asked %d times whether it is alone", short)
+				t.Errorf("a claim in the queue asked %d times whether it is alone", short)
 			}
 			s.acquire(t, waiter(s.ids)) // nor does one who comes right after
 			if short != 0 {
@@ -308,7 +308,7 @@ func TestTheConnectionEndsWhenNobodyWaits(t *testing.T) {
 			t.Error("the connection was closed while a claim waits")
 		default:
 		}
-		time.Sleep(c.TTL) // its place in line has ended
+		time.Sleep(c.TTL) // its place in the queue has ended
 		select {
 		case <-sub.closed:
 		default:

@@ -130,7 +130,7 @@ func (a *attempt) step(sync bool) (g driver.Grant, done bool, err error) {
 	return g, err == nil, err
 }
 
-// enter puts the claim in line, if it may hold at once or stays in line.
+// enter puts the claim in the queue, if it may hold at once or stays in the queue.
 func (a *attempt) enter(l *line) error {
 	switch {
 	case l.LastID == a.c.ID || l.forced(a.c.ID):
@@ -165,7 +165,7 @@ func (a *attempt) awaits(l *line, i int) bool {
 	return true
 }
 
-// refused says what is in the way of c, which stays in line or leaves no trace.
+// refused says what is in the way of c, which stays in the queue or leaves no trace.
 func (b *backend) refused(l *line, i int, c driver.Claim) error {
 	e := l.entries[i]
 	h := l.held(i)

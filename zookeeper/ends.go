@@ -62,7 +62,7 @@ func (b *backend) keep(path string, before *own, d data, st *zk.Stat) bool {
 	return true
 }
 
-// asks restarts the TTL of a place in line for which somebody asks just now, so that
+// asks restarts the TTL of a place in the queue for which somebody asks just now, so that
 // it does not end between two requests. It returns false if it has.
 func (b *backend) asks(path string) bool {
 	o := b.kept(path)

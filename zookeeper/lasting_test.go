@@ -163,7 +163,7 @@ func TestTheDeadEndWithTheirTTL(t *testing.T) { // M05, A08
 	dead, alive := newUser(t, proxy.Addr), newUser(t, server.Addr)
 	const ttl = 4 * time.Second
 	held := dead.take(dead.mutex("k", ttl))
-	dead.refuse(dead.mutex("k", ttl)) // and one in line, between the holder and the living
+	dead.refuse(dead.mutex("k", ttl)) // and one in the queue, between the holder and the living
 	waits := alive.mutex("k", ttl)
 	alive.refuse(waits)
 	sent := time.Now()
@@ -229,7 +229,7 @@ func TestTheSlowAreNotTakenForDead(t *testing.T) { // D14
 }
 
 // Another process renews, and asks in the place of a claim that waits: the claims
-// keep their order in line, go over to its session, and outlive the first one.
+// keep their order in the queue, go over to its session, and outlive the first one.
 // Case G11.
 func TestClaimsGoOverToTheProcessThatAsks(t *testing.T) {
 	server := testserver.StartZooKeeper(t, 1)[0]

@@ -34,7 +34,7 @@ type data struct {
 	Place    int64          `json:"place,omitempty"`  // the czxid of its first node, if it has moved
 }
 
-// An entry is a node in line.
+// An entry is a node in the queue.
 type entry struct {
 	data
 	name, path string
@@ -67,7 +67,7 @@ func (e *entry) asked(c driver.Claim) data {
 	return d
 }
 
-// place is where e stands in line. The sequence numbers tell the same, but for two
+// place is where e stands in the queue. The sequence numbers tell the same, but for two
 // claims of one number: a server's counter stays at its end when it gets there.
 func (e *entry) place() int64 {
 	if e.Place != 0 {
@@ -90,7 +90,7 @@ func (b *backend) look(key string, sync bool) (*line, error) {
 }
 
 // glance is look for those who want room: it doesn't read what this process has
-// written itself. With many of its goroutines in line that would take long.
+// written itself. With many of its goroutines in the queue that would take long.
 func (b *backend) glance(key string, sync bool) (*line, error) {
 	return b.lookAt(&line{key: key, dir: b.dir(key), trusting: true}, sync)
 }
@@ -113,7 +113,7 @@ func (b *backend) lookAt(l *line, sync bool) (*line, error) {
 }
 
 // lookFor reads of key's line the nodes of id alone, which tell themselves by their
-// names. With many in line it would take long to read them all.
+// names. With many in the queue it would take long to read them all.
 func (b *backend) lookFor(key, id string) (*line, error) {
 	if _, err := b.conn.Sync(b.o.Root); err != nil && !errors.Is(err, zk.ErrNoNode) {
 		return nil, err
@@ -227,7 +227,7 @@ func (l *line) room(i int, c driver.Claim) bool {
 }
 
 // passing returns the claim ahead of place i that has not confirmed and either
-// may, or will not stay in line: it is soon gone, or holds. Nil if there is none.
+// may, or will not stay in the queue: it is soon gone, or holds. Nil if there is none.
 func (l *line) passing(i int) *entry {
 	for j, e := range l.entries[:i] {
 		if e.Token == 0 {

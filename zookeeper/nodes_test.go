@@ -25,7 +25,7 @@ func nodes(t *testing.T, raw *zk.Conn, path string) []string {
 	return names
 }
 
-// Somebody deletes a holder's node: the next in line has the key, the holder is
+// Somebody deletes a holder's node: the next in the queue has the key, the holder is
 // told at its next renewal, and to force out what is gone changes nothing. Cases
 // A06, A07, O08.
 func TestANodeIsDeletedByHand(t *testing.T) {

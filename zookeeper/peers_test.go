@@ -167,7 +167,7 @@ func TestOthersShareTheLine(t *testing.T) {
 			// They wait, with one of ours behind them, and all are served in order. A
 			// claim that moves to another session keeps its place for them too.
 			theirs.send(t, "acquire %s 30000", path)
-			await(t, "they are in line", func() error {
+			await(t, "they are in the queue", func() error {
 				if st, err := ours.Inspect(ctx, key, 1); err != nil || st.Waiting != 1 {
 					return fmt.Errorf("%d wait, %v", st.Waiting, err)
 				}
@@ -187,7 +187,7 @@ func TestOthersShareTheLine(t *testing.T) {
 				t.Error(err)
 			}
 			if !theirs.answer(t) {
-				t.Fatal("they were next in line, and got nothing")
+				t.Fatal("they were next in the queue, and got nothing")
 			}
 			ours.refuse(behind)
 			theirs.release(t)

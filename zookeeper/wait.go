@@ -24,7 +24,7 @@ func (b *backend) Wait(ctx context.Context, c driver.Claim, _ *driver.HeldError)
 		}
 		i := l.find(c.ID)
 		if i < 0 && c.Queue {
-			return nil // no longer in line: ask again
+			return nil // no longer in the queue: ask again
 		}
 		ahead := l.entries
 		if i >= 0 {

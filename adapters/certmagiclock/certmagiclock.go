@@ -29,7 +29,7 @@ import (
 type Storage struct {
 	certmagic.Storage
 	client *pawl.Client
-	held   sync.Map // name of a lock → *hold
+	held   sync.Map // name of a lock → *entry
 }
 
 // certmagic asks for these by a type assertion.
@@ -44,17 +44,17 @@ func New(s certmagic.Storage, client *pawl.Client) *Storage {
 	return &Storage{Storage: s, client: client}
 }
 
-// A hold lasts from Lock to Unlock, even if the lock is lost in between. certmagic unlocks
+// An entry lasts from Lock to Unlock, even if the lock is lost in between. certmagic unlocks
 // by name. So until then no other goroutine here gets a lock of this name: the Unlock of
 // the first would release it.
-type hold struct {
+type entry struct {
 	lease atomic.Pointer[pawl.Lease]
 	over  chan struct{} // closed by Unlock
 }
 
 // Lock waits for the lock until ctx ends.
 func (s *Storage) Lock(ctx context.Context, name string) error {
-	h := &hold{over: make(chan struct{})}
+	h := &entry{over: make(chan struct{})}
 	for {
 		first, busy := s.held.LoadOrStore(name, h)
 		if !busy {
@@ -62,7 +62,7 @@ func (s *Storage) Lock(ctx context.Context, name string) error {
 			return s.begin(name, h, lease, err)
 		}
 		select {
-		case <-first.(*hold).over:
+		case <-first.(*entry).over:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
@@ -71,7 +71,7 @@ func (s *Storage) Lock(ctx context.Context, name string) error {
 
 // TryLock makes one attempt, and reports whether it got the lock.
 func (s *Storage) TryLock(ctx context.Context, name string) (bool, error) {
-	h := &hold{over: make(chan struct{})}
+	h := &entry{over: make(chan struct{})}
 	if _, busy := s.held.LoadOrStore(name, h); busy {
 		return false, nil
 	}
@@ -84,7 +84,7 @@ func (s *Storage) TryLock(ctx context.Context, name string) (bool, error) {
 }
 
 // begin notes that h has lease, or that it could not be acquired.
-func (s *Storage) begin(name string, h *hold, lease *pawl.Lease, err error) error {
+func (s *Storage) begin(name string, h *entry, lease *pawl.Lease, err error) error {
 	if err != nil {
 		s.held.Delete(name)
 		close(h.over)
@@ -100,8 +100,8 @@ func (s *Storage) Unlock(ctx context.Context, name string) error {
 	if !ok {
 		return notHeld(name)
 	}
-	defer close(h.(*hold).over)
-	if err := h.(*hold).lease.Load().Release(ctx); !errors.Is(err, pawl.ErrLost) {
+	defer close(h.(*entry).over)
+	if err := h.(*entry).lease.Load().Release(ctx); !errors.Is(err, pawl.ErrLost) {
 		return err
 	}
 	return nil
@@ -119,12 +119,12 @@ func (s *Storage) RenewLockLease(ctx context.Context, name string, _ time.Durati
 	switch {
 	case !ok:
 		return notHeld(name)
-	case h.(*hold).lease.Load().Valid():
+	case h.(*entry).lease.Load().Valid():
 		return nil
 	}
 	lease, err := s.mutex(name).Acquire(ctx)
 	if err == nil {
-		h.(*hold).lease.Store(lease)
+		h.(*entry).lease.Store(lease)
 	}
 	return err
 }

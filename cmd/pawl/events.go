@@ -26,7 +26,7 @@ type event struct {
 	Fence    uint64      `json:"fence,omitempty"`
 	HolderID string      `json:"holder_id,omitempty"`
 	Holder   *holderJSON `json:"held_by,omitempty"`          // waiting: who is in the way
-	Place    int         `json:"place,omitempty"`            // waiting: in line, 1 is the next
+	Place    int         `json:"place,omitempty"`            // waiting: in the queue, 1 is the next
 	Waited   *int64      `json:"waited_ms,omitempty"`        // acquired
 	EndsIn   *int64      `json:"lease_ends_in_ms,omitempty"` // acquired, renewed, renew_failed, suspended, resumed
 	PID      int         `json:"pid,omitempty"`              // started: of the command

@@ -356,7 +356,7 @@ func TestCommandThatIgnoresTermIsKilled(t *testing.T) {
 }
 
 // A waiter that is told to stop does not start its command, and leaves no place
-// in line.
+// in the queue.
 // Case U06.
 func TestStopSignalEndsTheWaiting(t *testing.T) {
 	t.Parallel()

@@ -46,7 +46,7 @@ func exclusion() []check {
 					all   sync.WaitGroup
 					wins  atomic.Int32
 					start = make(chan struct{})
-					won   = make(chan hold, clients)
+					won   = make(chan granted, clients)
 				)
 				for i := range clients {
 					p := []*process{s.a, s.b}[i%2]
@@ -110,7 +110,7 @@ func ownership() []check {
 		{"renew_by_another", func(s *stage) {
 			key := s.key("k")
 			a := s.a.take(s.a.mutex(key))
-			stranger := hold{Claim: s.b.mutex(key)}
+			stranger := granted{Claim: s.b.mutex(key)}
 			stranger.Grant.Token = a.Grant.Token
 			s.lost(s.b.renew(&stranger), "Renew with the holder's token and another ID")
 			s.a.stillHolds(&a)
@@ -208,7 +208,7 @@ func idempotence() []check {
 			s.lost(err, "Acquire with an ID that has expired")
 			s.b.empty(key)
 		}},
-		{"in_line", func(s *stage) { // G11
+		{"in_queue", func(s *stage) { // G11
 			s.needs(s.traits.Fair, "Fair")
 			key := s.key("k")
 			a := s.a.take(s.a.mutex(key))
@@ -216,10 +216,10 @@ func idempotence() []check {
 			s.b.refuse(first)
 			s.b.refuse(second)
 			if held := s.b.refuse(first); held.Place != 1 {
-				s.Errorf("place of the first in line, asking again: got %d, want 1", held.Place)
+				s.Errorf("place of the first in the queue, asking again: got %d, want 1", held.Place)
 			}
 			if st := s.a.inspect(key, 10); st.Waiting != 2 {
-				s.Errorf("two claims in line, one of them asked twice: got %d waiting, want 2", st.Waiting)
+				s.Errorf("two claims in the queue, one of them asked twice: got %d waiting, want 2", st.Waiting)
 			}
 			s.a.drop(a.Claim)
 		}},

@@ -109,7 +109,7 @@ func renewal() []check {
 		}},
 		{"never_grants", func(s *stage) {
 			key := s.key("unknown")
-			stranger := hold{Claim: s.a.mutex(key)}
+			stranger := granted{Claim: s.a.mutex(key)}
 			s.lost(s.a.renew(&stranger), "Renew of a claim that was never sent")
 			stranger.Grant.Token = 7
 			s.lost(s.a.renew(&stranger), "Renew with a token that was never granted")
@@ -118,12 +118,12 @@ func renewal() []check {
 
 			key = s.key("waiting")
 			a := s.a.take(s.a.mutex(key))
-			waiting := hold{Claim: queued(s.b.mutex(key))}
+			waiting := granted{Claim: queued(s.b.mutex(key))}
 			s.b.refuse(waiting.Claim)
 			s.lost(s.b.renew(&waiting), "Renew of a claim that waits")
 			s.a.stillHolds(&a)
 			s.a.drop(a.Claim)
-			s.lost(s.b.renew(&waiting), "Renew of the next in line")
+			s.lost(s.b.renew(&waiting), "Renew of the next in the queue")
 			s.b.take(waiting.Claim)
 		}},
 	}
@@ -132,7 +132,7 @@ func renewal() []check {
 // keep: a claim released with a Keep goes on without its holder, for so long.
 func keep() []check {
 	// kept releases h with a Keep, and says when, or false if h has ended.
-	kept := func(s *stage, h hold, keep time.Duration) (time.Time, bool) {
+	kept := func(s *stage, h granted, keep time.Duration) (time.Time, bool) {
 		h.Keep = keep
 		sent := time.Now()
 		if err := s.a.release(h.Claim); err != nil {
@@ -177,7 +177,7 @@ func keep() []check {
 			b := w.by(s.soon().Add(s.ttl))
 			s.notBefore(b.answered, sent.Add(s.ttl), s.ttl, "grant to a waiter while the claim ahead was kept")
 		}},
-		{"not_in_line", func(s *stage) {
+		{"not_in_queue", func(s *stage) {
 			key := s.key("k")
 			a := s.a.take(s.a.mutex(key))
 			waiting := queued(s.b.mutex(key))

@@ -17,14 +17,14 @@ func fairness() []check {
 	}
 	return []check{
 		{"in_order", fair(func(s *stage) { s.inTurn(inOrder) })},
-		{"place_in_line", fair(func(s *stage) {
+		{"place_in_queue", fair(func(s *stage) {
 			key := s.key("k")
 			s.a.take(s.a.mutex(key))
 			line := []driver.Claim{queued(s.b.mutex(key)), queued(s.a.mutex(key)), queued(s.b.reader(key))}
 			for range 2 { // asking again changes nothing
 				for i, c := range line {
 					if held := s.b.refuse(c); held.Place != i+1 {
-						s.Errorf("place of number %d in line: got %d", i+1, held.Place)
+						s.Errorf("place of number %d in the queue: got %d", i+1, held.Place)
 					}
 				}
 			}
@@ -56,14 +56,14 @@ func fairness() []check {
 			s.a.refuse(dead)
 			for deadline := s.soon().Add(s.ttl); s.b.inspect(key, 10).Waiting > 0; s.store.Sleep(s.ttl / 20) {
 				if time.Now().After(deadline) {
-					s.Fatalf("a claim that waits and does not ask again is still in line, its TTL of %v long over", s.ttl)
+					s.Fatalf("a claim that waits and does not ask again is still in the queue, its TTL of %v long over", s.ttl)
 				}
 			}
 		})},
 	}
 }
 
-// turn is how long the next in line may take to answer when there is room. A
+// turn is how long the next in the queue may take to answer when there is room. A
 // store may pass one that takes longer than a second.
 const turn = 400 * time.Millisecond
 
@@ -108,7 +108,7 @@ func inOrder(s *stage, key string) error {
 		}
 		h, err := s.b.try(c)
 		if err != nil {
-			return fmt.Errorf("number %d in line, with nobody ahead: %w", i+1, err)
+			return fmt.Errorf("number %d in the queue, with nobody ahead: %w", i+1, err)
 		}
 		s.b.drop(h.Claim)
 	}
@@ -132,11 +132,11 @@ func writerFirst(s *stage, key string) error {
 	}
 	held, err := s.b.try(w)
 	if err != nil {
-		return fmt.Errorf("writer, the next in line: %w", err)
+		return fmt.Errorf("writer, the next in the queue: %w", err)
 	}
 	s.b.drop(held.Claim)
 	if _, err := s.a.try(late); err != nil {
-		return fmt.Errorf("reader, the next in line: %w", err)
+		return fmt.Errorf("reader, the next in the queue: %w", err)
 	}
 	return nil
 }
@@ -152,7 +152,7 @@ func largeFirst(s *stage, key string) error {
 	}
 	s.a.drop(h.Claim)
 	if _, err := s.b.try(large); err != nil {
-		return fmt.Errorf("large share, the next in line: %w", err)
+		return fmt.Errorf("large share, the next in the queue: %w", err)
 	}
 	if _, err := s.a.try(s.a.claim(key, 1, 3)); err != nil {
 		return fmt.Errorf("small share, with nobody ahead: %w", err)

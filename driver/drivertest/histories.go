@@ -120,7 +120,7 @@ func (c *client) once(claim driver.Claim) {
 }
 
 // let releases h. It may have ended before.
-func (c *client) let(h hold) {
+func (c *client) let(h granted) {
 	due := h.until()
 	if err := c.release(h.Claim); err != nil && (!errors.Is(err, driver.ErrLost) || time.Now().Before(due)) {
 		c.stage.Errorf("Release in time: got %v, want nil", err)
@@ -128,7 +128,7 @@ func (c *client) let(h hold) {
 }
 
 // await waits for a grant, and sometimes loses patience: then it withdraws.
-func (c *client) await(claim driver.Claim) (hold, bool) {
+func (c *client) await(claim driver.Claim) (granted, bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), c.within(1.5))
 	defer cancel()
 	for {
@@ -139,17 +139,17 @@ func (c *client) await(claim driver.Claim) (hold, bool) {
 		var held *driver.HeldError
 		if !errors.As(err, &held) {
 			c.stage.Errorf("Acquire: got %v, want a grant or a *HeldError", err)
-			return hold{}, false
+			return granted{}, false
 		}
 		c.Wait(ctx, claim, held)
 		if ctx.Err() != nil {
 			if c.rand.IntN(8) == 0 {
-				return hold{}, false // it crashes, and its place in line is left to end
+				return granted{}, false // it crashes, and its place in the queue is left to end
 			}
 			if err := c.release(claim); err != nil {
 				c.stage.Errorf("Release of a claim that waits: got %v, want nil", err)
 			}
-			return hold{}, false
+			return granted{}, false
 		}
 		c.stage.store.Sleep(time.Millisecond) // if Wait is always early
 	}
@@ -157,7 +157,7 @@ func (c *client) await(claim driver.Claim) (hold, bool) {
 
 // use writes to the guarded resource. An exclusive holder whose validity goes
 // on is never rejected.
-func (c *client) use(h hold) {
+func (c *client) use(h granted) {
 	ok := c.guard.Write(h.Key, h.Grant.Token)
 	if !ok && h.Exclusive() && time.Now().Before(h.until()) && c.stage.traits.Fencing {
 		c.stage.Errorf("a write with the token %d was rejected while its claim was valid", h.Grant.Token)

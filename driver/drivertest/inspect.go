@@ -160,7 +160,7 @@ func revocation() []check {
 	notice := func(force bool) driver.Notice {
 		return driver.Notice{Force: force, By: "ops@example", Why: "maintenance: 50% off {now}\n"}
 	}
-	kinds := func(s *stage, f func(key string, a hold)) {
+	kinds := func(s *stage, f func(key string, a granted)) {
 		f(s.key("mutex"), s.a.take(s.a.mutex(s.key("mutex"))))
 		r, err := s.a.try(s.a.reader(s.key("reader")))
 		switch {
@@ -172,7 +172,7 @@ func revocation() []check {
 	}
 	return []check{
 		{"asked", func(s *stage) {
-			kinds(s, func(key string, a hold) {
+			kinds(s, func(key string, a granted) {
 				if a.Grant.Notice != nil {
 					s.Errorf("notice in a new grant: got %+v, want none", a.Grant.Notice)
 				}
@@ -191,7 +191,7 @@ func revocation() []check {
 			})
 		}},
 		{"forced", func(s *stage) { // P04, S01
-			kinds(s, func(key string, a hold) {
+			kinds(s, func(key string, a granted) {
 				if err := s.b.revoke(key, a.Grant.Holder, notice(true)); err != nil {
 					s.Fatalf("Revoke: %v", err)
 				}

@@ -38,7 +38,7 @@ func anyKey() []check {
 			if slices.Sort(keys); len(slices.Compact(slices.Clone(keys))) != len(keys) {
 				s.Fatal("two of the keys are the same")
 			}
-			held := make(map[string]hold)
+			held := make(map[string]granted)
 			for _, key := range keys {
 				held[key] = s.a.take(s.a.mutex(key))
 			}

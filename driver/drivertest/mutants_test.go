@@ -90,7 +90,7 @@ func mutants() []mutant {
 				*g, *err = c.Grant, nil
 			}
 		})},
-		{name: "renew grants the next in line", killers: []string{"Renewal"}, flaws: on("renew", func(l *line, c *claim, now *driver.Instant, do act) {
+		{name: "renew grants the next in the queue", killers: []string{"Renewal"}, flaws: on("renew", func(l *line, c *claim, now *driver.Instant, do act) {
 			if e := entry(l, c.ID); e != nil && !e.Held {
 				e.Held = true
 			}
@@ -143,7 +143,7 @@ func mutants() []mutant {
 			}
 			do()
 		})},
-		{name: "a request in line twice stands there twice", killers: []string{"Idempotence"}, flaws: on("acquire", func(l *line, c *claim, now *driver.Instant, do act) {
+		{name: "a request in the queue twice stands there twice", killers: []string{"Idempotence"}, flaws: on("acquire", func(l *line, c *claim, now *driver.Instant, do act) {
 			if e := entry(l, c.ID); e != nil && !e.Held {
 				twin := *e
 				twin.Claim.ID += "1"
@@ -209,7 +209,7 @@ func mutants() []mutant {
 			}
 			do()
 		})},
-		{name: "keep holds a place in line", killers: []string{"Keep"}, flaws: on("release", func(l *line, c *claim, _ *driver.Instant, do act) {
+		{name: "keep holds a place in the queue", killers: []string{"Keep"}, flaws: on("release", func(l *line, c *claim, _ *driver.Instant, do act) {
 			if e := entry(l, c.ID); e != nil && !e.Held && c.Keep > 0 {
 				e.Expires = math.MaxInt64
 				return
@@ -303,11 +303,11 @@ func mutants() []mutant {
 		})},
 
 		// The line.
-		{name: "a refused claim stays in line", killers: []string{"Withdrawal"}, flaws: on("acquire", func(l *line, c *claim, _ *driver.Instant, do act) {
+		{name: "a refused claim stays in the queue", killers: []string{"Withdrawal"}, flaws: on("acquire", func(l *line, c *claim, _ *driver.Instant, do act) {
 			c.Queue = true
 			do()
 		})},
-		{name: "a withdrawn claim stays in line", killers: []string{"Withdrawal", "Wakeup"}, flaws: on("release", func(l *line, c *claim, _ *driver.Instant, do act) {
+		{name: "a withdrawn claim stays in the queue", killers: []string{"Withdrawal", "Wakeup"}, flaws: on("release", func(l *line, c *claim, _ *driver.Instant, do act) {
 			if e := entry(l, c.ID); e != nil && !e.Held {
 				return
 			}
@@ -394,7 +394,7 @@ func mutants() []mutant {
 				entry(l, c.ID).Claim.Grant.Token = first
 			}
 		})},
-		{name: "a token for a place in line", killers: []string{"Fencing"}, flaws: flaws{around: func(op string, l *line, c *claim, now *driver.Instant, do func() (*driver.Grant, *error)) {
+		{name: "a token for a place in the queue", killers: []string{"Fencing"}, flaws: flaws{around: func(op string, l *line, c *claim, now *driver.Instant, do func() (*driver.Grant, *error)) {
 			// Last is shown as it will be, not as it is.
 			do()
 			if op == "acquire" && !holds(l, c.ID) {

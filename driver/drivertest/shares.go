@@ -99,7 +99,7 @@ func counting() []check {
 		{"no_more_than_the_capacity", func(s *stage) { // C08
 			s.needs(s.traits.Counting, "Counting")
 			key := s.key("k")
-			var held []hold
+			var held []granted
 			for i := range 3 {
 				p := []*process{s.a, s.b}[i%2]
 				held = append(held, p.take(p.claim(key, 1, 3)))

@@ -37,8 +37,8 @@ type process struct {
 	close func() error // Close, the first time
 }
 
-// A hold is a claim that was granted, and when.
-type hold struct {
+// A granted claim has the times of its last request and answer.
+type granted struct {
 	driver.Claim
 	sent     time.Time // the last request that restarted its TTL
 	answered time.Time // and the answer
@@ -96,17 +96,17 @@ func lasting(ttl time.Duration, c driver.Claim) driver.Claim {
 	return c
 }
 
-// queued returns c as a claim that stays in line.
+// queued returns c as a claim that stays in the queue.
 func queued(c driver.Claim) driver.Claim {
 	c.Queue = true
 	return c
 }
 
 // try makes one attempt.
-func (p *process) try(c driver.Claim) (hold, error) {
+func (p *process) try(c driver.Claim) (granted, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	h := hold{Claim: c, sent: time.Now()}
+	h := granted{Claim: c, sent: time.Now()}
 	g, err := p.Acquire(ctx, c)
 	h.Grant, h.answered = g, time.Now()
 	return h, err
@@ -114,7 +114,7 @@ func (p *process) try(c driver.Claim) (hold, error) {
 
 // take makes one attempt, which must succeed. A share that the backend does
 // not keep skips the check.
-func (p *process) take(c driver.Claim) hold {
+func (p *process) take(c driver.Claim) granted {
 	s := p.stage
 	s.Helper()
 	h, err := p.try(c)
@@ -130,7 +130,7 @@ func (p *process) take(c driver.Claim) hold {
 
 // takeBy attempts again and again, without Wait, until c is granted, which has
 // to be by the deadline.
-func (p *process) takeBy(deadline time.Time, c driver.Claim) hold {
+func (p *process) takeBy(deadline time.Time, c driver.Claim) granted {
 	s := p.stage
 	s.Helper()
 	for {
@@ -149,7 +149,7 @@ func (p *process) takeBy(deadline time.Time, c driver.Claim) hold {
 }
 
 // sound checks what every grant has to say.
-func (s *stage) sound(h hold) {
+func (s *stage) sound(h granted) {
 	s.Helper()
 	g := h.Grant
 	if g.TTL < h.TTL || g.Holder == "" || g.Block < 1 || g.Block > max(1, h.Block) || s.traits.Fencing && g.Token == 0 || g.Token > driver.MaxToken {
@@ -170,7 +170,7 @@ func (p *process) refuse(c driver.Claim) *driver.HeldError {
 }
 
 // renew restarts the TTL of h, and returns the backend's error.
-func (p *process) renew(h *hold) error {
+func (p *process) renew(h *granted) error {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	sent := time.Now()
@@ -182,7 +182,7 @@ func (p *process) renew(h *hold) error {
 }
 
 // stillHolds checks by a renewal that h goes on.
-func (p *process) stillHolds(h *hold) {
+func (p *process) stillHolds(h *granted) {
 	p.stage.Helper()
 	if err := p.renew(h); err != nil {
 		p.stage.Fatalf("Renew of the holder of %q: got %v, want a grant", h.Key, err)
@@ -253,11 +253,11 @@ func (s *stage) lost(err error, what string) *driver.LostError {
 }
 
 // until is when h may end: its TTL after the request was sent.
-func (h hold) until() time.Time { return h.sent.Add(h.Grant.TTL) }
+func (h granted) until() time.Time { return h.sent.Add(h.Grant.TTL) }
 
 // gone is when h must have ended: its TTL after the answer, and what the store
 // may take to notice.
-func (s *stage) gone(h hold) time.Time { return h.answered.Add(h.Grant.TTL + s.prompt) }
+func (s *stage) gone(h granted) time.Time { return h.answered.Add(h.Grant.TTL + s.prompt) }
 
 // notBefore checks that an event, which the test learned at got, did not happen before
 // want. It allows for the difference that the clocks of the test and of the store may

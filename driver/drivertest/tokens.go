@@ -111,7 +111,7 @@ func fencing() []check {
 }
 
 // rises checks that h's token is above *last, and raises that.
-func (s *stage) rises(last *uint64, h hold, when string) {
+func (s *stage) rises(last *uint64, h granted, when string) {
 	s.Helper()
 	if h.Grant.Token <= *last {
 		s.Errorf("token granted %s: got %d, want more than %d", when, h.Grant.Token, *last)
@@ -245,11 +245,11 @@ func blocks() []check {
 		})},
 		{"of_shares", fenced(func(s *stage) {
 			key := s.key("k")
-			var holds []hold
+			var holds []granted
 			for range 4 {
 				holds = append(holds, s.a.take(of(8, s.a.reader(key))))
 			}
-			slices.SortFunc(holds, func(x, y hold) int { return int(int64(x.Grant.Token) - int64(y.Grant.Token)) })
+			slices.SortFunc(holds, func(x, y granted) int { return int(int64(x.Grant.Token) - int64(y.Grant.Token)) })
 			for i, h := range holds[1:] {
 				if before := holds[i].Grant; h.Grant.Token < before.Token+uint64(before.Block) {
 					s.Errorf("blocks of two readers: got %d+%d and %d+%d, which overlap", before.Token, before.Block, h.Grant.Token, h.Grant.Block)

@@ -13,7 +13,7 @@ import (
 type waiter struct {
 	stage  *stage
 	claim  driver.Claim
-	served chan hold
+	served chan granted
 }
 
 // wait starts a waiter, and returns when it is likely to be asleep.
@@ -49,7 +49,7 @@ func (p *process) refusedUntil(end time.Time, c driver.Claim) (*driver.HeldError
 // follow starts a waiter for c, which was refused with held.
 func (p *process) follow(c driver.Claim, held *driver.HeldError) *waiter {
 	s := p.stage
-	w := &waiter{stage: s, claim: c, served: make(chan hold, 1)}
+	w := &waiter{stage: s, claim: c, served: make(chan granted, 1)}
 	ctx, cancel := context.WithCancel(context.Background())
 	var done sync.WaitGroup
 	done.Go(func() {
@@ -66,12 +66,12 @@ func (p *process) follow(c driver.Claim, held *driver.HeldError) *waiter {
 }
 
 // waitAndTry is the loop of the core: wait, attempt, until there is a grant.
-func (p *process) waitAndTry(ctx context.Context, c driver.Claim, held *driver.HeldError) (hold, bool) {
+func (p *process) waitAndTry(ctx context.Context, c driver.Claim, held *driver.HeldError) (granted, bool) {
 	const many = 2000 // attempts that got nothing: Wait does not wait
 	for range many {
 		p.Wait(ctx, c, held)
 		if ctx.Err() != nil {
-			return hold{}, false
+			return granted{}, false
 		}
 		h, err := p.try(c)
 		if err == nil {
@@ -79,15 +79,15 @@ func (p *process) waitAndTry(ctx context.Context, c driver.Claim, held *driver.H
 		}
 		if !errors.As(err, &held) {
 			p.stage.Errorf("Acquire of %q after Wait: got %v, want a grant or a *HeldError", c.Key, err)
-			return hold{}, false
+			return granted{}, false
 		}
 	}
 	p.stage.Errorf("Wait for %q returned %d times while there was no room", c.Key, many)
-	return hold{}, false
+	return granted{}, false
 }
 
 // by returns the waiter's hold, which must come by the deadline.
-func (w *waiter) by(deadline time.Time) hold {
+func (w *waiter) by(deadline time.Time) granted {
 	w.stage.Helper()
 	timer := time.NewTimer(time.Until(deadline))
 	defer timer.Stop()
@@ -99,7 +99,7 @@ func (w *waiter) by(deadline time.Time) hold {
 		return h
 	case <-timer.C:
 		w.stage.Fatalf("a waiter for %q, %d of %d, was not served in time", w.claim.Key, w.claim.Weight, w.claim.Capacity)
-		return hold{}
+		return granted{}
 	}
 }
 

@@ -11,7 +11,7 @@ import (
 
 // wakeup: whoever waits learns of room at once, however it came.
 func wakeup() []check {
-	// Both claims that stay in line and those that only wait are served.
+	// Both claims that stay in the queue and those that only wait are served.
 	both := func(f func(s *stage, key string, want func(driver.Claim) driver.Claim)) func(*stage) {
 		return func(s *stage) {
 			f(s, s.key("queued"), queued)

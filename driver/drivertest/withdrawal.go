@@ -28,7 +28,7 @@ func withdrawal() []check {
 			s.a.empty(key)
 			s.a.take(s.a.mutex(key))
 		}},
-		{"in_line", func(s *stage) { // E01
+		{"in_queue", func(s *stage) { // E01
 			key := s.key("k")
 			a := s.a.take(s.a.mutex(key))
 			first, second := queued(s.b.mutex(key)), queued(s.b.mutex(key))
@@ -41,7 +41,7 @@ func withdrawal() []check {
 			s.a.empty(key)
 			s.a.take(s.a.mutex(key))
 		}},
-		{"no_longer_in_line", func(s *stage) {
+		{"no_longer_in_queue", func(s *stage) {
 			s.needs(s.traits.Fair, "Fair")
 			key := s.key("k")
 			a := s.a.take(s.a.mutex(key))
@@ -50,7 +50,7 @@ func withdrawal() []check {
 			c.Queue = false
 			s.b.refuse(c) // asked for the last time, it leaves
 			if st := s.a.inspect(key, 10); st.Waiting != 0 {
-				s.Errorf("a claim in line asks again without Queue: got %d waiting, want 0", st.Waiting)
+				s.Errorf("a claim in the queue asks again without Queue: got %d waiting, want 0", st.Waiting)
 			}
 			s.a.drop(a.Claim)
 			s.a.take(s.a.mutex(key))

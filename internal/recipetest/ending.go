@@ -207,7 +207,7 @@ func once() []check {
 			if !ran || err != nil {
 				s.Fatalf("the first: got %v, %v, want a run", ran, err)
 			}
-			s.release(s.acquire(s.b.Once(s.key("k"), period).Lock())) // which waits in no line
+			s.release(s.acquire(s.b.Once(s.key("k"), period).Lock())) // which waits in no queue
 			s.notBefore(time.Now(), began, period, "the next")
 		}},
 		{"a_crash_uses_it_up", func(s *stage) {

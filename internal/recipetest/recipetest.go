@@ -246,13 +246,13 @@ func (s *stage) empty(key string) {
 	})
 }
 
-// waiting returns once n claims wait for key, where the store has them in line.
+// waiting returns once n claims wait for key, where the store has them in the queue.
 func (s *stage) waiting(key string, n int) {
 	s.Helper()
 	if !s.traits.Fair {
 		return
 	}
-	s.eventually(fmt.Sprintf("%d claims in line", n), func() bool {
+	s.eventually(fmt.Sprintf("%d claims in the queue", n), func() bool {
 		st, err := s.a.Inspect(s.ctx, key)
 		return err == nil && st.Waiting == n
 	})

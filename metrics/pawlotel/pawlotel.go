@@ -56,7 +56,7 @@ type Options struct {
 // for concurrent use.
 type Telemetry struct {
 	classes *measure.Classes
-	holds   sync.Map // *pawl.Lease → hold: those that have not ended
+	holds   sync.Map // *pawl.Lease → openSpan: those that have not ended
 	tracer  trace.Tracer
 
 	acquire, hold, margin, store metric.Float64Histogram
@@ -64,8 +64,8 @@ type Telemetry struct {
 	renewErrors                  metric.Int64Counter
 }
 
-// A hold is the time of a lease.
-type hold struct {
+// An openSpan is the span of a lease that has not ended.
+type openSpan struct {
 	span  trace.Span
 	began time.Time
 }
@@ -180,7 +180,7 @@ func (t *Telemetry) acquired(ctx context.Context, lease *pawl.Lease, waited time
 	acquire := t.attempted(ctx, lease.Key(), waited, nil)
 	_, span := t.tracer.Start(ctx, "lock hold", trace.WithLinks(trace.Link{SpanContext: acquire}), trace.WithAttributes(
 		attribute.String("pawl.lock.key", lease.Key()), attribute.Int64("pawl.lock.token", int64(lease.Token().Number))))
-	t.holds.Store(lease, hold{span, time.Now()})
+	t.holds.Store(lease, openSpan{span, time.Now()})
 	t.held.Add(ctx, 1, metric.WithAttributes(t.class(lease.Key())))
 }
 
@@ -191,7 +191,7 @@ func (t *Telemetry) ended(lease *pawl.Lease, err error) {
 	if !ok {
 		return
 	}
-	h, ctx, class := v.(hold), context.Background(), t.class(lease.Key())
+	h, ctx, class := v.(openSpan), context.Background(), t.class(lease.Key())
 	attributes := []attribute.KeyValue{class}
 	if reason := measure.LostReason(err); reason != "" {
 		attributes = append(attributes, errorType(reason))

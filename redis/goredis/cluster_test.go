@@ -41,7 +41,7 @@ type answer struct {
 	at    time.Time
 }
 
-// wait has claim wait in line, as the core would, and is not deterred by errors.
+// wait has claim wait in the queue, as the core would, and is not deterred by errors.
 func (c *client) wait(t testing.TB, claim driver.Claim) <-chan answer {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	t.Cleanup(cancel)

@@ -69,7 +69,7 @@ func TestABrokenSubscriptionLosesNoCall(t *testing.T) {
 		if err := <-granted; err != nil {
 			t.Fatal(err)
 		}
-		if took := time.Since(began); took > patience/2 { // its place in line lasts a minute
+		if took := time.Since(began); took > patience/2 { // its place in the queue lasts a minute
 			t.Errorf("the waiter was granted %v after the release, want soon", took)
 		}
 		waiter.release(t, claim)

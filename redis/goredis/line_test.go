@@ -54,7 +54,7 @@ func TestWaitersThatGaveUpHoldUpNobody(t *testing.T) {
 			t.Logf("Close: %v", err) // it goes on
 		}
 	}
-	await(t, "nobody is in line", func() bool { // long before their places end by themselves
+	await(t, "nobody is in the queue", func() bool { // long before their places end by themselves
 		st, err := holder.Inspect(t.Context(), "k", 10)
 		return err == nil && st.Waiting == 0
 	})
@@ -63,7 +63,7 @@ func TestWaitersThatGaveUpHoldUpNobody(t *testing.T) {
 }
 
 // Two processes take a lock again and again, and each holds it until the other is
-// in line: they take turns.
+// in the queue: they take turns.
 // Case E10.
 func TestTwoProcessesTakeTurns(t *testing.T) {
 	t.Parallel()

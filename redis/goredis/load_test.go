@@ -234,7 +234,7 @@ func TestACallCostsTheSameWithTenAndTenThousandWaiting(t *testing.T) {
 			last := claim(true)
 			call("acquire, joining the line", acquire(&last))
 			call("acquire, waiting on", acquire(&last))
-			call("release of the last in line", func() error { return c.Release(t.Context(), last) })
+			call("release of the last in the queue", func() error { return c.Release(t.Context(), last) })
 			call("renew", func() error { _, err := c.Renew(t.Context(), held); return err })
 			call("inspect", func() error { _, err := c.Inspect(t.Context(), key, 1); return err })
 		}

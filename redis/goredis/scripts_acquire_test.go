@@ -231,21 +231,21 @@ func lineTests() []scriptTest {
 	free := slices.Clip(append(waiting[1:len(waiting):len(waiting)], "DEL lock"))
 	return []scriptTest{
 		{
-			name: "acquire in line", before: waiting,
+			name: "acquire in the queue", before: waiting,
 			call: "acquire me 10000 1 1 0 1 1 0 ch.me m",
 			want: "[0 US+0 2 5000 7 1 it:7 ]",
 			after: []string{"lock: it:7, 5000", "line: you=US-2 me=US+0, 11000",
 				"claims: me=(w 1 1 MS+10 10000 0 0 ch.me m) you=(w 1 1 MS+8 8000 0 0 ch.you y), 11000", "fence: 7::it, 50000"},
 		},
 		{
-			name: "acquire in line behind one that came later", before: append(waiting[:len(waiting):len(waiting)], "ZADD line US+50 you"), // E05
+			name: "acquire in the queue behind one that came later", before: append(waiting[:len(waiting):len(waiting)], "ZADD line US+50 you"), // E05
 			call: "acquire me 5000 1 1 0 1 1 0 ch.me m",
 			want: "[0 US+0 2 5000 7 1 it:7 ]",
 			after: []string{"lock: it:7, 5000", "line: you=US+50 me=US+50, 9000",
 				"claims: me=(w 1 1 MS+5 5000 0 0 ch.me m) you=(w 1 1 MS+8 8000 0 0 ch.you y), 9000", "fence: 7::it, 50000"},
 		},
 		{
-			name: "acquire in line again", before: waiting,
+			name: "acquire in the queue again", before: waiting,
 			call: "acquire you 10000 1 1 0 1 1 0 ch.you y",
 			want: "[0 US+0 1 5000 7 1 it:7 ]",
 			after: []string{"lock: it:7, 5000", "line: you=US-2, 11000",

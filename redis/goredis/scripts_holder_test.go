@@ -167,12 +167,12 @@ func releaseTests() []scriptTest {
 			after: []string{"line: you=US-2, 9000", "claims: you=(c 1 1 MS+1 8000 0 0 ch.you y), 9000", "fence: 7::me, 50000"},
 		},
 		{
-			name: "release of the head in line calls the next when there is room", before: line,
+			name: "release of the head in the queue calls the next when there is room", before: line,
 			call: "release you 0 0", want: done, heard: "ch.it: go it",
 			after: []string{"line: it=US-1, 9000", "claims: it=(c 1 1 MS+1 8000 0 0 ch.it i), 9000"},
 		},
 		{
-			name: "release in line calls nobody when there is no room", before: append(held[:2:2], line...),
+			name: "release in the queue calls nobody when there is no room", before: append(held[:2:2], line...),
 			call: "release it 0 0", want: done,
 			after: []string{"lock: me:7, 5000", "line: you=US-2, 9000", "claims: you=(w 1 1 MS+8 8000 0 0 ch.you y), 9000", "fence: 7::me, 50000"},
 		},

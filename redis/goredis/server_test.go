@@ -156,7 +156,7 @@ func TestTheRightsInTheProtocolAreEnough(t *testing.T) {
 		t.Errorf("Revoke: %v", err)
 	}
 	if err := <-granted; err != nil {
-		t.Errorf("Acquire in line: %v", err)
+		t.Errorf("Acquire in the queue: %v", err)
 	}
 	reader := driver.Claim{Key: "r", ID: c.ids.Next(), Weight: 1, Capacity: driver.Unlimited, TTL: time.Minute}
 	share := c.must(t, reader)

@@ -54,7 +54,7 @@ func (c *client) mutex(key string) driver.Claim {
 	return driver.Claim{Key: key, ID: c.ids.Next(), Weight: 1, Capacity: 1, TTL: time.Minute}
 }
 
-// lock waits in line until claim is granted.
+// lock waits in the queue until claim is granted.
 func (c *client) lock(ctx context.Context, claim driver.Claim) (driver.Grant, error) {
 	claim.Queue = true
 	for {

@@ -21,7 +21,7 @@
 -- ARGV[3]  weight
 -- ARGV[4]  capacity; equal to the weight for an exclusive claim
 -- ARGV[5]  the sender's deadline in microseconds of this server's clock, 0 for none
--- ARGV[6]  1 to stay in line when there is no room
+-- ARGV[6]  1 to stay in the queue when there is no room
 -- ARGV[7]  number of tokens wanted
 -- ARGV[8]  candidate token, 0 for none
 -- ARGV[9]  wake channel; {} in it stands for the hash tag of the keys, and is for

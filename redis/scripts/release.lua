@@ -1,5 +1,5 @@
 #!lua flags=allow-oom
--- release.lua withdraws a claim, granted or in line, and calls the next.
+-- release.lua withdraws a claim, granted or in the queue, and calls the next.
 --
 -- KEYS[1]  lock    see acquire.lua
 -- KEYS[2]  line    see acquire.lua
@@ -32,7 +32,7 @@ if after == '' then
     cur, freed = nil, true
   end
 end
-if freed and string.find(id, '~', 1, true) then -- others of a quorum wait in no line
+if freed and string.find(id, '~', 1, true) then -- others of a quorum wait in no queue
   redis.pcall('PUBLISH', 'pawl:free:' .. lock, string.format('%.0f', now))
 end
 if (freed or stays) and redis.call('EXISTS', claims) == 0 then

@@ -53,11 +53,11 @@ func TestMember(t *testing.T) {
 type share struct {
 	Locks []float64 // of each goroutine
 	Waits []time.Duration
-	Holds []hold
+	Holds []section
 }
 
-// A hold is the time that a goroutine spent in the critical section.
-type hold struct {
+// A section is the time that a goroutine spent in the critical section.
+type section struct {
 	Goroutine int
 	From, To  time.Time
 }
@@ -67,7 +67,7 @@ func rush(t testing.TB, g *guard, p *peer, key string, n int, inside time.Durati
 	ctx, cancel := context.WithTimeout(t.Context(), *period)
 	defer cancel()
 	locks := make([]float64, n)
-	waits, holds := make([][]time.Duration, n), make([][]hold, n)
+	waits, holds := make([][]time.Duration, n), make([][]section, n)
 	var all sync.WaitGroup
 	for i := range n {
 		all.Go(func() {
@@ -88,7 +88,7 @@ func rush(t testing.TB, g *guard, p *peer, key string, n int, inside time.Durati
 					time.Sleep(inside)
 				}
 				g.leave(p, key)
-				holds[i] = append(holds[i], hold{i, from, time.Now()})
+				holds[i] = append(holds[i], section{i, from, time.Now()})
 				locks[i]++
 				if err := unlock(context.WithoutCancel(ctx)); err != nil {
 					t.Errorf("%s: unlock: %v", p.name, err)
@@ -192,7 +192,7 @@ type turnout struct {
 func (r *report) count(p *peer, shares []share, commands float64) (t turnout) {
 	type entry struct {
 		process int
-		hold
+		section
 	}
 	var goroutines []float64
 	var holds []entry

@@ -76,7 +76,7 @@ local exclusive = cur`}},
 			"now := k.client.now()\n	k.look(now)",
 			"now := k.term.Sent()\n	k.look(now)"}},
 			suite{".", "TestALeaseDoesNotSurviveASuspension"}},
-		{"renewals for all servers wait in one line", "keeper.go", []change{{
+		{"renewals for all servers wait in one queue", "keeper.go", []change{{
 			"kp.enqueue(k, k.Grant.Home)",
 			`kp.enqueue(k, "")`}},
 			suite{".", "TestADeadServerKeepsNoOtherWaiting"}},

@@ -74,7 +74,7 @@ type World struct {
 	mu     sync.Mutex
 	report Report            // guarded by mu
 	lines  []line            // of the trace; guarded by mu
-	leases []*Hold           // guarded by mu
+	leases []*Lease          // guarded by mu
 	first  map[string]uint64 // number of the first attempt, by client; guarded by mu
 	sent   atomic.Int64      // messages
 	calm   atomic.Bool       // the faults are over

@@ -141,7 +141,7 @@ Find the program with MONITOR, and then:
     CONFIG RESETSTAT`},
 
 	redisPubSub: {"REDIS-PUBSUB", "those who wait can be woken", `
-A release calls the next in line through a channel that begins with pawl:. Without the right to listen or to publish, waiting works by asking
+A release calls the next in the queue through a channel that begins with pawl:. Without the right to listen or to publish, waiting works by asking
 again and again: each hand-over takes up to half a second longer, and the server has more to do.
 
     ACL SETUSER locker +subscribe +publish &pawl:*

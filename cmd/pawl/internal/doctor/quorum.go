@@ -248,5 +248,5 @@ func (e *exam) quorumGuarantees(up []*server) {
 	if e.failed(quorumSize) || e.failed(quorumIndependence) {
 		decides = no("its servers can't be a quorum (QUORUM-SIZE, QUORUM-INDEPENDENCE)")
 	}
-	e.conclude(table, durable, no("those who wait are in no line"), decides)
+	e.conclude(table, durable, no("waiters have no queue"), decides)
 }

@@ -148,9 +148,9 @@ func (e *exam) wakeups(ctx context.Context, client goredis.UniversalClient) {
 	denied, err := client.Eval(ctx, permitted, nil, publish+" "+channel+" x").Int64Slice()
 	switch {
 	case err != nil:
-		e.found(redisPubSub, Unknown, "", do, "whether the next in line can be called is not told")
+		e.found(redisPubSub, Unknown, "", do, "whether the next in the queue can be called is not told")
 	case len(denied) > 0:
-		e.found(redisPubSub, Warn, "", do, "the next in line can't be called, and asks again and again instead: %s is not permitted", publish)
+		e.found(redisPubSub, Warn, "", do, "the next in the queue can't be called, and asks again and again instead: %s is not permitted", publish)
 	default:
 		e.found(redisPubSub, Pass, "", "", "those who wait are called")
 	}

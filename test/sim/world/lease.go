@@ -10,8 +10,8 @@ import (
 	"github.com/pawlock/pawl/test/sim"
 )
 
-// A Hold is a lease that a client has, or had.
-type Hold struct {
+// A Lease is one that a client has, or had, with its place in the history.
+type Lease struct {
 	client  *Client
 	lease   *pawl.Lease
 	record  int           // in the history
@@ -20,7 +20,7 @@ type Hold struct {
 
 // Acquire waits for the key, for no longer than patience. It returns nil if the
 // client did not get it.
-func (c *Client) Acquire(patience time.Duration) *Hold {
+func (c *Client) Acquire(patience time.Duration) *Lease {
 	w := c.world
 	c.step(w.luck(c.name, "wants"))
 	invoked := w.now()
@@ -37,7 +37,7 @@ func (c *Client) Acquire(patience time.Duration) *Hold {
 		w.tell(c.name, "does not get it: %s", reason(err))
 		return nil
 	}
-	h := &Hold{client: c, lease: lease, invoked: invoked}
+	h := &Lease{client: c, lease: lease, invoked: invoked}
 	claim := driver.Claim{Key: Key, ID: w.short(lease.ID()), Weight: 1, Capacity: capacity}
 	claim.Grant = driver.Grant{Token: lease.Token().Number, Block: 1, TTL: TTL}
 	h.record = w.history.Granted(claim, w.at(invoked), time.Now())
@@ -55,7 +55,7 @@ func (c *Client) Acquire(patience time.Duration) *Hold {
 
 // ended notes until when the client relied on the lease: as long as its clock says
 // that it may, also if a stopped process was told late.
-func (h *Hold) ended() {
+func (h *Lease) ended() {
 	c, w := h.client, h.client.world
 	now, end := w.now(), c.clock.truth(h.lease.Deadline())
 	w.history.Renewed(h.record, w.at(min(now, end)), 0)
@@ -83,11 +83,11 @@ func (c *Client) renewed(l *pawl.Lease, _, left time.Duration) {
 }
 
 // Valid reports whether the client believes that it holds the key.
-func (h *Hold) Valid() bool { return h.lease.Valid() }
+func (h *Lease) Valid() bool { return h.lease.Valid() }
 
 // Write sends a write to the resource that the key protects, whatever the client
 // believes: nobody can look and write at the same time.
-func (h *Hold) Write() {
+func (h *Lease) Write() {
 	w := h.client.world
 	l := w.luck(h.client.name, "write", w.token(h.lease.Token().Number))
 	h.client.step(l)
@@ -101,7 +101,7 @@ func (h *Hold) Write() {
 }
 
 // Release gives the key back.
-func (h *Hold) Release() {
+func (h *Lease) Release() {
 	w := h.client.world
 	h.client.step(w.luck(h.client.name, "release", w.token(h.lease.Token().Number)))
 	w.tell(h.client.name, leaving+" of %s", w.token(h.lease.Token().Number))
@@ -130,7 +130,7 @@ func (c *Client) work(number int) {
 
 // use works under a lease. One client in ten does not look whether it still has
 // it: that is what the resource has a guard for.
-func (c *Client) use(h *Hold, l luck) {
+func (c *Client) use(h *Lease, l luck) {
 	most := []time.Duration{TTL / 30, TTL / 30, TTL, 3 * TTL, 5 * TTL}
 	end := c.world.now() + l.upTo(most[l.IntN(len(most))])
 	careless := l.chance(0.1)
