@@ -147,11 +147,7 @@ func (b *backend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, er
 		if err := driver.Late(ctx); err != nil {
 			return driver.Grant{}, err
 		}
-		var g driver.Grant
-		done := false
-		if !c.Queue || !b.wakeup.knows(c.ID) { // a claim in the queue is not alone
-			g, done, err = b.take(ctx, on, c, keys, clock)
-		}
+		g, done, err := b.take(ctx, on, c, keys, clock)
 		if !done && err == nil {
 			if c.Queue {
 				b.wakeup.expect(c.ID, b.channel(id.Client, keys), c.TTL)
@@ -186,7 +182,7 @@ func (b *backend) take(ctx context.Context, on Evaluator, c driver.Claim, k keys
 	plain := clock.known() && // a server that is too old has refused what tells it
 		c.Exclusive() && (c.Block <= 1 || c.Floor == 0) && c.TTL <= fenceLife/fenceTTLs && b.quarantine == nil &&
 		(c.Floor == 0 || c.Floor >= 1e15) // of 16 digits, as the script wants it
-	if !plain || !b.fast.open() {
+	if !plain || c.Queue && b.wakeup.knows(c.ID) || !b.fast.open() { // a claim in the queue is not alone
 		return driver.Grant{}, false, nil
 	}
 	args := []any{c.ID, milliseconds(c.TTL), clock.deadline(ctx), c.Floor, c.Block}
