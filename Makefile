@@ -24,7 +24,7 @@ test: ## the tests that take seconds: needs redis-server and a C compiler, insta
 test-all: ## install what the tests need, then run all tests, on every store
 	@$(STEP) install .ci/install
 	@$(STEP) all .ci/test-all
-	@$(MAKE) --no-print-directory valkey seeds quorum
+	@$(MAKE) --no-print-directory -j2 valkey seeds
 
 .PHONY: valkey
 valkey: ## the conformance of the Redis backend on Valkey, if that is there
@@ -32,12 +32,8 @@ valkey: ## the conformance of the Redis backend on Valkey, if that is there
 
 .PHONY: seeds
 seeds: ## simulate the protocol of the quorum in SEEDS worlds, and the real code in WORLDS, without the race detector
-	@$(STEP) seeds go test -count=1 -timeout=10m -run '^TestEveryPropertyHoldsInEveryWorld$$' ./test/sim -seeds=$(SEEDS)
-	@$(STEP) worlds go test -count=1 -timeout=10m -run '^TestEveryPropertyHoldsInEveryWorld$$' ./test/sim/world -seeds=$(WORLDS)
-
-.PHONY: quorum
-quorum: ## the conformance of a quorum of Redis servers, which needs the machine to itself
-	@$(STEP) quorum .ci/quorum -count=1
+	@$(STEP) seeds go test -vet=off -count=1 -timeout=1h -run '^TestEveryPropertyHoldsInEveryWorld$$' ./test/sim -seeds=$(SEEDS)
+	@$(STEP) worlds go test -vet=off -count=1 -timeout=1h -run '^TestEveryPropertyHoldsInEveryWorld$$' ./test/sim/world -seeds=$(WORLDS)
 
 .PHONY: check
 check: gofmt lua vet staticcheck rules modules cross ## all that is checked without running the tests

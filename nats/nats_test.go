@@ -42,8 +42,8 @@ func TestConformance(t *testing.T) {
 	drivertest.Run(t, drivertest.Harness{
 		New: func(t *testing.T) drivertest.Store {
 			server := shared
-			if strings.Contains(t.Name(), "/Durability/") {
-				server = testserver.StartNATS(t, 1)[0] // alone, because the check kills it
+			if strings.Contains(t.Name(), "/Durability/") || strings.Contains(t.Name(), "/AnyKey/") {
+				server = testserver.StartNATS(t, 1)[0] // alone, because the check kills it, or lists all keys a hundred times
 			}
 			proxies := make(map[driver.Backend]*testserver.Proxy)
 			var clients []*natsgo.Conn

@@ -228,7 +228,7 @@ func TestTheSlowAreNotTakenForDead(t *testing.T) { // D14
 	}
 }
 
-// Another process renews, and asks in the place of a claim that waits: the claims
+// Another process renews, and asks in the place of a claim that waits. The claims
 // keep their order in the queue, go over to its session, and outlive the first one.
 // Case G11.
 func TestClaimsGoOverToTheProcessThatAsks(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/pawlock/pawl/driver"
 )
@@ -39,10 +40,20 @@ func anyKey() []check {
 				s.Fatal("two of the keys are the same")
 			}
 			held := make(map[string]granted)
+			renew := func() { // on a busy machine so many requests take longer than a TTL
+				for key, h := range held {
+					if time.Since(h.sent) > s.long/3 {
+						s.a.stillHolds(&h)
+						held[key] = h
+					}
+				}
+			}
 			for _, key := range keys {
+				renew()
 				held[key] = s.a.take(s.a.mutex(key))
 			}
 			for _, key := range keys {
+				renew()
 				st := s.b.inspect(key, 10)
 				if len(st.Holders) != 1 || st.Holders[0].ID != held[key].Grant.Holder || st.Holders[0].Key != key {
 					s.Errorf("Inspect(%q): got %+v, want one holder, %q", key, st.Holders, held[key].Grant.Holder)
@@ -62,11 +73,13 @@ func anyKey() []check {
 			}
 			// Every second one is released: the others don't notice.
 			for i, key := range keys {
-				if i%2 == 0 {
+				if renew(); i%2 == 0 {
 					s.a.drop(held[key].Claim)
+					delete(held, key)
 				}
 			}
 			for i, key := range keys {
+				renew()
 				if h := held[key]; i%2 == 1 {
 					s.a.stillHolds(&h)
 				} else {

@@ -2,7 +2,6 @@ package goredis_test
 
 import (
 	"fmt"
-	"os"
 	"sync"
 	"testing"
 	"time"
@@ -70,9 +69,10 @@ func quorumOf(t testing.TB, nodes []quorum.Node, o *quorum.Options) *quorum.Back
 // A quorum of real servers keeps what it promises, with as many dead as may be,
 // from the start or since it was made.
 func TestConformanceOfAQuorum(t *testing.T) {
-	if os.Getenv("PAWL_ALONE") == "" && os.Getenv("PAWL_SOAK") == "" {
-		t.Skip("takes a minute, most of it asleep: make quorum runs it")
+	if testing.Short() {
+		t.Skip("make test-all runs it: it takes a minute, most of it asleep")
 	}
+	t.Parallel()
 	const ttl = 3 * time.Second
 	for _, test := range []struct {
 		name  string

@@ -7,12 +7,10 @@ import (
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
-// TestTheCommandsInTheGuidesRun runs every command of each guide, as it is written but
-// for the port, and in order.
-func TestTheCommandsInTheGuidesRun(t *testing.T) {
+// runGuides runs every command of each guide, as it is written but for the port, and in order.
+func runGuides(t *testing.T, repo string) {
 	testserver.Require(t, "redis", "redis-server", "redis-cli")
 	testserver.Require(t, "etcd", "etcd")
-	repo := clone(t)
 	for _, guide := range []struct {
 		name  string
 		wants []string

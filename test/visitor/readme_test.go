@@ -22,12 +22,21 @@ type block struct {
 	line int    // of its first line
 }
 
-// TestTheCommandsInTheReadmeRun runs every block of shell commands, as it is
-// written but for the port of Redis, in one clone and in order. A program among them
-// becomes the main.go of the folder that the commands have led to.
-func TestTheCommandsInTheReadmeRun(t *testing.T) {
-	server := testserver.StartRedis(t, testserver.RedisOptions{})
+// The documents share a clone, because the program is compiled anew in each.
+func TestTheCommandsOfTheDocumentsRun(t *testing.T) {
 	repo := clone(t)
+	t.Run("README", func(t *testing.T) { runReadme(t, repo) })
+	if err := os.RemoveAll(filepath.Join(repo, "bin")); err != nil { // a guide has to build it too
+		t.Fatal(err)
+	}
+	t.Run("guides", func(t *testing.T) { runGuides(t, repo) })
+}
+
+// runReadme runs every block of shell commands, as it is written but for the port of Redis,
+// and in order. A program among them becomes the main.go of the folder that the commands
+// have led to.
+func runReadme(t *testing.T, repo string) {
+	server := testserver.StartRedis(t, testserver.RedisOptions{})
 	readme := read(t, repo, "README.md")
 	ci := read(t, repo, ".ci/run")
 
