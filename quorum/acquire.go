@@ -140,7 +140,7 @@ func (b *Backend) begin(l call, c driver.Claim) (*attempt, []ballot.Request) {
 	h.claim.Floor = candidate
 	sent := b.now()
 	left := time.Until(l.deadline)
-	h.until = sent + left + lateSlack + c.TTL
+	h.valid, h.until = sent+c.TTL, sent+left+lateSlack+c.TTL
 	var requests []ballot.Request
 	h.attempt, requests = ballot.Begin(len(b.seats), sent, sent+left, c.TTL)
 	h.mu.Lock()

@@ -23,6 +23,7 @@ type attempt struct {
 	attempt  *ballot.Attempt
 	claim    driver.Claim   // as last asked for; guarded by mu
 	until    time.Duration  // when whatever the nodes have of it has ended by itself; guarded by mu
+	valid    time.Duration  // a majority has it until then, 0 if that is not known; guarded by mu
 	kept     time.Duration  // when what was released with a Keep ends; guarded by mu
 	errs     []error        // the last error of each node, nil for success; guarded by mu
 	notice   *driver.Notice // guarded by mu

@@ -93,6 +93,23 @@ func took(t *testing.T, want time.Duration, what string, f func()) {
 	}
 }
 
+// One node has granted late, so it still has a claim that the others have forgotten. Its
+// answer must not make the release a success, even if the node that decides is slow.
+func TestAReleaseAfterTheTTLWaitsForASlowNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		p, next := c.process(t, nil), c.process(t, nil)
+		p.lines[0].stall(ttl / 20)
+		held := p.take(p.mutex("k"))
+		time.Sleep(ttl)
+		next.take(next.mutex("k"))
+		p.lines[2].stall(ttl / 20)
+		if err := p.Release(t.Context(), held); !errors.Is(err, driver.ErrLost) {
+			t.Errorf("got %v, want ErrLost", err)
+		}
+	})
+}
+
 // A process is a client with a quorum of its own.
 type process struct {
 	*quorum.Backend

@@ -59,6 +59,7 @@ func (b *Backend) release(ctx context.Context, h *attempt, c driver.Claim) error
 		h.claim.Keep, h.kept = c.Keep, began+c.Keep
 		h.until = max(h.until, h.kept)
 	}
+	expired := h.valid > 0 && began >= h.valid
 	round, requests := h.attempt.Release(began)
 	h.wake()
 	h.mu.Unlock()
@@ -67,7 +68,11 @@ func (b *Backend) release(ctx context.Context, h *attempt, c driver.Claim) error
 	enough := func() bool { return settled() || h.attempt.Left() <= len(b.seats)-b.majority() }
 	if err := h.wait(ctx, b.timeout(h.ttl())+lateSlack, enough); err == nil {
 		took := b.now() - began
-		_ = h.wait(ctx, max(took, minPause), settled)
+		patience := max(took, minPause)
+		if expired { // it is probably lost, and a slow node may have the deciding vote
+			patience = b.timeout(h.ttl())
+		}
+		_ = h.wait(ctx, patience, settled)
 		h.mu.Lock()
 		round.Impatient()
 		h.mu.Unlock()

@@ -72,6 +72,9 @@ func (b *Backend) renew(ctx context.Context, op string, h *attempt, c driver.Cla
 
 	h.mu.Lock()
 	result, votes := round.Result(), append([]ballot.Verdict(nil), round.Votes()...)
+	if result == ballot.Carried {
+		h.valid = began + c.TTL
+	}
 	h.mu.Unlock()
 	h.tell(op, resultWords(result), votes, 1, b.now()-began)
 	switch result {
