@@ -23,12 +23,13 @@ import (
 type queue struct {
 	*queues // their mutex guards all fields
 	key     string
-	head    *waiter   // asks the store, or waits in the store's queue; nil if nobody does
-	waiters []*waiter // behind the head, in order of arrival
-	lease   *Lease    // the last lease of this key here; nil once it has ended
-	last    *Lease    // the same, but kept after the end
-	watched bool      // a timer looks whether the lease lasts
-	answer  answer    // the last one that the head heard
+	head    *waiter       // asks the store, or waits in the store's queue; nil if nobody does
+	waiters []*waiter     // behind the head, in order of arrival
+	lease   *Lease        // the last lease of this key here; nil once it has ended
+	last    *Lease        // the same, but kept after the end
+	since   time.Duration // when its holder got it
+	watched bool          // a timer looks whether the lease lasts
+	answer  answer        // the last one that the head heard
 }
 
 // Queues are the queues of one client. Their mutex may be taken while the mutex of a
@@ -147,7 +148,7 @@ func (q *queue) advance() {
 		if q.lease == nil && q.byKey[q.key] == q {
 			delete(q.byKey, q.key)
 		}
-	case q.lease == nil || !q.watched && q.lease.age() >= askAfter:
+	case q.lease == nil || !q.watched && q.age() >= askAfter:
 		// If the store is in trouble, that counts from its beginning, but not from before
 		// the new head arrived.
 		w := q.waiters[0]
@@ -157,11 +158,12 @@ func (q *queue) advance() {
 		close(w.turn)
 	case !q.watched:
 		q.watched = true
-		time.AfterFunc(askAfter-q.lease.age(), func() { q.change(func() { q.watched = false }) })
+		time.AfterFunc(askAfter-q.age(), func() { q.change(func() { q.watched = false }) })
 	}
 }
 
-func (l *Lease) age() time.Duration { return l.lock.client.now().At - l.began }
+// age returns how long the holder has had its lease.
+func (q *queue) age() time.Duration { return q.lease.lock.client.now().At - q.since }
 
 // hear notes the store's last answer to the head w, also for the waiters behind it.
 func (q *queue) hear(w *waiter, a answer) {
@@ -183,7 +185,12 @@ func (q *queue) block(w *waiter) int {
 
 // granted notes that the head has got l.
 func (q *queue) granted(l *Lease) {
-	q.change(func() { q.head, q.lease, q.last, q.answer = nil, l, l, answer{} })
+	q.change(func() { q.give(l, l.lock.client.now()) })
+}
+
+// give makes l the lease of the queue. It is called with mu held.
+func (q *queue) give(l *Lease, now term.Instant) {
+	q.head, q.lease, q.last, q.since, q.answer = nil, l, l, now.At, answer{}
 }
 
 // resign notes that head has given up, unless it has got a lease. Waiters that were here
@@ -284,7 +291,7 @@ func (q *queue) handOver(k *claim, now term.Instant) (wake func()) {
 	l.end(ErrReleased)
 	k.term = t
 	w.handed = k.lend(w, l.token+1, now.At)
-	q.lease, q.last, q.answer = w.handed, w.handed, answer{}
+	q.give(w.handed, now)
 	q.advance()
 	return func() {
 		close(w.turn)

@@ -522,3 +522,26 @@ func TestAHandedOverLeaseIsAcquiredBeforeItIsLost(t *testing.T) {
 		}
 	})
 }
+
+// The time that the store takes to answer does not count as a long hold.
+func TestALockIsHandedOverIfTheStoreIsFarAway(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, acquires, _ := counting(nil)
+		near := b.acquire
+		b.acquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+			time.Sleep(120 * time.Millisecond)
+			return near(ctx, c)
+		}
+		c := newClient(t, b, nil)
+		defer c.Close()
+		all := gather(t.Context(), c.Mutex("k"), 17)
+		for range 17 {
+			lease := <-all.leases
+			time.Sleep(time.Millisecond)
+			lease.Release(t.Context())
+		}
+		if got := acquires.Load(); got != 2 {
+			t.Errorf("got %d requests, want one for the first goroutine and one for the other 16", got)
+		}
+	})
+}

@@ -30,8 +30,8 @@ func (kp *keeper) schedule(k *claim) {
 	kp.mu.Lock()
 	defer kp.mu.Unlock()
 	k.due = k.term.Next()
-	if k.renewing { // one renewal at a time
-		k.due = k.term.End()
+	if k.renewBy != 0 { // one renewal at a time
+		k.due = min(k.renewBy, k.term.End())
 	}
 	if k.index < 0 {
 		heap.Push(&kp.claims, k)
@@ -63,9 +63,14 @@ func (kp *keeper) all() []*claim {
 func (kp *keeper) run() {
 	for k := kp.first(); k != nil; k = kp.first() {
 		k.mu.Lock()
-		if k.look(kp.shared.now()) && !k.renewing {
-			k.renewing = true
+		now := kp.shared.now()
+		switch due := k.look(now); {
+		case due && k.renewBy == 0:
+			k.renewBy = never
 			kp.enqueue(k, k.Grant.Home)
+		case k.renewBy != 0 && now.At >= k.renewBy: // its own timer is late if the machine has slept
+			k.renewBy = never
+			k.stopRenewal()
 		}
 		kp.schedule(k)
 		k.mu.Unlock()
@@ -148,9 +153,11 @@ func (kp *keeper) renew(k *claim, home string) {
 		kp.dequeue(k, home)
 		return
 	}
-	ctx, cancel := context.WithTimeout(k.lease.values, k.term.Try(now))
+	timeout := k.term.Try(now)
+	ctx, cancel := context.WithTimeout(k.lease.values, timeout)
 	defer cancel()
-	k.stopRenewal = cancel
+	k.renewBy, k.stopRenewal = now.At+timeout, cancel
+	kp.schedule(k)
 	k.mu.Unlock()
 	stop := context.AfterFunc(ctx, func() { kp.dequeue(k, home) })
 	_ = k.renew(ctx) // the observer already knows
@@ -162,7 +169,7 @@ func (kp *keeper) renew(k *claim, home string) {
 // dequeue ends the renewal of k, and gives its place to the next one.
 func (kp *keeper) dequeue(k *claim, home string) {
 	k.mu.Lock()
-	k.renewing, k.stopRenewal = false, nil
+	k.renewBy, k.stopRenewal = 0, nil
 	kp.schedule(k)
 	k.mu.Unlock()
 

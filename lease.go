@@ -50,7 +50,7 @@ type claim struct {
 	late         time.Duration // guarded by mu: until when an attempt without an answer may reach the store
 	asked        chan struct{} // guarded by mu: closed when somebody has asked for the lease; made by Revoked
 	notice       *Notice       // guarded by mu: the last request for the lease
-	renewing     bool          // guarded by mu: a renewal of the keeper waits for a place, or is under way
+	renewBy      time.Duration // guarded by mu: when the keeper gives up its renewal; never unless that is under way, 0 if there is none
 	stopRenewal  func()        // guarded by mu: cancels that renewal; nil unless it is under way
 
 	due   time.Duration // guarded by keeper.mu

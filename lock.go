@@ -200,6 +200,7 @@ func (l *Lock) claim(wait bool) driver.Claim {
 		Capacity: l.capacity,
 		TTL:      l.ttl(0),
 		Queue:    wait && l.every == 0,
+		Block:    1,
 	}
 }
 

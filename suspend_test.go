@@ -198,3 +198,27 @@ func TestGraceIsForAnUncleanEnd(t *testing.T) {
 		next.Release(t.Context())
 	})
 }
+
+// The timer of a request stands still while the machine sleeps. Its time is over all the same.
+func TestARenewalThatHangsIsRepeatedAfterASuspension(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		clock, b := new(offset), &faulty{Backend: memory.New(nil)}
+		b.renew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+			if clock.Slept() > 0 {
+				return b.Backend.Renew(ctx, c)
+			}
+			<-ctx.Done()
+			return driver.Grant{}, ctx.Err()
+		}
+		c := newClient(t, b, &pawl.Options{TTL: 30 * time.Second, Clock: clock})
+		defer c.Close()
+		lease := acquire(t, c.Mutex("k"))
+		time.Sleep(10 * time.Second)
+		synctest.Wait() // the first renewal hangs
+		clock.sleep(15 * time.Second)
+		time.Sleep(time.Minute)
+		if err := lease.Check(0); err != nil {
+			t.Error(err)
+		}
+	})
+}

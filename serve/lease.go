@@ -227,7 +227,7 @@ func pause(ctx context.Context, d time.Duration) {
 }
 
 // request waits for the answer of f until timeout or the end of ctx. The request itself goes
-// on when ctx ends: its outcome must not depend on the moment at which a caller left.
+// on if ctx is cancelled: its outcome must not depend on the moment at which a caller left.
 func request[T any](ctx context.Context, timeout time.Duration, f func(context.Context) (T, error)) (T, error) {
 	r, later := workers.Ask(ctx, new(workers.Workers), timeout, f)
 	if later != nil {
