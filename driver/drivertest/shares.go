@@ -148,23 +148,30 @@ func counting() []check {
 		{"contended", func(s *stage) {
 			s.needs(s.traits.Counting, "Counting")
 			const clients, units = 12, 4
-			var (
-				key  = s.key("k")
-				all  sync.WaitGroup
-				wins atomic.Int32
-			)
-			for i := range clients {
-				p := []*process{s.a, s.b}[i%2]
-				all.Go(func() {
-					if _, err := p.try(p.claim(key, 1, units)); err == nil {
-						wins.Add(1)
-					}
-				})
-			}
-			all.Wait()
-			if n := wins.Load(); n != units {
-				s.Errorf("%d clients at once for %d units: got %d grants", clients, units, n)
-			}
+			s.patiently(func(_ time.Duration, key string) bool {
+				var (
+					began = time.Now()
+					all   sync.WaitGroup
+					wins  atomic.Int32
+				)
+				for i := range clients {
+					p := []*process{s.a, s.b}[i%2]
+					all.Go(func() {
+						if _, err := p.try(p.claim(key, 1, units)); err == nil {
+							wins.Add(1)
+						}
+					})
+				}
+				all.Wait()
+				n := wins.Load()
+				if n < units && time.Since(began) > time.Second {
+					return false // nobody overtakes, so an attempt may give up behind one that is slow
+				}
+				if n != units {
+					s.Errorf("%d clients at once for %d units: got %d grants", clients, units, n)
+				}
+				return true
+			})
 		}},
 	}
 }
