@@ -1,6 +1,7 @@
 package drivertest
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -40,9 +41,10 @@ func anyKey() []check {
 				s.Fatal("two of the keys are the same")
 			}
 			held := make(map[string]granted)
-			renew := func() { // on a busy machine so many requests take longer than a TTL
+			ttl := min(10*s.long, cmp.Or(s.traits.MaxTTL, 10*s.long)) // on a busy machine so many requests take minutes
+			renew := func() {
 				for key, h := range held {
-					if time.Since(h.sent) > s.long/3 {
+					if time.Since(h.sent) > ttl/3 {
 						s.a.stillHolds(&h)
 						held[key] = h
 					}
@@ -50,7 +52,7 @@ func anyKey() []check {
 			}
 			for _, key := range keys {
 				renew()
-				held[key] = s.a.take(s.a.mutex(key))
+				held[key] = s.a.take(lasting(ttl, s.a.mutex(key)))
 			}
 			for _, key := range keys {
 				renew()
