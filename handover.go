@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/internal/term"
-	"github.com/pawlock/pawl/internal/workers"
 )
 
 // A queue has the goroutines of one client that want the same key exclusively. Only its head
@@ -75,10 +74,7 @@ func (w *waiter) awaitTurn() (*Lease, error) {
 	case <-w.ctx.Done():
 	case <-c.closed.Done():
 	}
-	err, held := workers.Why(w.ctx), w.queue.held(w)
-	if c.closed.Err() != nil {
-		err = ErrClosed
-	}
+	err, held := w.stopped(), w.queue.held(w)
 	if !w.queue.leave(w) {
 		<-w.turn // somebody has taken w out of the queue, and will close it soon
 		if w.handed != nil || w.failed != nil {

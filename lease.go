@@ -425,6 +425,7 @@ func (k *claim) endRelease(claim driver.Claim, err error) error {
 	if decided {
 		c.releaseAgain(claim, late)
 	} else {
+		claim := claim // goes to the heap only here
 		c.background(func() {
 			if end > c.now().At {
 				_ = c.release(context.Background(), claim, end) // the caller already knows that the outcome is unknown
@@ -442,6 +443,7 @@ func (k *claim) endRelease(claim driver.Claim, err error) error {
 // an answer may reach the store until late, and take the key again.
 func (c *Client) releaseAgain(claim driver.Claim, late time.Duration) {
 	if late > c.now().At && claim.Keep == 0 {
+		claim := claim // goes to the heap only here
 		c.background(func() { c.withdraw(claim, late) })
 	}
 }

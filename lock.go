@@ -224,25 +224,20 @@ var errTooLate = errors.New("the store answered so late that nothing was left of
 // run makes attempts until one is granted, or there is a reason to stop. If it returns
 // without a lease, the claim is being withdrawn from the store.
 func (w *waiter) run() (*Lease, error) {
-	c, asking := w.lock.client, w.ctx
-	ctx, cancel := c.whileOpen(w.ctx)
-	defer cancel()
-	if c.workers.Needed(asking) {
-		asking = ctx // so that Close interrupts the request too
-	}
+	c := w.lock.client
 	w.claim.ID = c.nextID()
 	for {
-		if err := workers.Why(ctx); err != nil {
+		if err := w.stopped(); err != nil {
 			return nil, w.giveUp(err)
 		}
 		claim := w.claim
 		claim.Block = w.queue.block(w)
 		w.attempts++
 		sent := c.now()
-		r, later := workers.Ask(asking, c.workers, min(c.opts.TTL/3, attemptTimeout), func(ctx context.Context) (driver.Grant, error) {
+		r, later := workers.AskUntil(w.ctx, c.closed.Done(), c.workers, min(c.opts.TTL/3, attemptTimeout), func(ctx context.Context) (driver.Grant, error) {
 			return c.backend.Acquire(ctx, claim)
 		})
-		if err := workers.Why(ctx); later != nil && err != nil {
+		if err := w.stopped(); later != nil && err != nil {
 			w.withdraw(later, c.at(r.Deadline))
 			return nil, w.why(err)
 		}
@@ -256,7 +251,7 @@ func (w *waiter) run() (*Lease, error) {
 				w.queue.granted(lease)
 				return lease, nil
 			}
-			if err := w.again(ctx, errTooLate, sent.At); err != nil {
+			if err := w.again(errTooLate, sent.At); err != nil {
 				return nil, err
 			}
 		case errors.Is(err, driver.ErrHeld):
@@ -270,7 +265,7 @@ func (w *waiter) run() (*Lease, error) {
 				w.withdraw(nil, 0) // the one ahead of us may wait for the lease that we run under
 				return nil, fmt.Errorf("%w: %w", ErrDeadlock, w.answer.held)
 			}
-			if err := w.wait(ctx, c.now().At-sent.At); err != nil {
+			if err := w.wait(c.now().At-sent.At); err != nil {
 				return nil, w.giveUp(err)
 			}
 		case driver.Final(err), errors.Is(err, fs.ErrPermission), !w.waits:
@@ -279,20 +274,28 @@ func (w *waiter) run() (*Lease, error) {
 			}
 			return nil, err
 		default:
-			if err := w.again(ctx, err, sent.At); err != nil {
+			if err := w.again(err, sent.At); err != nil {
 				return nil, err
 			}
 		}
 	}
 }
 
+// stopped returns why w has to give up, or nil: its context has ended, or the client is closed.
+func (w *waiter) stopped() error {
+	if w.lock.client.closed.Err() != nil {
+		return ErrClosed
+	}
+	return workers.Why(w.ctx)
+}
+
 // again handles an error of the store, whose request was sent at sent. It returns nil
 // after a pause, if another attempt makes sense, or an error if the trouble has lasted too
 // long. The next attempt uses the same claim, so it finds a grant whose answer was lost.
 // Only if the store says that the claim has ended, it gets a new ID.
-func (w *waiter) again(ctx context.Context, err error, sent time.Duration) error {
+func (w *waiter) again(err error, sent time.Duration) error {
 	c := w.lock.client
-	if why := workers.Why(ctx); why != nil && (w.answer.held != nil || w.behind != nil) {
+	if why := w.stopped(); why != nil && (w.answer.held != nil || w.behind != nil) {
 		return w.giveUp(why) // the request failed because its time was over: the key is held as before
 	}
 	since := w.answer.since
@@ -310,6 +313,8 @@ func (w *waiter) again(ctx context.Context, err error, sent time.Duration) error
 		w.withdraw(nil, 0)
 		w.claim.ID, w.claim.Grant = c.nextID(), driver.Grant{}
 	}
+	ctx, stop := c.whileOpen(w.ctx)
+	defer stop()
 	pause := min(time.Second, 20*time.Millisecond<<min(w.fails-1, 6))
 	if err := sleep(ctx, pause/2+dice.N(ctx, pause)); err != nil {
 		return w.giveUp(err)
@@ -323,11 +328,13 @@ const lastTry = 20 * time.Millisecond
 
 // wait returns when another attempt may succeed, after a third of the TTL at the latest.
 // Without an attempt the store does not keep our place in the queue any longer. It also
-// returns shortly before the deadline of ctx, once: if another program frees the key, or
+// returns shortly before the caller's deadline, once: if another program frees the key, or
 // a message is lost, the store wakes nobody. took is the time that its last answer took.
-func (w *waiter) wait(ctx context.Context, took time.Duration) error {
+func (w *waiter) wait(took time.Duration) error {
 	c, claim, held := w.lock.client, w.claim, w.answer.held
 	w.tell(held)
+	ctx, stop := c.whileOpen(w.ctx)
+	defer stop()
 	limit, last := c.opts.TTL/3, false
 	if end, ok := ctx.Deadline(); ok && !w.last {
 		left := time.Until(end)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/bits"
 	"sync/atomic"
 	"time"
 
@@ -21,18 +22,21 @@ type Reply[T any] struct {
 	Deadline time.Time // of the request: the store does nothing after that
 }
 
-// Ask lets a worker make a request, because a backend may answer late or never. But see
-// [Workers.Needed].
+// Ask lets a worker make a request, because a backend may answer late or never. If nobody can
+// cancel the caller and the backend keeps deadlines, the caller makes it itself. With a worker
+// a lock and unlock would take 1.1 to 1.8 times as long.
 //
 // Ask waits until timeout, and not longer than ctx allows. Then the error of the reply wraps
 // [ErrNoAnswer], the request goes on without its caller, and the answer comes on later.
 func Ask[T any](ctx context.Context, w *Workers, timeout time.Duration, request func(context.Context) (T, error)) (r Reply[T], later <-chan Reply[T]) {
-	deadline := time.Now().Add(timeout)
-	if end, ok := ctx.Deadline(); ok && end.Before(deadline) {
-		deadline = end
-	}
-	bounded, cancel := context.WithDeadline(context.WithoutCancel(ctx), deadline)
-	if !w.Needed(ctx) {
+	return AskUntil(ctx, nil, w, timeout, request)
+}
+
+// AskUntil is like [Ask], but also stops waiting for a worker when stop is closed.
+func AskUntil[T any](ctx context.Context, stop <-chan struct{}, w *Workers, timeout time.Duration, request func(context.Context) (T, error)) (r Reply[T], later <-chan Reply[T]) {
+	bounded, cancel := w.bound(ctx, timeout)
+	deadline, _ := bounded.Deadline()
+	if w.Punctual && ctx.Done() == nil {
 		defer cancel()
 		v, err := request(bounded)
 		return Reply[T]{v, err, deadline}, nil
@@ -47,6 +51,7 @@ func Ask[T any](ctx context.Context, w *Workers, timeout time.Duration, request 
 	case r = <-answers:
 		return r, nil
 	case <-ctx.Done():
+	case <-stop:
 	case <-bounded.Done():
 	}
 	select {
@@ -61,10 +66,50 @@ func Ask[T any](ctx context.Context, w *Workers, timeout time.Duration, request 
 	return r, answers
 }
 
-// Needed reports whether a caller with the context ctx needs a worker. It does not if nobody
-// can cancel it, and the backend keeps deadlines. Then it makes its requests itself: with a
-// worker a lock and unlock would take 1.1 to 1.8 times as long.
-func (w *Workers) Needed(ctx context.Context) bool { return !w.Punctual || ctx.Done() != nil }
+// bound returns the context of a request. It has the values of ctx, and ends after timeout,
+// or at the deadline of ctx.
+func (w *Workers) bound(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+	if end, ok := ctx.Deadline(); ok && time.Until(end) <= timeout {
+		return context.WithDeadline(context.WithoutCancel(ctx), end)
+	}
+	return timed{w.after(timeout), ctx}, func() {}
+}
+
+// after returns a context that ends after timeout, or up to a 256th earlier. So calls that
+// come soon after each other share a timer. With one timer each, a lock and unlock through
+// rueidis takes a seventh longer.
+func (w *Workers) after(timeout time.Duration) context.Context {
+	deadline := time.Now().Add(timeout)
+	last := &w.timers[bits.Len64(uint64(timeout))]
+	t := last.Load()
+	if t == nil || t.deadline.After(deadline) || deadline.Sub(t.deadline) > timeout/256 {
+		t = &timer{deadline: deadline}
+		t.Context, t.cancel = context.WithDeadline(context.Background(), deadline)
+		last.Store(t)
+	}
+	return t.Context
+}
+
+// A timer is a context that ends at its deadline.
+type timer struct {
+	context.Context
+	deadline time.Time
+	cancel   context.CancelFunc // never called, because nobody knows which request is the last
+}
+
+// A timed context ends with a timer, and has the values of another context.
+type timed struct {
+	context.Context
+	values context.Context
+}
+
+// Value implements context.Context. The timer has only the values of package context itself.
+func (t timed) Value(key any) any {
+	if v := t.Context.Value(key); v != nil {
+		return v
+	}
+	return t.values.Value(key)
+}
 
 // Why returns why ctx has ended, or nil if it has not: its error, which callers test for,
 // and its cause if that differs.
@@ -85,7 +130,8 @@ func Why(ctx context.Context) error {
 type Workers struct {
 	Punctual bool // the trait of the backend
 
-	jobs    chan func() // taken by whoever is resting
+	jobs    chan func()               // taken by whoever is resting
+	timers  [65]atomic.Pointer[timer] // the last ones, by the length of their timeouts in bits
 	resting atomic.Int32
 	rest    time.Duration
 	stopped <-chan struct{}
@@ -111,31 +157,27 @@ func (w *Workers) Start(f func()) {
 }
 
 func (w *Workers) work(f func()) {
-	var timer *time.Timer
-	var over <-chan time.Time // never, without a bound
-	if w.rest > 0 {
-		timer = time.NewTimer(w.rest)
-		defer timer.Stop()
-		over = timer.C
-	}
-	for {
+	for f != nil {
 		f()
-		if w.resting.Add(1) > maxResting || w.jobs == nil {
-			w.resting.Add(-1)
-			return
-		}
-		if timer != nil {
-			timer.Reset(w.rest)
-		}
-		select {
-		case f = <-w.jobs:
-			w.resting.Add(-1)
-		case <-over:
-			w.resting.Add(-1)
-			return
-		case <-w.stopped:
-			w.resting.Add(-1)
-			return
-		}
+		f = w.next()
 	}
+}
+
+// next waits for the next function. It returns nil if the worker is to end.
+func (w *Workers) next() func() {
+	defer w.resting.Add(-1)
+	if w.resting.Add(1) > maxResting || w.jobs == nil {
+		return nil
+	}
+	var over <-chan struct{} // never, without a bound
+	if w.rest > 0 {
+		over = w.after(w.rest).Done()
+	}
+	select {
+	case f := <-w.jobs:
+		return f
+	case <-over:
+	case <-w.stopped:
+	}
+	return nil
 }

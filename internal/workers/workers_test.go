@@ -1,6 +1,8 @@
 package workers_test
 
 import (
+	"context"
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -43,5 +45,34 @@ func TestStoppedWorkersEnd(t *testing.T) {
 		if len(ran) != 2 {
 			t.Errorf("got %d functions run, want 2", len(ran))
 		}
+	})
+}
+
+// Requests share timers. Each still has its caller's values, and nearly all of its time.
+func TestARequestEndsAtItsTimeoutAndNotWithItsCaller(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		type key struct{}
+		w := new(workers.Workers)
+		for i := range 100 {
+			timeout := time.Second - time.Duration(i/50)*100*time.Millisecond
+			ctx, cancel := context.WithCancel(context.WithValue(t.Context(), key{}, i))
+			r, later := workers.Ask(ctx, w, timeout, func(ctx context.Context) (int, error) {
+				began := time.Now()
+				cancel()
+				<-ctx.Done()
+				if took := time.Since(began); took > timeout || took < timeout-timeout/256 {
+					t.Errorf("request %d ended after %v, want %v", i, took, timeout)
+				}
+				if got, why := ctx.Value(key{}), context.Cause(ctx); got != i || !errors.Is(why, context.DeadlineExceeded) {
+					t.Errorf("request %d: got the value %v and the cause %v, want its own value and the deadline", i, got, why)
+				}
+				return 0, nil
+			})
+			if later == nil || !errors.Is(r.Err, context.Canceled) || !errors.Is(r.Err, workers.ErrNoAnswer) {
+				t.Errorf("caller %d: got %v, want to be cancelled without an answer", i, r.Err)
+			}
+			time.Sleep(time.Millisecond)
+		}
+		time.Sleep(time.Second)
 	})
 }
