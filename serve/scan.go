@@ -94,7 +94,7 @@ func (h *Handler) snapshot() *snapshot {
 		switch {
 		case err != nil && holder.Key != "":
 			continue // one key that can't be read
-		case err != nil && ctx.Err() == nil:
+		case err != nil && ctx.Err() == nil && time.Since(s.at) < scanTimeout*7/8: // a client library may time out before ctx
 			failed := h.storeFailed("list", "", err, unchanged)
 			return &snapshot{failed: &failed, at: s.at}
 		case err != nil && len(s.claims) == 0:

@@ -10,6 +10,7 @@ import (
 	"iter"
 	"net"
 	"net/http"
+	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -240,6 +241,28 @@ func (c *counted) List(ctx context.Context, prefix string) iter.Seq2[driver.Hold
 func (c *counted) Inspect(ctx context.Context, key string, limit int) (driver.State, error) {
 	c.looks.Add(1)
 	return c.Backend.Inspect(ctx, key, limit)
+}
+
+// An impatient backend lists its locks, and then times out a moment before its context.
+type impatient struct{ driver.Backend }
+
+func (b impatient) List(ctx context.Context, prefix string) iter.Seq2[driver.Holder, error] {
+	return func(yield func(driver.Holder, error) bool) {
+		b.Backend.List(ctx, prefix)(yield)
+		end, _ := ctx.Deadline()
+		time.Sleep(time.Until(end) - time.Millisecond)
+		yield(driver.Holder{}, os.ErrDeadlineExceeded)
+	}
+}
+
+func TestAScanThatRunsOutOfTimeShowsWhatItHasFound(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHandler(t, impatient{memory.New(nil)}, nil)
+		want(t, 200, h, "POST", "/v1/acquire", object{"key": "k", "ttl_ms": 60_000})
+		if got := want(t, 200, h, "GET", "/v1/locks", nil); got["more"] != true {
+			t.Errorf("got %v, want a list that says that there are more", got)
+		}
+	})
 }
 
 // The store has the same work for one viewer and for many, and none without a viewer.
