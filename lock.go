@@ -265,7 +265,7 @@ func (w *waiter) run() (*Lease, error) {
 				w.withdraw(nil, 0) // the one ahead of us may wait for the lease that we run under
 				return nil, fmt.Errorf("%w: %w", ErrDeadlock, w.answer.held)
 			}
-			if err := w.wait(c.now().At-sent.At); err != nil {
+			if err := w.wait(c.now().At - sent.At); err != nil {
 				return nil, w.giveUp(err)
 			}
 		case driver.Final(err), errors.Is(err, fs.ErrPermission), !w.waits:
