@@ -143,8 +143,9 @@ func (a *attempt) enter(l *line) error {
 		}
 		return l.held(-1)
 	}
-	a.joined = true
-	return a.join(a.c)
+	err := a.join(a.c)
+	a.joined = a.joined || !errors.Is(err, zk.ErrNoAuth) // without the right no node was made
+	return err
 }
 
 // awaits waits a moment if the claim ahead that is in the way is about to hold or

@@ -354,9 +354,11 @@ func TestEnsembles(t *testing.T) {
 	if err := target.Look(t.Context()); !errors.Is(err, driver.ErrUnsupported) {
 		t.Errorf("a look at a server without TLS: got %v, want ErrUnsupported", err)
 	}
-	err = use(t, "zk://locker:MARKER@"+server.Addr+"/guarded")
-	if !errors.Is(err, driver.ErrRefused) || strings.Contains(err.Error(), "MARKER") {
-		t.Errorf("a wrong password: got %v, want ErrRefused, without the password", err)
+	for _, root := range []string{"/guarded", "/guarded/new"} { // it may not read a node, or make one
+		err = use(t, "zk://locker:MARKER@"+server.Addr+root)
+		if !errors.Is(err, driver.ErrRefused) || strings.Contains(err.Error(), "MARKER") {
+			t.Errorf("a wrong password for %s: got %v, want ErrRefused, without the password", root, err)
+		}
 	}
 	if err := use(t, "zk://"+server.Addr+"/root", func(target *open.Target) { target.Password, target.HasPassword = "p", true }); err == nil {
 		t.Error("a password without a user: got no error")
