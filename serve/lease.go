@@ -110,7 +110,7 @@ func (h *Handler) acquire(ctx context.Context, _ user, in acquireIn) answer {
 // attempt asks the store for c once. It waits for the answer even if the caller has gone.
 // After the timeout the store grants nothing any more.
 func (h *Handler) attempt(c driver.Claim) (driver.Grant, error) {
-	return request(context.Background(), min(c.TTL/3, attemptTimeout), func(ctx context.Context) (driver.Grant, error) {
+	return request(context.Background(), h, min(c.TTL/3, attemptTimeout), func(ctx context.Context) (driver.Grant, error) {
 		return h.backend.Acquire(ctx, c)
 	})
 }
@@ -128,7 +128,7 @@ func (h *Handler) withdraw(c driver.Claim) {
 
 // end releases c in the store.
 func (h *Handler) end(c driver.Claim) error {
-	_, err := request(context.Background(), attemptTimeout, func(ctx context.Context) (struct{}, error) {
+	_, err := request(context.Background(), h, attemptTimeout, func(ctx context.Context) (struct{}, error) {
 		return struct{}{}, h.backend.Release(ctx, c)
 	})
 	return err
@@ -208,7 +208,7 @@ func (h *Handler) wait(ctx context.Context, c driver.Claim, held *driver.HeldErr
 	bounded, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	began := time.Now()
-	_, err := request(bounded, limit, func(context.Context) (struct{}, error) {
+	_, err := request(bounded, h, limit, func(context.Context) (struct{}, error) {
 		return struct{}{}, h.backend.Wait(bounded, c, held)
 	})
 	if err != nil || time.Since(began) < time.Millisecond {
@@ -228,8 +228,8 @@ func pause(ctx context.Context, d time.Duration) {
 
 // request waits for the answer of f until timeout or the end of ctx. The request itself goes
 // on if ctx is cancelled: its outcome must not depend on the moment at which a caller left.
-func request[T any](ctx context.Context, timeout time.Duration, f func(context.Context) (T, error)) (T, error) {
-	r, later := workers.Ask(ctx, new(workers.Workers), timeout, f)
+func request[T any](ctx context.Context, h *Handler, timeout time.Duration, f func(context.Context) (T, error)) (T, error) {
+	r, later := workers.Ask(ctx, &h.workers, timeout, f)
 	if later != nil {
 		return r.Value, context.DeadlineExceeded
 	}
@@ -272,7 +272,7 @@ func (h *Handler) renew(ctx context.Context, _ user, in handleIn) answer {
 	if err != nil {
 		return h.storeFailed("renew", "", err, "")
 	}
-	grant, err := request(ctx, min(c.TTL/3, attemptTimeout), func(ctx context.Context) (driver.Grant, error) {
+	grant, err := request(ctx, h, min(c.TTL/3, attemptTimeout), func(ctx context.Context) (driver.Grant, error) {
 		return h.backend.Renew(ctx, c)
 	})
 	switch {

@@ -56,6 +56,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/workers"
 )
 
 // Options configure a [Handler]. The zero value of each field means its default.
@@ -96,7 +97,8 @@ func (r Role) String() string {
 
 // A Handler answers requests for the locks of one store.
 type Handler struct {
-	backend driver.Backend // for requests of holders
+	backend driver.Backend  // for requests of holders
+	workers workers.Workers // make the requests to the backend
 	traits  driver.Traits
 	client  *pawl.Client // for all others
 	opts    Options
