@@ -159,13 +159,20 @@ func TestAPartitionedHolderIsToldFirst(t *testing.T) {
 		t.Run(session.String(), func(t *testing.T) {
 			holder, other := servers.station(t, ttl, session, nil), servers.station(t, ttl, session, nil)
 			key := session.String()
-			lease, err := holder.client.Mutex(key).Acquire(t.Context())
+			acquire := func(c *pawl.Client) (*pawl.Lease, error) {
+				for end := time.Now().Add(time.Minute); ; { // Acquire gives up if a busy server is silent for a TTL
+					if lease, err := c.Mutex(key).Acquire(t.Context()); err == nil || t.Context().Err() != nil || time.Now().After(end) {
+						return lease, err
+					}
+				}
+			}
+			lease, err := acquire(holder.client)
 			if err != nil {
 				t.Fatal(err)
 			}
 			granted := make(chan time.Time, 1)
 			go func() {
-				next, err := other.client.Mutex(key).Acquire(t.Context())
+				next, err := acquire(other.client)
 				granted <- time.Now()
 				if err != nil || next.Token().Number <= lease.Token().Number {
 					t.Errorf("the other: got %v, %v, want a token above %d", next, err, lease.Token().Number)

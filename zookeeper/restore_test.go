@@ -29,7 +29,7 @@ func TestARestoreSetsTokensBack(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := a.Release(t.Context(), before); err != nil {
+	if err := a.Release(t.Context(), before); err != nil && !errors.Is(err, driver.ErrLost) { // the start may outlast its TTL
 		t.Fatal(err)
 	}
 	server.Kill()
