@@ -75,7 +75,7 @@ func (r *run) probe(b driver.Backend) error {
 	c := driver.Claim{Key: r.shapes[0].key, ID: driver.NewIdentity("probe").Next(), Weight: 1, Capacity: 1, TTL: r.ttl}
 	g, err := b.Acquire(ctx, c)
 	c.Grant = g
-	if released := b.Release(ctx, c); err == nil {
+	if released := b.Release(ctx, c); err == nil && !errors.Is(released, driver.ErrLost) { // the run judges a loss
 		err = released
 	}
 	return err

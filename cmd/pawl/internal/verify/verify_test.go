@@ -155,6 +155,23 @@ func TestAStoreThatForgetsIsNotSound(t *testing.T) {
 	}
 }
 
+// A sluggish store releases the first lock of a run when its time is over.
+type sluggish struct{ driver.Backend }
+
+func (b sluggish) Release(ctx context.Context, c driver.Claim) error {
+	if c.Label == "" {
+		time.Sleep(c.TTL)
+	}
+	return b.Backend.Release(ctx, c)
+}
+
+func TestARunGoesOnIfItsFirstLockIsLost(t *testing.T) {
+	r := play(t, 1, func(b driver.Backend) driver.Backend { return sluggish{b} })
+	if !r.Telling() || len(r.Violations) > 0 {
+		t.Errorf("got %d grants and %v, want a sound run", r.Acquired, r.Violations)
+	}
+}
+
 // A partial store has locks for one client, and for nobody else.
 type partial struct{ driver.Backend }
 
