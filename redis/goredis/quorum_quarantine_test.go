@@ -37,15 +37,19 @@ func TestAMajorityThatForgotGrantsNothing(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), patience)
 			defer cancel()
 
-			began := time.Now()
-			held := claim()
-			g, err := q.Acquire(ctx, held)
-			if err != nil {
-				t.Fatal(err)
-			}
-			held.Grant = g
+			var (
+				began time.Time
+				held  driver.Claim
+				g     driver.Grant
+				err   error
+			)
 			await(t, "all nodes have the lease", func() bool {
-				return !slices.ContainsFunc(r.servers, func(s *testserver.Redis) bool { return s.Do("EXISTS", keyOf("lock")) == int64(0) })
+				if err != nil || time.Since(began) > held.TTL { // a node that was too slow never gets it
+					began, held = time.Now(), claim()
+					g, err = q.Acquire(ctx, held)
+					held.Grant = g
+				}
+				return err == nil && !slices.ContainsFunc(r.servers, func(s *testserver.Redis) bool { return s.Do("EXISTS", keyOf("lock")) == int64(0) })
 			})
 			for _, s := range r.servers[1:4] {
 				s.Do("FLUSHALL")

@@ -72,7 +72,6 @@ func TestConformanceOfAQuorum(t *testing.T) {
 	if testing.Short() {
 		t.Skip("make test-all runs it: it takes a minute, most of it asleep")
 	}
-	t.Parallel()
 	const ttl = 3 * time.Second
 	for _, test := range []struct {
 		name  string

@@ -34,6 +34,8 @@ func TestRecipesOfAQuorum(t *testing.T) {
 	t.Parallel()
 	addrs := startRedlock(t, 3).addrs()
 	recipetest.Run(t, recipetest.Harness{New: func(t *testing.T) func() driver.Backend {
-		return func() driver.Backend { return quorumOf(t, nodesAt(t, addrs), &quorum.Options{MaxTTL: time.Hour}) }
+		return func() driver.Backend {
+			return persistent{quorumOf(t, nodesAt(t, addrs), &quorum.Options{MaxTTL: time.Hour})}
+		}
 	}})
 }
