@@ -57,6 +57,11 @@ type Backend interface {
 	// its TTL. The claim keeps its Weight and Capacity until it ends. If the ID has
 	// ended, the error is [ErrLost].
 	//
+	// With c.Downgrade, Acquire only repeats a grant: if the ID does not hold, the error is
+	// [ErrLost], and c leaves no trace. If c has fewer [Claim.Units] than the granted claim,
+	// that takes the Weight and Capacity of c, and waiters hear of the room. The answer may be
+	// lost, so later requests may name either size, and change neither.
+	//
 	// If there is no room, Acquire returns a [*HeldError]. If c.Queue is set and the
 	// backend is fair, c keeps a place in the queue. Otherwise c leaves no trace.
 	//
@@ -121,6 +126,8 @@ type Claim struct {
 	Block    int           // tokens wanted; 0 counts as 1. The store keeps the first
 	Floor    uint64        // in Acquire a candidate token, ignored if beyond the store's clock + 1s; in Renew a floor
 	Grant    Grant         // the last grant, for Renew and Release
+
+	Downgrade bool // for Acquire, where [Traits].Downgrade is set: make the granted claim smaller
 }
 
 const (
@@ -189,8 +196,8 @@ type State struct {
 }
 
 // Traits are what a backend promises. The conformance suite tests each that is
-// claimed, in its subtests Fencing, Durability, Fairness, Counting, Blocks and
-// Traits.
+// claimed, in its subtests Fencing, Durability, Fairness, Counting, Blocks,
+// Downgrade and Traits.
 type Traits struct {
 	Name     string        // of the store, for errors: "redis", "memory"
 	Fencing  bool          // tokens rise with every grant on a key
@@ -201,6 +208,8 @@ type Traits struct {
 	Punctual bool          // Acquire, Renew and Release return by the deadline of their context, whatever the store does
 	MinTTL   time.Duration // shorter ones are [ErrInvalid]
 	MaxTTL   time.Duration // longer ones are [ErrInvalid]
+
+	Downgrade bool // a granted claim can become smaller, with nobody in between: see [Backend.Acquire]
 }
 
 // Facts are what a server says about itself. They show whether it is independent of other

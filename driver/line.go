@@ -61,8 +61,12 @@ func (l *Line) Acquire(c Claim, now Instant) (Grant, error) {
 	case i >= 0 && l.Entries[i].Kept:
 		return Grant{}, l.lost(c.ID)
 	case i >= 0 && l.Entries[i].Held: // the answer was lost, say
-		return l.restart(&l.Entries[i], c, now), nil
-	case i < 0 && l.ended(c.ID):
+		e := &l.Entries[i]
+		if c.Downgrade && c.Units() < e.Claim.Units() {
+			e.Claim.Weight, e.Claim.Capacity = c.Weight, c.Capacity
+		}
+		return l.restart(e, c, now), nil
+	case c.Downgrade, i < 0 && l.ended(c.ID):
 		return Grant{}, l.lost(c.ID)
 	case l.Last > MaxToken-MaxBlock:
 		return Grant{}, fmt.Errorf("%w: the tokens of the key have run out", ErrRefused)
