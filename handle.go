@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/handle"
@@ -77,7 +78,7 @@ func (l *Lease) Detach(ctx context.Context) (text string, err error) {
 // worker also acquire a lock with the name of the job.
 func (c *Client) Resume(ctx context.Context, text string) (*Lease, error) {
 	h, err := handle.Parse(text)
-	if err == nil && h.Backend != c.traits.Name {
+	if err == nil && h.Backend != "" && h.Backend != c.traits.Name {
 		err = &FieldError{Field: "Handle", Why: fmt.Sprintf("is of a lock in another kind of store: %s, and not %s", h.Backend, c.traits.Name)}
 	}
 	if err = cmp.Or(c.bad, err); err != nil {
@@ -115,7 +116,10 @@ func (w *waiter) resume(h handle.Handle) (*Lease, error) {
 	if l == nil {
 		return nil, errTooLate
 	}
-	away := min(max(0, r.Value.Now.Sub(h.Now)), claim.TTL) // from one renewal to the other, by the store's clock
+	var away time.Duration // from one renewal to the other, by the store's clock
+	if !h.Now.IsZero() {
+		away = min(max(0, r.Value.Now.Sub(h.Now)), claim.TTL)
+	}
 	l.token, l.began = h.Token, sent.At-h.Age-away
 	return l, nil
 }

@@ -4,6 +4,7 @@ package handle
 import (
 	"encoding/base64"
 	"encoding/json"
+	"slices"
 	"strings"
 	"time"
 
@@ -12,7 +13,7 @@ import (
 
 // A Handle has all that another process needs to go on with a lease.
 type Handle struct {
-	Backend  string        `json:"b"`           // name of the backend, as in driver.Traits
+	Backend  string        `json:"b"`           // name of the backend, as in driver.Traits; empty if the text had the first form
 	URL      string        `json:"u,omitempty"` // of the store, without a password; only the program writes it
 	Key      string        `json:"k"`
 	ID       string        `json:"i"` // of the claim
@@ -40,13 +41,48 @@ func (h Handle) String() string {
 // Parse is the inverse of [Handle.String]. It ignores white space around text. If text is
 // no handle, it returns a [*driver.FieldError].
 func Parse(text string) (Handle, error) {
-	var h Handle
+	all, err := ParseAll(text)
+	if err != nil {
+		return Handle{}, err
+	}
+	if len(all) > 1 {
+		return Handle{}, &driver.FieldError{Field: "Handle", Why: "is of several locks: give one at a time if they have commas between them, or use pawl release"}
+	}
+	return all[0], nil
+}
+
+// ParseAll is like [Parse] for the handles of one lock or more, with commas between them.
+func ParseAll(text string) ([]Handle, error) {
+	var all []Handle
+	for part := range strings.SplitSeq(text, ",") {
+		some := decode(part)
+		if some == nil || slices.ContainsFunc(some, Handle.damaged) {
+			return nil, &driver.FieldError{Field: "Handle", Why: "is not one: give the text that Lease.Detach returned, or one that pawl acquire printed. Several have commas between them"}
+		}
+		all = append(all, some...)
+	}
+	return all, nil
+}
+
+// decode returns the handles in text, of either form, or nil.
+func decode(text string) []Handle {
 	encoded, ok := strings.CutPrefix(strings.TrimSpace(text), version)
 	b, err := base64.RawURLEncoding.DecodeString(encoded)
-	if !ok || err != nil || json.Unmarshal(b, &h) != nil || h.Token-h.Grant >= driver.MaxBlock || h.Claim().Validate(driver.Traits{}) != nil {
-		return Handle{}, &driver.FieldError{Field: "Handle", Why: "is not one: give the text that Lease.Detach returned, or one that pawl acquire printed. Several have commas between them"}
+	if !ok || err != nil {
+		return nil
 	}
-	return h, nil
+	if all := readFirstForm(b); all != nil {
+		return all
+	}
+	var h Handle
+	if json.Unmarshal(b, &h) != nil {
+		return nil
+	}
+	return []Handle{h}
+}
+
+func (h Handle) damaged() bool {
+	return h.Token-h.Grant >= driver.MaxBlock || h.Claim().Validate(driver.Traits{}) != nil
 }
 
 // Claim returns the claim that h is for, as it is renewed. No tokens are left of its
