@@ -1,6 +1,7 @@
 package quorum
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"time"
@@ -50,7 +51,7 @@ func (s *seat) skewed(c consensus) bool {
 	s.mu.Lock()
 	lo, hi, ok := s.clock.Ahead()
 	s.mu.Unlock()
-	return ok && c.known >= s.quorum.majority() && max(lo-c.lower, c.ahead-hi) > maxSkew
+	return ok && c.known >= s.quorum.majority() && max(lo-c.lower, c.ahead-hi) > cmp.Or(s.quorum.opts.MaxSkew, maxSkew)
 }
 
 // apart is why an attempt is given up that trusted a wrong clock.

@@ -70,6 +70,22 @@ type Options struct {
 
 	// Observer is told what the nodes do. Default none.
 	Observer *Observer
+
+	// MaxSkew is how far the clock of a node may be from the middle of all clocks. A node
+	// that is further away does not vote for new locks. Default 500ms.
+	//
+	// Deprecated: Keep the default, and synchronize the clocks.
+	MaxSkew time.Duration
+
+	// Thrifty has no effect: a quorum asks all nodes at once, with the same promises.
+	//
+	// Deprecated: Leave it out.
+	Thrifty bool
+
+	// AnySize allows fewer than three nodes, and an even number of them.
+	//
+	// Deprecated: Use three or five nodes. A fourth adds one that can fail, and none that may.
+	AnySize bool
 }
 
 // defaultMaxTTL is also the outage after a restart of a majority: the longer the
@@ -138,6 +154,7 @@ func (b *Backend) seat(nodes []Node) error {
 	switch n := len(nodes); {
 	case n == 0:
 		return invalid("are none")
+	case b.opts.AnySize:
 	case n < 3:
 		return invalid("are %d: with fewer than 3 the quorum fails as soon as one of them does", n)
 	case n%2 == 0:
@@ -186,6 +203,8 @@ func (b *Backend) promise() error {
 		return &driver.FieldError{Field: "MaxTTL", Why: fmt.Sprintf("is %v: the nodes keep no less than %v", t.MaxTTL, t.MinTTL)}
 	case b.opts.Timeout < 0:
 		return &driver.FieldError{Field: "Timeout", Why: fmt.Sprintf("is %v: it must be positive", b.opts.Timeout)}
+	case b.opts.MaxSkew < 0:
+		return &driver.FieldError{Field: "MaxSkew", Why: fmt.Sprintf("is %v: it must be positive", b.opts.MaxSkew)}
 	}
 	return nil
 }

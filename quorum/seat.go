@@ -21,7 +21,7 @@ type seat struct {
 	clock    ballot.Clock
 	waiting  int           // requests without an answer
 	answered time.Duration // when the last answer came, or the first of those that wait was sent
-	inARow   int           // requests that have failed since it answered last
+	stats    NodeStats
 	probed   bool          // and found fit
 	unfit    error         // or why not
 	again    time.Duration // when it is probed again
@@ -70,7 +70,7 @@ func (s *seat) ask(op ballot.Op, f func() (time.Time, error)) (ans ballot.Answer
 	}
 	by, stepped := s.clock.Observe(wall, sent, came, b.traits.MaxTTL)
 	ans.Barred = s.clock.Barred(came)
-	s.note(ans.Verdict)
+	s.note(ans.Verdict, err, came-sent)
 	s.mu.Unlock()
 	if op == ballot.Acquire && err == nil && !ans.Barred {
 		ans.Barred = s.skewed(b.clocks())
@@ -91,16 +91,20 @@ var (
 	errBarred  = errors.New("its clock was set not long ago, or is far from the others': it has no vote")
 )
 
-// note counts the failures in a row. mu is held.
-func (s *seat) note(v ballot.Verdict) {
+// note counts a request. mu is held.
+func (s *seat) note(v ballot.Verdict, err error, took time.Duration) {
+	s.stats.Asked++
+	s.stats.LastTook = took
 	switch v {
 	case ballot.Unknown, ballot.Refused:
-		s.inARow++
+		s.stats.Failed++
+		s.stats.InARow++
+		s.stats.LastError = err
 		if v == ballot.Unknown {
 			s.probed = false // it may be another server when it comes back
 		}
 	default:
-		s.inARow = 0
+		s.stats.InARow = 0
 	}
 }
 

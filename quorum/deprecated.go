@@ -1,0 +1,32 @@
+package quorum
+
+import "time"
+
+// NodeStats say what became of the requests to a node.
+//
+// Deprecated: Use an [Observer].
+type NodeStats struct {
+	Asked, Failed uint64
+	InARow        int   // failures since it answered last
+	LastError     error // nil if there was none
+	LastTook      time.Duration
+}
+
+// Stats returns the statistics of all nodes, by name.
+//
+// Deprecated: Use an [Observer].
+func (b *Backend) Stats() map[string]NodeStats {
+	stats := make(map[string]NodeStats)
+	for _, s := range b.seats {
+		s.mu.Lock()
+		stats[s.Name] = s.stats
+		s.mu.Unlock()
+	}
+	return stats
+}
+
+// Config returns the hash of what all clients of the quorum have to agree on: the names of
+// the nodes and the longest TTL.
+//
+// Deprecated: [Node].Probe gets the hash, and [New] compares it.
+func (b *Backend) Config() string { return b.config }

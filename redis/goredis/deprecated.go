@@ -1,0 +1,6 @@
+package goredis
+
+// ConfigLife is how long a server keeps the configuration of a quorum after the last probe.
+//
+// Deprecated: [Probe] keeps the configuration alive, so a program need not know this.
+const ConfigLife = configLife
