@@ -61,7 +61,7 @@ var errNothingHeld = fmt.Errorf("pawl: %w", &FieldError{Field: "Lease", Why: "is
 // An Error says which operation failed, on which key and in which store. Every
 // error of a store reaches the caller inside exactly one Error.
 type Error struct {
-	Op      string // "acquire", "hold", "check", "renew", "detach", "resume", "release", "inspect", "list", "revoke"
+	Op      string // "acquire", "hold", "check", "renew", "downgrade", "detach", "resume", "release", "inspect", "list", "revoke"
 	Key     string // empty for list of everything
 	Backend string // name of the store
 	Err     error

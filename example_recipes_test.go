@@ -254,3 +254,25 @@ func ExampleLease_Revoked() {
 	// wrote the first
 	// <nil>
 }
+
+// A writer goes on as a reader: nobody writes between the two.
+func ExampleLease_Downgrade() {
+	client, _ := pawl.New(memory.New(nil), nil)
+	defer client.Close()
+	ctx := context.Background()
+	lease, err := client.WriteLock("catalogue").Acquire(ctx)
+	if err != nil {
+		log.Fatal(err)
+	}
+	// Write, then let the others read while this one does.
+	if err := lease.Downgrade(ctx, client.ReadLock("catalogue")); err != nil {
+		log.Fatal(err)
+	}
+	_, err = client.ReadLock("catalogue").TryAcquire(ctx)
+	fmt.Println("another reads:", err == nil)
+	_, err = client.WriteLock("catalogue").TryAcquire(ctx)
+	fmt.Println("another writes:", err == nil)
+	// Output:
+	// another reads: true
+	// another writes: false
+}

@@ -263,13 +263,13 @@ func (l *Lease) held(place int) *HeldError {
 
 // handOver ends the lease of k as released, and gives k to the first in the queue. It
 // returns nil if nobody waits, or if the claim must be released in the store. That is so
-// if somebody has asked for the claim, if its tokens are used up, or if an attempt without
+// if the claim was asked for or downgraded, if its tokens are used up, or if an attempt without
 // an answer may still reach the store. It is called with k.mu held. Call wake after unlocking.
 func (q *queue) handOver(k *claim, now term.Instant) (wake func()) {
 	c, l := k.client, k.lease
 	left := k.Grant.Token + uint64(max(k.Grant.Block, 1)) - 1 - l.token // tokens left in the block
 	t, ok := k.term.HandOver(now)
-	if q == nil || !ok || left == 0 || k.notice != nil || c.closed.Err() != nil || k.late > now.At {
+	if q == nil || !ok || !k.Exclusive() || left == 0 || k.notice != nil || c.closed.Err() != nil || k.late > now.At {
 		return nil
 	}
 	q.mu.Lock()

@@ -40,12 +40,40 @@ const inspectLimit = 100
 
 // Inspect returns the holders of key, and then its waiters, at most 100 together. If the
 // store can't be asked, it returns an [*Error].
+//
+// Goroutines of one client that wait for all of a key have one claim in the store, and other
+// clients see only that. This client also counts the goroutines behind its own claim. They
+// come last, and have no ID.
 func (c *Client) Inspect(ctx context.Context, key string) (State, error) {
 	if err := driver.ValidateKey(key); err != nil {
 		return State{}, c.fail("inspect", key, err)
 	}
 	s, err := c.inspect(ctx, key, inspectLimit)
+	if err == nil {
+		c.queues.addWaiters(&s, key, c.now().At)
+	}
 	return s, c.fail("inspect", key, err)
+}
+
+// addWaiters adds to s the goroutines that wait for key without a claim in the store.
+func (qs *queues) addWaiters(s *State, key string, now time.Duration) {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	q := qs.byKey[key]
+	if q == nil {
+		return
+	}
+	waiters := q.waiters
+	if q.head != nil && !q.head.lock.client.traits.Fair { // such a store keeps no queue
+		waiters = append([]*waiter{q.head}, waiters...)
+	}
+	s.Waiting += len(waiters)
+	for _, w := range waiters {
+		if len(s.Holders) >= inspectLimit {
+			return
+		}
+		s.Holders = append(s.Holders, Holder{Claim: w.lock.claim(true), Left: -1, Age: max(0, now-w.began)})
+	}
 }
 
 // Available returns how many more holders l has room for now: the free permits of a
@@ -90,7 +118,7 @@ func (c *Client) inspect(ctx context.Context, key string, limit int) (State, err
 // List yields the holders of all keys that begin with prefix, in no order. The store goes
 // on working meanwhile, so List may miss changes. If one key can't be read, List yields
 // an error with a Holder that has only the Key, and goes on. After any other error it
-// ends.
+// ends. If ctx ends before the list does, that is such an error.
 func (c *Client) List(ctx context.Context, prefix string) iter.Seq2[Holder, error] {
 	return func(yield func(Holder, error) bool) {
 		listing, cancel := context.WithCancel(ctx)
@@ -110,17 +138,19 @@ func (c *Client) List(ctx context.Context, prefix string) iter.Seq2[Holder, erro
 				}
 			}
 		}()
-		for {
+		for ctx.Err() == nil {
 			select {
 			case it, more := <-items:
-				if !more || !yield(it.holder, c.fail("list", cmp.Or(it.holder.Key, prefix), it.err)) {
+				if !more && ctx.Err() != nil {
+					continue // the end of ctx may have cut the list short
+				}
+				if !more || !yield(it.holder, c.fail("list", cmp.Or(it.holder.Key, prefix), it.err)) || it.err != nil && it.holder.Key == "" {
 					return
 				}
 			case <-ctx.Done():
-				yield(Holder{}, c.fail("list", prefix, fmt.Errorf("%w: %w", workers.Why(ctx), workers.ErrNoAnswer)))
-				return
 			}
 		}
+		yield(Holder{}, c.fail("list", prefix, fmt.Errorf("%w: %w", workers.Why(ctx), workers.ErrNoAnswer)))
 	}
 }
 

@@ -108,3 +108,26 @@ func TestAvailable(t *testing.T) {
 		}
 	})
 }
+
+func TestAListThatIsCutShortEndsWithOneError(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newClient(t, memory.New(nil), nil)
+		defer c.Close()
+		for _, key := range []string{"a", "b", "c"} {
+			acquire(t, c.Mutex(key))
+		}
+		for range 100 {
+			ctx, cancel := context.WithCancel(t.Context())
+			var errs []error
+			for _, err := range c.List(ctx, "") {
+				errs = append(errs, err)
+				cancel()
+				synctest.Wait()
+			}
+			cancel()
+			if len(errs) != 2 || !errors.Is(errs[1], context.Canceled) {
+				t.Fatalf("got %v, want one holder and then the cancellation", errs)
+			}
+		}
+	})
+}

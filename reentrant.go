@@ -1,6 +1,7 @@
 package pawl
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,7 +20,7 @@ import (
 //
 // The outer lease must belong to the same client, and must hold as much as the inner one
 // wants: a reader within a writer, or a mutex within a mutex. A writer within a reader is
-// still [ErrDeadlock]. Locks may be nested 100 deep. Beyond that acquiring returns
+// still [ErrDeadlock]. If one context has 100 inner leases of the key, acquiring returns
 // [ErrInvalid], because it is probably an endless recursion.
 func (l *Lock) Reentrant() *Lock {
 	again := *l
@@ -37,33 +38,43 @@ func (l *Lock) reenter(ctx context.Context) (*Lease, error) {
 	for at := range l.around(ctx) {
 		if at.root != nil {
 			depth++
-			continue
 		}
-		if depth > maxDepth {
-			return nil, &FieldError{Field: "Reentrant", Why: fmt.Sprintf("is nested more than %d deep: does it call itself without end?", maxDepth)}
-		}
-		if lease := at.enter(ctx, l); lease != nil {
+	}
+	if depth > maxDepth {
+		return nil, &FieldError{Field: "Reentrant", Why: fmt.Sprintf("is nested more than %d deep: does it call itself without end?", maxDepth)}
+	}
+	for at := range l.around(ctx) {
+		if lease := at.enter(l); lease != nil {
 			return lease, nil
 		}
-		depth = 1
 	}
 	return nil, nil
 }
 
-// enter returns a lease within l. It returns nil if l has ended, or holds less than what
-// is wanted.
-func (l *Lease) enter(ctx context.Context, want *Lock) *Lease {
+// enter returns a lease within the hold of l. It returns nil if l has ended, or holds less
+// than what is wanted.
+func (l *Lease) enter(want *Lock) *Lease {
 	if !l.Valid() {
 		return nil
 	}
-	if have := l.lock; !have.exclusive() && (have.capacity != want.capacity || have.weight < want.weight || want.exclusive()) {
-		return nil
-	}
-	inner := &Lease{lock: want, claim: l.claim, root: l, token: l.token, began: l.began, over: never}
 	l.claim.mu.Lock()
 	defer l.claim.mu.Unlock()
-	l.endWith(inner, inner.end)
+	if have := l.size(); !have.exclusive() && (have.capacity != want.capacity || have.weight < want.weight || want.exclusive()) {
+		return nil
+	}
+	inner := &Lease{lock: want, claim: l.claim, root: cmp.Or(l.root, l), token: l.token, began: l.began, over: never}
+	inner.root.endWith(inner, inner.end)
 	return inner
+}
+
+// entered reports whether a lease is within l. It is called with claim.mu held.
+func (l *Lease) entered() bool {
+	for x := range l.under {
+		if _, ok := x.(*Lease); ok {
+			return true
+		}
+	}
+	return false
 }
 
 // leave releases l, which is within another lease.

@@ -249,3 +249,22 @@ func TestAMultiWithinALease(t *testing.T) { // L05
 		wantFree(t, store, "x")
 	})
 }
+
+func TestTheContextOfAnInnerLeaseIsEnoughToReenter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newClient(t, memory.New(nil), nil)
+		defer c.Close()
+		m := c.Mutex("k").Reentrant()
+		outer := acquire(t, m)
+		last := outer
+		for depth := range 1000 {
+			var err error
+			if last, err = m.Acquire(last.Context(t.Context())); err != nil || last.Token() != outer.Token() {
+				t.Fatalf("depth %d: got %v, want a lease with the outer token", depth, err)
+			}
+		}
+		if outer.Release(t.Context()); last.Valid() {
+			t.Error("the innermost lease outlived the outermost")
+		}
+	})
+}

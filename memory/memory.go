@@ -53,13 +53,14 @@ func New(s *Store) driver.Backend {
 // Traits implements driver.Backend.
 func (backend) Traits() driver.Traits {
 	return driver.Traits{
-		Name:     "memory",
-		Fencing:  true,
-		Fair:     true,
-		Counting: true,
-		Blocks:   true,
-		MinTTL:   time.Millisecond,
-		MaxTTL:   365 * 24 * time.Hour,
+		Name:      "memory",
+		Fencing:   true,
+		Fair:      true,
+		Counting:  true,
+		Blocks:    true,
+		Downgrade: true,
+		MinTTL:    time.Millisecond,
+		MaxTTL:    365 * 24 * time.Hour,
 	}
 }
 

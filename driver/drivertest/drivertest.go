@@ -118,6 +118,7 @@ func guarantees() []guarantee {
 		{"Keep", keep()},
 		{"ReaderWriter", readerWriter()},
 		{"Counting", counting()},
+		{"Downgrade", downgrade()},
 		{"Fairness", fairness()},
 		{"Wakeup", wakeup()},
 		{"Withdrawal", withdrawal()},

@@ -295,6 +295,10 @@ func mutants() []mutant {
 			t.Counting = false
 			return t
 		}}},
+		{name: "a downgrade changes nothing", killers: []string{"Downgrade"}, flaws: on("acquire", func(_ *line, c *claim, _ *driver.Instant, do act) {
+			c.Downgrade = false
+			do()
+		})},
 		{name: "a repeated acquire changes the weight", killers: []string{"ReaderWriter"}, flaws: on("acquire", func(l *line, c *claim, _ *driver.Instant, do act) {
 			if e := entry(l, c.ID); e != nil && e.Held {
 				e.Claim.Weight, e.Claim.Capacity = c.Weight, c.Capacity

@@ -193,7 +193,7 @@ func (p plain) List(ctx context.Context, prefix string) iter.Seq2[driver.Holder,
 }
 
 func (p plain) Traits() driver.Traits {
-	t := driver.Traits{Name: "plain", Fencing: true, Durable: true, Fair: true, Counting: true, MinTTL: time.Millisecond, MaxTTL: 24 * time.Hour}
+	t := driver.Traits{Name: "plain", Fencing: true, Durable: true, Fair: true, Counting: true, Downgrade: true, MinTTL: time.Millisecond, MaxTTL: 24 * time.Hour}
 	if p.flaws.traits != nil {
 		return p.flaws.traits(t)
 	}

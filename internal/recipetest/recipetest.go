@@ -73,6 +73,8 @@ func recipes() []recipe {
 		{"Semaphore", true, semaphore()},
 		{"ReadersAndWriters", true, readersAndWriters()},
 		{"Weighted", true, weighted()},
+		{"Downgrade", true, downgrade()},
+		{"Inspect", false, inspect()},
 		{"Multi", false, multi()},
 		{"Election", false, election()},
 		{"Reentrant", false, reentrant()},

@@ -68,7 +68,7 @@ local exclusive = cur`}},
 			"local exclusive = cur == id .. ':' .. ARGV[2]\n",
 			"local exclusive = mine ~= nil\n"}},
 			redis("TestScripts")},
-		{"a renewal counts from its answer", "lease.go", []change{{
+		{"a renewal counts from its answer", "renewal.go", []change{{
 			`k.term.Renewed(grant.TTL, sent, now, jitter)`,
 			`k.term.Renewed(grant.TTL, now, now, jitter)`}},
 			suite{".", "TestARenewalCountsFromItsRequest"}},

@@ -1,0 +1,225 @@
+package pawl
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/term"
+	"github.com/pawlock/pawl/internal/workers"
+)
+
+// releaseTimeout bounds how long Release waits for the store.
+const releaseTimeout = 5 * time.Second
+
+// Release gives the key back. It stops the renewals, and ends the context of the lease
+// with [ErrReleased], before it sends anything.
+//
+// Release works even if ctx is cancelled, because a lease must also be released when the
+// work was called off: it uses only the values of ctx. It waits for the store for up to 5
+// seconds, but not beyond the end of the claim.
+//
+// If the lease had ended before, or if the store no longer has the claim, the error wraps
+// a [*LostError]. Somebody may have deleted the claim, or taken the key by force, so your
+// work may have overlapped with that of another holder. Any other error means that the
+// store has not confirmed. Then the client repeats the release in the background until
+// the claim has ended by itself. You may call Release again. A second release of the same
+// lease is no error.
+//
+// In two cases Release returns nil although the store lost the claim after the last
+// renewal:
+//   - The claim was handed over to another goroutine that waits for the key
+//     ([Options.Handover]). No request is sent, and that goroutine hears of the loss.
+//     Set Handover to 1 if each release must ask the store.
+//   - The answer was lost, and the release was repeated. Then the store can't tell who
+//     ended the claim.
+//
+// Release of a nil lease, which a failed acquire returns, is [ErrInvalid].
+func (l *Lease) Release(ctx context.Context) error {
+	if l == nil {
+		return errNothingHeld
+	}
+	if l.root != nil {
+		return l.leave()
+	}
+	k, c := l.claim, l.claim.client
+	k.mu.Lock()
+	for k.lease == l && k.releasing != nil {
+		other := k.releasing
+		k.mu.Unlock()
+		<-other // bounded by releaseTimeout
+		k.mu.Lock()
+	}
+	if k.lease != l { // it was released before, and handed over
+		k.mu.Unlock()
+		return nil
+	}
+	now := c.now()
+	if k.look(now); k.gone || k.lost != nil {
+		defer k.mu.Unlock()
+		return k.ended()
+	}
+	if wake := k.queue.handOver(k, now); wake != nil {
+		k.mu.Unlock()
+		c.opts.Observer.released(l, now.At-l.began, nil)
+		wake()
+		return nil
+	}
+	k.term.Release(now)
+	k.end(ErrReleased)
+	k.releasing = make(chan struct{})
+	claim, end := k.kept(now), min(now.At+releaseTimeout, k.term.Deadline()+c.opts.Grace)
+	k.mu.Unlock()
+	return k.endRelease(claim, c.release(ctx, claim, end))
+}
+
+// endRelease notes the outcome of a release.
+func (k *claim) endRelease(claim driver.Claim, err error) error {
+	c := k.client
+	now := c.now().At
+	decided := err == nil || errors.Is(err, driver.ErrLost)
+	k.mu.Lock()
+	close(k.releasing)
+	k.releasing = nil
+	again := k.doubt
+	if again {
+		err = afterDoubt(err)
+	}
+	err = c.fail("release", claim.Key, err)
+	k.doubt = !decided
+	if decided {
+		k.gone, k.released = true, err
+	}
+	l, end, late := k.lease, k.term.Deadline()+c.opts.Grace, k.late
+	k.queue.ended(l)
+	k.mu.Unlock()
+	if decided {
+		c.releaseAgain(claim, late)
+	} else {
+		claim := claim // goes to the heap only here
+		c.background(func() {
+			if end > c.now().At {
+				_ = c.release(context.Background(), claim, end) // the caller already knows that the outcome is unknown
+			}
+			c.releaseAgain(claim, late)
+		})
+	}
+	if !again {
+		c.opts.Observer.released(l, now-l.began, err)
+	}
+	return err
+}
+
+// releaseAgain withdraws a claim that was released, in the background, if an attempt without
+// an answer may reach the store until late, and take the key again.
+func (c *Client) releaseAgain(claim driver.Claim, late time.Duration) {
+	if late > c.now().At && claim.Keep == 0 {
+		claim := claim // goes to the heap only here
+		c.background(func() { c.withdraw(claim, late) })
+	}
+}
+
+// ended returns the result of releasing a lease that has ended. If the clock ended the
+// lease, the store may still have the claim. The caller has now stopped its work, so the
+// claim can be withdrawn. It is called with mu held.
+func (k *claim) ended() error {
+	if k.lost == nil {
+		return k.released
+	}
+	if !k.gone {
+		k.gone = true
+		claim, late := k.kept(k.client.now()), k.late
+		k.client.background(func() { k.client.withdraw(claim, late) })
+	}
+	return k.client.fail("release", k.Key, k.lost)
+}
+
+// endClosed ends the lease because its client is being closed.
+func (k *claim) endClosed() error {
+	c := k.client
+	k.mu.Lock()
+	now := c.now()
+	k.look(now)
+	if k.term.State() != term.Live {
+		k.mu.Unlock()
+		return nil
+	}
+	k.gone = true
+	k.lose(&LostError{Reason: driver.Closed})
+	claim, end, late := k.kept(now), min(now.At+closeTimeout-time.Second, k.term.Deadline()), k.late
+	k.mu.Unlock()
+	err := c.release(context.Background(), claim, end)
+	c.releaseAgain(claim, late)
+	if errors.Is(err, driver.ErrLost) {
+		err = nil
+	}
+	return c.fail("release", claim.Key, err)
+}
+
+// kept returns the claim as the release sends it. If the lease was used, the key stays
+// taken until MinHold, or the period of a Once, has passed since the grant. It is called
+// with mu held.
+func (k *claim) kept(now term.Instant) driver.Claim {
+	claim, l := k.Claim, k.lease
+	if l.used {
+		claim.Keep = max(0, l.lock.minHold()-(now.At-l.began))
+	}
+	return claim
+}
+
+// withdraw releases a claim that nobody wants: its acquire was cancelled, or the outcome
+// is unknown. It tries until the store confirms, or the claim has ended by itself. An
+// attempt may still reach the store until late, so withdraw releases once more after
+// that.
+func (c *Client) withdraw(claim driver.Claim, late time.Duration) {
+	end := max(c.now().At, late) + claim.TTL
+	for again := late > 0; ; again = false {
+		err := c.release(context.Background(), claim, end)
+		if err != nil && !errors.Is(err, driver.ErrLost) { // a claim that has ended needs no withdrawal
+			c.opts.Observer.trouble("withdraw", claim.Key, err)
+		}
+		pause := late + lateSlack - c.now().At
+		if !again || pause <= 0 || driver.Final(err) {
+			return
+		}
+		_ = sleep(context.Background(), pause)
+	}
+}
+
+// lateSlack allows for the difference between our deadline and the store's view of it.
+const lateSlack = 10 * time.Millisecond
+
+// release sends the release of claim until the store confirms it, at least once, but not
+// beyond end on the client's clock. It returns nil or ErrLost if the store has decided,
+// and otherwise the last failure. If the client of the store is closed, release gives up
+// at once.
+func (c *Client) release(ctx context.Context, claim driver.Claim, end time.Duration) error {
+	ctx = context.WithoutCancel(ctx)
+	doubt := false
+	for next := 10 * time.Millisecond; ; next = min(2*next, time.Second) {
+		// The timeout ends at end, but is long enough for one attempt. It does not grow
+		// with long TTLs, because a request may be lost with any TTL.
+		timeout := max(50*time.Millisecond, min(c.opts.TTL/6, 2*time.Second, end-c.now().At))
+		r, _ := workers.Ask(ctx, c.workers, timeout, func(ctx context.Context) (struct{}, error) { return struct{}{}, c.backend.Release(ctx, claim) })
+		err := r.Err
+		if doubt {
+			err = afterDoubt(err)
+		}
+		if err == nil || errors.Is(err, driver.ErrLost) || driver.Final(err) || c.now().At+next >= end {
+			return err
+		}
+		doubt = doubt || unknown(err)
+		_ = sleep(context.Background(), next)
+	}
+}
+
+// afterDoubt returns the error of a release that was sent before, with an unknown
+// outcome. If the claim is gone, our first release has probably ended it, so that is
+// success. Only if the store knows that somebody forced it, the error stays.
+func afterDoubt(err error) error {
+	if errors.Is(err, driver.ErrLost) && asLost(err).Reason != driver.Forced {
+		return nil
+	}
+	return err
+}

@@ -1,0 +1,120 @@
+package pawl
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/dice"
+	"github.com/pawlock/pawl/internal/term"
+	"github.com/pawlock/pawl/internal/workers"
+)
+
+// Renew restarts the lease now, before the next renewal is due. If the store says that
+// the lease is lost, it ends. After any other error it goes on for as long as before.
+//
+// Renew does not change when the renewals in the background are sent, even if it fails.
+func (l *Lease) Renew(ctx context.Context) error {
+	if err := l.Check(0); err != nil {
+		return err
+	}
+	k := l.claim
+	if err := workers.Why(ctx); err != nil {
+		return k.client.fail("renew", k.Key, err)
+	}
+	return l.restart(ctx, "renew", k.client.backend.Renew)
+}
+
+// A restarter is a request that restarts the TTL of a granted claim: a renewal or a downgrade.
+type restarter func(context.Context, driver.Claim) (driver.Grant, error)
+
+// restart sends the request op for a caller, and waits for the answer.
+func (l *Lease) restart(ctx context.Context, op string, send restarter) error {
+	k := l.claim
+	k.mu.Lock()
+	timeout := k.term.Patience(k.client.now())
+	k.mu.Unlock()
+	r, later := workers.Ask(ctx, k.client.workers, timeout, func(ctx context.Context) (struct{}, error) { return struct{}{}, k.restart(ctx, op, send) })
+	if later != nil {
+		return k.client.fail(op, k.Key, r.Err)
+	}
+	return cmp.Or(l.Check(0), r.Err)
+}
+
+// renew sends one renewal.
+func (k *claim) renew(ctx context.Context) error {
+	return k.restart(ctx, "renew", k.client.backend.Renew)
+}
+
+// restart sends one request and applies the answer: renewed, lost, refused or unknown. The last
+// two change nothing. The lease ends in time even if send never returns. It calls the
+// observer without mu, because the observer may be slow or call the lease.
+func (k *claim) restart(ctx context.Context, op string, send restarter) error {
+	c := k.client
+	k.mu.Lock()
+	claim, l, ended := k.Claim, k.lease, k.lease.cause
+	k.mu.Unlock()
+	if ended != nil {
+		return ended // released since the renewal was due
+	}
+	sent := c.now()
+	claim.TTL = l.lock.ttl(sent.At - l.began)
+	grant, err := send(ctx, claim)
+
+	k.mu.Lock()
+	l, now := k.lease, c.now()
+	left := k.term.Left(now)
+	switch {
+	case errors.Is(err, driver.ErrLost):
+		if k.term.State() == term.Live {
+			k.gone = true
+			k.lose(asLost(err))
+		}
+	case err == nil:
+		k.look(now)
+		every := max(c.opts.renewEvery(), minRenewEvery)
+		jitter := dice.N(l.values, every/5) - every/10
+		if !k.term.Renewed(grant.TTL, sent, now, jitter) {
+			k.tooLate(now)
+			break
+		}
+		grant.Token, grant.Block = k.Grant.Token, k.Grant.Block // a renewal never changes them
+		k.Grant = grant
+		c.keeper.schedule(k)
+		asked := k.hear(grant.Notice)
+		k.mu.Unlock()
+		if f := c.opts.Observer.Renewed; f != nil {
+			f(l, now.At-sent.At, left)
+		}
+		if f := c.opts.Observer.Asked; f != nil && asked {
+			f(l, *grant.Notice)
+		}
+		return nil
+	case k.term.State() == term.Live:
+		k.term.Failed(now)
+		c.keeper.schedule(k)
+		k.mu.Unlock()
+		err = c.fail(op, k.Key, err)
+		if f := c.opts.Observer.RenewFailed; f != nil {
+			f(l, err, left)
+		}
+		return err
+	}
+	defer k.mu.Unlock()
+	return l.cause
+}
+
+// tooLate handles a renewal that succeeded after the lease had ended. The lease is not
+// revived: the claim is withdrawn from the store. But the claim stays until the moment at
+// which it would have ended without this renewal, grace included. It is called with mu
+// held.
+func (k *claim) tooLate(now term.Instant) {
+	if k.lost != nil && !k.gone {
+		end, claim := k.term.Deadline()+k.client.opts.Grace, k.kept(now)
+		k.client.background(func() {
+			_ = sleep(context.Background(), end-k.client.now().At)
+			k.client.withdraw(claim, 0)
+		})
+	}
+}
