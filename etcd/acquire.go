@@ -37,7 +37,7 @@ func (b *backend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, er
 	a := &attempt{
 		backend: b, claim: c,
 		id: leaseID(c.Key, c.ID), key: b.names.claim(c.Key, c.ID),
-		known: c.Grant.Token != 0,
+		known: c.Grant.Token != 0 || c.Downgrade,
 	}
 	for {
 		g, err := a.once(ctx)
@@ -56,8 +56,12 @@ func (b *backend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, er
 	}
 }
 
-// once reads the line and does the next thing. A new claim that may wait begins with arrive.
+// once reads the line and does the next thing. A new claim begins with arriveOnSpare in a
+// busy client, and otherwise with arrive if it may wait.
 func (a *attempt) once(ctx context.Context) (driver.Grant, error) {
+	if !a.asked.add(a.id) && !a.known && a.claim.Floor == 0 && !a.over.has(a.id) && a.spares.pay() {
+		return a.arriveOnSpare(ctx)
+	}
 	if a.claim.Queue && !a.leased && !a.known && a.claim.Floor == 0 && !a.used.has(a.id) {
 		return a.arrive(ctx)
 	}
@@ -83,11 +87,7 @@ func (a *attempt) arrive(ctx context.Context) (driver.Grant, error) {
 	rec.Held = true
 	lock, id := a.claim.Key, a.claim.ID
 	resp, err := a.writeOrRead(ctx,
-		[]clientv3.Cmp{
-			clientv3.Compare(clientv3.CreateRevision(a.names.line(lock)).WithPrefix(), "=", 0),
-			clientv3.Compare(clientv3.CreateRevision(a.names.floor(lock)), "=", 0),
-			clientv3.Compare(clientv3.CreateRevision(a.names.notice(lock, id)), "=", 0),
-		},
+		a.free(),
 		[]clientv3.Op{clientv3.OpPut(a.key, rec.encode(), clientv3.WithLease(lease))},
 		a.lineOps(lock, id),
 	)
@@ -101,6 +101,16 @@ func (a *attempt) arrive(ctx context.Context) (driver.Grant, error) {
 	return grantOf(rec, uint64(resp.Header.Revision), lease, ttl, nil), nil
 }
 
+// free is true while the lock has no claim and no floor, and the claim has no notice.
+func (a *attempt) free() []clientv3.Cmp {
+	lock, id := a.claim.Key, a.claim.ID
+	return []clientv3.Cmp{
+		clientv3.Compare(clientv3.CreateRevision(a.names.line(lock)).WithPrefix(), "=", 0),
+		clientv3.Compare(clientv3.CreateRevision(a.names.floor(lock)), "=", 0),
+		clientv3.Compare(clientv3.CreateRevision(a.names.notice(lock, id)), "=", 0),
+	}
+}
+
 // next does the one thing that l leaves to do.
 func (a *attempt) next(ctx context.Context, l *line) (driver.Grant, error) {
 	own := l.find(a.claim.ID)
@@ -110,6 +120,8 @@ func (a *attempt) next(ctx context.Context, l *line) (driver.Grant, error) {
 	case own != nil && own.Held:
 		a.known = true
 		return a.again(ctx, l, own)
+	case a.claim.Downgrade:
+		return driver.Grant{}, l.lost(a.claim.ID, driver.Expired)
 	}
 	switch err := l.room(a.claim); {
 	case errors.Is(err, driver.ErrHeld) && own != nil:
@@ -219,9 +231,12 @@ func (a *attempt) commit(ctx context.Context, l *line, rec record, lease clientv
 	return grantOf(rec, token, lease, ttl, nil), nil
 }
 
-// again repeats a grant, its TTL restarted.
+// again repeats a grant, its TTL restarted. A downgrade makes it smaller.
 func (a *attempt) again(ctx context.Context, l *line, own *entry) (driver.Grant, error) {
 	rec, ask := own.record, seconds(a.claim.TTL)
+	if c := a.claim; c.Downgrade && c.Units() < own.claim(c.Key).Units() {
+		rec.Weight, rec.Capacity = c.Weight, c.Capacity
+	}
 	lease, ttl, err := a.move(ctx, own, rec, ask)
 	if err != nil {
 		return driver.Grant{}, err

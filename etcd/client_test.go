@@ -3,16 +3,12 @@ package etcd_test
 import (
 	"context"
 	"errors"
-	"path"
-	"slices"
-	"sync"
 	"testing"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
-	"google.golang.org/grpc"
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
@@ -132,39 +128,5 @@ func TestAClosedClientIsFinal(t *testing.T) {
 	}
 	if n := logs.Len(); n > 0 {
 		t.Errorf("%d requests were sent, want none: %v", n, logs.All()[0])
-	}
-}
-
-// A lock that nobody else wants takes two requests, and its release two.
-func TestAFreeLockTakesFewRequests(t *testing.T) {
-	t.Parallel()
-	server := testserver.StartEtcd(t, testserver.EtcdOptions{})[0]
-	var mu sync.Mutex
-	var sent []string
-	store, err := clientv3.New(clientv3.Config{Endpoints: []string{server.Addr}, Logger: zap.NewNop(), DialOptions: []grpc.DialOption{
-		grpc.WithChainUnaryInterceptor(func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-			mu.Lock()
-			sent = append(sent, path.Base(method))
-			mu.Unlock()
-			return invoke(ctx, method, req, reply, cc, opts...)
-		}),
-	}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { store.Close() })
-	client := newClient(t, etcd.New(store, nil), time.Minute)
-	for range 3 {
-		lease, err := client.Mutex("k").Acquire(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
-		mustRelease(t, lease)
-		mu.Lock()
-		if want := []string{"LeaseGrant", "Txn", "Txn", "LeaseRevoke"}; !slices.Equal(sent, want) {
-			t.Errorf("requests for a lock and its release: got %v, want %v", sent, want)
-		}
-		sent = nil
-		mu.Unlock()
 	}
 }

@@ -17,6 +17,7 @@
 package etcd
 
 import (
+	"context"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -43,6 +44,9 @@ type backend struct {
 	// no loss when it is repeated.
 	over leaseSet
 	used leaseSet // those whose first lease was asked for here
+
+	asked  leaseSet // those that have made an attempt here
+	spares spares
 }
 
 // New returns a backend on the servers of client. Close does not close client. The client
@@ -58,6 +62,7 @@ func New(client *clientv3.Client, o *Options) driver.Backend {
 		client: client,
 		leases: clientv3.RetryLeaseClient(client),
 		names:  names{o.Prefix},
+		spares: spares{now: readClocks, after: time.AfterFunc},
 	}
 }
 
@@ -75,8 +80,19 @@ func Traits() driver.Traits {
 		Counting: true,
 		MinTTL:   2 * time.Second, // servers with the default election timeout raise shorter leases to this
 		MaxTTL:   365 * 24 * time.Hour,
+
+		Downgrade: true,
 	}
 }
 
-// Close implements driver.Backend. There is nothing to free.
-func (*backend) Close() error { return nil }
+// Close implements driver.Backend. It ends the leases that were kept for the next claim.
+func (b *backend) Close() error {
+	ctx, cancel := context.WithTimeout(context.Background(), tidyTime)
+	defer cancel()
+	for _, s := range b.spares.drain() {
+		if b.revoke(ctx, s.lease) != nil {
+			break // they bear nothing, and end by themselves
+		}
+	}
+	return nil
+}

@@ -40,7 +40,7 @@ func ask[T any](ctx context.Context, b *backend, f func(context.Context) (T, err
 			return v, wrap(err)
 		}
 		if why := unreachable(ctx, b); why != nil {
-			return v, why
+			return v, wrap(why)
 		}
 		if ctx.Err() != nil {
 			return v, err
@@ -141,18 +141,4 @@ func (b *backend) query(ctx context.Context, gets ...clientv3.Op) (*clientv3.Txn
 	return ask(ctx, b, func(ctx context.Context) (*clientv3.TxnResponse, error) {
 		return b.client.Txn(ctx).Then(gets...).Commit()
 	})
-}
-
-// wrap says of an error that etcd has done nothing if that is certain.
-func wrap(err error) error {
-	for _, definite := range []error{
-		rpctypes.ErrNoSpace, rpctypes.ErrTooManyRequests, rpctypes.ErrRequestTooLarge, rpctypes.ErrNotCapable,
-		rpctypes.ErrPermissionDenied, rpctypes.ErrUserEmpty, rpctypes.ErrInvalidAuthToken, rpctypes.ErrAuthOldRevision,
-		rpctypes.ErrAuthFailed, rpctypes.ErrLeaseNotFound, rpctypes.ErrLeaseTTLTooLarge, rpctypes.ErrCorrupt,
-	} {
-		if errors.Is(err, definite) {
-			return fmt.Errorf("%w: %w", driver.ErrRefused, err)
-		}
-	}
-	return err
 }

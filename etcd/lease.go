@@ -81,10 +81,10 @@ const tidyTime = 2 * time.Second
 
 // tidy ends a lease that nobody needs. If it can't the lease ends by itself, with
 // nothing on it that is in anyone's way.
-func (b *backend) tidy(ctx context.Context, id clientv3.LeaseID) {
+func (b *backend) tidy(ctx context.Context, id clientv3.LeaseID) (ended bool) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), tidyTime)
 	defer cancel()
-	_ = b.revoke(ctx, id)
+	return b.revoke(ctx, id) == nil
 }
 
 // A ref is what a grant remembers: the lease of the claim, and the TTL that it

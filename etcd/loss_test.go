@@ -245,6 +245,9 @@ func TestAGrantWhoseAnswerWasLostIsFound(t *testing.T) {
 			if err := b.Release(t.Context(), c); err != nil {
 				t.Errorf("Release: %v", err)
 			}
+			if !again {
+				b.Close() // the second claim may have left a spare for a third
+			}
 			nothingLeft(t, store)
 		}
 	}
@@ -286,7 +289,8 @@ func TestATryWhoseContextEndsLeavesNothing(t *testing.T) {
 	t.Parallel()
 	server := testserver.StartEtcd(t, testserver.EtcdOptions{})[0]
 	store := connect(t, server.Addr)
-	client := newClient(t, etcd.New(store, nil), 6*time.Second)
+	b := etcd.New(store, nil)
+	client := newClient(t, b, 6*time.Second)
 	mustRelease(t, mustTry(t, client.Mutex("k")))
 	for n := range 40 {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Duration(n)*200*time.Microsecond)
@@ -296,7 +300,7 @@ func TestATryWhoseContextEndsLeavesNothing(t *testing.T) {
 			mustRelease(t, lease)
 		}
 	}
-	if err := client.Close(); err != nil { // waits for what is being withdrawn
+	if err := errors.Join(client.Close(), b.Close()); err != nil { // waits for what is being withdrawn
 		t.Fatal(err)
 	}
 	nothingLeft(t, store)

@@ -12,14 +12,30 @@ import (
 // Release implements driver.Backend. It deletes the key of the claim, which no other
 // claim ever has, and then ends the lease. It ends the lease even if there is no key.
 // Then a late request of the claim fails, because the key that it writes needs that
-// lease.
+// lease. A spare goes to the next claim instead: no late request names it.
 func (b *backend) Release(ctx context.Context, c driver.Claim) error {
-	b.over.add(leaseID(c.Key, c.ID))
+	id := leaseID(c.Key, c.ID)
+	b.over.add(id)
+	err := b.release(ctx, c, id)
+	if s := b.spares.unanswered(id); s != nil {
+		if err := b.revoke(ctx, s.lease); err != nil {
+			return err
+		}
+	}
+	return err
+}
+
+// release ends the claim c, whose first lease is id.
+func (b *backend) release(ctx context.Context, c driver.Claim, id clientv3.LeaseID) error {
 	silent := false // a change of ours had no answer, and may have been made
 	if lease := parseRef(c.Grant.Ref).lease; lease != clientv3.NoLease && c.Grant.Token != 0 && c.Keep <= 0 {
 		// Mostly nothing has changed since the grant. Then the token is the revision of the
 		// key, and the line need not be read. That saves one of three round trips.
-		err := b.remove(ctx, &entry{key: b.names.claim(c.Key, c.ID), mod: int64(c.Grant.Token), lease: lease})
+		own := &entry{key: b.names.claim(c.Key, c.ID), mod: int64(c.Grant.Token)}
+		_, err := b.write(ctx, []clientv3.Cmp{unmodified(own)}, clientv3.OpDelete(own.key))
+		if err == nil && !b.spares.takeBack(id, c.Grant.Token) {
+			b.tidy(ctx, lease)
+		}
 		if !errors.Is(err, errChanged) {
 			return err
 		}
@@ -33,7 +49,7 @@ func (b *backend) Release(ctx context.Context, c driver.Claim) error {
 		own := l.find(c.ID)
 		switch {
 		case own == nil:
-			if err := b.revoke(ctx, leaseID(c.Key, c.ID)); err != nil {
+			if err := b.revoke(ctx, id); err != nil {
 				return err
 			}
 			if c.Grant.Token == 0 || silent && (l.notice == nil || !l.notice.Force) {

@@ -94,11 +94,12 @@ func (b *backend) watch(ctx context.Context, l *line, own int) error {
 }
 
 // goesOn reports whether ev, which has happened to e, gives room to nobody behind e. A
-// renewal never does. A grant may give room to a share, but not to an exclusive claim.
+// renewal never does. A grant or a downgrade may give room to a share, but not to an
+// exclusive claim.
 func (e *entry) goesOn(lock string, ev *clientv3.Event, exclusive bool) bool {
 	if ev.Type != clientv3.EventTypePut {
 		return false
 	}
 	now, ok := entryOf(ev.Kv, lock, e.key[strings.LastIndexByte(e.key, '/')+1:])
-	return ok && (exclusive || now.Held == e.Held || now.foreign)
+	return ok && (exclusive || now.foreign || now.Held == e.Held && now.Weight == e.Weight && now.Capacity == e.Capacity)
 }

@@ -1,0 +1,48 @@
+package etcd
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"strings"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/pawlock/pawl/driver"
+)
+
+// wrap gives an error of etcd its kind: whether etcd has certainly done nothing, and whether
+// it will always say so.
+func wrap(err error) error {
+	is := func(kinds ...error) bool {
+		return slices.ContainsFunc(kinds, func(kind error) bool { return errors.Is(err, kind) })
+	}
+	switch {
+	case err == nil:
+		return nil
+	case is(rpctypes.ErrPermissionDenied):
+		return fmt.Errorf("%w: %w: grant the user's role readwrite on the prefix of the locks: %w", driver.ErrRefused, fs.ErrPermission, err)
+	case is(rpctypes.ErrUserEmpty, rpctypes.ErrAuthFailed):
+		return fmt.Errorf("%w: %w: check the user and the password: %w", driver.ErrRefused, fs.ErrPermission, err)
+	case badCertificate(err):
+		return fmt.Errorf("%w: %w: check the certificates: %w", driver.ErrRefused, fs.ErrPermission, err)
+	case is(rpctypes.ErrTooManyOps):
+		return fmt.Errorf("%w: start etcd with a --max-txn-ops of 3 or more: %w", driver.ErrUnsupported, err)
+	case is(rpctypes.ErrRequestTooLarge):
+		return fmt.Errorf("%w: %w: use a shorter key, or raise etcd's --max-request-bytes: %w", driver.ErrRefused, driver.ErrUnsupported, err)
+	case is(rpctypes.ErrNoSpace):
+		return fmt.Errorf("%w: compact and defragment etcd, or raise its --quota-backend-bytes; then run etcdctl alarm disarm: %w", driver.ErrRefused, err)
+	case is(rpctypes.ErrTooManyRequests, rpctypes.ErrNotCapable, rpctypes.ErrInvalidAuthToken, rpctypes.ErrAuthOldRevision,
+		rpctypes.ErrLeaseNotFound, rpctypes.ErrLeaseTTLTooLarge, rpctypes.ErrCorrupt):
+		return fmt.Errorf("%w: %w", driver.ErrRefused, err)
+	}
+	return err
+}
+
+// badCertificate reports whether one side has rejected the certificate of the other. gRPC
+// keeps only the text of such an error.
+func badCertificate(err error) bool {
+	_, why, _ := strings.Cut(err.Error(), "tls: ")
+	return strings.Contains(why, "certificate")
+}
