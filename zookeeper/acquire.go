@@ -1,6 +1,7 @@
 package zookeeper
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -51,14 +52,21 @@ func (b *backend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, er
 		return driver.Grant{}, &driver.LostError{Reason: driver.Expired}
 	}
 	a := &attempt{backend: b, ctx: ctx, c: c, patience: time.Now()}
-	for try := range maxTries {
-		g, done, err := a.step(try == 0)
+	step := a.begin
+	for range maxTries {
+		g, done, err := step()
+		step = func() (driver.Grant, bool, error) { return a.step(false) }
+		if a.blind != "" && b.harmless(err) {
+			a.takeBack() // if this fails, the outcome is unknown, and the caller withdraws the claim
+		}
 		switch {
 		case err == nil && !done, raced(err):
 			continue
 		case err == nil:
+			b.lucky.Store(true)
 			return b.bounded(g, sent), nil
 		case errors.Is(err, driver.ErrHeld), errors.Is(err, driver.ErrLost):
+			b.lucky.Store(false)
 			return driver.Grant{}, err
 		case a.joined:
 			return driver.Grant{}, b.doubtful(err)
@@ -74,6 +82,7 @@ type attempt struct {
 	ctx      context.Context
 	c        driver.Claim
 	joined   bool      // a node of the claim may have been made, or changed
+	blind    string    // the node that arrive has made before it read anything
 	patience time.Time // when waiting for a claim ahead began
 }
 
@@ -90,14 +99,19 @@ func (a *attempt) step(sync bool) (g driver.Grant, done bool, err error) {
 	if err := driver.Late(a.ctx); err != nil {
 		return g, false, err
 	}
-	if agreed := b.link.agreed(); agreed > 0 && agreed < 2*b.o.TickTime {
-		return g, false, fmt.Errorf("%w: the servers agreed to a session of %v, less than two ticks of %v each; "+
-			"say what their tickTime is, or let them agree to longer sessions", driver.ErrUnsupported, agreed, b.o.TickTime)
+	if err := b.checkSession(); err != nil {
+		return g, false, err
+	}
+	if a.mistaken(l) {
+		return g, false, a.takeBack()
 	}
 	if some, err := b.reap(l, l.entries); some || err != nil {
 		return g, false, err
 	}
 	i := l.find(c.ID)
+	if c.Downgrade && (i < 0 || l.entries[i].Token == 0) {
+		return g, false, l.lost(c.ID)
+	}
 	if i < 0 {
 		return g, false, a.enter(l)
 	}
@@ -133,7 +147,7 @@ func (a *attempt) step(sync bool) (g driver.Grant, done bool, err error) {
 // enter puts the claim in the queue, if it may hold at once or stays in the queue.
 func (a *attempt) enter(l *line) error {
 	switch {
-	case l.LastID == a.c.ID || l.forced(a.c.ID):
+	case l.knows(a.c.ID):
 		return l.lost(a.c.ID)
 	case l.Last >= driver.MaxToken:
 		return fmt.Errorf("%w: the tokens of the key have run out", driver.ErrRefused)
@@ -143,8 +157,8 @@ func (a *attempt) enter(l *line) error {
 		}
 		return l.held(-1)
 	}
-	err := a.join(a.c)
-	a.joined = a.joined || !errors.Is(err, zk.ErrNoAuth) // without the right no node was made
+	a.blind = "" // it is gone
+	_, err := a.join()
 	return err
 }
 
@@ -177,6 +191,9 @@ func (b *backend) refused(l *line, i int, c driver.Claim) error {
 		}
 		return h
 	}
+	if c.Exclusive() && i > 0 {
+		b.stand(c.ID, e.path, l.entries[i-1].path)
+	}
 	d, o := e.asked(c), b.kept(e.path)
 	if o == nil || d != e.data || time.Since(o.written) > c.TTL/8 {
 		// Those behind see by the new version that somebody still asks.
@@ -195,9 +212,11 @@ func (b *backend) refused(l *line, i int, c driver.Claim) error {
 	return h
 }
 
-// join puts c at the end of the line.
-func (b *backend) join(c driver.Claim) error {
+// join puts the claim at the end of the line, and returns the path of its node.
+func (a *attempt) join() (string, error) {
+	b, c := a.backend, a.c
 	dir, d := b.dir(c.Key), asked(c)
+	b.countNodes(c.ID, 1)
 	for range maxTries {
 		path, err := b.conn.Create(dir+"/"+protected(c.ID), encode(d), zk.FlagEphemeral|zk.FlagSequence, b.o.ACL)
 		if errors.Is(err, zk.ErrNoNode) {
@@ -205,47 +224,58 @@ func (b *backend) join(c driver.Claim) error {
 				continue
 			}
 		}
-		if err == nil {
-			b.keep(path, nil, d, new(zk.Stat))
+		a.joined = a.joined || !b.harmless(err)
+		if err != nil {
+			b.recover(c.Key, c.ID, err)
+			return "", err
 		}
-		b.recover(c.Key, c.ID, err)
-		return err
+		b.keep(path, nil, d, new(zk.Stat))
+		return path, nil
 	}
-	return fmt.Errorf("the node %.60q keeps vanishing", dir)
+	return "", fmt.Errorf("the node %.60q keeps vanishing", dir)
 }
 
 // confirm makes the claim of e a holder, unless another was faster.
 func (b *backend) confirm(l *line, e *entry, c driver.Claim) (driver.Grant, error) {
-	m, d := l.meta, e.asked(c)
-	zxid := uint64(e.stat.Czxid)
-	d.Token = max(zxid, m.Last+1)
+	d := e.asked(c)
+	d.Token = max(uint64(e.stat.Czxid), l.Last+1)
 	if c.Floor <= d.Token+maxLift {
 		d.Token = max(d.Token, c.Floor)
 	}
-	if d.Token > driver.MaxToken {
+	d.More, d.Since = max(c.Block-1, 0), l.now.UnixMilli()
+	last := d.last()
+	if last > driver.MaxToken {
 		b.remove(e.path)
 		return driver.Grant{}, fmt.Errorf("%w: the tokens of the key have run out", driver.ErrRefused)
 	}
-	d.Since = l.now.UnixMilli()
-	m.Last, m.LastID = d.Token, c.ID
 	ops := []any{
-		&zk.SetDataRequest{Path: l.dir, Data: encode(m), Version: l.version},
+		&zk.SetDataRequest{Path: l.dir, Data: encode(meta{Last: last, LastID: c.ID}), Version: l.stat.Version},
 		&zk.SetDataRequest{Path: e.path, Data: encode(d), Version: e.stat.Version},
 	}
-	// A token is no more than the zxid of the transaction that grants it, so that
-	// those of a key whose node was dropped go on rising. Not so above a floor.
-	if lifted := c.Floor == d.Token || l.record.Last >= zxid; lifted && d.Token > zxid {
+	// When the store has dropped the key's node, tokens go on from the zxid. So a token that may
+	// be above the zxid of this transaction goes into the record too. The record has no say in
+	// that, because it may be older than the key's node. Then its version fails the transaction.
+	outruns := last > uint64(max(e.stat.Czxid, l.stat.Mzxid))+1
+	if outruns {
 		r := l.record
-		r.Last = d.Token
-		if err := b.makeParents(b.memory(l.key)); err != nil {
-			return driver.Grant{}, err
-		}
+		r.Last = last
 		ops = append(ops, b.remember(l.key, l.record, r))
 	}
 	o := b.kept(e.path)
 	res, err := b.conn.Multi(ops...)
-	if err != nil {
-		return driver.Grant{}, failed(res, err)
+	err = failed(res, err)
+	creates := outruns && l.record.stat == nil
+	if creates && errors.Is(err, zk.ErrNoNode) {
+		err = cmp.Or(b.makeParents(b.memory(l.key)), err) // for the next step
+	}
+	switch {
+	case errors.Is(err, zk.ErrNoAuth) && d.More > 0:
+		c.Block = 1 // the records belong to another user of this root, and one token needs none
+		return b.confirm(l, e, c)
+	case err != nil:
+		return driver.Grant{}, err
+	case creates:
+		b.madeRecord()
 	}
 	if !b.keep(e.path, o, d, res[1].Stat) {
 		return driver.Grant{}, errEnded
@@ -253,13 +283,16 @@ func (b *backend) confirm(l *line, e *entry, c driver.Claim) (driver.Grant, erro
 	return b.grant(e.path, d, res[1].Stat), nil
 }
 
-// again repeats the grant of e, its TTL restarted.
+// again repeats the grant of e, its TTL restarted. A downgrade makes it smaller.
 func (b *backend) again(l *line, e *entry, c driver.Claim) (driver.Grant, error) {
 	if e.Kept {
 		return driver.Grant{}, l.lost(c.ID)
 	}
 	d := e.data
 	d.TTL = c.TTL
+	if c.Downgrade && c.Units() < e.claim(l.key).Units() {
+		d.Weight, d.Capacity = c.Weight, c.Capacity
+	}
 	return b.prolong(l, e, d)
 }
 
@@ -286,8 +319,9 @@ func (b *backend) prolong(l *line, e *entry, d data) (driver.Grant, error) {
 func (b *backend) move(l *line, e *entry, d data) (driver.Grant, error) {
 	path := l.dir + "/" + moved(e.name, e.ID)
 	d.Place = e.place()
+	b.countNodes(d.ID, 2) // the other process may have left one more
 	res, err := b.conn.Multi(
-		&zk.SetDataRequest{Path: l.dir, Data: encode(l.meta), Version: l.version},
+		&zk.SetDataRequest{Path: l.dir, Data: encode(l.meta), Version: l.stat.Version},
 		&zk.DeleteRequest{Path: e.path, Version: e.stat.Version},
 		&zk.CreateRequest{Path: path, Data: encode(d), Acl: b.o.ACL, Flags: zk.FlagEphemeral},
 	)
@@ -303,7 +337,7 @@ func (b *backend) move(l *line, e *entry, d data) (driver.Grant, error) {
 
 // grant is what is told of d.
 func (b *backend) grant(path string, d data, st *zk.Stat) driver.Grant {
-	return driver.Grant{Token: d.Token, Block: 1, TTL: d.TTL, Holder: d.ID, Ref: path, Now: time.UnixMilli(st.Mtime), Notice: d.Notice}
+	return driver.Grant{Token: d.Token, Block: 1 + d.More, TTL: d.TTL, Holder: d.ID, Ref: path, Now: time.UnixMilli(st.Mtime), Notice: d.Notice}
 }
 
 // bounded returns g with the rest of its TTL. The request was sent at sent. The session

@@ -46,6 +46,9 @@ func (b *backend) keep(path string, before *own, d data, st *zk.Stat) bool {
 	if o.over {
 		return false
 	}
+	if st != nil && st.Version < o.version {
+		return true // a later write has restarted it, and may have made it smaller
+	}
 	o.data = d
 	if st != nil {
 		o.version, o.written, o.stat = st.Version, now, nil
@@ -177,7 +180,7 @@ func (b *backend) expire(path string) {
 // leaves open whether it was made. Our session would keep such a node for as long
 // as this process lives, and nobody need ask for it again.
 func (b *backend) recover(key, id string, err error) {
-	if err == nil || raced(err) || errors.Is(b.explain(err), driver.ErrRefused) {
+	if err == nil || raced(err) || b.harmless(err) {
 		return
 	}
 	b.mu.Lock()
@@ -267,6 +270,12 @@ func (b *backend) notice(l *line) {
 			s = sighting{e.stat.Version, e.read}
 		}
 		now[e.path] = s
+	}
+	for _, name := range l.unread {
+		path := l.dir + "/" + name
+		if s, ok := before[path]; ok {
+			now[path] = s
+		}
 	}
 	if len(now) == 0 {
 		delete(b.seen, l.key)

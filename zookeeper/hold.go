@@ -80,7 +80,7 @@ func (b *backend) lift(l *line, floor uint64) error {
 	m, r := l.meta, l.record
 	m.Last, r.Last = floor, floor
 	res, err := b.conn.Multi(
-		&zk.SetDataRequest{Path: l.dir, Data: encode(m), Version: l.version},
+		&zk.SetDataRequest{Path: l.dir, Data: encode(m), Version: l.stat.Version},
 		b.remember(l.key, l.record, r),
 	)
 	if err != nil {
@@ -95,13 +95,16 @@ func (b *backend) Release(ctx context.Context, c driver.Claim) error {
 	if err := b.ready(ctx); err != nil {
 		return err
 	}
-	// We mostly know the node as it is, and delete it without reading it first. That takes
-	// half the time. Then release looks whether the claim has left another node.
+	// We mostly know the node as it is, and delete it without reading it first. If the claim
+	// may have left another node, release looks for that.
 	if o := b.kept(c.Grant.Ref); o != nil && c.Keep <= 0 && o.data.ID == c.ID && o.data.Token != 0 && o.data.Token == c.Grant.Token && !o.data.Kept {
 		switch err := b.conn.Delete(o.path, o.version); {
 		case err == nil:
 			b.forget(o.path)
 			b.bury(c.ID, released)
+			if t, _ := b.trail(c.ID); t.nodes == 1 {
+				return nil
+			}
 		case !raced(err):
 			return b.explain(err)
 		}
@@ -194,9 +197,11 @@ func (b *backend) revoke(key, id string, n driver.Notice) error {
 	if err := b.makeParents(b.memory(key)); err != nil {
 		return err
 	}
+	r := l.record.with(id, n)
+	r.Last = max(l.Last, e.last()) // the record may have been swept and made anew since we read it
 	res, err := b.conn.Multi(
 		&zk.DeleteRequest{Path: e.path, Version: e.stat.Version},
-		b.remember(key, l.record, l.record.with(id, n)),
+		b.remember(key, l.record, r),
 	)
 	if err != nil {
 		return failed(res, err)

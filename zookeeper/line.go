@@ -28,11 +28,15 @@ type data struct {
 	TTL      time.Duration  `json:"ttl"` // in nanoseconds; of the Keep once it is kept
 	Queue    bool           `json:"queue,omitempty"`
 	Token    uint64         `json:"token,omitempty"` // not 0: it holds
+	More     int            `json:"more,omitempty"`  // tokens of its block after the first
 	Since    int64          `json:"since,omitempty"` // when it was granted, in milliseconds on the store's clock
 	Kept     bool           `json:"kept,omitempty"`
 	Notice   *driver.Notice `json:"notice,omitempty"` // it was asked back
 	Place    int64          `json:"place,omitempty"`  // the czxid of its first node, if it has moved
 }
+
+// last returns the last token of the block.
+func (d data) last() uint64 { return d.Token + uint64(d.More) }
 
 // An entry is a node in the queue.
 type entry struct {
@@ -47,8 +51,9 @@ type entry struct {
 type line struct {
 	meta
 	key, dir string
-	version  int32 // of the key's node
+	stat     zk.Stat // of the key's node
 	entries  []*entry
+	unread   []string // the names of nodes that the fast path has left out
 	record   record
 	now      time.Time // the store's clock, as far as we know it
 	only     string    // not "": the claim whose nodes alone were read
@@ -131,16 +136,14 @@ func (b *backend) lookFor(key, id string) (*line, error) {
 // read before what is below it: whoever confirms or moves after that changes its
 // version.
 func (b *backend) read(l *line) (whole bool, err error) {
-	l.meta, l.version, l.entries = meta{}, 0, nil
-	raw, st, err := b.conn.Get(l.dir)
+	l.meta, l.stat, l.entries = meta{}, zk.Stat{}, nil
+	err = b.readKey(l)
 	gone := errors.Is(err, zk.ErrNoNode)
 	if err != nil && !gone {
 		return false, err
 	}
 	var names []string
 	if !gone {
-		l.version = st.Version
-		json.Unmarshal(raw, &l.meta) // data of another program counts as empty
 		if names, _, err = b.conn.Children(l.dir); err != nil && !errors.Is(err, zk.ErrNoNode) {
 			return false, err
 		}
@@ -184,6 +187,16 @@ func (b *backend) read(l *line) (whole bool, err error) {
 	l.entries = slices.DeleteFunc(l.entries, func(e *entry) bool { return e.read.IsZero() })
 	slices.SortFunc(l.entries, func(x, y *entry) int { return cmp.Compare(x.place(), y.place()) })
 	return whole, nil
+}
+
+func (b *backend) readKey(l *line) error {
+	raw, st, err := b.conn.Get(l.dir)
+	if err != nil {
+		return err
+	}
+	l.stat = *st
+	json.Unmarshal(raw, &l.meta) // data of another program counts as empty
+	return nil
 }
 
 func (b *backend) readEntry(e *entry) error {
@@ -274,7 +287,7 @@ func (l *line) holder(i int) driver.Holder {
 	h := driver.Holder{Claim: e.claim(l.key), Held: l.holds(i), Foreign: e.foreign, Left: -1}
 	since := e.stat.Ctime
 	if e.Token != 0 {
-		h.Grant = driver.Grant{Token: e.Token, Block: 1, TTL: e.TTL, Holder: e.ID, Ref: e.path}
+		h.Grant = driver.Grant{Token: e.Token, Block: 1 + e.More, TTL: e.TTL, Holder: e.ID, Ref: e.path}
 		since = e.Since
 	}
 	h.Age = max(0, l.now.Sub(time.UnixMilli(since)))

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"errors"
 	"slices"
-	"time"
 
 	"github.com/go-zookeeper/zk"
 
@@ -13,8 +12,8 @@ import (
 
 // A record is the data of a key that must outlive its node. The node is a container,
 // which the store deletes when it is empty. Few keys need a record.
-// Some had a claim that was ended by force in the last hour. Others had their token
-// raised to a floor above the store's zxid.
+// Some had a claim that was ended by force in the last hour. Others have a last token
+// above the store's zxid, because of a block or a floor.
 type record struct {
 	Last    uint64       `json:"last,omitempty"`
 	Notices []leftNotice `json:"notices,omitempty"` // of claims ended by force, oldest first
@@ -69,27 +68,6 @@ func (r record) notice(id string) *driver.Notice {
 		}
 	}
 	return nil
-}
-
-// sweep deletes the records that nobody needs any more. It comes with each that is
-// written, so that no more are left than revocations of the hour before the last.
-func (b *backend) sweep() {
-	dir := b.o.Root + "/" + memories
-	names, parent, err := b.conn.Children(dir)
-	if err != nil {
-		return
-	}
-	for _, name := range names {
-		path := dir + "/" + name
-		raw, st, err := b.conn.Get(path)
-		var r record
-		if err != nil || json.Unmarshal(raw, &r) != nil {
-			continue
-		}
-		if b.now().Sub(time.UnixMilli(st.Mtime)) > 2*driver.Linger && r.Last <= uint64(parent.Pzxid) {
-			b.conn.Delete(path, st.Version)
-		}
-	}
 }
 
 // makeParents makes the nodes above path, but not path.
@@ -147,8 +125,8 @@ func (b *backend) buried(id string) string {
 	return how
 }
 
-// forced reports whether id was ended by force.
-func (l *line) forced(id string) bool { return l.record.notice(id) != nil }
+// knows reports whether the key remembers a grant to id: the last, or one ended by force.
+func (l *line) knows(id string) bool { return l.LastID == id || l.record.notice(id) != nil }
 
 // lost says why id does not hold.
 func (l *line) lost(id string) *driver.LostError {

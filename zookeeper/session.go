@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -22,10 +23,12 @@ func (b *backend) authenticate() {
 		return
 	}
 	for {
-		if err := b.conn.AddAuth("digest", []byte(b.o.User+":"+b.o.Password)); err == nil {
+		err := b.explain(b.conn.AddAuth("digest", []byte(b.o.User+":"+b.o.Password)))
+		if err == nil {
 			close(b.authed)
 			return
 		}
+		b.loginFailure.Store(&err)
 		select {
 		case <-b.stop:
 			return
@@ -41,43 +44,29 @@ func (b *backend) ready(ctx context.Context) error {
 		return nil
 	default:
 	}
-	select {
-	case <-b.authed:
-		return nil
-	case <-b.stop:
-		return errClosed
-	case <-ctx.Done():
-		return b.explain(fmt.Errorf("%w, and the caller's time is over", zk.ErrNoServer))
-	}
-}
-
-// explain returns err for the caller. If the client could not send a request, or the
-// store refused it, the request had no effect. After a broken connection we can't know.
-func (b *backend) explain(err error) error {
-	switch {
-	case err == nil, errors.Is(err, driver.ErrRefused), driver.Final(err):
-		return err
-	case (errors.Is(err, zk.ErrClosing) || errors.Is(err, zk.ErrConnectionClosed)) && b.sessionOver():
-		return fmt.Errorf("%w: %w", errClosed, err)
-	case errors.Is(err, zk.ErrNoServer):
-		if cause := b.link.failure.Load(); cause != nil {
-			return fmt.Errorf("%w: no server can be reached: %w", driver.ErrRefused, *cause)
+	for {
+		select {
+		case <-b.authed:
+			return nil
+		case <-b.stop:
+			return errClosed
+		case <-ctx.Done():
+			return b.explain(fmt.Errorf("%w, and the caller's time is over", zk.ErrNoServer))
+		case <-time.After(100 * time.Millisecond):
+			if why := b.loginFailure.Load(); why != nil && errors.Is(*why, fs.ErrPermission) {
+				return *why
+			}
 		}
-		return fmt.Errorf("%w: no server can be reached: %w", driver.ErrRefused, err)
-	case errors.Is(err, zk.ErrNoAuth):
-		return fmt.Errorf("%w: the node belongs to another user, or the password is wrong: %w", driver.ErrRefused, err)
-	case errors.Is(err, zk.ErrInvalidACL), errors.Is(err, zk.ErrAuthFailed):
-		return fmt.Errorf("%w: the servers don't take that user or ACL: %w", driver.ErrRefused, err)
 	}
-	return err
 }
 
-// doubtful returns err as one that leaves open what was done.
-func (b *backend) doubtful(err error) error {
-	if err = b.explain(err); errors.Is(err, driver.ErrRefused) {
-		return fmt.Errorf("after a part of it was done: %v", err)
+// checkSession returns an error if the session is too short to keep any claim.
+func (b *backend) checkSession() error {
+	if agreed := b.link.agreed(); agreed > 0 && agreed < 2*b.o.TickTime {
+		return fmt.Errorf("%w: the servers agreed to a session of %v, less than two ticks of %v each; "+
+			"say what their tickTime is, or let them agree to longer sessions", driver.ErrUnsupported, agreed, b.o.TickTime)
 	}
-	return err
+	return nil
 }
 
 // hosts are the servers, by name: each is looked up when it is dialled, and a

@@ -3,6 +3,7 @@ package zookeeper
 import (
 	"context"
 	"errors"
+	"path"
 	"time"
 
 	"github.com/go-zookeeper/zk"
@@ -16,6 +17,10 @@ import (
 func (b *backend) Wait(ctx context.Context, c driver.Claim, _ *driver.HeldError) error {
 	if err := b.ready(ctx); err != nil {
 		return err
+	}
+	if t, _ := b.trail(c.ID); t.own != "" && c.Queue && c.Exclusive() {
+		ahead, own := &entry{name: path.Base(t.ahead), path: t.ahead}, &entry{name: path.Base(t.own), path: t.own, data: asked(c)}
+		return b.explain(b.changed(ctx, c.Key, []*entry{ahead, own}, ahead))
 	}
 	for first := true; ; first = false {
 		l, err := b.glance(c.Key, first)
@@ -45,15 +50,16 @@ func (b *backend) Wait(ctx context.Context, c driver.Claim, _ *driver.HeldError)
 		} else if some {
 			continue
 		}
-		if err := b.changed(ctx, l.key, watched); err != nil {
+		if err := b.changed(ctx, l.key, watched, nil); err != nil {
 			return b.explain(err)
 		}
 	}
 }
 
 // changed returns when one of list is gone, or takes other room than before, or
-// may be ended because nobody renews it. A renewal is no change.
-func (b *backend) changed(ctx context.Context, key string, list []*entry) error {
+// may be ended because nobody renews it. A renewal is no change. The entry inTheWay, if
+// there is one, leaves no room whatever it takes, so only its end counts.
+func (b *backend) changed(ctx context.Context, key string, list []*entry, inTheWay *entry) error {
 	done := make(chan struct{})
 	defer close(done)
 	events := make(chan *entry)
@@ -76,6 +82,13 @@ func (b *backend) changed(ctx context.Context, key string, list []*entry) error 
 			case <-done:
 			}
 		}()
+		if e == inTheWay {
+			return true, nil
+		}
+		if e.Weight != before.Weight || e.Capacity != before.Capacity {
+			b.doubt(e.path) // if it is ours, the answer to its downgrade may be lost
+			return false, nil
+		}
 		return e.Token == before.Token && e.ID == before.ID, nil
 	}
 	for _, e := range list {

@@ -25,6 +25,8 @@ type link struct {
 	silences atomic.Int32          // connections given up for that since a greeting was answered
 	signs    signs
 	last     net.Conn // the one that was dialled last, by one goroutine
+
+	rejections rejections
 }
 
 // agreed returns the negotiated session timeout, 0 before there is one.
@@ -42,10 +44,11 @@ func (l *link) dial(network, address string, timeout time.Duration) (net.Conn, e
 	}
 	if err != nil {
 		l.failure.Store(&err)
+		l.rejections.note(address, err)
 		return nil, err
 	}
 	l.last = c
-	w := &wire{Conn: c, link: l}
+	w := &wire{Conn: c, link: l, address: address}
 	if l.agreed() > 0 { // there is a session, and it may keep leases
 		w.first = min(2*time.Second<<min(l.silences.Load(), 10), l.patience())
 	}
@@ -85,7 +88,8 @@ func (l *link) secure(c net.Conn, address string) (net.Conn, error) {
 // brings events besides.
 type wire struct {
 	net.Conn
-	link *link
+	link    *link
+	address string
 
 	// The state of the packet that is being read, by one goroutine at a time.
 	greeted bool // the first packet has been read
@@ -125,6 +129,9 @@ func (w *wire) Read(p []byte) (int, error) {
 		w.alarm.Stop()
 	}
 	w.mu.Unlock()
+	if err != nil {
+		w.link.rejections.note(w.address, err)
+	}
 	w.follow(p[:n])
 	return n, err
 }
@@ -172,6 +179,7 @@ func (w *wire) came() {
 		return
 	}
 	w.link.silences.Store(0)
+	w.link.rejections.forget()
 	if ms := int32(binary.BigEndian.Uint32(w.head[8:])); ms > 0 { // 0: the session has expired
 		w.link.timeout.Store(ms)
 		w.link.signs.connected(sent)

@@ -5,7 +5,7 @@
 //
 // A claim holds when it has confirmed that. It does so in one transaction, which also
 // raises the last token in the key's node. Nobody confirms while a claim ahead has not,
-// so grants come in order of creation. The token is the czxid of the claim's node. This
+// so grants come in order of creation. A token is at least the czxid of its node. This
 // is the recipe of ZooKeeper's documentation, with a confirmation added. docs/protocol.md
 // has the argument.
 //
@@ -25,6 +25,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/go-zookeeper/zk"
@@ -76,9 +77,14 @@ type backend struct {
 	stop    chan struct{} // closed by Close
 	running sync.WaitGroup
 
+	loginFailure atomic.Pointer[error] // the last one, while authed is open
+	lucky        atomic.Bool           // the last attempt was granted
+
 	mu      sync.Mutex
 	own     map[string]*own                // claims that this process keeps, by path; guarded by mu
 	ended   recent.Map[string, string]     // how the claims ended that this process has ended last, by ID; guarded by mu
+	trails  recent.Map[string, trail]      // of the claims that have asked here last, by ID; guarded by mu
+	records int                            // how many its grants have made; guarded by mu
 	seen    map[string]map[string]sighting // the claims of others, by key and path; guarded by mu
 	watches map[string]*watch              // by path; guarded by mu
 	offset  time.Duration                  // of the store's clock against ours; guarded by mu
@@ -160,8 +166,11 @@ func (b *backend) Traits() driver.Traits {
 		Durable:  true,
 		Fair:     true,
 		Counting: true,
+		Blocks:   true,
 		MinTTL:   minTTL,
 		MaxTTL:   b.o.SessionTimeout*4/5 - b.o.TickTime,
+
+		Downgrade: true,
 	}
 }
 

@@ -35,8 +35,8 @@ type ZooKeeper struct {
 
 // StartZooKeeper starts an ensemble of n servers, and waits until all serve. It
 // skips the test where java or the server is missing, and fails it if PAWL_REQUIRE
-// names zookeeper.
-func StartZooKeeper(t testing.TB, n int) []*ZooKeeper {
+// names zookeeper. Each setting is a line for zoo.cfg.
+func StartZooKeeper(t testing.TB, n int, settings ...string) []*ZooKeeper {
 	t.Helper()
 	Require(t, "zookeeper", "java")
 	if _, err := os.Stat(zooKeeperJar); err != nil {
@@ -51,7 +51,7 @@ func StartZooKeeper(t testing.TB, n int) []*ZooKeeper {
 			fmt.Fprintf(&ensemble, "server.%d=%s:%s\n", i+1, addrs[n+i], electionPort)
 		}
 	}
-	return start(t, addrs, n, ensemble.String())
+	return start(t, addrs, n, ensemble.String()+strings.Join(settings, "\n"))
 }
 
 // StartSecureZooKeeper starts a server that takes clients over TLS as well, if

@@ -1,0 +1,118 @@
+package zookeeper
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"strings"
+	"sync"
+
+	"github.com/go-zookeeper/zk"
+
+	"github.com/pawlock/pawl/driver"
+)
+
+// The client has no values for these answers of a server, only texts.
+const (
+	localSession  = "unknown error: -120"
+	loginRequired = "unknown error: -124"
+	overQuota     = "unknown error: -125"
+)
+
+// explain returns err for the caller. If the client could not send a request, or the
+// store refused it, the request had no effect. After a broken connection we can't know.
+func (b *backend) explain(err error) error {
+	switch {
+	case err == nil, errors.Is(err, driver.ErrRefused), driver.Final(err):
+		return err
+	case (errors.Is(err, zk.ErrClosing) || errors.Is(err, zk.ErrConnectionClosed)) && b.sessionOver():
+		return fmt.Errorf("%w: %w", errClosed, err)
+	case errors.Is(err, zk.ErrNoServer):
+		if cause := b.link.rejections.byMost(b.servers); cause != nil {
+			return denied("check the certificates", cause)
+		}
+		if cause := b.link.failure.Load(); cause != nil {
+			return fmt.Errorf("%w: no server can be reached: %w", driver.ErrRefused, *cause)
+		}
+		return fmt.Errorf("%w: no server can be reached: %w", driver.ErrRefused, err)
+	case errors.Is(err, zk.ErrNoAuth):
+		return denied("the node belongs to another user, or the password is wrong", err)
+	case errors.Is(err, zk.ErrInvalidACL), errors.Is(err, zk.ErrAuthFailed):
+		return denied("the servers don't take that user or ACL", err)
+	case err.Error() == loginRequired:
+		return denied("the servers demand a login (enforce.auth.enabled or sessionRequireClientSASLAuth): let them take digest, and give a user", err)
+	case err.Error() == localSession:
+		return fmt.Errorf("%w: the servers make no ephemeral nodes: set localSessionsUpgradingEnabled=true", driver.ErrUnsupported)
+	case err.Error() == overQuota:
+		return fmt.Errorf("%w: the hard quota of %s is used up (enforceQuota): raise it with setquota", driver.ErrRefused, b.o.Root)
+	}
+	return err
+}
+
+// denied is a refusal that another attempt won't change.
+func denied(why string, err error) error {
+	return fmt.Errorf("%w: %w: %s: %w", driver.ErrRefused, fs.ErrPermission, why, err)
+}
+
+// doubtful returns err as one that leaves open what was done.
+func (b *backend) doubtful(err error) error {
+	switch why := b.explain(err); {
+	case errors.Is(why, fs.ErrPermission):
+		return fmt.Errorf("%w after a part of it was done: check the certificates, and the rights cdrw below %s: %v", fs.ErrPermission, b.o.Root, err)
+	case errors.Is(why, driver.ErrRefused):
+		return fmt.Errorf("after a part of it was done: %v", why)
+	default:
+		return why
+	}
+}
+
+// harmless reports whether the request that failed with err has certainly done nothing.
+func (b *backend) harmless(err error) bool {
+	err = b.explain(err)
+	return errors.Is(err, driver.ErrRefused) || errors.Is(err, driver.ErrUnsupported)
+}
+
+// rejections are the servers with which TLS has failed because of a certificate, theirs or
+// ours, since any server last greeted us.
+type rejections struct {
+	mu  sync.Mutex
+	why map[string]error // by address; guarded by mu
+}
+
+// note remembers err if it is about a certificate. With TLS 1.3 a server rejects ours only
+// after the handshake, so err may come from the first read.
+func (r *rejections) note(address string, err error) {
+	_, theirs := errors.AsType[*tls.CertificateVerificationError](err)
+	alert, ok := errors.AsType[*net.OpError](err)
+	ours := ok && alert.Op == "remote error" && strings.Contains(alert.Err.Error(), "certificate")
+	if !theirs && !ours {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.why == nil {
+		r.why = make(map[string]error)
+	}
+	r.why[address] = err
+}
+
+func (r *rejections) forget() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	clear(r.why)
+}
+
+// byMost returns a rejection if most of the servers have one. One server with a bad
+// certificate is only a server that is down.
+func (r *rejections) byMost(servers int) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, err := range r.why {
+		if len(r.why) > servers/2 {
+			return err
+		}
+	}
+	return nil
+}

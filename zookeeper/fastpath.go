@@ -1,0 +1,217 @@
+package zookeeper
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/go-zookeeper/zk"
+
+	"github.com/pawlock/pawl/driver"
+)
+
+// The fast path takes a free key, joins a queue and leaves its head, each in a number of
+// requests that does not depend on the length of the queue. In any other case it leaves the
+// claim to attempt.step, which reads every node.
+
+// A trail is what this process remembers of a claim from one call to the next.
+type trail struct {
+	nodes      int    // how many it may have made for the claim
+	own, ahead string // if the claim is exclusive and waits: its node, and the one right ahead
+}
+
+// trail returns the trail of the claim id, and whether it has one.
+func (b *backend) trail(id string) (trail, bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.trails.Get(id)
+}
+
+// countNodes adds n to the nodes that the claim id may have.
+func (b *backend) countNodes(id string, n int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	t, _ := b.trails.Get(id)
+	t.nodes += n
+	b.trails.Set(id, t)
+}
+
+// stand notes where the claim id waits, and returns its trail as it was.
+func (b *backend) stand(id, own, ahead string) (trail, bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	t, known := b.trails.Get(id)
+	b.trails.Set(id, trail{t.nodes, own, ahead})
+	return t, known
+}
+
+// begin is the first step of an attempt.
+//
+// A claim that does not wait makes its node first only if the attempt before it was granted.
+// So a client that polls a taken key writes nothing.
+func (a *attempt) begin() (g driver.Grant, done bool, err error) {
+	c := a.c
+	switch t, known := a.stand(c.ID, "", ""); {
+	case c.Downgrade || c.Grant.Token != 0:
+	case !known && (c.Queue || a.lucky.Load()):
+		return a.arrive()
+	case t.own != "":
+		return a.advance(t.own)
+	}
+	return a.step(true)
+}
+
+// arrive makes the node of a new claim before it reads anything. A session reads its own
+// writes and all before them, so it needs no sync.
+func (a *attempt) arrive() (g driver.Grant, done bool, err error) {
+	if a.link.agreed() == 0 { // any answer tells how long the session is
+		if _, _, err := a.conn.Exists(a.o.Root); err != nil && !errors.Is(err, zk.ErrNoAuth) {
+			return g, false, err
+		}
+	}
+	if err := cmp.Or(driver.Late(a.ctx), a.checkSession()); err != nil {
+		return g, false, err
+	}
+	if a.blind, err = a.join(); err != nil {
+		return g, false, err
+	}
+	l, err := a.peek(a.c.Key)
+	if err == nil {
+		err = driver.Late(a.ctx)
+	}
+	switch {
+	case err != nil, l.knows(a.c.ID):
+		return g, false, err
+	case l.stat.NumChildren == 1:
+		// If that one node is not ours, then ours is gone, and the transaction fails.
+		return a.confirmFirst(l, a.blind)
+	case a.c.Queue && a.c.Exclusive():
+		return a.lineUp(l)
+	}
+	return g, false, nil
+}
+
+// lineUp finds the place of the exclusive claim that has just arrived. It reads only the first
+// node: if that is exclusive too, all others wait.
+func (a *attempt) lineUp(l *line) (g driver.Grant, done bool, err error) {
+	own := a.blind
+	names, _, err := a.conn.Children(l.dir)
+	if err != nil {
+		return g, false, err
+	}
+	ahead, ok := namesAhead(names, a.c.ID, own)
+	if !ok {
+		return g, false, nil
+	}
+	for i, name := range ahead {
+		first := &entry{name: name, path: l.dir + "/" + name}
+		if err := a.readOnce(first); errors.Is(err, zk.ErrNoNode) {
+			continue
+		} else if err != nil || !first.claim(l.key).Exclusive() {
+			return g, false, err
+		}
+		l.entries, l.unread = []*entry{first}, ahead[i+1:]
+		a.notice(l)
+		if some, err := a.reap(l, l.entries); some || err != nil || !a.asks(own) {
+			return g, false, err
+		}
+		a.stand(a.c.ID, own, l.dir+"/"+ahead[len(ahead)-1])
+		h := l.held(1)
+		h.Place += len(l.unread)
+		return g, false, h
+	}
+	return a.advance(own) // they have gone, or moved to other names
+}
+
+// advance confirms a claim that has waited at the node own, if the names show that it is the
+// first. Nobody can come in ahead of it.
+func (a *attempt) advance(own string) (g driver.Grant, done bool, err error) {
+	var names []string
+	listed := make(chan error, 1)
+	go func() {
+		var err error
+		names, _, err = a.conn.Children(a.dir(a.c.Key))
+		listed <- err
+	}()
+	l, err := a.peek(a.c.Key)
+	if err = cmp.Or(err, <-listed, driver.Late(a.ctx)); err != nil && !raced(err) {
+		return g, false, err
+	}
+	if ahead, ok := namesAhead(names, a.c.ID, own); err != nil || !ok || len(ahead) > 0 {
+		return a.step(true)
+	}
+	return a.confirmFirst(l, own)
+}
+
+// confirmFirst confirms the claim at path, which has no node ahead, without reading its node.
+// The key's pzxid stands for the node's czxid: it is the same, or that of a later change.
+func (a *attempt) confirmFirst(l *line, path string) (g driver.Grant, done bool, err error) {
+	o := a.kept(path)
+	if o == nil || o.data.Token != 0 || !a.asks(path) {
+		return g, false, nil
+	}
+	a.joined = true
+	g, err = a.confirm(l, &entry{data: o.data, path: path, stat: zk.Stat{Czxid: l.stat.Pzxid, Version: o.version}}, a.c)
+	if raced(err) {
+		a.doubt(path)
+	}
+	return g, err == nil, err
+}
+
+// peek reads the node of a key and its record at the same time, and no claims. So the record
+// may be the older of the two.
+func (b *backend) peek(key string) (*line, error) {
+	l := &line{key: key, dir: b.dir(key), now: b.now()}
+	recalled := make(chan error, 1)
+	go func() { recalled <- b.recall(l) }()
+	err := b.readKey(l)
+	err = cmp.Or(err, <-recalled)
+	l.Last = max(l.Last, l.record.Last)
+	return l, err
+}
+
+// mistaken reports whether arrive has made a node for a claim that was not new. Then the
+// claim has ended, or another process has made a node for it.
+func (a *attempt) mistaken(l *line) bool {
+	i := l.find(a.c.ID)
+	return a.blind != "" && (l.knows(a.c.ID) || i >= 0 && l.entries[i].path != a.blind)
+}
+
+// takeBack deletes the node of arrive, unless another attempt has written it since.
+func (a *attempt) takeBack() error {
+	path := a.blind
+	a.blind = ""
+	err := a.conn.Delete(path, 0)
+	if err == nil || errors.Is(err, zk.ErrNoNode) {
+		a.forget(path)
+		a.joined = false
+	}
+	return err
+}
+
+// namesAhead returns the names ahead of the node at path, in order. It returns false unless
+// that is the one node of the claim id, and the names tell the order. They don't if another
+// library has made one, or if the counter of the key is near its end.
+func namesAhead(names []string, id, path string) ([]string, bool) {
+	own := path[strings.LastIndexByte(path, '/')+1:]
+	number := func(name string) string {
+		_, n, _ := strings.Cut(name, "-lock-")
+		return n
+	}
+	var ahead []string
+	mine, place := "_c_"+guid(id), number(own)
+	for _, name := range names {
+		switch n := number(name); {
+		case len(n) != 10 || !sequential(n) || n[0] != '0' && n[0] != '1':
+			return nil, false
+		case name == own:
+		case n == place || strings.HasPrefix(name, mine):
+			return nil, false
+		case n < place:
+			ahead = append(ahead, name)
+		}
+	}
+	slices.SortFunc(ahead, func(x, y string) int { return cmp.Compare(number(x), number(y)) })
+	return ahead, slices.Contains(names, own)
+}

@@ -1,0 +1,294 @@
+package zookeeper
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/go-zookeeper/zk"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/testserver"
+)
+
+// A rig is a process that counts its requests, and sweeps only when the test says so.
+type rig struct {
+	*backend
+	t        *testing.T
+	ids      *driver.Identity
+	requests atomic.Int64
+}
+
+type counted struct {
+	net.Conn
+	requests *atomic.Int64
+}
+
+// Write counts syncs, and requests for nodes below the root. The rest are signs of life.
+func (c counted) Write(p []byte) (int, error) {
+	const opSync = 9
+	if bytes.Contains(p, []byte("/pawl/")) || p[11] == opSync {
+		c.requests.Add(1)
+	}
+	return c.Conn.Write(p)
+}
+
+func newRig(t *testing.T, addr string) *rig {
+	r := &rig{t: t, ids: driver.NewIdentity("t")}
+	b, err := New([]string{addr}, &Options{SessionTimeout: time.Minute, TickTime: testserver.ZooKeeperTick,
+		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
+			c, err := new(net.Dialer).DialContext(ctx, network, address)
+			return counted{c, &r.requests}, err
+		}})
+	r.must(err)
+	r.backend = b.(*backend)
+	r.records = 1
+	t.Cleanup(func() { r.conn.Close(); b.Close() })
+	return r
+}
+
+func (r *rig) must(err error) {
+	r.t.Helper()
+	if err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+func (r *rig) claim(key string, block int) driver.Claim {
+	return driver.Claim{Key: key, ID: r.ids.Next(), Weight: 1, Capacity: 1, TTL: 45 * time.Second, Queue: true, Block: block}
+}
+
+func (r *rig) take(c driver.Claim) driver.Claim {
+	r.t.Helper()
+	var err error
+	c.Grant, err = r.Acquire(r.t.Context(), c)
+	r.must(err)
+	return c
+}
+
+func (r *rig) refuse(c driver.Claim) *driver.HeldError {
+	r.t.Helper()
+	_, err := r.Acquire(r.t.Context(), c)
+	held, ok := errors.AsType[*driver.HeldError](err)
+	if !ok {
+		r.t.Fatalf("Acquire: got %v, want ErrHeld", err)
+	}
+	return held
+}
+
+// cycle takes c, releases it, and returns its last token.
+func (r *rig) cycle(c driver.Claim) uint64 {
+	r.t.Helper()
+	c = r.take(c)
+	r.must(r.Release(r.t.Context(), c))
+	return c.Grant.Token + uint64(c.Grant.Block) - 1
+}
+
+// joined makes the node of c, and nothing more.
+func (r *rig) joined(c driver.Claim) (*attempt, string) {
+	r.t.Helper()
+	a := &attempt{backend: r.backend, ctx: r.t.Context(), c: c}
+	path, err := a.join()
+	r.must(err)
+	return a, path
+}
+
+// pin makes a node for key that the server never drops.
+func (r *rig) pin(key string) { r.must(r.makeParents(r.dir(key) + "/")) }
+
+// drop deletes the empty node of key, as the server would.
+func (r *rig) drop(key string) {
+	r.t.Helper()
+	if err := r.conn.Delete(r.dir(key), -1); !errors.Is(err, zk.ErrNoNode) {
+		r.must(err)
+	}
+}
+
+// rises checks that the token of c is above last.
+func (r *rig) rises(c driver.Claim, last uint64) {
+	r.t.Helper()
+	if got := r.cycle(c); got <= last {
+		r.t.Errorf("the next token: got %d, want more than %d", got, last)
+	}
+}
+
+// outrun writes until the zxid is above token.
+func (r *rig) outrun(token uint64) {
+	for {
+		st, err := r.conn.Set(r.o.Root, nil, -1)
+		if r.must(err); uint64(st.Mzxid) > token {
+			return
+		}
+	}
+}
+
+func TestFastPath(t *testing.T) {
+	t.Parallel()
+	addr := testserver.StartZooKeeper(t, 1)[0].Addr
+	t.Run("a free key takes five requests", func(t *testing.T) {
+		r := newRig(t, addr)
+		r.pin("free")
+		r.cycle(r.claim("free", 16))
+		for _, waits := range []bool{true, false} {
+			for _, block := range []int{1, 16} {
+				c := r.claim("free", block)
+				c.Queue = waits
+				r.requests.Store(0)
+				if r.cycle(c); r.requests.Load() != 5 {
+					t.Errorf("Queue %v, Block %d: got %d requests, want 5", waits, block, r.requests.Load())
+				}
+			}
+		}
+	})
+	t.Run("a turn takes as many requests among 64 processes as among 8", func(t *testing.T) {
+		few, many := requestsOfATurn(t, addr, 8), requestsOfATurn(t, addr, 64)
+		if few > 14 || many > few {
+			t.Errorf("got %v among 8 and %v among 64, want 14 at most, and no more among 64", few, many)
+		}
+	})
+	t.Run("polling a taken key writes nothing", func(t *testing.T) {
+		r := newRig(t, addr)
+		r.take(r.claim("polled", 1))
+		try := func() zk.Stat {
+			c := r.claim("polled", 1)
+			c.Queue = false
+			r.refuse(c)
+			l, err := r.peek("polled")
+			r.must(err)
+			return l.stat
+		}
+		if first, second := try(), try(); first.NumChildren != 1 || second != first {
+			t.Errorf("the key's node: got %+v and then %+v, want one child and no change", first, second)
+		}
+	})
+	t.Run("a claim that is new only to this process keeps its one node", func(t *testing.T) {
+		r, other := newRig(t, addr), newRig(t, addr)
+		holds, waits := r.claim("known", 1), r.claim("known", 1)
+		token := r.take(holds).Grant.Token
+		r.refuse(waits)
+		got, place := other.take(holds).Grant.Token, other.refuse(waits).Place
+		l, err := r.look("known", true)
+		if r.must(err); got != token || place != 1 || len(l.entries) != 2 {
+			t.Errorf("got token %d, place %d and %d nodes, want %d, 1 and 2", got, place, len(l.entries), token)
+		}
+	})
+	t.Run("a release deletes the second node of its claim", func(t *testing.T) {
+		r := newRig(t, addr)
+		c := r.claim("twice", 1)
+		r.joined(c)
+		r.joined(c)
+		r.cycle(c)
+		r.cycle(r.claim("twice", 1))
+	})
+	t.Run("a waiter stays behind the holder when the one ahead leaves", func(t *testing.T) {
+		r := newRig(t, addr)
+		r.take(r.claim("left", 1))
+		second, third := r.claim("left", 1), r.claim("left", 1)
+		r.refuse(second)
+		r.refuse(third)
+		r.must(r.Release(t.Context(), second))
+		r.refuse(third)
+	})
+	t.Run("a record that is older than the key's node repeats no token", func(t *testing.T) {
+		r := newRig(t, addr)
+		ahead, c := r.claim("stale", 1000), r.claim("stale", 1)
+		r.joined(ahead)
+		a, path := r.joined(c)
+		l, err := r.peek("stale")
+		r.must(err)
+		r.cycle(ahead) // between the two reads of peek
+		r.must(r.readKey(l))
+		if _, _, err := a.confirmFirst(l, path); !raced(err) {
+			r.must(err)
+		}
+		last := r.cycle(c)
+		r.drop("stale")
+		r.rises(r.claim("stale", 1), last)
+	})
+}
+
+// requestsOfATurn lets n processes take turns on a key. Each joins the queue again after its
+// release, and watches the node ahead while that waits, holds and goes.
+func requestsOfATurn(t *testing.T, addr string, n int) float64 {
+	key := fmt.Sprint("turns", n)
+	rigs, claims, woken := make([]*rig, n), make([]driver.Claim, n), make([]chan error, n)
+	// settle returns when process i watches its node, and the one ahead as it is now.
+	settle := func(i int, version int32) {
+		r := rigs[i]
+		at, _ := r.trail(claims[i].ID)
+		eventually(t, "the waiter watches", func() bool {
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			w := r.watches[at.ahead]
+			return w != nil && w.stat.Version >= version && r.watches[at.own] != nil
+		})
+	}
+	queue := func(i, place int) {
+		r, c, done := rigs[i], rigs[i].claim(key, 1), make(chan error, 1)
+		held := r.refuse(c)
+		if held.Place != place || !held.Holder.Held {
+			t.Fatalf("got %+v, want place %d behind a holder", held, place)
+		}
+		claims[i], woken[i] = c, done
+		go func() { done <- r.Wait(t.Context(), c, held) }()
+		settle(i, 0)
+	}
+	for i := range n {
+		if rigs[i] = newRig(t, addr); i == 0 {
+			claims[0] = rigs[0].take(rigs[0].claim(key, 1))
+		} else {
+			queue(i, i)
+		}
+		rigs[i].requests.Store(0)
+	}
+	for i, r := range rigs {
+		next := (i + 1) % n
+		r.must(r.Release(t.Context(), claims[i]))
+		r.must(<-woken[next])
+		claims[next] = rigs[next].take(claims[next])
+		settle((i+2)%n, 1)
+		queue(i, n-1)
+	}
+	var sum int64
+	for _, r := range rigs {
+		sum += r.requests.Load()
+	}
+	return float64(sum) / float64(n)
+}
+
+func eventually(t *testing.T, what string, done func() bool) {
+	t.Helper()
+	for end := time.Now().Add(20 * time.Second); !done(); time.Sleep(time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatalf("%s: not after 20 s", what)
+		}
+	}
+}
+
+func TestNamesTellTheOrderOrNothing(t *testing.T) {
+	own := protected("me") + "0000000005"
+	for other, want := range map[string]string{
+		"x-lock-0000000004":            "ahead",
+		"x-lock-0000000006":            "behind",
+		"x-lock-0000000005":            "unknown",
+		"x-lock-2147483647":            "unknown",
+		"x-lock--000000001":            "unknown",
+		"x-lock--1000000001":           "unknown",
+		"x__lock__0000000001":          "unknown",
+		protected("me") + "0000000006": "unknown",
+	} {
+		ahead, ok := namesAhead([]string{own, other}, "me", "/k/"+own)
+		if ok != (want != "unknown") || slices.Contains(ahead, other) != (want == "ahead") {
+			t.Errorf("%s: got %q, %v, want it %s", other, ahead, ok, want)
+		}
+	}
+	if _, ok := namesAhead(nil, "me", "/k/"+own); ok {
+		t.Error("a node that is gone has a place")
+	}
+}

@@ -1,0 +1,81 @@
+package zookeeper
+
+import (
+	"encoding/json"
+	"math/rand/v2"
+	"time"
+
+	"github.com/go-zookeeper/zk"
+
+	"github.com/pawlock/pawl/driver"
+)
+
+const (
+	sweepEvery = 32             // records that a backend makes from one sweep to the next
+	sweepSize  = 8 * sweepEvery // records that a sweep looks at
+)
+
+// madeRecord counts a new record, and starts a sweep now and then. The first record starts
+// one, because a process may never make a second.
+func (b *backend) madeRecord() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.records%sweepEvery == 0 && !b.closed {
+		b.running.Go(b.sweep)
+	}
+	b.records++
+}
+
+// sweep deletes records that nobody needs any more. After an error it leaves them to the
+// next sweep.
+func (b *backend) sweep() {
+	began, err := b.beginSweep()
+	if err != nil {
+		return
+	}
+	names, _, err := b.conn.Children(b.o.Root + "/" + memories)
+	if err != nil {
+		return
+	}
+	for _, i := range rand.Perm(len(names))[:min(len(names), sweepSize)] {
+		key, ok := unescape(names[i])
+		if !ok || b.sessionOver() {
+			continue
+		}
+		if version, ok := b.obsolete(key, began); ok && b.discard(key, version, began) != nil {
+			return
+		}
+	}
+}
+
+// beginSweep writes the parent of the records. The answer has the store's zxid and time.
+func (b *backend) beginSweep() (*zk.Stat, error) {
+	return b.conn.Set(b.o.Root+"/"+memories, nil, -1)
+}
+
+// obsolete reports whether the record of key can go, and in which version.
+//
+// The zxid must have passed its last token, and the key must have had no claim at some moment
+// after that. An older claim would take its token from an older zxid.
+func (b *backend) obsolete(key string, began *zk.Stat) (version int32, ok bool) {
+	raw, st, err := b.conn.Get(b.memory(key))
+	var r record
+	if err != nil || json.Unmarshal(raw, &r) != nil || r.Last > uint64(began.Mzxid) {
+		return 0, false
+	}
+	if len(r.Notices) > 0 && time.Duration(began.Mtime-st.Mtime)*time.Millisecond <= 2*driver.Linger {
+		return 0, false
+	}
+	there, dir, err := b.conn.Exists(b.dir(key))
+	return st.Version, err == nil && (!there || dir.NumChildren == 0)
+}
+
+// discard deletes the record of key, unless another sweep has begun. That sweep may have deleted
+// the record, and a grant may have made a new one with the same version.
+func (b *backend) discard(key string, version int32, began *zk.Stat) error {
+	_, err := b.conn.Multi(
+		&zk.CheckVersionRequest{Path: b.o.Root + "/" + memories, Version: began.Version},
+		&zk.DeleteRequest{Path: b.memory(key), Version: version},
+	)
+	return err
+}
