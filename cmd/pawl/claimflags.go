@@ -77,7 +77,7 @@ func (f *claimFlags) request(cmd *cobra.Command, key string, about who.Label) (r
 		f.wait = 0
 	}
 	label := who.Self(about.Command, f.reason)
-	label.MinHold, label.MaxRuntime = about.MinHold, about.MaxRuntime
+	label.Every, label.MinHold, label.MaxRuntime = about.Every, about.MinHold, about.MaxRuntime
 	for _, pair := range f.meta {
 		name, value, ok := strings.Cut(pair, "=")
 		if !ok {

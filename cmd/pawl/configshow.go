@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pawlock/pawl/cmd/pawl/internal/config"
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 )
@@ -26,7 +27,7 @@ type settingRow struct {
 }
 
 func (p *program) configCommand() *cobra.Command {
-	config := &cobra.Command{
+	parent := &cobra.Command{
 		Use:     "config",
 		Short:   "Show the configuration",
 		Example: "  pawl config show --origin",
@@ -43,7 +44,8 @@ printed as ***.
 A flag beats an environment variable (for --kill-after it is PAWL_KILL_AFTER), and a variable beats the
 configuration file. That is the file of --config or PAWL_CONFIG, or else pawl/config.toml in your
 configuration folder ($XDG_CONFIG_HOME, ~/.config). /etc/pawl/config.toml has the settings for all users.
-pawl reads no file in the working directory.
+pawl reads no file in the working directory. A file can have 1 MiB, 4 levels of nesting, 20000 settings and
+tables, and names of 256 bytes.
 
   url = "redis://r1"                 # or a list, for a quorum
   password_file = "/etc/pawl/password"
@@ -61,7 +63,7 @@ pawl reads no file in the working directory.
 			}
 			rows := p.settingRows(cmd)
 			if asJSON {
-				return p.printJSON(configResult{Files: append([]string{}, conf.files...), Settings: rows})
+				return p.printJSON(configResult{Files: append([]string{}, conf.Files...), Settings: rows})
 			}
 			var b bytes.Buffer
 			w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
@@ -79,15 +81,15 @@ pawl reads no file in the working directory.
 	}
 	show.Flags().BoolVar(&origin, "origin", false, "also print where each value comes from")
 	show.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	config.AddCommand(show)
-	return config
+	parent.AddCommand(show)
+	return parent
 }
 
 // settingRows are all settings, and the secrets beside them.
 func (p *program) settingRows(cmd *cobra.Command) []settingRow {
 	var rows []settingRow
 	run := p.runCommand()
-	for _, s := range settings {
+	for _, s := range config.Settings() {
 		v, ok := p.values[s]
 		switch {
 		case ok:
@@ -109,6 +111,9 @@ func (p *program) settingRows(cmd *cobra.Command) []settingRow {
 		text := strings.Join(v.text, " ")
 		if s == "url" {
 			text = redacted(v.text)
+		}
+		if s == "password-command" {
+			text = "***" // any word of it may be a secret
 		}
 		rows = append(rows, settingRow{string(s), text, v.from})
 	}

@@ -169,7 +169,7 @@ func (p *program) explain(id string) error {
 	c, ok := doctor.Explain(id)
 	if !ok {
 		ids := checkIDs()
-		return usage("--explain %s: no check has that ID%s. They are %s", plain.Quote(id), suggestion(strings.ToUpper(id), ids), strings.Join(ids, ", "))
+		return usage("--explain %s: no check has that ID%s. They are %s", plain.Quote(id), plain.Suggestion(strings.ToUpper(id), ids), strings.Join(ids, ", "))
 	}
 	_, err := fmt.Fprintf(p.out, "%s: %s\n%s\n", c.ID, c.What, c.Text)
 	return unprinted(err)

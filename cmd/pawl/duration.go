@@ -4,13 +4,16 @@ import (
 	"fmt"
 	"math"
 	"strconv"
+	"strings"
 	"time"
+
+	"github.com/pawlock/pawl/cmd/pawl/internal/input"
 )
 
 // forever is the --wait without an end.
 const forever = time.Duration(math.MaxInt64)
 
-// A durationFlag takes 30s, 5m, 1h30m, and bare or fractional numbers, which
+// A durationFlag takes 30s, 5m, 1h30m, 2d4h, and bare or fractional numbers, which
 // are seconds.
 type durationFlag struct {
 	value   *time.Duration
@@ -30,7 +33,7 @@ func (f durationFlag) String() string {
 
 // Set implements pflag.Value.
 func (f durationFlag) Set(s string) error {
-	if f.forever && s == "forever" {
+	if f.forever && input.Trim(s) == "forever" {
 		*f.value = forever
 		return nil
 	}
@@ -46,6 +49,7 @@ func (f durationFlag) Set(s string) error {
 func (f durationFlag) Type() string { return "duration" }
 
 func parseDuration(s string) (time.Duration, error) {
+	s = input.Trim(s)
 	if seconds, err := strconv.ParseFloat(s, 64); err == nil {
 		switch {
 		case math.IsNaN(seconds):
@@ -57,12 +61,21 @@ func parseDuration(s string) (time.Duration, error) {
 		}
 		return time.Duration(seconds * float64(time.Second)), nil
 	}
-	d, err := time.ParseDuration(s)
+	d, err := parseUnits(s)
 	switch {
 	case err != nil:
-		return 0, fmt.Errorf("%q is not a duration: write 30s, 5m, 1h30m or a number of seconds", s)
+		return 0, fmt.Errorf("%q is not a duration: write 30s, 5m, 1h30m, 2d or a number of seconds", s)
 	case d < 0:
 		return 0, fmt.Errorf("%q is negative", s)
 	}
 	return d, nil
+}
+
+// parseUnits is time.ParseDuration, with days of 24 hours before the other units.
+func parseUnits(s string) (time.Duration, error) {
+	days, rest, ok := strings.Cut(s, "d")
+	if !ok || strings.Trim(days, "0123456789.") != "" || strings.ContainsAny(rest, "+-") || rest != strings.TrimRight(rest, "0123456789.") {
+		return time.ParseDuration(s)
+	}
+	return time.ParseDuration(strings.Repeat(days+"h", 24) + rest) // which checks the sum for overflow
 }

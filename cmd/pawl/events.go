@@ -12,6 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	"github.com/pawlock/pawl/cmd/pawl/internal/view"
 )
 
 // An event is a line of --status-fd. Fields that do not belong to its kind are
@@ -23,17 +25,17 @@ type event struct {
 	Time   string `json:"time"`  // RFC 3339, UTC
 	Lock   string `json:"lock"`
 
-	Fence    uint64      `json:"fence,omitempty"`
-	HolderID string      `json:"holder_id,omitempty"`
-	Holder   *holderJSON `json:"held_by,omitempty"`          // waiting: who is in the way
-	Place    int         `json:"place,omitempty"`            // waiting: in the queue, 1 is the next
-	Waited   *int64      `json:"waited_ms,omitempty"`        // acquired
-	EndsIn   *int64      `json:"lease_ends_in_ms,omitempty"` // acquired, renewed, renew_failed, suspended, resumed
-	PID      int         `json:"pid,omitempty"`              // started: of the command
-	Reason   string      `json:"reason,omitempty"`           // lost, renew_failed: why
-	Code     *int        `json:"code,omitempty"`             // child_exit: as a shell has it
-	Signal   int         `json:"signal,omitempty"`           // child_exit: what the command died of
-	Error    string      `json:"error,omitempty"`            // released: why the store has not confirmed it
+	Fence    uint64           `json:"fence,omitempty"`
+	HolderID string           `json:"holder_id,omitempty"`
+	Holder   *view.HolderJSON `json:"held_by,omitempty"`          // waiting: who is in the way
+	Place    int              `json:"place,omitempty"`            // waiting: in the queue, 1 is the next
+	Waited   *int64           `json:"waited_ms,omitempty"`        // acquired
+	EndsIn   *int64           `json:"lease_ends_in_ms,omitempty"` // acquired, renewed, renew_failed, suspended, resumed
+	PID      int              `json:"pid,omitempty"`              // started: of the command
+	Reason   string           `json:"reason,omitempty"`           // lost, renew_failed: why
+	Code     *int             `json:"code,omitempty"`             // child_exit: as a shell has it
+	Signal   int              `json:"signal,omitempty"`           // child_exit: what the command died of
+	Error    string           `json:"error,omitempty"`            // released: why the store has not confirmed it
 }
 
 // events writes the events of a run for another program. A reader that does not read
@@ -79,7 +81,7 @@ func (e *events) tell(v event) {
 	}
 	b, _ := json.Marshal(v) // strings and numbers: it can't fail
 	select {
-	case e.lines <- append(b, '\n'): // never, once it is nil
+	case e.lines <- append(plain.JSON(b), '\n'): // never, once it is nil
 	default:
 		e.seq--
 	}
@@ -108,21 +110,21 @@ func (e *events) observe(o *pawl.Observer) {
 		return
 	}
 	o.Waiting = func(key string, held *pawl.HeldError) {
-		h := holderToJSON(held.Holder)
+		h := view.HolderToJSON(held.Holder)
 		h.Lock = key
 		e.tell(event{Event: "waiting", Lock: key, Holder: &h, Place: held.Place})
 	}
 	o.Acquired = func(_ context.Context, l *pawl.Lease, waited time.Duration, _ int) {
-		e.tell(event{Event: "acquired", Lock: l.Key(), Fence: l.Token().Number, HolderID: l.ID(), Waited: milliseconds(waited), EndsIn: milliseconds(max(0, time.Until(l.Deadline())))})
+		e.tell(event{Event: "acquired", Lock: l.Key(), Fence: l.Token().Number, HolderID: l.ID(), Waited: view.Milliseconds(waited), EndsIn: view.Milliseconds(max(0, time.Until(l.Deadline())))})
 	}
 	renewed, failed := o.Renewed, o.RenewFailed
 	o.Renewed = func(l *pawl.Lease, took, left time.Duration) {
 		renewed(l, took, left)
-		e.tell(event{Event: "renewed", Lock: l.Key(), Fence: l.Token().Number, EndsIn: milliseconds(max(0, time.Until(l.Deadline())))})
+		e.tell(event{Event: "renewed", Lock: l.Key(), Fence: l.Token().Number, EndsIn: view.Milliseconds(max(0, time.Until(l.Deadline())))})
 	}
 	o.RenewFailed = func(l *pawl.Lease, err error, left time.Duration) {
 		failed(l, err, left)
-		e.tell(event{Event: "renew_failed", Lock: l.Key(), Fence: l.Token().Number, Reason: reason(err), EndsIn: milliseconds(max(0, left))})
+		e.tell(event{Event: "renew_failed", Lock: l.Key(), Fence: l.Token().Number, Reason: reason(err), EndsIn: view.Milliseconds(max(0, left))})
 	}
 	o.Released = func(l *pawl.Lease, _ time.Duration, err error) {
 		v := event{Event: "released", Lock: l.Key(), Fence: l.Token().Number}

@@ -91,6 +91,9 @@ func TestDurations(t *testing.T) {
 		{"30s", 30 * time.Second},
 		{"1h30m", 90 * time.Minute},
 		{"0", 0},
+		{"1d", 24 * time.Hour},
+		{"2d4h", 52 * time.Hour},
+		{" 1.5d\r", 36 * time.Hour},
 		{"5", 5 * time.Second},
 		{"0.25", 250 * time.Millisecond},
 		{"1e2", 100 * time.Second},
@@ -99,7 +102,7 @@ func TestDurations(t *testing.T) {
 			t.Errorf("parseDuration(%q): got %v, %v, want %v", test.in, got, err, test.want)
 		}
 	}
-	for _, in := range []string{"", "x", "-1", "-1s", "nan", "inf", "1e300", "5 minutes", "9223372037"} {
+	for _, in := range []string{"", "x", "-1", "-1s", "nan", "inf", "1e300", "5 minutes", "d", "-1d", "1d5", "1d-1h", "1d1d", "999999d", "9223372037"} {
 		if got, err := parseDuration(in); err == nil {
 			t.Errorf("parseDuration(%q): got %v, want an error", in, got)
 		}

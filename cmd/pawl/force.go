@@ -13,6 +13,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	"github.com/pawlock/pawl/cmd/pawl/internal/view"
 	"github.com/pawlock/pawl/cmd/pawl/internal/who"
 	"github.com/pawlock/pawl/driver"
 )
@@ -56,7 +57,7 @@ output of --json.`,
 				}
 			}
 			by := who.Self("", "")
-			by.Forced = who.Forced{From: labelled(h), ID: shortID(h), Fence: h.Grant.Token}
+			by.Forced = who.Forced{From: labelled(h), ID: view.ShortID(h), Fence: h.Grant.Token}
 			n := driver.Notice{Force: true, By: by.String(), Why: why}
 			if err := driver.ValidateLabel(why); err != nil {
 				return usage("--reason: %v", err)
@@ -65,9 +66,9 @@ output of --json.`,
 			err = s.explain(err)
 			switch code := classify(err); {
 			case err == nil:
-				p.note("%s was taken from %s; its work goes on until it notices", plain.Quote(key), holderOf(h))
+				p.note("%s was taken from %s; its work goes on until it notices", plain.Quote(key), view.Holder(h))
 				if asJSON {
-					old := holderToJSON(h)
+					old := view.HolderToJSON(h)
 					old.Lock = key
 					return p.printJSON(forced{Lock: key, From: old, By: by.Holder(), Why: why, At: time.Now().UTC().Format(time.RFC3339Nano)})
 				}
@@ -88,19 +89,19 @@ output of --json.`,
 
 // forced is what force-release --json prints.
 type forced struct {
-	Lock string     `json:"lock"`
-	From holderJSON `json:"from"`
-	By   string     `json:"by"`
-	Why  string     `json:"why"`
-	At   string     `json:"at"`
+	Lock string          `json:"lock"`
+	From view.HolderJSON `json:"from"`
+	By   string          `json:"by"`
+	Why  string          `json:"why"`
+	At   string          `json:"at"`
 }
 
 // labelled returns the process of h as its label has it.
 func labelled(h pawl.Holder) string {
-	if l, ok := who.Parse(labelOf(h)); ok {
+	if l, ok := who.Parse(view.Label(h)); ok {
 		return l.Holder()
 	}
-	return labelOf(h)
+	return view.Label(h)
 }
 
 func changed(key, id string) *failure {
@@ -115,7 +116,7 @@ func (p *program) holderByID(s *store, key, id string) (pawl.Holder, error) {
 	}
 	var found []pawl.Holder
 	for _, h := range state.Holders {
-		if h.Held && (h.ID == id || shortID(h) == id) {
+		if h.Held && (h.ID == id || view.ShortID(h) == id) {
 			found = append(found, h)
 		}
 	}
@@ -136,7 +137,7 @@ func (p *program) confirm(key string, h pawl.Holder) error {
 		return usage("nothing was done: there is no terminal on which to confirm; add --yes")
 	}
 	alive := ""
-	if h.Left >= 0 && h.TTL > 0 && h.Left >= h.TTL/3 {
+	if h.Left >= 0 && h.TTL > 0 && h.Left >= h.TTL/3 && !view.MayHaveEnded(h) {
 		alive = fmt.Sprintf(" and WAS RENEWED %s ago: the holder is alive", plain.Duration(h.TTL-h.Left))
 	}
 	tokens := ""
@@ -146,7 +147,7 @@ func (p *program) confirm(key string, h pawl.Holder) error {
 	fmt.Fprintf(p.err, `%s is held by %s%s.
 %sForcing does not stop it. Until it notices (at most %s), two processes may work at once;
 only writes that check the fencing token%s are safe.
-Type the lock name to go on: `, plain.Quote(key), holderOf(h), alive, indented(detailsOf(h, 0)), plain.Duration(max(h.Left, 0)), tokens)
+Type the lock name to go on: `, plain.Quote(key), view.Holder(h), alive, indented(view.Details(h, 0)), plain.Duration(max(h.Left, 0)), tokens)
 	line, _ := bufio.NewReader(os.Stdin).ReadString('\n') // at the end of input nothing was typed
 	if strings.TrimRight(line, "\r\n") != key {
 		return fail(exitUsage, "nothing was done: that is not the name of the lock")

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pawlock/pawl/cmd/pawl/internal/input"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/internal/handle"
 )
@@ -28,16 +29,8 @@ func (hs handles) String() string {
 // parseHandles reads handles. It also accepts the whole output of acquire, because a
 // script may not have cut it into lines.
 func parseHandles(text string) (handles, error) {
-	first, _, _ := strings.Cut(strings.TrimSpace(text), "\n")
-	var hs handles
-	for text := range strings.SplitSeq(strings.TrimPrefix(first, "handle="), ",") {
-		h, err := handle.Parse(text)
-		if err != nil {
-			return nil, err
-		}
-		hs = append(hs, h)
-	}
-	return hs, nil
+	first, _, _ := strings.Cut(input.Trim(text), "\n")
+	return handle.ParseAll(strings.Trim(input.Trim(strings.TrimPrefix(first, "handle=")), `"'`))
 }
 
 // handleFlags are the flags of the commands that take a handle.
@@ -48,7 +41,7 @@ type handleFlags struct {
 
 func (f *handleFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.text, "handle", "", "`handle` that pawl acquire printed (default PAWL_HANDLE)")
-	cmd.Flags().StringVar(&f.file, "handle-file", "", "`file` that pawl acquire wrote")
+	cmd.Flags().StringVar(&f.file, "handle-file", "", "`file` that pawl acquire wrote, 1 MiB at most")
 	cmd.MarkFlagsMutuallyExclusive("handle", "handle-file")
 }
 
@@ -62,11 +55,11 @@ func (f *handleFlags) read(key string) (handles, error) {
 	text := f.text
 	switch {
 	case f.file != "":
-		b, err := readAtMost(f.file, 1<<20)
+		b, err := input.Read(f.file, 1<<20)
 		if err != nil {
 			return nil, fail(exitUsage, "cannot read --handle-file: %v", err)
 		}
-		text = string(b)
+		text = input.Text(b)
 	case text == "":
 		text = os.Getenv("PAWL_HANDLE")
 	}

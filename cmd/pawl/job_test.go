@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/cmd/pawl/internal/view"
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/memory"
 )
@@ -74,7 +75,7 @@ func TestSlowGrantIsRenewedBeforeTheCommandStarts(t *testing.T) {
 			if !errors.As(err, &f) || f.code != test.code {
 				t.Errorf("renewals take %v: got %v, want a failure with exit code %d", test.renew, err, test.code)
 			}
-			if state, err := client.Inspect(t.Context(), "k"); err != nil || held(state) {
+			if state, err := client.Inspect(t.Context(), "k"); err != nil || view.Held(state) {
 				t.Errorf("renewals take %v: got %+v, %v, want the lock released", test.renew, state, err)
 			}
 		})
@@ -103,7 +104,7 @@ func TestStopSignalBeforeTheStartReleases(t *testing.T) {
 	if !errors.As(err, &f) || f.death == nil || f.death.Signal != syscall.SIGTERM {
 		t.Errorf("got %v, want death by TERM", err)
 	}
-	if state, err := client.Inspect(t.Context(), "k"); err != nil || held(state) {
+	if state, err := client.Inspect(t.Context(), "k"); err != nil || view.Held(state) {
 		t.Errorf("got %+v, %v, want the lock released", state, err)
 	}
 }

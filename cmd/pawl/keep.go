@@ -13,6 +13,7 @@ import (
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	"github.com/pawlock/pawl/cmd/pawl/internal/view"
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/handle"
 )
@@ -170,7 +171,7 @@ func (p *program) withHandle(f *handleFlags, key string) (handles, *store, error
 	if err != nil {
 		return nil, nil, err
 	}
-	if kind := s.Traits().Name; hs[0].Backend != kind {
+	if kind := s.Traits().Name; hs[0].Backend != "" && hs[0].Backend != kind { // the first form of handles names no kind
 		_ = s.Close()
 		return nil, nil, usage("the handle is of a lock in %s, and not in %s: name its store with --url or PAWL_URL", plain.Text(hs[0].Backend), s.name)
 	}
@@ -287,7 +288,7 @@ func (p *program) notKept(s *store, h handle.Handle, what string, err error) err
 	err = s.explain(err)
 	switch code := classify(err); code {
 	case exitLost:
-		return fail(code, "%s: this handle (%s) lost %s%s; %s", what, plain.Text(shortID(driver.Holder{Claim: h.Claim()})), plain.Quote(h.Key),
+		return fail(code, "%s: this handle (%s) lost %s%s; %s", what, plain.Text(view.ShortID(driver.Holder{Claim: h.Claim()})), plain.Quote(h.Key),
 			lostHow(err), p.nowHeld(s, h))
 	case exitUnreachable:
 		return fail(code, "%s: cannot %s %s: %s", what, cannot(err), s.name, plain.Text(reason(err)))
@@ -299,7 +300,7 @@ func (p *program) notKept(s *store, h handle.Handle, what string, err error) err
 func lostHow(err error) string {
 	var lost *pawl.LostError
 	if errors.As(err, &lost) && lost.Notice != nil {
-		return ": forced by " + byWhom(lost.Notice.By)
+		return ": forced by " + view.ByWhom(lost.Notice.By)
 	}
 	return ""
 }
@@ -319,9 +320,9 @@ func (p *program) nowHeld(s *store, h handle.Handle) string {
 		return "nobody holds it now"
 	}
 	holder := state.Holders[0]
-	text := "it now belongs to " + processOf(holder)
+	text := "it now belongs to " + view.Process(holder)
 	if !holder.Foreign {
-		text += " (" + plain.Text(shortID(holder)) + ")"
+		text += " (" + plain.Text(view.ShortID(holder)) + ")"
 	}
 	return text
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/cmd/pawl/internal/proc"
+	"github.com/pawlock/pawl/cmd/pawl/internal/view"
 	"github.com/pawlock/pawl/driver"
 )
 
@@ -95,11 +96,11 @@ func (j *job) successor(lease *pawl.Lease) string {
 	ctx, cancel := context.WithTimeout(context.Background(), lookTimeout)
 	defer cancel()
 	state, err := j.leases.store.Inspect(ctx, lease.Key(), 1)
-	if err != nil || !held(state) || state.Holders[0].ID == lease.ID() {
+	if err != nil || !view.Held(state) || state.Holders[0].ID == lease.ID() {
 		return ""
 	}
 	h := state.Holders[0]
-	text := "; now held by " + holderOf(h)
+	text := "; now held by " + view.Holder(h)
 	if h.Grant.Token != 0 {
 		text += fmt.Sprintf(" (fence %d)", h.Grant.Token)
 	}
@@ -137,7 +138,7 @@ func (j *job) lostWhy(lost *pawl.LostError, since time.Duration) string {
 			if n.Why != "" {
 				why = " (" + plain.Text(n.Why) + ")"
 			}
-			return "forced by " + byWhom(n.By) + why
+			return "forced by " + view.ByWhom(n.By) + why
 		}
 	}
 	return plain.Text(lost.Reason)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	"github.com/pawlock/pawl/cmd/pawl/internal/view"
 )
 
 func (p *program) lsCommand() *cobra.Command {
@@ -66,10 +67,10 @@ If pawl can't read a lock, it names it on standard error. It counts the waiters 
 
 // lsResult is what ls --json prints.
 type lsResult struct {
-	Backend string       `json:"backend"`
-	Prefix  string       `json:"prefix"`
-	Holders []holderJSON `json:"holders"`
-	More    int          `json:"more"` // left out by --limit
+	Backend string            `json:"backend"`
+	Prefix  string            `json:"prefix"`
+	Holders []view.HolderJSON `json:"holders"`
+	More    int               `json:"more"` // left out by --limit
 }
 
 // A listing is what ls prints, page by page while the store is read.
@@ -177,9 +178,9 @@ func (l *listing) printJSON(prefix string) error {
 	if err := l.arrange(); err != nil {
 		return err
 	}
-	j := lsResult{Backend: l.store.name, Prefix: prefix, Holders: []holderJSON{}, More: l.more}
+	j := lsResult{Backend: l.store.name, Prefix: prefix, Holders: []view.HolderJSON{}, More: l.more}
 	for _, h := range l.page {
-		holder := holderToJSON(h)
+		holder := view.HolderToJSON(h)
 		if n, ok := l.waiters[h.Key]; ok {
 			holder.Waiting = &n
 		}
@@ -263,12 +264,12 @@ func (p *program) printHolders(holders []pawl.Holder, waiters map[string]int, fi
 		age, left, fence := agesOf(h)
 		id := "-"
 		if !h.Foreign {
-			id = plain.Text(shortID(h))
+			id = plain.Text(view.ShortID(h))
 		}
 		if waiters != nil {
 			fence += fmt.Sprintf("\t%d", waiters[h.Key])
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", plain.Text(h.Key), processOf(h), age, left, modeOf(h), fence, id)
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", plain.Text(h.Key), view.Process(h), age, left, view.Mode(h), fence, id)
 	}
 	_ = w.Flush() // to memory
 	head, rows, _ := strings.Cut(b.String(), "\n")

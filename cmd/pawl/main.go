@@ -16,6 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pawlock/pawl/cmd/pawl/internal/config"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 )
 
@@ -34,7 +35,7 @@ type program struct {
 	quiet           bool
 	verbose         bool
 
-	values map[setting]value // of all settings that have one
+	values map[config.Setting]value // of all settings that have one
 }
 
 func main() {
@@ -80,12 +81,9 @@ func (p *program) root() *cobra.Command {
 		Long: `pawl runs a command while it holds a lock, and stops the command before anyone else can get the lock.
 Without --url the locks are files of yours, and exclude only you on this machine.
 
-` + storesHelp() + `
-Give the password in PAWL_PASSWORD or with --password-file. Other users of the machine can read a URL on the
-command line. pawl reads the file again for each new connection, so you can change the password at any time. If
-the sentinels have a password of their own, give it in PAWL_SENTINEL_PASSWORD.
-
-` + exitTable(),
+Help topics:
+  pawl help stores       the URL of each store, its parameters, and passwords
+  pawl help exit-codes   what each exit code means`,
 		Args: group,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if version {
@@ -93,14 +91,18 @@ the sentinels have a password of their own, give it in PAWL_SENTINEL_PASSWORD.
 			}
 			return cmd.Help()
 		},
-		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
+		PersistentPreRunE: func(cmd *cobra.Command, args []string) error {
 			if !cmd.HasParent() {
 				return nil // it prints the version, or the help
 			}
 			if name := cmd.Name(); (name == "run" || name == "once") && cmd.Parent() == cmd.Root() {
 				return nil // more flags may stand after LOCK
 			}
-			return p.settle(cmd)
+			if err := p.settle(cmd); err != nil {
+				return err
+			}
+			p.warnOfLookalikes(cmd, args)
+			return nil
 		},
 		SilenceErrors:     true,
 		SilenceUsage:      true,
@@ -145,64 +147,9 @@ the sentinels have a password of their own, give it in PAWL_SENTINEL_PASSWORD.
 		}
 	}
 	root.AddCommand(p.keepForCommand())
+	root.AddCommand(helpTopics()...)
 	p.addChoices(root)
 	return root
-}
-
-// help writes the help of cmd. It shows the examples first, because most readers want one,
-// and then the commands. It is no template, because with package text/template the program
-// is a third larger.
-func help(w io.Writer, cmd *cobra.Command) {
-	use := cmd.UseLine()
-	if cmd.HasAvailableSubCommands() {
-		use = cmd.CommandPath() + " COMMAND"
-	}
-	fmt.Fprintf(w, "%s.\n\nUsage:\n  %s\n", cmd.Short, use)
-	if cmd.HasExample() {
-		fmt.Fprintf(w, "\nExamples:\n%s\n", cmd.Example)
-	}
-	groups := cmd.Groups()
-	if len(groups) == 0 && cmd.HasAvailableSubCommands() {
-		groups = []*cobra.Group{{Title: "Commands"}}
-	}
-	for _, g := range groups {
-		fmt.Fprintf(w, "\n%s:\n", g.Title)
-		for _, c := range cmd.Commands() {
-			if c.GroupID == g.ID && c.IsAvailableCommand() {
-				fmt.Fprintf(w, "  %-*s %s\n", c.NamePadding(), c.Name(), c.Short)
-			}
-		}
-	}
-	for _, part := range []struct{ title, text string }{
-		{"", cmd.Long},
-		{"Flags:\n", cmd.LocalFlags().FlagUsages()},
-		{"Flags of all commands:\n", cmd.InheritedFlags().FlagUsages()},
-	} {
-		if text := strings.TrimRight(part.text, " \n"); text != "" {
-			fmt.Fprintf(w, "\n%s%s\n", part.title, text)
-		}
-	}
-	if cmd.HasAvailableSubCommands() {
-		fmt.Fprintf(w, "\n%s COMMAND --help tells more.\n", cmd.CommandPath())
-	}
-}
-
-// say writes a message of one or more lines to standard error; those after the
-// first are indented.
-func (p *program) say(format string, args ...any) {
-	p.write(fmt.Sprintf("pawl: "+format, args...))
-}
-
-// more writes another line of the message before.
-func (p *program) more(format string, args ...any) {
-	p.write(fmt.Sprintf("      "+format, args...))
-}
-
-// note is a message that --quiet leaves out.
-func (p *program) note(format string, args ...any) {
-	if !p.quiet {
-		p.say(format, args...)
-	}
 }
 
 // usageArgs makes the complaint of a positional argument check a usage failure.

@@ -75,6 +75,12 @@ func page(cmd *cobra.Command) []byte {
 	} else {
 		writeText(&b, cmd.Short+".")
 	}
+	for _, c := range cmd.Commands() {
+		if c.IsAdditionalHelpTopicCommand() {
+			fmt.Fprintf(&b, ".SH %s\n", strings.ToUpper(strings.ReplaceAll(c.Name(), "-", " ")))
+			writeText(&b, c.Long)
+		}
+	}
 	writeOptions(&b, "OPTIONS", cmd.NonInheritedFlags())
 	writeOptions(&b, "OPTIONS OF ALL COMMANDS", cmd.InheritedFlags())
 	if cmd.Example != "" {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	"github.com/pawlock/pawl/cmd/pawl/internal/view"
 	"github.com/pawlock/pawl/driver"
 )
 
@@ -54,7 +55,7 @@ func (p *program) refuseDeadlock(s *store, keys []string) error {
 			cancel()
 			if err == nil && h != nil {
 				return usage("%s is already held by this process chain (PAWL_LOCKS, holder %s): waiting would never end",
-					plain.Quote(key), plain.Text(shortID(*h)))
+					plain.Quote(key), plain.Text(view.ShortID(*h)))
 			}
 		}
 	}

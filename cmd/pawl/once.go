@@ -9,6 +9,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	"github.com/pawlock/pawl/cmd/pawl/internal/view"
 	"github.com/pawlock/pawl/cmd/pawl/internal/who"
 	"github.com/pawlock/pawl/driver"
 )
@@ -23,8 +24,8 @@ code of -E.
 
 The store keeps LOCK until the period is over, counted from the start of the command. It does not matter whether
 the command succeeds or fails, or whether its machine crashes. The clocks of the machines may show different
-times. If the command takes longer than the period, it keeps LOCK until it ends. ZooKeeper and Redlock keep LOCK for
-a minute at most, so use another store for longer periods.
+times. If the command takes longer than the period, it keeps LOCK until it ends. By default ZooKeeper keeps LOCK for
+30 s at most, and Redlock for a minute, so use another store for longer periods.
 
 If the command exits with 75, the run does not count, and the next machine that asks runs the command. 75 is the
 usual code for "try again later". To end a period by hand, see pawl show and pawl force-release.
@@ -97,5 +98,5 @@ func hadItsRun(r request, held *pawl.HeldError) *failure {
 		again = fmt.Sprintf("; the next run may begin in %s", plain.Duration(held.Left))
 	}
 	return &failure{text: fmt.Sprintf("%s was already run within --every %s, by %s%s. exit %d",
-		plain.Quote(r.keys[0]), plain.Duration(r.every), holderOf(held.Holder), again, r.conflict)}
+		plain.Quote(r.keys[0]), plain.Duration(r.every), view.Holder(held.Holder), again, r.conflict)}
 }

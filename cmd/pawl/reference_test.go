@@ -96,6 +96,8 @@ func document(list, text *strings.Builder, cmd *cobra.Command) {
 		_ = c.Help() // to memory
 		own, _, _ := strings.Cut(help.String(), "\nFlags of all commands:\n")
 		own = strings.Replace(own, "\n"+exitTable(), "", 1)
+		own = regexp.MustCompile(`(?m)^ +-h, --help .*\n`).ReplaceAllString(own, "")
+		own = strings.TrimSuffix(strings.TrimPrefix(own, c.Short+".\n\n"), "\nFlags:\n")
 		fmt.Fprintf(text, "\n## %s\n\n```\n%s```\n", name, own)
 		document(list, text, c)
 	}

@@ -78,6 +78,7 @@ func (p *program) run(cmd *cobra.Command, f *runFlags, args []string) error {
 	if err := p.settle(cmd); err != nil {
 		return err
 	}
+	p.warnOfLookalikes(cmd, []string{key})
 	if cmd.Flags().Changed("shell") {
 		argv = append([]string{"sh", "-c", f.shell, "sh"}, argv...)
 	}
@@ -85,7 +86,7 @@ func (p *program) run(cmd *cobra.Command, f *runFlags, args []string) error {
 	if err != nil {
 		return err
 	}
-	r, err := f.request(cmd, key, who.Label{Command: command, MinHold: f.minHold, MaxRuntime: f.maxRuntime})
+	r, err := f.request(cmd, key, who.Label{Command: command, Every: f.every, MinHold: f.minHold, MaxRuntime: f.maxRuntime})
 	if err != nil {
 		return err
 	}
@@ -128,7 +129,7 @@ func (p *program) writeMetrics(file, lock string, metrics prometheus.Collector) 
 	written := make(chan error, 1)
 	go func() {
 		reg := prometheus.NewRegistry()
-		err := prometheus.WrapRegistererWith(prometheus.Labels{"lock": lock}, reg).Register(metrics)
+		err := prometheus.WrapRegistererWith(prometheus.Labels{"lock": plain.Text(lock)}, reg).Register(metrics)
 		if err == nil {
 			err = prometheus.WriteToTextfile(file, reg)
 		}

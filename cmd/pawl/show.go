@@ -11,13 +11,15 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/cmd/pawl/internal/console"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	"github.com/pawlock/pawl/cmd/pawl/internal/view"
 	"github.com/pawlock/pawl/cmd/pawl/internal/who"
 	"github.com/pawlock/pawl/driver"
 )
 
 // schema names the JSON that this program prints.
-const schema = "pawl/v1"
+const schema = console.Schema
 
 func (p *program) showCommand() *cobra.Command {
 	var asJSON bool
@@ -47,22 +49,21 @@ is held, and 1 if it is free.`,
 				return err
 			}
 			switch {
-			case p.quiet && !held(state):
+			case p.quiet && !view.Held(state):
 				return &failure{code: exitNo}
 			case p.quiet:
 				return nil
 			case asJSON:
 				return p.printJSON(stateJSON(s, key, state))
 			}
-			return p.printState(s, key, state)
+			_, err = p.out.Write(view.State(key, state))
+			return unprinted(err)
 		},
 	}
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	cmd.Flags().IntVar(&limit, "limit", 100, "print at most `n` holders and waiters")
 	return cmd
 }
-
-func held(state pawl.State) bool { return len(state.Holders) > 0 && state.Holders[0].Held }
 
 // inspect looks key up.
 func (p *program) inspect(s *store, key string, limit int) (pawl.State, error) {
@@ -94,126 +95,6 @@ func (p *program) unseen(s *store, err error) *failure {
 	return fail(code, "cannot look at %s: %s", s.name, plain.Text(reason(err)))
 }
 
-func (p *program) printState(s *store, key string, state pawl.State) error {
-	var b []byte
-	add := func(format string, args ...any) { b = fmt.Appendf(b, format+"\n", args...) }
-	if !held(state) {
-		last := ""
-		if state.Last != 0 {
-			last = fmt.Sprintf(" (last fence %d)", state.Last)
-		}
-		add("%s is free%s", plain.Quote(key), last)
-	}
-	place := 0
-	for _, h := range state.Holders {
-		if h.Held {
-			add("%s is held by %s", plain.Quote(key), holderOf(h))
-			if h.Foreign {
-				add("  it was written by another program than pawl")
-			}
-			if d := detailsOf(h, state.Last); d != "" {
-				add("  %s", d)
-			}
-			add("  lease: %s", leaseOf(h))
-			if !h.Foreign {
-				add("  mode: %s · id: %s", modeOf(h), plain.Text(shortID(h)))
-			}
-			continue
-		}
-		if place++; place == 1 {
-			add("waiting: %d", state.Waiting)
-		}
-		line := fmt.Sprintf("  %d. %s", place, holderOf(h))
-		if d := detailsOf(h, 0); d != "" {
-			line += " · " + d
-		}
-		if !h.Exclusive() {
-			line += " · " + modeOf(h)
-		}
-		add("%s", line)
-	}
-	if place > 0 && place < state.Waiting {
-		add("  and %d more", state.Waiting-place)
-	}
-	for _, n := range state.Notices {
-		verb := "was asked back"
-		if n.Force {
-			verb = "was forced out"
-		}
-		holder := "a holder"
-		if l, _ := who.Parse(n.By); l.Forced.ID != "" {
-			holder = fmt.Sprintf("%s (id %s, fence %d)", byWhom(l.Forced.From), plain.Text(l.Forced.ID), l.Forced.Fence)
-		}
-		line := fmt.Sprintf("notice: %s %s by %s at %s", holder, verb, byWhom(n.By), n.At.UTC().Format("2006-01-02 15:04:05 UTC"))
-		if n.Why != "" {
-			line += " (" + plain.Text(n.Why) + ")"
-		}
-		add("%s", line)
-	}
-	_, err := p.out.Write(b)
-	return unprinted(err)
-}
-
-func byWhom(label string) string {
-	if l, ok := who.Parse(label); ok {
-		return l.Process()
-	}
-	return plain.Text(label)
-}
-
-// holderJSON is a holder, or a waiter, as JSON.
-type holderJSON struct {
-	Lock     string            `json:"lock"`
-	ID       string            `json:"id"`
-	ShortID  string            `json:"short_id"`
-	Label    string            `json:"label"`
-	User     string            `json:"user,omitempty"`
-	Host     string            `json:"host,omitempty"`
-	PID      int               `json:"pid,omitempty"`
-	Command  string            `json:"command,omitempty"`
-	Reason   string            `json:"reason,omitempty"`
-	Meta     map[string]string `json:"meta,omitempty"`
-	MinHold  int64             `json:"min_hold_ms,omitempty"`    // of run: the lock is kept for so long at least
-	MaxRun   int64             `json:"max_runtime_ms,omitempty"` // of run: the command is stopped after so long
-	Held     bool              `json:"held"`
-	Foreign  bool              `json:"foreign"`
-	Mode     string            `json:"mode"`
-	Weight   int               `json:"weight"`
-	Capacity int               `json:"capacity"`
-	Fence    uint64            `json:"fence"`             // 0 if unknown
-	TTL      int64             `json:"ttl_ms"`            // 0 if unknown
-	Age      *int64            `json:"age_ms"`            // null if unknown
-	EndsIn   *int64            `json:"lease_ends_in_ms"`  // null if never
-	Waiting  *int              `json:"waiting,omitempty"` // ls --waiting: for the lock
-}
-
-func holderToJSON(h pawl.Holder) holderJSON {
-	j := holderJSON{
-		Lock: h.Key, ID: h.ID, ShortID: shortID(h), Label: labelOf(h), Held: h.Held, Foreign: h.Foreign, Mode: modeOf(h),
-		Weight: h.Weight, Capacity: h.Capacity, Fence: h.Grant.Token, TTL: h.TTL.Milliseconds(),
-		Age: milliseconds(h.Age), EndsIn: milliseconds(h.Left),
-	}
-	if l, ok := who.Parse(j.Label); ok && !h.Foreign {
-		j.User, j.Host, j.PID, j.Command, j.Reason = l.User, l.Host, l.PID, l.Command, l.Reason
-		j.MinHold, j.MaxRun = l.MinHold.Milliseconds(), l.MaxRuntime.Milliseconds()
-		for _, m := range l.Meta {
-			if j.Meta == nil {
-				j.Meta = map[string]string{}
-			}
-			j.Meta[m.Name] = m.Value
-		}
-	}
-	return j
-}
-
-func milliseconds(d time.Duration) *int64 {
-	if d < 0 {
-		return nil
-	}
-	ms := d.Milliseconds()
-	return &ms
-}
-
 type noticeJSON struct {
 	Force bool   `json:"force"`
 	By    string `json:"by"`
@@ -234,27 +115,27 @@ func noticeToJSON(n driver.Notice) noticeJSON {
 
 // shown is what show --json prints.
 type shown struct {
-	Backend string       `json:"backend"`
-	Lock    string       `json:"lock"`
-	Held    bool         `json:"held"`
-	Holders []holderJSON `json:"holders"`
-	Waiting int          `json:"waiting"`
-	Waiters []holderJSON `json:"waiters"`
-	Last    uint64       `json:"last_fence"`
-	Notices []noticeJSON `json:"notices"`
+	Backend string            `json:"backend"`
+	Lock    string            `json:"lock"`
+	Held    bool              `json:"held"`
+	Holders []view.HolderJSON `json:"holders"`
+	Waiting int               `json:"waiting"`
+	Waiters []view.HolderJSON `json:"waiters"`
+	Last    uint64            `json:"last_fence"`
+	Notices []noticeJSON      `json:"notices"`
 }
 
 func stateJSON(s *store, key string, state pawl.State) shown {
 	j := shown{
-		Backend: s.name, Lock: key, Held: held(state), Waiting: state.Waiting, Last: state.Last,
-		Holders: []holderJSON{}, Waiters: []holderJSON{}, Notices: []noticeJSON{},
+		Backend: s.name, Lock: key, Held: view.Held(state), Waiting: state.Waiting, Last: state.Last,
+		Holders: []view.HolderJSON{}, Waiters: []view.HolderJSON{}, Notices: []noticeJSON{},
 	}
 	for _, h := range state.Holders {
 		h.Key = key
 		if h.Held {
-			j.Holders = append(j.Holders, holderToJSON(h))
+			j.Holders = append(j.Holders, view.HolderToJSON(h))
 		} else {
-			j.Waiters = append(j.Waiters, holderToJSON(h))
+			j.Waiters = append(j.Waiters, view.HolderToJSON(h))
 		}
 	}
 	for _, n := range state.Notices {
@@ -272,7 +153,7 @@ func (p *program) writeJSON(v any) error {
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(p.out, "{\"schema\":%q,%s\n", schema, b[1:])
+	_, err = fmt.Fprintf(p.out, "{\"schema\":%q,%s\n", schema, plain.JSON(b[1:]))
 	return err
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/cmd/pawl/internal/proc"
+	"github.com/pawlock/pawl/cmd/pawl/internal/view"
 )
 
 // tidyUp is how long a command has to stop by itself at a Ctrl-Z.
@@ -32,7 +33,7 @@ func (j *job) suspend(typed bool) {
 	j.tree.Pause(grace)
 	left := time.Until(lease.Deadline())
 	j.program.note("suspended; %s until %s (%s)", yours(len(lease.MultiLease)), lease.Deadline().Format("15:04:05"), plain.Duration(left))
-	j.events.tell(event{Event: "suspended", Fence: lease.first().Token().Number, EndsIn: milliseconds(max(0, left))})
+	j.events.tell(event{Event: "suspended", Fence: lease.first().Token().Number, EndsIn: view.Milliseconds(max(0, left))})
 	select {
 	case <-j.suspends: // of the same Ctrl-Z
 	default:
@@ -43,7 +44,7 @@ func (j *job) suspend(typed bool) {
 		return // it is going to be killed, and need not run before
 	}
 	j.tree.Resume()
-	j.events.tell(event{Event: "resumed", Fence: lease.first().Token().Number, EndsIn: milliseconds(max(0, time.Until(lease.Deadline())))})
+	j.events.tell(event{Event: "resumed", Fence: lease.first().Token().Number, EndsIn: view.Milliseconds(max(0, time.Until(lease.Deadline())))})
 }
 
 func yours(locks int) string {

@@ -14,6 +14,7 @@ import (
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/cmd/pawl/internal/proc"
+	"github.com/pawlock/pawl/cmd/pawl/internal/view"
 )
 
 const (
@@ -239,7 +240,7 @@ func unreachable(s *store, seen seen, waited time.Duration, r request) *failure 
 
 // busy says who has the lock instead of us.
 func (p *program) busy(r request, key string, held *pawl.HeldError, waited time.Duration) *failure {
-	name, by := plain.Quote(key), inTheWay(held.Holder)
+	name, by := plain.Quote(key), view.InTheWay(held.Holder)
 	if r.every > 0 && r.wait == 0 {
 		return hadItsRun(r, held)
 	}
@@ -259,7 +260,7 @@ func (p *program) busy(r request, key string, held *pawl.HeldError, waited time.
 
 // tellWaiting prints who holds the lock, and reports whether it has printed anything.
 func (p *program) tellWaiting(ctx context.Context, s *store, r request, began time.Time) (told bool) {
-	if p.quiet || r.wait == 0 {
+	if p.quiet || r.wait == 0 || r.conflict == exitOK && !p.verbose {
 		return false
 	}
 	timer := time.NewTimer(firstWord)
@@ -286,10 +287,10 @@ func (p *program) tellWaiting(ctx context.Context, s *store, r request, began ti
 			continue
 		case key != seen.claim.Key: // the first time, or the next of several
 			told, key = true, seen.claim.Key
-			p.note("waiting for %s, %s%s", plain.Quote(key), inTheWay(seen.held.Holder), p.circumstances(ctx, s, r.before(key), seen))
+			p.note("waiting for %s, %s%s", plain.Quote(key), view.InTheWay(seen.held.Holder), p.circumstances(ctx, s, r.before(key), seen))
 		case time.Since(began) < next:
 		default:
-			p.note("still waiting for %s after %s, %s%s", plain.Quote(key), plain.Duration(time.Since(began)), inTheWay(seen.held.Holder), placeOf(seen.held))
+			p.note("still waiting for %s after %s, %s%s", plain.Quote(key), plain.Duration(time.Since(began)), view.InTheWay(seen.held.Holder), placeOf(seen.held))
 			next *= 2
 		}
 		pause := time.Until(began.Add(next))
@@ -317,11 +318,11 @@ func (r request) before(key string) []string {
 func (p *program) circumstances(ctx context.Context, s *store, keys []string, seen seen) string {
 	key, h := seen.claim.Key, seen.held.Holder
 	text := ""
-	if d := detailsOf(h, seen.held.Last); d != "" {
+	if d := view.Details(h, seen.held.Last); d != "" {
 		text += "\n      " + d
 	}
-	if holds(h) {
-		text += "\n      lease: " + leaseOf(h)
+	if view.Holds(h) {
+		text += "\n      lease: " + view.Lease(h)
 	} else {
 		text += "\n      skipped in " + plain.Duration(h.Left) + " unless it answers"
 	}
@@ -340,7 +341,7 @@ func (p *program) circumstances(ctx context.Context, s *store, keys []string, se
 	}
 	text += "\n      give up: Ctrl-C or --wait · look: pawl show " + plain.Shell(key)
 	if h.Held && !h.Foreign {
-		text += " · break: pawl force-release " + plain.Shell(key) + " --id " + plain.Shell(shortID(h))
+		text += " · break: pawl force-release " + plain.Shell(key) + " --id " + plain.Shell(view.ShortID(h))
 	}
 	return text
 }

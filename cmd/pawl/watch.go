@@ -18,6 +18,7 @@ import (
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/cmd/pawl/internal/proc"
+	"github.com/pawlock/pawl/cmd/pawl/internal/view"
 )
 
 func (p *program) watchCommand() *cobra.Command {
@@ -83,14 +84,14 @@ type lockSeen struct {
 
 // A watchEvent is a line of watch --json.
 type watchEvent struct {
-	Schema  string      `json:"schema"`
-	Seq     int         `json:"seq"`  // from 1, without gaps
-	Time    string      `json:"time"` // RFC 3339, UTC
-	Event   string      `json:"event"`
-	Lock    string      `json:"lock,omitempty"`
-	Holder  *holderJSON `json:"holder,omitempty"`
-	Waiting *int        `json:"waiting,omitempty"`
-	Error   string      `json:"error,omitempty"`
+	Schema  string           `json:"schema"`
+	Seq     int              `json:"seq"`  // from 1, without gaps
+	Time    string           `json:"time"` // RFC 3339, UTC
+	Event   string           `json:"event"`
+	Lock    string           `json:"lock,omitempty"`
+	Holder  *view.HolderJSON `json:"holder,omitempty"`
+	Waiting *int             `json:"waiting,omitempty"`
+	Error   string           `json:"error,omitempty"`
 }
 
 func (w *watcher) run(interval time.Duration) error {
@@ -231,7 +232,7 @@ func (w *watcher) compare(key string, old, now lockSeen) error {
 			if slices.ContainsFunc(in, func(o pawl.Holder) bool { return o.ID == h.ID && o.Grant.Token == h.Grant.Token }) {
 				continue
 			}
-			j := holderToJSON(h)
+			j := view.HolderToJSON(h)
 			if err := w.event(watchEvent{Event: event, Lock: key, Holder: &j}); err != nil {
 				return err
 			}
@@ -279,7 +280,7 @@ func (w *watcher) event(e watchEvent) error {
 	return unprinted(err)
 }
 
-func processText(h holderJSON) string {
+func processText(h view.HolderJSON) string {
 	if h.Host == "" {
 		return plain.Text(h.Label)
 	}
@@ -310,7 +311,7 @@ func (w *watcher) draw(locks map[string]lockSeen, err error) error {
 				waiting = fmt.Sprint(l.waiting)
 			}
 			age, left, fence := agesOf(h)
-			fmt.Fprintf(tab, "%s\t%s\t%s\t%s\t%s\t%s\n", plain.Text(key), processOf(h), age, left, waiting, fence)
+			fmt.Fprintf(tab, "%s\t%s\t%s\t%s\t%s\t%s\n", plain.Text(key), view.Process(h), age, left, waiting, fence)
 		}
 	}
 	_ = tab.Flush() // to memory

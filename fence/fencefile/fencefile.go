@@ -26,7 +26,7 @@ import (
 )
 
 // A Guard keeps its marks in a file. Any number of processes, and of goroutines,
-// may use the same one.
+// may use the same one. The file can have 32 MiB.
 type Guard struct{ path string }
 
 // New returns a guard with its marks in the file path, which is made by the first
@@ -140,10 +140,13 @@ func (g *Guard) change(resource string, next func(fence.Mark) (fence.Mark, error
 	case err != nil:
 		return err
 	default:
-		text, err := io.ReadAll(f)
+		text, err := io.ReadAll(io.LimitReader(f, maxSize+1))
 		f.Close()
 		if err != nil {
 			return err
+		}
+		if len(text) > maxSize {
+			return g.tooLarge()
 		}
 		if marks, err = parse(text); err != nil {
 			return fmt.Errorf("%s is no file of marks, or is damaged: %w: restore it, or remove it when nobody can hold the lock", g.path, err)
@@ -158,7 +161,18 @@ func (g *Guard) change(resource string, next func(fence.Mark) (fence.Mark, error
 	if after == (fence.Mark{}) {
 		delete(marks, resource)
 	}
-	return g.replace(marks.encode())
+	text := marks.encode()
+	if len(text) > maxSize {
+		return g.tooLarge()
+	}
+	return g.replace(text)
+}
+
+// maxSize limits the file, all of which is read for each write.
+const maxSize = 32 << 20
+
+func (g *Guard) tooLarge() error {
+	return fmt.Errorf("%s does not fit the limit of %d MiB for a file of marks: check its name, or spread the resources over several files", g.path, maxSize>>20)
 }
 
 // replace makes text the content of the file: all of it or nothing, on disk

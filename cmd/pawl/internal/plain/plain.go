@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf16"
 	"unicode/utf8"
 )
 
@@ -99,4 +100,19 @@ func Count(n int, thing, plural string) string {
 		return "1 " + thing
 	}
 	return strconv.Itoa(n) + " " + plural
+}
+
+// JSON returns compact JSON with what is not printable escaped. It decodes to the same.
+func JSON(b []byte) []byte {
+	safe := make([]byte, 0, len(b))
+	for _, r := range string(b) {
+		if strconv.IsPrint(r) {
+			safe = utf8.AppendRune(safe, r)
+			continue
+		}
+		for _, unit := range utf16.AppendRune(nil, r) {
+			safe = fmt.Appendf(safe, `\u%04x`, unit)
+		}
+	}
+	return safe
 }

@@ -36,6 +36,7 @@ type Label struct {
 	Reason  string // in the user's words
 	Meta    []Meta // more data from the user, see [Label.Add]
 
+	Every      time.Duration // the period of pawl once, 0 for other commands
 	MinHold    time.Duration // the lock is kept for so long at least, 0 if it is not
 	MaxRuntime time.Duration // the command is stopped after so long, 0 if it is not
 
@@ -121,7 +122,7 @@ func (l Label) String() string {
 	for _, limit := range []struct {
 		name string
 		d    time.Duration
-	}{{"min-hold", l.MinHold}, {"max-runtime", l.MaxRuntime}} {
+	}{{"every", l.Every}, {"min-hold", l.MinHold}, {"max-runtime", l.MaxRuntime}} {
 		if f := field(limit.name, limit.d.String(), driver.MaxLabel); limit.d > 0 && len(s)+len(f) <= driver.MaxLabel {
 			s += f
 		}
@@ -203,6 +204,8 @@ func Parse(s string) (Label, bool) {
 			l.Command = value
 		case "reason":
 			l.Reason = value
+		case "every":
+			l.Every = limit(value)
 		case "min-hold":
 			l.MinHold = limit(value)
 		case "max-runtime":
@@ -269,7 +272,14 @@ func (l Label) Process() string {
 func (l Label) Details() string {
 	var parts []string
 	if l.Command != "" {
-		parts = append(parts, "running "+plain.Text(l.Command))
+		verb := "running "
+		if l.Outlasts() {
+			verb = "command "
+		}
+		parts = append(parts, verb+plain.Text(l.Command))
+	}
+	if l.Every > 0 {
+		parts = append(parts, "once in "+plain.Duration(l.Every))
 	}
 	if l.Reason != "" {
 		parts = append(parts, "reason "+plain.Quote(l.Reason))
@@ -285,3 +295,6 @@ func (l Label) Details() string {
 	}
 	return strings.Join(parts, " · ")
 }
+
+// Outlasts reports whether the lock may be kept after its command has ended.
+func (l Label) Outlasts() bool { return l.Every > 0 || l.MinHold > 0 }

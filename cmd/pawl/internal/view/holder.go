@@ -1,4 +1,5 @@
-package main
+// Package view describes holders and locks, as text for a terminal and as JSON.
+package view
 
 import (
 	"fmt"
@@ -10,32 +11,33 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// holderOf returns who h is and for how long: alice@web-3 pid 4711 for 7m13s.
-func holderOf(h pawl.Holder) string {
-	s := processOf(h)
+// Holder returns who h is and for how long: alice@web-3 pid 4711 for 7m13s.
+func Holder(h pawl.Holder) string {
+	s := Process(h)
 	if h.Age >= 0 && (h.ID != "" || h.Foreign) {
 		s += " for " + plain.Duration(h.Age)
 	}
 	return s
 }
 
-// inTheWay describes a lock for those who want it: it is held, or reserved for the first
+// InTheWay describes a lock for those who want it: it is held, or reserved for the first
 // in the queue, who may be stopped.
-func inTheWay(h pawl.Holder) string {
-	if holds(h) {
-		return "held by " + holderOf(h)
+func InTheWay(h pawl.Holder) string {
+	if Holds(h) {
+		return "held by " + Holder(h)
 	}
-	return "reserved for " + processOf(h) + ", first in the queue"
+	return "reserved for " + Process(h) + ", first in the queue"
 }
 
-// holds reports whether h holds the lock, as far as we know, and does not just wait.
-func holds(h pawl.Holder) bool { return h.Held || h.Foreign || h.ID == "" }
+// Holds reports whether h holds the lock, as far as we know, and does not just wait.
+func Holds(h pawl.Holder) bool { return h.Held || h.Foreign || h.ID == "" }
 
-func processOf(h pawl.Holder) string {
+// Process returns who h is.
+func Process(h pawl.Holder) string {
 	if h.Foreign {
-		return "a foreign client (" + plain.Quote(cut(h.ID, 60)) + ")"
+		return "a foreign client (" + plain.Quote(Cut(h.ID, 60)) + ")"
 	}
-	label := labelOf(h)
+	label := Label(h)
 	if l, ok := who.Parse(label); ok {
 		return l.Process()
 	}
@@ -45,8 +47,8 @@ func processOf(h pawl.Holder) string {
 	return plain.Text(label)
 }
 
-// labelOf returns the label of h. A store may keep it nowhere but in the ID.
-func labelOf(h pawl.Holder) string {
+// Label returns the label of h. A store may keep it nowhere but in the ID.
+func Label(h pawl.Holder) string {
 	if h.Label != "" || h.Foreign {
 		return h.Label
 	}
@@ -54,11 +56,11 @@ func labelOf(h pawl.Holder) string {
 	return id.Label
 }
 
-// detailsOf describes the work of h: running deploy.sh · reason "release 2.41" · fence
+// Details describes the work of h: running deploy.sh · reason "release 2.41" · fence
 // 1287.
-func detailsOf(h pawl.Holder, last uint64) string {
+func Details(h pawl.Holder, last uint64) string {
 	var parts []string
-	if l, ok := who.Parse(labelOf(h)); ok && !h.Foreign {
+	if l, ok := who.Parse(Label(h)); ok && !h.Foreign {
 		if d := l.Details(); d != "" {
 			parts = append(parts, d)
 		}
@@ -72,12 +74,15 @@ func detailsOf(h pawl.Holder, last uint64) string {
 	return strings.Join(parts, " · ")
 }
 
-// leaseOf returns what is known of the lease of h.
-func leaseOf(h pawl.Holder) string {
+// Lease returns what is known of the lease of h.
+func Lease(h pawl.Holder) string {
 	if h.Left < 0 {
 		return "never ends by itself"
 	}
 	s := "ends in " + plain.Duration(h.Left) + " unless renewed"
+	if MayHaveEnded(h) {
+		return s + "; the command may have ended"
+	}
 	// A holder renews every third of its TTL. When two thirds are gone it may
 	// be in trouble, or dead.
 	if h.TTL > 0 && h.Left < h.TTL/3 && !h.Foreign {
@@ -87,9 +92,9 @@ func leaseOf(h pawl.Holder) string {
 	return s
 }
 
-// shortID returns a name for the claim of h that people can type: 8 digits of
+// ShortID returns a name for the claim of h that people can type: 8 digits of
 // the client, and the rest that tells its claims apart.
-func shortID(h pawl.Holder) string {
+func ShortID(h pawl.Holder) string {
 	id, ok := driver.ParseID(h.ID)
 	if !ok {
 		return h.ID
@@ -97,8 +102,8 @@ func shortID(h pawl.Holder) string {
 	return id.Client[:8] + "." + id.Tail
 }
 
-// modeOf returns how much of its key h has.
-func modeOf(h pawl.Holder) string {
+// Mode returns how much of its key h has.
+func Mode(h pawl.Holder) string {
 	switch {
 	case h.Exclusive():
 		return "exclusive"
@@ -110,9 +115,17 @@ func modeOf(h pawl.Holder) string {
 	return fmt.Sprintf("%d of %d", h.Weight, h.Capacity)
 }
 
-func cut(s string, n int) string {
+// Cut shortens s to n bytes.
+func Cut(s string, n int) string {
 	if len(s) <= n {
 		return s
 	}
 	return strings.ToValidUTF8(s[:n], "") + "…"
+}
+
+// MayHaveEnded reports whether the store keeps h for a time that was set beforehand. Its
+// lease then says nothing about its process.
+func MayHaveEnded(h pawl.Holder) bool {
+	l, ok := who.Parse(Label(h))
+	return ok && l.Outlasts() && h.Age < max(l.Every, l.MinHold)
 }

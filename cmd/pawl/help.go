@@ -1,0 +1,62 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+// help writes the help of cmd. It shows the examples first, because most readers want one,
+// and then the commands. It is no template, because with package text/template the program
+// is a third larger.
+func help(w io.Writer, cmd *cobra.Command) {
+	if cmd.IsAdditionalHelpTopicCommand() {
+		fmt.Fprintln(w, strings.TrimSpace(cmd.Long))
+		return
+	}
+	use := cmd.UseLine()
+	if cmd.HasAvailableSubCommands() {
+		use = cmd.CommandPath() + " COMMAND"
+	}
+	fmt.Fprintf(w, "%s.\n\nUsage:\n  %s\n", cmd.Short, use)
+	if cmd.HasExample() {
+		fmt.Fprintf(w, "\nExamples:\n%s\n", cmd.Example)
+	}
+	groups := cmd.Groups()
+	if len(groups) == 0 && cmd.HasAvailableSubCommands() {
+		groups = []*cobra.Group{{Title: "Commands"}}
+	}
+	for _, g := range groups {
+		fmt.Fprintf(w, "\n%s:\n", g.Title)
+		for _, c := range cmd.Commands() {
+			if c.GroupID == g.ID && c.IsAvailableCommand() {
+				fmt.Fprintf(w, "  %-*s %s\n", c.NamePadding(), c.Name(), c.Short)
+			}
+		}
+	}
+	for _, part := range []struct{ title, text string }{
+		{"", cmd.Long},
+		{"Flags:\n", cmd.LocalFlags().FlagUsages()},
+		{"Flags of all commands:\n", cmd.InheritedFlags().FlagUsages()},
+	} {
+		if text := strings.TrimRight(part.text, " \n"); text != "" {
+			fmt.Fprintf(w, "\n%s%s\n", part.title, text)
+		}
+	}
+	if cmd.HasAvailableSubCommands() {
+		fmt.Fprintf(w, "\n%s COMMAND --help tells more.\n", cmd.CommandPath())
+	}
+}
+
+// helpTopics are the pages of pawl help that are about no command.
+func helpTopics() []*cobra.Command {
+	return []*cobra.Command{
+		{Use: "stores", Long: storesHelp() + `
+Give the password in PAWL_PASSWORD or with --password-file. Other users of the machine can read a URL on the
+command line. pawl reads the file again for each new connection, so you can change the password at any time. If
+the sentinels have a password of their own, give it in PAWL_SENTINEL_PASSWORD.`},
+		{Use: "exit-codes", Long: exitTable()},
+	}
+}

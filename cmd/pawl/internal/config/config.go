@@ -1,0 +1,183 @@
+// Package config reads the settings of the program from files and the environment.
+package config
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"github.com/pawlock/pawl/cmd/pawl/internal/input"
+	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+)
+
+// A Setting is a flag that can be given in the environment and in a
+// configuration file as well: --kill-after is PAWL_KILL_AFTER and kill_after.
+type Setting string
+
+// Settings returns all settings.
+func Settings() []Setting {
+	return []Setting{
+		"url", "password-file", "password-command", "color", "log-format",
+		"ttl", "wait", "kill-after", "kill-signal", "max-runtime", "min-hold", "on-lost", "leftovers", "pgroup", "show-command",
+	}
+}
+
+// Variable returns the name of s in the environment.
+func (s Setting) Variable() string { return "PAWL_" + strings.ToUpper(s.key()) }
+
+func (s Setting) key() string { return strings.ReplaceAll(string(s), "-", "_") }
+
+// A Config has the settings of all configuration files.
+type Config struct {
+	Files  []string // that were read, the strongest first
+	Values map[Setting]Value
+}
+
+// Read reads the file of --config or PAWL_CONFIG, or else the user's file. Below
+// that it reads the machine's file. It reads none from the working directory, which may
+// belong to anybody.
+func Read(file, profile string) (*Config, error) {
+	conf := &Config{Values: map[Setting]Value{}}
+	profile, from := input.Trim(profile), "--profile"
+	if profile == "" {
+		profile, from = input.Trim(os.Getenv("PAWL_PROFILE")), "PAWL_PROFILE"
+	}
+	found := profile == ""
+	for _, name := range configFiles(file) {
+		doc, err := readTOML(name.path)
+		if errors.Is(err, fs.ErrNotExist) && !name.asked {
+			continue
+		}
+		if err != nil {
+			return nil, fmt.Errorf("cannot use the configuration %s: %s", plain.Text(name.path), err)
+		}
+		conf.Files = append(conf.Files, name.path)
+		tables := []map[string]any{doc}
+		if profiles, ok := doc["profile"].(map[string]any); ok && profile != "" {
+			if table, ok := profiles[profile].(map[string]any); ok {
+				found = true
+				tables = []map[string]any{table, doc}
+			}
+		}
+		for i, table := range tables {
+			where := plain.Text(name.path)
+			if len(tables) == 2 && i == 0 {
+				where += " [profile." + plain.Text(profile) + "]"
+			}
+			if err := conf.add(table, where, i == len(tables)-1); err != nil {
+				return nil, err
+			}
+		}
+	}
+	if !found {
+		return nil, fmt.Errorf("%s %s: no configuration has a [profile.%s] (read: %s)", from, plain.Quote(profile), plain.Text(profile),
+			plain.Text(strings.Join(append(conf.Files, "none")[:max(1, len(conf.Files))], ", ")))
+	}
+	return conf, nil
+}
+
+type configFile struct {
+	path  string
+	asked bool // by name: it has to be there
+}
+
+func configFiles(file string) []configFile {
+	if file != "" {
+		return []configFile{{input.Path(file), true}}
+	}
+	if name := os.Getenv("PAWL_CONFIG"); input.Trim(name) != "" {
+		return []configFile{{input.Path(name), true}}
+	}
+	var files []configFile
+	if dir, err := os.UserConfigDir(); err == nil && filepath.IsAbs(dir) {
+		if name := filepath.Join(dir, "pawl", "config.toml"); !closed(name) {
+			files = append(files, configFile{name, false})
+		}
+	}
+	return append(files, configFile{"/etc/pawl/config.toml", false})
+}
+
+// closed reports whether this user can't reach the file name, because a directory above
+// it is closed, or is not a directory. Programs such as setpriv keep the HOME of another
+// user, and services have /dev/null as HOME.
+func closed(name string) bool {
+	_, err := os.Stat(name) // which a file that can't be read allows
+	return errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.ENOTDIR)
+}
+
+// add adds the settings of table that conf does not have yet.
+func (c *Config) add(table map[string]any, where string, top bool) error {
+	settings := Settings()
+	for _, key := range slices.Sorted(maps.Keys(table)) {
+		if key == "profile" && top {
+			continue
+		}
+		i := slices.IndexFunc(settings, func(s Setting) bool { return s.key() == key })
+		if i < 0 {
+			known := make([]string, len(settings))
+			for i, s := range settings {
+				known[i] = s.key()
+			}
+			return fmt.Errorf("%s has %s, which is not a setting%s", where, plain.Quote(key), plain.Suggestion(key, known))
+		}
+		s := settings[i]
+		text, ok := settingText(table[key], s == "url")
+		if !ok {
+			return fmt.Errorf("%s: %s is not a string, a number or a boolean%s", where, key, map[bool]string{true: ", nor a list of strings"}[s == "url"])
+		}
+		if _, set := c.Values[s]; !set {
+			c.Values[s] = Value{text, where}
+		}
+	}
+	return nil
+}
+
+func settingText(v any, list bool) ([]string, bool) {
+	switch v := v.(type) {
+	case string:
+		return []string{v}, true
+	case int64:
+		return []string{strconv.FormatInt(v, 10)}, true
+	case float64:
+		return []string{strconv.FormatFloat(v, 'g', -1, 64)}, true
+	case bool:
+		return []string{strconv.FormatBool(v)}, true
+	case []any:
+		var all []string
+		for _, item := range v {
+			text, ok := item.(string)
+			if !ok {
+				return nil, false
+			}
+			all = append(all, text)
+		}
+		return all, list && len(all) > 0
+	}
+	return nil, false
+}
+
+// A Value is the value of a setting, and its origin.
+type Value struct {
+	Text []string // one, except for url
+	From string   // as messages name it: PAWL_TTL, or a file
+}
+
+// Lookup returns the value of s, trimmed. The environment is stronger than the files.
+func (c *Config) Lookup(s Setting) (Value, bool) {
+	v, ok := c.Values[s]
+	if text := os.Getenv(s.Variable()); input.Trim(text) != "" {
+		v, ok = Value{[]string{text}, s.Variable()}, true
+	}
+	trimmed := Value{From: v.From}
+	for _, text := range v.Text {
+		trimmed.Text = append(trimmed.Text, input.Trim(text))
+	}
+	return trimmed, ok
+}

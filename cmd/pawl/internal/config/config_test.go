@@ -1,0 +1,66 @@
+package config
+
+import (
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/BurntSushi/toml"
+)
+
+func read(t *testing.T, text string) (*Config, error) {
+	t.Helper()
+	name := t.TempDir() + "/config.toml"
+	if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return Read(name, "")
+}
+
+func TestFilesBeyondALimitAreRefused(t *testing.T) {
+	deep := strings.Repeat("a.", 20000) + "a=1"
+	for _, text := range []string{
+		strings.Repeat("#\n", 600000) + `url = "mem://"`,
+		deep, `x = """a""""` + "\n" + deep, `x = '\'` + "\n" + deep, "# \"\n" + deep,
+		"a=" + strings.Repeat("[\n", 20000), "a=" + strings.Repeat("{a=", 20000),
+		`["` + strings.Repeat("a", 20000) + `"]`, strings.Repeat("[[a]]\n", 30000),
+	} {
+		if _, err := read(t, text); err == nil || !strings.Contains(err.Error(), "the limit of") {
+			t.Errorf("%.30q: got %.100v, want a limit", text, err)
+		}
+	}
+}
+
+func TestStringsAndCommentsAreNoNesting(t *testing.T) {
+	t.Setenv("PAWL_URL", "\r")
+	url := strings.Repeat("a.[{", 200)
+	conf, err := read(t, "\ufeff# "+url+"\r\nurl = [\r\n' "+url+"']\r\nprofile.p.ttl = 1.5")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, _ := conf.Lookup("url"); !slices.Equal(got.Text, []string{url}) {
+		t.Errorf("got %q, want %q", got.Text, url)
+	}
+}
+
+func TestVariablesOfKubernetesAreNoMistakes(t *testing.T) {
+	got := Unknown([]string{"PAWL_PORT=tcp://h:80", "PAWL_PORT_80_TCP_ADDR=h", "PAWL_REDIS_SERVICE_HOST=h", "PAWL_SERVICE_PORT_HTTP=80", "PAWL_TTL=1", "PAWL_URI=x"}, nil)
+	if len(got) != 1 || !strings.HasSuffix(got[0], "PAWL_URL?") {
+		t.Errorf("got %q, want a warning of PAWL_URI alone", got)
+	}
+}
+
+// No valid beginning hides deep nesting from the check.
+func FuzzLimits(f *testing.F) {
+	f.Add("a = \"\"\"\\\"\"\"\"\" # '\nb = ['', {c = \"\"}]")
+	f.Fuzz(func(t *testing.T, text string) {
+		text += "\nz.z.z.z.z.z = 1"
+		if checkLimits(text) != nil {
+			return
+		}
+		if _, err := toml.Decode(text, new(map[string]any)); err == nil {
+			t.Errorf("%q passes", text)
+		}
+	})
+}

@@ -1,0 +1,33 @@
+package config
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/pawlock/pawl/cmd/pawl/internal/input"
+	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+)
+
+// Unknown returns a warning for each PAWL_ variable of environ that is neither a setting
+// nor one of others. A mistyped name has no effect, so the user might get another store.
+func Unknown(environ, others []string) []string {
+	known := slices.Clone(others)
+	for _, s := range Settings() {
+		known = append(known, s.Variable())
+	}
+	var warnings []string
+	for _, entry := range environ {
+		name, value, _ := strings.Cut(entry, "=")
+		if strings.HasPrefix(input.Trim(name), "PAWL_") && !slices.Contains(known, name) && !ofService(name, value) {
+			warnings = append(warnings, plain.Text(name)+" is set, but pawl has no such setting"+plain.Suggestion(name, known))
+		}
+	}
+	return warnings
+}
+
+// ofService reports whether Kubernetes sets such a variable for a Service, whose name may
+// be pawl or pawl-redis.
+func ofService(name, value string) bool {
+	return strings.HasSuffix(name, "_SERVICE_HOST") || strings.Contains(name, "_SERVICE_PORT") ||
+		strings.Contains(name, "_PORT_") || strings.HasSuffix(name, "_PORT") && strings.Contains(value, "://")
+}

@@ -1,0 +1,99 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/BurntSushi/toml"
+
+	"github.com/pawlock/pawl/cmd/pawl/internal/input"
+)
+
+// These limit a file. The memory of the decoder grows with the square of the nesting, and
+// with the length of a table's name times its entries.
+const (
+	maxSize    = 1 << 20
+	maxNesting = 4
+	maxName    = 256
+	maxEntries = 20000
+)
+
+// readTOML reads a file. Its errors name the line, but never show its text, which may be
+// a password.
+func readTOML(name string) (map[string]any, error) {
+	b, err := input.Read(name, maxSize)
+	if err != nil {
+		return nil, err
+	}
+	text := input.Text(b)
+	if err := checkLimits(text); err != nil {
+		return nil, err
+	}
+	doc := map[string]any{}
+	if _, err := toml.Decode(text, &doc); err != nil {
+		var syntax toml.ParseError
+		if errors.As(err, &syntax) {
+			return nil, fmt.Errorf("line %d is not TOML", syntax.Position.Line)
+		}
+		return nil, errors.New("it is not TOML")
+	}
+	return doc, nil
+}
+
+// checkLimits refuses a text that is too costly to decode. It leaves the syntax to the decoder.
+func checkLimits(text string) error {
+	var depth, dots, entries, name int // name is where the current one begins
+	inValue := false
+	for i := 0; i < len(text); i++ {
+		c := text[i]
+		long := (c == '=' || c == ']' && !inValue) && i-name > maxName
+		switch c {
+		case '#':
+			comment, _, _ := strings.Cut(text[i:], "\n")
+			i += len(comment) - 1
+		case '"', '\'':
+			i = endOfString(text, i)
+		case '.':
+			dots, entries = dots+1, entries+1
+		case '[', '{':
+			depth, entries, name = depth+1, entries+1, i+1
+		case ']', '}':
+			depth = max(0, depth-1)
+		case '=':
+			dots, entries, inValue = 0, entries+1, true
+		case ',', '\n':
+			dots, name, inValue = 0, i+1, inValue && depth > 0
+		}
+		var what string
+		switch {
+		case depth > maxNesting || dots >= maxNesting:
+			what = fmt.Sprintf("is nested deeper than the limit of %d levels, or has a text without quotes", maxNesting)
+		case long:
+			what = fmt.Sprintf("has a name longer than the limit of %d bytes", maxName)
+		case entries > maxEntries:
+			what = fmt.Sprintf("is beyond the limit of %d settings and tables", maxEntries)
+		default:
+			continue
+		}
+		return fmt.Errorf("line %d %s", 1+strings.Count(text[:i], "\n"), what)
+	}
+	return nil
+}
+
+// endOfString returns the index of the last quote of the string that begins at i.
+func endOfString(text string, i int) int {
+	quote := text[i : i+1]
+	if three := strings.Repeat(quote, 3); strings.HasPrefix(text[i:], three) {
+		quote = three
+	}
+	for i += len(quote); i < len(text); i++ {
+		switch {
+		case text[i] == '\\' && quote[0] == '"':
+			i++
+		case strings.HasPrefix(text[i:], quote) && (len(quote) == 1 || !strings.HasPrefix(text[i+1:], quote)):
+			return i + len(quote) - 1
+		}
+	}
+	return len(text) - 1
+}

@@ -1,0 +1,99 @@
+// Package console writes messages as text or JSON, with colours where they are wanted.
+package console
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+)
+
+// Schema names the JSON that the program prints.
+const Schema = "pawl/v1"
+
+// A Style has the values of --color and --log-format.
+type Style struct{ Color, LogFormat string }
+
+// Check checks how to print.
+func (st Style) Check() error {
+	switch st.Color {
+	case "auto", "always", "never":
+	default:
+		return fmt.Errorf("color %s: choose auto, always or never", plain.Quote(st.Color))
+	}
+	switch st.LogFormat {
+	case "text", "json":
+	default:
+		return fmt.Errorf("log format %s: choose text or json", plain.Quote(st.LogFormat))
+	}
+	return nil
+}
+
+// These control sequences make text bold, or red.
+const (
+	Bold    = "\x1b[1m"
+	Alarm   = "\x1b[1;31m"
+	plainly = "\x1b[0m"
+)
+
+// Paint returns s in a style if w is to have colours.
+func (st Style) Paint(w io.Writer, style, s string) string {
+	if !st.colored(w) {
+		return s
+	}
+	return style + s + plainly
+}
+
+// colored reports whether w is to have colours: if it is a terminal that can,
+// and nobody has said no.
+func (st Style) colored(w io.Writer) bool {
+	switch {
+	case st.Color == "always":
+		return true
+	case st.Color == "never", os.Getenv("NO_COLOR") != "":
+		return false
+	case os.Getenv("CLICOLOR_FORCE") != "" && os.Getenv("CLICOLOR_FORCE") != "0":
+		return true
+	}
+	return IsTerminal(w) && os.Getenv("TERM") != "dumb"
+}
+
+// IsTerminal reports whether w is the file of a terminal.
+func IsTerminal(w any) bool {
+	f, ok := w.(*os.File)
+	if !ok {
+		return false
+	}
+	_, err := unix.IoctlGetWinsize(int(f.Fd()), unix.TIOCGWINSZ)
+	return err == nil
+}
+
+// A logLine is a message under --log-format json.
+type logLine struct {
+	Schema  string `json:"schema"`
+	Time    string `json:"time"` // RFC 3339, UTC
+	Message string `json:"message"`
+}
+
+// Write writes a message to w.
+func (st Style) Write(w io.Writer, text string) {
+	if st.LogFormat == "json" {
+		lines := strings.Split(strings.TrimPrefix(text, "pawl: "), "\n")
+		for i := range lines {
+			lines[i] = strings.TrimSpace(lines[i])
+		}
+		b, _ := json.Marshal(logLine{Schema, time.Now().UTC().Format(time.RFC3339Nano), strings.Join(lines, "; ")}) // strings only: it can't fail
+		fmt.Fprintf(w, "%s\n", b)
+		return
+	}
+	if rest, ok := strings.CutPrefix(text, "pawl: LOCK LOST"); ok {
+		text = "pawl: " + st.Paint(w, Alarm, "LOCK LOST") + rest
+	}
+	fmt.Fprintln(w, text)
+}
