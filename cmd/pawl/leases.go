@@ -2,12 +2,14 @@ package main
 
 import (
 	"context"
-	"errors"
-	"sync"
+	"encoding/json"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/pawlock/pawl"
-	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 )
 
 // leases are the locks of one command: one, or several with --also. If one of them is
@@ -53,35 +55,6 @@ func lockOf(c *pawl.Client, r request, key string) *pawl.Lock {
 // first returns the lease of LOCK itself.
 func (ls *leases) first() *pawl.Lease { return ls.MultiLease[0] }
 
-// weakest returns the lease that was lost, or else that which ends first.
-func (ls *leases) weakest() *pawl.Lease {
-	weakest := ls.first()
-	for _, l := range ls.MultiLease {
-		switch {
-		case lostReason(l) != nil:
-			return l
-		case l.Deadline().Before(weakest.Deadline()):
-			weakest = l
-		}
-	}
-	return weakest
-}
-
-// Deadline returns when the first of the leases ends, unless it is renewed.
-func (ls *leases) Deadline() time.Time { return ls.weakest().Deadline() }
-
-// Renew restarts the TTL of each lock, at the same time. Its error wraps
-// pawl.ErrLost if one of them is lost.
-func (ls *leases) Renew(ctx context.Context) error {
-	failed := make([]error, len(ls.MultiLease))
-	var renewals sync.WaitGroup
-	for i, l := range ls.MultiLease {
-		renewals.Go(func() { failed[i] = l.Renew(ctx) })
-	}
-	renewals.Wait()
-	return errors.Join(failed...)
-}
-
 // ttl returns for how long the store keeps the locks without a renewal.
 func (ls *leases) ttl() time.Duration { return ls.store.seen().claim.TTL }
 
@@ -103,18 +76,34 @@ func (ls *leases) fences() []uint64 {
 	return tokens
 }
 
-// quoted returns the names of locks to print: "a", "b" and "c".
-func quoted(keys []string) string {
-	text := ""
-	for i, key := range keys {
-		switch {
-		case i == 0:
-		case i == len(keys)-1:
-			text += " and "
-		default:
-			text += ", "
-		}
-		text += plain.Quote(key)
+// environment returns the environment of the command. It is ours, with the identity of
+// this lock instead of an outer one.
+func (ls *leases) environment(scrub bool) []string {
+	lease := ls.first()
+	locks, _ := json.Marshal(append(outerLocks(), ls.outer()...)) // strings and numbers: it can't fail
+	own := []string{
+		"PAWL_LOCK=" + lease.Key(),
+		"PAWL_MODE=" + mode(lease),
+		"PAWL_FENCE=" + strconv.FormatUint(lease.Token().Number, 10),
+		"PAWL_HOLDER=" + lease.ID(),
+		"PAWL_TTL_MS=" + strconv.FormatInt(ls.ttl().Milliseconds(), 10),
+		"PAWL_BACKEND=" + ls.store.name,
+		"PAWL_LOCKS=" + string(locks),
 	}
-	return text
+	drop := []string{}
+	if scrub {
+		drop = append(drop, secrets...)
+		if os.Getenv("PAWL_URL") != "" {
+			own = append(own, "PAWL_URL="+ls.store.name)
+		}
+	}
+	for _, entry := range own {
+		name, _, _ := strings.Cut(entry, "=")
+		drop = append(drop, name)
+	}
+	env := slices.DeleteFunc(os.Environ(), func(entry string) bool {
+		name, _, _ := strings.Cut(entry, "=")
+		return slices.Contains(drop, name)
+	})
+	return append(env, own...)
 }

@@ -77,17 +77,17 @@ func (f *runFlags) period(cmd *cobra.Command) error {
 
 // retry ends the period of a command that has asked for another try. The lock is released
 // by then, and the store keeps it for the period alone.
-func (j *job) retry() {
-	lease, by := j.leases.first(), who.Self("", "")
+func (p *program) retry(ls *leases) {
+	lease, by := ls.first(), who.Self("", "")
 	n := driver.Notice{Force: true, By: by.String(), Why: fmt.Sprintf("the command ended with %d: try again", exitBusy)}
 	_, err := persist(func(ctx context.Context) (struct{}, error) {
-		return struct{}{}, j.leases.store.Revoke(ctx, lease.Key(), lease.ID(), n)
+		return struct{}{}, ls.store.Revoke(ctx, lease.Key(), lease.ID(), n)
 	})
 	switch {
 	case err == nil, errors.Is(err, pawl.ErrLost): // the period was over
-		j.program.note("%s can be run again, because the command ended with %d", plain.Quote(lease.Key()), exitBusy)
+		p.note("%s can be run again, because the command ended with %d", plain.Quote(lease.Key()), exitBusy)
 	default:
-		j.program.say("%s can't be run again in this period: %s", plain.Quote(lease.Key()), plain.Text(reason(err)))
+		p.say("%s can't be run again in this period: %s", plain.Quote(lease.Key()), plain.Text(reason(err)))
 	}
 }
 

@@ -6,10 +6,12 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	dto "github.com/prometheus/client_model/go"
 	"github.com/spf13/cobra"
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/cmd/pawl/internal/proc"
+	"github.com/pawlock/pawl/cmd/pawl/internal/supervise"
 	"github.com/pawlock/pawl/cmd/pawl/internal/who"
 	"github.com/pawlock/pawl/metrics/pawlprom"
 )
@@ -90,16 +92,13 @@ func (p *program) run(cmd *cobra.Command, f *runFlags, args []string) error {
 	if err != nil {
 		return err
 	}
-	job, err := f.job(p, cmd, argv)
+	job, err := f.job(p, cmd, key, argv)
 	if err != nil {
 		return err
 	}
-	if job.status != nil {
-		job.events = newEvents(key, job.status)
-		defer job.events.close()
-	}
-	r.opts.RenewEvery, r.opts.MinHold = job.timing.renewEvery, f.minHold
-	r.opts.Observer = job.observer()
+	defer job.Events.Close()
+	r.opts.RenewEvery, r.opts.MinHold = job.Timing.RenewEvery, f.minHold
+	r.opts.Observer = job.Observer()
 	r.every = f.every
 	r.purpose = "The command was not run"
 	s, err := p.openStore()
@@ -112,12 +111,36 @@ func (p *program) run(cmd *cobra.Command, f *runFlags, args []string) error {
 		r.opts.Observer = metrics.Observer(r.opts.Observer)
 		defer p.writeMetrics(f.metricsFile, key, metrics)
 	}
-	signals := proc.Catch(job.forward...)
+	signals := proc.Catch(f.forwarded...)
 	h, err := p.acquire(s, r, signals)
 	if err != nil {
 		return err
 	}
-	return job.run(h, signals)
+	job.Env = h.environment(f.scrubEnv)
+	job.Finished = func(exit proc.Exit) {
+		if f.once && exit.Code == exitBusy {
+			p.retry(h)
+		}
+	}
+	return outcome(job.Run(&supervise.Locks{MultiLease: h.MultiLease, Store: s, StoreName: s.name, TTL: h.ttl()}, signals))
+}
+
+// outcome gives the end of a job its exit code.
+func outcome(err error) error {
+	var ended *supervise.ExitError
+	switch {
+	case err == nil:
+		return nil
+	case errors.As(err, &ended):
+		return &failure{code: ended.Code, death: &ended.Exit}
+	case errors.Is(err, supervise.ErrLost):
+		return &failure{code: exitLost}
+	case errors.Is(err, supervise.ErrOverran):
+		return &failure{code: exitMaxRuntime}
+	case errors.Is(err, supervise.ErrNotKept):
+		return fail(exitUnreachable, "%v", err)
+	}
+	return notStarted(err)
 }
 
 // metricsTimeout bounds how long pawl waits for a disk after everything has ended.
@@ -129,9 +152,9 @@ func (p *program) writeMetrics(file, lock string, metrics prometheus.Collector) 
 	written := make(chan error, 1)
 	go func() {
 		reg := prometheus.NewRegistry()
-		err := prometheus.WrapRegistererWith(prometheus.Labels{"lock": plain.Text(lock)}, reg).Register(metrics)
+		err := prometheus.WrapRegistererWith(prometheus.Labels{"lock": lock}, reg).Register(metrics)
 		if err == nil {
-			err = prometheus.WriteToTextfile(file, reg)
+			err = prometheus.WriteToTextfile(file, printable{reg})
 		}
 		written <- err
 	}()
@@ -143,6 +166,25 @@ func (p *program) writeMetrics(file, lock string, metrics prometheus.Collector) 
 	case <-time.After(metricsTimeout):
 		p.say("could not write --metrics-file within %s", plain.Duration(metricsTimeout))
 	}
+}
+
+// printable escapes the values of labels, which have names of locks in them.
+type printable struct{ prometheus.Gatherer }
+
+// Gather implements prometheus.Gatherer.
+func (g printable) Gather() ([]*dto.MetricFamily, error) {
+	families, err := g.Gatherer.Gather()
+	for _, family := range families {
+		for _, m := range family.Metric {
+			labels := make([]*dto.LabelPair, len(m.Label)) // the collector still uses its own
+			for i, l := range m.Label {
+				text := plain.Text(l.GetValue())
+				labels[i] = &dto.LabelPair{Name: l.Name, Value: &text}
+			}
+			m.Label = labels
+		}
+	}
+	return families, err
 }
 
 // cutCommand takes LOCK, flags after it, and the -- before the command off. It

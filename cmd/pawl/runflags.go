@@ -1,6 +1,8 @@
 package main
 
 import (
+	"fmt"
+	"os"
 	"runtime"
 	"strconv"
 	"strings"
@@ -12,6 +14,7 @@ import (
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/cmd/pawl/internal/proc"
+	"github.com/pawlock/pawl/cmd/pawl/internal/supervise"
 )
 
 // runFlags are the flags of run alone.
@@ -29,6 +32,7 @@ type runFlags struct {
 	shell       string
 	showCommand string
 	forward     []string
+	forwarded   []os.Signal // what forward names
 	okSignals   []string
 	statusFD    int
 	statusFile  string
@@ -59,28 +63,29 @@ func (f *runFlags) add(cmd *cobra.Command) {
 }
 
 // job checks the flags, and returns the job of running argv.
-func (f *runFlags) job(p *program, cmd *cobra.Command, argv []string) (*job, error) {
-	j := &job{program: p, argv: argv, maxRuntime: f.maxRuntime, scrub: f.scrubEnv, once: f.once}
+func (f *runFlags) job(p *program, cmd *cobra.Command, key string, argv []string) (*supervise.Job, error) {
+	j := &supervise.Job{Argv: argv, MaxRuntime: f.maxRuntime}
+	j.Printer = supervise.Printer{Say: p.say, More: p.more, Note: p.note, Reason: reason, Verbose: p.verbose}
 	var err error
-	if j.timing, err = f.timing(cmd.Flags().Changed("kill-after")); err != nil {
-		return nil, err
+	if j.Timing, err = supervise.Fit(f.ttl, f.killAfter, cmd.Flags().Changed("kill-after")); err != nil {
+		return nil, usage("%v", err)
 	}
 	switch f.group {
 	case "auto":
-		j.newGroup = !proc.Terminal()
+		j.NewGroup = !proc.Terminal()
 	case "new":
-		j.newGroup = true
+		j.NewGroup = true
 	case "same":
 	default:
 		return nil, usage("--pgroup %s: choose auto, same or new", plain.Quote(f.group))
 	}
 	switch f.leftovers {
 	case "warn", "wait", "kill":
-		j.leftovers = f.leftovers
+		j.Leftovers = f.leftovers
 	default:
 		return nil, usage("--leftovers %s: choose warn, wait or kill", plain.Quote(f.leftovers))
 	}
-	if j.killSignal, err = parseSignal("--kill-signal", f.killSignal); err != nil {
+	if j.KillSignal, err = parseSignal("--kill-signal", f.killSignal); err != nil {
 		return nil, err
 	}
 	if err := f.lostPolicy(j); err != nil {
@@ -91,7 +96,7 @@ func (f *runFlags) job(p *program, cmd *cobra.Command, argv []string) (*job, err
 		if err != nil {
 			return nil, err
 		}
-		j.okSignals = append(j.okSignals, s)
+		j.OKSignals = append(j.OKSignals, s)
 	}
 	for _, name := range f.forward {
 		s, err := parseSignal("--forward", name)
@@ -101,30 +106,32 @@ func (f *runFlags) job(p *program, cmd *cobra.Command, argv []string) (*job, err
 		if s == syscall.SIGKILL || s == syscall.SIGSTOP || s == syscall.SIGCHLD || s == syscall.SIGURG {
 			return nil, usage("--forward %s: that signal can't be passed on", plain.Quote(name))
 		}
-		j.forward = append(j.forward, s)
+		f.forwarded = append(f.forwarded, s)
 	}
-	if j.path, err = proc.Resolve(argv[0]); err != nil {
+	if j.Path, err = proc.Resolve(argv[0]); err != nil {
 		return nil, notStarted(err)
 	}
 	status, err := openStatus(f.statusFD, f.statusFile)
 	if err != nil {
 		return nil, err
 	}
-	j.status = status
+	if status != nil {
+		j.Events = supervise.NewEvents(key, status)
+	}
 	return j, nil
 }
 
-func (f *runFlags) lostPolicy(j *job) error {
+func (f *runFlags) lostPolicy(j *supervise.Job) error {
 	kind, name, _ := strings.Cut(f.onLost, ":")
 	switch {
 	case f.onLost == "kill", f.onLost == "ignore":
-		j.onLost = kind
+		j.OnLost = kind
 	case kind == "signal" && name != "":
 		s, err := parseSignal("--on-lost", name)
 		if err != nil {
 			return err
 		}
-		j.onLost, j.lostSignal = kind, s
+		j.OnLost, j.LostSignal = kind, s
 	default:
 		return usage("--on-lost %s: choose kill, signal:NAME or ignore", plain.Quote(f.onLost))
 	}
@@ -157,3 +164,31 @@ func parseSignal(flag, s string) (syscall.Signal, error) {
 // rtmin is the first of Linux's real-time signals that its C library leaves to
 // programs.
 const rtmin = 34
+
+// openStatus opens the file of --status-fd or --status-file. It returns nil if there is
+// neither.
+func openStatus(fd int, name string) (*os.File, error) {
+	switch {
+	case fd >= 0:
+		// With FD_CLOEXEC the descriptor can't have been inherited: it belongs to the Go
+		// runtime.
+		flags, err := unix.FcntlInt(uintptr(fd), unix.F_GETFD, 0)
+		if err != nil || flags&unix.FD_CLOEXEC != 0 {
+			return nil, usage("--status-fd %d: it is not open; write %d>FILE after the command line", fd, fd)
+		}
+		if mode, err := unix.FcntlInt(uintptr(fd), unix.F_GETFL, 0); err != nil || mode&unix.O_ACCMODE == unix.O_RDONLY {
+			return nil, usage("--status-fd %d: it is not open for writing", fd)
+		}
+		if fd > 2 {
+			unix.CloseOnExec(fd) // it is not for the command
+		}
+		return os.NewFile(uintptr(fd), fmt.Sprintf("fd %d", fd)), nil
+	case name != "":
+		f, err := openOutput(name, os.O_CREATE|os.O_TRUNC|syscall.O_NONBLOCK)
+		if err != nil {
+			return nil, fail(exitConfig, "cannot write --status-file: %v", err)
+		}
+		return f, nil
+	}
+	return nil, nil
+}

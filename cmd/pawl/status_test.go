@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"os"
 	"path/filepath"
 	"slices"
@@ -9,47 +8,6 @@ import (
 	"testing"
 	"time"
 )
-
-// Lines that nobody reads are left out at the end, and their numbers say so to
-// nobody: those that are read have no gap.
-func TestEventsOfAReaderWhoIsFarBehind(t *testing.T) {
-	r, w, err := os.Pipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer r.Close()
-	e := newEvents("k", w)
-	const many = 2 * eventsKept
-	for range many {
-		e.tell(event{Event: "renewed"})
-	}
-	began := time.Now()
-	e.close()
-	if took := time.Since(began); took > hung {
-		t.Errorf("close took %v with nobody reading, want a second", took)
-	}
-	e.tell(event{Event: "released"}) // comes to nothing
-	go func() {
-		<-e.ended
-		w.Close()
-	}()
-	var got []int
-	for d := json.NewDecoder(r); ; {
-		var v event
-		if d.Decode(&v) != nil {
-			break
-		}
-		got = append(got, v.Seq)
-	}
-	if len(got) < eventsKept || len(got) >= many {
-		t.Errorf("got %d events, want at least the %d that are kept", len(got), eventsKept)
-	}
-	for i, seq := range got {
-		if seq != i+1 {
-			t.Fatalf("got number %d in place %d, want no gap", seq, i+1)
-		}
-	}
-}
 
 // U07 and U09, V04, V05, V07 and V19: what is passed on, and what is the
 // wrapper's own. V44: nothing comes that nobody has sent.

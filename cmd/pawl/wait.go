@@ -100,7 +100,9 @@ func (p *program) acquire(s *store, r request, signals <-chan os.Signal) (*lease
 	}
 	h := &leases{all, s}
 	if cause == nil {
-		cause = pending(signals)
+		if sig := proc.Pending(signals); sig != nil {
+			cause = stopSignal{sig}
+		}
 	}
 	var stop stopSignal
 	if errors.As(cause, &stop) {
@@ -108,7 +110,7 @@ func (p *program) acquire(s *store, r request, signals <-chan os.Signal) (*lease
 		return nil, death(stop)
 	}
 	if told || p.verbose {
-		p.note("got %s after %s (fence %s)", quoted(r.keys), plain.Duration(time.Since(began)), strings.Trim(fmt.Sprint(h.fences()), "[]"))
+		p.note("got %s after %s (fence %s)", plain.QuoteAll(r.keys), plain.Duration(time.Since(began)), strings.Trim(fmt.Sprint(h.fences()), "[]"))
 	}
 	return h, nil
 }
@@ -157,20 +159,6 @@ func watch(ctx context.Context, s *store, signals <-chan os.Signal, cancel conte
 				cancel(errUnreachable)
 				return
 			}
-		}
-	}
-}
-
-// pending returns the stop signal that has come and was not looked at yet.
-func pending(signals <-chan os.Signal) error {
-	for {
-		select {
-		case sig := <-signals:
-			if proc.Stops(sig) {
-				return stopSignal{sig}
-			}
-		default:
-			return nil
 		}
 	}
 }
@@ -337,7 +325,7 @@ func (p *program) circumstances(ctx context.Context, s *store, keys []string, se
 		}
 	}
 	if len(keys) > 0 {
-		text += "\n      meanwhile you hold " + quoted(keys)
+		text += "\n      meanwhile you hold " + plain.QuoteAll(keys)
 	}
 	text += "\n      give up: Ctrl-C or --wait · look: pawl show " + plain.Shell(key)
 	if h.Held && !h.Foreign {

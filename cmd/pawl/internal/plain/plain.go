@@ -116,3 +116,19 @@ func JSON(b []byte) []byte {
 	}
 	return safe
 }
+
+// QuoteAll returns the names of locks to print: "a", "b" and "c".
+func QuoteAll(keys []string) string {
+	text := ""
+	for i, key := range keys {
+		switch {
+		case i == 0:
+		case i == len(keys)-1:
+			text += " and "
+		default:
+			text += ", "
+		}
+		text += Quote(key)
+	}
+	return text
+}

@@ -67,3 +67,17 @@ func (t *Tree) inOurGroup() bool {
 	group, err := syscall.Getpgid(t.pid)
 	return err == nil && group == syscall.Getpgrp()
 }
+
+// Pending returns the stop signal that has come and was not looked at yet.
+func Pending(signals <-chan os.Signal) os.Signal {
+	for {
+		select {
+		case sig := <-signals:
+			if Stops(sig) {
+				return sig
+			}
+		default:
+			return nil
+		}
+	}
+}

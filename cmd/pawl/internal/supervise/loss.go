@@ -1,4 +1,4 @@
-package main
+package supervise
 
 import (
 	"context"
@@ -14,17 +14,17 @@ import (
 )
 
 // lost stops the command because the lease has ended, or is about to.
-func (j *job) lost() error {
+func (j *Job) lost() error {
 	lease, now := j.leases.weakest(), time.Now()
 	since := j.sinceRenewed(lease)
 	j.stopping.Store(true)
 	others := max(0, len(j.tree.Processes())-1)
 	lost := lostReason(lease)
 	early := lost == nil // it can't be renewed, but has not ended
-	grace := j.timing.killAfter
+	grace := j.Timing.KillAfter
 	switch {
 	case early:
-		grace = max(0, time.Until(lease.Deadline())-j.timing.margin)
+		grace = max(0, time.Until(lease.Deadline())-j.Timing.Margin)
 	case j.overslept(lost, since):
 		grace = 0 // the end of the lease is past: somebody else may be at work
 	}
@@ -38,26 +38,26 @@ func (j *job) lost() error {
 		text += " and " + plain.Count(others, "child process", "child processes")
 	}
 	if grace > 0 {
-		text += ": " + signalName(j.killSignal) + " sent, KILL in " + plain.Duration(grace)
+		text += ": " + signalName(j.KillSignal) + " sent, KILL in " + plain.Duration(grace)
 	} else {
 		text += ": KILL sent"
 	}
-	j.program.say(text, plain.Quote(lease.Key()), lease.Token().Number, j.lostWhy(lost, since), j.name())
+	j.Say(text, plain.Quote(lease.Key()), lease.Token().Number, j.lostWhy(lost, since), j.name())
 	j.tellLoss(lease, lost)
 	survivors := <-stopped
 	j.tellExit()
 	j.tellSurvivors(survivors)
 	if early && j.leases.Check(0) == nil && len(survivors) == 0 {
-		j.program.more("it was stopped before the lease ended")
+		j.More("it was stopped before the lease ended")
 	} else {
-		j.program.more("it may have run unlocked for up to %s%s", plain.Duration(since+time.Since(now)), j.successor(lease))
+		j.More("it may have run unlocked for up to %s%s", plain.Duration(since+time.Since(now)), j.successor(lease))
 	}
 	j.release()
-	return &failure{code: exitLost}
+	return ErrLost
 }
 
 // lostAtEnd handles a command that had already ended when the loss of the lock was found.
-func (j *job) lostAtEnd() error {
+func (j *Job) lostAtEnd() error {
 	j.stopping.Store(true)
 	lease := j.leases.weakest()
 	since := j.sinceRenewed(lease)
@@ -66,36 +66,36 @@ func (j *job) lostAtEnd() error {
 		lease = j.leases.weakest() // the release has told
 	}
 	if j.tolerant.told {
-		return &failure{code: exitLost}
+		return ErrLost
 	}
 	lost := lostReason(lease)
-	j.program.say("LOCK LOST %s (fence %d): %s\n      %s has ended; it may have run unlocked for up to %s%s", plain.Quote(lease.Key()), lease.Token().Number,
+	j.Say("LOCK LOST %s (fence %d): %s\n      %s has ended; it may have run unlocked for up to %s%s", plain.Quote(lease.Key()), lease.Token().Number,
 		j.lostWhy(lost, since), j.name(), plain.Duration(since), j.successor(lease))
 	j.tellLoss(lease, lost)
-	return &failure{code: exitLost}
+	return ErrLost
 }
 
 // tellLoss is the event that the lock is lost.
-func (j *job) tellLoss(lease *pawl.Lease, lost *pawl.LostError) {
+func (j *Job) tellLoss(lease *pawl.Lease, lost *pawl.LostError) {
 	why := driver.Expired // it is about to be
 	if lost != nil {
 		why = lost.Reason
 	}
-	j.events.tell(event{Event: "lost", Lock: lease.Key(), Fence: lease.Token().Number, Reason: why})
+	j.Events.tell(event{Event: "lost", Lock: lease.Key(), Fence: lease.Token().Number, Reason: why})
 }
 
 // overslept reports whether the lease ended by the clock. A store without a trace of the
 // claim also calls it expired, but then it was renewed not long ago.
-func (j *job) overslept(lost *pawl.LostError, since time.Duration) bool {
-	ttl := j.leases.ttl()
+func (j *Job) overslept(lost *pawl.LostError, since time.Duration) bool {
+	ttl := j.leases.TTL
 	return lost.Reason == driver.Suspended || lost.Reason == driver.Expired && since > ttl-ttl/10
 }
 
 // successor says who has the lock now, if that can be found out soon.
-func (j *job) successor(lease *pawl.Lease) string {
+func (j *Job) successor(lease *pawl.Lease) string {
 	ctx, cancel := context.WithTimeout(context.Background(), lookTimeout)
 	defer cancel()
-	state, err := j.leases.store.Inspect(ctx, lease.Key(), 1)
+	state, err := j.leases.Store.Inspect(ctx, lease.Key(), 1)
 	if err != nil || !view.Held(state) || state.Holders[0].ID == lease.ID() {
 		return ""
 	}
@@ -116,7 +116,7 @@ func lostReason(lease *pawl.Lease) *pawl.LostError {
 	return nil
 }
 
-func (j *job) lostWhy(lost *pawl.LostError, since time.Duration) string {
+func (j *Job) lostWhy(lost *pawl.LostError, since time.Duration) string {
 	if lost == nil {
 		return "not renewed for " + plain.Duration(since)
 	}

@@ -1,4 +1,4 @@
-package main
+package supervise
 
 import (
 	"context"
@@ -13,23 +13,23 @@ import (
 )
 
 // ended handles a command that has ended by itself.
-func (j *job) ended(asked bool) error {
+func (j *Job) ended(asked bool) error {
 	exit := j.tree.Exit()
 	j.over.Store(j.tree.Empty())
 	j.tellExit()
 	if j.leases.Check(0) != nil {
-		if j.onLost == "kill" {
-			j.tellSurvivors(j.tree.Stop(j.killSignal, proc.Now()))
+		if j.OnLost == "kill" {
+			j.tellSurvivors(j.tree.Stop(j.KillSignal, proc.Now()))
 		}
 		return j.lostAtEnd()
 	}
 	if !j.tree.Empty() {
 		switch {
-		case asked, j.leftovers == "kill":
-			if err := j.outlast(j.tree.Stop(j.killSignal, j.killBy(time.Now().Add(j.timing.killAfter)))); err != nil {
+		case asked, j.Leftovers == "kill":
+			if err := j.outlast(j.tree.Stop(j.KillSignal, j.killBy(time.Now().Add(j.Timing.KillAfter)))); err != nil {
 				return err
 			}
-		case j.leftovers == "wait":
+		case j.Leftovers == "wait":
 			if err := j.waitForLeftovers(); err != nil {
 				return err
 			}
@@ -40,42 +40,42 @@ func (j *job) ended(asked bool) error {
 	if j.release() {
 		return j.lostAtEnd()
 	}
-	if j.once && exit.Code == exitBusy {
-		j.retry()
+	if j.Finished != nil {
+		j.Finished(exit)
 	}
 	return j.result(exit)
 }
 
 // result is how the command ended.
-func (j *job) result(e proc.Exit) error {
-	asked := slices.ContainsFunc(j.okSignals, func(s syscall.Signal) bool { return e.Code == 128+int(s) })
+func (j *Job) result(e proc.Exit) error {
+	asked := slices.ContainsFunc(j.OKSignals, func(s syscall.Signal) bool { return e.Code == 128+int(s) })
 	if e.Code == 0 || asked {
 		return nil
 	}
-	return &failure{code: e.Code, death: &e}
+	return &ExitError{e}
 }
 
 // tellExit is the event that the command has ended. There is one.
-func (j *job) tellExit() {
+func (j *Job) tellExit() {
 	if exit, ok := j.tree.Ended(); ok && !j.exitTold {
 		j.exitTold = true
-		j.events.tell(event{Event: "child_exit", Code: &exit.Code, Signal: int(exit.Signal)})
+		j.Events.tell(event{Event: "child_exit", Code: &exit.Code, Signal: int(exit.Signal)})
 	}
 }
 
 // killBy returns when to KILL: at the time given, or before the lease ends.
-func (j *job) killBy(t time.Time) <-chan time.Time {
-	if end := j.leases.Deadline().Add(-j.timing.margin); end.Before(t) {
+func (j *Job) killBy(t time.Time) <-chan time.Time {
+	if end := j.leases.Deadline().Add(-j.Timing.Margin); end.Before(t) {
 		t = end
 	}
 	return time.After(time.Until(t))
 }
 
 // overran handles a command that took longer than --max-runtime.
-func (j *job) overran() error {
-	kill := j.killBy(time.Now().Add(j.timing.killAfter))
+func (j *Job) overran() error {
+	kill := j.killBy(time.Now().Add(j.Timing.KillAfter))
 	stopped := j.stop(kill)
-	j.program.say("%s ran longer than --max-runtime %s: %s sent, KILL in %s", j.name(), plain.Duration(j.maxRuntime), signalName(j.killSignal), plain.Duration(j.timing.killAfter))
+	j.Say("%s ran longer than --max-runtime %s: %s sent, KILL in %s", j.name(), plain.Duration(j.MaxRuntime), signalName(j.KillSignal), plain.Duration(j.Timing.KillAfter))
 	if err := j.outlast(<-stopped); err != nil {
 		return err
 	}
@@ -83,13 +83,13 @@ func (j *job) overran() error {
 	if j.release() {
 		return j.lostAtEnd()
 	}
-	return &failure{code: exitMaxRuntime}
+	return ErrOverran
 }
 
 // overstayed handles a command that has not ended --kill-after after a TERM.
-func (j *job) overstayed() error {
+func (j *Job) overstayed() error {
 	stopped := j.stop(proc.Now())
-	j.program.say("%s has not ended %s after TERM (--kill-after): KILL sent", j.name(), plain.Duration(j.timing.killAfter))
+	j.Say("%s has not ended %s after TERM (--kill-after): KILL sent", j.name(), plain.Duration(j.Timing.KillAfter))
 	if err := j.outlast(<-stopped); err != nil {
 		return err
 	}
@@ -98,15 +98,15 @@ func (j *job) overstayed() error {
 
 // stop begins to stop the tree. It does so before it prints anything, because a reader
 // that does not read standard error must not delay it.
-func (j *job) stop(kill <-chan time.Time) <-chan []proc.Process {
+func (j *Job) stop(kill <-chan time.Time) <-chan []proc.Process {
 	stopped := make(chan []proc.Process, 1)
-	go func() { stopped <- j.tree.Stop(j.killSignal, kill) }()
+	go func() { stopped <- j.tree.Stop(j.KillSignal, kill) }()
 	return stopped
 }
 
 // waitForLeftovers waits until the tree is empty, or is stopped because
 // somebody asked for that or the lock is lost.
-func (j *job) waitForLeftovers() error {
+func (j *Job) waitForLeftovers() error {
 	j.tellLeftovers()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
@@ -114,7 +114,7 @@ func (j *job) waitForLeftovers() error {
 		select {
 		case s := <-j.signals:
 			if proc.Stops(s) {
-				return j.outlast(j.tree.Stop(j.killSignal, j.killBy(time.Now().Add(j.timing.killAfter))))
+				return j.outlast(j.tree.Stop(j.KillSignal, j.killBy(time.Now().Add(j.Timing.KillAfter))))
 			}
 		case <-j.overtime:
 			return j.overran()
@@ -129,12 +129,12 @@ func (j *job) waitForLeftovers() error {
 
 // outlast keeps the lock until the processes that KILL did not end have ended by
 // themselves. Nobody else may work beside them.
-func (j *job) outlast(left []proc.Process) error {
+func (j *Job) outlast(left []proc.Process) error {
 	if len(left) == 0 {
 		return nil
 	}
 	j.tellSurvivors(left)
-	j.program.more("the lock is kept until the end")
+	j.More("the lock is kept until the end")
 	for !j.tree.Empty() {
 		if !j.mayGoOn() {
 			return j.lost()
@@ -144,7 +144,7 @@ func (j *job) outlast(left []proc.Process) error {
 	return nil
 }
 
-func (j *job) tellLeftovers() {
+func (j *Job) tellLeftovers() {
 	left := j.tree.Processes()
 	if len(left) == 0 {
 		return
@@ -153,32 +153,32 @@ func (j *job) tellLeftovers() {
 	if len(left) == 1 {
 		verb = "still runs"
 	}
-	if j.leftovers == "wait" {
+	if j.Leftovers == "wait" {
 		what = "waiting for the end"
 	}
-	j.program.note("note: %s started by the command %s (%s); %s (--leftovers=%s)",
-		plain.Count(len(left), "process", "processes"), verb, listed(left), what, j.leftovers)
+	j.Note("note: %s started by the command %s (%s); %s (--leftovers=%s)",
+		plain.Count(len(left), "process", "processes"), verb, listed(left), what, j.Leftovers)
 }
 
-func (j *job) tellSurvivors(left []proc.Process) {
+func (j *Job) tellSurvivors(left []proc.Process) {
 	if len(left) > 0 {
-		j.program.say("%s could not be stopped: %s", plain.Count(len(left), "process", "processes"), listed(left))
+		j.Say("%s could not be stopped: %s", plain.Count(len(left), "process", "processes"), listed(left))
 	}
 }
 
 // release gives the lock back, even if the context was cancelled, and reports whether the
 // lock had been lost. If the store does not confirm, that is no failure of the command:
 // pawl prints when the lock ends by itself.
-func (j *job) release() (lost bool) {
+func (j *Job) release() (lost bool) {
 	ends := time.Until(j.leases.Deadline())
 	err := j.leases.Release(context.Background())
 	switch {
 	case errors.Is(err, pawl.ErrLost):
 		return true
 	case err != nil && !j.stopping.Load():
-		j.program.say("could not release %s: %s; it ends by itself in %s at the latest", j.names(), plain.Text(reason(err)), plain.Duration(ends))
-	case err == nil && j.program.verbose:
-		j.program.note("released %s", j.names())
+		j.Say("could not release %s: %s; it ends by itself in %s at the latest", j.names(), plain.Text(j.Reason(err)), plain.Duration(ends))
+	case err == nil && j.Verbose:
+		j.Note("released %s", j.names())
 	}
 	return false
 }

@@ -1,17 +1,14 @@
-package main
+package supervise
 
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"os"
 	"sync"
-	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/cmd/pawl/internal/console"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/cmd/pawl/internal/view"
 )
@@ -38,10 +35,10 @@ type event struct {
 	Error    string           `json:"error,omitempty"`            // released: why the store has not confirmed it
 }
 
-// events writes the events of a run for another program. A reader that does not read
-// delays nothing: the lines wait in memory, and for a second at the end. A nil *events
+// Events writes the events of a run for another program. A reader that does not read
+// delays nothing: the lines wait in memory, and for a second at the end. A nil *Events
 // writes nothing.
-type events struct {
+type Events struct {
 	lock string // LOCK, where an event is of no other of several
 
 	mu     sync.Mutex
@@ -55,8 +52,9 @@ type events struct {
 // times. A reader that is so far behind gets no more lines.
 const eventsKept = 4096
 
-func newEvents(lock string, f *os.File) *events {
-	e := &events{lock: lock, lines: make(chan []byte, eventsKept), ended: make(chan struct{})}
+// NewEvents begins to write the events of lock to f.
+func NewEvents(lock string, f *os.File) *Events {
+	e := &Events{lock: lock, lines: make(chan []byte, eventsKept), ended: make(chan struct{})}
 	go func(lines <-chan []byte) {
 		defer close(e.ended)
 		for line := range lines {
@@ -68,14 +66,14 @@ func newEvents(lock string, f *os.File) *events {
 	return e
 }
 
-func (e *events) tell(v event) {
+func (e *Events) tell(v event) {
 	if e == nil {
 		return
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.seq++
-	v.Schema, v.Seq, v.Time = schema, e.seq, time.Now().UTC().Format(time.RFC3339Nano)
+	v.Schema, v.Seq, v.Time = console.Schema, e.seq, time.Now().UTC().Format(time.RFC3339Nano)
 	if v.Lock == "" {
 		v.Lock = e.lock
 	}
@@ -87,8 +85,8 @@ func (e *events) tell(v event) {
 	}
 }
 
-// close waits until what was told has been written, if somebody reads.
-func (e *events) close() {
+// Close waits until what was told has been written, if somebody reads.
+func (e *Events) Close() {
 	if e == nil {
 		return
 	}
@@ -105,7 +103,7 @@ func (e *events) close() {
 }
 
 // observe has the events of the waiting and of renewals told beside what o does.
-func (e *events) observe(o *pawl.Observer) {
+func (e *Events) observe(o *pawl.Observer, describe func(error) string) {
 	if e == nil {
 		return
 	}
@@ -124,41 +122,13 @@ func (e *events) observe(o *pawl.Observer) {
 	}
 	o.RenewFailed = func(l *pawl.Lease, err error, left time.Duration) {
 		failed(l, err, left)
-		e.tell(event{Event: "renew_failed", Lock: l.Key(), Fence: l.Token().Number, Reason: reason(err), EndsIn: view.Milliseconds(max(0, left))})
+		e.tell(event{Event: "renew_failed", Lock: l.Key(), Fence: l.Token().Number, Reason: describe(err), EndsIn: view.Milliseconds(max(0, left))})
 	}
 	o.Released = func(l *pawl.Lease, _ time.Duration, err error) {
 		v := event{Event: "released", Lock: l.Key(), Fence: l.Token().Number}
 		if err != nil {
-			v.Error = reason(err)
+			v.Error = describe(err)
 		}
 		e.tell(v)
 	}
-}
-
-// openStatus opens the file of --status-fd or --status-file. It returns nil if there is
-// neither.
-func openStatus(fd int, name string) (*os.File, error) {
-	switch {
-	case fd >= 0:
-		// With FD_CLOEXEC the descriptor can't have been inherited: it belongs to the Go
-		// runtime.
-		flags, err := unix.FcntlInt(uintptr(fd), unix.F_GETFD, 0)
-		if err != nil || flags&unix.FD_CLOEXEC != 0 {
-			return nil, usage("--status-fd %d: it is not open; write %d>FILE after the command line", fd, fd)
-		}
-		if mode, err := unix.FcntlInt(uintptr(fd), unix.F_GETFL, 0); err != nil || mode&unix.O_ACCMODE == unix.O_RDONLY {
-			return nil, usage("--status-fd %d: it is not open for writing", fd)
-		}
-		if fd > 2 {
-			unix.CloseOnExec(fd) // it is not for the command
-		}
-		return os.NewFile(uintptr(fd), fmt.Sprintf("fd %d", fd)), nil
-	case name != "":
-		f, err := openOutput(name, os.O_CREATE|os.O_TRUNC|syscall.O_NONBLOCK)
-		if err != nil {
-			return nil, fail(exitConfig, "cannot write --status-file: %v", err)
-		}
-		return f, nil
-	}
-	return nil, nil
 }

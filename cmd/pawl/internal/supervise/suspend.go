@@ -1,4 +1,4 @@
-package main
+package supervise
 
 import (
 	"context"
@@ -18,7 +18,7 @@ const tidyUp = 300 * time.Millisecond
 //
 // Nobody renews the lock meanwhile. suspend returns when this process goes on. If the
 // lock is lost by then, the command stays stopped.
-func (j *job) suspend(typed bool) {
+func (j *Job) suspend(typed bool) {
 	if !proc.Resumable() {
 		return
 	}
@@ -32,19 +32,19 @@ func (j *job) suspend(typed bool) {
 	}
 	j.tree.Pause(grace)
 	left := time.Until(lease.Deadline())
-	j.program.note("suspended; %s until %s (%s)", yours(len(lease.MultiLease)), lease.Deadline().Format("15:04:05"), plain.Duration(left))
-	j.events.tell(event{Event: "suspended", Fence: lease.first().Token().Number, EndsIn: view.Milliseconds(max(0, left))})
+	j.Note("suspended; %s until %s (%s)", yours(len(lease.MultiLease)), lease.Deadline().Format("15:04:05"), plain.Duration(left))
+	j.Events.tell(event{Event: "suspended", Fence: lease.first().Token().Number, EndsIn: view.Milliseconds(max(0, left))})
 	select {
 	case <-j.suspends: // of the same Ctrl-Z
 	default:
 	}
 	j.alone = nil
 	proc.Suspend()
-	if lease.Check(j.timing.killAfter) != nil && j.onLost == "kill" {
+	if lease.Check(j.Timing.KillAfter) != nil && j.OnLost == "kill" {
 		return // it is going to be killed, and need not run before
 	}
 	j.tree.Resume()
-	j.events.tell(event{Event: "resumed", Fence: lease.first().Token().Number, EndsIn: view.Milliseconds(max(0, time.Until(lease.Deadline())))})
+	j.Events.tell(event{Event: "resumed", Fence: lease.first().Token().Number, EndsIn: view.Milliseconds(max(0, time.Until(lease.Deadline())))})
 }
 
 func yours(locks int) string {
@@ -62,31 +62,31 @@ type toleration struct {
 
 // mayGoOn reports whether the command may go on, as the lease or --on-lost have
 // it.
-func (j *job) mayGoOn() bool {
-	if j.leases.Check(j.timing.killAfter) == nil {
+func (j *Job) mayGoOn() bool {
+	if j.leases.Check(j.Timing.KillAfter) == nil {
 		return true
 	}
-	if j.onLost == "kill" {
+	if j.OnLost == "kill" {
 		return false
 	}
 	lease := j.leases.weakest()
 	since := j.sinceRenewed(lease)
 	lost := lostReason(lease)
 	warning := ""
-	if j.onLost == "signal" && !j.tolerant.warned {
+	if j.OnLost == "signal" && !j.tolerant.warned {
 		j.tolerant.warned = true
-		j.tree.Signal(j.lostSignal)
-		warning = ": " + signalName(j.lostSignal) + " sent"
+		j.tree.Signal(j.LostSignal)
+		warning = ": " + signalName(j.LostSignal) + " sent"
 		if lost == nil {
-			j.program.say("%s was not renewed for %s, and ends in %s\n      %s goes on%s (--on-lost=signal)", plain.Quote(lease.Key()),
+			j.Say("%s was not renewed for %s, and ends in %s\n      %s goes on%s (--on-lost=signal)", plain.Quote(lease.Key()),
 				plain.Duration(since), plain.Duration(time.Until(lease.Deadline())), j.name(), warning)
 		}
 	}
 	if lost != nil && !j.tolerant.told {
 		j.tolerant.told = true
 		j.stopping.Store(true)
-		j.program.say("LOCK LOST %s (fence %d): %s\n      %s goes on, unlocked%s (--on-lost=%s)%s", plain.Quote(lease.Key()), lease.Token().Number,
-			j.lostWhy(lost, since), j.name(), warning, j.onLost, j.successor(lease))
+		j.Say("LOCK LOST %s (fence %d): %s\n      %s goes on, unlocked%s (--on-lost=%s)%s", plain.Quote(lease.Key()), lease.Token().Number,
+			j.lostWhy(lost, since), j.name(), warning, j.OnLost, j.successor(lease))
 		j.tellLoss(lease, lost)
 	}
 	return true

@@ -1,12 +1,12 @@
-package main
+// Package supervise runs a command under a lease, and stops it before the lease ends.
+package supervise
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
+	"math"
 	"os"
-	"slices"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
@@ -21,26 +21,33 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/proc"
 )
 
-// A job is a command that runs under a lock.
-type job struct {
-	program    *program
-	path       string
-	argv       []string
-	newGroup   bool
-	timing     timing
-	maxRuntime time.Duration
-	leftovers  string
-	killSignal syscall.Signal
-	onLost     string         // kill, signal or ignore
-	lostSignal syscall.Signal // for onLost signal
-	okSignals  []syscall.Signal
-	forward    []os.Signal
-	scrub      bool // keep passwords from the command
-	once       bool // the lock is kept for a period
-	status     *os.File
-	events     *events // nil without a status
+// A Printer tells the user what happens.
+type Printer struct {
+	Say     func(format string, args ...any) // a message
+	More    func(format string, args ...any) // another line of it
+	Note    func(format string, args ...any) // a message that may be left out
+	Reason  func(error) string               // an error of a store, in short
+	Verbose bool
+}
 
-	leases   *leases
+// A Job is a command that runs under a lock. It is run once.
+type Job struct {
+	Printer
+	Path       string
+	Argv       []string
+	Env        []string
+	NewGroup   bool
+	Timing     Timing
+	MaxRuntime time.Duration
+	Leftovers  string // warn, wait or kill
+	KillSignal syscall.Signal
+	OnLost     string         // kill, signal or ignore
+	LostSignal syscall.Signal // for OnLost signal
+	OKSignals  []syscall.Signal
+	Events     *Events         // may be nil
+	Finished   func(proc.Exit) // if set, is called after the release of a lock that was valid to the end
+
+	leases   *Locks
 	tree     *proc.Tree
 	signals  <-chan os.Signal
 	suspends <-chan os.Signal
@@ -55,32 +62,32 @@ type job struct {
 	tolerant toleration
 }
 
-// observer tells the job about its renewals. The lease is locked while its functions run,
+// Observer tells the job about its renewals. The lease is locked while its functions run,
 // so they only note and print.
-func (j *job) observer() *pawl.Observer {
+func (j *Job) Observer() *pawl.Observer {
 	o := &pawl.Observer{
 		Renewed: func(l *pawl.Lease, took, left time.Duration) {
 			j.sign(l.Key(), took)
-			if j.program.verbose {
-				j.program.note("renewed %s in %s, %s were left", plain.Quote(l.Key()), plain.Duration(took), plain.Duration(left))
+			if j.Verbose {
+				j.Note("renewed %s in %s, %s were left", plain.Quote(l.Key()), plain.Duration(took), plain.Duration(left))
 			}
 		},
 		RenewFailed: func(l *pawl.Lease, err error, left time.Duration) {
 			if j.stopping.Load() || j.over.Load() {
 				return
 			}
-			j.program.note("could not renew %s for %s (%s); %s left, will stop the command at %s left", plain.Quote(l.Key()),
-				plain.Duration(j.sinceRenewed(l)), plain.Text(reason(err)), plain.Duration(left), plain.Duration(j.timing.killAfter))
+			j.Note("could not renew %s for %s (%s); %s left, will stop the command at %s left", plain.Quote(l.Key()),
+				plain.Duration(j.sinceRenewed(l)), plain.Text(j.Reason(err)), plain.Duration(left), plain.Duration(j.Timing.KillAfter))
 		},
 	}
-	j.events.observe(o)
+	j.Events.observe(o, j.Reason)
 	return o
 }
 
 // sign notes that the lock key was ours so long ago.
-func (j *job) sign(key string, ago time.Duration) { j.renewed.Store(key, time.Now().Add(-ago)) }
+func (j *Job) sign(key string, ago time.Duration) { j.renewed.Store(key, time.Now().Add(-ago)) }
 
-func (j *job) sinceRenewed(l *pawl.Lease) time.Duration {
+func (j *Job) sinceRenewed(l *pawl.Lease) time.Duration {
 	at, ok := j.renewed.Load(l.Key())
 	if !ok {
 		return 0
@@ -88,30 +95,32 @@ func (j *job) sinceRenewed(l *pawl.Lease) time.Duration {
 	return time.Since(at.(time.Time))
 }
 
-// confirmTimeout bounds the question whether the lock was ours to the end.
-const confirmTimeout = time.Second
+const (
+	refreshTimeout = 6 * time.Second // bounds the renewal before the start
+	confirmTimeout = time.Second     // bounds the renewal before a suspension
+	lookTimeout    = time.Second     // bounds a look that only makes a message better
+)
 
-// run runs the command and releases the lock. Its error is how the command
+// Run runs the command and releases the lock. Its error is how the command
 // ended, or what it was stopped for.
-func (j *job) run(h *leases, signals <-chan os.Signal) error {
+func (j *Job) Run(h *Locks, signals <-chan os.Signal) error {
 	j.leases, j.signals = h, signals
 	j.suspends = proc.CatchSuspend() // before the command starts, which could go on without us
 	if err := j.refresh(); err != nil {
 		return err
 	}
-	var stop stopSignal
-	if errors.As(pending(signals), &stop) {
+	if sig := proc.Pending(signals); sig != nil {
 		j.release()
-		return death(stop)
+		return &ExitError{proc.Death(sig)}
 	}
 	restore := proc.SaveTerminal()
-	tree, err := proc.Start(proc.Command{Path: j.path, Args: j.argv, Env: j.environment(), NewGroup: j.newGroup})
+	tree, err := proc.Start(proc.Command{Path: j.Path, Args: j.Argv, Env: j.Env, NewGroup: j.NewGroup})
 	if err != nil {
 		j.release()
-		return notStarted(err)
+		return err
 	}
 	j.tree = tree
-	j.events.tell(event{Event: "started", PID: tree.PID(), Fence: h.first().Token().Number})
+	j.Events.tell(event{Event: "started", PID: tree.PID(), Fence: h.first().Token().Number})
 	err = j.attend()
 	if exit, ended := tree.Ended(); ended && exit.Signal != 0 {
 		restore() // the command may not have done it
@@ -121,10 +130,10 @@ func (j *job) run(h *leases, signals <-chan os.Signal) error {
 
 // attend passes signals on, and watches the lease, until the command has ended
 // and the lock is released.
-func (j *job) attend() error {
+func (j *Job) attend() error {
 	lease, tree := j.leases, j.tree
-	relay := proc.Relay{Tree: tree, Typed: !j.newGroup && proc.Terminal()}
-	runtime := newAlarm(j.maxRuntime)
+	relay := proc.Relay{Tree: tree, Typed: !j.NewGroup && proc.Terminal()}
+	runtime := newAlarm(j.MaxRuntime)
 	defer runtime.Stop()
 	j.overtime = runtime.C
 	if relay.Typed {
@@ -141,7 +150,7 @@ func (j *job) attend() error {
 			relay.Pass(s)
 			asked = asked || proc.Stops(s)
 			if s == syscall.SIGTERM && overdue == nil {
-				overdue = time.After(j.timing.killAfter)
+				overdue = time.After(j.Timing.KillAfter)
 			}
 		case <-overdue:
 			return j.overstayed()
@@ -175,7 +184,7 @@ func (j *job) attend() error {
 				return j.lost()
 			}
 			next := time.Second
-			if left := time.Until(lease.Deadline()) - j.timing.killAfter; left > 0 { // else it is tolerated
+			if left := time.Until(lease.Deadline()) - j.Timing.KillAfter; left > 0 { // else it is tolerated
 				next = min(next, max(time.Millisecond, left))
 			}
 			watch.Reset(next)
@@ -185,87 +194,55 @@ func (j *job) attend() error {
 
 // interrupted reports whether the command, which has ended, was told to by a
 // signal that has come to its notice sooner than to ours.
-func (j *job) interrupted(typed bool) bool {
+func (j *Job) interrupted(typed bool) bool {
 	exit := j.tree.Exit()
-	return pending(j.signals) != nil || typed && (exit.Signal == syscall.SIGINT || exit.Signal == syscall.SIGQUIT)
+	return proc.Pending(j.signals) != nil || typed && (exit.Signal == syscall.SIGINT || exit.Signal == syscall.SIGQUIT)
 }
 
 // refresh renews a lease if a slow store has left little of it. Otherwise the command
 // would be stopped right after its start.
-func (j *job) refresh() error {
-	lease, t := j.leases, j.timing
+func (j *Job) refresh() error {
+	lease, t := j.leases, j.Timing
 	for _, l := range lease.MultiLease {
-		j.sign(l.Key(), j.leases.ttl()-time.Until(l.Deadline()))
+		j.sign(l.Key(), j.leases.TTL-time.Until(l.Deadline()))
 	}
-	if lease.Check(t.killAfter+t.renewEvery) == nil {
+	if lease.Check(t.KillAfter+t.RenewEvery) == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), refreshTimeout)
 	defer cancel()
 	err := lease.Renew(ctx)
-	if lease.Check(t.killAfter) == nil {
+	if lease.Check(t.KillAfter) == nil {
 		return nil
 	}
 	j.stopping.Store(true)
 	j.release()
-	why := "it answers too slowly for a --ttl of " + plain.Duration(j.leases.ttl())
+	why := "it answers too slowly for a --ttl of " + plain.Duration(j.leases.TTL)
 	if err != nil {
-		why = plain.Text(reason(err))
+		why = plain.Text(j.Reason(err))
 	}
-	return fail(exitUnreachable, "got %s, but could not keep it: %s: %s. The command was not run", j.names(), j.leases.store.name, why)
+	return fmt.Errorf("got %s, but %w: %s: %s. The command was not run", j.names(), ErrNotKept, j.leases.StoreName, why)
 }
 
 // newAlarm returns a timer that never fires if d is 0.
 func newAlarm(d time.Duration) *time.Timer {
 	if d == 0 {
-		d = forever
+		d = math.MaxInt64
 	}
 	return time.NewTimer(d)
 }
 
-// environment returns the environment of the command. It is ours, with the identity of
-// this lock instead of an outer one.
-func (j *job) environment() []string {
-	lease := j.leases.first()
-	locks, _ := json.Marshal(append(outerLocks(), j.leases.outer()...)) // strings and numbers: it can't fail
-	own := []string{
-		"PAWL_LOCK=" + lease.Key(),
-		"PAWL_MODE=" + mode(lease),
-		"PAWL_FENCE=" + strconv.FormatUint(lease.Token().Number, 10),
-		"PAWL_HOLDER=" + lease.ID(),
-		"PAWL_TTL_MS=" + strconv.FormatInt(j.leases.ttl().Milliseconds(), 10),
-		"PAWL_BACKEND=" + j.leases.store.name,
-		"PAWL_LOCKS=" + string(locks),
-	}
-	drop := []string{}
-	if j.scrub {
-		drop = append(drop, secrets...)
-		if os.Getenv("PAWL_URL") != "" {
-			own = append(own, "PAWL_URL="+j.leases.store.name)
-		}
-	}
-	for _, entry := range own {
-		name, _, _ := strings.Cut(entry, "=")
-		drop = append(drop, name)
-	}
-	env := slices.DeleteFunc(os.Environ(), func(entry string) bool {
-		name, _, _ := strings.Cut(entry, "=")
-		return slices.Contains(drop, name)
-	})
-	return append(env, own...)
-}
-
 // names returns the names of the locks, to print.
-func (j *job) names() string {
+func (j *Job) names() string {
 	keys := make([]string, len(j.leases.MultiLease))
 	for i, l := range j.leases.MultiLease {
 		keys[i] = l.Key()
 	}
-	return quoted(keys)
+	return plain.QuoteAll(keys)
 }
 
 // name returns the name of the command, to print.
-func (j *job) name() string { return plain.Text(commandName(j.argv[0])) }
+func (j *Job) name() string { return plain.Text(filepath.Base(j.Argv[0])) }
 
 func signalName(s syscall.Signal) string {
 	if name, ok := strings.CutPrefix(unix.SignalName(s), "SIG"); ok {

@@ -1,0 +1,49 @@
+package supervise
+
+import (
+	"encoding/json"
+	"os"
+	"testing"
+	"time"
+)
+
+// Lines that nobody reads are left out at the end, and their numbers say so to
+// nobody: those that are read have no gap.
+func TestEventsOfAReaderWhoIsFarBehind(t *testing.T) {
+	r, w, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close()
+	e := NewEvents("k", w)
+	const many = 2 * eventsKept
+	for range many {
+		e.tell(event{Event: "renewed"})
+	}
+	began := time.Now()
+	e.Close()
+	if took := time.Since(began); took > 20*time.Second {
+		t.Errorf("close took %v with nobody reading, want a second", took)
+	}
+	e.tell(event{Event: "released"}) // comes to nothing
+	go func() {
+		<-e.ended
+		w.Close()
+	}()
+	var got []int
+	for d := json.NewDecoder(r); ; {
+		var v event
+		if d.Decode(&v) != nil {
+			break
+		}
+		got = append(got, v.Seq)
+	}
+	if len(got) < eventsKept || len(got) >= many {
+		t.Errorf("got %d events, want at least the %d that are kept", len(got), eventsKept)
+	}
+	for i, seq := range got {
+		if seq != i+1 {
+			t.Fatalf("got number %d in place %d, want no gap", seq, i+1)
+		}
+	}
+}
