@@ -59,7 +59,9 @@ func (f *handleFlags) read(key string) (handles, error) {
 		if err != nil {
 			return nil, fail(exitUsage, "cannot read --handle-file: %v", err)
 		}
-		text = input.Text(b)
+		if text = input.Text(b); input.Trim(text) == "" {
+			return nil, usage("--handle-file %s is empty: name the file that pawl acquire wrote for %s", plain.Text(f.file), plain.Quote(key))
+		}
 	case text == "":
 		text = os.Getenv("PAWL_HANDLE")
 	}

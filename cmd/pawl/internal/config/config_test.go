@@ -64,3 +64,11 @@ func FuzzLimits(f *testing.F) {
 		}
 	})
 }
+
+func TestWhatWasPastedIsNamed(t *testing.T) {
+	for text, want := range map[string]string{"```toml\n": "Markdown", "\nttl\u00a0= 1": "no-break space", "ttl = “1s”": "curly quotes"} {
+		if _, err := read(t, text); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: got %v, want %q", text, err, want)
+		}
+	}
+}

@@ -34,7 +34,7 @@ func readTOML(name string) (map[string]any, error) {
 	if _, err := toml.Decode(text, &doc); err != nil {
 		var syntax toml.ParseError
 		if errors.As(err, &syntax) {
-			return nil, fmt.Errorf("line %d is not TOML", syntax.Position.Line)
+			return nil, fmt.Errorf("line %d is not TOML%s", syntax.Position.Line, pasted(text, syntax.Position.Line))
 		}
 		return nil, errors.New("it is not TOML")
 	}
@@ -96,4 +96,20 @@ func endOfString(text string, i int) int {
 		}
 	}
 	return len(text) - 1
+}
+
+// pasted names what a web page or an editor has left in a line of text, if anything.
+func pasted(text string, number int) string {
+	for line := range strings.Lines(text) {
+		switch number--; {
+		case number != 0:
+		case strings.HasPrefix(line, "```"):
+			return ": remove the ``` of Markdown"
+		case strings.Contains(line, "\u00a0"):
+			return ": replace its no-break space by a blank"
+		case strings.ContainsAny(line, "“”‘’"):
+			return ": replace its curly quotes by straight ones"
+		}
+	}
+	return ""
 }
