@@ -32,7 +32,7 @@ type runFlags struct {
 	shell       string
 	showCommand string
 	forward     []string
-	forwarded   []os.Signal // what forward names
+	forwarded   []os.Signal // the signals of forward
 	okSignals   []string
 	statusFD    int
 	statusFile  string
