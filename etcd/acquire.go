@@ -39,6 +39,13 @@ func (b *backend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, er
 		id: leaseID(c.Key, c.ID), key: b.names.claim(c.Key, c.ID),
 		known: c.Grant.Token != 0 || c.Downgrade,
 	}
+	if c.Queue && !a.known {
+		leave, ok := b.gate.Enter(ctx, c.Key)
+		if !ok {
+			return driver.Grant{}, driver.Late(ctx)
+		}
+		defer leave()
+	}
 	for {
 		g, err := a.once(ctx)
 		switch {
@@ -65,7 +72,7 @@ func (a *attempt) once(ctx context.Context) (driver.Grant, error) {
 	if a.claim.Queue && !a.leased && !a.known && a.claim.Floor == 0 && !a.used.has(a.id) {
 		return a.arrive(ctx)
 	}
-	l, err := a.read(ctx, a.claim.Key, a.claim.ID)
+	l, err := a.readAhead(ctx, a.claim)
 	if err != nil {
 		return driver.Grant{}, err
 	}
@@ -93,7 +100,7 @@ func (a *attempt) arrive(ctx context.Context) (driver.Grant, error) {
 	)
 	switch {
 	case resp != nil && !resp.Succeeded:
-		return a.next(ctx, a.lineOf(lock, resp)) // if an answer was lost, we may find ourselves there
+		return a.next(ctx, a.lineOf(lock, id, resp)) // if an answer was lost, we may find ourselves there
 	case err != nil:
 		return driver.Grant{}, err
 	}
@@ -176,6 +183,7 @@ func (a *attempt) queue(ctx context.Context, l *line) (driver.Grant, error) {
 	l.setEntries(a.names, resp.Responses[1].GetResponseRange().Kvs)
 	l.setFloor(resp.Responses[2].GetResponseRange().Kvs)
 	own := l.find(a.claim.ID)
+	a.places.set(a.id, own.create)
 	if err := l.room(a.claim); err != nil {
 		return driver.Grant{}, a.describe(ctx, l, err)
 	}
@@ -361,6 +369,9 @@ func (b *backend) describe(ctx context.Context, l *line, err error) error {
 	var held *driver.HeldError
 	if !errors.As(err, &held) {
 		return err
+	}
+	if held.Place > 0 {
+		held.Place += l.skipped
 	}
 	in := l.find(held.Holder.ID)
 	if left := b.left(ctx, in); left >= 0 || in.foreign {

@@ -24,6 +24,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/gate"
 )
 
 // Options say where the locks are. A nil *Options is that of the zero value.
@@ -47,6 +48,8 @@ type backend struct {
 
 	asked  leaseSet // those that have made an attempt here
 	spares spares
+	gate   gate.Gate // for claims that may wait
+	places places
 }
 
 // New returns a backend on the servers of client. Close does not close client. The client

@@ -22,6 +22,9 @@ type line struct {
 	floor    uint64  // the least token that is free, 0 if the next revision is
 	floorMod int64   // revision of its key, 0 if there is none
 
+	about   string // the key of the claim that was asked about; if set, entries may lack waiters
+	skipped int    // how many of those stand ahead of that claim
+
 	notice      *driver.Notice   // for the claim that was asked about
 	noticeMod   int64            // revision of its key, 0 if there is none
 	noticeLease clientv3.LeaseID // the lease of the notice
@@ -33,31 +36,44 @@ func (b *backend) read(ctx context.Context, lock, id string) (*line, error) {
 	if err != nil {
 		return nil, err
 	}
-	return b.lineOf(lock, resp), nil
+	return b.lineOf(lock, id, resp), nil
 }
 
 // lineOps read what lineOf returns.
-func (b *backend) lineOps(lock, id string) []clientv3.Op {
-	return []clientv3.Op{b.getLine(lock), clientv3.OpGet(b.names.floor(lock)), clientv3.OpGet(b.names.notice(lock, id))}
+func (b *backend) lineOps(lock, id string, part ...clientv3.OpOption) []clientv3.Op {
+	return []clientv3.Op{b.getLine(lock, part...), clientv3.OpGet(b.names.floor(lock)), clientv3.OpGet(b.names.notice(lock, id))}
 }
 
-func (b *backend) lineOf(lock string, resp *clientv3.TxnResponse) *line {
-	l := &line{lock: lock, revision: resp.Header.Revision}
+func (b *backend) lineOf(lock, id string, resp *clientv3.TxnResponse) *line {
+	l := &line{lock: lock, about: b.names.claim(lock, id), revision: resp.Header.Revision}
 	l.setEntries(b.names, resp.Responses[0].GetResponseRange().Kvs)
 	l.setFloor(resp.Responses[1].GetResponseRange().Kvs)
 	l.setNotice(resp.Responses[2].GetResponseRange().Kvs)
 	return l
 }
 
-// getLine reads all claims on a lock in order of arrival.
-func (b *backend) getLine(lock string) clientv3.Op {
-	return clientv3.OpGet(b.names.line(lock), clientv3.WithPrefix(),
-		clientv3.WithSort(clientv3.SortByCreateRevision, clientv3.SortAscend))
+// getLine reads the claims on a lock in order of arrival: all, or a part.
+func (b *backend) getLine(lock string, part ...clientv3.OpOption) clientv3.Op {
+	return clientv3.OpGet(b.names.line(lock), append(part, clientv3.WithPrefix(),
+		clientv3.WithSort(clientv3.SortByCreateRevision, clientv3.SortAscend))...)
 }
 
+// setEntries decodes the claims. If the line is about one claim, it decodes only the holders, the
+// first waiters, that claim and the one right ahead of it. Nobody overtakes, so the rest wait.
 func (l *line) setEntries(n names, kvs []*mvccpb.KeyValue) {
-	l.entries = nil
-	for _, kv := range kvs {
+	l.entries, l.skipped = nil, 0
+	own := slices.IndexFunc(kvs, func(kv *mvccpb.KeyValue) bool { return string(kv.Key) == l.about })
+	if own < 0 {
+		own = len(kvs)
+	}
+	waiters := 0
+	for i, kv := range kvs {
+		if l.about != "" && waiters >= nearWaiters && i != own && i != own-1 {
+			if i < own {
+				l.skipped++
+			}
+			continue
+		}
 		lock, last, ok := n.parse(string(kv.Key))
 		if !ok || lock != l.lock {
 			continue // below a name with a slash that another program uses
@@ -67,9 +83,15 @@ func (l *line) setEntries(n names, kvs []*mvccpb.KeyValue) {
 			// whoever has nobody ahead holds.
 			e.Held = e.Held || e.foreign && len(l.entries) == 0
 			l.entries = append(l.entries, e)
+			if !e.Held {
+				waiters++
+			}
 		}
 	}
 }
+
+// nearWaiters is how many waiters at the head of a queue are always decoded.
+const nearWaiters = 2
 
 func (l *line) setFloor(kvs []*mvccpb.KeyValue) {
 	if len(kvs) > 0 {

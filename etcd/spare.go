@@ -199,7 +199,7 @@ func (a *attempt) arriveOnSpare(ctx context.Context) (driver.Grant, error) {
 		if !a.spares.takeBack(a.id, 0) {
 			a.tidy(ctx, s.lease)
 		}
-		return a.next(ctx, a.lineOf(a.claim.Key, resp))
+		return a.next(ctx, a.lineOf(a.claim.Key, a.claim.ID, resp))
 	}
 	token := uint64(resp.Header.Revision)
 	a.spares.lend(a.id, s, token)

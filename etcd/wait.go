@@ -26,7 +26,12 @@ import (
 // sections 64 goroutines would take 10 turns a second, instead of a hundred or more.
 func (b *backend) Wait(ctx context.Context, c driver.Claim, _ *driver.HeldError) error {
 	for {
-		l, err := b.read(ctx, c.Key, c.ID)
+		leave, ok := b.gate.Enter(ctx, c.Key)
+		if !ok {
+			return context.Cause(ctx)
+		}
+		l, err := b.readAhead(ctx, c)
+		leave()
 		if err != nil {
 			return err
 		}

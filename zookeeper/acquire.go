@@ -90,7 +90,7 @@ type attempt struct {
 // error.
 func (a *attempt) step(sync bool) (g driver.Grant, done bool, err error) {
 	b, c := a.backend, a.c
-	l, err := b.glance(c.Key, sync)
+	l, err := b.glance(a.ctx, c.Key, sync)
 	if err != nil {
 		return g, false, err
 	}

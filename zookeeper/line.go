@@ -2,6 +2,7 @@ package zookeeper
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"slices"
@@ -96,7 +97,12 @@ func (b *backend) look(key string, sync bool) (*line, error) {
 
 // glance is look for those who want room: it doesn't read what this process has
 // written itself. With many of its goroutines in the queue that would take long.
-func (b *backend) glance(key string, sync bool) (*line, error) {
+func (b *backend) glance(ctx context.Context, key string, sync bool) (*line, error) {
+	leave, ok := b.gate.Enter(ctx, key)
+	if !ok {
+		return nil, driver.Late(ctx)
+	}
+	defer leave()
 	return b.lookAt(&line{key: key, dir: b.dir(key), trusting: true}, sync)
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"path"
+	"slices"
 	"time"
 
 	"github.com/go-zookeeper/zk"
@@ -23,7 +24,7 @@ func (b *backend) Wait(ctx context.Context, c driver.Claim, _ *driver.HeldError)
 		return b.explain(b.changed(ctx, c.Key, []*entry{ahead, own}, ahead))
 	}
 	for first := true; ; first = false {
-		l, err := b.glance(c.Key, first)
+		l, err := b.glance(ctx, c.Key, first)
 		if err != nil {
 			return b.explain(err)
 		}
@@ -50,7 +51,8 @@ func (b *backend) Wait(ctx context.Context, c driver.Claim, _ *driver.HeldError)
 		} else if some {
 			continue
 		}
-		if err := b.changed(ctx, l.key, watched, nil); err != nil {
+		// With a copy, the waiter does not keep the whole line in memory.
+		if err := b.changed(ctx, c.Key, slices.Clone(watched), nil); err != nil {
 			return b.explain(err)
 		}
 	}

@@ -31,6 +31,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/gate"
 	"github.com/pawlock/pawl/internal/recent"
 )
 
@@ -72,6 +73,7 @@ type backend struct {
 	servers int // how many
 	conn    *zk.Conn
 	link    *link
+	gate    gate.Gate // for glance
 
 	authed  chan struct{} // closed when the user has been told to the server
 	stop    chan struct{} // closed by Close
