@@ -6,6 +6,8 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"net"
+	"strings"
 	"testing"
 	"time"
 
@@ -15,6 +17,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/recipetest"
 	"github.com/pawlock/pawl/internal/testserver"
+	"github.com/pawlock/pawl/internal/workers"
 	"github.com/pawlock/pawl/zookeeper"
 )
 
@@ -84,6 +87,34 @@ func (s *station) all(do func(*testserver.Proxy)) {
 
 func (s *station) heal() { s.all((*testserver.Proxy).Heal) }
 
+// try returns the first answer of a server to a TryAcquire.
+func (s *station) try(t *testing.T, key string) error {
+	t.Helper()
+	return firstAnswer(t, func() error {
+		_, err := s.client.Mutex(key).TryAcquire(t.Context())
+		return err
+	})
+}
+
+// firstAnswer is for a client whose connection the test has broken. It repeats a request only
+// while that gets no answer, and returns the answer, right or wrong.
+func firstAnswer(t *testing.T, request func() error) (answer error) {
+	t.Helper()
+	await(t, "a server answers", func() error {
+		if answer = request(); disconnected(answer) {
+			return answer
+		}
+		return nil
+	})
+	return answer
+}
+
+func disconnected(err error) bool {
+	_, broken := errors.AsType[*net.OpError](err)
+	return broken || errors.Is(err, zk.ErrConnectionClosed) || errors.Is(err, zk.ErrSessionExpired) || errors.Is(err, workers.ErrNoAnswer) ||
+		err != nil && strings.Contains(err.Error(), "no server can be reached")
+}
+
 // Three servers, of which one is down or silent now and then. Case G13.
 func TestThreeServers(t *testing.T) {
 	t.Parallel()
@@ -126,16 +157,9 @@ func survives(t *testing.T, servers ensemble) {
 				return nil
 			})
 			t.Logf("renewed within %v", time.Since(struck))
-			await(t, "the other is told that it is held", func() error {
-				_, err := other.client.Mutex(fault.name).TryAcquire(t.Context())
-				if err == nil {
-					t.Fatal("the other was granted what is held")
-				}
-				if !errors.Is(err, pawl.ErrHeld) {
-					return err
-				}
-				return nil
-			})
+			if err := other.try(t, fault.name); !errors.Is(err, pawl.ErrHeld) {
+				t.Fatalf("the other: got %v, want ErrHeld", err)
+			}
 			if err := lease.Release(t.Context()); err != nil {
 				t.Errorf("Release: %v", err)
 			}
@@ -154,25 +178,20 @@ func survives(t *testing.T, servers ensemble) {
 func TestAPartitionedHolderIsToldFirst(t *testing.T) {
 	t.Parallel()
 	servers := ensemble(testserver.StartZooKeeper(t, 1))
-	const ttl = 2 * time.Second
-	for _, session := range []time.Duration{3 * time.Second, 40 * time.Second} { // either may end the claim
+	first := newUser(t, servers[0].Addr)
+	first.take(first.mutex("warm", 30*time.Second)) // a new server is slow with its first writes
+	const ttl = 4 * time.Second
+	for _, session := range []time.Duration{6 * time.Second, 40 * time.Second} { // either may end the claim
 		t.Run(session.String(), func(t *testing.T) {
 			holder, other := servers.station(t, ttl, session, nil), servers.station(t, ttl, session, nil)
 			key := session.String()
-			acquire := func(c *pawl.Client) (*pawl.Lease, error) {
-				for end := time.Now().Add(time.Minute); ; { // Acquire gives up if a busy server is silent for a TTL
-					if lease, err := c.Mutex(key).Acquire(t.Context()); err == nil || t.Context().Err() != nil || time.Now().After(end) {
-						return lease, err
-					}
-				}
-			}
-			lease, err := acquire(holder.client)
+			lease, err := holder.client.Mutex(key).Acquire(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}
 			granted := make(chan time.Time, 1)
 			go func() {
-				next, err := acquire(other.client)
+				next, err := other.client.Mutex(key).Acquire(t.Context())
 				granted <- time.Now()
 				if err != nil || next.Token().Number <= lease.Token().Number {
 					t.Errorf("the other: got %v, %v, want a token above %d", next, err, lease.Token().Number)
@@ -192,14 +211,8 @@ func TestAPartitionedHolderIsToldFirst(t *testing.T) {
 			at := <-granted
 			t.Logf("told %v before the other was granted the lock", at.Sub(told))
 			holder.heal()
-			if _, err := holder.client.Mutex(key).TryAcquire(t.Context()); !errors.Is(err, pawl.ErrHeld) {
-				await(t, "the holder hears of the other", func() error { // its connection may be that of before
-					_, err := holder.client.Mutex(key).TryAcquire(t.Context())
-					if errors.Is(err, pawl.ErrHeld) {
-						return nil
-					}
-					return fmt.Errorf("got %w", err)
-				})
+			if err := holder.try(t, key); !errors.Is(err, pawl.ErrHeld) {
+				t.Errorf("the holder tries again: got %v, want ErrHeld", err)
 			}
 			if err := lease.Release(t.Context()); !errors.Is(err, pawl.ErrLost) {
 				t.Errorf("Release of the lost lease: got %v, want ErrLost", err)
@@ -242,13 +255,7 @@ func TestASessionThatExpired(t *testing.T) {
 		return nil
 	})
 	proxy.Heal()
-	await(t, "the holder is told", func() error {
-		_, err := u.Renew(t.Context(), held)
-		if errors.Is(err, driver.ErrLost) {
-			return nil
-		}
-		return fmt.Errorf("got %w", err)
-	})
+	u.lost(held)
 	if err := u.Release(t.Context(), held); !errors.Is(err, driver.ErrLost) {
 		t.Errorf("Release of what was lost: got %v, want ErrLost", err)
 	}

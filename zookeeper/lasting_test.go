@@ -69,9 +69,23 @@ func (u user) await(ctx context.Context, c driver.Claim) driver.Claim {
 			bounded, cancel := context.WithTimeout(ctx, c.TTL/3)
 			u.Wait(bounded, c, held)
 			cancel()
-		default:
+		case disconnected(err):
 			time.Sleep(20 * time.Millisecond)
+		default:
+			u.t.Fatalf("Acquire of %q: %v", c.Key, err)
 		}
+	}
+}
+
+// lost checks that the first answer to a renewal of c is ErrLost.
+func (u user) lost(c driver.Claim) {
+	u.t.Helper()
+	err := firstAnswer(u.t, func() error {
+		_, err := u.Renew(u.t.Context(), c)
+		return err
+	})
+	if !errors.Is(err, driver.ErrLost) {
+		u.t.Fatalf("Renew: got %v, want ErrLost", err)
 	}
 }
 
@@ -182,13 +196,7 @@ func TestTheDeadEndWithTheirTTL(t *testing.T) { // M05, A08
 		t.Errorf("token of the next: got %d, want more than %d", next.Grant.Token, held.Grant.Token)
 	}
 	proxy.Heal()
-	await(t, "the dead is told", func() error {
-		_, err := dead.Renew(t.Context(), held)
-		if errors.Is(err, driver.ErrLost) {
-			return nil
-		}
-		return errors.Join(err, errors.New("not lost"))
-	})
+	dead.lost(held)
 	if _, err := alive.Renew(t.Context(), next); err != nil {
 		t.Errorf("Renew of the next: %v", err)
 	}

@@ -233,10 +233,13 @@ func TestBrokenConnectionsLeaveNothingBehind(t *testing.T) {
 		return nil
 	})
 	var lease *pawl.Lease
-	await(t, "a lock is granted afterwards", func() (err error) { // the last connection may just be made anew
+	err = firstAnswer(t, func() (err error) { // the last connection may just be made anew
 		lease, err = client.Mutex("k").Acquire(t.Context())
 		return err
 	})
+	if err != nil {
+		t.Fatal(err)
+	}
 	if lease.Context(t.Context()).Err() != nil {
 		t.Error("the lease is over at once")
 	}

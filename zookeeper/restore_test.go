@@ -46,7 +46,7 @@ func TestARestoreSetsTokensBack(t *testing.T) {
 }
 
 // On an ensemble, tokens can go on rising over a restore, if the epoch is one that no
-// server has ever had. The epoch is the upper half of a token. Each election begins one
+// token has ever had. The epoch is the upper half of a token. Each election begins one
 // above the epoch that a majority has accepted.
 func TestAnEpochKeepsTokensRisingOverARestore(t *testing.T) {
 	t.Parallel()
@@ -71,19 +71,24 @@ func TestAnEpochKeepsTokensRisingOverARestore(t *testing.T) {
 	backups := make(map[*testserver.ZooKeeper]string)
 	all(func(s *testserver.ZooKeeper) { backups[s] = copies(t, s) })
 	start() // with an epoch of its own, which the copies don't know
-	last := a.await(t.Context(), a.mutex("later", 20*time.Second))
+	lifted := a.await(t.Context(), a.mutex("later", 20*time.Second))
+	lifted.Floor = lifted.Grant.Token + 2000<<32 // far ahead of the zxid, as after very many blocks
+	if _, err := a.Renew(t.Context(), lifted); err != nil {
+		t.Fatal(err)
+	}
+	epoch := lifted.Floor>>32 + 1000
 	all((*testserver.ZooKeeper).Kill)
 	all(func(s *testserver.ZooKeeper) {
 		putBack(t, s, backups[s])
-		if err := os.WriteFile(filepath.Join(s.Data, "version-2", "acceptedEpoch"), []byte("1000"), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(s.Data, "version-2", "acceptedEpoch"), fmt.Append(nil, epoch), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	})
 	start()
 	b := newUser(t, servers[0].Addr, servers[1].Addr, servers[2].Addr)
 	next := b.await(t.Context(), b.mutex("later", 20*time.Second))
-	if next.Grant.Token <= last.Grant.Token || next.Grant.Token>>32 < 1001 {
-		t.Errorf("token after the restore: got %d of the epoch %d, want more than %d, and an epoch above 1000", next.Grant.Token, next.Grant.Token>>32, last.Grant.Token)
+	if next.Grant.Token>>32 <= epoch {
+		t.Errorf("token after the restore: got %d of the epoch %d, want more than %d, and an epoch above %d", next.Grant.Token, next.Grant.Token>>32, lifted.Floor, epoch)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 	"strings"
 	"testing"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/go-zookeeper/zk"
 
+	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/zookeeper"
@@ -46,18 +48,64 @@ func TestTLS(t *testing.T) {
 	stranger.ServerName = "another.example"
 	anonymous := certs.Client()
 	anonymous.Certificates = nil
+	foreign := certs.Client()
+	foreign.Certificates = testserver.NewCertificates(t).Client().Certificates
 	for name, test := range map[string]struct {
 		config *tls.Config
 		want   string
 	}{
 		"an unknown authority":           {&tls.Config{MinVersion: tls.VersionTLS12}, "unknown authority"},
 		"a server of another name":       {stranger, "another.example"},
-		"a client without a certificate": {anonymous, ""},
+		"a client without a certificate": {anonymous, "certificate"},
+		"a client of another authority":  {foreign, "certificate"},
 	} {
-		u := with(t, server.SecureAddr, zookeeper.Options{TLS: test.config})
-		_, err := u.Acquire(t.Context(), u.mutex("k", 10*time.Second))
-		if err == nil || !strings.Contains(err.Error(), test.want) {
-			t.Errorf("%s: got %v, want an error with %q", name, err, test.want)
+		for _, login := range []string{"", "alice"} {
+			u := with(t, server.SecureAddr, zookeeper.Options{TLS: test.config, User: login})
+			if err := u.lock("k"); !errors.Is(err, fs.ErrPermission) || !strings.Contains(err.Error(), test.want) {
+				t.Errorf("%s, user %q: got %v, want ErrPermission with %q", name, login, err, test.want)
+			}
+			u.Close()
+		}
+	}
+}
+
+// lock takes key and releases it, as a program would. It fails the test if that goes on until
+// the client gives up.
+func (u user) lock(key string) error {
+	u.t.Helper()
+	c, err := pawl.New(u.Backend, nil)
+	if err != nil {
+		u.t.Fatal(err)
+	}
+	defer c.Close()
+	ctx, cancel := context.WithTimeout(u.t.Context(), 20*time.Second)
+	defer cancel()
+	lease, err := c.Mutex(key).Acquire(ctx)
+	if err == nil {
+		err = lease.Release(ctx)
+	}
+	if ctx.Err() != nil {
+		u.t.Errorf("%q was tried again and again: %v", key, err)
+	}
+	return err
+}
+
+func TestEachMissingRightIsFinal(t *testing.T) {
+	t.Parallel()
+	server := testserver.StartZooKeeper(t, 1)[0]
+	raw, u := rawClient(t, server.Addr), newUser(t, server.Addr)
+	if err := u.lock("first"); err != nil {
+		t.Fatal(err)
+	}
+	for key, right := range map[string]int32{"create": zk.PermCreate, "read": zk.PermRead, "write": zk.PermWrite, "delete": zk.PermDelete} {
+		if _, err := raw.Create("/pawl/"+key, nil, 0, zk.WorldACL(zk.PermAll&^right)); err != nil {
+			t.Fatal(err)
+		}
+		if err := u.lock(key); !errors.Is(err, fs.ErrPermission) {
+			t.Errorf("without the right to %s: got %v, want ErrPermission", key, err)
+		}
+		if st, err := raw.SetACL("/pawl/"+key, zk.WorldACL(zk.PermAll), -1); err != nil || st.NumChildren > 0 && right != zk.PermDelete {
+			t.Errorf("without the right to %s: got %+v, %v, want no node left", key, st, err)
 		}
 	}
 }
@@ -114,8 +162,8 @@ func TestOnlyTheUserTouchesHisLocks(t *testing.T) {
 			"Acquire": acquired, "Inspect": inspected, "Release": u.Release(t.Context(), held),
 			"Revoke": u.Revoke(t.Context(), "k", held.ID, driver.Notice{Force: true}),
 		} {
-			if !errors.Is(err, driver.ErrRefused) || strings.Contains(err.Error(), "guessed") {
-				t.Errorf("%s with %s: got %v, want ErrRefused, and no password", what, name, err)
+			if !errors.Is(err, driver.ErrRefused) || !errors.Is(err, fs.ErrPermission) || strings.Contains(err.Error(), "guessed") {
+				t.Errorf("%s with %s: got %v, want ErrRefused and ErrPermission, and no password", what, name, err)
 			}
 		}
 		listed := false

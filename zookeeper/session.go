@@ -64,7 +64,7 @@ func (b *backend) ready(ctx context.Context) error {
 func (b *backend) checkSession() error {
 	if agreed := b.link.agreed(); agreed > 0 && agreed < 2*b.o.TickTime {
 		return fmt.Errorf("%w: the servers agreed to a session of %v, less than two ticks of %v each; "+
-			"say what their tickTime is, or let them agree to longer sessions", driver.ErrUnsupported, agreed, b.o.TickTime)
+			"say what their tickTime is, or raise their maxSessionTimeout", driver.ErrUnsupported, agreed, b.o.TickTime)
 	}
 	return nil
 }

@@ -134,5 +134,65 @@ local exclusive = cur`}},
 			"case a.phase == Ended:\n		if ans.Verdict == Yes {",
 			"case a.phase == Ended && ans.Verdict == Yes:\n		return nil\n	case a.phase == Ended:\n		if ans.Verdict == Yes {"}},
 			ballot("TestEveryNodeThatMayHaveSomethingIsReleased")},
+		{"a record that may be stale decides whether a token is recorded", "zookeeper/acquire.go", []change{{
+			"outruns := last >",
+			"outruns := (d.More > 0 || l.record.Last >= uint64(e.stat.Czxid)) && last >"}},
+			suite{"zookeeper", "TestFastPath"}},
+		{"only the first token of a block is written down", "zookeeper/acquire.go", []change{{
+			"last := d.last()",
+			"last := d.Token"}},
+			suite{"zookeeper", "TestSweep"}},
+		{"a waiter that wakes takes itself for the first", "zookeeper/fastpath.go", []change{{
+			" || len(ahead) > 0 {",
+			" || len(ahead) < 0 {"}},
+			suite{"zookeeper", "TestFastPath"}},
+		{"a claim that was not new keeps its second node", "zookeeper/acquire.go", []change{{
+			"if a.mistaken(l) {",
+			"if false {"}},
+			suite{"zookeeper", "TestFastPath"}},
+		{"a release never looks for a second node", "zookeeper/hold.go", []change{{
+			"t.nodes == 1",
+			"t.nodes >= 1"}},
+			suite{"zookeeper", "TestFastPath"}},
+		{"the records of blocks are never swept", "zookeeper/acquire.go", []change{{
+			"b.madeRecord()",
+			""}},
+			suite{"zookeeper", "TestSweep"}},
+		{"a sweep deletes a record above the zxid", "zookeeper/sweep.go", []change{{
+			" || r.Last > uint64(began.Mzxid)",
+			""}},
+			suite{"zookeeper", "TestSweep"}},
+		{"a sweep deletes the record of a key with claims", "zookeeper/sweep.go", []change{{
+			"dir.NumChildren == 0",
+			"dir.NumChildren >= 0"}},
+			suite{"zookeeper", "TestSweep"}},
+		{"a sweep goes on beside a newer one", "zookeeper/sweep.go", []change{{
+			"Version: began.Version",
+			"Version: -1"}},
+			suite{"zookeeper", "TestSweep"}},
+		{"a spare lasts only for the TTL", "etcd/spare.go", []change{{
+			"s.lease, seconds+1)",
+			"s.lease, seconds)"}},
+			suite{"etcd", "TestASpareLastsAsLongAsItsGrantSays"}},
+		{"a grant ignores the age of its spare", "etcd/spare.go", []change{{
+			"spareTime-a.spares.now().since(s.sent)",
+			"spareTime"}},
+			suite{"etcd", "TestASpareLastsAsLongAsItsGrantSays"}},
+		{"a spare does not age while the machine sleeps", "etcd/spare.go", []change{{
+			"i.wall.Sub(before.wall).Abs()",
+			"0"}},
+			suite{"etcd", "TestAnOldSpareIsNotLent"}},
+		{"a spare bears two holders", "etcd/spare.go", []change{{
+			"p.idle = slices.Delete(p.idle, i, i+1)\n\t\t\treturn s",
+			"return p.idle[i]"}},
+			suite{"etcd", "TestHoldersOfASpareDoNotShareTheirFate"}},
+		{"a spare outlives a put without an answer", "etcd/spare.go", []change{{
+			"ended := a.tidy(ctx, s.lease)",
+			"ended := true"}},
+			suite{"etcd", "TestALatePutOnASpareDoesNothing"}},
+		{"a spare is lent while a withdrawal revokes it", "etcd/spare.go", []change{{
+			"s.retired = true\n\treturn s",
+			"return s"}},
+			suite{"etcd", "TestASpareThatIsBeingRevokedIsNotLent"}},
 	}
 }

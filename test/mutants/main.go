@@ -122,7 +122,7 @@ func (s suite) run(dir string) (output string, failed error) {
 	cmd := exec.Command("go", "test", "-count=1", "-timeout=5m", "-run=^"+s.test+"$", ".")
 	cmd.Dir = filepath.Join(dir, s.dir)
 	if os.Getenv("PAWL_REQUIRE") == "" { // a test that skips finds nothing
-		cmd.Env = append(os.Environ(), "PAWL_REQUIRE=redis")
+		cmd.Env = append(os.Environ(), "PAWL_REQUIRE=redis,etcd,zookeeper")
 	}
 	var out bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &out

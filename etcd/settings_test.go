@@ -1,0 +1,139 @@
+package etcd_test
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"io/fs"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/driver/drivertest"
+	"github.com/pawlock/pawl/etcd"
+	"github.com/pawlock/pawl/internal/testserver"
+)
+
+// Under each setting of the servers pawl is right, or it grants nothing and names the setting.
+func TestSettings(t *testing.T) {
+	t.Parallel()
+	for _, row := range []struct{ name, flags, refusal string }{
+		{"history is short", "--auto-compaction-mode=periodic --auto-compaction-retention=1s --snapshot-count=100", ""},
+		{"slow elections", "--heartbeat-interval=300 --election-timeout=3000", ""},
+		{"lease checkpoints", "--feature-gates=LeaseCheckpoint=true,LeaseCheckpointPersist=true", ""},
+		{"tight limits", "--max-txn-ops=3 --max-request-bytes=4096 --max-concurrent-streams=8", ""},
+		{"tiny transactions", "--max-txn-ops=2", "--max-txn-ops"},
+		{"tiny requests", "--max-request-bytes=256", "--max-request-bytes"},
+	} {
+		t.Run(row.name, func(t *testing.T) {
+			t.Parallel()
+			addr := testserver.StartEtcd(t, testserver.EtcdOptions{Current: true, Args: strings.Fields(row.flags)})[0].Addr
+			if row.refusal != "" {
+				refusesForGood(t, etcd.New(connect(t, addr), nil), driver.ErrUnsupported, row.refusal)
+				return
+			}
+			conforms(t, func(t *testing.T) driver.Backend { return etcd.New(connect(t, addr), nil) })
+		})
+	}
+}
+
+// refusesForGood checks that a waiting Acquire ends before its context, with an error of a kind.
+func refusesForGood(t *testing.T, b driver.Backend, kind error, word string) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	_, err := newClient(t, b, time.Minute).Mutex("k").Acquire(ctx)
+	if !errors.Is(err, kind) || !strings.Contains(err.Error(), word) || ctx.Err() != nil {
+		t.Errorf("got %v, want %q with %q before the deadline", err, kind, word)
+	}
+}
+
+func backendWith(t *testing.T, addr, prefix string, config clientv3.Config) driver.Backend {
+	t.Helper()
+	config.Endpoints, config.Logger = []string{addr}, zap.NewNop()
+	client, err := clientv3.New(config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { client.Close() })
+	return etcd.New(client, &etcd.Options{Prefix: prefix})
+}
+
+func TestRights(t *testing.T) {
+	releases(t, func(t *testing.T, current bool) {
+		addr := testserver.StartEtcd(t, testserver.EtcdOptions{Current: current, Args: []string{"--bcrypt-cost=4"}})[0].Addr
+		admin, ctx := connect(t, addr), t.Context()
+		must := func(_ any, err error) {
+			t.Helper()
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		for _, name := range []string{"root", "app"} {
+			must(admin.UserAdd(ctx, name, "secret"))
+			must(admin.RoleAdd(ctx, name))
+			must(admin.UserGrantRole(ctx, name, name))
+		}
+		for _, name := range []string{"read", "write", "readwrite"} {
+			right, err := clientv3.StrToPermissionType(name)
+			must(nil, err)
+			must(admin.RoleGrantPermission(ctx, "app", name+"/", clientv3.GetPrefixRangeEnd(name+"/"), right))
+		}
+		must(admin.AuthEnable(ctx))
+		app := clientv3.Config{Username: "app", Password: "secret"}
+		for _, prefix := range []string{"read/", "write/", "none/"} {
+			refusesForGood(t, backendWith(t, addr, prefix, app), fs.ErrPermission, "readwrite")
+		}
+		refusesForGood(t, backendWith(t, addr, "readwrite/", clientv3.Config{}), fs.ErrPermission, "user")
+		conforms(t, func(t *testing.T) driver.Backend { return backendWith(t, addr, "readwrite/", app) })
+	})
+}
+
+func TestABadCertificateIsFinal(t *testing.T) {
+	t.Parallel()
+	certs := testserver.NewCertificates(t)
+	addr := testserver.StartEtcd(t, testserver.EtcdOptions{Current: true, TLS: certs})[0].Addr
+	stranger, anonymous := certs.Client(), certs.Client()
+	stranger.RootCAs, anonymous.Certificates = nil, nil
+	anonymous.MaxVersion = tls.VersionTLS12 // with 1.3, gRPC may see only a broken pipe on some connections
+	for _, config := range []*tls.Config{stranger, anonymous} {
+		refusesForGood(t, backendWith(t, addr, "", clientv3.Config{TLS: config}), fs.ErrPermission, "certificate")
+	}
+}
+
+func TestAFullStoreGrantsNothingAndReleases(t *testing.T) {
+	t.Parallel()
+	store := connect(t, testserver.StartEtcd(t, testserver.EtcdOptions{Current: true})[0].Addr)
+	client := newClient(t, etcd.New(store, nil), time.Minute)
+	lease := mustTry(t, client.Mutex("k"))
+	alarm := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_NOSPACE, MemberID: 1}
+	if _, err := pb.NewMaintenanceClient(store.ActiveConnection()).Alarm(t.Context(), alarm); err != nil {
+		t.Fatal(err)
+	}
+	mustRelease(t, lease)
+	if _, err := client.Mutex("k").TryAcquire(t.Context()); !errors.Is(err, driver.ErrRefused) || !strings.Contains(err.Error(), "--quota-backend-bytes") {
+		t.Errorf("got %v, want ErrRefused with the name of the quota", err)
+	}
+}
+
+// conforms runs a short part of the conformance suite.
+func conforms(t *testing.T, connect func(*testing.T) driver.Backend) {
+	skip := make(map[string]string)
+	for _, name := range drivertest.Guarantees() {
+		if !slices.Contains([]string{"Exclusion", "ReaderWriter", "Blocks", "Revocation"}, name) {
+			skip[name] = "TestConformance has it"
+		}
+	}
+	drivertest.Run(t, drivertest.Harness{
+		New: func(t *testing.T) drivertest.Store {
+			return drivertest.Store{Connect: func() driver.Backend { return connect(t) }}
+		},
+		TTL: 3 * time.Second, Prompt: 15 * time.Second, Skip: skip,
+	})
+}
