@@ -41,8 +41,8 @@ func wrap(err error) error {
 }
 
 // badCertificate reports whether one side has rejected the certificate of the other. gRPC
-// keeps only the text of such an error.
+// keeps only the text of such an error. TLS 1.2 calls a missing certificate a handshake failure.
 func badCertificate(err error) bool {
 	_, why, _ := strings.Cut(err.Error(), "tls: ")
-	return strings.Contains(why, "certificate")
+	return strings.Contains(why, "certificate") || strings.HasPrefix(why, "handshake failure")
 }

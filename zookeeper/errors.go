@@ -86,7 +86,8 @@ type rejections struct {
 func (r *rejections) note(address string, err error) {
 	_, theirs := errors.AsType[*tls.CertificateVerificationError](err)
 	alert, ok := errors.AsType[*net.OpError](err)
-	ours := ok && alert.Op == "remote error" && strings.Contains(alert.Err.Error(), "certificate")
+	ours := ok && alert.Op == "remote error" &&
+		(strings.Contains(alert.Err.Error(), "certificate") || alert.Err.Error() == "tls: handshake failure")
 	if !theirs && !ours {
 		return
 	}

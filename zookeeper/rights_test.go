@@ -50,6 +50,8 @@ func TestTLS(t *testing.T) {
 	anonymous.Certificates = nil
 	foreign := certs.Client()
 	foreign.Certificates = testserver.NewCertificates(t).Client().Certificates
+	older := anonymous.Clone()
+	older.MaxVersion = tls.VersionTLS12
 	for name, test := range map[string]struct {
 		config *tls.Config
 		want   string
@@ -57,6 +59,7 @@ func TestTLS(t *testing.T) {
 		"an unknown authority":           {&tls.Config{MinVersion: tls.VersionTLS12}, "unknown authority"},
 		"a server of another name":       {stranger, "another.example"},
 		"a client without a certificate": {anonymous, "certificate"},
+		"the same with TLS 1.2":          {older, "certificate"},
 		"a client of another authority":  {foreign, "certificate"},
 	} {
 		for _, login := range []string{"", "alice"} {
