@@ -2,7 +2,6 @@ package main
 
 import (
 	"errors"
-	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -76,16 +75,6 @@ func (f *handleFlags) read(key string) (handles, error) {
 		return nil, usage("the handle is for %s and not for %s", plain.Quote(hs[0].Key), plain.Quote(key))
 	}
 	return hs, nil
-}
-
-// readAtMost returns the first n bytes of a file.
-func readAtMost(name string, n int64) ([]byte, error) {
-	f, err := os.Open(name)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	return io.ReadAll(io.LimitReader(f, n))
 }
 
 // writeHandles writes hs to the file name, for its owner alone. A reader sees the old file

@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/crypto/bcrypt"
 
+	"github.com/pawlock/pawl/cmd/pawl/internal/input"
 	"github.com/pawlock/pawl/serve"
 )
 
@@ -44,18 +45,21 @@ func (l *login) required() bool { return l.hashes != nil || l.header != "" }
 // read reads the users of a file. Each line has a name, a colon, and either the hash of a
 // password, as htpasswd -B writes it, or a token. The errors never have a secret in them.
 func (l *login) read(file string) error {
-	text, err := readAtMost(file, 1<<20)
+	text, err := input.Read(file, 1<<20)
 	if err != nil {
 		return err
 	}
 	l.hashes, l.tokens = map[string][]byte{}, map[string][]byte{}
 	number := 0
-	for line := range strings.Lines(string(text)) {
+	for line := range strings.Lines(input.Text(text)) {
 		number++
 		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
 			continue
 		}
 		user, secret, _ := strings.Cut(line, ":")
+		secret, _, _ = strings.Cut(secret, " #")
+		secret, _, _ = strings.Cut(secret, "\t#")
+		user, secret = strings.TrimSpace(user), strings.TrimSpace(secret)
 		_, notHash := bcrypt.Cost([]byte(secret))
 		switch {
 		case user == "" || secret == "":
@@ -74,6 +78,11 @@ func (l *login) read(file string) error {
 	}
 	if len(l.hashes)+len(l.tokens) == 0 {
 		return errors.New("it names no user")
+	}
+	for _, name := range l.operators {
+		if l.header == "" && l.hashes[name] == nil && l.tokens[name] == nil { // a proxy may name others
+			return fmt.Errorf("it has no user %q: add the user, or correct --operators", name)
+		}
 	}
 	return nil
 }
@@ -98,8 +107,8 @@ func (l *login) user(r *http.Request) (string, bool) {
 	if name := l.named(r); name != "" {
 		return name, true
 	}
-	if token, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer "); ok {
-		digest := l.digest(token)
+	if scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " "); strings.EqualFold(scheme, "Bearer") {
+		digest := l.digest(strings.TrimSpace(token))
 		for user, want := range l.tokens {
 			if hmac.Equal(digest, want) {
 				return user, true
