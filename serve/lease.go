@@ -61,9 +61,13 @@ const (
 //
 // Without an id, only this call knows the ID of the claim. Nobody else can use it before the
 // answer is sent, so the server withdraws what it can't hand over.
-func (h *Handler) acquire(ctx context.Context, _ user, in acquireIn) answer {
+func (h *Handler) acquire(ctx context.Context, u user, in acquireIn) answer {
 	received := time.Now()
 	c, err := h.claim(in)
+	if err == nil && in.ID != "" && h.opts.Authorize != nil {
+		in.ID = ownID(u, c.ID)
+		c, err = h.claim(in)
+	}
 	if err == nil && (in.Wait < 0 || in.Wait > maxWait.Milliseconds()) {
 		err = &driver.FieldError{Field: "wait_ms", Why: "must be 0 to 60000. To wait longer, repeat the request with an id of yours: so you keep your place"}
 	}
@@ -176,6 +180,13 @@ func claimID(in acquireIn) (string, error) {
 		return "", &driver.FieldError{Field: "id", Why: fmt.Sprintf("is %.40q: draw a new UUID for each lock that you acquire, and send the same one only to repeat the request. Two workers with one id would both get the lock", in.ID)}
 	}
 	return id, nil
+}
+
+// ownID returns the id under which the store knows a claim of u. Listings show only this
+// digest. Whoever sends it, or sends the id of another user, makes a claim of their own.
+func ownID(u user, id string) string {
+	sum := sha256.Sum256([]byte(strconv.Quote(u.name) + id))
+	return hex.EncodeToString(sum[:16])
 }
 
 // lasts returns what a holder has of a TTL by its own clock, if it has waited before. Its

@@ -14,6 +14,7 @@ info:
     After a 5xx you may have got the lock: send the same request again, with the same `id`.
 servers:
   - url: .
+security: [{}, {token: []}, {password: []}]
 paths:
   /v1/acquire:
     post:
@@ -48,7 +49,7 @@ paths:
                 required: [key, token, left_ms, waited_ms, handle]
                 properties:
                   key: {type: string}
-                  token: {type: integer, description: "The fencing token. It is greater than that of each holder before you."}
+                  token: {type: integer, format: int64, description: "The fencing token. It is greater than that of each holder before you."}
                   left_ms: {type: integer, description: "How long you have the lock, without the time that you have waited."}
                   waited_ms: {type: integer, description: "How long you have waited."}
                   handle: {type: string, description: "For renew and release. Keep it secret."}
@@ -82,7 +83,7 @@ paths:
                 required: [left_ms, notice]
                 properties:
                   left_ms: {type: integer}
-                  notice: {nullable: true, description: "Somebody asks you to release the lock soon.", allOf: [{$ref: "#/components/schemas/Notice"}]}
+                  notice: {type: object, nullable: true, description: "Somebody asks you to release the lock soon.", allOf: [{$ref: "#/components/schemas/Notice"}]}
         "410": {$ref: "#/components/responses/Gone"}
         default: {$ref: "#/components/responses/Error"}
   /v1/release:
@@ -159,7 +160,7 @@ paths:
                   holders: {type: array, items: {$ref: "#/components/schemas/Claim"}}
                   waiters: {type: array, items: {$ref: "#/components/schemas/Claim"}}
                   waiting: {type: integer, description: "How many wait, also those that are not in the list."}
-                  last_token: {type: integer, description: "The last fencing token, 0 if unknown."}
+                  last_token: {type: integer, format: int64, description: "The last fencing token, 0 if unknown."}
                   notices: {type: array, items: {$ref: "#/components/schemas/Notice"}}
         default: {$ref: "#/components/responses/Error"}
   /v1/events:
@@ -233,6 +234,9 @@ paths:
         "409": {$ref: "#/components/responses/LockInfo"}
         default: {$ref: "#/components/responses/Error"}
 components:
+  securitySchemes:
+    token: {type: http, scheme: bearer}
+    password: {type: http, scheme: basic}
   parameters:
     Prefix: {name: prefix, in: query, schema: {type: string}, description: "Only locks whose keys begin with it."}
     FleetLock: {name: fleet-lock-protocol, in: header, required: true, schema: {type: string, enum: ["true"]}}
@@ -282,7 +286,7 @@ components:
             properties:
               error: {type: string}
               reason: {type: string, enum: [expired, stolen, forced, deleted]}
-              notice: {nullable: true, description: "Who forced it, and why.", allOf: [{$ref: "#/components/schemas/Notice"}]}
+              notice: {type: object, nullable: true, description: "Who forced it, and why.", allOf: [{$ref: "#/components/schemas/Notice"}]}
     FleetError:
       description: "No. Ask again later."
       content:
@@ -294,6 +298,7 @@ components:
             properties:
               kind: {type: string}
               value: {type: string}
+              error: {type: string, description: "With 401 and 403: the same as value."}
     LockInfo:
       description: The lock that there is.
       content: {application/json: {schema: {$ref: "#/components/schemas/LockInfo"}}}
@@ -321,7 +326,7 @@ components:
         key: {type: string}
         holder: {type: string, description: "Names this claim, for force-release."}
         label: {type: string, description: "Who it is, for people."}
-        token: {type: integer, description: "The fencing token, 0 while it waits."}
+        token: {type: integer, format: int64, description: "The fencing token, 0 while it waits."}
         left_ms: {type: integer, description: "Until it ends unless it is renewed, -1 if it never does."}
         age_ms: {type: integer, description: "Since it began to hold or to wait, -1 if unknown."}
         ttl_ms: {type: integer, description: "left_ms after a renewal, 0 if unknown."}

@@ -185,10 +185,10 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		fail(w, http.StatusServiceUnavailable, "this server is stopping: ask another one, or try again")
 		return
 	case !h.knows(r.Host):
-		fail(w, http.StatusForbidden, "this server doesn't answer for the host that was asked for. Name it when you start the server: pawl serve --hosts")
+		refuse(w, r, http.StatusForbidden, "this server doesn't answer for the host that was asked for. Name it when you start the server: pawl serve --hosts")
 		return
 	case h.origins.Check(r) != nil:
-		fail(w, http.StatusForbidden, "a page of another site sent this request. If a proxy stands in between, let it pass on the Host header")
+		refuse(w, r, http.StatusForbidden, "a page of another site sent this request. If a proxy stands in between, let it pass on the Host header")
 		return
 	}
 	u := user{role: Operator}
@@ -197,7 +197,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	if u.role < Viewer {
 		header.Set("WWW-Authenticate", `Basic realm="pawl", charset="UTF-8"`)
-		fail(w, http.StatusUnauthorized, "name and password, or a token, are missing or wrong")
+		refuse(w, r, http.StatusUnauthorized, "name and password, or a token, are missing or wrong")
 		return
 	}
 	to, ok := h.route(r.URL.Path)
@@ -208,10 +208,22 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		header.Set("Allow", to.method)
 		fail(w, http.StatusMethodNotAllowed, "this path takes "+to.method)
 	case u.role < to.role:
-		fail(w, http.StatusForbidden, "you may look, and not change anything: that takes the role operator")
+		refuse(w, r, http.StatusForbidden, "you may look, and not change anything: that takes the role operator")
 	default:
 		to.serve(w, r, u)
 	}
+}
+
+// refuse answers that r is not allowed. Clients of FleetLock read kind and value.
+func refuse(w http.ResponseWriter, r *http.Request, status int, text string) {
+	if r.URL.Path != "/v1/pre-reboot" && r.URL.Path != "/v1/steady-state" {
+		fail(w, status, text)
+		return
+	}
+	send(w, answer{status, struct {
+		problem
+		fleetError
+	}{problem{text}, fleetError{strings.ToLower(http.StatusText(status)), text}}})
 }
 
 func (h *Handler) route(path string) (route, bool) {

@@ -11,6 +11,7 @@ import (
 	"mime"
 	"net/http"
 	"time"
+	"unicode/utf8"
 
 	"github.com/pawlock/pawl/driver"
 )
@@ -101,12 +102,15 @@ func read(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 		return nil, errors.New("the request did not arrive completely")
 	}
 	_ = c.SetReadDeadline(time.Time{}) // or the client would seem to have gone during a long wait
-	return body, nil
+	return bytes.TrimPrefix(body, []byte("\ufeff")), nil
 }
 
 // decode reads one JSON object without unknown fields: with a misspelt ttl_ms the lock
 // would get another TTL.
 func decode(body []byte, in any) error {
+	if !utf8.Valid(body) { // the decoder would replace the bytes, and so name another key
+		return errors.New("the request is not UTF-8: convert its text before you send it")
+	}
 	d := json.NewDecoder(bytes.NewReader(body))
 	d.DisallowUnknownFields()
 	if err := d.Decode(in); err != nil {

@@ -34,7 +34,7 @@ function why(page, now) {
 	} else if (late(holder, rest)) {
 		said.push(`${many ? name : "It"} did not renew its lease in time. It may be dead, paused or cut off. If it stays away, its lease ends in ${span(rest)}.`);
 	} else {
-		said.push((many ? "They renew their leases in time, so they are alive." : "It renews its lease in time, so it is alive.") + (waiting ? " If the work should be done by now, look there, or ask for release." : ""));
+		said.push((many ? "Their leases are valid, which does not prove that they still run." : "Its lease is valid, which does not prove that it still runs.") + (waiting ? " If the work should be done by now, look there, or ask for release." : ""));
 	}
 	if (!waiting) said.push("Nobody waits for it.");
 	else if (!first) said.push(queue + ".");
