@@ -74,6 +74,12 @@ func (h *Handler) acquire(ctx context.Context, u user, in acquireIn) answer {
 	if err != nil {
 		return h.storeFailed("acquire", in.Key, err, "")
 	}
+	if in.Wait > 0 {
+		defer h.waiters.Add(-1)
+		if h.waiters.Add(1) > maxWaiters {
+			return tooMany(maxWaiters, "requests that wait")
+		}
+	}
 	end := received.Add(time.Duration(in.Wait) * time.Millisecond)
 	for ctx.Err() == nil {
 		sent := time.Now()
@@ -87,6 +93,7 @@ func (h *Handler) acquire(ctx context.Context, u user, in acquireIn) answer {
 		case ctx.Err() != nil: // an answer would reach nobody
 		case err == nil:
 			c.Grant = grant
+			h.opts.Log.Debug("lock granted", "key", c.Key, "token", grant.Token, "user", u.name)
 			waited := sent.Sub(received) // less than since the caller sent its request
 			return answer{http.StatusOK, acquired{c.Key, grant.Token, lasts(grant.TTL, waited), waited.Milliseconds(), h.handleOf(c)}}
 		case errors.As(err, &held):
@@ -296,7 +303,7 @@ func (h *Handler) renew(ctx context.Context, _ user, in handleIn) answer {
 }
 
 // release withdraws a claim, also one that still waits.
-func (h *Handler) release(ctx context.Context, _ user, in handleIn) answer {
+func (h *Handler) release(ctx context.Context, u user, in handleIn) answer {
 	c, err := h.open(in)
 	if err != nil {
 		return h.storeFailed("release", "", err, "")
@@ -307,6 +314,7 @@ func (h *Handler) release(ctx context.Context, _ user, in handleIn) answer {
 	case err != nil:
 		return h.storeFailed("release", c.Key, err, "Release it again, or it ends with its TTL")
 	}
+	h.opts.Log.Debug("lock released", "key", c.Key, "user", u.name)
 	return answer{http.StatusOK, struct{}{}}
 }
 

@@ -1,9 +1,12 @@
 package serve
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
+	"fmt"
+	"io"
 	"net/http"
 	"slices"
 	"strings"
@@ -40,6 +43,9 @@ type snapshot struct {
 	more   bool    // there are more claims, or the store was too slow
 	at     time.Time
 	failed *answer // instead of all else
+
+	text   []byte // the claims as JSON, each with a comma after it; all streams share it
+	starts []int  // where each claim begins in text, and where the last ends
 }
 
 func (s *scan) init(h *Handler) { s.handler, s.next = h, make(chan struct{}) }
@@ -61,6 +67,7 @@ func (s *scan) run() {
 	for {
 		began := time.Now()
 		found := s.handler.snapshot()
+		found.encode()
 		rest := max(scanRest, 10*time.Since(began))
 		s.mu.Lock()
 		for _, c := range found.lost(s.last) {
@@ -160,13 +167,27 @@ func (s *snapshot) with(prefix string) *snapshot {
 		return s
 	}
 	part := *s
-	part.claims = []claim{}
-	for _, c := range s.claims {
-		if strings.HasPrefix(c.Key, prefix) {
-			part.claims = append(part.claims, c)
-		}
+	from, _ := slices.BinarySearchFunc(s.claims, prefix, func(c claim, key string) int { return cmp.Compare(c.Key, key) })
+	to := from
+	for to < len(s.claims) && strings.HasPrefix(s.claims[to].Key, prefix) {
+		to++
 	}
+	part.claims, part.starts = s.claims[from:to], s.starts[from:to+1]
 	return &part
+}
+
+func (s *snapshot) encode() {
+	s.starts = []int{0}
+	for _, c := range s.claims {
+		text, _ := json.Marshal(c) // our own struct: it can't fail
+		s.text = append(append(s.text, text...), ',')
+		s.starts = append(s.starts, len(s.text))
+	}
+}
+
+// encoded returns the claims as the inside of a JSON array.
+func (s *snapshot) encoded() []byte {
+	return bytes.TrimSuffix(s.text[s.starts[0]:s.starts[len(s.claims)]], []byte(","))
 }
 
 // answer returns s as the API shows it.
@@ -235,9 +256,36 @@ func (s *snapshot) still() answer {
 	}{time.Since(s.at).Milliseconds()}}
 }
 
+// writeEvent tells a viewer of s. A failure is told only once.
+func (s *snapshot) writeEvent(w io.Writer, changed bool) error {
+	name, a := "same", s.still()
+	switch {
+	case s.failed != nil && !changed:
+		return nil
+	case s.failed != nil:
+		name, a = "problem", *s.failed
+	case changed:
+		end := fmt.Appendf(nil, `],"more":%t,"age_ms":%d}`+"\n\n", s.more, time.Since(s.at).Milliseconds())
+		for _, part := range [][]byte{[]byte("event: locks\ndata: " + `{"locks":[`), s.encoded(), end} {
+			if _, err := w.Write(part); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	data, _ := json.Marshal(a.body) // only our own structs: it can't fail
+	_, err := fmt.Fprintf(w, "event: %s\ndata: %s\n\n", name, data)
+	return err
+}
+
 // events sends the list again whenever it has changed. If a viewer reads slowly, it misses
 // lists in between, and nobody waits for it.
 func (h *Handler) events(w http.ResponseWriter, r *http.Request, _ user) {
+	defer h.streams.Add(-1)
+	if h.streams.Add(1) > maxStreams {
+		send(w, tooMany(maxStreams, "streams"))
+		return
+	}
 	prefix := r.URL.Query().Get("prefix")
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("X-Accel-Buffering", "no") // nginx would collect the events
@@ -260,17 +308,13 @@ func (h *Handler) events(w http.ResponseWriter, r *http.Request, _ user) {
 		s, next := h.scan.look()
 		if s != nil && s != last {
 			last = s
-			name, a := "", answer{}
-			if s = s.with(prefix); s.changed(seen) {
-				seen, name, a = s, "locks", s.answer()
-				if s.failed != nil {
-					name = "problem"
-				}
-			} else if s.failed == nil {
-				name, a = "same", s.still()
+			s = s.with(prefix)
+			changed := s.changed(seen)
+			if changed {
+				seen = s
 			}
-			data, _ := json.Marshal(a.body) // only our own structs: it can't fail
-			if name != "" && !write("event: "+name+"\ndata: "+string(data)+"\n\n") {
+			_ = c.SetWriteDeadline(time.Now().Add(patience))
+			if s.writeEvent(w, changed) != nil || c.Flush() != nil {
 				return
 			}
 		}

@@ -52,6 +52,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/pawlock/pawl"
@@ -106,6 +107,9 @@ type Handler struct {
 	origins *http.CrossOriginProtection
 	scan    scan
 	seen    seen
+	ready   readiness
+	streams atomic.Int64
+	waiters atomic.Int64
 
 	closed context.Context // ends when Close is called
 	close  context.CancelFunc
@@ -184,6 +188,9 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case h.closed.Err() != nil:
 		fail(w, http.StatusServiceUnavailable, "this server is stopping: ask another one, or try again")
 		return
+	case r.URL.Path == "/healthz", r.URL.Path == "/readyz":
+		h.probe(w, r)
+		return
 	case !h.knows(r.Host):
 		refuse(w, r, http.StatusForbidden, "this server doesn't answer for the host that was asked for. Name it when you start the server: pawl serve --hosts")
 		return
@@ -196,6 +203,9 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		u.name, u.role = h.opts.Authorize(r)
 	}
 	if u.role < Viewer {
+		if r.Header.Get("Authorization") != "" { // browsers first ask without
+			h.opts.Log.Warn("login refused", "user", u.name, "from", r.RemoteAddr)
+		}
 		header.Set("WWW-Authenticate", `Basic realm="pawl", charset="UTF-8"`)
 		refuse(w, r, http.StatusUnauthorized, "name and password, or a token, are missing or wrong")
 		return

@@ -44,7 +44,7 @@ func TestAnswersAreAsDescribed(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s %s: %v", method, path, err)
 		}
-		in := &openapi3filter.RequestValidationInput{Request: r, PathParams: params, Route: route}
+		in := &openapi3filter.RequestValidationInput{Options: &openapi3filter.Options{AuthenticationFunc: openapi3filter.NoopAuthenticationFunc}, Request: r, PathParams: params, Route: route}
 		if err := openapi3filter.ValidateRequest(t.Context(), in); err != nil && want != 400 {
 			t.Errorf("%s %s %s: the request is not as described: %v", method, path, body, err)
 		}

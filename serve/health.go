@@ -1,0 +1,40 @@
+package serve
+
+import (
+	"context"
+	"net/http"
+	"sync"
+	"time"
+)
+
+// A readiness is whether the store answered when it was last asked. Probes need no login,
+// so all of one second share a request.
+type readiness struct {
+	mu sync.Mutex
+	at time.Time
+	ok bool
+}
+
+// probe answers /healthz and /readyz, for any host: load balancers ask by address.
+func (h *Handler) probe(w http.ResponseWriter, r *http.Request) {
+	if r.URL.Path == "/readyz" && !h.storeAnswers() {
+		fail(w, http.StatusServiceUnavailable, "the store does not answer: see the log of this server")
+		return
+	}
+	send(w, answer{http.StatusOK, struct{}{}})
+}
+
+func (h *Handler) storeAnswers() bool {
+	h.ready.mu.Lock()
+	defer h.ready.mu.Unlock()
+	if time.Since(h.ready.at) >= time.Second {
+		ctx, cancel := context.WithTimeout(h.closed, 2*time.Second)
+		defer cancel()
+		_, err := h.client.Inspect(ctx, "readyz")
+		if err != nil {
+			h.opts.Log.Warn("the store is not ready", "store", h.traits.Name, "error", err)
+		}
+		h.ready.at, h.ready.ok = time.Now(), err == nil
+	}
+	return h.ready.ok
+}
