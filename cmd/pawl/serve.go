@@ -2,10 +2,15 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
+	"errors"
 	"log/slog"
 	"net"
 	"net/http"
 	"net/netip"
+	"os"
+	"os/signal"
+	"syscall"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -14,14 +19,21 @@ import (
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/cmd/pawl/internal/proc"
+	"github.com/pawlock/pawl/cmd/pawl/internal/reload"
+	"github.com/pawlock/pawl/cmd/pawl/internal/users"
 	"github.com/pawlock/pawl/metrics/pawlprom"
 	"github.com/pawlock/pawl/serve"
 )
 
+type serveFlags struct {
+	listen, users, header, cert, key string
+	hosts, operators                 []string
+}
+
+func (f serveFlags) hasUsers() bool { return f.users != "" || f.header != "" }
+
 func (p *program) serveCommand() *cobra.Command {
-	var listen, users string
-	var hosts []string
-	l := newLogin()
+	var f serveFlags
 	cmd := &cobra.Command{
 		Use:   "serve",
 		Short: "Show all locks in a browser, and let any language use them over HTTP",
@@ -29,8 +41,8 @@ func (p *program) serveCommand() *cobra.Command {
 locks over HTTP, see docs/http.md. Metrics for Prometheus are at /metrics.
 
 Without --users only this machine can connect. To let others in, write a file with one line for each user: the
-name, a colon, and a long random token, or the hash of a password from htpasswd -B. Browsers ask for both. pawl
-speaks no TLS: put a proxy that does in front of it.
+name, a colon, and a long random token, or the hash of a password from htpasswd -B. Browsers ask for both. For
+HTTPS give --tls-cert and --tls-key. SIGHUP reads the users and the certificate again.
 
 The locks are in the store, so you lose none if the server stops. You can run several servers with one store.`,
 		Example: `  pawl serve                                     # for this machine, at http://localhost:7295
@@ -39,28 +51,26 @@ The locks are in the store, so you lose none if the server stops. You can run se
   pawl serve --listen :7295 --users users`,
 		Args: usageArgs(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if users != "" {
-				if err := l.read(users); err != nil {
-					return fail(exitConfig, "cannot use --users %s: %s", plain.Quote(users), plain.Text(err.Error()))
-				}
-				p.warnIfReadable(users)
-			}
 			switch {
-			case l.required():
-			case l.operators != nil:
+			case (f.cert == "") != (f.key == ""):
+				return usage("give both --tls-cert and --tls-key")
+			case f.hasUsers():
+			case f.operators != nil:
 				return usage("--operators chooses among users: name them with --users")
-			case !loopback(listen):
-				return usage("with --listen %s everybody on the network could take and break your locks: name the users with --users FILE (see pawl serve --help)", plain.Quote(listen))
+			case !loopback(f.listen):
+				return usage("with --listen %s everybody on the network could take and break your locks: name the users with --users FILE (see pawl serve --help)", plain.Quote(f.listen))
 			}
-			return p.serve(listen, hosts, l)
+			return p.serve(f)
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&listen, "listen", "127.0.0.1:7295", "`address` and port to listen on")
-	flags.StringSliceVar(&hosts, "hosts", nil, "`names` under which browsers reach the server through a proxy, for example locks.example.com")
-	flags.StringVar(&users, "users", "", "`file` with the users, NAME:TOKEN or NAME:HASH in each line")
-	flags.StringVar(&l.header, "user-header", "", "trust a proxy on this machine, which names the user in the header `name`, for example X-Forwarded-User")
-	flags.StringSliceVar(&l.operators, "operators", nil, "`names` of the users who may acquire and break locks; the others only look (default all)")
+	flags.StringVar(&f.listen, "listen", "127.0.0.1:7295", "`address` and port to listen on")
+	flags.StringSliceVar(&f.hosts, "hosts", nil, "`names` under which browsers reach the server through a proxy, for example locks.example.com")
+	flags.StringVar(&f.users, "users", "", "`file` with the users, NAME:TOKEN or NAME:HASH in each line")
+	flags.StringVar(&f.header, "user-header", "", "trust a proxy on this machine, which names the user in the header `name`, for example X-Forwarded-User")
+	flags.StringSliceVar(&f.operators, "operators", nil, "`names` of the users who may acquire and break locks; the others only look (default all)")
+	flags.StringVar(&f.cert, "tls-cert", "", "PEM `file` with the certificate of this server and its chain, for HTTPS")
+	flags.StringVar(&f.key, "tls-key", "", "PEM `file` with the key of --tls-cert")
 	return cmd
 }
 
@@ -72,25 +82,44 @@ func loopback(listen string) bool {
 }
 
 // serve serves until a signal ends it.
-func (p *program) serve(listen string, hosts []string, l *login) error {
+func (p *program) serve(f serveFlags) error {
 	signals := proc.Catch()
+	hangups := make(chan os.Signal, 1)
+	signal.Notify(hangups, syscall.SIGHUP) // also under nohup
+	defer signal.Stop(hangups)
+	login := &reload.Value[users.Login]{Read: func() (*users.Login, error) { return users.Load(f.users, f.header, f.operators) }}
+	secure, loadTLS := reload.TLS(f.cert, f.key)
+	load := login.Load
+	if f.cert != "" {
+		load = func() error { return errors.Join(login.Load(), loadTLS()) }
+	}
+	if err := load(); err != nil {
+		return fail(exitConfig, "%s", plain.Text(err.Error()))
+	}
+	if f.users != "" {
+		p.warnIfReadable(f.users)
+	}
 	s, err := p.openStore()
 	if err != nil {
 		return err
 	}
 	defer s.Close()
 	metrics := pawlprom.New(nil)
-	options := &serve.Options{Hosts: hosts, Metrics: exposition(metrics), Log: p.log()}
-	if l.required() {
-		options.Authorize = l.authorize
+	options := &serve.Options{Hosts: f.hosts, Metrics: exposition(metrics), Log: p.log()}
+	if f.hasUsers() {
+		options.Authorize = func(r *http.Request) (string, serve.Role) { return login.Get().Authorize(r) }
 	}
 	handler, err := serve.New(metrics.Backend(s.Backend), options)
 	if err != nil {
 		return fail(exitConfig, "cannot serve %s: %v", s.name, err)
 	}
-	listener, err := net.Listen("tcp", listen)
+	listener, err := net.Listen("tcp", f.listen)
 	if err != nil {
 		return fail(exitConfig, "cannot serve: %v; choose another address with --listen", err)
+	}
+	scheme := "http"
+	if f.cert != "" {
+		scheme, listener = "https", tls.NewListener(listener, secure)
 	}
 	server := &http.Server{ // the handler limits the time for each answer
 		Handler:           handler,
@@ -101,11 +130,17 @@ func (p *program) serve(listen string, hosts []string, l *login) error {
 	}
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(listener) }()
-	p.note("%s is at http://%s (Ctrl-C ends this server; the locks stay)", s.name, listener.Addr())
+	p.note("%s is at %s://%s (Ctrl-C ends this server; the locks stay)", s.name, scheme, listener.Addr())
 	for {
 		select {
+		case <-hangups:
+			if err := load(); err != nil {
+				options.Log.Error("reload failed: the last good content of this file stays in use", "error", err)
+			} else {
+				options.Log.Info("reloaded")
+			}
 		case sig := <-signals:
-			if !proc.Stops(sig) {
+			if sig == syscall.SIGHUP || !proc.Stops(sig) {
 				continue
 			}
 			_ = handler.Close() // ends what would take long

@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/crypto/bcrypt"
 
+	"github.com/pawlock/pawl/cmd/pawl/internal/users"
 	"github.com/pawlock/pawl/serve"
 )
 
@@ -143,7 +144,7 @@ func TestFilesWithUsersThatCannotBeUsed(t *testing.T) {
 		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if err := newLogin().read(name); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := users.Load(name, "", nil); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: got %v, want that %s", text, err, want)
 		}
 	}
@@ -151,9 +152,10 @@ func TestFilesWithUsersThatCannotBeUsed(t *testing.T) {
 
 // Only a proxy on the same machine can name the user.
 func TestAProxyNamesTheUser(t *testing.T) {
-	l := newLogin()
-	l.header = "X-Forwarded-User"
-	l.operators = []string{"anna"}
+	l, err := users.Load("", "X-Forwarded-User", []string{"anna"})
+	if err != nil {
+		t.Fatal(err)
+	}
 	for _, c := range []struct {
 		from  string
 		names []string
@@ -170,10 +172,10 @@ func TestAProxyNamesTheUser(t *testing.T) {
 	} {
 		r := httptest.NewRequest(http.MethodGet, "/", nil)
 		r.RemoteAddr = c.from
-		r.Header[l.header] = c.names
+		r.Header["X-Forwarded-User"] = c.names
 		for _, passedOn := range []string{"", "Basic YW5uYTpzZWNyZXQ=", "Bearer x"} { // as nginx does
 			r.Header.Set("Authorization", passedOn)
-			if _, got := l.authorize(r); got != c.want {
+			if _, got := l.Authorize(r); got != c.want {
 				t.Errorf("%q from %s with %q: got the role %s, want %s", c.names, c.from, passedOn, got, c.want)
 			}
 		}

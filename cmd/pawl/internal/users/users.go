@@ -1,4 +1,5 @@
-package main
+// Package users checks the logins of pawl serve.
+package users
 
 import (
 	"context"
@@ -19,8 +20,8 @@ import (
 	"github.com/pawlock/pawl/serve"
 )
 
-// A login finds out which user sends a request to pawl serve, and what the user may do.
-type login struct {
+// A Login finds out which user sends a request to pawl serve, and what the user may do.
+type Login struct {
 	hashes    map[string][]byte // by user: the bcrypt hash of a password
 	tokens    map[string][]byte // by user: the digest of a token
 	header    string            // in which a proxy on this machine names the user
@@ -33,18 +34,25 @@ type login struct {
 	known map[string][]byte // guarded by mu; by user: the digest of the password that was right
 }
 
-func newLogin() *login {
-	l := &login{key: make([]byte, sha256.Size), busy: make(chan struct{}, 1), known: map[string][]byte{}}
+// Load returns the users of file, and those that a proxy names in header. Either may be
+// empty. If operators is nil, all users are operators.
+func Load(file, header string, operators []string) (*Login, error) {
+	l := &Login{header: header, operators: operators, key: make([]byte, sha256.Size), busy: make(chan struct{}, 1), known: map[string][]byte{}}
 	_, _ = rand.Read(l.key) // it never fails
-	return l
+	if file != "" {
+		if err := l.read(file); err != nil {
+			return nil, fmt.Errorf("cannot use --users %q: %w", file, err)
+		}
+	}
+	return l, nil
 }
 
 // required reports whether users have to say who they are.
-func (l *login) required() bool { return l.hashes != nil || l.header != "" }
+func (l *Login) required() bool { return l.hashes != nil || l.header != "" }
 
 // read reads the users of a file. Each line has a name, a colon, and either the hash of a
 // password, as htpasswd -B writes it, or a token. The errors never have a secret in them.
-func (l *login) read(file string) error {
+func (l *Login) read(file string) error {
 	text, err := input.Read(file, 1<<20)
 	if err != nil {
 		return err
@@ -87,19 +95,21 @@ func (l *login) read(file string) error {
 	return nil
 }
 
-// authorize returns who has sent r, and what that user may do.
-func (l *login) authorize(r *http.Request) (string, serve.Role) {
+// Authorize returns who has sent r, and what that user may do.
+func (l *Login) Authorize(r *http.Request) (string, serve.Role) {
 	user, ok := l.user(r)
 	switch {
+	case !ok && l.hashes[user] == nil && l.tokens[user] == nil:
+		return "", serve.None // an unknown name may be a secret, and must not reach the log
 	case !ok:
-		return "", serve.None
+		return user, serve.None
 	case l.operators != nil && !slices.Contains(l.operators, user):
 		return user, serve.Viewer
 	}
 	return user, serve.Operator
 }
 
-func (l *login) user(r *http.Request) (string, bool) {
+func (l *Login) user(r *http.Request) (string, bool) {
 	if !l.required() {
 		return "", true
 	}
@@ -124,7 +134,7 @@ func (l *login) user(r *http.Request) (string, bool) {
 
 // named returns the user that a proxy on this machine names, empty if it names none. Another
 // machine could write any name into the header.
-func (l *login) named(r *http.Request) string {
+func (l *Login) named(r *http.Request) string {
 	from, err := netip.ParseAddrPort(r.RemoteAddr)
 	names := r.Header.Values(l.header)
 	if l.header == "" || err != nil || !from.Addr().Unmap().IsLoopback() || len(names) != 1 {
@@ -138,7 +148,7 @@ func (l *login) named(r *http.Request) string {
 // A check with bcrypt takes a processor for a twentieth of a second. So the server remembers
 // a password that was right, and checks the others one at a time. A client that tries many
 // passwords does not slow down the users who are known.
-func (l *login) check(ctx context.Context, user, password string) bool {
+func (l *Login) check(ctx context.Context, user, password string) bool {
 	digest := l.digest(password)
 	l.mu.Lock()
 	known := l.known[user]
@@ -167,7 +177,7 @@ func (l *login) check(ctx context.Context, user, password string) bool {
 	return true
 }
 
-func (l *login) digest(secret string) []byte {
+func (l *Login) digest(secret string) []byte {
 	h := hmac.New(sha256.New, l.key)
 	h.Write([]byte(secret))
 	return h.Sum(nil)

@@ -1,4 +1,4 @@
-package main
+package users
 
 import (
 	"net/http"
@@ -10,20 +10,21 @@ import (
 
 func TestUsersFileSpellings(t *testing.T) {
 	const token = "0123456789#abcdef0123456789"
-	read := func(text string, operators ...string) (*login, error) {
+	read := func(text string, operators ...string) (*Login, error) {
 		file := filepath.Join(t.TempDir(), "users")
 		if err := os.WriteFile(file, []byte(strings.ReplaceAll(text, "TOKEN", token)), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		l := newLogin()
-		l.operators = operators
-		return l, l.read(file)
+		return Load(file, "", operators)
 	}
 	for _, text := range []string{"billing: TOKEN", "billing:TOKEN # team", "billing :\tTOKEN\t# team", "\ufeffbilling:TOKEN\r\n"} {
 		l, err := read(text, "billing")
+		if err != nil {
+			t.Fatal(err)
+		}
 		user, _ := l.user(&http.Request{Header: http.Header{"Authorization": {"bearer  " + token}}})
-		if err != nil || user != "billing" {
-			t.Errorf("%q: got %q, %v, want billing", text, user, err)
+		if user != "billing" {
+			t.Errorf("%q: got %q, want billing", text, user)
 		}
 	}
 	if _, err := read("billing:TOKEN", "biling"); err == nil {
