@@ -21,6 +21,7 @@ import (
 // time and in claims, and it rests ten times as long as it has worked.
 type scan struct {
 	handler *Handler
+	prefix  string // empty for all locks
 
 	mu      sync.Mutex
 	running bool          // guarded by mu
@@ -66,12 +67,14 @@ func (s *scan) look() (*snapshot, <-chan struct{}) {
 func (s *scan) run() {
 	for {
 		began := time.Now()
-		found := s.handler.snapshot()
+		found := s.handler.snapshot(s.prefix)
 		found.encode()
 		rest := max(scanRest, 10*time.Since(began))
 		s.mu.Lock()
-		for _, c := range found.lost(s.last) {
-			s.handler.seen.add(event{Key: c.Key, Holder: c.Holder, Reason: driver.Expired})
+		if s.prefix == "" { // searches overlap, and would count a loss twice
+			for _, c := range found.lost(s.last) {
+				s.handler.seen.add(event{Key: c.Key, Holder: c.Holder, Reason: driver.Expired})
+			}
 		}
 		s.last = found
 		close(s.next)
@@ -93,11 +96,11 @@ func (s *scan) run() {
 
 // snapshot lists the claims that hold. It takes little more than scanTimeout, whatever the
 // store does, because the client doesn't wait for it any longer.
-func (h *Handler) snapshot() *snapshot {
+func (h *Handler) snapshot(prefix string) *snapshot {
 	ctx, cancel := context.WithTimeout(h.closed, scanTimeout)
 	defer cancel()
 	s := &snapshot{claims: []claim{}, at: time.Now()}
-	for holder, err := range h.client.List(ctx, "") {
+	for holder, err := range h.client.List(ctx, prefix) {
 		switch {
 		case err != nil && holder.Key != "":
 			continue // one key that can't be read
@@ -224,24 +227,27 @@ func (s *snapshot) changed(old *snapshot) bool {
 }
 
 func (h *Handler) list(w http.ResponseWriter, r *http.Request, _ user) {
-	s, next := h.scan.look()
-	if s == nil {
+	prefix := r.URL.Query().Get("prefix")
+	s, next := h.search(prefix)
+	for waits := 0; s == nil && waits < 2; waits++ { // for all locks, then for the prefix
 		timer := time.NewTimer(scanTimeout + lookTimeout)
 		defer timer.Stop()
 		select {
 		case <-next:
-			s, _ = h.scan.look()
+			s, next = h.search(prefix)
+			continue
 		case <-timer.C:
 		case <-h.closed.Done():
 		case <-r.Context().Done():
 			return
 		}
+		break
 	}
 	if s == nil {
 		send(w, h.storeFailed("list", "", context.DeadlineExceeded, unchanged))
 		return
 	}
-	send(w, s.with(r.URL.Query().Get("prefix")).answer())
+	send(w, s.with(prefix).answer())
 }
 
 // heartbeat is how often a stream sends a comment if nothing else happens. Proxies close
@@ -305,7 +311,7 @@ func (h *Handler) events(w http.ResponseWriter, r *http.Request, _ user) {
 	}
 	var last, seen *snapshot
 	for {
-		s, next := h.scan.look()
+		s, next := h.search(prefix)
 		if s != nil && s != last {
 			last = s
 			s = s.with(prefix)

@@ -1,6 +1,7 @@
 package serve_test
 
 import (
+	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -45,6 +46,19 @@ func TestALeaseThatNobodyRenewsIsALoss(t *testing.T) {
 		}
 		if e := lost[0].(map[string]any); e["key"] != "dead" || e["reason"] != driver.Expired {
 			t.Errorf("got the loss %v, want the key dead, expired", e)
+		}
+	})
+}
+
+func TestASearchFindsALockAmongVeryMany(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHandler(t, memory.New(nil), nil)
+		for i := range 5100 {
+			want(t, 200, h, "POST", "/v1/acquire", object{"key": "a/" + strconv.Itoa(i), "id": "5f0c1d7e9a3b4c6d8e2f1a0b7c9d3e4f"})
+		}
+		want(t, 200, h, "POST", "/v1/acquire", object{"key": "deploy/prod"})
+		if o := want(t, 200, h, "GET", "/v1/locks?prefix=deploy/", nil); len(o["locks"].([]any)) != 1 || o["more"] != false {
+			t.Errorf("got %v, want deploy/prod alone", o)
 		}
 	})
 }

@@ -98,18 +98,19 @@ func (r Role) String() string {
 
 // A Handler answers requests for the locks of one store.
 type Handler struct {
-	backend driver.Backend  // for requests of holders
-	workers workers.Workers // make the requests to the backend
-	traits  driver.Traits
-	client  *pawl.Client // for all others
-	opts    Options
-	routes  map[string]route
-	origins *http.CrossOriginProtection
-	scan    scan
-	seen    seen
-	ready   readiness
-	streams atomic.Int64
-	waiters atomic.Int64
+	backend  driver.Backend  // for requests of holders
+	workers  workers.Workers // make the requests to the backend
+	traits   driver.Traits
+	client   *pawl.Client // for all others
+	opts     Options
+	routes   map[string]route
+	origins  *http.CrossOriginProtection
+	scan     scan
+	seen     seen
+	ready    readiness
+	searches searches
+	streams  atomic.Int64
+	waiters  atomic.Int64
 
 	closed context.Context // ends when Close is called
 	close  context.CancelFunc
@@ -151,6 +152,7 @@ func New(b driver.Backend, o *Options) (*Handler, error) {
 	h.closed, h.close = context.WithCancel(context.Background())
 	h.seen.since = time.Now()
 	h.scan.init(h)
+	h.searches.scans = map[string]*scan{}
 	h.routes = map[string]route{
 		"/":                 {http.MethodGet, Viewer, h.page},
 		"/openapi.yaml":     {http.MethodGet, Viewer, h.openAPI},

@@ -18,7 +18,7 @@ export function List({ where, go, page, now, store }) {
 		<${Search} where=${where} go=${go} found=${locks && locks.length}/>
 		<section class="card">
 			${!locks ? html`<p class="empty">Asking the store…</p>`
-				: !locks.length ? html`<p class="empty">${host ? `${host} holds nothing` : "Nobody holds a lock"}${prefix && ` whose key begins with “${prefix}”`}.</p>`
+				: !locks.length ? html`<p class="empty">${page.more ? "The part that was read has no such lock" : host ? `${host} holds nothing` : "Nobody holds a lock"}${prefix && ` whose key begins with “${prefix}”`}.</p>`
 				: html`<${Table} locks=${locks.slice(0, most)} page=${page} now=${now} where=${where} order=${order} setOrder=${setOrder}/>`}
 			${locks && locks.length > most && html`<p class="foot">
 				The first ${most} <button type="button" onClick=${() => setMost(most + rows)}>Show ${rows} more</button>
