@@ -81,6 +81,12 @@ func Holds(state []byte, key, id string) error {
 	return &driver.LostError{Reason: driver.Expired}
 }
 
+func (l *line) clone() *line {
+	c := *l
+	c.Entries, c.Notices = slices.Clone(l.Entries), slices.Clone(l.Notices)
+	return &c
+}
+
 func (l *line) encode() ([]byte, error) {
 	return linejson.Marshal(body{Key: l.key, Last: l.Last, Clock: l.clock, Ahead: l.ahead, Line: linejson.From(&l.Line)})
 }

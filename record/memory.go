@@ -1,31 +1,39 @@
 package record
 
 import (
+	"bytes"
 	"context"
-	"fmt"
 	"maps"
 	"sync"
 	"time"
-
-	"github.com/pawlock/pawl/driver"
 )
 
 // A memory has what this process has seen last of each key.
 type memory struct {
 	mu   sync.Mutex
 	keys map[string]*known // guarded by mu
+	busy int               // keys that were in use when the others were forgotten; guarded by mu
 }
 
-// A known key is used by one goroutine at a time, from enter to leave.
+// A known key has an owner while it has requests: the goroutine that runs backend.own.
 type known struct {
-	turn  chan struct{} // has a value while a goroutine uses the key
-	users int           // goroutines that use the key or wait for it; guarded by memory.mu
+	key   string
+	users int           // goroutines between enter and leave; guarded by memory.mu
+	poke  chan struct{} // tells an owner that pauses of a new request
 
-	line     *line     // nil if it must be loaded
-	version  string    // of the record
-	now      time.Time // the store's clock
-	sent, at time.Time // on our clock: before and after the store read its own
-	wall     time.Time // sent on the wall clock, which goes on while the machine sleeps
+	mu      sync.Mutex
+	owned   bool                     // guarded by mu
+	pending [lanes][]*request        // guarded by mu
+	waiters map[string]chan struct{} // by ID; guarded by mu
+
+	// The rest is the owner's.
+	line      *line     // as the record has it; changes are made to a clone
+	state     []byte    // of the record
+	confirmed time.Time // when the store last had that record; zero if it must be loaded
+	version   string    // of the record
+	now       time.Time // the store's clock
+	sent, at  time.Time // on our clock: before and after the store read its own
+	wall      time.Time // sent on the wall clock, which goes on while the machine sleeps
 }
 
 const (
@@ -35,46 +43,38 @@ const (
 	nap      = time.Millisecond // two readings of the clocks may be so far apart
 )
 
-// enter waits until no other goroutine uses key.
-func (m *memory) enter(ctx context.Context, key string) (*known, error) {
+// enter returns what is known of key, and keeps it until leave.
+func (m *memory) enter(key string) *known {
 	m.mu.Lock()
-	if len(m.keys) >= maxKnown {
-		maps.DeleteFunc(m.keys, func(_ string, k *known) bool { return k.users == 0 })
-	}
-	if m.keys == nil {
-		m.keys = make(map[string]*known)
-	}
+	defer m.mu.Unlock()
 	k := m.keys[key]
 	if k == nil {
-		k = &known{turn: make(chan struct{}, 1)}
+		if len(m.keys) >= m.busy+maxKnown {
+			maps.DeleteFunc(m.keys, func(_ string, k *known) bool { return k.users == 0 })
+			m.busy = len(m.keys)
+		}
+		if m.keys == nil {
+			m.keys = make(map[string]*known)
+		}
+		k = &known{key: key, poke: make(chan struct{}, 1)}
 		m.keys[key] = k
 	}
 	k.users++
-	m.mu.Unlock()
-	select {
-	case k.turn <- struct{}{}:
-		return k, nil
-	case <-ctx.Done():
-		m.mu.Lock()
-		k.users--
-		m.mu.Unlock()
-		return nil, fmt.Errorf("%w: %w", driver.ErrRefused, context.Cause(ctx))
-	}
+	return k
 }
 
 func (m *memory) leave(k *known) {
-	<-k.turn
 	m.mu.Lock()
+	defer m.mu.Unlock()
 	k.users--
-	m.mu.Unlock()
 }
 
-func (k *known) forget() { k.line = nil }
+func (k *known) forget() { k.confirmed = time.Time{} }
 
 // fresh reports whether the line may still be as the store has it, and k.clock is right. It is
 // not if the machine has slept. Then our clock stood still, and what we write would end early.
 func (k *known) fresh() bool {
-	if k.line == nil {
+	if k.confirmed.IsZero() {
 		return false
 	}
 	now := time.Now()
@@ -83,18 +83,27 @@ func (k *known) fresh() bool {
 	return awake < maxAge && slept.Abs() <= nap+awake/drift
 }
 
-func (k *known) load(ctx context.Context, s Store, key string) error {
-	k.line, k.sent = nil, time.Now()
+func (k *known) load(ctx context.Context, s Store) error {
+	k.forget()
+	k.sent = time.Now()
 	k.wall = k.sent.Round(0)
-	r, err := s.Load(ctx, key)
+	r, err := s.Load(ctx, k.key)
 	if err != nil {
 		return err
 	}
-	l, err := parse(key, r)
-	if err != nil {
-		return err
+	k.at = time.Now()
+	if k.line == nil || r.Version != k.version || !bytes.Equal(r.State, k.state) {
+		l, err := parse(k.key, r)
+		if err != nil {
+			return err
+		}
+		k.line, k.version, k.state = l, r.Version, r.State
 	}
-	k.line, k.version, k.now, k.at = l, r.Version, r.Now, time.Now()
+	// The store may read its clock first, and then a record that was written after that. Only
+	// what the length of the request can't explain shows a clock that was set back.
+	behind := k.line.clock - k.line.ahead - time.Duration(r.Now.UnixNano())
+	took := max(k.at.Sub(k.sent), k.at.Round(0).Sub(k.wall))
+	k.now, k.confirmed = r.Now.Add(max(0, min(behind, took))), k.sent
 	return nil
 }
 

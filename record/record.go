@@ -9,6 +9,10 @@
 // A client remembers the record that it has seen last. It needs two requests to lock and
 // unlock a free key: one swap each. If the record has changed meanwhile, the swap fails,
 // and the client loads the record.
+//
+// The goroutines of a client share their requests to a key: what comes while one swap is
+// under way goes into the next. Renewals and releases have swaps of their own, so a grant
+// that the store holds back does not hold them back.
 package record
 
 import (
@@ -16,8 +20,6 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"math/rand/v2"
-	"slices"
 	"strings"
 	"time"
 
@@ -81,7 +83,7 @@ type backend struct {
 }
 
 // New returns a backend on s. It promises what t says. The rule gives Fencing, Fair,
-// Counting and Blocks, and s decides about Durable. Without Blocks each
+// Counting, Blocks and Downgrade, and s decides about Durable. Without Blocks each
 // lease asks s for the lock, and no goroutine gets it from another.
 func New(s Store, t driver.Traits) driver.Backend { return &backend{store: s, traits: t} }
 
@@ -92,14 +94,19 @@ func (b *backend) Traits() driver.Traits { return b.traits }
 func (b *backend) Close() error { return nil }
 
 // Acquire implements driver.Backend.
-func (b *backend) Acquire(ctx context.Context, c driver.Claim) (g driver.Grant, err error) {
+func (b *backend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 	if err := linejson.Validate(c, b.traits); err != nil {
 		return driver.Grant{}, err
 	}
 	if !b.traits.Blocks {
 		c.Block = 1
 	}
-	err = b.change(ctx, c.Key, true, func(l *line, now driver.Instant) (err error) {
+	r := &request{lane: asking, id: c.ID}
+	if c.Downgrade {
+		r.lane = holding
+	}
+	var g driver.Grant
+	err := b.submit(ctx, c.Key, r, func(l *line, now driver.Instant) (err error) {
 		g, err = l.Acquire(c, now)
 		return err
 	})
@@ -110,11 +117,12 @@ func (b *backend) Acquire(ctx context.Context, c driver.Claim) (g driver.Grant, 
 }
 
 // Renew implements driver.Backend.
-func (b *backend) Renew(ctx context.Context, c driver.Claim) (g driver.Grant, err error) {
+func (b *backend) Renew(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 	if err := driver.ValidateTTL("TTL", c.TTL, b.traits); err != nil {
 		return driver.Grant{}, err
 	}
-	err = b.change(ctx, c.Key, false, func(l *line, now driver.Instant) (err error) {
+	var g driver.Grant
+	err := b.submit(ctx, c.Key, &request{lane: holding}, func(l *line, now driver.Instant) (err error) {
 		g, err = l.Renew(c, now)
 		return err
 	})
@@ -126,12 +134,12 @@ func (b *backend) Renew(ctx context.Context, c driver.Claim) (g driver.Grant, er
 
 // Release implements driver.Backend.
 func (b *backend) Release(ctx context.Context, c driver.Claim) error {
-	return b.change(ctx, c.Key, false, func(l *line, now driver.Instant) error { return l.Release(c, now) })
+	return b.submit(ctx, c.Key, &request{lane: holding}, func(l *line, now driver.Instant) error { return l.Release(c, now) })
 }
 
 // Revoke implements driver.Backend.
 func (b *backend) Revoke(ctx context.Context, key, id string, n driver.Notice) error {
-	return b.change(ctx, key, false, func(l *line, now driver.Instant) error { return l.Revoke(id, n, now) })
+	return b.submit(ctx, key, &request{lane: holding}, func(l *line, now driver.Instant) error { return l.Revoke(id, n, now) })
 }
 
 // Inspect implements driver.Backend.
@@ -177,108 +185,10 @@ func (b *backend) List(ctx context.Context, prefix string) iter.Seq2[driver.Hold
 	}
 }
 
-// change applies op to the line of key, and returns the error of op. It writes the result,
-// and begins again if another client was faster. After the deadline of ctx the store
-// grants nothing.
-//
-// The answer of op counts only if the store has confirmed the record: either the swap
-// succeeded, or the record was just loaded.
-func (b *backend) change(ctx context.Context, key string, acquire bool, op func(*line, driver.Instant) error) error {
-	if err := driver.ValidateKey(key); err != nil {
-		return err
-	}
-	// The goroutines of one process take turns. Otherwise each change would make all others
-	// begin again.
-	k, err := b.memory.enter(ctx, key)
-	if err != nil {
-		return err
-	}
-	defer b.memory.leave(k)
-	var failed string // the version that the last swap has not replaced
-	for try, blocked := 0, 0; ; try++ {
-		if err := driver.Late(ctx); err != nil {
-			return err
-		}
-		var (
-			clock time.Time
-			slack time.Duration
-		)
-		loaded := !k.fresh()
-		if !loaded {
-			clock, slack = k.clock()
-		} else if err := k.load(ctx, b.store, key); err != nil {
-			return refused(err)
-		} else {
-			clock = k.now
-		}
-		l := k.line
-		now := l.at(clock)
-		if end, ok := l.NextExpiry(); ok && !loaded && end <= now.Clock+slack {
-			k.forget() // a claim may have ended, and only the store knows
-			continue
-		}
-		before := l.Line
-		before.Entries, before.Notices = slices.Clone(l.Entries), slices.Clone(l.Notices)
-		// A claim must last for its TTL even if the store's clock is ahead.
-		answer := op(l, driver.Instant{Clock: now.Clock + slack, Wall: now.Wall.Add(slack)})
-		if !l.setBack && l.equal(&before) {
-			if loaded {
-				return l.why(answer)
-			}
-			k.forget()
-			continue
-		}
-		w := Write{Until: clock.Add(l.unused(now)), Grants: l.LastID != before.LastID, Wakes: l.next(now)}
-		if w.State, err = l.encode(); err != nil {
-			k.forget()
-			return refused(err)
-		}
-		if deadline, ok := ctx.Deadline(); ok && acquire {
-			w.Before = clock.Add(time.Until(deadline))
-		}
-		version := k.version
-		k.version, err = b.store.Swap(ctx, key, version, w)
-		if err == nil && k.version != "" {
-			answer = l.why(answer)
-			l.missing, l.setBack = false, false
-			return answer
-		}
-		k.forget()
-		if err != nil {
-			return err
-		}
-		if w.Grants && loaded && version == failed {
-			// Nobody changes the record, and yet the store grants nothing: the last holder has
-			// a transaction under way, see sqlstore.Held.
-			if blocked++; blocked == 3 {
-				pause(ctx, transaction)
-				return &driver.HeldError{Left: -1, Last: before.Last, Now: clock}
-			}
-		}
-		failed = version
-		if try > 0 {
-			pause(ctx, rand.N(time.Millisecond<<min(try, 5)))
-		}
-	}
-}
-
-// transaction is how often a waiter asks while a transaction keeps it out.
-const transaction = 50 * time.Millisecond
-
 // refused marks err as one that came before anything was changed.
 func refused(err error) error {
 	if errors.Is(err, driver.ErrRefused) {
 		return err
 	}
 	return fmt.Errorf("%w: %w", driver.ErrRefused, err)
-}
-
-// pause returns after d, or when ctx ends.
-func pause(ctx context.Context, d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	}
 }

@@ -151,7 +151,7 @@ func (w *wire) Swap(ctx context.Context, key, old string, write record.Write) (s
 }
 
 var traits = driver.Traits{
-	Name: "test", Fencing: true, Durable: true, Fair: true, Counting: true, Blocks: true,
+	Name: "test", Fencing: true, Durable: true, Fair: true, Counting: true, Blocks: true, Downgrade: true,
 	MinTTL: time.Millisecond, MaxTTL: 365 * 24 * time.Hour,
 }
 

@@ -3,7 +3,6 @@ package record
 import (
 	"context"
 	"math/rand/v2"
-	"slices"
 	"time"
 
 	"github.com/pawlock/pawl/driver"
@@ -22,6 +21,11 @@ const (
 // Wait implements driver.Backend. It starts to watch before it loads the record, so it
 // misses no change.
 func (b *backend) Wait(ctx context.Context, c driver.Claim, _ *driver.HeldError) error {
+	k := b.memory.enter(c.Key)
+	defer b.memory.leave(k)
+	turn, leave := k.await(c.ID)
+	defer leave()
+	var recent time.Duration
 	watcher, watches := b.store.(Watcher)
 	var woken <-chan struct{}
 	look, last := firstLook, uint64(0)
@@ -30,32 +34,30 @@ func (b *backend) Wait(ctx context.Context, c driver.Claim, _ *driver.HeldError)
 			var stop func()
 			if woken, stop = watcher.Watch(c.Key, c.ID); woken != nil {
 				defer stop()
+				recent = 0
 			}
 		}
-		l, now, err := b.look(ctx, c.Key)
-		if err != nil {
+		s, err := b.look(ctx, c, recent)
+		if err != nil || s.ready {
 			return err
 		}
-		// An Acquire writes down that the clock was set back. Until then it stands still.
-		if l.setBack || l.Ready(c, now) {
-			return nil
+		if s.last != last {
+			look, last = firstLook, s.last
 		}
-		if l.Last != last {
-			look, last = firstLook, l.Last
-		}
-		place, queued := l.place(c.ID)
-		d := min(look*time.Duration(place), rarely)
-		if queued && woken != nil {
+		d := min(look*time.Duration(s.place), rarely)
+		if s.queued && woken != nil {
 			d = wokenLook
 		}
-		d = d/2 + rand.N(d)
-		if end, ok := l.NextExpiry(); ok {
-			d = min(d, end-now.Clock)
-		}
+		d = min(d/2+rand.N(d), s.expiry)
+		recent = d / 2 // what others have seen meanwhile spares a load
 		look = min(2*look, lastLook)
 		timer := time.NewTimer(d)
 		select {
+		case <-turn:
+			timer.Stop()
+			return nil
 		case _, open := <-woken:
+			recent = 0
 			timer.Stop()
 			if !open {
 				woken = nil
@@ -68,18 +70,70 @@ func (b *backend) Wait(ctx context.Context, c driver.Claim, _ *driver.HeldError)
 	}
 }
 
-// look loads the line of key. The next Acquire begins with what it finds.
-func (b *backend) look(ctx context.Context, key string) (*line, driver.Instant, error) {
-	k, err := b.memory.enter(ctx, key)
+// A sight is what a waiter needs to know of the line.
+type sight struct {
+	ready, queued bool
+	place         int
+	last          uint64        // token
+	expiry        time.Duration // until the first claim ends
+}
+
+// look tells how c stands, by a record that is younger than recent or else loaded.
+func (b *backend) look(ctx context.Context, c driver.Claim, recent time.Duration) (sight, error) {
+	var s sight
+	err := b.submit(ctx, c.Key, &request{lane: looking, recent: recent}, func(l *line, now driver.Instant) error {
+		// An Acquire writes down that the clock was set back. Until then it stands still.
+		s.ready, s.last = l.setBack || l.Ready(c, now), l.Last
+		s.place, s.queued = l.place(c.ID)
+		end, _ := l.NextExpiry() // without a claim c is ready
+		s.expiry = end - now.Clock
+		return nil
+	})
 	if err != nil {
-		return nil, driver.Instant{}, err
+		return sight{}, err
 	}
-	defer b.memory.leave(k)
-	if err := k.load(ctx, b.store, key); err != nil {
-		return nil, driver.Instant{}, err
+	return s, nil
+}
+
+// await returns a channel that gets a value when the owner of k sees that id can have the lock.
+func (k *known) await(id string) (turn <-chan struct{}, leave func()) {
+	c := make(chan struct{}, 1)
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.waiters == nil {
+		k.waiters = make(map[string]chan struct{})
 	}
-	now := k.line.at(k.now)
-	l := *k.line
-	l.Entries, l.Notices = slices.Clone(l.Entries), nil
-	return &l, now, nil
+	k.waiters[id] = c
+	return c, func() {
+		k.mu.Lock()
+		defer k.mu.Unlock()
+		if k.waiters[id] == c {
+			delete(k.waiters, id)
+		}
+	}
+}
+
+// wake tells the waiters at the head of the queue for which there is room, up to the first
+// that does not wait in this process. One swap can grant them all. It is a hint: the rule decides.
+func (k *known) wake(l *line) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	var units int64
+	for i := range l.Entries {
+		if e := &l.Entries[i]; e.Held {
+			units += int64(e.Claim.Units())
+		}
+	}
+	for i := range l.Entries {
+		if l.Entries[i].Held {
+			continue
+		}
+		c := &l.Entries[i].Claim
+		turn := k.waiters[c.ID]
+		if turn == nil || units+int64(c.Weight) > int64(c.Capacity) {
+			return
+		}
+		signal(turn)
+		units += int64(c.Units())
+	}
 }

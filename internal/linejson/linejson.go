@@ -48,7 +48,7 @@ type Notice struct {
 
 // From returns l in the form that Marshal writes.
 func From(l *driver.Line) Line {
-	t := Line{LastID: l.LastID}
+	t := Line{LastID: l.LastID, Entries: make([]Entry, 0, len(l.Entries))}
 	for i := range l.Entries {
 		e := &l.Entries[i]
 		t.Entries = append(t.Entries, Entry{

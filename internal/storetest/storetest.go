@@ -1,0 +1,104 @@
+// Package storetest has short cases that every store must pass, under each setting of its server.
+package storetest
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/driver"
+)
+
+// Run runs the cases on a store that nobody has used yet. Each call of connect returns another
+// client of it.
+func Run(t *testing.T, connect func() driver.Backend) {
+	t.Run("FirstStartTogether", func(t *testing.T) { firstStart(t, connect) })
+	t.Run("BusyIsNoOutage", func(t *testing.T) { busy(t, connect) })
+	t.Run("Crowd", func(t *testing.T) { Crowd(t, 100, connect(), connect()) })
+}
+
+func client(t testing.TB, b driver.Backend) *pawl.Client {
+	t.Helper()
+	c, err := pawl.New(b, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = c.Close() })
+	return c
+}
+
+func firstStart(t *testing.T, connect func() driver.Backend) {
+	var (
+		all     sync.WaitGroup
+		holders atomic.Int32
+	)
+	start := make(chan struct{})
+	for range 4 {
+		c := client(t, connect())
+		all.Go(func() {
+			<-start
+			if _, err := c.Mutex("first").TryAcquire(t.Context()); err == nil {
+				holders.Add(1)
+			} else if !errors.Is(err, pawl.ErrHeld) {
+				t.Errorf("got %v, want the lock or ErrHeld", err)
+			}
+		})
+	}
+	close(start)
+	all.Wait()
+	if n := holders.Load(); n != 1 {
+		t.Errorf("got %d holders, want 1", n)
+	}
+}
+
+func busy(t *testing.T, connect func() driver.Backend) {
+	a, b := client(t, connect()), client(t, connect())
+	if _, err := a.Mutex("busy").TryAcquire(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := b.Mutex("busy").TryAcquire(t.Context()); !errors.Is(err, pawl.ErrHeld) {
+		t.Errorf("one attempt: got %v, want ErrHeld", err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+	defer cancel()
+	if _, err := b.Mutex("busy").Acquire(ctx); !errors.Is(err, pawl.ErrHeld) {
+		t.Errorf("a wait: got %v, want ErrHeld", err)
+	}
+}
+
+// Crowd spreads n goroutines over the backends. Each works for 10 ms in a semaphore of 10.
+func Crowd(t testing.TB, n int, backends ...driver.Backend) {
+	const capacity = 10
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	var clients []*pawl.Client
+	for _, b := range backends {
+		clients = append(clients, client(t, b))
+	}
+	var (
+		all    sync.WaitGroup
+		inside atomic.Int32
+	)
+	for i := range n {
+		all.Go(func() {
+			lease, err := clients[i%len(clients)].Semaphore("crowd", capacity).Acquire(ctx)
+			if err != nil {
+				t.Error(err)
+				return
+			}
+			if got := inside.Add(1); got > capacity {
+				t.Errorf("got %d holders, want at most %d", got, capacity)
+			}
+			time.Sleep(10 * time.Millisecond)
+			inside.Add(-1)
+			if err := lease.Release(ctx); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	all.Wait()
+}

@@ -1,0 +1,164 @@
+package record
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/pawlock/pawl/driver"
+)
+
+// attempt applies requests of one lane to the line of k, with at most one load and one swap.
+// It answers them, or returns them if they have to begin again.
+//
+// The answer to a change counts only if the store has confirmed the record: either the swap
+// succeeded, or the record was loaded after the request came.
+func (b *backend) attempt(k *known, batch []*request) (again []*request) {
+	ctx, free := shared(batch)
+	defer free()
+	looks := batch[0].lane == looking
+	clock, slack := k.clock()
+	loaded := !k.serves(batch, clock, slack)
+	if loaded {
+		if err := k.load(ctx, b.store); err != nil {
+			fail(batch, refused(err))
+			return nil
+		}
+		clock, slack = k.now, 0
+	}
+	if batch = k.commit(batch); len(batch) == 0 {
+		return nil
+	}
+	l := k.line.clone()
+	now := l.at(clock)
+	if looks {
+		l.apply(batch, now)
+		k.answer(batch, l)
+		return nil
+	}
+	before := l.clone()
+	// A claim must last for its TTL even if the store's clock is ahead.
+	deadline := l.apply(batch, driver.Instant{Clock: now.Clock + slack, Wall: now.Wall.Add(slack)})
+	if !l.setBack && l.equal(&before.Line) {
+		if !loaded {
+			k.forget()
+			return batch
+		}
+		k.answer(batch, l)
+		return nil
+	}
+	state, err := l.encode()
+	if err != nil {
+		fail(batch, refused(err))
+		return nil
+	}
+	w := Write{State: state, Until: clock.Add(l.unused(now)), Wakes: l.next(now)}
+	w.Grants = slices.ContainsFunc(batch, func(r *request) bool { return r.granted })
+	if !deadline.IsZero() {
+		w.Before = clock.Add(time.Until(deadline))
+	}
+	k.forget()
+	sent := time.Now()
+	version, err := b.store.Swap(ctx, k.key, k.version, w)
+	switch {
+	case err != nil:
+		fail(batch, err)
+		return nil
+	case version != "":
+		l.missing, l.setBack = false, false
+		k.line, k.version, k.state, k.confirmed = l, version, state, sent
+		k.answer(batch, l)
+		return nil
+	case w.Grants:
+		return k.dropStalled(batch, clock)
+	}
+	return batch
+}
+
+// serves reports whether batch can begin without a load. The store's clock is at most slack past clock.
+func (k *known) serves(batch []*request, clock time.Time, slack time.Duration) bool {
+	if !k.fresh() {
+		return false
+	}
+	if end, ok := k.line.NextExpiry(); ok && end <= max(k.line.clock, time.Duration(clock.UnixNano())+k.line.ahead)+slack {
+		return false // a claim may have ended, and only the store knows
+	}
+	age := time.Since(k.confirmed)
+	return !slices.ContainsFunc(batch, func(r *request) bool { return r.lane == looking && age >= r.recent })
+}
+
+// apply runs the requests on l, and returns the first deadline of an Acquire, if there is one.
+// Those in the queue go first and in its order, because none gets the lock before the one ahead.
+func (l *line) apply(batch []*request, now driver.Instant) (first time.Time) {
+	if len(batch) > 1 && batch[0].lane == asking {
+		places := make(map[string]int, len(batch))
+		for _, r := range batch {
+			places[r.id], _ = l.place(r.id)
+		}
+		slices.SortStableFunc(batch, func(a, b *request) int { return cmp.Compare(places[a.id], places[b.id]) })
+	}
+	for _, r := range batch {
+		last := l.LastID
+		r.answer = l.why(r.op(l, now))
+		r.granted = l.LastID != last
+		if d, ok := r.ctx.Deadline(); ok && r.id != "" && (first.IsZero() || d.Before(first)) {
+			first = d
+		}
+	}
+	return first
+}
+
+func (k *known) answer(batch []*request, l *line) {
+	k.wake(l)
+	for _, r := range batch {
+		r.done <- r.answer
+	}
+}
+
+func fail(batch []*request, err error) {
+	for _, r := range batch {
+		if r.ctx.Err() != nil && errors.Is(err, context.Canceled) && !errors.Is(err, r.ctx.Err()) {
+			r.done <- fmt.Errorf("%w: %w", context.Cause(r.ctx), err) // why the shared context has ended
+			continue
+		}
+		r.done <- err
+	}
+}
+
+// A stall is a time in which the store has refused to grant, and nobody else got the lock.
+type stall struct {
+	since   time.Time
+	last    uint64 // the last token
+	version string // that the last swap has not replaced
+	repeats int    // swaps that failed although the record had not changed
+}
+
+// slowCommit is how long a stall may be the write of another client that is not committed yet.
+const slowCommit = 500 * time.Millisecond
+
+// dropStalled tells those requests that the key is held whose grants have stalled for
+// slowCommit, or for half of their time. Then the last holder has a transaction under way,
+// see sqlstore.Held. It returns the others.
+func (k *known) dropStalled(batch []*request, clock time.Time) []*request {
+	return slices.DeleteFunc(batch, func(r *request) bool {
+		s := &r.stall
+		if s.since.IsZero() || s.last != k.line.Last {
+			*s = stall{since: time.Now(), last: k.line.Last}
+		} else if s.version == k.version {
+			s.repeats++
+		}
+		s.version = k.version
+		patience := slowCommit
+		if deadline, ok := r.ctx.Deadline(); ok {
+			patience = min(patience, deadline.Sub(s.since)/2)
+		}
+		if s.repeats < 2 || time.Since(s.since) < patience || !r.granted && !errors.Is(r.answer, driver.ErrHeld) {
+			return false
+		}
+		r.done <- &driver.HeldError{Left: -1, Last: s.last, Now: clock}
+		return true
+	})
+}

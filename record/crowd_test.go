@@ -1,0 +1,125 @@
+package record_test
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/storetest"
+	"github.com/pawlock/pawl/record"
+)
+
+// A slow store reads its clock when a load begins, and the record when it ends.
+type slow struct {
+	*counter
+	takes time.Duration
+}
+
+func (s slow) Load(ctx context.Context, key string) (record.Record, error) {
+	now := time.Now()
+	time.Sleep(s.takes)
+	r, err := s.counter.Load(ctx, key)
+	r.Now = now
+	return r, err
+}
+
+func (s slow) Swap(ctx context.Context, key, old string, w record.Write) (string, error) {
+	time.Sleep(time.Millisecond)
+	return s.counter.Swap(ctx, key, old, w)
+}
+
+func TestACrowdSharesItsRequests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := slow{&counter{server: newServer()}, time.Millisecond}
+		const n = 300
+		storetest.Crowd(t, n, record.New(s, traits))
+		// One by one, each needs three swaps and a load.
+		if s.loads+s.swaps > 2*n {
+			t.Errorf("got %d loads and %d swaps for %d waiters", s.loads, s.swaps, n)
+		}
+	})
+}
+
+func TestASlowReadIsNoClockThatWasSetBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newServer()
+		a, b := record.New(s, traits), record.New(slow{&counter{server: s}, 2200 * time.Millisecond}, traits)
+		time.AfterFunc(2100*time.Millisecond, func() { acquire(t, a, mutex("k", 2*time.Second)) })
+		for _, other := range []driver.Backend{b, record.New(s, traits)} {
+			if _, err := other.Acquire(t.Context(), mutex("k", time.Minute)); !errors.Is(err, driver.ErrHeld) {
+				t.Errorf("got %v, want ErrHeld", err)
+			}
+		}
+	})
+}
+
+func TestGrantsThatAreHeldBackDelayNoRenewal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := slow{&counter{server: newServer()}, time.Millisecond}
+		b := record.New(s, traits)
+		reader := func() driver.Claim {
+			c := mutex("k", time.Minute)
+			c.Capacity = driver.Unlimited
+			return c
+		}
+		held := acquire(t, b, reader())
+		s.busy = true
+		var all sync.WaitGroup
+		for range 50 {
+			all.Go(func() {
+				if _, err := b.Acquire(t.Context(), reader()); !errors.Is(err, driver.ErrHeld) {
+					t.Errorf("got %v, want ErrHeld", err)
+				}
+			})
+		}
+		time.Sleep(20 * time.Millisecond)
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
+		defer cancel()
+		if _, err := b.Renew(ctx, held); err != nil {
+			t.Error(err)
+		}
+		all.Wait()
+	})
+}
+
+// A committing store grants nothing until the write of another client is committed.
+type committing struct {
+	*server
+	until time.Time
+}
+
+func (c committing) Swap(ctx context.Context, key, old string, w record.Write) (string, error) {
+	if time.Now().Before(c.until) {
+		return "", nil
+	}
+	return c.server.Swap(ctx, key, old, w)
+}
+
+func TestASlowCommitIsNoHolder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		acquire(t, record.New(committing{newServer(), time.Now().Add(200 * time.Millisecond)}, traits), mutex("k", time.Minute))
+	})
+}
+
+func TestOneWhoGivesUpFailsNobodyElse(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := record.New(slow{&counter{server: newServer()}, time.Second}, traits)
+		var all sync.WaitGroup
+		all.Go(func() { _ = b.Release(t.Context(), mutex("k", time.Minute)) }) // the next two share a swap
+		synctest.Wait()
+		all.Go(func() {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second+time.Millisecond/2)
+			defer cancel()
+			if _, err := b.Acquire(ctx, mutex("k", time.Minute)); !errors.Is(err, context.DeadlineExceeded) {
+				t.Errorf("got %v, want the deadline", err)
+			}
+		})
+		synctest.Wait()
+		acquire(t, b, mutex("k", time.Minute))
+		all.Wait()
+	})
+}

@@ -1,0 +1,222 @@
+package record
+
+import (
+	"context"
+	"math/rand/v2"
+	"runtime"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/pawlock/pawl/driver"
+)
+
+// A lane has requests that can share a request to the store. The lanes of a key take turns.
+type lane int
+
+const (
+	holding lane = iota // changes that give nobody the lock
+	asking              // acquires
+	looking             // waiters, which change nothing
+	lanes
+)
+
+// maxBatch limits how long one lane keeps the others waiting.
+const maxBatch = 256
+
+// A request is a call that waits for the owner of its key.
+type request struct {
+	lane   lane
+	id     string        // of the claim, if this is an Acquire
+	recent time.Duration // a look needs no load if the record was confirmed less than that ago
+
+	ctx  context.Context
+	op   func(*line, driver.Instant) error
+	done chan error
+
+	alone   bool // the store works with ctx, so the answer comes when that ends; guarded by known.mu
+	applied bool // it may be in a swap; guarded by known.mu
+
+	// The rest is the owner's.
+	answer  error // of op; it counts when the store has confirmed the record
+	granted bool  // by op
+	stall   stall
+}
+
+// submit has op applied to the line of key, maybe several times, and returns its last error.
+// If ctx ends first, op may still run after submit has returned an error.
+func (b *backend) submit(ctx context.Context, key string, r *request, op func(*line, driver.Instant) error) error {
+	if err := driver.ValidateKey(key); err != nil {
+		return err
+	}
+	r.ctx, r.op, r.done = ctx, op, make(chan error, 1)
+	k := b.memory.enter(key)
+	defer b.memory.leave(k)
+	k.mu.Lock()
+	k.pending[r.lane] = append(k.pending[r.lane], r)
+	if k.owned {
+		signal(k.poke)
+	} else {
+		k.owned = true
+		go b.own(b.memory.enter(key))
+	}
+	k.mu.Unlock()
+	select {
+	case err := <-r.done:
+		return err
+	case <-ctx.Done():
+	}
+	k.mu.Lock()
+	alone, applied := r.alone, r.applied
+	k.pending[r.lane] = slices.DeleteFunc(k.pending[r.lane], func(p *request) bool { return p == r })
+	k.mu.Unlock()
+	signal(k.poke)
+	switch {
+	case alone || len(r.done) > 0:
+		return <-r.done
+	case applied:
+		return context.Cause(ctx) // the outcome is unknown
+	}
+	return refused(context.Cause(ctx))
+}
+
+// own serves the requests of k until there are none. A lane whose swaps fail pauses alone.
+func (b *backend) own(k *known) {
+	defer b.memory.leave(k)
+	var (
+		failures [lanes]int
+		resume   [lanes]time.Time
+	)
+	for {
+		for n := range lanes {
+			if time.Now().Before(resume[n]) {
+				continue
+			}
+			batch := k.take(n)
+			if len(batch) == 0 {
+				continue
+			}
+			again := b.attempt(k, batch)
+			if len(again) == 0 {
+				failures[n] = 0
+				runtime.Gosched() // waiters that were woken together shall ask together
+				continue
+			}
+			k.putBack(n, again)
+			if failures[n]++; failures[n] > 1 {
+				resume[n] = time.Now().Add(rand.N(time.Millisecond << min(failures[n]-1, 5)))
+			}
+		}
+		next, owned := k.due(resume)
+		if !owned {
+			return
+		}
+		if d := time.Until(next); d > 0 {
+			select {
+			case <-time.After(d):
+			case <-k.poke:
+			}
+		}
+	}
+}
+
+// due returns when the first lane with requests resumes. If there is none, k loses its owner.
+func (k *known) due(resume [lanes]time.Time) (next time.Time, owned bool) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for n := range lanes {
+		if len(k.pending[n]) > 0 && (!owned || resume[n].Before(next)) {
+			next, owned = resume[n], true
+		}
+	}
+	k.owned = owned
+	return next, owned
+}
+
+func (k *known) take(n lane) []*request {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	size := min(len(k.pending[n]), maxBatch)
+	batch := dropLate(slices.Clone(k.pending[n][:size]))
+	k.pending[n] = slices.Delete(k.pending[n], 0, size)
+	if len(batch) == 1 {
+		batch[0].alone = true
+	}
+	return batch
+}
+
+// commit returns the requests of batch whose callers still wait. They can't be refused any more.
+func (k *known) commit(batch []*request) []*request {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	batch = dropLate(batch)
+	for _, r := range batch {
+		r.applied = true
+	}
+	return batch
+}
+
+// putBack returns requests of which nothing was written to the head of their lane.
+func (k *known) putBack(n lane, batch []*request) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for _, r := range batch {
+		r.alone, r.applied = false, false
+	}
+	k.pending[n] = append(dropLate(batch), k.pending[n]...)
+}
+
+// dropLate refuses the requests whose callers have given up, and returns the others.
+func dropLate(batch []*request) []*request {
+	return slices.DeleteFunc(batch, func(r *request) bool {
+		err := driver.Late(r.ctx)
+		if err != nil {
+			r.done <- err
+		}
+		return err != nil
+	})
+}
+
+// shared returns a context that ends when those of all requests have ended.
+func shared(batch []*request) (context.Context, func()) {
+	if len(batch) == 1 {
+		return batch[0].ctx, func() {}
+	}
+	ctx, cancel := context.WithCancel(context.WithoutCancel(batch[0].ctx))
+	var (
+		left    atomic.Int64
+		last    time.Time
+		endless bool
+		stops   []func() bool
+	)
+	left.Store(int64(len(batch)))
+	for _, r := range batch {
+		deadline, ok := r.ctx.Deadline()
+		if endless = endless || !ok; deadline.After(last) {
+			last = deadline
+		}
+		stops = append(stops, context.AfterFunc(r.ctx, func() {
+			if left.Add(-1) == 0 {
+				cancel()
+			}
+		}))
+	}
+	free := func() {
+		for _, stop := range stops {
+			stop()
+		}
+		cancel()
+	}
+	if endless {
+		return ctx, free
+	}
+	bounded, stop := context.WithDeadline(ctx, last)
+	return bounded, func() { stop(); free() }
+}
+
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
