@@ -81,6 +81,10 @@ func floorsHold(r *repository, report func(string, int, string)) {
 			case from == "driver":
 				report(f.path, line, "driver imports "+p+": it is the ground and stands on the standard library alone")
 			case f.dir == "internal/recipetest" && to == ".": // it tests what the core makes of a backend
+			case from == "storeurl" && to != "driver" && to != "internal":
+				report(f.path, line, "storeurl imports "+p+": it knows no store, so that users choose theirs")
+			case to == "storeurl" && (slices.Contains(backends, from) || f.dir == "internal/opening"):
+			case f.dir == "redis/goredis" && to == "quorum": // it opens Redlock
 			case from == "internal" && to != "driver":
 				report(f.path, line, "internal imports "+p+": it stands on driver alone")
 			case slices.Contains(backends, from) && to == ".":

@@ -1,0 +1,124 @@
+package etcd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"time"
+	"unicode/utf8"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+	"google.golang.org/grpc"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/opening"
+	"github.com/pawlock/pawl/internal/percent"
+	"github.com/pawlock/pawl/storeurl"
+)
+
+// Opener returns the opener of etcd:// and etcds://. The path is [Options.Prefix].
+func Opener() storeurl.Opener {
+	return storeurl.Opener{
+		Schemes: []storeurl.Scheme{
+			{Name: "etcd", TLSName: "etcds", Port: 2379, Several: true, Form: "etcd://h1[:2379],h2[/prefix]",
+				Help: "an etcd cluster, all of its members; the prefix begins all keys; over TLS: etcds://"},
+		},
+		Aliases:           map[string]string{"etcd3": "etcd", "etcd+http": "etcd", "etcd+https": "etcds"},
+		Parameters:        append(opening.TLS(), opening.Names("cacert", opening.CA)...),
+		PasswordVariables: []string{"PAWL_PASSWORD"},
+		PasswordNeedsUser: true,
+		Promises:          func(*storeurl.URL) storeurl.Promises { return storeurl.Promises{Quorum: true} },
+		Clean:             cleanURL,
+		Open:              openURL,
+	}
+}
+
+func cleanURL(u *storeurl.URL) error {
+	if !utf8.ValidString(u.Path) {
+		return errors.New("its path, which all keys begin with, is not UTF-8")
+	}
+	u.RawPath = ""
+	if u.Path != "" {
+		u.RawPath = "/" + percent.Encode(u.Path, "%?@")
+	}
+	return nil
+}
+
+// openURL returns the backend of a cluster.
+func openURL(u *storeurl.URL) (driver.Backend, error) {
+	c, err := clientConfig(u)
+	if err != nil {
+		return nil, err
+	}
+	connect := func() (driver.Backend, error) {
+		client, err := login(u, c)
+		if err != nil {
+			return nil, err
+		}
+		return opening.Own(New(client, &Options{Prefix: u.Path}), client), nil
+	}
+	if u.User == "" {
+		return connect()
+	}
+	return opening.Lazy(Traits(), connect), nil
+}
+
+// Dial returns a client of a cluster. With a user, the client first asks the servers
+// for a ticket. That takes seconds on a busy server, and fails if they are down.
+func Dial(u *storeurl.URL) (*clientv3.Client, error) {
+	c, err := clientConfig(u)
+	if err != nil {
+		return nil, err
+	}
+	c.DialTimeout = 5 * opening.DialTimeout
+	return login(u, c)
+}
+
+// clientConfig returns what a client needs, without user and password.
+func clientConfig(u *storeurl.URL) (clientv3.Config, error) {
+	c := clientv3.Config{
+		DialTimeout: opening.DialTimeout, DialKeepAliveTime: 10 * time.Second, DialKeepAliveTimeout: opening.DialTimeout,
+		Logger: zap.NewNop(), // errors are returned anyway
+	}
+	switch {
+	case u.User == "" && u.HasPassword:
+		return c, errors.New("etcd takes a password only with a user: etcd://user@host")
+	case u.User != "" && u.Password == "" && u.Refresh == nil:
+		return c, errors.New("etcd takes a user only with a password: PAWL_PASSWORD or --password-file")
+	}
+	scheme := "http://"
+	if u.Secure() {
+		var err error
+		if c.TLS, err = u.TLS.Config(); err != nil {
+			return c, err
+		}
+		scheme = "https://"
+	}
+	for _, h := range u.Hosts {
+		c.Endpoints = append(c.Endpoints, scheme+h.Addr())
+	}
+	if dial := u.Dial; dial != nil {
+		c.DialOptions = append(c.DialOptions, grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) { return dial(ctx, "tcp", address) }))
+	}
+	return c, nil
+}
+
+func login(u *storeurl.URL, c clientv3.Config) (*clientv3.Client, error) {
+	if u.User != "" {
+		c.Username, c.Password = u.User, u.Password
+		if u.Refresh != nil {
+			var err error
+			if c.Password, err = u.Refresh(); err != nil {
+				return nil, err
+			}
+		}
+	}
+	client, err := clientv3.New(c)
+	if errors.Is(err, rpctypes.ErrAuthFailed) {
+		err = fmt.Errorf("%w: %w", driver.ErrRefused, err)
+	}
+	return client, err
+}

@@ -1,0 +1,19 @@
+package file
+
+import (
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/opening"
+	"github.com/pawlock/pawl/storeurl"
+)
+
+// Opener returns the opener of file:///dir.
+func Opener() storeurl.Opener {
+	return storeurl.Opener{
+		Schemes: []storeurl.Scheme{
+			{Name: "file", Local: true, Form: "file:///dir",
+				Help: "a directory of this machine"},
+		},
+		Clean: opening.LocalPath,
+		Open:  func(u *storeurl.URL) (driver.Backend, error) { return New(u.Path) },
+	}
+}

@@ -1,0 +1,129 @@
+package opening
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/pawlock/pawl/storeurl"
+)
+
+// A Read reads the value of a parameter. Its error completes "the parameter …".
+type Read = func(u *storeurl.URL, value string) error
+
+// ErrConflict is for two parts of a URL that disagree.
+var ErrConflict = errors.New("contradicts another part of the URL: leave one out")
+
+// Certificates returns the parameters for the files of TLS.
+func Certificates() []storeurl.Parameter {
+	return []storeurl.Parameter{
+		{Name: "ca", Form: "ca=file", Help: "TLS: the certificates to trust, in PEM (default those of the system)", Read: CA},
+		{Name: "cert", Form: "cert=file, key=file", Help: "TLS: the certificate of the client and its key, in PEM", Read: Cert},
+		{Name: "key", Read: Key},
+	}
+}
+
+// TLS returns Certificates and the parameter insecure.
+func TLS() []storeurl.Parameter {
+	return append(Certificates(), storeurl.Parameter{Name: "insecure", Form: "insecure=true", Help: "TLS: trust any server", Read: Insecure})
+}
+
+// CA reads the name of the file with the authorities.
+func CA(u *storeurl.URL, value string) error { return once(&u.TLS.CA, value) }
+
+// Cert reads the name of the file with the client's certificate.
+func Cert(u *storeurl.URL, value string) error { return once(&u.TLS.Cert, value) }
+
+// Key reads the name of the file with the client's key.
+func Key(u *storeurl.URL, value string) error { return once(&u.TLS.Key, value) }
+
+func once(to *string, value string) error {
+	if *to != "" && *to != value {
+		return ErrConflict
+	}
+	*to = value
+	return nil
+}
+
+// Insecure reads whether any certificate will do.
+func Insecure(u *storeurl.URL, value string) (err error) {
+	if u.TLS.Insecure, err = strconv.ParseBool(value); err != nil {
+		return errors.New("is neither true nor false")
+	}
+	return nil
+}
+
+// Login returns the parameters user and password.
+func Login() []storeurl.Parameter {
+	return []storeurl.Parameter{
+		{Name: "user", Read: func(u *storeurl.URL, value string) error {
+			u.User = value
+			return nil
+		}},
+		{Name: "password", Secret: true, Read: func(u *storeurl.URL, value string) error {
+			u.Password, u.HasPassword = value, true
+			return nil
+		}},
+	}
+}
+
+// Names returns a parameter for each word of names.
+func Names(names string, read Read) (list []storeurl.Parameter) {
+	for name := range strings.FieldsSeq(names) {
+		list = append(list, storeurl.Parameter{Name: name, Read: read})
+	}
+	return list
+}
+
+// Ignore reads a setting of another client that changes neither the locks nor TLS.
+func Ignore(*storeurl.URL, string) error { return nil }
+
+// As keeps a value as the parameter name.
+func As(name string) Read {
+	return func(u *storeurl.URL, value string) error {
+		if had := u.Get(name); had != "" && had != value {
+			return ErrConflict
+		}
+		u.Set(name, value)
+		return nil
+	}
+}
+
+// Choice hands read the meaning of a value, in whatever case that was written.
+func Choice(read Read, meanings map[string]string) Read {
+	return func(u *storeurl.URL, value string) error {
+		meaning, ok := meanings[strings.ToLower(value)]
+		if !ok {
+			return fmt.Errorf("is not one of %s", strings.Join(slices.Sorted(maps.Keys(meanings)), ", "))
+		}
+		return read(u, meaning)
+	}
+}
+
+// Span returns a parameter that is a length of time.
+func Span(name, example, help string) storeurl.Parameter {
+	return storeurl.Parameter{Name: name, Form: name + "=" + example, Help: help, Read: func(u *storeurl.URL, value string) error {
+		d, err := time.ParseDuration(value)
+		if err != nil || d <= 0 {
+			return fmt.Errorf("is not a length of time, as %s", example)
+		}
+		u.Set(name, d.String())
+		return nil
+	}}
+}
+
+// Duration returns the value of a Span, or 0.
+func Duration(u *storeurl.URL, name string) time.Duration {
+	d, _ := time.ParseDuration(u.Get(name))
+	return d
+}
+
+// Number returns the value of a parameter that is a number, or 0.
+func Number(u *storeurl.URL, name string) int {
+	n, _ := strconv.Atoi(u.Get(name))
+	return n
+}

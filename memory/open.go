@@ -1,0 +1,26 @@
+package memory
+
+import (
+	"errors"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/storeurl"
+)
+
+// Opener returns the opener of mem://. Each backend that it opens has a store of its own.
+func Opener() storeurl.Opener {
+	return storeurl.Opener{
+		Schemes: []storeurl.Scheme{
+			{Name: "mem", Local: true, Form: "mem://",
+				Help: "the memory of this process, to try things out"},
+		},
+		Promises: func(*storeurl.URL) storeurl.Promises { return storeurl.Promises{Private: true} },
+		Clean: func(u *storeurl.URL) error {
+			if u.Path != "" {
+				return errors.New("nothing may follow mem://")
+			}
+			return nil
+		},
+		Open: func(*storeurl.URL) (driver.Backend, error) { return New(nil), nil },
+	}
+}

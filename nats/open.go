@@ -1,0 +1,141 @@
+package nats
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/opening"
+	"github.com/pawlock/pawl/internal/pemfile"
+	"github.com/pawlock/pawl/storeurl"
+)
+
+// Opener returns the opener of nats://, and of tls://, which insists on TLS.
+func Opener() storeurl.Opener {
+	return storeurl.Opener{
+		Schemes: []storeurl.Scheme{
+			{Name: "nats", Port: 4222, Several: true, Form: "nats://h1[:4222],h2",
+				Help: "NATS JetStream, some of its servers; with TLS if the server asks for it"},
+			{Name: "tls", Port: 4222, Several: true, Form: "tls://h1[:4222],h2", Help: "NATS JetStream, always with TLS"},
+		},
+		Parameters: append(opening.TLS(),
+			storeurl.Parameter{Name: "replicas", Read: readReplicas, Form: "replicas=3",
+				Help: "NATS: how many servers of a cluster keep the locks; counts when the first client makes the bucket (default 1)"},
+			storeurl.Parameter{Name: "creds", Form: "creds=file",
+				Help: "NATS: the credentials of the user, as nsc writes them; without it user:password@ or token@ before the first host"}),
+		PasswordVariables: []string{"PAWL_PASSWORD"},
+		PasswordNeedsUser: true,
+		Promises: func(u *storeurl.URL) storeurl.Promises {
+			return storeurl.Promises{Quorum: opening.Number(u, "replicas") >= 3}
+		},
+		Clean: cleanURL,
+		Open:  openURL,
+	}
+}
+
+func readReplicas(u *storeurl.URL, value string) error {
+	n, err := strconv.Atoi(value)
+	if err != nil || n < 1 || n > 5 {
+		return errors.New("is not a number from 1 to 5")
+	}
+	u.Set("replicas", strconv.Itoa(n))
+	return nil
+}
+
+func cleanURL(u *storeurl.URL) error {
+	if u.Path != "" {
+		return errors.New("nothing but parameters may follow the hosts of nats://")
+	}
+	u.RawPath = ""
+	return nil
+}
+
+// Dial connects to one of the servers of u. The caller closes the connection.
+func Dial(u *storeurl.URL) (*nats.Conn, error) {
+	dial, err := dialer(u)
+	if err != nil {
+		return nil, err
+	}
+	return dial()
+}
+
+// openURL returns the backend of NATS JetStream. The client uses TLS if the server asks for
+// it, and always if the URL has a setting for that.
+func openURL(u *storeurl.URL) (driver.Backend, error) {
+	dial, err := dialer(u)
+	if err != nil {
+		return nil, err
+	}
+	return opening.Lazy(Traits(), func() (driver.Backend, error) {
+		conn, err := dial()
+		if err != nil {
+			return nil, fmt.Errorf("%w: %w", driver.ErrRefused, err)
+		}
+		return opening.Own(New(conn, &Options{Replicas: opening.Number(u, "replicas")}), natsConn{conn}), nil
+	}), nil
+}
+
+// dialer returns a function that connects to one of the servers. An error is one of the URL.
+func dialer(u *storeurl.URL) (dial func() (*nats.Conn, error), err error) {
+	if u.User == "" && u.HasPassword {
+		return nil, errors.New("NATS takes a password only with a user: nats://user@host")
+	}
+	options := []nats.Option{nats.Timeout(opening.DialTimeout), nats.MaxReconnects(-1), nats.ReconnectWait(100 * time.Millisecond)}
+	if u.TLS != (storeurl.TLS{}) || u.Scheme == "tls" {
+		config, err := u.TLS.Config()
+		if err != nil {
+			return nil, err
+		}
+		options = append(options, nats.Secure(config))
+	}
+	switch {
+	case u.Get("creds") != "":
+		if _, err := pemfile.Read(u.Get("creds")); err != nil {
+			return nil, err
+		}
+		options = append(options, nats.UserCredentials(u.Get("creds")))
+	case u.User != "" && !u.HasPassword && u.Refresh == nil: // as the tools of NATS read such a URL
+		options = append(options, nats.Token(u.User))
+	case u.User != "":
+		options = append(options, nats.UserInfoHandler(func() (string, string) {
+			if u.Refresh != nil {
+				if password, err := u.Refresh(); err == nil {
+					return u.User, password
+				}
+			}
+			return u.User, u.Password
+		}))
+	}
+	if dial := u.Dial; dial != nil {
+		options = append(options, nats.SetCustomDialer(natsDialer(dial)))
+	}
+	var servers []string
+	for _, h := range u.Hosts {
+		servers = append(servers, "nats://"+h.Addr())
+	}
+	return func() (*nats.Conn, error) { return nats.Connect(strings.Join(servers, ","), options...) }, nil
+}
+
+type natsDialer func(ctx context.Context, network, address string) (net.Conn, error)
+
+// Dial implements nats.CustomDialer.
+func (d natsDialer) Dial(network, address string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), opening.DialTimeout)
+	defer cancel()
+	return d(ctx, network, address)
+}
+
+type natsConn struct{ *nats.Conn }
+
+// Close implements io.Closer.
+func (c natsConn) Close() error {
+	c.Conn.Close()
+	return nil
+}

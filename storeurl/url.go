@@ -1,0 +1,135 @@
+package storeurl
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/percent"
+)
+
+// A URL names a store. [Parse] makes one.
+type URL struct {
+	Scheme         string // aliases resolved
+	Hosts          []Host
+	Path           string // decoded; after hosts, without the first slash unless the opener adds it
+	RawPath        string // as String prints it
+	User, Password string
+	HasPassword    bool // one was given, even if it is empty
+	TLS            TLS
+	Query          [][2]string // names and values of the other parameters
+	Nodes          []*URL      // the independent servers of a quorum, each with its own password
+
+	// Refresh, if set, returns the password for a new connection.
+	Refresh func() (string, error)
+	// Dial, if set, connects to a server. The opener adds TLS.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+
+	opener Opener
+}
+
+// Open returns the backend. It connects with the first request, so a server that is down
+// shows only then. The servers of a quorum are checked at once, for up to a second.
+// Close of the backend also closes the connections.
+func (u *URL) Open() (driver.Backend, error) {
+	if u.opener.Open == nil {
+		return nil, fmt.Errorf("%w: the URL has no opener: make it with Parse", driver.ErrInvalid)
+	}
+	return u.opener.Open(u)
+}
+
+// Kind returns the description of the URL's scheme.
+func (u *URL) Kind() Scheme {
+	s, _ := u.opener.scheme(u.Scheme)
+	return s
+}
+
+// Secure reports whether the scheme asks for TLS.
+func (u *URL) Secure() bool { return u.Scheme == u.Kind().TLSName }
+
+// Promises returns what follows from the URL alone.
+func (u *URL) Promises() Promises {
+	if u.opener.Promises == nil {
+		return Promises{}
+	}
+	return u.opener.Promises(u)
+}
+
+// Servers returns what can have a password: u, the nodes of a quorum, or nothing.
+func (u *URL) Servers() []*URL {
+	switch {
+	case u.Kind().Local:
+		return nil
+	case len(u.Nodes) > 0:
+		return u.Nodes
+	}
+	return []*URL{u}
+}
+
+// AddPasswords takes the passwords that u lacks from lookup, such as [os.LookupEnv].
+// It drops the end of a line after each.
+func (u *URL) AddPasswords(lookup func(variable string) (string, bool)) {
+	for _, s := range u.Servers() {
+		for _, name := range u.opener.PasswordVariables {
+			if s.HasPassword || u.opener.PasswordNeedsUser && s.User == "" {
+				break
+			}
+			password, ok := lookup(name)
+			s.Password, s.HasPassword = strings.TrimRight(password, "\r\n"), ok
+		}
+	}
+	for _, p := range u.opener.Parameters {
+		if p.Variable != "" && u.Get(p.Name) == "" {
+			secret, _ := lookup(p.Variable)
+			u.Set(p.Name, strings.TrimRight(secret, "\r\n"))
+		}
+	}
+}
+
+// Get returns the value of a parameter, or "".
+func (u *URL) Get(name string) string {
+	for _, q := range u.Query {
+		if q[0] == name {
+			return q[1]
+		}
+	}
+	return ""
+}
+
+// Set gives a parameter a value. The empty value removes it. Copies of u stay as they are.
+func (u *URL) Set(name, value string) {
+	u.Query = slices.DeleteFunc(slices.Clone(u.Query), func(q [2]string) bool { return q[0] == name })
+	if value != "" {
+		u.Query = append(u.Query, [2]string{name, value})
+	}
+}
+
+// String returns the URL without users and passwords. Two URLs of one store may still differ.
+func (u URL) String() string {
+	var hosts, list []string
+	for _, h := range u.Hosts {
+		hosts = append(hosts, h.String())
+	}
+	query := append([][2]string{{"ca", u.TLS.CA}, {"cert", u.TLS.Cert}, {"key", u.TLS.Key}}, u.Query...)
+	if u.TLS.Insecure {
+		query = append(query, [2]string{"insecure", "true"})
+	}
+	slices.SortStableFunc(query, func(a, b [2]string) int {
+		_, i := u.opener.parameter(a[0])
+		_, j := u.opener.parameter(b[0])
+		return i - j
+	})
+	for _, q := range query {
+		if p, _ := u.opener.parameter(q[0]); !p.Secret && q[1] != "" {
+			list = append(list, percent.Encode(q[0], "%?&#@=")+"="+percent.Encode(q[1], "%?&#@="))
+		}
+	}
+	s := u.Scheme + "://" + strings.Join(hosts, ",") + u.RawPath
+	if len(list) > 0 {
+		s += "?" + strings.Join(list, "&")
+	}
+	return s
+}

@@ -1,0 +1,75 @@
+package zookeeper
+
+import (
+	"errors"
+	"strings"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/opening"
+	"github.com/pawlock/pawl/internal/percent"
+	"github.com/pawlock/pawl/storeurl"
+)
+
+// Opener returns the opener of zk:// and zks://. The path is [Options.Root].
+func Opener() storeurl.Opener {
+	return storeurl.Opener{
+		Schemes: []storeurl.Scheme{
+			{Name: "zk", TLSName: "zks", Port: 2181, Several: true, Form: "zk://h1[:2181],h2[/root]",
+				Help: "a ZooKeeper ensemble, all of its servers; over TLS: zks://"},
+		},
+		Aliases: map[string]string{"zookeeper": "zk"},
+		Parameters: append(opening.TLS(),
+			opening.Span("session", "40s", "ZooKeeper: the session timeout; --ttl must be shorter"),
+			opening.Span("tick", "2s", "ZooKeeper: the tickTime of the servers")),
+		PasswordVariables: []string{"PAWL_PASSWORD"},
+		PasswordNeedsUser: true,
+		Promises:          func(*storeurl.URL) storeurl.Promises { return storeurl.Promises{Quorum: true} },
+		Clean:             cleanURL,
+		Open:              openURL,
+	}
+}
+
+func cleanURL(u *storeurl.URL) error {
+	root := strings.TrimSuffix(u.Path, "/")
+	u.Path, u.RawPath = "", ""
+	if root == "" {
+		return nil
+	}
+	for part := range strings.SplitSeq(root, "/") {
+		if part == "" || part == "." || part == ".." || strings.ContainsFunc(part, func(r rune) bool { return r < ' ' || r == 0x7f || r == 0xfffd }) {
+			return errors.New("its path is not one that ZooKeeper can have below /")
+		}
+	}
+	u.Path = "/" + root
+	u.RawPath = percent.Encode(u.Path, "%?@")
+	return nil
+}
+
+// openURL returns the backend of an ensemble.
+func openURL(u *storeurl.URL) (driver.Backend, error) {
+	o := &Options{Root: u.Path, SessionTimeout: opening.Duration(u, "session"), TickTime: opening.Duration(u, "tick"), User: u.User, Password: u.Password}
+	switch {
+	case u.User == "" && u.HasPassword:
+		return nil, errors.New("ZooKeeper takes a password only with a user: zk://user@host")
+	case u.User != "" && u.Refresh != nil:
+		// A password belongs to what it has made: it can't change meanwhile.
+		password, err := u.Refresh()
+		if err != nil {
+			return nil, err
+		}
+		o.Password = password
+	}
+	config, err := opening.TLSConfig(u)
+	if err != nil {
+		return nil, err
+	}
+	o.TLS = config
+	if dial := u.Dial; dial != nil {
+		o.Dial = dial
+	}
+	var servers []string
+	for _, h := range u.Hosts {
+		servers = append(servers, h.Addr())
+	}
+	return New(servers, o)
+}
