@@ -3,6 +3,7 @@ package pawl
 import (
 	"container/heap"
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -30,7 +31,7 @@ func (kp *keeper) schedule(k *claim) {
 	kp.mu.Lock()
 	defer kp.mu.Unlock()
 	k.due = k.term.Next()
-	if k.renewBy != 0 { // one renewal at a time
+	if k.renewBy != 0 { // one turn at a time
 		k.due = min(k.renewBy, k.term.End())
 	}
 	if k.index < 0 {
@@ -70,7 +71,7 @@ func (kp *keeper) run() {
 			kp.enqueue(k, k.Grant.Home)
 		case k.renewBy != 0 && now.At >= k.renewBy: // its own timer is late if the machine has slept
 			k.renewBy = never
-			k.stopRenewal()
+			k.endTurn()
 		}
 		kp.schedule(k)
 		k.mu.Unlock()
@@ -142,9 +143,9 @@ func (kp *keeper) enqueue(k *claim, home string) {
 	kp.shared.workers.Start(func() { kp.renew(k, home) })
 }
 
-// renew sends the renewal of k, if it is still due. The renewal is over when it has an
-// answer, when it times out, or when the lease ends. So a backend that never returns can't
-// keep the place.
+// renew sends the renewal of k, if it is still due. Its turn is over when it has an
+// answer, when the next try is due, or when the lease ends. So a backend that never returns
+// can't keep the place. The request outlives its turn, because the store may only be slow.
 func (kp *keeper) renew(k *claim, home string) {
 	k.mu.Lock()
 	now := kp.shared.now()
@@ -154,13 +155,19 @@ func (kp *keeper) renew(k *claim, home string) {
 		return
 	}
 	timeout := k.term.Try(now)
-	ctx, cancel := context.WithTimeout(k.lease.values, timeout)
+	ctx, cancel := context.WithTimeout(k.lease.values, k.term.Patience(now))
 	defer cancel()
-	k.renewBy, k.stopRenewal = now.At+timeout, cancel
+	turn, endTurn := context.WithTimeout(ctx, timeout)
+	defer endTurn()
+	k.renewBy, k.endTurn = now.At+timeout, endTurn
+	k.renewals = append(k.renewals, &cancel)
 	kp.schedule(k)
 	k.mu.Unlock()
-	stop := context.AfterFunc(ctx, func() { kp.dequeue(k, home) })
+	stop := context.AfterFunc(turn, func() { kp.dequeue(k, home) })
 	_ = k.renew(ctx) // the observer already knows
+	k.mu.Lock()
+	k.renewals = slices.DeleteFunc(k.renewals, func(c *context.CancelFunc) bool { return c == &cancel })
+	k.mu.Unlock()
 	if stop() {
 		kp.dequeue(k, home)
 	}
@@ -169,7 +176,7 @@ func (kp *keeper) renew(k *claim, home string) {
 // dequeue ends the renewal of k, and gives its place to the next one.
 func (kp *keeper) dequeue(k *claim, home string) {
 	k.mu.Lock()
-	k.renewBy, k.stopRenewal = 0, nil
+	k.renewBy, k.endTurn = 0, nil
 	kp.schedule(k)
 	k.mu.Unlock()
 

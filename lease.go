@@ -39,20 +39,21 @@ type claim struct {
 	client *Client
 	queue  *queue // of the goroutines that may have it next; nil if it is not handed over
 
-	mu           sync.Mutex    // never held across I/O; taken before the mutexes of the queues and the keeper
-	driver.Claim               // only Grant and the size change; guarded by mu
-	lease        *Lease        // guarded by mu: the lease that has it now, or had it last
-	term         term.Term     // guarded by mu
-	lost         *LostError    // guarded by mu: why it was lost, nil if it was not
-	gone         bool          // guarded by mu: the store has no trace of it any more
-	releasing    chan struct{} // guarded by mu: closed when the release under way has ended
-	doubt        bool          // guarded by mu: a release was sent, and its outcome is unknown
-	released     error         // guarded by mu: the result of the confirmed release
-	late         time.Duration // guarded by mu: until when an attempt without an answer may reach the store
-	asked        chan struct{} // guarded by mu: closed when somebody has asked for the lease; made by Revoked
-	notice       *Notice       // guarded by mu: the last request for the lease
-	renewBy      time.Duration // guarded by mu: when the keeper gives up its renewal; never unless that is under way, 0 if there is none
-	stopRenewal  func()        // guarded by mu: cancels that renewal; nil unless it is under way
+	mu           sync.Mutex            // never held across I/O; taken before the mutexes of the queues and the keeper
+	driver.Claim                       // only Grant and the size change; guarded by mu
+	lease        *Lease                // guarded by mu: the lease that has it now, or had it last
+	term         term.Term             // guarded by mu
+	lost         *LostError            // guarded by mu: why it was lost, nil if it was not
+	gone         bool                  // guarded by mu: the store has no trace of it any more
+	releasing    chan struct{}         // guarded by mu: closed when the release under way has ended
+	doubt        bool                  // guarded by mu: a release was sent, and its outcome is unknown
+	released     error                 // guarded by mu: the result of the confirmed release
+	late         time.Duration         // guarded by mu: until when an attempt without an answer may reach the store
+	asked        chan struct{}         // guarded by mu: closed when somebody has asked for the lease; made by Revoked
+	notice       *Notice               // guarded by mu: the last request for the lease
+	renewBy      time.Duration         // guarded by mu: when the keeper gives up its renewal; never unless that is under way, 0 if there is none
+	renewals     []*context.CancelFunc // guarded by mu: cancel the renewals under way
+	endTurn      context.CancelFunc    // guarded by mu: lets the next renewal start beside them
 
 	due   time.Duration // guarded by keeper.mu
 	index int           // guarded by keeper.mu: its place in the heap, -1 if removed
@@ -240,8 +241,8 @@ func (k *claim) lose(err *LostError) {
 func (k *claim) end(why error) {
 	k.lease.end(why)
 	k.client.keeper.remove(k)
-	if k.stopRenewal != nil {
-		k.stopRenewal()
+	for _, cancel := range k.renewals {
+		(*cancel)()
 	}
 }
 

@@ -33,7 +33,8 @@ type restarter func(context.Context, driver.Claim) (driver.Grant, error)
 func (l *Lease) restart(ctx context.Context, op string, send restarter) error {
 	k := l.claim
 	k.mu.Lock()
-	timeout := k.term.Patience(k.client.now())
+	now := k.client.now()
+	timeout := min(k.term.Patience(now), k.term.End()-now.At)
 	k.mu.Unlock()
 	r, later := workers.Ask(ctx, k.client.workers, timeout, func(ctx context.Context) (struct{}, error) { return struct{}{}, k.restart(ctx, op, send) })
 	if later != nil {

@@ -65,7 +65,7 @@ type Options struct {
 
 	// Timeout bounds how long a node is waited for in one exchange. It is cut
 	// to a third of the TTL. Default a tenth of the TTL, at least 50ms and at
-	// most 1s.
+	// most 1s; for a renewal with a deadline, a third of the TTL.
 	Timeout time.Duration
 
 	// Observer is told what the nodes do. Default none.

@@ -56,6 +56,10 @@ func (h *attempt) token() uint64 {
 // renew restarts the TTL of h at the nodes that have it.
 func (b *Backend) renew(ctx context.Context, op string, h *attempt, c driver.Claim) (driver.Grant, error) {
 	l := b.newCall(ctx, c.TTL)
+	if end, ok := ctx.Deadline(); ok && op == "renew" && b.opts.Timeout == 0 {
+		// To give up on slow nodes would cost the lease.
+		l.deadline = time.Now().Add(min(time.Until(end), c.TTL/3))
+	}
 	began := b.now()
 	left := time.Until(l.deadline)
 	h.mu.Lock()

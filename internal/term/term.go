@@ -93,13 +93,19 @@ func (t *Term) Next() time.Duration {
 	return min(t.next, t.End())
 }
 
-// Patience returns how long to wait for the answer to a renewal sent at now.
-func (t *Term) Patience(now Instant) time.Duration { return min(t.ttl/6, t.End()-now.At) }
+// Patience returns how long to wait for the answer to a renewal sent at now. A slow answer
+// is as good as a quick one, so that is most of the lease. The rest is for a last try, in
+// case a dead request blocks those behind it. It may reach beyond the end of the lease,
+// which an earlier renewal may still move.
+func (t *Term) Patience(now Instant) time.Duration {
+	left := t.End() - now.At
+	return max(t.ttl/6, 2*t.rtt, left-left/5)
+}
 
-// Try notes that a renewal is about to be sent, and returns how long to wait
-// for its answer. If none comes the next try is due then.
+// Try notes that a renewal is about to be sent, and returns after how long the next
+// try is due if no answer comes.
 func (t *Term) Try(now Instant) time.Duration {
-	timeout := t.Patience(now)
+	timeout := min(t.ttl/6, t.End()-now.At)
 	t.next = now.At + timeout
 	return timeout
 }
@@ -208,6 +214,7 @@ func (t *Term) extend(ttl time.Duration, sent Instant, jitter time.Duration) {
 	t.until, t.ttl, t.sent, t.fails = until, ttl, sent, 0
 	t.end = max(t.end, until-t.margin())
 	t.next = sent.At + min(t.cfg.RenewEvery+jitter, (t.end-sent.At)*2/3)
+	t.next = min(t.next, max(sent.At+ttl/6, t.end-t.rtt*3/2)) // a slow answer must come before the end
 }
 
 // Drift returns what a lease of ttl gives away to clocks that may differ in

@@ -1,0 +1,48 @@
+package pawl_test
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/memory"
+)
+
+// slowRenewals is a store that answers each renewal after a delay.
+type slowRenewals struct {
+	driver.Backend
+	delay time.Duration
+}
+
+func (s slowRenewals) Renew(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+	g, err := s.Backend.Renew(ctx, c)
+	select {
+	case <-time.After(s.delay):
+		return g, err
+	case <-ctx.Done():
+		return driver.Grant{}, ctx.Err()
+	}
+}
+
+func TestSlowAnswersKeepALease(t *testing.T) {
+	for _, delay := range []time.Duration{400 * time.Millisecond, 600 * time.Millisecond, 700 * time.Millisecond, 800 * time.Millisecond} {
+		synctest.Test(t, func(t *testing.T) {
+			c, err := pawl.New(slowRenewals{memory.New(new(memory.Store)), delay}, &pawl.Options{TTL: 3 * time.Second})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer c.Close()
+			lease, err := c.Mutex("k").Acquire(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Minute)
+			if err := lease.Check(0); err != nil {
+				t.Errorf("answers take %v: %v", delay, err)
+			}
+		})
+	}
+}
