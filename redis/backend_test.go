@@ -74,7 +74,7 @@ func TestErrorsSayWhetherSomethingWasDone(t *testing.T) {
 		{serverError("ERR SELECT is not allowed in cluster mode"), driver.ErrUnsupported},
 		{serverError("ERR DB index is out of range"), driver.ErrUnsupported},
 		{serverError("ERR max number of clients reached"), driver.ErrRefused},
-		{serverError("ERR unknown command 'EVALSHA'"), driver.ErrRefused},
+		{serverError("ERR unknown command 'EVALSHA'"), driver.ErrUnsupported},
 		{serverError("ERR Error compiling script (new function): user_script:1: unexpected symbol near '#'"), driver.ErrUnsupported},
 		{serverError("WRONGTYPE Operation against a key holding the wrong kind of value"), driver.ErrInvalid},
 		{dial, driver.ErrRefused},

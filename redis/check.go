@@ -71,7 +71,7 @@ func (e *UnfitError) Unwrap() error { return driver.ErrUnsupported }
 //
 // The findings are:
 //
-//	version     fault  older than Redis 7.0 and Valkey 7.2
+//	version     fault  older than Redis 6.2 and Valkey 7.2
 //	role        fault  a replica
 //	refuses     fault  the server takes no writes now
 //	rights      fault  a command that the scripts need is denied
@@ -208,7 +208,7 @@ func (c *check) denied(err error) bool {
 	case code(err) == "NOPERM":
 		c.find(Fault, "rights", "give the user the rights in docs/protocol.md", "the user may not run the scripts (%v)", err)
 	case errors.Is(err, driver.ErrUnsupported):
-		c.find(Fault, "version", "use Redis 7.0 or Valkey 7.2, or later", "%v", err)
+		c.find(Fault, "version", "use Redis 6.2 or Valkey 7.2, or later", "%v", err)
 	case errors.Is(err, driver.ErrRefused) && code(err) != "":
 		c.find(Fault, "refuses", "see what the server says", "it takes no writes now (%v)", err)
 	default:

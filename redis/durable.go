@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"strings"
 	"time"
 
@@ -98,7 +99,7 @@ func (b *backend) durably(ctx context.Context, c driver.Claim, k keys, f func(Ev
 		return g, nil
 	case err != nil && code(err) == "":
 		return driver.Grant{}, fmt.Errorf("waiting for replicas: %w", err) // it may or may not last
-	case c.Grant.Token == g.Token: // it is not ours to take back
+	case c.Downgrade, c.Grant.Token == g.Token: // it is not ours to take back
 		if err == nil {
 			return driver.Grant{}, short
 		}
@@ -108,7 +109,7 @@ func (b *backend) durably(ctx context.Context, c driver.Claim, k keys, f func(Ev
 		return driver.Grant{}, fmt.Errorf("undo a grant that is not durable: %v", undoing)
 	}
 	if err != nil {
-		return driver.Grant{}, cannotWait(err)
+		return driver.Grant{}, b.durability.cannotWait(err)
 	}
 	short.Undone = true
 	return driver.Grant{}, short
@@ -133,7 +134,7 @@ func (b *backend) await(ctx context.Context, conn Conn, ttl time.Duration) (*Dur
 
 // undo takes back a grant that nobody has been told of.
 func (b *backend) undo(ctx context.Context, conn Conn, k keys, g driver.Grant) error {
-	r, err := runOn(ctx, conn, releaseScript, k, g.Holder, g.Token, 0)
+	r, err := b.runOn(ctx, conn, releaseScript, k, g.Holder, g.Token, 0)
 	if err != nil {
 		return err
 	}
@@ -145,8 +146,14 @@ func (b *backend) undo(ctx context.Context, conn Conn, k keys, g driver.Grant) e
 
 // cannotWait is the error for a server that does not do what it takes to wait,
 // when nothing is left of what was to be waited for.
-func cannotWait(err error) error {
+func (d Durability) cannotWait(err error) error {
 	text := err.Error()
+	if code(err) == "NOPERM" {
+		return fmt.Errorf("%w: %w: Durability needs the right +wait, or +waitaof for Disk (%w)", driver.ErrRefused, fs.ErrPermission, err)
+	}
+	if !d.Disk && strings.Contains(text, "unknown command") {
+		return fmt.Errorf("%w: the server has no WAIT command: enable it, or leave out Durability.Replicas (%w)", driver.ErrUnsupported, err)
+	}
 	if strings.Contains(text, "unknown command") || strings.Contains(text, "WAITAOF cannot be used") {
 		return fmt.Errorf("%w: the server can't tell what is on disk: it takes Redis 7.2 and appendonly yes (%w)", driver.ErrUnsupported, err)
 	}

@@ -1,4 +1,4 @@
-// Package redis keeps locks on a Redis server, 7.0 or later, or Valkey, 7.2 or
+// Package redis keeps locks on a Redis server, 6.2 or later, or Valkey, 7.2 or
 // later. It speaks the protocol of docs/protocol.md through a [Node], which an
 // adapter makes of a client library: package goredis, a module of its own, for
 // go-redis. Users import the adapter.
@@ -61,6 +61,7 @@ type backend struct {
 	waiting    atomic.Int64  // calls of Wait under way
 	waiters    atomic.Uint64 // that have waited in no queue
 	fast       fastPath
+	flagless   atomic.Bool // the server knows no script flags
 }
 
 // New returns a backend on node. It does no I/O: a server that can't be
@@ -106,14 +107,15 @@ func newBackend(node Node, o *Options) (*backend, error) {
 // Traits implements driver.Backend.
 func (b *backend) Traits() driver.Traits {
 	t := driver.Traits{
-		Name:     "redis",
-		Fencing:  true,
-		Fair:     true,
-		Counting: true,
-		Blocks:   true,
-		Punctual: true,
-		MinTTL:   10 * time.Millisecond,
-		MaxTTL:   365 * 24 * time.Hour,
+		Name:      "redis",
+		Fencing:   true,
+		Fair:      true,
+		Counting:  true,
+		Downgrade: true,
+		Blocks:    true,
+		Punctual:  true,
+		MinTTL:    10 * time.Millisecond,
+		MaxTTL:    365 * 24 * time.Hour,
 	}
 	if b.quarantine != nil {
 		t.MaxTTL = b.quarantine.MaxTTL
@@ -179,7 +181,7 @@ func (p *fastPath) skip() { p.skips.Store(8) }
 
 // take is the fast path to a grant of c. It reports false if that takes more.
 func (b *backend) take(ctx context.Context, on Evaluator, c driver.Claim, k keys, clock *clock) (driver.Grant, bool, error) {
-	plain := clock.known() && // a server that is too old has refused what tells it
+	plain := clock.known() && !clock.evicts.Load() && !c.Downgrade &&
 		c.Exclusive() && (c.Block <= 1 || c.Floor == 0) && c.TTL <= fenceLife/fenceTTLs && b.quarantine == nil &&
 		(c.Floor == 0 || c.Floor >= 1e15) // of 16 digits, as the script wants it
 	if !plain || c.Queue && b.wakeup.knows(c.ID) || !b.fast.open() { // a claim in the queue is not alone
@@ -207,11 +209,24 @@ func (b *backend) take(ctx context.Context, on Evaluator, c driver.Claim, k keys
 	return g, true, nil
 }
 
+// The parts of ARGV[6] of acquire.lua.
+const (
+	modeQueue     = 1
+	modeDowngrade = 2
+	modeEvicts    = 4
+)
+
 // acquire asks for a grant of c, whatever that takes.
 func (b *backend) acquire(ctx context.Context, on Evaluator, c driver.Claim, keys keys, clock *clock, channel string) (driver.Grant, error) {
-	queue := 0
-	if c.Queue {
-		queue = 1
+	mode := 0
+	switch {
+	case c.Downgrade:
+		mode = modeDowngrade
+	case c.Queue:
+		mode = modeQueue
+	}
+	if clock.evicts.Load() {
+		mode += modeEvicts
 	}
 	for attempt := 1; ; attempt++ {
 		if err := driver.Late(ctx); err != nil {
@@ -219,11 +234,11 @@ func (b *backend) acquire(ctx context.Context, on Evaluator, c driver.Claim, key
 		}
 		sent := time.Now()
 		args := []any{c.ID, milliseconds(c.TTL), c.Weight, c.Capacity,
-			clock.deadline(ctx), queue, max(c.Block, 1), c.Floor, channel, c.Label}
+			clock.deadline(ctx), mode, max(c.Block, 1), c.Floor, channel, c.Label}
 		if b.quarantine != nil {
 			keys.node, args = b.marker(), append(args, b.quarantine.args()...)
 		}
-		r, err := runOn(ctx, on, acquireScript, keys, args...)
+		r, err := b.runOn(ctx, on, acquireScript, keys, args...)
 		if err != nil {
 			return driver.Grant{}, err
 		}
@@ -278,7 +293,7 @@ func (b *backend) Renew(ctx context.Context, c driver.Claim) (driver.Grant, erro
 
 func (b *backend) renew(ctx context.Context, on Evaluator, c driver.Claim, keys keys) (driver.Grant, error) {
 	sent := time.Now()
-	r, err := runOn(ctx, on, renewScript, keys, c.ID, c.Grant.Token, milliseconds(c.TTL), c.Floor)
+	r, err := b.runOn(ctx, on, renewScript, keys, c.ID, c.Grant.Token, milliseconds(c.TTL), c.Floor)
 	if err != nil {
 		return driver.Grant{}, err
 	}

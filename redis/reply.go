@@ -247,7 +247,7 @@ func explain(err error, s *script, k keys) error {
 		"NOSCRIPT",
 		"FENCEOVERFLOW", "BADFENCE", "TTLTOOLONG": // of acquire.lua, before it grants
 		return fmt.Errorf("%w: %w", driver.ErrRefused, err)
-	case "NORUNID": // so are these
+	case "NORUNID", "EVICTS": // so are these
 		return fmt.Errorf("%w: %w", driver.ErrUnsupported, err)
 	}
 	switch text := err.Error(); {
@@ -258,11 +258,13 @@ func explain(err error, s *script, k keys) error {
 		return fmt.Errorf("%w: the server is one of a cluster, which has database 0 and no other: connect to it as a cluster, redis+cluster:// (%w)", driver.ErrUnsupported, err)
 	case strings.Contains(text, "DB index is out of range"):
 		return fmt.Errorf("%w: the server has no database of that number: choose a lower one, or raise databases in its configuration (%w)", driver.ErrUnsupported, err)
-	case strings.Contains(text, "ompiling script") && strings.Contains(text, "'#'"):
-		// It takes the script flags for a mistake.
-		return fmt.Errorf("%w: the server is too old: Redis 7.0 or Valkey 7.2 is the least (%w)", driver.ErrUnsupported, err)
+	case rejectsFlags(err):
+		return fmt.Errorf("%w: the server can't compile the scripts: use Redis 6.2 or Valkey 7.2, or later (%w)", driver.ErrUnsupported, err)
+	case strings.Contains(text, "unknown command"):
+		return fmt.Errorf("%w: the server lacks a command: look for rename-command in its configuration (%w)", driver.ErrUnsupported, err)
 	case strings.Contains(text, "ompiling script"),
-		strings.Contains(text, "unknown command"),
+		strings.Contains(text, "-OOM "), strings.Contains(text, "-READONLY "), // Redis 6, at the first write of a script
+		strings.Contains(text, "-MISCONF "), strings.Contains(text, "-NOREPLICAS "),
 		strings.Contains(text, "max number of clients"):
 		return fmt.Errorf("%w: %w", driver.ErrRefused, err)
 	}

@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"slices"
 	"strconv"
@@ -32,8 +33,10 @@ type script struct {
 	name string
 
 	once     sync.Once
-	contents string // written by once, as is sum
+	contents string // written by once, as are the fields below
 	sum      string
+	bare     string // contents without the script flags
+	bareSum  string
 }
 
 // The scripts. Each is read once, and then nothing changes it.
@@ -66,8 +69,18 @@ func (s *script) sha() string {
 
 func (s *script) read() {
 	s.contents = strings.Replace(embedded(s.name), "-- prelude.lua is put in here.\n", embedded("prelude.lua"), 1)
-	sum := sha1.Sum([]byte(s.contents))
-	s.sum = hex.EncodeToString(sum[:])
+	s.bare = s.contents
+	if strings.HasPrefix(s.bare, "#!") {
+		s.bare = "--" + s.bare
+	}
+	sum, bareSum := sha1.Sum([]byte(s.contents)), sha1.Sum([]byte(s.bare))
+	s.sum, s.bareSum = hex.EncodeToString(sum[:]), hex.EncodeToString(bareSum[:])
+}
+
+// rejectsFlags reports whether a server took the script flags for a syntax error, as Redis 6
+// and miniredis do. The script has not run.
+func rejectsFlags(err error) bool {
+	return err != nil && strings.Contains(err.Error(), "ompiling script") && strings.Contains(err.Error(), "'#'")
 }
 
 func embedded(name string) string {
@@ -80,12 +93,12 @@ func embedded(name string) string {
 
 // run runs s on the node.
 func (b *backend) run(ctx context.Context, s *script, k keys, args ...any) (*reply, error) {
-	return runOn(ctx, b.node, s, k, args...)
+	return b.runOn(ctx, b.node, s, k, args...)
 }
 
 // runOn runs s and reads the beginning of its answer.
-func runOn(ctx context.Context, on Evaluator, s *script, k keys, args ...any) (*reply, error) {
-	answer, err := evaluate(ctx, on, s, k, args...)
+func (b *backend) runOn(ctx context.Context, on Evaluator, s *script, k keys, args ...any) (*reply, error) {
+	answer, err := b.evaluate(ctx, on, s, k, args...)
 	if err != nil {
 		return nil, err
 	}
@@ -102,11 +115,19 @@ func runOn(ctx context.Context, on Evaluator, s *script, k keys, args ...any) (*
 
 // evaluate runs s, sending its source if the server has forgotten it: after a
 // restart, a failover, or SCRIPT FLUSH.
-func evaluate(ctx context.Context, on Evaluator, s *script, k keys, args ...any) (any, error) {
+func (b *backend) evaluate(ctx context.Context, on Evaluator, s *script, k keys, args ...any) (any, error) {
 	keys := k.slice()
-	answer, err := on.EvalSHA(ctx, s.sha(), keys, args...)
+	sha, source := s.sha(), s.source()
+	if b.flagless.Load() {
+		sha, source = s.bareSum, s.bare
+	}
+	answer, err := on.EvalSHA(ctx, sha, keys, args...)
 	if err != nil && code(err) == "NOSCRIPT" {
-		answer, err = on.Eval(ctx, s.source(), keys, args...)
+		answer, err = on.Eval(ctx, source, keys, args...)
+		if rejectsFlags(err) {
+			b.flagless.Store(true)
+			answer, err = on.Eval(ctx, s.bare, keys, args...)
+		}
 	}
 	if err == nil {
 		return answer, nil
@@ -119,7 +140,7 @@ func evaluate(ctx context.Context, on Evaluator, s *script, k keys, args ...any)
 
 // brief runs a script that answers 0 if it has done nothing.
 func (b *backend) brief(ctx context.Context, on Evaluator, s *script, k keys, args ...any) (int64, error) {
-	answer, err := evaluate(ctx, on, s, k, args...)
+	answer, err := b.evaluate(ctx, on, s, k, args...)
 	if err != nil {
 		return 0, err
 	}
@@ -269,6 +290,7 @@ type clock struct {
 	home string // the server of a cluster, empty without one
 	last atomic.Pointer[reading]
 
+	evicts   atomic.Bool // the server's maxmemory-policy lets it evict keys
 	entitled atomic.Bool // the user has the rights that a claim takes, or had them once
 }
 
@@ -350,12 +372,19 @@ func (b *backend) learnClock(ctx context.Context, keys keys) (*clock, error) {
 	sent := time.Now()
 	r, err := b.run(ctx, rightsScript, keys)
 	if err != nil {
+		if errors.Is(err, io.EOF) {
+			err = fmt.Errorf("%w (the connection was closed; a proxy without HELLO, such as twemproxy, does that: connect to Redis itself)", err)
+		}
 		if !errors.Is(err, driver.ErrRefused) && !driver.Final(err) {
 			err = fmt.Errorf("%w: %w", driver.ErrRefused, err) // to ask is to do nothing
 		}
 		return nil, err
 	}
 	now := time.UnixMicro(r.int())
+	evicts := r.more() && r.values[0] == int64(1)
+	if evicts {
+		r.int()
+	}
 	if r.more() {
 		return nil, lacks(r)
 	}
@@ -366,6 +395,7 @@ func (b *backend) learnClock(ctx context.Context, keys keys) (*clock, error) {
 		return nil, fmt.Errorf("%w: the cluster is moving the key", driver.ErrRefused)
 	}
 	clock.learn(sent, now, false)
+	clock.evicts.Store(evicts)
 	clock.entitled.Store(true)
 	return clock, nil
 }

@@ -5,6 +5,7 @@ package testserver
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -28,8 +29,9 @@ type Redis struct {
 	Socket string // path of the Unix socket, "" unless asked for
 
 	*process
-	args []string
-	tls  *tls.Config // nil: without
+	program string
+	args    []string
+	tls     *tls.Config // nil: without
 }
 
 // RedisOptions say how a server is started. The zero value is a server without
@@ -41,6 +43,9 @@ type RedisOptions struct {
 
 	// AnyClient lets clients without a certificate in, where TLS is on.
 	AnyClient bool
+
+	// Version is that of a server from conda-forge: 6.2 or 8. Default that of Program.
+	Version string
 }
 
 // patience is how long a server may take to start or to stop.
@@ -73,7 +78,13 @@ func newRedis(t testing.TB, addr string, o RedisOptions) *Redis {
 	r := &Redis{Addr: addr, process: newProcess(t, "the server on "+addr)}
 	_, port, _ := net.SplitHostPort(r.Addr)
 	r.args = []string{"--bind", "127.0.0.1", "--dir", dir, "--daemonize", "no",
-		"--save", "", "--appendonly", "no", "--enable-debug-command", "local"}
+		"--save", "", "--appendonly", "no"}
+	if o.Version != "" {
+		r.program = Conda(t, "redis-"+o.Version, "redis-server")
+	}
+	if o.Version != "6.2" {
+		r.args = append(r.args, "--enable-debug-command", "local")
+	}
 	if o.TLS == nil {
 		r.args = append(r.args, "--port", port)
 	} else {
@@ -145,7 +156,7 @@ func (r *Redis) Start() {
 // launch starts the process.
 func (r *Redis) launch() {
 	r.t.Helper()
-	r.run(exec.Command(Program(), r.args...))
+	r.run(exec.Command(cmp.Or(r.program, Program()), r.args...))
 }
 
 // await waits until the server answers. If it asks for a password, that is an answer.

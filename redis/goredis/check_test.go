@@ -257,13 +257,12 @@ func (lateClock) ProcessHook(next goredis.ProcessHook) goredis.ProcessHook {
 	}
 }
 
-func TestCheckTellsAnOldServer(t *testing.T) {
+func TestCheckAcceptsAServerWithoutScriptFlags(t *testing.T) {
 	m := miniredis.RunT(t)
 	rdb := dial(t, m.Addr(), func(o *goredis.Options) { o.DisableIdentity, o.Protocol = true, 2 })
 	all, err := redis.Check(t.Context(), adapter.NewNode(rdb), nil)
-	var unfit *redis.UnfitError
-	if !errors.As(err, &unfit) || len(all) != 1 || all[0].ID != "version" {
-		t.Errorf("Check of an old server: got %+v, %v, want the version", all, err)
+	if err != nil || len(all) != 1 || all[0].ID != "info" {
+		t.Errorf("Check of miniredis: got %+v, %v, want only that INFO is missing", all, err)
 	}
 }
 

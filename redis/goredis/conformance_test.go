@@ -98,7 +98,6 @@ func dialMiniredis(t testing.TB, dial func() (net.Conn, error)) *goredis.Client 
 		DisableIdentity: true,
 		Dialer:          func(context.Context, string, string) (net.Conn, error) { return dial() },
 	})
-	rdb.AddHook(new(shebangs))
 	t.Cleanup(func() { rdb.Close() })
 	return rdb
 }

@@ -4,6 +4,3 @@ import "github.com/pawlock/pawl/redis"
 
 // Waiting returns how many requests wait for the next batch to the server of n.
 func Waiting(n redis.Node) int { return n.(*node).gatherer.Waiting() }
-
-// ConfigLife is how long a server keeps the configuration of a quorum.
-const ConfigLife = configLife

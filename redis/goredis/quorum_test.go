@@ -95,7 +95,7 @@ func TestConformanceOfAQuorum(t *testing.T) {
 				New: func(t *testing.T) drivertest.Store {
 					return drivertest.Store{Connect: func() driver.Backend {
 						defer kill()
-						return persistent{quorumOf(t, nodes, o)}
+						return quorumOf(t, nodes, o)
 					}}
 				},
 				TTL: ttl,

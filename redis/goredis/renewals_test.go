@@ -2,6 +2,8 @@ package goredis_test
 
 import (
 	"context"
+	"crypto/sha1"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -212,4 +214,9 @@ func TestAPoolThatIsTakenEndsTheLeaseInTime(t *testing.T) {
 	}
 	next.Release(t.Context())
 	lockOf(t, c.Mutex("k")).Release(t.Context())
+}
+
+func sum(s string) string {
+	h := sha1.Sum([]byte(s))
+	return hex.EncodeToString(h[:])
 }

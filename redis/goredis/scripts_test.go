@@ -138,7 +138,11 @@ func runScriptTest(t *testing.T, rdb *goredis.Client, published <-chan *goredis.
 	for _, name := range names {
 		keys = append(keys, keyOf(name))
 	}
-	v, err := rdb.Eval(ctx, readScript(t, call[0].(string)), keys, call[1:]...).Result()
+	source := readScript(t, call[0].(string))
+	if mini { // it knows no script flags
+		source = "--" + source
+	}
+	v, err := rdb.Eval(ctx, source, keys, call[1:]...).Result()
 	got := relative(unnamed.Replace(fmt.Sprint(v)), now)
 	var sent goredis.Error
 	switch {

@@ -114,13 +114,14 @@ func TestNothingIsLeftButTheFences(t *testing.T) {
 	}
 }
 
-func TestAnOldServerIsToldFromABrokenOne(t *testing.T) {
+func TestMiniredisKeepsLocks(t *testing.T) {
 	m := miniredis.RunT(t) // it knows no script flags, as Redis 6 does not
 	c := newClient(t, m.Addr(), func(o *goredis.Options) { o.DisableIdentity, o.Protocol = true, 2 })
-	_, err := c.Acquire(t.Context(), c.mutex("k"))
-	if !errors.Is(err, driver.ErrUnsupported) || !strings.Contains(err.Error(), "7.0") {
-		t.Errorf("Acquire on an old server: got %v, want ErrUnsupported and the version that it takes", err)
+	held := c.must(t, c.mutex("k"))
+	if _, err := c.Acquire(t.Context(), c.mutex("k")); !errors.Is(err, driver.ErrHeld) {
+		t.Errorf("a second Acquire: got %v, want ErrHeld", err)
 	}
+	c.release(t, held)
 }
 
 // Case N01.

@@ -41,6 +41,9 @@ type older struct {
 
 // EvalSHA implements redis.Node.
 func (o older) EvalSHA(ctx context.Context, sha string, keys []string, args ...any) (any, error) {
+	if len(args) > 5 && args[5] == 2 { // a downgrade, which only the current script is asked for like this
+		return o.Node.EvalSHA(ctx, sha, keys, args...)
+	}
 	source, ok := o.sources[sha]
 	if !ok && len(keys) < 4 { // take.lua or leave.lua, which version 1 began without
 		return int64(0), nil

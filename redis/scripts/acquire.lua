@@ -21,7 +21,8 @@
 -- ARGV[3]  weight
 -- ARGV[4]  capacity; equal to the weight for an exclusive claim
 -- ARGV[5]  the sender's deadline in microseconds of this server's clock, 0 for none
--- ARGV[6]  1 to stay in the queue when there is no room
+-- ARGV[6]  1 to stay in the queue when there is no room, 2 to downgrade a granted claim,
+--          else 0; plus 4 if the server may evict keys
 -- ARGV[7]  number of tokens wanted
 -- ARGV[8]  candidate token, 0 for none
 -- ARGV[9]  wake channel; {} in it stands for the hash tag of the keys, and is for
@@ -50,6 +51,7 @@
 local lock, line, shares, claims, fence = KEYS[1], KEYS[2], KEYS[3], KEYS[4], KEYS[5]
 local id, ttl = ARGV[1], ARGV[2]
 local exclusive = ARGV[3] == ARGV[4]
+local queue, downgrade, evicts = ARGV[6] % 4 == 1, ARGV[6] % 4 == 2, tonumber(ARGV[6]) >= 4
 local call, format = redis.call, string.format
 
 local time = call('TIME')
@@ -94,9 +96,19 @@ if ARGV[11] then
     if changed then
       call('SET', KEYS[6], format('%s %.0f %.0f %.0f %.0f %s', run, ends, least, now, length, ours), 'PX', 7776000000)
     end
-    if now < ends then
+    if now < ends and not downgrade then
       return {-3, now, math.ceil((ends - now) / 1000)}
     end
+  end
+end
+
+-- Once a server has evicted a key, a lock that looks free may have a holder.
+if evicts and not downgrade and string.find(call('INFO', 'stats'), '\nevicted_keys:[1-9]') then
+  local memory = call('INFO', 'memory')
+  local policy = string.match(memory, '\nmaxmemory_policy:(%S+)')
+  if policy ~= 'noeviction' and string.find(memory, '\nmaxmemory:[1-9]') then
+    return redis.error_reply('EVICTS maxmemory-policy is ' .. policy .. ' and the server has evicted keys, so it may have dropped ' ..
+      'a held lock: stop the holders and run CONFIG SET maxmemory-policy noeviction, or use another server')
   end
 end
 
@@ -136,7 +148,7 @@ local fencettl = '86400000'
 if ttl * 10 > 86400000 then fencettl = format('%.0f', ttl * 10) end
 
 -- Nobody holds the key, nobody waits for it and nobody has had a notice.
-if exclusive and not cur and lastid ~= id and not spent and call('EXISTS', claims) == 0 then
+if exclusive and not downgrade and not cur and lastid ~= id and not spent and call('EXISTS', claims) == 0 then
   call('SET', fence, newfence, 'PX', fencettl)
   call('SET', lock, id .. ':' .. text, 'PX', ttl)
   return {1, now, token, block}
@@ -156,19 +168,28 @@ local function share(w, c, token, block)
   lasting(ttl + 1000, 'HSET', claims, id, record('h', w, c, token, block))
   lasting(ttl + 1000, 'ZADD', shares, int(up + ttl), id)
   local longest = redis.call('ZREVRANGE', shares, 0, 0, 'WITHSCORES')[2]
-  redis.call('SET', lock, '#shares', 'PXAT', int(tonumber(longest)))
+  redis.call('SET', lock, '#shares', 'PX', int(longest - ms)) -- PXAT needs Redis 6.2
+  redis.call('PEXPIREAT', lock, int(tonumber(longest)))
   cur = '#shares'
   if units > 0 then redis.call('HSET', claims, '#w', int(units)) end
 end
 
--- The claim holds all of the key: the same grant again.
+-- The claim holds all of the key: the same grant again, or a share of it.
 if mine then
   if kept ~= '' then return lost() end
   local granted = tonumber(mine)
   block = lastid == id and math.max(1, math.min(block, last - granted + 1)) or 1
   redis.call('PEXPIRE', fence, fencettl)
-  redis.call('PEXPIRE', lock, ARGV[2])
-  return with({1, now, granted, block}, notice(id))
+  local less = downgrade and not exclusive
+  if not less then
+    redis.call('PEXPIRE', lock, ARGV[2])
+  else
+    units = weight
+    share(weight, capacity, granted, block)
+  end
+  local reply = with({1, now, granted, block}, notice(id))
+  if less then wake(true) end
+  return reply
 end
 
 local weighed = redis.call('HGET', claims, '#w')
@@ -184,14 +205,22 @@ if state and tonumber(expiry) > ms then
     waits = true
   elseif cur == '#shares' and redis.call('ZSCORE', shares, id) then
     if state == 'k' then return lost() end
+    local less = downgrade and not exclusive and weight < tonumber(w)
+    if less then
+      units = units - tonumber(w) + weight
+      w, c = weight, capacity
+    end
     share(tonumber(w), tonumber(c), tonumber(held), tonumber(tokens))
     redis.call('PEXPIRE', fence, fencettl)
-    return with({1, now, tonumber(held), tonumber(tokens)}, notice(id))
+    local reply = with({1, now, tonumber(held), tonumber(tokens)}, notice(id))
+    if less then wake(true) end
+    return reply
   end
 elseif state == 'w' or state == 'c' then
   redis.call('ZREM', line, id)
   redis.call('HDEL', claims, id)
 end
+if downgrade then return lost() end
 if not waits then
   local n = notice(id)
   if lastid == id or n and n[1] == 'f' then return lost() end
@@ -261,7 +290,7 @@ if not crowded and (not head or head == id) and fits(weight, capacity) then
 end
 
 local place = 0
-if ARGV[6] == '1' then
+if queue then
   lasting(ttl + 1000, 'HSET', claims, id, record('w', weight, capacity, 0, 0))
   if waits then
     outlive(line, ttl + 1000)

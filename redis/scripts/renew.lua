@@ -40,6 +40,9 @@ if not exclusive then
   if token ~= ARGV[2] or tonumber(expiry) <= ms or not redis.call('ZSCORE', shares, id) then return lost() end
 end
 
+-- This write comes first: a full Redis 6 takes it, and then lets the script go on.
+redis.call('PEXPIRE', fence, int(math.max(86400000, 10 * ttl)))
+
 if floor > 0 then
   local last, rest = string.match(redis.call('GET', fence) or '', '^(%d+)(:.*)$')
   if not last then return lost() end
@@ -56,5 +59,4 @@ else
   outlive(shares, ttl + 1000)
   outlive(claims, ttl + 1000)
 end
-redis.call('PEXPIRE', fence, int(math.max(86400000, 10 * ttl)))
 return with({1, now, tonumber(ARGV[2])}, notice(id))

@@ -9,12 +9,16 @@
 -- KEYS[4]  claims  see acquire.lua
 -- KEYS[5]  fence   see acquire.lua
 --
--- Returns {now, command, ...}
+-- Returns {now, command, ...}, with 1 after now if the server may evict keys.
 
 local lock, line, shares, claims, fence = KEYS[1], KEYS[2], KEYS[3], KEYS[4], KEYS[5]
 local time = redis.call('TIME')
 local reply = {time[1] * 1000000 + time[2]}
 local may = redis.acl_check_cmd or function() return true end -- not every server of this kind has it
+local asked, informs = pcall(may, 'INFO', 'memory')
+local memory = asked and informs and redis.pcall('INFO', 'memory')
+local policy = type(memory) == 'string' and string.match(memory, 'maxmemory_policy:(%S+)')
+if policy and policy ~= 'noeviction' then reply[2] = 1 end
 for _, words in ipairs({
   {'GET', lock}, {'SET', lock, 'x'}, {'EXISTS', lock}, {'DEL', lock},
   {'PTTL', lock}, {'PEXPIRE', lock, '1'}, {'PEXPIREAT', lock, '1'},
