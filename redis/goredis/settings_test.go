@@ -7,6 +7,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/driver/drivertest"
+	"github.com/pawlock/pawl/internal/storetest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/redis"
 )
@@ -25,6 +26,9 @@ func TestSettingsThatWork(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := testserver.StartRedis(t, o)
+			t.Run("shared", func(t *testing.T) {
+				storetest.Run(t, func() driver.Backend { return newClient(t, s.Addr).Backend })
+			})
 			drivertest.Run(t, drivertest.Harness{New: func(t *testing.T) drivertest.Store {
 				return drivertest.Store{Connect: func() driver.Backend { return newClient(t, s.Addr).Backend }}
 			}})

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
@@ -38,5 +39,24 @@ func TestTheFirstSlowAnswerCostsOneRoundTripMoreAtMost(t *testing.T) {
 		}
 		p.Heal()
 		lease.Release(t.Context())
+	}
+}
+
+// Answers that are too slow for a grant still renew a lease.
+func TestAQuorumWaitsForSlowRenewals(t *testing.T) {
+	t.Parallel()
+	var proxies []*testserver.Proxy
+	var addrs []string
+	for _, addr := range startRedlock(t, 3).addrs() {
+		p := testserver.StartProxy(t, addr)
+		proxies, addrs = append(proxies, p), append(addrs, p.Addr)
+	}
+	lease := lockOf(t, newLocks(t, quorumOf(t, nodesAt(t, addrs), nil), &pawl.Options{TTL: time.Minute}).Mutex("k"))
+	for _, p := range proxies {
+		p.Delay(testserver.Replies, 1200*time.Millisecond)
+		defer p.Heal()
+	}
+	if err := lease.Renew(t.Context()); err != nil {
+		t.Error(err)
 	}
 }
