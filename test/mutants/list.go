@@ -89,7 +89,7 @@ local exclusive = cur`}},
 			"if false {"}},
 			suite{".", "TestDetachWaitsForALateAcquire"}},
 		{"a restarted server grants at once", acquire, []change{{
-			"if now < ends then",
+			"if now < ends and not downgrade then",
 			"if now < 0 then"}},
 			redis("TestANewStoreBeginsWithAQuarantine")},
 		{"a restart is told by how long the server says it is up", acquire, []change{{
