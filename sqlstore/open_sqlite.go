@@ -47,7 +47,7 @@ func SQLiteOpener() storeurl.Opener {
 // It creates the tables if the database has none at all. So two processes can begin a
 // new file at once.
 func DialSQLite(u *storeurl.URL) (*sql.DB, error) {
-	dsn := url.URL{Scheme: "file", Path: u.Path, RawQuery: "_pragma=busy_timeout(10000)&_pragma=journal_mode(wal)"}
+	dsn := url.URL{Scheme: "file", Path: u.Path, RawQuery: "_pragma=busy_timeout(10000)"}
 	db, err := sql.Open("sqlite", dsn.String())
 	if err != nil {
 		return nil, err
@@ -57,6 +57,9 @@ func DialSQLite(u *storeurl.URL) (*sql.DB, error) {
 	var tables int
 	err = db.QueryRowContext(ctx, "SELECT count(*) FROM sqlite_schema").Scan(&tables)
 	if err == nil && tables == 0 {
+		// The mode stays with the file, so only a new one gets it. This fails if another
+		// process is doing the same, and locks are right in any mode.
+		_, _ = db.ExecContext(ctx, "PRAGMA journal_mode = wal")
 		err = Migrate(ctx, db, SQLite)
 	}
 	if err == nil {

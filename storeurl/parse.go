@@ -27,6 +27,7 @@ func Parse(url string, openers ...Opener) (*URL, error) {
 		return nil, errors.New("it is longer than the limit of 64 KiB")
 	}
 	url = strings.TrimPrefix(trim(url), "jdbc:")
+	known := false
 	for _, o := range openers {
 		text := url
 		if o.Rewrite != nil {
@@ -40,13 +41,17 @@ func Parse(url string, openers ...Opener) (*URL, error) {
 		}
 		rest, ok := strings.CutPrefix(rest, "//")
 		if !ok {
-			return nil, fmt.Errorf("%w%s", errSlashes, suggest(url, openers))
+			known = true
+			continue // it may be the name of a user, in a form of another opener
 		}
 		u := &URL{Scheme: name, opener: o}
 		if err := u.parse(rest, written); err != nil {
 			return nil, err
 		}
 		return u, nil
+	}
+	if known {
+		return nil, fmt.Errorf("%w%s", errSlashes, suggest(url, openers))
 	}
 	var names []string
 	for _, o := range openers {

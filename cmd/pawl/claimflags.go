@@ -8,7 +8,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pawlock/pawl"
-	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/cmd/pawl/internal/who"
 	"github.com/pawlock/pawl/driver"
@@ -103,7 +102,7 @@ func (r request) kept(s *store) error {
 		ok, why := true, ""
 		switch promise {
 		case "exclusive":
-			ok, why = s.target.Scheme != open.Memory, "only this process sees its locks"
+			ok, why = !s.target.Promises().Private, "only this process sees its locks"
 		case "fencing":
 			ok, why = traits.Fencing, "its tokens may fall"
 		case "durable":
@@ -111,9 +110,7 @@ func (r request) kept(s *store) error {
 		case "fair":
 			ok, why = traits.Fair, "waiters are not served in order of arrival"
 		case "quorum":
-			// In etcd and ZooKeeper a majority decides too. The doctor checks how many
-			// members they have.
-			ok, why = len(s.target.Nodes) > 0 || s.target.Consensus(), "one server decides"
+			ok, why = s.majority(), "one server decides"
 		}
 		if !ok {
 			return fail(exitConfig, "%s does not keep what --require %s asks for: %s. %s", s.name, promise, why, r.purpose)

@@ -117,7 +117,7 @@ func (p *program) settingRows(cmd *cobra.Command) []settingRow {
 		}
 		rows = append(rows, settingRow{string(s), text, v.from})
 	}
-	for _, name := range secrets {
+	for _, name := range open.Secrets() {
 		if os.Getenv(name) != "" {
 			rows = append(rows, settingRow{"password", "***", name})
 		}
@@ -138,7 +138,7 @@ func redacted(raws []string) string {
 			continue
 		}
 		text := target.String()
-		if target.HasPassword || target.SentinelPassword != "" {
+		if target.HasPassword || open.SecretParameter(target) {
 			text += " (password ***)"
 		}
 		shown = append(shown, text)

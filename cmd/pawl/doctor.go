@@ -12,6 +12,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
+	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 )
 
@@ -91,8 +92,9 @@ func (p *program) examine(o doctor.Options) (*doctor.Report, error) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), examination)
 	defer cancel()
-	report, err := doctor.Examine(ctx, target, o)
+	report, err := open.Examine(ctx, target, o)
 	if err != nil {
+		err = (&store{target: target}).explain(err)
 		return nil, fail(classify(err), "cannot %s %s: %s", cannot(err), target, plain.Text(reason(err)))
 	}
 	return report, nil
@@ -166,7 +168,7 @@ func (p *program) printReport(r *doctor.Report) error {
 
 // explain prints what there is to know of a check.
 func (p *program) explain(id string) error {
-	c, ok := doctor.Explain(id)
+	c, ok := open.Explain(id)
 	if !ok {
 		ids := checkIDs()
 		return usage("--explain %s: no check has that ID%s. They are %s", plain.Quote(id), plain.Suggestion(strings.ToUpper(id), ids), strings.Join(ids, ", "))
@@ -176,7 +178,7 @@ func (p *program) explain(id string) error {
 }
 
 func checkIDs() (ids []string) {
-	for _, c := range doctor.Checks() {
+	for _, c := range open.Checks() {
 		ids = append(ids, c.ID)
 	}
 	return ids

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
+	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 )
 
 // The table of docs/doctor.md has each check, and no other. To write it anew:
@@ -32,12 +32,12 @@ func TestTheDoctorsChecksAreInItsDocument(t *testing.T) {
 		t.Fatalf("%s has no table that begins with\n%s", name, head)
 	}
 	var want bytes.Buffer
-	for _, c := range doctor.Checks() {
+	for _, c := range open.Checks() {
 		fmt.Fprintf(&want, "| `%s` | %s |\n", c.ID, c.What)
 		if len(c.What) < 10 || len(c.Text) < 100 {
 			t.Errorf("%s: got %q and %q, want an explanation", c.ID, c.What, c.Text)
 		}
-		found, ok := doctor.Explain(strings.ToLower(c.ID))
+		found, ok := open.Explain(strings.ToLower(c.ID))
 		if !ok || found != c {
 			t.Errorf("Explain(%s): got %+v, %t, want the same", c.ID, found, ok)
 		}

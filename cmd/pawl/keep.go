@@ -16,6 +16,7 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/view"
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/handle"
+	"github.com/pawlock/pawl/storeurl"
 )
 
 func (p *program) renewCommand() *cobra.Command {
@@ -218,7 +219,7 @@ func (p *program) withHandleOrEnv(f *handleFlags, key string) (handles, *store, 
 
 // names reports whether raws are the store that is called name.
 func names(raws []string, name string) bool {
-	var targets []*open.Target
+	var targets []*storeurl.URL
 	for _, raw := range raws {
 		t, err := open.Parse(raw)
 		if err != nil {
@@ -229,7 +230,7 @@ func names(raws []string, name string) bool {
 	if len(targets) == 0 {
 		return false
 	}
-	target, err := open.Join(targets)
+	target, err := storeurl.Join(targets)
 	return err == nil && target.String() == name
 }
 

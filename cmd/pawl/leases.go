@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 )
 
 // leases are the locks of one command: one, or several with --also. If one of them is
@@ -92,7 +93,7 @@ func (ls *leases) environment(scrub bool) []string {
 	}
 	drop := []string{}
 	if scrub {
-		drop = append(drop, secrets...)
+		drop = append(drop, open.Secrets()...)
 		if os.Getenv("PAWL_URL") != "" {
 			own = append(own, "PAWL_URL="+ls.store.name)
 		}

@@ -13,13 +13,15 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pawlock/pawl/cmd/pawl/internal/input"
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	"github.com/pawlock/pawl/storeurl"
 )
 
 // addPassword completes target: --password-file and --password-command beat the
 // URL, and the URL beats the environment. It goes for each server of a quorum.
-func (p *program) addPassword(target *open.Target, from string) error {
+func (p *program) addPassword(target *storeurl.URL, from string) error {
 	servers := target.Servers()
 	if len(servers) > 0 && p.passwordCommand != "" && p.passwordFile == "" {
 		password, err := p.askPassword()
@@ -42,17 +44,11 @@ func (p *program) addPassword(target *open.Target, from string) error {
 			}
 		}
 	}
-	visible := target.SentinelPassword != ""
+	visible := open.SecretParameter(target)
 	for _, t := range servers {
-		if !t.HasPassword {
-			t.Password, t.HasPassword = p.ambientPassword(t)
-		} else if t.Password != "" && p.passwordFile == "" && p.passwordCommand == "" {
-			visible = true
-		}
+		visible = visible || t.Password != "" && p.passwordFile == "" && p.passwordCommand == ""
 	}
-	if password, ok := os.LookupEnv("PAWL_SENTINEL_PASSWORD"); ok && target.SentinelPassword == "" {
-		target.SentinelPassword = password
-	}
+	target.AddPasswords(p.ambientPassword)
 	if visible && from == "--url" {
 		p.note("a password on the command line can be read by other users of this machine: PAWL_PASSWORD and --password-file are safe")
 	}
@@ -76,11 +72,33 @@ func (p *program) readPassword() (string, error) {
 	}
 	defer f.Close()
 	p.warnIfReadable(p.passwordFile)
-	line, err := bufio.NewReader(io.LimitReader(f, 64<<10)).ReadString('\n')
-	if err != nil && !errors.Is(err, io.EOF) {
+	return firstLine(f)
+}
+
+// maxPassword is the largest size of a line with a password.
+const maxPassword = 64 << 10
+
+// firstLine returns the password in r. It reads no further, because a pipe may stay open.
+func firstLine(r io.Reader) (string, error) {
+	line, err := bufio.NewReader(io.LimitReader(r, maxPassword+1)).ReadBytes('\n')
+	switch {
+	case err != nil && !errors.Is(err, io.EOF):
 		return "", err
+	case len(line) > maxPassword:
+		return "", fmt.Errorf("the first line is longer than the limit of %d KiB: put only the password there", maxPassword>>10)
+	case bytes.HasPrefix(line, []byte("\xff\xfe")) && len(line)%2 == 1:
+		line = append(line, 0) // the second byte of a newline in UTF-16
 	}
-	return strings.TrimRight(line, "\r\n"), nil
+	return strings.TrimRight(input.Text(line), "\n"), nil
+}
+
+// A passwordOutput keeps as much as firstLine reads, and drops the rest.
+type passwordOutput []byte
+
+// Write implements io.Writer.
+func (o *passwordOutput) Write(b []byte) (int, error) {
+	*o = append(*o, b[:min(len(b), maxPassword+1-len(*o))]...)
+	return len(b), nil
 }
 
 // warnIfReadable warns if other users can read the secrets in a file.
@@ -101,30 +119,31 @@ func (p *program) askPassword() (string, error) {
 	}
 	cmd.Stderr = p.err
 	cmd.WaitDelay = time.Second
-	out, err := cmd.Output()
+	var out passwordOutput
+	cmd.Stdout = &out
+	if err := cmd.Run(); err != nil {
+		return "", fail(exitConfig, "--password-command: %v", err)
+	}
+	password, err := firstLine(bytes.NewReader(out))
 	if err != nil {
 		return "", fail(exitConfig, "--password-command: %v", err)
 	}
-	line, _, _ := bytes.Cut(out, []byte("\n"))
-	return strings.TrimRight(string(line), "\r"), nil
+	return password, nil
 }
 
-// ambientPassword returns a password for t from the environment, from systemd, or from
-// redis-cli's variable.
-func (p *program) ambientPassword(t *open.Target) (string, bool) {
-	if password, ok := os.LookupEnv("PAWL_PASSWORD"); ok && t.Takes("PAWL_PASSWORD") {
-		return password, true
+// ambientPassword returns a variable of the environment. The credential of systemd stands
+// in for PAWL_PASSWORD.
+func (p *program) ambientPassword(variable string) (string, bool) {
+	password, ok := os.LookupEnv(variable)
+	name := credential()
+	if ok || variable != "PAWL_PASSWORD" || name == "" {
+		return password, ok
 	}
-	if name := credential(); name != "" && t.Takes("PAWL_PASSWORD") {
-		if password, err := (&program{passwordFile: name, quiet: true, err: io.Discard}).readPassword(); err == nil {
-			return password, true
-		}
-		p.note("cannot read %s", plain.Text(name))
+	password, err := (&program{passwordFile: name, quiet: true, err: io.Discard}).readPassword()
+	if err != nil {
+		p.note("cannot read %s: %s", plain.Text(name), plain.Text(err.Error()))
 	}
-	if password, ok := os.LookupEnv("REDISCLI_AUTH"); ok && t.Takes("REDISCLI_AUTH") {
-		return password, true
-	}
-	return "", false
+	return password, err == nil
 }
 
 // credential returns the file with the password that systemd has given this
@@ -140,6 +159,3 @@ func credential() string {
 	}
 	return name
 }
-
-// secrets are the variables that may have a password in them.
-var secrets = []string{"PAWL_PASSWORD", "PAWL_SENTINEL_PASSWORD", "REDISCLI_AUTH"}

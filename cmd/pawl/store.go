@@ -4,13 +4,16 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/storeurl"
 )
 
 // A store is the backend that the user has chosen. It also remembers the last answers,
@@ -18,7 +21,7 @@ import (
 type store struct {
 	driver.Backend
 	name   string // its URL, without user and password
-	target *open.Target
+	target *storeurl.URL
 
 	mu       sync.Mutex
 	claim    driver.Claim    // guarded by mu: the last one sent by Acquire
@@ -31,38 +34,25 @@ type store struct {
 }
 
 // storeURLs has a row for each kind of URL: its form, and where the locks are then.
-func storeURLs() [][2]string {
-	return [][2]string{
-		{"file:///dir", "a directory of this machine"},
-		{"redis://host[:6379][/db]", "a Redis or Valkey server; over TLS: rediss://"},
-		{"redis+unix:///path[?db=n]", "the same on a Unix socket; also unix://"},
-		{"redis+sentinel://s1[:26379],s2/master[/db]", "the master that Sentinel names; over TLS: rediss+sentinel://; also redis-sentinel://"},
-		{"redis+cluster://h1[:6379],h2", "a Redis Cluster, some of its nodes; over TLS: rediss+cluster://"},
-		{"redlock+redis://h1[:6379],h2,h3[/db]", "independent servers, of which a majority decides; write the hosts alike for all clients; over TLS: redlock+rediss://"},
-		{"etcd://h1[:2379],h2[/prefix]", "an etcd cluster, all of its members; the prefix begins all keys; over TLS: etcds://"},
-		{"zk://h1[:2181],h2[/root]", "a ZooKeeper ensemble, all of its servers; over TLS: zks://"},
-		{"nats://h1[:4222],h2", "NATS JetStream, some of its servers; with TLS if the server asks for it"},
-		{"postgres://h1[:5432],h2/database", "a PostgreSQL database, on the host that takes writes; pawl sql prints the tables to create; with TLS if the server has it"},
-		{"mysql://host[:3306]/database", "a MySQL or MariaDB database, likewise"},
-		{"sqlite:///file", "an SQLite database of this machine"},
-		{"mem://", "the memory of this process, to try things out"},
+func storeURLs() (rows [][2]string) {
+	for _, s := range open.Stores() {
+		for _, scheme := range s.Schemes {
+			rows = append(rows, [2]string{scheme.Form, scheme.Help})
+		}
 	}
+	return rows
 }
 
 // urlParameters has a row for each parameter that a URL can have.
-func urlParameters() [][2]string {
-	return [][2]string{
-		{"ca=file", "TLS: the certificates to trust, in PEM (default those of the system)"},
-		{"cert=file, key=file", "TLS: the certificate of the client and its key, in PEM"},
-		{"insecure=true", "TLS: trust any server"},
-		{"sentinel_username=name, sentinel_password=text", "Sentinel: user and password for the sentinels themselves"},
-		{"quarantine=60s", "Redis, but no cluster: how long a server grants nothing after it may have forgotten its locks; give the longest --ttl of all clients"},
-		{"replicas=3", "NATS: how many servers of a cluster keep the locks; counts when the first client makes the bucket (default 1)"},
-		{"creds=file", "NATS: the credentials of the user, as nsc writes them; without it user:password@ or token@ before the first host"},
-		{"sslmode=require, …", "PostgreSQL: what else psql and pgx take in a URL, and settings of the server"},
-		{"session=40s", "ZooKeeper: the session timeout; --ttl must be shorter"},
-		{"tick=2s", "ZooKeeper: the tickTime of the servers"},
+func urlParameters() (rows [][2]string) {
+	for _, s := range open.Stores() {
+		for _, p := range s.Parameters {
+			if row := [2]string{p.Form, p.Help}; p.Help != "" && !slices.Contains(rows, row) {
+				rows = append(rows, row)
+			}
+		}
 	}
+	return rows
 }
 
 func storesHelp() string {
@@ -91,7 +81,7 @@ func (p *program) openStore() (*store, error) {
 }
 
 // target returns what is to be opened, with its password.
-func (p *program) target() (*open.Target, error) {
+func (p *program) target() (*storeurl.URL, error) {
 	raws, from := p.urls, p.values["url"].from
 	if from == "" {
 		from = "what the handle names"
@@ -104,7 +94,7 @@ func (p *program) target() (*open.Target, error) {
 }
 
 // parseStore returns what raws name together: several are the nodes of a quorum.
-func (p *program) parseStore(raws []string, from string) (*open.Target, error) {
+func (p *program) parseStore(raws []string, from string) (*storeurl.URL, error) {
 	if len(raws) == 0 {
 		target, err := open.Default()
 		if err != nil {
@@ -116,7 +106,7 @@ func (p *program) parseStore(raws []string, from string) (*open.Target, error) {
 			"to choose a store, set --url or PAWL_URL", plain.Text(target.Path))
 		return target, nil
 	}
-	var targets []*open.Target
+	var targets []*storeurl.URL
 	for _, raw := range raws {
 		t, err := open.Parse(raw)
 		if err != nil {
@@ -124,7 +114,7 @@ func (p *program) parseStore(raws []string, from string) (*open.Target, error) {
 		}
 		targets = append(targets, t)
 	}
-	target, err := open.Join(targets)
+	target, err := storeurl.Join(targets)
 	if err != nil {
 		return nil, fail(exitConfig, "--url: %v", err)
 	}
@@ -168,7 +158,7 @@ func (s *store) explain(err error) error {
 	if err == nil || classify(err) != exitUnreachable && !errors.As(err, new(*tls.CertificateVerificationError)) {
 		return err
 	}
-	why := s.target.Look(context.Background())
+	why := open.Look(context.Background(), s.target)
 	if why == nil {
 		return err
 	}
@@ -176,6 +166,19 @@ func (s *store) explain(err error) error {
 	defer s.mu.Unlock()
 	s.trouble = why
 	return why
+}
+
+// majority reports whether a majority of servers decides. If the servers know that best
+// and do not answer, the URL counts.
+func (s *store) majority() bool {
+	if open.StoreOf(s.target).AskQuorum {
+		ctx, cancel := context.WithTimeout(context.Background(), 5*doctor.Patience)
+		defer cancel()
+		if r, err := open.Examine(ctx, s.target, doctor.Options{TTL: pawl.DefaultTTL}); err == nil {
+			return r.Promises.Quorum.Answer == doctor.Yes
+		}
+	}
+	return s.target.Promises().Quorum
 }
 
 // A seen is what a store has noted.

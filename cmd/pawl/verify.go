@@ -69,7 +69,7 @@ any moment, and one failure may miss them all. Ctrl-C ends the test early, and p
 			}
 			p.note("%s compete for locks of %s for %s", plain.Count(clients, "client", "clients"), s.name, plain.Duration(duration))
 			r, err := verify.Run(untilStopped(), verify.Config{
-				Connect: s.again, Forgets: s.target.Quarantine > 0, Clients: clients, Duration: duration,
+				Connect: s.again, Forgets: s.target.Get("quarantine") != "", Clients: clients, Duration: duration,
 			})
 			if err != nil {
 				return p.unseen(s, err)
@@ -107,17 +107,17 @@ any moment, and one failure may miss them all. Ctrl-C ends the test early, and p
 
 // again returns the backend of another process that uses the same store.
 func (s *store) again(lay func() *verify.Wire) (driver.Backend, error) {
-	switch s.target.Scheme {
-	case open.Memory:
+	switch {
+	case s.target.Promises().Private:
 		return lay().Backend(shared{s.Backend}), nil
-	case open.File, open.SQLite:
+	case s.target.Kind().Local:
 		b, err := s.target.Open()
 		if err != nil {
 			return nil, err
 		}
 		return lay().Backend(b), nil
 	}
-	return s.target.Over(func() *wire.Wire { return &lay().Net }).Open()
+	return open.Over(s.target, func() *wire.Wire { return &lay().Net }).Open()
 }
 
 // shared is a backend that is not closed with each of its users.

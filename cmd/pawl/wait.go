@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/cmd/pawl/internal/proc"
 	"github.com/pawlock/pawl/cmd/pawl/internal/view"
@@ -150,7 +151,7 @@ func watch(ctx context.Context, s *store, signals <-chan os.Signal, cancel conte
 			if s.seen().answered {
 				continue
 			}
-			if why := s.target.Look(ctx); errors.Is(why, pawl.ErrUnsupported) {
+			if why := open.Look(ctx, s.target); errors.Is(why, pawl.ErrUnsupported) {
 				cancel(why) // to try again is of no use
 				return
 			}

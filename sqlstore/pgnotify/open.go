@@ -32,6 +32,7 @@ func Opener() storeurl.Opener {
 			[]storeurl.Parameter{{Form: "sslmode=require, …",
 				Help: "PostgreSQL: what else psql and pgx take in a URL, and settings of the server"}},
 			opening.Names("currentSchema", opening.As("search_path")),
+			opening.Names("gssencmode", opening.Choice(opening.Ignore, map[string]string{"disable": "", "prefer": ""})),
 			opening.Names("schema", readSchema),
 			opening.Names("ApplicationName", opening.As("application_name")),
 			opening.Names("connectTimeout", opening.As("connect_timeout")),

@@ -6,14 +6,13 @@
 package doctor
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/pawlock/pawl/cmd/pawl/internal/open"
+	"github.com/pawlock/pawl/storeurl"
 )
 
 // A Status is the outcome of a check.
@@ -50,12 +49,12 @@ type Report struct {
 	Guarantees []Guarantee `json:"guarantees"`
 	Promises   Promises    `json:"promises"`
 
-	servers int // how many were examined
+	Servers int `json:"-"` // how many were examined
 }
 
 // Where names the servers that f is about, "" if there is one in all.
 func (r *Report) Where(f Finding) string {
-	if n := len(f.Servers); n > 1 && n == r.servers {
+	if n := len(f.Servers); n > 1 && n == r.Servers {
 		return fmt.Sprintf("all %d servers", n)
 	}
 	return strings.Join(f.Servers, ", ")
@@ -72,71 +71,38 @@ func (r *Report) Failed() int {
 	return n
 }
 
-// An exam is an examination under way.
-type exam struct {
+// An Exam is an examination under way.
+type Exam struct {
 	Options
-	target *open.Target
-	report *Report
-	owned  []io.Closer
+	URL    *storeurl.URL
+	Report *Report
+	Owned  []io.Closer // closed when the exam ends
 }
 
-// Examine examines the store that t names. An error means that it could not be
-// reached at all, or let nobody in.
-func Examine(ctx context.Context, t *open.Target, o Options) (*Report, error) {
-	e := &exam{Options: o, target: t, report: &Report{Store: t.String(), Findings: []Finding{}}}
-	defer func() {
-		for _, c := range e.owned {
-			c.Close()
-		}
-	}()
-	var err error
-	switch t.Scheme {
-	case open.File:
-		err = e.file()
-	case open.Memory:
-		e.memory()
-	case open.Redlock, open.RedlockTLS:
-		err = e.quorum(ctx)
-	case open.Etcd, open.EtcdTLS:
-		err = e.etcd(ctx)
-	case open.ZooKeeper, open.ZooKeeperTLS:
-		err = e.zooKeeper(ctx)
-	case open.NATS:
-		err = e.nats(ctx)
-	case open.Postgres, open.MySQL, open.SQLite:
-		err = e.database(ctx)
-	default:
-		err = e.redis(ctx)
-	}
-	if err != nil {
-		return nil, err
-	}
-	if o.Probe {
-		e.probe(ctx)
-	}
-	slices.SortStableFunc(e.report.Findings, func(a, b Finding) int { return order(a.ID) - order(b.ID) })
-	return e.report, nil
-}
-
-// found notes the outcome of c at a server, or "" if the store has only one. Several
+// Found notes the outcome of c at a server, or "" if the store has only one. Several
 // servers with the same outcome make one finding.
-func (e *exam) found(c check, s Status, server, do, what string, args ...any) {
-	f := Finding{ID: catalogue[c].ID, Status: s, What: fmt.Sprintf(what, args...), Do: do}
+func (e *Exam) Found(c string, s Status, server, do, what string, args ...any) {
+	f := Finding{ID: c, Status: s, What: fmt.Sprintf(what, args...), Do: do}
 	if server != "" {
 		f.Servers = []string{server}
 	}
-	for i := range e.report.Findings {
-		if o := &e.report.Findings[i]; o.ID == f.ID && o.Status == f.Status && o.What == f.What && o.Do == f.Do {
+	for i := range e.Report.Findings {
+		if o := &e.Report.Findings[i]; o.ID == f.ID && o.Status == f.Status && o.What == f.What && o.Do == f.Do {
 			o.Servers = append(o.Servers, f.Servers...)
 			return
 		}
 	}
-	e.report.Findings = append(e.report.Findings, f)
+	e.Report.Findings = append(e.Report.Findings, f)
 }
 
-// failed reports whether c has failed somewhere.
-func (e *exam) failed(c check) bool { return e.has(c, Fail) }
+// Failed reports whether c has failed somewhere.
+func (e *Exam) Failed(c string) bool { return e.Has(c, Fail) }
 
-func (e *exam) has(c check, s Status) bool {
-	return slices.ContainsFunc(e.report.Findings, func(f Finding) bool { return f.ID == catalogue[c].ID && f.Status == s })
+// Has reports whether c had that outcome somewhere.
+func (e *Exam) Has(c string, s Status) bool {
+	return slices.ContainsFunc(e.Report.Findings, func(f Finding) bool { return f.ID == c && f.Status == s })
 }
+
+// Patience is how long a server may take that is in order; a busy one has several times
+// that.
+const Patience = time.Second

@@ -8,6 +8,7 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/internal/testserver"
+	"github.com/pawlock/pawl/storeurl"
 )
 
 // examine examines the store at url for locks of 30 s, or as change has it.
@@ -17,7 +18,7 @@ func examine(t *testing.T, url string, change ...func(*doctor.Options)) *doctor.
 	for _, set := range change {
 		set(&o)
 	}
-	var targets []*open.Target
+	var targets []*storeurl.URL
 	for u := range strings.FieldsSeq(url) {
 		target, err := open.Parse(u)
 		if err != nil {
@@ -25,13 +26,13 @@ func examine(t *testing.T, url string, change ...func(*doctor.Options)) *doctor.
 		}
 		targets = append(targets, target)
 	}
-	target, err := open.Join(targets)
+	target, err := storeurl.Join(targets)
 	if err != nil {
 		t.Fatal(err)
 	}
 	var r *doctor.Report
 	for began := time.Now(); ; { // a busy machine may not connect in time
-		if r, err = doctor.Examine(t.Context(), target, o); err == nil {
+		if r, err = open.Examine(t.Context(), target, o); err == nil {
 			break
 		}
 		if time.Since(began) > time.Minute {
@@ -39,7 +40,7 @@ func examine(t *testing.T, url string, change ...func(*doctor.Options)) *doctor.
 		}
 	}
 	for _, f := range r.Findings {
-		if _, ok := doctor.Explain(f.ID); !ok || f.What == "" {
+		if _, ok := open.Explain(f.ID); !ok || f.What == "" {
 			t.Errorf("finding %+v: got no explanation of its ID, or no words", f)
 		}
 	}

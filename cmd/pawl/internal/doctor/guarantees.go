@@ -1,6 +1,8 @@
 package doctor
 
-import "fmt"
+import (
+	"fmt"
+)
 
 // An Answer says whether something holds.
 type Answer string
@@ -19,9 +21,14 @@ type Cell struct {
 	Why    string `json:"why,omitempty"`
 }
 
-func yes(why string) Cell   { return Cell{Yes, why} }
-func no(why string) Cell    { return Cell{No, why} }
-func never(why string) Cell { return Cell{Never, why} }
+// Holds is a yes.
+func Holds(why string) Cell { return Cell{Yes, why} }
+
+// Breaks is a no.
+func Breaks(why string) Cell { return Cell{No, why} }
+
+// Impossible is for what can't happen.
+func Impossible(why string) Cell { return Cell{Never, why} }
 
 // A Guarantee is what is left of a lock when something goes wrong.
 type Guarantee struct {
@@ -63,9 +70,9 @@ func (f Fault) String() string {
 func paused() Guarantee {
 	return Guarantee{
 		Pause,
-		no("nobody can tell a paused holder that its lease is over: let the resource check tokens"),
-		yes("if the resource checks tokens"),
-		yes("when the TTL is over"),
+		Breaks("nobody can tell a paused holder that its lease is over: let the resource check tokens"),
+		Holds("if the resource checks tokens"),
+		Holds("when the TTL is over"),
 	}
 }
 
@@ -95,20 +102,20 @@ func (p Promises) Of(name string) Cell {
 	return Cell{Unsure, "nobody knows what that is"}
 }
 
-// conclude makes the table. Its first row is that of a pause. The store counts as
+// Conclude makes the table. Its first row is that of a pause. The store counts as
 // exclusive and fencing if the other rows say so. Two rows don't count: no store can help
 // a pause, and the operators are responsible for the clocks.
-func (e *exam) conclude(rest [4]Guarantee, durable, fair, quorum Cell) {
+func (e *Exam) Conclude(rest [4]Guarantee, durable, fair, quorum Cell) {
 	table := append([]Guarantee{paused()}, rest[:]...)
-	e.report.Guarantees = table
-	p := Promises{Exclusive: yes(""), Fencing: yes(""), Durable: durable, Fair: fair, Quorum: quorum}
+	e.Report.Guarantees = table
+	p := Promises{Exclusive: Holds(""), Fencing: Holds(""), Durable: durable, Fair: fair, Quorum: quorum}
 	for _, g := range table {
 		if g.Fault != Pause && g.Fault != ClockJump {
 			p.Exclusive = worse(p.Exclusive, g.Exclusion, g.Fault)
 		}
 		p.Fencing = worse(p.Fencing, g.Fencing, g.Fault)
 	}
-	e.report.Promises = p
+	e.Report.Promises = p
 }
 
 // worse returns what is left of a promise that had been so when f has been looked at.

@@ -44,7 +44,7 @@ func TestNATSWithoutJetStream(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := doctor.Examine(t.Context(), target, doctor.Options{}); err == nil || !strings.Contains(err.Error(), "-js") {
+	if _, err := open.Examine(t.Context(), target, doctor.Options{}); err == nil || !strings.Contains(err.Error(), "-js") {
 		t.Errorf("got %v, want an error that names -js", err)
 	}
 }

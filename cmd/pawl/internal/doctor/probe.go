@@ -11,23 +11,23 @@ import (
 )
 
 // probe takes a lock that nobody else uses, renews it and releases it.
-func (e *exam) probe(ctx context.Context) {
+func (e *Exam) probe(ctx context.Context) {
 	began := time.Now()
 	token, err := e.scratch(ctx)
 	if err != nil {
-		e.found(probe, Fail, "", "see what the store says", "%v", err)
+		e.Found(probe, Fail, "", "see what the store says", "%v", err)
 		return
 	}
-	e.found(probe, Pass, "", "", "a lock was taken, with token %d, renewed and released, in %s", token, plain.Duration(time.Since(began)))
+	e.Found(probe, Pass, "", "", "a lock was taken, with token %d, renewed and released, in %s", token, plain.Duration(time.Since(began)))
 }
 
-func (e *exam) scratch(ctx context.Context) (token uint64, err error) {
-	b, err := e.target.Open()
+func (e *Exam) scratch(ctx context.Context) (token uint64, err error) {
+	b, err := e.URL.Open()
 	if err != nil {
 		return 0, err
 	}
 	defer b.Close()
-	ctx, cancel := context.WithTimeout(ctx, 10*patience)
+	ctx, cancel := context.WithTimeout(ctx, 10*Patience)
 	defer cancel()
 	client, err := pawl.New(b, &pawl.Options{TTL: e.TTL, Label: "pawl doctor"})
 	if err != nil {

@@ -69,7 +69,7 @@ func TestAServerInPlaceOfASentinel(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if r, err := doctor.Examine(t.Context(), target, doctor.Options{TTL: 30 * time.Second}); err == nil || !strings.Contains(err.Error(), "sentinel") {
+	if r, err := open.Examine(t.Context(), target, doctor.Options{TTL: 30 * time.Second}); err == nil || !strings.Contains(err.Error(), "sentinel") {
 		t.Errorf("got %+v, %v; want no report, and an error that tells of sentinels", r, err)
 	}
 }

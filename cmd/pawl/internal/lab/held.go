@@ -12,6 +12,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
+	"github.com/pawlock/pawl/cmd/pawl/internal/stores/database"
 	"github.com/pawlock/pawl/sqlstore"
 )
 
@@ -63,7 +64,7 @@ func openLedger(url string) (*sql.DB, error) {
 	if err != nil {
 		return nil, err
 	}
-	db, _, err := target.DialDatabase()
+	db, _, err := database.Dial(target)
 	return db, err
 }
 

@@ -23,7 +23,7 @@ func TestALookTellsWhatIsWrongWithTheURL(t *testing.T) {
 		if err != nil {
 			t.Fatalf("Parse(%q): %v", url, err)
 		}
-		return target.Look(t.Context())
+		return open.Look(t.Context(), target)
 	}
 	for url, want := range map[string]string{
 		"redis://" + plain.Addr:                              "",

@@ -17,15 +17,17 @@ import (
 	"github.com/nats-io/nkeys"
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
+	"github.com/pawlock/pawl/cmd/pawl/internal/stores/database"
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/internal/wire"
 	"github.com/pawlock/pawl/sqlstore"
+	"github.com/pawlock/pawl/storeurl"
 )
 
 // use opens raw and takes a lock, and does so again over a wire that can be made to
 // fail.
-func use(t *testing.T, raw string, change ...func(*open.Target)) error {
+func use(t *testing.T, raw string, change ...func(*storeurl.URL)) error {
 	t.Helper()
 	target, err := open.Parse(raw)
 	if err != nil {
@@ -38,7 +40,7 @@ func use(t *testing.T, raw string, change ...func(*open.Target)) error {
 		return err
 	}
 	var wires []*wire.Wire
-	err = take(t, target.Over(func() *wire.Wire {
+	err = take(t, open.Over(target, func() *wire.Wire {
 		w := new(wire.Wire)
 		w.Delay(wire.Replies, time.Millisecond)
 		wires = append(wires, w)
@@ -55,7 +57,7 @@ func use(t *testing.T, raw string, change ...func(*open.Target)) error {
 
 // take takes a lock twice over: with a hand-over, so that calls have to come through
 // as well.
-func take(t *testing.T, target *open.Target) error {
+func take(t *testing.T, target *storeurl.URL) error {
 	t.Helper()
 	b, err := target.Open()
 	if err != nil {
@@ -201,7 +203,7 @@ func TestAQuorumOfServers(t *testing.T) {
 		s := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--requirepass", fmt.Sprint("p", i)}})
 		hosts, servers = append(hosts, s.Addr), append(servers, s)
 	}
-	passwords := func(target *open.Target) {
+	passwords := func(target *storeurl.URL) {
 		for i, n := range target.Servers() {
 			n.Password = fmt.Sprint("p", i)
 		}
@@ -221,7 +223,7 @@ func TestAQuorumOfServers(t *testing.T) {
 		}
 	}
 	same := "localhost" + strings.TrimPrefix(hosts[0], "127.0.0.1")
-	if err := use(t, "redlock://"+hosts[0]+","+same+","+hosts[1], func(target *open.Target) {
+	if err := use(t, "redlock://"+hosts[0]+","+same+","+hosts[1], func(target *storeurl.URL) {
 		for i, p := range []string{"p0", "p0", "p1"} {
 			target.Nodes[i].Password = p
 		}
@@ -320,7 +322,7 @@ func TestEtcdClusters(t *testing.T) {
 	if err := use(t, "etcd://locker:p%40@"+server.Addr+"/locks/"); err != nil {
 		t.Errorf("a user where it may write: %v", err)
 	}
-	if err := use(t, "etcd://locker@"+server.Addr+"/locks/", func(target *open.Target) {
+	if err := use(t, "etcd://locker@"+server.Addr+"/locks/", func(target *storeurl.URL) {
 		target.Refresh = func() (string, error) { return "p@", nil }
 	}); err != nil {
 		t.Errorf("a password from a file: %v", err)
@@ -351,7 +353,7 @@ func TestEnsembles(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := target.Look(t.Context()); !errors.Is(err, driver.ErrUnsupported) {
+	if err := open.Look(t.Context(), target); !errors.Is(err, driver.ErrUnsupported) {
 		t.Errorf("a look at a server without TLS: got %v, want ErrUnsupported", err)
 	}
 	for _, root := range []string{"/guarded", "/guarded/new"} { // it may not read a node, or make one
@@ -360,7 +362,7 @@ func TestEnsembles(t *testing.T) {
 			t.Errorf("a wrong password for %s: got %v, want ErrRefused, without the password", root, err)
 		}
 	}
-	if err := use(t, "zk://"+server.Addr+"/root", func(target *open.Target) { target.Password, target.HasPassword = "p", true }); err == nil {
+	if err := use(t, "zk://"+server.Addr+"/root", func(target *storeurl.URL) { target.Password, target.HasPassword = "p", true }); err == nil {
 		t.Error("a password without a user: got no error")
 	}
 }
@@ -473,7 +475,7 @@ func TestPostgresServers(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		db, _, err := target.DialDatabase()
+		db, _, err := database.Dial(target)
 		if err != nil {
 			t.Fatal(err)
 		}

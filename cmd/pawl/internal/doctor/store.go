@@ -1,0 +1,44 @@
+package doctor
+
+import (
+	"context"
+	"slices"
+
+	"github.com/pawlock/pawl/storeurl"
+)
+
+// A Store is all that the program knows of one kind of store.
+type Store struct {
+	storeurl.Opener
+	Checks []Check                            // in the order of a report
+	Run    func(context.Context, *Exam) error // makes the checks
+
+	// Greeting is a request that a server without TLS answers. It is empty if client and
+	// server agree on TLS by themselves.
+	Greeting string
+	// AskQuorum says that the servers, and not the URL, know whether a majority decides.
+	AskQuorum bool
+}
+
+// Examine examines the store that u names. An error means that it could not be
+// reached at all, or let nobody in.
+func (s Store) Examine(ctx context.Context, u *storeurl.URL, o Options) (*Report, error) {
+	e := &Exam{Options: o, URL: u, Report: &Report{Store: u.String(), Findings: []Finding{}}}
+	defer func() {
+		for _, c := range e.Owned {
+			c.Close()
+		}
+	}()
+	if err := s.Run(ctx, e); err != nil {
+		return nil, err
+	}
+	if o.Probe {
+		e.probe(ctx)
+	}
+	order := make(map[string]int)
+	for i, c := range slices.Concat(s.Checks, Checks()) {
+		order[c.ID] = i
+	}
+	slices.SortStableFunc(e.Report.Findings, func(a, b Finding) int { return order[a.ID] - order[b.ID] })
+	return e.Report, nil
+}

@@ -1,0 +1,90 @@
+// Package open has the list of stores, and finds the one that a URL names.
+package open
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
+	"github.com/pawlock/pawl/cmd/pawl/internal/stores/database"
+	"github.com/pawlock/pawl/cmd/pawl/internal/stores/etcd"
+	"github.com/pawlock/pawl/cmd/pawl/internal/stores/file"
+	"github.com/pawlock/pawl/cmd/pawl/internal/stores/memory"
+	"github.com/pawlock/pawl/cmd/pawl/internal/stores/nats"
+	"github.com/pawlock/pawl/cmd/pawl/internal/stores/redis"
+	"github.com/pawlock/pawl/cmd/pawl/internal/stores/zookeeper"
+	"github.com/pawlock/pawl/storeurl"
+)
+
+// Stores returns all stores, in the order of the help. Each has a folder in ../stores.
+func Stores() []doctor.Store {
+	return []doctor.Store{
+		file.Store(), redis.Store(), etcd.Store(), zookeeper.Store(), nats.Store(),
+		database.PostgreSQL(), database.MySQL(), database.SQLite(), memory.Store(),
+	}
+}
+
+// Default returns the store that is used without a URL.
+func Default() (*storeurl.URL, error) { return file.Default() }
+
+// Parse takes the URL of any store apart. Its errors never show a password.
+func Parse(raw string) (*storeurl.URL, error) {
+	var openers []storeurl.Opener
+	for _, s := range Stores() {
+		openers = append(openers, s.Opener)
+	}
+	return storeurl.Parse(raw, openers...)
+}
+
+// StoreOf returns the store of a URL that Parse has made.
+func StoreOf(u *storeurl.URL) doctor.Store {
+	all := Stores()
+	return all[slices.IndexFunc(all, func(s doctor.Store) bool { return slices.Contains(s.Schemes, u.Kind()) })]
+}
+
+// SecretParameter reports whether u has a password among its parameters.
+func SecretParameter(u *storeurl.URL) bool {
+	return slices.ContainsFunc(StoreOf(u).Parameters, func(p storeurl.Parameter) bool { return p.Variable != "" && u.Get(p.Name) != "" })
+}
+
+// Secrets returns the variables that may have a password in them.
+func Secrets() (names []string) {
+	for _, s := range Stores() {
+		names = append(names, s.PasswordVariables...)
+		for _, p := range s.Parameters {
+			if p.Variable != "" {
+				names = append(names, p.Variable)
+			}
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// Examine runs the doctor on the store that u names.
+func Examine(ctx context.Context, u *storeurl.URL, o doctor.Options) (*doctor.Report, error) {
+	return StoreOf(u).Examine(ctx, u, o)
+}
+
+// Checks returns the checks of all stores.
+func Checks() (all []doctor.Check) {
+	for _, s := range Stores() {
+		for _, c := range s.Checks {
+			if !slices.Contains(all, c) {
+				all = append(all, c)
+			}
+		}
+	}
+	return append(all, doctor.Checks()...)
+}
+
+// Explain returns the check with an ID, in whatever case it was typed.
+func Explain(id string) (doctor.Check, bool) {
+	for _, c := range Checks() {
+		if strings.EqualFold(c.ID, id) {
+			return c, true
+		}
+	}
+	return doctor.Check{}, false
+}

@@ -1,0 +1,267 @@
+package database
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
+	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/sqlstore"
+)
+
+// database examines an SQL database.
+func (e *exam) database(ctx context.Context) error {
+	db, dialect, err := Dial(e.URL)
+	if err != nil {
+		return err
+	}
+	e.Owned = append(e.Owned, db)
+	ctx, cancel := context.WithTimeout(ctx, 20*doctor.Patience)
+	defer cancel()
+	if err := db.PingContext(ctx); err != nil {
+		return err
+	}
+	if err := e.tables(ctx, db, dialect); err != nil {
+		return err
+	}
+	clock := "SELECT CAST(unixepoch('subsec') * 1000000 AS INTEGER)"
+	successor := doctor.Impossible("there is one machine")
+	switch dialect {
+	case sqlstore.PostgreSQL:
+		clock = "SELECT (extract(epoch FROM clock_timestamp()) * 1000000)::bigint"
+		successor, err = e.postgres(ctx, db)
+	case sqlstore.MySQL:
+		clock = "SELECT CAST(@@timestamp * 1000000 AS SIGNED)"
+		successor, err = e.mysql(ctx, db)
+	default:
+		e.Report.Kind = "an SQLite database"
+	}
+	if err != nil {
+		return err
+	}
+	best := doctor.Reading{Err: errors.New("not read yet")}
+	e.Timed(ctx, func(ctx context.Context) error {
+		r := doctor.ReadClock(func() (time.Time, error) {
+			var now int64
+			err := db.QueryRowContext(ctx, clock).Scan(&now)
+			return time.UnixMicro(now), err
+		})
+		best = best.Closer(r)
+		return r.Err
+	})
+	if best.Err == nil && dialect != sqlstore.SQLite {
+		e.Agrees(sqlClock, "", best)
+	}
+	e.databaseGuarantees(successor)
+	return nil
+}
+
+// tables has the server explain how it would write to the tables: it looks at the rights of
+// the user first.
+func (e *exam) tables(ctx context.Context, db *sql.DB, d sqlstore.Dialect) error {
+	_, err := sqlstore.New(db, d).Inspect(ctx, "pawl-doctor", 1)
+	if errors.Is(err, driver.ErrUnsupported) {
+		do := "pawl sql --dialect " + string(d) + " | "
+		switch name := plain.Shell(e.URL.Path); d {
+		case sqlstore.PostgreSQL:
+			do += "psql " + name
+		case sqlstore.MySQL:
+			do += "mysql " + name
+		default:
+			do += "sqlite3 " + name
+		}
+		e.Found(sqlTables, doctor.Fail, "", do, "the database has no tables for locks")
+		return nil
+	}
+	names := []string{"pawl_lock"}
+	if d == sqlstore.MySQL {
+		names = append(names, "pawl_turn")
+	}
+	for _, name := range names {
+		for _, write := range []string{"INSERT INTO " + name + " SELECT * FROM " + name, "UPDATE " + name + " SET name = name", "DELETE FROM " + name} {
+			if err == nil {
+				_, err = db.ExecContext(ctx, "EXPLAIN "+write)
+			}
+		}
+	}
+	switch {
+	case ctx.Err() != nil:
+		return err
+	case err != nil:
+		e.Found(sqlTables, doctor.Fail, "", "GRANT SELECT, INSERT, UPDATE, DELETE ON "+strings.Join(names, ", ")+" TO the user of the URL", "the user can't use the tables of the locks: %v", err)
+	default:
+		e.Found(sqlTables, doctor.Pass, "", "", "the tables are there, and the user may write to them")
+	}
+	return nil
+}
+
+// A replica that takes over has all locks or may lack some.
+var (
+	noSuccessor    = doctor.Impossible("no replica can take over")
+	wholeReplica   = doctor.Holds("if a replica takes over that has all commits")
+	lackingReplica = doctor.Breaks("a replica that takes over may lack the latest locks (SQL-REPLICAS)")
+)
+
+// postgres judges how a PostgreSQL server is set up, and says what a replica has that takes
+// over. Clients of logical replication don't count: they take no server's place.
+func (e *exam) postgres(ctx context.Context, db *sql.DB) (successor doctor.Cell, err error) {
+	var (
+		version, fsync, commit, standbys string
+		recovers, readOnly               bool
+		replicas, used, most             int
+	)
+	err = db.QueryRowContext(ctx, `SELECT current_setting('server_version'), current_setting('fsync'),
+	current_setting('synchronous_commit'), current_setting('synchronous_standby_names'),
+	pg_is_in_recovery(), current_setting('transaction_read_only') = 'on',
+	(SELECT count(*) FROM pg_stat_replication r WHERE coalesce(r.state, '') <> 'backup'
+		AND NOT EXISTS (SELECT FROM pg_replication_slots s WHERE s.active_pid = r.pid AND s.slot_type = 'logical')),
+	(SELECT sum(numbackends)::integer FROM pg_stat_database),
+	current_setting('max_connections')::integer - current_setting('superuser_reserved_connections')::integer`).
+		Scan(&version, &fsync, &commit, &standbys, &recovers, &readOnly, &replicas, &used, &most)
+	if err != nil {
+		return doctor.Cell{}, err
+	}
+	e.Report.Kind = "PostgreSQL " + version
+	switch {
+	case recovers:
+		e.Found(sqlRole, doctor.Fail, "", "give the URL of the primary", "the server is a replica, and takes no locks")
+	case readOnly:
+		e.Found(sqlRole, doctor.Fail, "", "ALTER SYSTEM SET default_transaction_read_only = off, or the same for the database or the user", "default_transaction_read_only is on: locks are refused")
+	default:
+		e.Found(sqlRole, doctor.Pass, "", "", "the server takes writes")
+	}
+	switch {
+	case fsync != "on":
+		e.Found(sqlFlush, doctor.Warn, "", "ALTER SYSTEM SET fsync = on, then SELECT pg_reload_conf()", "fsync is off: a crash of the machine forgets locks, and may damage all data")
+	case commit == "off":
+		e.Found(sqlFlush, doctor.Pass, "", "", "synchronous_commit is off, and pawl turns it on for its own writes")
+	default:
+		e.Found(sqlFlush, doctor.Pass, "", "", "fsync is on, and synchronous_commit is %s", commit)
+	}
+	successor = lackingReplica
+	waits := standbys != "" && commit != "local"
+	switch n := plain.Count(replicas, "replica", "replicas"); {
+	case waits && replicas == 0 && !recovers:
+		successor = wholeReplica
+		e.Found(sqlReplicas, doctor.Fail, "", "start the replicas, or ALTER SYSTEM SET synchronous_standby_names = ''",
+			"synchronous_standby_names is %s, and no replica is connected: no commit ends, and nobody gets a lock", plain.Quote(standbys))
+	case waits:
+		successor = wholeReplica
+		e.Found(sqlReplicas, doctor.Pass, "", "", "%s; commits wait for %s: fail over only to one that has them", n, plain.Quote(standbys))
+	case replicas == 0:
+		successor = noSuccessor
+		e.Found(sqlReplicas, doctor.Pass, "", "", "no replica is connected, so none can take over without the locks")
+	case standbys != "":
+		e.Found(sqlReplicas, doctor.Warn, "", "ALTER SYSTEM SET synchronous_commit = on, then SELECT pg_reload_conf()",
+			"%s; synchronous_commit is local, so commits don't wait for them: after a failover a lock may be forgotten", n)
+	default:
+		e.Found(sqlReplicas, doctor.Warn, "", "ALTER SYSTEM SET synchronous_standby_names = 'ANY 1 (*)', then SELECT pg_reload_conf()",
+			"%s; commits don't wait for them: after a failover a lock may be forgotten", n)
+	}
+	e.connections(used, most, "ALTER SYSTEM SET max_connections = "+strconv.Itoa(2*most)+", then restart the server")
+	return successor, nil
+}
+
+// mysql does that for a MySQL or MariaDB server.
+func (e *exam) mysql(ctx context.Context, db *sql.DB) (successor doctor.Cell, err error) {
+	var (
+		version   string
+		replicas  int
+		allShown  bool // the user sees the connections of others
+		variables = make(doctor.Fields)
+	)
+	err = db.QueryRowContext(ctx, `SELECT VERSION(), (SELECT count(*) FROM information_schema.processlist WHERE command LIKE 'Binlog Dump%'),
+	EXISTS (SELECT 1 FROM information_schema.user_privileges WHERE privilege_type = 'PROCESS')`).Scan(&version, &replicas, &allShown)
+	if err != nil {
+		return doctor.Cell{}, err
+	}
+	for _, query := range []string{"SHOW GLOBAL VARIABLES", "SHOW GLOBAL STATUS LIKE 'Threads_connected'"} {
+		if err := addRows(ctx, variables, db, query); err != nil {
+			return doctor.Cell{}, err
+		}
+	}
+	e.Report.Kind = "MySQL " + version
+	if number, _, ok := strings.Cut(version, "-MariaDB"); ok {
+		e.Report.Kind = "MariaDB " + number
+	}
+	logs := variables["log_bin"] == "ON"
+	if variables["read_only"] == "ON" || variables["innodb_read_only"] == "ON" {
+		e.Found(sqlRole, doctor.Fail, "", "give the URL of the primary, or SET GLOBAL read_only = OFF", "read_only is ON, as on a replica: locks are refused")
+	} else {
+		e.Found(sqlRole, doctor.Pass, "", "", "the server takes writes")
+	}
+	switch flush, sync := variables["innodb_flush_log_at_trx_commit"], variables["sync_binlog"]; {
+	case flush != "1":
+		e.Found(sqlFlush, doctor.Warn, "", "SET GLOBAL innodb_flush_log_at_trx_commit = 1", "innodb_flush_log_at_trx_commit is %s: a crash forgets the latest locks", flush)
+	case logs && sync != "1":
+		e.Found(sqlFlush, doctor.Warn, "", "SET GLOBAL sync_binlog = 1", "sync_binlog is %s: a crash of the machine forgets the latest locks", sync)
+	default:
+		e.Found(sqlFlush, doctor.Pass, "", "", "innodb_flush_log_at_trx_commit is 1")
+	}
+	successor = lackingReplica
+	waits := variables["rpl_semi_sync_master_enabled"] == "ON" || variables["rpl_semi_sync_source_enabled"] == "ON"
+	switch n := plain.Count(replicas, "replica", "replicas"); {
+	case replicas > 0 && waits:
+		e.Found(sqlReplicas, doctor.Warn, "", "raise the timeout of the semi-synchronous replication", "%s; a commit waits for one, but not longer than the timeout: after a failover a lock may be forgotten", n)
+	case replicas > 0:
+		e.Found(sqlReplicas, doctor.Warn, "", "set up semi-synchronous replication", "%s; commits don't wait for them: after a failover a lock may be forgotten", n)
+	case logs && !allShown:
+		successor = doctor.Cell{Answer: doctor.Unsure, Why: "the server does not tell whether it has replicas (SQL-REPLICAS)"}
+		e.Found(sqlReplicas, doctor.Unknown, "", "GRANT PROCESS ON *.* TO the user of the URL", "the number of replicas is not told: not permitted")
+	default:
+		successor = noSuccessor
+		e.Found(sqlReplicas, doctor.Pass, "", "", "no replica is connected, so none can take over without the locks")
+	}
+	most := int(variables.Number("max_connections"))
+	e.connections(int(variables.Number("threads_connected")), most, "SET GLOBAL max_connections = "+strconv.Itoa(2*most))
+	return successor, nil
+}
+
+// addRows adds what query returns: names and values.
+func addRows(ctx context.Context, f doctor.Fields, db *sql.DB, query string) error {
+	rows, err := db.QueryContext(ctx, query)
+	if err != nil {
+		return err
+	}
+	defer rows.Close()
+	for rows.Next() {
+		var name, value string
+		if err := rows.Scan(&name, &value); err != nil {
+			return err
+		}
+		f[strings.ToLower(name)] = value
+	}
+	return rows.Err()
+}
+
+func (e *exam) connections(used, most int, do string) {
+	if used*10 >= most*8 {
+		e.Found(sqlConnections, doctor.Warn, "", do, "%d of %d connections are in use: beyond that nobody gets or renews a lock", used, most)
+		return
+	}
+	e.Found(sqlConnections, doctor.Pass, "", "", "%d of %d connections are in use", used, most)
+}
+
+func (e *exam) databaseGuarantees(successor doctor.Cell) {
+	durable := doctor.Holds("a grant is on disk when it is answered")
+	if e.Has(sqlFlush, doctor.Warn) {
+		durable = doctor.Breaks("a crash forgets the latest locks (SQL-FLUSH)")
+	}
+	const fenced = "tokens start at the clock if the last one is lost"
+	lost := doctor.Guarantee{Fault: doctor.Failover, Exclusion: successor, Fencing: doctor.Holds(fenced), Liveness: doctor.Holds("when a replica has taken over")}
+	cut := doctor.Guarantee{Fault: doctor.Partition, Exclusion: successor, Fencing: doctor.Holds(""), Liveness: doctor.Holds("for clients that reach the server")}
+	if successor.Answer == doctor.Never {
+		lost.Fencing, lost.Liveness = successor, doctor.Breaks("the locks are on this server alone")
+		cut.Exclusion = doctor.Holds("one server decides")
+	}
+	e.Conclude([4]doctor.Guarantee{
+		{Fault: doctor.ClockJump, Exclusion: doctor.Breaks("locks end early if the clock is set forward"), Fencing: doctor.Holds("the last token is in the database"), Liveness: doctor.Holds("")},
+		{Fault: doctor.Restart, Exclusion: durable, Fencing: doctor.Holds(fenced), Liveness: doctor.Holds("when the server is back")},
+		lost, cut,
+	}, durable, doctor.Holds("in order of arrival"), doctor.Breaks("one server decides"))
+}

@@ -1,0 +1,86 @@
+// Package database is what the program knows of the SQL databases, which share their checks.
+package database
+
+import (
+	"context"
+	"database/sql"
+
+	"github.com/go-sql-driver/mysql"
+	_ "modernc.org/sqlite" // the driver sqlite
+
+	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/opening"
+	"github.com/pawlock/pawl/sqlstore"
+	"github.com/pawlock/pawl/sqlstore/pgnotify"
+	"github.com/pawlock/pawl/storeurl"
+)
+
+// PostgreSQL returns its entry for the list of stores.
+func PostgreSQL() doctor.Store { return store(pgnotify.Opener()) }
+
+// MySQL returns its entry for the list of stores.
+func MySQL() doctor.Store {
+	o := sqlstore.MySQLOpener(mysql.RegisterTLSConfig)
+	o.Open = func(u *storeurl.URL) (driver.Backend, error) {
+		db, err := dialMySQL(u)
+		if err != nil {
+			return nil, err
+		}
+		return opening.Own(sqlstore.New(db, sqlstore.MySQL), db), nil
+	}
+	return store(o)
+}
+
+// SQLite returns its entry for the list of stores.
+func SQLite() doctor.Store { return store(sqlstore.SQLiteOpener()) }
+
+func store(o storeurl.Opener) doctor.Store {
+	return doctor.Store{Opener: o, Checks: checks(), Run: examine}
+}
+
+type exam struct{ *doctor.Exam }
+
+func examine(ctx context.Context, of *doctor.Exam) error {
+	e := &exam{of}
+	return e.database(ctx)
+}
+
+// Dial returns the database of u. The caller closes it.
+func Dial(u *storeurl.URL) (*sql.DB, sqlstore.Dialect, error) {
+	dial, dialect := sqlstore.DialSQLite, sqlstore.SQLite
+	switch u.Scheme {
+	case "postgres":
+		dial, dialect = pgnotify.Dial, sqlstore.PostgreSQL
+	case "mysql":
+		dial, dialect = dialMySQL, sqlstore.MySQL
+	}
+	db, err := dial(u)
+	return db, dialect, err
+}
+
+// dialMySQL adds what a DSN can't say.
+func dialMySQL(u *storeurl.URL) (*sql.DB, error) {
+	dsn, err := sqlstore.MySQLDSN(u, mysql.RegisterTLSConfig)
+	if err != nil {
+		return nil, err
+	}
+	c, err := mysql.ParseDSN(dsn)
+	if err != nil {
+		return nil, err
+	}
+	c.User, c.Passwd, c.DialFunc, c.Logger = u.User, u.Password, u.Dial, &mysql.NopLogger{}
+	if u.Refresh != nil {
+		if err := c.Apply(mysql.BeforeConnect(func(_ context.Context, c *mysql.Config) (err error) {
+			c.Passwd, err = u.Refresh()
+			return err
+		})); err != nil {
+			return nil, err
+		}
+	}
+	connector, err := mysql.NewConnector(c)
+	if err != nil {
+		return nil, err
+	}
+	return sql.OpenDB(connector), nil
+}

@@ -1,0 +1,229 @@
+package etcd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
+	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	"github.com/pawlock/pawl/etcd"
+)
+
+// etcd examines a cluster.
+func (e *exam) etcd(ctx context.Context) error {
+	client, err := etcd.Dial(e.URL)
+	if err != nil {
+		return err
+	}
+	e.Owned = append(e.Owned, client)
+	key := e.URL.Path + "pawl-doctor"
+	ask := func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, 10*doctor.Patience)
+		defer cancel()
+		_, err := client.Get(ctx, key)
+		return err
+	}
+	if err := ask(ctx); err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {
+		return err
+	}
+	e.etcdRights(ctx, client, key)
+	old := e.etcdServers(ctx, client)
+	members := e.etcdMembers(ctx, client)
+	e.leases(ctx, client)
+	e.Timed(ctx, func(ctx context.Context) error {
+		if err := ask(ctx); !errors.Is(err, rpctypes.ErrPermissionDenied) {
+			return err
+		}
+		return nil
+	})
+	e.etcdGuarantees(members, old)
+	return nil
+}
+
+// etcdRights has the servers judge a transaction that can never be carried out,
+// because no key has such a revision: they look at its rights first.
+func (e *exam) etcdRights(ctx context.Context, client *clientv3.Client, key string) {
+	ctx, cancel := context.WithTimeout(ctx, 5*doctor.Patience)
+	defer cancel()
+	_, err := client.Txn(ctx).
+		If(clientv3.Compare(clientv3.CreateRevision(key), "=", -1)).
+		Then(clientv3.OpPut(key, "")).
+		Else(clientv3.OpGet(key)).Commit()
+	switch {
+	case errors.Is(err, rpctypes.ErrPermissionDenied):
+		e.Found(etcdACL, doctor.Fail, "", fmt.Sprintf("etcdctl role grant-permission ROLE readwrite --prefix=true %s", plain.Shell(e.URL.Path)),
+			"the user may not read and write all keys that begin with %s", plain.Quote(e.URL.Path))
+	case err != nil:
+		e.Found(etcdACL, doctor.Unknown, "", "", "the servers did not say whether the user may read and write: %v", err)
+	default:
+		e.Found(etcdACL, doctor.Pass, "", "", "the user may read and write the keys of locks")
+	}
+}
+
+// etcdServers asks each member that the URL names how it is, and reports whether one
+// of them has mistakes that cost locks when the leader changes.
+func (e *exam) etcdServers(ctx context.Context, client *clientv3.Client) (old doctor.Answer) {
+	old = doctor.No
+	e.Report.Servers = len(client.Endpoints())
+	for i, endpoint := range client.Endpoints() {
+		name := ""
+		if len(e.URL.Hosts) > 1 {
+			name = e.URL.Hosts[i].Addr()
+		}
+		ctx, cancel := context.WithTimeout(ctx, 5*doctor.Patience)
+		status, err := client.Status(ctx, endpoint)
+		cancel()
+		if errors.Is(err, rpctypes.ErrPermissionDenied) {
+			e.Found(etcdVersion, doctor.Unknown, name, "", "the version is not told: not permitted")
+			e.Found(etcdSpace, doctor.Unknown, name, "", "the use of space is not told: not permitted")
+			old = doctor.Unsure
+			continue
+		}
+		if err != nil {
+			e.Found(etcdHealth, doctor.Warn, name, "start it, or take it out of the URL", "a member does not answer")
+			continue
+		}
+		if status.Leader == 0 {
+			e.Found(etcdHealth, doctor.Fail, name, "start the other members", "a member knows no leader: there is no majority")
+		} else {
+			e.Found(etcdHealth, doctor.Pass, name, "", "it answers, and knows a leader")
+		}
+		e.Report.Kind = "etcd " + status.Version
+		if e.etcdVersion(name, status.Version) {
+			old = doctor.Yes
+		}
+		e.etcdSpace(name, status)
+	}
+	return old
+}
+
+// soundEtcd are the first releases of their series whose leases outlast a change of the
+// leader. Later series have no such mistakes.
+var soundEtcd = map[string]int{"3.4": 38, "3.5": 23, "3.6": 5}
+
+func (e *exam) etcdVersion(server, version string) (old bool) {
+	var major, minor, patch int
+	if _, err := fmt.Sscanf(version, "%d.%d.%d", &major, &minor, &patch); err != nil {
+		e.Found(etcdVersion, doctor.Unknown, server, "", "it calls its version %s", plain.Quote(version))
+		return false
+	}
+	series := fmt.Sprintf("%d.%d", major, minor)
+	least, listed := soundEtcd[series]
+	switch {
+	case major < 3 || major == 3 && minor < 4:
+		e.Found(etcdVersion, doctor.Fail, server, "upgrade to etcd 3.5.23, 3.6.5 or later", "etcd %s is too old", version)
+	case listed && patch < least:
+		e.Found(etcdVersion, doctor.Fail, server, fmt.Sprintf("upgrade to etcd %s.%d or later", series, least),
+			"etcd %s may revoke a lease that was renewed, or confirm one that was revoked, when its leader changes", version)
+	default:
+		e.Found(etcdVersion, doctor.Pass, server, "", "etcd %s", version)
+		return false
+	}
+	return true
+}
+
+func (e *exam) etcdSpace(server string, s *clientv3.StatusResponse) {
+	alarms := strings.Join(slices.DeleteFunc(slices.Clone(s.Errors), func(a string) bool { return a == rpctypes.ErrNoLeader.Error() }), ", ")
+	switch quota := s.DbSizeQuota; {
+	case strings.Contains(alarms, "NOSPACE"):
+		e.Found(etcdSpace, doctor.Fail, server, "etcdctl compact REVISION, etcdctl defrag, etcdctl alarm disarm", "its space is used up (%s): locks are refused", doctor.Size(s.DbSize))
+	case alarms != "":
+		e.Found(etcdSpace, doctor.Fail, server, "etcdctl alarm list", "it has raised an alarm: %s", alarms)
+	case quota > 0 && s.DbSize > quota*8/10:
+		e.Found(etcdSpace, doctor.Warn, server, "etcdctl defrag, or a greater --quota-backend-bytes", "%s of %s are used", doctor.Size(s.DbSize), doctor.Size(quota))
+	default:
+		e.Found(etcdSpace, doctor.Pass, server, "", "%s are used", doctor.Size(s.DbSize))
+	}
+}
+
+// etcdMembers returns how many members vote, 0 if that is not told.
+func (e *exam) etcdMembers(ctx context.Context, client *clientv3.Client) (voters int) {
+	ctx, cancel := context.WithTimeout(ctx, 5*doctor.Patience)
+	defer cancel()
+	list, err := client.MemberList(ctx)
+	if err != nil {
+		e.Found(etcdMembers, doctor.Unknown, "", "", "the members are not told: %v", err)
+		return 0
+	}
+	for _, m := range list.Members {
+		if !m.IsLearner {
+			voters++
+		}
+	}
+	switch named := len(e.URL.Hosts); {
+	case voters < 3:
+		e.Found(etcdMembers, doctor.Warn, "", "etcdctl member add, until there are three", "%s: without it locks can be neither taken nor renewed", plain.Count(voters, "member", "members"))
+	case voters%2 == 0:
+		e.Found(etcdMembers, doctor.Warn, "", "etcdctl member add, or member remove", "%d members survive the loss of no more than %d do", voters, voters-1)
+	case named < voters:
+		e.Found(etcdMembers, doctor.Warn, "", "name all members in the URL", "the URL names %d of %d members: locks depend on those", named, voters)
+	default:
+		e.Found(etcdMembers, doctor.Pass, "", "", "%d members, of which %d may be lost", voters, (voters-1)/2)
+	}
+	return voters
+}
+
+// defaultLease is what servers with the default election timeout raise a lease to.
+const defaultLease = 2 * time.Second
+
+// leases compares the TTL with the shortest lease. The servers tell that only if we ask
+// for a lease.
+func (e *exam) leases(ctx context.Context, client *clientv3.Client) {
+	least, how := defaultLease, "unless its election timeout was changed; --probe asks it"
+	if e.Probe {
+		ctx, cancel := context.WithTimeout(ctx, 5*doctor.Patience)
+		defer cancel()
+		lease, err := client.Grant(ctx, 1)
+		if err != nil {
+			e.Found(etcdLease, doctor.Fail, "", "", "a lease can't be had: %v", err)
+			return
+		}
+		_, _ = client.Revoke(ctx, lease.ID) // else it ends in seconds
+		least, how = time.Duration(lease.TTL)*time.Second, "as it says"
+	}
+	switch {
+	case e.TTL < defaultLease:
+		e.Found(etcdLease, doctor.Fail, "", "--ttl 2s, or more", "a TTL of %v is refused: leases last whole seconds, and 2s at least", e.TTL)
+	case e.TTL < least:
+		e.Found(etcdLease, doctor.Warn, "", "a shorter --election-timeout of the servers, or --ttl "+least.String(), "the servers raise a TTL of %v to %v, for which others wait if the holder dies", e.TTL, least)
+	default:
+		e.Found(etcdLease, doctor.Pass, "", "", "the shortest lease is %v, %s", least, how)
+	}
+}
+
+func (e *exam) etcdGuarantees(members int, old doctor.Answer) {
+	table := [4]doctor.Guarantee{
+		{Fault: doctor.ClockJump, Exclusion: doctor.Holds("leases last on a clock that nobody can set"), Fencing: doctor.Holds("a token is a revision"), Liveness: doctor.Holds("")},
+		{Fault: doctor.Restart, Exclusion: doctor.Holds("each grant is on the disks of a majority"), Fencing: doctor.Holds(""), Liveness: doctor.Holds("when a majority is back")},
+		{Fault: doctor.Failover, Exclusion: doctor.Holds("a majority has each grant"), Fencing: doctor.Holds(""), Liveness: doctor.Holds("after an election")},
+		{Fault: doctor.Partition, Exclusion: doctor.Holds("a minority grants nothing"), Fencing: doctor.Holds(""), Liveness: doctor.Holds("for those who reach the majority")},
+	}
+	majority := doctor.Holds("a majority of the members decides")
+	switch {
+	case members == 0:
+		majority = doctor.Cell{Answer: doctor.Unsure, Why: "the members are not told (ETCD-MEMBERS)"}
+		table[2].Liveness = majority
+	case members < 3:
+		majority = doctor.Breaks("it has no members to lose (ETCD-MEMBERS)")
+		table[2] = doctor.Guarantee{Fault: doctor.Failover, Exclusion: doctor.Impossible("no member takes over"), Fencing: doctor.Impossible("no member takes over"), Liveness: majority}
+	}
+	if members != 1 && old != doctor.No {
+		why := doctor.Cell{Answer: doctor.No, Why: "a change of the leader may end a lease that is held (ETCD-VERSION)"}
+		if old == doctor.Unsure {
+			why = doctor.Cell{Answer: doctor.Unsure, Why: "the version is not told (ETCD-VERSION)"}
+		}
+		for _, i := range []int{1, 2, 3} {
+			if table[i].Exclusion.Answer == doctor.Yes {
+				table[i].Exclusion = why
+			}
+		}
+	}
+	e.Conclude(table, doctor.Holds("a grant is on the disks of a majority when it is answered"), doctor.Holds("in order of arrival"), majority)
+}

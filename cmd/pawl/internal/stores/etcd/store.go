@@ -1,0 +1,21 @@
+// Package etcd is what the program knows of etcd.
+package etcd
+
+import (
+	"context"
+
+	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
+	"github.com/pawlock/pawl/etcd"
+)
+
+// Store returns the entry for the list of stores.
+func Store() doctor.Store {
+	return doctor.Store{Opener: etcd.Opener(), Checks: checks(), Run: examine, Greeting: "GET /version HTTP/1.0\r\n\r\n"}
+}
+
+type exam struct{ *doctor.Exam }
+
+func examine(ctx context.Context, of *doctor.Exam) error {
+	e := &exam{of}
+	return e.etcd(ctx)
+}

@@ -1,0 +1,36 @@
+package file
+
+import (
+	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
+)
+
+// The IDs of the checks.
+const (
+	fileSystem = "FILE-SYSTEM"
+	fileRights = "FILE-RIGHTS"
+	fileSpace  = "FILE-SPACE"
+)
+
+func checks() []doctor.Check {
+	return []doctor.Check{
+		{ID: fileSystem, What: "the directory is on a local disk", Text: `
+Locks of files on NFS, SMB and the like may reach further than this machine, or not as far as one thinks: whether two machines exclude each other can't be known. pawl
+refuses such a directory. One in memory (tmpfs) works, and forgets its tokens with a reboot: they go on from the clock then.
+
+Give another directory, --url file:///var/lib/pawl, say. For several machines take another store.`},
+
+		{ID: fileRights, What: "you may write to the directory, and not everybody may", Text: `
+All who may write to the directory can take, break and damage every lock in it. pawl makes it for its owner alone.
+
+    chmod 700 DIRECTORY
+
+Several users can share locks in a directory that belongs to a group of theirs. Each lock gets the rights of the directory:
+
+    sudo install -d -m 2770 -g GROUP DIRECTORY`},
+
+		{ID: fileSpace, What: "there is room for new locks", Text: `
+Each lock takes a file of 4 KiB. On a full disk new locks are refused, and those that are held can't be renewed.
+
+    df -h DIRECTORY; df -i DIRECTORY`},
+	}
+}

@@ -1,0 +1,48 @@
+// Package file is what the program knows of locks in a directory.
+package file
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
+	"github.com/pawlock/pawl/file"
+	"github.com/pawlock/pawl/internal/percent"
+	"github.com/pawlock/pawl/storeurl"
+)
+
+// Store returns the entry for the list of stores.
+func Store() doctor.Store {
+	return doctor.Store{Opener: file.Opener(), Checks: checks(), Run: examine}
+}
+
+type exam struct{ *doctor.Exam }
+
+func examine(_ context.Context, of *doctor.Exam) error {
+	e := &exam{of}
+	return e.file()
+}
+
+// Default returns the directory that is used without a URL: pawl in the user's state
+// directory, and /var/lib/pawl for root.
+func Default() (*storeurl.URL, error) {
+	state := os.Getenv("XDG_STATE_HOME")
+	switch {
+	case filepath.IsAbs(state): // a relative one is invalid, says its specification
+	case os.Geteuid() == 0:
+		state = "/var/lib"
+	default:
+		home, err := os.UserHomeDir()
+		if err != nil {
+			return nil, fmt.Errorf("there is no directory for the locks: %w (give one with --url file:///dir)", err)
+		}
+		state = filepath.Join(home, ".local", "state")
+	}
+	dir, err := filepath.Abs(filepath.Join(state, "pawl"))
+	if err != nil {
+		return nil, err
+	}
+	return storeurl.Parse("file://"+percent.Encode(dir, "%"), file.Opener())
+}

@@ -1,0 +1,33 @@
+package nats
+
+import (
+	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
+)
+
+// The IDs of the checks.
+const (
+	natsReplicas = "NATS-REPLICAS"
+	natsFlush    = "NATS-FLUSH"
+)
+
+func checks() []doctor.Check {
+	return []doctor.Check{
+		{ID: natsReplicas, What: "a server can be lost, and the others have the locks", Text: `
+The locks are in the bucket pawl. In a cluster one server has it, unless the first client asked for more. While that server is down, nobody gets or renews
+a lock. Of three servers one may be lost, of five two.
+
+    nats stream edit KV_pawl --replicas 3
+
+Before the first lock it is enough to write nats://h1,h2,h3?replicas=3.`},
+
+		{ID: natsFlush, What: "a grant is on disk before it is answered", Text: `
+A server that is killed keeps its locks. One whose machine loses power may forget the last two minutes, and then another process gets a lock that is still
+held. Let it write to the disk at once, in its configuration:
+
+    jetstream {
+      sync_interval: always
+    }
+
+Clients can't see that setting. If the server has a monitoring port, curl http://HOST:8222/varz shows sync_always.`},
+	}
+}

@@ -1,0 +1,21 @@
+// Package nats is what the program knows of NATS.
+package nats
+
+import (
+	"context"
+
+	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
+	"github.com/pawlock/pawl/nats"
+)
+
+// Store returns the entry for the list of stores.
+func Store() doctor.Store {
+	return doctor.Store{Opener: nats.Opener(), Checks: checks(), Run: examine, AskQuorum: true}
+}
+
+type exam struct{ *doctor.Exam }
+
+func examine(ctx context.Context, of *doctor.Exam) error {
+	e := &exam{of}
+	return e.nats(ctx)
+}

@@ -1,0 +1,50 @@
+package redis
+
+import (
+	"context"
+	"time"
+
+	goredis "github.com/redis/go-redis/v9"
+
+	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
+	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+)
+
+// read reads the clock of a Redis server.
+func read(ctx context.Context, rdb *goredis.Client) doctor.Reading {
+	return doctor.ReadClock(func() (time.Time, error) { return rdb.Time(ctx).Result() })
+}
+
+// answers measures how fast the servers answer, and reads their clocks meanwhile.
+func (e *exam) answers(ctx context.Context, servers []*server) {
+	for _, s := range servers {
+		best, last := s.clock, s.clock
+		var times []time.Duration
+		for range doctor.Questions {
+			time.Sleep(doctor.BetweenTwo)
+			sent := time.Now()
+			last = read(ctx, s.rdb)
+			if times = append(times, time.Since(sent)); last.Err != nil {
+				break
+			}
+			best = best.Closer(last)
+		}
+		if last.Err != nil && !forbidden(last.Err) {
+			e.Found(doctor.Latency, doctor.Fail, s.name, "", "the server has stopped answering: %v", last.Err)
+			continue
+		}
+		e.Speed(s.name, times)
+		if last.Err != nil {
+			e.hidden(redisClock, s, "the server's clock", "+time")
+			e.hidden(redisStep, s, "the server's clock", "+time")
+			continue
+		}
+		e.Agrees(redisClock, s.name, best)
+		switch d := s.clock.Stepped(last); {
+		case d != 0:
+			e.Found(redisStep, doctor.Fail, s.name, "find out what sets it, and have it slewed", "the server's clock went %s %s of the time in %s", plain.Duration(d.Abs()), doctor.Ahead(d), plain.Duration(last.At.Sub(s.clock.At)))
+		default:
+			e.Found(redisStep, doctor.Pass, s.name, "", "the server's clock was not set meanwhile")
+		}
+	}
+}

@@ -1,0 +1,216 @@
+package redis
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strconv"
+	"strings"
+
+	goredis "github.com/redis/go-redis/v9"
+
+	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
+)
+
+// A server is one of Redis, and what it says of itself.
+type server struct {
+	name    string // host:port, "" if it is the only one
+	rdb     *goredis.Client
+	replica bool          // it may take the place of one that has locks
+	info    doctor.Fields // nil if that is denied
+	hello   doctor.Fields // the little that it tells everybody, if info is nil
+	config  doctor.Fields // nil if that is denied
+	clock   doctor.Reading
+}
+
+// redis examines a server, what Sentinel names, or a cluster.
+func (e *exam) redis(ctx context.Context) error {
+	client, servers, err := e.connect(ctx)
+	if err != nil {
+		return err
+	}
+	e.Report.Servers = len(servers)
+	var masters []*server
+	for _, s := range servers {
+		if e.inspect(ctx, s); !s.replica {
+			masters = append(masters, s)
+		}
+	}
+	e.wakeups(ctx, client)
+	e.failover(ctx, client, masters)
+	e.answers(ctx, servers)
+	e.redisGuarantees(servers)
+	return nil
+}
+
+// inspect examines one server by itself.
+func (e *exam) inspect(ctx context.Context, s *server) {
+	s.look(ctx)
+	e.version(s)
+	e.settings(s)
+	if s.replica {
+		return // the rest is for those who have locks
+	}
+	e.role(ctx, s)
+	e.rights(ctx, s)
+	e.writes(ctx, s)
+	e.replicas(s)
+	e.quarantine(ctx, s)
+	e.keys(ctx, s)
+}
+
+// settingNames are those that are asked for, one by one: older servers take one
+// at a time, and all of them would include the password.
+var settingNames = []string{
+	"appendonly", "appendfsync", "no-appendfsync-on-rewrite", "save", "stop-writes-on-bgsave-error",
+	"maxmemory", "maxmemory-policy", "min-replicas-to-write", "min-replicas-max-lag",
+}
+
+// look asks the server for what it tells everybody who may ask.
+func (s *server) look(ctx context.Context) {
+	s.clock = read(ctx, s.rdb)
+	if text, err := s.rdb.Info(ctx).Result(); err == nil {
+		s.info = doctor.ParseFields(text)
+	} else if answer, err := s.rdb.Do(ctx, "hello").Result(); err == nil {
+		s.hello = pairs(answer)
+	}
+	for _, name := range settingNames {
+		pair, err := s.rdb.ConfigGet(ctx, name).Result()
+		if err != nil {
+			return
+		}
+		if s.config == nil {
+			s.config = doctor.Fields{}
+		}
+		if value, ok := pair[name]; ok {
+			s.config[name] = value
+		}
+	}
+}
+
+// forbidden reports whether the server answered that the user may not do this, or
+// that there is no such command, as hosted servers do where they have closed one.
+func forbidden(err error) bool {
+	return err != nil && (strings.HasPrefix(err.Error(), "NOPERM") || strings.HasPrefix(err.Error(), "ERR unknown command"))
+}
+
+// letIn reports whether a server that gave err to a PING can be asked for more: it
+// has let us in, and says of itself that it is not well.
+func letIn(err error) bool {
+	if err == nil || forbidden(err) {
+		return true
+	}
+	code, _, _ := strings.Cut(err.Error(), " ")
+	return slices.Contains([]string{"MISCONF", "LOADING", "BUSY", "MASTERDOWN", "CLUSTERDOWN"}, code)
+}
+
+// version compares the server's with what the scripts need.
+func (e *exam) version(s *server) {
+	name, version := "Redis", s.info["redis_version"]
+	if v := s.info["valkey_version"]; v != "" {
+		name, version = "Valkey", v
+	}
+	if version == "" {
+		version = s.hello["version"]
+	}
+	if version == "" {
+		e.Found(redisVersion, doctor.Unknown, s.name, e.grant("+info"), "the server does not tell its version")
+		return
+	}
+	if e.Report.Kind == "" {
+		e.Report.Kind = name + " " + version
+	}
+	major, _, _ := strings.Cut(version, ".")
+	if major == "6" {
+		e.Found(redisVersion, doctor.Warn, s.name, "upgrade to Redis 7.0 or Valkey 7.2, or later", "%s %s keeps locks, but rights can't be checked before a grant", name, version)
+		return
+	}
+	if n, err := strconv.Atoi(major); err != nil || n < 7 {
+		e.Found(redisVersion, doctor.Fail, s.name, "upgrade to Redis 7.0 or Valkey 7.2, or later", "%s %s does not know what the scripts need", name, version)
+		return
+	}
+	e.Found(redisVersion, doctor.Pass, s.name, "", "%s %s", name, version)
+}
+
+// role tells a replica, which keeps no locks, and one of a cluster, which keeps some.
+func (e *exam) role(ctx context.Context, s *server) {
+	part := !e.sharded() && (s.info["cluster_enabled"] == "1" || s.hello["mode"] == "cluster")
+	switch {
+	case part && s.masters(ctx) == 1:
+		e.Found(redisRole, doctor.Warn, s.name, "use redis+cluster:// in place of redis://", "it is the only master of a cluster, and refuses locks once there is another")
+	case part:
+		e.Found(redisRole, doctor.Fail, s.name, "use redis+cluster:// in place of redis://", "it belongs to a cluster, and refuses the locks that others of it keep")
+	case s.info["role"] == "slave":
+		e.Found(redisRole, doctor.Fail, s.name, "use the URL of its master", "it is a replica, of %s:%s", s.info["master_host"], s.info["master_port"])
+	case s.hello["role"] == "replica":
+		e.Found(redisRole, doctor.Fail, s.name, "use the URL of its master", "it is a replica")
+	case s.info["role"] == "" && s.hello["role"] == "":
+		e.Found(redisRole, doctor.Unknown, s.name, e.grant("+info"), "the server does not tell whether it is a master")
+	default:
+		e.Found(redisRole, doctor.Pass, s.name, "", "a master")
+	}
+}
+
+// masters returns how many servers of its cluster have keys, 0 if that is not told.
+func (s *server) masters(ctx context.Context) int64 {
+	text, _ := s.rdb.ClusterInfo(ctx).Result() // empty if it is denied
+	return doctor.ParseFields(text).Number("cluster_size")
+}
+
+// writes asks the server to run a script that may write, and does not: whatever keeps it
+// from writes keeps it from that.
+func (e *exam) writes(ctx context.Context, s *server) {
+	err := s.rdb.Eval(ctx, "#!lua\nreturn 0", nil).Err()
+	var answer goredis.Error
+	switch {
+	case err == nil:
+		e.Found(redisWrites, doctor.Pass, s.name, "", "writes are taken")
+	case s.six():
+		e.Found(redisWrites, doctor.Unknown, s.name, "pawl doctor --probe", "Redis 6 does not tell whether it takes writes")
+	case e.Failed(redisScripting), !errors.As(err, &answer):
+		e.Found(redisWrites, doctor.Unknown, s.name, "", "the server could not be asked: %v", err)
+	default:
+		e.Found(redisWrites, doctor.Fail, s.name, "see what the server says, and its log", "the server refuses new locks: %v", err)
+	}
+}
+
+// pairs reads an answer of names and values, as both versions of the protocol
+// have it.
+func pairs(answer any) doctor.Fields {
+	f := doctor.Fields{}
+	switch v := answer.(type) {
+	case []any:
+		for i := 0; i+1 < len(v); i += 2 {
+			if name, ok := v[i].(string); ok {
+				f[name], _ = v[i+1].(string)
+			}
+		}
+	case map[any]any:
+		for name, value := range v {
+			if name, ok := name.(string); ok {
+				f[name], _ = value.(string)
+			}
+		}
+	}
+	return f
+}
+
+// grant returns the command that gives the user rights.
+func (e *exam) grant(rights string) string {
+	t := e.URL
+	if len(t.Nodes) > 0 {
+		t = t.Nodes[0]
+	}
+	return "ACL SETUSER " + cmp.Or(t.User, "default") + " " + rights
+}
+
+// sharded reports whether the store is a cluster.
+func (e *exam) sharded() bool {
+	return e.URL.Kind().Name == "redis+cluster"
+}
+
+// six reports whether the server is Redis 6, whose scripts have no flags.
+func (s *server) six() bool {
+	return strings.HasPrefix(cmp.Or(s.info["redis_version"], s.hello["version"]), "6.")
+}

@@ -1,0 +1,124 @@
+package redis
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
+)
+
+// worst returns what holds for all servers, of which one alone can spoil it.
+func worst(servers []*server, of func(*server) doctor.Answer, good, bad doctor.Answer) doctor.Answer {
+	all := good
+	for _, s := range servers {
+		switch of(s) {
+		case bad:
+			return bad
+		case doctor.Unsure:
+			all = doctor.Unsure
+		}
+	}
+	return all
+}
+
+// redisGuarantees says what a server keeps, or one of several of which each has its
+// own locks.
+func (e *exam) redisGuarantees(servers []*server) {
+	flushed := worst(servers, (*server).flushed, doctor.Yes, doctor.No)
+	evicts := worst(servers, (*server).evicts, doctor.No, doctor.Yes)
+	const fenced = "tokens start at the clock if the last one is lost"
+	clock := doctor.Guarantee{
+		Fault:     doctor.ClockJump,
+		Exclusion: doctor.Breaks("locks end on the server's wall clock: a step forward ends them while they are held"),
+		Fencing:   doctor.Holds(""),
+		Liveness:  doctor.Breaks("a step back lets the locks of dead holders live on for as long"),
+	}
+	restart := doctor.Guarantee{Fault: doctor.Restart, Exclusion: e.afterRestart(flushed), Fencing: doctor.Holds(fenced), Liveness: doctor.Holds("when the server is back")}
+	failover, partition := e.afterFailover(servers)
+	table := [4]doctor.Guarantee{clock, restart, failover, partition}
+	if evicts == doctor.Yes {
+		for i := range table {
+			table[i].Exclusion = doctor.Breaks("the server drops locks when memory is full (REDIS-EVICTION)")
+		}
+	}
+	durable := doctor.Cell{Answer: flushed}
+	switch flushed {
+	case doctor.No:
+		durable.Why = "a grant is not on disk when it is answered (REDIS-AOF, REDIS-AOF-FSYNC)"
+	case doctor.Unsure:
+		durable.Why = "the server does not tell whether a grant is on disk when it is answered (REDIS-AOF-FSYNC)"
+	}
+	e.Conclude(table, durable, doctor.Holds("among clients of pawl"), doctor.Breaks("one server decides on each lock"))
+}
+
+func (e *exam) afterRestart(flushed doctor.Answer) doctor.Cell {
+	switch {
+	case e.quarantined() > 0 && !e.sharded():
+		return doctor.Holds("the server grants nothing until all leases of before are over")
+	case flushed == doctor.Yes:
+		return doctor.Holds("each grant is on disk, if the server is started with the settings that it has now")
+	case flushed == doctor.No && e.Has(redisAOF, doctor.Warn):
+		return doctor.Breaks("the server forgets the locks that are held (REDIS-AOF)")
+	case flushed == doctor.No:
+		return doctor.Breaks("if its machine has crashed, the server forgets the latest locks (REDIS-AOF-FSYNC)")
+	}
+	return doctor.Cell{Answer: doctor.Unsure, Why: "the server does not tell whether grants are on disk (REDIS-AOF-FSYNC)"}
+}
+
+// afterFailover returns what is left when a replica has been promoted, and when
+// that is because the old master was cut off and does not know.
+func (e *exam) afterFailover(servers []*server) (lost, cut doctor.Guarantee) {
+	lost, cut = doctor.Guarantee{Fault: doctor.Failover}, doctor.Guarantee{Fault: doctor.Partition}
+	cut.Fencing = doctor.Holds("")
+	followed, told := false, true
+	for _, s := range servers {
+		followed = followed || s.info.Number("connected_slaves") > 0
+		told = told && s.info != nil
+	}
+	automatic := e.sentinels() || e.sharded()
+	if !followed && !automatic {
+		lost.Exclusion, lost.Fencing = doctor.Impossible("no replica can be promoted"), doctor.Impossible("no replica can be promoted")
+		lost.Liveness = doctor.Breaks("no replica takes over (REDIS-REPLICAS)")
+		cut.Exclusion = doctor.Holds("one server decides")
+		cut.Liveness = doctor.Holds("for those who reach the server")
+		if !told {
+			unsure := doctor.Cell{Answer: doctor.Unsure, Why: "the server does not tell whether it has replicas (REDIS-REPLICAS)"}
+			lost.Exclusion, lost.Liveness, cut.Exclusion = unsure, unsure, unsure
+		}
+		return lost, cut
+	}
+	lost.Fencing = doctor.Holds("unless the new master's clock is behind by more than the failover took")
+	lost.Liveness = doctor.Holds("when a replica has been promoted")
+	if !automatic {
+		lost.Liveness = doctor.Cell{Answer: doctor.Unsure, Why: "who promotes a replica is not to be seen (REDIS-FAILOVER)"}
+	}
+	cut.Liveness = doctor.Holds("for those who reach the new master")
+	lost.Exclusion = doctor.Breaks("a promoted replica may lack the latest locks (REDIS-QUARANTINE)")
+	cut.Exclusion = doctor.Breaks("a master that is cut off goes on granting locks (REDIS-REPLICAS)")
+	if e.quarantined() > 0 && !e.sharded() {
+		lost.Exclusion = doctor.Holds("the new master grants nothing until all leases of before are over")
+		cut.Exclusion = e.whenCut(servers)
+	}
+	return lost, cut
+}
+
+// whenCut judges whether the quarantine of the new master covers what the old one
+// has still granted.
+func (e *exam) whenCut(servers []*server) doctor.Cell {
+	for _, s := range servers {
+		if s.replica {
+			continue
+		}
+		if _, guarded := s.info["min_slaves_good_slaves"]; !guarded {
+			return doctor.Breaks("a master that is cut off goes on granting locks (REDIS-REPLICAS)")
+		}
+		if s.config == nil {
+			return doctor.Cell{Answer: doctor.Unsure, Why: "min-replicas-max-lag is not told (REDIS-REPLICAS)"}
+		}
+		lag := time.Duration(s.config.Number("min-replicas-max-lag")) * time.Second
+		if need := e.TTL + lag; e.quarantined() < need {
+			return doctor.Breaks(fmt.Sprintf("the old master grants for %v more: it takes quarantine=%v (REDIS-QUARANTINE)", lag, need))
+		}
+	}
+	return doctor.Holds("the old master stops granting, and the new one waits for that")
+}

@@ -1,0 +1,71 @@
+package redis
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
+	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+)
+
+// These limit how much the doctor reads of a large store.
+const (
+	maxScanned = 10_000 // keys, of all kinds
+	maxAsked   = 1_000  // locks whose time limit is asked for
+	perScan    = 500
+)
+
+// keys counts the locks, and finds those that never end.
+func (e *exam) keys(ctx context.Context, s *server) {
+	ctx, cancel := context.WithTimeout(ctx, 5*doctor.Patience)
+	defer cancel()
+	total, totalErr := s.rdb.DBSize(ctx).Result()
+	names, scanned, whole := []string{}, 0, false
+	for cursor := uint64(0); scanned < maxScanned && !whole; {
+		page, next, err := s.rdb.Scan(ctx, cursor, e.prefix()+"*", perScan).Result()
+		if forbidden(err) {
+			e.Found(redisKeys, doctor.Unknown, s.name, e.grant("+scan"), "locks can't be counted: not permitted")
+			return
+		}
+		if err != nil {
+			break // the time is over: what has been seen will do
+		}
+		names, scanned, cursor = append(names, page...), scanned+perScan, next
+		whole = next == 0
+	}
+	eternal, err := s.eternal(ctx, names[:min(len(names), maxAsked)])
+	text := plain.Count(len(names), "lock", "locks")
+	if !whole {
+		text = "at least " + text
+	}
+	if totalErr == nil {
+		text += " in " + plain.Count(int(total), "key", "keys")
+	}
+	switch {
+	case len(eternal) > 0:
+		name := strings.TrimPrefix(eternal[0], e.prefix())
+		e.Found(redisKeys, doctor.Warn, s.name, "see who made it: pawl show "+plain.Shell(name), "%s, of which %d never end: %s, say", text, len(eternal), plain.Quote(name))
+	case !whole && totalErr == nil && total > 100*maxScanned:
+		e.Found(redisKeys, doctor.Warn, s.name, "give the locks a server, or a database, of their own", "%s: pawl ls has to look at all of them", text)
+	case err != nil:
+		e.Found(redisKeys, doctor.Unknown, s.name, e.grant("+pttl"), "%s; whether each ends is not told", text)
+	default:
+		e.Found(redisKeys, doctor.Pass, s.name, "", "%s", text)
+	}
+}
+
+// eternal returns those of the keys that have no time limit.
+func (s *server) eternal(ctx context.Context, names []string) (found []string, err error) {
+	pipe := s.rdb.Pipeline()
+	for _, name := range names {
+		pipe.PTTL(ctx, name)
+	}
+	answers, err := pipe.Exec(ctx)
+	for i, a := range answers {
+		if left, ok := a.(interface{ Val() time.Duration }); ok && a.Err() == nil && left.Val() == -1 {
+			found = append(found, names[i])
+		}
+	}
+	return found, err
+}

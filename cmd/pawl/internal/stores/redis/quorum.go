@@ -1,0 +1,253 @@
+package redis
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+
+	goredis "github.com/redis/go-redis/v9"
+
+	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
+	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	adapter "github.com/pawlock/pawl/redis/goredis"
+)
+
+// quorum examines servers of which a majority decides: each by itself, and whether
+// they are as many as they seem.
+func (e *exam) quorum(ctx context.Context) error {
+	nodes := e.URL.Nodes
+	var up []*server
+	var silent []string
+	var first error
+	for _, n := range nodes {
+		client, err := adapter.Dial(n)
+		if err != nil {
+			return err
+		}
+		e.Owned = append(e.Owned, client)
+		name := n.Hosts[0].Addr()
+		if err := client.Ping(ctx).Err(); !letIn(err) {
+			if _, answered := errors.AsType[goredis.Error](err); answered {
+				name += " (" + err.Error() + ")"
+			}
+			silent = append(silent, name)
+			if first == nil {
+				first = err
+			}
+			continue
+		}
+		up = append(up, &server{name: name, rdb: client.(*goredis.Client)})
+	}
+	if len(up) == 0 {
+		return first
+	}
+	e.Report.Servers = len(up)
+	for _, s := range up {
+		e.inspect(ctx, s)
+	}
+	e.Report.Kind = fmt.Sprintf("a quorum of %d, %s", len(nodes), e.Report.Kind)
+	e.wakeups(ctx, up[0].rdb)
+	e.answers(ctx, up)
+	e.size(len(nodes), silent)
+	e.independence(ctx, up)
+	e.alike(ctx, up)
+	e.skew(up)
+	e.quorumGuarantees(up)
+	return nil
+}
+
+func (e *exam) size(n int, silent []string) {
+	majority := n/2 + 1
+	switch {
+	case n < 3:
+		e.Found(quorumSize, doctor.Fail, "", "name three or five servers", "%s can't lose any: pawl refuses fewer than three", plain.Count(n, "server", "servers"))
+	case n%2 == 0:
+		e.Found(quorumSize, doctor.Fail, "", fmt.Sprintf("name %d or %d servers", n-1, n+1), "%d servers survive the loss of no more than %d do: pawl refuses an even number", n, n-1)
+	default:
+		e.Found(quorumSize, doctor.Pass, "", "", "%d servers, of which %d may be lost", n, n-majority)
+	}
+	do := "start what is down, and have the others let this user in"
+	switch up := n - len(silent); {
+	case up < majority:
+		e.Found(quorumNodes, doctor.Fail, "", do, "%d of %d servers can be used, and it takes %d: not %s", up, n, majority, strings.Join(silent, ", "))
+	case len(silent) > 0:
+		e.Found(quorumNodes, doctor.Warn, "", do, "%d of %d servers can be used: not %s", up, n, strings.Join(silent, ", "))
+	default:
+		e.Found(quorumNodes, doctor.Pass, "", "", "all %d servers answer", n)
+	}
+}
+
+// independence finds servers that are the same, or that follow each other: their votes
+// count as one. Those on one machine go down together.
+func (e *exam) independence(ctx context.Context, up []*server) {
+	const do = "give each vote a server of its own, which follows no other"
+	runs, machines := map[string]string{}, map[string][]string{}
+	bad := false
+	told := true
+	for _, s := range up {
+		run := s.info["run_id"]
+		switch other := runs[run]; {
+		case run == "":
+			told = false
+		case other != "":
+			bad = true
+			e.Found(quorumIndependence, doctor.Fail, "", do, "%s and %s are the same server: its vote counts twice", other, s.name)
+		case s.info["role"] == "slave":
+			bad = true
+			e.Found(quorumIndependence, doctor.Fail, "", do, "%s is a replica, of %s:%s", s.name, s.info["master_host"], s.info["master_port"])
+		case s.info["cluster_enabled"] == "1":
+			bad = true
+			e.Found(quorumIndependence, doctor.Fail, "", do, "%s belongs to a cluster, which moves keys to other servers", s.name)
+		}
+		runs[run] = s.name
+		at := machine(ctx, s.rdb.Options().Addr)
+		machines[at] = append(machines[at], s.name)
+	}
+	switch {
+	case bad:
+	case !told:
+		e.Found(quorumIndependence, doctor.Unknown, "", e.grant("+info"), "whether the servers are different ones is not told")
+	default:
+		e.Found(quorumIndependence, doctor.Pass, "", "", "each server is one of its own")
+	}
+	together := false
+	for _, names := range machines {
+		if len(names) > 1 {
+			together = true
+			e.Found(quorumMachines, doctor.Warn, "", "run each on a machine of its own", "%s are on one machine, and go down with it", strings.Join(names, " and "))
+		}
+	}
+	if !together {
+		e.Found(quorumMachines, doctor.Pass, "", "", "each server has an address of its own")
+	}
+}
+
+// machine returns what the names of a machine have in common: its address.
+func machine(ctx context.Context, addr string) string {
+	host, _, _ := net.SplitHostPort(addr)
+	all, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+	if err != nil || len(all) == 0 {
+		return host
+	}
+	first := slices.MinFunc(all, netip.Addr.Compare).Unmap()
+	if first.IsLoopback() {
+		return "localhost"
+	}
+	return first.String()
+}
+
+// alike compares how the servers are set up, and what their clients believe to be the
+// quorum.
+func (e *exam) alike(ctx context.Context, up []*server) {
+	differ := false
+	for _, name := range []string{"maxmemory-policy", "appendonly", "appendfsync"} {
+		values := map[string][]string{}
+		for _, s := range up {
+			if v := s.config[name]; v != "" {
+				values[v] = append(values[v], s.name)
+			}
+		}
+		if len(values) > 1 {
+			differ = true
+			e.Found(quorumSettings, doctor.Warn, "", "CONFIG SET "+name+" to the same on all", "%s differs: %s", name, listed(values))
+		}
+	}
+	configs := map[string][]string{}
+	for _, s := range up {
+		if v, err := s.rdb.Get(ctx, ownPrefix+"quorum:"+e.prefix()).Result(); err == nil {
+			configs[v] = append(configs[v], s.name)
+		}
+	}
+	switch {
+	case len(configs) > 1:
+		e.Found(quorumSettings, doctor.Fail, "", "give all clients the same servers, written alike, and the same quarantine", "the clients of these servers name different ones as their quorum: %s", listed(configs))
+	case !differ:
+		e.Found(quorumSettings, doctor.Pass, "", "", "they are set up alike")
+	}
+}
+
+// listed writes which servers have which value.
+func listed(values map[string][]string) string {
+	var all []string
+	for v, names := range values {
+		all = append(all, v+" on "+strings.Join(names, ", "))
+	}
+	slices.Sort(all)
+	return strings.Join(all, "; ")
+}
+
+// skew compares the clocks of the servers with each other.
+func (e *exam) skew(up []*server) {
+	var low, high *server // the clock that is furthest behind, and ahead
+	for _, s := range up {
+		if s.clock.Err != nil {
+			continue
+		}
+		if low == nil || s.clock.Off < low.clock.Off {
+			low = s
+		}
+		if high == nil || s.clock.Low > high.clock.Low {
+			high = s
+		}
+	}
+	if low == nil {
+		e.Found(quorumClocks, doctor.Unknown, "", e.grant("+time"), "the clocks of the servers are not told")
+		return
+	}
+	if d := high.clock.Low - low.clock.Off; d > doctor.MaxOffset {
+		e.Found(quorumClocks, doctor.Fail, "", "synchronise them, with chrony, say", "the clock of %s is %s ahead of that of %s: servers that are more than %v from the others have no vote", high.name, plain.Duration(d), low.name, doctor.MaxOffset)
+		return
+	}
+	e.Found(quorumClocks, doctor.Pass, "", "", "the clocks of the servers are within %v of each other", doctor.MaxOffset)
+}
+
+// quorumGuarantees says what a majority keeps.
+func (e *exam) quorumGuarantees(up []*server) {
+	flushed := worst(up, (*server).flushed, doctor.Yes, doctor.No)
+	restart := e.afterRestart(flushed)
+	if restart.Answer == doctor.No {
+		restart.Why = "a server that has forgotten its vote gives it again, which may make a second majority (REDIS-AOF, REDIS-QUARANTINE)"
+	}
+	majority := doctor.Holds("the others are a majority")
+	table := [4]doctor.Guarantee{
+		{Fault: doctor.ClockJump, Exclusion: doctor.Breaks("a lock that a bare majority has ends early if one of their clocks is set forward"), Fencing: doctor.Holds("no clock is used"), Liveness: majority},
+		{Fault: doctor.Restart, Exclusion: restart, Fencing: doctor.Holds("while the clocks of the servers are within a second of each other"), Liveness: majority},
+		{Fault: doctor.Failover, Exclusion: majority, Fencing: majority, Liveness: majority},
+		{Fault: doctor.Partition, Exclusion: doctor.Holds("there is one majority at most"), Fencing: doctor.Holds(""), Liveness: doctor.Holds("for those who reach a majority")},
+	}
+	for i := range table {
+		if e.Failed(quorumSize) || e.Failed(quorumNodes) {
+			table[i].Liveness = doctor.Breaks("there is no majority without all of them (QUORUM-SIZE, QUORUM-NODES)")
+		}
+		switch {
+		case e.Failed(quorumIndependence):
+			table[i].Exclusion = doctor.Breaks("votes that count twice make two majorities (QUORUM-INDEPENDENCE)")
+			table[i].Fencing = table[i].Exclusion
+		case worst(up, (*server).evicts, doctor.No, doctor.Yes) == doctor.Yes:
+			table[i].Exclusion = doctor.Breaks("the servers drop locks when memory is full (REDIS-EVICTION)")
+		}
+	}
+	durable := doctor.Cell{Answer: flushed}
+	if flushed != doctor.Yes {
+		durable.Why = "the servers need not have a grant on disk when they answer (REDIS-AOF, REDIS-AOF-FSYNC)"
+	}
+	decides := doctor.Holds("a majority decides")
+	if e.Has(quorumIndependence, doctor.Unknown) {
+		unsure := doctor.Cell{Answer: doctor.Unsure, Why: "the servers do not tell whether they are different ones (QUORUM-INDEPENDENCE)"}
+		decides = unsure
+		for i := range table {
+			if table[i].Exclusion.Answer == doctor.Yes {
+				table[i].Exclusion = unsure
+			}
+			table[i].Fencing = unsure
+		}
+	}
+	if e.Failed(quorumSize) || e.Failed(quorumIndependence) {
+		decides = doctor.Breaks("its servers can't be a quorum (QUORUM-SIZE, QUORUM-INDEPENDENCE)")
+	}
+	e.Conclude(table, durable, doctor.Breaks("waiters have no queue"), decides)
+}

@@ -1,0 +1,189 @@
+package redis
+
+import (
+	"context"
+	"errors"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+
+	goredis "github.com/redis/go-redis/v9"
+
+	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
+	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	adapter "github.com/pawlock/pawl/redis/goredis"
+	"github.com/pawlock/pawl/storeurl"
+)
+
+// connect returns the client that locks are kept through, and the servers behind it:
+// those that have keys first, then those that could take their place.
+func (e *exam) connect(ctx context.Context) (client goredis.UniversalClient, servers []*server, err error) {
+	client, err = adapter.Dial(e.URL)
+	if err != nil {
+		return nil, nil, err
+	}
+	e.Owned = append(e.Owned, client)
+	switch client := client.(type) {
+	case *goredis.ClusterClient:
+		servers, err = clusterServers(ctx, client)
+	case *goredis.Client:
+		servers = []*server{{rdb: client}}
+		err = client.Ping(ctx).Err()
+	}
+	if !letIn(err) {
+		return nil, nil, err
+	}
+	if e.sentinels() {
+		more, err := e.successors(ctx)
+		if err == nil && len(more) > 0 {
+			servers[0].name = "the master"
+		}
+		servers = append(servers, more...)
+	}
+	return client, servers, nil
+}
+
+// clusterServers returns the masters of a cluster, and then their replicas.
+func clusterServers(ctx context.Context, c *goredis.ClusterClient) ([]*server, error) {
+	var mu sync.Mutex
+	var servers []*server
+	add := func(replica bool) func(context.Context, *goredis.Client) error {
+		return func(_ context.Context, c *goredis.Client) error {
+			mu.Lock()
+			defer mu.Unlock()
+			servers = append(servers, &server{name: c.Options().Addr, rdb: c, replica: replica})
+			return nil
+		}
+	}
+	if err := errors.Join(c.ForEachMaster(ctx, add(false)), c.ForEachSlave(ctx, add(true))); err != nil {
+		return nil, err
+	}
+	slices.SortFunc(servers, func(a, b *server) int {
+		if a.replica != b.replica {
+			return map[bool]int{false: -1, true: 1}[a.replica]
+		}
+		return strings.Compare(a.name, b.name)
+	})
+	return servers, nil
+}
+
+func (e *exam) sentinels() bool {
+	return e.URL.Kind().Name == "redis+sentinel"
+}
+
+// successors returns the replicas that the sentinels could promote, and judges the
+// sentinels themselves.
+func (e *exam) successors(ctx context.Context) ([]*server, error) {
+	clients, err := dialSentinels(e.URL)
+	if err != nil {
+		return nil, err
+	}
+	var found []*server
+	var silent, doubts []string
+	asked := false
+	for i, s := range clients {
+		defer s.Close()
+		name := e.URL.Hosts[i].Addr()
+		replicas, err := s.Replicas(ctx, e.URL.Path).Result()
+		if err != nil {
+			silent = append(silent, name+" ("+err.Error()+")")
+			continue
+		}
+		if !asked {
+			asked = true
+			found = e.dialReplicas(replicas)
+		}
+		if err := s.CkQuorum(ctx, e.URL.Path).Err(); err != nil {
+			doubts = append(doubts, err.Error())
+		}
+	}
+	n := len(clients)
+	switch {
+	case len(doubts) > 0:
+		e.Found(redisFailover, doctor.Fail, "", "start the sentinels that are down, and at least three on three machines", "no failover is possible: %s", doubts[0])
+	case asked && len(found) == 0:
+		e.Found(redisFailover, doctor.Fail, "", "REPLICAOF MASTER PORT on another server", "there is no replica that could take over")
+	case len(silent) > 0:
+		e.Found(redisFailover, doctor.Warn, "", "start it, or take it out of the URL", "not every sentinel answers: %s", strings.Join(silent, ", "))
+	case n < 3:
+		e.Found(redisFailover, doctor.Warn, "", "name three sentinels or more, on as many machines", "the URL names %s: if they are down, nobody finds the master", plain.Count(n, "sentinel", "sentinels"))
+	default:
+		e.Found(redisFailover, doctor.Pass, "", "", "%d sentinels agree, and %s could take over", n, plain.Count(len(found), "replica", "replicas"))
+	}
+	return found, nil
+}
+
+// dialReplicas connects to those that are up, with what is used for the master.
+func (e *exam) dialReplicas(list []map[string]string) (found []*server) {
+	for _, r := range list {
+		port, err := strconv.Atoi(r["port"])
+		if err != nil || strings.Contains(r["flags"], "down") {
+			continue
+		}
+		t := *e.URL
+		t.Scheme, t.Hosts = "redis", []storeurl.Host{{Name: r["ip"], Port: port}}
+		if e.URL.Secure() {
+			t.Scheme = "rediss"
+		}
+		client, err := adapter.Dial(&t)
+		if err != nil {
+			continue
+		}
+		e.Owned = append(e.Owned, client)
+		found = append(found, &server{name: net.JoinHostPort(r["ip"], r["port"]), rdb: client.(*goredis.Client), replica: true})
+	}
+	return found
+}
+
+// failover judges who takes over where there are no sentinels, which are asked by
+// themselves.
+func (e *exam) failover(ctx context.Context, client goredis.UniversalClient, servers []*server) {
+	if e.sharded() {
+		e.clusterFailover(ctx, client, servers)
+		return
+	}
+	s := servers[0]
+	switch n := s.info.Number("connected_slaves"); {
+	case e.sentinels():
+	case s.info == nil:
+		e.hidden(redisFailover, s, "whether there are replicas", "+info")
+	case n > 0:
+		e.Found(redisFailover, doctor.Warn, s.name, "redis+sentinel://SENTINELS/MASTER, or an address that follows the master",
+			"%s could take over, and this URL names one server", plain.Count(int(n), "replica", "replicas"))
+	default:
+		e.Found(redisFailover, doctor.Pass, s.name, "", "nobody takes over, and so nobody without the locks")
+	}
+}
+
+// clusterFailover judges whether each master of a cluster has a replica, and whether
+// enough of them are left to agree on it.
+func (e *exam) clusterFailover(ctx context.Context, client goredis.UniversalClient, servers []*server) {
+	text, err := client.ClusterInfo(ctx).Result()
+	if err != nil {
+		e.Found(redisFailover, doctor.Unknown, "", e.grant("+cluster|info"), "the state of the cluster is not told: %v", err)
+		return
+	}
+	var alone []string
+	masters := 0
+	for _, s := range servers {
+		if s.replica {
+			continue
+		}
+		masters++
+		if s.info != nil && s.info.Number("connected_slaves") == 0 {
+			alone = append(alone, s.name)
+		}
+	}
+	switch state := doctor.ParseFields(text)["cluster_state"]; {
+	case state != "ok":
+		e.Found(redisFailover, doctor.Fail, "", "redis-cli --cluster check, and --cluster fix", "the cluster is not whole (cluster_state is %s): locks are refused", state)
+	case masters < 3:
+		e.Found(redisFailover, doctor.Warn, "", "redis-cli --cluster add-node, and --cluster rebalance", "%s can't agree on a failover: it takes three", plain.Count(masters, "master", "masters"))
+	case len(alone) > 0:
+		e.Found(redisFailover, doctor.Warn, "", "redis-cli --cluster add-node --cluster-slave", "nobody takes over for %s", strings.Join(alone, ", "))
+	default:
+		e.Found(redisFailover, doctor.Pass, "", "", "each of %d masters has a replica", masters)
+	}
+}

@@ -1,0 +1,39 @@
+// Package zookeeper is what the program knows of ZooKeeper.
+package zookeeper
+
+import (
+	"context"
+	"crypto/tls"
+	"net"
+
+	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
+	"github.com/pawlock/pawl/internal/opening"
+	"github.com/pawlock/pawl/zookeeper"
+)
+
+// Store returns the entry for the list of stores.
+func Store() doctor.Store {
+	return doctor.Store{Opener: zookeeper.Opener(), Checks: checks(), Run: examine, Greeting: "srvr\r\n"}
+}
+
+type exam struct{ *doctor.Exam }
+
+func examine(ctx context.Context, of *doctor.Exam) error {
+	e := &exam{of}
+	return e.zooKeeper(ctx)
+}
+
+// dial connects to a server of an ensemble, host:port, with TLS if that is
+// asked for.
+func (e *exam) dial(ctx context.Context, addr string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, opening.DialTimeout)
+	defer cancel()
+	if !e.URL.Secure() {
+		return new(net.Dialer).DialContext(ctx, "tcp", addr)
+	}
+	config, err := e.URL.TLS.Config()
+	if err != nil {
+		return nil, err
+	}
+	return (&tls.Dialer{Config: config}).DialContext(ctx, "tcp", addr)
+}

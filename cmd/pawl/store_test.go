@@ -1,0 +1,138 @@
+package main
+
+import (
+	"context"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/go-sql-driver/mysql"
+	redisclient "github.com/redis/go-redis/v9"
+
+	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/cmd/pawl/internal/open"
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/etcd"
+	"github.com/pawlock/pawl/file"
+	"github.com/pawlock/pawl/internal/testserver"
+	"github.com/pawlock/pawl/nats"
+	"github.com/pawlock/pawl/redis"
+	"github.com/pawlock/pawl/redis/goredis"
+	"github.com/pawlock/pawl/sqlstore"
+	"github.com/pawlock/pawl/sqlstore/pgnotify"
+	"github.com/pawlock/pawl/storeurl"
+	"github.com/pawlock/pawl/zookeeper"
+)
+
+func TestGoAndTheProgramExcludeEachOtherFromOneURL(t *testing.T) {
+	t.Parallel()
+	redis := func(t *testing.T) string { return testserver.StartRedis(t, testserver.RedisOptions{}).Addr }
+	for name, test := range map[string]struct {
+		opener storeurl.Opener
+		start  func(*testing.T) string
+	}{
+		"file":  {file.Opener(), fileURL},
+		"redis": {goredis.Opener(), func(t *testing.T) string { return "valkey://" + redis(t) + "/2?prefix=app:&protocol=2" }},
+		"redlock": {goredis.Opener(), func(t *testing.T) string {
+			return "redlock://" + redis(t) + ", " + redis(t) + ", " + redis(t) + "?prefix=app:"
+		}},
+		"etcd": {etcd.Opener(), func(t *testing.T) string {
+			return "etcd://" + testserver.StartEtcd(t, testserver.EtcdOptions{})[0].Addr + "/app/"
+		}},
+		"zookeeper": {zookeeper.Opener(), func(t *testing.T) string {
+			return "zk://" + testserver.StartZooKeeper(t, 1)[0].Addr + "/app?tick=100ms"
+		}},
+		"nats":   {nats.Opener(), func(t *testing.T) string { return "nats://" + testserver.StartNATS(t, 1)[0].Addr }},
+		"sqlite": {sqlstore.SQLiteOpener(), func(t *testing.T) string { return "sqlite://" + t.TempDir() + "/locks.db" }},
+		"postgres": {pgnotify.Opener(), func(t *testing.T) string {
+			url := "postgres://postgres@" + testserver.StartPostgres(t).Addr + "/postgres?sslmode=disable"
+			createTables(t, sqlstore.PostgreSQL, "pgx", url)
+			return url + "&keepalives=1&channel_binding=prefer&gssencmode=disable&options=-c%20search_path%3Dpublic"
+		}},
+		"mysql": {sqlstore.MySQLOpener(mysql.RegisterTLSConfig), func(t *testing.T) string {
+			dsn := "root@tcp(" + testserver.StartMariaDB(t).Addr + ")/test?charset=utf8mb4"
+			createTables(t, sqlstore.MySQL, "mysql", dsn)
+			return dsn
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			url := test.start(t)
+			backend, err := storeurl.Open(url+"\r\n", test.opener)
+			if err != nil {
+				t.Fatal(err)
+			}
+			excludesTheProgram(t, backend, url)
+		})
+	}
+}
+
+func TestTheProgramFollowsAPrefix(t *testing.T) {
+	t.Parallel()
+	addr := testserver.StartRedis(t, testserver.RedisOptions{}).Addr
+	rdb := redisclient.NewClient(&redisclient.Options{Addr: addr})
+	defer rdb.Close()
+	backend, err := redis.New(goredis.NewNode(rdb), &redis.Options{Prefix: "app:"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	excludesTheProgram(t, backend, "redis://"+addr+"?prefix=app:")
+}
+
+func excludesTheProgram(t *testing.T, backend driver.Backend, url string) {
+	t.Helper()
+	defer backend.Close()
+	client, err := pawl.New(backend, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	lease, err := client.Mutex("job").Acquire(ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if code, out := ask(t, url, "run", "--no-wait", "-E", "42", "job", "--", "true"); code != 42 {
+		t.Errorf("while Go holds the lock: got %d, want 42: %s", code, out)
+	}
+	if err := lease.Release(ctx); err != nil {
+		t.Fatal(err)
+	}
+	if code, out := ask(t, url, "run", "--wait", "1m", "job", "--", "true"); code != 0 {
+		t.Errorf("after the release: got %d, want 0: %s", code, out)
+	}
+}
+
+func TestRequireQuorumCountsTheReplicasOfTheBucket(t *testing.T) {
+	t.Parallel()
+	for servers, want := range map[int]int{1: exitConfig, 3: 0} {
+		url := "nats://" + testserver.StartNATS(t, servers)[0].Addr + "?replicas="
+		if code, out := ask(t, url+strconv.Itoa(servers), "run", "--wait", "1m", "job", "--", "true"); code != 0 {
+			t.Fatalf("the first lock: got %d, want 0: %s", code, out)
+		}
+		if code, out := ask(t, url+"3", "run", "--require", "quorum", "job", "--", "true"); code != want {
+			t.Errorf("%d replicas: got %d, want %d: %s", servers, code, want, out)
+		}
+	}
+}
+
+func TestAPasswordEndsWithItsLine(t *testing.T) {
+	for _, text := range []string{"p ", "p \r\nmore", "\ufeffp \n", "\xff\xfep\x00 \x00\r\x00\n\x00"} {
+		if got, err := firstLine(strings.NewReader(text)); got != "p " || err != nil {
+			t.Errorf("%q: got %q, %v, want p and a blank", text, got, err)
+		}
+	}
+	if _, err := firstLine(strings.NewReader(strings.Repeat("p", maxPassword+1))); err == nil {
+		t.Error("a line above the limit: got no error, want one")
+	}
+	u, err := open.Parse("redis+sentinel://s/m")
+	if err != nil {
+		t.Fatal(err)
+	}
+	u.AddPasswords(func(name string) (string, bool) { return name + "\r\n", true })
+	if u.Password != "PAWL_PASSWORD" || u.Get("sentinel_password") != "PAWL_SENTINEL_PASSWORD" {
+		t.Errorf("got %q and %q, want the variables without the end of the line", u.Password, u.Query)
+	}
+}
