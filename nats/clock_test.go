@@ -123,7 +123,7 @@ func TestAClockSetForwardMakesNoSecondHolder(t *testing.T) {
 	if errA == nil && errB == nil {
 		t.Error("two clients hold the lock")
 	}
-	if _, err := acquire(a); errB != nil && err != nil {
+	if _, err := acquire(a); errA != nil && errB != nil && err != nil {
 		t.Errorf("got %v and %v, want that somebody can have the lock", errB, err)
 	}
 }

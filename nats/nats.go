@@ -12,7 +12,6 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"iter"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -32,7 +31,8 @@ type Options struct {
 const (
 	bucket, records, wakes = "KV_pawl", "$KV.pawl.", "pawl.wake." // the last two begin subjects
 	before                 = "Pawl-Before"                        // the header with the deadline of a write
-	skew                   = 100 * time.Millisecond               // by which the clocks of two servers may differ
+	api                    = jetstream.DefaultAPIPrefix
+	skew                   = 100 * time.Millisecond // by which the clocks of two servers may differ
 )
 
 // New returns a backend on the connection nc. Its Close leaves nc open.
@@ -47,7 +47,7 @@ func New(nc *nats.Conn, o *Options) driver.Backend {
 
 // Traits returns the promises of the backend.
 func Traits() driver.Traits {
-	return driver.Traits{Name: "nats", Fencing: true, Fair: true, Counting: true, Blocks: true, MinTTL: time.Second, MaxTTL: 365 * 24 * time.Hour}
+	return driver.Traits{Name: "nats", Fencing: true, Fair: true, Counting: true, Blocks: true, Downgrade: true, MinTTL: time.Second, MaxTTL: 365 * 24 * time.Hour}
 }
 
 // A store implements record.Store. NATS can't refuse a write that comes too late. So a write
@@ -58,6 +58,9 @@ type store struct {
 	nc   *nats.Conn
 	js   jetstream.JetStream
 	last atomic.Pointer[view]
+
+	loaded   atomic.Bool // a Load has succeeded
+	migrated atomic.Bool // migrate has tried
 }
 
 // A view is the bucket as the server has described it last.
@@ -71,56 +74,29 @@ func (v *view) latest() time.Time {
 	return v.CachedInfo().TimeStamp.Add(max(time.Since(v.sent), time.Now().Round(0).Sub(v.sent)))
 }
 
-// look asks for the bucket and the server's clock. If there is no bucket, it makes one.
-func (s *store) look(ctx context.Context) (*view, error) {
-	sent := time.Now()
-	stream, err := s.js.Stream(ctx, bucket)
-	if errors.Is(err, jetstream.ErrStreamNotFound) {
-		stream, err = s.js.CreateStream(ctx, jetstream.StreamConfig{
-			Name: bucket, Subjects: []string{records + ">"}, Replicas: s.Replicas,
-			MaxMsgsPerSubject: 2, AllowMsgTTL: true, AllowRollup: true,
-		})
-	}
-	if s.last.Load() == nil && s.lacksJetStream(err) {
-		return nil, fmt.Errorf("%w: NATS runs without JetStream, or this user has none: start nats-server with -js: %w", driver.ErrUnsupported, err)
-	}
-	if err != nil {
-		return nil, fail(err)
-	}
-	// A direct read may ask a server that has not seen the last write.
-	if c := stream.CachedInfo().Config; c.AllowDirect || !c.AllowMsgTTL || !c.AllowRollup || c.MaxMsgsPerSubject != 2 {
-		return nil, fmt.Errorf("%w: pawl has not made the bucket pawl, or NATS is older than 2.11: delete the bucket with nats kv del pawl", driver.ErrUnsupported)
-	}
-	v := &view{stream, sent}
-	s.last.Store(v)
-	return v, nil
-}
-
-// lacksJetStream reports whether err comes from a server that will never have the bucket. A
-// server that still starts, or has lost the others of its cluster, may not answer either.
-func (s *store) lacksJetStream(err error) bool {
-	enabled, _ := s.nc.ConnectedServerJetStream()
-	return errors.Is(err, nats.ErrNoResponders) && s.nc.IsConnected() && !enabled || errors.Is(err, jetstream.ErrJetStreamNotEnabledForAccount)
-}
-
-func fail(err error) error {
-	if errors.Is(err, nats.ErrConnectionClosed) {
-		return fmt.Errorf("%w: %w", driver.ErrClosed, err)
-	}
-	return fmt.Errorf("the bucket pawl of NATS: %w", err)
-}
-
 func name(text string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(text))) } // fits into a subject
 
-// Load implements record.Store. It reads the clock last, so no record is from the future.
-func (s *store) Load(ctx context.Context, key string) (r record.Record, err error) {
+// Load implements record.Store.
+func (s *store) Load(ctx context.Context, key string) (record.Record, error) {
+	if s.loaded.Load() {
+		return s.load(ctx, key)
+	}
+	r, err := s.first(ctx, key)
+	if err == nil {
+		s.loaded.Store(true)
+	}
+	return r, err
+}
+
+// load reads the clock last, so no record is from the future.
+func (s *store) load(ctx context.Context, key string) (r record.Record, err error) {
 	v := s.last.Load()
 	if v == nil {
 		if v, err = s.look(ctx); err != nil {
 			return r, err
 		}
 	}
-	if r, err = v.read(ctx, records+name(key)); err != nil {
+	if r, err = s.read(ctx, v, records+name(key)); err != nil {
 		return r, err
 	}
 	if v, err = s.look(ctx); err == nil {
@@ -129,7 +105,15 @@ func (s *store) Load(ctx context.Context, key string) (r record.Record, err erro
 	return r, err
 }
 
-func (v *view) read(ctx context.Context, subject string) (record.Record, error) {
+// late reports whether a message that came at the time at does not count.
+func late(h nats.Header, at time.Time) bool {
+	deadline, err := time.Parse(time.RFC3339Nano, h.Get(before))
+	return err == nil && at.After(deadline) // an error: it has no deadline
+}
+
+func (s *store) read(ctx context.Context, v *view, subject string) (_ record.Record, err error) {
+	ctx, done := s.guard(ctx, api+"STREAM.MSG.GET."+bucket, api+"STREAM.MSG.DELETE."+bucket)
+	defer done(&err)
 	for {
 		m, err := v.GetLastMsgForSubject(ctx, subject)
 		switch {
@@ -138,8 +122,7 @@ func (v *view) read(ctx context.Context, subject string) (record.Record, error) 
 		case err != nil:
 			return record.Record{}, fail(err)
 		}
-		deadline, err := time.Parse(time.RFC3339Nano, m.Header.Get(before))
-		if err != nil || !m.Time.After(deadline) { // an error: it has no deadline
+		if !late(m.Header, m.Time) {
 			return record.Record{Version: strconv.FormatUint(m.Sequence, 10), State: m.Data, Now: v.latest()}, nil
 		}
 		if err := v.DeleteMsg(ctx, m.Sequence); err != nil && !errors.Is(err, jetstream.ErrMsgDeleteUnsuccessful) {
@@ -149,8 +132,20 @@ func (v *view) read(ctx context.Context, subject string) (record.Record, error) 
 }
 
 // Swap implements record.Store. Each swap comes after a Load.
-func (s *store) Swap(ctx context.Context, key, old string, w record.Write) (string, error) {
+func (s *store) Swap(ctx context.Context, key, old string, w record.Write) (_ string, err error) {
+	ctx, done := s.guard(ctx, records)
+	defer done(&err)
 	v := s.last.Load()
+	s.migrate(ctx, v)
+	// A bucket that is full takes no renewals either, so the last quarter is kept for them.
+	if w.Grants && v.crowded() {
+		if v, err = s.look(ctx); err != nil {
+			return "", err
+		}
+		if v.crowded() {
+			return "", fmt.Errorf("%w: the bucket pawl of NATS is nearly full: raise its max_bytes with nats stream edit %s", driver.ErrRefused, bucket)
+		}
+	}
 	version, _ := strconv.ParseUint(old, 10, 64) // 0 if old is empty
 	m := &nats.Msg{Subject: records + name(key), Data: w.State, Header: make(nats.Header)}
 	ttl := w.Until.Sub(v.CachedInfo().TimeStamp)
@@ -161,10 +156,12 @@ func (s *store) Swap(ctx context.Context, key, old string, w record.Write) (stri
 		ttl = 2 * Traits().MaxTTL // longer than that of the message before it, which must not come back
 	}
 	ack, err := s.js.PublishMsg(ctx, m, jetstream.WithExpectLastSequencePerSubject(version), jetstream.WithMsgTTL(ttl))
-	var api *jetstream.APIError
+	var answer *jetstream.APIError
 	switch {
-	case errors.As(err, &api) && (api.ErrorCode == jetstream.JSErrCodeStreamWrongLastSequence || api.ErrorCode == jetstream.JSErrCodeStreamWrongLastSequenceConstant):
+	case errors.As(err, &answer) && (answer.ErrorCode == jetstream.JSErrCodeStreamWrongLastSequence || answer.ErrorCode == jetstream.JSErrCodeStreamWrongLastSequenceConstant):
 		return "", nil
+	case errors.Is(err, nats.ErrMaxPayload):
+		return "", fmt.Errorf("%w: %q has more holders and waiters than fit into a message: raise max_payload of NATS: %w", driver.ErrRefused, key, err)
 	case err != nil:
 		return "", fail(err)
 	}
@@ -172,37 +169,23 @@ func (s *store) Swap(ctx context.Context, key, old string, w record.Write) (stri
 		// Somebody may have set the server's clock forward since we read it. Then other clients
 		// take the write for a late one, so the clock is read again.
 		if v, err = s.look(ctx); err != nil {
-			return "", err
+			return "", unknown(err)
 		}
-		if v.CachedInfo().TimeStamp.Add(skew).After(w.Before) {
-			return "", fail(errors.New("the server has the write so late that it may not count"))
+		if v.CachedInfo().TimeStamp.Add(v.skew()).After(w.Before) {
+			// Too close to tell by the clock. The message has the time that all clients go by.
+			stored, err := v.GetMsg(ctx, ack.Sequence)
+			if err != nil {
+				return "", fail(fmt.Errorf("the server has the write so late that it may not count: %w", err))
+			}
+			if late(stored.Header, stored.Time) {
+				return "", nil
+			}
 		}
 	}
 	if w.Wakes != "" {
 		_ = s.nc.Publish(wakes+name(w.Wakes), nil) // if that gets lost, the waiter looks a second later
 	}
 	return strconv.FormatUint(ack.Sequence, 10), nil
-}
-
-// List implements record.Store. It takes a request for each record.
-func (s *store) List(ctx context.Context, _ string) iter.Seq2[record.Record, error] {
-	return func(yield func(record.Record, error) bool) {
-		var all *jetstream.StreamInfo
-		v, err := s.look(ctx)
-		if err == nil {
-			all, err = v.Info(ctx, jetstream.WithSubjectFilter(records+">"))
-		}
-		if err != nil {
-			yield(record.Record{}, err)
-			return
-		}
-		for subject := range all.State.Subjects {
-			r, err := v.read(ctx, subject)
-			if (r.Version != "" || err != nil) && !yield(r, err) || err != nil {
-				return
-			}
-		}
-	}
 }
 
 // Watch implements record.Watcher. It fails only if nc is closed, and then all else does too.

@@ -4,6 +4,8 @@ package storetest
 import (
 	"context"
 	"errors"
+	"fmt"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -101,4 +103,19 @@ func Crowd(t testing.TB, n int, backends ...driver.Backend) {
 		})
 	}
 	all.Wait()
+}
+
+// BenchmarkCrowd measures a [Crowd] of 100 and of 1000 on one backend.
+func BenchmarkCrowd(b *testing.B, name string, backend driver.Backend) {
+	defer backend.Close()
+	for _, n := range []int{100, 1000} {
+		b.Run(fmt.Sprint(name, "/", n), func(b *testing.B) {
+			for b.Loop() {
+				Crowd(b, n, backend)
+			}
+			var m runtime.MemStats
+			runtime.ReadMemStats(&m)
+			b.ReportMetric(float64(m.Sys)/1e6, "process-MB")
+		})
+	}
 }

@@ -1,0 +1,142 @@
+package nats
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/record"
+)
+
+const (
+	maxBytesRequired jetstream.ErrorCode = 10113
+	requiredBytes                        = 64 << 20 // the size of the bucket, if the account demands one
+)
+
+// first is load for a client that has not read the bucket yet. While another client makes it,
+// a cluster leaves requests unanswered, or answers that it is not available.
+func (s *store) first(ctx context.Context, key string) (record.Record, error) {
+	for limit := time.Second; ; limit *= 2 {
+		bounded, cancel := context.WithTimeout(ctx, limit)
+		r, err := s.load(bounded, key)
+		var answer *jetstream.APIError
+		again := errors.Is(err, context.DeadlineExceeded) || errors.As(err, &answer) && answer.Code >= 500
+		if !again || driver.Final(err) || ctx.Err() != nil || limit >= 8*time.Second {
+			cancel()
+			return r, err
+		}
+		select {
+		case <-bounded.Done():
+		case <-time.After(limit / 4):
+		}
+		cancel()
+	}
+}
+
+// look asks for the bucket and the server's clock. If there is no bucket, it makes one.
+func (s *store) look(ctx context.Context) (_ *view, err error) {
+	ctx, done := s.guard(ctx, api+"STREAM.INFO."+bucket, api+"STREAM.CREATE."+bucket)
+	defer done(&err)
+	sent := time.Now()
+	stream, err := s.js.Stream(ctx, bucket)
+	if errors.Is(err, jetstream.ErrStreamNotFound) {
+		stream, err = s.create(ctx)
+	}
+	if s.last.Load() == nil && s.lacksJetStream(err) {
+		return nil, fmt.Errorf("%w: NATS runs without JetStream, or this user has none: start nats-server with -js: %w", driver.ErrUnsupported, err)
+	}
+	if err != nil {
+		return nil, fail(err)
+	}
+	if err := check(stream.CachedInfo().Config); err != nil {
+		return nil, err
+	}
+	v := &view{stream, sent}
+	s.last.Store(v)
+	return v, nil
+}
+
+func (s *store) create(ctx context.Context) (jetstream.Stream, error) {
+	c := jetstream.StreamConfig{
+		Name: bucket, Subjects: []string{records + ">"}, Replicas: s.Replicas,
+		MaxMsgsPerSubject: 2, AllowMsgTTL: true, AllowRollup: true, Discard: jetstream.DiscardNew,
+	}
+	stream, err := s.js.CreateStream(ctx, c)
+	var answer *jetstream.APIError
+	if errors.As(err, &answer) && answer.ErrorCode == maxBytesRequired {
+		c.MaxBytes = requiredBytes
+		stream, err = s.js.CreateStream(ctx, c)
+	}
+	if errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) { // another client was faster
+		return s.js.Stream(ctx, bucket)
+	}
+	return stream, err
+}
+
+// migrate makes a bucket that would drop old records at a limit refuse new ones instead. It
+// has no limit yet, or check had refused it. So it does no harm if this fails, as for want of the right.
+func (s *store) migrate(ctx context.Context, v *view) {
+	c := v.CachedInfo().Config
+	if c.Discard == jetstream.DiscardNew || s.migrated.Swap(true) {
+		return
+	}
+	ctx, done := s.guard(ctx, api+"STREAM.UPDATE."+bucket)
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	c.Discard = jetstream.DiscardNew
+	_, err := s.js.UpdateStream(ctx, c)
+	done(&err)
+}
+
+// check refuses a bucket that may lose a record, or answer with an old one.
+func check(c jetstream.StreamConfig) error {
+	const (
+		edit   = "change that with nats stream edit " + bucket
+		remake = "stop all who use it, and delete it with nats kv del pawl"
+	)
+	evicts := c.Discard != jetstream.DiscardNew
+	for _, rule := range []struct {
+		broken        bool
+		setting, cure string
+	}{
+		{!c.AllowMsgTTL, "no allow_msg_ttl (pawl has not made it, or NATS is older than 2.11)", remake},
+		{c.AllowDirect, "allow_direct", edit},
+		{!c.AllowRollup, "no allow_rollup_hdrs", edit},
+		{c.MaxMsgsPerSubject != 2, "a max_msgs_per_subject other than 2", edit},
+		{c.MaxAge > 0, "max_age", edit},
+		{c.MaxMsgs > 0, "max_msgs", edit},
+		{c.MaxBytes > 0 && evicts, "max_bytes with discard old", edit},
+		{c.DiscardNewPerSubject, "discard_new_per_subject", edit},
+		{c.NoAck, "no_ack", edit},
+		{c.SubjectTransform != nil, "subject_transform", edit},
+		{c.SubjectDeleteMarkerTTL > 0, "subject_delete_marker_ttl", edit},
+		{c.Mirror != nil || len(c.Sources) > 0, "a mirror or sources", remake},
+		{c.Retention != jetstream.LimitsPolicy, "a retention other than limits", remake},
+		{c.Storage != jetstream.FileStorage, "storage in memory", remake},
+		{c.PersistMode == jetstream.AsyncPersistMode, "persist_mode async", remake},
+		{c.DenyDelete, "deny_delete", remake},
+	} {
+		if rule.broken {
+			return fmt.Errorf("%w: the bucket pawl of NATS can't keep locks safely, because it has %s: %s", driver.ErrUnsupported, rule.setting, rule.cure)
+		}
+	}
+	return nil
+}
+
+// crowded reports whether the bucket has used three quarters of its size.
+func (v *view) crowded() bool {
+	i := v.CachedInfo()
+	return i.Config.MaxBytes > 0 && i.State.Bytes > uint64(i.Config.MaxBytes)/4*3
+}
+
+// skew returns by how much the clock that has stamped a message may differ from that of v.
+func (v *view) skew() time.Duration {
+	if c := v.CachedInfo().Cluster; c == nil || c.Name == "" {
+		return 0
+	}
+	return skew
+}

@@ -1,0 +1,230 @@
+package nats_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/storetest"
+	"github.com/pawlock/pawl/internal/testserver"
+	"github.com/pawlock/pawl/nats"
+)
+
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// configured returns the address of a server with that configuration.
+func configured(t *testing.T, config string) string {
+	path := filepath.Join(t.TempDir(), "nats.conf")
+	must(t, os.WriteFile(path, []byte(config+"\n"), 0o600))
+	return testserver.StartNATS(t, 1, "-c", path)[0].Addr
+}
+
+func permissions(p string) string {
+	return "no_auth_user: u\nauthorization { users: [{user: u, password: p, permissions: {" + p + "}}] }"
+}
+
+var leastRights = permissions(`subscribe: ["_INBOX.>", "pawl.wake.*"], publish: ["$KV.pawl.*", "pawl.wake.*",
+	"$JS.API.STREAM.INFO.KV_pawl", "$JS.API.STREAM.CREATE.KV_pawl", "$JS.API.STREAM.MSG.*.KV_pawl"]`)
+
+// makeBucket makes the bucket as the release 7d17174 does, with a change.
+func makeBucket(t *testing.T, addr string, change func(*jetstream.StreamConfig)) jetstream.Stream {
+	js, err := jetstream.New(dial(t, addr))
+	must(t, err)
+	c := jetstream.StreamConfig{Name: "KV_pawl", Subjects: []string{"$KV.pawl.>"}, MaxMsgsPerSubject: 2, AllowMsgTTL: true, AllowRollup: true}
+	change(&c)
+	stream, err := js.CreateStream(t.Context(), c)
+	must(t, err)
+	return stream
+}
+
+func TestSettingsOfTheServer(t *testing.T) {
+	t.Parallel()
+	for name, config := range map[string]string{
+		"sync_interval":      "jetstream { sync_interval: always }",
+		"max_payload":        "max_payload: 64KB",
+		"max_bytes_required": "no_auth_user: u\naccounts { A { jetstream { max_bytes_required: true }, users: [{user: u, password: p}] } }",
+		"least rights":       leastRights,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			addr := configured(t, config)
+			storetest.Run(t, func() driver.Backend { return nats.New(dial(t, addr), nil) })
+		})
+	}
+}
+
+func TestSettingsOfACluster(t *testing.T) {
+	t.Parallel()
+	servers := testserver.StartNATS(t, 3)
+	js, err := jetstream.New(dial(t, servers[0].Addr))
+	must(t, err)
+	for start := time.Now(); ; time.Sleep(100 * time.Millisecond) { // until the cluster has formed
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		_, err := js.CreateStream(ctx, jetstream.StreamConfig{Name: "other", Replicas: 3})
+		cancel()
+		if err == nil || time.Since(start) > time.Minute {
+			must(t, err)
+			break
+		}
+	}
+	n := 0
+	storetest.Run(t, func() driver.Backend {
+		n++
+		return nats.New(dial(t, servers[n%3].Addr), &nats.Options{Replicas: 3})
+	})
+}
+
+func TestSettingsThatLoseLocksAreRefusedByName(t *testing.T) {
+	t.Parallel()
+	addr := testserver.StartNATS(t, 1)[0].Addr
+	js, err := jetstream.New(dial(t, addr))
+	must(t, err)
+	for setting, change := range map[string]func(*jetstream.StreamConfig){
+		"max_age":      func(c *jetstream.StreamConfig) { c.MaxAge = time.Hour },
+		"max_bytes":    func(c *jetstream.StreamConfig) { c.MaxBytes = 4096 },
+		"max_msgs":     func(c *jetstream.StreamConfig) { c.MaxMsgs = 10 },
+		"retention":    func(c *jetstream.StreamConfig) { c.Retention = jetstream.InterestPolicy },
+		"storage":      func(c *jetstream.StreamConfig) { c.Storage = jetstream.MemoryStorage },
+		"persist_mode": func(c *jetstream.StreamConfig) { c.PersistMode = jetstream.AsyncPersistMode },
+		"allow_direct": func(c *jetstream.StreamConfig) { c.AllowDirect = true },
+		"deny_delete":  func(c *jetstream.StreamConfig) { c.DenyDelete = true },
+		"no_ack":       func(c *jetstream.StreamConfig) { c.NoAck = true },
+	} {
+		makeBucket(t, addr, change)
+		_, err := nats.New(js.Conn(), nil).Acquire(t.Context(), mutex("k"))
+		if !errors.Is(err, driver.ErrUnsupported) || !strings.Contains(err.Error(), setting) {
+			t.Errorf("%s: got %v, want ErrUnsupported with that name", setting, err)
+		}
+		must(t, js.DeleteStream(t.Context(), "KV_pawl"))
+	}
+}
+
+func TestSettingsOfAReleasedBucketAreMigrated(t *testing.T) {
+	t.Parallel()
+	for config, want := range map[string]jetstream.DiscardPolicy{"debug: false": jetstream.DiscardNew, leastRights: jetstream.DiscardOld} {
+		addr := configured(t, config)
+		stream := makeBucket(t, addr, func(*jetstream.StreamConfig) {})
+		_, err := nats.New(dial(t, addr), nil).Acquire(t.Context(), mutex("k"))
+		must(t, err)
+		info, err := stream.Info(t.Context())
+		must(t, err)
+		if info.Config.Discard != want {
+			t.Errorf("%s: got %v, want %v", config, info.Config.Discard, want)
+		}
+	}
+}
+
+func TestAFullBucketKeepsItsLocks(t *testing.T) {
+	t.Parallel()
+	addr := testserver.StartNATS(t, 1)[0].Addr
+	makeBucket(t, addr, func(c *jetstream.StreamConfig) { c.MaxBytes, c.Discard = 16<<10, jetstream.DiscardNew })
+	b := nats.New(dial(t, addr), nil)
+	n := 0
+	for ; n < 100; n++ {
+		if _, err := b.Acquire(t.Context(), mutex(fmt.Sprint(n))); err != nil {
+			break
+		}
+	}
+	if n == 0 || n == 100 {
+		t.Fatalf("the bucket took %d locks", n)
+	}
+	for i := range 200 { // waiters fill the rest, and make records grow
+		c := mutex(fmt.Sprint(n - 1 - i%3))
+		c.Queue = true
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		_, err := b.Acquire(ctx, c)
+		cancel()
+		if err == nil {
+			t.Fatalf("%s has two holders", c.Key)
+		}
+	}
+	for i := range n {
+		if s, err := b.Inspect(t.Context(), fmt.Sprint(i), 1); err != nil || len(s.Holders) != 1 {
+			t.Errorf("key %d: got %v, %v, want its holder", i, s, err)
+		}
+	}
+}
+
+func TestAMissingRightIsNamed(t *testing.T) {
+	t.Parallel()
+	for _, prefix := range []string{"$KV.pawl.", "$JS.API.", "$JS.API.STREAM.CREATE.", "$JS.API.STREAM.MSG.GET."} {
+		b := nats.New(dial(t, configured(t, permissions(`publish: {deny: "`+prefix+`>"}`))), nil)
+		for range 2 {
+			if _, err := b.Acquire(t.Context(), mutex("k")); !errors.Is(err, fs.ErrPermission) || !strings.Contains(err.Error(), prefix) {
+				t.Errorf("%s: got %v, want ErrPermission with the subject", prefix, err)
+			}
+		}
+	}
+}
+
+func TestListReadsInPagesIfItMay(t *testing.T) {
+	t.Parallel()
+	const keys = 1100
+	for config, most := range map[string]uint64{"debug: false": 20, leastRights: keys + 20} {
+		nc := dial(t, configured(t, config))
+		b := nats.New(nc, nil)
+		for i := range keys {
+			c := mutex(fmt.Sprint(i))
+			c.TTL = time.Hour
+			_, err := b.Acquire(t.Context(), c)
+			must(t, err)
+		}
+		sent, n := nc.Stats().OutMsgs, 0
+		for _, err := range b.List(t.Context(), "") {
+			must(t, err)
+			n++
+		}
+		if sent = nc.Stats().OutMsgs - sent; n != keys || sent > most {
+			t.Errorf("got %d holders in %d requests, want %d in at most %d", n, sent, keys, most)
+		}
+	}
+}
+
+func TestTheReleasedProgramSharesABucket(t *testing.T) {
+	t.Parallel()
+	addr := testserver.StartNATS(t, 1)[0].Addr
+	program := testserver.Released(t, "7d17174")
+	run := func() (token uint64, err error) {
+		cmd := exec.CommandContext(t.Context(), program, "run", "-n", "k", "--", "printenv", "PAWL_FENCE")
+		cmd.Env = append(os.Environ(), "PAWL_URL=nats://"+addr)
+		out, err := cmd.Output()
+		if err == nil {
+			_, err = fmt.Sscan(string(out), &token)
+		}
+		return token, err
+	}
+	first, err := run()
+	must(t, err)
+	b, c := nats.New(dial(t, addr), nil), mutex("k")
+	c.Grant, err = b.Acquire(t.Context(), c)
+	must(t, err)
+	var exit *exec.ExitError
+	if _, err := run(); !errors.As(err, &exit) || exit.ExitCode() != 75 {
+		t.Errorf("got %v, want exit code 75", err)
+	}
+	must(t, b.Release(t.Context(), c))
+	last, err := run()
+	must(t, err)
+	if first >= c.Grant.Token || c.Grant.Token >= last {
+		t.Errorf("got the tokens %d, %d and %d, want that they rise", first, c.Grant.Token, last)
+	}
+}
+
+func BenchmarkCrowd(b *testing.B) {
+	storetest.BenchmarkCrowd(b, "NATS", nats.New(dial(b, testserver.StartNATS(b, 1)[0].Addr), nil))
+}
