@@ -7,6 +7,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/etcd"
 	"github.com/pawlock/pawl/internal/recipetest"
+	"github.com/pawlock/pawl/internal/storetest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
@@ -19,4 +20,10 @@ func TestRecipes(t *testing.T) {
 		},
 		TTL: 5 * time.Second, // an attempt has a third of that for some five exchanges, also on a busy machine
 	})
+}
+
+func TestSharedCases(t *testing.T) {
+	t.Parallel()
+	server := testserver.StartEtcd(t, testserver.EtcdOptions{})[0]
+	storetest.Run(t, func() driver.Backend { return etcd.New(connect(t, server.Addr), nil) })
 }

@@ -8,7 +8,8 @@ import (
 )
 
 // A DamageError says that a record is damaged. Nothing is granted on its key until you
-// move the file away. errors.Is(err, driver.ErrRefused) is true for it.
+// move the file away. errors.Is(err, driver.ErrRefused) is true for it, and so is
+// [driver.Final].
 type DamageError struct {
 	Path string // of the record file
 	Why  string
@@ -24,3 +25,6 @@ func (e *DamageError) Error() string {
 
 // Unwrap returns driver.ErrRefused, for errors.Is.
 func (e *DamageError) Unwrap() error { return driver.ErrRefused }
+
+// Is reports whether target is driver.ErrUnsupported: another attempt does not help.
+func (e *DamageError) Is(target error) bool { return target == driver.ErrUnsupported }

@@ -43,7 +43,7 @@ func TestDamagedRecordNeverGrantsAgain(t *testing.T) {
 		var damage *file.DamageError
 		switch {
 		case errors.Is(err, driver.ErrHeld): // an old body, which does not count, was hit
-		case errors.As(err, &damage) && damage.Path == path && errors.Is(err, driver.ErrRefused):
+		case errors.As(err, &damage) && damage.Path == path && errors.Is(err, driver.ErrRefused) && driver.Final(err):
 			refused++
 		default:
 			t.Fatalf("byte %d of %d %s: got %v, want a DamageError or ErrHeld", at, end, what, err)

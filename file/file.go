@@ -36,7 +36,8 @@
 //   - A disk that lies about flushes can lose tokens. A disk that writes only half
 //     of a sector of 512 bytes damages the record.
 //
-// Each key has a record of 4 KiB or more. When new records are made, those that nobody
+// Each key has a record of 4 KiB or more, with at most 64 MiB of claims.
+// When new records are made, those that nobody
 // has used for a day are removed, some hundred at a time. Their tokens are remembered. On
 // Windows they stay.
 //
@@ -52,6 +53,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"sync"
+	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/pawlock/pawl/driver"
@@ -65,6 +69,12 @@ type backend struct {
 	alive presence
 	flush func(*os.File) error // writes a file's data to disk
 
+	// A crowd takes turns before it opens a record. So it needs few descriptors, and a renewal or
+	// a release competes with one Acquire.
+	asking, looking turns
+
+	written atomic.Pointer[written] // the last large body
+	waiting sync.Map                // by the ID of each claim in Wait: a channel that is closed when it returns
 	watcher watcher
 	watch   func(path string) (changed <-chan struct{}, stop func()) // the watcher's method
 }
@@ -93,14 +103,15 @@ func open(dir string, c clock) (driver.Backend, error) {
 // Traits implements driver.Backend.
 func (*backend) Traits() driver.Traits {
 	return driver.Traits{
-		Name:     "file",
-		Fencing:  true,
-		Durable:  true,
-		Fair:     true,
-		Counting: true,
-		Blocks:   true,
-		MinTTL:   10 * time.Millisecond,
-		MaxTTL:   365 * 24 * time.Hour,
+		Name:      "file",
+		Fencing:   true,
+		Durable:   true,
+		Fair:      true,
+		Counting:  true,
+		Blocks:    true,
+		Downgrade: true,
+		MinTTL:    10 * time.Millisecond,
+		MaxTTL:    365 * 24 * time.Hour,
 	}
 }
 
@@ -112,6 +123,11 @@ func (b *backend) Acquire(ctx context.Context, c driver.Claim) (g driver.Grant, 
 	if err := linejson.Validate(c, b.Traits()); err != nil {
 		return driver.Grant{}, err
 	}
+	done, err := b.asking.take(ctx, c.Key)
+	if err != nil {
+		return driver.Grant{}, refused(err)
+	}
+	defer done()
 	_, failed := b.update(ctx, c.Key, true, func(l *line, now driver.Instant) bool {
 		if err = driver.Late(ctx); err != nil {
 			return false
@@ -173,4 +189,9 @@ func (b *backend) change(ctx context.Context, key string, op func(*line, driver.
 }
 
 // refused marks err as one that came before anything was changed.
-func refused(err error) error { return fmt.Errorf("%w: %w", driver.ErrRefused, err) }
+func refused(err error) error {
+	if errors.Is(err, syscall.EROFS) {
+		err = fmt.Errorf("%w: %w", os.ErrPermission, err) // another attempt does not help
+	}
+	return fmt.Errorf("%w: %w", driver.ErrRefused, err)
+}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/recipetest"
+	"github.com/pawlock/pawl/internal/storetest"
 )
 
 func TestRecipes(t *testing.T) {
@@ -13,4 +14,10 @@ func TestRecipes(t *testing.T) {
 		dir := inMemory(t)
 		return func() driver.Backend { return open(t, dir) }
 	}})
+}
+
+func TestSharedCases(t *testing.T) {
+	t.Parallel()
+	dir := inMemory(t)
+	storetest.Run(t, func() driver.Backend { return open(t, dir) })
 }

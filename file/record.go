@@ -90,14 +90,17 @@ func parseHeader(sector []byte) (header, error) {
 	if !bytes.Equal(h.encode(), sector) {
 		return header{}, errors.New("its header does not match its checksum")
 	}
-	if h.at < headerSize || h.size < 0 || h.size > maxBody || h.at > 4*maxBody {
+	if h.size > maxBody {
+		return header{}, fmt.Errorf("its claims are larger than %d MiB", maxBody>>20)
+	}
+	if h.at < headerSize || h.size < 0 || h.at > 4*maxBody {
 		return header{}, errors.New("its header points outside the file")
 	}
 	return h, nil
 }
 
 // maxBody limits how much a header can make us read.
-const maxBody = 1 << 30
+const maxBody = 64 << 20
 
 // Points in time count from the boot.
 type body struct {
@@ -115,14 +118,16 @@ type line struct {
 func newLine() *line { return &line{presence: make(map[string]string)} }
 
 // encodeBody returns l as text, without its counter, which is in the header.
-func encodeBody(key string, l *line) ([]byte, error) {
+func encodeBody(key string, l *line) ([]byte, error) { return linejson.Marshal(newBody(key, l)) }
+
+func newBody(key string, l *line) body {
 	b := body{Key: key, Line: linejson.From(&l.Line)}
 	for i := range b.Entries {
 		if e := &b.Entries[i]; !e.Held {
 			e.Presence = l.presence[e.ID]
 		}
 	}
-	return linejson.Marshal(b)
+	return b
 }
 
 // parseBody is the inverse of encodeBody for the body that h points to.
@@ -137,6 +142,10 @@ func parseBody(h header, text []byte) (key string, l *line, err error) {
 	if err := json.Unmarshal(text, &b); err != nil {
 		return "", nil, fmt.Errorf("its body can't be read: %w", err)
 	}
+	return b.line(h)
+}
+
+func (b body) line(h header) (key string, l *line, err error) {
 	l = newLine()
 	if l.Line, err = b.Restore(b.Key, h.last); err != nil {
 		return "", nil, err
@@ -147,6 +156,21 @@ func parseBody(h header, text []byte) (key string, l *line, err error) {
 		}
 	}
 	return b.Key, l, nil
+}
+
+// A written body need not be parsed when it is read again, which is most of the work in a crowd.
+type written struct {
+	body body
+	text []byte
+	sum  string
+}
+
+// parse is parseBody. w may be nil.
+func (w *written) parse(h header, text []byte) (key string, l *line, err error) {
+	if w != nil && h.sum == w.sum && h.size == int64(len(text)) && bytes.Equal(text, w.text) {
+		return w.body.line(h)
+	}
+	return parseBody(h, text)
 }
 
 // checksum returns 128 bits, which find accidents but not forgeries.

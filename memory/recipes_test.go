@@ -6,6 +6,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/recipetest"
+	"github.com/pawlock/pawl/internal/storetest"
 	"github.com/pawlock/pawl/memory"
 )
 
@@ -17,4 +18,10 @@ func TestRecipes(t *testing.T) {
 		},
 		Wrap: synctest.Test,
 	})
+}
+
+func TestSharedCases(t *testing.T) {
+	t.Parallel()
+	store := new(memory.Store)
+	storetest.Run(t, func() driver.Backend { return memory.New(store) })
 }

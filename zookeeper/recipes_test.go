@@ -6,6 +6,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/recipetest"
+	"github.com/pawlock/pawl/internal/storetest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
@@ -18,4 +19,10 @@ func TestRecipes(t *testing.T) {
 		},
 		TTL: 3 * time.Second, // an attempt has a third of that, also on a busy machine
 	})
+}
+
+func TestSharedCases(t *testing.T) {
+	t.Parallel()
+	server := testserver.StartZooKeeper(t, 1)[0]
+	storetest.Run(t, func() driver.Backend { return connect(t, server.Addr) })
 }

@@ -1,0 +1,33 @@
+package sqlstore_test
+
+import (
+	"testing"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/file"
+	"github.com/pawlock/pawl/internal/storetest"
+	"github.com/pawlock/pawl/internal/testserver"
+	"github.com/pawlock/pawl/redis/goredis"
+	"github.com/pawlock/pawl/sqlstore/pgnotify"
+)
+
+func TestSharedCases(t *testing.T) {
+	eachDatabase(t, func(t *testing.T, d *database) {
+		storetest.Run(t, func() driver.Backend { return d.backend(d.open()) })
+	})
+}
+
+// BenchmarkCrowd compares stores that write the whole queue of a key with Redis.
+func BenchmarkCrowd(b *testing.B) {
+	rdb := redis.NewClient(&redis.Options{Addr: testserver.StartRedis(b, testserver.RedisOptions{}).Addr})
+	defer rdb.Close()
+	storetest.BenchmarkCrowd(b, "Redis", goredis.New(rdb))
+	storetest.BenchmarkCrowd(b, "PostgreSQL", pgnotify.New(benchmarkServer(b)()))
+	dir, err := file.New(b.TempDir())
+	if err != nil {
+		b.Fatal(err)
+	}
+	storetest.BenchmarkCrowd(b, "file", dir)
+}
