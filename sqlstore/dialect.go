@@ -1,11 +1,6 @@
 package sqlstore
 
-import (
-	"context"
-	"database/sql"
-	"fmt"
-	"strings"
-)
+import "fmt"
 
 // A Dialect is how a kind of database wants to be spoken to. The names are those of package
 // fencesql.
@@ -14,23 +9,9 @@ type Dialect string
 // The dialects.
 const (
 	PostgreSQL Dialect = "postgres" // 9.5 or later
-	MySQL      Dialect = "mysql"    // 5.7 or later, and MariaDB 10.3 or later; the tests use MariaDB
+	MySQL      Dialect = "mysql"    // 5.7 or later, and MariaDB 10.3 or later
 	SQLite     Dialect = "sqlite"   // 3.42 or later
 )
-
-// Migration returns the statements that create the tables, for whatever runs your
-// migrations. They do nothing if the tables exist.
-func Migration(d Dialect) string { return strings.Join(d.statements().tables, "") }
-
-// Migrate runs the statements of [Migration]. Nothing else in this package changes a schema.
-func Migrate(ctx context.Context, db *sql.DB, d Dialect) error {
-	for _, table := range d.statements().tables {
-		if _, err := db.ExecContext(ctx, table); err != nil {
-			return fmt.Errorf("sqlstore: create the tables: %w", err)
-		}
-	}
-	return nil
-}
 
 func (d Dialect) statements() statements {
 	switch d {
@@ -48,16 +29,15 @@ func (d Dialect) statements() statements {
 // microseconds since 1970, on the clock of the server.
 type statements struct {
 	tables []string
-	load   string // name: returns the time and, if there is a row, its version and state
+	exists []string // for each of tables: returns whether it has been run
+	load   string   // name: returns the time, whether the server takes writes, and the row's version and state or NULL
 
 	// These change one row or none. A swap that grants the lock must fail or wait as long as
 	// a transaction has called Held.
 	create string // version, day, state, name, before
 	swap   string // version, day, state, name, old version, before
-	grant  string // as swap; with the state twice if there is a createTurn
+	grant  string // as swap; on MySQL: name, version, day, state, state, old version, before
 	wake   string // ends a swap or grant that tells a waiter to look: its ID; may be empty
-
-	createTurn string // name: after create, in the same transaction; empty if there is one table
 
 	held      string // name: returns a state with those who held the lock after the last grant
 	listFrom  string // name, number of rows: the rows from that name on
@@ -68,8 +48,11 @@ type statements struct {
 // now() and its like stand still in a transaction, so clock_timestamp().
 //
 // If a plain UPDATE has waited for a row that another transaction had only locked,
-// PostgreSQL does not check the time in its WHERE again. So a grant locks the row first,
-// and does not wait for it.
+// PostgreSQL does not check the time in its WHERE again. So a grant locks the row first.
+// It waits for other writers (FOR NO KEY UPDATE), and not for Held (SKIP LOCKED).
+//
+// Texts travel as bytes, which the server stores as they are. So they don't depend on
+// client_encoding. They come back in hex, whatever bytea_output is.
 //
 // The lock of Held, FOR KEY SHARE, keeps out FOR UPDATE, and no plain UPDATE. So renewals
 // go on.
@@ -79,7 +62,12 @@ type statements struct {
 func postgres() statements {
 	const now = `(extract(epoch FROM clock_timestamp()) * 1000000)::bigint`
 	const durably = ` AND (current_setting('synchronous_commit') <> 'off' OR set_config('synchronous_commit', 'on', true) = 'on')`
-	const list = `SELECT name, ` + now + `, version, state FROM pawl_lock WHERE name `
+	const raw = `, getdatabaseencoding())`
+	const state = `encode(convert_to(state` + raw + `, 'hex')`
+	const first = `convert_from($1` + raw
+	const update = `UPDATE pawl_lock SET version = $1, day = $2, state = convert_from($3` + raw
+	const unchanged = ` WHERE name = convert_from($4` + raw + ` AND version = $5`
+	const list = `SELECT encode(convert_to(name` + raw + `, 'hex'), ` + now + `, version, ` + state + ` FROM pawl_lock WHERE name `
 	return statements{
 		tables: []string{`CREATE TABLE IF NOT EXISTS pawl_lock (
 	name    text COLLATE "C" NOT NULL PRIMARY KEY, -- the key
@@ -89,30 +77,35 @@ func postgres() statements {
 ) WITH (fillfactor = 50);
 `, `CREATE INDEX IF NOT EXISTS pawl_lock_day ON pawl_lock (day);
 `},
-		load:   `SELECT ` + now + `, l.version, l.state FROM (SELECT) AS one LEFT JOIN pawl_lock l ON l.name = $1`,
-		create: `INSERT INTO pawl_lock (version, day, state, name) SELECT $1::bigint, $2::integer, $3, $4 WHERE ` + now + ` < $5::bigint` + durably + ` ON CONFLICT DO NOTHING`,
-		swap:   `UPDATE pawl_lock SET version = $1, day = $2, state = $3 WHERE name = $4 AND version = $5 AND ` + now + ` < $6` + durably,
-		grant: `UPDATE pawl_lock SET version = $1, day = $2, state = $3
-WHERE ctid = (SELECT ctid FROM pawl_lock WHERE name = $4 AND version = $5 FOR UPDATE SKIP LOCKED) AND ` + now + ` < $6` + durably,
-		wake:      ` RETURNING pg_notify('pawl_lock', $7)`,
-		held:      `SELECT state FROM pawl_lock WHERE name = $1 FOR KEY SHARE`,
-		listFrom:  list + `>= $1 ORDER BY name LIMIT $2`,
-		listAfter: list + `> $1 ORDER BY name LIMIT $2`,
-		sweep: `DELETE FROM pawl_lock WHERE name IN (SELECT name FROM pawl_lock WHERE day < floor(extract(epoch FROM now()) / 86400)::integer LIMIT 1000)
+		exists: []string{`SELECT to_regclass('pawl_lock') IS NOT NULL`, `SELECT to_regclass('pawl_lock_day') IS NOT NULL`},
+		load: `SELECT ` + now + `, current_setting('transaction_read_only') = 'off', version, ` + state + `
+FROM (SELECT) AS one LEFT JOIN pawl_lock ON name = ` + first,
+		create: `INSERT INTO pawl_lock (version, day, state, name) SELECT $1::bigint, $2::integer, convert_from($3` + raw + `, convert_from($4` + raw + `
+WHERE ` + now + ` < $5::bigint` + durably + ` ON CONFLICT DO NOTHING`,
+		swap: update + unchanged + ` AND ` + now + ` < $6` + durably,
+		grant: update + ` WHERE ctid = (SELECT ctid FROM pawl_lock
+WHERE ctid = (SELECT ctid FROM pawl_lock` + unchanged + ` FOR NO KEY UPDATE) FOR UPDATE SKIP LOCKED) AND ` + now + ` < $6` + durably,
+		wake:      ` RETURNING pg_notify('pawl_lock', convert_from($7` + raw + `)`,
+		held:      `SELECT ` + state + ` FROM pawl_lock WHERE name = ` + first + ` FOR KEY SHARE`,
+		listFrom:  list + `>= ` + first + ` ORDER BY name LIMIT $2`,
+		listAfter: list + `> ` + first + ` ORDER BY name LIMIT $2`,
+		sweep: `DELETE FROM pawl_lock WHERE name IN (SELECT name FROM pawl_lock WHERE day < floor(extract(epoch FROM now()) / 86400)::integer LIMIT 1000 FOR UPDATE SKIP LOCKED)
 AND day < floor(extract(epoch FROM now()) / 86400)::integer`,
 	}
 }
 
 // Every lock on a row keeps out renewals. So Held locks a row of another table, which only
-// grants change.
+// grants and forced releases change. They don't wait for that row: MariaDB and MySQL 8 each
+// read one of the two comments that say so.
 //
 // @@timestamp is the time at the start of the statement, and NOW(6) is the same time.
 // SYSDATE(6) goes on while the statement waits. The difference of the two does not depend
 // on the time zone.
 func mysql() statements {
-	const begin = `CAST(@@timestamp * 1000000 AS SIGNED)`
-	const now = begin + ` + TIMESTAMPDIFF(MICROSECOND, NOW(6), SYSDATE(6))`
-	const list = `SELECT name, ` + begin + `, version, state FROM pawl_lock WHERE name `
+	const now = mysqlBegin + ` + TIMESTAMPDIFF(MICROSECOND, NOW(6), SYSDATE(6))`
+	const allowed = `@@autocommit AND ` + mysqlWrites + ` AND ` + now + ` < ?`
+	const exists = `SELECT count(*) > 0 FROM information_schema.tables WHERE table_schema = DATABASE() AND table_name = `
+	const list = `SELECT name, ` + mysqlBegin + `, version, state FROM pawl_lock WHERE name `
 	return statements{
 		tables: []string{`CREATE TABLE IF NOT EXISTS pawl_lock (
 	name    varbinary(255) NOT NULL PRIMARY KEY, -- the key
@@ -126,15 +119,17 @@ func mysql() statements {
 	state mediumblob NOT NULL -- as in pawl_lock after the last grant
 ) ENGINE=InnoDB;
 `},
-		load:   `SELECT ` + begin + `, l.version, l.state FROM (SELECT 1) AS one LEFT JOIN pawl_lock l ON l.name = ?`,
-		create: `INSERT IGNORE INTO pawl_lock (version, day, state, name) SELECT ?, ?, ?, ? FROM DUAL WHERE ` + now + ` < ?`,
-		swap:   `UPDATE pawl_lock SET version = ?, day = ?, state = ? WHERE name = ? AND version = ? AND ` + now + ` < ?`,
-		grant: `UPDATE pawl_turn t STRAIGHT_JOIN pawl_lock l ON l.name = t.name
-SET l.version = ?, l.day = ?, l.state = ?, t.state = ? WHERE t.name = ? AND l.version = ? AND ` + now + ` < ?`,
-		createTurn: `REPLACE INTO pawl_turn (name, state) SELECT name, state FROM pawl_lock WHERE name = ?`,
-		held:       `SELECT state FROM pawl_turn WHERE name = ? LOCK IN SHARE MODE`,
-		listFrom:   list + `>= ? ORDER BY name LIMIT ?`,
-		listAfter:  list + `> ? ORDER BY name LIMIT ?`,
+		exists: []string{exists + `'pawl_lock'`, exists + `'pawl_turn'`},
+		load:   `SELECT ` + mysqlBegin + `, ` + mysqlWrites + `, l.version, l.state FROM (SELECT 1) AS one LEFT JOIN pawl_lock l ON l.name = ?`,
+		create: `INSERT IGNORE INTO pawl_lock (version, day, state, name) SELECT ?, ?, ?, ? FROM DUAL WHERE ` + allowed,
+		swap:   `UPDATE pawl_lock SET version = ?, day = ?, state = ? WHERE name = ? AND version = ? AND ` + allowed,
+		grant: `/*M! SET STATEMENT innodb_lock_wait_timeout = 0 FOR */
+UPDATE (SELECT name FROM pawl_turn WHERE name = ? LIMIT 1 FOR UPDATE /*!80001 NOWAIT */) AS free
+STRAIGHT_JOIN pawl_turn t ON t.name = free.name STRAIGHT_JOIN pawl_lock l ON l.name = t.name
+SET l.version = ?, l.day = ?, l.state = ?, t.state = ? WHERE l.version = ? AND ` + allowed,
+		held:      `SELECT state FROM pawl_turn WHERE name = ? LOCK IN SHARE MODE`,
+		listFrom:  list + `>= ? ORDER BY name LIMIT ?`,
+		listAfter: list + `> ? ORDER BY name LIMIT ?`,
 		sweep: `DELETE l, t FROM (SELECT name FROM pawl_lock WHERE day < FLOOR(@@timestamp / 86400) LIMIT 1000) AS old
 JOIN pawl_lock l ON l.name = old.name LEFT JOIN pawl_turn t ON t.name = l.name WHERE l.day < FLOOR(@@timestamp / 86400)`,
 	}
@@ -144,6 +139,7 @@ JOIN pawl_lock l ON l.name = old.name LEFT JOIN pawl_turn t ON t.name = l.name W
 func sqlite() statements {
 	const now = `CAST(unixepoch('subsec') * 1000000 AS INTEGER)`
 	const list = `SELECT name, ` + now + `, version, state FROM pawl_lock WHERE name `
+	const exists = `SELECT count(*) > 0 FROM sqlite_master WHERE name = `
 	const swap = `UPDATE pawl_lock SET version = ?, day = ?, state = ? WHERE name = ? AND version = ? AND ` + now + ` < ?`
 	return statements{
 		tables: []string{`CREATE TABLE IF NOT EXISTS pawl_lock (
@@ -154,7 +150,8 @@ func sqlite() statements {
 ) WITHOUT ROWID;
 `, `CREATE INDEX IF NOT EXISTS pawl_lock_day ON pawl_lock (day);
 `},
-		load:      `SELECT ` + now + `, l.version, l.state FROM (SELECT 1) AS one LEFT JOIN pawl_lock l ON l.name = ?`,
+		exists:    []string{exists + `'pawl_lock'`, exists + `'pawl_lock_day'`},
+		load:      `SELECT ` + now + `, 1, l.version, l.state FROM (SELECT 1) AS one LEFT JOIN pawl_lock l ON l.name = ?`,
 		create:    `INSERT INTO pawl_lock (version, day, state, name) SELECT ?, ?, ?, ? WHERE ` + now + ` < ? ON CONFLICT DO NOTHING`,
 		swap:      swap,
 		grant:     swap,

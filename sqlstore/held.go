@@ -18,12 +18,49 @@ type Lease interface {
 	Check(d time.Duration) error
 }
 
-// Held makes late writes impossible. Call it in the transaction that writes your data, in
+// Transact begins a transaction, calls [Held] and then write, and commits. Nobody else gets
+// the lock before the transaction ends. If the lease was lost, write is not called, and
+// errors.Is(err, pawl.ErrLost) is true. If write fails or panics, all is rolled back. opts
+// may be nil.
+//
+// write must not end tx, and must return the first error of a statement. MySQL ends a
+// transaction at a deadlock and at a change of a schema. Then Transact returns an error, but
+// later statements were not protected.
+func Transact(ctx context.Context, db *sql.DB, d Dialect, lease Lease, opts *sql.TxOptions, write func(tx *sql.Tx) error) error {
+	tx, err := db.BeginTx(ctx, opts)
+	if err != nil {
+		return failed(d, "lock", lease.Key(), err)
+	}
+	defer tx.Rollback()
+	if err := Held(ctx, tx, d, lease); err != nil {
+		return err
+	}
+	watch := d != PostgreSQL // which ends no transaction unasked
+	if watch {
+		if _, err := tx.ExecContext(ctx, `SAVEPOINT pawl_held`); err != nil {
+			return failed(d, "lock", lease.Key(), err)
+		}
+	}
+	if err := write(tx); err != nil {
+		return err
+	}
+	if watch {
+		if _, err := tx.ExecContext(ctx, `RELEASE SAVEPOINT pawl_held`); err != nil {
+			return fmt.Errorf("sqlstore: the transaction under the lock %q ended early, and a part may be written unprotected: %w", lease.Key(), err)
+		}
+	}
+	return tx.Commit()
+}
+
+// Held is [Transact] for a transaction that you begin yourself. Call it first, in
 // the database that keeps the lock. If it returns nil, nobody else gets the lock before tx
 // ends, even if the lease ends earlier. If it returns an error, roll back. If the lease was
 // lost, errors.Is(err, pawl.ErrLost) is true.
 //
 //	err = sqlstore.Held(ctx, tx, sqlstore.PostgreSQL, lease)
+//
+// A rollback to a savepoint from before Held ends the protection. On Galera, and on Group
+// Replication with several primaries, Held returns pawl.ErrUnsupported.
 //
 // Call it before the first read if tx is at REPEATABLE READ or SERIALIZABLE. Otherwise a
 // late transaction may get an error of the database instead, which asks you to try again.
@@ -39,8 +76,13 @@ func Held(ctx context.Context, tx *sql.Tx, d Dialect, lease Lease) error {
 		return err
 	}
 	key := lease.Key()
+	if d == MySQL {
+		if err := checkOneWriter(ctx, tx); err != nil {
+			return failed(d, "lock", key, err)
+		}
+	}
 	var state []byte
-	err := tx.QueryRowContext(ctx, d.statements().held, rowName(key)).Scan(&state)
+	err := tx.QueryRowContext(ctx, d.statements().held, d.text(rowName(key))).Scan(d.into(&state))
 	if errors.Is(err, sql.ErrNoRows) {
 		return fmt.Errorf("sqlstore: the lock %q: %w", key, &driver.LostError{Reason: driver.Deleted})
 	}

@@ -5,8 +5,8 @@
 //	...
 //	client, err := pawl.New(sqlstore.New(db, sqlstore.PostgreSQL), nil)
 //
-// If the data that a lock protects is in the same database, call [Held] in the transaction
-// that writes it. Then no late write is possible.
+// If the data that a lock protects is in the same database, write it with [Transact].
+// Then nobody else gets the lock before the commit.
 //
 // # What it promises
 //
@@ -27,9 +27,9 @@
 //
 // # Connections
 //
-// A lock needs a connection for each request, and none in between. If your transactions can
-// use up the pool of db, open another [sql.DB] for the locks. Otherwise renewals wait for a
-// connection, and leases are lost.
+// A lock needs a connection for each request, and none in between. A backend uses up to 8
+// at a time. If your transactions can use up the pool of db, open another [sql.DB] for the
+// locks. Otherwise renewals wait for a connection, and leases are lost.
 //
 // In SQLite only one transaction writes at a time. So a renewal waits for every other
 // write, and a transaction that is longer than the TTL costs the lease. Set a busy_timeout.
@@ -38,8 +38,7 @@ package sqlstore
 import (
 	"context"
 	"database/sql"
-	"fmt"
-	"io/fs"
+	"errors"
 	"iter"
 	"math"
 	"math/rand/v2"
@@ -53,10 +52,11 @@ import (
 )
 
 type store struct {
-	db    *sql.DB
-	d     Dialect
-	sql   statements
-	swept atomic.Int64 // when old rows were last removed, in seconds since 1970
+	pool   *pool
+	d      Dialect
+	sql    statements
+	swept  atomic.Int64 // when old rows were last removed, in seconds since 1970
+	innoDB atomic.Bool  // the tables of MySQL were seen to have that engine
 }
 
 // New returns a backend that keeps its locks in db, in the tables that [Migrate] creates. It
@@ -71,14 +71,15 @@ func Records(db *sql.DB, d Dialect) (record.Store, driver.Traits) {
 	}
 	// Without Blocks the goroutines of a client don't hand the lock to each other. The database
 	// would not know of it, and a transaction with Held could not keep the next one out.
-	return &store{db: db, d: d, sql: d.statements()}, driver.Traits{
-		Name:     string(d),
-		Fencing:  true,
-		Durable:  true,
-		Fair:     true,
-		Counting: true,
-		MinTTL:   10 * time.Millisecond,
-		MaxTTL:   365 * 24 * time.Hour,
+	return &store{pool: newPool(db), d: d, sql: d.statements()}, driver.Traits{
+		Name:      string(d),
+		Fencing:   true,
+		Durable:   true,
+		Fair:      true,
+		Counting:  true,
+		Downgrade: true,
+		MinTTL:    10 * time.Millisecond,
+		MaxTTL:    365 * 24 * time.Hour,
 	}
 }
 
@@ -91,8 +92,21 @@ func (s *store) Load(ctx context.Context, key string) (record.Record, error) {
 		version sql.NullInt64
 		state   []byte
 	)
-	if err := s.db.QueryRowContext(ctx, s.sql.load, rowName(key)).Scan(&now, &version, &state); err != nil {
-		return record.Record{}, s.failed("read", key, err)
+	err := s.pool.use(ctx, func(conn *sql.Conn) error {
+		var writes bool
+		err := conn.QueryRowContext(ctx, s.sql.load, s.d.text(rowName(key))).Scan(&now, &writes, &version, s.d.into(&state))
+		if err == nil && s.d == MySQL {
+			// A statement has the time of its start, and may read a row that was written later.
+			// That would look like a clock that was set back.
+			now, err = mysqlSession(ctx, conn)
+		}
+		if err == nil && !writes {
+			return errReadOnly
+		}
+		return err
+	})
+	if err != nil && !errors.Is(err, errReadOnly) { // if no connection leads to a primary, a replica answers
+		return record.Record{}, failed(s.d, "read", key, err)
 	}
 	r := record.Record{State: state, Now: time.UnixMicro(now)}
 	if version.Valid {
@@ -106,68 +120,65 @@ func (s *store) Load(ctx context.Context, key string) (record.Record, error) {
 func (s *store) Swap(ctx context.Context, key, old string, w record.Write) (string, error) {
 	ctx, cancel := untilDeadline(ctx)
 	defer cancel()
-	version, before := rand.Int64(), int64(math.MaxInt64)
+	c := change{
+		key: key, name: rowName(key), state: string(w.State), wakes: w.Wakes,
+		creates: old == "", grants: w.Grants,
+		version: rand.Int64(), before: math.MaxInt64,
+		// An index on the day costs little, because the day changes at most once a day:
+		// PostgreSQL updates a row in place if no index changes.
+		day: w.Until.Unix() / (24 * 60 * 60),
+	}
+	c.old, _ = strconv.ParseInt(old, 10, 64) // it is from Load or Swap
 	if !w.Before.IsZero() {
-		before = w.Before.UnixMicro()
+		c.before = w.Before.UnixMicro()
 	}
-	// An index on the day costs little, because the day changes at most once a day:
-	// PostgreSQL updates a row in place if no index changes.
-	day := w.Until.Unix() / (24 * 60 * 60)
-	name, state := rowName(key), string(w.State)
-	var (
-		done bool
-		err  error
-	)
-	switch replaced, _ := strconv.ParseInt(old, 10, 64); { // it is from Load or Swap
-	case old == "":
-		done, err = s.create(ctx, name, version, day, state, name, before)
-	case w.Grants && s.sql.createTurn != "":
-		done, err = exec(ctx, s.db, s.sql.grant, version, day, state, state, name, replaced, before)
-	default:
-		query, args := s.sql.swap, []any{version, day, state, name, replaced, before}
-		if w.Grants {
-			query = s.sql.grant
-		}
-		if w.Wakes != "" && s.sql.wake != "" {
-			query, args = query+s.sql.wake, append(args, w.Wakes)
-		}
-		done, err = exec(ctx, s.db, query, args...)
-	}
+	var done bool
+	err := s.pool.use(ctx, func(conn *sql.Conn) (err error) {
+		done, err = s.write(ctx, conn, c)
+		return err
+	})
 	if err != nil {
-		return "", s.failed("write", key, err)
+		return "", failed(s.d, "write", key, err)
 	}
 	if !done {
 		return "", nil
 	}
-	return strconv.FormatInt(version, 10), nil
+	return strconv.FormatInt(c.version, 10), nil
 }
 
-// create inserts the row called name, unless there is one.
-func (s *store) create(ctx context.Context, name string, row ...any) (bool, error) {
-	s.sweep(ctx)
-	if s.sql.createTurn == "" {
-		return exec(ctx, s.db, s.sql.create, row...)
+// A change is a swap in the terms of the table.
+type change struct {
+	key, name, state, wakes   string
+	old, version, day, before int64
+	creates, grants           bool
+}
+
+// write reports whether it has made the change.
+func (s *store) write(ctx context.Context, conn *sql.Conn, c change) (bool, error) {
+	if s.d == MySQL {
+		return s.writeMySQL(ctx, conn, c)
 	}
-	tx, err := s.db.BeginTx(ctx, nil)
-	if err != nil {
-		return false, err
+	name, state := s.d.text(c.name), s.d.text(c.state)
+	if c.creates {
+		s.sweep(ctx, conn)
+		return exec(ctx, conn, s.sql.create, c.version, c.day, state, name, c.before)
 	}
-	defer tx.Rollback()
-	if done, err := exec(ctx, tx, s.sql.create, row...); err != nil || !done {
-		return false, err
+	query, args := s.sql.swap, []any{c.version, c.day, state, name, c.old, c.before}
+	if c.grants {
+		query = s.sql.grant
 	}
-	if _, err := exec(ctx, tx, s.sql.createTurn, name); err != nil {
-		return false, err
+	if c.wakes != "" && s.sql.wake != "" {
+		query, args = query+s.sql.wake, append(args, s.d.text(c.wakes))
 	}
-	return true, tx.Commit()
+	return exec(ctx, conn, query, args...)
 }
 
 // sweep removes some rows that nobody has used for a day or two, but not more often than
 // once a second. If it fails, the rows stay until the next time.
-func (s *store) sweep(ctx context.Context) {
+func (s *store) sweep(ctx context.Context, conn *sql.Conn) {
 	now, last := time.Now().Unix(), s.swept.Load()
 	if now != last && s.swept.CompareAndSwap(last, now) {
-		_, _ = s.db.ExecContext(ctx, s.sql.sweep)
+		_, _ = conn.ExecContext(ctx, s.sql.sweep)
 	}
 }
 
@@ -177,9 +188,16 @@ func (s *store) List(ctx context.Context, prefix string) iter.Seq2[record.Record
 	return func(yield func(record.Record, error) bool) {
 		from := shorten(escaper.Replace(prefix))
 		for last, query := from, s.sql.listFrom; ; query = s.sql.listAfter {
-			page, names, err := s.page(ctx, query, last)
+			var (
+				page  []record.Record
+				names []string
+			)
+			err := s.pool.use(ctx, func(conn *sql.Conn) (err error) {
+				page, names, err = s.page(ctx, conn, query, last)
+				return err
+			})
 			if err != nil {
-				yield(record.Record{}, s.failed("list", prefix, err))
+				yield(record.Record{}, failed(s.d, "list", prefix, err))
 				return
 			}
 			for i, r := range page {
@@ -197,8 +215,13 @@ func (s *store) List(ctx context.Context, prefix string) iter.Seq2[record.Record
 
 const pageSize = 500
 
-func (s *store) page(ctx context.Context, query, from string) (page []record.Record, names []string, err error) {
-	rows, err := s.db.QueryContext(ctx, query, from, pageSize)
+func (s *store) page(ctx context.Context, conn *sql.Conn, query, from string) (page []record.Record, names []string, err error) {
+	if s.d == MySQL { // without autocommit the rows may be from an old snapshot
+		if _, err := mysqlSession(ctx, conn); err != nil && !errors.Is(err, errReadOnly) {
+			return nil, nil, err
+		}
+	}
+	rows, err := conn.QueryContext(ctx, query, s.d.text(from), pageSize)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -206,62 +229,14 @@ func (s *store) page(ctx context.Context, query, from string) (page []record.Rec
 	for rows.Next() {
 		var (
 			r            record.Record
-			name         string
+			name         []byte
 			now, version int64
 		)
-		if err := rows.Scan(&name, &now, &version, &r.State); err != nil {
+		if err := rows.Scan(s.d.into(&name), &now, &version, s.d.into(&r.State)); err != nil {
 			return nil, nil, err
 		}
 		r.Now, r.Version = time.UnixMicro(now), strconv.FormatInt(version, 10)
-		page, names = append(page, r), append(names, name)
+		page, names = append(page, r), append(names, string(name))
 	}
 	return page, names, rows.Err()
-}
-
-// exec runs a statement that changes one row or none, and reports whether it has.
-func exec(ctx context.Context, db interface {
-	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
-}, query string, args ...any) (bool, error) {
-	result, err := db.ExecContext(ctx, query, args...)
-	if err != nil {
-		return false, err
-	}
-	n, err := result.RowsAffected()
-	return n > 0, err
-}
-
-// patience is for a statement without a deadline.
-const patience = 30 * time.Second
-
-// untilDeadline returns a context that ends at the deadline of ctx, and not when ctx is
-// cancelled. If a statement is cancelled, database/sql closes its connection, and waiters
-// are cancelled all the time.
-func untilDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
-	deadline, ok := ctx.Deadline()
-	if !ok {
-		deadline = time.Now().Add(patience)
-	}
-	return context.WithDeadline(context.WithoutCancel(ctx), deadline)
-}
-
-// failed says what could not be done. Without the tables or the rights no attempt can succeed.
-func (s *store) failed(what, key string, err error) error { return failed(s.d, what, key, err) }
-
-func failed(d Dialect, what, key string, err error) error {
-	text := err.Error()
-	if strings.Contains(text, "pawl_") && (strings.Contains(text, "exist") || strings.Contains(text, "no such table")) {
-		return fmt.Errorf("%w: the database has no table for locks: create it with `pawl sql --dialect %s`, or call sqlstore.Migrate: %w",
-			driver.ErrUnsupported, d, err)
-	}
-	if len(key) > 40 {
-		key = key[:40] + "…"
-	}
-	err = fmt.Errorf("sqlstore: %s the row of %q in pawl_lock: %w", what, key, err)
-	switch {
-	case strings.Contains(text, "permission denied for") || strings.Contains(text, "denied to user"): // PostgreSQL, MySQL
-		return fmt.Errorf("%w: %w: grant the user SELECT, INSERT, UPDATE and DELETE on the tables of the locks: %w", driver.ErrRefused, fs.ErrPermission, err)
-	case strings.Contains(text, "SQLSTATE 28") || strings.Contains(text, "Access denied for user"): // likewise
-		return fmt.Errorf("%w: %w: %w", driver.ErrRefused, fs.ErrPermission, err)
-	}
-	return err
 }

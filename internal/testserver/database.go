@@ -116,6 +116,40 @@ func StartMariaDB(t testing.TB, args ...string) *Database {
 	return d
 }
 
+// StartMySQL starts a MySQL server, with the database test and more arguments. It skips the
+// test if that is not installed, and fails it if PAWL_REQUIRE names conda.
+func StartMySQL(t testing.TB, args ...string) *Database {
+	t.Helper()
+	server := Conda(t, "mysql", "mysqld")
+	d := newDatabase(t, "conda", "root") // the checkout may be closed to other users
+	d.what = "mysql"
+	first := filepath.Join(d.dir, "first.sql")
+	if err := os.WriteFile(first, []byte("CREATE DATABASE test;\n"), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	common := []string{server, "--no-defaults", "--user=root", "--datadir=" + filepath.Join(d.dir, "data"), "--tmpdir=" + d.dir, "--skip-log-bin",
+		"--performance-schema=OFF", "--innodb-flush-log-at-trx-commit=2", "--innodb-buffer-pool-size=32M", "--innodb-redo-log-capacity=16M"}
+	d.run(slices.Concat(common, []string{"--initialize-insecure", "--init-file=" + first})...)
+	host, port, _ := net.SplitHostPort(d.Addr)
+	d.argv = slices.Concat(common, []string{"--bind-address=" + host, "--port=" + port, "--socket=" + filepath.Join(d.dir, "s.sock"), "--loose-mysqlx=OFF"}, args)
+	d.ready = func() error { return greets(d.Addr) }
+	d.Start()
+	return d
+}
+
+// StartGalera starts a Galera cluster of one MariaDB server. It skips the test if that is
+// not installed, and fails it if PAWL_REQUIRE names mariadb.
+func StartGalera(t testing.TB) *Database {
+	t.Helper()
+	const provider = "/usr/lib/galera/libgalera_smm.so"
+	if _, err := os.Stat(provider); err != nil {
+		Miss(t, "mariadb", err.Error())
+	}
+	addr := freeAddrs(t, 1)[0]
+	return StartMariaDB(t, "--wsrep-on=ON", "--wsrep-provider="+provider, "--wsrep-cluster-address=gcomm://", "--binlog-format=ROW",
+		"--wsrep-node-address="+addr, "--wsrep-provider-options=gcache.size=8M;gmcast.listen_addr=tcp://"+addr)
+}
+
 // greets returns nil if the server of MySQL's kind at addr sends its greeting.
 func greets(addr string) error {
 	conn, err := net.DialTimeout("tcp", addr, time.Second)

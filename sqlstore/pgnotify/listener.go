@@ -26,9 +26,10 @@ type listener struct {
 }
 
 const (
-	retry    = 10 * time.Second // after a start
-	interval = 30 * time.Second // after that, see whether the connection is still alive and needed
-	patience = 10 * time.Second // for one request
+	retry    = 10 * time.Second       // after a start
+	interval = 30 * time.Second       // after that, see whether the connection is still alive and needed
+	patience = 10 * time.Second       // for one request
+	spare    = 250 * time.Millisecond // for a second connection
 )
 
 // Watch implements record.Watcher. While nothing listens, waiters call it each time they
@@ -73,13 +74,26 @@ func (l *listener) run() {
 		return
 	}
 	defer conn.Close()
+	if !l.hasSpare() {
+		return
+	}
 	_ = conn.Raw(func(c any) error {
 		if c, ok := c.(*stdlib.Conn); ok && l.begin(c.Conn()) {
 			l.listen(c.Conn())
+			_ = c.Conn().Close(ctx)     // a pgxpool would take it back
 			return sqldriver.ErrBadConn // nobody else gets a connection that listens
 		}
 		return nil
 	})
+}
+
+// hasSpare reports whether requests still get a connection. The limit of a pgxpool behind db
+// shows in no other way.
+func (l *listener) hasSpare() bool {
+	ctx, cancel := context.WithTimeout(l.ctx, spare)
+	defer cancel()
+	conn, err := l.db.Conn(ctx)
+	return err == nil && conn.Close() == nil
 }
 
 // begin reports whether conn may listen from now on.

@@ -1,0 +1,73 @@
+package sqlstore
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"strings"
+
+	"github.com/pawlock/pawl/driver"
+)
+
+var errReadOnly = errors.New("the server only reads (read_only): connect to the primary")
+
+// hasCode reports whether err has one of the codes: an SQLSTATE of PostgreSQL, or a number of
+// MySQL. This package imports no driver, so it finds the number in the text.
+func hasCode(err error, codes ...string) bool {
+	var postgres interface{ SQLState() string }
+	if errors.As(err, &postgres) {
+		return slices.Contains(codes, postgres.SQLState())
+	}
+	_, rest, _ := strings.Cut(err.Error(), "Error ")
+	end := strings.IndexAny(rest, " :")
+	return end > 0 && slices.Contains(codes, rest[:end])
+}
+
+// conflict reports whether the server rolled the statement back in favour of another: a
+// serialization failure, a deadlock, or a write on another node of a cluster.
+func conflict(err error) bool { return hasCode(err, "40001", "40P01", "1213", "1020", "3101") }
+
+// locked reports whether the statement gave up waiting for a lock of the database.
+func locked(err error) bool {
+	return hasCode(err, "55P03", "1205", "3572") || strings.Contains(err.Error(), "database is locked")
+}
+
+// readOnly reports whether the server takes no writes, as after a switchover.
+func readOnly(err error) bool {
+	return errors.Is(err, errReadOnly) || hasCode(err, "25006", "1290", "1792", "1836")
+}
+
+// failed says what could not be done. Without the tables no attempt can succeed.
+func failed(d Dialect, what, key string, err error) error {
+	if hasCode(err, "42P01", "1146") || strings.Contains(err.Error(), "no such table") {
+		return fmt.Errorf("%w: the database has no table for locks: create it with `pawl sql --dialect %s`, or call sqlstore.Migrate: %w",
+			driver.ErrUnsupported, d, err)
+	}
+	if len(key) > 40 {
+		key = key[:40] + "…"
+	}
+	return classify(fmt.Errorf("sqlstore: %s the row of %q in pawl_lock: %w", what, key, err), err)
+}
+
+// classify marks err as a refusal if its cause, the error of the SQL driver, is one.
+func classify(err, cause error) error {
+	says := func(text string) bool { return strings.Contains(cause.Error(), text) }
+	switch {
+	case hasCode(cause, "42501", "1142", "1143") || says("permission denied for"):
+		return fmt.Errorf("%w: %w: grant the user SELECT, INSERT, UPDATE and DELETE on the tables of the locks: %w", driver.ErrRefused, fs.ErrPermission, err)
+	case hasCode(cause, "28000", "28P01", "1130", "1820", "1862", "3159", "4151") || says("Access denied for user") || says("readonly database"):
+		return fmt.Errorf("%w: %w: %w", driver.ErrRefused, fs.ErrPermission, err)
+	case hasCode(cause, "3D000", "3F000", "1046", "1049") || says("file is not a database"):
+		return fmt.Errorf("%w: create the database, or correct its name: %w", driver.ErrUnsupported, err)
+	case hasCode(cause, "22021"):
+		return fmt.Errorf("%w: the server_encoding can't store this key or label: use ASCII, or a database in UTF8: %w", driver.ErrUnsupported, err)
+	case hasCode(cause, "1665"):
+		return fmt.Errorf("%w: set binlog_format to ROW or MIXED: %w", driver.ErrUnsupported, err)
+	case hasCode(cause, "42703", "1054") || says("no such column"):
+		return fmt.Errorf("%w: the table is not the one that `pawl sql` prints: %w", driver.ErrUnsupported, err)
+	case readOnly(cause):
+		return fmt.Errorf("%w: %w", driver.ErrRefused, err)
+	}
+	return err
+}

@@ -1,0 +1,131 @@
+package sqlstore
+
+import (
+	"context"
+	"database/sql"
+	sqldriver "database/sql/driver"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"sync/atomic"
+	"time"
+
+	"github.com/pawlock/pawl/driver"
+)
+
+// maxConnections is how many connections one backend uses at a time. An sql.DB has no
+// limit by default, and the server has one.
+const maxConnections = 8
+
+// A pool lends the connections of a database to requests.
+type pool struct {
+	db     *sql.DB
+	inUse  chan struct{}  // has a value for each request
+	next   chan *sql.Conn // passes a connection, with its value in inUse, to a request that waits
+	manual atomic.Bool    // a connection to MySQL had autocommit=0
+}
+
+func newPool(db *sql.DB) *pool {
+	return &pool{db: db, inUse: make(chan struct{}, maxConnections), next: make(chan *sql.Conn)}
+}
+
+// use calls request with a connection. It calls it again after an error which shows that the
+// statement did nothing, and that the next one may succeed.
+func (p *pool) use(ctx context.Context, request func(*sql.Conn) error) error {
+	stale := p.db.Stats().OpenConnections // each may lead to a former primary
+	for try := 0; ; try++ {
+		err := p.once(ctx, request)
+		switch {
+		case err == nil:
+			return nil
+		case readOnly(err) || errors.Is(err, sqldriver.ErrBadConn):
+			if stale--; stale < 0 {
+				return err
+			}
+		case conflict(err) || locked(err):
+			select {
+			case <-time.After(rand.N(time.Millisecond << min(try, 5))):
+			case <-ctx.Done():
+				return fmt.Errorf("%w: %w", context.Cause(ctx), err)
+			}
+		default:
+			return err
+		}
+	}
+}
+
+func (p *pool) once(ctx context.Context, request func(*sql.Conn) error) error {
+	conn, err := p.take(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { p.give(conn, err == nil && !p.manual.Load()) }()
+	manual := p.manual.Load()
+	if !manual {
+		err = request(conn)
+	}
+	if manual || errors.Is(err, errManual) {
+		p.manual.Store(true)
+		err = withAutocommit(ctx, conn, request)
+	}
+	if err != nil && readOnly(err) {
+		discard(conn)
+	}
+	return err
+}
+
+func (p *pool) take(ctx context.Context) (*sql.Conn, error) {
+	select {
+	case conn := <-p.next:
+		return conn, nil
+	case p.inUse <- struct{}{}:
+		conn, err := p.db.Conn(ctx)
+		if err != nil {
+			<-p.inUse
+		}
+		return conn, err
+	case <-ctx.Done():
+		return nil, fmt.Errorf("%w: %w", driver.ErrRefused, context.Cause(ctx))
+	}
+}
+
+// give passes a sound connection on. An sql.DB keeps two idle ones by default, so a burst
+// would connect again and again. One in 16 goes back all the same, for those who wait in db.
+func (p *pool) give(conn *sql.Conn, sound bool) {
+	if sound && rand.N(16) != 0 {
+		select {
+		case p.next <- conn:
+			return
+		default:
+		}
+	}
+	_ = conn.Close() // it may have been discarded
+	<-p.inUse
+}
+
+// discard closes conn, so that nobody gets it from the pool.
+func discard(conn *sql.Conn) { _ = conn.Raw(func(any) error { return sqldriver.ErrBadConn }) }
+
+// exec runs a statement that changes one row or none, and reports whether it has.
+func exec(ctx context.Context, conn *sql.Conn, query string, args ...any) (bool, error) {
+	result, err := conn.ExecContext(ctx, query, args...)
+	if err != nil {
+		return false, err
+	}
+	n, err := result.RowsAffected()
+	return n > 0, err
+}
+
+// patience is for a statement without a deadline.
+const patience = 30 * time.Second
+
+// untilDeadline returns a context that ends at the deadline of ctx, and not when ctx is
+// cancelled. If a statement is cancelled, database/sql closes its connection, and waiters
+// are cancelled all the time.
+func untilDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
+	deadline, ok := ctx.Deadline()
+	if !ok {
+		deadline = time.Now().Add(patience)
+	}
+	return context.WithDeadline(context.WithoutCancel(ctx), deadline)
+}
