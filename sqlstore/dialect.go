@@ -40,6 +40,8 @@ type statements struct {
 	wake   string // ends a swap or grant that tells a waiter to look: its ID; may be empty
 
 	held      string // name: returns a state with those who held the lock after the last grant
+	probe     string // name: fails at once if a transaction has called Held; may be empty
+	unblock   string // tells a person how to end that transaction
 	listFrom  string // name, number of rows: the rows from that name on
 	listAfter string // name, number of rows: the rows after it
 	sweep     string // removes rows whose day is over
@@ -85,8 +87,11 @@ WHERE ` + now + ` < $5::bigint` + durably + ` ON CONFLICT DO NOTHING`,
 		swap: update + unchanged + ` AND ` + now + ` < $6` + durably,
 		grant: update + ` WHERE ctid = (SELECT ctid FROM pawl_lock
 WHERE ctid = (SELECT ctid FROM pawl_lock` + unchanged + ` FOR NO KEY UPDATE) FOR UPDATE SKIP LOCKED) AND ` + now + ` < $6` + durably,
-		wake:      ` RETURNING pg_notify('pawl_lock', convert_from($7` + raw + `)`,
-		held:      `SELECT ` + state + ` FROM pawl_lock WHERE name = ` + first + ` FOR KEY SHARE`,
+		wake:  ` RETURNING pg_notify('pawl_lock', convert_from($7` + raw + `)`,
+		held:  `SELECT ` + state + ` FROM pawl_lock WHERE name = ` + first + ` FOR KEY SHARE`,
+		probe: `SELECT 1 FROM pawl_lock WHERE ctid = (SELECT ctid FROM pawl_lock WHERE name = ` + first + ` FOR NO KEY UPDATE) FOR UPDATE NOWAIT`,
+		unblock: "find it with `SELECT pid, client_addr, xact_start FROM pg_stat_activity JOIN pg_locks USING (pid) " +
+			"WHERE relation = 'pawl_lock'::regclass AND mode = 'RowShareLock'`, and end it with `SELECT pg_terminate_backend(PID)`",
 		listFrom:  list + `>= ` + first + ` ORDER BY name LIMIT $2`,
 		listAfter: list + `> ` + first + ` ORDER BY name LIMIT $2`,
 		sweep: `DELETE FROM pawl_lock WHERE name IN (SELECT name FROM pawl_lock WHERE day < floor(extract(epoch FROM now()) / 86400)::integer LIMIT 1000 FOR UPDATE SKIP LOCKED)
@@ -128,6 +133,8 @@ UPDATE (SELECT name FROM pawl_turn WHERE name = ? LIMIT 1 FOR UPDATE /*!80001 NO
 STRAIGHT_JOIN pawl_turn t ON t.name = free.name STRAIGHT_JOIN pawl_lock l ON l.name = t.name
 SET l.version = ?, l.day = ?, l.state = ?, t.state = ? WHERE l.version = ? AND ` + allowed,
 		held:      `SELECT state FROM pawl_turn WHERE name = ? LOCK IN SHARE MODE`,
+		probe:     `SELECT 1 FROM pawl_turn WHERE name = ? FOR UPDATE NOWAIT`,
+		unblock:   "find it with `SELECT trx_mysql_thread_id, trx_started FROM information_schema.innodb_trx WHERE trx_rows_locked > 0`, and end it with `KILL ID`",
 		listFrom:  list + `>= ? ORDER BY name LIMIT ?`,
 		listAfter: list + `> ? ORDER BY name LIMIT ?`,
 		sweep: `DELETE l, t FROM (SELECT name FROM pawl_lock WHERE day < FLOOR(@@timestamp / 86400) LIMIT 1000) AS old

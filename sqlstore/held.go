@@ -94,3 +94,15 @@ func Held(ctx context.Context, tx *sql.Tx, d Dialect, lease Lease) error {
 	}
 	return nil
 }
+
+// blockedBy describes the transaction that has called Held for key, if it finds one.
+func (s *store) blockedBy(ctx context.Context, conn *sql.Conn, key string) string {
+	if s.sql.probe == "" {
+		return ""
+	}
+	var one int
+	if err := conn.QueryRowContext(ctx, s.sql.probe, s.d.text(rowName(key))).Scan(&one); err == nil || !locked(err) {
+		return ""
+	}
+	return "a transaction in the database keeps the lock until it ends; " + s.sql.unblock
+}

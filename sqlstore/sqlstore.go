@@ -48,6 +48,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/blocker"
 	"github.com/pawlock/pawl/record"
 )
 
@@ -102,6 +103,9 @@ func (s *store) Load(ctx context.Context, key string) (record.Record, error) {
 		}
 		if err == nil && !writes {
 			return errReadOnly
+		}
+		if answer := blocker.Asked(ctx); err == nil && answer != nil {
+			*answer = s.blockedBy(ctx, conn, key)
 		}
 		return err
 	})

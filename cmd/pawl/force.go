@@ -67,6 +67,7 @@ output of --json.`,
 			switch code := classify(err); {
 			case err == nil:
 				p.note("%s was taken from %s; its work goes on until it notices", plain.Quote(key), view.Holder(h))
+				p.noteBlocker(s, key)
 				if asJSON {
 					old := view.HolderToJSON(h)
 					old.Lock = key
@@ -122,6 +123,9 @@ func (p *program) holderByID(s *store, key, id string) (pawl.Holder, error) {
 	}
 	switch len(found) {
 	case 0:
+		if !view.Held(state) {
+			p.noteBlocker(s, key)
+		}
 		return pawl.Holder{}, changed(key, id)
 	case 1:
 		return found[0], nil

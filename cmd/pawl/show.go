@@ -16,6 +16,7 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/view"
 	"github.com/pawlock/pawl/cmd/pawl/internal/who"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/blocker"
 )
 
 // schema names the JSON that this program prints.
@@ -48,6 +49,9 @@ is held, and 1 if it is free.`,
 			if err != nil {
 				return err
 			}
+			if !view.Held(state) {
+				p.noteBlocker(s, key)
+			}
 			switch {
 			case p.quiet && !view.Held(state):
 				return &failure{code: exitNo}
@@ -63,6 +67,15 @@ is held, and 1 if it is free.`,
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	cmd.Flags().IntVar(&limit, "limit", 100, "print at most `n` holders and waiters")
 	return cmd
+}
+
+// noteBlocker says what keeps key besides its holders, if the store knows of something.
+func (p *program) noteBlocker(s *store, key string) {
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	if what, err := blocker.Find(ctx, s.Backend, key); err == nil && what != "" {
+		p.note("%s is blocked: %s", plain.Quote(key), what)
+	}
 }
 
 // inspect looks key up.

@@ -12,7 +12,6 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/jackc/pgx/v5/stdlib"
 
-	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/record"
@@ -80,16 +79,15 @@ func operationsOfPostgreSQL(t *testing.T, server *testserver.Database) {
 	t.Run("Switchover", func(t *testing.T) {
 		switchover(t, openPostgres(t, server, "daily", ""), d, "SET default_transaction_read_only = on")
 	})
-	t.Run("CloseOfManyLeases", func(t *testing.T) {
+	t.Run("MoreReleasesThanConnections", func(t *testing.T) {
 		unlimited := openPostgres(t, server, "daily", "")
 		unlimited.SetMaxOpenConns(0)
-		client, err := pawl.New(sqlstore.New(unlimited, d), &pawl.Options{TTL: 10 * time.Minute})
-		want(t, "new", err, nil)
-		for i := range 2000 {
-			_, err := client.Mutex(fmt.Sprint("many", i)).TryAcquire(ctx)
-			want(t, "acquire", err, nil)
+		b := sqlstore.New(unlimited, d)
+		held := make([]driver.Claim, 2000)
+		for i := range held {
+			held[i] = acquire(t, b, mutex(fmt.Sprint("many", i), time.Hour))
 		}
-		want(t, "close", client.Close(), nil)
+		together(t, len(held), func(i int) error { return b.Release(ctx, held[i]) })
 		for h, err := range sqlstore.New(db, d).List(ctx, "many") {
 			t.Errorf("%q is left, %v", h.Claim.Key, err)
 		}

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/blocker"
+	"github.com/pawlock/pawl/internal/storetest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/sqlstore"
 )
@@ -73,6 +75,9 @@ func TestSettingsOfMySQL(t *testing.T) {
 }
 
 func TestSettingsOfSQLite(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes some seconds")
+	}
 	t.Parallel()
 	for _, setting := range []string{"_pragma=busy_timeout(0)", "_pragma=journal_mode(wal)", "_pragma=journal_mode(truncate)&_txlock=immediate"} {
 		t.Run(setting, func(t *testing.T) {
@@ -145,6 +150,7 @@ func underSetting(t *testing.T, d sqlstore.Dialect, open func() *sql.DB) {
 	const key = `büro '\ 鍵`
 	ctx, db := t.Context(), open()
 	together(t, 4, func(int) error { return sqlstore.Migrate(ctx, open(), d) })
+	storetest.Run(t, func() driver.Backend { return sqlstore.New(open(), d) })
 	together(t, 6, func(i int) error { return cycles(t, sqlstore.New(open(), d), fmt.Sprint("free", i/2)) })
 
 	a, b := sqlstore.New(db, d), sqlstore.New(open(), d)
@@ -183,8 +189,14 @@ func underSetting(t *testing.T, d sqlstore.Dialect, open func() *sql.DB) {
 		want(t, "a renewal beside it", err, nil)
 		want(t, "force beside it", b.Revoke(ctx, key, held.ID, driver.Notice{Force: true}), nil)
 		want(t, "an acquire beside it", try(t, b, mutex(key, time.Minute)), driver.ErrHeld)
+		if what, err := blocker.Find(ctx, b, key); what == "" {
+			t.Errorf("the transaction is not found: %v", err)
+		}
 		return try(t, b, mutex("another", time.Minute))
 	}), nil)
+	if what, err := blocker.Find(ctx, b, key); what != "" || err != nil {
+		t.Errorf("after the commit: got %q, %v, want no blocker", what, err)
+	}
 	acquire(t, b, mutex(key, time.Minute))
 }
 
