@@ -24,6 +24,10 @@ func (e *exam) database(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 20*doctor.Patience)
 	defer cancel()
 	if err := db.PingContext(ctx); err != nil {
+		if _, why := sqlstore.New(db, dialect).Inspect(ctx, "pawl-doctor", 1); errors.Is(why, driver.ErrUnsupported) {
+			e.Found(sqlTables, doctor.Fail, "", "create the database, or correct its name in the URL", "there is no such database")
+			return nil
+		}
 		return err
 	}
 	if err := e.tables(ctx, db, dialect); err != nil {
