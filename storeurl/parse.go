@@ -190,7 +190,7 @@ func (u *URL) cutUser(authority string) string {
 // parseQuery takes the parameters apart. Each stands once.
 func (u *URL) parseQuery(query string) error {
 	seen := make(map[string]bool)
-	secret := false // what follows a password may be the rest of it, after a raw &
+	secret := false // the text after a password may be the rest of it, after a raw &
 	for item := range strings.SplitSeq(query, "&") {
 		if item == "" {
 			continue

@@ -14,6 +14,7 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	"github.com/pawlock/pawl/storeurl"
 )
 
 // examination limits the time of the doctor. A silent server costs several timeouts.
@@ -94,10 +95,30 @@ func (p *program) examine(o doctor.Options) (*doctor.Report, error) {
 	defer cancel()
 	report, err := open.Examine(ctx, target, o)
 	if err != nil {
-		err = (&store{target: target}).explain(err)
+		err = whyUnreachable(target, err)
 		return nil, fail(classify(err), "cannot %s %s: %s", cannot(err), target, plain.Text(reason(err)))
 	}
 	return report, nil
+}
+
+// whyUnreachable returns what pawl run would say of a store that seems to be down, or err.
+// To the doctor's own connections, a refused certificate looks like silence.
+func whyUnreachable(target *storeurl.URL, err error) error {
+	err = (&store{target: target}).explain(err)
+	if classify(err) != exitUnreachable || !target.Secure() {
+		return err
+	}
+	backend, why := target.Open()
+	if why != nil {
+		return err
+	}
+	defer backend.Close()
+	ctx, cancel := context.WithTimeout(context.Background(), 3*doctor.Patience)
+	defer cancel()
+	if _, why := backend.Inspect(ctx, "pawl-doctor", 1); why != nil && denied(why) {
+		return why
+	}
+	return err
 }
 
 // diagnosis returns the exit code for a report.

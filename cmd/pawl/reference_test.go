@@ -53,6 +53,7 @@ func reference(root *cobra.Command) string {
 		"[Other ways](wrapper.md#configuration) keep the password from the other users of the machine.\n")
 	b.WriteString("\nParameters come after a `?`, with `&` between them:\n\n")
 	table(&b, "parameter", "means", urlParameters())
+	b.WriteString("\n" + urlNotes)
 
 	b.WriteString("\n## Exit codes\n\n")
 	var codes [][2]string

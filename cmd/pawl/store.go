@@ -55,9 +55,13 @@ func urlParameters() (rows [][2]string) {
 	return rows
 }
 
+const urlNotes = `You can paste the URL of another client: valkey://, postgresql+psycopg://, jdbc:mysql://, user:password@tcp(host)/db.
+A URL or a password can have 64 KiB. A file with certificates, a key or credentials can have 4 MiB.
+`
+
 func storesHelp() string {
 	return "Stores (--url or PAWL_URL); user:password@ can stand before the first host:\n" + columns(storeURLs()) +
-		"\nParameters of a URL (?name=value&name=value):\n" + columns(urlParameters())
+		"\nParameters of a URL (?name=value&name=value):\n" + columns(urlParameters()) + "\n" + urlNotes
 }
 
 // openStore opens what --url, PAWL_URL, the configuration or the default names.

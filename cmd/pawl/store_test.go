@@ -136,3 +136,22 @@ func TestAPasswordEndsWithItsLine(t *testing.T) {
 		t.Errorf("got %q and %q, want the variables without the end of the line", u.Password, u.Query)
 	}
 }
+
+func TestTheDoctorTellsARefusedCertificateFromSilence(t *testing.T) {
+	t.Parallel()
+	certs := testserver.NewCertificates(t)
+	url := "zks://" + testserver.StartSecureZooKeeper(t, certs).Addr
+	for _, url := range []string{url, url + "?ca=" + certs.CA} {
+		if code, out := ask(t, url, "doctor"); code != exitDenied && code != exitConfig {
+			t.Errorf("%s: got %d, want 77 or 78: %s", url, code, out)
+		}
+	}
+}
+
+func TestTheDoctorWarnsOfRedis6(t *testing.T) {
+	t.Setenv("PAWL_REDIS_SERVER", testserver.Conda(t, "redis-6.2", "redis-server"))
+	_, url := startRedis(t)
+	if code, out := ask(t, url, "doctor", "--probe"); code != 0 || !strings.Contains(out, "WARN     REDIS-VERSION") {
+		t.Errorf("got %d, want 0 and a warning: %s", code, out)
+	}
+}

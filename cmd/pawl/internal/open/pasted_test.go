@@ -2,6 +2,7 @@ package open_test
 
 import (
 	"database/sql"
+	"errors"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -100,6 +101,10 @@ func TestLargeFilesAreRefused(t *testing.T) {
 
 func TestMySQLKeepsItsModeOfTLS(t *testing.T) {
 	certs, others := testserver.NewCertificates(t), testserver.NewCertificates(t)
+	// Under root the server runs as another user.
+	if err := errors.Join(os.Chmod(filepath.Dir(certs.ServerKey), 0o755), os.Chmod(certs.ServerKey, 0o644), os.Chmod(certs.ServerCert, 0o644)); err != nil {
+		t.Fatal(err)
+	}
 	plain := testserver.StartMariaDB(t, "--skip-ssl").Addr + "/test?"
 	secure := testserver.StartMariaDB(t, "--ssl", "--ssl-cert="+certs.ServerCert, "--ssl-key="+certs.ServerKey).Addr + "/test?"
 	for raw, want := range map[string]string{
