@@ -146,7 +146,7 @@ func parseBody(h header, text []byte) (key string, l *line, err error) {
 }
 
 func (b body) line(h header) (key string, l *line, err error) {
-	l = newLine()
+	l = &line{presence: make(map[string]string, len(b.Entries))}
 	if l.Line, err = b.Restore(b.Key, h.last); err != nil {
 		return "", nil, err
 	}

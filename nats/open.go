@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"strconv"
 	"strings"
@@ -120,7 +121,13 @@ func dialer(u *storeurl.URL) (dial func() (*nats.Conn, error), err error) {
 	for _, h := range u.Hosts {
 		servers = append(servers, "nats://"+h.Addr())
 	}
-	return func() (*nats.Conn, error) { return nats.Connect(strings.Join(servers, ","), options...) }, nil
+	return func() (*nats.Conn, error) {
+		conn, err := nats.Connect(strings.Join(servers, ","), options...)
+		if errors.Is(err, nats.ErrAuthorization) || errors.Is(err, nats.ErrAuthExpired) || errors.Is(err, nats.ErrAuthRevoked) {
+			err = fmt.Errorf("%w: %w: check the user and the password, the token or the credentials", fs.ErrPermission, err)
+		}
+		return conn, err
+	}, nil
 }
 
 type natsDialer func(ctx context.Context, network, address string) (net.Conn, error)

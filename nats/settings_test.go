@@ -18,6 +18,7 @@ import (
 	"github.com/pawlock/pawl/internal/storetest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/nats"
+	"github.com/pawlock/pawl/storeurl"
 )
 
 func must(t testing.TB, err error) {
@@ -169,6 +170,16 @@ func TestAMissingRightIsNamed(t *testing.T) {
 				t.Errorf("%s: got %v, want ErrPermission with the subject", prefix, err)
 			}
 		}
+	}
+}
+
+func TestAWrongPasswordIsARefusalForGood(t *testing.T) {
+	t.Parallel()
+	b, err := storeurl.Open("nats://u:wrong@"+configured(t, "authorization { user: u, password: p }"), nats.Opener())
+	must(t, err)
+	defer b.Close()
+	if _, err := b.Acquire(t.Context(), mutex("k")); !errors.Is(err, fs.ErrPermission) {
+		t.Errorf("got %v, want ErrPermission", err)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"time"
 	"unicode/utf8"
 
@@ -70,6 +71,7 @@ func From(l *driver.Line) Line {
 // Restore is the inverse of From. The line is that of key, and last is its counter.
 func (t Line) Restore(key string, last uint64) (driver.Line, error) {
 	l := driver.Line{Last: last, LastID: t.LastID}
+	l.Entries = slices.Grow(l.Entries, len(t.Entries)+len(t.Entries)/8) // a long line often grows
 	for _, e := range t.Entries {
 		c := driver.Claim{
 			Key: key, ID: e.ID, Label: e.Label, Weight: e.Weight, Capacity: e.Capacity, TTL: e.TTL, Queue: !e.Held,
