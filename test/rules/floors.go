@@ -65,7 +65,6 @@ type repository struct {
 	sums    []string          // paths of the go.sum files
 	cases   string            // text of docs/internals/cases.md
 	docs    map[string]string // path of each other document to its text
-	lua     map[string]string // path of a Lua script to its text
 	scripts map[string]string // path of a test's script to its text
 }
 
@@ -93,7 +92,7 @@ func (f *file) imports(yield func(string, int) bool) {
 }
 
 func read(repo fs.FS) (*repository, error) {
-	r := &repository{modules: make(map[string]string), scripts: make(map[string]string), docs: make(map[string]string), lua: make(map[string]string)}
+	r := &repository{modules: make(map[string]string), scripts: make(map[string]string), docs: make(map[string]string)}
 	err := fs.WalkDir(repo, ".", func(name string, d fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
@@ -126,7 +125,7 @@ func (r *repository) add(repo fs.FS, name string) error {
 	case isScript(name), name == "go.work", name == casesDoc:
 	case slices.Contains(strings.Split(name, "/"), "testdata"):
 		return nil
-	case path.Ext(name) == ".md", path.Ext(name) == ".lua":
+	case path.Ext(name) == ".md":
 	case path.Ext(name) != ".go" && base != "go.mod" && base != "go.sum":
 		return nil
 	}
@@ -145,8 +144,6 @@ func (r *repository) add(repo fs.FS, name string) error {
 		r.cases = string(text)
 	case path.Ext(name) == ".md":
 		r.docs[name] = string(text)
-	case path.Ext(name) == ".lua":
-		r.lua[name] = string(text)
 	case isScript(name):
 		r.scripts[name] = string(text)
 	default:

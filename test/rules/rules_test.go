@@ -50,11 +50,6 @@ func sound() map[string]string {
 		"lost_test.go":                      "package pawl_test\n// Case A01.\nfunc TestLost(t *testing.T) {}\n",
 		"driver/drivertest/late.go":         "package drivertest\nfunc ownership() []check {\n\treturn []check{\n\t\t{\"late\", nil}, // B02\n\t\t{\"never\", nil},\n\t}\n}\n",
 		"cmd/pawl/testdata/script/lost.txt": "# A01\nexec pawl\n",
-
-		"ask.go":                 "package pawl\n\n// Who holds it? The store says so.\n//\n//\twhat is code\nvar _ int //go:what\n",
-		"docs/questions.md":      "# What pawl is\n\n| what | who |\n|---|---|\n| a lock | `who` |\n\n```\nwhat is code\n```\n",
-		"docs/decisions/0001.md": "Who decided then is not edited.\n",
-		"redis/scripts/ask.lua":  "-- KEYS[1]  what the store keeps\nreturn 1 -- the answer\n",
 	}
 }
 
@@ -169,22 +164,6 @@ var planted = []struct {
 		"docs/internals/cases.md:7: a row of 5 cells"},
 	{"RowOfNoCase", "docs/internals/cases.md", cases("| A01 | lost | told | `pawl: TestLost` |", "| B2 | freed | kept | `driver/drivertest: Ownership/late` |", rowB02),
 		"docs/internals/cases.md:6: a row of four cells begins with the id of a case"},
-	{"RiddleInAComment", "lease.go", "package pawl\n\n// A lease ends. Who\n// holds it stops.\n",
-		"lease.go:3: a sentence begins with \"Who\""},
-	{"RiddleOverTwoLines", "lease.go", "package pawl\n\n// A lease ends. One\n// that is lost is gone.\n",
-		"lease.go:3: a sentence begins with \"One that\""},
-	{"RiddleBesideCode", "lease.go", "package pawl\n\nvar left int // what is left\n",
-		"lease.go:3: a sentence begins with \"what\""},
-	{"RiddleInAScript", "redis/scripts/take.lua", "-- It takes a lock.\n-- So is the next one.\nreturn 1\n",
-		"redis/scripts/take.lua:2: a sentence begins with \"So is\""},
-	{"RiddleInADocument", "docs/guide.md", "A lock is held.\n\n- Whoever waits is next.\n",
-		"docs/guide.md:3: a sentence begins with \"Whoever\""},
-	{"RiddleInATable", "docs/guide.md", "| a | b |\n|---|---|\n| lock | what is held |\n",
-		"docs/guide.md:3: a sentence begins with \"what\""},
-	{"LongSentence", "docs/guide.md", "It is short.\nIt is" + strings.Repeat(" very", 28) + " long.\n",
-		"docs/guide.md:2: a sentence of 31 words"},
-	{"LongSentenceInAComment", "lease.go", "package pawl\n\n// It is" + strings.Repeat(" very", 14) + "\n//" + strings.Repeat(" very", 14) + " long.\n",
-		"lease.go:3: a sentence of 31 words"},
 	{"LeftToDo", "lease.go", "package pawl\n\n// TO" + "DO: finish.\n",
 		"lease.go:3: TO" + "DO in a comment"},
 }
