@@ -1,0 +1,109 @@
+package compat_test
+
+import (
+	"fmt"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"go/types"
+	"io/fs"
+	"path/filepath"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// Some variables and fields appear only in rare runs, so these are read from the source.
+
+// inspect calls f for each node of the product's Go files in dir.
+func inspect(t *testing.T, dir string, f func(file string, n ast.Node)) {
+	err := filepath.WalkDir(dir, func(name string, d fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case d.IsDir() && slices.Contains([]string{".bin", ".git", "clients", "test", "testdata", "testserver"}, d.Name()):
+			return fs.SkipDir
+		case filepath.Ext(name) != ".go" || strings.HasSuffix(name, "_test.go"):
+			return nil
+		}
+		file, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.SkipObjectResolution)
+		if err != nil {
+			return err
+		}
+		for n := range ast.Preorder(file) {
+			f(strings.TrimPrefix(name, dir+"/"), n)
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func variablesIn(t *testing.T, dir string) (names []string) {
+	variable := regexp.MustCompile(`^"((?:PAWL|XDG|NO)_[A-Z_]+)=?"$`)
+	inspect(t, dir, func(_ string, n ast.Node) {
+		if lit, ok := n.(*ast.BasicLit); ok {
+			if m := variable.FindStringSubmatch(lit.Value); m != nil {
+				names = append(names, m[1])
+			}
+		}
+	})
+	return names
+}
+
+// An object is a struct with JSON fields.
+type object struct {
+	file   string
+	fields surface
+}
+
+func objectsIn(t *testing.T, dir string) (all []object) {
+	inspect(t, dir, func(file string, n ast.Node) {
+		s, ok := n.(*ast.StructType)
+		if !ok {
+			return
+		}
+		fields := surface{}
+		for _, f := range s.Fields.List {
+			if f.Tag == nil {
+				continue
+			}
+			name, options, _ := strings.Cut(reflect.StructTag(strings.Trim(f.Tag.Value, "`")).Get("json"), ",")
+			if name == "" || name == "-" {
+				continue
+			}
+			fields.add("%s", name)
+			if basic := strings.TrimPrefix(types.ExprString(f.Type), "*"); types.Universe.Lookup(basic) != nil {
+				fields.add("%s as %s", name, basic)
+			}
+			if options == "" {
+				fields.add("%s always", name)
+			}
+		}
+		if len(fields) > 0 {
+			all = append(all, object{file, fields})
+		}
+	})
+	return all
+}
+
+// missingFields returns the JSON fields of the source old that the source later lacks. A struct
+// may move and get another name, so each is compared with the one that is most like it.
+func missingFields(t *testing.T, old, later string) (missing []string) {
+	candidates := objectsIn(t, later)
+	for _, o := range objectsIn(t, old) {
+		fewest := o.fields.missing(nil)
+		for _, c := range candidates {
+			if m := o.fields.missing(c.fields); len(m) < len(fewest) {
+				fewest = m
+			}
+		}
+		if len(fewest) > 0 {
+			missing = append(missing, fmt.Sprintf("JSON fields of %s: %s", o.file, strings.Join(fewest, ", ")))
+		}
+	}
+	return missing
+}
