@@ -17,8 +17,8 @@ help: ## list the targets
 	@sed -n 's/^\([a-z.-]*\):.*## \(.*\)/\1\t\2/p' Makefile | expand -t 14
 
 .PHONY: test
-test: ## the tests that take seconds: needs redis-server and a C compiler, installs nothing
-	@$(STEP) test .ci/test
+test: ## the tests that take seconds: installs nothing, and unpacks a Redis into .bin if you have none
+	@.ci/test
 
 .PHONY: test-all
 test-all: ## install what the tests need, then run all tests, on every store
@@ -36,7 +36,7 @@ seeds: ## simulate the protocol of the quorum in SEEDS worlds, and the real code
 	@$(STEP) worlds go test -vet=off -count=1 -timeout=1h -run '^TestEveryPropertyHoldsInEveryWorld$$' ./test/sim/world -seeds=$(WORLDS)
 
 .PHONY: check
-check: gofmt lua vet staticcheck rules modules cross ## all that is checked without running the tests
+check: gofmt lua vet staticcheck shellcheck rules modules compat openapi cross ## all that is checked without running the tests
 
 .PHONY: vet
 vet: ## go vet on all modules
@@ -50,9 +50,9 @@ staticcheck: .bin/staticcheck ## staticcheck on all modules, as pinned in tools/
 vuln: .bin/govulncheck ## known vulnerabilities in what the modules call: one in a dependency fails
 	@$(STEP) vuln .ci/vuln
 
-.bin/staticcheck .bin/govulncheck &: tools/go.mod tools/go.sum
+.bin/staticcheck .bin/govulncheck .bin/apidiff &: tools/go.mod tools/go.sum
 	@GOBIN='$(CURDIR)/.bin' GOWORK=off $(STEP) 'build tools' go -C tools install tool
-	@touch .bin/staticcheck .bin/govulncheck
+	@touch .bin/staticcheck .bin/govulncheck .bin/apidiff
 
 .PHONY: gofmt
 gofmt: ## find files that gofmt would change
@@ -69,6 +69,20 @@ rules: ## who may import whom, and the other rules of ARCHITECTURE.md
 .PHONY: modules
 modules: ## each module tidy, built and vetted without the workspace
 	@$(STEP) modules .ci/modules
+
+.PHONY: compat
+compat: .bin/apidiff ## nothing of the last release is gone or changed: Go names, commands, flags, variables, exit codes, routes, JSON
+	@$(STEP) released .ci/released
+	@$(STEP) api .ci/api
+	@PAWL_REQUIRE=released $(STEP) surface go test -vet=off -count=1 -run Surface ./test/compat
+
+.PHONY: openapi
+openapi: ## lint serve/openapi.yaml; needs Node
+	@$(STEP) openapi .ci/openapi
+
+.PHONY: shellcheck
+shellcheck: ## lint the shell scripts
+	@$(STEP) shellcheck shellcheck $(filter-out $(addprefix .ci/,cross install test-all),$(wildcard .ci/*))
 
 .PHONY: cross
 cross: ## vet for the systems that this machine is not
@@ -110,10 +124,14 @@ bench-run: ## measure what pawl run costs beside the command that it runs
 dist: ## build the program for release, for all systems, into dist/
 	@$(STEP) dist .ci/dist
 
+.PHONY: pin
+pin: ## let the modules require each other at this commit, in two commits; VERSION=v1.2.0 also tags a release
+	@.ci/pin $(VERSION)
+
 .PHONY: fmt
 fmt: ## gofmt all files
 	gofmt -w .
 
 .PHONY: tidy
 tidy: ## go mod tidy in each module
-	@for mod in $$(.ci/modules list); do GOWORK=off go -C $$mod mod tidy; done
+	@.ci/modules tidy

@@ -21,8 +21,9 @@ require (
 	go.uber.org/zap v1.28.0
 	go.yaml.in/yaml/v3 v3.0.6
 	golang.org/x/sys v0.51.0
-	google.golang.org/grpc v1.86.0
 )
+
+require google.golang.org/grpc v1.86.0 // indirect
 
 require (
 	filippo.io/edwards25519 v1.2.0 // indirect
@@ -71,14 +72,4 @@ require (
 	google.golang.org/genproto/googleapis/rpc v0.0.0-20261208174415-ec42e8b014cb // indirect
 	google.golang.org/protobuf v1.36.12 // indirect
 	modernc.org/sqlite v1.64.0
-)
-
-replace (
-	github.com/pawlock/pawl => ../..
-	github.com/pawlock/pawl/etcd => ../../etcd
-	github.com/pawlock/pawl/metrics/pawlprom => ../../metrics/pawlprom
-	github.com/pawlock/pawl/nats => ../../nats
-	github.com/pawlock/pawl/redis/goredis => ../../redis/goredis
-	github.com/pawlock/pawl/sqlstore/pgnotify => ../../sqlstore/pgnotify
-	github.com/pawlock/pawl/zookeeper => ../../zookeeper
 )

@@ -25,7 +25,13 @@ type block struct {
 // The documents share a clone, because the program is compiled anew in each.
 func TestTheCommandsOfTheDocumentsRun(t *testing.T) {
 	repo := clone(t)
-	t.Run("README", func(t *testing.T) { runReadme(t, repo) })
+	server := testserver.StartRedis(t, testserver.RedisOptions{})
+	env := publish(t, repo)
+	if t.Run("README", func(t *testing.T) { runReadme(t, repo, env, server) }) {
+		t.Run("libraries", func(t *testing.T) { getEveryLibrary(t, repo, env) })
+		t.Run("release", func(t *testing.T) { installARelease(t, repo, env) })
+	}
+	t.Run("clean", func(t *testing.T) { staysClean(t, repo) })
 	if err := os.RemoveAll(filepath.Join(repo, "bin")); err != nil { // a guide has to build it too
 		t.Fatal(err)
 	}
@@ -35,8 +41,7 @@ func TestTheCommandsOfTheDocumentsRun(t *testing.T) {
 // runReadme runs every block of shell commands, as it is written but for the port of Redis,
 // and in order. A program among them becomes the main.go of the folder that the commands
 // have led to.
-func runReadme(t *testing.T, repo string) {
-	server := testserver.StartRedis(t, testserver.RedisOptions{})
+func runReadme(t *testing.T, repo string, env []string, server *testserver.Redis) {
 	readme := read(t, repo, "README.md")
 	ci := read(t, repo, ".ci/run")
 
@@ -63,7 +68,7 @@ func runReadme(t *testing.T, repo string) {
 	if strings.Count(script, port) < 2 {
 		t.Fatalf("the commands or the program don't use Redis at %s", port)
 	}
-	out := run(t, repo, nil, "bash", "-c", strings.ReplaceAll(script, port, server.Addr))
+	out := run(t, repo, env, "bash", "-c", strings.ReplaceAll(script, port, server.Addr))
 	for _, want := range []string{"one at a time\n", "my fencing token is 1", "paying invoice 42, with fencing token 1"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("what the README prints lacks %q:\n%s", want, out)

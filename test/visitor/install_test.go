@@ -1,0 +1,68 @@
+package visitor_test
+
+import (
+	"os"
+	"path"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+const root = "github.com/pawlock/pawl"
+
+// publish commits the files of repo to a branch main, and pins it. It returns the environment
+// of a user whose module cache has no pawl yet.
+func publish(t *testing.T, repo string) []string {
+	goenv := func(name string) string { return strings.TrimSpace(run(t, repo, nil, "go", "env", name)) }
+	bin := t.TempDir()
+	env := []string{
+		"GIT_AUTHOR_NAME=test", "GIT_AUTHOR_EMAIL=test@example.com", "GIT_COMMITTER_NAME=test", "GIT_COMMITTER_EMAIL=test@example.com",
+		"HOME=" + t.TempDir(), "GOBIN=" + bin, "PATH=" + bin + ":" + os.Getenv("PATH"),
+		// The scratch versions must stay out of the real module cache, which serves as a proxy.
+		"GOMODCACHE=" + t.TempDir(), "GOPROXY=file://" + goenv("GOMODCACHE") + "/cache/download," + goenv("GOPROXY"), "GOSUMDB=off",
+		// With the flags of .ci/dist the build cache has most packages, in whatever folder they are.
+		"GOFLAGS=-modcacherw -trimpath -tags=grpcnotrace", "CGO_ENABLED=0",
+	}
+	run(t, repo, env, "sh", "-c", "git init -q -b main && git add -A && git commit -qm scratch && make pin")
+	return env
+}
+
+// getEveryLibrary uses each public module from a module of its own, without the clone's workspace.
+// The README has told git where pawl is.
+func getEveryLibrary(t *testing.T, repo string, env []string) {
+	libraries := strings.Fields(run(t, repo, env, ".ci/modules", "libraries"))
+	if len(libraries) < 13 {
+		t.Errorf("got the libraries %q: this test does not look where it should", libraries)
+	}
+	for _, dir := range libraries {
+		get(t, env, path.Join(root, dir), "main")
+	}
+}
+
+// get returns the versions of all modules that a user of module has.
+func get(t *testing.T, env []string, module, version string) string {
+	t.Helper()
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "hello.go"), []byte("package hello\n\nimport _ \""+module+"\"\n"), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	return run(t, dir, env, "sh", "-ec", `go mod init example.com/hello; go get "$0"; go mod tidy; go build; cat go.mod`, module+"@"+version)
+}
+
+func installARelease(t *testing.T, repo string, env []string) {
+	const version = "v1.999.0"
+	run(t, repo, env, "make", "pin", "VERSION="+version)
+	if got := get(t, env, root+"/redis/goredis", version); !strings.Contains(got, root+" "+version) {
+		t.Errorf("got a go.mod without the root at %s:\n%s", version, got)
+	}
+	got := run(t, t.TempDir(), env, "sh", "-ec", `go install "$0"; pawl version`, root+"/cmd/pawl@latest")
+	if !strings.HasPrefix(got, "pawl "+version+" ") {
+		t.Errorf("got %q, want the version %s", got, version)
+	}
+}
+
+func staysClean(t *testing.T, repo string) {
+	if got := run(t, repo, nil, "sh", "-ec", "go doc -all . >/dev/null; go list -m all >/dev/null; go mod tidy; git status --porcelain"); got != "" {
+		t.Errorf("got changes in the clone, want none:\n%s", got)
+	}
+}
