@@ -34,3 +34,13 @@ func ExampleHeld() {
 	}
 	_ = pay
 }
+
+func ExampleTransact() {
+	pay := func(ctx context.Context, db *sql.DB, lease *pawl.Lease) error {
+		return sqlstore.Transact(ctx, db, sqlstore.PostgreSQL, lease, nil, func(tx *sql.Tx) error {
+			_, err := tx.ExecContext(ctx, "UPDATE invoice SET paid = true WHERE id = 42")
+			return err
+		})
+	}
+	_ = pay
+}
