@@ -10,6 +10,7 @@ import (
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/cmd/pawl/internal/proc"
+	"github.com/pawlock/pawl/cmd/pawl/internal/supervise"
 	"github.com/pawlock/pawl/cmd/pawl/internal/who"
 	"github.com/pawlock/pawl/internal/handle"
 )
@@ -62,7 +63,7 @@ with the name LOCK, and a line with the fence of each lock. If one lock is lost,
 				_ = s.Close()
 				return err
 			}
-			ends := time.Until(h.Deadline()) // without a renewal
+			ends := time.Until((&supervise.Locks{MultiLease: h.MultiLease}).Deadline()) // without a renewal
 			handles, err := p.detach(h)
 			if err != nil {
 				return err
