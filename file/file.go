@@ -36,7 +36,7 @@
 //   - A disk that lies about flushes can lose tokens. A disk that writes only half
 //     of a sector of 512 bytes damages the record.
 //
-// Each key has a record of 4 KiB or more, with at most 64 MiB of claims.
+// Each key has a record of 4 KiB or more, with at most 1 GiB of claims.
 // When new records are made, those that nobody
 // has used for a day are removed, some hundred at a time. Their tokens are remembered. On
 // Windows they stay.

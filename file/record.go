@@ -100,7 +100,7 @@ func parseHeader(sector []byte) (header, error) {
 }
 
 // maxBody limits how much a header can make us read.
-const maxBody = 64 << 20
+const maxBody = 1 << 30
 
 // Points in time count from the boot.
 type body struct {

@@ -61,7 +61,7 @@ of different locks, so a resource that has seen the token of another lock refuse
 	flags := cmd.Flags()
 	flags.SetInterspersed(false)
 	flags.StringVar(&f.resource, "resource", "", "`name` of the resource that the lock protects")
-	flags.StringVar(&f.state, "state", "", "`file` that remembers the highest tokens, 32 MiB at most")
+	flags.StringVar(&f.state, "state", "", "`file` that remembers the highest tokens")
 	flags.StringVar(&f.token, "token", "", "`token` to check, as NAME:MODE:NUMBER (default that of PAWL_LOCK, PAWL_MODE and PAWL_FENCE)")
 	flags.StringVar(&f.lock, "lock", "", "check the token of this lock, a `name` in PAWL_LOCKS (default PAWL_LOCK)")
 	cmd.MarkFlagsMutuallyExclusive("lock", "token")

@@ -15,7 +15,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -26,7 +25,7 @@ import (
 )
 
 // A Guard keeps its marks in a file. Any number of processes, and of goroutines,
-// may use the same one. The file can have 32 MiB.
+// may use the same one. A file above 32 MiB is read only if it ends as a file of marks does.
 type Guard struct{ path string }
 
 // New returns a guard with its marks in the file path, which is made by the first
@@ -140,13 +139,10 @@ func (g *Guard) change(resource string, next func(fence.Mark) (fence.Mark, error
 	case err != nil:
 		return err
 	default:
-		text, err := io.ReadAll(io.LimitReader(f, maxSize+1))
+		text, err := readFile(f)
 		f.Close()
 		if err != nil {
 			return err
-		}
-		if len(text) > maxSize {
-			return g.tooLarge()
 		}
 		if marks, err = parse(text); err != nil {
 			return fmt.Errorf("%s is no file of marks, or is damaged: %w: restore it, or remove it when nobody can hold the lock", g.path, err)
@@ -161,18 +157,7 @@ func (g *Guard) change(resource string, next func(fence.Mark) (fence.Mark, error
 	if after == (fence.Mark{}) {
 		delete(marks, resource)
 	}
-	text := marks.encode()
-	if len(text) > maxSize {
-		return g.tooLarge()
-	}
-	return g.replace(text)
-}
-
-// maxSize limits the file, all of which is read for each write.
-const maxSize = 32 << 20
-
-func (g *Guard) tooLarge() error {
-	return fmt.Errorf("%s does not fit the limit of %d MiB for a file of marks: check its name, or spread the resources over several files", g.path, maxSize>>20)
+	return g.replace(marks.encode())
 }
 
 // replace makes text the content of the file: all of it or nothing, on disk
