@@ -164,7 +164,7 @@ func (kp *keeper) renew(k *claim, home string) {
 	kp.schedule(k)
 	k.mu.Unlock()
 	stop := context.AfterFunc(turn, func() { kp.dequeue(k, home) })
-	_ = k.renew(ctx) // the observer already knows
+	_ = k.renew(ctx, turn) // the observer already knows
 	k.mu.Lock()
 	k.renewals = slices.DeleteFunc(k.renewals, func(c *context.CancelFunc) bool { return c == &cancel })
 	k.mu.Unlock()

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/dice"
@@ -43,9 +44,31 @@ func (l *Lease) restart(ctx context.Context, op string, send restarter) error {
 	return cmp.Or(l.Check(0), r.Err)
 }
 
-// renew sends one renewal.
-func (k *claim) renew(ctx context.Context) error {
-	return k.restart(ctx, "renew", k.client.backend.Renew)
+// errTold marks the failure of a renewal that the observer knows already.
+var errTold = errors.New("overdue")
+
+// renew sends one renewal for the keeper. If turn ends without an answer, the observer hears
+// of that at once: the request stays open for most of the lease, too long for a warning.
+func (k *claim) renew(ctx, turn context.Context) error {
+	return k.restart(ctx, "renew", func(ctx context.Context, claim driver.Claim) (driver.Grant, error) {
+		stop := context.AfterFunc(turn, k.overdue)
+		grant, err := k.client.backend.Renew(ctx, claim)
+		if !stop() && err != nil {
+			err = errors.Join(errTold, err)
+		}
+		return grant, err
+	})
+}
+
+// overdue tells the observer that a renewal has no answer yet.
+func (k *claim) overdue() {
+	c := k.client
+	k.mu.Lock()
+	l, live, left := k.lease, k.term.State() == term.Live, k.term.Left(c.now())
+	k.mu.Unlock()
+	if f := c.opts.Observer.RenewFailed; f != nil && live {
+		f(l, c.fail("renew", k.Key, fmt.Errorf("%w: %w", context.DeadlineExceeded, workers.ErrNoAnswer)), left)
+	}
 }
 
 // restart sends one request and applies the answer: renewed, lost, refused or unknown. The last
@@ -97,7 +120,7 @@ func (k *claim) restart(ctx context.Context, op string, send restarter) error {
 		c.keeper.schedule(k)
 		k.mu.Unlock()
 		err = c.fail(op, k.Key, err)
-		if f := c.opts.Observer.RenewFailed; f != nil {
+		if f := c.opts.Observer.RenewFailed; f != nil && !errors.Is(err, errTold) {
 			f(l, err, left)
 		}
 		return err
