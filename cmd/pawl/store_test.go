@@ -149,8 +149,7 @@ func TestTheDoctorTellsARefusedCertificateFromSilence(t *testing.T) {
 }
 
 func TestTheDoctorWarnsOfRedis6(t *testing.T) {
-	t.Setenv("PAWL_REDIS_SERVER", testserver.Conda(t, "redis-6.2", "redis-server"))
-	_, url := startRedis(t)
+	url := "redis://" + testserver.StartRedis(t, testserver.RedisOptions{Version: "6.2"}).Addr
 	if code, out := ask(t, url, "doctor", "--probe"); code != 0 || !strings.Contains(out, "WARN     REDIS-VERSION") {
 		t.Errorf("got %d, want 0 and a warning: %s", code, out)
 	}
