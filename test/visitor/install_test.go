@@ -10,6 +10,9 @@ import (
 
 const root = "github.com/pawlock/pawl"
 
+// With the flags of .ci/dist the build cache has most packages, in whatever folder they are.
+var likeDist = []string{"GOFLAGS=-modcacherw -trimpath -tags=grpcnotrace", "CGO_ENABLED=0"}
+
 // publish commits the files of repo to a branch main, and pins it. It returns the environment
 // of a user whose module cache has no pawl yet.
 func publish(t *testing.T, repo string) []string {
@@ -20,9 +23,8 @@ func publish(t *testing.T, repo string) []string {
 		"HOME=" + t.TempDir(), "GOBIN=" + bin, "PATH=" + bin + ":" + os.Getenv("PATH"),
 		// The scratch versions must stay out of the real module cache, which serves as a proxy.
 		"GOMODCACHE=" + t.TempDir(), "GOPROXY=file://" + goenv("GOMODCACHE") + "/cache/download," + goenv("GOPROXY"), "GOSUMDB=off",
-		// With the flags of .ci/dist the build cache has most packages, in whatever folder they are.
-		"GOFLAGS=-modcacherw -trimpath -tags=grpcnotrace", "CGO_ENABLED=0",
 	}
+	env = append(env, likeDist...)
 	run(t, repo, env, "sh", "-c", "git init -q -b main && git add -A && git commit -qm scratch && make pin")
 	return env
 }
