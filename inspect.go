@@ -141,10 +141,10 @@ func (c *Client) List(ctx context.Context, prefix string) iter.Seq2[Holder, erro
 		for ctx.Err() == nil {
 			select {
 			case it, more := <-items:
-				if !more && ctx.Err() != nil {
+				if ctx.Err() != nil {
 					continue // the end of ctx may have cut the list short
 				}
-				if !more || !yield(it.holder, c.fail("list", cmp.Or(it.holder.Key, prefix), it.err)) || it.err != nil && it.holder.Key == "" {
+				if !more || !yield(it.holder, c.fail("list", cmp.Or(it.holder.Key, prefix), it.err)) {
 					return
 				}
 			case <-ctx.Done():

@@ -131,3 +131,27 @@ func TestAListThatIsCutShortEndsWithOneError(t *testing.T) {
 		}
 	})
 }
+
+// A garbled backend first lists a record so damaged that its key is unknown.
+type garbled struct{ driver.Backend }
+
+func (g garbled) List(ctx context.Context, prefix string) iter.Seq2[driver.Holder, error] {
+	return func(yield func(driver.Holder, error) bool) {
+		if yield(driver.Holder{}, driver.ErrRefused) {
+			g.Backend.List(ctx, prefix)(yield)
+		}
+	}
+}
+
+func TestAListGoesOnAfterARecordWithoutAKey(t *testing.T) {
+	c := newClient(t, garbled{memory.New(nil)}, nil)
+	defer c.Close()
+	acquire(t, c.Mutex("k"))
+	var keys []string
+	for h := range c.List(t.Context(), "") {
+		keys = append(keys, h.Key)
+	}
+	if len(keys) != 2 || keys[1] != "k" {
+		t.Errorf("got the keys %q, want the damaged record and then k", keys)
+	}
+}
