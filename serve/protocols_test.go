@@ -74,7 +74,7 @@ func TestRealTerraform(t *testing.T) {
 	terraform, err := exec.LookPath("terraform")
 	if err != nil {
 		if terraform, err = exec.LookPath("tofu"); err != nil {
-			testserver.Miss(t, "terraform", "neither terraform nor tofu is installed")
+			terraform = testserver.Conda(t, "opentofu", "tofu")
 		}
 	}
 	locks := httptest.NewServer(newHandler(t, memory.New(nil), nil))
