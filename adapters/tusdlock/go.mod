@@ -3,7 +3,7 @@ module github.com/pawlock/pawl/adapters/tusdlock
 go 1.26.0
 
 require (
-	github.com/pawlock/pawl v0.0.0-20261225104655-5ccd32374191
+	github.com/pawlock/pawl v0.0.0-20261225110942-6350a88552e0
 	github.com/tus/tusd/v2 v2.9.1
 )
 

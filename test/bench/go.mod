@@ -6,7 +6,7 @@ require (
 	github.com/bsm/redislock v0.10.0
 	github.com/go-redsync/redsync/v4 v4.18.1
 	github.com/go-zookeeper/zk v1.0.4
-	github.com/pawlock/pawl v0.0.0-20261225104655-5ccd32374191
+	github.com/pawlock/pawl v0.0.0-20261225110942-6350a88552e0
 	github.com/pawlock/pawl/etcd v0.0.0
 	github.com/pawlock/pawl/redis/goredis v0.0.0
 	github.com/pawlock/pawl/redis/rueidis v0.0.0
