@@ -44,8 +44,7 @@ func EtcdProgram(t testing.TB, name string, current bool) string {
 		Require(t, "etcd", name)
 		return name
 	}
-	_, here, _, _ := runtime.Caller(0)
-	p := filepath.Join(filepath.Dir(here), "../../.bin/etcd", name)
+	p := filepath.Join(checkout(), ".bin/etcd", name)
 	if _, err := os.Stat(p); err != nil {
 		Miss(t, "etcd-current", err.Error()+": .ci/etcd builds it")
 	}

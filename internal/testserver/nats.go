@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -27,8 +26,7 @@ type NATS struct {
 func StartNATS(t testing.TB, n int, args ...string) []*NATS {
 	t.Helper()
 	skipIfShort(t)
-	_, here, _, _ := runtime.Caller(0)
-	program := filepath.Join(filepath.Dir(here), "../../.bin/nats/nats-server")
+	program := filepath.Join(checkout(), ".bin/nats/nats-server")
 	if _, err := os.Stat(program); err != nil {
 		Miss(t, "nats", err.Error()+": .ci/nats builds it")
 	}

@@ -3,7 +3,6 @@ package testserver
 import (
 	"os"
 	"path/filepath"
-	"runtime"
 	"testing"
 )
 
@@ -25,10 +24,20 @@ func Released(t testing.TB, commit string) string {
 func unpacked(t testing.TB, script string, path ...string) string {
 	t.Helper()
 	skipIfShort(t)
-	_, here, _, _ := runtime.Caller(0)
-	p := filepath.Join(filepath.Dir(here), "../../.bin", script, filepath.Join(path...))
+	p := filepath.Join(checkout(), ".bin", script, filepath.Join(path...))
 	if _, err := os.Stat(p); err != nil {
 		Miss(t, script, err.Error()+": .ci/"+script+" makes it")
 	}
 	return p
+}
+
+// checkout returns the top folder of the clone in which the test runs.
+func checkout() string {
+	dir, _ := os.Getwd()
+	for ; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		if _, err := os.Stat(filepath.Join(dir, "internal/testserver")); err == nil {
+			break
+		}
+	}
+	return dir
 }

@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"testing"
 )
 
@@ -24,8 +23,7 @@ type Prometheus struct {
 func PrometheusProgram(t testing.TB, name string) string {
 	t.Helper()
 	skipIfShort(t)
-	_, here, _, _ := runtime.Caller(0)
-	program := filepath.Join(filepath.Dir(here), "../../.bin/prometheus/usr/bin", name)
+	program := filepath.Join(checkout(), ".bin/prometheus/usr/bin", name)
 	if _, err := os.Stat(program); err != nil {
 		Miss(t, "prometheus", err.Error()+": .ci/install unpacks it")
 	}
