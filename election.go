@@ -3,11 +3,8 @@ package pawl
 import (
 	"context"
 	"errors"
-	"io/fs"
 	"iter"
 	"time"
-
-	"github.com/pawlock/pawl/driver"
 )
 
 // An Election decides which of many candidates leads. The leader is the holder of the
@@ -46,7 +43,7 @@ func (e *Election) Run(ctx context.Context, f func(ctx context.Context, lease *L
 		lease, err := e.lock.acquire(ctx, true) // whatever Options.Wait is
 		switch {
 		case err == nil:
-		case ctx.Err() != nil, driver.Final(err), errors.Is(err, fs.ErrPermission), errors.Is(err, ErrDeadlock):
+		case ctx.Err() != nil, hopeless(err), errors.Is(err, ErrDeadlock):
 			return err
 		default:
 			continue // Acquire has tried for a TTL, with pauses

@@ -268,7 +268,7 @@ func (w *waiter) run() (*Lease, error) {
 			if err := w.wait(c.now().At - sent.At); err != nil {
 				return nil, w.giveUp(err)
 			}
-		case driver.Final(err), errors.Is(err, fs.ErrPermission), !w.waits:
+		case hopeless(err), !w.waits:
 			if w.attempts > 1 || unknown(err) || errors.Is(err, driver.ErrLost) {
 				w.withdraw(nil, 0) // the claim may be in the store
 			}
@@ -462,4 +462,9 @@ func asHeld(err error) *HeldError {
 func unknown(err error) bool {
 	return err != nil &&
 		!errors.Is(err, driver.ErrHeld) && !errors.Is(err, driver.ErrLost) && !errors.Is(err, driver.ErrRefused) && !driver.Final(err)
+}
+
+// hopeless reports whether a request that failed with err would fail again.
+func hopeless(err error) bool {
+	return driver.Final(err) || errors.Is(err, fs.ErrPermission)
 }

@@ -304,3 +304,30 @@ func TestMistakesAreToldByField(t *testing.T) {
 		t.Errorf("force-release of nobody: got %v, want ErrLost", err)
 	}
 }
+
+type noRightToRelease struct{ driver.Backend }
+
+func (noRightToRelease) Release(context.Context, driver.Claim) error {
+	return fmt.Errorf("%w: %w", driver.ErrRefused, fs.ErrPermission)
+}
+
+func TestAReleaseThatIsNotPermittedFailsAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		client, err := pawl.New(noRightToRelease{memory.New(nil)}, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		lease, err := client.Mutex("k").Acquire(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		began := time.Now()
+		if err := lease.Release(t.Context()); !errors.Is(err, fs.ErrPermission) {
+			t.Errorf("got %v, want that it is not permitted", err)
+		}
+		client.Close()
+		if took := time.Since(began); took != 0 {
+			t.Errorf("Release and Close took %v, want no time", took)
+		}
+	})
+}

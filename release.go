@@ -180,7 +180,7 @@ func (c *Client) withdraw(claim driver.Claim, late time.Duration) {
 			c.opts.Observer.trouble("withdraw", claim.Key, err)
 		}
 		pause := late + lateSlack - c.now().At
-		if !again || pause <= 0 || driver.Final(err) {
+		if !again || pause <= 0 || hopeless(err) {
 			return
 		}
 		_ = sleep(context.Background(), pause)
@@ -192,8 +192,8 @@ const lateSlack = 10 * time.Millisecond
 
 // release sends the release of claim until the store confirms it, at least once, but not
 // beyond end on the client's clock. It returns nil or ErrLost if the store has decided,
-// and otherwise the last failure. If the client of the store is closed, release gives up
-// at once.
+// and otherwise the last failure. If the client of the store is closed, or the store does
+// not permit it, release gives up at once.
 func (c *Client) release(ctx context.Context, claim driver.Claim, end time.Duration) error {
 	ctx = context.WithoutCancel(ctx)
 	doubt := false
@@ -206,7 +206,7 @@ func (c *Client) release(ctx context.Context, claim driver.Claim, end time.Durat
 		if doubt {
 			err = afterDoubt(err)
 		}
-		if err == nil || errors.Is(err, driver.ErrLost) || driver.Final(err) || c.now().At+next >= end {
+		if err == nil || errors.Is(err, driver.ErrLost) || hopeless(err) || c.now().At+next >= end {
 			return err
 		}
 		doubt = doubt || unknown(err)
