@@ -1,6 +1,6 @@
 // Package rules checks rules that a compiler does not know. They say which package may
 // import which, and that the root module needs nothing but the standard library. They
-// also say which files there are, and that documents and tests name each other correctly.
+// also say which files there are, and that the tests which documents name exist.
 //
 //	driver < internal < backends < pawl < sim, fence and other helpers < cmd
 //
@@ -63,9 +63,7 @@ type repository struct {
 	modules map[string]string // folder of a go.mod to its text; "." is the root
 	work    string            // text of go.work
 	sums    []string          // paths of the go.sum files
-	cases   string            // text of docs/internals/cases.md
-	docs    map[string]string // path of each other document to its text
-	scripts map[string]string // path of a test's script to its text
+	docs    map[string]string // path of each document to its text
 }
 
 // A file is a Go file, parsed.
@@ -92,7 +90,7 @@ func (f *file) imports(yield func(string, int) bool) {
 }
 
 func read(repo fs.FS) (*repository, error) {
-	r := &repository{modules: make(map[string]string), scripts: make(map[string]string), docs: make(map[string]string)}
+	r := &repository{modules: make(map[string]string), docs: make(map[string]string)}
 	err := fs.WalkDir(repo, ".", func(name string, d fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
@@ -115,17 +113,15 @@ func read(repo fs.FS) (*repository, error) {
 	return r, nil
 }
 
-// ignored reports whether the go command passes over a folder of this name, and
-// so do we. In testdata we look for scripts.
-func ignored(dir string) bool { return strings.HasPrefix(dir, ".") || strings.HasPrefix(dir, "_") }
+// ignored reports whether a folder of this name holds no source of ours.
+func ignored(dir string) bool {
+	return strings.HasPrefix(dir, ".") || strings.HasPrefix(dir, "_") || dir == "testdata" || dir == "node_modules"
+}
 
 func (r *repository) add(repo fs.FS, name string) error {
 	base := path.Base(name)
 	switch {
-	case isScript(name), name == "go.work", name == casesDoc:
-	case slices.Contains(strings.Split(name, "/"), "testdata"):
-		return nil
-	case path.Ext(name) == ".md":
+	case name == "go.work", path.Ext(name) == ".md":
 	case path.Ext(name) != ".go" && base != "go.mod" && base != "go.sum":
 		return nil
 	}
@@ -140,12 +136,8 @@ func (r *repository) add(repo fs.FS, name string) error {
 		r.sums = append(r.sums, name)
 	case name == "go.work":
 		r.work = string(text)
-	case name == casesDoc:
-		r.cases = string(text)
 	case path.Ext(name) == ".md":
 		r.docs[name] = string(text)
-	case isScript(name):
-		r.scripts[name] = string(text)
 	default:
 		f := &file{path: name, dir: path.Dir(name), test: strings.HasSuffix(name, "_test.go"), set: token.NewFileSet()}
 		f.syntax, err = parser.ParseFile(f.set, name, text, parser.ParseComments|parser.SkipObjectResolution)
