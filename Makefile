@@ -107,7 +107,7 @@ mutants: ## make mistakes in a copy of the source, one at a time, and see that a
 .PHONY: bench-peers
 bench-peers: ## measure other lock libraries beside pawl; prints the tables of docs/performance.md
 	@mkdir -p .bin && rm -f .bin/peers.md
-	@GOWORK=off go test -C test/bench -count=1 -timeout=30m -run '^Test' -skip '^TestGrowth$$' . -rounds=$(ROUNDS) -period=1s -batch=500 -report='$(CURDIR)/.bin/peers.md' >&2
+	@GOWORK=off go test -C test/bench -count=1 -timeout=1h -run '^Test' -skip '^TestGrowth$$' . -rounds=$(ROUNDS) -period=1s -batch=500 -held=100000 -report='$(CURDIR)/.bin/peers.md' >&2
 	@cat .bin/peers.md
 
 .PHONY: bench-growth

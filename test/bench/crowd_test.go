@@ -2,11 +2,7 @@ package bench_test
 
 import (
 	"context"
-	"encoding/json"
-	"flag"
 	"fmt"
-	"os"
-	"os/exec"
 	"regexp"
 	"slices"
 	"strconv"
@@ -16,38 +12,6 @@ import (
 
 	"github.com/pawlock/pawl/internal/testserver"
 )
-
-// A crowd that lives in several processes has this test binary run again, with
-// these flags.
-var (
-	member = flag.String("member", "", "be a member of a crowd: the library")
-	addr   = flag.String("addr", "", "the server of a member")
-	key    = flag.String("key", "", "the key that a member wants")
-	inside = flag.Duration("inside", 0, "how long a member keeps the key")
-	each   = flag.Int("goroutines", 8, "how many goroutines of a member want the key")
-	start  = flag.Int64("start", 0, "when a member begins, in Unix nanoseconds")
-)
-
-// TestMember is one process of a crowd.
-func TestMember(t *testing.T) {
-	if *member == "" {
-		t.Skip("TestProcesses, TestSingle and TestGrowth run it")
-	}
-	makers := map[string]func() *peer{
-		"pawl":      func() *peer { return newPawlOnOne(t, []string{*addr}) },
-		"redsync":   func() *peer { return newRedsync(t, []string{*addr}, "redsync", true) },
-		"redislock": func() *peer { return newRedislock(t, []string{*addr}) },
-		"by hand":   func() *peer { return newByHand(t, []string{*addr}) },
-	}
-	p, g := makers[*member](), newGuard(t)
-	if _, _, err := p.cycle(g, fmt.Sprint("warm", os.Getpid())); err != nil { // a first request costs more
-		t.Fatal(err)
-	}
-	time.Sleep(time.Until(time.Unix(0, *start)))
-	if err := json.NewEncoder(os.Stdout).Encode(rush(t, g, p, *key, *each, *inside)); err != nil {
-		t.Fatal(err)
-	}
-}
 
 // A share is what one process had of a crowd's locks.
 type share struct {
@@ -100,32 +64,6 @@ func rush(t testing.TB, g *guard, p *peer, key string, n int, inside time.Durati
 	return share{locks, slices.Concat(waits...), slices.Concat(holds...)}
 }
 
-// processes lets as many processes as there are keys want one each, and calls meanwhile
-// when they begin.
-func (r *report) processes(p *peer, addr string, keys []string, goroutines int, inside time.Duration, meanwhile func()) (shares []share) {
-	shares = make([]share, len(keys))
-	var all sync.WaitGroup
-	begin := time.Now().Add(2*time.Second + time.Duration(len(keys))*20*time.Millisecond) // until all have started
-	for i, key := range keys {
-		all.Go(func() {
-			cmd := exec.Command(os.Args[0], "-test.run=^TestMember$", "-member="+p.name, "-addr="+addr, "-key="+key, fmt.Sprint("-goroutines=", goroutines),
-				"-inside="+inside.String(), "-period="+period.String(), fmt.Sprint("-start=", begin.UnixNano()))
-			cmd.Stderr = os.Stderr
-			out, err := cmd.Output()
-			if err == nil {
-				err = json.Unmarshal(out[:slices.Index(out, '\n')+1], &shares[i])
-			}
-			if err != nil {
-				r.t.Errorf("%s: a process of the crowd: %v: %s", p.name, err, out)
-			}
-		})
-	}
-	time.Sleep(time.Until(begin))
-	meanwhile()
-	all.Wait()
-	return shares
-}
-
 // crowded lets so many goroutines of so many processes want one key for the given time
 // each. One process is this one.
 func (r *report) crowded(server *testserver.Redis, processes, goroutines int, inside time.Duration, peers ...*peer) {
@@ -144,7 +82,7 @@ func (r *report) crowded(server *testserver.Redis, processes, goroutines int, in
 			if processes == 1 {
 				shares = []share{rush(r.t, r.guard, p, key, goroutines, inside)}
 			} else {
-				shares = r.processes(p, server.Addr, slices.Repeat([]string{key}, processes), goroutines, inside, func() { before = commands(server) })
+				shares = r.processes(p.name, []string{server.Addr}, slices.Repeat([]string{key}, processes), goroutines, inside, func() { before = commands(server) })
 			}
 			runs[i] = append(runs[i], r.count(p, shares, commands(server)-before))
 		}
@@ -163,10 +101,7 @@ func (r *report) crowded(server *testserver.Redis, processes, goroutines int, in
 			ratios = append(ratios, run.handOvers/runs[0][round].handOvers)
 			waits = append(waits, run.waits...)
 		}
-		use, work := "", ""
-		if server != nil {
-			work = fmt.Sprintf("%.2f", middle(func(t turnout) float64 { return t.commands }))
-		}
+		use, work := "", fmt.Sprintf("%.2f", middle(func(t turnout) float64 { return t.commands }))
 		if inside > 0 {
 			use = fmt.Sprintf("%.0f %%", 100*middle(func(t turnout) float64 { return t.used }))
 		}
@@ -240,12 +175,8 @@ func sum(x []float64) (s float64) {
 
 var commandCalls = regexp.MustCompile(`cmdstat_(\w+):calls=(\d+)`)
 
-// commands counts what a server has done for clients, also within scripts. It is 0 for
-// other stores than Redis.
+// commands counts what a server has done for clients, also within scripts.
 func commands(server *testserver.Redis) (n float64) {
-	if server == nil {
-		return 0
-	}
 	for _, m := range commandCalls.FindAllStringSubmatch(server.Do("INFO", "commandstats").(string), -1) {
 		if calls, _ := strconv.ParseFloat(m[2], 64); !slices.Contains([]string{"hello", "info", "ping"}, m[1]) {
 			n += calls

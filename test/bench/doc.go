@@ -14,6 +14,6 @@
 // shows that everything works, and no measurement.
 //
 // It is a module of its own outside go.work, so that the libraries it compares
-// raise nobody else's versions. A benchmark of other stores is a file like
-// redlock_test.go; another library is one more [peer].
+// raise nobody else's versions. Another library is one more entry of makers, and
+// another store one more of stores.
 package bench

@@ -155,7 +155,7 @@ func (r *report) growProcesses(sizes []int) panel {
 			// How they come and go is left out.
 			var before, after tally
 			var from, to time.Time
-			shares := r.processes(p, s.all[0].Addr, keys, 1, 0, func() {
+			shares := r.processes(p.name, s.addrs(), keys, 1, 0, func() {
 				time.Sleep(*period / 4)
 				from, before = time.Now(), s.tally()
 				time.Sleep(*period / 2)

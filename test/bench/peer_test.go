@@ -20,7 +20,7 @@ import (
 )
 
 // ttl is how long all peers have their locks kept.
-const ttl = 10 * time.Second
+const ttl = pawl.DefaultTTL
 
 // A peer is a lock library, set up on servers.
 type peer struct {
@@ -67,7 +67,7 @@ func newPawl(t testing.TB, addrs []string) *peer {
 
 // newPawlOn is a client of pawl on any store, with default options.
 func newPawlOn(t testing.TB, b driver.Backend) *peer {
-	client, err := pawl.New(b, &pawl.Options{TTL: ttl})
+	client, err := pawl.New(b, &pawl.Options{TTL: *pawlTTL})
 	if err != nil {
 		t.Fatal(err)
 	}

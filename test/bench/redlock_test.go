@@ -86,7 +86,7 @@ func (r *report) throughput(title string, peers []*peer, goroutines ...int) {
 		for round := range *rounds {
 			for i := range peers {
 				i = (i + round) % len(peers) // none is always the first
-				rates[i] = append(rates[i], r.rate(peers[i], n))
+				rates[i] = append(rates[i], r.rate(peers[i], "k", n))
 			}
 		}
 		for i, p := range peers {
@@ -99,8 +99,8 @@ func (r *report) throughput(title string, peers []*peer, goroutines ...int) {
 	}
 }
 
-// rate returns how many locks p takes and lets go in a second.
-func (r *report) rate(p *peer, goroutines int) float64 {
+// rate returns how many locks p takes and lets go in a second, on keys with a prefix.
+func (r *report) rate(p *peer, prefix string, goroutines int) float64 {
 	var all sync.WaitGroup
 	var done atomic.Int64
 	warm(r.t, p, r.guard, goroutines)
@@ -108,7 +108,7 @@ func (r *report) rate(p *peer, goroutines int) float64 {
 	end := began.Add(*period)
 	for i := range goroutines {
 		all.Go(func() {
-			for key := fmt.Sprint("k", i); time.Now().Before(end); {
+			for key := fmt.Sprint(prefix, i); time.Now().Before(end); {
 				if _, _, err := p.cycle(r.guard, key); err != nil {
 					r.t.Error(err)
 					return

@@ -11,80 +11,54 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/pawlock/pawl/etcd"
-	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/zookeeper"
 )
 
-// contenders is how many goroutines want one key of etcd or ZooKeeper.
-const contenders = 64
-
-// TestEtcd compares pawl with the lock of etcd's own client.
-func TestEtcd(t *testing.T) {
-	r := newReport(t, "etcd")
-	client, err := clientv3.New(clientv3.Config{Endpoints: []string{testserver.StartEtcd(t, testserver.EtcdOptions{Current: true})[0].Addr}, Logger: zap.NewNop()})
+func etcdClient(t testing.TB, addrs []string) *clientv3.Client {
+	client, err := clientv3.New(clientv3.Config{Endpoints: addrs, Logger: zap.NewNop()})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { client.Close() })
-	r.stores(newPawlOn(t, etcd.New(client, &etcd.Options{Prefix: "pawl/"})), newEtcdMutex(t, client, true), newEtcdMutex(t, client, false))
+	return client
 }
 
-// TestZooKeeper compares pawl with the lock of the client library that it uses.
-func TestZooKeeper(t *testing.T) {
-	r := newReport(t, "ZooKeeper")
-	addrs := []string{testserver.StartZooKeeper(t, 1)[0].Addr}
+func newPawlOnEtcd(t testing.TB, addrs []string) *peer {
+	return newPawlOn(t, etcd.New(etcdClient(t, addrs), &etcd.Options{Prefix: "pawl/"}))
+}
+
+func newPawlOnZooKeeper(t testing.TB, addrs []string) *peer {
 	b, err := zookeeper.New(addrs, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.stores(newPawlOn(t, b), newZooKeeperLock(t, addrs))
-}
-
-func (r *report) stores(peers ...*peer) {
-	r.throughput("Lock and unlock, nobody else wants the key", peers, 1)
-	r.crowded(nil, 1, contenders, 0, peers...)
+	return newPawlOn(t, b)
 }
 
 // newEtcdMutex is the Mutex of etcd's concurrency package. A session excludes only other
-// sessions, so each goroutine needs one. They are made before, or else with each lock.
-func newEtcdMutex(t testing.TB, client *clientv3.Client, before bool) *peer {
-	open := func() (*concurrency.Session, error) {
-		return concurrency.NewSession(client, concurrency.WithTTL(int(ttl.Seconds())))
-	}
-	p := &peer{name: "concurrency.Mutex, a session for each lock"}
-	sessions := make(chan *concurrency.Session, contenders)
-	if before {
-		p.name = "concurrency.Mutex"
-		for range contenders {
-			s, err := open()
-			if err != nil {
-				t.Fatal(err)
-			}
-			t.Cleanup(func() { s.Close() })
-			sessions <- s
-		}
-	}
-	p.lock = func(ctx context.Context, key string) (func(context.Context) error, uint64, error) {
+// sessions, so each goroutine needs one. They stay open from one lock to the next.
+func newEtcdMutex(t testing.TB, addrs []string) *peer {
+	client := etcdClient(t, addrs)
+	idle := make(chan *concurrency.Session, contenders)
+	return &peer{name: "concurrency.Mutex", lock: func(ctx context.Context, key string) (_ func(context.Context) error, _ uint64, err error) {
 		var s *concurrency.Session
-		var err error
-		done := func() error { return s.Close() }
-		if before {
-			s = <-sessions
-			done = func() error { sessions <- s; return nil }
-		} else if s, err = open(); err != nil {
-			return nil, 0, err
+		select {
+		case s = <-idle:
+		default:
+			if s, err = concurrency.NewSession(client, concurrency.WithTTL(int(ttl.Seconds()))); err != nil {
+				return nil, 0, err
+			}
 		}
-		m := concurrency.NewMutex(s, p.name+"/"+key)
+		m := concurrency.NewMutex(s, "theirs/"+key)
 		if err := m.Lock(ctx); err != nil {
-			done()
+			idle <- s
 			return nil, 0, err
 		}
 		return func(ctx context.Context) error {
-			defer done()
+			defer func() { idle <- s }()
 			return m.Unlock(ctx)
 		}, 0, nil
-	}
-	return p
+	}}
 }
 
 // newZooKeeperLock is the Lock of go-zookeeper. It can't be told to stop waiting.

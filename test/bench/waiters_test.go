@@ -13,6 +13,9 @@ import (
 	adapter "github.com/pawlock/pawl/redis/goredis"
 )
 
+// waiterTTL is short enough that a waiter asks again each third of it.
+const waiterTTL = 10 * time.Second
+
 // growWaiters hands a key around while so many others wait for it, each with a client
 // of its own: the server can't tell them from as many processes.
 func (r *report) growWaiters(sizes []int) panel {
@@ -20,7 +23,7 @@ func (r *report) growWaiters(sizes []int) panel {
 	places := r.table("What the same waiters take to keep their places, whether or not the key changes hands", "waiters", "requests a second", "commands in each", "of a processor of the server")
 	third := *period
 	if *plotted != "" {
-		third = ttl / 3 // in which everybody asks once
+		third = waiterTTL / 3 // in which everybody asks once
 	}
 	var costs []tally
 	for _, n := range sizes {
@@ -74,7 +77,7 @@ func (r *report) newLine(n int) *line {
 	l := &line{r: r, s: s, b: &waits{Backend: adapter.New(clients(r.t, s.addrs(), true)[0])}}
 	l.ctx, l.stop = context.WithCancel(r.t.Context())
 	for range n + 1 {
-		c, err := pawl.New(l.b, &pawl.Options{TTL: ttl})
+		c, err := pawl.New(l.b, &pawl.Options{TTL: waiterTTL})
 		if err != nil {
 			r.t.Fatal(err)
 		}

@@ -1,0 +1,146 @@
+package bench_test
+
+import (
+	"crypto/rand"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/pawlock/pawl/internal/testserver"
+)
+
+// contenders is how many goroutines a process has, if it has many.
+const contenders = 64
+
+// A workload is who wants which keys.
+type workload struct {
+	name                  string
+	processes, goroutines int
+	oneKey                bool
+}
+
+var (
+	freeKey     = workload{"free key", 1, 1, false}
+	ownKeys     = workload{"64 goroutines, own keys", 1, contenders, false}
+	oneKey      = workload{"64 goroutines, one key", 1, contenders, true}
+	processes8  = workload{"8 processes, one key", 8, 1, true}
+	processes64 = workload{"64 processes, one key", 64, 1, true}
+)
+
+// A match is a workload, and the maker of the lock that pawl is compared with.
+type match struct {
+	workload
+	peer string
+}
+
+// A store is servers, and what is measured on them.
+type store struct {
+	name    string
+	start   func(testing.TB) (addrs []string)
+	local   bool   // its address is a path
+	pawl    string // a maker
+	matches []match
+}
+
+var stores = []store{
+	{name: "Redis", start: startRedis(1), pawl: "pawl", matches: []match{
+		{freeKey, "redislock"}, {ownKeys, "redislock"}, {oneKey, "redislock"}, {processes8, "by hand"}}},
+	{name: "rueidis", start: startRedis(1), pawl: "pawl on rueidis", matches: []match{
+		{freeKey, "redsync on rueidis"}, {ownKeys, "redsync on rueidis"}}},
+	{name: "Redlock", start: startRedis(5), pawl: "pawl on Redlock", matches: []match{
+		{freeKey, "redsync, fail fast"}}},
+	{name: "etcd", start: startEtcd, pawl: "pawl on etcd", matches: []match{
+		{freeKey, "concurrency.Mutex"}, {oneKey, "concurrency.Mutex"}, {processes8, "concurrency.Mutex"}}},
+	{name: "ZooKeeper", start: startZooKeeper, pawl: "pawl on ZooKeeper", matches: []match{
+		{freeKey, "zk.Lock"}, {oneKey, "zk.Lock"}, {processes8, "zk.Lock"}, {processes64, "zk.Lock"}}},
+	{name: "PostgreSQL", start: startPostgres, pawl: "pawl on PostgreSQL", matches: []match{
+		{freeKey, "a row in PostgreSQL"}, {freeKey, "pg_advisory_lock"}, {processes8, "pg_advisory_lock"}}},
+	{name: "MySQL", start: startMySQL, pawl: "pawl on MySQL", matches: []match{
+		{freeKey, "a row in MySQL"}, {processes8, "GET_LOCK"}}},
+	{name: "NATS", start: startNATS, pawl: "pawl on NATS", matches: []match{
+		{freeKey, "a key in NATS"}, {processes8, "a key in NATS"}}},
+	{name: "HTTP", start: startHTTP, pawl: "pawl over HTTP", matches: []match{
+		{freeKey, "pawl on Redis"}, {processes8, "pawl on Redis"}}},
+	{name: "SQLite", start: startSQLite, local: true, pawl: "pawl on SQLite", matches: []match{
+		{freeKey, "a row in SQLite"}}},
+	{name: "files", start: func(t testing.TB) []string { return []string{t.TempDir()} }, local: true, pawl: "pawl on files", matches: []match{
+		{freeKey, "flock(2)"}}},
+}
+
+func startRedis(n int) func(testing.TB) []string {
+	return func(t testing.TB) []string { return newServers(t, n).addrs() }
+}
+
+func startEtcd(t testing.TB) []string {
+	return []string{testserver.StartEtcd(t, testserver.EtcdOptions{Current: true})[0].Addr}
+}
+
+func startZooKeeper(t testing.TB) []string {
+	return []string{testserver.StartZooKeeper(t, 1)[0].Addr}
+}
+
+// TestEveryStore compares pawl with a peer on each store, on loopback and over a network.
+func TestEveryStore(t *testing.T) {
+	table := newReport(t, "Every store").table("pawl's rate as a multiple of the peer's, and a second",
+		"store", "case", "peer", "loopback", "1 ms of delay")
+	for _, s := range stores {
+		t.Run(s.name, func(t *testing.T) {
+			ways := [][]string{s.start(t)}
+			if !s.local {
+				ways = append(ways, delayed(t, ways[0]))
+			}
+			for _, m := range s.matches {
+				t.Run(m.name, func(t *testing.T) {
+					var cells [2]string
+					for i, addrs := range ways {
+						cells[i] = m.compare(t, s.pawl, addrs)
+					}
+					table.row(s.name, m.name, m.peer, cells[0], cells[1])
+				})
+			}
+		})
+	}
+}
+
+// delayed returns addresses at which each request reaches its server at least 1 ms late.
+func delayed(t testing.TB, addrs []string) (far []string) {
+	for _, addr := range addrs {
+		proxy := testserver.StartProxy(t, addr)
+		proxy.Delay(testserver.Requests, time.Millisecond)
+		far = append(far, proxy.Addr)
+	}
+	return far
+}
+
+// compare lets pawl and the peer take turns, and returns the median of the ratios and of pawl's rates.
+func (m match) compare(t testing.TB, pawl string, addrs []string) string {
+	turns := [2]func() float64{m.turn(t, pawl, addrs), m.turn(t, m.peer, addrs)}
+	var ratios, ours []float64
+	for round := range *rounds {
+		var rates [2]float64
+		for i := range turns {
+			i = (i + round) % len(turns) // none is always the first
+			rates[i] = turns[i]()
+		}
+		ratios, ours = append(ratios, rates[0]/rates[1]), append(ours, rates[0])
+	}
+	return fmt.Sprintf("%.2f (%.0f)", median(ratios), median(ours))
+}
+
+// turn returns a function that runs the workload for a period on new keys. Its result is the
+// locks a second or, on one key, the hand-overs.
+func (w workload) turn(t testing.TB, maker string, addrs []string) func() float64 {
+	r, p := &report{t: t, guard: newGuard(t)}, makers[maker](t, addrs)
+	warm(t, p, r.guard, w.goroutines)
+	return func() float64 {
+		switch key := rand.Text()[:8]; {
+		case !w.oneKey:
+			return r.rate(p, key, w.goroutines)
+		case w.processes == 1:
+			return r.count(p, []share{rush(t, r.guard, p, key, w.goroutines, 0)}, 0).handOvers
+		default:
+			return r.count(p, r.processes(maker, addrs, slices.Repeat([]string{key}, w.processes), w.goroutines, 0, func() {}), 0).handOvers
+		}
+	}
+}
