@@ -8,6 +8,7 @@ import (
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/recipetest"
+	"github.com/pawlock/pawl/internal/storetest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/nats"
 )
@@ -20,6 +21,14 @@ func newClient(t testing.TB, b driver.Backend, ttl time.Duration) *pawl.Client {
 	}
 	t.Cleanup(func() { client.Close() })
 	return client
+}
+
+func TestTheWireFails(t *testing.T) {
+	t.Parallel()
+	storetest.RunWire(t, storetest.Server{
+		Addrs:   []string{testserver.StartNATS(t, 1)[0].Addr},
+		Connect: func(t *testing.T, addrs []string) driver.Backend { return nats.New(dial(t, addrs...), nil) },
+	})
 }
 
 // Servers are killed and start again, and freeze. Connections are cut, and requests come

@@ -178,9 +178,7 @@ func TestAWrongPasswordIsARefusalForGood(t *testing.T) {
 	b, err := storeurl.Open("nats://u:wrong@"+configured(t, "authorization { user: u, password: p }"), nats.Opener())
 	must(t, err)
 	defer b.Close()
-	if _, err := b.Acquire(t.Context(), mutex("k")); !errors.Is(err, fs.ErrPermission) {
-		t.Errorf("got %v, want ErrPermission", err)
-	}
+	storetest.Refused(t, b, fs.ErrPermission, "password")
 }
 
 func TestListReadsInPagesIfItMay(t *testing.T) {

@@ -23,6 +23,39 @@ func Run(t *testing.T, connect func() driver.Backend) {
 	t.Run("Crowd", func(t *testing.T) { Crowd(t, 100, connect(), connect()) })
 }
 
+// A Server is a store that clients reach over TCP.
+type Server struct {
+	Addrs   []string                                          // of its servers, as host:port
+	Connect func(t *testing.T, addrs []string) driver.Backend // a new client that talks only to addrs, which stand for Addrs
+	TTL     time.Duration                                     // of a client that vanishes. Default 1 s, or the store's least
+}
+
+// RunWire runs the cases in which the network fails.
+func RunWire(t *testing.T, s Server) {
+	t.Run("Vanish", func(t *testing.T) { Vanish(t, s) })
+	t.Run("Down", func(t *testing.T) { Down(t, s) })
+}
+
+func (s Server) connect(t *testing.T, addrs []string) driver.Backend {
+	b := s.Connect(t, addrs)
+	t.Cleanup(func() { _ = b.Close() })
+	return b
+}
+
+// patient returns a context whose end shows a hang.
+func patient(t testing.TB) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	t.Cleanup(cancel)
+	return ctx
+}
+
+func lockAndUnlock(t *testing.T, c *pawl.Client, key string) {
+	t.Helper()
+	if err := c.Mutex(key).Do(patient(t), func(context.Context, *pawl.Lease) error { return nil }); err != nil {
+		t.Fatal(err)
+	}
+}
+
 func client(t testing.TB, b driver.Backend) *pawl.Client {
 	t.Helper()
 	c, err := pawl.New(b, nil)
@@ -57,26 +90,10 @@ func firstStart(t *testing.T, connect func() driver.Backend) {
 	}
 }
 
-func busy(t *testing.T, connect func() driver.Backend) {
-	a, b := client(t, connect()), client(t, connect())
-	if _, err := a.Mutex("busy").TryAcquire(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := b.Mutex("busy").TryAcquire(t.Context()); !errors.Is(err, pawl.ErrHeld) {
-		t.Errorf("one attempt: got %v, want ErrHeld", err)
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
-	defer cancel()
-	if _, err := b.Mutex("busy").Acquire(ctx); !errors.Is(err, pawl.ErrHeld) {
-		t.Errorf("a wait: got %v, want ErrHeld", err)
-	}
-}
-
 // Crowd spreads n goroutines over the backends. Each works for 10 ms in a semaphore of 10.
 func Crowd(t testing.TB, n int, backends ...driver.Backend) {
 	const capacity = 10
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
+	ctx := patient(t)
 	var clients []*pawl.Client
 	for _, b := range backends {
 		clients = append(clients, client(t, b))
