@@ -32,6 +32,7 @@ func Opener() storeurl.Opener {
 		PasswordNeedsUser: true,
 		Promises:          func(*storeurl.URL) storeurl.Promises { return storeurl.Promises{Quorum: true} },
 		Clean:             cleanURL,
+		Connect:           opening.Connect(dialURL),
 		Open:              openURL,
 	}
 }
@@ -66,9 +67,9 @@ func openURL(u *storeurl.URL) (driver.Backend, error) {
 	return opening.Lazy(Traits(), connect), nil
 }
 
-// Dial returns a client of a cluster. With a user, the client first asks the servers
+// dialURL returns a client of a cluster. With a user, the client first asks the servers
 // for a ticket. That takes seconds on a busy server, and fails if they are down.
-func Dial(u *storeurl.URL) (*clientv3.Client, error) {
+func dialURL(u *storeurl.URL) (*clientv3.Client, error) {
 	c, err := clientConfig(u)
 	if err != nil {
 		return nil, err

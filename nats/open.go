@@ -36,8 +36,9 @@ func Opener() storeurl.Opener {
 		Promises: func(u *storeurl.URL) storeurl.Promises {
 			return storeurl.Promises{Quorum: opening.Number(u, "replicas") >= 3}
 		},
-		Clean: cleanURL,
-		Open:  openURL,
+		Clean:   cleanURL,
+		Connect: opening.Connect(dialURL),
+		Open:    openURL,
 	}
 }
 
@@ -58,8 +59,8 @@ func cleanURL(u *storeurl.URL) error {
 	return nil
 }
 
-// Dial connects to one of the servers of u. The caller closes the connection.
-func Dial(u *storeurl.URL) (*nats.Conn, error) {
+// dialURL connects to one of the servers of u. The caller closes the connection.
+func dialURL(u *storeurl.URL) (*nats.Conn, error) {
 	dial, err := dialer(u)
 	if err != nil {
 		return nil, err

@@ -1,13 +1,10 @@
 package sqlstore
 
 import (
-	"cmp"
 	"crypto/tls"
-	"crypto/x509"
 	"database/sql"
 	"errors"
 	"fmt"
-	"net/url"
 	"regexp"
 	"slices"
 	"strings"
@@ -20,8 +17,18 @@ import (
 
 // MySQLOpener returns the opener of mysql://. Pass RegisterTLSConfig of
 // github.com/go-sql-driver/mysql. The tables must exist: see [Migrate].
-// It refuses a URL with Dial or Refresh: for those, make a connector from [MySQLDSN].
+// It refuses a URL with Dial or Refresh: for those, pass a *sql.DB of your own to [New].
 func MySQLOpener(registerTLS func(string, *tls.Config) error) storeurl.Opener {
+	dial := func(u *storeurl.URL) (*sql.DB, error) {
+		if u.Dial != nil || u.Refresh != nil {
+			return nil, fmt.Errorf("%w: Dial and Refresh need a connector: pass a *sql.DB to sqlstore.New", driver.ErrUnsupported)
+		}
+		dsn, err := opening.MySQLDSN(u, registerTLS)
+		if err != nil {
+			return nil, err
+		}
+		return sql.Open("mysql", dsn)
+	}
 	return storeurl.Opener{
 		Schemes: []storeurl.Scheme{
 			{Name: "mysql", Port: 3306, Form: "mysql://host[:3306]/database",
@@ -37,15 +44,9 @@ func MySQLOpener(registerTLS func(string, *tls.Config) error) storeurl.Opener {
 			}
 			return opening.Database(u)
 		},
+		Connect: opening.Connect(dial),
 		Open: func(u *storeurl.URL) (driver.Backend, error) {
-			if u.Dial != nil || u.Refresh != nil {
-				return nil, fmt.Errorf("%w: Dial and Refresh need a connector: see MySQLDSN", driver.ErrUnsupported)
-			}
-			dsn, err := MySQLDSN(u, registerTLS)
-			if err != nil {
-				return nil, err
-			}
-			db, err := sql.Open("mysql", dsn)
+			db, err := dial(u)
 			if err != nil {
 				return nil, err
 			}
@@ -91,48 +92,4 @@ func mysqlURL(text string) string {
 		m[1] = percent.Encode(m[1], "%/?")
 	}
 	return "mysql://" + m[1] + "@" + m[2] + m[3]
-}
-
-// MySQLDSN returns u as github.com/go-sql-driver/mysql reads it, with the password.
-// It hands the settings for TLS to registerTLS, and fails if a certificate can't be read.
-func MySQLDSN(u *storeurl.URL, registerTLS func(string, *tls.Config) error) (string, error) {
-	q := url.Values{"interpolateParams": {"true"}, "timeout": {cmp.Or(u.Get("timeout"), opening.DialTimeout.String())}}
-	mode := u.Get("ssl-mode")
-	switch {
-	case u.TLS.CA != "" && mode == "":
-		mode = "verify_identity"
-	case u.TLS.CA != "" && mode != "verify_identity":
-		mode = "verify_ca"
-	case mode == "" || mode == "preferred":
-		q.Set("allowFallbackToPlaintext", "true")
-	}
-	if mode != "disabled" {
-		c, err := u.TLS.Config()
-		if err != nil {
-			return "", err
-		}
-		c.ServerName, c.InsecureSkipVerify = u.Hosts[0].Name, mode != "verify_identity"
-		if mode == "verify_ca" {
-			c.VerifyConnection = signedBy(c.RootCAs)
-		}
-		q.Set("tls", "pawl "+u.String())
-		if err := registerTLS(q.Get("tls"), c); err != nil {
-			return "", err
-		}
-	}
-	return fmt.Sprintf("%s:%s@tcp(%s)/%s?%s", u.User, u.Password, u.Hosts[0].Addr(), url.PathEscape(u.Path), q.Encode()), nil
-}
-
-// signedBy checks who has signed the certificate of a server, and not its name.
-func signedBy(roots *x509.CertPool) func(tls.ConnectionState) error {
-	return func(s tls.ConnectionState) error {
-		o := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool()}
-		for _, c := range s.PeerCertificates[1:] {
-			o.Intermediates.AddCert(c)
-		}
-		if _, err := s.PeerCertificates[0].Verify(o); err != nil {
-			return &tls.CertificateVerificationError{UnverifiedCertificates: s.PeerCertificates, Err: err}
-		}
-		return nil
-	}
 }

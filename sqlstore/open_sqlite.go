@@ -32,8 +32,9 @@ func SQLiteOpener() storeurl.Opener {
 			}
 			return opening.LocalPath(u)
 		},
+		Connect: opening.Connect(dialSQLite),
 		Open: func(u *storeurl.URL) (driver.Backend, error) {
-			db, err := DialSQLite(u)
+			db, err := dialSQLite(u)
 			if err != nil {
 				return nil, err
 			}
@@ -42,11 +43,11 @@ func SQLiteOpener() storeurl.Opener {
 	}
 }
 
-// DialSQLite returns the database of u. The caller closes it.
+// dialSQLite returns the database of u. The caller closes it.
 //
 // It creates the tables if the database has none at all. So two processes can begin a
 // new file at once.
-func DialSQLite(u *storeurl.URL) (*sql.DB, error) {
+func dialSQLite(u *storeurl.URL) (*sql.DB, error) {
 	dsn := url.URL{Scheme: "file", Path: u.Path, RawQuery: "_pragma=busy_timeout(10000)"}
 	db, err := sql.Open("sqlite", dsn.String())
 	if err != nil {

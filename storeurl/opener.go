@@ -54,6 +54,9 @@ type Opener struct {
 	Promises func(u *URL) Promises
 	// Open returns a backend whose Close also closes its connections.
 	Open func(u *URL) (driver.Backend, error)
+	// Connect returns a client of the store's own library, such as a *sql.DB for
+	// sqlstore.Migrate. The caller closes it.
+	Connect func(u *URL) (any, error)
 }
 
 // A Scheme is one form of URL.

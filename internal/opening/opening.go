@@ -23,6 +23,26 @@ func TLSConfig(u *storeurl.URL) (*tls.Config, error) {
 	return u.TLS.Config()
 }
 
+// Connect makes the Connect of an opener.
+func Connect[T any](dial func(*storeurl.URL) (T, error)) func(*storeurl.URL) (any, error) {
+	return func(u *storeurl.URL) (any, error) {
+		client, err := dial(u)
+		if err != nil {
+			return nil, err
+		}
+		return client, nil
+	}
+}
+
+// Client returns the client that o connects for u. The caller closes it.
+func Client[T any](o storeurl.Opener, u *storeurl.URL) (client T, err error) {
+	c, err := o.Connect(u)
+	if err != nil {
+		return client, err
+	}
+	return c.(T), nil
+}
+
 // Own returns b with a Close that also closes owned.
 func Own(b driver.Backend, owned ...io.Closer) driver.Backend { return &owner{b, owned} }
 

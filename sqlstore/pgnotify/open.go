@@ -45,8 +45,9 @@ func Opener() storeurl.Opener {
 		Rewrite:           opening.WithoutDriver,
 		Other:             readSetting,
 		Clean:             cleanURL,
+		Connect:           opening.Connect(dialURL),
 		Open: func(u *storeurl.URL) (driver.Backend, error) {
-			db, err := Dial(u)
+			db, err := dialURL(u)
 			if err != nil {
 				return nil, err
 			}
@@ -79,11 +80,11 @@ func cleanURL(u *storeurl.URL) error {
 	return opening.Database(u)
 }
 
-// Dial returns the database of u. The caller closes it.
+// dialURL returns the database of u. The caller closes it.
 //
 // It leaves what the URL does not say to pgx: it reads PGUSER, PGSSLMODE and their
 // like, as psql does. Of several servers it wants the one that takes writes.
-func Dial(u *storeurl.URL) (*sql.DB, error) {
+func dialURL(u *storeurl.URL) (*sql.DB, error) {
 	var names, ports []string
 	for _, h := range u.Hosts {
 		names, ports = append(names, h.Name), append(ports, strconv.Itoa(h.Port))

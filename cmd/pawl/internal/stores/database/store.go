@@ -22,6 +22,7 @@ func PostgreSQL() doctor.Store { return store(pgnotify.Opener()) }
 // MySQL returns its entry for the list of stores.
 func MySQL() doctor.Store {
 	o := sqlstore.MySQLOpener(mysql.RegisterTLSConfig)
+	o.Connect = opening.Connect(dialMySQL)
 	o.Open = func(u *storeurl.URL) (driver.Backend, error) {
 		db, err := dialMySQL(u)
 		if err != nil {
@@ -48,20 +49,20 @@ func examine(ctx context.Context, of *doctor.Exam) error {
 
 // Dial returns the database of u. The caller closes it.
 func Dial(u *storeurl.URL) (*sql.DB, sqlstore.Dialect, error) {
-	dial, dialect := sqlstore.DialSQLite, sqlstore.SQLite
+	s, dialect := SQLite(), sqlstore.SQLite
 	switch u.Scheme {
 	case "postgres":
-		dial, dialect = pgnotify.Dial, sqlstore.PostgreSQL
+		s, dialect = PostgreSQL(), sqlstore.PostgreSQL
 	case "mysql":
-		dial, dialect = dialMySQL, sqlstore.MySQL
+		s, dialect = MySQL(), sqlstore.MySQL
 	}
-	db, err := dial(u)
+	db, err := opening.Client[*sql.DB](s.Opener, u)
 	return db, dialect, err
 }
 
 // dialMySQL adds what a DSN can't say.
 func dialMySQL(u *storeurl.URL) (*sql.DB, error) {
-	dsn, err := sqlstore.MySQLDSN(u, mysql.RegisterTLSConfig)
+	dsn, err := opening.MySQLDSN(u, mysql.RegisterTLSConfig)
 	if err != nil {
 		return nil, err
 	}

@@ -13,12 +13,11 @@ import (
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
-	"github.com/pawlock/pawl/etcd"
 )
 
 // etcd examines a cluster.
 func (e *exam) etcd(ctx context.Context) error {
-	client, err := etcd.Dial(e.URL)
+	client, err := e.connect()
 	if err != nil {
 		return err
 	}

@@ -4,8 +4,11 @@ package etcd
 import (
 	"context"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 	"github.com/pawlock/pawl/etcd"
+	"github.com/pawlock/pawl/internal/opening"
 )
 
 // Store returns the entry for the list of stores.
@@ -18,4 +21,8 @@ type exam struct{ *doctor.Exam }
 func examine(ctx context.Context, of *doctor.Exam) error {
 	e := &exam{of}
 	return e.etcd(ctx)
+}
+
+func (e *exam) connect() (*clientv3.Client, error) {
+	return opening.Client[*clientv3.Client](etcd.Opener(), e.URL)
 }

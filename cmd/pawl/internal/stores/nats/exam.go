@@ -17,7 +17,7 @@ import (
 // nats examines the bucket of the locks. If there is none, it judges the one that the first
 // lock will make.
 func (e *exam) nats(ctx context.Context) error {
-	conn, err := nats.Dial(e.URL)
+	conn, err := e.connect()
 	if err != nil {
 		return err
 	}

@@ -4,7 +4,10 @@ package nats
 import (
 	"context"
 
+	natsclient "github.com/nats-io/nats.go"
+
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
+	"github.com/pawlock/pawl/internal/opening"
 	"github.com/pawlock/pawl/nats"
 )
 
@@ -18,4 +21,8 @@ type exam struct{ *doctor.Exam }
 func examine(ctx context.Context, of *doctor.Exam) error {
 	e := &exam{of}
 	return e.nats(ctx)
+}
+
+func (e *exam) connect() (*natsclient.Conn, error) {
+	return opening.Client[*natsclient.Conn](nats.Opener(), e.URL)
 }
