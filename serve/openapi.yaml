@@ -19,6 +19,7 @@ paths:
   /v1/acquire:
     post:
       summary: Acquire a lock
+      description: A mutex, unless you send one of slots, shared and every_ms.
       requestBody:
         required: true
         content:
@@ -30,8 +31,18 @@ paths:
               properties:
                 key: {type: string, description: "The name of the lock: any text."}
                 ttl_ms: {type: integer, minimum: 1, default: 30000, description: "How long you have the lock without a renewal."}
-                wait_ms: {type: integer, minimum: 0, maximum: 60000, default: 0, description: "How long to wait if somebody else has the lock."}
+                wait_ms: {type: integer, minimum: 0, maximum: 60000, default: 0, description: "How long to wait if somebody else has the lock. To wait longer, repeat the request with its id."}
                 label: {type: string, maxLength: 512, description: "Who you are, for people."}
+                slots: {type: integer, minimum: 1, maximum: 2147483647, description: "A semaphore: so many may hold the key at once."}
+                weight: {type: integer, minimum: 1, description: "How many of the slots you take, 1 if absent."}
+                shared: {type: boolean, description: "A reader: any number of them hold the key at once. A writer sends no such field."}
+                every_ms:
+                  type: integer
+                  format: int64
+                  minimum: 1
+                  description: >-
+                    Once in a period: the key stays taken for so long after the grant, even if you release it or crash.
+                    Renew and release as usual. Waiters have no queue.
                 id:
                   type: string
                   description: >-
@@ -89,7 +100,18 @@ paths:
   /v1/release:
     post:
       summary: Release a lock, or leave the queue
-      requestBody: {$ref: "#/components/requestBodies/Handle"}
+      description: If you repeat a release whose answer was lost, take 410 for success, unless its reason is forced.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              required: [handle]
+              properties:
+                handle: {type: string}
+                retry: {type: boolean, description: "With every_ms: this run does not count, and the key is free at once."}
       responses:
         "200": {$ref: "#/components/responses/Done"}
         "410": {$ref: "#/components/responses/Gone"}

@@ -66,7 +66,7 @@ func (h *Handler) unrenewedClaim(in acquireIn) (driver.Claim, error) {
 	if most := h.traits.MaxTTL; most > 0 && most < unrenewed {
 		return driver.Claim{}, &driver.FieldError{Field: "the store " + h.traits.Name, Why: fmt.Sprintf("keeps no lock for longer than %v without a renewal, and this protocol has none. Start the server with another store", most)}
 	}
-	in.TTL = unrenewed.Milliseconds()
+	in.TTL = integer(unrenewed.Milliseconds())
 	return h.claim(in)
 }
 

@@ -6,12 +6,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
-	"mime"
 	"net/http"
 	"time"
-	"unicode/utf8"
 
 	"github.com/pawlock/pawl/driver"
 )
@@ -68,58 +65,6 @@ func post[In any](h *Handler, f func(context.Context, user, In) answer) func(htt
 		defer context.AfterFunc(h.closed, cancel)()
 		send(w, f(ctx, u, in))
 	}
-}
-
-var (
-	errNotJSON = errors.New("send the header Content-Type: application/json")
-	errTooLong = fmt.Errorf("the request has more than %d bytes", maxBody)
-)
-
-func statusOf(err error) int {
-	switch {
-	case errors.Is(err, errNotJSON):
-		return http.StatusUnsupportedMediaType
-	case errors.Is(err, errTooLong):
-		return http.StatusRequestEntityTooLarge
-	}
-	return http.StatusBadRequest
-}
-
-// read returns the body of r. A page of another site can send a form without asking, but
-// no JSON.
-func read(w http.ResponseWriter, r *http.Request) ([]byte, error) {
-	if t, _, err := mime.ParseMediaType(r.Header.Get("Content-Type")); err != nil || t != "application/json" {
-		return nil, errNotJSON
-	}
-	c := http.NewResponseController(w)
-	_ = c.SetReadDeadline(time.Now().Add(patience))
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody))
-	if err != nil {
-		var long *http.MaxBytesError
-		if errors.As(err, &long) {
-			return nil, errTooLong
-		}
-		return nil, errors.New("the request did not arrive completely")
-	}
-	_ = c.SetReadDeadline(time.Time{}) // or the client would seem to have gone during a long wait
-	return bytes.TrimPrefix(body, []byte("\ufeff")), nil
-}
-
-// decode reads one JSON object without unknown fields: with a misspelt ttl_ms the lock
-// would get another TTL.
-func decode(body []byte, in any) error {
-	if !utf8.Valid(body) { // the decoder would replace the bytes, and so name another key
-		return errors.New("the request is not UTF-8: convert its text before you send it")
-	}
-	d := json.NewDecoder(bytes.NewReader(body))
-	d.DisallowUnknownFields()
-	if err := d.Decode(in); err != nil {
-		return fmt.Errorf("the request is no JSON object that fits: %w", err)
-	}
-	if _, err := d.Token(); err != io.EOF {
-		return errors.New("the request has more than one JSON object")
-	}
-	return nil
 }
 
 // storeFailed answers if the store has failed. The text says what is known of the request,

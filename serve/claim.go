@@ -1,0 +1,142 @@
+package serve
+
+import (
+	"cmp"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/hex"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/driver"
+)
+
+type acquireIn struct {
+	Key   string  `json:"key"`
+	TTL   integer `json:"ttl_ms"`
+	Wait  integer `json:"wait_ms"`
+	Label string  `json:"label"`
+	ID    string  `json:"id"`
+
+	// A 0 is a mistake, and must not give a mutex.
+	Slots  *integer `json:"slots"`
+	Weight *integer `json:"weight"`
+	Every  *integer `json:"every_ms"`
+	Shared bool     `json:"shared"`
+}
+
+// minTTL is the shortest TTL over HTTP. Nothing would be left of a shorter one when the answer
+// comes.
+const minTTL = 100 * time.Millisecond
+
+func (in acquireIn) ttl() time.Duration { return cmp.Or(in.TTL.duration(), pawl.DefaultTTL) }
+
+// every returns the period of a once, else 0.
+func (in acquireIn) every() time.Duration { return in.Every.or(0).duration() }
+
+// size returns how much of its key in asks for.
+func (in acquireIn) size() (weight, capacity int, err error) {
+	w, slots := in.Weight.or(1), in.Slots.or(1)
+	switch {
+	case in.Shared && in.Slots != nil, in.Every != nil && (in.Shared || in.Slots != nil):
+		return 0, 0, &driver.FieldError{Field: "slots, shared and every_ms", Why: "are different kinds of lock: send one of them"}
+	case slots < 1 || slots > driver.Unlimited:
+		return 0, 0, &driver.FieldError{Field: "slots", Why: fmt.Sprintf("is %d: it must be 1 to %d", slots, driver.Unlimited)}
+	case w < 1 || w > slots:
+		return 0, 0, &driver.FieldError{Field: "weight", Why: fmt.Sprintf("is %d: it must be from 1 to slots, which is %d", w, slots)}
+	case in.Shared:
+		return 1, driver.Unlimited, nil
+	}
+	return int(w), int(slots), nil
+}
+
+// longest limits a period in any store, as the library does. It can be added to a clock.
+const longest = 10 * 365 * 24 * time.Hour
+
+// claim returns the claim that in asks for.
+func (h *Handler) claim(in acquireIn) (driver.Claim, error) {
+	limits := h.traits
+	limits.MinTTL = max(limits.MinTTL, minTTL)
+	if err := driver.ValidateTTL("ttl_ms", in.ttl(), limits); err != nil {
+		return driver.Claim{}, err
+	}
+	if most := min(cmp.Or(limits.MaxTTL, longest), longest); in.Every != nil && (in.every() <= 0 || in.every() > most) {
+		return driver.Claim{}, &driver.FieldError{Field: "every_ms", Why: fmt.Sprintf("is %d: a period in the store %s must be 1 to %d", *in.Every, limits.Name, most.Milliseconds())}
+	}
+	weight, capacity, err := in.size()
+	if err != nil {
+		return driver.Claim{}, err
+	}
+	c := driver.Claim{Key: in.Key, Label: in.Label, Weight: weight, Capacity: capacity, TTL: max(in.ttl(), in.every()), Block: 1}
+	if c.ID, err = claimID(in, c); err != nil {
+		return driver.Claim{}, err
+	}
+	return c, c.Validate(h.traits)
+}
+
+// claimID makes the ID of c from the id of the caller, the same on each server. The number
+// at the end stands for the key, the TTL and the kind of lock.
+//
+// Without the key in it, a caller that locks two keys with one id would have one claim. Some
+// stores would then answer a request for the second key with the hold of the first. Likewise
+// a writer would get the grant of a reader. Without the TTL, a late copy of a request with a
+// shorter one would shorten the lock of its caller.
+func claimID(in acquireIn, c driver.Claim) (string, error) {
+	random := digitsOf(in.ID)
+	if in.ID == "" {
+		var b [16]byte
+		rand.Read(b[:]) // never fails
+		random = hex.EncodeToString(b[:])
+	}
+	tail := mutexTail(in.Key, in.ttl())
+	switch {
+	case in.Every != nil:
+		tail = onceMark + digest(tail, in.every().String())
+	case c.Capacity > 1:
+		tail = shareMark + digest(tail, strconv.Itoa(c.Weight), strconv.Itoa(c.Capacity))
+	}
+	id := in.Label + "/" + random + "." + tail
+	if parsed, ok := driver.ParseID(id); !ok || parsed.Label != in.Label {
+		return "", &driver.FieldError{Field: "id", Why: fmt.Sprintf("is %.40q: draw a new UUID for each lock that you acquire, and send the same one only to repeat the request. Two workers with one id would both get the lock", in.ID)}
+	}
+	return id, nil
+}
+
+// digitsOf returns the digits of a UUID in any of its spellings.
+func digitsOf(uuid string) string {
+	return strings.ReplaceAll(strings.Trim(strings.TrimPrefix(strings.ToLower(uuid), "urn:uuid:"), "{}"), "-", "")
+}
+
+// The tail of an ID is the number after its last dot. A mark at its start tells every server
+// what kind of claim it is. No other tail begins with 0.
+const (
+	terraformMark = "01" // then the digests of the user and of the request
+	fleetMark     = "02" // then the digest of the user
+	onceMark      = "03"
+	shareMark     = "04"
+)
+
+func mutexTail(key string, ttl time.Duration) string {
+	sum := sha256.Sum256([]byte(strconv.FormatInt(ttl.Milliseconds(), 10) + " " + key))
+	return strconv.FormatUint(binary.BigEndian.Uint64(sum[:]), 10)
+}
+
+// digest returns 20 digits that stand for parts.
+func digest(parts ...string) string {
+	sum := sha256.New()
+	for _, part := range parts {
+		fmt.Fprintf(sum, "%d %s", len(part), part)
+	}
+	return fmt.Sprintf("%020d", binary.BigEndian.Uint64(sum.Sum(nil)))
+}
+
+// ownID returns the id under which the store knows a claim of u. A caller that sends the id of
+// another user makes a claim of its own.
+func ownID(u user, id string) string {
+	sum := sha256.Sum256([]byte(strconv.Quote(u.name) + id))
+	return hex.EncodeToString(sum[:16])
+}

@@ -1,0 +1,140 @@
+package serve
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/handle"
+)
+
+type handleIn struct {
+	Handle string `json:"handle"`
+}
+
+type releaseIn struct {
+	Handle string `json:"handle"`
+	Retry  bool   `json:"retry"` // the run of a once does not count
+}
+
+type renewed struct {
+	Left   int64   `json:"left_ms"`
+	Notice *notice `json:"notice"`
+}
+
+type gone struct {
+	Error  string  `json:"error"`
+	Reason string  `json:"reason"`
+	Notice *notice `json:"notice"`
+}
+
+// open reads a handle.
+func (h *Handler) open(text string) (handle.Handle, error) {
+	parsed, err := handle.Parse(text)
+	why := ""
+	switch {
+	case err != nil:
+		why = "is not one: send the text that you got with the lock"
+	case parsed.Backend != "" && parsed.Backend != h.traits.Name:
+		why = fmt.Sprintf("is of a lock in another kind of store: %.40q, and not %s", parsed.Backend, h.traits.Name)
+	case parsed.MinHold > 0:
+		why = "is of a lock that must be kept for a time: use the program pawl, or the library"
+	default:
+		return parsed, nil
+	}
+	return handle.Handle{}, &driver.FieldError{Field: "handle", Why: why}
+}
+
+// rest returns what is left of the period of a once, and 0 for other locks. A handle never
+// changes, so the store must say how old the claim is. If it can't, the whole period is left.
+func (h *Handler) rest(ctx context.Context, of handle.Handle) (time.Duration, error) {
+	if of.Every <= 0 {
+		return 0, nil
+	}
+	holder, err := h.holder(ctx, of.Key)
+	if holder == nil || holder.ID != of.ID {
+		return of.Every, err
+	}
+	return max(0, of.Every-max(0, holder.Age)), nil
+}
+
+// leased returns for how long the holder may count on g. The store keeps a once for its whole
+// period, but the holder must renew as any other, or it would not hear of a forced release.
+func leased(g driver.Grant, ttl, every time.Duration) time.Duration {
+	if every > 0 {
+		return min(g.TTL, ttl)
+	}
+	return g.TTL
+}
+
+// renew restarts the TTL of a lock. A late copy of the request does no harm: it renews only
+// the same grant, and never acquires again.
+func (h *Handler) renew(ctx context.Context, _ user, in handleIn) answer {
+	of, err := h.open(in.Handle)
+	if err != nil {
+		return h.storeFailed("renew", "", err, "")
+	}
+	c := of.Claim()
+	grant, err := request(ctx, h, min(c.TTL/3, attemptTimeout), func(ctx context.Context) (driver.Grant, error) {
+		rest, err := h.rest(ctx, of)
+		if err != nil {
+			return driver.Grant{}, err
+		}
+		longer := c
+		longer.TTL = max(c.TTL, rest)
+		return h.backend.Renew(ctx, longer)
+	})
+	switch {
+	case errors.Is(err, driver.ErrLost):
+		return h.lost("renew", c, err, "Stop your work: somebody else may have the lock")
+	case err != nil:
+		return h.storeFailed("renew", c.Key, err, "The lock lasts as long as before: try again until then")
+	}
+	return answer{http.StatusOK, renewed{lasts(leased(grant, of.TTL, of.Every), 0), noticeOf(grant.Notice)}}
+}
+
+// release withdraws a claim, also one that still waits.
+func (h *Handler) release(ctx context.Context, u user, in releaseIn) answer {
+	of, err := h.open(in.Handle)
+	if err != nil {
+		return h.storeFailed("release", "", err, "")
+	}
+	c := of.Claim()
+	if !in.Retry {
+		c.Keep, err = h.rest(context.WithoutCancel(ctx), of)
+	}
+	if err == nil {
+		err = h.end(c)
+	}
+	switch {
+	case errors.Is(err, driver.ErrLost):
+		return h.lost("release", c, err, "If this was your second try, the first has released the lock. If not, somebody else may have worked at the same time")
+	case err != nil:
+		return h.storeFailed("release", c.Key, err, "Release it again, or it ends with its TTL")
+	}
+	h.opts.Log.Debug("lock released", "key", c.Key, "user", u.name)
+	return answer{http.StatusOK, struct{}{}}
+}
+
+// lost answers that the caller has lost its lock, and remembers it for the page.
+func (h *Handler) lost(op string, c driver.Claim, err error, advice string) answer {
+	g := goneOf(op, c, err, advice)
+	e := event{Key: c.Key, Holder: c.ID, Reason: g.Reason}
+	if g.Notice != nil {
+		e.By, e.Why = g.Notice.By, g.Notice.Why
+	}
+	h.seen.add(e)
+	return answer{http.StatusGone, g}
+}
+
+func goneOf(op string, c driver.Claim, err error, advice string) gone {
+	g := gone{Error: fmt.Sprintf("%s %q: %v. %s", op, c.Key, err, advice), Reason: driver.Expired}
+	var lost *driver.LostError
+	if errors.As(err, &lost) {
+		g.Reason, g.Notice = lost.Reason, noticeOf(lost.Notice)
+	}
+	return g
+}

@@ -1,0 +1,166 @@
+package serve
+
+import (
+	"bytes"
+	"compress/gzip"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf16"
+	"unicode/utf8"
+
+	"github.com/pawlock/pawl/driver"
+)
+
+var (
+	errNotJSON  = errors.New("send the header Content-Type: application/json")
+	errEncoding = errors.New("send the request without a Content-Encoding, or with gzip")
+	errTooLong  = fmt.Errorf("the request has more than %d bytes", maxBody)
+)
+
+func statusOf(err error) int {
+	switch {
+	case errors.Is(err, errNotJSON), errors.Is(err, errEncoding):
+		return http.StatusUnsupportedMediaType
+	case errors.Is(err, errTooLong):
+		return http.StatusRequestEntityTooLarge
+	}
+	return http.StatusBadRequest
+}
+
+// read returns the body of r. A page of another site can send a form without asking, but
+// no JSON.
+func read(w http.ResponseWriter, r *http.Request) ([]byte, error) {
+	if !isJSON(r.Header.Get("Content-Type")) {
+		return nil, errNotJSON
+	}
+	c := http.NewResponseController(w)
+	_ = c.SetReadDeadline(time.Now().Add(patience))
+	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody))
+	// Some clients name a charset as their encoding, and send plain JSON.
+	if encoding := strings.ToLower(r.Header.Get("Content-Encoding")); err == nil && encoding != "" && !json.Valid(body) {
+		switch encoding {
+		case "gzip", "x-gzip":
+			body, err = gunzip(w, body)
+		case "identity":
+		default:
+			return nil, errEncoding
+		}
+	}
+	if err != nil {
+		var long *http.MaxBytesError
+		if errors.As(err, &long) {
+			return nil, errTooLong
+		}
+		return nil, errors.New("the request did not arrive completely")
+	}
+	_ = c.SetReadDeadline(time.Time{}) // or the client would seem to have gone during a long wait
+	return bytes.TrimPrefix(body, []byte("\ufeff")), nil
+}
+
+func isJSON(contentType string) bool {
+	name, _, _ := strings.Cut(strings.ToLower(contentType), ";")
+	name = strings.TrimSpace(name)
+	return name == "application/json" || strings.HasPrefix(name, "application/") && strings.HasSuffix(name, "+json")
+}
+
+func gunzip(w http.ResponseWriter, body []byte) ([]byte, error) {
+	plain, err := gzip.NewReader(bytes.NewReader(body))
+	if err != nil {
+		return nil, err
+	}
+	return io.ReadAll(http.MaxBytesReader(w, plain, maxBody))
+}
+
+// decode reads one JSON object without unknown fields: with a misspelt ttl_ms the lock
+// would get another TTL.
+func decode(body []byte, in any) error {
+	if err := checkText(body); err != nil {
+		return err
+	}
+	d := json.NewDecoder(bytes.NewReader(body))
+	d.DisallowUnknownFields()
+	if err := d.Decode(in); err != nil {
+		return fmt.Errorf("the request is no JSON object that fits: %w", err)
+	}
+	if _, err := d.Token(); err != io.EOF {
+		return errors.New("the request has more than one JSON object")
+	}
+	return nil
+}
+
+// checkText returns an error if the JSON in body has text that is not Unicode. The decoder
+// would replace it, and so name another key.
+func checkText(body []byte) error {
+	if !utf8.Valid(body) {
+		return errors.New("the request is not UTF-8: convert its text before you send it")
+	}
+	for i := 0; i < len(body); i++ {
+		if body[i] != '\\' {
+			continue
+		}
+		if first := escaped(body[i:]); utf16.IsSurrogate(first) {
+			if utf16.DecodeRune(first, escaped(body[i+escapeLen:])) == utf8.RuneError {
+				return fmt.Errorf("the request has %s, half of a surrogate pair, which is not UTF-8: convert its text before you send it", body[i:i+escapeLen])
+			}
+			i += escapeLen
+		}
+		i++ // it may be a second backslash
+	}
+	return nil
+}
+
+const escapeLen = len(`\uXXXX`)
+
+// escaped returns the number of the \uXXXX that b begins with, else 0.
+func escaped(b []byte) rune {
+	if len(b) < escapeLen || !bytes.HasPrefix(b, []byte(`\u`)) {
+		return 0
+	}
+	n, _ := strconv.ParseUint(string(b[2:escapeLen]), 16, 16)
+	return rune(n)
+}
+
+// An integer is a whole number in any spelling of JSON: 30000, 30000.0 or 3e4.
+type integer int64
+
+// UnmarshalJSON implements [json.Unmarshaler].
+func (n *integer) UnmarshalJSON(text []byte) error {
+	err := json.Unmarshal(text, (*int64)(n))
+	var f float64
+	if err != nil && json.Unmarshal(text, &f) == nil && f == math.Trunc(f) && math.Abs(f) <= 1<<53 {
+		*n, err = integer(f), nil
+	}
+	return err
+}
+
+// or returns n, or absent if the request did not have it.
+func (n *integer) or(absent integer) integer {
+	if n == nil {
+		return absent
+	}
+	return *n
+}
+
+// duration returns n milliseconds, or the nearest duration that there is.
+func (n integer) duration() time.Duration {
+	const most = math.MaxInt64 / time.Millisecond
+	return min(max(time.Duration(n), -most), most) * time.Millisecond
+}
+
+// parameter returns a value of the query of r. [url.URL.Query] would drop one with a semicolon
+// or a wrong escape, and then a search would show all locks.
+func parameter(r *http.Request, name string) (string, error) {
+	values, err := url.ParseQuery(strings.ReplaceAll(r.URL.RawQuery, ";", "%3B"))
+	if err != nil || !utf8.ValidString(values.Get(name)) {
+		return "", &driver.FieldError{Field: name, Why: "can't be read from the query: send UTF-8 with percent-encoding, and % as %25"}
+	}
+	return values.Get(name), nil
+}
