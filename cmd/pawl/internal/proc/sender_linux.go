@@ -12,7 +12,7 @@ import (
 // process alone. The kernel tells a signal handler which of the two it was, but Go's
 // handler does not pass that on. So a handler of our own, note in assembly, runs before
 // Go's: it marks a signal that a process has sent, and goes on to Go's handler.
-// docs/decisions/0025-a-signal-handler.md has the ways that we tried instead.
+// docs/design.md says why the other ways don't work.
 //
 // The handlers of signals belong to the whole process, and so do these variables.
 var (
