@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -83,12 +84,20 @@ func environ(t *testing.T) []string {
 			env = append(env, kv)
 		}
 	}
+	caches, err := goCaches()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return append(append(env, caches...), "HOME="+t.TempDir())
+}
+
+var goCaches = sync.OnceValues(func() (env []string, _ error) {
 	for _, name := range []string{"GOCACHE", "GOMODCACHE", "GOPATH"} {
 		value, err := exec.Command("go", "env", name).Output()
 		if err != nil {
-			t.Fatal(err)
+			return nil, err
 		}
 		env = append(env, name+"="+strings.TrimSpace(string(value)))
 	}
-	return append(env, "HOME="+t.TempDir())
-}
+	return env, nil
+})

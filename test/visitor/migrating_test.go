@@ -60,6 +60,7 @@ func TestWhatToWriteInsteadCompilesAndRuns(t *testing.T) {
 	locks := "file://" + t.TempDir()
 	run(t, bin, []string{"PATH=" + bin + ":" + os.Getenv("PATH"), "PAWL_URL=" + locks},
 		"bash", "-c", strings.ReplaceAll(script, "file:///var/lib/locks", locks))
+	t.Run("from one store to another", func(t *testing.T) { holdBothLocks(t, bin) })
 }
 
 // instead begins a program that knows the variables of the document.

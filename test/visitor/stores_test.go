@@ -1,0 +1,152 @@
+package visitor_test
+
+import (
+	"fmt"
+	"go/format"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/pawlock/pawl/internal/testserver"
+)
+
+// A store stands in for the one that a page of docs/stores names.
+type store struct {
+	url   string
+	addrs map[string]string // by the port on the page
+}
+
+func startStore(t *testing.T, page string) store {
+	one := func(url, port, addr string) store {
+		return store{fmt.Sprintf(url, addr), map[string]string{port: addr}}
+	}
+	redis := func() string { return testserver.StartRedis(t, testserver.RedisOptions{}).Addr }
+	switch page {
+	case "files":
+		return store{url: "file://" + t.TempDir()}
+	case "sqlite":
+		return store{url: "sqlite://" + t.TempDir() + "/locks.db"}
+	case "redis":
+		return one("redis://%s", "6379", redis())
+	case "redlock":
+		a, b, c := redis(), redis(), redis()
+		return store{"redlock+redis://" + a + "," + b + "," + c, map[string]string{"6379": a, "6380": b, "6381": c}}
+	case "etcd":
+		return one("etcd://%s", "2379", testserver.StartEtcd(t, testserver.EtcdOptions{})[0].Addr)
+	case "zookeeper":
+		return one("zk://%s", "2181", testserver.StartZooKeeper(t, 1)[0].Addr)
+	case "nats":
+		return one("nats://%s", "4222", testserver.StartNATS(t, 1)[0].Addr)
+	case "postgresql":
+		return one("postgres://postgres@%s/postgres", "5432", testserver.StartPostgres(t).Addr)
+	case "mysql":
+		return one("mysql://root@%s/test", "3306", testserver.StartMariaDB(t).Addr)
+	}
+	t.Fatalf("docs/stores/%s.md has no server in this test", page)
+	return store{}
+}
+
+// The program of each store's page runs on a real server. Then a lock moves there and back.
+func TestTheProgramsOfTheStorePagesRun(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts every store")
+	}
+	pages, err := filepath.Glob("../../docs/stores/[a-z]*.md")
+	if err != nil || len(pages) == 0 {
+		t.Fatalf("got no pages: %v", err)
+	}
+	program := buildPages(t, append(pages, "../../docs/stores/README.md", "../../docs/troubleshooting.md"))
+	for _, page := range pages {
+		t.Run(pageName(page), func(t *testing.T) {
+			s := startStore(t, pageName(page))
+			env := []string{"PAGE=" + pageName(page), "PAWL_URL=" + s.url}
+			for port, addr := range s.addrs {
+				env = append(env, "ADDR_"+port+"="+addr)
+			}
+			run(t, t.TempDir(), env, program)
+			moveThereAndBack(t, program, s.url)
+		})
+	}
+}
+
+func pageName(path string) string { return strings.TrimSuffix(filepath.Base(path), ".md") }
+
+// buildPages links the programs of all pages into one, because linking takes most of the time.
+// $PAGE chooses among them. They get the addresses of the test's servers, and all openers.
+func buildPages(t *testing.T, pages []string) string {
+	dir := t.TempDir()
+	build := []string{"build", "-ldflags=-s -w", "-o", filepath.Join(dir, "pages")}
+	add := func(name, text string) {
+		build = append(build, filepath.Join(dir, name+".go"))
+		if err := os.WriteFile(build[len(build)-1], []byte(text), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	address := regexp.MustCompile(`(?:localhost|127\.0\.0\.1):(\d+)`)
+	var mains string
+	for _, page := range pages {
+		name, b := pageName(page), programOf(t, page)
+		text := strings.NewReplacer("func main()", "func main_"+name+"()", "storeurl.Open(", "withAll(storeurl.Open)(").Replace(b.text)
+		text = address.ReplaceAllString(text, `" + addrOf("$1") + "`)
+		add(name, fmt.Sprintf("//line %s.md:%d\n%s", name, b.line, text))
+		mains += fmt.Sprintf("%q: main_%s,", name, name)
+	}
+	add("main", fmt.Sprintf(allPages, mains))
+	run(t, "../..", nil, "go", build...)
+	return filepath.Join(dir, "pages")
+}
+
+func programOf(t *testing.T, page string) block {
+	var programs []block
+	for _, b := range blocks(read(t, "", page)) {
+		if b.lang == "go" {
+			programs = append(programs, b)
+		}
+	}
+	if len(programs) != 1 || !strings.HasPrefix(programs[0].text, "package main\n") {
+		t.Fatalf("%s: got %d blocks of Go, want one with a whole program", page, len(programs))
+	}
+	if tidy, err := format.Source([]byte(programs[0].text)); err != nil || string(tidy) != programs[0].text {
+		t.Errorf("%s: gofmt changes the program: %v", page, err)
+	}
+	return programs[0]
+}
+
+const allPages = `package main
+
+import (
+	"log"
+	"os"
+
+	"github.com/go-sql-driver/mysql"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/file"
+	"github.com/pawlock/pawl/nats"
+	"github.com/pawlock/pawl/sqlstore"
+	"github.com/pawlock/pawl/sqlstore/pgnotify"
+	"github.com/pawlock/pawl/storeurl"
+	"github.com/pawlock/pawl/zookeeper"
+)
+
+func main() { map[string]func(){%s}[os.Getenv("PAGE")]() }
+
+func addrOf(port string) string {
+	addr := os.Getenv("ADDR_" + port)
+	if addr == "" {
+		log.Fatal("the test has no server for the port ", port)
+	}
+	return addr
+}
+
+type openFunc func(string, ...storeurl.Opener) (driver.Backend, error)
+
+func withAll(open openFunc) openFunc {
+	return func(url string, named ...storeurl.Opener) (driver.Backend, error) {
+		return open(url, append(named, file.Opener(), nats.Opener(), zookeeper.Opener(), pgnotify.Opener(),
+			sqlstore.SQLiteOpener(), sqlstore.MySQLOpener(mysql.RegisterTLSConfig))...)
+	}
+}
+`
