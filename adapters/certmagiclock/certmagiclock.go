@@ -4,7 +4,7 @@
 //	certmagic.Default.Storage = certmagiclock.New(certmagic.Default.Storage, client)
 //
 // If a machine dies while it gets a certificate, its lock is free after the TTL, by
-// default after 10 seconds.
+// default after 30 seconds.
 //
 // certmagic can't be told of a lost lock until its next attempt. If a lock is lost in the
 // middle of one, two machines may order the same certificate. That does no damage, but it

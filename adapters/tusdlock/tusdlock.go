@@ -9,7 +9,7 @@
 // A browser that loses its connection sends the rest of the upload in a new request,
 // perhaps to another server, while the first one still waits for data. So the new request
 // asks the first one for the lock. The first one hears of it with its next renewal, by
-// default within 4 seconds. For less, set [pawl.Options].RenewEvery.
+// default within 10 seconds. For less, set [pawl.Options].RenewEvery.
 package tusdlock
 
 import (

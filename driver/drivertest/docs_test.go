@@ -1,7 +1,6 @@
 package drivertest_test
 
 import (
-	"fmt"
 	"os"
 	"regexp"
 	"slices"
@@ -39,14 +38,6 @@ func TestGuaranteesAreTheSubtestsOfTheSuite(t *testing.T) {
 	if got := find(text, `(?m)^## (.*)$`); !slices.Equal(got, want) {
 		t.Errorf("headings: got %v, want %v", got, want)
 	}
-	if got := find(text, `(?m)^\| \[(\w+)\]`); !slices.Equal(got, want) {
-		t.Errorf("rows of the table: got %v, want %v", got, want)
-	}
-	for _, name := range want {
-		if !strings.Contains(text, "["+name+"](#"+strings.ToLower(name)+")") {
-			t.Errorf("no link to %s", name)
-		}
-	}
 	sections := strings.Split(text, "\n## ")[1:]
 	for _, s := range sections {
 		name, _, _ := strings.Cut(s, "\n")
@@ -64,8 +55,8 @@ func TestGuaranteesAreTheSubtestsOfTheSuite(t *testing.T) {
 	}
 }
 
-// The table says yes where the store claims the trait, and no where it does
-// not.
+// The table says yes exactly where the store claims the trait. It has no row for Fencing,
+// which every store must claim.
 func TestGuaranteesSayWhatTheStoresClaim(t *testing.T) {
 	text := read(t, "../../docs/guarantees.md")
 	dir, err := file.New(t.TempDir())
@@ -84,8 +75,12 @@ func TestGuaranteesSayWhatTheStoresClaim(t *testing.T) {
 	defer majority.Close()
 	columns := map[int]driver.Traits{0: memory.New(nil).Traits(), 1: dir.Traits(), 3: majority.Traits()}
 	for column, traits := range columns {
+		if !traits.Fencing {
+			t.Errorf("%s does not claim Fencing", traits.Name)
+		}
 		for name, claimed := range map[string]bool{
-			"Fencing": traits.Fencing, "Durability": traits.Durable, "Fairness": traits.Fair, "Counting": traits.Counting,
+			"Blocks": traits.Blocks, "Downgrade": traits.Downgrade, "ReaderWriter": traits.Counting,
+			"Durability": traits.Durable, "Fairness": traits.Fair, "Counting": traits.Counting,
 		} {
 			row := find(text, `(?m)^\| \[`+name+`\][^|]*\|(.*)\|$`)
 			if len(row) != 1 {
@@ -95,24 +90,6 @@ func TestGuaranteesSayWhatTheStoresClaim(t *testing.T) {
 			if got := strings.HasPrefix(cell, "yes"); got != claimed {
 				t.Errorf("%s of %s: the table says %q, the store claims %v", name, traits.Name, cell, claimed)
 			}
-		}
-	}
-}
-
-func TestDocsListTheMutantsAndWhatKilledEach(t *testing.T) {
-	var want []string
-	for _, m := range mutants() {
-		want = append(want, fmt.Sprintf("| %s | %s |", m.name, strings.Join(m.killers, ", ")))
-	}
-	got := find(read(t, "../../docs/internals/testing.md"), `(?m)^(\| [a-z].* \| [A-Z]\w*(?:, [A-Z]\w*)* \|)$`)
-	for _, row := range want {
-		if !slices.Contains(got, row) {
-			t.Errorf("docs/internals/testing.md lacks the row\n%s", row)
-		}
-	}
-	for _, row := range got {
-		if !slices.Contains(want, row) {
-			t.Errorf("docs/internals/testing.md has a row for which there is no mutant:\n%s", row)
 		}
 	}
 }

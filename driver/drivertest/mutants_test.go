@@ -13,7 +13,7 @@ import (
 // A mutant is a plain backend with one mistake, of the kind that lock
 // services have been seen to make.
 type mutant struct {
-	name    string   // as in docs/internals/testing.md
+	name    string   // of the mistake
 	killers []string // the guarantees whose subtests fail
 	flaws   flaws
 	amnesia bool // the store forgets everything when it crashes

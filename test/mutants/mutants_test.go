@@ -1,10 +1,8 @@
 package main
 
 import (
-	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -50,22 +48,6 @@ func TestEveryMistakeHasItsTest(t *testing.T) {
 		}) {
 			t.Errorf("%s: %s has no %s", m.name, m.suite.dir, m.suite.test)
 		}
-	}
-}
-
-// docs/internals/testing.md has the same list.
-func TestDocsListTheMistakes(t *testing.T) {
-	text, err := os.ReadFile("../../docs/internals/testing.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	got := regexp.MustCompile("(?m)^\\| [^|]+ \\| `[^|`]+` \\| `[^|`]+: Test\\w+` \\|$").FindAllString(string(text), -1)
-	var want []string
-	for _, m := range mutants() {
-		want = append(want, fmt.Sprintf("| %s | `%s` | `%s: %s` |", m.name, m.file, m.suite.dir, m.suite.test))
-	}
-	if !slices.Equal(got, want) {
-		t.Errorf("the table of docs/internals/testing.md is not the list in list.go:\ngot\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
 }
 

@@ -126,18 +126,18 @@ func anchors(text string) []string {
 	return names
 }
 
-// TestEveryDocumentIsInTheIndex looks for each document in docs/README.md.
+// TestEveryDocumentIsInTheIndex looks for each document in README.md.
 func TestEveryDocumentIsInTheIndex(t *testing.T) {
-	index := read(t, "../..", "docs/README.md")
-	for _, pattern := range []string{"*.md", "internals/*.md"} {
+	index := read(t, "../..", "README.md")
+	for _, pattern := range []string{"*.md", "*/*.md"} {
 		names, err := filepath.Glob(filepath.Join("../../docs", pattern))
 		if err != nil || len(names) == 0 {
 			t.Fatalf("got no documents: %v", err)
 		}
 		for _, name := range names {
 			name, _ = filepath.Rel("../../docs", name) // both are relative
-			if name != "README.md" && !strings.Contains(index, "]("+name+")") {
-				t.Errorf("docs/README.md does not list %s", name)
+			if !strings.Contains(index, "](docs/"+name+")") {
+				t.Errorf("README.md does not list %s", name)
 			}
 		}
 	}
