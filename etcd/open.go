@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"time"
 	"unicode/utf8"
 
@@ -26,8 +27,9 @@ func Opener() storeurl.Opener {
 			{Name: "etcd", TLSName: "etcds", Port: 2379, Several: true, Form: "etcd://h1[:2379],h2[/prefix]",
 				Help: "an etcd cluster, all of its members; the prefix begins all keys; over TLS: etcds://"},
 		},
-		Aliases:           map[string]string{"etcd3": "etcd", "etcd+http": "etcd", "etcd+https": "etcds"},
-		Parameters:        append(opening.TLS(), opening.Names("cacert", opening.CA)...),
+		Aliases: map[string]string{"etcd3": "etcd", "etcd+http": "etcd", "etcd+https": "etcds"},
+		Parameters: slices.Concat(opening.TLS(), opening.Names("cacert", opening.CA), opening.Names("insecure-skip-tls-verify", opening.Insecure),
+			opening.Names("dial-timeout dial_timeout command-timeout keepalive-time keepalive-timeout", opening.Ignore)),
 		PasswordVariables: []string{"PAWL_PASSWORD"},
 		PasswordNeedsUser: true,
 		Promises:          func(*storeurl.URL) storeurl.Promises { return storeurl.Promises{Quorum: true} },

@@ -14,6 +14,7 @@ func Opener() storeurl.Opener {
 			{Name: "mem", Local: true, Form: "mem://",
 				Help: "the memory of this process, to try things out"},
 		},
+		Aliases:  map[string]string{"memory": "mem"},
 		Promises: func(*storeurl.URL) storeurl.Promises { return storeurl.Promises{Private: true} },
 		Clean: func(u *storeurl.URL) error {
 			if u.Path != "" {

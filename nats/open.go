@@ -14,7 +14,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/opening"
-	"github.com/pawlock/pawl/internal/pemfile"
+	"github.com/pawlock/pawl/internal/textfile"
 	"github.com/pawlock/pawl/storeurl"
 )
 
@@ -26,6 +26,7 @@ func Opener() storeurl.Opener {
 				Help: "NATS JetStream, some of its servers; with TLS if the server asks for it"},
 			{Name: "tls", Port: 4222, Several: true, Form: "tls://h1[:4222],h2", Help: "NATS JetStream, always with TLS"},
 		},
+		Aliases: map[string]string{"nats+tls": "tls"},
 		Parameters: append(opening.TLS(),
 			storeurl.Parameter{Name: "replicas", Read: readReplicas, Form: "replicas=3",
 				Help: "NATS: how many servers of a cluster keep the locks; counts when the first client makes the bucket (default 1)"},
@@ -54,6 +55,9 @@ func readReplicas(u *storeurl.URL, value string) error {
 func cleanURL(u *storeurl.URL) error {
 	if u.Path != "" {
 		return errors.New("nothing but parameters may follow the hosts of nats://")
+	}
+	if port := u.Hosts[0].Port; u.Scheme == "tls" && (port == 6379 || port == 6380) { // as PHP's clients write it
+		return errors.New("tls:// means NATS, and its port is that of Redis: write rediss://, or nats://")
 	}
 	u.RawPath = ""
 	return nil
@@ -99,7 +103,7 @@ func dialer(u *storeurl.URL) (dial func() (*nats.Conn, error), err error) {
 	}
 	switch {
 	case u.Get("creds") != "":
-		if _, err := pemfile.Read(u.Get("creds")); err != nil {
+		if _, err := textfile.Read(u.Get("creds"), textfile.MaxPEM); err != nil {
 			return nil, err
 		}
 		options = append(options, nats.UserCredentials(u.Get("creds")))

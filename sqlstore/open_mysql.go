@@ -34,7 +34,7 @@ func MySQLOpener(registerTLS func(string, *tls.Config) error) storeurl.Opener {
 			{Name: "mysql", Port: 3306, Form: "mysql://host[:3306]/database",
 				Help: "a MySQL or MariaDB database, likewise"},
 		},
-		Aliases:           map[string]string{"mariadb": "mysql", "mysql2": "mysql"},
+		Aliases:           map[string]string{"mariadb": "mysql", "mysql2": "mysql", "trilogy": "mysql"},
 		Parameters:        mysqlParameters(),
 		PasswordVariables: []string{"PAWL_PASSWORD"},
 		Rewrite:           mysqlURL,
@@ -56,40 +56,69 @@ func MySQLOpener(registerTLS func(string, *tls.Config) error) storeurl.Opener {
 }
 
 func mysqlParameters() []storeurl.Parameter {
-	set := opening.As("ssl-mode")
-	mode := opening.Choice(set, map[string]string{
+	flag := func(yes, no string) opening.Read {
+		return opening.Choice(raiseSSLMode, map[string]string{"true": yes, "1": yes, "false": no, "0": no})
+	}
+	mode := opening.Choice(raiseSSLMode, map[string]string{
 		"disabled": "disabled", "disable": "disabled", "false": "disabled", "preferred": "preferred",
 		"required": "required", "require": "required", "skip-verify": "required", "verify_ca": "verify_ca", "verify-ca": "verify_ca",
 		"verify_identity": "verify_identity", "verify-full": "verify_identity", "true": "verify_identity",
 		"strict": "verify_identity", `{"rejectunauthorized":true}`: "verify_identity",
+		"accept_invalid_certs": "required", `{"rejectunauthorized":false}`: "required",
 	})
 	return slices.Concat(opening.Certificates(), opening.Login(),
 		[]storeurl.Parameter{
 			{Name: "ssl-mode", Read: mode, Form: "ssl-mode=required", Help: "MySQL: disabled, preferred (default), required, verify_ca or verify_identity (default with ca)"},
+			{Name: "socket", Read: opening.As("socket"), Form: "socket=file", Help: "MySQL: a Unix socket in place of the host"},
 			opening.Span("timeout", "2s", "MySQL: the time for one attempt to connect"),
 		},
 		opening.Names("ssl_mode sslMode sslmode sslaccept ssl tls", mode),
-		opening.Names("useSSL", opening.Choice(set, map[string]string{"true": "required", "false": "disabled"})),
-		opening.Names("requireSSL", opening.Choice(set, map[string]string{"true": "required"})),
+		opening.Names("useSSL", flag("required", "disabled")), opening.Names("ssl_disabled", flag("disabled", "")),
+		opening.Names("requireSSL", flag("required", "")),
+		opening.Names("verifyServerCertificate ssl_verify_cert", flag("verify_ca", "")),
+		opening.Names("ssl_verify_identity ssl_check_hostname", flag("verify_identity", "")),
+		opening.Names("enabledTLSProtocols tlsVersions", opening.Choice(opening.Ignore, map[string]string{"tlsv1.2,tlsv1.3": ""})), // as we do
+		opening.Names("unix_socket socketPath", opening.As("socket")),
+		opening.Names("allowCleartextPasswords allowNativePasswords", nil),
 		opening.Names("ssl-ca ssl_ca sslca", opening.CA), opening.Names("ssl-cert ssl_cert", opening.Cert), opening.Names("ssl-key ssl_key", opening.Key),
 		// All clients of a lock must send a key as the same bytes, so the character set is ours.
 		opening.Names("charset collation encoding characterEncoding useUnicode parseTime loc serverTimezone serverVersion "+
 			"reconnect autoReconnect allowPublicKeyRetrieval multiStatements interpolateParams readTimeout writeTimeout "+
-			"connectTimeout connect_timeout connection_limit pool pool_timeout", opening.Ignore))
+			"connectTimeout connect_timeout connection_limit pool pool_timeout connectionLimit socketTimeout socket_timeout "+
+			"timezone connectionTimeZone zeroDateTimeBehavior rewriteBatchedStatements allowMultiQueries multipleStatements "+
+			"cachePrepStmts useServerPrepStmts useLegacyDatetimeCode createDatabaseIfNotExist maxAllowedPacket clientFoundRows", opening.Ignore))
 }
 
-var goDSN = regexp.MustCompile(`^(?:(.*)@)?tcp\(([^()@/]*)\)(/[^@]*)$`)
+// raiseSSLMode keeps the strictest of the modes that several parameters ask for.
+func raiseSSLMode(u *storeurl.URL, mode string) error {
+	order := []string{"", "disabled", "preferred", "required", "verify_ca", "verify_identity"}
+	had := u.Get("ssl-mode")
+	if had != "" && mode != "" && (had == "disabled") != (mode == "disabled") {
+		return opening.ErrConflict
+	}
+	u.Set("ssl-mode", order[max(slices.Index(order, had), slices.Index(order, mode))])
+	return nil
+}
+
+// goDSN matches the user with the password, a host or a socket, the database and the parameters.
+var goDSN = regexp.MustCompile(`^(?:(.*)@)?(?:(?:tcp)?\(([^()@/]*)\)|unix\((/[^()@]*)\))?(/[^@/?]*)(?:\?([^@]*))?$`)
 
 // mysqlURL rewrites user:password@tcp(host)/database, whose password has no escapes.
-// After mysql:// it has them.
+// After mysql:// it has them. It also rewrites the form of PDO.
 func mysqlURL(text string) string {
+	if url, ok := opening.PairsURL("mysql", opening.PDO("mysql", text)); ok {
+		return url
+	}
 	dsn, escaped := strings.CutPrefix(text, "mysql://")
 	m := goDSN.FindStringSubmatch(dsn)
-	if m == nil || strings.Contains(m[1], "://") {
+	if m == nil || dsn[0] == '/' || strings.Contains(m[1], "://") || m[2]+m[3] == "" && strings.Contains(m[1], ":/") {
 		return opening.WithoutDriver(text)
 	}
 	if !escaped {
 		m[1] = percent.Encode(m[1], "%/?")
 	}
-	return "mysql://" + m[1] + "@" + m[2] + m[3]
+	if m[3] != "" {
+		m[5] = "socket=" + percent.Encode(m[3], "%&") + "&" + m[5]
+	}
+	return "mysql://" + m[1] + "@" + m[2] + m[4] + "?" + m[5]
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"unicode"
 
 	"github.com/pawlock/pawl/internal/percent"
 )
@@ -17,52 +16,44 @@ var (
 	errPort    = errors.New("its port is not a number from 1 to 65535 (write a / in a password as %2F)")
 	errKeyPair = errors.New("a client's certificate and its key go together: cert=FILE&key=FILE")
 	errPath    = errors.New("it needs an absolute path after the ://")
+	errLines   = errors.New("it has several lines: give one")
+	errComment = errors.New("it ends with a comment: put that on a line of its own, or write the # as %23")
 	errNUL     = errors.New("it has a NUL character")
 )
 
 // Parse takes url apart, with the first opener that knows its scheme. It drops blanks and
-// quotes around url, and jdbc: before it. It refuses more than 64 KiB.
+// quotes around url, and jdbc: or NAME= before it. It refuses more than 64 KiB.
 func Parse(url string, openers ...Opener) (*URL, error) {
 	if len(url) > 64<<10 {
 		return nil, errors.New("it is longer than the limit of 64 KiB")
 	}
-	url = strings.TrimPrefix(trim(url), "jdbc:")
+	url = trim(assignment.ReplaceAllString(trim(url), "$1"))
 	known := false
 	for _, o := range openers {
 		text := url
 		if o.Rewrite != nil {
 			text = o.Rewrite(text)
 		}
+		text = strings.TrimPrefix(strings.TrimPrefix(text, "jdbc:"), "r2dbc:")
 		written, rest, _ := strings.Cut(text, ":")
 		name := strings.ToLower(written)
 		name = cmp.Or(o.Aliases[name], name)
-		if _, ok := o.scheme(name); !ok {
+		kind, ok := o.scheme(name)
+		if !ok {
 			continue
 		}
-		rest, ok := strings.CutPrefix(rest, "//")
-		if !ok {
+		rest, ok = strings.CutPrefix(rest, "//")
+		if !ok && !(kind.Local && strings.HasPrefix(rest, "/")) {
 			known = true
 			continue // it may be the name of a user, in a form of another opener
 		}
 		u := &URL{Scheme: name, opener: o}
 		if err := u.parse(rest, written); err != nil {
-			return nil, err
+			return nil, fmt.Errorf("%w%s", err, unexpanded(url))
 		}
 		return u, nil
 	}
-	if known {
-		return nil, fmt.Errorf("%w%s", errSlashes, suggest(url, openers))
-	}
-	var names []string
-	for _, o := range openers {
-		for _, s := range o.Schemes {
-			names = append(names, strings.Fields(s.Name+" "+s.TLSName)...)
-		}
-	}
-	if url == "" {
-		return nil, fmt.Errorf("it is empty: give a URL with one of the schemes %s", strings.Join(names, ", "))
-	}
-	return nil, fmt.Errorf("its scheme is not one of %s%s", strings.Join(names, ", "), suggest(url, openers))
+	return nil, notAURL(url, known, openers)
 }
 
 // Join makes a quorum of the servers that urls name. Of one URL it returns that one.
@@ -76,39 +67,6 @@ func Join(urls []*URL) (*URL, error) {
 	return urls[0].opener.Join(urls)
 }
 
-// trim drops what an editor or a file of variables leaves around a URL.
-func trim(s string) string {
-	blank := func(r rune) bool { return unicode.IsSpace(r) || unicode.Is(unicode.Cf, r) }
-	s = strings.TrimFunc(s, blank)
-	for _, q := range [][2]string{{`"`, `"`}, {"'", "'"}, {"`", "`"}, {"“", "”"}, {"<", ">"}} {
-		if inner, ok := strings.CutPrefix(s, q[0]); ok && strings.HasSuffix(inner, q[1]) {
-			return strings.TrimFunc(strings.TrimSuffix(inner, q[1]), blank)
-		}
-	}
-	return s
-}
-
-// suggest returns advice for an address with the usual port of a store, or for a path.
-func suggest(text string, openers []Opener) string {
-	first, _, more := strings.Cut(text, ",")
-	_, address, _ := strings.Cut(first, "://")
-	h, err := parseHost(cmp.Or(address, first), 0)
-	for _, o := range openers {
-		for _, s := range o.Schemes {
-			switch {
-			case s.Local && strings.HasPrefix(text, "/") && strings.Contains(s.Form, ":///"):
-				return "; for a path write " + s.Form
-			case err != nil || h.Port == 0 || h.Port != s.Port:
-			case more || address != "":
-				return "; for that port write " + s.Form + " (" + s.Help + ")"
-			default:
-				return "; write " + s.Name + "://" + h.String()
-			}
-		}
-	}
-	return ""
-}
-
 // parse takes apart what follows the slashes. The scheme is as it was written.
 func (u *URL) parse(rest, scheme string) (err error) {
 	kind := u.Kind()
@@ -116,7 +74,7 @@ func (u *URL) parse(rest, scheme string) (err error) {
 	case strings.ContainsRune(rest, 0):
 		return errNUL
 	case kind.Local && strings.ContainsAny(rest, "\r\n"):
-		return errors.New("it has several lines: give one")
+		return errLines
 	case kind.Local:
 		u.RawPath, u.Path = rest, percent.Decode(rest)
 	case kind.Port == 0:
@@ -169,6 +127,15 @@ func (u *URL) parseServers(rest, scheme string) error {
 	}
 	rest, query, _ := strings.Cut(u.cutUser(authority)+rest[len(authority):], "?")
 	hosts, path, _ := strings.Cut(rest, "/")
+	public, _, _ := strings.Cut(rest+"?"+query, "password=")
+	switch {
+	case strings.ContainsAny(path, "\r\n"):
+		return errLines
+	case comment.MatchString(public):
+		return errComment
+	case strings.HasSuffix(hosts, ":") && strings.HasPrefix(path, "/"):
+		return errors.New("it has a second scheme: write one, and then the hosts with commas between them")
+	}
 	if err := u.parseHosts(hosts); err != nil {
 		return err
 	}
@@ -187,19 +154,21 @@ func (u *URL) cutUser(authority string) string {
 	return authority[at+1:]
 }
 
-// parseQuery takes the parameters apart. Each stands once.
+// parseQuery takes the parameters apart. Each has one value.
 func (u *URL) parseQuery(query string) error {
-	seen := make(map[string]bool)
+	seen := make(map[string]string)
 	secret := false // the text after a password may be the rest of it, after a raw &
 	for item := range strings.SplitSeq(query, "&") {
 		if item == "" {
 			continue
 		}
-		name, value, ok := strings.Cut(item, "=")
+		name, value, ok := strings.Cut(strings.TrimPrefix(item, "amp;"), "=") // as XML has it
 		name, value = percent.Decode(name), percent.Decode(value)
 		err := errors.New("stands twice: give it once")
-		if !seen[name] {
+		if had, again := seen[name]; !again {
 			err = u.parseParameter(name, value)
+		} else if had == value {
+			continue
 		}
 		switch {
 		case err == nil:
@@ -211,7 +180,7 @@ func (u *URL) parseQuery(query string) error {
 			return fmt.Errorf("its parameter %.40q %w", name, err)
 		}
 		p, _ := u.opener.parameter(name)
-		seen[name], secret = true, secret || p.Secret
+		seen[name], secret = value, secret || p.Secret
 	}
 	return nil
 }
@@ -219,7 +188,7 @@ func (u *URL) parseQuery(query string) error {
 func (u *URL) parseParameter(name, value string) error {
 	p, _ := u.opener.parameter(name)
 	switch {
-	case name == "" || value == "":
+	case name == "" || value == "" && p.Name != "password":
 		return errors.New("is not complete: write name=value")
 	case strings.ContainsRune(name+value, 0):
 		return errors.New("has a NUL character")

@@ -5,7 +5,7 @@ import (
 	"crypto/x509"
 	"fmt"
 
-	"github.com/pawlock/pawl/internal/pemfile"
+	"github.com/pawlock/pawl/internal/textfile"
 )
 
 // TLS has the settings for certificates. The fields are paths of PEM files.
@@ -19,25 +19,25 @@ type TLS struct {
 func (o TLS) Config() (*tls.Config, error) {
 	c := &tls.Config{MinVersion: tls.VersionTLS12, InsecureSkipVerify: o.Insecure}
 	if o.CA != "" {
-		pem, err := pemfile.Read(o.CA)
+		pem, err := textfile.Read(o.CA, textfile.MaxPEM)
 		if err != nil {
 			return nil, err
 		}
 		c.RootCAs = x509.NewCertPool()
-		if !c.RootCAs.AppendCertsFromPEM(pem) {
+		if !c.RootCAs.AppendCertsFromPEM([]byte(pem)) {
 			return nil, fmt.Errorf("%s has no certificate", o.CA)
 		}
 	}
 	if o.Cert != "" {
-		cert, err := pemfile.Read(o.Cert)
+		cert, err := textfile.Read(o.Cert, textfile.MaxPEM)
 		if err != nil {
 			return nil, err
 		}
-		key, err := pemfile.Read(o.Key)
+		key, err := textfile.Read(o.Key, textfile.MaxPEM)
 		if err != nil {
 			return nil, err
 		}
-		pair, err := tls.X509KeyPair(cert, key)
+		pair, err := tls.X509KeyPair([]byte(cert), []byte(key))
 		if err != nil {
 			return nil, err
 		}

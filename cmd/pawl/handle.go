@@ -11,6 +11,7 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/input"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/internal/handle"
+	"github.com/pawlock/pawl/internal/textfile"
 )
 
 // handles are those of one pawl acquire: of one lock, or of several with --also. Their text
@@ -54,11 +55,11 @@ func (f *handleFlags) read(key string) (handles, error) {
 	text := f.text
 	switch {
 	case f.file != "":
-		b, err := input.Read(f.file, 1<<20)
+		saved, err := textfile.Read(f.file, 1<<20)
 		if err != nil {
 			return nil, fail(exitUsage, "cannot read --handle-file: %v", err)
 		}
-		if text = input.Text(b); input.Trim(text) == "" {
+		if text = saved; input.Trim(text) == "" {
 			return nil, usage("--handle-file %s is empty: name the file that pawl acquire wrote for %s", plain.Text(f.file), plain.Quote(key))
 		}
 	case text == "":

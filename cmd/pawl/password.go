@@ -13,9 +13,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pawlock/pawl/cmd/pawl/internal/input"
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	"github.com/pawlock/pawl/internal/textfile"
 	"github.com/pawlock/pawl/storeurl"
 )
 
@@ -89,7 +89,7 @@ func firstLine(r io.Reader) (string, error) {
 	case bytes.HasPrefix(line, []byte("\xff\xfe")) && len(line)%2 == 1:
 		line = append(line, 0) // the second byte of a newline in UTF-16
 	}
-	return strings.TrimRight(input.Text(line), "\n"), nil
+	return strings.TrimRight(textfile.Decode(line), "\n"), nil
 }
 
 // A passwordOutput keeps as much as firstLine reads, and drops the rest.

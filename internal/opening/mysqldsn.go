@@ -38,7 +38,16 @@ func MySQLDSN(u *storeurl.URL, registerTLS func(string, *tls.Config) error) (str
 			return "", err
 		}
 	}
-	return fmt.Sprintf("%s:%s@tcp(%s)/%s?%s", u.User, u.Password, u.Hosts[0].Addr(), url.PathEscape(u.Path), q.Encode()), nil
+	for _, name := range []string{"allowCleartextPasswords", "allowNativePasswords"} {
+		if u.Get(name) != "" {
+			q.Set(name, u.Get(name))
+		}
+	}
+	network, address := "tcp", u.Hosts[0].Addr()
+	if u.Get("socket") != "" {
+		network, address = "unix", u.Get("socket")
+	}
+	return fmt.Sprintf("%s:%s@%s(%s)/%s?%s", u.User, u.Password, network, address, url.PathEscape(u.Path), q.Encode()), nil
 }
 
 // signedBy checks who has signed the certificate of a server, and not its name.

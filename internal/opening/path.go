@@ -3,7 +3,10 @@ package opening
 import (
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"regexp"
+	"strings"
 
 	"github.com/pawlock/pawl/internal/percent"
 	"github.com/pawlock/pawl/storeurl"
@@ -11,14 +14,45 @@ import (
 
 // LocalPath checks a URL that names a file or a directory.
 func LocalPath(u *storeurl.URL) error {
+	if rest, ok := strings.CutPrefix(u.RawPath, "localhost/"); ok {
+		u.RawPath, u.Path = "/"+rest, "/"+percent.Decode(rest)
+	}
 	switch {
 	case u.RawPath == "":
 		return errors.New("it needs an absolute path after the ://")
 	case u.RawPath[0] != '/':
-		return fmt.Errorf("a %s URL has three slashes, %s: it names no host", u.Scheme, u.Kind().Form)
+		return fmt.Errorf("a %s URL has three slashes, %s: it names no host, and its path begins at the root", u.Scheme, u.Kind().Form)
+	}
+	if why := doubt(u.RawPath); why != "" && !Exists(u.Path) {
+		return fmt.Errorf("%s; if the name is right as it is, create it first", why)
 	}
 	u.RawPath = percent.Encode(u.Path, "%?")
 	return nil
+}
+
+// doubt says why a path probably means something else than its bytes. Taken as it is, it
+// would make a second store, whose locks exclude nobody in the first.
+func doubt(path string) string {
+	_, query, _ := strings.Cut(path, "?")
+	switch {
+	case strings.Contains(path, " #"), strings.Contains(path, "\t#"):
+		return "it ends with a comment: put that on a line of its own"
+	case strings.Contains(query, "="):
+		return "it takes no parameters: leave them out"
+	case strings.Contains(path, "://"):
+		return "it has a second URL: give one"
+	case path == "/:memory:":
+		return "other processes would not see locks in memory: name a file, or write mem://"
+	case strings.HasPrefix(path, "/./"), strings.HasPrefix(path, "/../"), strings.HasPrefix(path, "/~/"), strings.HasPrefix(path, "/$"), strings.Contains(path, "${"):
+		return "its path is relative, or has a variable: write all directories from the root"
+	}
+	return ""
+}
+
+// Exists reports whether there may be a file of that name.
+func Exists(name string) bool {
+	_, err := os.Lstat(name)
+	return !errors.Is(err, fs.ErrNotExist)
 }
 
 // Database checks a URL whose path names a database.

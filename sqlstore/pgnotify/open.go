@@ -3,11 +3,8 @@ package pgnotify
 import (
 	"context"
 	"database/sql"
-	"errors"
-	"fmt"
 	"net/url"
 	"os"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -16,7 +13,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/opening"
-	"github.com/pawlock/pawl/internal/pemfile"
+	"github.com/pawlock/pawl/internal/textfile"
 	"github.com/pawlock/pawl/storeurl"
 )
 
@@ -27,22 +24,10 @@ func Opener() storeurl.Opener {
 			{Name: "postgres", Port: 5432, Several: true, Form: "postgres://h1[:5432],h2/database",
 				Help: "a PostgreSQL database, on the host that takes writes; pawl sql prints the tables to create; with TLS if the server has it"},
 		},
-		Aliases: map[string]string{"postgresql": "postgres", "pgsql": "postgres", "postgis": "postgres"},
-		Parameters: slices.Concat(opening.Certificates(), opening.Login(),
-			[]storeurl.Parameter{{Form: "sslmode=require, …",
-				Help: "PostgreSQL: what else psql and pgx take in a URL, and settings of the server"}},
-			opening.Names("currentSchema", opening.As("search_path")),
-			opening.Names("gssencmode", opening.Choice(opening.Ignore, map[string]string{"disable": "", "prefer": ""})),
-			opening.Names("schema", readSchema),
-			opening.Names("ApplicationName", opening.As("application_name")),
-			opening.Names("connectTimeout", opening.As("connect_timeout")),
-			opening.Names("ssl", opening.Choice(opening.As("ssl"), map[string]string{"true": "verify-full", "false": "disable",
-				"disable": "disable", "prefer": "prefer", "require": "require", "verify-ca": "verify-ca", "verify-full": "verify-full"})),
-			opening.Names("keepalives keepalives_idle keepalives_interval keepalives_count tcpKeepAlive fallback_application_name "+
-				"pgbouncer connection_limit socket_timeout socketTimeout statement_cache_size prepareThreshold reWriteBatchedInserts "+
-				"pool encoding charset serverVersion supa", opening.Ignore)),
+		Aliases:           map[string]string{"postgresql": "postgres", "pgsql": "postgres", "postgis": "postgres", "pgx": "postgres", "pgx5": "postgres"},
+		Parameters:        parameters(),
 		PasswordVariables: []string{"PAWL_PASSWORD"},
-		Rewrite:           opening.WithoutDriver,
+		Rewrite:           rewrite,
 		Other:             readSetting,
 		Clean:             cleanURL,
 		Connect:           opening.Connect(dialURL),
@@ -54,30 +39,6 @@ func Opener() storeurl.Opener {
 			return opening.Own(New(db), db), nil
 		},
 	}
-}
-
-// readSchema reads Prisma's parameter, which is one name and keeps its case.
-func readSchema(u *storeurl.URL, value string) error {
-	if strings.Trim(value, "abcdefghijklmnopqrstuvwxyz0123456789_") != "" {
-		value = pgx.Identifier{value}.Sanitize()
-	}
-	return opening.As("search_path")(u, value)
-}
-
-// readSetting keeps a parameter for pgx, which hands those that it does not know to the server.
-func readSetting(u *storeurl.URL, name, value string) error {
-	if lower := strings.ToLower(name); strings.HasSuffix(lower, "password") || lower == "pwd" {
-		return errors.New("would show in messages: use PAWL_PASSWORD, or PGSSLPASSWORD for a key")
-	}
-	return opening.As(name)(u, value)
-}
-
-func cleanURL(u *storeurl.URL) error {
-	strict := func(mode string) bool { return mode == "require" || strings.HasPrefix(mode, "verify") }
-	if ssl, mode := u.Get("ssl"), u.Get("sslmode"); ssl != "" && mode != "" && strict(ssl) != strict(mode) {
-		return errors.New("its parameters ssl and sslmode contradict each other: leave ssl out")
-	}
-	return opening.Database(u)
 }
 
 // dialURL returns the database of u. The caller closes it.
@@ -108,12 +69,12 @@ func dialURL(u *storeurl.URL) (*sql.DB, error) {
 		q.Set("sslkey", u.TLS.Key)
 	}
 	for _, name := range []string{"sslrootcert", "sslcert", "sslkey", "passfile", "servicefile"} {
-		if info, err := os.Stat(q.Get(name)); err == nil && info.Size() > pemfile.Limit {
-			return nil, fmt.Errorf("%q is larger than the limit of %d MiB: name another file", q.Get(name), pemfile.Limit>>20)
+		if info, err := os.Stat(q.Get(name)); err == nil && info.Size() > textfile.MaxPEM {
+			return nil, textfile.TooLarge(q.Get(name), textfile.MaxPEM)
 		}
 	}
 	if q.Has("ssl") && !q.Has("sslmode") {
-		q.Set("sslmode", q.Get("ssl"))
+		q.Set("sslmode", sslMode(u))
 	}
 	q.Del("ssl")
 	if strings.HasPrefix(q.Get("options"), "-c+") { // encoded as a form, with a plus for each blank

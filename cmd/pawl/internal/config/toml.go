@@ -7,7 +7,7 @@ import (
 
 	"github.com/BurntSushi/toml"
 
-	"github.com/pawlock/pawl/cmd/pawl/internal/input"
+	"github.com/pawlock/pawl/internal/textfile"
 )
 
 // These limit a file. The memory of the decoder grows with the square of the nesting, and
@@ -22,11 +22,10 @@ const (
 // readTOML reads a file. Its errors name the line, but never show its text, which may be
 // a password.
 func readTOML(name string) (map[string]any, error) {
-	b, err := input.Read(name, maxSize)
+	text, err := textfile.Read(name, maxSize)
 	if err != nil {
 		return nil, err
 	}
-	text := input.Text(b)
 	if err := checkLimits(text); err != nil {
 		return nil, err
 	}

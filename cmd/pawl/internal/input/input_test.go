@@ -5,14 +5,6 @@ import (
 	"testing"
 )
 
-func TestTextIsTheSameHoweverItWasSaved(t *testing.T) {
-	for _, saved := range []string{"a\n", "a\r\n", "a\r", "\ufeffa\n", "\xff\xfea\x00\n\x00", "\xfe\xff\x00a\x00\n"} {
-		if got := Text([]byte(saved)); got != "a\n" {
-			t.Errorf("%q: got %q, want a line with a", saved, got)
-		}
-	}
-}
-
 func TestPathKeepsTheNameOfAFileThatExists(t *testing.T) {
 	name := t.TempDir() + "/state"
 	if got := Path(name + "\r"); got != name {

@@ -14,8 +14,8 @@ import (
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/cmd/pawl/internal/stores/database"
-	"github.com/pawlock/pawl/internal/pemfile"
 	"github.com/pawlock/pawl/internal/testserver"
+	"github.com/pawlock/pawl/internal/textfile"
 	adapter "github.com/pawlock/pawl/redis/goredis"
 )
 
@@ -59,7 +59,7 @@ func TestARefusalSaysWhatToType(t *testing.T) {
 		"mysql://h/d?tls=custom":                  "verify_identity",
 		"mysql://h/d?tls=true&useSSL=false":       "contradicts",
 		"postgres://h/d?ssl=true&sslmode=disable": "contradict",
-		"sqlite:///a.db?mode=rwc":                 "%3F",
+		"sqlite:///a.db?mode=mem":                 "%3F",
 		"file:///" + strings.Repeat("a", 64<<10):  "64 KiB",
 	} {
 		if _, err := open.Parse(raw); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "MARKER") {
@@ -85,7 +85,7 @@ func TestParametersReachGoRedis(t *testing.T) {
 
 func TestLargeFilesAreRefused(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "large")
-	if err := os.WriteFile(name, make([]byte, pemfile.Limit+1), 0o600); err != nil {
+	if err := os.WriteFile(name, make([]byte, textfile.MaxPEM+1), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for _, raw := range []string{"rediss://H?ca=F", "etcds://H?cert=F&key=F", "zks://H?ca=F", "nats://H?creds=F", "mysql://H/d?ssl-ca=F", "postgres://H/d?sslrootcert=F"} {
@@ -130,6 +130,25 @@ func TestMySQLKeepsItsModeOfTLS(t *testing.T) {
 		if got != want {
 			t.Errorf("%s: got %s (%v), want %s", raw, got, err, want)
 		}
+	}
+	ask := func(raw, query string) (answer string) {
+		u, err := open.Parse(raw)
+		if err != nil {
+			t.Fatal(err)
+		}
+		db, _, err := database.Dial(u)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer db.Close()
+		if err := db.QueryRowContext(t.Context(), query).Scan(&answer); err != nil {
+			t.Fatalf("%s: %v", raw, err)
+		}
+		return answer
+	}
+	socket := ask("mysql://root@"+plain, "SELECT @@socket")
+	if got := ask("mysql://root@"+secure+"socket="+socket, "SELECT @@socket"); got != socket {
+		t.Errorf("got the server of %s, want that of the socket %s", got, socket)
 	}
 }
 

@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/crypto/bcrypt"
 
-	"github.com/pawlock/pawl/cmd/pawl/internal/input"
+	"github.com/pawlock/pawl/internal/textfile"
 	"github.com/pawlock/pawl/serve"
 )
 
@@ -53,13 +53,13 @@ func (l *Login) required() bool { return l.hashes != nil || l.header != "" }
 // read reads the users of a file. Each line has a name, a colon, and either the hash of a
 // password, as htpasswd -B writes it, or a token. The errors never have a secret in them.
 func (l *Login) read(file string) error {
-	text, err := input.Read(file, 1<<20)
+	text, err := textfile.Read(file, 1<<20)
 	if err != nil {
 		return err
 	}
 	l.hashes, l.tokens = map[string][]byte{}, map[string][]byte{}
 	number := 0
-	for line := range strings.Lines(input.Text(text)) {
+	for line := range strings.Lines(text) {
 		number++
 		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
 			continue

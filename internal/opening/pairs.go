@@ -1,0 +1,72 @@
+package opening
+
+import (
+	"regexp"
+	"strings"
+
+	"github.com/pawlock/pawl/internal/percent"
+)
+
+var (
+	pair    = regexp.MustCompile(`(?s)^([\w.]+)\s*=\s*(?:'((?:[^'\\]|\\.)*)'|((?:[^\s'\\]|\\.)(?:[^\s\\]|\\.)*)|$)(?:\s+|$)`)
+	escaped = regexp.MustCompile(`(?s)\\(.)`)
+)
+
+// Keywords reads name=value name='a value', as libpq does. It returns nil for any other text.
+func Keywords(text string) (pairs [][2]string) {
+	for text != "" {
+		m := pair.FindStringSubmatch(text)
+		if m == nil {
+			return nil
+		}
+		pairs = append(pairs, [2]string{m[1], escaped.ReplaceAllString(m[2]+m[3], "$1")})
+		text = text[len(m[0]):]
+	}
+	return pairs
+}
+
+// PDO reads driver:name=value;name=value, as PHP does. It returns nil for any other text.
+func PDO(driver, text string) (pairs [][2]string) {
+	text, ok := strings.CutPrefix(text, driver+":")
+	if !ok || strings.HasPrefix(text, "//") {
+		return nil
+	}
+	for item := range strings.SplitSeq(strings.TrimSuffix(text, ";"), ";") {
+		name, value, ok := strings.Cut(strings.TrimSpace(item), "=")
+		if !ok {
+			return nil
+		}
+		pairs = append(pairs, [2]string{name, value})
+	}
+	return pairs
+}
+
+// PairsURL writes the pairs of a database as a URL. It reports false if they name no host,
+// because each client has another default for that.
+func PairsURL(scheme string, pairs [][2]string) (string, bool) {
+	var query []string
+	place := map[string]string{}
+	for _, p := range pairs {
+		switch name, value := p[0], p[1]; {
+		case name != "password" && name != "options" && strings.Contains(value, "="):
+			return "", false // it has swallowed the next pair, which may be the password
+		case name == "host", name == "port", name == "dbname":
+			place[name] = percent.Encode(value, "%/?&@#")
+		case value != "":
+			query = append(query, percent.Encode(name, "%&@")+"="+percent.Encode(value, "%&@"))
+		}
+	}
+	hosts, ports := strings.Split(place["host"], ","), strings.Split(place["port"], ",")
+	if place["host"] == "" || len(ports) != 1 && len(ports) != len(hosts) {
+		return "", false
+	}
+	for i, host := range hosts {
+		if strings.Count(host, ":") > 1 && host[0] != '%' && host[0] != '[' {
+			hosts[i] = "[" + host + "]"
+		}
+		if port := ports[i%len(ports)]; port != "" {
+			hosts[i] += ":" + port
+		}
+	}
+	return scheme + "://" + strings.Join(hosts, ",") + "/" + place["dbname"] + "?" + strings.Join(query, "&"), true
+}

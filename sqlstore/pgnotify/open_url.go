@@ -1,0 +1,124 @@
+package pgnotify
+
+import (
+	"errors"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/pawlock/pawl/internal/opening"
+	"github.com/pawlock/pawl/storeurl"
+)
+
+// tlsSettings are those that pgx or the server knows.
+const tlsSettings = "sslrootcert sslcert sslkey sslcertmode sslnegotiation sslsni ssl_renegotiation_limit"
+
+func parameters() []storeurl.Parameter {
+	mode := opening.As("sslmode")
+	return slices.Concat(opening.Certificates(), opening.Login(),
+		[]storeurl.Parameter{{Form: "sslmode=require, …", Help: "PostgreSQL: what else psql and pgx take in a URL, and settings of the server"}},
+		opening.Names("currentSchema", opening.As("search_path")),
+		opening.Names("schema", readSchema),
+		opening.Names("unix_sock", readSocket),
+		opening.Names("ApplicationName", opening.As("application_name")),
+		opening.Names("connectTimeout", opening.As("connect_timeout")),
+		opening.Names("channelBinding", opening.As("channel_binding")),
+		opening.Names("targetServerType", opening.Choice(opening.Ignore, map[string]string{"any": "", "primary": "", "master": "", "preferprimary": ""})),
+		opening.Names("gssencmode", opening.Choice(opening.Ignore, map[string]string{"disable": "", "prefer": ""})),
+		opening.Names("sslcompression", opening.Choice(opening.Ignore, map[string]string{"0": ""})),
+		opening.Names("sslaccept", opening.Choice(mode, map[string]string{"strict": "verify-full", "accept_invalid_certs": "require"})),
+		opening.Names("sslfactory", opening.Choice(mode, map[string]string{"org.postgresql.ssl.nonvalidatingfactory": "require"})),
+		opening.Names("sslMode ssl-mode ssl_mode", readMode),
+		// These set up the pool, the statements and the sockets of other clients.
+		opening.Names("keepalives keepalives_idle keepalives_interval keepalives_count tcpKeepAlive fallback_application_name "+
+			"pgbouncer connection_limit socket_timeout socketTimeout statement_cache_size prepareThreshold reWriteBatchedInserts "+
+			"pool encoding charset serverVersion supa workaround load_balance_hosts loadBalanceHosts loginTimeout stringtype "+
+			"prepared_statements prepared_statement_cache_size binary_parameters timeout checkout_timeout reconnect conn_max_age "+
+			"uselibpqcompat useUnicode characterEncoding x-migrations-table", opening.Ignore))
+}
+
+var socketHost = regexp.MustCompile(`^(postgres(?:ql)?://(?:[^/]*@)?)(%2[Ff][^/?@,]*?)(:\d+)?(/[^?@]*)\??([^@]*)$`)
+
+// rewrite makes a URL of the forms of libpq, PDO, JDBC and SQLAlchemy.
+func rewrite(text string) string {
+	if url, ok := opening.PairsURL("postgres", append(opening.Keywords(text), opening.PDO("pgsql", text)...)); ok {
+		text = url
+	}
+	// To JDBC ssl=true means that the certificate is checked, and to libpq it does not.
+	if strings.HasPrefix(text, "jdbc:") && !strings.Contains(text, "sslfactory=") {
+		text = strings.NewReplacer("?ssl=true", "?ssl=verify-full", "&ssl=true", "&ssl=verify-full").Replace(text)
+	}
+	return socketHost.ReplaceAllString(opening.WithoutDriver(text), "${1}${3}${4}?host=${2}&${5}")
+}
+
+func readMode(u *storeurl.URL, value string) error {
+	return opening.Choice(opening.As("sslmode"), modes())(u, value)
+}
+
+func readSSL(u *storeurl.URL, value string) error {
+	meanings := modes()
+	meanings["true"], meanings["1"], meanings["false"], meanings["0"] = "true", "true", "disable", "disable"
+	return opening.Choice(opening.As("ssl"), meanings)(u, value)
+}
+
+func modes() map[string]string {
+	return map[string]string{"disable": "disable", "allow": "allow", "prefer": "prefer", "require": "require", "required": "require",
+		"no-verify": "require", "verify-ca": "verify-ca", "verify-full": "verify-full"}
+}
+
+// sslMode returns the sslmode that the parameter ssl stands for.
+func sslMode(u *storeurl.URL) string {
+	if u.Get("ssl") == "true" {
+		return "require"
+	}
+	return u.Get("ssl")
+}
+
+// readSocket reads the parameter of pg8000, which names the file and not its directory.
+func readSocket(u *storeurl.URL, value string) error {
+	dir, port, ok := strings.Cut(value, "/.s.PGSQL.")
+	if !ok {
+		return errors.New("is not the socket of a server: write host=DIRECTORY")
+	}
+	return errors.Join(opening.As("host")(u, dir), opening.As("port")(u, port))
+}
+
+// readSchema reads Prisma's parameter, which is one name and keeps its case.
+func readSchema(u *storeurl.URL, value string) error {
+	if strings.Trim(value, "abcdefghijklmnopqrstuvwxyz0123456789_") != "" {
+		value = pgx.Identifier{value}.Sanitize()
+	}
+	return opening.As("search_path")(u, value)
+}
+
+// readSetting keeps a parameter for pgx, which hands those that it does not know to the server.
+func readSetting(u *storeurl.URL, name, value string) error {
+	switch lower := strings.ToLower(name); {
+	case strings.HasSuffix(lower, "password") || lower == "pwd":
+		return errors.New("would show in messages: use PAWL_PASSWORD, or PGSSLPASSWORD for a key")
+	case name == "ssl":
+		return readSSL(u, value)
+	case name == "sslmode":
+		return readMode(u, value)
+	case lower == "hostaddr":
+		return errors.New("is not one that pgx takes: write the address as the host")
+	case (strings.Contains(lower, "ssl") || strings.Contains(lower, "tls")) && !strings.Contains(name, ".") && !slices.Contains(strings.Fields(tlsSettings), name):
+		// The server would refuse it too, but only after the password has gone there unprotected.
+		return errors.New("is about TLS, and pgx can't follow it: use sslmode, sslrootcert, sslcert and sslkey")
+	}
+	return opening.As(name)(u, value)
+}
+
+func cleanURL(u *storeurl.URL) error {
+	strict := func(mode string) bool { return mode == "require" || strings.HasPrefix(mode, "verify") }
+	if ssl, mode := sslMode(u), u.Get("sslmode"); ssl != "" && mode != "" && strict(ssl) != strict(mode) {
+		return errors.New("its parameters ssl and sslmode contradict each other: leave ssl out")
+	}
+	if u.Path == "" {
+		u.Path = u.Get("dbname")
+		u.Set("dbname", "")
+	}
+	return opening.Database(u)
+}

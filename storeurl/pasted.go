@@ -1,0 +1,84 @@
+package storeurl
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+	"unicode"
+)
+
+// These match what people paste with a URL, or in its place.
+var (
+	assignment = regexp.MustCompile(`^(?:export +)?[A-Z_]*UR[LI][A-Z_]* *= *(["']?[\w+:-]+://)`)
+	comment    = regexp.MustCompile(`\s#`)
+	variable   = regexp.MustCompile(`\$[{(]|\{\{|(^|://|@)\$[A-Z_]|<[\w-]+>`)
+	command    = regexp.MustCompile(`^[\w-]+:?\s.*://`)
+	pairs      = regexp.MustCompile(`^(\w+:)?[\w ]+=`)
+	port       = regexp.MustCompile(`:(\d+)($|[,;/?])`)
+)
+
+// trim drops what an editor or a file of variables leaves around a URL.
+func trim(s string) string {
+	blank := func(r rune) bool { return unicode.IsSpace(r) || unicode.Is(unicode.Cf, r) }
+	s = strings.TrimFunc(s, blank)
+	for _, q := range [][2]string{{`"`, `"`}, {"'", "'"}, {"`", "`"}, {"“", "”"}, {"‘", "’"}, {"<", ">"}} {
+		if inner, ok := strings.CutPrefix(s, q[0]); ok && strings.HasSuffix(inner, q[1]) {
+			return strings.TrimFunc(strings.TrimSuffix(inner, q[1]), blank)
+		}
+	}
+	return s
+}
+
+// notAURL says what to type for a text that no opener takes. It may begin with a known scheme.
+func notAURL(text string, known bool, openers []Opener) error {
+	var names []string
+	for _, o := range openers {
+		for _, s := range o.Schemes {
+			names = append(names, strings.Fields(s.Name+" "+s.TLSName)...)
+		}
+	}
+	schemes := strings.Join(names, ", ")
+	switch {
+	case text == "":
+		return fmt.Errorf("it is empty: give a URL with one of the schemes %s", schemes)
+	case strings.ContainsAny(text[:1], `"'`):
+		return errors.New("it begins with a quote and ends with something else: give only the URL")
+	case command.MatchString(text):
+		return errors.New("it has words before the scheme: give only the URL")
+	case pairs.MatchString(text):
+		return fmt.Errorf("its name=value pairs lack host=, or are in a form that pawl does not read: write SCHEME://user:password@host/database, with one of %s", schemes)
+	case known:
+		return fmt.Errorf("%w%s", errSlashes, suggest(text, openers))
+	}
+	return fmt.Errorf("its scheme is not one of %s%s", schemes, suggest(text, openers))
+}
+
+// suggest returns advice for an address with the usual port of a store, or for a path.
+func suggest(text string, openers []Opener) string {
+	number := port.FindStringSubmatch(text[strings.LastIndexByte(text, '@')+1:])
+	for _, o := range openers {
+		for _, s := range o.Schemes {
+			if s.Local && strings.Contains(s.Form, ":///") && (strings.ContainsAny(text[:1], "/.~") || strings.HasPrefix(text, s.Name+":")) {
+				return "; for a path write " + s.Form + ", with all directories from the root"
+			}
+			if number == nil || s.Port == 0 || number[1] != strconv.Itoa(s.Port) {
+				continue
+			}
+			if h, err := parseHost(text, 0); err == nil {
+				return "; write " + s.Name + "://" + h.String()
+			}
+			return "; for that port write " + s.Form + " (" + s.Help + ")"
+		}
+	}
+	return unexpanded(text)
+}
+
+// unexpanded returns advice for a text with ${NAME} or its like.
+func unexpanded(text string) string {
+	if !variable.MatchString(text) {
+		return ""
+	}
+	return "; it seems to have a variable or a placeholder: write the value in its place"
+}
