@@ -1,0 +1,86 @@
+import { randomUUID } from "node:crypto";
+import { setTimeout as sleep } from "node:timers/promises";
+
+import { clamp, jitter, stopwatch } from "./clock.js";
+import { LockHeldError, UnavailableError } from "./errors.js";
+import { RenewedLease, usable } from "./lease.js";
+import { GoneError, type Grant, type Server } from "./server.js";
+import type { Lease } from "./types.js";
+
+const RETRY_FOR = 5000; // Even a short wait outlasts a restart of the server.
+
+/** One call of acquire. Its requests share an id, so a retry gets the same grant or place in the queue. */
+export class Claim {
+  #id = randomUUID();
+  readonly #poll: number;
+  readonly #timeout: number;
+
+  constructor(private readonly server: Server, private readonly fields: { key: string; ttl_ms: number }) {
+    // A lost answer shows after the sum of these two, while the store still has the claim.
+    this.#poll = clamp(fields.ttl_ms / 3, 1000, 20_000);
+    this.#timeout = clamp(fields.ttl_ms / 3, 2000, 5000);
+  }
+
+  async acquire(waitMs: number, signal?: AbortSignal): Promise<Lease> {
+    signal?.throwIfAborted();
+    try {
+      return await this.#repeat(waitMs, signal);
+    } catch (error) {
+      if (signal?.aborted) {
+        // A request that does not wait leaves the queue, or shows the grant. After a second it goes on alone.
+        const withdrawn = this.#send(0).then((grant) => this.#giveBack(grant)).catch(() => undefined);
+        await Promise.race([withdrawn, sleep(1000, undefined, { ref: false })]);
+        signal.throwIfAborted();
+      }
+      throw error;
+    }
+  }
+
+  async #repeat(waitMs: number, signal?: AbortSignal): Promise<Lease> {
+    const now = stopwatch();
+    for (let failures = 0, failingSince = 0; ; ) {
+      const sent = now();
+      const wait = Math.ceil(clamp(waitMs - sent, 0, this.#poll));
+      try {
+        return await this.#attempt(wait, signal);
+      } catch (error) {
+        if (error instanceof LockHeldError && wait > 0) {
+          failures = 0;
+          continue;
+        }
+        if (!(error instanceof UnavailableError)) throw error;
+        if (failures++ === 0) failingSince = sent;
+        // Nobody should wait for ever at a wrong address.
+        const over = now() >= waitMs || (waitMs === Infinity && !this.server.reached);
+        if (over && failures > 1 && now() >= failingSince + RETRY_FOR) throw error;
+        await sleep(jitter(Math.min(failures * 100, 1000)), undefined, { signal });
+      }
+    }
+  }
+
+  async #attempt(wait: number, signal?: AbortSignal): Promise<Lease> {
+    const { key } = this.fields;
+    const sinceSent = stopwatch();
+    try {
+      const grant = await this.#send(wait, signal);
+      signal?.throwIfAborted();
+      const renewable = sinceSent() < grant.waited_ms + (usable(grant.left_ms) * 2) / 3;
+      if (renewable) return new RenewedLease(this.server, key, grant, sinceSent);
+      await this.#giveBack(grant);
+    } catch (error) {
+      if (!(error instanceof GoneError)) throw error;
+    }
+    this.#id = randomUUID();
+    throw new UnavailableError(`acquire ${JSON.stringify(key)}: the grant came too late. Choose a longer ttlMs`);
+  }
+
+  #send(wait: number, signal?: AbortSignal): Promise<Grant> {
+    const body = { ...this.fields, id: this.#id, wait_ms: wait };
+    return this.server.post("acquire", body.key, body, wait + this.#timeout, signal);
+  }
+
+  /** A release without an answer may still arrive, so the id must not be granted again. */
+  async #giveBack({ handle }: Grant): Promise<void> {
+    await this.server.post("release", this.fields.key, { handle, retry: true }, this.#timeout).catch(() => undefined);
+  }
+}

@@ -1,0 +1,117 @@
+import http from "node:http";
+import https from "node:https";
+import { unescape } from "node:querystring";
+import { createSecureContext, type SecureContext, type SecureContextOptions } from "node:tls";
+
+import { LockHeldError, PawlError, UnavailableError } from "./errors.js";
+import type { ClientOptions } from "./types.js";
+
+export interface Grant {
+  token: bigint;
+  left_ms: number;
+  waited_ms: number;
+  handle: string;
+}
+
+interface Answers {
+  acquire: Grant;
+  renew: { left_ms: number };
+  release: object;
+}
+
+const MAX_ANSWER = 1 << 20;
+const FIELDS: Record<keyof Answers, Record<string, string>> = {
+  acquire: { token: "bigint", left_ms: "number", waited_ms: "number", handle: "string" },
+  renew: { left_ms: "number" },
+  release: {},
+};
+
+/** The store does not have the claim. */
+export class GoneError extends PawlError {
+  constructor(message: string, readonly forced: boolean) {
+    super(message);
+  }
+}
+
+/** Sends requests to pawl serve. Each has its own connection, so a retry never gets one that is dead. */
+export class Server {
+  reached = false;
+  readonly #base: string;
+  readonly #headers: Record<string, string> = { "Content-Type": "application/json" };
+  readonly #tls?: SecureContext;
+
+  constructor(address: string, { token, tls }: ClientOptions) {
+    const url = URL.canParse(address) ? new URL(address) : undefined;
+    if (!url || !/^https?:$/.test(url.protocol) || url.search || url.hash || url.pathname.includes("@")) {
+      // The message leaves out the URL, which may have a password.
+      throw new TypeError("give the URL of pawl serve, such as http://localhost:7295; percent-encode a login");
+    }
+    this.#base = url.origin + url.pathname.replace(/\/+$/, "");
+    if (url.protocol === "https:") this.#tls = createSecureContext(tls as SecureContextOptions | undefined);
+    else if (tls) throw new TypeError("tls needs a URL that begins with https://");
+    if (token !== undefined) {
+      if (url.username || url.password || !/^[ -~]+$/.test(token.trim())) {
+        throw new TypeError("token must be one line of ASCII, and the URL must have no login beside it");
+      }
+      this.#headers.Authorization = `Bearer ${token.trim()}`;
+    } else if (url.username || url.password) {
+      const login = Buffer.from(unescape(`${url.username}:${url.password}`));
+      this.#headers.Authorization = `Basic ${login.toString("base64")}`;
+    }
+  }
+
+  /** Sends one request. After an UnavailableError its outcome is unknown, and it may be repeated. */
+  async post<Op extends keyof Answers>(
+    op: Op, key: string, body: object, timeoutMs: number, signal?: AbortSignal,
+  ): Promise<Answers[Op]> {
+    const what = `${op} ${JSON.stringify(key)} at ${this.#base}`;
+    const [status, text] = await this.#exchange(op, body, timeoutMs, signal).catch((cause: unknown) => {
+      const { code = "", message } = cause as NodeJS.ErrnoException;
+      throw /CERT|SIGNATURE|^ERR_SSL|^EPROTO$/.test(code)
+        ? new PawlError(`${what}: ${message}. Check the URL and the option tls`, { cause })
+        : new UnavailableError(`${what}: ${message || code}. Check that pawl serve runs there`, { cause });
+    });
+    return decode(op, what, status, text) as Answers[Op];
+  }
+
+  #exchange(op: string, body: object, timeoutMs: number, signal?: AbortSignal): Promise<[number, string]> {
+    return new Promise((resolve, reject) => {
+      const connection = { agent: false, autoSelectFamily: true, secureContext: this.#tls };
+      const options = { ...connection, method: "POST", headers: this.#headers, signal };
+      const request = (this.#tls ? https : http).request(`${this.#base}/v1/${op}`, options, (answer) => {
+        let text = "";
+        answer.setEncoding("utf8").on("data", (part: string) => {
+          text += part;
+          if (text.length > MAX_ANSWER) request.destroy(new Error("the answer is too long"));
+        });
+        answer.on("error", reject).on("end", () => resolve([answer.statusCode ?? 0, text]));
+      });
+      const timer = setTimeout(() => request.destroy(new Error("timed out")), timeoutMs);
+      request.on("socket", (socket) => socket.once("connect", () => (this.reached = true)));
+      request.on("error", reject).on("close", () => clearTimeout(timer));
+      request.end(JSON.stringify(body));
+    });
+  }
+}
+
+function decode(op: keyof Answers, what: string, status: number, text: string): object {
+  let answer: Record<string, unknown> | undefined;
+  try {
+    const token = /"token"\s*:\s*(\d+)/.exec(text)?.[1]; // JSON.parse rounds above 2^53
+    answer = { ...(JSON.parse(text) as object), token: token && BigInt(token) };
+  } catch {
+    if ([200, 410, 423].includes(status) && /^(\{|$)/.test(text)) {
+      throw new UnavailableError(`${what}: the answer was cut off`);
+    }
+  }
+  let why = "the answer is not from pawl serve. Check the URL and the proxy";
+  if (answer) {
+    const complete = Object.entries(FIELDS[op]).every(([name, type]) => typeof answer[name] === type);
+    if (status === 200 && complete) return answer;
+    if (typeof answer.error === "string") why = answer.error;
+    if (status === 423) throw new LockHeldError(why);
+    if (status === 410) throw new GoneError(why, answer.reason === "forced");
+  }
+  const passing = [408, 429, 500].includes(status) || status >= 502;
+  throw new (passing ? UnavailableError : PawlError)(`${what}: status ${status}: ${why}`);
+}

@@ -1,0 +1,141 @@
+// What needs a clock that jumps, or is special to Node. The shared scenarios are in test/clients.
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import { createRequire } from "node:module";
+import os from "node:os";
+import { performance } from "node:perf_hooks";
+import { platform } from "node:process";
+import { json } from "node:stream/consumers";
+import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { inspect } from "node:util";
+
+import { Client, LockHeldError, LockLostError } from "pawlock";
+
+const grant = { token: 7, left_ms: 30_000, waited_ms: 0, handle: "h" };
+const usual = { acquire: [0, 200, grant], renew: [0, 503, {}], release: [0, 200, {}] };
+
+// Starts a server that answers with steps of [milliseconds that pass, status, answer], and then as usual.
+async function stage(t, script = {}) {
+  const s = { now: 0, slept: 0, acquire: [], renew: [], release: [] };
+  t.mock.method(performance, "now", () => s.now);
+  t.mock.method(os, "uptime", () => (s.now + s.slept) / 1000);
+  const server = createServer(async (request, response) => {
+    const op = request.url.split("/").pop();
+    s[op].push(await json(request).catch(() => "aborted"));
+    const [passed, status, answer] = script[op]?.shift() ?? usual[op];
+    s.now += passed;
+    response.writeHead(status).end(typeof answer === "string" ? answer : JSON.stringify(answer));
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  t.after(() => server.close());
+  s.client = new Client(`http://127.0.0.1:${server.address().port}`);
+  return s;
+}
+
+async function assertEndsAt(s, lease, end) {
+  s.now = end - 1;
+  lease.check();
+  s.now = end;
+  assert.equal(lease.signal.aborted, true);
+  assert.throws(lease.check, LockLostError);
+  await assert.rejects(lease.release, LockLostError);
+}
+
+test("a grant counts from its request and ends a second early", async (t) => {
+  const s = await stage(t, { acquire: [[8000, 200, { ...grant, waited_ms: 3000 }]] });
+  await assertEndsAt(s, await s.client.mutex("k").acquire(), 3000 + 29_000);
+});
+
+test("a renewal counts from its request", async (t) => {
+  const s = await stage(t, { renew: [[15_000, 200, grant]] });
+  const lease = await s.client.mutex("k").acquire();
+  s.now = 10_000;
+  while (s.renew.length < 2) await sleep(10); // The second needs a new connection, so the first is done.
+  await assertEndsAt(s, lease, 10_000 + 29_000);
+});
+
+test("a late renewal revives nothing", { timeout: 60_000 }, async (t) => {
+  const s = await stage(t, { renew: [[20_000, 200, grant]] });
+  const lease = await s.client.mutex("k").acquire();
+  s.now = 10_000;
+  await once(lease.signal, "abort");
+  assert.throws(lease.check, LockLostError);
+});
+
+test("a late grant is given back and its id is dropped", async (t) => {
+  const s = await stage(t, { acquire: [[29_000, 200, { ...grant, token: 1 }]], release: [[0, 504, {}]] });
+  assert.equal(await s.client.once("k", 3_600_000).run(({ token }) => token), 7n);
+  assert.deepEqual(s.release.map(({ retry }) => retry), [true, false]);
+  assert.notEqual(s.acquire[0].id, s.acquire[1].id);
+});
+
+test("a suspension is told long before the next renewal", { skip: platform !== "linux" }, async (t) => {
+  const s = await stage(t, { acquire: [[0, 200, { ...grant, left_ms: 3_600_000 }]] });
+  const run = s.client.mutex("k", { ttlMs: 3_600_000 }).run(({ signal }) => {
+    const work = sleep(60_000, null, { signal });
+    s.slept = 3_600_000;
+    return work;
+  });
+  await assert.rejects(run, (error) => error instanceof LockLostError && error.cause.name === "AbortError");
+});
+
+test("the signal throws although no timer has fired", async (t) => {
+  const s = await stage(t);
+  const { signal } = await s.client.mutex("k").acquire();
+  s.now = 29_000;
+  assert.throws(() => signal.throwIfAborted(), (error) => error === signal.reason);
+});
+
+test("a wait of five minutes has one id", async (t) => {
+  const s = await stage(t, { acquire: Array(31).fill([10_000, 423, {}]) });
+  await assert.rejects(s.client.mutex("k", { waitMs: 300_000 }).acquire, LockHeldError);
+  assert.deepEqual(s.acquire.map((body) => body.wait_ms), [...Array(30).fill(10_000), 0]);
+  assert.equal(new Set(s.acquire.map(({ id }) => id)).size, 1);
+});
+
+test("a release that arrives after the TTL is no loss", async (t) => {
+  const s = await stage(t, { release: [[31_000, 410, { reason: "expired" }]] });
+  const lease = await s.client.mutex("k").acquire();
+  await lease[Symbol.asyncDispose]();
+  assert.throws(lease.check, /was released/);
+  await lease.release();
+  assert.equal(s.release.length, 1);
+  assert.equal(lease.signal.aborted, false);
+});
+
+test("a token keeps all 63 bits", async (t) => {
+  const answer = JSON.stringify({ key: '"token":1', ...grant }).replace("7", "9223372036854775807");
+  const s = await stage(t, { acquire: [[0, 200, answer]] });
+  assert.equal(await s.client.mutex("k").run(({ token }) => token), 2n ** 63n - 1n);
+});
+
+test("the answer of another program is no grant", async (t) => {
+  const acquire = [[0, 200, "<html>"], [0, 200, {}], [0, 200, null], [0, 302, ""], [0, 404, "no"]];
+  const s = await stage(t, { acquire });
+  while (acquire.length) await assert.rejects(s.client.mutex("k").acquire, /not from pawl serve/);
+});
+
+test("a wrong URL is refused without its password", () => {
+  for (const url of ["", "localhost:7295", "redis://:secret@h", "http://u:secret/@h", "http://u:1#secret@h"]) {
+    assert.throws(() => new Client(url), (error) => error instanceof TypeError && !inspect(error).includes("secret"));
+  }
+});
+
+test("wrong arguments are refused", async (t) => {
+  const { client } = await stage(t);
+  for (const value of [-1, NaN, "5", true]) {
+    assert.throws(() => client.mutex("k", { ttlMs: value }), /ttlMs/);
+    assert.throws(() => client.mutex("k", { waitMs: value }), /waitMs/);
+  }
+  assert.throws(() => client.mutex("k", { wait: 0 }), /unknown option wait/);
+  assert.throws(() => client.mutex("k", () => {}), /are a function/);
+  assert.throws(() => client.semaphore("k", 0), /slots/);
+  assert.throws(() => client.once("k", 0), /everyMs/);
+  assert.throws(() => new Client(undefined, { token: "a\r\nb: c" }), /token/);
+});
+
+test("require gives the classes of import", () => {
+  assert.equal(createRequire(import.meta.url)("pawlock").LockLostError, LockLostError);
+});

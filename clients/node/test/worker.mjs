@@ -1,0 +1,60 @@
+// Takes the orders of test/clients. worker_test.go there describes them.
+import { existsSync, readFileSync, writeSync } from "node:fs";
+import process from "node:process";
+import { createInterface } from "node:readline";
+
+import { Client } from "pawlock";
+
+const { url, token, ca } = JSON.parse(process.argv[2]);
+const client = new Client(url, { token, tls: ca && { ca: readFileSync(ca) } });
+const holds = new Map();
+
+function tell(name, event, text = "") {
+  writeSync(1, JSON.stringify({ name, event, text: String(text) }) + "\n");
+}
+
+function lock({ key, kind, slots, every, ttl, wait }, signal) {
+  const options = { ttlMs: ttl, waitMs: wait, signal };
+  if (slots) return client.semaphore(key, slots, options);
+  if (every) return client.once(key, every, options);
+  return client[kind ? `${kind}Lock` : "mutex"](key, options);
+}
+
+async function hold(order) {
+  const state = { cancel: new AbortController() };
+  holds.set(order.name, state);
+  try {
+    await lock(order, state.cancel.signal).run(async (lease) => {
+      state.lease = lease;
+      lease.signal.addEventListener("abort", () => tell(order.name, "told"));
+      if (order.inner) await client.mutex(order.inner).run(() => {});
+      tell(order.name, "held", lease.token);
+      const how = await new Promise((resolve) => (state.leave = resolve));
+      if (how === "retry") lease.allowRetry();
+      if (how === "fail") throw new SyntaxError("the work failed");
+    });
+    tell(order.name, "left");
+  } catch (error) {
+    tell(order.name, error === state.cancel.signal.reason ? "cancelled" : error.name, error.message);
+  }
+}
+
+function check({ name, until }) {
+  if (until) tell(name, "blocked");
+  while (until && !existsSync(until)) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 20);
+  try {
+    holds.get(name).lease.check();
+    tell(name, "valid");
+  } catch {
+    tell(name, "invalid");
+  }
+}
+
+for await (const line of createInterface({ input: process.stdin })) {
+  const order = JSON.parse(line);
+  if (order.do === "hold") hold(order);
+  else if (order.do === "check") check(order);
+  else if (order.do === "cancel") holds.get(order.name).cancel.abort();
+  else holds.get(order.name).leave(order.do);
+}
+process.exit();

@@ -1,0 +1,13 @@
+"""The clock of the leases."""
+
+import sys
+import time
+
+
+def now() -> float:
+    """Return seconds that go on while the machine is suspended, as the TTL in the store does."""
+    if sys.platform == "linux":
+        return time.clock_gettime(time.CLOCK_BOOTTIME)
+    if sys.platform == "darwin":
+        return time.clock_gettime(time.CLOCK_MONOTONIC)
+    return time.monotonic()

@@ -1,0 +1,17 @@
+"""What a lock can raise."""
+
+
+class PawlError(Exception):
+    """The base of the other errors. By itself it is a refusal that no retry cures, such as a wrong login."""
+
+
+class LockHeldError(PawlError):
+    """Somebody else held the lock until the wait was over."""
+
+
+class LockLostError(PawlError):
+    """The lease has ended, and somebody else may hold the lock."""
+
+
+class UnavailableError(PawlError):
+    """The server or its store did not answer in time."""
