@@ -1,4 +1,4 @@
 // Package clients tests pawl serve as programs in other languages use it: with a thousand
-// clients, beside slow ones, and while the server is killed. It also runs the programs of
-// docs/http.md.
+// clients, beside slow ones, and while the server is killed. It installs the packages for Python
+// and Node as docs/clients.md says, and runs one set of scenarios against both.
 package clients

@@ -26,7 +26,7 @@ var pawl string
 
 func TestMain(m *testing.M) {
 	flag.Parse()
-	_ = flag.Set("test.parallel", "20") // parallel tests here mostly sleep
+	_ = flag.Set("test.parallel", "32") // parallel tests here mostly sleep
 	os.Exit(run(m))
 }
 
@@ -77,7 +77,7 @@ func (s *server) again(address string) {
 		s.t.Fatal(err)
 	}
 	eventually(s.t, "the server listens", func() bool {
-		s.URL = regexp.MustCompile(`http://127\.0\.0\.1:[0-9]+`).FindString(s.log.String()[began:])
+		s.URL = regexp.MustCompile(`https?://127\.0\.0\.1:[0-9]+`).FindString(s.log.String()[began:])
 		return s.URL != ""
 	})
 }

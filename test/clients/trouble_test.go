@@ -70,6 +70,7 @@ func TestTwoServersAnswerAlike(t *testing.T) {
 
 // Clients that send a byte now and then must not keep the others waiting, and are cut off.
 func TestSlowClientsDelayNobody(t *testing.T) {
+	t.Parallel()
 	s := start(t, "file://"+t.TempDir())
 	address := strings.TrimPrefix(s.URL, "http://")
 	const header = " HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n"

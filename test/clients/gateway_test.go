@@ -1,0 +1,91 @@
+package clients
+
+import (
+	"io"
+	"log"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"path"
+	"sync"
+	"testing"
+)
+
+// A gateway is a reverse proxy that has a server under a sub-path, and spoils chosen requests.
+type gateway struct {
+	URL string
+
+	mu     sync.Mutex
+	faults map[string][]fault // guarded by mu; for the next requests, by operation
+	counts map[string]int     // guarded by mu
+}
+
+// A fault handles a request in place of server.
+type fault func(w http.ResponseWriter, r *http.Request, server http.Handler)
+
+func startGateway(t *testing.T, target string) *gateway {
+	t.Helper()
+	to, err := url.Parse(target)
+	if err != nil {
+		t.Fatal(err)
+	}
+	proxy := httputil.NewSingleHostReverseProxy(to)
+	proxy.ErrorLog = log.New(io.Discard, "", 0)
+	g := &gateway{faults: map[string][]fault{}, counts: map[string]int{}}
+	s := httptest.NewServer(http.StripPrefix("/team/locks", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		g.next(path.Base(r.URL.Path))(w, r, proxy)
+	})))
+	t.Cleanup(s.Close)
+	g.URL = s.URL + "/team/locks/"
+	return g
+}
+
+func (g *gateway) next(op string) (f fault) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.counts[op]++
+	if len(g.faults[op]) == 0 {
+		return pass
+	}
+	f, g.faults[op] = g.faults[op][0], g.faults[op][1:]
+	return f
+}
+
+func (g *gateway) spoil(op string, faults ...fault) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.faults[op] = faults
+}
+
+func (g *gateway) count(op string) int {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.counts[op]
+}
+
+func pass(w http.ResponseWriter, r *http.Request, server http.Handler) { server.ServeHTTP(w, r) }
+
+func dropAnswer(_ http.ResponseWriter, r *http.Request, server http.Handler) {
+	server.ServeHTTP(httptest.NewRecorder(), r)
+	panic(http.ErrAbortHandler)
+}
+
+func withholdAnswer(_ http.ResponseWriter, r *http.Request, server http.Handler) {
+	server.ServeHTTP(httptest.NewRecorder(), r)
+	<-r.Context().Done()
+}
+
+func halveAnswer(w http.ResponseWriter, r *http.Request, server http.Handler) {
+	answer := httptest.NewRecorder()
+	server.ServeHTTP(answer, r)
+	w.Header().Set("Content-Length", answer.Header().Get("Content-Length"))
+	w.WriteHeader(answer.Code)
+	_, _ = w.Write(answer.Body.Next(answer.Body.Len() / 2))
+}
+
+func errorPage(status int) fault {
+	return func(w http.ResponseWriter, _ *http.Request, _ http.Handler) {
+		http.Error(w, "<html>Sorry</html>", status)
+	}
+}

@@ -1,0 +1,313 @@
+package clients
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/pawlock/pawl/internal/testserver"
+)
+
+// TTLs in milliseconds. A short one runs out in a test, and outlasts a stall of five seconds.
+const (
+	short = 9000
+	long  = 3_600_000
+)
+
+func TestScenarios(t *testing.T) {
+	t.Parallel()
+	store := startOnRedis(t)
+	url := start(t, store).URL
+	for name, play := range map[string]func(scene){
+		"try and wait":         tryAndWait,
+		"semaphore":            semaphore,
+		"readers and writers":  readersAndWriters,
+		"once":                 once,
+		"hundreds of locks":    hundredsOfLocks,
+		"many want one key":    manyWantOneKey,
+		"cancelled acquire":    cancelledAcquire,
+		"forced release":       forcedRelease,
+		"stopped server":       stoppedServer,
+		"restarted server":     restartedServer,
+		"silent server":        silentServer,
+		"lost answers":         lostAnswers,
+		"blocked event loop":   blockedEventLoop,
+		"logins and an own CA": loginsAndAnOwnCA,
+	} {
+		for _, flavour := range flavours {
+			t.Run(name+"/"+flavour, func(t *testing.T) {
+				t.Parallel()
+				play(scene{t, flavour, store, url, t.Name() + `/Müller "🔒"`})
+			})
+		}
+	}
+}
+
+func tryAndWait(s scene) {
+	w := s.worker(s.url)
+	first := w.ask(s.key, "ttl", long, "wait", 0)
+	token := first.token()
+	if want := s.await(1, 0).Holders[0].Token; token != want {
+		s.Errorf("got the token %d, want %d", token, want)
+	}
+	s.wantText(w.ask(s.key, "wait", 0).want("LockHeldError"), fmt.Sprint(":", w.cmd.Process.Pid))
+	w.ask(s.key, "wait", 300, "ttl", long).want("LockHeldError")
+	s.await(1, 0)
+	w.ask("").want("PawlError")
+
+	// The second waiter sends several requests, and stays ahead of the third, which sends one.
+	g := startGateway(s.T, s.url)
+	second := s.worker(g.URL).ask(s.key, "ttl", short, "wait", long)
+	s.await(1, 1)
+	third := w.ask(s.key, "ttl", long)
+	s.await(1, 2)
+	sent := g.count("acquire")
+	eventually(s.T, "another request", func() bool { return g.count("acquire") > sent })
+	first.do("fail").want("SyntaxError")
+	if next := second.token(); next <= token {
+		s.Errorf("got the token %d after %d, want a greater one", next, token)
+	}
+	second.leave()
+	third.want("held")
+}
+
+// wantBusy runs the program, which must find its lock taken.
+func wantBusy(s scene, args ...string) {
+	s.Helper()
+	out, err := exec.Command(pawl, append(args, "--url", s.store, s.key, "true")...).CombinedOutput()
+	if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != 75 {
+		s.Errorf("pawl %v: got %v, want exit code 75\n%s", args, err, out)
+	}
+}
+
+func semaphore(s scene) {
+	w := s.worker(s.url)
+	first := w.hold(s.key, "slots", 2)
+	output(s.T, exec.Command(pawl, "run", "-n", "--slots=2", "--url", s.store, s.key, "true"))
+	w.hold(s.key, "slots", 2)
+	wantBusy(s, "run", "-n", "--slots=2")
+	third := w.ask(s.key, "slots", 2)
+	s.await(2, 1)
+	first.leave()
+	third.want("held")
+}
+
+func readersAndWriters(s scene) {
+	w := s.worker(s.url)
+	a, b := w.hold(s.key, "kind", "read"), w.hold(s.key, "kind", "read")
+	writer := w.ask(s.key, "kind", "write")
+	s.await(2, 1)
+	a.leave()
+	b.leave()
+	writer.want("held")
+	w.ask(s.key, "kind", "read", "wait", 0).want("LockHeldError")
+	wantBusy(s, "run", "-n", "--shared")
+}
+
+func once(s scene) {
+	w := s.worker(s.url)
+	w.hold(s.key, "every", long).do("retry").want("left")
+	w.hold(s.key, "every", long).do("fail").want("SyntaxError")
+	w.ask(s.key, "every", long).want("LockHeldError")
+	wantBusy(s, "once", "--every=1h")
+	w.hold(s.key+"2", "every", 500, "ttl", long).leave()
+	w.hold(s.key+"2", "every", 500, "wait", long)
+}
+
+func hundredsOfLocks(s scene) {
+	const locks = 300
+	g := startGateway(s.T, s.url)
+	w := s.worker(g.URL)
+	var all []*block
+	for i := range locks {
+		all = append(all, w.ask(fmt.Sprint(s.key, i)))
+	}
+	for _, b := range all {
+		b.want("held")
+	}
+	eventually(s.T, "as many renewals as locks", func() bool { return g.count("renew") >= locks })
+	for _, b := range all {
+		b.do("leave")
+	}
+	for _, b := range all {
+		b.want("left")
+	}
+}
+
+// There are more waiters than a pool of asyncio has threads.
+func manyWantOneKey(s scene) {
+	w := s.worker(s.url)
+	queue := []*block{w.hold(s.key, "ttl", long)}
+	for i := range 40 {
+		queue = append(queue, w.ask(s.key, "ttl", long))
+		s.await(1, i+1)
+	}
+	for ; len(queue) > 1; queue = queue[1:] {
+		if slices.ContainsFunc(queue[1:], func(b *block) bool { return len(b.events) > 0 }) {
+			s.Fatal("a waiter went on while another block held the key")
+		}
+		queue[0].leave()
+		queue[1].want("held")
+	}
+}
+
+func cancelledAcquire(s scene) {
+	g := startGateway(s.T, s.url)
+	w := s.worker(g.URL)
+	holder := w.hold(s.key, "ttl", long)
+	waiter := w.ask(s.key, "ttl", long, "cancellable", true)
+	s.await(1, 1)
+	waiter.do("cancel").want("cancelled")
+	s.await(1, 0)
+	holder.leave()
+
+	// The store has granted a period, and the client does not know it.
+	g.spoil("acquire", withholdAnswer)
+	waiter = w.ask(s.key, "every", long, "ttl", long, "wait", long, "cancellable", true)
+	s.await(1, 0)
+	waiter.do("cancel").want("cancelled")
+	s.await(0, 0)
+}
+
+func forcedRelease(s scene) {
+	g := startGateway(s.T, s.url)
+	w := s.worker(g.URL)
+	other, b := w.hold(s.key+"2"), w.hold(s.key, "ttl", short)
+	s.force()
+	s.wantText(b.wantLoss(), "stuck since noon")
+	other.leave()
+
+	// No renewal comes, so only the release can tell, and its first try fails.
+	b = w.hold(s.key, "ttl", long)
+	s.force()
+	g.spoil("release", errorPage(502))
+	s.wantText(b.do("leave").want("LockLostError"), "stuck since noon")
+}
+
+// Each lock has its own deadline, also after a nested lock has come and gone.
+func stoppedServer(s scene) {
+	near := start(s.T, s.store)
+	w, newcomer := s.worker(near.URL), s.worker(near.URL)
+	lasting := w.hold(s.key+"lasting", "ttl", long)
+	checked := w.hold(s.key, "ttl", short, "inner", s.key+"inner")
+	unchecked := w.hold(s.key+"unchecked", "ttl", short, "inner", s.key+"inner")
+	finished := w.hold(s.key+"finished", "ttl", short)
+	near.kill()
+	finished.do("leave")
+	try, wait := w.ask(s.key+"new", "wait", 0), newcomer.ask(s.key+"new")
+
+	s.take(s.key)
+	checked.do("check").want("invalid")
+	checked.wantLoss()
+	s.wantText(unchecked.wantLoss(), near.URL)
+	lasting.do("check").want("valid")
+	finished.want("left")
+	s.wantText(try.want("UnavailableError"), near.URL)
+	wait.want("UnavailableError")
+}
+
+func restartedServer(s scene) {
+	near := start(s.T, s.store)
+	wire := testserver.StartProxy(s.T, strings.TrimPrefix(near.URL, "http://"))
+	g := startGateway(s.T, "http://"+wire.Addr)
+	w := s.worker(g.URL)
+	renewed, released := w.hold(s.key+"2", "ttl", 2*short), w.hold(s.key, "ttl", long)
+	waiter := s.worker("http://"+wire.Addr).ask(s.key, "ttl", long)
+	s.await(1, 1)
+	wire.Refuse()
+	near.kill()
+	failed := g.count("renew") + 1
+	near.again("127.0.0.1:0")
+	wire.Retarget(strings.TrimPrefix(near.URL, "http://"))
+	eventually(s.T, "a renewal is repeated", func() bool { return g.count("renew") > failed })
+	released.do("leave")
+	eventually(s.T, "the release is repeated", func() bool { return g.count("release") > 1 })
+	wire.Heal()
+
+	released.want("left")
+	waiter.want("held")
+	s.await(1, 0)
+	s.staysHeld(s.key + "2")
+	s.staysHeld(s.key + "2")
+	renewed.leave()
+}
+
+func silentServer(s scene) {
+	wire := testserver.StartProxy(s.T, strings.TrimPrefix(s.url, "http://"))
+	w := s.worker("http://" + wire.Addr)
+	checked, unchecked := w.hold(s.key, "ttl", short), w.hold(s.key+"2", "ttl", short)
+	wire.Blackhole()
+	try := w.ask(s.key+"3", "wait", 0)
+	s.take(s.key)
+	checked.do("check").want("invalid")
+	unchecked.wantLoss()
+	try.want("UnavailableError")
+}
+
+func lostAnswers(s scene) {
+	g := startGateway(s.T, s.url)
+	w := s.worker(g.URL)
+	g.spoil("renew", withholdAnswer)
+	renewed := w.hold(s.key+"2", "ttl", 2*short)
+
+	g.spoil("acquire", dropAnswer, errorPage(502), errorPage(503), errorPage(504), errorPage(429), halveAnswer)
+	g.spoil("release", errorPage(503), dropAnswer, halveAnswer)
+	w.hold(s.key, "ttl", long).leave()
+	s.await(0, 0)
+	g.spoil("acquire", withholdAnswer)
+	w.hold(s.key, "every", long, "ttl", long)
+
+	eventually(s.T, "renewals after the one that hangs", func() bool { return g.count("renew") > 2 })
+	renewed.leave()
+}
+
+// Python renews in threads and keeps the lock. Node loses it, and knows before any timer fires.
+func blockedEventLoop(s scene) {
+	b := s.worker(s.url).hold(s.key, "ttl", short)
+	file := filepath.Join(s.TempDir(), "go on")
+	b.do("check", "until", file).want("blocked")
+	if s.flavour == "node" {
+		s.take(s.key)
+		write(s, file, "")
+		b.want("invalid")
+		b.wantLoss()
+		return
+	}
+	s.staysHeld(s.key)
+	write(s, file, "")
+	b.want("valid")
+	b.leave()
+}
+
+func write(s scene, file, text string) {
+	s.Helper()
+	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+		s.Fatal(err)
+	}
+}
+
+func loginsAndAnOwnCA(s scene) {
+	const secret = "0123456789abcdef0123456789abcdef"
+	certs, users := testserver.NewCertificates(s.T), filepath.Join(s.TempDir(), "users")
+	write(s, users, "billing:"+secret+"/+=\n")
+	url := start(s.T, s.store, "--users", users, "--operators", "billing", "--tls-cert", certs.ServerCert, "--tls-key", certs.ServerKey).URL
+	as := func(password string) string { return strings.Replace(url, "//", "//billing:"+password+"@", 1) }
+	ask := func(settings object) *block { return startWorker(s.T, s.flavour, settings).ask(s.key) }
+
+	for _, settings := range []object{{"url": url, "token": secret + "/+=\n"}, {"url": as(secret + "%2F+=")}} {
+		settings["ca"] = certs.CA
+		b := ask(settings)
+		b.want("held")
+		b.leave()
+	}
+	s.wantText(ask(object{"url": url}).want("PawlError"), "certificate")
+	refusal := ask(object{"url": as(secret), "ca": certs.CA}).want("PawlError")
+	if !strings.Contains(refusal, "status 401") || strings.Contains(refusal, secret) {
+		s.Errorf("got %q, want 401 and no password", refusal)
+	}
+}

@@ -1,0 +1,160 @@
+package clients
+
+import (
+	"encoding/json"
+	"fmt"
+	"os/exec"
+	"strconv"
+	"sync"
+	"testing"
+	"time"
+)
+
+// A worker is a process that uses a package: worker.py or worker.mjs. It reads orders and writes
+// events, one JSON object a line. Each has the name of a block. These are the values of "do":
+//
+//	hold                enters the block of a lock: "held", with the token. Times are milliseconds
+//	check               "valid" or "invalid". With "until" it first says "blocked", and blocks its
+//	                    event loop until that file exists
+//	leave, retry, fail  ends the block: plainly, with a retry allowed, or with a SyntaxError
+//	cancel              ends the wait
+//
+// A block says "told" when it hears of a loss. It ends with "left", "cancelled", or the name of
+// its error.
+type worker struct {
+	t   *testing.T
+	cmd *exec.Cmd
+
+	mu     sync.Mutex
+	orders *json.Encoder // guarded by mu
+	blocks []*block      // guarded by mu; a name is an index
+}
+
+type object = map[string]any
+
+type event struct {
+	Name        int
+	Event, Text string
+}
+
+var flavours = []string{"threads", "asyncio", "node"}
+
+// startWorker starts a worker whose client has the settings url, token and ca.
+func startWorker(t *testing.T, flavour string, settings object) *worker {
+	t.Helper()
+	text, _ := json.Marshal(settings) // only strings
+	w := &worker{t: t}
+	if flavour == "node" {
+		w.cmd = node(t, "worker.mjs", string(text))
+	} else {
+		w.cmd = python(t, "worker.py", flavour, string(text))
+	}
+	log := new(buffer)
+	w.cmd.Stderr = log
+	in, _ := w.cmd.StdinPipe() // Start would fail too
+	out, _ := w.cmd.StdoutPipe()
+	if err := w.cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		_ = w.cmd.Wait() // the context of the test has killed it
+		if t.Failed() {
+			t.Logf("log of %s:\n%s", flavour, log)
+		}
+	})
+	w.orders = json.NewEncoder(in)
+	go func() {
+		var e event
+		for d := json.NewDecoder(out); d.Decode(&e) == nil; {
+			w.mu.Lock()
+			b := w.blocks[e.Name]
+			w.mu.Unlock()
+			if e.Event == "told" {
+				close(b.told)
+			} else {
+				b.events <- e
+			}
+		}
+	}()
+	return w
+}
+
+// A block is the use of one lock by a worker.
+type block struct {
+	w      *worker
+	name   int
+	events chan event
+	told   chan struct{}
+}
+
+// ask orders w to hold key. options are names and values in turn.
+func (w *worker) ask(key string, options ...any) *block {
+	w.mu.Lock()
+	b := &block{w, len(w.blocks), make(chan event, 8), make(chan struct{})}
+	w.blocks = append(w.blocks, b)
+	w.mu.Unlock()
+	return b.do("hold", append(options, "key", key)...)
+}
+
+// hold returns when w holds key.
+func (w *worker) hold(key string, options ...any) *block {
+	w.t.Helper()
+	b := w.ask(key, options...)
+	b.want("held")
+	return b
+}
+
+func (b *block) do(what string, options ...any) *block {
+	order := object{"do": what, "name": b.name}
+	for i := 0; i < len(options); i += 2 {
+		order[fmt.Sprint(options[i])] = options[i+1]
+	}
+	b.w.mu.Lock()
+	defer b.w.mu.Unlock()
+	_ = b.w.orders.Encode(order) // if the worker is dead, no event comes
+	return b
+}
+
+func (b *block) next() event {
+	select {
+	case e := <-b.events:
+		return e
+	case <-time.After(2 * hung):
+		return event{Event: "nothing"}
+	}
+}
+
+// want returns the text of the next event, which must be what.
+func (b *block) want(what string) string {
+	b.w.t.Helper()
+	e := b.next()
+	if e.Event != what {
+		b.w.t.Fatalf("got %s %s, want %s", e.Event, e.Text, what)
+	}
+	return e.Text
+}
+
+func (b *block) token() uint64 {
+	b.w.t.Helper()
+	token, err := strconv.ParseUint(b.want("held"), 10, 64)
+	if err != nil {
+		b.w.t.Fatal(err)
+	}
+	return token
+}
+
+func (b *block) leave() {
+	b.w.t.Helper()
+	b.do("leave").want("left")
+}
+
+// wantLoss waits until b is told of a loss, and returns the error of leaving it.
+func (b *block) wantLoss() string {
+	b.w.t.Helper()
+	select {
+	case <-b.told:
+	case <-time.After(hung):
+		b.w.t.Fatal("the loss was never told")
+	}
+	return b.do("leave").want("LockLostError")
+}
