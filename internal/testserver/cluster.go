@@ -1,7 +1,9 @@
 package testserver
 
 import (
+	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"strconv"
 	"strings"
@@ -20,6 +22,7 @@ type ClusterOptions struct {
 	Masters  int // default 3
 	Replicas int // of each master
 	Node     RedisOptions
+	Steady   bool // a node counts as dead after a minute, not a second: for tests without a failover
 }
 
 // slots is how many a cluster has.
@@ -37,11 +40,23 @@ func StartCluster(t testing.TB, o ClusterOptions) *Cluster {
 	n := o.Masters * (1 + o.Replicas)
 	c := &Cluster{t: t, Nodes: make([]*Redis, n)}
 	addrs := freeAddrs(t, 2*n)
+	timeout := "1000"
+	if o.Steady {
+		timeout = "60000"
+	}
+	if o.Node.Version == "6.2" {
+		for i := range n {
+			addrs[i], addrs[n+i] = freePair(t)
+		}
+	}
 	bus := func(i int) string { _, port, _ := net.SplitHostPort(addrs[n+i]); return port }
 	for i := range c.Nodes {
 		node := o.Node
-		node.Args = append([]string{"--cluster-enabled", "yes", "--cluster-node-timeout", "1000", "--cluster-port", bus(i),
+		node.Args = append([]string{"--cluster-enabled", "yes", "--cluster-node-timeout", timeout,
 			"--cluster-config-file", "nodes.conf", "--repl-diskless-sync-delay", "0"}, node.Args...)
+		if node.Version != "6.2" {
+			node.Args = append(node.Args, "--cluster-port", bus(i))
+		}
 		c.Nodes[i] = newRedis(t, addrs[i], node)
 		c.Nodes[i].launch()
 	}
@@ -51,10 +66,16 @@ func StartCluster(t testing.TB, o ClusterOptions) *Cluster {
 	for i, r := range c.Nodes {
 		r.Do("CLUSTER", "SET-CONFIG-EPOCH", i+1)
 		if i < o.Masters {
-			r.Do("CLUSTER", "ADDSLOTSRANGE", i*slots/o.Masters, (i+1)*slots/o.Masters-1)
+			add := []any{"CLUSTER", "ADDSLOTS"}
+			for slot := i * slots / o.Masters; slot < (i+1)*slots/o.Masters; slot++ {
+				add = append(add, slot)
+			}
+			r.Do(add...)
 		}
 		host, port, _ := net.SplitHostPort(r.Addr)
-		c.Nodes[0].Do("CLUSTER", "MEET", host, port, bus(i))
+		for _, other := range c.Nodes[:i] { // gossip is slow in a steady cluster
+			other.Do("CLUSTER", "MEET", host, port, bus(i))
+		}
 	}
 	for _, r := range c.Nodes {
 		poll(t, "node "+r.Addr+" knows the others", func() error { return r.says("CLUSTER", "INFO", "cluster_known_nodes:"+strconv.Itoa(n)) })
@@ -70,6 +91,17 @@ func StartCluster(t testing.TB, o ClusterOptions) *Cluster {
 		}
 	}
 	return c
+}
+
+// freePair returns an address, and the one 10000 above it, where Redis 6 has its bus.
+func freePair(t testing.TB) (addr, bus string) {
+	t.Helper()
+	poll(t, "two ports are free", func() error {
+		port := 10000 + rand.IntN(12000)
+		addr, bus = fmt.Sprint("127.0.0.1:", port), fmt.Sprint("127.0.0.1:", port+10000)
+		return errors.Join(reserve(t, addr), reserve(t, bus))
+	})
+	return addr, bus
 }
 
 // says returns an error unless the server's answer to a command with one argument

@@ -24,6 +24,7 @@ type SentinelOptions struct {
 	Sentinels int          // default 3
 	Server    RedisOptions // of all servers, and TLS of the sentinels
 	Auth      []string     // lines for the configuration of sentinels, as "sentinel auth-pass mymaster x"
+	Steady    bool         // a master counts as dead after a minute: for tests without a failover
 }
 
 const masterName = "mymaster"
@@ -56,6 +57,15 @@ func StartSentinel(t testing.TB, o SentinelOptions) *Sentinel {
 	}
 	for _, r := range s.Servers {
 		r.await()
+	}
+	// A sentinel asks for the replicas when it starts, and then only every ten seconds.
+	for _, r := range s.Servers[1:] {
+		poll(t, r.Addr+" follows its master", func() error {
+			if err := r.says("INFO", "replication", "master_link_status:up"); err != nil && !strings.Contains(err.Error(), "NOAUTH") {
+				return err
+			}
+			return nil
+		})
 	}
 	for _, addr := range addrs[1+o.Replicas:] {
 		r := newSentinel(t, addr, host, port, o)
@@ -94,10 +104,17 @@ func newSentinel(t testing.TB, addr, masterHost, masterPort string, o SentinelOp
 	_, port, _ := net.SplitHostPort(addr)
 	dir := tempDir(t)
 	r := &Redis{Addr: addr, process: newProcess(t, "the sentinel on "+addr)}
+	if o.Server.Version != "" {
+		r.program = Conda(t, "redis-"+o.Server.Version, "redis-server")
+	}
+	silence := " 500"
+	if o.Steady {
+		silence = " 60000"
+	}
 	lines := []string{
 		"bind 127.0.0.1", "dir " + dir,
 		fmt.Sprintf("sentinel monitor %s %s %s %d", masterName, masterHost, masterPort, o.Sentinels/2+1),
-		"sentinel down-after-milliseconds " + masterName + " 500",
+		"sentinel down-after-milliseconds " + masterName + silence,
 		"sentinel failover-timeout " + masterName + " 3000",
 		"sentinel parallel-syncs " + masterName + " 5",
 	}
