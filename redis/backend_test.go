@@ -290,3 +290,29 @@ func TestNothingIsSentForWhoHasGivenUp(t *testing.T) {
 		t.Errorf("Acquire with an ID that nobody drew: got %v, want a *FieldError that names ID", err)
 	}
 }
+
+func TestAPolicyThatChangesIsNoticedWithinAMinute(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var evicts, modes []any
+		b := newBackend(t, &fakeNode{evalSHA: func(_ context.Context, sha string, _ []string, args []any) (any, error) {
+			now := time.Now().UnixMicro()
+			if sha == redis.ScriptSums()["rights.lua"] {
+				return append([]any{now}, evicts...), nil
+			}
+			modes = append(modes, args[5])
+			return []any{int64(1), now, int64(7), int64(1)}, nil
+		}})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		for range 3 {
+			if _, err := b.Acquire(ctx, mutex()); err != nil {
+				t.Fatal(err)
+			}
+			evicts = []any{int64(1)}
+			time.Sleep(30 * time.Second)
+		}
+		if want := []any{0, 0, 4}; !slices.Equal(modes, want) {
+			t.Errorf("the modes of acquire.lua: got %v, want %v", modes, want)
+		}
+	})
+}

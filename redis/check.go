@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/redis/internal/failure"
 )
 
 // A Severity says how bad a [Finding] is.
@@ -205,11 +206,11 @@ func (c *check) denied(err error) bool {
 	switch {
 	case err == nil:
 		return false
-	case code(err) == "NOPERM":
+	case failure.Code(err) == "NOPERM":
 		c.find(Fault, "rights", "give the user the rights in docs/protocol.md", "the user may not run the scripts (%v)", err)
 	case errors.Is(err, driver.ErrUnsupported):
 		c.find(Fault, "version", "use Redis 6.2 or Valkey 7.2, or later", "%v", err)
-	case errors.Is(err, driver.ErrRefused) && code(err) != "":
+	case errors.Is(err, driver.ErrRefused) && failure.Code(err) != "":
 		c.find(Fault, "refuses", "see what the server says", "it takes no writes now (%v)", err)
 	default:
 		return false
@@ -255,7 +256,7 @@ func (c *check) subscribing(ctx context.Context, k keys) error {
 			m, err = s.Receive(ctx)
 		}
 	}
-	if err != nil && code(err) == "" {
+	if err != nil && failure.Code(err) == "" {
 		return fmt.Errorf("subscribe: %w", err)
 	}
 	if err != nil {
@@ -272,7 +273,7 @@ func (c *check) scanning(ctx context.Context) error {
 	for _, err := range c.node.Scan(brief, "*") {
 		switch {
 		case err == nil, brief.Err() != nil && ctx.Err() == nil:
-		case code(err) == "":
+		case failure.Code(err) == "":
 			return fmt.Errorf("scan: %w", err)
 		default:
 			c.find(Note, "list", "give the user +scan if somebody is to list locks", "locks can't be listed (%v)", err)

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/pawlock/pawl/redis/internal/failure"
 )
 
 // maxOffset is how far the clock of a server may be from ours without a word. A
@@ -87,7 +89,7 @@ func (c *check) waiting(ctx context.Context, k keys, f *facts) error {
 		_, err = conn.Wait(ctx, 0, time.Millisecond)
 	}
 	switch {
-	case err != nil && code(err) == "":
+	case err != nil && failure.Code(err) == "":
 		return fmt.Errorf("wait: %w", err)
 	case err != nil && d.Disk:
 		c.find(Fault, "durability", "use Redis 7.2 with appendonly yes, and give the user +waitaof", "writes to disk can't be waited for (%v)", err)

@@ -2,13 +2,13 @@ package redis
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io/fs"
 	"strings"
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/redis/internal/failure"
 )
 
 // A Durability says where a grant or a renewal has to have arrived before it
@@ -86,7 +86,7 @@ func (d Durability) patience(ctx context.Context, ttl time.Duration) time.Durati
 func (b *backend) durably(ctx context.Context, c driver.Claim, k keys, f func(Evaluator) (driver.Grant, error)) (driver.Grant, error) {
 	conn, err := b.node.Pin(ctx, k.lock)
 	if err != nil {
-		return driver.Grant{}, pinError(err)
+		return driver.Grant{}, failure.Refused(err)
 	}
 	defer conn.Close()
 	g, err := f(conn)
@@ -97,7 +97,7 @@ func (b *backend) durably(ctx context.Context, c driver.Claim, k keys, f func(Ev
 	switch {
 	case err == nil && short == nil:
 		return g, nil
-	case err != nil && code(err) == "":
+	case err != nil && failure.Code(err) == "":
 		return driver.Grant{}, fmt.Errorf("waiting for replicas: %w", err) // it may or may not last
 	case c.Downgrade, c.Grant.Token == g.Token: // it is not ours to take back
 		if err == nil {
@@ -148,7 +148,7 @@ func (b *backend) undo(ctx context.Context, conn Conn, k keys, g driver.Grant) e
 // when nothing is left of what was to be waited for.
 func (d Durability) cannotWait(err error) error {
 	text := err.Error()
-	if code(err) == "NOPERM" {
+	if failure.Code(err) == "NOPERM" {
 		return fmt.Errorf("%w: %w: Durability needs the right +wait, or +waitaof for Disk (%w)", driver.ErrRefused, fs.ErrPermission, err)
 	}
 	if !d.Disk && strings.Contains(text, "unknown command") {
@@ -156,14 +156,6 @@ func (d Durability) cannotWait(err error) error {
 	}
 	if strings.Contains(text, "unknown command") || strings.Contains(text, "WAITAOF cannot be used") {
 		return fmt.Errorf("%w: the server can't tell what is on disk: it takes Redis 7.2 and appendonly yes (%w)", driver.ErrUnsupported, err)
-	}
-	return fmt.Errorf("%w: %w", driver.ErrRefused, err)
-}
-
-// pinError is the error for a connection that could not be had.
-func pinError(err error) error {
-	if errors.Is(err, driver.ErrRefused) || driver.Final(err) {
-		return err
 	}
 	return fmt.Errorf("%w: %w", driver.ErrRefused, err)
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/redis/internal/failure"
 )
 
 // The line is read at most so far for List, and shares for Inspect are put in
@@ -78,7 +79,7 @@ func (b *backend) List(ctx context.Context, prefix string) iter.Seq2[driver.Hold
 		seen := make(map[string]bool) // SCAN may repeat itself
 		for name, err := range b.node.Scan(ctx, b.names.pattern(prefix)) {
 			if err != nil {
-				yield(driver.Holder{}, explain(err, inspectScript, keys{lock: b.names.prefix}))
+				yield(driver.Holder{}, b.explain(err, inspectScript, keys{lock: b.names.prefix}))
 				return
 			}
 			key, ok := b.names.key(name)
@@ -87,7 +88,7 @@ func (b *backend) List(ctx context.Context, prefix string) iter.Seq2[driver.Hold
 			}
 			seen[key] = true
 			state, err := b.inspect(ctx, key, window)
-			if code(err) != "" {
+			if failure.Code(err) != "" {
 				if !yield(driver.Holder{Claim: driver.Claim{Key: key}}, err) {
 					return
 				}

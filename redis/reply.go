@@ -1,16 +1,13 @@
 package redis
 
 import (
-	"crypto/tls"
-	"errors"
 	"fmt"
-	"io/fs"
-	"net"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/redis/internal/failure"
 )
 
 // First values of the scripts' answers.
@@ -219,67 +216,13 @@ func (e *TypeError) Error() string {
 // Unwrap makes errors.Is(err, driver.ErrInvalid) hold.
 func (e *TypeError) Unwrap() []error { return []error{driver.ErrInvalid, e.Err} }
 
-// explain says what an error of the node means: refused if it proves that the
-// script did nothing, and fs.ErrPermission if the user lacks a right. Any other is
-// returned as it is: the outcome is unknown.
-func explain(err error, s *script, k keys) error {
-	var op *net.OpError
-	switch {
-	case errors.As(err, new(*tls.CertificateVerificationError)), errors.As(err, new(tls.RecordHeaderError)):
-		return fmt.Errorf("%w: no TLS with the server: %w", driver.ErrUnsupported, err) // nothing was sent
-	case errors.Is(err, driver.ErrRefused), driver.Final(err):
-		return err
-	case errors.As(err, &op) && op.Op == "dial":
-		return fmt.Errorf("%w: %w", driver.ErrRefused, err)
-	}
-	switch code(err) {
-	case "":
-		return fmt.Errorf("%s: %w", s.name, err)
-	case "WRONGTYPE":
+// explain says what an error of the node means for a request of s on k.
+func (b *backend) explain(err error, s *script, k keys) error {
+	if failure.Code(err) == "WRONGTYPE" {
 		return &TypeError{Name: k.lock, Err: err}
-	case "NOPERM", "NOAUTH", "WRONGPASS":
-		if strings.Contains(err.Error(), "in script") { // it had begun
-			return fmt.Errorf("%s: %w: %w", s.name, fs.ErrPermission, err)
-		}
-		return fmt.Errorf("%w: %w: %w", driver.ErrRefused, fs.ErrPermission, err)
-	case "READONLY", "LOADING", "MASTERDOWN", "NOREPLICAS", "MISCONF", "OOM", "BUSY",
-		"MOVED", "ASK", "TRYAGAIN", "CLUSTERDOWN", "CROSSSLOT",
-		"NOSCRIPT",
-		"FENCEOVERFLOW", "BADFENCE", "TTLTOOLONG": // of acquire.lua, before it grants
-		return fmt.Errorf("%w: %w", driver.ErrRefused, err)
-	case "NORUNID", "EVICTS": // so are these
-		return fmt.Errorf("%w: %w", driver.ErrUnsupported, err)
 	}
-	switch text := err.Error(); {
-	case strings.Contains(text, "The user executing the script can't"), // Redis 7.0
-		strings.Contains(text, "ACL failure in script"): // Valkey, and Redis since 7.2
-		return fmt.Errorf("%s: %w: %w", s.name, fs.ErrPermission, err) // it had begun
-	case strings.Contains(text, "SELECT is not allowed in cluster mode"):
-		return fmt.Errorf("%w: the server is one of a cluster, which has database 0 and no other: connect to it as a cluster, redis+cluster:// (%w)", driver.ErrUnsupported, err)
-	case strings.Contains(text, "DB index is out of range"):
-		return fmt.Errorf("%w: the server has no database of that number: choose a lower one, or raise databases in its configuration (%w)", driver.ErrUnsupported, err)
-	case rejectsFlags(err):
-		return fmt.Errorf("%w: the server can't compile the scripts: use Redis 6.2 or Valkey 7.2, or later (%w)", driver.ErrUnsupported, err)
-	case strings.Contains(text, "unknown command"):
-		return fmt.Errorf("%w: the server lacks a command: look for rename-command in its configuration (%w)", driver.ErrUnsupported, err)
-	case strings.Contains(text, "ompiling script"),
-		strings.Contains(text, "-OOM "), strings.Contains(text, "-READONLY "), // Redis 6, at the first write of a script
-		strings.Contains(text, "-MISCONF "), strings.Contains(text, "-NOREPLICAS "),
-		strings.Contains(text, "max number of clients"):
-		return fmt.Errorf("%w: %w", driver.ErrRefused, err)
+	if !b.sharded && !b.clocks.one.known() {
+		err = failure.AtFirst(err)
 	}
-	return fmt.Errorf("%s: %w", s.name, err)
-}
-
-// code returns the first word of an error that the server sent, "" for others.
-func code(err error) string {
-	var sent interface {
-		error
-		RedisError()
-	}
-	if !errors.As(err, &sent) {
-		return ""
-	}
-	word, _, _ := strings.Cut(sent.Error(), " ")
-	return word
+	return failure.Explain(s.name, err)
 }

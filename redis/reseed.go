@@ -140,7 +140,7 @@ func remembered(ctx context.Context, node Node, o *Options, last map[string]uint
 	}
 	for name, err := range b.node.Scan(ctx, derived+"fence:*") {
 		if err != nil {
-			return explain(err, inspectScript, keys{lock: b.names.prefix})
+			return b.explain(err, inspectScript, keys{lock: b.names.prefix})
 		}
 		key, ok := b.names.fenced(name)
 		if !ok {

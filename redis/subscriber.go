@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/pawlock/pawl/redis/internal/failure"
 )
 
 // A call is what the store has to say to a claim that waits.
@@ -225,7 +227,7 @@ func (s *subscriber) connect(n *session) (worked bool) {
 	}
 	for {
 		m, err := conn.Receive(n.ctx)
-		if code(err) == "MOVED" {
+		if failure.Code(err) == "MOVED" {
 			s.leaveUnconfirmed(n)
 		}
 		if err != nil {

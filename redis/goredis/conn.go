@@ -9,6 +9,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/pawlock/pawl/redis"
+	"github.com/pawlock/pawl/redis/internal/failure"
 )
 
 // Pin implements redis.Node. It takes no connection yet.
@@ -46,7 +47,16 @@ func (c *conn) Eval(ctx context.Context, script string, keys []string, args ...a
 }
 
 func (c *conn) eval(ctx context.Context, cmd *goredis.Cmd) (any, error) {
-	if err := c.do(ctx, func() error { return c.rdb.Process(ctx, once{cmd}) }); err != nil {
+	send := func() error { return c.rdb.Process(ctx, once{cmd}) }
+	err := c.do(ctx, send)
+	if failure.ReadOnly(err) {
+		err = c.node.findMaster(err, func() error {
+			c.rdb.Close()
+			c.rdb, cmd = c.node.single.Conn(), goredis.NewCmd(ctx, cmd.Args()...)
+			return c.do(ctx, send)
+		})
+	}
+	if err != nil {
 		return nil, err
 	}
 	return cmd.Val(), nil

@@ -25,6 +25,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/gather"
 	"github.com/pawlock/pawl/redis"
+	"github.com/pawlock/pawl/redis/internal/failure"
 )
 
 // New returns a backend on the server of rdb, with the default options. It does no I/O.
@@ -214,10 +215,30 @@ func (n *node) process(ctx context.Context, cmd *goredis.Cmd) (any, error) {
 	if err == nil { // else cmd may still change
 		err = cmd.Err()
 	}
+	if failure.ReadOnly(err) {
+		err = n.findMaster(err, func() error {
+			cmd = goredis.NewCmd(ctx, cmd.Args()...)
+			return n.timely(ctx).Process(ctx, once{cmd})
+		})
+	}
 	if err := n.sent(err); err != nil {
 		return nil, err
 	}
 	return cmd.Val(), nil
+}
+
+// findMaster repeats a request that a replica has refused with err. After a switchover the
+// address leads to the new master, but the pool's connections still lead to the old one.
+// go-redis drops one with each refusal, and a lease would end before its renewals had used
+// up a large pool. So we use it up at once. A cluster redirects its clients by itself.
+func (n *node) findMaster(err error, again func() error) error {
+	if n.single == nil {
+		return err
+	}
+	for left := n.single.PoolStats().TotalConns + 2; left > 0 && failure.ReadOnly(err); left-- {
+		err = again()
+	}
+	return err
 }
 
 // sent adds details to the error of a command.

@@ -2,28 +2,13 @@ package goredis
 
 import (
 	"context"
-	"fmt"
-	"strings"
-	"time"
 
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/redis"
+	"github.com/pawlock/pawl/redis/internal/probe"
 )
-
-// configLife is how long a server keeps the configuration of a quorum after the last
-// probe. Clients probe once a minute, so the configuration outlives all leases shorter
-// than a day.
-const configLife = 24 * time.Hour
-
-// keepConfig writes the configuration ARGV[1] to KEYS[1] if there is none. If KEYS[1]
-// already has the same configuration, it lives for ARGV[2] ms more. The script returns
-// the configuration that is there. Another configuration ends by itself when its clients
-// have been gone long enough.
-const keepConfig = `local config = redis.call('GET', KEYS[1]) or ARGV[1]
-if config == ARGV[1] then redis.call('SET', KEYS[1], config, 'PX', ARGV[2]) end
-return config`
 
 // Probe returns the Probe of a quorum.Node. A quorum calls it to find out whether the
 // server of rdb may be one of its nodes:
@@ -48,9 +33,7 @@ func Probe(rdb goredis.UniversalClient) func(ctx context.Context, config string)
 // different prefixes may share servers, because each configuration has its own key:
 // pawl.quorum: and the prefix.
 func ProbePrefix(rdb goredis.UniversalClient, prefix string) func(ctx context.Context, config string) (driver.Facts, error) {
-	if rdb == nil {
-		panic("goredis: the client is nil")
-	}
+	n := NewNode(rdb).(*node)
 	return func(ctx context.Context, config string) (driver.Facts, error) {
 		switch rdb.(type) {
 		case single:
@@ -59,35 +42,11 @@ func ProbePrefix(rdb goredis.UniversalClient, prefix string) func(ctx context.Co
 		default:
 			return driver.Facts{}, unsupported(rdb)
 		}
-		info, err := rdb.Info(ctx, "server", "replication", "cluster").Result()
-		if err != nil {
-			return driver.Facts{}, fmt.Errorf("probe: %w", err)
-		}
-		f := driver.Facts{
-			Server:  infoField(info, "run_id"),
-			Replica: infoField(info, "role") != "master",
-			Cluster: infoField(info, "cluster_enabled") == "1",
-		}
-		if f.Server == "" {
-			return driver.Facts{}, fmt.Errorf("%w: probe: the server does not tell its run ID", driver.ErrUnsupported)
-		}
-		if f.Replica || f.Cluster {
-			return f, nil
-		}
-		f.Config, err = rdb.Eval(ctx, keepConfig, []string{"pawl.quorum:" + prefix}, config, configLife.Milliseconds()).Text()
-		if err != nil {
-			return driver.Facts{}, fmt.Errorf("probe: %w", err)
-		}
-		return f, nil
+		return probe.Ask(ctx, n, n.info, prefix, config)
 	}
 }
 
-// infoField returns a field of the answer to INFO.
-func infoField(info, name string) string {
-	for line := range strings.Lines(info) {
-		if value, ok := strings.CutPrefix(line, name+":"); ok {
-			return strings.TrimSpace(value)
-		}
-	}
-	return ""
+func (n *node) info(ctx context.Context) (string, error) {
+	text, err := n.rdb.Info(ctx).Result()
+	return text, n.sent(err)
 }

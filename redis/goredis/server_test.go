@@ -116,7 +116,8 @@ func TestNothingIsLeftButTheFences(t *testing.T) {
 
 func TestMiniredisKeepsLocks(t *testing.T) {
 	m := miniredis.RunT(t) // it knows no script flags, as Redis 6 does not
-	c := newClient(t, m.Addr(), func(o *goredis.Options) { o.DisableIdentity, o.Protocol = true, 2 })
+	c := newClient(t, m.Addr())
+	c.meet(t)
 	held := c.must(t, c.mutex("k"))
 	if _, err := c.Acquire(t.Context(), c.mutex("k")); !errors.Is(err, driver.ErrHeld) {
 		t.Errorf("a second Acquire: got %v, want ErrHeld", err)

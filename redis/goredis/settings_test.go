@@ -1,62 +1,112 @@
 package goredis_test
 
 import (
+	"context"
 	"errors"
+	"io/fs"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
+	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/driver/drivertest"
+	"github.com/pawlock/pawl/fence"
+	"github.com/pawlock/pawl/fence/fenceredis"
 	"github.com/pawlock/pawl/internal/storetest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/redis"
+	adapter "github.com/pawlock/pawl/redis/goredis"
+	"github.com/pawlock/pawl/storeurl"
 )
 
-func TestSettingsThatWork(t *testing.T) {
-	if testing.Short() {
-		t.Skip("make test-all runs it")
-	}
+// On Redis 6.2 the scripts have no flags. A server that may evict has no fast path.
+func TestConformanceOfOtherVersions(t *testing.T) {
 	t.Parallel()
-	for name, o := range map[string]testserver.RedisOptions{
-		"Redis6.2":          {Version: "6.2"},
-		"Redis8":            {Version: "8"},
-		"EvictionWithRoom":  {Args: strings.Fields("--maxmemory 1gb --maxmemory-policy volatile-lru")},
-		"LazyAndAppendOnly": {Args: strings.Fields("--hz 1 --lazyfree-lazy-expire yes --lazyfree-lazy-user-del yes --appendonly yes")},
+	var all sync.WaitGroup
+	for _, o := range []testserver.RedisOptions{
+		{Version: "6.2", Args: strings.Fields("--hz 1 --lazyfree-lazy-expire yes --lazyfree-lazy-user-del yes --appendonly yes")},
+		{Version: "8", Args: strings.Fields("--maxmemory 1gb --maxmemory-policy volatile-lru")},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			s := testserver.StartRedis(t, o)
-			t.Run("shared", func(t *testing.T) {
-				storetest.Run(t, func() driver.Backend { return newClient(t, s.Addr).Backend })
+		all.Go(func() {
+			t.Run(o.Version, func(t *testing.T) {
+				s := testserver.StartRedis(t, o)
+				drivertest.Run(t, drivertest.Harness{New: func(t *testing.T) drivertest.Store {
+					return drivertest.Store{Connect: func() driver.Backend { return newClient(t, s.Addr).Backend }}
+				}})
 			})
-			drivertest.Run(t, drivertest.Harness{New: func(t *testing.T) drivertest.Store {
-				return drivertest.Store{Connect: func() driver.Backend { return newClient(t, s.Addr).Backend }}
-			}})
 		})
 	}
+	all.Wait()
 }
 
-func TestSettingsThatRemoveACommand(t *testing.T) {
-	for command, want := range map[string]string{"WAIT": "no WAIT", "EVALSHA": "rename-command"} {
-		s := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--rename-command", command, "other"}})
-		b := nodesWith(t, []string{s.Addr}, &redis.Options{Durability: redis.Durability{Replicas: 1}})[0].Backend
-		_, err := b.Acquire(t.Context(), newClient(t, s.Addr).mutex("k"))
-		if !errors.Is(err, driver.ErrUnsupported) || !strings.Contains(err.Error(), want) {
-			t.Errorf("without %s: got %v, want ErrUnsupported and %q", command, err, want)
+// A cluster of Redis 6.2 has no channels for its shards, so its waiters poll.
+func TestRedis6AsAClusterAndBehindSentinel(t *testing.T) {
+	t.Parallel()
+	six := testserver.RedisOptions{Version: "6.2"}
+	for _, url := range []string{
+		"redis+cluster://" + strings.Join(testserver.StartCluster(t, testserver.ClusterOptions{Node: six, Steady: true}).Addrs(), ","),
+		"sentinel://" + testserver.StartSentinel(t, testserver.SentinelOptions{Server: six, Replicas: 1, Sentinels: 1, Steady: true}).Addrs()[0] + "/1?master_name=mymaster",
+	} {
+		connect := func() driver.Backend {
+			b, err := storeurl.Open(url, adapter.Opener())
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { b.Close() })
+			return b
 		}
+		storetest.Crowd(t, 14, connect(), connect())
 	}
 }
 
-func TestAnEvictedLockIsNotGrantedAgain(t *testing.T) {
-	s := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--maxmemory-policy", "volatile-lru"}})
+func TestAGuardOnRedis6(t *testing.T) {
+	s := testserver.StartRedis(t, testserver.RedisOptions{Version: "6.2"})
+	guard := fenceredis.New(adapter.NewNode(newClient(t, s.Addr).rdb))
+	write := func(n uint64) error {
+		return guard.Do(t.Context(), "r", pawl.Token{Key: "k", Number: n}, func(ctx context.Context) error {
+			fenceredis.Queue(ctx, []string{"r"}, "SET", "r", n)
+			return nil
+		})
+	}
+	if first, late := write(8), write(7); first != nil || !errors.As(late, new(*fence.StaleError)) || s.Do("GET", "r") != "8" {
+		t.Errorf("got %v, %v and the value %v, want the late write refused", first, late, s.Do("GET", "r"))
+	}
+}
+
+func TestDurabilityNamesWhatItLacks(t *testing.T) {
+	for _, test := range []struct {
+		args, word string
+		kind       error
+	}{
+		{"--rename-command WAIT other", "no WAIT", driver.ErrUnsupported},
+		{"--user default on nopass ~* &* +@all -wait", "+wait", fs.ErrPermission},
+	} {
+		s := testserver.StartRedis(t, testserver.RedisOptions{Args: strings.Fields(test.args)})
+		o := &redis.Options{Durability: redis.Durability{Replicas: 1}}
+		storetest.Refused(t, nodesWith(t, []string{s.Addr}, o)[0].Backend, test.kind, test.word)
+	}
+}
+
+// A replica that lags behind must not say that a lock is lost or held.
+func TestAReplicaOfRedis6DecidesNothing(t *testing.T) {
+	s := testserver.StartRedis(t, testserver.RedisOptions{Version: "6.2"})
 	c := newClient(t, s.Addr)
-	c.meet(t)
-	c.must(t, c.mutex("k"))
-	s.Do("CONFIG", "SET", "maxmemory", "1")
-	await(t, "the lock is evicted", func() bool { return s.Do("DBSIZE") == int64(0) })
-	s.Do("CONFIG", "SET", "maxmemory", "1gb")
-	if _, err := c.Acquire(t.Context(), c.mutex("k")); !errors.Is(err, driver.ErrUnsupported) || !strings.Contains(err.Error(), "maxmemory-policy") {
-		t.Errorf("got %v, want ErrUnsupported and the setting", err)
+	c.must(t, c.mutex("old"))
+	unseen := c.must(t, c.mutex("new"))
+	s.Do("DEL", "lock:new")
+	s.Do("LPUSH", "lock:list", "x")
+	if _, err := c.Acquire(t.Context(), c.mutex("list")); !errors.As(err, new(*redis.TypeError)) {
+		t.Errorf("a list in place of the lock: got %v, want a *TypeError", err)
+	}
+	s.Do("REPLICAOF", "127.0.0.1", testserver.FreePort(t))
+	_, errAcquire := c.Acquire(t.Context(), c.mutex("old"))
+	_, errRenew := c.Renew(t.Context(), unseen)
+	for i, err := range []error{errAcquire, errRenew, c.Release(t.Context(), unseen)} {
+		if !errors.Is(err, driver.ErrRefused) {
+			t.Errorf("call %d: got %v, want ErrRefused", i, err)
+		}
 	}
 }
 
@@ -74,6 +124,7 @@ func TestAFullRedis6RenewsAndReleases(t *testing.T) {
 		if _, err := c.Renew(t.Context(), claim); err != nil {
 			t.Errorf("Renew of %s: %v", claim.Key, err)
 		}
+		claim.Keep = time.Second
 		c.release(t, claim)
 	}
 }

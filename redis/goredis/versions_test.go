@@ -57,7 +57,7 @@ func (o older) EvalSHA(ctx context.Context, sha string, keys []string, args ...a
 	}
 	if len(args) == 10 {
 		// acquire.lua of version 1 makes a claim smaller if it asks again for less. Its
-		// clients did so only to downgrade a lease (decision 24).
+		// clients did so only to downgrade a lease.
 		size, _ := o.sizes.LoadOrStore(args[0], [2]any{args[2], args[3]})
 		args = slices.Clone(args)
 		args[2], args[3] = size.([2]any)[0], size.([2]any)[1]

@@ -1,17 +1,16 @@
 package rueidis_test
 
 import (
+	"strings"
 	"testing"
 	"time"
-
-	"github.com/redis/rueidis"
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/driver/drivertest"
 	"github.com/pawlock/pawl/internal/recipetest"
 	"github.com/pawlock/pawl/internal/testserver"
-	"github.com/pawlock/pawl/redis"
 	adapter "github.com/pawlock/pawl/redis/rueidis"
+	"github.com/pawlock/pawl/storeurl"
 )
 
 func TestConformance(t *testing.T) {
@@ -35,13 +34,11 @@ func TestConformance(t *testing.T) {
 
 func TestConformanceThroughSentinel(t *testing.T) {
 	t.Parallel()
-	s := testserver.StartSentinel(t, testserver.SentinelOptions{Replicas: 1})
+	s := testserver.StartSentinel(t, testserver.SentinelOptions{Replicas: 1, Sentinels: 1, Steady: true})
 	drivertest.Run(t, drivertest.Harness{
 		New: func(t *testing.T) drivertest.Store {
 			return drivertest.Store{Connect: func() driver.Backend {
-				node, hangUp := adapter.Dial(rueidis.ClientOption{InitAddress: s.Addrs(), Sentinel: rueidis.SentinelOption{MasterSet: s.Name}})
-				t.Cleanup(hangUp)
-				b, err := redis.New(node, nil)
+				b, err := storeurl.Open("redis+sentinel://"+strings.Join(s.Addrs(), ",")+"/"+s.Name+"?dial_timeout=1m", adapter.Opener())
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -8,6 +8,7 @@ import (
 	"github.com/redis/rueidis"
 
 	"github.com/pawlock/pawl/redis"
+	"github.com/pawlock/pawl/redis/internal/failure"
 )
 
 // Pin implements redis.Node.
@@ -38,8 +39,19 @@ func (c *conn) Eval(ctx context.Context, script string, keys []string, args ...a
 	return c.eval(ctx, "EVAL", script, keys, args)
 }
 
+// maxStale is how many connections to a replica one request drops. After a switchover the
+// pool is full of them, and rueidis does not tell its size.
+const maxStale = 32
+
 func (c *conn) eval(ctx context.Context, verb, script string, keys []string, args []any) (any, error) {
-	return evaluated(ctx, c.client, c.own.Do(ctx, evalCommand(c.own, verb, script, keys, args)))
+	for stale := 0; ; stale++ {
+		v, err := evaluated(ctx, c.client, c.own.Do(ctx, evalCommand(c.own, verb, script, keys, args, false)))
+		if stale == maxStale || !failure.ReadOnly(err) {
+			return v, err
+		}
+		c.own.Close()
+		c.own, c.giveBack = c.client.Dedicate()
+	}
 }
 
 // Wait implements redis.Conn.

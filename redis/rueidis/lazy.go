@@ -2,6 +2,7 @@ package rueidis
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 
@@ -9,6 +10,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/redis"
+	"github.com/pawlock/pawl/redis/internal/failure"
 )
 
 // Dial returns the server of option for [redis.New], and a function that closes the
@@ -29,7 +31,7 @@ import (
 func Dial(option rueidis.ClientOption) (_ redis.Node, hangUp func()) {
 	option.DisableCache = true
 	l := &lazy{option: option}
-	return newNode(l.get), l.close
+	return newNode(l.get), func() { l.Close() }
 }
 
 // A lazy client is made by one goroutine at a time, for all that want it.
@@ -82,7 +84,13 @@ func (l *lazy) connect(d *dial) {
 	defer l.mu.Unlock()
 	switch {
 	case err != nil:
-		d.err = fmt.Errorf("%w: connect: %w", driver.ErrRefused, err)
+		if c != nil { // with ForceSingleClient
+			c.Close()
+		}
+		if errors.As(err, new(*rueidis.RedisError)) {
+			err = &serverError{err}
+		}
+		d.err = failure.Refused(failure.Explain("connect", err))
 	case l.closed:
 		c.Close()
 		d.err = errHungUp
@@ -93,11 +101,13 @@ func (l *lazy) connect(d *dial) {
 	close(d.done)
 }
 
-func (l *lazy) close() {
+// Close implements io.Closer.
+func (l *lazy) Close() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.closed = true
 	if l.client != nil {
 		l.client.Close()
 	}
+	return nil
 }

@@ -4,7 +4,8 @@
 //
 // Rueidis sends the requests of many goroutines together over few connections, so a
 // process that takes many locks at once spends less on each. pawl never closes your
-// client.
+// client. But if the server answers READONLY, pawl makes it close one connection, to find
+// the new master. Your commands that are on that connection at that moment can fail.
 //
 // The client must be for a single server or for Sentinel. A cluster is refused with
 // [driver.ErrUnsupported]: use redis/goredis for that.
@@ -16,12 +17,14 @@ import (
 	"fmt"
 	"iter"
 	"strconv"
+	"sync/atomic"
 
 	"github.com/redis/rueidis"
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/gather"
 	"github.com/pawlock/pawl/redis"
+	"github.com/pawlock/pawl/redis/internal/failure"
 )
 
 // New returns a backend on the server of client, with the default options. It does
@@ -50,6 +53,9 @@ func NewNode(client rueidis.Client) redis.Node {
 type node struct {
 	client   func(context.Context) (rueidis.Client, error)
 	gatherer gather.Gatherer[*request]
+
+	drops    atomic.Int64  // of the shared connection, see drop
+	dropping chan struct{} // has room for one: the caller that drops it
 }
 
 // A request is a command and, later, its answer.
@@ -64,7 +70,7 @@ type request struct {
 // for a lock. An own connection for each batch would be even faster, but
 // rueidis.Client.Dedicate may wait for one without end.
 func newNode(client func(context.Context) (rueidis.Client, error)) *node {
-	return &node{client: client, gatherer: gather.Gatherer[*request]{
+	return &node{client: client, dropping: make(chan struct{}, 1), gatherer: gather.Gatherer[*request]{
 		One: func(ctx context.Context, r *request) { r.answer = r.client.Do(ctx, r.cmd) },
 		Many: func(ctx context.Context, rs []*request) {
 			cmds := make([]rueidis.Completed, len(rs))
@@ -78,11 +84,13 @@ func newNode(client func(context.Context) (rueidis.Client, error)) *node {
 	}}
 }
 
+var errCluster = fmt.Errorf("%w: a cluster through rueidis; use redis/goredis for it", driver.ErrUnsupported)
+
 // use returns the client if pawl can use this kind of client.
 func (n *node) use(ctx context.Context) (rueidis.Client, error) {
 	c, err := n.client(ctx)
 	if err == nil && c.Mode() == rueidis.ClientModeCluster {
-		err = fmt.Errorf("%w: a cluster through rueidis; use redis/goredis for it", driver.ErrUnsupported)
+		err = errCluster
 	}
 	return c, err
 }
@@ -102,21 +110,55 @@ func (n *node) eval(ctx context.Context, verb, script string, keys []string, arg
 	if err != nil {
 		return nil, err
 	}
-	r := &request{client: c, cmd: evalCommand(c, verb, script, keys, args)}
-	if err := n.gatherer.Do(ctx, r); err != nil {
-		return nil, err
+	for repeated := false; ; repeated = true {
+		drops := n.drops.Load()
+		r := &request{client: c, cmd: evalCommand(c, verb, script, keys, args, drops == 0)}
+		if err := n.gatherer.Do(ctx, r); err != nil {
+			return nil, err
+		}
+		v, err := evaluated(ctx, c, r.answer)
+		if repeated || !failure.ReadOnly(err) || !n.drop(ctx, c, drops) {
+			return v, err
+		}
 	}
-	return evaluated(ctx, c, r.answer)
+}
+
+// drop replaces the first connection of c, unless that was done since a caller counted
+// drops. It reports false if ctx ends before its turn.
+//
+// After a switchover the address leads to the new master, but rueidis keeps its connections
+// to the old one, and has no way to close one. So we ask the server to close it. A command
+// with a key goes over any of the shared connections, and one without over the first. So
+// from now on we don't tell rueidis our keys.
+func (n *node) drop(ctx context.Context, c rueidis.Client, drops int64) bool {
+	select {
+	case n.dropping <- struct{}{}:
+		defer func() { <-n.dropping }()
+	case <-ctx.Done():
+		return false
+	}
+	if n.drops.Load() == drops {
+		// The PING fails, and so rueidis learns that it needs a new connection.
+		c.DoMulti(ctx, c.B().Arbitrary("QUIT").Build(), c.B().Arbitrary("PING").Build())
+		n.drops.Add(1)
+	}
+	return true
 }
 
 // evalCommand builds a command that is sent once: rueidis repeats only commands that are
-// marked as read-only, and commands that a server refused while it was loading.
-func evalCommand(c rueidis.CoreClient, verb, script string, keys []string, args []any) rueidis.Completed {
-	words := make([]string, len(args))
-	for i, arg := range args {
-		words[i] = word(arg)
+// marked as read-only, and commands that a server refused while it was loading. With spread,
+// it may go over any connection.
+func evalCommand(c rueidis.CoreClient, verb, script string, keys []string, args []any, spread bool) rueidis.Completed {
+	cmd := c.B().Arbitrary(verb, script, strconv.Itoa(len(keys)))
+	if spread {
+		cmd = cmd.Keys(keys...)
+	} else {
+		cmd = cmd.Args(keys...)
 	}
-	return c.B().Arbitrary(verb, script, strconv.Itoa(len(keys))).Keys(keys...).Args(words...).Build()
+	for _, arg := range args {
+		cmd = cmd.Args(word(arg))
+	}
+	return cmd.Build()
 }
 
 func evaluated(ctx context.Context, c rueidis.Client, answer rueidis.RedisResult) (any, error) {

@@ -40,7 +40,6 @@ if not exclusive then
   if token ~= ARGV[2] or tonumber(expiry) <= ms or not redis.call('ZSCORE', shares, id) then return lost() end
 end
 
--- This write comes first: a full Redis 6 takes it, and then lets the script go on.
 redis.call('PEXPIRE', fence, int(math.max(86400000, 10 * ttl)))
 
 if floor > 0 then

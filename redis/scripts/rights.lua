@@ -1,7 +1,7 @@
 #!lua flags=no-writes
 -- rights.lua tells the time, and which commands the user may not run though a claim takes
--- them sooner or later. It runs none of them. A client asks once, before its first claim:
--- a lock that can't be renewed must not be granted.
+-- them sooner or later. It changes nothing. A client asks before its first claim, and again
+-- before a claim if a minute has passed: a lock that can't be renewed must not be granted.
 --
 -- KEYS[1]  lock    see acquire.lua
 -- KEYS[2]  line    see acquire.lua
@@ -9,23 +9,41 @@
 -- KEYS[4]  claims  see acquire.lua
 -- KEYS[5]  fence   see acquire.lua
 --
--- Returns {now, command, ...}, with 1 after now if the server may evict keys.
+-- Returns {now, command, ...}, with 1 after now if the server may evict keys. A replica
+-- that takes writes is an error.
 
 local lock, line, shares, claims, fence = KEYS[1], KEYS[2], KEYS[3], KEYS[4], KEYS[5]
 local time = redis.call('TIME')
 local reply = {time[1] * 1000000 + time[2]}
-local may = redis.acl_check_cmd or function() return true end -- not every server of this kind has it
-local asked, informs = pcall(may, 'INFO', 'memory')
-local memory = asked and informs and redis.pcall('INFO', 'memory')
-local policy = type(memory) == 'string' and string.match(memory, 'maxmemory_policy:(%S+)')
+
+-- Redis 6 can't be asked, so there the command is tried. Each write below has an argument
+-- that is invalid, or names something that never exists.
+local may = redis.acl_check_cmd or function(...)
+  local answer = redis.pcall(...)
+  local err = type(answer) == 'table' and answer.err or ''
+  return not (string.find(err, 'The user executing') or string.find(err, 'Unknown Redis command'))
+end
+
+local function info(section)
+  local known, allowed = pcall(may, 'INFO', section)
+  local text = known and allowed and redis.pcall('INFO', section)
+  return type(text) == 'string' and text or ''
+end
+
+if string.find(info('replication'), '\nslave_read_only:0') then
+  return redis.error_reply('READONLY the server is a replica with replica-read-only no, and its master ' ..
+    'would not know the locks that it grants: connect to the master')
+end
+local policy = string.match(info('memory'), 'maxmemory_policy:(%S+)')
 if policy and policy ~= 'noeviction' then reply[2] = 1 end
+
 for _, words in ipairs({
-  {'GET', lock}, {'SET', lock, 'x'}, {'EXISTS', lock}, {'DEL', lock},
-  {'PTTL', lock}, {'PEXPIRE', lock, '1'}, {'PEXPIREAT', lock, '1'},
-  {'HGET', claims, 'x'}, {'HSET', claims, 'x', 'x'}, {'HDEL', claims, 'x'},
-  {'ZADD', line, '1', 'x'}, {'ZREM', line, 'x'}, {'ZRANK', line, 'x'}, {'ZSCORE', shares, 'x'},
+  {'GET', lock}, {'SET', lock, 'x', 'PX', 'x'}, {'EXISTS', lock}, {'DEL', redis.acl_check_cmd and lock or fence .. '}'},
+  {'PTTL', lock}, {'PEXPIRE', lock, 'x'}, {'PEXPIREAT', lock, 'x'},
+  {'HGET', claims, 'x'}, {'HSET', claims, 'x', 'x', 'x'}, {'HDEL', claims, 'x'},
+  {'ZADD', line, 'x', 'x'}, {'ZREM', line, 'x'}, {'ZRANK', line, 'x'}, {'ZSCORE', shares, 'x'},
   {'ZRANGE', line, '0', '0'}, {'ZREVRANGE', shares, '0', '0'}, {'ZRANGEBYSCORE', shares, '0', '0'},
-  {'SET', fence, 'x'},
+  {'SET', fence, 'x', 'PX', 'x'},
 }) do
   local known, allowed = pcall(may, unpack(words))
   if not (known and allowed) then reply[#reply + 1] = string.lower(words[1]) end

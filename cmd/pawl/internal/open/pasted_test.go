@@ -14,6 +14,7 @@ import (
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/cmd/pawl/internal/stores/database"
+	"github.com/pawlock/pawl/internal/opening"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/internal/textfile"
 	adapter "github.com/pawlock/pawl/redis/goredis"
@@ -73,7 +74,7 @@ func TestParametersReachGoRedis(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, err := adapter.Dial(u)
+	c, err := opening.Client[goredis.UniversalClient](adapter.Opener(), u)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -160,7 +160,7 @@ A replica that is promoted may still lack the last locks. Against that there is 
 Replicas don't replace a master by themselves. Sentinels do, of which a majority has to agree, so that there ought to be three on three machines; and
 so do the masters of a cluster. pawl finds the new master with redis+sentinel:// and redis+cluster:// only.
 
-A failover can lose locks: see REDIS-REPLICAS and REDIS-QUARANTINE. Where that must not be, choose a quorum, etcd or ZooKeeper (docs/choosing.md).`},
+A failover can lose locks: see REDIS-REPLICAS and REDIS-QUARANTINE. Where that must not be, choose a quorum, etcd or ZooKeeper (docs/stores/README.md).`},
 
 		{ID: redisClock, What: "the clocks of the servers and of this machine agree", Text: `
 A lock ends on the wall clock of its server. Clocks that differ are harmless until somebody sets them right: a step forward ends locks that are
@@ -187,7 +187,7 @@ a server, or a database number, of their own.`},
 Each lock needs a majority. Of three servers one may be lost, of five two. An even number is no better than one server less, and two are worse than
 one: pawl refuses both.
 
-Add a server, or take one out of the URL of all clients. To change a quorum stop all clients, and wait for the longest TTL: docs/redlock.md.`},
+Add a server, or take one out of the URL of all clients. To change a quorum stop all clients, and wait for the longest TTL: docs/stores/redlock.md.`},
 
 		{ID: quorumNodes, What: "all servers of the quorum answer", Text: `
 Locks work while a majority answers. With a minority gone they still do, and the next loss may end that.

@@ -13,7 +13,6 @@ import (
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
-	adapter "github.com/pawlock/pawl/redis/goredis"
 )
 
 // quorum examines servers of which a majority decides: each by itself, and whether
@@ -24,7 +23,7 @@ func (e *exam) quorum(ctx context.Context) error {
 	var silent []string
 	var first error
 	for _, n := range nodes {
-		client, err := adapter.Dial(n)
+		client, err := dial(n)
 		if err != nil {
 			return err
 		}

@@ -13,14 +13,13 @@ import (
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
-	adapter "github.com/pawlock/pawl/redis/goredis"
 	"github.com/pawlock/pawl/storeurl"
 )
 
 // connect returns the client that locks are kept through, and the servers behind it:
 // those that have keys first, then those that could take their place.
 func (e *exam) connect(ctx context.Context) (client goredis.UniversalClient, servers []*server, err error) {
-	client, err = adapter.Dial(e.URL)
+	client, err = dial(e.URL)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -127,7 +126,7 @@ func (e *exam) dialReplicas(list []map[string]string) (found []*server) {
 		if e.URL.Secure() {
 			t.Scheme = "rediss"
 		}
-		client, err := adapter.Dial(&t)
+		client, err := dial(&t)
 		if err != nil {
 			continue
 		}

@@ -41,6 +41,11 @@ func (e *exam) prefix() string { return cmp.Or(e.URL.Get("prefix"), redis.Defaul
 
 func (e *exam) quarantined() time.Duration { return opening.Duration(e.URL, "quarantine") }
 
+// dial returns the client that the opener makes for u.
+func dial(u *storeurl.URL) (goredis.UniversalClient, error) {
+	return opening.Client[goredis.UniversalClient](adapter.Opener(), u)
+}
+
 // dialSentinels returns a client of each sentinel that u names, in that order.
 func dialSentinels(u *storeurl.URL) ([]*goredis.SentinelClient, error) {
 	config, err := opening.TLSConfig(u)

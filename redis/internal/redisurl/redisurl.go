@@ -1,15 +1,13 @@
-package goredis
+// Package redisurl reads the URLs of Redis and opens them, for every client library.
+package redisurl
 
 import (
 	"cmp"
 	"errors"
-	"net/url"
 	"path"
 	"slices"
 	"strconv"
 	"strings"
-
-	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/pawlock/pawl/internal/opening"
 	"github.com/pawlock/pawl/internal/percent"
@@ -19,11 +17,11 @@ import (
 
 // The schemes, without TLS.
 const (
-	schemeServer   = "redis"
-	schemeSocket   = "redis+unix"
-	schemeSentinel = "redis+sentinel"
-	schemeCluster  = "redis+cluster"
-	schemeRedlock  = "redlock+redis"
+	Server   = "redis"
+	Socket   = "redis+unix"
+	Sentinel = "redis+sentinel"
+	Cluster  = "redis+cluster"
+	Redlock  = "redlock+redis"
 )
 
 var (
@@ -33,9 +31,16 @@ var (
 	errSeveral   = errors.New("several URLs are the nodes of a quorum: all redis:// or all rediss://, and alike but for host, user and password")
 )
 
-// Opener returns the opener of Redis and Valkey: a server, Sentinel, a cluster, or Redlock.
-// The nodes of Redlock get the checks of [Probe].
-func Opener() storeurl.Opener {
+// A Library is a client library of Redis.
+type Library struct {
+	// Check checks the parameters in Tunable. Its error completes "the parameter …".
+	Check func(u *storeurl.URL) error
+	// Dial returns the client for a URL without Nodes. It does no I/O but to read certificates.
+	Dial func(u *storeurl.URL) (Client, error)
+}
+
+// Opener returns the opener of a server, Sentinel, a cluster, or Redlock.
+func (l Library) Opener() storeurl.Opener {
 	return storeurl.Opener{
 		Schemes: []storeurl.Scheme{
 			{Name: "redis", TLSName: "rediss", Port: 6379, Form: "redis://host[:6379][/db]",
@@ -50,71 +55,73 @@ func Opener() storeurl.Opener {
 				Help: "independent servers, of which a majority decides; write the hosts alike for all clients; over TLS: redlock+rediss://"},
 		},
 		Aliases: map[string]string{
-			"unix": schemeSocket, "redis+socket": schemeSocket, "redis-socket": schemeSocket, "redlock": schemeRedlock,
-			"redis-sentinel": schemeSentinel, "rediss-sentinel": "rediss+sentinel", "redis+tls": "rediss", "redis+ssl": "rediss",
+			"unix": Socket, "redis+socket": Socket, "redis-socket": Socket, "redlock": Redlock,
+			"redis-sentinel": Sentinel, "rediss-sentinel": "rediss+sentinel", "redis+tls": "rediss", "redis+ssl": "rediss",
+			"redis-ssl": "rediss", "redis-cluster": Cluster, "rediss-cluster": "rediss+cluster",
 		},
-		Parameters:        urlParameters(),
+		Parameters:        l.parameters(),
 		PasswordVariables: []string{"PAWL_PASSWORD", "REDISCLI_AUTH"},
 		Promises:          func(u *storeurl.URL) storeurl.Promises { return storeurl.Promises{Quorum: len(u.Nodes) > 0} },
 		Rewrite:           rewriteURL,
 		Clean:             cleanURL,
 		Join:              joinURLs,
-		Open:              openURL,
+		Open:              l.open,
 	}
 }
 
-func urlParameters() []storeurl.Parameter {
-	list := slices.Concat(opening.Names("db database", opening.As("db")), opening.TLS(),
+func (l Library) parameters() []storeurl.Parameter {
+	list := slices.Concat(opening.Names("db database dbindex virtual_host", opening.As("db")), opening.TLS(),
 		[]storeurl.Parameter{
 			{Name: "sentinel_username", Secret: true, Form: "sentinel_username=name, sentinel_password=text",
 				Help: "Sentinel: user and password for the sentinels themselves"},
 			{Name: "sentinel_password", Secret: true, Variable: "PAWL_SENTINEL_PASSWORD"},
 			{Name: "sentinelMasterId"},
+			{Name: "password", Secret: true, Read: readPassword},
 			opening.Span("quarantine", "60s", "Redis, but no cluster: how long a server grants nothing after it may have forgotten its locks; give the longest --ttl of all clients"),
 			{Name: "prefix", Form: "prefix=lock:", Help: "Redis: begins the name of each lock; all clients of a lock must agree on it"},
 			{Form: "pool_size=4, dial_timeout=2s, …", Help: "Redis: the timeouts, pool, protocol and client_name of go-redis"},
 		},
-		opening.Names("master_name", opening.As("sentinelMasterId")),
+		opening.Names("master_name master_set", opening.As("sentinelMasterId")),
 		opening.Names("ssl tls", readTLS), opening.Names("skip_verify", opening.Insecure),
 		opening.Names("ssl_ca_certs", opening.CA), opening.Names("ssl_certfile", opening.Cert), opening.Names("ssl_keyfile", opening.Key),
 		opening.Names("ssl_cert_reqs", opening.Choice(opening.Insecure, map[string]string{
 			"none": "true", "cert_none": "true", "optional": "false", "cert_optional": "false", "required": "false", "cert_required": "false"})),
-		opening.Names("username password", func(*storeurl.URL, string) error {
-			return errors.New("belongs before the host: redis://user:password@host")
+		opening.Names("verifyPeer", opening.Choice(opening.Insecure, map[string]string{"none": "true", "full": "false"})),
+		opening.Names("ssl_check_hostname", opening.Choice(opening.As("ssl_check_hostname"), map[string]string{"true": "", "false": "false"})),
+		opening.Names("username user", readUser), opening.Names("clientName", opening.As("client_name")),
+		opening.Names("addr redis_cluster redis_sentinel", func(*storeurl.URL, string) error {
+			return errors.New("is for several servers: write redis+cluster://h1,h2 or redis+sentinel://s1,s2/NAME")
 		}),
 		// The core retries and keeps deadlines by itself.
 		opening.Names("max_retries min_retry_backoff max_retry_backoff retry_on_timeout timeout socket_timeout socket_connect_timeout "+
-			"socket_keepalive health_check_interval max_connections decode_responses encoding family", opening.Ignore))
-	for name := range strings.FieldsSeq(tunable) {
+			"socket_keepalive health_check_interval max_connections decode_responses encoding family client_class client_cache", opening.Ignore))
+	for name := range strings.FieldsSeq(Tunable) {
 		list = append(list, storeurl.Parameter{Name: name, Read: func(u *storeurl.URL, value string) error {
 			u.Set(name, value)
-			_, err := tuning(u)
-			return err
+			return l.Check(u)
 		}})
 	}
 	return list
 }
 
-// tunable are the parameters that go-redis reads.
-const tunable = "protocol client_name dial_timeout read_timeout write_timeout pool_size pool_timeout pool_fifo " +
+// Tunable are the parameters that the library reads, under the names of go-redis.
+const Tunable = "protocol client_name dial_timeout read_timeout write_timeout pool_size pool_timeout pool_fifo " +
 	"min_idle_conns max_idle_conns max_active_conns conn_max_idle_time conn_max_lifetime"
 
-func tuning(u *storeurl.URL) (*goredis.Options, error) {
-	q := url.Values{}
-	for name := range strings.FieldsSeq(tunable) {
-		if value := u.Get(name); value != "" {
-			q.Set(name, value)
-		}
+func readUser(u *storeurl.URL, value string) error {
+	if u.User != "" && u.User != value {
+		return opening.ErrConflict
 	}
-	o, err := goredis.ParseURL("redis://?" + q.Encode())
-	if err != nil || o.DialTimeout < 0 || !slices.Contains([]int{0, 2, 3}, o.Protocol) {
-		return nil, errors.New("has a value that go-redis does not take: write it as in dial_timeout=3s, pool_size=10 or protocol=2")
+	u.User = value
+	return nil
+}
+
+func readPassword(u *storeurl.URL, value string) error {
+	if u.Password != "" && u.Password != value {
+		return opening.ErrConflict
 	}
-	if sizes := []int{o.PoolSize, o.MinIdleConns, o.MaxIdleConns, o.MaxActiveConns}; slices.Min(sizes) < 0 || slices.Max(sizes) > 65535 {
-		return nil, errors.New("is not a number from 0 to 65535")
-	}
-	o.DialTimeout, o.PoolSize = cmp.Or(o.DialTimeout, opening.DialTimeout), cmp.Or(o.PoolSize, poolSize)
-	return o, nil
+	u.Password, u.HasPassword = value, true
+	return nil
 }
 
 func readTLS(u *storeurl.URL, value string) error {
@@ -122,7 +129,7 @@ func readTLS(u *storeurl.URL, value string) error {
 	switch {
 	case err != nil:
 		return errors.New("is neither true nor false")
-	case !on && u.Secure(), on && u.Scheme == schemeSocket:
+	case !on && u.Secure(), on && u.Scheme == Socket:
 		return opening.ErrConflict
 	case on:
 		u.Scheme = u.Kind().TLSName
@@ -130,46 +137,31 @@ func readTLS(u *storeurl.URL, value string) error {
 	return nil
 }
 
-// rewriteURL takes valkey for redis, and makes a parameter of the master in Lettuce's fragment.
-func rewriteURL(text string) string {
-	scheme, rest, ok := strings.Cut(text, "://")
-	if !ok {
-		return text
-	}
-	scheme = strings.Replace(strings.ToLower(scheme), "valkey", "redis", 1)
-	at := strings.LastIndexByte(rest, '@') + 1
-	if before, master, ok := strings.Cut(rest[at:], "#"); ok && strings.HasSuffix(scheme, "-sentinel") {
-		if !strings.Contains(before, "?") {
-			before += "?"
-		}
-		rest = rest[:at] + before
-		if master != "" {
-			rest += "&sentinelMasterId=" + percent.Encode(master, "&")
-		}
-	}
-	return scheme + "://" + rest
-}
-
 // cleanURL ends RawPath with the number of the database. For Sentinel, Path becomes the master.
 func cleanURL(u *storeurl.URL) error {
 	kind := u.Kind().Name
 	switch {
-	case kind != schemeSentinel && u.Get("sentinel_username")+u.Get("sentinel_password")+u.Get("sentinelMasterId") != "":
+	case kind != Sentinel && u.Get("sentinel_username")+u.Get("sentinel_password")+u.Get("sentinelMasterId") != "":
 		return errors.New("it has a parameter for Sentinel: write redis+sentinel://s1,s2/NAME")
-	case kind == schemeCluster && u.Get("quarantine") != "":
+	case kind == Cluster && u.Get("quarantine") != "":
 		return errors.New("a cluster does not take the parameter quarantine: leave it out")
-	case kind == schemeSocket && u.TLS != (storeurl.TLS{}):
+	case kind == Socket && u.TLS != (storeurl.TLS{}):
 		return errors.New("it has a parameter for TLS, which a socket does not have: leave it out")
+	case u.Get("ssl_check_hostname") != "" && !u.TLS.Insecure:
+		return errors.New("its parameter ssl_check_hostname turns off a part of the check of certificates: leave it out, or add insecure=true")
+	case kind == Server && strings.HasSuffix(u.Path, ".sock"):
+		return errors.New("its path is no number of a database: for a socket write redis+unix:///path")
 	}
+	u.Set("ssl_check_hostname", "")
 	if u.Get("prefix") == redis.DefaultPrefix {
 		u.Set("prefix", "")
 	}
 	number := ""
-	if kind != schemeSocket {
+	if kind != Socket {
 		number = strings.TrimPrefix(u.RawPath, "/")
 		u.Path, u.RawPath = "", ""
 	}
-	if kind == schemeSentinel {
+	if kind == Sentinel {
 		if u.Path = u.Get("sentinelMasterId"); u.Path == "" {
 			u.Path, number, _ = strings.Cut(number, "/")
 			u.Path = percent.Decode(u.Path)
@@ -183,7 +175,7 @@ func cleanURL(u *storeurl.URL) error {
 	if err := cleanDatabase(u, strings.TrimSuffix(number, "/")); err != nil {
 		return err
 	}
-	if kind == schemeRedlock {
+	if kind == Redlock {
 		for _, h := range u.Hosts {
 			n := *u
 			n.Scheme, n.Hosts, n.Nodes = strings.TrimPrefix(u.Scheme, "redlock+"), []storeurl.Host{h}, nil
@@ -201,20 +193,21 @@ func cleanDatabase(u *storeurl.URL, inPath string) error {
 	switch kind := u.Kind().Name; {
 	case inPath != "" && inQuery != "" && inPath != inQuery:
 		return errors.New("its path and its parameter db name two databases: leave one out")
-	case kind == schemeCluster && (err != nil || n != 0):
+	case kind == Cluster && (err != nil || n != 0):
 		return errClusterDB
 	case err != nil || n > 999999:
 		return errDB
-	case kind == schemeSocket && n != 0:
+	case kind == Socket && n != 0:
 		u.Set("db", strconv.Itoa(int(n)))
-	case kind != schemeSocket && kind != schemeCluster:
+	case kind != Socket && kind != Cluster:
 		u.RawPath += "/" + strconv.Itoa(int(n))
 	}
 	return nil
 }
 
-func database(u *storeurl.URL) int {
-	if u.Scheme == schemeSocket {
+// Database returns the number of the database.
+func Database(u *storeurl.URL) int {
+	if u.Scheme == Socket {
 		return opening.Number(u, "db")
 	}
 	n, _ := strconv.Atoi(path.Base(u.RawPath)) // cleanDatabase has written it
@@ -229,7 +222,7 @@ func joinURLs(nodes []*storeurl.URL) (*storeurl.URL, error) {
 	for _, n := range nodes {
 		moved := *n
 		moved.Hosts = first.Hosts
-		if n.Kind().Name != schemeServer || moved.String() != first.String() {
+		if n.Kind().Name != Server || moved.String() != first.String() {
 			return nil, errSeveral
 		}
 		u.Hosts = append(u.Hosts, n.Hosts...)

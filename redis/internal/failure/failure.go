@@ -1,0 +1,138 @@
+// Package failure says what the errors of a Redis server mean for a lock.
+package failure
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net"
+	"strings"
+	"syscall"
+
+	"github.com/pawlock/pawl/driver"
+)
+
+// Explain gives the error of the request named what its kind: [driver.ErrRefused] if it proves
+// that nothing was done, [fs.ErrPermission] if the user lacks a right, and
+// [driver.ErrUnsupported] if a setting is in the way. After any other the outcome is unknown.
+func Explain(what string, err error) error {
+	var op *net.OpError
+	errors.As(err, &op)
+	switch {
+	case driver.Final(err):
+		return err
+	case errors.As(err, new(x509.UnknownAuthorityError)):
+		return unsupported("no TLS with the server: trust its authority with ?ca=FILE, or any server with ?insecure=true", err)
+	case errors.As(err, new(*tls.CertificateVerificationError)), errors.As(err, new(tls.RecordHeaderError)):
+		return fmt.Errorf("%w: no TLS with the server: %w", driver.ErrUnsupported, err) // nothing was sent
+	case op != nil && op.Op == "remote error" && strings.Contains(op.Error(), "certificate"):
+		return unsupported("no TLS with the server: tls-auth-clients asks for a certificate that it trusts: add ?cert=FILE&key=FILE", err)
+	case errors.Is(err, driver.ErrRefused):
+		return err
+	case op != nil && op.Op == "dial":
+		return Refused(err)
+	case Code(err) == "":
+		return fmt.Errorf("%s: %w", what, err)
+	}
+	return answered(what, err)
+}
+
+// answered explains an error that the server sent.
+func answered(what string, err error) error {
+	says := func(text string) bool { return strings.Contains(err.Error(), text) }
+	switch {
+	case says("The user executing the script can't"), // up to Redis 7.0
+		says("ACL failure in script"):
+		return fmt.Errorf("%s: %w: %w", what, fs.ErrPermission, err) // it had begun
+	case says("replica-read-only"):
+		return fmt.Errorf("%w: %w", driver.ErrUnsupported, err)
+	}
+	switch Code(err) {
+	case "NOPERM", "NOAUTH", "WRONGPASS":
+		return fmt.Errorf("%w: %w: %w", driver.ErrRefused, fs.ErrPermission, err)
+	case "READONLY", "MASTERDOWN":
+		return fmt.Errorf("%w: the server is a replica: connect to its master (%w)", driver.ErrRefused, err)
+	case "NOREPLICAS":
+		return fmt.Errorf("%w: start the replicas, or lower min-replicas-to-write (%w)", driver.ErrRefused, err)
+	case "LOADING", "MISCONF", "OOM", "BUSY", "MOVED", "ASK", "TRYAGAIN", "CLUSTERDOWN", "CROSSSLOT", "NOSCRIPT",
+		"FENCEOVERFLOW", "BADFENCE", "TTLTOOLONG": // of acquire.lua, before it grants
+		return Refused(err)
+	case "NORUNID", "EVICTS", // so are these
+		"DENIED": // protected-mode
+		return fmt.Errorf("%w: %w", driver.ErrUnsupported, err)
+	}
+	switch {
+	case says("without any password configured"):
+		return unsupported("the server has no password: leave it out", err)
+	case says("SELECT is not allowed in cluster mode"):
+		return unsupported("the server is one of a cluster, which has database 0 and no other: connect to it as a cluster, redis+cluster://", err)
+	case says("DB index is out of range"):
+		return unsupported("the server has no database of that number: choose a lower one, or raise databases in its configuration", err)
+	case RejectsFlags(err):
+		return unsupported("the server can't compile the scripts: use Redis 6.2 or Valkey 7.2, or later", err)
+	case says("after non deterministic commands"):
+		return unsupported("a script may not write after it has read the time: run CONFIG SET lua-replicate-commands yes", err)
+	case says("unknown command"), says("Unknown Redis command"), says("Unknown command"):
+		return unsupported("the server lacks a command: look for rename-command in its configuration; for a sentinel write redis+sentinel://", err)
+	case says("ompiling script"), says("max number of clients"):
+		return Refused(err)
+	}
+	return fmt.Errorf("%s: %w", what, err)
+}
+
+func unsupported(why string, err error) error {
+	return fmt.Errorf("%w: %s (%w)", driver.ErrUnsupported, why, err)
+}
+
+// Refused marks err as the error of a request that has done nothing.
+func Refused(err error) error {
+	if errors.Is(err, driver.ErrRefused) || driver.Final(err) {
+		return err
+	}
+	return fmt.Errorf("%w: %w", driver.ErrRefused, err)
+}
+
+// AtFirst adds the likely cause if a server that has never answered closes the connection.
+func AtFirst(err error) error {
+	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
+		return fmt.Errorf("%w (the connection was closed; a proxy without HELLO, such as twemproxy, does that: connect to Redis itself)", err)
+	}
+	return err
+}
+
+// Code returns the first word of an error that the server sent, "" for others.
+func Code(err error) string {
+	if err == nil {
+		return ""
+	}
+	var sent interface {
+		error
+		RedisError()
+	}
+	if !errors.As(err, &sent) {
+		return ""
+	}
+	text := sent.Error()
+	if strings.Contains(text, "Error running script") { // Redis 6 wraps the error of a command
+		for _, code := range []string{"-READONLY ", "-OOM ", "-MISCONF ", "-NOREPLICAS ", " WRONGTYPE "} {
+			if strings.Contains(text, code) {
+				return strings.Trim(code, "- ")
+			}
+		}
+	}
+	word, _, _ := strings.Cut(text, " ")
+	return word
+}
+
+// ReadOnly reports whether a replica has answered. It has written nothing, so the request
+// may be sent again.
+func ReadOnly(err error) bool { return Code(err) == "READONLY" }
+
+// RejectsFlags reports whether a server took the script flags for a syntax error, as Redis 6
+// and miniredis do. The script has not run.
+func RejectsFlags(err error) bool {
+	return err != nil && strings.Contains(err.Error(), "ompiling script") && strings.Contains(err.Error(), "'#'")
+}

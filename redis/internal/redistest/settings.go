@@ -1,0 +1,122 @@
+package redistest
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/storetest"
+	"github.com/pawlock/pawl/internal/testserver"
+	"github.com/pawlock/pawl/storeurl"
+)
+
+// Settings tries the settings of a server: under each, locks work or the first is refused.
+func Settings(t *testing.T, o storeurl.Opener) {
+	if testing.Short() {
+		t.Skip("make test-all runs it")
+	}
+	const user = "--user u on >p &* +@all "
+	for name, row := range map[string]struct {
+		version, args string
+		url           string // with HOST for the address; default redis://HOST
+		refused       error  // nil if locks work
+		word          string // in the refusal
+	}{
+		"6.2":                {version: "6.2"},
+		"8":                  {version: "8", args: "--io-threads 2"},
+		"eviction with room": {args: "--maxmemory 1gb --maxmemory-policy volatile-lru --maxmemory-clients 5%"},
+		"eviction on 6.2":    {version: "6.2", args: "--maxmemory 1gb --maxmemory-policy allkeys-lfu"},
+		"lazy":               {args: "--hz 1 --dynamic-hz no --lazyfree-lazy-expire yes --lazyfree-lazy-user-del yes --lazyfree-lazy-server-del yes --appendonly yes"},
+		"small and talkative": {args: "--databases 1 --hash-max-listpack-entries 0 --zset-max-listpack-entries 0 --proto-max-bulk-len 1mb " +
+			"--client-query-buffer-limit 1mb --notify-keyspace-events KEA"},
+		"hardened": {args: "--rename-command CONFIG a --rename-command CLIENT b --rename-command SCRIPT c --rename-command INFO d " +
+			"--rename-command HELLO e --rename-command KEYS f --requirepass p", url: "redis://:p@HOST"},
+
+		"writable replica":        {args: "--replicaof MASTER --replica-read-only no", refused: driver.ErrUnsupported, word: "replica-read-only"},
+		"writable replica of 6.2": {version: "6.2", args: "--replicaof MASTER --replica-read-only no", refused: driver.ErrUnsupported, word: "replica-read-only"},
+		"replicated scripts":      {version: "6.2", args: "--lua-replicate-commands no", refused: driver.ErrUnsupported, word: "lua-replicate-commands"},
+		"no EVALSHA":              {args: "--rename-command EVALSHA a", refused: driver.ErrUnsupported, word: "rename-command"},
+		"no TIME":                 {args: "--rename-command TIME a", refused: driver.ErrUnsupported, word: "rename-command"},
+		"no PEXPIRE":              {args: "--rename-command PEXPIRE a", refused: fs.ErrPermission, word: "rename-command"},
+		"no such database":        {args: "--databases 1", url: "redis://HOST/1", refused: driver.ErrUnsupported, word: "databases"},
+		"no password":             {args: "--requirepass p", refused: fs.ErrPermission, word: "NOAUTH"},
+		"wrong password":          {args: "--requirepass p", url: "redis://:q@HOST", refused: fs.ErrPermission, word: "WRONGPASS"},
+		"no right to scripts":     {args: user + "~* -@scripting", url: "redis://u:p@HOST", refused: fs.ErrPermission, word: "evalsha"},
+		"no right to keys":        {args: user + "~lock:*", url: "redis://u:p@HOST", refused: fs.ErrPermission, word: "key"},
+		"no right to renew":       {args: user + "~* -pexpire", url: "redis://u:p@HOST", refused: fs.ErrPermission, word: "+pexpire"},
+		"no rights on 6.2":        {version: "6.2", args: user + "~* -pexpire -del -hset", url: "redis://u:p@HOST", refused: fs.ErrPermission, word: "name +del +pexpire +hset ("},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := start(t, row.version, strings.Replace(row.args, "MASTER", "127.0.0.1 "+testserver.FreePort(t), 1))
+			url := strings.Replace(cmp.Or(row.url, "redis://HOST"), "HOST", s.Addr, 1) + "?dial_timeout=1m"
+			if row.refused != nil {
+				storetest.Refused(t, open(t, o, url), row.refused, row.word)
+				return
+			}
+			storetest.Run(t, func() driver.Backend { return open(t, o, url) })
+		})
+	}
+	t.Run("eviction", func(t *testing.T) { eviction(t, o) })
+	t.Run("wrong password of Redlock", func(t *testing.T) {
+		b := open(t, o, "redlock://:q@"+strings.Join(three(t, "", "--requirepass p"), ","))
+		await(t, "the nodes answer, and that is a refusal for good", func() bool {
+			_, err := b.Acquire(patient(t), mutex("k"))
+			return errors.Is(err, fs.ErrPermission)
+		})
+	})
+	t.Run("twemproxy", func(t *testing.T) { twemproxy(t, o) })
+}
+
+// eviction checks that an evicted lock gets no second holder, from an old client or a new one.
+func eviction(t *testing.T, o storeurl.Opener) {
+	s := start(t, "", "--maxmemory-policy volatile-lru")
+	url := "redis://" + s.Addr + "?dial_timeout=1m"
+	b := open(t, o, url)
+	if _, err := b.Acquire(patient(t), mutex("refused")); err != nil {
+		t.Fatal(err)
+	}
+	s.Do("CONFIG", "SET", "maxmemory", "1")
+	await(t, "the lock is evicted", func() bool { return s.Do("DBSIZE") == int64(0) })
+	s.Do("CONFIG", "SET", "maxmemory", "1gb")
+	storetest.Refused(t, b, driver.ErrUnsupported, "maxmemory-policy")
+	storetest.Refused(t, open(t, o, url), driver.ErrUnsupported, "maxmemory-policy")
+}
+
+func twemproxy(t *testing.T, o storeurl.Opener) {
+	const program = "/usr/sbin/nutcracker"
+	testserver.Require(t, "nutcracker", program)
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	addr, conf := "127.0.0.1:"+testserver.FreePort(t), filepath.Join(t.TempDir(), "proxy.yml")
+	if err := os.WriteFile(conf, fmt.Appendf(nil, "locks:\n  listen: %s\n  redis: true\n  servers:\n   - %s:1\n", addr, s.Addr), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	proxy := exec.CommandContext(t.Context(), program, "-c", conf, "-a", "127.0.0.1", "-s", testserver.FreePort(t))
+	if err := proxy.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { proxy.Wait() })
+	await(t, "the proxy listens", func() bool {
+		conn, err := net.Dial("tcp", addr)
+		return err == nil && conn.Close() == nil
+	})
+	b := open(t, o, "redis://"+addr+"?dial_timeout=1m")
+	_, errAcquire := b.Acquire(patient(t), mutex("k"))
+	_, errInspect := b.Inspect(patient(t), "k", 1)
+	var errList error
+	for _, err := range b.List(patient(t), "") {
+		errList = err
+	}
+	for i, err := range []error{errAcquire, errInspect, errList} {
+		if err == nil || !strings.Contains(err.Error(), "proxy") {
+			t.Errorf("call %d: got %v, want an error that names the proxy", i, err)
+		}
+	}
+}

@@ -1,0 +1,120 @@
+package redisurl
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"io"
+	"net"
+	"slices"
+	"strings"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/opening"
+	"github.com/pawlock/pawl/quorum"
+	"github.com/pawlock/pawl/redis"
+	"github.com/pawlock/pawl/redis/internal/probe"
+	"github.com/pawlock/pawl/storeurl"
+)
+
+// A Client is what a [Library] makes of a URL.
+type Client struct {
+	Node redis.Node
+	Info func(context.Context) (string, error) // sends INFO
+	io.Closer
+}
+
+func (l Library) open(u *storeurl.URL) (driver.Backend, error) {
+	if len(u.Nodes) > 0 {
+		return l.openQuorum(u)
+	}
+	client, err := l.Dial(u)
+	if err != nil {
+		return nil, err
+	}
+	b, err := redis.New(client.Node, urlOptions(u, ""))
+	if err != nil {
+		client.Close()
+		return nil, err
+	}
+	return opening.Own(b, client), nil
+}
+
+// openQuorum returns the backend of independent servers.
+func (l Library) openQuorum(u *storeurl.URL) (driver.Backend, error) {
+	var names []string
+	for _, n := range u.Nodes {
+		names = append(names, n.Hosts[0].Addr())
+	}
+	config := slices.Sorted(slices.Values(names))
+	var nodes []quorum.Node
+	var owned []io.Closer
+	fail := func(err error) (driver.Backend, error) {
+		opening.CloseAll(owned)
+		return nil, err
+	}
+	for i, n := range u.Nodes {
+		client, err := l.Dial(n)
+		if err != nil {
+			return fail(err)
+		}
+		owned = append(owned, client)
+		b, err := redis.New(client.Node, urlOptions(n, strings.Join(config, ",")))
+		if err != nil {
+			return fail(err)
+		}
+		owned = append(owned, b)
+		nodes = append(nodes, quorum.Node{Name: names[i], Backend: b, Probe: func(ctx context.Context, config string) (driver.Facts, error) {
+			return probe.Ask(ctx, client.Node, client.Info, cmp.Or(n.Get("prefix"), redis.DefaultPrefix), config)
+		}})
+	}
+	b, err := quorum.New(nodes, &quorum.Options{MaxTTL: opening.Duration(u, "quarantine")})
+	if err != nil {
+		if b != nil {
+			b.Close()
+		}
+		return fail(err)
+	}
+	return opening.Own(b, owned...), nil
+}
+
+func urlOptions(u *storeurl.URL, config string) *redis.Options {
+	o := &redis.Options{Prefix: u.Get("prefix")}
+	if d := opening.Duration(u, "quarantine"); d > 0 {
+		o.Quarantine = &redis.Quarantine{MaxTTL: d, Config: config}
+	}
+	return o
+}
+
+// Dialer adds TLS to the Dial of u, because a library adds it only if it connects by itself.
+// It returns nil if u has no Dial.
+func Dialer(u *storeurl.URL, config *tls.Config) func(ctx context.Context, network, address string) (net.Conn, error) {
+	if u.Dial == nil {
+		return nil
+	}
+	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		c, err := u.Dial(ctx, network, address)
+		if err != nil || config == nil {
+			return c, err
+		}
+		named := config.Clone()
+		if named.ServerName, _, err = net.SplitHostPort(address); err != nil {
+			named.ServerName = address
+		}
+		secure := tls.Client(c, named)
+		if err := secure.HandshakeContext(ctx); err != nil {
+			c.Close()
+			return nil, err
+		}
+		return secure, nil
+	}
+}
+
+// Credentials returns the user and the password for a new connection.
+func Credentials(u *storeurl.URL) (user, password string, err error) {
+	if u.Refresh == nil {
+		return u.User, u.Password, nil
+	}
+	password, err = u.Refresh()
+	return u.User, password, err
+}

@@ -1,0 +1,101 @@
+package redisurl
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/pawlock/pawl/internal/percent"
+)
+
+// rewriteURL turns what providers and frameworks print into a URL. It leaves other text alone.
+func rewriteURL(text string) string {
+	text = fromSettings(text)
+	scheme, rest, ok := strings.Cut(text, "://")
+	if !ok {
+		return text
+	}
+	scheme = strings.Replace(strings.ToLower(scheme), "valkey", "redis", 1)
+	if scheme == "sentinel" {
+		return fromCelery(rest)
+	}
+	at := strings.LastIndexByte(rest, '@') + 1
+	before, fragment, ok := strings.Cut(rest[at:], "#")
+	switch {
+	case ok && strings.HasSuffix(scheme, "-sentinel"): // Lettuce
+		rest = rest[:at] + with(before, "sentinelMasterId", fragment)
+	case scheme == "rediss" && fragment == "insecure" && !strings.Contains(before, "?"): // redis-rs
+		rest = rest[:at] + with(before, "insecure", "true")
+	}
+	return scheme + "://" + rest
+}
+
+// with adds a parameter, unless its value is empty.
+func with(url, name, value string) string {
+	if !strings.Contains(url, "?") {
+		url += "?"
+	}
+	if value == "" {
+		return url
+	}
+	return url + "&" + name + "=" + percent.Encode(value, "&")
+}
+
+// fromCelery reads what follows the first scheme of sentinel://s1/0;sentinel://s2/0. The
+// number is the database: Celery names the master elsewhere.
+func fromCelery(rest string) string {
+	authority, _, _ := strings.Cut(rest, "/")
+	user := authority[:strings.LastIndexByte(authority, '@')+1]
+	list, query, _ := strings.Cut(rest[len(user):], "?")
+	var hosts, paths []string
+	for item := range strings.SplitSeq(strings.TrimSuffix(list, ";"), ";sentinel://"+user) {
+		host, path, _ := strings.Cut(item, "/")
+		hosts, paths = append(hosts, host), append(paths, path)
+	}
+	if strings.Contains(strings.Join(hosts, "")+query, "@") || len(slices.Compact(paths)) > 1 || strings.Trim(paths[0], "0123456789") != "" {
+		return Sentinel + "://" + rest
+	}
+	return Sentinel + "://" + user + with(strings.Join(hosts, ",")+"/?"+query, "db", paths[0])
+}
+
+// fromSettings reads host:6380,password=…,ssl=True, the form of StackExchange.Redis and Azure.
+func fromSettings(text string) string {
+	items := strings.Split(text, ",")
+	first := slices.IndexFunc(items, func(item string) bool { return strings.Contains(item, "=") })
+	if first < 1 || strings.Contains(text, "@tcp(") { // MySQL
+		return text
+	}
+	hosts := items[:first]
+	if strings.ContainsAny(strings.Join(hosts, ""), "/@?#") {
+		return text
+	}
+	scheme, known := Server, false
+	var query []string
+	for _, item := range items[first:] {
+		name, value, _ := strings.Cut(strings.TrimSpace(item), "=")
+		switch name = strings.ToLower(name); name {
+		case "":
+			continue
+		case "abortconnect", "allowadmin", "connectretry", "connecttimeout", "synctimeout", "asynctimeout", "keepalive":
+			known = true
+			continue
+		case "password", "user":
+			known = true
+		case "ssl":
+			known = true
+			if strings.EqualFold(value, "true") && len(hosts) == 1 && !strings.Contains(hosts[0], ":") {
+				hosts[0] += ":6380"
+			}
+		case "defaultdatabase":
+			name, known = "db", true
+		case "servicename":
+			name, scheme, known = "sentinelMasterId", Sentinel, true
+		case "name":
+			name = "client_name"
+		}
+		query = append(query, percent.Encode(name, "%&@#")+"="+percent.Encode(value, "%&@#"))
+	}
+	if !known {
+		return text
+	}
+	return scheme + "://" + strings.Join(hosts, ",") + "/?" + strings.Join(query, "&")
+}

@@ -1,0 +1,135 @@
+package redis
+
+import (
+	"fmt"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/pawlock/pawl/driver"
+)
+
+// derived begins the names of the keys that go with a lock.
+const derived = "pawl."
+
+// names gives keys the names that they have in the store.
+type names struct{ prefix string }
+
+// keys are the KEYS of the scripts, in order. If a script does not use a key, it is "".
+type keys struct{ lock, line, shares, claims, fence, node string }
+
+func (k keys) slice() []string {
+	all := make([]string, 0, 6)
+	for _, name := range [...]string{k.lock, k.line, k.shares, k.claims, k.fence, k.node} {
+		if name != "" {
+			all = append(all, name)
+		}
+	}
+	return all
+}
+
+// node returns the name of the marker of the restart quarantine.
+func (n names) node() string { return derived + "node:" + n.prefix }
+
+// of returns the names for key. All of them are in one hash slot: that of the
+// hash tag in the name of the lock if it has one, else of the whole name.
+func (n names) of(key string) keys {
+	lock := n.lock(key)
+	before, after := braces(lock)
+	// They are cut from one string: every request makes them anew.
+	const line, shares, claims, fence = derived + "line:", derived + "shares:", derived + "claims:", derived + "fence:"
+	tagged := before + lock + after
+	all := line + tagged + shares + tagged + claims + tagged + fence + tagged
+	next := func(kind string) (name string) {
+		name, all = all[:len(kind)+len(tagged)], all[len(kind)+len(tagged):]
+		return name
+	}
+	return keys{lock: lock, line: next(line), shares: next(shares), claims: next(claims), fence: next(fence)}
+}
+
+// claimsOf returns the name of the claims on lock alone.
+func claimsOf(lock string) string {
+	before, after := braces(lock)
+	return derived + "claims:" + before + lock + after
+}
+
+// braces returns what makes a hash tag of the name of a lock, unless it has one.
+func braces(lock string) (before, after string) {
+	if _, _, ok := hashTag(lock); ok {
+		return "", ""
+	}
+	return "{", "}"
+}
+
+// lock escapes key, so that the whole name in braces is one hash tag. A } would end the
+// tag early, unless it ends a hash tag of the key itself.
+func (n names) lock(key string) string {
+	if !strings.ContainsAny(key, "%}") {
+		return n.prefix + key
+	}
+	key = strings.ReplaceAll(key, "%", "%25")
+	name := n.prefix + key
+	_, end, ok := hashTag(name)
+	if !ok {
+		return n.prefix + strings.ReplaceAll(key, "}", "%7D")
+	}
+	if end < len(n.prefix) { // the tag is the prefix's own
+		return n.prefix + strings.ReplaceAll(key, "}", "%7D")
+	}
+	end -= len(n.prefix)
+	return n.prefix + strings.ReplaceAll(key[:end], "}", "%7D") + "}" + strings.ReplaceAll(key[end+1:], "}", "%7D")
+}
+
+// key is the inverse of lock. It reports false for what lock never returns.
+func (n names) key(name string) (string, bool) {
+	escaped, ok := strings.CutPrefix(name, n.prefix)
+	if !ok || escaped == "" {
+		return "", false
+	}
+	key := strings.ReplaceAll(strings.ReplaceAll(escaped, "%7D", "}"), "%25", "%")
+	return key, n.lock(key) == name
+}
+
+// pattern matches the names of all keys that begin with prefix, and a few
+// more: what follows the first character that may be escaped is left open.
+func (n names) pattern(prefix string) string {
+	if i := strings.IndexAny(prefix, "%{}"); i >= 0 {
+		prefix = prefix[:i]
+	}
+	return globEscaper.Replace(n.prefix+prefix) + "*"
+}
+
+var globEscaper = strings.NewReplacer(`*`, `\*`, `?`, `\?`, `[`, `\[`, `]`, `\]`, `\`, `\\`)
+
+// hashTag returns where the hash tag of name begins and ends, by the rules of Redis
+// Cluster. The tag is the text between the first { and the first } after it. If that text
+// is empty, there is no tag.
+func hashTag(name string) (start, end int, ok bool) {
+	open := strings.IndexByte(name, '{')
+	if open < 0 {
+		return 0, 0, false
+	}
+	n := strings.IndexByte(name[open+1:], '}')
+	if n <= 0 {
+		return 0, 0, false
+	}
+	return open + 1, open + 1 + n, true
+}
+
+// validatePrefix refuses what would part the keys of a lock, or mix locks up
+// with the keys that keep their lines.
+func validatePrefix(p string) error {
+	invalid := func(why string) error {
+		return &driver.FieldError{Field: "Prefix", Why: fmt.Sprintf("%q %s", p, why)}
+	}
+	before, rest, opened := strings.Cut(p, "{")
+	tag, after, closed := strings.Cut(rest, "}")
+	switch {
+	case !utf8.ValidString(p):
+		return invalid("is not UTF-8")
+	case strings.HasPrefix(derived, p) || strings.HasPrefix(p, derived):
+		return invalid("would mix locks with pawl's own keys, which begin with " + derived)
+	case strings.Contains(before, "}"), opened && (!closed || tag == "" || strings.ContainsAny(tag+after, "{}")):
+		return invalid("has braces that are not one hash tag, as in {tag}")
+	}
+	return nil
+}
