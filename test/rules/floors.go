@@ -4,7 +4,7 @@
 //
 //	driver < internal < backends < pawl < sim, fence and other helpers < cmd
 //
-// ARCHITECTURE.md says why. The rules stand in rules.go, one function each.
+// ARCHITECTURE.md says why. The rules are listed in rules.go, one function each.
 package rules
 
 import (

@@ -21,6 +21,7 @@ var rules = []rule{
 	clockIsASeam,
 	nothingIsLeftToDo,
 	documentsNameTests,
+	commandsRunTests,
 }
 
 // rootStandsAlone keeps the root module free of requirements. An import of a
@@ -207,29 +208,6 @@ func nothingIsLeftToDo(r *repository, report func(string, int, string)) {
 			for _, c := range group.List {
 				if m := note.FindString(c.Text); m != "" {
 					report(f.path, f.line(c), m+" in a comment: do it or file it")
-				}
-			}
-		}
-	}
-}
-
-// documentsNameTests finds names of tests that don't exist. A command with such a name
-// passes, because it runs nothing. A name may be cut short, as for go test -run.
-func documentsNameTests(r *repository, report func(string, int, string)) {
-	var funcs []string
-	for _, f := range r.files {
-		for _, d := range f.syntax.Decls {
-			if fn, ok := d.(*ast.FuncDecl); ok {
-				funcs = append(funcs, fn.Name.Name)
-			}
-		}
-	}
-	named := regexp.MustCompile(`(func )?\b(?:Test|Benchmark|Fuzz)[A-Z]\w*`)
-	for doc, text := range r.docs {
-		for i, line := range strings.Split(text, "\n") {
-			for _, m := range named.FindAllStringSubmatch(line, -1) {
-				if m[1] == "" && !slices.ContainsFunc(funcs, func(name string) bool { return strings.HasPrefix(name, m[0]) }) {
-					report(doc, i+1, "names the test "+m[0]+", which does not exist")
 				}
 			}
 		}

@@ -64,6 +64,8 @@ var planted = []struct {
 		"file/lock.go:2: the root module imports C"},
 	{"DocumentNamesNoTest", "docs/debate.md", "It is shown by `TestLost` and\n`go test -run TestFound`.\n",
 		"docs/debate.md:2: names the test TestFound, which does not exist"},
+	{"CommandRunsNoTest", "docs/debate.md", "    go test ./memory -run Lost\n",
+		"docs/debate.md:1: Lost matches no test in memory"},
 	{"RootHasSums", "go.sum", "",
 		"go.sum: the root module requires nothing"},
 	{"RootRequires", "go.mod", "module github.com/pawlock/pawl\n\nrequire golang.org/x/sys v0.1.0\n",
