@@ -83,7 +83,7 @@ func floorsHold(r *repository, report func(string, int, string)) {
 			case from == "storeurl" && to != "driver" && to != "internal":
 				report(f.path, line, "storeurl imports "+p+": it knows no store, so that users choose theirs")
 			case to == "storeurl" && (slices.Contains(backends, from) || f.dir == "internal/opening"):
-			case f.dir == "redis/goredis" && to == "quorum": // it opens Redlock
+			case f.dir == "redis/internal/redisurl" && to == "quorum": // it opens Redlock
 			case from == "internal" && to != "driver":
 				report(f.path, line, "internal imports "+p+": it stands on driver alone")
 			case slices.Contains(backends, from) && to == ".":
