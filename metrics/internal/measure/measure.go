@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 	"time"
+	"unicode"
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
@@ -43,6 +44,7 @@ func NewClasses(of func(key string) string) *Classes {
 // class, and if there are too many classes already.
 func (c *Classes) Of(key string) (class string, added bool) {
 	class = strings.ToValidUTF8(c.of(key), "\uFFFD") // Prometheus panics over anything else
+	class = strings.Map(harmless, class)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.known[class] && (class == "" || len(c.known) >= maxClasses-1) {
@@ -51,6 +53,15 @@ func (c *Classes) Of(key string) (class string, added bool) {
 	added = !c.known[class]
 	c.known[class] = true
 	return class, added
+}
+
+// harmless replaces a character that would steer the terminal of somebody who reads the
+// metrics, or turn the text around it.
+func harmless(r rune) rune {
+	if unicode.In(r, unicode.Cc, unicode.Bidi_Control, unicode.Zl, unicode.Zp) {
+		return unicode.ReplacementChar
+	}
+	return r
 }
 
 // Buckets returns the upper bounds of the buckets of histograms, in seconds. They reach
