@@ -43,8 +43,8 @@ func TestWithoutAConnectionTimeStandsStill(t *testing.T) {
 // The page of Sidekiq lost the confirmation when a live update came.
 func TestAForcedReleaseBelongsToTheHolderItWasAskedFor(t *testing.T) {
 	s := start(t, memory.New(nil), serve.Operator)
-	first := s.hold(t, "deploy", "web-1:1", time.Minute)
-	second := s.hold(t, "deploy", "web-2:2", time.Minute)
+	first := s.hold(t, "deploy", "web-1:1", time.Hour)
+	second := s.hold(t, "deploy", "web-2:2", time.Hour)
 	p := s.open(t, "?key=deploy", 20, "409 (Conflict)")
 	p.press("Force release")
 	p.until("document.activeElement.id == 'reason'")
@@ -86,13 +86,13 @@ func TestAPausedPageAsksForNothing(t *testing.T) {
 	for _, query := range []string{"?prefix=", "?key=deploy"} {
 		t.Run(query, func(t *testing.T) {
 			s := start(t, memory.New(nil), serve.Operator)
-			s.hold(t, "deploy", "web-1:1", time.Minute)
+			s.hold(t, "deploy", "web-1:1", time.Hour)
 			p := s.open(t, query, 100)
 			p.see("web-1")
 			p.press("Pause")
 			p.see("Paused")
 			p.pass(10 * time.Second) // a request may be on its way
-			s.hold(t, "deploy/2", "web-2:2", time.Minute)
+			s.hold(t, "deploy/2", "web-2:2", time.Hour)
 			before := s.requests.Load()
 			p.pass(30 * time.Second)
 			if n := s.requests.Load() - before; n != 0 {
@@ -106,8 +106,8 @@ func TestAPausedPageAsksForNothing(t *testing.T) {
 
 func TestThePrefixStandsInTheURL(t *testing.T) {
 	s := start(t, memory.New(nil), serve.Operator)
-	s.hold(t, "deploy", "web-1:1", time.Minute)
-	s.hold(t, "invoice/42", "web-2:2", time.Minute)
+	s.hold(t, "deploy", "web-1:1", time.Hour)
+	s.hold(t, "invoice/42", "web-2:2", time.Hour)
 	p := s.open(t, "", 1)
 	p.see("deploy")
 	p.do(chromedp.Focus(chromedp.CSS("#prefix")))
@@ -125,7 +125,7 @@ func TestThePrefixStandsInTheURL(t *testing.T) {
 
 func TestAViewerChangesNothing(t *testing.T) {
 	s := start(t, memory.New(nil), serve.Viewer)
-	s.hold(t, "deploy", "web-1:1", time.Minute)
+	s.hold(t, "deploy", "web-1:1", time.Hour)
 	p := s.open(t, "?key=deploy", 1)
 	p.see("read only")
 	p.see("web-1:1 has held this key")
@@ -136,7 +136,7 @@ func TestAViewerChangesNothing(t *testing.T) {
 
 func TestTheKeyboardIsEnough(t *testing.T) {
 	s := start(t, memory.New(nil), serve.Operator)
-	s.hold(t, "deploy", "web-1:1", time.Minute)
+	s.hold(t, "deploy", "web-1:1", time.Hour)
 	p := s.open(t, "", 1)
 	p.see("web-1")
 	tabTo := func(text string) {
@@ -167,7 +167,7 @@ func TestAnyKeyHasItsPage(t *testing.T) {
 	s := start(t, memory.New(nil), serve.Operator)
 	keys := []string{strings.Repeat("long-key", 64), "🐾👩‍👩‍👧‍👦", "<img src=x onerror=alert(1)>&amp;", "..", "a/b?c#d%2F+ e\n"}
 	for _, key := range keys {
-		s.hold(t, key, "web-1:1", time.Minute)
+		s.hold(t, key, "web-1:1", time.Hour)
 	}
 	p := s.open(t, "", 1)
 	p.do(chromedp.EmulateViewport(390, 800))
@@ -188,7 +188,7 @@ func TestAnyKeyHasItsPage(t *testing.T) {
 func TestThousandsOfLocksAreDrawnInParts(t *testing.T) {
 	s := start(t, memory.New(nil), serve.Operator)
 	for i := range 3000 {
-		s.hold(t, fmt.Sprintf("order/%04d", i), fmt.Sprintf("worker-%d:1", i%40), time.Minute)
+		s.hold(t, fmt.Sprintf("order/%04d", i), fmt.Sprintf("worker-%d:1", i%40), time.Hour)
 	}
 	p := s.open(t, "", 1)
 	p.see("3,000 locks")

@@ -3,7 +3,7 @@
 import { html, render, useEffect, useState } from "./preact.js";
 import { Key } from "./key.js";
 import { List } from "./list.js";
-import { ask, link, read, useClock, useLive } from "./live.js";
+import { ask, link, read, useClock, useLive, visible } from "./live.js";
 
 function App() {
 	const [where, setWhere] = useState(read);
@@ -19,7 +19,7 @@ function App() {
 		return () => removeEventListener("popstate", back);
 	}, []);
 	useEffect(() => {
-		document.title = (where.key || where.host || where.prefix || "Locks") + (store.store ? " · " + store.store : "");
+		document.title = visible(where.key || where.host || where.prefix || "Locks") + (store.store ? " · " + store.store : "");
 	}, [where, store]);
 	// Something has changed: perhaps a lock was lost.
 	useEffect(() => { if (page) ask("v1/store").then(setStore, () => {}); }, [page]);

@@ -1,6 +1,6 @@
 // How a claim looks: its holder, its age, and what is left of its lease.
 import { html } from "./preact.js";
-import { link } from "./live.js";
+import { link, visible } from "./live.js";
 
 // span writes a duration as people say it.
 export function span(ms) {
@@ -21,11 +21,12 @@ export const age = (claim, page, now) => claim.age_ms < 0 ? null : claim.age_ms 
 export const left = (claim, page, now) => claim.left_ms < 0 ? null : claim.left_ms - now + page.at;
 
 // late reports whether a lease was not renewed in time. A holder renews after a third of
-// the TTL, so it has missed that twice when less than a third is left.
-export const late = (claim, ms) => ms != null && ms < claim.ttl_ms / 3;
+// the TTL, so it has missed that twice when less than a third is left. A claim with a kind
+// is not expected to renew.
+export const late = (claim, ms) => !claim.kind && ms != null && ms < claim.ttl_ms / 3;
 
 // nameOf returns the first word of a label, which names the process: user@host:pid.
-export const nameOf = claim => (claim.label || claim.holder).split(" ")[0];
+export const nameOf = claim => visible(claim.label || claim.holder).split(" ")[0];
 export const hostOf = claim => (/^(?:[^@]*@)?([^@]+):\d+$/.exec(nameOf(claim)) || [])[1];
 
 // Who names a client. Its host is a link to all that the host holds.
@@ -40,6 +41,7 @@ export function Who({ claim }) {
 // Left draws what is left of a lease.
 export function Left({ claim, ms }) {
 	if (ms == null) return html`<span class="soft">never ends</span>`;
+	if (ms <= 0 && claim.kind) return html`<span class="soft">ended</span>`;
 	if (ms <= 0) return html`<b class="bad">expired</b>`;
 	return html`<span class=${late(claim, ms) ? "lease late" : "lease"}>
 		<svg width="56" height="8" aria-hidden="true"><rect class="rail" width="56" height="8" rx="4"/><rect width=${56 * Math.min(1, ms / (claim.ttl_ms || ms))} height="8" rx="4"/></svg>

@@ -1,21 +1,32 @@
 // The page of one key: who holds it, who waits, and why it is stuck.
 import { html, useEffect, useRef, useState } from "./preact.js";
 import { age, late, Left, left, nameOf, span, Who } from "./claim.js";
-import { ask, link } from "./live.js";
+import { ask, link, visible } from "./live.js";
 
 export function Key({ where, page, now, operator, say }) {
 	const [dialog, open] = useState(null); // the holder it was opened for, or {} to ask all
 	return html`
 		<p><a href=${link({ ...where, key: "" })}>← All locks</a></p>
-		<h2 id="title" tabindex="-1" class="key"><bdi>${where.key}</bdi></h2>
+		<h2 id="title" tabindex="-1" class="key"><bdi>${visible(where.key)}</bdi></h2>
 		${!page ? html`<section class="card"><p class="empty">Asking the store…</p></section>` : html`
 			<div class="why">${why(page, now).map(text => html`<p>${text}</p>`)}
-				${operator && page.holders.some(c => !c.foreign) && html`<button type="button" onClick=${() => open({})}>Ask for release</button>`}
+				${operator && page.holders.some(c => !c.foreign && !deaf(c)) && html`<button type="button" onClick=${() => open({})}>Ask for release</button>`}
 			</div>
 			${page.holders.length + page.waiters.length > 0 && html`<section class="card"><${Queue} page=${page} now=${now} force=${operator && open}/></section>`}
 			${page.notices.length > 0 && html`<section class="card"><${Notices} notices=${page.notices}/></section>`}`}
 		${dialog && html`<${Dialog} name=${where.key} holder=${dialog} page=${page} say=${say} close=${() => open(null)}/>`}`;
 }
+
+// deaf reports whether the holder never renews, and so hears no notice.
+const deaf = claim => claim.kind == "terraform" || claim.kind == "fleetlock";
+
+// kinds explains the claims that outlast their holders.
+const kinds = {
+	terraform: rest => `Terraform never renews its lock, so it may be at work or may have been killed. If it is gone, run terraform force-unlock. Otherwise the lock ends in ${rest} at the latest.`,
+	fleetlock: rest => `This machine took the slot to reboot, and gives it back when it is up again. It never renews. If it stays away, release the slot by force, or it ends in ${rest}.`,
+	once: rest => `This job runs once in a period, and may have finished. The key stays taken for another ${rest}, or longer if the job still runs then.`,
+	"min-hold": rest => `The key is kept for a minimum time, so the command may have finished. Unless it is renewed, the lock ends in ${rest}.`,
+};
 
 // why says in plain words who keeps the key from those who wait.
 function why(page, now) {
@@ -31,8 +42,10 @@ function why(page, now) {
 	const said = [many ? `${holders.length} clients share this key.` : `${name} ${held == null ? "holds this key" : `has held this key for ${span(held)}`}.`];
 	if (holder.foreign) {
 		said.push("Another program than pawl wrote this lock, and can't be asked to release it." + (rest == null ? " The lock never ends by itself. If that program has died, release it by force." : ""));
+	} else if (holder.kind) {
+		said.push(kinds[holder.kind](span(rest)));
 	} else if (late(holder, rest)) {
-		said.push(`${many ? name : "It"} did not renew its lease in time. It may be dead, paused or cut off. If it stays away, its lease ends in ${span(rest)}.`);
+		said.push(`${many ? name : "It"} has not renewed its lease lately. It may be dead, paused or cut off, or it has finished and keeps the key for a set time. If it stays away, its lease ends in ${span(rest)}.`);
 	} else {
 		said.push((many ? "Their leases are valid, which does not prove that they still run." : "Its lease is valid, which does not prove that it still runs.") + (waiting ? " If the work should be done by now, look there, or ask for release." : ""));
 	}
@@ -119,10 +132,11 @@ function Dialog({ name: key, holder, page, say, close }) {
 		<form onSubmit=${send}>
 			<h2 id="question">${force ? "Force release" : "Ask for release"}</h2>
 			<dl>
-				<dt>Key</dt><dd class="key"><bdi>${key}</bdi></dd>
+				<dt>Key</dt><dd class="key"><bdi>${visible(key)}</bdi></dd>
 				${force && html`<dt>Holder</dt><dd><bdi>${nameOf(holder)}</bdi></dd><dt>ID</dt><dd class="key">${force.slice(force.lastIndexOf("/") + 1)}</dd>`}
 			</dl>
-			<p>${force ? "The next client in the queue gets the key at once. This holder may go on working until its next renewal. Until then, only a fencing token stops its writes."
+			<p>${deaf(holder) ? "The next client gets the key at once. This holder never hears of it, so make sure that it has stopped."
+				: force ? "The next client in the queue gets the key at once. This holder may go on working until its next renewal. Until then, only a fencing token stops its writes."
 				: "The holder hears of it with its next renewal, and decides when to release."}</p>
 			<label for="reason">Reason, for the holder to read</label>
 			<input id="reason" required maxlength="120" autocomplete="off" value=${why} onInput=${event => setWhy(event.target.value)}/>

@@ -1,7 +1,7 @@
 // The table of the keys that are held.
 import { html, useEffect, useRef, useState } from "./preact.js";
 import { age, count, hostOf, Left, left, nameOf, span, Who } from "./claim.js";
-import { link } from "./live.js";
+import { link, visible } from "./live.js";
 
 const rows = 100; // are drawn at once, so that the page stays quick with thousands of locks
 
@@ -13,12 +13,12 @@ export function List({ where, go, page, now, store }) {
 
 	const locks = page && page.locks.filter(c => c.key.startsWith(prefix) && (!host || hostOf(c) == host)).sort(orders[order]);
 	return html`
-		${host ? html`<p><a href="?">← All locks</a></p><h2 id="title" tabindex="-1">Held by <bdi>${host}</bdi></h2>`
+		${host ? html`<p><a href="?">← All locks</a></p><h2 id="title" tabindex="-1">Held by <bdi>${visible(host)}</bdi></h2>`
 			: html`<h2 id="title" tabindex="-1" class="unseen">Keys that are held</h2>`}
 		<${Search} where=${where} go=${go} found=${locks && locks.length}/>
 		<section class="card">
 			${!locks ? html`<p class="empty">Asking the store…</p>`
-				: !locks.length ? html`<p class="empty">${page.more ? "The part that was read has no such lock" : host ? `${host} holds nothing` : "Nobody holds a lock"}${prefix && ` whose key begins with “${prefix}”`}.</p>`
+				: !locks.length ? html`<p class="empty">${page.more ? "The part that was read has no such lock" : host ? `${visible(host)} holds nothing` : "Nobody holds a lock"}${prefix && ` whose key begins with “${visible(prefix)}”`}${store.prefixes && ", among the keys that you may see"}.</p>`
 				: html`<${Table} locks=${locks.slice(0, most)} page=${page} now=${now} where=${where} order=${order} setOrder=${setOrder}/>`}
 			${locks && locks.length > most && html`<p class="foot">
 				The first ${most} <button type="button" onClick=${() => setMost(most + rows)}>Show ${rows} more</button>
@@ -55,7 +55,7 @@ function Table({ locks, page, now, where, order, setOrder }) {
 		<tbody role="rowgroup">${locks.map(c => {
 			const held = age(c, page, now);
 			return html`<tr role="row" key=${c.holder + " " + c.key}>
-				<td role="cell" class="key"><a href=${link({ prefix: where.prefix, key: c.key })} title=${c.key}><bdi>${c.key}</bdi></a></td>
+				<td role="cell" class="key"><a href=${link({ prefix: where.prefix, key: c.key })} title=${visible(c.key)}><bdi>${visible(c.key)}</bdi></a></td>
 				<td role="cell" class="client"><${Who} claim=${c}/></td>
 				<td role="cell" class="age">${held != null && html`<span class="narrow">for </span>${span(held)}`}</td>
 				<td role="cell" class="left"><${Left} claim=${c} ms=${left(c, page, now)}/></td>
@@ -91,7 +91,7 @@ function Search({ where, go, found }) {
 }
 
 const reasons = {
-	expired: "did not renew its lease in time",
+	expired: "let its lease run out",
 	stolen: "lost it to another program",
 	deleted: "lost it, because the store has forgotten it",
 };
@@ -104,7 +104,7 @@ function Ended({ store }) {
 		<h3>Lost, or released by force</h3>
 		<ul class="events">${all.map(e => html`<li>
 			<span class="soft">${span(e.ago_ms)} ago</span>
-			<a class="key" href=${link({ key: e.key })}><bdi>${e.key}</bdi></a>
+			<a class="key" href=${link({ key: e.key })}><bdi>${visible(e.key)}</bdi></a>
 			<span>${e.reason == "forced" ? html`<bdi>${e.by || "somebody"}</bdi> took it from ${who(e)}${e.why && html`: <bdi>${e.why}</bdi>`}` : html`${who(e)} ${reasons[e.reason] || `lost it: ${e.reason}`}`}</span>
 		</li>`)}</ul>
 		<p class="foot">Seen by this server in the last ${span(store.since_ms)}.</p>

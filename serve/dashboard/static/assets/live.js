@@ -6,10 +6,19 @@ import { useEffect, useRef, useState } from "./preact.js";
 export const read = () => Object.fromEntries(new URLSearchParams(location.search));
 export const link = where => "?" + new URLSearchParams(Object.entries(where).filter(([, value]) => value));
 
+// visible spells out the characters that turn the text around them, break its line or hide in
+// it. Joiners stay: emoji and several scripts need them.
+export const visible = text => text.replace(/(?![\t\n\u200c\u200d\u{e0020}-\u{e007f}])[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu,
+	sign => `<U+${sign.codePointAt(0).toString(16).toUpperCase().padStart(4, "0")}>`);
+
+// parse reads an answer. Keys and holders stay as they are, because the page sends them back.
+const words = new Set(["label", "next", "by", "why", "error"]);
+const parse = text => JSON.parse(text, (name, value) => words.has(name) ? visible(value) : value);
+
 // ask sends a request, a POST if there is a body. The error has the server's own words.
 export async function ask(url, body) {
 	const answer = await fetch(url, body && { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify(body) });
-	const json = await answer.json().catch(() => ({}));
+	const json = await answer.text().then(parse).catch(() => ({}));
 	if (!answer.ok) throw Object.assign(new Error(json.error || `the server answered ${answer.status}`), { status: answer.status });
 	return json;
 }
@@ -20,9 +29,9 @@ function listen(url, hear, fail, same) {
 	let stream, retry;
 	const open = () => {
 		stream = new EventSource(url);
-		stream.addEventListener("locks", event => hear(JSON.parse(event.data)));
+		stream.addEventListener("locks", event => hear(parse(event.data)));
 		stream.addEventListener("same", event => same(JSON.parse(event.data)));
-		stream.addEventListener("problem", event => fail(JSON.parse(event.data).error));
+		stream.addEventListener("problem", event => fail(parse(event.data).error));
 		stream.onerror = () => { // the browser itself tries again only after some errors
 			fail("");
 			stream.close();
