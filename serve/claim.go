@@ -120,6 +120,12 @@ const (
 	shareMark     = "04"
 )
 
+// marked reports whether the tail of id begins with mark.
+func marked(id, mark string) bool {
+	parsed, _ := driver.ParseID(id)
+	return strings.HasPrefix(parsed.Tail, mark)
+}
+
 func mutexTail(key string, ttl time.Duration) string {
 	sum := sha256.Sum256([]byte(strconv.FormatInt(ttl.Milliseconds(), 10) + " " + key))
 	return strconv.FormatUint(binary.BigEndian.Uint64(sum[:]), 10)
@@ -139,4 +145,20 @@ func digest(parts ...string) string {
 func ownID(u user, id string) string {
 	sum := sha256.Sum256([]byte(strconv.Quote(u.name) + id))
 	return hex.EncodeToString(sum[:16])
+}
+
+// claimFor returns the claim of a request of u to /v1/acquire.
+func (h *Handler) claimFor(u user, in acquireIn) (driver.Claim, error) {
+	if in.Wait < 0 || in.Wait.duration() > maxWait {
+		return driver.Claim{}, &driver.FieldError{Field: "wait_ms", Why: "must be 0 to 60000. To wait longer, repeat the request with an id of yours: so you keep your place"}
+	}
+	c, err := h.claim(in)
+	if err == nil && in.ID != "" && h.opts.Authorize != nil {
+		in.ID = ownID(u, c.ID)
+		c, err = h.claim(in)
+	}
+	if ownerless(c, fleetPrefix) || ownerless(c, terraformPrefix) {
+		c.ID += "0" // or it would pass for a lock of these protocols
+	}
+	return c, cmp.Or(err, u.reach(in.Key))
 }

@@ -1,12 +1,14 @@
 package serve
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
 	"regexp"
+	"strings"
 
 	"github.com/pawlock/pawl/driver"
 )
@@ -16,7 +18,9 @@ import (
 // slot: the key fleetlock/GROUP, whose holder has the ID of the machine as its label.
 //
 // The ID of a machine never changes, so it can't be the ID of a claim. The server draws that
-// for each request, and knows a machine by its label.
+// for each request, and knows a machine by its label and its user.
+
+const fleetPrefix = "fleetlock/"
 
 type fleetIn struct {
 	Client struct {
@@ -31,13 +35,17 @@ type fleetError struct {
 	Value string `json:"value"`
 }
 
+func kindOfStatus(status int) string {
+	return strings.ReplaceAll(strings.ToLower(http.StatusText(status)), " ", "_")
+}
+
 var fleetGroup = regexp.MustCompile(`^[a-zA-Z0-9.-]+$`)
 
 // fleet returns a handler for requests of FleetLock. Its clients send no Content-Type. They
 // send a header of their own instead, which no page of another site can do.
-func (h *Handler) fleet(f func(ctx context.Context, key, machine string) answer) func(http.ResponseWriter, *http.Request, user) {
-	return func(w http.ResponseWriter, r *http.Request, _ user) {
-		if r.Header.Get("fleet-lock-protocol") != "true" {
+func (h *Handler) fleet(f func(ctx context.Context, u user, key, machine string) answer) func(http.ResponseWriter, *http.Request, user) {
+	return func(w http.ResponseWriter, r *http.Request, u user) {
+		if !strings.EqualFold(r.Header.Get("fleet-lock-protocol"), "true") {
 			send(w, answer{http.StatusBadRequest, fleetError{"no_header", "the header fleet-lock-protocol: true is missing"}})
 			return
 		}
@@ -45,14 +53,19 @@ func (h *Handler) fleet(f func(ctx context.Context, key, machine string) answer)
 		var in fleetIn
 		body, err := read(w, r)
 		if err == nil {
-			err = json.Unmarshal(body, &in)
+			err = cmp.Or(checkText(body), json.Unmarshal(body, &in))
 		}
 		c := in.Client
 		if err != nil || c.ID == "" || driver.ValidateLabel(c.ID) != nil || !fleetGroup.MatchString(c.Group) {
 			send(w, answer{http.StatusBadRequest, fleetError{"invalid_client_params", `the request must be {"client_params":{"id":"...","group":"..."}}`}})
 			return
 		}
-		a := f(r.Context(), "fleetlock/"+c.Group, c.ID)
+		key := fleetPrefix + c.Group
+		if err := u.reach(key); err != nil {
+			refuse(w, r, http.StatusForbidden, fmt.Sprintf("%q: %v", key, err))
+			return
+		}
+		a := f(r.Context(), u, key, c.ID)
 		if p, ok := a.body.(problem); ok {
 			a.body = fleetError{"failed_store", p.Error}
 		}
@@ -63,16 +76,12 @@ func (h *Handler) fleet(f func(ctx context.Context, key, machine string) answer)
 // preReboot gives the slot of a group to a machine, or says that it has it. If the machine
 // seems to have gone, the server doesn't take the slot back. The machine may have repeated
 // its request, and have heard from another server that it has the slot.
-func (h *Handler) preReboot(_ context.Context, key, machine string) answer {
+func (h *Handler) preReboot(_ context.Context, u user, key, machine string) answer {
 	c, err := h.unrenewedClaim(acquireIn{Key: key, Label: machine})
 	if err == nil {
-		_, err = h.attempt(c)
+		err = h.attemptAgain(u, withTail(c, fleetMark+digest(u.name)), func(in driver.Claim) bool { return isSlotOf(in, u, machine) })
 	}
 	var held *driver.HeldError
-	if errors.As(err, &held) && claimOf(held.Holder).Label == machine && !held.Holder.Foreign {
-		c.ID = held.Holder.ID // the same grant again, with a new TTL
-		_, err = h.attempt(c)
-	}
 	switch {
 	case errors.As(err, &held):
 		return answer{http.StatusConflict, fleetError{"failed_lock_semaphore_full", fmt.Sprintf("%s reboots now, and the group has one slot", claimOf(held.Holder).Label)}}
@@ -85,13 +94,21 @@ func (h *Handler) preReboot(_ context.Context, key, machine string) answer {
 }
 
 // steadyState releases the slot of a group if machine has it.
-func (h *Handler) steadyState(ctx context.Context, key, machine string) answer {
+func (h *Handler) steadyState(ctx context.Context, u user, key, machine string) answer {
 	holder, err := h.holder(ctx, key)
 	switch {
 	case err != nil:
 		return h.storeFailed("steady-state", key, err, "Try again")
-	case holder == nil || holder.Foreign || claimOf(*holder).Label != machine:
+	case holder == nil || kindOf(*holder) != kindFleet || labelOf(holder.Claim) != machine:
 		return answer{http.StatusOK, struct{}{}}
+	case !isSlotOf(holder.Claim, u, machine):
+		return answer{http.StatusForbidden, fleetError{kindOfStatus(http.StatusForbidden), fmt.Sprintf("another user has taken %q for this machine: log in as that user, or force the release", key)}}
 	}
-	return h.drop(*holder)
+	return h.drop(u, *holder)
+}
+
+// isSlotOf reports whether u has acquired c for machine. A slot without an owner was acquired by
+// an operator.
+func isSlotOf(c driver.Claim, u user, machine string) bool {
+	return labelOf(c) == machine && (marked(c.ID, fleetMark+digest(u.name)) || u.role == Operator && ownerless(c, fleetPrefix))
 }

@@ -30,6 +30,7 @@ func FuzzRequests(f *testing.F) {
 		{"POST", "/v1/acquire", "", `{"key":"k","ttl_ms":1,"wait_ms":60000,"label":"x/y","id":"` + uuid1 + `"}`},
 		{"POST", "/v1/acquire", "", `{"key":"j","ttl_ms":9223372036854775807,"wait_ms":-9223372036854775808}`},
 		{"POST", "/v1/acquire", "", `{"key":"j","ttl_ms":9223372036854776,"id":"` + uuid1 + `"}`},
+		{"POST", "/v1/acquire", "", `{"key":"\ud83d\udc3e","slots":2.0,"every_ms":1e3}`},
 		{"POST", "/v1/renew", "", `{"handle":"` + handle + `"}`},
 		{"POST", "/v1/renew", "", `{"handle":"pawl1.e30"}`},
 		{"POST", "/v1/release", "", `{"handle":"pawl1.eyJiIjoibWVtb3J5IiwiayI6ImsifQ"}`},

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -12,7 +13,7 @@ import (
 type readiness struct {
 	mu sync.Mutex
 	at time.Time
-	ok bool
+	ok atomic.Bool
 }
 
 // probe answers /healthz and /readyz, for any host: load balancers ask by address.
@@ -34,7 +35,8 @@ func (h *Handler) storeAnswers() bool {
 		if err != nil {
 			h.opts.Log.Warn("the store is not ready", "store", h.traits.Name, "error", err)
 		}
-		h.ready.at, h.ready.ok = time.Now(), err == nil
+		h.ready.at = time.Now()
+		h.ready.ok.Store(err == nil)
 	}
-	return h.ready.ok
+	return h.ready.ok.Load()
 }

@@ -31,19 +31,21 @@ type gone struct {
 	Notice *notice `json:"notice"`
 }
 
-// open reads a handle.
-func (h *Handler) open(text string) (handle.Handle, error) {
+// open reads a handle that u has sent. Its secret is the ID of the claim, which no answer
+// shows to others: see [nameOf]. So it needs no signature, and any server can read it.
+func (h *Handler) open(u user, text string) (handle.Handle, error) {
 	parsed, err := handle.Parse(text)
+	_, ours := driver.ParseID(parsed.ID)
 	why := ""
 	switch {
-	case err != nil:
+	case err != nil, !ours, marked(parsed.ID, terraformMark): // Terraform shows its ID, and gets no handle
 		why = "is not one: send the text that you got with the lock"
 	case parsed.Backend != "" && parsed.Backend != h.traits.Name:
 		why = fmt.Sprintf("is of a lock in another kind of store: %.40q, and not %s", parsed.Backend, h.traits.Name)
 	case parsed.MinHold > 0:
 		why = "is of a lock that must be kept for a time: use the program pawl, or the library"
 	default:
-		return parsed, nil
+		return parsed, u.reach(parsed.Key)
 	}
 	return handle.Handle{}, &driver.FieldError{Field: "handle", Why: why}
 }
@@ -72,10 +74,10 @@ func leased(g driver.Grant, ttl, every time.Duration) time.Duration {
 
 // renew restarts the TTL of a lock. A late copy of the request does no harm: it renews only
 // the same grant, and never acquires again.
-func (h *Handler) renew(ctx context.Context, _ user, in handleIn) answer {
-	of, err := h.open(in.Handle)
+func (h *Handler) renew(ctx context.Context, u user, in handleIn) answer {
+	of, err := h.open(u, in.Handle)
 	if err != nil {
-		return h.storeFailed("renew", "", err, "")
+		return h.storeFailed("renew", of.Key, err, "")
 	}
 	c := of.Claim()
 	grant, err := request(ctx, h, min(c.TTL/3, attemptTimeout), func(ctx context.Context) (driver.Grant, error) {
@@ -98,9 +100,9 @@ func (h *Handler) renew(ctx context.Context, _ user, in handleIn) answer {
 
 // release withdraws a claim, also one that still waits.
 func (h *Handler) release(ctx context.Context, u user, in releaseIn) answer {
-	of, err := h.open(in.Handle)
+	of, err := h.open(u, in.Handle)
 	if err != nil {
-		return h.storeFailed("release", "", err, "")
+		return h.storeFailed("release", of.Key, err, "")
 	}
 	c := of.Claim()
 	if !in.Retry {
@@ -115,18 +117,20 @@ func (h *Handler) release(ctx context.Context, u user, in releaseIn) answer {
 	case err != nil:
 		return h.storeFailed("release", c.Key, err, "Release it again, or it ends with its TTL")
 	}
-	h.opts.Log.Debug("lock released", "key", c.Key, "user", u.name)
+	h.noteRelease(u, c)
 	return answer{http.StatusOK, struct{}{}}
 }
 
 // lost answers that the caller has lost its lock, and remembers it for the page.
 func (h *Handler) lost(op string, c driver.Claim, err error, advice string) answer {
 	g := goneOf(op, c, err, advice)
-	e := event{Key: c.Key, Holder: c.ID, Reason: g.Reason}
+	e := event{Key: c.Key, Holder: nameOf(c), Reason: g.Reason}
 	if g.Notice != nil {
 		e.By, e.Why = g.Notice.By, g.Notice.Why
 	}
-	h.seen.add(e)
+	if h.noteLoss(e) {
+		h.opts.Log.Info("lock lost", "key", e.Key, "holder", e.Holder, "reason", e.Reason, "by", e.By, "why", e.Why)
+	}
 	return answer{http.StatusGone, g}
 }
 

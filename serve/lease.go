@@ -47,14 +47,7 @@ const (
 // answer is sent, so the server withdraws what it can't hand over.
 func (h *Handler) acquire(ctx context.Context, u user, in acquireIn) answer {
 	received := time.Now()
-	c, err := h.claim(in)
-	if err == nil && in.ID != "" && h.opts.Authorize != nil {
-		in.ID = ownID(u, c.ID)
-		c, err = h.claim(in)
-	}
-	if err == nil && (in.Wait < 0 || in.Wait.duration() > maxWait) {
-		err = &driver.FieldError{Field: "wait_ms", Why: "must be 0 to 60000. To wait longer, repeat the request with an id of yours: so you keep your place"}
-	}
+	c, err := h.claimFor(u, in)
 	if err != nil {
 		return h.storeFailed("acquire", in.Key, err, "")
 	}
@@ -64,6 +57,7 @@ func (h *Handler) acquire(ctx context.Context, u user, in acquireIn) answer {
 			return tooMany(maxWaiters, "requests that wait")
 		}
 	}
+	done := h.acquiring(u, c.Key)
 	end := received.Add(in.Wait.duration())
 	for ctx.Err() == nil {
 		sent := time.Now()
@@ -78,17 +72,23 @@ func (h *Handler) acquire(ctx context.Context, u user, in acquireIn) answer {
 		case ctx.Err() != nil: // an answer would reach nobody
 		case err == nil:
 			c.Grant = grant
-			h.opts.Log.Debug("lock granted", "key", c.Key, "token", grant.Token, "user", u.name)
+			done(grant, nil)
 			waited := sent.Sub(received) // less than since the caller sent its request
 			return answer{http.StatusOK, acquired{c.Key, grant.Token, lasts(leased(grant, in.ttl(), in.every()), waited), waited.Milliseconds(), h.handleOf(in, c)}}
 		case errors.As(err, &held):
 			if last {
+				if in.Wait > 0 {
+					err = errors.Join(err, context.DeadlineExceeded)
+				}
+				done(grant, err)
 				return h.busy(in, c, held)
 			}
 			h.wait(ctx, c, held, min(time.Until(end), in.ttl()/3, maxSilence))
 		case errors.Is(err, driver.ErrLost) && in.ID != "":
+			done(grant, err)
 			return answer{http.StatusGone, goneOf("acquire", c, err, "This id was granted before, and its lock has ended. Draw a new id for each lock")}
 		case last || driver.Final(err):
+			done(grant, err)
 			if in.ID == "" {
 				h.withdraw(c)
 			}
@@ -97,6 +97,7 @@ func (h *Handler) acquire(ctx context.Context, u user, in acquireIn) answer {
 			pause(ctx, min(time.Until(end), 250*time.Millisecond))
 		}
 	}
+	done(driver.Grant{}, context.Canceled)
 	if in.ID == "" {
 		h.withdraw(c)
 	}
@@ -146,7 +147,7 @@ func (h *Handler) handleOf(in acquireIn, c driver.Claim) string {
 // busy answers that the key is held. If c waits in the queue, it keeps its place for its
 // TTL, and longer if the caller repeats the request. With the handle the caller gives it up.
 func (h *Handler) busy(in acquireIn, c driver.Claim, held *driver.HeldError) answer {
-	held.Holder.Key = c.Key
+	held.Holder.Key, held.Holder.Label = c.Key, veilLabel(c.Key, held.Holder.Label)
 	b := busy{Error: fmt.Sprintf("acquire %q: %v", c.Key, held), Holders: []claim{claimOf(held.Holder)}, Place: held.Place}
 	if held.Place > 0 {
 		b.Handle = h.handleOf(in, c)

@@ -10,7 +10,8 @@ info:
     Then stop your work, because somebody else may get the lock.
 
     Every answer that is not 200 has a text in `error` (`value` for FleetLock). It says what happened and what to do.
-    The server also answers 401 without a valid user, 403 if the user may only look, and 5xx if the store fails.
+    The server also answers 401 without a valid user, 403 beyond the role or the key prefixes of the user, 503 above
+    its limits, and 5xx if the store fails. Text must be UTF-8, without lone surrogates.
     After a 5xx you may have got the lock: send the same request again, with the same `id`.
 servers:
   - url: .
@@ -30,8 +31,8 @@ paths:
               required: [key]
               properties:
                 key: {type: string, description: "The name of the lock: any text."}
-                ttl_ms: {type: integer, minimum: 1, default: 30000, description: "How long you have the lock without a renewal."}
-                wait_ms: {type: integer, minimum: 0, maximum: 60000, default: 0, description: "How long to wait if somebody else has the lock. To wait longer, repeat the request with its id."}
+                ttl_ms: {type: integer, format: int64, minimum: 1, default: 30000, description: "How long you have the lock without a renewal."}
+                wait_ms: {type: integer, format: int64, minimum: 0, maximum: 60000, default: 0, description: "How long to wait if somebody else has the lock. To wait longer, repeat the request with its id."}
                 label: {type: string, maxLength: 512, description: "Who you are, for people."}
                 slots: {type: integer, minimum: 1, maximum: 2147483647, description: "A semaphore: so many may hold the key at once."}
                 weight: {type: integer, minimum: 1, description: "How many of the slots you take, 1 if absent."}
@@ -61,8 +62,8 @@ paths:
                 properties:
                   key: {type: string}
                   token: {type: integer, format: int64, description: "The fencing token. It is greater than that of each holder before you."}
-                  left_ms: {type: integer, description: "How long you have the lock, without the time that you have waited."}
-                  waited_ms: {type: integer, description: "How long you have waited."}
+                  left_ms: {type: integer, format: int64, description: "How long you have the lock, without the time that you have waited."}
+                  waited_ms: {type: integer, format: int64, description: "How long you have waited."}
                   handle: {type: string, description: "For renew and release. Keep it secret."}
         "410": {$ref: "#/components/responses/Gone"}
         "423":
@@ -93,7 +94,7 @@ paths:
                 additionalProperties: false
                 required: [left_ms, notice]
                 properties:
-                  left_ms: {type: integer}
+                  left_ms: {type: integer, format: int64}
                   notice: {type: object, nullable: true, description: "Somebody asks you to release the lock soon.", allOf: [{$ref: "#/components/schemas/Notice"}]}
         "410": {$ref: "#/components/responses/Gone"}
         default: {$ref: "#/components/responses/Error"}
@@ -157,7 +158,7 @@ paths:
   /v1/locks:
     get:
       summary: List the locks that are held
-      description: The list is at most a few seconds old, and has at most 5000 locks.
+      description: The list is at most a few seconds old, and has at most 5000 locks for each prefix of the user.
       parameters: [{$ref: "#/components/parameters/Prefix"}]
       responses:
         "200":
@@ -194,7 +195,7 @@ paths:
       parameters: [{$ref: "#/components/parameters/Prefix"}]
       responses:
         "200":
-          description: The stream. It has no end.
+          description: The stream. It ends if the rights of the user change.
           content: {text/event-stream: {schema: {type: string}}}
         default: {$ref: "#/components/responses/Error"}
   /v1/store:
@@ -215,8 +216,9 @@ paths:
                   fair: {type: boolean, description: "It serves waiters in order of arrival."}
                   durable: {type: boolean, description: "No lock is lost if it crashes."}
                   user: {type: string}
-                  role: {type: string, enum: [viewer, operator]}
-                  since_ms: {type: integer, description: "How long this server has been running."}
+                  role: {type: string, enum: [viewer, locker, operator]}
+                  prefixes: {type: array, items: {type: string}, description: "How the keys of the user begin. Absent if the user has all keys."}
+                  since_ms: {type: integer, format: int64, description: "How long this server has been running."}
                   lost: {type: array, items: {$ref: "#/components/schemas/Event"}}
                   forced: {type: array, items: {$ref: "#/components/schemas/Event"}}
         default: {$ref: "#/components/responses/Error"}
@@ -255,6 +257,20 @@ paths:
         "200": {$ref: "#/components/responses/Done"}
         "409": {$ref: "#/components/responses/LockInfo"}
         default: {$ref: "#/components/responses/Error"}
+  /healthz:
+    get:
+      summary: Tell whether the server runs
+      security: []
+      responses:
+        "200": {$ref: "#/components/responses/Done"}
+        "503": {$ref: "#/components/responses/Error"}
+  /readyz:
+    get:
+      summary: Tell whether the store answers
+      security: []
+      responses:
+        "200": {$ref: "#/components/responses/Done"}
+        "503": {$ref: "#/components/responses/Error"}
 components:
   securitySchemes:
     token: {type: http, scheme: bearer}
@@ -320,7 +336,7 @@ components:
             properties:
               kind: {type: string}
               value: {type: string}
-              error: {type: string, description: "With 401 and 403: the same as value."}
+              error: {type: string, description: "If present, the same as value."}
     LockInfo:
       description: The lock that there is.
       content: {application/json: {schema: {$ref: "#/components/schemas/LockInfo"}}}
@@ -338,7 +354,7 @@ components:
       properties:
         locks: {type: array, items: {$ref: "#/components/schemas/Claim"}}
         more: {type: boolean, description: "There are more locks, or the store was too slow to list all."}
-        age_ms: {type: integer, description: "How old the list is. The times in it are as of then."}
+        age_ms: {type: integer, format: int64, description: "How old the list is. The times in it are as of then."}
     Claim:
       type: object
       description: A holder or a waiter.
@@ -346,16 +362,17 @@ components:
       required: [key, holder, label, token, left_ms, age_ms, ttl_ms, shared, foreign, waiting, next]
       properties:
         key: {type: string}
-        holder: {type: string, description: "Names this claim, for force-release."}
+        holder: {type: string, description: "Names this claim, for force-release. It is not the ID in the store."}
         label: {type: string, description: "Who it is, for people."}
         token: {type: integer, format: int64, description: "The fencing token, 0 while it waits."}
-        left_ms: {type: integer, description: "Until it ends unless it is renewed, -1 if it never does."}
-        age_ms: {type: integer, description: "Since it began to hold or to wait, -1 if unknown."}
-        ttl_ms: {type: integer, description: "left_ms after a renewal, 0 if unknown."}
+        left_ms: {type: integer, format: int64, description: "Until it ends unless it is renewed, -1 if it never does."}
+        age_ms: {type: integer, format: int64, description: "Since it began to hold or to wait, -1 if unknown."}
+        ttl_ms: {type: integer, format: int64, description: "left_ms after a renewal, 0 if unknown."}
         shared: {type: boolean, description: "It leaves room for others, as a reader does."}
         foreign: {type: boolean, description: "Another program holds the lock, without pawl."}
         waiting: {type: integer, description: "In the list of locks: how many wait for the key. -1 if unknown."}
         next: {type: string, description: "In the list of locks: the label of the first who waits."}
+        kind: {type: string, enum: [terraform, fleetlock, once, min-hold], description: "Present if the claim is known to outlast its holder."}
     Notice:
       type: object
       additionalProperties: false
@@ -375,7 +392,7 @@ components:
         reason: {type: string}
         by: {type: string}
         why: {type: string}
-        ago_ms: {type: integer}
+        ago_ms: {type: integer, format: int64}
     LockInfo:
       type: object
       description: A lock, as Terraform describes it.

@@ -21,7 +21,7 @@ func TestThePathsAreDescribed(t *testing.T) {
 	want := slices.DeleteFunc(slices.Sorted(maps.Keys(h.routes)), func(path string) bool {
 		return path == "/" || path == "/openapi.yaml" || path == "/metrics" // not for programs that use locks
 	})
-	want = append([]string{terraformPath + "{name}"}, want...)
+	want = append([]string{"/healthz", "/readyz", terraformPath + "{name}"}, want...)
 	var got []string
 	for _, m := range regexp.MustCompile(`(?m)^  (/\S+):$`).FindAllSubmatch(openAPI, -1) {
 		got = append(got, string(m[1]))

@@ -33,10 +33,19 @@ func (h *Handler) openAPI(w http.ResponseWriter, _ *http.Request, _ user) {
 	_, _ = w.Write(openAPI)
 }
 
-func (h *Handler) metrics(w http.ResponseWriter, r *http.Request, _ user) {
+func (h *Handler) metrics(w http.ResponseWriter, r *http.Request, u user) {
 	if h.opts.Metrics == nil {
 		fail(w, http.StatusNotFound, "this server has no metrics")
 		return
+	}
+	if u.bounded {
+		fail(w, http.StatusForbidden, "the metrics are of all keys, and you see only some: log in as a user without prefixes")
+		return
+	}
+	// The first scrape must say whether the store is up. Later ones don't ask: an answer to a
+	// look would hide that the store refuses writes.
+	if !h.ready.ok.Load() {
+		h.storeAnswers()
 	}
 	h.opts.Metrics.ServeHTTP(w, r)
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/memory"
+	"github.com/pawlock/pawl/serve"
 )
 
 // infoOf returns the body of a LOCK request as Terraform 1.11 sends it.
@@ -77,7 +78,12 @@ func TestRealTerraform(t *testing.T) {
 			terraform = testserver.Conda(t, "opentofu", "tofu")
 		}
 	}
-	locks := httptest.NewServer(newHandler(t, memory.New(nil), nil))
+	locks := httptest.NewServer(newHandler(t, memory.New(nil), &serve.Options{Authorize: func(r *http.Request) (string, serve.Role) {
+		if user, password, ok := r.BasicAuth(); (ok || r.UserAgent() != "") && user+":"+password != "ci:for-locks" { // the test itself has no agent
+			return user, serve.None
+		}
+		return "ci", serve.Locker
+	}}))
 	defer locks.Close()
 	state := httptest.NewServer(&stateServer{})
 	defer state.Close()
@@ -96,7 +102,7 @@ resource "terraform_data" "x" {
     command = "touch %s; while [ ! -e %s ]; do sleep 0.1; done"
   }
 }
-`, state.URL, locks.URL, running, goOn))
+`, strings.Replace(state.URL, "//", "//git:for-state@", 1), strings.Replace(locks.URL, "//", "//ci:for-locks@", 1), running, goOn))
 	run := func(args ...string) (string, error) {
 		cmd := exec.CommandContext(t.Context(), terraform, args...)
 		cmd.Dir = dir
@@ -133,6 +139,9 @@ resource "terraform_data" "x" {
 		t.Errorf("force-unlock: %v\n%s", err, out)
 	}
 	want(t, 200, locks.Config.Handler, "LOCK", "/terraform/prod/network", infoOf(uuid2, "eva"))
+	if forced := want(t, 200, locks.Config.Handler, "GET", "/v1/store", nil)["forced"].([]any); len(forced) != 1 {
+		t.Errorf("got the forced releases %v, want the force-unlock alone", forced)
+	}
 }
 
 func write(t *testing.T, name, text string) {
@@ -151,7 +160,9 @@ type stateServer struct {
 func (s *stateServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	switch {
+	switch _, password, _ := r.BasicAuth(); {
+	case password != "for-state":
+		w.WriteHeader(http.StatusUnauthorized)
 	case r.Method == http.MethodPost:
 		s.state, _ = io.ReadAll(r.Body)
 	case s.state == nil:

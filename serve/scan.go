@@ -5,9 +5,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"fmt"
-	"io"
-	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -33,6 +30,7 @@ type scan struct {
 const (
 	scanTimeout = 5 * time.Second // for one scan
 	maxClaims   = 5000            // in one scan
+	maxText     = 8 << 20         // bytes of keys and labels in one scan
 	maxInspect  = 100             // up to so many claims, the scan also counts who waits
 	scanRest    = time.Second     // between two scans, at least
 	scanLinger  = 3 * time.Second // the scan goes on for so long after the last look
@@ -73,7 +71,7 @@ func (s *scan) run() {
 		s.mu.Lock()
 		if s.prefix == "" { // searches overlap, and would count a loss twice
 			for _, c := range found.lost(s.last) {
-				s.handler.seen.add(event{Key: c.Key, Holder: c.Holder, Reason: driver.Expired})
+				s.handler.noteLoss(event{Key: c.Key, Holder: c.Holder, Reason: driver.Expired})
 			}
 		}
 		s.last = found
@@ -100,6 +98,7 @@ func (h *Handler) snapshot(prefix string) *snapshot {
 	ctx, cancel := context.WithTimeout(h.closed, scanTimeout)
 	defer cancel()
 	s := &snapshot{claims: []claim{}, at: time.Now()}
+	size := 0
 	for holder, err := range h.client.List(ctx, prefix) {
 		switch {
 		case err != nil && holder.Key != "":
@@ -110,9 +109,10 @@ func (h *Handler) snapshot(prefix string) *snapshot {
 		case err != nil && len(s.claims) == 0:
 			failed := h.storeFailed("list", "", context.DeadlineExceeded, "It may have very many keys of other programs. You can still look at a lock by its name")
 			return &snapshot{failed: &failed, at: s.at}
-		case err != nil, len(s.claims) == maxClaims:
+		case err != nil, len(s.claims) == maxClaims, size > maxText:
 			s.more = true
 		default:
+			size += len(holder.Key) + len(holder.ID)
 			s.claims = append(s.claims, s.date(claimOf(holder)))
 			continue
 		}
@@ -145,7 +145,7 @@ func (s *snapshot) lost(old *snapshot) (lost []claim) {
 	}
 	passed := s.at.Sub(old.at).Milliseconds()
 	for _, c := range old.claims {
-		if 0 <= c.Left && c.Left < c.TTL/3 && c.Left <= passed && !live[c.Key+"\x00"+c.Holder] {
+		if c.Kind != kindOnce && c.Kind != kindMinHold && 0 <= c.Left && c.Left < c.TTL/3 && c.Left <= passed && !live[c.Key+"\x00"+c.Holder] {
 			lost = append(lost, c)
 		}
 	}
@@ -193,22 +193,10 @@ func (s *snapshot) encoded() []byte {
 	return bytes.TrimSuffix(s.text[s.starts[0]:s.starts[len(s.claims)]], []byte(","))
 }
 
-// answer returns s as the API shows it.
-func (s *snapshot) answer() answer {
-	if s.failed != nil {
-		return *s.failed
-	}
-	return answer{http.StatusOK, struct {
-		Locks []claim `json:"locks"`
-		More  bool    `json:"more"`
-		Age   int64   `json:"age_ms"`
-	}{s.claims, s.more, time.Since(s.at).Milliseconds()}}
-}
-
 // changed reports whether a viewer who has seen old must see s. Time alone changes nothing,
 // because viewers count by themselves. A renewal does, because it moves the end.
 func (s *snapshot) changed(old *snapshot) bool {
-	if old == nil || s.more != old.more || (s.failed == nil) != (old.failed == nil) || len(s.claims) != len(old.claims) {
+	if s.more != old.more || (s.failed == nil) != (old.failed == nil) || len(s.claims) != len(old.claims) {
 		return true
 	}
 	passed := s.at.Sub(old.at).Milliseconds()
@@ -224,117 +212,4 @@ func (s *snapshot) changed(old *snapshot) bool {
 		}
 	}
 	return false
-}
-
-func (h *Handler) list(w http.ResponseWriter, r *http.Request, _ user) {
-	prefix := r.URL.Query().Get("prefix")
-	s, next := h.search(prefix)
-	for waits := 0; s == nil && waits < 2; waits++ { // for all locks, then for the prefix
-		timer := time.NewTimer(scanTimeout + lookTimeout)
-		defer timer.Stop()
-		select {
-		case <-next:
-			s, next = h.search(prefix)
-			continue
-		case <-timer.C:
-		case <-h.closed.Done():
-		case <-r.Context().Done():
-			return
-		}
-		break
-	}
-	if s == nil {
-		send(w, h.storeFailed("list", "", context.DeadlineExceeded, unchanged))
-		return
-	}
-	send(w, s.with(prefix).answer())
-}
-
-// heartbeat is how often a stream sends a comment if nothing else happens. Proxies close
-// connections that are silent for longer, often after a minute.
-const heartbeat = 15 * time.Second
-
-// still says that s is the same as before. Without it a viewer who counts down could not
-// tell a lease that nobody renews from a store that is slow to list.
-func (s *snapshot) still() answer {
-	return answer{http.StatusOK, struct {
-		Age int64 `json:"age_ms"`
-	}{time.Since(s.at).Milliseconds()}}
-}
-
-// writeEvent tells a viewer of s. A failure is told only once.
-func (s *snapshot) writeEvent(w io.Writer, changed bool) error {
-	name, a := "same", s.still()
-	switch {
-	case s.failed != nil && !changed:
-		return nil
-	case s.failed != nil:
-		name, a = "problem", *s.failed
-	case changed:
-		end := fmt.Appendf(nil, `],"more":%t,"age_ms":%d}`+"\n\n", s.more, time.Since(s.at).Milliseconds())
-		for _, part := range [][]byte{[]byte("event: locks\ndata: " + `{"locks":[`), s.encoded(), end} {
-			if _, err := w.Write(part); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-	data, _ := json.Marshal(a.body) // only our own structs: it can't fail
-	_, err := fmt.Fprintf(w, "event: %s\ndata: %s\n\n", name, data)
-	return err
-}
-
-// events sends the list again whenever it has changed. If a viewer reads slowly, it misses
-// lists in between, and nobody waits for it.
-func (h *Handler) events(w http.ResponseWriter, r *http.Request, _ user) {
-	defer h.streams.Add(-1)
-	if h.streams.Add(1) > maxStreams {
-		send(w, tooMany(maxStreams, "streams"))
-		return
-	}
-	prefix := r.URL.Query().Get("prefix")
-	w.Header().Set("Content-Type", "text/event-stream")
-	w.Header().Set("X-Accel-Buffering", "no") // nginx would collect the events
-	w.WriteHeader(http.StatusOK)
-	c := http.NewResponseController(w)
-	write := func(text string) bool {
-		_ = c.SetWriteDeadline(time.Now().Add(patience))
-		_, err := w.Write([]byte(text))
-		return err == nil && c.Flush() == nil
-	}
-	beat := time.NewTicker(heartbeat)
-	defer beat.Stop()
-	look := time.NewTicker(scanRest) // tells the scan that somebody looks
-	defer look.Stop()
-	if !write(": pawl\n\n") {
-		return
-	}
-	var last, seen *snapshot
-	for {
-		s, next := h.search(prefix)
-		if s != nil && s != last {
-			last = s
-			s = s.with(prefix)
-			changed := s.changed(seen)
-			if changed {
-				seen = s
-			}
-			_ = c.SetWriteDeadline(time.Now().Add(patience))
-			if s.writeEvent(w, changed) != nil || c.Flush() != nil {
-				return
-			}
-		}
-		select {
-		case <-next:
-		case <-look.C:
-		case <-beat.C:
-			if !write(": still here\n\n") {
-				return
-			}
-		case <-r.Context().Done():
-			return
-		case <-h.closed.Done():
-			return
-		}
-	}
 }

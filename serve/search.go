@@ -2,11 +2,12 @@ package serve
 
 import (
 	"maps"
+	"strings"
 	"sync"
 )
 
 // maxSearches bounds the work of the store. Further viewers get a list that says it is incomplete.
-const maxSearches = 8
+const maxSearches = 32
 
 // searches are the scans of single prefixes.
 type searches struct {
@@ -29,6 +30,11 @@ func (h *Handler) search(prefix string) (*snapshot, <-chan struct{}) {
 		return !s.running
 	})
 	if scans[prefix] == nil {
+		for shorter, s := range scans { // while somebody types, each search is within the one before
+			if strings.HasPrefix(prefix, shorter) && s.complete() {
+				return s.look()
+			}
+		}
 		if len(scans) == maxSearches {
 			return all, next
 		}
@@ -36,4 +42,11 @@ func (h *Handler) search(prefix string) (*snapshot, <-chan struct{}) {
 		scans[prefix].init(h)
 	}
 	return scans[prefix].look()
+}
+
+// complete reports whether s has found all locks with its prefix.
+func (s *scan) complete() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.last != nil && s.last.failed == nil && !s.last.more
 }

@@ -19,24 +19,25 @@
 // needs escaping. The file openapi.yaml describes each field; the server has it at
 // /openapi.yaml.
 //
-//	POST /v1/acquire        {"key","ttl_ms","wait_ms","label","id"}
+//	POST /v1/acquire        {"key","ttl_ms","wait_ms","label","id"}, and "slots" with "weight", or "shared", or "every_ms"
 //	                        200 {"key","token","left_ms","waited_ms","handle"}
 //	                        423 {"error","holders":[CLAIM],"place","handle"}
 //	POST /v1/renew          {"handle"}                 200 {"left_ms","notice"}
 //	                                                   410 {"error","reason","notice"}
-//	POST /v1/release        {"handle"}                 200 {}, or 410 as above
+//	POST /v1/release        {"handle","retry"}         200 {}, or 410 as above
 //	POST /v1/ask            {"key","why"}              200 {}: asks the holders to release
 //	POST /v1/force-release  {"key","holder","why"}     200 {}, 409 if the holder has changed
 //	GET  /v1/locks?prefix=  {"locks":[CLAIM],"more","age_ms"}
 //	GET  /v1/lock?key=      {"key","holders":[CLAIM],"waiters":[CLAIM],"waiting","last_token","notices":[NOTICE]}
 //	GET  /v1/events?prefix= a stream of server-sent events: the answer of /v1/locks, again whenever it has changed.
 //	                        In between, events named same say that it has not
-//	GET  /v1/store          {"store","fencing","fair","durable","user","role","since_ms","lost":[EVENT],"forced":[EVENT]}
+//	GET  /v1/store          {"store","fencing","fair","durable","user","role","prefixes","since_ms","lost":[EVENT],"forced":[EVENT]}
+//	GET  /healthz, /readyz  200 {} without a login; the second has 503 while the store is down
 //
 //	LOCK, UNLOCK /terraform/{name}        for the backend "http" of Terraform and OpenTofu
 //	POST /v1/pre-reboot, /v1/steady-state  FleetLock, for machines that reboot one at a time
 //
-//	CLAIM   {"key","holder","label","token","left_ms","age_ms","ttl_ms","shared","foreign","waiting","next"}
+//	CLAIM   {"key","holder","label","token","left_ms","age_ms","ttl_ms","shared","foreign","waiting","next","kind"}
 //	NOTICE  {"force","by","why","at"}
 //	EVENT   {"key","holder","reason","by","why","ago_ms"}
 //
@@ -64,36 +65,22 @@ import (
 type Options struct {
 	// Authorize says who sent a request, and how much they may do. By default everybody is
 	// an Operator, and the server answers only requests for localhost and loopback addresses.
+	// It is asked again while a stream of events lasts.
 	Authorize func(*http.Request) (user string, role Role)
+
+	// Prefixes returns how the keys of a user begin. The user neither sees nor changes other
+	// keys. The prefix "" stands for all keys, and only users who have it get the Metrics. A user
+	// without prefixes has no keys. By default all users have all keys.
+	Prefixes func(user string) []string
 
 	// Hosts are the names under which browsers reach the server, without ports. Requests for
 	// other names are refused: a foreign page could have pointed its own name at this server.
 	// By default any name will do if Authorize is set. Names of this machine always do.
 	Hosts []string
 
-	Metrics http.Handler // served at /metrics. By default there is nothing
-	Log     *slog.Logger // hears of failures of the store and of forced releases. Default [slog.Default]
-}
-
-// A Role is how much a user may do.
-type Role int
-
-// The roles. A Viewer may see all locks, and an Operator may also change them.
-const (
-	None Role = iota
-	Viewer
-	Operator
-)
-
-// String returns the name of r in the API.
-func (r Role) String() string {
-	switch r {
-	case Viewer:
-		return "viewer"
-	case Operator:
-		return "operator"
-	}
-	return "none"
+	Metrics  http.Handler // served at /metrics. By default there is nothing
+	Log      *slog.Logger // hears of failures of the store, refused logins, losses and forced releases; at the level Debug also of grants and releases. Default [slog.Default]
+	Observer Observer     // for metrics
 }
 
 // A Handler answers requests for the locks of one store.
@@ -121,12 +108,6 @@ type route struct {
 	method string // empty for any
 	role   Role
 	serve  func(http.ResponseWriter, *http.Request, user)
-}
-
-// A user has sent a request.
-type user struct {
-	name string
-	role Role
 }
 
 // New returns a handler for the locks of b. It does no I/O, so a store that is down shows
@@ -157,17 +138,17 @@ func New(b driver.Backend, o *Options) (*Handler, error) {
 		"/":                 {http.MethodGet, Viewer, h.page},
 		"/openapi.yaml":     {http.MethodGet, Viewer, h.openAPI},
 		"/metrics":          {http.MethodGet, Viewer, h.metrics},
-		"/v1/acquire":       {http.MethodPost, Operator, post(h, h.acquire)},
-		"/v1/renew":         {http.MethodPost, Operator, post(h, h.renew)},
-		"/v1/release":       {http.MethodPost, Operator, post(h, h.release)},
+		"/v1/acquire":       {http.MethodPost, Locker, post(h, h.acquire)},
+		"/v1/renew":         {http.MethodPost, Locker, post(h, h.renew)},
+		"/v1/release":       {http.MethodPost, Locker, post(h, h.release)},
 		"/v1/ask":           {http.MethodPost, Operator, post(h, h.ask)},
 		"/v1/force-release": {http.MethodPost, Operator, post(h, h.forceRelease)},
 		"/v1/locks":         {http.MethodGet, Viewer, h.list},
 		"/v1/lock":          {http.MethodGet, Viewer, h.inspect},
 		"/v1/events":        {http.MethodGet, Viewer, h.events},
 		"/v1/store":         {http.MethodGet, Viewer, h.store},
-		"/v1/pre-reboot":    {http.MethodPost, Operator, h.fleet(h.preReboot)},
-		"/v1/steady-state":  {http.MethodPost, Operator, h.fleet(h.steadyState)},
+		"/v1/pre-reboot":    {http.MethodPost, Locker, h.fleet(h.preReboot)},
+		"/v1/steady-state":  {http.MethodPost, Locker, h.fleet(h.steadyState)},
 	}
 	return h, nil
 }
@@ -188,7 +169,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(maxWait + patience))
 	switch {
 	case h.closed.Err() != nil:
-		fail(w, http.StatusServiceUnavailable, "this server is stopping: ask another one, or try again")
+		refuse(w, r, http.StatusServiceUnavailable, "this server is stopping: ask another one, or try again")
 		return
 	case r.URL.Path == "/healthz", r.URL.Path == "/readyz":
 		h.probe(w, r)
@@ -200,12 +181,9 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		refuse(w, r, http.StatusForbidden, "a page of another site sent this request. If a proxy stands in between, let it pass on the Host header")
 		return
 	}
-	u := user{role: Operator}
-	if h.opts.Authorize != nil {
-		u.name, u.role = h.opts.Authorize(r)
-	}
-	if u.role < Viewer {
-		if r.Header.Get("Authorization") != "" { // browsers first ask without
+	u := h.userOf(r)
+	if !u.role.includes(Viewer) {
+		if r.Header.Get("Authorization") != "" || u.name != "" { // browsers first ask without
 			h.opts.Log.Warn("login refused", "user", u.name, "from", r.RemoteAddr)
 		}
 		header.Set("WWW-Authenticate", `Basic realm="pawl", charset="UTF-8"`)
@@ -218,9 +196,9 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		fail(w, http.StatusNotFound, "there is nothing at this path: see /openapi.yaml")
 	case to.method != "" && to.method != r.Method && !(to.method == http.MethodGet && r.Method == http.MethodHead):
 		header.Set("Allow", to.method)
-		fail(w, http.StatusMethodNotAllowed, "this path takes "+to.method)
-	case u.role < to.role:
-		refuse(w, r, http.StatusForbidden, "you may look, and not change anything: that takes the role operator")
+		refuse(w, r, http.StatusMethodNotAllowed, "this path takes "+to.method)
+	case !u.role.includes(to.role):
+		refuse(w, r, http.StatusForbidden, u.lacks(to.role))
 	default:
 		to.serve(w, r, u)
 	}
@@ -235,7 +213,7 @@ func refuse(w http.ResponseWriter, r *http.Request, status int, text string) {
 	send(w, answer{status, struct {
 		problem
 		fleetError
-	}{problem{text}, fleetError{strings.ToLower(http.StatusText(status)), text}}})
+	}{problem{text}, fleetError{kindOfStatus(status), text}}})
 }
 
 func (h *Handler) route(path string) (route, bool) {
@@ -243,7 +221,7 @@ func (h *Handler) route(path string) (route, bool) {
 	case strings.HasPrefix(path, "/assets/"):
 		return route{http.MethodGet, Viewer, h.asset}, true
 	case strings.HasPrefix(path, terraformPath):
-		return route{"", Operator, h.terraform}, true
+		return route{"", Locker, h.terraform}, true
 	}
 	to, ok := h.routes[path]
 	return to, ok

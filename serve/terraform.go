@@ -12,10 +12,6 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// unrenewed is the TTL of locks whose holders don't renew them: those of Terraform and of
-// FleetLock. They end by release or by force. After a week nobody comes back for them.
-const unrenewed = 7 * 24 * time.Hour
-
 // A lockInfo is how Terraform and OpenTofu describe a lock. Their names of the fields are
 // their API.
 type lockInfo struct {
@@ -49,7 +45,11 @@ func brief(s string, n int) string {
 func infoOf(h driver.Holder) lockInfo {
 	c := claimOf(h)
 	i := lockInfo{ID: c.Holder, Who: c.Label, Created: time.Now().Add(-h.Age).UTC()}
-	if id, ok := driver.ParseID(h.ID); ok {
+	name := c.Holder
+	if marked(h.ID, terraformMark) {
+		name = h.ID // its UUID is no secret
+	}
+	if id, ok := driver.ParseID(name); ok {
 		x := id.Client
 		i.ID = x[:8] + "-" + x[8:12] + "-" + x[12:16] + "-" + x[16:20] + "-" + x[20:]
 	}
@@ -60,17 +60,10 @@ func infoOf(h driver.Holder) lockInfo {
 	return i
 }
 
-// unrenewedClaim returns the claim of a holder that never renews. A store that keeps locks
-// only for a short time is no place for it.
-func (h *Handler) unrenewedClaim(in acquireIn) (driver.Claim, error) {
-	if most := h.traits.MaxTTL; most > 0 && most < unrenewed {
-		return driver.Claim{}, &driver.FieldError{Field: "the store " + h.traits.Name, Why: fmt.Sprintf("keeps no lock for longer than %v without a renewal, and this protocol has none. Start the server with another store", most)}
-	}
-	in.TTL = integer(unrenewed.Milliseconds())
-	return h.claim(in)
-}
-
-const terraformPath = "/terraform/"
+const (
+	terraformPrefix = "terraform/" // of keys
+	terraformPath   = "/" + terraformPrefix
+)
 
 // terraform answers the backend "http" of Terraform and OpenTofu, whose methods for locks
 // can be configured. It keeps no state.
@@ -82,6 +75,13 @@ func (h *Handler) terraform(w http.ResponseWriter, r *http.Request, u user) {
 		return
 	}
 	key := strings.TrimPrefix(r.URL.Path, "/")
+	if err := u.reach(key); err != nil {
+		send(w, h.storeFailed("lock", key, err, ""))
+		return
+	}
+	if !lock && r.ContentLength == 0 { // it needs no type: no form has this method
+		r.Header.Set("Content-Type", "application/json")
+	}
 	var info lockInfo
 	body, err := read(w, r)
 	if err == nil && (lock || len(body) > 0) {
@@ -91,21 +91,36 @@ func (h *Handler) terraform(w http.ResponseWriter, r *http.Request, u user) {
 	case err != nil:
 		send(w, failure(statusOf(err), err.Error()))
 	case lock:
-		send(w, h.lock(key, info))
+		send(w, h.lock(u, key, info))
 	default:
 		send(w, h.unlock(r.Context(), u, key, info))
 	}
 }
 
+// terraformClaims returns the claim of a request of u, and the same without an owner.
+//
+// Terraform shows the ID of a lock to all who want it, for force-unlock. So the claim also
+// depends on the user, and on the nanosecond in Created, which no answer shows. If there is
+// neither, the ID must stay secret, and the claim has no owner.
+func (h *Handler) terraformClaims(u user, key string, info lockInfo) (c, bare driver.Claim, err error) {
+	bare, err = h.unrenewedClaim(acquireIn{Key: key, Label: info.label(), ID: info.ID})
+	if err != nil || h.opts.Authorize == nil && info.Created.IsZero() {
+		return bare, bare, err
+	}
+	return withTail(bare, terraformOwner(u, key)+digest(info.Created.UTC().Format(time.RFC3339Nano))), bare, nil
+}
+
+func terraformOwner(u user, key string) string { return terraformMark + digest(u.name, key) }
+
 // lock acquires key for Terraform. If the answer is lost, Terraform sends the same request
-// again, and gets the same grant because info has the same ID.
-func (h *Handler) lock(key string, info lockInfo) answer {
+// again, and gets the same grant because info is the same.
+func (h *Handler) lock(u user, key string, info lockInfo) answer {
 	if info.ID == "" {
 		return failure(http.StatusBadRequest, "the lock has no ID")
 	}
-	c, err := h.unrenewedClaim(acquireIn{Key: key, Label: info.label(), ID: info.ID})
+	c, bare, err := h.terraformClaims(u, key, info)
 	if err == nil {
-		_, err = h.attempt(c)
+		err = h.attemptAgain(u, c, func(in driver.Claim) bool { return in.ID == bare.ID })
 	}
 	var held *driver.HeldError
 	switch {
@@ -119,8 +134,8 @@ func (h *Handler) lock(key string, info lockInfo) answer {
 	return answer{http.StatusOK, info}
 }
 
-// unlock releases the lock with the ID of info. OpenTofu sends no ID for force-unlock, so
-// then it is whatever lock there is.
+// unlock releases the lock that was acquired with info. Any other request is a force-unlock.
+// It may have no ID, and then it is for whatever lock there is.
 func (h *Handler) unlock(ctx context.Context, u user, key string, info lockInfo) answer {
 	holder, err := h.holder(ctx, key)
 	switch {
@@ -128,32 +143,16 @@ func (h *Handler) unlock(ctx context.Context, u user, key string, info lockInfo)
 		return h.storeFailed("unlock", key, err, "Try again")
 	case holder == nil:
 		return answer{http.StatusOK, struct{}{}} // also for a repeated request
-	case info.ID == "":
-		return h.forceRelease(ctx, u, forceIn{key, claimOf(*holder).Holder, "force-unlock"})
-	case infoOf(*holder).ID != strings.ToLower(info.ID):
+	}
+	c, bare, err := h.terraformClaims(u, key, info)
+	id, _ := driver.ParseID(holder.ID)
+	switch named := digitsOf(info.ID); {
+	case err == nil && (holder.ID == c.ID || holder.ID == bare.ID):
+		return h.drop(u, *holder)
+	case info.ID != "" && named != digitsOf(infoOf(*holder).ID) && named != id.Client:
 		return answer{http.StatusConflict, infoOf(*holder)}
+	case u.role != Operator && !marked(holder.ID, terraformOwner(u, key)):
+		return failure(http.StatusForbidden, fmt.Sprintf("unlock %q: the lock is of another user; %s", key, u.lacks(Operator)))
 	}
-	return h.drop(*holder)
-}
-
-// holder returns the claim that holds key exclusively, nil if there is none.
-func (h *Handler) holder(ctx context.Context, key string) (*driver.Holder, error) {
-	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
-	defer cancel()
-	s, err := h.client.Inspect(ctx, key)
-	if err != nil || len(s.Holders) == 0 || !s.Holders[0].Held {
-		return nil, err
-	}
-	return &s.Holders[0], nil
-}
-
-// drop releases the claim of holder. It ends that claim or none: if the holder has changed
-// meanwhile, its ID has too.
-func (h *Handler) drop(holder driver.Holder) answer {
-	c := holder.Claim
-	c.Grant = driver.Grant{} // as after a lost answer, because Inspect doesn't tell all of it
-	if err := h.end(c); err != nil && !errors.Is(err, driver.ErrLost) {
-		return h.storeFailed("release", c.Key, err, "Try again")
-	}
-	return answer{http.StatusOK, struct{}{}}
+	return h.forceRelease(ctx, u, forceIn{key, nameOf(holder.Claim), "force-unlock"})
 }

@@ -42,6 +42,9 @@ func send(w http.ResponseWriter, a answer) {
 	e.SetEscapeHTML(false)
 	_ = e.Encode(a.body) // only our own structs: it can't fail
 	w.Header().Set("Content-Type", "application/json")
+	if a.status == http.StatusServiceUnavailable {
+		w.Header().Set("Retry-After", "1")
+	}
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(patience)) // a recorder in a test has none
 	w.WriteHeader(a.status)
 	_, _ = w.Write(b.Bytes())
@@ -79,6 +82,8 @@ func (h *Handler) storeFailed(op, key string, err error, unknown string) answer 
 	switch {
 	case errors.As(err, &field):
 		return failure(http.StatusBadRequest, field.Error())
+	case errors.Is(err, errNotYours):
+		return failure(http.StatusForbidden, what+": "+err.Error())
 	case errors.Is(err, driver.ErrUnsupported):
 		return failure(http.StatusNotImplemented, fmt.Sprintf("%s: the store %s can't do that", what, h.traits.Name))
 	}

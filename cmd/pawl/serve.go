@@ -13,21 +13,18 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/common/expfmt"
 	"github.com/spf13/cobra"
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/cmd/pawl/internal/proc"
 	"github.com/pawlock/pawl/cmd/pawl/internal/reload"
 	"github.com/pawlock/pawl/cmd/pawl/internal/users"
-	"github.com/pawlock/pawl/metrics/pawlprom"
 	"github.com/pawlock/pawl/serve"
 )
 
 type serveFlags struct {
-	listen, users, header, cert, key string
-	hosts, operators                 []string
+	listen, users, rights, header, cert, key string
+	hosts, operators                         []string
 }
 
 func (f serveFlags) hasUsers() bool { return f.users != "" || f.header != "" }
@@ -42,7 +39,11 @@ locks over HTTP, see docs/http.md. Metrics for Prometheus are at /metrics.
 
 Without --users only this machine can connect. To let others in, write a file with one line for each user: the
 name, a colon, and a long random token, or the hash of a password from htpasswd -B. Browsers ask for both. For
-HTTPS give --tls-cert and --tls-key. SIGHUP reads the users and the certificate again.
+HTTPS give --tls-cert and --tls-key. SIGHUP reads the users, the rights and the certificate again.
+
+To share a server among teams, give --rights a file with lines such as "billing: locker billing/ invoice/". A
+viewer looks, a locker also acquires locks, and an operator also breaks those of others. A user with prefixes sees
+and uses only the keys that begin with them.
 
 The locks are in the store, so you lose none if the server stops. You can run several servers with one store.`,
 		Example: `  pawl serve                                     # for this machine, at http://localhost:7295
@@ -54,7 +55,13 @@ The locks are in the store, so you lose none if the server stops. You can run se
 			switch {
 			case (f.cert == "") != (f.key == ""):
 				return usage("give both --tls-cert and --tls-key")
+			case f.rights != "" && f.operators != nil:
+				return usage("give --rights or --operators: in the file of --rights, write NAME: operator")
+			case f.rights == "" && cmd.Flags().Changed("rights"):
+				return usage("--rights is empty: name a file")
 			case f.hasUsers():
+			case f.rights != "":
+				return usage("--rights is for users: name them with --users")
 			case f.operators != nil:
 				return usage("--operators chooses among users: name them with --users")
 			case !loopback(f.listen):
@@ -67,6 +74,7 @@ The locks are in the store, so you lose none if the server stops. You can run se
 	flags.StringVar(&f.listen, "listen", "127.0.0.1:7295", "`address` and port to listen on")
 	flags.StringSliceVar(&f.hosts, "hosts", nil, "`names` under which browsers reach the server through a proxy, for example locks.example.com")
 	flags.StringVar(&f.users, "users", "", "`file` with the users, NAME:TOKEN or NAME:HASH in each line")
+	flags.StringVar(&f.rights, "rights", "", "`file` with roles and key prefixes, NAME: ROLE PREFIX... in each line")
 	flags.StringVar(&f.header, "user-header", "", "trust a proxy on this machine, which names the user in the header `name`, for example X-Forwarded-User")
 	flags.StringSliceVar(&f.operators, "operators", nil, "`names` of the users who may acquire and break locks; the others only look (default all)")
 	flags.StringVar(&f.cert, "tls-cert", "", "PEM `file` with the certificate of this server and its chain, for HTTPS")
@@ -81,13 +89,36 @@ func loopback(listen string) bool {
 	return host == "localhost" || err == nil && ip.IsLoopback()
 }
 
+// login returns the users of f, not yet loaded.
+func (f serveFlags) login(log *slog.Logger) *reload.Value[users.Login] {
+	login := new(reload.Value[users.Login])
+	login.Read = func() (*users.Login, error) {
+		l, err := users.Load(users.Config{File: f.users, Header: f.header, Operators: f.operators, Rights: f.rights})
+		if err != nil {
+			return nil, err
+		}
+		if err := l.Mismatch(); err != nil {
+			if login.Get() == nil {
+				return nil, err
+			}
+			log.Warn(err.Error())
+		}
+		for _, warning := range l.Warnings {
+			log.Warn(warning)
+		}
+		return l, nil
+	}
+	return login
+}
+
 // serve serves until a signal ends it.
 func (p *program) serve(f serveFlags) error {
 	signals := proc.Catch()
 	hangups := make(chan os.Signal, 1)
 	signal.Notify(hangups, syscall.SIGHUP) // also under nohup
 	defer signal.Stop(hangups)
-	login := &reload.Value[users.Login]{Read: func() (*users.Login, error) { return users.Load(f.users, f.header, f.operators) }}
+	log := p.log()
+	login := f.login(log)
 	secure, loadTLS := reload.TLS(f.cert, f.key)
 	load := login.Load
 	if f.cert != "" {
@@ -104,12 +135,12 @@ func (p *program) serve(f serveFlags) error {
 		return err
 	}
 	defer s.Close()
-	metrics := pawlprom.New(nil)
-	options := &serve.Options{Hosts: f.hosts, Metrics: exposition(metrics), Log: p.log()}
+	options := &serve.Options{Hosts: f.hosts, Log: log}
 	if f.hasUsers() {
 		options.Authorize = func(r *http.Request) (string, serve.Role) { return login.Get().Authorize(r) }
+		options.Prefixes = func(user string) []string { return login.Get().Prefixes(user) }
 	}
-	handler, err := serve.New(metrics.Backend(s.Backend), options)
+	handler, err := serve.New(measured(s.Backend, options), options)
 	if err != nil {
 		return fail(exitConfig, "cannot serve %s: %v", s.name, err)
 	}
@@ -167,23 +198,4 @@ func (p *program) log() *slog.Logger {
 		return slog.New(slog.NewJSONHandler(p.err, options))
 	}
 	return slog.New(slog.NewTextHandler(p.err, options))
-}
-
-// exposition serves metrics as Prometheus reads them.
-func exposition(metrics prometheus.Collector) http.Handler {
-	registry := prometheus.NewRegistry()
-	registry.MustRegister(metrics)
-	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		families, err := registry.Gather()
-		if err != nil {
-			http.Error(w, err.Error(), http.StatusInternalServerError)
-			return
-		}
-		w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
-		for _, family := range families {
-			if _, err := expfmt.MetricFamilyToText(w, family); err != nil {
-				return // the client has gone
-			}
-		}
-	})
 }

@@ -144,7 +144,7 @@ func TestFilesWithUsersThatCannotBeUsed(t *testing.T) {
 		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := users.Load(name, "", nil); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := users.Load(users.Config{File: name}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: got %v, want that %s", text, err, want)
 		}
 	}
@@ -152,7 +152,7 @@ func TestFilesWithUsersThatCannotBeUsed(t *testing.T) {
 
 // Only a proxy on the same machine can name the user.
 func TestAProxyNamesTheUser(t *testing.T) {
-	l, err := users.Load("", "X-Forwarded-User", []string{"anna"})
+	l, err := users.Load(users.Config{Header: "X-Forwarded-User", Operators: []string{"anna"}})
 	if err != nil {
 		t.Fatal(err)
 	}

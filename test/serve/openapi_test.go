@@ -86,6 +86,13 @@ func TestAnswersAreAsDescribed(t *testing.T) {
 	send("POST", "/v1/acquire", `{"key":""}`, 400)
 	send("POST", "/v1/acquire", `{"key":"k","id":"worker1"}`, 400)
 	send("POST", "/v1/renew", `{"handle":"x"}`, 400)
+	send("GET", "/healthz", "", 200)
+	send("GET", "/readyz", "", 200)
+	send("POST", "/v1/acquire", `{"key":"pool","slots":3,"weight":2}`, 200)
+	send("POST", "/v1/acquire", `{"key":"book","shared":true}`, 200)
+	once := send("POST", "/v1/acquire", `{"key":"bill","every_ms":3600000}`, 200)
+	send("POST", "/v1/acquire", `{"key":"bill","every_ms":3600000}`, 423)
+	send("POST", "/v1/release", `{"retry":true,`+handle(once)[1:], 200)
 	for _, machine := range []string{"m1", "m2"} {
 		want := map[string]int{"m1": 200, "m2": 409}[machine]
 		send("POST", "/v1/pre-reboot", `{"client_params":{"id":"`+machine+`","group":"default"}}`, want)

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/pawlock/pawl/serve"
 )
 
 func TestUsersFileSpellings(t *testing.T) {
@@ -15,7 +17,11 @@ func TestUsersFileSpellings(t *testing.T) {
 		if err := os.WriteFile(file, []byte(strings.ReplaceAll(text, "TOKEN", token)), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		return Load(file, "", operators)
+		l, err := Load(Config{File: file, Operators: operators})
+		if err != nil {
+			return nil, err
+		}
+		return l, l.Mismatch()
 	}
 	for _, text := range []string{"billing: TOKEN", "billing:TOKEN # team", "billing :\tTOKEN\t# team", "\ufeffbilling:TOKEN\r\n"} {
 		l, err := read(text, "billing")
@@ -30,7 +36,43 @@ func TestUsersFileSpellings(t *testing.T) {
 	if _, err := read("billing:TOKEN", "biling"); err == nil {
 		t.Error("an operator who is no user was accepted")
 	}
-	if _, err := read("billing:TOKEN" + strings.Repeat("\n", 1<<20)); err == nil {
+	if _, err := read("billing:TOKEN" + strings.Repeat("\n", maxFile)); err == nil {
 		t.Error("a file above the limit was accepted")
+	}
+}
+
+func TestAllTextAfterTheColonIsAToken(t *testing.T) {
+	tokens := map[string]string{
+		"a": "short # but the rest makes it long", "a ": "0123456789abcdef0123:locker:x/", "b": " 0123456789abcdef012",
+		"c": "a phrase of many words #1", "d": "fedcba9876543210fedc #2",
+	}
+	text := ""
+	for name, token := range tokens {
+		text += name + ":" + token + "\n"
+	}
+	l, err := Load(Config{File: fileWith(t, text)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	accepted := func(name, token string) (n int) {
+		basic := &http.Request{Header: http.Header{}}
+		basic.SetBasicAuth(name, token)
+		for _, r := range []*http.Request{basic, {Header: http.Header{"Authorization": {"Bearer " + token}}}} {
+			if user, role := l.Authorize(r); user == name && role == serve.Operator {
+				n++
+			}
+		}
+		return n
+	}
+	for name, token := range tokens {
+		if accepted(name, token) != 2 {
+			t.Errorf("%q with %q is refused", name, token)
+		}
+	}
+	if accepted("a", "short")+accepted("c", "a phrase of many words") != 0 {
+		t.Error("a part of a token is accepted")
+	}
+	if len(l.Warnings) != 3 {
+		t.Errorf("got %q, want warnings for a, b and c", l.Warnings)
 	}
 }

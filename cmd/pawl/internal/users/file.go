@@ -1,0 +1,124 @@
+package users
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"unicode"
+
+	"golang.org/x/crypto/bcrypt"
+
+	"github.com/pawlock/pawl/internal/textfile"
+)
+
+const (
+	maxFile  = 16 << 20
+	minToken = 20
+)
+
+// A line is NAME:VALUE, with any blanks around the colon.
+type line struct {
+	number      int
+	name, value string
+}
+
+// readLines returns the lines of file that are neither empty nor a comment.
+func readLines(file string) ([]line, error) {
+	text, err := textfile.Read(file, maxFile)
+	if err != nil {
+		return nil, err
+	}
+	var lines []line
+	for i, s := range strings.Split(text, "\n") {
+		if s = strings.TrimSpace(s); s != "" && s[0] != '#' {
+			name, value, _ := strings.Cut(s, ":")
+			lines = append(lines, line{i + 1, name, value})
+		}
+	}
+	if lines == nil {
+		return nil, errors.New("it names no user")
+	}
+	return lines, nil
+}
+
+// A secret is how a user logs in.
+type secret struct {
+	hash   []byte   // of a password, by bcrypt
+	tokens []string // digests: of the text after the colon, and of that without blanks and comment
+}
+
+// readUsers reads the file of users. Each line has a name, a colon, and either the hash of a
+// password, as htpasswd -B writes it, or a token. The errors never have a secret in them.
+func (l *Login) readUsers() error {
+	lines, err := readLines(l.config.File)
+	if err != nil {
+		return err
+	}
+	l.users, l.bearer = map[string]secret{}, map[string]string{}
+	spellings := map[string]int{}
+	for _, at := range lines {
+		spellings[strings.TrimSpace(at.name)]++
+	}
+	for _, at := range lines {
+		// Blanks before the colon count only where they tell users apart.
+		if name := strings.TrimSpace(at.name); spellings[name] == 1 && !slices.Contains(l.config.Operators, at.name) {
+			at.name = name
+		}
+		if err := l.addUser(at); err != nil {
+			return fmt.Errorf("line %d %w", at.number, err)
+		}
+	}
+	return nil
+}
+
+// addUser adds the user of a line. A token may have blanks and a # in it, so all the text after
+// the colon is a token. So is that text without its comment, if enough of it is left.
+func (l *Login) addUser(at line) error {
+	clean := strings.TrimSpace(at.value)
+	if words := strings.Fields(clean); len(words) > 1 && words[1][0] == '#' {
+		clean = words[0]
+	}
+	_, notHash := bcrypt.Cost([]byte(clean))
+	switch {
+	case at.name == "" || clean == "":
+		return errors.New("is not NAME:HASH or NAME:TOKEN")
+	case l.has(at.name):
+		return errors.New("names a user for the second time")
+	case notHash == nil:
+		l.decoy = []byte(clean)
+		l.users[at.name] = secret{hash: l.decoy}
+		return nil
+	case otherHash(at.value):
+		return errors.New("has no hash of bcrypt: make it with htpasswd -B")
+	case len(at.value) < minToken:
+		return errors.New("has a token that is easy to guess: make one with openssl rand -hex 20")
+	}
+	exact := l.digest(at.value)
+	tokens := []string{exact}
+	usable := len(clean) >= minToken && !otherHash(clean) && clean[0] != '#'
+	if usable && clean != at.value {
+		tokens = append(tokens, l.digest(clean))
+	}
+	if !usable && clean != at.value || strings.ContainsFunc(clean, unicode.IsSpace) {
+		l.warn(at, "has blanks or a comment that count as a part of its token: make one with openssl rand -hex 20, and put roles into --rights")
+	}
+	l.users[at.name] = secret{tokens: tokens}
+	for _, token := range tokens {
+		taken := l.bearer[token] != ""
+		if taken {
+			l.warn(at, "has the token of another user: give each user their own")
+		}
+		if !taken || token == exact {
+			l.bearer[token] = at.name
+		}
+	}
+	return nil
+}
+
+// otherHash reports whether s begins as the hashes of htpasswd do.
+func otherHash(s string) bool { return s[0] == '$' || s[0] == '{' }
+
+func (l *Login) warn(at line, text string) {
+	l.Warnings = append(l.Warnings, fmt.Sprintf("line %d of --users %s", at.number, text))
+}

@@ -1,0 +1,81 @@
+package serve
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+
+	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/driver"
+)
+
+// as returns a client that acts in the name of u.
+func (h *Handler) as(u user) *pawl.Client {
+	name := u.name
+	if name == "" || driver.ValidateLabel(name) != nil {
+		name = "a user of pawl serve"
+	}
+	return h.client.With(pawl.Options{Label: name})
+}
+
+type askIn struct {
+	Key string `json:"key"`
+	Why string `json:"why"`
+}
+
+func (h *Handler) ask(ctx context.Context, u user, in askIn) answer {
+	if err := u.reach(in.Key); err != nil {
+		return h.storeFailed("ask for", in.Key, err, "")
+	}
+	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
+	defer cancel()
+	if err := h.as(u).AskRelease(ctx, in.Key, in.Why); err != nil {
+		return h.storeFailed("ask for", in.Key, err, "Ask again: that does no harm")
+	}
+	return answer{http.StatusOK, struct{}{}}
+}
+
+type forceIn struct {
+	Key    string `json:"key"`
+	Holder string `json:"holder"`
+	Why    string `json:"why"`
+}
+
+func (h *Handler) forceRelease(ctx context.Context, u user, in forceIn) answer {
+	if err := cmp.Or(driver.ValidateKey(in.Key), u.reach(in.Key)); err != nil {
+		return h.storeFailed("force-release", in.Key, err, "")
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lookTimeout) // the log must hear of it, even if u hangs up
+	defer cancel()
+	c, err := h.unveil(ctx, in.Key, in.Holder)
+	if err == nil {
+		err = h.as(u).ForceRelease(ctx, in.Key, c.ID, in.Why)
+	}
+	switch {
+	case errors.Is(err, driver.ErrLost):
+		return failure(http.StatusConflict, fmt.Sprintf("force-release %q: the holder has changed, and nothing was done. Look who holds it now", in.Key))
+	case err != nil:
+		if c.ID != "" && !driver.Final(err) {
+			h.opts.Log.Warn("lock perhaps released by force", "key", in.Key, "holder", nameOf(c), "by", u.name, "why", in.Why)
+		}
+		return h.storeFailed("force-release", in.Key, err, "Look whether the lock is still held")
+	}
+	h.opts.Log.Info("lock released by force", "key", in.Key, "holder", nameOf(c), "by", u.name, "why", in.Why)
+	h.noteLoss(event{Key: in.Key, Holder: nameOf(c), Reason: driver.Forced, By: u.name, Why: in.Why})
+	return answer{http.StatusOK, struct{}{}}
+}
+
+// unveil returns the claim that the API has shown as name, or whose ID that is.
+func (h *Handler) unveil(ctx context.Context, key, name string) (driver.Claim, error) {
+	s, err := request(ctx, h, lookTimeout, func(ctx context.Context) (driver.State, error) {
+		return h.backend.Inspect(ctx, key, driver.Unlimited)
+	})
+	for _, holder := range s.Holders {
+		if nameOf(holder.Claim) == name || holder.ID == name && !holder.Foreign {
+			return holder.Claim, nil
+		}
+	}
+	return driver.Claim{}, cmp.Or(err, driver.ErrLost)
+}

@@ -1,0 +1,80 @@
+package serve_test
+
+import (
+	"net/http"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/memory"
+	"github.com/pawlock/pawl/serve"
+)
+
+// restarting answers each request with a new server.
+func restarting(t *testing.T, store *memory.Store) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { newHandler(t, memory.New(store), nil).ServeHTTP(w, r) })
+}
+
+func TestAPeriodCountsFromItsGrant(t *testing.T) {
+	// The work takes so many seconds, and the key is taken for so many.
+	for _, tt := range []struct {
+		work, taken int
+		crash       bool
+	}{{0, 100, false}, {50, 100, false}, {90, 100, false}, {150, 150, false}, {0, 100, true}, {50, 100, true}, {150, 180, true}} {
+		synctest.Test(t, func(t *testing.T) {
+			store := new(memory.Store)
+			h, began := restarting(t, store), time.Now()
+			grant := want(t, 200, h, "POST", "/v1/acquire", object{"key": "k", "every_ms": 100_000})
+			own := object{"handle": grant["handle"]}
+			for range tt.work / 10 {
+				time.Sleep(10 * time.Second)
+				grant = want(t, 200, h, "POST", "/v1/renew", own)
+			}
+			if left := grant["left_ms"].(float64); left < 29_000 || left > 30_000 {
+				t.Errorf("%+v: got %v ms, want the TTL", tt, left)
+			}
+			if !tt.crash {
+				want(t, 200, h, "POST", "/v1/release", own)
+			}
+			client, err := pawl.New(memory.New(store), nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer client.Close()
+			if _, err := client.Once("k", time.Hour).Lock().Acquire(t.Context()); err != nil || int(time.Since(began).Seconds()) != tt.taken {
+				t.Errorf("%+v: the next run began after %v: %v", tt, time.Since(began), err)
+			}
+			if o := want(t, 423, h, "POST", "/v1/acquire", object{"key": "k", "every_ms": 100_000, "wait_ms": 1000, "id": uuid1}); o["place"] != 0.0 {
+				t.Errorf("got %v, want no place in the queue", o)
+			}
+		})
+	}
+}
+
+func TestAWriterKeepsItsPlaceForMinutes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := restarting(t, new(memory.Store))
+		want(t, 200, h, "POST", "/v1/acquire", object{"key": "k", "shared": true, "ttl_ms": 330_000})
+		want(t, 200, h, "POST", "/v1/acquire", object{"key": "k", "shared": true, "id": uuid1}) // the id of the writer
+		writer := object{"key": "k", "wait_ms": 60_000, "id": uuid1}
+		for range 5 {
+			want(t, 423, h, "POST", "/v1/acquire", writer)
+			want(t, 423, h, "POST", "/v1/acquire", object{"key": "k", "shared": true})
+		}
+		want(t, 200, h, "POST", "/v1/acquire", writer)
+	})
+}
+
+func TestTheEndOfAPeriodAndARepeatedReleaseAreNoLosses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHandler(t, memory.New(nil), &serve.Options{Observer: serve.Observer{Lost: func(key, reason string) { t.Errorf("%s: %s", key, reason) }}})
+		want(t, 200, h, "POST", "/v1/acquire", object{"key": "http", "every_ms": 30_000})
+		want(t, 200, h, "POST", "/v1/acquire", object{"key": "program", "label": `eva@web:7 meta.a="b \" c" every=30s cmd=bill`})
+		own := object{"handle": want(t, 200, h, "POST", "/v1/acquire", object{"key": "k"})["handle"]}
+		want(t, 200, h, "POST", "/v1/release", own)
+		want(t, 410, h, "POST", "/v1/release", own)
+		serveOn(t, h).events(t, "")
+		time.Sleep(time.Minute)
+	})
+}

@@ -1,0 +1,101 @@
+package serve
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"time"
+)
+
+// A view is what a user sees of the locks: a part of a snapshot for each prefix, by key. It
+// copies no claim.
+type view []*snapshot
+
+// view returns the locks with these prefixes, or false if a scan has not ended yet. The channel
+// is closed when it is worth asking again.
+func (h *Handler) view(prefixes []string) (v view, next <-chan struct{}, ready bool) {
+	ready = true
+	for _, prefix := range prefixes {
+		s, newer := h.search(prefix)
+		if ready {
+			next, ready = newer, s != nil
+		}
+		if s != nil {
+			v = append(v, s.with(prefix))
+		}
+	}
+	return v, next, ready
+}
+
+func (v view) failed() *answer {
+	for _, s := range v {
+		if s.failed != nil {
+			return s.failed
+		}
+	}
+	return nil
+}
+
+// age returns how old the oldest part of v is, in milliseconds.
+func (v view) age() (age int64) {
+	for _, s := range v {
+		age = max(age, time.Since(s.at).Milliseconds())
+	}
+	return age
+}
+
+// json returns v as the API shows it, in pieces.
+func (v view) json() [][]byte {
+	text, more := [][]byte{[]byte(`{"locks":[`)}, false
+	for _, s := range v {
+		more = more || s.more
+		if len(s.claims) == 0 {
+			continue
+		}
+		if len(text) > 1 {
+			text = append(text, []byte(","))
+		}
+		text = append(text, s.encoded())
+	}
+	return append(text, fmt.Appendf(nil, `],"more":%t,"age_ms":%d}`+"\n", more, v.age()))
+}
+
+func (h *Handler) list(w http.ResponseWriter, r *http.Request, u user) {
+	prefix, err := parameter(r, "prefix")
+	if err != nil {
+		fail(w, http.StatusBadRequest, err.Error())
+		return
+	}
+	ctx, cancel := context.WithTimeout(h.closed, scanTimeout+lookTimeout)
+	defer cancel()
+	v, next, ready := h.view(u.within(prefix))
+	for !ready {
+		select {
+		case <-next:
+			v, next, ready = h.view(u.within(prefix))
+		case <-ctx.Done():
+			send(w, h.storeFailed("list", "", context.DeadlineExceeded, unchanged))
+			return
+		case <-r.Context().Done():
+			return
+		}
+	}
+	if failed := v.failed(); failed != nil {
+		send(w, *failed)
+		return
+	}
+	w.Header().Set("Content-Type", "application/json")
+	write(w, v.json()...)
+}
+
+// write sends text now, and reports whether the client has taken it in time.
+func write(w http.ResponseWriter, text ...[]byte) bool {
+	c := http.NewResponseController(w)
+	_ = c.SetWriteDeadline(time.Now().Add(patience))
+	for _, part := range text {
+		if _, err := w.Write(part); err != nil {
+			return false
+		}
+	}
+	return c.Flush() == nil
+}

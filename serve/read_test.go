@@ -1,0 +1,68 @@
+package serve_test
+
+import (
+	"bytes"
+	"compress/gzip"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/pawlock/pawl/memory"
+)
+
+func TestSpellingsOfRequests(t *testing.T) {
+	h := newHandler(t, memory.New(nil), nil)
+	const start = `{"key":"ü;🐾\\ud800","id":"` + uuid1 + `","ttl_ms":`
+	const clean = start + `600000}`
+	token := want(t, 200, h, "POST", "/v1/acquire", clean)["token"]
+	packed := func(text string) *http.Request {
+		var b bytes.Buffer
+		w := gzip.NewWriter(&b)
+		fmt.Fprint(w, text)
+		w.Close()
+		return withHeader(request("POST", "/v1/acquire", b.String()), "Content-Encoding", "GZip")
+	}
+	same := []*http.Request{packed(clean), request("POST", "/v1/%61cquire", clean)}
+	for _, body := range []string{
+		"\ufeff" + clean, " \r\n" + clean + "\r\n", start + `6e5}`, start + `600000.0,"wait_ms":-0}`,
+		start + `600000,"wait_ms":null,"label":null,"slots":null,"every_ms":null,"shared":false}`,
+		strings.Replace(clean, "ü;🐾", `\u00fc;\uD83D\udc3e`, 1),
+		strings.Replace(clean, uuid1, "{"+strings.ToUpper(uuid1)+"}", 1), strings.Replace(clean, uuid1, "urn:uuid:"+uuid1, 1),
+	} {
+		same = append(same, request("POST", "/v1/acquire", body))
+	}
+	for _, name := range []string{`Application/JSON ; Charset="UTF-8"`, "application/json;;", "application/vnd.api+json"} {
+		same = append(same, withHeader(request("POST", "/v1/acquire", clean), "Content-Type", name))
+	}
+	for i, r := range same {
+		if _, o := do(t, h, r); o["token"] != token {
+			t.Errorf("spelling %d: got %v, want the same grant", i, o)
+		}
+	}
+	if status, _ := do(t, h, packed(strings.Repeat(" ", 1<<20))); status != 413 {
+		t.Errorf("a megabyte in gzip: got %d, want 413", status)
+	}
+	for _, text := range []string{"M\xfcller", `\ud800`, `M\udcfcller`, `\ud800\u0041`, `\udc3e\ud83d`, `\\\ud800`, `\ud83d\udc3e\udc3e`} {
+		want(t, 400, h, "POST", "/v1/acquire", `{"key":"`+text+`"}`)
+		want(t, 400, as("", h), "POST", "/v1/pre-reboot", `{"client_params":{"group":"g","id":"`+text+`"}}`)
+	}
+	for _, rest := range []string{
+		`1000.5`, `"1000"`, `1e999`, `-9223372036854745808`, `0,"slots":0`, `0,"slots":4294967297`, `0,"weight":2`,
+		`0,"slots":2,"shared":true`, `0,"every_ms":0`, `0,"every_ms":1e15`, `0,"every_ms":5,"slots":2`,
+	} {
+		want(t, 400, h, "POST", "/v1/acquire", start+rest+"}")
+	}
+	for _, path := range []string{"/v1/lock?key=%fc", "/v1/locks?prefix=%fc", "/v1/locks?prefix=100%", "/v1/events?prefix=%fc"} {
+		want(t, 400, h, "GET", path, nil)
+	}
+	want(t, 400, h, "LOCK", "/terraform/M%fcller", infoOf(uuid1, "eva"))
+	if o := want(t, 200, h, "GET", "/v1/lock?key=a;b+c%2b", nil); o["key"] != "a;b c+" {
+		t.Errorf("got %v, want the key a;b c+", o)
+	}
+	w := httptest.NewRecorder()
+	if h.ServeHTTP(w, request("HEAD", "/v1/events", nil)); w.Code != 200 {
+		t.Errorf("HEAD of a stream: got %d, want 200", w.Code)
+	}
+}

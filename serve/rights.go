@@ -1,0 +1,92 @@
+package serve
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+)
+
+// A Role is how much a user may do. The numbers of roles are no ranking.
+type Role int
+
+// The roles.
+const (
+	None     Role = iota
+	Viewer        // sees locks
+	Operator      // sees and acquires locks, and asks for or breaks those of others
+	Locker        // sees locks, and acquires, renews and releases its own
+)
+
+// String returns the name of r in the API.
+func (r Role) String() string {
+	switch r {
+	case Viewer:
+		return "viewer"
+	case Locker:
+		return "locker"
+	case Operator:
+		return "operator"
+	}
+	return "none"
+}
+
+// includes reports whether r may do all that needed may.
+func (r Role) includes(needed Role) bool {
+	return r == needed || r == Operator || r == Locker && needed == Viewer
+}
+
+// A user has sent a request.
+type user struct {
+	name     string
+	role     Role
+	bounded  bool     // to the keys that begin with one of the prefixes
+	prefixes []string // sorted, and none begins with another
+}
+
+// userOf returns who has sent r.
+func (h *Handler) userOf(r *http.Request) user {
+	u := user{role: Operator}
+	if h.opts.Authorize != nil {
+		u.name, u.role = h.opts.Authorize(r)
+	}
+	if h.opts.Prefixes == nil || !u.role.includes(Viewer) {
+		return u
+	}
+	for _, prefix := range slices.Sorted(slices.Values(h.opts.Prefixes(u.name))) {
+		if n := len(u.prefixes); n == 0 || !strings.HasPrefix(prefix, u.prefixes[n-1]) {
+			u.prefixes = append(u.prefixes, prefix)
+		}
+	}
+	u.bounded = !slices.Contains(u.prefixes, "")
+	return u
+}
+
+// sees reports whether key is one of those of u.
+func (u user) sees(key string) bool {
+	return !u.bounded || slices.ContainsFunc(u.prefixes, func(prefix string) bool { return strings.HasPrefix(key, prefix) })
+}
+
+var errNotYours = errors.New("this key is not yours")
+
+// reach returns an error unless key is one of those of u.
+func (u user) reach(key string) error {
+	if u.sees(key) {
+		return nil
+	}
+	return fmt.Errorf("%w: use one that begins with one of %q, or ask for more rights", errNotYours, u.prefixes)
+}
+
+// within returns the prefixes of those keys of u that begin with prefix.
+func (u user) within(prefix string) []string {
+	if u.sees(prefix) {
+		return []string{prefix}
+	}
+	return slices.DeleteFunc(slices.Clone(u.prefixes), func(own string) bool { return !strings.HasPrefix(own, prefix) })
+}
+
+// lacks says that u does not have the role needed.
+func (u user) lacks(needed Role) string {
+	return fmt.Sprintf("you have the role %v, and this takes the role %v: ask for more rights", u.role, needed)
+}

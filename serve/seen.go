@@ -1,0 +1,69 @@
+package serve
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/recent"
+)
+
+// seen remembers the last losses and forced releases that this server has heard of.
+type seen struct {
+	since  time.Time
+	mu     sync.Mutex
+	events []event
+	ended  recent.Map[string, bool] // the names of claims whose end is known
+}
+
+const maxSeen = 100
+
+type event struct {
+	Key    string `json:"key"`
+	Holder string `json:"holder"`
+	Reason string `json:"reason"` // as in driver.LostError
+	By     string `json:"by"`
+	Why    string `json:"why"`
+	Ago    int64  `json:"ago_ms"`
+	at     time.Time
+}
+
+// end reports whether the end of the claim with this name is news. The scan may see it before
+// its client hears of it, and a client may repeat its release.
+func (s *seen) end(name string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	known, _ := s.ended.Get(name)
+	s.ended.Set(name, true)
+	return !known
+}
+
+func (s *seen) add(e event) {
+	e.at = time.Now()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.events) == maxSeen {
+		s.events = slices.Delete(s.events, 0, 1)
+	}
+	s.events = append(s.events, e)
+}
+
+// last returns the events of the keys of u, newest first: those that were forced, and all others.
+func (s *seen) last(u user) (forced, lost []event) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	forced, lost = []event{}, []event{}
+	for _, e := range slices.Backward(s.events) {
+		if !u.sees(e.Key) {
+			continue
+		}
+		e.Ago = time.Since(e.at).Milliseconds()
+		if e.Reason == driver.Forced {
+			forced = append(forced, e)
+		} else {
+			lost = append(lost, e)
+		}
+	}
+	return forced, lost
+}

@@ -1,0 +1,119 @@
+package serve
+
+import (
+	"cmp"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/handle"
+)
+
+// A claim is a holder or a waiter, as the API shows it.
+type claim struct {
+	Key     string `json:"key"`
+	Holder  string `json:"holder"` // for force-release; never its ID, which is enough to release it
+	Label   string `json:"label"`
+	Token   uint64 `json:"token"`
+	Left    int64  `json:"left_ms"`
+	Age     int64  `json:"age_ms"`
+	TTL     int64  `json:"ttl_ms"` // left_ms after a renewal, 0 if unknown
+	Shared  bool   `json:"shared"`
+	Foreign bool   `json:"foreign"`
+	Waiting int    `json:"waiting"`        // in the list: how many wait for the key, -1 if unknown
+	Next    string `json:"next"`           // in the list: the label of the first who waits
+	Kind    string `json:"kind,omitempty"` // set if renewals say nothing about its holder
+}
+
+func claimOf(h driver.Holder) claim {
+	name := "" // if the store does not know who is in the way
+	if h.ID != "" || h.Foreign {
+		name = nameOf(h.Claim)
+	}
+	return claim{
+		Key: h.Key, Holder: name, Label: veilLabel(h.Key, labelOf(h.Claim)), Token: h.Grant.Token,
+		Left: millis(h.Left), Age: millis(h.Age), TTL: h.TTL.Milliseconds(),
+		Shared: h.Weight != h.Capacity, Foreign: h.Foreign, Waiting: -1, Kind: kindOf(h),
+	}
+}
+
+// labelOf returns the label of c. A store may keep it nowhere but in the ID.
+func labelOf(c driver.Claim) string {
+	id, _ := driver.ParseID(c.ID)
+	return cmp.Or(c.Label, id.Label)
+}
+
+// nameOf returns what answers and the log show in place of the ID of c.
+func nameOf(c driver.Claim) string {
+	id, _ := driver.ParseID(c.ID)
+	return veilLabel(c.Key, id.Label) + handle.Veil(c.ID)[len(id.Label):]
+}
+
+// veilLabel shortens the ID of a machine, which is all that FleetLock wants for a release. A
+// name that people have chosen is no secret.
+func veilLabel(key, label string) string {
+	if !strings.HasPrefix(key, fleetPrefix) {
+		return label
+	}
+	if digits := digitsOf(label); len(digits) >= 32 && strings.Trim(digits, "0123456789abcdef") == "" {
+		return digits[:8] + "…"
+	}
+	return label
+}
+
+// The kinds of claims that outlast their holders.
+const (
+	kindTerraform = "terraform"
+	kindFleet     = "fleetlock"
+	kindOnce      = "once"
+	kindMinHold   = "min-hold"
+)
+
+// keptFor finds in a label of the program pawl for how long its lock is kept.
+var keptFor = regexp.MustCompile(`^\S+:\d+(?: meta\.[\w-]+=(?:[^\s"]+|"(?:[^"\\]|\\.)*"))* (every|min-hold)=(\S+)`)
+
+func kindOf(h driver.Holder) string {
+	switch {
+	case marked(h.ID, terraformMark), ownerless(h.Claim, terraformPrefix):
+		return kindTerraform
+	case marked(h.ID, fleetMark), ownerless(h.Claim, fleetPrefix):
+		return kindFleet
+	case marked(h.ID, onceMark):
+		return kindOnce
+	}
+	found := keptFor.FindStringSubmatch(labelOf(h.Claim))
+	if found == nil {
+		return ""
+	}
+	kept, err := time.ParseDuration(found[2])
+	switch {
+	case err != nil, h.Age-time.Second > kept: // a store may round up to seconds
+		return ""
+	case found[1] == "every":
+		return kindOnce
+	}
+	return kindMinHold
+}
+
+// millis rounds down, so that nobody counts on more than there is.
+func millis(d time.Duration) int64 {
+	if d < 0 {
+		return -1
+	}
+	return d.Milliseconds()
+}
+
+type notice struct {
+	Force bool      `json:"force"`
+	By    string    `json:"by"`
+	Why   string    `json:"why"`
+	At    time.Time `json:"at"` // on the store's clock
+}
+
+func noticeOf(n *driver.Notice) *notice {
+	if n == nil {
+		return nil
+	}
+	return &notice{n.Force, n.By, n.Why, n.At.UTC()}
+}
