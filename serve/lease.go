@@ -104,6 +104,24 @@ func (h *Handler) acquire(ctx context.Context, u user, in acquireIn) answer {
 	return failure(http.StatusServiceUnavailable, fmt.Sprintf("acquire %q: this server is stopping. Send the request again", c.Key))
 }
 
+// giveUp undoes an acquire for a caller that has got no handle. The claim may wait, hold, or
+// never have reached the store.
+func (h *Handler) giveUp(_ context.Context, u user, in acquireIn) answer {
+	if in.ID == "" {
+		return failure(http.StatusBadRequest, "id is missing: send the same fields as to /v1/acquire")
+	}
+	in.Wait = 0
+	c, err := h.claimFor(u, in)
+	if err == nil {
+		err = h.end(c)
+	}
+	if err != nil && !errors.Is(err, driver.ErrLost) {
+		return h.storeFailed("withdraw", in.Key, err, "Send it again, or the claim ends with its TTL")
+	}
+	h.noteRelease(u, c)
+	return answer{http.StatusOK, struct{}{}}
+}
+
 // attempt asks the store for c once. It waits for the answer even if the caller has gone.
 // After the timeout the store grants nothing any more.
 func (h *Handler) attempt(c driver.Claim) (driver.Grant, error) {

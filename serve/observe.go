@@ -36,7 +36,7 @@ func (h *Handler) acquiring(u user, key string) func(driver.Grant, error) {
 }
 
 func (h *Handler) noteRelease(u user, c driver.Claim) {
-	what := "queue left"
+	what := "claim withdrawn"
 	if c.Grant.Token != 0 {
 		what = "lock released"
 		h.seen.end(nameOf(c))

@@ -21,35 +21,7 @@ paths:
     post:
       summary: Acquire a lock
       description: A mutex, unless you send one of slots, shared and every_ms.
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema:
-              type: object
-              additionalProperties: false
-              required: [key]
-              properties:
-                key: {type: string, description: "The name of the lock: any text."}
-                ttl_ms: {type: integer, format: int64, minimum: 1, default: 30000, description: "How long you have the lock without a renewal."}
-                wait_ms: {type: integer, format: int64, minimum: 0, maximum: 60000, default: 0, description: "How long to wait if somebody else has the lock. To wait longer, repeat the request with its id."}
-                label: {type: string, maxLength: 512, description: "Who you are, for people."}
-                slots: {type: integer, minimum: 1, maximum: 2147483647, description: "A semaphore: so many may hold the key at once."}
-                weight: {type: integer, minimum: 1, description: "How many of the slots you take, 1 if absent."}
-                shared: {type: boolean, description: "A reader: any number of them hold the key at once. A writer sends no such field."}
-                every_ms:
-                  type: integer
-                  format: int64
-                  minimum: 1
-                  description: >-
-                    Once in a period: the key stays taken for so long after the grant, even if you release it or crash.
-                    Renew and release as usual. Waiters have no queue.
-                id:
-                  type: string
-                  description: >-
-                    A new UUID for each lock that you acquire. If you get no answer, send the same request again: you
-                    get the same lock. While you wait, it also keeps your place in the queue. Without an id the
-                    server withdraws your claim if you hang up.
+      requestBody: {$ref: "#/components/requestBodies/Acquire"}
       responses:
         "200":
           description: You have the lock.
@@ -79,6 +51,14 @@ paths:
                   holders: {type: array, items: {$ref: "#/components/schemas/Claim"}}
                   place: {type: integer, description: "Your place in the queue, 0 without one. You keep it for ttl_ms."}
                   handle: {type: string, description: "Release it to leave the queue."}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/withdraw:
+    post:
+      summary: Undo an acquire whose answer you don't have
+      description: Send the fields and the id of that request. Its claim ends, whether it waits or holds. If there is none, that is no error.
+      requestBody: {$ref: "#/components/requestBodies/Acquire"}
+      responses:
+        "200": {$ref: "#/components/responses/Done"}
         default: {$ref: "#/components/responses/Error"}
   /v1/renew:
     post:
@@ -279,6 +259,35 @@ components:
     Prefix: {name: prefix, in: query, schema: {type: string}, description: "Only locks whose keys begin with it."}
     FleetLock: {name: fleet-lock-protocol, in: header, required: true, schema: {type: string, enum: ["true"]}}
   requestBodies:
+    Acquire:
+      required: true
+      content:
+        application/json:
+          schema:
+            type: object
+            additionalProperties: false
+            required: [key]
+            properties:
+              key: {type: string, description: "The name of the lock: any text."}
+              ttl_ms: {type: integer, format: int64, minimum: 1, default: 30000, description: "How long you have the lock without a renewal."}
+              wait_ms: {type: integer, format: int64, minimum: 0, maximum: 60000, default: 0, description: "How long to wait if somebody else has the lock. To wait longer, repeat the request with its id."}
+              label: {type: string, maxLength: 512, description: "Who you are, for people."}
+              slots: {type: integer, minimum: 1, maximum: 2147483647, description: "A semaphore: so many may hold the key at once."}
+              weight: {type: integer, minimum: 1, description: "How many of the slots you take, 1 if absent."}
+              shared: {type: boolean, description: "A reader: any number of them hold the key at once. A writer sends no such field."}
+              every_ms:
+                type: integer
+                format: int64
+                minimum: 1
+                description: >-
+                  Once in a period: the key stays taken for so long after the grant, even if you release it or crash.
+                  Renew and release as usual. Waiters have no queue.
+              id:
+                type: string
+                description: >-
+                  A new UUID for each lock that you acquire. If you get no answer, send the same request again: you
+                  get the same lock. While you wait, it also keeps your place in the queue. Without an id the
+                  server withdraws your claim if you hang up.
     Handle:
       required: true
       content:

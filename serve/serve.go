@@ -22,6 +22,7 @@
 //	POST /v1/acquire        {"key","ttl_ms","wait_ms","label","id"}, and "slots" with "weight", or "shared", or "every_ms"
 //	                        200 {"key","token","left_ms","waited_ms","handle"}
 //	                        423 {"error","holders":[CLAIM],"place","handle"}
+//	POST /v1/withdraw       as /v1/acquire, with "id"  200 {}: undoes that request
 //	POST /v1/renew          {"handle"}                 200 {"left_ms","notice"}
 //	                                                   410 {"error","reason","notice"}
 //	POST /v1/release        {"handle","retry"}         200 {}, or 410 as above
@@ -139,6 +140,7 @@ func New(b driver.Backend, o *Options) (*Handler, error) {
 		"/openapi.yaml":     {http.MethodGet, Viewer, h.openAPI},
 		"/metrics":          {http.MethodGet, Viewer, h.metrics},
 		"/v1/acquire":       {http.MethodPost, Locker, post(h, h.acquire)},
+		"/v1/withdraw":      {http.MethodPost, Locker, post(h, h.giveUp)},
 		"/v1/renew":         {http.MethodPost, Locker, post(h, h.renew)},
 		"/v1/release":       {http.MethodPost, Locker, post(h, h.release)},
 		"/v1/ask":           {http.MethodPost, Operator, post(h, h.ask)},

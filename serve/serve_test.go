@@ -80,7 +80,7 @@ func withHeader(r *http.Request, name, value string) *http.Request {
 	return r
 }
 
-var changes = []string{"/v1/acquire", "/v1/renew", "/v1/release", "/v1/ask", "/v1/force-release", "/v1/pre-reboot", "/v1/steady-state", "/terraform/x"}
+var changes = []string{"/v1/acquire", "/v1/withdraw", "/v1/renew", "/v1/release", "/v1/ask", "/v1/force-release", "/v1/pre-reboot", "/v1/steady-state", "/terraform/x"}
 var looks = []string{"/", "/v1/locks", "/v1/lock?key=k", "/v1/events", "/v1/store", "/openapi.yaml", "/metrics", "/assets/style.css"}
 
 // Pages of other sites can't change a lock, nor read one.

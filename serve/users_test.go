@@ -74,6 +74,18 @@ func TestFleetLockRefusals(t *testing.T) {
 	}
 }
 
+func TestOnlyItsUserWithdrawsAClaim(t *testing.T) {
+	h := withUsers(t)
+	ci, anna := as("ci", h), as("anna", h)
+	once := object{"key": "k", "every_ms": 3600_000, "id": uuid1}
+	want(t, 200, ci, "POST", "/v1/acquire", once)
+	want(t, 400, ci, "POST", "/v1/withdraw", object{"key": "k"})
+	want(t, 200, anna, "POST", "/v1/withdraw", once)
+	want(t, 423, anna, "POST", "/v1/acquire", object{"key": "k"})
+	want(t, 200, ci, "POST", "/v1/withdraw", once)
+	want(t, 200, anna, "POST", "/v1/acquire", object{"key": "k"})
+}
+
 func TestALockerBreaksNoLock(t *testing.T) {
 	h := withUsers(t)
 	anna, ci := as("anna", h), as("ci", h)
@@ -121,7 +133,8 @@ func TestPrefixesBoundEveryRoute(t *testing.T) {
 		force := object{"key": "secret", "holder": firstHolder(want(t, 200, anna, "GET", "/v1/lock?key=secret", nil))["holder"]}
 		for route, body := range map[string]any{
 			"POST /v1/acquire": object{"key": "shop"}, "POST /v1/renew": hers, "POST /v1/release": hers,
-			"POST /v1/ask": object{"key": "secret"}, "POST /v1/force-release": force,
+			"POST /v1/withdraw": object{"key": "secret", "id": uuid1},
+			"POST /v1/ask":      object{"key": "secret"}, "POST /v1/force-release": force,
 			"POST /v1/pre-reboot": machine("m"), "POST /v1/steady-state": machine("m"),
 			"LOCK /terraform/x": infoOf(uuid1, "eva"), "UNLOCK /terraform/x": nil,
 			"GET /v1/lock?key=secret": nil, "GET /metrics": nil,

@@ -86,6 +86,7 @@ func TestAnswersAreAsDescribed(t *testing.T) {
 	send("POST", "/v1/acquire", `{"key":""}`, 400)
 	send("POST", "/v1/acquire", `{"key":"k","id":"worker1"}`, 400)
 	send("POST", "/v1/renew", `{"handle":"x"}`, 400)
+	send("POST", "/v1/withdraw", `{"key":"k",`+id+`}`, 200)
 	send("GET", "/healthz", "", 200)
 	send("GET", "/readyz", "", 200)
 	send("POST", "/v1/acquire", `{"key":"pool","slots":3,"weight":2}`, 200)
