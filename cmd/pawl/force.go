@@ -16,6 +16,7 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/view"
 	"github.com/pawlock/pawl/cmd/pawl/internal/who"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/handle"
 )
 
 func (p *program) forceReleaseCommand() *cobra.Command {
@@ -117,7 +118,7 @@ func (p *program) holderByID(s *store, key, id string) (pawl.Holder, error) {
 	}
 	var found []pawl.Holder
 	for _, h := range state.Holders {
-		if h.Held && (h.ID == id || view.ShortID(h) == id) {
+		if h.Held && (h.ID == id || view.ShortID(h) == id || handle.Veil(h.ID) == id) {
 			found = append(found, h)
 		}
 	}
