@@ -90,9 +90,13 @@ func firstStart(t *testing.T, connect func() driver.Backend) {
 	}
 }
 
-// Crowd spreads n goroutines over the backends. Each works for 10 ms in a semaphore of 10.
+// Crowd spreads n goroutines over the backends. Each works for 10 ms in a semaphore of 10, or in a
+// mutex if the store does not count.
 func Crowd(t testing.TB, n int, backends ...driver.Backend) {
-	const capacity = 10
+	capacity := 10
+	if !backends[0].Traits().Counting {
+		capacity = 1
+	}
 	ctx := patient(t)
 	var clients []*pawl.Client
 	for _, b := range backends {
@@ -109,7 +113,7 @@ func Crowd(t testing.TB, n int, backends ...driver.Backend) {
 				t.Error(err)
 				return
 			}
-			if got := inside.Add(1); got > capacity {
+			if got := inside.Add(1); int(got) > capacity {
 				t.Errorf("got %d holders, want at most %d", got, capacity)
 			}
 			time.Sleep(10 * time.Millisecond)
@@ -122,17 +126,29 @@ func Crowd(t testing.TB, n int, backends ...driver.Backend) {
 	all.Wait()
 }
 
-// BenchmarkCrowd measures a [Crowd] of 100 and of 1000 on one backend.
-func BenchmarkCrowd(b *testing.B, name string, backend driver.Backend) {
-	defer backend.Close()
-	for _, n := range []int{100, 1000} {
+// BenchmarkCrowd measures crowds of three sizes, spread over the backends. It closes those.
+func BenchmarkCrowd(b *testing.B, name string, backends ...driver.Backend) {
+	for _, backend := range backends {
+		defer backend.Close()
+	}
+	for _, n := range []int{100, 1000, 10000} {
 		b.Run(fmt.Sprint(name, "/", n), func(b *testing.B) {
 			for b.Loop() {
-				Crowd(b, n, backend)
+				Crowd(b, n, backends...)
 			}
 			var m runtime.MemStats
 			runtime.ReadMemStats(&m)
 			b.ReportMetric(float64(m.Sys)/1e6, "process-MB")
 		})
 	}
+}
+
+// BenchmarkCrowds is [BenchmarkCrowd] on one client of a store, and on ten.
+func BenchmarkCrowds(b *testing.B, name string, connect func() driver.Backend) {
+	BenchmarkCrowd(b, name, connect())
+	var ten []driver.Backend
+	for range 10 {
+		ten = append(ten, connect())
+	}
+	BenchmarkCrowd(b, name+"-10-clients", ten...)
 }
