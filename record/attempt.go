@@ -1,7 +1,6 @@
 package record
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backlog"
 )
 
 // attempt applies requests of one lane to the line of k, with at most one load and one swap.
@@ -20,6 +20,7 @@ func (b *backend) attempt(k *known, batch []*request) (again []*request) {
 	ctx, free := shared(batch)
 	defer free()
 	looks := batch[0].lane == looking
+	k.adopt()
 	clock, slack := k.clock()
 	loaded := !k.serves(batch, clock, slack)
 	if loaded {
@@ -36,18 +37,24 @@ func (b *backend) attempt(k *known, batch []*request) (again []*request) {
 	now := l.at(clock)
 	if looks {
 		l.apply(batch, now)
-		k.answer(batch, l)
+		k.waiters.Wake(&l.Line)
+		answer(batch)
 		return nil
 	}
 	before := l.clone()
 	// A claim must last for its TTL even if the store's clock is ahead.
-	deadline := l.apply(batch, driver.Instant{Clock: now.Clock + slack, Wall: now.Wall.Add(slack)})
-	if !l.setBack && l.equal(&before.Line) {
+	latest := driver.Instant{Clock: now.Clock + slack, Wall: now.Wall.Add(slack)}
+	edit := k.waiters.Edit(&l.Line, l.backlogs, latest)
+	l.edit = edit
+	deadline := l.apply(batch, latest)
+	l.edit, l.backlogs = nil, edit.Notes
+	if !l.setBack && l.equal(before) {
 		if !loaded {
 			k.forget()
 			return batch
 		}
-		k.answer(batch, l)
+		edit.Commit()
+		answer(batch)
 		return nil
 	}
 	state, err := l.encode()
@@ -61,7 +68,7 @@ func (b *backend) attempt(k *known, batch []*request) (again []*request) {
 		w.Before = clock.Add(time.Until(deadline))
 	}
 	k.forget()
-	sent := time.Now()
+	sent := k.call()
 	version, err := b.store.Swap(ctx, k.key, k.version, w)
 	switch {
 	case err != nil:
@@ -70,13 +77,33 @@ func (b *backend) attempt(k *known, batch []*request) (again []*request) {
 	case version != "":
 		l.missing, l.setBack = false, false
 		k.line, k.version, k.state, k.confirmed = l, version, state, sent
-		k.answer(batch, l)
+		trip := time.Since(sent)
+		k.makeWay(before, trip)
+		if ttl := batch[0].ttl; ttl > 0 && trip > ttl/slowPart && len(l.Entries) > 0 {
+			k.readAhead(ctx, b.store)
+		}
+		edit.Commit()
+		answer(batch)
 		return nil
 	case w.Grants:
 		return k.dropStalled(batch, clock)
 	}
 	return batch
 }
+
+// makeWay lets the next acquire wait for a few round trips, if a swap has just left the key
+// free and other clients use it too. They need a load and a swap to join the queue, and we only
+// a swap. So a loop that locks and unlocks would always be faster.
+func (k *known) makeWay(before *line, trip time.Duration) {
+	if len(k.line.Entries) == 0 && len(before.Entries) > 0 && time.Since(k.rival) < min(rivalTrips*trip, time.Second) {
+		k.yield = time.Now().Add(min(yieldTrips*trip, maxPause))
+	}
+}
+
+const (
+	rivalTrips = 200 // for so many round trips another client is taken to be still there
+	yieldTrips = 4
+)
 
 // serves reports whether batch can begin without a load. The store's clock is at most slack past clock.
 func (k *known) serves(batch []*request, clock time.Time, slack time.Duration) bool {
@@ -91,14 +118,9 @@ func (k *known) serves(batch []*request, clock time.Time, slack time.Duration) b
 }
 
 // apply runs the requests on l, and returns the first deadline of an Acquire, if there is one.
-// Those in the queue go first and in its order, because none gets the lock before the one ahead.
 func (l *line) apply(batch []*request, now driver.Instant) (first time.Time) {
-	if len(batch) > 1 && batch[0].lane == asking {
-		places := make(map[string]int, len(batch))
-		for _, r := range batch {
-			places[r.id], _ = l.place(r.id)
-		}
-		slices.SortStableFunc(batch, func(a, b *request) int { return cmp.Compare(places[a.id], places[b.id]) })
+	if batch[0].lane == asking {
+		backlog.Sort(&l.Line, batch, func(r *request) string { return r.id })
 	}
 	for _, r := range batch {
 		last := l.LastID
@@ -111,8 +133,7 @@ func (l *line) apply(batch []*request, now driver.Instant) (first time.Time) {
 	return first
 }
 
-func (k *known) answer(batch []*request, l *line) {
-	k.wake(l)
+func answer(batch []*request) {
 	for _, r := range batch {
 		r.done <- r.answer
 	}

@@ -123,3 +123,10 @@ func TestOneWhoGivesUpFailsNobodyElse(t *testing.T) {
 		all.Wait()
 	})
 }
+
+func TestALongQueueKeepsItsOrderInASmallRecord(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newServer()
+		storetest.LongQueue(t, record.New(s, traits), record.New(s, traits))
+	})
+}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backlog"
 	"github.com/pawlock/pawl/internal/linejson"
 )
 
@@ -21,6 +22,9 @@ type line struct {
 	clock time.Duration // when the line was last changed
 	ahead time.Duration // by which the line's clock is ahead of the store's
 
+	backlogs []backlog.Note
+	edit     *backlog.Edit // while requests change the line
+
 	setBack bool // the store's clock was set back since the last change
 	missing bool // there is no record
 }
@@ -31,6 +35,7 @@ type body struct {
 	Clock time.Duration `json:"clock"` // since 1970
 	Ahead time.Duration `json:"ahead,omitempty"`
 	linejson.Line
+	Backlogs []backlog.Note `json:"backlogs,omitempty"`
 }
 
 // parse returns the line in r. Key may be empty if only the record has it.
@@ -46,7 +51,7 @@ func parse(key string, r Record) (*line, error) {
 	if key != "" && key != b.Key {
 		return l, fmt.Errorf("the record of %q belongs to the key %q", key, b.Key)
 	}
-	l.key, l.clock, l.ahead = b.Key, b.Clock, b.Ahead
+	l.key, l.clock, l.ahead, l.backlogs = b.Key, b.Clock, b.Ahead, b.Backlogs
 	var err error
 	if l.Line, err = b.Restore(b.Key, b.Last); err != nil {
 		return l, fmt.Errorf("the record of %q can't be read: %w", b.Key, err)
@@ -88,11 +93,12 @@ func (l *line) clone() *line {
 }
 
 func (l *line) encode() ([]byte, error) {
-	return linejson.Marshal(body{Key: l.key, Last: l.Last, Clock: l.clock, Ahead: l.ahead, Line: linejson.From(&l.Line)})
+	return linejson.Marshal(body{Key: l.key, Last: l.Last, Clock: l.clock, Ahead: l.ahead, Line: linejson.From(&l.Line), Backlogs: l.backlogs})
 }
 
-func (l *line) equal(other *driver.Line) bool {
-	return l.Last == other.Last && l.LastID == other.LastID && slices.Equal(l.Entries, other.Entries) && slices.Equal(l.Notices, other.Notices)
+func (l *line) equal(other *line) bool {
+	return l.Last == other.Last && l.LastID == other.LastID && slices.Equal(l.Entries, other.Entries) && slices.Equal(l.Notices, other.Notices) &&
+		slices.Equal(l.backlogs, other.backlogs)
 }
 
 // next returns the ID of the first waiter, if it can have the lock now.

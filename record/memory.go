@@ -6,34 +6,44 @@ import (
 	"maps"
 	"sync"
 	"time"
+
+	"github.com/pawlock/pawl/internal/backlog"
 )
 
 // A memory has what this process has seen last of each key.
 type memory struct {
 	mu   sync.Mutex
-	keys map[string]*known // guarded by mu
-	busy int               // keys that were in use when the others were forgotten; guarded by mu
+	keys map[seat]*known // guarded by mu
+	busy int             // keys that were in use when the others were forgotten; guarded by mu
+}
+
+// A seat names an owner of a key. Only requests that flee from a stuck owner use a spare one.
+type seat struct {
+	key   string
+	spare int
 }
 
 // A known key has an owner while it has requests: the goroutine that runs backend.own.
 type known struct {
-	key   string
-	users int           // goroutines between enter and leave; guarded by memory.mu
-	poke  chan struct{} // tells an owner that pauses of a new request
+	seat
+	waiters backlog.Waiters
+	users   int           // goroutines between enter and leave; guarded by memory.mu
+	poke    chan struct{} // tells an owner that pauses of a new request
 
 	mu      sync.Mutex
-	owned   bool                     // guarded by mu
-	pending [lanes][]*request        // guarded by mu
-	waiters map[string]chan struct{} // by ID; guarded by mu
+	owned   bool              // guarded by mu
+	pending [lanes][]*request // guarded by mu
+	called  time.Time         // when the owner began, or last called the store; guarded by mu
 
 	// The rest is the owner's.
-	line      *line     // as the record has it; changes are made to a clone
-	state     []byte    // of the record
-	confirmed time.Time // when the store last had that record; zero if it must be loaded
-	version   string    // of the record
-	now       time.Time // the store's clock
-	sent, at  time.Time // on our clock: before and after the store read its own
-	wall      time.Time // sent on the wall clock, which goes on while the machine sleeps
+	line      *line          // as the record has it; changes are made to a clone
+	state     []byte         // of the record
+	confirmed time.Time      // when the store last had that record; zero if it must be loaded
+	version   string         // of the record
+	reading                  // the last one
+	next      <-chan reading // from readAhead
+	yield     time.Time      // until then acquires leave the record to other clients
+	rival     time.Time      // when a load last found the write of another client
 }
 
 const (
@@ -44,19 +54,19 @@ const (
 )
 
 // enter returns what is known of key, and keeps it until leave.
-func (m *memory) enter(key string) *known {
+func (m *memory) enter(key seat) *known {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	k := m.keys[key]
 	if k == nil {
 		if len(m.keys) >= m.busy+maxKnown {
-			maps.DeleteFunc(m.keys, func(_ string, k *known) bool { return k.users == 0 })
+			maps.DeleteFunc(m.keys, func(_ seat, k *known) bool { return k.users == 0 && k.waiters.Empty() })
 			m.busy = len(m.keys)
 		}
 		if m.keys == nil {
-			m.keys = make(map[string]*known)
+			m.keys = make(map[seat]*known)
 		}
-		k = &known{key: key, poke: make(chan struct{}, 1)}
+		k = &known{seat: key, poke: make(chan struct{}, 1)}
 		m.keys[key] = k
 	}
 	k.users++
@@ -85,32 +95,23 @@ func (k *known) fresh() bool {
 
 func (k *known) load(ctx context.Context, s Store) error {
 	k.forget()
-	k.sent = time.Now()
-	k.wall = k.sent.Round(0)
-	r, err := s.Load(ctx, k.key)
+	k.call()
+	r, clock, err := read(ctx, s, k.key)
 	if err != nil {
 		return err
 	}
-	k.at = time.Now()
 	if k.line == nil || r.Version != k.version || !bytes.Equal(r.State, k.state) {
 		l, err := parse(k.key, r)
 		if err != nil {
 			return err
 		}
+		if k.line != nil {
+			k.rival = clock.at
+		}
 		k.line, k.version, k.state = l, r.Version, r.State
 	}
-	// The store may read its clock first, and then a record that was written after that. Only
-	// what the length of the request can't explain shows a clock that was set back.
+	// The store may read its clock first, and then a record that was written after that.
 	behind := k.line.clock - k.line.ahead - time.Duration(r.Now.UnixNano())
-	took := max(k.at.Sub(k.sent), k.at.Round(0).Sub(k.wall))
-	k.now, k.confirmed = r.Now.Add(max(0, min(behind, took))), k.sent
+	k.reading, k.confirmed = clock.catchUp(behind), clock.sent
 	return nil
-}
-
-// clock returns the time on the store's clock since the record was loaded. That clock may be
-// ahead by slack. We don't know when exactly the store read it, and the clocks may have
-// drifted apart since then.
-func (k *known) clock() (now time.Time, slack time.Duration) {
-	since := time.Since(k.at)
-	return k.now.Add(since), k.at.Sub(k.sent) + since/drift
 }

@@ -24,11 +24,19 @@ const (
 // maxBatch limits how long one lane keeps the others waiting.
 const maxBatch = 256
 
+// An owner is stuck for a holder if one call of the store takes a quarter of its TTL. A store
+// that is just so slow has hardly the time for the load and the swap of a renewal.
+const (
+	stuckPart = 4
+	maxSpares = 3
+)
+
 // A request is a call that waits for the owner of its key.
 type request struct {
 	lane   lane
 	id     string        // of the claim, if this is an Acquire
 	recent time.Duration // a look needs no load if the record was confirmed less than that ago
+	ttl    time.Duration // of the claim, if it holds: then the request flees from a stuck owner
 
 	ctx  context.Context
 	op   func(*line, driver.Instant) error
@@ -50,21 +58,41 @@ func (b *backend) submit(ctx context.Context, key string, r *request, op func(*l
 		return err
 	}
 	r.ctx, r.op, r.done = ctx, op, make(chan error, 1)
-	k := b.memory.enter(key)
+	return b.await(seat{key: key}, r)
+}
+
+// await gives r to an owner, and waits for the answer.
+//
+// The owner's call of the store may hang on a dead connection, while a new call would get
+// through. It may also just be slow, so it goes on. A holder's request then moves to a spare
+// owner, which is to the first like another client: of two swaps of one record, one fails.
+func (b *backend) await(at seat, r *request) error {
+	ctx, k := r.ctx, b.memory.enter(at)
 	defer b.memory.leave(k)
+	var check <-chan time.Time
 	k.mu.Lock()
 	k.pending[r.lane] = append(k.pending[r.lane], r)
 	if k.owned {
 		signal(k.poke)
 	} else {
-		k.owned = true
-		go b.own(b.memory.enter(key))
+		k.owned, k.called = true, time.Now()
+		go b.own(b.memory.enter(at))
+	}
+	if r.ttl > 0 && at.spare < maxSpares {
+		check = time.After(r.ttl/stuckPart - time.Since(k.called))
 	}
 	k.mu.Unlock()
-	select {
-	case err := <-r.done:
-		return err
-	case <-ctx.Done():
+	for ctx.Err() == nil {
+		select {
+		case err := <-r.done:
+			return err
+		case <-ctx.Done():
+		case <-check:
+			if k.flees(r) {
+				return b.await(seat{at.key, at.spare + 1}, r)
+			}
+			check = time.After(max(r.ttl/32, time.Millisecond))
+		}
 	}
 	k.mu.Lock()
 	alone, applied := r.alone, r.applied
@@ -80,6 +108,26 @@ func (b *backend) submit(ctx context.Context, key string, r *request, op func(*l
 	return refused(context.Cause(ctx))
 }
 
+// call notes that the owner calls the store, and returns the time.
+func (k *known) call() time.Time {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.called = time.Now()
+	return k.called
+}
+
+// flees takes r from k if it waits for an owner that is stuck.
+func (k *known) flees(r *request) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	i := slices.Index(k.pending[r.lane], r)
+	if i < 0 || time.Since(k.called) < r.ttl/stuckPart {
+		return false
+	}
+	k.pending[r.lane] = slices.Delete(k.pending[r.lane], i, i+1)
+	return true
+}
+
 // own serves the requests of k until there are none. A lane whose swaps fail pauses alone.
 func (b *backend) own(k *known) {
 	defer b.memory.leave(k)
@@ -89,6 +137,9 @@ func (b *backend) own(k *known) {
 	)
 	for {
 		for n := range lanes {
+			if n == asking && k.yield.After(resume[n]) {
+				resume[n] = k.yield
+			}
 			if time.Now().Before(resume[n]) {
 				continue
 			}
@@ -96,6 +147,7 @@ func (b *backend) own(k *known) {
 			if len(batch) == 0 {
 				continue
 			}
+			began := time.Now()
 			again := b.attempt(k, batch)
 			if len(again) == 0 {
 				failures[n] = 0
@@ -104,7 +156,7 @@ func (b *backend) own(k *known) {
 			}
 			k.putBack(n, again)
 			if failures[n]++; failures[n] > 1 {
-				resume[n] = time.Now().Add(rand.N(time.Millisecond << min(failures[n]-1, 5)))
+				resume[n] = time.Now().Add(k.pause(failures[n], began))
 			}
 		}
 		next, owned := k.due(resume)
@@ -118,6 +170,18 @@ func (b *backend) own(k *known) {
 			}
 		}
 	}
+}
+
+const maxPause = 32 * time.Millisecond
+
+// pause returns how long a lane rests after a failed attempt. If other clients write, that is
+// about as long as the attempt: with growing pauses a client that has lost would go on losing.
+func (k *known) pause(failures int, began time.Time) time.Duration {
+	limit := min(time.Millisecond<<min(failures-1, 10), maxPause)
+	if k.rival.After(began) {
+		limit = min(limit, 2*time.Since(began))
+	}
+	return rand.N(limit)
 }
 
 // due returns when the first lane with requests resumes. If there is none, k loses its owner.

@@ -12,7 +12,11 @@
 //
 // The goroutines of a client share their requests to a key: what comes while one swap is
 // under way goes into the next. Renewals and releases have swaps of their own, so a grant
-// that the store holds back does not hold them back.
+// that the store holds back does not hold them back. Nor does a call that hangs: then they
+// go to the store beside it.
+//
+// Once 100 claims wait for a key, each client adds only its next 16 to the record. The others
+// keep their places in its memory. Inspect counts them, but does not list them.
 package record
 
 import (
@@ -24,6 +28,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backlog"
 	"github.com/pawlock/pawl/internal/linejson"
 )
 
@@ -103,11 +108,11 @@ func (b *backend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, er
 	}
 	r := &request{lane: asking, id: c.ID}
 	if c.Downgrade {
-		r.lane = holding
+		r.lane, r.ttl = holding, c.TTL
 	}
 	var g driver.Grant
-	err := b.submit(ctx, c.Key, r, func(l *line, now driver.Instant) (err error) {
-		g, err = l.Acquire(c, now)
+	err := b.submit(ctx, c.Key, r, func(l *line, _ driver.Instant) (err error) {
+		g, err = l.edit.Acquire(c)
 		return err
 	})
 	if err != nil {
@@ -122,7 +127,7 @@ func (b *backend) Renew(ctx context.Context, c driver.Claim) (driver.Grant, erro
 		return driver.Grant{}, err
 	}
 	var g driver.Grant
-	err := b.submit(ctx, c.Key, &request{lane: holding}, func(l *line, now driver.Instant) (err error) {
+	err := b.submit(ctx, c.Key, &request{lane: holding, ttl: c.TTL}, func(l *line, now driver.Instant) (err error) {
 		g, err = l.Renew(c, now)
 		return err
 	})
@@ -134,7 +139,11 @@ func (b *backend) Renew(ctx context.Context, c driver.Claim) (driver.Grant, erro
 
 // Release implements driver.Backend.
 func (b *backend) Release(ctx context.Context, c driver.Claim) error {
-	return b.submit(ctx, c.Key, &request{lane: holding}, func(l *line, now driver.Instant) error { return l.Release(c, now) })
+	r := &request{lane: holding}
+	if c.Grant.Token != 0 { // a waiter may be in the backlog, which only the first owner has
+		r.ttl = c.TTL
+	}
+	return b.submit(ctx, c.Key, r, func(l *line, _ driver.Instant) error { return l.edit.Release(c) })
 }
 
 // Revoke implements driver.Backend.
@@ -155,7 +164,7 @@ func (b *backend) Inspect(ctx context.Context, key string, limit int) (driver.St
 	if err != nil {
 		return driver.State{}, refused(err)
 	}
-	return l.Inspect(limit, l.at(r.Now)), nil
+	return backlog.Inspect(&l.Line, l.backlogs, limit, l.at(r.Now)), nil
 }
 
 // List implements driver.Backend.

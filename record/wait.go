@@ -21,10 +21,13 @@ const (
 // Wait implements driver.Backend. It starts to watch before it loads the record, so it
 // misses no change.
 func (b *backend) Wait(ctx context.Context, c driver.Claim, _ *driver.HeldError) error {
-	k := b.memory.enter(c.Key)
+	k := b.memory.enter(seat{key: c.Key})
 	defer b.memory.leave(k)
-	turn, leave := k.await(c.ID)
+	turn, leave := k.waiters.Turn(c.ID)
 	defer leave()
+	if !k.waiters.AwaitShown(ctx, c) {
+		return context.Cause(ctx)
+	}
 	var recent time.Duration
 	watcher, watches := b.store.(Watcher)
 	var woken <-chan struct{}
@@ -93,47 +96,4 @@ func (b *backend) look(ctx context.Context, c driver.Claim, recent time.Duration
 		return sight{}, err
 	}
 	return s, nil
-}
-
-// await returns a channel that gets a value when the owner of k sees that id can have the lock.
-func (k *known) await(id string) (turn <-chan struct{}, leave func()) {
-	c := make(chan struct{}, 1)
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.waiters == nil {
-		k.waiters = make(map[string]chan struct{})
-	}
-	k.waiters[id] = c
-	return c, func() {
-		k.mu.Lock()
-		defer k.mu.Unlock()
-		if k.waiters[id] == c {
-			delete(k.waiters, id)
-		}
-	}
-}
-
-// wake tells the waiters at the head of the queue for which there is room, up to the first
-// that does not wait in this process. One swap can grant them all. It is a hint: the rule decides.
-func (k *known) wake(l *line) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	var units int64
-	for i := range l.Entries {
-		if e := &l.Entries[i]; e.Held {
-			units += int64(e.Claim.Units())
-		}
-	}
-	for i := range l.Entries {
-		if l.Entries[i].Held {
-			continue
-		}
-		c := &l.Entries[i].Claim
-		turn := k.waiters[c.ID]
-		if turn == nil || units+int64(c.Weight) > int64(c.Capacity) {
-			return
-		}
-		signal(turn)
-		units += int64(c.Units())
-	}
 }

@@ -1,0 +1,67 @@
+package record
+
+import (
+	"context"
+	"time"
+)
+
+// A reading is one look at the store's clock.
+type reading struct {
+	now      time.Time // the store's clock
+	sent, at time.Time // on our clock: before and after the store read its own
+	wall     time.Time // sent on the wall clock, which goes on while the machine sleeps
+}
+
+// read loads the record of key, with a reading.
+func read(ctx context.Context, s Store, key string) (Record, reading, error) {
+	sent := time.Now()
+	r, err := s.Load(ctx, key)
+	return r, reading{now: r.Now, sent: sent, at: time.Now(), wall: sent.Round(0)}, err
+}
+
+// catchUp moves r forward by behind, as far as the length of its request explains that. Only the
+// rest shows a clock that was set back.
+func (r reading) catchUp(behind time.Duration) reading {
+	took := max(r.at.Sub(r.sent), r.at.Round(0).Sub(r.wall))
+	r.now = r.now.Add(max(0, min(behind, took)))
+	return r
+}
+
+// clock returns the time on the store's clock. That clock may be ahead by slack. We don't know
+// when exactly the store read it, and the clocks may have drifted apart since then.
+func (r reading) clock() (now time.Time, slack time.Duration) {
+	since := time.Since(r.at)
+	return r.now.Add(since), r.at.Sub(r.sent) + since/drift
+}
+
+// slowPart of its TTL is a round trip of which a holder can't afford two for one renewal.
+const slowPart = 12
+
+// readAhead reads the clock in the background before the last reading is too old, so that the
+// next renewal needs no load.
+func (k *known) readAhead(ctx context.Context, s Store) {
+	if k.next != nil || time.Since(k.sent) < maxAge/3 {
+		return
+	}
+	next := make(chan reading, 1)
+	k.next = next
+	go func() {
+		defer close(next)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), maxAge)
+		defer cancel()
+		if _, r, err := read(ctx, s, k.key); err == nil {
+			next <- r
+		}
+	}()
+}
+
+// adopt takes the result of readAhead, if it has come and is the latest reading.
+func (k *known) adopt() {
+	select {
+	case r := <-k.next:
+		if k.next = nil; r.sent.After(k.sent) {
+			k.reading = r.catchUp(k.now.Add(r.at.Sub(k.at)).Sub(r.now))
+		}
+	default:
+	}
+}
