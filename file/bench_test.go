@@ -7,6 +7,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/file"
+	"github.com/pawlock/pawl/internal/storetest"
 )
 
 func BenchmarkAcquireAndRelease(b *testing.B) {
@@ -81,4 +82,9 @@ func handover(b *testing.B, unwatched bool) {
 		}
 		b.StartTimer()
 	}
+}
+
+func BenchmarkCrowd(b *testing.B) {
+	dir := b.TempDir()
+	storetest.BenchmarkCrowds(b, "file", func() driver.Backend { return open(b, dir) })
 }

@@ -46,3 +46,13 @@ const (
 
 // UnknownBoot is the boot of a system that has no name for it.
 const UnknownBoot = unknownBoot
+
+// Pending returns how many requests of b wait for their turn at key.
+func Pending(b driver.Backend, key string) int {
+	crowds := &b.(*backend).crowds
+	c := crowds.enter(key)
+	defer crowds.leave(key, c)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.pending)
+}

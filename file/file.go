@@ -54,11 +54,11 @@ import (
 	"fmt"
 	"os"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backlog"
 	"github.com/pawlock/pawl/internal/flock"
 	"github.com/pawlock/pawl/internal/linejson"
 )
@@ -69,12 +69,9 @@ type backend struct {
 	alive presence
 	flush func(*os.File) error // writes a file's data to disk
 
-	// A crowd takes turns before it opens a record. So it needs few descriptors, and a renewal or
-	// a release competes with one Acquire.
-	asking, looking turns
-
-	written atomic.Pointer[written] // the last large body
-	waiting sync.Map                // by the ID of each claim in Wait: a channel that is closed when it returns
+	crowds  crowds
+	parsed  parsed
+	waiting sync.Map // by the ID of each claim in Wait: a channel that is closed when it returns
 	watcher watcher
 	watch   func(path string) (changed <-chan struct{}, stop func()) // the watcher's method
 }
@@ -123,26 +120,21 @@ func (b *backend) Acquire(ctx context.Context, c driver.Claim) (g driver.Grant, 
 	if err := linejson.Validate(c, b.Traits()); err != nil {
 		return driver.Grant{}, err
 	}
-	done, err := b.asking.take(ctx, c.Key)
-	if err != nil {
-		return driver.Grant{}, refused(err)
-	}
-	defer done()
-	_, failed := b.update(ctx, c.Key, true, func(l *line, now driver.Instant) bool {
-		if err = driver.Late(ctx); err != nil {
-			return false
+	err = b.submit(ctx, c.Key, &request{acquires: c.ID, op: func(l *line, e *backlog.Edit, _ driver.Instant) (err error) {
+		if err := driver.Late(ctx); err != nil {
+			return err
 		}
 		b.dropDead(l)
-		g, err = l.Acquire(c, now)
+		g, err = e.Acquire(c)
 		if c.Queue && errors.Is(err, driver.ErrHeld) {
 			l.presence[c.ID] = b.alive.name()
 		}
-		return err == nil
-	})
-	if failed != nil {
-		return driver.Grant{}, failed
+		return err
+	}})
+	if err != nil {
+		return driver.Grant{}, err
 	}
-	return g, err
+	return g, nil
 }
 
 // Renew implements driver.Backend.
@@ -150,42 +142,21 @@ func (b *backend) Renew(ctx context.Context, c driver.Claim) (g driver.Grant, er
 	if err := driver.ValidateTTL("TTL", c.TTL, b.Traits()); err != nil {
 		return driver.Grant{}, err
 	}
-	err = b.change(ctx, c.Key, func(l *line, now driver.Instant) error {
-		var lost error
-		g, lost = l.Renew(c, now)
-		return lost
-	})
+	err = b.submit(ctx, c.Key, &request{op: func(l *line, _ *backlog.Edit, now driver.Instant) (err error) {
+		g, err = l.Renew(c, now)
+		return err
+	}})
 	return g, err
 }
 
 // Release implements driver.Backend.
 func (b *backend) Release(ctx context.Context, c driver.Claim) error {
-	return b.change(ctx, c.Key, func(l *line, now driver.Instant) error { return l.Release(c, now) })
+	return b.submit(ctx, c.Key, &request{op: func(_ *line, e *backlog.Edit, _ driver.Instant) error { return e.Release(c) }})
 }
 
 // Revoke implements driver.Backend.
 func (b *backend) Revoke(ctx context.Context, key, id string, n driver.Notice) error {
-	return b.change(ctx, key, func(l *line, now driver.Instant) error { return l.Revoke(id, n, now) })
-}
-
-// change applies op to the line of key. If the record is gone, the claim was deleted: the
-// line itself can't know that.
-func (b *backend) change(ctx context.Context, key string, op func(*line, driver.Instant) error) error {
-	if err := driver.ValidateKey(key); err != nil {
-		return err
-	}
-	var err error
-	found, failed := b.update(ctx, key, false, func(l *line, now driver.Instant) bool {
-		err = op(l, now)
-		return false
-	})
-	if failed != nil {
-		return failed
-	}
-	if !found && errors.Is(err, driver.ErrLost) {
-		return &driver.LostError{Reason: driver.Deleted}
-	}
-	return err
+	return b.submit(ctx, key, &request{op: func(l *line, _ *backlog.Edit, now driver.Instant) error { return l.Revoke(id, n, now) }})
 }
 
 // refused marks err as one that came before anything was changed.

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backlog"
+	"github.com/pawlock/pawl/internal/flock"
 )
 
 // Inspect implements driver.Backend. It needs no permission to write.
@@ -22,13 +24,31 @@ func (b *backend) Inspect(ctx context.Context, key string, limit int) (driver.St
 	}
 	l, now, err := b.peek(ctx, filepath.Join(b.dir, recordName(key)), key)
 	if errors.Is(err, fs.ErrNotExist) {
-		return driver.State{}, nil
+		return driver.State{}, b.floorDamage(ctx)
 	}
 	if err != nil {
 		return driver.State{}, refused(err)
 	}
 	b.dropDead(l)
-	return l.Inspect(limit, now), nil
+	return backlog.Inspect(&l.Line, l.backlogs, limit, now), nil
+}
+
+// floorDamage returns a [*DamageError] if no record can be made, because the floor is damaged.
+// Then a key without a record is not free. In doubt it returns nil.
+func (b *backend) floorDamage(ctx context.Context) error {
+	path := filepath.Join(b.dir, floorName)
+	f, err := openFile(path, os.O_RDONLY)
+	if err == nil {
+		r := &recordFile{f: f, path: path}
+		defer r.close()
+		if r.read() != nil && flock.Lock(ctx, f, false) == nil { // somebody may have been writing
+			err = r.read()
+		}
+	}
+	if damage, ok := errors.AsType[*DamageError](err); ok {
+		return damage
+	}
+	return nil
 }
 
 // List implements driver.Backend. It reads the directory piece by piece.

@@ -7,11 +7,15 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backlog"
 	"github.com/pawlock/pawl/internal/linejson"
 )
 
@@ -106,28 +110,28 @@ const maxBody = 1 << 30
 type body struct {
 	Key string `json:"key"`
 	linejson.Line
-	Swept int64 `json:"swept,omitempty"` // of the floor: how far the directory was looked through
+	Backlogs []backlog.Note `json:"backlogs,omitempty"`
+	Swept    int64          `json:"swept,omitempty"` // of the floor: how far the directory was looked through
 }
 
 // A line is a driver.Line that also knows the processes of its waiters.
 type line struct {
 	driver.Line
 	presence map[string]string // by the ID of a waiting claim
+	backlogs []backlog.Note
 }
 
 func newLine() *line { return &line{presence: make(map[string]string)} }
 
 // encodeBody returns l as text, without its counter, which is in the header.
-func encodeBody(key string, l *line) ([]byte, error) { return linejson.Marshal(newBody(key, l)) }
-
-func newBody(key string, l *line) body {
-	b := body{Key: key, Line: linejson.From(&l.Line)}
+func encodeBody(key string, l *line) ([]byte, error) {
+	b := body{Key: key, Line: linejson.From(&l.Line), Backlogs: l.backlogs}
 	for i := range b.Entries {
 		if e := &b.Entries[i]; !e.Held {
 			e.Presence = l.presence[e.ID]
 		}
 	}
-	return b
+	return linejson.Marshal(b)
 }
 
 // parseBody is the inverse of encodeBody for the body that h points to.
@@ -142,11 +146,7 @@ func parseBody(h header, text []byte) (key string, l *line, err error) {
 	if err := json.Unmarshal(text, &b); err != nil {
 		return "", nil, fmt.Errorf("its body can't be read: %w", err)
 	}
-	return b.line(h)
-}
-
-func (b body) line(h header) (key string, l *line, err error) {
-	l = &line{presence: make(map[string]string, len(b.Entries))}
+	l = &line{presence: make(map[string]string, len(b.Entries)), backlogs: b.Backlogs}
 	if l.Line, err = b.Restore(b.Key, h.last); err != nil {
 		return "", nil, err
 	}
@@ -158,19 +158,30 @@ func (b body) line(h header) (key string, l *line, err error) {
 	return b.Key, l, nil
 }
 
-// A written body need not be parsed when it is read again, which is most of the work in a crowd.
-type written struct {
-	body body
-	text []byte
-	sum  string
+// parsed has the last large body that was parsed. In a crowd many read the same one.
+type parsed struct{ last atomic.Pointer[parsedBody] }
+
+type parsedBody struct {
+	header header
+	text   []byte
+	key    string
+	line   *line
 }
 
-// parse is parseBody. w may be nil.
-func (w *written) parse(h header, text []byte) (key string, l *line, err error) {
-	if w != nil && h.sum == w.sum && h.size == int64(len(text)) && bytes.Equal(text, w.text) {
-		return w.body.line(h)
+// parse is parseBody.
+func (p *parsed) parse(h header, text []byte) (string, *line, error) {
+	b := p.last.Load()
+	if b == nil || b.header != h || !bytes.Equal(b.text, text) {
+		key, l, err := parseBody(h, text)
+		if err != nil || len(text) <= blockSize {
+			return key, l, err
+		}
+		b = &parsedBody{h, text, key, l}
+		p.last.Store(b)
 	}
-	return parseBody(h, text)
+	l := *b.line
+	l.Entries, l.Notices, l.presence = slices.Clone(l.Entries), slices.Clone(l.Notices), maps.Clone(l.presence)
+	return b.key, &l, nil
 }
 
 // checksum returns 128 bits, which find accidents but not forgeries.

@@ -78,9 +78,6 @@ func (b *backend) apply(r *recordFile, key string, op func(*line, driver.Instant
 		return refused(fmt.Errorf("the claims of %q need more than %d MiB: spread them over several keys", key, maxBody>>20))
 	}
 	h := header{last: l.Last, boot: b.clock.boot, clock: now.Clock}
-	if len(text) > blockSize { // before the commit, which wakes the waiters
-		b.written.Store(&written{newBody(key, l), text, checksum(text)})
-	}
 	return r.commit(h, text, sync || l.Last > r.header.last)
 }
 
@@ -90,7 +87,7 @@ func (b *backend) line(r *recordFile, key string) (*line, driver.Instant, error)
 	if err != nil {
 		return nil, now, err
 	}
-	stored, l, err := b.written.Load().parse(r.header, r.body)
+	stored, l, err := b.parsed.parse(r.header, r.body)
 	switch {
 	case err != nil && same:
 		return nil, now, &DamageError{Path: r.path, Why: err.Error()}

@@ -21,6 +21,12 @@ const (
 	followLook  = 5 * time.Second // of a waiter behind another of this backend
 )
 
+// A waiter whose place is not near the head ignores changes, and pauses for each place.
+const (
+	near      = 32
+	placeLook = time.Millisecond
+)
+
 // unwatched replaces watch if the kernel reports no changes.
 func unwatched(string) (changed <-chan struct{}, stop func()) { return nil, func() {} }
 
@@ -28,6 +34,13 @@ func unwatched(string) (changed <-chan struct{}, stop func()) { return nil, func
 // misses no change. Nobody overtakes, so of the waiters of one backend only the first reads
 // each change. The others follow the one ahead of them.
 func (b *backend) Wait(ctx context.Context, c driver.Claim, _ *driver.HeldError) error {
+	crowd := b.crowds.enter(c.Key)
+	defer b.crowds.leave(c.Key, crowd)
+	turn, leave := crowd.waiters.Turn(c.ID)
+	defer leave()
+	if !crowd.waiters.AwaitShown(ctx, c) {
+		return context.Cause(ctx)
+	}
 	path := filepath.Join(b.dir, recordName(c.Key))
 	changed, stop := b.watch(path)
 	defer stop()
@@ -36,18 +49,32 @@ func (b *backend) Wait(ctx context.Context, c driver.Claim, _ *driver.HeldError)
 	defer close(done)
 	defer b.waiting.CompareAndDelete(c.ID, done)
 	for pause := firstLook; ; pause = min(2*pause, lastLook) {
-		ready, left, ahead, err := b.ready(ctx, path, c)
-		if ready || err != nil {
+		select {
+		case crowd.looking <- struct{}{}:
+		case <-turn:
+			return nil
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+		s, err := b.look(ctx, path, c)
+		<-crowd.looking
+		if s.ready || err != nil {
 			return err
 		}
 		look, wake := pause, changed
-		if ahead != nil {
-			look, wake = followLook, ahead
-		} else if changed != nil {
+		switch {
+		case s.ahead != nil:
+			look, wake = followLook, s.ahead
+		case s.place > near:
+			look, wake = min(max(time.Duration(s.place)*placeLook, pause), watchedLook), nil
+		case changed != nil:
 			look = watchedLook
 		}
-		timer := time.NewTimer(min(look, left))
+		timer := time.NewTimer(min(look, s.left))
 		select {
+		case <-turn:
+			timer.Stop()
+			return nil
 		case <-wake:
 			timer.Stop()
 			pause = firstLook
@@ -59,39 +86,35 @@ func (b *backend) Wait(ctx context.Context, c driver.Claim, _ *driver.HeldError)
 	}
 }
 
-// ready reports whether an Acquire of c may succeed. If not, it returns how long it takes
-// until the next claim ends unless it is renewed, and whom c can follow.
-func (b *backend) ready(ctx context.Context, path string, c driver.Claim) (bool, time.Duration, <-chan struct{}, error) {
-	done, err := b.looking.take(ctx, c.Key)
-	if err != nil {
-		return false, 0, nil, err
-	}
-	defer done()
-	l, now, err := b.peek(ctx, path, c.Key)
-	if errors.Is(err, fs.ErrNotExist) {
-		return true, 0, nil, nil
-	}
-	if err != nil {
-		return false, 0, nil, err
-	}
-	b.dropDead(l)
-	if l.Ready(c, now) {
-		return true, 0, nil, nil
-	}
-	left := watchedLook
-	if next, ok := l.NextExpiry(); ok {
-		left = next - now.Clock
-	}
-	return false, left, b.ahead(l, c.ID), nil
+// A sight is what a waiter needs to know of the line.
+type sight struct {
+	ready bool            // an Acquire may succeed
+	left  time.Duration   // until the next claim ends unless it is renewed
+	place int             // how many wait ahead
+	ahead <-chan struct{} // of the nearest of them that waits in this backend, or nil
 }
 
-// ahead returns the channel of the nearest waiter of b that is before id in the queue, or nil.
-func (b *backend) ahead(l *line, id string) <-chan struct{} {
-	place := slices.IndexFunc(l.Entries, func(e driver.Entry) bool { return e.Claim.ID == id })
-	for i := place - 1; i >= 0; i-- {
-		if done, ok := b.waiting.Load(l.Entries[i].Claim.ID); ok && !l.Entries[i].Held {
-			return done.(chan struct{})
+// look tells how c stands in the record at path.
+func (b *backend) look(ctx context.Context, path string, c driver.Claim) (sight, error) {
+	l, now, err := b.peek(ctx, path, c.Key)
+	if errors.Is(err, fs.ErrNotExist) {
+		return sight{ready: true}, nil
+	}
+	if err != nil {
+		return sight{}, err
+	}
+	b.dropDead(l)
+	s := sight{ready: l.Ready(c, now), left: watchedLook}
+	if next, ok := l.NextExpiry(); ok {
+		s.left = next - now.Clock
+	}
+	for i := slices.IndexFunc(l.Entries, func(e driver.Entry) bool { return e.Claim.ID == c.ID }) - 1; i >= 0; i-- {
+		if e := &l.Entries[i]; !e.Held {
+			s.place++
+			if done, ok := b.waiting.Load(e.Claim.ID); ok && s.ahead == nil {
+				s.ahead = done.(chan struct{})
+			}
 		}
 	}
-	return nil
+	return s, nil
 }

@@ -1,0 +1,49 @@
+package file_test
+
+import (
+	"fmt"
+	"os"
+	"sync"
+	"syscall"
+	"testing"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/file"
+	"github.com/pawlock/pawl/internal/storetest"
+)
+
+func TestALongQueueKeepsItsOrderInASmallRecord(t *testing.T) {
+	t.Parallel()
+	dir := inMemory(t)
+	storetest.LongQueue(t, open(t, dir), open(t, dir))
+}
+
+func TestGrantsShareAFlushAndItsFailure(t *testing.T) {
+	const readers = 50
+	b := open(t, inMemory(t))
+	reader := func(i int) driver.Claim {
+		c := mutex("k", fmt.Sprint(i))
+		c.Capacity = driver.Unlimited
+		return c
+	}
+	var all sync.WaitGroup
+	flushes := 0
+	file.OnFlush(b, func(*os.File) error {
+		if flushes++; flushes > 1 {
+			return syscall.EIO
+		}
+		for i := range readers {
+			all.Go(func() {
+				_, err := b.Acquire(t.Context(), reader(i))
+				wantErr(t, "a grant that is not on disk", err, syscall.EIO)
+			})
+		}
+		eventually(t, "all readers wait", func() bool { return file.Pending(b, "k") == readers })
+		return nil
+	})
+	acquire(t, b, reader(readers))
+	all.Wait()
+	if flushes != 2 {
+		t.Errorf("got %d flushes, want one for the first reader and one for the others", flushes)
+	}
+}
