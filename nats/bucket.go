@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -12,10 +13,14 @@ import (
 	"github.com/pawlock/pawl/record"
 )
 
+// If the account demands a size, the bucket gets the largest of these that the account allows.
 const (
-	maxBytesRequired jetstream.ErrorCode = 10113
-	requiredBytes                        = 64 << 20 // the size of the bucket, if the account demands one
+	mostBytes  = 64 << 20
+	leastBytes = 256 << 10
 )
+
+// leastMessage is room for a holder with the longest label.
+const leastMessage = 4 << 10
 
 // first is load for a client that has not read the bucket yet. While another client makes it,
 // a cluster leaves requests unanswered, or answers that it is not available.
@@ -24,7 +29,8 @@ func (s *store) first(ctx context.Context, key string) (record.Record, error) {
 		bounded, cancel := context.WithTimeout(ctx, limit)
 		r, err := s.load(bounded, key)
 		var answer *jetstream.APIError
-		again := errors.Is(err, context.DeadlineExceeded) || errors.As(err, &answer) && answer.Code >= 500
+		again := errors.Is(err, context.DeadlineExceeded) || errors.As(err, &answer) && answer.Code >= 500 ||
+			errors.Is(err, jetstream.ErrStreamNotFound) // its name is taken, but it is not there yet
 		if !again || driver.Final(err) || ctx.Err() != nil || limit >= 8*time.Second {
 			cancel()
 			return r, err
@@ -37,17 +43,23 @@ func (s *store) first(ctx context.Context, key string) (record.Record, error) {
 	}
 }
 
-// look asks for the bucket and the server's clock. If there is no bucket, it makes one.
+// look asks for the bucket and the server's clock. If there is no bucket, an Acquire makes one.
 func (s *store) look(ctx context.Context) (_ *view, err error) {
 	ctx, done := s.guard(ctx, api+"STREAM.INFO."+bucket, api+"STREAM.CREATE."+bucket)
 	defer done(&err)
 	sent := time.Now()
 	stream, err := s.js.Stream(ctx, bucket)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
+		if ctx.Value(mayCreate{}) != true {
+			return nil, errNoBucket
+		}
 		stream, err = s.create(ctx)
 	}
 	if s.last.Load() == nil && s.lacksJetStream(err) {
 		return nil, fmt.Errorf("%w: NATS runs without JetStream, or this user has none: start nats-server with -js: %w", driver.ErrUnsupported, err)
+	}
+	if driver.Final(err) {
+		return nil, err
 	}
 	if err != nil {
 		return nil, fail(err)
@@ -66,15 +78,22 @@ func (s *store) create(ctx context.Context) (jetstream.Stream, error) {
 		MaxMsgsPerSubject: 2, AllowMsgTTL: true, AllowRollup: true, Discard: jetstream.DiscardNew,
 	}
 	stream, err := s.js.CreateStream(ctx, c)
-	var answer *jetstream.APIError
-	if errors.As(err, &answer) && answer.ErrorCode == maxBytesRequired {
-		c.MaxBytes = requiredBytes
-		stream, err = s.js.CreateStream(ctx, c)
+	if code(err) == maxBytesRequired {
+		for c.MaxBytes = mostBytes; c.MaxBytes >= leastBytes; c.MaxBytes /= 2 {
+			if stream, err = s.js.CreateStream(ctx, c); obstacle(err) == "" {
+				break
+			}
+		}
 	}
-	if errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) { // another client was faster
-		return s.js.Stream(ctx, bucket)
+	cure := obstacle(err)
+	if cure == "" && !errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
+		return stream, err
 	}
-	return stream, err
+	stream, missing := s.js.Stream(ctx, bucket) // another client may have been faster
+	if cure != "" && errors.Is(missing, jetstream.ErrStreamNotFound) {
+		return nil, fmt.Errorf("%w: NATS does not make the bucket pawl: %w: %s", driver.ErrUnsupported, err, cure)
+	}
+	return stream, missing
 }
 
 // migrate makes a bucket that would drop old records at a limit refuse new ones instead. It
@@ -103,6 +122,10 @@ func check(c jetstream.StreamConfig) error {
 		broken        bool
 		setting, cure string
 	}{
+		{c.Sealed, "been sealed", remake},
+		{c.Mirror != nil || len(c.Sources) > 0, "a mirror or sources", remake},
+		{c.AllowMsgCounter, "allow_msg_counter", remake},
+		{c.DenyPurge, "deny_purge", remake},
 		{!c.AllowMsgTTL, "no allow_msg_ttl (pawl has not made it, or NATS is older than 2.11)", remake},
 		{c.AllowDirect, "allow_direct", edit},
 		{!c.AllowRollup, "no allow_rollup_hdrs", edit},
@@ -111,10 +134,11 @@ func check(c jetstream.StreamConfig) error {
 		{c.MaxMsgs > 0, "max_msgs", edit},
 		{c.MaxBytes > 0 && evicts, "max_bytes with discard old", edit},
 		{c.DiscardNewPerSubject, "discard_new_per_subject", edit},
+		{c.MaxMsgSize > 0 && c.MaxMsgSize < leastMessage, "a max_msg_size below 4 KiB", edit},
+		{!slices.ContainsFunc(c.Subjects, takesRecords), "subjects without " + records + ">", edit},
 		{c.NoAck, "no_ack", edit},
 		{c.SubjectTransform != nil, "subject_transform", edit},
 		{c.SubjectDeleteMarkerTTL > 0, "subject_delete_marker_ttl", edit},
-		{c.Mirror != nil || len(c.Sources) > 0, "a mirror or sources", remake},
 		{c.Retention != jetstream.LimitsPolicy, "a retention other than limits", remake},
 		{c.Storage != jetstream.FileStorage, "storage in memory", remake},
 		{c.PersistMode == jetstream.AsyncPersistMode, "persist_mode async", remake},
@@ -125,6 +149,10 @@ func check(c jetstream.StreamConfig) error {
 		}
 	}
 	return nil
+}
+
+func takesRecords(subject string) bool {
+	return slices.Contains([]string{records + ">", records + "*", "$KV.>"}, subject)
 }
 
 // crowded reports whether the bucket has used three quarters of its size.

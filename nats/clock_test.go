@@ -118,12 +118,11 @@ func TestAClockSetForwardMakesNoSecondHolder(t *testing.T) {
 		t.Fatal(err)
 	}
 	server.ahead.Store(int64(30 * time.Second))
-	_, errA := acquire(a)
-	_, errB := acquire(b)
-	if errA == nil && errB == nil {
-		t.Error("two clients hold the lock")
+	if c, err = acquire(a); err != nil { // its first write is late, and the second counts
+		t.Fatal(err)
 	}
-	if _, err := acquire(a); errA != nil && errB != nil && err != nil {
-		t.Errorf("got %v and %v, want that somebody can have the lock", errB, err)
+	_, err = acquire(b)
+	if held, ok := errors.AsType[*driver.HeldError](err); !ok || held.Holder.ID != c.ID || held.Holder.Grant.Token != c.Grant.Token {
+		t.Errorf("the second client: got %v, want that the first holds with the token that it was told", err)
 	}
 }

@@ -1,6 +1,7 @@
 package nats
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,71 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 )
+
+// Codes of JetStream for which its client has no name.
+const (
+	accountFull      jetstream.ErrorCode = 10002
+	serverFull       jetstream.ErrorCode = 10023
+	tooManyStreams   jetstream.ErrorCode = 10027
+	noStorage        jetstream.ErrorCode = 10047
+	messageTooLarge  jetstream.ErrorCode = 10054
+	subjectsTaken    jetstream.ErrorCode = 10065
+	noCluster        jetstream.ErrorCode = 10074
+	maxBytesRequired jetstream.ErrorCode = 10113
+	noTier           jetstream.ErrorCode = 10120
+	streamTooLarge   jetstream.ErrorCode = 10122
+)
+
+// code returns the code of JetStream's answer in err, or 0.
+func code(err error) jetstream.ErrorCode {
+	if answer, ok := errors.AsType[*jetstream.APIError](err); ok {
+		return answer.ErrorCode
+	}
+	return 0
+}
+
+// obstacle returns what to do if err says that a setting is in the way, and else "".
+func obstacle(err error) string {
+	switch code(err) {
+	case accountFull, noStorage:
+		return "raise max_file of the account, or max_file_store of the server"
+	case tooManyStreams:
+		return "raise max_streams of the account"
+	case streamTooLarge:
+		return "raise disk_max_stream_bytes of the account"
+	case subjectsTaken:
+		return "take " + records + "> out of the subjects of the other stream"
+	case noCluster, noTier:
+		return "ask for another number of replicas"
+	}
+	return ""
+}
+
+// unwritten explains why the record of key was not written, or may not have been.
+func unwritten(key string, err error) error {
+	const tooLarge = "%w: %q has more holders and waiters than fit into a message: raise %s: %w"
+	switch {
+	case errors.Is(err, nats.ErrMaxPayload):
+		return fmt.Errorf(tooLarge, driver.ErrRefused, key, "max_payload of NATS", err)
+	case code(err) == messageTooLarge:
+		return fmt.Errorf(tooLarge, driver.ErrRefused, key, "max_msg_size with nats stream edit "+bucket, err)
+	case errors.Is(err, nats.ErrHeadersNotSupported):
+		return fmt.Errorf("%w: %w: take no_header_support out of the configuration of NATS", driver.ErrUnsupported, err)
+	case code(err) == accountFull, code(err) == serverFull:
+		return fmt.Errorf("%w: raise max_file of the account, or max_file_store of the server", fail(err))
+	}
+	return fail(err)
+}
+
+// deaf reports whether err forbids the subscription that brings all
+// answers. The server says that only once.
+func (s *store) deaf(err error) bool {
+	if !errors.Is(err, nats.ErrPermissionViolation) {
+		return false
+	}
+	inbox := s.nc.NewRespInbox()
+	return strings.Contains(err.Error(), `Subscription to "`+inbox[:strings.LastIndexByte(inbox, '.')])
+}
 
 // lacksJetStream reports whether err comes from a server that will never have the bucket. A
 // server that still starts, or has lost the others of its cluster, may not answer either.
@@ -29,21 +95,29 @@ func fail(err error) error {
 	return fmt.Errorf("the bucket pawl of NATS: %w", err)
 }
 
-// guard returns a context that ends if the server forbids a subject with one of the prefixes.
-// Call done at the end, to replace the error with that reason.
+var errBroken = errors.New("the connection to NATS broke before the answer came")
+
+// guard returns a context that ends if the server forbids a subject with one of the prefixes,
+// or if the connection breaks. Call done at the end, to replace the error with that reason.
 //
 // NATS does not answer a forbidden request. It tells the connection, whose handler of errors
 // is the application's, so a request that takes long looks at the connection's last error.
 func (s *store) guard(ctx context.Context, prefixes ...string) (_ context.Context, done func(*error)) {
 	const every = 50 * time.Millisecond
-	old := s.nc.LastError()
+	old, reconnects, connected := s.nc.LastError(), s.nc.Stats().Reconnects, s.nc.IsConnected()
 	ctx, cancel := context.WithCancelCause(ctx)
 	timer := time.AfterFunc(every, func() {
 		for ctx.Err() == nil {
 			err := s.nc.LastError()
 			names := func(prefix string) bool { return strings.Contains(err.Error(), `"`+prefix) }
+			if s.deaf(err) {
+				cancel(fmt.Errorf("%w: %w: allow the user to subscribe to %s.>", fs.ErrPermission, err, cmp.Or(s.nc.Opts.InboxPrefix, "_INBOX")))
+			}
 			if errors.Is(err, nats.ErrPermissionViolation) && !errors.Is(err, old) && slices.ContainsFunc(prefixes, names) {
 				cancel(fmt.Errorf("%w: %w: allow that subject in the user's permissions", fs.ErrPermission, err))
+			}
+			if connected && s.nc.Stats().Reconnects != reconnects {
+				cancel(errBroken)
 			}
 			select {
 			case <-ctx.Done():
@@ -54,7 +128,7 @@ func (s *store) guard(ctx context.Context, prefixes ...string) (_ context.Contex
 	return ctx, func(err *error) {
 		timer.Stop()
 		cancel(nil)
-		if why := context.Cause(ctx); *err != nil && errors.Is(why, fs.ErrPermission) {
+		if why := context.Cause(ctx); *err != nil && (errors.Is(why, fs.ErrPermission) || errors.Is(why, errBroken)) {
 			*err = why
 		}
 	}

@@ -1,6 +1,8 @@
 package nats_test
 
 import (
+	"context"
+	"errors"
 	"math/rand/v2"
 	"testing"
 	"time"
@@ -11,6 +13,7 @@ import (
 	"github.com/pawlock/pawl/internal/storetest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/nats"
+	"github.com/pawlock/pawl/storeurl"
 )
 
 func newClient(t testing.TB, b driver.Backend, ttl time.Duration) *pawl.Client {
@@ -29,6 +32,26 @@ func TestTheWireFails(t *testing.T) {
 		Addrs:   []string{testserver.StartNATS(t, 1)[0].Addr},
 		Connect: func(t *testing.T, addrs []string) driver.Backend { return nats.New(dial(t, addrs...), nil) },
 	})
+}
+
+// The server behind an address is replaced, and the old connection stays open and silent.
+func TestALeaseOutlivesADeadConnection(t *testing.T) {
+	t.Parallel()
+	addr := testserver.StartNATS(t, 1)[0].Addr
+	old := testserver.StartProxy(t, addr)
+	front := testserver.StartProxy(t, old.Addr)
+	b, err := storeurl.Open("nats://"+front.Addr, nats.Opener())
+	must(t, err)
+	t.Cleanup(func() { b.Close() })
+	lease, err := newClient(t, b, time.Minute).Mutex("k").Acquire(t.Context())
+	must(t, err)
+	front.Retarget(addr)
+	old.Drop(testserver.Requests)
+	old.Drop(testserver.Replies)
+	if err := lease.Renew(t.Context()); errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("got %v, want that the renewal ends with its connection", err)
+	}
+	must(t, lease.Release(t.Context())) // fails if the lease was lost
 }
 
 // Servers are killed and start again, and freeze. Connections are cut, and requests come

@@ -1,5 +1,5 @@
 // Package nats keeps locks in the key-value bucket "pawl" of NATS JetStream. It needs NATS
-// 2.11 or later. The first request makes the bucket.
+// 2.11 or later. The first Acquire makes the bucket.
 //
 // Claims end by the clock of the server that leads the bucket. In a cluster another server can
 // take over, so keep the clocks of the servers within 100 ms of each other.
@@ -42,7 +42,7 @@ func New(nc *nats.Conn, o *Options) driver.Backend {
 		s.Options = *o
 	}
 	s.js, _ = jetstream.New(nc) // fails only because of an option
-	return record.New(s, Traits())
+	return backend{record.New(s, Traits())}
 }
 
 // Traits returns the promises of the backend.
@@ -88,7 +88,7 @@ func (s *store) Load(ctx context.Context, key string) (record.Record, error) {
 	return r, err
 }
 
-// load reads the clock last, so no record is from the future.
+// load asks for the record and the clock side by side, so it takes one round trip.
 func (s *store) load(ctx context.Context, key string) (r record.Record, err error) {
 	v := s.last.Load()
 	if v == nil {
@@ -96,13 +96,26 @@ func (s *store) load(ctx context.Context, key string) (r record.Record, err erro
 			return r, err
 		}
 	}
-	if r, err = s.read(ctx, v, records+name(key)); err != nil {
+	ctx, done := s.guard(ctx, api+"STREAM.INFO."+bucket, api+"STREAM.MSG.GET."+bucket) // one refusal may hide the other
+	defer done(&err)
+	var (
+		found record.Record
+		read  = make(chan error, 1)
+	)
+	go func() {
+		var err error
+		found, err = s.read(ctx, v, records+name(key))
+		read <- err
+	}()
+	now, err := s.look(ctx)
+	if err == nil {
+		err = <-read
+	}
+	if err != nil {
 		return r, err
 	}
-	if v, err = s.look(ctx); err == nil {
-		r.Now = v.CachedInfo().TimeStamp
-	}
-	return r, err
+	found.Now = now.CachedInfo().TimeStamp
+	return found, nil
 }
 
 // late reports whether a message that came at the time at does not count.
@@ -136,7 +149,9 @@ func (s *store) Swap(ctx context.Context, key, old string, w record.Write) (_ st
 	ctx, done := s.guard(ctx, records)
 	defer done(&err)
 	v := s.last.Load()
-	s.migrate(ctx, v)
+	if w.Grants {
+		s.migrate(ctx, v)
+	}
 	// A bucket that is full takes no renewals either, so the last quarter is kept for them.
 	if w.Grants && v.crowded() {
 		if v, err = s.look(ctx); err != nil {
@@ -156,14 +171,11 @@ func (s *store) Swap(ctx context.Context, key, old string, w record.Write) (_ st
 		ttl = 2 * Traits().MaxTTL // longer than that of the message before it, which must not come back
 	}
 	ack, err := s.js.PublishMsg(ctx, m, jetstream.WithExpectLastSequencePerSubject(version), jetstream.WithMsgTTL(ttl))
-	var answer *jetstream.APIError
 	switch {
-	case errors.As(err, &answer) && (answer.ErrorCode == jetstream.JSErrCodeStreamWrongLastSequence || answer.ErrorCode == jetstream.JSErrCodeStreamWrongLastSequenceConstant):
+	case code(err) == jetstream.JSErrCodeStreamWrongLastSequence, code(err) == jetstream.JSErrCodeStreamWrongLastSequenceConstant:
 		return "", nil
-	case errors.Is(err, nats.ErrMaxPayload):
-		return "", fmt.Errorf("%w: %q has more holders and waiters than fit into a message: raise max_payload of NATS: %w", driver.ErrRefused, key, err)
 	case err != nil:
-		return "", fail(err)
+		return "", unwritten(key, err)
 	}
 	if !w.Before.IsZero() {
 		// Somebody may have set the server's clock forward since we read it. Then other clients

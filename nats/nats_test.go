@@ -1,6 +1,7 @@
 package nats_test
 
 import (
+	"context"
 	"errors"
 	"strings"
 	"testing"
@@ -161,6 +162,59 @@ func TestAClosedConnectionIsFinal(t *testing.T) {
 	for call, err := range map[string]error{"Acquire": errAcquire, "Release": b.Release(t.Context(), c)} {
 		if !errors.Is(err, driver.ErrClosed) {
 			t.Errorf("%s: got %v, want ErrClosed", call, err)
+		}
+	}
+}
+
+func TestOnlyAcquireMakesOrChangesTheBucket(t *testing.T) {
+	t.Parallel()
+	addr := testserver.StartNATS(t, 1)[0].Addr
+	js, err := jetstream.New(dial(t, addr))
+	must(t, err)
+	b := nats.New(js.Conn(), nil)
+	allButAcquire := func() {
+		c := mutex("k")
+		_, err := b.Inspect(t.Context(), "k", 1)
+		must(t, errors.Join(err, b.Release(t.Context(), c)))
+		for h, err := range b.List(t.Context(), "") {
+			t.Errorf("List: got %v, %v, want nothing", h, err)
+		}
+		c.Grant.Token = 1
+		_, err = b.Renew(t.Context(), c)
+		for _, err := range []error{err, b.Release(t.Context(), c), b.Revoke(t.Context(), "k", c.ID, driver.Notice{Force: true})} {
+			if !errors.Is(err, driver.ErrLost) {
+				t.Errorf("got %v, want ErrLost", err)
+			}
+		}
+	}
+	allButAcquire()
+	if _, err := js.Stream(t.Context(), "KV_pawl"); !errors.Is(err, jetstream.ErrStreamNotFound) {
+		t.Fatalf("got %v, want no bucket", err)
+	}
+	stream := makeBucket(t, addr, func(*jetstream.StreamConfig) {})
+	allButAcquire()
+	if info, err := stream.Info(t.Context()); err != nil || info.Config.Discard != jetstream.DiscardOld || info.State.LastSeq != 0 {
+		t.Errorf("got %+v, %v, want the bucket as it was", info, err)
+	}
+}
+
+func TestAShortContextGetsAFreeKey(t *testing.T) {
+	t.Parallel()
+	hurry(t, nats.New(dial(t, testserver.StartNATS(t, 1)[0].Addr), nil))
+}
+
+// hurry takes a free key in 100 ms. An attempt may fail only if the machine has used up that time.
+func hurry(t *testing.T, b driver.Backend) {
+	for start := time.Now(); ; {
+		deadline := time.Now().Add(100 * time.Millisecond)
+		ctx, cancel := context.WithDeadline(t.Context(), deadline)
+		_, err := b.Acquire(ctx, mutex(deadline.String()))
+		cancel()
+		if err == nil {
+			return
+		}
+		if time.Now().Before(deadline) || time.Since(start) > time.Minute {
+			t.Fatal(err)
 		}
 	}
 }

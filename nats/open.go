@@ -93,7 +93,10 @@ func dialer(u *storeurl.URL) (dial func() (*nats.Conn, error), err error) {
 	if u.User == "" && u.HasPassword {
 		return nil, errors.New("NATS takes a password only with a user: nats://user@host")
 	}
-	options := []nats.Option{nats.Timeout(opening.DialTimeout), nats.MaxReconnects(-1), nats.ReconnectWait(100 * time.Millisecond)}
+	options := []nats.Option{nats.Timeout(opening.DialTimeout), nats.MaxReconnects(-1), nats.ReconnectWait(100 * time.Millisecond),
+		nats.PingInterval(time.Second), nats.MaxPingsOutstanding(3), // by default a dead connection is kept for minutes
+		nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}), // the default prints; requests return these errors
+	}
 	if u.TLS != (storeurl.TLS{}) || u.Scheme == "tls" {
 		config, err := u.TLS.Config()
 		if err != nil {

@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
@@ -39,6 +38,10 @@ func permissions(p string) string {
 	return "no_auth_user: u\nauthorization { users: [{user: u, password: p, permissions: {" + p + "}}] }"
 }
 
+func account(limits string) string {
+	return "no_auth_user: u\naccounts { A { jetstream {" + limits + "}, users: [{user: u, password: p}] } }"
+}
+
 var leastRights = permissions(`subscribe: ["_INBOX.>", "pawl.wake.*"], publish: ["$KV.pawl.*", "pawl.wake.*",
 	"$JS.API.STREAM.INFO.KV_pawl", "$JS.API.STREAM.CREATE.KV_pawl", "$JS.API.STREAM.MSG.*.KV_pawl"]`)
 
@@ -48,7 +51,12 @@ func makeBucket(t *testing.T, addr string, change func(*jetstream.StreamConfig))
 	must(t, err)
 	c := jetstream.StreamConfig{Name: "KV_pawl", Subjects: []string{"$KV.pawl.>"}, MaxMsgsPerSubject: 2, AllowMsgTTL: true, AllowRollup: true}
 	change(&c)
-	stream, err := js.CreateStream(t.Context(), c)
+	unsealed := c
+	unsealed.Sealed = false
+	stream, err := js.CreateStream(t.Context(), unsealed)
+	if err == nil && c.Sealed {
+		stream, err = js.UpdateStream(t.Context(), c)
+	}
 	must(t, err)
 	return stream
 }
@@ -56,10 +64,12 @@ func makeBucket(t *testing.T, addr string, change func(*jetstream.StreamConfig))
 func TestSettingsOfTheServer(t *testing.T) {
 	t.Parallel()
 	for name, config := range map[string]string{
-		"sync_interval":      "jetstream { sync_interval: always }",
-		"max_payload":        "max_payload: 64KB",
-		"max_bytes_required": "no_auth_user: u\naccounts { A { jetstream { max_bytes_required: true }, users: [{user: u, password: p}] } }",
-		"least rights":       leastRights,
+		"sync_interval":         "jetstream { sync_interval: always }",
+		"max_payload":           "max_payload: 64KB",
+		"max_bytes_required":    account("max_bytes_required: true"),
+		"small account":         account("max_bytes_required: true, max_streams: 1, max_file: 5MB, disk_max_stream_bytes: 10MB"),
+		"domain and encryption": "jetstream { domain: hub, cipher: aes, key: secret }",
+		"least rights":          leastRights,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -88,6 +98,7 @@ func TestSettingsOfACluster(t *testing.T) {
 		n++
 		return nats.New(dial(t, servers[n%3].Addr), &nats.Options{Replicas: 3})
 	})
+	hurry(t, nats.New(js.Conn(), nil))
 }
 
 func TestSettingsThatLoseLocksAreRefusedByName(t *testing.T) {
@@ -96,23 +107,66 @@ func TestSettingsThatLoseLocksAreRefusedByName(t *testing.T) {
 	js, err := jetstream.New(dial(t, addr))
 	must(t, err)
 	for setting, change := range map[string]func(*jetstream.StreamConfig){
-		"max_age":      func(c *jetstream.StreamConfig) { c.MaxAge = time.Hour },
-		"max_bytes":    func(c *jetstream.StreamConfig) { c.MaxBytes = 4096 },
-		"max_msgs":     func(c *jetstream.StreamConfig) { c.MaxMsgs = 10 },
-		"retention":    func(c *jetstream.StreamConfig) { c.Retention = jetstream.InterestPolicy },
-		"storage":      func(c *jetstream.StreamConfig) { c.Storage = jetstream.MemoryStorage },
-		"persist_mode": func(c *jetstream.StreamConfig) { c.PersistMode = jetstream.AsyncPersistMode },
-		"allow_direct": func(c *jetstream.StreamConfig) { c.AllowDirect = true },
-		"deny_delete":  func(c *jetstream.StreamConfig) { c.DenyDelete = true },
-		"no_ack":       func(c *jetstream.StreamConfig) { c.NoAck = true },
+		"max_age":                   func(c *jetstream.StreamConfig) { c.MaxAge = time.Hour },
+		"max_bytes":                 func(c *jetstream.StreamConfig) { c.MaxBytes = 4096 },
+		"max_msgs":                  func(c *jetstream.StreamConfig) { c.MaxMsgs = 10 },
+		"retention":                 func(c *jetstream.StreamConfig) { c.Retention = jetstream.InterestPolicy },
+		"storage":                   func(c *jetstream.StreamConfig) { c.Storage = jetstream.MemoryStorage },
+		"persist_mode":              func(c *jetstream.StreamConfig) { c.PersistMode = jetstream.AsyncPersistMode },
+		"allow_direct":              func(c *jetstream.StreamConfig) { c.AllowDirect = true },
+		"deny_delete":               func(c *jetstream.StreamConfig) { c.DenyDelete = true },
+		"deny_purge":                func(c *jetstream.StreamConfig) { c.DenyPurge, c.AllowRollup = true, false },
+		"sealed":                    func(c *jetstream.StreamConfig) { c.Sealed = true },
+		"mirror":                    func(c *jetstream.StreamConfig) { c.Mirror, c.Subjects = &jetstream.StreamSource{Name: "other"}, nil },
+		"sources":                   func(c *jetstream.StreamConfig) { c.Sources = []*jetstream.StreamSource{{Name: "other"}} },
+		"subjects":                  func(c *jetstream.StreamConfig) { c.Subjects = []string{"other"} },
+		"max_msg_size":              func(c *jetstream.StreamConfig) { c.MaxMsgSize = 100 },
+		"allow_msg_ttl":             func(c *jetstream.StreamConfig) { c.AllowMsgTTL = false },
+		"allow_msg_counter":         func(c *jetstream.StreamConfig) { c.AllowMsgCounter, c.AllowMsgTTL = true, false },
+		"allow_rollup_hdrs":         func(c *jetstream.StreamConfig) { c.AllowRollup = false },
+		"max_msgs_per_subject":      func(c *jetstream.StreamConfig) { c.MaxMsgsPerSubject = 1 },
+		"discard_new_per_subject":   func(c *jetstream.StreamConfig) { c.Discard, c.DiscardNewPerSubject = jetstream.DiscardNew, true },
+		"subject_delete_marker_ttl": func(c *jetstream.StreamConfig) { c.SubjectDeleteMarkerTTL = time.Minute },
+		"subject_transform": func(c *jetstream.StreamConfig) {
+			c.SubjectTransform = &jetstream.SubjectTransformConfig{Source: ">", Destination: "x.>"}
+		},
+		"no_ack": func(c *jetstream.StreamConfig) { c.NoAck = true },
 	} {
 		makeBucket(t, addr, change)
-		_, err := nats.New(js.Conn(), nil).Acquire(t.Context(), mutex("k"))
-		if !errors.Is(err, driver.ErrUnsupported) || !strings.Contains(err.Error(), setting) {
-			t.Errorf("%s: got %v, want ErrUnsupported with that name", setting, err)
-		}
+		storetest.Refused(t, nats.New(js.Conn(), nil), driver.ErrUnsupported, setting)
 		must(t, js.DeleteStream(t.Context(), "KV_pawl"))
 	}
+}
+
+func TestSettingsThatAllowNoBucketAreRefusedByName(t *testing.T) {
+	t.Parallel()
+	for setting, test := range map[string]struct {
+		config, other string // the subject of another stream
+		replicas      int
+	}{
+		"max_streams":           {config: account("max_streams: 1"), other: "other"},
+		"max_file":              {config: account("max_bytes_required: true, max_file: 1KB")},
+		"disk_max_stream_bytes": {config: account("max_bytes_required: true, disk_max_stream_bytes: 1KB")},
+		"subjects":              {config: "debug: false", other: "$KV.>"},
+		"replicas":              {config: "debug: false", replicas: 3},
+		"no_header_support":     {config: "no_header_support: true"},
+	} {
+		addr := configured(t, test.config)
+		if test.other != "" {
+			makeBucket(t, addr, func(c *jetstream.StreamConfig) { c.Name, c.Subjects = "other", []string{test.other} })
+		}
+		storetest.Refused(t, nats.New(dial(t, addr), &nats.Options{Replicas: test.replicas}), driver.ErrUnsupported, setting)
+	}
+}
+
+func TestSettingsOfTheBucketThatDoNoHarm(t *testing.T) {
+	t.Parallel()
+	addr := testserver.StartNATS(t, 1)[0].Addr
+	makeBucket(t, addr, func(c *jetstream.StreamConfig) {
+		c.Compression, c.FirstSeq, c.Duplicates, c.MaxMsgSize = jetstream.S2Compression, 1<<40, time.Hour, 64<<10
+		c.AllowAtomicPublish, c.RePublish = true, &jetstream.RePublish{Source: "$KV.pawl.>", Destination: "audit.>"}
+	})
+	storetest.Run(t, func() driver.Backend { return nats.New(dial(t, addr), nil) })
 }
 
 func TestSettingsOfAReleasedBucketAreMigrated(t *testing.T) {
@@ -134,6 +188,12 @@ func TestAFullBucketKeepsItsLocks(t *testing.T) {
 	t.Parallel()
 	addr := testserver.StartNATS(t, 1)[0].Addr
 	makeBucket(t, addr, func(c *jetstream.StreamConfig) { c.MaxBytes, c.Discard = 16<<10, jetstream.DiscardNew })
+	t.Run("max_bytes", func(t *testing.T) { fill(t, addr) })
+	t.Run("max_file", func(t *testing.T) { fill(t, configured(t, account("max_file: 16KB"))) })
+	t.Run("max_file_store", func(t *testing.T) { fill(t, configured(t, "jetstream { max_file_store: 16KB }")) })
+}
+
+func fill(t *testing.T, addr string) {
 	b := nats.New(dial(t, addr), nil)
 	n := 0
 	for ; n < 100; n++ {
@@ -165,12 +225,9 @@ func TestAMissingRightIsNamed(t *testing.T) {
 	t.Parallel()
 	for _, prefix := range []string{"$KV.pawl.", "$JS.API.", "$JS.API.STREAM.CREATE.", "$JS.API.STREAM.MSG.GET."} {
 		b := nats.New(dial(t, configured(t, permissions(`publish: {deny: "`+prefix+`>"}`))), nil)
-		for range 2 {
-			if _, err := b.Acquire(t.Context(), mutex("k")); !errors.Is(err, fs.ErrPermission) || !strings.Contains(err.Error(), prefix) {
-				t.Errorf("%s: got %v, want ErrPermission with the subject", prefix, err)
-			}
-		}
+		storetest.Refused(t, b, fs.ErrPermission, prefix)
 	}
+	storetest.Refused(t, nats.New(dial(t, configured(t, permissions(`subscribe: {deny: ">"}`))), nil), fs.ErrPermission, "_INBOX.>")
 }
 
 func TestAWrongPasswordIsARefusalForGood(t *testing.T) {
@@ -235,5 +292,29 @@ func TestTheReleasedProgramSharesABucket(t *testing.T) {
 }
 
 func BenchmarkCrowd(b *testing.B) {
-	storetest.BenchmarkCrowd(b, "NATS", nats.New(dial(b, testserver.StartNATS(b, 1)[0].Addr), nil))
+	addr := testserver.StartNATS(b, 1)[0].Addr
+	storetest.BenchmarkCrowds(b, "NATS", func() driver.Backend { return nats.New(dial(b, addr), nil) })
+}
+
+// BenchmarkList lists one holder among 100,000 keys that were released.
+func BenchmarkList(b *testing.B) {
+	nc := dial(b, testserver.StartNATS(b, 1)[0].Addr)
+	backend, c := nats.New(nc, nil), mutex("held")
+	c.TTL = time.Hour
+	_, err := backend.Acquire(b.Context(), c)
+	must(b, err)
+	js, err := jetstream.New(nc)
+	must(b, err)
+	for i := range 100_000 {
+		_, err := js.PublishAsync(fmt.Sprintf("$KV.pawl.%064d", i), fmt.Appendf(nil, `{"key":"%d"}`, i), jetstream.WithStallWait(time.Minute))
+		must(b, err)
+	}
+	<-js.PublishAsyncComplete()
+	sent := nc.Stats().OutMsgs
+	for b.Loop() {
+		for _, err := range backend.List(b.Context(), "held") {
+			must(b, err)
+		}
+	}
+	b.ReportMetric(float64(nc.Stats().OutMsgs-sent)/float64(b.N), "requests/op")
 }
