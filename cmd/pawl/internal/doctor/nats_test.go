@@ -1,6 +1,8 @@
 package doctor_test
 
 import (
+	"path/filepath"
+	"os"
 	"strings"
 	"testing"
 
@@ -14,6 +16,7 @@ func TestNATS(t *testing.T) {
 	url := "nats://" + testserver.StartNATS(t, 1)[0].Addr
 	for _, r := range []*doctor.Report{examine(t, url), examine(t, url, probing), examine(t, url)} { // before and after the first lock
 		expect(t, r, "NATS-REPLICAS", doctor.Pass)
+		expect(t, r, "NATS-RIGHTS", doctor.Pass)
 		expect(t, r, "NATS-FLUSH", doctor.Unknown)
 		if p := r.Promises; p.Durable.Answer != doctor.Unsure || p.Fencing.Answer != doctor.Yes || p.Fair.Answer != doctor.Yes || p.Quorum.Answer != doctor.No {
 			t.Errorf("promises: got %+v, want tokens and order, and nothing certain about a crash", p)
@@ -47,4 +50,21 @@ func TestNATSWithoutJetStream(t *testing.T) {
 	if _, err := open.Examine(t.Context(), target, doctor.Options{}); err == nil || !strings.Contains(err.Error(), "-js") {
 		t.Errorf("got %v, want an error that names -js", err)
 	}
+}
+
+func TestNATSRights(t *testing.T) {
+	t.Parallel()
+	config := filepath.Join(t.TempDir(), "nats.conf")
+	err := os.WriteFile(config, []byte(`authorization { users: [
+		{user: write, password: p, permissions: {publish: {deny: "$KV.>"}}}
+		{user: create, password: p, permissions: {publish: {deny: "$JS.API.STREAM.CREATE.>"}}}
+		{user: wake, password: p, permissions: {subscribe: "_INBOX.>"}}
+	]}`), 0o600)
+	if err != nil {
+		t.Fatal(err)
+	}
+	addr := testserver.StartNATS(t, 1, "-c", config)[0].Addr
+	expect(t, examine(t, "nats://wake:p@"+addr), "NATS-RIGHTS", doctor.Warn)
+	expect(t, examine(t, "nats://write:p@"+addr), "NATS-RIGHTS", doctor.Fail)
+	expect(t, examine(t, "nats://create:p@"+addr), "NATS-RIGHTS", doctor.Fail) // so those two have made no bucket
 }

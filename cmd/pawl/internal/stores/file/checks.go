@@ -8,6 +8,7 @@ import (
 const (
 	fileSystem = "FILE-SYSTEM"
 	fileRights = "FILE-RIGHTS"
+	fileDamage = "FILE-DAMAGE"
 	fileSpace  = "FILE-SPACE"
 )
 
@@ -27,6 +28,12 @@ All who may write to the directory can take, break and damage every lock in it. 
 Several users can share locks in a directory that belongs to a group of theirs. Each lock gets the rights of the directory:
 
     sudo install -d -m 2770 -g GROUP DIRECTORY`},
+
+		{ID: fileDamage, What: "no record is damaged", Text: `
+Nobody can tell who holds a lock whose record is damaged, so nobody gets it. Stop the programs that use the lock, or wait for the longest of their TTLs.
+Then move the file away.
+
+    mv DIRECTORY/FILE DIRECTORY/damaged-FILE`},
 
 		{ID: fileSpace, What: "there is room for new locks", Text: `
 Each lock takes a file of 4 KiB. On a full disk new locks are refused, and those that are held can't be renewed.

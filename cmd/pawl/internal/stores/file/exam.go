@@ -1,6 +1,8 @@
 package file
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -13,11 +15,12 @@ import (
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	"github.com/pawlock/pawl/file"
 	"github.com/pawlock/pawl/internal/flock"
 )
 
 // file examines a directory, or the one in which it would be made.
-func (e *exam) file() error {
+func (e *exam) file(ctx context.Context) error {
 	e.Report.Kind = "a directory of this machine"
 	dir, made := e.URL.Path, true
 	info, err := os.Stat(dir)
@@ -33,6 +36,9 @@ func (e *exam) file() error {
 	}
 	e.reach(flock.Local(dir))
 	e.writable(dir, info, made)
+	if made {
+		e.damage(ctx, dir)
+	}
 	e.space(dir)
 	const one = "there is one machine"
 	e.Conclude([4]doctor.Guarantee{
@@ -98,6 +104,37 @@ func (e *exam) recordsDiffer(dir string, info os.FileInfo) bool {
 		return true
 	}
 	return false
+}
+
+// damage reads all records.
+func (e *exam) damage(ctx context.Context, dir string) {
+	err := readAll(ctx, dir)
+	if d, ok := errors.AsType[*file.DamageError](err); ok {
+		aside := filepath.Join(dir, "damaged-"+filepath.Base(d.Path))
+		e.Found(fileDamage, doctor.Fail, "", "stop all who use it, then mv "+plain.Shell(d.Path)+" "+plain.Shell(aside),
+			"%s is damaged: %s", plain.Shell(d.Path), plain.Text(d.Why))
+	} else if err != nil {
+		e.Found(fileDamage, doctor.Unknown, "", "", "not all records can be read: %s", plain.Text(err.Error()))
+	} else {
+		e.Found(fileDamage, doctor.Pass, "", "", "no record is damaged")
+	}
+}
+
+// readAll returns the first damage in dir, or else another error.
+func readAll(ctx context.Context, dir string) error {
+	b, err := file.New(dir)
+	if err != nil {
+		return err
+	}
+	defer b.Close()
+	_, first := b.Inspect(ctx, "pawl-doctor", 1) // finds damage that stops all new keys
+	for _, err := range b.List(ctx, "") {
+		if _, ok := errors.AsType[*file.DamageError](err); ok {
+			return err
+		}
+		first = cmp.Or(first, err)
+	}
+	return first
 }
 
 // leastSpace is room for some thousand locks.

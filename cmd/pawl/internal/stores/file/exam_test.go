@@ -1,9 +1,15 @@
 package file
 
 import (
+	"os"
+	"path/filepath"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/file"
 )
 
 // No test can mount a disk of other machines.
@@ -17,6 +23,28 @@ func TestLocksOfOtherMachines(t *testing.T) {
 		e.reach(test.name, test.local)
 		if f := e.Report.Findings; len(f) != 1 || f[0].Status != test.want {
 			t.Errorf("a directory on %q: got %+v, want %s", test.name, f, test.want)
+		}
+	}
+}
+
+func TestADamagedRecordFails(t *testing.T) {
+	for name, want := range map[string]doctor.Status{"lock-k": doctor.Fail, "floor": doctor.Fail, "notes": doctor.Pass} {
+		dir := t.TempDir()
+		b, err := file.New(dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer b.Close()
+		if _, err := b.Acquire(t.Context(), driver.Claim{Key: "k", ID: "a", Weight: 1, Capacity: 1, TTL: time.Hour}); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(filepath.Join(dir, name), []byte("text"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		e := &exam{&doctor.Exam{Report: new(doctor.Report)}}
+		e.damage(t.Context(), dir)
+		if f := e.Report.Findings[0]; f.Status != want || want == doctor.Fail && !strings.Contains(f.What, name) {
+			t.Errorf("text in %s: got %+v, want %s", name, f, want)
 		}
 	}
 }

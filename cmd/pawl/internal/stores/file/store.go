@@ -20,9 +20,9 @@ func Store() doctor.Store {
 
 type exam struct{ *doctor.Exam }
 
-func examine(_ context.Context, of *doctor.Exam) error {
+func examine(ctx context.Context, of *doctor.Exam) error {
 	e := &exam{of}
-	return e.file()
+	return e.file(ctx)
 }
 
 // Default returns the directory that is used without a URL: pawl in the user's state

@@ -6,12 +6,20 @@ import (
 
 // The IDs of the checks.
 const (
+	natsRights   = "NATS-RIGHTS"
 	natsReplicas = "NATS-REPLICAS"
 	natsFlush    = "NATS-FLUSH"
 )
 
 func checks() []doctor.Check {
 	return []doctor.Check{
+		{ID: natsRights, What: "the user may use the subjects of locks", Text: `
+NATS does not answer a request to a subject that is forbidden. These permissions are enough:
+
+    subscribe: ["_INBOX.>", "pawl.wake.*"]
+    publish: ["$KV.pawl.*", "pawl.wake.*", "$JS.API.STREAM.INFO.KV_pawl",
+              "$JS.API.STREAM.CREATE.KV_pawl", "$JS.API.STREAM.MSG.*.KV_pawl"]`},
+
 		{ID: natsReplicas, What: "a server can be lost, and the others have the locks", Text: `
 The locks are in the bucket pawl. In a cluster one server has it, unless the first client asked for more. While that server is down, nobody gets or renews
 a lock. Of three servers one may be lost, of five two.

@@ -3,9 +3,7 @@ package nats
 import (
 	"context"
 	"errors"
-	"fmt"
 
-	natsgo "github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
@@ -38,33 +36,27 @@ func (e *exam) nats(ctx context.Context) error {
 		}
 		return nil, err
 	}
-	bucket, err := look(ctx)
-	switch {
-	case errors.Is(err, jetstream.ErrJetStreamNotEnabled), errors.Is(err, jetstream.ErrJetStreamNotEnabledForAccount), errors.Is(err, natsgo.ErrNoResponders):
-		return fmt.Errorf("NATS runs without JetStream, or still starts: start nats-server with -js: %w", err)
-	case err != nil:
+	bounded, cancel := context.WithTimeout(ctx, 5*doctor.Patience)
+	defer cancel()
+	if _, err := nats.New(conn, nil).Inspect(bounded, "pawl-doctor", 1); err != nil { // names a setting or a right
 		return err
-	case bucket != nil: // without one, Inspect would make it
-		ctx, cancel := context.WithTimeout(ctx, 5*doctor.Patience)
-		defer cancel()
-		if _, err := nats.New(conn, nil).Inspect(ctx, "pawl-doctor", 1); err != nil {
-			return err
-		}
+	}
+	bucket, err := look(ctx)
+	if err != nil {
+		return err
+	}
+	if err := e.rights(conn, bucket == nil); err != nil {
+		return err
 	}
 	e.Report.Kind = "NATS " + conn.ConnectedServerVersion()
-	replicas, storage := max(1, opening.Number(e.URL, "replicas")), jetstream.FileStorage
+	replicas := max(1, opening.Number(e.URL, "replicas"))
 	if bucket != nil {
-		replicas, storage = bucket.Config.Replicas, bucket.Config.Storage
+		replicas = bucket.Config.Replicas
 	}
 	e.natsReplicas(replicas, conn.ConnectedClusterName() != "", bucket)
 	durable := doctor.Cell{Answer: doctor.Unsure, Why: "a power failure may forget the latest locks (NATS-FLUSH)"}
-	if storage == jetstream.MemoryStorage {
-		durable = doctor.Breaks("the locks are in memory (NATS-FLUSH)")
-		e.Found(natsFlush, doctor.Warn, "", "nats kv del pawl, while nobody has a lock", "the bucket is in memory: a restart of the server forgets all locks")
-	} else {
-		e.Found(natsFlush, doctor.Unknown, "", "sync_interval: always, in the block jetstream of the server's configuration",
-			"the server does not tell its clients when it writes to the disk. By default that is every 2 minutes, and a power failure forgets the locks since then")
-	}
+	e.Found(natsFlush, doctor.Unknown, "", "sync_interval: always, in the block jetstream of the server's configuration",
+		"the server does not tell its clients when it writes to the disk. By default that is every 2 minutes, and a power failure forgets the locks since then")
 	e.Timed(ctx, func(ctx context.Context) error {
 		_, err := look(ctx)
 		return err
@@ -88,6 +80,8 @@ func (e *exam) natsReplicas(replicas int, clustered bool, bucket *jetstream.Stre
 		more = "replicas=3 in the URL, before the first lock"
 	}
 	switch {
+	case !clustered && replicas > 1:
+		e.Found(natsReplicas, doctor.Fail, "", "take replicas out of the URL", "the URL asks for %d servers, and this one is in no cluster", replicas)
 	case !clustered:
 		e.Found(natsReplicas, doctor.Pass, "", "", "one server has the locks, so none can take over without them")
 	case replicas < 3:
