@@ -101,7 +101,7 @@ func raiseSSLMode(u *storeurl.URL, mode string) error {
 }
 
 // goDSN matches the user with the password, a host or a socket, the database and the parameters.
-var goDSN = regexp.MustCompile(`^(?:(.*)@)?(?:(?:tcp)?\(([^()@/]*)\)|unix\((/[^()@]*)\))?(/[^@/?]*)(?:\?([^@]*))?$`)
+const goDSN = `^(?:(.*)@)?(?:(?:tcp)?\(([^()@/]*)\)|unix\((/[^()@]*)\))?(/[^@/?]*)(?:\?([^@]*))?$`
 
 // mysqlURL rewrites user:password@tcp(host)/database, whose password has no escapes.
 // After mysql:// it has them. It also rewrites the form of PDO.
@@ -110,7 +110,7 @@ func mysqlURL(text string) string {
 		return url
 	}
 	dsn, escaped := strings.CutPrefix(text, "mysql://")
-	m := goDSN.FindStringSubmatch(dsn)
+	m := regexp.MustCompile(goDSN).FindStringSubmatch(dsn)
 	if m == nil || dsn[0] == '/' || strings.Contains(m[1], "://") || m[2]+m[3] == "" && strings.Contains(m[1], ":/") {
 		return opening.WithoutDriver(text)
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 
 	"github.com/pawlock/pawl/internal/percent"
@@ -27,7 +28,7 @@ func Parse(url string, openers ...Opener) (*URL, error) {
 	if len(url) > 64<<10 {
 		return nil, errors.New("it is longer than the limit of 64 KiB")
 	}
-	url = trim(assignment.ReplaceAllString(trim(url), "$1"))
+	url = trim(regexp.MustCompile(assignment).ReplaceAllString(trim(url), "$1"))
 	known := false
 	for _, o := range openers {
 		text := url
@@ -131,7 +132,7 @@ func (u *URL) parseServers(rest, scheme string) error {
 	switch {
 	case strings.ContainsAny(path, "\r\n"):
 		return errLines
-	case comment.MatchString(public):
+	case regexp.MustCompile(comment).MatchString(public):
 		return errComment
 	case strings.HasSuffix(hosts, ":") && strings.HasPrefix(path, "/"):
 		return errors.New("it has a second scheme: write one, and then the hosts with commas between them")

@@ -9,14 +9,15 @@ import (
 	"unicode"
 )
 
-// These match what people paste with a URL, or in its place.
-var (
-	assignment = regexp.MustCompile(`^(?:export +)?[A-Z_]*UR[LI][A-Z_]* *= *(["']?[\w+:-]+://)`)
-	comment    = regexp.MustCompile(`\s#`)
-	variable   = regexp.MustCompile(`\$[{(]|\{\{|(^|://|@)\$[A-Z_]|<[\w-]+>`)
-	command    = regexp.MustCompile(`^[\w-]+:?\s.*://`)
-	pairs      = regexp.MustCompile(`^(\w+:)?[\w ]+=`)
-	port       = regexp.MustCompile(`:(\d+)($|[,;/?])`)
+// These match what people paste with a URL, or in its place. They are compiled where they
+// are used, so that no program pays for them at its start.
+const (
+	assignment = `^(?:export +)?[A-Z_]*UR[LI][A-Z_]* *= *(["']?[\w+:-]+://)`
+	comment    = `\s#`
+	variable   = `\$[{(]|\{\{|(^|://|@)\$[A-Z_]|<[\w-]+>`
+	command    = `^[\w-]+:?\s.*://`
+	pairs      = `^(\w+:)?[\w ]+=`
+	port       = `:(\d+)($|[,;/?])`
 )
 
 // trim drops what an editor or a file of variables leaves around a URL.
@@ -45,9 +46,9 @@ func notAURL(text string, known bool, openers []Opener) error {
 		return fmt.Errorf("it is empty: give a URL with one of the schemes %s", schemes)
 	case strings.ContainsAny(text[:1], `"'`):
 		return errors.New("it begins with a quote and ends with something else: give only the URL")
-	case command.MatchString(text):
+	case regexp.MustCompile(command).MatchString(text):
 		return errors.New("it has words before the scheme: give only the URL")
-	case pairs.MatchString(text):
+	case regexp.MustCompile(pairs).MatchString(text):
 		return fmt.Errorf("its name=value pairs lack host=, or are in a form that pawl does not read: write SCHEME://user:password@host/database, with one of %s", schemes)
 	case known:
 		return fmt.Errorf("%w%s", errSlashes, suggest(text, openers))
@@ -57,7 +58,7 @@ func notAURL(text string, known bool, openers []Opener) error {
 
 // suggest returns advice for an address with the usual port of a store, or for a path.
 func suggest(text string, openers []Opener) string {
-	number := port.FindStringSubmatch(text[strings.LastIndexByte(text, '@')+1:])
+	number := regexp.MustCompile(port).FindStringSubmatch(text[strings.LastIndexByte(text, '@')+1:])
 	for _, o := range openers {
 		for _, s := range o.Schemes {
 			if s.Local && strings.Contains(s.Form, ":///") && (strings.ContainsAny(text[:1], "/.~") || strings.HasPrefix(text, s.Name+":")) {
@@ -77,7 +78,7 @@ func suggest(text string, openers []Opener) string {
 
 // unexpanded returns advice for a text with ${NAME} or its like.
 func unexpanded(text string) string {
-	if !variable.MatchString(text) {
+	if !regexp.MustCompile(variable).MatchString(text) {
 		return ""
 	}
 	return "; it seems to have a variable or a placeholder: write the value in its place"

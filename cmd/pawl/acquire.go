@@ -10,7 +10,6 @@ import (
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/cmd/pawl/internal/proc"
-	"github.com/pawlock/pawl/cmd/pawl/internal/supervise"
 	"github.com/pawlock/pawl/cmd/pawl/internal/who"
 	"github.com/pawlock/pawl/internal/handle"
 )
@@ -63,7 +62,10 @@ with the name LOCK, and a line with the fence of each lock. If one lock is lost,
 				_ = s.Close()
 				return err
 			}
-			ends := time.Until((&supervise.Locks{MultiLease: h.MultiLease}).Deadline()) // without a renewal
+			ends := forever // without a renewal
+			for _, l := range h.MultiLease {
+				ends = min(ends, time.Until(l.Deadline()))
+			}
 			handles, err := p.detach(h)
 			if err != nil {
 				return err

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	"github.com/pawlock/pawl/cmd/pawl/internal/waiting"
 	"github.com/pawlock/pawl/cmd/pawl/internal/who"
 	"github.com/pawlock/pawl/driver"
 )
@@ -87,8 +89,11 @@ func (f *claimFlags) request(cmd *cobra.Command, key string, about who.Label) (r
 		}
 	}
 	return request{
-		keys: keys, shared: f.shared, slots: f.slots, wait: f.wait, noWait: f.noWait, conflict: f.conflict,
-		opts: pawl.Options{TTL: f.ttl, Label: label.String()}, require: f.require,
+		Request: waiting.Request{
+			Keys: keys, Shared: f.shared, Slots: f.slots, Wait: f.wait, NoWait: f.noWait,
+			Options: pawl.Options{TTL: f.ttl, Label: label.String()},
+		},
+		conflict: f.conflict, require: f.require,
 	}, nil
 }
 
@@ -131,7 +136,7 @@ const (
 func shownCommand(how string, argv []string) (string, error) {
 	switch how {
 	case showName:
-		return commandName(argv[0]), nil
+		return filepath.Base(argv[0]), nil
 	case showFull:
 		words := make([]string, len(argv))
 		for i, arg := range argv {

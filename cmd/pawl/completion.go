@@ -82,7 +82,7 @@ func (p *program) lockNames(cmd *cobra.Command, begun string) ([]string, cobra.S
 		if quiet.settleQuietly(cmd) != nil {
 			return
 		}
-		s, err := quiet.openStore()
+		s, err := quiet.readStore()
 		if err != nil {
 			return
 		}

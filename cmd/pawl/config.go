@@ -9,6 +9,7 @@ import (
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/config"
 	"github.com/pawlock/pawl/cmd/pawl/internal/input"
+	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 )
 
@@ -24,7 +25,7 @@ func (p *program) settle(cmd *cobra.Command) error {
 	if err := p.settleQuietly(cmd); err != nil {
 		return err
 	}
-	for _, warning := range config.Unknown(os.Environ(), otherVariables) {
+	for _, warning := range config.Unknown(os.Environ(), append(open.Secrets(), otherVariables...)) {
 		p.note("%s", warning)
 	}
 	return nil
@@ -78,7 +79,7 @@ func (p *program) lookup(s config.Setting, flags *pflag.FlagSet, conf *config.Co
 // otherVariables are variables of pawl that are not settings. The last row is for the
 // tests of pawl itself.
 var otherVariables = []string{
-	"PAWL_CONFIG", "PAWL_PROFILE", "PAWL_PASSWORD", "PAWL_SENTINEL_PASSWORD", "PAWL_HANDLE",
+	"PAWL_CONFIG", "PAWL_PROFILE", "PAWL_HANDLE",
 	"PAWL_LOCK", "PAWL_LOCKS", "PAWL_FENCE", "PAWL_HOLDER", "PAWL_TTL_MS", "PAWL_BACKEND", "PAWL_MODE",
 	"PAWL_REQUIRE", "PAWL_SOAK", "PAWL_REDIS_SERVER", "PAWL_ETCD_SERVER", "PAWL_ETCDCTL",
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
+	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/storeurl"
@@ -96,7 +97,7 @@ func (p *program) examine(o doctor.Options) (*doctor.Report, error) {
 	report, err := open.Examine(ctx, target, o)
 	if err != nil {
 		err = whyUnreachable(target, err)
-		return nil, fail(classify(err), "cannot %s %s: %s", cannot(err), target, plain.Text(reason(err)))
+		return nil, fail(classify(err), "cannot %s %s: %s", fault.Cannot(err), target, plain.Text(fault.Reason(err)))
 	}
 	return report, nil
 }
@@ -115,7 +116,7 @@ func whyUnreachable(target *storeurl.URL, err error) error {
 	defer backend.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), 3*doctor.Patience)
 	defer cancel()
-	if _, why := backend.Inspect(ctx, "pawl-doctor", 1); why != nil && denied(why) {
+	if _, why := backend.Inspect(ctx, "pawl-doctor", 1); why != nil && fault.Denied(why) {
 		return why
 	}
 	return err

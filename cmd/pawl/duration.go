@@ -8,10 +8,11 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/input"
+	"github.com/pawlock/pawl/cmd/pawl/internal/waiting"
 )
 
 // forever is the --wait without an end.
-const forever = time.Duration(math.MaxInt64)
+const forever = waiting.Forever
 
 // A durationFlag takes 30s, 5m, 1h30m, 2d4h, and bare or fractional numbers, which
 // are seconds.

@@ -1,19 +1,14 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"io"
-	"io/fs"
-	"net"
 	"strings"
-	"syscall"
 	"text/tabwriter"
 
 	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
 	"github.com/pawlock/pawl/cmd/pawl/internal/proc"
-	"github.com/pawlock/pawl/driver"
 )
 
 // Exit codes. They are a promise: scripts branch on them.
@@ -106,74 +101,8 @@ func classify(err error) int {
 		return exitUsage
 	case errors.Is(err, pawl.ErrUnsupported):
 		return exitConfig
-	case denied(err):
+	case fault.Denied(err):
 		return exitDenied
 	}
 	return exitUnreachable
-}
-
-// denied reports whether err says that the caller has no permission.
-func denied(err error) bool {
-	if err == nil {
-		return false
-	}
-	if errors.Is(err, fs.ErrPermission) {
-		return true
-	}
-	for _, word := range []string{"NOAUTH", "WRONGPASS", "NOPERM", "ERR invalid password", "ERR AUTH", "unauthenticated", "zk: not authenticated",
-		"etcdserver: permission denied", "etcdserver: authentication failed", "etcdserver: user name is empty"} {
-		if strings.Contains(" "+err.Error(), " "+word) {
-			return true
-		}
-	}
-	return false
-}
-
-// reason returns the innermost text of an error of a store, because our message already
-// has the rest.
-func reason(err error) string {
-	var invalid *driver.FieldError
-	if errors.As(err, &invalid) {
-		return invalid.Error()
-	}
-	var outer *pawl.Error
-	if errors.As(err, &outer) {
-		err = outer.Err
-	}
-	var network net.Error
-	var operation *net.OpError
-	var number syscall.Errno
-	switch {
-	case errors.Is(err, context.DeadlineExceeded):
-		return "no answer in time"
-	case errors.As(err, &network) && network.Timeout():
-		return "i/o timeout"
-	case errors.As(err, &operation) && errors.As(err, &number):
-		return number.Error()
-	case errors.As(err, &operation):
-		return operation.Err.Error()
-	}
-	text := strings.TrimSuffix(strings.Join(strings.Fields(err.Error()), " "), ".") // some errors have several lines
-	for _, kind := range []error{driver.ErrRefused, driver.ErrUnsupported, fs.ErrPermission} {
-		text = strings.TrimPrefix(text, kind.Error()+": ") // the exit code says so
-	}
-	if strings.HasPrefix(text, "NOAUTH ") {
-		text += ": name a file with the password in --password-file or PAWL_PASSWORD_FILE"
-	}
-	return text
-}
-
-// unanswered reports whether err comes from the connection, and not from the store.
-func unanswered(err error) bool {
-	var network net.Error
-	return errors.As(err, &network) || errors.Is(err, io.EOF)
-}
-
-// cannot returns the verb for a message about err: "reach", or "use" if the store
-// answers.
-func cannot(err error) string {
-	if errors.Is(err, driver.ErrRefused) && !unanswered(err) {
-		return "use"
-	}
-	return "reach"
 }

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
+	"github.com/pawlock/pawl/cmd/pawl/internal/supervise"
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/handle"
 )
@@ -41,7 +43,7 @@ func TestErrorsOfAStoreHaveTheirCode(t *testing.T) {
 		if got := classify(test.err); got != test.code {
 			t.Errorf("classify(%v): got %d, want %d", test.err, got, test.code)
 		}
-		if got := reason(test.err); got != test.reason {
+		if got := fault.Reason(test.err); got != test.reason {
 			t.Errorf("reason(%v): got %q, want %q", test.err, got, test.reason)
 		}
 	}
@@ -131,19 +133,8 @@ func FuzzHandles(f *testing.F) {
 	})
 }
 
-func TestTablesFitTheTerminal(t *testing.T) {
-	const table = "LOCK  HOLDER\na     1\nb     2\nc     3\nd     4\n"
-	for _, test := range []struct {
-		rows, columns int
-		want          string
-	}{
-		{0, 0, table},
-		{8, 12, table},
-		{7, 12, "LOCK  HOLDER\na     1\nb     2\nc     3\nand 1 more\n"},
-		{1, 4, "LOCK\na   \nand \n"},
-	} {
-		if got := fit(table, test.rows, test.columns); got != test.want {
-			t.Errorf("%d rows and %d columns: got %q, want %q", test.rows, test.columns, got, test.want)
-		}
+func TestALockThatCouldNotBeKeptIsAnOutage(t *testing.T) {
+	if got := asFailure(outcome(supervise.ErrNotKept)).code; got != exitUnreachable {
+		t.Errorf("got %d, want %d", got, exitUnreachable)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/cmd/pawl/internal/view"
 	"github.com/pawlock/pawl/cmd/pawl/internal/who"
@@ -43,7 +44,7 @@ output of --json.`,
 			if id == "" {
 				return usage("name the holder with --id: pawl show %s prints it", plain.Shell(key))
 			}
-			s, err := p.openStore()
+			s, err := p.readStore()
 			if err != nil {
 				return err
 			}
@@ -68,17 +69,20 @@ output of --json.`,
 			switch code := classify(err); {
 			case err == nil:
 				p.note("%s was taken from %s; its work goes on until it notices", plain.Quote(key), view.Holder(h))
-				p.noteBlocker(s, key)
+				blocked := s.blocker(key)
 				if asJSON {
 					old := view.HolderToJSON(h)
 					old.Lock = key
-					return p.printJSON(forced{Lock: key, From: old, By: by.Holder(), Why: why, At: time.Now().UTC().Format(time.RFC3339Nano)})
+					return p.printJSON(forced{Lock: key, From: old, By: by.Holder(), Why: why, At: time.Now().UTC().Format(time.RFC3339Nano), BlockedBy: blocked})
 				}
-				return nil
+				if blocked != "" {
+					_, err = fmt.Fprintln(p.out, view.Blocked(key, blocked))
+				}
+				return unprinted(err)
 			case errors.Is(err, pawl.ErrLost):
 				return changed(key, id)
 			default:
-				return fail(code, "cannot force the release of %s: %s", plain.Quote(key), plain.Text(reason(err)))
+				return fail(code, "cannot force the release of %s: %s", plain.Quote(key), plain.Text(fault.Reason(err)))
 			}
 		},
 	}
@@ -96,6 +100,8 @@ type forced struct {
 	By   string          `json:"by"`
 	Why  string          `json:"why"`
 	At   string          `json:"at"`
+
+	BlockedBy string `json:"blocked_by,omitempty"`
 }
 
 // labelled returns the process of h as its label has it.
@@ -125,7 +131,9 @@ func (p *program) holderByID(s *store, key, id string) (pawl.Holder, error) {
 	switch len(found) {
 	case 0:
 		if !view.Held(state) {
-			p.noteBlocker(s, key)
+			if blocked := s.blocker(key); blocked != "" {
+				return pawl.Holder{}, fail(exitBusy, "nothing was done: there is no holder, and %s", view.Blocked(key, blocked))
+			}
 		}
 		return pawl.Holder{}, changed(key, id)
 	case 1:

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/cmd/pawl/internal/view"
@@ -33,7 +34,7 @@ never acquires it again.`,
 		Args:              usageArgs(cobra.ExactArgs(1)),
 		ValidArgsFunction: p.completeLock,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			hs, s, err := p.withHandle(&f, args[0])
+			hs, s, err := p.withHandle(&f, args[0], p.openStore)
 			if err != nil {
 				return err
 			}
@@ -87,7 +88,7 @@ may have worked at the same time.`,
 		Args:              usageArgs(cobra.ExactArgs(1)),
 		ValidArgsFunction: p.completeLock,
 		RunE: func(_ *cobra.Command, args []string) error {
-			hs, s, err := p.withHandle(&f, args[0])
+			hs, s, err := p.withHandle(&f, args[0], p.openStore)
 			if err != nil {
 				return err
 			}
@@ -162,17 +163,17 @@ func (p *program) release(s *store, hs handles) error {
 	return p.resume(s, hs, "not released", func(l *pawl.Lease) error { return l.Release(context.Background()) })
 }
 
-func (p *program) withHandle(f *handleFlags, key string) (handles, *store, error) {
+func (p *program) withHandle(f *handleFlags, key string, openStore func() (*store, error)) (handles, *store, error) {
 	hs, err := f.read(key)
 	if err != nil {
 		return nil, nil, err
 	}
 	p.prefer(hs[0].URL) // unless another one was named
-	s, err := p.openStore()
+	s, err := openStore()
 	if err != nil {
 		return nil, nil, err
 	}
-	if kind := s.Traits().Name; hs[0].Backend != "" && hs[0].Backend != kind { // the first form of handles names no kind
+	if kind := s.Traits().Name; kind != "" && hs[0].Backend != "" && hs[0].Backend != kind { // the first form of handles names no kind
 		_ = s.Close()
 		return nil, nil, usage("the handle is of a lock in %s, and not in %s: name its store with --url or PAWL_URL", plain.Text(hs[0].Backend), s.name)
 	}
@@ -189,7 +190,7 @@ func (p *program) prefer(name string) {
 
 func (p *program) withHandleOrEnv(f *handleFlags, key string) (handles, *store, error) {
 	if f.text != "" || f.file != "" {
-		return p.withHandle(f, key)
+		return p.withHandle(f, key, p.readStore)
 	}
 	// A handle in the environment may be older than the run, or of another lock.
 	one, other := innermost(key)
@@ -203,7 +204,7 @@ func (p *program) withHandleOrEnv(f *handleFlags, key string) (handles, *store, 
 		one, other = outerLock{Holder: holder, Fence: token, Backend: os.Getenv("PAWL_BACKEND")}, true
 	}
 	if !other {
-		return p.withHandle(f, key)
+		return p.withHandle(f, key, p.readStore)
 	}
 	// The lock may be in another store than that of PAWL_URL, or of the
 	// configuration, which is better if it is the same, for it has the password.
@@ -213,7 +214,7 @@ func (p *program) withHandleOrEnv(f *handleFlags, key string) (handles, *store, 
 			p.urls = []string{backend}
 		}
 	}
-	s, err := p.openStore()
+	s, err := p.readStore()
 	return handles{{URL: backend, Key: key, ID: one.Holder, Grant: one.Fence, Token: one.Fence}}, s, err
 }
 
@@ -249,7 +250,7 @@ func check(ctx context.Context, s *store, h handle.Handle) (pawl.Holder, error) 
 // persist calls f until the store has answered, or patience is over. f must do no harm if
 // it is repeated.
 func persist[T any](f func(context.Context) (T, error)) (T, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), fault.Patience)
 	defer cancel()
 	for pause := 50 * time.Millisecond; ; pause = min(2*pause, time.Second) {
 		g, err := attempt(ctx, f)
@@ -292,9 +293,9 @@ func (p *program) notKept(s *store, h handle.Handle, what string, err error) err
 		return fail(code, "%s: this handle (%s) lost %s%s; %s", what, plain.Text(view.ShortID(driver.Holder{Claim: h.Claim()})), plain.Quote(h.Key),
 			lostHow(err), p.nowHeld(s, h))
 	case exitUnreachable:
-		return fail(code, "%s: cannot %s %s: %s", what, cannot(err), s.name, plain.Text(reason(err)))
+		return fail(code, "%s: cannot %s %s: %s", what, fault.Cannot(err), s.name, plain.Text(fault.Reason(err)))
 	default:
-		return fail(code, "%s: %s", what, plain.Text(reason(err)))
+		return fail(code, "%s: %s", what, plain.Text(fault.Reason(err)))
 	}
 }
 
@@ -308,7 +309,7 @@ func lostHow(err error) string {
 
 // nowHeld tells who has the lock of a handle that has not.
 func (p *program) nowHeld(s *store, h handle.Handle) string {
-	ctx, cancel := context.WithTimeout(context.Background(), lookTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	state, err := s.Inspect(ctx, h.Key, 1)
 	switch {

@@ -1,8 +1,8 @@
 package main
 
 import (
-	"context"
 	"encoding/json"
+	"errors"
 	"os"
 	"slices"
 	"strconv"
@@ -11,6 +11,8 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
+	"github.com/pawlock/pawl/cmd/pawl/internal/proc"
+	"github.com/pawlock/pawl/cmd/pawl/internal/waiting"
 )
 
 // leases are the locks of one command: one, or several with --also. If one of them is
@@ -18,46 +20,49 @@ import (
 type leases struct {
 	pawl.MultiLease // in the order of the command line: the first is that of LOCK
 	store           *store
+	ttl             time.Duration // for how long the store keeps them without a renewal
 }
 
-// take acquires the locks that r asks for, all of them or none.
-func take(ctx context.Context, c *pawl.Client, r request) (pawl.MultiLease, error) {
-	locks := make([]*pawl.Lock, len(r.keys))
-	for i, key := range r.keys {
-		locks[i] = lockOf(c, r, key)
-	}
-	acquire := (*pawl.Multi).Acquire
-	if r.wait == 0 {
-		acquire = (*pawl.Multi).TryAcquire
-	}
-	held, err := acquire(c.Multi(locks...), ctx)
-	if err != nil {
+// A request is what run and acquire ask for.
+type request struct {
+	waiting.Request
+	conflict int      // exit code for busy
+	require  []string // promises, of which the store has to keep all
+	purpose  string   // ends the message of an outage: what was not done
+}
+
+// acquire gets the locks that r asks for, or returns a *failure. A stop signal ends the
+// waiting, and then the process ends by that signal.
+func (p *program) acquire(s *store, r request, signals <-chan os.Signal) (*leases, error) {
+	proc.CatchPipe()
+	if err := r.kept(s); err != nil {
 		return nil, err
 	}
-	all := make(pawl.MultiLease, len(r.keys))
-	for i, key := range r.keys {
-		all[i] = held.Lease(key)
+	if err := p.refuseDeadlock(s, r.Keys); err != nil {
+		return nil, err
 	}
-	return all, nil
-}
-
-func lockOf(c *pawl.Client, r request, key string) *pawl.Lock {
+	if !p.quiet && (r.conflict != exitOK || p.verbose) {
+		r.Note, r.Verbose = p.note, p.verbose
+	}
+	all, ttl, err := waiting.Acquire(s.Backend, s.target, r.Request, signals)
+	var stop waiting.Stopped
+	var why *waiting.Error
 	switch {
-	case r.every > 0:
-		return c.Once(key, r.every).Lock()
-	case r.shared:
-		return c.ReadLock(key)
-	case r.slots > 1:
-		return c.Semaphore(key, r.slots)
+	case err == nil:
+		return &leases{all, s, ttl}, nil
+	case errors.As(err, &stop):
+		exit := proc.Death(stop.Signal)
+		return nil, &failure{code: exit.Code, death: &exit}
+	case errors.As(err, &why) && classify(why.Kind) != exitBusy:
+		return nil, fail(classify(why.Kind), "%v. %s", err, r.purpose)
+	case r.conflict == exitOK:
+		return nil, &failure{}
 	}
-	return c.Mutex(key)
+	return nil, fail(r.conflict, "%v", err)
 }
 
 // first returns the lease of LOCK itself.
 func (ls *leases) first() *pawl.Lease { return ls.MultiLease[0] }
-
-// ttl returns for how long the store keeps the locks without a renewal.
-func (ls *leases) ttl() time.Duration { return ls.store.seen().claim.TTL }
 
 // outer returns the locks as PAWL_LOCKS has them.
 func (ls *leases) outer() []outerLock {
@@ -66,15 +71,6 @@ func (ls *leases) outer() []outerLock {
 		locks[i] = outerLock{l.Key(), mode(l), l.ID(), l.Token().Number, ls.store.name}
 	}
 	return locks
-}
-
-// fences returns the tokens of the locks, in their order.
-func (ls *leases) fences() []uint64 {
-	tokens := make([]uint64, len(ls.MultiLease))
-	for i, l := range ls.MultiLease {
-		tokens[i] = l.Token().Number
-	}
-	return tokens
 }
 
 // environment returns the environment of the command. It is ours, with the identity of
@@ -87,7 +83,7 @@ func (ls *leases) environment(scrub bool) []string {
 		"PAWL_MODE=" + mode(lease),
 		"PAWL_FENCE=" + strconv.FormatUint(lease.Token().Number, 10),
 		"PAWL_HOLDER=" + lease.ID(),
-		"PAWL_TTL_MS=" + strconv.FormatInt(ls.ttl().Milliseconds(), 10),
+		"PAWL_TTL_MS=" + strconv.FormatInt(ls.ttl.Milliseconds(), 10),
 		"PAWL_BACKEND=" + ls.store.name,
 		"PAWL_LOCKS=" + string(locks),
 	}

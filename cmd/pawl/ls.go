@@ -1,20 +1,13 @@
 package main
 
 import (
-	"bytes"
-	"cmp"
-	"context"
-	"fmt"
+	"errors"
 	"slices"
-	"strings"
-	"text/tabwriter"
-	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
-	"github.com/pawlock/pawl/cmd/pawl/internal/view"
+	"github.com/pawlock/pawl/cmd/pawl/internal/survey"
 )
 
 func (p *program) lsCommand() *cobra.Command {
@@ -38,24 +31,27 @@ If pawl can't read a lock, it names it on standard error. It counts the waiters 
 			if !slices.Contains([]string{"name", "age", "ttl", "waiters"}, order) {
 				return usage("--sort %s: choose name, age, ttl or waiters", plain.Quote(order))
 			}
+			if limit < 0 {
+				return usage("--limit %d: give 0 or more", limit)
+			}
 			prefix := ""
 			if len(args) > 0 {
 				prefix = args[0]
 			}
-			s, err := p.openStore()
+			s, err := p.readStore()
 			if err != nil {
 				return err
 			}
 			defer s.Close()
-			l := listing{program: p, store: s, order: order, limit: limit, waiting: waiting}
-			l.whole = asJSON || cmd.Flags().Changed("sort")
-			if err := l.read(prefix); err != nil {
-				return err
+			q := survey.Query{Prefix: prefix, Order: order, Limit: limit, Waiting: waiting, Whole: cmd.Flags().Changed("sort")}
+			if !asJSON {
+				return p.surveyed(s, p.survey(s).List(q))
 			}
-			if asJSON {
-				return l.printJSON(prefix)
+			result, err := p.survey(s).Collect(q)
+			if err != nil {
+				return p.surveyed(s, err)
 			}
-			return l.end()
+			return p.printJSON(result)
 		},
 	}
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
@@ -65,232 +61,14 @@ If pawl can't read a lock, it names it on standard error. It counts the waiters 
 	return cmd
 }
 
-// lsResult is what ls --json prints.
-type lsResult struct {
-	Backend string            `json:"backend"`
-	Prefix  string            `json:"prefix"`
-	Holders []view.HolderJSON `json:"holders"`
-	More    int               `json:"more"` // left out by --limit
+func (p *program) survey(s *store) survey.Survey {
+	return survey.Survey{Backend: s.Backend, Name: s.name, Out: p.out, Style: p.style(), Say: p.say, Note: p.note}
 }
 
-// A listing is what ls prints, page by page while the store is read.
-type listing struct {
-	program *program
-	store   *store
-	order   string
-	limit   int  // of the holders that are still to be printed
-	waiting bool // only locks that somebody waits for
-	whole   bool // one page
-
-	page    []pawl.Holder // read, and not printed yet
-	waiters map[string]int
-	since   time.Time // when the page was begun
-	printed int       // pages
-	more    int       // holders beyond the limit
-	bad     int       // locks that can't be read
-}
-
-// badNamed is how many locks that can't be read are named.
-const badNamed = 20
-
-// read reads the store, and prints all pages but the last.
-func (l *listing) read(prefix string) error {
-	l.since = time.Now()
-	var unprinted error
-	err := l.store.each(prefix, func(h pawl.Holder, err error) bool {
-		if err != nil {
-			if l.bad++; l.bad <= badNamed {
-				l.program.say("%s can't be read: %s", plain.Quote(h.Key), plain.Text(reason(err)))
-			}
-			return true
-		}
-		l.page = append(l.page, h)
-		if !l.whole && time.Since(l.since) > time.Second {
-			unprinted = l.print()
-		}
-		return unprinted == nil
-	})
-	if l.bad > badNamed {
-		l.program.say("%d more locks can't be read", l.bad-badNamed)
+// surveyed gives the error of a survey its exit code.
+func (p *program) surveyed(s *store, err error) error {
+	if of, ok := errors.AsType[survey.StoreError](err); ok {
+		return p.unseen(s, of.Err)
 	}
-	if unprinted == nil && err != nil {
-		if !l.whole && len(l.page) > 0 {
-			_ = l.print() // show the locks before the error
-		}
-		return l.program.unseen(l.store, err)
-	}
-	return unprinted
-}
-
-// arrange sorts the page and cuts off what is not to be printed.
-func (l *listing) arrange() error {
-	slices.SortFunc(l.page, func(a, b pawl.Holder) int {
-		return cmp.Or(cmp.Compare(a.Key, b.Key), cmp.Compare(a.Grant.Token, b.Grant.Token), cmp.Compare(a.ID, b.ID))
-	})
-	if l.waiting || l.order == "waiters" {
-		var err error
-		if l.waiters, err = l.program.waiters(l.store, l.page); err != nil {
-			return err
-		}
-	}
-	if l.waiting {
-		l.page = slices.DeleteFunc(l.page, func(h pawl.Holder) bool { return l.waiters[h.Key] == 0 })
-	}
-	sortHolders(l.page, l.order, l.waiters)
-	most := min(len(l.page), l.limit)
-	l.more += len(l.page) - most
-	l.limit -= most
-	l.page = l.page[:most]
-	return nil
-}
-
-// print prints the page, and begins the next.
-func (l *listing) print() error {
-	if err := l.arrange(); err != nil {
-		return err
-	}
-	if len(l.page) > 0 {
-		if err := l.program.printHolders(l.page, l.waiters, l.printed == 0); err != nil {
-			return err
-		}
-		l.printed++
-	}
-	l.page, l.since = nil, time.Now()
-	return nil
-}
-
-// end prints the last page.
-func (l *listing) end() error {
-	if err := l.print(); err != nil {
-		return err
-	}
-	if l.more > 0 {
-		_, err := fmt.Fprintf(l.program.out, "and %d more (--limit)\n", l.more)
-		return unprinted(err)
-	}
-	if l.printed == 0 && l.bad == 0 {
-		l.program.note("no lock is held")
-	}
-	return nil
-}
-
-func (l *listing) printJSON(prefix string) error {
-	if err := l.arrange(); err != nil {
-		return err
-	}
-	j := lsResult{Backend: l.store.name, Prefix: prefix, Holders: []view.HolderJSON{}, More: l.more}
-	for _, h := range l.page {
-		holder := view.HolderToJSON(h)
-		if n, ok := l.waiters[h.Key]; ok {
-			holder.Waiting = &n
-		}
-		j.Holders = append(j.Holders, holder)
-	}
-	return l.program.printJSON(j)
-}
-
-// each calls f with each holder of the locks that begin with prefix, until f returns
-// false. If a lock can't be read, f gets an error, and a Holder with only the Key. The
-// first answer must come soon. After that each takes as long as it needs.
-func (s *store) each(prefix string, f func(pawl.Holder, error) bool) error {
-	err := look(func(ctx context.Context) error {
-		_, err := s.Inspect(ctx, cmp.Or(prefix, "pawl"), 0)
-		if unanswered(err) || ctx.Err() != nil {
-			return err
-		}
-		return nil // List tells what else is wrong
-	})
-	if err != nil {
-		return err
-	}
-	for h, err := range s.List(context.Background(), prefix) {
-		if err != nil && h.Key == "" {
-			return err
-		}
-		if (err != nil || h.Held) && !f(h, err) {
-			return nil
-		}
-	}
-	return nil
-}
-
-// waiters returns how many wait for each lock.
-func (p *program) waiters(s *store, holders []pawl.Holder) (map[string]int, error) {
-	waiting := map[string]int{}
-	for _, h := range holders {
-		if _, ok := waiting[h.Key]; ok {
-			continue
-		}
-		state, err := p.inspect(s, h.Key, 1)
-		if err != nil {
-			return nil, err
-		}
-		waiting[h.Key] = state.Waiting
-	}
-	return waiting, nil
-}
-
-// sortHolders sorts holders, which are sorted by name. Unknown values come last.
-func sortHolders(holders []pawl.Holder, order string, waiters map[string]int) {
-	never := func(d time.Duration) time.Duration {
-		if d < 0 {
-			return forever
-		}
-		return d
-	}
-	slices.SortStableFunc(holders, func(a, b pawl.Holder) int {
-		switch order {
-		case "age":
-			return cmp.Compare(b.Age, a.Age)
-		case "ttl":
-			return cmp.Compare(never(a.Left), never(b.Left))
-		case "waiters":
-			return cmp.Compare(waiters[b.Key], waiters[a.Key])
-		}
-		return 0
-	})
-}
-
-// printHolders prints a table, with its head if it is the first.
-func (p *program) printHolders(holders []pawl.Holder, waiters map[string]int, first bool) error {
-	var b bytes.Buffer
-	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
-	column := ""
-	if waiters != nil {
-		column = "\tWAITING"
-	}
-	fmt.Fprintf(w, "LOCK\tHOLDER\tHELD FOR\tENDS IN\tMODE\tFENCE%s\tID\n", column)
-	for _, h := range holders {
-		age, left, fence := agesOf(h)
-		id := "-"
-		if !h.Foreign {
-			id = plain.Text(view.ShortID(h))
-		}
-		if waiters != nil {
-			fence += fmt.Sprintf("\t%d", waiters[h.Key])
-		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", plain.Text(h.Key), view.Process(h), age, left, view.Mode(h), fence, id)
-	}
-	_ = w.Flush() // to memory
-	head, rows, _ := strings.Cut(b.String(), "\n")
-	if first {
-		rows = p.paint(p.out, bold, head) + "\n" + rows
-	}
-	_, err := fmt.Fprint(p.out, rows)
 	return unprinted(err)
-}
-
-// agesOf returns for how long h has held, when it ends, and its token, as columns.
-func agesOf(h pawl.Holder) (age, left, fence string) {
-	age, left, fence = "?", "never", "?"
-	if h.Age >= 0 {
-		age = plain.Duration(h.Age)
-	}
-	if h.Left >= 0 {
-		left = plain.Duration(h.Left)
-	}
-	if h.Grant.Token != 0 {
-		fence = fmt.Sprint(h.Grant.Token)
-	}
-	return age, left, fence
 }

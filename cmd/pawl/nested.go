@@ -6,6 +6,7 @@ import (
 	"os"
 
 	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/cmd/pawl/internal/view"
 	"github.com/pawlock/pawl/driver"
@@ -50,7 +51,7 @@ func (p *program) refuseDeadlock(s *store, keys []string) error {
 			if outer.Lock != key {
 				continue
 			}
-			ctx, cancel := context.WithTimeout(context.Background(), patience)
+			ctx, cancel := context.WithTimeout(context.Background(), fault.Patience)
 			h, err := find(ctx, s, key, outer.Holder)
 			cancel()
 			if err == nil && h != nil {

@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
-	"github.com/pawlock/pawl/cmd/pawl/internal/view"
 	"github.com/pawlock/pawl/cmd/pawl/internal/who"
 	"github.com/pawlock/pawl/driver"
 )
@@ -87,16 +87,6 @@ func (p *program) retry(ls *leases) {
 	case err == nil, errors.Is(err, pawl.ErrLost): // the period was over
 		p.note("%s can be run again, because the command ended with %d", plain.Quote(lease.Key()), exitBusy)
 	default:
-		p.say("%s can't be run again in this period: %s", plain.Quote(lease.Key()), plain.Text(reason(err)))
+		p.say("%s can't be run again in this period: %s", plain.Quote(lease.Key()), plain.Text(fault.Reason(err)))
 	}
-}
-
-// hadItsRun says who was first in the period.
-func hadItsRun(r request, held *pawl.HeldError) *failure {
-	again := ""
-	if held.Left >= 0 {
-		again = fmt.Sprintf("; the next run may begin in %s", plain.Duration(held.Left))
-	}
-	return &failure{text: fmt.Sprintf("%s was already run within --every %s, by %s%s. exit %d",
-		plain.Quote(r.keys[0]), plain.Duration(r.every), view.Holder(held.Holder), again, r.conflict)}
 }

@@ -97,9 +97,9 @@ func (p *program) run(cmd *cobra.Command, f *runFlags, args []string) error {
 		return err
 	}
 	defer job.Events.Close()
-	r.opts.RenewEvery, r.opts.MinHold = job.Timing.RenewEvery, f.minHold
-	r.opts.Observer = job.Observer()
-	r.every = f.every
+	r.Options.RenewEvery, r.Options.MinHold = job.Timing.RenewEvery, f.minHold
+	r.Options.Observer = job.Observer()
+	r.Every = f.every
 	r.purpose = "The command was not run"
 	s, err := p.openStore()
 	if err != nil {
@@ -108,7 +108,7 @@ func (p *program) run(cmd *cobra.Command, f *runFlags, args []string) error {
 	defer s.Close()
 	if f.metricsFile != "" {
 		metrics := pawlprom.New(nil)
-		r.opts.Observer = metrics.Observer(r.opts.Observer)
+		r.Options.Observer = metrics.Observer(r.Options.Observer)
 		defer p.writeMetrics(f.metricsFile, key, metrics)
 	}
 	signals := proc.Catch(f.forwarded...)
@@ -122,7 +122,7 @@ func (p *program) run(cmd *cobra.Command, f *runFlags, args []string) error {
 			p.retry(h)
 		}
 	}
-	return outcome(job.Run(&supervise.Locks{MultiLease: h.MultiLease, Store: s, StoreName: s.name, TTL: h.ttl()}, signals))
+	return outcome(job.Run(&supervise.Locks{MultiLease: h.MultiLease, Store: s, StoreName: s.name, TTL: h.ttl}, signals))
 }
 
 // outcome gives the end of a job its exit code.

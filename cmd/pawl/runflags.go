@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
+	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/cmd/pawl/internal/proc"
 	"github.com/pawlock/pawl/cmd/pawl/internal/supervise"
@@ -65,7 +66,7 @@ func (f *runFlags) add(cmd *cobra.Command) {
 // job checks the flags, and returns the job of running argv.
 func (f *runFlags) job(p *program, cmd *cobra.Command, key string, argv []string) (*supervise.Job, error) {
 	j := &supervise.Job{Argv: argv, MaxRuntime: f.maxRuntime}
-	j.Printer = supervise.Printer{Say: p.say, More: p.more, Note: p.note, Reason: reason, Verbose: p.verbose}
+	j.Printer = supervise.Printer{Say: p.say, More: p.more, Note: p.note, Reason: fault.Reason, Verbose: p.verbose}
 	var err error
 	if j.Timing, err = supervise.Fit(f.ttl, f.killAfter, cmd.Flags().Changed("kill-after")); err != nil {
 		return nil, usage("%v", err)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/cmd/pawl/internal/console"
+	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/cmd/pawl/internal/view"
 	"github.com/pawlock/pawl/cmd/pawl/internal/who"
@@ -40,7 +41,7 @@ is held, and 1 if it is free.`,
 			if err := driver.ValidateKey(key); err != nil {
 				return usage("%v", err)
 			}
-			s, err := p.openStore()
+			s, err := p.readStore()
 			if err != nil {
 				return err
 			}
@@ -49,18 +50,22 @@ is held, and 1 if it is free.`,
 			if err != nil {
 				return err
 			}
-			if !view.Held(state) {
-				p.noteBlocker(s, key)
-			}
 			switch {
 			case p.quiet && !view.Held(state):
 				return &failure{code: exitNo}
 			case p.quiet:
 				return nil
-			case asJSON:
-				return p.printJSON(stateJSON(s, key, state))
 			}
-			_, err = p.out.Write(view.State(key, state))
+			blocked := ""
+			if !view.Held(state) { // a holder's own transaction blocks nobody
+				blocked = s.blocker(key)
+			}
+			if asJSON {
+				j := stateJSON(s, key, state)
+				j.BlockedBy = blocked
+				return p.printJSON(j)
+			}
+			_, err = p.out.Write(view.State(key, state, blocked))
 			return unprinted(err)
 		},
 	}
@@ -69,33 +74,23 @@ is held, and 1 if it is free.`,
 	return cmd
 }
 
-// noteBlocker says what keeps key besides its holders, if the store knows of something.
-func (p *program) noteBlocker(s *store, key string) {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+// blocker says what keeps key besides its holders and how to end that, if the store knows of something.
+func (s *store) blocker(key string) string {
+	ctx, cancel := context.WithTimeout(context.Background(), fault.Patience)
 	defer cancel()
-	if what, err := blocker.Find(ctx, s.Backend, key); err == nil && what != "" {
-		p.note("%s is blocked: %s", plain.Quote(key), what)
-	}
+	what, _ := blocker.Find(ctx, s.Backend, key) // the rest is worth printing without it
+	return what
 }
 
 // inspect looks key up.
 func (p *program) inspect(s *store, key string, limit int) (pawl.State, error) {
-	var state pawl.State
-	err := look(func(ctx context.Context) (err error) {
-		state, err = s.Inspect(ctx, key, limit)
-		return err
-	})
+	ctx, cancel := context.WithTimeout(context.Background(), fault.Patience)
+	defer cancel()
+	state, err := s.Inspect(ctx, key, limit)
 	if err != nil {
 		return pawl.State{}, p.unseen(s, err)
 	}
 	return state, nil
-}
-
-// look calls f, which asks the store once, and bounds how long it takes.
-func look(f func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
-	return f(ctx)
 }
 
 // unseen says why a store can't be looked at.
@@ -103,9 +98,9 @@ func (p *program) unseen(s *store, err error) *failure {
 	err = s.explain(err)
 	code := classify(err)
 	if code == exitUnreachable {
-		return fail(code, "cannot %s %s: %s", cannot(err), s.name, plain.Text(reason(err)))
+		return fail(code, "cannot %s %s: %s", fault.Cannot(err), s.name, plain.Text(fault.Reason(err)))
 	}
-	return fail(code, "cannot look at %s: %s", s.name, plain.Text(reason(err)))
+	return fail(code, "cannot look at %s: %s", s.name, plain.Text(fault.Reason(err)))
 }
 
 type noticeJSON struct {
@@ -136,6 +131,8 @@ type shown struct {
 	Waiters []view.HolderJSON `json:"waiters"`
 	Last    uint64            `json:"last_fence"`
 	Notices []noticeJSON      `json:"notices"`
+
+	BlockedBy string `json:"blocked_by,omitempty"`
 }
 
 func stateJSON(s *store, key string, state pawl.State) shown {

@@ -1,36 +1,24 @@
 package main
 
 import (
+	"cmp"
 	"context"
-	"crypto/tls"
-	"errors"
 	"slices"
-	"sync"
-	"time"
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
+	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// A store is the backend that the user has chosen. It also remembers the last answers,
-// for messages.
+// A store is the backend that the user has chosen.
 type store struct {
 	driver.Backend
 	name   string // its URL, without user and password
 	target *storeurl.URL
-
-	mu       sync.Mutex
-	claim    driver.Claim    // guarded by mu: the last one sent by Acquire
-	held     *pawl.HeldError // guarded by mu: the last answer to Acquire for the key of claim, if it was that
-	heldAt   time.Time       // guarded by mu: when held came
-	answered bool            // guarded by mu: some request was answered
-	tries    int             // guarded by mu: requests of Acquire since one was granted, or found the lock held
-	trouble  error           // guarded by mu: the last error that was no answer
-	denied   func(error)     // is told when the store does not permit something
 }
 
 // storeURLs has a row for each kind of URL: its form, and where the locks are then.
@@ -65,15 +53,20 @@ func storesHelp() string {
 }
 
 // openStore opens what --url, PAWL_URL, the configuration or the default names.
-func (p *program) openStore() (*store, error) {
+func (p *program) openStore() (*store, error) { return p.openWith((*storeurl.URL).Open) }
+
+// readStore is openStore for a command that must not create the store.
+func (p *program) readStore() (*store, error) { return p.openWith(open.Existing) }
+
+func (p *program) openWith(how func(*storeurl.URL) (driver.Backend, error)) (*store, error) {
 	target, err := p.target()
 	if err != nil {
 		return nil, err
 	}
-	backend, err := target.Open()
+	backend, err := how(target)
 	if err != nil {
 		code := exitConfig
-		if denied(err) {
+		if fault.Denied(err) {
 			code = exitDenied
 		}
 		if len(p.urls) == 0 {
@@ -128,49 +121,8 @@ func (p *program) parseStore(raws []string, from string) (*storeurl.URL, error) 
 	return target, nil
 }
 
-// Acquire implements driver.Backend.
-func (s *store) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, error) {
-	s.mu.Lock()
-	if c.Key != s.claim.Key {
-		s.held = nil
-	}
-	s.claim = c
-	s.tries++
-	s.mu.Unlock()
-	g, err := s.Backend.Acquire(ctx, c)
-	var held *pawl.HeldError
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	switch {
-	case err == nil:
-		s.answered, s.tries = true, 0
-	case errors.As(err, &held):
-		s.answered, s.tries, s.held, s.heldAt = true, 0, held, time.Now()
-	case !unanswered(err) && !denied(err) && (errors.Is(err, driver.ErrRefused) || errors.Is(err, driver.ErrLost)):
-		s.answered, s.trouble = true, err
-	default:
-		s.trouble = err
-	}
-	if err != nil && denied(err) && s.denied != nil {
-		s.denied(err)
-	}
-	return g, err
-}
-
 // explain returns err, or what a look at the servers tells of it if they can't be reached.
-func (s *store) explain(err error) error {
-	if err == nil || classify(err) != exitUnreachable && !errors.As(err, new(*tls.CertificateVerificationError)) {
-		return err
-	}
-	why := open.Look(context.Background(), s.target)
-	if why == nil {
-		return err
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.trouble = why
-	return why
-}
+func (s *store) explain(err error) error { return cmp.Or(fault.Cause(s.target, err), err) }
 
 // majority reports whether a majority of servers decides. If the servers know that best
 // and do not answer, the URL counts.
@@ -183,25 +135,4 @@ func (s *store) majority() bool {
 		}
 	}
 	return s.target.Promises().Quorum
-}
-
-// A seen is what a store has noted.
-type seen struct {
-	claim    driver.Claim
-	held     *pawl.HeldError // its Age as of now
-	answered bool
-	tries    int
-	trouble  error
-}
-
-func (s *store) seen() seen {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	held := s.held
-	if held != nil && held.Holder.Age >= 0 {
-		aged := *held
-		aged.Holder.Age += time.Since(s.heldAt)
-		held = &aged
-	}
-	return seen{s.claim, held, s.answered, s.tries, s.trouble}
 }

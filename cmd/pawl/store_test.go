@@ -2,10 +2,12 @@ package main
 
 import (
 	"context"
+	"errors"
+	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/go-sql-driver/mysql"
 	redisclient "github.com/redis/go-redis/v9"
@@ -46,9 +48,10 @@ func TestGoAndTheProgramExcludeEachOtherFromOneURL(t *testing.T) {
 		"nats":   {nats.Opener(), func(t *testing.T) string { return "nats://" + testserver.StartNATS(t, 1)[0].Addr }},
 		"sqlite": {sqlstore.SQLiteOpener(), func(t *testing.T) string { return "sqlite://" + t.TempDir() + "/locks.db" }},
 		"postgres": {pgnotify.Opener(), func(t *testing.T) string {
-			url := "postgres://postgres@" + testserver.StartPostgres(t).Addr + "/postgres?sslmode=disable"
+			host, port, _ := strings.Cut(testserver.StartPostgres(t).Addr, ":")
+			url := "host=" + host + " port=" + port + " user=postgres dbname=postgres sslmode=disable"
 			createTables(t, sqlstore.PostgreSQL, "pgx", url)
-			return url + "&keepalives=1&channel_binding=prefer&gssencmode=disable&options=-c%20search_path%3Dpublic"
+			return url + " keepalives=1 channel_binding=prefer gssencmode=disable options='-c search_path=public'"
 		}},
 		"mysql": {sqlstore.MySQLOpener(mysql.RegisterTLSConfig), func(t *testing.T) string {
 			dsn := "root@tcp(" + testserver.StartMariaDB(t).Addr + ")/test?charset=utf8mb4"
@@ -63,7 +66,7 @@ func TestGoAndTheProgramExcludeEachOtherFromOneURL(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			excludesTheProgram(t, backend, url)
+			excludeEachOther(t, backend, url)
 		})
 	}
 }
@@ -77,10 +80,10 @@ func TestTheProgramFollowsAPrefix(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	excludesTheProgram(t, backend, "redis://"+addr+"?prefix=app:")
+	excludeEachOther(t, backend, "redis://"+addr+"?prefix=app:")
 }
 
-func excludesTheProgram(t *testing.T, backend driver.Backend, url string) {
+func excludeEachOther(t *testing.T, backend driver.Backend, url string) {
 	t.Helper()
 	defer backend.Close()
 	client, err := pawl.New(backend, nil)
@@ -88,7 +91,7 @@ func excludesTheProgram(t *testing.T, backend driver.Backend, url string) {
 		t.Fatal(err)
 	}
 	defer client.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*hung)
 	defer cancel()
 	lease, err := client.Mutex("job").Acquire(ctx)
 	if err != nil {
@@ -100,8 +103,23 @@ func excludesTheProgram(t *testing.T, backend driver.Backend, url string) {
 	if err := lease.Release(ctx); err != nil {
 		t.Fatal(err)
 	}
-	if code, out := ask(t, url, "run", "--wait", "1m", "job", "--", "true"); code != 0 {
-		t.Errorf("after the release: got %d, want 0: %s", code, out)
+
+	name := filepath.Join(t.TempDir(), "fence")
+	run := startPawl(t, url, "run", "job", "-c", `echo $PAWL_FENCE >"$1"; while test -e "$1"; do sleep 0.05; done`, name)
+	eventually(t, "the command", func() bool { return len(words(t, name)) == 1 })
+	fence, _ := strconv.ParseUint(words(t, name)[0], 10, 64)
+	if _, err := client.Mutex("job").TryAcquire(ctx); !errors.Is(err, pawl.ErrHeld) {
+		t.Fatalf("while the program holds the lock: got %v, want ErrHeld", err)
+	}
+	if err := os.Remove(name); err != nil {
+		t.Fatal(err)
+	}
+	next, err := client.Mutex("job").Acquire(ctx)
+	if code := run.wait().ExitStatus(); err != nil || code != 0 {
+		t.Fatalf("after the command: got %v and exit code %d, want the lock and 0", err, code)
+	}
+	if before, after := lease.Token().Number, next.Token().Number; before >= fence || fence >= after {
+		t.Errorf("got the tokens %d, %d and %d, want them to rise", before, fence, after)
 	}
 }
 

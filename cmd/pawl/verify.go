@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/cmd/pawl/internal/proc"
@@ -69,7 +70,7 @@ any moment, and one failure may miss them all. Ctrl-C ends the test early, and p
 			}
 			p.note("%s compete for locks of %s for %s", plain.Count(clients, "client", "clients"), s.name, plain.Duration(duration))
 			r, err := verify.Run(untilStopped(), verify.Config{
-				Connect: s.again, Forgets: s.target.Get("quarantine") != "", Clients: clients, Duration: duration,
+				Connect: s.again, Forgets: s.target.Get(open.StoreOf(s.target).Forgets) != "", Clients: clients, Duration: duration,
 			})
 			if err != nil {
 				return p.unseen(s, err)
@@ -80,7 +81,7 @@ any moment, and one failure may miss them all. Ctrl-C ends the test early, and p
 				return unjudged(s, r)
 			case r.Silent != nil:
 				return fail(exitUnreachable, "cannot judge %s, which has stopped answering: %s. Nothing was wrong with %s before", s.name,
-					plain.Text(reason(r.Silent)), plain.Count(r.Acquired, "lock", "locks"))
+					plain.Text(fault.Reason(r.Silent)), plain.Count(r.Acquired, "lock", "locks"))
 			}
 			if page != "" {
 				if err := page.write(r.Page(s.name)); err != nil {
@@ -147,7 +148,7 @@ func untilStopped() context.Context {
 func unjudged(s *store, r *verify.Result) *failure {
 	code, why := exitUnreachable, "let the clients compete for longer"
 	if r.Trouble != nil {
-		why = "the last error is: " + plain.Text(reason(r.Trouble))
+		why = "the last error is: " + plain.Text(fault.Reason(r.Trouble))
 		if classify(r.Trouble) == exitDenied {
 			code = exitDenied
 		}

@@ -11,6 +11,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
@@ -69,7 +70,7 @@ func TestTheCronJobOfTheDocumentsIsValid(t *testing.T) {
 		}
 		dryRun(t, pod.Containers[0].Command)
 		for _, env := range pod.Containers[0].Env {
-			if !slices.Contains(append([]string{"PAWL_URL"}, otherVariables...), env.Name) {
+			if !slices.Contains(append(open.Secrets(), "PAWL_URL"), env.Name) {
 				t.Errorf("got the variable %s, which pawl does not know", env.Name)
 			}
 		}

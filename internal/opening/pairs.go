@@ -7,13 +7,10 @@ import (
 	"github.com/pawlock/pawl/internal/percent"
 )
 
-var (
-	pair    = regexp.MustCompile(`(?s)^([\w.]+)\s*=\s*(?:'((?:[^'\\]|\\.)*)'|((?:[^\s'\\]|\\.)(?:[^\s\\]|\\.)*)|$)(?:\s+|$)`)
-	escaped = regexp.MustCompile(`(?s)\\(.)`)
-)
-
 // Keywords reads name=value name='a value', as libpq does. It returns nil for any other text.
 func Keywords(text string) (pairs [][2]string) {
+	pair := regexp.MustCompile(`(?s)^([\w.]+)\s*=\s*(?:'((?:[^'\\]|\\.)*)'|((?:[^\s'\\]|\\.)(?:[^\s\\]|\\.)*)|$)(?:\s+|$)`)
+	escaped := regexp.MustCompile(`(?s)\\(.)`)
 	for text != "" {
 		m := pair.FindStringSubmatch(text)
 		if m == nil {

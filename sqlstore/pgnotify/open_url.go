@@ -39,7 +39,7 @@ func parameters() []storeurl.Parameter {
 			"uselibpqcompat useUnicode characterEncoding x-migrations-table", opening.Ignore))
 }
 
-var socketHost = regexp.MustCompile(`^(postgres(?:ql)?://(?:[^/]*@)?)(%2[Ff][^/?@,]*?)(:\d+)?(/[^?@]*)\??([^@]*)$`)
+const socketHost = `^(postgres(?:ql)?://(?:[^/]*@)?)(%2[Ff][^/?@,]*?)(:\d+)?(/[^?@]*)\??([^@]*)$`
 
 // rewrite makes a URL of the forms of libpq, PDO, JDBC and SQLAlchemy.
 func rewrite(text string) string {
@@ -50,7 +50,7 @@ func rewrite(text string) string {
 	if strings.HasPrefix(text, "jdbc:") && !strings.Contains(text, "sslfactory=") {
 		text = strings.NewReplacer("?ssl=true", "?ssl=verify-full", "&ssl=true", "&ssl=verify-full").Replace(text)
 	}
-	return socketHost.ReplaceAllString(opening.WithoutDriver(text), "${1}${3}${4}?host=${2}&${5}")
+	return regexp.MustCompile(socketHost).ReplaceAllString(opening.WithoutDriver(text), "${1}${3}${4}?host=${2}&${5}")
 }
 
 func readMode(u *storeurl.URL, value string) error {

@@ -18,6 +18,15 @@ type Store struct {
 	Greeting string
 	// AskQuorum says that the servers, and not the URL, know whether a majority decides.
 	AskQuorum bool
+	// Denials are the words with which a server does not permit something, each with its advice, if any.
+	Denials map[string]string
+	// Full has the words with which a server that has too many clients answers the Greeting,
+	// and the setting to raise.
+	Full struct{ Words, Setting string }
+	// Forgets names the parameter under which a server that restarts may forget its locks.
+	Forgets string
+	// Unmade reports whether to open the store would create it. It is nil if that never happens.
+	Unmade func(*storeurl.URL) bool
 }
 
 // Examine examines the store that u names. An error means that it could not be

@@ -98,9 +98,9 @@ func lookPlain(ctx context.Context, u *storeurl.URL, h storeurl.Host) error {
 	if strings.HasPrefix(answer, "\x15") || strings.Contains(answer, " 400 ") { // a refusal of TLS, or of HTTP
 		return nil
 	}
-	switch {
-	case strings.Contains(answer, "max number of clients"):
-		return fmt.Errorf("%w: %s has as many clients as it takes (%s): raise its maxclients", driver.ErrRefused, h, strings.TrimSpace(answer[1:]))
+	switch full := StoreOf(u).Full; {
+	case full.Words != "" && strings.Contains(answer, full.Words):
+		return fmt.Errorf("%w: %s has as many clients as it takes (%s): raise its %s", driver.ErrRefused, h, strings.TrimSpace(answer[1:]), full.Setting)
 	case u.Secure() && answer != "":
 		return misfit(u, noTLS, h)
 	}

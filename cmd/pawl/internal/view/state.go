@@ -11,11 +11,13 @@ import (
 // Held reports whether somebody holds the lock.
 func Held(state pawl.State) bool { return len(state.Holders) > 0 && state.Holders[0].Held }
 
-// State returns the text of pawl show.
-func State(key string, state pawl.State) []byte {
+// State returns the text of pawl show. If blocked is not empty, it keeps a lock that nobody holds.
+func State(key string, state pawl.State, blocked string) []byte {
 	var b []byte
 	add := func(format string, args ...any) { b = fmt.Appendf(b, format+"\n", args...) }
-	if !Held(state) {
+	if blocked != "" {
+		add("%s", Blocked(key, blocked))
+	} else if !Held(state) {
 		last := ""
 		if state.Last != 0 {
 			last = fmt.Sprintf(" (last fence %d)", state.Last)
@@ -70,6 +72,9 @@ func State(key string, state pawl.State) []byte {
 	}
 	return b
 }
+
+// Blocked says that what keeps key from its next holder.
+func Blocked(key, what string) string { return plain.Quote(key) + " is blocked: " + plain.Text(what) }
 
 // ByWhom returns the process that a label names.
 func ByWhom(label string) string {

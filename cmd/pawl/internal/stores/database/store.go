@@ -34,7 +34,11 @@ func MySQL() doctor.Store {
 }
 
 // SQLite returns its entry for the list of stores.
-func SQLite() doctor.Store { return store(sqlstore.SQLiteOpener()) }
+func SQLite() doctor.Store {
+	s := store(sqlstore.SQLiteOpener())
+	s.Unmade, s.Run = unmade, examineSQLite
+	return s
+}
 
 func store(o storeurl.Opener) doctor.Store {
 	return doctor.Store{Opener: o, Checks: checks(), Run: examine}

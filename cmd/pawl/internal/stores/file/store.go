@@ -9,13 +9,17 @@ import (
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 	"github.com/pawlock/pawl/file"
+	"github.com/pawlock/pawl/internal/opening"
 	"github.com/pawlock/pawl/internal/percent"
 	"github.com/pawlock/pawl/storeurl"
 )
 
 // Store returns the entry for the list of stores.
 func Store() doctor.Store {
-	return doctor.Store{Opener: file.Opener(), Checks: checks(), Run: examine}
+	return doctor.Store{
+		Opener: file.Opener(), Checks: checks(), Run: examine,
+		Unmade: func(u *storeurl.URL) bool { return !opening.Exists(u.Path) },
+	}
 }
 
 type exam struct{ *doctor.Exam }

@@ -23,7 +23,15 @@ func Store() doctor.Store {
 		quiet()
 		return adapter.Opener().Open(u)
 	}
-	return doctor.Store{Opener: o, Checks: checks(), Run: examine, Greeting: "PING\r\n"}
+	return doctor.Store{
+		Opener: o, Checks: checks(), Run: examine, Greeting: "PING\r\n",
+		Forgets: "quarantine",
+		Full:    struct{ Words, Setting string }{"max number of clients", "maxclients"},
+		Denials: map[string]string{
+			"NOAUTH":    "name a file with the password in --password-file or PAWL_PASSWORD_FILE",
+			"WRONGPASS": "", "NOPERM": "", "ERR invalid password": "", "ERR AUTH": "", "unauthenticated": "",
+		},
+	}
 }
 
 type exam struct{ *doctor.Exam }

@@ -13,7 +13,10 @@ import (
 
 // Store returns the entry for the list of stores.
 func Store() doctor.Store {
-	return doctor.Store{Opener: zookeeper.Opener(), Checks: checks(), Run: examine, Greeting: "srvr\r\n"}
+	return doctor.Store{
+		Opener: zookeeper.Opener(), Checks: checks(), Run: examine, Greeting: "srvr\r\n",
+		Denials: map[string]string{"zk: not authenticated": ""},
+	}
 }
 
 type exam struct{ *doctor.Exam }

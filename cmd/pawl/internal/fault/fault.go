@@ -1,0 +1,110 @@
+// Package fault sorts the errors of stores, and puts them into words.
+package fault
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"io"
+	"io/fs"
+	"net"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/cmd/pawl/internal/open"
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/storeurl"
+)
+
+// Patience is how long the first answer of a store may take.
+const Patience = 6 * time.Second
+
+// Denied reports whether err says that the caller has no permission.
+func Denied(err error) bool {
+	if err == nil {
+		return false
+	}
+	if errors.Is(err, fs.ErrPermission) {
+		return true
+	}
+	_, ok := denial(err.Error())
+	return ok
+}
+
+// denial reports whether a store says with text that it does not permit something.
+func denial(text string) (advice string, ok bool) {
+	for _, s := range open.Stores() {
+		for words, advice := range s.Denials {
+			if strings.Contains(" "+text, " "+words) {
+				return advice, true
+			}
+		}
+	}
+	return "", false
+}
+
+// Outage reports whether err may pass: the store can't be reached, or refuses for now.
+func Outage(err error) bool {
+	lasting := []error{pawl.ErrLost, pawl.ErrHeld, pawl.ErrInvalid, pawl.ErrUnsupported}
+	return err != nil && !Denied(err) && !slices.ContainsFunc(lasting, func(kind error) bool { return errors.Is(err, kind) })
+}
+
+// Cause returns what a look at the servers of u tells of err, or nil.
+func Cause(u *storeurl.URL, err error) error {
+	if !Outage(err) && !errors.As(err, new(*tls.CertificateVerificationError)) {
+		return nil
+	}
+	return open.Look(context.Background(), u)
+}
+
+// Reason returns the innermost text of an error of a store, because our message already
+// has the rest.
+func Reason(err error) string {
+	var invalid *driver.FieldError
+	if errors.As(err, &invalid) {
+		return invalid.Error()
+	}
+	var outer *pawl.Error
+	if errors.As(err, &outer) {
+		err = outer.Err
+	}
+	var network net.Error
+	var operation *net.OpError
+	var number syscall.Errno
+	switch {
+	case errors.Is(err, context.DeadlineExceeded):
+		return "no answer in time"
+	case errors.As(err, &network) && network.Timeout():
+		return "i/o timeout"
+	case errors.As(err, &operation) && errors.As(err, &number):
+		return number.Error()
+	case errors.As(err, &operation):
+		return operation.Err.Error()
+	}
+	text := strings.TrimSuffix(strings.Join(strings.Fields(err.Error()), " "), ".") // some errors have several lines
+	for _, kind := range []error{driver.ErrRefused, driver.ErrUnsupported, fs.ErrPermission} {
+		text = strings.TrimPrefix(text, kind.Error()+": ") // the exit code says so
+	}
+	if advice, _ := denial(text); advice != "" {
+		text += ": " + advice
+	}
+	return text
+}
+
+// Unanswered reports whether err comes from the connection, and not from the store.
+func Unanswered(err error) bool {
+	var network net.Error
+	return errors.As(err, &network) || errors.Is(err, io.EOF)
+}
+
+// Cannot returns the verb for a message about err: "reach", or "use" if the store
+// answers.
+func Cannot(err error) string {
+	if errors.Is(err, driver.ErrRefused) && !Unanswered(err) {
+		return "use"
+	}
+	return "reach"
+}

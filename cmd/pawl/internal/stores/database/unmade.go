@@ -1,0 +1,49 @@
+package database
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"net/url"
+	"os"
+	"path/filepath"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
+	"github.com/pawlock/pawl/internal/opening"
+	"github.com/pawlock/pawl/storeurl"
+)
+
+// unmade reports whether the opener would create the SQLite file, or its first tables.
+// It leaves any trouble with the file to the opener.
+func unmade(u *storeurl.URL) bool {
+	if !opening.Exists(u.Path) {
+		return opening.Exists(filepath.Dir(u.Path))
+	}
+	dsn := url.URL{Scheme: "file", Path: u.Path, RawQuery: "mode=rw"}
+	db, err := sql.Open("sqlite", dsn.String())
+	if err != nil {
+		return false
+	}
+	defer db.Close()
+	var tables int
+	return db.QueryRow("SELECT count(*) FROM sqlite_schema").Scan(&tables) == nil && tables == 0
+}
+
+// examineSQLite also examines a database that the first lock will create.
+func examineSQLite(ctx context.Context, of *doctor.Exam) error {
+	if !unmade(of.URL) {
+		return examine(ctx, of)
+	}
+	e := &exam{of}
+	for _, name := range []string{filepath.Dir(e.URL.Path), e.URL.Path} {
+		if err := unix.Access(name, unix.W_OK); err != nil && !os.IsNotExist(err) {
+			return fmt.Errorf("SQLite must write to the file and to its directory: %w", err)
+		}
+	}
+	e.Report.Kind = "an SQLite database"
+	e.Found(sqlTables, doctor.Pass, "", "", "the database is new, and the first lock creates its tables")
+	e.databaseGuarantees(doctor.Impossible("there is one machine"))
+	return nil
+}

@@ -1,0 +1,179 @@
+package survey
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
+	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	"github.com/pawlock/pawl/cmd/pawl/internal/view"
+)
+
+// A Query says which holders to list.
+type Query struct {
+	Prefix  string
+	Order   string // name, age, ttl or waiters
+	Limit   int
+	Waiting bool // only locks that somebody waits for
+	Whole   bool // read all before the first is printed
+}
+
+// List prints a table of the holders that q asks for.
+func (s Survey) List(q Query) error {
+	l := listing{Survey: s, Query: q}
+	if err := l.read(); err != nil {
+		return err
+	}
+	return l.end()
+}
+
+// A Result is what ls --json prints.
+type Result struct {
+	Backend string            `json:"backend"`
+	Prefix  string            `json:"prefix"`
+	Holders []view.HolderJSON `json:"holders"`
+	More    int               `json:"more"` // left out by --limit
+}
+
+// A listing is what ls prints, page by page while the store is read.
+type listing struct {
+	Survey
+	Query // its Limit counts down
+
+	page    []pawl.Holder // read, and not printed yet
+	waiters map[string]int
+	since   time.Time // when the page was begun
+	printed int       // pages
+	more    int       // holders beyond the limit
+	bad     int       // locks that can't be read
+}
+
+// badNamed is how many locks that can't be read are named.
+const badNamed = 20
+
+// read reads the store, and prints all pages but the last.
+func (l *listing) read() error {
+	l.since = time.Now()
+	var unprinted error
+	err := l.each(l.Prefix, func(h pawl.Holder, err error) bool {
+		if err != nil {
+			if l.bad++; l.bad <= badNamed {
+				l.Say("%s can't be read: %s", plain.Quote(h.Key), plain.Text(fault.Reason(err)))
+			}
+			return true
+		}
+		l.page = append(l.page, h)
+		if !l.Whole && time.Since(l.since) > time.Second {
+			unprinted = l.print()
+		}
+		return unprinted == nil
+	})
+	if l.bad > badNamed {
+		l.Say("%d more locks can't be read", l.bad-badNamed)
+	}
+	if unprinted == nil && err != nil {
+		if !l.Whole && len(l.page) > 0 {
+			_ = l.print() // show the locks before the error
+		}
+		return StoreError{err}
+	}
+	return unprinted
+}
+
+// arrange sorts the page and cuts off what is not to be printed.
+func (l *listing) arrange() error {
+	slices.SortFunc(l.page, func(a, b pawl.Holder) int {
+		return cmp.Or(cmp.Compare(a.Key, b.Key), cmp.Compare(a.Grant.Token, b.Grant.Token), cmp.Compare(a.ID, b.ID))
+	})
+	if l.Waiting || l.Order == "waiters" {
+		var err error
+		if l.waiters, err = l.countWaiters(l.page); err != nil {
+			return err
+		}
+	}
+	if l.Waiting {
+		l.page = slices.DeleteFunc(l.page, func(h pawl.Holder) bool { return l.waiters[h.Key] == 0 })
+	}
+	sortHolders(l.page, l.Order, l.waiters)
+	most := min(len(l.page), l.Limit)
+	l.more += len(l.page) - most
+	l.Limit -= most
+	l.page = l.page[:most]
+	return nil
+}
+
+// print prints the page, and begins the next.
+func (l *listing) print() error {
+	if err := l.arrange(); err != nil {
+		return err
+	}
+	if len(l.page) > 0 {
+		if err := l.printHolders(l.page, l.waiters, l.printed == 0); err != nil {
+			return err
+		}
+		l.printed++
+	}
+	l.page, l.since = nil, time.Now()
+	return nil
+}
+
+// end prints the last page.
+func (l *listing) end() error {
+	if err := l.print(); err != nil {
+		return err
+	}
+	if l.more > 0 {
+		_, err := fmt.Fprintf(l.Out, "and %d more (--limit)\n", l.more)
+		return err
+	}
+	if l.printed == 0 && l.bad == 0 {
+		l.Note("no lock is held")
+	}
+	return nil
+}
+
+// Collect returns the holders that q asks for.
+func (s Survey) Collect(q Query) (Result, error) {
+	l := listing{Survey: s, Query: q}
+	l.Whole = true
+	if err := l.read(); err != nil {
+		return Result{}, err
+	}
+	if err := l.arrange(); err != nil {
+		return Result{}, err
+	}
+	j := Result{Backend: l.Name, Prefix: l.Prefix, Holders: []view.HolderJSON{}, More: l.more}
+	for _, h := range l.page {
+		holder := view.HolderToJSON(h)
+		if n, ok := l.waiters[h.Key]; ok {
+			holder.Waiting = &n
+		}
+		j.Holders = append(j.Holders, holder)
+	}
+	return j, nil
+}
+
+// sortHolders sorts holders, which are sorted by name. Unknown values come last.
+func sortHolders(holders []pawl.Holder, order string, waiters map[string]int) {
+	never := func(d time.Duration) time.Duration {
+		if d < 0 {
+			return math.MaxInt64
+		}
+		return d
+	}
+	slices.SortStableFunc(holders, func(a, b pawl.Holder) int {
+		switch order {
+		case "age":
+			return cmp.Compare(b.Age, a.Age)
+		case "ttl":
+			return cmp.Compare(never(a.Left), never(b.Left))
+		case "waiters":
+			return cmp.Compare(waiters[b.Key], waiters[a.Key])
+		}
+		return 0
+	})
+}

@@ -1,0 +1,245 @@
+package survey
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/cmd/pawl/internal/console"
+	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
+	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	"github.com/pawlock/pawl/cmd/pawl/internal/view"
+)
+
+// A watcher prints the differences between two looks at a store.
+type watcher struct {
+	Survey
+	prefixes []string
+	json     bool
+	table    bool
+
+	seq     int
+	trouble bool
+	seen    map[string]lockSeen // by key; nil before the first look
+}
+
+// A lockSeen is a lock as it was at a look.
+type lockSeen struct {
+	holders []pawl.Holder // in order of their tokens
+	waiting int           // -1 if it was not asked for
+	bad     string        // why it can't be read, else empty
+}
+
+// A watchEvent is a line of watch --json.
+type watchEvent struct {
+	Schema  string           `json:"schema"`
+	Seq     int              `json:"seq"`  // from 1, without gaps
+	Time    string           `json:"time"` // RFC 3339, UTC
+	Event   string           `json:"event"`
+	Lock    string           `json:"lock,omitempty"`
+	Holder  *view.HolderJSON `json:"holder,omitempty"`
+	Waiting *int             `json:"waiting,omitempty"`
+	Error   string           `json:"error,omitempty"`
+}
+
+// Watch looks at the locks that begin with one of prefixes in each interval, until stopped is
+// closed. It draws a table on a terminal, and prints events elsewhere.
+func (s Survey) Watch(prefixes []string, interval time.Duration, asJSON bool, stopped <-chan struct{}) error {
+	w := watcher{Survey: s, prefixes: prefixes, json: asJSON, table: !asJSON && console.IsTerminal(s.Out)}
+	tick := time.NewTicker(interval)
+	defer tick.Stop()
+	for first := true; ; first = false {
+		var locks map[string]lockSeen
+		var err error
+		looked := make(chan struct{})
+		go func() { // it may take long
+			defer close(looked)
+			locks, err = w.look()
+		}()
+		select {
+		case <-looked:
+		case <-stopped:
+			return w.end()
+		}
+		if err != nil && first {
+			return StoreError{err}
+		}
+		if err := w.tell(locks, err); err != nil {
+			return err
+		}
+		select {
+		case <-tick.C:
+		case <-stopped:
+			return w.end()
+		}
+	}
+}
+
+// end leaves the cursor below the table.
+func (w *watcher) end() error {
+	if w.table {
+		fmt.Fprintln(w.Out)
+	}
+	return nil
+}
+
+// waitersAsked limits for how many locks a look counts the waiters, because each takes a
+// request.
+const waitersAsked = 100
+
+// look returns the locks that are held.
+func (w *watcher) look() (map[string]lockSeen, error) {
+	locks := map[string]lockSeen{}
+	for _, prefix := range w.prefixes {
+		if err := w.list(prefix, locks); err != nil {
+			return nil, err
+		}
+	}
+	err := look(func(ctx context.Context) error {
+		for i, key := range slices.Sorted(maps.Keys(locks)) {
+			l := locks[key]
+			l.waiting = -1
+			if i < waitersAsked && l.bad == "" {
+				state, err := w.Backend.Inspect(ctx, key, 1)
+				if err != nil {
+					return err
+				}
+				l.waiting = state.Waiting
+			}
+			locks[key] = l
+		}
+		return nil
+	})
+	return locks, err
+}
+
+func (w *watcher) list(prefix string, locks map[string]lockSeen) error {
+	return w.each(prefix, func(h pawl.Holder, err error) bool {
+		l := locks[h.Key]
+		known := slices.ContainsFunc(l.holders, func(o pawl.Holder) bool { return o.ID == h.ID }) // by another prefix
+		switch {
+		case err != nil:
+			l.bad = fault.Reason(err)
+		case !known:
+			l.holders = append(l.holders, h)
+			slices.SortFunc(l.holders, func(a, b pawl.Holder) int { return strings.Compare(a.ID, b.ID) })
+		}
+		locks[h.Key] = l
+		return true
+	})
+}
+
+// tell tells what has changed since the look before.
+func (w *watcher) tell(locks map[string]lockSeen, err error) error {
+	if w.table {
+		return w.draw(locks, err)
+	}
+	switch {
+	case err != nil && w.trouble:
+		return nil
+	case err != nil:
+		w.trouble = true
+		return w.event(watchEvent{Event: "trouble", Error: fault.Reason(err)})
+	case w.trouble || w.seen == nil:
+		w.trouble, w.seen = false, map[string]lockSeen{}
+		if err := w.event(watchEvent{Event: "resync"}); err != nil {
+			return err
+		}
+	}
+	before := w.seen
+	w.seen = locks
+	all := maps.Clone(before)
+	maps.Copy(all, locks)
+	for _, key := range slices.Sorted(maps.Keys(all)) {
+		if err := w.compare(key, before[key], locks[key]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// compare tells what has become of the lock key.
+func (w *watcher) compare(key string, old, now lockSeen) error {
+	if now.bad != "" {
+		if old.bad == "" {
+			if err := w.event(watchEvent{Event: "trouble", Lock: key, Error: now.bad}); err != nil {
+				return err
+			}
+		}
+		if len(now.holders) == 0 { // they may hold still
+			now.holders = old.holders
+			w.seen[key] = now
+			return nil
+		}
+	}
+	missing := func(from, in []pawl.Holder, event string) error {
+		for _, h := range from {
+			if slices.ContainsFunc(in, func(o pawl.Holder) bool { return o.ID == h.ID && o.Grant.Token == h.Grant.Token }) {
+				continue
+			}
+			j := view.HolderToJSON(h)
+			if err := w.event(watchEvent{Event: event, Lock: key, Holder: &j}); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	if err := missing(old.holders, now.holders, "freed"); err != nil {
+		return err
+	}
+	if err := missing(now.holders, old.holders, "held"); err != nil {
+		return err
+	}
+	if now.waiting != old.waiting && now.waiting >= 0 && len(now.holders) > 0 {
+		return w.event(watchEvent{Event: "waiting", Lock: key, Waiting: &now.waiting})
+	}
+	return nil
+}
+
+// event prints one event.
+func (w *watcher) event(e watchEvent) error {
+	w.seq++
+	now := time.Now()
+	e.Schema, e.Seq, e.Time = console.Schema, w.seq, now.UTC().Format(time.RFC3339Nano)
+	if w.json {
+		b, err := json.Marshal(e)
+		if err == nil {
+			_, err = fmt.Fprintf(w.Out, "%s\n", plain.JSON(b))
+		}
+		return err
+	}
+	text := now.Format("15:04:05") + " " + e.Event
+	if e.Lock != "" {
+		text += " " + plain.Quote(e.Lock)
+	}
+	if e.Holder != nil {
+		text += " " + processText(*e.Holder)
+	}
+	if e.Waiting != nil {
+		text += fmt.Sprintf(" %d", *e.Waiting)
+	}
+	if e.Error != "" {
+		text += ": " + plain.Text(e.Error)
+	}
+	_, err := fmt.Fprintln(w.Out, text)
+	return err
+}
+
+func processText(h view.HolderJSON) string {
+	if h.Host == "" {
+		return plain.Text(h.Label)
+	}
+	text := fmt.Sprintf("%s pid %d", plain.Text(h.Host), h.PID)
+	if h.User != "" {
+		text = plain.Text(h.User) + "@" + text
+	}
+	if h.Fence != 0 {
+		text += fmt.Sprintf(" (fence %d)", h.Fence)
+	}
+	return text
+}

@@ -1,0 +1,108 @@
+package waiting
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"time"
+
+	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
+	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	"github.com/pawlock/pawl/cmd/pawl/internal/view"
+)
+
+// An Error says why there is no lock.
+type Error struct {
+	Text string
+	Kind error // the error that decides the exit code
+}
+
+// Error implements the error interface.
+func (e *Error) Error() string { return e.Text }
+
+func fail(kind error, format string, args ...any) error {
+	return &Error{fmt.Sprintf(format, args...), kind}
+}
+
+// notAcquired says why there is no lock.
+func notAcquired(s *store, r Request, err, cause error, waited time.Duration) error {
+	var stop Stopped
+	if errors.As(cause, &stop) {
+		return stop
+	}
+	key := r.Keys[0]
+	if of := new(pawl.Error); errors.As(err, &of) && of.Key != "" {
+		key = of.Key // of several
+	}
+	seen := s.seen()
+	if errors.Is(cause, pawl.ErrUnsupported) {
+		err = cause
+	} else if why := fault.Cause(s.target, err); why != nil {
+		err, seen.trouble = why, why
+	}
+	var held *pawl.HeldError
+	switch {
+	case errors.Is(err, pawl.ErrUnsupported): // whatever else has ended the waiting
+		return fail(pawl.ErrUnsupported, "%s cannot keep the lock %s: %s", s.name, plain.Quote(key), plain.Text(fault.Reason(err)))
+	case errors.Is(cause, errUnreachable), errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, pawl.ErrHeld):
+		return unreachable(s, seen, waited)
+	case cause != nil && fault.Denied(cause):
+		return fail(fs.ErrPermission, "%s does not permit it: %s", s.name, plain.Text(fault.Reason(cause)))
+	case errors.As(err, &held):
+		if seen.held != nil && seen.claim.Key == key {
+			held = seen.held
+		}
+		return busy(r, key, held, waited)
+	case fault.Outage(err):
+		return unreachable(s, seen, waited)
+	case fault.Denied(err):
+		return fail(err, "%s does not permit it: %s", s.name, plain.Text(fault.Reason(err)))
+	default:
+		return fail(err, "%s: %s", plain.Quote(key), plain.Text(fault.Reason(err)))
+	}
+}
+
+func unreachable(s *store, seen seen, waited time.Duration) error {
+	why := "no answer"
+	if seen.trouble != nil {
+		why = plain.Text(fault.Reason(seen.trouble))
+	}
+	verb := "reach"
+	if seen.answered {
+		verb = "use"
+	}
+	return fail(errUnreachable, "cannot %s %s: %s (tried %s in %s)", verb, s.name, why,
+		plain.Count(max(1, seen.tries), "time", "times"), plain.Duration(waited))
+}
+
+// busy says who has the lock instead of us.
+func busy(r Request, key string, held *pawl.HeldError, waited time.Duration) error {
+	name, by := plain.Quote(key), view.InTheWay(held.Holder)
+	if r.Every > 0 && r.Wait == 0 {
+		return hadItsRun(r, held)
+	}
+	if r.Wait == 0 {
+		why := "--wait 0"
+		if r.NoWait {
+			why = "--no-wait"
+		}
+		return fail(held, "%s is %s; not waiting (%s)", name, by, why)
+	}
+	place := ""
+	if held.Place > 0 {
+		place = fmt.Sprintf("; was %s in the queue", plain.Ordinal(held.Place))
+	}
+	return fail(held, "gave up on %s after %s: still %s%s", name, plain.Duration(waited), by, place)
+}
+
+// hadItsRun says who was first in the period.
+func hadItsRun(r Request, held *pawl.HeldError) error {
+	again := ""
+	if held.Left >= 0 {
+		again = fmt.Sprintf("; the next run may begin in %s", plain.Duration(held.Left))
+	}
+	return fail(held, "%s was already run within --every %s, by %s%s",
+		plain.Quote(r.Keys[0]), plain.Duration(r.Every), view.Holder(held.Holder), again)
+}

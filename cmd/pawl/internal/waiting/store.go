@@ -1,0 +1,79 @@
+package waiting
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/storeurl"
+)
+
+// A store is a backend that remembers its last answers, for messages.
+type store struct {
+	driver.Backend
+	name   string
+	target *storeurl.URL
+
+	mu       sync.Mutex
+	claim    driver.Claim    // guarded by mu: the last one sent by Acquire
+	held     *pawl.HeldError // guarded by mu: the last answer to Acquire for the key of claim, if it was that
+	heldAt   time.Time       // guarded by mu: when held came
+	answered bool            // guarded by mu: some request was answered
+	tries    int             // guarded by mu: requests of Acquire since one was granted, or found the lock held
+	trouble  error           // guarded by mu: the last error that was no answer
+	denied   func(error)     // is told when the store does not permit something
+}
+
+// Acquire implements driver.Backend.
+func (s *store) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+	s.mu.Lock()
+	if c.Key != s.claim.Key {
+		s.held = nil
+	}
+	s.claim = c
+	s.tries++
+	s.mu.Unlock()
+	g, err := s.Backend.Acquire(ctx, c)
+	var held *pawl.HeldError
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case err == nil:
+		s.answered, s.tries = true, 0
+	case errors.As(err, &held):
+		s.answered, s.tries, s.held, s.heldAt = true, 0, held, time.Now()
+	case !fault.Unanswered(err) && !fault.Denied(err) && (errors.Is(err, driver.ErrRefused) || errors.Is(err, driver.ErrLost)):
+		s.answered, s.trouble = true, err
+	default:
+		s.trouble = err
+	}
+	if err != nil && fault.Denied(err) {
+		s.denied(err)
+	}
+	return g, err
+}
+
+// A seen is what a store has noted.
+type seen struct {
+	claim    driver.Claim
+	held     *pawl.HeldError // its Age as of now
+	answered bool
+	tries    int
+	trouble  error
+}
+
+func (s *store) seen() seen {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	held := s.held
+	if held != nil && held.Holder.Age >= 0 {
+		aged := *held
+		aged.Holder.Age += time.Since(s.heldAt)
+		held = &aged
+	}
+	return seen{s.claim, held, s.answered, s.tries, s.trouble}
+}

@@ -1,0 +1,108 @@
+package waiting
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
+	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	"github.com/pawlock/pawl/cmd/pawl/internal/view"
+)
+
+// tellWaiting prints who holds the lock, and reports whether it has printed anything.
+func tellWaiting(ctx context.Context, s *store, r Request, began time.Time) (told bool) {
+	if r.Note == nil || r.Wait == 0 {
+		return false
+	}
+	timer := time.NewTimer(firstWord)
+	defer timer.Stop()
+	next := thenAt
+	key := "" // of which the circumstances were told
+	for outage := false; ; {
+		select {
+		case <-ctx.Done():
+			return told
+		case <-timer.C:
+			if ctx.Err() != nil {
+				return told // both were ready
+			}
+		}
+		seen := s.seen()
+		switch {
+		case seen.held == nil && seen.trouble != nil && !outage:
+			outage = true
+			r.Note("cannot %s %s: %s; still trying", fault.Cannot(seen.trouble), s.name, plain.Text(fault.Reason(seen.trouble)))
+			fallthrough
+		case seen.held == nil:
+			timer.Reset(firstWord)
+			continue
+		case key != seen.claim.Key: // the first time, or the next of several
+			told, key = true, seen.claim.Key
+			r.Note("waiting for %s, %s%s", plain.Quote(key), view.InTheWay(seen.held.Holder), circumstances(ctx, s, r.before(key), seen))
+		case time.Since(began) < next:
+		default:
+			r.Note("still waiting for %s after %s, %s%s", plain.Quote(key), plain.Duration(time.Since(began)), view.InTheWay(seen.held.Holder), placeOf(seen.held))
+			next *= 2
+		}
+		pause := time.Until(began.Add(next))
+		if len(r.Keys) > 1 {
+			pause = min(pause, firstWord) // it may be another one by then
+		}
+		timer.Reset(pause)
+	}
+}
+
+// before returns the locks of r that are acquired before key.
+func (r Request) before(key string) []string {
+	var keys []string
+	for _, k := range r.Keys {
+		if k < key {
+			keys = append(keys, k)
+		}
+	}
+	slices.Sort(keys)
+	return keys
+}
+
+// circumstances returns the lines below the first message about waiting. The locks keys
+// are held meanwhile.
+func circumstances(ctx context.Context, s *store, keys []string, seen seen) string {
+	key, h := seen.claim.Key, seen.held.Holder
+	text := ""
+	if d := view.Details(h, seen.held.Last); d != "" {
+		text += "\n      " + d
+	}
+	if view.Holds(h) {
+		text += "\n      lease: " + view.Lease(h)
+	} else {
+		text += "\n      skipped in " + plain.Duration(h.Left) + " unless it answers"
+	}
+	if seen.held.Place > 0 {
+		text += " · you are " + plain.Ordinal(seen.held.Place)
+		look, cancel := context.WithTimeout(ctx, lookTimeout)
+		defer cancel()
+		if state, err := s.Inspect(look, key, 1); err == nil && state.Waiting >= seen.held.Place {
+			text += fmt.Sprintf(" of %d waiting", state.Waiting)
+		} else {
+			text += " in the queue"
+		}
+	}
+	if len(keys) > 0 {
+		text += "\n      meanwhile you hold " + plain.QuoteAll(keys)
+	}
+	text += "\n      give up: Ctrl-C or --wait · look: pawl show " + plain.Shell(key)
+	if h.Held && !h.Foreign {
+		text += " · break: pawl force-release " + plain.Shell(key) + " --id " + plain.Shell(view.ShortID(h))
+	}
+	return text
+}
+
+func placeOf(held *pawl.HeldError) string {
+	if held.Place == 0 {
+		return ""
+	}
+	return "; you are " + plain.Ordinal(held.Place) + " in the queue"
+}

@@ -1,0 +1,201 @@
+// Package waiting acquires the locks of a command. Meanwhile it tells what it waits for.
+package waiting
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"os"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
+	"github.com/pawlock/pawl/cmd/pawl/internal/open"
+	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	"github.com/pawlock/pawl/cmd/pawl/internal/proc"
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/storeurl"
+)
+
+const (
+	// The waiting is told after firstWord, then at thenAt, and from there on
+	// each time it has doubled.
+	firstWord = 400 * time.Millisecond
+	thenAt    = 15 * time.Second
+
+	// firstLook is when a store that has not answered is looked at: its URL may be wrong.
+	firstLook = 250 * time.Millisecond
+
+	// lookTimeout bounds a look at the store that only makes a message better.
+	lookTimeout = time.Second
+)
+
+// A Request is what a command asks for.
+type Request struct {
+	Keys    []string // LOCK, and those of --also
+	Shared  bool
+	Slots   int
+	Wait    time.Duration // 0: do not wait
+	Every   time.Duration // the period in which there is one run at most, 0 if there is none
+	NoWait  bool          // --no-wait was said, rather than --wait 0
+	Options pawl.Options
+
+	Note    func(format string, args ...any) // tells of the waiting; nil for silence
+	Verbose bool                             // also tell of a lock that came at once
+}
+
+// Forever is the Wait without an end.
+const Forever = time.Duration(math.MaxInt64)
+
+// errUnreachable ends the waiting for a store that never answered.
+var errUnreachable = errors.New("the store does not answer")
+
+// Stopped is the signal that has ended the waiting.
+type Stopped struct{ os.Signal }
+
+// Error implements the error interface.
+func (s Stopped) Error() string { return s.String() }
+
+// Acquire gets the locks that r asks for from b, whose URL is u. It returns them in the order
+// of r.Keys, with the TTL that the store was asked for. Its error is an *Error, or Stopped
+// after a stop signal.
+func Acquire(b driver.Backend, u *storeurl.URL, r Request, signals <-chan os.Signal) (pawl.MultiLease, time.Duration, error) {
+	ctx, cancel := context.WithCancelCause(context.Background())
+	defer cancel(nil)
+	s := &store{Backend: b, name: u.String(), target: u, denied: cancel}
+	client, err := pawl.New(s, &r.Options)
+	if err != nil {
+		return nil, 0, fail(err, "%s", fault.Reason(err))
+	}
+	wait := ctx
+	if r.Wait > 0 && r.Wait < Forever {
+		var free context.CancelFunc
+		wait, free = context.WithTimeout(ctx, r.Wait)
+		defer free()
+	}
+
+	began := time.Now()
+	told := false
+	var teller sync.WaitGroup
+	teller.Go(func() { told = tellWaiting(wait, s, r, began) })
+	var watcher sync.WaitGroup
+	watcher.Go(func() { watch(wait, s, signals, cancel) })
+
+	all, err := take(wait, client, r)
+	cause := context.Cause(ctx)
+	cancel(nil)
+	watcher.Wait()
+	teller.Wait()
+	if err != nil {
+		waited := time.Since(began)
+		closeSoon(client, s)
+		return nil, 0, notAcquired(s, r, err, cause, waited)
+	}
+	if cause == nil {
+		if sig := proc.Pending(signals); sig != nil {
+			cause = Stopped{sig}
+		}
+	}
+	var stop Stopped
+	if errors.As(cause, &stop) {
+		_ = all.Release(context.Background()) // it ends with its TTL otherwise
+		return nil, 0, stop
+	}
+	if told || r.Verbose && r.Note != nil {
+		r.Note("got %s after %s (fence %s)", plain.QuoteAll(r.Keys), plain.Duration(time.Since(began)), strings.Trim(fmt.Sprint(fences(all)), "[]"))
+	}
+	return all, s.seen().claim.TTL, nil
+}
+
+// closeSoon withdraws the claim before this process ends. If the store has never
+// answered, it does not wait long.
+func closeSoon(c *pawl.Client, s *store) {
+	closed := make(chan error, 1)
+	go func() { closed <- c.Close() }()
+	if s.seen().answered {
+		<-closed // at most 5 s
+		return
+	}
+	select {
+	case <-closed:
+	case <-time.After(lookTimeout / 2):
+	}
+}
+
+// watch ends the waiting at a stop signal, or when the store has never
+// answered.
+func watch(ctx context.Context, s *store, signals <-chan os.Signal, cancel context.CancelCauseFunc) {
+	reach := time.NewTimer(fault.Patience)
+	defer reach.Stop()
+	look := time.NewTimer(firstLook)
+	defer look.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case sig := <-signals:
+			if proc.Stops(sig) {
+				cancel(Stopped{sig})
+				return
+			}
+		case <-look.C:
+			if s.seen().answered {
+				continue
+			}
+			if why := open.Look(ctx, s.target); errors.Is(why, pawl.ErrUnsupported) {
+				cancel(why) // to try again is of no use
+				return
+			}
+		case <-reach.C:
+			if !s.seen().answered {
+				cancel(errUnreachable)
+				return
+			}
+		}
+	}
+}
+
+// take acquires the locks that r asks for, all of them or none.
+func take(ctx context.Context, c *pawl.Client, r Request) (pawl.MultiLease, error) {
+	locks := make([]*pawl.Lock, len(r.Keys))
+	for i, key := range r.Keys {
+		locks[i] = lockOf(c, r, key)
+	}
+	acquire := (*pawl.Multi).Acquire
+	if r.Wait == 0 {
+		acquire = (*pawl.Multi).TryAcquire
+	}
+	held, err := acquire(c.Multi(locks...), ctx)
+	if err != nil {
+		return nil, err
+	}
+	all := make(pawl.MultiLease, len(r.Keys))
+	for i, key := range r.Keys {
+		all[i] = held.Lease(key)
+	}
+	return all, nil
+}
+
+func lockOf(c *pawl.Client, r Request, key string) *pawl.Lock {
+	switch {
+	case r.Every > 0:
+		return c.Once(key, r.Every).Lock()
+	case r.Shared:
+		return c.ReadLock(key)
+	case r.Slots > 1:
+		return c.Semaphore(key, r.Slots)
+	}
+	return c.Mutex(key)
+}
+
+// fences returns the tokens of the locks, in their order.
+func fences(all pawl.MultiLease) []uint64 {
+	tokens := make([]uint64, len(all))
+	for i, l := range all {
+		tokens[i] = l.Token().Number
+	}
+	return tokens
+}
