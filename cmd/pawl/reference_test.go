@@ -1,16 +1,17 @@
 package main
 
 import (
-	"bytes"
 	"flag"
 	"fmt"
 	"io"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 )
@@ -42,7 +43,7 @@ func TestReferenceIsWhatTheProgramSays(t *testing.T) {
 func reference(root *cobra.Command) string {
 	var b strings.Builder
 	b.WriteString("# The command line\n\n" +
-		"Every URL, exit code, command and flag of `pawl`. `pawl COMMAND --help` prints the same.\n" +
+		"Every URL, exit code, command and flag of `pawl`. `pawl COMMAND --help` adds examples and details.\n" +
 		"To use `pawl run` in cron, systemd, Kubernetes and scripts, read [wrapper.md](wrapper.md).\n\n" +
 		"<!-- Written by: go test ./cmd/pawl -run TestReference -update -->\n")
 
@@ -62,12 +63,9 @@ func reference(root *cobra.Command) string {
 	}
 	table(&b, "code", "means", codes)
 
-	b.WriteString("\n## Commands\n\n| command | does |\n|---|---|\n")
-	var commands strings.Builder
-	document(&b, &commands, root)
-
 	b.WriteString("\n## Flags of all commands\n\n```\n" + root.PersistentFlags().FlagUsages() + "```\n")
-	return b.String() + commands.String()
+	document(&b, root, map[string]bool{})
+	return b.String()
 }
 
 func table(b *strings.Builder, left, right string, rows [][2]string) {
@@ -83,24 +81,41 @@ func table(b *strings.Builder, left, right string, rows [][2]string) {
 // literal matches a flag, or the beginning of a URL.
 var literal = regexp.MustCompile(`--[a-z-]+|[a-z+-]+://`)
 
-// document writes a row to list and a section to text for each command under cmd.
-func document(list, text *strings.Builder, cmd *cobra.Command) {
+// document writes a section for each command under cmd. It only names a flag that is
+// explained already.
+func document(b *strings.Builder, cmd *cobra.Command, explained map[string]bool) {
 	for _, c := range cmd.Commands() {
-		if !c.IsAvailableCommand() || c.Name() == "help" {
+		if !c.IsAvailableCommand() || c.HasAvailableSubCommands() {
+			document(b, c, explained)
 			continue
 		}
-		name := c.CommandPath()
-		fmt.Fprintf(list, "| [%s](#%s) | %s |\n", name, strings.ReplaceAll(name, " ", "-"), c.Short)
-		c.InitDefaultHelpFlag() // it would come with the first use
-		var help bytes.Buffer
-		c.SetOut(&help)
-		_ = c.Help() // to memory
-		own, _, _ := strings.Cut(help.String(), "\nFlags of all commands:\n")
-		own = strings.Replace(own, "\n"+exitTable(), "", 1)
-		own = regexp.MustCompile(`(?m)^ +-h, --help .*\n`).ReplaceAllString(own, "")
-		own = strings.TrimSuffix(strings.TrimPrefix(own, c.Short+".\n\n"), "\nFlags:\n")
-		fmt.Fprintf(text, "\n## %s\n\n```\n%s```\n", name, own)
-		document(list, text, c)
+		var again []string
+		fresh := pflag.NewFlagSet("", pflag.PanicOnError)
+		c.LocalFlags().VisitAll(func(f *pflag.Flag) {
+			switch text := f.Name + f.Usage + f.DefValue; {
+			case f.Hidden:
+			case explained[text]:
+				again = append(again, "`--"+f.Name+"`")
+			default:
+				explained[text] = true
+				fresh.AddFlag(f)
+			}
+		})
+		fmt.Fprintf(b, "\n## %s\n\n%s.\n", c.CommandPath(), c.Short)
+		text := fresh.FlagUsages()
+		if use := cmd.CommandPath() + " " + c.Use; use != c.CommandPath() {
+			text = use + "\n" + text
+		}
+		// No other page explains these.
+		if slices.Contains([]string{"pawl watch", "pawl force-release", "pawl verify", "pawl config show"}, c.CommandPath()) {
+			text += "\n" + c.Long + "\n"
+		}
+		if text != "" {
+			fmt.Fprintf(b, "\n```\n%s```\n", text)
+		}
+		if len(again) > 0 {
+			fmt.Fprintf(b, "\nAlso takes %s.\n", strings.Join(again, ", "))
+		}
 	}
 }
 

@@ -33,7 +33,7 @@ func (p *program) showCommand() *cobra.Command {
   pawl show -q deploy && echo "somebody deploys"
   pawl show deploy --json | jq .holders[].label`,
 		Long: `Show who holds a lock, and who waits for it, in order of arrival. With -q it prints nothing: exit 0 if the lock
-is held, and 1 if it is free.`,
+is held, and 1 if it is free. If an open transaction keeps a lock that nobody holds, it says how to end that.`,
 		Args:              usageArgs(cobra.ExactArgs(1)),
 		ValidArgsFunction: p.completeLock,
 		RunE: func(_ *cobra.Command, args []string) error {

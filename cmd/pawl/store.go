@@ -43,7 +43,8 @@ func urlParameters() (rows [][2]string) {
 	return rows
 }
 
-const urlNotes = `You can paste the URL of another client: valkey://, postgresql+psycopg://, jdbc:mysql://, user:password@tcp(host)/db.
+const urlNotes = `You can paste the URL of another client: valkey://, postgresql+psycopg://, jdbc:mysql://, user:password@tcp(host)/db,
+host=h dbname=db.
 A URL or a password can have 64 KiB. A file with certificates, a key or credentials can have 4 MiB.
 `
 

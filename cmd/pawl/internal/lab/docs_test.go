@@ -45,8 +45,8 @@ func row(s lab.Scenario) string {
 		}
 		breaks = strings.Join(words, "; ")
 	}
-	return fmt.Sprintf("| `%s` | %s | %s | %s | [%s](guarantees.md#%s) | `pawl lab run %s` |",
-		s.Name, s.Store, s.Title, breaks, s.Guarantee, strings.ToLower(s.Guarantee), s.Name)
+	return fmt.Sprintf("| `%s` | %s | %s | %s | [%s](guarantees.md#%s) |",
+		s.Name, s.Store, s.Title, breaks, s.Guarantee, strings.ToLower(s.Guarantee))
 }
 
 func TestDocsListTheScenarios(t *testing.T) {
@@ -54,7 +54,7 @@ func TestDocsListTheScenarios(t *testing.T) {
 	for _, s := range lab.Scenarios() {
 		want.WriteString(row(s) + "\n")
 	}
-	const head = "\n|---|---|---|---|---|---|\n"
+	const head = "\n|---|---|---|---|---|\n"
 	before, rest, _ := strings.Cut(read(t, "lab.md"), head)
 	got := regexp.MustCompile("^(\\|.*\n)*").FindString(rest)
 	if *update {
