@@ -59,9 +59,6 @@ of held locks, and the command that pawl run shall run.`,
 	}
 }
 
-// completionTime limits the search for names of locks, because a user waits for it.
-const completionTime = 300 * time.Millisecond
-
 // completeLock completes the first argument with the names of locks that are held. If the
 // store can't be read, it offers nothing, and prints no error.
 func (p *program) completeLock(cmd *cobra.Command, args []string, begun string) ([]string, cobra.ShellCompDirective) {
@@ -87,7 +84,7 @@ func (p *program) lockNames(cmd *cobra.Command, begun string) ([]string, cobra.S
 			return
 		}
 		defer s.Close()
-		ctx, cancel := context.WithTimeout(context.Background(), completionTime)
+		ctx, cancel := context.WithTimeout(context.Background(), p.completionTime)
 		defer cancel()
 		for h, err := range s.List(ctx, begun) {
 			if err != nil {
@@ -102,7 +99,7 @@ func (p *program) lockNames(cmd *cobra.Command, begun string) ([]string, cobra.S
 	select {
 	case names := <-found:
 		return names, cobra.ShellCompDirectiveNoFileComp
-	case <-time.After(completionTime):
+	case <-time.After(p.completionTime):
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
 }

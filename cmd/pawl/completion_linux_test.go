@@ -5,7 +5,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/pawlock/pawl/internal/testserver"
 )
@@ -53,33 +52,28 @@ func completionShell(t *testing.T, setup, name string, args ...string) *terminal
 		}
 	}
 	c.enter(setup + "\n")
-	c.see("ready\r\n")
+	c.see("next>")
 	return c
 }
 
-// completes lets c complete each of completions. If one gives nothing, it is typed again:
-// names of locks have up to 300 ms, and a busy machine may take longer.
+// completes lets c complete each of completions. A shell reads the next key when it has done so.
 func completes(t *testing.T, c *terminal) {
 	t.Helper()
+	result := func(typed string) string {
+		before := len(c.screen.String())
+		c.enter(typed + "\n")
+		eventually(t, "the prompt after "+typed, func() bool {
+			_, after, _ := strings.Cut(c.screen.String()[before:], "end\r\n")
+			return strings.Contains(after, "next>")
+		})
+		return c.screen.String()[before:]
+	}
 	for _, test := range completions {
-		for try := 1; ; try++ {
-			before := len(c.screen.String())
-			c.enter(test.typed)
-			time.Sleep(time.Duration(try) * 200 * time.Millisecond)
-			c.enter("\n")
-			eventually(t, "what "+test.typed+" is made of", func() bool { return strings.Contains(c.screen.String()[before:], "end\r\n") })
-			if strings.Contains(c.screen.String()[before:], "got"+test.want+"end") {
-				break
-			}
-			if try == 5 {
-				t.Errorf("%q: got %q, want %s", test.typed, c.screen.String()[before:], test.want)
-				break
-			}
+		if got := result(test.typed); !strings.Contains(got, "got"+test.want+"end") {
+			t.Errorf("%q: got %q, want %s", test.typed, got, test.want)
 		}
 	}
-	// In a second, a shell that carries it out has done so.
-	c.enter("pawl run --reason $(touch carried-out) dep\t")
-	time.Sleep(time.Second)
+	result("pawl run --reason $(touch carried-out) dep\t\x15pawl") // Ctrl-U clears the line
 	if _, err := os.Stat(filepath.Join(c.cmd.Dir, "carried-out")); err == nil {
 		t.Error("what was typed has been carried out by completing it")
 	}
@@ -87,18 +81,18 @@ func completes(t *testing.T, c *terminal) {
 
 func TestCompletionInBash(t *testing.T) {
 	t.Parallel()
-	completes(t, completionShell(t, `PATH=$PATH:$PWD/bin; source <(pawl completion bash); pawl() { printf got; printf '<%s>' "$@"; echo end; }; echo ready`,
+	completes(t, completionShell(t, `PATH=$PATH:$PWD/bin; source <(pawl completion bash); pawl() { printf got; printf '<%s>' "$@"; echo end; }; PS1=ne'xt> '`,
 		"bash", "--norc", "--noprofile", "-i"))
 }
 
 func TestCompletionInZsh(t *testing.T) {
 	t.Parallel()
-	completes(t, completionShell(t, `PATH=$PATH:$PWD/bin; autoload -U compinit; compinit -u -D; source <(pawl completion zsh); pawl() { printf got; printf '<%s>' "$@"; echo end; }; echo ready`,
+	completes(t, completionShell(t, `PATH=$PATH:$PWD/bin; autoload -U compinit; compinit -u -D; source <(pawl completion zsh); pawl() { printf got; printf '<%s>' "$@"; echo end; }; PS1=ne'xt> '`,
 		"zsh", "-f", "-i"))
 }
 
 func TestCompletionInFish(t *testing.T) {
 	t.Parallel()
-	completes(t, completionShell(t, `set PATH $PATH $PWD/bin; pawl completion fish | source; function pawl; printf got; printf '<%s>' $argv; echo end; end; echo ready`,
+	completes(t, completionShell(t, `set PATH $PATH $PWD/bin; pawl completion fish | source; function pawl; printf got; printf '<%s>' $argv; echo end; end; function fish_prompt; echo ne'xt> '; end`,
 		"fish", "--no-config", "--interactive"))
 }

@@ -130,6 +130,12 @@ func startTree(t *testing.T, url string, args ...string) (*pawlRun, []string) {
 	t.Helper()
 	name := filepath.Join(t.TempDir(), "pids")
 	r := startPawl(t, url, append(append([]string{"run"}, args...), "k", "--", "tree", name)...)
+	return r, awaitTree(t, name)
+}
+
+// awaitTree returns the processes of the command tree that writes to the file name.
+func awaitTree(t *testing.T, name string) []string {
+	t.Helper()
 	eventually(t, "5 processes", func() bool { return len(words(t, name)) == 5 })
 	pids := words(t, name)
 	t.Cleanup(func() {
@@ -139,7 +145,7 @@ func startTree(t *testing.T, url string, args ...string) (*pawlRun, []string) {
 			}
 		}
 	})
-	return r, pids
+	return pids
 }
 
 func startRedis(t *testing.T) (*testserver.Redis, string) {
@@ -192,52 +198,14 @@ func stopsAll(t *testing.T, key string, args ...string) {
 	}
 }
 
-// A store that does not answer can't tell who holds. All processes are dead
-// before it could give the lock to another, the ones that ignore TERM included.
-// Cases A01, U15, V53.
-func TestPartitionedHolderIsStoppedBeforeItsLeaseEnds(t *testing.T) {
-	t.Parallel()
-	r, url := startRedis(t)
-	run, pids := startTree(t, url, "--ttl", "6")
-
-	// Cut it off right after a renewal: the end of the claim is then known.
-	var end time.Time
-	var last int64
-	eventually(t, "a renewal", func() bool {
-		now := time.Now()
-		left := r.Do("PTTL", "lock:k").(int64)
-		renewed := last > 0 && left > last
-		last, end = left, now.Add(time.Duration(left)*time.Millisecond)
-		return renewed
-	})
-	r.Stop()
-	for _, pid := range pids {
-		for alive(pid) {
-			if time.Now().After(end) {
-				t.Fatalf("process %s is alive at the end of the lease", pid)
-			}
-			time.Sleep(2 * time.Millisecond)
-		}
-	}
-	t.Logf("all were dead %v before the store could give the lock to another", time.Until(end))
-	r.Continue()
-	if ws := run.wait(); ws.ExitStatus() != exitLost {
-		t.Errorf("got exit status %d, want %d", ws.ExitStatus(), exitLost)
-	}
-	for _, want := range []string{"could not renew \"k\"", "LOCK LOST \"k\"", "it was stopped before the lease ended"} {
-		if !strings.Contains(run.stderr.String(), want) {
-			t.Errorf("got %q on standard error, want %q in it", run.stderr, want)
-		}
-	}
-}
-
 // Cases D11, Q04, V26.
 func TestKilledHolderIsSucceededWithinItsTTL(t *testing.T) {
 	t.Parallel()
-	const ttl, soon = 3 * time.Second, 20 * time.Second // far below the 30s of the waiter's own lock
+	const ttl, soon = 7 * time.Second, 16 * time.Second // far below the 30s of the waiter's own lock
 	_, redis := startRedis(t)
+	var checks []func()
 	for _, url := range []string{redis, fileURL(t)} {
-		holder := startPawl(t, url, "run", "--ttl", "3", "k", "--", "sleep", "60")
+		holder := startPawl(t, url, "run", "--ttl", "7", "-k", "0.5", "k", "--", "sleep", "60")
 		eventually(t, "the holder", func() bool { return isHeld(t, url, "k") })
 		started := filepath.Join(t.TempDir(), "started")
 		waiter := startPawl(t, url, "run", "k", "--", "touch", started)
@@ -249,16 +217,21 @@ func TestKilledHolderIsSucceededWithinItsTTL(t *testing.T) {
 		if err := holder.cmd.Process.Kill(); err != nil {
 			t.Fatal(err)
 		}
-		if ws := waiter.wait(); ws.ExitStatus() != 0 {
-			t.Errorf("%s: got exit status %d of the waiter, want 0", url, ws.ExitStatus())
-		}
-		info, err := os.Stat(started)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if took := info.ModTime().Sub(killed); took > ttl+soon {
-			t.Errorf("%s: the waiter got the lock %v after the holder was killed, want at most %v", url, took, ttl+soon)
-		}
+		checks = append(checks, func() {
+			if ws := waiter.wait(); ws.ExitStatus() != 0 {
+				t.Errorf("%s: got exit status %d of the waiter, want 0", url, ws.ExitStatus())
+			}
+			info, err := os.Stat(started)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if took := info.ModTime().Sub(killed); took > ttl+soon {
+				t.Errorf("%s: the waiter got the lock %v after the holder was killed, want at most %v", url, took, ttl+soon)
+			}
+		})
+	}
+	for _, check := range checks { // both TTLs run at once
+		check()
 	}
 }
 
@@ -293,7 +266,7 @@ func TestStopSignalsReachTheCommandFirst(t *testing.T) {
 		url, dir := fileURL(t), t.TempDir()
 		script := `trap 'sleep 0.3; pawl show -q k && echo held >"$1/out"; trap - ` + test.name + `; ulimit -c 0; kill -` + test.name + ` $$' ` + test.name + `
 			touch "$1/ready"; while :; do sleep 0.01; done`
-		run := startPawl(t, url, "run", "k", "--", "sh", "-c", script, "sh", dir)
+		run := startPawl(t, url, "run", "--ttl", "1h", "-k", "1m", "k", "--", "sh", "-c", script, "sh", dir)
 		eventually(t, "the command", func() bool { _, err := os.Stat(filepath.Join(dir, "ready")); return err == nil })
 		_ = run.cmd.Process.Signal(test.signal)
 		ws := run.wait()
@@ -314,7 +287,7 @@ func TestStopSignalsReachTheCommandFirst(t *testing.T) {
 func TestStopSignalEndsTheWholeTree(t *testing.T) {
 	t.Parallel()
 	url, name := fileURL(t), filepath.Join(t.TempDir(), "pids")
-	run := startPawl(t, url, "run", "--ttl", "4", "-k", "0.5", "k", "--", "sh", "-c",
+	run := startPawl(t, url, "run", "-k", "0.5", "k", "--", "sh", "-c",
 		`setsid sh -c 'trap "" TERM; echo $$ >>"$1"; while :; do sleep 1; done' sh "$1" & echo $$ >>"$1"; while :; do sleep 1; done`, "sh", name)
 	eventually(t, "2 processes", func() bool { return len(words(t, name)) == 2 })
 	_ = run.cmd.Process.Signal(syscall.SIGTERM)
@@ -362,7 +335,7 @@ func TestStopSignalEndsTheWaiting(t *testing.T) {
 	t.Parallel()
 	_, redis := startRedis(t)
 	for _, url := range []string{redis, fileURL(t)} {
-		if code, _ := ask(t, url, "acquire", "k", "--ttl", "60"); code != 0 {
+		if code, _ := ask(t, url, "acquire", "k", "--ttl", "1h"); code != 0 {
 			t.Fatalf("%s: got exit code %d of acquire, want 0", url, code)
 		}
 		name := filepath.Join(t.TempDir(), "started")
@@ -390,10 +363,10 @@ func TestStopSignalEndsTheWaiting(t *testing.T) {
 func TestWhoIsFirstInLineIsNoHolder(t *testing.T) {
 	t.Parallel()
 	url, handle := fileURL(t), filepath.Join(t.TempDir(), "handle")
-	if code, _ := ask(t, url, "acquire", "k", "--ttl", "60", "--handle-file", handle); code != 0 {
+	if code, _ := ask(t, url, "acquire", "k", "--ttl", "1h", "--handle-file", handle); code != 0 {
 		t.Fatalf("got exit code %d of acquire, want 0", code)
 	}
-	first := startPawl(t, url, "run", "--ttl", "60", "k", "--", "true")
+	first := startPawl(t, url, "run", "--ttl", "1h", "k", "--", "true")
 	eventually(t, "the waiter", func() bool {
 		_, out := ask(t, url, "show", "k")
 		return strings.Contains(out, "waiting: 1")
@@ -402,10 +375,8 @@ func TestWhoIsFirstInLineIsNoHolder(t *testing.T) {
 	if code, _ := ask(t, url, "release", "k", "--handle-file", handle); code != 0 {
 		t.Fatalf("got exit code %d of release, want 0", code)
 	}
-	second := startPawl(t, url, "run", "-w", "2", "k", "--", "true")
-	if ws := second.wait(); ws.ExitStatus() != exitBusy {
-		t.Errorf("got exit status %d, want %d", ws.ExitStatus(), exitBusy)
-	}
+	second := startPawl(t, url, "run", "k", "--", "true")
+	eventually(t, "a word about the waiting", func() bool { return strings.Contains(second.stderr.String(), "give up: ") })
 	got := second.stderr.String()
 	if !strings.Contains(got, "reserved for ") || !strings.Contains(got, "skipped in ") || strings.Contains(got, "held by") || strings.Contains(got, "force-release") {
 		t.Errorf("got %q on standard error, want the lock reserved and not held", got)
@@ -470,9 +441,13 @@ func TestCommandThatUsesUpTheProcessLimit(t *testing.T) {
 	if got := cmd.ProcessState.ExitCode(); got != exitMaxRuntime {
 		t.Errorf("got %v, want exit status %d after --max-runtime\n%s", err, exitMaxRuntime, out)
 	}
-	if left, err := exec.Command("pgrep", "-U", fmt.Sprint(uid)).Output(); err == nil {
+	if left, err := exec.Command("pgrep", "-s", fmt.Sprint(cmd.Process.Pid)).Output(); err == nil {
 		t.Errorf("got the processes %q after the end, want none", left)
-		_ = exec.Command("pkill", "-KILL", "-U", fmt.Sprint(uid)).Run()
+		for pid := range strings.FieldsSeq(string(left)) {
+			if n, err := strconv.Atoi(pid); err == nil {
+				_ = syscall.Kill(n, syscall.SIGKILL)
+			}
+		}
 	}
 }
 

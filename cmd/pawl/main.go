@@ -13,6 +13,7 @@ import (
 	"os"
 	"runtime/debug"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -35,11 +36,13 @@ type program struct {
 	quiet           bool
 	verbose         bool
 
+	completionTime time.Duration // limits the search for names of locks, because a user waits for it
+
 	values map[config.Setting]value // of all settings that have one
 }
 
 func main() {
-	p := &program{out: os.Stdout, err: os.Stderr}
+	p := &program{out: os.Stdout, err: os.Stderr, completionTime: 300 * time.Millisecond}
 	os.Exit(p.execute(os.Args[1:]))
 }
 

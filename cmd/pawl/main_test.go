@@ -1,10 +1,14 @@
 package main
 
 import (
+	"encoding/json"
+	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"os/signal"
+	"regexp"
 	"strconv"
 	"strings"
 	"syscall"
@@ -23,12 +27,17 @@ const quickEnd = "atexit_sleep_ms=0"
 func TestMain(m *testing.M) {
 	os.Setenv("GORACE", quickEnd)
 	testscript.Main(tests{m}, map[string]func(){
-		"pawl":    main,
-		"status":  status,
-		"await":   await,
-		"tree":    tree,
-		"apart":   apart,
-		"signals": signals,
+		"pawl": func() { // on a busy machine, too, it completes the names of locks
+			os.Exit((&program{out: os.Stdout, err: os.Stderr, completionTime: hung}).execute(os.Args[1:]))
+		},
+		"told":      told,
+		"renewed":   renewed,
+		"contested": contested,
+		"status":    status,
+		"await":     await,
+		"tree":      tree,
+		"apart":     apart,
+		"signals":   signals,
 	})
 }
 
@@ -74,6 +83,58 @@ func await() {
 	}
 	fmt.Fprintf(os.Stderr, "%q never succeeded\n", os.Args[1:])
 	os.Exit(1)
+}
+
+// told runs a pawl that waits for a lock, and ends it as soon as it has said so.
+func told() {
+	said := new(buffer)
+	cmd := exec.Command(os.Args[1], os.Args[2:]...)
+	cmd.Stdout, cmd.Stderr = os.Stdout, io.MultiWriter(os.Stderr, said)
+	if err := cmd.Start(); err != nil {
+		panic(err)
+	}
+	defer cmd.Wait()
+	defer cmd.Process.Signal(syscall.SIGTERM)
+	poll("a word about the waiting", func() bool { return strings.Contains(said.String(), "give up: ") })
+}
+
+// renewed runs pawl check with its arguments until the end of the lease has moved.
+func renewed() {
+	var latest time.Time // that the end can have been at the first look
+	poll("a renewal", func() bool {
+		asked := time.Now()
+		var r renewal
+		out, err := exec.Command("pawl", append([]string{"check", "--json"}, os.Args[1:]...)...).Output()
+		if err := errors.Join(err, json.Unmarshal(out, &r)); err != nil {
+			panic(err)
+		}
+		left := time.Duration(r.EndsIn) * time.Millisecond
+		if latest.IsZero() {
+			latest = time.Now().Add(left)
+		}
+		return asked.Add(left).Sub(latest) > time.Second
+	})
+}
+
+// contested runs pawl ls with its arguments until pawl verify has enough to judge by. With
+// twice as many holders as its 8 mutexes, those have changed hands.
+func contested() {
+	seen := map[string]bool{}
+	poll("mutexes that change hands", func() bool {
+		out, _ := exec.Command("pawl", append([]string{"ls"}, os.Args[1:]...)...).Output()
+		for _, m := range regexp.MustCompile(`(mutex \d+) +(client \d+)`).FindAllStringSubmatch(string(out), -1) {
+			seen[m[1]+m[2]] = true
+		}
+		return len(seen) >= 16
+	})
+}
+
+func poll(what string, ok func() bool) {
+	for began := time.Now(); !ok(); time.Sleep(100 * time.Millisecond) {
+		if time.Since(began) > hung {
+			panic("never came: " + what)
+		}
+	}
 }
 
 // tree is a command that leaves processes in every possible way, and ignores TERM. It
@@ -170,6 +231,7 @@ func TestRedisScripts(t *testing.T) {
 	}
 	testscript.Run(t, testscript.Params{
 		Dir:                 "testdata/redis",
+		Cmds:                scripts("").Cmds,
 		RequireExplicitExec: true,
 		RequireUniqueNames:  true,
 		Setup: func(env *testscript.Env) error {

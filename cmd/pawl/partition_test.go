@@ -22,22 +22,38 @@ func TestPartitionedHoldersCommandIsDeadBeforeAnothersBegins(t *testing.T) {
 	proxy := testserver.StartProxy(t, redis.Addr)
 	log := filepath.Join(t.TempDir(), "log")
 	const write = `trap "" TERM HUP INT; echo "$1 $$" >>"$2"; while :; do echo "$1 $$" >>"$2"; sleep 0.005; done`
-	holder := startPawl(t, "redis://"+proxy.Addr, "run", "--ttl", "6", "k", "--", "sh", "-c",
-		`setsid sh -c '`+write+`' sh "$1" "$2" & (setsid sh -c '`+write+`' sh "$1" "$2" &); `+write, "sh", "first", log)
+	// The commands ignore TERM, and so KILL comes just before the end of the lease. That of
+	// polite ends at once. From a TTL of 10s on, the margins are as wide as they get.
+	tree := filepath.Join(t.TempDir(), "tree")
+	polite := startPawl(t, "redis://"+proxy.Addr, "run", "--ttl", "12", "-k", "4", "j", "-c", `echo running >&2; exec sleep 600`)
+	holder := startPawl(t, "redis://"+proxy.Addr, "run", "--ttl", "12", "k", "--", "sh", "-c",
+		`tree "$3" & setsid sh -c '`+write+`' sh "$1" "$2" & (setsid sh -c '`+write+`' sh "$1" "$2" &); `+write, "sh", "first", log, tree)
+	pids := awaitTree(t, tree)
+	eventually(t, "the polite command", func() bool { return strings.Contains(polite.stderr.String(), "running") })
 	eventually(t, "three who write", func() bool { return len(writers(t, log, "first")) == 3 })
 	waiter := startPawl(t, url, "run", "k", "--", "sh", "-c", `for i in 1 2 3 4 5 6 7 8 9; do echo "second $$" >>"$1"; sleep 0.02; done`, "sh", log)
 	eventually(t, "the waiter", func() bool {
 		_, out := ask(t, url, "show", "k")
 		return strings.Contains(out, "waiting: 1")
 	})
-	cut := time.Now()
+	cut, claim := time.Now(), redis.Do("GET", "lock:k")
 	proxy.Blackhole()
+	eventually(t, "the end of the claim", func() bool { return redis.Do("GET", "lock:k") != claim })
+	if slices.ContainsFunc(pids, alive) {
+		t.Errorf("one of the processes %s is alive at the end of the lease", pids)
+	}
 	if ws := waiter.wait(); ws.ExitStatus() != 0 {
 		t.Errorf("got exit status %d of the waiter, want 0", ws.ExitStatus())
 	}
 	took := time.Since(cut)
 	if ws := holder.wait(); ws.ExitStatus() != exitLost {
 		t.Errorf("got exit status %d of the holder, want %d", ws.ExitStatus(), exitLost)
+	}
+	polite.wait()
+	for want, run := range map[string]*pawlRun{`could not renew "k"`: holder, `LOCK LOST "k"`: holder, "it was stopped before the lease ended": polite} {
+		if !strings.Contains(run.stderr.String(), want) {
+			t.Errorf("got %q on standard error, want %q in it", run.stderr, want)
+		}
 	}
 	var runs []string // the writers, in order
 	for line := range strings.Lines(read(t, log)) {
@@ -124,10 +140,10 @@ func TestWaitBoundsTheWholeWaiting(t *testing.T) {
 		t.Fatalf("got exit code %d of acquire, want 0", code)
 	}
 	began = time.Now()
-	if code, _ := ask(t, url, "run", "--wait", "1.5", "k", "--", "true"); code != exitBusy {
+	if code, _ := ask(t, url, "run", "--wait", "4", "k", "--", "true"); code != exitBusy {
 		t.Errorf("got exit code %d, want %d", code, exitBusy)
 	}
-	if took := time.Since(began); took < 1500*time.Millisecond {
-		t.Errorf("it gave up after %v, want --wait 1.5", took)
+	if took := time.Since(began); took < 4*time.Second {
+		t.Errorf("it gave up after %v, want --wait 4", took)
 	}
 }

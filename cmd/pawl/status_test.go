@@ -15,7 +15,7 @@ func TestSignalsThatArePassedOn(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	log := filepath.Join(dir, "log")
-	run := startPawl(t, fileURL(t), "run", "--forward", "WINCH,36", "k", "--", "sh", "-c",
+	run := startPawl(t, fileURL(t), "run", "--ttl", "1h", "-k", "1m", "--forward", "WINCH,36", "k", "--", "sh", "-c",
 		`for s in HUP INT QUIT ALRM USR1 USR2 CONT WINCH URG PIPE PROF 36; do trap "echo $s >>\"$1\"" $s; done; trap 'echo TERM >>"$1"; exit 9' TERM
 		touch "$1.ready"; while :; do sleep 0.01; done`, "sh", log)
 	eventually(t, "the traps", func() bool { _, err := os.Stat(log + ".ready"); return err == nil })

@@ -65,7 +65,7 @@ func TestJobSuspendedForTooLongIsKilled(t *testing.T) {
 	dir := t.TempDir()
 	c := startTerminal(t, "bash", "--norc", "-i")
 	c.see("prompt>")
-	c.enter("pawl run --pgroup new --ttl 4 k -- " + ticker + dir + "; echo \"code $?\"\n")
+	c.enter("pawl run --pgroup new --ttl 7 -k 0.5 k -- " + ticker + dir + "; echo \"code $?\"\n")
 	eventually(t, "the command", func() bool {
 		return len(words(t, filepath.Join(dir, "apart"))) > 0 && len(words(t, filepath.Join(dir, "ticks"))) > 0
 	})
@@ -129,7 +129,7 @@ func TestCtrlZWithoutAShellIsNothing(t *testing.T) {
 func TestStoppedWrapperKillsItsCommandWhenItGoesOn(t *testing.T) {
 	t.Parallel()
 	url, name := fileURL(t), filepath.Join(t.TempDir(), "pid")
-	run := startPawl(t, url, "run", "--ttl", "4", "k", "--", "sh", "-c", `trap "" TERM; echo $$ >"$1"; while :; do sleep 0.02; done`, "sh", name)
+	run := startPawl(t, url, "run", "--ttl", "7", "-k", "0.5", "k", "--", "sh", "-c", `trap "" TERM; echo $$ >"$1"; while :; do sleep 0.02; done`, "sh", name)
 	eventually(t, "the command", func() bool { return len(words(t, name)) == 1 })
 	_ = run.cmd.Process.Signal(syscall.SIGSTOP)
 	eventually(t, "the end of the lease", func() bool { return !isHeld(t, url, "k") })
@@ -151,7 +151,7 @@ func TestStoppedWrapperKillsItsCommandWhenItGoesOn(t *testing.T) {
 func TestTerminalIsRestoredAfterKill(t *testing.T) {
 	t.Parallel()
 	for _, ignored := range []string{"", "TERM"} {
-		c := startTerminal(t, "bash", "-c", `stty -a >before; pawl run --max-runtime 0.3 -k 0.1 --ttl 5 k -- bash -c 'trap "" `+ignored+`; stty raw -echo; while :; do sleep 0.05; done'
+		c := startTerminal(t, "bash", "-c", `stty -a >before; pawl run --max-runtime 0.3 -k 0.1 k -- bash -c 'trap "" `+ignored+`; stty raw -echo; while :; do sleep 0.05; done'
 			stty -a >after; cmp before after && echo same terminal`)
 		c.see("ran longer")
 		c.see("same terminal")

@@ -57,7 +57,7 @@ func Cause(u *storeurl.URL, err error) error {
 	if !Outage(err) && !errors.As(err, new(*tls.CertificateVerificationError)) {
 		return nil
 	}
-	return open.Look(context.Background(), u)
+	return open.Look(context.Background(), u, time.Second)
 }
 
 // Reason returns the innermost text of an error of a store, because our message already

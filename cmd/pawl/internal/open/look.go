@@ -9,19 +9,19 @@ import (
 	"fmt"
 	"net"
 	"strings"
+	"time"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/opening"
 	"github.com/pawlock/pawl/storeurl"
 )
 
 // Look finds out why a store can't be reached. If the URL is wrong about TLS, the error
 // wraps driver.ErrUnsupported. If the server refuses every client that connects, Look
-// returns the reason. It returns nil if it finds nothing.
+// returns the reason. It returns nil if it finds nothing within limit.
 //
 // A client library does not tell: with TLS on one side alone there is no answer, or the
 // connection ends.
-func Look(ctx context.Context, u *storeurl.URL) error {
+func Look(ctx context.Context, u *storeurl.URL, limit time.Duration) error {
 	if u.Dial != nil || len(u.Hosts) == 0 || StoreOf(u).Greeting == "" {
 		return nil
 	}
@@ -29,7 +29,7 @@ func Look(ctx context.Context, u *storeurl.URL) error {
 	if err != nil {
 		return nil // Open has already returned that error
 	}
-	ctx, cancel := context.WithTimeout(ctx, opening.DialTimeout/2)
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	found := make(chan error, 2*len(u.Hosts))
 	for _, h := range u.Hosts {

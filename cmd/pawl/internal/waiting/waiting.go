@@ -145,7 +145,7 @@ func watch(ctx context.Context, s *store, signals <-chan os.Signal, cancel conte
 			if s.seen().answered {
 				continue
 			}
-			if why := open.Look(ctx, s.target); errors.Is(why, pawl.ErrUnsupported) {
+			if why := open.Look(ctx, s.target, lookTimeout); errors.Is(why, pawl.ErrUnsupported) {
 				cancel(why) // to try again is of no use
 				return
 			}
