@@ -43,7 +43,7 @@ func Migration(d Dialect) string {
 
 // These are the statements of each dialect. Their parameters are the resource, the name
 // of the lock, the number of an exclusive holder and the number of a shared holder. One
-// of the two numbers is 0.
+// of the two numbers is 0. Names travel as bytes, which no setting of the connection changes.
 var statements = map[Dialect]struct {
 	table string
 	raise string // and returns the mark, unless there is a read
@@ -65,13 +65,14 @@ var statements = map[Dialect]struct {
 	shared    bigint NOT NULL                        -- and of those who shared it
 );
 `,
-		raise: `INSERT INTO pawl_fence AS f (resource, lock_name, exclusive, shared) VALUES ($1, $2, $3, $4)
+		raise: `INSERT INTO pawl_fence AS f (resource, lock_name, exclusive, shared)
+VALUES (convert_from($1, getdatabaseencoding()), convert_from($2, getdatabaseencoding()), $3, $4)
 ON CONFLICT (resource) DO UPDATE SET
 	exclusive = CASE WHEN f.lock_name = excluded.lock_name AND f.exclusive <= excluded.exclusive AND f.shared <= excluded.exclusive
 		THEN excluded.exclusive ELSE f.exclusive END,
 	shared = CASE WHEN f.lock_name = excluded.lock_name AND f.exclusive <= excluded.shared
 		THEN greatest(f.shared, excluded.shared) ELSE f.shared END
-RETURNING lock_name, exclusive, shared`,
+RETURNING encode(convert_to(lock_name, getdatabaseencoding()), 'hex'), exclusive, shared`,
 	},
 
 	// The upsert locks the row, and sees the last commit. At REPEATABLE READ a plain read
@@ -89,11 +90,11 @@ RETURNING lock_name, exclusive, shared`,
 	shared    bigint NOT NULL                      -- and of those who shared it
 ) ENGINE=InnoDB;
 `,
-		raise: `INSERT INTO pawl_fence (resource, lock_name, exclusive, shared) VALUES (?, ?, ?, ?)
+		raise: `INSERT INTO pawl_fence (resource, lock_name, exclusive, shared) VALUES (UNHEX(?), UNHEX(?), ?, ?)
 ON DUPLICATE KEY UPDATE
 	exclusive = IF(lock_name = VALUES(lock_name) AND exclusive <= VALUES(exclusive) AND shared <= VALUES(exclusive), VALUES(exclusive), exclusive),
 	shared = IF(lock_name = VALUES(lock_name) AND exclusive <= VALUES(shared), GREATEST(shared, VALUES(shared)), shared)`,
-		read: `SELECT lock_name, exclusive, shared FROM pawl_fence WHERE resource = ? FOR UPDATE`,
+		read: `SELECT lock_name, exclusive, shared FROM pawl_fence WHERE resource = UNHEX(?) FOR UPDATE`,
 
 		// A deadlock rolls back the whole transaction, and a DDL statement commits it.
 		// Statements after that run outside of the transaction, even if nobody looked at

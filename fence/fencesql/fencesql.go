@@ -17,12 +17,15 @@ package fencesql
 import (
 	"context"
 	"database/sql"
+	"encoding/hex"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/fence"
+	"github.com/pawlock/pawl/internal/sqltext"
 )
 
 // A Guard guards what is in one database. It may be used by any number of
@@ -142,36 +145,62 @@ func Check(ctx context.Context, tx *sql.Tx, d Dialect, resource string, token pa
 	return check(ctx, tx, d, resource, token)
 }
 
-// check raises the mark of resource in one statement, which creates or locks its row.
-// Then it reads the row. If the mark was raised, the token is accepted; if not, it is
-// stale.
+// check accepts token if the mark under each spelling of resource does.
 func check(ctx context.Context, tx *sql.Tx, d Dialect, resource string, token pawl.Token) error {
-	var exclusive, shared int64
+	rows, keys, err := spell(ctx, tx, d, names{resource, escape(token.Key)})
+	if err != nil {
+		return failed(resource, err)
+	}
+	for _, row := range rows {
+		mark, err := raise(ctx, tx, d, row, token)
+		if err == nil && mark.Key != row.key && slices.Contains(keys, mark.Key) {
+			row.key = mark.Key
+			mark, err = raise(ctx, tx, d, row, token)
+		}
+		if err != nil {
+			return failed(resource, err)
+		}
+		if mark.Key == row.key {
+			mark.Key = token.Key
+		} else {
+			mark.Key = unescape(mark.Key)
+		}
+		next, err := mark.Raise(resource, token)
+		if err != nil {
+			return err
+		}
+		if next != mark {
+			return failed(resource, fmt.Errorf("the mark is %+v, and should be %+v: the table is not as the migration makes it", mark, next))
+		}
+	}
+	return nil
+}
+
+// raise raises a mark in one statement, which creates or locks its row. It returns the row,
+// with the key as it is stored. If the mark was not raised, the token is stale.
+func raise(ctx context.Context, tx *sql.Tx, d Dialect, n names, token pawl.Token) (fence.Mark, error) {
+	var (
+		exclusive, shared int64
+		key               []byte
+		err               error
+	)
 	if token.Shared {
 		shared = int64(token.Number)
 	} else {
 		exclusive = int64(token.Number)
 	}
-	var row *sql.Row
-	s := statements[d]
-	if s.read == "" {
-		row = tx.QueryRowContext(ctx, s.raise, resource, escape(token.Key), exclusive, shared)
-	} else {
-		if _, err := tx.ExecContext(ctx, s.raise, resource, escape(token.Key), exclusive, shared); err != nil {
-			return failed(resource, err)
+	switch s := statements[d]; d {
+	case PostgreSQL:
+		err = tx.QueryRowContext(ctx, s.raise, []byte(n.resource), []byte(n.key), exclusive, shared).Scan((*sqltext.Hex)(&key), &exclusive, &shared)
+	case MySQL:
+		resource := hex.EncodeToString([]byte(n.resource))
+		if _, err = tx.ExecContext(ctx, s.raise, resource, hex.EncodeToString([]byte(n.key)), exclusive, shared); err == nil {
+			err = tx.QueryRowContext(ctx, s.read, resource).Scan(&key, &exclusive, &shared)
 		}
-		row = tx.QueryRowContext(ctx, s.read, resource)
+	default:
+		err = tx.QueryRowContext(ctx, s.raise, n.resource, n.key, exclusive, shared).Scan(&key, &exclusive, &shared)
 	}
-	var key string
-	if err := row.Scan(&key, &exclusive, &shared); err != nil {
-		return failed(resource, err)
-	}
-	mark := fence.Mark{Key: unescape(key), Exclusive: uint64(exclusive), Shared: uint64(shared)}
-	next, err := mark.Raise(resource, token)
-	if err == nil && next != mark {
-		return failed(resource, fmt.Errorf("the mark is %+v, and should be %+v: the table is not as the migration makes it", mark, next))
-	}
-	return err
+	return fence.Mark{Key: string(key), Exclusive: uint64(exclusive), Shared: uint64(shared)}, err
 }
 
 func failed(resource string, err error) error {

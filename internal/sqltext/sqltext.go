@@ -1,0 +1,81 @@
+// Package sqltext finds out as which bytes PostgreSQL stores a text. That depends on the
+// client_encoding of the writer, so one name can have several spellings in a table.
+package sqltext
+
+import (
+	"context"
+	"database/sql"
+	"encoding/hex"
+	"errors"
+	"strings"
+	"unicode/utf8"
+)
+
+// A Session is an *sql.Conn or an *sql.Tx.
+type Session interface {
+	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
+	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
+}
+
+// ASCII reports whether s has the same bytes in every encoding.
+func ASCII(s string) bool { return len(ASCIIPrefix(s)) == len(s) }
+
+// ASCIIPrefix returns s up to its first character that is not ASCII.
+func ASCIIPrefix(s string) string {
+	for i := range len(s) {
+		if s[i] >= utf8.RuneSelf {
+			return s[:i]
+		}
+	}
+	return s
+}
+
+// Encodings returns those of the database and of the session.
+func Encodings(ctx context.Context, q Session) (server, client string, err error) {
+	err = q.QueryRowContext(ctx, `SELECT getdatabaseencoding(), pg_client_encoding()`).Scan(&server, &client)
+	return server, client, err
+}
+
+// Verbatim reports whether a database of that encoding stores UTF-8 as it is.
+func Verbatim(server string) bool { return server == "UTF8" || server == "SQL_ASCII" }
+
+// Convert reads the bytes of s in one encoding, and returns them in another. It returns "" if
+// they are no text of the first, or if the second lacks a character.
+func Convert(ctx context.Context, q Session, s, from, to string) (string, error) {
+	if ASCII(s) || to == "SQL_ASCII" || from == "UTF8" && to == "UTF8" {
+		return s, nil
+	}
+	_, inTx := q.(*sql.Tx) // which an error would end
+	if inTx {
+		if _, err := q.ExecContext(ctx, `SAVEPOINT pawl_text`); err != nil {
+			return "", err
+		}
+	}
+	var converted Hex
+	err := q.QueryRowContext(ctx, `SELECT encode(convert($1, $2, $3), 'hex')`, []byte(s), from, to).Scan(&converted)
+	var coded interface{ SQLState() string }
+	if err != nil && (!errors.As(err, &coded) || !strings.HasPrefix(coded.SQLState(), "22")) {
+		return "", err
+	}
+	if inTx {
+		for _, end := range []string{`ROLLBACK TO pawl_text`, `RELEASE pawl_text`} {
+			if _, err := q.ExecContext(ctx, end); err != nil {
+				return "", err
+			}
+		}
+	}
+	return string(converted), nil
+}
+
+// Hex scans a text that the server has sent in hex, so that no setting changes it on its way.
+type Hex []byte
+
+// Scan implements sql.Scanner.
+func (h *Hex) Scan(value any) error {
+	var s sql.NullString
+	err := s.Scan(value)
+	if err == nil {
+		*h, err = hex.DecodeString(s.String)
+	}
+	return err
+}
