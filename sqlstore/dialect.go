@@ -36,11 +36,15 @@ type statements struct {
 	// a transaction has called Held.
 	create string // version, day, state, name, before
 	swap   string // version, day, state, name, old version, before
-	grant  string // as swap; on MySQL: name, version, day, state, state, old version, before
-	wake   string // ends a swap or grant that tells a waiter to look: its ID; may be empty
+	grant  string // as swap; on MySQL: name, version, day, state, state, old version, before; SQLite has none
+	wake   string // ends a swap or grant that tells a waiter to look: its ID; PostgreSQL only
+	await  string // name, old version: ends when no other client writes that row; PostgreSQL only
+
+	// For a key with two spellings: as swap, then the waiter's ID, the second name and its old version.
+	swapTwo, grantTwo string
 
 	held      string // name: returns a state with those who held the lock after the last grant
-	probe     string // name: fails at once if a transaction has called Held; may be empty
+	probe     string // name: fails at once if a transaction has called Held
 	unblock   string // tells a person how to end that transaction
 	listFrom  string // name, number of rows: the rows from that name on
 	listAfter string // name, number of rows: the rows after it
@@ -50,8 +54,8 @@ type statements struct {
 // now() and its like stand still in a transaction, so clock_timestamp().
 //
 // If a plain UPDATE has waited for a row that another transaction had only locked,
-// PostgreSQL does not check the time in its WHERE again. So a grant locks the row first.
-// It waits for other writers (FOR NO KEY UPDATE), and not for Held (SKIP LOCKED).
+// PostgreSQL does not check the time in its WHERE again. So a grant locks the row first,
+// and does not wait for it.
 //
 // Texts travel as bytes, which the server stores as they are. So they don't depend on
 // client_encoding. They come back in hex, whatever bytea_output is.
@@ -62,7 +66,7 @@ type statements struct {
 // With synchronous_commit=off a crash would lose the latest grants and renewals. So each
 // write turns it on, for itself alone.
 func postgres() statements {
-	const now = `(extract(epoch FROM clock_timestamp()) * 1000000)::bigint`
+	const now = `(date_part('epoch', clock_timestamp()) * 1000000)::bigint`
 	const durably = ` AND (current_setting('synchronous_commit') <> 'off' OR set_config('synchronous_commit', 'on', true) = 'on')`
 	const raw = `, getdatabaseencoding())`
 	const state = `encode(convert_to(state` + raw + `, 'hex')`
@@ -70,6 +74,9 @@ func postgres() statements {
 	const update = `UPDATE pawl_lock SET version = $1, day = $2, state = convert_from($3` + raw
 	const unchanged = ` WHERE name = convert_from($4` + raw + ` AND version = $5`
 	const list = `SELECT encode(convert_to(name` + raw + `, 'hex'), ` + now + `, version, ` + state + ` FROM pawl_lock WHERE name `
+	const two = `WITH two AS (SELECT name FROM pawl_lock` + unchanged + ` OR name = convert_from($8` + raw + ` AND version = $9 ORDER BY name `
+	const both = `) ` + update + ` WHERE name IN (SELECT name FROM two) AND (SELECT count(*) = 2 AND ` + now + ` < $6 FROM two)` + durably + `
+RETURNING CASE WHEN $7 <> '' THEN pg_notify('pawl_lock', $7) END`
 	return statements{
 		tables: []string{`CREATE TABLE IF NOT EXISTS pawl_lock (
 	name    text COLLATE "C" NOT NULL PRIMARY KEY, -- the key
@@ -84,12 +91,14 @@ func postgres() statements {
 FROM (SELECT) AS one LEFT JOIN pawl_lock ON name = ` + first,
 		create: `INSERT INTO pawl_lock (version, day, state, name) SELECT $1::bigint, $2::integer, convert_from($3` + raw + `, convert_from($4` + raw + `
 WHERE ` + now + ` < $5::bigint` + durably + ` ON CONFLICT DO NOTHING`,
-		swap: update + unchanged + ` AND ` + now + ` < $6` + durably,
-		grant: update + ` WHERE ctid = (SELECT ctid FROM pawl_lock
-WHERE ctid = (SELECT ctid FROM pawl_lock` + unchanged + ` FOR NO KEY UPDATE) FOR UPDATE SKIP LOCKED) AND ` + now + ` < $6` + durably,
-		wake:  ` RETURNING pg_notify('pawl_lock', convert_from($7` + raw + `)`,
-		held:  `SELECT ` + state + ` FROM pawl_lock WHERE name = ` + first + ` FOR KEY SHARE`,
-		probe: `SELECT 1 FROM pawl_lock WHERE ctid = (SELECT ctid FROM pawl_lock WHERE name = ` + first + ` FOR NO KEY UPDATE) FOR UPDATE NOWAIT`,
+		swap:     update + unchanged + ` AND ` + now + ` < $6` + durably,
+		grant:    update + ` WHERE ctid = (SELECT ctid FROM pawl_lock` + unchanged + ` FOR UPDATE SKIP LOCKED) AND ` + now + ` < $6` + durably,
+		await:    `SELECT FROM pawl_lock WHERE name = ` + first + ` AND version = $2 FOR NO KEY UPDATE`,
+		swapTwo:  two + `FOR NO KEY UPDATE` + both,
+		grantTwo: two + `FOR UPDATE SKIP LOCKED` + both,
+		wake:     ` RETURNING pg_notify('pawl_lock', convert_from($7` + raw + `)`,
+		held:     `SELECT ` + state + ` FROM pawl_lock WHERE name = ` + first + ` FOR KEY SHARE`,
+		probe:    `SELECT 1 FROM pawl_lock WHERE ctid = (SELECT ctid FROM pawl_lock WHERE name = ` + first + ` FOR NO KEY UPDATE) FOR UPDATE NOWAIT`,
 		unblock: "find it with `SELECT pid, client_addr, xact_start FROM pg_stat_activity JOIN pg_locks USING (pid) " +
 			"WHERE relation = 'pawl_lock'::regclass AND mode = 'RowShareLock'`, and end it with `SELECT pg_terminate_backend(PID)`",
 		listFrom:  list + `>= ` + first + ` ORDER BY name LIMIT $2`,
@@ -108,7 +117,7 @@ AND day < floor(extract(epoch FROM now()) / 86400)::integer`,
 // on the time zone.
 func mysql() statements {
 	const now = mysqlBegin + ` + TIMESTAMPDIFF(MICROSECOND, NOW(6), SYSDATE(6))`
-	const allowed = `@@autocommit AND ` + mysqlWrites + ` AND ` + now + ` < ?`
+	const allowed = mysqlCommits + ` AND ` + mysqlWrites + ` AND ` + now + ` < ?`
 	const exists = `SELECT count(*) > 0 FROM information_schema.tables WHERE table_schema = DATABASE() AND table_name = `
 	const list = `SELECT name, ` + mysqlBegin + `, version, state FROM pawl_lock WHERE name `
 	return statements{
@@ -125,29 +134,30 @@ func mysql() statements {
 ) ENGINE=InnoDB;
 `},
 		exists: []string{exists + `'pawl_lock'`, exists + `'pawl_turn'`},
-		load:   `SELECT ` + mysqlBegin + `, ` + mysqlWrites + `, l.version, l.state FROM (SELECT 1) AS one LEFT JOIN pawl_lock l ON l.name = ?`,
-		create: `INSERT IGNORE INTO pawl_lock (version, day, state, name) SELECT ?, ?, ?, ? FROM DUAL WHERE ` + allowed,
-		swap:   `UPDATE pawl_lock SET version = ?, day = ?, state = ? WHERE name = ? AND version = ? AND ` + allowed,
+		load:   `SELECT ` + mysqlBegin + `, ` + mysqlWrites + `, l.version, l.state FROM (SELECT 1) AS one LEFT JOIN pawl_lock l ON l.name = FROM_BASE64(?)`,
+		create: `INSERT IGNORE INTO pawl_lock (version, day, state, name) SELECT ?, ?, FROM_BASE64(?), FROM_BASE64(?) FROM DUAL WHERE ` + allowed,
+		swap:   `UPDATE pawl_lock SET version = ?, day = ?, state = FROM_BASE64(?) WHERE name = FROM_BASE64(?) AND version = ? AND ` + allowed,
 		grant: `/*M! SET STATEMENT innodb_lock_wait_timeout = 0 FOR */
-UPDATE (SELECT name FROM pawl_turn WHERE name = ? LIMIT 1 FOR UPDATE /*!80001 NOWAIT */) AS free
+UPDATE (SELECT name FROM pawl_turn WHERE name = FROM_BASE64(?) LIMIT 1 FOR UPDATE /*!80001 NOWAIT */) AS free
 STRAIGHT_JOIN pawl_turn t ON t.name = free.name STRAIGHT_JOIN pawl_lock l ON l.name = t.name
-SET l.version = ?, l.day = ?, l.state = ?, t.state = ? WHERE l.version = ? AND ` + allowed,
-		held:      `SELECT state FROM pawl_turn WHERE name = ? LOCK IN SHARE MODE`,
-		probe:     `SELECT 1 FROM pawl_turn WHERE name = ? FOR UPDATE NOWAIT`,
+SET l.version = ?, l.day = ?, l.state = FROM_BASE64(?), t.state = FROM_BASE64(?) WHERE l.version = ? AND ` + allowed,
+		held:      `SELECT state FROM pawl_turn WHERE name = FROM_BASE64(?) LOCK IN SHARE MODE`,
+		probe:     `SELECT 1 FROM pawl_turn WHERE name = FROM_BASE64(?) FOR UPDATE NOWAIT`,
 		unblock:   "find it with `SELECT trx_mysql_thread_id, trx_started FROM information_schema.innodb_trx WHERE trx_rows_locked > 0`, and end it with `KILL ID`",
-		listFrom:  list + `>= ? ORDER BY name LIMIT ?`,
-		listAfter: list + `> ? ORDER BY name LIMIT ?`,
+		listFrom:  list + `>= FROM_BASE64(?) ORDER BY name LIMIT ?`,
+		listAfter: list + `> FROM_BASE64(?) ORDER BY name LIMIT ?`,
 		sweep: `DELETE l, t FROM (SELECT name FROM pawl_lock WHERE day < FLOOR(@@timestamp / 86400) LIMIT 1000) AS old
 JOIN pawl_lock l ON l.name = old.name LEFT JOIN pawl_turn t ON t.name = l.name WHERE l.day < FLOOR(@@timestamp / 86400)`,
 	}
 }
+
+const sqliteUnblock = "find its process with `lsof FILE`, and end that"
 
 // One transaction writes at a time. So Held writes, and everybody else waits.
 func sqlite() statements {
 	const now = `CAST(unixepoch('subsec') * 1000000 AS INTEGER)`
 	const list = `SELECT name, ` + now + `, version, state FROM pawl_lock WHERE name `
 	const exists = `SELECT count(*) > 0 FROM sqlite_master WHERE name = `
-	const swap = `UPDATE pawl_lock SET version = ?, day = ?, state = ? WHERE name = ? AND version = ? AND ` + now + ` < ?`
 	return statements{
 		tables: []string{`CREATE TABLE IF NOT EXISTS pawl_lock (
 	name    TEXT NOT NULL PRIMARY KEY, -- the key
@@ -160,8 +170,9 @@ func sqlite() statements {
 		exists:    []string{exists + `'pawl_lock'`, exists + `'pawl_lock_day'`},
 		load:      `SELECT ` + now + `, 1, l.version, l.state FROM (SELECT 1) AS one LEFT JOIN pawl_lock l ON l.name = ?`,
 		create:    `INSERT INTO pawl_lock (version, day, state, name) SELECT ?, ?, ?, ? WHERE ` + now + ` < ? ON CONFLICT DO NOTHING`,
-		swap:      swap,
-		grant:     swap,
+		swap:      `UPDATE pawl_lock SET version = ?, day = ?, state = ? WHERE name = ? AND version = ? AND ` + now + ` < ?`,
+		probe:     `UPDATE pawl_lock SET version = version WHERE name = ? AND 0`,
+		unblock:   sqliteUnblock,
 		held:      `UPDATE pawl_lock SET version = version WHERE name = ? RETURNING state`,
 		listFrom:  list + `>= ? ORDER BY name LIMIT ?`,
 		listAfter: list + `> ? ORDER BY name LIMIT ?`,

@@ -1,6 +1,7 @@
 package sqlstore
 
 import (
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -10,7 +11,10 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-var errReadOnly = errors.New("the server only reads (read_only): connect to the primary")
+var (
+	errReadOnly   = errors.New("the server only reads (read_only): connect to the primary")
+	errFileLocked = fmt.Errorf("%w: a transaction keeps the file locked; %s", driver.ErrRefused, sqliteUnblock)
+)
 
 // hasCode reports whether err has one of the codes: an SQLSTATE of PostgreSQL, or a number of
 // MySQL. This package imports no driver, so it finds the number in the text.
@@ -30,7 +34,8 @@ func conflict(err error) bool { return hasCode(err, "40001", "40P01", "1213", "1
 
 // locked reports whether the statement gave up waiting for a lock of the database.
 func locked(err error) bool {
-	return hasCode(err, "55P03", "1205", "3572") || strings.Contains(err.Error(), "database is locked")
+	text := err.Error()
+	return hasCode(err, "55P03", "1205", "3572") || strings.Contains(text, "database is locked") || strings.Contains(text, "database table is locked")
 }
 
 // readOnly reports whether the server takes no writes, as after a switchover.
@@ -45,7 +50,7 @@ func failed(d Dialect, what, key string, err error) error {
 			driver.ErrUnsupported, d, err)
 	}
 	if len(key) > 40 {
-		key = key[:40] + "…"
+		key = strings.ToValidUTF8(key[:40], "") + "…"
 	}
 	return classify(fmt.Errorf("sqlstore: %s the row of %q in pawl_lock: %w", what, key, err), err)
 }
@@ -60,8 +65,12 @@ func classify(err, cause error) error {
 		return fmt.Errorf("%w: %w: %w", driver.ErrRefused, fs.ErrPermission, err)
 	case hasCode(cause, "3D000", "3F000", "1046", "1049") || says("file is not a database"):
 		return fmt.Errorf("%w: create the database, or correct its name: %w", driver.ErrUnsupported, err)
-	case hasCode(cause, "22021"):
-		return fmt.Errorf("%w: the server_encoding can't store this key or label: use ASCII, or a database in UTF8: %w", driver.ErrUnsupported, err)
+	case hasCode(cause, "42704", "22023", "1193", "1231"):
+		return fmt.Errorf("%w: correct the settings of the connection: %w", driver.ErrUnsupported, err)
+	case errors.As(cause, new(*tls.CertificateVerificationError)):
+		return fmt.Errorf("%w: no TLS with the server: %w", driver.ErrUnsupported, err)
+	case says("disk image is malformed"):
+		return fmt.Errorf("%w: repair the file with .recover in sqlite3: %w", driver.ErrUnsupported, err)
 	case hasCode(cause, "1665"):
 		return fmt.Errorf("%w: set binlog_format to ROW or MIXED: %w", driver.ErrUnsupported, err)
 	case hasCode(cause, "42703", "1054") || says("no such column"):

@@ -76,33 +76,47 @@ func Held(ctx context.Context, tx *sql.Tx, d Dialect, lease Lease) error {
 		return err
 	}
 	key := lease.Key()
-	if d == MySQL {
-		if err := checkOneWriter(ctx, tx); err != nil {
-			return failed(d, "lock", key, err)
-		}
-	}
-	var state []byte
-	err := tx.QueryRowContext(ctx, d.statements().held, d.text(rowName(key))).Scan(d.into(&state))
-	if errors.Is(err, sql.ErrNoRows) {
-		return fmt.Errorf("sqlstore: the lock %q: %w", key, &driver.LostError{Reason: driver.Deleted})
+	var (
+		r   record.Record
+		err error
+	)
+	switch name := rowName(key); d {
+	case PostgreSQL:
+		r, err = new(encoding).read(ctx, tx, name, func(name string) (record.Record, error) { return lockRow(ctx, tx, d, name) })
+	case MySQL:
+		r, err = lockMySQL(ctx, tx, lease)
+	default:
+		r, err = lockRow(ctx, tx, d, name)
 	}
 	if err != nil {
 		return failed(d, "lock", key, err)
 	}
-	if err := record.Holds(state, key, lease.ID()); err != nil {
+	if r.Version == "" {
+		return fmt.Errorf("sqlstore: the lock %q: %w", key, &driver.LostError{Reason: driver.Deleted})
+	}
+	if err := record.Holds(r.State, key, lease.ID()); err != nil {
 		return fmt.Errorf("sqlstore: the lock %q: %w", key, err)
 	}
 	return nil
 }
 
-// blockedBy describes the transaction that has called Held for key, if it finds one.
-func (s *store) blockedBy(ctx context.Context, conn *sql.Conn, key string) string {
-	if s.sql.probe == "" {
-		return ""
+// lockRow keeps grants out of a row until tx ends. The version only says whether there is a row.
+func lockRow(ctx context.Context, tx *sql.Tx, d Dialect, name string) (record.Record, error) {
+	r := record.Record{Version: "locked"}
+	err := tx.QueryRowContext(ctx, d.statements().held, d.text(name)).Scan(d.into(&r.State))
+	if errors.Is(err, sql.ErrNoRows) {
+		return record.Record{}, nil
 	}
-	var one int
-	if err := conn.QueryRowContext(ctx, s.sql.probe, s.d.text(rowName(key))).Scan(&one); err == nil || !locked(err) {
-		return ""
+	return r, err
+}
+
+// blocked reports whether a transaction keeps grants out of a row. It looks several times, so
+// that a write of another client is not taken for one.
+func (s *store) blocked(ctx context.Context, conn *sql.Conn, name string) bool {
+	for try := range 8 {
+		if _, err := conn.ExecContext(ctx, s.sql.probe, s.d.text(name)); err == nil || !locked(err) || !backOff(ctx, try) {
+			return false
+		}
 	}
-	return "a transaction in the database keeps the lock until it ends; " + s.sql.unblock
+	return true
 }

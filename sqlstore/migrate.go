@@ -14,7 +14,7 @@ func Migration(d Dialect) string { return strings.Join(d.statements().tables, ""
 // Migrate runs the statements of [Migration]. Nothing else in this package changes a schema.
 // Many processes may call it at once. If the tables exist, it needs no right to create them.
 func Migrate(ctx context.Context, db *sql.DB, d Dialect) error {
-	s, p := d.statements(), newPool(db)
+	s, p := d.statements(), newPool(db, d)
 	for i, create := range s.tables {
 		err := p.use(ctx, func(conn *sql.Conn) error {
 			var exists bool

@@ -3,7 +3,6 @@ package sqlstore
 import (
 	"context"
 	"database/sql"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -15,17 +14,21 @@ import (
 const (
 	mysqlBegin = `CAST(@@timestamp * 1000000 AS SIGNED)`
 
+	// With completion_type=CHAIN, each commit of the application begins the next transaction.
+	mysqlChains  = `CAST(@@completion_type AS BINARY) = 'CHAIN'`
+	mysqlCommits = `(@@autocommit AND NOT (` + mysqlChains + `))`
+
 	// read_only does not stop an administrator, who would go on writing to a former primary.
 	mysqlWrites = `CAST(@@read_only AS BINARY) IN ('0', 'OFF')`
 )
 
-var errManual = errors.New("the connection has autocommit=0")
+var errManual = errors.New("the connection has autocommit=0 or completion_type=CHAIN")
 
 // mysqlSession returns the server's time, and errManual or errReadOnly if writes on conn do
 // nothing.
 func mysqlSession(ctx context.Context, conn *sql.Conn) (now int64, err error) {
 	var commits, writes bool
-	err = conn.QueryRowContext(ctx, `SELECT `+mysqlBegin+`, @@autocommit, `+mysqlWrites).Scan(&now, &commits, &writes)
+	err = conn.QueryRowContext(ctx, `SELECT `+mysqlBegin+`, `+mysqlCommits+`, `+mysqlWrites).Scan(&now, &commits, &writes)
 	switch {
 	case err != nil:
 		return 0, err
@@ -37,35 +40,52 @@ func mysqlSession(ctx context.Context, conn *sql.Conn) (now int64, err error) {
 	return now, nil
 }
 
-// withAutocommit calls request with autocommit on, and leaves the setting as it was: the
-// application shares the connection. A COMMIT of our own would keep the row locked if the
-// client vanished before it.
+// mysqlTimeAfter is mysqlSession after a read that began at begin. A statement has the time of
+// its start, and may read a row that was written later. That would look like a clock that was
+// set back.
+func mysqlTimeAfter(ctx context.Context, conn *sql.Conn, begin int64) (int64, error) {
+	now, err := mysqlSession(ctx, conn)
+	if err != nil || now != begin {
+		return now, err
+	}
+	var behind int64
+	if err := conn.QueryRowContext(ctx, `SELECT TIMESTAMPDIFF(SECOND, NOW(6), SYSDATE(6))`).Scan(&behind); err != nil || behind == 0 {
+		return now, err
+	}
+	return 0, fmt.Errorf("%w: the variable timestamp has stopped the clock of the session: run `SET timestamp = DEFAULT`", driver.ErrUnsupported)
+}
+
+// withAutocommit calls request so that each statement commits, and leaves the settings as they
+// were: the application shares the connection. A COMMIT after the statement would keep the row
+// locked if the client vanished before it.
 func withAutocommit(ctx context.Context, conn *sql.Conn, request func(*sql.Conn) error) error {
-	var on bool
-	if err := conn.QueryRowContext(ctx, `SELECT @@autocommit`).Scan(&on); err != nil {
+	var on, chains bool
+	if err := conn.QueryRowContext(ctx, `SELECT @@autocommit, `+mysqlChains).Scan(&on, &chains); err != nil {
 		return err
 	}
-	if on {
+	if on && !chains {
 		return request(conn)
 	}
+	steps, undo := []string{`SET autocommit = 1`}, fmt.Sprint(`SET autocommit = `, on)
+	if chains {
+		steps, undo = []string{`SET autocommit = 1, completion_type = 'NO_CHAIN'`, `COMMIT`}, undo+`, completion_type = 'CHAIN'`
+	}
 	defer func() {
-		if _, err := conn.ExecContext(ctx, `SET autocommit = 0`); err != nil {
+		if _, err := conn.ExecContext(ctx, undo); err != nil {
 			discard(conn)
 		}
 	}()
-	if _, err := conn.ExecContext(ctx, `SET autocommit = 1`); err != nil {
-		return err
+	for _, step := range steps {
+		if _, err := conn.ExecContext(ctx, step); err != nil {
+			return err
+		}
 	}
 	return request(conn)
 }
 
 // writeMySQL is write for the two tables of MySQL.
 func (s *store) writeMySQL(ctx context.Context, conn *sql.Conn, c change) (done bool, err error) {
-	if c.grants {
-		if err := s.checkEngine(ctx, conn); err != nil {
-			return false, err
-		}
-	}
+	name, state := MySQL.text(c.name), MySQL.text(c.state)
 	if c.creates {
 		c.old = rand.Int64()
 		if done, err := s.createMySQL(ctx, conn, c); err != nil || !done {
@@ -75,7 +95,10 @@ func (s *store) writeMySQL(ctx context.Context, conn *sql.Conn, c change) (done 
 	// Held reads pawl_turn, so a forced release goes there too, unless the row is locked.
 	// In a JSON string the quotes would be escaped.
 	if c.grants || strings.Contains(c.state, `"force":true`) {
-		done, err = execMySQL(ctx, conn, s.sql.grant, c.name, c.version, c.day, c.state, c.state, c.old, c.before)
+		done, err = execMySQL(ctx, conn, s.sql.grant, name, c.version, c.day, state, state, c.old, c.before)
+		if err == nil && !done {
+			return false, restoreTurn(ctx, conn, c)
+		}
 		if err == nil || !locked(err) {
 			return done, err
 		}
@@ -83,9 +106,9 @@ func (s *store) writeMySQL(ctx context.Context, conn *sql.Conn, c change) (done 
 	if c.grants {
 		// Wait for another client's commit, which must not be taken for a call of Held.
 		var n int
-		return false, conn.QueryRowContext(ctx, `SELECT count(*) FROM pawl_lock WHERE name = ? LOCK IN SHARE MODE`, c.name).Scan(&n)
+		return false, conn.QueryRowContext(ctx, `SELECT count(*) FROM pawl_lock WHERE name = FROM_BASE64(?) LOCK IN SHARE MODE`, name).Scan(&n)
 	}
-	return execMySQL(ctx, conn, s.sql.swap, c.version, c.day, c.state, c.name, c.old, c.before)
+	return execMySQL(ctx, conn, s.sql.swap, c.version, c.day, state, name, c.old, c.before)
 }
 
 // createMySQL inserts the rows of a key that nobody holds, with the version c.old. It needs no
@@ -94,15 +117,13 @@ func (s *store) createMySQL(ctx context.Context, conn *sql.Conn, c change) (bool
 	if _, err := mysqlSession(ctx, conn); err != nil {
 		return false, err
 	}
-	s.sweep(ctx, conn)
-	free, err := json.Marshal(map[string]any{"key": c.key, "last": 0, "clock": 0})
-	if err != nil {
+	if s.sweep(ctx, conn) {
+		sweepTurns(ctx, conn, c.name)
+	}
+	if err := createTurn(ctx, conn, c); err != nil {
 		return false, err
 	}
-	if _, err := conn.ExecContext(ctx, `INSERT IGNORE INTO pawl_turn (name, state) VALUES (?, ?)`, c.name, string(free)); err != nil {
-		return false, err
-	}
-	return exec(ctx, conn, s.sql.create, c.old, c.day, string(free), c.name, c.before)
+	return exec(ctx, conn, s.sql.create, c.old, c.day, MySQL.text(c.free()), MySQL.text(c.name), c.before)
 }
 
 // execMySQL is exec, with an error if a setting kept the statement from writing.
@@ -112,37 +133,4 @@ func execMySQL(ctx context.Context, conn *sql.Conn, query string, args ...any) (
 		_, err = mysqlSession(ctx, conn)
 	}
 	return done, err
-}
-
-// checkEngine refuses tables without transactions and row locks. A server may put another
-// engine in the place of the one that CREATE TABLE names.
-func (s *store) checkEngine(ctx context.Context, conn *sql.Conn) error {
-	if s.innoDB.Load() {
-		return nil
-	}
-	var table, engine string
-	err := conn.QueryRowContext(ctx, `SELECT table_name, engine FROM information_schema.tables
-WHERE table_schema = DATABASE() AND table_name IN ('pawl_lock', 'pawl_turn') AND engine <> 'InnoDB'`).Scan(&table, &engine)
-	if errors.Is(err, sql.ErrNoRows) {
-		s.innoDB.Store(true)
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	return fmt.Errorf("%w: %s has ENGINE=%s: run ALTER TABLE %[2]s ENGINE=InnoDB", driver.ErrUnsupported, table, engine)
-}
-
-// checkOneWriter refuses a cluster in which a row lock holds on one node only.
-func checkOneWriter(ctx context.Context, tx *sql.Tx) error {
-	var name, value string
-	err := tx.QueryRowContext(ctx, `SHOW VARIABLES WHERE (Variable_name = 'wsrep_on' AND Value = 'ON')
-OR (Variable_name = 'group_replication_single_primary_mode' AND Value = 'OFF')`).Scan(&name, &value)
-	if errors.Is(err, sql.ErrNoRows) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	return fmt.Errorf("%w: with %s=%s another node could grant the lock during the transaction: guard the write with package fencesql", driver.ErrUnsupported, name, value)
 }

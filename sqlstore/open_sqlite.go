@@ -72,9 +72,8 @@ func dialSQLite(u *storeurl.URL) (*sql.DB, error) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
-	var tables int
-	err = db.QueryRowContext(ctx, "SELECT count(*) FROM sqlite_schema").Scan(&tables)
-	if err == nil && tables == 0 {
+	empty, err := emptySQLite(ctx, db, u.Path)
+	if err == nil && empty {
 		// The mode stays with the file, so only a new one gets it. This fails if another
 		// process is doing the same, and locks are right in any mode.
 		_, _ = db.ExecContext(ctx, "PRAGMA journal_mode = wal")
@@ -90,5 +89,21 @@ func dialSQLite(u *storeurl.URL) (*sql.DB, error) {
 	if text := err.Error(); strings.Contains(text, "unable to open") || strings.Contains(text, "readonly") {
 		return nil, fmt.Errorf("%w: SQLite must write to the file and to its directory: %w", fs.ErrPermission, err)
 	}
-	return nil, err
+	return nil, classify(err, err)
+}
+
+// emptySQLite reports whether the database has no tables. It does not wait for a transaction
+// in a file of several pages, so that an acquire can say that the lock is busy.
+func emptySQLite(ctx context.Context, db *sql.DB, path string) (empty bool, err error) {
+	const page = 4096
+	err = newPool(db, SQLite).use(ctx, func(conn *sql.Conn) error {
+		err := conn.QueryRowContext(ctx, "SELECT count(*) = 0 FROM sqlite_schema").Scan(&empty)
+		if err != nil && locked(err) {
+			if info, failed := os.Stat(path); failed == nil && info.Size() > page {
+				return nil
+			}
+		}
+		return err
+	})
+	return empty, err
 }

@@ -20,19 +20,24 @@ const maxConnections = 8
 // A pool lends the connections of a database to requests.
 type pool struct {
 	db     *sql.DB
+	d      Dialect
 	inUse  chan struct{}  // has a value for each request
 	next   chan *sql.Conn // passes a connection, with its value in inUse, to a request that waits
-	manual atomic.Bool    // a connection to MySQL had autocommit=0
+	manual atomic.Bool    // a connection to MySQL did not commit by itself
 }
 
-func newPool(db *sql.DB) *pool {
-	return &pool{db: db, inUse: make(chan struct{}, maxConnections), next: make(chan *sql.Conn)}
+func newPool(db *sql.DB, d Dialect) *pool {
+	return &pool{db: db, d: d, inUse: make(chan struct{}, maxConnections), next: make(chan *sql.Conn)}
 }
 
 // use calls request with a connection. It calls it again after an error which shows that the
 // statement did nothing, and that the next one may succeed.
 func (p *pool) use(ctx context.Context, request func(*sql.Conn) error) error {
-	stale := p.db.Stats().OpenConnections // each may lead to a former primary
+	stats := p.db.Stats()
+	stale := stats.OpenConnections // each may lead to a former primary
+	if borrows(stats) {
+		stale += 2 * maxConnections
+	}
 	for try := 0; ; try++ {
 		err := p.once(ctx, request)
 		switch {
@@ -42,15 +47,25 @@ func (p *pool) use(ctx context.Context, request func(*sql.Conn) error) error {
 			if stale--; stale < 0 {
 				return err
 			}
+		case locked(err) && ctx.Value(hastyKey{}) != nil:
+			return fmt.Errorf("%w: %w", errFileLocked, err)
 		case conflict(err) || locked(err):
-			select {
-			case <-time.After(rand.N(time.Millisecond << min(try, 5))):
-			case <-ctx.Done():
+			if !backOff(ctx, try) {
 				return fmt.Errorf("%w: %w", context.Cause(ctx), err)
 			}
 		default:
 			return err
 		}
+	}
+}
+
+// backOff pauses before another try, and returns false if ctx ends first.
+func backOff(ctx context.Context, try int) bool {
+	select {
+	case <-time.After(rand.N(time.Millisecond << min(try, 5))):
+		return true
+	case <-ctx.Done():
+		return false
 	}
 }
 
@@ -61,7 +76,9 @@ func (p *pool) once(ctx context.Context, request func(*sql.Conn) error) error {
 	}
 	defer func() { p.give(conn, err == nil && !p.manual.Load()) }()
 	manual := p.manual.Load()
-	if !manual {
+	if p.d == SQLite {
+		err = withShortWaits(ctx, conn, request)
+	} else if !manual {
 		err = request(conn)
 	}
 	if manual || errors.Is(err, errManual) {
@@ -69,10 +86,18 @@ func (p *pool) once(ctx context.Context, request func(*sql.Conn) error) error {
 		err = withAutocommit(ctx, conn, request)
 	}
 	if err != nil && readOnly(err) {
+		if p.d == PostgreSQL && (!errors.Is(err, errReadOnly) || borrows(p.db.Stats())) {
+			// A pgxpool, or PgBouncer, would keep the session on the former primary.
+			_, _ = conn.ExecContext(ctx, `SELECT pg_terminate_backend(pg_backend_pid())`)
+		}
 		discard(conn)
 	}
 	return err
 }
+
+// borrows reports whether an sql.DB may have another pool behind it, whose connections it
+// does not count. Then it keeps none itself.
+func borrows(s sql.DBStats) bool { return s.Idle == 0 && s.MaxIdleClosed > 0 }
 
 func (p *pool) take(ctx context.Context) (*sql.Conn, error) {
 	select {

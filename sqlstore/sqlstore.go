@@ -10,10 +10,12 @@
 //
 // # What it promises
 //
-// A lock survives a crash of the database. On PostgreSQL this is so even with
-// synchronous_commit=off. MySQL and MariaDB keep the default innodb_flush_log_at_trx_commit=1
-// for it, and SQLite synchronous=FULL: no client can make up for another setting there.
-// `pawl doctor` checks them.
+// A lock survives a crash of the database server. pawl makes its own writes durable where a
+// client can: under synchronous_commit=off, and under every setting of SQLite. It refuses an
+// UNLOGGED table and innodb_flush_log_at_trx_commit=0, and the error says how to accept the risk.
+//
+// To survive a loss of power too, a lock needs fsync=on, or innodb_flush_log_at_trx_commit=1
+// and sync_binlog=1. `pawl doctor` checks them.
 //
 // After a failover to a replica that had not seen the lock, two clients may hold it. Send
 // no request to a replica that only reads.
@@ -32,18 +34,19 @@
 // locks. Otherwise renewals wait for a connection, and leases are lost.
 //
 // In SQLite only one transaction writes at a time. So a renewal waits for every other
-// write, and a transaction that is longer than the TTL costs the lease. Set a busy_timeout.
+// write, and a transaction that is longer than the TTL costs the lease. An acquire behind
+// such a transaction is told that the lock is held.
 package sqlstore
 
 import (
 	"context"
 	"database/sql"
+	"encoding/json"
 	"errors"
-	"iter"
+	"fmt"
 	"math"
 	"math/rand/v2"
 	"strconv"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -53,16 +56,23 @@ import (
 )
 
 type store struct {
-	pool   *pool
-	d      Dialect
-	sql    statements
-	swept  atomic.Int64 // when old rows were last removed, in seconds since 1970
-	innoDB atomic.Bool  // the tables of MySQL were seen to have that engine
+	pool     *pool
+	d        Dialect
+	sql      statements
+	swept    atomic.Int64              // when old rows were last removed, in seconds since 1970
+	checked  atomic.Pointer[time.Time] // when the settings were last found to be sound
+	encoding encoding                  // of PostgreSQL
 }
 
 // New returns a backend that keeps its locks in db, in the tables that [Migrate] creates. It
 // does no I/O. A nil db and an unknown dialect panic.
-func New(db *sql.DB, d Dialect) driver.Backend { return record.New(Records(db, d)) }
+func New(db *sql.DB, d Dialect) driver.Backend {
+	b := record.New(Records(db, d))
+	if d == SQLite {
+		return oneWriter{b}
+	}
+	return b
+}
 
 // Records returns the parts of the backend that [New] makes, for a package that adds
 // something to them.
@@ -72,7 +82,7 @@ func Records(db *sql.DB, d Dialect) (record.Store, driver.Traits) {
 	}
 	// Without Blocks the goroutines of a client don't hand the lock to each other. The database
 	// would not know of it, and a transaction with Held could not keep the next one out.
-	return &store{pool: newPool(db), d: d, sql: d.statements()}, driver.Traits{
+	return &store{pool: newPool(db, d), d: d, sql: d.statements()}, driver.Traits{
 		Name:      string(d),
 		Fencing:   true,
 		Durable:   true,
@@ -88,35 +98,44 @@ func Records(db *sql.DB, d Dialect) (record.Store, driver.Traits) {
 func (s *store) Load(ctx context.Context, key string) (record.Record, error) {
 	ctx, cancel := untilDeadline(ctx)
 	defer cancel()
-	var (
-		now     int64
-		version sql.NullInt64
-		state   []byte
-	)
-	err := s.pool.use(ctx, func(conn *sql.Conn) error {
-		var writes bool
-		err := conn.QueryRowContext(ctx, s.sql.load, s.d.text(rowName(key))).Scan(&now, &writes, &version, s.d.into(&state))
-		if err == nil && s.d == MySQL {
-			// A statement has the time of its start, and may read a row that was written later.
-			// That would look like a clock that was set back.
-			now, err = mysqlSession(ctx, conn)
-		}
-		if err == nil && !writes {
-			return errReadOnly
-		}
-		if answer := blocker.Asked(ctx); err == nil && answer != nil {
-			*answer = s.blockedBy(ctx, conn, key)
+	var r record.Record
+	err := s.pool.use(ctx, func(conn *sql.Conn) (err error) {
+		row := func(name string) (record.Record, error) { return s.loadRow(ctx, conn, name) }
+		if s.d == PostgreSQL {
+			r, err = s.encoding.read(ctx, conn, rowName(key), row)
+		} else {
+			r, err = row(rowName(key))
 		}
 		return err
 	})
 	if err != nil && !errors.Is(err, errReadOnly) { // if no connection leads to a primary, a replica answers
 		return record.Record{}, failed(s.d, "read", key, err)
 	}
-	r := record.Record{State: state, Now: time.UnixMicro(now)}
+	return r, nil
+}
+
+// loadRow returns the record with errReadOnly if it is from a replica.
+func (s *store) loadRow(ctx context.Context, conn *sql.Conn, name string) (r record.Record, err error) {
+	var (
+		now     int64
+		writes  bool
+		version sql.NullInt64
+	)
+	err = conn.QueryRowContext(ctx, s.sql.load, s.d.text(name)).Scan(&now, &writes, &version, s.d.into(&r.State))
+	if err == nil && s.d == MySQL {
+		now, err = mysqlTimeAfter(ctx, conn, now)
+	}
+	if err == nil && !writes {
+		err = errReadOnly
+	}
+	if answer := blocker.Asked(ctx); err == nil && answer != nil && s.blocked(ctx, conn, name) {
+		*answer = "a transaction in the database keeps the lock until it ends; " + s.sql.unblock
+	}
+	r.Now = time.UnixMicro(now)
 	if version.Valid {
 		r.Version = strconv.FormatInt(version.Int64, 10)
 	}
-	return r, nil
+	return r, err
 }
 
 // Swap implements record.Store. Versions are random, so that a row which was removed and
@@ -126,7 +145,7 @@ func (s *store) Swap(ctx context.Context, key, old string, w record.Write) (stri
 	defer cancel()
 	c := change{
 		key: key, name: rowName(key), state: string(w.State), wakes: w.Wakes,
-		creates: old == "", grants: w.Grants,
+		versions: old, creates: old == "", grants: w.Grants,
 		version: rand.Int64(), before: math.MaxInt64,
 		// An index on the day costs little, because the day changes at most once a day:
 		// PostgreSQL updates a row in place if no index changes.
@@ -154,93 +173,38 @@ func (s *store) Swap(ctx context.Context, key, old string, w record.Write) (stri
 type change struct {
 	key, name, state, wakes   string
 	old, version, day, before int64
+	versions                  string // old as a text, which has two numbers if the key has two rows
 	creates, grants           bool
+}
+
+// free returns the state of a row that stands ready for the change.
+func (c change) free() string {
+	key, _ := json.Marshal(c.key) // a string can't fail
+	return fmt.Sprintf(`{"day":%d,"key":%s,"last":0,"clock":0}`, c.day, key)
 }
 
 // write reports whether it has made the change.
 func (s *store) write(ctx context.Context, conn *sql.Conn, c change) (bool, error) {
+	if s.d == SQLite {
+		return s.writeSQLite(ctx, conn, c)
+	}
+	if c.grants {
+		if err := s.checkSettings(ctx, conn); err != nil {
+			return false, err
+		}
+	}
 	if s.d == MySQL {
 		return s.writeMySQL(ctx, conn, c)
 	}
-	name, state := s.d.text(c.name), s.d.text(c.state)
-	if c.creates {
-		s.sweep(ctx, conn)
-		return exec(ctx, conn, s.sql.create, c.version, c.day, state, name, c.before)
-	}
-	query, args := s.sql.swap, []any{c.version, c.day, state, name, c.old, c.before}
-	if c.grants {
-		query = s.sql.grant
-	}
-	if c.wakes != "" && s.sql.wake != "" {
-		query, args = query+s.sql.wake, append(args, s.d.text(c.wakes))
-	}
-	return exec(ctx, conn, query, args...)
+	return s.writePostgres(ctx, conn, c)
 }
 
 // sweep removes some rows that nobody has used for a day or two, but not more often than
 // once a second. If it fails, the rows stay until the next time.
-func (s *store) sweep(ctx context.Context, conn *sql.Conn) {
+func (s *store) sweep(ctx context.Context, conn *sql.Conn) (due bool) {
 	now, last := time.Now().Unix(), s.swept.Load()
-	if now != last && s.swept.CompareAndSwap(last, now) {
+	if due = now != last && s.swept.CompareAndSwap(last, now); due {
 		_, _ = conn.ExecContext(ctx, s.sql.sweep)
 	}
-}
-
-// List implements record.Store. It reads the table in pages, each with a statement of its
-// own.
-func (s *store) List(ctx context.Context, prefix string) iter.Seq2[record.Record, error] {
-	return func(yield func(record.Record, error) bool) {
-		from := shorten(escaper.Replace(prefix))
-		for last, query := from, s.sql.listFrom; ; query = s.sql.listAfter {
-			var (
-				page  []record.Record
-				names []string
-			)
-			err := s.pool.use(ctx, func(conn *sql.Conn) (err error) {
-				page, names, err = s.page(ctx, conn, query, last)
-				return err
-			})
-			if err != nil {
-				yield(record.Record{}, failed(s.d, "list", prefix, err))
-				return
-			}
-			for i, r := range page {
-				if !strings.HasPrefix(names[i], from) || !yield(r, nil) {
-					return
-				}
-				last = names[i]
-			}
-			if len(page) < pageSize {
-				return
-			}
-		}
-	}
-}
-
-const pageSize = 500
-
-func (s *store) page(ctx context.Context, conn *sql.Conn, query, from string) (page []record.Record, names []string, err error) {
-	if s.d == MySQL { // without autocommit the rows may be from an old snapshot
-		if _, err := mysqlSession(ctx, conn); err != nil && !errors.Is(err, errReadOnly) {
-			return nil, nil, err
-		}
-	}
-	rows, err := conn.QueryContext(ctx, query, s.d.text(from), pageSize)
-	if err != nil {
-		return nil, nil, err
-	}
-	defer rows.Close()
-	for rows.Next() {
-		var (
-			r            record.Record
-			name         []byte
-			now, version int64
-		)
-		if err := rows.Scan(s.d.into(&name), &now, &version, s.d.into(&r.State)); err != nil {
-			return nil, nil, err
-		}
-		r.Now, r.Version = time.UnixMicro(now), strconv.FormatInt(version, 10)
-		page, names = append(page, r), append(names, string(name))
-	}
-	return page, names, rows.Err()
+	return due
 }

@@ -1,14 +1,19 @@
 package sqlstore
 
 import (
-	"database/sql"
-	"encoding/hex"
+	"encoding/base64"
+
+	"github.com/pawlock/pawl/internal/sqltext"
 )
 
-// text returns s as a parameter for a name or a state.
+// text returns s as a parameter for a name or a state, in a form that no character set of
+// the connection changes.
 func (d Dialect) text(s string) any {
-	if d == PostgreSQL {
+	switch d {
+	case PostgreSQL:
 		return []byte(s)
+	case MySQL:
+		return base64.StdEncoding.EncodeToString([]byte(s))
 	}
 	return s
 }
@@ -16,19 +21,7 @@ func (d Dialect) text(s string) any {
 // into returns what Scan needs to put a name or a state into p.
 func (d Dialect) into(p *[]byte) any {
 	if d == PostgreSQL {
-		return (*hexText)(p)
+		return (*sqltext.Hex)(p)
 	}
 	return p
-}
-
-type hexText []byte
-
-// Scan implements sql.Scanner.
-func (h *hexText) Scan(value any) error {
-	var s sql.NullString
-	err := s.Scan(value)
-	if err == nil {
-		*h, err = hex.DecodeString(s.String)
-	}
-	return err
 }

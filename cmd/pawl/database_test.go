@@ -49,6 +49,11 @@ func TestCommandsOnDatabases(t *testing.T) {
 					env.Setenv("DIALECT", string(dialect))
 					env.Setenv("FULL", full)
 					env.Setenv("EMPTY", empty)
+					if dialect == sqlstore.SQLite { // which creates a file that is missing
+						env.Setenv("NO_DATABASE", "sqlite://"+env.WorkDir+"/notes.txt")
+					} else {
+						env.Setenv("NO_DATABASE", empty+"_missing")
+					}
 					return nil
 				},
 			})

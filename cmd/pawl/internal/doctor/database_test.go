@@ -76,6 +76,12 @@ func TestPostgres(t *testing.T) {
 		t.Errorf("fsync is on: got the promises %+v, want a durable and an exclusive one", r.Promises)
 	}
 
+	o.run("ALTER TABLE pawl_lock SET UNLOGGED")
+	expect(t, examine(t, url), "SQL-FLUSH", doctor.Fail)
+	o.run("COMMENT ON TABLE pawl_lock IS 'pawl: not durable'")
+	o.run(expect(t, examine(t, url), "SQL-FLUSH", doctor.Warn))
+	expect(t, examine(t, url), "SQL-FLUSH", doctor.Pass)
+
 	o.run("CREATE ROLE locker LOGIN")
 	locker := "postgres://locker@" + addr + "/postgres"
 	o.run("GRANT SELECT ON pawl_lock TO locker")
@@ -149,6 +155,10 @@ func TestMariaDB(t *testing.T) {
 	o.run(expect(t, r, "SQL-FLUSH", doctor.Warn)) // the binary log
 	if r.Promises.Durable.Answer != doctor.No {
 		t.Errorf("sync_binlog is 0: got the promises %+v, want no durable one", r.Promises)
+	}
+	for _, flaw := range []string{"SET GLOBAL innodb_flush_log_at_trx_commit = 0", "ALTER TABLE pawl_turn ENGINE=MyISAM"} {
+		o.run(flaw)
+		o.run(expect(t, examine(t, url), "SQL-FLUSH", doctor.Fail))
 	}
 	r = examine(t, url)
 	expect(t, r, "SQL-FLUSH", doctor.Pass)

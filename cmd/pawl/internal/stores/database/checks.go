@@ -38,7 +38,10 @@ second one only if there is a binary log:
     SET GLOBAL innodb_flush_log_at_trx_commit = 1
     SET GLOBAL sync_binlog = 1
 
-Put them into the configuration of the server as well. Otherwise they are gone after a restart.`},
+Put them into the configuration of the server as well. Otherwise they are gone after a restart.
+
+pawl refuses locks in an UNLOGGED table, with innodb_flush_log_at_trx_commit = 0, and with an engine other than InnoDB. To accept the risk of the first two,
+give the table pawl_lock the comment 'pawl: not durable'.`},
 
 		{ID: sqlReplicas, What: "a replica that takes over has all locks", Text: `
 Most replicas get a commit after it was answered. If such a replica takes over, it may lack the latest locks, and another process gets a lock that is still

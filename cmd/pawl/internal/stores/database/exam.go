@@ -2,6 +2,7 @@ package database
 
 import (
 	"context"
+	"crypto/tls"
 	"database/sql"
 	"errors"
 	"strconv"
@@ -11,6 +12,7 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/sqlcheck"
 	"github.com/pawlock/pawl/sqlstore"
 )
 
@@ -18,17 +20,14 @@ import (
 func (e *exam) database(ctx context.Context) error {
 	db, dialect, err := Dial(e.URL)
 	if err != nil {
-		return err
+		return e.unopened(dialect, err, err)
 	}
 	e.Owned = append(e.Owned, db)
 	ctx, cancel := context.WithTimeout(ctx, 20*doctor.Patience)
 	defer cancel()
 	if err := db.PingContext(ctx); err != nil {
-		if _, why := sqlstore.New(db, dialect).Inspect(ctx, "pawl-doctor", 1); errors.Is(why, driver.ErrUnsupported) {
-			e.Found(sqlTables, doctor.Fail, "", "create the database, or correct its name in the URL", "there is no such database")
-			return nil
-		}
-		return err
+		_, why := sqlstore.New(db, dialect).Inspect(ctx, "pawl-doctor", 1)
+		return e.unopened(dialect, err, why)
 	}
 	if err := e.tables(ctx, db, dialect); err != nil {
 		return err
@@ -62,6 +61,16 @@ func (e *exam) database(ctx context.Context) error {
 		e.Agrees(sqlClock, "", best)
 	}
 	e.databaseGuarantees(successor)
+	return nil
+}
+
+// unopened makes a finding of err if the backend's error, why, is a refusal for good.
+func (e *exam) unopened(d sqlstore.Dialect, err, why error) error {
+	if !errors.Is(why, driver.ErrUnsupported) || errors.As(why, new(*tls.CertificateVerificationError)) {
+		return err
+	}
+	e.Report.Kind = map[sqlstore.Dialect]string{sqlstore.PostgreSQL: "PostgreSQL", sqlstore.MySQL: "MySQL or MariaDB", sqlstore.SQLite: "an SQLite database"}[d]
+	e.Found(sqlTables, doctor.Fail, "", "create the database, or correct the URL", "the database can't be opened: %v", err)
 	return nil
 }
 
@@ -140,6 +149,7 @@ func (e *exam) postgres(ctx context.Context, db *sql.DB) (successor doctor.Cell,
 		e.Found(sqlRole, doctor.Pass, "", "", "the server takes writes")
 	}
 	switch {
+	case e.flawed(sqlcheck.Postgres(ctx, db)):
 	case fsync != "on":
 		e.Found(sqlFlush, doctor.Warn, "", "ALTER SYSTEM SET fsync = on, then SELECT pg_reload_conf()", "fsync is off: a crash of the machine forgets locks, and may damage all data")
 	case commit == "off":
@@ -200,12 +210,13 @@ func (e *exam) mysql(ctx context.Context, db *sql.DB) (successor doctor.Cell, er
 		e.Found(sqlRole, doctor.Pass, "", "", "the server takes writes")
 	}
 	switch flush, sync := variables["innodb_flush_log_at_trx_commit"], variables["sync_binlog"]; {
-	case flush != "1":
-		e.Found(sqlFlush, doctor.Warn, "", "SET GLOBAL innodb_flush_log_at_trx_commit = 1", "innodb_flush_log_at_trx_commit is %s: a crash forgets the latest locks", flush)
+	case e.flawed(sqlcheck.MySQL(ctx, db)):
+	case flush != "1" && flush != "3":
+		e.Found(sqlFlush, doctor.Warn, "", "SET GLOBAL innodb_flush_log_at_trx_commit = 1", "innodb_flush_log_at_trx_commit is %s: a crash of the machine forgets the latest locks", flush)
 	case logs && sync != "1":
 		e.Found(sqlFlush, doctor.Warn, "", "SET GLOBAL sync_binlog = 1", "sync_binlog is %s: a crash of the machine forgets the latest locks", sync)
 	default:
-		e.Found(sqlFlush, doctor.Pass, "", "", "innodb_flush_log_at_trx_commit is 1")
+		e.Found(sqlFlush, doctor.Pass, "", "", "innodb_flush_log_at_trx_commit is %s", flush)
 	}
 	successor = lackingReplica
 	waits := variables["rpl_semi_sync_master_enabled"] == "ON" || variables["rpl_semi_sync_source_enabled"] == "ON"
@@ -224,6 +235,20 @@ func (e *exam) mysql(ctx context.Context, db *sql.DB) (successor doctor.Cell, er
 	most := int(variables.Number("max_connections"))
 	e.connections(int(variables.Number("threads_connected")), most, "SET GLOBAL max_connections = "+strconv.Itoa(2*most))
 	return successor, nil
+}
+
+// flawed reports a setting under which the backend refuses to grant, if there is one. A table
+// that can't be read is a finding of its own.
+func (e *exam) flawed(f *sqlcheck.Flaw, err error) bool {
+	switch {
+	case err != nil || f == nil:
+		return false
+	case f.Accepted:
+		e.Found(sqlFlush, doctor.Warn, "", f.Fix, "%s; the comment of pawl_lock accepts that", f.What)
+	default:
+		e.Found(sqlFlush, doctor.Fail, "", f.Fix, "%s: locks are refused", f.What)
+	}
+	return true
 }
 
 // addRows adds what query returns: names and values.
@@ -253,7 +278,7 @@ func (e *exam) connections(used, most int, do string) {
 
 func (e *exam) databaseGuarantees(successor doctor.Cell) {
 	durable := doctor.Holds("a grant is on disk when it is answered")
-	if e.Has(sqlFlush, doctor.Warn) {
+	if e.Has(sqlFlush, doctor.Warn) || e.Has(sqlFlush, doctor.Fail) {
 		durable = doctor.Breaks("a crash forgets the latest locks (SQL-FLUSH)")
 	}
 	const fenced = "tokens start at the clock if the last one is lost"

@@ -1,0 +1,99 @@
+package sqlstore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/pawlock/pawl/driver"
+)
+
+// A oneWriter is the backend of SQLite, where any transaction that writes keeps all locks
+// from changing. To those who ask for a lock, such a transaction is a holder, and no outage.
+//
+// Each request waits for the file by itself. If the store waited, one request would keep
+// the others of its key from answering in time.
+type oneWriter struct{ driver.Backend }
+
+// hastyKey is in the context of a request that wants to hear at once that the file is locked.
+type hastyKey struct{}
+
+// Acquire implements driver.Backend.
+func (b oneWriter) Acquire(ctx context.Context, c driver.Claim) (g driver.Grant, err error) {
+	limit := timeLeft(ctx)
+	if !c.Downgrade {
+		limit = limit / 3 * 2 // the answer must come before the deadline
+	}
+	busy, err := untilUnlocked(ctx, limit, func(ctx context.Context) (err error) {
+		g, err = b.Backend.Acquire(ctx, c)
+		return err
+	})
+	if busy && !c.Downgrade && ctx.Err() == nil {
+		return driver.Grant{}, &driver.HeldError{Left: -1, Now: time.Now()}
+	}
+	return g, err
+}
+
+// Wait implements driver.Backend. It returns early if it can't read the file.
+func (b oneWriter) Wait(ctx context.Context, c driver.Claim, h *driver.HeldError) error {
+	busy, err := untilUnlocked(ctx, timeLeft(ctx), func(ctx context.Context) error { return b.Backend.Wait(ctx, c, h) })
+	if busy {
+		return context.Cause(ctx)
+	}
+	return err
+}
+
+// Renew implements driver.Backend.
+func (b oneWriter) Renew(ctx context.Context, c driver.Claim) (g driver.Grant, err error) {
+	_, err = untilUnlocked(ctx, timeLeft(ctx), func(ctx context.Context) (err error) {
+		g, err = b.Backend.Renew(ctx, c)
+		return err
+	})
+	return g, err
+}
+
+// Release implements driver.Backend.
+func (b oneWriter) Release(ctx context.Context, c driver.Claim) error {
+	_, err := untilUnlocked(ctx, timeLeft(ctx), func(ctx context.Context) error { return b.Backend.Release(ctx, c) })
+	return err
+}
+
+// Revoke implements driver.Backend.
+func (b oneWriter) Revoke(ctx context.Context, key, id string, n driver.Notice) error {
+	_, err := untilUnlocked(ctx, timeLeft(ctx)/3*2, func(ctx context.Context) error { return b.Backend.Revoke(ctx, key, id, n) })
+	return err
+}
+
+// Inspect implements driver.Backend. If it can't read the file, its error says why.
+func (b oneWriter) Inspect(ctx context.Context, key string, limit int) (s driver.State, err error) {
+	_, err = untilUnlocked(ctx, timeLeft(ctx)/3*2, func(ctx context.Context) (err error) {
+		s, err = b.Backend.Inspect(ctx, key, limit)
+		return err
+	})
+	return s, err
+}
+
+// untilUnlocked repeats request while the file is locked, and reports whether it still was
+// after limit. Then nothing was written.
+func untilUnlocked(ctx context.Context, limit time.Duration, request func(context.Context) error) (busy bool, err error) {
+	start, hasty := time.Now(), context.WithValue(ctx, hastyKey{}, true)
+	for try := 0; ; try++ {
+		if err = request(hasty); !errors.Is(err, errFileLocked) {
+			return false, err
+		}
+		if time.Since(start) >= limit {
+			return true, err
+		}
+		if !backOff(ctx, try) {
+			return true, fmt.Errorf("%w: %w", context.Cause(ctx), err)
+		}
+	}
+}
+
+func timeLeft(ctx context.Context) time.Duration {
+	if deadline, ok := ctx.Deadline(); ok {
+		return time.Until(deadline)
+	}
+	return patience
+}

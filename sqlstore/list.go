@@ -1,0 +1,106 @@
+package sqlstore
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"errors"
+	"iter"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/pawlock/pawl/internal/sqltext"
+	"github.com/pawlock/pawl/record"
+)
+
+// List implements record.Store.
+func (s *store) List(ctx context.Context, prefix string) iter.Seq2[record.Record, error] {
+	if s.d != PostgreSQL {
+		return s.rows(ctx, prefix)
+	}
+	return func(yield func(record.Record, error) bool) {
+		var converts bool
+		err := s.pool.use(ctx, func(conn *sql.Conn) (err error) {
+			converts, err = s.encoding.converts(ctx, conn)
+			return err
+		})
+		if err != nil {
+			yield(record.Record{}, failed(s.d, "list", prefix, err))
+			return
+		}
+		if !converts {
+			s.rows(ctx, prefix)(yield)
+			return
+		}
+		seen := make(map[string]bool)
+		for r, err := range s.rows(ctx, sqltext.ASCIIPrefix(prefix)) {
+			first := true
+			if err == nil {
+				r, first, err = s.listed(ctx, r, seen)
+			}
+			if first && !yield(r, err) || err != nil {
+				return
+			}
+		}
+	}
+}
+
+// rows reads the table in pages, each with a statement of its own.
+func (s *store) rows(ctx context.Context, prefix string) iter.Seq2[record.Record, error] {
+	return func(yield func(record.Record, error) bool) {
+		from := shorten(escaper.Replace(prefix))
+		for last, query := from, s.sql.listFrom; ; query = s.sql.listAfter {
+			var (
+				page  []record.Record
+				names []string
+			)
+			err := s.pool.use(ctx, func(conn *sql.Conn) (err error) {
+				page, names, err = s.page(ctx, conn, query, last)
+				return err
+			})
+			if err != nil {
+				yield(record.Record{}, failed(s.d, "list", prefix, err))
+				return
+			}
+			for i, r := range page {
+				if !strings.HasPrefix(names[i], from) || !yield(r, nil) {
+					return
+				}
+				last = names[i]
+			}
+			if len(page) < pageSize {
+				return
+			}
+		}
+	}
+}
+
+const pageSize = 500
+
+func (s *store) page(ctx context.Context, conn *sql.Conn, query, from string) (page []record.Record, names []string, err error) {
+	if s.d == MySQL { // without autocommit the rows may be from an old snapshot
+		if _, err := mysqlSession(ctx, conn); err != nil && !errors.Is(err, errReadOnly) {
+			return nil, nil, err
+		}
+		from = cmp.Or(from, "\x00") // for sql_mode=EMPTY_STRING_IS_NULL
+	}
+	rows, err := conn.QueryContext(ctx, query, s.d.text(from), pageSize)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer rows.Close()
+	for rows.Next() {
+		var (
+			r            record.Record
+			name         []byte
+			now, version int64
+		)
+		if err := rows.Scan(s.d.into(&name), &now, &version, s.d.into(&r.State)); err != nil {
+			return nil, nil, err
+		}
+		r.Now, r.Version = time.UnixMicro(now), strconv.FormatInt(version, 10)
+		page, names = append(page, r), append(names, string(name))
+	}
+	return page, names, rows.Err()
+}

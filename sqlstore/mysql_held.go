@@ -1,0 +1,93 @@
+package sqlstore
+
+import (
+	"context"
+	"database/sql"
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/record"
+)
+
+// lockMySQL locks the key's row in pawl_turn, and returns the latest state that tx can see.
+// pawl_turn has every grant. A release since then may be in pawl_lock alone.
+func lockMySQL(ctx context.Context, tx *sql.Tx, lease Lease) (record.Record, error) {
+	name := rowName(lease.Key())
+	if err := checkOneWriter(ctx, tx); err != nil {
+		return record.Record{}, err
+	}
+	seen, err := peek(ctx, tx, name)
+	if err != nil {
+		return record.Record{}, err
+	}
+	r, err := lockRow(ctx, tx, MySQL, name)
+	if err != nil || record.Holds(r.State, lease.Key(), lease.ID()) != nil {
+		return r, err
+	}
+	var lock, turn struct{ Last, Clock uint64 }
+	if json.Unmarshal(seen, &lock) == nil && json.Unmarshal(r.State, &turn) == nil && lock.Last >= turn.Last && lock.Clock > turn.Clock {
+		r.State = seen
+	}
+	return r, nil
+}
+
+// peek returns the state in pawl_lock, or nil, and leaves no trace in tx.
+//
+// At SERIALIZABLE a SELECT would lock the row, and keep renewals out. HANDLER never locks.
+// At REPEATABLE READ the first read fixes the snapshot of tx. The rollback undoes that, if tx
+// has done nothing else so far.
+func peek(ctx context.Context, tx *sql.Tx, name string) (state []byte, err error) {
+	if _, err := tx.ExecContext(ctx, `SAVEPOINT pawl_peek`); err != nil {
+		return nil, err
+	}
+	// 1066: it is open, because a transaction on this connection was cancelled before the CLOSE.
+	if _, err := tx.ExecContext(ctx, `HANDLER pawl_lock OPEN AS pawl_peek`); err != nil && !hasCode(err, "1066") {
+		if hasCode(err, "1031", "1064", "1105", "1235") { // a table or a proxy without HANDLER
+			return nil, nil
+		}
+		return nil, err
+	}
+	state, err = readHandler(ctx, tx, name)
+	for _, end := range []string{`HANDLER pawl_peek CLOSE`, `ROLLBACK TO SAVEPOINT pawl_peek`} {
+		if _, failed := tx.ExecContext(context.WithoutCancel(ctx), end); err == nil {
+			err = failed
+		}
+	}
+	return state, err
+}
+
+func readHandler(ctx context.Context, tx *sql.Tx, name string) (state []byte, err error) {
+	rows, err := tx.QueryContext(ctx, fmt.Sprintf("HANDLER pawl_peek READ `PRIMARY` = (x'%x')", name))
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	columns, err := rows.Columns() // all that the table has
+	if err != nil || !rows.Next() {
+		return nil, errors.Join(err, rows.Err())
+	}
+	into := make([]any, len(columns))
+	for i, column := range columns {
+		if into[i] = new(any); column == "state" {
+			into[i] = &state
+		}
+	}
+	err = rows.Scan(into...)
+	return state, err
+}
+
+// checkOneWriter refuses a cluster in which a row lock holds on one node only.
+func checkOneWriter(ctx context.Context, tx *sql.Tx) error {
+	var name, value string
+	err := tx.QueryRowContext(ctx, `SHOW VARIABLES WHERE (Variable_name = 'wsrep_on' AND Value = 'ON')
+OR (Variable_name = 'group_replication_single_primary_mode' AND Value = 'OFF')`).Scan(&name, &value)
+	if errors.Is(err, sql.ErrNoRows) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return fmt.Errorf("%w: with %s=%s another node could grant the lock during the transaction: guard the write with package fencesql", driver.ErrUnsupported, name, value)
+}

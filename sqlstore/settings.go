@@ -1,0 +1,35 @@
+package sqlstore
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"time"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/sqlcheck"
+)
+
+// recheck is how long settings are trusted. They can change, and so can the server.
+const recheck = time.Minute
+
+// checkSettings refuses a database in which a lock could get two holders.
+func (s *store) checkSettings(ctx context.Context, conn *sql.Conn) error {
+	if last := s.checked.Load(); last != nil && time.Since(*last) < recheck {
+		return nil
+	}
+	check := sqlcheck.Postgres
+	if s.d == MySQL {
+		check = sqlcheck.MySQL
+	}
+	flaw, err := check(ctx, conn)
+	if err != nil {
+		return err
+	}
+	if flaw != nil && !flaw.Accepted {
+		return fmt.Errorf("%w: %s: %s", driver.ErrUnsupported, flaw.What, flaw.Remedy())
+	}
+	now := time.Now()
+	s.checked.Store(&now)
+	return nil
+}

@@ -1,0 +1,228 @@
+package sqlstore
+
+import (
+	"context"
+	"database/sql"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+	"unicode/utf16"
+	"unicode/utf8"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/linejson"
+	"github.com/pawlock/pawl/internal/sqltext"
+	"github.com/pawlock/pawl/record"
+)
+
+// In a PostgreSQL database that is not UTF8, a key that is not ASCII has two spellings. Clients
+// of release 7d17174 use the row of one of them: pgx the bytes of UTF-8, lib/pq what the server
+// converts them to. To exclude both kinds, this package reads both rows, and writes them in one
+// statement. It writes the state in ASCII, which both can read.
+
+// An encoding remembers what the server has said about texts.
+type encoding struct {
+	server atomic.Pointer[string]
+
+	mu    sync.Mutex
+	names map[string][]string // the spellings of a name; guarded by mu
+}
+
+const maxSpellings = 4096 // names that are remembered
+
+// converts reports whether a text can have two spellings.
+func (e *encoding) converts(ctx context.Context, q sqltext.Session) (bool, error) {
+	if e.server.Load() == nil {
+		server, _, err := sqltext.Encodings(ctx, q)
+		if err != nil {
+			return false, err
+		}
+		e.server.Store(&server)
+	}
+	return !sqltext.Verbatim(*e.server.Load()), nil
+}
+
+// spellings returns the names of the one or two rows that stand for name.
+func (e *encoding) spellings(ctx context.Context, q sqltext.Session, name string) ([]string, error) {
+	if sqltext.ASCII(name) {
+		return []string{name}, nil
+	}
+	if converts, err := e.converts(ctx, q); err != nil || !converts {
+		return []string{name}, err
+	}
+	e.mu.Lock()
+	names := e.names[name]
+	e.mu.Unlock()
+	if names != nil {
+		return names, nil
+	}
+	server := *e.server.Load()
+	for _, from := range []string{server, "UTF8"} {
+		spelled, err := sqltext.Convert(ctx, q, name, from, server)
+		if err != nil {
+			return nil, err
+		}
+		// A second spelling that is valid UTF-8 is the first one of another key.
+		if spelled != "" && (names == nil || !utf8.ValidString(spelled)) {
+			names = append(names, spelled)
+		}
+	}
+	if names == nil {
+		return nil, fmt.Errorf("%w: the server_encoding %s can't store this key: use ASCII, or a database in UTF8", driver.ErrUnsupported, server)
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.names == nil || len(e.names) >= maxSpellings {
+		e.names = make(map[string][]string)
+	}
+	e.names[name] = names
+	return names, nil
+}
+
+// decode returns a state in UTF-8. converted says that the name of its row is not.
+func (e *encoding) decode(ctx context.Context, q sqltext.Session, state []byte, converted bool) ([]byte, error) {
+	if !converted && utf8.Valid(state) {
+		return state, nil
+	}
+	if converts, err := e.converts(ctx, q); err != nil || !converts {
+		return state, err
+	}
+	text, err := sqltext.Convert(ctx, q, string(state), *e.server.Load(), "UTF8")
+	return []byte(text), err
+}
+
+// read calls row for each spelling of name, and returns the record that counts. Its version
+// has those of all rows.
+func (e *encoding) read(ctx context.Context, q sqltext.Session, name string, row func(name string) (record.Record, error)) (record.Record, error) {
+	names, err := e.spellings(ctx, q, name)
+	if err != nil {
+		return record.Record{}, err
+	}
+	var (
+		all     record.Record
+		replica error
+	)
+	for i, spelled := range names {
+		r, err := row(spelled)
+		if errors.Is(err, errReadOnly) {
+			replica = err
+		} else if err != nil {
+			return record.Record{}, err
+		}
+		if r.State, err = e.decode(ctx, q, r.State, spelled != name); err != nil {
+			return record.Record{}, err
+		}
+		if i > 0 && all.Version+r.Version != "" {
+			r.Version = all.Version + "/" + r.Version
+			if slices.Compare(weight(all.State), weight(r.State)) > 0 {
+				r.State = all.State
+			}
+		}
+		all = r
+	}
+	return all, replica
+}
+
+// weight orders the states of two spellings. One that is not ASCII was written by a client that
+// knows one row, so it is later than ours. If both are such, the longer hold counts.
+func weight(state []byte) []int64 {
+	var body struct {
+		Last, Clock int64
+		linejson.Line
+	}
+	if len(state) == 0 {
+		return nil
+	}
+	if json.Unmarshal(state, &body) != nil {
+		return []int64{2} // the caller shall see the damage
+	}
+	if sqltext.ASCII(string(state)) {
+		return []int64{0, body.Clock}
+	}
+	var end time.Duration
+	for _, e := range body.Entries {
+		if e.Held {
+			end = max(end, e.Expires)
+		}
+	}
+	return []int64{1, int64(end), body.Last}
+}
+
+// writeSpellings changes all rows of a key, or none.
+func (s *store) writeSpellings(ctx context.Context, conn *sql.Conn, c change) (bool, error) {
+	names, err := s.encoding.spellings(ctx, conn, c.name)
+	if err != nil {
+		return false, err
+	}
+	c.name, c.state = names[0], escapeJSON(c.state)
+	if !sqltext.ASCII(c.wakes) {
+		c.wakes = "" // the waiter looks by itself
+	}
+	if len(names) == 1 {
+		return s.writeRow(ctx, conn, c)
+	}
+	var old [2]int64
+	versions := strings.Split(c.versions, "/") // after a swap both rows have the same
+	for i, name := range names {
+		if old[i], err = strconv.ParseInt(versions[i%len(versions)], 10, 64); err == nil {
+			continue
+		}
+		old[i] = rand.Int64()
+		missing := change{creates: true, name: name, state: escapeJSON(c.free()), version: old[i], day: c.day, before: c.before}
+		if done, err := s.writeRow(ctx, conn, missing); err != nil || !done {
+			return false, err
+		}
+	}
+	query := s.sql.swapTwo
+	if c.grants {
+		query = s.sql.grantTwo
+	}
+	return exec(ctx, conn, query, c.version, c.day, []byte(c.state), []byte(names[0]), old[0], c.before, c.wakes, []byte(names[1]), old[1])
+}
+
+// listed returns the record that counts for a row that List has found, and false if its key
+// is in seen.
+func (s *store) listed(ctx context.Context, r record.Record, seen map[string]bool) (record.Record, bool, error) {
+	if !utf8.Valid(r.State) {
+		err := s.pool.use(ctx, func(conn *sql.Conn) error {
+			state, err := s.encoding.decode(ctx, conn, r.State, true)
+			if err == nil {
+				r.State = state
+			}
+			return err
+		})
+		if err != nil {
+			return r, true, err
+		}
+	}
+	var body struct{ Key string }
+	if json.Unmarshal(r.State, &body) != nil || sqltext.ASCII(body.Key) {
+		return r, true, nil
+	}
+	if seen[body.Key] {
+		return r, false, nil
+	}
+	seen[body.Key] = true
+	r, err := s.Load(ctx, body.Key)
+	return r, err != nil || r.Version != "", err
+}
+
+// escapeJSON returns the same JSON in ASCII.
+func escapeJSON(text string) string {
+	escaped := make([]byte, 0, len(text))
+	for _, unit := range utf16.Encode([]rune(text)) {
+		if unit < utf8.RuneSelf {
+			escaped = append(escaped, byte(unit))
+		} else {
+			escaped = fmt.Appendf(escaped, `\u%04x`, unit)
+		}
+	}
+	return string(escaped)
+}
