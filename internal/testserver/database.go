@@ -36,8 +36,8 @@ type Database struct {
 // postgres.
 func StartPostgres(t testing.TB) *Database {
 	t.Helper()
-	server, initdb, isReady := postgresProgram("postgres"), postgresProgram("initdb"), postgresProgram("pg_isready")
-	Require(t, "postgres", server, initdb, isReady)
+	server, initdb := postgresProgram("postgres"), postgresProgram("initdb")
+	Require(t, "postgres", server, initdb)
 	d := newDatabase(t, "postgres", "postgres")
 	data := filepath.Join(d.dir, "data")
 	d.run(initdb, "-D", data, "-U", "postgres", "-A", "trust", "-E", "UTF8", "--no-locale", "--no-sync")
@@ -49,9 +49,23 @@ func StartPostgres(t testing.TB) *Database {
 	if err != nil {
 		t.Fatal(err)
 	}
+	return d.servePostgres(data)
+}
+
+// StartStandby starts a PostgreSQL server that follows primary.
+func StartStandby(t testing.TB, primary *Database) *Database {
+	t.Helper()
+	d := newDatabase(t, "postgres", "postgres")
+	data := filepath.Join(d.dir, "data")
+	d.run(postgresProgram("pg_basebackup"), "-d", "postgres://postgres@"+primary.Addr, "-D", data, "--write-recovery-conf", "--checkpoint=fast", "--no-sync")
+	return d.servePostgres(data)
+}
+
+func (d *Database) servePostgres(data string) *Database {
+	d.t.Helper()
 	host, port, _ := net.SplitHostPort(d.Addr)
-	d.argv = []string{server, "-D", data, "-p", port, "-h", host, "-k", "", "-c", "max_connections=200", "-c", "shared_buffers=16MB"}
-	d.ready = func() error { return exec.Command(isReady, "-q", "-h", host, "-p", port).Run() }
+	d.argv = []string{postgresProgram("postgres"), "-D", data, "-p", port, "-h", host, "-k", "", "-c", "max_connections=500", "-c", "shared_buffers=16MB"}
+	d.ready = func() error { return admits(d.Addr) }
 	d.Start()
 	return d
 }
@@ -79,11 +93,20 @@ max_client_conn = 1000
 	if err := os.WriteFile(config, []byte(text), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	isReady := postgresProgram("pg_isready")
 	d.argv = []string{"pgbouncer", config}
-	d.ready = func() error { return exec.Command(isReady, "-q", "-h", ownHost, "-p", ownPort).Run() }
+	d.ready = func() error { return admits(d.Addr) }
 	d.Start()
 	return d
+}
+
+// admits returns nil if the server of PostgreSQL's kind at addr answers a login.
+func admits(addr string) error {
+	const login = "\x00\x00\x00\x17\x00\x03\x00\x00user\x00postgres\x00\x00" // its length, version 3, the user
+	head, err := firstAnswer(addr, login)
+	if err == nil && head[0] != 'R' {
+		return errors.New("the server is starting")
+	}
+	return err
 }
 
 // postgresProgram returns a program of PostgreSQL, which Debian keeps out of the
@@ -105,7 +128,8 @@ func StartMariaDB(t testing.TB, args ...string) *Database {
 	Require(t, "mariadb", "mariadbd", "mariadb-install-db")
 	d := newDatabase(t, "mariadb", "mysql")
 	data := filepath.Join(d.dir, "data")
-	d.run("mariadb-install-db", "--no-defaults", "--datadir="+data, "--auth-root-authentication-method=normal")
+	d.run("mariadb-install-db", "--no-defaults", "--datadir="+data, "--auth-root-authentication-method=normal",
+		"--tmpdir="+d.dir, "--innodb-buffer-pool-size=16M", "--innodb-log-file-size=8M")
 	host, port, _ := net.SplitHostPort(d.Addr)
 	d.argv = []string{"mariadbd", "--no-defaults", "--datadir=" + data, "--bind-address=" + host, "--port=" + port, "--socket=" + filepath.Join(d.dir, "s.sock"),
 		"--tmpdir=" + d.dir, // when a server starts, it removes the temporary tables that it finds
@@ -137,42 +161,57 @@ func StartMySQL(t testing.TB, args ...string) *Database {
 	return d
 }
 
-// StartGalera starts a Galera cluster of one MariaDB server. It skips the test if that is
+// StartGalera starts a Galera cluster of two MariaDB servers. It skips the test if that is
 // not installed, and fails it if PAWL_REQUIRE names mariadb.
-func StartGalera(t testing.TB) *Database {
+func StartGalera(t testing.TB) (nodes [2]*Database) {
 	t.Helper()
 	const provider = "/usr/lib/galera/libgalera_smm.so"
 	if _, err := os.Stat(provider); err != nil {
 		Miss(t, "mariadb", err.Error())
 	}
-	addr := freeAddrs(t, 1)[0]
-	return StartMariaDB(t, "--wsrep-on=ON", "--wsrep-provider="+provider, "--wsrep-cluster-address=gcomm://", "--binlog-format=ROW",
-		"--wsrep-node-address="+addr, "--wsrep-provider-options=gcache.size=8M;gmcast.listen_addr=tcp://"+addr)
+	Require(t, "mariadb", "rsync") // copies the first node to the second
+	first := ""
+	for i := range nodes {
+		addrs := freeAddrs(t, 3)
+		nodes[i] = StartMariaDB(t, "--wsrep-on=ON", "--wsrep-provider="+provider, "--wsrep-cluster-address=gcomm://"+first, "--binlog-format=ROW",
+			"--wsrep-sst-receive-address="+addrs[2], "--wsrep-node-address="+addrs[0],
+			"--wsrep-provider-options=gcache.size=8M;evs.suspect_timeout=PT1M;evs.inactive_timeout=PT2M;gmcast.peer_timeout=PT1M;"+
+				"gmcast.listen_addr=tcp://"+addrs[0]+";ist.recv_addr="+addrs[1])
+		first = addrs[0]
+	}
+	return nodes
 }
 
 // greets returns nil if the server of MySQL's kind at addr sends its greeting.
 func greets(addr string) error {
+	head, err := firstAnswer(addr, "")
+	if err == nil && head[4] != 10 { // the version of the protocol
+		return errors.New("the server greets with an error")
+	}
+	return err
+}
+
+func firstAnswer(addr, request string) (head [5]byte, err error) {
 	conn, err := net.DialTimeout("tcp", addr, time.Second)
 	if err != nil {
-		return err
+		return head, err
 	}
 	defer conn.Close()
 	conn.SetDeadline(time.Now().Add(time.Second))
-	head := make([]byte, 5) // of the packet, and the version of the protocol
-	if _, err := io.ReadFull(conn, head); err != nil {
-		return err
+	if _, err = io.WriteString(conn, request); err == nil {
+		_, err = io.ReadFull(conn, head[:])
 	}
-	if head[4] != 10 {
-		return errors.New("the server greets with an error")
-	}
-	return nil
+	return head, err
 }
+
+// SQLiteFile returns a path for a new SQLite database, in memory if there is room.
+func SQLiteFile(t testing.TB) string { return filepath.Join(memoryDir(t), "locks.db") }
 
 // newDatabase readies a server that runs as the user of that name if this process
 // is root's: such servers refuse to be.
 func newDatabase(t testing.TB, what, user string) *Database {
 	t.Helper()
-	d := &Database{Addr: freeAddrs(t, 1)[0], t: t, what: what, user: user, dir: tempDir(t), log: new(output)}
+	d := &Database{Addr: freeAddrs(t, 1)[0], t: t, what: what, user: user, dir: memoryDir(t), log: new(output)}
 	if err := giveTo(user, d.dir); err != nil {
 		Miss(t, what, err.Error())
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -14,12 +15,17 @@ import (
 )
 
 func TestConformance(t *testing.T) {
-	eachStore(t, func(t *testing.T, shared *database) {
+	eachStore(t, 2, func(t *testing.T, shared *database) {
+		crashing := shared.own(t)
+		crashing.notify = shared.notify
+		var alone sync.Mutex
 		drivertest.Run(t, drivertest.Harness{
 			New: func(t *testing.T) drivertest.Store {
-				d := shared
+				d := shared.in(t)
 				if strings.Contains(t.Name(), "/Durability/") {
-					d = shared.start(t) // it crashes
+					alone.Lock()
+					t.Cleanup(alone.Unlock)
+					d = crashing.in(t)
 				}
 				if d.server == nil {
 					return drivertest.Store{Connect: func() driver.Backend { return d.backend(d.open()) }}
@@ -53,10 +59,10 @@ func TestConformance(t *testing.T) {
 }
 
 func TestRecipes(t *testing.T) {
-	eachStore(t, func(t *testing.T, d *database) {
+	eachStore(t, 5, func(t *testing.T, d *database) { // they sleep most of the time
 		recipetest.Run(t, recipetest.Harness{
 			New: func(t *testing.T) func() driver.Backend {
-				return func() driver.Backend { return d.backend(d.open()) }
+				return func() driver.Backend { return d.backend(d.in(t).open()) }
 			},
 			TTL: 5 * time.Second,
 		})

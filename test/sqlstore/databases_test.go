@@ -3,6 +3,10 @@ package sqlstore_test
 import (
 	"context"
 	"database/sql"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -19,17 +23,33 @@ import (
 // A database is a server, or a file, with the tables of the locks.
 type database struct {
 	dialect sqlstore.Dialect
-	notify  bool                       // waiters are woken by NOTIFY
-	server  *testserver.Database       // nil for a file
-	connect func(addr string) *sql.DB  // as another process, maybe through a proxy
-	start   func(*testing.T) *database // another one of its kind
+	notify  bool                 // waiters are woken by NOTIFY
+	server  *testserver.Database // nil for a file
+	name    string               // on the server
+	driver  string
+	source  func(addr string) string
+	own     func(*testing.T) *database // one of its kind whose server may crash
+	t       *testing.T
 }
 
-func (d *database) open() *sql.DB {
+func (d *database) addr() string {
 	if d.server == nil {
-		return d.connect("")
+		return ""
 	}
-	return d.connect(d.server.Addr)
+	return d.server.Addr
+}
+
+// open connects as another process.
+func (d *database) open() *sql.DB { return d.connect(d.addr()) }
+
+// connect is open through a proxy.
+func (d *database) connect(addr string) *sql.DB { return connect(d.t, d.driver, d.source(addr)) }
+
+// in returns d with connections that end with t.
+func (d *database) in(t *testing.T) *database {
+	c := *d
+	c.t = t
+	return &c
 }
 
 // backend is that of package pgnotify or sqlstore.
@@ -40,38 +60,60 @@ func (d *database) backend(db *sql.DB) driver.Backend {
 	return sqlstore.New(db, d.dialect)
 }
 
-func postgres(t *testing.T) *database {
-	return ready(t, &database{dialect: sqlstore.PostgreSQL, server: testserver.StartPostgres(t), start: postgres, connect: func(addr string) *sql.DB {
-		return connect(t, "pgx", "postgres://postgres@"+addr+"/postgres?sslmode=disable")
+var databases atomic.Int32
+
+// createDatabase returns the name of a new one, and closes admin.
+func createDatabase(t *testing.T, admin *sql.DB, options string) string {
+	defer admin.Close()
+	name := fmt.Sprint("db", databases.Add(1))
+	run(t, admin, "CREATE DATABASE "+name+" "+options)
+	return name
+}
+
+func emptyPostgres(t *testing.T, server *testserver.Database, options string) string {
+	return createDatabase(t, openPostgres(t, server, "postgres", ""), "TEMPLATE template0 "+options)
+}
+
+func postgres(t *testing.T) *database    { return onPostgres(t, sharedPostgres.get(t), "") }
+func ownPostgres(t *testing.T) *database { return onPostgres(t, testserver.StartPostgres(t), "") }
+
+func onPostgres(t *testing.T, server *testserver.Database, options string) *database {
+	name := emptyPostgres(t, server, options)
+	return ready(t, &database{dialect: sqlstore.PostgreSQL, server: server, name: name, own: ownPostgres, driver: "pgx", source: func(addr string) string {
+		return "postgres://postgres@" + addr + "/" + name + "?sslmode=disable"
 	}})
 }
 
 func postgresWithNotify(t *testing.T) *database {
 	d := postgres(t)
-	d.notify, d.start = true, postgresWithNotify
+	d.notify = true
 	return d
 }
 
-// pgBouncer is a PostgreSQL behind PgBouncer in transaction mode.
+// pgBouncer is a PostgreSQL behind a PgBouncer of its own, in transaction mode.
 func pgBouncer(t *testing.T) *database {
-	server := testserver.StartPgBouncer(t, testserver.StartPostgres(t))
-	return ready(t, &database{dialect: sqlstore.PostgreSQL, notify: true, server: server, start: pgBouncer, connect: func(addr string) *sql.DB {
-		return connect(t, "pgx", "postgres://postgres@"+addr+"/postgres?sslmode=disable&default_query_exec_mode=exec")
-	}})
+	d := postgresWithNotify(t)
+	direct := d.source
+	d.server, d.own = testserver.StartPgBouncer(t, d.server), pgBouncer
+	d.source = func(addr string) string { return direct(addr) + "&default_query_exec_mode=exec" }
+	return d
 }
 
-func mariaDB(t *testing.T) *database { return onMariaDB(t, testserver.StartMariaDB(t)) }
+func mariaDB(t *testing.T) *database    { return onMariaDB(t, sharedMariaDB.get(t)) }
+func mySQL(t *testing.T) *database      { return onMariaDB(t, sharedMySQL.get(t)) }
+func ownMariaDB(t *testing.T) *database { return onMariaDB(t, testserver.StartMariaDB(t)) }
 
 func onMariaDB(t *testing.T, server *testserver.Database) *database {
-	return ready(t, &database{dialect: sqlstore.MySQL, server: server, start: mariaDB, connect: func(addr string) *sql.DB {
-		return connect(t, "mysql", "root@tcp("+addr+")/test?interpolateParams=true")
+	name := createDatabase(t, openMySQL(t, server, "test", ""), "")
+	return ready(t, &database{dialect: sqlstore.MySQL, server: server, name: name, own: ownMariaDB, driver: "mysql", source: func(addr string) string {
+		return "root@tcp(" + addr + ")/" + name + "?interpolateParams=true"
 	}})
 }
 
 func sqliteFile(t *testing.T) *database {
-	path := t.TempDir() + "/locks.db"
-	return ready(t, &database{dialect: sqlstore.SQLite, start: sqliteFile, connect: func(string) *sql.DB {
-		return connect(t, "sqlite", "file:"+path+"?_pragma=busy_timeout(30000)&_pragma=journal_mode(wal)&_pragma=synchronous(normal)")
+	path := testserver.SQLiteFile(t)
+	return ready(t, &database{dialect: sqlstore.SQLite, name: path, own: sqliteFile, driver: "sqlite", source: func(string) string {
+		return "file:" + path + "?_pragma=busy_timeout(30000)&_pragma=journal_mode(wal)&_pragma=synchronous(normal)"
 	}})
 }
 
@@ -82,6 +124,7 @@ func connect(t *testing.T, driver, source string) *sql.DB {
 		t.Fatal(err)
 	}
 	db.SetMaxOpenConns(4)
+	db.SetMaxIdleConns(4)
 	t.Cleanup(func() { db.Close() })
 	return db
 }
@@ -89,7 +132,9 @@ func connect(t *testing.T, driver, source string) *sql.DB {
 // ready creates the tables, twice, and one for the data of the tests.
 func ready(t *testing.T, d *database) *database {
 	t.Helper()
+	d.t = t
 	db := d.open()
+	defer db.Close()
 	for range 2 {
 		if err := sqlstore.Migrate(t.Context(), db, d.dialect); err != nil {
 			t.Fatal(err)
@@ -101,18 +146,34 @@ func ready(t *testing.T, d *database) *database {
 	return d
 }
 
-// eachDatabase runs test on all databases.
-func eachDatabase(t *testing.T, test func(t *testing.T, d *database)) {
+// eachServer runs test on all databases that have a server.
+func eachServer(t *testing.T, test func(t *testing.T, d *database)) {
+	t.Parallel()
 	on(t, "PostgreSQL", postgres, test)
 	on(t, "MariaDB", mariaDB, test)
+	on(t, "MySQL", mySQL, test)
+}
+
+// eachDatabase runs test on all databases.
+func eachDatabase(t *testing.T, test func(t *testing.T, d *database)) {
+	eachServer(t, test)
 	on(t, "SQLite", sqliteFile, test)
 }
 
-// eachStore runs test on all databases, and on PostgreSQL with package pgnotify.
-func eachStore(t *testing.T, test func(t *testing.T, d *database)) {
-	eachDatabase(t, test)
-	on(t, "Notify", postgresWithNotify, test)
-	on(t, "PgBouncer", pgBouncer, test)
+// eachStore runs a whole suite in each dialect, and with package pgnotify, so many at once.
+func eachStore(t *testing.T, atOnce int, test func(t *testing.T, d *database)) {
+	var all sync.WaitGroup
+	places := make(chan struct{}, atOnce)
+	for name, start := range map[string]func(*testing.T) *database{
+		"PostgreSQL": postgres, "MariaDB": mariaDB, "SQLite": sqliteFile, "Notify": postgresWithNotify, "PgBouncer": pgBouncer,
+	} {
+		places <- struct{}{}
+		all.Go(func() {
+			defer func() { <-places }()
+			t.Run(name, func(t *testing.T) { test(t, start(t)) })
+		})
+	}
+	all.Wait()
 }
 
 // on runs test on a database of its own. Most tests wait most of the time, so they run
@@ -140,4 +201,36 @@ func acquire(t *testing.T, b driver.Backend, c driver.Claim) driver.Claim {
 	}
 	c.Grant = g
 	return c
+}
+
+// eventually waits until query returns true.
+func eventually(t *testing.T, db *sql.DB, query string, args ...any) {
+	t.Helper()
+	for deadline := time.Now().Add(2 * time.Minute); ; time.Sleep(10 * time.Millisecond) {
+		var ok bool
+		err := db.QueryRowContext(t.Context(), query, args...).Scan(&ok)
+		if ok {
+			return
+		}
+		if time.Now().After(deadline) {
+			t.Fatalf("%s: not true after 2 minutes, %v", query, err)
+		}
+	}
+}
+
+// busyBehindTransaction wants ErrHeld before the deadline. That answer takes a part of the
+// time that the caller has, so a machine that stalls needs a later deadline.
+func busyBehindTransaction(t *testing.T, b driver.Backend, key string) {
+	t.Helper()
+	var err error
+	for limit, late := 300*time.Millisecond, true; late && limit < time.Minute; limit *= 3 {
+		ctx, cancel := context.WithTimeout(t.Context(), limit)
+		_, err = b.Acquire(ctx, mutex(key, time.Minute))
+		late = err != nil && driver.Late(ctx) != nil
+		cancel()
+		if !late && errors.Is(err, driver.ErrHeld) {
+			return
+		}
+	}
+	t.Fatalf("behind a transaction: got %v, want ErrHeld before the deadline", err)
 }

@@ -12,6 +12,7 @@ import (
 // With synchronous_commit=off PostgreSQL answers before a commit is on disk. Not so if the
 // commit has a lock. Without the setting in its statements this fails at once.
 func TestPostgresHasALockOnDiskThoughCommitsAreNot(t *testing.T) {
+	t.Parallel()
 	server := testserver.StartPostgres(t)
 	db := connect(t, "pgx", "postgres://postgres@"+server.Addr+"/postgres?sslmode=disable&synchronous_commit=off")
 	if err := sqlstore.Migrate(t.Context(), db, sqlstore.PostgreSQL); err != nil {

@@ -6,7 +6,6 @@ import (
 	"database/sql"
 	"flag"
 	"fmt"
-	"log"
 	"math/rand/v2"
 	"os"
 	"os/exec"
@@ -76,7 +75,7 @@ func TestNobodyOverlapsWhileDatabasesFail(t *testing.T) {
 }
 
 func postgresWithFsync(t *testing.T) *database {
-	d := postgres(t)
+	d := ownPostgres(t)
 	for _, query := range []string{"ALTER SYSTEM SET fsync = on", "SELECT pg_reload_conf()"} {
 		if _, err := d.open().ExecContext(t.Context(), query); err != nil {
 			t.Fatal(err)
@@ -99,13 +98,6 @@ func (p pausing) Swap(ctx context.Context, key, old string, w record.Write) (str
 
 // childEnv has the SQLite database in the processes that are killed.
 const childEnv = "PAWL_TEST_SQLITE_CHILD"
-
-func TestMain(m *testing.M) {
-	if source := os.Getenv(childEnv); source != "" {
-		log.Fatal(lockUntilKilled(source))
-	}
-	os.Exit(m.Run())
-}
 
 // lockUntilKilled acquires and releases a lock again and again. While it can rely on the lock, it
 // prints the ID, the token, when the request was sent, and the time.
@@ -143,7 +135,7 @@ func TestNobodyOverlapsWhileWritersOfSQLiteAreKilled(t *testing.T) {
 				t.Skip("takes some seconds")
 			}
 			t.Parallel()
-			source := "file:" + t.TempDir() + "/locks.db?_pragma=busy_timeout(30000)&_pragma=synchronous(full)&_pragma=journal_mode(" + journal + ")"
+			source := "file:" + testserver.SQLiteFile(t) + "?_pragma=busy_timeout(30000)&_pragma=synchronous(full)&_pragma=journal_mode(" + journal + ")"
 			if err := sqlstore.Migrate(t.Context(), connect(t, "sqlite", source), sqlstore.SQLite); err != nil {
 				t.Fatal(err)
 			}

@@ -50,10 +50,12 @@ func TestHeld(t *testing.T) {
 			{"NobodyInTheSameProcessDoesEither", nobodyInTheSameProcessDoesEither},
 			{"ALongTransactionBlocksNoRenewal", aLongTransactionBlocksNoRenewal},
 			{"TwoHoldersWriteAtTheSameTime", twoHoldersWriteAtTheSameTime},
+			{"AnEndBesideATransactionStopsTheNext", anEndBesideATransactionStopsTheNext},
+			{"ReadsSeeWhatWasCommittedAfterHeld", readsSeeWhatWasCommittedAfterHeld},
 			{"ADetachBesideTheTransactionEnds", aDetachBesideTheTransactionEnds},
 		} {
 			for _, level := range levels(d.dialect) {
-				t.Run(fmt.Sprintf("%s/%v", c.name, level), func(t *testing.T) { c.test(t, d, level) })
+				t.Run(fmt.Sprintf("%s/%v", c.name, level), func(t *testing.T) { c.test(t, d.in(t), level) })
 			}
 		}
 	})
@@ -93,7 +95,7 @@ func aPausedHolderCommitsNothing(t *testing.T, d *database, level sql.IsolationL
 func nobodyGetsTheLockBeforeTheCommit(t *testing.T, d *database, level sql.IsolationLevel) {
 	db, other := d.open(), d.open()
 	a, b := sqlstore.New(db, d.dialect), sqlstore.New(other, d.dialect)
-	held := acquire(t, a, mutex(t.Name(), 500*time.Millisecond))
+	held := acquire(t, a, mutex(t.Name(), 50*time.Millisecond))
 	tx := begin(t, db, level)
 	if err := sqlstore.Held(t.Context(), tx, d.dialect, unaware{held}); err != nil {
 		t.Fatal(err)
@@ -101,23 +103,11 @@ func nobodyGetsTheLockBeforeTheCommit(t *testing.T, d *database, level sql.Isola
 	if _, err := tx.ExecContext(t.Context(), "INSERT INTO entry VALUES ('"+t.Name()+"')"); err != nil {
 		t.Fatal(err)
 	}
-	time.AfterFunc(1500*time.Millisecond, func() { // long after the end of the lease
-		if err := tx.Commit(); err != nil {
-			t.Error(err)
-		}
-	})
 	next := mutex(t.Name(), time.Minute)
-	for {
-		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-		_, err := b.Acquire(ctx, next)
-		cancel()
-		if err == nil {
-			break
-		}
-		if !errors.Is(err, driver.ErrHeld) {
-			t.Fatal(err)
-		}
-	}
+	want(t, "the end of the lease", b.Wait(t.Context(), next, nil), nil)
+	busyBehindTransaction(t, b, next.Key)
+	want(t, "commit", tx.Commit(), nil)
+	acquire(t, b, next)
 	var n int
 	if err := other.QueryRowContext(t.Context(), "SELECT count(*) FROM entry WHERE value = '"+t.Name()+"'").Scan(&n); err != nil || n != 1 {
 		t.Errorf("the next holder sees %d rows, %v, want what the last one has written", n, err)
@@ -245,7 +235,7 @@ func twoHoldersWriteAtTheSameTime(t *testing.T, d *database, level sql.Isolation
 // Detach renews the lease. In SQLite that has to wait for the transaction, so it fails, and
 // the holder keeps the lock.
 func aDetachBesideTheTransactionEnds(t *testing.T, d *database, level sql.IsolationLevel) {
-	client, err := pawl.New(sqlstore.New(d.open(), d.dialect), &pawl.Options{TTL: 6 * time.Second})
+	client, err := pawl.New(sqlstore.New(d.open(), d.dialect), &pawl.Options{TTL: 30 * time.Second})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -274,4 +264,89 @@ func aDetachBesideTheTransactionEnds(t *testing.T, d *database, level sql.Isolat
 	if _, err := lease.Detach(t.Context()); err != nil {
 		t.Errorf("Detach after the transaction: %v", err)
 	}
+}
+
+// On MySQL the first transaction locks the row in which the next would look for the end.
+func anEndBesideATransactionStopsTheNext(t *testing.T, d *database, level sql.IsolationLevel) {
+	if d.dialect == sqlstore.SQLite {
+		t.Skip("one transaction writes at a time")
+	}
+	ctx, db := t.Context(), d.open()
+	b := sqlstore.New(db, d.dialect)
+	for how, end := range map[string]func(driver.Claim) error{
+		"a forced release": func(c driver.Claim) error { return b.Revoke(ctx, c.Key, c.ID, driver.Notice{Force: true}) },
+		"a release":        func(c driver.Claim) error { return b.Release(ctx, c) },
+	} {
+		held := acquire(t, b, mutex(t.Name()+how, time.Minute))
+		tx := begin(t, db, level)
+		for range 2 { // the second call is not the first statement, and must not lock more
+			want(t, "Held", sqlstore.Held(ctx, tx, d.dialect, unaware{held}), nil)
+		}
+		want(t, how, end(held), nil)
+		want(t, "commit", tx.Commit(), nil)
+		want(t, "Held after "+how, sqlstore.Held(ctx, begin(t, db, level), d.dialect, unaware{held}), driver.ErrLost)
+	}
+}
+
+func readsSeeWhatWasCommittedAfterHeld(t *testing.T, d *database, level sql.IsolationLevel) {
+	if d.dialect != sqlstore.MySQL {
+		t.Skip("any statement takes the snapshot")
+	}
+	db := d.open()
+	held := acquire(t, d.backend(db), mutex(t.Name(), time.Minute))
+	tx := begin(t, db, level)
+	want(t, "Held", sqlstore.Held(t.Context(), tx, d.dialect, unaware{held}), nil)
+	insertAndCount := func(rows int) {
+		t.Helper()
+		run(t, db, "INSERT INTO entry VALUES ('"+t.Name()+"')")
+		var n int
+		if err := tx.QueryRow("SELECT count(*) FROM entry WHERE value = ?", t.Name()).Scan(&n); err != nil || n != rows {
+			t.Errorf("got %d rows, %v, want %d", n, err, rows)
+		}
+	}
+	insertAndCount(1)
+	want(t, "Held again", sqlstore.Held(t.Context(), tx, d.dialect, unaware{held}), nil)
+	switch level { // which Held leaves as it is
+	case sql.LevelReadCommitted:
+		insertAndCount(2)
+	case sql.LevelRepeatableRead:
+		insertAndCount(1)
+	}
+}
+
+// The grants of the readers can't succeed before the commit. If they waited in the server, or
+// ahead of the renewals, neither their answers nor the renewals would come.
+func TestReadersOfTheSameClientStarveNoRenewal(t *testing.T) {
+	eachServer(t, func(t *testing.T, d *database) {
+		for _, readers := range []int{8, 80} {
+			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+			defer cancel()
+			var waiting atomic.Int32
+			client, err := pawl.New(d.backend(d.open()), &pawl.Options{
+				TTL: time.Minute, Observer: &pawl.Observer{Waiting: func(string, *pawl.HeldError) { waiting.Add(1) }},
+			})
+			want(t, "client", err, nil)
+			defer client.Close()
+			lock := client.ReadLock(fmt.Sprint("k", readers))
+			lease, err := lock.Acquire(ctx)
+			want(t, "acquire", err, nil)
+			tx := begin(t, d.open(), sql.LevelDefault)
+			want(t, "Held", sqlstore.Held(ctx, tx, d.dialect, lease), nil)
+			together(t, 1+readers, func(i int) error {
+				if i > 0 {
+					return lock.Do(ctx, func(context.Context, *pawl.Lease) error { return nil })
+				}
+				defer tx.Rollback()
+				for renewals := 0; renewals < 10; time.Sleep(20 * time.Millisecond) {
+					if int(waiting.Load()) >= readers {
+						renewals++
+					}
+					if err := errors.Join(lease.Renew(ctx), ctx.Err()); err != nil {
+						return err
+					}
+				}
+				return tx.Commit()
+			})
+		}
+	})
 }

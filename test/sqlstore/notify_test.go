@@ -22,9 +22,9 @@ type client struct {
 	queries []string // guarded by mu
 }
 
-func newClient(t *testing.T, addr string) *client {
+func newClient(t *testing.T, d *database) *client {
 	t.Helper()
-	config, err := pgx.ParseConfig("postgres://postgres@" + addr + "/postgres?sslmode=disable&default_query_exec_mode=exec")
+	config, err := pgx.ParseConfig("postgres://postgres@" + d.server.Addr + "/" + d.name + "?sslmode=disable&default_query_exec_mode=exec")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -87,8 +87,9 @@ func (c *client) wait(t *testing.T, key string) <-chan error {
 const listen = "LISTEN"
 
 func TestAWaiterWithNotifyAsksOnceASecond(t *testing.T) {
+	t.Parallel()
 	d := postgres(t)
-	holder, waiter := newClient(t, d.server.Addr), newClient(t, d.server.Addr)
+	holder, waiter := newClient(t, d), newClient(t, d)
 	held := acquire(t, holder, mutex("k", time.Hour))
 	done := waiter.wait(t, "k")
 	waiter.await(t, 1, listen)
@@ -109,16 +110,17 @@ func TestAWaiterWithNotifyAsksOnceASecond(t *testing.T) {
 }
 
 func TestAWaiterListensAgain(t *testing.T) {
+	t.Parallel()
 	d := postgres(t)
-	holder, waiter := newClient(t, d.server.Addr), newClient(t, d.server.Addr)
+	holder, waiter := newClient(t, d), newClient(t, d)
 	held := acquire(t, holder, mutex("k", time.Hour))
 	done := waiter.wait(t, "k")
 	for n := 1; n <= 2; n++ {
 		waiter.await(t, n, listen)
-		ended := 0
+		db, ended := d.open(), 0
 		for ended == 0 {
-			err := d.open().QueryRowContext(t.Context(),
-				"SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE query = 'LISTEN pawl_lock' AND state = 'idle'").Scan(&ended)
+			err := db.QueryRowContext(t.Context(),
+				"SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE query = 'LISTEN pawl_lock' AND state = 'idle' AND datname = current_database()").Scan(&ended)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -135,8 +137,9 @@ func TestAWaiterListensAgain(t *testing.T) {
 
 // In transaction mode LISTEN would succeed, and the notifications would go to others.
 func TestNobodyListensBehindPgBouncer(t *testing.T) {
+	t.Parallel()
 	d := pgBouncer(t)
-	holder, waiter := newClient(t, d.server.Addr), newClient(t, d.server.Addr)
+	holder, waiter := newClient(t, d), newClient(t, d)
 	held := acquire(t, holder, mutex("k", time.Hour))
 	done := waiter.wait(t, "k")
 	waiter.await(t, 1, "SELECT pg_backend_pid()")

@@ -13,12 +13,13 @@ import (
 
 func TestTheTableStaysSmall(t *testing.T) {
 	if testing.Short() {
-		t.Skip("locks 20000 times")
+		t.Skip("locks 5000 times")
 	}
-	d := postgres(t)
+	t.Parallel()
+	d := ownPostgres(t) // a transaction of another test would keep old versions
 	db := d.open()
 	b := sqlstore.New(db, d.dialect)
-	for range 20_000 {
+	for range 5000 {
 		if err := b.Release(t.Context(), acquire(t, b, mutex("k", time.Minute))); err != nil {
 			t.Fatal(err)
 		}
@@ -28,8 +29,8 @@ func TestTheTableStaysSmall(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Logf("%d KiB", size>>10)
-	if size >= 1<<20 {
-		t.Errorf("the table has %d bytes after 20000 locks of one key, want less than 1 MiB", size)
+	if size >= 256<<10 {
+		t.Errorf("the table has %d bytes after 5000 locks of one key, want less than 256 KiB", size)
 	}
 }
 
@@ -75,4 +76,32 @@ func TestAMissingTableIsSaid(t *testing.T) {
 			t.Errorf("got %v, want what to do", err)
 		}
 	})
+}
+
+// A client that vanishes in a key's first acquire leaves one of the two rows of MySQL.
+func TestHalfOfAKeyDoesNoHarm(t *testing.T) {
+	t.Parallel()
+	test := func(t *testing.T, d *database) {
+		db := d.open()
+		run(t, db, "CREATE TRIGGER vanish BEFORE INSERT ON pawl_lock FOR EACH ROW SIGNAL SQLSTATE '45000'")
+		for _, key := range []string{"a", "young", "z"} {
+			if err := try(t, d.backend(db), mutex(key, time.Minute)); err == nil {
+				t.Fatal("the second row was written")
+			}
+		}
+		run(t, db, "DROP TRIGGER vanish", // and some years pass for two rows
+			`UPDATE pawl_turn SET state = REPLACE(state, '"day":2', '"day":1') WHERE name <> 'young'`)
+		for _, key := range []string{"m", "n", "o"} {
+			want(t, "a new key", cycles(t, d.backend(db), key), nil)
+		}
+		var names string
+		if err := db.QueryRow("SELECT GROUP_CONCAT(name ORDER BY name) FROM pawl_turn").Scan(&names); err != nil || names != "m,n,o,young" {
+			t.Errorf("pawl_turn has %q, %v, want m,n,o,young", names, err)
+		}
+		run(t, db, "DELETE FROM pawl_turn WHERE name = 'm'")
+		acquire(t, d.backend(db), mutex("m", time.Minute))
+		acquire(t, d.backend(db), mutex("young", time.Minute))
+	}
+	on(t, "MariaDB", mariaDB, test)
+	on(t, "MySQL", mySQL, test)
 }

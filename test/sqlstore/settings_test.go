@@ -19,58 +19,54 @@ import (
 
 func TestSettingsOfPostgreSQL(t *testing.T) {
 	t.Parallel()
-	server := testserver.StartPostgres(t)
-	for i, row := range []struct{ database, session string }{
-		{"", "default_transaction_isolation=serializable"},
+	server := sharedPostgres.get(t)
+	for _, row := range []struct{ database, session string }{
+		{"", "default_transaction_isolation=serializable&default_transaction_deferrable=on"},
 		{"", "default_transaction_isolation=repeatable%20read"},
 		{"", "lock_timeout=1"},
-		{"", "synchronous_commit=off&timezone=Pacific/Chatham&enable_tidscan=off"},
+		{"", "synchronous_commit=off&timezone=Pacific/Chatham&enable_tidscan=off&extra_float_digits=-15&DateStyle=German"},
 		{"", "default_query_exec_mode=simple_protocol&bytea_output=escape"},
+		{"", "client_encoding=SJIS&standard_conforming_strings=off&backslash_quote=off&transform_null_equals=on&row_security=off&plan_cache_mode=force_generic_plan"},
 		{"ENCODING LATIN1", "client_encoding=UTF8"},
+		{"ENCODING EUC_JP", ""},
 		{"ENCODING SQL_ASCII", ""},
 	} {
 		t.Run(row.database+" "+row.session, func(t *testing.T) {
-			name := fmt.Sprint("row", i)
-			run(t, openPostgres(t, server, "postgres", ""), "CREATE DATABASE "+name+" TEMPLATE template0 "+row.database)
+			t.Parallel()
+			name := emptyPostgres(t, server, row.database)
 			underSetting(t, sqlstore.PostgreSQL, func() *sql.DB { return openPostgres(t, server, name, row.session) })
 		})
 	}
-	t.Run("Encodings", func(t *testing.T) { encodingsShareARow(t, server) })
-	t.Run("SlowCommit", func(t *testing.T) { aSlowCommitIsNoHolder(t, server) })
-	t.Run("Operations", func(t *testing.T) { operationsOfPostgreSQL(t, server) })
 }
 
 func TestSettingsOfMySQL(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []struct {
-		name, isolation, own string
-		start                func(testing.TB, ...string) *testserver.Database
+		name, isolation string
+		own             []string
+		server          *sharedServer
 	}{
-		{"MariaDB", "tx_isolation", "sql_mode='ORACLE'", testserver.StartMariaDB},
-		{"MySQL", "transaction_isolation", "sql_require_primary_key=1", testserver.StartMySQL},
+		{"MariaDB", "tx_isolation", []string{"sql_mode='ORACLE'", "sql_mode='EMPTY_STRING_IS_NULL,TIME_ROUND_FRACTIONAL,ONLY_FULL_GROUP_BY,HIGH_NOT_PRECEDENCE'"}, sharedMariaDB},
+		{"MySQL", "transaction_isolation", []string{"sql_require_primary_key=1"}, sharedMySQL},
 	} {
-		t.Run(kind.name, func(t *testing.T) {
-			t.Parallel()
-			server := kind.start(t)
-			for i, session := range []string{
-				"interpolateParams=true",
-				"autocommit=0",
-				"autocommit=0&" + kind.isolation + "='SERIALIZABLE'",
-				kind.isolation + "='READ-COMMITTED'",
-				kind.isolation + "='READ-UNCOMMITTED'",
-				"sql_mode='ANSI,TRADITIONAL,NO_BACKSLASH_ESCAPES'&interpolateParams=true",
-				"charset=latin1&clientFoundRows=true&time_zone=" + url.QueryEscape("'+12:45'"),
-				"sql_safe_updates=1&default_storage_engine=MyISAM",
-				kind.own,
-			} {
-				t.Run(session, func(t *testing.T) {
-					name := fmt.Sprint("row", i)
-					run(t, openMySQL(t, server, "test", ""), "CREATE DATABASE "+name)
-					underSetting(t, sqlstore.MySQL, func() *sql.DB { return openMySQL(t, server, name, session) })
-				})
-			}
-			t.Run("Operations", func(t *testing.T) { operationsOfMySQL(t, server) })
-		})
+		for _, session := range append(kind.own,
+			"interpolateParams=true&character_set_connection=latin1&sql_mode=''",
+			"autocommit=0",
+			"autocommit=0&"+kind.isolation+"='SERIALIZABLE'",
+			kind.isolation+"='READ-COMMITTED'&unique_checks=0&foreign_key_checks=0",
+			kind.isolation+"='READ-UNCOMMITTED'",
+			"sql_mode='ANSI,TRADITIONAL,NO_BACKSLASH_ESCAPES'&interpolateParams=true",
+			"charset=latin1&clientFoundRows=true&time_zone="+url.QueryEscape("'+12:45'"),
+			"sql_safe_updates=1&default_storage_engine=MyISAM&sql_select_limit=1&sql_auto_is_null=1&div_precision_increment=0",
+			"completion_type='CHAIN'&innodb_lock_wait_timeout=1",
+		) {
+			t.Run(kind.name+"/"+session, func(t *testing.T) {
+				t.Parallel()
+				server := kind.server.get(t)
+				name := createDatabase(t, openMySQL(t, server, "test", ""), "")
+				underSetting(t, sqlstore.MySQL, func() *sql.DB { return openMySQL(t, server, name, session) })
+			})
+		}
 	}
 }
 
@@ -79,9 +75,15 @@ func TestSettingsOfSQLite(t *testing.T) {
 		t.Skip("takes some seconds")
 	}
 	t.Parallel()
-	for _, setting := range []string{"_pragma=busy_timeout(0)", "_pragma=journal_mode(wal)", "_pragma=journal_mode(truncate)&_txlock=immediate"} {
+	for _, setting := range []string{
+		"_pragma=busy_timeout(0)",
+		"_pragma=busy_timeout(60000)&_pragma=journal_mode(wal)&_pragma=reverse_unordered_selects(1)&_pragma=count_changes(1)",
+		"_pragma=journal_mode(truncate)&_txlock=immediate",
+		"_pragma=busy_timeout(60000)&_pragma=journal_mode(off)&_pragma=encoding('UTF-16le')",
+	} {
 		t.Run(setting, func(t *testing.T) {
-			source := "file:" + t.TempDir() + "/locks.db?_pragma=synchronous(off)&" + setting
+			t.Parallel()
+			source := "file:" + testserver.SQLiteFile(t) + "?_pragma=synchronous(off)&" + setting
 			underSetting(t, sqlstore.SQLite, func() *sql.DB { return connect(t, "sqlite", source) })
 		})
 	}
@@ -147,12 +149,14 @@ func cycles(t *testing.T, b driver.Backend, key string) error {
 
 // underSetting is a short conformance run on an empty database.
 func underSetting(t *testing.T, d sqlstore.Dialect, open func() *sql.DB) {
-	const key = `büro '\ 鍵`
-	ctx, db := t.Context(), open()
-	together(t, 4, func(int) error { return sqlstore.Migrate(ctx, open(), d) })
+	together(t, 4, func(int) error { return sqlstore.Migrate(t.Context(), open(), d) })
 	storetest.Run(t, func() driver.Backend { return sqlstore.New(open(), d) })
 	together(t, 6, func(i int) error { return cycles(t, sqlstore.New(open(), d), fmt.Sprint("free", i/2)) })
+	lifeOfAKey(t, d, open, `büro '\ 鍵`)
+}
 
+func lifeOfAKey(t *testing.T, d sqlstore.Dialect, open func() *sql.DB, key string) {
+	ctx, db := t.Context(), open()
 	a, b := sqlstore.New(db, d), sqlstore.New(open(), d)
 	first := acquire(t, b, mutex(key, time.Minute))
 	want(t, "release", b.Release(ctx, first), nil)
@@ -161,14 +165,7 @@ func underSetting(t *testing.T, d sqlstore.Dialect, open func() *sql.DB) {
 		t.Errorf("token %d follows %d", held.Grant.Token, first.Grant.Token)
 	}
 	want(t, "a second holder", try(t, b, mutex(key, time.Minute)), driver.ErrHeld)
-	var listed []string
-	for h, err := range b.List(ctx, "bü") {
-		want(t, "list", err, nil)
-		listed = append(listed, h.Claim.Key)
-	}
-	if len(listed) != 1 || listed[0] != key {
-		t.Errorf("listed %q, want %q", listed, key)
-	}
+	listsOnce(t, b, key)
 
 	nothing := func(*sql.Tx) error { return nil }
 	want(t, "a write", sqlstore.Transact(ctx, db, d, unaware{held}, nil, nothing), nil)
@@ -180,6 +177,7 @@ func underSetting(t *testing.T, d sqlstore.Dialect, open func() *sql.DB) {
 	}
 
 	held = acquire(t, a, mutex(key, time.Minute))
+	want(t, "a second holder after transactions", try(t, b, mutex(key, time.Minute)), driver.ErrHeld)
 	want(t, "a long write", sqlstore.Transact(ctx, db, d, unaware{held}, nil, func(tx *sql.Tx) error {
 		for _, s := range []string{"SAVEPOINT mine", "ROLLBACK TO SAVEPOINT mine"} {
 			_, err := tx.ExecContext(ctx, s)
@@ -188,7 +186,7 @@ func underSetting(t *testing.T, d sqlstore.Dialect, open func() *sql.DB) {
 		_, err := a.Renew(ctx, held)
 		want(t, "a renewal beside it", err, nil)
 		want(t, "force beside it", b.Revoke(ctx, key, held.ID, driver.Notice{Force: true}), nil)
-		want(t, "an acquire beside it", try(t, b, mutex(key, time.Minute)), driver.ErrHeld)
+		busyBehindTransaction(t, b, key)
 		if what, err := blocker.Find(ctx, b, key); what == "" {
 			t.Errorf("the transaction is not found: %v", err)
 		}
@@ -198,6 +196,24 @@ func underSetting(t *testing.T, d sqlstore.Dialect, open func() *sql.DB) {
 		t.Errorf("after the commit: got %q, %v, want no blocker", what, err)
 	}
 	acquire(t, b, mutex(key, time.Minute))
+}
+
+func listsOnce(t *testing.T, b driver.Backend, key string) {
+	t.Helper()
+	for _, prefix := range []string{"", string([]rune(key)[:2])} {
+		n := 0
+		for h, err := range b.List(t.Context(), prefix) {
+			want(t, "list", err, nil)
+			if h.Claim.Key == key {
+				n++
+			} else if prefix != "" {
+				t.Errorf("listed %q under %q", h.Claim.Key, prefix)
+			}
+		}
+		if n != 1 {
+			t.Errorf("listed %q %d times under %q, want once", key, n, prefix)
+		}
+	}
 }
 
 // An ended lease knows of its end before the database does.

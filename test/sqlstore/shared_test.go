@@ -19,6 +19,22 @@ func TestSharedCases(t *testing.T) {
 	})
 }
 
+func TestTheWireFails(t *testing.T) {
+	test := func(t *testing.T, d *database) {
+		storetest.RunWire(t, storetest.Server{Addrs: []string{d.addr()}, Connect: func(t *testing.T, addrs []string) driver.Backend {
+			return d.backend(d.in(t).connect(addrs[0]))
+		}})
+	}
+	eachServer(t, test)
+	on(t, "Notify", postgresWithNotify, test)
+	on(t, "MariaDB without autocommit", func(t *testing.T) *database {
+		d := mariaDB(t)
+		source := d.source
+		d.source = func(addr string) string { return source(addr) + "&autocommit=0" }
+		return d
+	}, test)
+}
+
 // BenchmarkCrowd compares stores that write the whole queue of a key with Redis.
 func BenchmarkCrowd(b *testing.B) {
 	rdb := redis.NewClient(&redis.Options{Addr: testserver.StartRedis(b, testserver.RedisOptions{}).Addr})

@@ -1,0 +1,101 @@
+package sqlstore_test
+
+import (
+	"database/sql"
+	"fmt"
+	"io/fs"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/storetest"
+	"github.com/pawlock/pawl/internal/testserver"
+	"github.com/pawlock/pawl/sqlstore"
+)
+
+// accepts runs the statement with which the error of a refusal ends.
+func accepts(t *testing.T, d *database, setting string) {
+	db := d.open()
+	b := d.backend(db)
+	storetest.Refused(t, b, driver.ErrUnsupported, setting)
+	_, statement, _ := strings.Cut(fmt.Sprint(try(t, b, mutex("k", time.Minute))), "accept the risk with ")
+	run(t, db, strings.Trim(statement, "`"))
+	acquire(t, b, mutex("k", time.Minute))
+}
+
+func TestRefusalsOfPostgreSQL(t *testing.T) {
+	t.Parallel()
+	d := postgres(t)
+	db := d.open()
+	as := func(name, session string) driver.Backend { return d.backend(openPostgres(t, d.server, name, session)) }
+	storetest.Refused(t, as("missing", ""), driver.ErrUnsupported, "create the database")
+	storetest.Refused(t, as(d.name, "user=nobody"), fs.ErrPermission, "nobody")
+	storetest.Refused(t, as(d.name, "no_such=1"), driver.ErrUnsupported, "no_such")
+	storetest.Refused(t, as(d.name, "search_path=elsewhere"), driver.ErrUnsupported, "pawl sql")
+
+	guest := "guest_" + d.name
+	run(t, db, "CREATE ROLE "+guest+" LOGIN")
+	want(t, "Migrate by a user who owns no table", sqlstore.Migrate(t.Context(), openPostgres(t, d.server, d.name, "user="+guest), d.dialect), nil)
+	for _, rights := range []string{"SELECT", "INSERT, UPDATE, DELETE"} {
+		storetest.Refused(t, as(d.name, "user="+guest), fs.ErrPermission, "grant the user")
+		run(t, db, "GRANT "+rights+" ON pawl_lock TO "+guest)
+	}
+	lifeOfAKey(t, d.dialect, func() *sql.DB { return openPostgres(t, d.server, d.name, "user="+guest) }, "guest")
+
+	run(t, db, "ALTER TABLE pawl_lock SET UNLOGGED")
+	accepts(t, d, "UNLOGGED")
+}
+
+// It changes the shared servers, so no other test runs beside it.
+func TestRefusalsOfMySQL(t *testing.T) {
+	test := func(t *testing.T, d *database) {
+		db := d.open()
+		storetest.Refused(t, d.backend(openMySQL(t, d.server, "missing", "")), driver.ErrUnsupported, "create the database")
+		storetest.Refused(t, d.backend(openMySQL(t, d.server, d.name, "no_such=1")), driver.ErrUnsupported, "no_such")
+		storetest.Refused(t, d.backend(openMySQL(t, d.server, d.name, "timestamp=1700000000")), driver.ErrUnsupported, "timestamp")
+
+		guest := "guest_" + d.name
+		as := func(password string) *sql.DB {
+			return connect(t, "mysql", guest+":"+password+"@tcp("+d.addr()+")/"+d.name)
+		}
+		grant := func(rights string) {
+			run(t, db, "GRANT "+rights+" ON pawl_lock TO "+guest+"@localhost", "GRANT "+rights+" ON pawl_turn TO "+guest+"@localhost")
+		}
+		run(t, db, "FLUSH PRIVILEGES", "CREATE USER "+guest+"@localhost IDENTIFIED BY 'right'")
+		grant("SELECT")
+		storetest.Refused(t, d.backend(as("wrong")), fs.ErrPermission, guest)
+		storetest.Refused(t, d.backend(as("right")), fs.ErrPermission, "grant the user")
+		grant("INSERT, UPDATE, DELETE")
+		want(t, "Migrate by a user who owns no table", sqlstore.Migrate(t.Context(), as("right"), d.dialect), nil)
+		lifeOfAKey(t, d.dialect, func() *sql.DB { return as("right") }, "guest")
+
+		defer run(t, db, "SET GLOBAL read_only = 0", "SET GLOBAL innodb_flush_log_at_trx_commit = 2")
+		run(t, db, "SET GLOBAL read_only = 1")
+		want(t, "an administrator on a replica", try(t, d.backend(d.open()), mutex("k", time.Minute)), driver.ErrRefused)
+		run(t, db, "SET GLOBAL read_only = 0", "SET GLOBAL innodb_flush_log_at_trx_commit = 0")
+		accepts(t, d, "innodb_flush_log_at_trx_commit")
+		for _, table := range []string{"pawl_turn", "pawl_lock"} {
+			run(t, db, "ALTER TABLE "+table+" ENGINE=MyISAM")
+			storetest.Refused(t, d.backend(db), driver.ErrUnsupported, table+" has ENGINE=MyISAM")
+		}
+	}
+	on(t, "MariaDB", mariaDB, test)
+	on(t, "MySQL", mySQL, test)
+}
+
+func TestRefusalsOfSQLite(t *testing.T) {
+	t.Parallel()
+	d := sqliteFile(t)
+	as := func(source string) driver.Backend { return d.backend(connect(t, "sqlite", "file:"+source)) }
+	whole, err := os.ReadFile(d.name)
+	want(t, "read", err, nil)
+	storetest.Refused(t, as(d.name+"?mode=ro"), fs.ErrPermission, "readonly")
+	storetest.Refused(t, as(d.name+"?_pragma=query_only(1)"), fs.ErrPermission, "readonly")
+	for word, data := range map[string][]byte{"not a database": whole[1:], "malformed": whole[:5000]} {
+		path := testserver.SQLiteFile(t)
+		want(t, "write", os.WriteFile(path, data, 0o600), nil)
+		storetest.Refused(t, as(path), driver.ErrUnsupported, word)
+	}
+}

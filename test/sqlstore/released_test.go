@@ -1,0 +1,80 @@
+package sqlstore_test
+
+import (
+	"database/sql"
+	"errors"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/testserver"
+	"github.com/pawlock/pawl/sqlstore"
+)
+
+func TestBesideTheReleasedProgram(t *testing.T) {
+	eachDatabase(t, func(t *testing.T, d *database) {
+		besideReleased(t, d, "tür", map[sqlstore.Dialect]string{
+			sqlstore.PostgreSQL: d.source(d.addr()),
+			sqlstore.MySQL:      "mysql://root@" + d.addr() + "/" + d.name,
+			sqlstore.SQLite:     "sqlite://" + d.name,
+		}[d.dialect])
+	})
+}
+
+// With client_encoding=UTF8 the released program sends its texts as lib/pq does.
+func TestEncodingsShareALock(t *testing.T) {
+	t.Parallel()
+	for encoding, key := range map[string]string{"LATIN1": "tür", "WIN1251": "ключ", "EUC_JP": "鍵"} {
+		on(t, encoding, func(t *testing.T) *database { return onPostgres(t, sharedPostgres.get(t), "ENCODING "+encoding) }, func(t *testing.T, d *database) {
+			url := d.source(d.addr())
+			sources := []string{url + "&client_encoding=UTF8", url + "&default_query_exec_mode=exec"}
+			together(t, 4, func(i int) error { return cycles(t, d.backend(connect(t, "pgx", sources[i%2])), "a"+key) })
+			opened := 0
+			lifeOfAKey(t, d.dialect, func() *sql.DB { opened++; return connect(t, "pgx", sources[opened%2]) }, "b"+key)
+			if encoding == "EUC_JP" { // which refuses the bytes of UTF-8
+				besideReleased(t, d, "c"+key, sources[0])
+				return
+			}
+			besideReleased(t, d, "c"+key, sources[0], url, sources[0])
+			besideReleased(t, d, "d"+key, url, sources[0])
+		})
+	}
+}
+
+// besideReleased lets the released program, with each of urls, and today's code take turns.
+func besideReleased(t *testing.T, d *database, key string, urls ...string) {
+	ctx, db, program := t.Context(), d.open(), testserver.Released(t, "7d17174")
+	b := d.backend(db)
+	var ours driver.Claim
+	for _, url := range append(urls, urls[0]) {
+		old := func(code int, args ...string) string {
+			t.Helper()
+			var stderr strings.Builder
+			cmd := exec.Command(program, append(args, "--url", url)...)
+			cmd.Stderr = &stderr
+			out, err := cmd.Output()
+			if cmd.ProcessState.ExitCode() != code {
+				t.Fatalf("%s at %s: got %v, %s, want exit code %d", args, url, err, &stderr, code)
+			}
+			first, _, _ := strings.Cut(string(out), "\n")
+			return strings.TrimPrefix(first, "handle=")
+		}
+		handle := old(0, "acquire", "--wait=1m", "--ttl=10m", key)
+		listsOnce(t, b, key)
+		want(t, "a late write", sqlstore.Transact(ctx, db, d.dialect, unaware{driver.Claim{Key: key, ID: ours.ID}}, nil, nil), driver.ErrLost)
+		next := mutex(key, 10*time.Minute)
+		next.Queue = true
+		var busy *driver.HeldError
+		if err := try(t, b, next); !errors.As(err, &busy) || busy.Last <= ours.Grant.Token {
+			t.Fatalf("got %v, want a holder with a token above %d", err, ours.Grant.Token)
+		}
+		old(0, "release", key, "--handle", handle)
+		if ours = acquire(t, b, next); ours.Grant.Token <= busy.Last {
+			t.Errorf("token %d follows %d", ours.Grant.Token, busy.Last)
+		}
+		old(75, "acquire", "-n", key)
+		want(t, "release", b.Release(ctx, ours), nil)
+	}
+}
