@@ -36,7 +36,7 @@ seeds: ## simulate the protocol of the quorum in SEEDS worlds, and the real code
 	@$(STEP) worlds go test -vet=off -count=1 -timeout=1h -run '^TestEveryPropertyHoldsInEveryWorld$$' ./test/sim/world -seeds=$(WORLDS)
 
 .PHONY: check
-check: gofmt lua vet staticcheck shellcheck rules modules compat openapi cross ## all that is checked without running the tests
+check: gofmt lua vet staticcheck shellcheck rules modules compat openapi clients cross ## all that is checked without running the tests
 
 .PHONY: vet
 vet: ## go vet on all modules
@@ -79,6 +79,10 @@ compat: .bin/apidiff ## nothing of the last release is gone or changed: Go names
 .PHONY: openapi
 openapi: ## lint serve/openapi.yaml; needs Node
 	@$(STEP) openapi .ci/openapi
+
+.PHONY: clients
+clients: ## lint the Python and Node packages, and check their types
+	@$(STEP) clients .ci/clients
 
 .PHONY: shellcheck
 shellcheck: ## lint the shell scripts
