@@ -196,11 +196,11 @@ const lateSlack = 10 * time.Millisecond
 // not permit it, release gives up at once.
 func (c *Client) release(ctx context.Context, claim driver.Claim, end time.Duration) error {
 	ctx = context.WithoutCancel(ctx)
-	doubt := false
+	doubt, patience := false, min(c.opts.TTL/6, 2*time.Second)
 	for next := 10 * time.Millisecond; ; next = min(2*next, time.Second) {
 		// The timeout ends at end, but is long enough for one attempt. It does not grow
 		// with long TTLs, because a request may be lost with any TTL.
-		timeout := max(50*time.Millisecond, min(c.opts.TTL/6, 2*time.Second, end-c.now().At))
+		timeout := max(50*time.Millisecond, min(patience, end-c.now().At))
 		r, _ := workers.Ask(ctx, c.workers, timeout, func(ctx context.Context) (struct{}, error) { return struct{}{}, c.backend.Release(ctx, claim) })
 		err := r.Err
 		if doubt {
@@ -210,6 +210,9 @@ func (c *Client) release(ctx context.Context, claim driver.Claim, end time.Durat
 			return err
 		}
 		doubt = doubt || unknown(err)
+		if !time.Now().Before(r.Deadline) { // the store may be slow
+			patience = min(2*timeout, releaseTimeout)
+		}
 		_ = sleep(context.Background(), next)
 	}
 }

@@ -131,14 +131,15 @@ func (k *claim) restart(ctx context.Context, op string, send restarter) error {
 
 // tooLate handles a renewal that succeeded after the lease had ended. The lease is not
 // revived: the claim is withdrawn from the store. But the claim stays until the moment at
-// which it would have ended without this renewal, grace included. It is called with mu
-// held.
+// which it would have ended without this renewal, grace included. Close does not wait for
+// that moment. It is called with mu held.
 func (k *claim) tooLate(now term.Instant) {
 	if k.lost != nil && !k.gone {
 		end, claim := k.term.Deadline()+k.client.opts.Grace, k.kept(now)
 		k.client.background(func() {
-			_ = sleep(context.Background(), end-k.client.now().At)
-			k.client.withdraw(claim, 0)
+			if sleep(k.client.closed, end-k.client.now().At) == nil {
+				k.client.withdraw(claim, 0)
+			}
 		})
 	}
 }

@@ -52,7 +52,7 @@ func TestALeaseOutlivesDeadAndSlowConnections(t *testing.T) {
 		waiter bool // of the same backend, whose calls may last for minutes
 	}{
 		{1, 0, false}, {2, 0, false}, {1, 300 * time.Millisecond, false},
-		{1, 0, true}, {2, 0, true}, {0, 500 * time.Millisecond, false}, {0, 300 * time.Millisecond, true},
+		{1, 0, true}, {2, 0, true}, {0, 600 * time.Millisecond, false}, {0, 300 * time.Millisecond, true},
 	} {
 		t.Run(fmt.Sprintf("%+v", test), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -64,6 +64,7 @@ type Term struct {
 	until   time.Duration // the store can't end the claim earlier
 	end     time.Duration // a margin before until: when the loss is told
 	rtt     time.Duration // smoothed, of renewals
+	heard   time.Duration // when the last renewal was answered
 	next    time.Duration // when to renew
 }
 
@@ -99,7 +100,7 @@ func (t *Term) Next() time.Duration {
 // which an earlier renewal may still move.
 func (t *Term) Patience(now Instant) time.Duration {
 	left := t.End() - now.At
-	return max(t.ttl/6, 2*t.rtt, left-left/5)
+	return max(t.ttl/6, 3*t.rtt, left-left/5)
 }
 
 // Try notes that a renewal is about to be sent, and returns after how long the next
@@ -118,7 +119,11 @@ func (t *Term) Renewed(ttl time.Duration, sent, now Instant, jitter time.Duratio
 	if t.state != Live {
 		return false
 	}
-	t.rtt += (now.At - sent.At - t.rtt) / 4
+	// A renewal that was sent before the last answer may have waited for it. Its round trip
+	// is known only within bounds.
+	least, most := now.At-max(sent.At, t.heard), now.At-sent.At
+	t.rtt += (min(max(t.rtt, least), most) - t.rtt) / 4
+	t.heard = now.At
 	t.extend(ttl, sent, jitter)
 	return true
 }
