@@ -43,11 +43,16 @@ func anyKey() []check {
 			held := make(map[string]granted)
 			ttl := min(10*s.long, cmp.Or(s.traits.MaxTTL, 10*s.long)) // on a busy machine so many requests take minutes
 			renew := func() {
-				for key, h := range held {
+				var due []granted
+				for _, h := range held {
 					if time.Since(h.sent) > ttl/3 {
-						s.a.stillHolds(&h)
-						held[key] = h
+						due = append(due, h)
 					}
+				}
+				slices.SortFunc(due, func(a, b granted) int { return a.sent.Compare(b.sent) })
+				for _, h := range due {
+					s.a.stillHolds(&h)
+					held[h.Key] = h
 				}
 			}
 			for _, key := range keys {

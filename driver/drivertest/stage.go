@@ -233,8 +233,8 @@ func (p *process) empty(key string) {
 func (p *process) emptyBy(deadline time.Time, key string) {
 	s := p.stage
 	s.Helper()
-	for len(p.inspect(key, 1).Holders) > 0 {
-		if time.Now().After(deadline) {
+	for sent := time.Now(); len(p.inspect(key, 1).Holders) > 0; sent = time.Now() {
+		if sent.After(deadline) {
 			s.Fatalf("Inspect(%q): still held, %v after it had to be free", key, time.Since(deadline))
 		}
 		s.store.Sleep(s.ttl / 20)
