@@ -55,15 +55,18 @@ func TestNATSWithoutJetStream(t *testing.T) {
 func TestNATSRights(t *testing.T) {
 	t.Parallel()
 	config := filepath.Join(t.TempDir(), "nats.conf")
-	err := os.WriteFile(config, []byte(`authorization { users: [
+	err := os.WriteFile(config, []byte(`accounts {
+	small { jetstream {max_bytes_required: true, max_file: 1KB}, users: [{user: small, password: p}] }
+	large { jetstream {max_bytes_required: true}, users: [
 		{user: write, password: p, permissions: {publish: {deny: "$KV.>"}}}
 		{user: create, password: p, permissions: {publish: {deny: "$JS.API.STREAM.CREATE.>"}}}
 		{user: wake, password: p, permissions: {subscribe: "_INBOX.>"}}
-	]}`), 0o600)
+	]}}`), 0o600)
 	if err != nil {
 		t.Fatal(err)
 	}
 	addr := testserver.StartNATS(t, 1, "-c", config)[0].Addr
+	expect(t, examine(t, "nats://small:p@"+addr), "NATS-RIGHTS", doctor.Fail)
 	expect(t, examine(t, "nats://wake:p@"+addr), "NATS-RIGHTS", doctor.Warn)
 	expect(t, examine(t, "nats://write:p@"+addr), "NATS-RIGHTS", doctor.Fail)
 	expect(t, examine(t, "nats://create:p@"+addr), "NATS-RIGHTS", doctor.Fail) // so those two have made no bucket

@@ -45,7 +45,7 @@ func (e *exam) nats(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := e.rights(conn, bucket == nil); err != nil {
+	if err := e.rights(ctx, js, bucket == nil); err != nil {
 		return err
 	}
 	e.Report.Kind = "NATS " + conn.ConnectedServerVersion()

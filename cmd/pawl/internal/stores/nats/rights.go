@@ -1,6 +1,7 @@
 package nats
 
 import (
+	"context"
 	"errors"
 	"strings"
 
@@ -12,7 +13,8 @@ import (
 
 // rights tries each subject that a lock needs. The messages change nothing, because JetStream
 // rejects them: they are empty, and expect another stream.
-func (e *exam) rights(conn *natsgo.Conn, noBucket bool) error {
+func (e *exam) rights(ctx context.Context, js jetstream.JetStream, noBucket bool) error {
+	conn := js.Conn()
 	const (
 		api   = jetstream.DefaultAPIPrefix + "STREAM."
 		wakes = "pawl.wake.*"
@@ -41,15 +43,41 @@ func (e *exam) rights(conn *natsgo.Conn, noBucket bool) error {
 	}
 	missing := strings.Join(forbidden(publish, needed...), ", ")
 	unwoken := forbidden(publish, wakes) != nil || forbidden(subscribe, wakes) != nil
+	var limit string
+	if noBucket && forbidden(publish, jetstream.DefaultAPIPrefix+"INFO") == nil {
+		limit = usedUp(ctx, js)
+	}
 	switch {
 	case failed != nil:
 		return failed
 	case missing != "":
 		e.Found(natsRights, doctor.Fail, "", "allow that in the user's permissions", "the user may not publish to %s", missing)
+	case limit != "":
+		e.Found(natsRights, doctor.Fail, "", "raise "+limit+" of the account", "the account has no room for the bucket")
 	case unwoken:
 		e.Found(natsRights, doctor.Warn, "", "allow the user to publish and subscribe to "+wakes, "nobody wakes a waiter, so it gets a lock about a second late")
 	default:
 		e.Found(natsRights, doctor.Pass, "", "", "the user may use all subjects of locks")
 	}
 	return nil
+}
+
+// usedUp returns the limit of the account that allows no bucket, or "" if none is known.
+func usedUp(ctx context.Context, js jetstream.JetStream) string {
+	const smallest = 256 << 10 // bucket that pawl makes
+	ctx, cancel := context.WithTimeout(ctx, 5*doctor.Patience)
+	defer cancel()
+	a, err := js.AccountInfo(ctx)
+	if err != nil {
+		return ""
+	}
+	switch l := a.Limits; {
+	case l.MaxStreams > 0 && a.Streams >= l.MaxStreams:
+		return "max_streams"
+	case l.MaxBytesRequired && l.MaxStore >= 0 && l.MaxStore-int64(a.ReservedStore) < smallest:
+		return "max_file"
+	case l.MaxBytesRequired && l.StoreMaxStreamBytes > 0 && l.StoreMaxStreamBytes < smallest:
+		return "disk_max_stream_bytes"
+	}
+	return ""
 }
