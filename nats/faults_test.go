@@ -57,6 +57,7 @@ func TestALeaseOutlivesADeadConnection(t *testing.T) {
 // Servers are killed and start again, and freeze. Connections are cut, and requests come
 // late. Still two clients never hold the lock at once, and tokens rise.
 func TestNobodyOverlapsWhileServersFail(t *testing.T) {
+	t.Parallel()
 	for name, test := range map[string]struct {
 		n              int
 		total, between time.Duration

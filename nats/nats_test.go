@@ -3,6 +3,7 @@ package nats_test
 import (
 	"context"
 	"errors"
+	"flag"
 	"strings"
 	"testing"
 	"time"
@@ -16,6 +17,14 @@ import (
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/nats"
 )
+
+// TestMain lets more tests run at once than two processors would: most wait for claims to end.
+func TestMain(m *testing.M) {
+	if err := flag.Set("test.parallel", "4"); err != nil {
+		panic(err)
+	}
+	m.Run()
+}
 
 // dial returns a connection that ends with the test.
 func dial(t testing.TB, addrs ...string) *natsgo.Conn {

@@ -279,11 +279,21 @@ func TestTheReleasedProgramSharesABucket(t *testing.T) {
 	b, c := nats.New(dial(t, addr), nil), mutex("k")
 	c.Grant, err = b.Acquire(t.Context(), c)
 	must(t, err)
+	waiters := make([]driver.Claim, 120) // so many that the record has a backlog
+	for i := range waiters {
+		waiters[i] = mutex("k")
+		waiters[i].Queue = true
+		if _, err := b.Acquire(t.Context(), waiters[i]); !errors.Is(err, driver.ErrHeld) {
+			t.Fatalf("got %v, want ErrHeld", err)
+		}
+	}
 	var exit *exec.ExitError
 	if _, err := run(); !errors.As(err, &exit) || exit.ExitCode() != 75 {
 		t.Errorf("got %v, want exit code 75", err)
 	}
-	must(t, b.Release(t.Context(), c))
+	for _, c := range append(waiters, c) {
+		must(t, b.Release(t.Context(), c))
+	}
 	last, err := run()
 	must(t, err)
 	if first >= c.Grant.Token || c.Grant.Token >= last {
