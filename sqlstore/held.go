@@ -64,6 +64,7 @@ func Transact(ctx context.Context, db *sql.DB, d Dialect, lease Lease, opts *sql
 //
 // Call it before the first read if tx is at REPEATABLE READ or SERIALIZABLE. Otherwise a
 // late transaction may get an error of the database instead, which asks you to try again.
+// It may also miss a forced release, as long as nobody else has got the lock.
 //
 // On PostgreSQL, MySQL and MariaDB the lease is renewed while tx is open, and others can
 // wait in the queue. In SQLite they wait for tx, as for every transaction that writes. As
