@@ -38,7 +38,8 @@ type program struct {
 
 	completionTime time.Duration // limits the search for names of locks, because a user waits for it
 
-	values map[config.Setting]value // of all settings that have one
+	oddPassword string                   // what looks wrong about the password, in case the store refuses it
+	values      map[config.Setting]value // of all settings that have one
 }
 
 func main() {
@@ -64,6 +65,9 @@ func (p *program) execute(args []string) (code int) {
 	}
 	fail := asFailure(err)
 	if fail.text != "" {
+		if fail.code == exitDenied && p.oddPassword != "" {
+			p.say("the password %s: correct it where you keep it, unless that is meant", p.oddPassword)
+		}
 		p.say("%s", fail.text)
 	}
 	if fail.death != nil {

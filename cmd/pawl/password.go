@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pawlock/pawl/cmd/pawl/internal/input"
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/internal/textfile"
@@ -49,10 +51,28 @@ func (p *program) addPassword(target *storeurl.URL, from string) error {
 		visible = visible || t.Password != "" && p.passwordFile == "" && p.passwordCommand == ""
 	}
 	target.AddPasswords(p.ambientPassword)
+	for _, t := range servers {
+		if t.HasPassword {
+			p.oddPassword = cmp.Or(p.oddPassword, oddity(t.Password))
+		}
+	}
 	if visible && from == "--url" {
 		p.note("a password on the command line can be read by other users of this machine: PAWL_PASSWORD and --password-file are safe")
 	}
 	return nil
+}
+
+// oddity says what an editor or a file of variables may have done to a password. The password
+// stays as it is, because it may be right.
+func oddity(password string) string {
+	switch last := len(password) - 1; {
+	case password == "":
+		return "is empty"
+	case last > 0 && password[0] == password[last] && strings.ContainsAny(password[:1], `"'`):
+		return "stands in quotes"
+	}
+	_, why := input.Lookalike(password)
+	return why
 }
 
 // passwordNow reads --password-file again, for a new connection: the password may

@@ -10,7 +10,10 @@ import (
 	"strings"
 	"testing"
 
+	natsclient "github.com/nats-io/nats.go"
+
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
+	"github.com/pawlock/pawl/internal/testserver"
 )
 
 // readEverything runs each command that only reads on a store without locks.
@@ -66,5 +69,20 @@ func TestReadingChangesNoFile(t *testing.T) {
 			t.Errorf("%s: a reader that began before the first lock got %+v, %v, want its holder", url, state, err)
 		}
 		watched.Close()
+	}
+}
+
+func TestReadingMakesNoBucket(t *testing.T) {
+	url := "nats://" + testserver.StartNATS(t, 1)[0].Addr
+	readEverything(t, url)
+	conn, err := natsclient.Connect(url, natsclient.Timeout(hung))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	if info, err := conn.Request("$JS.API.STREAM.NAMES", nil, hung); err != nil {
+		t.Fatal(err)
+	} else if !strings.Contains(string(info.Data), `"total":0`) {
+		t.Errorf("got %s, want no stream", info.Data)
 	}
 }

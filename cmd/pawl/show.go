@@ -46,7 +46,7 @@ is held, and 1 if it is free. If an open transaction keeps a lock that nobody ho
 				return err
 			}
 			defer s.Close()
-			state, err := p.inspect(s, key, limit)
+			state, err := p.inspect(s, key, max(1, limit)) // without its first holder the lock would look free
 			if err != nil {
 				return err
 			}

@@ -8,9 +8,11 @@ import (
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
+	"github.com/pawlock/pawl/cmd/pawl/internal/input"
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/percent"
 	"github.com/pawlock/pawl/storeurl"
 )
 
@@ -115,6 +117,9 @@ func (p *program) parseStore(raws []string, from string) (*storeurl.URL, error) 
 	target, err := storeurl.Join(targets)
 	if err != nil {
 		return nil, fail(exitConfig, "--url: %v", err)
+	}
+	if clean, why := input.Lookalike(percent.Decode(target.String())); why != "" {
+		p.note("warning: %s %s, so it may be another store than %s", target, why, plain.Text(clean))
 	}
 	if target.TLS.Insecure {
 		p.note("insecure=true: anybody on the way to %s can pretend to be it", target)
