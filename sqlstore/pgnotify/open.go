@@ -1,10 +1,12 @@
 package pgnotify
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"net/url"
 	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 
@@ -68,10 +70,8 @@ func dialURL(u *storeurl.URL) (*sql.DB, error) {
 		q.Set("sslcert", u.TLS.Cert)
 		q.Set("sslkey", u.TLS.Key)
 	}
-	for _, name := range []string{"sslrootcert", "sslcert", "sslkey", "passfile", "servicefile"} {
-		if info, err := os.Stat(q.Get(name)); err == nil && info.Size() > textfile.MaxPEM {
-			return nil, textfile.TooLarge(q.Get(name), textfile.MaxPEM)
-		}
+	if err := limitFiles(q); err != nil {
+		return nil, err
 	}
 	if q.Has("ssl") && !q.Has("sslmode") {
 		q.Set("sslmode", sslMode(u))
@@ -106,4 +106,20 @@ func dialURL(u *storeurl.URL) (*sql.DB, error) {
 		}
 		return err
 	})), nil
+}
+
+// limitFiles refuses a large file that pgx would read whole. A parameter names it, or else
+// a variable, or it has its usual place in the home directory.
+func limitFiles(q url.Values) error {
+	home, _ := os.UserHomeDir()
+	for parameter, usual := range map[string]string{
+		"sslrootcert": ".postgresql/root.crt", "sslcert": ".postgresql/postgresql.crt", "sslkey": ".postgresql/postgresql.key",
+		"passfile": ".pgpass", "servicefile": ".pg_service.conf",
+	} {
+		name := cmp.Or(q.Get(parameter), os.Getenv("PG"+strings.ToUpper(parameter)), filepath.Join(home, usual))
+		if info, err := os.Stat(name); err == nil && info.Size() > textfile.MaxPEM {
+			return textfile.TooLarge(name, textfile.MaxPEM)
+		}
+	}
+	return nil
 }

@@ -89,7 +89,8 @@ func TestLargeFilesAreRefused(t *testing.T) {
 	if err := os.WriteFile(name, make([]byte, textfile.MaxPEM+1), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for _, raw := range []string{"rediss://H?ca=F", "etcds://H?cert=F&key=F", "zks://H?ca=F", "nats://H?creds=F", "mysql://H/d?ssl-ca=F", "postgres://H/d?sslrootcert=F"} {
+	t.Setenv("PGPASSFILE", name)
+	for _, raw := range []string{"rediss://H?ca=F", "etcds://H?cert=F&key=F", "zks://H?ca=F", "nats://H?creds=F", "mysql://H/d?ssl-ca=F", "postgres://H/d?sslrootcert=F&passfile=/none", "postgres://H/d"} {
 		u, err := open.Parse(strings.NewReplacer("H", "127.0.0.1:1", "F", name).Replace(raw))
 		if err == nil {
 			_, err = u.Open()
