@@ -111,7 +111,7 @@ func (r request) kept(s *store) error {
 		case "fencing":
 			ok, why = traits.Fencing, "its tokens may fall"
 		case "durable":
-			ok, why = traits.Durable, "it may forget a lock when it crashes"
+			ok, why = s.durable(), "it may forget a lock when it crashes"
 		case "fair":
 			ok, why = traits.Fair, "waiters are not served in order of arrival"
 		case "quorum":

@@ -63,7 +63,8 @@ func TestATransactionThatKeepsALockIsNamed(t *testing.T) {
 		_ = lease.Release(t.Context()) // it is lost
 	}
 
-	// Only the server knows whether a parameter is one of its settings.
+	// Only the server knows that it has fsync off, and which parameters are its settings.
+	expect("acquire k --require durable", exitConfig, "--require durable")
 	url += "&colour=blue"
 	expect("show k", exitConfig, `parameter "colour"`)
 }

@@ -134,11 +134,26 @@ func (s *store) explain(err error) error { return cmp.Or(fault.Cause(s.target, e
 // and do not answer, the URL counts.
 func (s *store) majority() bool {
 	if open.StoreOf(s.target).AskQuorum {
-		ctx, cancel := context.WithTimeout(context.Background(), 5*doctor.Patience)
-		defer cancel()
-		if r, err := open.Examine(ctx, s.target, doctor.Options{TTL: pawl.DefaultTTL}); err == nil {
+		if r, err := s.examine(); err == nil {
 			return r.Promises.Quorum.Answer == doctor.Yes
 		}
 	}
 	return s.target.Promises().Quorum
+}
+
+// durable reports whether a grant is on disk when it is answered. If the server does not
+// tell its settings, the kind of store counts.
+func (s *store) durable() bool {
+	if open.StoreOf(s.target).AskDurable {
+		if r, err := s.examine(); err == nil && r.Promises.Durable.Answer == doctor.No {
+			return false
+		}
+	}
+	return s.Traits().Durable
+}
+
+func (s *store) examine() (*doctor.Report, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), 20*doctor.Patience)
+	defer cancel()
+	return open.Examine(ctx, s.target, doctor.Options{TTL: pawl.DefaultTTL})
 }

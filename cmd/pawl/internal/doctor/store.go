@@ -18,6 +18,8 @@ type Store struct {
 	Greeting string
 	// AskQuorum says that the servers, and not the URL, know whether a majority decides.
 	AskQuorum bool
+	// AskDurable says that a setting of the server can take away the trait Durable.
+	AskDurable bool
 	// Denials are the words with which a server does not permit something, each with its advice, if any.
 	Denials map[string]string
 	// Full has the words with which a server that has too many clients answers the Greeting,

@@ -41,7 +41,7 @@ func SQLite() doctor.Store {
 }
 
 func store(o storeurl.Opener) doctor.Store {
-	return doctor.Store{Opener: o, Checks: checks(), Run: examine}
+	return doctor.Store{Opener: o, Checks: checks(), Run: examine, AskDurable: true}
 }
 
 type exam struct{ *doctor.Exam }
