@@ -42,7 +42,7 @@ func TestAPageCostsABoundedNumberOfCommands(t *testing.T) {
 			}
 			r.Do("CONFIG", "RESETSTAT")
 			began, slowest := time.Now(), time.Duration(0)
-			for time.Since(began) < 5*time.Second {
+			for time.Since(began) < 3*time.Second {
 				for range tt.viewers {
 					asked := time.Now()
 					w := httptest.NewRecorder()

@@ -70,6 +70,14 @@ func BenchmarkStreams(b *testing.B) {
 			}
 		})
 	}
+	all.Go(func() { // so that each scan finds another list
+		for i := 0; ctx.Err() == nil; i++ {
+			if _, err := store.Acquire(b.Context(), driver.Claim{Key: fmt.Sprint("brief/", i), ID: identity.Next(), Weight: 1, Capacity: 1, TTL: 2 * time.Second}); err != nil {
+				b.Error(err)
+			}
+			time.Sleep(5 * time.Millisecond)
+		}
+	})
 	var read atomic.Int64
 	for i := range streams {
 		all.Go(func() {
