@@ -3,6 +3,8 @@ package quorum_test
 import (
 	"context"
 	"errors"
+	"fmt"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -169,4 +171,27 @@ func (p *process) release(c driver.Claim) {
 	if err := p.Release(context.Background(), c); err != nil {
 		p.t.Fatalf("Release of %q: got %v, want nil", c.Key, err)
 	}
+}
+
+func TestSlowNodesAreAskedIfNoMajorityIsFaster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 5)
+		for _, s := range c.servers {
+			s.jitter(400 * time.Millisecond)
+		}
+		c.servers[0].set(dead)
+		b, _ := c.connect(t, nil)
+		ids := driver.NewIdentity("t")
+		var all sync.WaitGroup
+		for i := range 40 {
+			all.Go(func() {
+				claim := driver.Claim{Key: fmt.Sprint(i), ID: ids.Next(), Weight: 1, Capacity: 1, TTL: time.Minute}
+				if _, err := b.Acquire(t.Context(), claim); err != nil {
+					t.Errorf("lock %d: %v", i, err)
+				}
+			})
+			time.Sleep(10 * time.Millisecond)
+		}
+		all.Wait()
+	})
 }

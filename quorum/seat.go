@@ -31,7 +31,7 @@ type seat struct {
 }
 
 // A node that has let so many requests wait for so long is not sent any more for
-// now: they would wait for its connections, and for nothing.
+// now, if the others are enough: they would wait for its connections, and for nothing.
 const (
 	patienceRequests = 8
 	patienceTime     = 250 * time.Millisecond
@@ -43,14 +43,13 @@ var errSilent = fmt.Errorf("%w: not asked, since it has not answered others", dr
 // returns what the node's clock showed.
 func (s *seat) ask(op ballot.Op, f func() (time.Time, error)) (ans ballot.Answer, err error) {
 	b := s.quorum
-	s.mu.Lock()
 	sent := b.now()
+	if silent, _ := s.health(sent); silent && b.answering(sent) >= b.majority() {
+		return ballot.Answer{Verdict: ballot.Refused}, errSilent
+	}
+	s.mu.Lock()
 	if s.waiting == 0 {
 		s.answered = sent
-	}
-	if s.waiting >= patienceRequests && sent-s.answered > patienceTime {
-		s.mu.Unlock()
-		return ballot.Answer{Verdict: ballot.Refused}, errSilent
 	}
 	s.waiting++
 	s.mu.Unlock()
@@ -84,6 +83,24 @@ func (s *seat) ask(op ballot.Op, f func() (time.Time, error)) (ans ballot.Answer
 		b.opts.Observer.trouble(s.Name, op.String(), err)
 	}
 	return ans, err
+}
+
+// health reports whether the node lets many requests wait, and whether its last one failed.
+func (s *seat) health(now time.Duration) (silent, failing bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.waiting >= patienceRequests && now-s.answered > patienceTime, s.stats.InARow > 0
+}
+
+// answering counts the nodes in good health. On a slow network, or after a pause of this
+// process, all look silent. To skip them then would make an outage of a delay.
+func (b *Backend) answering(now time.Duration) (n int) {
+	for _, s := range b.seats {
+		if silent, failing := s.health(now); !silent && !failing {
+			n++
+		}
+	}
+	return n
 }
 
 var (
