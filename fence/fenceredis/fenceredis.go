@@ -43,7 +43,8 @@ type Evaluator interface {
 // A Guard guards what is on one Redis server, or in one cluster. Its marks are
 // there too, without an expiry, and are as durable as the data: replicated with
 // it, lost with it. They must not be evicted: the server needs the policy
-// noeviction, or one that evicts keys with an expiry alone.
+// noeviction, or one that evicts keys with an expiry alone. If a mark is missing and the
+// server's INFO shows that it may have been evicted, Do returns [pawl.ErrUnsupported].
 type Guard struct{ on Evaluator }
 
 // New returns a guard of what is on the server of e. It does no I/O. A nil e

@@ -100,6 +100,8 @@ func (q *queue) answered(answer any, resource string, token pawl.Token) error {
 		if highest, err := pawl.ParseToken(token.Key + ":" + word(1) + ":" + word(2)); err == nil {
 			return &fence.StaleError{Resource: resource, Token: token, Highest: highest}
 		}
+	case "evicts":
+		return fmt.Errorf("fenceredis: write to %q: %w: maxmemory-policy is %s and the server has evicted keys, so it may have forgotten the highest token: run CONFIG SET maxmemory-policy noeviction", resource, pawl.ErrUnsupported, word(1))
 	case "other":
 		return &fence.OtherLockError{Resource: resource, Token: token, Key: word(1)}
 	}

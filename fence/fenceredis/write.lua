@@ -13,7 +13,8 @@
 --
 -- Returns "done" and the reply of each command; or, having changed nothing, "stale"
 -- with the mode and number of the highest token; or "other" with the name of the
--- lock. If a command fails its error is returned: the token is remembered, those
+-- lock; or "evicts" with the maxmemory-policy that may have dropped the mark.
+-- If a command fails its error is returned: the token is remembered, those
 -- before it have been run, and those after it have not.
 
 local mark = KEYS[1]
@@ -26,6 +27,18 @@ end
 
 local seen = redis.call('HMGET', mark, 'lock', 'exclusive', 'shared')
 local exclusive, shared = seen[2] or '0', seen[3] or '0'
+
+-- Without a mark any token passes. So the mark must not be missing because it was evicted.
+local function info(section)
+  local known, allowed = pcall(redis.acl_check_cmd or function() return true end, 'INFO', section)
+  local text = known and allowed and redis.pcall('INFO', section)
+  return type(text) == 'string' and text or ''
+end
+if not seen[1] and string.find(info('stats'), '\nevicted_keys:[1-9]') then
+  local policy = string.match(info('memory'), '\nmaxmemory_policy:(allkeys%S*)')
+  if policy then return {'evicts', policy} end
+end
+
 if seen[1] and seen[1] ~= lock then
   return {'other', seen[1]}
 end

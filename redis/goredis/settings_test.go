@@ -61,8 +61,13 @@ func TestRedis6AsAClusterAndBehindSentinel(t *testing.T) {
 	}
 }
 
-func TestAGuardOnRedis6(t *testing.T) {
-	s := testserver.StartRedis(t, testserver.RedisOptions{Version: "6.2"})
+func TestAGuardOnAServerThatEvicts(t *testing.T) {
+	for _, version := range []string{"", "6.2"} {
+		guardsWhileEvicting(t, testserver.StartRedis(t, testserver.RedisOptions{Version: version, Args: []string{"--maxmemory-policy", "allkeys-lru"}}))
+	}
+}
+
+func guardsWhileEvicting(t *testing.T, s *testserver.Redis) {
 	guard := fenceredis.New(adapter.NewNode(newClient(t, s.Addr).rdb))
 	write := func(n uint64) error {
 		return guard.Do(t.Context(), "r", pawl.Token{Key: "k", Number: n}, func(ctx context.Context) error {
@@ -72,6 +77,12 @@ func TestAGuardOnRedis6(t *testing.T) {
 	}
 	if first, late := write(8), write(7); first != nil || !errors.As(late, new(*fence.StaleError)) || s.Do("GET", "r") != "8" {
 		t.Errorf("got %v, %v and the value %v, want the late write refused", first, late, s.Do("GET", "r"))
+	}
+	s.Do("CONFIG", "SET", "maxmemory", "1")
+	await(t, "the mark is evicted", func() bool { return s.Do("DBSIZE") == int64(0) })
+	s.Do("CONFIG", "SET", "maxmemory", "1gb")
+	if err := write(7); !errors.Is(err, pawl.ErrUnsupported) || !strings.Contains(err.Error(), "maxmemory-policy") || s.Do("GET", "r") != nil {
+		t.Errorf("a late write without a mark: got %v, want ErrUnsupported, the setting and no write", err)
 	}
 }
 
