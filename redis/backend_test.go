@@ -72,6 +72,7 @@ func TestErrorsSayWhetherSomethingWasDone(t *testing.T) {
 		{serverError("NOPERM ACL failure in script: User locker has no permissions to run the 'pexpire' command"), nil},
 		{serverError("FENCEOVERFLOW the tokens of the key have run out"), driver.ErrRefused},
 		{serverError("ERR SELECT is not allowed in cluster mode"), driver.ErrUnsupported},
+		{serverError("ERR This instance has cluster support disabled"), driver.ErrUnsupported},
 		{serverError("ERR DB index is out of range"), driver.ErrUnsupported},
 		{serverError("ERR max number of clients reached"), driver.ErrRefused},
 		{serverError("ERR unknown command 'EVALSHA'"), driver.ErrUnsupported},

@@ -69,6 +69,12 @@ func answered(what string, err error) error {
 		return unsupported("the server has no password: leave it out", err)
 	case says("SELECT is not allowed in cluster mode"):
 		return unsupported("the server is one of a cluster, which has database 0 and no other: connect to it as a cluster, redis+cluster://", err)
+	case says("cluster support disabled"):
+		return unsupported("the server is not one of a cluster: write redis://", err)
+	case says("unknown command 'sentinel'"), says("unknown command 'SENTINEL'"):
+		return unsupported("the server is no sentinel: name the sentinels, or write redis://", err)
+	case says("sentinels") && says("redis: nil"), says("No such master"): // go-redis, rueidis
+		return unsupported("the sentinels know no master of that name: SENTINEL MASTERS lists them", err)
 	case says("DB index is out of range"):
 		return unsupported("the server has no database of that number: choose a lower one, or raise databases in its configuration", err)
 	case RejectsFlags(err):

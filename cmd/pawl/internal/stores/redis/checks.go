@@ -36,8 +36,7 @@ const (
 func checks() []doctor.Check {
 	return []doctor.Check{
 		{ID: redisVersion, What: "the server is Redis 7.0, Valkey 7.2 or later", Text: `
-Since Redis 7.0 a script can check the rights of the user before it grants a lock. Valkey can from its first version, 7.2.
-Redis 6 keeps locks without that check, so the doctor warns.
+Redis 6 keeps locks, with two limits, so the doctor warns. Its scripts ignore min-replicas-to-write, and in a cluster its waiters poll.
 
 A server before Redis 6 refuses the scripts. Upgrade it, or use another one for locks.`},
 
@@ -87,7 +86,7 @@ On a cluster the commands are ssubscribe, sunsubscribe and spublish.`},
 
 		{ID: redisEviction, What: "the server never drops a key to save memory", Text: `
 With any other maxmemory-policy than noeviction a full server deletes keys that it takes for a cache, a lock that somebody holds among
-them. The next one who asks gets it, and two work at once. The last fencing token of a lock can go the same way.
+them. So after the first eviction pawl grants no more locks there. Without the right +info it can't tell, and two can work at once.
 
     CONFIG SET maxmemory-policy noeviction
     CONFIG REWRITE

@@ -37,7 +37,9 @@ func (e *exam) redis(ctx context.Context) error {
 			masters = append(masters, s)
 		}
 	}
-	e.wakeups(ctx, client)
+	if len(masters) > 0 {
+		e.wakeups(ctx, client, masters[0])
+	}
 	e.failover(ctx, client, masters)
 	e.answers(ctx, servers)
 	e.redisGuarantees(servers)
@@ -123,7 +125,7 @@ func (e *exam) version(s *server) {
 	}
 	major, _, _ := strings.Cut(version, ".")
 	if major == "6" {
-		e.Found(redisVersion, doctor.Warn, s.name, "upgrade to Redis 7.0 or Valkey 7.2, or later", "%s %s keeps locks, but rights can't be checked before a grant", name, version)
+		e.Found(redisVersion, doctor.Warn, s.name, "upgrade to Redis 7.0 or Valkey 7.2, or later", "%s %s keeps locks, but its scripts ignore min-replicas-to-write", name, version)
 		return
 	}
 	if n, err := strconv.Atoi(major); err != nil || n < 7 {
@@ -161,13 +163,19 @@ func (s *server) masters(ctx context.Context) int64 {
 // writes asks the server to run a script that may write, and does not: whatever keeps it
 // from writes keeps it from that.
 func (e *exam) writes(ctx context.Context, s *server) {
-	err := s.rdb.Eval(ctx, "#!lua\nreturn 0", nil).Err()
+	script := "#!lua\nreturn 0"
+	if s.six() {
+		script = "redis.call('TIME') return redis.call('ZADD', ARGV[1], 'XX', 0, '')"
+	}
+	err := s.rdb.Eval(ctx, script, nil, unused(ownPrefix)).Err()
 	var answer goredis.Error
 	switch {
 	case err == nil:
 		e.Found(redisWrites, doctor.Pass, s.name, "", "writes are taken")
-	case s.six():
+	case s.six() && (e.Failed(redisACL) || strings.Contains(err.Error(), "non local key")):
 		e.Found(redisWrites, doctor.Unknown, s.name, "pawl doctor --probe", "Redis 6 does not tell whether it takes writes")
+	case strings.Contains(err.Error(), "non deterministic"):
+		e.Found(redisWrites, doctor.Fail, s.name, "CONFIG SET lua-replicate-commands yes", "a script may not write after it has read the time")
 	case e.Failed(redisScripting), !errors.As(err, &answer):
 		e.Found(redisWrites, doctor.Unknown, s.name, "", "the server could not be asked: %v", err)
 	default:

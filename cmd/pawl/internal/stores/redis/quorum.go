@@ -49,7 +49,7 @@ func (e *exam) quorum(ctx context.Context) error {
 		e.inspect(ctx, s)
 	}
 	e.Report.Kind = fmt.Sprintf("a quorum of %d, %s", len(nodes), e.Report.Kind)
-	e.wakeups(ctx, up[0].rdb)
+	e.wakeups(ctx, up[0].rdb, up[0])
 	e.answers(ctx, up)
 	e.size(len(nodes), silent)
 	e.independence(ctx, up)

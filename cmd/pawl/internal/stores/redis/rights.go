@@ -2,6 +2,7 @@ package redis
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,22 +13,27 @@ import (
 )
 
 // permitted asks the server which of ARGV, commands with their arguments, the user
-// may not run, and runs none of them.
+// may not run. Redis 6 can't be asked, so there it tries them: they must change nothing.
 const permitted = `#!lua flags=no-writes
+local may = redis.acl_check_cmd or function(...)
+  local answer = redis.pcall(...)
+  local err = type(answer) == 'table' and answer.err or ''
+  return not (string.find(err, 'The user executing') or string.find(err, 'Unknown Redis command'))
+end
 local denied = {}
 for i, line in ipairs(ARGV) do
   local words = {}
   for word in string.gmatch(line, '%S+') do words[#words + 1] = word end
-  local known, allowed = pcall(redis.acl_check_cmd, unpack(words))
+  local known, allowed = pcall(may, unpack(words))
   if not known or not allowed then denied[#denied + 1] = i end
 end
 return denied`
 
 // The commands that the scripts and the client run on keys, with what follows the
-// key. docs/protocol.md has them, too.
+// key. docs/protocol.md has them, too. None creates its key.
 var keyCommands = []string{
-	"get", "set x", "del", "exists", "pexpire 1", "pexpireat 1", "pttl",
-	"hget x", "hset x x", "hdel x", "zadd 1 x", "zrem x", "zrange 0 0", "zrevrange 0 0", "zrangebyscore 0 0", "zrank x", "zscore x", "zcard", "zcount 0 0",
+	"get", "set x xx", "del", "exists", "pexpire 1", "pexpireat 1", "pttl",
+	"hget x", "hset x x x", "hdel x", "zadd xx 1 x", "zrem x", "zrange 0 0", "zrevrange 0 0", "zrangebyscore 0 0", "zrank x", "zscore x", "zcard", "zcount 0 0",
 }
 
 // All keys of pawl except the locks begin with ownPrefix.
@@ -39,18 +45,14 @@ func (e *exam) rights(ctx context.Context, s *server) {
 	for _, c := range keyCommands {
 		name, rest, _ := strings.Cut(c, " ")
 		for _, prefix := range []string{e.prefix(), ownPrefix} {
-			ask = append(ask, fmt.Sprintf("%s %sdoctor %s", name, prefix, rest))
+			ask = append(ask, fmt.Sprintf("%s %s %s", name, unused(prefix), rest))
 		}
 	}
 	plain := e.plainCommands()
 	for _, c := range plain {
 		ask = append(ask, c)
 	}
-	script := permitted
-	if s.six() {
-		script = "return {}"
-	}
-	answer, err := s.rdb.Eval(ctx, script, nil, ask...).Int64Slice()
+	answer, err := s.denied(ctx, ask...)
 	switch {
 	case forbidden(err):
 		e.Found(redisScripting, doctor.Fail, s.name, e.grant("+eval +evalsha"), "scripts may not be run (%v)", err)
@@ -62,11 +64,10 @@ func (e *exam) rights(ctx context.Context, s *server) {
 		return
 	}
 	e.Found(redisScripting, doctor.Pass, s.name, "", "scripts run")
-	if s.six() {
-		e.Found(redisACL, doctor.Unknown, s.name, "pawl doctor --probe", "Redis 6 does not tell a script the rights of the user")
-		return
-	}
 	missing, optional := e.lacks(answer, plain)
+	if s.six() && forbidden(s.rdb.EvalSha(ctx, "x", nil).Err()) { // a script can't try it
+		missing = append(missing, "+evalsha")
+	}
 	if len(missing) > 0 {
 		e.Found(redisACL, doctor.Fail, s.name, e.grant(strings.Join(missing, " ")), "the user may not do what keeping locks takes: %s", strings.Join(missing, " "))
 	}
@@ -76,6 +77,18 @@ func (e *exam) rights(ctx context.Context, s *server) {
 	if len(missing)+len(optional) == 0 {
 		e.Found(redisACL, doctor.Pass, s.name, "", "the user has all rights that locks take")
 	}
+}
+
+// unused returns a key that does not exist.
+func unused(prefix string) string { return prefix + "doctor." + rand.Text() }
+
+// denied returns the numbers, from 1, of the commands that the user may not run.
+func (s *server) denied(ctx context.Context, commands ...any) ([]int64, error) {
+	script := permitted
+	if s.six() {
+		script = "--" + script
+	}
+	return s.rdb.Eval(ctx, script, nil, commands...).Int64Slice()
 }
 
 // withoutRight says what can't be done for want of a right that locks can do
@@ -137,7 +150,11 @@ func (e *exam) lacks(denied []int64, plain []string) (missing, optional []string
 
 // wakeups tries to listen to a channel as those who wait do, and asks whether one may
 // publish.
-func (e *exam) wakeups(ctx context.Context, client goredis.UniversalClient) {
+func (e *exam) wakeups(ctx context.Context, client goredis.UniversalClient, master *server) {
+	if e.sharded() && master.six() {
+		e.Found(redisPubSub, doctor.Warn, "", "upgrade to Redis 7.0 or Valkey 7.2, or later", "a cluster of Redis 6 can't call waiters, so they poll")
+		return
+	}
 	ctx, cancel := context.WithTimeout(ctx, 5*doctor.Patience)
 	defer cancel()
 	subscribe, verbs, publish := client.Subscribe, "+subscribe +publish", "publish"
@@ -153,7 +170,7 @@ func (e *exam) wakeups(ctx context.Context, client goredis.UniversalClient) {
 		e.Found(redisPubSub, doctor.Warn, "", do, "those who wait can't listen, and ask again and again instead: %v", err)
 		return
 	}
-	denied, err := client.Eval(ctx, permitted, nil, publish+" "+channel+" x").Int64Slice()
+	denied, err := master.denied(ctx, publish+" "+channel+" x")
 	switch {
 	case err != nil:
 		e.Found(redisPubSub, doctor.Unknown, "", do, "whether the next in the queue can be called is not told")

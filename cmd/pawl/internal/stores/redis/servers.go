@@ -1,8 +1,10 @@
 package redis
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"io"
 	"net"
 	"slices"
 	"strconv"
@@ -13,6 +15,7 @@ import (
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	adapter "github.com/pawlock/pawl/redis/goredis"
 	"github.com/pawlock/pawl/storeurl"
 )
 
@@ -32,7 +35,7 @@ func (e *exam) connect(ctx context.Context) (client goredis.UniversalClient, ser
 		err = client.Ping(ctx).Err()
 	}
 	if !letIn(err) {
-		return nil, nil, err
+		return nil, nil, explain(ctx, client, err)
 	}
 	if e.sentinels() {
 		more, err := e.successors(ctx)
@@ -42,6 +45,18 @@ func (e *exam) connect(ctx context.Context) (client goredis.UniversalClient, ser
 		servers = append(servers, more...)
 	}
 	return client, servers, nil
+}
+
+// explain returns what a lock would be told by a server that gave err to the doctor. The
+// backend knows the causes: a proxy, a wrong database, a wrong name of the master.
+func explain(ctx context.Context, client goredis.UniversalClient, err error) error {
+	if _, answered := errors.AsType[goredis.Error](err); !answered && !errors.Is(err, io.EOF) {
+		return err
+	}
+	b := adapter.New(client)
+	defer b.Close()
+	_, told := b.Inspect(ctx, "doctor", 0)
+	return cmp.Or(told, err)
 }
 
 // clusterServers returns the masters of a cluster, and then their replicas.

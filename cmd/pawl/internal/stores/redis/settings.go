@@ -186,6 +186,8 @@ func (e *exam) replicas(s *server) {
 	case s.info == nil:
 		e.hidden(redisReplicas, s, "the number of replicas", "+info")
 	case s.info["role"] == "slave":
+	case s.six() && (guarded || n > 0):
+		e.Found(redisReplicas, doctor.Warn, s.name, "upgrade to Redis 7.0 or Valkey 7.2, or later", "a master of Redis 6 that has lost its replicas goes on granting locks, whatever min-replicas-to-write says")
 	case guarded && s.info.Number("min_slaves_good_slaves") < max(least, 1):
 		e.Found(redisReplicas, doctor.Fail, s.name, "start the replicas, or CONFIG SET min-replicas-to-write 0", "min-replicas-to-write asks for more replicas than there are: the server refuses all locks")
 	case n == 0:
