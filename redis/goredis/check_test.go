@@ -61,8 +61,8 @@ func asLocker(o *goredis.Options) { o.Username, o.Password = "locker", "secret" 
 
 func TestCheckFindsNothingWhereNothingIs(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
-	c := newGuarded(t, s.Addr, brief)
-	if got, all := checked(t, c.rdb, &redis.Options{Quarantine: &brief}); got != nil {
+	c := newGuarded(t, s.Addr, roomy)
+	if got, all := checked(t, c.rdb, &redis.Options{Quarantine: &roomy}); got != nil {
 		t.Errorf("a server in order: got %+v, want nothing", all)
 	}
 	if keys := s.Do("KEYS", "*"); !reflect.DeepEqual(keys, []any{"pawl.node:lock:"}) {
@@ -81,10 +81,10 @@ func TestCheckJudgesTheSettings(t *testing.T) {
 			t.Errorf("%s: got %q, want %q: %+v", what, got, want, all)
 		}
 	}
-	guarded := &redis.Options{Quarantine: &brief}
+	guarded := &redis.Options{Quarantine: &roomy}
 	expect("without a quarantine", nil, "risk restart")
 	expect("no marker", guarded, "risk quarantine")
-	newGuarded(t, s.Addr, brief)
+	newGuarded(t, s.Addr, roomy)
 	expect("others have a quarantine", nil, "risk quarantine", "risk restart")
 	expect("others have another quarantine", &redis.Options{Quarantine: &redis.Quarantine{MaxTTL: time.Hour}}, "fault quarantine")
 	expect("another prefix", &redis.Options{Prefix: "x:"}, "risk restart")
@@ -103,11 +103,11 @@ func TestCheckJudgesTheSettings(t *testing.T) {
 	expect("a server that wants replicas", guarded, "fault refuses")
 	s.Do("CONFIG", "SET", "min-replicas-to-write", "0")
 
-	expect("no replica", &redis.Options{Quarantine: &brief, Durability: redis.Durability{Replicas: 1}}, "fault durability")
-	expect("no disk", &redis.Options{Quarantine: &brief, Durability: redis.Durability{Disk: true}}, "fault durability")
+	expect("no replica", &redis.Options{Quarantine: &roomy, Durability: redis.Durability{Replicas: 1}}, "fault durability")
+	expect("no disk", &redis.Options{Quarantine: &roomy, Durability: redis.Durability{Disk: true}}, "fault durability")
 
 	s.Do("FLUSHALL")
-	refusedFor(t, newGuardedLater(t, s.Addr, brief), "k")
+	refusedFor(t, newGuardedLater(t, s.Addr, roomy), "k")
 	expect("in quarantine", guarded, "risk quarantine")
 	s.Kill()
 	s.Start()
@@ -217,7 +217,7 @@ func TestCheckMissesEachRight(t *testing.T) {
 		}
 	}
 	user("-info")
-	if got, all := checked(t, rdb, &redis.Options{Quarantine: &brief}); !slices.Equal(got, []string{"fault info", "risk info"}) {
+	if got, all := checked(t, rdb, &redis.Options{Quarantine: &roomy}); !slices.Equal(got, []string{"fault info", "risk info"}) {
 		t.Errorf("a quarantine without the right to INFO: got %+v", all)
 	}
 	if keys := s.Do("KEYS", "*").([]any); slices.ContainsFunc(keys, func(k any) bool { return s.Do("TTL", k) == int64(-1) }) {
@@ -267,6 +267,7 @@ func TestCheckAcceptsAServerWithoutScriptFlags(t *testing.T) {
 }
 
 func TestCheckOfACluster(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--cluster-enabled", "yes", "--cluster-port", testserver.FreePort(t)}})
 	s.Do("CLUSTER", "ADDSLOTSRANGE", "0", "16383")
 	await(t, "the cluster is up", func() bool { return strings.Contains(s.Do("CLUSTER", "INFO").(string), "cluster_state:ok") })
@@ -275,7 +276,7 @@ func TestCheckOfACluster(t *testing.T) {
 	if got, all := checked(t, rdb, nil); !slices.Equal(got, []string{"risk restart"}) {
 		t.Errorf("a cluster: got %+v, want that a restart may lose locks", all)
 	}
-	if got, all := checked(t, rdb, &redis.Options{Quarantine: &brief}); !slices.Equal(got, []string{"note quarantine"}) {
+	if got, all := checked(t, rdb, &redis.Options{Quarantine: &roomy}); !slices.Equal(got, []string{"note quarantine"}) {
 		t.Errorf("a cluster with a quarantine: got %+v, want that it has none", all)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/driver/drivertest"
 	"github.com/pawlock/pawl/internal/testserver"
+	"github.com/pawlock/pawl/redis"
 	adapter "github.com/pawlock/pawl/redis/goredis"
 )
 
@@ -80,7 +82,8 @@ func granted(t testing.TB, done <-chan answer) answer {
 
 // Case K01.
 func TestConformanceOfACluster(t *testing.T) {
-	cluster := testserver.StartCluster(t, testserver.ClusterOptions{})
+	t.Parallel()
+	cluster := testserver.StartCluster(t, testserver.ClusterOptions{Steady: true})
 	drivertest.Run(t, drivertest.Harness{
 		New: func(t *testing.T) drivertest.Store {
 			return drivertest.Store{Connect: func() driver.Backend { return newClusterClient(t, cluster) }}
@@ -106,8 +109,17 @@ func listeners(t testing.TB, c *testserver.Cluster) (connections []int, channels
 // The keys are of all masters and of all kinds of names.
 // Case K01.
 func TestAHandoverOnAClusterNeedsNoPoll(t *testing.T) {
-	cluster := testserver.StartCluster(t, testserver.ClusterOptions{})
+	t.Parallel()
+	cluster := testserver.StartCluster(t, testserver.ClusterOptions{Steady: true})
 	holder, other := newClusterClient(t, cluster), newClusterClient(t, cluster)
+	rdb := goredis.NewClusterClient(&goredis.ClusterOptions{Addrs: cluster.Addrs()})
+	t.Cleanup(func() { rdb.Close() })
+	ear := &overheard{Node: adapter.NewNode(rdb)}
+	other.Close()
+	var err error
+	if other.Backend, err = redis.New(ear, nil); err != nil {
+		t.Fatal(err)
+	}
 	keys := []string{"a b", "{}", "x{y z}%", "a}b", "é\n"}
 	for i := range 10 {
 		keys = append(keys, fmt.Sprint("k", i))
@@ -128,25 +140,40 @@ func TestAHandoverOnAClusterNeedsNoPoll(t *testing.T) {
 	for _, key := range keys {
 		other.awaitLine(t, key, 1)
 	}
-	var took []time.Duration
 	for _, key := range keys {
-		released := time.Now()
 		holder.release(t, held[key])
-		took = append(took, granted(t, waiting[key]).at.Sub(released))
+		id := granted(t, waiting[key]).claim.ID
+		await(t, "the waiter has heard its call", func() bool { _, ok := ear.payloads.Load("go " + id); return ok })
 	}
-	slices.Sort(took)
-	t.Logf("hand-overs took %v", took)
-	// A busy machine may be late now and then. A waiter that is not called asks every
-	// 400ms, so it is served after 200ms on average.
-	if got := took[len(took)*2/3]; got > 100*time.Millisecond {
-		t.Errorf("hand-overs: two thirds took up to %v, want less than 100ms since they are called", got)
-	}
+}
+
+// An overheard node remembers what its subscriptions receive.
+type overheard struct {
+	redis.Node
+	payloads sync.Map
+}
+
+func (o *overheard) Subscribe(ctx context.Context, home, channel string) (redis.Subscription, error) {
+	s, err := o.Node.Subscribe(ctx, home, channel)
+	return tapped{s, o}, err
+}
+
+type tapped struct {
+	redis.Subscription
+	by *overheard
+}
+
+func (s tapped) Receive(ctx context.Context) (redis.Message, error) {
+	m, err := s.Subscription.Receive(ctx)
+	s.by.payloads.Store(m.Payload, true)
+	return m, err
 }
 
 // While a slot moves the server refuses requests with several keys. A holder
 // keeps its lock over that, and one who waits its place.
 func TestASlotMovesUnderAHolderAndAWaiter(t *testing.T) {
-	cluster := testserver.StartCluster(t, testserver.ClusterOptions{})
+	t.Parallel()
+	cluster := testserver.StartCluster(t, testserver.ClusterOptions{Steady: true})
 	holder, other := newClusterClient(t, cluster), newClusterClient(t, cluster)
 	held := holder.must(t, holder.mutex("k"))
 	first := other.wait(t, other.mutex("k"))
@@ -195,9 +222,10 @@ func TestASlotMovesUnderAHolderAndAWaiter(t *testing.T) {
 // The replica has the lock: it was not lost with its master, and those who wait
 // go on waiting.
 func TestAClusterFailsOverUnderAHolderAndAWaiter(t *testing.T) {
+	t.Parallel()
 	cluster := testserver.StartCluster(t, testserver.ClusterOptions{Replicas: 1})
 	holder, other := newClusterClient(t, cluster), newClusterClient(t, cluster)
-	locks, err := pawl.New(holder.Backend, &pawl.Options{TTL: 12 * time.Second})
+	locks, err := pawl.New(holder.Backend, &pawl.Options{TTL: 40 * time.Second, RenewEvery: 500 * time.Millisecond})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -230,7 +258,8 @@ func TestAClusterFailsOverUnderAHolderAndAWaiter(t *testing.T) {
 }
 
 func TestListOfAClusterHasTheKeysOfAllMasters(t *testing.T) {
-	cluster := testserver.StartCluster(t, testserver.ClusterOptions{})
+	t.Parallel()
+	cluster := testserver.StartCluster(t, testserver.ClusterOptions{Steady: true})
 	c := newClusterClient(t, cluster)
 	masters := make(map[*testserver.Redis]bool)
 	var want []string
@@ -258,7 +287,8 @@ func TestListOfAClusterHasTheKeysOfAllMasters(t *testing.T) {
 
 // Case N01.
 func TestTheRightsInTheProtocolAreEnoughForACluster(t *testing.T) {
-	cluster := testserver.StartCluster(t, testserver.ClusterOptions{})
+	t.Parallel()
+	cluster := testserver.StartCluster(t, testserver.ClusterOptions{Steady: true})
 	for _, r := range cluster.Nodes {
 		for _, rule := range aclRules(t) {
 			var words []any

@@ -17,6 +17,7 @@ import (
 )
 
 func TestALateRequestGrantsNothing(t *testing.T) {
+	t.Parallel()
 	for _, fresh := range []bool{false, true} {
 		t.Run(fmt.Sprintf("fresh=%v", fresh), func(t *testing.T) {
 			s := testserver.StartRedis(t, testserver.RedisOptions{})
@@ -117,6 +118,7 @@ func TestCallsReturnAtTheDeadline(t *testing.T) {
 
 // A client of a cluster with default options waits for its own timeout, and we don't.
 func TestCallsToAFrozenClusterReturnAtTheDeadline(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--cluster-enabled", "yes", "--cluster-port", testserver.FreePort(t)}})
 	s.Do("CLUSTER", "ADDSLOTSRANGE", "0", "16383")
 	await(t, "the cluster is up", func() bool {

@@ -19,6 +19,7 @@ import (
 // If a request can't ever succeed, the caller learns it at once, not at the end of its
 // timeout. Case N08.
 func TestWhatCannotPassIsNotRetried(t *testing.T) {
+	t.Parallel()
 	plain := testserver.StartRedis(t, testserver.RedisOptions{})
 	secure := testserver.StartRedis(t, testserver.RedisOptions{TLS: testserver.NewCertificates(t), AnyClient: true})
 	member := testserver.StartCluster(t, testserver.ClusterOptions{Masters: 1}).Addrs()[0]

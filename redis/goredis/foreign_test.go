@@ -7,12 +7,17 @@ import (
 	"reflect"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/alicebob/miniredis/v2"
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/testserver"
+	"github.com/pawlock/pawl/quorum"
 	"github.com/pawlock/pawl/redis"
+	adapter "github.com/pawlock/pawl/redis/goredis"
 )
 
 func TestAHandMadeLockExcludesPawl(t *testing.T) {
@@ -139,14 +144,23 @@ func TestAForeignHolderIsWaitedFor(t *testing.T) {
 }
 
 // The holder wakes nobody, and is gone long before the next poll. Case D18.
-func TestAForeignLockThatIsFreedInTimeIsGot(t *testing.T) {
-	one, three := startRedlock(t, 1), startRedlock(t, 3)
+func TestAForeignLockThatIsFreedInTimeIsGot(t *testing.T) { synctest.Test(t, freedInTime) }
+
+func freedInTime(t *testing.T) {
+	var servers []*miniredis.Miniredis
+	var nodes []quorum.Node
+	for i := range 3 {
+		m := newMiniredis(t)
+		b := adapter.New(dialMiniredis(t, m.Dial))
+		t.Cleanup(func() { b.Close() })
+		servers, nodes = append(servers, m), append(nodes, quorum.Node{Name: fmt.Sprint("n", i), Backend: b})
+	}
 	for name, test := range map[string]struct {
-		servers []*testserver.Redis
+		servers []*miniredis.Miniredis
 		b       driver.Backend
 	}{
-		"one server": {one.servers, newClient(t, one.addrs()[0]).Backend},
-		"a quorum":   {three.servers, quorumOf(t, nodesAt(t, three.addrs()), nil)},
+		"one server": {servers[:1], nodes[0].Backend},
+		"a quorum":   {servers, quorumOf(t, nodes, new(quorum.Options))},
 	} {
 		c := newLocks(t, test.b, nil)
 		if err := c.Mutex("other").Do(t.Context(), func(context.Context, *pawl.Lease) error { return nil }); err != nil {
@@ -154,11 +168,12 @@ func TestAForeignLockThatIsFreedInTimeIsGot(t *testing.T) {
 		}
 		for _, limit := range []time.Duration{390 * time.Millisecond, 2 * time.Second} {
 			for _, s := range test.servers {
-				s.Do("SET", "lock:x", "me", "PX", "60000")
+				s.Set("lock:x", "me")
+				s.SetTTL("lock:x", time.Minute)
 			}
 			free := time.AfterFunc(15*time.Millisecond, func() {
 				for _, s := range test.servers {
-					s.Try("DEL", "lock:x")
+					s.Del("lock:x")
 				}
 			})
 			ctx, cancel := context.WithTimeout(t.Context(), limit)

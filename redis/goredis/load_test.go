@@ -99,6 +99,41 @@ func queue(t *testing.T, c *client, key string, n int) (served func() int) {
 	return func() int { return int(done.Load()) }
 }
 
+// listen returns when c hears calls. Until then a waiter asks more often.
+func listen(t *testing.T, holder, c *client) {
+	holder.must(t, holder.mutex("listen"))
+	claim := c.mutex("listen")
+	claim.TTL, claim.Queue = time.Hour, true
+	await(t, "the client listens", func() bool {
+		_, err := c.Acquire(t.Context(), claim)
+		h, ok := err.(*driver.HeldError)
+		if !ok {
+			t.Fatalf("Acquire: got %v, want a *HeldError", err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond) // longer than a poll
+		defer cancel()
+		return c.Wait(ctx, claim, h) != nil
+	})
+}
+
+// countRequests begins to count before n waiters come. The function that it returns waits
+// until they have asked again, because a call can be lost. Each may ask when it comes, and
+// then once in 5 s. A slow machine only makes that less often.
+func countRequests(t *testing.T, s *testserver.Redis, n int) (check func()) {
+	began, before := time.Now(), usageOf(t, s).scripts
+	return func() {
+		var each float64
+		await(t, "they ask again", func() bool {
+			time.Sleep(100 * time.Millisecond)
+			each = float64(usageOf(t, s).scripts-before) / float64(n)
+			return each >= 2
+		})
+		if took := time.Since(began); each > 1.1+took.Seconds()/5 {
+			t.Errorf("each of %d waiters has asked %.2f times in %v, want once, and then once in 5 s", n, each, took)
+		}
+	}
+}
+
 // awaitInLine waits until n claims stand in the line of key. To ask the backend, which
 // looks at each, would be a load of its own.
 func awaitInLine(t *testing.T, s *testserver.Redis, key string, n int) {
@@ -111,6 +146,7 @@ func awaitInLine(t *testing.T, s *testserver.Redis, key string, n int) {
 
 // Cases F01, F02.
 func TestAThousandWhoWaitAskSeldomAndOneIsWoken(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("make test-all runs it: it takes long")
 	}
@@ -119,32 +155,11 @@ func TestAThousandWhoWaitAskSeldomAndOneIsWoken(t *testing.T) {
 	other := newClient(t, s.Addr, func(o *goredis.Options) { o.PoolTimeout = patience })
 	held := holder.must(t, holder.mutex("k"))
 	const waiters = 1000
+	listen(t, holder, other)
+	seldom := countRequests(t, s, waiters)
 	served := queue(t, other, "k", waiters)
 	awaitInLine(t, s, "k", waiters)
-
-	// Count their requests while nothing happens, for the longest time between two
-	// requests of one waiter. On a busy machine some requests are repeated, so the best of
-	// some periods counts.
-	const most = 0.3
-	var (
-		u    usage
-		rate float64
-	)
-	for range 5 {
-		began := time.Now()
-		u = during(t, s, func() { <-time.After(5500 * time.Millisecond) })
-		rate = float64(u.requests) / waiters / time.Since(began).Seconds()
-		t.Logf("while they wait: %.2f requests/s each", rate)
-		if rate <= most {
-			break
-		}
-	}
-	if rate > most {
-		t.Errorf("each of %d who wait sends %.2f requests/s, want %.1f at most", waiters, rate, most)
-	}
-	if u.scripts < waiters/2 {
-		t.Errorf("%d who wait asked %d times within a period, want that they ask now and then", waiters, u.scripts)
-	}
+	seldom()
 	if got := listening(t, s); got != 1 {
 		t.Errorf("%d connections listen, want 1", got)
 	}
@@ -274,6 +289,7 @@ func TestACallCostsTheSameWithTenAndTenThousandWaiting(t *testing.T) {
 
 // The keys may be as many as they like. Case D19.
 func TestTenThousandKeysAreWaitedForOverOneConnection(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("make test-all runs it: it takes long")
 	}
@@ -283,11 +299,24 @@ func TestTenThousandKeysAreWaitedForOverOneConnection(t *testing.T) {
 	holder, c := newClient(t, s.Addr, busy), newClient(t, s.Addr, busy)
 	const keys = 10_000
 	held := make([]driver.Claim, keys)
-	for i := range held {
+	each := func(f func(i int)) { // in batches
+		var all sync.WaitGroup
+		for part := range 100 {
+			all.Go(func() {
+				for i := part; i < keys; i += 100 {
+					f(i)
+				}
+			})
+		}
+		all.Wait()
+	}
+	each(func(i int) {
 		held[i] = holder.mutex(fmt.Sprint("k", i))
 		held[i].TTL = 10 * time.Minute
 		held[i] = holder.must(t, held[i])
-	}
+	})
+	listen(t, holder, c)
+	seldom := countRequests(t, s, keys)
 	ctx, cancel := context.WithCancel(t.Context())
 	var all sync.WaitGroup
 	var waited, served atomic.Int64
@@ -317,26 +346,13 @@ func TestTenThousandKeysAreWaitedForOverOneConnection(t *testing.T) {
 	}
 	most := 0
 	await(t, "all wait", func() bool {
+		time.Sleep(100 * time.Millisecond)
 		most = max(most, listening(t, s))
 		return waited.Load() == keys
 	})
-
-	// Each asks once in 5 s, because a call can be lost.
-	began := time.Now()
-	u := during(t, s, func() { <-time.After(10 * time.Second) })
-	each := float64(u.requests) / keys / time.Since(began).Seconds()
-	t.Logf("while they wait: %.2f requests/s each", each)
-	if each > 0.3 {
-		t.Errorf("each of %d who wait sends %.2f requests/s, want 0.3 at most", keys, each)
-	}
-
-	began = time.Now()
-	for _, claim := range held {
-		holder.release(t, claim)
-	}
-	released := time.Since(began)
+	seldom()
+	each(func(i int) { holder.release(t, held[i]) })
 	await(t, "all are served", func() bool { return served.Load() == keys })
-	t.Logf("%d releases one after the other took %v, and the last waiter had its key %v later", keys, released, time.Since(began)-released)
 	most = max(most, listening(t, s))
 	if channels := s.Do("PUBSUB", "CHANNELS", "pawl:*").([]any); most != 1 || len(channels) != 1 {
 		t.Errorf("%d keys are waited for over up to %d connections and on %d channels, want one of each", keys, most, len(channels))

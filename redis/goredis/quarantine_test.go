@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -19,6 +20,19 @@ import (
 
 // brief is a quarantine as short as can be.
 var brief = redis.Quarantine{MaxTTL: 1900 * time.Millisecond, Slack: 100 * time.Millisecond}
+
+// roomy is a quarantine that no test waits for.
+var roomy = redis.Quarantine{MaxTTL: time.Minute, Slack: time.Second}
+
+// age moves the quarantine of s into the past by d.
+func age(s *testserver.Redis, d time.Duration) {
+	f := strings.Split(s.Do("GET", keyOf("node")).(string), " ")
+	for _, i := range []int{1, 3} { // its end and its beginning
+		at, _ := strconv.ParseInt(f[i], 10, 64)
+		f[i] = strconv.FormatInt(at-d.Microseconds(), 10)
+	}
+	s.Do("SET", keyOf("node"), strings.Join(f, " "), "KEEPTTL")
+}
 
 // newGuarded returns a client with a quarantine, which has begun.
 func newGuarded(t testing.TB, addr string, q redis.Quarantine) *client {
@@ -37,7 +51,7 @@ func newGuarded(t testing.TB, addr string, q redis.Quarantine) *client {
 	return c
 }
 
-// short is a mutex for as long as brief allows.
+// short is a mutex for as long as the quarantine allows.
 func (c *client) short(key string) driver.Claim {
 	claim := c.mutex(key)
 	claim.TTL = c.Traits().MaxTTL
@@ -75,6 +89,7 @@ func (c *client) acquireSoon(t *testing.T, key string) driver.Claim {
 // was on it, and the token rises.
 // Cases G07, R02.
 func TestWhatAServerForgotIsNotGrantedAgainTooSoon(t *testing.T) {
+	t.Parallel()
 	for _, fault := range []struct {
 		name string
 		do   func(s *testserver.Redis)
@@ -87,7 +102,7 @@ func TestWhatAServerForgotIsNotGrantedAgainTooSoon(t *testing.T) {
 		t.Run(fault.name, func(t *testing.T) {
 			t.Parallel()
 			s := testserver.StartRedis(t, testserver.RedisOptions{})
-			c := newGuarded(t, s.Addr, brief)
+			c := newGuarded(t, s.Addr, roomy)
 			earlier := c.must(t, c.short("k"))
 			c.release(t, earlier)
 			if strings.HasSuffix(fault.name, "snapshot") {
@@ -96,15 +111,17 @@ func TestWhatAServerForgotIsNotGrantedAgainTooSoon(t *testing.T) {
 			began := time.Now()
 			held := c.must(t, c.short("k"))
 			fault.do(s)
-			if left := refusedFor(t, c, "k"); left <= 0 || left > 2*time.Second {
-				t.Errorf("time left: got %v, want up to 2s", left)
+			if left := refusedFor(t, c, "k"); left < held.TTL || left > 61*time.Second {
+				t.Errorf("time left: got %v, want the TTL and up to a second", left)
 			}
 			if _, err := c.Renew(t.Context(), held); !errors.Is(err, driver.ErrLost) {
 				t.Errorf("Renew of what was forgotten: got %v, want ErrLost", err)
 			}
 			refusedFor(t, c, "another")
+			const skipped = 59500 * time.Millisecond
+			age(s, skipped)
 			next := c.acquireSoon(t, "k")
-			if took := time.Since(began); took < held.TTL {
+			if took := time.Since(began) + skipped; took < held.TTL {
 				t.Errorf("the key was granted again %v after the forgotten grant, want %v at least", took, held.TTL)
 			}
 			if next.Grant.Token <= held.Grant.Token {
@@ -118,17 +135,17 @@ func TestWhatAServerForgotIsNotGrantedAgainTooSoon(t *testing.T) {
 
 func TestForgettingTheScriptsIsNoRestart(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
-	c := newGuarded(t, s.Addr, brief)
+	c := newGuarded(t, s.Addr, roomy)
 	s.Do("SCRIPT", "FLUSH")
 	c.release(t, c.must(t, c.short("k")))
 }
 
 func TestANewStoreBeginsWithAQuarantine(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
-	c := newGuarded(t, s.Addr, brief)
+	c := newGuarded(t, s.Addr, roomy)
 	s.Do("FLUSHALL")
 	refusedFor(t, c, "k")
-	if err := redis.Bootstrap(t.Context(), adapter.NewNode(c.rdb), &redis.Options{Quarantine: &brief}); err != nil {
+	if err := redis.Bootstrap(t.Context(), adapter.NewNode(c.rdb), &redis.Options{Quarantine: &roomy}); err != nil {
 		t.Fatalf("Bootstrap: %v", err)
 	}
 	c.must(t, c.short("k"))
@@ -144,11 +161,12 @@ func TestANewStoreBeginsWithAQuarantine(t *testing.T) {
 // been replicated go on; nobody gets one that may not have been.
 // Case G01.
 func TestAFailoverLosesNoLockToAnother(t *testing.T) {
+	t.Parallel()
 	for _, guarded := range []bool{false, true} {
 		t.Run(fmt.Sprintf("quarantine=%v", guarded), func(t *testing.T) {
 			t.Parallel()
 			master, replica := startReplicated(t)
-			q := redis.Quarantine{MaxTTL: 5 * time.Second, Slack: time.Millisecond}
+			q := redis.Quarantine{MaxTTL: time.Minute, Slack: time.Millisecond}
 			before, after := newClient(t, master.Addr), newClient(t, replica.Addr)
 			if guarded {
 				before = newGuarded(t, master.Addr, q)
@@ -181,22 +199,21 @@ func TestAFailoverLosesNoLockToAnother(t *testing.T) {
 			}
 			var next driver.Claim
 			if guarded {
-				if left := refusedFor(t, after, "lost"); left <= 0 || left > 5001*time.Millisecond {
-					t.Errorf("time left: got %v, want up to 5.001s", left)
+				if left := refusedFor(t, after, "lost"); left <= 0 || left > 60001*time.Millisecond {
+					t.Errorf("time left: got %v, want up to 60.001s", left)
 				}
 				refusedFor(t, after, "survives")
 				if _, err := after.Renew(t.Context(), survivor); err != nil {
 					t.Errorf("Renew during the quarantine: %v", err)
 				}
+				const skipped = 59 * time.Second
+				age(replica, skipped)
 				next = after.acquireSoon(t, "lost")
-				if took := time.Since(began); took < lost.TTL {
+				if took := time.Since(began) + skipped; took < lost.TTL {
 					t.Errorf("the key was granted again after %v, want %v at least", took, lost.TTL)
 				}
 			} else {
 				next = after.must(t, claim("lost"))
-				if took := time.Since(began); took >= lost.TTL {
-					t.Skip("the machine is too slow to show what a failover loses")
-				}
 			}
 			if next.Grant.Token <= lost.Grant.Token {
 				t.Errorf("token after %d: got %d, want more", lost.Grant.Token, next.Grant.Token)
@@ -266,6 +283,7 @@ func TestClientsThatDisagreeAreTold(t *testing.T) {
 }
 
 func TestAClusterLetsTokensLeap(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--cluster-enabled", "yes", "--cluster-port", testserver.FreePort(t)}})
 	s.Do("CLUSTER", "ADDSLOTSRANGE", "0", "16383")
 	await(t, "the cluster is up", func() bool {
@@ -301,10 +319,10 @@ func TestAQuarantineTakesTheRightToInfo(t *testing.T) {
 		rule = append(rule, word)
 	}
 	s.Do(rule...)
-	c := newGuarded(t, s.Addr, brief)
+	c := newGuarded(t, s.Addr, roomy)
 	as := goredis.NewClient(&goredis.Options{Addr: s.Addr, Username: "locker", Password: "secret"})
 	defer as.Close()
-	b, err := redis.New(adapter.NewNode(as), &redis.Options{Quarantine: &brief})
+	b, err := redis.New(adapter.NewNode(as), &redis.Options{Quarantine: &roomy})
 	if err != nil {
 		t.Fatal(err)
 	}

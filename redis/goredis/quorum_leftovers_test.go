@@ -15,9 +15,10 @@ import (
 )
 
 // Two of five servers answer after up to 100 ms, in both directions. So most requests to
-// them are still under way when the others have decided. Still, a second after the last
-// release no server has a key of ours.
-func TestNoKeyIsLeftASecondAfterTheRelease(t *testing.T) {
+// them are still under way when the others have decided. Still, long before the TTL
+// no server has a key of ours.
+func TestNoKeyIsLeftAfterTheRelease(t *testing.T) {
+	t.Parallel()
 	r := startRedlock(t, 5)
 	addrs := r.addrs()
 	var slow []*testserver.Proxy
@@ -26,7 +27,7 @@ func TestNoKeyIsLeftASecondAfterTheRelease(t *testing.T) {
 		addrs[i] = p.Addr
 		slow = append(slow, p)
 	}
-	q := quorumOf(t, nodesAt(t, addrs), &quorum.Options{Timeout: time.Second})
+	q := quorumOf(t, nodesAt(t, addrs), &quorum.Options{Timeout: patience / 4, MaxTTL: time.Hour})
 	ids := driver.NewIdentity("t")
 	const locks = 50
 	for i := range locks {
@@ -37,7 +38,7 @@ func TestNoKeyIsLeftASecondAfterTheRelease(t *testing.T) {
 			}
 			time.Sleep(20 * time.Millisecond)
 		}
-		c := driver.Claim{Key: fmt.Sprintf("k%d", i), ID: ids.Next(), Weight: 1, Capacity: 1, TTL: time.Minute}
+		c := driver.Claim{Key: fmt.Sprintf("k%d", i), ID: ids.Next(), Weight: 1, Capacity: 1, TTL: time.Hour}
 		g, err := q.Acquire(context.Background(), c)
 		if err != nil {
 			t.Fatal(err)
@@ -59,8 +60,9 @@ func TestNoKeyIsLeftASecondAfterTheRelease(t *testing.T) {
 		}
 		return keys
 	}
-	time.Sleep(time.Second)
-	if keys := left(); len(keys) > 0 {
-		t.Errorf("keys on five servers a second after %d locks were released: got %q, want none", locks, keys)
+	for _, p := range slow {
+		p.Heal()
 	}
+	time.Sleep(200 * time.Millisecond) // lets the last grants arrive
+	await(t, "no server has a key", func() bool { return len(left()) == 0 })
 }

@@ -34,6 +34,7 @@ const (
 
 // The test finds planted mistakes. A judge that finds nothing proves nothing.
 func TestMistakesOfAQuorumAndItsGuardAreFound(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("takes some seconds")
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/testserver"
@@ -24,53 +23,47 @@ func TestAMajorityThatForgotGrantsNothing(t *testing.T) {
 			r := startRedlock(t, 5)
 			var o *redis.Options
 			if guarded {
-				o = &redis.Options{Quarantine: &brief}
+				o = &redis.Options{Quarantine: &roomy}
 				for _, s := range r.servers {
-					newGuarded(t, s.Addr, brief)
+					newGuarded(t, s.Addr, roomy)
 				}
 			}
-			q := quorumOf(t, nodesWith(t, r.addrs(), o), &quorum.Options{MaxTTL: brief.MaxTTL})
+			q := quorumOf(t, nodesWith(t, r.addrs(), o), nil)
 			ids := driver.NewIdentity("t")
 			claim := func() driver.Claim {
-				return driver.Claim{Key: "k", ID: ids.Next(), Weight: 1, Capacity: 1, TTL: brief.MaxTTL}
+				return driver.Claim{Key: "k", ID: ids.Next(), Weight: 1, Capacity: 1, TTL: roomy.MaxTTL}
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), patience)
 			defer cancel()
 
-			var (
-				began time.Time
-				held  driver.Claim
-				g     driver.Grant
-				err   error
-			)
+			held := claim()
+			g, err := q.Acquire(ctx, held)
+			if err != nil {
+				t.Fatal(err)
+			}
+			held.Grant = g
 			await(t, "all nodes have the lease", func() bool {
-				if err != nil || time.Since(began) > held.TTL { // a node that was too slow never gets it
-					began, held = time.Now(), claim()
-					g, err = q.Acquire(ctx, held)
-					held.Grant = g
-				}
-				return err == nil && !slices.ContainsFunc(r.servers, func(s *testserver.Redis) bool { return s.Do("EXISTS", keyOf("lock")) == int64(0) })
+				return !slices.ContainsFunc(r.servers, func(s *testserver.Redis) bool { return s.Do("EXISTS", keyOf("lock")) == int64(0) })
 			})
 			for _, s := range r.servers[1:4] {
 				s.Do("FLUSHALL")
 			}
 			var next driver.Grant
-			refused := false
+			if guarded {
+				await(t, "three nodes in quarantine refuse", func() bool { // the others may decide first
+					if _, err = q.Acquire(ctx, claim()); err == nil {
+						t.Fatal("the key was granted again during the lease")
+					}
+					return errors.Is(err, driver.ErrRefused) && inQuarantine(err) == 3
+				})
+				for _, s := range r.servers[1:4] {
+					age(s, roomy.MaxTTL+roomy.Slack)
+				}
+			}
 			await(t, "the key is granted again", func() bool {
 				next, err = q.Acquire(ctx, claim())
-				refused = refused || errors.Is(err, driver.ErrRefused) && inQuarantine(err) == 3
 				return err == nil
 			})
-			took := time.Since(began)
-			if guarded && took < held.TTL {
-				t.Errorf("the key was granted again after %v, want not before the lease of %v is over", took, held.TTL)
-			}
-			if guarded && !refused {
-				t.Errorf("no Acquire was refused by three nodes in quarantine")
-			}
-			if !guarded && took >= held.TTL {
-				t.Skip("the machine is too slow to show what a majority forgets")
-			}
 			if next.Token <= g.Token {
 				t.Errorf("token after %d: got %d, want more", g.Token, next.Token)
 			}

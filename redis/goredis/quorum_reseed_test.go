@@ -10,7 +10,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/quorum"
+	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/redis"
 	adapter "github.com/pawlock/pawl/redis/goredis"
 )
@@ -20,16 +20,19 @@ import (
 // dies when that has been reminded: the next token is greater all the same. Until then
 // the node that has forgotten grants nothing, however long that takes.
 func TestTokensRiseWhateverTheClocksDoOnceANodeIsReseeded(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("make test-all runs it: it takes long")
 	}
 	r := startRedlock(t, 3)
-	strict := brief
+	addrs, third := r.addrs(), testserver.StartProxy(t, r.servers[2].Addr)
+	addrs[2] = third.Addr
+	strict := roomy
 	strict.Reseeded = true
 	o := &redis.Options{Quarantine: &strict}
 	servers := make([]redis.Node, 3)
-	for i, s := range r.servers {
-		rdb := goredis.NewClient(&goredis.Options{Addr: s.Addr, ContextTimeoutEnabled: true})
+	for i, addr := range addrs {
+		rdb := goredis.NewClient(&goredis.Options{Addr: addr, ContextTimeoutEnabled: true})
 		t.Cleanup(func() { rdb.Close() })
 		servers[i] = adapter.NewNode(rdb)
 		if err := redis.Bootstrap(t.Context(), servers[i], o); err != nil {
@@ -42,27 +45,24 @@ func TestTokensRiseWhateverTheClocksDoOnceANodeIsReseeded(t *testing.T) {
 	if err := reseed(t.Context(), 1); err != nil {
 		t.Errorf("Reseed of a server that remembers: got %v, want nil", err)
 	}
-	nodes := nodesWith(t, r.addrs(), o)
+	nodes := nodesWith(t, addrs, o)
 	for i := range nodes {
 		nodes[i].Reseed = func(ctx context.Context) error { return reseed(ctx, i) }
 	}
-	q := quorumOf(t, nodes, &quorum.Options{MaxTTL: strict.MaxTTL})
+	q := quorumOf(t, nodes, nil)
 	ids := driver.NewIdentity("t")
 	acquire := func() driver.Claim {
 		t.Helper()
 		c := driver.Claim{Key: "k/{x}%", ID: ids.Next(), Weight: 1, Capacity: 1, TTL: strict.MaxTTL}
-		await(t, "a majority grants", func() (ok bool) {
-			var err error
-			c.Grant, err = q.Acquire(t.Context(), c)
-			if err != nil {
-				c.ID = ids.Next()
-			}
-			return err == nil
-		})
+		var err error
+		if c.Grant, err = q.Acquire(t.Context(), c); err != nil {
+			t.Fatal(err)
+		}
 		return c
 	}
 
-	r.servers[2].Stop()
+	third.Refuse()
+	third.Reset()
 	held := acquire()
 	held.Floor = uint64(time.Now().Add(time.Hour).UnixMicro())
 	if _, err := q.Renew(t.Context(), held); err != nil {
@@ -81,15 +81,17 @@ func TestTokensRiseWhateverTheClocksDoOnceANodeIsReseeded(t *testing.T) {
 
 	r.servers[1].Do("FLUSHALL")
 	one := &client{Backend: nodes[1].Backend, ids: ids}
+	refusedFor(t, one, "other") // begins the quarantine
+	age(r.servers[1], strict.MaxTTL+strict.Slack)
 	await(t, "all leases of before have ended", func() bool { return refusedFor(t, one, "other") == 0 })
 	if err := reseed(t.Context(), 1); !errors.Is(err, driver.ErrRefused) {
 		t.Errorf("Reseed with one other node of two: got %v, want ErrRefused", err)
 	}
 
-	r.servers[2].Continue()
+	third.Heal()
 	await(t, "the node is reseeded", func() bool { return reseed(t.Context(), 1) == nil })
 	r.servers[0].Kill() // the last one that had granted the token itself
-	q = quorumOf(t, nodes, &quorum.Options{MaxTTL: strict.MaxTTL})
+	q = quorumOf(t, nodes, nil)
 	if next := acquire(); next.Grant.Token <= last.Grant.Token {
 		t.Errorf("token of a node that was reseeded and one that was not there: got %d, want more than %d", next.Grant.Token, last.Grant.Token)
 	}

@@ -2,14 +2,19 @@ package goredis_test
 
 import (
 	"fmt"
+	"net"
 	"sync"
+	"sync/atomic"
+	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/driver/drivertest"
+	"github.com/pawlock/pawl/internal/storetest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/quorum"
 	"github.com/pawlock/pawl/redis"
@@ -58,6 +63,9 @@ func nodesWith(t testing.TB, addrs []string, o *redis.Options) []quorum.Node {
 
 func quorumOf(t testing.TB, nodes []quorum.Node, o *quorum.Options) *quorum.Backend {
 	t.Helper()
+	if o == nil {
+		o = &quorum.Options{Timeout: patience}
+	}
 	b, err := quorum.New(nodes, o)
 	if err != nil {
 		t.Fatal(err)
@@ -66,40 +74,85 @@ func quorumOf(t testing.TB, nodes []quorum.Node, o *quorum.Options) *quorum.Back
 	return b
 }
 
-// A quorum of real servers keeps what it promises, with as many dead as may be,
-// from the start or since it was made.
+// A quorum keeps what it promises, with as many dead as may be, from the start or since it
+// was made. It gives up on its nodes after a third of the TTL, so a short TTL on the real
+// clock would test the machine. The guarantees that need a short TTL run the same scripts
+// in virtual time, and the others run on real servers.
 func TestConformanceOfAQuorum(t *testing.T) {
 	if testing.Short() {
-		t.Skip("make test-all runs it: it takes a minute, most of it asleep")
+		t.Skip("make test-all runs it")
 	}
-	const ttl = 3 * time.Second
+	t.Parallel()
+	timed, untimed := make(map[string]string), make(map[string]string)
+	for _, g := range drivertest.Guarantees() {
+		switch g {
+		case "Ownership", "Idempotence", "Expiry", "Renewal", "Keep", "Wakeup", "Withdrawal", "Fencing", "Listing", "Validation", "History":
+			timed[g] = "runs in virtual time"
+		default:
+			untimed[g] = "runs on real servers"
+		}
+	}
 	for _, test := range []struct {
 		name  string
 		dead  int
 		later bool
 	}{{"AllUp", 0, false}, {"TwoDead", 2, false}, {"TwoDieLater", 2, true}} {
-		t.Run(test.name, func(t *testing.T) {
-			t.Parallel()
-			o := &quorum.Options{Timeout: ttl / 3, MaxTTL: 30 * ttl}
+		store := func(t *testing.T, nodes []quorum.Node, o *quorum.Options, kill func()) drivertest.Store {
+			if !test.later {
+				kill()
+			}
+			return drivertest.Store{Connect: func() driver.Backend {
+				defer kill()
+				return quorumOf(t, nodes, o)
+			}}
+		}
+		t.Run(test.name+"/real", func(t *testing.T) {
 			r := startRedlock(t, 5)
-			kill := sync.OnceFunc(func() {
+			nodes, kill := nodesAt(t, r.addrs()), sync.OnceFunc(func() {
 				for _, s := range r.servers[:test.dead] {
 					s.Kill()
 				}
 			})
-			if !test.later {
-				kill()
-			}
-			nodes := nodesAt(t, r.addrs())
-			drivertest.Run(t, drivertest.Harness{
-				New: func(t *testing.T) drivertest.Store {
-					return drivertest.Store{Connect: func() driver.Backend {
-						defer kill()
-						return quorumOf(t, nodes, o)
-					}}
-				},
-				TTL: ttl,
-			})
+			drivertest.Run(t, drivertest.Harness{TTL: 15 * time.Second, Skip: timed, New: func(t *testing.T) drivertest.Store {
+				return store(t, nodes, &quorum.Options{Timeout: 10 * time.Second, MaxTTL: time.Hour}, kill)
+			}})
+		})
+		t.Run(test.name+"/virtual", func(t *testing.T) {
+			drivertest.Run(t, drivertest.Harness{TTL: 3 * time.Second, Skip: untimed, Wrap: synctest.Test, New: func(t *testing.T) drivertest.Store {
+				nodes, kill := virtualNodes(t, 5, test.dead)
+				return store(t, nodes, &quorum.Options{Timeout: time.Second, MaxTTL: 90 * time.Second}, kill)
+			}})
 		})
 	}
+}
+
+// virtualNodes returns n nodes for a bubble. After kill, the first mortal ones take no connections.
+func virtualNodes(t *testing.T, n, mortal int) (nodes []quorum.Node, kill func()) {
+	var killed atomic.Bool
+	t.Cleanup(func() { time.Sleep(time.Minute) }) // go-redis goes on dialling for a moment
+	for i := range n {
+		m := newMiniredis(t)
+		b := adapter.New(dialMiniredis(t, func() (net.Conn, error) {
+			if i < mortal && killed.Load() {
+				return nil, &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
+			}
+			return m.Dial()
+		}))
+		t.Cleanup(func() { b.Close() })
+		nodes = append(nodes, quorum.Node{Name: fmt.Sprint("n", i), Backend: b})
+	}
+	return nodes, func() { killed.Store(true) }
+}
+
+func TestTheCasesOfAllStoresOnAQuorum(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-all runs it")
+	}
+	t.Parallel()
+	addrs := startRedlock(t, 3).addrs()
+	connect := func(t *testing.T, addrs []string) driver.Backend {
+		return quorumOf(t, probed(t, addrs), &quorum.Options{Timeout: 3 * time.Second})
+	}
+	storetest.Run(t, func() driver.Backend { return connect(t, addrs) })
+	storetest.RunWire(t, storetest.Server{Addrs: addrs, Connect: connect, TTL: 9 * time.Second})
 }

@@ -35,7 +35,7 @@ func TestRecipesOfAQuorum(t *testing.T) {
 	addrs := startRedlock(t, 3).addrs()
 	recipetest.Run(t, recipetest.Harness{New: func(t *testing.T) func() driver.Backend {
 		return func() driver.Backend {
-			return quorumOf(t, nodesAt(t, addrs), &quorum.Options{MaxTTL: time.Hour})
+			return quorumOf(t, nodesAt(t, addrs), &quorum.Options{MaxTTL: time.Hour, Timeout: patience})
 		}
 	}})
 }

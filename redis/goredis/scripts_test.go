@@ -23,7 +23,7 @@ import (
 //
 // In before, call and want, US+2 is the server's time in microseconds two
 // seconds from now, MS-1 that in milliseconds one second ago. Times and
-// durations are compared to the second: a real server's clock goes on. RUNID is
+// durations are compared to the second. RUNID is
 // the server's run ID and INCARNATION what fences have of it.
 type scriptTest struct {
 	name   string
@@ -83,24 +83,34 @@ func testScripts(t *testing.T, rdb *goredis.Client, reset func(), run string, mi
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			reset()
-			for attempt := 1; ; attempt++ {
-				began := time.Now()
-				problems := runScriptTest(t, rdb, heard, test, run, mini)
-				if !mini && time.Since(began) > slow && attempt < 20 {
-					continue // the server's clock went on too far
-				}
-				for _, p := range problems {
-					t.Error(p)
-				}
-				return
+			for _, p := range runScriptTest(t, rdb, heard, test, run, mini) {
+				t.Error(p)
 			}
 		})
 	}
 }
 
-// slow is how long a test may take on a real server, whose times are compared
-// to the second.
-const slow = 400 * time.Millisecond
+// stopped puts source on a clock that stands at now. That is in the server's future, so no
+// key expires, however long a test takes.
+func stopped(source string, now time.Time) string {
+	first, rest, _ := strings.Cut(source, "\n")
+	return first + fmt.Sprintf(`
+local function stop(call)
+  local ms = %d
+  local function at(life) return string.format('%%.0f', ms + life) end
+  return function(name, ...)
+    local a = {...}
+    if name == 'TIME' then return {'%d', '%d'} end
+    if name == 'PEXPIRE' then return call('PEXPIREAT', a[1], at(a[2])) end
+    if name == 'SET' and a[3] == 'PX' then a[3], a[4] = 'PXAT', at(a[4]) end
+    if name ~= 'PTTL' then return call(name, unpack(a)) end
+    local ends = call('PEXPIRETIME', a[1])
+    return ends < 0 and ends or ends - ms
+  end
+end
+local redis = setmetatable({call = stop(redis.call), pcall = stop(redis.pcall)}, {__index = redis})
+`, now.UnixMilli(), now.Unix(), now.Nanosecond()/1000) + rest
+}
 
 // runScriptTest returns what differs from what test wants.
 func runScriptTest(t *testing.T, rdb *goredis.Client, published <-chan *goredis.Message, test scriptTest, run string, mini bool) (problems []string) {
@@ -110,6 +120,13 @@ func runScriptTest(t *testing.T, rdb *goredis.Client, published <-chan *goredis.
 	now, err := rdb.Time(ctx).Result()
 	if err != nil {
 		t.Fatal(err)
+	}
+	do := func(args ...any) *goredis.Cmd { return rdb.Do(ctx, args...) }
+	if !mini {
+		now = now.Add(1000 * time.Hour)
+		do = func(args ...any) *goredis.Cmd {
+			return rdb.Eval(ctx, stopped("\nreturn redis.call(unpack(ARGV))", now), nil, args...)
+		}
 	}
 	named, unnamed := strings.NewReplacer(), strings.NewReplacer()
 	if run != "" {
@@ -123,11 +140,11 @@ func runScriptTest(t *testing.T, rdb *goredis.Client, published <-chan *goredis.
 				args[1] = keyOf(name)
 			}
 		}
-		if err := rdb.Do(ctx, args...).Err(); err != nil {
+		if err := do(args...).Err(); err != nil {
 			t.Fatalf("before: %v: %v", args, err)
 		}
 	}
-	before := dump(t, rdb, now, unnamed)
+	before := dump(t, rdb, do, now, unnamed)
 
 	call := words(named.Replace(test.call), now)
 	names := test.keys
@@ -141,6 +158,8 @@ func runScriptTest(t *testing.T, rdb *goredis.Client, published <-chan *goredis.
 	source := readScript(t, call[0].(string))
 	if mini { // it knows no script flags
 		source = "--" + source
+	} else {
+		source = stopped(source, now)
 	}
 	v, err := rdb.Eval(ctx, source, keys, call[1:]...).Result()
 	got := relative(unnamed.Replace(fmt.Sprint(v)), now)
@@ -160,7 +179,7 @@ func runScriptTest(t *testing.T, rdb *goredis.Client, published <-chan *goredis.
 	if heard := heardBy(t, rdb, published); heard != test.heard {
 		problem("%s: got %q published, want %q", test.call, heard, test.heard)
 	}
-	after, want := dump(t, rdb, now, unnamed), strings.Join(test.after, "\n")
+	after, want := dump(t, rdb, do, now, unnamed), strings.Join(test.after, "\n")
 	if test.after == nil {
 		want = before
 	}
@@ -251,7 +270,7 @@ func relative(s string, now time.Time) string {
 }
 
 // dump prints the keys, each with its time to live.
-func dump(t *testing.T, rdb *goredis.Client, now time.Time, unnamed *strings.Replacer) string {
+func dump(t *testing.T, rdb *goredis.Client, do func(...any) *goredis.Cmd, now time.Time, unnamed *strings.Replacer) string {
 	ctx := t.Context()
 	var lines []string
 	for _, name := range scriptKeys {
@@ -274,7 +293,7 @@ func dump(t *testing.T, rdb *goredis.Client, now time.Time, unnamed *strings.Rep
 		default:
 			text = "a " + kind
 		}
-		life := rdb.Do(ctx, "PTTL", key).Val().(int64)
+		life := do("PTTL", key).Val().(int64)
 		lines = append(lines, relative(fmt.Sprintf("%s: %s, %d", name, unnamed.Replace(strings.TrimSpace(text)), life), now))
 	}
 	return strings.Join(lines, "\n")

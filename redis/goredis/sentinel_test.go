@@ -27,7 +27,8 @@ func newSentinelClient(t testing.TB, s *testserver.Sentinel) *client {
 }
 
 func TestConformanceThroughSentinel(t *testing.T) {
-	s := testserver.StartSentinel(t, testserver.SentinelOptions{Replicas: 1})
+	t.Parallel()
+	s := testserver.StartSentinel(t, testserver.SentinelOptions{Replicas: 1, Sentinels: 1, Steady: true})
 	drivertest.Run(t, drivertest.Harness{
 		New: func(t *testing.T) drivertest.Store {
 			return drivertest.Store{Connect: func() driver.Backend { return newSentinelClient(t, s) }}
@@ -39,6 +40,7 @@ func TestConformanceThroughSentinel(t *testing.T) {
 // told, the next one has a greater token, and those who wait go on.
 // Cases G01, R02.
 func TestAFailoverThatLosesALockTellsItsHolder(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartSentinel(t, testserver.SentinelOptions{})
 	holder, other := newSentinelClient(t, s), newSentinelClient(t, s)
 	lost := make(chan error, 1)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/internal/testserver"
+	"github.com/pawlock/pawl/quorum"
 )
 
 var handshakesAndScripts = regexp.MustCompile(`cmdstat_(?:hello|evalsha|eval):calls=(\d+)`)
@@ -51,7 +52,7 @@ func TestAQuorumWaitsForSlowRenewals(t *testing.T) {
 		p := testserver.StartProxy(t, addr)
 		proxies, addrs = append(proxies, p), append(addrs, p.Addr)
 	}
-	lease := lockOf(t, newLocks(t, quorumOf(t, nodesAt(t, addrs), nil), &pawl.Options{TTL: time.Minute}).Mutex("k"))
+	lease := lockOf(t, newLocks(t, quorumOf(t, nodesAt(t, addrs), new(quorum.Options)), &pawl.Options{TTL: time.Minute}).Mutex("k"))
 	for _, p := range proxies {
 		p.Delay(testserver.Replies, 1200*time.Millisecond)
 		defer p.Heal()

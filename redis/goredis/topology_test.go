@@ -55,7 +55,7 @@ func TestAClientThatChoosesItsServerIsRefused(t *testing.T) {
 // Case T19.
 func TestAnEmbeddedClientIsKnown(t *testing.T) {
 	t.Parallel()
-	cluster := testserver.StartCluster(t, testserver.ClusterOptions{})
+	cluster := testserver.StartCluster(t, testserver.ClusterOptions{Steady: true})
 	server := testserver.StartRedis(t, testserver.RedisOptions{})
 	one := goredis.NewClient(&goredis.Options{Addr: server.Addr})
 	many := goredis.NewClusterClient(&goredis.ClusterOptions{Addrs: cluster.Addrs()})
@@ -83,7 +83,7 @@ func TestAnEmbeddedClientIsKnown(t *testing.T) {
 // Case T20.
 func TestAClosedClientIsFinal(t *testing.T) {
 	t.Parallel()
-	cluster := testserver.StartCluster(t, testserver.ClusterOptions{})
+	cluster := testserver.StartCluster(t, testserver.ClusterOptions{Steady: true})
 	server := testserver.StartRedis(t, testserver.RedisOptions{})
 	for _, rdb := range []goredis.UniversalClient{
 		goredis.NewClient(&goredis.Options{Addr: server.Addr}),

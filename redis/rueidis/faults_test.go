@@ -139,6 +139,7 @@ func listeners(s *testserver.Redis) int {
 // A connection that lets nothing pass is noticed within seconds, and the calls come
 // over another.
 func TestASilentSubscriptionEnds(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	p := testserver.StartProxy(t, s.Addr)
 	node := adapter.NewNode(connect(t, p.Addr))
@@ -214,7 +215,8 @@ func TestADialIsNotWaitedForBeyondTheDeadline(t *testing.T) {
 }
 
 func TestAClusterIsRefused(t *testing.T) {
-	s := testserver.StartCluster(t, testserver.ClusterOptions{})
+	t.Parallel()
+	s := testserver.StartCluster(t, testserver.ClusterOptions{Steady: true})
 	c := newClient(t, s.Addrs()[0])
 	if _, err := c.Acquire(t.Context(), c.mutex("k")); !errors.Is(err, driver.ErrUnsupported) || !strings.Contains(err.Error(), "goredis") {
 		t.Errorf("Acquire on a cluster: got %v, want ErrUnsupported and what to use instead", err)
