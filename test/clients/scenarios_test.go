@@ -1,8 +1,12 @@
 package clients
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -63,17 +67,33 @@ func tryAndWait(s scene) {
 	// The second waiter sends several requests, and stays ahead of the third, which sends one.
 	g := startGateway(s.T, s.url)
 	second := s.worker(g.URL).ask(s.key, "ttl", short, "wait", long)
-	s.await(1, 1)
+	ahead := s.await(1, 1).Waiters[0]
 	third := w.ask(s.key, "ttl", long)
 	s.await(1, 2)
 	sent := g.count("acquire")
-	eventually(s.T, "another request", func() bool { return g.count("acquire") > sent })
-	first.do("fail").want("SyntaxError")
-	if next := second.token(); next <= token {
-		s.Errorf("got the token %d after %d, want a greater one", next, token)
+	eventually(s.T, "two more requests", func() bool { return g.count("acquire") > sent+1 })
+	if got := s.await(1, 2).Waiters[0]; got != ahead {
+		s.Errorf("got %v at the head of the queue, want %v", got, ahead)
 	}
-	second.leave()
-	third.want("held")
+	first.do("fail").want("SyntaxError")
+	takeTurns(s, token, second, third)
+}
+
+// takeTurns lets each waiter hold the key alone. Any may be next: the store passes over a waiter
+// that stalls for a second.
+func takeTurns(s scene, last uint64, waiters ...*block) {
+	s.Helper()
+	woke := func(b *block) bool { return len(b.events) > 0 }
+	for len(waiters) > 0 {
+		eventually(s.T, "the next holder", func() bool { return slices.ContainsFunc(waiters, woke) })
+		i := slices.IndexFunc(waiters, woke)
+		token := waiters[i].token()
+		if token <= last || slices.ContainsFunc(waiters, woke) {
+			s.Fatalf("got the token %d after %d, want a greater one and no second holder", token, last)
+		}
+		waiters[i].leave()
+		last, waiters = token, slices.Delete(waiters, i, i+1)
+	}
 }
 
 // wantBusy runs the program, which must find its lock taken.
@@ -125,7 +145,7 @@ func hundredsOfLocks(s scene) {
 	w := s.worker(g.URL)
 	var all []*block
 	for i := range locks {
-		all = append(all, w.ask(fmt.Sprint(s.key, i)))
+		all = append(all, w.ask(fmt.Sprint(s.key, i), "ttl", 60_000))
 	}
 	for _, b := range all {
 		b.want("held")
@@ -142,18 +162,14 @@ func hundredsOfLocks(s scene) {
 // There are more waiters than a pool of asyncio has threads.
 func manyWantOneKey(s scene) {
 	w := s.worker(s.url)
-	queue := []*block{w.hold(s.key, "ttl", long)}
-	for i := range 40 {
-		queue = append(queue, w.ask(s.key, "ttl", long))
-		s.await(1, i+1)
+	holder := w.hold(s.key)
+	var waiters []*block
+	for range 40 {
+		waiters = append(waiters, w.ask(s.key))
 	}
-	for ; len(queue) > 1; queue = queue[1:] {
-		if slices.ContainsFunc(queue[1:], func(b *block) bool { return len(b.events) > 0 }) {
-			s.Fatal("a waiter went on while another block held the key")
-		}
-		queue[0].leave()
-		queue[1].want("held")
-	}
+	token := s.await(1, len(waiters)).Holders[0].Token
+	holder.leave()
+	takeTurns(s, token, waiters...)
 }
 
 func cancelledAcquire(s scene) {
@@ -171,6 +187,28 @@ func cancelledAcquire(s scene) {
 	waiter = w.ask(s.key, "every", long, "ttl", long, "wait", long, "cancellable", true)
 	s.await(1, 0)
 	waiter.do("cancel").want("cancelled")
+	s.await(0, 0)
+
+	// A proxy passes the request on only after the client has withdrawn it.
+	arrived, granted := make(chan *http.Request, 1), make(chan int, 1)
+	g = startGateway(s.T, s.url)
+	g.spoil("acquire", func(_ http.ResponseWriter, r *http.Request, _ http.Handler) {
+		body, _ := io.ReadAll(r.Body) // or it is not granted
+		late := r.Clone(s.Context())
+		late.Body = io.NopCloser(bytes.NewReader(body))
+		arrived <- late
+		<-r.Context().Done()
+	})
+	g.spoil("withdraw", func(w http.ResponseWriter, _ *http.Request, server http.Handler) {
+		answer := httptest.NewRecorder()
+		server.ServeHTTP(answer, <-arrived)
+		granted <- answer.Code
+		fmt.Fprint(w, "{}")
+	})
+	waiter = s.worker(g.URL).ask(s.key, "ttl", long, "cancellable", true)
+	eventually(s.T, "the request", func() bool { return len(arrived) > 0 })
+	waiter.do("cancel").want("cancelled")
+	eventually(s.T, "the late grant", func() bool { return len(granted) > 0 && <-granted == http.StatusOK })
 	s.await(0, 0)
 }
 
@@ -255,7 +293,7 @@ func lostAnswers(s scene) {
 	g.spoil("renew", withholdAnswer)
 	renewed := w.hold(s.key+"2", "ttl", 2*short)
 
-	g.spoil("acquire", dropAnswer, errorPage(502), errorPage(503), errorPage(504), errorPage(429), halveAnswer)
+	g.spoil("acquire", dropAnswer, errorPage(502), errorPage(503), errorPage(504), errorPage(408), errorPage(429), halveAnswer)
 	g.spoil("release", errorPage(503), dropAnswer, halveAnswer)
 	w.hold(s.key, "ttl", long).leave()
 	s.await(0, 0)

@@ -26,12 +26,9 @@ export class Claim {
     try {
       return await this.#repeat(waitMs, signal);
     } catch (error) {
-      if (signal?.aborted) {
-        // A request that does not wait leaves the queue, or shows the grant. After a second it goes on alone.
-        const withdrawn = this.#send(0).then((grant) => this.#giveBack(grant)).catch(() => undefined);
-        await Promise.race([withdrawn, sleep(1000, undefined, { ref: false })]);
-        signal.throwIfAborted();
-      }
+      if (signal?.aborted || error instanceof UnavailableError) void this.#withdrawLater();
+      if (signal?.aborted) await this.#withdraw(1000);
+      signal?.throwIfAborted();
       throw error;
     }
   }
@@ -62,7 +59,8 @@ export class Claim {
     const { key } = this.fields;
     const sinceSent = stopwatch();
     try {
-      const grant = await this.#send(wait, signal);
+      const body = { ...this.fields, id: this.#id, wait_ms: wait };
+      const grant = await this.server.post("acquire", key, body, wait + this.#timeout, signal);
       signal?.throwIfAborted();
       const renewable = sinceSent() < grant.waited_ms + (usable(grant.left_ms) * 2) / 3;
       if (renewable) return new RenewedLease(this.server, key, grant, sinceSent);
@@ -74,9 +72,17 @@ export class Claim {
     throw new UnavailableError(`acquire ${JSON.stringify(key)}: the grant came too late. Choose a longer ttlMs`);
   }
 
-  #send(wait: number, signal?: AbortSignal): Promise<Grant> {
-    const body = { ...this.fields, id: this.#id, wait_ms: wait };
-    return this.server.post("acquire", body.key, body, wait + this.#timeout, signal);
+  async #withdraw(timeoutMs: number): Promise<void> {
+    const body = { ...this.fields, id: this.#id };
+    await this.server.post("withdraw", body.key, body, timeoutMs).catch(() => undefined);
+  }
+
+  /** Behind a proxy the last request may go on until its wait is over, and queue or be granted. */
+  async #withdrawLater(): Promise<void> {
+    for (const pause of [1000, this.#poll + this.#timeout]) {
+      await sleep(pause, undefined, { ref: false });
+      await this.#withdraw(this.#timeout);
+    }
   }
 
   /** A release without an answer may still arrive, so the id must not be granted again. */

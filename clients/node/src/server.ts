@@ -17,6 +17,7 @@ interface Answers {
   acquire: Grant;
   renew: { left_ms: number };
   release: object;
+  withdraw: object;
 }
 
 const MAX_ANSWER = 1 << 20;
@@ -24,6 +25,7 @@ const FIELDS: Record<keyof Answers, Record<string, string>> = {
   acquire: { token: "bigint", left_ms: "number", waited_ms: "number", handle: "string" },
   renew: { left_ms: "number" },
   release: {},
+  withdraw: {},
 };
 
 /** The store does not have the claim. */

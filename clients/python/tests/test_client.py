@@ -117,6 +117,18 @@ class Deadlines(Stage):
                 self.now = math.inf
         self.assertEqual(self.now, 3600)
 
+    def test_leases_share_two_threads_that_end_with_them(self):
+        before = set(threading.enumerate())
+        leases = [self.client.mutex(str(i)).acquire() for i in range(10)]
+        threads = [t for t in set(threading.enumerate()) - before if t.name.startswith("pawl")]
+        self.assertEqual(len(threads), 2)
+        for lease in leases:
+            lease.release()
+        self.eventually(lambda: not any(t.is_alive() for t in threads))
+        lease = self.client.mutex("k").acquire()
+        self.renew_at(10)
+        lease.release()
+
     def test_a_wait_of_five_minutes_has_one_id(self):
         self.script("acquire", *[(10, 423, {})] * 31)
         self.assertRaises(LockHeldError, self.client.mutex("k", wait=300).acquire)
@@ -171,11 +183,16 @@ class Blocks(Stage):
                 timeout.reschedule(0)
                 await asyncio.sleep(HUNG)
 
+    async def test_a_lock_is_released_although_no_thread_can_start(self):
+        async with self.client.mutex("k"):
+            self.enterContext(mock.patch("pawlock._tasks._in_thread", side_effect=RuntimeError))
+        self.assertEqual(len(self.sent["release"]), 1)
+
     async def test_a_grant_that_meets_a_cancellation_is_given_back(self):
         before = set(threading.enumerate())
         task = asyncio.create_task(self.client.once("k", 3600).__aenter__())
         await asyncio.sleep(0)
-        self.eventually(lambda: any(t.name == "pawl lease" for t in set(threading.enumerate()) - before))
+        self.eventually(lambda: any(t.name == "pawl timers" for t in set(threading.enumerate()) - before))
         task.cancel()
         with self.assertRaises(asyncio.CancelledError):
             await task

@@ -2,6 +2,8 @@
 
 import math
 import random
+import threading
+import time
 import uuid
 from contextlib import suppress
 
@@ -9,6 +11,7 @@ from . import _clock
 from ._errors import LockHeldError, PawlError, UnavailableError
 from ._lease import Lease, usable
 from ._server import Abort, GoneError, Server
+from ._timers import Keeper
 
 RETRY_FOR = 5.0  # Even a short wait outlasts a restart of the server.
 
@@ -20,9 +23,11 @@ class AbortedError(Exception):
 class Claim:
     """One call of acquire. Its requests share an id, so a retry gets the same grant or place in the queue."""
 
-    def __init__(self, server: Server, key: str, ttl: float, fields: dict[str, object]) -> None:
+    def __init__(
+        self, server: Server, keeper: Keeper, key: str, ttl: float, fields: dict[str, object]
+    ) -> None:
         self.abort = Abort()
-        self._server, self._key, self._id = server, key, uuid.uuid4()
+        self._server, self._keeper, self._key, self._id = server, keeper, key, uuid.uuid4()
         self._fields = {**fields, "key": key, "ttl_ms": math.ceil(ttl * 1000)}
         # A lost answer shows after the sum of these two, while the store still has the claim.
         self._poll = min(max(ttl / 3, 1), 20)
@@ -31,12 +36,14 @@ class Claim:
     def acquire(self, wait: float) -> Lease:
         try:
             return self._repeat(_clock.now() + wait)
+        except UnavailableError:
+            self._withdraw_later()
+            raise
         except PawlError:
             raise
         except BaseException:  # also KeyboardInterrupt, and the time limit of a task queue
-            with suppress(PawlError):  # A request that does not wait leaves the queue, or shows the grant.
-                grant = self._server.post("acquire", self._key, self._body(0), self._timeout)
-                self._give_back(grant["handle"])
+            self._withdraw_later()
+            self._withdraw(1)
             raise
 
     def _repeat(self, end: float) -> Lease:
@@ -69,13 +76,28 @@ class Claim:
             )
             since = sent + grant["waited_ms"] / 1000
             if _clock.now() < since + usable(grant["left_ms"]) * 2 / 3:  # time is left to renew it
-                return Lease(self._server, self._key, grant, since)
+                return Lease(self._server, self._keeper, self._key, grant, since)
             self._give_back(grant["handle"])
         self._id = uuid.uuid4()
         raise UnavailableError(f"acquire {self._key!r}: the grant came too late. Choose a longer ttl")
 
     def _body(self, wait: float) -> dict[str, object]:
         return {**self._fields, "id": str(self._id), "wait_ms": math.ceil(wait * 1000)}
+
+    def _withdraw(self, timeout: float) -> None:
+        with suppress(PawlError):
+            self._server.post("withdraw", self._key, self._body(0), timeout)
+
+    def _withdraw_later(self) -> None:
+        """Behind a proxy the last request may go on until its wait is over, and queue or be granted."""
+
+        def repeat() -> None:
+            for pause in (1, self._poll + self._timeout):
+                time.sleep(pause)
+                self._withdraw(self._timeout)
+
+        with suppress(RuntimeError):  # Without a thread, the claim ends with its TTL.
+            threading.Thread(target=repeat, name="pawl withdrawal", daemon=True).start()
 
     def _give_back(self, handle: str) -> None:
         """A release without an answer may still arrive, so the id must not be granted again."""

@@ -8,6 +8,7 @@ import ssl
 from ._claim import Claim
 from ._lock import Lock
 from ._server import Server
+from ._timers import Keeper
 
 
 class Client:
@@ -29,6 +30,7 @@ class Client:
         label: str | None = None,
     ) -> None:
         self._server, self._label = Server(url, token, ssl_context), label
+        self._keeper = Keeper()
 
     def mutex(self, key: str, *, ttl: float = 30, wait: float | None = None) -> Lock:
         """Return a lock for one holder."""
@@ -61,8 +63,10 @@ class Client:
             _check_duration("wait", key, wait)
 
         def claim() -> Claim:
+            if self._keeper.pid != os.getpid():  # Threads don't survive a fork.
+                self._keeper = Keeper()
             label = self._label or f"{socket.gethostname()}:{os.getpid()}"
-            return Claim(self._server, key, ttl, {**kind, "label": label})
+            return Claim(self._server, self._keeper, key, ttl, {**kind, "label": label})
 
         return Lock(claim, math.inf if wait is None else wait)
 

@@ -12,8 +12,8 @@ from typing import Any
 from . import _clock
 from ._errors import LockLostError, PawlError, UnavailableError
 from ._server import GoneError, Server
+from ._timers import Keeper
 
-TICK = 0.5  # Timers stand still while the machine is suspended, so no sleep is longer.
 RELEASE_FOR = 15.0
 RELEASE_TIMEOUT = 5.0
 
@@ -32,19 +32,19 @@ class Lease:
     lost: threading.Event
     """Is set when the lock is lost. A release does not set it."""
 
-    def __init__(self, server: Server, key: str, grant: dict[str, Any], since: float) -> None:
+    def __init__(self, server: Server, keeper: Keeper, key: str, grant: dict[str, Any], since: float) -> None:
         self.key, self.token, self.lost = key, grant["token"], _Lost(self._loss)
-        self._server, self._handle, self._pid = server, grant["handle"], os.getpid()
+        self._server, self._handle, self._keeper = server, grant["handle"], keeper
         self._span = usable(grant["left_ms"])
         self._retry = False
-        self._changed = threading.Condition()  # guards the fields below
+        self._mutex = threading.RLock()  # guards the fields below; is taken before that of a timer
         self._end = since + self._span
-        self._due = since + self._span / 3
         self._trouble = ""  # of the last renewal
         self._why_lost = ""
         self._released = False
         self._on_loss: Callable[[], None] = lambda: None
-        threading.Thread(target=self._keep, name="pawl lease", daemon=True).start()
+        with self._mutex:
+            self._schedule(since + self._span / 3 * random.uniform(0.8, 1))
 
     def check(self) -> None:
         """Raise LockLostError unless the lock is held now. It reads the clock, and sends no request."""
@@ -74,12 +74,12 @@ class Lease:
 
     def _stop(self) -> bool:
         """End the renewals, and report whether the caller has to send the release."""
-        if os.getpid() != self._pid:
+        if os.getpid() != self._keeper.pid:
             return False
-        with self._changed:
+        with self._mutex:
             self._loss()
             first, self._released = not self._released, True
-            self._changed.notify()
+            self._unschedule()
             return first
 
     def _send_release(self, body: dict[str, object]) -> None:
@@ -100,56 +100,66 @@ class Lease:
                 logging.getLogger("pawlock").warning("%s. The lock ends with its TTL", error)
             return
 
-    def _keep(self) -> None:
-        """Watch the deadline. Each renewal has its own thread, so one that hangs delays nothing."""
-        with self._changed:
-            while not self._loss() and not self._released:
-                now = _clock.now()
-                if now >= self._due:
-                    self._due = now + self._span / 6
-                    try:
-                        threading.Thread(target=self._renew, name="pawl renewal", daemon=True).start()
-                    except RuntimeError as error:
-                        self._trouble = str(error)
-                self._changed.wait(min(self._due, self._end, now + TICK) - _clock.now())
+    def _schedule(self, renewal: float) -> None:
+        self._due = renewal
+        if not self._why_lost and not self._released:
+            self._keeper.deadlines.set(self._loss, self._end)
+            self._keeper.renewals.set(self._start_renewal, renewal)
+
+    def _unschedule(self) -> None:
+        self._keeper.deadlines.remove(self._loss)
+        self._keeper.renewals.remove(self._start_renewal)
+
+    def _start_renewal(self) -> None:
+        """Each renewal has its own thread, so one that hangs does not delay the next try."""
+        with self._mutex:
+            if self._loss() or self._released:
+                return
+            self._schedule(_clock.now() + self._span / 6)
+        try:
+            threading.Thread(target=self._renew, name="pawl renewal", daemon=True).start()
+        except RuntimeError as error:
+            with self._mutex:
+                self._trouble = str(error)
 
     def _renew(self) -> None:
         sent = _clock.now()
         try:
             answer = self._server.post("renew", self.key, {"handle": self._handle}, min(self._span, 60))
         except PawlError as error:
-            with self._changed:
+            with self._mutex:
                 if isinstance(error, GoneError) and not self._released:
                     self._lose(str(error))
                 self._trouble = str(error)
-                self._due = min(self._due, _clock.now() + min(self._span / 20, 5) * random.uniform(0.5, 1))
-                self._changed.notify()
+                pause = min(self._span / 20, 5) * random.uniform(0.5, 1)
+                self._schedule(min(self._due, _clock.now() + pause))
             return
         span = usable(answer["left_ms"])
-        with self._changed:
+        with self._mutex:
             if not self._loss() and sent + span > self._end:
                 self._end, self._trouble = sent + span, ""
-                self._due = sent + span / 3 * random.uniform(0.8, 1)
+                self._schedule(sent + span / 3 * random.uniform(0.8, 1))
 
     def _loss(self) -> str:
         """Return why the lock is lost, if it is. The clock decides, because a thread may wake late."""
-        if os.getpid() != self._pid:  # A thread that the fork has left behind may own _changed.
-            return f"lock {self.key!r} belongs to process {self._pid}: acquire a lock after the fork"
-        with self._changed:
+        if os.getpid() != self._keeper.pid:  # A thread that the fork has left behind may own _mutex.
+            return f"lock {self.key!r} belongs to process {self._keeper.pid}: acquire a lock after the fork"
+        with self._mutex:
             if not self._released and _clock.now() >= self._end:
                 why = self._trouble or "no answer came, or this process was paused"
                 self._lose(f"lock {self.key!r} is lost, because it was not renewed in time: {why}")
             return self._why_lost
 
     def _lose(self, why: str) -> None:
-        with self._changed:
+        with self._mutex:
             if not self._why_lost:
                 self._why_lost = why
+                self._unschedule()
                 self.lost.set()
                 self._on_loss()
 
     def _watch(self, on_loss: Callable[[], None]) -> None:
-        with self._changed:
+        with self._mutex:
             if self._loss():
                 on_loss()
             self._on_loss = on_loss

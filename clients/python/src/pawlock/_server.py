@@ -22,6 +22,7 @@ FIELDS: dict[str, dict[str, type]] = {
     "acquire": {"token": int, "left_ms": int, "waited_ms": int, "handle": str},
     "renew": {"left_ms": int},
     "release": {},
+    "withdraw": {},
 }
 
 

@@ -45,7 +45,7 @@ async def hold(claim: Claim, wait: float) -> AsyncIterator[Lease]:
         inside = False
         if cancelled and task.uncancel() <= earlier and isinstance(interrupt, asyncio.CancelledError):
             interrupt = None  # Nobody else has cancelled the task.
-        await _finish(_in_thread(lambda: _release(lease)))
+        await _clean_up(lambda: _release(lease))
         if interrupt is None and lease.lost.is_set():
             lease.check()
 
@@ -63,7 +63,7 @@ async def _acquire(claim: Claim, wait: float) -> Lease:
         return await asyncio.wrap_future(granted)
     except asyncio.CancelledError:
         claim.abort.set()
-        await _finish(_in_thread(give_back))
+        await _clean_up(give_back)
         raise
 
 
@@ -72,10 +72,15 @@ def _release(lease: Lease) -> None:
         lease.release()
 
 
-async def _finish(cleanup: Future[None]) -> None:
-    """Wait for cleanup, but only a second once the task is cancelled. Its thread goes on."""
+async def _clean_up(call: Callable[[], None]) -> None:
+    """Wait for call, but only a second if the task is cancelled. Its thread goes on."""
     task = asyncio.current_task()
-    await asyncio.wait([asyncio.wrap_future(cleanup)], timeout=1 if task and task.cancelling() else None)
+    try:
+        done = asyncio.wrap_future(_in_thread(call))
+    except RuntimeError:  # There is no thread left. Blocking the loop is better than renewing for ever.
+        call()
+    else:
+        await asyncio.wait([done], timeout=1 if task and task.cancelling() else None)
 
 
 def _in_thread(call: Callable[[], T]) -> Future[T]:
