@@ -5,6 +5,8 @@ import (
 	"net/http/httptest"
 	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/pawlock/pawl/memory"
 )
@@ -34,4 +36,21 @@ func TestPartsOfTheEncodedList(t *testing.T) {
 			t.Errorf("%q: got %v, %v, want %v", prefix, got, err, want)
 		}
 	}
+}
+
+func TestViewersThatHangPassTheirTurnOn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, began := &Handler{turns: make(chan struct{}, maxTurns)}, time.Now()
+		s := &snapshot{claims: make([]claim, 1000)}
+		s.encode()
+		for range maxTurns {
+			defer h.turn(view{s})()
+		}
+		for range 100 {
+			h.turn(view{s})()
+		}
+		if waited := time.Since(began); waited != turnTime {
+			t.Errorf("the others waited for %v, want %v", waited, turnTime)
+		}
+	})
 }

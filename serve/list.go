@@ -85,6 +85,7 @@ func (h *Handler) list(w http.ResponseWriter, r *http.Request, u user) {
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
+	defer h.turn(v)()
 	write(w, v.json()...)
 }
 

@@ -99,6 +99,7 @@ type Handler struct {
 	searches searches
 	streams  atomic.Int64
 	waiters  atomic.Int64
+	turns    chan struct{} // has an element for each long list that is being sent
 
 	closed context.Context // ends when Close is called
 	close  context.CancelFunc
@@ -133,6 +134,7 @@ func New(b driver.Backend, o *Options) (*Handler, error) {
 	}
 	h.closed, h.close = context.WithCancel(context.Background())
 	h.seen.since = time.Now()
+	h.turns = make(chan struct{}, maxTurns)
 	h.scan.init(h)
 	h.searches.scans = map[string]*scan{}
 	h.routes = map[string]route{

@@ -28,6 +28,14 @@ func (v view) event(changed bool) [][]byte {
 	return [][]byte{fmt.Appendf(nil, "event: same\ndata: {\"age_ms\":%d}\n\n", v.age())}
 }
 
+// tell sends the event for v, and reports whether the viewer has taken it.
+func (h *Handler) tell(w http.ResponseWriter, v view, changed bool) bool {
+	if changed {
+		defer h.turn(v)()
+	}
+	return write(w, v.event(changed)...)
+}
+
 // events sends the list again whenever it has changed. If a viewer reads slowly, it misses
 // lists in between, and nobody waits for it. The stream ends if the rights of u change.
 func (h *Handler) events(w http.ResponseWriter, r *http.Request, u user) {
@@ -60,7 +68,7 @@ func (h *Handler) events(w http.ResponseWriter, r *http.Request, u user) {
 			}
 			changed := first || !slices.EqualFunc(v, last, func(s, old *snapshot) bool { return !s.changed(old) })
 			last, first = v, false // also without a change, or each stream would keep another snapshot in memory
-			if !write(w, v.event(changed)...) {
+			if !h.tell(w, v, changed) {
 				return
 			}
 		}

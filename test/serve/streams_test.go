@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
 	"os"
 	"os/exec"
@@ -25,7 +26,7 @@ import (
 
 // BenchmarkStreams runs pawl serve on Redis with 100,000 locks and 1,000 streams. A tenth of
 // the viewers never read. Meanwhile 50 clients renew locks with a TTL of 10 s. An operation is
-// a second of that, so give it -benchtime 30x.
+// a new list for each viewer, so give it -benchtime 10x.
 func BenchmarkStreams(b *testing.B) {
 	const locks, streams, clients, limit = 100_000, 1000, 50, 256e6
 	r := testserver.StartRedis(b, testserver.RedisOptions{})
@@ -78,7 +79,7 @@ func BenchmarkStreams(b *testing.B) {
 			time.Sleep(5 * time.Millisecond)
 		}
 	})
-	var read atomic.Int64
+	var lists [streams]atomic.Int64
 	for i := range streams {
 		all.Go(func() {
 			get, _ := http.NewRequestWithContext(ctx, "GET", address+"/v1/events", nil)
@@ -89,18 +90,30 @@ func BenchmarkStreams(b *testing.B) {
 			}
 			defer stream.Body.Close()
 			if i%10 == 0 {
+				lists[i].Store(math.MaxInt64)
 				<-ctx.Done()
 				return
 			}
-			n, err := io.Copy(io.Discard, stream.Body)
-			if read.Add(n); ctx.Err() == nil || n < 500_000 {
-				b.Errorf("a stream ended after %d bytes, early or without a list: %v", n, err)
+			for lines := bufio.NewReaderSize(stream.Body, 64<<10); ; {
+				line, err := lines.ReadSlice('\n')
+				switch {
+				case ctx.Err() != nil:
+					return
+				case err != nil && err != bufio.ErrBufferFull:
+					b.Error("a stream has ended: ", err)
+					return
+				case string(line) == "event: locks\n":
+					lists[i].Add(1)
+				}
 			}
 		})
 	}
-	time.Sleep(5 * time.Second) // for the first list
-	for b.Loop() {
-		time.Sleep(time.Second)
+	for round := int64(1); b.Loop(); round++ {
+		for i := range lists {
+			for lists[i].Load() < round && !b.Failed() {
+				time.Sleep(10 * time.Millisecond)
+			}
+		}
 	}
 	stop()
 	all.Wait()
@@ -111,7 +124,6 @@ func BenchmarkStreams(b *testing.B) {
 	kB, _ := strconv.ParseFloat(string(regexp.MustCompile(`VmHWM:\s*(\d+)`).FindSubmatch(status)[1]), 64)
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(kB*1024/1e6, "peak-MB")
-	b.ReportMetric(float64(read.Load())/1e6, "streamed-MB")
 	b.ReportMetric(float64(slices.Max(slowest).Milliseconds()), "slowest-renewal-ms")
 	if kB*1024 > limit {
 		b.Errorf("the server took %.0f kB, want at most 256 MB", kB)
