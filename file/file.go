@@ -70,7 +70,7 @@ type backend struct {
 	flush func(*os.File) error // writes a file's data to disk
 
 	crowds  crowds
-	parsed  parsed
+	parser  parser
 	waiting sync.Map // by the ID of each claim in Wait: a channel that is closed when it returns
 	watcher watcher
 	watch   func(path string) (changed <-chan struct{}, stop func()) // the watcher's method

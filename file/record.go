@@ -7,8 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -124,18 +122,35 @@ type line struct {
 func newLine() *line { return &line{presence: make(map[string]string)} }
 
 // encodeBody returns l as text, without its counter, which is in the header.
-func encodeBody(key string, l *line) ([]byte, error) {
+func encodeBody(key string, l *line) ([]byte, error) { return linejson.Marshal(newBody(key, l)) }
+
+func newBody(key string, l *line) body {
 	b := body{Key: key, Line: linejson.From(&l.Line), Backlogs: l.backlogs}
 	for i := range b.Entries {
 		if e := &b.Entries[i]; !e.Held {
 			e.Presence = l.presence[e.ID]
 		}
 	}
-	return linejson.Marshal(b)
+	return b
+}
+
+// A parser remembers the last large body that was read or written. In a crowd many read the same
+// one, and parsing is most of their work. The zero value is ready for use.
+type parser struct{ last atomic.Pointer[parsed] }
+
+type parsed struct {
+	body body
+	text []byte
+}
+
+func (p *parser) remember(b body, text []byte) {
+	if len(text) > blockSize {
+		p.last.Store(&parsed{b, text})
+	}
 }
 
 // parseBody is the inverse of encodeBody for the body that h points to.
-func parseBody(h header, text []byte) (key string, l *line, err error) {
+func (p *parser) parseBody(h header, text []byte) (key string, l *line, err error) {
 	if int64(len(text)) != h.size {
 		return "", nil, fmt.Errorf("%d bytes of its body are missing", h.size-int64(len(text)))
 	}
@@ -143,9 +158,12 @@ func parseBody(h header, text []byte) (key string, l *line, err error) {
 		return "", nil, errors.New("its body does not match its checksum")
 	}
 	var b body
-	if err := json.Unmarshal(text, &b); err != nil {
+	if last := p.last.Load(); last != nil && bytes.Equal(last.text, text) {
+		b = last.body
+	} else if err := json.Unmarshal(text, &b); err != nil {
 		return "", nil, fmt.Errorf("its body can't be read: %w", err)
 	}
+	p.remember(b, text)
 	l = &line{presence: make(map[string]string, len(b.Entries)), backlogs: b.Backlogs}
 	if l.Line, err = b.Restore(b.Key, h.last); err != nil {
 		return "", nil, err
@@ -156,32 +174,6 @@ func parseBody(h header, text []byte) (key string, l *line, err error) {
 		}
 	}
 	return b.Key, l, nil
-}
-
-// parsed has the last large body that was parsed. In a crowd many read the same one.
-type parsed struct{ last atomic.Pointer[parsedBody] }
-
-type parsedBody struct {
-	header header
-	text   []byte
-	key    string
-	line   *line
-}
-
-// parse is parseBody.
-func (p *parsed) parse(h header, text []byte) (string, *line, error) {
-	b := p.last.Load()
-	if b == nil || b.header != h || !bytes.Equal(b.text, text) {
-		key, l, err := parseBody(h, text)
-		if err != nil || len(text) <= blockSize {
-			return key, l, err
-		}
-		b = &parsedBody{h, text, key, l}
-		p.last.Store(b)
-	}
-	l := *b.line
-	l.Entries, l.Notices, l.presence = slices.Clone(l.Entries), slices.Clone(l.Notices), maps.Clone(l.presence)
-	return b.key, &l, nil
 }
 
 // checksum returns 128 bits, which find accidents but not forgeries.

@@ -48,7 +48,7 @@ func TestRecordReadsBackWhatWasWritten(t *testing.T) {
 	if err != nil || got != h {
 		t.Fatalf("header: got %+v, %v, want %+v", got, err, h)
 	}
-	key, read, err := parseBody(h, text)
+	key, read, err := new(parser).parseBody(h, text)
 	if want := sampleLine(); err != nil || key != want.Entries[0].Claim.Key || !reflect.DeepEqual(read, want) {
 		t.Fatalf("body: got %q %+v, %v, want %+v", key, read, err, want)
 	}
@@ -67,7 +67,7 @@ func TestRecordWithAFlippedBitIsNeverAccepted(t *testing.T) {
 	for i := range 8 * len(text) {
 		flipped := bytes.Clone(text)
 		flipped[i/8] ^= 1 << (i % 8)
-		if _, got, err := parseBody(h, flipped); err == nil {
+		if _, got, err := new(parser).parseBody(h, flipped); err == nil {
 			t.Errorf("bit %d of the body flipped: got %+v, want an error", i, got)
 		}
 	}
@@ -124,7 +124,7 @@ func FuzzBody(f *testing.F) {
 	f.Add([]byte(`{"key":"k"}`))
 	f.Add([]byte(`{"key":"k","line":[{"id":"a","weight":-1,"capacity":1}]}`))
 	f.Fuzz(func(t *testing.T, text []byte) {
-		key, l, err := parseBody(header{size: int64(len(text)), sum: checksum(text)}, text)
+		key, l, err := new(parser).parseBody(header{size: int64(len(text)), sum: checksum(text)}, text)
 		if err != nil {
 			return
 		}
@@ -132,7 +132,7 @@ func FuzzBody(f *testing.F) {
 		if err != nil {
 			t.Fatalf("what was read can't be written: %v", err)
 		}
-		key2, l2, err := parseBody(header{size: int64(len(again)), sum: checksum(again)}, again)
+		key2, l2, err := new(parser).parseBody(header{size: int64(len(again)), sum: checksum(again)}, again)
 		if err != nil || key2 != key || !reflect.DeepEqual(l, l2) {
 			t.Errorf("got %q %+v, %v, want %q %+v", key2, l2, err, key, l)
 		}

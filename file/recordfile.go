@@ -13,6 +13,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/flock"
+	"github.com/pawlock/pawl/internal/linejson"
 )
 
 // A recordFile is an open record.
@@ -70,7 +71,8 @@ func (b *backend) apply(r *recordFile, key string, op func(*line, driver.Instant
 		return refused(err)
 	}
 	sync := op(l, now)
-	text, err := encodeBody(key, l)
+	next := newBody(key, l)
+	text, err := linejson.Marshal(next)
 	if err != nil {
 		return refused(err)
 	}
@@ -78,6 +80,7 @@ func (b *backend) apply(r *recordFile, key string, op func(*line, driver.Instant
 		return refused(fmt.Errorf("the claims of %q need more than %d MiB: spread them over several keys", key, maxBody>>20))
 	}
 	h := header{last: l.Last, boot: b.clock.boot, clock: now.Clock}
+	b.parser.remember(next, text) // before the commit, which wakes the waiters
 	return r.commit(h, text, sync || l.Last > r.header.last)
 }
 
@@ -87,7 +90,7 @@ func (b *backend) line(r *recordFile, key string) (*line, driver.Instant, error)
 	if err != nil {
 		return nil, now, err
 	}
-	stored, l, err := b.parsed.parse(r.header, r.body)
+	stored, l, err := b.parser.parseBody(r.header, r.body)
 	switch {
 	case err != nil && same:
 		return nil, now, &DamageError{Path: r.path, Why: err.Error()}
