@@ -69,6 +69,9 @@ func (b *backend) submit(ctx context.Context, key string, r *request, op func(*l
 func (b *backend) await(at seat, r *request) error {
 	ctx, k := r.ctx, b.memory.enter(at)
 	defer b.memory.leave(k)
+	if b.tryAlone(at, k, r) {
+		return <-r.done
+	}
 	var check <-chan time.Time
 	k.mu.Lock()
 	k.pending[r.lane] = append(k.pending[r.lane], r)
@@ -106,6 +109,28 @@ func (b *backend) await(at seat, r *request) error {
 		return context.Cause(ctx) // the outcome is unknown
 	}
 	return refused(context.Cause(ctx))
+}
+
+// tryAlone lets the caller own k for one attempt if nobody else uses it, and reports whether r
+// has its answer. That spares a goroutine, and two changes of threads, for a free key.
+func (b *backend) tryAlone(at seat, k *known, r *request) bool {
+	b.memory.mu.Lock()
+	users := k.users
+	b.memory.mu.Unlock()
+	now := time.Now()
+	k.mu.Lock()
+	if k.owned || users > 1 || k.yield.After(now) || driver.Late(r.ctx) != nil {
+		k.mu.Unlock()
+		return false
+	}
+	k.owned, k.called = true, now
+	k.mu.Unlock()
+	again := b.attempt(k, []*request{r})
+	r.applied = false // if it has no answer, nothing was written
+	if _, others := k.due([lanes]time.Time{}); others {
+		go b.own(b.memory.enter(at))
+	}
+	return len(again) == 0
 }
 
 // call notes that the owner calls the store, and returns the time.
