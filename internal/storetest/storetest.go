@@ -97,7 +97,8 @@ func Crowd(t testing.TB, n int, backends ...driver.Backend) {
 	if !backends[0].Traits().Counting {
 		capacity = 1
 	}
-	ctx := patient(t)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute+time.Duration(n)*50*time.Millisecond)
+	defer cancel()
 	var clients []*pawl.Client
 	for _, b := range backends {
 		clients = append(clients, client(t, b))
