@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"regexp"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/pawlock/pawl/driver"
@@ -71,7 +72,9 @@ const (
 )
 
 // keptFor finds in a label of the program pawl for how long its lock is kept.
-var keptFor = regexp.MustCompile(`^\S+:\d+(?: meta\.[\w-]+=(?:[^\s"]+|"(?:[^"\\]|\\.)*"))* (every|min-hold)=(\S+)`)
+var keptFor = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^\S+:\d+(?: meta\.[\w-]+=(?:[^\s"]+|"(?:[^"\\]|\\.)*"))* (every|min-hold)=(\S+)`)
+})
 
 func kindOf(h driver.Holder) string {
 	switch {
@@ -82,7 +85,7 @@ func kindOf(h driver.Holder) string {
 	case marked(h.ID, onceMark):
 		return kindOnce
 	}
-	found := keptFor.FindStringSubmatch(labelOf(h.Claim))
+	found := keptFor().FindStringSubmatch(labelOf(h.Claim))
 	if found == nil {
 		return ""
 	}
