@@ -210,7 +210,7 @@ func (c *Client) release(ctx context.Context, claim driver.Claim, end time.Durat
 			return err
 		}
 		doubt = doubt || unknown(err)
-		if !time.Now().Before(r.Deadline) { // the store may be slow
+		if c.now().At >= c.at(r.Deadline) { // the store may be slow
 			patience = min(2*timeout, releaseTimeout)
 		}
 		_ = sleep(context.Background(), next)
