@@ -15,7 +15,7 @@ import (
 )
 
 func TestConformance(t *testing.T) {
-	eachStore(t, 2, func(t *testing.T, shared *database) {
+	eachStore(t, func(t *testing.T, shared *database) {
 		crashing := shared.own(t)
 		crashing.notify = shared.notify
 		var alone sync.Mutex
@@ -59,7 +59,7 @@ func TestConformance(t *testing.T) {
 }
 
 func TestRecipes(t *testing.T) {
-	eachStore(t, 5, func(t *testing.T, d *database) { // they sleep most of the time
+	eachStore(t, func(t *testing.T, d *database) {
 		recipetest.Run(t, recipetest.Harness{
 			New: func(t *testing.T) func() driver.Backend {
 				return func() driver.Backend { return d.backend(d.in(t).open()) }

@@ -160,10 +160,11 @@ func eachDatabase(t *testing.T, test func(t *testing.T, d *database)) {
 	on(t, "SQLite", sqliteFile, test)
 }
 
-// eachStore runs a whole suite in each dialect, and with package pgnotify, so many at once.
-func eachStore(t *testing.T, atOnce int, test func(t *testing.T, d *database)) {
+// eachStore runs a whole suite in each dialect, and with package pgnotify. A suite has many
+// cases at once, so two run at a time.
+func eachStore(t *testing.T, test func(t *testing.T, d *database)) {
 	var all sync.WaitGroup
-	places := make(chan struct{}, atOnce)
+	places := make(chan struct{}, 2)
 	for name, start := range map[string]func(*testing.T) *database{
 		"PostgreSQL": postgres, "MariaDB": mariaDB, "SQLite": sqliteFile, "Notify": postgresWithNotify, "PgBouncer": pgBouncer,
 	} {
