@@ -1,13 +1,17 @@
 package clients
 
 import (
+	"bufio"
+	"fmt"
 	"io"
 	"log"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
 	"path"
+	"strings"
 	"sync"
 	"testing"
 )
@@ -82,6 +86,25 @@ func halveAnswer(w http.ResponseWriter, r *http.Request, server http.Handler) {
 	w.Header().Set("Content-Length", answer.Header().Get("Content-Length"))
 	w.WriteHeader(answer.Code)
 	_, _ = w.Write(answer.Body.Next(answer.Body.Len() / 2))
+}
+
+// halveRequest ends the body early, which the server treats like a sender that has stalled.
+func halveRequest(target string) fault {
+	return func(w http.ResponseWriter, r *http.Request, _ http.Handler) {
+		c, err := net.Dial("tcp", strings.TrimPrefix(target, "http://"))
+		if err != nil {
+			panic(err)
+		}
+		defer c.Close()
+		fmt.Fprintf(c, "POST %s HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: 2\r\n\r\n{", r.URL.Path)
+		_ = c.(*net.TCPConn).CloseWrite()
+		answer, err := http.ReadResponse(bufio.NewReader(c), nil)
+		if err != nil {
+			panic(err)
+		}
+		w.WriteHeader(answer.StatusCode)
+		_, _ = io.Copy(w, answer.Body)
+	}
 }
 
 func errorPage(status int) fault {

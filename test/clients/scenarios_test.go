@@ -293,7 +293,7 @@ func lostAnswers(s scene) {
 	g.spoil("renew", withholdAnswer)
 	renewed := w.hold(s.key+"2", "ttl", 2*short)
 
-	g.spoil("acquire", dropAnswer, errorPage(502), errorPage(503), errorPage(504), errorPage(408), errorPage(429), halveAnswer)
+	g.spoil("acquire", dropAnswer, errorPage(502), errorPage(503), errorPage(504), halveRequest(s.url), errorPage(429), halveAnswer)
 	g.spoil("release", errorPage(503), dropAnswer, halveAnswer)
 	w.hold(s.key, "ttl", long).leave()
 	s.await(0, 0)

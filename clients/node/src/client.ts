@@ -6,7 +6,7 @@ import { LockLostError } from "./errors.js";
 import { Server } from "./server.js";
 import type { ClientOptions, Lease, Lock, LockOptions } from "./types.js";
 
-/** Makes locks of the pawl serve at url. It keeps no connection, so there is nothing to close. */
+/** Makes locks of the pawl serve at url. There is nothing to close. */
 export class Client {
   readonly #server: Server;
   readonly #label: string;

@@ -1,7 +1,7 @@
 import http from "node:http";
 import https from "node:https";
 import { unescape } from "node:querystring";
-import { createSecureContext, type SecureContext, type SecureContextOptions } from "node:tls";
+import { createSecureContext, type SecureContextOptions } from "node:tls";
 
 import { LockHeldError, PawlError, UnavailableError } from "./errors.js";
 import type { ClientOptions } from "./types.js";
@@ -21,6 +21,9 @@ interface Answers {
 }
 
 const MAX_ANSWER = 1 << 20;
+// A TLS handshake costs more than a renewal, so connections are used again. They idle so briefly that a
+// retry soon gets a new one if the old ones have died in silence.
+const POOL = { keepAlive: true, timeout: 2000, autoSelectFamily: true };
 const FIELDS: Record<keyof Answers, Record<string, string>> = {
   acquire: { token: "bigint", left_ms: "number", waited_ms: "number", handle: "string" },
   renew: { left_ms: "number" },
@@ -35,12 +38,12 @@ export class GoneError extends PawlError {
   }
 }
 
-/** Sends requests to pawl serve. Each has its own connection, so a retry never gets one that is dead. */
+/** Sends requests to pawl serve. */
 export class Server {
   reached = false;
   readonly #base: string;
   readonly #headers: Record<string, string> = { "Content-Type": "application/json" };
-  readonly #tls?: SecureContext;
+  readonly #agent: http.Agent;
 
   constructor(address: string, { token, tls }: ClientOptions) {
     const url = URL.canParse(address) ? new URL(address) : undefined;
@@ -49,8 +52,10 @@ export class Server {
       throw new TypeError("give the URL of pawl serve, such as http://localhost:7295; percent-encode a login");
     }
     this.#base = url.origin + url.pathname.replace(/\/+$/, "");
-    if (url.protocol === "https:") this.#tls = createSecureContext(tls as SecureContextOptions | undefined);
-    else if (tls) throw new TypeError("tls needs a URL that begins with https://");
+    if (tls && url.protocol !== "https:") throw new TypeError("tls needs a URL that begins with https://");
+    this.#agent = url.protocol === "https:"
+      ? new https.Agent({ ...POOL, secureContext: createSecureContext(tls as SecureContextOptions | undefined) })
+      : new http.Agent(POOL);
     if (token !== undefined) {
       if (url.username || url.password || !/^[ -~]+$/.test(token.trim())) {
         throw new TypeError("token must be one line of ASCII, and the URL must have no login beside it");
@@ -78,9 +83,10 @@ export class Server {
 
   #exchange(op: string, body: object, timeoutMs: number, signal?: AbortSignal): Promise<[number, string]> {
     return new Promise((resolve, reject) => {
-      const connection = { agent: false, autoSelectFamily: true, secureContext: this.#tls };
-      const options = { ...connection, method: "POST", headers: this.#headers, signal };
-      const request = (this.#tls ? https : http).request(`${this.#base}/v1/${op}`, options, (answer) => {
+      if (signal?.aborted) throw new Error("aborted");
+      const url = `${this.#base}/v1/${op}`;
+      const options = { agent: this.#agent, method: "POST", headers: this.#headers };
+      const request = (this.#agent instanceof https.Agent ? https : http).request(url, options, (answer) => {
         let text = "";
         answer.setEncoding("utf8").on("data", (part: string) => {
           text += part;
@@ -89,8 +95,16 @@ export class Server {
         answer.on("error", reject).on("end", () => resolve([answer.statusCode ?? 0, text]));
       });
       const timer = setTimeout(() => request.destroy(new Error("timed out")), timeoutMs);
-      request.on("socket", (socket) => socket.once("connect", () => (this.reached = true)));
-      request.on("error", reject).on("close", () => clearTimeout(timer));
+      // The signal belongs to this request, and not to its connection, which others use later.
+      const abort = (): void => void request.destroy(new Error("aborted"));
+      signal?.addEventListener("abort", abort);
+      request.on("socket", (socket) => {
+        if (socket.connecting) socket.once("connect", () => (this.reached = true));
+      });
+      request.on("error", reject).on("close", () => {
+        clearTimeout(timer);
+        signal?.removeEventListener("abort", abort);
+      });
       request.end(JSON.stringify(body));
     });
   }
@@ -114,6 +128,6 @@ function decode(op: keyof Answers, what: string, status: number, text: string): 
     if (status === 423) throw new LockHeldError(why);
     if (status === 410) throw new GoneError(why, answer.reason === "forced");
   }
-  const passing = [408, 429, 500].includes(status) || status >= 502;
+  const passing = [408, 429, 500].includes(status) || status >= 502 || why === "the request did not arrive completely";
   throw new (passing ? UnavailableError : PawlError)(`${what}: status ${status}: ${why}`);
 }

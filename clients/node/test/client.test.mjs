@@ -52,7 +52,7 @@ test("a renewal counts from its request", async (t) => {
   const s = await stage(t, { renew: [[15_000, 200, grant]] });
   const lease = await s.client.mutex("k").acquire();
   s.now = 10_000;
-  while (s.renew.length < 2) await sleep(10); // The second needs a new connection, so the first is done.
+  while (s.renew.length < 2) await sleep(10); // By then the client has read the first answer.
   await assertEndsAt(s, lease, 10_000 + 29_000);
 });
 

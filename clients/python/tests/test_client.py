@@ -13,6 +13,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from unittest import mock
 
 from pawlock import Client, LockHeldError, LockLostError, PawlError
+from pawlock._pool import Pool
 
 HUNG = 60
 GRANT = {"token": 2**63 - 1, "left_ms": 30_000, "waited_ms": 0, "handle": "h"}
@@ -218,6 +219,16 @@ class Input(Stage):
         for status, answer in [(200, b"<html>"), (200, {}), (200, None), (302, b""), (404, b"no")]:
             self.script("acquire", (0, status, answer))
             self.assertRaisesRegex(PawlError, "not from pawl serve", self.client.mutex("k").acquire)
+
+
+class Connections(unittest.TestCase):
+    def test_a_connection_is_used_again_only_soon_and_by_its_process(self):
+        pool, connection = Pool(), mock.Mock()
+        for pid, now, want in [(os.getpid(), 1, connection), (os.getpid(), 3, None), (-1, 1, None)]:
+            with mock.patch("time.monotonic", return_value=0):
+                pool.put(connection)
+            with mock.patch("time.monotonic", return_value=now), mock.patch("os.getpid", return_value=pid):
+                self.assertIs(pool.take(), want)
 
 
 @unittest.skipUnless("PAWL_TEST_SERVER" in os.environ, "go test ./test/clients starts the server")

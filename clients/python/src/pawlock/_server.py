@@ -1,7 +1,4 @@
-"""Requests to pawl serve.
-
-Each request has its own connection. So a fork shares none, and a retry never gets one that is dead.
-"""
+"""Requests to pawl serve."""
 
 import base64
 import json
@@ -9,13 +6,15 @@ import re
 import socket
 import ssl
 import threading
-from contextlib import closing, suppress
+import weakref
+from contextlib import suppress
 from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from typing import Any
 from urllib.parse import quote, unquote_to_bytes, urlsplit
 
 from ._errors import LockHeldError, PawlError, UnavailableError
+from ._pool import Pool
 
 MAX_ANSWER = 1 << 20
 FIELDS: dict[str, dict[str, type]] = {
@@ -68,7 +67,7 @@ class Server:
         self._tls = (ssl_context or ssl.create_default_context()) if parts.scheme == "https" else None
         self._path = quote(parts.path.rstrip("/"), safe="/%:+,;=")
         self._name = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}{self._path}"
-        self._headers = {"Content-Type": "application/json", "Connection": "close"}
+        self._headers = {"Content-Type": "application/json"}
         if token is not None:
             if parts.username is not None or not re.fullmatch("[ -~]+", token.strip()):
                 raise ValueError("token must be one line of ASCII, and the URL must have no login beside it")
@@ -77,6 +76,8 @@ class Server:
             login = unquote_to_bytes(f"{parts.username}:{parts.password or ''}")
             self._headers["Authorization"] = "Basic " + base64.b64encode(login).decode()
         self.reached = False
+        self._pool = Pool()
+        weakref.finalize(self, self._pool.clear)
 
     def post(
         self, op: str, key: str, body: dict[str, object], timeout: float, abort: Abort | None = None
@@ -92,21 +93,31 @@ class Server:
         return _decode(op, what, status, text)
 
     def _exchange(self, op: str, body: bytes, timeout: float, abort: Abort | None) -> tuple[int, bytes]:
-        connection = (
+        connection = self._pool.take() or (
             HTTPSConnection(self._host, self._port, timeout=timeout, context=self._tls)
             if self._tls
             else HTTPConnection(self._host, self._port, timeout=timeout)
         )
-        with closing(connection):
-            connection.connect()
-            self.reached = True
-            if abort is not None:
-                abort.connection = connection.sock
-                if abort.is_set():
-                    raise ConnectionAbortedError
+        abort = abort or Abort()
+        try:
+            if connection.sock is None:
+                connection.connect()
+            connection.sock.settimeout(timeout)
+            self.reached, abort.connection = True, connection.sock
+            if abort.is_set():
+                raise ConnectionAbortedError
             connection.request("POST", f"{self._path}/v1/{op}", body, self._headers)
             with connection.getresponse() as answer:
-                return answer.status, answer.read(MAX_ANSWER)
+                text = answer.read(MAX_ANSWER)
+                abort.connection = None
+                if not answer.isclosed() or abort.is_set():  # Nobody may read the rest as another answer.
+                    connection.close()
+        except BaseException:
+            connection.close()
+            self._pool.clear()
+            raise
+        self._pool.put(connection)
+        return answer.status, text
 
 
 def _decode(op: str, what: str, status: int, text: bytes) -> dict[str, Any]:
@@ -125,5 +136,5 @@ def _decode(op: str, what: str, status: int, text: bytes) -> dict[str, Any]:
             raise LockHeldError(why)
         if status == HTTPStatus.GONE:
             raise GoneError(why, answer.get("reason") == "forced")
-    passing = status in (408, 429, 500) or status >= 502
+    passing = status in (408, 429, 500) or status >= 502 or why == "the request did not arrive completely"
     raise (UnavailableError if passing else PawlError)(f"{what}: status {status}: {why}")
