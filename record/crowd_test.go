@@ -130,3 +130,40 @@ func TestALongQueueKeepsItsOrderInASmallRecord(t *testing.T) {
 		storetest.LongQueue(t, record.New(s, traits), record.New(s, traits))
 	})
 }
+
+// An outrun store loses each swap to other clients.
+type outrun struct {
+	slow
+	always bool
+}
+
+func (o *outrun) Swap(ctx context.Context, key, old string, w record.Write) (string, error) {
+	if o.always {
+		old = "replaced"
+	}
+	return o.slow.Swap(ctx, key, old, w)
+}
+
+func TestAHiddenWaiterKeepsItsPlaceWithoutASwap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &outrun{slow: slow{&counter{server: newServer()}, time.Millisecond}}
+		b := record.New(s, traits)
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		claims := make([]driver.Claim, 120)
+		for i := range claims {
+			claims[i] = mutex("k", time.Hour)
+			claims[i].Queue = true
+			_, _ = b.Acquire(ctx, claims[i])
+		}
+		s.always = true
+		go b.Acquire(ctx, claims[1]) // its place is in the record
+		synctest.Wait()
+		_, err := b.Acquire(ctx, claims[119])
+		if held, ok := errors.AsType[*driver.HeldError](err); !ok || held.Place != 119 {
+			t.Errorf("got %v, want the place 119", err)
+		}
+		cancel()
+		time.Sleep(time.Second)
+	})
+}

@@ -17,6 +17,7 @@ type lane int
 const (
 	holding lane = iota // changes that give nobody the lock
 	asking              // acquires
+	staying             // acquires of hidden waiters: apart from the others they need no swap, so they lose none
 	looking             // waiters, which change nothing
 	lanes
 )
@@ -69,6 +70,9 @@ func (b *backend) submit(ctx context.Context, key string, r *request, op func(*l
 func (b *backend) await(at seat, r *request) error {
 	ctx, k := r.ctx, b.memory.enter(at)
 	defer b.memory.leave(k)
+	if r.lane == asking && k.waiters.Hides(r.id) {
+		r.lane = staying
+	}
 	if b.tryAlone(at, k, r) {
 		return <-r.done
 	}

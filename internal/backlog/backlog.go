@@ -63,6 +63,13 @@ func (ws *Waiters) Empty() bool {
 	return len(ws.shown) == 0
 }
 
+// Hides reports whether id is a hidden waiter.
+func (ws *Waiters) Hides(id string) bool {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	return ws.byID[id] != nil
+}
+
 // AwaitShown waits while c is hidden, and reports whether that has ended. If not, ctx has ended,
 // or it is time for c to ask again.
 func (ws *Waiters) AwaitShown(ctx context.Context, c driver.Claim) bool {

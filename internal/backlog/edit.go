@@ -43,11 +43,11 @@ func (ws *Waiters) Edit(l *driver.Line, notes []Note, now driver.Instant) *Edit 
 
 // Acquire is that of the line.
 func (e *Edit) Acquire(c driver.Claim) (driver.Grant, error) {
-	defer e.refill()
 	stored := find(e.line, c.ID) != nil
 	g, err := e.line.Acquire(c, e.now)
 	held, ok := errors.AsType[*driver.HeldError](err)
 	if !ok {
+		e.refill()
 		return g, err
 	}
 	i, hidden := e.index(c.ID)
@@ -56,6 +56,7 @@ func (e *Edit) Acquire(c driver.Claim) (driver.Grant, error) {
 		if hidden {
 			e.remove(i)
 		}
+		e.refill()
 	case stored:
 		held.Place += e.hiddenBefore(find(e.line, c.ID).Since)
 	case hidden:
@@ -66,6 +67,7 @@ func (e *Edit) Acquire(c driver.Claim) (driver.Grant, error) {
 	case held.Place > long || len(e.Notes) > 0:
 		held.Place += e.hiddenBefore(math.MaxInt64)
 		e.hide(e.pop())
+		e.show()
 	}
 	return g, err
 }
@@ -126,9 +128,15 @@ func (e *Edit) hide(entry driver.Entry) {
 	e.hidden, e.came = append(e.hidden, w), append(e.came, w)
 }
 
-// refill shows hidden waiters in place of those that have left the queue, and updates the notes.
+// refill shows hidden waiters in place of those that have left the queue.
 func (e *Edit) refill() {
 	e.Shown = slices.DeleteFunc(e.Shown, func(id string) bool { return !waits(e.line, id) })
+	e.Notes = slices.DeleteFunc(e.Notes, func(n Note) bool { return !waits(e.line, n.After) })
+	e.show()
+}
+
+// show moves hidden waiters into the line until it has enough of them, and notes the rest.
+func (e *Edit) show() {
 	for len(e.Shown) < shown && len(e.hidden) > 0 {
 		w := e.hidden[0]
 		e.hidden, e.left = e.hidden[1:], append(e.left, w)
@@ -140,7 +148,7 @@ func (e *Edit) refill() {
 			e.Shown = append(e.Shown, w.Claim.ID)
 		}
 	}
-	e.Notes = slices.DeleteFunc(e.Notes, func(n Note) bool { return !waits(e.line, n.After) || slices.Contains(e.Shown, n.After) })
+	e.Notes = slices.DeleteFunc(e.Notes, func(n Note) bool { return slices.Contains(e.Shown, n.After) })
 	if n := len(e.hidden); n > 0 {
 		e.Notes = append(e.Notes, Note{After: e.Shown[len(e.Shown)-1], Count: n, Last: e.hidden[n-1].Since})
 		slices.SortFunc(e.Notes, func(a, b Note) int { return cmp.Compare(a.After, b.After) }) // the same notes need no write
