@@ -152,9 +152,9 @@ func fail(batch []*request, err error) {
 // A stall is a time in which the store has refused to grant, and nobody else got the lock.
 type stall struct {
 	since   time.Time
-	last    uint64 // the last token
-	version string // that the last swap has not replaced
-	repeats int    // swaps that failed although the record had not changed
+	last    uint64    // the last token
+	rival   time.Time // known.rival when the last swap failed
+	repeats int       // swaps that failed although no other client had written
 }
 
 // slowCommit is how long a stall may be the write of another client that is not committed yet.
@@ -168,10 +168,10 @@ func (k *known) dropStalled(batch []*request, clock time.Time) []*request {
 		s := &r.stall
 		if s.since.IsZero() || s.last != k.line.Last {
 			*s = stall{since: time.Now(), last: k.line.Last}
-		} else if s.version == k.version {
+		} else if s.rival.Equal(k.rival) {
 			s.repeats++
 		}
-		s.version = k.version
+		s.rival = k.rival
 		patience := slowCommit
 		if deadline, ok := r.ctx.Deadline(); ok {
 			patience = min(patience, deadline.Sub(s.since)/2)
