@@ -11,7 +11,7 @@ info:
 
     Every answer that is not 200 has a text in `error` (`value` for FleetLock). It says what happened and what to do.
     The server also answers 401 without a valid user, 403 beyond the role or the key prefixes of the user, 503 above
-    its limits, and 5xx if the store fails. Text must be UTF-8, without lone surrogates.
+    its limits, and 5xx if the store fails. A key must be UTF-8, without lone surrogates.
     After a 5xx you may have got the lock: send the same request again, with the same `id`.
 servers:
   - url: .

@@ -82,9 +82,6 @@ func gunzip(w http.ResponseWriter, body []byte) ([]byte, error) {
 // decode reads one JSON object without unknown fields: with a misspelt ttl_ms the lock
 // would get another TTL.
 func decode(body []byte, in any) error {
-	if err := checkText(body); err != nil {
-		return err
-	}
 	d := json.NewDecoder(bytes.NewReader(body))
 	d.DisallowUnknownFields()
 	if err := d.Decode(in); err != nil {
@@ -93,8 +90,15 @@ func decode(body []byte, in any) error {
 	if _, err := d.Token(); err != io.EOF {
 		return errors.New("the request has more than one JSON object")
 	}
-	return nil
+	// Only the key must be exact. A label or a reason is for people, who can read it with U+FFFD.
+	return json.Unmarshal(body, &struct{ Key exactText }{})
 }
+
+// An exactText is a JSON value that is read only to pass [checkText].
+type exactText struct{}
+
+// UnmarshalJSON implements [json.Unmarshaler].
+func (*exactText) UnmarshalJSON(text []byte) error { return checkText(text) }
 
 // checkText returns an error if the JSON in body has text that is not Unicode. The decoder
 // would replace it, and so name another key.

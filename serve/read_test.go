@@ -66,3 +66,18 @@ func TestSpellingsOfRequests(t *testing.T) {
 		t.Errorf("HEAD of a stream: got %d, want 200", w.Code)
 	}
 }
+
+// A shell in a Latin-1 locale sends the first text, and JavaScript's slice makes the second.
+func TestTextForPeopleMayBeBroken(t *testing.T) {
+	for text, shown := range map[string]string{"M\xfcller": "M\ufffdller", `cut \ud83d`: "cut \ufffd"} {
+		h := newHandler(t, memory.New(nil), nil)
+		want(t, 200, h, "POST", "/v1/acquire", `{"key":"k","ttl_ms":600000,"label":"`+text+`"}`)
+		holder := want(t, 200, h, "GET", "/v1/lock?key=k", nil)["holders"].([]any)[0].(map[string]any)
+		if holder["label"] != shown {
+			t.Errorf("got the label %q, want %q", holder["label"], shown)
+		}
+		want(t, 400, h, "POST", "/v1/ask", `{"KEY":"`+text+`","why":"w"}`)
+		want(t, 200, h, "POST", "/v1/ask", `{"key":"k","why":"`+text+`"}`)
+		want(t, 200, h, "POST", "/v1/force-release", fmt.Sprintf(`{"key":"k","holder":%q,"why":"%s"}`, holder["holder"], text))
+	}
+}
