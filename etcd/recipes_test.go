@@ -2,7 +2,6 @@ package etcd_test
 
 import (
 	"testing"
-	"time"
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/etcd"
@@ -18,7 +17,6 @@ func TestRecipes(t *testing.T) {
 		New: func(t *testing.T) func() driver.Backend {
 			return func() driver.Backend { return etcd.New(connect(t, server.Addr), nil) }
 		},
-		TTL: 5 * time.Second, // an attempt has a third of that for some five exchanges, also on a busy machine
 	})
 }
 

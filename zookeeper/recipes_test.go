@@ -2,7 +2,6 @@ package zookeeper_test
 
 import (
 	"testing"
-	"time"
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/recipetest"
@@ -17,7 +16,6 @@ func TestRecipes(t *testing.T) {
 		New: func(t *testing.T) func() driver.Backend {
 			return func() driver.Backend { return connect(t, server.Addr) }
 		},
-		TTL: 3 * time.Second, // an attempt has a third of that, also on a busy machine
 	})
 }
 

@@ -1,44 +1,34 @@
 package recipetest
 
-import (
-	"fmt"
-	"time"
-
-	"github.com/pawlock/pawl"
-)
+import "time"
 
 // downgrade: from writer to reader with nobody in between.
 func downgrade() []check {
 	return []check{
 		{"no_writer_comes_between", func(s *stage) {
-			s.renewed(func(c *pawl.Client, ttl time.Duration) error {
-				key := s.key(ttl.String())
-				w := s.acquire(c.WriteLock(key))
-				granted := make(chan got, 1)
-				s.start("writer", s.b.WriteLock(key), granted)
-				token := w.Token().Number
-				if err := w.Downgrade(s.ctx, c.ReadLock(key)); err != nil {
-					s.Errorf("downgrade: %v", err)
-				}
-				if w.Token().Number != token {
-					s.Errorf("token: got %d, want %d as before", w.Token().Number, token)
-				}
-				select {
-				case g := <-granted:
-					if w.Valid() {
-						return fmt.Errorf("%s was granted while the key is read: %v", g.who, g.err)
-					}
-					granted <- g
-				case <-time.After(2 * ttl): // it is renewed as a reader
-				}
-				err := w.Check(0)
-				_ = w.Release(s.ctx)
-				s.release(s.next(granted, "writer"))
-				if err != nil {
-					return fmt.Errorf("%w: %w", errStalled, err)
-				}
-				return nil
-			})
+			c, long := s.renewing()
+			key := s.key("k")
+			w := s.acquire(c.WriteLock(key))
+			granted := make(chan got, 1)
+			s.start("writer", s.b.WriteLock(key), granted)
+			s.waiting(key, 1)
+			token := w.Token().Number
+			if err := w.Downgrade(s.ctx, c.ReadLock(key)); err != nil {
+				s.Fatalf("downgrade: %v", err)
+			}
+			if w.Token().Number != token {
+				s.Errorf("token: got %d, want %d as before", w.Token().Number, token)
+			}
+			select {
+			case g := <-granted:
+				s.Fatalf("the writer stopped waiting, with error %v; the reader has %v", g.err, w.Check(0))
+			case <-time.After(long): // it is renewed as a reader
+			}
+			if err := w.Check(0); err != nil {
+				s.Errorf("the reader: %v", err)
+			}
+			s.release(w)
+			s.release(s.next(granted, "writer"))
 		}},
 		{"readers_come_in", func(s *stage) {
 			key := s.key("k")

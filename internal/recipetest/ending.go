@@ -126,7 +126,7 @@ func (s *stage) wantForced(err error, what string) {
 func grace() []check {
 	return []check{
 		{"after_a_crash_and_not_after_a_release", func(s *stage) { // S05
-			wait := 2 * s.ttl
+			wait := s.ttl
 			c, line := s.severable(&pawl.Options{Label: "crashes", Grace: wait})
 			s.release(s.acquire(c.Mutex(s.key("k"))))
 			lease, err := s.a.Mutex(s.key("k")).TryAcquire(s.ctx)
@@ -140,7 +140,7 @@ func grace() []check {
 			line.cut.Store(true)
 			receive(s, lost.Context(s.ctx).Done(), "the end of the lease")
 			next := s.acquire(s.b.Mutex(s.key("k")))
-			s.notBefore(time.Now(), began, s.ttl+wait, "the key of a process that crashed")
+			s.notBefore(time.Now(), began, shortTTL+wait, "the key of a process that crashed")
 			s.notBefore(time.Now(), lost.Deadline(), wait, "the key, after the end of the lease")
 			s.release(next)
 		}},
@@ -152,7 +152,7 @@ func maxHold() []check {
 	return []check{
 		{"ends_although_it_is_renewed", func(s *stage) {
 			most := 2 * s.ttl
-			c, _ := s.severable(&pawl.Options{Label: "long", TTL: 3 * s.ttl, RenewEvery: s.ttl / 8, MaxHold: most})
+			c, _ := s.severable(&pawl.Options{Label: "long", TTL: shortTTL + most, RenewEvery: s.ttl / 4, MaxHold: most})
 			began := time.Now()
 			lease := s.acquire(c.Mutex(s.key("k")))
 			receive(s, lease.Context(s.ctx).Done(), "the end of the lease")
@@ -183,16 +183,13 @@ func once() []check {
 			for i := range 8 {
 				c := []*pawl.Client{s.a, s.b}[i%2]
 				all.Go(func() {
-					s.eventually("an answer", func() bool { // an attempt that never came has run nothing
-						ran, err := c.Once(key, 30*time.Second).Do(s.ctx, func(context.Context, *pawl.Lease) error {
-							runs.Add(1)
-							return nil
-						})
-						if ran && err != nil {
-							s.Errorf("a run: %v", err)
-						}
-						return ran || err == nil
+					_, err := c.Once(key, 30*time.Second).Do(s.ctx, func(context.Context, *pawl.Lease) error {
+						runs.Add(1)
+						return nil
 					})
+					if err != nil {
+						s.Errorf("got %v, want a run or none", err)
+					}
 				})
 			}
 			all.Wait()
@@ -201,6 +198,7 @@ func once() []check {
 			}
 		}},
 		{"the_period_is_over_when_it_is", func(s *stage) {
+			s.sleeps()
 			period := 2 * s.ttl
 			began := time.Now()
 			ran, err := s.a.Once(s.key("k"), period).Do(s.ctx, func(context.Context, *pawl.Lease) error { return nil })
@@ -211,14 +209,15 @@ func once() []check {
 			s.notBefore(time.Now(), began, period, "the next")
 		}},
 		{"a_crash_uses_it_up", func(s *stage) {
-			period := 3 * s.ttl
-			c, line := s.severable(&pawl.Options{Label: "crashes", TTL: period}) // an attempt has a third of that
+			period := shortTTL
+			c, line := s.severable(&pawl.Options{Label: "crashes"})
 			began := time.Now()
-			for ran := false; !ran && s.ctx.Err() == nil; { // an attempt that never came has run nothing
-				ran, _ = c.Once(s.key("k"), period).Do(s.ctx, func(context.Context, *pawl.Lease) error {
-					line.cut.Store(true)
-					return pawl.ErrRetry // the store never hears of it
-				})
+			ran, err := c.Once(s.key("k"), period).Do(s.ctx, func(context.Context, *pawl.Lease) error {
+				line.cut.Store(true)
+				return pawl.ErrRetry // the store never hears of it
+			})
+			if !ran {
+				s.Fatalf("the first: got %v, want a run", err)
 			}
 			s.release(s.acquire(s.b.Mutex(s.key("k"))))
 			s.notBefore(time.Now(), began, period, "the next")
@@ -246,11 +245,11 @@ func once() []check {
 			}
 		}},
 		{"minimum_hold", func(s *stage) {
-			c, _ := s.severable(&pawl.Options{Label: "short", TTL: s.ttl, MinHold: 2 * s.ttl})
+			c, _ := s.severable(&pawl.Options{Label: "short", MinHold: shortTTL + s.ttl})
 			began := time.Now()
 			s.release(s.acquire(c.Mutex(s.key("k"))))
 			s.release(s.acquire(s.b.Mutex(s.key("k"))))
-			s.notBefore(time.Now(), began, 2*s.ttl, "a key that was released")
+			s.notBefore(time.Now(), began, shortTTL+s.ttl, "a key that was released")
 		}},
 	}
 }

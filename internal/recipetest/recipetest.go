@@ -32,9 +32,8 @@ type Harness struct {
 	// concurrently, on the real clock.
 	Wrap func(t *testing.T, check func(*testing.T))
 
-	// TTL is that of leases which are left to end, and sets the pace of the
-	// suite. All others have one that a machine which stands still for a while
-	// does not outlast. Default 2s.
+	// TTL sets the pace of the suite: periods, graces and limits are multiples of it. The
+	// store must be able to keep a claim for so short a time. Default 2s.
 	TTL time.Duration
 }
 
@@ -86,22 +85,30 @@ func recipes() []recipe {
 	}
 }
 
+// run runs the checks one after the other, but does not wait for one that sleeps.
 func (r recipe) run(t *testing.T, h Harness) {
+	var running sync.WaitGroup
+	defer running.Wait()
 	for _, c := range r.checks {
-		t.Run(c.name, func(t *testing.T) {
-			run := func(t *testing.T) {
-				s := newStage(t, h)
-				if r.shares && s.refusesShares() {
-					return
-				}
+		busy, idle := context.WithCancel(context.Background())
+		run := func(t *testing.T) {
+			s := newStage(t, h)
+			if h.Wrap == nil {
+				s.sleeps = idle
+			}
+			if !r.shares || !s.refusesShares() {
 				c.run(s)
 			}
+		}
+		running.Go(func() {
+			defer idle()
 			if h.Wrap == nil {
-				run(t)
-				return
+				t.Run(c.name, run)
+			} else {
+				t.Run(c.name, func(t *testing.T) { h.Wrap(t, run) })
 			}
-			h.Wrap(t, run)
 		})
+		<-busy.Done()
 	}
 }
 
@@ -113,17 +120,21 @@ type stage struct {
 	ctx     context.Context // ends long after everything should have come
 	prefix  string
 	traits  driver.Traits
-	bubble  bool
+	sleeps  func()       // lets the next check begin
 	a, b    *pawl.Client // of two processes
 }
 
 // patience is for what has to come, however slow the machine is.
-const patience = time.Minute
+const patience = 2 * time.Minute
+
+// shortTTL is for leases that a check outlasts. They survive a machine that stands still for
+// some seconds, so every error is a failure.
+const shortTTL = 10 * time.Second
 
 var stages atomic.Int64
 
 func newStage(t *testing.T, h Harness) *stage {
-	s := &stage{T: t, connect: h.New(t), ttl: h.TTL, bubble: h.Wrap != nil}
+	s := &stage{T: t, connect: h.New(t), ttl: h.TTL, sleeps: func() {}}
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	t.Cleanup(cancel)
 	s.ctx = ctx
@@ -140,18 +151,19 @@ func (s *stage) key(name string) string { return s.prefix + name }
 func (s *stage) client(opts *pawl.Options) *pawl.Client {
 	s.Helper()
 	if opts.TTL == 0 {
-		opts.TTL, opts.RenewEvery = 30*time.Second, 250*time.Millisecond
+		opts.TTL, opts.RenewEvery = 30*time.Second, time.Second
 	}
 	c, _ := s.severable(opts)
 	return c
 }
 
-// severable returns a client with the TTL of the suite, unless opts has another,
+// severable returns a client with shortTTL, unless opts has another,
 // and the line between it and the store.
 func (s *stage) severable(opts *pawl.Options) (*pawl.Client, *wire) {
 	s.Helper()
 	if opts.TTL == 0 {
-		opts.TTL = s.ttl
+		opts.TTL = shortTTL
+		s.sleeps()
 	}
 	b := &wire{Backend: s.connect()}
 	s.traits = b.Traits()
@@ -161,7 +173,7 @@ func (s *stage) severable(opts *pawl.Options) (*pawl.Client, *wire) {
 	}
 	s.Cleanup(func() {
 		if err := c.Close(); err != nil && !b.cut.Load() {
-			s.late("close of "+opts.Label, err)
+			s.Errorf("close of %s: %v", opts.Label, err)
 		}
 		if err := b.Backend.Close(); err != nil {
 			s.Errorf("close of the backend of %s: %v", opts.Label, err)
@@ -194,24 +206,11 @@ func (s *stage) refusesShares() bool {
 
 func (s *stage) acquire(l *pawl.Lock) *pawl.Lease {
 	s.Helper()
-	for {
-		lease, err := l.Acquire(s.ctx)
-		if err == nil {
-			return lease
-		}
-		s.late("acquire", err)
+	lease, err := l.Acquire(s.ctx)
+	if err != nil {
+		s.Fatalf("acquire: %v", err)
 	}
-}
-
-// late fails the check with err, unless the machine may have been too slow for a request:
-// with a short TTL there is little time for one. Then the caller asks again.
-func (s *stage) late(what string, err error) {
-	s.Helper()
-	known := errors.Is(err, pawl.ErrUnsupported) || errors.Is(err, pawl.ErrInvalid) || errors.Is(err, pawl.ErrClosed)
-	if s.bubble || known || s.ctx.Err() != nil {
-		s.Fatalf("%s: %v", what, err)
-	}
-	s.Logf("%s, on a busy machine: %v", what, err)
+	return lease
 }
 
 func (s *stage) refuse(l *pawl.Lock, why string) {
@@ -266,7 +265,7 @@ func (s *stage) eventually(what string, cond func() bool) {
 		if s.ctx.Err() != nil {
 			s.Fatalf("waited %v in vain for: %s", patience, what)
 		}
-		time.Sleep(5 * time.Millisecond)
+		time.Sleep(20 * time.Millisecond)
 	}
 }
 
@@ -308,25 +307,12 @@ func (s *stage) next(from <-chan got, want string) *pawl.Lease {
 	return g.lease
 }
 
-// errStalled: a lease ended that should have been renewed, be it that the machine
-// stood still.
-var errStalled = errors.New("not renewed in time")
-
-// renewed runs f with a client whose TTL is short, to see whether leases outlive
-// it. On the real clock f may be stalled: it is then repeated at a slower pace.
-func (s *stage) renewed(f func(c *pawl.Client, ttl time.Duration) error) {
+// renewing returns a client with shortTTL, and a time after which the store would have ended
+// a lease of it without renewals.
+func (s *stage) renewing() (*pawl.Client, time.Duration) {
 	s.Helper()
-	for ttl := s.ttl; ; ttl *= 2 {
-		err := f(s.client(&pawl.Options{Label: "renews", TTL: ttl}), ttl)
-		switch {
-		case err == nil:
-			return
-		case !errors.Is(err, errStalled) || ttl > 4*s.ttl || s.bubble:
-			s.Errorf("with a TTL of %v: %v", ttl, err)
-			return
-		}
-		s.Logf("with a TTL of %v: %v; again", ttl, err)
-	}
+	c, _ := s.severable(&pawl.Options{Label: "renews", RenewEvery: shortTTL / 5})
+	return c, shortTTL + shortTTL/5
 }
 
 // notBefore checks that at is no sooner than d after start.

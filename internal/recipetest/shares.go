@@ -1,9 +1,7 @@
 package recipetest
 
 import (
-	"context"
 	"errors"
-	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -14,6 +12,21 @@ import (
 // semaphore: permits that renew themselves and survive a crash of who holds one.
 func semaphore() []check {
 	return []check{
+		{"a_crash_gives_the_permit_back", func(s *stage) { // M01
+			c, line := s.severable(&pawl.Options{Label: "crashes"})
+			lives := s.acquire(s.a.Semaphore(s.key("k"), 2))
+			began := time.Now()
+			s.acquire(c.Semaphore(s.key("k"), 2))
+			line.cut.Store(true)
+			s.refuse(s.b.Semaphore(s.key("k"), 2), "a third permit of two")
+			next := s.acquire(s.b.Semaphore(s.key("k"), 2))
+			s.notBefore(time.Now(), began, shortTTL, "the permit of a process that crashed")
+			if err := lives.Renew(s.ctx); err != nil {
+				s.Errorf("the permit of one that lives: %v", err)
+			}
+			s.release(lives)
+			s.release(next)
+		}},
 		{"no_more_than_n_at_a_time", func(s *stage) {
 			const n, workers, rounds = 3, 8, 4
 			var inside, most atomic.Int32
@@ -65,21 +78,6 @@ func semaphore() []check {
 			}
 			s.available(s.b.Semaphore(s.key("k"), n), n)
 			s.available(s.b.Mutex(s.key("k")), 1)
-		}},
-		{"a_crash_gives_the_permit_back", func(s *stage) { // M01
-			c, line := s.severable(&pawl.Options{Label: "crashes"})
-			began := time.Now()
-			s.acquire(c.Semaphore(s.key("k"), 2))
-			line.cut.Store(true)
-			lives := s.acquire(s.a.Semaphore(s.key("k"), 2))
-			s.refuse(s.b.Semaphore(s.key("k"), 2), "a third permit of two")
-			next := s.acquire(s.b.Semaphore(s.key("k"), 2))
-			s.notBefore(time.Now(), began, s.ttl, "the permit of a process that crashed")
-			if err := lives.Renew(s.ctx); err != nil {
-				s.Errorf("the permit of one that lives: %v", err)
-			}
-			s.release(lives)
-			s.release(next)
 		}},
 		{"releasing_twice_makes_no_permit", func(s *stage) { // C08
 			sem := s.a.Semaphore(s.key("k"), 2)
@@ -141,38 +139,35 @@ func readersAndWriters() []check {
 			s.release(write)
 		}},
 		{"many_readers_are_renewed", func(s *stage) { // B11
-			s.renewed(func(c *pawl.Client, ttl time.Duration) error {
-				key := s.key(ttl.String())
-				var readers []*pawl.Lease
-				for range 20 {
-					readers = append(readers, s.acquire(c.ReadLock(key)))
+			c, long := s.renewing()
+			key := s.key("k")
+			var readers []*pawl.Lease
+			for range 20 {
+				readers = append(readers, s.acquire(c.ReadLock(key)))
+			}
+			for end := time.Now().Add(long); time.Now().Before(end); time.Sleep(long / 20) {
+				s.refuse(s.b.WriteLock(key), "a writer among readers")
+			}
+			for _, r := range readers {
+				if err := r.Check(0); err != nil {
+					s.Errorf("a reader: %v", err)
 				}
-				defer func() {
-					for _, r := range readers {
-						_ = r.Release(s.ctx)
-					}
-					s.empty(key)
-				}()
-				for end := time.Now().Add(2 * ttl); time.Now().Before(end); time.Sleep(ttl / 10) {
-					_, err := s.b.WriteLock(key).TryAcquire(s.ctx)
-					for _, r := range readers {
-						if !r.Valid() {
-							return fmt.Errorf("%w: %w", errStalled, context.Cause(r.Context(s.ctx)))
-						}
-					}
-					if !errors.Is(err, pawl.ErrHeld) {
-						return fmt.Errorf("a writer among readers: got %v, want ErrHeld", err)
-					}
-				}
-				return nil
-			})
+				s.release(r)
+			}
+			s.empty(key)
 		}},
 		{"a_reader_renews_nobody_else", func(s *stage) { // B08
 			c, line := s.severable(&pawl.Options{Label: "crashes"})
 			s.acquire(c.ReadLock(s.key("k")))
 			line.cut.Store(true)
 			lives := s.acquire(s.a.ReadLock(s.key("k")))
-			time.Sleep(s.ttl + s.ttl/2)
+			s.refuse(s.b.WriteLock(s.key("k")), "a writer among readers")
+			time.Sleep(shortTTL)
+			s.eventually("the end of the reader that crashed", func() bool {
+				s.refuse(s.b.WriteLock(s.key("k")), "a writer beside a reader") // on ZooKeeper an attempt ends dead claims
+				st, err := s.b.Inspect(s.ctx, s.key("k"))
+				return err == nil && len(st.Holders) == 1
+			})
 			s.release(lives)
 			s.release(s.acquire(s.b.WriteLock(s.key("k"))))
 		}},
