@@ -34,17 +34,27 @@ func (b *backend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, er
 	if err := driver.Late(ctx); err != nil {
 		return driver.Grant{}, err
 	}
+	if c.Downgrade {
+		c.Floor = 0
+		return b.renew(ctx, c)
+	}
+	if err := b.vet(ctx); err != nil {
+		return driver.Grant{}, err
+	}
 	a := &attempt{
 		backend: b, claim: c,
 		id: leaseID(c.Key, c.ID), key: b.names.claim(c.Key, c.ID),
-		known: c.Grant.Token != 0 || c.Downgrade,
+		known: c.Grant.Token != 0,
 	}
 	if c.Queue && !a.known {
-		leave, ok := b.gate.Enter(ctx, c.Key)
-		if !ok {
-			return driver.Grant{}, driver.Late(ctx)
+		defer b.attend(c.Key)()
+		if a.mirror(c.Key).line(c.ID) == nil { // a claim in the mirror reads nothing
+			leave, ok := b.gate.Enter(ctx, c.Key)
+			if !ok {
+				return driver.Grant{}, driver.Late(ctx)
+			}
+			defer leave()
 		}
-		defer leave()
 	}
 	for {
 		g, err := a.once(ctx)
@@ -66,7 +76,11 @@ func (b *backend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, er
 // once reads the line and does the next thing. A new claim begins with arriveOnSpare in a
 // busy client, and otherwise with arrive if it may wait.
 func (a *attempt) once(ctx context.Context) (driver.Grant, error) {
-	if !a.asked.add(a.id) && !a.known && a.claim.Floor == 0 && !a.over.has(a.id) && a.spares.pay() {
+	isNew := !a.asked.add(a.id)
+	if m := a.mirror(a.claim.Key); m != nil && a.claim.Queue && !a.known && !a.beaten {
+		return a.inCrowd(ctx, m, isNew && m.line(a.claim.ID) == nil)
+	}
+	if isNew && !a.known && a.claim.Floor == 0 && !a.over.has(a.id) && a.spares.pay() {
 		return a.arriveOnSpare(ctx)
 	}
 	if a.claim.Queue && !a.leased && !a.known && a.claim.Floor == 0 && !a.used.has(a.id) {
@@ -127,8 +141,6 @@ func (a *attempt) next(ctx context.Context, l *line) (driver.Grant, error) {
 	case own != nil && own.Held:
 		a.known = true
 		return a.again(ctx, l, own)
-	case a.claim.Downgrade:
-		return driver.Grant{}, l.lost(a.claim.ID, driver.Expired)
 	}
 	switch err := l.room(a.claim); {
 	case errors.Is(err, driver.ErrHeld) && own != nil:
@@ -232,6 +244,7 @@ func (a *attempt) commit(ctx context.Context, l *line, rec record, lease clientv
 		return driver.Grant{}, err
 	}
 	a.leased = false
+	a.mirror(l.lock).expect(resp.Header.Revision)
 	token := rec.Token
 	if token == 0 {
 		token = uint64(resp.Header.Revision)
@@ -239,12 +252,9 @@ func (a *attempt) commit(ctx context.Context, l *line, rec record, lease clientv
 	return grantOf(rec, token, lease, ttl, nil), nil
 }
 
-// again repeats a grant, its TTL restarted. A downgrade makes it smaller.
+// again repeats a grant, its TTL restarted.
 func (a *attempt) again(ctx context.Context, l *line, own *entry) (driver.Grant, error) {
 	rec, ask := own.record, seconds(a.claim.TTL)
-	if c := a.claim; c.Downgrade && c.Units() < own.claim(c.Key).Units() {
-		rec.Weight, rec.Capacity = c.Weight, c.Capacity
-	}
 	lease, ttl, err := a.move(ctx, own, rec, ask)
 	if err != nil {
 		return driver.Grant{}, err
@@ -272,9 +282,7 @@ func (a *attempt) stay(ctx context.Context, l *line, own *entry, refusal error) 
 	rec.Label, rec.Weight, rec.Capacity, rec.TTL = a.claim.Label, a.claim.Weight, a.claim.Capacity, seconds(a.claim.TTL)
 	if rec != own.record {
 		err := a.rewrite(ctx, own, rec, lease)
-		if lease != own.lease {
-			a.replaced(ctx, own, lease, err)
-		}
+		a.replaced(ctx, own, lease, err)
 		if err != nil {
 			return err
 		}
@@ -323,15 +331,14 @@ func (b *backend) relet(ctx context.Context, own *entry, seconds int64) (clientv
 
 // replaced ends the lease that an entry does not hang on: the one it had, or the
 // one that was made for it in vain. If the outcome is unknown neither is touched,
-// and the one too many ends by itself, as it does where this takes too long.
+// and the one too many ends by itself.
 func (b *backend) replaced(ctx context.Context, own *entry, lease clientv3.LeaseID, err error) {
-	ctx, cancel := context.WithTimeout(ctx, min(share(ctx, 0), 200*time.Millisecond))
-	defer cancel()
 	switch {
+	case lease == own.lease:
 	case err == nil:
-		_ = b.revoke(ctx, own.lease)
+		b.discard(ctx, own.lease)
 	case errors.Is(err, errChanged) && !errors.Is(err, errSilent):
-		_ = b.revoke(ctx, lease)
+		b.discard(ctx, lease)
 	}
 }
 

@@ -27,6 +27,9 @@ func newClient(t testing.TB, b driver.Backend, ttl time.Duration) *pawl.Client {
 	return client
 }
 
+// onRequest returns a client that renews only when the test says so.
+func onRequest(t testing.TB, b driver.Backend) *pawl.Client { return newClient(t, b, time.Hour) }
+
 func mustTry(t testing.TB, lock *pawl.Lock) *pawl.Lease {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
@@ -74,8 +77,9 @@ func waitFor(t testing.TB, what string, done func() bool) {
 
 // nothingLeft checks that the store has neither keys nor leases any more. A lease
 // whose end was not confirmed ends by itself.
-func nothingLeft(t testing.TB, store *clientv3.Client) {
+func nothingLeft(t testing.TB, store *clientv3.Client, b driver.Backend) {
 	t.Helper()
+	b.Close() // ends its spares, and waits for the leases that it is revoking
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	keys, err := store.Get(ctx, "", clientv3.WithPrefix(), clientv3.WithKeysOnly())

@@ -12,11 +12,11 @@ import (
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
-// threeMembers starts a cluster of the current release, and returns its members,
+// threeMembers starts a cluster, and returns its members,
 // the leader first.
-func threeMembers(t testing.TB) []*testserver.Etcd {
+func threeMembers(t testing.TB, current bool) []*testserver.Etcd {
 	t.Helper()
-	members := testserver.StartEtcd(t, testserver.EtcdOptions{Members: 3, Current: true})
+	members := testserver.StartEtcd(t, testserver.EtcdOptions{Members: 3, Current: current})
 	for i, m := range members {
 		if isLeader(t, m) {
 			members[0], members[i] = members[i], members[0]
@@ -53,10 +53,10 @@ func TestAHeldLockSurvivesTheLossOfOneMember(t *testing.T) {
 	}
 	t.Parallel()
 	for victim, who := range []string{"leader", "follower"} {
-		for _, how := range []string{"killed", "frozen"} {
+		for _, how := range []string{"killed", "frozen", "frozen, old release"}[:3-victim] {
 			t.Run(who+" "+how, func(t *testing.T) {
 				t.Parallel()
-				members := threeMembers(t)
+				members := threeMembers(t, how != "frozen, old release")
 				store := connect(t, addrs(members)...)
 				a, b := newClient(t, etcd.New(store, nil), 10*time.Second), newClient(t, etcd.New(connect(t, addrs(members)...), nil), 10*time.Second)
 				lease := mustTry(t, a.Mutex("k"))
@@ -107,8 +107,8 @@ func TestAMinorityGrantsNothing(t *testing.T) {
 		t.Skip("takes 10 s")
 	}
 	t.Parallel()
-	members := threeMembers(t)
-	a := newClient(t, etcd.New(connect(t, addrs(members)...), nil), 4*time.Second)
+	members := threeMembers(t, true)
+	a := newClient(t, etcd.New(connect(t, addrs(members)...), nil), 10*time.Second)
 	b := etcd.New(connect(t, members[2].Addr), nil)
 	lease := mustTry(t, a.Mutex("k"))
 	members[0].Stop()
@@ -150,7 +150,7 @@ func TestACutOffHolderIsToldBeforeTheNextIsGranted(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			members := threeMembers(t)
+			members := threeMembers(t, true)
 			var proxies []*testserver.Proxy
 			var through []string
 			for _, m := range members {
@@ -203,7 +203,7 @@ func TestUnitsOfADeadProcessComeBack(t *testing.T) {
 	server := testserver.StartEtcd(t, testserver.EtcdOptions{})[0]
 	proxy := testserver.StartProxy(t, server.Addr)
 	dead := connect(t, proxy.Addr)
-	b := newClient(t, etcd.New(connect(t, server.Addr), nil), 4*time.Second)
+	b := newClient(t, etcd.New(connect(t, server.Addr), nil), time.Minute)
 	c := claim(driver.NewIdentity("dead"))
 	c.TTL = 4 * time.Second
 	c.Weight, c.Capacity = 1, 2

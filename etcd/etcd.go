@@ -6,8 +6,8 @@
 // of "etcdctl lock", and an exclusive lock of pawl with the same name exclude each other.
 // See docs/protocol.md for the details.
 //
-// Use etcd 3.4.38, 3.5.23, 3.6.5 or newer. When the leader changes, older servers can
-// confirm a lease that was revoked, or revoke a lease that was renewed.
+// Use etcd 3.4.38, 3.5.23, 3.6.5 or newer. The backend refuses releases before 3.3, and
+// 3.5.0 to 3.5.2.
 //
 // The client of etcd logs a warning, "retrying of unary invoker failed", for each request
 // that fails or takes long, although pawl asks again or tells its caller. If you don't
@@ -18,6 +18,8 @@ package etcd
 
 import (
 	"context"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -46,10 +48,18 @@ type backend struct {
 	over leaseSet
 	used leaseSet // those whose first lease was asked for here
 
-	asked  leaseSet // those that have made an attempt here
-	spares spares
-	gate   gate.Gate // for claims that may wait
-	places places
+	asked   leaseSet // those that have made an attempt here
+	spares  spares
+	gate    gate.Gate   // for claims that may wait
+	places  memo[int64] // the revisions at which claims have joined their queues
+	mirrors mirrors
+
+	renewals atomic.Uint64    // how many have begun
+	fresh    memo[freshLease] // the leases that they made
+	vetted   atomic.Bool      // the release of the servers is not known to be unsafe
+
+	share      func(context.Context, int) time.Duration // tests replace it
+	discarding sync.RWMutex                             // each discard holds it for reading
 }
 
 // New returns a backend on the servers of client. Close does not close client. The client
@@ -65,6 +75,7 @@ func New(client *clientv3.Client, o *Options) driver.Backend {
 		client: client,
 		leases: clientv3.RetryLeaseClient(client),
 		names:  names{o.Prefix},
+		share:  share,
 		spares: spares{now: readClocks, after: time.AfterFunc},
 	}
 }
@@ -90,6 +101,8 @@ func Traits() driver.Traits {
 
 // Close implements driver.Backend. It ends the leases that were kept for the next claim.
 func (b *backend) Close() error {
+	b.discarding.Lock()
+	defer b.discarding.Unlock()
 	ctx, cancel := context.WithTimeout(context.Background(), tidyTime)
 	defer cancel()
 	for _, s := range b.spares.drain() {

@@ -1,15 +1,19 @@
 package etcd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/status"
@@ -24,27 +28,49 @@ var (
 	errSilent  = fmt.Errorf("%w, or a server did not answer", errChanged)
 )
 
-// ask makes one exchange. If no answer comes, it tries again while there is time. Each
-// time the client takes another member, so one silent member costs only its share of the
-// time. The request must do no harm if it is carried out twice.
-func ask[T any](ctx context.Context, b *backend, f func(context.Context) (T, error)) (T, error) {
-	for n := 0; ; n++ {
-		if err := b.closed(); err != nil {
-			return *new(T), err
-		}
-		bounded, cancel := context.WithTimeout(ctx, share(ctx, n))
-		v, err := f(bounded)
-		silent := err != nil && bounded.Err() != nil
+// ask makes one exchange. The request must do no harm if it is carried out twice.
+func ask[T any](ctx context.Context, b *backend, send func(context.Context) (T, error)) (T, error) {
+	v, _, err := exchange(ctx, b, 0, send)
+	return v, wrap(err)
+}
+
+// exchange sends a request, and returns the first answer. While there is none it sends further
+// copies, the first after share(ctx, n). Each goes to another member, so one silent member costs
+// only its share of the time. The earlier copies stay open, because all members may be slow.
+func exchange[T any](ctx context.Context, b *backend, n int, send func(context.Context) (T, error)) (v T, repeated bool, err error) {
+	if err := b.closed(); err != nil {
+		return v, false, err
+	}
+	open, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var first sync.Once
+	var copies atomic.Bool
+	answer := func(got T, failure error) {
+		first.Do(func() { v, err = got, failure })
 		cancel()
-		if !silent {
-			return v, wrap(err)
+	}
+	timer := time.AfterFunc(b.share(ctx, n), func() {
+		copies.Store(true)
+		for open.Err() == nil {
+			if why := cmp.Or(b.closed(), unreachable(open, b)); why != nil {
+				answer(*new(T), why)
+				return
+			}
+			go func() { answer(send(open)) }()
+			n++
+			pause(open, b.share(ctx, n))
 		}
-		if why := unreachable(ctx, b); why != nil {
-			return v, wrap(why)
-		}
-		if ctx.Err() != nil {
-			return v, err
-		}
+	})
+	answer(send(open))
+	timer.Stop()
+	return v, copies.Load(), err
+}
+
+// pause returns after d, or when ctx ends.
+func pause(ctx context.Context, d time.Duration) {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
 	}
 }
 
@@ -60,8 +86,21 @@ func (b *backend) closed() error {
 // unreachable returns why there is no connection to any member, nil if there is
 // one, or may be one soon. The client itself waits for a connection until the
 // context ends, and then says only that it has ended.
+//
+// With TLS 1.3 a server rejects our certificate after the handshake. If gRPC writes before it
+// reads that, it sees only a broken connection. So then we connect again, to hear the reason.
 func unreachable(ctx context.Context, b *backend) error {
 	conn := b.client.ActiveConnection()
+	why := dialFailure(ctx, conn)
+	for i := 0; i < 20 && why != nil && strings.Contains(why.Error(), ": write: ") && ctx.Err() == nil; i++ {
+		conn.ResetConnectBackoff()
+		pause(ctx, 25*time.Millisecond)
+		why = dialFailure(ctx, conn)
+	}
+	return why
+}
+
+func dialFailure(ctx context.Context, conn *grpc.ClientConn) error {
 	if conn.GetState() != connectivity.TransientFailure {
 		return nil
 	}
@@ -69,7 +108,7 @@ func unreachable(ctx context.Context, b *backend) error {
 	defer cancel()
 	// Without the client's options this fails at once, with the reason.
 	_, err := pb.NewMaintenanceClient(conn).Status(ctx, new(pb.StatusRequest))
-	if err == nil || errors.Is(err, context.DeadlineExceeded) || status.Code(err) == codes.DeadlineExceeded {
+	if status.Code(err) != codes.Unavailable {
 		return nil
 	}
 	return &dialError{err}
@@ -112,28 +151,22 @@ func (b *backend) write(ctx context.Context, still []clientv3.Cmp, then ...clien
 // writeOrRead is write with other operations for the case that the conditions are false.
 // Then it returns their response with the error.
 func (b *backend) writeOrRead(ctx context.Context, still []clientv3.Cmp, then, otherwise []clientv3.Op) (*clientv3.TxnResponse, error) {
+	resp, repeated, err := exchange(ctx, b, 1, func(ctx context.Context) (*clientv3.TxnResponse, error) {
+		return b.client.Txn(ctx).If(still...).Then(then...).Else(otherwise...).Commit()
+	})
 	changed := errChanged
-	for n := 1; ; n++ {
-		if err := b.closed(); err != nil {
-			return nil, err
-		}
-		bounded, cancel := context.WithTimeout(ctx, share(ctx, n))
-		resp, err := b.client.Txn(bounded).If(still...).Then(then...).Else(otherwise...).Commit()
-		silent := err != nil && bounded.Err() != nil && ctx.Err() == nil
-		cancel()
-		switch {
-		case silent:
-			changed = errSilent
-		case err != nil && changed == errSilent && ctx.Err() == nil, errors.Is(err, rpctypes.ErrLeaseNotFound):
-			return nil, changed
-		case err != nil:
-			return nil, wrap(err)
-		case !resp.Succeeded:
-			return resp, changed
-		default:
-			return resp, nil
-		}
+	if repeated {
+		changed = errSilent
 	}
+	switch {
+	case err != nil && repeated && ctx.Err() == nil, errors.Is(err, rpctypes.ErrLeaseNotFound):
+		return nil, changed
+	case err != nil:
+		return nil, wrap(err)
+	case !resp.Succeeded:
+		return resp, changed
+	}
+	return resp, nil
 }
 
 // query makes a transaction that only reads, at one revision.

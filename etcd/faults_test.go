@@ -37,7 +37,7 @@ func TestNobodyOverlapsWhileMembersFail(t *testing.T) {
 		t.Skip("takes 15 s")
 	}
 	t.Parallel()
-	members := threeMembers(t)
+	members := threeMembers(t, true)
 	store := connect(t, addrs(members)...)
 	var (
 		wires   [][]*testserver.Proxy // of each client

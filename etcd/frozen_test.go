@@ -61,6 +61,7 @@ func TestNobodyHoldsByTheLeaseOfAnAttemptBefore(t *testing.T) {
 		if g.TTL != c.TTL || g.Token != own.token() {
 			t.Errorf("%s: got %+v, want a TTL of %v and the token in the store", name, g, c.TTL)
 		}
+		b.Close() // waits for the old lease
 		if ttl, err := client.TimeToLive(t.Context(), leaseID(c.Key, c.ID)); err != nil || ttl.TTL > 0 {
 			t.Errorf("%s: the lease of before: got %+v, %v, want that it has ended", name, ttl, err)
 		}

@@ -78,7 +78,7 @@ func payFor(ctx context.Context, client *clientv3.Client, lease *pawl.Lease) (bo
 
 func TestTheTransactionOfTheDocument(t *testing.T) {
 	store := connect(t, testserver.StartEtcd(t, testserver.EtcdOptions{})[0].Addr)
-	lease := mustTry(t, newClient(t, etcd.New(store, nil), 6*time.Second).Mutex("invoice/42"))
+	lease := mustTry(t, newClient(t, etcd.New(store, nil), time.Minute).Mutex("invoice/42"))
 	for _, want := range []bool{true, false} {
 		if got, err := payFor(t.Context(), store, lease); got != want || err != nil {
 			t.Errorf("got %v, %v, want %v", got, err, want)
@@ -96,7 +96,7 @@ func TestOnlyTheHoldersTransactionIsMade(t *testing.T) {
 		server := testserver.StartEtcd(t, testserver.EtcdOptions{Current: current})[0]
 		store := connect(t, server.Addr)
 		o := &etcd.Options{Prefix: "locks/"}
-		a, b := newClient(t, etcd.New(store, o), 6*time.Second), newClient(t, etcd.New(store, o), 6*time.Second)
+		a, b := newClient(t, etcd.New(store, o), time.Minute), newClient(t, etcd.New(store, o), time.Minute)
 		write := func(lease *pawl.Lease, value string) bool {
 			resp, err := store.Txn(t.Context()).If(etcd.Held(lease.Key(), lease.ID(), o)).Then(clientv3.OpPut("data", value)).Commit()
 			if err != nil {

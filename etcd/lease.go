@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"strconv"
 	"strings"
 	"sync"
@@ -29,18 +30,26 @@ func (b *backend) named(ctx context.Context, id clientv3.LeaseID, seconds int64)
 }
 
 // grant makes a lease, and returns how long it lasts: whole seconds, and no less than
-// the server's minimum. With NoLease the server draws the ID, and one whose answer is
-// lost ends by itself.
+// the server's minimum. With NoLease it draws the ID, so a repeated request makes no second lease.
 func (b *backend) grant(ctx context.Context, id clientv3.LeaseID, seconds int64) (clientv3.LeaseID, time.Duration, error) {
+	drawn := id == clientv3.NoLease
+	if drawn {
+		id = drawLease()
+	}
 	resp, err := ask(ctx, b, func(ctx context.Context) (*pb.LeaseGrantResponse, error) {
 		resp, err := b.leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: int64(id), TTL: seconds})
 		return resp, rpctypes.Error(err)
 	})
-	if err != nil {
+	switch {
+	case drawn && errors.Is(err, rpctypes.ErrLeaseExist):
+		return id, time.Duration(seconds) * time.Second, nil
+	case err != nil:
 		return 0, 0, err
 	}
-	return clientv3.LeaseID(resp.ID), time.Duration(resp.TTL) * time.Second, nil
+	return id, time.Duration(resp.TTL) * time.Second, nil
 }
+
+func drawLease() clientv3.LeaseID { return clientv3.LeaseID(max(rand.Int64(), 1)) }
 
 // keepAlive begins the time of a lease anew. The client's KeepAliveOnce won't do:
 // it asks on and on without a pause while no server answers.
@@ -87,6 +96,15 @@ func (b *backend) tidy(ctx context.Context, id clientv3.LeaseID) (ended bool) {
 	return b.revoke(ctx, id) == nil
 }
 
+// discard is tidy in the background. Close waits for it.
+func (b *backend) discard(ctx context.Context, id clientv3.LeaseID) {
+	b.discarding.RLock()
+	go func() {
+		defer b.discarding.RUnlock()
+		b.tidy(ctx, id)
+	}()
+}
+
 // A ref is what a grant remembers: the lease of the claim, and the TTL that it
 // was made for.
 type ref struct {
@@ -110,24 +128,34 @@ func parseRef(s string) ref {
 	return ref{clientv3.LeaseID(id), n}
 }
 
-// A leaseSet remembers the last few claims that were added, by their leases.
-type leaseSet struct {
+// A memo remembers something for the last few leases, or for claims by their leaseID.
+type memo[V any] struct {
 	mu     sync.Mutex
-	recent recent.Map[clientv3.LeaseID, struct{}] // guarded by mu
+	recent recent.Map[clientv3.LeaseID, V] // guarded by mu
 }
 
-// add remembers id, and reports whether it was known.
-func (s *leaseSet) add(id clientv3.LeaseID) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	_, known := s.recent.Get(id)
-	s.recent.Set(id, struct{}{})
+// set remembers v, and reports whether id was known.
+func (m *memo[V]) set(id clientv3.LeaseID, v V) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	_, known := m.recent.Get(id)
+	m.recent.Set(id, v)
 	return known
 }
 
+func (m *memo[V]) get(id clientv3.LeaseID) (V, bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.recent.Get(id)
+}
+
+// A leaseSet remembers the last few claims that were added, by their leases.
+type leaseSet struct{ memo[struct{}] }
+
+// add remembers id, and reports whether it was known.
+func (s *leaseSet) add(id clientv3.LeaseID) bool { return s.set(id, struct{}{}) }
+
 func (s *leaseSet) has(id clientv3.LeaseID) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	_, known := s.recent.Get(id)
+	_, known := s.get(id)
 	return known
 }

@@ -31,6 +31,14 @@ func lostBecause(t testing.TB, lease *pawl.Lease, reason string) {
 	}
 }
 
+func renewalLoses(t testing.TB, lease *pawl.Lease, reason string) {
+	t.Helper()
+	if err := lease.Renew(t.Context()); !errors.Is(err, pawl.ErrLost) {
+		t.Fatalf("Renew: got %v, want ErrLost", err)
+	}
+	lostBecause(t, lease, reason)
+}
+
 // An operator ends the lease behind a lock. The holder is told at its next
 // renewal, its Release says so, and the same client gets a new lease. Cases A06,
 // A08.
@@ -39,7 +47,8 @@ func TestARevokedLeaseIsLoss(t *testing.T) {
 		etcdctl := testserver.EtcdProgram(t, "etcdctl", current)
 		server := testserver.StartEtcd(t, testserver.EtcdOptions{Current: current})[0]
 		store := connect(t, server.Addr)
-		client := newClient(t, etcd.New(store, nil), 6*time.Second)
+		b := etcd.New(store, nil)
+		client := onRequest(t, b)
 		lease := mustTry(t, client.Mutex("k"))
 		before := lease.Token().Number
 		kvs, err := store.Get(t.Context(), "k/", clientv3.WithPrefix())
@@ -47,7 +56,7 @@ func TestARevokedLeaseIsLoss(t *testing.T) {
 			t.Fatalf("got %v, %v, want the key of one claim", kvs, err)
 		}
 		revoke(t, etcdctl, server.Addr, kvs.Kvs[0].Lease)
-		lostBecause(t, lease, driver.Expired)
+		renewalLoses(t, lease, driver.Expired)
 		if err := lease.Release(t.Context()); !errors.Is(err, pawl.ErrLost) {
 			t.Errorf("Release after that: got %v, want ErrLost", err)
 		}
@@ -61,7 +70,7 @@ func TestARevokedLeaseIsLoss(t *testing.T) {
 		if err := lease.Release(t.Context()); err != nil {
 			t.Error(err)
 		}
-		nothingLeft(t, store)
+		nothingLeft(t, store, b)
 	})
 }
 
@@ -71,15 +80,15 @@ func TestADeletedKeyIsLoss(t *testing.T) {
 	t.Parallel()
 	server := testserver.StartEtcd(t, testserver.EtcdOptions{})[0]
 	store := connect(t, server.Addr)
-	a := newClient(t, etcd.New(store, nil), 6*time.Second)
-	b := newClient(t, etcd.New(store, nil), 6*time.Second)
+	a := onRequest(t, etcd.New(store, nil))
+	b := newClient(t, etcd.New(store, nil), time.Minute)
 	first, alone := mustTry(t, a.Mutex("k")), mustTry(t, a.Mutex("alone"))
 	if _, err := store.Delete(t.Context(), "", clientv3.WithPrefix()); err != nil {
 		t.Fatal(err)
 	}
 	second := mustTry(t, b.Mutex("k"))
-	lostBecause(t, first, driver.Stolen)
-	lostBecause(t, alone, driver.Deleted)
+	renewalLoses(t, first, driver.Stolen)
+	renewalLoses(t, alone, driver.Deleted)
 	if err := first.Release(t.Context()); !errors.Is(err, pawl.ErrLost) {
 		t.Errorf("Release of the first: got %v, want ErrLost", err)
 	}
@@ -245,10 +254,7 @@ func TestAGrantWhoseAnswerWasLostIsFound(t *testing.T) {
 			if err := b.Release(t.Context(), c); err != nil {
 				t.Errorf("Release: %v", err)
 			}
-			if !again {
-				b.Close() // the second claim may have left a spare for a third
-			}
-			nothingLeft(t, store)
+			nothingLeft(t, store, b)
 		}
 	}
 }
@@ -279,7 +285,7 @@ func TestAReleaseIsRepeatedUntilItIsConfirmed(t *testing.T) {
 		if err := b.Release(t.Context(), c); err != nil && !errors.Is(err, driver.ErrLost) {
 			t.Errorf("Release again: got %v, want nil, or ErrLost if the first one was carried out", err)
 		}
-		nothingLeft(t, store)
+		nothingLeft(t, store, b)
 	}
 }
 
@@ -290,7 +296,7 @@ func TestATryWhoseContextEndsLeavesNothing(t *testing.T) {
 	server := testserver.StartEtcd(t, testserver.EtcdOptions{})[0]
 	store := connect(t, server.Addr)
 	b := etcd.New(store, nil)
-	client := newClient(t, b, 6*time.Second)
+	client := newClient(t, b, time.Minute)
 	mustRelease(t, mustTry(t, client.Mutex("k")))
 	for n := range 40 {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Duration(n)*200*time.Microsecond)
@@ -300,10 +306,10 @@ func TestATryWhoseContextEndsLeavesNothing(t *testing.T) {
 			mustRelease(t, lease)
 		}
 	}
-	if err := errors.Join(client.Close(), b.Close()); err != nil { // waits for what is being withdrawn
+	if err := client.Close(); err != nil { // waits for what is being withdrawn
 		t.Fatal(err)
 	}
-	nothingLeft(t, store)
+	nothingLeft(t, store, b)
 }
 
 // A TTL is rounded up to what the server counts in, and never below its minimum,
@@ -325,6 +331,13 @@ func TestTheGrantTellsTheTTLOfTheStore(t *testing.T) {
 		c.TTL = x.ask
 		for _, what := range []string{"Acquire", "Acquire again", "Renew"} {
 			var err error
+			if c.Key, c.Grant = what+x.ask.String(), (driver.Grant{}); what != "Acquire" {
+				long := c // so that the claim is still there, however slow the machine is
+				long.TTL = time.Hour
+				if c.Grant, err = b.Acquire(t.Context(), long); err != nil {
+					t.Fatal(err)
+				}
+			}
 			if what == "Renew" {
 				c.Grant, err = b.Renew(t.Context(), c)
 			} else {
@@ -333,9 +346,6 @@ func TestTheGrantTellsTheTTLOfTheStore(t *testing.T) {
 			if err != nil || c.Grant.TTL != x.want {
 				t.Errorf("%s for %v: got a TTL of %v, %v, want %v", what, x.ask, c.Grant.TTL, err, x.want)
 			}
-		}
-		if err := b.Release(t.Context(), c); err != nil {
-			t.Error(err)
 		}
 	}
 }

@@ -2,31 +2,11 @@ package etcd
 
 import (
 	"context"
-	"sync"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/recent"
 )
-
-// places remember at which revisions the claims of a backend have joined their queues.
-type places struct {
-	mu      sync.Mutex
-	byClaim recent.Map[clientv3.LeaseID, int64] // by the leaseID of the claim; guarded by mu
-}
-
-func (p *places) set(claim clientv3.LeaseID, revision int64) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.byClaim.Set(claim, revision)
-}
-
-func (p *places) get(claim clientv3.LeaseID) (int64, bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.byClaim.Get(claim)
-}
 
 // readAhead is read without the claims behind c, if c still waits in its place. They can't hold,
 // and when it is the turn of c they are nearly the whole queue.
@@ -40,6 +20,20 @@ func (b *backend) readAhead(ctx context.Context, c driver.Claim) (*line, error) 
 		if own := l.find(c.ID); own != nil && !own.Held {
 			return l, nil
 		}
+	}
+	return b.read(ctx, c.Key, c.ID)
+}
+
+// readOwn is read without the other claims, if c is there. Otherwise they may tell why it is not.
+func (b *backend) readOwn(ctx context.Context, c driver.Claim) (*line, error) {
+	ops := b.lineOps(c.Key, c.ID)
+	ops[0] = clientv3.OpGet(b.names.claim(c.Key, c.ID))
+	resp, err := b.query(ctx, ops...)
+	if err != nil {
+		return nil, err
+	}
+	if l := b.lineOf(c.Key, c.ID, resp); l.find(c.ID) != nil || c.Grant.Token == 0 {
+		return l, nil
 	}
 	return b.read(ctx, c.Key, c.ID)
 }

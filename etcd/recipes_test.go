@@ -25,3 +25,16 @@ func TestSharedCases(t *testing.T) {
 	server := testserver.StartEtcd(t, testserver.EtcdOptions{})[0]
 	storetest.Run(t, func() driver.Backend { return etcd.New(connect(t, server.Addr), nil) })
 }
+
+func TestTheWireFails(t *testing.T) {
+	t.Parallel()
+	storetest.RunWire(t, storetest.Server{
+		Addrs:   []string{testserver.StartEtcd(t, testserver.EtcdOptions{})[0].Addr},
+		Connect: func(t *testing.T, addrs []string) driver.Backend { return etcd.New(connect(t, addrs...), nil) },
+	})
+}
+
+func BenchmarkCrowd(b *testing.B) {
+	server := testserver.StartEtcd(b, testserver.EtcdOptions{Current: true})[0]
+	storetest.BenchmarkCrowd(b, "etcd", etcd.New(connect(b, server.Addr), nil))
+}

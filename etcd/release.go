@@ -42,7 +42,7 @@ func (b *backend) release(ctx context.Context, c driver.Claim, id clientv3.Lease
 		silent = errors.Is(err, errSilent)
 	}
 	for {
-		l, err := b.read(ctx, c.Key, c.ID)
+		l, err := b.readOwn(ctx, c)
 		if err != nil {
 			return err
 		}

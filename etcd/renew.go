@@ -3,6 +3,7 @@ package etcd
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -19,33 +20,101 @@ func (b *backend) Renew(ctx context.Context, c driver.Claim) (driver.Grant, erro
 	if err := driver.ValidateTTL("TTL", c.TTL, b.Traits()); err != nil {
 		return driver.Grant{}, err
 	}
-	for {
-		l, err := b.read(ctx, c.Key, c.ID)
-		if err != nil {
-			return driver.Grant{}, err
+	c.Downgrade = false
+	return b.renew(ctx, c)
+}
+
+// A renewal is one call of Renew, or a downgrade.
+type renewal struct {
+	*backend
+	claim  driver.Claim
+	number uint64     // in the order of their beginnings
+	early  freshLease // asked for beside the first read; zero once it is used
+}
+
+// A freshLease was made for a renewal.
+type freshLease struct {
+	id      clientv3.LeaseID
+	seconds int64         // as it was asked for
+	ttl     time.Duration // as it was granted
+	after   uint64        // the renewals up to this number had begun when it was asked for
+}
+
+// renew takes two round trips, because it asks for the new lease while it reads the line.
+func (b *backend) renew(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+	r := &renewal{backend: b, claim: c, number: b.renewals.Add(1)}
+	var asking sync.WaitGroup
+	asking.Go(func() { r.early, _ = r.newLease(ctx) }) // after an error, lease asks again
+	l, err := b.readOwn(ctx, c)
+	asking.Wait()
+	defer func() {
+		if r.early.id != clientv3.NoLease {
+			b.discard(ctx, r.early.id)
 		}
-		own := l.find(c.ID)
-		if own == nil || !own.Held || own.Kept || own.token() != c.Grant.Token {
-			reason := driver.Expired
-			if old := (entry{lease: parseRef(c.Grant.Ref).lease}); own == nil && b.left(ctx, &old) > time.Second {
-				reason = driver.Deleted // its lease lives
-			}
-			return driver.Grant{}, l.lost(c.ID, reason)
-		}
-		err = b.raise(ctx, l, own, c.Floor)
-		if err == nil {
-			rec := own.record
-			var lease clientv3.LeaseID
-			var ttl time.Duration
-			if lease, ttl, err = b.move(ctx, own, rec, seconds(c.TTL)); err == nil {
-				rec.TTL = seconds(c.TTL)
-				return grantOf(rec, own.token(), lease, ttl, l.notice), nil
-			}
-		}
-		if !errors.Is(err, errChanged) {
-			return driver.Grant{}, err
+	}()
+	for ; err == nil; l, err = b.readOwn(ctx, c) {
+		if g, err := r.try(ctx, l); !errors.Is(err, errChanged) {
+			return g, err
 		}
 	}
+	return driver.Grant{}, err
+}
+
+// try renews the claim on the condition that it is still as l has it.
+func (r *renewal) try(ctx context.Context, l *line) (driver.Grant, error) {
+	c := r.claim
+	own := l.find(c.ID)
+	if own == nil || !own.Held || own.Kept || !c.Downgrade && own.token() != c.Grant.Token {
+		reason := driver.Expired
+		if old := (entry{lease: parseRef(c.Grant.Ref).lease}); own == nil && r.left(ctx, &old) > time.Second {
+			reason = driver.Deleted // its lease lives
+		}
+		return driver.Grant{}, l.lost(c.ID, reason)
+	}
+	if err := r.raise(ctx, l, own, c.Floor); err != nil {
+		return driver.Grant{}, err
+	}
+	lease, err := r.lease(ctx, own)
+	if err != nil {
+		return driver.Grant{}, err
+	}
+	rec := own.record
+	rec.TTL = lease.seconds
+	if c.Downgrade && c.Units() < own.claim(c.Key).Units() {
+		rec.Weight, rec.Capacity = c.Weight, c.Capacity
+	}
+	if lease.id != own.lease || rec != own.record {
+		err = r.rewrite(ctx, own, rec, lease.id)
+		r.replaced(ctx, own, lease.id, err)
+	}
+	if err != nil {
+		return driver.Grant{}, err
+	}
+	return grantOf(rec, own.token(), lease.id, lease.ttl, l.notice), nil
+}
+
+// lease returns the lease for own. On a slow store the renewals of a claim overlap.
+//
+// If another renewal has given own a lease that is younger than this call, that one will do. So
+// a stream of renewals starves nobody. The early lease will do only if own has not moved since
+// the caller's grant. Otherwise it may end before the one that own has, on which somebody relies.
+func (r *renewal) lease(ctx context.Context, own *entry) (freshLease, error) {
+	if has, _ := r.fresh.get(own.lease); has.after >= r.number && has.seconds == seconds(r.claim.TTL) {
+		return has, nil
+	}
+	if early := r.early; early.id != clientv3.NoLease && own.lease == parseRef(r.claim.Grant.Ref).lease {
+		r.early = freshLease{}
+		return early, nil
+	}
+	return r.newLease(ctx)
+}
+
+func (r *renewal) newLease(ctx context.Context) (f freshLease, err error) {
+	f.seconds, f.after = seconds(r.claim.TTL), r.renewals.Load()
+	if f.id, f.ttl, err = r.grant(ctx, clientv3.NoLease, f.seconds); err == nil {
+		r.fresh.set(f.id, f)
+	}
+	return f, err
 }
 
 // move hangs an entry on a new lease.

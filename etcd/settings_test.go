@@ -1,7 +1,6 @@
 package etcd_test
 
 import (
-	"context"
 	"crypto/tls"
 	"errors"
 	"io/fs"
@@ -17,6 +16,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/driver/drivertest"
 	"github.com/pawlock/pawl/etcd"
+	"github.com/pawlock/pawl/internal/storetest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
@@ -24,10 +24,10 @@ import (
 func TestSettings(t *testing.T) {
 	t.Parallel()
 	for _, row := range []struct{ name, flags, refusal string }{
-		{"history is short", "--auto-compaction-mode=periodic --auto-compaction-retention=1s --snapshot-count=100", ""},
-		{"slow elections", "--heartbeat-interval=300 --election-timeout=3000", ""},
-		{"lease checkpoints", "--feature-gates=LeaseCheckpoint=true,LeaseCheckpointPersist=true", ""},
-		{"tight limits", "--max-txn-ops=3 --max-request-bytes=4096 --max-concurrent-streams=8", ""},
+		{"history is short", "--auto-compaction-mode=periodic --auto-compaction-retention=1s --snapshot-count=100 --compaction-batch-limit=10 --watch-progress-notify-interval=100ms", ""},
+		{"slow elections", "--heartbeat-interval=300 --election-timeout=3000 --pre-vote=false --feature-gates=AllBeta=false --backend-batch-interval=10s", ""},
+		{"all features", "--feature-gates=AllAlpha=true", ""},
+		{"tight limits", "--max-txn-ops=3 --max-request-bytes=4096 --max-concurrent-streams=8 --backend-batch-limit=1 --grpc-keepalive-min-time=1h --grpc-keepalive-interval=1s", ""},
 		{"tiny transactions", "--max-txn-ops=2", "--max-txn-ops"},
 		{"tiny requests", "--max-request-bytes=256", "--max-request-bytes"},
 	} {
@@ -35,22 +35,11 @@ func TestSettings(t *testing.T) {
 			t.Parallel()
 			addr := testserver.StartEtcd(t, testserver.EtcdOptions{Current: true, Args: strings.Fields(row.flags)})[0].Addr
 			if row.refusal != "" {
-				refusesForGood(t, etcd.New(connect(t, addr), nil), driver.ErrUnsupported, row.refusal)
+				storetest.Refused(t, etcd.New(connect(t, addr), nil), driver.ErrUnsupported, row.refusal)
 				return
 			}
 			conforms(t, func(t *testing.T) driver.Backend { return etcd.New(connect(t, addr), nil) })
 		})
-	}
-}
-
-// refusesForGood checks that a waiting Acquire ends before its context, with an error of a kind.
-func refusesForGood(t *testing.T, b driver.Backend, kind error, word string) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-	defer cancel()
-	_, err := newClient(t, b, time.Minute).Mutex("k").Acquire(ctx)
-	if !errors.Is(err, kind) || !strings.Contains(err.Error(), word) || ctx.Err() != nil {
-		t.Errorf("got %v, want %q with %q before the deadline", err, kind, word)
 	}
 }
 
@@ -88,9 +77,9 @@ func TestRights(t *testing.T) {
 		must(admin.AuthEnable(ctx))
 		app := clientv3.Config{Username: "app", Password: "secret"}
 		for _, prefix := range []string{"read/", "write/", "none/"} {
-			refusesForGood(t, backendWith(t, addr, prefix, app), fs.ErrPermission, "readwrite")
+			storetest.Refused(t, backendWith(t, addr, prefix, app), fs.ErrPermission, "readwrite")
 		}
-		refusesForGood(t, backendWith(t, addr, "readwrite/", clientv3.Config{}), fs.ErrPermission, "user")
+		storetest.Refused(t, backendWith(t, addr, "readwrite/", clientv3.Config{}), fs.ErrPermission, "user")
 		conforms(t, func(t *testing.T) driver.Backend { return backendWith(t, addr, "readwrite/", app) })
 	})
 }
@@ -101,9 +90,10 @@ func TestABadCertificateIsFinal(t *testing.T) {
 	addr := testserver.StartEtcd(t, testserver.EtcdOptions{Current: true, TLS: certs})[0].Addr
 	stranger, anonymous := certs.Client(), certs.Client()
 	stranger.RootCAs, anonymous.Certificates = nil, nil
-	anonymous.MaxVersion = tls.VersionTLS12 // with 1.3, gRPC may see only a broken pipe on some connections
-	for _, config := range []*tls.Config{stranger, anonymous} {
-		refusesForGood(t, backendWith(t, addr, "", clientv3.Config{TLS: config}), fs.ErrPermission, "certificate")
+	older, foreign := anonymous.Clone(), certs.Client()
+	older.MaxVersion, foreign.Certificates = tls.VersionTLS12, testserver.NewCertificates(t).Client().Certificates
+	for _, config := range []*tls.Config{stranger, anonymous, older, foreign} {
+		storetest.Refused(t, backendWith(t, addr, "", clientv3.Config{TLS: config}), fs.ErrPermission, "certificate")
 	}
 }
 

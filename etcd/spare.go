@@ -3,7 +3,6 @@ package etcd
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
@@ -151,7 +150,7 @@ func (a *attempt) borrow(ctx context.Context, seconds int64) (*spare, error) {
 		b.spares.lend(a.id, s, 0)
 		return s, b.closed()
 	}
-	s := &spare{lease: clientv3.LeaseID(max(rand.Int64(), 1)), seconds: seconds, sent: b.spares.now()}
+	s := &spare{lease: drawLease(), seconds: seconds, sent: b.spares.now()}
 	b.spares.lend(a.id, s, 0)
 	_, ttl, err := b.grant(ctx, s.lease, seconds+1)
 	if errors.Is(err, rpctypes.ErrLeaseExist) { // our request was carried out twice
@@ -179,7 +178,7 @@ func (a *attempt) arriveOnSpare(ctx context.Context) (driver.Grant, error) {
 		return driver.Grant{}, err
 	}
 	ttl := s.ttl - time.Second + max(0, spareTime-a.spares.now().since(s.sent))
-	bounded, cancel := context.WithTimeout(ctx, share(ctx, 1))
+	bounded, cancel := context.WithTimeout(ctx, a.share(ctx, 1))
 	defer cancel()
 	resp, err := a.client.Txn(bounded).If(a.free()...).
 		Then(clientv3.OpPut(a.key, rec.encode(), clientv3.WithLease(s.lease))).

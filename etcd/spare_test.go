@@ -5,6 +5,7 @@ import (
 	"errors"
 	"path"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -18,12 +19,13 @@ import (
 // A rig is a backend whose spares age only when the test says so. One goroutine uses it.
 type rig struct {
 	*backend
-	t      *testing.T
-	ids    *driver.Identity
-	clock  instant
-	timers []func()
-	sent   []string
-	onTxn  func(send func() error) error // stands in for the next transaction
+	t       *testing.T
+	ids     *driver.Identity
+	clock   instant
+	timers  []func()
+	sent    []string
+	sending sync.Mutex                    // old leases are revoked in the background
+	onTxn   func(send func() error) error // stands in for the next transaction
 }
 
 func newRig(t *testing.T) *rig {
@@ -32,8 +34,9 @@ func newRig(t *testing.T) *rig {
 	server := testserver.StartEtcd(t, testserver.EtcdOptions{})[0]
 	r.backend = New(dialWith(t, server.Addr, grpc.WithChainUnaryInterceptor(
 		func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+			r.sending.Lock()
 			r.sent = append(r.sent, path.Base(method))
-			// Without its deadline a request is never repeated, however busy the machine is.
+			r.sending.Unlock()
 			send := func() error { return invoke(context.WithoutCancel(ctx), method, req, reply, cc, opts...) }
 			if _, ok := req.(*pb.TxnRequest); ok && r.onTxn != nil {
 				hook := r.onTxn
@@ -42,6 +45,7 @@ func newRig(t *testing.T) *rig {
 			}
 			return send()
 		})), nil).(*backend)
+	r.share = never
 	r.spares.now = func() instant { return r.clock }
 	r.spares.after = func(_ time.Duration, f func()) *time.Timer {
 		r.timers = append(r.timers, f)
@@ -49,6 +53,9 @@ func newRig(t *testing.T) *rig {
 	}
 	return r
 }
+
+// never keeps a backend from repeating a request, however busy the machine is.
+func never(context.Context, int) time.Duration { return time.Hour }
 
 func (r *rig) pass(monotonic, wall time.Duration) {
 	r.clock = instant{r.clock.monotonic.Add(monotonic), r.clock.wall.Add(wall)}
@@ -107,7 +114,7 @@ func TestAFreeLockTakesFewRequests(t *testing.T) {
 		waits bool
 		want  []string
 	}{
-		{0, true, []string{"LeaseGrant", "Txn", "Txn", "LeaseRevoke"}},
+		{0, true, []string{"Status", "LeaseGrant", "Txn", "Txn", "LeaseRevoke"}},
 		{0, true, []string{"LeaseGrant", "Txn", "Txn"}},
 		{0, true, []string{"Txn", "Txn"}},
 		{0, false, []string{"Txn", "Txn"}},

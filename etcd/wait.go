@@ -25,7 +25,11 @@ import (
 // was written since the read, etcd serves a new watch only after up to 100 ms. With short
 // sections 64 goroutines would take 10 turns a second, instead of a hundred or more.
 func (b *backend) Wait(ctx context.Context, c driver.Claim, _ *driver.HeldError) error {
+	defer b.attend(c.Key)()
 	for {
+		if b.mirror(c.Key).wait(ctx, c) {
+			return context.Cause(ctx)
+		}
 		leave, ok := b.gate.Enter(ctx, c.Key)
 		if !ok {
 			return context.Cause(ctx)

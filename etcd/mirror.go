@@ -1,0 +1,210 @@
+package etcd
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/pawlock/pawl/driver"
+)
+
+// A mirror is a copy of the queue of one lock, which a watch keeps up to date. It is always
+// the queue at some revision. A nil mirror has no claims.
+type mirror struct {
+	names names
+	lock  string
+	ctx   context.Context // ends with the mirror
+	stop  context.CancelFunc
+	lag   time.Duration // after which it is given up
+
+	mu       sync.Mutex
+	revision int64                // guarded by mu
+	advanced bell                 // rings for each new revision; guarded by mu
+	queue    []*mirrored          // in order of arrival; guarded by mu
+	byKey    map[string]*mirrored // guarded by mu
+}
+
+type mirrored struct {
+	entry
+	stirred bell // rings when the claim has changed, or may have room
+}
+
+// A bell wakes all who listen.
+type bell struct{ rung chan struct{} }
+
+func (b *bell) listen() <-chan struct{} {
+	if b.rung == nil {
+		b.rung = make(chan struct{})
+	}
+	return b.rung
+}
+
+func (b *bell) ring() {
+	if b.rung != nil {
+		close(b.rung)
+		b.rung = nil
+	}
+}
+
+func (b *backend) newMirror(lock string) *mirror {
+	m := &mirror{names: b.names, lock: lock, byKey: make(map[string]*mirrored)}
+	m.ctx, m.stop = context.WithCancel(b.client.Ctx())
+	m.lag = b.share(m.ctx, 2)
+	go m.follow(b)
+	return m
+}
+
+func (m *mirror) live() bool { return m != nil && m.ctx.Err() == nil }
+
+// follow reads the queue, and then its changes. Any error ends the mirror.
+func (m *mirror) follow(b *backend) {
+	defer m.stop()
+	resp, err := b.query(m.ctx, b.getLine(m.lock))
+	if err != nil {
+		return
+	}
+	var puts []*clientv3.Event
+	for _, kv := range resp.Responses[0].GetResponseRange().Kvs {
+		puts = append(puts, &clientv3.Event{Type: clientv3.EventTypePut, Kv: kv})
+	}
+	m.apply(puts, resp.Header.Revision)
+	for w := range b.client.Watch(clientv3.WithRequireLeader(m.ctx), b.names.line(m.lock), clientv3.WithPrefix(), clientv3.WithRev(resp.Header.Revision+1)) {
+		if w.Err() != nil {
+			return
+		}
+		if n := len(w.Events); n > 0 {
+			m.apply(w.Events, w.Events[n-1].Kv.ModRevision)
+		}
+	}
+}
+
+// apply brings the mirror to a revision, and wakes the first waiter. Nobody behind it has room.
+func (m *mirror) apply(events []*clientv3.Event, revision int64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, ev := range events {
+		if old := m.byKey[string(ev.Kv.Key)]; old != nil {
+			i := m.index(old)
+			m.queue = slices.Delete(m.queue, i, i+1)
+			delete(m.byKey, old.key)
+			old.stirred.ring()
+		}
+		if ev.Type == clientv3.EventTypePut {
+			m.insert(ev.Kv)
+		}
+	}
+	m.revision = revision
+	m.advanced.ring()
+	if i := slices.IndexFunc(m.queue, func(e *mirrored) bool { return !e.Held }); i >= 0 {
+		m.queue[i].stirred.ring()
+	}
+}
+
+func (m *mirror) insert(kv *mvccpb.KeyValue) {
+	lock, last, ok := m.names.parse(string(kv.Key))
+	if !ok || lock != m.lock {
+		return
+	}
+	if e, ok := entryOf(kv, lock, last); ok {
+		added := &mirrored{entry: e}
+		m.queue = slices.Insert(m.queue, m.index(added), added)
+		m.byKey[e.key] = added
+	}
+}
+
+// index returns where e is in the queue, or would be.
+func (m *mirror) index(e *mirrored) int {
+	i, _ := slices.BinarySearchFunc(m.queue, e, func(x, y *mirrored) int {
+		return cmp.Or(cmp.Compare(x.create, y.create), cmp.Compare(x.key, y.key))
+	})
+	return i
+}
+
+// line returns the line about the claim id, or nil unless that claim waits in the mirror.
+func (m *mirror) line(id string) *line {
+	l, _ := m.look(id)
+	return l
+}
+
+// look is line, with a channel that is closed when it is worth looking again. The line has the
+// holders, the first waiter, the claim and the one right ahead of it.
+func (m *mirror) look(id string) (*line, <-chan struct{}) {
+	if !m.live() {
+		return nil, nil
+	}
+	key := m.names.claim(m.lock, id)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	own := m.byKey[key]
+	if own == nil || own.Held || own.ID != id {
+		return nil, nil
+	}
+	l := &line{lock: m.lock, about: key, revision: m.revision}
+	for i, place := 0, m.index(own); i <= place; i++ {
+		e := m.queue[i].entry
+		e.Held = e.Held || e.foreign && i == 0 // see setEntries
+		l.entries = append(l.entries, e)
+		if !e.Held && i < place-2 {
+			l.skipped, i = place-2-i, place-2
+		}
+	}
+	return l, own.stirred.listen()
+}
+
+// wait returns true when c has room, or ctx has ended. It returns false if the mirror can't tell.
+func (m *mirror) wait(ctx context.Context, c driver.Claim) bool {
+	for {
+		l, stirred := m.look(c.ID)
+		if l == nil {
+			return false
+		}
+		if l.room(c) == nil {
+			return true
+		}
+		select {
+		case <-stirred:
+		case <-m.ctx.Done():
+		case <-ctx.Done():
+			return true
+		}
+	}
+}
+
+// reach waits until the mirror has a revision at which the queue has changed, and reports
+// whether it came.
+func (m *mirror) reach(ctx context.Context, revision int64) bool {
+	for {
+		m.mu.Lock()
+		reached, advanced := m.revision >= revision, m.advanced.listen()
+		m.mu.Unlock()
+		if reached {
+			return true
+		}
+		select {
+		case <-advanced:
+		case <-m.ctx.Done():
+			return false
+		case <-ctx.Done():
+			return false
+		}
+	}
+}
+
+// expect ends the mirror unless it soon has a revision that we wrote. Its member may be frozen.
+func (m *mirror) expect(revision int64) {
+	if m == nil {
+		return
+	}
+	go func() {
+		ctx, cancel := context.WithTimeout(m.ctx, m.lag)
+		defer cancel()
+		if !m.reach(ctx, revision) {
+			m.stop()
+		}
+	}()
+}

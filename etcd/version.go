@@ -1,0 +1,55 @@
+package etcd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/pawlock/pawl/driver"
+)
+
+// vet asks a member for its release, before the first grant. A member that refuses to tell
+// passes: some releases tell only an administrator.
+func (b *backend) vet(ctx context.Context) error {
+	if b.vetted.Load() {
+		return nil
+	}
+	version, err := ask(ctx, b, func(ctx context.Context) (string, error) {
+		resp, err := pb.NewMaintenanceClient(b.client.ActiveConnection()).Status(ctx, new(pb.StatusRequest), grpc.WaitForReady(true))
+		switch status.Code(err) {
+		case codes.PermissionDenied, codes.Unauthenticated, codes.InvalidArgument, codes.Unimplemented, codes.Unknown:
+			return "", nil
+		}
+		return resp.GetVersion(), rpctypes.Error(err)
+	})
+	switch {
+	case driver.Final(err), errors.Is(err, driver.ErrRefused):
+		return err
+	case err != nil:
+		return fmt.Errorf("%w: %w", driver.ErrRefused, err)
+	case flaw(version) != "":
+		return fmt.Errorf("%w: etcd %s %s, so two could hold a lock: upgrade to 3.5.23, 3.6.5 or later", driver.ErrUnsupported, version, flaw(version))
+	}
+	b.vetted.Store(true)
+	return nil
+}
+
+// flaw returns why a release can't keep locks, or "". Mistakes in the renewal of leases don't
+// count, because no holder relies on a renewed lease: see Renew.
+func flaw(version string) string {
+	var major, minor, patch int
+	switch _, err := fmt.Sscanf(version, "%d.%d.%d", &major, &minor, &patch); {
+	case err != nil || major != 3:
+	case minor < 3:
+		return "can't compare a range of keys"
+	case minor == 5 && patch < 3:
+		return "can lose confirmed writes in a crash"
+	}
+	return ""
+}
