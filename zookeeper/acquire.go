@@ -90,7 +90,7 @@ type attempt struct {
 // error.
 func (a *attempt) step(sync bool) (g driver.Grant, done bool, err error) {
 	b, c := a.backend, a.c
-	l, err := b.glance(a.ctx, c.Key, sync)
+	l, err := b.glance(a.ctx, c, sync, a.blind == "" && b.surveyDue(c.Key, c.TTL))
 	if err != nil {
 		return g, false, err
 	}
@@ -191,9 +191,11 @@ func (b *backend) refused(l *line, i int, c driver.Claim) error {
 		}
 		return h
 	}
-	if c.Exclusive() && i > 0 {
-		b.stand(c.ID, e.path, l.entries[i-1].path)
+	var blockers []*entry
+	if !c.Exclusive() {
+		blockers = l.blockers(i, c)
 	}
+	defer b.stand(c.ID, e.path, l.entries[i-1].path, blockers...) // then Wait may change them
 	d, o := e.asked(c), b.kept(e.path)
 	if o == nil || d != e.data || time.Since(o.written) > c.TTL/8 {
 		// Those behind see by the new version that somebody still asks.
@@ -216,6 +218,9 @@ func (b *backend) refused(l *line, i int, c driver.Claim) error {
 func (a *attempt) join() (string, error) {
 	b, c := a.backend, a.c
 	dir, d := b.dir(c.Key), asked(c)
+	if err := b.mayDelete(c.Key); err != nil {
+		return "", err
+	}
 	b.countNodes(c.ID, 1)
 	for range maxTries {
 		path, err := b.conn.Create(dir+"/"+protected(c.ID), encode(d), zk.FlagEphemeral|zk.FlagSequence, b.o.ACL)
@@ -259,7 +264,7 @@ func (b *backend) confirm(l *line, e *entry, c driver.Claim) (driver.Grant, erro
 	if outruns {
 		r := l.record
 		r.Last = last
-		ops = append(ops, b.remember(l.key, l.record, r))
+		ops = append(ops, b.remember(l.key, l.record, r)...)
 	}
 	o := b.kept(e.path)
 	res, err := b.conn.Multi(ops...)
@@ -344,7 +349,7 @@ func (b *backend) grant(path string, d data, st *zk.Stat) driver.Grant {
 // may end the claim earlier than the TTL: it counts from the last sign of life that the
 // leader certainly has.
 func (b *backend) bounded(g driver.Grant, sent time.Time) driver.Grant {
-	age := min(sent.Sub(b.link.signs.told(sent, b.o.TickTime)), longest)
+	age := min(sent.Sub(b.link.signs.told(sent, b.tick())), longest)
 	g.TTL = min(g.TTL, b.link.agreed()-age-age/50)
 	return g
 }

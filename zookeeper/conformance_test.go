@@ -52,7 +52,7 @@ func TestConformance(t *testing.T) {
 }
 
 // connect returns a backend whose session is longer than any test has patience for.
-func connect(t *testing.T, addrs ...string) driver.Backend {
+func connect(t testing.TB, addrs ...string) driver.Backend {
 	t.Helper()
 	b, err := zookeeper.New(addrs, &zookeeper.Options{SessionTimeout: 40 * time.Second, TickTime: testserver.ZooKeeperTick})
 	if err != nil {

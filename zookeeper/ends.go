@@ -272,6 +272,9 @@ func (b *backend) notice(l *line) {
 		now[e.path] = s
 	}
 	for _, name := range l.unread {
+		if len(before) == 0 {
+			break
+		}
 		path := l.dir + "/" + name
 		if s, ok := before[path]; ok {
 			now[path] = s

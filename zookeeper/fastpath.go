@@ -13,12 +13,13 @@ import (
 
 // The fast path takes a free key, joins a queue and leaves its head, each in a number of
 // requests that does not depend on the length of the queue. In any other case it leaves the
-// claim to attempt.step, which reads every node.
+// claim to attempt.step.
 
 // A trail is what this process remembers of a claim from one call to the next.
 type trail struct {
-	nodes      int    // how many it may have made for the claim
-	own, ahead string // if the claim is exclusive and waits: its node, and the one right ahead
+	nodes      int      // how many it may have made for the claim
+	own, ahead string   // if the claim waits: its node, and the one right ahead
+	blockers   []*entry // of a share, for its next Wait
 }
 
 // trail returns the trail of the claim id, and whether it has one.
@@ -38,12 +39,23 @@ func (b *backend) countNodes(id string, n int) {
 }
 
 // stand notes where the claim id waits, and returns its trail as it was.
-func (b *backend) stand(id, own, ahead string) (trail, bool) {
+func (b *backend) stand(id, own, ahead string, blockers ...*entry) (trail, bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	t, known := b.trails.Get(id)
-	b.trails.Set(id, trail{t.nodes, own, ahead})
+	b.trails.Set(id, trail{t.nodes, own, ahead, blockers})
 	return t, known
+}
+
+// takeBlockers returns the blockers of the claim id, once.
+func (b *backend) takeBlockers(id string) []*entry {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	t, _ := b.trails.Get(id)
+	if t.blockers != nil {
+		b.trails.Set(id, trail{t.nodes, t.own, t.ahead, nil})
+	}
+	return t.blockers
 }
 
 // begin is the first step of an attempt.
@@ -56,7 +68,7 @@ func (a *attempt) begin() (g driver.Grant, done bool, err error) {
 	case c.Downgrade || c.Grant.Token != 0:
 	case !known && (c.Queue || a.lucky.Load()):
 		return a.arrive()
-	case t.own != "":
+	case t.own != "" && c.Exclusive():
 		return a.advance(t.own)
 	}
 	return a.step(true)
@@ -117,9 +129,8 @@ func (a *attempt) lineUp(l *line) (g driver.Grant, done bool, err error) {
 			return g, false, err
 		}
 		a.stand(a.c.ID, own, l.dir+"/"+ahead[len(ahead)-1])
-		h := l.held(1)
-		h.Place += len(l.unread)
-		return g, false, h
+		l.skipped = len(l.unread)
+		return g, false, l.held(1)
 	}
 	return a.advance(own) // they have gone, or moved to other names
 }
@@ -191,27 +202,13 @@ func (a *attempt) takeBack() error {
 }
 
 // namesAhead returns the names ahead of the node at path, in order. It returns false unless
-// that is the one node of the claim id, and the names tell the order. They don't if another
-// library has made one, or if the counter of the key is near its end.
+// that is the one node of the claim id, and the names tell the order.
 func namesAhead(names []string, id, path string) ([]string, bool) {
-	own := path[strings.LastIndexByte(path, '/')+1:]
-	number := func(name string) string {
-		_, n, _ := strings.Cut(name, "-lock-")
-		return n
+	own, prefix := path[strings.LastIndexByte(path, '/')+1:], namePrefix(id)
+	names, _ = inOrder(names)
+	i := slices.Index(names, own)
+	if i < 0 || slices.ContainsFunc(names, func(name string) bool { return name != own && strings.HasPrefix(name, prefix) }) {
+		return nil, false
 	}
-	var ahead []string
-	mine, place := "_c_"+guid(id), number(own)
-	for _, name := range names {
-		switch n := number(name); {
-		case len(n) != 10 || !sequential(n) || n[0] != '0' && n[0] != '1':
-			return nil, false
-		case name == own:
-		case n == place || strings.HasPrefix(name, mine):
-			return nil, false
-		case n < place:
-			ahead = append(ahead, name)
-		}
-	}
-	slices.SortFunc(ahead, func(x, y string) int { return cmp.Compare(number(x), number(y)) })
-	return ahead, slices.Contains(names, own)
+	return names[:i], true
 }

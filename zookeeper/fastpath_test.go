@@ -33,7 +33,7 @@ type counted struct {
 // Write counts syncs, and requests for nodes below the root. The rest are signs of life.
 func (c counted) Write(p []byte) (int, error) {
 	const opSync = 9
-	if bytes.Contains(p, []byte("/pawl/")) || p[11] == opSync {
+	if bytes.Contains(p, []byte("/pawl/")) || len(p) > 11 && p[11] == opSync {
 		c.requests.Add(1)
 	}
 	return c.Conn.Write(p)
@@ -152,6 +152,28 @@ func TestFastPath(t *testing.T) {
 			t.Errorf("got %v among 8 and %v among 64, want 14 at most, and no more among 64", few, many)
 		}
 	})
+	t.Run("a share takes as many requests among 200 as among 20", func(t *testing.T) {
+		if few, many := requestsOfAShare(t, addr, 20), requestsOfAShare(t, addr, 200); many > few+3 || many > 30 {
+			t.Errorf("got %v among 20 and %v among 200, want about the same, and 30 at most", few, many)
+		}
+	})
+	t.Run("a share counts more holders than it reads at first", func(t *testing.T) {
+		r, other := newRig(t, addr), newRig(t, addr)
+		share := func() driver.Claim {
+			c := r.claim("wide", 1)
+			c.Capacity = 40
+			return c
+		}
+		for range 40 {
+			r.take(share())
+		}
+		c := share()
+		other.refuse(c)
+		other.requests.Store(0)
+		if other.must(other.Release(t.Context(), c)); other.requests.Load() != 1 {
+			t.Errorf("a waiter left in %d requests, want 1", other.requests.Load())
+		}
+	})
 	t.Run("polling a taken key writes nothing", func(t *testing.T) {
 		r := newRig(t, addr)
 		r.take(r.claim("polled", 1))
@@ -260,6 +282,28 @@ func requestsOfATurn(t *testing.T, addr string, n int) float64 {
 		sum += r.requests.Load()
 	}
 	return float64(sum) / float64(n)
+}
+
+// requestsOfAShare lines up n shares of two processes, and serves them.
+func requestsOfAShare(t *testing.T, addr string, n int) float64 {
+	const capacity = 3
+	rigs, claims := []*rig{newRig(t, addr), newRig(t, addr)}, make([]driver.Claim, n)
+	for i := range claims {
+		r := rigs[i%2]
+		claims[i] = r.claim(fmt.Sprint("shares", n), 1)
+		if claims[i].Capacity = capacity; i < capacity {
+			claims[i] = r.take(claims[i])
+		} else if got := r.refuse(claims[i]).Place; got != i-capacity+1 {
+			t.Fatalf("got place %d, want %d", got, i-capacity+1)
+		}
+	}
+	for i := capacity; i < n; i++ {
+		r := rigs[i%2]
+		r.must(rigs[(i-capacity)%2].Release(t.Context(), claims[i-capacity]))
+		r.must(r.Wait(t.Context(), claims[i], nil))
+		claims[i] = r.take(claims[i])
+	}
+	return float64(rigs[0].requests.Load()+rigs[1].requests.Load()) / float64(n)
 }
 
 func eventually(t *testing.T, what string, done func() bool) {

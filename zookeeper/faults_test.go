@@ -180,9 +180,10 @@ func TestAPartitionedHolderIsToldFirst(t *testing.T) {
 	servers := ensemble(testserver.StartZooKeeper(t, 1))
 	first := newUser(t, servers[0].Addr)
 	first.take(first.mutex("warm", 30*time.Second)) // a new server is slow with its first writes
-	const ttl = 4 * time.Second
-	for _, session := range []time.Duration{6 * time.Second, 40 * time.Second} { // either may end the claim
+	const ttl = 10 * time.Second
+	for _, session := range []time.Duration{13 * time.Second, 40 * time.Second} { // either may end the claim
 		t.Run(session.String(), func(t *testing.T) {
+			t.Parallel()
 			holder, other := servers.station(t, ttl, session, nil), servers.station(t, ttl, session, nil)
 			key := session.String()
 			lease, err := holder.client.Mutex(key).Acquire(t.Context())
@@ -192,19 +193,17 @@ func TestAPartitionedHolderIsToldFirst(t *testing.T) {
 			granted := make(chan time.Time, 1)
 			go func() {
 				next, err := other.client.Mutex(key).Acquire(t.Context())
-				granted <- time.Now()
+				defer func() { granted <- time.Now() }()
+				if lease.Valid() {
+					t.Error("the other has the lock, and the holder knows nothing")
+				}
 				if err != nil || next.Token().Number <= lease.Token().Number {
 					t.Errorf("the other: got %v, %v, want a token above %d", next, err, lease.Token().Number)
 				}
 			}()
 			holder.all((*testserver.Proxy).Blackhole)
-			var told time.Time
-			select {
-			case <-lease.Context(t.Context()).Done():
-				told = time.Now()
-			case <-granted:
-				t.Fatal("the other has the lock, and the holder knows nothing")
-			}
+			<-lease.Context(t.Context()).Done()
+			told := time.Now()
 			if cause := context.Cause(lease.Context(t.Context())); !errors.Is(cause, pawl.ErrLost) {
 				t.Errorf("cause: got %v, want ErrLost", cause)
 			}
@@ -227,7 +226,7 @@ func TestASessionThatExpired(t *testing.T) {
 	t.Parallel()
 	server := testserver.StartZooKeeper(t, 1)[0]
 	proxy := testserver.StartProxy(t, server.Addr)
-	b, err := zookeeper.New([]string{proxy.Addr}, &zookeeper.Options{SessionTimeout: 5 * time.Second, TickTime: testserver.ZooKeeperTick})
+	b, err := zookeeper.New([]string{proxy.Addr}, &zookeeper.Options{SessionTimeout: 10 * time.Second, TickTime: testserver.ZooKeeperTick})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -241,7 +240,7 @@ func TestASessionThatExpired(t *testing.T) {
 		}
 		return names
 	}
-	const ttl = 3500 * time.Millisecond
+	const ttl = 7 * time.Second
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	held := u.await(ctx, u.mutex("k", ttl))

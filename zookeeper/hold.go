@@ -79,10 +79,7 @@ func (b *backend) lift(l *line, floor uint64) error {
 	}
 	m, r := l.meta, l.record
 	m.Last, r.Last = floor, floor
-	res, err := b.conn.Multi(
-		&zk.SetDataRequest{Path: l.dir, Data: encode(m), Version: l.stat.Version},
-		b.remember(l.key, l.record, r),
-	)
+	res, err := b.conn.Multi(append(b.remember(l.key, l.record, r), &zk.SetDataRequest{Path: l.dir, Data: encode(m), Version: l.stat.Version})...)
 	if err != nil {
 		return failed(res, err)
 	}
@@ -109,12 +106,30 @@ func (b *backend) Release(ctx context.Context, c driver.Claim) error {
 			return b.explain(err)
 		}
 	}
+	if err := b.leaveQueue(c); !raced(err) {
+		return b.explain(err)
+	}
 	for range maxTries {
 		if err := b.release(c); !raced(err) {
 			return b.explain(err)
 		}
 	}
 	return fmt.Errorf("%d attempts to release %.40q met other writers", maxTries, c.Key)
+}
+
+// leaveQueue withdraws a waiter without reading the queue. It returns zk.ErrNoNode unless this
+// process knows its one node.
+func (b *backend) leaveQueue(c driver.Claim) error {
+	t, _ := b.stand(c.ID, "", "")
+	o := b.kept(t.own)
+	if o == nil || t.nodes != 1 || o.data.Token != 0 || c.Grant.Token != 0 {
+		return zk.ErrNoNode
+	}
+	err := b.conn.Delete(o.path, o.version)
+	if err == nil {
+		b.forget(o.path)
+	}
+	return err
 }
 
 func (b *backend) release(c driver.Claim) error {
@@ -199,10 +214,7 @@ func (b *backend) revoke(key, id string, n driver.Notice) error {
 	}
 	r := l.record.with(id, n)
 	r.Last = max(l.Last, e.last()) // the record may have been swept and made anew since we read it
-	res, err := b.conn.Multi(
-		&zk.DeleteRequest{Path: e.path, Version: e.stat.Version},
-		b.remember(key, l.record, r),
-	)
+	res, err := b.conn.Multi(append(b.remember(key, l.record, r), &zk.DeleteRequest{Path: e.path, Version: e.stat.Version})...)
 	if err != nil {
 		return failed(res, err)
 	}

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -54,11 +55,13 @@ type line struct {
 	key, dir string
 	stat     zk.Stat // of the key's node
 	entries  []*entry
-	unread   []string // the names of nodes that the fast path has left out
+	unread   []string // the names of nodes that were left out
+	skipped  int      // how many of those wait ahead of the claim
 	record   record
-	now      time.Time // the store's clock, as far as we know it
-	only     string    // not "": the claim whose nodes alone were read
-	trusting bool      // nodes of this process are not read if it knows them
+	now      time.Time     // the store's clock, as far as we know it
+	only     string        // not "": the claim whose nodes alone were read
+	about    *driver.Claim // not nil: the claim that wants room, see glance
+	survey   bool          // all nodes ahead of that claim are read
 }
 
 // asked is what c asks for, as a claim that has not moved.
@@ -95,15 +98,15 @@ func (b *backend) look(key string, sync bool) (*line, error) {
 	return b.lookAt(&line{key: key, dir: b.dir(key)}, sync)
 }
 
-// glance is look for those who want room: it doesn't read what this process has
-// written itself. With many of its goroutines in the queue that would take long.
-func (b *backend) glance(ctx context.Context, key string, sync bool) (*line, error) {
-	leave, ok := b.gate.Enter(ctx, key)
+// glance is look for those who want room: it reads only the front of the queue, and
+// not what this process has written itself.
+func (b *backend) glance(ctx context.Context, c driver.Claim, sync, survey bool) (*line, error) {
+	leave, ok := b.gate.Enter(ctx, c.Key)
 	if !ok {
 		return nil, driver.Late(ctx)
 	}
 	defer leave()
-	return b.lookAt(&line{key: key, dir: b.dir(key), trusting: true}, sync)
+	return b.lookAt(&line{key: c.Key, dir: b.dir(c.Key), about: &c, survey: survey}, sync)
 }
 
 func (b *backend) lookAt(l *line, sync bool) (*line, error) {
@@ -142,7 +145,7 @@ func (b *backend) lookFor(key, id string) (*line, error) {
 // read before what is below it: whoever confirms or moves after that changes its
 // version.
 func (b *backend) read(l *line) (whole bool, err error) {
-	l.meta, l.stat, l.entries = meta{}, zk.Stat{}, nil
+	l.meta, l.stat, l.entries, l.unread, l.skipped = meta{}, zk.Stat{}, nil, nil, 0
 	err = b.readKey(l)
 	gone := errors.Is(err, zk.ErrNoNode)
 	if err != nil && !gone {
@@ -154,46 +157,63 @@ func (b *backend) read(l *line) (whole bool, err error) {
 			return false, err
 		}
 	}
-	// The rest is asked for at once, and the answers awaited together.
+	recalled := make(chan error, 1)
+	go func() { recalled <- b.recall(l) }()
+	whole, err = b.readQueue(l, names)
+	err = cmp.Or(err, <-recalled)
+	l.Last = max(l.Last, l.record.Last)
+	l.entries = slices.DeleteFunc(l.entries, (*entry).vanished)
+	slices.SortFunc(l.entries, func(x, y *entry) int { return cmp.Compare(x.place(), y.place()) })
+	return whole, err
+}
+
+// readQueue reads those of the nodes that l asks for.
+func (b *backend) readQueue(l *line, names []string) (whole bool, err error) {
+	if l.about != nil {
+		if sorted, ok := inOrder(names); ok {
+			return b.readFront(l, sorted)
+		}
+	}
+	prefix := ""
+	if l.only != "" {
+		prefix = namePrefix(l.only)
+	}
+	read, err := b.readNodes(l, slices.DeleteFunc(names, func(name string) bool { return !strings.HasPrefix(name, prefix) || !sequential(name) }))
+	return !slices.ContainsFunc(read, (*entry).vanished), err
+}
+
+// readNodes reads nodes at the same time. It adds an entry for each name to l, and returns those.
+func (b *backend) readNodes(l *line, names []string) ([]*entry, error) {
 	var (
-		all    sync.WaitGroup
-		errs   = make([]error, len(names)+1)
-		places = make(chan struct{}, 32)
+		all     sync.WaitGroup
+		entries = make([]*entry, len(names))
+		errs    = make([]error, len(names))
+		places  = make(chan struct{}, 32)
 	)
+	read := b.readEntry
+	if l.about != nil {
+		read = b.readOnce
+	}
 	for i, name := range names {
-		if !sequential(name) || l.only != "" && !ofClaim(name, l.only) {
+		entries[i] = &entry{name: name, path: l.dir + "/" + name}
+		if l.about != nil && b.remind(entries[i]) {
 			continue
-		}
-		e := &entry{name: name, path: l.dir + "/" + name}
-		l.entries = append(l.entries, e)
-		if l.trusting && b.remind(e) {
-			continue
-		}
-		read := b.readEntry
-		if l.trusting {
-			read = b.readOnce
 		}
 		places <- struct{}{}
 		all.Go(func() {
-			errs[i] = read(e)
+			if err := read(entries[i]); !errors.Is(err, zk.ErrNoNode) {
+				errs[i] = err
+			}
 			<-places
 		})
 	}
-	all.Go(func() { errs[len(names)] = b.recall(l) })
 	all.Wait()
-	whole = true
-	for _, err := range errs {
-		if errors.Is(err, zk.ErrNoNode) {
-			whole = false
-		} else if err != nil {
-			return false, err
-		}
-	}
-	l.Last = max(l.Last, l.record.Last)
-	l.entries = slices.DeleteFunc(l.entries, func(e *entry) bool { return e.read.IsZero() })
-	slices.SortFunc(l.entries, func(x, y *entry) int { return cmp.Compare(x.place(), y.place()) })
-	return whole, nil
+	l.entries = append(l.entries, entries...)
+	return entries, cmp.Or(errs...)
 }
+
+// vanished reports whether the node was listed, and gone when it was read.
+func (e *entry) vanished() bool { return e.read.IsZero() }
 
 func (b *backend) readKey(l *line) error {
 	raw, st, err := b.conn.Get(l.dir)
@@ -269,7 +289,7 @@ func (l *line) held(i int) *driver.HeldError {
 	ahead := l.entries
 	if i >= 0 {
 		ahead = l.entries[:i]
-		h.Place = 1
+		h.Place = 1 + l.skipped
 	}
 	in := 0
 	for j := range ahead {

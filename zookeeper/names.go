@@ -27,7 +27,9 @@ func protected(id string) string {
 }
 
 // ofClaim reports whether name is that of a node of id.
-func ofClaim(name, id string) bool { return strings.HasPrefix(name, "_c_"+guid(id)) }
+func ofClaim(name, id string) bool { return strings.HasPrefix(name, namePrefix(id)) }
+
+func namePrefix(id string) string { return "_c_" + guid(id) }
 
 // moved is a name for a node of id in the place of the one called name.
 func moved(name, id string) string {
@@ -85,6 +87,10 @@ func (b *backend) dir(key string) string { return b.o.Root + "/" + escape(key) }
 const memories = "%kept"
 
 func (b *backend) memory(key string) string { return b.o.Root + "/" + memories + "/" + escape(key) }
+
+// anchor is an empty child of a key's record. Older releases of pawl sweep records without the
+// guards that blocks need, but they can't delete a node that has a child.
+func (b *backend) anchor(key string) string { return b.memory(key) + "/anchor" }
 
 // validRoot reports whether root can be a path of ZooKeeper's that we may use.
 func validRoot(root string) bool {

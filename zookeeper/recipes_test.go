@@ -23,4 +23,12 @@ func TestSharedCases(t *testing.T) {
 	t.Parallel()
 	server := testserver.StartZooKeeper(t, 1)[0]
 	storetest.Run(t, func() driver.Backend { return connect(t, server.Addr) })
+	storetest.RunWire(t, storetest.Server{
+		Addrs:   []string{server.Addr},
+		Connect: func(t *testing.T, addrs []string) driver.Backend { return connect(t, addrs...) },
+	})
+}
+
+func BenchmarkCrowd(b *testing.B) {
+	storetest.BenchmarkCrowd(b, "ZooKeeper", connect(b, testserver.StartZooKeeper(b, 1)[0].Addr))
 }

@@ -39,13 +39,17 @@ func (b *backend) recall(l *line) error {
 	return nil
 }
 
-// remember returns the operation of a transaction that makes r the record of
-// key, which was old.
-func (b *backend) remember(key string, old, r record) any {
+// remember returns the operations of a transaction that make r the record of
+// key, which was old. Afterwards the record has its anchor.
+func (b *backend) remember(key string, old, r record) []any {
+	var anchor any = &zk.CreateRequest{Path: b.anchor(key), Acl: b.o.ACL}
 	if old.stat == nil {
-		return &zk.CreateRequest{Path: b.memory(key), Data: encode(r), Acl: b.o.ACL}
+		return []any{&zk.CreateRequest{Path: b.memory(key), Data: encode(r), Acl: b.o.ACL}, anchor}
 	}
-	return &zk.SetDataRequest{Path: b.memory(key), Data: encode(r), Version: old.stat.Version}
+	if old.stat.NumChildren > 0 {
+		anchor = &zk.CheckVersionRequest{Path: b.anchor(key), Version: -1}
+	}
+	return []any{&zk.SetDataRequest{Path: b.memory(key), Data: encode(r), Version: old.stat.Version}, anchor}
 }
 
 // with returns r with n for id, without notices that are too old or too many.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/storetest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/zookeeper"
 )
@@ -104,13 +105,14 @@ func TestEachMissingRightIsFinal(t *testing.T) {
 		if _, err := raw.Create("/pawl/"+key, nil, 0, zk.WorldACL(zk.PermAll&^right)); err != nil {
 			t.Fatal(err)
 		}
-		if err := u.lock(key); !errors.Is(err, fs.ErrPermission) {
+		if _, err := u.Acquire(t.Context(), u.mutex(key, 30*time.Second)); !errors.Is(err, fs.ErrPermission) {
 			t.Errorf("without the right to %s: got %v, want ErrPermission", key, err)
 		}
-		if st, err := raw.SetACL("/pawl/"+key, zk.WorldACL(zk.PermAll), -1); err != nil || st.NumChildren > 0 && right != zk.PermDelete {
+		if st, err := raw.SetACL("/pawl/"+key, zk.WorldACL(zk.PermAll), -1); err != nil || st.NumChildren > 0 {
 			t.Errorf("without the right to %s: got %+v, %v, want no node left", key, st, err)
 		}
 	}
+	storetest.Refused(t, with(t, server.Addr, zookeeper.Options{ACL: zk.WorldACL(zk.PermAll &^ zk.PermDelete)}).Backend, fs.ErrPermission, "Options.ACL")
 }
 
 // Case S21.

@@ -69,6 +69,30 @@ func (b *backend) checkSession() error {
 	return nil
 }
 
+// mayDelete returns an error if we could make a node below key, and never delete it. It asks
+// once for a key, by deleting a node that is not there: the servers check the right first.
+func (b *backend) mayDelete(key string) error {
+	b.mu.Lock()
+	cleared, _ := b.cleared.Get(key)
+	b.mu.Unlock()
+	if cleared {
+		return nil
+	}
+	if !slices.ContainsFunc(b.o.ACL, func(a zk.ACL) bool { return a.Perms&zk.PermDelete != 0 }) {
+		return denied("nobody could release a lock: add the right to delete to Options.ACL", zk.ErrInvalidACL)
+	}
+	switch err := b.conn.Delete(b.dir(key)+"/%none", -1); {
+	case errors.Is(err, zk.ErrNoAuth):
+		return denied(fmt.Sprintf("the user may not delete below %.100s: check the password, and grant the rights cdrw with setAcl", b.dir(key)), err)
+	case err != nil && !errors.Is(err, zk.ErrNoNode):
+		return err
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.cleared.Set(key, true)
+	return nil
+}
+
 // hosts are the servers, by name: each is looked up when it is dialled, and a
 // certificate is compared with the name. It implements zk.HostProvider.
 type hosts struct {

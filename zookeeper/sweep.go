@@ -42,7 +42,7 @@ func (b *backend) sweep() {
 		if !ok || b.sessionOver() {
 			continue
 		}
-		if version, ok := b.obsolete(key, began); ok && b.discard(key, version, began) != nil {
+		if st, ok := b.obsolete(key, began); ok && b.discard(key, st, began) != nil {
 			return
 		}
 	}
@@ -53,29 +53,30 @@ func (b *backend) beginSweep() (*zk.Stat, error) {
 	return b.conn.Set(b.o.Root+"/"+memories, nil, -1)
 }
 
-// obsolete reports whether the record of key can go, and in which version.
+// obsolete reports whether the record of key can go, and in which state.
 //
 // The zxid must have passed its last token, and the key must have had no claim at some moment
 // after that. An older claim would take its token from an older zxid.
-func (b *backend) obsolete(key string, began *zk.Stat) (version int32, ok bool) {
+func (b *backend) obsolete(key string, began *zk.Stat) (st *zk.Stat, ok bool) {
 	raw, st, err := b.conn.Get(b.memory(key))
 	var r record
 	if err != nil || json.Unmarshal(raw, &r) != nil || r.Last > uint64(began.Mzxid) {
-		return 0, false
+		return nil, false
 	}
 	if len(r.Notices) > 0 && time.Duration(began.Mtime-st.Mtime)*time.Millisecond <= 2*driver.Linger {
-		return 0, false
+		return nil, false
 	}
 	there, dir, err := b.conn.Exists(b.dir(key))
-	return st.Version, err == nil && (!there || dir.NumChildren == 0)
+	return st, err == nil && (!there || dir.NumChildren == 0)
 }
 
 // discard deletes the record of key, unless another sweep has begun. That sweep may have deleted
 // the record, and a grant may have made a new one with the same version.
-func (b *backend) discard(key string, version int32, began *zk.Stat) error {
-	_, err := b.conn.Multi(
-		&zk.CheckVersionRequest{Path: b.o.Root + "/" + memories, Version: began.Version},
-		&zk.DeleteRequest{Path: b.memory(key), Version: version},
-	)
+func (b *backend) discard(key string, st, began *zk.Stat) error {
+	ops := []any{&zk.CheckVersionRequest{Path: b.o.Root + "/" + memories, Version: began.Version}}
+	if st.NumChildren > 0 {
+		ops = append(ops, &zk.DeleteRequest{Path: b.anchor(key), Version: -1})
+	}
+	_, err := b.conn.Multi(append(ops, &zk.DeleteRequest{Path: b.memory(key), Version: st.Version})...)
 	return err
 }

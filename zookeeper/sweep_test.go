@@ -1,6 +1,7 @@
 package zookeeper
 
 import (
+	"errors"
 	"fmt"
 	"testing"
 
@@ -54,6 +55,20 @@ func TestSweep(t *testing.T) {
 		r.discard("anew", version, began)
 		r.drop("anew")
 		r.rises(r.claim("anew", 1), last)
+	})
+	t.Run("the sweep of an older release takes no block", func(t *testing.T) {
+		r := newRig(t, addr)
+		r.must(r.makeParents(r.memory("theirs")))
+		_, err := r.conn.Create(r.memory("theirs"), encode(record{Last: 1}), 0, r.o.ACL)
+		r.must(err)
+		for _, key := range []string{"ours", "theirs"} {
+			last := r.cycle(r.claim(key, 1000))
+			if err := r.conn.Delete(r.memory(key), -1); !errors.Is(err, zk.ErrNotEmpty) { // as 7d17174 deletes
+				t.Errorf("%s: got %v, want that the record stays", key, err)
+			}
+			r.drop(key)
+			r.rises(r.claim(key, 1), last)
+		}
 	})
 	t.Run("a notice stays for two hours", func(t *testing.T) {
 		r := newRig(t, addr)

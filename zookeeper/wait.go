@@ -23,8 +23,11 @@ func (b *backend) Wait(ctx context.Context, c driver.Claim, _ *driver.HeldError)
 		ahead, own := &entry{name: path.Base(t.ahead), path: t.ahead}, &entry{name: path.Base(t.own), path: t.own, data: asked(c)}
 		return b.explain(b.changed(ctx, c.Key, []*entry{ahead, own}, ahead))
 	}
+	if list := b.takeBlockers(c.ID); list != nil {
+		return b.explain(b.changed(ctx, c.Key, list, nil))
+	}
 	for first := true; ; first = false {
-		l, err := b.glance(ctx, c.Key, first)
+		l, err := b.glance(ctx, c, first, false)
 		if err != nil {
 			return b.explain(err)
 		}
@@ -39,23 +42,25 @@ func (b *backend) Wait(ctx context.Context, c driver.Claim, _ *driver.HeldError)
 		if l.room(len(ahead), c) {
 			return nil
 		}
-		if last := ahead[len(ahead)-1]; last.Token == 0 || c.Exclusive() {
-			ahead = ahead[len(ahead)-1:]
-		}
-		watched := ahead
-		if i >= 0 {
-			watched = l.entries[len(l.entries[:i])-len(ahead) : i+1] // and our own
-		}
 		if some, err := b.reap(l, ahead); err != nil {
 			return b.explain(err)
 		} else if some {
 			continue
 		}
-		// With a copy, the waiter does not keep the whole line in memory.
-		if err := b.changed(ctx, c.Key, slices.Clone(watched), nil); err != nil {
+		if err := b.changed(ctx, c.Key, l.blockers(len(ahead), c), nil); err != nil {
 			return b.explain(err)
 		}
 	}
+}
+
+// blockers returns the nodes to watch for c, which has no room at place i, with its own if it has
+// one. They are a copy, so the waiter does not keep the whole line in memory.
+func (l *line) blockers(i int, c driver.Claim) []*entry {
+	from := 0
+	if l.entries[i-1].Token == 0 || c.Exclusive() {
+		from = i - 1
+	}
+	return slices.Clone(l.entries[from:min(i+1, len(l.entries))])
 }
 
 // changed returns when one of list is gone, or takes other room than before, or

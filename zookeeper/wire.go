@@ -23,6 +23,7 @@ type link struct {
 	timeout  atomic.Int32          // milliseconds
 	failure  atomic.Pointer[error] // the last one of a dial
 	silences atomic.Int32          // connections given up for that since a greeting was answered
+	greeted  atomic.Pointer[wire]  // the last one that a server gave a session
 	signs    signs
 	last     net.Conn // the one that was dialled last, by one goroutine
 
@@ -38,10 +39,7 @@ func (l *link) dial(network, address string, timeout time.Duration) (net.Conn, e
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	c, err := l.connect(ctx, network, address)
-	if err == nil && l.tls != nil {
-		c, err = l.secure(c, address)
-	}
+	c, err := l.open(ctx, network, address)
 	if err != nil {
 		l.failure.Store(&err)
 		l.rejections.note(address, err)
@@ -58,6 +56,15 @@ func (l *link) dial(network, address string, timeout time.Duration) (net.Conn, e
 	})
 	w.alarm.Stop()
 	return w, nil
+}
+
+// open connects to a server, with TLS if there is any.
+func (l *link) open(ctx context.Context, network, address string) (net.Conn, error) {
+	c, err := l.connect(ctx, network, address)
+	if err != nil || l.tls == nil {
+		return c, err
+	}
+	return l.secure(c, address)
 }
 
 // handshake bounds what a server may take to agree to TLS: a busy one needs longer
@@ -183,6 +190,7 @@ func (w *wire) came() {
 	if ms := int32(binary.BigEndian.Uint32(w.head[8:])); ms > 0 { // 0: the session has expired
 		w.link.timeout.Store(ms)
 		w.link.signs.connected(sent)
+		w.link.greeted.Store(w)
 	}
 }
 

@@ -48,7 +48,7 @@ type Options struct {
 	SessionTimeout time.Duration
 
 	// TickTime is the servers' tickTime: how late their leader may hear of a
-	// session's signs of life. Default 2s.
+	// session's signs of life. If the servers tell a longer one, that counts. Default 2s.
 	TickTime time.Duration
 
 	// User and Password are for the digest scheme. With them, only that user may
@@ -80,12 +80,15 @@ type backend struct {
 	running sync.WaitGroup
 
 	loginFailure atomic.Pointer[error] // the last one, while authed is open
+	theirTick    atomic.Int64          // the tickTime that a server told last, 0 if none has
 	lucky        atomic.Bool           // the last attempt was granted
 
 	mu      sync.Mutex
 	own     map[string]*own                // claims that this process keeps, by path; guarded by mu
 	ended   recent.Map[string, string]     // how the claims ended that this process has ended last, by ID; guarded by mu
 	trails  recent.Map[string, trail]      // of the claims that have asked here last, by ID; guarded by mu
+	surveys recent.Map[string, time.Time]  // the last ones, by key; guarded by mu
+	cleared recent.Map[string, bool]       // the keys below which it may delete; guarded by mu
 	records int                            // how many its grants have made; guarded by mu
 	seen    map[string]map[string]sighting // the claims of others, by key and path; guarded by mu
 	watches map[string]*watch              // by path; guarded by mu
@@ -125,6 +128,7 @@ func New(servers []string, o *Options) (driver.Backend, error) {
 	})
 	b.running.Go(b.authenticate)
 	b.running.Go(b.beat)
+	b.running.Go(b.learnTicks)
 	return b, nil
 }
 
@@ -181,17 +185,22 @@ const minTTL = 100 * time.Millisecond
 // beat sends a request ten times in a session, as a sign of life. The client's own pings
 // are so far apart that a third of the session would be lost.
 func (b *backend) beat() {
-	for {
-		session := b.o.SessionTimeout
-		if agreed := b.link.agreed(); agreed > 0 {
-			session = min(session, agreed)
-		}
-		select {
-		case <-b.stop:
-			return
-		case <-time.After(session / 10):
-			b.conn.Exists(b.o.Root) // the answer does not matter
-		}
+	for b.rest() {
+		b.conn.Exists(b.o.Root) // the answer does not matter
+	}
+}
+
+// rest waits for a tenth of the session. It returns false if the backend is closed first.
+func (b *backend) rest() bool {
+	session := b.o.SessionTimeout
+	if agreed := b.link.agreed(); agreed > 0 {
+		session = min(session, agreed)
+	}
+	select {
+	case <-b.stop:
+		return false
+	case <-time.After(session / 10):
+		return true
 	}
 }
 

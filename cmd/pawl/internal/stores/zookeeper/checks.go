@@ -26,7 +26,7 @@ silent: zk://h1,h2,h3.`},
 
 		{ID: zooKeeperTick, What: "pawl knows the servers' tickTime", Text: `
 A follower tells its leader only every half a tick which sessions live. A holder therefore counts a tick less than its session, and needs to know how long
-that is: 2 s, unless the URL says tick=. If the servers' is longer, a session may end while the holder still relies on it, and two hold one lock.
+that is: 2 s, unless the URL says tick=. If the servers' is longer, pawl shortens its leases to fit. Older releases of pawl don't, and then two can hold one lock.
 
 The servers tell it with the command conf, if 4lw.commands.whitelist permits, and else by the shortest session that they agree to.`},
 

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"path"
 	"slices"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	"github.com/pawlock/pawl/internal/zkprobe"
 )
 
 // zooKeeper examines an ensemble.
@@ -24,7 +24,7 @@ func (e *exam) zooKeeper(ctx context.Context) error {
 	modes := map[string]int{}
 	e.Report.Servers = len(e.URL.Hosts)
 	for _, h := range e.URL.Hosts {
-		text, err := e.word(ctx, h.Addr(), "srvr")
+		text, err := e.server(h.Addr()).Word(ctx, "srvr")
 		name := ""
 		if len(e.URL.Hosts) > 1 {
 			name = h.Addr()
@@ -51,21 +51,8 @@ func (e *exam) zooKeeper(ctx context.Context) error {
 	return nil
 }
 
-// word sends one of the commands of four letters, and returns the answer.
-func (e *exam) word(ctx context.Context, addr, command string) (string, error) {
-	c, err := e.dial(ctx, addr)
-	if err != nil {
-		return "", err
-	}
-	defer c.Close()
-	if err := c.SetDeadline(time.Now().Add(5 * doctor.Patience)); err != nil {
-		return "", err
-	}
-	if _, err := io.WriteString(c, command); err != nil {
-		return "", err
-	}
-	text, err := io.ReadAll(io.LimitReader(c, 64<<10))
-	return string(text), err
+func (e *exam) server(addr string) zkprobe.Server {
+	return func(ctx context.Context) (net.Conn, error) { return e.dial(ctx, addr) }
 }
 
 func (e *exam) zooKeeperVersion(server, version string) {
@@ -163,11 +150,6 @@ func (e *exam) zooKeeperGuarantees(alone bool) {
 	if alone {
 		majority = doctor.Breaks("it has no servers to lose (ZOOKEEPER-ENSEMBLE)")
 		table[2] = doctor.Guarantee{Fault: doctor.Failover, Exclusion: doctor.Impossible("no server takes over"), Fencing: doctor.Impossible("no server takes over"), Liveness: majority}
-	}
-	if e.Failed(zooKeeperTick) {
-		for i := range table {
-			table[i].Exclusion = doctor.Breaks("a session may end before its holder believes so (ZOOKEEPER-TICK)")
-		}
 	}
 	e.Conclude(table, doctor.Holds("a grant is on the disks of a majority when it is answered"), doctor.Holds("in order of arrival"), majority)
 }

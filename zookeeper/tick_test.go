@@ -1,0 +1,32 @@
+package zookeeper
+
+import (
+	"testing"
+	"time"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/testserver"
+)
+
+// The client is told a tick of 100 ms, and the server has one of 3 s.
+func TestTheTickOfTheServersCounts(t *testing.T) {
+	t.Parallel()
+	for name, settings := range map[string][]string{
+		"conf tells it":                 {"tickTime=3000"},
+		"the shortest session tells it": {"tickTime=3000", "minSessionTimeout=-1", "4lw.commands.whitelist=srvr"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t, testserver.StartZooKeeper(t, 1, append(settings, "maxSessionTimeout=30000")...)[0].Addr)
+			r.cycle(r.claim("k", 1))
+			const tick = 3 * time.Second
+			if got := r.tick(); got < tick {
+				t.Errorf("at the first grant: got %v, want %v or more", got, tick)
+			}
+			eventually(t, "the tick is known", func() bool { return r.tick() == tick })
+			r.cycle(r.claim("k", 1))
+			if got, most := r.bounded(driver.Grant{TTL: time.Hour}, time.Now().Add(time.Second)).TTL, r.link.agreed()-tick; got > most {
+				t.Errorf("got a TTL of %v, want %v at most", got, most)
+			}
+		})
+	}
+}
