@@ -1,6 +1,7 @@
 package etcd
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -8,6 +9,7 @@ import (
 	"strings"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/pawlock/pawl/driver"
 )
@@ -45,4 +47,23 @@ func wrap(err error) error {
 func badCertificate(err error) bool {
 	_, why, _ := strings.Cut(err.Error(), "tls: ")
 	return strings.Contains(why, "certificate") || strings.HasPrefix(why, "handshake failure")
+}
+
+// rejection returns an error if a certificate is why a login has timed out. The client does not tell.
+func rejection(c clientv3.Config) error {
+	if c.TLS == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), c.DialTimeout)
+	defer cancel()
+	c.Username, c.Password, c.DialTimeout = "", "", 0
+	client, err := clientv3.New(c)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	if err := New(client, nil).(*backend).vet(ctx); errors.Is(err, fs.ErrPermission) {
+		return err
+	}
+	return nil
 }

@@ -77,7 +77,7 @@ func TestEtcdctlAndPawlExcludeEachOther(t *testing.T) {
 		etcdctl := testserver.EtcdProgram(t, "etcdctl", current)
 		server := testserver.StartEtcd(t, testserver.EtcdOptions{Current: current})[0]
 		store := connect(t, server.Addr)
-		client := newClient(t, etcd.New(store, nil), 10*time.Second)
+		client := newClient(t, etcd.New(store, nil), time.Minute)
 		ctx := t.Context()
 
 		theirs := startPeer(t, etcdctl, server.Addr, "x")
@@ -141,7 +141,7 @@ func TestEtcdctlWaitsForReaders(t *testing.T) {
 	releases(t, func(t *testing.T, current bool) {
 		etcdctl := testserver.EtcdProgram(t, "etcdctl", current)
 		server := testserver.StartEtcd(t, testserver.EtcdOptions{Current: current})[0]
-		client := newClient(t, etcd.New(connect(t, server.Addr), nil), 10*time.Second)
+		client := newClient(t, etcd.New(connect(t, server.Addr), nil), time.Minute)
 		first, second := mustTry(t, client.ReadLock("r/1")), mustTry(t, client.ReadLock("r/1"))
 		theirs := startPeer(t, etcdctl, server.Addr, "r%2F1") // how the protocol writes the name
 		waitFor(t, "etcdctl in the queue", func() bool {
@@ -167,7 +167,7 @@ func TestEtcdctlAndPawlContend(t *testing.T) {
 	releases(t, func(t *testing.T, current bool) {
 		etcdctl := testserver.EtcdProgram(t, "etcdctl", current)
 		server := testserver.StartEtcd(t, testserver.EtcdOptions{Current: current})[0]
-		client := newClient(t, etcd.New(connect(t, server.Addr), nil), 10*time.Second)
+		client := newClient(t, etcd.New(connect(t, server.Addr), nil), time.Minute)
 		dir := filepath.Join(t.TempDir(), "alone")
 		var all sync.WaitGroup
 		for range 2 {

@@ -1,15 +1,14 @@
 package etcd
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"net"
 	"slices"
 	"time"
 	"unicode/utf8"
 
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
@@ -120,8 +119,8 @@ func login(u *storeurl.URL, c clientv3.Config) (*clientv3.Client, error) {
 		}
 	}
 	client, err := clientv3.New(c)
-	if errors.Is(err, rpctypes.ErrAuthFailed) {
-		err = fmt.Errorf("%w: %w", driver.ErrRefused, err)
+	if errors.Is(err, context.DeadlineExceeded) {
+		return nil, cmp.Or(rejection(c), err)
 	}
-	return client, err
+	return client, wrap(err)
 }

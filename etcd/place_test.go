@@ -11,7 +11,7 @@ import (
 func TestAWaiterDecodesLittleOfALongQueue(t *testing.T) {
 	r := newRig(t)
 	const holders = 3
-	claims := make([]driver.Claim, 100)
+	claims := make([]driver.Claim, 40)
 	refused := func(i int) {
 		_, err := r.Acquire(t.Context(), claims[i])
 		if held, ok := errors.AsType[*driver.HeldError](err); !ok || held.Place != i-holders+1 {

@@ -29,11 +29,10 @@ func (b *backend) Release(ctx context.Context, c driver.Claim) error {
 func (b *backend) release(ctx context.Context, c driver.Claim, id clientv3.LeaseID) error {
 	silent := false // a change of ours had no answer, and may have been made
 	if lease := parseRef(c.Grant.Ref).lease; lease != clientv3.NoLease && c.Grant.Token != 0 && c.Keep <= 0 {
-		// Mostly nothing has changed since the grant. Then the token is the revision of the
-		// key, and the line need not be read. That saves one of three round trips.
-		own := &entry{key: b.names.claim(c.Key, c.ID), mod: int64(c.Grant.Token)}
-		_, err := b.write(ctx, []clientv3.Cmp{unmodified(own)}, clientv3.OpDelete(own.key))
-		if err == nil && !b.spares.takeBack(id, c.Grant.Token) {
+		// Mostly the key still hangs on the lease of the grant, and need not be read.
+		key := b.names.claim(c.Key, c.ID)
+		_, err := b.write(ctx, []clientv3.Cmp{clientv3.Compare(clientv3.LeaseValue(key), "=", lease)}, clientv3.OpDelete(key))
+		if err == nil && !b.spares.takeBack(id, lease, c.Grant.Token) {
 			b.tidy(ctx, lease)
 		}
 		if !errors.Is(err, errChanged) {

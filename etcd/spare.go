@@ -55,7 +55,7 @@ type spares struct {
 	mu       sync.Mutex
 	idle     []*spare                             // guarded by mu
 	lent     recent.Map[clientv3.LeaseID, *spare] // by the leaseID of the claim; guarded by mu
-	released instant                              // when a short hold ended last; guarded by mu
+	released instant                              // when a hold ended last; guarded by mu
 }
 
 // pay reports whether claims follow each other so fast that a spare is likely to bear two.
@@ -88,15 +88,15 @@ func (p *spares) lend(claim clientv3.LeaseID, s *spare, token uint64) {
 }
 
 // takeBack makes the spare of a claim idle, and reports whether it did. The caller knows that
-// the claim has no key on it, and never will. The token is 0 if the claim was not granted.
-func (p *spares) takeBack(claim clientv3.LeaseID, token uint64) bool {
+// the claim has no key on lease, and never will. The token is 0 if the claim was not granted.
+func (p *spares) takeBack(claim, lease clientv3.LeaseID, token uint64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if token != 0 {
 		p.released = p.now()
 	}
 	s, _ := p.lent.Get(claim)
-	if s == nil || s.token != token {
+	if s == nil || s.lease != lease || s.token != token {
 		return false
 	}
 	p.lent.Set(claim, nil)
@@ -195,7 +195,7 @@ func (a *attempt) arriveOnSpare(ctx context.Context) (driver.Grant, error) {
 		}
 		return driver.Grant{}, wrap(err)
 	case !resp.Succeeded:
-		if !a.spares.takeBack(a.id, 0) {
+		if !a.spares.takeBack(a.id, s.lease, 0) {
 			a.tidy(ctx, s.lease)
 		}
 		return a.next(ctx, a.lineOf(a.claim.Key, a.claim.ID, resp))

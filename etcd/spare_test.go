@@ -62,7 +62,7 @@ func (r *rig) pass(monotonic, wall time.Duration) {
 }
 
 func (r *rig) claim(key string) driver.Claim {
-	return driver.Claim{Key: key, ID: r.ids.Next(), Weight: 1, Capacity: 1, TTL: time.Minute, Queue: true}
+	return driver.Claim{Key: key, ID: r.ids.Next(), Weight: 1, Capacity: 1, TTL: 10 * time.Minute, Queue: true}
 }
 
 func (r *rig) take(c driver.Claim) driver.Claim {
@@ -242,5 +242,19 @@ func TestSparesEndWhenNobodyNeedsThem(t *testing.T) {
 	idle = r.warm()
 	if err := r.Close(); err != nil || r.lasts(idle) != 0 {
 		t.Errorf("Close: got %v, and a spare of %v, want none", err, r.lasts(idle))
+	}
+}
+
+// A renewal revokes the spare that it has left, so no later claim may get that.
+func TestASpareThatARenewalLeftIsNotLent(t *testing.T) {
+	r := newRig(t)
+	r.warm()
+	c := r.take(r.claim("k"))
+	var err error
+	if c.Grant, err = r.Renew(t.Context(), c); err != nil {
+		t.Fatal(err)
+	}
+	if left, idle := r.lasts(r.release(c)), r.spares.drain(); left != 0 || len(idle) > 0 {
+		t.Errorf("got a lease of %v and %d idle spares, want none", left, len(idle))
 	}
 }

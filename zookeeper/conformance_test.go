@@ -16,13 +16,14 @@ import (
 )
 
 func TestConformance(t *testing.T) {
-	shared := testserver.StartZooKeeper(t, 1)[0]
+	const sessions = "maxSessionTimeout=600000" // some checks hold hundreds of keys, and renew them seldom
+	shared := testserver.StartZooKeeper(t, 1, sessions)[0]
 	drivertest.Run(t, drivertest.Harness{
 		New: func(t *testing.T) drivertest.Store {
 			server, crash := shared, (func())(nil)
 			var backends []driver.Backend
 			if strings.Contains(t.Name(), "/Durability/") { // others would not like what it does
-				server = testserver.StartZooKeeper(t, 1)[0]
+				server = testserver.StartZooKeeper(t, 1, sessions)[0]
 				crash = func() {
 					server.Kill()
 					server.Start()
@@ -38,7 +39,7 @@ func TestConformance(t *testing.T) {
 			return drivertest.Store{
 				Connect: func() driver.Backend {
 					p := testserver.StartProxy(t, server.Addr)
-					b := connect(t, p.Addr)
+					b := connectFor(t, 10*time.Minute, p.Addr)
 					proxies[b] = p
 					backends = append(backends, b)
 					return b
@@ -54,7 +55,12 @@ func TestConformance(t *testing.T) {
 // connect returns a backend whose session is longer than any test has patience for.
 func connect(t testing.TB, addrs ...string) driver.Backend {
 	t.Helper()
-	b, err := zookeeper.New(addrs, &zookeeper.Options{SessionTimeout: 40 * time.Second, TickTime: testserver.ZooKeeperTick})
+	return connectFor(t, 40*time.Second, addrs...)
+}
+
+func connectFor(t testing.TB, session time.Duration, addrs ...string) driver.Backend {
+	t.Helper()
+	b, err := zookeeper.New(addrs, &zookeeper.Options{SessionTimeout: session, TickTime: testserver.ZooKeeperTick})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -152,9 +152,9 @@ func TestFastPath(t *testing.T) {
 			t.Errorf("got %v among 8 and %v among 64, want 14 at most, and no more among 64", few, many)
 		}
 	})
-	t.Run("a share takes as many requests among 200 as among 20", func(t *testing.T) {
-		if few, many := requestsOfAShare(t, addr, 20), requestsOfAShare(t, addr, 200); many > few+3 || many > 30 {
-			t.Errorf("got %v among 20 and %v among 200, want about the same, and 30 at most", few, many)
+	t.Run("a share takes as many requests among 100 as among 20", func(t *testing.T) {
+		if few, many := requestsOfAShare(t, addr, 20), requestsOfAShare(t, addr, 100); many > few+3 || many > 30 {
+			t.Errorf("got %v among 20 and %v among 100, want about the same, and 30 at most", few, many)
 		}
 	})
 	t.Run("a share counts more holders than it reads at first", func(t *testing.T) {

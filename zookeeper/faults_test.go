@@ -323,6 +323,7 @@ func sound(t *testing.T, servers ensemble) {
 // After Close, and once nothing is held, every call says so at once.
 // Case T20.
 func TestAClosedBackendIsFinal(t *testing.T) {
+	t.Parallel()
 	b := connect(t, testserver.StartZooKeeper(t, 1)[0].Addr)
 	c, err := pawl.New(b, nil)
 	if err != nil {

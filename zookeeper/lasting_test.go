@@ -107,6 +107,7 @@ func rawClient(t *testing.T, addrs ...string) *zk.Conn {
 // The node of a key is a container, which the store deletes when it is empty. The notice
 // of a claim that was ended by force survives that, and so do floors.
 func TestWhatOutlivesTheNodeOfAKey(t *testing.T) {
+	t.Parallel()
 	server := testserver.StartZooKeeper(t, 1)[0]
 	raw := rawClient(t, server.Addr)
 	dropped := func(key string) {
@@ -172,10 +173,11 @@ func TestWhatOutlivesTheNodeOfAKey(t *testing.T) {
 // session, which is longer. It relies on nothing after that either.
 // Cases A08, M05.
 func TestTheDeadEndWithTheirTTL(t *testing.T) { // M05, A08
+	t.Parallel()
 	server := testserver.StartZooKeeper(t, 1)[0]
 	proxy := testserver.StartProxy(t, server.Addr)
 	dead, alive := newUser(t, proxy.Addr), newUser(t, server.Addr)
-	const ttl = 4 * time.Second
+	const ttl = 8 * time.Second
 	held := dead.take(dead.mutex("k", ttl))
 	dead.refuse(dead.mutex("k", ttl)) // and one in the queue, between the holder and the living
 	waits := alive.mutex("k", ttl)
@@ -186,7 +188,7 @@ func TestTheDeadEndWithTheirTTL(t *testing.T) { // M05, A08
 		t.Fatal(err)
 	}
 	proxy.Blackhole()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second) // half of the session
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second) // less than the session
 	defer cancel()
 	next := alive.await(ctx, waits)
 	if since := time.Since(sent); since < g.TTL {
@@ -195,6 +197,8 @@ func TestTheDeadEndWithTheirTTL(t *testing.T) { // M05, A08
 	if next.Grant.Token <= held.Grant.Token {
 		t.Errorf("token of the next: got %d, want more than %d", next.Grant.Token, held.Grant.Token)
 	}
+	next.TTL = 30 * time.Second
+	next = alive.take(next)
 	proxy.Heal()
 	dead.lost(held)
 	if _, err := alive.Renew(t.Context(), next); err != nil {
@@ -207,23 +211,19 @@ func TestTheDeadEndWithTheirTTL(t *testing.T) { // M05, A08
 // nobody has changed for the whole TTL is ended.
 // Case D14.
 func TestTheSlowAreNotTakenForDead(t *testing.T) { // D14
+	t.Parallel()
 	server := testserver.StartZooKeeper(t, 1)[0]
 	a, b := newUser(t, server.Addr), newUser(t, server.Addr)
-	const ttl = 3 * time.Second
+	const ttl = 8 * time.Second
 	held := a.take(a.mutex("k", ttl))
-	waits := b.mutex("k", 10*time.Second)
+	waits := b.mutex("k", 30*time.Second)
 	h := b.refuse(waits)
-	ctx, cancel := context.WithTimeout(t.Context(), 3*ttl/2)
+	ctx, cancel := context.WithTimeout(t.Context(), 5*ttl/4)
 	defer cancel()
 	woken := make(chan error, 1)
 	go func() { woken <- b.Wait(ctx, waits, h) }()
-	for sent := time.Now(); ctx.Err() == nil; {
-		last := sent
-		sent = time.Now()
+	for ctx.Err() == nil {
 		if _, err := a.Renew(t.Context(), held); err != nil {
-			if time.Since(last) > ttl {
-				t.Skipf("the machine is so busy that a renewal took %v", time.Since(sent))
-			}
 			t.Fatalf("Renew in time: %v", err)
 		}
 		select {
@@ -240,13 +240,14 @@ func TestTheSlowAreNotTakenForDead(t *testing.T) { // D14
 // keep their order in the queue, go over to its session, and outlive the first one.
 // Case G11.
 func TestClaimsGoOverToTheProcessThatAsks(t *testing.T) {
+	t.Parallel()
 	server := testserver.StartZooKeeper(t, 1)[0]
 	raw := rawClient(t, server.Addr)
 	proxy := testserver.StartProxy(t, server.Addr)
 	a, b := newUser(t, proxy.Addr), newUser(t, server.Addr)
-	const ttl = 3 * time.Second
+	const ttl = 8 * time.Second
 	first := a.take(a.mutex("k", ttl))
-	second, third := a.mutex("k", 10*ttl), b.mutex("k", 10*ttl)
+	second, third := a.mutex("k", 30*time.Second), b.mutex("k", 30*time.Second)
 	a.refuse(second)
 	b.refuse(third)
 	before, _, err := raw.Children("/pawl/k")
@@ -277,7 +278,7 @@ func TestClaimsGoOverToTheProcessThatAsks(t *testing.T) {
 		t.Errorf("the claims belong to %d sessions, want that of the process which asked last", len(owners))
 	}
 	proxy.Blackhole() // and the first process ends nothing by its timers
-	for range 6 {
+	for range 5 {
 		time.Sleep(ttl / 4)
 		if _, err := b.Renew(t.Context(), first); err != nil {
 			t.Fatalf("Renew of a claim that has gone over: %v", err)
@@ -311,10 +312,10 @@ func TestALateAttemptUndoesNoOther(t *testing.T) {
 		if err := a.Release(t.Context(), held); err != nil {
 			t.Fatal(err)
 		}
+		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 		proxy.Hold(testserver.Requests, 200*time.Millisecond)
 		late := make(chan error, 1)
 		go func() {
-			ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 			defer cancel()
 			_, err := b.Acquire(ctx, waits)
 			late <- err

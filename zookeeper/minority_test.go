@@ -14,7 +14,7 @@ import (
 // clients learn of an outage, and not that the lock is held. That is true even if the
 // last server would serve reads. When one server is back, everything works again.
 func minority(t *testing.T, servers ensemble) {
-	const ttl = 2 * time.Second
+	const ttl = 8 * time.Second
 	holder, other := servers.station(t, ttl, 40*time.Second, nil), servers.station(t, ttl, 40*time.Second, nil)
 	lease, err := holder.client.Mutex("minority").Acquire(t.Context())
 	if err != nil {
@@ -29,7 +29,7 @@ func minority(t *testing.T, servers ensemble) {
 		t.Errorf("the holder: got %v, want ErrLost", cause)
 	}
 	for _, s := range []*station{holder, other} {
-		ctx, cancel := context.WithTimeout(t.Context(), ttl)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		if l, err := s.client.Mutex("minority").TryAcquire(ctx); err == nil || errors.Is(err, pawl.ErrHeld) || errors.Is(err, pawl.ErrLost) {
 			t.Errorf("TryAcquire: got %v, %v, want an outage", l, err)
 		}
@@ -40,6 +40,9 @@ func minority(t *testing.T, servers ensemble) {
 	}
 	for _, s := range lost {
 		s.Start()
+	}
+	if err := other.try(t, "back"); err != nil && !errors.Is(err, pawl.ErrHeld) { // a try without an answer may hold it
+		t.Fatal(err)
 	}
 	next, err := other.client.Mutex("minority").Acquire(t.Context())
 	if err != nil || next.Token().Number <= lease.Token().Number {

@@ -163,17 +163,13 @@ func TestACreateWithoutAnAnswerIsFoundAgain(t *testing.T) {
 		if err := <-failed; err == nil {
 			t.Fatal("Acquire of what is held: got a grant")
 		}
-		await(t, "the claim has its place", func() error {
+		err := firstAnswer(t, func() error {
 			_, err := b.Acquire(t.Context(), c)
-			var held *driver.HeldError
-			if !errors.As(err, &held) {
-				return fmt.Errorf("got %w", err)
-			}
-			if held.Place != 1 {
-				t.Fatalf("place: got %d, want 1", held.Place)
-			}
-			return nil
+			return err
 		})
+		if held, ok := errors.AsType[*driver.HeldError](err); !ok || held.Place != 1 {
+			t.Fatalf("the next attempt: got %#v, want place 1", err)
+		}
 		if names := nodes(t, raw, "/pawl/k"); len(names) != 2 {
 			t.Errorf("nodes: got %q, want one for each claim", names)
 		}
@@ -197,7 +193,7 @@ func TestBrokenConnectionsLeaveNothingBehind(t *testing.T) {
 	proxy := testserver.StartProxy(t, server.Addr)
 	b := connect(t, proxy.Addr)
 	defer b.Close()
-	const ttl = 2 * time.Second
+	const ttl = 8 * time.Second
 	client, err := pawl.New(b, &pawl.Options{TTL: ttl})
 	if err != nil {
 		t.Fatal(err)

@@ -26,7 +26,7 @@ func TestACreateOfWhichNobodyHears(t *testing.T) {
 	a, b := newUser(t, server.Addr), newUser(t, proxy.Addr)
 	held := a.take(a.mutex("k", 30*time.Second))
 	await(t, "the answer is lost", func() error {
-		c := b.mutex("k", time.Second)
+		c := b.mutex("k", 5*time.Second)
 		if _, err := b.Inspect(t.Context(), "k", 1); err != nil { // it is connected
 			return err
 		}
@@ -107,7 +107,7 @@ func TestATakeoverOfWhichNobodyHears(t *testing.T) {
 	proxy := testserver.StartProxy(t, server.Addr)
 	a, b := newUser(t, server.Addr), newUser(t, proxy.Addr)
 	await(t, "the answer is lost", func() error {
-		c := a.take(a.mutex("k", 3*time.Second))
+		c := a.take(a.mutex("k", 6*time.Second))
 		if _, err := b.Inspect(t.Context(), "k", 1); err != nil { // it is connected
 			return err
 		}
@@ -146,12 +146,12 @@ func TestWhoTriesAgainEndsTheClaimOfTheDead(t *testing.T) {
 	server := testserver.StartZooKeeper(t, 1)[0]
 	proxy := testserver.StartProxy(t, server.Addr)
 	dead, other := newUser(t, proxy.Addr), newUser(t, server.Addr)
-	const ttl = time.Second
+	const ttl = 5 * time.Second
 	sent := time.Now()
 	dead.take(dead.mutex("k", ttl))
 	proxy.Blackhole()
 	for {
-		c := other.mutex("k", ttl)
+		c := other.mutex("k", 30*time.Second)
 		c.Queue = false
 		_, err := other.Acquire(t.Context(), c)
 		if err == nil {
@@ -174,7 +174,7 @@ func TestAClosedBackendTakesNothing(t *testing.T) {
 	server := testserver.StartZooKeeper(t, 1)[0]
 	raw := rawClient(t, server.Addr)
 	u := newUser(t, server.Addr)
-	long, short := u.take(u.mutex("long", 20*time.Second)), u.take(u.mutex("short", time.Second))
+	long, short := u.take(u.mutex("long", 20*time.Second)), u.take(u.mutex("short", 5*time.Second))
 	u.Close()
 	if g, err := u.Acquire(t.Context(), u.mutex("another", time.Second)); !errors.Is(err, driver.ErrClosed) {
 		t.Errorf("Acquire: got %+v, %v, want ErrClosed", g, err)
@@ -215,7 +215,7 @@ func isolate(p *testserver.Proxy) {
 // a renewal, so that the leader need not know of that. The claim outlasts its grant,
 // which is for the longest TTL that there is.
 func lasts(t *testing.T, servers ensemble) {
-	const session = 6 * time.Second
+	const session = 10 * time.Second
 	victim, leader := servers.find(t, "follower"), servers.find(t, "leader")
 	raw := rawClient(t, leader.Addr)
 	b, err := zookeeper.New([]string{victim.Addr}, &zookeeper.Options{SessionTimeout: session, TickTime: testserver.ZooKeeperTick})

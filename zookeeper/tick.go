@@ -23,7 +23,7 @@ func (b *backend) tick() time.Duration {
 // process which soon ends makes no second connection.
 func (b *backend) learnTicks() {
 	var asked *wire
-	for b.rest() {
+	for b.rest(useful / 10) {
 		if w := b.link.greeted.Load(); w != asked && b.learnTick(w.address) == nil {
 			asked = w
 		}

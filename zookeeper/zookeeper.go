@@ -185,13 +185,13 @@ const minTTL = 100 * time.Millisecond
 // beat sends a request ten times in a session, as a sign of life. The client's own pings
 // are so far apart that a third of the session would be lost.
 func (b *backend) beat() {
-	for b.rest() {
+	for b.rest(longest) {
 		b.conn.Exists(b.o.Root) // the answer does not matter
 	}
 }
 
-// rest waits for a tenth of the session. It returns false if the backend is closed first.
-func (b *backend) rest() bool {
+// rest waits for a tenth of the session, or for most. It returns false if the backend is closed first.
+func (b *backend) rest(most time.Duration) bool {
 	session := b.o.SessionTimeout
 	if agreed := b.link.agreed(); agreed > 0 {
 		session = min(session, agreed)
@@ -199,7 +199,7 @@ func (b *backend) rest() bool {
 	select {
 	case <-b.stop:
 		return false
-	case <-time.After(session / 10):
+	case <-time.After(min(session/10, most)):
 		return true
 	}
 }

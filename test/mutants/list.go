@@ -170,6 +170,38 @@ local exclusive = cur`}},
 			"Version: began.Version",
 			"Version: -1"}},
 			suite{"zookeeper", "TestSweep"}},
+		{"an older release can sweep the record of a block", "zookeeper/record.go", []change{{
+			"b.o.ACL}, anchor}",
+			"b.o.ACL}}"}},
+			suite{"zookeeper", "TestSweep"}},
+		{"a share counts only the first holders", "zookeeper/front.go", []change{{
+			"!e.vanished() && e.Token == 0",
+			"!e.vanished()"}},
+			suite{"zookeeper", "TestFastPath"}},
+		{"a grant trusts the tick of the options", "zookeeper/acquire.go", []change{{
+			"b.tick()",
+			"b.o.TickTime"}},
+			suite{"zookeeper", "TestTheTickOfTheServersCounts"}},
+		{"a slow request is given up for its copy", "etcd/exchange.go", []change{{
+			"copies.Store(true)",
+			"cancel()"}},
+			suite{"etcd", "TestASlowAnswerCounts"}},
+		{"a slow renewal moves a claim to an older lease", "etcd/renew.go", []change{{
+			" && own.lease == parseRef(r.claim.Grant.Ref).lease",
+			""}},
+			suite{"etcd", "TestRenewalsThatOverlap"}},
+		{"a renewal keeps a lease from before its call", "etcd/renew.go", []change{{
+			"has.after >= r.number",
+			"has.after > 0"}},
+			suite{"etcd", "TestRenewalsThatOverlap"}},
+		{"a mirror leaves out holders", "etcd/mirror.go", []change{{
+			"!e.Held && i < place-2",
+			"i < place-2"}},
+			suite{"etcd", "TestCrowd"}},
+		{"a spare is lent after a renewal has left it", "etcd/spare.go", []change{{
+			" || s.lease != lease",
+			""}},
+			suite{"etcd", "TestASpareThatARenewalLeftIsNotLent"}},
 		{"a spare lasts only for the TTL", "etcd/spare.go", []change{{
 			"s.lease, seconds+1)",
 			"s.lease, seconds)"}},

@@ -17,8 +17,8 @@ const (
 func checks() []doctor.Check {
 	return []doctor.Check{
 		{ID: etcdVersion, What: "the release keeps leases when its leader changes", Text: `
-Releases before 3.4.38, 3.5.23 and 3.6.5 may confirm a lease that has been revoked, or revoke one that has been renewed, when the leader changes. Then two hold
-one lock. 3.5.0 to 3.5.2 can also lose data. Debian 12 has 3.4.23.
+Releases before 3.4.38, 3.5.23 and 3.6.5 may confirm a lease that has been revoked, or revoke one that has been renewed, when the leader changes. Then two can hold
+a lock of etcdctl or concurrency.Mutex. Holders of pawl rely on no renewed lease. 3.5.0 to 3.5.2 can also lose data, so pawl refuses them. Debian 12 has 3.4.23.
 
 Upgrade the members one after the other, to the latest release of the same series first.`},
 
@@ -52,7 +52,7 @@ raised to that, so that others wait longer for a holder that has died. A new lea
 Use a longer --ttl, or give the servers a shorter --election-timeout if their network is fast. Only --probe asks for a lease.`},
 
 		{ID: etcdSpace, What: "there is room for new keys", Text: `
-Once its space is used up, etcd raises an alarm and takes no writes: locks can be neither taken nor released, and those that are held end.
+Once its space is used up, etcd raises an alarm and takes no writes: locks can be neither taken nor renewed, so those that are held end.
 
     etcdctl endpoint status --write-out=table --cluster
     etcdctl compact REVISION

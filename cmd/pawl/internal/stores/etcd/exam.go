@@ -13,6 +13,7 @@ import (
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	"github.com/pawlock/pawl/etcd"
 )
 
 // etcd examines a cluster.
@@ -26,7 +27,7 @@ func (e *exam) etcd(ctx context.Context) error {
 	ask := func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, 10*doctor.Patience)
 		defer cancel()
-		_, err := client.Get(ctx, key)
+		_, err := etcd.New(client, &etcd.Options{Prefix: e.URL.Path}).Inspect(ctx, "pawl-doctor", 1) // it tells why it has no connection
 		return err
 	}
 	if err := ask(ctx); err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {
