@@ -36,7 +36,7 @@ func (b *backend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, er
 	}
 	if c.Downgrade {
 		c.Floor = 0
-		return b.renew(ctx, c)
+		return b.renewals.Do(ctx, c, b.renew)
 	}
 	if err := b.vet(ctx); err != nil {
 		return driver.Grant{}, err

@@ -54,9 +54,8 @@ type backend struct {
 	places  memo[int64] // the revisions at which claims have joined their queues
 	mirrors mirrors
 
-	renewals atomic.Uint64    // how many have begun
-	fresh    memo[freshLease] // the leases that they made
-	vetted   atomic.Bool      // the release of the servers is not known to be unsafe
+	renewals gate.Renewals
+	vetted   atomic.Bool // the release of the servers is not known to be unsafe
 
 	share      func(context.Context, int) time.Duration // tests replace it
 	discarding sync.RWMutex                             // each discard holds it for reading

@@ -128,7 +128,7 @@ func parseRef(s string) ref {
 	return ref{clientv3.LeaseID(id), n}
 }
 
-// A memo remembers something for the last few leases, or for claims by their leaseID.
+// A memo remembers something for the last few claims, by their leaseID.
 type memo[V any] struct {
 	mu     sync.Mutex
 	recent recent.Map[clientv3.LeaseID, V] // guarded by mu

@@ -21,35 +21,27 @@ func (b *backend) Renew(ctx context.Context, c driver.Claim) (driver.Grant, erro
 		return driver.Grant{}, err
 	}
 	c.Downgrade = false
-	return b.renew(ctx, c)
+	return b.renewals.Do(ctx, c, b.renew)
 }
 
 // A renewal is one call of Renew, or a downgrade.
 type renewal struct {
 	*backend
-	claim  driver.Claim
-	number uint64     // in the order of their beginnings
-	early  freshLease // asked for beside the first read; zero once it is used
+	claim driver.Claim
+	early clientv3.LeaseID // asked for beside the first read; NoLease once it is used
+	ttl   time.Duration    // of that lease
 }
 
-// A freshLease was made for a renewal.
-type freshLease struct {
-	id      clientv3.LeaseID
-	seconds int64         // as it was asked for
-	ttl     time.Duration // as it was granted
-	after   uint64        // the renewals up to this number had begun when it was asked for
-}
-
-// renew takes two round trips, because it asks for the new lease while it reads the line.
+// renew takes two round trips, because it asks for the new lease while it reads the claim.
 func (b *backend) renew(ctx context.Context, c driver.Claim) (driver.Grant, error) {
-	r := &renewal{backend: b, claim: c, number: b.renewals.Add(1)}
+	r := &renewal{backend: b, claim: c}
 	var asking sync.WaitGroup
-	asking.Go(func() { r.early, _ = r.newLease(ctx) }) // after an error, lease asks again
+	asking.Go(func() { r.early, r.ttl, _ = b.grant(ctx, clientv3.NoLease, seconds(c.TTL)) }) // after an error, lease asks again
 	l, err := b.readOwn(ctx, c)
 	asking.Wait()
 	defer func() {
-		if r.early.id != clientv3.NoLease {
-			b.discard(ctx, r.early.id)
+		if r.early != clientv3.NoLease {
+			b.discard(ctx, r.early)
 		}
 	}()
 	for ; err == nil; l, err = b.readOwn(ctx, c) {
@@ -74,47 +66,31 @@ func (r *renewal) try(ctx context.Context, l *line) (driver.Grant, error) {
 	if err := r.raise(ctx, l, own, c.Floor); err != nil {
 		return driver.Grant{}, err
 	}
-	lease, err := r.lease(ctx, own)
+	lease, ttl, err := r.lease(ctx, own)
 	if err != nil {
 		return driver.Grant{}, err
 	}
 	rec := own.record
-	rec.TTL = lease.seconds
+	rec.TTL = seconds(c.TTL)
 	if c.Downgrade && c.Units() < own.claim(c.Key).Units() {
 		rec.Weight, rec.Capacity = c.Weight, c.Capacity
 	}
-	if lease.id != own.lease || rec != own.record {
-		err = r.rewrite(ctx, own, rec, lease.id)
-		r.replaced(ctx, own, lease.id, err)
-	}
+	err = r.rewrite(ctx, own, rec, lease)
+	r.replaced(ctx, own, lease, err)
 	if err != nil {
 		return driver.Grant{}, err
 	}
-	return grantOf(rec, own.token(), lease.id, lease.ttl, l.notice), nil
+	return grantOf(rec, own.token(), lease, ttl, l.notice), nil
 }
 
-// lease returns the lease for own. On a slow store the renewals of a claim overlap.
-//
-// If another renewal has given own a lease that is younger than this call, that one will do. So
-// a stream of renewals starves nobody. The early lease will do only if own has not moved since
+// lease returns the next lease for own. The early one will do only if own has not moved since
 // the caller's grant. Otherwise it may end before the one that own has, on which somebody relies.
-func (r *renewal) lease(ctx context.Context, own *entry) (freshLease, error) {
-	if has, _ := r.fresh.get(own.lease); has.after >= r.number && has.seconds == seconds(r.claim.TTL) {
-		return has, nil
+func (r *renewal) lease(ctx context.Context, own *entry) (clientv3.LeaseID, time.Duration, error) {
+	if early := r.early; early != clientv3.NoLease && own.lease == parseRef(r.claim.Grant.Ref).lease {
+		r.early = clientv3.NoLease
+		return early, r.ttl, nil
 	}
-	if early := r.early; early.id != clientv3.NoLease && own.lease == parseRef(r.claim.Grant.Ref).lease {
-		r.early = freshLease{}
-		return early, nil
-	}
-	return r.newLease(ctx)
-}
-
-func (r *renewal) newLease(ctx context.Context) (f freshLease, err error) {
-	f.seconds, f.after = seconds(r.claim.TTL), r.renewals.Load()
-	if f.id, f.ttl, err = r.grant(ctx, clientv3.NoLease, f.seconds); err == nil {
-		r.fresh.set(f.id, f)
-	}
-	return f, err
+	return r.grant(ctx, clientv3.NoLease, seconds(r.claim.TTL))
 }
 
 // move hangs an entry on a new lease.

@@ -16,7 +16,7 @@ import (
 )
 
 // intercepted returns a backend whose answers pass through f.
-func intercepted(t *testing.T, addr string, f func(ctx context.Context, reply any) error, more ...grpc.DialOption) *backend {
+func intercepted(t *testing.T, addr string, f func(ctx context.Context, reply any) error) *backend {
 	hook := func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 		err := invoke(ctx, method, req, reply, cc, opts...)
 		if lost := f(ctx, reply); lost != nil {
@@ -24,7 +24,7 @@ func intercepted(t *testing.T, addr string, f func(ctx context.Context, reply an
 		}
 		return err
 	}
-	return New(dialWith(t, addr, append(more, grpc.WithChainUnaryInterceptor(hook))...), nil).(*backend)
+	return New(dialWith(t, addr, grpc.WithChainUnaryInterceptor(hook)), nil).(*backend)
 }
 
 // Each answer takes longer than the backend waits before it asks another member.
@@ -54,46 +54,19 @@ func TestASlowAnswerCounts(t *testing.T) {
 	}
 }
 
-func TestRenewalsThatOverlap(t *testing.T) {
+// Another process renews after the early lease was made, and before the claim is read.
+func TestARenewalNeverMovesToAnOlderLease(t *testing.T) {
 	r := newRig(t)
-	must := func(g driver.Grant, err error) driver.Grant {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-		return g
-	}
-	// A renewal overtakes a downgrade, which then needs no lease of its own.
-	c := r.claim("k")
-	c.Weight, c.Capacity = 2, 2
-	c = r.take(c)
-	var later driver.Grant
-	r.onTxn = func(send func() error) error {
-		err := send()
-		later = must(r.Renew(t.Context(), c))
-		return err
-	}
-	c.Weight, c.Downgrade = 1, true
-	if c.Grant = must(r.Acquire(t.Context(), c)); c.Grant.Ref != later.Ref {
-		t.Errorf("the downgrade: got the lease %s, want that of the renewal, %s", c.Grant.Ref, later.Ref)
-	}
-	beside := r.claim("k")
-	beside.Capacity = 2
-	r.take(beside)
-	if c.Grant = must(r.Renew(t.Context(), c)); c.Grant.Ref == later.Ref {
-		t.Error("a renewal has kept a lease that is older than the call")
-	}
-
-	// Another process renews after the early lease was made, and before the line is read.
-	slow := &renewal{backend: r.backend, claim: c, number: r.renewals.Add(1)}
-	early, err := slow.newLease(t.Context())
-	must(later, err)
-	slow.early = early
-	must(New(r.client, nil).Renew(t.Context(), c))
+	c := r.take(r.claim("k"))
+	early, ttl, granted := r.grant(t.Context(), 0, seconds(c.TTL))
+	_, renewed := New(r.client, nil).Renew(t.Context(), c)
 	l, err := r.read(t.Context(), c.Key, c.ID)
-	must(later, err)
-	if parseRef(must(slow.try(t.Context(), l)).Ref).lease == early.id {
-		t.Error("the claim has moved to a lease that ends sooner")
+	if err := errors.Join(granted, renewed, err); err != nil {
+		t.Fatal(err)
+	}
+	slow := &renewal{backend: r.backend, claim: c, early: early, ttl: ttl}
+	if g, err := slow.try(t.Context(), l); err != nil || parseRef(g.Ref).lease == early {
+		t.Errorf("got %+v, %v, want another lease than %x", g, err, early)
 	}
 }
 

@@ -51,6 +51,10 @@ func (b *backend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, er
 	if b.buried(c.ID) != "" {
 		return driver.Grant{}, &driver.LostError{Reason: driver.Expired}
 	}
+	if c.Downgrade {
+		c.Floor = 0
+		return b.renewals.Do(ctx, c, b.restart)
+	}
 	a := &attempt{backend: b, ctx: ctx, c: c, patience: time.Now()}
 	step := a.begin
 	for range maxTries {
@@ -109,9 +113,6 @@ func (a *attempt) step(sync bool) (g driver.Grant, done bool, err error) {
 		return g, false, err
 	}
 	i := l.find(c.ID)
-	if c.Downgrade && (i < 0 || l.entries[i].Token == 0) {
-		return g, false, l.lost(c.ID)
-	}
 	if i < 0 {
 		return g, false, a.enter(l)
 	}
@@ -288,17 +289,12 @@ func (b *backend) confirm(l *line, e *entry, c driver.Claim) (driver.Grant, erro
 	return b.grant(e.path, d, res[1].Stat), nil
 }
 
-// again repeats the grant of e, its TTL restarted. A downgrade makes it smaller.
+// again repeats the grant of e, its TTL restarted.
 func (b *backend) again(l *line, e *entry, c driver.Claim) (driver.Grant, error) {
 	if e.Kept {
 		return driver.Grant{}, l.lost(c.ID)
 	}
-	d := e.data
-	d.TTL = c.TTL
-	if c.Downgrade && c.Units() < e.claim(l.key).Units() {
-		d.Weight, d.Capacity = c.Weight, c.Capacity
-	}
-	return b.prolong(l, e, d)
+	return b.prolong(l, e, e.restarted(c))
 }
 
 // prolong writes d to the node of e, which proves that it is there and restarts

@@ -65,7 +65,7 @@ func (b *backend) takeBlockers(id string) []*entry {
 func (a *attempt) begin() (g driver.Grant, done bool, err error) {
 	c := a.c
 	switch t, known := a.stand(c.ID, "", ""); {
-	case c.Downgrade || c.Grant.Token != 0:
+	case c.Grant.Token != 0:
 	case !known && (c.Queue || a.lucky.Load()):
 		return a.arrive()
 	case t.own != "" && c.Exclusive():

@@ -174,6 +174,25 @@ func TestFastPath(t *testing.T) {
 			t.Errorf("a waiter left in %d requests, want 1", other.requests.Load())
 		}
 	})
+	t.Run("a renewal or a downgrade takes one request", func(t *testing.T) {
+		r := newRig(t, addr)
+		c := r.claim("renewed", 1)
+		c.Weight, c.Capacity = 2, 2
+		c = r.take(c)
+		costs := func(what string, want int64, err error) {
+			if got := r.requests.Swap(0); got != want || err != nil {
+				t.Errorf("%s: got %d requests and %v, want %d", what, got, err, want)
+			}
+		}
+		r.requests.Store(0)
+		for range 2 {
+			_, err := r.Renew(t.Context(), c)
+			costs("a renewal", 1, err)
+		}
+		c.Weight, c.Downgrade = 1, true
+		_, err := r.Acquire(t.Context(), c)
+		costs("a downgrade", 1, err)
+	})
 	t.Run("polling a taken key writes nothing", func(t *testing.T) {
 		r := newRig(t, addr)
 		r.take(r.claim("polled", 1))

@@ -13,6 +13,12 @@ import (
 // Renew implements driver.Backend. A claim that the session of another process
 // keeps goes over to ours.
 func (b *backend) Renew(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+	c.Downgrade = false
+	return b.renewals.Do(ctx, c, b.restart)
+}
+
+// restart renews or downgrades a claim.
+func (b *backend) restart(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 	sent := time.Now()
 	if err := b.ready(ctx); err != nil {
 		return driver.Grant{}, err
@@ -36,8 +42,7 @@ func (b *backend) renewKnown(c driver.Claim) (g driver.Grant, done bool, err err
 	if o == nil || c.Floor != 0 || o.data.ID != c.ID || o.data.Token == 0 || o.data.Token != c.Grant.Token || o.data.Kept {
 		return g, false, nil
 	}
-	d := o.data
-	d.TTL = c.TTL
+	d := o.data.restarted(c)
 	st, err := b.conn.Set(o.path, encode(d), o.version)
 	switch {
 	case raced(err):
@@ -50,13 +55,22 @@ func (b *backend) renewKnown(c driver.Claim) (g driver.Grant, done bool, err err
 	return b.grant(o.path, d, st), true, nil
 }
 
+// restarted returns d with the TTL of c. A downgrade makes it smaller.
+func (d data) restarted(c driver.Claim) data {
+	d.TTL = c.TTL
+	if c.Downgrade && c.Units() < (driver.Claim{Weight: d.Weight, Capacity: d.Capacity}).Units() {
+		d.Weight, d.Capacity = c.Weight, c.Capacity
+	}
+	return d
+}
+
 func (b *backend) renew(c driver.Claim) (driver.Grant, error) {
 	l, err := b.look(c.Key, true)
 	if err != nil {
 		return driver.Grant{}, err
 	}
 	i := l.find(c.ID)
-	if i < 0 || l.entries[i].Token != c.Grant.Token || c.Grant.Token == 0 || l.entries[i].Kept || b.over(l.entries[i].path) {
+	if i < 0 || l.entries[i].Token == 0 || !c.Downgrade && l.entries[i].Token != c.Grant.Token || l.entries[i].Kept || b.over(l.entries[i].path) {
 		return driver.Grant{}, l.lost(c.ID)
 	}
 	if c.Floor > l.Last {
@@ -66,9 +80,7 @@ func (b *backend) renew(c driver.Claim) (driver.Grant, error) {
 		c.Floor = 0
 		return b.renew(c)
 	}
-	d := l.entries[i].data
-	d.TTL = c.TTL
-	return b.prolong(l, l.entries[i], d)
+	return b.prolong(l, l.entries[i], l.entries[i].restarted(c))
 }
 
 // lift raises the last token of l's key to floor, which is remembered for longer

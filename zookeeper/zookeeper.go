@@ -69,11 +69,12 @@ type Options struct {
 }
 
 type backend struct {
-	o       Options
-	servers int // how many
-	conn    *zk.Conn
-	link    *link
-	gate    gate.Gate // for glance
+	o        Options
+	servers  int // how many
+	conn     *zk.Conn
+	link     *link
+	gate     gate.Gate // for glance
+	renewals gate.Renewals
 
 	authed  chan struct{} // closed when the user has been told to the server
 	stop    chan struct{} // closed by Close

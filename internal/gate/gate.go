@@ -1,5 +1,4 @@
-// Package gate bounds how many goroutines read the queue of one key at a time. Each of them
-// has the whole queue in memory, and their requests delay the renewals of the holders.
+// Package gate keeps the requests of one backend out of each other's way.
 package gate
 
 import (
@@ -10,7 +9,8 @@ import (
 // width is how many goroutines pass at a time.
 const width = 8
 
-// A Gate lets a few goroutines pass for each key. The zero value is ready for use.
+// A Gate lets a few goroutines pass for each key. Each of them reads the whole queue, and their
+// requests delay the renewals of the holders. The zero value is ready for use.
 type Gate struct {
 	mu    sync.Mutex
 	lanes map[string]*lane // guarded by mu
@@ -18,27 +18,33 @@ type Gate struct {
 
 type lane struct {
 	inside chan struct{}
-	users  int // inside or waiting; guarded by Gate.mu
+	users  int     // inside or waiting; guarded by Gate.mu
+	last   renewal // of [Renewals]; only the goroutine inside uses it
 }
 
 // Enter waits for a turn, in order of arrival. It returns false if ctx ends first. Otherwise
 // the caller must call leave.
 func (g *Gate) Enter(ctx context.Context, key string) (leave func(), ok bool) {
-	l := g.count(key, 1)
+	l, leave := g.enter(ctx, key, width)
+	return leave, l != nil
+}
+
+func (g *Gate) enter(ctx context.Context, key string, width int) (*lane, func()) {
+	l := g.count(key, 1, width)
 	select {
 	case l.inside <- struct{}{}:
-		return func() {
+		return l, func() {
 			<-l.inside
-			g.count(key, -1)
-		}, true
+			g.count(key, -1, width)
+		}
 	case <-ctx.Done():
-		g.count(key, -1)
-		return nil, false
+		g.count(key, -1, width)
+		return nil, nil
 	}
 }
 
 // count adds n to the users of a key's lane, which exists only while it has some.
-func (g *Gate) count(key string, n int) *lane {
+func (g *Gate) count(key string, n, width int) *lane {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.lanes == nil {

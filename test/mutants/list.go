@@ -182,6 +182,10 @@ local exclusive = cur`}},
 			"b.tick()",
 			"b.o.TickTime"}},
 			suite{"zookeeper", "TestTheTickOfTheServersCounts"}},
+		{"an earlier renewal answers for a later one", "internal/gate/renewals.go", []change{{
+			" || !last.sent.After(began)",
+			""}},
+			suite{"internal/gate", "TestRenewalsTakeTurns"}},
 		{"a slow request is given up for its copy", "etcd/exchange.go", []change{{
 			"copies.Store(true)",
 			"cancel()"}},
@@ -189,11 +193,7 @@ local exclusive = cur`}},
 		{"a slow renewal moves a claim to an older lease", "etcd/renew.go", []change{{
 			" && own.lease == parseRef(r.claim.Grant.Ref).lease",
 			""}},
-			suite{"etcd", "TestRenewalsThatOverlap"}},
-		{"a renewal keeps a lease from before its call", "etcd/renew.go", []change{{
-			"has.after >= r.number",
-			"has.after > 0"}},
-			suite{"etcd", "TestRenewalsThatOverlap"}},
+			suite{"etcd", "TestARenewalNeverMovesToAnOlderLease"}},
 		{"a mirror leaves out holders", "etcd/mirror.go", []change{{
 			"!e.Held && i < place-2",
 			"i < place-2"}},
