@@ -155,6 +155,7 @@ func maxHold() []check {
 			c, _ := s.severable(&pawl.Options{Label: "long", TTL: shortTTL + most, RenewEvery: s.ttl / 4, MaxHold: most})
 			began := time.Now()
 			lease := s.acquire(c.Mutex(s.key("k")))
+			s.sleeps()
 			receive(s, lease.Context(s.ctx).Done(), "the end of the lease")
 			s.notBefore(time.Now(), began, most, "the end of the lease")
 			for what, err := range map[string]error{
@@ -198,19 +199,20 @@ func once() []check {
 			}
 		}},
 		{"the_period_is_over_when_it_is", func(s *stage) {
-			s.sleeps()
 			period := 2 * s.ttl
 			began := time.Now()
 			ran, err := s.a.Once(s.key("k"), period).Do(s.ctx, func(context.Context, *pawl.Lease) error { return nil })
 			if !ran || err != nil {
 				s.Fatalf("the first: got %v, %v, want a run", ran, err)
 			}
+			s.sleeps()
 			s.release(s.acquire(s.b.Once(s.key("k"), period).Lock())) // which waits in no queue
 			s.notBefore(time.Now(), began, period, "the next")
 		}},
 		{"a_crash_uses_it_up", func(s *stage) {
 			period := shortTTL
 			c, line := s.severable(&pawl.Options{Label: "crashes"})
+			s.available(c.Mutex(s.key("k")), 1) // it is connected before its one attempt
 			began := time.Now()
 			ran, err := c.Once(s.key("k"), period).Do(s.ctx, func(context.Context, *pawl.Lease) error {
 				line.cut.Store(true)

@@ -44,13 +44,14 @@ func Run(t *testing.T, h Harness) {
 	}
 	var running sync.WaitGroup
 	defer running.Wait()
+	awake := make(chan struct{}, 3) // more would only slow each other's requests
 	for _, r := range recipes() {
 		if h.Wrap != nil {
-			t.Run(r.name, func(t *testing.T) { r.run(t, h) })
+			t.Run(r.name, func(t *testing.T) { r.run(t, h, awake) })
 			continue
 		}
 		running.Go(func() { // most of the time is spent asleep
-			t.Run(r.name, func(t *testing.T) { r.run(t, h) })
+			t.Run(r.name, func(t *testing.T) { r.run(t, h, awake) })
 		})
 	}
 }
@@ -86,10 +87,11 @@ func recipes() []recipe {
 }
 
 // run runs the checks one after the other, but does not wait for one that sleeps.
-func (r recipe) run(t *testing.T, h Harness) {
+func (r recipe) run(t *testing.T, h Harness, awake chan struct{}) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	for _, c := range r.checks {
+		awake <- struct{}{}
 		busy, idle := context.WithCancel(context.Background())
 		run := func(t *testing.T) {
 			s := newStage(t, h)
@@ -109,6 +111,7 @@ func (r recipe) run(t *testing.T, h Harness) {
 			}
 		})
 		<-busy.Done()
+		<-awake
 	}
 }
 
@@ -161,11 +164,10 @@ func (s *stage) client(opts *pawl.Options) *pawl.Client {
 // and the line between it and the store.
 func (s *stage) severable(opts *pawl.Options) (*pawl.Client, *wire) {
 	s.Helper()
+	b := &wire{Backend: s.connect(), granted: func() {}}
 	if opts.TTL == 0 {
-		opts.TTL = shortTTL
-		s.sleeps()
+		opts.TTL, b.granted = shortTTL, s.sleeps // the check waits for that TTL to pass
 	}
-	b := &wire{Backend: s.connect()}
 	s.traits = b.Traits()
 	c, err := pawl.New(b, opts)
 	if err != nil {
@@ -327,8 +329,9 @@ func (s *stage) notBefore(at, start time.Time, d time.Duration, what string) {
 // A wire is the line between one client and the store.
 type wire struct {
 	driver.Backend
-	cut  atomic.Bool // nothing gets through any more
-	mute atomic.Bool // the answer to the next release is lost
+	granted func()
+	cut     atomic.Bool // nothing gets through any more
+	mute    atomic.Bool // the answer to the next release is lost
 }
 
 var errCut = errors.New("the line to the store is cut")
@@ -337,7 +340,11 @@ func (w *wire) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, error
 	if w.cut.Load() {
 		return driver.Grant{}, errCut
 	}
-	return w.Backend.Acquire(ctx, c)
+	g, err := w.Backend.Acquire(ctx, c)
+	if err == nil {
+		w.granted()
+	}
+	return g, err
 }
 
 func (w *wire) Renew(ctx context.Context, c driver.Claim) (driver.Grant, error) {
