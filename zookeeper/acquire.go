@@ -88,6 +88,7 @@ type attempt struct {
 	joined   bool      // a node of the claim may have been made, or changed
 	blind    string    // the node that arrive has made before it read anything
 	patience time.Time // when waiting for a claim ahead began
+	passing  string    // the node of that claim
 }
 
 // step does the next thing, and reports whether that was the last: a grant, or an
@@ -166,7 +167,7 @@ func (a *attempt) enter(l *line) error {
 // awaits waits a moment if the claim ahead that is in the way is about to hold or
 // to leave, and returns false if it has taken too long.
 func (a *attempt) awaits(l *line, i int) bool {
-	e := l.passing(i)
+	e := l.passing(i, a.c)
 	if e == nil {
 		return false
 	}
@@ -174,10 +175,19 @@ func (a *attempt) awaits(l *line, i int) bool {
 	if e.Queue {
 		bound = inLineTime
 	}
-	if time.Since(a.patience) > bound {
+	// Claims that came together confirm one after the other. Each has its own time, as long as
+	// the caller has enough left to hear that the key is held.
+	if end, ok := a.ctx.Deadline(); e.path != a.passing && !e.Queue && (!ok || time.Until(end) > bound*3/2) {
+		a.passing, a.patience = e.path, time.Now()
+	}
+	ctx, cancel := context.WithDeadline(a.ctx, a.patience.Add(bound))
+	defer cancel()
+	if ctx.Err() != nil {
 		return false
 	}
-	time.Sleep(5 * time.Millisecond)
+	if a.changed(ctx, l.key, []*entry{e}, nil) == nil { // the next step meets any error again
+		a.doubt(e.path) // if it is ours, the watch may know more than we remember
+	}
 	return true
 }
 

@@ -266,11 +266,12 @@ func (l *line) room(i int, c driver.Claim) bool {
 }
 
 // passing returns the claim ahead of place i that has not confirmed and either
-// may, or will not stay in the queue: it is soon gone, or holds. Nil if there is none.
-func (l *line) passing(i int) *entry {
+// may, or will not stay in the queue: it is soon gone, or holds. Nil if there is none, or if
+// the holders leave c no room anyway.
+func (l *line) passing(i int, c driver.Claim) *entry {
 	for j, e := range l.entries[:i] {
 		if e.Token == 0 {
-			if !e.foreign && (!e.Queue || l.room(j, e.claim(l.key))) {
+			if !e.foreign && l.room(j, c) && (!e.Queue || l.room(j, e.claim(l.key))) {
 				return e
 			}
 			return nil
