@@ -97,12 +97,24 @@ func (b *backend) tidy(ctx context.Context, id clientv3.LeaseID) (ended bool) {
 }
 
 // discard is tidy in the background. Close waits for it.
-func (b *backend) discard(ctx context.Context, id clientv3.LeaseID) {
+func (b *backend) discard(ctx context.Context, id clientv3.LeaseID) (done <-chan struct{}) {
+	over := make(chan struct{})
 	b.discarding.RLock()
 	go func() {
 		defer b.discarding.RUnlock()
 		b.tidy(ctx, id)
+		close(over)
 	}()
+	return over
+}
+
+// dispose ends the lease of a claim that was deleted. It waits only for a quick answer, so that
+// the caller still hears in time of the deletion.
+func (b *backend) dispose(ctx context.Context, id clientv3.LeaseID) {
+	select {
+	case <-b.discard(ctx, id):
+	case <-time.After(b.share(ctx, 0)):
+	}
 }
 
 // A ref is what a grant remembers: the lease of the claim, and the TTL that it

@@ -33,7 +33,7 @@ func (b *backend) release(ctx context.Context, c driver.Claim, id clientv3.Lease
 		key := b.names.claim(c.Key, c.ID)
 		_, err := b.write(ctx, []clientv3.Cmp{clientv3.Compare(clientv3.LeaseValue(key), "=", lease)}, clientv3.OpDelete(key))
 		if err == nil && !b.spares.takeBack(id, lease, c.Grant.Token) {
-			b.tidy(ctx, lease)
+			b.dispose(ctx, lease)
 		}
 		if !errors.Is(err, errChanged) {
 			return err
@@ -79,7 +79,7 @@ func (b *backend) remove(ctx context.Context, own *entry, more ...clientv3.Op) e
 		return err
 	}
 	if !own.foreign { // theirs may bear more than this key
-		b.tidy(ctx, own.lease)
+		b.dispose(ctx, own.lease)
 	}
 	return nil
 }
