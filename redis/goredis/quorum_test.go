@@ -117,6 +117,9 @@ func TestConformanceOfAQuorum(t *testing.T) {
 				return store(t, nodes, &quorum.Options{Timeout: 10 * time.Second, MaxTTL: time.Hour}, kill)
 			}})
 		})
+		if test.later {
+			continue // nothing is connected by then, so in virtual time it is the same as TwoDead
+		}
 		t.Run(test.name+"/virtual", func(t *testing.T) {
 			drivertest.Run(t, drivertest.Harness{TTL: 3 * time.Second, Skip: untimed, Wrap: synctest.Test, New: func(t *testing.T) drivertest.Store {
 				nodes, kill := virtualNodes(t, 5, test.dead)
