@@ -142,7 +142,7 @@ func (b *Backend) Revoke(ctx context.Context, key, id string, n driver.Notice) e
 	}
 	r, err := look(ctx, b, "revoke", lookTimeout, b.crew.finish, func(ctx context.Context, s *seat) (done, error) {
 		// The last of the nodes are told too, also when a majority has been.
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lookTimeout)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), max(lookTimeout, b.opts.Timeout))
 		defer cancel()
 		switch err := s.Backend.Revoke(ctx, key, nonce, n); {
 		case errors.Is(err, driver.ErrLost):

@@ -195,3 +195,16 @@ func TestSlowNodesAreAskedIfNoMajorityIsFaster(t *testing.T) {
 		all.Wait()
 	})
 }
+
+func TestTimeoutAlsoCountsForInspect(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		for _, s := range c.servers {
+			s.jitter(2 * time.Second)
+		}
+		b, _ := c.connect(t, &quorum.Options{Timeout: 3 * time.Second})
+		if _, err := b.Inspect(t.Context(), "k", 1); err != nil {
+			t.Error(err)
+		}
+	})
+}

@@ -8,7 +8,7 @@ import (
 )
 
 // How long a majority of the nodes is waited for, unless the caller's context is
-// shorter.
+// shorter, or Options.Timeout longer.
 const (
 	lookTimeout = time.Second
 	listTimeout = time.Minute
@@ -30,7 +30,7 @@ func look[T any](ctx context.Context, b *Backend, op string, limit time.Duration
 		seen T
 		err  error
 	}
-	began := b.now()
+	began, limit := b.now(), max(limit, b.opts.Timeout)
 	answers := make(chan answer, len(b.seats))
 	inner, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -58,7 +58,7 @@ func look[T any](ctx context.Context, b *Backend, op string, limit time.Duration
 			}
 		case <-patience.C:
 			hurried = true
-			end.Reset(min(lookTimeout, began+limit-b.now()))
+			end.Reset(min(max(lookTimeout, b.opts.Timeout), began+limit-b.now()))
 		case <-end.C:
 			over = true
 		case <-ctx.Done():
