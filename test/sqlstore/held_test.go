@@ -337,7 +337,7 @@ func TestReadersOfTheSameClientStarveNoRenewal(t *testing.T) {
 					return lock.Do(ctx, func(context.Context, *pawl.Lease) error { return nil })
 				}
 				defer tx.Rollback()
-				for renewals := 0; renewals < 10; time.Sleep(20 * time.Millisecond) {
+				for renewals := 0; renewals < 10; { // without a pause, so that one comes between any two grants
 					if int(waiting.Load()) >= readers {
 						renewals++
 					}
