@@ -211,7 +211,11 @@ func SQLiteFile(t testing.TB) string { return filepath.Join(memoryDir(t), "locks
 // is root's: such servers refuse to be.
 func newDatabase(t testing.TB, what, user string) *Database {
 	t.Helper()
-	d := &Database{Addr: freeAddrs(t, 1)[0], t: t, what: what, user: user, dir: memoryDir(t), log: new(output)}
+	dir := memoryDir
+	if _, measures := t.(*testing.B); measures {
+		dir = tempDir // a flush must cost what it does on a disk
+	}
+	d := &Database{Addr: freeAddrs(t, 1)[0], t: t, what: what, user: user, dir: dir(t), log: new(output)}
 	if err := giveTo(user, d.dir); err != nil {
 		Miss(t, what, err.Error())
 	}

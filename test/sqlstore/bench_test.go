@@ -35,10 +35,18 @@ func benchmarkServer(b *testing.B) (open func() *sql.DB) {
 // latter has no queue, no renewal and no token. The two take turns, because the load of the
 // machine changes.
 func BenchmarkLockAndUnlock(b *testing.B) {
+	for _, fsync := range []string{"fsync=on", "fsync=off"} {
+		b.Run(fsync, func(b *testing.B) { lockAndUnlock(b, fsync) })
+	}
+}
+
+func lockAndUnlock(b *testing.B, setting string) {
 	open := benchmarkServer(b)
 	db := open()
-	if _, err := db.ExecContext(b.Context(), "CREATE TABLE lock (name text PRIMARY KEY, owner text, expires timestamptz)"); err != nil {
-		b.Fatal(err)
+	for _, query := range []string{"ALTER SYSTEM SET " + setting, "SELECT pg_reload_conf()", "CREATE TABLE lock (name text PRIMARY KEY, owner text, expires timestamptz)"} {
+		if _, err := db.ExecContext(b.Context(), query); err != nil {
+			b.Fatal(err)
+		}
 	}
 	client, err := pawl.New(pgnotify.New(open()), nil)
 	if err != nil {
