@@ -13,7 +13,6 @@ import (
 // A process that burns its only processor for several TTLs goes on renewing, or
 // knows that it does not hold before anybody else does. This is on the real clock,
 // and the scheduler is the fault.
-// Case B14.
 func TestABusyProcessRenewsOrKnows(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	store := new(memory.Store)

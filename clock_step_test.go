@@ -30,7 +30,6 @@ func (*stepped) Slept() time.Duration { return 0 }
 // The wall clock of a client is set forward and back, while it holds and while it
 // waits: nothing comes of it. This is on the real clock, since the times of a
 // bubble have no monotonic reading.
-// Case I01.
 func TestAWallClockThatIsSetChangesNothing(t *testing.T) {
 	clock := new(stepped)
 	set := func(d time.Duration) {

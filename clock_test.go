@@ -9,7 +9,6 @@ import (
 
 // A machine that is not suspended has not slept, however long its processes
 // wait, and the clock never goes back, whoever reads it.
-// Case U14.
 func TestSleepMeter(t *testing.T) {
 	c := newRealClock()
 	var wg sync.WaitGroup

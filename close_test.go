@@ -17,7 +17,6 @@ import (
 
 // Close ends what is held and what waits, and the store is clean when it
 // returns.
-// Cases O07, P04.
 func TestCloseEndsEverything(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
@@ -152,7 +151,6 @@ func TestCloseAtTheInstantOfTheGrant(t *testing.T) {
 
 // A grant that comes after Close is given back: its caller does not wait for that, and a
 // run that never began uses up no period.
-// Case O10.
 func TestAGrantAfterCloseIsGivenBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
@@ -180,7 +178,6 @@ func TestAGrantAfterCloseIsGivenBack(t *testing.T) {
 
 // The first request was lost on its way, and reaches the store after Close. Close waits for
 // that, and takes back what it was granted.
-// Case O11.
 func TestCloseWaitsForALostRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
@@ -254,7 +251,6 @@ func TestCloseDoesNotHideAnEarlierLoss(t *testing.T) {
 
 // The client of the store was closed before ours. Every call says so at once, and asks
 // once.
-// Case T20.
 func TestAClosedStoreClientIsFinal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &faulty{Backend: memory.New(nil)}

@@ -21,7 +21,6 @@ import (
 // A Lock has no state, and who holds is the lease: goroutines that share one
 // Lock, or have several of the same name, exclude each other. Each cancels the
 // context of its wait as soon as it is granted, which ends nobody's hold.
-// Cases C02, K11, T7, T13.
 func TestOneLockSharedByGoroutines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newClient(t, memory.New(nil), nil)
@@ -66,7 +65,6 @@ func TestOneLockSharedByGoroutines(t *testing.T) {
 }
 
 // The label is for those who look. Two who have the same are two.
-// Case C05.
 func TestALabelIsNoIdentity(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
@@ -99,7 +97,6 @@ func TestALabelIsNoIdentity(t *testing.T) {
 // Twenty thousand locks of sixty-four servers are held for two TTLs, five in a
 // soak, by one timer and no goroutine. None is lost but those of the server that has frozen, which are told so in time, and
 // whose renewals hold up nobody else's.
-// Cases B13, K10.
 func TestManyLocksAreRenewedPastASlowServer(t *testing.T) {
 	if testing.Short() {
 		t.Skip("make test-all runs it: it takes long")
@@ -159,7 +156,6 @@ func TestManyLocksAreRenewedPastASlowServer(t *testing.T) {
 
 // Ten thousand locks, ten times as many in a soak, each acquired and released at
 // about the time when its first renewal is due, leave no renewal behind.
-// Case B01.
 func TestNoRenewalOutlivesManyReleases(t *testing.T) {
 	if testing.Short() {
 		t.Skip("make test-all runs it: it takes long")
@@ -208,7 +204,7 @@ func TestNoRenewalOutlivesManyReleases(t *testing.T) {
 }
 
 // A client does not grow with the number of locks that it has ever had, or with a long
-// wait. Cases O01, O04.
+// wait.
 func TestAClientDoesNotGrow(t *testing.T) {
 	if testing.Short() {
 		t.Skip("make test-all runs it: it takes long")

@@ -53,7 +53,7 @@ func TestCandidatesOfOneClientHaveTokensOfTheirOwn(t *testing.T) {
 
 // A leader that is cut off stops leading before another can win. After that it tries
 // nothing, and does not come back with the store.
-func TestALeaderWhoIsCutOffEndsBeforeAnotherWins(t *testing.T) { // A13
+func TestALeaderWhoIsCutOffEndsBeforeAnotherWins(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
 		var cut atomic.Bool
@@ -97,7 +97,7 @@ func TestALeaderWhoIsCutOffEndsBeforeAnotherWins(t *testing.T) { // A13
 }
 
 // If a candidate never wins, Run returns why, and does nothing else.
-func TestOnlyALeaderDoesTheWork(t *testing.T) { // P05
+func TestOnlyALeaderDoesTheWork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
 		c := newClient(t, memory.New(store), nil)

@@ -192,7 +192,6 @@ func TestADeadServerKeepsNoOtherWaiting(t *testing.T) {
 
 // The leases on a dead server end together, some just as their renewal gets a place. Each
 // is told.
-// Case A16.
 func TestADeadServerEndsEachOfItsLeases(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, c := newFleet(t, 3000, []string{"dead"}, func(ctx context.Context, _ driver.Claim) error {

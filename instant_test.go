@@ -16,7 +16,7 @@ import (
 
 // At one instant a lease is renewed by hand and because it is due, forced, released and
 // inspected, and its client is closed. The first of these decides. The lease has one end,
-// everybody is told the same, and nothing is left. Cases A11, B07, B16.
+// everybody is told the same, and nothing is left.
 func TestAnEndAtTheInstantOfTheOthers(t *testing.T) {
 	causes := map[string]int{}
 	for range 300 {
@@ -112,7 +112,6 @@ func TestAnEndAtTheInstantOfTheOthers(t *testing.T) {
 }
 
 // A signal that is asked for after the loss has come already, and says why.
-// Case A11.
 func TestALossThatNobodyWaitedForIsToldWhenAsked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &faulty{Backend: memory.New(nil)}

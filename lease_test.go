@@ -38,7 +38,7 @@ func TestLeaseIsRenewedUntilItIsReleased(t *testing.T) {
 
 // The holder of a 10 s lease is cut off right after the grant. The store keeps the key
 // until 10 s. The holder gives away 1 % and 2 ms for clocks, and a margin of 1 s. So its
-// lease must end at 8.898 s, to the nanosecond. Cases A01, T1, T9, V55.
+// lease must end at 8.898 s, to the nanosecond.
 func TestLeaseEndsBeforeTheStoreForgetsIt(t *testing.T) {
 	for _, err := range []error{errDown, driver.ErrRefused} {
 		synctest.Test(t, func(t *testing.T) {
@@ -80,7 +80,6 @@ func TestLeaseEndsBeforeTheStoreForgetsIt(t *testing.T) {
 }
 
 // A renewal that hangs for ever must not keep the loss from being told.
-// Cases A02, T2.
 func TestLossDoesNotWaitForARenewal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		stuck := make(chan struct{})
@@ -103,7 +102,6 @@ func TestLossDoesNotWaitForARenewal(t *testing.T) {
 
 // Validity counts from the sending of a renewal: one whose answer takes 1.5 s
 // gives 8.898 s from when it was sent, not from when it came.
-// Cases A10, A14, U14, V52.
 func TestValidityCountsFromTheRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &faulty{Backend: memory.New(nil)}
@@ -124,7 +122,6 @@ func TestValidityCountsFromTheRequest(t *testing.T) {
 	})
 }
 
-// Cases P04, S01.
 func TestRenewalThatSaysNoIsLossAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)

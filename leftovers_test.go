@@ -61,7 +61,6 @@ func slow(inner driver.Backend, seed uint64) *faulty {
 
 // However an acquire is cut short, at any moment and with any answer lost, it
 // leaves no key, no place in the queue and, since the bubble ends, no goroutine.
-// Cases B02, E01, E07, E08, T6b.
 func TestACancelledAcquireLeavesNothing(t *testing.T) {
 	if testing.Short() {
 		t.Skip("make test-all runs it: it takes long")
@@ -201,7 +200,6 @@ func TestALostRequestDoesNotOutliveTheLease(t *testing.T) {
 }
 
 // A client keeps nothing of a lease that is over.
-// Cases O02, O04.
 func TestALeaseThatIsOverIsForgotten(t *testing.T) {
 	c := newClient(t, memory.New(nil), nil)
 	defer c.Close()
@@ -232,7 +230,6 @@ func TestALeaseThatIsOverIsForgotten(t *testing.T) {
 
 // A lease whose handle nobody has any more is renewed: that says nothing about the
 // work. It ends with its client, or with MaxHold.
-// Case O05.
 func TestADroppedLeaseIsKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)

@@ -27,7 +27,7 @@ func acquireMulti(t *testing.T, m *pawl.Multi) pawl.MultiLease {
 
 // Locks are acquired in the order of their keys, not in the order of the call. So two
 // goroutines never wait for each other, whatever kinds of lock are mixed.
-func TestOppositeOrdersDoNotDeadlock(t *testing.T) { // L01
+func TestOppositeOrdersDoNotDeadlock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
 		a, b := newClient(t, memory.New(store), nil), newClient(t, memory.New(store), nil)
@@ -71,7 +71,7 @@ func TestOppositeOrdersDoNotDeadlock(t *testing.T) { // L01
 
 // If the last can't be had the others are free when the caller hears of it, and
 // a MinHold does not keep what was never used.
-func TestAFailureOnTheLastMemberFreesTheFirst(t *testing.T) { // L02
+func TestAFailureOnTheLastMemberFreesTheFirst(t *testing.T) {
 	definite := fmt.Errorf("%w: loading", driver.ErrRefused)
 	for name, fails := range map[string]func(ctx context.Context) error{
 		"refused": func(context.Context) error { return definite },
@@ -128,7 +128,7 @@ func TestAFailureOnTheLastMemberFreesTheFirst(t *testing.T) { // L02
 
 // The whole ends with one of its members, says which, and holds the others until
 // the work has stopped.
-func TestTheLossOfAMemberEndsTheWhole(t *testing.T) { // L04
+func TestTheLossOfAMemberEndsTheWhole(t *testing.T) {
 	for _, key := range []string{"x", "y", "z"} {
 		synctest.Test(t, func(t *testing.T) {
 			store := new(memory.Store)
@@ -264,7 +264,7 @@ func TestAMultiOfOneKeyCarriesItsToken(t *testing.T) {
 }
 
 // Each key has its own token, and the context of the whole is within all leases.
-func TestAMultiLeaseIsWithinEachOfItsLeases(t *testing.T) { // L05
+func TestAMultiLeaseIsWithinEachOfItsLeases(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newClient(t, memory.New(nil), nil)
 		defer c.Close()
@@ -305,7 +305,7 @@ func TestAMultiLeaseIsWithinEachOfItsLeases(t *testing.T) { // L05
 	})
 }
 
-func TestAMultiOfWhatCanNotBeHeldTogether(t *testing.T) { // L05
+func TestAMultiOfWhatCanNotBeHeldTogether(t *testing.T) {
 	b := &faulty{Backend: memory.New(nil)}
 	c, other := newClient(t, b, nil), newClient(t, b, nil)
 	b.acquire = func(context.Context, driver.Claim) (driver.Grant, error) {

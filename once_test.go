@@ -25,7 +25,7 @@ func (wrong) Slept() time.Duration { return 0 }
 
 // Of many machines, whose clocks differ by hours, one runs the job, and none again
 // before the period is over; the first to try after that does.
-func TestOnceRunsOnceInAPeriod(t *testing.T) { // I04
+func TestOnceRunsOnceInAPeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
 		began := time.Now()
@@ -196,7 +196,7 @@ func TestAnOutageRunsNothing(t *testing.T) {
 }
 
 // A process that crashes while it waits for the next period delays nobody. The job runs
-// as soon as the period is over. Case E02.
+// as soon as the period is over.
 func TestADeadWaiterCostsNoPeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)

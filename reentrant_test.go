@@ -13,7 +13,7 @@ import (
 
 // The inner lease is the outer hold: one claim, one token, and released when the
 // outermost is.
-func TestAReentrantAcquireIsTheSameHold(t *testing.T) { // R01
+func TestAReentrantAcquireIsTheSameHold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
 		c := newClient(t, memory.New(store), nil)
@@ -222,7 +222,7 @@ func TestReentrancyHasABound(t *testing.T) {
 }
 
 // Of several locks those that are held already may be had again.
-func TestAMultiWithinALease(t *testing.T) { // L05
+func TestAMultiWithinALease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
 		c := newClient(t, memory.New(store), nil)

@@ -88,7 +88,7 @@ func TestAFailedRenewalIsTriedAgain(t *testing.T) {
 
 // Renewals fail for half a minute with an error, while the connection is good. The
 // observer hears of the failures before the loss. The loss comes in time, and nobody else
-// gets the lock before it. Cases A05, P07.
+// gets the lock before it.
 func TestFailedRenewalsAreToldBeforeTheLoss(t *testing.T) {
 	for _, answer := range []error{
 		errors.New("ERR Error running script"), driver.ErrRefused, driver.ErrUnsupported, driver.ErrInvalid,
@@ -149,7 +149,6 @@ func TestFailedRenewalsAreToldBeforeTheLoss(t *testing.T) {
 
 // A lease counts from when its renewals were sent, however late each of them is
 // answered.
-// Case A14.
 func TestARenewalCountsFromItsRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const late = 1500 * time.Millisecond
@@ -197,7 +196,6 @@ func TestARenewalCountsFromItsRequest(t *testing.T) {
 
 // A renewal that succeeds after the loss was told revives nothing. It is taken
 // back, but not before the store would have let go of the key without it.
-// Case A14.
 func TestALateRenewalRevivesNothing(t *testing.T) {
 	for _, grace := range []time.Duration{0, 5 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
@@ -237,7 +235,7 @@ func TestALateRenewalRevivesNothing(t *testing.T) {
 }
 
 // If another holder has the key, the lease is lost at once, and no more renewals are
-// sent. Cases A04, A07, A08, A13, B04, T10.
+// sent.
 func TestAnotherHolderIsLossAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
@@ -344,7 +342,6 @@ func TestRenewByHand(t *testing.T) {
 }
 
 // The token of a lease stays, whatever a backend says in answer to a renewal.
-// Case R01.
 func TestARenewalKeepsTheToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var sent recorder

@@ -101,7 +101,6 @@ func TestACallerThatCanNotBeCalledAwayAsksItself(t *testing.T) {
 // The store pauses for less than a third of the TTL. Nobody gives up, and nothing is
 // asked twice: a client library may close a connection whose answer is late, which all
 // requests share.
-// Case T21.
 func TestAPauseOfTheStoreCostsNoRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)

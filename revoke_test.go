@@ -79,8 +79,8 @@ func TestForceIsNoRequest(t *testing.T) {
 }
 
 // ForceRelease gives the key to the next in the queue at the same instant. The old holder
-// learns it with its next renewal, not at the end of its lease. Cases S01, S02.
-func TestForceWakesTheNextAtOnce(t *testing.T) { // S01, S02
+// learns it with its next renewal, not at the end of its lease.
+func TestForceWakesTheNextAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newClient(t, memory.New(nil), &pawl.Options{TTL: time.Hour, RenewEvery: time.Minute})
 		defer c.Close()

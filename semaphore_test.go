@@ -11,8 +11,7 @@ import (
 )
 
 // A rolling deployment raises the number of a semaphore: there are never more holders
-// than the new number, and an old client that waits keeps the new ones behind it. Case
-// M07.
+// than the new number, and an old client that waits keeps the new ones behind it.
 func TestASemaphoreIsRaisedWhileOldClientsLive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var troubles []string
@@ -67,7 +66,7 @@ func TestASemaphoreIsRaisedWhileOldClientsLive(t *testing.T) {
 }
 
 // Code that comes from other libraries defers its release before it looks at the error
-// of the acquire. Case T30.
+// of the acquire.
 func TestANilHandleHasNothingToRelease(t *testing.T) {
 	ctx := t.Context()
 	var (

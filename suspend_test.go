@@ -23,7 +23,6 @@ func (o *offset) asOfBoot() time.Duration { return 42 * time.Hour }
 
 // A machine that slept past the end of a lease wakes up to none: at the first
 // look, before any timer has fired.
-// Cases I08, Q01.
 func TestALeaseDoesNotSurviveASuspension(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		clock := new(offset)
@@ -65,7 +64,6 @@ func TestALeaseDoesNotSurviveASuspension(t *testing.T) {
 }
 
 // Nobody looks: the first timer after the sleep sees it, and no store is asked.
-// Case I08.
 func TestASuspensionIsSeenByTheTimer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		clock := new(offset)
@@ -91,7 +89,6 @@ func TestASuspensionIsSeenByTheTimer(t *testing.T) {
 }
 
 // A suspension while the request is under way is counted too.
-// Case I08.
 func TestASuspensionDuringTheAcquire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		clock := new(offset)
@@ -150,7 +147,7 @@ func TestMaxHoldEndsTheLease(t *testing.T) {
 	})
 }
 
-// The holder gives away the time by which clocks may differ. Case I07.
+// The holder gives away the time by which clocks may differ.
 func TestDriftIsTheHoldersLoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newClient(t, memory.New(nil), &pawl.Options{Drift: 0.45, RenewEvery: 5 * time.Second})
@@ -170,7 +167,6 @@ func TestDriftIsTheHoldersLoss(t *testing.T) {
 
 // With Grace the store keeps the key longer than the holder has it, and a clean
 // release gives it back at once.
-// Case S05.
 func TestGraceIsForAnUncleanEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)

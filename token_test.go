@@ -31,7 +31,7 @@ func TestATokenIsText(t *testing.T) {
 	}
 }
 
-// Case R10: no store grants more than 2^53-1.
+// No store grants more than 2^53-1.
 func TestWhatIsNoTokenIsRefused(t *testing.T) {
 	for _, text := range []string{
 		"", "deploy", "deploy:17", "x:17", "deploy:17:x", "deploy:y:17", "deploy:X:17", "deploy:xs:17", "deploy::17", ":x:17",
@@ -78,7 +78,7 @@ func TestTokensOfOneLockHaveAnOrder(t *testing.T) {
 	}
 }
 
-// Case R04: whatever is granted carries a token.
+// Whatever is granted carries a token.
 func TestTheContextOfALeaseCarriesItsToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		client, err := pawl.New(memory.New(nil), nil)

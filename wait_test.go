@@ -17,7 +17,6 @@ import (
 
 // A waiter whose context ends says so, and who was in the way, at that moment
 // and not before.
-// Cases D10, E01, T9.
 func TestAcquireWaitsItsFullTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
@@ -49,7 +48,6 @@ func TestAcquireWaitsItsFullTime(t *testing.T) {
 
 // Each goroutine of a crowd that waits in vain is told who holds the key, also if a request
 // was under way when its time was over.
-// Case D17.
 func TestEachOfACrowdIsToldWhoHolds(t *testing.T) {
 	const ms = time.Millisecond
 	for name, lock := range map[string]func(*pawl.Client) *pawl.Lock{
@@ -99,7 +97,6 @@ func TestEachOfACrowdIsToldWhoHolds(t *testing.T) {
 	}
 }
 
-// Case E04.
 func TestReleaseWakesTheFirstInLine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newClient(t, memory.New(nil), nil)
@@ -135,7 +132,6 @@ func TestReleaseWakesTheFirstInLine(t *testing.T) {
 
 // After a wait of an hour, with clocks of two time zones, a lease is as long as any
 // other. It counts from the attempt that was granted. The first waiter is served first.
-// Cases A10, D10, E05, I04, T9.
 func TestALongWaitEndsWithAWholeLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
@@ -180,7 +176,6 @@ func (z zone) Now() time.Time     { return time.Now().In(z.Location) }
 func (zone) Slept() time.Duration { return 0 }
 
 // A waiter that was woken and beaten to it goes on waiting.
-// Case D05.
 func TestAWaiterThatWasBeatenWaitsOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var attempts atomic.Int32
@@ -244,7 +239,6 @@ func TestAcquireDoesNotSpin(t *testing.T) {
 	}
 }
 
-// Cases J08, T5.
 func TestTryAcquireMakesOneAttempt(t *testing.T) {
 	for _, answer := range []error{
 		&driver.HeldError{}, driver.ErrRefused, driver.ErrUnsupported, driver.ErrInvalid, driver.ErrLost, errDown,
@@ -282,7 +276,6 @@ func TestTryAcquireMakesOneAttempt(t *testing.T) {
 	}
 }
 
-// Case J08.
 func TestTryAcquireTakesWhatIsFree(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
@@ -305,7 +298,6 @@ func TestTryAcquireTakesWhatIsFree(t *testing.T) {
 }
 
 // Capacity is counted, and readers and writers keep each other out.
-// Case R04.
 func TestLocksExcludeWhomTheyShould(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newClient(t, memory.New(nil), nil)
@@ -347,7 +339,6 @@ func TestLocksExcludeWhomTheyShould(t *testing.T) {
 
 // Another program wakes nobody when it frees the key. A waiter asks once more before its
 // time is over, also if the store is slow, and sends no more than that.
-// Case D18.
 func TestAWaiterTriesOnceMoreBeforeItsDeadline(t *testing.T) {
 	const ms = time.Millisecond
 	for _, test := range []struct{ limit, answers time.Duration }{

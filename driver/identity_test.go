@@ -8,7 +8,6 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// Cases C05, Q02.
 func TestIdentityNeverRepeatsAnID(t *testing.T) {
 	const clients, goroutines, each = 4, 4, 250
 	var (

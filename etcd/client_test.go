@@ -99,7 +99,6 @@ func nothingLeft(t testing.TB, store *clientv3.Client, b driver.Backend) {
 }
 
 // After the user has closed the client, every call says so, and none is repeated.
-// Case T20.
 func TestAClosedClientIsFinal(t *testing.T) {
 	t.Parallel()
 	failures, logs := observer.New(zap.WarnLevel) // the client tells of each request that fails

@@ -46,7 +46,7 @@ func addrs(members []*testserver.Etcd) []string {
 // One member of three is killed or freezes, the leader or another. The holder keeps the
 // lock beyond its TTL, and nobody else gets in. The next token is greater. When the
 // member is back, nothing changes. But a leader that was frozen takes the leases that it
-// knew for expired, and ends them. Case G13.
+// knew for expired, and ends them.
 func TestAHeldLockSurvivesTheLossOfOneMember(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes 20 s")
@@ -137,7 +137,7 @@ func TestAMinorityGrantsNothing(t *testing.T) {
 }
 
 // A holder is cut off from all members, or from all but one that is frozen. It learns of
-// its loss before the store gives the lock to the next. Cases A01, A02.
+// its loss before the store gives the lock to the next.
 func TestACutOffHolderIsToldBeforeTheNextIsGranted(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes 15 s")
@@ -197,7 +197,7 @@ func TestACutOffHolderIsToldBeforeTheNextIsGranted(t *testing.T) {
 }
 
 // A process that dies without a word holds for no longer than its TTL and what the
-// servers take to notice, and its units come back. Cases M05, O07.
+// servers take to notice, and its units come back.
 func TestUnitsOfADeadProcessComeBack(t *testing.T) {
 	t.Parallel()
 	server := testserver.StartEtcd(t, testserver.EtcdOptions{})[0]

@@ -40,8 +40,7 @@ func renewalLoses(t testing.TB, lease *pawl.Lease, reason string) {
 }
 
 // An operator ends the lease behind a lock. The holder is told at its next
-// renewal, its Release says so, and the same client gets a new lease. Cases A06,
-// A08.
+// renewal, its Release says so, and the same client gets a new lease.
 func TestARevokedLeaseIsLoss(t *testing.T) {
 	releases(t, func(t *testing.T, current bool) {
 		etcdctl := testserver.EtcdProgram(t, "etcdctl", current)
@@ -75,7 +74,7 @@ func TestARevokedLeaseIsLoss(t *testing.T) {
 }
 
 // An operator deletes the key, and another gets the lock: the holder is told that
-// at its next renewal, and nothing that it does touches the other. Case A07.
+// at its next renewal, and nothing that it does touches the other.
 func TestADeletedKeyIsLoss(t *testing.T) {
 	t.Parallel()
 	server := testserver.StartEtcd(t, testserver.EtcdOptions{})[0]
@@ -101,7 +100,7 @@ func TestADeletedKeyIsLoss(t *testing.T) {
 }
 
 // Somebody deletes or overwrites a holder's key, and its work ends before the next
-// renewal: the release says so. Case A15.
+// renewal: the release says so.
 func TestDoTellsThatItsKeyWasTaken(t *testing.T) {
 	t.Parallel()
 	server := testserver.StartEtcd(t, testserver.EtcdOptions{})[0]
@@ -130,7 +129,7 @@ func TestDoTellsThatItsKeyWasTaken(t *testing.T) {
 }
 
 // The lease of a waiting claim ends. The claim must not be granted for its old place. It
-// learns of the loss at once, and goes to the end of the queue. Case A10.
+// learns of the loss at once, and goes to the end of the queue.
 func TestAWaiterWhoseLeaseEndsGoesToTheEnd(t *testing.T) {
 	t.Parallel()
 	server := testserver.StartEtcd(t, testserver.EtcdOptions{})[0]
@@ -221,7 +220,7 @@ func TestCompactionWhileWaiting(t *testing.T) {
 }
 
 // The answer to an Acquire is lost after the store has granted it: the same claim
-// finds its grant, and a withdrawal leaves nothing. Case H02.
+// finds its grant, and a withdrawal leaves nothing.
 func TestAGrantWhoseAnswerWasLostIsFound(t *testing.T) {
 	t.Parallel()
 	server := testserver.StartEtcd(t, testserver.EtcdOptions{})[0]
@@ -260,7 +259,7 @@ func TestAGrantWhoseAnswerWasLostIsFound(t *testing.T) {
 }
 
 // The store deletes the claim and the answer is lost, or never learns of the
-// release: repeating it is right in both cases, and leaves nothing. Case H08.
+// release: repeating it is right in both cases, and leaves nothing.
 func TestAReleaseIsRepeatedUntilItIsConfirmed(t *testing.T) {
 	t.Parallel()
 	server := testserver.StartEtcd(t, testserver.EtcdOptions{})[0]
@@ -290,7 +289,7 @@ func TestAReleaseIsRepeatedUntilItIsConfirmed(t *testing.T) {
 }
 
 // A try whose context ends on the way leaves neither a key nor a lease, and
-// nobody is blocked by it. Case E08.
+// nobody is blocked by it.
 func TestATryWhoseContextEndsLeavesNothing(t *testing.T) {
 	t.Parallel()
 	server := testserver.StartEtcd(t, testserver.EtcdOptions{})[0]
@@ -313,7 +312,7 @@ func TestATryWhoseContextEndsLeavesNothing(t *testing.T) {
 }
 
 // A TTL is rounded up to what the server counts in, and never below its minimum,
-// and the grant tells. Case J10.
+// and the grant tells.
 func TestTheGrantTellsTheTTLOfTheStore(t *testing.T) {
 	t.Parallel()
 	quick := testserver.StartEtcd(t, testserver.EtcdOptions{})[0]

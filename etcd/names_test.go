@@ -8,7 +8,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// Case K04: one name is a path prefix of another. Names are data, whatever is in them.
+// One name is a path prefix of another. Names are data, whatever is in them.
 func TestNamesNeverMeet(t *testing.T) {
 	n := names{"p/"}
 	locks := []string{"a", "a/b", "a/", "/", "a//b", "a%", "a%2Fb", "%", "%25", "%pawl", "%pawl/notice/a", "a/b/c", "pawl", ""}

@@ -39,7 +39,7 @@ func held(t *testing.T, client *clientv3.Client) (*backend, driver.Claim) {
 }
 
 // Three operators force the same holder in the same microsecond with the same words:
-// one has done it, the others are told that it has gone. Case O08.
+// one has done it, the others are told that it has gone.
 func TestForcingTwiceIsToldApart(t *testing.T) {
 	t.Parallel()
 	server := testserver.StartEtcd(t, testserver.EtcdOptions{})[0]

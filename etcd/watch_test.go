@@ -13,7 +13,7 @@ import (
 )
 
 // The claim ahead goes after the line was read and before the watch has begun: the
-// watch tells of it all the same. Case D04.
+// watch tells of it all the same.
 func TestAWatchBeginsWhereTheReadEnded(t *testing.T) {
 	t.Parallel()
 	server := testserver.StartEtcd(t, testserver.EtcdOptions{})[0]

@@ -14,9 +14,8 @@ import (
 	"github.com/pawlock/pawl/memory"
 )
 
-// Case Q01: a holder that was paused past its lease, and writes before any timer
+// A holder that was paused past its lease, and writes before any timer
 // has told it.
-// Case Q01.
 func TestALateWriteOfALostLeaseIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store, guard, j := new(memory.Store), new(fence.Memory), new(journal)
@@ -52,8 +51,7 @@ func TestALateWriteOfALostLeaseIsRefused(t *testing.T) {
 	})
 }
 
-// Case R01: one token for the whole hold, however often it writes.
-// Case R01.
+// One token for the whole hold, however often it writes.
 func TestAHolderWritesAsOftenAsItLikes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, guard, j := client(t, new(memory.Store)), new(fence.Memory), new(journal)
@@ -74,8 +72,7 @@ func TestAHolderWritesAsOftenAsItLikes(t *testing.T) {
 	})
 }
 
-// Case R05: readers hold together, and a writer's hold lies between.
-// Case R05.
+// Readers hold together, and a writer's hold lies between.
 func TestReadersDoNotFenceEachOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, guard, j := client(t, new(memory.Store)), new(fence.Memory), new(journal)

@@ -103,7 +103,6 @@ func locksOf(t *testing.T, uid, gid int, mode fs.FileMode) (dir, locks string) {
 	return dir, locks
 }
 
-// Case N21.
 func TestUsersWhoShareADirectoryExcludeEachOther(t *testing.T) {
 	for _, mode := range []fs.FileMode{0o770 | fs.ModeSetgid, 0o770} {
 		dir, _ := locksOf(t, 0, friends, mode)
@@ -119,7 +118,6 @@ func TestUsersWhoShareADirectoryExcludeEachOther(t *testing.T) {
 	}
 }
 
-// Case N22.
 func TestRootLocksNobodyOutOfHisDirectory(t *testing.T) {
 	dir, locks := locksOf(t, alice, alice, 0o700)
 	acquire(t, open(t, locks), mutex("k", "root"))
@@ -131,7 +129,7 @@ func TestRootLocksNobodyOutOfHisDirectory(t *testing.T) {
 	}
 }
 
-// Case N23. To lock a file it is enough to open it for reading.
+// To lock a file it is enough to open it for reading.
 func TestOnlyThoseWhoMayWriteALockCanBlockIt(t *testing.T) {
 	for _, mode := range []fs.FileMode{0o755, 0o775 | fs.ModeSetgid, 0o750} {
 		dir, locks := locksOf(t, alice, friends, mode)
@@ -267,7 +265,6 @@ func TestFullDiskRefusesAndKeepsWhatIsThere(t *testing.T) {
 	}
 }
 
-// Case Q02.
 func TestDescriptorsAreNotInherited(t *testing.T) {
 	b := open(t, t.TempDir())
 	acquire(t, b, mutex("k", "a"))

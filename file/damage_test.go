@@ -139,7 +139,7 @@ func TestRecordOfAnotherKeyIsRefused(t *testing.T) {
 	}
 }
 
-// Case N24. A link may lead to a file that only the caller may write to.
+// A link may lead to a file that only the caller may write to.
 func TestNoLinkIsFollowed(t *testing.T) {
 	m := newMachine("boot")
 	elsewhere, _, _ := heldRecord(t, m, t.TempDir())
@@ -162,7 +162,6 @@ func TestNoLinkIsFollowed(t *testing.T) {
 	}
 }
 
-// Case S21.
 func TestADamagedRecordHidesNoOther(t *testing.T) {
 	dir := t.TempDir()
 	b := open(t, dir)

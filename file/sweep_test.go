@@ -76,7 +76,6 @@ func makeOld(t *testing.T, path string) {
 	}
 }
 
-// Case F21.
 func TestManyUnusedRecordsDelayNoCaller(t *testing.T) {
 	if testing.Short() {
 		t.Skip("make test-all runs it: it takes long")

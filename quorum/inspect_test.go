@@ -50,7 +50,6 @@ func TestAClaimThatWasReleasedIsNotSeen(t *testing.T) {
 	})
 }
 
-// Case S21.
 func TestAKeyThatNodesCanNotReadHidesNoOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)

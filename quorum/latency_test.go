@@ -18,7 +18,7 @@ const (
 	ttl = 10 * time.Second
 )
 
-// If a minority of the nodes is dead or frozen, no call takes longer. Case F05.
+// If a minority of the nodes is dead or frozen, no call takes longer.
 func TestNoCallWaitsForADeadOrFrozenNode(t *testing.T) {
 	for name, sick := range map[string]health{"alive": alive, "dead": dead, "away": away, "frozen": frozen, "losing": losing} {
 		t.Run(name, func(t *testing.T) {

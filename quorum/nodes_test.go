@@ -110,7 +110,6 @@ func TestTheConfigurationIsTheNodesAndTheLongestTTL(t *testing.T) {
 }
 
 // A node that is down is no reason not to start, and is looked at when it comes.
-// Case T16.
 func TestANodeIsProbedWhenItComesUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, f := nodes(3)
@@ -447,7 +446,6 @@ func TestANodeThatRefusesIsReseeded(t *testing.T) {
 }
 
 // The clients of all nodes were closed: every call says so, so that none is repeated.
-// Case T20.
 func TestNodesWhoseClientsAreClosedAreFinal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, _ := nodes(3)

@@ -145,7 +145,6 @@ func TestNothingIsLeftASecondAfterTheRelease(t *testing.T) {
 }
 
 // An attempt that is called off, whenever, leaves nothing either.
-// Cases F04, G08.
 func TestNothingIsLeftOfACancelledAttempt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 5)
@@ -240,7 +239,7 @@ func TestCloseWaitsForWhatIsUnderWay(t *testing.T) {
 }
 
 // A program that takes one lock and ends is not held up by a node that is down, neither
-// when it starts nor when it ends. Case F06.
+// when it starts nor when it ends.
 func TestANodeThatIsDownDelaysNeitherNewNorClose(t *testing.T) {
 	for _, test := range []struct {
 		name       string

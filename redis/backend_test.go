@@ -48,7 +48,6 @@ func TestOptionsAreRefusedByName(t *testing.T) {
 	}
 }
 
-// Case G05.
 func TestErrorsSayWhetherSomethingWasDone(t *testing.T) {
 	dial := &net.OpError{Op: "dial", Net: "tcp", Err: os.NewSyscallError("connect", errors.New("connection refused"))}
 	for _, test := range []struct {
@@ -109,7 +108,6 @@ func TestErrorsSayWhetherSomethingWasDone(t *testing.T) {
 	}
 }
 
-// Case N04.
 func TestAForgottenScriptIsSentAgain(t *testing.T) {
 	var sent []string
 	b := newBackend(t, &fakeNode{

@@ -47,7 +47,6 @@ func TestPauseIsShortForThoseWhomNobodyCalls(t *testing.T) {
 
 // Behind a client of pawl a waiter relies on being called. A call can be lost, the holder
 // can die, and a place in the queue ends with its TTL: none of them holds it up for long.
-// Case D19.
 func TestAWaiterThatIsNotCalledAsksInTime(t *testing.T) {
 	for name, test := range map[string]struct{ ttl, left, want time.Duration }{
 		"a lost call":            {time.Minute, time.Minute, 5 * time.Second},
@@ -130,7 +129,6 @@ func (s *stage) listening(t *testing.T, c driver.Claim) (*driver.HeldError, *fak
 	return s.acquire(t, c), <-s.subs
 }
 
-// Case D01.
 func TestTheFirstWaitLastsUntilTheSubscriptionIsConfirmed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStage(t, 30*time.Millisecond)
@@ -175,7 +173,7 @@ func TestAWaiterLeavesOutTheFastPath(t *testing.T) {
 	})
 }
 
-// Nothing is kept of an attempt once it is over. Case O01.
+// Nothing is kept of an attempt once it is over.
 func TestADayOfWaitingLeavesNoMoreThanAMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStage(t, 30*time.Millisecond)
@@ -190,7 +188,6 @@ func TestADayOfWaitingLeavesNoMoreThanAMinute(t *testing.T) {
 	})
 }
 
-// Case D02.
 func TestEverybodyPollsWhileTheSubscriptionIsDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStage(t, time.Hour)
@@ -203,7 +200,6 @@ func TestEverybodyPollsWhileTheSubscriptionIsDown(t *testing.T) {
 	})
 }
 
-// Case D01.
 func TestACallBeforeTheWaitIsNotLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStage(t, 0)
@@ -253,7 +249,6 @@ func TestTheOneWhoIsNextPollsFaster(t *testing.T) {
 	})
 }
 
-// Case D02.
 func TestABrokenConnectionEndsAllWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStage(t, 0)

@@ -25,7 +25,7 @@ func (m meter) Write(p []byte) (int, error) {
 }
 
 // Many goroutines want a share of a free key at once: each gets one, and what one
-// costs does not grow with the crowd. Case F07.
+// costs does not grow with the crowd.
 func TestACrowdSharesAFreeKey(t *testing.T) {
 	t.Parallel()
 	server := testserver.StartZooKeeper(t, 1)[0]

@@ -115,7 +115,7 @@ func disconnected(err error) bool {
 		err != nil && strings.Contains(err.Error(), "no server can be reached")
 }
 
-// Three servers, of which one is down or silent now and then. Case G13.
+// Three servers, of which one is down or silent now and then.
 func TestThreeServers(t *testing.T) {
 	t.Parallel()
 	servers := ensemble(testserver.StartZooKeeper(t, 3))
@@ -174,7 +174,7 @@ func survives(t *testing.T, servers ensemble) {
 }
 
 // A holder that is cut off from all servers learns of its loss before another client gets
-// the lock, even if its session goes on for long. A01, A02.
+// the lock, even if its session goes on for long.
 func TestAPartitionedHolderIsToldFirst(t *testing.T) {
 	t.Parallel()
 	servers := ensemble(testserver.StartZooKeeper(t, 1))
@@ -221,7 +221,7 @@ func TestAPartitionedHolderIsToldFirst(t *testing.T) {
 }
 
 // When a session has expired its claims are gone, and the same backend takes new
-// ones, in a new session. It holds by no node of the old one. A08, G10, M05.
+// ones, in a new session. It holds by no node of the old one.
 func TestASessionThatExpired(t *testing.T) {
 	t.Parallel()
 	server := testserver.StartZooKeeper(t, 1)[0]
@@ -321,7 +321,6 @@ func sound(t *testing.T, servers ensemble) {
 }
 
 // After Close, and once nothing is held, every call says so at once.
-// Case T20.
 func TestAClosedBackendIsFinal(t *testing.T) {
 	t.Parallel()
 	b := connect(t, testserver.StartZooKeeper(t, 1)[0].Addr)

@@ -171,8 +171,7 @@ func TestWhatOutlivesTheNodeOfAKey(t *testing.T) {
 
 // A process that is gone holds up those who wait for its TTL, and not for the
 // session, which is longer. It relies on nothing after that either.
-// Cases A08, M05.
-func TestTheDeadEndWithTheirTTL(t *testing.T) { // M05, A08
+func TestTheDeadEndWithTheirTTL(t *testing.T) {
 	t.Parallel()
 	server := testserver.StartZooKeeper(t, 1)[0]
 	proxy := testserver.StartProxy(t, server.Addr)
@@ -209,8 +208,7 @@ func TestTheDeadEndWithTheirTTL(t *testing.T) { // M05, A08
 
 // A renewal that comes while others watch keeps the claim: only a version that
 // nobody has changed for the whole TTL is ended.
-// Case D14.
-func TestTheSlowAreNotTakenForDead(t *testing.T) { // D14
+func TestTheSlowAreNotTakenForDead(t *testing.T) {
 	t.Parallel()
 	server := testserver.StartZooKeeper(t, 1)[0]
 	a, b := newUser(t, server.Addr), newUser(t, server.Addr)
@@ -238,7 +236,6 @@ func TestTheSlowAreNotTakenForDead(t *testing.T) { // D14
 
 // Another process renews, and asks in the place of a claim that waits. The claims
 // keep their order in the queue, go over to its session, and outlive the first one.
-// Case G11.
 func TestClaimsGoOverToTheProcessThatAsks(t *testing.T) {
 	t.Parallel()
 	server := testserver.StartZooKeeper(t, 1)[0]

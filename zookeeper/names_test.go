@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// K03, K04: distinct keys never meet in one node, and each can be read back.
+// Distinct keys never meet in one node, and each can be read back.
 func TestNames(t *testing.T) {
 	seen := make(map[string]string)
 	for _, key := range []string{"a", "a/b", "a%2Fb", "/a", "a/", ".", "..", "...", "%2E", "%", "\x00", "😀", "zookeeper", "a.b", strings.Repeat("/", 64<<10)} {

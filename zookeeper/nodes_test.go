@@ -26,8 +26,7 @@ func nodes(t *testing.T, raw *zk.Conn, path string) []string {
 }
 
 // Somebody deletes a holder's node: the next in the queue has the key, the holder is
-// told at its next renewal, and to force out what is gone changes nothing. Cases
-// A06, A07, O08.
+// told at its next renewal, and to force out what is gone changes nothing.
 func TestANodeIsDeletedByHand(t *testing.T) {
 	t.Parallel()
 	server := testserver.StartZooKeeper(t, 1)[0]
@@ -69,7 +68,7 @@ func TestANodeIsDeletedByHand(t *testing.T) {
 }
 
 // Somebody deletes or overwrites a holder's node, and its work ends before the next
-// renewal: the release says so. Case A15.
+// renewal: the release says so.
 func TestDoTellsThatItsNodeWasTaken(t *testing.T) {
 	t.Parallel()
 	server := testserver.StartZooKeeper(t, 1)[0]
@@ -104,7 +103,7 @@ func TestDoTellsThatItsNodeWasTaken(t *testing.T) {
 	}
 }
 
-// The node ahead vanishes at any moment around the start of the wait. Case D04.
+// The node ahead vanishes at any moment around the start of the wait.
 func TestTheNodeAheadVanishesAsItIsWatched(t *testing.T) {
 	t.Parallel()
 	server := testserver.StartZooKeeper(t, 1)[0]
@@ -131,7 +130,7 @@ func TestTheNodeAheadVanishesAsItIsWatched(t *testing.T) {
 }
 
 // The answer to a create is lost: the next attempt of the claim finds its node, and
-// a release leaves none. Cases H01, H02.
+// a release leaves none.
 func TestACreateWithoutAnAnswerIsFoundAgain(t *testing.T) {
 	t.Parallel()
 	server := testserver.StartZooKeeper(t, 1)[0]
@@ -185,7 +184,7 @@ func TestACreateWithoutAnAnswerIsFoundAgain(t *testing.T) {
 
 // Connections break all the time, while clients acquire, release and give up locks at
 // random. Only the nodes of present holders stay. Later locks work as before, and a
-// closed client leaves nothing. Cases B16, E07, E08, G11, H08, O07, P10.
+// closed client leaves nothing.
 func TestBrokenConnectionsLeaveNothingBehind(t *testing.T) {
 	t.Parallel()
 	server := testserver.StartZooKeeper(t, 1)[0]

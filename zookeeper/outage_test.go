@@ -17,7 +17,7 @@ import (
 
 // The answer to a create is lost, and nobody asks for the claim again, or takes it
 // back. The session goes on, and so would the node: it ends with the TTL of the claim
-// as soon as there is a connection again. H02.
+// as soon as there is a connection again.
 func TestACreateOfWhichNobodyHears(t *testing.T) {
 	t.Parallel()
 	server := testserver.StartZooKeeper(t, 1)[0]

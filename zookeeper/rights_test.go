@@ -115,7 +115,6 @@ func TestEachMissingRightIsFinal(t *testing.T) {
 	storetest.Refused(t, with(t, server.Addr, zookeeper.Options{ACL: zk.WorldACL(zk.PermAll &^ zk.PermDelete)}).Backend, fs.ErrPermission, "Options.ACL")
 }
 
-// Case S21.
 func TestANodeOfAnotherUserHidesNoOther(t *testing.T) {
 	t.Parallel()
 	server := testserver.StartZooKeeper(t, 1)[0]
@@ -196,7 +195,7 @@ func TestOnlyTheUserTouchesHisLocks(t *testing.T) {
 	other.take(other.mutex("k", 20*time.Second))
 }
 
-// The servers shorten the session: the grant tells what is left of the TTL. J10.
+// The servers shorten the session: the grant tells what is left of the TTL.
 func TestTheGrantTellsTheEffectiveTTL(t *testing.T) {
 	t.Parallel()
 	server := testserver.StartZooKeeper(t, 1)[0]

@@ -158,7 +158,6 @@ func fileURL(t *testing.T) string { return "file://" + t.TempDir() }
 
 // An operator deletes the key. Someone else may have it from now on, and so the
 // command has until --kill-after.
-// Cases A07, T10, U13, U16, V01.
 func TestDeletedKeyStopsAllProcesses(t *testing.T) {
 	t.Parallel()
 	stopsAll(t, "k")
@@ -198,7 +197,6 @@ func stopsAll(t *testing.T, key string, args ...string) {
 	}
 }
 
-// Cases D11, Q04, V26.
 func TestKilledHolderIsSucceededWithinItsTTL(t *testing.T) {
 	t.Parallel()
 	const ttl, soon = 7 * time.Second, 16 * time.Second // far below the 30s of the waiter's own lock
@@ -236,7 +234,6 @@ func TestKilledHolderIsSucceededWithinItsTTL(t *testing.T) {
 }
 
 // The kernel ends the command of a wrapper that was killed.
-// Cases U22 and V40.
 func TestKilledWrapperTakesItsCommandAlong(t *testing.T) {
 	t.Parallel()
 	name := filepath.Join(t.TempDir(), "pid")
@@ -249,8 +246,6 @@ func TestKilledWrapperTakesItsCommandAlong(t *testing.T) {
 }
 
 // The command gets the signal, has its time, and is gone before the lock is.
-// Cases U18, U20, V04, V32 and V47.
-// Case Q04.
 func TestStopSignalsReachTheCommandFirst(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
@@ -283,7 +278,7 @@ func TestStopSignalsReachTheCommandFirst(t *testing.T) {
 }
 
 // If a stop signal ends the command, it also ends the processes that the command leaves
-// behind. Case U21.
+// behind.
 func TestStopSignalEndsTheWholeTree(t *testing.T) {
 	t.Parallel()
 	url, name := fileURL(t), filepath.Join(t.TempDir(), "pids")
@@ -305,7 +300,6 @@ func TestStopSignalEndsTheWholeTree(t *testing.T) {
 }
 
 // A command that ignores TERM does not keep the lock for ever.
-// Case U33.
 func TestCommandThatIgnoresTermIsKilled(t *testing.T) {
 	t.Parallel()
 	const killAfter = 500 * time.Millisecond
@@ -330,7 +324,6 @@ func TestCommandThatIgnoresTermIsKilled(t *testing.T) {
 
 // A waiter that is told to stop does not start its command, and leaves no place
 // in the queue.
-// Case U06.
 func TestStopSignalEndsTheWaiting(t *testing.T) {
 	t.Parallel()
 	_, redis := startRedis(t)
@@ -424,7 +417,6 @@ func pawlAs(uid uint32, dir string, args ...string) *exec.Cmd {
 // A command may use up the processes that its user may have. Go's runtime ends a program
 // that can't make a thread then: pawl has those that it needs before the command starts.
 // The settings of the runtime make it want a thread for each of 16 processors, often.
-// Case U32.
 func TestCommandThatUsesUpTheProcessLimit(t *testing.T) {
 	t.Parallel()
 	prlimit, err := exec.LookPath("prlimit")
@@ -452,7 +444,6 @@ func TestCommandThatUsesUpTheProcessLimit(t *testing.T) {
 }
 
 // A home that is closed to this user belongs to another one: programs such as setpriv keep HOME.
-// Case U35.
 func TestHomeOfAnotherUser(t *testing.T) {
 	t.Parallel()
 	const nobody = 65534
@@ -478,7 +469,7 @@ func TestHomeOfAnotherUser(t *testing.T) {
 }
 
 // If pawl has no right to kill the command, for example after sudo, the lock is kept
-// until the command ends. Case U20.
+// until the command ends.
 func TestWhatCanNotBeStoppedKeepsTheLock(t *testing.T) {
 	t.Parallel()
 	setpriv, err := exec.LookPath("setpriv")
@@ -531,7 +522,6 @@ func TestWhatCanNotBeStoppedKeepsTheLock(t *testing.T) {
 }
 
 // nohup is not undone: neither by the wrapper nor for its command.
-// Case U08.
 func TestIgnoredHangupStaysIgnored(t *testing.T) {
 	t.Parallel()
 	url, dir := fileURL(t), t.TempDir()

@@ -13,7 +13,7 @@ import (
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
-// U13 and U15, V02 and V16: a holder that is cut off from the
+// A holder that is cut off from the
 // store has its command dead, and all that came of it, before another's begins.
 // Both write to one log, which has to be all of the one and then the other.
 func TestPartitionedHoldersCommandIsDeadBeforeAnothersBegins(t *testing.T) {
@@ -100,7 +100,7 @@ func read(t *testing.T, name string) string {
 	return string(b)
 }
 
-// U19: a release that the store does not confirm is told, with the time
+// A release that the store does not confirm is told, with the time
 // when the lock ends by itself, and is no failure of the command.
 func TestReleaseThatFailsKeepsTheExitCode(t *testing.T) {
 	t.Parallel()
@@ -121,7 +121,7 @@ func TestReleaseThatFailsKeepsTheExitCode(t *testing.T) {
 	}
 }
 
-// V65: --wait covers all of the waiting, for a server that never answers
+// --wait covers all of the waiting, for a server that never answers
 // too.
 func TestWaitBoundsTheWholeWaiting(t *testing.T) {
 	t.Parallel()
@@ -135,7 +135,7 @@ func TestWaitBoundsTheWholeWaiting(t *testing.T) {
 	if took := time.Since(began); took < time.Second || took > 25*time.Second {
 		t.Errorf("it gave up after %v, want --wait 1", took)
 	}
-	// V14: it is not over too soon either.
+	// It is not over too soon either.
 	if code, _ := ask(t, url, "acquire", "k", "--ttl", "60"); code != 0 {
 		t.Fatalf("got exit code %d of acquire, want 0", code)
 	}

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// U07 and U09, V04, V05, V07 and V19: what is passed on, and what is the
-// wrapper's own. V44: nothing comes that nobody has sent.
+// What is passed on, and what is the
+// wrapper's own. Nothing comes that nobody has sent.
 func TestSignalsThatArePassedOn(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -22,7 +22,7 @@ const ticker = `sh -c 'echo $$ >"$1/pid"
 	setsid sh -c '\''echo $$ >"$1/pid2"; while :; do echo x >>"$1/apart"; sleep 0.02; done'\'' sh "$1" &
 	while :; do echo x >>"$1/ticks"; sleep 0.02; done' sh `
 
-// U25: at a Ctrl-Z everything that runs under the lock stops, and goes on
+// At a Ctrl-Z everything that runs under the lock stops, and goes on
 // with the job, which has the lock still.
 func TestSuspendedJobGoesOnWithItsLock(t *testing.T) {
 	t.Parallel()
@@ -58,7 +58,7 @@ func TestSuspendedJobGoesOnWithItsLock(t *testing.T) {
 	}
 }
 
-// U25: who goes on after the end of the lease has lost the lock, and runs
+// Who goes on after the end of the lease has lost the lock, and runs
 // no further.
 func TestJobSuspendedForTooLongIsKilled(t *testing.T) {
 	t.Parallel()
@@ -85,7 +85,7 @@ func TestJobSuspendedForTooLongIsKilled(t *testing.T) {
 	c.see("again: 79")
 }
 
-// U25: a command that stops itself, as a shell does at its suspend, gives the
+// A command that stops itself, as a shell does at its suspend, gives the
 // terminal back to the shell around, and goes on when that says so.
 func TestCommandThatStopsItselfGivesTheTerminalBack(t *testing.T) {
 	t.Parallel()
@@ -106,7 +106,7 @@ func TestCommandThatStopsItselfGivesTheTerminalBack(t *testing.T) {
 	c.see("code 5")
 }
 
-// U25: where no shell would continue it, as after ssh -t, a Ctrl-Z stops neither
+// Where no shell would continue it, as after ssh -t, a Ctrl-Z stops neither
 // the command nor the wrapper.
 func TestCtrlZWithoutAShellIsNothing(t *testing.T) {
 	t.Parallel()
@@ -124,7 +124,7 @@ func TestCtrlZWithoutAShellIsNothing(t *testing.T) {
 	}
 }
 
-// U26: a wrapper that was stopped without a word can do nothing until it
+// A wrapper that was stopped without a word can do nothing until it
 // goes on; then it is the first thing that it does.
 func TestStoppedWrapperKillsItsCommandWhenItGoesOn(t *testing.T) {
 	t.Parallel()
@@ -147,7 +147,7 @@ func TestStoppedWrapperKillsItsCommandWhenItGoesOn(t *testing.T) {
 	}
 }
 
-// U28: a command that is stopped leaves the terminal as it has found it.
+// A command that is stopped leaves the terminal as it has found it.
 func TestTerminalIsRestoredAfterKill(t *testing.T) {
 	t.Parallel()
 	for _, ignored := range []string{"", "TERM"} {
@@ -159,7 +159,7 @@ func TestTerminalIsRestoredAfterKill(t *testing.T) {
 	}
 }
 
-// U28: a job in the background whose command is killed leaves the terminal to the
+// A job in the background whose command is killed leaves the terminal to the
 // shell, which would exit without it.
 func TestJobInTheBackgroundLeavesTheTerminalAlone(t *testing.T) {
 	t.Parallel()
@@ -182,7 +182,7 @@ func TestJobInTheBackgroundLeavesTheTerminalAlone(t *testing.T) {
 	c.see("still-42")
 }
 
-// V34: a command that leaves our process group is not sent what is
+// A command that leaves our process group is not sent what is
 // typed; Ctrl-C is passed on to it.
 func TestInterruptReachesACommandInAGroupOfItsOwn(t *testing.T) {
 	t.Parallel()
@@ -195,7 +195,7 @@ func TestInterruptReachesACommandInAGroupOfItsOwn(t *testing.T) {
 	}
 }
 
-// U12: as process 1, which its own signals do not kill, the wrapper
+// As process 1, which its own signals do not kill, the wrapper
 // ends with the code that a shell would have.
 func TestWrapperCanBeProcessOne(t *testing.T) {
 	t.Parallel()

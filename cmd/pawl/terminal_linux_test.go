@@ -96,7 +96,7 @@ func (c *terminal) wait() syscall.WaitStatus {
 	return c.cmd.ProcessState.Sys().(syscall.WaitStatus)
 }
 
-// U10 and U12, V35, V37 and V38: one Ctrl-C reaches the command
+// One Ctrl-C reaches the command
 // once, and ends the shell script around it, which sees that its command died of
 // it.
 func TestInterruptIsSeenOnceAndByTheScriptAround(t *testing.T) {
@@ -119,7 +119,6 @@ func TestInterruptIsSeenOnceAndByTheScriptAround(t *testing.T) {
 
 // Each press of Ctrl-C reaches the command once, and so does each INT that another process
 // sends to pawl alone. USR1 comes after what was passed on before it.
-// Case U10.
 func TestEachInterruptReachesTheCommandOnce(t *testing.T) {
 	t.Parallel()
 	c := startTerminal(t, "pawl", "run", "k", "--", "signals")
@@ -144,7 +143,7 @@ func TestEachInterruptReachesTheCommandOnce(t *testing.T) {
 	}
 }
 
-// U11, V41: a command in the background of a terminal would be
+// A command in the background of a terminal would be
 // stopped when it reads.
 func TestCommandMayUseTheTerminal(t *testing.T) {
 	t.Parallel()
@@ -170,7 +169,6 @@ func TestPipelineMayUseTheTerminal(t *testing.T) {
 	}
 }
 
-// V43
 func TestShellUnderALockHasJobControl(t *testing.T) {
 	t.Parallel()
 	c := startTerminal(t, "pawl", "run", "k", "--", "bash", "--norc", "-i")

@@ -11,7 +11,7 @@ import (
 // exclusion: of two exclusive claims on a key at most one holds.
 func exclusion() []check {
 	return []check{
-		{"one_at_a_time", func(s *stage) { // C02
+		{"one_at_a_time", func(s *stage) {
 			key := s.key("k")
 			a := s.a.take(s.a.mutex(key))
 			s.a.refuse(s.a.mutex(key)) // another claim of the same process is another claim
@@ -38,7 +38,7 @@ func exclusion() []check {
 				s.a.drop(a.Claim)
 			}
 		}},
-		{"contended", func(s *stage) { // C10
+		{"contended", func(s *stage) {
 			const clients, rounds = 8, 5
 			for range rounds {
 				var (
@@ -72,7 +72,7 @@ func exclusion() []check {
 // ownership: nobody's claim is touched by a request about another.
 func ownership() []check {
 	return []check{
-		{"late_release", func(s *stage) { // A06, C01, T11, T13
+		{"late_release", func(s *stage) {
 			key := s.key("k")
 			a := s.a.take(lasting(s.ttl, s.a.mutex(key)))
 			b := s.b.takeBy(s.gone(a), s.b.mutex(key))
@@ -80,7 +80,7 @@ func ownership() []check {
 			s.b.stillHolds(&b)
 			s.a.refuse(s.a.mutex(key))
 		}},
-		{"release_after_the_end", func(s *stage) { // A15
+		{"release_after_the_end", func(s *stage) {
 			// Nobody has held the key since, and yet the holder was not alone to the end.
 			wants := []driver.Claim{s.a.mutex(s.key("mutex"))}
 			if s.traits.Counting {
@@ -136,7 +136,7 @@ func ownership() []check {
 			s.b.stillHolds(&b)
 			s.a.refuse(s.a.mutex(key))
 		}},
-		{"closed_process", func(s *stage) { // Q04
+		{"closed_process", func(s *stage) {
 			p, key := s.process("closed"), s.key("k")
 			h := p.take(lasting(s.ttl, p.mutex(key)))
 			if err := p.close(); err != nil {
@@ -151,7 +151,7 @@ func ownership() []check {
 // idempotence: an Acquire whose answer was lost may be repeated.
 func idempotence() []check {
 	return []check{
-		{"same_grant", func(s *stage) { // H01, R01
+		{"same_grant", func(s *stage) {
 			for name, c := range map[string]driver.Claim{"mutex": s.a.mutex(s.key("m")), "reader": s.a.reader(s.key("r"))} {
 				a := s.a.take(c)
 				for range 3 {
@@ -190,7 +190,7 @@ func idempotence() []check {
 				return true
 			})
 		}},
-		{"never_after_the_end", func(s *stage) { // G10
+		{"never_after_the_end", func(s *stage) {
 			key := s.key("released")
 			a := s.a.take(s.a.mutex(key))
 			s.a.drop(a.Claim)
@@ -208,7 +208,7 @@ func idempotence() []check {
 			s.lost(err, "Acquire with an ID that has expired")
 			s.b.empty(key)
 		}},
-		{"in_queue", func(s *stage) { // G11
+		{"in_queue", func(s *stage) {
 			s.needs(s.traits.Fair, "Fair")
 			key := s.key("k")
 			a := s.a.take(s.a.mutex(key))

@@ -37,7 +37,7 @@ func fairness() []check {
 			s.needs(s.traits.Counting, "Counting")
 			s.inTurn(largeFirst)
 		})},
-		{"the_dead_are_passed", fair(func(s *stage) { // E02
+		{"the_dead_are_passed", fair(func(s *stage) {
 			key := s.key("k")
 			a := s.a.take(s.a.mutex(key))
 			for range 20 { // all of them in the time of one, and some for the store to answer

@@ -23,7 +23,7 @@ func readerWriter() []check {
 			s.a.drop(third.Claim)
 			s.b.take(s.b.writer(key))
 		}},
-		{"writer_alone", func(s *stage) { // C07
+		{"writer_alone", func(s *stage) {
 			s.a.take(s.a.reader(s.key("probe"))) // is the store one that keeps shares?
 			key := s.key("k")
 			w := s.a.take(s.a.writer(key))
@@ -59,7 +59,7 @@ func readerWriter() []check {
 			s.a.refuse(s.a.writer(key))
 			s.b.stillHolds(&second)
 		}},
-		{"each_renews_its_own", func(s *stage) { // B08
+		{"each_renews_its_own", func(s *stage) {
 			key := s.key("k")
 			dead := s.a.take(lasting(s.ttl, s.a.reader(key)))
 			alive := s.b.take(s.b.reader(key))
@@ -96,7 +96,7 @@ func counting() []check {
 				s.Errorf("Acquire of 1 of 2 where shares are not counted: got a grant, want ErrUnsupported")
 			}
 		}},
-		{"no_more_than_the_capacity", func(s *stage) { // C08
+		{"no_more_than_the_capacity", func(s *stage) {
 			s.needs(s.traits.Counting, "Counting")
 			key := s.key("k")
 			var held []granted
@@ -128,7 +128,7 @@ func counting() []check {
 			s.a.take(s.a.claim(key, 3, 5))
 			s.b.drop(two.Claim)
 		}},
-		{"the_claims_own_capacity", func(s *stage) { // D07
+		{"the_claims_own_capacity", func(s *stage) {
 			s.needs(s.traits.Counting, "Counting")
 			key := s.key("k")
 			s.a.take(s.a.claim(key, 2, 5))

@@ -74,7 +74,7 @@ func TestConformance(t *testing.T) {
 	}
 }
 
-// Case R02: the mark outlives a crash of the server, as the data does.
+// The mark outlives a crash of the server, as the data does.
 func TestAMarkIsAsDurableAsTheData(t *testing.T) {
 	server := testserver.StartEtcd(t, testserver.EtcdOptions{})[0]
 	write := func(number uint64) error {

@@ -127,7 +127,7 @@ func TestAllNamesOfTheFileAreOneGuard(t *testing.T) {
 	}
 }
 
-// Case R08: whoever may write to the directory plants links where the guard makes files.
+// Whoever may write to the directory plants links where the guard makes files.
 func TestAPlantedLinkIsNotFollowed(t *testing.T) {
 	for _, name := range []string{"fence", "fence.lock", "fence.new"} {
 		for _, there := range []bool{true, false} {
@@ -154,7 +154,7 @@ func TestAPlantedLinkIsNotFollowed(t *testing.T) {
 	}
 }
 
-// Case R09: a file that one may read is a file that one may lock.
+// A file that one may read is a file that one may lock.
 func TestOnlyThoseWhoMayWriteTheLockCanLockIt(t *testing.T) {
 	if runtime.GOOS == "windows" {
 		t.Skip("Windows has no such modes")

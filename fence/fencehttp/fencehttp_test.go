@@ -233,7 +233,7 @@ func TestARequestThatNamesItsHoldWronglyIsNotServed(t *testing.T) {
 	}
 }
 
-// Case R10: one forged request must not shut out those who hold the lock.
+// One forged request must not shut out those who hold the lock.
 func TestAForgedTokenShutsNobodyOut(t *testing.T) {
 	h := fencehttp.Guard(new(fence.Memory), text("ok"), &fencehttp.Options{Reads: true, Lock: func(r *http.Request) string { return "lock of " + r.URL.Path }})
 	for _, c := range []struct {
@@ -256,7 +256,7 @@ func TestAForgedTokenShutsNobodyOut(t *testing.T) {
 	}
 }
 
-// Case R11: a client invents URLs, and names of locks of 60 KB.
+// A client invents URLs, and names of locks of 60 KB.
 func TestWhatIsNotThereIsNotRemembered(t *testing.T) {
 	file, err := fencefile.New(filepath.Join(t.TempDir(), "fence"))
 	if err != nil {

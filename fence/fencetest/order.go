@@ -9,7 +9,7 @@ import (
 	"github.com/pawlock/pawl/fence"
 )
 
-// Case R05: a holder writes as often as it likes.
+// A holder writes as often as it likes.
 func acceptsEqualAndGreater(s *stage) {
 	g, r := s.Guard(), s.resource()
 	s.accept(g, r, exclusive(5), exclusive(5), exclusive(6), exclusive(900), exclusive(900))
@@ -27,7 +27,7 @@ func refusesSmaller(s *stage) {
 	s.holds(r, exclusive(7), exclusive(10), exclusive(10))
 }
 
-// Case R05: those who share hold at the same time, and write in any order.
+// Those who share hold at the same time, and write in any order.
 func sharesDoNotFenceEachOther(s *stage) {
 	g, r := s.Guard(), s.resource()
 	s.accept(g, r, shared(5), shared(4), shared(8), shared(1))
@@ -126,7 +126,7 @@ func exactNumbers(s *stage) {
 	}
 }
 
-// Case R02: what one process has seen binds the others.
+// What one process has seen binds the others.
 func seenByAll(s *stage) {
 	a, b, r := s.Guard(), s.Guard(), s.resource()
 	s.accept(a, r, exclusive(5))

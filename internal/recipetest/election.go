@@ -11,7 +11,7 @@ import (
 // election: one leader at a time, whose end comes before the next begins.
 func election() []check {
 	return []check{
-		{"a_loss_is_told_before_another_wins", func(s *stage) { // A13
+		{"a_loss_is_told_before_another_wins", func(s *stage) {
 			key := s.key("k")
 			c, line := s.severable(&pawl.Options{Label: "cut off"})
 			ended := make(chan time.Time, 1)

@@ -66,7 +66,7 @@ func askRelease() []check {
 // forceRelease: a holder is put out, and stays out.
 func forceRelease() []check {
 	return []check{
-		{"it_sticks_and_the_next_holds_at_once", func(s *stage) { // S01, S02
+		{"it_sticks_and_the_next_holds_at_once", func(s *stage) {
 			const ttl = 30 * time.Second
 			patient := s.client(&pawl.Options{Label: "patient", TTL: ttl})
 			lease := s.acquire(patient.Mutex(s.key("k")))
@@ -94,7 +94,7 @@ func forceRelease() []check {
 			}
 			s.release(next)
 		}},
-		{"who_and_why_is_on_record", func(s *stage) { // O08
+		{"who_and_why_is_on_record", func(s *stage) {
 			lease := s.acquire(s.a.Mutex(s.key("k")))
 			if err := s.b.ForceRelease(s.ctx, s.key("k"), lease.ID(), "it hangs"); err != nil {
 				s.Fatalf("ForceRelease: %v", err)
@@ -108,7 +108,7 @@ func forceRelease() []check {
 				s.Errorf("notice: got %+v, want who, why and when", n)
 			}
 			if err := s.b.ForceRelease(s.ctx, s.key("k"), lease.ID(), "again"); !errors.Is(err, pawl.ErrLost) {
-				s.Errorf("forcing who holds no more: got %v, want ErrLost", err) // O08: no crash, and nobody else
+				s.Errorf("forcing who holds no more: got %v, want ErrLost", err) // no crash, and nobody else
 			}
 		}},
 	}
@@ -125,7 +125,7 @@ func (s *stage) wantForced(err error, what string) {
 // grace: a delay after an unclean end, and after no other.
 func grace() []check {
 	return []check{
-		{"after_a_crash_and_not_after_a_release", func(s *stage) { // S05
+		{"after_a_crash_and_not_after_a_release", func(s *stage) {
 			wait := s.ttl
 			c, line := s.severable(&pawl.Options{Label: "crashes", Grace: wait})
 			s.release(s.acquire(c.Mutex(s.key("k"))))

@@ -12,7 +12,7 @@ import (
 // multi: several keys, all or none.
 func multi() []check {
 	return []check{
-		{"opposite_orders_make_progress", func(s *stage) { // L01
+		{"opposite_orders_make_progress", func(s *stage) {
 			x, y := s.key("x"), s.key("y")
 			var inside, rounds atomic.Int32
 			var all sync.WaitGroup
@@ -45,7 +45,7 @@ func multi() []check {
 			s.empty(x)
 			s.empty(y)
 		}},
-		{"without_the_last_none_is_held", func(s *stage) { // L02
+		{"without_the_last_none_is_held", func(s *stage) {
 			x, y := s.key("x"), s.key("y")
 			held := s.acquire(s.b.Mutex(y))
 			_, err := s.a.Multi(s.a.Mutex(y), s.a.Mutex(x)).TryAcquire(s.ctx)
@@ -66,7 +66,7 @@ func multi() []check {
 				s.Errorf("release: %v", err)
 			}
 		}},
-		{"a_member_lost_ends_the_whole", func(s *stage) { // L04
+		{"a_member_lost_ends_the_whole", func(s *stage) {
 			x, y := s.key("x"), s.key("y")
 			lease, err := s.a.Multi(s.a.Mutex(x), s.a.Mutex(y)).Acquire(s.ctx)
 			if err != nil {
@@ -115,7 +115,7 @@ func multi() []check {
 // reentrant: code within a lease acquires the same lock, and has the same hold.
 func reentrant() []check {
 	return []check{
-		{"the_same_token_and_one_release", func(s *stage) { // R01
+		{"the_same_token_and_one_release", func(s *stage) {
 			key := s.key("k")
 			lock := s.a.Mutex(key).Reentrant()
 			outer := s.acquire(lock)

@@ -12,7 +12,7 @@ import (
 // semaphore: permits that renew themselves and survive a crash of who holds one.
 func semaphore() []check {
 	return []check{
-		{"a_crash_gives_the_permit_back", func(s *stage) { // M01
+		{"a_crash_gives_the_permit_back", func(s *stage) {
 			c, line := s.severable(&pawl.Options{Label: "crashes"})
 			lives := s.acquire(s.a.Semaphore(s.key("k"), 2))
 			began := time.Now()
@@ -79,7 +79,7 @@ func semaphore() []check {
 			s.available(s.b.Semaphore(s.key("k"), n), n)
 			s.available(s.b.Mutex(s.key("k")), 1)
 		}},
-		{"releasing_twice_makes_no_permit", func(s *stage) { // C08
+		{"releasing_twice_makes_no_permit", func(s *stage) {
 			sem := s.a.Semaphore(s.key("k"), 2)
 			once := s.acquire(sem)
 			s.release(once)
@@ -92,7 +92,7 @@ func semaphore() []check {
 			s.release(x)
 			s.release(y)
 		}},
-		{"each_permit_has_its_token", func(s *stage) { // R04
+		{"each_permit_has_its_token", func(s *stage) {
 			sem := s.a.Semaphore(s.key("k"), 2)
 			x, y := s.acquire(sem), s.acquire(sem)
 			if x.Token().Number == 0 || y.Token().Number <= x.Token().Number {
@@ -127,7 +127,7 @@ func readersAndWriters() []check {
 			s.release(s.next(granted, "second writer"))
 			s.empty(s.key("k"))
 		}},
-		{"a_release_is_of_ones_own_hold", func(s *stage) { // C07
+		{"a_release_is_of_ones_own_hold", func(s *stage) {
 			read := s.acquire(s.b.ReadLock(s.key("k")))
 			s.release(read)
 			write := s.acquire(s.a.WriteLock(s.key("k")))
@@ -138,7 +138,7 @@ func readersAndWriters() []check {
 			}
 			s.release(write)
 		}},
-		{"many_readers_are_renewed", func(s *stage) { // B11
+		{"many_readers_are_renewed", func(s *stage) {
 			c, long := s.renewing()
 			key := s.key("k")
 			var readers []*pawl.Lease
@@ -156,7 +156,7 @@ func readersAndWriters() []check {
 			}
 			s.empty(key)
 		}},
-		{"a_reader_renews_nobody_else", func(s *stage) { // B08
+		{"a_reader_renews_nobody_else", func(s *stage) {
 			c, line := s.severable(&pawl.Options{Label: "crashes"})
 			s.acquire(c.ReadLock(s.key("k")))
 			line.cut.Store(true)
@@ -200,7 +200,7 @@ func weighted() []check {
 			s.release(first)
 			s.release(s.next(granted, "large"))
 		}},
-		{"what_no_key_has_is_refused_at_once", func(s *stage) { // M02, J // M02
+		{"what_no_key_has_is_refused_at_once", func(s *stage) {
 			for _, w := range []struct{ weight, capacity int }{{0, 4}, {-1, 4}, {5, 4}, {1, 0}, {1, -1}} {
 				_, err := s.a.Weighted(s.key("k"), w.weight, w.capacity).Acquire(s.ctx)
 				var field *pawl.FieldError

@@ -80,7 +80,6 @@ func granted(t testing.TB, done <-chan answer) answer {
 	return a
 }
 
-// Case K01.
 func TestConformanceOfACluster(t *testing.T) {
 	t.Parallel()
 	cluster := testserver.StartCluster(t, testserver.ClusterOptions{Steady: true})
@@ -107,7 +106,6 @@ func listeners(t testing.TB, c *testserver.Cluster) (connections []int, channels
 }
 
 // The keys are of all masters and of all kinds of names.
-// Case K01.
 func TestAHandoverOnAClusterNeedsNoPoll(t *testing.T) {
 	t.Parallel()
 	cluster := testserver.StartCluster(t, testserver.ClusterOptions{Steady: true})
@@ -285,7 +283,6 @@ func TestListOfAClusterHasTheKeysOfAllMasters(t *testing.T) {
 	}
 }
 
-// Case N01.
 func TestTheRightsInTheProtocolAreEnoughForACluster(t *testing.T) {
 	t.Parallel()
 	cluster := testserver.StartCluster(t, testserver.ClusterOptions{Steady: true})

@@ -41,7 +41,6 @@ func TestASharesEndIsNeverBeforeItsHoldersIdeaOfIt(t *testing.T) {
 
 // A TTL that is no whole number of milliseconds is rounded up, and the grant says
 // to what.
-// Case J04.
 func TestAFractionalTTLIsRoundedUp(t *testing.T) {
 	m := newMiniredis(t)
 	now := time.Date(2030, 1, 2, 3, 4, 5, 0, time.UTC)
@@ -67,7 +66,6 @@ func TestAFractionalTTLIsRoundedUp(t *testing.T) {
 
 // The server's clock is set forward past the end of a lease, and back again: the
 // holder is told at its next renewal, nobody's hold is revived, and tokens rise.
-// Case I02.
 func TestAServersClockThatIsSetEndsLeases(t *testing.T) {
 	m := newMiniredis(t)
 	now := time.Date(2030, 1, 2, 3, 4, 5, 0, time.UTC)

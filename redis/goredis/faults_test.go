@@ -46,7 +46,6 @@ func TestALateRequestGrantsNothing(t *testing.T) {
 	}
 }
 
-// Case D02.
 func TestABrokenSubscriptionLosesNoCall(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	holder, waiter := newClient(t, s.Addr), newClient(t, s.Addr)
@@ -77,7 +76,6 @@ func TestABrokenSubscriptionLosesNoCall(t *testing.T) {
 	}
 }
 
-// Case A02.
 func TestCallsReturnAtTheDeadline(t *testing.T) {
 	for name, set := range map[string]func(*goredis.Options){
 		"default options":       func(o *goredis.Options) { o.ReadTimeout = patience },
@@ -145,7 +143,6 @@ func TestCallsToAFrozenClusterReturnAtTheDeadline(t *testing.T) {
 	}
 }
 
-// Case P10.
 func TestARequestIsSentOnce(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	p := testserver.StartProxy(t, s.Addr)
@@ -182,7 +179,6 @@ func evaluations(t *testing.T, s *testserver.Redis) (n int) {
 	return n
 }
 
-// Case N03.
 func TestAFullServerStillRenewsAndReleases(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	c := newClient(t, s.Addr)

@@ -17,7 +17,7 @@ import (
 )
 
 // If a request can't ever succeed, the caller learns it at once, not at the end of its
-// timeout. Case N08.
+// timeout.
 func TestWhatCannotPassIsNotRetried(t *testing.T) {
 	t.Parallel()
 	plain := testserver.StartRedis(t, testserver.RedisOptions{})

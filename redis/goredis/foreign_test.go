@@ -69,7 +69,7 @@ func TestAHandMadeLockExcludesPawl(t *testing.T) {
 }
 
 // Another program takes the lock by force, and the work ends before the next renewal:
-// the release says so, and leaves the key to the other. Case A15.
+// the release says so, and leaves the key to the other.
 func TestDoTellsThatAnotherProgramTookTheLock(t *testing.T) {
 	t.Parallel()
 	one, three := startRedlock(t, 1), startRedlock(t, 3)
@@ -143,7 +143,7 @@ func TestAForeignHolderIsWaitedFor(t *testing.T) {
 	}
 }
 
-// The holder wakes nobody, and is gone long before the next poll. Case D18.
+// The holder wakes nobody, and is gone long before the next poll.
 func TestAForeignLockThatIsFreedInTimeIsGot(t *testing.T) { synctest.Test(t, freedInTime) }
 
 func freedInTime(t *testing.T) {
@@ -188,7 +188,6 @@ func freedInTime(t *testing.T) {
 	}
 }
 
-// Case S21.
 func TestAKeyOfAnotherTypeHidesNoOther(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	c := newClient(t, s.Addr)
@@ -214,7 +213,6 @@ func TestAKeyOfAnotherTypeHidesNoOther(t *testing.T) {
 	}
 }
 
-// Case K05.
 func TestAKeyOfAnotherTypeIsLeftAlone(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	c := newClient(t, s.Addr)

@@ -14,7 +14,6 @@ import (
 
 // Three clients come again and again for a short time, and get no answers for half of it.
 // When they have gone, the queue is empty, and the next client gets the lock at once.
-// Case E01.
 func TestWaitersThatGaveUpHoldUpNobody(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
@@ -64,7 +63,6 @@ func TestWaitersThatGaveUpHoldUpNobody(t *testing.T) {
 
 // Two processes take a lock again and again, and each holds it until the other is
 // in the queue: they take turns.
-// Case E10.
 func TestTwoProcessesTakeTurns(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})

@@ -10,7 +10,7 @@ import (
 )
 
 // The server has many keys of others, a million in a soak. List finds the holders in
-// small steps, so it does not delay other clients. Case S04.
+// small steps, so it does not delay other clients.
 func TestListDoesNotStopTheServer(t *testing.T) {
 	if testing.Short() {
 		t.Skip("fills a server")

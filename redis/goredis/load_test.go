@@ -144,7 +144,6 @@ func awaitInLine(t *testing.T, s *testserver.Redis, key string, n int) {
 	})
 }
 
-// Cases F01, F02.
 func TestAThousandWhoWaitAskSeldomAndOneIsWoken(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
@@ -187,7 +186,7 @@ func TestAThousandWhoWaitAskSeldomAndOneIsWoken(t *testing.T) {
 	await(t, "all are served", func() bool { return served() == waiters })
 }
 
-// Those who wait are no burden to those who call. Case F01.
+// Those who wait are no burden to those who call.
 func TestACallCostsTheSameWithTenAndTenThousandWaiting(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	c := newClient(t, s.Addr)
@@ -287,7 +286,7 @@ func TestACallCostsTheSameWithTenAndTenThousandWaiting(t *testing.T) {
 	}
 }
 
-// The keys may be as many as they like. Case D19.
+// The keys may be as many as they like.
 func TestTenThousandKeysAreWaitedForOverOneConnection(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {

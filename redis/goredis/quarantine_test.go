@@ -87,7 +87,6 @@ func (c *client) acquireSoon(t *testing.T, key string) driver.Claim {
 
 // Whatever a server has forgotten, nobody gets it before the lease has ended that
 // was on it, and the token rises.
-// Cases G07, R02.
 func TestWhatAServerForgotIsNotGrantedAgainTooSoon(t *testing.T) {
 	t.Parallel()
 	for _, fault := range []struct {
@@ -159,7 +158,6 @@ func TestANewStoreBeginsWithAQuarantine(t *testing.T) {
 
 // A replica that is promoted has the marker of the master. Those whose lock has
 // been replicated go on; nobody gets one that may not have been.
-// Case G01.
 func TestAFailoverLosesNoLockToAnother(t *testing.T) {
 	t.Parallel()
 	for _, guarded := range []bool{false, true} {
@@ -311,7 +309,6 @@ func TestAClusterLetsTokensLeap(t *testing.T) {
 	}
 }
 
-// Case N05.
 func TestAQuarantineTakesTheRightToInfo(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	var rule []any

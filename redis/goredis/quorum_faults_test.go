@@ -29,7 +29,6 @@ var faultsFor = flag.Duration("quorum.faults", 0, "how long the servers of a quo
 // sound. Without the restart quarantine two may hold at once, and the guard has to
 // tell them apart; it never accepts a write of the older. With it no two do. All
 // write late now and then.
-// Case R07.
 func TestTokensRiseWhileServersFail(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes 15 s")

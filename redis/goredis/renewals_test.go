@@ -83,7 +83,6 @@ func (l *commandLog) upTo(t testing.TB, s *testserver.Redis, mark string) []stri
 // Locks are released at about the time when they are to be renewed. Once that is
 // done the server is asked nothing more about them, but for a renewal that was
 // under way.
-// Case B01.
 func TestNothingIsRenewedAfterReleasesReturn(t *testing.T) {
 	if testing.Short() {
 		t.Skip("make test-all runs it: it takes long")
@@ -155,7 +154,6 @@ func TestNothingIsRenewedAfterReleasesReturn(t *testing.T) {
 
 // An administrator deletes the key of a lock. Its holder learns of it at the next
 // renewal, by a signal and by every answer. After that it may acquire the lock again.
-// Cases A04, A07, T10.
 func TestADeletedLockIsLostAtTheNextRenewal(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
@@ -190,7 +188,6 @@ func TestADeletedLockIsLostAtTheNextRenewal(t *testing.T) {
 
 // The program's own commands take all connections of the pool. The lease can't be
 // renewed, and is over by its own clock before another holds.
-// Case B14.
 func TestAPoolThatIsTakenEndsTheLeaseInTime(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})

@@ -38,7 +38,6 @@ func TestConformanceThroughSentinel(t *testing.T) {
 
 // A master dies that has granted what no replica has heard of: the old holder is
 // told, the next one has a greater token, and those who wait go on.
-// Cases G01, R02.
 func TestAFailoverThatLosesALockTellsItsHolder(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartSentinel(t, testserver.SentinelOptions{})
@@ -107,7 +106,6 @@ func TestAFailoverThatLosesALockTellsItsHolder(t *testing.T) {
 
 // A server that is made a replica under its clients says READONLY: nothing is
 // granted, and a hold is neither renewed nor said to be lost.
-// Case G05.
 func TestAServerThatIsNoMasterAnyMoreRefuses(t *testing.T) {
 	other := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--repl-diskless-sync-delay", "0"}})
 	s := testserver.StartRedis(t, testserver.RedisOptions{})

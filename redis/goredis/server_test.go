@@ -21,7 +21,6 @@ import (
 	adapter "github.com/pawlock/pawl/redis/goredis"
 )
 
-// Cases N04, T17.
 func TestAForgetfulServerGetsTheScriptsAgain(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	c := newClient(t, s.Addr)
@@ -49,7 +48,6 @@ func TestAForgetfulServerGetsTheScriptsAgain(t *testing.T) {
 	}
 }
 
-// Case H01.
 func TestADuplicateOfARequestChangesNothing(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	c := newClient(t, s.Addr)
@@ -125,7 +123,6 @@ func TestMiniredisKeepsLocks(t *testing.T) {
 	c.release(t, held)
 }
 
-// Case N01.
 func TestTheRightsInTheProtocolAreEnough(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	var rule []any
@@ -214,7 +211,6 @@ func TestTheUsersClientStaysOpen(t *testing.T) {
 	}
 }
 
-// Case K07.
 func TestPrefixesKeepLocksApart(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	c := newClient(t, s.Addr)

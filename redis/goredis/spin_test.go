@@ -11,7 +11,6 @@ import (
 
 // A server that stands still for a while has all waiters' requests and messages
 // come at once. Afterwards they ask as seldom as before.
-// Case D13.
 func TestAPauseMakesNobodySpin(t *testing.T) {
 	if testing.Short() {
 		t.Skip("make test-all runs it: it takes long")

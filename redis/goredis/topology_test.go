@@ -17,7 +17,6 @@ import (
 
 // A client that chooses a server by which ones it can reach would have another lock of
 // the same name there. So may one that hides what it is.
-// Case T18.
 func TestAClientThatChoosesItsServerIsRefused(t *testing.T) {
 	t.Parallel()
 	ring := goredis.NewRing(&goredis.RingOptions{Addrs: map[string]string{"a": "127.0.0.1:1", "b": "127.0.0.1:2"}})
@@ -52,7 +51,6 @@ func TestAClientThatChoosesItsServerIsRefused(t *testing.T) {
 
 // A struct that embeds a client counts as that client. The locks of a cluster are spread
 // over its masters, and all of them are listed.
-// Case T19.
 func TestAnEmbeddedClientIsKnown(t *testing.T) {
 	t.Parallel()
 	cluster := testserver.StartCluster(t, testserver.ClusterOptions{Steady: true})
@@ -80,7 +78,6 @@ func TestAnEmbeddedClientIsKnown(t *testing.T) {
 }
 
 // After the user has closed the client, every call says so, and none is repeated.
-// Case T20.
 func TestAClosedClientIsFinal(t *testing.T) {
 	t.Parallel()
 	cluster := testserver.StartCluster(t, testserver.ClusterOptions{Steady: true})

@@ -14,7 +14,6 @@ import (
 )
 
 // The older protocol of Redis has other types for some answers, and says the same.
-// Case N07.
 func TestConformanceInTheOlderProtocol(t *testing.T) {
 	if testing.Short() {
 		t.Skip("make test-all runs it: it takes long")
@@ -39,7 +38,6 @@ func TestConformanceInTheOlderProtocol(t *testing.T) {
 
 // The way to the server is slow for a moment, or always: a free lock is granted
 // soon all the same.
-// Case T3.
 func TestAFreeLockIsGrantedOverASlowWay(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
@@ -65,7 +63,6 @@ func TestAFreeLockIsGrantedOverASlowWay(t *testing.T) {
 }
 
 // A user without the right to any channel waits without being called.
-// Case N01.
 func TestWithoutChannelsWaitersPoll(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})

@@ -16,7 +16,6 @@ import (
 )
 
 // After the user has closed the client, every call says so, and none is repeated.
-// Case T20.
 func TestAClosedClientIsFinal(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	user := connect(t, s.Addr)
@@ -52,7 +51,6 @@ func TestAClosedClientIsFinal(t *testing.T) {
 
 // The server pauses, for less than a third of the TTL. The requests share a connection,
 // which rueidis closes when one of them gives up.
-// Case T21.
 func TestAPauseOfTheServerFailsNobody(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	c, err := pawl.New(adapter.New(connect(t, s.Addr)), &pawl.Options{TTL: 10 * time.Minute})

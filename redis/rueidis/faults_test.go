@@ -17,7 +17,6 @@ import (
 	adapter "github.com/pawlock/pawl/redis/rueidis"
 )
 
-// Case A02.
 func TestCallsReturnAtTheDeadline(t *testing.T) {
 	for _, crowd := range []int{1, 8} { // alone, and with others on the same connection
 		t.Run(fmt.Sprintf("%d at a time", crowd), func(t *testing.T) {
@@ -59,7 +58,6 @@ func TestCallsReturnAtTheDeadline(t *testing.T) {
 	}
 }
 
-// Case P10.
 func TestARequestIsSentOnce(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	p := testserver.StartProxy(t, s.Addr)
@@ -103,7 +101,6 @@ func calls(s *testserver.Redis, command string) (n int) {
 	return 0
 }
 
-// Case D02.
 func TestABrokenSubscriptionLosesNoCall(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	holder, waiter := newClient(t, s.Addr), newClient(t, s.Addr)
@@ -235,7 +232,6 @@ func TestTheUsersClientStaysOpen(t *testing.T) {
 	}
 }
 
-// Case G04.
 func TestWhatNoReplicaAcknowledgesIsUndone(t *testing.T) {
 	master := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--repl-diskless-sync-delay", "0"}})
 	host, port, _ := strings.Cut(master.Addr, ":")

@@ -48,7 +48,6 @@ func TestOneOfThreeServersOrdersACertificate(t *testing.T) {
 // childEnv has the address of the Redis server for the process that dies.
 const childEnv = "PAWL_TEST_CERTMAGIC_CHILD"
 
-// Case P14.
 func TestAServerThatDiesFreesItsLock(t *testing.T) {
 	ca := newAuthority(t)
 	if addr := os.Getenv(childEnv); addr != "" {

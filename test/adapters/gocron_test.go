@@ -51,7 +51,7 @@ func (s *scheduler) IncrementJob(_ uuid.UUID, _ string, _ []string, status gocro
 func (s *scheduler) RecordJobTiming(time.Time, time.Time, uuid.UUID, string, []string) {}
 
 // The clocks of three machines are never the same. If a job is shorter than the
-// difference, it has ended on one machine when it is due on the next. Case P12.
+// difference, it has ended on one machine when it is due on the next.
 func TestAJobRunsOnceThoughClocksDiffer(t *testing.T) {
 	for _, test := range []struct {
 		name    string

@@ -20,7 +20,7 @@ import (
 )
 
 // A browser sends half of a file to one server, and loses its connection without the
-// server noticing. Then it sends the rest to another server. Case P13.
+// server noticing. Then it sends the rest to another server.
 func TestAnUploadGoesOnInASecondRequest(t *testing.T) {
 	dir, replicas := t.TempDir(), startReplicas(t)
 	first, second := serveUploads(t, dir, replicas[0]), serveUploads(t, dir, replicas[1])
@@ -56,7 +56,7 @@ func TestAnUploadEndsWithItsLock(t *testing.T) {
 }
 
 // Two requests wait for the same upload. When the first of them has the lock, nobody has
-// asked it for the lock yet. Case P13.
+// asked it for the lock yet.
 func TestEachHolderOfAnUploadIsAskedForIt(t *testing.T) {
 	replicas := startReplicas(t)
 	type holder struct {

@@ -67,7 +67,7 @@ func pause(r *rand.Rand, least, most time.Duration) {
 const ms = time.Millisecond
 
 var faults = []fault{
-	{name: "kill -9 and empty restart", exclusion: quarantined, forgets: true, met: []string{broken}, strike: func(a *arena, r *rand.Rand) { // G07 on one server
+	{name: "kill -9 and empty restart", exclusion: quarantined, forgets: true, met: []string{broken}, strike: func(a *arena, r *rand.Rand) {
 		a.server.Kill()
 		pause(r, 0, 200*ms)
 		a.server.Start()
@@ -86,7 +86,7 @@ var faults = []fault{
 				a.t.Error("the server has not what was in the snapshot")
 			}
 		}},
-	{name: "SIGSTOP of the server", exclusion: always, met: []string{slow, broken}, strike: func(a *arena, r *rand.Rand) { // D13
+	{name: "SIGSTOP of the server", exclusion: always, met: []string{slow, broken}, strike: func(a *arena, r *rand.Rand) {
 		for range 2 {
 			a.server.Stop()
 			if a.answers() {
@@ -110,19 +110,19 @@ var faults = []fault{
 		}
 	}},
 	{name: "FLUSHALL", exclusion: quarantined, forgets: true, strike: func(a *arena, _ *rand.Rand) { a.server.Do("FLUSHALL") }},
-	{name: "SCRIPT FLUSH", exclusion: always, keeps: true, met: []string{"NOSCRIPT"}, strike: func(a *arena, r *rand.Rand) { // N04
+	{name: "SCRIPT FLUSH", exclusion: always, keeps: true, met: []string{"NOSCRIPT"}, strike: func(a *arena, r *rand.Rand) {
 		for range 40 {
 			a.server.Do("SCRIPT", "FLUSH")
 			pause(r, 0, 50*ms)
 		}
 	}},
-	{name: "eviction (allkeys-lru)", exclusion: never, forgets: true, strike: func(a *arena, _ *rand.Rand) { // N02
+	{name: "eviction (allkeys-lru)", exclusion: never, forgets: true, strike: func(a *arena, _ *rand.Rand) {
 		a.server.Do("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
 		a.server.Do("CONFIG", "SET", "maxmemory", "1")
 		a.until("the lock is evicted", func() bool { return a.server.Do("EXISTS", "lock:w") == int64(0) })
 		a.server.Do("CONFIG", "SET", "maxmemory", "0")
 	}},
-	{name: "out of memory (noeviction)", exclusion: always, keeps: true, met: []string{"OOM"}, strike: func(a *arena, r *rand.Rand) { // N03
+	{name: "out of memory (noeviction)", exclusion: always, keeps: true, met: []string{"OOM"}, strike: func(a *arena, r *rand.Rand) {
 		before := a.count("OOM")
 		a.server.Do("CONFIG", "SET", "maxmemory", "1")
 		pause(r, 500*ms, 1500*ms)
@@ -134,7 +134,7 @@ var faults = []fault{
 			return "no reply was lost"
 		}
 		return ""
-	}, strike: func(a *arena, r *rand.Rand) { // H05
+	}, strike: func(a *arena, r *rand.Rand) {
 		for range 3 {
 			v := a.victims(r)
 			for _, p := range v {
@@ -157,7 +157,7 @@ var faults = []fault{
 	}, strike: func(a *arena, r *rand.Rand) {
 		pause(r, 1500*ms, 2000*ms)
 	}},
-	{name: "blackholed connections", exclusion: always, outlasts: true, met: []string{broken}, strike: func(a *arena, r *rand.Rand) { // A01, A14
+	{name: "blackholed connections", exclusion: always, outlasts: true, met: []string{broken}, strike: func(a *arena, r *rand.Rand) {
 		v := a.victims(r)
 		for _, p := range v {
 			p.Delay(testserver.Replies, 300*ms) // the client learns late that it was renewed
@@ -180,7 +180,7 @@ var faults = []fault{
 			pause(r, 10*ms, 100*ms)
 		}
 	}},
-	{name: "promotion of a replica without the lock", exclusion: quarantined, forgets: true, met: []string{broken}, layout: layout{replica: true}, // G01
+	{name: "promotion of a replica without the lock", exclusion: quarantined, forgets: true, met: []string{broken}, layout: layout{replica: true},
 		prepare: func(a *arena) {
 			host, port, _ := strings.Cut(a.server.Addr, ":")
 			a.replica.Do("REPLICAOF", host, port)
@@ -199,7 +199,7 @@ var faults = []fault{
 				s.proxy.Cut()
 			}
 		}},
-	{name: "Sentinel failover", exclusion: quarantined, forgets: true, met: []string{broken}, layout: layout{sentinel: true}, // G01
+	{name: "Sentinel failover", exclusion: quarantined, forgets: true, met: []string{broken}, layout: layout{sentinel: true},
 		prepare: func(a *arena) {
 			// The replica hears of nothing that comes now. It has to be stopped, or it
 			// would be back at once, and its link cut, or what was sent would be read later.
@@ -226,7 +226,7 @@ var faults = []fault{
 			return "no server said that a slot moves, or has"
 		}
 		return ""
-	}, strike: func(a *arena, r *rand.Rand) { // K01
+	}, strike: func(a *arena, r *rand.Rand) {
 		for _, key := range []string{"lock:k", "lock:w"} {
 			from := a.cluster.Master(key)
 			to := a.cluster.Nodes[(slices.Index(a.cluster.Nodes, from)+1)%3]
@@ -236,7 +236,7 @@ var faults = []fault{
 			a.cluster.EndMove(slot, from, to)
 		}
 	}},
-	{name: "ACL denials", exclusion: always, layout: layout{acl: true}, strike: func(a *arena, r *rand.Rand) { // N01, N05
+	{name: "ACL denials", exclusion: always, layout: layout{acl: true}, strike: func(a *arena, r *rand.Rand) {
 		for _, w := range rights(a.t) {
 			c, ok := strings.CutPrefix(w.(string), "+")
 			if ok && c != "hello" { // that comes before the user is known
@@ -264,7 +264,7 @@ var faults = []fault{
 			pause(r, 200*ms, 400*ms)
 		}
 	}},
-	{name: "holder paused", exclusion: always, keeps: true, layout: layout{child: true}, strike: func(a *arena, r *rand.Rand) { // A01
+	{name: "holder paused", exclusion: always, keeps: true, layout: layout{child: true}, strike: func(a *arena, r *rand.Rand) {
 		for range 2 {
 			a.child.awaitHold(a.t)
 			a.child.cmd.Process.Signal(syscall.SIGSTOP)

@@ -47,7 +47,7 @@ func (b necromancer) Renew(ctx context.Context, c driver.Claim) (driver.Grant, e
 	return g, b.rdb.Set(ctx, "lock:"+c.Key, c.ID, c.TTL).Err()
 }
 
-// An optimist counts what is renewed from the answer, however late that comes. Case A14.
+// An optimist counts what is renewed from the answer, however late that comes.
 type optimist struct{ driver.Backend }
 
 func (b optimist) Renew(ctx context.Context, c driver.Claim) (driver.Grant, error) {

@@ -223,7 +223,7 @@ func anOldSnapshotLetsNobodyPass(t *testing.T, d *database) {
 	}
 }
 
-// Case R02: the mark outlives a crash of the database, as the data does.
+// The mark outlives a crash of the database, as the data does.
 func aTokenIsAsDurableAsTheData(t *testing.T, d *database) {
 	if d.restart == nil {
 		t.Skip("there is no server to crash")

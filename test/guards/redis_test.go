@@ -149,7 +149,7 @@ func TestAForeignMarkLetsNobodyPass(t *testing.T) {
 	}
 }
 
-// Case R02: the mark is as durable as the data, and survives that the server has
+// The mark is as durable as the data, and survives that the server has
 // forgotten the script.
 func TestAMarkInRedisOutlivesTheServer(t *testing.T) {
 	server := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--appendonly", "yes", "--appendfsync", "always"}})

@@ -27,7 +27,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// Case Q01: a worker that was stopped past its lease, while another wrote, or has read
+// A worker that was stopped past its lease, while another wrote, or has read
 // and is about to write, writes at once when it is continued.
 func TestTheLateWriteOfAPausedWorker(t *testing.T) {
 	for _, store := range []struct {

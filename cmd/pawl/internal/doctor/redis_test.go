@@ -93,7 +93,6 @@ func TestExclusionAfterARestartTakesTheDiskOrAQuarantine(t *testing.T) {
 	}
 }
 
-// Case N10.
 func TestAServerThatIsNearlyFullOfClients(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--maxclients", "40"}})

@@ -12,7 +12,7 @@ import (
 )
 
 // TLS on one side alone is a mistake in the URL, which a client library does not tell from a
-// server that is down. Cases N09, N10.
+// server that is down.
 func TestALookTellsWhatIsWrongWithTheURL(t *testing.T) {
 	certs := testserver.NewCertificates(t)
 	plain := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--maxclients", "10"}})

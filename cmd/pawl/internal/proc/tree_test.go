@@ -73,7 +73,6 @@ func alive(pid string) bool {
 	return err == nil && !strings.Contains(string(b), ") Z ")
 }
 
-// Case V11.
 func TestExitIsTheCommands(t *testing.T) {
 	for _, test := range []struct {
 		script string
@@ -100,8 +99,7 @@ func TestExitIsTheCommands(t *testing.T) {
 	}
 }
 
-// A process that reaps orphans could take the command's exit status by mistake. Cases U23
-// and V49.
+// A process that reaps orphans could take the command's exit status by mistake.
 func TestOrphansDoNotTakeTheExitCode(t *testing.T) {
 	for range 200 {
 		tree := start(t, true, "(sh -c 'sleep 0.001' &); (sh -c 'exit 3' &); (exit 4 &); exit 7")
@@ -176,7 +174,6 @@ func TestStopLetsTheCommandCleanUp(t *testing.T) {
 }
 
 // The kernel kills the command with the thread that started it.
-// Case V40.
 func TestCommandOutlivesThreads(t *testing.T) {
 	tree := start(t, true, "while :; do sleep 1; done")
 	var threads sync.WaitGroup
@@ -192,7 +189,6 @@ func TestCommandOutlivesThreads(t *testing.T) {
 	}
 }
 
-// Case U10.
 func TestRelayPassesOnWhatTheTerminalHasNotSent(t *testing.T) {
 	const log = `for s in INT QUIT TERM HUP USR1 USR2 WINCH CONT; do trap "echo $s >>\"$1\"" $s; done; echo ready >>"$1"; while :; do sleep 0.01; done`
 	all := []os.Signal{
@@ -237,7 +233,6 @@ func signalName(s os.Signal) string {
 	return fmt.Sprint(s)
 }
 
-// Case U29.
 func TestCommandKeepsUmaskAndSignalMask(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "out")
 	before := syscall.Umask(0o027)
@@ -251,7 +246,6 @@ func TestCommandKeepsUmaskAndSignalMask(t *testing.T) {
 
 // The kernel kills the process with the highest score when the memory is used up. Were it
 // pawl, what the command has started would work on without the lock.
-// Case U36.
 func TestMemoryIsTakenFromTheCommandFirst(t *testing.T) {
 	score := func(name string) int {
 		text := lines(t, name)

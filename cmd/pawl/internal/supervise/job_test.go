@@ -80,7 +80,7 @@ func TestSlowGrantIsRenewedBeforeTheCommandStarts(t *testing.T) {
 	}
 }
 
-// U06: a signal that came after the lock, and before the command, keeps the
+// A signal that came after the lock, and before the command, keeps the
 // command from being started.
 func TestStopSignalBeforeTheStartReleases(t *testing.T) {
 	s := memory.New(nil)
