@@ -1,6 +1,7 @@
 package doctor_test
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -35,7 +36,7 @@ func examine(t *testing.T, url string, change ...func(*doctor.Options)) *doctor.
 		if r, err = open.Examine(t.Context(), target, o); err == nil {
 			break
 		}
-		if time.Since(began) > time.Minute {
+		if !stalled(err.Error()) || time.Since(began) > time.Minute {
 			t.Fatalf("Examine(%s): %v", url, err)
 		}
 	}
@@ -45,6 +46,11 @@ func examine(t *testing.T, url string, change ...func(*doctor.Options)) *doctor.
 		}
 	}
 	return r
+}
+
+// stalled reports whether text tells of a server that was silent, or of the election after that.
+func stalled(text string) bool {
+	return regexp.MustCompile(`(?i)deadline|time(d )?out|in time|answer|respon|leader|unavailable|not serving|no servers|no suitable peers|connect|EOF|CLUSTERDOWN|refuses a session|no vote`).MatchString(text)
 }
 
 func probing(o *doctor.Options) { o.Probe = true }
@@ -77,7 +83,7 @@ func expect(t *testing.T, r *doctor.Report, id string, want doctor.Status) (do s
 
 // soon examines the store at url until a check has the wanted outcome, and returns that
 // report. On a busy machine a server can be silent for a while, and the others elect
-// another leader.
+// another leader. A probe that fails for another cause fails the test at once.
 func soon(t *testing.T, url, id string, want doctor.Status, change ...func(*doctor.Options)) *doctor.Report {
 	t.Helper()
 	for began := time.Now(); ; {
@@ -85,7 +91,9 @@ func soon(t *testing.T, url, id string, want doctor.Status, change ...func(*doct
 		if of(r, id).Status == want {
 			return r
 		}
-		if time.Since(began) > 2*time.Minute {
+		probe := of(r, "PROBE")
+		broken := id == "PROBE" && probe.Status == doctor.Fail && !stalled(probe.What)
+		if broken || time.Since(began) > 2*time.Minute {
 			t.Fatalf("%s: got %+v, want %s for %s", url, r, want, id)
 		}
 	}

@@ -1,8 +1,8 @@
 package doctor_test
 
 import (
-	"path/filepath"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 

@@ -89,7 +89,11 @@ func TestDocsShowWhatIsPrinted(t *testing.T) {
 	numbers := regexp.MustCompile(`(valkey|redis)-server [0-9.]+|[0-9]+`)
 	var got, want string
 	for range 5 { // a machine that pauses for the TTL has another timeline
-		got, want = shown.FindString(doc), "```\n"+text(t, play(t, s))+"```\n"
+		r := play(t, s)
+		if !r.AsPredicted() {
+			t.Fatalf("not as predicted:\n%s", text(t, r))
+		}
+		got, want = shown.FindString(doc), "```\n"+text(t, r)+"```\n"
 		if *update {
 			write(t, "lab.md", shown.ReplaceAllLiteralString(doc, want))
 			return
