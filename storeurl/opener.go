@@ -12,6 +12,7 @@ package storeurl
 import (
 	"fmt"
 	"os"
+	"strings"
 
 	"github.com/pawlock/pawl/driver"
 )
@@ -23,7 +24,10 @@ func Open(url string, openers ...Opener) (driver.Backend, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: not the URL of a store: %w", driver.ErrInvalid, err)
 	}
-	u.AddPasswords(os.LookupEnv)
+	u.AddPasswords(func(variable string) (string, bool) {
+		password, ok := os.LookupEnv(variable)
+		return strings.TrimRight(password, "\r\n"), ok
+	})
 	b, err := u.Open()
 	if err != nil {
 		return nil, fmt.Errorf("cannot use %s: %w", u, err)

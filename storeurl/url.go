@@ -70,21 +70,19 @@ func (u *URL) Servers() []*URL {
 }
 
 // AddPasswords takes the passwords that u lacks from lookup, such as [os.LookupEnv].
-// It drops the end of a line after each.
 func (u *URL) AddPasswords(lookup func(variable string) (string, bool)) {
 	for _, s := range u.Servers() {
 		for _, name := range u.opener.PasswordVariables {
 			if s.HasPassword || u.opener.PasswordNeedsUser && s.User == "" {
 				break
 			}
-			password, ok := lookup(name)
-			s.Password, s.HasPassword = strings.TrimRight(password, "\r\n"), ok
+			s.Password, s.HasPassword = lookup(name)
 		}
 	}
 	for _, p := range u.opener.Parameters {
 		if p.Variable != "" && u.Get(p.Name) == "" {
 			secret, _ := lookup(p.Variable)
-			u.Set(p.Name, strings.TrimRight(secret, "\r\n"))
+			u.Set(p.Name, secret)
 		}
 	}
 }

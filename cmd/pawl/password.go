@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
 	"github.com/pawlock/pawl/cmd/pawl/internal/input"
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
@@ -50,7 +51,7 @@ func (p *program) addPassword(target *storeurl.URL, from string) error {
 	for _, t := range servers {
 		visible = visible || t.Password != "" && p.passwordFile == "" && p.passwordCommand == ""
 	}
-	target.AddPasswords(p.ambientPassword)
+	p.addAmbientPasswords(target)
 	for _, t := range servers {
 		if t.HasPassword {
 			p.oddPassword = cmp.Or(p.oddPassword, oddity(t.Password))
@@ -60,6 +61,45 @@ func (p *program) addPassword(target *storeurl.URL, from string) error {
 		p.note("a password on the command line can be read by other users of this machine: PAWL_PASSWORD and --password-file are safe")
 	}
 	return nil
+}
+
+// addAmbientPasswords takes the passwords that target lacks from the environment. A newline
+// after one is mostly a mistake, but a server that got the same secret has it too. So it
+// goes only if that makes the store accept the password.
+func (p *program) addAmbientPasswords(target *storeurl.URL) {
+	exact := *target
+	exact.Nodes = nil
+	for _, n := range target.Nodes {
+		node := *n
+		exact.Nodes = append(exact.Nodes, &node)
+	}
+	differ := false
+	target.AddPasswords(func(variable string) (string, bool) {
+		password, ok := p.ambientPassword(variable)
+		trimmed := strings.TrimRight(password, "\r\n")
+		differ = differ || trimmed != password
+		return trimmed, ok
+	})
+	if !differ {
+		return
+	}
+	exact.AddPasswords(p.ambientPassword)
+	if !denies(&exact) || denies(target) {
+		*target = exact
+	}
+}
+
+// denies reports whether the store answers that u has no permission to read a lock.
+func denies(u *storeurl.URL) bool {
+	b, err := open.Existing(u)
+	if err != nil {
+		return fault.Denied(err)
+	}
+	defer b.Close()
+	ctx, cancel := context.WithTimeout(context.Background(), fault.Patience)
+	defer cancel()
+	_, err = b.Inspect(ctx, "pawl-login", 1)
+	return fault.Denied(err)
 }
 
 // oddity says what an editor or a file of variables may have done to a password. The password

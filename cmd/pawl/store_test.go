@@ -145,11 +145,21 @@ func TestAPasswordEndsWithItsLine(t *testing.T) {
 	if _, err := firstLine(strings.NewReader(strings.Repeat("p", maxPassword+1))); err == nil {
 		t.Error("a line above the limit: got no error, want one")
 	}
-	u, err := open.Parse("redis+sentinel://s/m")
-	if err != nil {
+}
+
+func TestOpenDropsTheNewlineAfterAPassword(t *testing.T) {
+	for _, name := range open.Secrets() {
+		t.Setenv(name, name+"\r\n")
+	}
+	var u *storeurl.URL
+	opener := goredis.Opener()
+	opener.Open = func(got *storeurl.URL) (driver.Backend, error) {
+		u = got
+		return nil, nil
+	}
+	if _, err := storeurl.Open("redis+sentinel://127.0.0.1/m", opener); err != nil {
 		t.Fatal(err)
 	}
-	u.AddPasswords(func(name string) (string, bool) { return name + "\r\n", true })
 	if u.Password != "PAWL_PASSWORD" || u.Get("sentinel_password") != "PAWL_SENTINEL_PASSWORD" {
 		t.Errorf("got %q and %q, want the variables without the end of the line", u.Password, u.Query)
 	}
