@@ -3,19 +3,16 @@ package sqlstore
 import (
 	"context"
 	"database/sql"
-	"errors"
 	"fmt"
 	"io/fs"
 	"net/url"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/opening"
-	"github.com/pawlock/pawl/internal/percent"
 	"github.com/pawlock/pawl/storeurl"
 )
 
@@ -28,7 +25,7 @@ func SQLiteOpener() storeurl.Opener {
 		},
 		Aliases: map[string]string{"sqlite3": "sqlite"},
 		Rewrite: opening.WithoutDriver,
-		Clean:   cleanSQLite,
+		Clean:   opening.LocalPath,
 		Connect: opening.Connect(dialSQLite),
 		Open: func(u *storeurl.URL) (driver.Backend, error) {
 			db, err := dialSQLite(u)
@@ -38,26 +35,6 @@ func SQLiteOpener() storeurl.Opener {
 			return opening.Own(New(db, SQLite), db), nil
 		},
 	}
-}
-
-// cleanSQLite drops the parameters with which other clients set up their own connections.
-func cleanSQLite(u *storeurl.URL) error {
-	path, query, _ := strings.Cut(u.RawPath, "?")
-	if !strings.Contains(query, "=") {
-		return opening.LocalPath(u)
-	}
-	if opening.Exists(u.Path) {
-		return errors.New("a file has its parameters in its name, and may have locks: write the ? as %3F to go on with that file")
-	}
-	for item := range strings.SplitSeq(query, "&") {
-		name, _, _ := strings.Cut(item, "=")
-		if item != "mode=rwc" && !slices.Contains(strings.Fields("cache timeout busy_timeout journal journal_mode fk foreign_keys txlock pragma sync synchronous "+
-			"check_same_thread pool connection_limit"), strings.TrimPrefix(name, "_")) {
-			return fmt.Errorf("its parameter %.40q is not one that sqlite:// takes: leave it out, or write a ? in the name of the file as %%3F", name)
-		}
-	}
-	u.RawPath, u.Path = path, percent.Decode(path)
-	return opening.LocalPath(u)
 }
 
 // dialSQLite returns the database of u. The caller closes it.

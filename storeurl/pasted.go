@@ -13,7 +13,7 @@ import (
 // are used, so that no program pays for them at its start.
 const (
 	assignment = `^(?:export +)?[A-Z_]*UR[LI][A-Z_]* *= *(["']?[\w+:-]+://)`
-	comment    = `\s#`
+	comment    = `\s#\s`
 	variable   = `\$[{(]|\{\{|(^|://|@)\$[A-Z_]|<[\w-]+>`
 	command    = `^[\w-]+:?\s.*://`
 	pairs      = `^(\w+:)?[\w ]+=`

@@ -44,7 +44,7 @@ printed as ***.
 A flag beats an environment variable (for --kill-after it is PAWL_KILL_AFTER), and a variable beats the
 configuration file. That is the file of --config or PAWL_CONFIG, or else pawl/config.toml in your
 configuration folder ($XDG_CONFIG_HOME, ~/.config). /etc/pawl/config.toml has the settings for all users.
-pawl reads no file in the working directory. A file can have 1 MiB, 4 levels of nesting, 20000 settings and
+pawl reads no file in the working directory. A file can have 1 MiB, 8 levels of nesting, 20000 settings and
 tables, and names of 256 bytes.
 
   url = "redis://r1"                 # or a list, for a quorum

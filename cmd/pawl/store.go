@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
@@ -112,6 +113,9 @@ func (p *program) parseStore(raws []string, from string) (*storeurl.URL, error) 
 		if err != nil {
 			return nil, fail(exitConfig, "%s is not the URL of a store: %v", from, err)
 		}
+		if misread(raw, t) {
+			p.note("warning: all of %s names the store: leave out a comment or parameters, or write the URL as it stands here", t)
+		}
 		targets = append(targets, t)
 	}
 	target, err := storeurl.Join(targets)
@@ -125,6 +129,15 @@ func (p *program) parseStore(raws []string, from string) (*storeurl.URL, error) 
 		p.note("insecure=true: anybody on the way to %s can pretend to be it", target)
 	}
 	return target, nil
+}
+
+// misread reports whether what looks like a comment or parameters in raw is a part of a name in u.
+func misread(raw string, u *storeurl.URL) bool {
+	if _, query, _ := strings.Cut(raw, "?"); u.Kind().Local && strings.Contains(query, "=") {
+		return true
+	}
+	comment := func(s string) bool { return strings.Contains(s, " #") || strings.Contains(s, "\t#") }
+	return comment(raw) && comment(percent.Decode(u.String()))
 }
 
 // explain returns err, or what a look at the servers tells of it if they can't be reached.

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/pawlock/pawl/internal/percent"
@@ -23,7 +24,7 @@ func LocalPath(u *storeurl.URL) error {
 	case u.RawPath[0] != '/':
 		return fmt.Errorf("a %s URL has three slashes, %s: it names no host, and its path begins at the root", u.Scheme, u.Kind().Form)
 	}
-	if why := doubt(u.RawPath); why != "" && !Exists(u.Path) {
+	if why := doubt(u.RawPath); why != "" && !meant(u.RawPath) {
 		return fmt.Errorf("%s; if the name is right as it is, create it first", why)
 	}
 	u.RawPath = percent.Encode(u.Path, "%?")
@@ -35,7 +36,7 @@ func LocalPath(u *storeurl.URL) error {
 func doubt(path string) string {
 	_, query, _ := strings.Cut(path, "?")
 	switch {
-	case strings.Contains(path, " #"), strings.Contains(path, "\t#"):
+	case slices.Contains(strings.Fields(path), "#"):
 		return "it ends with a comment: put that on a line of its own"
 	case strings.Contains(query, "="):
 		return "it takes no parameters: leave them out"
@@ -47,6 +48,17 @@ func doubt(path string) string {
 		return "its path is relative, or has a variable: write all directories from the root"
 	}
 	return ""
+}
+
+// meant reports whether all that is doubtful in path exists: path itself, or a directory
+// above it other than the root.
+func meant(path string) bool {
+	for end := len(path); end > 0 && doubt(path[end:]) == ""; end = strings.LastIndexByte(path[:end], '/') {
+		if above := path[:end]; strings.Trim(above, "/.") != "" && Exists(percent.Decode(above)) {
+			return true
+		}
+	}
+	return Exists(percent.Decode(path))
 }
 
 // Exists reports whether there may be a file of that name.

@@ -35,7 +35,7 @@ func TestFilesBeyondALimitAreRefused(t *testing.T) {
 func TestStringsAndCommentsAreNoNesting(t *testing.T) {
 	t.Setenv("PAWL_URL", "\r")
 	url := strings.Repeat("a.[{", 200)
-	conf, err := read(t, "\ufeff# "+url+"\r\nurl = [\r\n' "+url+"']\r\nprofile.p.ttl = 1.5")
+	conf, err := read(t, "\ufeff# "+url+"\r\nurl = [\r\n' "+url+"']\r\nprofile.p.ttl = 1.5\r\n[profile.db.eu.example.com]")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -55,7 +55,7 @@ func TestVariablesOfKubernetesAreNoMistakes(t *testing.T) {
 func FuzzLimits(f *testing.F) {
 	f.Add("a = \"\"\"\\\"\"\"\"\" # '\nb = ['', {c = \"\"}]")
 	f.Fuzz(func(t *testing.T, text string) {
-		text += "\nz.z.z.z.z.z = 1"
+		text += "\n" + strings.Repeat("z.", maxNesting) + "z = 1"
 		if checkLimits(text) != nil {
 			return
 		}

@@ -14,7 +14,7 @@ import (
 // with the length of a table's name times its entries.
 const (
 	maxSize    = 1 << 20
-	maxNesting = 4
+	maxNesting = 8
 	maxName    = 256
 	maxEntries = 20000
 )

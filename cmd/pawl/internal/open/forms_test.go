@@ -29,7 +29,7 @@ func TestFormsOfOtherClients(t *testing.T) {
 		{"u:p@unix(/run/m.sock)/d?loc=Asia/Tokyo", "mysql://localhost:3306/d?socket=/run/m.sock", "u:p"},
 		{"jdbc:mysql://h/d?useSSL=true&requireSSL=false", "mysql://h:3306/d?ssl-mode=required", ":"},
 		{"mysql://h/d?ssl_verify_identity=true&ssl_verify_cert=true", "mysql://h:3306/d?ssl-mode=verify_identity", ":"},
-		{"jdbc:sqlite:/no/a.db?_busy_timeout=5&mode=rwc", "sqlite:///no/a.db", ":"},
+		{"jdbc:sqlite:/no/a.db", "sqlite:///no/a.db", ":"},
 		{"file://localhost/dir", "file:///dir", ":"},
 		{"etcds://h?dial-timeout=5s&insecure-skip-tls-verify=true", "etcds://h:2379?insecure=true", ":"},
 	} {
@@ -56,6 +56,7 @@ func TestAnAmbiguousFormIsRefusedWithItsCause(t *testing.T) {
 		{`"file:///dir" # prod`, "quote"},
 		{"file:///${STATE}/locks", "variable"},
 		{"zk://${HOST}", "variable"},
+		{"sqlite:///no/a.db?cache=shared", "leave them out"}, // the release would make another file than a.db
 		{"sqlite:///:memory:", "mem://"},
 		{"sqlite:///./no.db", "relative"},
 		{"postgres://h/d?requiressl=1", "TLS"},
@@ -72,13 +73,22 @@ func TestAStoreWithAnOddNameIsNotLeftForAnother(t *testing.T) {
 	if err := os.WriteFile(name, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for _, raw := range []string{"file://" + name, "sqlite://" + strings.Replace(name, "?", "%3F", 1)} {
+	for _, raw := range []string{"file://" + name, "sqlite://" + name, "sqlite://" + strings.Replace(name, "?", "%3F", 1)} {
 		if u, err := open.Parse(raw); err != nil || u.Path != name {
 			t.Errorf("%s: got %v, %v, want %s", raw, u, err, name)
 		}
 	}
-	if u, err := open.Parse("sqlite://" + name); err == nil || !strings.Contains(err.Error(), "%3F") {
-		t.Errorf("got %v, %v, want a refusal that tells how to name the file", u, err)
+}
+
+func TestANewStoreMayLieBelowAnOddName(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.Mkdir(dir+"/a # b", 0o700); err != nil {
+		t.Fatal(err)
+	}
+	for path, want := range map[string]bool{dir + "/a # b/c/d": true, "/." + dir + "/c": true, dir + "/a # b/c # d": false, dir + "/c # d/e": false, dir + "/c,file:///e": false} {
+		if u, err := open.Parse("file://" + path); (err == nil && u.Path == path) != want {
+			t.Errorf("%s: got %v, %v, want it read: %v", path, u, err, want)
+		}
 	}
 }
 
@@ -118,12 +128,12 @@ func TestAURLOfTheReleaseMeansTheSameStore(t *testing.T) {
 	}
 	const hosts, tls = "://|://u:p%2F#?@h:7|://[::1],h_2:7", "|?ca=/a%20b&cert=/c&key=/k|?insecure=1"
 	urls := slices.Concat(
-		combine("file|SQLite", "://", "/|//a/|/a b|/a%2Fb%|/a?b|/a#b|/a@b:c|/ü|/a/../b|/a+b,c"),
+		combine("file|SQLite", "://", "/|//a/|/a b|/a%2Fb%|/a?b|/a#b|/a #1|/a@b:c|/ü|/a/../b|/a+b,c"),
 		combine("unix|redis+unix", "://|://u:p@", "/s|/a%3Fb", "|?db=0|?db=3&quarantine=90s"),
 		combine("redis|rediss", "|+sentinel|-sentinel|+cluster", hosts, "|/|/0|/03|/m|/m%2F/2|/2#m", tls+"|?quarantine=90s|?sentinelMasterId=n"),
 		combine("redlock|redlock+rediss", hosts, "|/2", tls+"|?quarantine=1m"),
-		combine("etcd|etcds|zk|zks|nats", hosts, "|/|/a|//a/|/a b/|/a%3F#", tls+"|?tick=1s&session=20s|?creds=/c&replicas=3"),
-		combine("postgresql|mysql", hosts, "/d|/a/b|/a+b%40", tls+"|?ssl=true|?search_path=a,b&sslmode=allow|?host=/run&dbname=e|?pool_max_conns=4&app.tls=x"))
+		combine("etcd|etcds|zk|zks|nats", hosts, "|/|/a|//a/|/a b/|/a #1|/a%3F#", tls+"|?tick=1s&session=20s|?creds=/c&replicas=3"),
+		combine("postgresql|mysql", hosts, "/d|/a/b|/a+b%40", tls+"|?ssl=true|?application_name=job #1|?search_path=a,b&sslmode=allow|?host=/run&dbname=e|?pool_max_conns=4&app.tls=x"))
 	args := []string{"config", "show", "--json", "--config", os.DevNull}
 	for _, url := range urls {
 		args = append(args, "--url="+url)

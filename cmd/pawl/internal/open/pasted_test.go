@@ -60,7 +60,7 @@ func TestARefusalSaysWhatToType(t *testing.T) {
 		"mysql://h/d?tls=custom":                  "verify_identity",
 		"mysql://h/d?tls=true&useSSL=false":       "contradicts",
 		"postgres://h/d?ssl=true&sslmode=disable": "contradict",
-		"sqlite:///a.db?mode=mem":                 "%3F",
+		"sqlite:///a.db?mode=mem":                 "leave them out",
 		"file:///" + strings.Repeat("a", 64<<10):  "64 KiB",
 	} {
 		if _, err := open.Parse(raw); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "MARKER") {
