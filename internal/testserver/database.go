@@ -64,7 +64,7 @@ func StartStandby(t testing.TB, primary *Database) *Database {
 func (d *Database) servePostgres(data string) *Database {
 	d.t.Helper()
 	host, port, _ := net.SplitHostPort(d.Addr)
-	d.argv = []string{postgresProgram("postgres"), "-D", data, "-p", port, "-h", host, "-k", "", "-c", "max_connections=500", "-c", "shared_buffers=16MB"}
+	d.argv = []string{postgresProgram("postgres"), "-D", data, "-p", port, "-h", host, "-k", "", "-c", "max_connections=500", "-c", "shared_buffers=16MB", "-c", "dynamic_shared_memory_type=mmap"}
 	d.ready = func() error { return admits(d.Addr) }
 	d.Start()
 	return d
