@@ -31,6 +31,7 @@ func TestAPastedFormMeansTheSameAsACleanOne(t *testing.T) {
 		"rediss://h?ssl_check_hostname=False&ssl_cert_reqs=none":  "rediss://h?insecure=true",
 		"rediss://h/0?ssl_cert_reqs=CERT_REQUIRED&family=0":       "rediss://h",
 		"rediss://h?verifyPeer=NONE&clientName=a":                 "rediss://h?insecure=true&client_name=a",
+		"redis-cli --tls -u redis://default:p@h:1":                "rediss://default:p@h:1",
 		"valkey-cluster://a,b":                                    "redis+cluster://a,b",
 	} {
 		got, err := parse(pasted)

@@ -9,7 +9,7 @@ import (
 
 // rewriteURL turns what providers and frameworks print into a URL. It leaves other text alone.
 func rewriteURL(text string) string {
-	text = fromSettings(text)
+	text = fromSettings(fromCommand(text))
 	scheme, rest, ok := strings.Cut(text, "://")
 	if !ok {
 		return text
@@ -38,6 +38,24 @@ func with(url, name, value string) string {
 		return url
 	}
 	return url + "&" + name + "=" + percent.Encode(value, "&")
+}
+
+// fromCommand reads redis-cli --tls -u URL.
+func fromCommand(text string) string {
+	words := strings.Fields(text)
+	secure := slices.Contains(words, "--tls")
+	words = slices.DeleteFunc(words, func(w string) bool { return w == "--tls" })
+	if len(words) != 3 || words[0] != "redis-cli" && words[0] != "valkey-cli" || words[1] != "-u" {
+		return text
+	}
+	url := strings.Trim(words[2], `"'`)
+	switch scheme, rest, _ := strings.Cut(url, "://"); {
+	case !slices.Contains([]string{"redis", "rediss", "valkey", "valkeys"}, scheme):
+		return text
+	case secure:
+		return "rediss://" + rest
+	}
+	return url
 }
 
 // fromCelery reads what follows the first scheme of sentinel://s1/0;sentinel://s2/0. The
