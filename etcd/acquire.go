@@ -49,9 +49,9 @@ func (b *backend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, er
 	if c.Queue && !a.known {
 		defer b.attend(c.Key)()
 		if a.mirror(c.Key).line(c.ID) == nil { // a claim in the mirror reads nothing
-			leave, ok := b.gate.Enter(ctx, c.Key)
-			if !ok {
-				return driver.Grant{}, driver.Late(ctx)
+			leave, err := b.gate.Enter(ctx, c.Key)
+			if err != nil {
+				return driver.Grant{}, err
 			}
 			defer leave()
 		}

@@ -1,6 +1,7 @@
 package etcd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,9 +31,9 @@ func (b *backend) Wait(ctx context.Context, c driver.Claim, _ *driver.HeldError)
 		if b.mirror(c.Key).wait(ctx, c) {
 			return context.Cause(ctx)
 		}
-		leave, ok := b.gate.Enter(ctx, c.Key)
-		if !ok {
-			return context.Cause(ctx)
+		leave, err := b.gate.Enter(ctx, c.Key)
+		if err != nil {
+			return cmp.Or(context.Cause(ctx), err)
 		}
 		l, err := b.readAhead(ctx, c)
 		leave()

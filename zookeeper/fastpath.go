@@ -20,6 +20,7 @@ type trail struct {
 	nodes      int      // how many it may have made for the claim
 	own, ahead string   // if the claim waits: its node, and the one right ahead
 	blockers   []*entry // of a share, for its next Wait
+	called     bool     // something ahead of it has changed while it waited
 }
 
 // trail returns the trail of the claim id, and whether it has one.
@@ -43,8 +44,18 @@ func (b *backend) stand(id, own, ahead string, blockers ...*entry) (trail, bool)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	t, known := b.trails.Get(id)
-	b.trails.Set(id, trail{t.nodes, own, ahead, blockers})
+	b.trails.Set(id, trail{t.nodes, own, ahead, blockers, t.called})
 	return t, known
+}
+
+// call notes that the claim id may have room.
+func (b *backend) call(id string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if t, ok := b.trails.Get(id); ok {
+		t.called = true
+		b.trails.Set(id, t)
+	}
 }
 
 // takeBlockers returns the blockers of the claim id, once.
@@ -53,7 +64,7 @@ func (b *backend) takeBlockers(id string) []*entry {
 	defer b.mu.Unlock()
 	t, _ := b.trails.Get(id)
 	if t.blockers != nil {
-		b.trails.Set(id, trail{t.nodes, t.own, t.ahead, nil})
+		b.trails.Set(id, trail{t.nodes, t.own, t.ahead, nil, t.called})
 	}
 	return t.blockers
 }

@@ -101,9 +101,13 @@ func (b *backend) look(key string, sync bool) (*line, error) {
 // glance is look for those who want room: it reads only the front of the queue, and
 // not what this process has written itself.
 func (b *backend) glance(ctx context.Context, c driver.Claim, sync, survey bool) (*line, error) {
-	leave, ok := b.gate.Enter(ctx, c.Key)
-	if !ok {
-		return nil, driver.Late(ctx)
+	entrance := &b.gate
+	if t, _ := b.trail(c.ID); t.called {
+		entrance = &b.express
+	}
+	leave, err := entrance.Enter(ctx, c.Key)
+	if err != nil {
+		return nil, err
 	}
 	defer leave()
 	return b.lookAt(&line{key: c.Key, dir: b.dir(c.Key), about: &c, survey: survey}, sync)

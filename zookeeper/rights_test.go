@@ -234,8 +234,8 @@ func TestASessionThatIsTooShort(t *testing.T) {
 	}
 	u := user{b, t, driver.NewIdentity("t")}
 	t.Cleanup(func() { u.Close() })
-	if g, err := u.Acquire(t.Context(), u.mutex("k", time.Second)); !errors.Is(err, driver.ErrUnsupported) || !strings.Contains(err.Error(), "tickTime") {
-		t.Errorf("Acquire: got %+v, %v, want ErrUnsupported and the word tickTime", g, err)
+	if g, err := u.Acquire(t.Context(), u.mutex("k", time.Second)); !errors.Is(err, driver.ErrUnsupported) || !strings.Contains(err.Error(), "tickTime") || !strings.Contains(err.Error(), "maxSessionTimeout") {
+		t.Errorf("Acquire: got %+v, %v, want ErrUnsupported and the names of both settings", g, err)
 	}
 }
 

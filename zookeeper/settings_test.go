@@ -29,9 +29,8 @@ func TestSettings(t *testing.T) {
 		{name: "a login is missing", settings: "enforce.auth.enabled=true enforce.auth.schemes=digest", refusal: fs.ErrPermission, names: "enforce.auth.enabled"},
 		{name: "only SASL", settings: "sessionRequireClientSASLAuth=true authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider", user: "alice", refusal: fs.ErrPermission, names: "sessionRequireClientSASLAuth"},
 		{name: "tuned", settings: "skipACL=yes extendedTypesEnabled=true snapCount=200 preAllocSize=64 flushDelay=1 globalOutstandingLimit=10 " +
-			"request_throttle_max_requests=5 request_throttle_stall_time=1 request_stale_latency_check=true maxResponseCacheSize=0 largeRequestThreshold=100 " +
+			"request_throttle_max_requests=100 request_stale_latency_check=true maxResponseCacheSize=0 largeRequestThreshold=100 " +
 			"watchManagerName=org.apache.zookeeper.server.watch.WatchManagerOptimized"},
-		{name: "very short sessions", settings: "minSessionTimeout=100 maxSessionTimeout=199", refusal: driver.ErrUnsupported, names: "maxSessionTimeout"},
 		{name: "local sessions", servers: 2, settings: "localSessionsEnabled=true localSessionsUpgradingEnabled=true enableEagerACLCheck=true"},
 		{name: "sessions that stay local", servers: 2, settings: "localSessionsEnabled=true", refusal: driver.ErrUnsupported, names: "localSessionsUpgradingEnabled"},
 	} {

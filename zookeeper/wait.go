@@ -16,6 +16,14 @@ import (
 // release wakes one: all holders are watched only by the head of the line, and
 // only if it is a share.
 func (b *backend) Wait(ctx context.Context, c driver.Claim, _ *driver.HeldError) error {
+	err := b.wait(ctx, c)
+	if err == nil {
+		b.call(c.ID)
+	}
+	return err
+}
+
+func (b *backend) wait(ctx context.Context, c driver.Claim) error {
 	if err := b.ready(ctx); err != nil {
 		return err
 	}

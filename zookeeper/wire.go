@@ -20,6 +20,7 @@ type link struct {
 	tls      *tls.Config
 	connect  func(ctx context.Context, network, address string) (net.Conn, error)
 	patience func() time.Duration
+	watching func() bool
 	timeout  atomic.Int32          // milliseconds
 	failure  atomic.Pointer[error] // the last one of a dial
 	silences atomic.Int32          // connections given up for that since a greeting was answered
@@ -47,6 +48,9 @@ func (l *link) dial(network, address string, timeout time.Duration) (net.Conn, e
 	}
 	l.last = c
 	w := &wire{Conn: c, link: l, address: address}
+	if l.watching() {
+		w.rewatch.done = make(chan struct{})
+	}
 	if l.agreed() > 0 { // there is a session, and it may keep leases
 		w.first = min(2*time.Second<<min(l.silences.Load(), 10), l.patience())
 	}
@@ -97,6 +101,7 @@ type wire struct {
 	net.Conn
 	link    *link
 	address string
+	rewatch rewatch
 
 	// The state of the packet that is being read, by one goroutine at a time.
 	greeted bool // the first packet has been read
@@ -124,6 +129,9 @@ func (w *wire) Write(p []byte) (int, error) {
 	w.first = 0
 	w.unsure = append(w.unsure, time.Now())
 	w.mu.Unlock()
+	if w.link.greeted.Load() == w {
+		w.rewatch.sent(p)
+	}
 	return w.Conn.Write(p)
 }
 
@@ -140,6 +148,7 @@ func (w *wire) Read(p []byte) (int, error) {
 		w.link.rejections.note(w.address, err)
 	}
 	w.follow(p[:n])
+	w.rewatch.wait()
 	return n, err
 }
 

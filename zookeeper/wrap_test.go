@@ -13,6 +13,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/testserver"
+	"github.com/pawlock/pawl/zookeeper"
 )
 
 // setSequence sets the number of the next sequential node below path, with the
@@ -34,7 +35,7 @@ func setSequence(t *testing.T, server *testserver.ZooKeeper, path string, n int)
 func TestTheSequenceRunsOut(t *testing.T) {
 	t.Parallel()
 	testserver.Require(t, "curator", "java", "javac")
-	server := testserver.StartZooKeeper(t, 1)[0]
+	server := testserver.StartZooKeeper(t, 1, "maxSessionTimeout=600000")[0]
 	raw := rawClient(t, server.Addr)
 	for _, path := range []string{"/pawl", "/pawl/k"} { // a plain node stays while the server is down
 		if _, err := raw.Create(path, nil, 0, zk.WorldACL(zk.PermAll)); err != nil {
@@ -42,7 +43,8 @@ func TestTheSequenceRunsOut(t *testing.T) {
 		}
 	}
 	setSequence(t, server, "/pawl/k", math.MaxInt32-1)
-	users := []user{newUser(t, server.Addr), newUser(t, server.Addr), newUser(t, server.Addr)}
+	long := zookeeper.Options{SessionTimeout: 10 * time.Minute} // nobody renews
+	users := []user{with(t, server.Addr, long), with(t, server.Addr, long), with(t, server.Addr, long)}
 	for _, u := range users {
 		await(t, "the server is back", func() error {
 			_, err := u.Inspect(t.Context(), "k", 1)
@@ -64,7 +66,7 @@ func TestTheSequenceRunsOut(t *testing.T) {
 	}
 	const n = 12
 	for i := range n {
-		line = append(line, users[i%2].mutex("k", time.Minute/2))
+		line = append(line, users[i%2].mutex("k", 5*time.Minute))
 		if i == 0 {
 			line[0] = users[0].take(line[0])
 			continue

@@ -74,6 +74,7 @@ type backend struct {
 	conn     *zk.Conn
 	link     *link
 	gate     gate.Gate // for glance
+	express  gate.Gate // the same for claims that were called, because all others wait for those
 	renewals gate.Renewals
 
 	authed  chan struct{} // closed when the user has been told to the server
@@ -116,7 +117,7 @@ func New(servers []string, o *Options) (driver.Backend, error) {
 	if err := b.o.complete(servers); err != nil {
 		return nil, err
 	}
-	b.link = &link{tls: b.o.TLS, connect: b.o.Dial, patience: b.patience}
+	b.link = &link{tls: b.o.TLS, connect: b.o.Dial, patience: b.patience, watching: b.watching}
 	conn, events, err := zk.Connect(servers, b.o.SessionTimeout, zk.WithDialer(b.link.dial), zk.WithHostProvider(new(hosts)),
 		zk.WithLogger(silence{}), zk.WithLogInfo(false))
 	if err != nil {

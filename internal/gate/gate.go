@@ -2,8 +2,13 @@
 package gate
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"sync"
+	"time"
+
+	"github.com/pawlock/pawl/driver"
 )
 
 // width is how many goroutines pass at a time.
@@ -22,11 +27,25 @@ type lane struct {
 	last   renewal // of [Renewals]; only the goroutine inside uses it
 }
 
-// Enter waits for a turn, in order of arrival. It returns false if ctx ends first. Otherwise
-// the caller must call leave.
-func (g *Gate) Enter(ctx context.Context, key string) (leave func(), ok bool) {
-	l, leave := g.enter(ctx, key, width)
-	return leave, l != nil
+var errCrowded = fmt.Errorf("%w: the store is too slow for so many requests for this key", driver.ErrRefused)
+
+// Enter waits for a turn, in order of arrival. Unless it returns an error, which is a
+// driver.ErrRefused, the caller must call leave.
+//
+// It gives up when half the time of ctx is over. Otherwise, in a long queue, each goroutine
+// would pass just before its deadline, and none would finish.
+func (g *Gate) Enter(ctx context.Context, key string) (leave func(), err error) {
+	waiting := ctx
+	if end, ok := ctx.Deadline(); ok {
+		var cancel context.CancelFunc
+		waiting, cancel = context.WithTimeout(ctx, time.Until(end)/2)
+		defer cancel()
+	}
+	l, leave := g.enter(waiting, key, width)
+	if l == nil {
+		return nil, cmp.Or(driver.Late(ctx), errCrowded)
+	}
+	return leave, nil
 }
 
 func (g *Gate) enter(ctx context.Context, key string, width int) (*lane, func()) {

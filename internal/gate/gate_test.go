@@ -2,6 +2,7 @@ package gate
 
 import (
 	"context"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -13,11 +14,11 @@ func TestAFewPassForEachKey(t *testing.T) {
 		enter := func(key string, patience time.Duration) bool {
 			ctx, cancel := context.WithTimeout(t.Context(), patience)
 			defer cancel()
-			leave, ok := g.Enter(ctx, key)
-			if ok {
+			leave, err := g.Enter(ctx, key)
+			if err == nil {
 				time.AfterFunc(time.Minute, leave)
 			}
-			return ok
+			return err == nil
 		}
 		for i := range width + 1 {
 			if got := enter("k", time.Second); got != (i < width) {
@@ -32,5 +33,29 @@ func TestAFewPassForEachKey(t *testing.T) {
 		if len(g.lanes) != 0 {
 			t.Errorf("%d lanes are left, want none", len(g.lanes))
 		}
+	})
+}
+
+// The queue is longer than an attempt may take, and each goroutine tries until one is in time.
+func TestACrowdBeyondItsDeadlinesIsServed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var g Gate
+		var all sync.WaitGroup
+		for range 20 * width {
+			all.Go(func() {
+				for served := false; !served; {
+					ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+					if leave, err := g.Enter(ctx, "k"); err == nil {
+						time.Sleep(2 * time.Second)
+						if served = true; ctx.Err() != nil {
+							t.Error("a goroutine passed too late to finish")
+						}
+						leave()
+					}
+					cancel()
+				}
+			})
+		}
+		all.Wait()
 	})
 }
