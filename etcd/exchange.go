@@ -104,7 +104,7 @@ func dialFailure(ctx context.Context, conn *grpc.ClientConn) error {
 	if conn.GetState() != connectivity.TransientFailure {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 50*time.Millisecond)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
 	// Without the client's options this fails at once, with the reason.
 	_, err := pb.NewMaintenanceClient(conn).Status(ctx, new(pb.StatusRequest))

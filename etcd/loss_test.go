@@ -3,6 +3,8 @@ package etcd_test
 import (
 	"context"
 	"errors"
+	"io"
+	"net/http"
 	"strconv"
 	"strings"
 	"sync"
@@ -187,7 +189,15 @@ func TestCompactionWhileWaiting(t *testing.T) {
 		held := refused(t, cutOff, waiter)
 		woken := make(chan error, 1)
 		go func() { woken <- cutOff.Wait(t.Context(), waiter, held) }()
-		time.Sleep(200 * time.Millisecond) // it watches by now; if not, the test is easier
+		waitFor(t, "it watches its key and the holder's", func() bool {
+			resp, err := http.Get("http://" + server.Addr + "/metrics")
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer resp.Body.Close()
+			metrics, _ := io.ReadAll(resp.Body)
+			return strings.Contains(string(metrics), "\netcd_debugging_mvcc_watcher_total 2\n")
+		})
 		proxy.Refuse()
 		proxy.Cut()
 		if err := b.Release(t.Context(), holder); err != nil {
@@ -370,7 +380,7 @@ func dropAfter(d time.Duration, proxy *testserver.Proxy, dir testserver.Directio
 }
 
 func claim(ids *driver.Identity) driver.Claim {
-	return driver.Claim{Key: "k", ID: ids.Next(), Label: "t", Weight: 1, Capacity: 1, TTL: 20 * time.Second, Queue: true}
+	return driver.Claim{Key: "k", ID: ids.Next(), Label: "t", Weight: 1, Capacity: 1, TTL: 2 * time.Minute, Queue: true}
 }
 
 func refused(t testing.TB, b driver.Backend, c driver.Claim) *driver.HeldError {

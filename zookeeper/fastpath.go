@@ -20,7 +20,7 @@ type trail struct {
 	nodes      int      // how many it may have made for the claim
 	own, ahead string   // if the claim waits: its node, and the one right ahead
 	blockers   []*entry // of a share, for its next Wait
-	called     bool     // something ahead of it has changed while it waited
+	urgency    int      // from urgent on, it takes the express gate
 }
 
 // trail returns the trail of the claim id, and whether it has one.
@@ -44,16 +44,19 @@ func (b *backend) stand(id, own, ahead string, blockers ...*entry) (trail, bool)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	t, known := b.trails.Get(id)
-	b.trails.Set(id, trail{t.nodes, own, ahead, blockers, t.called})
+	b.trails.Set(id, trail{t.nodes, own, ahead, blockers, t.urgency})
 	return t, known
 }
 
-// call notes that the claim id may have room.
-func (b *backend) call(id string) {
+// A claim is urgent when it may have room, or when the gate has turned it away so often.
+const urgent = 3
+
+// urge adds n to the urgency of the claim id, within 0 and urgent.
+func (b *backend) urge(id string, n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if t, ok := b.trails.Get(id); ok {
-		t.called = true
+		t.urgency = min(max(t.urgency+n, 0), urgent)
 		b.trails.Set(id, t)
 	}
 }
@@ -64,7 +67,7 @@ func (b *backend) takeBlockers(id string) []*entry {
 	defer b.mu.Unlock()
 	t, _ := b.trails.Get(id)
 	if t.blockers != nil {
-		b.trails.Set(id, trail{t.nodes, t.own, t.ahead, nil, t.called})
+		b.trails.Set(id, trail{t.nodes, t.own, t.ahead, nil, t.urgency})
 	}
 	return t.blockers
 }

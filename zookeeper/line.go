@@ -102,11 +102,12 @@ func (b *backend) look(key string, sync bool) (*line, error) {
 // not what this process has written itself.
 func (b *backend) glance(ctx context.Context, c driver.Claim, sync, survey bool) (*line, error) {
 	entrance := &b.gate
-	if t, _ := b.trail(c.ID); t.called {
+	if t, _ := b.trail(c.ID); t.urgency == urgent {
 		entrance = &b.express
 	}
 	leave, err := entrance.Enter(ctx, c.Key)
 	if err != nil {
+		b.urge(c.ID, 1)
 		return nil, err
 	}
 	defer leave()

@@ -16,9 +16,10 @@ import (
 // release wakes one: all holders are watched only by the head of the line, and
 // only if it is a share.
 func (b *backend) Wait(ctx context.Context, c driver.Claim, _ *driver.HeldError) error {
+	b.urge(c.ID, -urgent)
 	err := b.wait(ctx, c)
 	if err == nil {
-		b.call(c.ID)
+		b.urge(c.ID, urgent)
 	}
 	return err
 }

@@ -74,7 +74,7 @@ type backend struct {
 	conn     *zk.Conn
 	link     *link
 	gate     gate.Gate // for glance
-	express  gate.Gate // the same for claims that were called, because all others wait for those
+	express  gate.Gate // the same for urgent claims
 	renewals gate.Renewals
 
 	authed  chan struct{} // closed when the user has been told to the server
