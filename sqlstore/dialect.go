@@ -55,7 +55,7 @@ type statements struct {
 //
 // If a plain UPDATE has waited for a row that another transaction had only locked,
 // PostgreSQL does not check the time in its WHERE again. So a grant locks the row first,
-// and does not wait for it.
+// and does not wait for it. A ctid alone may match a row in each partition of the table.
 //
 // Texts travel as bytes, which the server stores as they are. So they don't depend on
 // client_encoding. They come back in hex, whatever bytea_output is.
@@ -92,13 +92,13 @@ FROM (SELECT) AS one LEFT JOIN pawl_lock ON name = ` + first,
 		create: `INSERT INTO pawl_lock (version, day, state, name) SELECT $1::bigint, $2::integer, convert_from($3` + raw + `, convert_from($4` + raw + `
 WHERE ` + now + ` < $5::bigint` + durably + ` ON CONFLICT DO NOTHING`,
 		swap:     update + unchanged + ` AND ` + now + ` < $6` + durably,
-		grant:    update + ` WHERE ctid = (SELECT ctid FROM pawl_lock` + unchanged + ` FOR UPDATE SKIP LOCKED) AND ` + now + ` < $6` + durably,
+		grant:    update + unchanged + ` AND ctid = (SELECT ctid FROM pawl_lock` + unchanged + ` FOR UPDATE SKIP LOCKED) AND ` + now + ` < $6` + durably,
 		await:    `SELECT FROM pawl_lock WHERE name = ` + first + ` AND version = $2 FOR NO KEY UPDATE`,
 		swapTwo:  two + `FOR NO KEY UPDATE` + both,
 		grantTwo: two + `FOR UPDATE SKIP LOCKED` + both,
 		wake:     ` RETURNING pg_notify('pawl_lock', convert_from($7` + raw + `)`,
 		held:     `SELECT ` + state + ` FROM pawl_lock WHERE name = ` + first + ` FOR KEY SHARE`,
-		probe:    `SELECT 1 FROM pawl_lock WHERE ctid = (SELECT ctid FROM pawl_lock WHERE name = ` + first + ` FOR NO KEY UPDATE) FOR UPDATE NOWAIT`,
+		probe:    `SELECT 1 FROM pawl_lock WHERE name = ` + first + ` AND ctid = (SELECT ctid FROM pawl_lock WHERE name = ` + first + ` FOR NO KEY UPDATE) FOR UPDATE NOWAIT`,
 		unblock: "find it with `SELECT pid, client_addr, xact_start FROM pg_stat_activity JOIN pg_locks USING (pid) " +
 			"WHERE relation = 'pawl_lock'::regclass AND mode = 'RowShareLock'`, and end it with `SELECT pg_terminate_backend(PID)`",
 		listFrom:  list + `>= ` + first + ` ORDER BY name LIMIT $2`,

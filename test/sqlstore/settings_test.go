@@ -39,6 +39,31 @@ func TestSettingsOfPostgreSQL(t *testing.T) {
 	}
 }
 
+func TestKeysOfAPartitionedTableStayApart(t *testing.T) {
+	t.Parallel()
+	d := postgres(t)
+	ctx, db := t.Context(), d.open()
+	run(t, db, "ALTER TABLE pawl_lock RENAME TO rest",
+		"CREATE TABLE pawl_lock (LIKE rest INCLUDING ALL) PARTITION BY LIST (name)",
+		"CREATE TABLE only_a PARTITION OF pawl_lock FOR VALUES IN ('a')",
+		"ALTER TABLE pawl_lock ATTACH PARTITION rest DEFAULT")
+	b := d.backend(db)
+	held := acquire(t, b, mutex("a", time.Hour))
+	want(t, "release", b.Release(ctx, acquire(t, b, mutex("b", time.Hour))), nil)
+	// Both rows become the first of their partitions.
+	run(t, db, "CREATE TABLE saved AS TABLE pawl_lock", "TRUNCATE pawl_lock", "INSERT INTO pawl_lock TABLE saved")
+
+	want(t, "a write", sqlstore.Transact(ctx, db, d.dialect, unaware{held}, nil, func(*sql.Tx) error {
+		if what, err := blocker.Find(ctx, b, "b"); what != "" || err != nil {
+			t.Errorf("the other key: got %q, %v, want no blocker", what, err)
+		}
+		return nil
+	}), nil)
+	acquire(t, b, mutex("b", time.Hour))
+	_, err := b.Renew(ctx, held)
+	want(t, "a renewal after a grant of the other key", err, nil)
+}
+
 func TestSettingsOfMySQL(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []struct {
