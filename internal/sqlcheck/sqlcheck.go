@@ -52,11 +52,26 @@ func MySQL(ctx context.Context, q sqltext.Session) (*Flaw, error) {
 		engines [2]sql.NullString
 		comment sql.NullString
 		flush   int
+		login   sql.NullString
+		width   int
 	)
 	err := q.QueryRowContext(ctx, `SELECT (SELECT engine`+of+`'pawl_lock'), (SELECT engine`+of+`'pawl_turn'),
-(SELECT table_comment`+of+`'pawl_lock'), @@innodb_flush_log_at_trx_commit LIMIT 1`).Scan(&engines[0], &engines[1], &comment, &flush)
+(SELECT table_comment`+of+`'pawl_lock'), @@innodb_flush_log_at_trx_commit, @@init_connect, OCTET_LENGTH('a') LIMIT 1`).
+		Scan(&engines[0], &engines[1], &comment, &flush, &login, &width)
 	if err != nil {
 		return nil, err
+	}
+	if leavesTransaction(login.String) {
+		return &Flaw{
+			What: "init_connect leaves a transaction open, so no grant is committed",
+			Fix:  "SET GLOBAL init_connect = 'SET autocommit = 0'",
+		}, nil
+	}
+	if width != 1 {
+		return &Flaw{
+			What: "character_set_connection has several bytes for an ASCII letter, which garbles the names of locks",
+			Fix:  "SET character_set_connection = utf8mb4",
+		}, nil
 	}
 	// A server may put another engine in the place of the one that CREATE TABLE names.
 	for i, table := range []string{"pawl_lock", "pawl_turn"} {
@@ -76,4 +91,18 @@ func MySQL(ctx context.Context, q sqltext.Session) (*Flaw, error) {
 		Accept:   "ALTER TABLE pawl_lock COMMENT '" + consent + "'",
 		Accepted: strings.Contains(comment.String, consent),
 	}, nil
+}
+
+// leavesTransaction reports whether statements begin a transaction, and don't end it. MySQL
+// has no variable that tells whether a session is in one.
+func leavesTransaction(statements string) (open bool) {
+	for s := range strings.SplitSeq(strings.ToUpper(statements), ";") {
+		switch s = strings.Join(strings.Fields(s), " "); {
+		case s == "BEGIN", s == "BEGIN WORK", strings.HasPrefix(s, "START TRANSACTION"):
+			open = true
+		case strings.HasPrefix(s, "COMMIT"), strings.HasPrefix(s, "ROLLBACK"):
+			open = strings.Contains(s, "AND CHAIN")
+		}
+	}
+	return open
 }

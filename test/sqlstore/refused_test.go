@@ -55,6 +55,7 @@ func TestRefusalsOfMySQL(t *testing.T) {
 		storetest.Refused(t, d.backend(openMySQL(t, d.server, "missing", "")), driver.ErrUnsupported, "create the database")
 		storetest.Refused(t, d.backend(openMySQL(t, d.server, d.name, "no_such=1")), driver.ErrUnsupported, "no_such")
 		storetest.Refused(t, d.backend(openMySQL(t, d.server, d.name, "timestamp=1700000000")), driver.ErrUnsupported, "timestamp")
+		storetest.Refused(t, d.backend(openMySQL(t, d.server, d.name, "character_set_connection=utf16")), driver.ErrUnsupported, "character_set_connection")
 
 		guest := "guest_" + d.name
 		as := func(password string) *sql.DB {
@@ -70,6 +71,21 @@ func TestRefusalsOfMySQL(t *testing.T) {
 		grant("INSERT, UPDATE, DELETE")
 		want(t, "Migrate by a user who owns no table", sqlstore.Migrate(t.Context(), as("right"), d.dialect), nil)
 		lifeOfAKey(t, d.dialect, func() *sql.DB { return as("right") }, "guest")
+
+		defer run(t, db, "SET GLOBAL init_connect = ''")
+		for _, open := range []string{"BEGIN", "SET NAMES utf8mb4; start  transaction read write"} {
+			run(t, db, "SET GLOBAL init_connect = '"+open+"'")
+			guest := as("right")
+			storetest.Refused(t, d.backend(guest), driver.ErrUnsupported, "init_connect")
+			guest.Close() // its transaction would keep ALTER TABLE waiting
+		}
+		for _, closed := range []string{"SET autocommit = 0", "BEGIN; DO 1; COMMIT"} {
+			run(t, db, "SET GLOBAL init_connect = '"+closed+"'")
+			guest := as("right")
+			acquire(t, d.backend(guest), mutex(closed, time.Hour))
+			guest.Close()
+			want(t, "a second holder", try(t, d.backend(db), mutex(closed, time.Hour)), driver.ErrHeld)
+		}
 
 		defer run(t, db, "SET GLOBAL read_only = 0", "SET GLOBAL innodb_flush_log_at_trx_commit = 2")
 		run(t, db, "SET GLOBAL read_only = 1")
