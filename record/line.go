@@ -46,17 +46,22 @@ func parse(key string, r Record) (*line, error) {
 	}
 	var b body
 	if err := json.Unmarshal(r.State, &b); err != nil {
-		return l, fmt.Errorf("the record of %q can't be read: %w", key, err)
+		return l, damaged(fmt.Errorf("the record of %q can't be read: %w", key, err))
 	}
 	if key != "" && key != b.Key {
-		return l, fmt.Errorf("the record of %q belongs to the key %q", key, b.Key)
+		return l, damaged(fmt.Errorf("the record of %q belongs to the key %q", key, b.Key))
 	}
 	l.key, l.clock, l.ahead, l.backlogs = b.Key, b.Clock, b.Ahead, b.Backlogs
 	var err error
 	if l.Line, err = b.Restore(b.Key, b.Last); err != nil {
-		return l, fmt.Errorf("the record of %q can't be read: %w", b.Key, err)
+		return l, damaged(fmt.Errorf("the record of %q can't be read: %w", b.Key, err))
 	}
 	return l, nil
+}
+
+// damaged marks the error of a record as final: another attempt would read the same.
+func damaged(err error) error {
+	return fmt.Errorf("%w: %w: stop all who use that lock, and delete its record in the store", driver.ErrUnsupported, err)
 }
 
 // at brings l to the time now of the store's clock, and returns it on both clocks.

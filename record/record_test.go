@@ -274,8 +274,8 @@ func TestADamagedRecordIsAnErrorAndNoFreeLock(t *testing.T) {
 		s := newServer()
 		s.records["k"] = record.Record{Version: "1", State: []byte(state)}
 		_, err := record.New(s, traits).Acquire(t.Context(), mutex("k", time.Minute))
-		if !errors.Is(err, driver.ErrRefused) || !strings.Contains(err.Error(), `"k"`) {
-			t.Errorf("%s: got %v, want ErrRefused with the key", what, err)
+		if !errors.Is(err, driver.ErrRefused) || !driver.Final(err) || !strings.Contains(err.Error(), `"k"`) {
+			t.Errorf("%s: got %v, want a final ErrRefused with the key", what, err)
 		}
 	}
 }
