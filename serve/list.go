@@ -1,9 +1,11 @@
 package serve
 
 import (
+	"bytes"
 	"context"
-	"fmt"
+	"encoding/json"
 	"net/http"
+	"slices"
 	"time"
 )
 
@@ -44,11 +46,21 @@ func (v view) age() (age int64) {
 	return age
 }
 
-// json returns v as the API shows it, in pieces.
+// A listing is the answer of /v1/locks.
+type listing struct {
+	Locks []claim `json:"locks"`
+	More  bool    `json:"more"`
+	Age   int64   `json:"age_ms"`
+}
+
+// json returns v as a [listing], in pieces. The claims are encoded once for all viewers, so
+// they go between the brackets of an empty list.
 func (v view) json() [][]byte {
-	text, more := [][]byte{[]byte(`{"locks":[`)}, false
+	more := slices.ContainsFunc(v, func(s *snapshot) bool { return s.more })
+	empty, _ := json.Marshal(listing{Locks: []claim{}, More: more, Age: v.age()}) // can't fail
+	end := bytes.IndexByte(empty, ']')
+	text := [][]byte{empty[:end]}
 	for _, s := range v {
-		more = more || s.more
 		if len(s.claims) == 0 {
 			continue
 		}
@@ -57,7 +69,7 @@ func (v view) json() [][]byte {
 		}
 		text = append(text, s.encoded())
 	}
-	return append(text, fmt.Appendf(nil, `],"more":%t,"age_ms":%d}`+"\n", more, v.age()))
+	return append(text, append(empty[end:], '\n'))
 }
 
 func (h *Handler) list(w http.ResponseWriter, r *http.Request, u user) {

@@ -7,6 +7,7 @@ import (
 	"go/token"
 	"go/types"
 	"io/fs"
+	"os"
 	"path/filepath"
 	"reflect"
 	"regexp"
@@ -60,7 +61,37 @@ type object struct {
 	fields surface
 }
 
+// basicTypes returns a function that tells how JSON writes a type of a file: as a predeclared
+// type, or "" if otherwise. A type such as "type integer int64" is written as an int64, unless it
+// has a method that writes it.
+func basicTypes(t *testing.T, dir string) func(file string, typ ast.Expr) string {
+	id := func(file string, typ ast.Expr) string {
+		return filepath.Dir(file) + "." + strings.TrimPrefix(types.ExprString(typ), "*")
+	}
+	declared, writesItself := map[string]ast.Expr{}, map[string]bool{}
+	inspect(t, dir, func(file string, n ast.Node) {
+		switch n := n.(type) {
+		case *ast.TypeSpec:
+			declared[id(file, n.Name)] = n.Type
+		case *ast.FuncDecl:
+			if n.Recv != nil && (n.Name.Name == "MarshalJSON" || n.Name.Name == "MarshalText") {
+				writesItself[id(file, n.Recv.List[0].Type)] = true
+			}
+		}
+	})
+	return func(file string, typ ast.Expr) string {
+		if under, ok := declared[id(file, typ)]; ok && !writesItself[id(file, typ)] {
+			typ = under
+		}
+		if name := strings.TrimPrefix(types.ExprString(typ), "*"); types.Universe.Lookup(name) != nil {
+			return name
+		}
+		return ""
+	}
+}
+
 func objectsIn(t *testing.T, dir string) (all []object) {
+	basicType := basicTypes(t, dir)
 	inspect(t, dir, func(file string, n ast.Node) {
 		s, ok := n.(*ast.StructType)
 		if !ok {
@@ -76,7 +107,7 @@ func objectsIn(t *testing.T, dir string) (all []object) {
 				continue
 			}
 			fields.add("%s", name)
-			if basic := strings.TrimPrefix(types.ExprString(f.Type), "*"); types.Universe.Lookup(basic) != nil {
+			if basic := basicType(file, f.Type); basic != "" {
 				fields.add("%s as %s", name, basic)
 			}
 			if options == "" {
@@ -106,4 +137,29 @@ func missingFields(t *testing.T, old, later string) (missing []string) {
 		}
 	}
 	return missing
+}
+
+func TestASurfaceKnowsAFieldByHowItIsWritten(t *testing.T) {
+	source := func(field, rest string) string {
+		dir := t.TempDir()
+		text := "package p\ntype o struct{ N " + field + " `json:\"n\"` }\n" + rest
+		if err := os.WriteFile(filepath.Join(dir, "p.go"), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return dir
+	}
+	old := source("int64", "")
+	for _, c := range []struct {
+		field, rest string
+		changed     bool
+	}{
+		{"count", "type count int64", false},
+		{"string", "", true},
+		{"count", "type count string", true},
+		{"count", "type count int64\nfunc (*count) MarshalText() ([]byte, error)", true},
+	} {
+		if got := missingFields(t, old, source(c.field, c.rest)); (len(got) > 0) != c.changed {
+			t.Errorf("%s, %q: got %q, want a change: %t", c.field, c.rest, got, c.changed)
+		}
+	}
 }
