@@ -18,7 +18,10 @@ import (
 )
 
 // Open returns the backend that url names. If url has no password, Open takes it from the
-// opener's PasswordVariables. An error in url wraps [driver.ErrInvalid]. See also [URL.Open].
+// opener's PasswordVariables, without a newline at its end. If the server's password does end
+// in one, call [Parse], [URL.AddPasswords] and [URL.Open] yourself.
+//
+// An error in url wraps [driver.ErrInvalid].
 func Open(url string, openers ...Opener) (driver.Backend, error) {
 	u, err := Parse(url, openers...)
 	if err != nil {

@@ -20,6 +20,7 @@ var (
 	errLines   = errors.New("it has several lines: give one")
 	errComment = errors.New("it ends with a comment: put that on a line of its own, or write the # as %23")
 	errNUL     = errors.New("it has a NUL character")
+	errStray   = errors.New("it has a password in its path or within another parameter: write ? before the first parameter, and & between them")
 )
 
 // Parse takes url apart, with the first opener that knows its scheme. It drops blanks and
@@ -108,7 +109,9 @@ func (u *URL) parseSocket(rest string) error {
 	}
 	path, query, _ := strings.Cut(rest[slash:], "?")
 	u.Path = percent.Decode(path)
-	u.RawPath = percent.Encode(u.Path, "%?")
+	if u.RawPath = percent.Encode(u.Path, "%?"); hasPassword(u.Path) {
+		return errStray
+	}
 	return u.parseQuery(query)
 }
 
@@ -140,7 +143,9 @@ func (u *URL) parseServers(rest, scheme string) error {
 	if err := u.parseHosts(hosts); err != nil {
 		return err
 	}
-	u.RawPath, u.Path = rest[len(hosts):], percent.Decode(path)
+	if u.RawPath, u.Path = rest[len(hosts):], percent.Decode(path); hasPassword(u.Path) {
+		return errStray
+	}
 	return u.parseQuery(query)
 }
 
@@ -165,6 +170,10 @@ func (u *URL) parseQuery(query string) error {
 		}
 		name, value, ok := strings.Cut(strings.TrimPrefix(item, "amp;"), "=") // as XML has it
 		name, value = percent.Decode(name), percent.Decode(value)
+		p, _ := u.opener.parameter(name)
+		if !p.Secret && hasPassword(name+"="+value) {
+			return errStray
+		}
 		err := errors.New("stands twice: give it once")
 		if had, again := seen[name]; !again {
 			err = u.parseParameter(name, value)
@@ -180,7 +189,6 @@ func (u *URL) parseQuery(query string) error {
 		default:
 			return fmt.Errorf("its parameter %.40q %w", name, err)
 		}
-		p, _ := u.opener.parameter(name)
 		seen[name], secret = value, secret || p.Secret
 	}
 	return nil

@@ -18,6 +18,7 @@ const (
 	command    = `^[\w-]+:?\s.*://`
 	pairs      = `^(\w+:)?[\w ]+=`
 	port       = `:(\d+)($|[,;/?])`
+	stray      = `(?i)[;,&?\s]\w*(password|passwd|pwd)\s*=`
 )
 
 // trim drops what an editor or a file of variables leaves around a URL.
@@ -30,6 +31,12 @@ func trim(s string) string {
 		}
 	}
 	return s
+}
+
+// hasPassword reports whether a path or a value goes on with a password, after the separator
+// of another client: /db;user=app;password=secret. Messages would show that.
+func hasPassword(s string) bool {
+	return strings.Contains(s, "=") && regexp.MustCompile(stray).MatchString(s)
 }
 
 // notAURL says what to type for a text that no opener takes. It may begin with a known scheme.

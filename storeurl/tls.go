@@ -29,15 +29,7 @@ func (o TLS) Config() (*tls.Config, error) {
 		}
 	}
 	if o.Cert != "" {
-		cert, err := textfile.Read(o.Cert, textfile.MaxPEM)
-		if err != nil {
-			return nil, err
-		}
-		key, err := textfile.Read(o.Key, textfile.MaxPEM)
-		if err != nil {
-			return nil, err
-		}
-		pair, err := tls.X509KeyPair([]byte(cert), []byte(key))
+		pair, err := textfile.KeyPair(o.Cert, o.Key)
 		if err != nil {
 			return nil, err
 		}

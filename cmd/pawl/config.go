@@ -25,7 +25,7 @@ func (p *program) settle(cmd *cobra.Command) error {
 	if err := p.settleQuietly(cmd); err != nil {
 		return err
 	}
-	for _, warning := range config.Unknown(os.Environ(), append(open.Secrets(), otherVariables...)) {
+	for _, warning := range append(p.configWarnings, config.Unknown(os.Environ(), append(open.Secrets(), otherVariables...))...) {
 		p.note("%s", warning)
 	}
 	return nil
@@ -37,7 +37,7 @@ func (p *program) settleQuietly(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	p.values = map[config.Setting]value{}
+	p.values, p.configWarnings = map[config.Setting]value{}, conf.Warnings
 	for _, s := range config.Settings() {
 		v, ok := p.lookup(s, cmd.Flags(), conf)
 		if !ok {

@@ -40,6 +40,8 @@ type program struct {
 
 	oddPassword string                   // what looks wrong about the password, in case the store refuses it
 	values      map[config.Setting]value // of all settings that have one
+
+	configWarnings []string // of the configuration files; a completion prints none
 }
 
 func main() {

@@ -76,7 +76,14 @@ func Database(u *storeurl.URL) error {
 	return nil
 }
 
-// WithoutDriver drops the driver from a scheme such as postgresql+psycopg.
-func WithoutDriver(text string) string { return withDriver.ReplaceAllString(text, "$1://") }
+// WithoutDriver drops the driver from a scheme such as postgresql+psycopg. It leaves +ssl and
+// +tls, so that such a URL is refused, and not opened without TLS.
+func WithoutDriver(text string) string {
+	m := withDriver.FindStringSubmatch(text)
+	if m == nil || strings.EqualFold(m[2], "ssl") || strings.EqualFold(m[2], "tls") {
+		return text
+	}
+	return m[1] + "://" + text[len(m[0]):]
+}
 
-var withDriver = regexp.MustCompile(`^(\w+)\+\w+://`)
+var withDriver = regexp.MustCompile(`^(\w+)\+(\w+)://`)

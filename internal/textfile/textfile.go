@@ -2,6 +2,7 @@
 package textfile
 
 import (
+	"crypto/tls"
 	"encoding/binary"
 	"fmt"
 	"io"
@@ -27,6 +28,19 @@ func Read(name string, limit int64) (string, error) {
 		return "", TooLarge(name, limit)
 	}
 	return Decode(b), err
+}
+
+// KeyPair reads a certificate and its key, each of at most MaxPEM bytes.
+func KeyPair(certFile, keyFile string) (tls.Certificate, error) {
+	cert, err := Read(certFile, MaxPEM)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	key, err := Read(keyFile, MaxPEM)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.X509KeyPair([]byte(cert), []byte(key))
 }
 
 // TooLarge returns the error for a file above its limit.

@@ -77,8 +77,8 @@ func dialURL(u *storeurl.URL) (*sql.DB, error) {
 		q.Set("sslmode", sslMode(u))
 	}
 	q.Del("ssl")
-	if strings.HasPrefix(q.Get("options"), "-c+") { // encoded as a form, with a plus for each blank
-		q.Set("options", strings.ReplaceAll(q.Get("options"), "+", " "))
+	if q.Has("options") {
+		q.Set("options", withBlanks(q.Get("options")))
 	}
 	dsn.RawQuery = strings.ReplaceAll(q.Encode(), "+", "%20") // pgx takes a plus for a plus
 	c, err := pgx.ParseConfig(dsn.String())

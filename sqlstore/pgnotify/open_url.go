@@ -50,6 +50,9 @@ func rewrite(text string) string {
 	if strings.HasPrefix(text, "jdbc:") && !strings.Contains(text, "sslfactory=") {
 		text = strings.NewReplacer("?ssl=true", "?ssl=verify-full", "&ssl=true", "&ssl=verify-full").Replace(text)
 	}
+	if address, query, ok := strings.Cut(text, "?"); ok && strings.HasPrefix(text, "jdbc:") {
+		text = address + "?" + strings.ReplaceAll(query, "+", "%20") // JDBC decodes it as a form
+	}
 	return regexp.MustCompile(socketHost).ReplaceAllString(opening.WithoutDriver(text), "${1}${3}${4}?host=${2}&${5}")
 }
 
@@ -96,7 +99,7 @@ func readSchema(u *storeurl.URL, value string) error {
 // readSetting keeps a parameter for pgx, which hands those that it does not know to the server.
 func readSetting(u *storeurl.URL, name, value string) error {
 	switch lower := strings.ToLower(name); {
-	case strings.HasSuffix(lower, "password") || lower == "pwd":
+	case strings.HasSuffix(lower, "password") || lower == "pwd" || lower == "passwd" || lower == "pass":
 		return errors.New("would show in messages: use PAWL_PASSWORD, or PGSSLPASSWORD for a key")
 	case name == "ssl":
 		return readSSL(u, value)
@@ -116,9 +119,21 @@ func cleanURL(u *storeurl.URL) error {
 	if ssl, mode := sslMode(u), u.Get("sslmode"); ssl != "" && mode != "" && strict(ssl) != strict(mode) {
 		return errors.New("its parameters ssl and sslmode contradict each other: leave ssl out")
 	}
+	if strings.Contains(u.Get("search_path"), ",+") { // the server would skip that schema, and find another table
+		return errors.New("its list of schemas has a plus after a comma: leave the plus out")
+	}
 	if u.Path == "" {
 		u.Path = u.Get("dbname")
 		u.Set("dbname", "")
 	}
 	return opening.Database(u)
+}
+
+// withBlanks returns the parameter options with its blanks, if it was encoded as a form, with
+// a plus for each. A plus within a value, as in TimeZone=Etc/GMT+2, stays.
+func withBlanks(options string) string {
+	if strings.HasPrefix(options, "-c+") {
+		return strings.ReplaceAll(options, "+", " ")
+	}
+	return strings.NewReplacer("+-c+", " -c ", "+-", " -").Replace(options)
 }

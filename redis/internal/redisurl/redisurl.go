@@ -4,6 +4,7 @@ package redisurl
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"path"
 	"slices"
 	"strconv"
@@ -82,12 +83,12 @@ func (l Library) parameters() []storeurl.Parameter {
 			{Form: "pool_size=4, dial_timeout=2s, …", Help: "Redis: the timeouts, pool, protocol and client_name of go-redis"},
 		},
 		opening.Names("master_name master_set", opening.As("sentinelMasterId")),
-		opening.Names("ssl tls", readTLS), opening.Names("skip_verify", opening.Insecure),
+		opening.Names("ssl tls", readTLS), opening.Names("skip_verify", readInsecure),
 		opening.Names("ssl_ca_certs", opening.CA), opening.Names("ssl_certfile", opening.Cert), opening.Names("ssl_keyfile", opening.Key),
-		opening.Names("ssl_cert_reqs", opening.Choice(opening.Insecure, map[string]string{
+		opening.Names("ssl_cert_reqs", opening.Choice(readInsecure, map[string]string{
 			"none": "true", "cert_none": "true", "optional": "false", "cert_optional": "false", "required": "false", "cert_required": "false"})),
-		opening.Names("verifyPeer", opening.Choice(opening.Insecure, map[string]string{"none": "true", "full": "false"})),
-		opening.Names("ssl_check_hostname", opening.Choice(opening.As("ssl_check_hostname"), map[string]string{"true": "", "false": "false"})),
+		opening.Names("verifyPeer", opening.Choice(readInsecure, map[string]string{"none": "true", "full": "false"})),
+		opening.Names("ssl_check_hostname", opening.Choice(opening.As("ssl_check_hostname"), map[string]string{"true": "true", "false": "false"})),
 		opening.Names("username user", readUser), opening.Names("clientName", opening.As("client_name")),
 		opening.Names("addr redis_cluster redis_sentinel", func(*storeurl.URL, string) error {
 			return errors.New("is for several servers: write redis+cluster://h1,h2 or redis+sentinel://s1,s2/NAME")
@@ -137,22 +138,34 @@ func readTLS(u *storeurl.URL, value string) error {
 	return nil
 }
 
+// verifies notes for cleanURL that a parameter has said how certificates are checked.
+const verifies = "verifyPeer"
+
+func readInsecure(u *storeurl.URL, value string) error {
+	u.Set(verifies, "said")
+	return opening.Insecure(u, value)
+}
+
 // cleanURL ends RawPath with the number of the database. For Sentinel, Path becomes the master.
 func cleanURL(u *storeurl.URL) error {
 	kind := u.Kind().Name
+	aboutTLS := u.TLS != (storeurl.TLS{}) || u.Get(verifies)+u.Get("ssl_check_hostname") != ""
 	switch {
 	case kind != Sentinel && u.Get("sentinel_username")+u.Get("sentinel_password")+u.Get("sentinelMasterId") != "":
 		return errors.New("it has a parameter for Sentinel: write redis+sentinel://s1,s2/NAME")
 	case kind == Cluster && u.Get("quarantine") != "":
 		return errors.New("a cluster does not take the parameter quarantine: leave it out")
-	case kind == Socket && u.TLS != (storeurl.TLS{}):
+	case aboutTLS && kind == Socket:
 		return errors.New("it has a parameter for TLS, which a socket does not have: leave it out")
-	case u.Get("ssl_check_hostname") != "" && !u.TLS.Insecure:
+	case aboutTLS && !u.Secure():
+		return fmt.Errorf("it has a parameter for TLS, but its scheme has no TLS: write %s://", u.Kind().TLSName)
+	case u.Get("ssl_check_hostname") == "false" && !u.TLS.Insecure:
 		return errors.New("its parameter ssl_check_hostname turns off a part of the check of certificates: leave it out, or add insecure=true")
 	case kind == Server && strings.HasSuffix(u.Path, ".sock"):
 		return errors.New("its path is no number of a database: for a socket write redis+unix:///path")
 	}
 	u.Set("ssl_check_hostname", "")
+	u.Set(verifies, "")
 	if u.Get("prefix") == redis.DefaultPrefix {
 		u.Set("prefix", "")
 	}

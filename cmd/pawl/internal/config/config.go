@@ -38,6 +38,8 @@ func (s Setting) key() string { return strings.ReplaceAll(string(s), "-", "_") }
 type Config struct {
 	Files  []string // that were read, the strongest first
 	Values map[Setting]Value
+
+	Warnings []string // of parts that have no effect
 }
 
 // Read reads the file of --config or PAWL_CONFIG, or else the user's file. Below
@@ -47,7 +49,7 @@ func Read(file, profile string) (*Config, error) {
 	conf := &Config{Values: map[Setting]Value{}}
 	profile, from := input.Trim(profile), "--profile"
 	if profile == "" {
-		profile, from = input.Trim(os.Getenv("PAWL_PROFILE")), "PAWL_PROFILE"
+		profile, from = input.Unquote(os.Getenv("PAWL_PROFILE")), "PAWL_PROFILE"
 	}
 	found := profile == ""
 	for _, name := range configFiles(file) {
@@ -117,6 +119,7 @@ func (c *Config) add(table map[string]any, where string, top bool) error {
 	settings := Settings()
 	for _, key := range slices.Sorted(maps.Keys(table)) {
 		if key == "profile" && top {
+			c.checkProfiles(table[key], where)
 			continue
 		}
 		i := slices.IndexFunc(settings, func(s Setting) bool { return s.key() == key })
@@ -137,6 +140,19 @@ func (c *Config) add(table map[string]any, where string, top bool) error {
 		}
 	}
 	return nil
+}
+
+// checkProfiles warns of what looks like a profile and is none. Without its url, the user might
+// get another store. It is no error, because such a file has to keep working.
+func (c *Config) checkProfiles(v any, where string) {
+	profiles, ok := v.(map[string]any)
+	for _, profile := range profiles {
+		_, table := profile.(map[string]any)
+		ok = ok && table
+	}
+	if !ok {
+		c.Warnings = append(c.Warnings, where+" has a profile without effect: put its settings below [profile.NAME], and choose it with --profile NAME or PAWL_PROFILE")
+	}
 }
 
 func settingText(v any, list bool) ([]string, bool) {
@@ -173,6 +189,9 @@ type Value struct {
 func (c *Config) Lookup(s Setting) (Value, bool) {
 	v, ok := c.Values[s]
 	if text := os.Getenv(s.Variable()); input.Trim(text) != "" {
+		if s != "password-command" { // there the quotes are for the shell
+			text = input.Unquote(text)
+		}
 		v, ok = Value{[]string{text}, s.Variable()}, true
 	}
 	trimmed := Value{From: v.From}

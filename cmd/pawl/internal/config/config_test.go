@@ -44,6 +44,23 @@ func TestStringsAndCommentsAreNoNesting(t *testing.T) {
 	}
 }
 
+func TestAProfileWithoutEffectIsWarnedOf(t *testing.T) {
+	for text, want := range map[string]int{"[profile]\nurl = 'mem://'": 1, "profile = 'prod'": 1, "[[profile]]\nname = 'a'": 1, "[profile.a]\nurl = 'mem://'": 0} {
+		if conf, err := read(t, text); err != nil || len(conf.Warnings) != want {
+			t.Errorf("%q: got %+v, %v, want %d warnings", text, conf, err, want)
+		}
+	}
+}
+
+func TestQuotesOfAVariableAreDroppedExceptForTheShell(t *testing.T) {
+	for s, want := range map[Setting]string{"password-file": "/a b", "password-command": `"/a b"`} {
+		t.Setenv(s.Variable(), `"/a b"`)
+		if got, _ := new(Config).Lookup(s); got.Text[0] != want {
+			t.Errorf("%s: got %q, want %q", s, got.Text, want)
+		}
+	}
+}
+
 func TestVariablesOfKubernetesAreNoMistakes(t *testing.T) {
 	got := Unknown([]string{"PAWL_PORT=tcp://h:80", "PAWL_PORT_80_TCP_ADDR=h", "PAWL_REDIS_SERVICE_HOST=h", "PAWL_SERVICE_PORT_HTTP=80", "PAWL_TTL=1", "PAWL_URI=x"}, nil)
 	if len(got) != 1 || !strings.HasSuffix(got[0], "PAWL_URL?") {

@@ -14,12 +14,22 @@ func Trim(s string) string {
 	return strings.TrimFunc(s, func(r rune) bool { return unicode.IsSpace(r) || unicode.Is(unicode.Cf, r) })
 }
 
-// Path trims a path, unless a file has that very name: it may have state in it.
+// Unquote trims s, and drops a pair of quotes around it. Docker leaves those in the values of a
+// file of variables.
+func Unquote(s string) string {
+	s = Trim(s)
+	if last := len(s) - 1; last > 1 && strings.ContainsAny(s[:1], `"'`) && strings.IndexByte(s[1:], s[0]) == last-1 {
+		return Trim(s[1:last])
+	}
+	return s
+}
+
+// Path trims and unquotes a path, unless a file has that very name: it may have state in it.
 func Path(name string) string {
 	if _, err := os.Lstat(name); err == nil || Trim(name) == "" {
 		return name
 	}
-	return Trim(name)
+	return Unquote(name)
 }
 
 // Lookalike returns the name that a reader takes name for, and how they differ. If name

@@ -25,3 +25,11 @@ func TestLookalikes(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyAPairOfQuotesIsDropped(t *testing.T) {
+	for s, want := range map[string]string{"\"/a b\"\r": "/a b", `'30s'`: "30s", `"a" "b"`: `"a" "b"`, `"a'`: `"a'`, `"`: `"`, `""`: `""`} {
+		if got := Path(s); got != want {
+			t.Errorf("%q: got %q, want %q", s, got, want)
+		}
+	}
+}

@@ -24,6 +24,8 @@ func TestFormsOfOtherClients(t *testing.T) {
 		{"postgres://h?dbname=d&amp;sslmode=no-verify&password=", "postgres://h:5432/d?sslmode=require", ":"},
 		{"r2dbc:postgresql://h/d?sslMode=require&sslMode=require", "postgres://h:5432/d?sslmode=require", ":"},
 		{"jdbc:postgresql://h/d?ssl=true&targetServerType=primary", "postgres://h:5432/d?ssl=verify-full", ":"},
+		{"jdbc:postgresql://h/d?currentSchema=a%2C+b&user=u&password=p%2B", "postgres://h:5432/d?search_path=a,%20b", "u:p+"},
+		{"redis://h?ssl_cert_reqs=required&ssl_check_hostname=true&ssl=true", "rediss://h:6379/0", ":"},
 		{"mysql:host=h;dbname=d;charset=utf8mb4", "mysql://h:3306/d", ":"},
 		{"u:p@/d", "mysql://localhost:3306/d", "u:p"},
 		{"u:p@unix(/run/m.sock)/d?loc=Asia/Tokyo", "mysql://localhost:3306/d?socket=/run/m.sock", "u:p"},
@@ -60,6 +62,15 @@ func TestAnAmbiguousFormIsRefusedWithItsCause(t *testing.T) {
 		{"sqlite:///:memory:", "mem://"},
 		{"sqlite:///./no.db", "relative"},
 		{"postgres://h/d?requiressl=1", "TLS"},
+		{"redis://h?ssl_cert_reqs=required", "rediss://"},
+		{"redis+cluster://h?verifyPeer=FULL", "rediss+cluster://"},
+		{"redis://h?ssl_check_hostname=true", "rediss://"},
+		{"unix:///s?skip_verify=false", "socket"},
+		{"mysql+ssl://u:MARKER@h/d", "scheme"},
+		{"postgresql+tls://u:MARKER@h/d", "scheme"},
+		{"postgres://h/d?search_path=a,+b", "plus"},
+		{"postgres://h/d?passwd=MARKER", "PAWL_PASSWORD"},
+		{"jdbc:mysql://h/d;user=u;password=MARKER", "& between"},
 		{"mysql://h/d?enabledTLSProtocols=TLSv1.3", "enabledTLSProtocols"},
 	} {
 		if _, err := open.Parse(test[0]); err == nil || !strings.Contains(err.Error(), test[1]) || strings.Contains(err.Error(), "MARKER") {
@@ -106,6 +117,25 @@ func FuzzAPasswordInAnotherFormIsReadAndNotShown(f *testing.F) {
 			case err == nil && (u.Password != password || strings.Contains(u.String(), "MARKER")):
 				t.Errorf("%q: got %v with the password %q", raw, u, u.Password)
 			}
+		}
+	})
+}
+
+func FuzzAPasswordAfterAWrongSeparatorIsNotShown(f *testing.F) {
+	for _, start := range []string{"jdbc:postgresql://h/d", "postgres://h/d?user=u", "postgres://h/d?application_name=a", "mysql://h/d", "etcd://h/p", "zk://h/p", "redis://h?prefix=a", "unix:///s"} {
+		for separator := range uint8(5) {
+			f.Add(start, separator)
+		}
+	}
+	f.Fuzz(func(t *testing.T, start string, separator uint8) {
+		raw := start + string(";,&? "[separator%5]) + "Password=MARKER"
+		u, err := open.Parse(raw)
+		switch {
+		case strings.Contains(start, "MARKER"):
+		case err != nil && strings.Contains(err.Error(), "MARKER"):
+			t.Errorf("%q: the error shows the password: %v", raw, err)
+		case err == nil && !u.Kind().Local && strings.Contains(u.String()+u.User, "MARKER"):
+			t.Errorf("%q: got %v as %q", raw, u, u.User)
 		}
 	})
 }
