@@ -9,6 +9,7 @@ import threading
 import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from unittest import mock
 
@@ -167,6 +168,41 @@ class Blocks(Stage):
             theirs.check()
         lock.__exit__(None, None, None)  # in another thread than it was entered
         self.assertRaises(LockLostError, theirs.check)
+
+    def test_generators_that_share_a_lock_release_their_own_lease_in_any_thread(self):
+        lock = self.client.semaphore("k", 3)
+
+        def dependency():
+            with lock as lease:
+                yield lease
+
+        blocks = [dependency() for _ in range(3)]
+        leases = [next(block) for block in blocks]
+        next(blocks[0], None)
+        with ThreadPoolExecutor(1) as other:
+            other.submit(next, blocks[1], None).result()
+        self.assertRaises(LockLostError, leases[0].check)
+        self.assertRaises(LockLostError, leases[1].check)
+        leases[2].check()
+        blocks[2].close()
+
+    async def test_tasks_that_share_a_blocking_lock_release_their_own_lease(self):
+        lock, entered, leave = self.client.read_lock("k"), asyncio.Event(), asyncio.Event()
+
+        async def other():
+            with ExitStack() as stack:
+                lease = stack.enter_context(lock)
+                entered.set()
+                await leave.wait()
+                lease.check()
+
+        with ExitStack() as stack:
+            mine = stack.enter_context(lock)
+            task = asyncio.create_task(other())
+            await entered.wait()
+        leave.set()
+        await task
+        self.assertRaises(LockLostError, mine.check)
 
     async def test_nested_losses_leave_no_cancellation_behind(self):
         with self.assertRaises(LockLostError):
