@@ -13,6 +13,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/handle"
 )
 
 type acquireIn struct {
@@ -95,9 +96,9 @@ func claimID(in acquireIn, c driver.Claim) (string, error) {
 	tail := mutexTail(in.Key, in.ttl())
 	switch {
 	case in.Every != nil:
-		tail = onceMark + digest(tail, in.every().String())
+		tail = handle.OnceMark + digest(tail, in.every().String())
 	case c.Capacity > 1:
-		tail = shareMark + digest(tail, strconv.Itoa(c.Weight), strconv.Itoa(c.Capacity))
+		tail = handle.ShareMark + digest(tail, strconv.Itoa(c.Weight), strconv.Itoa(c.Capacity))
 	}
 	id := in.Label + "/" + random + "." + tail
 	if parsed, ok := driver.ParseID(id); !ok || parsed.Label != in.Label {
@@ -109,21 +110,6 @@ func claimID(in acquireIn, c driver.Claim) (string, error) {
 // digitsOf returns the digits of a UUID in any of its spellings.
 func digitsOf(uuid string) string {
 	return strings.ReplaceAll(strings.Trim(strings.TrimPrefix(strings.ToLower(uuid), "urn:uuid:"), "{}"), "-", "")
-}
-
-// The tail of an ID is the number after its last dot. A mark at its start tells every server
-// what kind of claim it is. No other tail begins with 0.
-const (
-	terraformMark = "01" // then the digests of the user and of the request
-	fleetMark     = "02" // then the digest of the user
-	onceMark      = "03"
-	shareMark     = "04"
-)
-
-// marked reports whether the tail of id begins with mark.
-func marked(id, mark string) bool {
-	parsed, _ := driver.ParseID(id)
-	return strings.HasPrefix(parsed.Tail, mark)
 }
 
 func mutexTail(key string, ttl time.Duration) string {

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/handle"
 )
 
 // FleetLock is how machines with Fedora CoreOS or Flatcar agree on who reboots next. See
@@ -79,7 +80,7 @@ func (h *Handler) fleet(f func(ctx context.Context, u user, key, machine string)
 func (h *Handler) preReboot(_ context.Context, u user, key, machine string) answer {
 	c, err := h.unrenewedClaim(acquireIn{Key: key, Label: machine})
 	if err == nil {
-		err = h.attemptAgain(u, withTail(c, fleetMark+digest(u.name)), func(in driver.Claim) bool { return isSlotOf(in, u, machine) })
+		err = h.attemptAgain(u, withTail(c, handle.FleetMark+digest(u.name)), func(in driver.Claim) bool { return isSlotOf(in, u, machine) })
 	}
 	var held *driver.HeldError
 	switch {
@@ -110,5 +111,5 @@ func (h *Handler) steadyState(ctx context.Context, u user, key, machine string) 
 // isSlotOf reports whether u has acquired c for machine. A slot without an owner was acquired by
 // an operator.
 func isSlotOf(c driver.Claim, u user, machine string) bool {
-	return labelOf(c) == machine && (marked(c.ID, fleetMark+digest(u.name)) || u.role == Operator && ownerless(c, fleetPrefix))
+	return labelOf(c) == machine && (handle.Marked(c.ID, handle.FleetMark+digest(u.name)) || u.role == Operator && ownerless(c, fleetPrefix))
 }

@@ -38,7 +38,7 @@ func (h *Handler) open(u user, text string) (handle.Handle, error) {
 	_, ours := driver.ParseID(parsed.ID)
 	why := ""
 	switch {
-	case err != nil, !ours, marked(parsed.ID, terraformMark): // Terraform shows its ID, and gets no handle
+	case err != nil, !ours, handle.Marked(parsed.ID, handle.TerraformMark): // Terraform shows its ID, and gets no handle
 		why = "is not one: send the text that you got with the lock"
 	case parsed.Backend != "" && parsed.Backend != h.traits.Name:
 		why = fmt.Sprintf("is of a lock in another kind of store: %.40q, and not %s", parsed.Backend, h.traits.Name)

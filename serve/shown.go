@@ -78,11 +78,11 @@ var keptFor = sync.OnceValue(func() *regexp.Regexp {
 
 func kindOf(h driver.Holder) string {
 	switch {
-	case marked(h.ID, terraformMark), ownerless(h.Claim, terraformPrefix):
+	case handle.Marked(h.ID, handle.TerraformMark), ownerless(h.Claim, terraformPrefix):
 		return kindTerraform
-	case marked(h.ID, fleetMark), ownerless(h.Claim, fleetPrefix):
+	case handle.Marked(h.ID, handle.FleetMark), ownerless(h.Claim, fleetPrefix):
 		return kindFleet
-	case marked(h.ID, onceMark):
+	case handle.Marked(h.ID, handle.OnceMark):
 		return kindOnce
 	}
 	found := keptFor().FindStringSubmatch(labelOf(h.Claim))

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/handle"
 )
 
 // A lockInfo is how Terraform and OpenTofu describe a lock. Their names of the fields are
@@ -46,7 +47,7 @@ func infoOf(h driver.Holder) lockInfo {
 	c := claimOf(h)
 	i := lockInfo{ID: c.Holder, Who: c.Label, Created: time.Now().Add(-h.Age).UTC()}
 	name := c.Holder
-	if marked(h.ID, terraformMark) {
+	if handle.Marked(h.ID, handle.TerraformMark) {
 		name = h.ID // its UUID is no secret
 	}
 	if id, ok := driver.ParseID(name); ok {
@@ -110,7 +111,7 @@ func (h *Handler) terraformClaims(u user, key string, info lockInfo) (c, bare dr
 	return withTail(bare, terraformOwner(u, key)+digest(info.Created.UTC().Format(time.RFC3339Nano))), bare, nil
 }
 
-func terraformOwner(u user, key string) string { return terraformMark + digest(u.name, key) }
+func terraformOwner(u user, key string) string { return handle.TerraformMark + digest(u.name, key) }
 
 // lock acquires key for Terraform. If the answer is lost, Terraform sends the same request
 // again, and gets the same grant because info is the same.
@@ -151,7 +152,7 @@ func (h *Handler) unlock(ctx context.Context, u user, key string, info lockInfo)
 		return h.drop(u, *holder)
 	case info.ID != "" && named != digitsOf(infoOf(*holder).ID) && named != id.Client:
 		return answer{http.StatusConflict, infoOf(*holder)}
-	case u.role != Operator && !marked(holder.ID, terraformOwner(u, key)):
+	case u.role != Operator && !handle.Marked(holder.ID, terraformOwner(u, key)):
 		return failure(http.StatusForbidden, fmt.Sprintf("unlock %q: the lock is of another user; %s", key, u.lacks(Operator)))
 	}
 	return h.forceRelease(ctx, u, forceIn{key, nameOf(holder.Claim), "force-unlock"})

@@ -166,7 +166,7 @@ func (p *program) serve(f serveFlags) error {
 		select {
 		case <-hangups:
 			if err := load(); err != nil {
-				options.Log.Error("reload failed: the last good content of this file stays in use", "error", err)
+				options.Log.Error("reload failed: what has the error stays as it was, and users and rights change only together", "error", err)
 			} else {
 				options.Log.Info("reloaded")
 			}

@@ -17,7 +17,7 @@ import (
 
 // measured gives o the metrics of pawl serve, and returns b with its requests measured.
 //
-// The metrics of locks have the names of the library, so that its alerts apply. They have one
+// The metrics of locks have the names of the library, so that its dashboards apply. They have one
 // class: so every series is there from the start, and no client can add one.
 func measured(b driver.Backend, o *serve.Options) driver.Backend {
 	requests := pawlprom.New(nil)
@@ -36,7 +36,7 @@ func measured(b driver.Backend, o *serve.Options) driver.Backend {
 	// Not pawl_waiting: without pawl_held beside it, that looks like an election without a leader.
 	waiting := add.NewGauge(prometheus.GaugeOpts{Name: "pawl_serve_waiting", Help: "Requests for a lock that are under way."})
 	wait := add.NewHistogram(prometheus.HistogramOpts{
-		Name: "pawl_acquire_wait_seconds", Help: "How long callers waited for a lock, until they got it or gave up.",
+		Name: "pawl_acquire_wait_seconds", Help: "How long single requests waited for a lock.",
 		Buckets: []float64{.001, .005, .025, .1, .5, 1, 2.5, 5, 7.5, 10, 20, 30, 60, 300},
 	})
 	o.Metrics = exposition(prometheus.Gatherers{store, locks})

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/crypto/bcrypt"
 
+	"github.com/pawlock/pawl/cmd/pawl/internal/input"
 	"github.com/pawlock/pawl/internal/textfile"
 )
 
@@ -102,6 +103,8 @@ func (l *Login) addUser(at line) error {
 	}
 	if !usable && clean != at.value || strings.ContainsFunc(clean, unicode.IsSpace) {
 		l.warn(at, "has blanks or a comment that count as a part of its token: make one with openssl rand -hex 20, and put roles into --rights")
+	} else if input.Unquote(clean) != clean || strings.Contains(clean, ":") {
+		l.warn(at, "has quotes or a second colon that count as a part of its token: leave them out, and put roles into --rights")
 	}
 	l.users[at.name] = secret{tokens: tokens}
 	for _, token := range tokens {

@@ -44,7 +44,7 @@ func TestUsersFileSpellings(t *testing.T) {
 func TestAllTextAfterTheColonIsAToken(t *testing.T) {
 	tokens := map[string]string{
 		"a": "short # but the rest makes it long", "a ": "0123456789abcdef0123:locker:x/", "b": " 0123456789abcdef012",
-		"c": "a phrase of many words #1", "d": "fedcba9876543210fedc #2",
+		"c": "a phrase of many words #1", "d": "fedcba9876543210fedc #2", "e": `"00112233445566778899"`,
 	}
 	text := ""
 	for name, token := range tokens {
@@ -72,7 +72,7 @@ func TestAllTextAfterTheColonIsAToken(t *testing.T) {
 	if accepted("a", "short")+accepted("c", "a phrase of many words") != 0 {
 		t.Error("a part of a token is accepted")
 	}
-	if len(l.Warnings) != 3 {
-		t.Errorf("got %q, want warnings for a, b and c", l.Warnings)
+	if len(l.Warnings) != 5 {
+		t.Errorf("got %q, want warnings for all but d", l.Warnings)
 	}
 }

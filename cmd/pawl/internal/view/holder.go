@@ -9,6 +9,7 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/cmd/pawl/internal/who"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/handle"
 )
 
 // Holder returns who h is and for how long: alice@web-3 pid 4711 for 7m13s.
@@ -127,5 +128,5 @@ func Cut(s string, n int) string {
 // lease then says nothing about its process.
 func MayHaveEnded(h pawl.Holder) bool {
 	l, ok := who.Parse(Label(h))
-	return ok && l.Outlasts() && h.Age < max(l.Every, l.MinHold)
+	return handle.Marked(h.ID, handle.OnceMark) || ok && l.Outlasts() && h.Age < max(l.Every, l.MinHold)
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/internal/handle"
 )
 
 func TestStateSaysOnlyWhatIsKnown(t *testing.T) {
@@ -23,5 +24,14 @@ func TestStateSaysOnlyWhatIsKnown(t *testing.T) {
 		if !strings.Contains(got, test.want) || strings.Contains(got, test.not) {
 			t.Errorf("%q: got %q, want %q and no %q", test.label, got, test.want, test.not)
 		}
+	}
+}
+
+func TestAOnceOverHTTPIsNotTakenForACrash(t *testing.T) {
+	var h pawl.Holder
+	h.ID = "h:1/" + strings.Repeat("a", 32) + "." + handle.OnceMark + "7"
+	h.Held, h.TTL, h.Age, h.Left = true, time.Hour, 59*time.Minute, time.Minute
+	if got := Lease(h); !strings.Contains(got, "may have ended") {
+		t.Errorf("got %q, want that it may have ended", got)
 	}
 }
