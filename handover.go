@@ -13,10 +13,9 @@ import (
 // has a claim in the store. It exists while one of them asks for the key or holds it.
 //
 // When the holder releases its lease, the next goroutine gets the same claim, without a
-// round trip. Its token is the next of a block that the store reserved with the grant. So
-// 64 goroutines on one key take turns ten times as often as with any other library
-// (docs/performance.md). After Options.Handover leases the client releases the claim in
-// the store, so that other processes get their turn.
+// round trip. Its token is the next of a block that the store reserved with the grant.
+// docs/performance.md shows what that gains. After Options.Handover leases the client
+// releases the claim in the store, so that other processes get their turn.
 //
 // A lock that can't be handed over has a nil queue.
 type queue struct {

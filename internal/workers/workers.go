@@ -23,8 +23,8 @@ type Reply[T any] struct {
 }
 
 // Ask lets a worker make a request, because a backend may answer late or never. If nobody can
-// cancel the caller and the backend keeps deadlines, the caller makes it itself. With a worker
-// a lock and unlock would take 1.1 to 1.8 times as long.
+// cancel the caller and the backend keeps deadlines, the caller makes it itself. That spares
+// two changes of goroutines.
 //
 // Ask waits until timeout, and not longer than ctx allows. Then the error of the reply wraps
 // [ErrNoAnswer], the request goes on without its caller, and the answer comes on later.
@@ -76,8 +76,8 @@ func (w *Workers) bound(ctx context.Context, timeout time.Duration) (context.Con
 }
 
 // after returns a context that ends after timeout, or up to a 256th earlier. So calls that
-// come soon after each other share a timer. With one timer each, a lock and unlock through
-// rueidis takes a seventh longer.
+// come soon after each other share a timer, which is a large part of what a request
+// costs the client.
 func (w *Workers) after(timeout time.Duration) context.Context {
 	deadline := time.Now().Add(timeout)
 	last := &w.timers[bits.Len64(uint64(timeout))]
@@ -125,7 +125,7 @@ func Why(ctx context.Context) error {
 }
 
 // Workers run each function on a goroutine of its own, which then waits for the next one. A
-// new goroutine has to grow its stack, and a lock and unlock would take an eighth longer.
+// new goroutine has to grow its stack for each request.
 // The zero value keeps no goroutines.
 type Workers struct {
 	Punctual bool // the trait of the backend
