@@ -177,13 +177,23 @@ func (l *Lease) Key() string { return l.lock.key }
 // [Options.Handover].
 func (l *Lease) ID() string { return l.claim.ID }
 
-// Deadline returns when the lease ends unless it is renewed. The store keeps the key a
-// margin longer than that. The deadline of a lease that has ended is in the past.
+// Deadline returns when the lease ends unless it is renewed. The store keeps the key for
+// [Lease.Margin] more. The deadline of a lease that has ended is in the past.
 func (l *Lease) Deadline() time.Time {
 	k := l.claim
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.client.time(min(k.term.End(), l.over))
+}
+
+// Margin returns how much longer than [Lease.Deadline] the store keeps the key, unless the
+// lease is released or taken away. That is the time for work to stop: a tenth of the TTL up
+// to a second, and more if the store answers slowly.
+func (l *Lease) Margin() time.Duration {
+	k := l.claim
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.term.Deadline() - k.term.End()
 }
 
 // Valid reports whether the lease is still held. It reads the clock, so it is right even

@@ -43,6 +43,13 @@ func TestSlowAnswersKeepALease(t *testing.T) {
 			if err := lease.Check(0); err != nil {
 				t.Errorf("answers take %v: %v", delay, err)
 			}
+			state, err := c.Inspect(t.Context(), "k")
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got, most := lease.Margin(), state.Holders[0].Left-time.Until(lease.Deadline()); got <= delay || got > most {
+				t.Errorf("answers take %v: got a margin of %v, want more than that, and at most the %v of the store", delay, got, most)
+			}
 		})
 	}
 }

@@ -77,7 +77,7 @@ func (j *Job) Observer() *pawl.Observer {
 				return
 			}
 			j.Note("could not renew %s for %s (%s); %s left, will stop the command at %s left", plain.Quote(l.Key()),
-				plain.Duration(j.sinceRenewed(l)), plain.Text(j.Reason(err)), plain.Duration(left), plain.Duration(j.Timing.KillAfter))
+				plain.Duration(j.sinceRenewed(l)), plain.Text(j.Reason(err)), plain.Duration(left), plain.Duration(j.Timing.notice(l)))
 		},
 	}
 	j.Events.observe(o, j.Reason)
@@ -184,13 +184,16 @@ func (j *Job) attend() error {
 				return j.lost()
 			}
 			next := time.Second
-			if left := time.Until(lease.Deadline()) - j.Timing.KillAfter; left > 0 { // else it is tolerated
+			if left := time.Until(lease.Deadline()) - j.notice(); left > 0 { // else it is tolerated
 				next = min(next, max(time.Millisecond, left))
 			}
 			watch.Reset(next)
 		}
 	}
 }
+
+// notice returns how much must be left of the leases for the command to go on.
+func (j *Job) notice() time.Duration { return j.Timing.notice(j.leases.MultiLease...) }
 
 // interrupted reports whether the command, which has ended, was told to by a
 // signal that has come to its notice sooner than to ours.

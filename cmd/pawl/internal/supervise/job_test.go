@@ -80,6 +80,39 @@ func TestSlowGrantIsRenewedBeforeTheCommandStarts(t *testing.T) {
 	}
 }
 
+// The command is stopped as long before the end in the store as with quick answers, and no longer.
+func TestSlowAnswersDoNotStopTheCommand(t *testing.T) {
+	const ttl = 3 * time.Second
+	for _, slow := range []time.Duration{0, 300 * time.Millisecond, 600 * time.Millisecond} {
+		synctest.Test(t, func(t *testing.T) {
+			timing, err := Fit(ttl, 0, false)
+			if err != nil {
+				t.Fatal(err)
+			}
+			s, j := slowBackend{memory.New(nil), 0, slow}, Job{Printer: printer(t), Timing: timing, OnLost: "kill"}
+			client, err := pawl.New(s, &pawl.Options{TTL: ttl, RenewEvery: timing.RenewEvery})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer time.Sleep(slow) // for a renewal under way
+			defer client.Close()
+			lease, err := client.Mutex("k").Acquire(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			j.leases = &Locks{pawl.MultiLease{lease}, s, "mem://", ttl}
+			for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
+				if !j.mayGoOn() {
+					t.Fatalf("answers take %v: got the command stopped with %v left", slow, time.Until(lease.Deadline()))
+				}
+				if got, want := j.notice()+lease.Margin(), timing.KillAfter+ttl/10; got < want {
+					t.Fatalf("answers take %v: got TERM %v before the end in the store, want %v", slow, got, want)
+				}
+			}
+		})
+	}
+}
+
 // A signal that came after the lock, and before the command, keeps the
 // command from being started.
 func TestStopSignalBeforeTheStartReleases(t *testing.T) {
@@ -114,10 +147,10 @@ func TestRenewalsComeBeforeTerm(t *testing.T) {
 		ttl, killAfter time.Duration // 0: not chosen
 		want           Timing
 	}{
-		{30 * time.Second, 0, Timing{5 * time.Second, 500 * time.Millisecond, 10 * time.Second}},
-		{2 * time.Second, 0, Timing{500 * time.Millisecond, 200 * time.Millisecond, 540 * time.Millisecond}},
-		{30 * time.Second, 25 * time.Second, Timing{25 * time.Second, 500 * time.Millisecond, 1600 * time.Millisecond}},
-		{30 * time.Second, time.Millisecond, Timing{500 * time.Millisecond, 500 * time.Millisecond, 10 * time.Second}},
+		{30 * time.Second, 0, Timing{5 * time.Second, 500 * time.Millisecond, 10 * time.Second, time.Second}},
+		{2 * time.Second, 0, Timing{500 * time.Millisecond, 200 * time.Millisecond, 540 * time.Millisecond, 200 * time.Millisecond}},
+		{30 * time.Second, 25 * time.Second, Timing{25 * time.Second, 500 * time.Millisecond, 1600 * time.Millisecond, time.Second}},
+		{30 * time.Second, time.Millisecond, Timing{500 * time.Millisecond, 500 * time.Millisecond, 10 * time.Second, time.Second}},
 	} {
 		got, err := Fit(test.ttl, test.killAfter, test.killAfter != 0)
 		if err != nil || got != test.want {

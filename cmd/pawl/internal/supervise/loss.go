@@ -24,7 +24,7 @@ func (j *Job) lost() error {
 	grace := j.Timing.KillAfter
 	switch {
 	case early:
-		grace = max(0, time.Until(lease.Deadline())-j.Timing.Margin)
+		grace = max(0, time.Until(lease.Deadline())+j.Timing.KillAfter-j.notice()-j.Timing.Margin)
 	case j.overslept(lost, since):
 		grace = 0 // the end of the lease is past: somebody else may be at work
 	}
@@ -88,7 +88,7 @@ func (j *Job) tellLoss(lease *pawl.Lease, lost *pawl.LostError) {
 // claim also calls it expired, but then it was renewed not long ago.
 func (j *Job) overslept(lost *pawl.LostError, since time.Duration) bool {
 	ttl := j.leases.TTL
-	return lost.Reason == driver.Suspended || lost.Reason == driver.Expired && since > ttl-ttl/10
+	return lost.Reason == driver.Suspended || lost.Reason == driver.Expired && since > ttl-ttl/10-j.Timing.early(j.leases.weakest())
 }
 
 // successor says who has the lock now, if that can be found out soon.

@@ -40,7 +40,7 @@ func (j *Job) suspend(typed bool) {
 	}
 	j.alone = nil
 	proc.Suspend()
-	if lease.Check(j.Timing.KillAfter) != nil && j.OnLost == "kill" {
+	if lease.Check(j.notice()) != nil && j.OnLost == "kill" {
 		return // it is going to be killed, and need not run before
 	}
 	j.tree.Resume()
@@ -63,7 +63,7 @@ type toleration struct {
 // mayGoOn reports whether the command may go on, as the lease or --on-lost have
 // it.
 func (j *Job) mayGoOn() bool {
-	if j.leases.Check(j.Timing.KillAfter) == nil {
+	if j.leases.Check(j.notice()) == nil {
 		return true
 	}
 	if j.OnLost == "kill" {
