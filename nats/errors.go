@@ -3,6 +3,7 @@ package nats
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -53,6 +54,23 @@ func obstacle(err error) string {
 		return "ask for another number of replicas"
 	}
 	return ""
+}
+
+// unconnected marks the error of a dial as final if another one would fail too.
+func unconnected(err error, lacksCertificate bool) error {
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, nats.ErrAuthorization), errors.Is(err, nats.ErrAuthExpired), errors.Is(err, nats.ErrAuthRevoked):
+		return fmt.Errorf("%w: %w: check the user and the password, the token or the credentials", fs.ErrPermission, err)
+	case errors.As(err, new(*tls.CertificateVerificationError)):
+		return fmt.Errorf("%w: %w: name the server's authority with ?ca=FILE", fs.ErrPermission, err)
+	case lacksCertificate && errors.Is(err, nats.ErrTLS), strings.Contains(err.Error(), "remote error: tls") && strings.Contains(err.Error(), "certificate"):
+		return fmt.Errorf("%w: %w: add a certificate that the server trusts, with ?cert=FILE&key=FILE", fs.ErrPermission, err)
+	case errors.Is(err, nats.ErrSecureConnWanted):
+		return fmt.Errorf("%w: %w: turn TLS on in the server, or write nats:// without certificates", driver.ErrUnsupported, err)
+	}
+	return err
 }
 
 // unwritten explains why the record of key was not written, or may not have been.

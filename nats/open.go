@@ -2,12 +2,14 @@ package nats
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
-	"io/fs"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -97,10 +99,18 @@ func dialer(u *storeurl.URL) (dial func() (*nats.Conn, error), err error) {
 		nats.PingInterval(time.Second), nats.MaxPingsOutstanding(3), // by default a dead connection is kept for minutes
 		nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}), // the default prints; requests return these errors
 	}
-	if u.TLS != (storeurl.TLS{}) || u.Scheme == "tls" {
+	secure := u.TLS != (storeurl.TLS{}) || u.Scheme == "tls"
+	var lacksCertificate atomic.Bool // a server has asked for one. With TLS 1.3 its refusal can get lost
+	if secure {
 		config, err := u.TLS.Config()
 		if err != nil {
 			return nil, err
+		}
+		if u.TLS.Cert == "" {
+			config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+				lacksCertificate.Store(true)
+				return new(tls.Certificate), nil
+			}
 		}
 		options = append(options, nats.Secure(config))
 	}
@@ -131,10 +141,14 @@ func dialer(u *storeurl.URL) (dial func() (*nats.Conn, error), err error) {
 	}
 	return func() (*nats.Conn, error) {
 		conn, err := nats.Connect(strings.Join(servers, ","), options...)
-		if errors.Is(err, nats.ErrAuthorization) || errors.Is(err, nats.ErrAuthExpired) || errors.Is(err, nats.ErrAuthRevoked) {
-			err = fmt.Errorf("%w: %w: check the user and the password, the token or the credentials", fs.ErrPermission, err)
+		if timeout, ok := errors.AsType[*net.OpError](err); ok && timeout.Op == "read" && timeout.Timeout() && secure {
+			// With handshake_first a server waits for TLS, while the client waits for its greeting.
+			conn, err = nats.Connect(strings.Join(servers, ","), append(slices.Clip(options), nats.TLSHandshakeFirst())...)
+			if errors.As(err, new(tls.RecordHeaderError)) {
+				err = timeout // it was only slow
+			}
 		}
-		return conn, err
+		return conn, unconnected(err, lacksCertificate.Swap(false))
 	}, nil
 }
 

@@ -1,6 +1,10 @@
 package sqlstore
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/pawlock/pawl/internal/sqlcheck"
+)
 
 // A Dialect is how a kind of database wants to be spoken to. The names are those of package
 // fencesql.
@@ -117,7 +121,7 @@ AND day < floor(extract(epoch FROM now()) / 86400)::integer`,
 // on the time zone.
 func mysql() statements {
 	const now = mysqlBegin + ` + TIMESTAMPDIFF(MICROSECOND, NOW(6), SYSDATE(6))`
-	const allowed = mysqlCommits + ` AND ` + mysqlWrites + ` AND ` + now + ` < ?`
+	const allowed = sqlcheck.MySQLCommits + ` AND ` + sqlcheck.MySQLWrites + ` AND ` + now + ` < ?`
 	const exists = `SELECT count(*) > 0 FROM information_schema.tables WHERE table_schema = DATABASE() AND table_name = `
 	const list = `SELECT name, ` + mysqlBegin + `, version, state FROM pawl_lock WHERE name `
 	return statements{
@@ -134,7 +138,7 @@ func mysql() statements {
 ) ENGINE=InnoDB;
 `},
 		exists: []string{exists + `'pawl_lock'`, exists + `'pawl_turn'`},
-		load:   `SELECT ` + mysqlBegin + `, ` + mysqlWrites + `, l.version, l.state FROM (SELECT 1) AS one LEFT JOIN pawl_lock l ON l.name = FROM_BASE64(?)`,
+		load:   `SELECT ` + mysqlBegin + `, ` + sqlcheck.MySQLWrites + `, l.version, l.state FROM (SELECT 1) AS one LEFT JOIN pawl_lock l ON l.name = FROM_BASE64(?)`,
 		create: `INSERT IGNORE INTO pawl_lock (version, day, state, name) SELECT ?, ?, FROM_BASE64(?), FROM_BASE64(?) FROM DUAL WHERE ` + allowed,
 		swap:   `UPDATE pawl_lock SET version = ?, day = ?, state = FROM_BASE64(?) WHERE name = FROM_BASE64(?) AND version = ? AND ` + allowed,
 		grant: `/*M! SET STATEMENT innodb_lock_wait_timeout = 0 FOR */

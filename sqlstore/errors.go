@@ -13,6 +13,7 @@ import (
 
 var (
 	errReadOnly   = errors.New("the server only reads (read_only): connect to the primary")
+	errNoRows     = errors.New("the server returns no rows (sql_select_limit=0): run `SET GLOBAL sql_select_limit = DEFAULT`")
 	errFileLocked = fmt.Errorf("%w: a transaction keeps the file locked; %s", driver.ErrRefused, sqliteUnblock)
 )
 
@@ -58,15 +59,21 @@ func failed(d Dialect, what, key string, err error) error {
 // classify marks err as a refusal if its cause, the error of the SQL driver, is one.
 func classify(err, cause error) error {
 	says := func(text string) bool { return strings.Contains(cause.Error(), text) }
+	pooler := hasCode(cause, "08P01") // PgBouncer has this code for all of its errors
 	switch {
 	case hasCode(cause, "42501", "1142", "1143") || says("permission denied for"):
 		return fmt.Errorf("%w: %w: grant the user SELECT, INSERT, UPDATE and DELETE on the tables of the locks: %w", driver.ErrRefused, fs.ErrPermission, err)
-	case hasCode(cause, "28000", "28P01", "1130", "1820", "1862", "3159", "4151") || says("Access denied for user") || says("readonly database"):
+	case hasCode(cause, "28000", "28P01", "1130", "1820", "1862", "3159", "4151") || says("Access denied for user") || says("readonly database"),
+		pooler && (says("authentication failed") || says("no such user")):
 		return fmt.Errorf("%w: %w: %w", driver.ErrRefused, fs.ErrPermission, err)
-	case hasCode(cause, "3D000", "3F000", "1046", "1049") || says("file is not a database"):
+	case hasCode(cause, "3D000", "3F000", "1046", "1049") || says("file is not a database") || pooler && says("no such database"):
 		return fmt.Errorf("%w: create the database, or correct its name: %w", driver.ErrUnsupported, err)
-	case hasCode(cause, "42704", "22023", "1193", "1231"):
+	case hasCode(cause, "42704", "22023", "1193", "1231", "1104") || pooler && says("unsupported startup parameter"):
 		return fmt.Errorf("%w: correct the settings of the connection: %w", driver.ErrUnsupported, err)
+	case errors.Is(cause, errNoRows):
+		return fmt.Errorf("%w: %w", driver.ErrUnsupported, err)
+	case says("TLS requested but server does not support TLS") || says("server refused TLS connection") && !mixed(cause):
+		return fmt.Errorf("%w: turn TLS on in the server, or don't ask for it: %w", driver.ErrUnsupported, err)
 	case errors.As(cause, new(*tls.CertificateVerificationError)):
 		return fmt.Errorf("%w: no TLS with the server: %w", driver.ErrUnsupported, err)
 	case says("disk image is malformed"):
@@ -79,4 +86,11 @@ func classify(err, cause error) error {
 		return fmt.Errorf("%w: %w", driver.ErrRefused, err)
 	}
 	return err
+}
+
+// mixed reports whether pgx has failed for another reason too than a lack of TLS. It has a line
+// for each address, and with sslmode=prefer another one for the attempt without TLS.
+func mixed(err error) bool {
+	_, attempts, _ := strings.Cut(err.Error(), "\n")
+	return slices.ContainsFunc(slices.Collect(strings.Lines(attempts)), func(line string) bool { return !strings.Contains(line, "refused TLS") })
 }

@@ -9,18 +9,10 @@ import (
 	"strings"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/sqlcheck"
 )
 
-const (
-	mysqlBegin = `CAST(@@timestamp * 1000000 AS SIGNED)`
-
-	// With completion_type=CHAIN, each commit of the application begins the next transaction.
-	mysqlChains  = `CAST(@@completion_type AS BINARY) = 'CHAIN'`
-	mysqlCommits = `(@@autocommit AND NOT (` + mysqlChains + `))`
-
-	// read_only does not stop an administrator, who would go on writing to a former primary.
-	mysqlWrites = `CAST(@@read_only AS BINARY) IN ('0', 'OFF')`
-)
+const mysqlBegin = `CAST(@@timestamp * 1000000 AS SIGNED)`
 
 var errManual = errors.New("the connection has autocommit=0 or completion_type=CHAIN")
 
@@ -28,7 +20,7 @@ var errManual = errors.New("the connection has autocommit=0 or completion_type=C
 // nothing.
 func mysqlSession(ctx context.Context, conn *sql.Conn) (now int64, err error) {
 	var commits, writes bool
-	err = conn.QueryRowContext(ctx, `SELECT `+mysqlBegin+`, `+mysqlCommits+`, `+mysqlWrites).Scan(&now, &commits, &writes)
+	err = conn.QueryRowContext(ctx, `SELECT `+mysqlBegin+`, `+sqlcheck.MySQLCommits+`, `+sqlcheck.MySQLWrites).Scan(&now, &commits, &writes)
 	switch {
 	case err != nil:
 		return 0, err
@@ -60,7 +52,7 @@ func mysqlTimeAfter(ctx context.Context, conn *sql.Conn, begin int64) (int64, er
 // locked if the client vanished before it.
 func withAutocommit(ctx context.Context, conn *sql.Conn, request func(*sql.Conn) error) error {
 	var on, chains bool
-	if err := conn.QueryRowContext(ctx, `SELECT @@autocommit, `+mysqlChains).Scan(&on, &chains); err != nil {
+	if err := conn.QueryRowContext(ctx, `SELECT @@autocommit, `+sqlcheck.MySQLChains).Scan(&on, &chains); err != nil {
 		return err
 	}
 	if on && !chains {

@@ -122,6 +122,9 @@ func (s *store) loadRow(ctx context.Context, conn *sql.Conn, name string) (r rec
 		version sql.NullInt64
 	)
 	err = conn.QueryRowContext(ctx, s.sql.load, s.d.text(name)).Scan(&now, &writes, &version, s.d.into(&r.State))
+	if errors.Is(err, sql.ErrNoRows) { // the statement has a row even for an unknown key
+		err = errNoRows
+	}
 	if err == nil && s.d == MySQL {
 		now, err = mysqlTimeAfter(ctx, conn, now)
 	}

@@ -70,7 +70,7 @@ func (n *NATS) await() {
 			return err
 		}
 		defer conn.Close()
-		if err := conn.SetDeadline(time.Now().Add(time.Second)); err != nil {
+		if err := conn.SetDeadline(time.Now().Add(5 * time.Second)); err != nil { // handshake_first delays the greeting
 			return err
 		}
 		greeting, err := bufio.NewReader(conn).ReadString('\n')

@@ -44,8 +44,31 @@ func TestRefusalsOfPostgreSQL(t *testing.T) {
 	}
 	lifeOfAKey(t, d.dialect, func() *sql.DB { return openPostgres(t, d.server, d.name, "user="+guest) }, "guest")
 
+	storetest.Refused(t, d.backend(connect(t, "pgx", "postgres://postgres@"+d.addr()+"/"+d.name+"?sslmode=require")), driver.ErrUnsupported, "turn TLS on")
+
 	run(t, db, "ALTER TABLE pawl_lock SET UNLOGGED")
-	accepts(t, d, "UNLOGGED")
+	accepts(t, d, "pawl_lock is UNLOGGED")
+	run(t, db, "ALTER TABLE pawl_lock RENAME TO part", "TRUNCATE part",
+		"CREATE TABLE pawl_lock (LIKE part INCLUDING ALL) PARTITION BY LIST (name)", "ALTER TABLE pawl_lock ATTACH PARTITION part DEFAULT")
+	accepts(t, d, "part is UNLOGGED")
+}
+
+func TestRefusalsOfPgBouncer(t *testing.T) {
+	t.Parallel()
+	d := pgBouncer(t)
+	storetest.Refused(t, d.backend(openPostgres(t, d.server, d.name, "search_path=public")), driver.ErrUnsupported, "search_path")
+}
+
+// A server that is down beside one without TLS is an outage.
+func TestALackOfTLSHidesNoOutage(t *testing.T) {
+	t.Parallel()
+	d := postgres(t)
+	down := testserver.StartPgBouncer(t, d.server)
+	down.Kill()
+	err := try(t, d.backend(connect(t, "pgx", "postgres://postgres@"+d.addr()+","+down.Addr+"/"+d.name+"?sslmode=require")), mutex("k", time.Minute))
+	if err == nil || driver.Final(err) {
+		t.Errorf("got %v, want an outage", err)
+	}
 }
 
 // It changes the shared servers, so no other test runs beside it.
@@ -56,6 +79,7 @@ func TestRefusalsOfMySQL(t *testing.T) {
 		storetest.Refused(t, d.backend(openMySQL(t, d.server, d.name, "no_such=1")), driver.ErrUnsupported, "no_such")
 		storetest.Refused(t, d.backend(openMySQL(t, d.server, d.name, "timestamp=1700000000")), driver.ErrUnsupported, "timestamp")
 		storetest.Refused(t, d.backend(openMySQL(t, d.server, d.name, "character_set_connection=utf16")), driver.ErrUnsupported, "character_set_connection")
+		storetest.Refused(t, d.backend(openMySQL(t, d.server, d.name, "sql_select_limit=0")), driver.ErrUnsupported, "sql_select_limit")
 
 		guest := "guest_" + d.name
 		as := func(password string) *sql.DB {
@@ -73,7 +97,7 @@ func TestRefusalsOfMySQL(t *testing.T) {
 		lifeOfAKey(t, d.dialect, func() *sql.DB { return as("right") }, "guest")
 
 		defer run(t, db, "SET GLOBAL init_connect = ''")
-		for _, open := range []string{"BEGIN", "SET NAMES utf8mb4; start  transaction read write"} {
+		for _, open := range []string{"BEGIN", "SET NAMES utf8mb4; start  transaction read write", "/*!40100 START TRANSACTION */"} {
 			run(t, db, "SET GLOBAL init_connect = '"+open+"'")
 			guest := as("right")
 			storetest.Refused(t, d.backend(guest), driver.ErrUnsupported, "init_connect")

@@ -79,6 +79,21 @@ func TestASwitchoverOfMariaDBKeepsLocks(t *testing.T) {
 	})
 }
 
+// Only the thread that applies changes runs, so nothing connects to the primary.
+func TestAReplicaThatTakesWritesIsRefused(t *testing.T) {
+	t.Parallel()
+	on(t, "MariaDB", ownMariaDB, func(t *testing.T, d *database) {
+		run(t, d.open(), "SET GLOBAL server_id = 2", "CHANGE MASTER TO master_host='127.0.0.1', master_port=1", "START SLAVE SQL_THREAD")
+		accepts(t, d, "read_only=0")
+	})
+	on(t, "MySQL", func(t *testing.T) *database {
+		return onMariaDB(t, testserver.StartMySQL(t, "--performance-schema=ON", "--server-id=2"))
+	}, func(t *testing.T, d *database) {
+		run(t, d.open(), "CHANGE REPLICATION SOURCE TO source_host='127.0.0.1', source_port=1", "START REPLICA SQL_THREAD")
+		accepts(t, d, "read_only=0")
+	})
+}
+
 func TestGaleraHasOneHolderAndRefusesHeld(t *testing.T) {
 	t.Parallel()
 	nodes := testserver.StartGalera(t)

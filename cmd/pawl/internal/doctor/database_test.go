@@ -88,6 +88,9 @@ func TestPostgres(t *testing.T) {
 	do = expect(t, examine(t, locker), "SQL-TABLES", doctor.Fail)
 	o.run(strings.Replace(do, "the user of the URL", "locker", 1))
 	expect(t, examine(t, locker), "SQL-TABLES", doctor.Pass)
+	o.run("ALTER TABLE pawl_lock ENABLE ROW LEVEL SECURITY")
+	o.run(expect(t, examine(t, locker), "SQL-TABLES", doctor.Fail))
+	expect(t, examine(t, locker), "SQL-TABLES", doctor.Pass)
 
 	leave := followPostgres(t, addr)
 	r = soon(t, url, "SQL-REPLICAS", doctor.Warn)

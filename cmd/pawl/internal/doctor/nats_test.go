@@ -57,6 +57,7 @@ func TestNATSRights(t *testing.T) {
 	config := filepath.Join(t.TempDir(), "nats.conf")
 	err := os.WriteFile(config, []byte(`accounts {
 	small { jetstream {max_bytes_required: true, max_file: 1KB}, users: [{user: small, password: p}] }
+	none { jetstream {max_file: 0}, users: [{user: none, password: p}] }
 	large { jetstream {max_bytes_required: true}, users: [
 		{user: write, password: p, permissions: {publish: {deny: "$KV.>"}}}
 		{user: create, password: p, permissions: {publish: {deny: "$JS.API.STREAM.CREATE.>"}}}
@@ -67,6 +68,7 @@ func TestNATSRights(t *testing.T) {
 	}
 	addr := testserver.StartNATS(t, 1, "-c", config)[0].Addr
 	expect(t, examine(t, "nats://small:p@"+addr), "NATS-RIGHTS", doctor.Fail)
+	expect(t, examine(t, "nats://none:p@"+addr), "NATS-RIGHTS", doctor.Fail)
 	expect(t, examine(t, "nats://wake:p@"+addr), "NATS-RIGHTS", doctor.Warn)
 	expect(t, examine(t, "nats://write:p@"+addr), "NATS-RIGHTS", doctor.Fail)
 	expect(t, examine(t, "nats://create:p@"+addr), "NATS-RIGHTS", doctor.Fail) // so those two have made no bucket

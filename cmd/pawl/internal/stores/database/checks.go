@@ -25,7 +25,8 @@ Locks are rows of the table pawl_lock. On MySQL and MariaDB there is also pawl_t
 The user of the URL needs the rights to SELECT, INSERT, UPDATE and DELETE. Nothing is written for this check: the server explains how it would write.`},
 
 		{ID: sqlRole, What: "the server takes writes", Text: `
-A replica takes no writes, and so no locks. A primary can be set to read only, too.
+A replica takes no writes, and so no locks. A primary can be set to read only, too. A replica of MySQL or MariaDB takes writes unless
+read_only is on, and pawl refuses it. If two primaries replicate each other and all clients use the same one, give pawl_lock the comment 'pawl: one writer'.
 
 Give the URL of the primary, or an address that follows it after a failover.`},
 

@@ -78,6 +78,9 @@ func (e *exam) unopened(d sqlstore.Dialect, err, why error) error {
 // the user first.
 func (e *exam) tables(ctx context.Context, db *sql.DB, d sqlstore.Dialect) error {
 	_, err := sqlstore.New(db, d).Inspect(ctx, "pawl-doctor", 1)
+	if errors.Is(err, driver.ErrUnsupported) && !strings.Contains(err.Error(), "pawl sql") {
+		return err // it names a setting
+	}
 	if errors.Is(err, driver.ErrUnsupported) {
 		do := "pawl sql --dialect " + string(d) + " | "
 		switch name := plain.Shell(e.URL.Path); d {
@@ -102,9 +105,15 @@ func (e *exam) tables(ctx context.Context, db *sql.DB, d sqlstore.Dialect) error
 			}
 		}
 	}
+	var hidden bool
+	if err == nil && d == sqlstore.PostgreSQL {
+		err = db.QueryRowContext(ctx, `SELECT row_security_active('pawl_lock') AND NOT EXISTS (SELECT FROM pg_policy WHERE polrelid = 'pawl_lock'::regclass)`).Scan(&hidden)
+	}
 	switch {
 	case ctx.Err() != nil:
 		return err
+	case hidden:
+		e.Found(sqlTables, doctor.Fail, "", "ALTER TABLE pawl_lock DISABLE ROW LEVEL SECURITY", "pawl_lock has row level security and no policy: locks are refused")
 	case err != nil:
 		e.Found(sqlTables, doctor.Fail, "", "GRANT SELECT, INSERT, UPDATE, DELETE ON "+strings.Join(names, ", ")+" TO the user of the URL", "the user can't use the tables of the locks: %v", err)
 	default:
@@ -149,7 +158,7 @@ func (e *exam) postgres(ctx context.Context, db *sql.DB) (successor doctor.Cell,
 		e.Found(sqlRole, doctor.Pass, "", "", "the server takes writes")
 	}
 	switch {
-	case e.flawed(sqlcheck.Postgres(ctx, db)):
+	case e.flawed(flawOf(ctx, db, sqlcheck.Postgres)):
 	case fsync != "on":
 		e.Found(sqlFlush, doctor.Warn, "", "ALTER SYSTEM SET fsync = on, then SELECT pg_reload_conf()", "fsync is off: a crash of the machine forgets locks, and may damage all data")
 	case commit == "off":
@@ -204,13 +213,17 @@ func (e *exam) mysql(ctx context.Context, db *sql.DB) (successor doctor.Cell, er
 		e.Report.Kind = "MariaDB " + number
 	}
 	logs := variables["log_bin"] == "ON"
-	if variables["read_only"] == "ON" || variables["innodb_read_only"] == "ON" {
+	flaw := flawOf(ctx, db, sqlcheck.MySQL)
+	switch {
+	case variables["read_only"] == "ON" || variables["innodb_read_only"] == "ON":
 		e.Found(sqlRole, doctor.Fail, "", "give the URL of the primary, or SET GLOBAL read_only = OFF", "read_only is ON, as on a replica: locks are refused")
-	} else {
+	case flaw != nil && flaw.Role:
+		e.Found(sqlRole, doctor.Fail, "", "give the URL of the primary; if all clients use this server, "+flaw.Accept, "%s: locks are refused", flaw.What)
+	default:
 		e.Found(sqlRole, doctor.Pass, "", "", "the server takes writes")
 	}
 	switch flush, sync := variables["innodb_flush_log_at_trx_commit"], variables["sync_binlog"]; {
-	case e.flawed(sqlcheck.MySQL(ctx, db)):
+	case e.flawed(flaw):
 	case flush != "1" && flush != "3":
 		e.Found(sqlFlush, doctor.Warn, "", "SET GLOBAL innodb_flush_log_at_trx_commit = 1", "innodb_flush_log_at_trx_commit is %s: a crash of the machine forgets the latest locks", flush)
 	case logs && sync != "1":
@@ -237,11 +250,22 @@ func (e *exam) mysql(ctx context.Context, db *sql.DB) (successor doctor.Cell, er
 	return successor, nil
 }
 
-// flawed reports a setting under which the backend refuses to grant, if there is one. A table
-// that can't be read is a finding of its own.
-func (e *exam) flawed(f *sqlcheck.Flaw, err error) bool {
+// flawOf returns a setting under which the backend refuses to grant, or nil. A table that can't
+// be read is a finding of its own.
+func flawOf(ctx context.Context, db *sql.DB, check func(context.Context, *sql.Conn) (*sqlcheck.Flaw, error)) *sqlcheck.Flaw {
+	conn, err := db.Conn(ctx)
+	if err != nil {
+		return nil
+	}
+	defer conn.Close()
+	flaw, _ := check(ctx, conn)
+	return flaw
+}
+
+// flawed reports f if it is about what the server keeps.
+func (e *exam) flawed(f *sqlcheck.Flaw) bool {
 	switch {
-	case err != nil || f == nil:
+	case f == nil || f.Role:
 		return false
 	case f.Accepted:
 		e.Found(sqlFlush, doctor.Warn, "", f.Fix, "%s; the comment of pawl_lock accepts that", f.What)

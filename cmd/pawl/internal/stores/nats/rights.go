@@ -74,7 +74,7 @@ func usedUp(ctx context.Context, js jetstream.JetStream) string {
 	switch l := a.Limits; {
 	case l.MaxStreams > 0 && a.Streams >= l.MaxStreams:
 		return "max_streams"
-	case l.MaxBytesRequired && l.MaxStore >= 0 && l.MaxStore-int64(a.ReservedStore) < smallest:
+	case l.MaxStore == 0 && len(a.Tiers) == 0, l.MaxBytesRequired && l.MaxStore >= 0 && l.MaxStore-int64(a.ReservedStore) < smallest:
 		return "max_file"
 	case l.MaxBytesRequired && l.StoreMaxStreamBytes > 0 && l.StoreMaxStreamBytes < smallest:
 		return "disk_max_stream_bytes"

@@ -1,0 +1,126 @@
+package sqlcheck
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"strings"
+)
+
+// These are conditions in SQL about a session of MySQL.
+const (
+	// With completion_type=CHAIN, each commit of the application begins the next transaction.
+	MySQLChains  = `CAST(@@completion_type AS BINARY) = 'CHAIN'`
+	MySQLCommits = `(@@autocommit AND NOT (` + MySQLChains + `))`
+
+	// read_only does not stop an administrator, who would go on writing to a former primary.
+	MySQLWrites = `CAST(@@read_only AS BINARY) IN ('0', 'OFF')`
+)
+
+// MySQL returns the worst flaw of a MySQL or MariaDB database, or nil.
+func MySQL(ctx context.Context, conn *sql.Conn) (*Flaw, error) {
+	const of = ` FROM information_schema.tables WHERE table_schema = DATABASE() AND table_name = `
+	var (
+		engines [2]sql.NullString
+		comment sql.NullString
+		flush   int
+		login   sql.NullString
+		width   int
+		writes  bool
+	)
+	err := conn.QueryRowContext(ctx, `SELECT (SELECT engine`+of+`'pawl_lock'), (SELECT engine`+of+`'pawl_turn'),
+(SELECT table_comment`+of+`'pawl_lock'), @@innodb_flush_log_at_trx_commit, @@init_connect, OCTET_LENGTH('a'), `+MySQLWrites+` LIMIT 1`).
+		Scan(&engines[0], &engines[1], &comment, &flush, &login, &width, &writes)
+	if err != nil {
+		return nil, err
+	}
+	var open, replica bool
+	if login.String != "" {
+		open, err = inTransaction(ctx, conn)
+	}
+	if err == nil && writes && !strings.Contains(comment.String, oneWriter) {
+		replica, err = replicates(ctx, conn)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if open {
+		return &Flaw{
+			What: "init_connect leaves a transaction open, so no grant is committed",
+			Fix:  "SET GLOBAL init_connect = 'SET autocommit = 0'",
+		}, nil
+	}
+	if width != 1 {
+		return &Flaw{
+			What: "character_set_connection has several bytes for an ASCII letter, which garbles the names of locks",
+			Fix:  "SET character_set_connection = utf8mb4",
+		}, nil
+	}
+	// A server may put another engine in the place of the one that CREATE TABLE names.
+	for i, table := range []string{"pawl_lock", "pawl_turn"} {
+		if e := engines[i]; e.Valid && e.String != "InnoDB" {
+			return &Flaw{
+				What: table + " has ENGINE=" + e.String + ", and locks need the transactions of InnoDB",
+				Fix:  "ALTER TABLE " + table + " ENGINE=InnoDB",
+			}, nil
+		}
+	}
+	accept := func(consent string) string {
+		if strings.Contains(comment.String, notDurable) || strings.Contains(comment.String, oneWriter) {
+			consent = notDurable + ", " + oneWriter
+		}
+		return "ALTER TABLE pawl_lock COMMENT '" + consent + "'"
+	}
+	if replica {
+		return &Flaw{
+			What:   "the server is a replica with read_only=0, and its primary would not know the locks that it grants",
+			Fix:    "SET GLOBAL read_only = 1",
+			Accept: accept(oneWriter),
+			Role:   true,
+		}, nil
+	}
+	if flush != 0 {
+		return nil, nil
+	}
+	return &Flaw{
+		What:     "innodb_flush_log_at_trx_commit is 0, so a crash of the server forgets the latest locks",
+		Fix:      "SET GLOBAL innodb_flush_log_at_trx_commit = 1",
+		Accept:   accept(notDurable),
+		Accepted: strings.Contains(comment.String, notDurable),
+	}, nil
+}
+
+// inTransaction reports whether the session is in a transaction although autocommit is on. MySQL
+// has no variable for that. But outside of a transaction a savepoint ends with its statement.
+func inTransaction(ctx context.Context, conn *sql.Conn) (bool, error) {
+	var commits bool // if not, the backend makes up for it
+	if err := conn.QueryRowContext(ctx, `SELECT `+MySQLCommits+` LIMIT 1`).Scan(&commits); err != nil || !commits {
+		return false, err
+	}
+	_, err := conn.ExecContext(ctx, "SAVEPOINT pawl")
+	if err == nil {
+		_, err = conn.ExecContext(ctx, "RELEASE SAVEPOINT pawl")
+	}
+	return err == nil, unanswered(err)
+}
+
+// replicates reports whether the server is known to apply the changes of another. MariaDB tells
+// every user, and MySQL only one who may read performance_schema.
+func replicates(ctx context.Context, conn *sql.Conn) (bool, error) {
+	var channels int
+	err := conn.QueryRowContext(ctx, `SHOW GLOBAL STATUS LIKE 'Slaves_running'`).Scan(new(string), &channels)
+	if errors.Is(err, sql.ErrNoRows) {
+		err = conn.QueryRowContext(ctx, `SELECT count(*) FROM performance_schema.replication_applier_status
+WHERE service_state = 'ON' AND channel_name NOT LIKE 'group_replication%' LIMIT 1`).Scan(&channels)
+	}
+	return channels > 0, unanswered(err)
+}
+
+// unanswered returns err, unless it is the server's answer to a statement. This package imports
+// no driver, so it goes by the text.
+func unanswered(err error) error {
+	if err == nil || strings.Contains(err.Error(), "Error ") {
+		return nil
+	}
+	return err
+}

@@ -1,0 +1,42 @@
+package nats_test
+
+import (
+	"fmt"
+	"io/fs"
+	"testing"
+
+	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/storetest"
+	"github.com/pawlock/pawl/internal/testserver"
+	"github.com/pawlock/pawl/nats"
+	"github.com/pawlock/pawl/storeurl"
+)
+
+func TestSettingsOfTLS(t *testing.T) {
+	t.Parallel()
+	certs := testserver.NewCertificates(t)
+	server := func(setting string) string {
+		return configured(t, fmt.Sprintf("tls { cert_file: %q, key_file: %q, ca_file: %q, timeout: 60, %s }", certs.ServerCert, certs.ServerKey, certs.CA, setting))
+	}
+	open := func(url string) driver.Backend {
+		b, err := storeurl.Open(url, nats.Opener())
+		must(t, err)
+		t.Cleanup(func() { b.Close() })
+		return b
+	}
+	strict, trust := server("verify: true"), "?ca="+certs.CA
+	storetest.Refused(t, open("tls://"+configured(t, "debug: false")), driver.ErrUnsupported, "turn TLS on")
+	storetest.Refused(t, open("nats://"+strict), fs.ErrPermission, "ca=FILE")
+	storetest.Refused(t, open("nats://"+strict+trust), fs.ErrPermission, "cert=FILE")
+	for _, url := range []string{
+		"nats://" + strict + trust + "&cert=" + certs.ClientCert + "&key=" + certs.ClientKey,
+		"tls://" + server(`handshake_first: "3s"`) + trust, // longer than a dial waits for the greeting
+	} {
+		client, err := pawl.New(open(url), nil)
+		must(t, err)
+		_, err = client.Mutex("k").Acquire(t.Context())
+		must(t, err)
+		must(t, client.Close())
+	}
+}
