@@ -162,7 +162,7 @@ func (c Claim) Units() int {
 type Grant struct {
 	Token  uint64        // at most MaxToken, and greater than every token granted before on the key; Token to Token+Block-1 belong to this grant
 	Block  int           // tokens in the grant; 1 where the store has no blocks
-	TTL    time.Duration // as the store keeps it, counted from the moment the request was sent and not from the answer
+	TTL    time.Duration // as the store keeps it, counted from the moment the request was sent and not from the answer; a renewal for as long must not end the claim sooner
 	Holder string        // the claim's ID as Inspect shows it
 	Ref    string        // opaque to the core: what the backend needs to find the grant again
 	Now    time.Time     // the store's clock when it granted

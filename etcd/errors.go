@@ -10,6 +10,8 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/pawlock/pawl/driver"
 )
@@ -38,6 +40,8 @@ func wrap(err error) error {
 	case is(rpctypes.ErrTooManyRequests, rpctypes.ErrNotCapable, rpctypes.ErrInvalidAuthToken, rpctypes.ErrAuthOldRevision,
 		rpctypes.ErrLeaseNotFound, rpctypes.ErrLeaseTTLTooLarge, rpctypes.ErrCorrupt):
 		return fmt.Errorf("%w: %w", driver.ErrRefused, err)
+	case status.Code(err) == codes.DeadlineExceeded && !is(context.DeadlineExceeded): // the server saw the deadline first
+		return fmt.Errorf("%w: %w", context.DeadlineExceeded, err)
 	}
 	return err
 }

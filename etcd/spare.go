@@ -177,7 +177,6 @@ func (a *attempt) arriveOnSpare(ctx context.Context) (driver.Grant, error) {
 	if err != nil {
 		return driver.Grant{}, err
 	}
-	ttl := s.ttl - time.Second + max(0, spareTime-a.spares.now().since(s.sent))
 	bounded, cancel := context.WithTimeout(ctx, a.share(ctx, 1))
 	defer cancel()
 	resp, err := a.client.Txn(bounded).If(a.free()...).
@@ -202,5 +201,7 @@ func (a *attempt) arriveOnSpare(ctx context.Context) (driver.Grant, error) {
 	}
 	token := uint64(resp.Header.Revision)
 	a.spares.lend(a.id, s, token)
-	return grantOf(rec, token, s.lease, ttl, nil), nil
+	// The grant must not promise the rest of the spare's second. A renewal moves the key to a
+	// lease of just the TTL, which may end sooner, while the holder still relies on the grant.
+	return grantOf(rec, token, s.lease, s.ttl-time.Second, nil), nil
 }

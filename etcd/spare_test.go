@@ -152,6 +152,20 @@ func TestASpareLastsAsLongAsItsGrantSays(t *testing.T) {
 	}
 }
 
+func TestARenewalTakesNothingFromTheGrantOfASpare(t *testing.T) {
+	r := newRig(t)
+	r.warm()
+	c := r.take(r.claim("k"))
+	promised := c.Grant.TTL
+	var err error
+	if c.Grant, err = r.backend.Renew(t.Context(), c); err != nil {
+		t.Fatal(err)
+	}
+	if got := r.lasts(c); got < promised {
+		t.Errorf("got a lease of %v right after a grant of %v", got, promised)
+	}
+}
+
 func TestAnOldSpareIsNotLent(t *testing.T) {
 	r := newRig(t)
 	const step = 500 * time.Millisecond

@@ -206,10 +206,14 @@ local exclusive = cur`}},
 			"s.lease, seconds+1)",
 			"s.lease, seconds)"}},
 			suite{"etcd", "TestASpareLastsAsLongAsItsGrantSays"}},
-		{"a grant ignores the age of its spare", "etcd/spare.go", []change{{
-			"spareTime-a.spares.now().since(s.sent)",
-			"spareTime"}},
+		{"a spare keeps a dead holder's key for more than a second", "etcd/spare.go", []change{{
+			"s.lease, seconds+1)",
+			"s.lease, seconds+2)"}},
 			suite{"etcd", "TestASpareLastsAsLongAsItsGrantSays"}},
+		{"a grant promises the second of its spare", "etcd/spare.go", []change{{
+			"s.ttl-time.Second, nil)",
+			"s.ttl-time.Second+max(0, spareTime-a.spares.now().since(s.sent)), nil)"}},
+			suite{"etcd", "TestARenewalTakesNothingFromTheGrantOfASpare"}},
 		{"a spare does not age while the machine sleeps", "etcd/spare.go", []change{{
 			"i.wall.Sub(before.wall).Abs()",
 			"0"}},
