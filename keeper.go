@@ -159,12 +159,18 @@ func (kp *keeper) renew(k *claim, home string) {
 	defer cancel()
 	turn, endTurn := context.WithTimeout(ctx, timeout)
 	defer endTurn()
+	overdue := turn
+	if slow := k.term.Overdue(); slow > timeout {
+		var stop context.CancelFunc
+		overdue, stop = context.WithTimeout(ctx, slow)
+		defer stop()
+	}
 	k.renewBy, k.endTurn = now.At+timeout, endTurn
 	k.renewals = append(k.renewals, &cancel)
 	kp.schedule(k)
 	k.mu.Unlock()
 	stop := context.AfterFunc(turn, func() { kp.dequeue(k, home) })
-	_ = k.renew(ctx, turn) // the observer already knows
+	_ = k.renew(ctx, overdue) // the observer already knows
 	k.mu.Lock()
 	k.renewals = slices.DeleteFunc(k.renewals, func(c *context.CancelFunc) bool { return c == &cancel })
 	k.mu.Unlock()

@@ -47,11 +47,11 @@ func (l *Lease) restart(ctx context.Context, op string, send restarter) error {
 // errTold marks the failure of a renewal that the observer knows already.
 var errTold = errors.New("overdue")
 
-// renew sends one renewal for the keeper. If turn ends without an answer, the observer hears
+// renew sends one renewal for the keeper. If overdue ends without an answer, the observer hears
 // of that at once: the request stays open for most of the lease, too long for a warning.
-func (k *claim) renew(ctx, turn context.Context) error {
+func (k *claim) renew(ctx, overdue context.Context) error {
 	return k.restart(ctx, "renew", func(ctx context.Context, claim driver.Claim) (driver.Grant, error) {
-		stop := context.AfterFunc(turn, k.overdue)
+		stop := context.AfterFunc(overdue, k.overdue)
 		grant, err := k.client.backend.Renew(ctx, claim)
 		if !stop() && err != nil {
 			err = errors.Join(errTold, err)

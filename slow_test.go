@@ -2,6 +2,7 @@ package pawl_test
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -30,7 +31,10 @@ func (s slowRenewals) Renew(ctx context.Context, c driver.Claim) (driver.Grant, 
 func TestSlowAnswersKeepALease(t *testing.T) {
 	for _, delay := range []time.Duration{400 * time.Millisecond, 600 * time.Millisecond, 700 * time.Millisecond, 800 * time.Millisecond} {
 		synctest.Test(t, func(t *testing.T) {
-			c, err := pawl.New(slowRenewals{memory.New(new(memory.Store)), delay}, &pawl.Options{TTL: 3 * time.Second})
+			var warnings atomic.Int32
+			c, err := pawl.New(slowRenewals{memory.New(new(memory.Store)), delay}, &pawl.Options{
+				TTL: 3 * time.Second, Observer: &pawl.Observer{RenewFailed: func(*pawl.Lease, error, time.Duration) { warnings.Add(1) }},
+			})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -39,7 +43,12 @@ func TestSlowAnswersKeepALease(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+			time.Sleep(10 * time.Second)
+			warnings.Store(0)
 			time.Sleep(time.Minute)
+			if n := warnings.Load(); n > 0 {
+				t.Errorf("answers take %v: got %d failed renewals, want none once that is usual", delay, n)
+			}
 			if err := lease.Check(0); err != nil {
 				t.Errorf("answers take %v: %v", delay, err)
 			}

@@ -127,6 +127,31 @@ func TestAForgottenScriptIsSentAgain(t *testing.T) {
 	}
 }
 
+func TestARenewalOnANewServerTakesOneRoundTrip(t *testing.T) {
+	var sent []string
+	b := newBackend(t, &fakeNode{
+		evalSHA: func(context.Context, string, []string, []any) (any, error) {
+			if sent = append(sent, "name"); len(sent) == 1 {
+				return nil, serverError("NOSCRIPT No matching script. Please use EVAL.")
+			}
+			return nil, io.EOF
+		},
+		eval: func(context.Context, string, []string, []any) (any, error) {
+			sent = append(sent, "source")
+			return nil, io.EOF
+		},
+	})
+	c := mutex()
+	b.Acquire(t.Context(), c)
+	c.Grant.Token = 7
+	for range 2 {
+		b.Renew(t.Context(), c)
+	}
+	if want := []string{"name", "source", "source", "name"}; !slices.Equal(sent, want) {
+		t.Errorf("got %q, want %q", sent, want)
+	}
+}
+
 func TestAnAnswerThatIsNoneOfOursIsAnError(t *testing.T) {
 	now := int64(1_800_000_000_000_000)
 	for _, answer := range []any{

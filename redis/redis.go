@@ -62,6 +62,7 @@ type backend struct {
 	waiters    atomic.Uint64 // that have waited in no queue
 	fast       fastPath
 	flagless   atomic.Bool // the server knows no script flags
+	forgot     atomic.Bool // the server has lacked a script since the last renewal
 }
 
 // New returns a backend on node. It does no I/O: a server that can't be

@@ -114,15 +114,26 @@ func (b *backend) runOn(ctx context.Context, on Evaluator, s *script, k keys, ar
 }
 
 // evaluate runs s, sending its source if the server has forgotten it: after a
-// restart, a failover, or SCRIPT FLUSH.
+// restart, a failover, or SCRIPT FLUSH. After that the next renewal sends its source at
+// once, because a lease on a slow network has no time for two round trips.
 func (b *backend) evaluate(ctx context.Context, on Evaluator, s *script, k keys, args ...any) (any, error) {
 	keys := k.slice()
 	sha, source := s.sha(), s.source()
 	if b.flagless.Load() {
 		sha, source = s.bareSum, s.bare
 	}
-	answer, err := on.EvalSHA(ctx, sha, keys, args...)
-	if err != nil && failure.Code(err) == "NOSCRIPT" {
+	var (
+		answer  any
+		err     error
+		unknown = s == renewScript && b.forgot.Swap(false)
+	)
+	if !unknown {
+		answer, err = on.EvalSHA(ctx, sha, keys, args...)
+		if unknown = err != nil && failure.Code(err) == "NOSCRIPT"; unknown && s != renewScript {
+			b.forgot.Store(true)
+		}
+	}
+	if unknown {
 		answer, err = on.Eval(ctx, source, keys, args...)
 		if failure.RejectsFlags(err) {
 			b.flagless.Store(true)

@@ -103,6 +103,9 @@ func (t *Term) Patience(now Instant) time.Duration {
 	return max(t.ttl/6, 3*t.rtt, left-left/5)
 }
 
+// Overdue returns after how long the answer to a renewal is later than this store's usual ones.
+func (t *Term) Overdue() time.Duration { return 2 * t.rtt }
+
 // Try notes that a renewal is about to be sent, and returns after how long the next
 // try is due if no answer comes.
 func (t *Term) Try(now Instant) time.Duration {

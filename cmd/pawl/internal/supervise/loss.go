@@ -21,10 +21,11 @@ func (j *Job) lost() error {
 	others := max(0, len(j.tree.Processes())-1)
 	lost := lostReason(lease)
 	early := lost == nil // it can't be renewed, but has not ended
-	grace := j.Timing.KillAfter
+	grace, end := j.Timing.KillAfter, lease.Deadline()
+	stopBy := end.Add(grace - j.notice()) // later than end on a slow store, see Timing.notice
 	switch {
 	case early:
-		grace = max(0, time.Until(lease.Deadline())+j.Timing.KillAfter-j.notice()-j.Timing.Margin)
+		grace = max(0, time.Until(stopBy)-j.Timing.Margin)
 	case j.overslept(lost, since):
 		grace = 0 // the end of the lease is past: somebody else may be at work
 	}
@@ -47,7 +48,8 @@ func (j *Job) lost() error {
 	survivors := <-stopped
 	j.tellExit()
 	j.tellSurvivors(survivors)
-	if early && j.leases.Check(0) == nil && len(survivors) == 0 {
+	ranOut := end.Sub(j.leases.Deadline()) < time.Millisecond // and was not taken away before
+	if early && (j.leases.Check(0) == nil || ranOut && time.Now().Before(stopBy)) && len(survivors) == 0 {
 		j.More("it was stopped before the lease ended")
 	} else {
 		j.More("it may have run unlocked for up to %s%s", plain.Duration(since+time.Since(now)), j.successor(lease))
