@@ -127,7 +127,7 @@ func (z *ZooKeeper) Start() {
 
 func (z *ZooKeeper) launch() {
 	z.t.Helper()
-	cmd := exec.Command("java", "-Xmx128m", "-Xms32m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Dzookeeper.forceSync=no",
+	cmd := exec.Command("java", "-Xmx512m", "-Xms32m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Dzookeeper.forceSync=no",
 		"-Dreadonlymode.enabled=true", "-Dznode.container.checkIntervalMs=1000", "-cp", zooKeeperJar+":/usr/share/java/slf4j-nop.jar:/usr/share/java/netty-codec.jar:/usr/share/java/netty-resolver.jar",
 		"org.apache.zookeeper.server."+z.main, z.conf)
 	z.run(cmd)

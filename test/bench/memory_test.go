@@ -13,6 +13,9 @@ import (
 
 var held = flag.Int("held", 100, "the most locks that TestMemory holds at once")
 
+// longTTL is for TestMemory. A server on a small machine can't renew so many locks every ten seconds.
+const longTTL = time.Hour
+
 // TestMemory tells what held locks take of a client's memory. The peer is rueidislock, which
 // also renews its locks and tells of a loss.
 func TestMemory(t *testing.T) {
@@ -39,12 +42,7 @@ func TestMemory(t *testing.T) {
 		if s.local || s.name == "HTTP" { // an HTTP client has only a handle
 			continue
 		}
-		// A server on a small machine can't renew so many locks every ten seconds.
-		longest := time.Hour
-		if s.name == "Redlock" || s.name == "ZooKeeper" {
-			longest = ttl
-		}
-		t.Run(s.name, func(t *testing.T) { measure(t, s.pawl, s.start(t), longest) })
+		t.Run(s.name, func(t *testing.T) { measure(t, s.pawl, s.start(t), longTTL) })
 	}
 }
 

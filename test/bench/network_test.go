@@ -77,7 +77,7 @@ func startEtcd(t testing.TB) []string {
 }
 
 func startZooKeeper(t testing.TB) []string {
-	return []string{testserver.StartZooKeeper(t, 1)[0].Addr}
+	return []string{testserver.StartZooKeeper(t, 1, fmt.Sprint("maxSessionTimeout=", 2*longTTL.Milliseconds()))[0].Addr}
 }
 
 // TestEveryStore compares pawl with a peer on each store, on loopback and over a network.

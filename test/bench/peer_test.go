@@ -58,7 +58,7 @@ func newPawl(t testing.TB, addrs []string) *peer {
 		t.Cleanup(func() { b.Close() })
 		nodes = append(nodes, quorum.Node{Name: fmt.Sprint("n", i), Backend: b, Probe: adapter.Probe(rdb)})
 	}
-	q, err := quorum.New(nodes, nil)
+	q, err := quorum.New(nodes, &quorum.Options{MaxTTL: max(time.Minute, *pawlTTL)})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -28,7 +28,11 @@ func newPawlOnEtcd(t testing.TB, addrs []string) *peer {
 }
 
 func newPawlOnZooKeeper(t testing.TB, addrs []string) *peer {
-	b, err := zookeeper.New(addrs, nil)
+	var o zookeeper.Options
+	if *pawlTTL == longTTL {
+		o.SessionTimeout = 2 * longTTL
+	}
+	b, err := zookeeper.New(addrs, &o)
 	if err != nil {
 		t.Fatal(err)
 	}
