@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/go-zookeeper/zk v1.0.4
-	github.com/pawlock/pawl v0.0.0-20261225110942-6350a88552e0
+	github.com/pawlock/pawl v0.0.0-20261225202758-edaf11572333
 )
 
 replace github.com/pawlock/pawl => ..
