@@ -32,6 +32,7 @@ const (
 	maxWait        = time.Minute
 	attemptTimeout = 5 * time.Second  // for one request to the store, if a third of the TTL is longer
 	maxSilence     = 10 * time.Second // between two attempts of one who waits
+	maxSpins       = 5                // attempts in a row without a pause, if the store wakes a waiter at once
 	drift          = 0.01             // share of the TTL that is given away to clocks of unequal rate, as in pawl.Options
 )
 
@@ -59,6 +60,7 @@ func (h *Handler) acquire(ctx context.Context, u user, in acquireIn) answer {
 	}
 	done := h.acquiring(u, c.Key)
 	end := received.Add(in.Wait.duration())
+	spins := 0
 	for ctx.Err() == nil {
 		sent := time.Now()
 		last := !sent.Before(end)
@@ -83,7 +85,7 @@ func (h *Handler) acquire(ctx context.Context, u user, in acquireIn) answer {
 				done(grant, err)
 				return h.busy(in, c, held)
 			}
-			h.wait(ctx, c, held, min(time.Until(end), in.ttl()/3, maxSilence))
+			spins = h.wait(ctx, c, held, min(time.Until(end), in.ttl()/3, maxSilence), spins)
 		case errors.Is(err, driver.ErrLost) && in.ID != "":
 			done(grant, err)
 			return answer{http.StatusGone, goneOf("acquire", c, err, "This id was granted before, and its lock has ended. Draw a new id for each lock")}
@@ -174,17 +176,22 @@ func (h *Handler) busy(in acquireIn, c driver.Claim, held *driver.HeldError) ans
 }
 
 // wait returns when another attempt may succeed, after limit at the latest, or when the
-// caller has gone.
-func (h *Handler) wait(ctx context.Context, c driver.Claim, held *driver.HeldError, limit time.Duration) {
+// caller has gone. spins is how many waits in a row have ended at once, and the result is the
+// new count. A few are normal on a busy key, where a pause would hold up the whole queue.
+func (h *Handler) wait(ctx context.Context, c driver.Claim, held *driver.HeldError, limit time.Duration, spins int) int {
 	bounded, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	began := time.Now()
 	_, err := request(bounded, h, limit, func(context.Context) (struct{}, error) {
 		return struct{}{}, h.backend.Wait(bounded, c, held)
 	})
-	if err != nil || time.Since(began) < time.Millisecond {
+	if err == nil && time.Since(began) >= time.Millisecond {
+		return 0
+	}
+	if err != nil || spins >= maxSpins {
 		pause(bounded, 50*time.Millisecond) // so that a store in trouble doesn't get requests without end
 	}
+	return spins + 1
 }
 
 // pause waits for d, or until ctx ends.
