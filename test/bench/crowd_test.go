@@ -1,6 +1,7 @@
 package bench_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"regexp"
@@ -15,6 +16,7 @@ import (
 
 // A share is what one process had of a crowd's locks.
 type share struct {
+	Key   string
 	Locks []float64 // of each goroutine
 	Waits []time.Duration
 	Holds []section
@@ -61,7 +63,7 @@ func rush(t testing.TB, g *guard, p *peer, key string, n int, inside time.Durati
 		})
 	}
 	all.Wait()
-	return share{locks, slices.Concat(waits...), slices.Concat(holds...)}
+	return share{key, locks, slices.Concat(waits...), slices.Concat(holds...)}
 }
 
 // crowded lets so many goroutines of so many processes want one key for the given time
@@ -122,10 +124,10 @@ type turnout struct {
 	waits     []time.Duration
 }
 
-// count fails the test if two goroutines were in the critical section at once, in
-// whichever processes.
+// count fails the test if two goroutines held the same key at once, in whichever processes.
 func (r *report) count(p *peer, shares []share, commands float64) (t turnout) {
 	type entry struct {
+		key     string
 		process int
 		section
 	}
@@ -135,13 +137,13 @@ func (r *report) count(p *peer, shares []share, commands float64) (t turnout) {
 		goroutines = append(goroutines, s.Locks...)
 		t.waits = append(t.waits, s.Waits...)
 		for _, h := range s.Holds {
-			holds = append(holds, entry{i, h})
+			holds = append(holds, entry{s.Key, i, h})
 		}
 	}
-	slices.SortFunc(holds, func(a, b entry) int { return a.From.Compare(b.From) })
+	slices.SortFunc(holds, func(a, b entry) int { return cmp.Or(cmp.Compare(a.key, b.key), a.From.Compare(b.From)) })
 	for i, h := range holds {
 		t.used += h.To.Sub(h.From).Seconds() / period.Seconds()
-		if i == 0 {
+		if i == 0 || holds[i-1].key != h.key {
 			continue
 		}
 		last := holds[i-1]
@@ -155,6 +157,26 @@ func (r *report) count(p *peer, shares []share, commands float64) (t turnout) {
 	total := sum(goroutines)
 	t.rate, t.commands, t.jain = total/period.Seconds(), commands/total, jain(goroutines)
 	return t
+}
+
+// A tattler counts failures in place of its test.
+type tattler struct {
+	testing.TB
+	failures int
+}
+
+func (t *tattler) Errorf(string, ...any) { t.failures++ }
+
+func TestOnlySectionsOfOneKeyExcludeEachOther(t *testing.T) {
+	now := time.Now()
+	holds := []section{{0, now, now.Add(time.Second)}}
+	for other, want := range map[string]int{"a": 1, "b": 0} {
+		got := &tattler{TB: t}
+		(&report{t: got}).count(&peer{}, []share{{Key: "a", Holds: holds}, {Key: other, Holds: holds}}, 0)
+		if got.failures != want {
+			t.Errorf("the keys a and %s at once: got %d failures, want %d", other, got.failures, want)
+		}
+	}
 }
 
 // jain is Jain's index of fairness.
