@@ -116,6 +116,10 @@ type wire struct {
 }
 
 // Write implements net.Conn. Each call is one request.
+//
+// After an error it closes the connection and reports success, so that the client learns of
+// it from Read. The client answers a request twice if its write has failed. The second answer
+// can block for good, and then the client neither connects again nor closes.
 func (w *wire) Write(p []byte) (int, error) {
 	w.mu.Lock()
 	if !w.asked {
@@ -132,7 +136,10 @@ func (w *wire) Write(p []byte) (int, error) {
 	if w.link.greeted.Load() == w {
 		w.rewatch.sent(p)
 	}
-	return w.Conn.Write(p)
+	if _, err := w.Conn.Write(p); err != nil {
+		w.Conn.Close()
+	}
+	return len(p), nil
 }
 
 // Read implements net.Conn.

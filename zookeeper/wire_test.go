@@ -1,0 +1,53 @@
+package zookeeper
+
+import (
+	"bytes"
+	"context"
+	"net"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/testserver"
+)
+
+// A brittle connection fails to send a request for /break, and the second login.
+type brittle struct {
+	net.Conn
+	logins *atomic.Int32
+}
+
+func (c brittle) Write(p []byte) (int, error) {
+	if bytes.Contains(p, []byte("/break")) || bytes.Contains(p, []byte("alice:secret")) && c.logins.Add(1) == 2 {
+		return 0, syscall.EPIPE
+	}
+	return c.Conn.Write(p)
+}
+
+func TestAWriteThatFailsStopsNoReconnection(t *testing.T) {
+	t.Parallel()
+	var logins atomic.Int32
+	b, err := New([]string{testserver.StartZooKeeper(t, 1)[0].Addr}, &Options{
+		SessionTimeout: time.Minute, TickTime: testserver.ZooKeeperTick, User: "alice", Password: "secret",
+		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
+			c, err := new(net.Dialer).DialContext(ctx, network, address)
+			return brittle{c, &logins}, err
+		}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := &rig{backend: b.(*backend), t: t, ids: driver.NewIdentity("t")}
+	c := r.take(r.claim("k", 1))
+	if _, _, err := r.conn.Exists("/break"); err == nil || r.harmless(err) {
+		t.Errorf("a request whose write has failed: got %v, want an error that leaves its effect open", err)
+	}
+	eventually(t, "the client logs in a third time", func() bool { return logins.Load() >= 3 })
+	eventually(t, "the lock is renewed", func() bool {
+		_, err := b.Renew(t.Context(), c)
+		return err == nil
+	})
+	r.must(b.Release(t.Context(), c))
+	r.must(b.Close())
+}
