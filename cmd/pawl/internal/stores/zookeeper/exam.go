@@ -97,6 +97,7 @@ func (e *exam) nodes(ctx context.Context) error {
 		return err
 	}
 	defer conn.Close()
+	defer context.AfterFunc(ctx, conn.Close)() // requests take no context, and can hang after a failed write
 	go func() {
 		for range events { // it must not run full
 		}
