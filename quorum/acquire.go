@@ -73,9 +73,10 @@ func (e ending) asLost() *driver.LostError {
 }
 
 // try makes one attempt. It reports split if the claims in the way have no majority
-// either. It also reports split if it counted a node whose clock turned out to be wrong.
+// either. It also reports split if it counted a node whose clock turned out to be wrong, or
+// left out one that it judged by too few clocks.
 func (b *Backend) try(ctx context.Context, e *entry, c driver.Claim) (g driver.Grant, split bool, err error) {
-	began := b.now()
+	began, known := b.now(), b.clocks().known
 	l := b.newCall(ctx, c.TTL)
 	h, requests := b.begin(l, c)
 	h.send(l, requests)
@@ -114,7 +115,7 @@ func (b *Backend) try(ctx context.Context, e *entry, c driver.Claim) (g driver.G
 	default:
 		b.book.lose(e, h, nil, b.now()+b.lingers(c))
 	}
-	return g, false, h.noMajority("acquire", outcome.String(), votes)
+	return g, h.misjudged(ctx, l, known), h.noMajority("acquire", outcome.String(), votes)
 }
 
 // lingers is how long it may take until somebody waits for a claim that was

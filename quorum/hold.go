@@ -26,6 +26,7 @@ type attempt struct {
 	valid    time.Duration  // a majority has it until then, 0 if that is not known; guarded by mu
 	kept     time.Duration  // when what was released with a Keep ends; guarded by mu
 	errs     []error        // the last error of each node, nil for success; guarded by mu
+	barred   bool           // a node had no vote for its clock; guarded by mu
 	notice   *driver.Notice // guarded by mu
 	watches  []*watch       // guarded by mu
 	overdue  *time.Timer    // tells the attempt that it is overdue; guarded by mu
@@ -176,7 +177,7 @@ func (h *attempt) nodeClaim(r ballot.Request) driver.Claim {
 func (h *attempt) note(r ballot.Request, ans ballot.Answer, g driver.Grant, err error) {
 	h.errs[r.Node] = err
 	if err == nil && ans.Barred {
-		h.errs[r.Node] = errBarred
+		h.errs[r.Node], h.barred = errBarred, true
 	}
 	var held *driver.HeldError
 	var lost *driver.LostError

@@ -268,6 +268,23 @@ func TestANodeThatIsFarOffHasNoVoteOnNewLocks(t *testing.T) {
 	})
 }
 
+// Of two clocks that disagree either may be wrong. The third tells which.
+func TestANodeVotesOnceAThirdClockBearsItOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		c.servers[1].step(2 * time.Second)
+		c.servers[2].set(dead)
+		p := c.process(t, nil)
+		if _, err := p.try(p.mutex("k")); err == nil || errors.Is(err, driver.ErrHeld) {
+			t.Fatalf("Acquire with two nodes that disagree: got %v, want an outage", err)
+		}
+		c.servers[2].set(alive)
+		c.servers[2].jitter(5 * ms)
+		time.Sleep(3 * time.Second)
+		p.release(p.take(p.mutex("k")))
+	})
+}
+
 // Contention and outage are told apart by counting, and each node has its say.
 func TestErrorsTellWhatEachNodeSaid(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
