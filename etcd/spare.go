@@ -189,7 +189,7 @@ func (a *attempt) arriveOnSpare(ctx context.Context) (driver.Grant, error) {
 		// The put may still arrive. Once its lease has ended it does nothing, and we can begin
 		// anew. If another attempt finds the key first, it moves the key before it reports a grant.
 		silent := bounded.Err() != nil
-		if ended := a.tidy(ctx, s.lease); ended && silent && ctx.Err() == nil {
+		if ended := a.recall(ctx, s); ended && silent && ctx.Err() == nil {
 			return driver.Grant{}, errChanged
 		}
 		return driver.Grant{}, wrap(err)
@@ -204,4 +204,22 @@ func (a *attempt) arriveOnSpare(ctx context.Context) (driver.Grant, error) {
 	// The grant must not promise the rest of the spare's second. A renewal moves the key to a
 	// lease of just the TTL, which may end sooner, while the holder still relies on the grant.
 	return grantOf(rec, token, s.lease, s.ttl-time.Second, nil), nil
+}
+
+// recall revokes a spare whose put has no answer, and reports whether that was done within
+// tidyTime. The request stays open for as long as the spare can last. After a long stall the
+// server would otherwise carry out the put, and drop the cancelled revocation.
+func (b *backend) recall(ctx context.Context, s *spare) (ended bool) {
+	done := make(chan bool, 1)
+	go func() {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.ttl+tidyTime)
+		defer cancel()
+		defer context.AfterFunc(b.client.Ctx(), cancel)()
+		done <- b.revoke(ctx, s.lease) == nil
+	}()
+	select {
+	case ended = <-done:
+	case <-time.After(tidyTime):
+	}
+	return ended
 }

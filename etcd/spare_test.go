@@ -26,6 +26,8 @@ type rig struct {
 	sent    []string
 	sending sync.Mutex                    // old leases are revoked in the background
 	onTxn   func(send func() error) error // stands in for the next transaction
+
+	onRevoke func(ctx context.Context, send func() error) error // stands in for each revocation; set it before the request
 }
 
 func newRig(t *testing.T) *rig {
@@ -42,6 +44,9 @@ func newRig(t *testing.T) *rig {
 				hook := r.onTxn
 				r.onTxn = nil
 				return hook(send)
+			}
+			if _, ok := req.(*pb.LeaseRevokeRequest); ok && r.onRevoke != nil {
+				return r.onRevoke(ctx, send)
 			}
 			return send()
 		})), nil).(*backend)
@@ -216,6 +221,41 @@ func TestALatePutOnASpareDoesNothing(t *testing.T) {
 	}
 	if err := late(); err == nil || r.holds(c) {
 		t.Errorf("the late put: got %v, want that it fails", err)
+	}
+}
+
+// The way to the server is stalled for longer than Acquire waits. Then all that is still open arrives.
+func TestALatePutOnASpareIsTakenBackAfterALongStall(t *testing.T) {
+	r := newRig(t)
+	r.warm()
+	stall, revoked := make(chan struct{}), make(chan error, 1)
+	var late func() error
+	r.onTxn = func(send func() error) error {
+		late = send
+		return errors.New("no answer")
+	}
+	r.onRevoke = func(ctx context.Context, send func() error) error {
+		select {
+		case <-stall:
+		case <-ctx.Done():
+		}
+		err := ctx.Err()
+		if err == nil {
+			err = send()
+		}
+		revoked <- err
+		return err
+	}
+	c := r.claim("k")
+	if _, err := r.Acquire(t.Context(), c); err == nil {
+		t.Fatal("Acquire: got a grant, want an unknown outcome")
+	}
+	if err := late(); err != nil || !r.holds(c) {
+		t.Fatalf("the late put: got %v, want that it comes first", err)
+	}
+	close(stall)
+	if err := <-revoked; err != nil || r.holds(c) {
+		t.Errorf("the revocation: got %v, want that it ends the claim", err)
 	}
 }
 

@@ -223,7 +223,7 @@ local exclusive = cur`}},
 			"return p.idle[i]"}},
 			suite{"etcd", "TestHoldersOfASpareDoNotShareTheirFate"}},
 		{"a spare outlives a put without an answer", "etcd/spare.go", []change{{
-			"ended := a.tidy(ctx, s.lease)",
+			"ended := a.recall(ctx, s)",
 			"ended := true"}},
 			suite{"etcd", "TestALatePutOnASpareDoesNothing"}},
 		{"a spare is lent while a withdrawal revokes it", "etcd/spare.go", []change{{
