@@ -76,7 +76,7 @@ func (e ending) asLost() *driver.LostError {
 // either. It also reports split if it counted a node whose clock turned out to be wrong, or
 // left out one that it judged by too few clocks.
 func (b *Backend) try(ctx context.Context, e *entry, c driver.Claim) (g driver.Grant, split bool, err error) {
-	began, known := b.now(), b.clocks().known
+	began := b.now()
 	l := b.newCall(ctx, c.TTL)
 	h, requests := b.begin(l, c)
 	h.send(l, requests)
@@ -115,7 +115,7 @@ func (b *Backend) try(ctx context.Context, e *entry, c driver.Claim) (g driver.G
 	default:
 		b.book.lose(e, h, nil, b.now()+b.lingers(c))
 	}
-	return g, h.misjudged(ctx, l, known), h.noMajority("acquire", outcome.String(), votes)
+	return g, h.misjudged(ctx, l), h.noMajority("acquire", outcome.String(), votes)
 }
 
 // lingers is how long it may take until somebody waits for a claim that was
@@ -130,10 +130,11 @@ func (b *Backend) lingers(c driver.Claim) time.Duration {
 // begin starts an attempt with a nonce of its own: what is late of one attempt
 // must never be taken for another's.
 func (b *Backend) begin(l call, c driver.Claim) (*attempt, []ballot.Request) {
-	h := &attempt{quorum: b, claim: c, errs: make([]error, len(b.seats))}
+	clocks := b.clocks()
+	h := &attempt{quorum: b, known: clocks.known, claim: c, errs: make([]error, len(b.seats))}
 	h.number = b.nonces.Add(1)
 	h.nonce = c.ID + "~" + strconv.FormatUint(h.number, 10)
-	wall := b.time(b.clocks())
+	wall := b.time(clocks)
 	candidate := ballot.Candidate(b.seen.get(c.Key), wall)
 	if c.Floor <= uint64(wall.Add(time.Second).UnixMicro()) {
 		candidate = max(candidate, c.Floor)

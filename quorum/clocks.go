@@ -6,8 +6,6 @@ import (
 	"slices"
 	"sync"
 	"time"
-
-	"github.com/pawlock/pawl/internal/ballot"
 )
 
 // A consensus is what the nodes' clocks say together.
@@ -82,25 +80,18 @@ func (h *attempt) trusted() bool {
 }
 
 // misjudged reports whether another attempt may count a node that had no vote for its clock.
-// known is how many clocks were known when h began. Those that have answered since may show
-// that the node is right, so misjudged waits for them until the deadline of l.
-func (h *attempt) misjudged(ctx context.Context, l call, known int) bool {
+// Clocks that were unknown when h began may show that the node is right, so misjudged waits
+// for them until the deadline of l.
+func (h *attempt) misjudged(ctx context.Context, l call) bool {
 	b := h.quorum
 	h.mu.Lock()
 	barred := h.barred
 	h.mu.Unlock()
-	if !barred || known == len(b.seats) {
+	if !barred || h.known == len(b.seats) {
 		return false
 	}
-	_ = h.wait(ctx, time.Until(l.deadline), func() bool {
-		for i := range b.seats {
-			if h.attempt.Vote(i) == ballot.Silent {
-				return false
-			}
-		}
-		return true
-	})
-	return b.clocks().known > known
+	_ = h.wait(ctx, time.Until(l.deadline), h.attempt.AllAnswered)
+	return b.clocks().known > h.known
 }
 
 // steps are the clocks that were set not long ago.

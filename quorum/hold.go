@@ -18,6 +18,7 @@ type attempt struct {
 	quorum *Backend
 	nonce  string // the attempt's ID at the nodes: the claim's, ~, number
 	number uint64
+	known  int // how many clocks were known when it began
 
 	mu       sync.Mutex // never held across I/O
 	attempt  *ballot.Attempt

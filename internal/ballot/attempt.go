@@ -108,6 +108,9 @@ func (a *Attempt) Answered() bool {
 	return n.granted+n.held >= Majority(len(a.seats))
 }
 
+// AllAnswered reports whether no node is silent on the acquire.
+func (a *Attempt) AllAnswered() bool { return a.count().silent == 0 }
+
 // Acquired takes a node's answer to the acquire.
 func (a *Attempt) Acquired(node int, ans Answer, now time.Duration) []Request {
 	s := &a.seats[node]
