@@ -90,10 +90,10 @@ const tidyTime = 2 * time.Second
 
 // tidy ends a lease that nobody needs. If it can't the lease ends by itself, with
 // nothing on it that is in anyone's way.
-func (b *backend) tidy(ctx context.Context, id clientv3.LeaseID) (ended bool) {
+func (b *backend) tidy(ctx context.Context, id clientv3.LeaseID) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), tidyTime)
 	defer cancel()
-	return b.revoke(ctx, id) == nil
+	_ = b.revoke(ctx, id)
 }
 
 // discard is tidy in the background. Close waits for it.
