@@ -116,10 +116,28 @@ func listen(t *testing.T, holder, c *client) {
 	})
 }
 
-// countRequests begins to count before n waiters come. The function that it returns waits
-// until they have asked again, because a call can be lost. Each may ask when it comes, and
-// then once in 5 s. A slow machine only makes that less often.
-func countRequests(t *testing.T, s *testserver.Redis, n int) (check func()) {
+// A turnstile lets only a few new claims ask at once. Then each follows an answer that a key is
+// held, and leaves out the fast path. In a burst most would try it first, and countRequests
+// would take that for a second attempt.
+type turnstile struct {
+	driver.Backend
+	room chan struct{}
+	seen sync.Map
+}
+
+func (b *turnstile) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+	if _, again := b.seen.LoadOrStore(c.ID, true); !again {
+		b.room <- struct{}{}
+		defer func() { <-b.room }()
+	}
+	return b.Backend.Acquire(ctx, c)
+}
+
+// countRequests begins to count before n waiters come through c. The function that it returns
+// waits until they have asked again, because a call can be lost. Each may ask when it comes,
+// and then once in 5 s. A slow machine only makes that less often.
+func countRequests(t *testing.T, s *testserver.Redis, c *client, n int) (check func()) {
+	c.Backend = &turnstile{Backend: c.Backend, room: make(chan struct{}, 4)}
 	began, before := time.Now(), usageOf(t, s).scripts
 	return func() {
 		var each float64
@@ -155,7 +173,7 @@ func TestAThousandWhoWaitAskSeldomAndOneIsWoken(t *testing.T) {
 	held := holder.must(t, holder.mutex("k"))
 	const waiters = 1000
 	listen(t, holder, other)
-	seldom := countRequests(t, s, waiters)
+	seldom := countRequests(t, s, other, waiters)
 	served := queue(t, other, "k", waiters)
 	awaitInLine(t, s, "k", waiters)
 	seldom()
@@ -315,7 +333,7 @@ func TestTenThousandKeysAreWaitedForOverOneConnection(t *testing.T) {
 		held[i] = holder.must(t, held[i])
 	})
 	listen(t, holder, c)
-	seldom := countRequests(t, s, keys)
+	seldom := countRequests(t, s, c, keys)
 	ctx, cancel := context.WithCancel(t.Context())
 	var all sync.WaitGroup
 	var waited, served atomic.Int64
