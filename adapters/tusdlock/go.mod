@@ -3,7 +3,7 @@ module github.com/pawlock/pawl/adapters/tusdlock
 go 1.26.0
 
 require (
-	github.com/pawlock/pawl v0.0.0-20261225235835-42fb6f6f4abc
+	github.com/pawlock/pawl v0.0.0-20261226010359-5a5839511c4b
 	github.com/tus/tusd/v2 v2.9.1
 )
 
