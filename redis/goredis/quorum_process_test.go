@@ -29,7 +29,7 @@ const (
 	sound      = ""
 	acceptsAll = "a guard that accepts all"
 	twoSteps   = "a guard that checks, and writes later"
-	oneCounter = "tokens of a counter that ends by itself"
+	oneCounter = "tokens of a counter that starts again"
 )
 
 // The test finds planted mistakes. A judge that finds nothing proves nothing.
@@ -40,14 +40,10 @@ func TestMistakesOfAQuorumAndItsGuardAreFound(t *testing.T) {
 	}
 	for plant, finds := range map[string]string{acceptsAll: "fenced writes", twoSteps: "fenced writes", oneCounter: "token order"} {
 		t.Run(plant, func(t *testing.T) {
-			var found string
-			for range 5 { // the meetings and the failures of servers are random
-				r := quorumRound(t, game{during: 3 * time.Second, plant: plant})
-				if found = strings.Join(r.wrong, "\n"); strings.Contains(found, finds) {
-					return
-				}
+			r := quorumRound(t, game{during: 3 * time.Second, plant: plant})
+			if found := strings.Join(r.wrong, "\n"); !strings.Contains(found, finds) {
+				t.Errorf("found %q in %d leases, want %s", found, r.leases, finds)
 			}
-			t.Errorf("found %q, want %s", found, finds)
 		})
 	}
 }
@@ -79,29 +75,35 @@ func TestQuorumProcess(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer client.Close()
-	for end := time.Now().Add(d); time.Now().Before(end); {
-		ctx, cancel := context.WithDeadline(context.Background(), end.Add(time.Second))
+	// A planted mistake shows in three leases of one process, however slow the machine is.
+	owed, patience := 0, time.Second
+	if plant != sound {
+		owed, patience = 3, time.Minute
+	}
+	finish := func() error { return nil } // the slow write of the lease before
+	for end := time.Now().Add(d); time.Now().Before(end) || owed > 0 && time.Since(end) < patience; {
+		ctx, cancel := context.WithDeadline(context.Background(), end.Add(patience))
 		sent := time.Now()
 		lease, err := client.Mutex("k").Acquire(ctx)
 		cancel()
 		if err != nil {
 			continue // an outage of a moment
 		}
+		owed--
 		token := lease.Token()
 		if plant == oneCounter {
 			n, err := resource.Incr(context.Background(), "counter").Result()
 			if err != nil {
 				t.Fatal(err)
 			}
-			if n == 1 {
-				resource.Expire(context.Background(), "counter", d/2)
-			}
-			token.Number = uint64(n)
+			token.Number = 1 + uint64(n)%2
 		}
 		answered := time.Now()
 		lost := make(chan time.Time, 1)
 		stop := context.AfterFunc(lease.Context(t.Context()), func() { lost <- time.Now() })
-		wrote := []error{work(lease, resource, token, plant)}
+		slow := beginWrite(resource, token, plant)
+		wrote := []error{work(lease, resource, token, plant), finish()}
+		finish = slow
 		ended := time.Now()
 		if !stop() {
 			ended = <-lost
@@ -115,6 +117,9 @@ func TestQuorumProcess(t *testing.T) {
 		if err := errors.Join(wrote...); err != nil {
 			t.Error(err)
 		}
+	}
+	if err := finish(); err != nil {
+		t.Error(err)
 	}
 }
 
@@ -143,22 +148,40 @@ func writeNowAndThen(resource *goredis.Client, token pawl.Token, plant string) e
 	return write(resource, token, plant)
 }
 
-// write writes to the resource, by way of its guard. The list of all writes has those
-// that were accepted in the order in which they took place.
+// beginWrite begins a write, which stands still in the guard until finish is called.
+func beginWrite(resource *goredis.Client, token pawl.Token, plant string) (finish func() error) {
+	begun, goOn, done := make(chan struct{}), make(chan struct{}), make(chan error, 1)
+	go func() { done <- writeWithPause(resource, token, plant, func() { close(begun); <-goOn }) }()
+	select {
+	case <-begun:
+		return func() error { close(goOn); return <-done }
+	case err := <-done:
+		return func() error { return err }
+	}
+}
+
 func write(resource *goredis.Client, token pawl.Token, plant string) error {
+	return writeWithPause(resource, token, plant, func() {})
+}
+
+// writeWithPause writes to the resource, by way of its guard. The list of all writes has
+// those that were accepted in the order in which they took place.
+func writeWithPause(resource *goredis.Client, token pawl.Token, plant string, pause func()) error {
 	ctx := context.Background()
 	guard, accepted := fenceredis.New(adapter.NewNode(resource)), fmt.Sprint(token.Number, true)
 	err := error(nil)
 	switch plant {
 	case acceptsAll:
+		pause()
 		return resource.RPush(ctx, "writes", accepted).Err()
 	case twoSteps:
 		if err = guard.Do(ctx, "writes", token, func(context.Context) error { return nil }); err == nil {
-			time.Sleep(time.Duration(rand.IntN(2)) * rand.N(300*time.Millisecond))
+			pause()
 			return resource.RPush(ctx, "writes", accepted).Err()
 		}
 	default:
 		err = guard.Do(ctx, "writes", token, func(ctx context.Context) error {
+			pause()
 			fenceredis.Queue(ctx, []string{"writes"}, "RPUSH", "writes", accepted)
 			return nil
 		})
