@@ -35,7 +35,12 @@ func TestZooKeeper(t *testing.T) {
 	guarded := "zk://locker:secret@" + s.Addr + "/guarded" + tick
 	soon(t, guarded, "PROBE", doctor.Pass, probing)
 	expect(t, examine(t, guarded), "ZOOKEEPER-ACL", doctor.Pass)
-	expect(t, examine(t, url+"/guarded"+tick), "ZOOKEEPER-ACL", doctor.Fail)
+	if do := expect(t, examine(t, url+"/guarded"+tick), "ZOOKEEPER-ACL", doctor.Fail); !strings.HasPrefix(do, "put a user") {
+		t.Errorf("without a user: got %q to be done, want one in the URL", do)
+	}
+	if do := expect(t, examine(t, strings.Replace(guarded, "secret", "wrong", 1)), "ZOOKEEPER-ACL", doctor.Fail); !strings.Contains(do, "password") {
+		t.Errorf("a wrong password: got %q to be done, want it to be checked", do)
+	}
 }
 
 // It is not parallel: three servers that elect have enough to do with each other.

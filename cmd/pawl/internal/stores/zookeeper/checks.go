@@ -39,7 +39,7 @@ says, and the servers agree to 2 to 20 ticks unless zoo.cfg has minSessionTimeou
 The servers have to permit that: maxSessionTimeout=80000 in zoo.cfg.`},
 
 		{ID: zooKeeperACL, What: "you may make and delete nodes where the locks are", Text: `
-Locks are below /pawl, or the path of the URL. With a user in the URL, what pawl makes belongs to that user alone, and others can't use the same locks.
+Locks are below /pawl, or the path of the URL. With a user in the URL, what pawl makes belongs to that user alone, and others can't use the same locks. ZooKeeper accepts any password, so a wrong one shows here, as missing rights.
 
     zkCli.sh -server HOST getAcl /pawl`},
 	}

@@ -132,7 +132,11 @@ func (e *exam) nodeRights(conn *zk.Conn, password string) {
 	})
 	switch {
 	case errors.Is(err, zk.ErrNoAuth), err == nil && !allowed:
-		e.Found(zooKeeperACL, doctor.Fail, "", "zkCli.sh: setAcl "+plain.Shell(at)+" world:anyone:cdrwa, or a user of its own in the URL", "you may not make and delete nodes below %s", at)
+		do := "put a user who may into the URL, or choose another path"
+		if e.URL.User != "" { // ZooKeeper accepts any password, and a wrong one only has no rights
+			do = "check the user and its password"
+		}
+		e.Found(zooKeeperACL, doctor.Fail, "", do+"; zkCli.sh: getAcl "+plain.Shell(at), "you may not make and delete nodes below %s", at)
 	case err != nil:
 		e.Found(zooKeeperACL, doctor.Unknown, "", "", "who may make nodes below %s is not told: %v", at, err)
 	default:
