@@ -12,8 +12,9 @@ type process struct {
 	name string // for messages
 	log  *output
 
-	mu  sync.Mutex
-	cmd *exec.Cmd // guarded by mu; nil if it does not run
+	mu      sync.Mutex
+	cmd     *exec.Cmd // guarded by mu; nil if it does not run
+	stopped bool      // by Stop; guarded by mu
 }
 
 // newProcess returns a process that ends with the test, before the directories that t has
@@ -39,7 +40,7 @@ func (p *process) run(cmd *exec.Cmd) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.cmd = cmd
+	p.cmd, p.stopped = cmd, false
 }
 
 // Kill ends the server at once, as a crash would, and waits for its end.
