@@ -49,11 +49,13 @@ func (s *stage) play(recipe func(*process, string, *rand.Rand) driver.Claim) {
 		end   = time.Now().Add(min(8*s.ttl, 4*time.Second+s.ttl))
 	)
 	s.Logf("seed %d", seed)
+	// On a slow store most clients give up before their turn, so they need more moves.
+	tooFew := func() bool { return seen.Holds() < clients && time.Since(end) < patience && !s.Failed() }
 	for i := range clients {
 		p := []*process{s.a, s.b}[i%2]
 		c := &client{process: p, rand: rand.New(rand.NewPCG(seed, uint64(i))), history: &seen, guard: guard}
 		all.Go(func() {
-			for n := 0; n < least || n < most && time.Now().Before(end); n++ {
+			for n := 0; n < least || n < most && time.Now().Before(end) || tooFew(); n++ {
 				c.once(recipe(p, keys[c.rand.IntN(len(keys))], c.rand))
 			}
 		})
@@ -135,6 +137,9 @@ func (c *client) await(claim driver.Claim) (granted, bool) {
 		h, err := c.try(claim)
 		if err == nil {
 			return h, true
+		}
+		if h.ranOut(err) {
+			return granted{}, false // as after a crash, the claim is left to end
 		}
 		var held *driver.HeldError
 		if !errors.As(err, &held) {
