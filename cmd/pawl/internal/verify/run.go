@@ -68,10 +68,25 @@ func shapes(prefix string, clients int, t driver.Traits) []shape {
 	return all
 }
 
-// probe takes a lock and gives it back, before anything is made to fail.
+// probe takes a lock and gives it back, before anything is made to fail. It tries again after
+// a slow failure, because a quorum waits only a tenth of the TTL for its nodes.
 func (r *run) probe(b driver.Backend) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
+	for {
+		sent := time.Now()
+		err := r.probeOnce(ctx, b)
+		slow := err != nil && time.Since(sent) > r.ttl/20
+		if !slow && !errors.Is(err, driver.ErrHeld) { // only an earlier try can hold the key
+			return err
+		}
+		if sleep(ctx, r.ttl/20); ctx.Err() != nil {
+			return err
+		}
+	}
+}
+
+func (r *run) probeOnce(ctx context.Context, b driver.Backend) error {
 	c := driver.Claim{Key: r.shapes[0].key, ID: driver.NewIdentity("probe").Next(), Weight: 1, Capacity: 1, TTL: r.ttl}
 	g, err := b.Acquire(ctx, c)
 	c.Grant = g

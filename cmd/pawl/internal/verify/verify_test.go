@@ -172,6 +172,28 @@ func TestARunGoesOnIfItsFirstLockIsLost(t *testing.T) {
 	}
 }
 
+// A drowsy store grants the first lock of a run, but its answer is overdue.
+type drowsy struct {
+	driver.Backend
+	until time.Time
+}
+
+func (b drowsy) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+	g, err := b.Backend.Acquire(ctx, c)
+	if time.Now().Before(b.until) {
+		time.Sleep(c.TTL / 10)
+		return driver.Grant{}, context.DeadlineExceeded
+	}
+	return g, err
+}
+
+func TestARunBeginsAfterASlowMoment(t *testing.T) {
+	r := play(t, 1, func(b driver.Backend) driver.Backend { return drowsy{b, time.Now().Add(time.Second)} })
+	if !r.Telling() || len(r.Violations) > 0 {
+		t.Errorf("got %d grants and %v, want a sound run", r.Acquired, r.Violations)
+	}
+}
+
 // A partial store has locks for one client, and for nobody else.
 type partial struct{ driver.Backend }
 
