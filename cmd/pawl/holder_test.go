@@ -360,10 +360,8 @@ func TestWhoIsFirstInLineIsNoHolder(t *testing.T) {
 		t.Fatalf("got exit code %d of acquire, want 0", code)
 	}
 	first := startPawl(t, url, "run", "--ttl", "1h", "k", "--", "true")
-	eventually(t, "the waiter", func() bool {
-		_, out := ask(t, url, "show", "k")
-		return strings.Contains(out, "waiting: 1")
-	})
+	// pawl show sees the waiter earlier, when it may still have the record locked.
+	eventually(t, "the waiter", func() bool { return strings.Contains(first.stderr.String(), "give up: ") })
 	_ = first.cmd.Process.Signal(syscall.SIGSTOP)
 	if code, _ := ask(t, url, "release", "k", "--handle-file", handle); code != 0 {
 		t.Fatalf("got exit code %d of release, want 0", code)

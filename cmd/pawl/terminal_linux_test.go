@@ -102,7 +102,7 @@ func (c *terminal) wait() syscall.WaitStatus {
 func TestInterruptIsSeenOnceAndByTheScriptAround(t *testing.T) {
 	t.Parallel()
 	c := startTerminal(t, "bash", "-c", `for i in 1 2 3; do
-		pawl run k -- sh -c 'trap "echo INT" INT; echo ready; for i in 1 2 3 4 5; do sleep 0.1; done; trap - INT; kill -INT $$'
+		pawl run k -- sh -c 'trap "echo INT; seen=1" INT; echo ready; until test "$seen"; do sleep 0.1; done; for i in 1 2 3 4 5; do sleep 0.1; done; trap - INT; kill -INT $$'
 		echo next; done; echo end`)
 	c.see("ready")
 	c.enter("\x03")
@@ -137,7 +137,8 @@ func TestEachInterruptReachesTheCommandOnce(t *testing.T) {
 			eventually(t, "USR1", func() bool { return strings.Count(c.screen.String(), "user") == strings.Count(want, "user") })
 		}
 	}
-	got := strings.Join(strings.Fields(strings.ReplaceAll(c.screen.String(), "^C", "")), " ")
+	// Ctrl-C discards output that is on its way, such as the end of the line before.
+	got := strings.Join(strings.Fields(strings.ReplaceAll(c.screen.String(), "^C", " ")), " ")
 	if got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
@@ -175,16 +176,14 @@ func TestShellUnderALockHasJobControl(t *testing.T) {
 	c.see("prompt>")
 	// Before the shell's child has become another program an interrupt can leave
 	// the terminal to it.
-	c.enter("sh -c 'echo now; sleep 60'\n")
-	c.see("\rnow") // after the echo of what was entered
-	eventually(t, "the second prompt", func() bool {
-		c.enter("\x03") // between two commands it goes unheard
-		time.Sleep(50 * time.Millisecond)
-		return strings.Count(c.screen.String(), "prompt>") > 1
-	})
-	c.enter("exit 5\n")
-	if ws := c.wait(); ws.ExitStatus() != 5 {
-		t.Errorf("got exit status %d, want 5", ws.ExitStatus())
+	c.enter("apart\n")
+	c.see("ready")
+	c.enter("\x03") // only once: at its prompt the shell would discard a part of the next line
+	c.see("got interrupt")
+	eventually(t, "the second prompt", func() bool { return strings.Count(c.screen.String(), "prompt>") > 1 })
+	c.enter("exit 6\n")
+	if ws := c.wait(); ws.ExitStatus() != 6 {
+		t.Errorf("got exit status %d, want 6", ws.ExitStatus())
 	}
 	if strings.Contains(c.screen.String(), "job control") {
 		t.Error("the shell complains that it has no job control")
