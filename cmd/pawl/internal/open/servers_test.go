@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -110,7 +111,6 @@ func TestTLSServers(t *testing.T) {
 		{"rediss://" + strict.Addr + ca + pair, ""},
 		{"redlock+rediss://" + strict.Addr + ca + pair, "fewer than 3"},
 		{"rediss://" + lax.Addr, "unknown authority"},
-		{"rediss://" + strict.Addr + ca, "certificate required"},
 		{"redis://" + lax.Addr, ""},
 		{"rediss://" + lax.Addr + "?ca=/nowhere.pem", "no such file"},
 		{"rediss://" + lax.Addr + "?ca=" + certs.ServerKey, "has no certificate"},
@@ -127,6 +127,25 @@ func TestTLSServers(t *testing.T) {
 			t.Errorf("%s: got %v, want ErrUnsupported: nothing was sent to a server that is not trusted", test.url, err)
 		}
 	}
+	err := use(t, "rediss://"+strict.Addr+ca, func(target *storeurl.URL) {
+		target.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+			c, err := new(net.Dialer).DialContext(ctx, network, address)
+			return readsOn{c}, err
+		}
+	})
+	if err == nil || !strings.Contains(err.Error(), "certificate required") {
+		t.Errorf("a client without a certificate: got error %v, want that one is required", err)
+	}
+}
+
+// readsOn is a connection whose writes never fail. In TLS 1.3 the server refuses a client
+// after the client's handshake has ended. If the reset comes before the first request, that
+// write fails, and the client never reads the reason.
+type readsOn struct{ net.Conn }
+
+func (c readsOn) Write(b []byte) (int, error) {
+	_, _ = c.Conn.Write(b)
+	return len(b), nil
 }
 
 func TestSentinels(t *testing.T) {
@@ -223,9 +242,10 @@ func TestAQuorumOfServers(t *testing.T) {
 		}
 	}
 	same := "localhost" + strings.TrimPrefix(hosts[0], "127.0.0.1")
-	if err := use(t, "redlock://"+hosts[0]+","+same+","+hosts[1], func(target *storeurl.URL) {
-		for i, p := range []string{"p0", "p0", "p1"} {
-			target.Nodes[i].Password = p
+	// The third node is down, so both names must answer. With a majority, Open would not wait for the last.
+	if err := use(t, "redlock://"+hosts[0]+","+same+",127.0.0.1:1", func(target *storeurl.URL) {
+		for _, n := range target.Servers() {
+			n.Password = "p0"
 		}
 	}); !errors.Is(err, driver.ErrInvalid) || !strings.Contains(err.Error(), "same server") {
 		t.Errorf("a server under two names: got %v, want ErrInvalid that says so", err)
@@ -306,7 +326,7 @@ func TestEtcdClusters(t *testing.T) {
 	// With users: one that may write below a prefix and nowhere else.
 	server := testserver.StartEtcd(t, testserver.EtcdOptions{})[0]
 	etcdctl := func(args ...string) {
-		cmd := exec.Command(testserver.EtcdProgram(t, "etcdctl", false), append([]string{"--endpoints", server.Addr}, args...)...)
+		cmd := exec.Command(testserver.EtcdProgram(t, "etcdctl", false), append([]string{"--endpoints", server.Addr, "--command-timeout", "60s", "--dial-timeout", "60s"}, args...)...)
 		cmd.Env = append(os.Environ(), "ETCDCTL_API=3")
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("etcdctl %q: %v: %s", args, err, out)
