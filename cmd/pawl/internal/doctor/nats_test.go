@@ -28,17 +28,17 @@ func TestNATSClusters(t *testing.T) {
 	t.Parallel()
 	servers := testserver.StartNATS(t, 3)
 	url := "nats://" + servers[0].Addr
-	soon(t, url, "NATS-REPLICAS", doctor.Warn) // the URL asks for one
-	r := soon(t, url+"?replicas=3", "NATS-REPLICAS", doctor.Pass, probing)
+	soon(t, url, "NATS-REPLICAS", doctor.Warn)                // the URL asks for one
+	soon(t, url+"?replicas=3", "PROBE", doctor.Pass, probing) // makes the bucket
+	r := soon(t, url+"?replicas=3", "NATS-REPLICAS", doctor.Pass)
 	if exclusion(r, doctor.Failover) != doctor.Yes || r.Promises.Quorum.Answer != doctor.Yes {
 		t.Errorf("three servers with the bucket: got %+v, want exclusion after a failover, and a quorum", r.Guarantees)
 	}
 	soon(t, url, "NATS-REPLICAS", doctor.Pass) // the bucket has three
 	servers[2].Kill()
-	r = soon(t, url, "NATS-REPLICAS", doctor.Warn)
-	if f := of(r, "NATS-REPLICAS"); !strings.HasSuffix(f.What, "behind: 1") {
-		t.Errorf("a server is down: got %q", f.What)
-	}
+	await(t, "only the dead server is behind", func() bool { // after an election the other one has to catch up
+		return strings.HasSuffix(of(soon(t, url, "NATS-REPLICAS", doctor.Warn), "NATS-REPLICAS").What, "behind: 1")
+	})
 }
 
 func TestNATSWithoutJetStream(t *testing.T) {

@@ -77,12 +77,9 @@ func TestAServerInPlaceOfASentinel(t *testing.T) {
 func TestCluster(t *testing.T) {
 	t.Parallel()
 	c := testserver.StartCluster(t, testserver.ClusterOptions{Replicas: 1})
-	timeout := func(ms string) {
-		for _, n := range c.Nodes {
-			n.Do("CONFIG", "SET", "cluster-node-timeout", ms)
-		}
+	for _, n := range c.Nodes { // a busy machine is no reason for a failover
+		n.Do("CONFIG", "SET", "cluster-node-timeout", "60000")
 	}
-	timeout("60000") // a busy machine is no reason for a failover
 	url := "redis+cluster://" + c.Nodes[0].Addr
 	r := soon(t, url, "PROBE", doctor.Pass, probing)
 	for _, f := range r.Findings {
@@ -102,7 +99,6 @@ func TestCluster(t *testing.T) {
 		r = examine(t, url)
 		return r.Where(of(r, "REDIS-AOF")) == "all 6 servers"
 	})
-	timeout("1000")
 	c.Replica(c.Nodes[1]).Kill()
 	await(t, "the master misses its replica", func() bool {
 		return strings.Contains(c.Nodes[1].Do("INFO", "replication").(string), "connected_slaves:0")
@@ -111,7 +107,13 @@ func TestCluster(t *testing.T) {
 		t.Errorf("a master without a replica: got %+v, want a warning that names it", f)
 	}
 	c.Nodes[1].Kill()
-	await(t, "the cluster is not whole", func() bool { return strings.Contains(c.Nodes[0].Do("CLUSTER", "INFO").(string), "cluster_state:fail") })
+	masters := []*testserver.Redis{c.Nodes[0], c.Nodes[2]} // the doctor may ask either
+	for _, n := range masters {
+		n.Do("CONFIG", "SET", "cluster-node-timeout", "1000")
+	}
+	for _, n := range masters {
+		await(t, "the cluster is not whole", func() bool { return strings.Contains(n.Do("CLUSTER", "INFO").(string), "cluster_state:fail") })
+	}
 	expect(t, examine(t, url), "REDIS-FAILOVER", doctor.Fail)
 }
 
