@@ -308,14 +308,13 @@ func TestClaimOfAKilledHolderEndsWithItsTTL(t *testing.T) {
 	holder.kill()
 	c := mutex("k", "next")
 	c.Queue = true
-	granted, err := acquireInTurn(b, &c)
-	if err != nil {
+	if _, err := acquireInTurn(b, &c); err != nil {
 		t.Fatal(err)
 	}
 	if token, err := strconv.ParseUint(string(text), 10, 64); err != nil || c.Grant.Token <= token {
 		t.Errorf("token after the killed holder's %s: got %d, want more", text, c.Grant.Token)
 	}
-	if took := granted.Sub(began); took < workerTTL*9/10 {
+	if took := time.Since(began); took < workerTTL {
 		t.Errorf("granted %v after the killed holder was started: its TTL is %v", took, workerTTL)
 	}
 }

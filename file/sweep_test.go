@@ -123,27 +123,28 @@ func TestRemovalOfRecordsLosesNoGrant(t *testing.T) {
 		workers sync.WaitGroup
 		inside  atomic.Int32
 		done    = make(chan struct{})
-		removed = make(chan int)
+		removed atomic.Int32
+		remover sync.WaitGroup
 	)
-	go func() {
-		n := 0
+	remover.Go(func() {
 		for b := open(t, dir); ; {
 			select {
 			case <-done:
-				removed <- n
 				return
 			default:
 				if file.Remove(b, "k") {
-					n++
+					removed.Add(1)
 				}
 			}
 		}
-	}()
+	})
+	end := time.Now().Add(time.Minute)
 	for range 4 {
 		workers.Go(func() {
 			b := open(t, dir)
 			ids := driver.NewIdentity("worker")
-			for range 300 {
+			// On a busy machine the remover may get its first turn late.
+			for i := 0; i < 300 || removed.Load() == 0 && time.Now().Before(end); i++ {
 				c := mutex("k", ids.Next())
 				g, err := b.Acquire(t.Context(), c)
 				if errors.Is(err, driver.ErrHeld) {
@@ -169,7 +170,8 @@ func TestRemovalOfRecordsLosesNoGrant(t *testing.T) {
 	}
 	workers.Wait()
 	close(done)
-	if n := <-removed; n == 0 {
+	remover.Wait()
+	if removed.Load() == 0 {
 		t.Error("no record was ever removed: the test shows nothing")
 	}
 }
