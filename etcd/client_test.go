@@ -89,12 +89,20 @@ func nothingLeft(t testing.TB, store *clientv3.Client, b driver.Backend) {
 	for _, kv := range keys.Kvs {
 		t.Errorf("left behind: the key %q", kv.Key)
 	}
-	leases, err := store.Leases(ctx)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, l := range leases.Leases {
-		t.Errorf("left behind: the lease %x", int64(l.ID))
+	// Close does not wait for a spare that its timer is revoking. A lease that was forgotten
+	// lasts for a minute or more.
+	for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(10 * time.Millisecond) {
+		late := time.Now().After(deadline)
+		leases, err := store.Leases(ctx)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(leases.Leases) == 0 {
+			return
+		}
+		if late {
+			t.Fatalf("left behind: the leases %x", leases.Leases)
+		}
 	}
 }
 
