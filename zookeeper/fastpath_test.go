@@ -41,7 +41,7 @@ func (c counted) Write(p []byte) (int, error) {
 
 func newRig(t *testing.T, addr string) *rig {
 	r := &rig{t: t, ids: driver.NewIdentity("t")}
-	b, err := New([]string{addr}, &Options{SessionTimeout: time.Minute, TickTime: testserver.ZooKeeperTick,
+	b, err := New([]string{addr}, &Options{SessionTimeout: time.Hour, TickTime: testserver.ZooKeeperTick,
 		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 			c, err := new(net.Dialer).DialContext(ctx, network, address)
 			return counted{c, &r.requests}, err
@@ -60,8 +60,9 @@ func (r *rig) must(err error) {
 	}
 }
 
+// claim has a long TTL, because nobody renews it, and a waiter sends more requests as its TTL passes.
 func (r *rig) claim(key string, block int) driver.Claim {
-	return driver.Claim{Key: key, ID: r.ids.Next(), Weight: 1, Capacity: 1, TTL: 45 * time.Second, Queue: true, Block: block}
+	return driver.Claim{Key: key, ID: r.ids.Next(), Weight: 1, Capacity: 1, TTL: 45 * time.Minute, Queue: true, Block: block}
 }
 
 func (r *rig) take(c driver.Claim) driver.Claim {

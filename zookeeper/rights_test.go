@@ -199,8 +199,8 @@ func TestOnlyTheUserTouchesHisLocks(t *testing.T) {
 func TestTheGrantTellsTheEffectiveTTL(t *testing.T) {
 	t.Parallel()
 	server := testserver.StartZooKeeper(t, 1)[0]
+	before := time.Now() // the backend connects in the background
 	u := with(t, server.Addr, zookeeper.Options{SessionTimeout: 5 * time.Minute})
-	before := time.Now()
 	await(t, "the client is connected", func() error {
 		_, err := u.Inspect(t.Context(), "k", 1)
 		return err

@@ -35,7 +35,8 @@ func TestSettings(t *testing.T) {
 		{name: "sessions that stay local", servers: 2, settings: "localSessionsEnabled=true", refusal: driver.ErrUnsupported, names: "localSessionsUpgradingEnabled"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			addr := testserver.StartZooKeeper(t, max(row.servers, 1), strings.Fields(row.settings)...)[0].Addr
+			settings := append(strings.Fields(row.settings), "syncLimit=600") // or a pause of 2 s starts an election
+			addr := testserver.StartZooKeeper(t, max(row.servers, 1), settings...)[0].Addr
 			o := zookeeper.Options{User: row.user, Password: "secret"}
 			err := with(t, addr, o).lock("k")
 			if !errors.Is(err, row.refusal) || err != nil && !strings.Contains(err.Error(), row.names) {

@@ -18,11 +18,13 @@ func TestTheTickOfTheServersCounts(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t, testserver.StartZooKeeper(t, 1, append(settings, "maxSessionTimeout=30000")...)[0].Addr)
 			r.cycle(r.claim("k", 1))
+			connected := time.Now()
 			const tick = 3 * time.Second
 			if got := r.tick(); got < tick {
 				t.Errorf("at the first grant: got %v, want %v or more", got, tick)
 			}
 			eventually(t, "the tick is known", func() bool { return r.tick() == tick })
+			time.Sleep(time.Until(connected.Add(tick - time.Second))) // the leader knows of a younger connection at once
 			r.cycle(r.claim("k", 1))
 			if got, most := r.bounded(driver.Grant{TTL: time.Hour}, time.Now().Add(time.Second)).TTL, r.link.agreed()-tick; got > most {
 				t.Errorf("got a TTL of %v, want %v at most", got, most)

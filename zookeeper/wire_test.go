@@ -30,7 +30,7 @@ func TestAWriteThatFailsStopsNoReconnection(t *testing.T) {
 	t.Parallel()
 	var logins atomic.Int32
 	b, err := New([]string{testserver.StartZooKeeper(t, 1)[0].Addr}, &Options{
-		SessionTimeout: time.Minute, TickTime: testserver.ZooKeeperTick, User: "alice", Password: "secret",
+		SessionTimeout: time.Hour, TickTime: testserver.ZooKeeperTick, User: "alice", Password: "secret",
 		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 			c, err := new(net.Dialer).DialContext(ctx, network, address)
 			return brittle{c, &logins}, err
