@@ -105,15 +105,13 @@ func listen(t *testing.T, holder, c *client) {
 	claim := c.mutex("listen")
 	claim.TTL, claim.Queue = time.Hour, true
 	await(t, "the client listens", func() bool {
-		_, err := c.Acquire(t.Context(), claim)
-		h, ok := err.(*driver.HeldError)
-		if !ok {
-			t.Fatalf("Acquire: got %v, want a *HeldError", err)
-		}
-		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond) // longer than a poll
-		defer cancel()
-		return c.Wait(ctx, claim, h) != nil
+		// The claim has not asked yet, so only a confirmed subscription ends its Wait before a poll.
+		began := time.Now()
+		return c.Wait(t.Context(), claim, &driver.HeldError{Left: -1}) == nil && time.Since(began) < 200*time.Millisecond
 	})
+	if _, err := c.Acquire(t.Context(), claim); !errors.Is(err, driver.ErrHeld) { // a waiter keeps the subscription open
+		t.Fatalf("Acquire: got %v, want ErrHeld", err)
+	}
 }
 
 // A turnstile lets only a few new claims ask at once. Then each follows an answer that a key is
@@ -170,7 +168,9 @@ func TestAThousandWhoWaitAskSeldomAndOneIsWoken(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	holder := newClient(t, s.Addr)
 	other := newClient(t, s.Addr, func(o *goredis.Options) { o.PoolTimeout = patience })
-	held := holder.must(t, holder.mutex("k"))
+	held := holder.mutex("k")
+	held.TTL = 10 * time.Minute
+	held = holder.must(t, held)
 	const waiters = 1000
 	listen(t, holder, other)
 	seldom := countRequests(t, s, other, waiters)
@@ -181,27 +181,21 @@ func TestAThousandWhoWaitAskSeldomAndOneIsWoken(t *testing.T) {
 		t.Errorf("%d connections listen, want 1", got)
 	}
 
-	// Each hand-over is a release and an acquire. Requests of those who are not
-	// called come on top, all the more the slower the machine is: the best of some
-	// stretches counts. A herd would be in each of them.
-	const stretch = 100
-	var best usage
-	for i := range 6 {
-		u := during(t, s, func() {
-			if i == 0 {
-				holder.release(t, held)
-			}
-			await(t, "they are served", func() bool { return served() >= (i+1)*stretch })
-		})
-		if best.requests == 0 || u.requests < best.requests {
-			best = u
+	// Each hand-over is a release and an acquire. If it is slow, the next waiter asks once
+	// more. Besides, each waiter asks once in 5 s, and its 5 s may be over just now. A herd
+	// would take hundreds of requests.
+	began := time.Now()
+	u := during(t, s, func() {
+		holder.release(t, held)
+		for n := 100; n <= waiters; n += 100 { // on a busy machine all of them take more than a minute
+			await(t, "a hundred more are served", func() bool { return served() >= n })
 		}
+	})
+	got, most := float64(u.requests)/waiters, 4+time.Since(began).Seconds()/5
+	t.Logf("a hand-over: %.2f requests, %.1f commands of scripts", got, float64(u.inner)/waiters)
+	if got > most {
+		t.Errorf("a hand-over among %d takes %.2f requests, want %.2f at most", waiters, got, most)
 	}
-	t.Logf("a hand-over: %.2f requests, %.1f commands of scripts", float64(best.requests)/stretch, float64(best.inner)/stretch)
-	if got := float64(best.requests) / stretch; got > 5 {
-		t.Errorf("a hand-over among %d takes %.2f requests, want 5 at most", waiters, got)
-	}
-	await(t, "all are served", func() bool { return served() == waiters })
 }
 
 // Those who wait are no burden to those who call.
@@ -278,6 +272,11 @@ func TestACallCostsTheSameWithTenAndTenThousandWaiting(t *testing.T) {
 		for _, next := range state.Holders[1:9] {
 			next := driver.Claim{Key: key, ID: next.ID, Weight: 1, Capacity: 1, TTL: time.Hour, Queue: true}
 			call("release, calling the next", func() error { return c.Release(t.Context(), held) })
+			// The waiter has a second to answer. Give it an hour, because the counting takes time.
+			claims := "pawl.claims:{lock:" + key + "}"
+			record := strings.Split(s.Do("HGET", claims, next.ID).(string), " ")
+			record[3] = fmt.Sprint(time.Now().Add(time.Hour).UnixMilli())
+			s.Do("HSET", claims, next.ID, strings.Join(record, " "))
 			call("acquire by the one who is called", acquire(&next))
 			held = next
 		}
@@ -362,11 +361,13 @@ func TestTenThousandKeysAreWaitedForOverOneConnection(t *testing.T) {
 		})
 	}
 	most := 0
-	await(t, "all wait", func() bool {
-		time.Sleep(100 * time.Millisecond)
-		most = max(most, listening(t, s))
-		return waited.Load() == keys
-	})
+	for n := int64(keys / 5); n <= keys; n += keys / 5 { // they come four at a time, which may take more than a minute
+		await(t, "a fifth more wait", func() bool {
+			time.Sleep(100 * time.Millisecond)
+			most = max(most, listening(t, s))
+			return waited.Load() >= n
+		})
+	}
 	seldom()
 	each(func(i int) { holder.release(t, held[i]) })
 	await(t, "all are served", func() bool { return served.Load() == keys })
