@@ -58,21 +58,23 @@ func TestNewRefusesWhatCanBeNoQuorum(t *testing.T) {
 		{"a TTL too short", 3, quorum.Options{MaxTTL: time.Microsecond}, nil, "keep no less"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			n, f := nodes(test.nodes)
-			if test.spoil != nil {
-				test.spoil(n, f)
-			}
-			b, err := quorum.New(n, &test.opts)
-			if test.want == "" {
-				if err != nil {
-					t.Fatalf("New: got %v, want nil", err)
+			synctest.Test(t, func(t *testing.T) { // New does not wait long for the last probe
+				n, f := nodes(test.nodes)
+				if test.spoil != nil {
+					test.spoil(n, f)
 				}
-				b.Close()
-				return
-			}
-			if !errors.Is(err, driver.ErrInvalid) || !strings.Contains(err.Error(), test.want) {
-				t.Errorf("New: got %v, want ErrInvalid that says %q", err, test.want)
-			}
+				b, err := quorum.New(n, &test.opts)
+				if test.want == "" {
+					if err != nil {
+						t.Fatalf("New: got %v, want nil", err)
+					}
+					b.Close()
+					return
+				}
+				if !errors.Is(err, driver.ErrInvalid) || !strings.Contains(err.Error(), test.want) {
+					t.Errorf("New: got %v, want ErrInvalid that says %q", err, test.want)
+				}
+			})
 		})
 	}
 }
@@ -366,19 +368,21 @@ func TestAnObserverIsToldOfEachFailure(t *testing.T) {
 
 // Nodes that are known to have done nothing make an error that says so.
 func TestARefusalByAllIsARefusal(t *testing.T) {
-	n, _ := nodes(3)
-	for i := range n {
-		n[i].Backend = refusing{n[i].Backend}
-	}
-	b, err := quorum.New(n, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer b.Close()
-	p := &process{b, t, driver.NewIdentity("p"), nil}
-	if _, err := p.try(p.mutex("k")); !errors.Is(err, driver.ErrRefused) {
-		t.Errorf("Acquire with all nodes loading: got %v, want ErrRefused", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		n, _ := nodes(3)
+		for i := range n {
+			n[i].Backend = refusing{n[i].Backend}
+		}
+		b, err := quorum.New(n, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer b.Close()
+		p := &process{b, t, driver.NewIdentity("p"), nil}
+		if _, err := p.try(p.mutex("k")); !errors.Is(err, driver.ErrRefused) {
+			t.Errorf("Acquire with all nodes loading: got %v, want ErrRefused", err)
+		}
+	})
 }
 
 type refusing struct{ driver.Backend }
