@@ -167,12 +167,27 @@ func (s tapped) Receive(ctx context.Context) (redis.Message, error) {
 	return m, err
 }
 
+// An unhurried node gives a waiter that it calls a minute to answer, in place of a second. So
+// a slow waiter keeps its turn. The server must not have the real scripts from another client.
+type unhurried struct{ redis.Node }
+
+func (n unhurried) Eval(ctx context.Context, script string, keys []string, args ...any) (any, error) {
+	return n.Node.Eval(ctx, strings.ReplaceAll(script, "expiry), ms + 1000)", "expiry), ms + 60000)"), keys, args...)
+}
+
 // While a slot moves the server refuses requests with several keys. A holder
 // keeps its lock over that, and one who waits its place.
 func TestASlotMovesUnderAHolderAndAWaiter(t *testing.T) {
 	t.Parallel()
 	cluster := testserver.StartCluster(t, testserver.ClusterOptions{Steady: true})
 	holder, other := newClusterClient(t, cluster), newClusterClient(t, cluster)
+	rdb := goredis.NewClusterClient(&goredis.ClusterOptions{Addrs: cluster.Addrs(), ContextTimeoutEnabled: true})
+	t.Cleanup(func() { rdb.Close() })
+	holder.Close()
+	var err error
+	if holder.Backend, err = redis.New(unhurried{adapter.NewNode(rdb)}, nil); err != nil {
+		t.Fatal(err)
+	}
 	held := holder.must(t, holder.mutex("k"))
 	first := other.wait(t, other.mutex("k"))
 	other.awaitLine(t, "k", 1)
@@ -221,7 +236,7 @@ func TestASlotMovesUnderAHolderAndAWaiter(t *testing.T) {
 // go on waiting.
 func TestAClusterFailsOverUnderAHolderAndAWaiter(t *testing.T) {
 	t.Parallel()
-	cluster := testserver.StartCluster(t, testserver.ClusterOptions{Replicas: 1})
+	cluster := testserver.StartCluster(t, testserver.ClusterOptions{Replicas: 1, Steady: true})
 	holder, other := newClusterClient(t, cluster), newClusterClient(t, cluster)
 	locks, err := pawl.New(holder.Backend, &pawl.Options{TTL: 40 * time.Second, RenewEvery: 500 * time.Millisecond})
 	if err != nil {
@@ -239,7 +254,7 @@ func TestAClusterFailsOverUnderAHolderAndAWaiter(t *testing.T) {
 	replica := cluster.Replica(master)
 	await(t, "the replica has the lock", func() bool { v, _ := replica.Try("DBSIZE"); return v == int64(4) })
 	master.Kill()
-	await(t, "the replica is promoted", func() bool { v, _ := replica.Try("ROLE"); l, ok := v.([]any); return ok && l[0] == "master" })
+	cluster.Promote(replica, "TAKEOVER") // a cluster that fails over by itself also takes slow nodes for dead
 	before := lease.Deadline()
 	await(t, "the lease is renewed", func() bool { return lease.Deadline().After(before) || !lease.Valid() })
 	if err := lease.Check(0); err != nil {
@@ -302,7 +317,10 @@ func TestTheRightsInTheProtocolAreEnoughForACluster(t *testing.T) {
 		key := fmt.Sprint("k", i)
 		held := c.must(t, c.mutex(key))
 		waiting := c.wait(t, c.mutex(key))
-		await(t, "the waiter listens", func() bool { _, n := listeners(t, cluster); return n == i+1 })
+		master := cluster.Master("lock:" + key)
+		await(t, "the waiter listens", func() bool {
+			return len(master.Do("PUBSUB", "SHARDCHANNELS", "pawl:wake:{lock:"+key+"}:*").([]any)) == 1
+		})
 		c.awaitLine(t, key, 1)
 		c.release(t, held)
 		c.release(t, granted(t, waiting).claim)

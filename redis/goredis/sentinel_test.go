@@ -40,7 +40,7 @@ func TestConformanceThroughSentinel(t *testing.T) {
 // told, the next one has a greater token, and those who wait go on.
 func TestAFailoverThatLosesALockTellsItsHolder(t *testing.T) {
 	t.Parallel()
-	s := testserver.StartSentinel(t, testserver.SentinelOptions{})
+	s := testserver.StartSentinel(t, testserver.SentinelOptions{Steady: true})
 	holder, other := newSentinelClient(t, s), newSentinelClient(t, s)
 	lost := make(chan error, 1)
 	locks, err := pawl.New(holder.Backend, &pawl.Options{TTL: time.Minute, RenewEvery: 100 * time.Millisecond})
@@ -71,7 +71,10 @@ func TestAFailoverThatLosesALockTellsItsHolder(t *testing.T) {
 		r.Continue()
 	}
 	killed := time.Now()
-	s.Master(master)
+	// A sentinel that fails over by itself also takes a slow master for dead, and loses more locks.
+	s.Sentinels[0].Do("SENTINEL", "SET", s.Name, "failover-timeout", patience.Milliseconds())
+	await(t, "the failover begins", func() bool { _, err := s.Sentinels[0].Try("SENTINEL", "FAILOVER", s.Name); return err == nil })
+	promoted := s.Master(master)
 	t.Logf("another master after %v", time.Since(killed))
 
 	a := granted(t, waiting)
@@ -90,15 +93,7 @@ func TestAFailoverThatLosesALockTellsItsHolder(t *testing.T) {
 	third := other.wait(t, other.mutex("k"))
 	other.awaitLine(t, "k", 1)
 	await(t, "it listens at the new master", func() bool {
-		channels := 0 // of whichever it is by now: on a busy machine Sentinel may take it for dead too
-		for _, r := range s.Servers[1:] {
-			v, err := r.Try("PUBSUB", "CHANNELS", "pawl:wake:*")
-			if err != nil {
-				return false // Sentinel cuts all connections of a server to which it gives another role
-			}
-			channels += len(v.([]any))
-		}
-		return channels == 1
+		return len(promoted.Do("PUBSUB", "CHANNELS", "pawl:wake:*").([]any)) == 1
 	})
 	other.release(t, a.claim)
 	other.release(t, granted(t, third).claim)

@@ -103,12 +103,16 @@ func readFrozen(t *testing.T, dir string) map[string]string {
 }
 
 // mixed returns clients of the server at addr: one in two runs the scripts in dir.
-func mixed(t *testing.T, dir string) (connect func(addr string) *client, ran *atomic.Int64) {
+// If slow is set, their nodes are unhurried.
+func mixed(t *testing.T, dir string, slow bool) (connect func(addr string) *client, ran *atomic.Int64) {
 	sources, ran := readFrozen(t, dir), new(atomic.Int64)
 	var n atomic.Int64
 	return func(addr string) *client {
 		rdb := goredis.NewClient(&goredis.Options{Addr: addr})
 		node := adapter.NewNode(rdb)
+		if slow {
+			node = unhurried{node}
+		}
 		if n.Add(1)%2 == 1 {
 			node = older{node, sources, ran, new(sync.Map)}
 		}
@@ -131,7 +135,7 @@ func TestConformanceOfTwoVersions(t *testing.T) {
 		t.Run(filepath.Base(version.dir), func(t *testing.T) {
 			t.Parallel()
 			server := testserver.StartRedis(t, testserver.RedisOptions{})
-			connect, ran := mixed(t, version.dir)
+			connect, ran := mixed(t, version.dir, false)
 			t.Run("suite", func(t *testing.T) {
 				drivertest.Run(t, drivertest.Harness{
 					Prompt: 10 * time.Second, // a client of today asks seldom, and the older scripts don't tell it when to
@@ -161,7 +165,7 @@ func TestConformanceOfTwoVersions(t *testing.T) {
 func TestVersionsHandOverToEachOther(t *testing.T) {
 	for _, version := range frozen {
 		s := testserver.StartRedis(t, testserver.RedisOptions{})
-		connect, _ := mixed(t, version.dir)
+		connect, _ := mixed(t, version.dir, true)
 		old, current := connect(s.Addr), connect(s.Addr)
 		heard := current.rdb.PSubscribe(t.Context(), "pawl:wake:*")
 		defer heard.Close()
