@@ -110,8 +110,6 @@ func TestWhatNoReplicaAcknowledgesIsUndone(t *testing.T) {
 // the write and the wait share one.
 func TestAWaitOnAnotherConnectionLies(t *testing.T) {
 	master, replica := startReplicated(t)
-	replica.Stop()
-	t.Cleanup(replica.Continue)
 	ctx := t.Context()
 	rdb := goredis.NewClient(&goredis.Options{Addr: master.Addr})
 	defer rdb.Close()
@@ -121,6 +119,9 @@ func TestAWaitOnAnotherConnectionLies(t *testing.T) {
 	if err := other.Ping(ctx).Err(); err != nil { // as one in a pool that was used before
 		t.Fatal(err)
 	}
+	awaitReplica(t, master, 1) // the master counts a new replica later than the replica says that it follows
+	replica.Stop()
+	t.Cleanup(replica.Continue)
 	if err := writer.Set(ctx, "x", "1", time.Minute).Err(); err != nil {
 		t.Fatal(err)
 	}

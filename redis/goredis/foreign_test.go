@@ -23,13 +23,13 @@ import (
 func TestAHandMadeLockExcludesPawl(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	c := newClient(t, s.Addr)
-	if got := s.Do("SET", "lock:x", "me", "NX", "PX", "5000"); got != "OK" {
+	if got := s.Do("SET", "lock:x", "me", "NX", "PX", "60000"); got != "OK" {
 		t.Fatalf("SET NX of a free key: got %v, want OK", got)
 	}
 	for _, claim := range []driver.Claim{c.mutex("x"), {Key: "x", ID: c.ids.Next(), Weight: 1, Capacity: driver.Unlimited, TTL: time.Minute}} {
 		_, err := c.Acquire(t.Context(), claim)
 		var h *driver.HeldError
-		if !errors.As(err, &h) || !h.Holder.Foreign || h.Holder.ID != "me" || h.Left <= 0 || h.Left > 5*time.Second {
+		if !errors.As(err, &h) || !h.Holder.Foreign || h.Holder.ID != "me" || h.Left <= 0 || h.Left > time.Minute {
 			t.Errorf("Acquire of what a foreign client holds: got %#v, want a *HeldError that says so", err)
 		}
 	}

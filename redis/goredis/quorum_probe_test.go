@@ -30,7 +30,12 @@ func probed(t *testing.T, addrs []string) []quorum.Node {
 func TestServersThatCanBeNoNodesAreRefused(t *testing.T) {
 	r := startRedlock(t, 3)
 	addrs := r.addrs()
-	quorumOf(t, probed(t, addrs), nil)
+	for _, s := range r.servers { // New does not wait for a late server, which would then keep the next configuration
+		await(t, "the server has the configuration", func() bool {
+			quorumOf(t, probed(t, addrs), nil)
+			return s.Do("EXISTS", "pawl.quorum:lock:") == int64(1)
+		})
+	}
 
 	refused := func(want string, addrs []string, o *quorum.Options) {
 		t.Helper()

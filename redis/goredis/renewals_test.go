@@ -192,17 +192,17 @@ func TestAPoolThatIsTakenEndsTheLeaseInTime(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	b := newClient(t, s.Addr, func(o *goredis.Options) { o.PoolSize, o.MaxActiveConns = 1, 1 })
-	const ttl = time.Second
-	c := newLocks(t, b.Backend, &pawl.Options{TTL: ttl})
+	b.meet(t)
+	c := newLocks(t, b.Backend, &pawl.Options{TTL: 5 * time.Second})
 	other := newLocks(t, newClient(t, s.Addr).Backend, nil)
 	lease := lockOf(t, c.Mutex("k"))
-	var blocked sync.WaitGroup
-	blocked.Go(func() { b.rdb.BLPop(t.Context(), 3*ttl, "nothing") })
+	taken := b.rdb.Conn()
+	await(t, "the program has the connection", func() bool { return taken.Ping(t.Context()).Err() == nil })
 	next := lockOf(t, other.Mutex("k"))
 	if lease.Valid() || lease.Context(t.Context()).Err() == nil {
 		t.Errorf("another holds: got valid %v, and the context's error %v", lease.Valid(), lease.Context(t.Context()).Err())
 	}
-	blocked.Wait()
+	taken.Close()
 	if err := lease.Release(t.Context()); !errors.Is(err, pawl.ErrLost) {
 		t.Errorf("Release: got %v, want ErrLost", err)
 	}

@@ -73,7 +73,7 @@ func TestARequestIsSentOnce(t *testing.T) {
 	p.Drop(testserver.Replies)
 	outcome := make(chan error, 1)
 	go func() { _, err := c.Acquire(t.Context(), c.mutex("k")); outcome <- err }()
-	await(t, "the request has arrived", func() bool { return evaluations(s) > before })
+	await(t, "the answer is lost", func() bool { return p.Lost(testserver.Replies) > 0 })
 	p.Heal()
 	p.Cut()
 	if err := <-outcome; err == nil || errors.Is(err, driver.ErrRefused) {

@@ -73,19 +73,23 @@ func TestManyLeasesAreKept(t *testing.T) {
 	for end := time.Now().Add(*held); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
 		goroutines = max(goroutines, runtime.NumGoroutine())
 	}
-	after := heap()
-	for range 4 { // renewals that are under way have memory of their own
+	await(t, "there are as many renewals as leases", func() bool {
+		goroutines = max(goroutines, runtime.NumGoroutine())
+		return renewed.Load() >= int64(*leases)
+	})
+	// Renewals that are under way have memory of their own, so look for a moment with few of them.
+	size := math.Inf(1)
+	for i, end := 0, time.Now().Add(patience/3); i < 5 || size > mostBytes && time.Now().Before(end); i++ {
+		size = min(size, float64(heap()-before)/float64(*leases)-16)
 		time.Sleep(50 * time.Millisecond)
-		after = min(after, heap())
 	}
-	size := float64(after-before)/float64(*leases) - 16
 	t.Logf("%d leases: %.0f bytes each beyond the key; %d goroutines at most; %d renewals, %d failed; the latest had %v of %v left, and was due with %v",
 		*leases, size, goroutines, renewed.Load(), failed.Load(), time.Duration(least.Load()).Round(time.Millisecond), ttl, ttl-*every)
 	if lost.Load() > 0 {
 		t.Errorf("leases lost: got %d, want none", lost.Load())
 	}
-	if renewed.Load() < int64(*leases) || failed.Load() == 0 {
-		t.Errorf("got %d renewals and %d that failed, want each lease renewed and some failures: the run proves nothing", renewed.Load(), failed.Load())
+	if failed.Load() == 0 {
+		t.Errorf("got %d renewals and none that failed: the run proves nothing", renewed.Load())
 	}
 	if got, want := time.Duration(least.Load()), (ttl-*every)/2; got < want {
 		t.Errorf("the latest renewal came with %v left, want half of the slack at least, %v", got, want)
