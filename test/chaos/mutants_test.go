@@ -14,6 +14,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/driver/history"
 	"github.com/pawlock/pawl/fence"
 	"github.com/pawlock/pawl/internal/testserver"
 )
@@ -81,6 +82,12 @@ type counter struct {
 	real map[string]uint64 // and what the store knows it by; guarded by mu
 }
 
+// newCounter starts high, so that any token from after the loss is below the witness's.
+func newCounter(b driver.Backend, rdb goredis.UniversalClient) driver.Backend {
+	rdb.Set(context.Background(), "counter", 1_000_000, patience)
+	return &counter{Backend: b, rdb: rdb}
+}
+
 func (b *counter) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 	c.Block, c.Grant.Token = 1, b.known(c)
 	g, err := b.Backend.Acquire(ctx, c)
@@ -139,9 +146,6 @@ func (g *hasty) Do(ctx context.Context, resource string, token pawl.Token, write
 	if err := g.Memory.Do(ctx, resource, token, func(context.Context) error { return nil }); err != nil {
 		return err
 	}
-	if rand.IntN(2) == 0 {
-		time.Sleep(rand.N(100 * ms))
-	}
 	return write(ctx)
 }
 
@@ -155,7 +159,7 @@ type forgetful struct {
 func (g *forgetful) Do(ctx context.Context, resource string, token pawl.Token, write func(context.Context) error) error {
 	g.mu.Lock()
 	if now := time.Now(); now.After(g.until) {
-		g.marks, g.until = new(fence.Memory), now.Add(100*ms)
+		g.marks, g.until = new(fence.Memory), now.Add(late)
 	}
 	marks := g.marks
 	g.mu.Unlock()
@@ -172,6 +176,20 @@ func lateOnce(a *arena, _ *rand.Rand) {
 	p.Blackhole()
 	time.Sleep(5 * time.Second)
 	p.Heal()
+}
+
+// resetUntilTwoMeet resets connections until two clients have held a lock at once. Meanwhile
+// waiters give up, so they release claims that hold nothing.
+func resetUntilTwoMeet(a *arena, r *rand.Rand) {
+	a.until("two clients hold a lock at once", func() bool {
+		a.stations[0].proxy.Reset()
+		for _, key := range []string{"w", "k"} {
+			ctx, cancel := context.WithTimeout(a.t.Context(), time.Duration(10+r.IntN(40))*ms)
+			a.stations[1].holder.Mutex(key).Do(ctx, func(context.Context, *pawl.Lease) error { return nil })
+			cancel()
+		}
+		return slices.ContainsFunc(a.rec.history.Check(), func(v history.Violation) bool { return v.Property == history.NoOverlap })
+	})
 }
 
 // The suite finds planted mistakes. A suite that finds nothing proves nothing.
@@ -191,11 +209,11 @@ func TestPlantedMistakesAreFound(t *testing.T) {
 		plant       plant
 		strike      func(*arena, *rand.Rand) // in place of the fault's own, if not nil
 	}{
-		{"release that doesn't check the token", "reset connections", []string{"no overlap", modelSays}, backend(func(b b, rdb c) b { return careless{b, rdb} }), nil},
+		{"release that doesn't check the token", "reset connections", []string{"no overlap", modelSays}, backend(func(b b, rdb c) b { return careless{b, rdb} }), resetUntilTwoMeet},
 		{"renewal that re-creates", "FLUSHALL", []string{"its next renewal said nothing"}, backend(func(b b, rdb c) b { return necromancer{b, rdb} }), nil},
 		{"validity counted from the answer", "blackholed connections", []string{"no overlap", modelSays}, backend(func(b b, _ c) b { return optimist{b} }), lateOnce},
 		{"a key that never ends", "SCRIPT FLUSH", []string{"these don't end in time"}, backend(func(b b, rdb c) b { return hoarder{b, rdb} }), nil},
-		{"tokens that the server forgets", "FLUSHALL", []string{"token order", modelSays}, backend(func(b b, rdb c) b { return &counter{Backend: b, rdb: rdb} }), nil},
+		{"tokens that the server forgets", "FLUSHALL", []string{"token order", modelSays}, backend(newCounter), nil},
 		{"a guard that accepts all", "kill -9 and empty restart", []string{"fenced writes", modelSays, "it has refused no write"}, guard(yes{}), nil},
 		{"a guard that checks, and writes later", "SCRIPT FLUSH", []string{"fenced writes"}, guard(new(hasty)), nil},
 		{"a guard whose mark ends by itself", "holder paused", []string{"fenced writes", modelSays}, guard(new(forgetful)), nil},

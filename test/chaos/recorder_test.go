@@ -57,15 +57,20 @@ func (r *recorder) granted(key, id string, token uint64, sent, answered time.Tim
 
 // write is the guarded resource. The write itself records each token that the guard
 // accepts, so the records have the order of the writes.
-func (r *recorder) write(key string, token uint64, call time.Time) bool {
+func (r *recorder) write(key string, token uint64, call time.Time) {
+	r.writeAfter(func() {}, key, token, call)
+}
+
+// writeAfter calls stall between the guard's check and the write.
+func (r *recorder) writeAfter(stall func(), key string, token uint64, call time.Time) {
 	err := r.guard.Do(context.Background(), key, pawl.Token{Key: key, Number: token}, func(context.Context) error {
+		stall()
 		r.wrote(key, token, true, call)
 		return nil
 	})
 	if err != nil {
 		r.wrote(key, token, false, call)
 	}
-	return err == nil
 }
 
 func (r *recorder) wrote(key string, token uint64, accepted bool, call time.Time) {
@@ -78,20 +83,45 @@ func (r *recorder) wrote(key string, token uint64, accepted bool, call time.Time
 	}
 }
 
-// writeOfTheFirst writes to key with the last token of all, and then with the first.
-func (r *recorder) writeOfTheFirst(key string) {
+// tokens returns those that were granted on key.
+func (r *recorder) tokens(key string) (tokens []uint64) {
 	r.mu.Lock()
-	var tokens []uint64
+	defer r.mu.Unlock()
 	for _, o := range r.ops[key] {
 		if o.kind == opAcquire {
 			tokens = append(tokens, o.token)
 		}
 	}
-	r.mu.Unlock()
-	if len(tokens) > 1 {
+	return tokens
+}
+
+// writeOfTheFirst writes to key with the last token of all, and then with the first.
+func (r *recorder) writeOfTheFirst(key string) {
+	if tokens := r.tokens(key); len(tokens) > 1 {
 		r.write(key, slices.Max(tokens), time.Now())
 		r.write(key, slices.Min(tokens), time.Now())
 	}
+}
+
+// late is how long a slow write stalls.
+const late = 100 * ms
+
+// slowWrites makes the first holder of key slow twice. Its first write stalls behind the
+// check, while the last holder writes. Its second write comes late. Nobody may have written
+// to key before, or the guard refuses the first write at once.
+func (r *recorder) slowWrites(key string) {
+	tokens := r.tokens(key)
+	if len(tokens) < 2 {
+		return
+	}
+	var last sync.WaitGroup
+	r.writeAfter(func() {
+		last.Go(func() { r.write(key, slices.Max(tokens), time.Now()) })
+		time.Sleep(late)
+	}, key, slices.Min(tokens), time.Now())
+	last.Wait()
+	time.Sleep(late)
+	r.write(key, slices.Min(tokens), time.Now())
 }
 
 func (r *recorder) refusals() int {

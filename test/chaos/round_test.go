@@ -159,7 +159,7 @@ func round(t *testing.T, f fault, guarded bool, seed uint64, p plant) report {
 	}
 	workers.Wait()
 	rec.writeOfTheFirst("k")
-	rec.writeOfTheFirst("w") // which the witness and its challenger had
+	rec.slowWrites("w") // which the witness and its challenger had
 	for _, s := range a.stations {
 		s.close()
 	}
