@@ -68,7 +68,7 @@ const ms = time.Millisecond
 
 var faults = []fault{
 	{name: "kill -9 and empty restart", exclusion: quarantined, forgets: true, met: []string{broken}, strike: func(a *arena, r *rand.Rand) {
-		a.server.Kill()
+		a.kill()
 		pause(r, 0, 200*ms)
 		a.server.Start()
 	}},
@@ -79,7 +79,7 @@ var faults = []fault{
 			a.server.Do("DEL", "snapshot")
 		},
 		strike: func(a *arena, r *rand.Rand) {
-			a.server.Kill()
+			a.kill()
 			pause(r, 0, 200*ms)
 			a.server.Start()
 			if a.server.Do("DEL", "snapshot") != int64(1) {
@@ -135,7 +135,9 @@ var faults = []fault{
 		}
 		return ""
 	}, strike: func(a *arena, r *rand.Rand) {
-		for range 3 {
+		before := a.count(broken)
+		missed := func() bool { return a.stations[0].proxy.Lost(testserver.Replies) == 0 || a.count(broken) == before }
+		for i := 0; i < 3 || i < 100 && missed(); i++ { // a client that waits in the queue may be silent
 			v := a.victims(r)
 			for _, p := range v {
 				p.Drop(testserver.Replies)
@@ -190,7 +192,7 @@ var faults = []fault{
 			a.replica.Do("REPLICAOF", "127.0.0.1", "1") // it hears no more
 		},
 		strike: func(a *arena, r *rand.Rand) {
-			a.server.Kill()
+			a.kill()
 			pause(r, 0, 300*ms)
 			a.sample(a.replica)
 			a.replica.Do("REPLICAOF", "NO", "ONE")
@@ -275,6 +277,14 @@ var faults = []fault{
 			pause(r, 100*ms, 300*ms)
 		}
 	}},
+}
+
+// kill kills the server, and waits until a request has failed. If the server came back
+// before that, the clients would replace their idle connections in silence.
+func (a *arena) kill() {
+	before := a.count(broken)
+	a.server.Kill()
+	a.until("a request meets the dead server", func() bool { return a.count(broken) > before })
 }
 
 // answers reports whether the server answers soon.
