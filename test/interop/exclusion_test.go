@@ -111,9 +111,10 @@ func TestEachExcludesTheOther(t *testing.T) {
 			}
 
 			// Their time runs out while we wait, and then they let go of what is ours.
-			if !theirs.acquire(t, key, time.Second) {
+			if !theirs.acquire(t, key, 30*time.Second) {
 				t.Fatal("they can't have a key that we have released")
 			}
+			s.Do("PEXPIRE", key, 1000) // some peers derive their timeouts from the TTL, so they ask for a long one
 			lease, err := mutex.Acquire(ctx)
 			if err != nil {
 				t.Fatalf("Acquire of what they forgot: %v", err)

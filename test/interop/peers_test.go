@@ -83,7 +83,8 @@ type redsyncPeer struct {
 }
 
 func (p *redsyncPeer) acquire(t *testing.T, key string, ttl time.Duration) bool {
-	m := p.locks.NewMutex(key, redsync.WithExpiry(ttl), redsync.WithTries(1))
+	// By default redsync waits for an answer for only a twentieth of the TTL.
+	m := p.locks.NewMutex(key, redsync.WithExpiry(ttl), redsync.WithTries(1), redsync.WithTimeoutFactor(0.5))
 	err := m.LockContext(t.Context())
 	if err == nil {
 		p.held = m
