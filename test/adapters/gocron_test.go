@@ -39,8 +39,17 @@ func schedule(t *testing.T, job func(context.Context), guard gocron.SchedulerOpt
 	return s
 }
 
-// due lets a day pass.
-func (s *scheduler) due() { s.clock.Advance(24 * time.Hour) }
+// due lets a day pass, once the next run has its timer. gocron may report a run before it
+// sets that timer, and a timer that is set while the clock moves is a day late.
+func (s *scheduler) due(t *testing.T) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	if err := s.clock.BlockUntilContext(ctx, 1); err != nil {
+		t.Fatal("waited in vain for the timer of the next run")
+	}
+	s.clock.Advance(24 * time.Hour)
+}
 
 // IncrementJob implements gocron.Monitor.
 func (s *scheduler) IncrementJob(_ uuid.UUID, _ string, _ []string, status gocron.JobStatus) {
@@ -65,7 +74,7 @@ func TestAJobRunsOnceThoughClocksDiffer(t *testing.T) {
 			runs := 0
 			for _, r := range startReplicas(t) {
 				s := schedule(t, func(context.Context) {}, gocron.WithDistributedLocker(gocronlock.NewLocker(r.Client, test.minHold)))
-				s.due()
+				s.due(t)
 				if receive(t, s.ended, "the job") == gocron.Success {
 					runs++
 					receive(t, r.released, "the release")
@@ -97,7 +106,7 @@ func TestOnlyTheLeaderRunsJobs(t *testing.T) {
 			if i == leader {
 				want = gocron.Success
 			}
-			s.due()
+			s.due(t)
 			if got := receive(t, s.ended, "the job"); got != want {
 				t.Errorf("replica %d, while replica %d leads: got %s, want %s", i, leader, got, want)
 			}
@@ -123,37 +132,38 @@ type guard struct {
 }
 
 func TestAJobEndsWithItsLockAndWithItsScheduler(t *testing.T) {
-	replicas := startReplicas(t)
-	for name, start := range map[string]func(*testing.T) guard{
-		"Locker": func(*testing.T) guard {
-			l := gocronlock.NewLocker(replicas[0].Client, 0)
+	for name, start := range map[string]func(*testing.T, *replica) guard{
+		"Locker": func(_ *testing.T, r *replica) guard {
+			l := gocronlock.NewLocker(r.Client, 0)
 			return guard{gocron.WithDistributedLocker(l), l.Context}
 		},
-		"Elector": func(t *testing.T) guard {
-			e, _ := stand(t, replicas[0])
+		"Elector": func(t *testing.T, r *replica) guard {
+			e, _ := stand(t, r)
 			until(t, "the lead", func() bool { return e.IsLeader(t.Context()) == nil })
 			return guard{gocron.WithDistributedElector(e), e.Context}
 		},
 	} {
-		run := func(t *testing.T) (*scheduler, context.Context) {
-			g, working := start(t), make(chan context.Context, 1)
+		// Each case has its own store, because a leader releases the lock after its case has ended.
+		run := func(t *testing.T, r *replica) (*scheduler, context.Context) {
+			g, working := start(t, r), make(chan context.Context, 1)
 			s := schedule(t, func(ctx context.Context) {
 				ctx = g.context(ctx)
 				working <- ctx
 				<-ctx.Done()
 			}, g.option)
-			s.due()
+			s.due(t)
 			return s, receive(t, working, "the job")
 		}
 		t.Run(name+"/lost", func(t *testing.T) {
-			_, ctx := run(t)
+			replicas := startReplicas(t)
+			_, ctx := run(t, replicas[0])
 			replicas[1].takeAway(t, "bills")
 			if err := cause(t, ctx); !errors.Is(err, pawl.ErrLost) {
 				t.Errorf("the job ended because of %v, want ErrLost", err)
 			}
 		})
 		t.Run(name+"/shutdown", func(t *testing.T) {
-			s, ctx := run(t)
+			s, ctx := run(t, startReplicas(t)[0])
 			if err := s.Shutdown(); err != nil { // it waits for the job
 				t.Error(err)
 			}
@@ -174,18 +184,18 @@ func TestALostRunKeepsItsMachineFromTheNext(t *testing.T) {
 		working <- locker.Context(ctx)
 		<-end
 	}, gocron.WithDistributedLocker(locker))
-	s.due()
+	s.due(t)
 	ctx := receive(t, working, "the job")
 	replicas[1].takeAway(t, "bills")
 	cause(t, ctx)
-	s.due()
+	s.due(t)
 	if got := receive(t, s.ended, "the second run"); got != gocron.Skip {
 		t.Errorf("the second run: got %s, want %s", got, gocron.Skip)
 	}
 	close(end)
 	receive(t, s.ended, "the end of the first run")
 	until(t, "another run", func() bool {
-		s.due()
+		s.due(t)
 		select {
 		case <-working:
 			return true
