@@ -28,6 +28,8 @@ var browser context.Context
 func TestMain(m *testing.M) {
 	flag.Parse()
 	ctx, stop := chromedp.NewExecAllocator(context.Background(), append(chromedp.DefaultExecAllocatorOptions[:],
+		// The first start on a busy machine is slow.
+		chromedp.WSURLReadTimeout(3*time.Minute),
 		chromedp.ExecPath("chromium"), chromedp.NoSandbox)...) // its sandbox does not work as root
 	ctx, end := chromedp.NewContext(ctx)
 	browser = ctx

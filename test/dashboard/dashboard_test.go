@@ -91,14 +91,21 @@ func TestAPausedPageAsksForNothing(t *testing.T) {
 			p.see("web-1")
 			p.press("Pause")
 			p.see("Paused")
-			p.pass(10 * time.Second) // a request may be on its way
+			p.pass(10 * time.Second) // the page stops to ask only after it has drawn itself
+			// The page counts, because a request from before the pause may reach the server at any time.
+			p.get(`(() => {
+				window.sent = 0;
+				const count = how => (...args) => (window.sent++, Reflect[how](...args));
+				window.fetch = new Proxy(fetch, { apply: count("apply") });
+				window.EventSource = new Proxy(EventSource, { construct: count("construct") });
+			})()`)
 			s.hold(t, "deploy/2", "web-2:2", time.Hour)
-			before := s.requests.Load()
 			p.pass(30 * time.Second)
-			if n := s.requests.Load() - before; n != 0 {
-				t.Errorf("the paused page sent %d requests in 30 s, want none", n)
+			if n := p.get("window.sent"); n != "0" {
+				t.Errorf("the paused page sent %s requests in 30 s, want none", n)
 			}
 			p.press("Resume")
+			p.until("window.sent > 0")
 			p.see("Live")
 		})
 	}
