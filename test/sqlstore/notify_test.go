@@ -41,13 +41,17 @@ func newClient(t *testing.T, d *database) *client {
 }
 
 func (c *client) TraceQueryStart(ctx context.Context, _ *pgx.Conn, q pgx.TraceQueryStartData) context.Context {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.queries = append(c.queries, q.SQL)
-	return ctx
+	return context.WithValue(ctx, queryKey{}, q.SQL)
 }
 
-func (c *client) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {}
+type queryKey struct{}
+
+// A query counts when it has ended, because a waiter looks often until LISTEN is answered.
+func (c *client) TraceQueryEnd(ctx context.Context, _ *pgx.Conn, _ pgx.TraceQueryEndData) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.queries = append(c.queries, ctx.Value(queryKey{}).(string))
+}
 
 // sent returns how many queries began with prefix.
 func (c *client) sent(prefix string) (n int) {
