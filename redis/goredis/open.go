@@ -71,7 +71,7 @@ func dial(u *storeurl.URL) (goredis.UniversalClient, error) {
 			Protocol: tuned.Protocol, ClientName: tuned.ClientName, ReadTimeout: tuned.ReadTimeout, WriteTimeout: tuned.WriteTimeout,
 			PoolTimeout: tuned.PoolTimeout, PoolFIFO: tuned.PoolFIFO, MinIdleConns: tuned.MinIdleConns, MaxIdleConns: tuned.MaxIdleConns,
 			MaxActiveConns: tuned.MaxActiveConns, ConnMaxIdleTime: tuned.ConnMaxIdleTime, ConnMaxLifetime: tuned.ConnMaxLifetime,
-			DisableIdentity: true, Dialer: redisurl.Dialer(u, config),
+			DisableIdentity: true, Dialer: redisurl.Dialer(u, config, tuned.DialTimeout),
 		}), nil
 	case redisurl.Cluster:
 		return goredis.NewClusterClient(&goredis.ClusterOptions{
@@ -80,7 +80,7 @@ func dial(u *storeurl.URL) (goredis.UniversalClient, error) {
 			Protocol: tuned.Protocol, ClientName: tuned.ClientName, ReadTimeout: tuned.ReadTimeout, WriteTimeout: tuned.WriteTimeout,
 			PoolTimeout: tuned.PoolTimeout, PoolFIFO: tuned.PoolFIFO, MinIdleConns: tuned.MinIdleConns, MaxIdleConns: tuned.MaxIdleConns,
 			MaxActiveConns: tuned.MaxActiveConns, ConnMaxIdleTime: tuned.ConnMaxIdleTime, ConnMaxLifetime: tuned.ConnMaxLifetime,
-			DisableIdentity: true, MaintNotificationsConfig: quiet, Dialer: redisurl.Dialer(u, config),
+			DisableIdentity: true, MaintNotificationsConfig: quiet, Dialer: redisurl.Dialer(u, config, tuned.DialTimeout),
 		}), nil
 	}
 	o := &goredis.Options{
@@ -89,7 +89,7 @@ func dial(u *storeurl.URL) (goredis.UniversalClient, error) {
 		Protocol: tuned.Protocol, ClientName: tuned.ClientName, ReadTimeout: tuned.ReadTimeout, WriteTimeout: tuned.WriteTimeout,
 		PoolTimeout: tuned.PoolTimeout, PoolFIFO: tuned.PoolFIFO, MinIdleConns: tuned.MinIdleConns, MaxIdleConns: tuned.MaxIdleConns,
 		MaxActiveConns: tuned.MaxActiveConns, ConnMaxIdleTime: tuned.ConnMaxIdleTime, ConnMaxLifetime: tuned.ConnMaxLifetime,
-		DisableIdentity: true, MaintNotificationsConfig: quiet, Dialer: redisurl.Dialer(u, config),
+		DisableIdentity: true, MaintNotificationsConfig: quiet, Dialer: redisurl.Dialer(u, config, tuned.DialTimeout),
 	}
 	if u.Scheme == redisurl.Socket {
 		o.Network, o.Addr = "unix", u.Path

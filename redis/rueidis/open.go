@@ -48,7 +48,7 @@ func dialURL(u *storeurl.URL) (redisurl.Client, error) {
 		user, password, err := redisurl.Credentials(u)
 		return rueidis.AuthCredentials{Username: user, Password: password}, err
 	}
-	network, connect := "tcp", redisurl.Dialer(u, o.TLSConfig)
+	network, connect := "tcp", redisurl.Dialer(u, o.TLSConfig, o.Dialer.Timeout)
 	switch u.Kind().Name {
 	case redisurl.Cluster:
 		return redisurl.Client{}, errCluster

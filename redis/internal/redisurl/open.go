@@ -3,9 +3,7 @@ package redisurl
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"io"
-	"net"
 	"slices"
 	"strings"
 
@@ -84,30 +82,6 @@ func urlOptions(u *storeurl.URL, config string) *redis.Options {
 		o.Quarantine = &redis.Quarantine{MaxTTL: d, Config: config}
 	}
 	return o
-}
-
-// Dialer adds TLS to the Dial of u, because a library adds it only if it connects by itself.
-// It returns nil if u has no Dial.
-func Dialer(u *storeurl.URL, config *tls.Config) func(ctx context.Context, network, address string) (net.Conn, error) {
-	if u.Dial == nil {
-		return nil
-	}
-	return func(ctx context.Context, network, address string) (net.Conn, error) {
-		c, err := u.Dial(ctx, network, address)
-		if err != nil || config == nil {
-			return c, err
-		}
-		named := config.Clone()
-		if named.ServerName, _, err = net.SplitHostPort(address); err != nil {
-			named.ServerName = address
-		}
-		secure := tls.Client(c, named)
-		if err := secure.HandshakeContext(ctx); err != nil {
-			c.Close()
-			return nil, err
-		}
-		return secure, nil
-	}
 }
 
 // Credentials returns the user and the password for a new connection.

@@ -111,6 +111,7 @@ func TestTLSServers(t *testing.T) {
 		{"rediss://" + strict.Addr + ca + pair, ""},
 		{"redlock+rediss://" + strict.Addr + ca + pair, "fewer than 3"},
 		{"rediss://" + lax.Addr, "unknown authority"},
+		{"rediss://" + strict.Addr + ca, "certificate required"},
 		{"redis://" + lax.Addr, ""},
 		{"rediss://" + lax.Addr + "?ca=/nowhere.pem", "no such file"},
 		{"rediss://" + lax.Addr + "?ca=" + certs.ServerKey, "has no certificate"},
@@ -130,22 +131,20 @@ func TestTLSServers(t *testing.T) {
 	err := use(t, "rediss://"+strict.Addr+ca, func(target *storeurl.URL) {
 		target.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
 			c, err := new(net.Dialer).DialContext(ctx, network, address)
-			return readsOn{c}, err
+			return tardy{c}, err
 		}
 	})
 	if err == nil || !strings.Contains(err.Error(), "certificate required") {
-		t.Errorf("a client without a certificate: got error %v, want that one is required", err)
+		t.Errorf("a slow client without a certificate: got error %v, want that one is required", err)
 	}
 }
 
-// readsOn is a connection whose writes never fail. In TLS 1.3 the server refuses a client
-// after the client's handshake has ended. If the reset comes before the first request, that
-// write fails, and the client never reads the reason.
-type readsOn struct{ net.Conn }
+// A tardy connection writes so late that a server's refusal of the handshake comes first.
+type tardy struct{ net.Conn }
 
-func (c readsOn) Write(b []byte) (int, error) {
-	_, _ = c.Conn.Write(b)
-	return len(b), nil
+func (c tardy) Write(b []byte) (int, error) {
+	time.Sleep(50 * time.Millisecond)
+	return c.Conn.Write(b)
 }
 
 func TestSentinels(t *testing.T) {
@@ -243,7 +242,8 @@ func TestAQuorumOfServers(t *testing.T) {
 	}
 	same := "localhost" + strings.TrimPrefix(hosts[0], "127.0.0.1")
 	// The third node is down, so both names must answer. With a majority, Open would not wait for the last.
-	if err := use(t, "redlock://"+hosts[0]+","+same+",127.0.0.1:1", func(target *storeurl.URL) {
+	servers[2].Kill()
+	if err := use(t, "redlock://"+hosts[0]+","+same+","+hosts[2], func(target *storeurl.URL) {
 		for _, n := range target.Servers() {
 			n.Password = "p0"
 		}
