@@ -138,9 +138,6 @@ func (c *client) await(claim driver.Claim) (granted, bool) {
 		if err == nil {
 			return h, true
 		}
-		if h.ranOut(err) {
-			return granted{}, false // as after a crash, the claim is left to end
-		}
 		var held *driver.HeldError
 		if !errors.As(err, &held) {
 			c.stage.Errorf("Acquire: got %v, want a grant or a *HeldError", err)

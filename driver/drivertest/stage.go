@@ -112,27 +112,12 @@ func (p *process) try(c driver.Claim) (granted, error) {
 	return h, err
 }
 
-// ranOut reports whether the attempt h has failed with err after more than its TTL. Then the
-// claim may have ended before its grant arrived, and the backend is right not to report one.
-func (h granted) ranOut(err error) bool {
-	took := h.answered.Sub(h.sent)
-	return err != nil && !errors.Is(err, driver.ErrHeld) && !driver.Final(err) && took >= h.TTL && took < patience
-}
-
 // take makes one attempt, which must succeed. A share that the backend does
-// not keep skips the check. If the claim ran out on the way, a new claim takes its place.
+// not keep skips the check.
 func (p *process) take(c driver.Claim) granted {
 	s := p.stage
 	s.Helper()
 	h, err := p.try(c)
-	if h.ranOut(err) && !c.Downgrade {
-		// The old claim may be in the way until the store has dropped it.
-		for by := s.soon().Add(c.TTL); (h.ranOut(err) || errors.Is(err, driver.ErrHeld)) && h.sent.Before(by); {
-			s.store.Sleep(s.ttl / 20)
-			c.ID = p.ids.Next()
-			h, err = p.try(c)
-		}
-	}
 	switch {
 	case errors.Is(err, driver.ErrUnsupported) && !c.Exclusive() && !s.traits.Counting:
 		s.Skipf("%s does not keep shares", s.traits.Name)

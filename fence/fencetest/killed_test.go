@@ -42,11 +42,8 @@ func TestMutant(t *testing.T) {
 					}
 				}
 				games := 1
-				switch killer {
-				case "History", "FirstWrites", "ReadAndWriteBack":
-					games = 1000 // on a busy machine the writers may run one after the other, many times
-				case "OneStep":
-					games = 20 // the later holder has only a moment to overtake
+				if killer == "History" || killer == "FirstWrites" || killer == "ReadAndWriteBack" {
+					games = 5 // the order of the writers is random
 				}
 				for survives := true; survives && games > 0; games-- {
 					survives = t.Run(killer, func(t *testing.T) { fencetest.Run(t, h) })

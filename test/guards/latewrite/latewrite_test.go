@@ -12,7 +12,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/pawlock/pawl/fence/fencesql"
 	"github.com/pawlock/pawl/internal/testserver"
@@ -84,9 +83,9 @@ func TestTheLateWriteBesideItsLock(t *testing.T) {
 func pausedWhileAnotherWrites(t *testing.T, url string, flags ...string) (code int, out string) {
 	t.Helper()
 	flags = append([]string{"-account", url, "-locks", t.TempDir()}, flags...)
-	first := startWorker(t, time.Second, append(flags, "-add", "10")...)
+	first := startWorker(t, append(flags, "-add", "10")...)
 	first.stop()
-	other := startWorker(t, time.Minute, append(flags, "-add", "5")...)
+	other := startWorker(t, append(flags, "-add", "5", "-ttl", "1m")...)
 	if code, out := other.end(); code != 0 || !strings.Contains(out, "wrote 105") {
 		t.Fatalf("the other worker ended with %d, want it to write 105:\n%s", code, out)
 	}
@@ -98,9 +97,9 @@ func pausedWhileAnotherWrites(t *testing.T, url string, flags ...string) (code i
 func pausedUntilAnotherHasRead(t *testing.T, url string, flags ...string) (code int, out string) {
 	t.Helper()
 	flags = append([]string{"-account", url, "-locks", t.TempDir()}, flags...)
-	first := startWorker(t, time.Second, append(flags, "-add", "10")...)
+	first := startWorker(t, append(flags, "-add", "10")...)
 	first.stop()
-	other := startWorker(t, time.Minute, append(flags, "-add", "5")...)
+	other := startWorker(t, append(flags, "-add", "5", "-ttl", "1m")...)
 	code, out = first.end()
 	if code, out := other.end(); code != 0 || !strings.Contains(out, "wrote 105") {
 		t.Fatalf("the other worker ended with %d, want it to write 105:\n%s", code, out)
@@ -116,28 +115,9 @@ type worker struct {
 	lines *bufio.Scanner
 }
 
-// startWorker returns a worker that has read under a lease of at least ttl. A stall can end
-// a short lease before the read, so a machine that stalls gets a longer one.
-func startWorker(t *testing.T, ttl time.Duration, flags ...string) *worker {
+func startWorker(t *testing.T, flags ...string) *worker {
 	t.Helper()
-	for ; ttl <= time.Minute; ttl *= 3 {
-		w := spawn(t, append(flags, "-pause", "-ttl", ttl.String())...)
-		for w.lines.Scan() {
-			if line := w.lines.Text(); line == "read 100" {
-				return w
-			} else if strings.HasPrefix(line, "read ") {
-				t.Fatalf("a worker has %s, want 100", line)
-			}
-		}
-		t.Logf("a worker with a TTL of %v ended early: %v", ttl, w.cmd.Wait())
-	}
-	t.Fatal("a worker ended before it had read the balance of 100")
-	return nil
-}
-
-func spawn(t *testing.T, flags ...string) *worker {
-	t.Helper()
-	cmd := exec.Command(os.Args[0], flags...)
+	cmd := exec.Command(os.Args[0], append(flags, "-pause")...)
 	cmd.Env = append(os.Environ(), "LATEWRITE=1", "GORACE=atexit_sleep_ms=0")
 	cmd.Stderr = os.Stderr
 	in, err := cmd.StdinPipe()
@@ -152,7 +132,13 @@ func spawn(t *testing.T, flags ...string) *worker {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { cmd.Process.Kill() }) // if the test ends before it does
-	return &worker{t, cmd, in, bufio.NewScanner(out)}
+	w := &worker{t, cmd, in, bufio.NewScanner(out)}
+	for w.lines.Scan() && w.lines.Text() != "read 100" {
+	}
+	if w.lines.Text() != "read 100" {
+		t.Fatal("a worker ended before it had read the balance of 100")
+	}
+	return w
 }
 
 // stop stops w. When it is continued it writes at once.
