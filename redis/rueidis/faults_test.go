@@ -22,7 +22,7 @@ func TestCallsReturnAtTheDeadline(t *testing.T) {
 		t.Run(fmt.Sprintf("%d at a time", crowd), func(t *testing.T) {
 			s := testserver.StartRedis(t, testserver.RedisOptions{})
 			p := testserver.StartProxy(t, s.Addr)
-			user := connect(t, p.Addr, func(o *rueidis.ClientOption) { o.ConnWriteTimeout = patience })
+			user := connect(t, p.Addr, func(o *rueidis.ClientOption) { o.ConnWriteTimeout, o.PipelineMultiplex = patience, -1 })
 			c := newClientOf(t, adapter.NewNode(user), nil)
 			held := c.must(t, c.mutex("held"))
 			p.Blackhole()
@@ -170,7 +170,8 @@ func TestASilentSubscriptionEnds(t *testing.T) {
 func TestAServerThatIsDownAtFirstIsFoundLater(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	s.Kill()
-	node, hangUp := adapter.Dial(rueidis.ClientOption{InitAddress: []string{s.Addr}})
+	// With several connections, one that the restart has broken could be found only by the last request.
+	node, hangUp := adapter.Dial(rueidis.ClientOption{InitAddress: []string{s.Addr}, PipelineMultiplex: -1})
 	c := newClientOf(t, node, nil)
 	var all sync.WaitGroup
 	for range 10 {
