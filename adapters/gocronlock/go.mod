@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/go-co-op/gocron/v2 v2.23.2
-	github.com/pawlock/pawl v0.0.0-20261226010359-5a5839511c4b
+	github.com/pawlock/pawl v0.0.0-20261226030836-6f4e0b80d026
 )
 
 require (

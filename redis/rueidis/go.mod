@@ -3,7 +3,7 @@ module github.com/pawlock/pawl/redis/rueidis
 go 1.26.0
 
 require (
-	github.com/pawlock/pawl v0.0.0-20261226010359-5a5839511c4b
+	github.com/pawlock/pawl v0.0.0-20261226030836-6f4e0b80d026
 	github.com/redis/rueidis v1.0.80
 )
 
