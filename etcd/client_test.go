@@ -66,15 +66,6 @@ func acquireLater(t testing.TB, lock *pawl.Lock) <-chan *pawl.Lease {
 // patience bounds what ought to come soon.
 const patience = time.Minute
 
-func waitFor(t testing.TB, what string, done func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(patience); !done(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("%s: not after %v", what, patience)
-		}
-	}
-}
-
 // nothingLeft checks that the store has neither keys nor leases any more. A lease
 // whose end was not confirmed ends by itself.
 func nothingLeft(t testing.TB, store *clientv3.Client, b driver.Backend) {

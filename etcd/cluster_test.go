@@ -10,6 +10,7 @@ import (
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/etcd"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
@@ -19,7 +20,7 @@ func threeMembers(t testing.TB, current bool) []*testserver.Etcd {
 	t.Helper()
 	members := testserver.StartEtcd(t, testserver.EtcdOptions{Members: 3, Current: current})
 	var i int
-	waitFor(t, "a member leads", func() bool { // a pause of a second starts a new election
+	polltest.Until(t, "a member leads", func() bool { // a pause of a second starts a new election
 		i = slices.IndexFunc(members, func(m *testserver.Etcd) bool { return isLeader(t, m) })
 		return i >= 0
 	})

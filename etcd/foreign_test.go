@@ -16,6 +16,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/etcd"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
@@ -97,12 +98,12 @@ func TestEtcdctlAndPawlExcludeEachOther(t *testing.T) {
 		}
 
 		ours := acquireLater(t, client.Mutex("x"))
-		waitFor(t, "a claim of ours in the queue", func() bool {
+		polltest.Until(t, "a claim of ours in the queue", func() bool {
 			st, err := client.Inspect(ctx, "x")
 			return err == nil && st.Waiting == 1
 		})
 		next := startPeer(t, etcdctl, server.Addr, "x")
-		waitFor(t, "etcdctl in the queue behind it", func() bool {
+		polltest.Until(t, "etcdctl in the queue behind it", func() bool {
 			st, err := client.Inspect(ctx, "x")
 			return err == nil && st.Waiting == 2
 		})
@@ -144,7 +145,7 @@ func TestEtcdctlWaitsForReaders(t *testing.T) {
 		client := newClient(t, etcd.New(connect(t, server.Addr), nil), time.Minute)
 		first, second := mustTry(t, client.ReadLock("r/1")), mustTry(t, client.ReadLock("r/1"))
 		theirs := startPeer(t, etcdctl, server.Addr, "r%2F1") // how the protocol writes the name
-		waitFor(t, "etcdctl in the queue", func() bool {
+		polltest.Until(t, "etcdctl in the queue", func() bool {
 			st, err := client.Inspect(t.Context(), "r/1")
 			return err == nil && st.Waiting == 1
 		})

@@ -16,6 +16,7 @@ import (
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/etcd"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
@@ -189,7 +190,7 @@ func TestCompactionWhileWaiting(t *testing.T) {
 		held := refused(t, cutOff, waiter)
 		woken := make(chan error, 1)
 		go func() { woken <- cutOff.Wait(t.Context(), waiter, held) }()
-		waitFor(t, "it watches its key and the holder's", func() bool {
+		polltest.Until(t, "it watches its key and the holder's", func() bool {
 			resp, err := http.Get("http://" + server.Addr + "/metrics")
 			if err != nil {
 				t.Fatal(err)

@@ -10,6 +10,7 @@ import (
 	"github.com/pawlock/pawl/driver/drivertest"
 	"github.com/pawlock/pawl/file"
 	"github.com/pawlock/pawl/internal/flock"
+	"github.com/pawlock/pawl/internal/polltest"
 )
 
 func TestConformance(t *testing.T) {
@@ -51,7 +52,7 @@ func stall(t *testing.T, dir string, d time.Duration) {
 				t.Fatal(err)
 			}
 			held = append(held, f)
-			eventually(t, "locked "+path, func() bool {
+			polltest.Until(t, "locked "+path, func() bool {
 				ok, err := flock.Try(f, true)
 				if err != nil {
 					t.Fatal(err)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/file"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/storetest"
 )
 
@@ -38,7 +39,7 @@ func TestGrantsShareAFlushAndItsFailure(t *testing.T) {
 				wantErr(t, "a grant that is not on disk", err, syscall.EIO)
 			})
 		}
-		eventually(t, "all readers wait", func() bool { return file.Pending(b, "k") == readers })
+		polltest.Until(t, "all readers wait", func() bool { return file.Pending(b, "k") == readers })
 		return nil
 	})
 	acquire(t, b, reader(readers))

@@ -15,6 +15,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/file"
+	"github.com/pawlock/pawl/internal/polltest"
 )
 
 // Where a test binary is to play one of several processes, these tell it the
@@ -102,16 +103,6 @@ func (p *process) wait(t *testing.T) {
 	case <-time.After(time.Minute):
 		p.Process.Kill()
 		t.Errorf("process %s did not end", p.name)
-	}
-}
-
-// eventually waits until ok holds.
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for end := time.Now().Add(time.Minute); !ok(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("after a minute: not yet %s", what)
-		}
 	}
 }
 
@@ -237,7 +228,7 @@ func TestProcessesExcludeEachOtherAlsoWhenKilled(t *testing.T) {
 	}
 	for range 12 {
 		before := turns()
-		eventually(t, "turns after a kill", func() bool { return turns() >= before+20 })
+		polltest.Until(t, "turns after a kill", func() bool { return turns() >= before+20 })
 		time.Sleep(rand.N(3 * time.Millisecond)) // anywhere in a turn
 		i := rand.N(len(workers))
 		p := workers[i]
@@ -301,7 +292,7 @@ func TestClaimOfAKilledHolderEndsWithItsTTL(t *testing.T) {
 	began := time.Now()
 	holder := start(t, dir, "holder", "h")
 	var text []byte
-	eventually(t, "held", func() bool {
+	polltest.Until(t, "held", func() bool {
 		text, _ = os.ReadFile(filepath.Join(dir, "held"))
 		return len(text) > 0
 	})
@@ -346,7 +337,7 @@ func TestKilledWaitersDelayNobody(t *testing.T) {
 	var waiters []*process
 	for i := range 3 {
 		p := start(t, dir, "waiter", fmt.Sprintf("w%d", i))
-		eventually(t, "in the queue", func() bool { return exists(filepath.Join(dir, "in-line-"+p.name)) })
+		polltest.Until(t, "in the queue", func() bool { return exists(filepath.Join(dir, "in-line-"+p.name)) })
 		waiters = append(waiters, p)
 	}
 	last := mutex("k", "last")
@@ -395,7 +386,7 @@ func TestFirstClaimOnANewKeyIsGrantedOnce(t *testing.T) {
 		creators = append(creators, start(t, dir, "creator", fmt.Sprintf("c%d", i)))
 	}
 	for _, p := range creators {
-		eventually(t, "ready", func() bool { return exists(filepath.Join(dir, "ready-"+p.name)) })
+		polltest.Until(t, "ready", func() bool { return exists(filepath.Join(dir, "ready-"+p.name)) })
 	}
 	mark(dir, "go")
 	for _, p := range creators {

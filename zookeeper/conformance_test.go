@@ -11,6 +11,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/driver/drivertest"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/zookeeper"
 )
@@ -28,7 +29,7 @@ func TestConformance(t *testing.T) {
 					server.Kill()
 					server.Start()
 					for _, b := range backends { // which have to notice that it is back
-						await(t, "a client is connected again", func() error {
+						polltest.UntilNil(t, "a client is connected again", func() error {
 							_, err := b.Inspect(t.Context(), "none", 1)
 							return err
 						})
@@ -65,18 +66,6 @@ func connectFor(t testing.TB, session time.Duration, addrs ...string) driver.Bac
 		t.Fatal(err)
 	}
 	return b
-}
-
-// await calls done until it returns no error.
-func await(t *testing.T, what string, done func() error) {
-	t.Helper()
-	var err error
-	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
-		if err = done(); err == nil {
-			return
-		}
-	}
-	t.Fatalf("%s: not after a minute: %v", what, err)
 }
 
 // TestMain lets more tests run at once than there are processors: they wait for

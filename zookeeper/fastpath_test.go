@@ -14,6 +14,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
@@ -264,7 +265,7 @@ func requestsOfATurn(t *testing.T, addr string, n int) float64 {
 	settle := func(i int, version int32) {
 		r := rigs[i]
 		at, _ := r.trail(claims[i].ID)
-		eventually(t, "the waiter watches", func() bool {
+		polltest.Until(t, "the waiter watches", func() bool {
 			r.mu.Lock()
 			defer r.mu.Unlock()
 			w := r.watches[at.ahead]
@@ -324,15 +325,6 @@ func requestsOfAShare(t *testing.T, addr string, n int) float64 {
 		claims[i] = r.take(claims[i])
 	}
 	return float64(rigs[0].requests.Load()+rigs[1].requests.Load()) / float64(n)
-}
-
-func eventually(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for end := time.Now().Add(20 * time.Second); !done(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("%s: not after 20 s", what)
-		}
-	}
 }
 
 func TestNamesTellTheOrderOrNothing(t *testing.T) {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/recipetest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/internal/workers"
@@ -30,7 +31,7 @@ type ensemble []*testserver.ZooKeeper
 func (e ensemble) find(t *testing.T, mode string) *testserver.ZooKeeper {
 	t.Helper()
 	var found *testserver.ZooKeeper
-	await(t, "there is a "+mode, func() error {
+	polltest.UntilNil(t, "there is a "+mode, func() error {
 		for _, s := range e {
 			if m, err := s.Mode(); err == nil && m == mode {
 				found = s
@@ -64,7 +65,7 @@ func (e ensemble) station(t *testing.T, ttl, session time.Duration, first *tests
 	if err != nil {
 		t.Fatal(err)
 	}
-	await(t, "the client is connected", func() error {
+	polltest.UntilNil(t, "the client is connected", func() error {
 		_, err := b.Inspect(t.Context(), "none", 1)
 		return err
 	})
@@ -100,7 +101,7 @@ func (s *station) try(t *testing.T, key string) error {
 // while that gets no answer, and returns the answer, right or wrong.
 func firstAnswer(t *testing.T, request func() error) (answer error) {
 	t.Helper()
-	await(t, "a server answers", func() error {
+	polltest.UntilNil(t, "a server answers", func() error {
 		if answer = request(); disconnected(answer) {
 			return answer
 		}
@@ -147,7 +148,7 @@ func survives(t *testing.T, servers ensemble) {
 			}
 			fault.strike(victim)
 			struck := time.Now()
-			await(t, "the lease is renewed at another server", func() error {
+			polltest.UntilNil(t, "the lease is renewed at another server", func() error {
 				switch {
 				case lease.Context(t.Context()).Err() != nil:
 					t.Fatalf("%v after the fault: %v", time.Since(struck), context.Cause(lease.Context(t.Context())))
@@ -247,7 +248,7 @@ func TestASessionThatExpired(t *testing.T) {
 	waits := u.mutex("k", ttl)
 	u.refuse(waits)
 	proxy.Blackhole()
-	await(t, "the session expires", func() error {
+	polltest.UntilNil(t, "the session expires", func() error {
 		if left := nodes(); len(left) > 0 {
 			return fmt.Errorf("%q are there", left)
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
@@ -112,7 +113,7 @@ func TestWhatOutlivesTheNodeOfAKey(t *testing.T) {
 	raw := rawClient(t, server.Addr)
 	dropped := func(key string) {
 		t.Helper()
-		await(t, "the server drops the empty node of "+key, func() error {
+		polltest.UntilNil(t, "the server drops the empty node of "+key, func() error {
 			there, _, err := raw.Exists("/pawl/" + key)
 			if err == nil && there {
 				err = errors.New("it is there")

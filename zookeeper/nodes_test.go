@@ -12,6 +12,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
@@ -150,7 +151,7 @@ func TestACreateWithoutAnAnswerIsFoundAgain(t *testing.T) {
 			_, err := b.Acquire(t.Context(), c)
 			failed <- err
 		}()
-		await(t, "the node is made", func() error {
+		polltest.UntilNil(t, "the node is made", func() error {
 			if n := len(nodes(t, raw, "/pawl/k")); n != 2 {
 				return fmt.Errorf("%d nodes", n)
 			}
@@ -221,7 +222,7 @@ func TestBrokenConnectionsLeaveNothingBehind(t *testing.T) {
 	}
 	close(stop)
 	<-stopped
-	await(t, "what was given up is gone", func() error {
+	polltest.UntilNil(t, "what was given up is gone", func() error {
 		if left := nodes(t, raw, "/pawl/k"); len(left) > 0 {
 			return fmt.Errorf("%q are there", left)
 		}
@@ -239,7 +240,7 @@ func TestBrokenConnectionsLeaveNothingBehind(t *testing.T) {
 		t.Error("the lease is over at once")
 	}
 	client.Close()
-	await(t, "a closed client holds nothing", func() error {
+	polltest.UntilNil(t, "a closed client holds nothing", func() error {
 		if left := nodes(t, raw, "/pawl/k"); len(left) > 0 {
 			return fmt.Errorf("%q are there", left)
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/zookeeper"
 )
@@ -25,7 +26,7 @@ func TestACreateOfWhichNobodyHears(t *testing.T) {
 	proxy := testserver.StartProxy(t, server.Addr)
 	a, b := newUser(t, server.Addr), newUser(t, proxy.Addr)
 	held := a.take(a.mutex("k", 30*time.Second))
-	await(t, "the answer is lost", func() error {
+	polltest.UntilNil(t, "the answer is lost", func() error {
 		c := b.mutex("k", 5*time.Second)
 		if _, err := b.Inspect(t.Context(), "k", 1); err != nil { // it is connected
 			return err
@@ -36,7 +37,7 @@ func TestACreateOfWhichNobodyHears(t *testing.T) {
 			_, err := b.Acquire(t.Context(), c)
 			failed <- err
 		}()
-		await(t, "the node is made", func() error {
+		polltest.UntilNil(t, "the node is made", func() error {
 			if n := len(nodes(t, raw, "/pawl/k")); n != 2 {
 				return fmt.Errorf("%d nodes", n)
 			}
@@ -50,7 +51,7 @@ func TestACreateOfWhichNobodyHears(t *testing.T) {
 		return nil
 	})
 	proxy.Heal()
-	await(t, "the node ends", func() error {
+	polltest.UntilNil(t, "the node ends", func() error {
 		if left := nodes(t, raw, "/pawl/k"); len(left) != 1 || left[0] != path.Base(held.Grant.Ref) {
 			return fmt.Errorf("%q are there, want the holder's alone", left)
 		}
@@ -79,7 +80,7 @@ func TestAGreetingWithoutAnAnswer(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer client.Close()
-	await(t, "there is a session", func() error {
+	polltest.UntilNil(t, "there is a session", func() error {
 		_, err := client.Inspect(t.Context(), "k")
 		return err
 	})
@@ -91,7 +92,7 @@ func TestAGreetingWithoutAnAnswer(t *testing.T) {
 	}
 	defer greeted.Close()
 	proxy.Retarget(server.Addr)
-	await(t, "the server answers", func() error {
+	polltest.UntilNil(t, "the server answers", func() error {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		_, err := client.Inspect(ctx, "k")
@@ -106,7 +107,7 @@ func TestATakeoverOfWhichNobodyHears(t *testing.T) {
 	raw := rawClient(t, server.Addr)
 	proxy := testserver.StartProxy(t, server.Addr)
 	a, b := newUser(t, server.Addr), newUser(t, proxy.Addr)
-	await(t, "the answer is lost", func() error {
+	polltest.UntilNil(t, "the answer is lost", func() error {
 		c := a.take(a.mutex("k", 6*time.Second))
 		if _, err := b.Inspect(t.Context(), "k", 1); err != nil { // it is connected
 			return err
@@ -117,7 +118,7 @@ func TestATakeoverOfWhichNobodyHears(t *testing.T) {
 			_, err := b.Renew(t.Context(), c)
 			failed <- err
 		}()
-		await(t, "the claim goes over", func() error {
+		polltest.UntilNil(t, "the claim goes over", func() error {
 			if there, _, err := raw.Exists(c.Grant.Ref); err != nil || there {
 				return fmt.Errorf("its node is there, or %v", err)
 			}
@@ -131,7 +132,7 @@ func TestATakeoverOfWhichNobodyHears(t *testing.T) {
 		return nil
 	})
 	proxy.Heal()
-	await(t, "the node ends", func() error {
+	polltest.UntilNil(t, "the node ends", func() error {
 		if left := nodes(t, raw, "/pawl/k"); len(left) != 0 {
 			return fmt.Errorf("%q are there", left)
 		}
@@ -181,7 +182,7 @@ func TestAClosedBackendTakesNothing(t *testing.T) {
 	}
 	gone := func(c driver.Claim) {
 		t.Helper()
-		await(t, "the claim on "+c.Key+" ends", func() error {
+		polltest.UntilNil(t, "the claim on "+c.Key+" ends", func() error {
 			if left := nodes(t, raw, "/pawl/"+c.Key); len(left) != 0 {
 				return fmt.Errorf("%q are there", left)
 			}
@@ -196,7 +197,7 @@ func TestAClosedBackendTakesNothing(t *testing.T) {
 		t.Errorf("Release: %v", err)
 	}
 	gone(long)
-	await(t, "the session has ended", func() error {
+	polltest.UntilNil(t, "the session has ended", func() error {
 		if _, err := u.Inspect(t.Context(), "k", 1); err == nil {
 			return errors.New("it is served")
 		}
@@ -224,7 +225,7 @@ func lasts(t *testing.T, servers ensemble) {
 	}
 	u := user{b, t, driver.NewIdentity("t")}
 	defer u.Close()
-	await(t, "the client is connected", func() error {
+	polltest.UntilNil(t, "the client is connected", func() error {
 		_, err := u.Inspect(t.Context(), "lasts", 1)
 		return err
 	})
@@ -239,7 +240,7 @@ func lasts(t *testing.T, servers ensemble) {
 	if least := session / 3; g.TTL < least {
 		t.Errorf("TTL: got %v, want %v at least", g.TTL, least)
 	}
-	await(t, "the session ends", func() error {
+	polltest.UntilNil(t, "the session ends", func() error {
 		if there, _, err := raw.Exists(c.Grant.Ref); err != nil || there {
 			return fmt.Errorf("its node is there, or %v", err)
 		}

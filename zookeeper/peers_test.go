@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
@@ -167,7 +168,7 @@ func TestOthersShareTheLine(t *testing.T) {
 			// They wait, with one of ours behind them, and all are served in order. A
 			// claim that moves to another session keeps its place for them too.
 			theirs.send(t, "acquire %s 30000", path)
-			await(t, "they are in the queue", func() error {
+			polltest.UntilNil(t, "they are in the queue", func() error {
 				if st, err := ours.Inspect(ctx, key, 1); err != nil || st.Waiting != 1 {
 					return fmt.Errorf("%d wait, %v", st.Waiting, err)
 				}

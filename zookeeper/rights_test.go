@@ -15,6 +15,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/storetest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/zookeeper"
@@ -201,7 +202,7 @@ func TestTheGrantTellsTheEffectiveTTL(t *testing.T) {
 	server := testserver.StartZooKeeper(t, 1)[0]
 	before := time.Now() // the backend connects in the background
 	u := with(t, server.Addr, zookeeper.Options{SessionTimeout: 5 * time.Minute})
-	await(t, "the client is connected", func() error {
+	polltest.UntilNil(t, "the client is connected", func() error {
 		_, err := u.Inspect(t.Context(), "k", 1)
 		return err
 	})

@@ -8,6 +8,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
@@ -19,7 +20,7 @@ func TestSweep(t *testing.T) {
 		for i := range 5 * sweepEvery {
 			r.cycle(r.claim(fmt.Sprint("key", i), 16))
 		}
-		eventually(t, "few records are left", func() bool {
+		polltest.Until(t, "few records are left", func() bool {
 			names, _, err := r.conn.Children("/pawl/" + memories)
 			return err == nil && len(names) <= sweepEvery
 		})

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
@@ -23,7 +24,7 @@ func TestTheTickOfTheServersCounts(t *testing.T) {
 			if got := r.tick(); got < tick {
 				t.Errorf("at the first grant: got %v, want %v or more", got, tick)
 			}
-			eventually(t, "the tick is known", func() bool { return r.tick() == tick })
+			polltest.Until(t, "the tick is known", func() bool { return r.tick() == tick })
 			time.Sleep(time.Until(connected.Add(tick - time.Second))) // the leader knows of a younger connection at once
 			r.cycle(r.claim("k", 1))
 			if got, most := r.bounded(driver.Grant{TTL: time.Hour}, time.Now().Add(time.Second)).TTL, r.link.agreed()-tick; got > most {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
@@ -43,8 +44,8 @@ func TestAWriteThatFailsStopsNoReconnection(t *testing.T) {
 	if _, _, err := r.conn.Exists("/break"); err == nil || r.harmless(err) {
 		t.Errorf("a request whose write has failed: got %v, want an error that leaves its effect open", err)
 	}
-	eventually(t, "the client logs in a third time", func() bool { return logins.Load() >= 3 })
-	eventually(t, "the lock is renewed", func() bool {
+	polltest.Until(t, "the client logs in a third time", func() bool { return logins.Load() >= 3 })
+	polltest.Until(t, "the lock is renewed", func() bool {
 		_, err := b.Renew(t.Context(), c)
 		return err == nil
 	})

@@ -12,6 +12,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/zookeeper"
 )
@@ -46,7 +47,7 @@ func TestTheSequenceRunsOut(t *testing.T) {
 	long := zookeeper.Options{SessionTimeout: 10 * time.Minute} // nobody renews
 	users := []user{with(t, server.Addr, long), with(t, server.Addr, long), with(t, server.Addr, long)}
 	for _, u := range users {
-		await(t, "the server is back", func() error {
+		polltest.UntilNil(t, "the server is back", func() error {
 			_, err := u.Inspect(t.Context(), "k", 1)
 			return err
 		})

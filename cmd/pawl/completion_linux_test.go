@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
@@ -62,7 +63,7 @@ func completes(t *testing.T, c *terminal) {
 	result := func(typed string) string {
 		before := len(c.screen.String())
 		c.enter(typed + "\n")
-		eventually(t, "the prompt after "+typed, func() bool {
+		polltest.Until(t, "the prompt after "+typed, func() bool {
 			_, after, _ := strings.Cut(c.screen.String()[before:], "end\r\n")
 			return strings.Contains(after, "next>")
 		})

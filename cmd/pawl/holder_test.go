@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
@@ -100,15 +101,6 @@ func isHeld(t *testing.T, url, key string) bool {
 	return code == 0
 }
 
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for began := time.Now(); !ok(); time.Sleep(5 * time.Millisecond) {
-		if time.Since(began) > hung {
-			t.Fatalf("never came: %s", what)
-		}
-	}
-}
-
 // words returns the words in a file, none if there is no file yet.
 func words(t *testing.T, name string) []string {
 	t.Helper()
@@ -136,7 +128,7 @@ func startTree(t *testing.T, url string, args ...string) (*pawlRun, []string) {
 // awaitTree returns the processes of the command tree that writes to the file name.
 func awaitTree(t *testing.T, name string) []string {
 	t.Helper()
-	eventually(t, "5 processes", func() bool { return len(words(t, name)) == 5 })
+	polltest.Until(t, "5 processes", func() bool { return len(words(t, name)) == 5 })
 	pids := words(t, name)
 	t.Cleanup(func() {
 		for _, pid := range pids {
@@ -204,10 +196,10 @@ func TestKilledHolderIsSucceededWithinItsTTL(t *testing.T) {
 	var checks []func()
 	for _, url := range []string{redis, fileURL(t)} {
 		holder := startPawl(t, url, "run", "--ttl", "7", "-k", "0.5", "k", "--", "sleep", "60")
-		eventually(t, "the holder", func() bool { return isHeld(t, url, "k") })
+		polltest.Until(t, "the holder", func() bool { return isHeld(t, url, "k") })
 		started := filepath.Join(t.TempDir(), "started")
 		waiter := startPawl(t, url, "run", "k", "--", "touch", started)
-		eventually(t, "the waiter", func() bool {
+		polltest.Until(t, "the waiter", func() bool {
 			_, out := ask(t, url, "show", "k")
 			return strings.Contains(out, "waiting: 1")
 		})
@@ -238,11 +230,11 @@ func TestKilledWrapperTakesItsCommandAlong(t *testing.T) {
 	t.Parallel()
 	name := filepath.Join(t.TempDir(), "pid")
 	run := startPawl(t, fileURL(t), "run", "k", "--", "sh", "-c", `echo $$ >"$1"; while :; do sleep 1; done`, "sh", name)
-	eventually(t, "the command", func() bool { return len(words(t, name)) == 1 })
+	polltest.Until(t, "the command", func() bool { return len(words(t, name)) == 1 })
 	if err := run.cmd.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the end of the command", func() bool { return !alive(words(t, name)[0]) })
+	polltest.Until(t, "the end of the command", func() bool { return !alive(words(t, name)[0]) })
 }
 
 // The command gets the signal, has its time, and is gone before the lock is.
@@ -262,7 +254,7 @@ func TestStopSignalsReachTheCommandFirst(t *testing.T) {
 		script := `trap 'sleep 0.3; pawl show -q k && echo held >"$1/out"; trap - ` + test.name + `; ulimit -c 0; kill -` + test.name + ` $$' ` + test.name + `
 			touch "$1/ready"; while :; do sleep 0.01; done`
 		run := startPawl(t, url, "run", "--ttl", "1h", "-k", "1m", "k", "--", "sh", "-c", script, "sh", dir)
-		eventually(t, "the command", func() bool { _, err := os.Stat(filepath.Join(dir, "ready")); return err == nil })
+		polltest.Until(t, "the command", func() bool { _, err := os.Stat(filepath.Join(dir, "ready")); return err == nil })
 		_ = run.cmd.Process.Signal(test.signal)
 		ws := run.wait()
 		if test.died && !(ws.Signaled() && ws.Signal() == test.signal) || !test.died && ws.ExitStatus() != 128+int(test.signal) {
@@ -284,7 +276,7 @@ func TestStopSignalEndsTheWholeTree(t *testing.T) {
 	url, name := fileURL(t), filepath.Join(t.TempDir(), "pids")
 	run := startPawl(t, url, "run", "-k", "0.5", "k", "--", "sh", "-c",
 		`setsid sh -c 'trap "" TERM; echo $$ >>"$1"; while :; do sleep 1; done' sh "$1" & echo $$ >>"$1"; while :; do sleep 1; done`, "sh", name)
-	eventually(t, "2 processes", func() bool { return len(words(t, name)) == 2 })
+	polltest.Until(t, "2 processes", func() bool { return len(words(t, name)) == 2 })
 	_ = run.cmd.Process.Signal(syscall.SIGTERM)
 	if ws := run.wait(); ws.Signal() != syscall.SIGTERM {
 		t.Errorf("got wait status %#x, want death by TERM", ws)
@@ -305,7 +297,7 @@ func TestCommandThatIgnoresTermIsKilled(t *testing.T) {
 	const killAfter = 500 * time.Millisecond
 	url, name := fileURL(t), filepath.Join(t.TempDir(), "pid")
 	run := startPawl(t, url, "run", "--kill-after", killAfter.String(), "k", "--", "sh", "-c", `trap "" TERM; echo $$ >"$1"; while :; do sleep 0.1; done`, "sh", name)
-	eventually(t, "the command", func() bool { return len(words(t, name)) == 1 })
+	polltest.Until(t, "the command", func() bool { return len(words(t, name)) == 1 })
 	asked := time.Now()
 	_ = run.cmd.Process.Signal(syscall.SIGTERM)
 	if ws := run.wait(); ws.Signal() != syscall.SIGKILL {
@@ -333,7 +325,7 @@ func TestStopSignalEndsTheWaiting(t *testing.T) {
 		}
 		name := filepath.Join(t.TempDir(), "started")
 		waiter := startPawl(t, url, "run", "k", "--", "touch", name)
-		eventually(t, "the waiter", func() bool {
+		polltest.Until(t, "the waiter", func() bool {
 			_, out := ask(t, url, "show", "k")
 			return strings.Contains(out, "waiting: 1")
 		})
@@ -361,13 +353,13 @@ func TestWhoIsFirstInLineIsNoHolder(t *testing.T) {
 	}
 	first := startPawl(t, url, "run", "--ttl", "1h", "k", "--", "true")
 	// pawl show sees the waiter earlier, when it may still have the record locked.
-	eventually(t, "the waiter", func() bool { return strings.Contains(first.stderr.String(), "give up: ") })
+	polltest.Until(t, "the waiter", func() bool { return strings.Contains(first.stderr.String(), "give up: ") })
 	_ = first.cmd.Process.Signal(syscall.SIGSTOP)
 	if code, _ := ask(t, url, "release", "k", "--handle-file", handle); code != 0 {
 		t.Fatalf("got exit code %d of release, want 0", code)
 	}
 	second := startPawl(t, url, "run", "k", "--", "true")
-	eventually(t, "a word about the waiting", func() bool { return strings.Contains(second.stderr.String(), "give up: ") })
+	polltest.Until(t, "a word about the waiting", func() bool { return strings.Contains(second.stderr.String(), "give up: ") })
 	got := second.stderr.String()
 	if !strings.Contains(got, "reserved for ") || !strings.Contains(got, "skipped in ") || strings.Contains(got, "held by") || strings.Contains(got, "force-release") {
 		t.Errorf("got %q on standard error, want the lock reserved and not held", got)
@@ -494,7 +486,7 @@ func TestWhatCanNotBeStoppedKeepsTheLock(t *testing.T) {
 		_ = cmd.Wait()
 		close(ended)
 	}()
-	eventually(t, "the end, or the message", func() bool {
+	polltest.Until(t, "the end, or the message", func() bool {
 		select {
 		case <-ended:
 			return true
@@ -530,7 +522,7 @@ func TestIgnoredHangupStaysIgnored(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = cmd.Process.Kill() })
-	eventually(t, "the command", func() bool { _, err := os.Stat(filepath.Join(dir, "ready")); return err == nil })
+	polltest.Until(t, "the command", func() bool { _, err := os.Stat(filepath.Join(dir, "ready")); return err == nil })
 	_ = cmd.Process.Signal(syscall.SIGHUP)
 	if err := os.WriteFile(filepath.Join(dir, "go"), nil, 0o600); err != nil {
 		t.Fatal(err)

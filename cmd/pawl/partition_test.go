@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
@@ -29,16 +30,16 @@ func TestPartitionedHoldersCommandIsDeadBeforeAnothersBegins(t *testing.T) {
 	holder := startPawl(t, "redis://"+proxy.Addr, "run", "--ttl", "12", "k", "--", "sh", "-c",
 		`tree "$3" & setsid sh -c '`+write+`' sh "$1" "$2" & (setsid sh -c '`+write+`' sh "$1" "$2" &); `+write, "sh", "first", log, tree)
 	pids := awaitTree(t, tree)
-	eventually(t, "the polite command", func() bool { return strings.Contains(polite.stderr.String(), "running") })
-	eventually(t, "three who write", func() bool { return len(writers(t, log, "first")) == 3 })
+	polltest.Until(t, "the polite command", func() bool { return strings.Contains(polite.stderr.String(), "running") })
+	polltest.Until(t, "three who write", func() bool { return len(writers(t, log, "first")) == 3 })
 	waiter := startPawl(t, url, "run", "k", "--", "sh", "-c", `for i in 1 2 3 4 5 6 7 8 9; do echo "second $$" >>"$1"; sleep 0.02; done`, "sh", log)
-	eventually(t, "the waiter", func() bool {
+	polltest.Until(t, "the waiter", func() bool {
 		_, out := ask(t, url, "show", "k")
 		return strings.Contains(out, "waiting: 1")
 	})
 	cut, claim := time.Now(), redis.Do("GET", "lock:k")
 	proxy.Blackhole()
-	eventually(t, "the end of the claim", func() bool { return redis.Do("GET", "lock:k") != claim })
+	polltest.Until(t, "the end of the claim", func() bool { return redis.Do("GET", "lock:k") != claim })
 	if slices.ContainsFunc(pids, alive) {
 		t.Errorf("one of the processes %s is alive at the end of the lease", pids)
 	}
@@ -108,7 +109,7 @@ func TestReleaseThatFailsKeepsTheExitCode(t *testing.T) {
 	proxy := testserver.StartProxy(t, redis.Addr)
 	dir := t.TempDir()
 	run := startPawl(t, "redis://"+proxy.Addr, "run", "k", "--", "sh", "-c", `touch "$1/ready"; while ! test -e "$1/go"; do sleep 0.01; done; exit 3`, "sh", dir)
-	eventually(t, "the command", func() bool { _, err := os.Stat(filepath.Join(dir, "ready")); return err == nil })
+	polltest.Until(t, "the command", func() bool { _, err := os.Stat(filepath.Join(dir, "ready")); return err == nil })
 	proxy.Blackhole()
 	if err := os.WriteFile(filepath.Join(dir, "go"), nil, 0o600); err != nil {
 		t.Fatal(err)

@@ -15,6 +15,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/pawlock/pawl/internal/polltest"
 )
 
 func TestTheServerReloadsUsersAndCertificate(t *testing.T) {
@@ -43,7 +45,7 @@ func TestTheServerReloadsUsersAndCertificate(t *testing.T) {
 	write("anna")
 	r := startPawl(t, fileURL(t), "serve", "--listen", "127.0.0.1:0", "--users", users, "--tls-cert", pair, "--tls-key", pair)
 	says := func(text string) {
-		eventually(t, text, func() bool { return strings.Contains(r.stderr.String(), text) })
+		polltest.Until(t, text, func() bool { return strings.Contains(r.stderr.String(), text) })
 	}
 	says("Ctrl-C")
 	address := regexp.MustCompile(`127\.0\.0\.1:[0-9]+`).FindString(r.stderr.String())

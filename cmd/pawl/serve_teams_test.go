@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
@@ -46,7 +47,7 @@ func TestTheServerLogsAndCountsWhatItsUsersDo(t *testing.T) {
 	ops, ci := strings.Replace(url, "//", "//"+opsLogin+"@", 1), strings.Replace(url, "//", "//"+ciLogin+"@", 1)
 	logs := func(pattern string) {
 		t.Helper()
-		eventually(t, pattern, func() bool { return regexp.MustCompile(pattern).MatchString(r.stderr.String()) })
+		polltest.Until(t, pattern, func() bool { return regexp.MustCompile(pattern).MatchString(r.stderr.String()) })
 	}
 	counts := func(n int) {
 		t.Helper()

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/crypto/bcrypt"
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/users"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/serve"
 )
 
@@ -24,7 +25,7 @@ func startServer(t *testing.T, url string, args ...string) (*pawlRun, string) {
 	t.Helper()
 	r := startPawl(t, url, append([]string{"serve", "--listen", "127.0.0.1:0"}, args...)...)
 	address := ""
-	eventually(t, "the address of the server", func() bool {
+	polltest.Until(t, "the address of the server", func() bool {
 		address = regexp.MustCompile(`http://127\.0\.0\.1:[0-9]+`).FindString(r.stderr.String())
 		return address != ""
 	})
@@ -220,7 +221,7 @@ func TestTheServerEndsWithoutItsLocks(t *testing.T) {
 		resp.Body.Close()
 		waited <- resp.StatusCode
 	}()
-	eventually(t, "a waiter", func() bool {
+	polltest.Until(t, "a waiter", func() bool {
 		_, out := ask(t, url, "show", "k")
 		return strings.Contains(out, "waiting: 1")
 	})

@@ -7,6 +7,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/pawlock/pawl/internal/polltest"
 )
 
 // What is passed on, and what is the
@@ -18,7 +20,7 @@ func TestSignalsThatArePassedOn(t *testing.T) {
 	run := startPawl(t, fileURL(t), "run", "--ttl", "1h", "-k", "1m", "--forward", "WINCH,36", "k", "--", "sh", "-c",
 		`for s in HUP INT QUIT ALRM USR1 USR2 CONT WINCH URG PIPE PROF 36; do trap "echo $s >>\"$1\"" $s; done; trap 'echo TERM >>"$1"; exit 9' TERM
 		touch "$1.ready"; while :; do sleep 0.01; done`, "sh", log)
-	eventually(t, "the traps", func() bool { _, err := os.Stat(log + ".ready"); return err == nil })
+	polltest.Until(t, "the traps", func() bool { _, err := os.Stat(log + ".ready"); return err == nil })
 	time.Sleep(500 * time.Millisecond) // by now all events that need no cause have come
 	if got := words(t, log); len(got) > 0 {
 		t.Errorf("got %q, want no signal", got)
@@ -45,7 +47,7 @@ func TestSignalsThatArePassedOn(t *testing.T) {
 		_ = run.cmd.Process.Signal(s.number)
 		if s.name != "" {
 			want = append(want, s.name)
-			eventually(t, s.name, func() bool { return len(words(t, log)) >= len(want) })
+			polltest.Until(t, s.name, func() bool { return len(words(t, log)) >= len(want) })
 		}
 	}
 	if ws := run.wait(); ws.ExitStatus() != 9 {

@@ -17,6 +17,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/etcd"
 	"github.com/pawlock/pawl/file"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/nats"
 	"github.com/pawlock/pawl/redis"
@@ -106,7 +107,7 @@ func excludeEachOther(t *testing.T, backend driver.Backend, url string) {
 
 	name := filepath.Join(t.TempDir(), "fence")
 	run := startPawl(t, url, "run", "job", "-c", `echo $PAWL_FENCE >"$1"; while test -e "$1"; do sleep 0.05; done`, name)
-	eventually(t, "the command", func() bool { return len(words(t, name)) == 1 })
+	polltest.Until(t, "the command", func() bool { return len(words(t, name)) == 1 })
 	fence, _ := strconv.ParseUint(words(t, name)[0], 10, 64)
 	if _, err := client.Mutex("job").TryAcquire(ctx); !errors.Is(err, pawl.ErrHeld) {
 		t.Fatalf("while the program holds the lock: got %v, want ErrHeld", err)

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/pawlock/pawl/internal/polltest"
 )
 
 // state returns the state of a process, as /proc has it: T is stopped.
@@ -31,7 +33,7 @@ func TestSuspendedJobGoesOnWithItsLock(t *testing.T) {
 		c := startTerminal(t, "bash", "--norc", "-i")
 		c.see("prompt>")
 		c.enter("pawl run --pgroup " + group + " k -- " + ticker + dir + "\n")
-		eventually(t, "the command", func() bool {
+		polltest.Until(t, "the command", func() bool {
 			return len(words(t, filepath.Join(dir, "apart"))) > 0 && len(words(t, filepath.Join(dir, "ticks"))) > 0
 		})
 		pid, pid2 := words(t, filepath.Join(dir, "pid"))[0], words(t, filepath.Join(dir, "pid2"))[0]
@@ -41,16 +43,16 @@ func TestSuspendedJobGoesOnWithItsLock(t *testing.T) {
 		for _, p := range []string{pid, pid2} {
 			// D waits for a child that it has just started, which is stopped. On a
 			// busy machine a process is told, and runs no more, but is not yet T.
-			eventually(t, "the stop of process "+p, func() bool { return state(p) == "T" || state(p) == "D" })
+			polltest.Until(t, "the stop of process "+p, func() bool { return state(p) == "T" || state(p) == "D" })
 		}
 		ticks, apart := len(words(t, filepath.Join(dir, "ticks"))), len(words(t, filepath.Join(dir, "apart")))
 		c.enter("fg\n")
-		eventually(t, "another tick", func() bool {
+		polltest.Until(t, "another tick", func() bool {
 			return len(words(t, filepath.Join(dir, "ticks"))) > ticks && len(words(t, filepath.Join(dir, "apart"))) > apart
 		})
 		c.enter("\x03")
 		c.see("^C")
-		eventually(t, "the end of the command", func() bool { return !alive(pid) && !alive(pid2) })
+		polltest.Until(t, "the end of the command", func() bool { return !alive(pid) && !alive(pid2) })
 		c.enter("exit\n")
 		if strings.Contains(c.screen.String(), "LOCK LOST") {
 			t.Errorf("--pgroup %s: the lock was lost", group)
@@ -66,18 +68,18 @@ func TestJobSuspendedForTooLongIsKilled(t *testing.T) {
 	c := startTerminal(t, "bash", "--norc", "-i")
 	c.see("prompt>")
 	c.enter("pawl run --pgroup new --ttl 7 -k 0.5 k -- " + ticker + dir + "; echo \"code $?\"\n")
-	eventually(t, "the command", func() bool {
+	polltest.Until(t, "the command", func() bool {
 		return len(words(t, filepath.Join(dir, "apart"))) > 0 && len(words(t, filepath.Join(dir, "ticks"))) > 0
 	})
 	pid, pid2 := words(t, filepath.Join(dir, "pid"))[0], words(t, filepath.Join(dir, "pid2"))[0]
 	c.enter("\x1a")
 	c.see("Stopped")
-	eventually(t, "another holder", func() bool { code, _ := ask(t, c.url, "run", "-n", "k", "--", "true"); return code == 0 })
+	polltest.Until(t, "another holder", func() bool { code, _ := ask(t, c.url, "run", "-n", "k", "--", "true"); return code == 0 })
 	ticks, apart := len(words(t, filepath.Join(dir, "ticks"))), len(words(t, filepath.Join(dir, "apart")))
 	c.enter("fg\n")
 	c.see("LOCK LOST")
 	c.see("KILL sent")
-	eventually(t, "the end of the command", func() bool { return !alive(pid) && !alive(pid2) })
+	polltest.Until(t, "the end of the command", func() bool { return !alive(pid) && !alive(pid2) })
 	if got, got2 := len(words(t, filepath.Join(dir, "ticks"))), len(words(t, filepath.Join(dir, "apart"))); got != ticks || got2 != apart {
 		t.Errorf("got %d and %d ticks after the lease had ended, want none", got-ticks, got2-apart)
 	}
@@ -92,7 +94,7 @@ func TestCommandThatStopsItselfGivesTheTerminalBack(t *testing.T) {
 	c := startTerminal(t, "bash", "--norc", "-i")
 	c.see("prompt>")
 	c.enter("pawl run k -- bash --norc -i\n")
-	eventually(t, "the lock", func() bool { return isHeld(t, c.url, "k") })
+	polltest.Until(t, "the lock", func() bool { return isHeld(t, c.url, "k") })
 	c.enter("PS1=in'ner> '\n")
 	c.see("inner> ")
 	c.enter("suspend\n")
@@ -130,9 +132,9 @@ func TestStoppedWrapperKillsItsCommandWhenItGoesOn(t *testing.T) {
 	t.Parallel()
 	url, name := fileURL(t), filepath.Join(t.TempDir(), "pid")
 	run := startPawl(t, url, "run", "--ttl", "7", "-k", "0.5", "k", "--", "sh", "-c", `trap "" TERM; echo $$ >"$1"; while :; do sleep 0.02; done`, "sh", name)
-	eventually(t, "the command", func() bool { return len(words(t, name)) == 1 })
+	polltest.Until(t, "the command", func() bool { return len(words(t, name)) == 1 })
 	_ = run.cmd.Process.Signal(syscall.SIGSTOP)
-	eventually(t, "the end of the lease", func() bool { return !isHeld(t, url, "k") })
+	polltest.Until(t, "the end of the lease", func() bool { return !isHeld(t, url, "k") })
 	_ = run.cmd.Process.Signal(syscall.SIGCONT)
 	if ws := run.wait(); ws.ExitStatus() != exitLost {
 		t.Errorf("got exit status %d, want %d", ws.ExitStatus(), exitLost)
@@ -167,17 +169,17 @@ func TestJobInTheBackgroundLeavesTheTerminalAlone(t *testing.T) {
 	c.see("prompt>")
 	c.enter("pawl run k -- sh -c 'echo $$ $PPID >pids; while :; do sleep 0.02; done'\n")
 	name := filepath.Join(c.cmd.Dir, "pids")
-	eventually(t, "the command", func() bool { return len(words(t, name)) == 2 })
+	polltest.Until(t, "the command", func() bool { return len(words(t, name)) == 2 })
 	command, wrapper := words(t, name)[0], words(t, name)[1]
 	c.enter("\x1a")
 	c.see("Stopped")
 	c.enter("bg; echo back-$((1+1))\n")
 	c.see("back-2")
-	eventually(t, "the command in the background", func() bool { return state(command) != "T" })
+	polltest.Until(t, "the command in the background", func() bool { return state(command) != "T" })
 	if err := exec.Command("kill", "-KILL", command).Run(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the end of the wrapper", func() bool { return !alive(wrapper) })
+	polltest.Until(t, "the end of the wrapper", func() bool { return !alive(wrapper) })
 	c.enter("echo still-$((40+2))\n")
 	c.see("still-42")
 }

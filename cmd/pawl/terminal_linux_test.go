@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/pawlock/pawl/internal/polltest"
 )
 
 // A terminal is a pseudo terminal with a command in its foreground.
@@ -76,7 +78,7 @@ func startTerminal(t *testing.T, name string, args ...string) *terminal {
 // see waits until text has been printed.
 func (c *terminal) see(text string) {
 	c.t.Helper()
-	eventually(c.t, text, func() bool { return strings.Contains(c.screen.String(), text) })
+	polltest.Until(c.t, text, func() bool { return strings.Contains(c.screen.String(), text) })
 }
 
 func (c *terminal) enter(keys string) {
@@ -131,10 +133,10 @@ func TestEachInterruptReachesTheCommandOnce(t *testing.T) {
 		} {
 			interrupt()
 			want += " interrupt"
-			eventually(t, "an interrupt", func() bool { return strings.Count(c.screen.String(), "interrupt") >= strings.Count(want, "interrupt") })
+			polltest.Until(t, "an interrupt", func() bool { return strings.Count(c.screen.String(), "interrupt") >= strings.Count(want, "interrupt") })
 			_ = c.cmd.Process.Signal(syscall.SIGUSR1)
 			want += " user defined signal 1"
-			eventually(t, "USR1", func() bool { return strings.Count(c.screen.String(), "user") == strings.Count(want, "user") })
+			polltest.Until(t, "USR1", func() bool { return strings.Count(c.screen.String(), "user") == strings.Count(want, "user") })
 		}
 	}
 	// Ctrl-C discards output that is on its way, such as the end of the line before.
@@ -180,7 +182,7 @@ func TestShellUnderALockHasJobControl(t *testing.T) {
 	c.see("ready")
 	c.enter("\x03") // only once: at its prompt the shell would discard a part of the next line
 	c.see("got interrupt")
-	eventually(t, "the second prompt", func() bool { return strings.Count(c.screen.String(), "prompt>") > 1 })
+	polltest.Until(t, "the second prompt", func() bool { return strings.Count(c.screen.String(), "prompt>") > 1 })
 	c.enter("exit 6\n")
 	if ws := c.wait(); ws.ExitStatus() != 6 {
 		t.Errorf("got exit status %d, want 6", ws.ExitStatus())

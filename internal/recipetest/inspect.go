@@ -11,7 +11,7 @@ func inspect() []check {
 			for range waiters {
 				s.start("waiter", s.b.Mutex(key), granted)
 			}
-			s.eventually("all goroutines in the client's own Inspect", func() bool {
+			polltest.Until(s.T, "all goroutines in the client's own Inspect", func() bool {
 				st, err := s.b.Inspect(s.ctx, key)
 				return err == nil && st.Waiting == waiters && len(st.Holders) == 1+waiters
 			})

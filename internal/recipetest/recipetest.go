@@ -19,6 +19,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/polltest"
 )
 
 // A Harness is a store to run the recipes on.
@@ -243,7 +244,7 @@ func (s *stage) available(l *pawl.Lock, want int) {
 // empty checks that nobody holds key, or waits for it.
 func (s *stage) empty(key string) {
 	s.Helper()
-	s.eventually("no claim left on "+key, func() bool {
+	polltest.Until(s.T, "no claim left on "+key, func() bool {
 		st, err := s.a.Inspect(s.ctx, key)
 		return err == nil && len(st.Holders) == 0
 	})
@@ -255,20 +256,10 @@ func (s *stage) waiting(key string, n int) {
 	if !s.traits.Fair {
 		return
 	}
-	s.eventually(fmt.Sprintf("%d claims in the queue", n), func() bool {
+	polltest.Until(s.T, fmt.Sprintf("%d claims in the queue", n), func() bool {
 		st, err := s.a.Inspect(s.ctx, key)
 		return err == nil && st.Waiting == n
 	})
-}
-
-func (s *stage) eventually(what string, cond func() bool) {
-	s.Helper()
-	for !cond() {
-		if s.ctx.Err() != nil {
-			s.Fatalf("waited %v in vain for: %s", patience, what)
-		}
-		time.Sleep(20 * time.Millisecond)
-	}
 }
 
 // receive returns what comes on ch.

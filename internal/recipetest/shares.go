@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/internal/polltest"
 )
 
 // semaphore: permits that renew themselves and survive a crash of who holds one.
@@ -163,7 +164,7 @@ func readersAndWriters() []check {
 			lives := s.acquire(s.a.ReadLock(s.key("k")))
 			s.refuse(s.b.WriteLock(s.key("k")), "a writer among readers")
 			time.Sleep(shortTTL)
-			s.eventually("the end of the reader that crashed", func() bool {
+			polltest.Until(s.T, "the end of the reader that crashed", func() bool {
 				s.refuse(s.b.WriteLock(s.key("k")), "a writer beside a reader") // on ZooKeeper an attempt ends dead claims
 				st, err := s.b.Inspect(s.ctx, s.key("k"))
 				return err == nil && len(st.Holders) == 1

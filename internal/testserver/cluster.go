@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/pawlock/pawl/internal/polltest"
 )
 
 // A Cluster is a Redis Cluster.
@@ -78,16 +80,16 @@ func StartCluster(t testing.TB, o ClusterOptions) *Cluster {
 		}
 	}
 	for _, r := range c.Nodes {
-		poll(t, "node "+r.Addr+" knows the others", func() error { return r.says("CLUSTER", "INFO", "cluster_known_nodes:"+strconv.Itoa(n)) })
+		polltest.UntilNil(t, "node "+r.Addr+" knows the others", func() error { return r.says("CLUSTER", "INFO", "cluster_known_nodes:"+strconv.Itoa(n)) })
 	}
 	for i, r := range c.Nodes[o.Masters:] {
 		master := c.Nodes[i/o.Replicas].Do("CLUSTER", "MYID")
-		poll(t, "node "+r.Addr+" knows its master", func() error { _, err := r.Try("CLUSTER", "REPLICATE", master); return err })
+		polltest.UntilNil(t, "node "+r.Addr+" knows its master", func() error { _, err := r.Try("CLUSTER", "REPLICATE", master); return err })
 	}
 	for i, r := range c.Nodes {
-		poll(t, "the cluster is whole for "+r.Addr, func() error { return r.says("CLUSTER", "INFO", "cluster_state:ok") })
+		polltest.UntilNil(t, "the cluster is whole for "+r.Addr, func() error { return r.says("CLUSTER", "INFO", "cluster_state:ok") })
 		if i >= o.Masters {
-			poll(t, r.Addr+" follows its master", func() error { return r.says("INFO", "replication", "master_link_status:up") })
+			polltest.UntilNil(t, r.Addr+" follows its master", func() error { return r.says("INFO", "replication", "master_link_status:up") })
 		}
 	}
 	return c
@@ -96,7 +98,7 @@ func StartCluster(t testing.TB, o ClusterOptions) *Cluster {
 // freePair returns an address, and the one 10000 above it, where Redis 6 has its bus.
 func freePair(t testing.TB) (addr, bus string) {
 	t.Helper()
-	poll(t, "two ports are free", func() error {
+	polltest.UntilNil(t, "two ports are free", func() error {
 		port := 10000 + rand.IntN(12000)
 		addr, bus = fmt.Sprint("127.0.0.1:", port), fmt.Sprint("127.0.0.1:", port+10000)
 		return errors.Join(reserve(t, addr), reserve(t, bus))
@@ -137,7 +139,7 @@ func (c *Cluster) Master(key string) *Redis {
 	c.t.Helper()
 	slot := int64(-1)
 	var found *Redis
-	poll(c.t, "the master of "+key, func() error {
+	polltest.UntilNil(c.t, "the master of "+key, func() error {
 		for _, r := range c.Nodes {
 			if slot < 0 {
 				v, err := r.Try("CLUSTER", "KEYSLOT", key)
@@ -216,5 +218,5 @@ func (c *Cluster) EndMove(slot int, from, to *Redis) {
 func (c *Cluster) Promote(r *Redis, how ...any) {
 	c.t.Helper()
 	r.Do(append([]any{"CLUSTER", "FAILOVER"}, how...)...)
-	poll(c.t, r.Addr+" is a master", func() error { return r.says("INFO", "replication", "role:master") })
+	polltest.UntilNil(c.t, r.Addr+" is a master", func() error { return r.says("INFO", "replication", "role:master") })
 }

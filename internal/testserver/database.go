@@ -13,6 +13,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/pawlock/pawl/internal/polltest"
 )
 
 // A Database is the process of a database server. It asks nobody for a password.
@@ -252,7 +254,7 @@ func (d *Database) run(argv ...string) {
 func (d *Database) Start() {
 	d.t.Helper()
 	var ended chan error
-	poll(d.t, fmt.Sprintf("%s on %s answers", d.what, d.Addr), func() error {
+	polltest.UntilNil(d.t, fmt.Sprintf("%s on %s answers", d.what, d.Addr), func() error {
 		if ended == nil {
 			ended = d.launch()
 		}

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/pawlock/pawl/internal/polltest"
 )
 
 // An Etcd is an etcd process: a member of a cluster, or all of it.
@@ -115,7 +117,7 @@ func (e *Etcd) launch() {
 // await waits until the member answers, with a leader.
 func (e *Etcd) await() {
 	e.t.Helper()
-	poll(e.t, "etcd on "+e.Addr+" is healthy", func() error {
+	polltest.UntilNil(e.t, "etcd on "+e.Addr+" is healthy", func() error {
 		resp, err := e.http.Get(e.url + "/health")
 		if err != nil {
 			return err

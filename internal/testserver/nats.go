@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/pawlock/pawl/internal/polltest"
 )
 
 // A NATS is a nats-server process with JetStream.
@@ -64,7 +66,7 @@ func (n *NATS) launch() {
 
 func (n *NATS) await() {
 	n.t.Helper()
-	poll(n.t, "NATS on "+n.Addr+" answers", func() error {
+	polltest.UntilNil(n.t, "NATS on "+n.Addr+" answers", func() error {
 		conn, err := net.DialTimeout("tcp", n.Addr, time.Second)
 		if err != nil {
 			return err

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
@@ -40,7 +41,7 @@ func TestAServerEndsWithTheProcessOfItsTest(t *testing.T) {
 	if addr == "" {
 		t.Fatal("the process started no server")
 	}
-	await(t, "the server has ended", func() bool {
+	polltest.Until(t, "the server has ended", func() bool {
 		c, err := net.Dial("tcp", addr)
 		if err == nil {
 			c.Close()

@@ -9,6 +9,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+
+	"github.com/pawlock/pawl/internal/polltest"
 )
 
 // A Prometheus is a Prometheus server.
@@ -55,7 +57,7 @@ func StartPrometheus(t testing.TB, target, rules string) *Prometheus {
 	addr := freeAddrs(t, 1)[0]
 	p := &Prometheus{Addr: addr, process: newProcess(t, "Prometheus on "+addr)}
 	p.run(exec.Command(program, "--config.file="+config, "--storage.tsdb.path="+filepath.Join(dir, "data"), "--web.listen-address="+addr))
-	poll(t, p.name+" answers", func() error { return p.Get("/api/v1/status/config", nil, nil) })
+	polltest.UntilNil(t, p.name+" answers", func() error { return p.Get("/api/v1/status/config", nil, nil) })
 	return p
 }
 
@@ -68,7 +70,7 @@ func StartNodeExporter(t testing.TB, dir string) string {
 	p := newProcess(t, "node_exporter on "+addr)
 	p.run(exec.Command(program, "--web.listen-address="+addr, "--collector.disable-defaults", "--collector.textfile", "--collector.textfile.directory="+dir))
 	page := "http://" + addr + "/metrics"
-	poll(t, p.name+" answers", func() error {
+	polltest.UntilNil(t, p.name+" answers", func() error {
 		r, err := http.Get(page)
 		if err == nil {
 			r.Body.Close()

@@ -21,6 +21,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/pawlock/pawl/internal/polltest"
 )
 
 // A Redis is a redis-server process.
@@ -162,25 +164,13 @@ func (r *Redis) launch() {
 // await waits until the server answers. If it asks for a password, that is an answer.
 func (r *Redis) await() {
 	r.t.Helper()
-	poll(r.t, "the server on "+r.Addr+" answers", func() error {
+	polltest.UntilNil(r.t, "the server on "+r.Addr+" answers", func() error {
 		_, err := r.Try("PING")
 		if err != nil && strings.HasPrefix(err.Error(), "NOAUTH") {
 			return nil
 		}
 		return err
 	})
-}
-
-// poll calls done until it returns nil.
-func poll(t testing.TB, what string, done func() error) {
-	t.Helper()
-	var err error
-	for deadline := time.Now().Add(patience); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
-		if err = done(); err == nil {
-			return
-		}
-	}
-	t.Fatalf("%s: not after %v: %v", what, patience, err)
 }
 
 // Client returns a connection that ends with the test.

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/pawlock/pawl/internal/polltest"
 )
 
 // A Sentinel is a master with replicas, and sentinels that watch them.
@@ -60,7 +62,7 @@ func StartSentinel(t testing.TB, o SentinelOptions) *Sentinel {
 	}
 	// A sentinel asks for the replicas when it starts, and then only every ten seconds.
 	for _, r := range s.Servers[1:] {
-		poll(t, r.Addr+" follows its master", func() error {
+		polltest.UntilNil(t, r.Addr+" follows its master", func() error {
 			if err := r.says("INFO", "replication", "master_link_status:up"); err != nil && !strings.Contains(err.Error(), "NOAUTH") {
 				return err
 			}
@@ -73,7 +75,7 @@ func StartSentinel(t testing.TB, o SentinelOptions) *Sentinel {
 		s.Sentinels = append(s.Sentinels, r)
 	}
 	for _, r := range s.Sentinels {
-		poll(t, "sentinel "+r.Addr+" knows the others", func() error {
+		polltest.UntilNil(t, "sentinel "+r.Addr+" knows the others", func() error {
 			v, err := r.Try("SENTINEL", "MASTER", masterName)
 			if err != nil {
 				return err
@@ -82,7 +84,7 @@ func StartSentinel(t testing.TB, o SentinelOptions) *Sentinel {
 				"flags": "master", "num-slaves": fmt.Sprint(o.Replicas), "num-other-sentinels": fmt.Sprint(o.Sentinels - 1),
 			})
 		})
-		poll(t, "sentinel "+r.Addr+" knows that the replicas are in order", func() error {
+		polltest.UntilNil(t, "sentinel "+r.Addr+" knows that the replicas are in order", func() error {
 			v, err := r.Try("SENTINEL", "REPLICAS", masterName)
 			if err != nil {
 				return err
@@ -164,7 +166,7 @@ func (s *Sentinel) Addrs() []string {
 func (s *Sentinel) Master(old *Redis) *Redis {
 	s.t.Helper()
 	var master *Redis
-	poll(s.t, "another master", func() error {
+	polltest.UntilNil(s.t, "another master", func() error {
 		v, err := s.Sentinels[0].Try("SENTINEL", "GET-MASTER-ADDR-BY-NAME", masterName)
 		if err != nil {
 			return err

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
@@ -20,5 +21,5 @@ func TestAStoppedServerAnswersLater(t *testing.T) {
 		t.Error("a stopped server answers")
 	}
 	s.Continue()
-	await(t, "the server has done what it was asked", func() bool { return s.Do("GET", "k") == "v" })
+	polltest.Until(t, "the server has done what it was asked", func() bool { return s.Do("GET", "k") == "v" })
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
@@ -104,7 +105,7 @@ func TestProxyFaults(t *testing.T) {
 		t.Errorf("Drop of replies: got %v, want a timeout", err)
 	}
 	p.Heal()
-	await(t, "the request whose reply was lost is done", func() bool { return s.Do("GET", "a") == "2" })
+	polltest.Until(t, "the request whose reply was lost is done", func() bool { return s.Do("GET", "a") == "2" })
 
 	c = dial()
 	p.Drop(testserver.Requests)
@@ -119,7 +120,7 @@ func TestProxyFaults(t *testing.T) {
 		t.Error("Hold: got an answer")
 	}
 	c.Close() // data that was sent still arrives
-	await(t, "the request that was held back is done", func() bool { return s.Do("GET", "a") == "4" })
+	polltest.Until(t, "the request that was held back is done", func() bool { return s.Do("GET", "a") == "4" })
 
 	c = dial()
 	p.Blackhole()
@@ -127,7 +128,7 @@ func TestProxyFaults(t *testing.T) {
 		t.Error("Blackhole: got an answer")
 	}
 	p.Heal()
-	await(t, "what was in the hole has come out", func() bool { return s.Do("GET", "a") == "5" })
+	polltest.Until(t, "what was in the hole has come out", func() bool { return s.Do("GET", "a") == "5" })
 
 	c = dial()
 	if _, err := do(c, long, "PING"); err != nil { // accepted, not just dialled
@@ -143,14 +144,5 @@ func TestProxyFaults(t *testing.T) {
 	p.Refuse()
 	if _, err := do(dial(), long, "PING"); err == nil {
 		t.Error("Refuse: got an answer on a new connection")
-	}
-}
-
-func await(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !done(); time.Sleep(2 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("%s: not after a minute", what)
-		}
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/memory"
 	"github.com/pawlock/pawl/metrics/pawlprom"
@@ -53,7 +54,7 @@ func TestALostLockFiresTheAlert(t *testing.T) {
 	lease := acquire(t, c.Mutex("invoice/2"))
 	for title, exprs := range panels(t) {
 		for _, expr := range exprs {
-			eventually(t, "the panel "+title+" has data", func() error {
+			polltest.UntilNil(t, "the panel "+title+" has data", func() error {
 				acquire(t, c.Mutex("invoice/1")).Release(t.Context())
 				if n, err := query(server, expr); n == 0 {
 					return fmt.Errorf("nothing for %s (error: %v)", expr, err)
@@ -69,7 +70,7 @@ func TestALostLockFiresTheAlert(t *testing.T) {
 
 	store.down.Store(true)
 	<-lease.Context(t.Context()).Done()
-	eventually(t, "the alert fires", func() error {
+	polltest.UntilNil(t, "the alert fires", func() error {
 		if got := firing(t, server); !slices.Contains(got, lost) {
 			return fmt.Errorf("got alerts %q", got)
 		}
@@ -83,19 +84,6 @@ func TestALostLockFiresTheAlert(t *testing.T) {
 	if got, want := used(t), metrics(scraped); !slices.Equal(got, want) {
 		t.Errorf("the alerts and the dashboard use\n%q\nbut Prometheus has\n%q", got, want)
 	}
-}
-
-// eventually calls done until it returns nil.
-func eventually(t *testing.T, what string, done func() error) {
-	t.Helper()
-	var err error
-	for range 600 {
-		if err = done(); err == nil {
-			return
-		}
-		time.Sleep(100 * time.Millisecond)
-	}
-	t.Fatalf("%s: not after a minute: %v", what, err)
 }
 
 // query returns how many values expr has that are numbers.

@@ -11,6 +11,7 @@ import (
 
 	goredis "github.com/redis/go-redis/v9"
 
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 	adapter "github.com/pawlock/pawl/redis/goredis"
 )
@@ -85,10 +86,10 @@ func TestRequestsOfManyGoroutinesShareRoundTrips(t *testing.T) {
 	for i := range 4 {
 		ask(i)
 	}
-	await(t, "four are under way", func() bool { alone, _ := g.counts(); return alone == 4 })
+	polltest.Until(t, "four are under way", func() bool { alone, _ := g.counts(); return alone == 4 })
 	for i := 4; i < 7; i++ {
 		ask(i)
-		await(t, "one more batch is under way", func() bool { _, batches := g.counts(); return len(batches) == i-3 })
+		polltest.Until(t, "one more batch is under way", func() bool { _, batches := g.counts(); return len(batches) == i-3 })
 	}
 	for i := 7; i < 47; i++ {
 		ask(i)
@@ -101,7 +102,7 @@ func TestRequestsOfManyGoroutinesShareRoundTrips(t *testing.T) {
 		}
 		return n + alone
 	}
-	await(t, "47 wait", func() bool { return sent()+adapter.Waiting(n) == 47 })
+	polltest.Until(t, "47 wait", func() bool { return sent()+adapter.Waiting(n) == 47 })
 
 	ctx, leave := context.WithCancel(t.Context())
 	time.AfterFunc(10*time.Millisecond, leave)

@@ -15,6 +15,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/redis"
 	adapter "github.com/pawlock/pawl/redis/goredis"
@@ -68,7 +69,7 @@ func TestCheckFindsNothingWhereNothingIs(t *testing.T) {
 	if keys := s.Do("KEYS", "*"); !reflect.DeepEqual(keys, []any{"pawl.node:lock:"}) {
 		t.Errorf("keys after Check: got %v, want the marker only", keys)
 	}
-	await(t, "the subscription has ended", func() bool { return s.Do("CLIENT", "LIST", "TYPE", "pubsub") == "" })
+	polltest.Until(t, "the subscription has ended", func() bool { return s.Do("CLIENT", "LIST", "TYPE", "pubsub") == "" })
 }
 
 func TestCheckJudgesTheSettings(t *testing.T) {
@@ -268,7 +269,7 @@ func TestCheckOfACluster(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--cluster-enabled", "yes", "--cluster-port", testserver.FreePort(t)}})
 	s.Do("CLUSTER", "ADDSLOTSRANGE", "0", "16383")
-	await(t, "the cluster is up", func() bool { return strings.Contains(s.Do("CLUSTER", "INFO").(string), "cluster_state:ok") })
+	polltest.Until(t, "the cluster is up", func() bool { return strings.Contains(s.Do("CLUSTER", "INFO").(string), "cluster_state:ok") })
 	rdb := goredis.NewClusterClient(&goredis.ClusterOptions{Addrs: []string{s.Addr}})
 	defer rdb.Close()
 	if got, all := checked(t, rdb, nil); !slices.Equal(got, []string{"risk restart"}) {

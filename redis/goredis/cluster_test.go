@@ -17,6 +17,7 @@ import (
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/driver/drivertest"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/redis"
 	adapter "github.com/pawlock/pawl/redis/goredis"
@@ -65,7 +66,7 @@ func (c *client) wait(t testing.TB, claim driver.Claim) <-chan answer {
 // awaitLine waits until n claims wait for key.
 func (c *client) awaitLine(t testing.TB, key string, n int) {
 	t.Helper()
-	await(t, fmt.Sprintf("%d claims wait for %s", n, key), func() bool {
+	polltest.Until(t, fmt.Sprintf("%d claims wait for %s", n, key), func() bool {
 		s, err := c.Inspect(t.Context(), key, 0)
 		return err == nil && s.Waiting == n
 	})
@@ -128,7 +129,7 @@ func TestAHandoverOnAClusterNeedsNoPoll(t *testing.T) {
 		held[key] = holder.must(t, holder.mutex(key))
 		waiting[key] = other.wait(t, other.mutex(key))
 	}
-	await(t, "all listen", func() bool {
+	polltest.Until(t, "all listen", func() bool {
 		_, channels := listeners(t, cluster)
 		return channels == len(keys)
 	})
@@ -141,7 +142,7 @@ func TestAHandoverOnAClusterNeedsNoPoll(t *testing.T) {
 	for _, key := range keys {
 		holder.release(t, held[key])
 		id := granted(t, waiting[key]).claim.ID
-		await(t, "the waiter has heard its call", func() bool { _, ok := ear.payloads.Load("go " + id); return ok })
+		polltest.Until(t, "the waiter has heard its call", func() bool { _, ok := ear.payloads.Load("go " + id); return ok })
 	}
 }
 
@@ -193,7 +194,7 @@ func TestASlotMovesUnderAHolderAndAWaiter(t *testing.T) {
 	other.awaitLine(t, "k", 1)
 	second := other.wait(t, other.mutex("k"))
 	other.awaitLine(t, "k", 2)
-	await(t, "they listen", func() bool { _, n := listeners(t, cluster); return n == 1 })
+	polltest.Until(t, "they listen", func() bool { _, n := listeners(t, cluster); return n == 1 })
 
 	slot, from := cluster.Slot("lock:k"), cluster.Master("lock:k")
 	to := cluster.Nodes[(slices.Index(cluster.Nodes, from)+1)%3]
@@ -210,14 +211,14 @@ func TestASlotMovesUnderAHolderAndAWaiter(t *testing.T) {
 	}
 	cluster.EndMove(slot, from, to)
 
-	await(t, "the hold goes on", func() bool {
+	polltest.Until(t, "the hold goes on", func() bool {
 		g, err := holder.Renew(t.Context(), held)
 		if err != nil && !errors.Is(err, driver.ErrRefused) || err == nil && g.Token != held.Grant.Token {
 			t.Fatalf("Renew after the slot has moved: got %+v, %v, want the same token", g, err)
 		}
 		return err == nil
 	})
-	await(t, "they listen at the new master", func() bool {
+	polltest.Until(t, "they listen at the new master", func() bool {
 		return strings.Contains(to.Do("CLIENT", "LIST", "TYPE", "pubsub").(string), " ssub=1 ")
 	})
 	holder.release(t, held)
@@ -252,11 +253,11 @@ func TestAClusterFailsOverUnderAHolderAndAWaiter(t *testing.T) {
 
 	master := cluster.Master("lock:k")
 	replica := cluster.Replica(master)
-	await(t, "the replica has the lock", func() bool { v, _ := replica.Try("DBSIZE"); return v == int64(4) })
+	polltest.Until(t, "the replica has the lock", func() bool { v, _ := replica.Try("DBSIZE"); return v == int64(4) })
 	master.Kill()
 	cluster.Promote(replica, "TAKEOVER") // a cluster that fails over by itself also takes slow nodes for dead
 	before := lease.Deadline()
-	await(t, "the lease is renewed", func() bool { return lease.Deadline().After(before) || !lease.Valid() })
+	polltest.Until(t, "the lease is renewed", func() bool { return lease.Deadline().After(before) || !lease.Valid() })
 	if err := lease.Check(0); err != nil {
 		t.Fatalf("the lease over a failover that lost nothing: %v", err)
 	}
@@ -318,7 +319,7 @@ func TestTheRightsInTheProtocolAreEnoughForACluster(t *testing.T) {
 		held := c.must(t, c.mutex(key))
 		waiting := c.wait(t, c.mutex(key))
 		master := cluster.Master("lock:" + key)
-		await(t, "the waiter listens", func() bool {
+		polltest.Until(t, "the waiter listens", func() bool {
 			return len(master.Do("PUBSUB", "SHARDCHANNELS", "pawl:wake:{lock:"+key+"}:*").([]any)) == 1
 		})
 		c.awaitLine(t, key, 1)
@@ -337,7 +338,7 @@ func TestTheRightsInTheProtocolAreEnoughForACluster(t *testing.T) {
 	cluster.BeginMove(slot, from, to)
 	c.Acquire(t.Context(), c.mutex("{lock:k}:new")) // ASK
 	cluster.EndMove(slot, from, to)
-	await(t, "it can be released", func() bool { return c.Release(t.Context(), held) == nil })
+	polltest.Until(t, "it can be released", func() bool { return c.Release(t.Context(), held) == nil })
 	for _, r := range cluster.Nodes {
 		if log := r.Do("ACL", "LOG"); !reflect.DeepEqual(log, []any{}) {
 			t.Errorf("the server denied something: %v", log)

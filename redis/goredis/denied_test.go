@@ -10,6 +10,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
@@ -69,7 +70,7 @@ func TestAScriptThatStopsHalfWayLeavesNothingForEver(t *testing.T) {
 				m.TTL = 10 * time.Millisecond
 				full.must(t, m)
 			}
-			await(t, "they end", func() bool { return s.Do("EXISTS", keyOf("lock")) == int64(0) })
+			polltest.Until(t, "they end", func() bool { return s.Do("EXISTS", keyOf("lock")) == int64(0) })
 			_, err := denied.Acquire(t.Context(), share(1))
 			return err
 		}},

@@ -12,6 +12,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 	adapter "github.com/pawlock/pawl/redis/goredis"
 )
@@ -38,7 +39,7 @@ func TestALateRequestGrantsNothing(t *testing.T) {
 			}
 			time.Sleep(400 * time.Millisecond) // so late is the request
 			s.Do("CLIENT", "UNPAUSE")
-			await(t, "the late request has been answered", func() bool { return evaluations(t, s) > before })
+			polltest.Until(t, "the late request has been answered", func() bool { return evaluations(t, s) > before })
 			if got := s.Do("KEYS", "*lock:k*"); !reflect.DeepEqual(got, []any{}) {
 				t.Errorf("after the late request: got the keys %v, want none", got)
 			}
@@ -60,7 +61,7 @@ func TestABrokenSubscriptionLosesNoCall(t *testing.T) {
 			claim.Grant = g
 			granted <- err
 		}()
-		await(t, "the waiter listens", func() bool {
+		polltest.Until(t, "the waiter listens", func() bool {
 			return strings.Contains(s.Do("CLIENT", "LIST", "TYPE", "pubsub").(string), " sub=1 ")
 		})
 		s.Do("CLIENT", "KILL", "TYPE", "pubsub")
@@ -108,7 +109,7 @@ func TestCallsReturnAtTheDeadline(t *testing.T) {
 			p.Heal()
 			ctx, cancel := context.WithTimeout(t.Context(), patience)
 			defer cancel()
-			await(t, "the user's client works again", func() bool { return c.rdb.Ping(ctx).Err() == nil })
+			polltest.Until(t, "the user's client works again", func() bool { return c.rdb.Ping(ctx).Err() == nil })
 			c.release(t, c.must(t, c.mutex("after")))
 		})
 	}
@@ -119,7 +120,7 @@ func TestCallsToAFrozenClusterReturnAtTheDeadline(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--cluster-enabled", "yes", "--cluster-port", testserver.FreePort(t)}})
 	s.Do("CLUSTER", "ADDSLOTSRANGE", "0", "16383")
-	await(t, "the cluster is up", func() bool {
+	polltest.Until(t, "the cluster is up", func() bool {
 		return strings.Contains(s.Do("CLUSTER", "INFO").(string), "cluster_state:ok")
 	})
 	rdb := goredis.NewClusterClient(&goredis.ClusterOptions{Addrs: []string{s.Addr}, ReadTimeout: patience})
@@ -152,7 +153,7 @@ func TestARequestIsSentOnce(t *testing.T) {
 	p.Drop(testserver.Replies)
 	outcome := make(chan error, 1)
 	go func() { _, err := c.Acquire(t.Context(), c.mutex("k")); outcome <- err }()
-	await(t, "the answer is lost", func() bool { return p.Lost(testserver.Replies) > 0 })
+	polltest.Until(t, "the answer is lost", func() bool { return p.Lost(testserver.Replies) > 0 })
 	p.Heal()
 	p.Cut()
 	if err := <-outcome; err == nil || errors.Is(err, driver.ErrRefused) {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/quorum"
 	"github.com/pawlock/pawl/redis"
@@ -98,7 +99,7 @@ func TestDoTellsThatAnotherProgramTookTheLock(t *testing.T) {
 			for name, lock := range locks {
 				err := lock.Do(t.Context(), func(context.Context, *pawl.Lease) error {
 					for _, s := range test.servers {
-						await(t, "a server that is late has granted too", func() bool { return s.Do("GET", "lock:k") != nil })
+						polltest.Until(t, "a server that is late has granted too", func() bool { return s.Do("GET", "lock:k") != nil })
 						for _, command := range taken.taken {
 							s.Do(command...)
 						}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
@@ -39,7 +40,7 @@ func TestWaitersThatGaveUpHoldUpNobody(t *testing.T) {
 			}
 		})
 	}
-	await(t, "half of the time has passed", func() bool { return tries.Load() > 60 })
+	polltest.Until(t, "half of the time has passed", func() bool { return tries.Load() > 60 })
 	for _, p := range proxies {
 		p.Drop(testserver.Replies)
 	}
@@ -53,7 +54,7 @@ func TestWaitersThatGaveUpHoldUpNobody(t *testing.T) {
 			t.Logf("Close: %v", err) // it goes on
 		}
 	}
-	await(t, "nobody is in the queue", func() bool { // long before their places end by themselves
+	polltest.Until(t, "nobody is in the queue", func() bool { // long before their places end by themselves
 		st, err := holder.Inspect(t.Context(), "k", 10)
 		return err == nil && st.Waiting == 0
 	})

@@ -15,6 +15,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
@@ -104,7 +105,7 @@ func listen(t *testing.T, holder, c *client) {
 	holder.must(t, holder.mutex("listen"))
 	claim := c.mutex("listen")
 	claim.TTL, claim.Queue = time.Hour, true
-	await(t, "the client listens", func() bool {
+	polltest.Until(t, "the client listens", func() bool {
 		// The claim has not asked yet, so only a confirmed subscription ends its Wait before a poll.
 		began := time.Now()
 		return c.Wait(t.Context(), claim, &driver.HeldError{Left: -1}) == nil && time.Since(began) < 200*time.Millisecond
@@ -139,7 +140,7 @@ func countRequests(t *testing.T, s *testserver.Redis, c *client, n int) (check f
 	began, before := time.Now(), usageOf(t, s).scripts
 	return func() {
 		var each float64
-		await(t, "they ask again", func() bool {
+		polltest.Until(t, "they ask again", func() bool {
 			time.Sleep(100 * time.Millisecond)
 			each = float64(usageOf(t, s).scripts-before) / float64(n)
 			return each >= 2
@@ -154,7 +155,7 @@ func countRequests(t *testing.T, s *testserver.Redis, c *client, n int) (check f
 // looks at each, would be a load of its own.
 func awaitInLine(t *testing.T, s *testserver.Redis, key string, n int) {
 	t.Helper()
-	await(t, fmt.Sprintf("%d claims wait for %s", n, key), func() bool {
+	polltest.Until(t, fmt.Sprintf("%d claims wait for %s", n, key), func() bool {
 		time.Sleep(20 * time.Millisecond)
 		return s.Do("ZCARD", "pawl.line:{lock:"+key+"}") == int64(n)
 	})
@@ -188,7 +189,7 @@ func TestAThousandWhoWaitAskSeldomAndOneIsWoken(t *testing.T) {
 	u := during(t, s, func() {
 		holder.release(t, held)
 		for n := 100; n <= waiters; n += 100 { // on a busy machine all of them take more than a minute
-			await(t, "a hundred more are served", func() bool { return served() >= n })
+			polltest.Until(t, "a hundred more are served", func() bool { return served() >= n })
 		}
 	})
 	got, most := float64(u.requests)/waiters, 4+time.Since(began).Seconds()/5
@@ -362,7 +363,7 @@ func TestTenThousandKeysAreWaitedForOverOneConnection(t *testing.T) {
 	}
 	most := 0
 	for n := int64(keys / 5); n <= keys; n += keys / 5 { // they come four at a time, which may take more than a minute
-		await(t, "a fifth more wait", func() bool {
+		polltest.Until(t, "a fifth more wait", func() bool {
 			time.Sleep(100 * time.Millisecond)
 			most = max(most, listening(t, s))
 			return waited.Load() >= n
@@ -370,7 +371,7 @@ func TestTenThousandKeysAreWaitedForOverOneConnection(t *testing.T) {
 	}
 	seldom()
 	each(func(i int) { holder.release(t, held[i]) })
-	await(t, "all are served", func() bool { return served.Load() == keys })
+	polltest.Until(t, "all are served", func() bool { return served.Load() == keys })
 	most = max(most, listening(t, s))
 	if channels := s.Do("PUBSUB", "CHANNELS", "pawl:*").([]any); most != 1 || len(channels) != 1 {
 		t.Errorf("%d keys are waited for over up to %d connections and on %d channels, want one of each", keys, most, len(channels))

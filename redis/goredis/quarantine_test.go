@@ -13,6 +13,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/redis"
 	adapter "github.com/pawlock/pawl/redis/goredis"
@@ -73,7 +74,7 @@ func refusedFor(t *testing.T, c *client, key string) time.Duration {
 func (c *client) acquireSoon(t *testing.T, key string) driver.Claim {
 	t.Helper()
 	claim := c.short(key)
-	await(t, "the quarantine is over", func() bool {
+	polltest.Until(t, "the quarantine is over", func() bool {
 		var q *redis.QuarantineError
 		g, err := c.Acquire(t.Context(), claim)
 		if err != nil && !errors.As(err, &q) {
@@ -229,7 +230,7 @@ func startReplicated(t testing.TB) (master, replica *testserver.Redis) {
 	master = testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--repl-diskless-sync-delay", "0"}})
 	host, port, _ := net.SplitHostPort(master.Addr)
 	replica = testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--replicaof", host, port, "--repl-diskless-sync-delay", "0"}})
-	await(t, "the replica follows", func() bool {
+	polltest.Until(t, "the replica follows", func() bool {
 		return strings.Contains(replica.Do("INFO", "replication").(string), "master_link_status:up")
 	})
 	return master, replica
@@ -239,7 +240,7 @@ func startReplicated(t testing.TB) (master, replica *testserver.Redis) {
 func awaitReplica(t testing.TB, master *testserver.Redis, n int64) {
 	t.Helper()
 	c := master.Client()
-	await(t, "the replicas have it", func() bool {
+	polltest.Until(t, "the replicas have it", func() bool {
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		defer cancel()
 		if _, err := c.Do(ctx, "SET", "seen", "1", "PX", "60000"); err != nil {
@@ -284,7 +285,7 @@ func TestAClusterLetsTokensLeap(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--cluster-enabled", "yes", "--cluster-port", testserver.FreePort(t)}})
 	s.Do("CLUSTER", "ADDSLOTSRANGE", "0", "16383")
-	await(t, "the cluster is up", func() bool {
+	polltest.Until(t, "the cluster is up", func() bool {
 		return strings.Contains(s.Do("CLUSTER", "INFO").(string), "cluster_state:ok")
 	})
 	rdb := goredis.NewClusterClient(&goredis.ClusterOptions{Addrs: []string{s.Addr}, ContextTimeoutEnabled: true})

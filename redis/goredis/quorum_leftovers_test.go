@@ -10,6 +10,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/quorum"
 )
@@ -64,5 +65,5 @@ func TestNoKeyIsLeftAfterTheRelease(t *testing.T) {
 		p.Heal()
 	}
 	time.Sleep(200 * time.Millisecond) // lets the last grants arrive
-	await(t, "no server has a key", func() bool { return len(left()) == 0 })
+	polltest.Until(t, "no server has a key", func() bool { return len(left()) == 0 })
 }

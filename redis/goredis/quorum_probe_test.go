@@ -11,6 +11,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/quorum"
 	adapter "github.com/pawlock/pawl/redis/goredis"
@@ -31,7 +32,7 @@ func TestServersThatCanBeNoNodesAreRefused(t *testing.T) {
 	r := startRedlock(t, 3)
 	addrs := r.addrs()
 	for _, s := range r.servers { // New does not wait for a late server, which would then keep the next configuration
-		await(t, "the server has the configuration", func() bool {
+		polltest.Until(t, "the server has the configuration", func() bool {
 			quorumOf(t, probed(t, addrs), nil)
 			return s.Do("EXISTS", "pawl.quorum:lock:") == int64(1)
 		})

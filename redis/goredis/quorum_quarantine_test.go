@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/quorum"
 	"github.com/pawlock/pawl/redis"
@@ -41,7 +42,7 @@ func TestAMajorityThatForgotGrantsNothing(t *testing.T) {
 				t.Fatal(err)
 			}
 			held.Grant = g
-			await(t, "all nodes have the lease", func() bool {
+			polltest.Until(t, "all nodes have the lease", func() bool {
 				return !slices.ContainsFunc(r.servers, func(s *testserver.Redis) bool { return s.Do("EXISTS", keyOf("lock")) == int64(0) })
 			})
 			for _, s := range r.servers[1:4] {
@@ -49,7 +50,7 @@ func TestAMajorityThatForgotGrantsNothing(t *testing.T) {
 			}
 			var next driver.Grant
 			if guarded {
-				await(t, "three nodes in quarantine refuse", func() bool { // the others may decide first
+				polltest.Until(t, "three nodes in quarantine refuse", func() bool { // the others may decide first
 					if _, err = q.Acquire(ctx, claim()); err == nil {
 						t.Fatal("the key was granted again during the lease")
 					}
@@ -59,7 +60,7 @@ func TestAMajorityThatForgotGrantsNothing(t *testing.T) {
 					age(s, roomy.MaxTTL+roomy.Slack)
 				}
 			}
-			await(t, "the key is granted again", func() bool {
+			polltest.Until(t, "the key is granted again", func() bool {
 				next, err = q.Acquire(ctx, claim())
 				return err == nil
 			})

@@ -10,6 +10,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/redis"
 	adapter "github.com/pawlock/pawl/redis/goredis"
@@ -83,13 +84,13 @@ func TestTokensRiseWhateverTheClocksDoOnceANodeIsReseeded(t *testing.T) {
 	one := &client{Backend: nodes[1].Backend, ids: ids}
 	refusedFor(t, one, "other") // begins the quarantine
 	age(r.servers[1], strict.MaxTTL+strict.Slack)
-	await(t, "all leases of before have ended", func() bool { return refusedFor(t, one, "other") == 0 })
+	polltest.Until(t, "all leases of before have ended", func() bool { return refusedFor(t, one, "other") == 0 })
 	if err := reseed(t.Context(), 1); !errors.Is(err, driver.ErrRefused) {
 		t.Errorf("Reseed with one other node of two: got %v, want ErrRefused", err)
 	}
 
 	third.Heal()
-	await(t, "the node is reseeded", func() bool { return reseed(t.Context(), 1) == nil })
+	polltest.Until(t, "the node is reseeded", func() bool { return reseed(t.Context(), 1) == nil })
 	r.servers[0].Kill() // the last one that had granted the token itself
 	q = quorumOf(t, nodes, nil)
 	if next := acquire(); next.Grant.Token <= last.Grant.Token {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
@@ -71,7 +72,7 @@ func (l *commandLog) upTo(t testing.TB, s *testserver.Redis, mark string) []stri
 	t.Helper()
 	s.Do("ECHO", mark)
 	var lines []string
-	await(t, "the log has the mark "+mark, func() bool {
+	polltest.Until(t, "the log has the mark "+mark, func() bool {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		lines = l.lines
@@ -197,7 +198,7 @@ func TestAPoolThatIsTakenEndsTheLeaseInTime(t *testing.T) {
 	other := newLocks(t, newClient(t, s.Addr).Backend, nil)
 	lease := lockOf(t, c.Mutex("k"))
 	taken := b.rdb.Conn()
-	await(t, "the program has the connection", func() bool { return taken.Ping(t.Context()).Err() == nil })
+	polltest.Until(t, "the program has the connection", func() bool { return taken.Ping(t.Context()).Err() == nil })
 	next := lockOf(t, other.Mutex("k"))
 	if lease.Valid() || lease.Context(t.Context()).Err() == nil {
 		t.Errorf("another holds: got valid %v, and the context's error %v", lease.Valid(), lease.Context(t.Context()).Err())

@@ -12,6 +12,7 @@ import (
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/driver/drivertest"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 	adapter "github.com/pawlock/pawl/redis/goredis"
 )
@@ -73,7 +74,7 @@ func TestAFailoverThatLosesALockTellsItsHolder(t *testing.T) {
 	killed := time.Now()
 	// A sentinel that fails over by itself also takes a slow master for dead, and loses more locks.
 	s.Sentinels[0].Do("SENTINEL", "SET", s.Name, "failover-timeout", patience.Milliseconds())
-	await(t, "the failover begins", func() bool { _, err := s.Sentinels[0].Try("SENTINEL", "FAILOVER", s.Name); return err == nil })
+	polltest.Until(t, "the failover begins", func() bool { _, err := s.Sentinels[0].Try("SENTINEL", "FAILOVER", s.Name); return err == nil })
 	promoted := s.Master(master)
 	t.Logf("another master after %v", time.Since(killed))
 
@@ -92,7 +93,7 @@ func TestAFailoverThatLosesALockTellsItsHolder(t *testing.T) {
 	// Calls come from the new master, too.
 	third := other.wait(t, other.mutex("k"))
 	other.awaitLine(t, "k", 1)
-	await(t, "it listens at the new master", func() bool {
+	polltest.Until(t, "it listens at the new master", func() bool {
 		return len(promoted.Do("PUBSUB", "CHANNELS", "pawl:wake:*").([]any)) == 1
 	})
 	other.release(t, a.claim)
@@ -119,11 +120,11 @@ func TestAServerThatIsNoMasterAnyMoreRefuses(t *testing.T) {
 		}
 	}
 	refused("on a replica")
-	await(t, "it has what its master has, nothing", func() bool { return s.Do("DBSIZE") == int64(0) })
+	polltest.Until(t, "it has what its master has, nothing", func() bool { return s.Do("DBSIZE") == int64(0) })
 	refused("on a replica in sync") // that the key is not there means nothing
 	s.Do("CONFIG", "SET", "replica-serve-stale-data", "no")
 	other.Kill()
-	await(t, "its master is down", func() bool { _, err := s.Try("GET", "k"); return err != nil })
+	polltest.Until(t, "its master is down", func() bool { _, err := s.Try("GET", "k"); return err != nil })
 	refused("on a replica whose master is down")
 
 	s.Do("REPLICAOF", "NO", "ONE")

@@ -16,6 +16,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/redis"
 	adapter "github.com/pawlock/pawl/redis/goredis"
@@ -145,7 +146,7 @@ func TestTheRightsInTheProtocolAreEnough(t *testing.T) {
 		waiting.Grant = g
 		granted <- err
 	}()
-	await(t, "the waiter listens", func() bool {
+	polltest.Until(t, "the waiter listens", func() bool {
 		return strings.Contains(s.Do("CLIENT", "LIST", "TYPE", "pubsub").(string), " sub=1 ")
 	})
 	if _, err := c.Renew(ctx, held); err != nil {

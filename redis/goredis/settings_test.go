@@ -14,6 +14,7 @@ import (
 	"github.com/pawlock/pawl/driver/drivertest"
 	"github.com/pawlock/pawl/fence"
 	"github.com/pawlock/pawl/fence/fenceredis"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/storetest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/redis"
@@ -79,7 +80,7 @@ func guardsWhileEvicting(t *testing.T, s *testserver.Redis) {
 		t.Errorf("got %v, %v and the value %v, want the late write refused", first, late, s.Do("GET", "r"))
 	}
 	s.Do("CONFIG", "SET", "maxmemory", "1")
-	await(t, "the mark is evicted", func() bool { return s.Do("DBSIZE") == int64(0) })
+	polltest.Until(t, "the mark is evicted", func() bool { return s.Do("DBSIZE") == int64(0) })
 	s.Do("CONFIG", "SET", "maxmemory", "1gb")
 	if err := write(7); !errors.Is(err, pawl.ErrUnsupported) || !strings.Contains(err.Error(), "maxmemory-policy") || s.Do("GET", "r") != nil {
 		t.Errorf("a late write without a mark: got %v, want ErrUnsupported, the setting and no write", err)

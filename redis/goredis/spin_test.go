@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
@@ -46,7 +47,7 @@ func TestAPauseMakesNobodySpin(t *testing.T) {
 	}
 	calm := asked(time.Second)
 	s.Do("CLIENT", "PAUSE", "2500", "ALL")
-	await(t, "the server goes on", func() bool { _, err := s.Try("PING"); return err == nil })
+	polltest.Until(t, "the server goes on", func() bool { _, err := s.Try("PING"); return err == nil })
 	after := asked(2 * time.Second)
 	t.Logf("%.2f scripts/s by each waiter before the pause, %.2f after it", calm, after)
 	if after > 3 {

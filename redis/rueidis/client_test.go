@@ -86,13 +86,3 @@ func (c *client) release(t testing.TB, claim driver.Claim) {
 		t.Errorf("Release of %q: %v", claim.Key, err)
 	}
 }
-
-// await polls until done reports true.
-func await(t testing.TB, what string, done func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(patience); !done(); time.Sleep(2 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("%s: not after %v", what, patience)
-		}
-	}
-}

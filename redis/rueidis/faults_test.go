@@ -12,6 +12,7 @@ import (
 	"github.com/redis/rueidis"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/redis"
 	adapter "github.com/pawlock/pawl/redis/rueidis"
@@ -47,7 +48,7 @@ func TestCallsReturnAtTheDeadline(t *testing.T) {
 				all.Wait()
 			}
 			p.Heal()
-			await(t, "the client works again", func() bool {
+			polltest.Until(t, "the client works again", func() bool {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 				defer cancel()
 				_, err := c.Inspect(ctx, "k", 1)
@@ -73,13 +74,13 @@ func TestARequestIsSentOnce(t *testing.T) {
 	p.Drop(testserver.Replies)
 	outcome := make(chan error, 1)
 	go func() { _, err := c.Acquire(t.Context(), c.mutex("k")); outcome <- err }()
-	await(t, "the answer is lost", func() bool { return p.Lost(testserver.Replies) > 0 })
+	polltest.Until(t, "the answer is lost", func() bool { return p.Lost(testserver.Replies) > 0 })
 	p.Heal()
 	p.Cut()
 	if err := <-outcome; err == nil || errors.Is(err, driver.ErrRefused) {
 		t.Errorf("Acquire whose answer was lost: got %v, want an unknown outcome", err)
 	}
-	await(t, "the client works again", func() bool { return user.Do(t.Context(), user.B().Ping().Build()).Error() == nil })
+	polltest.Until(t, "the client works again", func() bool { return user.Do(t.Context(), user.B().Ping().Build()).Error() == nil })
 	if got := evaluations(s) - before; got != 1 {
 		t.Errorf("the server got the request %d times, want once", got)
 	}
@@ -115,7 +116,7 @@ func TestABrokenSubscriptionLosesNoCall(t *testing.T) {
 			claim.Grant = g
 			granted <- err
 		}()
-		await(t, "the waiter listens", func() bool { return listeners(s) == 1 })
+		polltest.Until(t, "the waiter listens", func() bool { return listeners(s) == 1 })
 		s.Do("CLIENT", "KILL", "TYPE", "pubsub")
 		began := time.Now()
 		holder.release(t, held)
@@ -189,7 +190,7 @@ func TestAServerThatIsDownAtFirstIsFoundLater(t *testing.T) {
 		t.Error("Acquire on a server that has gone: no error")
 	}
 	s.Start()
-	await(t, "it is found again", func() bool { _, err := c.Inspect(t.Context(), "k", 1); return err == nil })
+	polltest.Until(t, "it is found again", func() bool { _, err := c.Inspect(t.Context(), "k", 1); return err == nil })
 	c.release(t, c.must(t, c.mutex("k")))
 	hangUp()
 	if _, err := c.Acquire(t.Context(), c.mutex("k")); !errors.Is(err, driver.ErrClosed) {
@@ -237,7 +238,7 @@ func TestWhatNoReplicaAcknowledgesIsUndone(t *testing.T) {
 	master := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--repl-diskless-sync-delay", "0"}})
 	host, port, _ := strings.Cut(master.Addr, ":")
 	replica := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--replicaof", host, port, "--repl-diskless-sync-delay", "0"}})
-	await(t, "the replica follows", func() bool {
+	polltest.Until(t, "the replica follows", func() bool {
 		return strings.Contains(replica.Do("INFO", "replication").(string), "master_link_status:up")
 	})
 	durable := func(timeout time.Duration) *redis.Options {
@@ -255,5 +256,5 @@ func TestWhatNoReplicaAcknowledgesIsUndone(t *testing.T) {
 		t.Errorf("Acquire while the replica is frozen: got %v, want an error", err)
 	}
 	replica.Continue()
-	await(t, "nothing is left", func() bool { return master.Do("EXISTS", "lock:k") == int64(0) })
+	polltest.Until(t, "nothing is left", func() bool { return master.Do("EXISTS", "lock:k") == int64(0) })
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 	adapter "github.com/pawlock/pawl/redis/rueidis"
 )
@@ -73,7 +74,7 @@ func TestManyLeasesAreKept(t *testing.T) {
 	for end := time.Now().Add(*held); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
 		goroutines = max(goroutines, runtime.NumGoroutine())
 	}
-	await(t, "there are as many renewals as leases", func() bool {
+	polltest.Until(t, "there are as many renewals as leases", func() bool {
 		goroutines = max(goroutines, runtime.NumGoroutine())
 		return renewed.Load() >= int64(*leases)
 	})

@@ -17,6 +17,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/adapters/certmagiclock"
+	"github.com/pawlock/pawl/internal/polltest"
 )
 
 // lockName is the name that certmagic gives to the lock of a certificate.
@@ -30,7 +31,7 @@ func TestOneOfThreeServersOrdersACertificate(t *testing.T) {
 		go func() { obtained <- obtain(t.Context(), r, dir, ca) }()
 	}
 	receive(t, ca.ordered, "an order")
-	until(t, "the other servers", func() bool {
+	polltest.Until(t, "the other servers", func() bool {
 		state, err := replicas[0].Inspect(t.Context(), "certmagic/"+lockName)
 		return err == nil && state.Waiting == 2
 	})
@@ -62,7 +63,7 @@ func TestAServerThatDiesFreesItsLock(t *testing.T) {
 	}
 	defer child.Wait()
 	defer child.Process.Kill()
-	until(t, "the order of the other process", func() bool {
+	polltest.Until(t, "the order of the other process", func() bool {
 		state, err := r.Inspect(t.Context(), "certmagic/"+lockName)
 		return err == nil && len(state.Holders) == 1 && state.Holders[0].Label == "dies"
 	})
@@ -98,7 +99,7 @@ func TestALostLockComesBackForTheNextAttempt(t *testing.T) {
 
 	renewed := make(chan error)
 	go func() { renewed <- first.RenewLockLease(t.Context(), lockName, time.Hour) }()
-	until(t, "the first server", func() bool {
+	polltest.Until(t, "the first server", func() bool {
 		state, err := replicas[2].Inspect(t.Context(), "certmagic/"+lockName)
 		return err == nil && state.Waiting == 1
 	})

@@ -13,6 +13,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/adapters/gocronlock"
+	"github.com/pawlock/pawl/internal/polltest"
 )
 
 // A scheduler has a job that is due each day, and a clock that only the test moves.
@@ -97,7 +98,7 @@ func TestOnlyTheLeaderRunsJobs(t *testing.T) {
 	}
 	for range replicas { // until each has led
 		leader := -1
-		until(t, "a leader", func() bool {
+		polltest.Until(t, "a leader", func() bool {
 			leader = slices.IndexFunc(electors, func(e *gocronlock.Elector) bool { return e.IsLeader(t.Context()) == nil })
 			return leader >= 0
 		})
@@ -112,7 +113,7 @@ func TestOnlyTheLeaderRunsJobs(t *testing.T) {
 			}
 		}
 		resign[leader]()
-		until(t, "the end of the lead", func() bool { return electors[leader].IsLeader(t.Context()) != nil })
+		polltest.Until(t, "the end of the lead", func() bool { return electors[leader].IsLeader(t.Context()) != nil })
 	}
 }
 
@@ -139,7 +140,7 @@ func TestAJobEndsWithItsLockAndWithItsScheduler(t *testing.T) {
 		},
 		"Elector": func(t *testing.T, r *replica) guard {
 			e, _ := stand(t, r)
-			until(t, "the lead", func() bool { return e.IsLeader(t.Context()) == nil })
+			polltest.Until(t, "the lead", func() bool { return e.IsLeader(t.Context()) == nil })
 			return guard{gocron.WithDistributedElector(e), e.Context}
 		},
 	} {
@@ -194,7 +195,7 @@ func TestALostRunKeepsItsMachineFromTheNext(t *testing.T) {
 	}
 	close(end)
 	receive(t, s.ended, "the end of the first run")
-	until(t, "another run", func() bool {
+	polltest.Until(t, "another run", func() bool {
 		s.due(t)
 		select {
 		case <-working:

@@ -85,13 +85,3 @@ func cause(t *testing.T, ctx context.Context) error {
 	receive(t, ctx.Done(), "the end of the context")
 	return context.Cause(ctx)
 }
-
-// until waits until f is true.
-func until(t *testing.T, what string, f func() bool) {
-	t.Helper()
-	for end := time.Now().Add(patience); !f(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("waited in vain for %s", what)
-		}
-	}
-}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/adapters/tusdlock"
+	"github.com/pawlock/pawl/internal/polltest"
 )
 
 // A browser sends half of a file to one server, and loses its connection without the
@@ -99,7 +100,7 @@ func TestAWaitForAnUploadTimesOut(t *testing.T) {
 	failed := make(chan error)
 	second, _ := tusdlock.New(replicas[1].Client).NewLock("upload")
 	go func() { failed <- second.Lock(ctx, func() {}) }()
-	until(t, "the second request", func() bool {
+	polltest.Until(t, "the second request", func() bool {
 		state, err := replicas[2].Inspect(t.Context(), "tusd/upload")
 		return err == nil && state.Waiting == 1
 	})
@@ -142,7 +143,7 @@ func sendHalf(t *testing.T, url, file string) (body io.Closer, ended <-chan stri
 	if _, err := write.Write([]byte("01234")); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "half of the upload", func() bool {
+	polltest.Until(t, "half of the upload", func() bool {
 		info, err := os.Stat(file)
 		return err == nil && info.Size() == 5
 	})

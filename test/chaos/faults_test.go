@@ -12,6 +12,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 	adapter "github.com/pawlock/pawl/redis/goredis"
 )
@@ -119,14 +120,14 @@ var faults = []fault{
 	{name: "eviction (allkeys-lru)", exclusion: never, forgets: true, strike: func(a *arena, _ *rand.Rand) {
 		a.server.Do("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
 		a.server.Do("CONFIG", "SET", "maxmemory", "1")
-		a.until("the lock is evicted", func() bool { return a.server.Do("EXISTS", "lock:w") == int64(0) })
+		polltest.Until(a.t, "the lock is evicted", func() bool { return a.server.Do("EXISTS", "lock:w") == int64(0) })
 		a.server.Do("CONFIG", "SET", "maxmemory", "0")
 	}},
 	{name: "out of memory (noeviction)", exclusion: always, keeps: true, met: []string{"OOM"}, strike: func(a *arena, r *rand.Rand) {
 		before := a.count("OOM")
 		a.server.Do("CONFIG", "SET", "maxmemory", "1")
 		pause(r, 500*ms, 1500*ms)
-		a.until("somebody is refused", func() bool { return a.count("OOM") > before })
+		polltest.Until(a.t, "somebody is refused", func() bool { return a.count("OOM") > before })
 		a.server.Do("CONFIG", "SET", "maxmemory", "0")
 	}},
 	{name: "dropped replies", exclusion: always, met: []string{broken}, struck: func(a *arena) string {
@@ -186,7 +187,7 @@ var faults = []fault{
 		prepare: func(a *arena) {
 			host, port, _ := strings.Cut(a.server.Addr, ":")
 			a.replica.Do("REPLICAOF", host, port)
-			a.until("the replica follows", func() bool {
+			polltest.Until(a.t, "the replica follows", func() bool {
 				return strings.Contains(a.replica.Do("INFO", "replication").(string), "master_link_status:up")
 			})
 			a.replica.Do("REPLICAOF", "127.0.0.1", "1") // it hears no more
@@ -215,7 +216,7 @@ var faults = []fault{
 		}},
 	{name: "Cluster failover", exclusion: never, met: []string{broken, "CLUSTERDOWN"}, layout: layout{cluster: 2}, strike: func(a *arena, _ *rand.Rand) {
 		a.cluster.Master("lock:k").Kill()
-		a.until("the replica is promoted", func() bool {
+		polltest.Until(a.t, "the replica is promoted", func() bool {
 			master := a.cluster.Master("lock:k")
 			_, err := master.Try("PING")
 			info, _ := master.Try("CLUSTER", "INFO")
@@ -245,7 +246,7 @@ var faults = []fault{
 				a.server.Do("ACL", "LOG", "RESET")
 				a.server.Do("ACL", "SETUSER", a.user, "-"+c)
 				began := time.Now()
-				a.until(c+" is denied", func() bool {
+				polltest.Until(a.t, c+" is denied", func() bool {
 					// A script that asks for its rights first leaves nothing in the log.
 					return a.tour(c, r) || fmt.Sprint(a.server.Do("ACL", "LOG")) != "[]"
 				})
@@ -261,7 +262,7 @@ var faults = []fault{
 			before := a.count("WRONGPASS")
 			a.server.Do("CLIENT", "KILL", "USER", a.user)
 			pause(r, 50*ms, 200*ms)
-			a.until("somebody comes with the old password", func() bool { return a.count("WRONGPASS") > before })
+			polltest.Until(a.t, "somebody comes with the old password", func() bool { return a.count("WRONGPASS") > before })
 			a.password.Store(next)
 			pause(r, 200*ms, 400*ms)
 		}
@@ -272,7 +273,7 @@ var faults = []fault{
 			a.child.cmd.Process.Signal(syscall.SIGSTOP)
 			stopped := time.Now()
 			pause(r, ttl+100*ms, ttl+600*ms)
-			a.until("another holds what the child held", func() bool { return a.rec.lastAnswer("k").After(stopped) })
+			polltest.Until(a.t, "another holds what the child held", func() bool { return a.rec.lastAnswer("k").After(stopped) })
 			a.child.cmd.Process.Signal(syscall.SIGCONT)
 			pause(r, 100*ms, 300*ms)
 		}
@@ -284,7 +285,7 @@ var faults = []fault{
 func (a *arena) kill() {
 	before := a.count(broken)
 	a.server.Kill()
-	a.until("a request meets the dead server", func() bool { return a.count(broken) > before })
+	polltest.Until(a.t, "a request meets the dead server", func() bool { return a.count(broken) > before })
 }
 
 // answers reports whether the server answers soon.
@@ -334,13 +335,4 @@ func (a *arena) tour(denied string, r *rand.Rand) (named bool) {
 		break
 	}
 	return named
-}
-
-func (a *arena) until(what string, done func() bool) {
-	a.t.Helper()
-	for end := time.Now().Add(time.Minute); !done(); time.Sleep(5 * ms) {
-		if time.Now().After(end) {
-			a.t.Fatalf("%s: not after a minute", what)
-		}
-	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/driver/history"
 	"github.com/pawlock/pawl/fence"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
@@ -181,7 +182,7 @@ func lateOnce(a *arena, _ *rand.Rand) {
 // resetUntilTwoMeet resets connections until two clients have held a lock at once. Meanwhile
 // waiters give up, so they release claims that hold nothing.
 func resetUntilTwoMeet(a *arena, r *rand.Rand) {
-	a.until("two clients hold a lock at once", func() bool {
+	polltest.Until(a.t, "two clients hold a lock at once", func() bool {
 		a.stations[0].proxy.Reset()
 		for _, key := range []string{"w", "k"} {
 			ctx, cancel := context.WithTimeout(a.t.Context(), time.Duration(10+r.IntN(40))*ms)

@@ -14,6 +14,7 @@ import (
 	library "github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/driver/history"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/redis/goredis"
 	"github.com/pawlock/pawl/storeurl"
@@ -64,7 +65,7 @@ func TestGoPythonNodeAndTheProgramCompete(t *testing.T) {
 			g.spoil(op, pass, dropAnswer, errorPage(503), pass, halveAnswer)
 		}
 		holds := c.resource.History.Holds()
-		eventually(t, "more turns", func() bool { return c.resource.History.Holds() > holds+10 || c.unfinished.Load() <= 0 })
+		polltest.Until(t, "more turns", func() bool { return c.resource.History.Holds() > holds+10 || c.unfinished.Load() <= 0 })
 		front.Refuse()
 		s.kill()
 		s.again("127.0.0.1:0")

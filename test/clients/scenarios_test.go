@@ -14,6 +14,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
@@ -71,7 +72,7 @@ func tryAndWait(s scene) {
 	third := w.ask(s.key, "ttl", long)
 	s.await(1, 2)
 	sent := g.count("acquire")
-	eventually(s.T, "two more requests", func() bool { return g.count("acquire") > sent+1 })
+	polltest.Until(s.T, "two more requests", func() bool { return g.count("acquire") > sent+1 })
 	if got := s.await(1, 2).Waiters[0]; got != ahead {
 		s.Errorf("got %v at the head of the queue, want %v", got, ahead)
 	}
@@ -85,7 +86,7 @@ func takeTurns(s scene, last uint64, waiters ...*block) {
 	s.Helper()
 	woke := func(b *block) bool { return len(b.events) > 0 }
 	for len(waiters) > 0 {
-		eventually(s.T, "the next holder", func() bool { return slices.ContainsFunc(waiters, woke) })
+		polltest.Until(s.T, "the next holder", func() bool { return slices.ContainsFunc(waiters, woke) })
 		i := slices.IndexFunc(waiters, woke)
 		token := waiters[i].token()
 		if token <= last || slices.ContainsFunc(waiters, woke) {
@@ -150,7 +151,7 @@ func hundredsOfLocks(s scene) {
 	for _, b := range all {
 		b.want("held")
 	}
-	eventually(s.T, "as many renewals as locks", func() bool { return g.count("renew") >= locks })
+	polltest.Until(s.T, "as many renewals as locks", func() bool { return g.count("renew") >= locks })
 	for _, b := range all {
 		b.do("leave")
 	}
@@ -206,9 +207,9 @@ func cancelledAcquire(s scene) {
 		fmt.Fprint(w, "{}")
 	})
 	waiter = s.worker(g.URL).ask(s.key, "ttl", long, "cancellable", true)
-	eventually(s.T, "the request", func() bool { return len(arrived) > 0 })
+	polltest.Until(s.T, "the request", func() bool { return len(arrived) > 0 })
 	waiter.do("cancel").want("cancelled")
-	eventually(s.T, "the late grant", func() bool { return len(granted) > 0 && <-granted == http.StatusOK })
+	polltest.Until(s.T, "the late grant", func() bool { return len(granted) > 0 && <-granted == http.StatusOK })
 	s.await(0, 0)
 }
 
@@ -262,9 +263,9 @@ func restartedServer(s scene) {
 	failed := g.count("renew") + 1
 	near.again("127.0.0.1:0")
 	wire.Retarget(strings.TrimPrefix(near.URL, "http://"))
-	eventually(s.T, "a renewal is repeated", func() bool { return g.count("renew") > failed })
+	polltest.Until(s.T, "a renewal is repeated", func() bool { return g.count("renew") > failed })
 	released.do("leave")
-	eventually(s.T, "the release is repeated", func() bool { return g.count("release") > 1 })
+	polltest.Until(s.T, "the release is repeated", func() bool { return g.count("release") > 1 })
 	wire.Heal()
 
 	released.want("left")
@@ -300,7 +301,7 @@ func lostAnswers(s scene) {
 	g.spoil("acquire", withholdAnswer)
 	w.hold(s.key, "every", long, "ttl", long)
 
-	eventually(s.T, "renewals after the one that hangs", func() bool { return g.count("renew") > 2 })
+	polltest.Until(s.T, "renewals after the one that hangs", func() bool { return g.count("renew") > 2 })
 	renewed.leave()
 }
 

@@ -6,6 +6,8 @@ import (
 	"net/url"
 	"strings"
 	"testing"
+
+	"github.com/pawlock/pawl/internal/polltest"
 )
 
 // A scene is what a scenario plays with. Its methods act on the shared server, which never fails.
@@ -51,7 +53,7 @@ func (s scene) state(key string) (state lockState) {
 // await waits until the key of s has so many holders and waiters.
 func (s scene) await(holders, waiters int) (state lockState) {
 	s.Helper()
-	eventually(s.T, "the right number of holders and waiters", func() bool {
+	polltest.Until(s.T, "the right number of holders and waiters", func() bool {
 		state = s.state(s.key)
 		return len(state.Holders) == holders && len(state.Waiters) == waiters
 	})

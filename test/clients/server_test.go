@@ -16,6 +16,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/pawlock/pawl/internal/polltest"
 )
 
 // hung is how long a test waits for what has to come.
@@ -76,7 +78,7 @@ func (s *server) again(address string) {
 	if err := s.cmd.Start(); err != nil {
 		s.t.Fatal(err)
 	}
-	eventually(s.t, "the server listens", func() bool {
+	polltest.Until(s.t, "the server listens", func() bool {
 		s.URL = regexp.MustCompile(`https?://127\.0\.0\.1:[0-9]+`).FindString(s.log.String()[began:])
 		return s.URL != ""
 	})
@@ -86,15 +88,6 @@ func (s *server) again(address string) {
 func (s *server) kill() {
 	_ = s.cmd.Process.Kill()
 	_ = s.cmd.Wait()
-}
-
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for began := time.Now(); !ok(); time.Sleep(10 * time.Millisecond) {
-		if time.Since(began) > hung {
-			t.Fatalf("never came: %s", what)
-		}
-	}
 }
 
 // A grant is the answer to an acquire or a renewal.

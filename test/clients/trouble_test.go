@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/pawlock/pawl/internal/polltest"
 )
 
 // get returns the answer to a GET, without the times in it.
@@ -45,7 +47,7 @@ func TestTwoServersAnswerAlike(t *testing.T) {
 	}
 	for _, path := range []string{"/v1/lock?key=k", "/v1/locks", "/v1/locks?prefix=other", "/v1/lock?key="} {
 		status, want := get(t, a+path)
-		eventually(t, path+" is the same on both servers", func() bool { // a list may be a second old
+		polltest.Until(t, path+" is the same on both servers", func() bool { // a list may be a second old
 			status2, got := get(t, b+path)
 			_, want = get(t, a+path)
 			return got == want && status2 == status

@@ -15,6 +15,7 @@ import (
 	_ "modernc.org/sqlite"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/sqlstore"
 	"github.com/pawlock/pawl/sqlstore/pgnotify"
@@ -207,16 +208,13 @@ func acquire(t *testing.T, b driver.Backend, c driver.Claim) driver.Claim {
 // eventually waits until query returns true.
 func eventually(t *testing.T, db *sql.DB, query string, args ...any) {
 	t.Helper()
-	for deadline := time.Now().Add(2 * time.Minute); ; time.Sleep(10 * time.Millisecond) {
+	polltest.UntilNil(t, query, func() error {
 		var ok bool
-		err := db.QueryRowContext(t.Context(), query, args...).Scan(&ok)
-		if ok {
-			return
+		if err := db.QueryRowContext(t.Context(), query, args...).Scan(&ok); err != nil || ok {
+			return err
 		}
-		if time.Now().After(deadline) {
-			t.Fatalf("%s: not true after 2 minutes, %v", query, err)
-		}
-	}
+		return errors.New("not true")
+	})
 }
 
 // busyBehindTransaction wants ErrHeld before the deadline. That answer takes a part of the

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/storetest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/storeurl"
@@ -44,15 +45,6 @@ func patient(t *testing.T) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	t.Cleanup(cancel)
 	return ctx
-}
-
-func await(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for ctx := patient(t); !done(); time.Sleep(5 * time.Millisecond) {
-		if ctx.Err() != nil {
-			t.Fatalf("%s: not after a minute", what)
-		}
-	}
 }
 
 func mutex(key string) driver.Claim {
@@ -97,7 +89,7 @@ func URLs(t *testing.T, o storeurl.Opener) {
 	t.Run("Redlock", func(t *testing.T) {
 		servers := three(t, "6.2", "")
 		b := open(t, o, "redlock://"+strings.Join(servers, ","))
-		await(t, "a majority answers within its second", func() bool {
+		polltest.Until(t, "a majority answers within its second", func() bool {
 			_, err := b.Acquire(patient(t), mutex(rand.Text()))
 			return err == nil
 		})
@@ -105,7 +97,7 @@ func URLs(t *testing.T, o storeurl.Opener) {
 		b, err := storeurl.Open("redlock://"+strings.Join(same, ",")+"?prefix=same:", o)
 		if err == nil { // Open has not waited for the probes
 			defer b.Close()
-			await(t, "the nodes answer", func() bool {
+			polltest.Until(t, "the nodes answer", func() bool {
 				_, err = b.Acquire(patient(t), mutex("k"))
 				return err == nil || strings.Contains(err.Error(), "unfit")
 			})

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/storetest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/storeurl"
@@ -68,7 +69,7 @@ func Settings(t *testing.T, o storeurl.Opener) {
 	t.Run("eviction", func(t *testing.T) { eviction(t, o) })
 	t.Run("wrong password of Redlock", func(t *testing.T) {
 		b := open(t, o, "redlock://:q@"+strings.Join(three(t, "", "--requirepass p"), ","))
-		await(t, "the nodes answer, and that is a refusal for good", func() bool {
+		polltest.Until(t, "the nodes answer, and that is a refusal for good", func() bool {
 			_, err := b.Acquire(patient(t), mutex("k"))
 			return errors.Is(err, fs.ErrPermission)
 		})
@@ -89,7 +90,7 @@ func eviction(t *testing.T, o storeurl.Opener) {
 		t.Fatal(err)
 	}
 	s.Do("CONFIG", "SET", "maxmemory", "1")
-	await(t, "the lock is evicted", func() bool { return s.Do("DBSIZE") == int64(0) })
+	polltest.Until(t, "the lock is evicted", func() bool { return s.Do("DBSIZE") == int64(0) })
 	s.Do("CONFIG", "SET", "maxmemory", "1gb")
 	storetest.Refused(t, b, driver.ErrUnsupported, "maxmemory-policy")
 	storetest.Refused(t, open(t, o, url), driver.ErrUnsupported, "maxmemory-policy")
@@ -108,7 +109,7 @@ func twemproxy(t *testing.T, o storeurl.Opener) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { proxy.Wait() })
-	await(t, "the proxy listens", func() bool {
+	polltest.Until(t, "the proxy listens", func() bool {
 		conn, err := net.Dial("tcp", addr)
 		return err == nil && conn.Close() == nil
 	})

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/redis"
 )
@@ -28,7 +29,7 @@ func switchover(t *testing.T, version string, connect func(t *testing.T, addr st
 	old := start(t, version, args)
 	next := start(t, version, args+" --replicaof "+strings.Replace(old.Addr, ":", " ", 1))
 	follows := func(s *testserver.Redis) {
-		await(t, "the replica follows", func() bool {
+		polltest.Until(t, "the replica follows", func() bool {
 			return strings.Contains(s.Do("INFO", "replication").(string), "master_link_status:up")
 		})
 	}

@@ -13,6 +13,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
@@ -79,7 +80,7 @@ func TestEtcdWithoutSpace(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer client.Close()
-	await(t, "the space is used up", func() bool {
+	polltest.Until(t, "the space is used up", func() bool {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 		_, err := client.Put(ctx, "big", strings.Repeat("x", 100_000))

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
@@ -36,7 +37,7 @@ func TestNATSClusters(t *testing.T) {
 	}
 	soon(t, url, "NATS-REPLICAS", doctor.Pass) // the bucket has three
 	servers[2].Kill()
-	await(t, "only the dead server is behind", func() bool { // after an election the other one has to catch up
+	polltest.Until(t, "only the dead server is behind", func() bool { // after an election the other one has to catch up
 		return strings.HasSuffix(of(soon(t, url, "NATS-REPLICAS", doctor.Warn), "NATS-REPLICAS").What, "behind: 1")
 	})
 }

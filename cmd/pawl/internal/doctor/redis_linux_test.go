@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
@@ -27,7 +28,7 @@ func TestAServerWhoseDiskIsFull(t *testing.T) {
 	if err := unix.Prlimit(pid, unix.RLIMIT_FSIZE, &unix.Rlimit{Cur: 1, Max: 1}, nil); err != nil {
 		t.Fatal(err)
 	}
-	await(t, "the server has failed to write", func() bool {
+	polltest.Until(t, "the server has failed to write", func() bool {
 		_, _ = s.Try("SET", "something", "x") // refused in the end
 		return infoField(s, "persistence", "aof_last_write_status") == "err"
 	})

@@ -6,9 +6,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
@@ -116,7 +116,7 @@ func TestSnapshotsThatFail(t *testing.T) {
 		t.Fatal("SAVE: got no error with a directory in its way")
 	}
 	s.Do("BGSAVE")
-	await(t, "the snapshot has failed", func() bool {
+	polltest.Until(t, "the snapshot has failed", func() bool {
 		return strings.Contains(s.Do("INFO", "persistence").(string), "rdb_last_bgsave_status:err")
 	})
 	expect(t, examine(t, url), "REDIS-RDB", doctor.Fail)
@@ -126,19 +126,10 @@ func TestSnapshotsThatFail(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.Do("BGSAVE")
-	await(t, "the snapshot has succeeded", func() bool {
+	polltest.Until(t, "the snapshot has succeeded", func() bool {
 		return strings.Contains(s.Do("INFO", "persistence").(string), "rdb_last_bgsave_status:ok")
 	})
 	expect(t, examine(t, url), "REDIS-RDB", doctor.Pass)
-}
-
-func await(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !done(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("%s: not after 30 s", what)
-		}
-	}
 }
 
 // The doctor finds what others have left, and leaves nothing itself.

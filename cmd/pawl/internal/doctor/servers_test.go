@@ -11,6 +11,7 @@ import (
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/redis"
 	adapter "github.com/pawlock/pawl/redis/goredis"
@@ -53,7 +54,7 @@ func TestSentinel(t *testing.T) {
 	expect(t, examine(t, url), "REDIS-FAILOVER", doctor.Warn)
 	s.Sentinels[0].Do("SENTINEL", "SET", s.Name, "down-after-milliseconds", "500")
 	s.Sentinels[2].Kill()
-	await(t, "a sentinel misses the others", func() bool {
+	polltest.Until(t, "a sentinel misses the others", func() bool {
 		_, err := s.Sentinels[0].Try("SENTINEL", "CKQUORUM", s.Name)
 		return err != nil
 	})
@@ -95,12 +96,12 @@ func TestCluster(t *testing.T) {
 	for _, n := range c.Nodes[:3] {
 		n.Do("CONFIG", "SET", "repl-ping-replica-period", "1")
 	}
-	await(t, "the replicas are examined as well", func() bool {
+	polltest.Until(t, "the replicas are examined as well", func() bool {
 		r = examine(t, url)
 		return r.Where(of(r, "REDIS-AOF")) == "all 6 servers"
 	})
 	c.Replica(c.Nodes[1]).Kill()
-	await(t, "the master misses its replica", func() bool {
+	polltest.Until(t, "the master misses its replica", func() bool {
 		return strings.Contains(c.Nodes[1].Do("INFO", "replication").(string), "connected_slaves:0")
 	})
 	if f := of(examine(t, url), "REDIS-FAILOVER"); f.Status != doctor.Warn || !strings.Contains(f.What, c.Nodes[1].Addr) {
@@ -112,7 +113,7 @@ func TestCluster(t *testing.T) {
 		n.Do("CONFIG", "SET", "cluster-node-timeout", "1000")
 	}
 	for _, n := range masters {
-		await(t, "the cluster is not whole", func() bool { return strings.Contains(n.Do("CLUSTER", "INFO").(string), "cluster_state:fail") })
+		polltest.Until(t, "the cluster is not whole", func() bool { return strings.Contains(n.Do("CLUSTER", "INFO").(string), "cluster_state:fail") })
 	}
 	expect(t, examine(t, url), "REDIS-FAILOVER", doctor.Fail)
 }

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/proc"
+	"github.com/pawlock/pawl/internal/polltest"
 )
 
 // TestMain makes sure that no signal is ignored: nohup, or an & in a script, are
@@ -47,16 +48,6 @@ func start(t *testing.T, newGroup bool, script string, args ...string) *proc.Tre
 		}
 	})
 	return tree
-}
-
-// eventually waits until ok is true, and fails the test after a minute.
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for began := time.Now(); !ok(); time.Sleep(2 * time.Millisecond) {
-		if time.Since(began) > time.Minute {
-			t.Fatalf("never came: %s", what)
-		}
-	}
 }
 
 func lines(t *testing.T, name string) []string {
@@ -106,7 +97,7 @@ func TestOrphansDoNotTakeTheExitCode(t *testing.T) {
 		if got := tree.Exit(); got.Code != 7 {
 			t.Fatalf("got exit code %d, want 7", got.Code)
 		}
-		eventually(t, "the end of the orphans", tree.Empty)
+		polltest.Until(t, "the end of the orphans", tree.Empty)
 	}
 }
 
@@ -125,7 +116,7 @@ func TestStopEndsEveryProcess(t *testing.T) {
 	for _, group := range []bool{false, true} {
 		pids := filepath.Join(t.TempDir(), "pids")
 		tree := start(t, group, escape, pids)
-		eventually(t, "5 processes", func() bool { return len(lines(t, pids)) == 5 })
+		polltest.Until(t, "5 processes", func() bool { return len(lines(t, pids)) == 5 })
 		if n := len(tree.Processes()); n < 5 {
 			t.Errorf("Processes: got %d, want 5 and their sleeps", n)
 		}
@@ -163,7 +154,7 @@ func TestStopEndsAForkingTree(t *testing.T) {
 func TestStopLetsTheCommandCleanUp(t *testing.T) {
 	dir := t.TempDir()
 	tree := start(t, true, `trap 'sh -c "sleep 0.2; echo clean >\"$1/done\""; exit 5' TERM; touch "$1/ready"; while :; do sleep 0.01; done`, dir)
-	eventually(t, "the trap", func() bool { _, err := os.Stat(filepath.Join(dir, "ready")); return err == nil })
+	polltest.Until(t, "the trap", func() bool { _, err := os.Stat(filepath.Join(dir, "ready")); return err == nil })
 	tree.Stop(syscall.SIGTERM, nil)
 	if got := lines(t, filepath.Join(dir, "done")); len(got) != 1 {
 		t.Errorf("got %q in the file, want what the trap writes: its processes came after TERM", got)
@@ -205,14 +196,14 @@ func TestRelayPassesOnWhatTheTerminalHasNotSent(t *testing.T) {
 	} {
 		name := filepath.Join(t.TempDir(), "log")
 		tree := start(t, test.group, log, name)
-		eventually(t, "the traps", func() bool { return len(lines(t, name)) == 1 })
+		polltest.Until(t, "the traps", func() bool { return len(lines(t, name)) == 1 })
 		relay := proc.Relay{Tree: tree, Typed: test.typed}
 		want := strings.Fields(test.want)
 		for _, s := range all {
 			before := len(lines(t, name))
 			relay.Pass(s)
 			if before < len(want) && strings.EqualFold("SIG"+want[before], signalName(s)) {
-				eventually(t, signalName(s), func() bool { return len(lines(t, name)) > before })
+				polltest.Until(t, signalName(s), func() bool { return len(lines(t, name)) > before })
 			}
 		}
 		if got := strings.Join(lines(t, name), " "); got != test.want {
