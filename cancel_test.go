@@ -10,6 +10,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backendtest"
 	"github.com/pawlock/pawl/memory"
 )
 
@@ -20,8 +21,8 @@ func TestGrantedAtTheInstantOfCancellation(t *testing.T) {
 	for range 200 {
 		synctest.Test(t, func(t *testing.T) {
 			store := new(memory.Store)
-			b := &faulty{Backend: memory.New(store)}
-			b.acquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+			b := &backendtest.Faulty{Backend: memory.New(store)}
+			b.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 				g, err := b.Backend.Acquire(ctx, c)
 				time.Sleep(time.Second)
 				return g, err
@@ -58,9 +59,9 @@ func TestALateAttemptDoesNotHideThePlaceInLine(t *testing.T) {
 			holder := newClient(t, memory.New(store), nil)
 			defer holder.Close()
 			lease := acquire(t, holder.Mutex("k"))
-			b := &faulty{Backend: memory.New(store)}
+			b := &backendtest.Faulty{Backend: memory.New(store)}
 			var attempts atomic.Int32
-			b.acquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+			b.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 				if attempts.Add(1) > 1 {
 					<-ctx.Done()
 					time.Sleep(time.Millisecond)
@@ -89,13 +90,13 @@ func TestCancellingDoesNotWaitForTheStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
 		stuck := make(chan struct{})
-		b := &faulty{Backend: memory.New(store)}
-		b.acquire = func(_ context.Context, c driver.Claim) (driver.Grant, error) {
+		b := &backendtest.Faulty{Backend: memory.New(store)}
+		b.OnAcquire = func(_ context.Context, c driver.Claim) (driver.Grant, error) {
 			<-stuck
 			return b.Backend.Acquire(context.Background(), c) // a store that knows no deadlines
 		}
 		var released recorder
-		b.release = func(ctx context.Context, c driver.Claim) error {
+		b.OnRelease = func(ctx context.Context, c driver.Claim) error {
 			released.note(c)
 			return b.Backend.Release(ctx, c)
 		}

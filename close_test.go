@@ -12,6 +12,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backendtest"
 	"github.com/pawlock/pawl/memory"
 )
 
@@ -70,8 +71,8 @@ func TestCloseEndsEverything(t *testing.T) {
 func TestCloseWaitsForWhatItInterrupts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
-		b := &faulty{Backend: memory.New(store)}
-		b.acquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+		b := &backendtest.Faulty{Backend: memory.New(store)}
+		b.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 			time.Sleep(time.Second)
 			g, err := b.Backend.Acquire(ctx, c)
 			time.Sleep(time.Second)
@@ -108,8 +109,8 @@ func TestCloseAtTheInstantOfTheGrant(t *testing.T) {
 	for range 200 {
 		synctest.Test(t, func(t *testing.T) {
 			store := new(memory.Store)
-			b := &faulty{Backend: memory.New(store)}
-			b.acquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+			b := &backendtest.Faulty{Backend: memory.New(store)}
+			b.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 				g, err := b.Backend.Acquire(ctx, c)
 				time.Sleep(time.Second)
 				return g, err
@@ -155,11 +156,11 @@ func TestAGrantAfterCloseIsGivenBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
 		b := newPunctual(store)
-		b.acquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+		b.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 			time.Sleep(2 * time.Second)
 			return b.Backend.Acquire(ctx, c)
 		}
-		b.release = func(ctx context.Context, c driver.Claim) error {
+		b.OnRelease = func(ctx context.Context, c driver.Claim) error {
 			time.Sleep(time.Second)
 			return b.Backend.Release(ctx, c)
 		}
@@ -181,9 +182,9 @@ func TestAGrantAfterCloseIsGivenBack(t *testing.T) {
 func TestCloseWaitsForALostRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
-		b := &faulty{Backend: memory.New(store)}
+		b := &backendtest.Faulty{Backend: memory.New(store)}
 		attempts := 0
-		b.acquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+		b.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 			if attempts++; attempts > 1 {
 				return b.Backend.Acquire(ctx, c)
 			}
@@ -213,8 +214,8 @@ func TestCloseOfAClientWhoseStoreIsGone(t *testing.T) {
 		"deaf":      func(context.Context) error { time.Sleep(time.Hour); return errDown },
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			b := &faulty{Backend: memory.New(nil)}
-			b.release = func(ctx context.Context, _ driver.Claim) error { return fail(ctx) }
+			b := &backendtest.Faulty{Backend: memory.New(nil)}
+			b.OnRelease = func(ctx context.Context, _ driver.Claim) error { return fail(ctx) }
 			c := newClient(t, b, &pawl.Options{TTL: time.Hour})
 			lease := acquire(t, c.Mutex("invoice/42"))
 			start := time.Now()
@@ -253,14 +254,14 @@ func TestCloseDoesNotHideAnEarlierLoss(t *testing.T) {
 // once.
 func TestAClosedStoreClientIsFinal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := &faulty{Backend: memory.New(nil)}
+		b := &backendtest.Faulty{Backend: memory.New(nil)}
 		c := newClient(t, b, nil)
 		lease, other := acquire(t, c.Mutex("k")), acquire(t, c.Mutex("other"))
 		asked := 0
 		closed := func() error { asked++; return fmt.Errorf("%w: redis: client is closed", driver.ErrClosed) }
-		b.acquire = func(context.Context, driver.Claim) (driver.Grant, error) { return driver.Grant{}, closed() }
-		b.renew = b.acquire
-		b.release = func(context.Context, driver.Claim) error { return closed() }
+		b.OnAcquire = func(context.Context, driver.Claim) (driver.Grant, error) { return driver.Grant{}, closed() }
+		b.OnRenew = b.OnAcquire
+		b.OnRelease = func(context.Context, driver.Claim) error { return closed() }
 		start := time.Now()
 		for name, call := range map[string]func() error{
 			"Acquire":    func() error { _, err := c.Mutex("free").Acquire(t.Context()); return err },

@@ -15,6 +15,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backendtest"
 	"github.com/pawlock/pawl/memory"
 )
 
@@ -109,8 +110,8 @@ func TestManyLocksAreRenewedPastASlowServer(t *testing.T) {
 		}
 		key := func(i int) string { return fmt.Sprintf("%d/%d", i%servers, i) }
 		const frozen = "7/"
-		b := &faulty{Backend: memory.New(nil)}
-		b.renew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+		b := &backendtest.Faulty{Backend: memory.New(nil)}
+		b.OnRenew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 			if strings.HasPrefix(c.Key, frozen) {
 				<-ctx.Done()
 				return driver.Grant{}, context.Cause(ctx)
@@ -167,8 +168,8 @@ func TestNoRenewalOutlivesManyReleases(t *testing.T) {
 			each *= 10
 		}
 		var renewals atomic.Int64
-		b := &faulty{Backend: memory.New(nil)}
-		b.renew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+		b := &backendtest.Faulty{Backend: memory.New(nil)}
+		b.OnRenew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 			renewals.Add(1)
 			time.Sleep(time.Duration(renewals.Load()%3) * time.Millisecond)
 			return b.Backend.Renew(ctx, c)
@@ -224,18 +225,18 @@ func TestAClientDoesNotGrow(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			// A store that keeps nothing: what grows is the client's.
-			b := &faulty{Backend: memory.New(nil)}
-			b.acquire = func(_ context.Context, c driver.Claim) (driver.Grant, error) {
+			b := &backendtest.Faulty{Backend: memory.New(nil)}
+			b.OnAcquire = func(_ context.Context, c driver.Claim) (driver.Grant, error) {
 				if c.Key == "held" {
 					return driver.Grant{}, &driver.HeldError{Place: 1, Left: time.Hour}
 				}
 				return driver.Grant{Token: 1, Block: 1, TTL: c.TTL, Holder: c.ID}, nil
 			}
-			b.wait = func(ctx context.Context, _ driver.Claim, _ *driver.HeldError) error {
+			b.OnWait = func(ctx context.Context, _ driver.Claim, _ *driver.HeldError) error {
 				<-ctx.Done()
 				return context.Cause(ctx)
 			}
-			b.release = func(context.Context, driver.Claim) error { return nil }
+			b.OnRelease = func(context.Context, driver.Claim) error { return nil }
 			c := newClient(t, b, nil)
 			defer c.Close()
 			const n = 86_400 // four for each name, or seconds of a day

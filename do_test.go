@@ -205,7 +205,7 @@ func TestErrorsKeepTheirKind(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			b := down()
-			b.acquire = func(context.Context, driver.Claim) (driver.Grant, error) { return driver.Grant{}, tt.answer }
+			b.OnAcquire = func(context.Context, driver.Claim) (driver.Grant, error) { return driver.Grant{}, tt.answer }
 			c := newClient(t, b, nil)
 			_, err := c.Mutex("k").TryAcquire(t.Context())
 			for _, kind := range []error{pawl.ErrHeld, pawl.ErrLost, pawl.ErrUnsupported, pawl.ErrInvalid, pawl.ErrReleased, pawl.ErrClosed, pawl.ErrDeadlock} {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backendtest"
 	"github.com/pawlock/pawl/memory"
 )
 
@@ -64,12 +65,12 @@ func TestDowngradeLetsReadersInAndNoWriter(t *testing.T) {
 // caller's mistake, and nothing is sent.
 func TestDowngradeOnlyToLess(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := &faulty{Backend: memory.New(nil)}
+		b := &backendtest.Faulty{Backend: memory.New(nil)}
 		c, other := newClient(t, b, nil), newClient(t, b, nil)
 		defer other.Close()
 		defer c.Close()
 		mutex, share := acquire(t, c.Mutex("m")), acquire(t, c.Weighted("s", 2, 4))
-		b.acquire = func(context.Context, driver.Claim) (driver.Grant, error) {
+		b.OnAcquire = func(context.Context, driver.Claim) (driver.Grant, error) {
 			t.Error("an attempt was made")
 			return driver.Grant{}, errDown
 		}
@@ -94,7 +95,7 @@ func TestDowngradeOnlyToLess(t *testing.T) {
 			}
 			wantOneError(t, err, "downgrade")
 		}
-		b.acquire = nil
+		b.OnAcquire = nil
 		mutex.Release(t.Context())
 		share.Release(t.Context())
 	})
@@ -137,11 +138,11 @@ func TestDowngradeMayBeRepeated(t *testing.T) {
 	for _, carried := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			store := new(memory.Store)
-			b := &faulty{Backend: memory.New(store)}
+			b := &backendtest.Faulty{Backend: memory.New(store)}
 			c := newClient(t, b, nil)
 			defer c.Close()
 			lease := acquire(t, c.WriteLock("k"))
-			b.acquire = func(ctx context.Context, claim driver.Claim) (driver.Grant, error) {
+			b.OnAcquire = func(ctx context.Context, claim driver.Claim) (driver.Grant, error) {
 				if carried {
 					b.Backend.Acquire(ctx, claim)
 				}
@@ -152,7 +153,7 @@ func TestDowngradeMayBeRepeated(t *testing.T) {
 				t.Errorf("got %v and valid %v, want the store's error and a lease that goes on", err, lease.Valid())
 			}
 			wantOneError(t, err, "downgrade")
-			b.acquire = nil
+			b.OnAcquire = nil
 			if err := lease.Downgrade(t.Context(), c.ReadLock("k")); err != nil {
 				t.Errorf("again: %v", err)
 			}
@@ -171,14 +172,14 @@ func TestDowngradeMayBeRepeated(t *testing.T) {
 func TestAClaimThatMayBeSmallerIsNotAWriters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
-		b := &faulty{Backend: memory.New(store)}
+		b := &backendtest.Faulty{Backend: memory.New(store)}
 		c, other := newClient(t, b, nil), newClient(t, memory.New(store), nil)
 		defer c.Close()
 		defer other.Close()
 		writers := twoWriters(t, c, other)
 		writer := <-writers
 
-		b.acquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+		b.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 			g, err := b.Backend.Acquire(ctx, c)
 			if c.Weight == 1 {
 				<-ctx.Done()
@@ -264,11 +265,11 @@ func TestALateDowngradeLeavesNothing(t *testing.T) {
 	for _, heard := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			store := new(memory.Store)
-			b := &faulty{Backend: memory.New(store)}
+			b := &backendtest.Faulty{Backend: memory.New(store)}
 			c := newClient(t, b, nil)
 			lease := acquire(t, c.WriteLock("k"))
 			arrived := make(chan error, 1)
-			b.acquire = func(ctx context.Context, claim driver.Claim) (driver.Grant, error) {
+			b.OnAcquire = func(ctx context.Context, claim driver.Claim) (driver.Grant, error) {
 				if claim.Exclusive() {
 					return b.Backend.Acquire(ctx, claim)
 				}
@@ -308,10 +309,10 @@ func TestALateDowngradeLeavesNothing(t *testing.T) {
 // A cancelled caller is answered at once.
 func TestDowngradeReturnsWhenItsCallerIsCancelled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := &faulty{Backend: memory.New(nil)}
+		b := &backendtest.Faulty{Backend: memory.New(nil)}
 		c := newClient(t, b, nil)
 		lease := acquire(t, c.WriteLock("k"))
-		b.acquire = func(ctx context.Context, claim driver.Claim) (driver.Grant, error) {
+		b.OnAcquire = func(ctx context.Context, claim driver.Claim) (driver.Grant, error) {
 			time.Sleep(time.Second)
 			return b.Backend.Acquire(ctx, claim)
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backendtest"
 	"github.com/pawlock/pawl/memory"
 )
 
@@ -57,8 +58,8 @@ func TestALeaderWhoIsCutOffEndsBeforeAnotherWins(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
 		var cut atomic.Bool
-		b := &faulty{Backend: memory.New(store)}
-		b.renew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+		b := &backendtest.Faulty{Backend: memory.New(store)}
+		b.OnRenew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 			if cut.Load() {
 				return driver.Grant{}, errDown
 			}
@@ -236,8 +237,8 @@ func TestObserveSeesEachLeader(t *testing.T) {
 		a, z := newClient(t, memory.New(store), &pawl.Options{Label: "a"}), newClient(t, memory.New(store), &pawl.Options{Label: "z"})
 		defer a.Close()
 		defer z.Close()
-		var down atomic.Bool
-		watcher := newClient(t, &blind{Backend: memory.New(store), down: &down}, nil)
+		blind := &backendtest.Faulty{Backend: memory.New(store)}
+		watcher := newClient(t, blind, nil)
 		defer watcher.Close()
 
 		type sight struct {
@@ -263,9 +264,9 @@ func TestObserveSeesEachLeader(t *testing.T) {
 		pause(2 * time.Second)
 		second := campaign(t, z.Election("k")) // at 17.5s, seen at 18s
 		pause(time.Minute)
-		down.Store(true) // at 77.5s
+		blind.Fail(errDown, backendtest.Inspect) // at 77.5s
 		pause(1250 * time.Millisecond)
-		down.Store(false)
+		blind.Heal()
 		second.Release(t.Context())
 		third := campaign(t, a.Election("k")) // at 78.75s: nobody saw that nobody led
 		pause(10 * time.Second)
@@ -297,19 +298,6 @@ func TestObserveSeesEachLeader(t *testing.T) {
 	})
 }
 
-// A blind store can't be inspected while it is down.
-type blind struct {
-	driver.Backend
-	down *atomic.Bool
-}
-
-func (b *blind) Inspect(ctx context.Context, key string, limit int) (driver.State, error) {
-	if b.down.Load() {
-		return driver.State{}, errDown
-	}
-	return b.Backend.Inspect(ctx, key, limit)
-}
-
 // Observe ends with its context, with its client, or when the caller stops.
 func TestObserveEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -334,8 +322,8 @@ func TestObserveEnds(t *testing.T) {
 func TestRunOutlastsAnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var up atomic.Bool
-		b := &faulty{Backend: memory.New(nil)}
-		b.acquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+		b := &backendtest.Faulty{Backend: memory.New(nil)}
+		b.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 			if !up.Load() {
 				return driver.Grant{}, errDown
 			}

@@ -9,55 +9,19 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backendtest"
 	"github.com/pawlock/pawl/memory"
 )
-
-// A faulty backend answers as told, and is otherwise the one inside it.
-type faulty struct {
-	driver.Backend
-	acquire func(context.Context, driver.Claim) (driver.Grant, error)
-	wait    func(context.Context, driver.Claim, *driver.HeldError) error
-	renew   func(context.Context, driver.Claim) (driver.Grant, error)
-	release func(context.Context, driver.Claim) error
-}
-
-func (f *faulty) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, error) {
-	if f.acquire != nil {
-		return f.acquire(ctx, c)
-	}
-	return f.Backend.Acquire(ctx, c)
-}
-
-func (f *faulty) Wait(ctx context.Context, c driver.Claim, h *driver.HeldError) error {
-	if f.wait != nil {
-		return f.wait(ctx, c, h)
-	}
-	return f.Backend.Wait(ctx, c, h)
-}
-
-func (f *faulty) Renew(ctx context.Context, c driver.Claim) (driver.Grant, error) {
-	if f.renew != nil {
-		return f.renew(ctx, c)
-	}
-	return f.Backend.Renew(ctx, c)
-}
-
-func (f *faulty) Release(ctx context.Context, c driver.Claim) error {
-	if f.release != nil {
-		return f.release(ctx, c)
-	}
-	return f.Backend.Release(ctx, c)
-}
 
 var errDown = errors.New("connection reset")
 
 // down is a store that is reached by nothing.
-func down() *faulty {
-	return &faulty{
-		Backend: memory.New(nil),
-		acquire: func(context.Context, driver.Claim) (driver.Grant, error) { return driver.Grant{}, errDown },
-		renew:   func(context.Context, driver.Claim) (driver.Grant, error) { return driver.Grant{}, errDown },
-		release: func(context.Context, driver.Claim) error { return errDown },
+func down() *backendtest.Faulty {
+	return &backendtest.Faulty{
+		Backend:   memory.New(nil),
+		OnAcquire: func(context.Context, driver.Claim) (driver.Grant, error) { return driver.Grant{}, errDown },
+		OnRenew:   func(context.Context, driver.Claim) (driver.Grant, error) { return driver.Grant{}, errDown },
+		OnRelease: func(context.Context, driver.Claim) error { return errDown },
 	}
 }
 

@@ -12,13 +12,14 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backendtest"
 	"github.com/pawlock/pawl/memory"
 )
 
 // A fleet is many leases that were taken at the same moment, in a store of several
 // servers: the first part of a key is where it is.
 type fleet struct {
-	*faulty
+	*backendtest.Faulty
 	mu       sync.Mutex
 	underway map[string]int // guarded by mu: renewals, by server
 	most     map[string]int // guarded by mu
@@ -30,13 +31,13 @@ type fleet struct {
 // before the store answers.
 func newFleet(t *testing.T, n int, servers []string, renew func(context.Context, driver.Claim) error) (*fleet, *pawl.Client) {
 	t.Helper()
-	w := &fleet{faulty: &faulty{Backend: memory.New(nil)}, underway: make(map[string]int), most: make(map[string]int)}
-	w.acquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+	w := &fleet{Faulty: &backendtest.Faulty{Backend: memory.New(nil)}, underway: make(map[string]int), most: make(map[string]int)}
+	w.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 		g, err := w.Backend.Acquire(ctx, c)
 		g.Home, _, _ = strings.Cut(c.Key, "/")
 		return g, err
 	}
-	w.renew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+	w.OnRenew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 		home := c.Grant.Home
 		w.count(home, 1)
 		defer w.count(home, -1)

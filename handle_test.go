@@ -11,6 +11,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backendtest"
 	"github.com/pawlock/pawl/memory"
 )
 
@@ -70,11 +71,11 @@ func TestALockGoesToAnotherProcess(t *testing.T) {
 // The lease counts from before the renewal was sent.
 func TestAResumedLeaseCountsFromTheRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := &faulty{Backend: memory.New(nil)}
+		b := &backendtest.Faulty{Backend: memory.New(nil)}
 		c := newClient(t, b, nil)
 		defer c.Close()
 		handle := detach(t, acquire(t, c.Mutex("k")))
-		b.renew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+		b.OnRenew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 			defer time.Sleep(2 * time.Second)
 			return b.Backend.Renew(ctx, c)
 		}
@@ -91,9 +92,9 @@ func TestAResumedLeaseCountsFromTheRequest(t *testing.T) {
 func TestALateRenewalDoesNotShortenAResumedLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
-		b := &faulty{Backend: memory.New(store)}
+		b := &backendtest.Faulty{Backend: memory.New(store)}
 		var sent atomic.Int32
-		b.renew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+		b.OnRenew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 			if sent.Add(1) == 1 { // it fails, and arrives all the same
 				go func() {
 					time.Sleep(2 * time.Second)
@@ -129,8 +130,8 @@ func TestHandoverWithoutAnAnswerChangesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
 		var silent atomic.Bool
-		b := &faulty{Backend: memory.New(store)}
-		b.renew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+		b := &backendtest.Faulty{Backend: memory.New(store)}
+		b.OnRenew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 			if silent.Load() {
 				<-ctx.Done()
 				return driver.Grant{}, ctx.Err()
@@ -227,9 +228,9 @@ func TestACrowdWaitsForTheNewHolder(t *testing.T) {
 func TestDetachWaitsForALateAcquire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
-		b := &faulty{Backend: memory.New(store)}
+		b := &backendtest.Faulty{Backend: memory.New(store)}
 		var attempts, late atomic.Int32
-		b.acquire = detached(func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+		b.OnAcquire = detached(func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 			if attempts.Add(1) > 1 {
 				return b.Backend.Acquire(ctx, c)
 			}
@@ -278,14 +279,14 @@ func TestAPeriodGoesAlong(t *testing.T) {
 				defer c.Close()
 				defer other.Close()
 				var gone atomic.Bool
-				b := &faulty{Backend: memory.New(store)}
-				b.renew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+				b := &backendtest.Faulty{Backend: memory.New(store)}
+				b.OnRenew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 					if gone.Load() {
 						return driver.Grant{}, errDown
 					}
 					return b.Backend.Renew(ctx, c)
 				}
-				b.release = func(ctx context.Context, c driver.Claim) error {
+				b.OnRelease = func(ctx context.Context, c driver.Claim) error {
 					if gone.Load() {
 						return errDown
 					}
@@ -401,8 +402,8 @@ func TestAClosedClientAndAHandle(t *testing.T) {
 func TestDetachInsideOfDo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var released atomic.Int32
-		b := &faulty{Backend: memory.New(nil)}
-		b.release = func(ctx context.Context, c driver.Claim) error {
+		b := &backendtest.Faulty{Backend: memory.New(nil)}
+		b.OnRelease = func(ctx context.Context, c driver.Claim) error {
 			released.Add(1)
 			return b.Backend.Release(ctx, c)
 		}

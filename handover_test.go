@@ -12,6 +12,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backendtest"
 	"github.com/pawlock/pawl/memory"
 )
 
@@ -44,16 +45,16 @@ func (c *crowd) join(ctx context.Context, l *pawl.Lock) {
 }
 
 // counting counts the requests of a client.
-func counting(store *memory.Store) (b *faulty, acquires, releases *atomic.Int64) {
+func counting(store *memory.Store) (b *backendtest.Faulty, acquires, releases *atomic.Int64) {
 	acquires, releases = new(atomic.Int64), new(atomic.Int64)
 	inner := memory.New(store)
-	return &faulty{
+	return &backendtest.Faulty{
 		Backend: inner,
-		acquire: func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+		OnAcquire: func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 			acquires.Add(1)
 			return inner.Acquire(ctx, c)
 		},
-		release: func(ctx context.Context, c driver.Claim) error {
+		OnRelease: func(ctx context.Context, c driver.Claim) error {
 			releases.Add(1)
 			return inner.Release(ctx, c)
 		},
@@ -296,7 +297,7 @@ func TestHandedOverClaimIsRenewed(t *testing.T) {
 func TestFailingClaimIsNotHandedOver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, _, _ := counting(new(memory.Store))
-		b.renew = func(context.Context, driver.Claim) (driver.Grant, error) { return driver.Grant{}, errDown }
+		b.OnRenew = func(context.Context, driver.Claim) (driver.Grant, error) { return driver.Grant{}, errDown }
 		c := newClient(t, b, &pawl.Options{Handover: 1000})
 		defer c.Close()
 		first := acquire(t, c.Mutex("k"))
@@ -334,7 +335,7 @@ func TestAnswersFollowTheClaim(t *testing.T) {
 			store := new(memory.Store)
 			b, _, _ := counting(store)
 			sent, answer := make(chan bool, 10), make(chan bool)
-			b.renew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+			b.OnRenew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 				sent <- true
 				<-answer // whatever becomes of ctx
 				if test.err != nil {
@@ -526,8 +527,8 @@ func TestAHandedOverLeaseIsAcquiredBeforeItIsLost(t *testing.T) {
 func TestALockIsHandedOverIfTheStoreIsFarAway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, acquires, _ := counting(nil)
-		near := b.acquire
-		b.acquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+		near := b.OnAcquire
+		b.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 			time.Sleep(120 * time.Millisecond)
 			return near(ctx, c)
 		}

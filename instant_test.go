@@ -11,6 +11,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backendtest"
 	"github.com/pawlock/pawl/memory"
 )
 
@@ -22,8 +23,8 @@ func TestAnEndAtTheInstantOfTheOthers(t *testing.T) {
 	for range 300 {
 		synctest.Test(t, func(t *testing.T) {
 			store := new(memory.Store)
-			b := &faulty{Backend: memory.New(store)}
-			b.renew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+			b := &backendtest.Faulty{Backend: memory.New(store)}
+			b.OnRenew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 				g, err := b.Backend.Renew(ctx, c)
 				if err == nil {
 					time.Sleep(time.Millisecond) // the connection drops now and then
@@ -114,8 +115,8 @@ func TestAnEndAtTheInstantOfTheOthers(t *testing.T) {
 // A signal that is asked for after the loss has come already, and says why.
 func TestALossThatNobodyWaitedForIsToldWhenAsked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := &faulty{Backend: memory.New(nil)}
-		b.renew = func(context.Context, driver.Claim) (driver.Grant, error) { return driver.Grant{}, errDown }
+		b := &backendtest.Faulty{Backend: memory.New(nil)}
+		b.OnRenew = func(context.Context, driver.Claim) (driver.Grant, error) { return driver.Grant{}, errDown }
 		c := newClient(t, b, nil)
 		defer c.Close()
 		lease := acquire(t, c.Mutex("k"))

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backendtest"
 	"github.com/pawlock/pawl/memory"
 )
 
@@ -15,8 +16,8 @@ import (
 // being told.
 func TestASlowObserverKeepsNobodyWaiting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := &faulty{Backend: memory.New(nil)}
-		b.renew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+		b := &backendtest.Faulty{Backend: memory.New(nil)}
+		b.OnRenew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 			if c.Key == "cut off" {
 				return driver.Grant{}, errDown
 			}

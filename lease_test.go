@@ -9,6 +9,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backendtest"
 	"github.com/pawlock/pawl/memory"
 )
 
@@ -43,8 +44,8 @@ func TestLeaseEndsBeforeTheStoreForgetsIt(t *testing.T) {
 	for _, err := range []error{errDown, driver.ErrRefused} {
 		synctest.Test(t, func(t *testing.T) {
 			store := new(memory.Store)
-			b := &faulty{Backend: memory.New(store)}
-			b.renew = func(context.Context, driver.Claim) (driver.Grant, error) { return driver.Grant{}, err }
+			b := &backendtest.Faulty{Backend: memory.New(store)}
+			b.OnRenew = func(context.Context, driver.Claim) (driver.Grant, error) { return driver.Grant{}, err }
 			c := newClient(t, b, nil)
 			defer c.Close()
 			other := newClient(t, memory.New(store), nil)
@@ -83,8 +84,8 @@ func TestLeaseEndsBeforeTheStoreForgetsIt(t *testing.T) {
 func TestLossDoesNotWaitForARenewal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		stuck := make(chan struct{})
-		b := &faulty{Backend: memory.New(nil)}
-		b.renew = func(context.Context, driver.Claim) (driver.Grant, error) {
+		b := &backendtest.Faulty{Backend: memory.New(nil)}
+		b.OnRenew = func(context.Context, driver.Claim) (driver.Grant, error) {
 			<-stuck // not even for its context
 			return driver.Grant{}, errDown
 		}
@@ -104,13 +105,13 @@ func TestLossDoesNotWaitForARenewal(t *testing.T) {
 // gives 8.898 s from when it was sent, not from when it came.
 func TestValidityCountsFromTheRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := &faulty{Backend: memory.New(nil)}
-		b.acquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+		b := &backendtest.Faulty{Backend: memory.New(nil)}
+		b.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 			g, err := b.Backend.Acquire(ctx, c)
 			time.Sleep(1500 * time.Millisecond) // the answer is slow
 			return g, err
 		}
-		b.renew = func(context.Context, driver.Claim) (driver.Grant, error) { return driver.Grant{}, errDown }
+		b.OnRenew = func(context.Context, driver.Claim) (driver.Grant, error) { return driver.Grant{}, errDown }
 		c := newClient(t, b, nil)
 		defer c.Close()
 		start := time.Now()

@@ -14,13 +14,14 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backendtest"
 	"github.com/pawlock/pawl/memory"
 )
 
 // A slow store takes its time before and after each exchange, and loses some
 // requests, some answers, and the patience of those who ask. It is not stopped
 // by contexts, as a server is not.
-func slow(inner driver.Backend, seed uint64) *faulty {
+func slow(inner driver.Backend, seed uint64) *backendtest.Faulty {
 	var mu sync.Mutex
 	random := rand.New(rand.NewPCG(seed, 2))
 	draw := func(n int) int {
@@ -29,8 +30,8 @@ func slow(inner driver.Backend, seed uint64) *faulty {
 		return random.IntN(n)
 	}
 	nap := func() { time.Sleep(time.Duration(draw(2000)) * time.Microsecond) }
-	b := &faulty{Backend: inner}
-	b.acquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+	b := &backendtest.Faulty{Backend: inner}
+	b.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 		nap()
 		fate := draw(10)
 		if fate == 0 {
@@ -43,7 +44,7 @@ func slow(inner driver.Backend, seed uint64) *faulty {
 		}
 		return g, err
 	}
-	b.release = func(ctx context.Context, c driver.Claim) error {
+	b.OnRelease = func(ctx context.Context, c driver.Claim) error {
 		nap()
 		fate := draw(10)
 		if fate == 0 {
@@ -136,8 +137,8 @@ func TestACancelledAcquireLeavesNothing(t *testing.T) {
 func TestAReleaseThatOvertakesTheAcquireIsRepeated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
-		b := &faulty{Backend: memory.New(store)}
-		b.acquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+		b := &backendtest.Faulty{Backend: memory.New(store)}
+		b.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 			go func() {
 				time.Sleep(2 * time.Second)
 				if _, err := b.Backend.Acquire(ctx, c); err != nil { // within its deadline
@@ -146,7 +147,7 @@ func TestAReleaseThatOvertakesTheAcquireIsRepeated(t *testing.T) {
 			}()
 			return driver.Grant{}, errDown
 		}
-		b.acquire = detached(b.acquire)
+		b.OnAcquire = detached(b.OnAcquire)
 		c := newClient(t, b, nil)
 		if _, err := c.Mutex("k").TryAcquire(t.Context()); !errors.Is(err, errDown) {
 			t.Fatalf("got %v, want the store's error", err)
@@ -168,8 +169,8 @@ func TestALostRequestDoesNotOutliveTheLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
 		var attempts, ghosts atomic.Int32
-		b := &faulty{Backend: memory.New(store)}
-		b.acquire = detached(func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+		b := &backendtest.Faulty{Backend: memory.New(store)}
+		b.OnAcquire = detached(func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 			if attempts.Add(1) > 1 {
 				return b.Backend.Acquire(ctx, c)
 			}

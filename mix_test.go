@@ -11,6 +11,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backendtest"
 	"github.com/pawlock/pawl/memory"
 )
 
@@ -54,8 +55,8 @@ func forgetful(store *memory.Store, r *rand.Rand, percent int) driver.Backend {
 		defer mu.Unlock()
 		return r.IntN(100) < percent
 	}
-	b := &faulty{Backend: memory.New(store)}
-	b.acquire = func(ctx context.Context, c driver.Claim) (g driver.Grant, err error) {
+	b := &backendtest.Faulty{Backend: memory.New(store)}
+	b.OnAcquire = func(ctx context.Context, c driver.Claim) (g driver.Grant, err error) {
 		if lost() {
 			return g, errDown
 		}
@@ -64,7 +65,7 @@ func forgetful(store *memory.Store, r *rand.Rand, percent int) driver.Backend {
 		}
 		return g, err
 	}
-	b.release = func(ctx context.Context, c driver.Claim) (err error) {
+	b.OnRelease = func(ctx context.Context, c driver.Claim) (err error) {
 		if lost() {
 			return errDown
 		}

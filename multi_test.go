@@ -13,6 +13,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backendtest"
 	"github.com/pawlock/pawl/memory"
 )
 
@@ -83,11 +84,11 @@ func TestAFailureOnTheLastMemberFreesTheFirst(t *testing.T) {
 			t.Run(fmt.Sprintf("%s/try=%v", name, try), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					store := new(memory.Store)
-					b := &faulty{Backend: memory.New(store)}
+					b := &backendtest.Faulty{Backend: memory.New(store)}
 					c := newClient(t, b, &pawl.Options{MinHold: time.Hour})
 					other := newClient(t, memory.New(store), nil)
 					if fails != nil {
-						b.acquire = func(ctx context.Context, claim driver.Claim) (driver.Grant, error) {
+						b.OnAcquire = func(ctx context.Context, claim driver.Claim) (driver.Grant, error) {
 							if claim.Key == "y" {
 								return driver.Grant{}, fails(ctx)
 							}
@@ -306,9 +307,9 @@ func TestAMultiLeaseIsWithinEachOfItsLeases(t *testing.T) {
 }
 
 func TestAMultiOfWhatCanNotBeHeldTogether(t *testing.T) {
-	b := &faulty{Backend: memory.New(nil)}
+	b := &backendtest.Faulty{Backend: memory.New(nil)}
 	c, other := newClient(t, b, nil), newClient(t, b, nil)
-	b.acquire = func(context.Context, driver.Claim) (driver.Grant, error) {
+	b.OnAcquire = func(context.Context, driver.Claim) (driver.Grant, error) {
 		t.Error("an attempt was made")
 		return driver.Grant{}, errDown
 	}

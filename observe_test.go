@@ -16,6 +16,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backendtest"
 	"github.com/pawlock/pawl/memory"
 )
 
@@ -57,15 +58,15 @@ func TestLogObserver(t *testing.T) {
 		store := new(memory.Store)
 		holder := newClient(t, memory.New(store), &pawl.Options{Label: "holder"})
 		defer holder.Close()
-		b := &faulty{Backend: memory.New(store)}
+		b := &backendtest.Faulty{Backend: memory.New(store)}
 		attempt := 0
-		b.acquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+		b.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 			if attempt++; attempt == 1 {
 				return driver.Grant{}, driver.ErrRefused
 			}
 			return b.Backend.Acquire(ctx, c)
 		}
-		b.renew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+		b.OnRenew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 			if c.Key == "cut off" {
 				return driver.Grant{}, errDown
 			}
@@ -112,8 +113,8 @@ func TestLogObserver(t *testing.T) {
 // An observer with some funcs, or none, is told those alone.
 func TestAnObserverMayHaveNoFuncs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := &faulty{Backend: memory.New(nil)}
-		b.renew = func(context.Context, driver.Claim) (driver.Grant, error) { return driver.Grant{}, errDown }
+		b := &backendtest.Faulty{Backend: memory.New(nil)}
+		b.OnRenew = func(context.Context, driver.Claim) (driver.Grant, error) { return driver.Grant{}, errDown }
 		c := newClient(t, b, &pawl.Options{Observer: &pawl.Observer{}})
 		lease := acquire(t, c.Mutex("k"))
 		if _, err := c.Mutex("k").Acquire(after(t, time.Second)); err == nil {
@@ -189,8 +190,8 @@ func TestEventsArePaired(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var acquiring, acquired, notAcquired, lost, released, requests atomic.Int64
 		store := new(memory.Store)
-		b := &faulty{Backend: memory.New(store)}
-		b.release = func(ctx context.Context, c driver.Claim) error {
+		b := &backendtest.Faulty{Backend: memory.New(store)}
+		b.OnRelease = func(ctx context.Context, c driver.Claim) error {
 			err := b.Backend.Release(ctx, c)
 			if requests.Add(1)%5 == 0 {
 				return errors.New("the answer was lost")

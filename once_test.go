@@ -14,6 +14,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backendtest"
 	"github.com/pawlock/pawl/memory"
 )
 
@@ -100,15 +101,15 @@ func TestARunUsesThePeriodUp(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				store := new(memory.Store)
-				b := &faulty{Backend: memory.New(store)}
+				b := &backendtest.Faulty{Backend: memory.New(store)}
 				r := &run{client: newClient(t, b, &pawl.Options{MinHold: time.Minute})}
-				b.renew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+				b.OnRenew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 					if r.cut.Load() {
 						return driver.Grant{}, errDown
 					}
 					return b.Backend.Renew(ctx, c)
 				}
-				b.release = func(ctx context.Context, c driver.Claim) error {
+				b.OnRelease = func(ctx context.Context, c driver.Claim) error {
 					if r.cut.Load() {
 						return errDown
 					}
@@ -177,9 +178,9 @@ func TestALongRunKeepsTheNextAway(t *testing.T) {
 func TestAnOutageRunsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
-		b := &faulty{Backend: memory.New(store)}
+		b := &backendtest.Faulty{Backend: memory.New(store)}
 		c := newClient(t, b, nil)
-		b.acquire = func(ctx context.Context, claim driver.Claim) (driver.Grant, error) {
+		b.OnAcquire = func(ctx context.Context, claim driver.Claim) (driver.Grant, error) {
 			b.Backend.Acquire(ctx, claim)
 			return driver.Grant{}, errDown // it was granted, and nobody knows
 		}
@@ -210,14 +211,14 @@ func TestADeadWaiterCostsNoPeriod(t *testing.T) {
 			t.Fatalf("got %v, %v, want a run", did, err)
 		}
 		var dead atomic.Bool
-		b := &faulty{Backend: memory.New(store)}
-		b.acquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+		b := &backendtest.Faulty{Backend: memory.New(store)}
+		b.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 			if dead.Load() {
 				return driver.Grant{}, errDown
 			}
 			return b.Backend.Acquire(ctx, c)
 		}
-		b.release = func(ctx context.Context, c driver.Claim) error {
+		b.OnRelease = func(ctx context.Context, c driver.Claim) error {
 			if dead.Load() {
 				return errDown
 			}
@@ -276,8 +277,8 @@ func TestAPeriodMayBeEndedByForce(t *testing.T) {
 }
 
 func TestPeriodsThatCanNotBeKept(t *testing.T) {
-	b := &faulty{Backend: memory.New(nil)}
-	b.acquire = func(context.Context, driver.Claim) (driver.Grant, error) {
+	b := &backendtest.Faulty{Backend: memory.New(nil)}
+	b.OnAcquire = func(context.Context, driver.Claim) (driver.Grant, error) {
 		t.Error("an attempt was made")
 		return driver.Grant{}, errDown
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backendtest"
 	"github.com/pawlock/pawl/memory"
 )
 
@@ -41,7 +42,7 @@ func (r *recorder) all() []driver.Claim {
 func TestWhatIsNotPermittedIsNotRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := down()
-		store.acquire = func(context.Context, driver.Claim) (driver.Grant, error) {
+		store.OnAcquire = func(context.Context, driver.Claim) (driver.Grant, error) {
 			return driver.Grant{}, fmt.Errorf("%w: %w", driver.ErrRefused, fs.ErrPermission)
 		}
 		client, err := pawl.New(store, nil)
@@ -72,8 +73,8 @@ func TestALostAnswerIsAskedForAgain(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var tries recorder
 			var first atomic.Uint64
-			b := &faulty{Backend: memory.New(nil)}
-			b.acquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+			b := &backendtest.Faulty{Backend: memory.New(nil)}
+			b.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 				n := tries.note(c)
 				g, err := b.Backend.Acquire(ctx, c)
 				if n == 1 {
@@ -109,15 +110,15 @@ func TestALongTTLDoesNotMeanLongAttempts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var tries recorder
 		var healed atomic.Bool
-		b := &faulty{Backend: memory.New(nil)}
-		b.acquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+		b := &backendtest.Faulty{Backend: memory.New(nil)}
+		b.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 			if tries.note(c) == 1 {
 				<-ctx.Done()
 				return driver.Grant{}, context.Cause(ctx)
 			}
 			return b.Backend.Acquire(ctx, c)
 		}
-		b.release = func(ctx context.Context, c driver.Claim) error {
+		b.OnRelease = func(ctx context.Context, c driver.Claim) error {
 			if healed.Load() {
 				return b.Backend.Release(ctx, c)
 			}
@@ -157,7 +158,7 @@ func TestAnOutageEndsAfterATTL(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var tries recorder
 			b := down()
-			b.acquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+			b.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 				tries.note(c)
 				return driver.Grant{}, fail(ctx)
 			}
@@ -201,13 +202,13 @@ func TestAnAnswerEndsTheTrouble(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := down()
 		start := time.Now()
-		b.acquire = func(context.Context, driver.Claim) (driver.Grant, error) {
+		b.OnAcquire = func(context.Context, driver.Claim) (driver.Grant, error) {
 			if s := time.Since(start); s > 7*time.Second && s < 9*time.Second { // longer than any pause
 				return driver.Grant{}, &driver.HeldError{}
 			}
 			return driver.Grant{}, errDown
 		}
-		b.wait = func(context.Context, driver.Claim, *driver.HeldError) error { return errDown }
+		b.OnWait = func(context.Context, driver.Claim, *driver.HeldError) error { return errDown }
 		c := newClient(t, b, nil)
 		_, err := c.Mutex("k").Acquire(t.Context())
 		if got := time.Since(start); got < 19*time.Second || got > 21*time.Second {
@@ -227,8 +228,8 @@ func TestAGrantThatCameTooLateIsGivenBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
 		var tries, released recorder
-		b := &faulty{Backend: memory.New(store)}
-		b.acquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+		b := &backendtest.Faulty{Backend: memory.New(store)}
+		b.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 			n := tries.note(c)
 			g, err := b.Backend.Acquire(ctx, c)
 			if n == 1 {
@@ -236,7 +237,7 @@ func TestAGrantThatCameTooLateIsGivenBack(t *testing.T) {
 			}
 			return g, err
 		}
-		b.release = func(ctx context.Context, c driver.Claim) error {
+		b.OnRelease = func(ctx context.Context, c driver.Claim) error {
 			released.note(c)
 			return b.Backend.Release(ctx, c)
 		}
@@ -256,7 +257,7 @@ func TestAGrantThatCameTooLateIsGivenBack(t *testing.T) {
 		lease.Release(t.Context())
 		wantFree(t, store, "k")
 
-		b.acquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+		b.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 			g, err := b.Backend.Acquire(ctx, c)
 			g.TTL = time.Millisecond
 			return g, err

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backendtest"
 	"github.com/pawlock/pawl/memory"
 )
 
@@ -20,8 +21,8 @@ func TestReleaseIsOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
 		var sent atomic.Int32
-		b := &faulty{Backend: memory.New(store)}
-		b.release = func(ctx context.Context, c driver.Claim) error {
+		b := &backendtest.Faulty{Backend: memory.New(store)}
+		b.OnRelease = func(ctx context.Context, c driver.Claim) error {
 			if ctx.Err() != nil {
 				t.Error("the store was sent a cancelled context")
 			}
@@ -57,14 +58,14 @@ func TestReleaseIsOnce(t *testing.T) {
 func TestNothingIsRenewedAfterTheRelease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var renewals atomic.Int32
-		b := &faulty{Backend: memory.New(nil)}
-		b.renew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+		b := &backendtest.Faulty{Backend: memory.New(nil)}
+		b.OnRenew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 			renewals.Add(1)
 			time.Sleep(500 * time.Millisecond)
 			return b.Backend.Renew(ctx, c)
 		}
 		var lease *pawl.Lease
-		b.release = func(ctx context.Context, c driver.Claim) error {
+		b.OnRelease = func(ctx context.Context, c driver.Claim) error {
 			if lease.Valid() || lease.Context(t.Context()).Err() == nil || context.Cause(lease.Context(t.Context())) != pawl.ErrReleased {
 				t.Error("the release was sent before the lease had ended")
 			}
@@ -102,8 +103,8 @@ func TestALostAnswerToAReleaseIsNoError(t *testing.T) {
 			other := newClient(t, memory.New(store), nil)
 			defer other.Close()
 			var next atomic.Pointer[pawl.Lease]
-			b := &faulty{Backend: memory.New(store)}
-			b.release = func(ctx context.Context, c driver.Claim) error {
+			b := &backendtest.Faulty{Backend: memory.New(store)}
+			b.OnRelease = func(ctx context.Context, c driver.Claim) error {
 				err := b.Backend.Release(ctx, c)
 				if next.Load() == nil {
 					next.Store(acquire(t, other.Mutex("k")))
@@ -130,9 +131,9 @@ func TestALostAnswerToAReleaseIsNoError(t *testing.T) {
 func TestAnUnconfirmedReleaseGoesOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
-		b := &faulty{Backend: memory.New(store)}
+		b := &backendtest.Faulty{Backend: memory.New(store)}
 		var healed atomic.Bool
-		b.release = func(ctx context.Context, c driver.Claim) error {
+		b.OnRelease = func(ctx context.Context, c driver.Claim) error {
 			if healed.Load() {
 				return b.Backend.Release(ctx, c)
 			}
@@ -173,8 +174,8 @@ func TestAnUnconfirmedReleaseGoesOn(t *testing.T) {
 func TestReleaseOfALostLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
-		b := &faulty{Backend: memory.New(store)}
-		b.renew = func(context.Context, driver.Claim) (driver.Grant, error) { return driver.Grant{}, errDown }
+		b := &backendtest.Faulty{Backend: memory.New(store)}
+		b.OnRenew = func(context.Context, driver.Claim) (driver.Grant, error) { return driver.Grant{}, errDown }
 		var troubles atomic.Int32
 		c := newClient(t, b, &pawl.Options{Observer: &pawl.Observer{Trouble: func(string, string, error) { troubles.Add(1) }}})
 		defer c.Close()

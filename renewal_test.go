@@ -11,6 +11,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backendtest"
 	"github.com/pawlock/pawl/memory"
 )
 
@@ -19,8 +20,8 @@ func TestRenewalsAreSpread(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var mu sync.Mutex
 		var times []time.Time
-		b := &faulty{Backend: memory.New(nil)}
-		b.renew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+		b := &backendtest.Faulty{Backend: memory.New(nil)}
+		b.OnRenew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 			mu.Lock()
 			defer mu.Unlock()
 			times = append(times, time.Now())
@@ -53,8 +54,8 @@ func TestAFailedRenewalIsTriedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var tries, failed atomic.Int32
 		start := time.Now()
-		b := &faulty{Backend: memory.New(nil)}
-		b.renew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+		b := &backendtest.Faulty{Backend: memory.New(nil)}
+		b.OnRenew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 			tries.Add(1)
 			if s := time.Since(start); s < 8*time.Second {
 				return driver.Grant{}, errDown
@@ -96,9 +97,9 @@ func TestFailedRenewalsAreToldBeforeTheLoss(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			store := new(memory.Store)
-			b := &faulty{Backend: memory.New(store)}
+			b := &backendtest.Faulty{Backend: memory.New(store)}
 			start := time.Now()
-			b.renew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+			b.OnRenew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 				if time.Since(start) > 5*time.Minute {
 					return driver.Grant{}, answer
 				}
@@ -153,8 +154,8 @@ func TestARenewalCountsFromItsRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const late = 1500 * time.Millisecond
 		var sent atomic.Pointer[time.Time]
-		b := &faulty{Backend: memory.New(nil)}
-		b.renew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+		b := &backendtest.Faulty{Backend: memory.New(nil)}
+		b.OnRenew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 			now := time.Now()
 			g, err := b.Backend.Renew(ctx, c)
 			time.Sleep(late)
@@ -200,8 +201,8 @@ func TestALateRenewalRevivesNothing(t *testing.T) {
 	for _, grace := range []time.Duration{0, 5 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			store := new(memory.Store)
-			b := &faulty{Backend: memory.New(store)}
-			b.renew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+			b := &backendtest.Faulty{Backend: memory.New(store)}
+			b.OnRenew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 				time.Sleep(5 * time.Second)
 				if tk := c.Grant.Token; tk == 0 {
 					t.Error("a renewal without the token")
@@ -240,8 +241,8 @@ func TestAnotherHolderIsLossAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
 		var tries atomic.Int32
-		b := &faulty{Backend: memory.New(store)}
-		b.renew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+		b := &backendtest.Faulty{Backend: memory.New(store)}
+		b.OnRenew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 			tries.Add(1)
 			return b.Backend.Renew(ctx, c)
 		}
@@ -293,8 +294,8 @@ func TestAnotherHolderIsLossAtOnce(t *testing.T) {
 func TestRenewByHand(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var deaf atomic.Bool
-		b := &faulty{Backend: memory.New(nil)}
-		b.renew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+		b := &backendtest.Faulty{Backend: memory.New(nil)}
+		b.OnRenew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 			if deaf.Load() {
 				time.Sleep(30 * time.Second) // not even for its context
 				return driver.Grant{}, errDown
@@ -345,8 +346,8 @@ func TestRenewByHand(t *testing.T) {
 func TestARenewalKeepsTheToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var sent recorder
-		b := &faulty{Backend: memory.New(nil)}
-		b.renew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+		b := &backendtest.Faulty{Backend: memory.New(nil)}
+		b.OnRenew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 			sent.note(c)
 			g, err := b.Backend.Renew(ctx, c)
 			g.Token, g.Ref = 0, "ref" // the answer need not say what is known

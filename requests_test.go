@@ -12,25 +12,26 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backendtest"
 	"github.com/pawlock/pawl/memory"
 )
 
 // A punctual backend comes back by the deadline of a context, but not when that is
 // cancelled: so do clients that set the deadline of a connection.
 type punctual struct {
-	faulty
+	backendtest.Faulty
 	stopped atomic.Pointer[chan struct{}] // until it is closed nothing is answered
 }
 
 func newPunctual(store *memory.Store) *punctual {
-	p := &punctual{faulty: faulty{Backend: memory.New(store)}}
-	p.acquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+	p := &punctual{Faulty: backendtest.Faulty{Backend: memory.New(store)}}
+	p.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 		if err := p.reach(ctx); err != nil {
 			return driver.Grant{}, err
 		}
 		return p.Backend.Acquire(ctx, c)
 	}
-	p.release = func(ctx context.Context, c driver.Claim) error {
+	p.OnRelease = func(ctx context.Context, c driver.Claim) error {
 		if err := p.reach(ctx); err != nil {
 			return err
 		}
@@ -72,12 +73,12 @@ func TestACallerThatCanNotBeCalledAwayAsksItself(t *testing.T) {
 		b := newPunctual(nil)
 		var by []bool // whether it was the caller
 		note := func() { by = append(by, !strings.Contains(string(debug.Stack()), "workers.(*Workers).work(")) }
-		acquiring, releasing := b.acquire, b.release
-		b.acquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+		acquiring, releasing := b.OnAcquire, b.OnRelease
+		b.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 			note()
 			return acquiring(ctx, c)
 		}
-		b.release = func(ctx context.Context, c driver.Claim) error {
+		b.OnRelease = func(ctx context.Context, c driver.Claim) error {
 			note()
 			return releasing(ctx, c)
 		}
@@ -106,12 +107,12 @@ func TestAPauseOfTheStoreCostsNoRequest(t *testing.T) {
 		store := new(memory.Store)
 		b := newPunctual(store)
 		requests := 0
-		acquiring, releasing := b.acquire, b.release
-		b.acquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+		acquiring, releasing := b.OnAcquire, b.OnRelease
+		b.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 			requests++
 			return acquiring(ctx, c)
 		}
-		b.release = func(ctx context.Context, c driver.Claim) error {
+		b.OnRelease = func(ctx context.Context, c driver.Claim) error {
 			requests++
 			return releasing(ctx, c)
 		}

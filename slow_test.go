@@ -9,30 +9,30 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backendtest"
 	"github.com/pawlock/pawl/memory"
 )
 
-// slowRenewals is a store that answers each renewal after a delay.
-type slowRenewals struct {
-	driver.Backend
-	delay time.Duration
-}
-
-func (s slowRenewals) Renew(ctx context.Context, c driver.Claim) (driver.Grant, error) {
-	g, err := s.Backend.Renew(ctx, c)
-	select {
-	case <-time.After(s.delay):
-		return g, err
-	case <-ctx.Done():
-		return driver.Grant{}, ctx.Err()
-	}
+// slowRenewals returns a store that answers each renewal after a delay.
+func slowRenewals(delay time.Duration) driver.Backend {
+	return &backendtest.Faulty{Backend: memory.New(nil), After: func(ctx context.Context, op backendtest.Op) error {
+		if op != backendtest.Renew {
+			return nil
+		}
+		select {
+		case <-time.After(delay):
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}}
 }
 
 func TestSlowAnswersKeepALease(t *testing.T) {
 	for _, delay := range []time.Duration{400 * time.Millisecond, 600 * time.Millisecond, 700 * time.Millisecond, 800 * time.Millisecond} {
 		synctest.Test(t, func(t *testing.T) {
 			var warnings atomic.Int32
-			c, err := pawl.New(slowRenewals{memory.New(new(memory.Store)), delay}, &pawl.Options{
+			c, err := pawl.New(slowRenewals(delay), &pawl.Options{
 				TTL: 3 * time.Second, Observer: &pawl.Observer{RenewFailed: func(*pawl.Lease, error, time.Duration) { warnings.Add(1) }},
 			})
 			if err != nil {

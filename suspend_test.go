@@ -10,6 +10,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backendtest"
 	"github.com/pawlock/pawl/memory"
 )
 
@@ -68,8 +69,8 @@ func TestASuspensionIsSeenByTheTimer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		clock := new(offset)
 		var renewals atomic.Int32
-		b := &faulty{Backend: memory.New(nil)}
-		b.renew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+		b := &backendtest.Faulty{Backend: memory.New(nil)}
+		b.OnRenew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 			renewals.Add(1)
 			return b.Backend.Renew(ctx, c)
 		}
@@ -94,8 +95,8 @@ func TestASuspensionDuringTheAcquire(t *testing.T) {
 		clock := new(offset)
 		store := new(memory.Store)
 		first := true
-		b := &faulty{Backend: memory.New(store)}
-		b.acquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+		b := &backendtest.Faulty{Backend: memory.New(store)}
+		b.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 			g, err := b.Backend.Acquire(ctx, c)
 			if first {
 				first = false
@@ -170,8 +171,8 @@ func TestDriftIsTheHoldersLoss(t *testing.T) {
 func TestGraceIsForAnUncleanEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
-		b := &faulty{Backend: memory.New(store)}
-		b.renew = func(context.Context, driver.Claim) (driver.Grant, error) { return driver.Grant{}, errDown }
+		b := &backendtest.Faulty{Backend: memory.New(store)}
+		b.OnRenew = func(context.Context, driver.Claim) (driver.Grant, error) { return driver.Grant{}, errDown }
 		c := newClient(t, b, &pawl.Options{Grace: 30 * time.Second})
 		defer c.Close()
 		other := newClient(t, memory.New(store), nil)
@@ -198,8 +199,8 @@ func TestGraceIsForAnUncleanEnd(t *testing.T) {
 // The timer of a request stands still while the machine sleeps. Its time is over all the same.
 func TestARenewalThatHangsIsRepeatedAfterASuspension(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		clock, b := new(offset), &faulty{Backend: memory.New(nil)}
-		b.renew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+		clock, b := new(offset), &backendtest.Faulty{Backend: memory.New(nil)}
+		b.OnRenew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 			if clock.Slept() > 0 {
 				return b.Backend.Renew(ctx, c)
 			}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backendtest"
 	"github.com/pawlock/pawl/memory"
 )
 
@@ -66,14 +67,14 @@ func TestEachOfACrowdIsToldWhoHolds(t *testing.T) {
 				store := new(memory.Store)
 				holder := newClient(t, memory.New(store), &pawl.Options{Label: "the holder"})
 				defer holder.Close()
-				b := &faulty{Backend: memory.New(store)}
+				b := &backendtest.Faulty{Backend: memory.New(store)}
 				c := newClient(t, b, &pawl.Options{Label: "the holder"})
 				defer c.Close()
 				if same {
 					holder = c
 				}
 				acquire(t, holder.Mutex("k"))
-				b.acquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+				b.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 					select {
 					case <-time.After(delay):
 						return b.Backend.Acquire(ctx, c)
@@ -179,14 +180,14 @@ func (zone) Slept() time.Duration { return 0 }
 func TestAWaiterThatWasBeatenWaitsOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var attempts atomic.Int32
-		b := &faulty{Backend: memory.New(nil)}
-		b.acquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+		b := &backendtest.Faulty{Backend: memory.New(nil)}
+		b.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 			if attempts.Add(1) < 4 {
 				return driver.Grant{}, &driver.HeldError{Place: 1, Left: time.Hour}
 			}
 			return b.Backend.Acquire(ctx, c)
 		}
-		b.wait = func(context.Context, driver.Claim, *driver.HeldError) error {
+		b.OnWait = func(context.Context, driver.Claim, *driver.HeldError) error {
 			time.Sleep(time.Second)
 			return nil
 		}
@@ -213,12 +214,12 @@ func TestAcquireDoesNotSpin(t *testing.T) {
 		for bare, answer := range map[string]error{"HeldError": &driver.HeldError{}, "ErrHeld": driver.ErrHeld} {
 			synctest.Test(t, func(t *testing.T) {
 				var attempts atomic.Int32
-				b := &faulty{Backend: memory.New(nil)}
-				b.acquire = func(context.Context, driver.Claim) (driver.Grant, error) {
+				b := &backendtest.Faulty{Backend: memory.New(nil)}
+				b.OnAcquire = func(context.Context, driver.Claim) (driver.Grant, error) {
 					attempts.Add(1)
 					return driver.Grant{}, answer
 				}
-				b.wait = func(ctx context.Context, _ driver.Claim, _ *driver.HeldError) error { return wait(ctx) }
+				b.OnWait = func(ctx context.Context, _ driver.Claim, _ *driver.HeldError) error { return wait(ctx) }
 				c := newClient(t, b, nil)
 				defer c.Close()
 				start := time.Now()
@@ -245,15 +246,15 @@ func TestTryAcquireMakesOneAttempt(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			attempts, released := 0, make(chan driver.Claim, 10)
-			b := &faulty{Backend: memory.New(nil)}
-			b.acquire = func(_ context.Context, c driver.Claim) (driver.Grant, error) {
+			b := &backendtest.Faulty{Backend: memory.New(nil)}
+			b.OnAcquire = func(_ context.Context, c driver.Claim) (driver.Grant, error) {
 				attempts++
 				if c.Queue {
 					t.Error("TryAcquire asks for a place in the queue")
 				}
 				return driver.Grant{}, answer
 			}
-			b.release = func(_ context.Context, c driver.Claim) error { released <- c; return nil }
+			b.OnRelease = func(_ context.Context, c driver.Claim) error { released <- c; return nil }
 			c := newClient(t, b, nil)
 			start := time.Now()
 			_, err := c.Mutex("k").TryAcquire(t.Context())
@@ -347,8 +348,8 @@ func TestAWaiterTriesOnceMoreBeforeItsDeadline(t *testing.T) {
 		for _, freed := range []bool{true, false} {
 			synctest.Test(t, func(t *testing.T) {
 				began, asked := time.Now(), 0
-				b := &faulty{Backend: memory.New(nil)}
-				b.acquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+				b := &backendtest.Faulty{Backend: memory.New(nil)}
+				b.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 					asked++
 					time.Sleep(test.answers)
 					if !freed || time.Since(began) < test.answers+15*ms {
@@ -356,7 +357,7 @@ func TestAWaiterTriesOnceMoreBeforeItsDeadline(t *testing.T) {
 					}
 					return b.Backend.Acquire(ctx, c)
 				}
-				b.wait = func(ctx context.Context, _ driver.Claim, _ *driver.HeldError) error {
+				b.OnWait = func(ctx context.Context, _ driver.Claim, _ *driver.HeldError) error {
 					<-ctx.Done()
 					return ctx.Err()
 				}

@@ -186,12 +186,12 @@ func TestOnlyAHeartbeatRenews(t *testing.T) {
 			}
 		}
 		last := time.Now()
-		b.renew = down().renew
+		b.OnRenew = down().OnRenew
 		time.Sleep(time.Second)
 		if err := lease.Renew(t.Context()); !errors.Is(err, errDown) {
 			t.Errorf("a heartbeat while the store is down: got %v, want its error", err)
 		}
-		b.renew = nil
+		b.OnRenew = nil
 		<-lease.Context(t.Context()).Done()
 		if took := time.Since(last); took < 27*time.Second || took > 30*time.Second || !errors.Is(lease.Check(0), pawl.ErrLost) {
 			t.Errorf("the lease ended %v after the last heartbeat: %v, want the loss shortly before 30s", took, lease.Check(0))

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backendtest"
 	"github.com/pawlock/pawl/memory"
 )
 
@@ -92,7 +93,7 @@ func TestLeftIsNeverMoreThanTheCallerHas(t *testing.T) {
 	for _, held := range []time.Duration{0, 700 * time.Millisecond, 50 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			store := new(memory.Store)
-			h := newHandler(t, &slow{Backend: memory.New(store), delay: 300 * time.Millisecond}, nil)
+			h := newHandler(t, slow(memory.New(store), 300*time.Millisecond), nil)
 			if held > 0 {
 				newHandler(t, memory.New(store), nil).ServeHTTP(httptest.NewRecorder(),
 					request("POST", "/v1/acquire", object{"key": "k", "ttl_ms": held.Milliseconds()}))
@@ -122,16 +123,10 @@ func inspect(t *testing.T, b driver.Backend) []driver.Holder {
 	return s.Holders
 }
 
-// A slow backend delays each request to the store, and its answer.
-type slow struct {
-	driver.Backend
-	delay time.Duration
-}
-
-func (s *slow) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, error) {
-	time.Sleep(s.delay)
-	defer time.Sleep(s.delay)
-	return s.Backend.Acquire(ctx, c)
+// slow returns b with a delay for each Acquire, and for its answer.
+func slow(b driver.Backend, delay time.Duration) driver.Backend {
+	sleep := backendtest.Sleep(delay, backendtest.Acquire)
+	return &backendtest.Faulty{Backend: b, Before: sleep, After: sleep}
 }
 
 func TestWaitersAreServedInOrder(t *testing.T) {
@@ -200,7 +195,7 @@ func TestOnlyAClaimThatNobodyCanUseIsWithdrawn(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				store := new(memory.Store)
 				b := memory.New(store)
-				h := newHandler(t, &slow{Backend: b, delay: time.Second}, nil)
+				h := newHandler(t, slow(b, time.Second), nil)
 				ctx, cancel := context.WithTimeout(t.Context(), 1500*time.Millisecond) // granted, and the answer is on its way
 				defer cancel()
 				r := request("POST", "/v1/acquire", object{"key": "k", "ttl_ms": 60_000, "id": tt.id}).WithContext(ctx)

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"iter"
 	"log/slog"
 	"net/http/httptest"
 	"strings"
@@ -15,40 +14,10 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backendtest"
 	"github.com/pawlock/pawl/memory"
 	"github.com/pawlock/pawl/serve"
 )
-
-// A broken backend answers every request with the same error, or never if that is nil.
-type broken struct {
-	driver.Backend
-	err     error
-	release chan struct{} // ends the requests, so that the test can end
-}
-
-func (b *broken) fail() error {
-	if b.err == nil {
-		<-b.release
-		return errors.New("too late")
-	}
-	return b.err
-}
-
-func (b *broken) Acquire(context.Context, driver.Claim) (driver.Grant, error) {
-	return driver.Grant{}, b.fail()
-}
-func (b *broken) Renew(context.Context, driver.Claim) (driver.Grant, error) {
-	return driver.Grant{}, b.fail()
-}
-func (b *broken) Release(context.Context, driver.Claim) error                 { return b.fail() }
-func (b *broken) Wait(context.Context, driver.Claim, *driver.HeldError) error { return b.fail() }
-func (b *broken) Revoke(context.Context, string, string, driver.Notice) error { return b.fail() }
-func (b *broken) Inspect(context.Context, string, int) (driver.State, error) {
-	return driver.State{}, b.fail()
-}
-func (b *broken) List(context.Context, string) iter.Seq2[driver.Holder, error] {
-	return func(yield func(driver.Holder, error) bool) { yield(driver.Holder{}, b.fail()) }
-}
 
 // Each request has an answer in time, and the answer has nothing of the store's error in it.
 func TestAStoreInTrouble(t *testing.T) {
@@ -68,8 +37,15 @@ func TestAStoreInTrouble(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				good := newHandler(t, memory.New(nil), nil)
 				handle := want(t, 200, good, "POST", "/v1/acquire", object{"key": "k", "ttl_ms": 60_000})["handle"]
-				b := &broken{memory.New(nil), tt.err, make(chan struct{})}
-				defer close(b.release)
+				over := make(chan struct{})
+				defer close(over)
+				b := &backendtest.Faulty{Backend: memory.New(nil), Before: func(context.Context, backendtest.Op) error {
+					if tt.err == nil { // the store never answers
+						<-over
+						return errors.New("too late")
+					}
+					return tt.err
+				}}
 				var log bytes.Buffer
 				h := newHandler(t, b, &serve.Options{Log: slog.New(slog.NewTextHandler(&log, nil))})
 				for _, r := range []struct {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/driver/drivertest"
+	"github.com/pawlock/pawl/internal/backendtest"
 )
 
 // A plain backend is the least that passes the suite: the one rule, a mutex
@@ -209,8 +210,8 @@ func harness(f *flaws, amnesia bool) drivertest.Harness {
 		New: func(t *testing.T) drivertest.Store {
 			store := newLines()
 			return drivertest.Store{
-				Connect: func() driver.Backend { return &slow{Backend: plain{store, f}} },
-				Stall:   stall,
+				Connect: func() driver.Backend { return backendtest.Stallable(plain{store, f}) },
+				Stall:   backendtest.Stall,
 				Crash: func() {
 					if amnesia {
 						*store = *newLines()

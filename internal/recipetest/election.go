@@ -28,7 +28,7 @@ func election() []check {
 				})
 			}()
 			old := receive(s, elected, "the first leader")
-			line.cut.Store(true)
+			line.cut()
 			next, err := s.b.Election(key).Campaign(s.ctx)
 			won := time.Now()
 			if err != nil {
@@ -43,7 +43,7 @@ func election() []check {
 			if next.Token().Number <= old.Token().Number {
 				s.Errorf("token: got %d, want more than %d", next.Token().Number, old.Token().Number)
 			}
-			line.cut.Store(false) // it comes back, and is a candidate like others
+			line.Heal() // it comes back, and is a candidate like others
 			s.waiting(key, 1)
 			if leader, err := s.a.Election(key).Leader(s.ctx); err != nil || leader.Label != "b" || leader.Grant.Token != next.Token().Number {
 				s.Errorf("leader: got %+v, %v, want b with token %d", leader, err, next.Token().Number)

@@ -137,7 +137,7 @@ func grace() []check {
 
 			began := time.Now()
 			lost := s.acquire(c.Mutex(s.key("k")))
-			line.cut.Store(true)
+			line.cut()
 			receive(s, lost.Context(s.ctx).Done(), "the end of the lease")
 			next := s.acquire(s.b.Mutex(s.key("k")))
 			s.notBefore(time.Now(), began, shortTTL+wait, "the key of a process that crashed")
@@ -215,7 +215,7 @@ func once() []check {
 			s.available(c.Mutex(s.key("k")), 1) // it is connected before its one attempt
 			began := time.Now()
 			ran, err := c.Once(s.key("k"), period).Do(s.ctx, func(context.Context, *pawl.Lease) error {
-				line.cut.Store(true)
+				line.cut()
 				return pawl.ErrRetry // the store never hears of it
 			})
 			if !ran {

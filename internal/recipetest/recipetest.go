@@ -19,6 +19,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backendtest"
 	"github.com/pawlock/pawl/internal/polltest"
 )
 
@@ -165,17 +166,18 @@ func (s *stage) client(opts *pawl.Options) *pawl.Client {
 // and the line between it and the store.
 func (s *stage) severable(opts *pawl.Options) (*pawl.Client, *wire) {
 	s.Helper()
-	b := &wire{Backend: s.connect(), granted: func() {}}
+	granted := func() {}
 	if opts.TTL == 0 {
-		opts.TTL, b.granted = shortTTL, s.sleeps // the check waits for that TTL to pass
+		opts.TTL, granted = shortTTL, s.sleeps // the check waits for that TTL to pass
 	}
+	b := newWire(s.connect(), granted)
 	s.traits = b.Traits()
 	c, err := pawl.New(b, opts)
 	if err != nil {
 		s.Fatal(err)
 	}
 	s.Cleanup(func() {
-		if err := c.Close(); err != nil && !b.cut.Load() {
+		if err := c.Close(); err != nil && !b.Failing() {
 			s.Errorf("close of %s: %v", opts.Label, err)
 		}
 		if err := b.Backend.Close(); err != nil {
@@ -319,39 +321,30 @@ func (s *stage) notBefore(at, start time.Time, d time.Duration, what string) {
 
 // A wire is the line between one client and the store.
 type wire struct {
-	driver.Backend
-	granted func()
-	cut     atomic.Bool // nothing gets through any more
-	mute    atomic.Bool // the answer to the next release is lost
+	backendtest.Faulty
+	mute atomic.Bool // the answer to the next release is lost
 }
 
 var errCut = errors.New("the line to the store is cut")
 
-func (w *wire) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, error) {
-	if w.cut.Load() {
-		return driver.Grant{}, errCut
+// newWire returns a wire to b. It calls granted after each grant.
+func newWire(b driver.Backend, granted func()) *wire {
+	w := &wire{Faulty: backendtest.Faulty{Backend: b}}
+	w.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+		g, err := b.Acquire(ctx, c)
+		if err == nil {
+			granted()
+		}
+		return g, err
 	}
-	g, err := w.Backend.Acquire(ctx, c)
-	if err == nil {
-		w.granted()
+	w.After = func(_ context.Context, op backendtest.Op) error {
+		if op == backendtest.Release && w.mute.Swap(false) {
+			return errCut
+		}
+		return nil
 	}
-	return g, err
+	return w
 }
 
-func (w *wire) Renew(ctx context.Context, c driver.Claim) (driver.Grant, error) {
-	if w.cut.Load() {
-		return driver.Grant{}, errCut
-	}
-	return w.Backend.Renew(ctx, c)
-}
-
-func (w *wire) Release(ctx context.Context, c driver.Claim) error {
-	if w.cut.Load() {
-		return errCut
-	}
-	err := w.Backend.Release(ctx, c)
-	if w.mute.Swap(false) {
-		return errCut
-	}
-	return err
-}
+// cut lets no claim get through any more, until Heal.
+func (w *wire) cut() { w.Fail(errCut, backendtest.Acquire, backendtest.Renew, backendtest.Release) }

@@ -18,7 +18,7 @@ func semaphore() []check {
 			lives := s.acquire(s.a.Semaphore(s.key("k"), 2))
 			began := time.Now()
 			s.acquire(c.Semaphore(s.key("k"), 2))
-			line.cut.Store(true)
+			line.cut()
 			s.refuse(s.b.Semaphore(s.key("k"), 2), "a third permit of two")
 			next := s.acquire(s.b.Semaphore(s.key("k"), 2))
 			s.notBefore(time.Now(), began, shortTTL, "the permit of a process that crashed")
@@ -160,7 +160,7 @@ func readersAndWriters() []check {
 		{"a_reader_renews_nobody_else", func(s *stage) {
 			c, line := s.severable(&pawl.Options{Label: "crashes"})
 			s.acquire(c.ReadLock(s.key("k")))
-			line.cut.Store(true)
+			line.cut()
 			lives := s.acquire(s.a.ReadLock(s.key("k")))
 			s.refuse(s.b.WriteLock(s.key("k")), "a writer among readers")
 			time.Sleep(shortTTL)

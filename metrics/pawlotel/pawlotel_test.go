@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -22,22 +21,10 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backendtest"
 	"github.com/pawlock/pawl/memory"
 	"github.com/pawlock/pawl/metrics/pawlotel"
 )
-
-// An outage is a backend whose store can go down.
-type outage struct {
-	driver.Backend
-	down atomic.Bool
-}
-
-func (o *outage) Renew(ctx context.Context, c driver.Claim) (driver.Grant, error) {
-	if o.down.Load() {
-		return driver.Grant{}, errors.New("connection refused")
-	}
-	return o.Backend.Renew(ctx, c)
-}
 
 // collect sets the global providers, and returns what they have got.
 func collect() (*metric.ManualReader, *tracetest.InMemoryExporter) {
@@ -70,7 +57,7 @@ func TestMetrics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reader, _ := collect()
 		telemetry := pawlotel.New(nil)
-		store := &outage{Backend: memory.New(nil)}
+		store := &backendtest.Faulty{Backend: memory.New(nil)}
 		next, heard := recorder()
 		c := newClient(t, telemetry.Backend(store), &pawl.Options{Observer: telemetry.Observer(next), TTL: 9 * time.Second, RenewEvery: 4 * time.Second})
 
@@ -85,7 +72,7 @@ func TestMetrics(t *testing.T) {
 		time.Sleep(time.Second)
 		lease.Release(t.Context())
 		lost := acquire(t, t.Context(), c.Mutex("report"))
-		store.down.Store(true)
+		store.Fail(errors.New("connection refused"), backendtest.Renew)
 		<-lost.Context(t.Context()).Done()
 		acquire(t, t.Context(), c.Mutex("leader"))
 		synctest.Wait()

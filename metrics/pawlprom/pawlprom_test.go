@@ -7,7 +7,6 @@ import (
 	"reflect"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -17,31 +16,12 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backendtest"
 	"github.com/pawlock/pawl/memory"
 	"github.com/pawlock/pawl/metrics/pawlprom"
 )
 
-// An outage is a backend whose store can go down.
-type outage struct {
-	driver.Backend
-	down atomic.Bool
-}
-
 var errDown = errors.New("connection refused")
-
-func (o *outage) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, error) {
-	if o.down.Load() {
-		return driver.Grant{}, errDown
-	}
-	return o.Backend.Acquire(ctx, c)
-}
-
-func (o *outage) Renew(ctx context.Context, c driver.Claim) (driver.Grant, error) {
-	if o.down.Load() {
-		return driver.Grant{}, errDown
-	}
-	return o.Backend.Renew(ctx, c)
-}
 
 func newClient(t *testing.T, b driver.Backend, opts *pawl.Options) *pawl.Client {
 	t.Helper()
@@ -93,7 +73,7 @@ func values(t *testing.T, m *pawlprom.Metrics) string {
 func TestEachEndOfALockIsCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := pawlprom.New(nil)
-		store := &outage{Backend: memory.New(nil)}
+		store := &backendtest.Faulty{Backend: memory.New(nil)}
 		next, heard := recorder()
 		c := newClient(t, store, &pawl.Options{Observer: m.Observer(next), TTL: 9 * time.Second, RenewEvery: 4 * time.Second})
 
@@ -127,7 +107,7 @@ func TestEachEndOfALockIsCounted(t *testing.T) {
 		if err := lost.Renew(t.Context()); err != nil {
 			t.Error(err)
 		}
-		store.down.Store(true)
+		store.Fail(errDown, backendtest.Acquire, backendtest.Renew)
 		if _, err := c.Mutex("invoice/3").TryAcquire(t.Context()); !errors.Is(err, errDown) {
 			t.Errorf("got %v, want %v", err, errDown)
 		}
@@ -206,7 +186,7 @@ func TestGaugesCountTheLocksAndAttemptsOfNow(t *testing.T) {
 
 func TestTheStoreIsUpWhileItServes(t *testing.T) {
 	m := pawlprom.New(nil)
-	store := &outage{Backend: memory.New(nil)}
+	store := &backendtest.Faulty{Backend: memory.New(nil)}
 	b := m.Backend(store)
 	if got := values(t, m); strings.Contains(got, "pawl_store") {
 		t.Errorf("got\n%s\nbefore the first request, want nothing about the store", got)
@@ -225,7 +205,9 @@ func TestTheStoreIsUpWhileItServes(t *testing.T) {
 		{true, "b", errDown, false},
 		{false, "b", driver.ErrHeld, true},
 	} {
-		store.down.Store(step.down)
+		if store.Heal(); step.down {
+			store.Fail(errDown)
+		}
 		claim.ID = step.id
 		if _, err := b.Acquire(t.Context(), claim); !errors.Is(err, step.want) {
 			t.Errorf("got %v, want %v", err, step.want)

@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/internal/backendtest"
 	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/memory"
@@ -49,7 +50,7 @@ func TestALostLockFiresTheAlert(t *testing.T) {
 	defer page.Close()
 	server := testserver.StartPrometheus(t, strings.TrimPrefix(page.URL, "http://"), alerts)
 
-	store := &outage{Backend: memory.New(nil)}
+	store := &backendtest.Faulty{Backend: memory.New(nil)}
 	c := newClient(t, m.Backend(store), &pawl.Options{Observer: m.Observer(nil), TTL: 3 * time.Second, RenewEvery: 200 * time.Millisecond})
 	lease := acquire(t, c.Mutex("invoice/2"))
 	for title, exprs := range panels(t) {
@@ -68,7 +69,7 @@ func TestALostLockFiresTheAlert(t *testing.T) {
 		t.Errorf("got alerts %q before the loss", got)
 	}
 
-	store.down.Store(true)
+	store.Fail(errDown, backendtest.Acquire, backendtest.Renew)
 	<-lease.Context(t.Context()).Done()
 	polltest.UntilNil(t, "the alert fires", func() error {
 		if got := firing(t, server); !slices.Contains(got, lost) {

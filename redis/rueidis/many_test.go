@@ -14,6 +14,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backendtest"
 	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 	adapter "github.com/pawlock/pawl/redis/rueidis"
@@ -45,7 +46,7 @@ func TestManyLeasesAreKept(t *testing.T) {
 		least                 atomic.Int64 // of what was left of a lease when it was renewed
 	)
 	least.Store(math.MaxInt64)
-	client, err := pawl.New(&clumsy{Backend: b}, &pawl.Options{TTL: ttl, RenewEvery: *every, Observer: &pawl.Observer{
+	client, err := pawl.New(clumsy(b), &pawl.Options{TTL: ttl, RenewEvery: *every, Observer: &pawl.Observer{
 		Lost:        func(*pawl.Lease, *pawl.LostError) { lost.Add(1) },
 		RenewFailed: func(*pawl.Lease, error, time.Duration) { failed.Add(1) },
 		Renewed: func(_ *pawl.Lease, _, left time.Duration) {
@@ -133,15 +134,13 @@ func heap() int64 {
 	return int64(m.HeapAlloc)
 }
 
-// clumsy loses one renewal in a hundred.
-type clumsy struct {
-	driver.Backend
-	renewals atomic.Int64
-}
-
-func (c *clumsy) Renew(ctx context.Context, claim driver.Claim) (driver.Grant, error) {
-	if c.renewals.Add(1)%100 == 0 {
-		return driver.Grant{}, errors.New("connection reset")
-	}
-	return c.Backend.Renew(ctx, claim)
+// clumsy returns b, which loses one renewal in a hundred.
+func clumsy(b driver.Backend) driver.Backend {
+	var renewals atomic.Int64
+	return &backendtest.Faulty{Backend: b, Before: func(_ context.Context, op backendtest.Op) error {
+		if op == backendtest.Renew && renewals.Add(1)%100 == 0 {
+			return errors.New("connection reset")
+		}
+		return nil
+	}}
 }

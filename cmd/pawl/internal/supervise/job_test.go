@@ -1,7 +1,6 @@
 package supervise
 
 import (
-	"context"
 	"errors"
 	"os"
 	"syscall"
@@ -12,23 +11,14 @@ import (
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/cmd/pawl/internal/view"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backendtest"
 	"github.com/pawlock/pawl/memory"
 )
 
-// A slowBackend answers late.
-type slowBackend struct {
-	driver.Backend
-	acquire, renew time.Duration
-}
-
-func (b slowBackend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, error) {
-	defer time.Sleep(b.acquire)
-	return b.Backend.Acquire(ctx, c)
-}
-
-func (b slowBackend) Renew(ctx context.Context, c driver.Claim) (driver.Grant, error) {
-	defer time.Sleep(b.renew)
-	return b.Backend.Renew(ctx, c)
+// slowBackend returns a store that answers late.
+func slowBackend(acquire, renew time.Duration) driver.Backend {
+	b := &backendtest.Faulty{Backend: memory.New(nil), After: backendtest.Sleep(acquire, backendtest.Acquire)}
+	return &backendtest.Faulty{Backend: b, After: backendtest.Sleep(renew, backendtest.Renew)}
 }
 
 // A grant that comes so late that the command would be stopped at once is
@@ -47,7 +37,7 @@ func TestSlowGrantIsRenewedBeforeTheCommandStarts(t *testing.T) {
 		{slow, ErrNotKept},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			s := slowBackend{memory.New(nil), slow, test.renew}
+			s := slowBackend(slow, test.renew)
 			j := Job{Printer: printer(t), Timing: Timing{KillAfter: killAfter, RenewEvery: time.Second}}
 			client, err := pawl.New(s, &pawl.Options{TTL: ttl, RenewEvery: time.Second, Observer: j.Observer()})
 			if err != nil {
@@ -89,7 +79,7 @@ func TestSlowAnswersDoNotStopTheCommand(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			s, j := slowBackend{memory.New(nil), 0, slow}, Job{Printer: printer(t), Timing: timing, OnLost: "kill"}
+			s, j := slowBackend(0, slow), Job{Printer: printer(t), Timing: timing, OnLost: "kill"}
 			client, err := pawl.New(s, &pawl.Options{TTL: ttl, RenewEvery: timing.RenewEvery})
 			if err != nil {
 				t.Fatal(err)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/driver/history"
+	"github.com/pawlock/pawl/internal/backendtest"
 	"github.com/pawlock/pawl/memory"
 )
 
@@ -212,39 +213,15 @@ func TestAStoreWhoseLocksGoToNobodyElseIsNotJudged(t *testing.T) {
 	}
 }
 
-// A hanging store answers nobody after a while.
-type hanging struct {
-	driver.Backend
-	after time.Time
-}
-
-func (b hanging) hang(ctx context.Context) error {
-	if time.Now().Before(b.after) {
-		return nil
-	}
-	<-ctx.Done()
-	return ctx.Err()
-}
-
-func (b hanging) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, error) {
-	if err := b.hang(ctx); err != nil {
-		return driver.Grant{}, err
-	}
-	return b.Backend.Acquire(ctx, c)
-}
-
-func (b hanging) Release(ctx context.Context, c driver.Claim) error {
-	if err := b.hang(ctx); err != nil {
-		return err
-	}
-	return b.Backend.Release(ctx, c)
-}
-
-func (b hanging) Inspect(ctx context.Context, key string, limit int) (driver.State, error) {
-	if err := b.hang(ctx); err != nil {
-		return driver.State{}, err
-	}
-	return b.Backend.Inspect(ctx, key, limit)
+// hanging returns b, which answers nobody after a while.
+func hanging(b driver.Backend, after time.Time) driver.Backend {
+	return &backendtest.Faulty{Backend: b, Before: func(ctx context.Context, _ backendtest.Op) error {
+		if time.Now().Before(after) {
+			return nil
+		}
+		<-ctx.Done()
+		return ctx.Err()
+	}}
 }
 
 func TestAStoreThatHangsDoesNotHoldUpTheVerdict(t *testing.T) {
@@ -254,7 +231,7 @@ func TestAStoreThatHangsDoesNotHoldUpTheVerdict(t *testing.T) {
 		began := time.Now()
 		r, err := Run(t.Context(), Config{
 			Connect: func(lay func() *Wire) (driver.Backend, error) {
-				return hanging{lay().Backend(open{store}), began.Add(30 * time.Second)}, nil
+				return hanging(lay().Backend(open{store}), began.Add(30*time.Second)), nil
 			},
 			Clients: 200, Duration: time.Minute, Seed: 1,
 		})

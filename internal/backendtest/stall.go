@@ -1,4 +1,4 @@
-package drivertest_test
+package backendtest
 
 import (
 	"context"
@@ -8,6 +8,9 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
+// Stallable returns b with requests that Stall can delay.
+func Stallable(b driver.Backend) driver.Backend { return &slow{Backend: b} }
+
 // A slow backend delays an Acquire, and delivers it even if its sender has gone. A paused
 // server does the same with the requests in its socket.
 type slow struct {
@@ -16,7 +19,8 @@ type slow struct {
 	until time.Time // guarded by mu
 }
 
-func stall(b driver.Backend, d time.Duration) {
+// Stall is drivertest.Store.Stall for a backend from Stallable.
+func Stall(b driver.Backend, d time.Duration) {
 	s := b.(*slow)
 	s.mu.Lock()
 	defer s.mu.Unlock()
