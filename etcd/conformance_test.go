@@ -12,6 +12,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/driver/drivertest"
 	"github.com/pawlock/pawl/etcd"
+	"github.com/pawlock/pawl/internal/storetest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
@@ -39,26 +40,20 @@ func testConformance(t *testing.T, o testserver.EtcdOptions) {
 			if crashes {
 				server = testserver.StartEtcd(t, o)[0] // alone: a crash is felt by all
 			}
-			proxies := make(map[driver.Backend]*testserver.Proxy)
 			var clients []*clientv3.Client
-			return drivertest.Store{
-				Connect: func() driver.Backend {
-					p := testserver.StartProxy(t, server.Addr)
-					client := connect(t, p.Addr)
-					clients = append(clients, client)
-					b := etcd.New(client, nil)
-					proxies[b] = p
-					return b
-				},
-				Stall: func(b driver.Backend, d time.Duration) { proxies[b].Hold(testserver.Requests, d) },
-				Crash: func() {
-					server.Kill()
-					server.Start()
-					for _, c := range clients {
-						await(t, c)
-					}
-				},
+			store := storetest.Proxied(t, server.Addr, func(addr string) driver.Backend {
+				client := connect(t, addr)
+				clients = append(clients, client)
+				return etcd.New(client, nil)
+			})
+			store.Crash = func() {
+				server.Kill()
+				server.Start()
+				for _, c := range clients {
+					await(t, c)
+				}
 			}
+			return store
 		},
 		TTL: 3 * time.Second, Prompt: 15 * time.Second,
 	})

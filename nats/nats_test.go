@@ -14,6 +14,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/driver/drivertest"
 	"github.com/pawlock/pawl/internal/recipetest"
+	"github.com/pawlock/pawl/internal/storetest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/nats"
 )
@@ -55,26 +56,20 @@ func TestConformance(t *testing.T) {
 			if strings.Contains(t.Name(), "/Durability/") || strings.Contains(t.Name(), "/AnyKey/") {
 				server = testserver.StartNATS(t, 1)[0] // alone, because the check kills it, or lists all keys a hundred times
 			}
-			proxies := make(map[driver.Backend]*testserver.Proxy)
 			var clients []*natsgo.Conn
-			return drivertest.Store{
-				Connect: func() driver.Backend {
-					p := testserver.StartProxy(t, server.Addr)
-					nc := dial(t, p.Addr)
-					clients = append(clients, nc)
-					b := durable{nats.New(nc, nil)}
-					proxies[b] = p
-					return b
-				},
-				Stall: func(b driver.Backend, d time.Duration) { proxies[b].Hold(testserver.Requests, d) },
-				Crash: func() {
-					server.Kill()
-					server.Start()
-					for _, nc := range clients {
-						await(t, nc)
-					}
-				},
+			store := storetest.Proxied(t, server.Addr, func(addr string) driver.Backend {
+				nc := dial(t, addr)
+				clients = append(clients, nc)
+				return durable{nats.New(nc, nil)}
+			})
+			store.Crash = func() {
+				server.Kill()
+				server.Start()
+				for _, nc := range clients {
+					await(t, nc)
+				}
 			}
+			return store
 		},
 		TTL: time.Second, Prompt: 15 * time.Second,
 	})

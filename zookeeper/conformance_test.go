@@ -12,6 +12,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/driver/drivertest"
 	"github.com/pawlock/pawl/internal/polltest"
+	"github.com/pawlock/pawl/internal/storetest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/zookeeper"
 )
@@ -36,18 +37,13 @@ func TestConformance(t *testing.T) {
 					}
 				}
 			}
-			proxies := make(map[driver.Backend]*testserver.Proxy)
-			return drivertest.Store{
-				Connect: func() driver.Backend {
-					p := testserver.StartProxy(t, server.Addr)
-					b := connectFor(t, 10*time.Minute, p.Addr)
-					proxies[b] = p
-					backends = append(backends, b)
-					return b
-				},
-				Stall: func(b driver.Backend, d time.Duration) { proxies[b].Hold(testserver.Requests, d) },
-				Crash: crash,
-			}
+			store := storetest.Proxied(t, server.Addr, func(addr string) driver.Backend {
+				b := connectFor(t, 10*time.Minute, addr)
+				backends = append(backends, b)
+				return b
+			})
+			store.Crash = crash
+			return store
 		},
 		TTL: 600 * time.Millisecond,
 	})

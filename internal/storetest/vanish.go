@@ -55,7 +55,7 @@ func vanishAfter(t *testing.T, s Server, n int, others []*pawl.Client) {
 	case <-v.fuse.blown:
 	case err := <-ended:
 		// On a machine that stalls for a TTL the victim's claims expire. It vanishes there.
-		if err != nil && v.fuse.passes(false) && time.Since(start) < ttl*9/10 {
+		if err != nil && v.fuse.intact() && time.Since(start) < ttl*9/10 {
 			t.Errorf("before the client vanished: %v", err)
 		}
 		v.fuse.blow()

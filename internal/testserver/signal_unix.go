@@ -5,6 +5,7 @@ package testserver
 import (
 	"errors"
 	"syscall"
+	"testing"
 )
 
 // Stop suspends the server, as a long pause of its machine would: the kernel goes on
@@ -25,16 +26,23 @@ func (p *process) signal(s syscall.Signal) {
 	if err := p.cmd.Process.Signal(s); err != nil {
 		p.t.Fatalf("signal %v to %s: %v", s, p.name, err)
 	}
-	// One thread gets the signal, and then stops the others. While it waits for a processor
-	// they go on answering. The kernel reports the stop after the last thread, and only once.
 	if s == syscall.SIGSTOP && !p.stopped {
-		var err error = syscall.EINTR
-		for errors.Is(err, syscall.EINTR) {
-			_, err = syscall.Wait4(p.cmd.Process.Pid, nil, syscall.WUNTRACED, nil)
-		}
-		if err != nil {
-			p.t.Fatalf("wait for %s to stop: %v", p.name, err)
-		}
+		AwaitStop(p.t, p.cmd.Process.Pid)
 	}
 	p.stopped = s == syscall.SIGSTOP
+}
+
+// AwaitStop waits until all threads of a child that got SIGSTOP have stopped. One thread gets
+// the signal, and then stops the others. While it waits for a processor they go on working.
+// The kernel reports the stop after the last thread, and only once.
+func AwaitStop(t testing.TB, pid int) {
+	t.Helper()
+	var status syscall.WaitStatus
+	var err error = syscall.EINTR
+	for errors.Is(err, syscall.EINTR) {
+		_, err = syscall.Wait4(pid, &status, syscall.WUNTRACED, nil)
+	}
+	if err != nil || status.Exited() || status.Signaled() {
+		t.Fatalf("process %d did not stop: status %v, %v", pid, status, err)
+	}
 }

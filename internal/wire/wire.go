@@ -5,6 +5,7 @@ package wire
 import (
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -12,20 +13,27 @@ import (
 type Wire struct {
 	running sync.WaitGroup
 
-	mu       sync.Mutex
-	closed   bool                       // guarded by mu
-	refuse   bool                       // guarded by mu
-	conns    map[net.Conn]net.Conn      // client -> server; guarded by mu
-	held     [2]time.Time               // until when nothing passes, by direction; guarded by mu
-	delay    [2]time.Duration           // how much later everything arrives, by direction; guarded by mu
-	drop     [2]bool                    // whether what comes is lost, by direction; guarded by mu
-	struck   Struck                     // guarded by mu
-	released map[chan struct{}]struct{} // those who wait for held; guarded by mu
+	mu     sync.Mutex
+	closed bool             // guarded by mu
+	refuse bool             // guarded by mu
+	links  map[*link]bool   // guarded by mu
+	held   [2]time.Time     // until when nothing passes, by direction; guarded by mu
+	delay  [2]time.Duration // how much later everything arrives, by direction; guarded by mu
+	drop   [2]bool          // whether what comes is lost, by direction; guarded by mu
+	watch  func(Direction)  // guarded by mu
+	struck Struck           // guarded by mu
+	healed chan struct{}    // closed by the next Heal, nil if nothing waits; guarded by mu
+}
+
+// A link is one connection on a wire.
+type link struct {
+	client, server net.Conn
+	silent         atomic.Bool
 }
 
 // Struck is how often something was the worse for a wire.
 type Struck struct {
-	Lost    [2]int // to Drop, by direction
+	Lost    [2]int // to Drop or Silence, by direction
 	Delayed [2]int // by Hold or Delay, by direction
 	Cut     int    // connections, by Cut or Reset
 	Refused int    // connections, by Refuse
@@ -59,11 +67,12 @@ func (w *Wire) Join(client, server net.Conn) {
 		server.Close()
 		return
 	}
-	if w.conns == nil {
-		w.conns = make(map[net.Conn]net.Conn)
+	if w.links == nil {
+		w.links = make(map[*link]bool)
 	}
-	w.conns[client] = server
-	w.running.Go(func() { w.serve(client, server) })
+	l := &link{client: client, server: server}
+	w.links[l] = true
+	w.running.Go(func() { w.serve(l) })
 }
 
 // Close breaks all connections, and waits until nothing is carried any more.
@@ -80,10 +89,10 @@ func (w *Wire) Close() {
 func (w *Wire) Cut() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for client, server := range w.conns {
+	for l := range w.links {
 		w.struck.Cut++
-		client.Close()
-		server.Close()
+		l.client.Close()
+		l.server.Close()
 	}
 }
 
@@ -92,15 +101,33 @@ func (w *Wire) Cut() {
 func (w *Wire) Reset() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for client, server := range w.conns {
+	for l := range w.links {
 		w.struck.Cut++
-		for _, c := range []net.Conn{client, server} {
+		for _, c := range []net.Conn{l.client, l.server} {
 			if tcp, ok := c.(*net.TCPConn); ok {
 				tcp.SetLinger(0)
 			}
 			c.Close()
 		}
 	}
+}
+
+// Silence loses all that the present connections carry, for good, as a firewall does that has
+// forgotten them. Neither end learns of it, or that the other end hangs up. New connections work.
+func (w *Wire) Silence() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for l := range w.links {
+		l.silent.Store(true)
+	}
+}
+
+// Watch calls f for each piece of data that comes, before the wire decides what happens to it.
+// So f can start a fault at a chosen request. Connections call f concurrently.
+func (w *Wire) Watch(f func(Direction)) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.watch = f
 }
 
 // Refuse lets no new connection come, until Heal.
@@ -124,7 +151,7 @@ func (w *Wire) Hold(dir Direction, d time.Duration) {
 	w.held[dir] = time.Now().Add(d)
 }
 
-// Delay makes everything arrive later by d, until Heal.
+// Delay makes everything arrive d after it was sent, until Heal. The order stays.
 func (w *Wire) Delay(dir Direction, d time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -145,85 +172,17 @@ func (w *Wire) Struck() Struck {
 	return w.struck
 }
 
-// Lost returns how often something was lost to Drop.
+// Lost returns how often something was lost to Drop or Silence.
 func (w *Wire) Lost(dir Direction) int { return w.Struck().Lost[dir] }
 
-// Heal makes it a plain wire again.
+// Heal makes it a plain wire again. Silenced connections stay silent.
 func (w *Wire) Heal() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.refuse = false
 	w.held, w.delay, w.drop = [2]time.Time{}, [2]time.Duration{}, [2]bool{}
-	for c := range w.released {
-		close(c)
+	if w.healed != nil {
+		close(w.healed)
+		w.healed = nil
 	}
-	clear(w.released)
-}
-
-func (w *Wire) serve(client, server net.Conn) {
-	var both sync.WaitGroup
-	both.Go(func() { w.carry(Requests, client, server) })
-	both.Go(func() { w.carry(Replies, server, client) })
-	both.Wait()
-	client.Close()
-	server.Close()
-	w.mu.Lock()
-	delete(w.conns, client)
-	w.mu.Unlock()
-}
-
-// carry copies from one end to the other. When the sender hangs up, the receiver
-// gets what was sent before, and then learns of it.
-func (w *Wire) carry(dir Direction, from, to net.Conn) {
-	buf := make([]byte, 64<<10)
-	for {
-		n, err := from.Read(buf)
-		if n > 0 && w.pass(dir) {
-			if _, err := to.Write(buf[:n]); err != nil {
-				from.Close()
-				return
-			}
-		}
-		if err != nil {
-			if half, ok := to.(interface{ CloseWrite() error }); ok {
-				half.CloseWrite()
-			} else {
-				to.Close()
-			}
-			return
-		}
-	}
-}
-
-// pass waits until something that came just now may go on, and reports whether it
-// does.
-func (w *Wire) pass(dir Direction) bool {
-	w.mu.Lock()
-	if w.drop[dir] {
-		w.struck.Lost[dir]++
-		w.mu.Unlock()
-		return false
-	}
-	wait := max(w.delay[dir], time.Until(w.held[dir]))
-	if wait <= 0 {
-		w.mu.Unlock()
-		return true
-	}
-	w.struck.Delayed[dir]++
-	released := make(chan struct{})
-	if w.released == nil {
-		w.released = make(map[chan struct{}]struct{})
-	}
-	w.released[released] = struct{}{}
-	w.mu.Unlock()
-	timer := time.NewTimer(wait)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		w.mu.Lock()
-		delete(w.released, released)
-		w.mu.Unlock()
-	case <-released:
-	}
-	return true
 }

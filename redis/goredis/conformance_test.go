@@ -13,6 +13,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/driver/drivertest"
+	"github.com/pawlock/pawl/internal/storetest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/redis"
 	adapter "github.com/pawlock/pawl/redis/goredis"
@@ -36,21 +37,15 @@ func testConformance(t *testing.T, o *redis.Options) {
 	}
 	drivertest.Run(t, drivertest.Harness{
 		New: func(t *testing.T) drivertest.Store {
-			proxies := make(map[driver.Backend]*testserver.Proxy)
-			return drivertest.Store{
-				Connect: func() driver.Backend {
-					p := testserver.StartProxy(t, server.Addr)
-					rdb := goredis.NewClient(&goredis.Options{Addr: p.Addr})
-					t.Cleanup(func() { rdb.Close() })
-					b, err := redis.New(adapter.NewNode(rdb), o)
-					if err != nil {
-						t.Fatal(err)
-					}
-					proxies[b] = p
-					return b
-				},
-				Stall: func(b driver.Backend, d time.Duration) { proxies[b].Hold(testserver.Requests, d) },
-			}
+			return storetest.Proxied(t, server.Addr, func(addr string) driver.Backend {
+				rdb := goredis.NewClient(&goredis.Options{Addr: addr})
+				t.Cleanup(func() { rdb.Close() })
+				b, err := redis.New(adapter.NewNode(rdb), o)
+				if err != nil {
+					t.Fatal(err)
+				}
+				return b
+			})
 		},
 	})
 }

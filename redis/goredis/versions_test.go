@@ -20,6 +20,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/driver/drivertest"
+	"github.com/pawlock/pawl/internal/storetest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/redis"
 	adapter "github.com/pawlock/pawl/redis/goredis"
@@ -152,19 +153,14 @@ func inTurns(addr string, connect func(addr string, old bool) *client, oldFirst 
 	return drivertest.Harness{
 		Prompt: 10 * time.Second, // a client of today asks seldom, and the older scripts don't tell it when to
 		New: func(t *testing.T) drivertest.Store {
-			proxies := make(map[driver.Backend]*testserver.Proxy)
 			// The first process of this check releases a claim that has run out. The older
 			// release.lua answers that with success, so the check needs today's.
 			old := oldFirst && !strings.HasSuffix(t.Name(), "/release_after_the_end")
-			return drivertest.Store{
-				Connect: func() driver.Backend {
-					p := testserver.StartProxy(t, addr)
-					b := connect(p.Addr, old).Backend
-					proxies[b], old = p, !old
-					return b
-				},
-				Stall: func(b driver.Backend, d time.Duration) { proxies[b].Hold(testserver.Requests, d) },
-			}
+			return storetest.Proxied(t, addr, func(addr string) driver.Backend {
+				b := connect(addr, old).Backend
+				old = !old
+				return b
+			})
 		},
 	}
 }

@@ -3,11 +3,11 @@ package rueidis_test
 import (
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/driver/drivertest"
 	"github.com/pawlock/pawl/internal/recipetest"
+	"github.com/pawlock/pawl/internal/storetest"
 	"github.com/pawlock/pawl/internal/testserver"
 	adapter "github.com/pawlock/pawl/redis/rueidis"
 	"github.com/pawlock/pawl/storeurl"
@@ -18,16 +18,9 @@ func TestConformance(t *testing.T) {
 	server := testserver.StartRedis(t, testserver.RedisOptions{})
 	drivertest.Run(t, drivertest.Harness{
 		New: func(t *testing.T) drivertest.Store {
-			proxies := make(map[driver.Backend]*testserver.Proxy)
-			return drivertest.Store{
-				Connect: func() driver.Backend {
-					p := testserver.StartProxy(t, server.Addr)
-					b := adapter.New(connect(t, p.Addr))
-					proxies[b] = p
-					return b
-				},
-				Stall: func(b driver.Backend, d time.Duration) { proxies[b].Hold(testserver.Requests, d) },
-			}
+			return storetest.Proxied(t, server.Addr, func(addr string) driver.Backend {
+				return adapter.New(connect(t, addr))
+			})
 		},
 	})
 }

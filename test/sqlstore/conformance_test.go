@@ -11,7 +11,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/driver/drivertest"
 	"github.com/pawlock/pawl/internal/recipetest"
-	"github.com/pawlock/pawl/internal/testserver"
+	"github.com/pawlock/pawl/internal/storetest"
 )
 
 func TestConformance(t *testing.T) {
@@ -30,27 +30,23 @@ func TestConformance(t *testing.T) {
 				if d.server == nil {
 					return drivertest.Store{Connect: func() driver.Backend { return d.backend(d.open()) }}
 				}
-				proxies := make(map[driver.Backend]*testserver.Proxy)
 				var all []*sql.DB
-				return drivertest.Store{
-					Connect: func() driver.Backend {
-						p := testserver.StartProxy(t, d.server.Addr)
-						db := d.connect(p.Addr)
-						b := d.backend(db)
-						proxies[b], all = p, append(all, db)
-						return b
-					},
-					Stall: func(b driver.Backend, d time.Duration) { proxies[b].Hold(testserver.Requests, d) },
-					Crash: func() {
-						d.server.Kill()
-						d.server.Start()
-						for _, db := range all { // which may have dead connections
-							for db.PingContext(context.Background()) != nil {
-								time.Sleep(10 * time.Millisecond)
-							}
+				store := storetest.Proxied(t, d.server.Addr, func(addr string) driver.Backend {
+					db := d.connect(addr)
+					b := d.backend(db)
+					all = append(all, db)
+					return b
+				})
+				store.Crash = func() {
+					d.server.Kill()
+					d.server.Start()
+					for _, db := range all { // which may have dead connections
+						for db.PingContext(context.Background()) != nil {
+							time.Sleep(10 * time.Millisecond)
 						}
-					},
+					}
 				}
+				return store
 			},
 			TTL:    time.Second,
 			Prompt: 15 * time.Second,

@@ -145,7 +145,7 @@ func startWorker(t *testing.T, flags ...string) *worker {
 func (w *worker) stop() {
 	w.t.Helper()
 	w.signal(syscall.SIGSTOP)
-	awaitStop(w.t, w.cmd.Process.Pid)
+	testserver.AwaitStop(w.t, w.cmd.Process.Pid)
 }
 
 // end has w write, if it can, and returns how it ends.
@@ -166,22 +166,6 @@ func (w *worker) signal(s syscall.Signal) {
 	w.t.Helper()
 	if err := w.cmd.Process.Signal(s); err != nil {
 		w.t.Fatal(err)
-	}
-}
-
-// awaitStop waits until all threads of a child stand still: until then one of them
-// might go on.
-func awaitStop(t *testing.T, pid int) {
-	t.Helper()
-	var status syscall.WaitStatus
-	for {
-		switch _, err := syscall.Wait4(pid, &status, syscall.WUNTRACED, nil); {
-		case err == syscall.EINTR:
-		case err != nil || !status.Stopped():
-			t.Fatalf("the worker did not stop: status %v, %v", status, err)
-		default:
-			return
-		}
 	}
 }
 
