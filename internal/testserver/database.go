@@ -243,6 +243,7 @@ func (d *Database) command(argv ...string) *exec.Cmd {
 
 func (d *Database) run(argv ...string) {
 	d.t.Helper()
+	defer starting.take(d.t)()
 	if err := d.command(argv...).Run(); err != nil {
 		d.t.Fatalf("%s: %v", strings.Join(argv, " "), err)
 	}

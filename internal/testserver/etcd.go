@@ -3,6 +3,7 @@ package testserver
 import (
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -88,13 +89,31 @@ func StartEtcd(t testing.TB, o EtcdOptions) []*Etcd {
 		}
 		e.args = append(e.args, o.Args...)
 		t.Cleanup(e.http.CloseIdleConnections)
-		e.launch()
 		members = append(members, e)
 	}
+	launchAll(t, members)
 	for _, e := range members {
 		e.await()
 	}
 	return members
+}
+
+// launchAll has a slot until the members listen. After that they only wait for an election.
+func launchAll(t testing.TB, members []*Etcd) {
+	t.Helper()
+	defer starting.take(t)()
+	for _, e := range members {
+		e.launch()
+	}
+	for _, e := range members {
+		polltest.UntilNil(t, "etcd on "+e.Addr+" listens", func() error {
+			conn, err := net.Dial("tcp", e.Addr)
+			if err == nil {
+				conn.Close()
+			}
+			return err
+		})
+	}
 }
 
 // Start starts the member again after Kill, with the data that it had.

@@ -33,6 +33,7 @@ func StartNATS(t testing.TB, n int, args ...string) []*NATS {
 		Miss(t, "nats", err.Error()+": .ci/nats builds it")
 	}
 	addrs := freeAddrs(t, 2*n)
+	defer starting.take(t)()
 	var servers []*NATS
 	for i, addr := range addrs[:n] {
 		dir := memoryDir(t)

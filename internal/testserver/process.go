@@ -12,6 +12,8 @@ type process struct {
 	name string // for messages
 	log  *output
 
+	shared bool // with other tests
+
 	mu      sync.Mutex
 	cmd     *exec.Cmd // guarded by mu; nil if it does not run
 	stopped bool      // by Stop; guarded by mu
@@ -45,6 +47,9 @@ func (p *process) run(cmd *exec.Cmd) {
 
 // Kill ends the server at once, as a crash would, and waits for its end.
 func (p *process) Kill() {
+	if p.shared {
+		refuseShared(p.t, p.name)
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.cmd == nil {

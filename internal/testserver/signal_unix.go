@@ -18,6 +18,9 @@ func (p *process) Continue() { p.signal(syscall.SIGCONT) }
 
 func (p *process) signal(s syscall.Signal) {
 	p.t.Helper()
+	if p.shared {
+		refuseShared(p.t, p.name)
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.cmd == nil {

@@ -89,6 +89,7 @@ func StartSecureZooKeeper(t testing.TB, certs *Certificates) *ZooKeeper {
 // start starts n servers that clients find at the first n of addrs.
 func start(t testing.TB, addrs []string, n int, with string) (servers []*ZooKeeper) {
 	t.Helper()
+	defer starting.take(t)()
 	for i := range n {
 		z := &ZooKeeper{Addr: addrs[i], Data: tempDir(t), process: newProcess(t, "ZooKeeper on "+addrs[i]), main: "ZooKeeperServerMain"}
 		if n > 1 {

@@ -1,0 +1,91 @@
+package testserver
+
+import (
+	"flag"
+	"fmt"
+	"hash/crc32"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/pawlock/pawl/internal/flock"
+)
+
+// testsPerProcessor is how many parallel tests of a package run at once for each processor.
+// Most tests wait most of the time. Work that computes takes a slot first.
+const testsPerProcessor = 8
+
+// Run runs the tests of a package within the budget of the machine, and then ends the servers
+// that they have shared. A -parallel on the command line has the last word.
+//
+//	func TestMain(m *testing.M) { os.Exit(testserver.Run(m)) }
+func Run(m *testing.M) int {
+	flag.Parse()
+	given := false
+	flag.Visit(func(f *flag.Flag) { given = given || f.Name == "test.parallel" })
+	if !given {
+		if err := flag.Set("test.parallel", strconv.Itoa(testsPerProcessor*runtime.GOMAXPROCS(0))); err != nil {
+			panic(err)
+		}
+	}
+	shared.open()
+	code := m.Run()
+	shared.close(code != 0)
+	return code
+}
+
+// A pool has one slot for each processor. All test processes of a clone share it.
+type pool string
+
+// There are two pools, because a test that computes may also start a server.
+const (
+	starting  pool = "starting"  // a server, until it is up
+	computing pool = "computing" // a test that needs a Processor, until it ends
+)
+
+// slotWait is how long a test waits for a slot before it goes on without one. The holder of
+// a slot may have parallel subtests, and those may wait for the very tests that want its slot.
+const slotWait = 2 * time.Minute
+
+// take waits for a slot, and returns the function that frees it. A slot is a locked file, so the
+// kernel frees it if the process dies.
+func (p pool) take(t testing.TB) (free func()) {
+	t.Helper()
+	dir := filepath.Join(os.TempDir(), fmt.Sprintf("pawl-budget-%d-%08x", os.Getuid(), crc32.ChecksumIEEE([]byte(checkout()))))
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	for end := time.Now().Add(slotWait); time.Now().Before(end); time.Sleep(25 * time.Millisecond) {
+		if free := p.try(t, dir); free != nil {
+			return free
+		}
+	}
+	t.Logf("no slot for %s was free for %v: the test goes on without one", p, slotWait)
+	return func() {}
+}
+
+// try is take without the wait. It returns nil if all slots are taken.
+func (p pool) try(t testing.TB, dir string) (free func()) {
+	t.Helper()
+	for i := range runtime.GOMAXPROCS(0) {
+		f, err := os.OpenFile(filepath.Join(dir, fmt.Sprint(p, i)), os.O_CREATE|os.O_RDWR, 0o600)
+		if err != nil {
+			t.Fatal(err)
+		}
+		locked, err := flock.Try(f, true)
+		if locked {
+			return func() {
+				flock.Unlock(f) // a child between fork and exec has the file open too
+				f.Close()
+			}
+		}
+		f.Close()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	return nil
+}

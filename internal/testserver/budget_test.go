@@ -1,0 +1,62 @@
+package testserver
+
+import (
+	"os"
+	"path/filepath"
+	"runtime"
+	"testing"
+)
+
+func TestAPoolHasOneSlotForEachProcessor(t *testing.T) {
+	dir := t.TempDir()
+	var free func()
+	for i := range runtime.GOMAXPROCS(0) {
+		if free = starting.try(t, dir); free == nil {
+			t.Fatalf("slot %d is taken, want it free", i)
+		}
+		defer free()
+	}
+	if starting.try(t, dir) != nil {
+		t.Fatal("got more slots than processors")
+	}
+	free()
+	if free = starting.try(t, dir); free == nil {
+		t.Fatal("got no slot, want the one that was freed")
+	}
+	free()
+}
+
+func TestATestInTheWrongRunLeavesItsName(t *testing.T) {
+	t.Setenv("TMPDIR", t.TempDir()) // a budget of its own
+	list := filepath.Join(t.TempDir(), "later")
+	met, unmet := NoRaceDetector, RaceDetector
+	if raceDetector {
+		met, unmet = unmet, met
+	}
+	for _, c := range []struct {
+		name, list string
+		need       Need
+		runs       bool
+	}{
+		{"go_test", "", Machine, true},
+		{"processor", list, Processor, true},
+		{"met", list, met, true},
+		{"unmet", list, unmet, false},
+		{"machine", list, Machine, false},
+	} {
+		ran := false
+		t.Run(c.name, func(t *testing.T) {
+			t.Setenv(LaterEnv, c.list)
+			Needs(t, c.need)
+			ran = true
+		})
+		if ran != c.runs {
+			t.Errorf("%s: got ran=%v, want %v", c.name, ran, c.runs)
+		}
+	}
+	want := `{"Test":"` + t.Name() + `/unmet","Needs":["` + string(unmet) + `"]}` + "\n" +
+		`{"Test":"` + t.Name() + `/machine","Needs":["the machine to itself"]}` + "\n"
+	if got, err := os.ReadFile(list); string(got) != want {
+		t.Errorf("got %s, %v, want %s", got, err, want)
+	}
+}

@@ -1,0 +1,86 @@
+package testserver
+
+import (
+	"encoding/json"
+	"errors"
+	"os"
+	"path"
+	"slices"
+	"sync"
+	"testing"
+)
+
+// A Need is something that a test asks of the run that it is part of.
+type Need string
+
+const (
+	// Processor is for a test that keeps a processor busy, such as a crowd. Only as many of
+	// them run at once as the machine has processors, in all packages together.
+	Processor Need = "a processor"
+
+	// Machine is for a test that starves the tests beside it, or is starved by them. make test-all
+	// runs it at the end, alone.
+	Machine Need = "the machine to itself"
+
+	// NoRaceDetector is for a test that is too large for the race detector. make test-all runs it
+	// without. It includes Processor.
+	NoRaceDetector Need = "no race detector"
+
+	// RaceDetector is for a test in which goroutines share our code, in a package that make test-all
+	// runs without the race detector.
+	RaceDetector Need = "the race detector"
+)
+
+// LaterEnv names the environment variable with the file to which Needs appends each [Later], as JSON.
+const LaterEnv = "PAWL_TEST_LATER"
+
+// A Later is a test that has left its run, because it needs another.
+type Later struct {
+	Test  string
+	Needs []Need
+}
+
+// Needs says what the test needs. Call it once, after t.Parallel and outside synctest.Test.
+//
+// Under make test and make test-all, a test that is in the wrong run leaves it here, and runs
+// later as it asks. Under go test it always runs.
+func Needs(t testing.TB, needs ...Need) {
+	t.Helper()
+	has := func(n Need) bool { return slices.Contains(needs, n) }
+	if list := os.Getenv(LaterEnv); list != "" && (has(Machine) || has(NoRaceDetector) && raceDetector || has(RaceDetector) && !raceDetector) {
+		if err := appendTo(list, Later{t.Name(), needs}); err != nil {
+			t.Fatal(err)
+		}
+		t.Skipf("runs later: it needs %q", needs)
+	}
+	if has(Processor) || has(Machine) || has(NoRaceDetector) {
+		takeProcessor(t)
+	}
+}
+
+func appendTo(list string, l Later) error {
+	f, err := os.OpenFile(list, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	return errors.Join(json.NewEncoder(f).Encode(l), f.Close())
+}
+
+// withProcessor has the names of the tests that have a slot.
+var withProcessor sync.Map
+
+// takeProcessor takes a slot until the test ends. A subtest uses the slot of its parent.
+func takeProcessor(t testing.TB) {
+	t.Helper()
+	for name := t.Name(); name != "."; name = path.Dir(name) {
+		if _, ok := withProcessor.Load(name); ok {
+			return
+		}
+	}
+	free := computing.take(t)
+	withProcessor.Store(t.Name(), true)
+	t.Cleanup(func() {
+		withProcessor.Delete(t.Name())
+		free()
+	})
+}
