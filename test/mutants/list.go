@@ -1,5 +1,7 @@
 package main
 
+import "slices"
+
 // A mutant is the code with a mistake that somebody might make, or leave in as
 // harmless, and the suite that has to find it.
 type mutant struct {
@@ -24,7 +26,14 @@ const (
 	take    = "redis/scripts/take.lua"
 )
 
+// mutants returns all lists. A file with a list of its own adds a line here.
 func mutants() []mutant {
+	return slices.Concat(
+		protocolMutants(),
+	)
+}
+
+func protocolMutants() []mutant {
 	ballot := func(test string) suite { return suite{"internal/ballot", test} }
 	redis := func(test string) suite { return suite{"redis/goredis", test} }
 	return []mutant{

@@ -1,12 +1,13 @@
-// Command mutants makes mistakes in a copy of the source, one at a time, and runs
-// the suite that has to find each. It ends with 1 if one lives.
+// Command mutants makes mistakes in the source, one at a time, and runs the suite that has to
+// find each. It ends with 1 if one lives. The files stay as they are: the compiler gets the
+// mistake as an overlay, so it compiles only the packages that the mistake reaches.
 //
 //	go run ./test/mutants              all of them
-//	go run ./test/mutants -run nonce   those with a name that matches
+//	go run ./test/mutants -run nonce   those with a name or a file that matches
 package main
 
 import (
-	"bytes"
+	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
@@ -19,89 +20,118 @@ import (
 )
 
 func main() {
-	pattern := flag.String("run", "", "`pattern` of names")
+	pattern := flag.String("run", "", "`pattern` of names or files")
 	verbose := flag.Bool("v", false, "print what the suites say")
+	timeout := flag.Duration("timeout", 5*time.Minute, "after this time a suite counts as hanging")
 	flag.Parse()
-	if err := run(*pattern, *verbose); err != nil {
+	if err := run(tree{".", *timeout}, *pattern, *verbose); err != nil {
 		fmt.Fprintln(os.Stderr, "mutants:", err)
 		os.Exit(1)
 	}
 }
 
-func run(pattern string, verbose bool) error {
+// A tree is the source, and how long a suite may run in it.
+type tree struct {
+	dir     string
+	timeout time.Duration
+}
+
+// A verdict is what a suite made of a mutant.
+type verdict string
+
+const (
+	killed verdict = "killed by"
+	alive  verdict = "ALIVE after"
+	hangs  verdict = "HANGS in" // not killed: on a busy machine sound code may do the same
+)
+
+func run(in tree, pattern string, verbose bool) error {
 	wanted, err := regexp.Compile(pattern)
 	if err != nil {
 		return err
 	}
-	dir, err := os.MkdirTemp("", "pawl-mutants-")
-	if err != nil {
-		return err
-	}
-	defer os.RemoveAll(dir)
-	if err := copyTree(dir, "."); err != nil {
-		return err
-	}
 	sound := make(map[suite]bool) // without a mistake
-	count, alive := 0, 0
+	count, dead := 0, 0
 	for _, m := range mutants() {
-		if !wanted.MatchString(m.name) {
+		if !wanted.MatchString(m.name) && !wanted.MatchString(m.file) {
 			continue
 		}
 		count++
 		if !sound[m.suite] {
-			if out, failed := m.suite.run(dir); failed != nil {
+			if out, failed := m.suite.run(in, ""); failed != nil {
 				return fmt.Errorf("%s fails without a mistake: %w\n%s", m.suite, failed, out)
 			}
 			sound[m.suite] = true
 		}
 		began := time.Now()
-		killed, out, err := m.try(dir)
+		v, out, err := m.try(in)
 		if err != nil {
 			return fmt.Errorf("%s: %w\n%s", m.name, err, out)
 		}
-		verdict := "killed by"
-		if !killed {
-			alive++
-			verdict = "ALIVE after"
+		if v == killed {
+			dead++
 		}
-		fmt.Printf("%-65s %5.1fs  %s %s\n", m.name, time.Since(began).Seconds(), verdict, m.suite)
+		fmt.Printf("%-65s %5.1fs  %s %s\n", m.name, time.Since(began).Seconds(), v, m.suite)
 		if verbose {
 			fmt.Println(out)
 		}
 	}
-	fmt.Printf("%d of %d killed\n", count-alive, count)
-	if alive > 0 {
+	if count == 0 {
+		return fmt.Errorf("no mutant has a name or a file that matches %q", pattern)
+	}
+	fmt.Printf("%d of %d killed\n", dead, count)
+	if dead < count {
 		return errors.New("a mistake that no suite finds: write the test that does")
 	}
 	return nil
 }
 
-// try makes the mistake, runs the suite, and takes the mistake back. It fails if that
-// is no code, since then no test has judged it.
-func (m mutant) try(dir string) (killed bool, out string, err error) {
-	name := filepath.Join(dir, m.file)
+// try runs the suite with the mistake. It fails if that is no code, since then no test has
+// judged it.
+func (m mutant) try(in tree) (v verdict, out string, err error) {
+	scratch, err := os.MkdirTemp("", "pawl-mutant-")
+	if err != nil {
+		return "", "", err
+	}
+	defer os.RemoveAll(scratch)
+	overlay, err := m.writeOverlay(in, scratch)
+	if err != nil {
+		return "", "", err
+	}
+	if strings.HasPrefix(m.file, "redis/scripts/") { // Redis would refuse bad Lua, so that every test fails
+		if out, failed := (suite{"redis", "TestScriptSyntax"}).run(in, overlay); failed != nil {
+			return "", out, errors.New("the mutant is no Lua")
+		}
+	}
+	out, failed := m.suite.run(in, overlay)
+	switch {
+	case failed == nil:
+		return alive, out, nil
+	case strings.Contains("\n"+out, "\n--- FAIL: "+m.suite.test+" "):
+		return killed, out, nil
+	case strings.Contains(out, "panic: test timed out"):
+		return hangs, out, nil
+	}
+	return "", out, fmt.Errorf("the test did not run to its end: %w", failed)
+}
+
+// writeOverlay writes the file with the mistake into scratch, and returns the value for go test -overlay.
+func (m mutant) writeOverlay(in tree, scratch string) (string, error) {
+	name, err := filepath.Abs(filepath.Join(in.dir, m.file))
+	if err != nil {
+		return "", err
+	}
 	source, err := os.ReadFile(name)
 	if err != nil {
-		return false, "", err
+		return "", err
 	}
 	mutated, err := m.apply(string(source))
 	if err != nil {
-		return false, "", err
+		return "", err
 	}
-	if err := os.WriteFile(name, []byte(mutated), 0o666); err != nil {
-		return false, "", err
-	}
-	defer func() { err = errors.Join(err, os.WriteFile(name, source, 0o666)) }()
-	if filepath.Ext(name) == ".lua" { // which Redis would refuse, so that every test fails
-		if out, failed := (suite{"redis", "TestScriptSyntax"}).run(dir); failed != nil {
-			return false, out, errors.New("the mutant is no Lua")
-		}
-	}
-	out, failed := m.suite.run(dir)
-	if failed != nil && !strings.Contains(out, "--- FAIL: "+m.suite.test) {
-		return false, out, fmt.Errorf("the test did not run to its end: %w", failed)
-	}
-	return failed != nil, out, nil
+	file, overlay := filepath.Join(scratch, filepath.Base(name)), filepath.Join(scratch, "overlay.json")
+	text, err := json.Marshal(map[string]map[string]string{"Replace": {name: file}})
+	return overlay, errors.Join(err, os.WriteFile(file, []byte(mutated), 0o666), os.WriteFile(overlay, text, 0o666))
 }
 
 // apply returns source with the mistake. It fails if the code has moved on.
@@ -118,44 +148,25 @@ func (m mutant) apply(source string) (string, error) {
 // String returns what to type to run s.
 func (s suite) String() string { return fmt.Sprintf("go test ./%s -run '^%s$'", s.dir, s.test) }
 
-func (s suite) run(dir string) (output string, failed error) {
-	cmd := exec.Command("go", "test", "-count=1", "-timeout=5m", "-run=^"+s.test+"$", ".")
-	cmd.Dir = filepath.Join(dir, s.dir)
-	if os.Getenv("PAWL_REQUIRE") == "" { // a test that skips finds nothing
-		cmd.Env = append(os.Environ(), "PAWL_REQUIRE=redis,etcd,zookeeper")
+// run runs s with an overlay, if there is one. Without one, go test may remember that s has passed.
+func (s suite) run(in tree, overlay string) (output string, failed error) {
+	cmd := exec.Command("go", "test", "-vet=off", "-failfast", "-timeout="+in.timeout.String(), "-run=^"+s.test+"$", ".")
+	cmd.Dir = filepath.Join(in.dir, s.dir)
+	cmd.Env = cmd.Environ()
+	if overlay != "" { // in GOFLAGS, so that it also reaches a program that the test builds
+		flags, err := exec.Command("go", "env", "GOFLAGS").Output()
+		if err != nil {
+			return "", err
+		}
+		cmd.Args = append(cmd.Args, "-count=1")
+		cmd.Env = append(cmd.Env, "GOFLAGS="+strings.TrimSpace(string(flags))+" -overlay="+overlay)
 	}
-	var out bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &out
-	failed = cmd.Run()
-	if failed == nil && strings.Contains(out.String(), "no tests to run") {
+	if os.Getenv("PAWL_REQUIRE") == "" { // a test that skips finds nothing
+		cmd.Env = append(cmd.Env, "PAWL_REQUIRE=redis,etcd,etcd-current,zookeeper,nats,postgres,pgbouncer,mariadb,conda,released")
+	}
+	out, failed := cmd.CombinedOutput()
+	if failed == nil && strings.Contains(string(out), "no tests to run") {
 		failed = errors.New("it has no test")
 	}
-	return out.String(), failed
-}
-
-// copyTree copies the source in from, without what is built and what git keeps.
-func copyTree(to, from string) error {
-	entries, err := os.ReadDir(from)
-	if err != nil {
-		return err
-	}
-	for _, e := range entries {
-		source, target := filepath.Join(from, e.Name()), filepath.Join(to, e.Name())
-		switch {
-		case strings.HasPrefix(e.Name(), ".") || e.Name() == "dist" || e.Name() == "bin":
-		case e.IsDir():
-			if err := os.CopyFS(target, os.DirFS(source)); err != nil {
-				return err
-			}
-		default:
-			text, err := os.ReadFile(source)
-			if err == nil {
-				err = os.WriteFile(target, text, 0o666)
-			}
-			if err != nil {
-				return err
-			}
-		}
-	}
-	return nil
+	return string(out), failed
 }

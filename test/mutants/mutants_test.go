@@ -3,9 +3,11 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 )
 
 // The code moves on: each mistake has to be one that can still be made in it.
@@ -30,6 +32,23 @@ func TestEveryMistakeCanStillBeMade(t *testing.T) {
 		for _, c := range m.changes {
 			if strings.Contains(c.to, c.from) && len(c.to) == len(c.from) {
 				t.Errorf("%s: it changes nothing", m.name)
+			}
+		}
+	}
+}
+
+// A list that mutants does not return would never run.
+func TestEveryListIsUsed(t *testing.T) {
+	files, _ := filepath.Glob("*.go")
+	all, err := os.ReadFile("list.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range files {
+		text, _ := os.ReadFile(name)
+		for _, list := range regexp.MustCompile(`(?m)^func (\w+Mutants\(\)) \[\]mutant`).FindAllStringSubmatch(string(text), -1) {
+			if !strings.Contains(string(all), "\t"+list[1]+",\n") {
+				t.Errorf("%s has %s: add it to mutants in list.go", name, list[1])
 			}
 		}
 	}
@@ -65,17 +84,19 @@ func TestWhoIsAliveIsTold(t *testing.T) {
 	}
 	t.Setenv("GOWORK", "off")
 	for _, test := range []struct {
-		to            string
-		killed, fails bool
+		to      string
+		timeout time.Duration
+		want    verdict
 	}{
-		{"a - b", true, false},
-		{"a * b", false, false}, // 2 * 2 is 4 as well
-		{"a +", false, true},    // no Go
+		{"return a - b", time.Hour, killed},
+		{"return a * b", time.Hour, alive}, // 2 * 2 is 4 as well
+		{"select {}", time.Second, hangs},
+		{"return a +", time.Hour, ""}, // no Go
 	} {
-		m := mutant{"sum", "a.go", []change{{"a + b", test.to}}, suite{".", "TestAdd"}}
-		killed, out, err := m.try(dir)
-		if killed != test.killed || (err != nil) != test.fails {
-			t.Errorf("%s: got killed=%v, %v, want killed=%v and an error: %v\n%s", test.to, killed, err, test.killed, test.fails, out)
+		m := mutant{"sum", "a.go", []change{{"return a + b", test.to}}, suite{".", "TestAdd"}}
+		got, out, err := m.try(tree{dir, test.timeout})
+		if got != test.want || (err != nil) != (test.want == "") {
+			t.Errorf("%s: got %q, %v, want %q\n%s", test.to, got, err, test.want, out)
 		}
 	}
 	if text, err := os.ReadFile(filepath.Join(dir, "a.go")); err != nil || !strings.Contains(string(text), "a + b") {
