@@ -100,13 +100,19 @@ race: ## run all tests afresh, all of them under the race detector
 soak: ## run all tests COUNT times over, to find those that fail now and then
 	@PAWL_SOAK=1 $(STEP) soak .ci/test-all -count=$(COUNT) -timeout=120m
 
+.PHONY: stall
+stall: SEEDS = 1 2 3
+stall: COUNT = 1
+stall: ## run the tests RUN of PACKAGES with each of SEEDS, while the test or one of its servers freezes for up to 3 s
+	@$(STEP) stall go run ./test/stall -seeds='$(SEEDS)' -run='$(value RUN)' -count=$(COUNT) $(if $(V),-v) $(PACKAGES)
+
 .PHONY: fuzz
 fuzz: ## fuzz each fuzz target for FUZZTIME
 	@$(STEP) fuzz .ci/fuzz $(FUZZTIME)
 
 .PHONY: mutants
-mutants: ## make mistakes in a copy of the source, one at a time, and see that a test finds each
-	@$(STEP) mutants go run ./test/mutants -run='$(MUTANTS)'
+mutants: ## make mistakes in the source, one at a time, and see that a test finds each
+	@$(STEP) mutants go run ./test/mutants -run='$(value MUTANTS)' $(if $(V),-v)
 
 .PHONY: bench-peers
 bench-peers: ## measure other lock libraries beside pawl; prints the tables of docs/performance.md

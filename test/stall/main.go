@@ -1,0 +1,207 @@
+//go:build linux
+
+// Command stall runs the tests of packages while it freezes the test process, or one of its
+// servers or children, for up to three seconds. It lists the tests that fail, and then ends with 1.
+//
+//	go run ./test/stall -seeds '1 2 3' -run Renew ./etcd ./zookeeper
+//
+// A seed decides when a freeze begins, how long it lasts and whom it hits. The tests keep their
+// own pace, so the same seed hits the same place often, but not always.
+package main
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"os/signal"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+)
+
+type options struct {
+	seeds   []uint64
+	run     string
+	count   int
+	verbose bool
+	out     io.Writer
+}
+
+func main() {
+	o := options{out: os.Stdout}
+	seeds := flag.String("seeds", "1 2 3", "the `list` of seeds: each package runs once with each")
+	flag.StringVar(&o.run, "run", "", "`pattern` of tests, as for go test")
+	flag.IntVar(&o.count, "count", 1, "run each test `n` times with each seed, so that a freeze hits a short test too")
+	flag.BoolVar(&o.verbose, "v", false, "print the output of tests that pass too")
+	flag.Parse()
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	var err error
+	if o.seeds, err = parseSeeds(*seeds); err == nil {
+		err = o.stall(ctx, flag.Args())
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "stall:", err)
+		os.Exit(1)
+	}
+}
+
+func parseSeeds(list string) (seeds []uint64, err error) {
+	for word := range strings.FieldsSeq(strings.ReplaceAll(list, ",", " ")) {
+		seed, err := strconv.ParseUint(word, 10, 64)
+		if err != nil {
+			return nil, fmt.Errorf("%q is no seed: write SEEDS='1 2 3'", word)
+		}
+		seeds = append(seeds, seed)
+	}
+	if len(seeds) == 0 {
+		return nil, errors.New("there is no seed: write SEEDS='1 2 3'")
+	}
+	return seeds, nil
+}
+
+// stall runs each package that matches the patterns with each seed.
+func (o options) stall(ctx context.Context, patterns []string) error {
+	dirs, err := packages(ctx, patterns)
+	if err != nil {
+		return err
+	}
+	scratch, err := os.MkdirTemp("", "pawl-stall-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(scratch)
+	var repeats []string
+	ran := false
+	for _, dir := range dirs {
+		binary := filepath.Join(scratch, filepath.Base(dir)+".test")
+		if out, err := exec.CommandContext(ctx, "go", "test", "-vet=off", "-c", "-o", binary, dir).CombinedOutput(); err != nil {
+			return fmt.Errorf("build %s: %w\n%s", dir, err, out)
+		}
+		for _, seed := range o.seeds {
+			r, err := o.runOnce(ctx, binary, dir, seed)
+			if err != nil {
+				return err
+			}
+			ran = ran || !strings.Contains(r.output, "testing: warning: no tests to run")
+			repeats = append(repeats, o.report(dir, seed, r)...)
+		}
+	}
+	if len(repeats) > 0 {
+		fmt.Fprintf(o.out, "\n%s\n", strings.Join(repeats, "\n"))
+		return errors.New("a test needs a virtual clock, or no hurry: see docs/internals/testing.md")
+	}
+	if !ran {
+		return fmt.Errorf("no test matches %q", o.run)
+	}
+	return nil
+}
+
+// packages returns the folders of the packages with tests, as one would type them.
+func packages(ctx context.Context, patterns []string) (dirs []string, err error) {
+	if len(patterns) == 0 {
+		return nil, errors.New("name the packages: make stall PACKAGES=./etcd")
+	}
+	list := exec.CommandContext(ctx, "go", append([]string{"list", "-f", "{{if or .TestGoFiles .XTestGoFiles}}{{.Dir}}{{end}}"}, patterns...)...)
+	list.Stderr = os.Stderr
+	out, err := list.Output()
+	if err != nil {
+		return nil, fmt.Errorf("go list: %w", err)
+	}
+	here, err := os.Getwd()
+	if err != nil {
+		return nil, err
+	}
+	for line := range strings.Lines(string(out)) {
+		dir, err := filepath.Rel(here, strings.TrimSpace(line))
+		if err != nil {
+			return nil, err
+		}
+		dirs = append(dirs, "./"+dir)
+	}
+	return dirs, nil
+}
+
+// A result is what became of one run of a test binary.
+type result struct {
+	output  string
+	failed  bool
+	took    time.Duration
+	freezes []string
+}
+
+func (o options) runOnce(ctx context.Context, binary, dir string, seed uint64) (result, error) {
+	// The shell stays between us and the test. The kernel would report each freeze of a direct
+	// child to cmd.Wait, which would take it for the end.
+	cmd := exec.CommandContext(ctx, "sh", "-c", `"$@"; exit $?`, "sh", binary, "-test.paniconexit0", "-test.timeout=1h",
+		"-test.run="+o.run, fmt.Sprint("-test.count=", o.count), fmt.Sprint("-test.v=", o.verbose))
+	var out bytes.Buffer
+	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, &out, &out
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	cmd.WaitDelay = 10 * time.Second // a child that the test leaves behind has the pipe open
+	began := time.Now()
+	if err := cmd.Start(); err != nil {
+		return result{}, err
+	}
+	running, ended := context.WithCancel(ctx)
+	go func() {
+		defer ended()
+		_ = cmd.Wait() // ProcessState has the verdict
+	}()
+	freezes, err := disturb(running, cmd.Process.Pid, seed)
+	if err != nil {
+		_ = cmd.Cancel() // it may have ended
+	}
+	<-running.Done()
+	if err = errors.Join(err, ctx.Err()); err != nil {
+		return result{}, err
+	}
+	return result{out.String(), !cmd.ProcessState.Success(), time.Since(began), freezes}, nil
+}
+
+var failure = regexp.MustCompile(`(?m)^--- FAIL: (\S+)`)
+
+// report prints a result, and returns a line for each test that has failed.
+func (o options) report(dir string, seed uint64, r result) (repeats []string) {
+	if r.failed || o.verbose {
+		fmt.Fprintf(o.out, "%s%s", r.output, strings.Join(r.freezes, ""))
+	}
+	verdict := "ok  "
+	if r.failed {
+		verdict = "FAIL"
+	}
+	fmt.Fprintf(o.out, "%s %s  seed %d  %.0fs  %d freezes\n", verdict, dir, seed, r.took.Seconds(), len(r.freezes))
+	if !r.failed {
+		return nil
+	}
+	var tests []string
+	for _, m := range failure.FindAllStringSubmatch(r.output, -1) {
+		tests = append(tests, m[1])
+	}
+	if len(tests) == 0 {
+		tests = []string{"the test process"}
+	}
+	// Another choice of tests would move the freezes, so the command keeps it.
+	command := fmt.Sprintf("make stall PACKAGES=%s SEEDS=%d", dir, seed)
+	if o.run != "" {
+		command += " RUN='" + o.run + "'"
+	}
+	if o.count != 1 {
+		command += fmt.Sprint(" COUNT=", o.count)
+	}
+	slices.Sort(tests)
+	for _, test := range slices.Compact(tests) {
+		repeats = append(repeats, test+" fails: "+command)
+	}
+	return repeats
+}

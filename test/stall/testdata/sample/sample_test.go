@@ -1,0 +1,53 @@
+// Package sample has tests for the command stall to judge.
+package sample
+
+import (
+	"bufio"
+	"io"
+	"os/exec"
+	"testing"
+	"time"
+)
+
+// Each test goes on until it has seen a pause, so no luck decides whether a freeze hits it.
+const pause = 2 * time.Second
+
+func TestHurried(t *testing.T) {
+	t.Parallel()
+	t.Errorf("a step took %v, want less than %v", slowStep(t, func() {}), pause)
+}
+
+func TestPatient(t *testing.T) {
+	t.Parallel()
+	slowStep(t, func() {})
+}
+
+func TestHurriedWithAServer(t *testing.T) {
+	cat := exec.CommandContext(t.Context(), "cat")
+	in, _ := cat.StdinPipe()
+	out, _ := cat.StdoutPipe()
+	if err := cat.Start(); err != nil {
+		t.Fatal(err)
+	}
+	answers := bufio.NewReader(out)
+	t.Errorf("an answer took %v, want less than %v", slowStep(t, func() {
+		io.WriteString(in, "\n")
+		answers.ReadByte()
+	}), pause)
+}
+
+// slowStep repeats step until it takes a pause, and skips the test if that never happens.
+func slowStep(t *testing.T, step func()) time.Duration {
+	last := time.Now()
+	for range 5000 {
+		step()
+		time.Sleep(10 * time.Millisecond)
+		now := time.Now()
+		if d := now.Sub(last); d >= pause {
+			return d
+		}
+		last = now
+	}
+	t.Skip("nothing froze")
+	return 0
+}
