@@ -1,0 +1,108 @@
+package faulttest
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+
+	"github.com/pawlock/pawl/driver"
+)
+
+// calls are the calls that the clients of one play make to their backends.
+type calls struct {
+	mu       sync.Mutex
+	underway int                   // not counting Wait
+	traffic  int                   // rises when a call begins or ends
+	waits    []*context.CancelFunc // end the calls of Wait, the oldest first
+	doubtful bool                  // a call has ended with an unknown outcome
+	ended    bool                  // the play is over
+}
+
+// wakeOldest ends the call of Wait that began first. A client does that after a third of the TTL,
+// in case the store has not called it. The suite does not wait so long.
+func (c *calls) wakeOldest() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.waits) > 0 {
+		(*c.waits[0])()
+		c.waits = c.waits[1:]
+	}
+}
+
+// count runs one call. After the play it refuses, so that the client stops its withdrawals.
+func (c *calls) count(call func() error) error {
+	c.mu.Lock()
+	if c.ended {
+		c.mu.Unlock()
+		return driver.ErrClosed
+	}
+	c.underway++
+	c.traffic++
+	c.mu.Unlock()
+	err := call()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.underway--
+	c.traffic++
+	c.doubtful = c.doubtful || !decided(err) && !errors.Is(err, driver.ErrRefused)
+	return err
+}
+
+// decided reports whether err is an answer of the store, and no failure.
+func decided(err error) bool {
+	return err == nil || errors.Is(err, driver.ErrHeld) || errors.Is(err, driver.ErrLost)
+}
+
+// A countedBackend is a backend whose calls a play can see.
+type countedBackend struct {
+	driver.Backend
+	calls    *calls
+	injector *Injector // nil unless this is the subject
+}
+
+// Acquire implements driver.Backend.
+func (b countedBackend) Acquire(ctx context.Context, c driver.Claim) (g driver.Grant, err error) {
+	err = b.calls.count(func() error { g, err = b.Backend.Acquire(ctx, c); return err })
+	return g, err
+}
+
+// Renew implements driver.Backend.
+func (b countedBackend) Renew(ctx context.Context, c driver.Claim) (g driver.Grant, err error) {
+	err = b.calls.count(func() error { g, err = b.Backend.Renew(ctx, c); return err })
+	return g, err
+}
+
+// Release implements driver.Backend.
+func (b countedBackend) Release(ctx context.Context, c driver.Claim) error {
+	return b.calls.count(func() error {
+		err := b.Backend.Release(ctx, c)
+		if decided(err) && b.injector != nil {
+			b.injector.deliverWithheld(afterRelease)
+		}
+		return err
+	})
+}
+
+// Revoke implements driver.Backend.
+func (b countedBackend) Revoke(ctx context.Context, key, id string, n driver.Notice) error {
+	return b.calls.count(func() error { return b.Backend.Revoke(ctx, key, id, n) })
+}
+
+// Wait implements driver.Backend.
+func (b countedBackend) Wait(ctx context.Context, c driver.Claim, h *driver.HeldError) error {
+	inner, wake := context.WithCancel(ctx)
+	defer wake()
+	b.calls.mu.Lock()
+	b.calls.waits = append(b.calls.waits, &wake)
+	b.calls.traffic++
+	b.calls.mu.Unlock()
+	err := b.Backend.Wait(inner, c, h)
+	b.calls.mu.Lock()
+	defer b.calls.mu.Unlock()
+	b.calls.waits = slices.DeleteFunc(b.calls.waits, func(f *context.CancelFunc) bool { return f == &wake })
+	if inner.Err() != nil && ctx.Err() == nil {
+		return nil
+	}
+	return err
+}

@@ -1,0 +1,70 @@
+package faulttest
+
+import "fmt"
+
+// A fault is something that happens to one request or event.
+type fault int
+
+const (
+	requestLost   fault = iota // the store never gets it, and the client gets an error
+	answerLost                 // the store carries it out, and the client gets an error
+	twice                      // the store carries it out twice, and the client gets the second answer
+	afterNext                  // the client gets an error, and the store gets it after the client's next request
+	afterRelease               // the same, but after the client's next release
+	atTheEnd                   // the same, but when the story is over and another client holds the key
+	replica                    // a replica answers this request and the next few from an older state
+	silence                    // the store carries it out, but no answer comes, and the open streams fall silent
+	eventDropped               // a watch or subscription leaves the event out
+	eventRepeated              // it delivers the event twice
+	faultCount
+
+	noFault fault = -1
+)
+
+// replicaAnswers is how many requests in a row the replica answers.
+const replicaAnswers = 4
+
+func (f fault) String() string {
+	return [...]string{
+		"lost", "answer-lost", "twice", "after-next", "after-release", "at-the-end",
+		"replica", "silence", "dropped", "repeated",
+	}[f]
+}
+
+// A kind says which faults can happen to a request or an event.
+type kind struct{ event, readOnly, hasReplica, inProcess bool }
+
+func (k kind) faults() []fault {
+	if k.event {
+		return []fault{eventDropped, eventRepeated}
+	}
+	faults := []fault{requestLost, silence}
+	if !k.readOnly {
+		faults = append(faults, answerLost, afterNext, afterRelease, atTheEnd)
+	}
+	if !k.readOnly && !k.inProcess {
+		faults = append(faults, twice)
+	}
+	if k.hasReplica {
+		faults = append(faults, replica)
+	}
+	return faults
+}
+
+// A point names one request or event of a play. Requests are numbered for each step and name, so a
+// point stays the same if concurrent requests with different names change places.
+type point struct {
+	step, name string
+	kind       kind
+	number     int // from 1
+}
+
+func (p point) String() string { return fmt.Sprintf("%s:%s#%d", p.step, p.name, p.number) }
+
+// A strike is a fault at a point.
+type strike struct {
+	at    point
+	fault fault
+}
+
+func (s strike) String() string { return fmt.Sprint(s.at, ":", s.fault) }

@@ -1,0 +1,96 @@
+package faulttest
+
+import (
+	"fmt"
+	"sync"
+
+	"github.com/pawlock/pawl"
+)
+
+// A hold is one call of Acquire in a play, and the lease that it gets.
+type hold struct {
+	name    string
+	key     string
+	asked   int           // how many grants the ledger had before the call
+	decided chan struct{} // closed when the call has returned
+
+	// These are set before decided is closed.
+	lease *pawl.Lease
+	err   error
+
+	// These are guarded by the mutex of the ledger.
+	writer bool // it asked for all of the key
+	shared bool // readers may hold beside it
+	ended  bool // its holder does not rely on it any more, or somebody forces it
+}
+
+// granted reports whether h has got its lease.
+func (h *hold) granted() bool {
+	select {
+	case <-h.decided:
+		return h.lease != nil
+	default:
+		return false
+	}
+}
+
+// A ledger has the grants of one play, and judges each new one.
+type ledger struct {
+	fencing bool
+
+	mu       sync.Mutex
+	grants   []*hold
+	findings []string
+}
+
+func (l *ledger) ask(name, key string, writer bool) *hold {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return &hold{name: name, key: key, writer: writer, shared: !writer, asked: len(l.grants), decided: make(chan struct{})}
+}
+
+// grant judges the lease of h against all earlier ones.
+func (l *ledger) grant(h *hold) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for i, old := range l.grants {
+		if old.key != h.key {
+			continue
+		}
+		token, oldToken := h.lease.Token().Number, old.lease.Token().Number
+		if !old.ended && !(old.shared && h.shared) {
+			l.findings = append(l.findings, fmt.Sprintf("two holders: %s has got the key, and %s still has it", h.name, old.name))
+		}
+		// Two readers that asked at the same time may hear of their grants in any order.
+		ordered := old.writer || h.writer || i < h.asked
+		if l.fencing && (token == oldToken || ordered && token < oldToken) {
+			l.findings = append(l.findings, fmt.Sprintf("tokens don't rise: %s has got %d after %s got %d", h.name, token, old.name, oldToken))
+		}
+	}
+	l.grants = append(l.grants, h)
+}
+
+// end notes that h is over, and reports whether that is news.
+func (l *ledger) end(h *hold) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	was := h.ended
+	h.ended = true
+	return !was
+}
+
+func (l *ledger) share(h *hold) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	h.shared = true
+}
+
+// found returns the first broken promise, or "".
+func (l *ledger) found() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.findings) == 0 {
+		return ""
+	}
+	return l.findings[0]
+}

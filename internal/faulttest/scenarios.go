@@ -1,0 +1,187 @@
+package faulttest
+
+import (
+	"context"
+	"errors"
+
+	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/driver"
+)
+
+// A scenario is the story of a key. Only its steps have faults. After the story, the play serves
+// all who still wait, and checks that the key becomes free.
+type scenario struct {
+	name  string
+	story func(*play)
+	needs func(driver.Traits) bool // nil if every store can play it
+}
+
+var scenarios = []scenario{
+	{name: "try", story: try},
+	{name: "wait", story: wait},
+	{name: "hand-over", story: handOver},
+	{name: "renew", story: renew},
+	{name: "release", story: release},
+	{name: "downgrade", story: downgrade, needs: func(t driver.Traits) bool { return t.Downgrade }},
+	{name: "force", story: force},
+	{name: "renew-after-force", story: renewAfterForce},
+	{name: "release-after-force", story: releaseAfterForce},
+	{name: "once", story: once},
+}
+
+// crowdReaders is enough for each store to take its shortcuts for a crowd.
+const crowdReaders = 8
+
+// enqueueReaders lets the readers of a crowd wait, and returns how many they are.
+func (p *play) enqueueReaders() int {
+	if p.setting != crowd {
+		return 0
+	}
+	for range crowdReaders {
+		p.enqueue(p.subject, reader)
+	}
+	return crowdReaders
+}
+
+// enqueueOthers lets a rival wait as a writer, behind the readers of a crowd.
+func (p *play) enqueueOthers() {
+	p.enqueueReaders()
+	p.enqueue(p.rival, writer)
+}
+
+// try asks for a key that is held, and then for one that is free.
+func try(p *play) {
+	first := p.acquire(p.rival, writer)
+	p.enqueueOthers()
+	p.step("held", func() { p.try(p.lock(p.subject, reader)) })
+	p.injector.snapshot(p.key)
+	p.release(first)
+	p.serveQueue()
+	var h *hold
+	p.step("free", func() { h = p.tryFree(p.lock(p.subject, writer)) })
+	p.confirm(h)
+	p.release(h)
+}
+
+// wait joins the queue behind a writer. In a crowd it is a reader that could overtake that writer.
+func wait(p *play) {
+	first := p.acquire(p.rival, writer)
+	readers := p.enqueueReaders()
+	p.step("behind", func() { p.enqueue(p.rival, writer) })
+	var h *hold
+	p.step("join", func() { h = p.enqueue(p.subject, size(p.setting != crowd)) })
+	p.step("advance", func() {
+		p.release(first)
+		p.serve(readers)
+		p.await(p.queue[0])
+	})
+	p.injector.snapshot(p.key)
+	p.step("grant", func() {
+		p.serve(1)
+		p.await(h)
+	})
+}
+
+// handOver lets three goroutines of the subject share a claim and its block of tokens.
+func handOver(p *play) {
+	first := p.acquire(p.rival, writer)
+	sharing := actor{p.subject.name, p.subject.With(pawl.Options{Handover: 16})}
+	p.enqueue(sharing, writer)
+	for range 2 { // these wait in the client
+		name, l, s := p.lock(sharing, writer)
+		p.queue = append(p.queue, p.start(name, l, s, (*pawl.Lock).Acquire))
+		p.settle()
+	}
+	p.enqueueOthers()
+	p.step("hand-over", func() {
+		p.release(first)
+		p.serve(3)
+	})
+}
+
+// renew renews a claim that the replica has never seen, after others have changed the key.
+func renew(p *play) {
+	h := p.acquire(p.subject, writer)
+	p.enqueueOthers()
+	p.step("renew", func() { p.keep(h, "renews", h.lease.Renew) })
+	p.confirm(h)
+	p.release(h)
+}
+
+// release frees a key that nobody wants, and then one for which others wait.
+func release(p *play) {
+	h := p.acquire(p.subject, writer)
+	if p.setting != crowd {
+		p.step("alone", func() { p.release(h) })
+		p.injector.snapshot(p.key)
+		h = p.acquire(p.subject, writer)
+	}
+	p.enqueueOthers()
+	p.step("wanted", func() { p.release(h) })
+}
+
+// downgrade turns a writer into a reader. The readers that wait get the key, and the writer does not.
+func downgrade(p *play) {
+	h := p.acquire(p.subject, writer)
+	p.injector.snapshot(p.key)
+	next := p.enqueue(p.rival, reader)
+	p.enqueueOthers()
+	p.ledger.share(h)
+	p.step("downgrade", func() {
+		p.keep(h, "downgrades", func(ctx context.Context) error { return h.lease.Downgrade(ctx, p.subject.ReadLock(p.key)) })
+	})
+	p.await(next)
+	p.serve(len(p.queue) - 1)
+	p.settle() // a writer that overlooks h has time to do so
+	p.confirm(h)
+	p.release(h)
+}
+
+// force takes the key from a rival, which must hear of it.
+func force(p *play) {
+	h := p.acquire(p.rival, writer)
+	p.enqueueOthers()
+	p.ledger.end(h)
+	p.step("force", func() { p.force(p.subject, h.lease.ID()) })
+	p.lose(h, "renews", h.lease.Renew)
+}
+
+// forced returns a hold of the subject that a rival has forced. The replica has not heard of that.
+func (p *play) forced() *hold {
+	h := p.acquire(p.subject, writer)
+	p.injector.snapshot(p.key)
+	p.enqueueOthers()
+	p.ledger.end(h)
+	p.force(p.rival, h.lease.ID())
+	return h
+}
+
+func renewAfterForce(p *play) {
+	h := p.forced()
+	p.step("renew", func() { p.lose(h, "renews", h.lease.Renew) })
+}
+
+func releaseAfterForce(p *play) {
+	h := p.forced()
+	p.step("release", func() { p.lose(h, "releases", h.lease.Release) })
+}
+
+// once runs a job, and keeps the key for the period. Then a rival ends the period by force.
+func once(p *play) {
+	var h *hold
+	p.step("begin", func() { h = p.tryFree("the subject's run", p.subject.Once(p.key, p.ttl).Lock(), writer) })
+	p.enqueueOthers()
+	// The ledger does not hear of the release, so each grant from now on is a second holder.
+	p.step("end", func() { p.keep(h, "releases", h.lease.Release) })
+	p.injector.deliverWithheld(afterNext, afterRelease)
+	_ = p.insist("a rival tries the same job", func(context.Context) error {
+		return p.try("a rival's run", p.rival.Once(p.key, p.ttl).Lock(), writer).err
+	})
+	p.ledger.end(h)
+	err := p.insist("a rival ends the period", func(ctx context.Context) error {
+		return p.rival.ForceRelease(ctx, p.key, h.lease.ID(), "a test")
+	})
+	if errors.Is(err, pawl.ErrLost) && !p.inDoubt() {
+		p.t.Fatalf("the period has ended early: %v", err)
+	}
+}

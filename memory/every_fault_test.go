@@ -1,0 +1,18 @@
+package memory_test
+
+import (
+	"testing"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/faulttest"
+	"github.com/pawlock/pawl/memory"
+)
+
+func TestEveryFaultAtEveryRequest(t *testing.T) {
+	faulttest.RunVirtual(t, func(*testing.T) faulttest.Connect {
+		s := new(memory.Store)
+		return func(_ *testing.T, in *faulttest.Injector) driver.Backend {
+			return faulttest.InProcess(memory.New(s), in)
+		}
+	})
+}
