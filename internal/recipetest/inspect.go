@@ -1,5 +1,7 @@
 package recipetest
 
+import "github.com/pawlock/pawl/internal/polltest"
+
 // inspect: a client sees all of its own waiters.
 func inspect() []check {
 	return []check{
