@@ -21,10 +21,19 @@ test: ## the quick tests: installs nothing, and unpacks a Redis into .bin if you
 	@.ci/test
 
 .PHONY: test-all
-test-all: ## install what the tests need, then run all tests, on every store
+test-all: install ## install what the tests need, then run all tests, on every store
+	@$(MAKE) --no-print-directory -j2 all-packages idle-seeds
+
+.PHONY: install all-packages idle-seeds
+install:
 	@$(STEP) install .ci/install
-	@$(STEP) all .ci/test-all
-	@$(MAKE) --no-print-directory -j2 valkey seeds
+
+all-packages:
+	@$(STEP) packages .ci/test-all
+	@$(MAKE) --no-print-directory valkey
+
+idle-seeds: # in the time that the tests leave
+	@nice -n 19 $(MAKE) --no-print-directory seeds
 
 .PHONY: valkey
 valkey: ## the conformance of the Redis backend on Valkey, if that is there
@@ -64,16 +73,23 @@ lua: ## the syntax of the Redis scripts
 
 .PHONY: rules
 rules: ## who may import whom, and the other rules of ARCHITECTURE.md
-	@$(STEP) rules go test -count=1 -timeout 60s ./test/rules
+	@$(STEP) rules go test -vet=off -count=1 ./test/rules
 
 .PHONY: modules
 modules: ## each module tidy, built and vetted without the workspace
 	@$(STEP) modules .ci/modules
 
 .PHONY: compat
-compat: .bin/apidiff ## nothing of the last release is gone or changed: Go names, commands, flags, variables, exit codes, routes, JSON
+compat: api surface ## nothing of the last release is gone or changed: Go names, commands, flags, variables, exit codes, routes, JSON
+
+.PHONY: released api surface
+released:
 	@$(STEP) released .ci/released
+
+api: .bin/apidiff released
 	@$(STEP) api .ci/api
+
+surface: released
 	@PAWL_REQUIRE=released $(STEP) surface go test -vet=off -count=1 -run Surface ./test/compat
 
 .PHONY: openapi
@@ -86,15 +102,15 @@ clients: ## lint the Python and Node packages, and check their types
 
 .PHONY: shellcheck
 shellcheck: ## lint the shell scripts
-	@$(STEP) shellcheck shellcheck $(filter-out $(addprefix .ci/,cross install test-all),$(wildcard .ci/*))
+	@$(STEP) shellcheck shellcheck $(filter-out $(addprefix .ci/,cross install),$(wildcard .ci/*))
 
 .PHONY: cross
 cross: ## vet for the systems that this machine is not
 	@$(STEP) cross .ci/cross
 
 .PHONY: race
-race: ## run all tests afresh, all of them under the race detector
-	@$(STEP) race .ci/test-all -count=1 -race
+race: ## run all tests under the race detector
+	@$(STEP) race .ci/test-all -race
 
 .PHONY: soak
 soak: ## run all tests COUNT times over, to find those that fail now and then

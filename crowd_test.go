@@ -16,6 +16,7 @@ import (
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/backendtest"
+	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/memory"
 )
 
@@ -102,6 +103,7 @@ func TestManyLocksAreRenewedPastASlowServer(t *testing.T) {
 	if testing.Short() {
 		t.Skip("make test-all runs it: it takes long")
 	}
+	testserver.Needs(t, testserver.NoRaceDetector)
 	synctest.Test(t, func(t *testing.T) {
 		const n, servers = 20_000, 64
 		hold := 20 * time.Second
@@ -210,6 +212,7 @@ func TestAClientDoesNotGrow(t *testing.T) {
 	if testing.Short() {
 		t.Skip("make test-all runs it: it takes long")
 	}
+	testserver.Needs(t, testserver.NoRaceDetector)
 	for name, play := range map[string]func(t *testing.T, c *pawl.Client, n int){
 		"names": func(t *testing.T, c *pawl.Client, n int) {
 			for i := range n / 4 {

@@ -19,11 +19,18 @@ import (
 // up, and the store loses answers. Still nobody is forgotten, locks that exclude each
 // other are never held at once, tokens rise, and nothing is left.
 func TestAnyMixOfLocks(t *testing.T) {
-	worlds := uint64(60)
+	mixLocks(t, 0, 10)
+}
+
+func TestAnyMixOfLocksInMoreWorlds(t *testing.T) {
 	if testing.Short() {
-		worlds = 10
+		t.Skip("make test-all runs it: it takes long")
 	}
-	for seed := range worlds {
+	mixLocks(t, 10, 60)
+}
+
+func mixLocks(t *testing.T, from, to uint64) {
+	for seed := from; seed < to; seed++ {
 		synctest.Test(t, func(t *testing.T) {
 			store, m := new(memory.Store), &mix{T: t, seed: seed, keys: make(map[string]*unitsOf)}
 			var all sync.WaitGroup

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/driver/drivertest"
+	"github.com/pawlock/pawl/internal/testserver"
 )
 
 // The store of the example keeps what every store promises.
@@ -16,6 +17,7 @@ func TestTheExampleConforms(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes 30 s")
 	}
+	testserver.Needs(t, testserver.NoRaceDetector)
 	drivertest.Run(t, drivertest.Harness{
 		New: func(t *testing.T) drivertest.Store {
 			path := filepath.Join(t.TempDir(), "locks")

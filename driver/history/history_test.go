@@ -197,10 +197,10 @@ func TestAnOverlapIsToldInWords(t *testing.T) {
 
 // A long sound history stays sound, and one mistake anywhere in it is found.
 func TestHistoryFindsOneMistakeAmongMany(t *testing.T) {
-	n := 5000
 	if testing.Short() {
-		n = 500
+		t.Skip("make test-all runs it: it takes long")
 	}
+	const n = 5000
 	sound := func() []history.Hold {
 		start := time.Unix(1e9, 0)
 		var holds []history.Hold

@@ -55,6 +55,7 @@ func TestConformanceInABubble(t *testing.T) {
 	if testing.Short() {
 		t.Skip("make test-all runs it: it takes long")
 	}
+	testserver.Needs(t, testserver.NoRaceDetector)
 	drivertest.Run(t, drivertest.Harness{
 		New: func(t *testing.T) drivertest.Store {
 			m := newMiniredis(t)

@@ -201,6 +201,7 @@ func TestAThousandWhoWaitAskSeldomAndOneIsWoken(t *testing.T) {
 
 // Those who wait are no burden to those who call.
 func TestACallCostsTheSameWithTenAndTenThousandWaiting(t *testing.T) {
+	testserver.Needs(t, testserver.NoRaceDetector)
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	c := newClient(t, s.Addr)
 	type cost struct {
@@ -310,6 +311,7 @@ func TestTenThousandKeysAreWaitedForOverOneConnection(t *testing.T) {
 	if testing.Short() {
 		t.Skip("make test-all runs it: it takes long")
 	}
+	testserver.Needs(t, testserver.NoRaceDetector)
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	// Ten thousand goroutines take turns with a few connections, and with the processor.
 	busy := func(o *goredis.Options) { o.PoolTimeout, o.ReadTimeout = 5*patience, 5*patience }

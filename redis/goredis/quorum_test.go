@@ -83,6 +83,7 @@ func TestConformanceOfAQuorum(t *testing.T) {
 		t.Skip("make test-all runs it")
 	}
 	t.Parallel()
+	testserver.Needs(t, testserver.NoRaceDetector)
 	timed, untimed := make(map[string]string), make(map[string]string)
 	for _, g := range drivertest.Guarantees() {
 		switch g {

@@ -33,6 +33,7 @@ var (
 //
 //	go test -C redis/rueidis -run ManyLeases -v -leases=100000 -renew=10s -hold=35s
 func TestManyLeasesAreKept(t *testing.T) {
+	testserver.Needs(t, testserver.NoRaceDetector)
 	const (
 		ttl            = 30 * time.Second
 		mostBytes      = 1536 // of a lease, beyond its key

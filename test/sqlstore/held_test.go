@@ -11,6 +11,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/sqlstore"
 )
 
@@ -317,6 +318,7 @@ func readsSeeWhatWasCommittedAfterHeld(t *testing.T, d *database, level sql.Isol
 // The grants of the readers can't succeed before the commit. If they waited in the server, or
 // ahead of the renewals, neither their answers nor the renewals would come.
 func TestReadersOfTheSameClientStarveNoRenewal(t *testing.T) {
+	testserver.Needs(t, testserver.RaceDetector)
 	eachServer(t, func(t *testing.T, d *database) {
 		for _, readers := range []int{8, 80} {
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)

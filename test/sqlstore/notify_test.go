@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/sqlstore/pgnotify"
 )
 
@@ -92,6 +93,7 @@ const listen = "LISTEN"
 
 func TestAWaiterWithNotifyAsksOnceASecond(t *testing.T) {
 	t.Parallel()
+	testserver.Needs(t, testserver.RaceDetector)
 	d := postgres(t)
 	holder, waiter := newClient(t, d), newClient(t, d)
 	held := acquire(t, holder, mutex("k", time.Hour))
@@ -115,6 +117,7 @@ func TestAWaiterWithNotifyAsksOnceASecond(t *testing.T) {
 
 func TestAWaiterListensAgain(t *testing.T) {
 	t.Parallel()
+	testserver.Needs(t, testserver.RaceDetector)
 	d := postgres(t)
 	holder, waiter := newClient(t, d), newClient(t, d)
 	held := acquire(t, holder, mutex("k", time.Hour))

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/record"
 	"github.com/pawlock/pawl/sqlstore"
 	"github.com/pawlock/pawl/sqlstore/pgnotify"
@@ -25,6 +26,7 @@ func TestASlowCommitIsNoHolder(t *testing.T) {
 
 func TestOperationsOfPostgreSQL(t *testing.T) {
 	t.Parallel()
+	testserver.Needs(t, testserver.RaceDetector)
 	const d = sqlstore.PostgreSQL
 	daily := postgres(t)
 	ctx, db := t.Context(), daily.open()

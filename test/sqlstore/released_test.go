@@ -26,6 +26,7 @@ func TestBesideTheReleasedProgram(t *testing.T) {
 // With client_encoding=UTF8 the released program sends its texts as lib/pq does.
 func TestEncodingsShareALock(t *testing.T) {
 	t.Parallel()
+	testserver.Needs(t, testserver.RaceDetector)
 	for encoding, key := range map[string]string{"LATIN1": "tür", "WIN1251": "ключ", "EUC_JP": "鍵"} {
 		on(t, encoding, func(t *testing.T) *database { return onPostgres(t, sharedPostgres.get(t), "ENCODING "+encoding) }, func(t *testing.T, d *database) {
 			url := d.source(d.addr())

@@ -14,12 +14,14 @@ import (
 )
 
 func TestSharedCases(t *testing.T) {
+	testserver.Needs(t, testserver.RaceDetector)
 	eachDatabase(t, func(t *testing.T, d *database) {
 		storetest.Run(t, func() driver.Backend { return d.backend(d.open()) })
 	})
 }
 
 func TestTheWireFails(t *testing.T) {
+	testserver.Needs(t, testserver.RaceDetector)
 	test := func(t *testing.T, d *database) {
 		storetest.RunWire(t, storetest.Server{Addrs: []string{d.addr()}, Connect: func(t *testing.T, addrs []string) driver.Backend {
 			return d.backend(d.in(t).connect(addrs[0]))

@@ -15,6 +15,7 @@ import (
 
 func TestATransactionOfSQLiteIsAHolder(t *testing.T) {
 	t.Parallel()
+	testserver.Needs(t, testserver.RaceDetector)
 	// In the last mode not even a read gets past the transaction.
 	for _, mode := range []string{"journal_mode(wal)&_txlock=immediate", "journal_mode(delete)&_txlock=immediate", "cache_size(100)&_txlock=exclusive"} {
 		t.Run(mode, func(t *testing.T) {

@@ -1,0 +1,136 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/pawlock/pawl/internal/testserver"
+)
+
+// A build is the test binary of a package.
+type build struct {
+	name string // the folder, as one would type it
+	base string // the last element of the import path
+	race bool
+}
+
+// A job is one run of a test binary.
+type job struct {
+	build
+	only    []string // tests or subtests; none means all
+	without []string // tests
+}
+
+// firstJobs returns one job for each package.
+func (o options) firstJobs(ctx context.Context, patterns []string) (jobs []job, err error) {
+	all, err := list(ctx, patterns)
+	if err != nil {
+		return nil, err
+	}
+	if len(all) == 0 {
+		return nil, fmt.Errorf("no package of %q has tests", patterns)
+	}
+	watched, err := list(ctx, o.watch)
+	if err != nil {
+		return nil, err
+	}
+	passed, err := o.readPassed()
+	if err != nil {
+		return nil, err
+	}
+	for _, b := range all {
+		b.race = o.withRace(slices.Contains(watched, b))
+		jobs = append(jobs, job{build: b, without: passed[b.String()]})
+	}
+	return jobs, nil
+}
+
+func (o options) withRace(wanted bool) bool { return (wanted || o.race) && !o.noRace }
+
+func (b build) String() string {
+	if b.race {
+		return "-race " + b.name
+	}
+	return b.name
+}
+
+// list returns the packages that have tests.
+func list(ctx context.Context, patterns []string) (all []build, err error) {
+	if len(patterns) == 0 {
+		return nil, nil
+	}
+	cmd := exec.CommandContext(ctx, "go", append([]string{"list", "-f", "{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}} {{.Dir}}{{end}}"}, patterns...)...)
+	cmd.Stderr = os.Stderr
+	out, err := cmd.Output()
+	if err != nil {
+		return nil, fmt.Errorf("go list: %w", err)
+	}
+	here, err := os.Getwd()
+	if err != nil {
+		return nil, err
+	}
+	for line := range strings.Lines(string(out)) {
+		importPath, dir, _ := strings.Cut(strings.TrimSpace(line), " ")
+		if dir, err = filepath.Rel(here, dir); err != nil {
+			return nil, err
+		}
+		if dir != "." {
+			dir = "./" + dir
+		}
+		all = append(all, build{name: dir, base: filepath.Base(importPath)})
+	}
+	return all, nil
+}
+
+// laterJobs returns the jobs for the tests that have left the first round.
+func (o options) laterJobs(first []result) (together, alone []job) {
+	for _, res := range first {
+		for _, l := range res.later {
+			needs := func(n testserver.Need) bool { return slices.Contains(l.Needs, n) }
+			b := res.build
+			b.race = o.withRace(needs(testserver.RaceDetector) || b.race && !needs(testserver.NoRaceDetector))
+			switch i := slices.IndexFunc(together, func(j job) bool { return j.build == b }); {
+			case needs(testserver.Machine):
+				alone = append(alone, job{build: b, only: []string{l.Test}})
+			case i < 0:
+				together = append(together, job{build: b, only: []string{l.Test}})
+			default:
+				together[i].only = append(together[i].only, l.Test)
+			}
+		}
+	}
+	return together, alone
+}
+
+// compile builds the binaries that are not there yet. One go test -c takes many packages, but
+// no two of one name.
+func (r *runner) compile(ctx context.Context, jobs []job) error {
+	for {
+		dir := filepath.Join(r.scratch, fmt.Sprint(len(r.binaries))) + string(filepath.Separator)
+		var batch []build
+		for _, j := range jobs {
+			clashes := func(b build) bool { return b.base == j.base || b.race != j.race }
+			if r.binaries[j.build] == "" && !slices.ContainsFunc(batch, clashes) {
+				batch = append(batch, j.build)
+			}
+		}
+		if len(batch) == 0 {
+			return nil
+		}
+		// make check vets. Without debug information a link takes much less time, as in go test.
+		args := []string{"test", "-c", "-vet=off", "-ldflags=-s -w", fmt.Sprint("-race=", batch[0].race), "-o", dir}
+		for _, b := range batch {
+			args = append(args, b.name)
+			r.binaries[b] = dir + b.base + ".test"
+		}
+		if out, err := exec.CommandContext(ctx, "go", args...).CombinedOutput(); err != nil {
+			return errors.Join(fmt.Errorf("the tests don't compile:\n%s", out), err)
+		}
+	}
+}

@@ -1,0 +1,86 @@
+package main
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// A testLog is the output of a test binary with -test.v. The exit code decides whether the
+// binary has passed, and the log only says more.
+type testLog struct {
+	verdicts map[string]string // of each test and subtest: PASS, FAIL or SKIP; the worst, if it ran twice
+	lines    []logLine
+}
+
+type logLine struct {
+	test string // that has logged it; "" for all other lines
+	text string
+}
+
+var (
+	turnLine    = regexp.MustCompile(`^=== (?:RUN|PAUSE|CONT|NAME) +(\S*)`)
+	verdictLine = regexp.MustCompile(`^ *--- (PASS|FAIL|SKIP): (\S+) \(`)
+)
+
+func parseLog(out string) testLog {
+	l := testLog{verdicts: make(map[string]string)}
+	rank := func(verdict string) int { return slices.Index([]string{"PASS", "SKIP", "FAIL"}, verdict) }
+	current := ""
+	for text := range strings.Lines(out) {
+		if m := turnLine.FindStringSubmatch(text); m != nil {
+			current = m[1]
+		} else if m := verdictLine.FindStringSubmatch(text); m != nil {
+			if rank(m[1]) > rank(l.verdicts[m[2]]) {
+				l.verdicts[m[2]] = m[1]
+			}
+			if m[1] == "FAIL" {
+				l.lines = append(l.lines, logLine{"", text})
+			}
+		} else if strings.HasPrefix(text, "    ") {
+			l.lines = append(l.lines, logLine{current, text})
+		} else {
+			l.lines = append(l.lines, logLine{"", text})
+		}
+	}
+	return l
+}
+
+// failures returns the log without the lines of the tests that passed or skipped.
+func (l testLog) failures() string {
+	var b strings.Builder
+	last := ""
+	for _, line := range l.lines {
+		if v := l.verdicts[line.test]; v == "PASS" || v == "SKIP" {
+			continue
+		}
+		if line.test != last && line.test != "" {
+			b.WriteString("=== " + line.test + "\n")
+		}
+		last = line.test
+		b.WriteString(line.text)
+	}
+	return b.String()
+}
+
+// topLevel returns the tests with this verdict, and no subtests.
+func (l testLog) topLevel(verdict string) (tests []string) {
+	for test, v := range l.verdicts {
+		if v == verdict && !strings.Contains(test, "/") {
+			tests = append(tests, test)
+		}
+	}
+	slices.Sort(tests)
+	return tests
+}
+
+// passedWhole returns the tests that passed, and skipped no subtest.
+func (l testLog) passedWhole() []string {
+	tests := l.topLevel("PASS")
+	for test, v := range l.verdicts {
+		if top, _, _ := strings.Cut(test, "/"); v != "PASS" {
+			tests = slices.DeleteFunc(tests, func(t string) bool { return t == top })
+		}
+	}
+	return tests
+}

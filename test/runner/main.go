@@ -1,0 +1,149 @@
+// Command runner runs the tests of make test and make test-all within the budget of the machine.
+// It compiles all packages first. Then it runs them in the order of its arguments, two for each
+// processor at once. Then it runs the tests that have asked testserver.Needs for another build,
+// and last, one by one, those that need the machine to themselves.
+//
+//	go run ./test/runner -watch='. ./memory' ./cmd/pawl . ./memory
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"runtime"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+)
+
+// packagesPerProcessor is more than one, because most tests wait most of the time.
+const packagesPerProcessor = 2
+
+type options struct {
+	watch        []string // patterns of the packages that run under the race detector
+	race, noRace bool     // for all tests, whatever they need
+	short        bool
+	verbose      bool
+	count        int
+	timeout      time.Duration
+	passed       string // see readPassed
+	out          io.Writer
+}
+
+func main() {
+	o := options{out: os.Stdout}
+	watch := flag.String("watch", "", "the `packages` that run under the race detector")
+	flag.BoolVar(&o.race, "race", false, "run all tests under the race detector")
+	flag.BoolVar(&o.noRace, "no-race", false, "run no test under the race detector")
+	flag.BoolVar(&o.short, "short", false, "as for go test")
+	flag.BoolVar(&o.verbose, "v", false, "as for go test")
+	flag.IntVar(&o.count, "count", 1, "as for go test")
+	flag.DurationVar(&o.timeout, "timeout", time.Hour, "as for go test")
+	flag.StringVar(&o.passed, "passed", "", "with -short, note in this `file` the tests that pass whole; without, leave those out")
+	flag.Parse()
+	o.watch = strings.Fields(*watch)
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	if err := o.runAll(ctx, flag.Args()); err != nil {
+		fmt.Fprintln(os.Stderr, "runner:", err)
+		os.Exit(1)
+	}
+}
+
+// A runner is one run of all tests.
+type runner struct {
+	options
+	scratch  string
+	binaries map[build]string
+
+	mu      sync.Mutex // guards out too
+	results []result
+}
+
+func (o options) runAll(ctx context.Context, patterns []string) error {
+	scratch, err := os.MkdirTemp("", "pawl-tests-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(scratch)
+	r := &runner{options: o, scratch: scratch, binaries: make(map[build]string)}
+	first, err := o.firstJobs(ctx, patterns)
+	if err != nil {
+		return err
+	}
+	atOnce := packagesPerProcessor * runtime.GOMAXPROCS(0)
+	if err := r.round(ctx, first, atOnce); err != nil {
+		return err
+	}
+	if err := o.writePassed(r.results); err != nil {
+		return err
+	}
+	together, alone := o.laterJobs(r.results)
+	if err := r.round(ctx, together, atOnce); err != nil {
+		return err
+	}
+	if err := r.round(ctx, alone, 1); err != nil {
+		return err
+	}
+	var failed []string
+	for _, res := range r.results {
+		if res.err != nil {
+			failed = append(failed, res.command())
+		}
+	}
+	if len(failed) > 0 {
+		return errors.New("tests have failed. To run them again:\n" + strings.Join(failed, "\n"))
+	}
+	return nil
+}
+
+// round compiles the jobs and then runs them. A test that fails is a result, and no error.
+func (r *runner) round(ctx context.Context, jobs []job, atOnce int) error {
+	if err := r.compile(ctx, jobs); err != nil {
+		return err
+	}
+	var wg sync.WaitGroup
+	running := make(chan struct{}, atOnce)
+	for _, j := range jobs {
+		running <- struct{}{}
+		if ctx.Err() != nil {
+			break
+		}
+		wg.Go(func() {
+			defer func() { <-running }()
+			r.report(r.run(ctx, j))
+		})
+	}
+	wg.Wait()
+	return ctx.Err()
+}
+
+func (r *runner) report(res result) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.results = append(r.results, res)
+	verdict := "ok  "
+	switch {
+	case r.verbose:
+		fmt.Fprint(r.out, res.stdout, res.stderr)
+	case res.err != nil:
+		fmt.Fprint(r.out, res.log.failures(), res.stderr)
+	}
+	if res.err != nil {
+		verdict = "FAIL"
+		fmt.Fprintln(r.out, res.err)
+	}
+	notes := ""
+	if res.race {
+		notes += "  race"
+	}
+	if len(res.only) > 0 {
+		notes += "  " + strings.Join(res.only, " ")
+	}
+	fmt.Fprintf(r.out, "%s %-40s %6.1fs %6.1fs of processor%s\n", verdict, res.name, res.took.Seconds(), res.processor.Seconds(), notes)
+}

@@ -1,0 +1,90 @@
+package main
+
+import (
+	"fmt"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pawlock/pawl/internal/testserver"
+)
+
+func runSamples(t *testing.T, o options, packages ...string) (string, error) {
+	t.Setenv("TMPDIR", t.TempDir()) // a budget of their own
+	var out strings.Builder
+	o.out, o.count, o.timeout, o.noRace = &out, 1, time.Hour, true
+	err := o.runAll(t.Context(), append(packages, "./testdata/sample"))
+	return out.String(), err
+}
+
+func ran(out string) (words []string) {
+	for _, m := range regexp.MustCompile(`ran (\w+)`).FindAllStringSubmatch(out, -1) {
+		words = append(words, m[1])
+	}
+	return words
+}
+
+func TestEachTestRunsOnceAndThoseThatNeedTheMachineLast(t *testing.T) {
+	out, err := runSamples(t, options{verbose: true}, "./testdata/other/sample")
+	got := ran(out)
+	if len(got) > 3 {
+		slices.Sort(got[:3]) // the two packages run at once
+	}
+	if want := []string{"other", "quick", "slow", "watched", "alone"}; err != nil || !slices.Equal(got, want) {
+		t.Errorf("got %q, %v, want %q\n%s", got, err, want, out)
+	}
+}
+
+func TestOnlyWhatPassedWholeIsLeftOut(t *testing.T) {
+	passed := filepath.Join(t.TempDir(), "passed")
+	if out, err := runSamples(t, options{short: true, passed: passed}); err != nil {
+		t.Fatal(err, out)
+	}
+	out, err := runSamples(t, options{verbose: true, passed: passed})
+	if got, want := ran(out), []string{"slow", "watched", "alone"}; err != nil || !slices.Equal(got, want) {
+		t.Errorf("got %q, %v, want %q\n%s", got, err, want, out)
+	}
+}
+
+func TestALaterTestFailsTheRun(t *testing.T) {
+	t.Setenv("SAMPLE", "fails")
+	out, err := runSamples(t, options{})
+	if want := "go test ./testdata/sample -run '^TestParts$'"; err == nil || !strings.HasSuffix(err.Error(), want) {
+		t.Errorf("got %v, want an error that ends with %s", err, want)
+	}
+	if !strings.Contains(out, "as asked") || !slices.Equal(ran(out), []string{"watched"}) {
+		t.Errorf("got\n%s\nwant the log of the test that failed, and of no other", out)
+	}
+}
+
+func TestALaterTestThatDoesNotRunFailsTheRun(t *testing.T) {
+	t.Setenv("SAMPLE", "renames")
+	if out, err := runSamples(t, options{}); err == nil || !strings.Contains(out, "did not run") {
+		t.Errorf("got %v and\n%s\nwant an error for the test that changes its name", err, out)
+	}
+}
+
+func TestALaterTestGetsTheBuildThatItNeeds(t *testing.T) {
+	needs := func(n ...testserver.Need) []testserver.Need { return n }
+	for _, c := range []struct {
+		o     options
+		race  bool
+		needs []testserver.Need
+		want  string
+	}{
+		{options{}, true, needs(testserver.NoRaceDetector), "[./p] []"},
+		{options{}, false, needs(testserver.RaceDetector), "[-race ./p] []"},
+		{options{}, true, needs(testserver.Machine), "[] [-race ./p]"},
+		{options{}, true, needs(testserver.Machine, testserver.NoRaceDetector), "[] [./p]"},
+		{options{race: true}, true, needs(testserver.NoRaceDetector), "[-race ./p] []"},
+		{options{noRace: true}, false, needs(testserver.RaceDetector), "[./p] []"},
+	} {
+		first := result{job: job{build: build{name: "./p", race: c.race}}, later: []testserver.Later{{Test: "Test", Needs: c.needs}}}
+		if got := fmt.Sprint(c.o.laterJobs([]result{first})); got != c.want {
+			t.Errorf("%+v, race=%v, %q: got %s, want %s", c.o, c.race, c.needs, got, c.want)
+		}
+	}
+}

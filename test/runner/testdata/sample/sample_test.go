@@ -1,0 +1,37 @@
+// Package sample has tests for the runner to run.
+package sample
+
+import (
+	"os"
+	"testing"
+
+	"github.com/pawlock/pawl/internal/testserver"
+)
+
+func TestQuick(t *testing.T) { t.Log("ran quick") }
+
+func TestPartly(t *testing.T) {
+	t.Run("slow", func(t *testing.T) {
+		if testing.Short() {
+			t.Skip()
+		}
+		t.Log("ran slow")
+	})
+}
+
+func TestParts(t *testing.T) {
+	t.Run("alone (a|b)", func(t *testing.T) {
+		testserver.Needs(t, testserver.Machine)
+		t.Log("ran alone")
+	})
+	t.Run("watched", func(t *testing.T) {
+		testserver.Needs(t, testserver.RaceDetector)
+		t.Log("ran watched")
+		if os.Getenv("SAMPLE") == "fails" {
+			t.Error("as asked")
+		}
+	})
+	if os.Getenv("SAMPLE") == "renames" {
+		t.Run(t.TempDir(), func(t *testing.T) { testserver.Needs(t, testserver.Machine) })
+	}
+}
