@@ -3,15 +3,15 @@ package record
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/backlog"
+	"github.com/pawlock/pawl/internal/workers"
 )
 
-// attempt applies requests of one lane to the line of k, with at most one load and one swap.
+// attempt applies requests of one lane to the line of k, with at most one swap.
 // It answers them, or returns them if they have to begin again.
 //
 // The answer to a change counts only if the store has confirmed the record: either the swap
@@ -24,7 +24,15 @@ func (b *backend) attempt(k *known, batch []*request) (again []*request) {
 	clock, slack := k.clock()
 	loaded := !k.serves(batch, clock, slack)
 	if loaded {
+		if looks {
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithTimeoutCause(ctx, max(lookTimeout, 4*k.at.Sub(k.sent)), errSlowLook)
+			defer cancel()
+		}
 		if err := k.load(ctx, b.store); err != nil {
+			if looks && errors.Is(workers.Why(ctx), errSlowLook) {
+				return batch
+			}
 			fail(batch, refused(err))
 			return nil
 		}
@@ -49,7 +57,7 @@ func (b *backend) attempt(k *known, batch []*request) (again []*request) {
 	deadline := l.apply(batch, latest)
 	l.edit, l.backlogs = nil, edit.Notes
 	if !l.setBack && l.equal(before) {
-		if !loaded {
+		if !loaded && slices.ContainsFunc(batch, func(r *request) bool { return r.loadedBy != k }) {
 			k.forget()
 			return batch
 		}
@@ -57,6 +65,7 @@ func (b *backend) attempt(k *known, batch []*request) (again []*request) {
 		answer(batch)
 		return nil
 	}
+	l.history = l.history.add()
 	state, err := l.encode()
 	if err != nil {
 		fail(batch, refused(err))
@@ -85,11 +94,26 @@ func (b *backend) attempt(k *known, batch []*request) (again []*request) {
 		edit.Commit()
 		answer(batch)
 		return nil
+	}
+	switch wrote, err := k.wrote(ctx, b.store, l, batch); {
+	case err != nil:
+		fail(batch, err)
+		return nil
+	case wrote:
+		edit.Commit()
+		answer(batch)
+		return nil
 	case w.Grants:
 		return k.dropStalled(batch, clock)
 	}
 	return batch
 }
+
+// A waiter has much time, and its load keeps the acquires of the key waiting. So that load ends
+// after lookTimeout, or after four times as long as the last one, and the waiter looks again.
+const lookTimeout = 2 * time.Second
+
+var errSlowLook = errors.New("the store did not answer a waiter")
 
 // makeWay lets the next acquire wait for a few round trips, if a swap has just left the key
 // free and other clients use it too. They need a load and a swap to join the queue, and we only
@@ -110,7 +134,12 @@ func (k *known) serves(batch []*request, clock time.Time, slack time.Duration) b
 	if !k.fresh() {
 		return false
 	}
-	if end, ok := k.line.NextExpiry(); ok && end <= max(k.line.clock, time.Duration(clock.UnixNano())+k.line.ahead)+slack {
+	var ended time.Duration // claims up to then had ended when the store confirmed the record
+	if !k.sent.After(k.confirmed) {
+		ended = time.Duration(k.now.UnixNano()) + k.line.ahead
+	}
+	latest := max(k.line.clock, time.Duration(clock.UnixNano())+k.line.ahead) + slack
+	if slices.ContainsFunc(k.line.Entries, func(e driver.Entry) bool { return e.Expires > ended && e.Expires <= latest }) {
 		return false // a claim may have ended, and only the store knows
 	}
 	age := time.Since(k.confirmed)
@@ -124,6 +153,7 @@ func (l *line) apply(batch []*request, now driver.Instant) (first time.Time) {
 	}
 	for _, r := range batch {
 		last := l.LastID
+		r.swaps.find(l.history)
 		r.answer = l.why(r.op(l, now))
 		r.granted = l.LastID != last
 		if d, ok := r.ctx.Deadline(); ok && r.id != "" && (first.IsZero() || d.Before(first)) {
@@ -141,11 +171,7 @@ func answer(batch []*request) {
 
 func fail(batch []*request, err error) {
 	for _, r := range batch {
-		if r.ctx.Err() != nil && errors.Is(err, context.Canceled) && !errors.Is(err, r.ctx.Err()) {
-			r.done <- fmt.Errorf("%w: %w", context.Cause(r.ctx), err) // why the shared context has ended
-			continue
-		}
-		r.done <- err
+		r.fail(err)
 	}
 }
 

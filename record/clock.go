@@ -49,7 +49,7 @@ func (k *known) readAhead(ctx context.Context, s Store) {
 		defer close(next)
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), maxAge)
 		defer cancel()
-		if _, r, err := read(ctx, s, k.key); err == nil {
+		if found, r, err := read(ctx, s, k.key); err == nil && found.Stale == nil {
 			next <- r
 		}
 	}()

@@ -22,6 +22,7 @@ type line struct {
 	clock time.Duration // when the line was last changed
 	ahead time.Duration // by which the line's clock is ahead of the store's
 
+	history  history
 	backlogs []backlog.Note
 	edit     *backlog.Edit // while requests change the line
 
@@ -36,6 +37,7 @@ type body struct {
 	Ahead time.Duration `json:"ahead,omitempty"`
 	linejson.Line
 	Backlogs []backlog.Note `json:"backlogs,omitempty"`
+	history
 }
 
 // parse returns the line in r. Key may be empty if only the record has it.
@@ -51,7 +53,7 @@ func parse(key string, r Record) (*line, error) {
 	if key != "" && key != b.Key {
 		return l, damaged(fmt.Errorf("the record of %q belongs to the key %q", key, b.Key))
 	}
-	l.key, l.clock, l.ahead, l.backlogs = b.Key, b.Clock, b.Ahead, b.Backlogs
+	l.key, l.clock, l.ahead, l.backlogs, l.history = b.Key, b.Clock, b.Ahead, b.Backlogs, b.history
 	var err error
 	if l.Line, err = b.Restore(b.Key, b.Last); err != nil {
 		return l, damaged(fmt.Errorf("the record of %q can't be read: %w", b.Key, err))
@@ -98,7 +100,7 @@ func (l *line) clone() *line {
 }
 
 func (l *line) encode() ([]byte, error) {
-	return linejson.Marshal(body{Key: l.key, Last: l.Last, Clock: l.clock, Ahead: l.ahead, Line: linejson.From(&l.Line), Backlogs: l.backlogs})
+	return linejson.Marshal(body{Key: l.key, Last: l.Last, Clock: l.clock, Ahead: l.ahead, Line: linejson.From(&l.Line), Backlogs: l.backlogs, history: l.history})
 }
 
 func (l *line) equal(other *line) bool {

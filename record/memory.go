@@ -100,6 +100,9 @@ func (k *known) load(ctx context.Context, s Store) error {
 	if err != nil {
 		return err
 	}
+	if r.Stale != nil {
+		return r.Stale
+	}
 	if k.line == nil || r.Version != k.version || !bytes.Equal(r.State, k.state) {
 		l, err := parse(k.key, r)
 		if err != nil {

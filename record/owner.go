@@ -47,9 +47,11 @@ type request struct {
 	applied bool // it may be in a swap; guarded by known.mu
 
 	// The rest is the owner's.
-	answer  error // of op; it counts when the store has confirmed the record
-	granted bool  // by op
-	stall   stall
+	answer   error  // of op; it counts when the store has confirmed the record
+	granted  bool   // by op
+	loadedBy *known // which has loaded its record since the request came
+	swaps    swaps
+	stall    stall
 }
 
 // submit has op applied to the line of key, maybe several times, and returns its last error.
@@ -130,7 +132,7 @@ func (b *backend) tryAlone(at seat, k *known, r *request) bool {
 	k.owned, k.called = true, now
 	k.mu.Unlock()
 	again := b.attempt(k, []*request{r})
-	r.applied = false // if it has no answer, nothing was written
+	r.applied = r.unsure()
 	if _, others := k.due([lanes]time.Time{}); others {
 		go b.own(b.memory.enter(at))
 	}
@@ -186,6 +188,9 @@ func (b *backend) own(k *known) {
 			k.putBack(n, again)
 			if failures[n]++; failures[n] > 1 {
 				resume[n] = time.Now().Add(k.pause(failures[n], began))
+				if k.rival.After(began) {
+					k.forget() // after the pause a swap of this record would fail again
+				}
 			}
 		}
 		next, owned := k.due(resume)
@@ -249,12 +254,12 @@ func (k *known) commit(batch []*request) []*request {
 	return batch
 }
 
-// putBack returns requests of which nothing was written to the head of their lane.
+// putBack returns requests that have to begin again to the head of their lane.
 func (k *known) putBack(n lane, batch []*request) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, r := range batch {
-		r.alone, r.applied = false, false
+		r.alone, r.applied = false, r.unsure()
 	}
 	k.pending[n] = append(dropLate(batch), k.pending[n]...)
 }
@@ -264,7 +269,7 @@ func dropLate(batch []*request) []*request {
 	return slices.DeleteFunc(batch, func(r *request) bool {
 		err := driver.Late(r.ctx)
 		if err != nil {
-			r.done <- err
+			r.fail(err)
 		}
 		return err != nil
 	})

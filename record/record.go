@@ -4,7 +4,8 @@
 //
 // The record of a key has the holders and the queue. To change it, a client loads the
 // record, applies the rule of [driver.Line], and swaps the record. If another client was
-// faster, the swap does nothing, and the client begins again.
+// faster, the swap does nothing, and the client begins again. The record names its latest writes,
+// so a client recognizes a swap of its own that a driver or a proxy has sent twice.
 //
 // A client remembers the record that it has seen last. It needs two requests to lock and
 // unlock a free key: one swap each. If the record has changed meanwhile, the swap fails,
@@ -35,12 +36,14 @@ import (
 // A Store keeps one record for each key. Its methods must be safe for concurrent use.
 type Store interface {
 	// Load returns the record of key as it was committed last, with the store's clock. If
-	// there is no record, it returns one that has only Now.
+	// there is no record, it returns one that has only Now. If the answer is from a replica
+	// or a cache, Load must set Stale, or return an error.
 	Load(ctx context.Context, key string) (Record, error)
 
 	// Swap writes w if the record of key still has the version old, and returns its new
 	// version. A version is never used again for the same key. If old is empty, there must be
 	// no record. If there is another version, Swap returns an empty one and writes nothing.
+	// It may do so even if an earlier copy of the same request has made that version.
 	//
 	// However late the request arrives, the store must not write if its clock has passed
 	// w.Before. That is no error either. After an error the outcome is unknown.
@@ -66,6 +69,10 @@ type Record struct {
 	Version string    // empty if there is no record
 	State   []byte    // as it was written
 	Now     time.Time // the store's clock, read after the request was sent
+
+	// Stale says why the store may have a later record: a replica has answered. Inspect shows
+	// such a record. Every other request is refused with this error.
+	Stale error
 }
 
 // A Write is what a store shall keep.
@@ -143,12 +150,13 @@ func (b *backend) Release(ctx context.Context, c driver.Claim) error {
 	if c.Grant.Token != 0 { // a waiter may be in the backlog, which only the first owner has
 		r.ttl = c.TTL
 	}
-	return b.submit(ctx, c.Key, r, func(l *line, _ driver.Instant) error { return l.edit.Release(c) })
+	return r.released(b.submit(ctx, c.Key, r, func(l *line, _ driver.Instant) error { return l.edit.Release(c) }))
 }
 
 // Revoke implements driver.Backend.
 func (b *backend) Revoke(ctx context.Context, key, id string, n driver.Notice) error {
-	return b.submit(ctx, key, &request{lane: holding}, func(l *line, now driver.Instant) error { return l.Revoke(id, n, now) })
+	r := &request{lane: holding}
+	return r.revoked(n, b.submit(ctx, key, r, func(l *line, now driver.Instant) error { return l.Revoke(id, n, now) }))
 }
 
 // Inspect implements driver.Backend.

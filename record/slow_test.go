@@ -110,3 +110,23 @@ func TestATightLoopLetsOtherClientsIn(t *testing.T) {
 		all.Wait()
 	})
 }
+
+func TestADeadLoadOfAWaiterDoesNotHoldUpATry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := &pool{server: newServer()}
+		b := record.New(p, traits)
+		held := acquire(t, b, mutex("k", time.Hour))
+		p.dead.Store(1)
+		woken := make(chan error)
+		go func() { woken <- b.Wait(t.Context(), mutex("k", time.Hour), nil) }()
+		synctest.Wait()
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+		defer cancel()
+		if _, err := b.Acquire(ctx, mutex("k", time.Hour)); !errors.Is(err, driver.ErrHeld) {
+			t.Errorf("got %v, want ErrHeld", err)
+		}
+		if err := errors.Join(b.Release(t.Context(), held), <-woken); err != nil {
+			t.Error(err)
+		}
+	})
+}

@@ -1,0 +1,80 @@
+package record_test
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/faulttest"
+	"github.com/pawlock/pawl/record"
+)
+
+func TestEveryFaultAtEveryRequest(t *testing.T) {
+	for name, store := range stores {
+		t.Run(name, func(t *testing.T) {
+			faulttest.RunVirtual(t, func(*testing.T) faulttest.Connect {
+				s := store(newServer())
+				return func(_ *testing.T, in *faulttest.Injector) driver.Backend {
+					client := injected{s, in, new(atomic.Pointer[record.Record])}
+					in.OnSnapshot(func(key string) {
+						r, _ := s.Load(context.Background(), key)
+						client.replica.Store(&r)
+					})
+					if w, ok := s.(record.Watcher); ok {
+						return record.New(injectedWatcher{client, w}, traits)
+					}
+					return record.New(client, traits)
+				}
+			})
+		})
+	}
+}
+
+type injected struct {
+	record.Store
+	in      *faulttest.Injector
+	replica *atomic.Pointer[record.Record] // of the key of the play
+}
+
+func (s injected) Load(ctx context.Context, key string) (record.Record, error) {
+	return faulttest.Send(ctx, s.in, faulttest.Request[record.Record]{Name: "load", ReadOnly: true,
+		Do: func(ctx context.Context) (record.Record, error) { return s.Store.Load(ctx, key) },
+		Replica: func(context.Context) (record.Record, error) {
+			r := *s.replica.Load()
+			r.Now, r.Stale = time.Now(), errors.New("a replica has answered")
+			return r, nil
+		},
+	})
+}
+
+func (s injected) Swap(ctx context.Context, key, old string, w record.Write) (string, error) {
+	return faulttest.Send(ctx, s.in, faulttest.Request[string]{Name: "swap",
+		Do: func(ctx context.Context) (string, error) { return s.Store.Swap(ctx, key, old, w) },
+	})
+}
+
+type injectedWatcher struct {
+	injected
+	watcher record.Watcher
+}
+
+func (s injectedWatcher) Watch(key, id string) (<-chan struct{}, func()) {
+	sent, stop := s.watcher.Watch(key, id)
+	stream, woken, stopped := s.in.Stream(), make(chan struct{}, 2), make(chan struct{})
+	go func() {
+		for {
+			select {
+			case <-sent:
+				for range min(stream.Copies("wake"), cap(woken)-len(woken)) {
+					woken <- struct{}{}
+				}
+			case <-stopped:
+				return
+			}
+		}
+	}()
+	return woken, func() { stop(); close(stopped) }
+}

@@ -1,0 +1,120 @@
+package record
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/doubt"
+)
+
+// A driver or a proxy may send a swap twice. The first copy writes, and its answer is lost. The
+// second copy finds another version, and answers that it wrote nothing. So each write leaves a
+// random ID in the record, and a client whose swap has failed looks for its ID there.
+
+// A history has the latest writes of a record.
+type history struct {
+	Serial uint64   `json:"serial,omitempty"` // rises by one with each write
+	Writes []string `json:"writes,omitempty"` // their IDs, oldest first
+}
+
+const (
+	maxWrites = 12
+
+	// The serial of a new record is random, and below 1<<52 for readers of JSON that have only
+	// floats. If two serials are further apart than this, the record was deleted in between.
+	maxSerialGap = 1 << 24
+)
+
+// add returns h with one more write.
+func (h history) add() history {
+	if h.Serial == 0 {
+		h.Serial = rand.Uint64N(1 << 52)
+	}
+	kept := h.Writes[max(0, len(h.Writes)+1-maxWrites):]
+	return history{h.Serial + 1, append(slices.Clip(kept), strconv.FormatUint(rand.Uint64(), 36))}
+}
+
+// has reports whether h has the last write of sent.
+func (h history) has(sent history) bool {
+	return slices.Contains(h.Writes, sent.Writes[len(sent.Writes)-1])
+}
+
+// outran reports whether h has had so many writes that the last one of sent would have left it.
+func (h history) outran(sent history) bool {
+	return h.Serial >= sent.Serial+maxWrites && h.Serial < sent.Serial+maxSerialGap
+}
+
+// wrote loads the record after a swap of l has failed, and reports whether the store has carried
+// out that swap all the same. After an error the outcome is unknown.
+func (k *known) wrote(ctx context.Context, s Store, l *line, batch []*request) (bool, error) {
+	if err := k.load(ctx, s); err != nil {
+		return false, doubt.Wrap(err)
+	}
+	if k.line.history.has(l.history) {
+		return true, nil
+	}
+	for _, r := range batch {
+		r.loadedBy = k
+		if !errors.Is(r.answer, driver.ErrLost) { // else the swap had no change of r
+			r.swaps.failed = append(r.swaps.failed, l.history)
+		}
+	}
+	return false, nil
+}
+
+// swaps are the failed ones of a request. The load after such a swap may come too early to show
+// it, because a cluster can reject the second copy while it still commits the first.
+type swaps struct {
+	failed    []history
+	wrote     bool // a later record has shown that one of them did
+	forgotten bool // a later record was too new to show that
+}
+
+// find looks for the swaps in h.
+func (s *swaps) find(h history) {
+	s.wrote = s.wrote || slices.ContainsFunc(s.failed, h.has)
+	s.forgotten = s.forgotten || slices.ContainsFunc(s.failed, h.outran)
+}
+
+// unsure reports whether a swap of r may have written. Then r must not be told as refused.
+func (r *request) unsure() bool { return len(r.swaps.failed) > 0 }
+
+var errUnsure = errors.New("the claim has ended, maybe by an earlier copy of this release")
+
+// released returns the answer to the release r, which has ended with err.
+func (r *request) released(err error) error {
+	switch lost, ok := errors.AsType[*driver.LostError](err); {
+	case ok && r.swaps.wrote:
+		return nil
+	case ok && r.swaps.forgotten && lost.Reason != driver.Forced:
+		return errUnsure
+	}
+	return err
+}
+
+// revoked returns the answer to r, which has sent n and ended with err.
+func (r *request) revoked(n driver.Notice, err error) error {
+	switch lost, ok := errors.AsType[*driver.LostError](err); {
+	case ok && r.swaps.wrote:
+		return nil
+	case ok && r.swaps.forgotten && n.Force && lost.Notice != nil && lost.Notice.By == n.By && lost.Notice.Why == n.Why:
+		return nil
+	}
+	return err
+}
+
+// fail answers r with an error of the store, or of its context.
+func (r *request) fail(err error) {
+	if r.ctx.Err() != nil && errors.Is(err, context.Canceled) && !errors.Is(err, r.ctx.Err()) {
+		err = fmt.Errorf("%w: %w", context.Cause(r.ctx), err) // why the shared context has ended
+	}
+	if r.unsure() {
+		err = doubt.Wrap(err)
+	}
+	r.done <- err
+}
