@@ -29,6 +29,8 @@ type gone struct {
 	Error  string  `json:"error"`
 	Reason string  `json:"reason"`
 	Notice *notice `json:"notice"`
+
+	Repeated bool `json:"repeated,omitempty"` // an earlier release through this server may have ended the claim
 }
 
 // open reads a handle that u has sent. Its secret is the ID of the claim, which no answer
@@ -90,6 +92,8 @@ func (h *Handler) renew(ctx context.Context, u user, in handleIn) answer {
 		return h.backend.Renew(ctx, longer)
 	})
 	switch {
+	case notForced(err) && h.releases.began(c): // the release has overtaken this renewal, and tells of a loss itself
+		return answer{http.StatusGone, goneOf("renew", c, err, "The lock was released")}
 	case errors.Is(err, driver.ErrLost):
 		return h.lost("renew", c, err, "Stop your work: somebody else may have the lock")
 	case err != nil:
@@ -106,12 +110,16 @@ func (h *Handler) release(ctx context.Context, u user, in releaseIn) answer {
 	}
 	c := of.Claim()
 	if !in.Retry {
-		c.Keep, err = h.rest(context.WithoutCancel(ctx), of)
+		if c.Keep, err = h.rest(context.WithoutCancel(ctx), of); err != nil {
+			return h.storeFailed("release", c.Key, err, "The release was not sent, so nothing was done. Try again")
+		}
 	}
-	if err == nil {
-		err = h.end(c)
-	}
+	repeated, err := h.releases.do(c, h.end)
 	switch {
+	case repeated && notForced(err):
+		g := goneOf("release", c, err, "This server got the same release before, which has probably ended the lock")
+		g.Repeated = true
+		return answer{http.StatusGone, g}
 	case errors.Is(err, driver.ErrLost):
 		return h.lost("release", c, err, "If this was your second try, the first has released the lock. If not, somebody else may have worked at the same time")
 	case err != nil:
@@ -119,6 +127,12 @@ func (h *Handler) release(ctx context.Context, u user, in releaseIn) answer {
 	}
 	h.noteRelease(u, c)
 	return answer{http.StatusOK, struct{}{}}
+}
+
+// notForced reports whether err says that a claim has ended, and that nobody forced it.
+func notForced(err error) bool {
+	lost, ok := errors.AsType[*driver.LostError](err)
+	return errors.Is(err, driver.ErrLost) && (!ok || lost.Reason != driver.Forced)
 }
 
 // lost answers that the caller has lost its lock, and remembers it for the page.

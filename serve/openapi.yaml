@@ -81,7 +81,10 @@ paths:
   /v1/release:
     post:
       summary: Release a lock, or leave the queue
-      description: If you repeat a release whose answer was lost, take 410 for success, unless its reason is forced.
+      description: >-
+        If you repeat a release that may have arrived, take 410 for success, unless its reason is forced.
+        Also take it for success if it has `repeated`. A release has not arrived if you could not connect,
+        or if its error says "nothing was done" or "this server is stopping".
       requestBody:
         required: true
         content:
@@ -334,6 +337,7 @@ components:
               error: {type: string}
               reason: {type: string, enum: [expired, stolen, forced, deleted]}
               notice: {type: object, nullable: true, description: "Who forced it, and why.", allOf: [{$ref: "#/components/schemas/Notice"}]}
+              repeated: {type: boolean, description: "This server got the same release before, which has probably ended the lock. That is no loss."}
     FleetError:
       description: "No. Ask again later."
       content:

@@ -25,7 +25,7 @@
 //	POST /v1/withdraw       as /v1/acquire, with "id"  200 {}: undoes that request
 //	POST /v1/renew          {"handle"}                 200 {"left_ms","notice"}
 //	                                                   410 {"error","reason","notice"}
-//	POST /v1/release        {"handle","retry"}         200 {}, or 410 as above
+//	POST /v1/release        {"handle","retry"}         200 {}, or 410 as above and with "repeated"
 //	POST /v1/ask            {"key","why"}              200 {}: asks the holders to release
 //	POST /v1/force-release  {"key","holder","why"}     200 {}, 409 if the holder has changed
 //	GET  /v1/locks?prefix=  {"locks":[CLAIM],"more","age_ms"}
@@ -95,6 +95,7 @@ type Handler struct {
 	origins  *http.CrossOriginProtection
 	scan     scan
 	seen     seen
+	releases releases
 	ready    readiness
 	searches searches
 	streams  atomic.Int64

@@ -2,6 +2,7 @@ package clients
 
 import (
 	"bufio"
+	"bytes"
 	"fmt"
 	"io"
 	"log"
@@ -14,6 +15,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/pawlock/pawl/memory"
+	"github.com/pawlock/pawl/serve"
 )
 
 // A gateway is a reverse proxy that has a server under a sub-path, and spoils chosen requests.
@@ -105,6 +109,25 @@ func halveRequest(target string) fault {
 		w.WriteHeader(answer.StatusCode)
 		_, _ = io.Copy(w, answer.Body)
 	}
+}
+
+func sendTwice(w http.ResponseWriter, r *http.Request, server http.Handler) {
+	body, _ := io.ReadAll(r.Body) // or the server refuses it
+	for _, to := range []http.ResponseWriter{httptest.NewRecorder(), w} {
+		again := r.Clone(r.Context())
+		again.Body = io.NopCloser(bytes.NewReader(body))
+		server.ServeHTTP(to, again)
+	}
+}
+
+// stoppingServer answers as a server does after SIGTERM.
+func stoppingServer(t *testing.T) fault {
+	h, err := serve.New(memory.New(nil), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	h.Close()
+	return func(w http.ResponseWriter, r *http.Request, _ http.Handler) { h.ServeHTTP(w, r) }
 }
 
 func errorPage(status int) fault {

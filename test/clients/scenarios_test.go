@@ -26,7 +26,8 @@ const (
 
 func TestScenarios(t *testing.T) {
 	t.Parallel()
-	store := startOnRedis(t)
+	redis := testserver.StartRedis(t, testserver.RedisOptions{})
+	store := "redis://" + redis.Addr
 	url := start(t, store).URL
 	for name, play := range map[string]func(scene){
 		"try and wait":         tryAndWait,
@@ -40,6 +41,7 @@ func TestScenarios(t *testing.T) {
 		"stopped server":       stoppedServer,
 		"restarted server":     restartedServer,
 		"silent server":        silentServer,
+		"loss at a release":    lossAtARelease,
 		"lost answers":         lostAnswers,
 		"blocked event loop":   blockedEventLoop,
 		"logins and an own CA": loginsAndAnOwnCA,
@@ -47,7 +49,7 @@ func TestScenarios(t *testing.T) {
 		for _, flavour := range flavours {
 			t.Run(name+"/"+flavour, func(t *testing.T) {
 				t.Parallel()
-				play(scene{t, flavour, store, url, t.Name() + `/Müller "🔒"`})
+				play(scene{t, flavour, redis, store, url, t.Name() + `/Müller "🔒"`})
 			})
 		}
 	}
@@ -303,6 +305,31 @@ func lostAnswers(s scene) {
 
 	polltest.Until(s.T, "renewals after the one that hangs", func() bool { return g.count("renew") > 2 })
 	renewed.leave()
+}
+
+// The store has lost the lock, and only the release can tell. Its first tries reach no store.
+func lossAtARelease(s scene) {
+	g := startGateway(s.T, s.url)
+	w := s.worker(g.URL)
+	b := w.hold(s.key, "ttl", long)
+	s.erase()
+	g.spoil("release", errorPage(429), halveRequest(s.url), stoppingServer(s.T))
+	b.do("leave").want("LockLostError")
+
+	// A proxy sends a release twice, and the lock was sound.
+	g.spoil("release", sendTwice)
+	w.hold(s.key, "ttl", long).leave()
+
+	// The server restarts while the work blocks the worker, which still has its idle connection.
+	near := start(s.T, s.store)
+	b = s.worker(near.URL).hold(s.key, "ttl", long)
+	file := filepath.Join(s.TempDir(), "go on")
+	b.do("leave", "until", file).want("blocked")
+	s.erase()
+	near.kill()
+	write(s, file, "")
+	near.again(strings.TrimPrefix(near.URL, "http://"))
+	b.want("LockLostError")
 }
 
 // Python renews in threads and keeps the lock. Node loses it, and knows before any timer fires.

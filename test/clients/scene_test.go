@@ -2,10 +2,13 @@ package clients
 
 import (
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"net/url"
 	"strings"
 	"testing"
+
+	"github.com/pawlock/pawl/internal/testserver"
 
 	"github.com/pawlock/pawl/internal/polltest"
 )
@@ -14,7 +17,8 @@ import (
 type scene struct {
 	*testing.T
 	flavour string
-	store   string
+	redis   *testserver.Redis
+	store   string // the URL of redis
 	url     string // of the shared server
 	key     string // no other scene has a key that begins so
 }
@@ -65,6 +69,14 @@ func (s scene) force() {
 	order := object{"key": s.key, "holder": s.await(1, 0).Holders[0].Holder, "why": "stuck since noon"}
 	if _, err := send(http.DefaultClient, s.url, "force-release", order); err != nil {
 		s.Fatal(err)
+	}
+}
+
+// erase lets the store forget the lock of s, as a failover does.
+func (s scene) erase() {
+	s.Helper()
+	if n := s.redis.Do("DEL", "lock:"+s.key); fmt.Sprint(n) != "1" {
+		s.Fatalf("got %v deleted keys, want 1", n)
 	}
 }
 

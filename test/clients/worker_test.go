@@ -14,10 +14,11 @@ import (
 // events, one JSON object a line. Each has the name of a block. These are the values of "do":
 //
 //	hold                enters the block of a lock: "held", with the token. Times are milliseconds
-//	check               "valid" or "invalid". With "until" it first says "blocked", and blocks its
-//	                    event loop until that file exists
+//	check               "valid" or "invalid"
 //	leave, retry, fail  ends the block: plainly, with a retry allowed, or with a SyntaxError
 //	cancel              ends the wait
+//
+// With "until" the worker first says "blocked", and blocks its event loop until that file exists.
 //
 // A block says "told" when it hears of a loss. It ends with "left", "cancelled", or the name of
 // its error.

@@ -1,8 +1,8 @@
-import { setTimeout as sleep } from "node:timers/promises";
+import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 
 import { clamp, jitter, stopwatch, type Stopwatch } from "./clock.js";
 import { LockLostError, UnavailableError } from "./errors.js";
-import { GoneError, type Grant, type Server } from "./server.js";
+import { GoneError, type Grant, mayHaveArrived, type Server } from "./server.js";
 import type { Lease } from "./types.js";
 
 const TICK = 500; // Timers stand still while the machine is suspended, so none is longer.
@@ -78,18 +78,23 @@ export class RenewedLease implements Lease {
       return;
     }
     const elapsed = stopwatch();
-    for (let repeated = false; ; repeated = true) {
+    // The work may have blocked the event loop while the server closed our idle connections. A release on
+    // one of them would look as if it may have arrived. Two turns include a whole look at the sockets.
+    await nextTurn();
+    await nextTurn();
+    for (let doubt = false; ; ) {
       try {
         await this.#server.post("release", this.key, body, clamp(this.#span / 3, 1000, RELEASE_TIMEOUT));
       } catch (error) {
         const valid = this.#now() < this.#end;
         if (error instanceof UnavailableError && valid && elapsed() < RELEASE_FOR) {
+          doubt ||= mayHaveArrived(error);
           await sleep(jitter(400));
           continue;
         }
         if (error instanceof GoneError) {
           // The work ended in time. An earlier try, or the TTL since then, may have ended the claim.
-          if (error.forced || (!repeated && valid)) this.#lose(error.message);
+          if (error.forced || (!doubt && !error.repeated && valid)) this.#lose(error.message);
         } else {
           process.emitWarning(`${(error as Error).message}. The lock ends with its TTL`, "PawlWarning");
         }

@@ -30,10 +30,24 @@ const FIELDS: Record<keyof Answers, Record<string, string>> = {
   release: {},
   withdraw: {},
 };
+const NOTHING_DONE = /^this server is stopping|^the request did not arrive completely$|nothing was done\. Try again$/;
 
-/** The store does not have the claim. */
+const notArrived = new WeakSet<UnavailableError>();
+
+/** Reports whether the request that failed with error may have reached the store. */
+export function mayHaveArrived(error: UnavailableError): boolean {
+  return !notArrived.has(error);
+}
+
+function unavailable(message: string, arrived: boolean, options?: ErrorOptions): UnavailableError {
+  const error = new UnavailableError(message, options);
+  if (!arrived) notArrived.add(error);
+  return error;
+}
+
+/** The store does not have the claim. If repeated is set, the server got this release before. */
 export class GoneError extends PawlError {
-  constructor(message: string, readonly forced: boolean) {
+  constructor(message: string, readonly forced: boolean, readonly repeated: boolean) {
     super(message);
   }
 }
@@ -72,16 +86,19 @@ export class Server {
     op: Op, key: string, body: object, timeoutMs: number, signal?: AbortSignal,
   ): Promise<Answers[Op]> {
     const what = `${op} ${JSON.stringify(key)} at ${this.#base}`;
-    const [status, text] = await this.#exchange(op, body, timeoutMs, signal).catch((cause: unknown) => {
+    const progress = { sent: false };
+    const [status, text] = await this.#exchange(op, body, timeoutMs, progress, signal).catch((cause: unknown) => {
       const { code = "", message } = cause as NodeJS.ErrnoException;
       throw /CERT|SIGNATURE|^ERR_SSL|^EPROTO$/.test(code)
         ? new PawlError(`${what}: ${message}. Check the URL and the option tls`, { cause })
-        : new UnavailableError(`${what}: ${message || code}. Check that pawl serve runs there`, { cause });
+        : unavailable(`${what}: ${message || code}. Check that pawl serve runs there`, progress.sent, { cause });
     });
     return decode(op, what, status, text) as Answers[Op];
   }
 
-  #exchange(op: string, body: object, timeoutMs: number, signal?: AbortSignal): Promise<[number, string]> {
+  #exchange(
+    op: string, body: object, timeoutMs: number, progress: { sent: boolean }, signal?: AbortSignal,
+  ): Promise<[number, string]> {
     return new Promise((resolve, reject) => {
       if (signal?.aborted) throw new Error("aborted");
       const url = `${this.#base}/v1/${op}`;
@@ -99,7 +116,12 @@ export class Server {
       const abort = (): void => void request.destroy(new Error("aborted"));
       signal?.addEventListener("abort", abort);
       request.on("socket", (socket) => {
-        if (socket.connecting) socket.once("connect", () => (this.reached = true));
+        if (request.reusedSocket || !socket.connecting) {
+          progress.sent = socket.writable && !socket.readableEnded;
+        } else {
+          socket.once("connect", () => (this.reached = true));
+          socket.once(this.#agent instanceof https.Agent ? "secureConnect" : "connect", () => (progress.sent = true));
+        }
       });
       request.on("error", reject).on("close", () => {
         clearTimeout(timer);
@@ -126,8 +148,9 @@ function decode(op: keyof Answers, what: string, status: number, text: string): 
     if (status === 200 && complete) return answer;
     if (typeof answer.error === "string") why = answer.error;
     if (status === 423) throw new LockHeldError(why);
-    if (status === 410) throw new GoneError(why, answer.reason === "forced");
+    if (status === 410) throw new GoneError(why, answer.reason === "forced", answer.repeated === true);
   }
-  const passing = [408, 429, 500].includes(status) || status >= 502 || why === "the request did not arrive completely";
-  throw new (passing ? UnavailableError : PawlError)(`${what}: status ${status}: ${why}`);
+  const message = `${what}: status ${status}: ${why}`;
+  if (status === 408 || status === 429 || NOTHING_DONE.test(why)) throw unavailable(message, false);
+  throw new (status === 500 || status >= 502 ? UnavailableError : PawlError)(message);
 }

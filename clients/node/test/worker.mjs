@@ -39,9 +39,12 @@ async function hold(order) {
   }
 }
 
-function check({ name, until }) {
+function block({ name, until }) {
   if (until) tell(name, "blocked");
   while (until && !existsSync(until)) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 20);
+}
+
+function check({ name }) {
   try {
     holds.get(name).lease.check();
     tell(name, "valid");
@@ -52,6 +55,7 @@ function check({ name, until }) {
 
 for await (const line of createInterface({ input: process.stdin })) {
   const order = JSON.parse(line);
+  block(order);
   if (order.do === "hold") hold(order);
   else if (order.do === "check") check(order);
   else if (order.do === "cancel") holds.get(order.name).cancel.abort();

@@ -260,6 +260,7 @@ class Input(Stage):
 class Connections(unittest.TestCase):
     def test_a_connection_is_used_again_only_soon_and_by_its_process(self):
         pool, connection = Pool(), mock.Mock()
+        connection.sock.recv.side_effect = BlockingIOError
         for pid, now, want in [(os.getpid(), 1, connection), (os.getpid(), 3, None), (-1, 1, None)]:
             with mock.patch("time.monotonic", return_value=0):
                 pool.put(connection)

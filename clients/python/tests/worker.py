@@ -44,12 +44,15 @@ def leave(lease, how):
         raise SyntaxError("the work failed")
 
 
-def check(order):
-    name = order["name"]
+def block(order):
     if "until" in order:
-        tell(name, "blocked")
+        tell(order["name"], "blocked")
         while not os.path.exists(order["until"]):
             time.sleep(0.02)
+
+
+def check(order):
+    name = order["name"]
     try:
         leases[name].check()
         tell(name, "valid")
@@ -79,6 +82,7 @@ def run_threads():
 
     def read():
         for order in map(json.loads, sys.stdin):
+            block(order)
             if order["do"] == "hold":
                 inboxes[order["name"]] = queue.Queue()
                 if "cancellable" in order:
@@ -123,6 +127,7 @@ async def hold_in_task(order):
 async def run_tasks():
     while line := await asyncio.to_thread(sys.stdin.readline):
         order = json.loads(line)
+        block(order)
         if order["do"] == "hold":
             inboxes[order["name"]] = asyncio.Queue()
             tasks[order["name"]] = asyncio.create_task(hold_in_task(order))

@@ -15,3 +15,5 @@ class LockLostError(PawlError):
 
 class UnavailableError(PawlError):
     """The server or its store did not answer in time."""
+
+    _may_have_arrived = True  # False if the request has surely not reached the store

@@ -84,17 +84,17 @@ class Lease:
 
     def _send_release(self, body: dict[str, object]) -> None:
         give_up = min(self._end, _clock.now() + RELEASE_FOR)
-        repeated = False
+        may_have_arrived = False
         while True:
             try:
                 self._server.post("release", self.key, body, min(max(self._span / 3, 1), RELEASE_TIMEOUT))
             except GoneError as error:
                 # The work ended in time. An earlier try, or the TTL since then, may have ended the claim.
-                if error.forced or (not repeated and _clock.now() < self._end):
+                if error.forced or (not (may_have_arrived or error.repeated) and _clock.now() < self._end):
                     self._lose(str(error))
             except PawlError as error:
                 if isinstance(error, UnavailableError) and _clock.now() < give_up:
-                    repeated = True
+                    may_have_arrived |= error._may_have_arrived
                     time.sleep(random.uniform(0.1, 0.5))
                     continue
                 logging.getLogger("pawlock").warning("%s. The lock ends with its TTL", error)

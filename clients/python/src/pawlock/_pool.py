@@ -1,6 +1,7 @@
 """Connections between two requests. A TLS handshake costs more than the renewal that follows it."""
 
 import os
+import ssl
 import time
 from contextlib import suppress
 from http.client import HTTPConnection
@@ -19,7 +20,7 @@ class Pool:
         with suppress(IndexError):
             while True:
                 connection, pid, until = self._idle.pop()
-                if pid == os.getpid() and time.monotonic() < until:
+                if pid == os.getpid() and time.monotonic() < until and _is_open(connection):
                     return connection
                 connection.close()  # This sends nothing while the parent has it open.
         return None
@@ -33,3 +34,13 @@ class Pool:
     def clear(self) -> None:
         while connection := self.take():
             connection.close()
+
+
+def _is_open(connection: HTTPConnection) -> bool:
+    """A release on a connection that the server has closed would look as if it may have arrived."""
+    try:
+        connection.sock.settimeout(0)
+        connection.sock.recv(1)
+    except OSError as error:
+        return isinstance(error, BlockingIOError | ssl.SSLWantReadError)
+    return False

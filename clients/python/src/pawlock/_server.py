@@ -23,14 +23,17 @@ FIELDS: dict[str, dict[str, type]] = {
     "release": {},
     "withdraw": {},
 }
+NOTHING_DONE = re.compile(
+    "this server is stopping.*|the request did not arrive completely|.*nothing was done. Try again"
+)
 
 
 class GoneError(PawlError):
-    """The store does not have the claim."""
+    """The store does not have the claim. If repeated is set, the server got this release before."""
 
-    def __init__(self, message: str, forced: bool) -> None:
+    def __init__(self, message: str, forced: bool, repeated: bool) -> None:
         super().__init__(message)
-        self.forced = forced
+        self.forced, self.repeated = forced, repeated
 
 
 class Abort(threading.Event):
@@ -84,24 +87,32 @@ class Server:
     ) -> dict[str, Any]:
         """Send one request. After an UnavailableError its outcome is unknown, and it may be repeated."""
         what = f"{op} {key!r} at {self._name}"
+        connection = None
         try:
-            status, text = self._exchange(op, json.dumps(body).encode(), timeout, abort)
+            connection = self._connect(timeout)
+            status, text = self._exchange(connection, op, json.dumps(body).encode(), timeout, abort)
         except (OSError, HTTPException) as error:
             if isinstance(error, ssl.SSLError) and error.errno == ssl.SSL_ERROR_SSL:
                 raise PawlError(f"{what}: {error}. Check the URL and ssl_context") from error
-            raise UnavailableError(f"{what}: {error}. Check that pawl serve runs there") from error
+            message = f"{what}: {error}. Check that pawl serve runs there"
+            raise (_nothing_done if connection is None else UnavailableError)(message) from error
         return _decode(op, what, status, text)
 
-    def _exchange(self, op: str, body: bytes, timeout: float, abort: Abort | None) -> tuple[int, bytes]:
+    def _connect(self, timeout: float) -> HTTPConnection:
         connection = self._pool.take() or (
             HTTPSConnection(self._host, self._port, timeout=timeout, context=self._tls)
             if self._tls
             else HTTPConnection(self._host, self._port, timeout=timeout)
         )
+        if connection.sock is None:
+            connection.connect()
+        return connection
+
+    def _exchange(
+        self, connection: HTTPConnection, op: str, body: bytes, timeout: float, abort: Abort | None
+    ) -> tuple[int, bytes]:
         abort = abort or Abort()
         try:
-            if connection.sock is None:
-                connection.connect()
             connection.sock.settimeout(timeout)
             self.reached, abort.connection = True, connection.sock
             if abort.is_set():
@@ -120,6 +131,12 @@ class Server:
         return answer.status, text
 
 
+def _nothing_done(message: str) -> UnavailableError:
+    error = UnavailableError(message)
+    error._may_have_arrived = False
+    return error
+
+
 def _decode(op: str, what: str, status: int, text: bytes) -> dict[str, Any]:
     try:
         answer = json.loads(text)
@@ -135,6 +152,8 @@ def _decode(op: str, what: str, status: int, text: bytes) -> dict[str, Any]:
         if status == HTTPStatus.LOCKED:
             raise LockHeldError(why)
         if status == HTTPStatus.GONE:
-            raise GoneError(why, answer.get("reason") == "forced")
-    passing = status in (408, 429, 500) or status >= 502 or why == "the request did not arrive completely"
-    raise (UnavailableError if passing else PawlError)(f"{what}: status {status}: {why}")
+            raise GoneError(why, answer.get("reason") == "forced", answer.get("repeated") is True)
+    message = f"{what}: status {status}: {why}"
+    if status in (408, 429) or NOTHING_DONE.fullmatch(why):
+        raise _nothing_done(message)
+    raise (UnavailableError if status == 500 or status >= 502 else PawlError)(message)

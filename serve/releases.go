@@ -1,0 +1,64 @@
+package serve
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"sync"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/recent"
+)
+
+// releases remembers which claims this server has released lately. A proxy may send a release
+// twice without telling its client. The store then answers the copy as it answers a loss.
+type releases struct {
+	mu      sync.Mutex
+	running map[releaseKey]chan struct{} // guarded by mu; each is closed when its release has an outcome
+	sent    recent.Map[releaseKey, bool] // guarded by mu; the release may have ended the claim
+}
+
+// A releaseKey stands for one grant. It is a hash, because the caller chooses the size of an ID.
+type releaseKey [sha256.Size]byte
+
+func releaseKeyOf(c driver.Claim) releaseKey {
+	return sha256.Sum256(fmt.Append(nil, c.Grant.Token, " ", c.ID))
+}
+
+// do calls release, and reports whether an earlier release may have ended c. Copies of one
+// release take turns, or both could take a real loss for the work of the other.
+func (r *releases) do(c driver.Claim, release func(driver.Claim) error) (repeated bool, err error) {
+	key, done := releaseKeyOf(c), make(chan struct{})
+	r.mu.Lock()
+	for other := r.running[key]; other != nil; other = r.running[key] {
+		r.mu.Unlock()
+		<-other // each release has a timeout
+		r.mu.Lock()
+	}
+	if r.running == nil {
+		r.running = map[releaseKey]chan struct{}{}
+	}
+	r.running[key] = done
+	repeated, _ = r.sent.Get(key)
+	r.mu.Unlock()
+
+	defer func() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		if !errors.Is(err, driver.ErrLost) && !errors.Is(err, driver.ErrRefused) && !driver.Final(err) {
+			r.sent.Set(key, true)
+		}
+		delete(r.running, key)
+		close(done)
+	}()
+	return repeated, release(c)
+}
+
+// began reports whether a release of c is under way, or may have ended it.
+func (r *releases) began(c driver.Claim) bool {
+	key := releaseKeyOf(c)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	sent, _ := r.sent.Get(key)
+	return sent || r.running[key] != nil
+}
