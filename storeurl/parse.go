@@ -23,8 +23,11 @@ var (
 	errStray   = errors.New("it has a password in its path or within another parameter: write ? before the first parameter, and & between them")
 )
 
+var errNoQuorum = errors.New("several URLs are the nodes of a quorum, which this store can't be part of: give one URL")
+
 // Parse takes url apart, with the first opener that knows its scheme. It drops blanks and
-// quotes around url, and jdbc: or NAME= before it. It refuses more than 64 KiB.
+// quotes around url, and jdbc: or NAME= before it. It refuses more than 64 KiB, and hosts
+// that stand after the path, as b does in etcd://a/app,b/app.
 func Parse(url string, openers ...Opener) (*URL, error) {
 	if len(url) > 64<<10 {
 		return nil, errors.New("it is longer than the limit of 64 KiB")
@@ -63,8 +66,11 @@ func Join(urls []*URL) (*URL, error) {
 	if len(urls) == 1 {
 		return urls[0], nil
 	}
+	if len(urls) > 0 && urls[0].opener.Join == nil && oneList(urls) != "" {
+		return nil, fmt.Errorf("%w, %s", errNoQuorum, oneList(urls))
+	}
 	if len(urls) == 0 || urls[0].opener.Join == nil {
-		return nil, errors.New("several URLs are the nodes of a quorum, which this store can't be part of: give one URL")
+		return nil, errNoQuorum
 	}
 	return urls[0].opener.Join(urls)
 }
@@ -124,6 +130,12 @@ func (u *URL) parseServers(rest, scheme string) error {
 	}
 	authority, path, _ := strings.Cut(rest, "/")
 	if strings.ContainsRune(path, '@') {
+		once := strings.NewReplacer(","+user, ","+scheme+"://", ","+scheme+"://"+user, ","+scheme+"://").Replace(path)
+		if user != "" && !strings.ContainsRune(once, '@') { // each host may repeat the user and the path
+			if err := u.parseServers(authority+"/"+once, scheme); errors.Is(err, errLateHosts) {
+				return err
+			}
+		}
 		return errLateAt // a raw / in a password: what looks like the host is a part of it
 	}
 	if _, query, _ := strings.Cut(user, "?"); strings.Contains(query, "password=") {
@@ -145,6 +157,9 @@ func (u *URL) parseServers(rest, scheme string) error {
 	}
 	if u.RawPath, u.Path = rest[len(hosts):], percent.Decode(path); hasPassword(u.Path) {
 		return errStray
+	}
+	if err := u.refuseLateHosts(hosts, path, query); err != nil {
+		return err
 	}
 	return u.parseQuery(query)
 }

@@ -1,0 +1,139 @@
+package storeurl
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/pawlock/pawl/internal/percent"
+)
+
+// A list of hosts ends at the first slash or question mark. In etcd://a/app,b/app the host b
+// would become a part of the prefix, and a client with etcd://b/app,a/app would get another
+// prefix. Both would hold the same lock. This file refuses such a URL, and leaves alone a
+// name that merely has a comma.
+
+var errLateHosts = errors.New("it has hosts after its path or its parameters")
+
+// separators stand between the hosts of a list, as people write it.
+const separators = ",; \t"
+
+// refuseLateHosts returns an error with the right spelling if the path or a parameter goes on
+// with more hosts. All texts are as they were written.
+func (u *URL) refuseLateHosts(hosts, path, query string) error {
+	own, later := u.lateHosts(path, "")
+	for item := range strings.SplitSeq(query, "&") {
+		if name, value, _ := strings.Cut(item, "="); later == nil && u.isName(name) {
+			own = path
+			_, later = u.lateHosts(value, path)
+		}
+	}
+	if later == nil {
+		return nil
+	}
+	hosts += "," + strings.Join(later, ",")
+	if !u.Kind().Several {
+		return u.parseHosts(hosts) // it names the schemes that take a list
+	}
+	right := u.Scheme + "://" + percent.Encode(strings.ReplaceAll(hosts, " ", ""), "")
+	if own != "" {
+		right += "/" + percent.Encode(own, "")
+	}
+	if query != "" || u.User != "" || u.HasPassword {
+		right += " (with your user, password and parameters, each once)"
+	}
+	return fmt.Errorf("%w: write %s; if a comma or semicolon belongs to a name, write it as %%2C or %%3B", errLateHosts, right)
+}
+
+// isName reports whether the value of a parameter is free text that messages may show.
+func (u *URL) isName(parameter string) bool {
+	p, _ := u.opener.parameter(parameter)
+	return p.Name != "" && p.Read == nil && !p.Secret
+}
+
+// lateHosts splits text into its own part and the hosts after it. It returns no hosts unless
+// one of them is certainly a host. If text is the value of a parameter, path is the URL's path.
+func (u *URL) lateHosts(text, path string) (own string, hosts []string) {
+	const most = 16 // separators that own may have. Each costs a pass over the text
+	for end, tries := 0, 0; tries < most; end, tries = end+1, tries+1 {
+		i := strings.IndexAny(text[end:], separators)
+		if i < 0 {
+			break
+		}
+		end += i
+		later, certain := u.readHosts(text[end:], strings.Trim(cmp.Or(path, text[:end]), "/"))
+		repeats := strings.Contains(text[end:], "/"+text[:end])
+		if later != nil && (certain || end == 0 && text[0] == ',') && (hosts == nil || repeats) {
+			own, hosts = text[:end], later // of a/x,y,b/x,y the path is x,y and not x
+		}
+	}
+	return own, hosts
+}
+
+// readHosts returns the hosts in list, or nil if list has anything else. A host is certain if it
+// has a scheme, repeats path, has parameters, or looks like one of u.Hosts.
+func (u *URL) readHosts(list, path string) (hosts []string, certain bool) {
+	const repeated = "\x00" // stands for path, which may have separators. No URL has a NUL
+	bare := regexp.MustCompile(`([`+separators+`])[\w+-]+://`).ReplaceAllString(list, "$1")
+	certain = bare != list
+	if path != "" {
+		bare = strings.ReplaceAll(bare, "/"+path, "/"+repeated)
+	}
+	for item := range strings.FieldsFuncSeq(bare, func(r rune) bool { return strings.ContainsRune(separators, r) }) {
+		item, query, _ := strings.Cut(item, "?")
+		host, after, _ := strings.Cut(item, "/")
+		h, err := parseHost(host, 0)
+		if err != nil || h.Name == "" {
+			return nil, false
+		}
+		hosts = append(hosts, host)
+		certain = certain || strings.Trim(after, "/") == repeated || strings.Contains(query, "=") || u.looksLikeHost(h)
+	}
+	return hosts, certain
+}
+
+// looksLikeHost reports whether h is an address, or a sibling of one of u.Hosts: etcd2 of
+// etcd1, or b.example.com of a.example.com.
+func (u *URL) looksLikeHost(h Host) bool {
+	if h.Port >= 1024 || h.Name == "localhost" || net.ParseIP(h.Name) != nil {
+		return true
+	}
+	letters := func(name string) string {
+		return strings.Join(strings.FieldsFunc(name, func(r rune) bool { return '0' <= r && r <= '9' }), "")
+	}
+	_, domain, _ := strings.Cut(h.Name, ".")
+	return slices.ContainsFunc(u.Hosts, func(first Host) bool {
+		if net.ParseIP(first.Name) != nil {
+			return first.Port == h.Port
+		}
+		sibling := letters(first.Name) == letters(h.Name) || domain != "" && strings.HasSuffix(first.Name, "."+domain)
+		return first.Port == h.Port || sibling && first.Name != h.Name
+	})
+}
+
+// escapeLateHosts escapes the separators of a name that Parse would take for a list of hosts.
+func (u *URL) escapeLateHosts(text, path string) string {
+	if _, later := u.lateHosts(text, path); later == nil || len(u.Hosts) == 0 {
+		return text
+	}
+	return percent.Encode(text, separators)
+}
+
+// oneList returns the spelling of urls as one URL, or "" if they differ in more than their hosts.
+func oneList(urls []*URL) string {
+	all := *urls[0]
+	all.Hosts = nil
+	for _, u := range urls {
+		moved := *u
+		moved.Hosts = urls[0].Hosts
+		if !u.Kind().Several || moved.String() != urls[0].String() {
+			return ""
+		}
+		all.Hosts = append(all.Hosts, u.Hosts...)
+	}
+	return all.String()
+}
