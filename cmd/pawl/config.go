@@ -37,7 +37,7 @@ func (p *program) settleQuietly(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	p.values, p.configWarnings = map[config.Setting]value{}, conf.Warnings
+	p.values, p.configWarnings, p.profileURLs = map[config.Setting]value{}, conf.Warnings, conf.ProfileURL
 	for _, s := range config.Settings() {
 		v, ok := p.lookup(s, cmd.Flags(), conf)
 		if !ok {

@@ -70,6 +70,9 @@ of different locks, so a resource that has seen the token of another lock refuse
 }
 
 func (p *program) fenceCheck(f *fenceFlags, argv []string) error {
+	if err := p.refuseMissingNames(argv, "--resource", "--state", "--lock", "--token"); err != nil {
+		return err
+	}
 	switch {
 	case f.resource == "":
 		return usage("name the resource with --resource NAME (see pawl fence check --help)")

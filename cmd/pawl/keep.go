@@ -17,7 +17,6 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/view"
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/handle"
-	"github.com/pawlock/pawl/storeurl"
 )
 
 func (p *program) renewCommand() *cobra.Command {
@@ -209,30 +208,13 @@ func (p *program) withHandleOrEnv(f *handleFlags, key string) (handles, *store, 
 	// The lock may be in another store than that of PAWL_URL, or of the
 	// configuration, which is better if it is the same, for it has the password.
 	backend := one.Backend
-	if p.values["url"].from != "--url" && !names(p.urls, backend) {
+	if p.values["url"].from != "--url" && storeName(p.urls) != backend {
 		if _, err := open.Parse(backend); err == nil {
 			p.urls = []string{backend}
 		}
 	}
 	s, err := p.readStore()
 	return handles{{URL: backend, Key: key, ID: one.Holder, Grant: one.Fence, Token: one.Fence}}, s, err
-}
-
-// names reports whether raws are the store that is called name.
-func names(raws []string, name string) bool {
-	var targets []*storeurl.URL
-	for _, raw := range raws {
-		t, err := open.Parse(raw)
-		if err != nil {
-			return false
-		}
-		targets = append(targets, t)
-	}
-	if len(targets) == 0 {
-		return false
-	}
-	target, err := storeurl.Join(targets)
-	return err == nil && target.String() == name
 }
 
 // check returns what the store knows of h, or a *pawl.LostError if h does not hold its key.

@@ -42,6 +42,7 @@ type program struct {
 	values      map[config.Setting]value // of all settings that have one
 
 	configWarnings []string // of the configuration files; a completion prints none
+	profileURLs    []string // the store of the chosen profile
 }
 
 func main() {

@@ -24,7 +24,8 @@ func (p *program) runCommand() *cobra.Command {
 		Long: `Run a command while holding a lock. If LOCK is taken, pawl waits in the queue.
 
 Flags stand before LOCK or right after it. The command begins with the first word that is no flag,
-or after --. Everything from there belongs to the command.
+or after --. Everything from there belongs to the command. In scripts write the --: then pawl notices
+if a variable with the name of the lock is empty.
 
 pawl runs the command directly, without a shell, with its own input and output. The command sees
 these variables:
@@ -70,7 +71,7 @@ kills it. Ctrl-Z stops everything. fg continues it, if the lock is still held th
 
 // run is pawl run.
 func (p *program) run(cmd *cobra.Command, f *runFlags, args []string) error {
-	key, argv, err := cutCommand(cmd, args)
+	key, argv, err := p.cutCommand(cmd, args)
 	if err != nil || argv == nil {
 		return err
 	}
@@ -185,37 +186,6 @@ func (g printable) Gather() ([]*dto.MetricFamily, error) {
 		}
 	}
 	return families, err
-}
-
-// cutCommand takes LOCK, flags after it, and the -- before the command off. It
-// returns no argv if help was asked for, and given.
-func cutCommand(cmd *cobra.Command, args []string) (key string, argv []string, err error) {
-	if len(args) == 0 {
-		return "", nil, usage("name the lock (see pawl %s --help)", cmd.Name())
-	}
-	key, argv = args[0], args[1:]
-	flags := cmd.Flags()
-	if flags.ArgsLenAtDash() < 0 { // no -- yet: it is still to come, and so may flags
-		if err := flags.Parse(argv); err != nil {
-			return "", nil, usage("%v (see pawl %s --help)", err, cmd.Name())
-		}
-		if help, _ := flags.GetBool("help"); help {
-			return "", nil, cmd.Help()
-		}
-		if err := cmd.ValidateFlagGroups(); err != nil {
-			return "", nil, usage("%v", err)
-		}
-		argv = flags.Args()
-	} else if len(argv) > 0 && argv[0] == "--" {
-		argv = argv[1:] // a second -- is no command
-	}
-	if flags.Changed("shell") {
-		return key, append([]string{}, argv...), nil // not nil: there is a command
-	}
-	if len(argv) == 0 {
-		return "", nil, usage("name the command: pawl %s %s -- COMMAND", cmd.Name(), plain.Shell(key))
-	}
-	return key, argv, nil
 }
 
 func notStarted(err error) error {

@@ -46,7 +46,8 @@ func urlParameters() (rows [][2]string) {
 	return rows
 }
 
-const urlNotes = `You can paste the URL of another client: valkey://, postgresql+psycopg://, jdbc:mysql://, user:password@tcp(host)/db,
+const urlNotes = `Write all hosts first, and the path once: etcd://a,b/app. If pawl takes a comma in a prefix for more hosts, write it as %2C.
+You can paste the URL of another client: valkey://, postgresql+psycopg://, jdbc:mysql://, user:password@tcp(host)/db,
 host=h dbname=db.
 A URL or a password can have 64 KiB. A file with certificates, a key or credentials can have 4 MiB.
 `
@@ -91,7 +92,37 @@ func (p *program) target() (*storeurl.URL, error) {
 	if err != nil {
 		return nil, err
 	}
+	p.warnOfOverriddenProfile(target, from)
 	return target, p.addPassword(target, from)
+}
+
+// warnOfOverriddenProfile warns if PAWL_URL has replaced the store of a typed --profile. It
+// does so even with --quiet, because the lock excludes nobody in the store that the user meant.
+func (p *program) warnOfOverriddenProfile(target *storeurl.URL, from string) {
+	if from != "PAWL_URL" || p.profile == "" || len(p.profileURLs) == 0 {
+		return
+	}
+	if meant := storeName(p.profileURLs); meant != target.String() {
+		p.say("warning: PAWL_URL beats --profile %s, so pawl uses %s and not %s; to use the store of the profile, unset PAWL_URL",
+			plain.Shell(p.profile), target, cmp.Or(meant, "the url of the profile, which is not valid"))
+	}
+}
+
+// storeName returns the store that raws name together, without passwords, or "" if they name none.
+func storeName(raws []string) string {
+	var targets []*storeurl.URL
+	for _, raw := range raws {
+		t, err := open.Parse(raw)
+		if err != nil {
+			return ""
+		}
+		targets = append(targets, t)
+	}
+	target, err := storeurl.Join(targets)
+	if err != nil {
+		return ""
+	}
+	return target.String()
 }
 
 // parseStore returns what raws name together: several are the nodes of a quorum.

@@ -39,6 +39,8 @@ type Config struct {
 	Files  []string // that were read, the strongest first
 	Values map[Setting]Value
 
+	ProfileURL []string // the url of the chosen profile, if that has one of its own
+
 	Warnings []string // of parts that have no effect
 }
 
@@ -137,6 +139,9 @@ func (c *Config) add(table map[string]any, where string, top bool) error {
 		}
 		if _, set := c.Values[s]; !set {
 			c.Values[s] = Value{text, where}
+			if s == "url" && !top {
+				c.ProfileURL = text
+			}
 		}
 	}
 	return nil
