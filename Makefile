@@ -113,7 +113,8 @@ race: ## run all tests under the race detector
 	@$(STEP) race .ci/test-all -race
 
 .PHONY: soak
-soak: ## run all tests COUNT times over, to find those that fail now and then
+soak: ## play pairs of faults on every store; then run all tests COUNT times over, to find those that fail now and then
+	@PAWL_FAULTS=pairs $(STEP) pairs go test -vet=off -count=1 -p=1 -timeout=6h -run '^TestEveryFaultAtEveryRequest' work
 	@PAWL_SOAK=1 $(STEP) soak .ci/test-all -count=$(COUNT) -timeout=120m
 
 .PHONY: stall

@@ -62,19 +62,5 @@ type injectedWatcher struct {
 }
 
 func (s injectedWatcher) Watch(key, id string) (<-chan struct{}, func()) {
-	sent, stop := s.watcher.Watch(key, id)
-	stream, woken, stopped := s.in.Stream(), make(chan struct{}, 2), make(chan struct{})
-	go func() {
-		for {
-			select {
-			case <-sent:
-				for range min(stream.Copies("wake"), cap(woken)-len(woken)) {
-					woken <- struct{}{}
-				}
-			case <-stopped:
-				return
-			}
-		}
-	}()
-	return woken, func() { stop(); close(stopped) }
+	return faulttest.Watch(s.in, s.watcher.Watch, key, id)
 }
