@@ -159,3 +159,9 @@ func unknown(err error) error {
 	}
 	return err
 }
+
+// otherVersion reports whether err says that the record has another version than a write expects,
+// or that another write of it is under way.
+func otherVersion(err error) bool {
+	return code(err) == jetstream.JSErrCodeStreamWrongLastSequence || code(err) == jetstream.JSErrCodeStreamWrongLastSequenceConstant
+}

@@ -29,7 +29,7 @@ func newClient(t testing.TB, b driver.Backend, ttl time.Duration) *pawl.Client {
 func TestTheWireFails(t *testing.T) {
 	t.Parallel()
 	storetest.RunWire(t, storetest.Server{
-		Addrs:   []string{testserver.StartNATS(t, 1)[0].Addr},
+		Addrs:   []string{testserver.SharedNATS(t).Addr},
 		Connect: func(t *testing.T, addrs []string) driver.Backend { return nats.New(dial(t, addrs...), nil) },
 	})
 }
@@ -37,17 +37,13 @@ func TestTheWireFails(t *testing.T) {
 // The server behind an address is replaced, and the old connection stays open and silent.
 func TestALeaseOutlivesADeadConnection(t *testing.T) {
 	t.Parallel()
-	addr := testserver.StartNATS(t, 1)[0].Addr
-	old := testserver.StartProxy(t, addr)
-	front := testserver.StartProxy(t, old.Addr)
+	front := testserver.StartProxy(t, testserver.SharedNATS(t).Addr)
 	b, err := storeurl.Open("nats://"+front.Addr, nats.Opener())
 	must(t, err)
 	t.Cleanup(func() { b.Close() })
-	lease, err := newClient(t, b, time.Minute).Mutex("k").Acquire(t.Context())
+	lease, err := newClient(t, b, time.Minute).Mutex(testserver.Unique()).Acquire(t.Context())
 	must(t, err)
-	front.Retarget(addr)
-	old.Drop(testserver.Requests)
-	old.Drop(testserver.Replies)
+	front.Silence()
 	if err := lease.Renew(t.Context()); errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("got %v, want that the renewal ends with its connection", err)
 	}

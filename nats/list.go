@@ -16,6 +16,8 @@ import (
 const (
 	fewRecords = 100  // up to so many are read one by one
 	page       = 1000 // records in one request to a consumer
+
+	pageTimeout = 15 * time.Second
 )
 
 // List implements record.Store. Subjects are hashes, so it reads all records whatever the prefix.
@@ -27,7 +29,7 @@ func (s *store) List(ctx context.Context, _ string) iter.Seq2[record.Record, err
 			return
 		}
 		if len(left) > fewRecords {
-			for subject, r := range s.consume(ctx, v, len(left)) {
+			for subject, r := range s.consume(ctx, v) {
 				if _, ok := left[subject]; ok && !yield(r, nil) {
 					return
 				}
@@ -65,28 +67,23 @@ func (s *store) subjects(ctx context.Context) (_ *view, _ map[string]uint64, err
 	return v, all.State.Subjects, nil
 }
 
-// consume yields about n records with their subjects, in pages. It leaves out late writes, and
-// ends at any error, as when the user may have no consumer. List reads the rest one by one.
-func (s *store) consume(ctx context.Context, v *view, n int) iter.Seq2[string, record.Record] {
+// consume yields the records with their subjects, in pages. It leaves out late writes, and ends
+// at any error, as when the user may have no consumer. List reads the rest one by one.
+func (s *store) consume(ctx context.Context, v *view) iter.Seq2[string, record.Record] {
 	return func(yield func(string, record.Record) bool) {
-		ctx, done := s.guard(ctx, api+"CONSUMER.CREATE."+bucket)
+		ctx, done := s.guard(ctx, api+"CONSUMER.CREATE."+bucket, api+"CONSUMER.MSG.NEXT."+bucket)
 		c, err := v.CreateConsumer(ctx, jetstream.ConsumerConfig{
 			DeliverPolicy: jetstream.DeliverLastPerSubjectPolicy, FilterSubject: records + ">",
 			AckPolicy: jetstream.AckNonePolicy, MemoryStorage: true,
-			InactiveThreshold: 5 * time.Second, // then the server deletes it
+			InactiveThreshold: pageTimeout, // then the server deletes it
 		})
 		defer done(&err)
 		if err != nil {
 			return
 		}
-		for n > 0 && ctx.Err() == nil {
-			batch, err := c.FetchNoWait(min(n, page))
-			if err != nil {
-				return
-			}
-			wanted := n
-			for m := range batch.Messages() {
-				n--
+		for left := int(c.CachedInfo().NumPending); left > 0; {
+			messages, more := fetch(ctx, c, min(left, page))
+			for _, m := range messages {
 				meta, err := m.Metadata()
 				if err != nil || late(m.Headers(), meta.Timestamp) {
 					continue
@@ -95,9 +92,27 @@ func (s *store) consume(ctx context.Context, v *view, n int) iter.Seq2[string, r
 					return
 				}
 			}
-			if n == wanted {
+			if left -= len(messages); !more {
 				return
 			}
 		}
 	}
+}
+
+// fetch returns up to n messages of c, and whether it has more. FetchNoWait would give up after a
+// second, and then all the rest of the list would be read one by one.
+func fetch(ctx context.Context, c jetstream.Consumer, n int) (messages []jetstream.Msg, more bool) {
+	ctx, cancel := context.WithTimeout(ctx, pageTimeout)
+	defer cancel()
+	batch, err := c.Fetch(n, jetstream.FetchContext(ctx))
+	if err != nil {
+		return nil, false
+	}
+	for m := range batch.Messages() {
+		messages = append(messages, m)
+		if meta, err := m.Metadata(); err != nil || meta.NumPending == 0 {
+			return messages, false
+		}
+	}
+	return messages, len(messages) == n
 }

@@ -172,7 +172,7 @@ func (s *store) Swap(ctx context.Context, key, old string, w record.Write) (_ st
 	}
 	ack, err := s.js.PublishMsg(ctx, m, jetstream.WithExpectLastSequencePerSubject(version), jetstream.WithMsgTTL(ttl))
 	switch {
-	case code(err) == jetstream.JSErrCodeStreamWrongLastSequence, code(err) == jetstream.JSErrCodeStreamWrongLastSequenceConstant:
+	case otherVersion(err):
 		return "", nil
 	case err != nil:
 		return "", unwritten(key, err)

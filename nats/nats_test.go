@@ -3,7 +3,7 @@ package nats_test
 import (
 	"context"
 	"errors"
-	"flag"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -13,19 +13,17 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/driver/drivertest"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/recipetest"
 	"github.com/pawlock/pawl/internal/storetest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/nats"
 )
 
-// TestMain lets more tests run at once than two processors would: most wait for claims to end.
-func TestMain(m *testing.M) {
-	if err := flag.Set("test.parallel", "4"); err != nil {
-		panic(err)
-	}
-	m.Run()
-}
+func TestMain(m *testing.M) { os.Exit(testserver.Run(m)) }
+
+// noHurry is a time limit that only a hang reaches.
+const noHurry = time.Minute
 
 // dial returns a connection that ends with the test.
 func dial(t testing.TB, addrs ...string) *natsgo.Conn {
@@ -49,7 +47,7 @@ func (d durable) Traits() driver.Traits {
 
 func TestConformance(t *testing.T) {
 	t.Parallel()
-	shared := testserver.StartNATS(t, 1)[0]
+	shared := testserver.SharedNATS(t)
 	drivertest.Run(t, drivertest.Harness{
 		New: func(t *testing.T) drivertest.Store {
 			server := shared
@@ -66,7 +64,7 @@ func TestConformance(t *testing.T) {
 				server.Kill()
 				server.Start()
 				for _, nc := range clients {
-					await(t, nc)
+					polltest.UntilNil(t, "the client connects again", func() error { return nc.FlushTimeout(time.Second) })
 				}
 			}
 			return store
@@ -75,19 +73,9 @@ func TestConformance(t *testing.T) {
 	})
 }
 
-// await waits until the client has a connection again.
-func await(t testing.TB, nc *natsgo.Conn) {
-	t.Helper()
-	for deadline := time.Now().Add(time.Minute); nc.FlushTimeout(time.Second) != nil; {
-		if time.Now().After(deadline) {
-			t.Fatal("the client does not connect again")
-		}
-	}
-}
-
 func TestRecipes(t *testing.T) {
 	t.Parallel()
-	server := testserver.StartNATS(t, 1)[0]
+	server := testserver.SharedNATS(t)
 	recipetest.Run(t, recipetest.Harness{
 		New: func(t *testing.T) func() driver.Backend {
 			return func() driver.Backend { return nats.New(dial(t, server.Addr), nil) }
@@ -115,7 +103,7 @@ func TestOneMessageThatEndsIsLeftOfAReleasedKey(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	js, err := jetstream.New(nc)
+	js, err := jetstream.New(nc, jetstream.WithDefaultTimeout(noHurry))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -140,7 +128,7 @@ func TestOneMessageThatEndsIsLeftOfAReleasedKey(t *testing.T) {
 func TestTheBucketOfAnotherIsRefused(t *testing.T) {
 	t.Parallel()
 	nc := dial(t, testserver.StartNATS(t, 1)[0].Addr)
-	js, err := jetstream.New(nc)
+	js, err := jetstream.New(nc, jetstream.WithDefaultTimeout(noHurry))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -154,9 +142,9 @@ func TestTheBucketOfAnotherIsRefused(t *testing.T) {
 
 func TestAClosedConnectionIsFinal(t *testing.T) {
 	t.Parallel()
-	nc := dial(t, testserver.StartNATS(t, 1)[0].Addr)
+	nc := dial(t, testserver.SharedNATS(t).Addr)
 	b := nats.New(nc, nil)
-	c := mutex("k")
+	c := mutex(testserver.Unique())
 	var err error
 	if c.Grant, err = b.Acquire(t.Context(), c); err != nil {
 		t.Fatal(err)
@@ -173,7 +161,7 @@ func TestAClosedConnectionIsFinal(t *testing.T) {
 func TestOnlyAcquireMakesOrChangesTheBucket(t *testing.T) {
 	t.Parallel()
 	addr := testserver.StartNATS(t, 1)[0].Addr
-	js, err := jetstream.New(dial(t, addr))
+	js, err := jetstream.New(dial(t, addr), jetstream.WithDefaultTimeout(noHurry))
 	must(t, err)
 	b := nats.New(js.Conn(), nil)
 	allButAcquire := func() {
@@ -204,7 +192,7 @@ func TestOnlyAcquireMakesOrChangesTheBucket(t *testing.T) {
 
 func TestAShortContextGetsAFreeKey(t *testing.T) {
 	t.Parallel()
-	hurry(t, nats.New(dial(t, testserver.StartNATS(t, 1)[0].Addr), nil))
+	hurry(t, nats.New(dial(t, testserver.SharedNATS(t).Addr), nil))
 }
 
 // hurry takes a free key in 100 ms. An attempt may fail only if the machine has used up that time.

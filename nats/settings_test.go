@@ -8,12 +8,14 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/storetest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/nats"
@@ -47,7 +49,7 @@ var leastRights = permissions(`subscribe: ["_INBOX.>", "pawl.wake.*"], publish: 
 
 // makeBucket makes the bucket as the release 7d17174 does, with a change.
 func makeBucket(t *testing.T, addr string, change func(*jetstream.StreamConfig)) jetstream.Stream {
-	js, err := jetstream.New(dial(t, addr))
+	js, err := jetstream.New(dial(t, addr), jetstream.WithDefaultTimeout(noHurry))
 	must(t, err)
 	c := jetstream.StreamConfig{Name: "KV_pawl", Subjects: []string{"$KV.pawl.>"}, MaxMsgsPerSubject: 2, AllowMsgTTL: true, AllowRollup: true}
 	change(&c)
@@ -82,29 +84,72 @@ func TestSettingsOfTheServer(t *testing.T) {
 func TestSettingsOfACluster(t *testing.T) {
 	t.Parallel()
 	servers := testserver.StartNATS(t, 3)
-	js, err := jetstream.New(dial(t, servers[0].Addr))
+	js, err := jetstream.New(dial(t, servers[0].Addr), jetstream.WithDefaultTimeout(noHurry))
 	must(t, err)
-	for start := time.Now(); ; time.Sleep(100 * time.Millisecond) { // until the cluster has formed
+	polltest.UntilNil(t, "the cluster has formed", func() error {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
 		_, err := js.CreateStream(ctx, jetstream.StreamConfig{Name: "other", Replicas: 3})
-		cancel()
-		if err == nil || time.Since(start) > time.Minute {
-			must(t, err)
-			break
-		}
-	}
+		return err
+	})
 	n := 0
 	storetest.Run(t, func() driver.Backend {
 		n++
 		return nats.New(dial(t, servers[n%3].Addr), &nats.Options{Replicas: 3})
 	})
 	hurry(t, nats.New(js.Conn(), nil))
+	t.Run("ALeaderWithoutAMajorityDecidesNothing", func(t *testing.T) { isolateLeader(t, servers) })
+}
+
+// isolateLeader freezes the followers of the bucket. The leader can't know whether they have
+// elected another one, yet it answers reads for some seconds.
+func isolateLeader(t *testing.T, servers []*testserver.NATS) {
+	js, err := jetstream.New(dial(t, servers[0].Addr), jetstream.WithDefaultTimeout(noHurry))
+	must(t, err)
+	var leader int
+	polltest.UntilNil(t, "the bucket has a leader", func() error {
+		bucket, err := js.Stream(t.Context(), "KV_pawl")
+		if err == nil {
+			_, err = fmt.Sscanf(bucket.CachedInfo().Cluster.Leader, "n%d", &leader)
+		}
+		return err
+	})
+	connect := func() driver.Backend { return nats.New(dial(t, servers[leader].Addr), nil) }
+	_, err = newClient(t, connect(), time.Hour).Mutex("isolated").Acquire(t.Context())
+	must(t, err)
+	for i, s := range servers {
+		if i != leader {
+			s.Stop()
+			defer s.Continue()
+		}
+	}
+	unknown := mutex("isolated")
+	unknown.Grant.Token = 1
+	var all sync.WaitGroup
+	for name, call := range map[string]func(context.Context, driver.Backend) error{
+		"a try": func(ctx context.Context, b driver.Backend) error {
+			_, err := b.Acquire(ctx, mutex("isolated"))
+			return err
+		},
+		"a renewal":    func(ctx context.Context, b driver.Backend) error { _, err := b.Renew(ctx, unknown); return err },
+		"a withdrawal": func(ctx context.Context, b driver.Backend) error { return b.Release(ctx, mutex("isolated")) },
+	} {
+		b := connect()
+		all.Go(func() {
+			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+			defer cancel()
+			if err := call(ctx, b); err == nil || errors.Is(err, driver.ErrHeld) || errors.Is(err, driver.ErrLost) {
+				t.Errorf("%s: got %v, want no decision", name, err)
+			}
+		})
+	}
+	all.Wait()
 }
 
 func TestSettingsThatLoseLocksAreRefusedByName(t *testing.T) {
 	t.Parallel()
 	addr := testserver.StartNATS(t, 1)[0].Addr
-	js, err := jetstream.New(dial(t, addr))
+	js, err := jetstream.New(dial(t, addr), jetstream.WithDefaultTimeout(noHurry))
 	must(t, err)
 	for setting, change := range map[string]func(*jetstream.StreamConfig){
 		"max_age":                   func(c *jetstream.StreamConfig) { c.MaxAge = time.Hour },
@@ -240,6 +285,7 @@ func TestAWrongPasswordIsARefusalForGood(t *testing.T) {
 
 func TestListReadsInPagesIfItMay(t *testing.T) {
 	t.Parallel()
+	testserver.Needs(t, testserver.Processor)
 	const keys = 1100
 	for config, most := range map[string]uint64{"debug: false": 20, leastRights: keys + 20} {
 		nc := dial(t, configured(t, config))
@@ -263,8 +309,13 @@ func TestListReadsInPagesIfItMay(t *testing.T) {
 
 func TestTheReleasedProgramSharesABucket(t *testing.T) {
 	t.Parallel()
+	for _, commit := range []string{"7d17174", "40a008e"} {
+		t.Run(commit, func(t *testing.T) { shareABucket(t, testserver.Released(t, commit)) })
+	}
+}
+
+func shareABucket(t *testing.T, program string) {
 	addr := testserver.StartNATS(t, 1)[0].Addr
-	program := testserver.Released(t, "7d17174")
 	run := func() (token uint64, err error) {
 		cmd := exec.CommandContext(t.Context(), program, "run", "-n", "k", "--", "printenv", "PAWL_FENCE")
 		cmd.Env = append(os.Environ(), "PAWL_URL=nats://"+addr)
@@ -313,7 +364,7 @@ func BenchmarkList(b *testing.B) {
 	c.TTL = time.Hour
 	_, err := backend.Acquire(b.Context(), c)
 	must(b, err)
-	js, err := jetstream.New(nc)
+	js, err := jetstream.New(nc, jetstream.WithDefaultTimeout(noHurry))
 	must(b, err)
 	for i := range 100_000 {
 		_, err := js.PublishAsync(fmt.Sprintf("$KV.pawl.%064d", i), fmt.Appendf(nil, `{"key":"%d"}`, i), jetstream.WithStallWait(time.Minute))

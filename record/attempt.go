@@ -15,7 +15,7 @@ import (
 // It answers them, or returns them if they have to begin again.
 //
 // The answer to a change counts only if the store has confirmed the record: either the swap
-// succeeded, or the record was loaded after the request came.
+// succeeded, or the record was loaded after the request came and a [Confirmer] has agreed.
 func (b *backend) attempt(k *known, batch []*request) (again []*request) {
 	ctx, free := shared(batch)
 	defer free()
@@ -58,6 +58,14 @@ func (b *backend) attempt(k *known, batch []*request) (again []*request) {
 	l.edit, l.backlogs = nil, edit.Notes
 	if !l.setBack && l.equal(before) {
 		if !loaded && slices.ContainsFunc(batch, func(r *request) bool { return r.loadedBy != k }) {
+			k.forget()
+			return batch
+		}
+		switch current, err := b.confirm(ctx, k, batch[0].lane); {
+		case err != nil:
+			fail(batch, refused(err))
+			return nil
+		case !current:
 			k.forget()
 			return batch
 		}
@@ -107,6 +115,17 @@ func (b *backend) attempt(k *known, batch []*request) (again []*request) {
 		return k.dropStalled(batch, clock)
 	}
 	return batch
+}
+
+// confirm reports whether the record that k has loaded is the current one. A waiter that only stays
+// in the backlog gets no decision, so its record may be an old one.
+func (b *backend) confirm(ctx context.Context, k *known, n lane) (bool, error) {
+	c, ok := b.store.(Confirmer)
+	if !ok || n == staying {
+		return true, nil
+	}
+	k.call()
+	return c.Confirm(ctx, k.key, k.version)
 }
 
 // A waiter has much time, and its load keeps the acquires of the key waiting. So that load ends

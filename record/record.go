@@ -37,7 +37,7 @@ import (
 type Store interface {
 	// Load returns the record of key as it was committed last, with the store's clock. If
 	// there is no record, it returns one that has only Now. If the answer is from a replica
-	// or a cache, Load must set Stale, or return an error.
+	// or a cache, Load must set Stale, or return an error. If it can't tell, see [Confirmer].
 	Load(ctx context.Context, key string) (Record, error)
 
 	// Swap writes w if the record of key still has the version old, and returns its new
@@ -62,6 +62,15 @@ type Watcher interface {
 	// can't tell any more, it closes the channel. In both cases the waiter looks at growing
 	// intervals, and calls Watch each time.
 	Watch(key, id string) (woken <-chan struct{}, stop func())
+}
+
+// A Confirmer is a [Store] whose Load may return an old record without knowing it, as a leader does
+// that was deposed a moment ago. A refusal or a loss needs no swap, so the backend asks Confirm first.
+type Confirmer interface {
+	// Confirm reports whether the record of key has the version, as surely as a Swap would find
+	// that out. It does not change the record. An empty version means that there is no record.
+	// After false, the backend loads the record again.
+	Confirm(ctx context.Context, key, version string) (bool, error)
 }
 
 // A Record is what a store has of a key.

@@ -30,6 +30,7 @@ const (
 func mutants() []mutant {
 	return slices.Concat(
 		protocolMutants(),
+		natsMutants(),
 	)
 }
 
