@@ -1,6 +1,7 @@
 package etcd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strconv"
@@ -80,10 +81,11 @@ func (a *attempt) once(ctx context.Context) (driver.Grant, error) {
 	if m := a.mirror(a.claim.Key); m != nil && a.claim.Queue && !a.known && !a.beaten {
 		return a.inCrowd(ctx, m, isNew && m.line(a.claim.ID) == nil)
 	}
-	if isNew && !a.known && a.claim.Floor == 0 && !a.over.has(a.id) && a.spares.pay() {
+	plain := !a.known && a.claim.Floor == 0 && len(a.key) <= longKey
+	if plain && isNew && !a.over.has(a.id) && a.spares.pay() {
 		return a.arriveOnSpare(ctx)
 	}
-	if a.claim.Queue && !a.leased && !a.known && a.claim.Floor == 0 && !a.used.has(a.id) {
+	if plain && a.claim.Queue && !a.leased && !a.used.has(a.id) {
 		return a.arrive(ctx)
 	}
 	l, err := a.readAhead(ctx, a.claim)
@@ -92,6 +94,11 @@ func (a *attempt) once(ctx context.Context) (driver.Grant, error) {
 	}
 	return a.next(ctx, l)
 }
+
+// longKey is the longest key of etcd for arrive and arriveOnSpare, which name it nine times. By
+// default a request has at most 1.5 MiB, and the key of a lock can have 192 KiB. No other request
+// names it more than six times.
+const longKey = 128 << 10
 
 // arrive takes a free lock without reading the line first, which saves one of three round
 // trips. The claim holds if there is no other claim, no floor and no notice. Otherwise the
@@ -168,11 +175,18 @@ func (a *attempt) take(ctx context.Context, l *line) (driver.Grant, error) {
 	rec := recordOf(a.claim)
 	rec.Held = true
 	nobodyCame := clientv3.Compare(clientv3.CreateRevision(a.names.line(l.lock)).WithPrefix(), "<", l.revision+1)
-	g, err := a.commit(ctx, l, rec, lease, ttl, nobodyCame)
-	if err == nil && a.old {
+	rec, still, then := a.granting(l, rec, lease, nobodyCame)
+	if a.over.has(a.id) {
+		return driver.Grant{}, l.lost(rec.ID, driver.Expired)
+	}
+	resp, err := a.write(ctx, still, then...)
+	switch {
+	case err != nil:
+		return driver.Grant{}, err
+	case a.old:
 		return driver.Grant{}, errChanged // it moves to another lease before anybody relies on it: see Renew
 	}
-	return g, err
+	return a.granted(l, rec, resp.Header.Revision, lease, ttl), nil
 }
 
 // queue puts a claim at the end of the line. If that turns out to be a place with
@@ -212,18 +226,22 @@ func (a *attempt) confirm(ctx context.Context, l *line, own *entry) (driver.Gran
 	}
 	rec := recordOf(a.claim)
 	rec.Held = true
-	g, err := a.commit(ctx, l, rec, lease, ttl, unmodified(own))
-	a.replaced(ctx, own, lease, err)
-	return g, err
-}
-
-// commit writes a holder. The token is the revision of that write, unless a greater one
-// was asked for. Tokens rise because the store orders the grants. A grant above its
-// revision also raises the floor.
-func (a *attempt) commit(ctx context.Context, l *line, rec record, lease clientv3.LeaseID, ttl time.Duration, still clientv3.Cmp) (driver.Grant, error) {
+	rec, still, then := a.granting(l, rec, lease, unmodified(own))
 	if a.over.has(a.id) {
+		a.discard(ctx, lease)
 		return driver.Grant{}, l.lost(rec.ID, driver.Expired)
 	}
+	revision, err := a.replace(ctx, own, lease, still, then...)
+	if err != nil {
+		return driver.Grant{}, err
+	}
+	return a.granted(l, rec, revision, lease, ttl), nil
+}
+
+// granting returns the record of a new holder, and the transaction that writes it. The token is
+// the revision of that write, unless a greater one was asked for. Tokens rise because the store
+// orders the grants. A grant above its revision also raises the floor.
+func (a *attempt) granting(l *line, rec record, lease clientv3.LeaseID, room clientv3.Cmp) (record, []clientv3.Cmp, []clientv3.Op) {
 	least := l.floor
 	if f := a.claim.Floor; f <= uint64(time.Now().Add(time.Second).UnixMicro()) {
 		least = max(least, f)
@@ -236,20 +254,16 @@ func (a *attempt) commit(ctx context.Context, l *line, rec record, lease clientv
 	case l.floorMod != 0:
 		floor = append(floor, clientv3.OpDelete(a.names.floor(l.lock))) // the revision has passed it
 	}
-	resp, err := a.write(ctx,
-		[]clientv3.Cmp{still, a.unforced(l), clientv3.Compare(clientv3.ModRevision(a.names.floor(l.lock)), "=", l.floorMod)},
-		append(floor, clientv3.OpPut(a.key, rec.encode(), clientv3.WithLease(lease)))...,
-	)
-	if err != nil {
-		return driver.Grant{}, err
-	}
+	return rec,
+		[]clientv3.Cmp{room, a.unforced(l), clientv3.Compare(clientv3.ModRevision(a.names.floor(l.lock)), "=", l.floorMod)},
+		append(floor, clientv3.OpPut(a.key, rec.encode(), clientv3.WithLease(lease)))
+}
+
+// granted returns the grant that was written at revision, after the read of l.
+func (a *attempt) granted(l *line, rec record, revision int64, lease clientv3.LeaseID, ttl time.Duration) driver.Grant {
 	a.leased = false
-	a.mirror(l.lock).expect(resp.Header.Revision)
-	token := rec.Token
-	if token == 0 {
-		token = uint64(resp.Header.Revision)
-	}
-	return grantOf(rec, token, lease, ttl, nil), nil
+	a.mirror(l.lock).expect(revision, l)
+	return grantOf(rec, cmp.Or(rec.Token, uint64(revision)), lease, ttl, nil)
 }
 
 // again repeats a grant, its TTL restarted.
@@ -267,7 +281,7 @@ func (a *attempt) again(ctx context.Context, l *line, own *entry) (driver.Grant,
 // does not queue any more. It returns refusal.
 func (a *attempt) stay(ctx context.Context, l *line, own *entry, refusal error) error {
 	if !a.claim.Queue {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), tidyTime)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), a.tidyTime)
 		defer cancel()
 		if err := a.revoke(ctx, own.lease); err != nil {
 			return err
@@ -281,9 +295,7 @@ func (a *attempt) stay(ctx context.Context, l *line, own *entry, refusal error) 
 	rec := own.record
 	rec.Label, rec.Weight, rec.Capacity, rec.TTL = a.claim.Label, a.claim.Weight, a.claim.Capacity, seconds(a.claim.TTL)
 	if rec != own.record {
-		err := a.rewrite(ctx, own, rec, lease)
-		a.replaced(ctx, own, lease, err)
-		if err != nil {
+		if err := a.rewrite(ctx, own, rec, lease); err != nil {
 			return err
 		}
 	}
@@ -329,24 +341,29 @@ func (b *backend) relet(ctx context.Context, own *entry, seconds int64) (clientv
 	return own.lease, ttl, err
 }
 
-// replaced ends the lease that an entry does not hang on: the one it had, or the
-// one that was made for it in vain. If the outcome is unknown neither is touched,
-// and the one too many ends by itself.
-func (b *backend) replaced(ctx context.Context, own *entry, lease clientv3.LeaseID, err error) {
-	switch {
-	case lease == own.lease:
-	case err == nil:
+// replace makes a transaction that puts own on a new lease. Then it ends the lease that own does
+// not hang on. If the outcome is unknown it ends neither, and the one too many ends by itself.
+func (b *backend) replace(ctx context.Context, own *entry, lease clientv3.LeaseID, still []clientv3.Cmp, then ...clientv3.Op) (revision int64, err error) {
+	revision, was, err := b.attach(ctx, own.key, lease, still, then...)
+	switch was {
+	case made:
 		b.discard(ctx, own.lease)
-	case errors.Is(err, errChanged) && !errors.Is(err, errSilent):
+	case notMade:
 		b.discard(ctx, lease)
 	}
+	return revision, err
 }
 
 // rewrite changes the record of an entry, and what lease it hangs on. Its token
 // and its place in the queue stay.
-func (b *backend) rewrite(ctx context.Context, own *entry, rec record, lease clientv3.LeaseID) error {
+func (b *backend) rewrite(ctx context.Context, own *entry, rec record, lease clientv3.LeaseID) (err error) {
 	rec.Token = own.token()
-	_, err := b.write(ctx, []clientv3.Cmp{unmodified(own)}, clientv3.OpPut(own.key, rec.encode(), clientv3.WithLease(lease)))
+	still, put := []clientv3.Cmp{unmodified(own)}, clientv3.OpPut(own.key, rec.encode(), clientv3.WithLease(lease))
+	if lease == own.lease {
+		_, err = b.write(ctx, still, put)
+	} else {
+		_, err = b.replace(ctx, own, lease, still, put)
+	}
 	return err
 }
 

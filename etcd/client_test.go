@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
@@ -66,47 +67,49 @@ func acquireLater(t testing.TB, lock *pawl.Lock) <-chan *pawl.Lease {
 // patience bounds what ought to come soon.
 const patience = time.Minute
 
-// nothingLeft checks that the store has neither keys nor leases any more. A lease
-// whose end was not confirmed ends by itself.
-func nothingLeft(t testing.TB, store *clientv3.Client, b driver.Backend) {
-	t.Helper()
-	b.Close() // ends its spares, and waits for the leases that it is revoking
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
-	keys, err := store.Get(ctx, "", clientv3.WithPrefix(), clientv3.WithKeysOnly())
-	if err != nil {
-		t.Fatal(err)
+// An area is the part of a shared server that one test has for itself.
+type area struct {
+	t      *testing.T
+	addr   string
+	prefix string
+	store  *clientv3.Client
+}
+
+func newArea(t *testing.T, current bool) area {
+	addr := testserver.SharedEtcd(t, current).Addr
+	return area{t, addr, testserver.Unique() + "/", connect(t, addr)}
+}
+
+// backend returns a backend of the area, with a connection of its own to addr.
+func (a area) backend(addr string) driver.Backend {
+	return etcd.New(connect(a.t, addr), &etcd.Options{Prefix: a.prefix})
+}
+
+// patient returns a backend of the area that repeats no request.
+func (a area) patient() driver.Backend {
+	return etcd.Patient(etcd.New(a.store, &etcd.Options{Prefix: a.prefix}))
+}
+
+// claims returns the keys of the claims on the lock "k", in order of arrival.
+func (a area) claims(want int) []*mvccpb.KeyValue {
+	a.t.Helper()
+	resp, err := a.store.Get(a.t.Context(), a.prefix+"k/", clientv3.WithPrefix(), clientv3.WithSort(clientv3.SortByCreateRevision, clientv3.SortAscend))
+	if err != nil || len(resp.Kvs) != want {
+		a.t.Fatalf("got %v, %v, want the keys of %d claims", resp, err, want)
 	}
-	for _, kv := range keys.Kvs {
-		t.Errorf("left behind: the key %q", kv.Key)
-	}
-	// Close does not wait for a spare that its timer is revoking. A lease that was forgotten
-	// lasts for a minute or more.
-	for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(10 * time.Millisecond) {
-		late := time.Now().After(deadline)
-		leases, err := store.Leases(ctx)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if len(leases.Leases) == 0 {
-			return
-		}
-		if late {
-			t.Fatalf("left behind: the leases %x", leases.Leases)
-		}
-	}
+	return resp.Kvs
 }
 
 // After the user has closed the client, every call says so, and none is repeated.
 func TestAClosedClientIsFinal(t *testing.T) {
 	t.Parallel()
 	failures, logs := observer.New(zap.WarnLevel) // the client tells of each request that fails
-	server := testserver.StartEtcd(t, testserver.EtcdOptions{})[0]
+	server := testserver.SharedEtcd(t, false)
 	user, err := clientv3.New(clientv3.Config{Endpoints: []string{server.Addr}, Logger: zap.New(failures)})
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, err := pawl.New(etcd.New(user, nil), nil)
+	c, err := pawl.New(etcd.Patient(etcd.New(user, &etcd.Options{Prefix: testserver.Unique()})), &pawl.Options{TTL: time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/driver/drivertest"
 	"github.com/pawlock/pawl/etcd"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/storetest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
@@ -32,7 +33,7 @@ func releases(t *testing.T, test func(t *testing.T, current bool)) {
 }
 
 func testConformance(t *testing.T, o testserver.EtcdOptions) {
-	shared := testserver.StartEtcd(t, o)[0]
+	shared := testserver.SharedEtcd(t, o.Current)
 	drivertest.Run(t, drivertest.Harness{
 		New: func(t *testing.T) drivertest.Store {
 			server := shared
@@ -62,10 +63,11 @@ func testConformance(t *testing.T, o testserver.EtcdOptions) {
 // connect returns a client of the members, which ends with the test.
 func connect(t testing.TB, addrs ...string) *clientv3.Client {
 	t.Helper()
-	client, err := clientv3.New(clientv3.Config{
-		Endpoints: addrs, DialTimeout: 10 * time.Second, Logger: zap.NewNop(),
-		DialKeepAliveTime: 10 * time.Second, DialKeepAliveTimeout: 5 * time.Second,
-	})
+	config := clientv3.Config{Endpoints: addrs, DialTimeout: patience, Logger: zap.NewNop()}
+	if len(addrs) > 1 { // with one address, a ping would only turn a stall into an error
+		config.DialKeepAliveTime, config.DialKeepAliveTimeout = 10*time.Second, 5*time.Second
+	}
+	client, err := clientv3.New(config)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -76,14 +78,10 @@ func connect(t testing.TB, addrs ...string) *clientv3.Client {
 // await waits until the client gets answers.
 func await(t testing.TB, client *clientv3.Client) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
-	defer cancel()
-	for {
-		if _, err := client.Get(ctx, "x"); err == nil {
-			return
-		} else if ctx.Err() != nil {
-			t.Fatal(err)
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
+	polltest.UntilNil(t, "an answer of etcd", func() error {
+		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		defer cancel()
+		_, err := client.Get(ctx, "x")
+		return err
+	})
 }

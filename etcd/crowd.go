@@ -56,31 +56,39 @@ func (b *backend) mirror(lock string) *mirror {
 	return nil
 }
 
-// inCrowd does the next thing with the line of a mirror. It returns errChanged where the line
-// must be read.
+// inCrowd does the next thing without reading the whole queue. It returns errChanged where the
+// line must be read.
 //
-// The mirror may lag. A grant is safe all the same, because the claims ahead only become fewer
-// and smaller. Its transaction checks the claim, and that there is no floor and no notice. A
-// refusal is checked, unless the mirror has just shown that it is up to date.
+// A watch may lag, and may skip events without a word. So the mirror only says which question
+// is worth asking, and the store answers it.
 func (a *attempt) inCrowd(ctx context.Context, m *mirror, isNew bool) (driver.Grant, error) {
 	if isNew {
 		if err := a.join(ctx, m); err != nil {
 			return driver.Grant{}, err
 		}
 	}
-	l := m.line(a.claim.ID)
-	if l == nil {
+	hint := m.line(a.claim.ID)
+	if hint == nil {
 		return driver.Grant{}, errChanged
 	}
-	switch refusal := l.room(a.claim); {
-	case refusal != nil && isNew:
-		return driver.Grant{}, a.describe(ctx, l, refusal)
-	case refusal != nil:
-		if err := a.verify(ctx, l); err != nil {
+	if refusal := hint.room(a.claim); refusal != nil {
+		if err := a.verify(ctx, hint); err != nil {
 			return driver.Grant{}, err
 		}
+		if isNew {
+			return driver.Grant{}, a.describe(ctx, hint, refusal)
+		}
+		return a.next(ctx, hint)
 	}
-	return a.next(ctx, l)
+	l, err := m.read.readUpTo(ctx, a.backend, hint, a.claim.ID)
+	if err != nil {
+		return driver.Grant{}, err
+	}
+	if l.room(a.claim) != nil {
+		m.stop() // it has missed a claim, and would wake us again and again
+		return driver.Grant{}, errChanged
+	}
+	return a.next(ctx, l) // the grant checks the claim itself, and that there is no floor and no notice
 }
 
 // verify returns errChanged unless the claim right ahead still waits, as l says. Then there is
@@ -90,7 +98,9 @@ func (a *attempt) verify(ctx context.Context, l *line) error {
 	if i < 1 || l.entries[i-1].Held {
 		return errChanged
 	}
-	_, err := a.write(ctx, []clientv3.Cmp{unmodified(&l.entries[i-1]), unmodified(&l.entries[i])}) // it only compares
+	// Without an operation, a member would compare with its own state, which may be old.
+	linearizable := clientv3.OpGet(a.key, clientv3.WithCountOnly())
+	_, err := a.write(ctx, []clientv3.Cmp{unmodified(&l.entries[i-1]), unmodified(&l.entries[i])}, linearizable)
 	return err
 }
 
@@ -108,7 +118,7 @@ func (a *attempt) join(ctx context.Context, m *mirror) error {
 		return err
 	}
 	a.places.set(a.id, resp.Header.Revision)
-	m.expect(resp.Header.Revision)
+	m.expect(resp.Header.Revision, nil)
 	ctx, cancel := context.WithTimeout(ctx, a.share(ctx, 0))
 	defer cancel()
 	m.reach(ctx, resp.Header.Revision)

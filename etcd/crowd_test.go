@@ -2,107 +2,199 @@ package etcd
 
 import (
 	"context"
-	"errors"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/testserver"
+	"github.com/pawlock/pawl/internal/polltest"
 )
 
-func TestCrowd(t *testing.T) {
-	t.Parallel()
-	addr := testserver.StartEtcd(t, testserver.EtcdOptions{})[0].Addr
-	const holders = 3
-	// lineUp puts n claims on a key with a mirror, and counts the claims that servers send.
-	lineUp := func(t *testing.T, n int) (*rig, []driver.Claim, *atomic.Int64) {
-		read := new(atomic.Int64)
-		r := &rig{t: t, ids: driver.NewIdentity("t"), backend: intercepted(t, addr, func(_ context.Context, reply any) error {
-			txn, _ := reply.(*pb.TxnResponse)
-			for _, op := range txn.GetResponses() {
+// lineUp puts n claims on a semaphore with a mirror. The first ones hold.
+func (r *rig) lineUp(n, holders int) []driver.Claim {
+	r.mirrored("k")
+	claims := make([]driver.Claim, n)
+	for i := range claims {
+		claims[i] = r.claim("k")
+		if claims[i].Capacity = holders; i < holders {
+			claims[i] = r.take(claims[i])
+		} else {
+			r.refuse(claims[i], i-holders+1)
+		}
+	}
+	return claims
+}
+
+// serve releases one holder after the other, and lets the next claim in.
+func (r *rig) serve(claims []driver.Claim, holders int) {
+	ctx, cancel := context.WithTimeout(r.t.Context(), 2*time.Minute)
+	defer cancel()
+	for i := holders; i < len(claims); i++ {
+		r.release(claims[i-holders])
+		r.must(r.Wait(ctx, claims[i], nil))
+		if claims[i] = r.take(claims[i]); claims[i].Grant.Token <= claims[i-1].Grant.Token {
+			r.t.Errorf("token %d came after %d", claims[i].Grant.Token, claims[i-1].Grant.Token)
+		}
+		if i+1 < len(claims) && i%10 == 0 {
+			r.refuse(claims[i+1], 1)
+		}
+	}
+}
+
+// drop makes the watches of r skip the events that match, as those of a proxy or an old etcd can.
+func (r *rig) drop(match func(*mvccpb.Event) bool) {
+	r.onWatch = func(w *pb.WatchResponse) { w.Events = slices.DeleteFunc(w.Events, match) }
+}
+
+// about matches the events of one kind for the key of c.
+func (r *rig) about(c driver.Claim, kind mvccpb.Event_EventType) func(*mvccpb.Event) bool {
+	return func(e *mvccpb.Event) bool { return e.Type == kind && string(e.Kv.Key) == r.names.claim(c.Key, c.ID) }
+}
+
+func TestACrowdReadsItsQueueOnce(t *testing.T) {
+	r := newRig(t)
+	const n, holders = 60, 3
+	var scans, read atomic.Int64
+	r.intercept(func(_ context.Context, req, reply any, send func() error) error {
+		err := send()
+		if txn, ok := req.(*pb.TxnRequest); ok {
+			for _, op := range txn.Success {
+				if len(op.GetRequestRange().GetRangeEnd()) > 0 {
+					scans.Add(1)
+				}
+			}
+			for _, op := range reply.(*pb.TxnResponse).Responses {
 				read.Add(int64(len(op.GetResponseRange().GetKvs())))
 			}
-			return nil
-		})}
-		r.share = never
-		for range crowd {
-			t.Cleanup(r.attend(t.Name()))
 		}
-		claims := make([]driver.Claim, n)
-		for i := range claims {
-			claims[i] = r.claim(t.Name())
-			if claims[i].Capacity = holders; i < holders {
-				claims[i] = r.take(claims[i])
-			} else {
-				r.refuse(claims[i], i-holders+1)
-			}
-		}
-		return r, claims, read
-	}
-	serve := func(r *rig, claims []driver.Claim) {
-		ctx, cancel := context.WithTimeout(r.t.Context(), time.Minute)
-		defer cancel()
-		for i := holders; i < len(claims); i++ {
-			r.release(claims[i-holders])
-			if err := r.Wait(ctx, claims[i], nil); err != nil {
-				r.t.Fatal(err)
-			}
-			if claims[i] = r.take(claims[i]); claims[i].Grant.Token <= claims[i-1].Grant.Token {
-				r.t.Errorf("token %d came after %d", claims[i].Grant.Token, claims[i-1].Grant.Token)
-			}
-		}
-	}
-	t.Run("nobody reads the queue", func(t *testing.T) {
-		r, claims, read := lineUp(t, 60)
-		for i, c := range claims[holders:] {
-			r.refuse(c, i+1)
-		}
-		if serve(r, claims); read.Load() > 10 {
-			t.Errorf("the servers sent %d claims, want a few", read.Load())
-		}
+		return err
 	})
-	t.Run("a floor counts", func(t *testing.T) {
-		r, claims, _ := lineUp(t, 6)
-		last := &claims[holders-1]
-		last.Floor = 1 << 40
-		if _, err := r.Renew(t.Context(), *last); err != nil {
-			t.Fatal(err)
+	claims := r.lineUp(n, holders)
+	for i, c := range claims[holders:] {
+		r.refuse(c, i+1)
+	}
+	// The first waiter scans the queue when it asks without room: serve does that for every tenth.
+	if r.serve(claims, holders); scans.Load() > n/3 || read.Load() > 3*n {
+		t.Errorf("%d claims: the server scanned the queue %d times and sent %d claims, want at most %d and %d", n, scans.Load(), read.Load(), n/3, 3*n)
+	}
+	t.Logf("%d scans, %d claims", scans.Load(), read.Load())
+}
+
+func TestAFloorCountsInACrowd(t *testing.T) {
+	r := newRig(t)
+	claims := r.lineUp(6, 3)
+	claims[2].Floor = 1 << 40
+	r.renewed(claims[2])
+	if r.serve(claims, 3); claims[3].Grant.Token <= claims[2].Floor {
+		t.Errorf("got token %d, want more than %d", claims[3].Grant.Token, claims[2].Floor)
+	}
+}
+
+func TestAMirrorDecidesNothing(t *testing.T) {
+	t.Parallel()
+	// watching returns when the mirror has read the queue, so that it needs its watch for the rest.
+	watching := func(r *rig) *mirror {
+		m := r.mirrored("k")
+		m.reach(r.t.Context(), 1)
+		return m
+	}
+	t.Run("it misses a writer that waits", func(t *testing.T) {
+		r := newRig(t)
+		o := r.other()
+		writer := o.claim("k")
+		r.drop(r.about(writer, mvccpb.PUT))
+		m := watching(r)
+		first := r.take(reader(r.claim("k")))
+		o.refuse(writer, 1)
+		late := r.refuse(reader(r.claim("k")), 2)
+		if m.live() {
+			t.Error("the mirror goes on, and will wake the reader again and again")
 		}
-		if serve(r, claims); claims[holders].Grant.Token <= last.Floor {
-			t.Errorf("got token %d, want more than %d", claims[holders].Grant.Token, last.Floor)
-		}
+		r.release(first)
+		o.release(o.take(writer))
+		r.take(late)
 	})
-	t.Run("a silent mirror is given up", func(t *testing.T) {
-		r, claims, _ := lineUp(t, 12)
-		live := r.mirror(t.Name())
-		silent := &mirror{names: live.names, lock: live.lock, byKey: make(map[string]*mirrored)}
-		silent.ctx, silent.stop = context.WithCancel(t.Context())
-		resp, err := r.query(t.Context(), r.getLine(t.Name()))
-		if err != nil {
-			t.Fatal(err)
+	t.Run("it misses a writer that holds", func(t *testing.T) {
+		r := newRig(t)
+		o := r.other()
+		writer := o.claim("k")
+		r.drop(r.about(writer, mvccpb.PUT))
+		watching(r)
+		o.take(writer)
+		r.refuse(reader(r.claim("k")), 1)
+	})
+	t.Run("it loses a holder", func(t *testing.T) {
+		r := newRig(t)
+		var lie atomic.Bool
+		r.onWatch = func(w *pb.WatchResponse) {
+			for _, e := range w.Events {
+				if lie.Load() && e.Kv.Version > 2 {
+					e.Type = mvccpb.DELETE
+				}
+			}
 		}
-		for _, kv := range resp.Responses[0].GetResponseRange().Kvs {
-			silent.insert(kv)
-		}
-		live.stop()
-		r.mirrors.byLock[t.Name()] = silent
+		claims := r.lineUp(3, 1)
+		r.serve(claims[:2], 1) // now the last read has the third claim
+		lie.Store(true)
+		r.renewed(claims[1])
+		r.must(r.Wait(t.Context(), claims[2], nil))
+		r.refuse(claims[2], 1)
+	})
+	t.Run("it misses that a waiter has left", func(t *testing.T) {
+		r := newRig(t)
+		o := r.other()
+		holder, waiter := o.claim("k"), o.claim("k")
+		r.drop(r.about(waiter, mvccpb.DELETE))
+		m := watching(r)
+		holder = o.take(holder)
+		o.release(o.refuse(waiter, 1))
+		o.release(holder)
+		r.take(r.claim("k"))
+		polltest.Until(t, "the mirror is given up", func() bool { return !m.live() })
+	})
+	t.Run("it hears nothing", func(t *testing.T) {
+		r := newRig(t)
+		var silent atomic.Bool
+		r.drop(func(*mvccpb.Event) bool { return silent.Load() })
+		claims := r.lineUp(12, 3)
+		silent.Store(true)
 		for _, c := range claims[:7] {
 			r.release(c)
 		}
-		for i := 7; i < 7+holders; i++ {
-			claims[i] = r.take(claims[i])
+		for _, c := range claims[7:10] {
+			r.take(c)
 		}
-		serve(r, claims[7:])
+		r.refuse(claims[10], 1)
 	})
 }
 
-func (r *rig) refuse(c driver.Claim, place int) {
-	r.t.Helper()
-	_, err := r.Acquire(r.t.Context(), c)
-	if held, ok := errors.AsType[*driver.HeldError](err); !ok || held.Place != place {
-		r.t.Fatalf("got %#v, want place %d", err, place)
+// A claim ends after the mirror has read the queue, and before its watch begins.
+func TestAMirrorWatchesFromItsRead(t *testing.T) {
+	r := newRig(t)
+	o := r.other()
+	holder := o.take(o.claim("k"))
+	asked, released, begun := make(chan struct{}), make(chan struct{}), make(chan struct{})
+	r.onStart = func(*pb.WatchCreateRequest) {
+		close(asked)
+		<-released
+	}
+	begin := sync.OnceFunc(func() { close(begun) })
+	r.onWatch = func(*pb.WatchResponse) { begin() }
+	m := r.mirrored("k")
+	<-asked
+	o.release(holder)
+	close(released)
+	<-begun
+	next := o.take(o.claim("k"))
+	m.reach(t.Context(), int64(next.Grant.Token))
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if len(m.queue) != 1 || m.queue[0].ID != next.ID {
+		t.Errorf("the mirror has %d claims, want only the one that holds", len(m.queue))
 	}
 }

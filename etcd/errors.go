@@ -46,6 +46,14 @@ func wrap(err error) error {
 	return err
 }
 
+// refused adds to err that nothing was done.
+func refused(err error) error {
+	if driver.Final(err) || errors.Is(err, driver.ErrRefused) {
+		return err
+	}
+	return fmt.Errorf("%w: %w", driver.ErrRefused, err)
+}
+
 // badCertificate reports whether one side has rejected the certificate of the other. gRPC
 // keeps only the text of such an error. TLS 1.2 calls a missing certificate a handshake failure.
 func badCertificate(err error) bool {

@@ -22,7 +22,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/pawlock/pawl/driver"
@@ -39,7 +38,7 @@ type Options struct {
 
 type backend struct {
 	client *clientv3.Client
-	leases pb.LeaseClient // as the client has it, with an ID of our choice
+	extras extras
 	names  names
 
 	// The claims that were released here last. An attempt that is under way while its
@@ -58,6 +57,7 @@ type backend struct {
 	vetted   atomic.Bool // the release of the servers is not known to be unsafe
 
 	share      func(context.Context, int) time.Duration // tests replace it
+	tidyTime   time.Duration                            // bounds what is cleaned up after the caller's context may have ended
 	discarding sync.RWMutex                             // each discard holds it for reading
 }
 
@@ -71,11 +71,11 @@ func New(client *clientv3.Client, o *Options) driver.Backend {
 		o = new(Options)
 	}
 	return &backend{
-		client: client,
-		leases: clientv3.RetryLeaseClient(client),
-		names:  names{o.Prefix},
-		share:  share,
-		spares: spares{now: readClocks, after: time.AfterFunc},
+		client:   client,
+		names:    names{o.Prefix},
+		share:    share,
+		tidyTime: 2 * time.Second,
+		spares:   spares{now: readClocks, after: time.AfterFunc},
 	}
 }
 
@@ -102,7 +102,7 @@ func Traits() driver.Traits {
 func (b *backend) Close() error {
 	b.discarding.Lock()
 	defer b.discarding.Unlock()
-	ctx, cancel := context.WithTimeout(context.Background(), tidyTime)
+	ctx, cancel := context.WithTimeout(context.Background(), b.tidyTime)
 	defer cancel()
 	for _, s := range b.spares.drain() {
 		if b.revoke(ctx, s.lease) != nil {

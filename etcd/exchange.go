@@ -4,40 +4,29 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/connectivity"
-	"google.golang.org/grpc/status"
-
-	"github.com/pawlock/pawl/driver"
 )
 
-// errChanged: what a request was based on is not so any more. The line has to be
-// read again, also after errSilent, where it may have been changed by ourselves.
-var (
-	errChanged = errors.New("etcd: the line has changed")
-	errSilent  = fmt.Errorf("%w, or a server did not answer", errChanged)
-)
+// errChanged: what a request was based on is not so any more, so the line has to be read
+// again. The request itself may have changed it, if it was carried out twice.
+var errChanged = errors.New("etcd: the line has changed")
 
 // ask makes one exchange. The request must do no harm if it is carried out twice.
-func ask[T any](ctx context.Context, b *backend, send func(context.Context) (T, error)) (T, error) {
+func ask[T any](ctx context.Context, b *backend, send func(context.Context, connection) (T, error)) (T, error) {
 	v, _, err := exchange(ctx, b, 0, send)
 	return v, wrap(err)
 }
 
 // exchange sends a request, and returns the first answer. While there is none it sends further
 // copies, the first after share(ctx, n). Each goes to another member, so one silent member costs
-// only its share of the time. The earlier copies stay open, because all members may be slow.
-func exchange[T any](ctx context.Context, b *backend, n int, send func(context.Context) (T, error)) (v T, repeated bool, err error) {
+// only its share of the time. Every second copy takes an [extra] connection. The earlier copies
+// stay open, because all members may be slow.
+func exchange[T any](ctx context.Context, b *backend, n int, send func(context.Context, connection) (T, error)) (v T, repeated bool, err error) {
 	if err := b.closed(); err != nil {
 		return v, false, err
 	}
@@ -51,17 +40,29 @@ func exchange[T any](ctx context.Context, b *backend, n int, send func(context.C
 	}
 	timer := time.AfterFunc(b.share(ctx, n), func() {
 		copies.Store(true)
-		for open.Err() == nil {
+		var last *extra
+		for second := false; open.Err() == nil; second = !second {
 			if why := cmp.Or(b.closed(), unreachable(open, b)); why != nil {
 				answer(*new(T), why)
 				return
 			}
-			go func() { answer(send(open)) }()
+			if second {
+				last = b.extras.open(open, b.client, last)
+			}
+			if e := last; second && e != nil {
+				go func() {
+					if got, failure := send(open, e.connection); answered(failure) {
+						answer(got, failure)
+					}
+				}()
+			} else {
+				go func() { answer(send(open, b.connection())) }()
+			}
 			n++
 			pause(open, b.share(ctx, n))
 		}
 	})
-	answer(send(open))
+	answer(send(open, b.connection()))
 	timer.Stop()
 	return v, copies.Load(), err
 }
@@ -74,59 +75,6 @@ func pause(ctx context.Context, d time.Duration) {
 	}
 }
 
-// closed returns an error if the user has closed the client, which would look for a
-// connection until the time is over.
-func (b *backend) closed() error {
-	if err := b.client.Ctx().Err(); err != nil {
-		return fmt.Errorf("%w: the client of etcd: %w", driver.ErrClosed, err)
-	}
-	return nil
-}
-
-// unreachable returns why there is no connection to any member, nil if there is
-// one, or may be one soon. The client itself waits for a connection until the
-// context ends, and then says only that it has ended.
-//
-// With TLS 1.3 a server rejects our certificate after the handshake. If gRPC writes before it
-// reads that, it sees only a broken connection. So then we connect again, to hear the reason.
-func unreachable(ctx context.Context, b *backend) error {
-	conn := b.client.ActiveConnection()
-	why := dialFailure(ctx, conn)
-	for i := 0; i < 20 && why != nil && strings.Contains(why.Error(), ": write: ") && ctx.Err() == nil; i++ {
-		conn.ResetConnectBackoff()
-		pause(ctx, 25*time.Millisecond)
-		why = dialFailure(ctx, conn)
-	}
-	return why
-}
-
-func dialFailure(ctx context.Context, conn *grpc.ClientConn) error {
-	if conn.GetState() != connectivity.TransientFailure {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
-	defer cancel()
-	// Without the client's options this fails at once, with the reason.
-	_, err := pb.NewMaintenanceClient(conn).Status(ctx, new(pb.StatusRequest))
-	if status.Code(err) != codes.Unavailable {
-		return nil
-	}
-	return &dialError{err}
-}
-
-// A dialError says why without the words of all the layers that it came through.
-type dialError struct{ err error }
-
-func (e *dialError) Unwrap() error { return e.err }
-
-func (e *dialError) Error() string {
-	why := status.Convert(e.err).Message()
-	for _, layer := range []string{`connection error: desc = "`, "transport: ", "Error while dialing: "} {
-		why = strings.TrimPrefix(why, layer)
-	}
-	return strings.TrimSuffix(why, `"`)
-}
-
 // share returns how long to wait for the next answer, after n requests without one. At
 // first that is a fifth of the time left of ctx, and then more and more of it.
 func share(ctx context.Context, n int) time.Duration {
@@ -137,41 +85,61 @@ func share(ctx context.Context, n int) time.Duration {
 	return wait
 }
 
-// write makes one transaction. If its conditions are false, the error is errChanged. If
-// no answer comes in its share of the time, write sends the transaction again, to the
-// next member.
+// write makes one transaction. If its conditions are false, the error is errChanged.
 //
-// Nothing happens twice. If the lost transaction was carried out after all, its
-// conditions are false now, so our retry fails. Then we can't know which of the two
-// happened, and the error is errSilent.
+// Any transaction may arrive twice, because exchange, the client of etcd and proxies all repeat
+// requests. Its first copy makes its conditions false, so nothing happens twice. But the answer
+// may be that of the second copy. So errChanged never proves that nothing was done.
 func (b *backend) write(ctx context.Context, still []clientv3.Cmp, then ...clientv3.Op) (*clientv3.TxnResponse, error) {
 	return b.writeOrRead(ctx, still, then, nil)
 }
 
 // writeOrRead is write with other operations for the case that the conditions are false.
-// Then it returns their response with the error.
+// Then it returns their response with the error. Without a response the outcome is unknown.
 func (b *backend) writeOrRead(ctx context.Context, still []clientv3.Cmp, then, otherwise []clientv3.Op) (*clientv3.TxnResponse, error) {
-	resp, repeated, err := exchange(ctx, b, 1, func(ctx context.Context) (*clientv3.TxnResponse, error) {
-		return b.client.Txn(ctx).If(still...).Then(then...).Else(otherwise...).Commit()
+	resp, repeated, err := exchange(ctx, b, 1, func(ctx context.Context, c connection) (*clientv3.TxnResponse, error) {
+		return c.Txn(ctx).If(still...).Then(then...).Else(otherwise...).Commit()
 	})
-	changed := errChanged
-	if repeated {
-		changed = errSilent
-	}
 	switch {
 	case err != nil && repeated && ctx.Err() == nil, errors.Is(err, rpctypes.ErrLeaseNotFound):
-		return nil, changed
+		return nil, errChanged
 	case err != nil:
 		return nil, wrap(err)
 	case !resp.Succeeded:
-		return resp, changed
+		return resp, errChanged
 	}
 	return resp, nil
 }
 
-// query makes a transaction that only reads, at one revision.
+// An outcome is what the store says about a transaction.
+type outcome int
+
+const (
+	unknown outcome = iota
+	made
+	notMade
+)
+
+// attach is write for a transaction that puts key on a lease that was made for it alone. If the
+// conditions are false, the lease of the key shows whether an earlier copy was made. It returns
+// the revision of the put. The error is nil if the transaction was made.
+func (b *backend) attach(ctx context.Context, key string, lease clientv3.LeaseID, still []clientv3.Cmp, then ...clientv3.Op) (int64, outcome, error) {
+	resp, err := b.writeOrRead(ctx, still, then, []clientv3.Op{clientv3.OpGet(key)})
+	switch {
+	case resp == nil:
+		return 0, unknown, err
+	case resp.Succeeded:
+		return resp.Header.Revision, made, nil
+	}
+	if kvs := resp.Responses[0].GetResponseRange().Kvs; len(kvs) == 1 && kvs[0].Lease == int64(lease) {
+		return kvs[0].ModRevision, made, nil
+	}
+	return 0, notMade, err
+}
+
+// query makes a transaction that only reads, at one revision. It is linearizable.
 func (b *backend) query(ctx context.Context, gets ...clientv3.Op) (*clientv3.TxnResponse, error) {
-	return ask(ctx, b, func(ctx context.Context) (*clientv3.TxnResponse, error) {
-		return b.client.Txn(ctx).Then(gets...).Commit()
+	return ask(ctx, b, func(ctx context.Context, c connection) (*clientv3.TxnResponse, error) {
+		return c.Txn(ctx).Then(gets...).Commit()
 	})
 }

@@ -18,15 +18,7 @@ import (
 
 var faultsFor = flag.Duration("etcd.faults", 15*time.Second, "how long the members of a cluster are made to fail")
 
-// Most tests here wait for something, and the number of processors is no reason
-// to wait for one after the other.
-func TestMain(m *testing.M) {
-	flag.Parse()
-	if f := flag.Lookup("test.parallel"); f.Value.String() == f.DefValue {
-		_ = f.Value.Set("6")
-	}
-	os.Exit(m.Run())
-}
+func TestMain(m *testing.M) { os.Exit(testserver.Run(m)) }
 
 // Members of a cluster of three are killed and come back, or freeze for longer than an
 // election takes. Clients are cut off and lose answers, and the history is compacted.

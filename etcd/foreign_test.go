@@ -76,35 +76,35 @@ func (p *peer) release(t *testing.T) {
 func TestEtcdctlAndPawlExcludeEachOther(t *testing.T) {
 	releases(t, func(t *testing.T, current bool) {
 		etcdctl := testserver.EtcdProgram(t, "etcdctl", current)
-		server := testserver.StartEtcd(t, testserver.EtcdOptions{Current: current})[0]
+		server, x := testserver.SharedEtcd(t, current), testserver.Unique()
 		store := connect(t, server.Addr)
 		client := newClient(t, etcd.New(store, nil), time.Minute)
 		ctx := t.Context()
 
-		theirs := startPeer(t, etcdctl, server.Addr, "x")
+		theirs := startPeer(t, etcdctl, server.Addr, x)
 		key := theirs.holds(t)
-		if lock, id, _ := strings.Cut(key, "/"); lock != "x" {
-			t.Fatalf("etcdctl holds %s, want a key below x/", key)
+		if lock, id, _ := strings.Cut(key, "/"); lock != x {
+			t.Fatalf("etcdctl holds %s, want a key below %s/", key, x)
 		} else {
-			st, err := client.Inspect(ctx, "x")
+			st, err := client.Inspect(ctx, x)
 			if err != nil || len(st.Holders) != 1 || st.Holders[0].ID != id || !st.Holders[0].Foreign || !st.Holders[0].Held {
 				t.Errorf("Inspect while etcdctl holds: got %+v, %v, want the foreign holder %s", st.Holders, err, id)
 			}
 		}
-		for what, lock := range map[string]*pawl.Lock{"mutex": client.Mutex("x"), "reader": client.ReadLock("x"), "semaphore": client.Semaphore("x", 5)} {
+		for what, lock := range map[string]*pawl.Lock{"mutex": client.Mutex(x), "reader": client.ReadLock(x), "semaphore": client.Semaphore(x, 5)} {
 			if _, err := lock.TryAcquire(ctx); !errors.Is(err, pawl.ErrHeld) {
 				t.Errorf("%s while etcdctl holds: got %v, want ErrHeld", what, err)
 			}
 		}
 
-		ours := acquireLater(t, client.Mutex("x"))
+		ours := acquireLater(t, client.Mutex(x))
 		polltest.Until(t, "a claim of ours in the queue", func() bool {
-			st, err := client.Inspect(ctx, "x")
+			st, err := client.Inspect(ctx, x)
 			return err == nil && st.Waiting == 1
 		})
-		next := startPeer(t, etcdctl, server.Addr, "x")
+		next := startPeer(t, etcdctl, server.Addr, x)
 		polltest.Until(t, "etcdctl in the queue behind it", func() bool {
-			st, err := client.Inspect(ctx, "x")
+			st, err := client.Inspect(ctx, x)
 			return err == nil && st.Waiting == 2
 		})
 		theirs.release(t)
@@ -120,14 +120,14 @@ func TestEtcdctlAndPawlExcludeEachOther(t *testing.T) {
 		next.holds(t)
 
 		// By force: etcdctl is not told, but the key is free.
-		st, err := client.Inspect(ctx, "x")
+		st, err := client.Inspect(ctx, x)
 		if err != nil || len(st.Holders) != 1 {
 			t.Fatalf("got %+v, %v, want one holder", st.Holders, err)
 		}
-		if err := client.ForceRelease(ctx, "x", st.Holders[0].ID, "maintenance"); err != nil {
+		if err := client.ForceRelease(ctx, x, st.Holders[0].ID, "maintenance"); err != nil {
 			t.Fatal(err)
 		}
-		lease, err = client.Mutex("x").TryAcquire(ctx)
+		lease, err = client.Mutex(x).TryAcquire(ctx)
 		if err != nil {
 			t.Fatalf("after the force: %v", err)
 		}
@@ -141,12 +141,12 @@ func TestEtcdctlAndPawlExcludeEachOther(t *testing.T) {
 func TestEtcdctlWaitsForReaders(t *testing.T) {
 	releases(t, func(t *testing.T, current bool) {
 		etcdctl := testserver.EtcdProgram(t, "etcdctl", current)
-		server := testserver.StartEtcd(t, testserver.EtcdOptions{Current: current})[0]
+		server, x := testserver.SharedEtcd(t, current), testserver.Unique()
 		client := newClient(t, etcd.New(connect(t, server.Addr), nil), time.Minute)
-		first, second := mustTry(t, client.ReadLock("r/1")), mustTry(t, client.ReadLock("r/1"))
-		theirs := startPeer(t, etcdctl, server.Addr, "r%2F1") // how the protocol writes the name
+		first, second := mustTry(t, client.ReadLock(x+"/1")), mustTry(t, client.ReadLock(x+"/1"))
+		theirs := startPeer(t, etcdctl, server.Addr, x+"%2F1") // how the protocol writes the name
 		polltest.Until(t, "etcdctl in the queue", func() bool {
-			st, err := client.Inspect(t.Context(), "r/1")
+			st, err := client.Inspect(t.Context(), x+"/1")
 			return err == nil && st.Waiting == 1
 		})
 		for _, lease := range []*pawl.Lease{first, second} {
@@ -167,14 +167,14 @@ func TestEtcdctlWaitsForReaders(t *testing.T) {
 func TestEtcdctlAndPawlContend(t *testing.T) {
 	releases(t, func(t *testing.T, current bool) {
 		etcdctl := testserver.EtcdProgram(t, "etcdctl", current)
-		server := testserver.StartEtcd(t, testserver.EtcdOptions{Current: current})[0]
+		server, x := testserver.SharedEtcd(t, current), testserver.Unique()
 		client := newClient(t, etcd.New(connect(t, server.Addr), nil), time.Minute)
 		dir := filepath.Join(t.TempDir(), "alone")
 		var all sync.WaitGroup
 		for range 2 {
 			all.Go(func() {
 				for range 8 {
-					out, err := run(etcdctl, "--endpoints", server.Addr, "lock", "x", "sh", "--", "-c", `mkdir "$0" && echo turn >>"$0.log" && sleep 0.01 && rmdir "$0"`, dir)
+					out, err := run(etcdctl, "--endpoints", server.Addr, "lock", x, "sh", "--", "-c", `mkdir "$0" && echo turn >>"$0.log" && sleep 0.01 && rmdir "$0"`, dir)
 					if err != nil {
 						t.Errorf("etcdctl: %v: %s", err, out)
 					}
@@ -182,7 +182,7 @@ func TestEtcdctlAndPawlContend(t *testing.T) {
 			})
 			all.Go(func() {
 				for range 30 {
-					err := client.Mutex("x").Do(t.Context(), func(context.Context, *pawl.Lease) error {
+					err := client.Mutex(x).Do(t.Context(), func(context.Context, *pawl.Lease) error {
 						if err := os.Mkdir(dir, 0o700); err != nil {
 							return fmt.Errorf("not alone: %w", err)
 						}

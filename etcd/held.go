@@ -13,6 +13,9 @@ import (
 //		Then(clientv3.OpPut("invoice/42", "paid")).
 //		Commit()
 //
+// Give the transaction an operation: without one, a member answers from its own state, which
+// may be old.
+//
 // The transaction has not been made if resp.Succeeded is false: the lease is
 // lost. There is no need to compare tokens then; a resource outside of etcd takes
 // those. The options are those that the backend was made with.

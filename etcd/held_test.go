@@ -77,7 +77,8 @@ func payFor(ctx context.Context, client *clientv3.Client, lease *pawl.Lease) (bo
 }
 
 func TestTheTransactionOfTheDocument(t *testing.T) {
-	store := connect(t, testserver.StartEtcd(t, testserver.EtcdOptions{})[0].Addr)
+	t.Parallel()
+	store := connect(t, testserver.SharedEtcd(t, false).Addr)
 	lease := mustTry(t, newClient(t, etcd.New(store, nil), time.Minute).Mutex("invoice/42"))
 	for _, want := range []bool{true, false} {
 		if got, err := payFor(t.Context(), store, lease); got != want || err != nil {
@@ -93,12 +94,12 @@ func TestTheTransactionOfTheDocument(t *testing.T) {
 // lock is free, another's, or its own again; one of the holder does.
 func TestOnlyTheHoldersTransactionIsMade(t *testing.T) {
 	releases(t, func(t *testing.T, current bool) {
-		server := testserver.StartEtcd(t, testserver.EtcdOptions{Current: current})[0]
+		server := testserver.SharedEtcd(t, current)
 		store := connect(t, server.Addr)
-		o := &etcd.Options{Prefix: "locks/"}
+		o := &etcd.Options{Prefix: testserver.Unique() + "/"}
 		a, b := newClient(t, etcd.New(store, o), time.Minute), newClient(t, etcd.New(store, o), time.Minute)
 		write := func(lease *pawl.Lease, value string) bool {
-			resp, err := store.Txn(t.Context()).If(etcd.Held(lease.Key(), lease.ID(), o)).Then(clientv3.OpPut("data", value)).Commit()
+			resp, err := store.Txn(t.Context()).If(etcd.Held(lease.Key(), lease.ID(), o)).Then(clientv3.OpPut(o.Prefix+"data", value)).Commit()
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -140,7 +141,7 @@ func TestOnlyTheHoldersTransactionIsMade(t *testing.T) {
 		if !write(reader, "by a reader") {
 			t.Error("a reader's transaction was not made")
 		}
-		got, err := store.Get(t.Context(), "data")
+		got, err := store.Get(t.Context(), o.Prefix+"data")
 		if err != nil || len(got.Kvs) != 1 || string(got.Kvs[0].Value) != "by a reader" {
 			t.Errorf("data: got %v, %v", got, err)
 		}

@@ -70,8 +70,8 @@ func (b *backend) List(ctx context.Context, prefix string) iter.Seq2[driver.Hold
 			return ok
 		}
 		for {
-			resp, err := ask(ctx, b, func(ctx context.Context) (*clientv3.GetResponse, error) {
-				return b.client.Get(ctx, from, clientv3.WithRange(end), clientv3.WithLimit(page))
+			resp, err := ask(ctx, b, func(ctx context.Context, c connection) (*clientv3.GetResponse, error) {
+				return c.Get(ctx, from, clientv3.WithRange(end), clientv3.WithLimit(page))
 			})
 			if err != nil {
 				yield(driver.Holder{}, err)

@@ -13,6 +13,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
 
 	"github.com/pawlock/pawl/internal/recent"
 )
@@ -36,8 +37,8 @@ func (b *backend) grant(ctx context.Context, id clientv3.LeaseID, seconds int64)
 	if drawn {
 		id = drawLease()
 	}
-	resp, err := ask(ctx, b, func(ctx context.Context) (*pb.LeaseGrantResponse, error) {
-		resp, err := b.leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: int64(id), TTL: seconds})
+	resp, err := ask(ctx, b, func(ctx context.Context, c connection) (*pb.LeaseGrantResponse, error) {
+		resp, err := c.leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: int64(id), TTL: seconds})
 		return resp, rpctypes.Error(err)
 	})
 	switch {
@@ -54,10 +55,10 @@ func drawLease() clientv3.LeaseID { return clientv3.LeaseID(max(rand.Int64(), 1)
 // keepAlive begins the time of a lease anew. The client's KeepAliveOnce won't do:
 // it asks on and on without a pause while no server answers.
 func (b *backend) keepAlive(ctx context.Context, id clientv3.LeaseID) (time.Duration, error) {
-	return ask(ctx, b, func(ctx context.Context) (time.Duration, error) {
+	return ask(ctx, b, func(ctx context.Context, c connection) (time.Duration, error) {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel() // ends the stream
-		stream, err := b.leases.LeaseKeepAlive(clientv3.WithRequireLeader(ctx))
+		stream, err := c.leases.LeaseKeepAlive(clientv3.WithRequireLeader(ctx))
 		if err != nil {
 			return 0, rpctypes.Error(err)
 		}
@@ -78,20 +79,20 @@ func (b *backend) keepAlive(ctx context.Context, id clientv3.LeaseID) (time.Dura
 // revoke ends a lease and what hangs on it. It says nothing of a lease that has
 // ended.
 func (b *backend) revoke(ctx context.Context, id clientv3.LeaseID) error {
-	_, err := ask(ctx, b, func(ctx context.Context) (*clientv3.LeaseRevokeResponse, error) { return b.client.Revoke(ctx, id) })
+	_, err := ask(ctx, b, func(ctx context.Context, c connection) (*pb.LeaseRevokeResponse, error) {
+		resp, err := c.leases.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: int64(id)}, grpc.WaitForReady(true))
+		return resp, clientv3.ContextError(ctx, err)
+	})
 	if errors.Is(err, rpctypes.ErrLeaseNotFound) {
 		return nil
 	}
 	return err
 }
 
-// tidyTime bounds what is cleaned up after the caller's context may have ended.
-const tidyTime = 2 * time.Second
-
 // tidy ends a lease that nobody needs. If it can't the lease ends by itself, with
 // nothing on it that is in anyone's way.
 func (b *backend) tidy(ctx context.Context, id clientv3.LeaseID) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), tidyTime)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), b.tidyTime)
 	defer cancel()
 	_ = b.revoke(ctx, id)
 }

@@ -8,8 +8,10 @@ import (
 	"strconv"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
 
 	"github.com/pawlock/pawl/driver"
 )
@@ -175,8 +177,8 @@ func (b *backend) left(ctx context.Context, e *entry) time.Duration {
 	if e == nil || e.lease == clientv3.NoLease {
 		return -1
 	}
-	resp, err := ask(ctx, b, func(ctx context.Context) (*clientv3.LeaseTimeToLiveResponse, error) {
-		return b.client.TimeToLive(ctx, e.lease)
+	resp, err := ask(ctx, b, func(ctx context.Context, c connection) (*pb.LeaseTimeToLiveResponse, error) {
+		return c.leases.LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: int64(e.lease)}, grpc.WaitForReady(true))
 	})
 	if err != nil {
 		return -1

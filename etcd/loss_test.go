@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -47,17 +46,11 @@ func renewalLoses(t testing.TB, lease *pawl.Lease, reason string) {
 func TestARevokedLeaseIsLoss(t *testing.T) {
 	releases(t, func(t *testing.T, current bool) {
 		etcdctl := testserver.EtcdProgram(t, "etcdctl", current)
-		server := testserver.StartEtcd(t, testserver.EtcdOptions{Current: current})[0]
-		store := connect(t, server.Addr)
-		b := etcd.New(store, nil)
-		client := onRequest(t, b)
+		a := newArea(t, current)
+		client := onRequest(t, a.patient())
 		lease := mustTry(t, client.Mutex("k"))
 		before := lease.Token().Number
-		kvs, err := store.Get(t.Context(), "k/", clientv3.WithPrefix())
-		if err != nil || len(kvs.Kvs) != 1 {
-			t.Fatalf("got %v, %v, want the key of one claim", kvs, err)
-		}
-		revoke(t, etcdctl, server.Addr, kvs.Kvs[0].Lease)
+		revoke(t, etcdctl, a.addr, a.claims(1)[0].Lease)
 		renewalLoses(t, lease, driver.Expired)
 		if err := lease.Release(t.Context()); !errors.Is(err, pawl.ErrLost) {
 			t.Errorf("Release after that: got %v, want ErrLost", err)
@@ -72,7 +65,7 @@ func TestARevokedLeaseIsLoss(t *testing.T) {
 		if err := lease.Release(t.Context()); err != nil {
 			t.Error(err)
 		}
-		nothingLeft(t, store, b)
+		a.claims(0)
 	})
 }
 
@@ -80,12 +73,10 @@ func TestARevokedLeaseIsLoss(t *testing.T) {
 // at its next renewal, and nothing that it does touches the other.
 func TestADeletedKeyIsLoss(t *testing.T) {
 	t.Parallel()
-	server := testserver.StartEtcd(t, testserver.EtcdOptions{})[0]
-	store := connect(t, server.Addr)
-	a := onRequest(t, etcd.New(store, nil))
-	b := newClient(t, etcd.New(store, nil), time.Minute)
+	in := newArea(t, false)
+	a, b := onRequest(t, in.patient()), onRequest(t, in.patient())
 	first, alone := mustTry(t, a.Mutex("k")), mustTry(t, a.Mutex("alone"))
-	if _, err := store.Delete(t.Context(), "", clientv3.WithPrefix()); err != nil {
+	if _, err := in.store.Delete(t.Context(), in.prefix, clientv3.WithPrefix()); err != nil {
 		t.Fatal(err)
 	}
 	second := mustTry(t, b.Mutex("k"))
@@ -102,42 +93,12 @@ func TestADeletedKeyIsLoss(t *testing.T) {
 	}
 }
 
-// Somebody deletes or overwrites a holder's key, and its work ends before the next
-// renewal: the release says so.
-func TestDoTellsThatItsKeyWasTaken(t *testing.T) {
-	t.Parallel()
-	server := testserver.StartEtcd(t, testserver.EtcdOptions{})[0]
-	store := connect(t, server.Addr)
-	c := newClient(t, etcd.New(store, nil), time.Minute)
-	for name, lock := range map[string]*pawl.Lock{"mutex": c.Mutex("k"), "semaphore": c.Semaphore("k", 2)} {
-		for how, take := range map[string]func(key string) error{
-			"deleted":     func(key string) error { _, err := store.Delete(t.Context(), key); return err },
-			"overwritten": func(key string) error { _, err := store.Put(t.Context(), key, "x"); return err },
-		} {
-			err := lock.Do(t.Context(), func(_ context.Context, lease *pawl.Lease) error {
-				kvs, err := store.Get(t.Context(), "k/", clientv3.WithPrefix())
-				if err != nil || len(kvs.Kvs) != 1 {
-					t.Fatalf("got %v, %v, want the key of one claim", kvs, err)
-				}
-				return take(string(kvs.Kvs[0].Key))
-			})
-			if !errors.Is(err, pawl.ErrLost) {
-				t.Errorf("%s, %s: Do: got %v, want ErrLost", name, how, err)
-			}
-			if _, err := store.Delete(t.Context(), "k/", clientv3.WithPrefix()); err != nil {
-				t.Fatal(err)
-			}
-		}
-	}
-}
-
 // The lease of a waiting claim ends. The claim must not be granted for its old place. It
 // learns of the loss at once, and goes to the end of the queue.
 func TestAWaiterWhoseLeaseEndsGoesToTheEnd(t *testing.T) {
 	t.Parallel()
-	server := testserver.StartEtcd(t, testserver.EtcdOptions{})[0]
-	store := connect(t, server.Addr)
-	b, ids := etcd.New(store, nil), driver.NewIdentity("t")
+	a := newArea(t, false)
+	b, ids := a.patient(), driver.NewIdentity("t")
 	holder, first, second := claim(ids), claim(ids), claim(ids)
 	var err error
 	if holder.Grant, err = b.Acquire(t.Context(), holder); err != nil {
@@ -147,11 +108,7 @@ func TestAWaiterWhoseLeaseEndsGoesToTheEnd(t *testing.T) {
 	refused(t, b, second)
 	woken := make(chan error, 1)
 	go func() { woken <- b.Wait(t.Context(), first, held) }()
-	kvs, err := store.Get(t.Context(), "k/", clientv3.WithPrefix(), clientv3.WithSort(clientv3.SortByCreateRevision, clientv3.SortAscend))
-	if err != nil || len(kvs.Kvs) != 3 {
-		t.Fatalf("got %v, %v, want three claims", kvs, err)
-	}
-	if _, err := store.Revoke(t.Context(), clientv3.LeaseID(kvs.Kvs[1].Lease)); err != nil {
+	if _, err := a.store.Revoke(t.Context(), clientv3.LeaseID(a.claims(3)[1].Lease)); err != nil {
 		t.Fatal(err)
 	}
 	select {
@@ -230,103 +187,11 @@ func TestCompactionWhileWaiting(t *testing.T) {
 	})
 }
 
-// The answer to an Acquire is lost after the store has granted it: the same claim
-// finds its grant, and a withdrawal leaves nothing.
-func TestAGrantWhoseAnswerWasLostIsFound(t *testing.T) {
-	t.Parallel()
-	server := testserver.StartEtcd(t, testserver.EtcdOptions{})[0]
-	store := connect(t, server.Addr)
-	ids := driver.NewIdentity("t")
-	for n := range 12 { // the answer that is lost is to the exchange n/2
-		proxy := testserver.StartProxy(t, server.Addr)
-		client := connect(t, proxy.Addr)
-		await(t, client)
-		b := etcd.New(client, nil)
-		for _, again := range []bool{true, false} {
-			c := claim(ids)
-			c.Queue = n%2 == 1
-			proxy.Delay(testserver.Replies, 20*time.Millisecond)
-			heal := dropAfter(time.Duration(n/2)*10*time.Millisecond, proxy, testserver.Replies)
-			ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
-			g, err := b.Acquire(ctx, c)
-			cancel()
-			heal()
-			await(t, client)
-			if again {
-				found, err2 := b.Acquire(t.Context(), c)
-				if err2 != nil || err == nil && found.Token != g.Token {
-					t.Errorf("Acquire again after %v: got %+v, %v, want the grant", err, found, err2)
-				}
-				c.Grant = found
-			} else if err == nil {
-				c.Grant = g
-			}
-			if err := b.Release(t.Context(), c); err != nil {
-				t.Errorf("Release: %v", err)
-			}
-			nothingLeft(t, store, b)
-		}
-	}
-}
-
-// The store deletes the claim and the answer is lost, or never learns of the
-// release: repeating it is right in both cases, and leaves nothing.
-func TestAReleaseIsRepeatedUntilItIsConfirmed(t *testing.T) {
-	t.Parallel()
-	server := testserver.StartEtcd(t, testserver.EtcdOptions{})[0]
-	store := connect(t, server.Addr)
-	for _, lost := range []testserver.Direction{testserver.Requests, testserver.Replies} {
-		proxy := testserver.StartProxy(t, server.Addr)
-		client := connect(t, proxy.Addr)
-		b, c := etcd.New(client, nil), claim(driver.NewIdentity("t"))
-		var err error
-		if c.Grant, err = b.Acquire(t.Context(), c); err != nil {
-			t.Fatal(err)
-		}
-		proxy.Delay(testserver.Replies, 20*time.Millisecond)
-		heal := dropAfter(0, proxy, lost)
-		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
-		if err := b.Release(ctx, c); err == nil {
-			t.Log("the release was answered before the line was cut")
-		}
-		cancel()
-		heal()
-		await(t, client)
-		if err := b.Release(t.Context(), c); err != nil && !errors.Is(err, driver.ErrLost) {
-			t.Errorf("Release again: got %v, want nil, or ErrLost if the first one was carried out", err)
-		}
-		nothingLeft(t, store, b)
-	}
-}
-
-// A try whose context ends on the way leaves neither a key nor a lease, and
-// nobody is blocked by it.
-func TestATryWhoseContextEndsLeavesNothing(t *testing.T) {
-	t.Parallel()
-	server := testserver.StartEtcd(t, testserver.EtcdOptions{})[0]
-	store := connect(t, server.Addr)
-	b := etcd.New(store, nil)
-	client := newClient(t, b, time.Minute)
-	mustRelease(t, mustTry(t, client.Mutex("k")))
-	for n := range 40 {
-		ctx, cancel := context.WithTimeout(t.Context(), time.Duration(n)*200*time.Microsecond)
-		lease, err := client.Mutex("k").TryAcquire(ctx)
-		cancel()
-		if err == nil {
-			mustRelease(t, lease)
-		}
-	}
-	if err := client.Close(); err != nil { // waits for what is being withdrawn
-		t.Fatal(err)
-	}
-	nothingLeft(t, store, b)
-}
-
 // A TTL is rounded up to what the server counts in, and never below its minimum,
 // and the grant tells.
 func TestTheGrantTellsTheTTLOfTheStore(t *testing.T) {
 	t.Parallel()
-	quick := testserver.StartEtcd(t, testserver.EtcdOptions{})[0]
+	quick := testserver.SharedEtcd(t, false)
 	slow := testserver.StartEtcd(t, testserver.EtcdOptions{Args: []string{"--heartbeat-interval", "500", "--election-timeout", "5000"}})[0]
 	for _, x := range []struct {
 		server    *testserver.Etcd
@@ -337,7 +202,7 @@ func TestTheGrantTellsTheTTLOfTheStore(t *testing.T) {
 		{quick, 90500 * time.Millisecond, 91 * time.Second},
 		{slow, 2 * time.Second, 8 * time.Second},
 	} {
-		b, c := etcd.New(connect(t, x.server.Addr), nil), claim(driver.NewIdentity("t"))
+		b, c := etcd.Patient(etcd.New(connect(t, x.server.Addr), &etcd.Options{Prefix: testserver.Unique()})), claim(driver.NewIdentity("t"))
 		c.TTL = x.ask
 		for _, what := range []string{"Acquire", "Acquire again", "Renew"} {
 			var err error
@@ -360,28 +225,8 @@ func TestTheGrantTellsTheTTLOfTheStore(t *testing.T) {
 	}
 }
 
-// dropAfter lets the proxy lose all data after d, until heal is called. The data never
-// arrives, because the connections are cut.
-func dropAfter(d time.Duration, proxy *testserver.Proxy, dir testserver.Direction) (heal func()) {
-	var all sync.WaitGroup
-	healed := make(chan struct{})
-	all.Go(func() {
-		select {
-		case <-time.After(d):
-			proxy.Drop(dir)
-		case <-healed:
-		}
-	})
-	return func() {
-		close(healed)
-		all.Wait()
-		proxy.Heal()
-		proxy.Cut()
-	}
-}
-
 func claim(ids *driver.Identity) driver.Claim {
-	return driver.Claim{Key: "k", ID: ids.Next(), Label: "t", Weight: 1, Capacity: 1, TTL: 2 * time.Minute, Queue: true}
+	return driver.Claim{Key: "k", ID: ids.Next(), Label: "t", Weight: 1, Capacity: 1, TTL: time.Hour, Queue: true}
 }
 
 func refused(t testing.TB, b driver.Backend, c driver.Claim) *driver.HeldError {

@@ -1,7 +1,6 @@
 package etcd
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -13,14 +12,15 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// A mirror is a copy of the queue of one lock, which a watch keeps up to date. It is always
-// the queue at some revision. A nil mirror has no claims.
+// A mirror is a copy of the queue of one lock, which a watch keeps up to date. It wakes
+// waiters, and decides nothing. A nil mirror has no claims.
 type mirror struct {
 	names names
 	lock  string
 	ctx   context.Context // ends with the mirror
 	stop  context.CancelFunc
 	lag   time.Duration // after which it is given up
+	read  lastRead      // decides the grants
 
 	mu       sync.Mutex
 	revision int64                // guarded by mu
@@ -88,6 +88,9 @@ func (m *mirror) apply(events []*clientv3.Event, revision int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, ev := range events {
+		if ev.Kv.ModRevision <= m.revision {
+			continue // a repeat
+		}
 		if old := m.byKey[string(ev.Kv.Key)]; old != nil {
 			i := m.index(old)
 			m.queue = slices.Delete(m.queue, i, i+1)
@@ -98,7 +101,7 @@ func (m *mirror) apply(events []*clientv3.Event, revision int64) {
 			m.insert(ev.Kv)
 		}
 	}
-	m.revision = revision
+	m.revision = max(m.revision, revision)
 	m.advanced.ring()
 	if i := slices.IndexFunc(m.queue, func(e *mirrored) bool { return !e.Held }); i >= 0 {
 		m.queue[i].stirred.ring()
@@ -119,9 +122,7 @@ func (m *mirror) insert(kv *mvccpb.KeyValue) {
 
 // index returns where e is in the queue, or would be.
 func (m *mirror) index(e *mirrored) int {
-	i, _ := slices.BinarySearchFunc(m.queue, e, func(x, y *mirrored) int {
-		return cmp.Or(cmp.Compare(x.create, y.create), cmp.Compare(x.key, y.key))
-	})
+	i, _ := slices.BinarySearchFunc(m.queue, e, func(x, y *mirrored) int { return byArrival(x.entry, &y.entry) })
 	return i
 }
 
@@ -196,15 +197,36 @@ func (m *mirror) reach(ctx context.Context, revision int64) bool {
 }
 
 // expect ends the mirror unless it soon has a revision that we wrote. Its member may be frozen.
-func (m *mirror) expect(revision int64) {
+// If we wrote a grant, l is the line that the grant relied on.
+func (m *mirror) expect(revision int64, l *line) {
 	if m == nil {
 		return
 	}
 	go func() {
 		ctx, cancel := context.WithTimeout(m.ctx, m.lag)
 		defer cancel()
-		if !m.reach(ctx, revision) {
+		if !m.reach(ctx, revision) || l != nil && m.behind(l, revision) {
 			m.stop()
 		}
 	}()
+}
+
+// behind reports whether the mirror has missed an event, as a grant at revision shows: it has a
+// waiter or a claim too many up to the claim that l is about. It would wake nobody in time.
+func (m *mirror) behind(l *line, revision int64) bool {
+	last, most := revision, len(l.entries)+1
+	if i := slices.IndexFunc(l.entries, func(e entry) bool { return e.key == l.about }); i >= 0 {
+		last, most = l.entries[i].create, i+1
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for i, e := range m.queue {
+		if e.create > last {
+			break
+		}
+		if i >= most || !e.Held {
+			return true
+		}
+	}
+	return false
 }

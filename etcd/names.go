@@ -35,6 +35,11 @@ func (n names) notices(lock string) string { return n.prefix + "%pawl/notice/" +
 // notice returns the key of the notice for one claim.
 func (n names) notice(lock, id string) string { return n.notices(lock) + hex(leaseID(lock, id)) }
 
+// receipt returns the key that a release leaves on the lease of its claim.
+func (n names) receipt(lease clientv3.LeaseID) string {
+	return n.prefix + "%pawl/receipt/" + hex(lease)
+}
+
 // parse returns the lock and the last element of a claim's key, and false for
 // any other key.
 func (n names) parse(key string) (lock, last string, ok bool) {

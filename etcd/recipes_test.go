@@ -12,25 +12,29 @@ import (
 
 func TestRecipes(t *testing.T) {
 	t.Parallel()
-	server := testserver.StartEtcd(t, testserver.EtcdOptions{})[0]
+	testserver.Needs(t, testserver.Processor)
 	recipetest.Run(t, recipetest.Harness{
 		New: func(t *testing.T) func() driver.Backend {
-			return func() driver.Backend { return etcd.New(connect(t, server.Addr), nil) }
+			a := newArea(t, false)
+			return func() driver.Backend { return a.backend(a.addr) }
 		},
 	})
 }
 
 func TestSharedCases(t *testing.T) {
 	t.Parallel()
-	server := testserver.StartEtcd(t, testserver.EtcdOptions{})[0]
-	storetest.Run(t, func() driver.Backend { return etcd.New(connect(t, server.Addr), nil) })
+	testserver.Needs(t, testserver.Processor)
+	a := newArea(t, false)
+	storetest.Run(t, func() driver.Backend { return a.backend(a.addr) })
 }
 
 func TestTheWireFails(t *testing.T) {
 	t.Parallel()
+	testserver.Needs(t, testserver.Processor)
+	o := &etcd.Options{Prefix: testserver.Unique()}
 	storetest.RunWire(t, storetest.Server{
-		Addrs:   []string{testserver.StartEtcd(t, testserver.EtcdOptions{})[0].Addr},
-		Connect: func(t *testing.T, addrs []string) driver.Backend { return etcd.New(connect(t, addrs...), nil) },
+		Addrs:   []string{testserver.SharedEtcd(t, false).Addr},
+		Connect: func(t *testing.T, addrs []string) driver.Backend { return etcd.New(connect(t, addrs...), o) },
 	})
 }
 

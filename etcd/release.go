@@ -1,9 +1,11 @@
 package etcd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/pawlock/pawl/driver"
@@ -12,46 +14,55 @@ import (
 // Release implements driver.Backend. It deletes the key of the claim, which no other
 // claim ever has, and then ends the lease. It ends the lease even if there is no key.
 // Then a late request of the claim fails, because the key that it writes needs that
-// lease. A spare goes to the next claim instead: no late request names it.
+// lease. A spare goes to the next claim instead: the receipt of the release
+// makes a late request fail.
 func (b *backend) Release(ctx context.Context, c driver.Claim) error {
 	id := leaseID(c.Key, c.ID)
 	b.over.add(id)
+	if err := b.connected(ctx); err != nil {
+		return refused(err)
+	}
 	err := b.release(ctx, c, id)
 	if s := b.spares.unanswered(id); s != nil {
-		if err := b.revoke(ctx, s.lease); err != nil {
-			return err
-		}
+		return cmp.Or(err, b.revoke(ctx, s.lease))
 	}
 	return err
 }
 
 // release ends the claim c, whose first lease is id.
 func (b *backend) release(ctx context.Context, c driver.Claim, id clientv3.LeaseID) error {
-	silent := false // a change of ours had no answer, and may have been made
+	deleted := false // a request of ours may have deleted the key
 	if lease := parseRef(c.Grant.Ref).lease; lease != clientv3.NoLease && c.Grant.Token != 0 && c.Keep <= 0 {
-		// Mostly the key still hangs on the lease of the grant, and need not be read.
-		key := b.names.claim(c.Key, c.ID)
-		_, err := b.write(ctx, []clientv3.Cmp{clientv3.Compare(clientv3.LeaseValue(key), "=", lease)}, clientv3.OpDelete(key))
-		if err == nil && !b.spares.takeBack(id, lease, c.Grant.Token) {
-			b.dispose(ctx, lease)
-		}
-		if !errors.Is(err, errChanged) {
+		receipt, was, err := b.releaseUnread(ctx, c, lease)
+		switch {
+		case was == made:
+			if _, queued := b.places.get(id); !queued {
+				b.spares.wanted(true)
+			}
+			if !b.spares.takeBack(id, lease, c.Grant.Token, receipt) {
+				b.dispose(ctx, lease)
+			}
+			return nil
+		case errors.Is(err, errChanged):
+			deleted = was == unknown
+		case !errors.Is(err, rpctypes.ErrNoSpace): // a full store takes no receipt
 			return err
 		}
-		silent = errors.Is(err, errSilent)
 	}
 	for {
 		l, err := b.readOwn(ctx, c)
-		if err != nil {
+		if err == nil && l.find(c.ID) == nil {
+			err = b.revoke(ctx, id)
+		}
+		switch {
+		case err != nil && !deleted:
+			return refused(err) // after an unknown outcome, the caller would take a loss for its own release
+		case err != nil:
 			return err
 		}
-		own := l.find(c.ID)
-		switch {
+		switch own := l.find(c.ID); {
 		case own == nil:
-			if err := b.revoke(ctx, id); err != nil {
-				return err
-			}
-			if c.Grant.Token == 0 || silent && (l.notice == nil || !l.notice.Force) {
+			if c.Grant.Token == 0 || deleted && (l.notice == nil || !l.notice.Force) {
 				return nil // never granted, or deleted by us just now
 			}
 			return l.lost(c.ID, driver.Expired)
@@ -62,24 +73,38 @@ func (b *backend) release(ctx context.Context, c driver.Claim, id clientv3.Lease
 			rec.Kept = true
 			_, _, err = b.move(ctx, own, rec, seconds(c.Keep))
 		default:
-			err = b.remove(ctx, own)
+			// The claim was there after its holder had stopped. So it was not lost, whoever ends it.
+			deleted = true
+			if _, err = b.write(ctx, []clientv3.Cmp{unmodified(own)}, clientv3.OpDelete(own.key)); err == nil {
+				b.dispose(ctx, own.lease)
+			}
 		}
 		if !errors.Is(err, errChanged) {
 			return err
 		}
-		silent = silent || errors.Is(err, errSilent)
 	}
 }
 
-// remove deletes an entry as it was read, with other changes at the same time,
-// and ends its lease.
-func (b *backend) remove(ctx context.Context, own *entry, more ...clientv3.Op) error {
-	_, err := b.write(ctx, []clientv3.Cmp{unmodified(own)}, append(more, clientv3.OpDelete(own.key))...)
-	if err != nil {
-		return err
+// releaseUnread deletes the key of c if it still hangs on the lease of its grant, as it mostly
+// does. It leaves a receipt on that lease, and returns the revision of the receipt.
+//
+// If the request arrives twice, the second copy finds no key. The receipt tells that from a
+// loss. It has a random value, because only the call that wrote it may end or lend the lease.
+func (b *backend) releaseUnread(ctx context.Context, c driver.Claim, lease clientv3.LeaseID) (int64, outcome, error) {
+	key, receipt, mine := b.names.claim(c.Key, c.ID), b.names.receipt(lease), hex(drawLease())
+	resp, err := b.writeOrRead(ctx,
+		[]clientv3.Cmp{clientv3.Compare(clientv3.LeaseValue(key), "=", lease)},
+		[]clientv3.Op{clientv3.OpDelete(key), clientv3.OpPut(receipt, mine, clientv3.WithLease(lease))},
+		[]clientv3.Op{clientv3.OpGet(receipt)},
+	)
+	switch {
+	case resp == nil:
+		return 0, unknown, err
+	case resp.Succeeded:
+		return resp.Header.Revision, made, nil
 	}
-	if !own.foreign { // theirs may bear more than this key
-		b.dispose(ctx, own.lease)
+	if kvs := resp.Responses[0].GetResponseRange().Kvs; len(kvs) == 1 && string(kvs[0].Value) == mine {
+		return kvs[0].ModRevision, made, nil
 	}
-	return nil
+	return 0, notMade, err
 }

@@ -75,9 +75,7 @@ func (r *renewal) try(ctx context.Context, l *line) (driver.Grant, error) {
 	if c.Downgrade && c.Units() < own.claim(c.Key).Units() {
 		rec.Weight, rec.Capacity = c.Weight, c.Capacity
 	}
-	err = r.rewrite(ctx, own, rec, lease)
-	r.replaced(ctx, own, lease, err)
-	if err != nil {
+	if err := r.rewrite(ctx, own, rec, lease); err != nil {
 		return driver.Grant{}, err
 	}
 	return grantOf(rec, own.token(), lease, ttl, l.notice), nil
@@ -100,9 +98,7 @@ func (b *backend) move(ctx context.Context, own *entry, rec record, seconds int6
 		return 0, 0, err
 	}
 	rec.TTL = seconds
-	err = b.rewrite(ctx, own, rec, lease)
-	b.replaced(ctx, own, lease, err)
-	return lease, ttl, err
+	return lease, ttl, b.rewrite(ctx, own, rec, lease)
 }
 
 // raise makes the tokens of a lock begin above floor from now on. Nothing is

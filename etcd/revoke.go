@@ -27,6 +27,7 @@ type revocation struct {
 	key    string
 	notice notice
 	doubt  []clientv3.LeaseID // of its notices that may have been left, though no answer said so
+	sent   bool               // the deletion of a foreign holder, which leaves no notice
 }
 
 func (r *revocation) run(ctx context.Context) error {
@@ -48,15 +49,19 @@ func (r *revocation) once(ctx context.Context) error {
 	switch {
 	case own == nil && slices.Contains(r.doubt, l.noticeLease):
 		return nil // nobody else's notice hangs on that, whatever it says
+	case own == nil && r.sent:
+		return nil
 	case own == nil || !own.Held:
 		return l.lost(n.ID, driver.Expired)
 	case own.foreign && !n.Force:
 		return fmt.Errorf("%w: the holder is another program's, which can't be asked but only ended", driver.ErrUnsupported)
 	case own.foreign:
-		return b.remove(ctx, own)
+		r.sent = true
+		_, err := b.write(ctx, []clientv3.Cmp{unmodified(own)}, clientv3.OpDelete(own.key)) // its lease may bear more
+		return err
 	}
-	old, err := ask(ctx, b, func(ctx context.Context) (*clientv3.GetResponse, error) {
-		return b.client.Get(ctx, b.names.notices(key), clientv3.WithPrefix(), clientv3.WithSort(clientv3.SortByModRevision, clientv3.SortDescend))
+	old, err := ask(ctx, b, func(ctx context.Context, c connection) (*clientv3.GetResponse, error) {
+		return c.Get(ctx, b.names.notices(key), clientv3.WithPrefix(), clientv3.WithSort(clientv3.SortByModRevision, clientv3.SortDescend))
 	})
 	if err != nil {
 		return err
@@ -70,17 +75,18 @@ func (r *revocation) once(ctx context.Context) error {
 		return err
 	}
 	mine := b.names.notice(key, n.ID)
-	left := clientv3.OpPut(mine, string(value), clientv3.WithLease(lease))
+	then := []clientv3.Op{clientv3.OpPut(mine, string(value), clientv3.WithLease(lease))}
 	if n.Force {
-		err = b.remove(ctx, own, left)
-	} else {
-		_, err = b.write(ctx, []clientv3.Cmp{unmodified(own)}, left)
+		then = append(then, clientv3.OpDelete(own.key))
 	}
+	_, was, err := b.attach(ctx, mine, lease, []clientv3.Cmp{unmodified(own)}, then...)
 	switch {
-	case errors.Is(err, errSilent):
+	case was == unknown:
 		r.doubt = append(r.doubt, lease)
-	case errors.Is(err, errChanged):
+	case was == notMade:
 		b.tidy(ctx, lease)
+	case n.Force:
+		b.dispose(ctx, own.lease)
 	}
 	if err != nil {
 		return err

@@ -1,6 +1,7 @@
 package etcd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strings"
@@ -9,35 +10,22 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/testserver"
 )
-
-// intercepted returns a backend whose answers pass through f.
-func intercepted(t *testing.T, addr string, f func(ctx context.Context, reply any) error) *backend {
-	hook := func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-		err := invoke(ctx, method, req, reply, cc, opts...)
-		if lost := f(ctx, reply); lost != nil {
-			return lost
-		}
-		return err
-	}
-	return New(dialWith(t, addr, grpc.WithChainUnaryInterceptor(hook)), nil).(*backend)
-}
 
 // Each answer takes longer than the backend waits before it asks another member.
 func TestASlowAnswerCounts(t *testing.T) {
-	t.Parallel()
-	b := intercepted(t, testserver.StartEtcd(t, testserver.EtcdOptions{})[0].Addr, func(ctx context.Context, _ any) error {
+	b := newRig(t)
+	b.intercept(func(ctx context.Context, _, _ any, send func() error) error {
+		err := send()
 		pause(ctx, 150*time.Millisecond)
-		return ctx.Err()
+		return cmp.Or(ctx.Err(), err)
 	})
 	b.share = func(context.Context, int) time.Duration { return 100 * time.Millisecond }
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	c := driver.Claim{Key: "k", ID: "slow", Weight: 2, Capacity: 2, TTL: time.Minute}
+	c := driver.Claim{Key: "k", ID: "slow", Weight: 2, Capacity: 2, TTL: time.Hour}
 	var err error
 	if c.Grant, err = b.Acquire(ctx, c); err != nil {
 		t.Fatalf("Acquire: %v", err)
@@ -59,7 +47,7 @@ func TestARenewalNeverMovesToAnOlderLease(t *testing.T) {
 	r := newRig(t)
 	c := r.take(r.claim("k"))
 	early, ttl, granted := r.grant(t.Context(), 0, seconds(c.TTL))
-	_, renewed := New(r.client, nil).Renew(t.Context(), c)
+	_, renewed := r.other().Renew(t.Context(), c)
 	l, err := r.read(t.Context(), c.Key, c.ID)
 	if err := errors.Join(granted, renewed, err); err != nil {
 		t.Fatal(err)
@@ -72,20 +60,21 @@ func TestARenewalNeverMovesToAnOlderLease(t *testing.T) {
 
 // These releases can't be installed here, so a real server answers with their numbers.
 func TestAnUnsafeReleaseIsRefused(t *testing.T) {
-	t.Parallel()
-	addr := testserver.StartEtcd(t, testserver.EtcdOptions{})[0].Addr
+	r := newRig(t)
 	for version, want := range map[string]error{
 		"3.2.26": driver.ErrUnsupported, "3.5.0": driver.ErrUnsupported, "3.5.2": driver.ErrUnsupported,
 		"3.5.3": nil, "3.5.23": nil, "4.0.0": nil, "nightly": nil,
 	} {
 		var wrote atomic.Bool
-		b := intercepted(t, addr, func(_ context.Context, reply any) error {
+		b := r.other()
+		b.intercept(func(_ context.Context, _, reply any, send func() error) error {
+			err := send()
 			if status, ok := reply.(*pb.StatusResponse); ok {
 				status.Version = version
 			} else {
 				wrote.Store(true)
 			}
-			return nil
+			return err
 		})
 		_, err := b.Acquire(t.Context(), driver.Claim{Key: version, ID: "id", Weight: 1, Capacity: 1, TTL: time.Minute})
 		if !errors.Is(err, want) || err != nil && (wrote.Load() || !strings.Contains(err.Error(), version)) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -20,12 +21,18 @@ import (
 // A spare lasts a second longer than the TTL of its holders, and is lent only in its first
 // second. So each holder has its whole TTL. A spare is never renewed, so a leader that was
 // frozen can't end it early.
+//
+// A copy of a put may arrive late. If it put its key beside that of the next holder, the end of
+// that key would end the spare, and so the next holder too. So each put has the condition that
+// the receipt on the spare is unchanged, and each release changes it. A spare is lent again only
+// after a release.
 type spare struct {
 	lease   clientv3.LeaseID
 	seconds int64         // the TTL that its claims ask for
 	ttl     time.Duration // as the servers granted it
 	sent    instant       // before it was asked for
 
+	receipt int64  // the revision of its last release, 0 if it is new; its borrower may read it
 	token   uint64 // of its holder, 0 until the put is answered; guarded by spares.mu
 	retired bool   // it is never lent again; guarded by spares.mu
 }
@@ -55,14 +62,24 @@ type spares struct {
 	mu       sync.Mutex
 	idle     []*spare                             // guarded by mu
 	lent     recent.Map[clientv3.LeaseID, *spare] // by the leaseID of the claim; guarded by mu
-	released instant                              // when a hold ended last; guarded by mu
+	released instant                              // when a hold on a free key ended last; guarded by mu
+	refused  atomic.Bool                          // the servers take no put on a spare
 }
 
 // pay reports whether claims follow each other so fast that a spare is likely to bear two.
 func (p *spares) pay() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.now().since(p.released) < spareTime
+	return !p.refused.Load() && p.now().since(p.released) < spareTime
+}
+
+// wanted notes whether the last claim has found its key free. A claim that does not wastes a spare.
+func (p *spares) wanted(free bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.released = (instant{}); free {
+		p.released = p.now()
+	}
 }
 
 // take returns an idle spare for a TTL, or nil.
@@ -87,14 +104,11 @@ func (p *spares) lend(claim clientv3.LeaseID, s *spare, token uint64) {
 	p.lent.Set(claim, s)
 }
 
-// takeBack makes the spare of a claim idle, and reports whether it did. The caller knows that
-// the claim has no key on lease, and never will. The token is 0 if the claim was not granted.
-func (p *spares) takeBack(claim, lease clientv3.LeaseID, token uint64) bool {
+// takeBack makes the spare of a claim idle, and reports whether it did. The caller has released
+// the claim from lease, and has left a receipt at that revision.
+func (p *spares) takeBack(claim, lease clientv3.LeaseID, token uint64, receipt int64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if token != 0 {
-		p.released = p.now()
-	}
 	s, _ := p.lent.Get(claim)
 	if s == nil || s.lease != lease || s.token != token {
 		return false
@@ -103,13 +117,14 @@ func (p *spares) takeBack(claim, lease clientv3.LeaseID, token uint64) bool {
 	if s.retired {
 		return false
 	}
+	s.receipt = receipt
 	p.idle = append(p.idle, s)
 	return true
 }
 
-// unanswered returns the spare of a claim whose put has no answer, or nil. The caller revokes
-// it. The answer may still come and say that the spare is empty. If another claim got the
-// spare then, the revocation would end that claim's hold. So the spare is retired.
+// unanswered returns the spare of a claim whose put has not been confirmed, or nil. The caller
+// revokes it. The grant may still come, and be released. If another claim got the spare then, the
+// revocation would end that claim's hold. So the spare is retired.
 func (p *spares) unanswered(claim clientv3.LeaseID) *spare {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -168,8 +183,7 @@ func (a *attempt) borrow(ctx context.Context, seconds int64) (*spare, error) {
 	return s, nil
 }
 
-// arriveOnSpare is arrive in one request. It sends the put only once: a second copy could
-// come after the release, and bring the claim back on a lease that bears the next holder.
+// arriveOnSpare is arrive in one request.
 func (a *attempt) arriveOnSpare(ctx context.Context) (driver.Grant, error) {
 	rec := recordOf(a.claim)
 	rec.Held = true
@@ -177,27 +191,30 @@ func (a *attempt) arriveOnSpare(ctx context.Context) (driver.Grant, error) {
 	if err != nil {
 		return driver.Grant{}, err
 	}
-	bounded, cancel := context.WithTimeout(ctx, a.share(ctx, 1))
-	defer cancel()
-	resp, err := a.client.Txn(bounded).If(a.free()...).
-		Then(clientv3.OpPut(a.key, rec.encode(), clientv3.WithLease(s.lease))).
-		Else(a.lineOps(a.claim.Key, a.claim.ID)...).Commit()
+	resp, err := a.writeOrRead(ctx,
+		append(a.free(), clientv3.Compare(clientv3.ModRevision(a.names.receipt(s.lease)), "=", s.receipt)),
+		[]clientv3.Op{clientv3.OpPut(a.key, rec.encode(), clientv3.WithLease(s.lease))},
+		a.lineOps(a.claim.Key, a.claim.ID),
+	)
 	switch {
-	case errors.Is(err, rpctypes.ErrLeaseNotFound):
+	case errors.Is(err, rpctypes.ErrTooManyOps): // it has one condition more than maxOps
+		a.spares.refused.Store(true)
+		a.discard(ctx, s.lease)
 		return driver.Grant{}, errChanged
-	case err != nil:
-		// The put may still arrive. Once its lease has ended it does nothing, and we can begin
-		// anew. If another attempt finds the key first, it moves the key before it reports a grant.
-		silent := bounded.Err() != nil
-		if ended := a.recall(ctx, s); ended && silent && ctx.Err() == nil {
-			return driver.Grant{}, errChanged
-		}
-		return driver.Grant{}, wrap(err)
+	case resp == nil:
+		// The put may still arrive. Once its lease has ended it does nothing. If another attempt
+		// finds the key first, it moves the key before it reports a grant.
+		a.recall(ctx, s)
+		return driver.Grant{}, err
 	case !resp.Succeeded:
-		if !a.spares.takeBack(a.id, s.lease, 0) {
+		// The spare is never lent again, because another copy of the put may yet find the key free.
+		// If one has done so already, next moves the key, and ends the spare.
+		l := a.lineOf(a.claim.Key, a.claim.ID, resp)
+		if l.find(a.claim.ID) == nil {
+			a.spares.wanted(false)
 			a.tidy(ctx, s.lease)
 		}
-		return a.next(ctx, a.lineOf(a.claim.Key, a.claim.ID, resp))
+		return a.next(ctx, l)
 	}
 	token := uint64(resp.Header.Revision)
 	a.spares.lend(a.id, s, token)
@@ -206,20 +223,20 @@ func (a *attempt) arriveOnSpare(ctx context.Context) (driver.Grant, error) {
 	return grantOf(rec, token, s.lease, s.ttl-time.Second, nil), nil
 }
 
-// recall revokes a spare whose put has no answer, and reports whether that was done within
-// tidyTime. The request stays open for as long as the spare can last. After a long stall the
-// server would otherwise carry out the put, and drop the cancelled revocation.
-func (b *backend) recall(ctx context.Context, s *spare) (ended bool) {
-	done := make(chan bool, 1)
+// recall revokes a spare whose put has no answer, and waits for that up to tidyTime. The request
+// stays open for as long as the spare can last. After a long stall the server would otherwise
+// carry out the put, and drop the cancelled revocation.
+func (b *backend) recall(ctx context.Context, s *spare) {
+	done := make(chan struct{})
 	go func() {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.ttl+tidyTime)
+		defer close(done)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.ttl+b.tidyTime)
 		defer cancel()
 		defer context.AfterFunc(b.client.Ctx(), cancel)()
-		done <- b.revoke(ctx, s.lease) == nil
+		_ = b.revoke(ctx, s.lease) // the withdrawal tries again
 	}()
 	select {
-	case ended = <-done:
-	case <-time.After(tidyTime):
+	case <-done:
+	case <-time.After(b.tidyTime):
 	}
-	return ended
 }

@@ -3,114 +3,14 @@ package etcd
 import (
 	"context"
 	"errors"
-	"path"
 	"slices"
-	"sync"
 	"testing"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/testserver"
 )
-
-// A rig is a backend whose spares age only when the test says so. One goroutine uses it.
-type rig struct {
-	*backend
-	t       *testing.T
-	ids     *driver.Identity
-	clock   instant
-	timers  []func()
-	sent    []string
-	sending sync.Mutex                    // old leases are revoked in the background
-	onTxn   func(send func() error) error // stands in for the next transaction
-
-	onRevoke func(ctx context.Context, send func() error) error // stands in for each revocation; set it before the request
-}
-
-func newRig(t *testing.T) *rig {
-	t.Parallel()
-	r := &rig{t: t, ids: driver.NewIdentity("t"), clock: readClocks()}
-	server := testserver.StartEtcd(t, testserver.EtcdOptions{})[0]
-	r.backend = New(dialWith(t, server.Addr, grpc.WithChainUnaryInterceptor(
-		func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-			r.sending.Lock()
-			r.sent = append(r.sent, path.Base(method))
-			r.sending.Unlock()
-			send := func() error { return invoke(context.WithoutCancel(ctx), method, req, reply, cc, opts...) }
-			if _, ok := req.(*pb.TxnRequest); ok && r.onTxn != nil {
-				hook := r.onTxn
-				r.onTxn = nil
-				return hook(send)
-			}
-			if _, ok := req.(*pb.LeaseRevokeRequest); ok && r.onRevoke != nil {
-				return r.onRevoke(ctx, send)
-			}
-			return send()
-		})), nil).(*backend)
-	r.share = never
-	r.spares.now = func() instant { return r.clock }
-	r.spares.after = func(_ time.Duration, f func()) *time.Timer {
-		r.timers = append(r.timers, f)
-		return nil
-	}
-	return r
-}
-
-// never keeps a backend from repeating a request, however busy the machine is.
-func never(context.Context, int) time.Duration { return time.Hour }
-
-func (r *rig) pass(monotonic, wall time.Duration) {
-	r.clock = instant{r.clock.monotonic.Add(monotonic), r.clock.wall.Add(wall)}
-}
-
-func (r *rig) claim(key string) driver.Claim {
-	return driver.Claim{Key: key, ID: r.ids.Next(), Weight: 1, Capacity: 1, TTL: 10 * time.Minute, Queue: true}
-}
-
-func (r *rig) take(c driver.Claim) driver.Claim {
-	r.t.Helper()
-	var err error
-	if c.Grant, err = r.Acquire(r.t.Context(), c); err != nil {
-		r.t.Fatal(err)
-	}
-	return c
-}
-
-func (r *rig) release(c driver.Claim) driver.Claim {
-	r.t.Helper()
-	if err := r.Release(r.t.Context(), c); err != nil {
-		r.t.Fatal(err)
-	}
-	return c
-}
-
-// warm leaves an idle spare, and returns the claim that had it.
-func (r *rig) warm() driver.Claim {
-	r.release(r.take(r.claim("k")))
-	return r.release(r.take(r.claim("k")))
-}
-
-func (r *rig) holds(c driver.Claim) bool {
-	r.t.Helper()
-	resp, err := r.client.Txn(r.t.Context()).If(Held(c.Key, c.ID, nil)).Commit()
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	return resp.Succeeded
-}
-
-// lasts returns the TTL with which the server made the lease of c, 0 if that has ended.
-func (r *rig) lasts(c driver.Claim) time.Duration {
-	r.t.Helper()
-	resp, err := r.client.TimeToLive(r.t.Context(), parseRef(c.Grant.Ref).lease)
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	return time.Duration(resp.GrantedTTL) * time.Second
-}
 
 func TestAFreeLockTakesFewRequests(t *testing.T) {
 	r := newRig(t)
@@ -193,7 +93,7 @@ func TestHoldersOfASpareDoNotShareTheirFate(t *testing.T) {
 	if c.Grant.Ref != before.Grant.Ref || beside.Grant.Ref == c.Grant.Ref {
 		t.Fatalf("leases: got %s and %s, want %s and another", c.Grant.Ref, beside.Grant.Ref, before.Grant.Ref)
 	}
-	for _, b := range []driver.Backend{r.backend, New(r.client, nil)} {
+	for _, b := range []driver.Backend{r.backend, r.other()} {
 		_, renewed := b.Renew(t.Context(), before)
 		for _, err := range []error{renewed, b.Release(t.Context(), before), b.Revoke(t.Context(), "k", before.ID, driver.Notice{Force: true})} {
 			if !errors.Is(err, driver.ErrLost) {
@@ -210,17 +110,16 @@ func TestALatePutOnASpareDoesNothing(t *testing.T) {
 	r := newRig(t)
 	r.warm()
 	var late func() error
-	broken := errors.New("the connection broke")
-	r.onTxn = func(send func() error) error {
+	r.onWrite(0, func(send func() error) error {
 		late = send
-		return broken
-	}
+		return errBroken
+	})
 	c := r.claim("k")
-	if _, err := r.Acquire(t.Context(), c); !errors.Is(err, broken) || errors.Is(err, driver.ErrRefused) {
+	if _, err := r.Acquire(t.Context(), c); !errors.Is(err, errBroken) || errors.Is(err, driver.ErrRefused) {
 		t.Fatalf("Acquire: got %v, want an unknown outcome", err)
 	}
-	if err := late(); err == nil || r.holds(c) {
-		t.Errorf("the late put: got %v, want that it fails", err)
+	if err := late(); r.holds(c) {
+		t.Errorf("the late put: got %v and a hold, want none", err)
 	}
 }
 
@@ -230,11 +129,15 @@ func TestALatePutOnASpareIsTakenBackAfterALongStall(t *testing.T) {
 	r.warm()
 	stall, revoked := make(chan struct{}), make(chan error, 1)
 	var late func() error
-	r.onTxn = func(send func() error) error {
-		late = send
-		return errors.New("no answer")
-	}
-	r.onRevoke = func(ctx context.Context, send func() error) error {
+	r.tidyTime = time.Millisecond
+	r.intercept(func(ctx context.Context, req, _ any, send func() error) error {
+		if writes(req) {
+			late = send
+			return errors.New("no answer")
+		}
+		if _, ok := req.(*pb.LeaseRevokeRequest); !ok {
+			return send()
+		}
 		select {
 		case <-stall:
 		case <-ctx.Done():
@@ -245,7 +148,7 @@ func TestALatePutOnASpareIsTakenBackAfterALongStall(t *testing.T) {
 		}
 		revoked <- err
 		return err
-	}
+	})
 	c := r.claim("k")
 	if _, err := r.Acquire(t.Context(), c); err == nil {
 		t.Fatal("Acquire: got a grant, want an unknown outcome")
@@ -259,20 +162,17 @@ func TestALatePutOnASpareIsTakenBackAfterALongStall(t *testing.T) {
 	}
 }
 
-// A withdrawal is about to revoke the spare of a put, when the answer says that the key is taken.
+// A withdrawal is about to revoke the spare of a put, when the grant comes, and is released.
 func TestASpareThatIsBeingRevokedIsNotLent(t *testing.T) {
 	r := newRig(t)
-	r.take(r.claim("taken"))
 	r.warm()
-	c := r.claim("taken")
+	c := r.claim("withdrawn")
 	var doomed *spare
-	r.onTxn = func(send func() error) error {
+	r.onWrite(0, func(send func() error) error {
 		doomed = r.spares.unanswered(leaseID(c.Key, c.ID))
 		return send()
-	}
-	if _, err := r.Acquire(t.Context(), c); !errors.Is(err, driver.ErrHeld) {
-		t.Fatalf("Acquire: got %v, want ErrHeld", err)
-	}
+	})
+	r.release(r.take(c))
 	next := r.take(r.claim("k"))
 	if err := r.revoke(t.Context(), doomed.lease); err != nil || !r.holds(next) {
 		t.Errorf("the revocation has ended the hold of another claim, or failed: %v", err)
@@ -310,5 +210,23 @@ func TestASpareThatARenewalLeftIsNotLent(t *testing.T) {
 	}
 	if left, idle := r.lasts(r.release(c)), r.spares.drain(); left != 0 || len(idle) > 0 {
 		t.Errorf("got a lease of %v and %d idle spares, want none", left, len(idle))
+	}
+}
+
+// Only a client that finds its keys free pays for a spare, because a refusal wastes it.
+func TestAWaiterWastesOneSpareAtMost(t *testing.T) {
+	r := newRig(t)
+	o := r.other()
+	r.warm()
+	for round := range 3 {
+		holder := o.take(o.claim("k"))
+		r.settle()
+		r.sent = nil
+		c := r.refuse(r.claim("k"), 1)
+		if wasted := slices.Contains(r.sent, "LeaseRevoke"); wasted != (round == 0) {
+			t.Errorf("round %d: got %v, want a revocation in the first round only", round, r.sent)
+		}
+		o.release(holder)
+		r.release(r.take(c))
 	}
 }

@@ -2,7 +2,6 @@ package etcd
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -20,8 +19,8 @@ func (b *backend) vet(ctx context.Context) error {
 	if b.vetted.Load() {
 		return nil
 	}
-	version, err := ask(ctx, b, func(ctx context.Context) (string, error) {
-		resp, err := pb.NewMaintenanceClient(b.client.ActiveConnection()).Status(ctx, new(pb.StatusRequest), grpc.WaitForReady(true))
+	version, err := ask(ctx, b, func(ctx context.Context, c connection) (string, error) {
+		resp, err := pb.NewMaintenanceClient(c.grpc).Status(ctx, new(pb.StatusRequest), grpc.WaitForReady(true))
 		switch status.Code(err) {
 		case codes.PermissionDenied, codes.Unauthenticated, codes.InvalidArgument, codes.Unimplemented, codes.Unknown:
 			return "", nil
@@ -29,10 +28,8 @@ func (b *backend) vet(ctx context.Context) error {
 		return resp.GetVersion(), rpctypes.Error(err)
 	})
 	switch {
-	case driver.Final(err), errors.Is(err, driver.ErrRefused):
-		return err
 	case err != nil:
-		return fmt.Errorf("%w: %w", driver.ErrRefused, err)
+		return refused(err)
 	case flaw(version) != "":
 		return fmt.Errorf("%w: etcd %s %s, so two could hold a lock: upgrade to 3.5.23, 3.6.5 or later", driver.ErrUnsupported, version, flaw(version))
 	}

@@ -48,12 +48,19 @@ func (g *Guard) Check(ctx context.Context, resource string, token pawl.Token) (P
 	return g.read(ctx, resource, token)
 }
 
+func (g *Guard) key(resource string) string { return g.prefix + "%pawl/mark/" + resource }
+
 func (g *Guard) read(ctx context.Context, resource string, token pawl.Token) (Part, error) {
-	key := g.prefix + "%pawl/mark/" + resource
-	resp, err := g.kv.Get(ctx, key)
+	resp, err := g.kv.Get(ctx, g.key(resource))
 	if err != nil {
 		return Part{}, fmt.Errorf("fenceetcd: read the mark of %q: %w", resource, err)
 	}
+	return g.compare(resource, token, resp)
+}
+
+// compare is Check with a mark that was read.
+func (g *Guard) compare(resource string, token pawl.Token, resp *clientv3.GetResponse) (_ Part, err error) {
+	key := g.key(resource)
 	var before fence.Mark
 	var revision int64 // 0 as long as there is none
 	if len(resp.Kvs) > 0 {

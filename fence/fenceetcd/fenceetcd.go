@@ -60,6 +60,10 @@ func New(kv clientv3.KV, o *Options) *Guard {
 // If write fails, or panics, nothing is sent. An error of the transaction leaves open
 // whether it was made, unless the server says that it was not, of one with too many
 // operations say.
+//
+// A proxy or the client of etcd may repeat the transaction. Then the changes may be made twice,
+// but never after those of a greater token. If such a token comes between the copies, Do returns
+// that the token is stale, although the first copy was made.
 func (g *Guard) Do(ctx context.Context, resource string, token pawl.Token, write func(ctx context.Context) error) error {
 	inner, err := fence.Enter(ctx, g, resource, token)
 	if err != nil {
@@ -78,7 +82,8 @@ func (g *Guard) Do(ctx context.Context, resource string, token pawl.Token, write
 		if ctx.Err() != nil { // the lease, maybe, during write
 			return context.Cause(ctx)
 		}
-		resp, err := g.kv.Txn(ctx).If(c.If...).Then(append(c.Then, ops...)...).Commit()
+		// The read makes the transaction linearizable, even if it has nothing to write.
+		resp, err := g.kv.Txn(ctx).If(c.If...).Then(append(c.Then, ops...)...).Else(clientv3.OpGet(g.key(resource))).Commit()
 		switch {
 		case err != nil:
 			return fmt.Errorf("fenceetcd: write to %q: %w", resource, err)
@@ -86,7 +91,7 @@ func (g *Guard) Do(ctx context.Context, resource string, token pawl.Token, write
 			return nil
 		}
 		// Another writer has raised the mark, so that one makes progress.
-		if c, err = g.read(ctx, resource, token); err != nil {
+		if c, err = g.compare(resource, token, (*clientv3.GetResponse)(resp.Responses[0].GetResponseRange())); err != nil {
 			return err
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"os"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.etcd.io/etcd/client/v3/namespace"
 	"go.uber.org/zap"
 
 	"github.com/pawlock/pawl"
@@ -21,6 +23,16 @@ import (
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/memory"
 )
+
+func TestMain(m *testing.M) { os.Exit(testserver.Run(m)) }
+
+// connectAlone returns a client of the shared server, whose keys no other test sees.
+func connectAlone(t *testing.T) *clientv3.Client {
+	t.Helper()
+	store := connect(t, testserver.SharedEtcd(t, false))
+	store.KV = namespace.NewKV(store.KV, testserver.Unique())
+	return store
+}
 
 func connect(t *testing.T, server *testserver.Etcd) *clientv3.Client {
 	t.Helper()
@@ -60,7 +72,7 @@ func TestConformance(t *testing.T) {
 	for name, current := range map[string]bool{"installed": false, "current": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			server := testserver.StartEtcd(t, testserver.EtcdOptions{Current: current})[0]
+			server := testserver.SharedEtcd(t, current)
 			reader := connect(t, server)
 			fencetest.Run(t, fencetest.Harness{New: func(t *testing.T) fencetest.Store {
 				return fencetest.Store{
@@ -98,8 +110,7 @@ func TestAMarkIsAsDurableAsTheData(t *testing.T) {
 // A caller's transaction has conditions of its own, and writes to two resources: it is
 // made if they are met and both tokens are still good when it arrives.
 func TestACallersTransaction(t *testing.T) {
-	server := testserver.StartEtcd(t, testserver.EtcdOptions{})[0]
-	store := connect(t, server)
+	store := connectAlone(t)
 	guard := fenceetcd.New(store, nil)
 	begin := func(number uint64) (parts []fenceetcd.Part, err error) {
 		for _, resource := range []string{"a", "b"} {
@@ -162,8 +173,7 @@ func TestACallersTransaction(t *testing.T) {
 // A later token that comes while a write is made ready makes it stale; an earlier one, or
 // one that shares, does not, and the write is sent again.
 func TestAWriteThatIsOvertaken(t *testing.T) {
-	server := testserver.StartEtcd(t, testserver.EtcdOptions{})[0]
-	store := connect(t, server)
+	store := connectAlone(t)
 	guard := fenceetcd.New(store, nil)
 	for i, c := range []struct {
 		own, other pawl.Token
@@ -193,11 +203,57 @@ func TestAWriteThatIsOvertaken(t *testing.T) {
 	}
 }
 
+// A repeater carries each transaction out twice, and keeps a third copy.
+type repeater struct {
+	clientv3.KV
+	copies []clientv3.Txn
+}
+
+func (r *repeater) Txn(ctx context.Context) clientv3.Txn { return &repeated{r.KV.Txn(ctx), r} }
+
+type repeated struct {
+	clientv3.Txn
+	by *repeater
+}
+
+func (r *repeated) If(c ...clientv3.Cmp) clientv3.Txn  { r.Txn.If(c...); return r }
+func (r *repeated) Then(o ...clientv3.Op) clientv3.Txn { r.Txn.Then(o...); return r }
+func (r *repeated) Else(o ...clientv3.Op) clientv3.Txn { r.Txn.Else(o...); return r }
+
+func (r *repeated) Commit() (*clientv3.TxnResponse, error) {
+	r.by.copies = append(r.by.copies, r.Txn)
+	_, _ = r.Txn.Commit() // its answer is lost
+	return r.Txn.Commit()
+}
+
+// A write that arrives twice succeeds, and no copy of it is made after a greater token.
+func TestAWriteThatIsRepeated(t *testing.T) {
+	store := connect(t, testserver.SharedEtcd(t, false))
+	kv, resource := &repeater{KV: store}, testserver.Unique()
+	for _, number := range []uint64{5, 5, 6} {
+		earlier := kv.copies
+		err := fenceetcd.New(kv, nil).Do(t.Context(), resource, token(number), func(ctx context.Context) error {
+			fenceetcd.Queue(ctx, clientv3.OpPut(resource, fmt.Sprint(number)))
+			return nil
+		})
+		if err != nil {
+			t.Fatalf("token %d: %v", number, err)
+		}
+		for _, late := range earlier {
+			if _, err := late.Commit(); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	if got, err := store.Get(t.Context(), resource); err != nil || string(got.Kvs[0].Value) != "6" {
+		t.Errorf("got %v, %v, want the write of token 6", got, err)
+	}
+}
+
 // If the server refuses a transaction, it leaves neither data nor a mark, and the error
 // does not say that the token is stale.
 func TestATransactionThatTheServerRefuses(t *testing.T) {
-	server := testserver.StartEtcd(t, testserver.EtcdOptions{})[0]
-	store := connect(t, server)
+	store := connectAlone(t)
 	guard := fenceetcd.New(store, nil)
 	err := guard.Do(t.Context(), "r", token(9), func(ctx context.Context) error {
 		for range 2 {
@@ -215,8 +271,7 @@ func TestATransactionThatTheServerRefuses(t *testing.T) {
 
 // The keys of docs/protocol.md, and what is no mark.
 func TestTheMarkIsAKey(t *testing.T) {
-	server := testserver.StartEtcd(t, testserver.EtcdOptions{})[0]
-	store := connect(t, server)
+	store := connectAlone(t)
 	guard := fenceetcd.New(store, &fenceetcd.Options{Prefix: "app/"})
 	nothing := func(context.Context) error { return nil }
 	for _, tok := range []pawl.Token{{Key: "a b:c", Number: 7}, {Key: "a b:c", Shared: true, Number: 9}} {
@@ -243,7 +298,6 @@ func TestTheMarkIsAKey(t *testing.T) {
 }
 
 func TestAnOperationThatWouldBeLostPanics(t *testing.T) {
-	server := testserver.StartEtcd(t, testserver.EtcdOptions{})[0]
 	panics := func(what string, f func()) {
 		defer func() {
 			if recover() == nil {
@@ -255,7 +309,7 @@ func TestAnOperationThatWouldBeLostPanics(t *testing.T) {
 	panics("outside", func() { fenceetcd.Queue(t.Context(), clientv3.OpPut("a", "b")) })
 	panics("no client", func() { fenceetcd.New(nil, nil) })
 	var after context.Context
-	if err := fenceetcd.New(connect(t, server), nil).Do(t.Context(), "r", token(5), func(ctx context.Context) error { after = ctx; return nil }); err != nil {
+	if err := fenceetcd.New(connectAlone(t), nil).Do(t.Context(), "r", token(5), func(ctx context.Context) error { after = ctx; return nil }); err != nil {
 		t.Fatal(err)
 	}
 	panics("after", func() { fenceetcd.Queue(after, clientv3.OpPut("a", "b")) })
@@ -263,9 +317,9 @@ func TestAnOperationThatWouldBeLostPanics(t *testing.T) {
 
 // A server that does not answer is no verdict, and the caller's context bounds the wait.
 func TestAServerThatDoesNotAnswer(t *testing.T) {
-	server := testserver.StartEtcd(t, testserver.EtcdOptions{})[0]
-	guard := fenceetcd.New(connect(t, server), nil)
-	server.Kill()
+	proxy := testserver.StartProxy(t, testserver.SharedEtcd(t, false).Addr)
+	proxy.Blackhole()
+	guard := fenceetcd.New(connect(t, &testserver.Etcd{Addr: proxy.Addr}), nil)
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
 	err := guard.Do(ctx, "r", token(5), func(context.Context) error { return nil })
@@ -288,7 +342,7 @@ func pay(ctx context.Context, locks *pawl.Client, client *clientv3.Client) error
 }
 
 func TestTheCodeInTheDocument(t *testing.T) {
-	store := connect(t, testserver.StartEtcd(t, testserver.EtcdOptions{})[0])
+	store := connectAlone(t)
 	locks, err := pawl.New(memory.New(nil), &pawl.Options{TTL: time.Hour})
 	if err != nil {
 		t.Fatal(err)

@@ -30,6 +30,7 @@ const (
 func mutants() []mutant {
 	return slices.Concat(
 		protocolMutants(),
+		etcdMutants(),
 		natsMutants(),
 	)
 }
@@ -196,49 +197,5 @@ local exclusive = cur`}},
 			" || !last.sent.After(began)",
 			""}},
 			suite{"internal/gate", "TestRenewalsTakeTurns"}},
-		{"a slow request is given up for its copy", "etcd/exchange.go", []change{{
-			"copies.Store(true)",
-			"cancel()"}},
-			suite{"etcd", "TestASlowAnswerCounts"}},
-		{"a slow renewal moves a claim to an older lease", "etcd/renew.go", []change{{
-			" && own.lease == parseRef(r.claim.Grant.Ref).lease",
-			""}},
-			suite{"etcd", "TestARenewalNeverMovesToAnOlderLease"}},
-		{"a mirror leaves out holders", "etcd/mirror.go", []change{{
-			"!e.Held && i < place-2",
-			"i < place-2"}},
-			suite{"etcd", "TestCrowd"}},
-		{"a spare is lent after a renewal has left it", "etcd/spare.go", []change{{
-			" || s.lease != lease",
-			""}},
-			suite{"etcd", "TestASpareThatARenewalLeftIsNotLent"}},
-		{"a spare lasts only for the TTL", "etcd/spare.go", []change{{
-			"s.lease, seconds+1)",
-			"s.lease, seconds)"}},
-			suite{"etcd", "TestASpareLastsAsLongAsItsGrantSays"}},
-		{"a spare keeps a dead holder's key for more than a second", "etcd/spare.go", []change{{
-			"s.lease, seconds+1)",
-			"s.lease, seconds+2)"}},
-			suite{"etcd", "TestASpareLastsAsLongAsItsGrantSays"}},
-		{"a grant promises the second of its spare", "etcd/spare.go", []change{{
-			"s.ttl-time.Second, nil)",
-			"s.ttl-time.Second+max(0, spareTime-a.spares.now().since(s.sent)), nil)"}},
-			suite{"etcd", "TestARenewalTakesNothingFromTheGrantOfASpare"}},
-		{"a spare does not age while the machine sleeps", "etcd/spare.go", []change{{
-			"i.wall.Sub(before.wall).Abs()",
-			"0"}},
-			suite{"etcd", "TestAnOldSpareIsNotLent"}},
-		{"a spare bears two holders", "etcd/spare.go", []change{{
-			"p.idle = slices.Delete(p.idle, i, i+1)\n\t\t\treturn s",
-			"return p.idle[i]"}},
-			suite{"etcd", "TestHoldersOfASpareDoNotShareTheirFate"}},
-		{"a spare outlives a put without an answer", "etcd/spare.go", []change{{
-			"ended := a.recall(ctx, s)",
-			"ended := true"}},
-			suite{"etcd", "TestALatePutOnASpareDoesNothing"}},
-		{"a spare is lent while a withdrawal revokes it", "etcd/spare.go", []change{{
-			"s.retired = true\n\treturn s",
-			"return s"}},
-			suite{"etcd", "TestASpareThatIsBeingRevokedIsNotLent"}},
 	}
 }

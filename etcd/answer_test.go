@@ -1,0 +1,148 @@
+package etcd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/testserver"
+)
+
+// nothingLeft checks that the store has no key of r, and none of the leases that r has asked for.
+func (r *rig) nothingLeft() {
+	r.t.Helper()
+	r.must(r.Close())
+	keys, err := r.client.Get(r.t.Context(), r.names.prefix, clientv3.WithPrefix())
+	r.must(err)
+	for _, kv := range keys.Kvs {
+		r.t.Errorf("left behind: the key %q", kv.Key)
+	}
+	for _, id := range r.leases {
+		lease, err := r.client.TimeToLive(r.t.Context(), id)
+		if r.must(err); lease.TTL > 0 {
+			r.t.Errorf("left behind: the lease %x", id)
+		}
+	}
+}
+
+// breakAt makes the request number n end with the error of fail, and reports whether it came.
+func (r *rig) breakAt(n int, fail func(send func() error) error) (came func() bool) {
+	r.intercept(func(_ context.Context, _, _ any, send func() error) error {
+		if n--; n == -1 {
+			return fail(send)
+		}
+		return send()
+	})
+	return func() bool {
+		r.intercept(nil)
+		return n < 0
+	}
+}
+
+var errBroken = errors.New("the connection broke")
+
+func loseAnswer(send func() error) error {
+	_ = send()
+	return errBroken
+}
+
+// The answer to a request of an Acquire is lost: the same claim finds its grant, and a
+// withdrawal leaves nothing. Nor does it if the caller gives up at that request.
+func TestAGrantWhoseAnswerWasLostIsFound(t *testing.T) {
+	shared := newRig(t)
+	for _, queue := range []bool{false, true} {
+		for _, then := range []string{"asks again", "withdraws", "has given up"} {
+			for n, came := 0, true; came; n++ {
+				r := rigOn(t, shared.addr, fmt.Sprint(shared.names.prefix, queue, then, n, "/"))
+				r.must(r.vet(t.Context()))
+				c := r.claim("k")
+				c.Queue = queue
+				ctx, cancel := context.WithCancel(t.Context())
+				broke := r.breakAt(n, func(send func() error) error {
+					if then == "has given up" {
+						defer cancel()
+					}
+					return loseAnswer(send)
+				})
+				g, err := r.Acquire(ctx, c)
+				if cancel(); err == nil {
+					c.Grant = g
+				}
+				if came = broke(); came == (err == nil) {
+					t.Fatalf("request %d broke: %v, and Acquire returns %v", n, came, err)
+				}
+				if before := r.stored(c); then == "asks again" {
+					if c = r.take(c); before != nil && c.Grant.Token != uint64(before.ModRevision) {
+						t.Errorf("request %d: got the token %d, want %d of the first grant", n, c.Grant.Token, before.ModRevision)
+					}
+				}
+				r.release(c)
+				r.nothingLeft()
+			}
+		}
+	}
+}
+
+// The store deletes the claim and the answer is lost, or never learns of the
+// release: repeating it is right in both cases, and leaves nothing.
+func TestAReleaseIsRepeatedUntilItIsConfirmed(t *testing.T) {
+	repeat := func(r *rig, c driver.Claim, fail func(func() error) error, want error) {
+		r.breakAt(0, fail)
+		if err := r.Release(r.t.Context(), c); !errors.Is(err, errBroken) {
+			r.t.Fatalf("Release: got %v, want an unknown outcome", err)
+		}
+		if err := r.Release(r.t.Context(), c); !errors.Is(err, want) {
+			r.t.Errorf("Release again: got %v, want %v", err, want)
+		}
+		r.nothingLeft()
+	}
+	cases(t, map[string]func(r, o *rig){
+		"the request is lost": func(r, _ *rig) { repeat(r, r.take(r.claim("k")), func(func() error) error { return errBroken }, nil) },
+		"the answer is lost":  func(r, _ *rig) { repeat(r, r.take(r.claim("k")), loseAnswer, driver.ErrLost) },
+	})
+}
+
+func TestALossLeavesNothing(t *testing.T) {
+	r := newRig(t)
+	c := r.take(r.claim("k"))
+	r.expire(c)
+	r.lost(r.Renew(t.Context(), c))
+	r.lost(driver.Grant{}, r.Release(t.Context(), c))
+	r.release(r.renewed(r.take(r.claim("k"))))
+	r.nothingLeft()
+}
+
+// The core takes ErrLost for success after a release with an unknown outcome. So a release
+// that has surely not deleted the key must say so.
+func TestAFailedReleaseHidesNoLoss(t *testing.T) {
+	check := func(r *rig, b *backend, c driver.Claim) {
+		ctx, cancel := context.WithTimeout(r.t.Context(), time.Minute)
+		defer cancel()
+		if err := b.Release(ctx, c); !errors.Is(err, driver.ErrRefused) {
+			r.t.Errorf("Release: got %v, want ErrRefused", err)
+		}
+	}
+	afterLoss := func(request int) func(r, o *rig) {
+		return func(r, o *rig) {
+			c := r.take(r.claim("k"))
+			o.expire(c)
+			r.breakAt(request, loseAnswer)
+			check(r, r.backend, c)
+			r.lost(driver.Grant{}, r.Release(r.t.Context(), c))
+		}
+	}
+	cases(t, map[string]func(r, o *rig){
+		"the read fails":       afterLoss(1),
+		"the revocation fails": afterLoss(3),
+		"there is no connection": func(r, _ *rig) {
+			proxy := testserver.StartProxy(r.t, r.addr)
+			proxy.Refuse()
+			check(r, New(dial(r.t, proxy.Addr), nil).(*backend), r.take(r.claim("k")))
+		},
+	})
+}

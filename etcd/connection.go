@@ -1,0 +1,91 @@
+package etcd
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"reflect"
+	"sync"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+)
+
+// A connection carries a request: it is that of the user's client, or an extra one.
+type connection struct {
+	clientv3.KV
+	leases pb.LeaseClient // lets us choose the ID of a lease
+	grpc   *grpc.ClientConn
+}
+
+func (b *backend) connection() connection {
+	return connection{b.client.KV, clientv3.RetryLeaseClient(b.client), b.client.ActiveConnection()}
+}
+
+// An extra is a new connection to one member, for requests that get no answer. A balancer may
+// have forgotten the connections of the client. gRPC sends its first ping after 10 s at the
+// earliest, and by then a lease with the default TTL is lost.
+type extra struct {
+	connection
+	users int // guarded by extras.mu
+}
+
+// extras are the extra connections of a backend. Requests share the newest one, so that a slow
+// server does not get a connection for each.
+type extras struct {
+	mu     sync.Mutex
+	newest *extra // guarded by mu
+	member int    // of the next one; guarded by mu
+}
+
+// open returns an extra connection other than silent, which stays open until ctx ends. It
+// returns nil if the client can't have one.
+func (s *extras) open(ctx context.Context, client *clientv3.Client, silent *extra) *extra {
+	// The user may have replaced the KV, for instance with one that adds a namespace. A request
+	// that went around it would lock another key.
+	endpoints := client.Endpoints()
+	if len(endpoints) == 0 || !reflect.DeepEqual(client.KV, clientv3.NewKV(client)) {
+		return nil
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.newest == nil || s.newest == silent {
+		if s.member == 0 {
+			s.member = rand.IntN(len(endpoints))
+		}
+		s.member++
+		conn, err := client.Dial(endpoints[s.member%len(endpoints)]) // does no I/O
+		if err != nil {
+			return nil
+		}
+		kv := clientv3.NewKVFromKVClient(pb.NewKVClient(conn), client)
+		s.newest = &extra{connection: connection{kv, pb.NewLeaseClient(conn), conn}}
+	}
+	e := s.newest
+	e.users++
+	context.AfterFunc(ctx, func() { s.leave(e) })
+	return e
+}
+
+func (s *extras) leave(e *extra) {
+	s.mu.Lock()
+	e.users--
+	last := e.users == 0
+	if last && s.newest == e {
+		s.newest = nil
+	}
+	s.mu.Unlock()
+	if last {
+		_ = e.grpc.Close() // fails only if it was closed before
+	}
+}
+
+// answered reports whether err is nil, or the answer of a member that works. Any other error of
+// an extra connection says nothing about the other members.
+func answered(err error) bool {
+	refusal, ok := errors.AsType[rpctypes.EtcdError](err)
+	return err == nil || ok && refusal.Code() != codes.Unavailable
+}

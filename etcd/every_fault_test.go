@@ -1,0 +1,166 @@
+package etcd
+
+import (
+	"context"
+	"errors"
+	"path"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/faulttest"
+	"github.com/pawlock/pawl/internal/testserver"
+)
+
+func TestEveryFaultAtEveryRequest(t *testing.T) {
+	t.Parallel()
+	testserver.Needs(t, testserver.Processor)
+	addr := testserver.StartEtcd(t, testserver.EtcdOptions{Current: true})[0].Addr // its load would stall the shared one
+	faulttest.Run(t, 16, func(t *testing.T, in *faulttest.Injector) driver.Backend {
+		i := injector{t, in}
+		b := New(dial(t, addr, grpc.WithChainUnaryInterceptor(i.unary), grpc.WithChainStreamInterceptor(i.stream)), nil).(*backend)
+		// A busy client takes its spare even on a slow machine. The drift of the long TTL allows for that.
+		const slower = 4
+		began := time.Now()
+		b.spares.now = func() instant {
+			now := began.Add(time.Since(began) / slower)
+			return instant{now, now}
+		}
+		b.spares.after = func(d time.Duration, f func()) *time.Timer { return time.AfterFunc(slower*d, f) }
+		return b
+	})
+}
+
+// An injector passes the requests and events of a client through the suite. It stands below the
+// client of etcd, so the repeats of that client take part.
+type injector struct {
+	t  *testing.T
+	in *faulttest.Injector
+}
+
+// A message is a request or an answer of etcd.
+type message = proto.Message
+
+func (i injector) unary(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+	name, readOnly := path.Base(method), false
+	switch req := req.(type) {
+	case *pb.TxnRequest:
+		name, readOnly = nameOf(req), !writes(req)
+		if readOnly && !slices.ContainsFunc(req.Success, func(op *pb.RequestOp) bool { return !op.GetRequestRange().Serializable }) {
+			i.t.Errorf("a member may answer from an old state: %v", req)
+		}
+	case *pb.RangeRequest:
+		if readOnly = true; req.Serializable {
+			i.t.Errorf("a member may answer from an old state: %v", req)
+		}
+	case *pb.StatusRequest, *pb.LeaseTimeToLiveRequest:
+		readOnly = true
+	}
+	opts = slices.DeleteFunc(slices.Clone(opts), func(o grpc.CallOption) bool { _, shared := o.(grpc.PeerCallOption); return shared })
+	empty := reply.(message).ProtoReflect().Type()
+	got, err := faulttest.Send(ctx, i.in, faulttest.Request[message]{Name: name, ReadOnly: readOnly, Do: func(ctx context.Context) (message, error) {
+		got := empty.New().Interface()
+		return got, invoke(ctx, method, req, got, cc, opts...)
+	}})
+	if err == nil {
+		proto.Merge(reply.(message), got)
+	}
+	return asStatus(err)
+}
+
+// nameOf names a transaction by its operations.
+func nameOf(txn *pb.TxnRequest) string {
+	var ops []string
+	for _, op := range txn.Success {
+		switch {
+		case op.GetRequestPut() != nil:
+			ops = append(ops, "put")
+		case op.GetRequestDeleteRange() != nil:
+			ops = append(ops, "delete")
+		case len(op.GetRequestRange().RangeEnd) > 0:
+			ops = append(ops, "scan")
+		default:
+			ops = append(ops, "get")
+		}
+	}
+	return strings.Join(slices.Compact(ops), "-")
+}
+
+func asStatus(err error) error {
+	switch {
+	case errors.Is(err, faulttest.ErrBroken):
+		return status.Error(codes.Unavailable, err.Error())
+	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
+		return status.FromContextError(err).Err()
+	}
+	return err
+}
+
+func (i injector) stream(ctx context.Context, d *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+	if path.Base(method) == "LeaseKeepAlive" {
+		return &keepAliveStream{ctx: ctx, in: i.in, open: func(ctx context.Context) (grpc.ClientStream, error) { return open(ctx, d, cc, method, opts...) }}, nil
+	}
+	s, err := open(ctx, d, cc, method, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return watchStream{s, i.in.Stream()}, nil
+}
+
+// A keepAliveStream has one request and its answer.
+type keepAliveStream struct {
+	grpc.ClientStream
+	ctx     context.Context
+	in      *faulttest.Injector
+	open    func(context.Context) (grpc.ClientStream, error)
+	request any
+}
+
+func (s *keepAliveStream) SendMsg(m any) error {
+	s.request = m
+	return nil
+}
+
+func (s *keepAliveStream) RecvMsg(m any) error {
+	got, err := faulttest.Send(s.ctx, s.in, faulttest.Request[message]{Name: "LeaseKeepAlive", Do: func(ctx context.Context) (message, error) {
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		stream, err := s.open(ctx)
+		if err != nil {
+			return nil, err
+		}
+		got := new(pb.LeaseKeepAliveResponse)
+		_ = stream.SendMsg(s.request) // RecvMsg has the reason
+		return got, stream.RecvMsg(got)
+	}})
+	if err == nil {
+		proto.Merge(m.(message), got)
+	}
+	return asStatus(err)
+}
+
+type watchStream struct {
+	grpc.ClientStream
+	events *faulttest.Stream
+}
+
+func (s watchStream) RecvMsg(m any) error {
+	err := s.ClientStream.RecvMsg(m)
+	if w, ok := m.(*pb.WatchResponse); ok && err == nil {
+		var events []*mvccpb.Event
+		for _, e := range w.Events {
+			events = append(events, slices.Repeat([]*mvccpb.Event{e}, s.events.Copies("event-"+e.Type.String()))...)
+		}
+		w.Events = events
+	}
+	return err
+}

@@ -1,0 +1,126 @@
+package etcd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/pawlock/pawl/driver"
+)
+
+// live takes keys in each way that there is, and calls check between the steps.
+func (r *rig) live(check func()) {
+	o, ctx := r.other(), r.t.Context()
+	step := func(c driver.Claim) driver.Claim {
+		r.t.Helper()
+		r.settle()
+		if check(); r.stored(c) == nil {
+			r.t.Fatalf("the claim on %q has ended", c.Key)
+		}
+		return c
+	}
+	for _, c := range []driver.Claim{r.claim("first"), r.claim("on a new spare"), r.try("on an old spare")} {
+		r.release(step(r.take(c)))
+	}
+	beside := step(r.take(r.claim("beside")))
+
+	r.release(r.take(r.claim("leaves a spare")))
+	holder := o.take(o.claim("taken"))
+	waiter := step(r.refuse(r.claim("taken"), 1))
+	r.release(r.take(r.claim("leaves a spare")))
+	r.refuse(r.try("taken"), 0)
+	o.release(holder)
+	waiter = step(r.renewed(step(r.take(waiter))))
+	r.release(waiter)
+	step(beside)
+
+	writer := r.try("downgraded")
+	writer.Weight, writer.Capacity = 2, 2
+	writer = step(r.take(writer))
+	writer.Weight, writer.Downgrade = 1, true
+	writer = step(r.take(writer))
+	writer.Keep = time.Hour
+	step(r.release(writer))
+
+	forced := o.take(o.claim("forced"))
+	r.must(r.Revoke(ctx, forced.Key, forced.ID, driver.Notice{By: "ops"}))
+	if forced = o.renewed(step(forced)); forced.Grant.Notice == nil {
+		r.t.Error("the holder has no notice")
+	}
+	r.must(r.Revoke(ctx, forced.Key, forced.ID, driver.Notice{Force: true, By: "ops"}))
+	step(beside)
+	_, err := o.Renew(ctx, forced)
+	if lost, ok := errors.AsType[*driver.LostError](err); !ok || lost.Reason != driver.Forced {
+		r.t.Errorf("Renew after a force: got %v, want that it was forced", err)
+	}
+
+	theirs, err := o.client.Grant(ctx, 600)
+	r.must(err)
+	_, err = o.client.Put(ctx, r.names.line("foreign")+hex(theirs.ID), "", clientv3.WithLease(theirs.ID))
+	r.must(err)
+	r.must(r.Revoke(ctx, "foreign", hex(theirs.ID), driver.Notice{Force: true}))
+
+	beside.Grant.Ref = "" // as after a renewal whose answer was lost
+	r.release(step(beside))
+}
+
+func TestEachRequestMayArriveTwice(t *testing.T) {
+	r := newRig(t)
+	r.intercept(func(_ context.Context, _, _ any, send func() error) error {
+		_ = send() // its answer is lost
+		return send()
+	})
+	r.live(func() {})
+}
+
+func TestALateCopyOfAWriteChangesNoClaim(t *testing.T) {
+	r := newRig(t)
+	var copies []func() error
+	r.intercept(func(_ context.Context, req, _ any, send func() error) error {
+		if writes(req) {
+			copies = append(copies, send)
+		}
+		return send()
+	})
+	claims := func() (all []string) {
+		resp, err := r.client.Get(t.Context(), r.names.prefix, clientv3.WithPrefix())
+		r.must(err)
+		for _, kv := range resp.Kvs {
+			if !strings.Contains(string(kv.Key), "%pawl") {
+				all = append(all, fmt.Sprintf("%s@%d", kv.Key, kv.ModRevision))
+			}
+		}
+		return all
+	}
+	r.live(func() {
+		before := claims()
+		for _, send := range copies {
+			_ = send()
+		}
+		if after := claims(); !slices.Equal(after, before) {
+			t.Fatalf("claims: got %q after the copies, want %q", after, before)
+		}
+	})
+}
+
+// The second copy of a put finds the key taken, by the first. Then another claim of the same
+// client comes, before the first one has moved off its spare.
+func TestAPutOnASpareThatArrivesTwiceEndsNoOtherClaim(t *testing.T) {
+	r := newRig(t)
+	r.warm()
+	var second driver.Claim
+	r.onWrite(0, func(send func() error) error {
+		r.beforeWrite(0, func() { second = r.take(r.claim("second")) })
+		return errors.Join(send(), send())
+	})
+	first := r.take(r.claim("first"))
+	if r.settle(); !r.holds(first) || !r.holds(second) {
+		t.Errorf("the first claim holds: %v, the second: %v; want both", r.holds(first), r.holds(second))
+	}
+}

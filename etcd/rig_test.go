@@ -1,0 +1,276 @@
+package etcd
+
+import (
+	"context"
+	"errors"
+	"path"
+	"sync"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+	"google.golang.org/grpc"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/testserver"
+)
+
+// A rig is a backend on the shared server, with a prefix of its own. It never repeats a request
+// or gives one up, and its spares age only when the test says so. One goroutine uses it.
+type rig struct {
+	*backend
+	t      *testing.T
+	addr   string
+	ids    *driver.Identity
+	clock  instant
+	timers []func()
+
+	mu      sync.Mutex // old leases are revoked in the background
+	sent    []string
+	leases  []clientv3.LeaseID             // that it has asked for
+	hook    hook                           // guarded by mu
+	onWatch func(*pb.WatchResponse)        // sees each message of a watch, and may change it; set it before the watch
+	onStart func(r *pb.WatchCreateRequest) // runs before a watch is asked for
+}
+
+// A hook stands in for each request. Each call of send carries the request out, and sets reply.
+type hook func(ctx context.Context, req, reply any, send func() error) error
+
+func newRig(t *testing.T) *rig {
+	t.Parallel()
+	return rigOn(t, testserver.SharedEtcd(t, false).Addr, testserver.Unique()+"/")
+}
+
+func rigOn(t *testing.T, addr, prefix string) *rig {
+	r := &rig{t: t, addr: addr, ids: driver.NewIdentity("t"), clock: readClocks()}
+	client := dial(t, addr, grpc.WithChainUnaryInterceptor(r.unary), grpc.WithChainStreamInterceptor(r.stream))
+	r.backend = New(client, &Options{Prefix: prefix}).(*backend)
+	r.share, r.tidyTime = never, time.Hour
+	r.spares.now = func() instant { return r.clock }
+	r.spares.after = func(_ time.Duration, f func()) *time.Timer {
+		r.timers = append(r.timers, f)
+		return nil
+	}
+	t.Cleanup(r.settle)
+	return r
+}
+
+// other returns the rig of another process, with the same keys.
+func (r *rig) other() *rig { return rigOn(r.t, r.addr, r.names.prefix) }
+
+// dial returns a client, which ends with the test.
+func dial(t testing.TB, addr string, o ...grpc.DialOption) *clientv3.Client {
+	t.Helper()
+	client, err := clientv3.New(clientv3.Config{Endpoints: []string{addr}, DialOptions: o, Logger: zap.NewNop()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { client.Close() })
+	return client
+}
+
+func (r *rig) unary(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+	r.mu.Lock()
+	r.sent = append(r.sent, path.Base(method))
+	if grant, ok := req.(*pb.LeaseGrantRequest); ok {
+		r.leases = append(r.leases, clientv3.LeaseID(grant.ID))
+	}
+	hook := r.hook
+	r.mu.Unlock()
+	if txn, ok := req.(*pb.TxnRequest); ok && len(txn.Success)+len(txn.Failure) == 0 {
+		r.t.Errorf("a member answers a transaction without operations from its own state: %v", txn)
+	}
+	send := func() error { return invoke(context.WithoutCancel(ctx), method, req, reply, cc, opts...) }
+	if hook == nil {
+		return send()
+	}
+	return hook(ctx, req, reply, send)
+}
+
+func (r *rig) stream(ctx context.Context, d *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+	s, err := open(ctx, d, cc, method, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return rigStream{s, r}, nil
+}
+
+type rigStream struct {
+	grpc.ClientStream
+	rig *rig
+}
+
+func (s rigStream) SendMsg(m any) error {
+	if w, ok := m.(*pb.WatchRequest); ok && w.GetCreateRequest() != nil && s.rig.onStart != nil {
+		s.rig.onStart(w.GetCreateRequest())
+	}
+	return s.ClientStream.SendMsg(m)
+}
+
+func (s rigStream) RecvMsg(m any) error {
+	err := s.ClientStream.RecvMsg(m)
+	if w, ok := m.(*pb.WatchResponse); ok && err == nil && s.rig.onWatch != nil {
+		s.rig.onWatch(w)
+	}
+	return err
+}
+
+func (r *rig) intercept(h hook) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.hook = h
+}
+
+// onWrite lets f stand in for the transaction that writes next, after skip others.
+func (r *rig) onWrite(skip int, f func(send func() error) error) {
+	r.t.Cleanup(func() {
+		if skip >= 0 {
+			r.t.Error("the write that the test waits for did not come")
+		}
+	})
+	r.intercept(func(_ context.Context, req, _ any, send func() error) error {
+		if writes(req) {
+			if skip--; skip == -1 {
+				return f(send)
+			}
+		}
+		return send()
+	})
+}
+
+// beforeWrite is onWrite for something that happens just before the transaction arrives.
+func (r *rig) beforeWrite(skip int, f func()) {
+	r.onWrite(skip, func(send func() error) error {
+		f()
+		return send()
+	})
+}
+
+func writes(req any) bool {
+	txn, _ := req.(*pb.TxnRequest)
+	return len(txn.GetSuccess()) > 0 && txn.Success[0].GetRequestRange() == nil
+}
+
+// never keeps a backend from repeating a request, however busy the machine is.
+func never(context.Context, int) time.Duration { return time.Hour }
+
+// settle waits for the leases that are revoked in the background.
+func (r *rig) settle() {
+	r.discarding.Lock()
+	defer r.discarding.Unlock()
+}
+
+func (r *rig) pass(monotonic, wall time.Duration) {
+	r.clock = instant{r.clock.monotonic.Add(monotonic), r.clock.wall.Add(wall)}
+}
+
+func (r *rig) claim(key string) driver.Claim {
+	return driver.Claim{Key: key, ID: r.ids.Next(), Weight: 1, Capacity: 1, TTL: 10 * time.Minute, Queue: true}
+}
+
+// try returns a claim that does not wait.
+func (r *rig) try(key string) driver.Claim {
+	c := r.claim(key)
+	c.Queue = false
+	return c
+}
+
+func reader(c driver.Claim) driver.Claim {
+	c.Capacity = driver.Unlimited
+	return c
+}
+
+func (r *rig) must(err error) {
+	r.t.Helper()
+	if err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+func (r *rig) take(c driver.Claim) driver.Claim {
+	r.t.Helper()
+	var err error
+	c.Grant, err = r.Acquire(r.t.Context(), c)
+	r.must(err)
+	return c
+}
+
+func (r *rig) renewed(c driver.Claim) driver.Claim {
+	r.t.Helper()
+	var err error
+	c.Grant, err = r.Renew(r.t.Context(), c)
+	r.must(err)
+	return c
+}
+
+func (r *rig) release(c driver.Claim) driver.Claim {
+	r.t.Helper()
+	r.must(r.Release(r.t.Context(), c))
+	return c
+}
+
+// refuse checks that c is refused, and has that place in the queue.
+func (r *rig) refuse(c driver.Claim, place int) driver.Claim {
+	r.t.Helper()
+	g, err := r.Acquire(r.t.Context(), c)
+	if held, ok := errors.AsType[*driver.HeldError](err); !ok || held.Place != place {
+		r.t.Fatalf("Acquire: got %+v, %#v, want place %d", g, err, place)
+	}
+	return c
+}
+
+// lost checks the result of Acquire or Renew.
+func (r *rig) lost(g driver.Grant, err error) {
+	r.t.Helper()
+	if !errors.Is(err, driver.ErrLost) {
+		r.t.Fatalf("got %+v, %v, want ErrLost", g, err)
+	}
+}
+
+// warm leaves an idle spare, and returns the claim that had it.
+func (r *rig) warm() driver.Claim {
+	r.release(r.take(r.claim("k")))
+	return r.release(r.take(r.claim("k")))
+}
+
+// stored returns the key of c, or nil.
+func (r *rig) stored(c driver.Claim) *mvccpb.KeyValue {
+	r.t.Helper()
+	resp, err := r.client.Get(r.t.Context(), r.names.claim(c.Key, c.ID))
+	if r.must(err); len(resp.Kvs) == 0 {
+		return nil
+	}
+	return resp.Kvs[0]
+}
+
+func (r *rig) holds(c driver.Claim) bool {
+	r.t.Helper()
+	resp, err := r.client.Txn(r.t.Context()).If(Held(c.Key, c.ID, &Options{Prefix: r.names.prefix})).Then(clientv3.OpGet("any")).Commit()
+	r.must(err)
+	return resp.Succeeded
+}
+
+// expire ends the lease of c, as time would.
+func (r *rig) expire(c driver.Claim) {
+	r.t.Helper()
+	r.must(r.revoke(r.t.Context(), clientv3.LeaseID(r.stored(c).Lease)))
+}
+
+// lasts returns the TTL with which the server made the lease of c, 0 if that has ended.
+func (r *rig) lasts(c driver.Claim) time.Duration {
+	r.t.Helper()
+	resp, err := r.client.TimeToLive(r.t.Context(), parseRef(c.Grant.Ref).lease)
+	r.must(err)
+	return time.Duration(resp.GrantedTTL) * time.Second
+}
+
+// mirrored gives key a mirror, as a crowd would.
+func (r *rig) mirrored(key string) *mirror {
+	for range crowd {
+		r.t.Cleanup(r.attend(key))
+	}
+	return r.mirror(key)
+}

@@ -1,0 +1,141 @@
+package main
+
+func etcdMutants() []mutant {
+	const (
+		room       = "TestAGrantNeedsRoom"
+		ended      = "TestAClaimThatHasEndedIsNotGranted"
+		tokens     = "TestTokensRiseAndStay"
+		oldLease   = "TestNobodyHoldsByTheLeaseOfAnAttemptBefore"
+		mirror     = "TestAMirrorDecidesNothing"
+		everyFault = "TestEveryFaultAtEveryRequest"
+		twice      = "TestEachRequestMayArriveTwice"
+	)
+	in := func(file, name, from, to, test string) mutant {
+		return mutant{name, "etcd/" + file + ".go", []change{{from, to}}, suite{"etcd", test}}
+	}
+	return []mutant{
+		// The suite of every fault must find these without knowing of them.
+		in("crowd", "a mirror grants",
+			"l, err := m.read.readUpTo(ctx, a.backend, hint, a.claim.ID)", "l, err := hint, error(nil)", everyFault),
+		in("spare", "a spare is lent again after a put that seems refused",
+			"if l.find(a.claim.ID) == nil {", "if !a.spares.takeBack(a.id, s.lease, 0, s.receipt) {", everyFault),
+
+		// A mirror only wakes.
+		in("mirror", "a mirror's watch begins now",
+			", clientv3.WithRev(resp.Header.Revision+1)", "", "TestAMirrorWatchesFromItsRead"),
+		in("mirror", "a mirror leaves out holders",
+			"!e.Held && i < place-2", "i < place-2", "TestACrowdReadsItsQueueOnce"),
+		in("crowd", "a mirror refuses",
+			"err := a.verify(ctx, hint); err != nil", "err := a.verify(ctx, hint); err != nil && false", mirror),
+		in("crowd", "a lagging member confirms a refusal",
+			", linearizable)", ", []clientv3.Op{linearizable}[:0]...)", "TestAFloorCountsInACrowd"),
+		in("ahead", "a watch says who has left",
+			"len(now.entries) == 1 && now.entries[0].create == e.create", "len(now.entries) == 1 && !e.Held", mirror),
+
+		// A grant needs room.
+		in("acquire", "a new claim overlooks the others",
+			`clientv3.Compare(clientv3.CreateRevision(a.names.line(lock)).WithPrefix(), "=", 0),`, "", room),
+		in("acquire", "a try overlooks a claim that came after its read",
+			`"<", l.revision+1)`, `"<", l.revision+1<<20)`, room),
+		in("acquire", "a waiter is granted after its place has ended",
+			"lease, unmodified(own))", "lease, a.unforced(l))", room),
+		in("place", "a claim without a place overlooks later claims",
+			"own != nil && !own.Held", "own == nil || !own.Held", room),
+		in("record", "a foreign holder is overlooked",
+			"return e, kv.Lease != 0 && last == hex(e.lease)", "return e, false", room),
+		in("renew", "a downgrade grows",
+			" && c.Units() < own.claim(c.Key).Units()", "", room),
+
+		// A claim that has ended stays so.
+		in("acquire", "a new claim overlooks its notice",
+			`clientv3.Compare(clientv3.CreateRevision(a.names.notice(lock, id)), "=", 0),`, "", ended),
+		in("acquire", "a read overlooks a force",
+			"l.notice != nil && l.notice.Force, own == nil", "own == nil", ended),
+		in("acquire", "a grant overlooks a force after its read",
+			"{room, a.unforced(l), ", "{room, ", ended),
+		in("acquire", "a forced claim queues",
+			`"=", 0), a.unforced(l)}`, `"=", 0)}`, ended),
+		in("crowd", "a forced claim joins a crowd",
+			", a.unforced(&line{lock: m.lock})", "", ended),
+		in("acquire", "a claim that has ended is granted again",
+			"own == nil && a.known, ", "", ended),
+		in("acquire", "a grant outlives the release that overtook it",
+			"case err == nil && b.over.has(a.id):", "case false:", ended),
+		in("acquire", "a kept claim is granted again",
+			", own != nil && own.Kept:", ":", ended),
+		in("renew", "a kept claim is renewed",
+			" || own.Kept", "", ended),
+		in("renew", "a waiter is renewed",
+			" || !own.Held", "", ended),
+		in("renew", "a renewal takes any token",
+			" || !c.Downgrade && own.token() != c.Grant.Token", "", ended),
+		in("acquire", "a renewal brings a key back",
+			"still, put := []clientv3.Cmp{unmodified(own)},", "still, put := []clientv3.Cmp{},", ended),
+		in("revoke", "a force ends a claim that has gone",
+			"lease, []clientv3.Cmp{unmodified(own)}, then...", "lease, nil, then...", ended),
+		in("release", "a release overlooks a loss",
+			`[]clientv3.Cmp{clientv3.Compare(clientv3.LeaseValue(key), "=", lease)},`, "nil,", ended),
+
+		// Tokens.
+		in("acquire", "a new claim overlooks the floor",
+			`clientv3.Compare(clientv3.CreateRevision(a.names.floor(lock)), "=", 0),`, "", tokens),
+		in("acquire", "a grant overlooks a floor after its read",
+			`, clientv3.Compare(clientv3.ModRevision(a.names.floor(l.lock)), "=", l.floorMod)}`, "}", tokens),
+		in("acquire", "a grant leaves the floor as it is",
+			"a.putFloor(l.lock, least+1)", "a.putFloor(l.lock, least)", tokens),
+		in("acquire", "a candidate beyond the clock counts",
+			"f <= uint64(time.Now().Add(time.Second).UnixMicro())", "f > 0", tokens),
+		in("renew", "a renewal lowers a floor that it has read",
+			"floor < max(l.floor, uint64(l.revision)+1)", "floor < uint64(l.revision)+1", tokens),
+		in("renew", "a renewal lowers a floor that came after its read",
+			`clientv3.Compare(clientv3.ModRevision(b.names.floor(l.lock)), "=", l.floorMod),`, "", tokens),
+		in("acquire", "a renewal changes the token",
+			"\trec.Token = own.token()\n", "", tokens),
+		in("acquire", "a holder queues again",
+			`clientv3.Compare(clientv3.CreateRevision(a.key), "=", 0), a.unforced(l)`, "a.unforced(l)", tokens),
+		in("crowd", "a holder joins a crowd again",
+			`clientv3.Compare(clientv3.CreateRevision(a.key), "=", 0), `, "", tokens),
+
+		// Leases.
+		in("acquire", "a try holds by an old lease",
+			"\tcase a.old:\n", "\tcase false:\n", oldLease),
+		in("acquire", "a new claim holds by an old lease",
+			"case a.old, a.over.has(a.id):", "case a.over.has(a.id):", oldLease),
+		in("renew", "a slow renewal moves a claim to an older lease",
+			" && own.lease == parseRef(r.claim.Grant.Ref).lease", "", "TestARenewalNeverMovesToAnOlderLease"),
+		in("version", "an unsafe release grants",
+			`case flaw(version) != "":`, "case false:", "TestAnUnsafeReleaseIsRefused"),
+
+		// Requests that are slow, repeated or long.
+		in("exchange", "a slow request is given up for its copy",
+			"copies.Store(true)", "cancel()", "TestASlowAnswerCounts"),
+		in("exchange", "a repeated renewal ends its own lease",
+			"len(kvs) == 1 && kvs[0].Lease == int64(lease)", "len(kvs) < 0", twice),
+		in("release", "a repeated release is a loss",
+			"len(kvs) == 1 && string(kvs[0].Value) == mine", "len(kvs) < 0", twice),
+		in("release", "a release takes any receipt for its own",
+			" && string(kvs[0].Value) == mine", "", "TestHoldersOfASpareDoNotShareTheirFate"),
+		in("spare", "a late put lands on a spare after the release",
+			`append(a.free(), clientv3.Compare(clientv3.ModRevision(a.names.receipt(s.lease)), "=", s.receipt))`, "a.free()", "TestALateCopyOfAWriteChangesNoClaim"),
+		in("acquire", "the longest key takes the shortcut",
+			" && len(a.key) <= longKey", "", "TestTheLongestKeyFitsEachRequest"),
+
+		// Spares.
+		in("spare", "a spare is lent after a renewal has left it",
+			" || s.lease != lease", "", "TestASpareThatARenewalLeftIsNotLent"),
+		in("spare", "a spare lasts only for the TTL",
+			"s.lease, seconds+1)", "s.lease, seconds)", "TestASpareLastsAsLongAsItsGrantSays"),
+		in("spare", "a spare keeps a dead holder's key for more than a second",
+			"s.lease, seconds+1)", "s.lease, seconds+2)", "TestASpareLastsAsLongAsItsGrantSays"),
+		in("spare", "a grant promises the second of its spare",
+			"s.ttl-time.Second, nil)", "s.ttl-time.Second+max(0, spareTime-a.spares.now().since(s.sent)), nil)", "TestARenewalTakesNothingFromTheGrantOfASpare"),
+		in("spare", "a spare does not age while the machine sleeps",
+			"i.wall.Sub(before.wall).Abs()", "0", "TestAnOldSpareIsNotLent"),
+		in("spare", "a spare bears two holders",
+			"p.idle = slices.Delete(p.idle, i, i+1)\n\t\t\treturn s", "return p.idle[i]", "TestHoldersOfASpareDoNotShareTheirFate"),
+		in("spare", "a spare outlives a put without an answer",
+			"\t\ta.recall(ctx, s)\n", "", "TestALatePutOnASpareDoesNothing"),
+		in("spare", "a spare is lent while a withdrawal revokes it",
+			"s.retired = true\n\treturn s", "return s", "TestASpareThatIsBeingRevokedIsNotLent"),
+	}
+}
