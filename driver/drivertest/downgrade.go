@@ -46,8 +46,8 @@ func downgrade() []check {
 			s.needs(s.traits.Downgrade, "Downgrade")
 			key := s.key("k")
 			w := s.a.take(s.a.writer(key))
-			w.TTL = s.ttl
-			r := smaller(s, w, 1, driver.Unlimited)
+			w.Weight, w.Downgrade = 1, true
+			r := s.a.takeFor(s.ttl, w.Claim)
 			b := s.b.takeBy(s.gone(r), s.b.writer(key))
 			s.notBefore(b.answered, r.until(), s.ttl, "end of a claim that was downgraded")
 		}},

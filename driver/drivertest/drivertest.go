@@ -2,8 +2,9 @@
 // promises, as tests. Each subtest of [Run] is a guarantee under the name that
 // it has in docs/guarantees.md.
 //
-// The suite judges a store by its answers and by the clock of the test. If the machine
-// pauses, a check may repeat itself with a longer TTL, but it does not fail.
+// The suite judges a store by its answers and by the clock of the test. No check is
+// repeated. If the test or the store pauses for longer than a TTL, a check accepts what the
+// contract allows then. So give the suite a virtual clock too, if your store can have one.
 package drivertest
 
 import (
@@ -22,7 +23,7 @@ type Harness struct {
 	New func(t *testing.T) Store
 
 	// Wrap runs one check, in a bubble say: synctest.Test for a store in
-	// this process. Without it the guarantees are tested concurrently, on
+	// this process. Without it the checks run concurrently, on
 	// the real clock.
 	Wrap func(t *testing.T, check func(*testing.T))
 
@@ -32,12 +33,16 @@ type Harness struct {
 
 	// Prompt is how late the store may be with what ought to come at once:
 	// to serve a waiter when there is room, to drop a claim that has ended.
-	// It only has to be far below a minute. Default 5s.
+	// It only has to be far below a minute. Default 15s, and 5s with Wrap.
 	Prompt time.Duration
 
 	// Skip names guarantees that the store can't give, each with the reason. The
 	// documentation of the backend must say the same.
 	Skip map[string]string
+
+	// Seed decides the random moves of the clients in History, which logs it. Default: a new
+	// one for each check.
+	Seed uint64
 }
 
 // A Store is what one check runs on.
@@ -65,7 +70,10 @@ func Run(t *testing.T, h Harness) {
 		h.TTL = 250 * time.Millisecond
 	}
 	if h.Prompt == 0 {
-		h.Prompt = 5 * time.Second
+		h.Prompt = 15 * time.Second
+		if h.Wrap != nil {
+			h.Prompt = 5 * time.Second
+		}
 	}
 	for name := range h.Skip {
 		if !known(name) {
@@ -74,15 +82,16 @@ func Run(t *testing.T, h Harness) {
 	}
 	var running sync.WaitGroup
 	defer running.Wait()
+	slots := make(chan struct{}, len(guarantees())) // limits the connections to the store
 	for _, g := range guarantees() {
 		if h.Wrap != nil {
-			t.Run(g.name, func(t *testing.T) { g.run(t, h) })
+			t.Run(g.name, func(t *testing.T) { g.run(t, h, slots) })
 			continue
 		}
 		// Not t.Parallel: most of the time is spent asleep, and the number
 		// of processors is no reason to sleep one after the other.
 		running.Go(func() {
-			t.Run(g.name, func(t *testing.T) { g.run(t, h) })
+			t.Run(g.name, func(t *testing.T) { g.run(t, h, slots) })
 		})
 	}
 }
@@ -145,17 +154,26 @@ func known(name string) bool {
 	return false
 }
 
-func (g guarantee) run(t *testing.T, h Harness) {
+// run runs the checks of g. On the real clock each needs one of the slots.
+func (g guarantee) run(t *testing.T, h Harness, slots chan struct{}) {
 	if why, ok := h.Skip[g.name]; ok {
 		t.Skip(why)
 	}
+	var running sync.WaitGroup
+	defer running.Wait()
 	for _, c := range g.checks {
-		t.Run(c.name, func(t *testing.T) {
-			if h.Wrap == nil {
-				c.run(newStage(t, h))
-				return
-			}
-			h.Wrap(t, func(t *testing.T) { c.run(newStage(t, h)) })
+		play := func(t *testing.T) { c.run(newStage(t, h)) }
+		if h.Wrap != nil {
+			t.Run(c.name, func(t *testing.T) { h.Wrap(t, play) })
+			continue
+		}
+		slots <- struct{}{}
+		running.Go(func() {
+			defer func() { <-slots }()
+			t.Run(c.name, play)
 		})
+		if g.name == "Durability" { // its checks may share the server that they crash
+			running.Wait()
+		}
 	}
 }

@@ -74,7 +74,7 @@ func ownership() []check {
 	return []check{
 		{"late_release", func(s *stage) {
 			key := s.key("k")
-			a := s.a.take(lasting(s.ttl, s.a.mutex(key)))
+			a := s.a.leave(s.a.mutex(key))
 			b := s.b.takeBy(s.gone(a), s.b.mutex(key))
 			s.lost(s.a.release(a.Claim), "Release of a claim that has ended, with another holder")
 			s.b.stillHolds(&b)
@@ -88,7 +88,7 @@ func ownership() []check {
 			}
 			for _, c := range wants {
 				for _, keep := range []time.Duration{0, time.Hour} {
-					a := s.a.take(lasting(s.ttl, c))
+					a := s.a.leave(c)
 					s.b.emptyBy(s.gone(a), c.Key)
 					a.Keep = keep
 					s.lost(s.a.release(a.Claim), "first Release of a claim that has ended")
@@ -138,7 +138,7 @@ func ownership() []check {
 		}},
 		{"closed_process", func(s *stage) {
 			p, key := s.process("closed"), s.key("k")
-			h := p.take(lasting(s.ttl, p.mutex(key)))
+			h := p.leave(p.mutex(key))
 			if err := p.close(); err != nil {
 				s.Errorf("Close: %v", err)
 			}
@@ -175,20 +175,13 @@ func idempotence() []check {
 			s.a.stillHolds(&a)
 		}},
 		{"restarts_the_ttl", func(s *stage) {
-			s.patiently(func(ttl time.Duration, key string) bool {
-				a := s.a.take(lasting(ttl, s.a.mutex(key)))
-				s.store.Sleep(ttl * 6 / 10)
-				again, err := s.a.try(a.Claim)
-				if err != nil {
-					if again.answered.Before(a.until()) {
-						s.Errorf("repeated Acquire: got %v, want the same grant", err)
-					}
-					return false
-				}
+			key := s.key("k")
+			a := s.a.takeFor(s.ttl, s.a.mutex(key))
+			s.store.Sleep(s.ttl * 6 / 10)
+			if again, err := s.a.try(a.Claim); s.inTime(a, err, "repeated Acquire") {
 				b := s.b.takeBy(s.gone(again), s.b.mutex(key))
-				s.notBefore(b.answered, again.until(), ttl, "end of a claim whose Acquire was repeated")
-				return true
-			})
+				s.notBefore(b.answered, again.until(), s.ttl, "end of a claim whose Acquire was repeated")
+			}
 		}},
 		{"never_after_the_end", func(s *stage) {
 			key := s.key("released")
@@ -202,7 +195,7 @@ func idempotence() []check {
 			s.b.take(s.b.mutex(key))
 
 			key = s.key("expired")
-			a = s.a.take(lasting(s.ttl, s.a.mutex(key)))
+			a = s.a.leave(s.a.mutex(key))
 			s.b.emptyBy(s.gone(a), key)
 			_, err := s.a.try(a.Claim)
 			s.lost(err, "Acquire with an ID that has expired")

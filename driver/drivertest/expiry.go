@@ -11,7 +11,7 @@ func expiry() []check {
 	return []check{
 		{"after_the_ttl", func(s *stage) {
 			key := s.key("k")
-			a := s.a.take(lasting(s.ttl, s.a.mutex(key)))
+			a := s.a.takeFor(s.ttl, s.a.mutex(key))
 			b := s.b.takeBy(s.gone(a), s.b.mutex(key))
 			s.notBefore(b.answered, a.until(), s.ttl, "grant of a key whose holder does not renew")
 			s.lost(s.a.renew(&a), "Renew of an expired claim")
@@ -19,14 +19,14 @@ func expiry() []check {
 		}},
 		{"with_nobody_looking", func(s *stage) {
 			key := s.key("k")
-			a := s.a.take(lasting(s.ttl, s.a.mutex(key)))
+			a := s.a.takeFor(s.ttl, s.a.mutex(key))
 			s.b.emptyBy(s.gone(a), key)
 			s.notBefore(time.Now(), a.until(), s.ttl, "end of a claim, as Inspect tells it")
 			s.b.take(s.b.mutex(key))
 		}},
 		{"each_by_itself", func(s *stage) {
 			long := s.a.take(s.a.mutex(s.key("long")))
-			short := s.a.take(lasting(s.ttl, s.a.mutex(s.key("short"))))
+			short := s.a.takeFor(s.ttl, s.a.mutex(s.key("short")))
 			s.b.takeBy(s.gone(short), s.b.mutex(short.Key))
 			s.b.refuse(s.b.mutex(long.Key))
 			s.a.stillHolds(&long)
@@ -39,57 +39,42 @@ func expiry() []check {
 func renewal() []check {
 	return []check{
 		{"keeps", func(s *stage) {
-			s.patiently(func(ttl time.Duration, key string) bool {
-				a := s.a.take(lasting(ttl, s.a.mutex(key)))
-				token := a.Grant.Token
-				for range 8 {
-					s.store.Sleep(ttl / 3)
-					if b, err := s.b.try(s.b.mutex(key)); err == nil {
-						s.notBefore(b.answered, a.until(), ttl, "grant of a key whose holder renews")
-						return false
-					}
-					due := a.until()
-					if err := s.a.renew(&a); err != nil {
-						if time.Now().Before(due) {
-							s.Errorf("Renew in time: got %v, want a grant", err)
-						}
-						return false
-					}
-					if a.Grant.Token != token {
-						s.Errorf("token after Renew: got %d, want %d as before", a.Grant.Token, token)
-					}
-					s.sound(a)
+			key := s.key("k")
+			a := s.a.leave(s.a.mutex(key))
+			token := a.Grant.Token
+			for range 8 {
+				s.store.Sleep(s.ttl / 3)
+				if b, err := s.b.try(s.b.mutex(key)); err == nil {
+					s.notBefore(b.answered, a.until(), s.ttl, "grant of a key whose holder renews")
+					return
 				}
-				return true
-			})
+				if err := s.a.renew(&a); !s.inTime(a, err, "Renew") {
+					return
+				}
+				if a.Grant.Token != token {
+					s.Errorf("token after Renew: got %d, want %d as before", a.Grant.Token, token)
+				}
+				s.sound(a)
+			}
 		}},
 		{"restarts_the_ttl", func(s *stage) {
 			key := s.key("k")
-			a := s.a.take(s.a.mutex(key))
-			a.TTL = s.ttl // from now on
-			s.a.stillHolds(&a)
+			a := s.a.leave(s.a.mutex(key))
 			b := s.b.takeBy(s.gone(a), s.b.mutex(key))
 			s.notBefore(b.answered, a.until(), s.ttl, "end of a claim that was renewed with a shorter TTL")
 		}},
 		{"with_a_longer_ttl", func(s *stage) {
-			s.patiently(func(ttl time.Duration, key string) bool {
-				a := s.a.take(lasting(ttl, s.a.mutex(key)))
-				due := a.until()
-				a.TTL = 3 * ttl
-				if err := s.a.renew(&a); err != nil {
-					if time.Now().Before(due) {
-						s.Errorf("Renew in time: got %v, want a grant", err)
-					}
-					return false
-				}
+			key := s.key("k")
+			a := s.a.takeFor(s.ttl, s.a.mutex(key))
+			a.TTL = 3 * s.ttl
+			if err := s.a.renew(&a); s.inTime(a, err, "Renew") {
 				b := s.b.takeBy(s.gone(a), s.b.mutex(key))
-				s.notBefore(b.answered, a.until(), 3*ttl, "end of a claim that was renewed with a longer TTL")
-				return true
-			})
+				s.notBefore(b.answered, a.until(), 3*s.ttl, "end of a claim that was renewed with a longer TTL")
+			}
 		}},
 		{"never_resurrects", func(s *stage) {
 			expired, released, followed := s.key("expired"), s.key("released"), s.key("followed")
-			a := s.a.take(lasting(s.ttl, s.a.mutex(expired)))
+			a := s.a.leave(s.a.mutex(expired))
 			s.b.emptyBy(s.gone(a), expired)
 			s.lost(s.a.renew(&a), "Renew of an expired claim, the key free")
 			s.b.empty(expired)
@@ -101,7 +86,7 @@ func renewal() []check {
 			s.b.empty(released)
 			s.b.take(s.b.mutex(released))
 
-			a = s.a.take(lasting(s.ttl, s.a.mutex(followed)))
+			a = s.a.leave(s.a.mutex(followed))
 			b := s.b.takeBy(s.gone(a), s.b.mutex(followed))
 			s.b.drop(b.Claim)
 			s.lost(s.a.renew(&a), "Renew of an expired claim, the key held and free again since")
@@ -131,39 +116,27 @@ func renewal() []check {
 
 // keep: a claim released with a Keep goes on without its holder, for so long.
 func keep() []check {
-	// kept releases h with a Keep, and says when, or false if h has ended.
-	kept := func(s *stage, h granted, keep time.Duration) (time.Time, bool) {
-		h.Keep = keep
-		sent := time.Now()
-		if err := s.a.release(h.Claim); err != nil {
-			if time.Now().Before(h.until()) {
-				s.Errorf("Release with a Keep of %v: got %v, want nil", keep, err)
-			}
-			return sent, false
-		}
-		return sent, !time.Now().After(h.until())
-	}
-	goesOn := func(ttl func(*stage, time.Duration) time.Duration, recipe func(*process, string) driver.Claim) func(*stage) {
+	goesOn := func(take func(*process, driver.Claim) granted, recipe func(*process, string) driver.Claim) func(*stage) {
 		return func(s *stage) {
-			s.patiently(func(base time.Duration, key string) bool {
-				a := s.a.take(lasting(ttl(s, base), recipe(s.a, key)))
-				sent, ok := kept(s, a, 3*base)
-				if !ok {
-					return false
-				}
-				answered := time.Now()
-				s.lost(s.a.renew(&a), "Renew after a Release with Keep")
-				_, err := s.a.try(a.Claim)
-				s.lost(err, "Acquire after a Release with Keep")
-				s.a.release(a.Claim) // again: nil or ErrLost, and no effect
-				b := s.b.takeBy(answered.Add(3*base+s.prompt), s.b.writer(key))
-				s.notBefore(b.answered, sent.Add(3*base), 3*base, "end of a claim released with a Keep")
-				return true
-			})
+			key, keep := s.key("k"), 3*s.ttl
+			a := take(s.a, recipe(s.a, key))
+			a.Keep = keep
+			sent := time.Now()
+			if !s.inTime(a, s.a.release(a.Claim), "Release with a Keep") || over(a.sent, a.Grant.TTL) {
+				return // the claim may have ended before its release
+			}
+			answered := time.Now()
+			a.Keep = 0
+			s.lost(s.a.renew(&a), "Renew after a Release with Keep")
+			_, err := s.a.try(a.Claim)
+			s.lost(err, "Acquire after a Release with Keep")
+			s.a.release(a.Claim) // again: nil or ErrLost, and no effect
+			b := s.b.takeBy(answered.Add(keep+s.prompt), s.b.writer(key))
+			s.notBefore(b.answered, sent.Add(keep), keep, "end of a claim released with a Keep")
 		}
 	}
-	long := func(s *stage, _ time.Duration) time.Duration { return s.long }
-	short := func(_ *stage, base time.Duration) time.Duration { return base }
+	long := (*process).take
+	short := func(p *process, c driver.Claim) granted { return p.takeFor(p.stage.ttl, c) }
 	return []check{
 		{"shorter_than_the_ttl", goesOn(long, (*process).mutex)},
 		{"longer_than_the_ttl", goesOn(short, (*process).mutex)},
@@ -173,7 +146,9 @@ func keep() []check {
 			key := s.key("k")
 			a := s.a.take(s.a.mutex(key))
 			w := s.b.wait(queued(s.b.mutex(key)))
-			sent, _ := kept(s, a, s.ttl)
+			a.Keep = s.ttl
+			sent := time.Now()
+			s.a.drop(a.Claim)
 			b := w.by(s.soon().Add(s.ttl))
 			s.notBefore(b.answered, sent.Add(s.ttl), s.ttl, "grant to a waiter while the claim ahead was kept")
 		}},

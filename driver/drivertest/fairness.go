@@ -41,7 +41,7 @@ func fairness() []check {
 			key := s.key("k")
 			a := s.a.take(s.a.mutex(key))
 			for range 20 { // all of them in the time of one, and some for the store to answer
-				s.a.refuse(lasting(s.ttl, queued(s.a.mutex(key))))
+				s.a.abandon(s.a.mutex(key))
 			}
 			came := time.Now()
 			next := queued(s.b.mutex(key))
@@ -52,13 +52,10 @@ func fairness() []check {
 		{"a_place_lasts_its_ttl", fair(func(s *stage) {
 			key := s.key("k")
 			s.a.take(s.a.mutex(key))
-			dead := lasting(s.ttl, queued(s.a.mutex(key)))
-			s.a.refuse(dead)
-			for deadline := s.soon().Add(s.ttl); s.b.inspect(key, 10).Waiting > 0; s.store.Sleep(s.ttl / 20) {
-				if time.Now().After(deadline) {
-					s.Fatalf("a claim that waits and does not ask again is still in the queue, its TTL of %v long over", s.ttl)
-				}
-			}
+			s.a.abandon(s.a.mutex(key))
+			s.by(s.soon().Add(s.ttl), "the end of a claim that waits and does not ask again", func() bool {
+				return s.b.inspect(key, 10).Waiting == 0
+			})
 		})},
 	}
 }
@@ -67,22 +64,22 @@ func fairness() []check {
 // store may pass one that takes longer than a second.
 const turn = 400 * time.Millisecond
 
-// inTurn runs play until it was quick enough to be judged, and fails if it
-// saw somebody overtake.
-func (s *stage) inTurn(play func(s *stage, key string) error) {
+// inTurn fails if play saw somebody overtake. play ends each hold with makeRoom. From then on
+// the next in the queue has its turn, and loses it if the test pauses.
+func (s *stage) inTurn(play func(s *stage, key string, makeRoom func(*process, granted)) error) {
 	s.Helper()
-	var err error
-	for i := range 10 {
-		start := time.Now()
-		err = play(s, s.key(fmt.Sprint(i)))
-		if err == nil {
-			return
-		}
-		if time.Since(start) < turn {
-			break
-		}
+	var began time.Time // of the present turn
+	err := play(s, s.key("k"), func(p *process, h granted) {
+		began = time.Now()
+		p.drop(h.Claim)
+	})
+	switch {
+	case err == nil:
+	case began.IsZero() || time.Since(began) < turn:
+		s.Error(err)
+	default:
+		s.Logf("the next in the queue took %v, so the store may pass it: %v", time.Since(began), err)
 	}
-	s.Errorf("%v", err)
 }
 
 // overtakes reports c getting in ahead of others.
@@ -93,13 +90,13 @@ func (p *process) overtakes(c driver.Claim) error {
 	return nil
 }
 
-func inOrder(s *stage, key string) error {
+func inOrder(s *stage, key string, makeRoom func(*process, granted)) error {
 	holder := s.a.take(s.a.mutex(key))
 	first, second, third := queued(s.b.mutex(key)), queued(s.a.mutex(key)), queued(s.b.mutex(key))
 	s.b.refuse(first)
 	s.a.refuse(second)
 	s.b.refuse(third)
-	s.a.drop(holder.Claim)
+	makeRoom(s.a, holder)
 	for i, c := range []driver.Claim{first, second} {
 		for _, late := range [][]driver.Claim{{second, third, s.a.mutex(key), queued(s.b.mutex(key))}, {third, s.a.mutex(key)}}[i] {
 			if err := s.b.overtakes(late); err != nil {
@@ -110,13 +107,13 @@ func inOrder(s *stage, key string) error {
 		if err != nil {
 			return fmt.Errorf("number %d in the queue, with nobody ahead: %w", i+1, err)
 		}
-		s.b.drop(h.Claim)
+		makeRoom(s.b, h)
 	}
 	return nil
 }
 
 // writerFirst: readers that come while a writer waits do not starve it.
-func writerFirst(s *stage, key string) error {
+func writerFirst(s *stage, key string, makeRoom func(*process, granted)) error {
 	r := s.a.take(s.a.reader(key))
 	w, late := queued(s.b.writer(key)), queued(s.a.reader(key))
 	s.b.refuse(w)
@@ -126,7 +123,7 @@ func writerFirst(s *stage, key string) error {
 	if err := s.a.overtakes(late); err != nil {
 		return err
 	}
-	s.a.drop(r.Claim)
+	makeRoom(s.a, r)
 	if err := s.a.overtakes(late); err != nil {
 		return err
 	}
@@ -134,7 +131,7 @@ func writerFirst(s *stage, key string) error {
 	if err != nil {
 		return fmt.Errorf("writer, the next in the queue: %w", err)
 	}
-	s.b.drop(held.Claim)
+	makeRoom(s.b, held)
 	if _, err := s.a.try(late); err != nil {
 		return fmt.Errorf("reader, the next in the queue: %w", err)
 	}
@@ -143,14 +140,14 @@ func writerFirst(s *stage, key string) error {
 
 // largeFirst: a small share does not get past a large one for which there is
 // not enough room.
-func largeFirst(s *stage, key string) error {
+func largeFirst(s *stage, key string, makeRoom func(*process, granted)) error {
 	h := s.a.take(s.a.claim(key, 2, 3))
 	large := queued(s.b.claim(key, 2, 3))
 	s.b.refuse(large)
 	if err := s.a.overtakes(s.a.claim(key, 1, 3)); err != nil {
 		return err
 	}
-	s.a.drop(h.Claim)
+	makeRoom(s.a, h)
 	if _, err := s.b.try(large); err != nil {
 		return fmt.Errorf("large share, the next in the queue: %w", err)
 	}

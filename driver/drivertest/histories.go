@@ -1,6 +1,7 @@
 package drivertest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -43,7 +44,7 @@ func (s *stage) play(recipe func(*process, string, *rand.Rand) driver.Claim) {
 	var (
 		seen  history.History
 		all   sync.WaitGroup
-		seed  = rand.Uint64()
+		seed  = cmp.Or(s.seed, rand.Uint64())
 		guard = &history.Resource{History: &seen}
 		keys  = []string{s.key("x"), s.key("y")}
 		end   = time.Now().Add(min(8*s.ttl, 4*time.Second+s.ttl))
@@ -53,7 +54,7 @@ func (s *stage) play(recipe func(*process, string, *rand.Rand) driver.Claim) {
 	tooFew := func() bool { return seen.Holds() < clients && time.Since(end) < patience && !s.Failed() }
 	for i := range clients {
 		p := []*process{s.a, s.b}[i%2]
-		c := &client{process: p, rand: rand.New(rand.NewPCG(seed, uint64(i))), history: &seen, guard: guard}
+		c := &client{process: p, lag: time.Duration(i + 1), rand: rand.New(rand.NewPCG(seed, uint64(i))), history: &seen, guard: guard}
 		all.Go(func() {
 			for n := 0; n < least || n < most && time.Now().Before(end) || tooFew(); n++ {
 				c.once(recipe(p, keys[c.rand.IntN(len(keys))], c.rand))
@@ -77,6 +78,7 @@ func (s *stage) play(recipe func(*process, string, *rand.Rand) driver.Claim) {
 // A client is one goroutine of a process, with its own dice.
 type client struct {
 	*process
+	lag     time.Duration // before each attempt. On a virtual clock no two clients act at once, so the seed decides all
 	rand    *rand.Rand
 	history *history.History
 	guard   *history.Resource
@@ -101,10 +103,7 @@ func (c *client) once(claim driver.Claim) {
 	c.use(h)
 	for c.rand.IntN(2) == 0 {
 		s.store.Sleep(c.within(0.2))
-		if err := c.renew(&h); err != nil {
-			if !errors.Is(err, driver.ErrLost) || time.Now().Before(h.until()) {
-				s.Errorf("Renew in time: got %v, want a grant", err)
-			}
+		if err := c.renew(&h); !s.inTime(h, err, "Renew") {
 			return // the end of its validity was its end
 		}
 		c.history.Renewed(id, h.sent, h.Grant.TTL)
@@ -118,31 +117,28 @@ func (c *client) once(claim driver.Claim) {
 		h.Keep = c.within(0.3) + time.Millisecond
 	}
 	c.history.Ended(id, time.Now())
-	c.let(h)
-}
-
-// let releases h. It may have ended before.
-func (c *client) let(h granted) {
-	due := h.until()
-	if err := c.release(h.Claim); err != nil && (!errors.Is(err, driver.ErrLost) || time.Now().Before(due)) {
-		c.stage.Errorf("Release in time: got %v, want nil", err)
-	}
+	s.inTime(h, c.release(h.Claim), "Release")
 }
 
 // await waits for a grant, and sometimes loses patience: then it withdraws.
 func (c *client) await(claim driver.Claim) (granted, bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), c.within(1.5))
 	defer cancel()
-	for {
+	for placed := time.Now(); ; { // when the TTL of the claim began
+		c.stage.store.Sleep(c.lag)
 		h, err := c.try(claim)
 		if err == nil {
 			return h, true
 		}
 		var held *driver.HeldError
 		if !errors.As(err, &held) {
-			c.stage.Errorf("Acquire: got %v, want a grant or a *HeldError", err)
+			if !excused(err, placed, claim.TTL) {
+				c.stage.Errorf("Acquire: got %v, want a grant or a *HeldError", err)
+			}
+			c.release(claim) // the outcome may be unknown
 			return granted{}, false
 		}
+		placed = h.sent
 		c.Wait(ctx, claim, held)
 		if ctx.Err() != nil {
 			if c.rand.IntN(8) == 0 {

@@ -104,7 +104,7 @@ func listing() []check {
 		{"not_the_ended", func(s *stage) {
 			gone, over, kept := s.key("gone"), s.key("over"), s.key("kept")
 			s.a.drop(s.a.take(s.a.mutex(gone)).Claim)
-			h := s.a.take(lasting(s.ttl, s.a.mutex(over)))
+			h := s.a.leave(s.a.mutex(over))
 			s.a.take(s.a.mutex(kept))
 			s.b.emptyBy(s.gone(h), over)
 			if got := s.list(s.b, s.corner); !slices.Equal(got, []string{kept}) {

@@ -3,7 +3,6 @@ package drivertest_test
 import (
 	"os"
 	"os/exec"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -14,6 +13,9 @@ import (
 // or all. It is set in the process that TestSuiteKillsMutants starts, since a
 // suite that fails is what is wanted there and would fail the test here.
 const mutantEnv = "PAWL_TEST_MUTANT"
+
+// mutantSeed decides the games of History. In a bubble they are the same in each run.
+const mutantSeed = 1
 
 func TestMutant(t *testing.T) {
 	name := os.Getenv(mutantEnv)
@@ -28,13 +30,8 @@ func TestMutant(t *testing.T) {
 			for _, killer := range m.killers {
 				h := harness(&m.flaws, m.amnesia)
 				h.Skip = allBut(killer)
-				games := 1
-				if killer == "History" {
-					games = 3 // the moves are random
-				}
-				for survives := true; survives && games > 0; games-- {
-					survives = t.Run(killer, func(t *testing.T) { drivertest.Run(t, h) })
-				}
+				h.Seed = mutantSeed
+				t.Run(killer, func(t *testing.T) { drivertest.Run(t, h) })
 			}
 		})
 	}
@@ -73,7 +70,5 @@ func TestSuiteKillsMutants(t *testing.T) {
 
 // killedBy reports whether the subtest killer failed in the output of a run.
 func (m mutant) killedBy(killer, out string) bool {
-	// A second game is called History#01.
-	pattern := "--- FAIL: TestMutant/" + regexp.QuoteMeta(strings.ReplaceAll(m.name, " ", "_")+"/"+killer) + `(#\d+)? `
-	return regexp.MustCompile(pattern).MatchString(out)
+	return strings.Contains(out, "--- FAIL: TestMutant/"+strings.ReplaceAll(m.name, " ", "_")+"/"+killer+" ")
 }

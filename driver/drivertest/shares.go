@@ -1,6 +1,7 @@
 package drivertest
 
 import (
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -61,15 +62,12 @@ func readerWriter() []check {
 		}},
 		{"each_renews_its_own", func(s *stage) {
 			key := s.key("k")
-			dead := s.a.take(lasting(s.ttl, s.a.reader(key)))
+			dead := s.a.leave(s.a.reader(key))
 			alive := s.b.take(s.b.reader(key))
-			for deadline := s.gone(dead); len(s.b.inspect(key, 10).Holders) > 1; {
+			s.by(s.gone(dead), "the end of a reader that does not renew, beside one that does", func() bool {
 				s.b.stillHolds(&alive)
-				if time.Now().After(deadline) {
-					s.Fatalf("a reader that does not renew is kept alive by another that does")
-				}
-				s.store.Sleep(s.ttl / 5)
-			}
+				return len(s.b.inspect(key, 10).Holders) <= 1
+			})
 			s.lost(s.a.renew(&dead), "Renew of a reader that has ended")
 			s.b.refuse(s.b.writer(key))
 			s.b.drop(alive.Claim)
@@ -77,9 +75,9 @@ func readerWriter() []check {
 		}},
 		{"each_lasts_its_own_ttl", func(s *stage) {
 			key := s.key("k")
-			long := s.a.take(lasting(4*s.ttl, s.a.reader(key)))
-			s.b.take(lasting(s.ttl, s.b.reader(key)))
-			w := s.b.takeBy(s.gone(long), s.b.writer(key))
+			long := s.a.takeFor(4*s.ttl, s.a.reader(key))
+			short := s.b.takeFor(s.ttl, s.b.reader(key))
+			w := s.b.takeBy(s.gone(short).Add(long.Grant.TTL), s.b.writer(key))
 			s.notBefore(w.answered, long.until(), 4*s.ttl, "grant to a writer before the last reader's end")
 		}},
 	}
@@ -140,7 +138,7 @@ func counting() []check {
 			s.needs(s.traits.Counting, "Counting")
 			key := s.key("k")
 			s.a.take(s.a.claim(key, 1, 2))
-			short := s.a.take(lasting(s.ttl, s.a.claim(key, 1, 2)))
+			short := s.a.takeFor(s.ttl, s.a.claim(key, 1, 2))
 			b := s.b.takeBy(s.gone(short), s.b.claim(key, 1, 2))
 			s.notBefore(b.answered, short.until(), s.ttl, "grant of a unit whose holder does not renew")
 			s.b.refuse(s.b.claim(key, 1, 2))
@@ -148,30 +146,33 @@ func counting() []check {
 		{"contended", func(s *stage) {
 			s.needs(s.traits.Counting, "Counting")
 			const clients, units = 12, 4
-			s.patiently(func(_ time.Duration, key string) bool {
-				var (
-					began = time.Now()
-					all   sync.WaitGroup
-					wins  atomic.Int32
-				)
-				for i := range clients {
-					p := []*process{s.a, s.b}[i%2]
-					all.Go(func() {
-						if _, err := p.try(p.claim(key, 1, units)); err == nil {
-							wins.Add(1)
-						}
-					})
-				}
-				all.Wait()
-				n := wins.Load()
-				if n < units && time.Since(began) > time.Second {
-					return false // nobody overtakes, so an attempt may give up behind one that is slow
-				}
-				if n != units {
-					s.Errorf("%d clients at once for %d units: got %d grants", clients, units, n)
-				}
-				return true
-			})
+			var (
+				key   = s.key("k")
+				began = time.Now()
+				all   sync.WaitGroup
+				wins  atomic.Int32
+			)
+			for i := range clients {
+				p := []*process{s.a, s.b}[i%2]
+				all.Go(func() {
+					c := p.claim(key, 1, units)
+					if _, err := p.try(c); err == nil {
+						wins.Add(1)
+					} else if !errors.Is(err, driver.ErrHeld) {
+						p.release(c) // the outcome is unknown
+					}
+				})
+			}
+			all.Wait()
+			// Nobody overtakes, so an attempt may give up behind one that is slow.
+			n := int(wins.Load())
+			if n > units || n < units && time.Since(began) <= time.Second {
+				s.Fatalf("%d clients at once for %d units: got %d grants", clients, units, n)
+			}
+			for range units - n {
+				s.b.takeBy(s.soon(), s.b.claim(key, 1, units))
+			}
+			s.b.refuse(s.b.claim(key, 1, units))
 		}},
 	}
 }

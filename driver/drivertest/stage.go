@@ -24,6 +24,7 @@ type stage struct {
 	ttl    time.Duration // of claims that are left to end
 	long   time.Duration // of claims that don't end while the check runs
 	prompt time.Duration // see Harness.Prompt
+	seed   uint64        // see Harness.Seed
 	corner string        // begins every key of the check
 	a, b   *process
 }
@@ -45,7 +46,7 @@ type granted struct {
 }
 
 func newStage(t *testing.T, h Harness) *stage {
-	s := &stage{T: t, store: h.New(t), ttl: h.TTL, prompt: h.Prompt, corner: "t" + rand.Text() + "-"}
+	s := &stage{T: t, store: h.New(t), ttl: h.TTL, prompt: h.Prompt, seed: h.Seed, corner: "t" + rand.Text() + "-"}
 	if s.store.Sleep == nil {
 		s.store.Sleep = time.Sleep
 	}
@@ -115,9 +116,14 @@ func (p *process) try(c driver.Claim) (granted, error) {
 // take makes one attempt, which must succeed. A share that the backend does
 // not keep skips the check.
 func (p *process) take(c driver.Claim) granted {
-	s := p.stage
+	p.stage.Helper()
+	return p.taken(p.try(c))
+}
+
+// taken checks the answer to an attempt that must succeed.
+func (p *process) taken(h granted, err error) granted {
+	s, c := p.stage, h.Claim
 	s.Helper()
-	h, err := p.try(c)
 	switch {
 	case errors.Is(err, driver.ErrUnsupported) && !c.Exclusive() && !s.traits.Counting:
 		s.Skipf("%s does not keep shares", s.traits.Name)
@@ -231,11 +237,16 @@ func (p *process) empty(key string) {
 
 // emptyBy waits until nobody holds key, which has to be by the deadline.
 func (p *process) emptyBy(deadline time.Time, key string) {
-	s := p.stage
+	p.stage.Helper()
+	p.stage.by(deadline, "the end of all claims on "+key, func() bool { return len(p.inspect(key, 1).Holders) == 0 })
+}
+
+// by polls until done reports true. It fails only on a poll that began after the deadline.
+func (s *stage) by(deadline time.Time, what string, done func() bool) {
 	s.Helper()
-	for sent := time.Now(); len(p.inspect(key, 1).Holders) > 0; sent = time.Now() {
+	for sent := time.Now(); !done(); sent = time.Now() {
 		if sent.After(deadline) {
-			s.Fatalf("Inspect(%q): still held, %v after it had to be free", key, time.Since(deadline))
+			s.Fatalf("%s: has not come, %v after it was due", what, sent.Sub(deadline))
 		}
 		s.store.Sleep(s.ttl / 20)
 	}
@@ -264,39 +275,9 @@ func (s *stage) gone(h granted) time.Time { return h.answered.Add(h.Grant.TTL + 
 // have after such a short time.
 func (s *stage) notBefore(got, want time.Time, span time.Duration, what string) {
 	s.Helper()
-	if early := want.Sub(got); early > span/100+2*time.Millisecond {
+	if early := want.Sub(got); early > drift(span) {
 		s.Errorf("%s: came %v early", what, early)
 	}
-}
-
-// patiently calls f with a longer and longer TTL until it returns true. f
-// returns false if the machine was so slow that it could not see what it had
-// to; a store that is wrong it fails.
-func (s *stage) patiently(f func(ttl time.Duration, key string) bool) {
-	s.Helper()
-	ttl := s.ttl
-	for range 7 {
-		if f(ttl, s.key(ttl.String())) {
-			return
-		}
-		ttl *= 2
-	}
-	s.Fatalf("not one of 7 attempts went without a long pause, the last with a TTL of %v", ttl/2)
-}
-
-// knowsTheTime makes requests of p until one is answered within a share of ttl. A backend
-// may learn the store's clock from an answer. If the answer is late, the backend's idea
-// of that clock is wrong by as much.
-func (p *process) knowsTheTime(ttl time.Duration) bool {
-	p.stage.Helper()
-	for range 20 {
-		sent := time.Now()
-		p.drop(p.take(p.mutex(p.stage.key("clock"))).Claim)
-		if time.Since(sent) < ttl/5 {
-			return true
-		}
-	}
-	return false
 }
 
 // soon is when something that ought to come at once must have come.

@@ -31,7 +31,7 @@ func fencing() []check {
 		{"however_a_claim_ends", fenced(func(s *stage) {
 			key := s.key("k")
 			var last uint64
-			h := s.a.take(lasting(s.ttl, s.a.mutex(key)))
+			h := s.a.leave(s.a.mutex(key))
 			s.rises(&last, h, "at first")
 			h = s.b.takeBy(s.gone(h), s.b.mutex(key))
 			s.rises(&last, h, "after an expiry")

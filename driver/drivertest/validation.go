@@ -63,10 +63,8 @@ func validation() []check {
 		c := s.a.mutex(s.key("k"))
 		c.Label = strings.Repeat("é", driver.MaxLabel/2)
 		c.Block = driver.MaxBlock
-		if c.TTL = s.traits.MinTTL; c.TTL == 0 {
-			c.TTL = 1
-		}
 		s.a.take(c)
+		s.a.takeFor(max(s.traits.MinTTL, 1), s.a.mutex(s.key("min")))
 		if s.traits.MaxTTL > 0 {
 			h := s.a.take(lasting(s.traits.MaxTTL, s.a.mutex(s.key("max"))))
 			s.b.refuse(s.b.mutex(h.Key))
@@ -97,23 +95,33 @@ func traits() []check {
 			if !s.traits.Punctual || s.store.Stall == nil {
 				s.Skip("it is not claimed, or the harness has no Stall")
 			}
-			s.patiently(func(ttl time.Duration, key string) bool {
-				held := s.a.take(s.a.mutex(key)).Claim
-				s.store.Stall(s.a.Backend, 2*ttl)
-				began := time.Now()
+			key, stall := s.key("k"), max(2*s.ttl, 2*time.Second)
+			held := s.a.take(s.a.mutex(key)).Claim
+			s.store.Stall(s.a.Backend, stall)
+			end, returned := time.Now().Add(stall), make(chan struct{})
+			go func() {
+				defer close(returned)
 				for _, call := range []func(context.Context){
 					func(ctx context.Context) { _, _ = s.a.Acquire(ctx, s.a.mutex(key+"/another")) }, // nobody answers
 					func(ctx context.Context) { _, _ = s.a.Renew(ctx, held) },
 					func(ctx context.Context) { _ = s.a.Release(ctx, held) },
 				} {
-					ctx, cancel := context.WithTimeout(context.Background(), ttl/5)
+					ctx, cancel := context.WithTimeout(context.Background(), stall/40)
 					call(ctx)
 					cancel()
 				}
-				punctual := time.Since(began) < 2*ttl
-				s.store.Sleep(2 * ttl)
-				return punctual
-			})
+			}()
+			// The time is counted in steps, so a pause of the test counts as one step only.
+			for range 16 {
+				s.store.Sleep(stall / 20)
+			}
+			select {
+			case <-returned:
+			default:
+				s.Errorf("Acquire, Renew and Release with %v each: they wait for a store that does not answer", stall/40)
+				<-returned
+			}
+			s.store.Sleep(time.Until(end) + stall/20)
 		}},
 		{"sound", func(s *stage) {
 			t := s.traits

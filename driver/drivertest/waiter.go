@@ -30,20 +30,15 @@ func (p *process) start(c driver.Claim) *waiter {
 	return p.follow(c, p.refuse(c))
 }
 
-// refusedUntil makes one attempt, which must find no room before the claim in
-// the way ends, at end. It returns false if that was over too soon to tell.
-func (p *process) refusedUntil(end time.Time, c driver.Claim) (*driver.HeldError, bool) {
+// waitBy returns the hold of c, which must come by the deadline. It waits if the first attempt
+// finds no room.
+func (p *process) waitBy(deadline time.Time, c driver.Claim) granted {
 	p.stage.Helper()
 	h, err := p.try(c)
-	if err == nil {
-		p.stage.notBefore(h.answered, end, p.stage.ttl, "grant of a key that is held")
-		return nil, false
+	if held, ok := errors.AsType[*driver.HeldError](err); ok {
+		return p.follow(c, held).by(deadline)
 	}
-	var held *driver.HeldError
-	if !errors.As(err, &held) {
-		p.stage.Fatalf("Acquire of %q: got %v, want a grant or a *HeldError", c.Key, err)
-	}
-	return held, true
+	return p.taken(h, err)
 }
 
 // follow starts a waiter for c, which was refused with held.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"strconv"
 	"time"
 
 	"github.com/pawlock/pawl/driver"
@@ -78,34 +79,42 @@ func withdrawal() []check {
 			}
 		}},
 		{"cancelled", func(s *stage) {
-			key := s.key("k")
 			span := min(s.ttl, 500*time.Millisecond) // no claim is left to end here
-			for range 30 {
-				if !s.a.knowsTheTime(span) {
-					s.Skip("the store is too slow for this: what is cancelled at random was not even sent")
+			var (
+				keys    []string
+				unknown []driver.Claim
+				doubt   time.Duration // of the backend about the store's clock
+				settled time.Time     // no request can grant anything any more
+			)
+			for i := range 30 {
+				key := s.key(strconv.Itoa(i))
+				if keys = append(keys, key); i%2 == 0 { // a backend may have a fast path for a key that it knows
+					doubt = max(doubt, s.a.learnClock(key))
 				}
-				c := queued(s.a.mutex(key))
-				budget := time.Duration(rand.IntN(2000)) * time.Microsecond
+				c, sent := queued(s.a.mutex(key)), time.Now()
 				ctx, cancel := context.WithTimeout(context.Background(), span/2)
-				timer := time.AfterFunc(budget, cancel)
+				timer := time.AfterFunc(time.Duration(rand.IntN(2000))*time.Microsecond, cancel)
 				g, err := s.a.Acquire(ctx, c)
-				deadline, _ := ctx.Deadline()
 				timer.Stop()
 				cancel()
-				if c.Grant = g; err != nil {
-					// As the core does it: at once, and again when no
-					// request can grant anything any more.
-					s.a.drop(c)
-					if !errors.Is(err, driver.ErrRefused) {
-						s.store.Sleep(time.Until(deadline) + span/2)
-						s.a.drop(c)
-					}
-				} else {
-					s.a.drop(c)
+				// As the core does it: at once, and again when the outcome is settled.
+				c.Grant = g
+				s.a.drop(c)
+				doubt = max(doubt, time.Since(sent))
+				if err != nil && !errors.Is(err, driver.ErrRefused) {
+					unknown, settled = append(unknown, c), time.Now().Add(span+doubt)
 				}
-				s.b.drop(s.b.take(s.b.mutex(key)).Claim)
 			}
-			s.b.empty(key)
+			if len(unknown) > 0 {
+				s.store.Sleep(max(0, time.Until(settled)))
+			}
+			for _, c := range unknown {
+				s.a.drop(c)
+			}
+			for _, key := range keys {
+				s.b.drop(s.b.take(s.b.mutex(key)).Claim)
+				s.b.empty(key)
+			}
 		}},
 	}
 }
@@ -119,31 +128,33 @@ func lateRequest() []check {
 			s.Errorf("%s: got %v, want ErrRefused, or an error that leaves the outcome open", what, describe(err))
 		}
 	}
-	// slow prepares a key, and then sends an Acquire that arrives after its deadline.
-	slow := func(prepare func(s *stage, key string)) func(*stage) {
+	// slow sends an Acquire that arrives after its deadline. Before that the backend has had
+	// the key, or another one.
+	slow := func(known bool) func(*stage) {
 		return func(s *stage) {
 			if s.store.Stall == nil {
 				s.Skip("the harness has no Stall")
 			}
-			for _, recipe := range []func(*process, string) driver.Claim{(*process).mutex, (*process).reader} {
-				s.patiently(func(ttl time.Duration, key string) bool {
-					prepare(s, key)
-					if !s.a.knowsTheTime(ttl) {
-						return false
-					}
-					ctx, cancel := context.WithTimeout(context.Background(), ttl)
-					defer cancel()
-					s.store.Stall(s.a.Backend, 2*ttl)
-					_, err := s.a.Acquire(ctx, queued(recipe(s.a, key)))
-					denied(s, err, "Acquire of which the store knew nothing until its deadline")
-					s.store.Sleep(2 * ttl)
-					// When this is answered, the requests before it have arrived.
-					s.a.inspect(key, 1)
-					s.store.Sleep(ttl / 4)
-					s.b.empty(key)
-					s.b.drop(s.b.take(s.b.mutex(key)).Claim)
-					return true
-				})
+			var doubt time.Duration // of the backend about the store's clock
+			for i, recipe := range []func(*process, string) driver.Claim{(*process).mutex, (*process).reader} {
+				key := s.key(strconv.Itoa(i))
+				if known {
+					doubt = max(doubt, s.a.learnClock(key))
+				}
+				doubt = max(doubt, s.a.learnClock(s.key("clock")))
+				stall := 2*s.ttl + doubt
+				ctx, cancel := context.WithTimeout(context.Background(), s.ttl)
+				s.store.Stall(s.a.Backend, stall)
+				end := time.Now().Add(stall)
+				_, err := s.a.Acquire(ctx, queued(recipe(s.a, key)))
+				denied(s, err, "Acquire of which the store knew nothing until its deadline")
+				s.store.Sleep(max(0, time.Until(end)) + s.ttl/4)
+				// When this is answered, the requests before it have arrived.
+				s.a.inspect(key, 1)
+				s.store.Sleep(s.ttl / 4)
+				s.b.empty(key)
+				s.b.drop(s.b.take(s.b.mutex(key)).Claim)
+				cancel()
 			}
 		}
 	}
@@ -166,9 +177,9 @@ func lateRequest() []check {
 			s.b.empty(key)
 			s.b.take(s.b.mutex(key))
 		}},
-		{"on_a_slow_way", slow(func(*stage, string) {})},
+		{"on_a_slow_way", slow(false)},
 		// A backend that has read the key before may send nothing but a write. So the
 		// write itself needs the deadline.
-		{"on_a_slow_way_to_a_known_key", slow(func(s *stage, key string) { s.a.drop(s.a.take(s.a.mutex(key)).Claim) })},
+		{"on_a_slow_way_to_a_known_key", slow(true)},
 	}
 }

@@ -1,0 +1,82 @@
+package drivertest
+
+import (
+	"errors"
+	"time"
+
+	"github.com/pawlock/pawl/driver"
+)
+
+// The steps in this file use a TTL that is short enough to wait for. A pause of the test or
+// of the store may outlast such a TTL, even within one request. So each step fails only on an
+// answer that no pause can explain.
+
+// leave takes c for long, and shortens it to the TTL of the harness by a renewal. So c has a
+// token, however slow the machine is, and then is left to end.
+func (p *process) leave(c driver.Claim) granted {
+	s := p.stage
+	s.Helper()
+	h := p.take(c)
+	h.TTL = s.ttl
+	sent := time.Now()
+	if err := p.renew(&h); err != nil {
+		if !errors.Is(err, driver.ErrLost) || !over(sent, s.ttl) {
+			s.Fatalf("Renew of the holder of %q with a shorter TTL: got %v, want a grant", h.Key, err)
+		}
+		h.Grant.TTL, h.sent, h.answered = s.ttl, sent, time.Now()
+	}
+	return h
+}
+
+// takeFor makes one attempt with ttl, for checks whose subject is the TTL of an Acquire. It must
+// succeed, unless the answer comes when ttl is over. Then the result has no token.
+func (p *process) takeFor(ttl time.Duration, c driver.Claim) granted {
+	s := p.stage
+	s.Helper()
+	h, err := p.try(lasting(ttl, c))
+	if err != nil && !errors.Is(err, driver.ErrHeld) && excused(err, h.sent, ttl) {
+		s.Logf("Acquire of %q was answered after its TTL: %v", c.Key, err)
+		h.Grant = driver.Grant{TTL: ttl}
+		return h
+	}
+	return p.taken(h, err)
+}
+
+// abandon puts c in the queue with the TTL of the harness. There must be no room for it.
+func (p *process) abandon(c driver.Claim) {
+	s := p.stage
+	s.Helper()
+	h, err := p.try(lasting(s.ttl, queued(c)))
+	if !errors.Is(err, driver.ErrHeld) && !excused(err, h.sent, s.ttl) {
+		s.Fatalf("Acquire of %q with no room: got %v, want a *HeldError", c.Key, describe(err))
+	}
+}
+
+// inTime reports whether a request about h has succeeded. It may fail only if h is over.
+func (s *stage) inTime(h granted, err error, what string) bool {
+	s.Helper()
+	if err != nil && !excused(err, h.sent, h.Grant.TTL) {
+		s.Errorf("%s in time: got %v, want no error", what, err)
+	}
+	return err == nil
+}
+
+// excused reports whether the end of a claim explains err. Its ttl counts from sent.
+func excused(err error, sent time.Time, ttl time.Duration) bool {
+	return err != nil && !driver.Final(err) && over(sent, ttl)
+}
+
+// over reports whether ttl may have passed since sent, on the clock of the store.
+func over(sent time.Time, ttl time.Duration) bool { return time.Since(sent) >= ttl-drift(ttl) }
+
+// drift is by how much the clocks of the test and of the store may differ after span.
+func drift(span time.Duration) time.Duration { return span/100 + 2*time.Millisecond }
+
+// learnClock takes and releases key, and returns how long that took. A backend may learn the
+// store's clock from an answer. Its idea of that clock is then wrong by at most this time.
+func (p *process) learnClock(key string) time.Duration {
+	p.stage.Helper()
+	sent := time.Now()
+	p.drop(p.take(p.mutex(key)).Claim)
+	return time.Since(sent)
+}
