@@ -27,7 +27,7 @@ func history(s *stage) {
 		var last atomic.Uint64
 		s.race(s.resource(), 8, 25, func(int) pawl.Token {
 			t := exclusive(last.Add(1))
-			t.Shared = shares && rand.IntN(3) > 0
+			t.Shared = shares && t.Number%3 > 0
 			for range rand.IntN(20) {
 				runtime.Gosched()
 			}

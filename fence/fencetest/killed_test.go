@@ -5,7 +5,7 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
-	"time"
+	"testing/synctest"
 
 	"github.com/pawlock/pawl/fence"
 	"github.com/pawlock/pawl/fence/fencetest"
@@ -16,13 +16,16 @@ import (
 const mutantEnv = "PAWL_TEST_MUTANT"
 
 func harness(p plain) fencetest.Harness {
-	return fencetest.Harness{New: func(t *testing.T) fencetest.Store {
+	return fencetest.Harness{Wrap: synctest.Test, New: func(t *testing.T) fencetest.Store {
 		s := newServer()
 		return fencetest.Store{Guard: func() fence.Guard { return p.connect(s) }, Append: s.append, Read: s.read}
 	}}
 }
 
-func TestSuitePassesASoundGuard(t *testing.T) { fencetest.Run(t, harness(plain{})) }
+func TestSuitePassesASoundGuard(t *testing.T) {
+	t.Run("highest first", func(t *testing.T) { fencetest.Run(t, harness(plain{})) })
+	t.Run("lowest first", func(t *testing.T) { fencetest.Run(t, harness(plain{lowestFirst: true})) })
+}
 
 func TestMutant(t *testing.T) {
 	if os.Getenv(mutantEnv) == "" {
@@ -32,22 +35,13 @@ func TestMutant(t *testing.T) {
 		t.Run(m.name, func(t *testing.T) {
 			for _, killer := range m.killers {
 				h := harness(m.guard)
-				if m.guard.stuck || m.guard.trusting {
-					h.Patience = time.Second // it hangs, and is meant to
-				}
 				h.Skip = make(map[string]string)
 				for _, p := range fencetest.Promises() {
 					if p != killer {
 						h.Skip[p] = "is not asked"
 					}
 				}
-				games := 1
-				if killer == "History" || killer == "FirstWrites" || killer == "ReadAndWriteBack" {
-					games = 5 // the order of the writers is random
-				}
-				for survives := true; survives && games > 0; games-- {
-					survives = t.Run(killer, func(t *testing.T) { fencetest.Run(t, h) })
-				}
+				t.Run(killer, func(t *testing.T) { fencetest.Run(t, h) })
 			}
 		})
 	}

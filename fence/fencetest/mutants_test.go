@@ -3,7 +3,6 @@ package fencetest_test
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"strings"
 	"sync"
 	"time"
@@ -101,7 +100,7 @@ func mutants() []mutant {
 			}
 			return err
 		}}},
-		{"remembers who has written", []string{"SeenWithoutAWrite", "ReadAndWriteBack"}, plain{lazy: true}},
+		{"remembers who has written", []string{"SeenWithoutAWrite", "ReadAndWriteBack"}, plain{lazy: true, lowestFirst: true}},
 		{"never gives the turn back after a panic", []string{"PanickingWrite"}, plain{stuck: true}},
 	}
 }
@@ -123,6 +122,8 @@ type plain struct {
 	deaf     bool // goes on when the context has ended
 	stuck    bool // after a panic
 	lazy     bool // the mark is raised by a write, and not by the token
+
+	lowestFirst bool // no mistake: the order in which the barrier lets requests go
 }
 
 // A server keeps marks, and what was written.
@@ -197,8 +198,9 @@ func (g *guard) Do(ctx context.Context, resource string, token pawl.Token, write
 		g.set(name, mark)
 		return err
 	}
-	if g.racy && g.mark(name) == (fence.Mark{}) {
-		time.Sleep(time.Duration(rand.IntN(1000)) * time.Microsecond) // or it would have to be lucky
+	first := g.mark(name) == fence.Mark{}
+	g.barrier(token)
+	if g.racy && first {
 		if err := write(inner); err != nil {
 			return err
 		}
@@ -240,6 +242,16 @@ func (g *guard) Do(ctx context.Context, resource string, token pawl.Token, write
 		return err
 	}
 	return g.ended(name, write(inner))
+}
+
+// barrier holds a request until all workers have sent theirs, because the clock of a bubble moves
+// only then. The requests go on in the order of their tokens, so no luck decides who meets whom.
+func (g *guard) barrier(token pawl.Token) {
+	rank := time.Duration(token.Number % 1000)
+	if !g.lowestFirst {
+		rank = -rank
+	}
+	time.Sleep(time.Millisecond + rank)
 }
 
 func (g *guard) ended(name string, err error) error {
