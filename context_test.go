@@ -10,6 +10,7 @@ import (
 	"weak"
 
 	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/memory"
 )
 
@@ -69,11 +70,10 @@ func TestAContextFreesItself(t *testing.T) {
 		end()
 		<-under.Done()
 		under = nil
-		for began := time.Now(); trace.Value() != nil; time.Sleep(time.Millisecond) {
-			if runtime.GC(); time.Since(began) > time.Minute {
-				t.Fatalf("%s is still in memory", what)
-			}
-		}
+		polltest.Until(t, "the collection of "+what, func() bool {
+			runtime.GC()
+			return trace.Value() == nil
+		})
 	}
 	long := acquire(t, c.Mutex("long"))
 	ctx, cancel := context.WithCancel(t.Context())

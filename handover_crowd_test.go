@@ -16,15 +16,16 @@ import (
 // Goroutines of three clients, some of whom lose patience: never two leases at
 // once, tokens that rise, and nothing left behind.
 func TestCrowdWithHandOver(t *testing.T) {
+	const enough = 20_000
 	store := new(memory.Store)
 	var inside, holds atomic.Int64
 	var last atomic.Uint64
 	var wg sync.WaitGroup
 	var clients []*pawl.Client
-	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute) // against a hang
 	defer cancel()
 	for range 3 {
-		c := newClient(t, memory.New(store), &pawl.Options{TTL: 2 * time.Second, Handover: 1 + rand.IntN(20)})
+		c := newClient(t, memory.New(store), &pawl.Options{TTL: time.Hour, Handover: 1 + rand.IntN(20)})
 		clients = append(clients, c)
 		for range 16 {
 			wg.Go(func() {
@@ -36,7 +37,7 @@ func TestCrowdWithHandOver(t *testing.T) {
 					lease, err := c.Mutex("k").Acquire(patience)
 					stop()
 					if err != nil {
-						if !errors.Is(err, context.DeadlineExceeded) {
+						if !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, context.Canceled) {
 							t.Errorf("acquire: %v", err)
 						}
 						continue
@@ -45,7 +46,9 @@ func TestCrowdWithHandOver(t *testing.T) {
 					if before := last.Swap(lease.Token().Number); n != 1 || before >= lease.Token().Number {
 						t.Errorf("%d inside with token %d after %d", n, lease.Token().Number, before)
 					}
-					holds.Add(1)
+					if holds.Add(1) == enough {
+						cancel()
+					}
 					inside.Add(-1)
 					if err := lease.Release(t.Context()); err != nil {
 						t.Errorf("release: %v", err)
@@ -60,8 +63,8 @@ func TestCrowdWithHandOver(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	if holds.Load() < 100 {
-		t.Errorf("%d holds: too few to have tested anything", holds.Load())
+	if holds.Load() < enough {
+		t.Errorf("got %d holds, want %d", holds.Load(), enough)
 	}
 	wantFree(t, store, "k")
 }

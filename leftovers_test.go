@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -15,6 +16,7 @@ import (
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/backendtest"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/memory"
 )
 
@@ -211,19 +213,10 @@ func TestALeaseThatIsOverIsForgotten(t *testing.T) {
 		gone = append(gone, weak.Make(lease))
 		lease.Release(t.Context())
 	}
-	left := len(gone)
-	for deadline := time.Now().Add(30 * time.Second); left > 0 && time.Now().Before(deadline); {
+	polltest.Until(t, "the collection of all leases that are over", func() bool {
 		runtime.GC()
-		left = 0
-		for _, p := range gone {
-			if p.Value() != nil {
-				left++
-			}
-		}
-	}
-	if left > 0 {
-		t.Errorf("%d of %d leases that are over are still known", left, len(gone))
-	}
+		return !slices.ContainsFunc(gone, func(p weak.Pointer[pawl.Lease]) bool { return p.Value() != nil })
+	})
 	if !kept.Valid() {
 		t.Error("the one that is held was lost")
 	}

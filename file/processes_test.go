@@ -16,6 +16,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/file"
 	"github.com/pawlock/pawl/internal/polltest"
+	"github.com/pawlock/pawl/internal/storetest"
 )
 
 // Where a test binary is to play one of several processes, these tell it the
@@ -106,7 +107,9 @@ func (p *process) wait(t *testing.T) {
 	}
 }
 
-const workerTTL = 2 * time.Second
+// A process acquires for long, so no pause ends its claim. When the test has killed the process,
+// it shortens the claim.
+const workerTTL, killedTTL = time.Hour, 50 * time.Millisecond
 
 // work takes turns until the file "stop" is there. Each turn is seen by
 // others: a file that only one can create, and a token in a log.
@@ -115,47 +118,38 @@ func work(b driver.Backend, dir, name string) error {
 	for !exists(filepath.Join(dir, "stop")) {
 		c := mutex("k", ids.Next())
 		c.TTL, c.Queue = workerTTL, true
-		sent, err := acquireInTurn(b, &c)
-		if err != nil {
+		if err := acquireInTurn(b, &c); err != nil {
 			return err
 		}
-		if time.Since(sent) < workerTTL/2 { // else this process was stopped for long
-			if err := turn(dir, name, c.Grant.Token, sent); err != nil {
-				return err
-			}
+		if err := turn(dir, name, c.Grant.Token); err != nil {
+			return err
 		}
-		if err := b.Release(context.Background(), c); err != nil && !errors.Is(err, driver.ErrLost) {
+		if err := b.Release(context.Background(), c); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// acquireInTurn waits in the queue for c, and returns when the request that was
-// granted was sent.
-func acquireInTurn(b driver.Backend, c *driver.Claim) (sent time.Time, err error) {
+// acquireInTurn waits in the queue for c.
+func acquireInTurn(b driver.Backend, c *driver.Claim) error {
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
+	defer cancel()
 	for {
-		sent = time.Now()
-		g, err := b.Acquire(context.Background(), *c)
-		if err == nil {
+		g, err := b.Acquire(ctx, *c)
+		held, ok := errors.AsType[*driver.HeldError](err)
+		if !ok {
 			c.Grant = g
-			return sent, nil
+			return err
 		}
-		var held *driver.HeldError
-		if !errors.As(err, &held) {
-			return sent, err
-		}
-		ctx, cancel := context.WithTimeout(context.Background(), c.TTL/3) // to keep the place in the queue
-		err = b.Wait(ctx, *c, held)
-		cancel()
-		if err != nil && !errors.Is(err, context.DeadlineExceeded) {
-			return sent, err
+		if err := b.Wait(ctx, *c, held); err != nil {
+			return err
 		}
 	}
 }
 
 // turn enters and leaves with the grant of token.
-func turn(dir, name string, token uint64, sent time.Time) error {
+func turn(dir, name string, token uint64) error {
 	inside := filepath.Join(dir, "inside")
 	me := name + "-" + strconv.FormatUint(token, 10)
 	mine := filepath.Join(dir, me)
@@ -168,8 +162,8 @@ func turn(dir, name string, token uint64, sent time.Time) error {
 		if err != nil {
 			return fmt.Errorf("%s came in as another left: %w", me, err)
 		}
-		if err := excused(dir, string(other)); err != nil {
-			return fmt.Errorf("%s came in: %w", me, err)
+		if who, _, _ := strings.Cut(string(other), "-"); !exists(filepath.Join(dir, "killed-"+who)) {
+			return fmt.Errorf("%s came in while %s was inside", me, other)
 		}
 		os.Remove(inside)
 	}
@@ -180,25 +174,7 @@ func turn(dir, name string, token uint64, sent time.Time) error {
 	fmt.Fprintf(log, "%d %s\n", token, name)
 	log.Close()
 	time.Sleep(rand.N(2 * time.Millisecond))
-	if time.Since(sent) > workerTTL*9/10 { // the machine slept: who comes in now may do so
-		return mark(dir, "late-"+me)
-	}
 	return os.Remove(inside)
-}
-
-// excused waits to hear that other, who is inside, was killed there or had the
-// end of its claim go by, and returns an error if neither is so.
-func excused(dir, other string) error {
-	name, _, _ := strings.Cut(other, "-")
-	for end := time.Now().Add(5 * time.Second); ; time.Sleep(time.Millisecond) {
-		if exists(filepath.Join(dir, "killed-"+name)) || exists(filepath.Join(dir, "late-"+other)) {
-			return nil
-		}
-		still, _ := os.ReadFile(filepath.Join(dir, "inside"))
-		if string(still) != other || time.Now().After(end) {
-			return fmt.Errorf("%s was inside", other)
-		}
-	}
 }
 
 func mark(dir, name string) error { return os.WriteFile(filepath.Join(dir, name), nil, 0o600) }
@@ -211,6 +187,7 @@ func exists(path string) bool {
 func TestProcessesExcludeEachOtherAlsoWhenKilled(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
+	b := open(t, filepath.Join(dir, "locks"))
 	var (
 		workers []*process
 		started int
@@ -239,6 +216,7 @@ func TestProcessesExcludeEachOtherAlsoWhenKilled(t *testing.T) {
 		}
 		p.kill()
 		mark(dir, "killed-"+p.name)
+		storetest.Shorten(t, b, "k", p.name, killedTTL)
 		workers[i] = launch()
 	}
 	mark(dir, "stop")
@@ -282,14 +260,14 @@ func hold(b driver.Backend, dir, name string) error {
 	if err := os.WriteFile(filepath.Join(dir, "held"), fmt.Append(nil, g.Token), 0o600); err != nil {
 		return err
 	}
-	select {}
+	time.Sleep(workerTTL)
+	return nil
 }
 
 func TestClaimOfAKilledHolderEndsWithItsTTL(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	b := open(t, filepath.Join(dir, "locks"))
-	began := time.Now()
 	holder := start(t, dir, "holder", "h")
 	var text []byte
 	polltest.Until(t, "held", func() bool {
@@ -298,15 +276,19 @@ func TestClaimOfAKilledHolderEndsWithItsTTL(t *testing.T) {
 	})
 	holder.kill()
 	c := mutex("k", "next")
-	c.Queue = true
-	if _, err := acquireInTurn(b, &c); err != nil {
+	c.TTL, c.Queue = workerTTL, true
+	_, err := b.Acquire(t.Context(), c)
+	wantErr(t, "the key of a holder that was killed", err, driver.ErrHeld)
+	began := time.Now()
+	storetest.Shorten(t, b, "k", "h", killedTTL)
+	if err := acquireInTurn(b, &c); err != nil {
 		t.Fatal(err)
 	}
 	if token, err := strconv.ParseUint(string(text), 10, 64); err != nil || c.Grant.Token <= token {
 		t.Errorf("token after the killed holder's %s: got %d, want more", text, c.Grant.Token)
 	}
-	if took := time.Since(began); took < workerTTL {
-		t.Errorf("granted %v after the killed holder was started: its TTL is %v", took, workerTTL)
+	if took := time.Since(began); took < killedTTL {
+		t.Errorf("granted %v after the killed holder was renewed: its TTL is %v", took, killedTTL)
 	}
 }
 

@@ -30,15 +30,16 @@ func election() []check {
 			old := receive(s, elected, "the first leader")
 			line.cut()
 			next, err := s.b.Election(key).Campaign(s.ctx)
-			won := time.Now()
+			won, lost := time.Now(), old.Check(0)
 			if err != nil {
 				s.Fatalf("campaign: %v", err)
 			}
-			if end := receive(s, ended, "the end of the first leader"); !end.Before(won) {
+			// On the real clock a pause can hold up the goroutine of the first leader.
+			if end := receive(s, ended, "the end of the first leader"); s.virtual && !end.Before(won) {
 				s.Errorf("the first leader ended %v after the second had won", end.Sub(won))
 			}
-			if err := old.Check(0); !errors.Is(err, pawl.ErrLost) {
-				s.Errorf("the first leader: got %v, want ErrLost", err)
+			if !errors.Is(lost, pawl.ErrLost) {
+				s.Errorf("the first leader, when the second had won: got %v, want ErrLost", lost)
 			}
 			if next.Token().Number <= old.Token().Number {
 				s.Errorf("token: got %d, want more than %d", next.Token().Number, old.Token().Number)

@@ -124,6 +124,7 @@ type stage struct {
 	ttl     time.Duration
 	ctx     context.Context // ends long after everything should have come
 	prefix  string
+	virtual bool // the clock, so nothing pauses
 	traits  driver.Traits
 	sleeps  func()       // lets the next check begin
 	a, b    *pawl.Client // of two processes
@@ -139,7 +140,7 @@ const shortTTL = 10 * time.Second
 var stages atomic.Int64
 
 func newStage(t *testing.T, h Harness) *stage {
-	s := &stage{T: t, connect: h.New(t), ttl: h.TTL, sleeps: func() {}}
+	s := &stage{T: t, connect: h.New(t), ttl: h.TTL, virtual: h.Wrap != nil, sleeps: func() {}}
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	t.Cleanup(cancel)
 	s.ctx = ctx

@@ -24,17 +24,19 @@ func busy(t *testing.T, connect func() driver.Backend) {
 	if _, err := b.Mutex("busy").TryAcquire(t.Context()); !errors.Is(err, pawl.ErrHeld) {
 		t.Errorf("one attempt: got %v, want ErrHeld", err)
 	}
-	// A wait that ends before the store's first answer can't know that the key is held.
+	// This wait ends by its deadline. If that comes before the store's first answer, the client
+	// can't know that the key is held.
 	var answered atomic.Bool
-	b = b.With(pawl.Options{Observer: &pawl.Observer{Waiting: func(string, *pawl.HeldError) { answered.Store(true) }}})
-	var err error
-	for wait := 250 * time.Millisecond; !answered.Load() && wait < time.Minute; wait *= 2 {
-		if _, err = b.With(pawl.Options{Wait: wait}).Mutex("busy").Acquire(t.Context()); !errors.Is(err, context.DeadlineExceeded) {
-			break
-		}
+	timed := b.With(pawl.Options{Wait: 250 * time.Millisecond, Observer: &pawl.Observer{Waiting: func(string, *pawl.HeldError) { answered.Store(true) }}})
+	if _, err := timed.Mutex("busy").Acquire(t.Context()); !errors.Is(err, pawl.ErrHeld) && (answered.Load() || !errors.Is(err, context.DeadlineExceeded)) {
+		t.Errorf("a wait until its deadline: got %v, want ErrHeld", err)
 	}
-	if !errors.Is(err, pawl.ErrHeld) {
-		t.Errorf("a wait: got %v, want ErrHeld", err)
+	// This wait ends after the first answer, however long that takes.
+	ctx, cancel := context.WithCancel(patient(t))
+	defer cancel()
+	told := b.With(pawl.Options{Observer: &pawl.Observer{Waiting: func(string, *pawl.HeldError) { cancel() }}})
+	if _, err := told.Mutex("busy").Acquire(ctx); !errors.Is(err, pawl.ErrHeld) {
+		t.Errorf("a wait that is cancelled: got %v, want ErrHeld", err)
 	}
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/adapters/certmagiclock"
 	"github.com/pawlock/pawl/internal/polltest"
+	"github.com/pawlock/pawl/internal/storetest"
 )
 
 // lockName is the name that certmagic gives to the lock of a certificate.
@@ -52,7 +53,7 @@ const childEnv = "PAWL_TEST_CERTMAGIC_CHILD"
 func TestAServerThatDiesFreesItsLock(t *testing.T) {
 	ca := newAuthority(t)
 	if addr := os.Getenv(childEnv); addr != "" {
-		r := newReplica(t, addr, pawl.Options{TTL: time.Second, Label: "dies"})
+		r := newReplica(t, addr, pawl.Options{TTL: time.Hour, Label: "dies"})
 		t.Fatal(obtain(t.Context(), r, ".", ca)) // the authority never answers
 	}
 	dir, r := t.TempDir(), startReplicas(t)[0]
@@ -68,6 +69,8 @@ func TestAServerThatDiesFreesItsLock(t *testing.T) {
 		return err == nil && len(state.Holders) == 1 && state.Holders[0].Label == "dies"
 	})
 	child.Process.Kill()
+	child.Wait() // it renews no more
+	storetest.Shorten(t, r.backend, "certmagic/"+lockName, "dies", 100*time.Millisecond)
 	close(ca.open)
 	if err := obtain(t.Context(), r, dir, ca); err != nil {
 		t.Error(err)

@@ -9,6 +9,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/redis/goredis"
 )
@@ -19,6 +20,7 @@ const patience = time.Minute
 // A replica is one machine of several that do the same work.
 type replica struct {
 	*pawl.Client
+	backend  driver.Backend
 	addr     string        // of the Redis server
 	released chan struct{} // receives each release
 	lost     chan struct{} // receives each loss
@@ -36,16 +38,16 @@ func startReplicas(t *testing.T) []*replica {
 
 func newReplica(t *testing.T, addr string, opts pawl.Options) *replica {
 	t.Helper()
-	rdb := redis.NewClient(&redis.Options{Addr: addr})
+	rdb := redis.NewClient(&redis.Options{Addr: addr, ReadTimeout: patience})
 	t.Cleanup(func() { rdb.Close() })
-	r := &replica{addr: addr, released: make(chan struct{}, 100), lost: make(chan struct{}, 100)}
+	r := &replica{backend: goredis.New(rdb), addr: addr, released: make(chan struct{}, 100), lost: make(chan struct{}, 100)}
 	opts.RenewEvery = 100 * time.Millisecond // to hear soon of a request or a loss
 	opts.Observer = &pawl.Observer{
 		Released: func(*pawl.Lease, time.Duration, error) { r.released <- struct{}{} },
 		Lost:     func(*pawl.Lease, *pawl.LostError) { r.lost <- struct{}{} },
 	}
 	var err error
-	if r.Client, err = pawl.New(goredis.New(rdb), &opts); err != nil {
+	if r.Client, err = pawl.New(r.backend, &opts); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { r.Close() })

@@ -7,13 +7,13 @@ import (
 	"net/url"
 	"strings"
 	"testing"
-	"time"
 
 	_ "github.com/go-sql-driver/mysql"
 	_ "github.com/jackc/pgx/v5/stdlib"
 	_ "modernc.org/sqlite"
 
 	"github.com/pawlock/pawl/fence/fencesql"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
@@ -131,16 +131,11 @@ func (d *database) awaitWaiter(t *testing.T) {
 		fencesql.PostgreSQL: "SELECT count(*) FROM pg_locks WHERE NOT granted",
 		fencesql.MySQL:      "SELECT variable_value FROM information_schema.global_status WHERE variable_name = 'Innodb_row_lock_current_waits'",
 	}[d.dialect]
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(5 * time.Millisecond) {
+	polltest.Until(t, "somebody waits", func() bool {
 		var n int
 		if err := db.QueryRowContext(t.Context(), query).Scan(&n); err != nil {
 			t.Fatal(err)
 		}
-		if n > 0 {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatal("nobody waits")
-		}
-	}
+		return n > 0
+	})
 }

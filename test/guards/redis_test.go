@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"time"
 
 	goredis "github.com/redis/go-redis/v9"
 
@@ -19,7 +20,7 @@ import (
 
 // dial returns a client of the server at addr that ends with the test.
 func dial(t *testing.T, addr string) *goredis.Client {
-	rdb := goredis.NewClient(&goredis.Options{Addr: addr, ContextTimeoutEnabled: true})
+	rdb := goredis.NewClient(&goredis.Options{Addr: addr, ContextTimeoutEnabled: true, ReadTimeout: time.Minute})
 	t.Cleanup(func() { rdb.Close() })
 	return rdb
 }
@@ -59,7 +60,7 @@ func list(t *testing.T, rdb goredis.UniversalClient, key string) []string {
 // or without a hash tag.
 func TestAResourceOfAClusterIsWhereItsKeyIs(t *testing.T) {
 	cluster := testserver.StartCluster(t, testserver.ClusterOptions{})
-	rdb := goredis.NewClusterClient(&goredis.ClusterOptions{Addrs: cluster.Addrs(), ContextTimeoutEnabled: true})
+	rdb := goredis.NewClusterClient(&goredis.ClusterOptions{Addrs: cluster.Addrs(), ContextTimeoutEnabled: true, ReadTimeout: time.Minute})
 	t.Cleanup(func() { rdb.Close() })
 	guard := fenceredis.New(adapter.NewNode(rdb))
 	for _, name := range []string{"a", "b", "c", "invoice:42", "{tag}:a", "x{tag}y", "{", "a{", "%", "{%}", "%7D"} {
@@ -179,7 +180,7 @@ func TestAMarkInRedisOutlivesTheServer(t *testing.T) {
 func TestTheRightsOfAGuardAreEnough(t *testing.T) {
 	server := testserver.StartRedis(t, testserver.RedisOptions{})
 	server.Do("ACL", "SETUSER", "writer", "on", ">secret", "resetkeys", "~pawl.mark*", "~invoice:*", "-@all", "+eval", "+evalsha", "+hmget", "+hset", "+rpush", "+hello", "+ping")
-	rdb := goredis.NewClient(&goredis.Options{Addr: server.Addr, Username: "writer", Password: "secret", DisableIdentity: true})
+	rdb := goredis.NewClient(&goredis.Options{Addr: server.Addr, Username: "writer", Password: "secret", DisableIdentity: true, ReadTimeout: time.Minute})
 	t.Cleanup(func() { rdb.Close() })
 	guard := fenceredis.New(adapter.NewNode(rdb))
 	err := guard.Do(t.Context(), "invoice:42", pawl.Token{Key: "k", Number: 5}, func(ctx context.Context) error { return push(ctx, "invoice:42", "x") })

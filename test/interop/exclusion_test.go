@@ -18,6 +18,7 @@ import (
 	redsyncpool "github.com/go-redsync/redsync/v4/redis/goredis/v9"
 
 	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/quorum"
 	"github.com/pawlock/pawl/redis/goredis"
@@ -114,7 +115,7 @@ func TestEachExcludesTheOther(t *testing.T) {
 			if !theirs.acquire(t, key, 30*time.Second) {
 				t.Fatal("they can't have a key that we have released")
 			}
-			s.Do("PEXPIRE", key, 1000) // some peers derive their timeouts from the TTL, so they ask for a long one
+			s.Do("PEXPIRE", key, 200) // some peers derive their timeouts from the TTL, so they ask for a long one
 			lease, err := mutex.Acquire(ctx)
 			if err != nil {
 				t.Fatalf("Acquire of what they forgot: %v", err)
@@ -135,15 +136,10 @@ func TestEachExcludesTheOther(t *testing.T) {
 // awaitWaiter waits until somebody waits.
 func awaitWaiter(t *testing.T, c *pawl.Client) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); ; time.Sleep(5 * time.Millisecond) {
+	polltest.Until(t, "somebody waits", func() bool {
 		state, err := c.Inspect(t.Context(), resource)
-		if err == nil && state.Waiting > 0 {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("nobody waits: %+v, %v", state, err)
-		}
-	}
+		return err == nil && state.Waiting > 0
+	})
 }
 
 // A majority of the same servers excludes another.
@@ -157,7 +153,7 @@ func TestQuorumsOnTheSameServersExcludeEachOther(t *testing.T) {
 		nodes = append(nodes, quorum.Node{Name: s.Addr, Backend: b})
 		pools = append(pools, redsyncpool.NewPool(dial(t, s)))
 	}
-	b, err := quorum.New(nodes, nil)
+	b, err := quorum.New(nodes, &quorum.Options{Timeout: patience})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -44,7 +44,7 @@ func newPeers() map[string]func(*testing.T, *testserver.Redis) peer {
 }
 
 func dial(t *testing.T, s *testserver.Redis) *goredis.Client {
-	rdb := goredis.NewClient(&goredis.Options{Addr: s.Addr, ContextTimeoutEnabled: true})
+	rdb := goredis.NewClient(&goredis.Options{Addr: s.Addr, ContextTimeoutEnabled: true, ReadTimeout: patience})
 	t.Cleanup(func() { rdb.Close() })
 	return rdb
 }

@@ -71,7 +71,7 @@ func open(t *testing.T) *sql.DB {
 }
 
 func connect(t *testing.T, addr string) *pawl.Client {
-	rdb := redis.NewClient(&redis.Options{Addr: addr})
+	rdb := redis.NewClient(&redis.Options{Addr: addr, ReadTimeout: time.Minute})
 	t.Cleanup(func() { rdb.Close() })
 	client, err := pawl.New(goredis.New(rdb), nil)
 	if err != nil {

@@ -9,11 +9,14 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/pawlock/pawl/fence/fencesql"
+	"github.com/pawlock/pawl/internal/storetest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/sqlstore"
 )
@@ -38,24 +41,24 @@ func TestTheLateWriteOfAPausedWorker(t *testing.T) {
 			url, set, balance := store.start(t)
 			t.Run("Unguarded", func(t *testing.T) {
 				set(100)
-				code, out := pausedWhileAnotherWrites(t, url, "-unguarded")
+				code, out := pausedWhileAnotherWrites(t, url, t.TempDir(), "-unguarded")
 				if got := balance(); code != 0 || got != "110" {
 					t.Errorf("the balance is %s, and the late worker ended with %d; want 110, the 5 of the other worker being lost:\n%s", got, code, out)
 				}
 				set(100)
-				code, out = pausedUntilAnotherHasRead(t, url, "-unguarded")
+				code, out = pausedUntilAnotherHasRead(t, url, t.TempDir(), "-unguarded")
 				if got := balance(); code != 0 || got != "105" {
 					t.Errorf("the balance is %s, and the late worker ended with %d; want 105, its own 10 being lost:\n%s", got, code, out)
 				}
 			})
 			t.Run("Guarded", func(t *testing.T) {
 				set(100)
-				code, out := pausedWhileAnotherWrites(t, url)
+				code, out := pausedWhileAnotherWrites(t, url, t.TempDir())
 				if got := balance(); code != 79 || !strings.Contains(out, "refused") || got != "105" {
 					t.Errorf("the balance is %s, and the late worker ended with %d; want 105 and a refusal:\n%s", got, code, out)
 				}
 				set(100)
-				code, out = pausedUntilAnotherHasRead(t, url)
+				code, out = pausedUntilAnotherHasRead(t, url, t.TempDir())
 				if got := balance(); code != 79 || !strings.Contains(out, "refused") || got != "105" {
 					t.Errorf("late before the other wrote: the balance is %s, and the late worker ended with %d; want 105 and a refusal:\n%s", got, code, out)
 				}
@@ -67,11 +70,11 @@ func TestTheLateWriteOfAPausedWorker(t *testing.T) {
 // With the lock and the account in one database no token is needed.
 func TestTheLateWriteBesideItsLock(t *testing.T) {
 	url, set, balance := startPostgres(t)
-	for name, pause := range map[string]func(*testing.T, string, ...string) (int, string){
+	for name, pause := range map[string]func(*testing.T, string, string, ...string) (int, string){
 		"while another wrote": pausedWhileAnotherWrites, "until another had read": pausedUntilAnotherHasRead,
 	} {
 		set(100)
-		code, out := pause(t, url, "-locks", "")
+		code, out := pause(t, url, "")
 		if got := balance(); code != 79 || !strings.Contains(out, "refused") || got != "105" {
 			t.Errorf("paused %s: the balance is %s, and the late worker ended with %d; want 105 and a refusal:\n%s", name, got, code, out)
 		}
@@ -80,12 +83,9 @@ func TestTheLateWriteBesideItsLock(t *testing.T) {
 
 // pausedWhileAnotherWrites runs a worker that adds 10, stops it when it has read the
 // balance, has another add 5, and continues the first. It returns how that ends.
-func pausedWhileAnotherWrites(t *testing.T, url string, flags ...string) (code int, out string) {
+func pausedWhileAnotherWrites(t *testing.T, url, locks string, flags ...string) (code int, out string) {
 	t.Helper()
-	flags = append([]string{"-account", url, "-locks", t.TempDir()}, flags...)
-	first := startWorker(t, append(flags, "-add", "10")...)
-	first.stop()
-	other := startWorker(t, append(flags, "-add", "5", "-ttl", "1m")...)
+	first, other := overtaken(t, url, locks, flags)
 	if code, out := other.end(); code != 0 || !strings.Contains(out, "wrote 105") {
 		t.Fatalf("the other worker ended with %d, want it to write 105:\n%s", code, out)
 	}
@@ -94,17 +94,43 @@ func pausedWhileAnotherWrites(t *testing.T, url string, flags ...string) (code i
 
 // pausedUntilAnotherHasRead is the same, but the first goes on when the other has read
 // the balance, and before it writes.
-func pausedUntilAnotherHasRead(t *testing.T, url string, flags ...string) (code int, out string) {
+func pausedUntilAnotherHasRead(t *testing.T, url, locks string, flags ...string) (code int, out string) {
 	t.Helper()
-	flags = append([]string{"-account", url, "-locks", t.TempDir()}, flags...)
-	first := startWorker(t, append(flags, "-add", "10")...)
-	first.stop()
-	other := startWorker(t, append(flags, "-add", "5", "-ttl", "1m")...)
+	first, other := overtaken(t, url, locks, flags)
 	code, out = first.end()
 	if code, out := other.end(); code != 0 || !strings.Contains(out, "wrote 105") {
 		t.Fatalf("the other worker ended with %d, want it to write 105:\n%s", code, out)
 	}
 	return code, out
+}
+
+// overtaken returns a worker that was stopped past its lease, and the next holder. Both have
+// read the balance. The locks are in the directory locks, or beside the account if that is empty.
+//
+// The first worker asks for an hour. So no pause ends its lease before it has read, and it is
+// not stopped in the middle of a renewal, which would hold up the store.
+func overtaken(t *testing.T, url, locks string, flags []string) (first, other *worker) {
+	t.Helper()
+	flags = slices.Concat([]string{"-account", url, "-locks", locks, "-ttl", "1h"}, flags)
+	first = startWorker(t, append(flags, "-add", "10")...)
+	first.stop()
+	shortenLease(t, url, locks)
+	return first, startWorker(t, append(flags, "-add", "5")...)
+}
+
+// shortenLease renews the claim on the account for a moment only, so that it runs out.
+func shortenLease(t *testing.T, url, locks string) {
+	t.Helper()
+	acc, err := openAccount(url)
+	if err != nil {
+		t.Fatal(err)
+	}
+	store, err := openLocks(locks, acc)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer store.Close()
+	storetest.Shorten(t, store, "account", "", 100*time.Millisecond)
 }
 
 // A worker is a process that has read a balance of 100 and waits for a line.
@@ -195,5 +221,5 @@ func startPostgres(t *testing.T) (string, func(int), func() string) {
 
 func startRedis(t *testing.T) (string, func(int), func() string) {
 	server := testserver.StartRedis(t, testserver.RedisOptions{})
-	return "redis://" + server.Addr, func(balance int) { server.Do("SET", "account", balance) }, func() string { return server.Do("GET", "account").(string) }
+	return "redis://" + server.Addr + "?read_timeout=1m", func(balance int) { server.Do("SET", "account", balance) }, func() string { return server.Do("GET", "account").(string) }
 }
