@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -41,9 +42,10 @@ type arena struct {
 	duped    sync.WaitGroup
 	dupes    atomic.Int64 // requests sent twice
 
-	mu   sync.Mutex
-	live []*testserver.Redis // whose keys are sampled; guarded by mu
-	seen map[string]int      // errors that the clients' requests got; guarded by mu
+	mu    sync.Mutex
+	live  []*testserver.Redis // whose keys are sampled; guarded by mu
+	seen  map[string]int      // errors that the clients' requests got; guarded by mu
+	found []string            // what is wrong; guarded by mu
 }
 
 // A station is a client of pawl with connections of its own.
@@ -100,6 +102,18 @@ func build(t *testing.T, f fault, guarded bool, wrap func(driver.Backend, goredi
 		a.child = startChild(t, a.server.Addr)
 	}
 	return a
+}
+
+func (a *arena) wrong(format string, args ...any) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.found = append(a.found, fmt.Sprintf(format, args...))
+}
+
+func (a *arena) findings() []string {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return slices.Clone(a.found)
 }
 
 // sample makes servers those whose keys are looked at.

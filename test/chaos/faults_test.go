@@ -35,6 +35,7 @@ type fault struct {
 	outlasts  bool // the lock of the witness is lost, because it is cut off for too long
 	keeps     bool // the lock of the witness survives
 	layout    layout
+	witness   *pawl.Options            // in place of those that holding chooses
 	prepare   func(*arena)             // before the witness acquires
 	strike    func(*arena, *rand.Rand) // and heal
 
@@ -48,6 +49,8 @@ type fault struct {
 // time to count. If nothing takes the lock away, a busy machine must not do it either.
 func (f *fault) holding(guarded bool) *pawl.Options {
 	switch {
+	case f.witness != nil:
+		return f.witness
 	case f.forgets && !guarded, f.keeps:
 		return &pawl.Options{TTL: 30 * time.Second, RenewEvery: 300 * ms}
 	case f.outlasts:

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -67,8 +68,13 @@ func lockModel(exclusive bool) porcupine.Model {
 	}
 }
 
+// stepsPerOp limits the search of the model by the size of the history, so the verdict does not
+// depend on the speed of the machine. The search grows with the operations that overlap.
+const stepsPerOp = 10_000
+
 // linearizable asks the model about the operations on one key. Without exclusive
-// the ends of promises mean nothing, and are left out.
+// the ends of promises mean nothing, and are left out. The result is porcupine.Unknown
+// if the search takes more than stepsPerOp for each operation.
 func linearizable(ops []op, exclusive bool) porcupine.CheckResult {
 	var history []porcupine.Operation
 	for i, o := range ops {
@@ -77,7 +83,34 @@ func linearizable(ops []op, exclusive bool) porcupine.CheckResult {
 		}
 		history = append(history, porcupine.Operation{ClientId: i, Input: o, Call: int64(o.call), Return: int64(o.ret)})
 	}
-	return porcupine.CheckOperationsTimeout(lockModel(exclusive), history, 20*time.Second)
+	model, left := lockModel(exclusive), stepsPerOp*len(history)
+	step := model.Step
+	model.Step = func(state, input, output any) (bool, any) {
+		if left--; left < 0 {
+			return false, state // the search backs out
+		}
+		return step(state, input, output)
+	}
+	switch ok := porcupine.CheckOperations(model, history); {
+	case ok:
+		return porcupine.Ok
+	case left < 0:
+		return porcupine.Unknown
+	}
+	return porcupine.Illegal
+}
+
+// A history that the model can't decide fails the test, but is not called a violation.
+func TestAnUndecidedHistoryIsNoViolationAndNoSuccess(t *testing.T) {
+	ops := []op{{opAcquire, 1, false, 0, 1}}
+	for range 30 { // the search tries each subset of these before it gives up the last one
+		ops = append(ops, op{opWrite, 1, true, 2, 3})
+	}
+	ops = append(ops, op{opWrite, 1, false, 4, 5})
+	wrong, _ := recorded(ops).check(true)
+	if slices.ContainsFunc(wrong, isOfModel) || !strings.Contains(fmt.Sprint(wrong), undecided) {
+		t.Errorf("got %q, want %q and no verdict of the model", wrong, undecided)
+	}
 }
 
 // Both the model and the direct invariants find each planted violation.

@@ -14,10 +14,8 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/driver/history"
 	"github.com/pawlock/pawl/fence"
 	"github.com/pawlock/pawl/internal/polltest"
-	"github.com/pawlock/pawl/internal/testserver"
 )
 
 // A careless release frees the key whoever holds it.
@@ -49,15 +47,17 @@ func (b necromancer) Renew(ctx context.Context, c driver.Claim) (driver.Grant, e
 	return g, b.rdb.Set(ctx, "lock:"+c.Key, c.ID, c.TTL).Err()
 }
 
-// An optimist counts what is renewed from the answer, however late that comes.
+// An optimist tells the witness of a longer TTL than the store keeps, as does a client that
+// counts from a late answer. Its claim is short, so the store soon gives the key to the next.
 type optimist struct{ driver.Backend }
 
-func (b optimist) Renew(ctx context.Context, c driver.Claim) (driver.Grant, error) {
-	sent := time.Now()
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.TTL)
-	defer cancel()
-	g, err := b.Backend.Renew(ctx, c)
-	g.TTL += time.Since(sent)
+func (b optimist) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+	if c.TTL != unrenewed.TTL {
+		return b.Backend.Acquire(ctx, c)
+	}
+	c.TTL = ttl
+	g, err := b.Backend.Acquire(ctx, c)
+	g.TTL = unrenewed.TTL
 	return g, err
 }
 
@@ -83,9 +83,12 @@ type counter struct {
 	real map[string]uint64 // and what the store knows it by; guarded by mu
 }
 
+// counterKey looks like a fence, which may stay for long.
+const counterKey = "pawl.fence:counter"
+
 // newCounter starts high, so that any token from after the loss is below the witness's.
 func newCounter(b driver.Backend, rdb goredis.UniversalClient) driver.Backend {
-	rdb.Set(context.Background(), "counter", 1_000_000, patience)
+	rdb.Set(context.Background(), counterKey, 1_000_000, time.Hour)
 	return &counter{Backend: b, rdb: rdb}
 }
 
@@ -95,11 +98,11 @@ func (b *counter) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, er
 	if err != nil {
 		return g, err
 	}
-	next, err := b.rdb.Incr(ctx, "counter").Result()
+	next, err := b.rdb.Incr(ctx, counterKey).Result()
 	if err != nil {
 		return driver.Grant{}, err
 	}
-	b.rdb.Expire(ctx, "counter", ttl) // a key that stays would be a mistake of another kind
+	b.rdb.Expire(ctx, counterKey, time.Hour) // a key that stays would be a mistake of another kind
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.own == nil {
@@ -167,33 +170,28 @@ func (g *forgetful) Do(ctx context.Context, resource string, token pawl.Token, w
 	return marks.Do(ctx, resource, token, write)
 }
 
-// lateOnce lets the witness of blackholed connections hear late of one renewal, and
-// of none after it.
-func lateOnce(a *arena, _ *rand.Rand) {
-	p := a.stations[0].proxy
-	time.Sleep(700 * ms)
-	p.Delay(testserver.Replies, 1500*ms)
-	time.Sleep(500 * ms)
-	p.Blackhole()
-	time.Sleep(5 * time.Second)
-	p.Heal()
-}
+// unrenewed are the options of a witness that believes in its lock until the strike is over,
+// however long the machine pauses.
+var unrenewed = pawl.Options{TTL: 10 * time.Minute, RenewEvery: -1}
 
-// resetUntilTwoMeet resets connections until two clients have held a lock at once. Meanwhile
-// waiters give up, so they release claims that hold nothing.
-func resetUntilTwoMeet(a *arena, r *rand.Rand) {
-	polltest.Until(a.t, "two clients hold a lock at once", func() bool {
-		a.stations[0].proxy.Reset()
-		for _, key := range []string{"w", "k"} {
-			ctx, cancel := context.WithTimeout(a.t.Context(), time.Duration(10+r.IntN(40))*ms)
-			a.stations[1].holder.Mutex(key).Do(ctx, func(context.Context, *pawl.Lease) error { return nil })
-			cancel()
-		}
-		return slices.ContainsFunc(a.rec.history.Check(), func(v history.Violation) bool { return v.Property == history.NoOverlap })
+// untilTwoMeet waits until the challenger holds the key of the witness. Meanwhile another waiter
+// gives up again and again, so it releases claims that hold nothing.
+func untilTwoMeet(a *arena, _ *rand.Rand) {
+	polltest.Until(a.t, "the challenger holds beside the witness", func() bool {
+		ctx, cancel := context.WithTimeout(a.t.Context(), 50*ms)
+		defer cancel()
+		a.stations[1].client.Mutex("w").Do(ctx, func(context.Context, *pawl.Lease) error { return nil })
+		return len(a.rec.tokens("w")) > 1
 	})
 }
 
-// The suite finds planted mistakes. A suite that finds nothing proves nothing.
+// untilSampled waits until a look at the keys has found one that does not end.
+func untilSampled(a *arena, _ *rand.Rand) {
+	polltest.Until(a.t, "a key without an end is seen", func() bool { return len(a.findings()) > 0 })
+}
+
+// The suite finds planted mistakes. A suite that finds nothing proves nothing. Each round waits
+// until its mistake has had its effect, so one round is enough.
 func TestPlantedMistakesAreFound(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes some seconds")
@@ -209,16 +207,17 @@ func TestPlantedMistakesAreFound(t *testing.T) {
 		finds       []string // all of these
 		plant       plant
 		strike      func(*arena, *rand.Rand) // in place of the fault's own, if not nil
+		witness     *pawl.Options
 	}{
-		{"release that doesn't check the token", "reset connections", []string{"no overlap", modelSays}, backend(func(b b, rdb c) b { return careless{b, rdb} }), resetUntilTwoMeet},
-		{"renewal that re-creates", "FLUSHALL", []string{"its next renewal said nothing"}, backend(func(b b, rdb c) b { return necromancer{b, rdb} }), nil},
-		{"validity counted from the answer", "blackholed connections", []string{"no overlap", modelSays}, backend(func(b b, _ c) b { return optimist{b} }), lateOnce},
-		{"a key that never ends", "SCRIPT FLUSH", []string{"these don't end in time"}, backend(func(b b, rdb c) b { return hoarder{b, rdb} }), nil},
-		{"tokens that the server forgets", "FLUSHALL", []string{"token order", modelSays}, backend(newCounter), nil},
-		{"a guard that accepts all", "kill -9 and empty restart", []string{"fenced writes", modelSays, "it has refused no write"}, guard(yes{}), nil},
-		{"a guard that checks, and writes later", "SCRIPT FLUSH", []string{"fenced writes"}, guard(new(hasty)), nil},
-		{"a guard whose mark ends by itself", "holder paused", []string{"fenced writes", modelSays}, guard(new(forgetful)), nil},
-		{"a fault that does nothing", "out of memory (noeviction)", []string{"it did not strike"}, guard(nil), func(*arena, *rand.Rand) {}},
+		{"release that doesn't check the token", "reset connections", []string{"no overlap", modelSays}, backend(func(b b, rdb c) b { return careless{b, rdb} }), untilTwoMeet, &unrenewed},
+		{"renewal that re-creates", "FLUSHALL", []string{"its next renewal said nothing"}, backend(func(b b, rdb c) b { return necromancer{b, rdb} }), nil, nil},
+		{"validity that outlasts the claim", "reset connections", []string{"no overlap", modelSays}, backend(func(b b, _ c) b { return optimist{b} }), untilTwoMeet, &unrenewed},
+		{"a key that never ends", "SCRIPT FLUSH", []string{"these don't end in time"}, backend(func(b b, rdb c) b { return hoarder{b, rdb} }), untilSampled, nil},
+		{"tokens that the server forgets", "FLUSHALL", []string{"token order", modelSays}, backend(newCounter), nil, nil},
+		{"a guard that accepts all", "kill -9 and empty restart", []string{"fenced writes", modelSays, "it has refused no write"}, guard(yes{}), nil, nil},
+		{"a guard that checks, and writes later", "SCRIPT FLUSH", []string{"fenced writes"}, plant{guard: new(hasty), open: true}, nil, nil},
+		{"a guard whose mark ends by itself", "holder paused", []string{"fenced writes", modelSays}, guard(new(forgetful)), nil, nil},
+		{"a fault that does nothing", "out of memory (noeviction)", []string{"it did not strike"}, guard(nil), func(*arena, *rand.Rand) {}, nil},
 	} {
 		t.Run(m.name, func(t *testing.T) {
 			t.Parallel()
@@ -229,17 +228,11 @@ func TestPlantedMistakesAreFound(t *testing.T) {
 				if m.strike != nil {
 					f.strike = m.strike
 				}
-				// Whether two meet in the moment in which a mistake matters is up to the
-				// machine.
-				var found string
-				missing := func(finds string) bool { return !strings.Contains(found, finds) }
-				for range 5 {
-					r := round(t, f, false, rand.Uint64(), m.plant)
-					if found = strings.Join(r.wrong, "\n"); !slices.ContainsFunc(m.finds, missing) {
-						return
-					}
+				f.witness = m.witness
+				found := strings.Join(round(t, f, false, 1, m.plant).wrong, "\n")
+				if slices.ContainsFunc(m.finds, func(finds string) bool { return !strings.Contains(found, finds) }) {
+					t.Errorf("found %q, want %q", found, m.finds)
 				}
-				t.Errorf("found %q, want %q", found, m.finds)
 				return
 			}
 			t.Fatalf("no fault %q", m.fault)

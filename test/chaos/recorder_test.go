@@ -109,7 +109,9 @@ const late = 100 * ms
 // slowWrites makes the first holder of key slow twice. Its first write stalls behind the
 // check, while the last holder writes. Its second write comes late. Nobody may have written
 // to key before, or the guard refuses the first write at once.
-func (r *recorder) slowWrites(key string) {
+//
+// If the guard is known to be open, the stall lasts until the last holder has written.
+func (r *recorder) slowWrites(key string, open bool) {
 	tokens := r.tokens(key)
 	if len(tokens) < 2 {
 		return
@@ -117,6 +119,9 @@ func (r *recorder) slowWrites(key string) {
 	var last sync.WaitGroup
 	r.writeAfter(func() {
 		last.Go(func() { r.write(key, slices.Max(tokens), time.Now()) })
+		if open {
+			last.Wait()
+		}
 		time.Sleep(late)
 	}, key, slices.Min(tokens), time.Now())
 	last.Wait()
@@ -149,8 +154,11 @@ func (r *recorder) check(exclusive bool) (wrong []string, overlaps int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for key, ops := range r.ops {
-		if got := linearizable(ops, exclusive); got != porcupine.Ok {
-			wrong = append(wrong, fmt.Sprintf(modelSays+"the %d operations on %q are %v", len(ops), key, got))
+		switch linearizable(ops, exclusive) {
+		case porcupine.Illegal:
+			wrong = append(wrong, fmt.Sprintf(modelSays+"the %d operations on %q have no legal order", len(ops), key))
+		case porcupine.Unknown:
+			wrong = append(wrong, fmt.Sprintf(undecided+"too many of the %d operations on %q overlap", len(ops), key))
 		}
 	}
 	return wrong, overlaps
@@ -158,6 +166,9 @@ func (r *recorder) check(exclusive bool) (wrong []string, overlaps int) {
 
 // modelSays begins what the model found; the rest is of the direct invariants.
 const modelSays = "model: "
+
+// undecided begins a fault of the test: the model could not judge the history.
+const undecided = "undecided: "
 
 func isOfModel(w string) bool { return strings.HasPrefix(w, modelSays) }
 

@@ -3,7 +3,6 @@ package chaos_test
 import (
 	"context"
 	"errors"
-	"fmt"
 	"math/rand/v2"
 	"strings"
 	"sync"
@@ -34,6 +33,7 @@ type report struct {
 type plant struct {
 	wrap  func(driver.Backend, goredis.UniversalClient) driver.Backend
 	guard fence.Guard
+	open  bool // the guard lets another in between its check and the write
 }
 
 // round starts servers and clients afresh, lets them work on one key while the
@@ -45,13 +45,7 @@ func round(t *testing.T, f fault, guarded bool, seed uint64, p plant) report {
 	if p.guard != nil {
 		rec.guard = p.guard
 	}
-	out := report{record: rec}
-	var mu sync.Mutex
-	wrong := func(format string, args ...any) {
-		mu.Lock()
-		defer mu.Unlock()
-		out.wrong = append(out.wrong, fmt.Sprintf(format, args...))
-	}
+	out, wrong := report{record: rec}, a.wrong
 	var workers, sampler sync.WaitGroup
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -159,7 +153,7 @@ func round(t *testing.T, f fault, guarded bool, seed uint64, p plant) report {
 	}
 	workers.Wait()
 	rec.writeOfTheFirst("k")
-	rec.slowWrites("w") // which the witness and its challenger had
+	rec.slowWrites("w", p.open) // which the witness and its challenger had
 	for _, s := range a.stations {
 		s.close()
 	}
@@ -182,7 +176,7 @@ func round(t *testing.T, f fault, guarded bool, seed uint64, p plant) report {
 		wrong("guard: it has refused no write, though some were late")
 	}
 	found, overlaps := rec.check(f.excludes(guarded))
-	out.wrong = append(out.wrong, found...)
+	out.wrong = append(a.findings(), found...)
 	out.holds, out.overlaps = rec.history.Holds(), overlaps
 	return out
 }
