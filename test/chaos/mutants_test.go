@@ -44,7 +44,7 @@ func (b necromancer) Renew(ctx context.Context, c driver.Claim) (driver.Grant, e
 	}
 	g = c.Grant
 	g.TTL = c.TTL
-	return g, b.rdb.Set(ctx, "lock:"+c.Key, c.ID, c.TTL).Err()
+	return g, b.rdb.Set(ctx, "lock:"+c.Key, c.ID, ttl).Err() // not for long: the round waits for its end
 }
 
 // An optimist tells the witness of a longer TTL than the store keeps, as does a client that
