@@ -214,7 +214,11 @@ func heardBy(t *testing.T, rdb *goredis.Client, published <-chan *goredis.Messag
 // readScript returns a script as servers get it.
 func readScript(t *testing.T, name string) string {
 	read := func(name string) string {
-		b, err := os.ReadFile("../scripts/" + name + ".lua")
+		path := "../scripts/" + name + ".lua"
+		if mutant := os.Getenv("PAWL_TEST_MUTATED_FILE"); strings.HasSuffix(mutant, "/"+name+".lua") { // by make mutants
+			path = mutant
+		}
+		b, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -58,7 +58,7 @@ func run(in tree, pattern string, verbose bool) error {
 		}
 		count++
 		if !sound[m.suite] {
-			if out, failed := m.suite.run(in, ""); failed != nil {
+			if out, failed := m.suite.run(in, nil); failed != nil {
 				return fmt.Errorf("%s fails without a mistake: %w\n%s", m.suite, failed, out)
 			}
 			sound[m.suite] = true
@@ -115,23 +115,30 @@ func (m mutant) try(in tree) (v verdict, out string, err error) {
 	return "", out, fmt.Errorf("the test did not run to its end: %w", failed)
 }
 
-// writeOverlay writes the file with the mistake into scratch, and returns the value for go test -overlay.
-func (m mutant) writeOverlay(in tree, scratch string) (string, error) {
+// writeOverlay writes the file with the mistake into scratch, and returns the environment in which
+// tests get it. The flag is in GOFLAGS, so that it also reaches a program that a test builds. A test
+// that reads the source from the disk finds the file in PAWL_TEST_MUTATED_FILE.
+func (m mutant) writeOverlay(in tree, scratch string) (env []string, err error) {
 	name, err := filepath.Abs(filepath.Join(in.dir, m.file))
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	source, err := os.ReadFile(name)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	mutated, err := m.apply(string(source))
 	if err != nil {
-		return "", err
+		return nil, err
+	}
+	flags, err := exec.Command("go", "env", "GOFLAGS").Output()
+	if err != nil {
+		return nil, err
 	}
 	file, overlay := filepath.Join(scratch, filepath.Base(name)), filepath.Join(scratch, "overlay.json")
 	text, err := json.Marshal(map[string]map[string]string{"Replace": {name: file}})
-	return overlay, errors.Join(err, os.WriteFile(file, []byte(mutated), 0o666), os.WriteFile(overlay, text, 0o666))
+	env = []string{"GOFLAGS=" + strings.TrimSpace(string(flags)) + " -overlay=" + overlay, "PAWL_TEST_MUTATED_FILE=" + file}
+	return env, errors.Join(err, os.WriteFile(file, []byte(mutated), 0o666), os.WriteFile(overlay, text, 0o666))
 }
 
 // apply returns source with the mistake. It fails if the code has moved on.
@@ -149,17 +156,12 @@ func (m mutant) apply(source string) (string, error) {
 func (s suite) String() string { return fmt.Sprintf("go test ./%s -run '^%s$'", s.dir, s.test) }
 
 // run runs s with an overlay, if there is one. Without one, go test may remember that s has passed.
-func (s suite) run(in tree, overlay string) (output string, failed error) {
+func (s suite) run(in tree, overlay []string) (output string, failed error) {
 	cmd := exec.Command("go", "test", "-vet=off", "-failfast", "-timeout="+in.timeout.String(), "-run=^"+s.test+"$", ".")
 	cmd.Dir = filepath.Join(in.dir, s.dir)
-	cmd.Env = cmd.Environ()
-	if overlay != "" { // in GOFLAGS, so that it also reaches a program that the test builds
-		flags, err := exec.Command("go", "env", "GOFLAGS").Output()
-		if err != nil {
-			return "", err
-		}
+	cmd.Env = append(cmd.Environ(), overlay...)
+	if overlay != nil {
 		cmd.Args = append(cmd.Args, "-count=1")
-		cmd.Env = append(cmd.Env, "GOFLAGS="+strings.TrimSpace(string(flags))+" -overlay="+overlay)
 	}
 	if os.Getenv("PAWL_REQUIRE") == "" { // a test that skips finds nothing
 		cmd.Env = append(cmd.Env, "PAWL_REQUIRE=redis,etcd,etcd-current,zookeeper,nats,postgres,pgbouncer,mariadb,conda,released")
