@@ -59,9 +59,8 @@ staticcheck: .bin/staticcheck ## staticcheck on all modules, as pinned in tools/
 vuln: .bin/govulncheck ## known vulnerabilities in what the modules call: one in a dependency fails
 	@$(STEP) vuln .ci/vuln
 
-.bin/staticcheck .bin/govulncheck .bin/apidiff &: tools/go.mod tools/go.sum
-	@GOBIN='$(CURDIR)/.bin' GOWORK=off $(STEP) 'build tools' go -C tools install tool
-	@touch .bin/staticcheck .bin/govulncheck .bin/apidiff
+.bin/staticcheck .bin/govulncheck .bin/apidiff: tools/go.mod tools/go.sum
+	@$(STEP) 'build tool' .ci/tool tools $(@F) $@
 
 .PHONY: gofmt
 gofmt: ## find files that gofmt would change

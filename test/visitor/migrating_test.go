@@ -51,7 +51,7 @@ func TestWhatToWriteInsteadCompilesAndRuns(t *testing.T) {
 	}
 	run(t, repo, nil, "go", "build", "-o", os.DevNull, main)
 
-	run(t, repo, nil, "go", "build", "-o", bin, "./cmd/pawl")
+	run(t, repo, nil, "go", "build", "-ldflags=-s -w", "-o", bin, "./cmd/pawl")
 	for _, name := range []string{"nightly.sh", "deploy.sh", "a", "b"} {
 		if err := os.WriteFile(filepath.Join(bin, name), []byte("#!/bin/sh\n"), 0o755); err != nil {
 			t.Fatal(err)
