@@ -3,9 +3,7 @@
 package testserver_test
 
 import (
-	"context"
 	"testing"
-	"time"
 
 	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
@@ -13,11 +11,8 @@ import (
 
 func TestAStoppedServerAnswersLater(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
-	c := s.Client()
 	s.Stop()
-	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-	defer cancel()
-	if _, err := c.Do(ctx, "SET", "k", "v"); err == nil {
+	if _, answered := send(t, s.Addr, "SET k v"); answered {
 		t.Error("a stopped server answers")
 	}
 	s.Continue()

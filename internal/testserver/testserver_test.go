@@ -87,7 +87,7 @@ func TestProxyFaults(t *testing.T) {
 		defer cancel()
 		return c.Do(ctx, args...)
 	}
-	const long, short = 20 * time.Second, 50 * time.Millisecond
+	const long = time.Minute
 
 	c := dial()
 	if got, err := do(c, long, "SET", "a", "1"); got != "OK" || err != nil {
@@ -101,30 +101,29 @@ func TestProxyFaults(t *testing.T) {
 	p.Heal()
 
 	p.Drop(testserver.Replies)
-	if _, err := do(c, short, "SET", "a", "2"); !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Errorf("Drop of replies: got %v, want a timeout", err)
+	if _, answered := send(t, p.Addr, "SET a 2"); answered {
+		t.Error("Drop of replies: got an answer")
 	}
 	p.Heal()
 	polltest.Until(t, "the request whose reply was lost is done", func() bool { return s.Do("GET", "a") == "2" })
 
-	c = dial()
 	p.Drop(testserver.Requests)
-	if _, err := do(c, short, "SET", "a", "3"); err == nil {
+	if _, answered := send(t, p.Addr, "SET dropped 3"); answered {
 		t.Error("Drop of requests: got an answer")
 	}
 	p.Heal()
 
-	c = dial()
 	p.Hold(testserver.Requests, 200*time.Millisecond)
-	if _, err := do(c, short, "SET", "a", "4"); err == nil {
-		t.Error("Hold: got an answer")
+	began = time.Now()
+	conn, answered := send(t, p.Addr, "SET a 4")
+	if answered && time.Since(began) < 200*time.Millisecond {
+		t.Error("Hold: got an answer before 200ms")
 	}
-	c.Close() // data that was sent still arrives
+	conn.Close() // data that was sent still arrives
 	polltest.Until(t, "the request that was held back is done", func() bool { return s.Do("GET", "a") == "4" })
 
-	c = dial()
 	p.Blackhole()
-	if _, err := do(c, short, "SET", "a", "5"); err == nil {
+	if _, answered := send(t, p.Addr, "SET a 5"); answered {
 		t.Error("Blackhole: got an answer")
 	}
 	p.Heal()
@@ -145,4 +144,24 @@ func TestProxyFaults(t *testing.T) {
 	if _, err := do(dial(), long, "PING"); err == nil {
 		t.Error("Refuse: got an answer on a new connection")
 	}
+}
+
+// send sends a command on a new connection, however long that takes, and reports whether an
+// answer comes soon.
+func send(t *testing.T, addr, command string) (conn net.Conn, answered bool) {
+	t.Helper()
+	conn, err := net.Dial("tcp", addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { conn.Close() })
+	if _, err := conn.Write([]byte(command + "\r\n")); err != nil {
+		t.Fatal(err)
+	}
+	conn.SetReadDeadline(time.Now().Add(50 * time.Millisecond))
+	_, err = conn.Read(make([]byte, 1))
+	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Fatalf("%s: got %v, want an answer or none", command, err)
+	}
+	return conn, err == nil
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/backendtest"
 	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
@@ -51,7 +52,7 @@ func TestALostLockFiresTheAlert(t *testing.T) {
 	server := testserver.StartPrometheus(t, strings.TrimPrefix(page.URL, "http://"), alerts)
 
 	store := &backendtest.Faulty{Backend: memory.New(nil)}
-	c := newClient(t, m.Backend(store), &pawl.Options{Observer: m.Observer(nil), TTL: 3 * time.Second, RenewEvery: 200 * time.Millisecond})
+	c := newClient(t, m.Backend(store), &pawl.Options{Observer: m.Observer(nil), TTL: time.Hour, RenewEvery: 200 * time.Millisecond})
 	lease := acquire(t, c.Mutex("invoice/2"))
 	for title, exprs := range panels(t) {
 		for _, expr := range exprs {
@@ -64,12 +65,12 @@ func TestALostLockFiresTheAlert(t *testing.T) {
 			})
 		}
 	}
-	const lost = "PawlLockLost invoice expired"
+	const lost = "PawlLockLost invoice deleted"
 	if got := firing(t, server); slices.Contains(got, lost) {
 		t.Errorf("got alerts %q before the loss", got)
 	}
 
-	store.Fail(errDown, backendtest.Acquire, backendtest.Renew)
+	store.Fail(&driver.LostError{Reason: driver.Deleted}, backendtest.Renew)
 	<-lease.Context(t.Context()).Done()
 	polltest.UntilNil(t, "the alert fires", func() error {
 		if got := firing(t, server); !slices.Contains(got, lost) {

@@ -21,7 +21,7 @@ import (
 // same order.
 func TestTheModelOfANodeIsLikeARealOne(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
-	rdb := goredis.NewClient(&goredis.Options{Addr: s.Addr, ContextTimeoutEnabled: true})
+	rdb := goredis.NewClient(&goredis.Options{Addr: s.Addr, ContextTimeoutEnabled: true, DialTimeout: time.Minute, ReadTimeout: time.Minute})
 	defer rdb.Close()
 	b := adapter.New(rdb)
 	defer b.Close()

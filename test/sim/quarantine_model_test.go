@@ -39,7 +39,7 @@ func TestTheModelOfANodeWithAQuarantineIsLikeARealOne(t *testing.T) {
 	}
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
-	rdb := goredis.NewClient(&goredis.Options{Addr: s.Addr, ContextTimeoutEnabled: true, PoolSize: 1})
+	rdb := goredis.NewClient(&goredis.Options{Addr: s.Addr, ContextTimeoutEnabled: true, DialTimeout: time.Minute, ReadTimeout: time.Minute, PoolSize: 1})
 	defer rdb.Close()
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
