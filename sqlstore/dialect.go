@@ -34,10 +34,10 @@ func (d Dialect) statements() statements {
 type statements struct {
 	tables []string
 	exists []string // for each of tables: returns whether it has been run
-	load   string   // name: returns the time, whether the server takes writes, and the row's version and state or NULL
+	load   string   // name: returns the time, whether the server takes writes, and the row's version and state or NULL; on MySQL also the server_id
 
 	// These change one row or none. A swap that grants the lock must fail or wait as long as
-	// a transaction has called Held.
+	// a transaction has called Held. On MySQL the last parameter is the server_id.
 	create string // version, day, state, name, before
 	swap   string // version, day, state, name, old version, before
 	grant  string // as swap; on MySQL: name, version, day, state, state, old version, before; SQLite has none
@@ -121,7 +121,7 @@ AND day < floor(extract(epoch FROM now()) / 86400)::integer`,
 // on the time zone.
 func mysql() statements {
 	const now = mysqlBegin + ` + TIMESTAMPDIFF(MICROSECOND, NOW(6), SYSDATE(6))`
-	const allowed = sqlcheck.MySQLCommits + ` AND ` + sqlcheck.MySQLWrites + ` AND ` + now + ` < ?`
+	const allowed = sqlcheck.MySQLCommits + ` AND ` + sqlcheck.MySQLWrites + ` AND ` + now + ` < ? AND @@server_id = ?`
 	const exists = `SELECT count(*) > 0 FROM information_schema.tables WHERE table_schema = DATABASE() AND table_name = `
 	const list = `SELECT name, ` + mysqlBegin + `, version, state FROM pawl_lock WHERE name `
 	return statements{
@@ -138,7 +138,7 @@ func mysql() statements {
 ) ENGINE=InnoDB;
 `},
 		exists: []string{exists + `'pawl_lock'`, exists + `'pawl_turn'`},
-		load:   `SELECT ` + mysqlBegin + `, ` + sqlcheck.MySQLWrites + `, l.version, l.state FROM (SELECT 1) AS one LEFT JOIN pawl_lock l ON l.name = FROM_BASE64(?)`,
+		load:   `SELECT ` + mysqlBegin + `, ` + sqlcheck.MySQLWrites + `, l.version, l.state, @@server_id FROM (SELECT 1) AS one LEFT JOIN pawl_lock l ON l.name = FROM_BASE64(?)`,
 		create: `INSERT IGNORE INTO pawl_lock (version, day, state, name) SELECT ?, ?, FROM_BASE64(?), FROM_BASE64(?) FROM DUAL WHERE ` + allowed,
 		swap:   `UPDATE pawl_lock SET version = ?, day = ?, state = FROM_BASE64(?) WHERE name = FROM_BASE64(?) AND version = ? AND ` + allowed,
 		grant: `/*M! SET STATEMENT innodb_lock_wait_timeout = 0 FOR */

@@ -11,8 +11,9 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
+const errReadOnly = replicaError("the server only reads (read_only): connect to the primary")
+
 var (
-	errReadOnly   = errors.New("the server only reads (read_only): connect to the primary")
 	errNoRows     = errors.New("the server returns no rows (sql_select_limit=0): run `SET GLOBAL sql_select_limit = DEFAULT`")
 	errFileLocked = fmt.Errorf("%w: a transaction keeps the file locked; %s", driver.ErrRefused, sqliteUnblock)
 )
@@ -39,9 +40,12 @@ func locked(err error) bool {
 	return hasCode(err, "55P03", "1205", "3572") || strings.Contains(text, "database is locked") || strings.Contains(text, "database table is locked")
 }
 
-// readOnly reports whether the server takes no writes, as after a switchover.
+// replica reports whether a statement has found that its server is no primary.
+func replica(err error) bool { return errors.As(err, new(replicaError)) }
+
+// readOnly reports whether the server must take no writes, as after a switchover.
 func readOnly(err error) bool {
-	return errors.Is(err, errReadOnly) || hasCode(err, "25006", "1290", "1792", "1836")
+	return replica(err) || hasCode(err, "25006", "1290", "1792", "1836")
 }
 
 // failed says what could not be done. Without the tables no attempt can succeed.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
-	"errors"
 	"iter"
 	"strconv"
 	"strings"
@@ -21,7 +20,7 @@ func (s *store) List(ctx context.Context, prefix string) iter.Seq2[record.Record
 	}
 	return func(yield func(record.Record, error) bool) {
 		var converts bool
-		err := s.pool.use(ctx, func(conn *sql.Conn) (err error) {
+		err := s.pool.use(ctx, reads, func(ctx context.Context, conn *sql.Conn) (err error) {
 			converts, err = s.encoding.converts(ctx, conn)
 			return err
 		})
@@ -55,7 +54,7 @@ func (s *store) rows(ctx context.Context, prefix string) iter.Seq2[record.Record
 				page  []record.Record
 				names []string
 			)
-			err := s.pool.use(ctx, func(conn *sql.Conn) (err error) {
+			err := s.pool.use(ctx, reads, func(ctx context.Context, conn *sql.Conn) (err error) {
 				page, names, err = s.page(ctx, conn, query, last)
 				return err
 			})
@@ -80,7 +79,7 @@ const pageSize = 500
 
 func (s *store) page(ctx context.Context, conn *sql.Conn, query, from string) (page []record.Record, names []string, err error) {
 	if s.d == MySQL { // without autocommit the rows may be from an old snapshot
-		if _, err := mysqlSession(ctx, conn); err != nil && !errors.Is(err, errReadOnly) {
+		if _, _, err := mysqlSession(ctx, conn); err != nil && !replica(err) {
 			return nil, nil, err
 		}
 		from = cmp.Or(from, "\x00") // for sql_mode=EMPTY_STRING_IS_NULL

@@ -16,7 +16,7 @@ func Migration(d Dialect) string { return strings.Join(d.statements().tables, ""
 func Migrate(ctx context.Context, db *sql.DB, d Dialect) error {
 	s, p := d.statements(), newPool(db, d)
 	for i, create := range s.tables {
-		err := p.use(ctx, func(conn *sql.Conn) error {
+		err := p.use(ctx, writes, func(ctx context.Context, conn *sql.Conn) error {
 			var exists bool
 			look := func() error { return conn.QueryRowContext(ctx, s.exists[i]).Scan(&exists) }
 			if err := look(); err != nil || exists {

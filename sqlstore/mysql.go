@@ -10,33 +10,60 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/sqlcheck"
+	"github.com/pawlock/pawl/record"
 )
 
 const mysqlBegin = `CAST(@@timestamp * 1000000 AS SIGNED)`
 
 var errManual = errors.New("the connection has autocommit=0 or completion_type=CHAIN")
 
-// mysqlSession returns the server's time, and errManual or errReadOnly if writes on conn do
-// nothing.
-func mysqlSession(ctx context.Context, conn *sql.Conn) (now int64, err error) {
+// mysqlSession returns the server's time and its server_id, and errManual or errReadOnly if
+// writes on conn do nothing.
+func mysqlSession(ctx context.Context, conn *sql.Conn) (now, server int64, err error) {
 	var commits, writes bool
-	err = conn.QueryRowContext(ctx, `SELECT `+mysqlBegin+`, `+sqlcheck.MySQLCommits+`, `+sqlcheck.MySQLWrites).Scan(&now, &commits, &writes)
+	err = conn.QueryRowContext(ctx, `SELECT `+mysqlBegin+`, @@server_id, `+sqlcheck.MySQLCommits+`, `+sqlcheck.MySQLWrites).Scan(&now, &server, &commits, &writes)
 	switch {
 	case err != nil:
-		return 0, err
+		return 0, 0, err
 	case !commits:
-		return now, errManual
+		return now, server, errManual
 	case !writes:
-		return now, errReadOnly
+		return now, server, errReadOnly
 	}
-	return now, nil
+	return now, server, nil
+}
+
+// mysqlWriter returns the server_id of conn, or an error if locks must not be written there.
+func (s *store) mysqlWriter(ctx context.Context, conn *sql.Conn) (int64, error) {
+	_, server, err := mysqlSession(ctx, conn)
+	if err == nil {
+		_, err = s.primaries.check(ctx, conn, server)
+	}
+	return server, err
+}
+
+// loadMySQL is loadRow with the checks of the server that has answered.
+func (s *store) loadMySQL(ctx context.Context, conn *sql.Conn, name string) (record.Record, error) {
+	var server int64
+	r, err := s.loadRow(ctx, conn, name, &server)
+	if err != nil {
+		return r, err
+	}
+	p, err := s.primaries.check(ctx, conn, server)
+	if err == nil && p.galera {
+		err = afterSync(ctx, conn, func() (err error) {
+			r, err = s.loadRow(ctx, conn, name, &server)
+			return err
+		})
+	}
+	return r, err
 }
 
 // mysqlTimeAfter is mysqlSession after a read that began at begin. A statement has the time of
 // its start, and may read a row that was written later. That would look like a clock that was
 // set back.
 func mysqlTimeAfter(ctx context.Context, conn *sql.Conn, begin int64) (int64, error) {
-	now, err := mysqlSession(ctx, conn)
+	now, _, err := mysqlSession(ctx, conn)
 	if err != nil || now != begin {
 		return now, err
 	}
@@ -47,16 +74,16 @@ func mysqlTimeAfter(ctx context.Context, conn *sql.Conn, begin int64) (int64, er
 	return 0, fmt.Errorf("%w: the variable timestamp has stopped the clock of the session: run `SET timestamp = DEFAULT`", driver.ErrUnsupported)
 }
 
-// withAutocommit calls request so that each statement commits, and leaves the settings as they
+// withAutocommit calls do so that each statement commits, and leaves the settings as they
 // were: the application shares the connection. A COMMIT after the statement would keep the row
 // locked if the client vanished before it.
-func withAutocommit(ctx context.Context, conn *sql.Conn, request func(*sql.Conn) error) error {
+func withAutocommit(ctx context.Context, conn *sql.Conn, do request) error {
 	var on, chains bool
 	if err := conn.QueryRowContext(ctx, `SELECT @@autocommit, `+sqlcheck.MySQLChains).Scan(&on, &chains); err != nil {
 		return err
 	}
 	if on && !chains {
-		return request(conn)
+		return do(ctx, conn)
 	}
 	steps, undo := []string{`SET autocommit = 1`}, fmt.Sprint(`SET autocommit = `, on)
 	if chains {
@@ -72,11 +99,17 @@ func withAutocommit(ctx context.Context, conn *sql.Conn, request func(*sql.Conn)
 			return err
 		}
 	}
-	return request(conn)
+	return do(ctx, conn)
 }
+
+// maxState is what a mediumblob takes. Without a strict sql_mode the server would cut the rest off.
+const maxState = 1<<24 - 1
 
 // writeMySQL is write for the two tables of MySQL.
 func (s *store) writeMySQL(ctx context.Context, conn *sql.Conn, c change) (done bool, err error) {
+	if n := len(c.state); n > maxState || c.grants && n > maxState/2 { // the other half is for waiters and notices
+		return false, fmt.Errorf("%w: the claims of the key take %d MiB, and its row is full: wait for holders to release", driver.ErrRefused, n>>20)
+	}
 	name, state := MySQL.text(c.name), MySQL.text(c.state)
 	if c.creates {
 		c.old = rand.Int64()
@@ -87,7 +120,7 @@ func (s *store) writeMySQL(ctx context.Context, conn *sql.Conn, c change) (done 
 	// Held reads pawl_turn, so a forced release goes there too, unless the row is locked.
 	// In a JSON string the quotes would be escaped.
 	if c.grants || strings.Contains(c.state, `"force":true`) {
-		done, err = execMySQL(ctx, conn, s.sql.grant, name, c.version, c.day, state, state, c.old, c.before)
+		done, err = s.execMySQL(ctx, conn, s.sql.grant, name, c.version, c.day, state, state, c.old, c.before)
 		if err == nil && !done {
 			return false, restoreTurn(ctx, conn, c)
 		}
@@ -100,13 +133,14 @@ func (s *store) writeMySQL(ctx context.Context, conn *sql.Conn, c change) (done 
 		var n int
 		return false, conn.QueryRowContext(ctx, `SELECT count(*) FROM pawl_lock WHERE name = FROM_BASE64(?) LOCK IN SHARE MODE`, name).Scan(&n)
 	}
-	return execMySQL(ctx, conn, s.sql.swap, c.version, c.day, state, name, c.old, c.before)
+	return s.execMySQL(ctx, conn, s.sql.swap, c.version, c.day, state, name, c.old, c.before)
 }
 
 // createMySQL inserts the rows of a key that nobody holds, with the version c.old. It needs no
 // transaction: if the client vanishes after either statement, the key is free.
 func (s *store) createMySQL(ctx context.Context, conn *sql.Conn, c change) (bool, error) {
-	if _, err := mysqlSession(ctx, conn); err != nil {
+	server, err := s.mysqlWriter(ctx, conn)
+	if err != nil {
 		return false, err
 	}
 	if s.sweep(ctx, conn) {
@@ -115,14 +149,18 @@ func (s *store) createMySQL(ctx context.Context, conn *sql.Conn, c change) (bool
 	if err := createTurn(ctx, conn, c); err != nil {
 		return false, err
 	}
-	return exec(ctx, conn, s.sql.create, c.old, c.day, MySQL.text(c.free()), MySQL.text(c.name), c.before)
+	return exec(ctx, conn, s.sql.create, c.old, c.day, MySQL.text(c.free()), MySQL.text(c.name), c.before, server)
 }
 
 // execMySQL is exec, with an error if a setting kept the statement from writing.
-func execMySQL(ctx context.Context, conn *sql.Conn, query string, args ...any) (bool, error) {
-	done, err := exec(ctx, conn, query, args...)
-	if err == nil && !done {
-		_, err = mysqlSession(ctx, conn)
+func (s *store) execMySQL(ctx context.Context, conn *sql.Conn, query string, args ...any) (bool, error) {
+	expected := s.primaries.expected()
+	if done, err := exec(ctx, conn, query, append(args, expected)...); err != nil || done {
+		return done, err
 	}
-	return done, err
+	server, err := s.mysqlWriter(ctx, conn)
+	if err != nil || server == expected {
+		return false, err
+	}
+	return exec(ctx, conn, query, append(args, server)...)
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/sqlcheck"
 	"github.com/pawlock/pawl/record"
 )
 
@@ -17,6 +18,11 @@ func lockMySQL(ctx context.Context, tx *sql.Tx, lease Lease) (record.Record, err
 	name := rowName(lease.Key())
 	if err := checkOneWriter(ctx, tx); err != nil {
 		return record.Record{}, err
+	}
+	if flaw, err := sqlcheck.MySQLReplica(ctx, tx); err != nil {
+		return record.Record{}, err
+	} else if flaw != nil {
+		return record.Record{}, replicaError(flaw.What + ": " + flaw.Remedy())
 	}
 	seen, err := peek(ctx, tx, name)
 	if err != nil {
@@ -78,16 +84,21 @@ func readHandler(ctx context.Context, tx *sql.Tx, name string) (state []byte, er
 	return state, err
 }
 
-// checkOneWriter refuses a cluster in which a row lock holds on one node only.
+// checkOneWriter refuses a server that only reads, and a cluster in which a row lock holds on one
+// node only.
 func checkOneWriter(ctx context.Context, tx *sql.Tx) error {
 	var name, value string
 	err := tx.QueryRowContext(ctx, `SHOW VARIABLES WHERE (Variable_name = 'wsrep_on' AND Value = 'ON')
-OR (Variable_name = 'group_replication_single_primary_mode' AND Value = 'OFF')`).Scan(&name, &value)
+OR (Variable_name = 'group_replication_single_primary_mode' AND Value = 'OFF')
+OR (Variable_name = 'read_only' AND Value <> 'OFF')`).Scan(&name, &value)
 	if errors.Is(err, sql.ErrNoRows) {
 		return nil
 	}
 	if err != nil {
 		return err
+	}
+	if name == "read_only" {
+		return errReadOnly
 	}
 	return fmt.Errorf("%w: with %s=%s another node could grant the lock during the transaction: guard the write with package fencesql", driver.ErrUnsupported, name, value)
 }

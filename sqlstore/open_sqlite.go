@@ -73,7 +73,7 @@ func dialSQLite(u *storeurl.URL) (*sql.DB, error) {
 // in a file of several pages, so that an acquire can say that the lock is busy.
 func emptySQLite(ctx context.Context, db *sql.DB, path string) (empty bool, err error) {
 	const page = 4096
-	err = newPool(db, SQLite).use(ctx, func(conn *sql.Conn) error {
+	err = newPool(db, SQLite).use(ctx, reads, func(ctx context.Context, conn *sql.Conn) error {
 		err := conn.QueryRowContext(ctx, "SELECT count(*) = 0 FROM sqlite_schema").Scan(&empty)
 		if err != nil && locked(err) {
 			if info, failed := os.Stat(path); failed == nil && info.Size() > page {

@@ -24,25 +24,40 @@ type pool struct {
 	inUse  chan struct{}  // has a value for each request
 	next   chan *sql.Conn // passes a connection, with its value in inUse, to a request that waits
 	manual atomic.Bool    // a connection to MySQL did not commit by itself
+
+	calls     calls
+	pinging   chan struct{} // has a value while closeDead runs
+	keepsIdle atomic.Bool   // db has had an idle connection, so no other pool is behind it
 }
 
 func newPool(db *sql.DB, d Dialect) *pool {
-	return &pool{db: db, d: d, inUse: make(chan struct{}, maxConnections), next: make(chan *sql.Conn)}
+	return &pool{db: db, d: d, inUse: make(chan struct{}, maxConnections), next: make(chan *sql.Conn), pinging: make(chan struct{}, 1)}
 }
 
-// use calls request with a connection. It calls it again after an error which shows that the
-// statement did nothing, and that the next one may succeed.
-func (p *pool) use(ctx context.Context, request func(*sql.Conn) error) error {
+// A request sends statements on one connection.
+type request func(context.Context, *sql.Conn) error
+
+// use calls do with a connection. It calls it again if the connection was broken, and after an
+// error which shows that the statement did nothing, and that the next one may succeed.
+func (p *pool) use(ctx context.Context, e effect, do request) error {
 	stats := p.db.Stats()
+	if stats.Idle > 0 {
+		p.keepsIdle.Store(true)
+	}
 	stale := stats.OpenConnections // each may lead to a former primary
 	if borrows(stats) {
 		stale += 2 * maxConnections
 	}
-	for try := 0; ; try++ {
-		err := p.once(ctx, request)
+	for try, now := 0, e; ; try++ {
+		sent, err := p.once(ctx, now, do)
 		switch {
 		case err == nil:
 			return nil
+		case errors.Is(err, errSilent):
+			if sent && e != reads {
+				return err
+			}
+			now = max(e, writes) // a read that waits for a lock of the database is interrupted only once
 		case readOnly(err) || errors.Is(err, sqldriver.ErrBadConn):
 			if stale--; stale < 0 {
 				return err
@@ -69,21 +84,62 @@ func backOff(ctx context.Context, try int) bool {
 	}
 }
 
-func (p *pool) once(ctx context.Context, request func(*sql.Conn) error) error {
-	conn, err := p.take(ctx)
+// once makes one try, and reports whether it got a connection.
+func (p *pool) once(ctx context.Context, e effect, do request) (sent bool, err error) {
+	came := time.Now()
+	starved := p.after(timeLeft(ctx)/2, func() { p.makeRoom(came) })
+	defer starved()
+	conn, err := p.enter(ctx)
 	if err != nil {
-		return err
+		return false, err
 	}
-	defer func() { p.give(conn, err == nil && !p.manual.Load()) }()
+	// lib/pq may wait for an answer long after the context has ended. Its place is free by then.
+	c := p.calls.add(ctx, e)
+	defer c.interrupt(nil)
+	keepsPlace := context.AfterFunc(c.ctx, func() { <-p.inUse })
+	d := p.suspicion(timeLeft(ctx))
+	defer p.after(d, func() { p.closeDead(c.ctx, d) })()
+
+	if conn == nil {
+		conn, err = p.db.Conn(c.ctx)
+	}
+	if sent = err == nil; sent {
+		starved()
+		began := time.Now()
+		if err = p.send(c.ctx, conn, do); err == nil {
+			p.calls.succeeded(began)
+		}
+		if keepsPlace() {
+			p.give(conn, err == nil && !p.manual.Load())
+		} else {
+			_ = conn.Close()
+		}
+	}
+	if err != nil && errors.Is(context.Cause(c.ctx), errSilent) {
+		err = errSilent
+	}
+	return sent, err
+}
+
+// after calls f after d, unless stop is called before. The connections of SQLite are never dead.
+func (p *pool) after(d time.Duration, f func()) (stop func() bool) {
+	if p.d == SQLite {
+		return func() bool { return false }
+	}
+	return time.AfterFunc(d, f).Stop
+}
+
+// send calls do under the settings that the dialect needs. It discards a connection to a replica.
+func (p *pool) send(ctx context.Context, conn *sql.Conn, do request) (err error) {
 	manual := p.manual.Load()
 	if p.d == SQLite {
-		err = withShortWaits(ctx, conn, request)
+		err = withShortWaits(ctx, conn, do)
 	} else if !manual {
-		err = request(conn)
+		err = do(ctx, conn)
 	}
 	if manual || errors.Is(err, errManual) {
 		p.manual.Store(true)
-		err = withAutocommit(ctx, conn, request)
+		err = withAutocommit(ctx, conn, do)
 	}
 	if err != nil && readOnly(err) {
 		if p.d == PostgreSQL && (!errors.Is(err, errReadOnly) || borrows(p.db.Stats())) {
@@ -99,16 +155,13 @@ func (p *pool) once(ctx context.Context, request func(*sql.Conn) error) error {
 // does not count. Then it keeps none itself.
 func borrows(s sql.DBStats) bool { return s.Idle == 0 && s.MaxIdleClosed > 0 }
 
-func (p *pool) take(ctx context.Context) (*sql.Conn, error) {
+// enter waits for a place in inUse. It may come with the connection of another request.
+func (p *pool) enter(ctx context.Context) (*sql.Conn, error) {
 	select {
 	case conn := <-p.next:
 		return conn, nil
 	case p.inUse <- struct{}{}:
-		conn, err := p.db.Conn(ctx)
-		if err != nil {
-			<-p.inUse
-		}
-		return conn, err
+		return nil, nil
 	case <-ctx.Done():
 		return nil, fmt.Errorf("%w: %w", driver.ErrRefused, context.Cause(ctx))
 	}

@@ -26,6 +26,9 @@ func (s *store) checkSettings(ctx context.Context, conn *sql.Conn) error {
 	if err != nil {
 		return err
 	}
+	if flaw != nil && flaw.Role {
+		return s.primaries.refuse(flaw)
+	}
 	if flaw != nil && !flaw.Accepted {
 		return fmt.Errorf("%w: %s: %s", driver.ErrUnsupported, flaw.What, flaw.Remedy())
 	}

@@ -191,7 +191,7 @@ func (s *store) writeSpellings(ctx context.Context, conn *sql.Conn, c change) (b
 // is in seen.
 func (s *store) listed(ctx context.Context, r record.Record, seen map[string]bool) (record.Record, bool, error) {
 	if !utf8.Valid(r.State) {
-		err := s.pool.use(ctx, func(conn *sql.Conn) error {
+		err := s.pool.use(ctx, reads, func(ctx context.Context, conn *sql.Conn) error {
 			state, err := s.encoding.decode(ctx, conn, r.State, true)
 			if err == nil {
 				r.State = state

@@ -26,15 +26,15 @@ func (s *store) writeSQLite(ctx context.Context, conn *sql.Conn, c change) (bool
 	return exec(ctx, conn, s.sql.swap, c.version, c.day, c.state, c.name, c.old, c.before)
 }
 
-// withShortWaits calls request with a busy_timeout of a few milliseconds, because no deadline
+// withShortWaits calls do with a busy_timeout of a few milliseconds, because no deadline
 // ends that wait. The caller tries again.
-func withShortWaits(ctx context.Context, conn *sql.Conn, request func(*sql.Conn) error) error {
+func withShortWaits(ctx context.Context, conn *sql.Conn, do request) error {
 	undo, err := pragma(ctx, conn, "busy_timeout", "20")
 	if err != nil {
 		return err
 	}
 	defer undo()
-	return request(conn)
+	return do(ctx, conn)
 }
 
 // pragma gives a setting the first of the good values, unless it has one of them. The

@@ -17,8 +17,8 @@
 // To survive a loss of power too, a lock needs fsync=on, or innodb_flush_log_at_trx_commit=1
 // and sync_binlog=1. `pawl doctor` checks them.
 //
-// After a failover to a replica that had not seen the lock, two clients may hold it. Send
-// no request to a replica that only reads.
+// After a failover to a replica that had not seen the lock, two clients may hold it. While
+// connections lead to a replica, requests are refused.
 //
 // Claims expire on the clock of the database server. If that clock is set forward, they end
 // early.
@@ -41,6 +41,7 @@ package sqlstore
 import (
 	"context"
 	"database/sql"
+	sqldriver "database/sql/driver"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -52,16 +53,18 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/blocker"
+	"github.com/pawlock/pawl/internal/doubt"
 	"github.com/pawlock/pawl/record"
 )
 
 type store struct {
-	pool     *pool
-	d        Dialect
-	sql      statements
-	swept    atomic.Int64              // when old rows were last removed, in seconds since 1970
-	checked  atomic.Pointer[time.Time] // when the settings were last found to be sound
-	encoding encoding                  // of PostgreSQL
+	pool      *pool
+	d         Dialect
+	sql       statements
+	swept     atomic.Int64              // when old rows were last removed, in seconds since 1970
+	checked   atomic.Pointer[time.Time] // when the settings were last found to be sound
+	encoding  encoding                  // of PostgreSQL
+	primaries primaries                 // of MySQL
 }
 
 // New returns a backend that keeps its locks in db, in the tables that [Migrate] creates. It
@@ -99,36 +102,43 @@ func (s *store) Load(ctx context.Context, key string) (record.Record, error) {
 	ctx, cancel := untilDeadline(ctx)
 	defer cancel()
 	var r record.Record
-	err := s.pool.use(ctx, func(conn *sql.Conn) (err error) {
+	err := s.pool.use(ctx, reads, func(ctx context.Context, conn *sql.Conn) (err error) {
 		row := func(name string) (record.Record, error) { return s.loadRow(ctx, conn, name) }
-		if s.d == PostgreSQL {
+		switch s.d {
+		case PostgreSQL:
 			r, err = s.encoding.read(ctx, conn, rowName(key), row)
-		} else {
+		case MySQL:
+			r, err = s.loadMySQL(ctx, conn, rowName(key))
+		default:
 			r, err = row(rowName(key))
 		}
 		return err
 	})
-	if err != nil && !errors.Is(err, errReadOnly) { // if no connection leads to a primary, a replica answers
+	switch {
+	case replica(err): // no connection has led to a primary
+		r.Stale = failed(s.d, "read", key, err)
+	case err != nil:
 		return record.Record{}, failed(s.d, "read", key, err)
 	}
 	return r, nil
 }
 
-// loadRow returns the record with errReadOnly if it is from a replica.
-func (s *store) loadRow(ctx context.Context, conn *sql.Conn, name string) (r record.Record, err error) {
+// loadRow returns the record with errReadOnly if it is from a replica. more takes the columns
+// that only one dialect has.
+func (s *store) loadRow(ctx context.Context, conn *sql.Conn, name string, more ...any) (r record.Record, err error) {
 	var (
 		now     int64
-		writes  bool
+		primary bool
 		version sql.NullInt64
 	)
-	err = conn.QueryRowContext(ctx, s.sql.load, s.d.text(name)).Scan(&now, &writes, &version, s.d.into(&r.State))
+	err = conn.QueryRowContext(ctx, s.sql.load, s.d.text(name)).Scan(append([]any{&now, &primary, &version, s.d.into(&r.State)}, more...)...)
 	if errors.Is(err, sql.ErrNoRows) { // the statement has a row even for an unknown key
 		err = errNoRows
 	}
 	if err == nil && s.d == MySQL {
 		now, err = mysqlTimeAfter(ctx, conn, now)
 	}
-	if err == nil && !writes {
+	if err == nil && !primary {
 		err = errReadOnly
 	}
 	if answer := blocker.Asked(ctx); err == nil && answer != nil && s.blocked(ctx, conn, name) {
@@ -155,16 +165,25 @@ func (s *store) Swap(ctx context.Context, key, old string, w record.Write) (stri
 		day: w.Until.Unix() / (24 * 60 * 60),
 	}
 	c.old, _ = strconv.ParseInt(old, 10, 64) // it is from Load or Swap
+	e := writes
 	if !w.Before.IsZero() {
-		c.before = w.Before.UnixMicro()
+		c.before, e = w.Before.UnixMicro(), acquires
 	}
-	var done bool
-	err := s.pool.use(ctx, func(conn *sql.Conn) (err error) {
+	var done, sent, broken bool
+	err := s.pool.use(ctx, e, func(ctx context.Context, conn *sql.Conn) (err error) {
+		sent = true
 		done, err = s.write(ctx, conn, c)
+		broken = broken || errors.Is(err, sqldriver.ErrBadConn) // lib/pq says that also after it has sent
 		return err
 	})
 	if err != nil {
-		return "", failed(s.d, "write", key, err)
+		switch err = failed(s.d, "write", key, err); {
+		case broken:
+			err = doubt.Wrap(err)
+		case !sent && !errors.Is(err, driver.ErrRefused):
+			err = fmt.Errorf("%w: %w", driver.ErrRefused, err)
+		}
+		return "", err
 	}
 	if !done {
 		return "", nil

@@ -5,6 +5,8 @@ import (
 	"database/sql"
 	"errors"
 	"strings"
+
+	"github.com/pawlock/pawl/internal/sqltext"
 )
 
 // These are conditions in SQL about a session of MySQL.
@@ -14,12 +16,13 @@ const (
 	MySQLCommits = `(@@autocommit AND NOT (` + MySQLChains + `))`
 
 	// read_only does not stop an administrator, who would go on writing to a former primary.
-	MySQLWrites = `CAST(@@read_only AS BINARY) IN ('0', 'OFF')`
+	MySQLWrites = `CONVERT(@@read_only USING ascii) IN (_ascii'0', _ascii'OFF')`
 )
+
+const of = ` FROM information_schema.tables WHERE table_schema = DATABASE() AND table_name = `
 
 // MySQL returns the worst flaw of a MySQL or MariaDB database, or nil.
 func MySQL(ctx context.Context, conn *sql.Conn) (*Flaw, error) {
-	const of = ` FROM information_schema.tables WHERE table_schema = DATABASE() AND table_name = `
 	var (
 		engines [2]sql.NullString
 		comment sql.NullString
@@ -34,12 +37,15 @@ func MySQL(ctx context.Context, conn *sql.Conn) (*Flaw, error) {
 	if err != nil {
 		return nil, err
 	}
-	var open, replica bool
+	var (
+		open    bool
+		replica *Flaw
+	)
 	if login.String != "" {
 		open, err = inTransaction(ctx, conn)
 	}
-	if err == nil && writes && !strings.Contains(comment.String, oneWriter) {
-		replica, err = replicates(ctx, conn)
+	if err == nil && writes {
+		replica, err = MySQLReplica(ctx, conn)
 	}
 	if err != nil {
 		return nil, err
@@ -65,29 +71,41 @@ func MySQL(ctx context.Context, conn *sql.Conn) (*Flaw, error) {
 			}, nil
 		}
 	}
-	accept := func(consent string) string {
-		if strings.Contains(comment.String, notDurable) || strings.Contains(comment.String, oneWriter) {
-			consent = notDurable + ", " + oneWriter
-		}
-		return "ALTER TABLE pawl_lock COMMENT '" + consent + "'"
-	}
-	if replica {
-		return &Flaw{
-			What:   "the server is a replica with read_only=0, and its primary would not know the locks that it grants",
-			Fix:    "SET GLOBAL read_only = 1",
-			Accept: accept(oneWriter),
-			Role:   true,
-		}, nil
-	}
-	if flush != 0 {
-		return nil, nil
+	if replica != nil || flush != 0 {
+		return replica, nil
 	}
 	return &Flaw{
 		What:     "innodb_flush_log_at_trx_commit is 0, so a crash of the server forgets the latest locks",
 		Fix:      "SET GLOBAL innodb_flush_log_at_trx_commit = 1",
-		Accept:   accept(notDurable),
+		Accept:   accept(comment.String, notDurable),
 		Accepted: strings.Contains(comment.String, notDurable),
 	}, nil
+}
+
+// MySQLReplica returns the flaw of a server that takes writes although it is a replica, or nil.
+func MySQLReplica(ctx context.Context, q sqltext.Session) (*Flaw, error) {
+	if replica, err := replicates(ctx, q); err != nil || !replica {
+		return nil, err
+	}
+	var comment sql.NullString
+	err := q.QueryRowContext(ctx, `SELECT (SELECT table_comment`+of+`'pawl_lock') LIMIT 1`).Scan(&comment)
+	if err != nil || strings.Contains(comment.String, oneWriter) {
+		return nil, err
+	}
+	return &Flaw{
+		What:   "the server is a replica with read_only=0, and its primary would not know the locks that it grants",
+		Fix:    "SET GLOBAL read_only = 1",
+		Accept: accept(comment.String, oneWriter),
+		Role:   true,
+	}, nil
+}
+
+// accept returns the statement that adds consent to the comment of pawl_lock.
+func accept(comment, consent string) string {
+	if strings.Contains(comment, notDurable) || strings.Contains(comment, oneWriter) {
+		consent = notDurable + ", " + oneWriter
+	}
+	return "ALTER TABLE pawl_lock COMMENT '" + consent + "'"
 }
 
 // inTransaction reports whether the session is in a transaction although autocommit is on. MySQL
@@ -106,7 +124,7 @@ func inTransaction(ctx context.Context, conn *sql.Conn) (bool, error) {
 
 // replicates reports whether the server is known to apply the changes of another. MariaDB tells
 // every user, and MySQL only one who may read performance_schema.
-func replicates(ctx context.Context, conn *sql.Conn) (bool, error) {
+func replicates(ctx context.Context, conn sqltext.Session) (bool, error) {
 	var channels int
 	err := conn.QueryRowContext(ctx, `SHOW GLOBAL STATUS LIKE 'Slaves_running'`).Scan(new(string), &channels)
 	if errors.Is(err, sql.ErrNoRows) {

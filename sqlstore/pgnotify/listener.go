@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/stdlib"
 )
 
 // A listener passes on what LISTEN pawl_lock brings. Its goroutine and its connection are
@@ -78,9 +77,13 @@ func (l *listener) run() {
 		return
 	}
 	_ = conn.Raw(func(c any) error {
-		if c, ok := c.(*stdlib.Conn); ok && l.begin(c.Conn()) {
-			l.listen(c.Conn())
-			_ = c.Conn().Close(ctx)     // a pgxpool would take it back
+		of, ok := c.(interface{ Conn() *pgx.Conn })
+		if !ok {
+			return nil
+		}
+		if conn := of.Conn(); l.begin(conn) {
+			l.listen(conn)
+			_ = conn.Close(ctx)         // a pgxpool would take it back
 			return sqldriver.ErrBadConn // nobody else gets a connection that listens
 		}
 		return nil
@@ -108,9 +111,15 @@ func (l *listener) begin(conn *pgx.Conn) bool {
 	if err != nil || pid != conn.PgConn().PID() {
 		return false
 	}
-	_, err = conn.Exec(ctx, "LISTEN pawl_lock")
+	_, err = conn.Exec(ctx, listen)
 	return err == nil
 }
+
+// The server keeps each notification until all listeners have read it. If its queue is full,
+// every NOTIFY fails, also those of other programs. So the server is told to end this session
+// when the process has not pinged or read for two minutes. Older servers lack these settings.
+const listen = `LISTEN pawl_lock;
+SELECT set_config(name, '120000', false) FROM pg_settings WHERE name IN ('idle_session_timeout', 'tcp_user_timeout')`
 
 // listen wakes waiters until the connection is lost, or nobody needs it.
 func (l *listener) listen(conn *pgx.Conn) {

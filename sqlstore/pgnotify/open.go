@@ -100,12 +100,12 @@ func dialURL(u *storeurl.URL) (*sql.DB, error) {
 	if dial := u.Dial; dial != nil {
 		c.DialFunc = dial
 	}
-	return stdlib.OpenDB(*c, stdlib.OptionBeforeConnect(func(_ context.Context, c *pgx.ConnConfig) (err error) {
+	return sql.OpenDB(connector(c, stdlib.OptionBeforeConnect(func(_ context.Context, c *pgx.ConnConfig) (err error) {
 		if u.Refresh != nil {
 			c.Password, err = u.Refresh()
 		}
 		return err
-	})), nil
+	}))), nil
 }
 
 // limitFiles refuses a large file that pgx would read whole. A parameter names it, or else

@@ -75,7 +75,7 @@ func emptyPostgres(t *testing.T, server *testserver.Database, options string) st
 	return createDatabase(t, openPostgres(t, server, "postgres", ""), "TEMPLATE template0 "+options)
 }
 
-func postgres(t *testing.T) *database    { return onPostgres(t, sharedPostgres.get(t), "") }
+func postgres(t *testing.T) *database    { return onPostgres(t, testserver.SharedPostgres(t), "") }
 func ownPostgres(t *testing.T) *database { return onPostgres(t, testserver.StartPostgres(t), "") }
 
 func onPostgres(t *testing.T, server *testserver.Database, options string) *database {
@@ -100,8 +100,8 @@ func pgBouncer(t *testing.T) *database {
 	return d
 }
 
-func mariaDB(t *testing.T) *database    { return onMariaDB(t, sharedMariaDB.get(t)) }
-func mySQL(t *testing.T) *database      { return onMariaDB(t, sharedMySQL.get(t)) }
+func mariaDB(t *testing.T) *database    { return onMariaDB(t, testserver.SharedMariaDB(t)) }
+func mySQL(t *testing.T) *database      { return onMariaDB(t, testserver.SharedMySQL(t)) }
 func ownMariaDB(t *testing.T) *database { return onMariaDB(t, testserver.StartMariaDB(t)) }
 
 func onMariaDB(t *testing.T, server *testserver.Database) *database {

@@ -20,7 +20,8 @@ import (
 type client struct {
 	driver.Backend
 	mu      sync.Mutex
-	queries []string // guarded by mu
+	queries []string        // guarded by mu
+	listens func(*pgx.Conn) // called after LISTEN, with mu held
 }
 
 func newClient(t *testing.T, d *database) *client {
@@ -48,9 +49,12 @@ func (c *client) TraceQueryStart(ctx context.Context, _ *pgx.Conn, q pgx.TraceQu
 type queryKey struct{}
 
 // A query counts when it has ended, because a waiter looks often until LISTEN is answered.
-func (c *client) TraceQueryEnd(ctx context.Context, _ *pgx.Conn, _ pgx.TraceQueryEndData) {
+func (c *client) TraceQueryEnd(ctx context.Context, conn *pgx.Conn, _ pgx.TraceQueryEndData) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.listens != nil && strings.HasPrefix(ctx.Value(queryKey{}).(string), listen) {
+		c.listens(conn)
+	}
 	c.queries = append(c.queries, ctx.Value(queryKey{}).(string))
 }
 
@@ -124,14 +128,8 @@ func TestAWaiterListensAgain(t *testing.T) {
 	done := waiter.wait(t, "k")
 	for n := 1; n <= 2; n++ {
 		waiter.await(t, n, listen)
-		db, ended := d.open(), 0
-		for ended == 0 {
-			err := db.QueryRowContext(t.Context(),
-				"SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE query = 'LISTEN pawl_lock' AND state = 'idle' AND datname = current_database()").Scan(&ended)
-			if err != nil {
-				t.Fatal(err)
-			}
-		}
+		eventually(t, d.open(), `SELECT count(pg_terminate_backend(pid)) > 0 FROM pg_stat_activity
+WHERE query LIKE 'LISTEN pawl_lock%' AND state = 'idle' AND datname = current_database()`)
 	}
 	// Now the waiter looks by itself, until it listens again.
 	if err := holder.Release(t.Context(), held); err != nil {
@@ -159,5 +157,27 @@ func TestNobodyListensBehindPgBouncer(t *testing.T) {
 	}
 	if err := <-done; err != nil {
 		t.Error(err)
+	}
+}
+
+// A listener whose process is frozen would fill the server's queue of notifications.
+func TestTheServerEndsAListenerThatIsSilent(t *testing.T) {
+	t.Parallel()
+	d := postgres(t)
+	waiter := newClient(t, d)
+	var timeouts []string
+	waiter.listens = func(conn *pgx.Conn) {
+		results, _ := conn.PgConn().Exec(t.Context(), "SHOW idle_session_timeout; SHOW tcp_user_timeout").ReadAll()
+		for _, r := range results {
+			timeouts = append(timeouts, string(r.Rows[0][0]))
+		}
+	}
+	acquire(t, waiter, mutex("k", time.Hour))
+	waiter.wait(t, "k")
+	waiter.await(t, 1, listen)
+	waiter.mu.Lock()
+	defer waiter.mu.Unlock()
+	if got := strings.Join(timeouts, " "); !strings.HasPrefix(got, "2min 120000") {
+		t.Errorf("got the timeouts %q, want two minutes each", got)
 	}
 }

@@ -71,8 +71,8 @@ func TestALackOfTLSHidesNoOutage(t *testing.T) {
 	}
 }
 
-// It changes the shared servers, so no other test runs beside it.
 func TestRefusalsOfMySQL(t *testing.T) {
+	t.Parallel()
 	test := func(t *testing.T, d *database) {
 		db := d.open()
 		storetest.Refused(t, d.backend(openMySQL(t, d.server, "missing", "")), driver.ErrUnsupported, "create the database")
@@ -121,8 +121,24 @@ func TestRefusalsOfMySQL(t *testing.T) {
 			storetest.Refused(t, d.backend(db), driver.ErrUnsupported, table+" has ENGINE=MyISAM")
 		}
 	}
-	on(t, "MariaDB", mariaDB, test)
-	on(t, "MySQL", mySQL, test)
+	// A replica that takes writes is refused too. Only the thread that applies changes runs, so
+	// nothing connects to the primary.
+	on(t, "MariaDB", ownMariaDB, func(t *testing.T, d *database) {
+		replica := onMariaDB(t, d.server)
+		run(t, d.open(), "SET GLOBAL server_id = 2", "CHANGE MASTER TO master_host='127.0.0.1', master_port=1", "START SLAVE SQL_THREAD")
+		accepts(t, replica, "read_only=0")
+		run(t, d.open(), "STOP SLAVE")
+		test(t, d)
+	})
+	on(t, "MySQL", func(t *testing.T) *database {
+		return onMariaDB(t, testserver.StartMySQL(t, "--performance-schema=ON", "--server-id=2"))
+	}, func(t *testing.T, d *database) {
+		replica := onMariaDB(t, d.server)
+		run(t, d.open(), "CHANGE REPLICATION SOURCE TO source_host='127.0.0.1', source_port=1", "START REPLICA SQL_THREAD")
+		accepts(t, replica, "read_only=0")
+		run(t, d.open(), "STOP REPLICA")
+		test(t, d)
+	})
 }
 
 func TestRefusalsOfSQLite(t *testing.T) {

@@ -28,7 +28,7 @@ func TestEncodingsShareALock(t *testing.T) {
 	t.Parallel()
 	testserver.Needs(t, testserver.RaceDetector)
 	for encoding, key := range map[string]string{"LATIN1": "tür", "WIN1251": "ключ", "EUC_JP": "鍵"} {
-		on(t, encoding, func(t *testing.T) *database { return onPostgres(t, sharedPostgres.get(t), "ENCODING "+encoding) }, func(t *testing.T, d *database) {
+		on(t, encoding, func(t *testing.T) *database { return onPostgres(t, testserver.SharedPostgres(t), "ENCODING "+encoding) }, func(t *testing.T, d *database) {
 			url := d.source(d.addr())
 			sources := []string{url + "&client_encoding=UTF8", url + "&default_query_exec_mode=exec"}
 			together(t, 4, func(i int) error { return cycles(t, d.backend(connect(t, "pgx", sources[i%2])), "a"+key) })

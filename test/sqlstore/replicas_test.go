@@ -1,9 +1,9 @@
 package sqlstore_test
 
 import (
+	"context"
 	"database/sql"
 	"fmt"
-	"net"
 	"testing"
 	"time"
 
@@ -64,33 +64,13 @@ func TestASwitchoverOfPostgreSQLKeepsLocks(t *testing.T) {
 
 func TestASwitchoverOfMariaDBKeepsLocks(t *testing.T) {
 	t.Parallel()
-	d := onMariaDB(t, testserver.StartMariaDB(t, "--log-bin=changes", "--server-id=1"))
-	replica, endpoint := testserver.StartMariaDB(t, "--server-id=2", "--read-only"), testserver.StartProxy(t, d.addr())
-	host, port, _ := net.SplitHostPort(d.addr())
-	former, admin := d.open(), openMySQL(t, replica, "test", "")
-	run(t, admin, "CHANGE MASTER TO master_host='"+host+"', master_port="+port+", master_user='root', master_use_gtid=slave_pos", "START SLAVE")
+	d, replica, admin := replicatedMariaDB(t)
+	former, endpoint := d.open(), testserver.StartProxy(t, d.addr())
 	keepLocks(t, d, d.connect(replica.Addr), map[string]*sql.DB{"an endpoint": d.connect(endpoint.Addr)}, func() {
 		run(t, former, "SET GLOBAL read_only = 1")
-		var end string
-		want(t, "the end of the log", former.QueryRow("SELECT @@gtid_binlog_pos").Scan(&end), nil)
-		eventually(t, admin, "SELECT @@gtid_slave_pos = ?", end)
+		catchUp(t, former, admin)
 		run(t, admin, "STOP SLAVE", "SET GLOBAL read_only = 0")
 		endpoint.Retarget(replica.Addr)
-	})
-}
-
-// Only the thread that applies changes runs, so nothing connects to the primary.
-func TestAReplicaThatTakesWritesIsRefused(t *testing.T) {
-	t.Parallel()
-	on(t, "MariaDB", ownMariaDB, func(t *testing.T, d *database) {
-		run(t, d.open(), "SET GLOBAL server_id = 2", "CHANGE MASTER TO master_host='127.0.0.1', master_port=1", "START SLAVE SQL_THREAD")
-		accepts(t, d, "read_only=0")
-	})
-	on(t, "MySQL", func(t *testing.T) *database {
-		return onMariaDB(t, testserver.StartMySQL(t, "--performance-schema=ON", "--server-id=2"))
-	}, func(t *testing.T, d *database) {
-		run(t, d.open(), "CHANGE REPLICATION SOURCE TO source_host='127.0.0.1', source_port=1", "START REPLICA SQL_THREAD")
-		accepts(t, d, "read_only=0")
 	})
 }
 
@@ -119,4 +99,21 @@ func TestGaleraHasOneHolderAndRefusesHeld(t *testing.T) {
 		}
 		want(t, "release", d.backend(dbs[winner]).Release(t.Context(), claims[winner]), nil)
 	}
+
+	// While its tables are locked, the second node applies nothing.
+	admin, err := dbs[1].Conn(t.Context())
+	want(t, "connect", err, nil)
+	defer admin.Close()
+	_, err = admin.ExecContext(t.Context(), "FLUSH TABLES WITH READ LOCK")
+	want(t, "pause", err, nil)
+	held, lagging := acquire(t, d.backend(dbs[0]), mutex("lags", time.Hour)), d.backend(dbs[1])
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+	defer cancel()
+	_, err = lagging.Renew(ctx, held)
+	want(t, "a renewal on a node that lags", err, driver.ErrRefused)
+	_, err = admin.ExecContext(t.Context(), "UNLOCK TABLES")
+	want(t, "resume", err, nil)
+	eventually(t, dbs[1], "SELECT variable_value = 'Synced' FROM information_schema.global_status WHERE variable_name = 'wsrep_local_state_comment'")
+	_, err = lagging.Renew(t.Context(), held)
+	want(t, "a renewal after that", err, nil)
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/record"
 	"github.com/pawlock/pawl/sqlstore"
 )
 
@@ -104,4 +105,15 @@ func TestHalfOfAKeyDoesNoHarm(t *testing.T) {
 	}
 	on(t, "MariaDB", mariaDB, test)
 	on(t, "MySQL", mySQL, test)
+}
+
+// Without a strict sql_mode MySQL would cut the record off, and nobody could read it.
+func TestAFullRowOfMySQLIsRefused(t *testing.T) {
+	t.Parallel()
+	d := mySQL(t)
+	store, _ := sqlstore.Records(openMySQL(t, d.server, d.name, "sql_mode=''"), d.dialect)
+	for _, w := range []record.Write{{State: make([]byte, 8<<20), Grants: true}, {State: make([]byte, 16<<20)}} {
+		_, err := store.Swap(t.Context(), "k", "", w)
+		want(t, "a swap", err, driver.ErrRefused)
+	}
 }

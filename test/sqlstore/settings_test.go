@@ -19,7 +19,7 @@ import (
 
 func TestSettingsOfPostgreSQL(t *testing.T) {
 	t.Parallel()
-	server := sharedPostgres.get(t)
+	server := testserver.SharedPostgres(t)
 	for _, row := range []struct{ database, session string }{
 		{"", "default_transaction_isolation=serializable&default_transaction_deferrable=on"},
 		{"", "default_transaction_isolation=repeatable%20read"},
@@ -69,10 +69,10 @@ func TestSettingsOfMySQL(t *testing.T) {
 	for _, kind := range []struct {
 		name, isolation string
 		own             []string
-		server          *sharedServer
+		server          func(testing.TB) *testserver.Database
 	}{
-		{"MariaDB", "tx_isolation", []string{"sql_mode='ORACLE'", "sql_mode='EMPTY_STRING_IS_NULL,TIME_ROUND_FRACTIONAL,ONLY_FULL_GROUP_BY,HIGH_NOT_PRECEDENCE'"}, sharedMariaDB},
-		{"MySQL", "transaction_isolation", []string{"sql_require_primary_key=1"}, sharedMySQL},
+		{"MariaDB", "tx_isolation", []string{"sql_mode='ORACLE'", "sql_mode='EMPTY_STRING_IS_NULL,TIME_ROUND_FRACTIONAL,ONLY_FULL_GROUP_BY,HIGH_NOT_PRECEDENCE'"}, testserver.SharedMariaDB},
+		{"MySQL", "transaction_isolation", []string{"sql_require_primary_key=1"}, testserver.SharedMySQL},
 	} {
 		for _, session := range append(kind.own,
 			"interpolateParams=true&character_set_connection=latin1&sql_mode=''",
@@ -87,7 +87,7 @@ func TestSettingsOfMySQL(t *testing.T) {
 		) {
 			t.Run(kind.name+"/"+session, func(t *testing.T) {
 				t.Parallel()
-				server := kind.server.get(t)
+				server := kind.server(t)
 				name := createDatabase(t, openMySQL(t, server, "test", ""), "")
 				underSetting(t, sqlstore.MySQL, func() *sql.DB { return openMySQL(t, server, name, session) })
 			})
