@@ -32,6 +32,8 @@ func mutants() []mutant {
 		protocolMutants(),
 		etcdMutants(),
 		natsMutants(),
+		recordMutants(),
+		sqlMutants(),
 	)
 }
 

@@ -1,0 +1,72 @@
+package main
+
+// recordMutants break each condition that guards a grant, a token or a loss in package record.
+func recordMutants() []mutant {
+	in := func(file, name, from, to, test string) mutant {
+		return mutant{"record: " + name, "record/" + file, []change{{from, to}}, suite{"record", test}}
+	}
+	const everyFault = "TestEveryFaultAtEveryRequest"
+	return []mutant{
+		in("memory.go", "a replica decides", "if r.Stale != nil {", "if false {", everyFault),
+		in("owner.go", "a request in a swap is told as refused", "r.applied = true", "r.applied = false", "TestACallerThatLeavesASwapIsNotRefused"),
+		in("attempt.go", "a remembered record decides", "if !loaded && slices", "if false && slices", "TestARememberedRecordDecidesNothing"),
+		in("attempt.go", "a failed swap counts", `case version != "":`, "case err == nil:", "TestARememberedRecordDecidesNothing"),
+		in("attempt.go", "a grant has no deadline", "if !deadline.IsZero() {", "if false {", "TestALateGrantIsNotWritten"),
+		in("attempt.go", "a grant is not told to the store", "r.granted = l.LastID != last", "r.granted = l.LastID != last && false", "TestATransactionKeepsOthersOutButNotTheHolder"),
+		in("attempt.go", "a TTL counts from the earliest time that the store may have", "now.Clock + slack,", "now.Clock,", "TestAClaimLastsForItsTTLIfTheClockIsKnownRoughly"),
+		in("attempt.go", "a claim ends by the latest time that the store may have", "e.Expires <= latest }", "e.Expires <= latest && false }", "TestAClaimEndsOnlyByTheClockOfTheStore"),
+		in("memory.go", "a reading of the clock never gets old", "return awake < maxAge && ", "return ", "TestARenewalLearnsThatTheClockWasSet"),
+		in("memory.go", "a reading of the clock outlasts a sleep", "slept.Abs() <= nap+awake/drift", "slept == slept+0*nap", "TestAClaimLastsForItsTTLAfterTheMachineHasSlept"),
+		in("memory.go", "a slow read is a clock that was set back", "clock.catchUp(behind)", "clock.catchUp(0*behind)", "TestASlowReadIsNoClockThatWasSetBack"),
+		in("line.go", "the last token is not stored", "Last: l.Last, ", "", "TestAClockThatIsSetBackDelaysNobody"),
+		in("line.go", "the record of another key counts", `if key != "" && key != b.Key {`, "if false {", "TestADamagedRecordIsAnErrorAndNoFreeLock"),
+		in("line.go", "a record may go before its last token is past", "d := time.UnixMicro(int64(l.Last)).Sub(now.Wall)", "var d time.Duration", "TestARecordOutlastsItsClaimsAndTokens"),
+		in("line.go", "a record may go before its claims end", "d = max(d, l.Entries[i].Expires-now.Clock)", "_ = i", "TestARecordOutlastsItsClaimsAndTokens"),
+		in("line.go", "a waiter holds", "e.Held && e.Claim.ID == id", "e.Claim.ID == id", "TestOnlyAHolderHolds"),
+		in("repeat.go", "each failed swap has written", "if k.line.history.has(l.history) {", "if true {", "TestARememberedRecordDecidesNothing"),
+		in("repeat.go", "no failed swap has written", "return slices.Contains(h.Writes,", "return false && slices.Contains(h.Writes,", everyFault),
+		in("repeat.go", "a deleted record has had too many writes", "h.Serial >= sent.Serial+maxWrites && h.Serial < sent.Serial+maxSerialGap", "h.Serial >= sent.Serial+maxWrites || h.Serial+maxSerialGap < sent.Serial", "TestAFailedSwapHidesNoLoss"),
+		in("repeat.go", "a grant that was sent twice is refused", "return false, doubt.Wrap(err)", "return false, err", "TestARepeatedGrantIsNotRefused"),
+		in("repeat.go", "a grant that was sent twice is refused later", "return len(r.swaps.failed) > 0", "return false", "TestARepeatedGrantIsNotRefused"),
+	}
+}
+
+// sqlMutants do the same in package sqlstore.
+func sqlMutants() []mutant {
+	in := func(file, name, from, to, test string) mutant {
+		return mutant{"sqlstore: " + name, "sqlstore/" + file, []change{{from, to}}, suite{"test/sqlstore", test}}
+	}
+	postgres := func(name, from, to string) mutant {
+		return in("dialect.go", "PostgreSQL "+name, from, to, "TestConditionsOfPostgreSQL")
+	}
+	mysql := func(name, from, to string) mutant {
+		return in("dialect.go", "MySQL "+name, from, to, "TestConditionsOfMariaDB")
+	}
+	sqlite := func(name, from, to string) mutant {
+		return in("dialect.go", "SQLite "+name, from, to, "TestConditionsOfSQLite")
+	}
+	const replica = "TestALaggingReplicaDecidesNothing"
+	return []mutant{
+		in("sqlstore.go", "a standby decides", `r.Stale = failed(s.d, "read", key, err)`, "", "TestEveryFaultAtEveryRequestOfPostgreSQL"),
+		in("mysql_role.go", "a replica that takes writes decides", "if flaw != nil {", "if false {", replica),
+		in("dialect.go", "a write goes to any server", "AND @@server_id = ?`", "AND ? IS NOT NULL`", replica),
+		in("mysql.go", "a node of Galera that lags decides", "err == nil && p.galera", "err == nil && p.galera && false", "TestGaleraHasOneHolderAndRefusesHeld"),
+		in("settings.go", "no setting is refused", "flaw != nil && !flaw.Accepted", "false", "TestRefusalsOfPostgreSQL"),
+		in("held.go", "any claim may write", "lease.ID()); err != nil {", "lease.ID()); false {", "TestConditionsOfSQLite"),
+
+		postgres("writes any version", "` AND version = $5`", "` AND $5::bigint IS NOT NULL`"),
+		postgres("creates late", "` < $5::bigint`", "` <> $5::bigint`"),
+		postgres("swaps late", "unchanged + ` AND ` + now + ` < $6`", "unchanged + ` AND ` + now + ` <> $6`"),
+		postgres("grants late", "SKIP LOCKED) AND ` + now + ` < $6`", "SKIP LOCKED) AND ` + now + ` <> $6`"),
+		postgres("grants beside a transaction", "` FOR UPDATE SKIP LOCKED) AND `", "` FOR NO KEY UPDATE SKIP LOCKED) AND `"),
+		postgres("writes two rows late", "` < $6 FROM two)`", "` <> $6 FROM two)`"),
+		postgres("grants in two rows beside a transaction", "two + `FOR UPDATE SKIP LOCKED`", "two + `FOR NO KEY UPDATE`"),
+		mysql("writes late", "` < ? AND @@server_id", "` <> ? AND @@server_id"),
+		mysql("swaps any version", "AND version = ? AND ` + allowed", "AND ? IS NOT NULL AND ` + allowed"),
+		mysql("grants on any version", "WHERE l.version = ? AND", "WHERE ? IS NOT NULL AND"),
+		mysql("grants beside a transaction", " LOCK IN SHARE MODE`", "`"),
+		sqlite("creates late", "` < ? ON CONFLICT", "` <> ? ON CONFLICT"),
+		sqlite("swaps late", "AND version = ? AND ` + now + ` < ?`", "AND version = ? AND ` + now + ` <> ?`"),
+		sqlite("swaps any version", "WHERE name = ? AND version = ?", "WHERE name = ? AND ? IS NOT NULL"),
+	}
+}

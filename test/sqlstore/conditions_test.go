@@ -1,0 +1,68 @@
+package sqlstore_test
+
+import (
+	"database/sql"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/testserver"
+	"github.com/pawlock/pawl/record"
+	"github.com/pawlock/pawl/sqlstore"
+)
+
+// Each dialect has a test of its own, so that a mutant starts only one server.
+
+func TestConditionsOfPostgreSQL(t *testing.T) {
+	t.Parallel()
+	d := onPostgres(t, testserver.SharedPostgres(t), "ENCODING LATIN1")
+	conditions(t, d, "k")
+	conditions(t, d, "tür") // which has two rows
+}
+
+func TestConditionsOfMariaDB(t *testing.T) { t.Parallel(); conditions(t, mariaDB(t), "k") }
+func TestConditionsOfMySQL(t *testing.T)   { t.Parallel(); conditions(t, mySQL(t), "k") }
+func TestConditionsOfSQLite(t *testing.T)  { t.Parallel(); conditions(t, sqliteFile(t), "k") }
+
+// conditions breaks each condition of a swap alone.
+func conditions(t *testing.T, d *database, key string) {
+	ctx, db := t.Context(), d.open()
+	store, _ := sqlstore.Records(db, d.dialect)
+	late, soon := time.Now().Add(-time.Hour), time.Now().Add(time.Hour)
+	for _, grants := range []bool{false, true} {
+		key := fmt.Sprint(key, grants)
+		swap := func(what, old string, before time.Time, writes bool) string {
+			t.Helper()
+			state := fmt.Sprintf(`{"key":%q,"case":%q}`, key, what)
+			version, err := store.Swap(ctx, key, old, record.Write{State: []byte(state), Before: before, Until: soon, Grants: grants})
+			if err != nil || (version != "") != writes || writes && version == old {
+				t.Fatalf("%s, %s: got the version %q after %q, %v, want a write: %t", key, what, version, old, err, writes)
+			}
+			return version
+		}
+		swap("a late first write", "", late, false)
+		first := swap("a first write", "", soon, true)
+		swap("a second first write", "", soon, false)
+		swap("a late write", first, late, false)
+		second := swap("a write", first, soon, true)
+		swap("a write of an old version", first, soon, false)
+		swap("a write after these", second, soon, true)
+	}
+
+	b := d.backend(db)
+	held := acquire(t, b, mutex(key, time.Hour))
+	want(t, "another claim's transaction", sqlstore.Transact(ctx, db, d.dialect, unaware{mutex(key, time.Hour)}, nil, func(*sql.Tx) error { return nil }), driver.ErrLost)
+	if d.dialect == sqlstore.SQLite {
+		return // one transaction writes at a time
+	}
+	r, err := store.Load(ctx, key)
+	want(t, "load", err, nil)
+	want(t, "a transaction", sqlstore.Transact(ctx, db, d.dialect, unaware{held}, nil, func(*sql.Tx) error {
+		version, err := store.Swap(ctx, key, r.Version, record.Write{State: r.State, Until: soon, Grants: true})
+		if version != "" {
+			t.Errorf("%s: a grant is written beside a transaction", key)
+		}
+		return err
+	}), nil)
+}
