@@ -141,8 +141,12 @@ func (s *store) loadRow(ctx context.Context, conn *sql.Conn, name string, more .
 	if err == nil && !primary {
 		err = errReadOnly
 	}
-	if answer := blocker.Asked(ctx); err == nil && answer != nil && s.blocked(ctx, conn, name) {
-		*answer = "a transaction in the database keeps the lock until it ends; " + s.sql.unblock
+	if answer := blocker.Asked(ctx); err == nil && answer != nil {
+		if s.blocked(ctx, conn, name) {
+			*answer = "a transaction in the database keeps the lock until it ends; " + s.sql.unblock
+		} else if errors.Is(context.Cause(ctx), errSilent) {
+			err = errSilent // the pool has interrupted the look, and repeats it
+		}
 	}
 	r.Now = time.UnixMicro(now)
 	if version.Valid {

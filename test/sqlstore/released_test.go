@@ -44,9 +44,15 @@ func TestEncodingsShareALock(t *testing.T) {
 	}
 }
 
-// besideReleased lets the released program, with each of urls, and today's code take turns.
+// besideReleased lets each released program, with each of urls, and today's code take turns.
 func besideReleased(t *testing.T, d *database, key string, urls ...string) {
-	ctx, db, program := t.Context(), d.open(), testserver.Released(t, "7d17174")
+	for _, release := range []string{"7d17174", "40a008e"} {
+		besideProgram(t, d, testserver.Released(t, release), key, urls)
+	}
+}
+
+func besideProgram(t *testing.T, d *database, program, key string, urls []string) {
+	ctx, db := t.Context(), d.open()
 	b := d.backend(db)
 	var ours driver.Claim
 	for _, url := range append(urls, urls[0]) {

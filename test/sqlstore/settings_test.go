@@ -174,6 +174,7 @@ func cycles(t *testing.T, b driver.Backend, key string) error {
 
 // underSetting is a short conformance run on an empty database.
 func underSetting(t *testing.T, d sqlstore.Dialect, open func() *sql.DB) {
+	testserver.Needs(t, testserver.Processor)
 	together(t, 4, func(int) error { return sqlstore.Migrate(t.Context(), open(), d) })
 	storetest.Run(t, func() driver.Backend { return sqlstore.New(open(), d) })
 	together(t, 6, func(i int) error { return cycles(t, sqlstore.New(open(), d), fmt.Sprint("free", i/2)) })
