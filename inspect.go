@@ -216,8 +216,8 @@ func (c *Client) revoke(ctx context.Context, key, holder string, n Notice) error
 
 // validateNotice returns a [*FieldError] if why can't be sent to a holder of key.
 func validateNotice(key, why string) error {
-	if err := driver.ValidateLabel(why); err != nil {
-		return &FieldError{Field: "why", Why: err.Error()}
+	if invalid, ok := errors.AsType[*FieldError](driver.ValidateLabel(why)); ok {
+		return &FieldError{Field: "why", Why: invalid.Why}
 	}
 	return driver.ValidateKey(key)
 }

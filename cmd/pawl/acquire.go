@@ -34,7 +34,7 @@ use pawl run: it renews the lock, and stops the command when the lock is lost.
 The handle is also for Go programs: pawl.Client.Resume takes it, and pawl takes that of Lease.Detach.
 
 With --also pawl acquires several locks, all of them or none. It prints one handle for all, to be used
-with the name LOCK, and a line with the fence of each lock. If one lock is lost, the handle is no longer valid.`,
+with the name LOCK, and a line with the token of each lock. If one lock is lost, the handle is no longer valid.`,
 		Example: `  eval "$(pawl acquire deploy --ttl 5m --export)"    # sets PAWL_HANDLE, PAWL_LOCK, PAWL_MODE, PAWL_FENCE
   ./deploy.sh && pawl release deploy
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -23,13 +24,13 @@ func (p *program) cutCommand(cmd *cobra.Command, args []string) (key string, arg
 	}
 	if flags.ArgsLenAtDash() < 0 { // no -- yet: it is still to come, and so may flags
 		if err := flags.Parse(argv); err != nil {
-			return "", nil, usage("%v (see pawl %s --help)", err, cmd.Name())
+			return "", nil, p.wrongFlag(cmd, err)
 		}
 		if help, _ := flags.GetBool("help"); help {
 			return "", nil, cmd.Help()
 		}
 		if err := cmd.ValidateFlagGroups(); err != nil {
-			return "", nil, usage("%v", err)
+			return "", nil, wrongUsage(err)
 		}
 		argv = flags.Args()
 	} else if len(argv) > 0 && argv[0] == "--" {
@@ -42,9 +43,17 @@ func (p *program) cutCommand(cmd *cobra.Command, args []string) (key string, arg
 		return key, append([]string{}, argv...), nil // not nil: there is a command
 	}
 	if len(argv) == 0 {
-		return "", nil, usage("name the command: pawl %s %s -- COMMAND", cmd.Name(), plain.Shell(key))
+		return "", nil, usage("name the command: %s -- COMMAND", p.suggest(cmd.Name(), key, period(cmd)...))
 	}
 	return key, argv, nil
+}
+
+// period returns the flag without which pawl once does not run.
+func period(cmd *cobra.Command) []string {
+	if f := cmd.Flags().Lookup("every"); f != nil {
+		return []string{"--every", cmp.Or(f.Value.String(), "PERIOD")}
+	}
+	return nil
 }
 
 // beginsWithCommand reports whether the first of args is a program that directly follows a --.

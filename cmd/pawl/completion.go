@@ -192,6 +192,7 @@ func programs(begun string) []string {
 // choices are the values of flags that have only so many.
 var choices = map[string][]string{
 	"on-lost":      {"kill", "signal:", "ignore"},
+	"on-request":   {"ignore", "signal:"},
 	"pgroup":       {"auto", "same", "new"},
 	"leftovers":    {"warn", "wait", "kill"},
 	"show-command": {showName, showFull, showNone},

@@ -14,12 +14,12 @@ import (
 func TestCommandsOnDatabases(t *testing.T) {
 	for name, start := range map[string]func(t *testing.T) (dialect sqlstore.Dialect, full, empty string){
 		"PostgreSQL": func(t *testing.T) (sqlstore.Dialect, string, string) {
-			url := "postgres://postgres@" + testserver.StartPostgres(t).Addr
+			url := "postgres://postgres@" + testserver.SharedPostgres(t).Addr
 			createTables(t, sqlstore.PostgreSQL, "pgx", url+"/postgres?sslmode=disable")
 			return sqlstore.PostgreSQL, url + "/postgres?sslmode=disable&pool_max_conns=4&search_path=public", url + "/template1"
 		},
 		"MariaDB": func(t *testing.T) (sqlstore.Dialect, string, string) {
-			addr := testserver.StartMariaDB(t).Addr
+			addr := testserver.SharedMariaDB(t).Addr
 			createTables(t, sqlstore.MySQL, "mysql", "root@tcp("+addr+")/test")
 			return sqlstore.MySQL, "mysql://root@" + addr + "/test", "mysql://root@" + addr + "/mysql"
 		},
@@ -27,14 +27,7 @@ func TestCommandsOnDatabases(t *testing.T) {
 		"SQLite": func(t *testing.T) (sqlstore.Dialect, string, string) {
 			dir := t.TempDir()
 			others := filepath.Join(dir, "others.db")
-			db, err := sql.Open("sqlite", others)
-			if err == nil {
-				_, err = db.ExecContext(t.Context(), "CREATE TABLE invoice (id INTEGER)")
-				db.Close()
-			}
-			if err != nil {
-				t.Fatal(err)
-			}
+			execute(t, "sqlite", others, "CREATE TABLE invoice (id INTEGER)")
 			return sqlstore.SQLite, "sqlite://" + dir + "/new.db", "sqlite://" + others
 		},
 	} {
@@ -58,6 +51,18 @@ func TestCommandsOnDatabases(t *testing.T) {
 				},
 			})
 		})
+	}
+}
+
+func execute(t *testing.T, driver, source, statement string) {
+	t.Helper()
+	db, err := sql.Open(driver, source)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer db.Close()
+	if _, err := db.ExecContext(t.Context(), statement); err != nil {
+		t.Fatal(err)
 	}
 }
 

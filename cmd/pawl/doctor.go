@@ -94,6 +94,7 @@ func (p *program) examine(o doctor.Options) (*doctor.Report, error) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), examination)
 	defer cancel()
+	o.StoreFlags = p.storeFlags()
 	report, err := open.Examine(ctx, target, o)
 	if err != nil {
 		err = whyUnreachable(target, err)
@@ -134,7 +135,8 @@ func diagnosis(r *doctor.Report, require []string) error {
 		}
 	}
 	if n := r.Failed(); n > 0 {
-		return fail(exitNo, "%s failed: pawl doctor --explain ID tells more", plain.Count(n, "check", "checks"))
+		first := r.Findings[slices.IndexFunc(r.Findings, func(f doctor.Finding) bool { return f.Status == doctor.Fail })]
+		return fail(exitNo, "%s failed: pawl doctor --explain %s tells more", plain.Count(n, "check", "checks"), first.ID)
 	}
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
+	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/cmd/pawl/internal/proc"
 )
 
@@ -81,7 +82,12 @@ func (f *failure) Error() string { return f.text }
 
 // fail returns a failure whose text ends with the exit code.
 func fail(code int, format string, args ...any) *failure {
-	text := fmt.Sprintf(format, args...)
+	for i, arg := range args {
+		if err, ok := arg.(error); ok {
+			args[i] = fault.Worded(err)
+		}
+	}
+	text := plain.Sprintf(format, args...)
 	if !strings.HasSuffix(text, "?") {
 		text += "."
 	}

@@ -37,7 +37,7 @@ func TestErrorsOfAStoreHaveTheirCode(t *testing.T) {
 		{&os.PathError{Op: "open", Path: "/x", Err: syscall.EACCES}, exitDenied, "open /x: permission denied"},
 		{&pawl.LostError{Reason: driver.Stolen}, exitLost, "lost: stolen"},
 		{&pawl.HeldError{}, exitBusy, "held by another"},
-		{&driver.FieldError{Field: "TTL", Why: "is 1ms"}, exitUsage, "TTL is 1ms"},
+		{&driver.FieldError{Field: "TTL", Why: "is 1ms"}, exitUsage, "--ttl is 1ms"},
 		{driver.ErrUnsupported, exitConfig, driver.ErrUnsupported.Error()},
 	} {
 		if got := classify(test.err); got != test.code {

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/cmd/pawl/internal/proc"
 	"github.com/pawlock/pawl/fence"
@@ -164,7 +165,7 @@ func (p *program) fenced(f *fenceFlags, err error) error {
 	case errors.Is(err, errBusyState):
 		return fail(exitBusy, "another write under --state %s has not ended within %s. Nothing was written", plain.Quote(f.state), plain.Duration(f.wait))
 	case errors.Is(err, pawl.ErrInvalid):
-		return usage("%s", plain.Text(err.Error()))
+		return usage("%s", plain.Text(fault.Reason(err)))
 	case errors.As(err, &start):
 		return notStarted(err)
 	}
@@ -195,7 +196,7 @@ func (f *fenceFlags) read() (pawl.Token, error) {
 	}
 	token, err := pawl.ParseToken(text)
 	if err != nil {
-		return token, usage("%s: %s", from, plain.Text(err.Error()))
+		return token, usage("%s: %s", from, plain.Text(fault.Reason(err)))
 	}
 	return token, nil
 }

@@ -42,7 +42,7 @@ output of --json.`,
 		RunE: func(_ *cobra.Command, args []string) error {
 			key := args[0]
 			if id == "" {
-				return usage("name the holder with --id: pawl show %s prints it", plain.Shell(key))
+				return usage("name the holder with --id: %s prints it", p.suggest("show", key))
 			}
 			s, err := p.readStore()
 			if err != nil {
@@ -80,7 +80,7 @@ output of --json.`,
 				}
 				return unprinted(err)
 			case errors.Is(err, pawl.ErrLost):
-				return changed(key, id)
+				return p.changed(key, id)
 			default:
 				return fail(code, "cannot force the release of %s: %s", plain.Quote(key), plain.Text(fault.Reason(err)))
 			}
@@ -112,8 +112,8 @@ func labelled(h pawl.Holder) string {
 	return view.Label(h)
 }
 
-func changed(key, id string) *failure {
-	return fail(exitBusy, "nothing was done: %s no longer holds %s; see pawl show %s", plain.Text(id), plain.Quote(key), plain.Shell(key))
+func (p *program) changed(key, id string) *failure {
+	return fail(exitBusy, "nothing was done: %s no longer holds %s; see %s", plain.Text(id), plain.Quote(key), p.suggest("show", key))
 }
 
 // holderByID returns the holder of key that id, in full or in short, names.
@@ -135,11 +135,11 @@ func (p *program) holderByID(s *store, key, id string) (pawl.Holder, error) {
 				return pawl.Holder{}, fail(exitBusy, "nothing was done: there is no holder, and %s", view.Blocked(key, blocked))
 			}
 		}
-		return pawl.Holder{}, changed(key, id)
+		return pawl.Holder{}, p.changed(key, id)
 	case 1:
 		return found[0], nil
 	}
-	return pawl.Holder{}, usage("%s names %d holders of %s: give the id in full, from pawl show --json", plain.Text(id), len(found), plain.Quote(key))
+	return pawl.Holder{}, usage("%s names %d holders of %s: give the id in full, from %s", plain.Text(id), len(found), plain.Quote(key), p.suggest("show", key, "--json"))
 }
 
 // confirm asks on a terminal for the name of the lock.

@@ -24,6 +24,8 @@ type errand struct {
 	Handle string   `json:"handle"`
 	URLs   []string `json:"urls"`
 	PID    int      `json:"pid"`
+
+	Password *string `json:"password"` // of --password-command, which could not ask again without a terminal
 }
 
 // keepFor starts a process of its own that renews the locks of hs until the
@@ -54,7 +56,7 @@ func (p *program) keepFor(pid int, hs handles) error {
 	if err := cmd.Start(); err != nil {
 		return err
 	}
-	if err := json.NewEncoder(in).Encode(errand{hs.String(), p.urls, pid}); err != nil {
+	if err := json.NewEncoder(in).Encode(errand{hs.String(), p.urls, pid, p.commandPassword}); err != nil {
 		return err
 	}
 	_ = in.Close()
@@ -92,7 +94,7 @@ func (p *program) keepForCommand() *cobra.Command {
 			if err != nil {
 				return usage("%v", err)
 			}
-			p.quiet, p.urls = true, e.URLs
+			p.quiet, p.urls, p.commandPassword = true, e.URLs, e.Password
 			s, err := p.openStore()
 			if err != nil {
 				return err

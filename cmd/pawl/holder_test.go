@@ -32,7 +32,13 @@ type pawlRun struct {
 
 func startPawl(t *testing.T, url string, args ...string) *pawlRun {
 	t.Helper()
-	r := &pawlRun{t: t, cmd: exec.Command("pawl", args...), stderr: new(buffer), ended: make(chan struct{})}
+	return startCommand(t, url, exec.Command("pawl", args...))
+}
+
+// startCommand starts a command that is pawl, or becomes it.
+func startCommand(t *testing.T, url string, cmd *exec.Cmd) *pawlRun {
+	t.Helper()
+	r := &pawlRun{t: t, cmd: cmd, stderr: new(buffer), ended: make(chan struct{})}
 	r.cmd.Env = append(os.Environ(), "PAWL_URL="+url)
 	r.cmd.Stderr = r.stderr
 	r.cmd.WaitDelay = time.Second // processes that outlive the command may hold its standard error
@@ -48,7 +54,7 @@ func startPawl(t *testing.T, url string, args ...string) *pawlRun {
 		_ = r.cmd.Process.Kill()
 		<-r.ended
 		if t.Failed() {
-			t.Logf("standard error of pawl %q:\n%s", args, r.stderr)
+			t.Logf("standard error of %q:\n%s", cmd.Args, r.stderr)
 		}
 	})
 	return r

@@ -42,7 +42,7 @@ func (p *program) acquire(s *store, r request, signals <-chan os.Signal) (*lease
 		return nil, err
 	}
 	if !p.quiet && (r.conflict != exitOK || p.verbose) {
-		r.Note, r.Verbose = p.note, p.verbose
+		r.Note, r.Verbose, r.Suggest = p.note, p.verbose, p.suggest
 	}
 	all, ttl, err := waiting.Acquire(s.Backend, s.target, r.Request, signals)
 	var stop waiting.Stopped

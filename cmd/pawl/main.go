@@ -19,6 +19,7 @@ import (
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/config"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	"github.com/pawlock/pawl/cmd/pawl/internal/systemd"
 )
 
 // A program is one invocation.
@@ -37,16 +38,18 @@ type program struct {
 	verbose         bool
 
 	completionTime time.Duration // limits the search for names of locks, because a user waits for it
+	passwordTime   time.Duration // limits --password-command where no user can answer it
 
-	oddPassword string                   // what looks wrong about the password, in case the store refuses it
-	values      map[config.Setting]value // of all settings that have one
+	commandPassword *string                  // what --password-command has printed
+	oddPassword     string                   // what looks wrong about the password, in case the store refuses it
+	values          map[config.Setting]value // of all settings that have one
 
 	configWarnings []string // of the configuration files; a completion prints none
 	profileURLs    []string // the store of the chosen profile
 }
 
 func main() {
-	p := &program{out: os.Stdout, err: os.Stderr, completionTime: 300 * time.Millisecond}
+	p := &program{out: os.Stdout, err: os.Stderr, completionTime: 300 * time.Millisecond, passwordTime: 10 * time.Second}
 	os.Exit(p.execute(os.Args[1:]))
 }
 
@@ -62,7 +65,12 @@ func (p *program) execute(args []string) (code int) {
 	p.args = args
 	root := p.root()
 	root.SetArgs(args)
-	err := root.Execute()
+	err := systemd.Exec(args)
+	if err != nil {
+		err = notStarted(err)
+	} else {
+		err = root.Execute()
+	}
 	if err == nil {
 		return exitOK
 	}
@@ -80,7 +88,7 @@ func (p *program) execute(args []string) (code int) {
 }
 
 func (p *program) root() *cobra.Command {
-	var version bool
+	var askedVersion bool
 	root := &cobra.Command{
 		Use:   "pawl",
 		Short: "Run commands under a distributed lock",
@@ -96,7 +104,7 @@ Help topics:
   pawl help exit-codes   what each exit code means`,
 		Args: group,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if version {
+			if askedVersion {
 				return p.printVersion()
 			}
 			return cmd.Help()
@@ -125,9 +133,9 @@ Help topics:
 		if cmd == root && !strings.HasPrefix(p.args[0], "-") {
 			return group(cmd, p.args) // the flags are those of a command that pawl does not have
 		}
-		return usage("%v (see %s --help)", err, cmd.CommandPath())
+		return p.wrongFlag(cmd, err)
 	})
-	root.Flags().BoolVar(&version, "version", false, "version for pawl")
+	root.Flags().BoolVar(&askedVersion, "version", false, "version for pawl")
 	flags := root.PersistentFlags()
 	flags.StringArrayVar(&p.urls, "url", nil, "`store` that keeps the locks; several are the servers of a quorum (default PAWL_URL, else a directory of this user)")
 	flags.StringVar(&p.passwordFile, "password-file", "", "`file` with the password of the store on its first line")
@@ -162,16 +170,6 @@ Help topics:
 	return root
 }
 
-// usageArgs makes the complaint of a positional argument check a usage failure.
-func usageArgs(check cobra.PositionalArgs) cobra.PositionalArgs {
-	return func(cmd *cobra.Command, args []string) error {
-		if err := check(cmd, args); err != nil {
-			return usage("%v (see %s --help)", err, cmd.CommandPath())
-		}
-		return nil
-	}
-}
-
 // group checks the arguments of a command that has others under it: what follows
 // it is none of them.
 func group(cmd *cobra.Command, args []string) error {
@@ -180,7 +178,7 @@ func group(cmd *cobra.Command, args []string) error {
 	}
 	meant := ""
 	cmd.SuggestionsMinimumDistance = 2 // letters
-	if names := cmd.SuggestionsFor(args[0]); len(names) > 0 {
+	if names := cmd.SuggestionsFor(args[0][:min(len(args[0]), 40)]); len(names) > 0 {
 		meant = "; do you mean " + names[0] + "?"
 	}
 	if next := instead(args); next != "" && !cmd.HasParent() {
@@ -216,6 +214,5 @@ func asFailure(err error) *failure {
 	if errors.As(err, &f) {
 		return f
 	}
-	// cobra itself complains only about the command line.
-	return &failure{code: exitUsage, text: fmt.Sprintf("%v (see pawl --help). exit %d", err, exitUsage)}
+	return wrongUsage(err) // cobra itself complains only about the command line
 }

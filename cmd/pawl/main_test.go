@@ -28,7 +28,10 @@ func TestMain(m *testing.M) {
 	os.Setenv("GORACE", quickEnd)
 	testscript.Main(tests{m}, map[string]func(){
 		"pawl": func() { // on a busy machine, too, it completes the names of locks
-			os.Exit((&program{out: os.Stdout, err: os.Stderr, completionTime: hung}).execute(os.Args[1:]))
+			os.Exit((&program{out: os.Stdout, err: os.Stderr, completionTime: hung, passwordTime: hung}).execute(os.Args[1:]))
+		},
+		"impatient-pawl": func() {
+			os.Exit((&program{out: os.Stdout, err: os.Stderr, passwordTime: time.Millisecond}).execute(os.Args[1:]))
 		},
 		"told":      told,
 		"renewed":   renewed,
@@ -51,7 +54,7 @@ func (t tests) Run() int {
 			signal.Notify(make(chan os.Signal, 1), s)
 		}
 	}
-	return t.M.Run()
+	return testserver.Run(t.M)
 }
 
 // status runs a command, and exits with 0 if the command ends as the first argument says.

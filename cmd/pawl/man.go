@@ -62,7 +62,7 @@ func page(cmd *cobra.Command) []byte {
 	cmd.InitDefaultHelpFlag() // it would come with the first use
 	var b bytes.Buffer
 	// No date, so that two builds are the same.
-	fmt.Fprintf(&b, ".TH \"%s\" \"1\" \"\" \"pawl %s\" \"pawl\"\n", strings.ToUpper(pageName(cmd)), roff.Replace(versionOf()))
+	fmt.Fprintf(&b, ".TH \"%s\" \"1\" \"\" \"pawl %s\" \"pawl\"\n", strings.ToUpper(pageName(cmd)), roff.Replace(version))
 	fmt.Fprintf(&b, ".SH NAME\n%s \\- %s\n", roff.Replace(pageName(cmd)), roff.Replace(cmd.Short))
 	use := cmd.UseLine()
 	if cmd.HasAvailableSubCommands() {

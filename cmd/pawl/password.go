@@ -18,6 +18,7 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/input"
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	"github.com/pawlock/pawl/cmd/pawl/internal/proc"
 	"github.com/pawlock/pawl/internal/textfile"
 	"github.com/pawlock/pawl/storeurl"
 )
@@ -164,14 +165,21 @@ func (o *passwordOutput) Write(b []byte) (int, error) {
 // warnIfReadable warns if other users can read the secrets in a file.
 func (p *program) warnIfReadable(name string) {
 	if info, err := os.Stat(name); err == nil && info.Mode().IsRegular() && info.Mode().Perm()&0o077 != 0 {
-		p.note("%s can be read by other users (mode %04o): chmod 600 it", plain.Text(name), info.Mode().Perm())
+		p.note("%s can be read by other users (mode %04o): chmod 600 %s", plain.Text(name), info.Mode().Perm(), plain.Shell(name))
 	}
 }
 
 // askPassword runs --password-command. It is not run again for new connections:
 // by then this process answers for all of its children.
 func (p *program) askPassword() (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	if p.commandPassword != nil {
+		return *p.commandPassword, nil
+	}
+	limit := p.passwordTime
+	if isTerminal(os.Stdin) || proc.Terminal() { // gpg and its like ask at /dev/tty, whatever the input is
+		limit = forever
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "sh", "-c", p.passwordCommand)
 	if isTerminal(os.Stdin) {
@@ -181,13 +189,16 @@ func (p *program) askPassword() (string, error) {
 	cmd.WaitDelay = time.Second
 	var out passwordOutput
 	cmd.Stdout = &out
-	if err := cmd.Run(); err != nil {
+	if err := cmd.Run(); err != nil && ctx.Err() != nil {
+		return "", fail(exitConfig, "--password-command did not end within %s, which is the limit without a terminal: make it quicker, or use --password-file", plain.Duration(limit))
+	} else if err != nil {
 		return "", fail(exitConfig, "--password-command: %v", err)
 	}
 	password, err := firstLine(bytes.NewReader(out))
 	if err != nil {
 		return "", fail(exitConfig, "--password-command: %v", err)
 	}
+	p.commandPassword = &password
 	return password, nil
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/cmd/pawl/internal/proc"
 	"github.com/pawlock/pawl/cmd/pawl/internal/supervise"
+	"github.com/pawlock/pawl/cmd/pawl/internal/systemd"
 	"github.com/pawlock/pawl/cmd/pawl/internal/who"
 	"github.com/pawlock/pawl/metrics/pawlprom"
 )
@@ -51,8 +52,14 @@ else can get the lock: TERM when --kill-after is left of the lease, KILL at its 
 If the command ends and leaves a process running, pawl prints its name and releases the lock anyway;
 see --leftovers.
 
-pawl passes signals on to the command. If the command has not ended --kill-after after a TERM, pawl
-kills it. Ctrl-Z stops everything. fg continues it, if the lock is still held then.
+pawl passes signals on to the command. After a TERM the command has --stop-timeout to end, and pawl
+renews the lock meanwhile. Then pawl kills it. Ctrl-Z stops everything. fg continues it, if the lock is
+still held then.
+
+If somebody asks for the lock, for example on the page of pawl serve, pawl prints the request. With
+--on-request signal:TERM it also sends the command that signal.
+
+Under systemd the command can use Type=notify, the watchdog and socket activation.
 
 ` + exitTable(),
 		Example: `  pawl run deploy -- ./deploy.sh --verbose
@@ -98,6 +105,10 @@ func (p *program) run(cmd *cobra.Command, f *runFlags, args []string) error {
 		return err
 	}
 	defer job.Events.Close()
+	if job.Service, err = systemd.Open(f.readyEarly); err != nil {
+		p.say("warning: cannot pass notifications on to systemd: %v; set NotifyAccess=all in the unit", err)
+	}
+	defer job.Service.Close()
 	r.Options.RenewEvery, r.Options.MinHold = job.Timing.RenewEvery, f.minHold
 	r.Options.Observer = job.Observer()
 	r.Every = f.every
@@ -112,7 +123,7 @@ func (p *program) run(cmd *cobra.Command, f *runFlags, args []string) error {
 		r.Options.Observer = metrics.Observer(r.Options.Observer)
 		defer p.writeMetrics(f.metricsFile, key, metrics)
 	}
-	signals := proc.Catch(f.forwarded...)
+	signals := proc.Catch(append(f.forwarded, job.Service.Signals()...)...)
 	h, err := p.acquire(s, r, signals)
 	if err != nil {
 		return err

@@ -23,11 +23,14 @@ type runFlags struct {
 	claimFlags
 	killAfter   time.Duration
 	killSignal  string
+	stopTimeout time.Duration
 	maxRuntime  time.Duration
 	minHold     time.Duration
 	once        bool          // of pawl once
 	every       time.Duration // of pawl once alone
 	onLost      string
+	onRequest   string
+	readyEarly  bool
 	group       string
 	leftovers   string
 	shell       string
@@ -44,11 +47,14 @@ type runFlags struct {
 func (f *runFlags) add(cmd *cobra.Command) {
 	f.claimFlags.add(cmd)
 	flags := cmd.Flags()
-	flags.VarP(durationFlag{value: &f.killAfter}, "kill-after", "k", "time between the --kill-signal and KILL (default 5s, or a quarter of the TTL if that is less)")
+	flags.VarP(durationFlag{value: &f.killAfter}, "kill-after", "k", "time between the --kill-signal and KILL when the lock is lost (default 5s, or a quarter of the TTL if that is less)")
+	flags.Var(durationFlag{value: &f.stopTimeout, forever: true}, "stop-timeout", "time that the command gets to end after a TERM or --max-runtime, while pawl renews the lock (default --kill-after)")
 	flags.StringVar(&f.killSignal, "kill-signal", "TERM", "`signal` that asks the command to end")
 	flags.Var(durationFlag{value: &f.maxRuntime}, "max-runtime", "stop the command after this time, exit 124")
 	flags.Var(durationFlag{value: &f.minHold}, "min-hold", "hold the lock at least this long, even if the command ends sooner")
 	flags.StringVar(&f.onLost, "on-lost", "kill", "`what` to do when the lock is lost: kill, signal:NAME or ignore; exit 79 in any case")
+	flags.StringVar(&f.onRequest, "on-request", "ignore", "`what` to do when somebody asks for the lock, besides printing it: signal:NAME or ignore")
+	flags.BoolVar(&f.readyEarly, "ready-while-waiting", false, "under systemd, report the service as started once it waits for the lock")
 	flags.StringVar(&f.group, "pgroup", "auto", "process `group` of the command: auto, same or new; auto is new where there is no terminal")
 	flags.StringVar(&f.leftovers, "leftovers", "warn", "`what` to do about processes that outlive the command: warn, wait or kill")
 	flags.StringVarP(&f.shell, "shell", "c", "", "run `string` with sh; words after LOCK are its $1, $2 and so on")
@@ -70,6 +76,16 @@ func (f *runFlags) job(p *program, cmd *cobra.Command, key string, argv []string
 	var err error
 	if j.Timing, err = supervise.Fit(f.ttl, f.killAfter, cmd.Flags().Changed("kill-after")); err != nil {
 		return nil, usage("%v", err)
+	}
+	if j.StopTimeout = j.Timing.KillAfter; cmd.Flags().Changed("stop-timeout") {
+		j.StopTimeout = f.stopTimeout
+	}
+	if name, ok := strings.CutPrefix(f.onRequest, "signal:"); ok {
+		if j.RequestSignal, err = parseSignal("--on-request", name); err != nil {
+			return nil, err
+		}
+	} else if f.onRequest != "ignore" {
+		return nil, usage("--on-request %s: choose signal:NAME, such as signal:TERM, or ignore", plain.Quote(f.onRequest))
 	}
 	switch f.group {
 	case "auto":

@@ -1,10 +1,10 @@
 package main
 
 import (
-	"fmt"
 	"io"
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/console"
+	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 )
 
 const (
@@ -21,7 +21,7 @@ func isTerminal(w any) bool { return console.IsTerminal(w) }
 // say writes a message of one or more lines to standard error; those after the
 // first are indented.
 func (p *program) say(format string, args ...any) {
-	p.style().Write(p.err, fmt.Sprintf("pawl: "+format, args...))
+	p.style().Write(p.err, plain.Sprintf("pawl: "+format, args...))
 }
 
 // note is a message that --quiet leaves out.
@@ -33,5 +33,5 @@ func (p *program) note(format string, args ...any) {
 
 // more writes another line of the message before.
 func (p *program) more(format string, args ...any) {
-	p.style().Write(p.err, fmt.Sprintf("      "+format, args...))
+	p.style().Write(p.err, plain.Sprintf("      "+format, args...))
 }

@@ -11,6 +11,7 @@ import (
 // versionResult is what version --json prints.
 type versionResult struct {
 	Version string    `json:"version"`
+	Build   string    `json:"build,omitempty"`
 	Commit  string    `json:"commit"`
 	Go      string    `json:"go"`
 	OS      string    `json:"os"`
@@ -26,7 +27,7 @@ func (p *program) versionCommand() *cobra.Command {
 		Example: "  pawl version --json",
 		Args:    usageArgs(cobra.NoArgs),
 		RunE: func(*cobra.Command, []string) error {
-			v := versionResult{Version: versionOf(), Go: runtime.Version(), OS: runtime.GOOS, Arch: runtime.GOARCH, Codes: codeTable()}
+			v := versionResult{Version: version, Build: build(), Go: runtime.Version(), OS: runtime.GOOS, Arch: runtime.GOARCH, Codes: codeTable()}
 			if info, ok := debug.ReadBuildInfo(); ok {
 				for _, s := range info.Settings {
 					if s.Key == "vcs.revision" {
@@ -45,20 +46,24 @@ func (p *program) versionCommand() *cobra.Command {
 }
 
 func (p *program) printVersion() error {
-	_, err := fmt.Fprintf(p.out, "pawl %s (%s %s/%s)\n", versionOf(), runtime.Version(), runtime.GOOS, runtime.GOARCH)
+	details := runtime.Version() + " " + runtime.GOOS + "/" + runtime.GOARCH
+	if b := build(); b != "" {
+		details += ", build " + b
+	}
+	_, err := fmt.Fprintf(p.out, "pawl %s (%s)\n", version, details)
 	return unprinted(err)
 }
 
-// release is the version that the linker was told, of a release.
+// version is the version of pawl. The packages in clients and CHANGELOG.md have the same.
+const version = "0.2.0"
+
+// release is the tag or commit that the linker was told, of a release.
 var release string
 
-// versionOf returns the version of this program.
-func versionOf() string {
-	if release != "" {
-		return release
-	}
-	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Version != "" {
+// build returns what tells this program from others of its version, or "".
+func build() string {
+	if info, ok := debug.ReadBuildInfo(); ok && release == "" && info.Main.Version != "(devel)" {
 		return info.Main.Version
 	}
-	return "devel"
+	return release
 }

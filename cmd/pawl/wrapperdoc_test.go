@@ -110,7 +110,7 @@ func TestTheUnitsOfTheDocumentsAreValid(t *testing.T) {
 		if start := regexp.MustCompile(`(?m)^ExecStart=(.*)$`).FindStringSubmatch(text); start != nil {
 			dryRun(t, strings.Fields(start[1]))
 		}
-		text = strings.NewReplacer("/usr/local/bin/pawl", program, "/usr/local/bin/report", "/bin/true").Replace(text)
+		text = strings.NewReplacer("/usr/local/bin/pawl", program, "/usr/local/bin/report", "/bin/true", "/usr/local/bin/worker", "/bin/true").Replace(text)
 		unit := filepath.Join(dir, m[1])
 		if err := os.WriteFile(unit, []byte(text), 0o600); err != nil {
 			t.Fatal(err)

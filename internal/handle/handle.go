@@ -57,7 +57,7 @@ func ParseAll(text string) ([]Handle, error) {
 	for part := range strings.SplitSeq(text, ",") {
 		some := decode(part)
 		if some == nil || slices.ContainsFunc(some, Handle.damaged) {
-			return nil, &driver.FieldError{Field: "Handle", Why: "is not one: give the text that Lease.Detach returned, or one that pawl acquire printed. Several have commas between them"}
+			return nil, &driver.FieldError{Field: "Handle", Why: "is not one: give the text that pawl acquire printed, or that Lease.Detach returned in Go. Several have commas between them"}
 		}
 		all = append(all, some...)
 	}

@@ -58,7 +58,7 @@ func installARelease(t *testing.T, repo string, env []string) {
 		t.Errorf("got a go.mod without the root at %s:\n%s", version, got)
 	}
 	got := run(t, t.TempDir(), env, "sh", "-ec", `go install "$0"; pawl version`, root+"/cmd/pawl@latest")
-	if !strings.HasPrefix(got, "pawl "+version+" ") {
+	if !strings.Contains(got, "build "+version+")") {
 		t.Errorf("got %q, want the version %s", got, version)
 	}
 }

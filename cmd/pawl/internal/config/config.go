@@ -25,7 +25,7 @@ type Setting string
 func Settings() []Setting {
 	return []Setting{
 		"url", "password-file", "password-command", "color", "log-format",
-		"ttl", "wait", "kill-after", "kill-signal", "max-runtime", "min-hold", "on-lost", "leftovers", "pgroup", "show-command",
+		"ttl", "wait", "kill-after", "kill-signal", "stop-timeout", "max-runtime", "min-hold", "on-lost", "on-request", "leftovers", "pgroup", "show-command",
 	}
 }
 
@@ -81,8 +81,8 @@ func Read(file, profile string) (*Config, error) {
 		}
 	}
 	if !found {
-		return nil, fmt.Errorf("%s %s: no configuration has a [profile.%s] (read: %s)", from, plain.Quote(profile), plain.Text(profile),
-			plain.Text(strings.Join(append(conf.Files, "none")[:max(1, len(conf.Files))], ", ")))
+		return nil, errors.New(plain.Sprintf("%s %s: no configuration has a [profile.%s] (read: %s)", from, plain.Quote(profile), plain.Text(profile),
+			plain.Text(strings.Join(append(conf.Files, "none")[:max(1, len(conf.Files))], ", "))))
 	}
 	return conf, nil
 }

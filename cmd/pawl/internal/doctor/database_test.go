@@ -54,7 +54,7 @@ func TestPostgres(t *testing.T) {
 	addr := testserver.StartPostgres(t).Addr // which has fsync=off
 	url := "postgres://postgres@" + addr + "/postgres"
 	o := operate(t, "pgx", url+"?sslmode=disable")
-	if do := expect(t, examine(t, url), "SQL-TABLES", doctor.Fail); do != "pawl sql --dialect postgres | psql postgres" {
+	if do := expect(t, examine(t, url), "SQL-TABLES", doctor.Fail); !strings.Contains(do, "pawl sql --dialect postgres | ") {
 		t.Errorf("no tables: got %q to be done", do)
 	}
 	o.createTables(sqlstore.PostgreSQL)
@@ -86,7 +86,7 @@ func TestPostgres(t *testing.T) {
 	locker := "postgres://locker@" + addr + "/postgres"
 	o.run("GRANT SELECT ON pawl_lock TO locker")
 	do = expect(t, examine(t, locker), "SQL-TABLES", doctor.Fail)
-	o.run(strings.Replace(do, "the user of the URL", "locker", 1))
+	o.run(do)
 	expect(t, examine(t, locker), "SQL-TABLES", doctor.Pass)
 	o.run("ALTER TABLE pawl_lock ENABLE ROW LEVEL SECURITY")
 	o.run(expect(t, examine(t, locker), "SQL-TABLES", doctor.Fail))
@@ -145,7 +145,7 @@ func TestMariaDB(t *testing.T) {
 	addr := testserver.StartMariaDB(t, "--log-bin=changes", "--server-id=1", "--sync-binlog=0").Addr
 	url := "mysql://root@" + addr + "/test"
 	o := operate(t, "mysql", "root@tcp("+addr+")/test")
-	if do := expect(t, examine(t, url), "SQL-TABLES", doctor.Fail); do != "pawl sql --dialect mysql | mysql test" {
+	if do := expect(t, examine(t, url), "SQL-TABLES", doctor.Fail); !strings.HasPrefix(do, "pawl sql --dialect mysql | ") {
 		t.Errorf("no tables: got %q to be done", do)
 	}
 	o.createTables(sqlstore.MySQL)

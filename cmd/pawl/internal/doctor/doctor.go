@@ -39,6 +39,8 @@ type Finding struct {
 type Options struct {
 	TTL   time.Duration // of the locks that it is to keep
 	Probe bool          // take a lock, renew and release it
+
+	StoreFlags []string // that a suggested command of pawl needs for this store
 }
 
 // A Report is all that was found.

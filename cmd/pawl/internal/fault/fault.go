@@ -65,7 +65,7 @@ func Cause(u *storeurl.URL, err error) error {
 func Reason(err error) string {
 	var invalid *driver.FieldError
 	if errors.As(err, &invalid) {
-		return invalid.Error()
+		return Worded(invalid)
 	}
 	var outer *pawl.Error
 	if errors.As(err, &outer) {

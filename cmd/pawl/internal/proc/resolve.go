@@ -36,7 +36,7 @@ func Resolve(name string) (string, error) {
 	case errors.Is(err, exec.ErrNotFound) && inPath(name):
 		return "", &StartError{name, NotExecutable, "permission denied"}
 	}
-	return "", startError(name, err)
+	return "", NotStarted(name, err)
 }
 
 // inPath reports whether PATH has a file name, be it executable or not.
@@ -49,8 +49,8 @@ func inPath(name string) bool {
 	return false
 }
 
-// startError says why name was not started.
-func startError(name string, err error) *StartError {
+// NotStarted says why name was not started.
+func NotStarted(name string, err error) *StartError {
 	switch {
 	case errors.Is(err, exec.ErrNotFound):
 		return &StartError{name, NotFound, "command not found"}

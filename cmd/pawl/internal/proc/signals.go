@@ -43,7 +43,7 @@ func CatchPipe() { signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) }
 
 // Stops reports whether s asks a process to end.
 func Stops(s os.Signal) bool {
-	return s == syscall.SIGTERM || s == syscall.SIGHUP || s == syscall.SIGINT || s == syscall.SIGQUIT || s == syscall.SIGALRM
+	return s == syscall.SIGTERM || s == syscall.SIGHUP || s == syscall.SIGINT || s == syscall.SIGQUIT || s == syscall.SIGALRM || s == syscall.SIGABRT
 }
 
 // A Relay passes signals on to a [Tree], so that each reaches the command once.

@@ -76,7 +76,7 @@ func Start(c Command) (*Tree, error) {
 		}
 	}()
 	if err := <-started; err != nil {
-		return nil, startError(c.Args[0], err)
+		return nil, NotStarted(c.Args[0], err)
 	}
 	return t, nil
 }

@@ -166,6 +166,16 @@ func ignored(s os.Signal) bool {
 	return ok && bits>>(number-1)&1 == 1
 }
 
+// Descends reports whether the process pid is alive, and descends from this process.
+func Descends(pid int) bool {
+	for known := true; known && pid > 1; {
+		if pid, known = parentOf(pid); pid == os.Getpid() {
+			return true
+		}
+	}
+	return false
+}
+
 func parentOf(pid int) (parent int, known bool) {
 	_, parent, known = readStat(pid)
 	return parent, known

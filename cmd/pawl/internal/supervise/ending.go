@@ -26,7 +26,7 @@ func (j *Job) ended(asked bool) error {
 	if !j.tree.Empty() {
 		switch {
 		case asked, j.Leftovers == "kill":
-			if err := j.outlast(j.tree.Stop(j.KillSignal, j.killBy(time.Now().Add(j.Timing.KillAfter)))); err != nil {
+			if err := j.outlast(<-j.stopInTime()); err != nil {
 				return err
 			}
 		case j.Leftovers == "wait":
@@ -63,19 +63,47 @@ func (j *Job) tellExit() {
 	}
 }
 
-// killBy returns when to KILL: at the time given, or before the lease ends.
-func (j *Job) killBy(t time.Time) <-chan time.Time {
-	if end := j.leases.Deadline().Add(-j.Timing.Margin); end.Before(t) {
-		t = end
+// stopInTime begins to stop the tree while the lock is renewed. KILL follows when --stop-timeout
+// is over, or sooner if the lease is about to end. Signals are passed on meanwhile.
+func (j *Job) stopInTime() <-chan []proc.Process {
+	by := time.Now().Add(j.StopTimeout)
+	if !j.stopBy.IsZero() { // the time runs since the TERM, but what the command leaves gets a little
+		by = time.Now().Add(max(time.Until(j.stopBy), min(j.StopTimeout, j.Timing.KillAfter)))
 	}
-	return time.After(time.Until(t))
+	kill, survivors := make(chan time.Time), make(chan []proc.Process, 1)
+	stopped := j.stop(kill)
+	go func() {
+		for left := j.untilKill(by); left > 0; left = j.untilKill(by) {
+			select {
+			case list := <-stopped:
+				survivors <- list
+				return
+			case s := <-j.signals:
+				j.pass(s)
+			case <-time.After(min(left, j.Timing.Margin/10)): // a renewal or a loss moves the end
+			}
+		}
+		close(kill)
+		survivors <- <-stopped
+	}()
+	return survivors
+}
+
+// untilKill returns the time that is left until by, or until the lease demands a KILL.
+func (j *Job) untilKill(by time.Time) time.Duration {
+	switch {
+	case j.OnLost != "kill":
+		return time.Until(by)
+	case j.leases.Check(0) != nil:
+		return 0
+	}
+	return min(time.Until(by), time.Until(j.leases.Deadline())+j.Timing.KillAfter-j.notice()-j.Timing.Margin)
 }
 
 // overran handles a command that took longer than --max-runtime.
 func (j *Job) overran() error {
-	kill := j.killBy(time.Now().Add(j.Timing.KillAfter))
-	stopped := j.stop(kill)
-	j.Say("%s ran longer than --max-runtime %s: %s sent, KILL in %s", j.name(), plain.Duration(j.MaxRuntime), signalName(j.KillSignal), plain.Duration(j.Timing.KillAfter))
+	stopped := j.stopInTime()
+	j.Say("%s ran longer than --max-runtime %s: %s sent, KILL in %s", j.name(), plain.Duration(j.MaxRuntime), signalName(j.KillSignal), plain.Duration(j.StopTimeout))
 	if err := j.outlast(<-stopped); err != nil {
 		return err
 	}
@@ -86,10 +114,10 @@ func (j *Job) overran() error {
 	return ErrOverran
 }
 
-// overstayed handles a command that has not ended --kill-after after a TERM.
+// overstayed handles a command that has not ended --stop-timeout after a TERM.
 func (j *Job) overstayed() error {
 	stopped := j.stop(proc.Now())
-	j.Say("%s has not ended %s after TERM (--kill-after): KILL sent", j.name(), plain.Duration(j.Timing.KillAfter))
+	j.Say("%s has not ended %s after TERM (--stop-timeout): KILL sent", j.name(), plain.Duration(j.StopTimeout))
 	if err := j.outlast(<-stopped); err != nil {
 		return err
 	}
@@ -114,7 +142,11 @@ func (j *Job) waitForLeftovers() error {
 		select {
 		case s := <-j.signals:
 			if proc.Stops(s) {
-				return j.outlast(j.tree.Stop(j.KillSignal, j.killBy(time.Now().Add(j.Timing.KillAfter))))
+				return j.outlast(<-j.stopInTime())
+			}
+		case r := <-j.requests:
+			if j.passRequest(r); proc.Stops(j.RequestSignal) { // the command is not there to get it
+				return j.outlast(<-j.stopInTime())
 			}
 		case <-j.overtime:
 			return j.overran()

@@ -17,7 +17,7 @@ import (
 // left out.
 type event struct {
 	Schema string `json:"schema"`
-	Event  string `json:"event"` // waiting, acquired, started, renewed, renew_failed, suspended, resumed, lost, child_exit, released
+	Event  string `json:"event"` // waiting, acquired, started, renewed, renew_failed, suspended, resumed, release_requested, lost, child_exit, released
 	Seq    int    `json:"seq"`   // from 1, without gaps
 	Time   string `json:"time"`  // RFC 3339, UTC
 	Lock   string `json:"lock"`
@@ -29,7 +29,8 @@ type event struct {
 	Waited   *int64           `json:"waited_ms,omitempty"`        // acquired
 	EndsIn   *int64           `json:"lease_ends_in_ms,omitempty"` // acquired, renewed, renew_failed, suspended, resumed
 	PID      int              `json:"pid,omitempty"`              // started: of the command
-	Reason   string           `json:"reason,omitempty"`           // lost, renew_failed: why
+	Reason   string           `json:"reason,omitempty"`           // lost, renew_failed, release_requested: why
+	By       string           `json:"by,omitempty"`               // release_requested: who asks
 	Code     *int             `json:"code,omitempty"`             // child_exit: as a shell has it
 	Signal   int              `json:"signal,omitempty"`           // child_exit: what the command died of
 	Error    string           `json:"error,omitempty"`            // released: why the store has not confirmed it
@@ -107,7 +108,9 @@ func (e *Events) observe(o *pawl.Observer, describe func(error) string) {
 	if e == nil {
 		return
 	}
+	waiting := o.Waiting
 	o.Waiting = func(key string, held *pawl.HeldError) {
+		waiting(key, held)
 		h := view.HolderToJSON(held.Holder)
 		h.Lock = key
 		e.tell(event{Event: "waiting", Lock: key, Holder: &h, Place: held.Place})

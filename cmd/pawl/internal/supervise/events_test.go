@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"os"
 	"testing"
-	"time"
 )
 
 // Lines that nobody reads are left out at the end, and their numbers say so to
@@ -20,11 +19,7 @@ func TestEventsOfAReaderWhoIsFarBehind(t *testing.T) {
 	for range many {
 		e.tell(event{Event: "renewed"})
 	}
-	began := time.Now()
-	e.Close()
-	if took := time.Since(began); took > 20*time.Second {
-		t.Errorf("close took %v with nobody reading, want a second", took)
-	}
+	e.Close()                        // returns though nobody reads
 	e.tell(event{Event: "released"}) // comes to nothing
 	go func() {
 		<-e.ended

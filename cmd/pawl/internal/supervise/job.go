@@ -19,6 +19,7 @@ import (
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/cmd/pawl/internal/proc"
+	"github.com/pawlock/pawl/cmd/pawl/internal/systemd"
 )
 
 // A Printer tells the user what happens.
@@ -33,23 +34,29 @@ type Printer struct {
 // A Job is a command that runs under a lock. It is run once.
 type Job struct {
 	Printer
-	Path       string
-	Argv       []string
-	Env        []string
-	NewGroup   bool
-	Timing     Timing
-	MaxRuntime time.Duration
-	Leftovers  string // warn, wait or kill
-	KillSignal syscall.Signal
-	OnLost     string         // kill, signal or ignore
-	LostSignal syscall.Signal // for OnLost signal
-	OKSignals  []syscall.Signal
-	Events     *Events         // may be nil
-	Finished   func(proc.Exit) // if set, is called after the release of a lock that was valid to the end
+	Path          string
+	Argv          []string
+	Env           []string
+	NewGroup      bool
+	Timing        Timing
+	MaxRuntime    time.Duration
+	StopTimeout   time.Duration  // for a command that is asked to end while its lock is well
+	RequestSignal syscall.Signal // for a request to release; 0 for none
+	Service       *systemd.Service
+	Leftovers     string // warn, wait or kill
+	KillSignal    syscall.Signal
+	OnLost        string         // kill, signal or ignore
+	LostSignal    syscall.Signal // for OnLost signal
+	OKSignals     []syscall.Signal
+	Events        *Events         // may be nil
+	Finished      func(proc.Exit) // if set, is called after the release of a lock that was valid to the end
 
 	leases   *Locks
-	tree     *proc.Tree
+	tree     processTree
+	pass     func(os.Signal) // passes a signal on to the command
 	signals  <-chan os.Signal
+	requests chan releaseRequest
+	stopBy   time.Time // when --stop-timeout is over after a TERM; zero before that
 	suspends <-chan os.Signal
 	children <-chan os.Signal // nil without a terminal
 	alone    <-chan time.Time // fires when the command has stopped without us
@@ -62,10 +69,27 @@ type Job struct {
 	tolerant toleration
 }
 
+// A processTree is a [proc.Tree]. Tests have one that lives in virtual time.
+type processTree interface {
+	Done() <-chan struct{}
+	Exit() proc.Exit
+	Ended() (proc.Exit, bool)
+	Empty() bool
+	Processes() []proc.Process
+	Signal(syscall.Signal)
+	Stop(syscall.Signal, <-chan time.Time) []proc.Process
+	Stopped() bool
+	Pause(grace time.Duration)
+	Resume()
+}
+
 // Observer tells the job about its renewals. The lease is locked while its functions run,
 // so they only note and print.
 func (j *Job) Observer() *pawl.Observer {
+	j.requests = make(chan releaseRequest, requestsKept)
 	o := &pawl.Observer{
+		Waiting: func(key string, _ *pawl.HeldError) { j.Service.Waiting(key) },
+		Asked:   j.noteRequest,
 		Renewed: func(l *pawl.Lease, took, left time.Duration) {
 			j.sign(l.Key(), took)
 			if j.Verbose {
@@ -114,14 +138,17 @@ func (j *Job) Run(h *Locks, signals <-chan os.Signal) error {
 		return &ExitError{proc.Death(sig)}
 	}
 	restore := proc.SaveTerminal()
-	tree, err := proc.Start(proc.Command{Path: j.Path, Args: j.Argv, Env: j.Env, NewGroup: j.NewGroup})
+	tree, err := proc.Start(j.Service.Prepare(proc.Command{Path: j.Path, Args: j.Argv, Env: j.Env, NewGroup: j.NewGroup}))
 	if err != nil {
 		j.release()
 		return err
 	}
 	j.tree = tree
+	j.Service.Started()
 	j.Events.tell(event{Event: "started", PID: tree.PID(), Fence: h.first().Token().Number})
-	err = j.attend()
+	relay := proc.Relay{Tree: tree, Typed: !j.NewGroup && proc.Terminal()}
+	j.pass = relay.Pass
+	err = j.attend(relay.Typed)
 	if exit, ended := tree.Ended(); ended && exit.Signal != 0 {
 		restore() // the command may not have done it
 	}
@@ -129,33 +156,35 @@ func (j *Job) Run(h *Locks, signals <-chan os.Signal) error {
 }
 
 // attend passes signals on, and watches the lease, until the command has ended
-// and the lock is released.
-func (j *Job) attend() error {
+// and the lock is released. If typed, the command gets the keys of a terminal by itself.
+func (j *Job) attend(typed bool) error {
 	lease, tree := j.leases, j.tree
-	relay := proc.Relay{Tree: tree, Typed: !j.NewGroup && proc.Terminal()}
 	runtime := newAlarm(j.MaxRuntime)
 	defer runtime.Stop()
 	j.overtime = runtime.C
-	if relay.Typed {
+	if typed {
 		j.children = proc.CatchChildren()
 	}
 	watch := time.NewTimer(0)
 	defer watch.Stop()
 	lost := lease.Context(context.Background()).Done()
 	asked := false               // somebody has asked the command to stop
-	var overdue <-chan time.Time // fires --kill-after after a TERM
+	var overdue <-chan time.Time // fires --stop-timeout after a TERM
 	for {
 		select {
 		case s := <-j.signals:
-			relay.Pass(s)
+			j.pass(s)
 			asked = asked || proc.Stops(s)
 			if s == syscall.SIGTERM && overdue == nil {
-				overdue = time.After(j.Timing.KillAfter)
+				j.stopBy, overdue = time.Now().Add(j.StopTimeout), time.After(j.StopTimeout)
 			}
+		case r := <-j.requests:
+			j.passRequest(r)
+			asked = asked || proc.Stops(j.RequestSignal)
 		case <-overdue:
 			return j.overstayed()
 		case <-j.suspends:
-			if j.suspend(relay.Typed); !j.mayGoOn() {
+			if j.suspend(typed); !j.mayGoOn() {
 				return j.lost()
 			}
 		case <-j.children:
@@ -166,11 +195,11 @@ func (j *Job) attend() error {
 			if j.alone = nil; !tree.Stopped() {
 				continue
 			}
-			if j.suspend(relay.Typed); !j.mayGoOn() {
+			if j.suspend(typed); !j.mayGoOn() {
 				return j.lost()
 			}
 		case <-tree.Done():
-			return j.ended(asked || j.interrupted(relay.Typed))
+			return j.ended(asked || j.interrupted(typed))
 		case <-j.overtime:
 			return j.overran()
 		case <-lost:

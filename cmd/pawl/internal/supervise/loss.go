@@ -34,7 +34,7 @@ func (j *Job) lost() error {
 		kill = time.After(grace)
 	}
 	stopped := j.stop(kill)
-	text := "LOCK LOST %s (fence %d): %s\n      stopping %s"
+	text := "LOCK LOST %s (token %d): %s\n      stopping %s"
 	if others > 0 {
 		text += " and " + plain.Count(others, "child process", "child processes")
 	}
@@ -71,7 +71,7 @@ func (j *Job) lostAtEnd() error {
 		return ErrLost
 	}
 	lost := lostReason(lease)
-	j.Say("LOCK LOST %s (fence %d): %s\n      %s has ended; it may have run unlocked for up to %s%s", plain.Quote(lease.Key()), lease.Token().Number,
+	j.Say("LOCK LOST %s (token %d): %s\n      %s has ended; it may have run unlocked for up to %s%s", plain.Quote(lease.Key()), lease.Token().Number,
 		j.lostWhy(lost, since), j.name(), plain.Duration(since), j.successor(lease))
 	j.tellLoss(lease, lost)
 	return ErrLost
@@ -104,7 +104,7 @@ func (j *Job) successor(lease *pawl.Lease) string {
 	h := state.Holders[0]
 	text := "; now held by " + view.Holder(h)
 	if h.Grant.Token != 0 {
-		text += fmt.Sprintf(" (fence %d)", h.Grant.Token)
+		text += fmt.Sprintf(" (token %d)", h.Grant.Token)
 	}
 	return text
 }

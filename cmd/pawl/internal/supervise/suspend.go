@@ -85,7 +85,7 @@ func (j *Job) mayGoOn() bool {
 	if lost != nil && !j.tolerant.told {
 		j.tolerant.told = true
 		j.stopping.Store(true)
-		j.Say("LOCK LOST %s (fence %d): %s\n      %s goes on, unlocked%s (--on-lost=%s)%s", plain.Quote(lease.Key()), lease.Token().Number,
+		j.Say("LOCK LOST %s (token %d): %s\n      %s goes on, unlocked%s (--on-lost=%s)%s", plain.Quote(lease.Key()), lease.Token().Number,
 			j.lostWhy(lost, since), j.name(), warning, j.OnLost, j.successor(lease))
 		j.tellLoss(lease, lost)
 	}

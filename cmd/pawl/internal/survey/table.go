@@ -26,17 +26,13 @@ func (s Survey) printHolders(holders []pawl.Holder, waiters map[string]int, firs
 	if waiters != nil {
 		column = "\tWAITING"
 	}
-	fmt.Fprintf(w, "LOCK\tHOLDER\tHELD FOR\tENDS IN\tMODE\tFENCE%s\tID\n", column)
+	fmt.Fprintf(w, "LOCK\tHOLDER\tHELD FOR\tENDS IN\tMODE\tTOKEN%s\tID\n", column)
 	for _, h := range holders {
 		age, left, fence := agesOf(h)
-		id := "-"
-		if !h.Foreign {
-			id = plain.Text(view.ShortID(h))
-		}
 		if waiters != nil {
 			fence += fmt.Sprintf("\t%d", waiters[h.Key])
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", plain.Text(h.Key), view.Process(h), age, left, view.Mode(h), fence, id)
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", plain.Text(h.Key), view.Process(h), age, left, view.Mode(h), fence, view.TypedID(h))
 	}
 	_ = w.Flush() // to memory
 	head, rows, _ := strings.Cut(b.String(), "\n")
@@ -70,7 +66,7 @@ const home, toEnd = "\x1b[H", "\x1b[J"
 func (w *watcher) draw(locks map[string]lockSeen, err error) error {
 	var b bytes.Buffer
 	tab := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(tab, "LOCK\tHOLDER\tHELD FOR\tENDS IN\tWAITING\tFENCE")
+	fmt.Fprintln(tab, "LOCK\tHOLDER\tHELD FOR\tENDS IN\tWAITING\tTOKEN")
 	for _, key := range slices.Sorted(maps.Keys(locks)) {
 		l := locks[key]
 		for _, h := range l.holders {

@@ -239,7 +239,7 @@ func processText(h view.HolderJSON) string {
 		text = plain.Text(h.User) + "@" + text
 	}
 	if h.Fence != 0 {
-		text += fmt.Sprintf(" (fence %d)", h.Fence)
+		text += fmt.Sprintf(" (token %d)", h.Fence)
 	}
 	return text
 }

@@ -57,7 +57,7 @@ func Label(h pawl.Holder) string {
 	return id.Label
 }
 
-// Details describes the work of h: running deploy.sh · reason "release 2.41" · fence
+// Details describes the work of h: running deploy.sh · reason "release 2.41" · token
 // 1287.
 func Details(h pawl.Holder, last uint64) string {
 	var parts []string
@@ -68,9 +68,9 @@ func Details(h pawl.Holder, last uint64) string {
 	}
 	switch {
 	case h.Grant.Token != 0:
-		parts = append(parts, fmt.Sprintf("fence %d", h.Grant.Token))
+		parts = append(parts, fmt.Sprintf("token %d", h.Grant.Token))
 	case last != 0 && h.Held && !h.Foreign && h.Exclusive():
-		parts = append(parts, fmt.Sprintf("fence %d", last))
+		parts = append(parts, fmt.Sprintf("token %d", last))
 	}
 	return strings.Join(parts, " · ")
 }
@@ -101,6 +101,16 @@ func ShortID(h pawl.Holder) string {
 		return h.ID
 	}
 	return id.Client[:8] + "." + id.Tail
+}
+
+// TypedID returns the ID of h for pawl force-release. The ID of a foreign holder is any value,
+// so a digest stands for one that is hard to type.
+func TypedID(h pawl.Holder) string {
+	id := ShortID(h)
+	if h.Foreign && (plain.Shell(id) != id || len(id) > 60) {
+		id = handle.Veil(h.ID)
+	}
+	return plain.Text(id)
 }
 
 // Mode returns how much of its key h has.

@@ -20,7 +20,7 @@ func State(key string, state pawl.State, blocked string) []byte {
 	} else if !Held(state) {
 		last := ""
 		if state.Last != 0 {
-			last = fmt.Sprintf(" (last fence %d)", state.Last)
+			last = fmt.Sprintf(" (last token %d)", state.Last)
 		}
 		add("%s is free%s", plain.Quote(key), last)
 	}
@@ -35,8 +35,10 @@ func State(key string, state pawl.State, blocked string) []byte {
 				add("  %s", d)
 			}
 			add("  lease: %s", Lease(h))
-			if !h.Foreign {
-				add("  mode: %s · id: %s", Mode(h), plain.Text(ShortID(h)))
+			if h.Foreign {
+				add("  id: %s", TypedID(h))
+			} else {
+				add("  mode: %s · id: %s", Mode(h), TypedID(h))
 			}
 			continue
 		}
@@ -62,7 +64,7 @@ func State(key string, state pawl.State, blocked string) []byte {
 		}
 		holder := "a holder"
 		if l, _ := who.Parse(n.By); l.Forced.ID != "" {
-			holder = fmt.Sprintf("%s (id %s, fence %d)", ByWhom(l.Forced.From), plain.Text(l.Forced.ID), l.Forced.Fence)
+			holder = fmt.Sprintf("%s (id %s, token %d)", ByWhom(l.Forced.From), plain.Text(l.Forced.ID), l.Forced.Fence)
 		}
 		line := fmt.Sprintf("notice: %s %s by %s at %s", holder, verb, ByWhom(n.By), n.At.UTC().Format("2006-01-02 15:04:05 UTC"))
 		if n.Why != "" {

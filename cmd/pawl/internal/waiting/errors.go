@@ -23,7 +23,7 @@ type Error struct {
 func (e *Error) Error() string { return e.Text }
 
 func fail(kind error, format string, args ...any) error {
-	return &Error{fmt.Sprintf(format, args...), kind}
+	return &Error{plain.Sprintf(format, args...), kind}
 }
 
 // notAcquired says why there is no lock.

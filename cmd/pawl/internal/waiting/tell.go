@@ -41,7 +41,7 @@ func tellWaiting(ctx context.Context, s *store, r Request, began time.Time) (tol
 			continue
 		case key != seen.claim.Key: // the first time, or the next of several
 			told, key = true, seen.claim.Key
-			r.Note("waiting for %s, %s%s", plain.Quote(key), view.InTheWay(seen.held.Holder), circumstances(ctx, s, r.before(key), seen))
+			r.Note("waiting for %s, %s%s", plain.Quote(key), view.InTheWay(seen.held.Holder), circumstances(ctx, s, r, seen))
 		case time.Since(began) < next:
 		default:
 			r.Note("still waiting for %s after %s, %s%s", plain.Quote(key), plain.Duration(time.Since(began)), view.InTheWay(seen.held.Holder), placeOf(seen.held))
@@ -67,9 +67,8 @@ func (r Request) before(key string) []string {
 	return keys
 }
 
-// circumstances returns the lines below the first message about waiting. The locks keys
-// are held meanwhile.
-func circumstances(ctx context.Context, s *store, keys []string, seen seen) string {
+// circumstances returns the lines below the first message about waiting.
+func circumstances(ctx context.Context, s *store, r Request, seen seen) string {
 	key, h := seen.claim.Key, seen.held.Holder
 	text := ""
 	if d := view.Details(h, seen.held.Last); d != "" {
@@ -90,12 +89,12 @@ func circumstances(ctx context.Context, s *store, keys []string, seen seen) stri
 			text += " in the queue"
 		}
 	}
-	if len(keys) > 0 {
+	if keys := r.before(key); len(keys) > 0 {
 		text += "\n      meanwhile you hold " + plain.QuoteAll(keys)
 	}
-	text += "\n      give up: Ctrl-C or --wait · look: pawl show " + plain.Shell(key)
+	text += "\n      give up: Ctrl-C or --wait · look: " + r.Suggest("show", key)
 	if h.Held && !h.Foreign {
-		text += " · break: pawl force-release " + plain.Shell(key) + " --id " + plain.Shell(view.ShortID(h))
+		text += " · break: " + r.Suggest("force-release", key, "--id", view.ShortID(h))
 	}
 	return text
 }

@@ -45,6 +45,8 @@ type Request struct {
 
 	Note    func(format string, args ...any) // tells of the waiting; nil for silence
 	Verbose bool                             // also tell of a lock that came at once
+
+	Suggest func(command, key string, flags ...string) string // a command of pawl for this store; set with Note
 }
 
 // Forever is the Wait without an end.
@@ -105,7 +107,7 @@ func Acquire(b driver.Backend, u *storeurl.URL, r Request, signals <-chan os.Sig
 		return nil, 0, stop
 	}
 	if told || r.Verbose && r.Note != nil {
-		r.Note("got %s after %s (fence %s)", plain.QuoteAll(r.Keys), plain.Duration(time.Since(began)), strings.Trim(fmt.Sprint(fences(all)), "[]"))
+		r.Note("got %s after %s (token %s)", plain.QuoteAll(r.Keys), plain.Duration(time.Since(began)), strings.Trim(fmt.Sprint(fences(all)), "[]"))
 	}
 	return all, s.seen().claim.TTL, nil
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
+	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/memory"
 	"github.com/pawlock/pawl/storeurl"
@@ -22,7 +23,7 @@ import (
 func giveUp(t *testing.T, b driver.Backend, wait time.Duration) (notes []string, took time.Duration, why *Error) {
 	t.Helper()
 	began := time.Now()
-	_, _, err := Acquire(b, &storeurl.URL{Scheme: "mem"}, Request{Keys: []string{"k"}, Wait: wait, Note: func(format string, args ...any) {
+	_, _, err := Acquire(b, &storeurl.URL{Scheme: "mem"}, Request{Keys: []string{"k"}, Wait: wait, Suggest: plain.LockCommand, Note: func(format string, args ...any) {
 		notes = append(notes, time.Since(began).String()+" "+fmt.Sprintf(format, args...))
 	}}, nil)
 	if !errors.As(err, &why) {

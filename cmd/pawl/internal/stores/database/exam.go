@@ -82,15 +82,7 @@ func (e *exam) tables(ctx context.Context, db *sql.DB, d sqlstore.Dialect) error
 		return err // it names a setting
 	}
 	if errors.Is(err, driver.ErrUnsupported) {
-		do := "pawl sql --dialect " + string(d) + " | "
-		switch name := plain.Shell(e.URL.Path); d {
-		case sqlstore.PostgreSQL:
-			do += "psql " + name
-		case sqlstore.MySQL:
-			do += "mysql " + name
-		default:
-			do += "sqlite3 " + name
-		}
+		do := "pawl sql --dialect " + string(d) + " | " + clientCommand(d, e.URL)
 		e.Found(sqlTables, doctor.Fail, "", do, "the database has no tables for locks")
 		return nil
 	}
@@ -115,7 +107,7 @@ func (e *exam) tables(ctx context.Context, db *sql.DB, d sqlstore.Dialect) error
 	case hidden:
 		e.Found(sqlTables, doctor.Fail, "", "ALTER TABLE pawl_lock DISABLE ROW LEVEL SECURITY", "pawl_lock has row level security and no policy: locks are refused")
 	case err != nil:
-		e.Found(sqlTables, doctor.Fail, "", "GRANT SELECT, INSERT, UPDATE, DELETE ON "+strings.Join(names, ", ")+" TO the user of the URL", "the user can't use the tables of the locks: %v", err)
+		e.Found(sqlTables, doctor.Fail, "", "GRANT SELECT, INSERT, UPDATE, DELETE ON "+strings.Join(names, ", ")+" TO "+grantee(ctx, db, d), "the user can't use the tables of the locks: %v", err)
 	default:
 		e.Found(sqlTables, doctor.Pass, "", "", "the tables are there, and the user may write to them")
 	}
@@ -240,7 +232,7 @@ func (e *exam) mysql(ctx context.Context, db *sql.DB) (successor doctor.Cell, er
 		e.Found(sqlReplicas, doctor.Warn, "", "set up semi-synchronous replication", "%s; commits don't wait for them: after a failover a lock may be forgotten", n)
 	case logs && !allShown:
 		successor = doctor.Cell{Answer: doctor.Unsure, Why: "the server does not tell whether it has replicas (SQL-REPLICAS)"}
-		e.Found(sqlReplicas, doctor.Unknown, "", "GRANT PROCESS ON *.* TO the user of the URL", "the number of replicas is not told: not permitted")
+		e.Found(sqlReplicas, doctor.Unknown, "", "GRANT PROCESS ON *.* TO "+grantee(ctx, db, sqlstore.MySQL), "the number of replicas is not told: not permitted")
 	default:
 		successor = noSuccessor
 		e.Found(sqlReplicas, doctor.Pass, "", "", "no replica is connected, so none can take over without the locks")

@@ -11,6 +11,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
+	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 )
 
 // A server is one of Redis, and what it says of itself.
@@ -173,7 +174,7 @@ func (e *exam) writes(ctx context.Context, s *server) {
 	case err == nil:
 		e.Found(redisWrites, doctor.Pass, s.name, "", "writes are taken")
 	case s.six() && (e.Failed(redisACL) || strings.Contains(err.Error(), "non local key")):
-		e.Found(redisWrites, doctor.Unknown, s.name, "pawl doctor --probe", "Redis 6 does not tell whether it takes writes")
+		e.Found(redisWrites, doctor.Unknown, s.name, plain.Command(append([]string{"pawl", "doctor", "--probe"}, e.StoreFlags...)...), "Redis 6 does not tell whether it takes writes")
 	case strings.Contains(err.Error(), "non deterministic"):
 		e.Found(redisWrites, doctor.Fail, s.name, "CONFIG SET lua-replicate-commands yes", "a script may not write after it has read the time")
 	case e.Failed(redisScripting), !errors.As(err, &answer):

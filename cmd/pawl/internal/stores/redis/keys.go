@@ -45,7 +45,7 @@ func (e *exam) keys(ctx context.Context, s *server) {
 	switch {
 	case len(eternal) > 0:
 		name := strings.TrimPrefix(eternal[0], e.prefix())
-		e.Found(redisKeys, doctor.Warn, s.name, "see who made it: pawl show "+plain.Shell(name), "%s, of which %d never end: %s, say", text, len(eternal), plain.Quote(name))
+		e.Found(redisKeys, doctor.Warn, s.name, "see who made it: "+plain.LockCommand("show", name, e.StoreFlags...), "%s, of which %d never end: %s, say", text, len(eternal), plain.Quote(name))
 	case !whole && totalErr == nil && total > 100*maxScanned:
 		e.Found(redisKeys, doctor.Warn, s.name, "give the locks a server, or a database, of their own", "%s: pawl ls has to look at all of them", text)
 	case err != nil:

@@ -1,0 +1,25 @@
+package fault
+
+import (
+	"cmp"
+	"errors"
+	"strings"
+
+	"github.com/pawlock/pawl/driver"
+)
+
+// Worded returns the text of err. If that names a field of the Go library, it names what a user
+// of the program has typed instead.
+func Worded(err error) string {
+	invalid, ok := errors.AsType[*driver.FieldError](err)
+	if !ok {
+		return err.Error()
+	}
+	typed := map[string]string{
+		"Key": "the name of the lock", "Label": "the text", "Handle": "the handle", "Token": "the token", "Number": "the number",
+		"Resource": "--resource", "TTL": "--ttl", "Every": "--every", "MinHold": "--min-hold", "Capacity": "--slots",
+		"RenewEvery": "the time between renewals, which follows from --ttl,", "Nodes": "the servers",
+		"Prefix": "the prefix", "Root": "the path", "SessionTimeout": "the parameter session", "User": "the user",
+	}
+	return strings.Replace(err.Error(), invalid.Error(), cmp.Or(typed[invalid.Field], invalid.Field)+" "+invalid.Why, 1)
+}

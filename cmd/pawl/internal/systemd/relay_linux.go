@@ -1,0 +1,138 @@
+package systemd
+
+import (
+	"bytes"
+	"crypto/rand"
+	"net"
+	"os"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/pawlock/pawl/cmd/pawl/internal/proc"
+)
+
+// relayTimeout bounds the wait for a systemd that does not read.
+const relayTimeout = 10 * time.Second
+
+// A relay takes the notifications of the command, and sends them to systemd as its own.
+type relay struct {
+	conn    *net.UnixConn
+	systemd *net.UnixAddr
+	ended   chan struct{} // closed when pass has returned
+}
+
+// openRelay returns nil if socket is no Unix socket. The relay's own socket has an abstract name,
+// so the command also reaches it with a read-only file system, or after it has changed its user.
+func openRelay(socket string) (*relay, error) {
+	if !strings.HasPrefix(socket, "/") && !strings.HasPrefix(socket, "@") {
+		return nil, nil
+	}
+	conn, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Net: "unixgram", Name: "@pawl/notify/" + rand.Text()})
+	if err != nil {
+		return nil, err
+	}
+	if err := askForSenders(conn); err != nil {
+		_ = conn.Close()
+		return nil, err
+	}
+	r := &relay{conn: conn, systemd: &net.UnixAddr{Net: "unixgram", Name: socket}, ended: make(chan struct{})}
+	go r.pass()
+	return r, nil
+}
+
+// askForSenders makes the kernel name the sender of each message.
+func askForSenders(conn *net.UnixConn) error {
+	raw, err := conn.SyscallConn()
+	if err != nil {
+		return err
+	}
+	var set error
+	if err := raw.Control(func(fd uintptr) { set = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_PASSCRED, 1) }); err != nil {
+		return err
+	}
+	return set
+}
+
+func (r *relay) address() string { return r.conn.LocalAddr().String() }
+
+// pass passes messages on until close sends its empty one. Files go along, because systemd-notify
+// waits until systemd has closed one, and services keep their sockets in systemd that way.
+func (r *relay) pass() {
+	defer close(r.ended)
+	const maxFiles = 253 // of one message, in Linux
+	text, control := make([]byte, 64<<10), make([]byte, unix.CmsgSpace(unix.SizeofUcred)+unix.CmsgSpace(4*maxFiles))
+	for {
+		n, controls, _, _, err := r.conn.ReadMsgUnix(text, control)
+		if err != nil {
+			return
+		}
+		sender, files := parseControl(control[:controls])
+		if trusted(sender) {
+			r.sendWithFiles(withoutMainPID(text[:n]), files)
+		}
+		for _, fd := range files {
+			_ = unix.Close(fd)
+		}
+		if n == 0 && sender != nil && int(sender.Pid) == os.Getpid() {
+			return
+		}
+	}
+}
+
+func parseControl(control []byte) (sender *unix.Ucred, files []int) {
+	messages, _ := unix.ParseSocketControlMessage(control) // the kernel wrote them
+	for _, m := range messages {
+		if credentials, err := unix.ParseUnixCredentials(&m); err == nil {
+			sender = credentials
+		} else if rights, err := unix.ParseUnixRights(&m); err == nil {
+			files = append(files, rights...)
+		}
+	}
+	return sender, files
+}
+
+// trusted reports whether sender may speak for the service. Anybody can write to an abstract
+// socket. Root and our own user could also kill this process.
+func trusted(sender *unix.Ucred) bool {
+	return sender != nil && (sender.Uid == 0 || int(sender.Uid) == os.Getuid() || proc.Descends(int(sender.Pid)))
+}
+
+// withoutMainPID drops the lines that name another main process. pawl has to stay the main
+// process, because systemd must wait until it has released the lock.
+func withoutMainPID(message []byte) (kept []byte) {
+	for line := range bytes.Lines(message) {
+		if !bytes.HasPrefix(line, []byte("MAINPID")) {
+			kept = append(kept, line...)
+		}
+	}
+	return kept
+}
+
+func (r *relay) send(message string) { r.sendWithFiles([]byte(message), nil) }
+
+// sendWithFiles ignores errors, as services do: the work goes on without systemd.
+func (r *relay) sendWithFiles(message []byte, files []int) {
+	if len(message) == 0 {
+		return
+	}
+	var rights []byte
+	if len(files) > 0 {
+		rights = unix.UnixRights(files...)
+	}
+	_ = r.conn.SetWriteDeadline(time.Now().Add(relayTimeout))
+	_, _, _ = r.conn.WriteMsgUnix(message, rights, r.systemd)
+}
+
+// close waits until the messages that have arrived are passed on.
+func (r *relay) close() {
+	_ = r.conn.SetWriteDeadline(time.Now().Add(relayTimeout))
+	if _, err := r.conn.WriteTo(nil, r.conn.LocalAddr()); err == nil {
+		select {
+		case <-r.ended:
+		case <-time.After(relayTimeout):
+		}
+	}
+	_ = r.conn.Close()
+}

@@ -1,0 +1,19 @@
+//go:build !linux
+
+package systemd
+
+import "github.com/pawlock/pawl/cmd/pawl/internal/proc"
+
+// A relay is never made, because only Linux has systemd.
+type relay struct{}
+
+func openRelay(string) (*relay, error) { return nil, nil }
+
+func (*relay) address() string { return "" }
+func (*relay) send(string)     {}
+func (*relay) close()          {}
+
+func withOwnPID(c proc.Command, _ []string) proc.Command { return c }
+
+// Exec returns nil, because no pawl is put in the place of a command here.
+func Exec([]string) error { return nil }

@@ -1,0 +1,50 @@
+package main
+
+import (
+	"strings"
+
+	"github.com/pawlock/pawl/cmd/pawl/internal/open"
+	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	"github.com/pawlock/pawl/internal/percent"
+)
+
+// suggest returns a command of pawl for the lock key, in the store of this command.
+func (p *program) suggest(command, key string, flags ...string) string {
+	return plain.LockCommand(command, key, append(flags, p.storeFlags()...)...)
+}
+
+// storeFlags returns the typed flags that choose the store. Without them a suggested command
+// would look at another store. They have no password, and no --password-command, which may
+// have one.
+func (p *program) storeFlags() (flags []string) {
+	if p.values == nil || p.values["url"].from == "--url" { // before the settings are read, all is typed
+		for _, raw := range p.urls {
+			flags = append(flags, "--url", withoutPassword(raw))
+		}
+	}
+	passwordFile := ""
+	if p.values == nil || p.values["password-file"].from == "--password-file" {
+		passwordFile = p.passwordFile
+	}
+	for _, flag := range [][2]string{{"--config", p.configFile}, {"--profile", p.profile}, {"--password-file", passwordFile}} {
+		if flag[1] != "" {
+			flags = append(flags, flag[:]...)
+		}
+	}
+	return flags
+}
+
+// withoutPassword returns the URL raw with its user, if it has one, and without secrets.
+func withoutPassword(raw string) string {
+	u, err := open.Parse(raw)
+	if err != nil {
+		return "URL"
+	}
+	for _, s := range u.Servers() {
+		isToken := (s.Scheme == "nats" || s.Scheme == "tls") && !s.HasPassword
+		if s.User != "" && !isToken {
+			return strings.Replace(u.String(), "://", "://"+percent.Encode(s.User, "%:/?#@")+"@", 1)
+		}
+	}
+	return u.String()
+}
