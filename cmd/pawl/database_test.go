@@ -12,16 +12,18 @@ import (
 )
 
 func TestCommandsOnDatabases(t *testing.T) {
+	t.Parallel()
 	for name, start := range map[string]func(t *testing.T) (dialect sqlstore.Dialect, full, empty string){
 		"PostgreSQL": func(t *testing.T) (sqlstore.Dialect, string, string) {
 			url := "postgres://postgres@" + testserver.SharedPostgres(t).Addr
-			createTables(t, sqlstore.PostgreSQL, "pgx", url+"/postgres?sslmode=disable")
-			return sqlstore.PostgreSQL, url + "/postgres?sslmode=disable&pool_max_conns=4&search_path=public", url + "/template1"
+			full := url + "/" + newPostgres(t) + "?sslmode=disable"
+			createTables(t, sqlstore.PostgreSQL, "pgx", full)
+			return sqlstore.PostgreSQL, full + "&pool_max_conns=4&search_path=public", url + "/postgres"
 		},
 		"MariaDB": func(t *testing.T) (sqlstore.Dialect, string, string) {
-			addr := testserver.SharedMariaDB(t).Addr
-			createTables(t, sqlstore.MySQL, "mysql", "root@tcp("+addr+")/test")
-			return sqlstore.MySQL, "mysql://root@" + addr + "/test", "mysql://root@" + addr + "/mysql"
+			addr, full := testserver.SharedMariaDB(t).Addr, newMariaDB(t)
+			createTables(t, sqlstore.MySQL, "mysql", "root@tcp("+addr+")/"+full)
+			return sqlstore.MySQL, "mysql://root@" + addr + "/" + full, "mysql://root@" + addr + "/mysql"
 		},
 		// The program creates the tables in a new file, but not in a database of others.
 		"SQLite": func(t *testing.T) (sqlstore.Dialect, string, string) {
@@ -32,6 +34,7 @@ func TestCommandsOnDatabases(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			dialect, full, empty := start(t)
 			testscript.Run(t, testscript.Params{
 				Dir:                 "testdata/database",
@@ -52,6 +55,22 @@ func TestCommandsOnDatabases(t *testing.T) {
 			})
 		})
 	}
+}
+
+// newPostgres returns the name of an empty database on the shared server.
+func newPostgres(t *testing.T) string {
+	t.Helper()
+	name := testserver.Unique()
+	execute(t, "pgx", "postgres://postgres@"+testserver.SharedPostgres(t).Addr+"/postgres", "CREATE DATABASE "+name)
+	return name
+}
+
+// newMariaDB is newPostgres for MariaDB.
+func newMariaDB(t *testing.T) string {
+	t.Helper()
+	name := testserver.Unique()
+	execute(t, "mysql", "root@tcp("+testserver.SharedMariaDB(t).Addr+")/", "CREATE DATABASE "+name)
+	return name
 }
 
 func execute(t *testing.T, driver, source, statement string) {

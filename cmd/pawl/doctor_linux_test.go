@@ -9,6 +9,7 @@ import (
 // A disk that is full has no room for locks. It is one of 32 KiB, in a namespace of its
 // own.
 func TestTheDoctorFindsAFullDisk(t *testing.T) {
+	t.Parallel()
 	if !hasNamespaces() {
 		t.Skip("needs the right to make namespaces")
 	}

@@ -9,7 +9,8 @@ import (
 )
 
 func TestCommandsOnEtcd(t *testing.T) {
-	server := testserver.StartEtcd(t, testserver.EtcdOptions{})[0]
+	t.Parallel()
+	server := testserver.StartEtcd(t, testserver.EtcdOptions{})[0] // of its own, because the script looks at all keys
 	etcdctl := testserver.EtcdProgram(t, "etcdctl", false)
 	scripts := testscript.Params{
 		Dir:                 "testdata/etcd",

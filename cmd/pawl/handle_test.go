@@ -30,12 +30,8 @@ func TestAHandleGoesFromGoToTheProgramAndBack(t *testing.T) {
 			}
 			return "redlock+redis://" + strings.Join(addrs, ",")
 		},
-		"etcd": func(t *testing.T) string {
-			return "etcd://" + testserver.StartEtcd(t, testserver.EtcdOptions{})[0].Addr
-		},
-		"zookeeper": func(t *testing.T) string {
-			return "zk://" + testserver.StartZooKeeper(t, 1)[0].Addr + "?tick=100ms"
-		},
+		"etcd":      etcdURL,
+		"zookeeper": zooKeeperURL,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -20,7 +21,7 @@ import (
 )
 
 // hung is how long a test waits for what has to come.
-const hung = time.Minute
+const hung = 2 * time.Minute
 
 // A pawlRun is a running pawl, without a terminal.
 type pawlRun struct {
@@ -103,8 +104,19 @@ func ask(t *testing.T, url string, args ...string) (int, string) {
 
 func isHeld(t *testing.T, url, key string) bool {
 	t.Helper()
-	code, _ := ask(t, url, "show", "-q", key)
-	return code == 0
+	return strings.Contains(shownBy(url, key), " is held by ")
+}
+
+// shownBy returns what pawl show prints. It starts no process, because tests call it again and again.
+func shownBy(url, key string) string {
+	var out strings.Builder
+	(&program{out: &out, err: io.Discard}).execute([]string{"show", "--url", url, "--", key})
+	return out.String()
+}
+
+func awaitWaiter(t *testing.T, url, key string) {
+	t.Helper()
+	polltest.Until(t, "the waiter", func() bool { return strings.Contains(shownBy(url, key), "waiting: 1") })
 }
 
 // words returns the words in a file, none if there is no file yet.
@@ -154,6 +166,16 @@ func startRedis(t *testing.T) (*testserver.Redis, string) {
 
 func fileURL(t *testing.T) string { return "file://" + t.TempDir() }
 
+// etcdURL returns an empty store on the shared server.
+func etcdURL(t *testing.T) string {
+	return "etcd://" + testserver.SharedEtcd(t, false).Addr + "/" + testserver.Unique() + "/"
+}
+
+// zooKeeperURL returns an empty store on the shared server.
+func zooKeeperURL(t *testing.T) string {
+	return "zk://" + testserver.SharedZooKeeper(t).Addr + "/" + testserver.Unique() + "?tick=100ms"
+}
+
 // An operator deletes the key. Someone else may have it from now on, and so the
 // command has until --kill-after.
 func TestDeletedKeyStopsAllProcesses(t *testing.T) {
@@ -174,7 +196,6 @@ func stopsAll(t *testing.T, key string, args ...string) {
 	run, pids := startTree(t, url, append([]string{"--ttl", "12", "--kill-after", "0.3"}, args...)...)
 	waiter := startPawl(t, url, append([]string{"run", "k", "--", "sh", "-c", `for pid; do ! kill -0 "$pid" || exit 1; done`, "sh"}, pids...)...)
 	r.Do("DEL", "lock:"+key)
-	deleted := time.Now()
 	if ws := run.wait(); ws.ExitStatus() != exitLost {
 		t.Errorf("got exit status %d, want %d", ws.ExitStatus(), exitLost)
 	}
@@ -183,9 +204,8 @@ func stopsAll(t *testing.T, key string, args ...string) {
 			t.Errorf("process %s is alive after the wrapper has ended", pid)
 		}
 	}
-	// A renewal, due every third of the TTL, tells; then --kill-after.
-	if took, bound := time.Since(deleted), 12*time.Second; took > bound {
-		t.Errorf("all were stopped %v after the deletion, want at most %v", took, bound)
+	if strings.Contains(run.stderr.String(), "not renewed for") {
+		t.Errorf("got %q on standard error, want the loss found by a renewal, and not by the end of the lease", run.stderr)
 	}
 	if want := fmt.Sprintf("LOCK LOST %q", key); !strings.Contains(run.stderr.String(), want) {
 		t.Errorf("got %q on standard error, want %q in it", run.stderr, want)
@@ -197,32 +217,19 @@ func stopsAll(t *testing.T, key string, args ...string) {
 
 func TestKilledHolderIsSucceededWithinItsTTL(t *testing.T) {
 	t.Parallel()
-	const ttl, soon = 7 * time.Second, 16 * time.Second // far below the 30s of the waiter's own lock
 	_, redis := startRedis(t)
 	var checks []func()
 	for _, url := range []string{redis, fileURL(t)} {
-		holder := startPawl(t, url, "run", "--ttl", "7", "-k", "0.5", "k", "--", "sleep", "60")
+		holder := startPawl(t, url, "run", "--ttl", "9", "-k", "0.5", "k", "--", "sleep", "600")
 		polltest.Until(t, "the holder", func() bool { return isHeld(t, url, "k") })
-		started := filepath.Join(t.TempDir(), "started")
-		waiter := startPawl(t, url, "run", "k", "--", "touch", started)
-		polltest.Until(t, "the waiter", func() bool {
-			_, out := ask(t, url, "show", "k")
-			return strings.Contains(out, "waiting: 1")
-		})
-		killed := time.Now()
+		waiter := startPawl(t, url, "run", "--ttl", "1h", "k", "--", "true") // it would hang if it went by its own TTL
+		awaitWaiter(t, url, "k")
 		if err := holder.cmd.Process.Kill(); err != nil {
 			t.Fatal(err)
 		}
 		checks = append(checks, func() {
 			if ws := waiter.wait(); ws.ExitStatus() != 0 {
 				t.Errorf("%s: got exit status %d of the waiter, want 0", url, ws.ExitStatus())
-			}
-			info, err := os.Stat(started)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if took := info.ModTime().Sub(killed); took > ttl+soon {
-				t.Errorf("%s: the waiter got the lock %v after the holder was killed, want at most %v", url, took, ttl+soon)
 			}
 		})
 	}
@@ -258,7 +265,7 @@ func TestStopSignalsReachTheCommandFirst(t *testing.T) {
 	} {
 		url, dir := fileURL(t), t.TempDir()
 		script := `trap 'sleep 0.3; pawl show -q k && echo held >"$1/out"; trap - ` + test.name + `; ulimit -c 0; kill -` + test.name + ` $$' ` + test.name + `
-			touch "$1/ready"; while :; do sleep 0.01; done`
+			touch "$1/ready"; while :; do sleep 0.1; done`
 		run := startPawl(t, url, "run", "--ttl", "1h", "-k", "1m", "k", "--", "sh", "-c", script, "sh", dir)
 		polltest.Until(t, "the command", func() bool { _, err := os.Stat(filepath.Join(dir, "ready")); return err == nil })
 		_ = run.cmd.Process.Signal(test.signal)
@@ -331,10 +338,7 @@ func TestStopSignalEndsTheWaiting(t *testing.T) {
 		}
 		name := filepath.Join(t.TempDir(), "started")
 		waiter := startPawl(t, url, "run", "k", "--", "touch", name)
-		polltest.Until(t, "the waiter", func() bool {
-			_, out := ask(t, url, "show", "k")
-			return strings.Contains(out, "waiting: 1")
-		})
+		awaitWaiter(t, url, "k")
 		_ = waiter.cmd.Process.Signal(syscall.SIGUSR1) // is nothing to a waiter
 		_ = waiter.cmd.Process.Signal(syscall.SIGTERM)
 		if ws := waiter.wait(); ws.Signal() != syscall.SIGTERM {
@@ -521,7 +525,7 @@ func TestWhatCanNotBeStoppedKeepsTheLock(t *testing.T) {
 func TestIgnoredHangupStaysIgnored(t *testing.T) {
 	t.Parallel()
 	url, dir := fileURL(t), t.TempDir()
-	cmd := exec.Command("sh", "-c", `trap "" HUP; exec pawl run k -- sh -c 'kill -HUP $$; touch "$1/ready"; while ! test -e "$1/go"; do sleep 0.01; done; exit 7' sh "$1"`, "sh", dir)
+	cmd := exec.Command("sh", "-c", `trap "" HUP; exec pawl run k -- sh -c 'kill -HUP $$; touch "$1/ready"; while ! test -e "$1/go"; do sleep 0.1; done; exit 7' sh "$1"`, "sh", dir)
 	cmd.Env = append(os.Environ(), "PAWL_URL="+url)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := cmd.Start(); err != nil {

@@ -77,9 +77,9 @@ func status() {
 	}
 }
 
-// await runs a command until it exits with 0, for at most a minute.
+// await runs a command until it exits with 0, or hangs.
 func await() {
-	for began := time.Now(); time.Since(began) < hung; time.Sleep(10 * time.Millisecond) {
+	for began := time.Now(); time.Since(began) < hung; time.Sleep(10*time.Millisecond + time.Since(began)/10) { // each try starts a process
 		if exec.Command(os.Args[1], os.Args[2:]...).Run() == nil {
 			return
 		}

@@ -13,6 +13,7 @@ import (
 // node_exporter serves all files of a machine on one page, and refuses them if they have
 // the same metric twice.
 func TestNodeExporterTakesTheMetricsOfSeveralLocks(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	page := testserver.StartNodeExporter(t, dir)
 	for _, lock := range []string{"backup/a", "backup/b"} {

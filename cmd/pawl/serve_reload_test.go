@@ -20,6 +20,7 @@ import (
 )
 
 func TestTheServerReloadsUsersAndCertificate(t *testing.T) {
+	t.Parallel()
 	users, pair := filepath.Join(t.TempDir(), "users"), filepath.Join(t.TempDir(), "pair")
 	check := func(err error) {
 		t.Helper()
@@ -73,6 +74,7 @@ func TestTheServerReloadsUsersAndCertificate(t *testing.T) {
 }
 
 func TestTheServerIsNotReadyWithoutItsStore(t *testing.T) {
+	t.Parallel()
 	mute, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -12,16 +12,16 @@ import (
 
 // Stores differ in what they tell of a claim, and the server has nothing else to go by.
 func TestTheServerOnRealStores(t *testing.T) {
+	t.Parallel()
 	for name, start := range map[string]func(*testing.T) string{
 		"redis": func(t *testing.T) string {
 			return "redis://" + testserver.StartRedis(t, testserver.RedisOptions{}).Addr
 		},
-		"etcd": func(t *testing.T) string {
-			return "etcd://" + testserver.StartEtcd(t, testserver.EtcdOptions{})[0].Addr
-		},
-		"nats": func(t *testing.T) string { return "nats://" + testserver.StartNATS(t, 1)[0].Addr },
+		"etcd": etcdURL,
+		"nats": func(t *testing.T) string { return "nats://" + testserver.SharedNATS(t).Addr },
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			store := start(t)
 			_, a := startServer(t, store)
 			_, b := startServer(t, store)

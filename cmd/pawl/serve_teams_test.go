@@ -35,6 +35,7 @@ const (
 )
 
 func TestTheServerLogsAndCountsWhatItsUsersDo(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	write := func(name, text string) string {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
@@ -90,6 +91,7 @@ func TestTheServerLogsAndCountsWhatItsUsersDo(t *testing.T) {
 }
 
 func TestTheServerGoesOnWithTheLocksOfReleases(t *testing.T) {
+	t.Parallel()
 	store := fileURL(t)
 	released := exec.CommandContext(t.Context(), testserver.Released(t, "7d17174"), "serve", "--listen", "127.0.0.1:0")
 	released.Env = []string{"PAWL_URL=" + store}

@@ -60,6 +60,7 @@ func call(t *testing.T, url, body string, change func(*http.Request)) (int, stri
 }
 
 func TestTheServerIsClosedToTheNetworkUnlessItHasUsers(t *testing.T) {
+	t.Parallel()
 	for _, listen := range []string{"0.0.0.0:0", ":0", "[::]:0", "192.0.2.1:0", "example.com:0"} {
 		r := startPawl(t, fileURL(t), "serve", "--listen", listen)
 		if got := r.wait().ExitStatus(); got != exitUsage || !strings.Contains(r.stderr.String(), "--users FILE") {
@@ -69,6 +70,7 @@ func TestTheServerIsClosedToTheNetworkUnlessItHasUsers(t *testing.T) {
 }
 
 func TestTheServerKnowsItsUsers(t *testing.T) {
+	t.Parallel()
 	const password, token = "correct horse", "0123456789abcdef0123"
 	hash, err := bcrypt.GenerateFromPassword([]byte(password), bcrypt.MinCost)
 	if err != nil {
@@ -122,7 +124,7 @@ func TestTheServerKnowsItsUsers(t *testing.T) {
 	if handle == "" {
 		t.Fatal("nobody got a handle")
 	}
-	if !strings.Contains(r.stderr.String(), "chmod 600 it") {
+	if !strings.Contains(r.stderr.String(), "chmod 600 ") {
 		t.Error("got no warning that all users of the machine can read the tokens")
 	}
 	for _, secret := range []string{password, token, string(hash), handle} {
@@ -133,6 +135,7 @@ func TestTheServerKnowsItsUsers(t *testing.T) {
 }
 
 func TestFilesWithUsersThatCannotBeUsed(t *testing.T) {
+	t.Parallel()
 	for text, want := range map[string]string{
 		"":                                   "names no user",
 		"anna\n":                             "line 1 is not NAME:HASH or NAME:TOKEN",
@@ -153,6 +156,7 @@ func TestFilesWithUsersThatCannotBeUsed(t *testing.T) {
 
 // Only a proxy on the same machine can name the user.
 func TestAProxyNamesTheUser(t *testing.T) {
+	t.Parallel()
 	l, err := users.Load(users.Config{Header: "X-Forwarded-User", Operators: []string{"anna"}})
 	if err != nil {
 		t.Fatal(err)
@@ -186,6 +190,7 @@ func TestAProxyNamesTheUser(t *testing.T) {
 // Without --hosts, only loopback names will do: a page elsewhere can let its own name resolve
 // to this machine, and then send any header.
 func TestHostsOfTheServer(t *testing.T) {
+	t.Parallel()
 	_, url := startServer(t, fileURL(t), "--user-header", "X-User", "--hosts", "Locks.example.com")
 	for host, want := range map[string]int{"locks.example.com": 200, "localhost": 200, "evil.test": 403} {
 		got, answer := call(t, url+"/v1/locks", "", func(r *http.Request) {
@@ -199,6 +204,7 @@ func TestHostsOfTheServer(t *testing.T) {
 }
 
 func TestTheServerEndsWithoutItsLocks(t *testing.T) {
+	t.Parallel()
 	url := fileURL(t)
 	r, address := startServer(t, url)
 	_, answer := call(t, address+"/v1/acquire", `{"key":"k"}`, nil)
@@ -241,6 +247,7 @@ func TestTheServerEndsWithoutItsLocks(t *testing.T) {
 }
 
 func TestTheServerHasTheMetricsOfItsStore(t *testing.T) {
+	t.Parallel()
 	_, url := startServer(t, fileURL(t))
 	call(t, url+"/v1/acquire", `{"key":"k"}`, nil)
 	if status, got := call(t, url+"/metrics", "", nil); status != http.StatusOK || !strings.Contains(got, "\npawl_store_up{store=\"file\"} 1\n") {

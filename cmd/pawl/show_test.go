@@ -13,7 +13,7 @@ import (
 
 func TestATransactionThatKeepsALockIsNamed(t *testing.T) {
 	t.Parallel()
-	url := "postgres://postgres@" + testserver.StartPostgres(t).Addr + "/postgres?sslmode=disable&connect_timeout=60"
+	url := "postgres://postgres@" + testserver.SharedPostgres(t).Addr + "/" + newPostgres(t) + "?sslmode=disable&connect_timeout=60"
 	db, err := sql.Open("pgx", url)
 	if err != nil {
 		t.Fatal(err)

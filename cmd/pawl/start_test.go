@@ -13,6 +13,7 @@ import (
 // Each package that is linked is initialised at every start, whether it is used or
 // not. These cost much and were got rid of.
 func TestProgramLeavesOutWhatStartsSlowly(t *testing.T) {
+	t.Parallel()
 	out, err := exec.Command("go", "list", "-deps", ".").Output()
 	if err != nil {
 		t.Fatalf("go list: %v", err)

@@ -19,7 +19,7 @@ func TestSignalsThatArePassedOn(t *testing.T) {
 	log := filepath.Join(dir, "log")
 	run := startPawl(t, fileURL(t), "run", "--ttl", "1h", "-k", "1m", "--forward", "WINCH,36", "k", "--", "sh", "-c",
 		`for s in HUP INT QUIT ALRM USR1 USR2 CONT WINCH URG PIPE PROF 36; do trap "echo $s >>\"$1\"" $s; done; trap 'echo TERM >>"$1"; exit 9' TERM
-		touch "$1.ready"; while :; do sleep 0.01; done`, "sh", log)
+		touch "$1.ready"; while :; do sleep 0.1; done`, "sh", log)
 	polltest.Until(t, "the traps", func() bool { _, err := os.Stat(log + ".ready"); return err == nil })
 	time.Sleep(500 * time.Millisecond) // by now all events that need no cause have come
 	if got := words(t, log); len(got) > 0 {

@@ -40,22 +40,18 @@ func TestGoAndTheProgramExcludeEachOtherFromOneURL(t *testing.T) {
 		"redlock": {goredis.Opener(), func(t *testing.T) string {
 			return "redlock://" + redis(t) + ", " + redis(t) + ", " + redis(t) + "?prefix=app:"
 		}},
-		"etcd": {etcd.Opener(), func(t *testing.T) string {
-			return "etcd://" + testserver.StartEtcd(t, testserver.EtcdOptions{})[0].Addr + "/app/"
-		}},
-		"zookeeper": {zookeeper.Opener(), func(t *testing.T) string {
-			return "zk://" + testserver.StartZooKeeper(t, 1)[0].Addr + "/app?tick=100ms"
-		}},
-		"nats":   {nats.Opener(), func(t *testing.T) string { return "nats://" + testserver.StartNATS(t, 1)[0].Addr }},
-		"sqlite": {sqlstore.SQLiteOpener(), func(t *testing.T) string { return "sqlite://" + t.TempDir() + "/locks.db" }},
+		"etcd":      {etcd.Opener(), etcdURL},
+		"zookeeper": {zookeeper.Opener(), zooKeeperURL},
+		"nats":      {nats.Opener(), func(t *testing.T) string { return "nats://" + testserver.SharedNATS(t).Addr }},
+		"sqlite":    {sqlstore.SQLiteOpener(), func(t *testing.T) string { return "sqlite://" + t.TempDir() + "/locks.db" }},
 		"postgres": {pgnotify.Opener(), func(t *testing.T) string {
-			host, port, _ := strings.Cut(testserver.StartPostgres(t).Addr, ":")
-			url := "host=" + host + " port=" + port + " user=postgres dbname=postgres sslmode=disable"
+			host, port, _ := strings.Cut(testserver.SharedPostgres(t).Addr, ":")
+			url := "host=" + host + " port=" + port + " user=postgres dbname=" + newPostgres(t) + " sslmode=disable"
 			createTables(t, sqlstore.PostgreSQL, "pgx", url)
 			return url + " keepalives=1 channel_binding=prefer gssencmode=disable options='-c search_path=public'"
 		}},
 		"mysql": {sqlstore.MySQLOpener(mysql.RegisterTLSConfig), func(t *testing.T) string {
-			dsn := "root@tcp(" + testserver.StartMariaDB(t).Addr + ")/test?charset=utf8mb4"
+			dsn := "root@tcp(" + testserver.SharedMariaDB(t).Addr + ")/" + newMariaDB(t) + "?charset=utf8mb4"
 			createTables(t, sqlstore.MySQL, "mysql", dsn)
 			return dsn
 		}},
@@ -178,6 +174,7 @@ func TestTheDoctorTellsARefusedCertificateFromSilence(t *testing.T) {
 }
 
 func TestTheDoctorWarnsOfRedis6(t *testing.T) {
+	t.Parallel()
 	url := "redis://" + testserver.StartRedis(t, testserver.RedisOptions{Version: "6.2"}).Addr
 	if code, out := ask(t, url, "doctor", "--probe"); code != 0 || !strings.Contains(out, "WARN     REDIS-VERSION") {
 		t.Errorf("got %d, want 0 and a warning: %s", code, out)

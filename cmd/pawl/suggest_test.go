@@ -111,9 +111,7 @@ func TestTheDoctorsCommandsWorkWhenPasted(t *testing.T) {
 			return url + "?sslmode=disable&search_path=" + schema
 		},
 		"MariaDB": func(t *testing.T) string {
-			addr, database := testserver.SharedMariaDB(t).Addr, testserver.Unique()
-			execute(t, "mysql", "root@tcp("+addr+")/", "CREATE DATABASE "+database)
-			return "mysql://root@" + addr + "/" + database
+			return "mysql://root@" + testserver.SharedMariaDB(t).Addr + "/" + newMariaDB(t)
 		},
 		"SQLite": func(t *testing.T) string {
 			testserver.Require(t, "sqlite", "sqlite3")

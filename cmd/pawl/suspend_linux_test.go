@@ -21,8 +21,8 @@ func state(pid string) string {
 // ticker is a command that writes its number to $1/pid, and goes on writing to $1/ticks.
 // It has a child in its own session that does the same with $1/apart.
 const ticker = `sh -c 'echo $$ >"$1/pid"
-	setsid sh -c '\''echo $$ >"$1/pid2"; while :; do echo x >>"$1/apart"; sleep 0.02; done'\'' sh "$1" &
-	while :; do echo x >>"$1/ticks"; sleep 0.02; done' sh `
+	setsid sh -c '\''echo $$ >"$1/pid2"; while :; do echo x >>"$1/apart"; sleep 0.1; done'\'' sh "$1" &
+	while :; do echo x >>"$1/ticks"; sleep 0.1; done' sh `
 
 // At a Ctrl-Z everything that runs under the lock stops, and goes on
 // with the job, which has the lock still.
@@ -67,14 +67,16 @@ func TestJobSuspendedForTooLongIsKilled(t *testing.T) {
 	dir := t.TempDir()
 	c := startTerminal(t, "bash", "--norc", "-i")
 	c.see("prompt>")
-	c.enter("pawl run --pgroup new --ttl 7 -k 0.5 k -- " + ticker + dir + "; echo \"code $?\"\n")
+	c.enter("pawl run --pgroup new --ttl 9 -k 0.5 k -- " + ticker + dir + "; echo \"code $?\"\n")
 	polltest.Until(t, "the command", func() bool {
 		return len(words(t, filepath.Join(dir, "apart"))) > 0 && len(words(t, filepath.Join(dir, "ticks"))) > 0
 	})
 	pid, pid2 := words(t, filepath.Join(dir, "pid"))[0], words(t, filepath.Join(dir, "pid2"))[0]
 	c.enter("\x1a")
 	c.see("Stopped")
-	polltest.Until(t, "another holder", func() bool { code, _ := ask(t, c.url, "run", "-n", "k", "--", "true"); return code == 0 })
+	if code, _ := ask(t, c.url, "run", "--wait", "1m", "k", "--", "true"); code != 0 {
+		t.Fatalf("got exit code %d of the next holder, want 0", code)
+	}
 	ticks, apart := len(words(t, filepath.Join(dir, "ticks"))), len(words(t, filepath.Join(dir, "apart")))
 	c.enter("fg\n")
 	c.see("LOCK LOST")
@@ -131,7 +133,7 @@ func TestCtrlZWithoutAShellIsNothing(t *testing.T) {
 func TestStoppedWrapperKillsItsCommandWhenItGoesOn(t *testing.T) {
 	t.Parallel()
 	url, name := fileURL(t), filepath.Join(t.TempDir(), "pid")
-	run := startPawl(t, url, "run", "--ttl", "7", "-k", "0.5", "k", "--", "sh", "-c", `trap "" TERM; echo $$ >"$1"; while :; do sleep 0.02; done`, "sh", name)
+	run := startPawl(t, url, "run", "--ttl", "9", "-k", "0.5", "k", "--", "sh", "-c", `trap "" TERM; echo $$ >"$1"; while :; do sleep 0.1; done`, "sh", name)
 	polltest.Until(t, "the command", func() bool { return len(words(t, name)) == 1 })
 	_ = run.cmd.Process.Signal(syscall.SIGSTOP)
 	polltest.Until(t, "the end of the lease", func() bool { return !isHeld(t, url, "k") })
@@ -167,7 +169,7 @@ func TestJobInTheBackgroundLeavesTheTerminalAlone(t *testing.T) {
 	t.Parallel()
 	c := startTerminal(t, "bash", "--norc", "-i")
 	c.see("prompt>")
-	c.enter("pawl run k -- sh -c 'echo $$ $PPID >pids; while :; do sleep 0.02; done'\n")
+	c.enter("pawl run k -- sh -c 'echo $$ $PPID >pids; while :; do sleep 0.1; done'\n")
 	name := filepath.Join(c.cmd.Dir, "pids")
 	polltest.Until(t, "the command", func() bool { return len(words(t, name)) == 2 })
 	command, wrapper := words(t, name)[0], words(t, name)[1]

@@ -42,6 +42,7 @@ func dryRun(t *testing.T, args []string) {
 }
 
 func TestTheCronJobOfTheDocumentsIsValid(t *testing.T) {
+	t.Parallel()
 	for _, text := range fenced(t, "yaml") {
 		var job struct {
 			Kind string
@@ -78,6 +79,7 @@ func TestTheCronJobOfTheDocumentsIsValid(t *testing.T) {
 }
 
 func TestTheCrontabOfTheDocumentsIsValid(t *testing.T) {
+	t.Parallel()
 	for _, text := range fenced(t, "cron") {
 		for line := range strings.Lines(text) {
 			if name, _, ok := strings.Cut(line, "="); ok && !strings.Contains(name, " ") {
@@ -95,6 +97,7 @@ func TestTheCrontabOfTheDocumentsIsValid(t *testing.T) {
 // The lines that systemd runs are tried, and the whole is read by systemd itself
 // where that is there.
 func TestTheUnitsOfTheDocumentsAreValid(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	program, err := exec.LookPath("pawl")
 	if err != nil {

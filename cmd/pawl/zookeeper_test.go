@@ -11,7 +11,8 @@ import (
 // The session of a command that has ended is nobody's: its claims go on by their
 // TTL, and can be renewed and released by others.
 func TestCommandsOnZooKeeper(t *testing.T) {
-	server := testserver.StartZooKeeper(t, 1)[0]
+	t.Parallel()
+	server := testserver.SharedZooKeeper(t)
 	scripts := testscript.Params{
 		Dir:                 "testdata/zookeeper",
 		RequireExplicitExec: true,

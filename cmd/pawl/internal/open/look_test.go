@@ -14,10 +14,11 @@ import (
 // TLS on one side alone is a mistake in the URL, which a client library does not tell from a
 // server that is down.
 func TestALookTellsWhatIsWrongWithTheURL(t *testing.T) {
+	t.Parallel()
 	certs := testserver.NewCertificates(t)
 	plain := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--maxclients", "10"}})
 	secure := testserver.StartRedis(t, testserver.RedisOptions{TLS: certs, AnyClient: true})
-	etcd := testserver.StartEtcd(t, testserver.EtcdOptions{})[0]
+	etcd := testserver.SharedEtcd(t, false)
 	secureEtcd := testserver.StartEtcd(t, testserver.EtcdOptions{TLS: certs})[0]
 	look := func(url string, limit time.Duration) error {
 		target, err := open.Parse(url)

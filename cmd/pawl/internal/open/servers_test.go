@@ -97,6 +97,7 @@ func take(t *testing.T, target *storeurl.URL) error {
 }
 
 func TestTLSServers(t *testing.T) {
+	t.Parallel()
 	certs := testserver.NewCertificates(t)
 	strict := testserver.StartRedis(t, testserver.RedisOptions{TLS: certs})
 	lax := testserver.StartRedis(t, testserver.RedisOptions{TLS: certs, AnyClient: true})
@@ -148,6 +149,7 @@ func (c tardy) Write(b []byte) (int, error) {
 }
 
 func TestSentinels(t *testing.T) {
+	t.Parallel()
 	certs := testserver.NewCertificates(t)
 	s := testserver.StartSentinel(t, testserver.SentinelOptions{
 		Replicas: 1, Sentinels: 1,
@@ -183,6 +185,7 @@ func TestSentinels(t *testing.T) {
 }
 
 func TestClusters(t *testing.T) {
+	t.Parallel()
 	certs := testserver.NewCertificates(t)
 	secure := testserver.StartCluster(t, testserver.ClusterOptions{Masters: 1, Node: testserver.RedisOptions{TLS: certs}})
 	plain := testserver.StartCluster(t, testserver.ClusterOptions{Masters: 1, Node: testserver.RedisOptions{Args: []string{
@@ -198,6 +201,7 @@ func TestClusters(t *testing.T) {
 }
 
 func TestSocketsAndUsers(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{Socket: true, Args: []string{
 		"--user", "locker", "on", ">p@#/1", "~*", "&*", "+@all", "--user", "default", "off"}})
 	for _, url := range []string{
@@ -215,6 +219,7 @@ func TestSocketsAndUsers(t *testing.T) {
 }
 
 func TestAQuorumOfServers(t *testing.T) {
+	t.Parallel()
 	var hosts []string
 	var servers []*testserver.Redis
 	for i := range 3 {
@@ -254,6 +259,7 @@ func TestAQuorumOfServers(t *testing.T) {
 
 // The password changes while a lock is held, and every connection is cut.
 func TestThePasswordIsReadForEachConnection(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--user", "locker", "on", ">old", "~*", "&*", "+@all"}})
 	file := filepath.Join(t.TempDir(), "password")
 	write := func(password string) {
@@ -297,9 +303,10 @@ func TestThePasswordIsReadForEachConnection(t *testing.T) {
 }
 
 func TestEtcdClusters(t *testing.T) {
+	t.Parallel()
 	certs := testserver.NewCertificates(t)
 	secure := testserver.StartEtcd(t, testserver.EtcdOptions{TLS: certs})[0]
-	plain := testserver.StartEtcd(t, testserver.EtcdOptions{})[0]
+	plain := testserver.SharedEtcd(t, false)
 	pair := "?ca=" + certs.CA + "&cert=" + certs.ClientCert + "&key=" + certs.ClientKey
 	for _, url := range []string{
 		"etcd://" + plain.Addr,
@@ -359,7 +366,8 @@ func TestEtcdClusters(t *testing.T) {
 }
 
 func TestEnsembles(t *testing.T) {
-	server := testserver.StartZooKeeper(t, 1)[0]
+	t.Parallel()
+	server := testserver.SharedZooKeeper(t)
 	for _, url := range []string{
 		"zk://" + server.Addr,
 		"zk://127.0.0.1:1," + server.Addr + "/some/root", // one of them may be down
@@ -388,7 +396,8 @@ func TestEnsembles(t *testing.T) {
 }
 
 func TestNATSServers(t *testing.T) {
-	server := testserver.StartNATS(t, 1)[0]
+	t.Parallel()
+	server := testserver.SharedNATS(t)
 	for _, url := range []string{
 		"nats://" + server.Addr,
 		"nats://127.0.0.1:1," + server.Addr + "?replicas=1", // one of them may be down
@@ -411,6 +420,7 @@ func TestNATSServers(t *testing.T) {
 
 // Each way in which NATS knows its users, and a wrong one.
 func TestNATSUsers(t *testing.T) {
+	t.Parallel()
 	certs := testserver.NewCertificates(t)
 	operator, good, bad := natsOperator(t)
 	for name, test := range map[string]struct {
@@ -486,6 +496,7 @@ func natsOperator(t *testing.T) (config, good, bad string) {
 
 // A database says what it lacks. Of several servers only one takes writes.
 func TestPostgresServers(t *testing.T) {
+	t.Parallel()
 	replica, primary := testserver.StartPostgres(t).Addr, testserver.StartPostgres(t).Addr
 	urls := "postgres://USER@" + replica + ",127.0.0.1:1," + primary + "/postgres?sslmode=disable"
 	admin := strings.Replace(urls, "USER", "postgres", 1)
@@ -522,6 +533,7 @@ func TestPostgresServers(t *testing.T) {
 }
 
 func TestSQLiteFiles(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	if err := use(t, "sqlite://"+dir+"/missing/locks.db"); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("no directory: got %v, want ErrNotExist", err)
