@@ -138,6 +138,11 @@ func (h *Handler) claimFor(u user, in acquireIn) (driver.Claim, error) {
 	if in.Wait < 0 || in.Wait.duration() > maxWait {
 		return driver.Claim{}, &driver.FieldError{Field: "wait_ms", Why: "must be 0 to 60000. To wait longer, repeat the request with an id of yours: so you keep your place"}
 	}
+	// The label is a part of the claim's ID. A request with an id may be repeated from another
+	// address and must find its claim, so there the address stays out of the ID.
+	if in.ID == "" {
+		in.Label = cmp.Or(in.Label, u.address)
+	}
 	c, err := h.claim(in)
 	if err == nil && in.ID != "" && h.opts.Authorize != nil {
 		in.ID = ownID(u, c.ID)
@@ -146,5 +151,6 @@ func (h *Handler) claimFor(u user, in acquireIn) (driver.Claim, error) {
 	if ownerless(c, fleetPrefix) || ownerless(c, terraformPrefix) {
 		c.ID += "0" // or it would pass for a lock of these protocols
 	}
+	c.Label = cmp.Or(c.Label, u.address)
 	return c, cmp.Or(err, u.reach(in.Key))
 }

@@ -65,9 +65,10 @@ func (h *Handler) store(w http.ResponseWriter, _ *http.Request, u user) {
 		Forced  []event `json:"forced"`
 
 		Prefixes []string `json:"prefixes,omitzero"`
+		URL      string   `json:"url,omitempty"`
 	}{
 		h.traits.Name, h.traits.Fencing, h.traits.Fair, h.traits.Durable, u.name, u.role.String(),
-		time.Since(h.seen.since).Milliseconds(), lost, forced, prefixes,
+		time.Since(h.seen.since).Milliseconds(), lost, forced, prefixes, h.opts.StoreURL,
 	}})
 }
 

@@ -195,6 +195,7 @@ paths:
                 required: [store, fencing, fair, durable, user, role, since_ms, lost, forced]
                 properties:
                   store: {type: string}
+                  url: {type: string, description: "Where the store is, without a password. Absent if the server was not told."}
                   fencing: {type: boolean, description: "It has fencing tokens."}
                   fair: {type: boolean, description: "It serves waiters in order of arrival."}
                   durable: {type: boolean, description: "No lock is lost if it crashes."}
@@ -274,7 +275,7 @@ components:
               key: {type: string, description: "The name of the lock: any text."}
               ttl_ms: {type: integer, format: int64, minimum: 1, default: 30000, description: "How long you have the lock without a renewal."}
               wait_ms: {type: integer, format: int64, minimum: 0, maximum: 60000, default: 0, description: "How long to wait if somebody else has the lock. To wait longer, repeat the request with its id."}
-              label: {type: string, maxLength: 512, description: "Who you are, for people."}
+              label: {type: string, maxLength: 512, description: "Who you are, for people. By default your IP address."}
               slots: {type: integer, minimum: 1, maximum: 2147483647, description: "A semaphore: so many may hold the key at once."}
               weight: {type: integer, minimum: 1, description: "How many of the slots you take, 1 if absent."}
               shared: {type: boolean, description: "A reader: any number of them hold the key at once. A writer sends no such field."}
@@ -386,6 +387,8 @@ components:
         waiting: {type: integer, description: "In the list of locks: how many wait for the key. -1 if unknown."}
         next: {type: string, description: "In the list of locks: the label of the first who waits."}
         kind: {type: string, enum: [terraform, fleetlock, once, min-hold], description: "Present if the claim is known to outlast its holder."}
+        slots: {type: integer, description: "Present for a semaphore: how many slots it has."}
+        weight: {type: integer, description: "Present for a semaphore: how many slots this claim takes."}
     Notice:
       type: object
       additionalProperties: false

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/netip"
 	"slices"
 	"strings"
 )
@@ -41,13 +42,14 @@ func (r Role) includes(needed Role) bool {
 type user struct {
 	name     string
 	role     Role
+	address  string   // of the machine that has sent the request; empty if unknown
 	bounded  bool     // to the keys that begin with one of the prefixes
 	prefixes []string // sorted, and none begins with another
 }
 
 // userOf returns who has sent r.
 func (h *Handler) userOf(r *http.Request) user {
-	u := user{role: Operator}
+	u := user{role: Operator, address: addressOf(r)}
 	if h.opts.Authorize != nil {
 		u.name, u.role = h.opts.Authorize(r)
 	}
@@ -61,6 +63,19 @@ func (h *Handler) userOf(r *http.Request) user {
 	}
 	u.bounded = !slices.Contains(u.prefixes, "")
 	return u
+}
+
+// addressOf returns the IP address of the sender of r. That of IPv6 stands in brackets, or its
+// end would pass for a process ID.
+func addressOf(r *http.Request) string {
+	from, err := netip.ParseAddrPort(r.RemoteAddr)
+	if err != nil {
+		return ""
+	}
+	if ip := from.Addr().Unmap(); ip.Is4() {
+		return ip.String()
+	}
+	return "[" + from.Addr().String() + "]"
 }
 
 // sees reports whether key is one of those of u.

@@ -32,13 +32,13 @@
 //	GET  /v1/lock?key=      {"key","holders":[CLAIM],"waiters":[CLAIM],"waiting","last_token","notices":[NOTICE]}
 //	GET  /v1/events?prefix= a stream of server-sent events: the answer of /v1/locks, again whenever it has changed.
 //	                        In between, events named same say that it has not
-//	GET  /v1/store          {"store","fencing","fair","durable","user","role","prefixes","since_ms","lost":[EVENT],"forced":[EVENT]}
+//	GET  /v1/store          {"store","url","fencing","fair","durable","user","role","prefixes","since_ms","lost":[EVENT],"forced":[EVENT]}
 //	GET  /healthz, /readyz  200 {} without a login; the second has 503 while the store is down
 //
 //	LOCK, UNLOCK /terraform/{name}        for the backend "http" of Terraform and OpenTofu
 //	POST /v1/pre-reboot, /v1/steady-state  FleetLock, for machines that reboot one at a time
 //
-//	CLAIM   {"key","holder","label","token","left_ms","age_ms","ttl_ms","shared","foreign","waiting","next","kind"}
+//	CLAIM   {"key","holder","label","token","left_ms","age_ms","ttl_ms","shared","foreign","waiting","next","kind","slots","weight"}
 //	NOTICE  {"force","by","why","at"}
 //	EVENT   {"key","holder","reason","by","why","ago_ms"}
 //
@@ -78,6 +78,10 @@ type Options struct {
 	// other names are refused: a foreign page could have pointed its own name at this server.
 	// By default any name will do if Authorize is set. Names of this machine always do.
 	Hosts []string
+
+	// StoreURL names the store on the page, and in /v1/store. All users see it, so leave out
+	// the password. By default the page names only the kind of store.
+	StoreURL string
 
 	Metrics  http.Handler // served at /metrics. By default there is nothing
 	Log      *slog.Logger // hears of failures of the store, refused logins, losses and forced releases; at the level Debug also of grants and releases. Default [slog.Default]

@@ -22,9 +22,11 @@ type claim struct {
 	TTL     int64  `json:"ttl_ms"` // left_ms after a renewal, 0 if unknown
 	Shared  bool   `json:"shared"`
 	Foreign bool   `json:"foreign"`
-	Waiting int    `json:"waiting"`        // in the list: how many wait for the key, -1 if unknown
-	Next    string `json:"next"`           // in the list: the label of the first who waits
-	Kind    string `json:"kind,omitempty"` // set if renewals say nothing about its holder
+	Waiting int    `json:"waiting"`          // in the list: how many wait for the key, -1 if unknown
+	Next    string `json:"next"`             // in the list: the label of the first who waits
+	Kind    string `json:"kind,omitempty"`   // set if renewals say nothing about its holder
+	Slots   int    `json:"slots,omitempty"`  // of a semaphore: how many it has
+	Weight  int    `json:"weight,omitempty"` // of a semaphore: how many this claim takes
 }
 
 func claimOf(h driver.Holder) claim {
@@ -32,11 +34,15 @@ func claimOf(h driver.Holder) claim {
 	if h.ID != "" || h.Foreign {
 		name = nameOf(h.Claim)
 	}
-	return claim{
+	c := claim{
 		Key: h.Key, Holder: name, Label: veilLabel(h.Key, labelOf(h.Claim)), Token: h.Grant.Token,
 		Left: millis(h.Left), Age: millis(h.Age), TTL: h.TTL.Milliseconds(),
 		Shared: h.Weight != h.Capacity, Foreign: h.Foreign, Waiting: -1, Kind: kindOf(h),
 	}
+	if 1 < h.Capacity && h.Capacity < driver.Unlimited {
+		c.Slots, c.Weight = h.Capacity, h.Weight
+	}
+	return c
 }
 
 // labelOf returns the label of c. A store may keep it nowhere but in the ID.

@@ -135,7 +135,7 @@ func (p *program) serve(f serveFlags) error {
 		return err
 	}
 	defer s.Close()
-	options := &serve.Options{Hosts: f.hosts, Log: log}
+	options := &serve.Options{StoreURL: s.name, Hosts: f.hosts, Log: log}
 	if f.hasUsers() {
 		options.Authorize = func(r *http.Request) (string, serve.Role) { return login.Get().Authorize(r) }
 		options.Prefixes = func(user string) []string { return login.Get().Prefixes(user) }

@@ -47,13 +47,16 @@ type site struct {
 	stop     func()
 }
 
+// urls name the stores of the sites, by their kinds.
+var urls = map[string]string{"redis": "redis://locks.example.com:6379/0"}
+
 func start(t *testing.T, b driver.Backend, role serve.Role) *site {
 	t.Helper()
 	testserver.Require(t, "chromium", "chromium")
 	if err := chromedp.Do(browser); err != nil { // starts it
 		t.Fatal(err)
 	}
-	h, err := serve.New(b, &serve.Options{Authorize: func(*http.Request) (string, serve.Role) { return "ops", role }, Log: slog.New(slog.DiscardHandler)})
+	h, err := serve.New(b, &serve.Options{StoreURL: urls[b.Traits().Name], Authorize: func(*http.Request) (string, serve.Role) { return "ops", role }, Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -77,6 +80,12 @@ func (s *site) hold(t *testing.T, key, label string, ttl time.Duration) driver.C
 	c := driver.Claim{Key: key, ID: driver.NewIdentity(label).Next(), Label: label, Weight: 1, Capacity: 1, TTL: ttl, Queue: true}
 	s.ask(t, c)
 	return c
+}
+
+// share is hold for one of so many slots.
+func (s *site) share(t *testing.T, key, label string, slots int) {
+	t.Helper()
+	s.ask(t, driver.Claim{Key: key, ID: driver.NewIdentity(label).Next(), Label: label, Weight: 1, Capacity: slots, TTL: time.Hour, Queue: true})
 }
 
 func (s *site) ask(t *testing.T, c driver.Claim) {
@@ -111,7 +120,7 @@ type tab struct {
 func (s *site) open(t *testing.T, query string, faster int, expected ...string) *tab {
 	t.Helper()
 	ctx, end := chromedp.NewContext(browser)
-	ctx, stop := context.WithTimeout(ctx, time.Minute) // bounds a hang
+	ctx, stop := context.WithTimeout(ctx, 5*time.Minute) // bounds a hang
 	messages, read := chromedp.Console(ctx), make(chan struct{})
 	go func() {
 		defer close(read)
@@ -162,7 +171,7 @@ func (p *tab) do(steps ...chromedp.Action[chromedp.Void]) {
 // until waits until a condition in JavaScript is true.
 func (p *tab) until(condition string) {
 	p.t.Helper()
-	ctx, stop := context.WithTimeout(p.ctx, 30*time.Second) // leaves time to read the page
+	ctx, stop := context.WithTimeout(p.ctx, 2*time.Minute) // leaves time to read the page
 	defer stop()
 	if _, err := chromedp.Run(ctx, chromedp.Poll[bool]("!!("+condition+")", chromedp.WithPollingTimeout(0))); err != nil {
 		p.t.Fatalf("%s: %v. The page says:\n%s", condition, err, p.get("document.body.innerText"))

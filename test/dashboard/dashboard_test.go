@@ -15,28 +15,29 @@ import (
 
 func TestALeaseCountsDown(t *testing.T) {
 	s := start(t, memory.New(nil), serve.Operator)
-	s.hold(t, "invoice/42", "billing-1:88", time.Minute)
+	s.hold(t, "invoice/42", "billing-1:88", time.Hour)
 	p := s.open(t, "", 1)
 	p.until("document.querySelector('.lease:not(.late)')")
-	p.get("window.skipped = 41000") // the server sends no new list, because nothing has changed
+	p.get("window.skipped = 41 * 60000") // the server sends no new list, because nothing has changed
 	p.until("document.querySelector('.lease.late')")
-	p.get("window.skipped = 61000")
+	p.get("window.skipped = 61 * 60000")
 	p.see("expired")
 }
 
 // A holder that is seen no more may have renewed its lease.
 func TestWithoutAConnectionTimeStandsStill(t *testing.T) {
 	s := start(t, memory.New(nil), serve.Operator)
-	s.hold(t, "invoice/42", "billing-1:88", time.Minute)
+	s.hold(t, "invoice/42", "billing-1:88", 24*time.Hour)
 	p := s.open(t, "", 100, "Failed to load resource")
 	p.until("document.querySelector('.lease')")
 	s.stop()
 	p.see("No connection to the server. This is how it was at")
 	p.pass(5 * time.Second)
 	before := p.get("document.querySelector('.lease').innerText")
-	p.pass(time.Minute)
+	p.get("window.skipped = 3600000")
+	p.pass(time.Second)
 	if after := p.get("document.querySelector('.lease').innerText"); after != before {
-		t.Errorf("a minute later the lease has %s left, want %s as before", after, before)
+		t.Errorf("an hour later the lease has %s left, want %s as before", after, before)
 	}
 }
 

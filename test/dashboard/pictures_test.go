@@ -78,6 +78,14 @@ func TestPictures(t *testing.T) {
 		{"reports/nightly", "cron-2:1290", 131 * time.Minute, 7 * time.Second},
 		{"reports/nightly", "cron-1:977", 11 * time.Minute, 21 * time.Second},
 	}
+	slots := map[string]int{"builds": 3, "catalog": driver.Unlimited}
+	few = append(few,
+		claim{"builds", "ci@build-1:3301", 8 * time.Minute, 26 * time.Second},
+		claim{"builds", "ci@build-2:518", 3 * time.Minute, 21 * time.Second},
+		claim{"builds", "ci@build-3:7740", 40 * time.Second, 29 * time.Second},
+		claim{"builds", "ci@build-4:162", 12 * time.Second, 27 * time.Second},
+		claim{"catalog", "search-1:2210", 50 * time.Second, 23 * time.Second},
+		claim{"catalog", "10.0.4.17", 4 * time.Second, 26 * time.Second})
 	odd := []claim{
 		{strings.Repeat("a-very-long-key/", 32), strings.Repeat("x", 300), time.Second, 29 * time.Second},
 		{"🐾🔒👩‍👩‍👧‍👦🇧🇷", "émile@höst:3", 5000 * time.Hour, 21 * time.Second},
@@ -115,6 +123,7 @@ func TestPictures(t *testing.T) {
 		{name: "many", claims: many, role: serve.Viewer},
 		{name: "host", claims: few, query: "?host=web-3"},
 		{name: "key", claims: few, query: "?key=deploy/shop"},
+		{name: "slots", claims: few, query: "?key=builds"},
 		{name: "late", claims: few, query: "?key=reports/nightly"},
 		{name: "long", claims: odd, query: "?key=" + odd[0].key},
 		{name: "free", query: "?key=free"},
@@ -128,7 +137,7 @@ func TestPictures(t *testing.T) {
 			s := start(t, store, cmp.Or(picture.role, serve.Operator))
 			for _, c := range picture.claims {
 				store.claims[c.label] = c
-				s.hold(t, c.key, c.label, time.Hour)
+				s.share(t, c.key, c.label, cmp.Or(slots[c.key], 1))
 			}
 			p := s.open(t, picture.query, 1)
 			p.until("document.querySelector('.on') && document.querySelector('.lead').innerText && !document.body.innerText.includes('Asking')")
@@ -147,7 +156,7 @@ func TestPictures(t *testing.T) {
 				p.picture(fmt.Sprintf("%s-%d-dark", picture.name, wide), "dark")
 			}
 			if picture.name == "few" {
-				p.do(chromedp.EmulateViewport(1000, 340, chromedp.EmulateScale(2)))
+				p.do(chromedp.EmulateViewport(1200, 520, chromedp.EmulateScale(2)))
 				p.picture("dashboard", "light")
 			}
 		})

@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"fmt"
 	"net/http"
 	"net/url"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
+	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/memory"
 	"github.com/pawlock/pawl/serve"
 )
@@ -41,6 +43,35 @@ func TestHoldersThatNeverRenew(t *testing.T) {
 			t.Errorf("%s: only a holder that renews can be asked:\n%s", key, got)
 		}
 	}
+}
+
+func TestTheListHasEachKeyOnce(t *testing.T) {
+	s := start(t, posed{memory.New(nil), nil}, serve.Operator)
+	for i := range 7 {
+		s.share(t, "catalog", fmt.Sprintf("reader-%d:1", i), driver.Unlimited)
+	}
+	for _, label := range []string{"a:1", "b:1", "c:1", "waiter:1"} {
+		s.share(t, "builds", label, 3)
+	}
+	s.post(t, "v1/acquire", `{"key":"pool","slots":5,"weight":2,"ttl_ms":3600000}`)
+	s.post(t, "v1/acquire", `{"key":"solo","id":"0b1c2d3e-0000-4000-8000-000000000001","ttl_ms":3600000}`)
+	p := s.open(t, "", 1)
+	p.see("4 locks")
+	p.see("in redis://locks.example.com:6379/0")
+	const table = `[...document.querySelectorAll('tbody')].map(b => [...b.querySelectorAll('.key, .mode, .who, .others')].map(e => e.innerText).join()).join('\n')`
+	const want = "builds,3 of 3,a:1,waiter:1,b:1,c:1\n" +
+		"catalog,7 readers,reader-0:1,reader-1:1,reader-2:1,reader-3:1,reader-4:1,and 2 more holders\n" +
+		"pool,2 of 5,127.0.0.1\nsolo,exclusive,127.0.0.1"
+	if got := p.get(table); got != want {
+		t.Errorf("got the table\n%s\nwant\n%s", got, want)
+	}
+	p.do(chromedp.Navigate(s.url + "?host=b"))
+	p.see("1 lock")
+	if got, want := p.get(table), "builds,3 of 3,b:1,waiter:1"; got != want {
+		t.Errorf("got %s for one host, want %s", got, want)
+	}
+	p.do(chromedp.Navigate(s.url + "?key=builds"))
+	p.see("3 clients share this key. It is a semaphore, and 3 of 3 slots are taken.")
 }
 
 func TestNoTextTurnsThePage(t *testing.T) {

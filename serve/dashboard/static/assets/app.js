@@ -44,7 +44,7 @@ function App() {
 		<header class="top">
 			<div>
 				<h1><a href="?">Locks</a></h1>
-				<p class="lead">${store.store && `in ${store.store}`}${store.role == "viewer" && ", read only"}</p>
+				<p class="lead">${store.store && html`in <bdi>${visible(store.url || store.store)}</bdi>`}${store.role == "viewer" && ", read only"}</p>
 			</div>
 			<${Live} paused=${paused} setPaused=${setPaused} problem=${problem} known=${page && known}/>
 		</header>

@@ -25,6 +25,13 @@ export const left = (claim, page, now) => claim.left_ms < 0 ? null : claim.left_
 // is not expected to renew.
 export const late = (claim, ms) => !claim.kind && ms != null && ms < claim.ttl_ms / 3;
 
+// modeOf says how the holders of one key share it: "exclusive", "2 of 3" or "2 readers".
+export function modeOf(holders) {
+	const slots = Math.max(...new Set(holders.map(c => c.slots || 0)));
+	if (slots) return `${holders.reduce((sum, c) => sum + (c.weight || 1), 0).toLocaleString("en")} of ${slots.toLocaleString("en")}`;
+	return holders.some(c => c.shared) ? count(holders.length, "reader") : "exclusive";
+}
+
 // nameOf returns the first word of a label, which names the process: user@host:pid.
 export const nameOf = claim => visible(claim.label || claim.holder).split(" ")[0];
 export const hostOf = claim => (/^(?:[^@]*@)?([^@]+):\d+$/.exec(nameOf(claim)) || [])[1];

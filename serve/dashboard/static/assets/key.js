@@ -1,6 +1,6 @@
 // The page of one key: who holds it, who waits, and why it is stuck.
 import { html, useEffect, useRef, useState } from "./preact.js";
-import { age, late, Left, left, nameOf, span, Who } from "./claim.js";
+import { age, late, Left, left, modeOf, nameOf, span, Who } from "./claim.js";
 import { ask, link, visible } from "./live.js";
 
 export function Key({ where, page, now, operator, say }) {
@@ -39,7 +39,8 @@ function why(page, now) {
 	// Of several holders, one that is in trouble tells more.
 	const holder = holders.find(c => c.foreign || late(c, left(c, page, now))) || holders[0];
 	const name = nameOf(holder), held = age(holder, page, now), rest = left(holder, page, now), many = holders.length > 1;
-	const said = [many ? `${holders.length} clients share this key.` : `${name} ${held == null ? "holds this key" : `has held this key for ${span(held)}`}.`];
+	const said = [many ? `${holders.length} ${holder.slots ? "clients" : "readers"} share this key.` : `${name} ${held == null ? "holds this key" : `has held this key for ${span(held)}`}.`];
+	if (holders[0].slots) said[0] += ` It is a semaphore, and ${modeOf(holders)} slots are taken.`;
 	if (holder.foreign) {
 		said.push("Another program than pawl wrote this lock, and can't be asked to release it." + (rest == null ? " The lock never ends by itself. If that program has died, release it by force." : ""));
 	} else if (holder.kind) {

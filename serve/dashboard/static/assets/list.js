@@ -1,9 +1,10 @@
 // The table of the keys that are held.
 import { html, useEffect, useRef, useState } from "./preact.js";
-import { age, count, hostOf, Left, left, nameOf, span, Who } from "./claim.js";
+import { age, count, hostOf, Left, left, modeOf, nameOf, span, Who } from "./claim.js";
 import { link, visible } from "./live.js";
 
-const rows = 100; // are drawn at once, so that the page stays quick with thousands of locks
+const rows = 100; // locks are drawn at once, so that the page stays quick with thousands of them
+const holdersShown = 5; // of one lock; its own page has the others
 
 export function List({ where, go, page, now, store }) {
 	const [most, setMost] = useState(rows);
@@ -11,7 +12,7 @@ export function List({ where, go, page, now, store }) {
 	const { prefix = "", host } = where;
 	useEffect(() => setMost(rows), [prefix, host]);
 
-	const locks = page && page.locks.filter(c => c.key.startsWith(prefix) && (!host || hostOf(c) == host)).sort(orders[order]);
+	const locks = page && locksOf(page.locks, prefix, host).sort(orders[order]);
 	return html`
 		${host ? html`<p><a href="?">← All locks</a></p><h2 id="title" tabindex="-1">Held by <bdi>${visible(host)}</bdi></h2>`
 			: html`<h2 id="title" tabindex="-1" class="unseen">Keys that are held</h2>`}
@@ -31,12 +32,28 @@ export function List({ where, go, page, now, store }) {
 
 const counted = page => page.locks.some(c => c.waiting >= 0);
 
-const byKey = (a, b) => a.key < b.key ? -1 : a.key > b.key ? 1 : a.token - b.token;
+// locksOf groups claims by key. The mode is that of all holders, also if only those of a host are shown.
+function locksOf(claims, prefix, host) {
+	const byKey = new Map();
+	for (const c of claims) {
+		if (c.key.startsWith(prefix)) (byKey.get(c.key) || byKey.set(c.key, []).get(c.key)).push(c);
+	}
+	return [...byKey].map(([key, all]) => {
+		const holders = all.filter(c => !host || hostOf(c) == host);
+		return {
+			key, all, holders, waiting: all[0].waiting, next: all[0].next,
+			age: holders.reduce((most, c) => Math.max(most, c.age_ms), -1),
+			left: holders.reduce((least, c) => c.left_ms < 0 ? least : Math.min(least, c.left_ms), Number.MAX_VALUE),
+		};
+	}).filter(lock => lock.holders.length);
+}
+
+const byName = (a, b) => a.key < b.key ? -1 : 1;
 const orders = {
-	key: byKey,
-	age: (a, b) => b.age_ms - a.age_ms || byKey(a, b),
-	left: (a, b) => (a.left_ms < 0) - (b.left_ms < 0) || a.left_ms - b.left_ms || byKey(a, b),
-	waiting: (a, b) => b.waiting - a.waiting || byKey(a, b),
+	key: byName,
+	age: (a, b) => b.age - a.age || byName(a, b),
+	left: (a, b) => a.left - b.left || byName(a, b),
+	waiting: (a, b) => b.waiting - a.waiting || byName(a, b),
 };
 
 function Table({ locks, page, now, where, order, setOrder }) {
@@ -46,28 +63,41 @@ function Table({ locks, page, now, where, order, setOrder }) {
 	return html`<table role="table" class="locks">
 		<thead role="rowgroup"><tr role="row">
 			${head("key", "Key", "ascending")}
+			<th role="columnheader">Mode</th>
 			<th role="columnheader">Holder</th>
 			${head("age", "Held for", "descending")}
 			${head("left", "Lease left", "ascending")}
 			<th role="columnheader">Token</th>
 			${waiters && head("waiting", "Waiting", "descending")}
 		</tr></thead>
-		<tbody role="rowgroup">${locks.map(c => {
+		${locks.map(lock => html`<${Lock} key=${lock.key} lock=${lock} page=${page} now=${now} where=${where} waiters=${waiters}/>`)}
+	</table>`;
+}
+
+// Lock has a row for each holder of a key. The key, its mode and its waiters stand once.
+function Lock({ lock, page, now, where, waiters }) {
+	const shown = lock.holders.slice(0, holdersShown), hidden = lock.holders.length - shown.length;
+	const height = shown.length + (hidden > 0), to = link({ prefix: where.prefix, key: lock.key });
+	return html`<tbody role="rowgroup">
+		${shown.map((c, i) => {
 			const held = age(c, page, now);
-			return html`<tr role="row" key=${c.holder + " " + c.key}>
-				<td role="cell" class="key"><a href=${link({ prefix: where.prefix, key: c.key })} title=${visible(c.key)}><bdi>${visible(c.key)}</bdi></a></td>
+			return html`<tr role="row" key=${c.holder}>
+				${i == 0 && html`
+					<td role="cell" rowspan=${height} class="key"><a href=${to} title=${visible(lock.key)}><bdi>${visible(lock.key)}</bdi></a></td>
+					<td role="cell" rowspan=${height} class="mode">${modeOf(lock.all)}</td>`}
 				<td role="cell" class="client"><${Who} claim=${c}/></td>
 				<td role="cell" class="age">${held != null && html`<span class="narrow">for </span>${span(held)}`}</td>
 				<td role="cell" class="left"><${Left} claim=${c} ms=${left(c, page, now)}/></td>
 				<td role="cell" class="token">${c.token > 0 && c.token}</td>
-				${waiters && html`<td role="cell" class="waiting">${c.waiting > 0 && html`<${Next} claim=${c}/>`}</td>`}
+				${i == 0 && waiters && html`<td role="cell" rowspan=${height} class="waiting">${lock.waiting > 0 && html`<${Next} lock=${lock}/>`}</td>`}
 			</tr>`;
-		})}</tbody>
-	</table>`;
+		})}
+		${hidden > 0 && html`<tr role="row"><td role="cell" colspan="4" class="others"><a href=${to}>and ${count(hidden, "more holder")}</a></td></tr>`}
+	</tbody>`;
 }
 
 // Next names the first who waits for a key, and counts the others.
-function Next({ claim: { next, waiting } }) {
+function Next({ lock: { next, waiting } }) {
 	return html`<span class="narrow">waiting: </span><bdi class="who">${next.split(" ")[0] || count(waiting, "client")}</bdi>${next && waiting > 1 && html`<span class="more"> and ${waiting - 1} more</span>`}`;
 }
 
