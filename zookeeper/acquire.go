@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/go-zookeeper/zk"
@@ -114,17 +116,23 @@ func (a *attempt) step(sync bool) (g driver.Grant, done bool, err error) {
 		return g, false, err
 	}
 	i := l.find(c.ID)
-	if i < 0 {
+	switch {
+	case l.missed(c.ID):
+		return g, false, nil
+	case i < 0:
 		return g, false, a.enter(l)
 	}
 	e := l.entries[i]
 	a.joined = true
+	if some, err := b.removeRepeats(l, e); some || err != nil {
+		return g, false, err
+	}
 	switch {
 	case b.over(e.path):
 		if e.Token != 0 {
 			return g, false, l.lost(c.ID)
 		}
-		return g, false, b.remove(e.path) // its place was lost; it may have another
+		return g, false, b.remove(e.path, -1) // its place was lost; it may have another
 	case e.Token != 0:
 		g, err = b.again(l, e, c)
 	case e.stat.EphemeralOwner != b.conn.SessionID():
@@ -140,16 +148,38 @@ func (a *attempt) step(sync bool) (g driver.Grant, done bool, err error) {
 		}
 		err = b.refused(l, i, c)
 	}
-	if raced(err) {
+	if err != nil && !errors.Is(err, driver.ErrHeld) {
 		b.doubt(e.path)
 	}
 	return g, err == nil, err
 }
 
+// removeRepeats deletes the further nodes that the Create of e has made, if it was carried out
+// more than once. It reports whether there were any. They would block the claims behind them.
+func (b *backend) removeRepeats(l *line, e *entry) (some bool, err error) {
+	stem := e.name[:strings.LastIndex(e.name, "-lock-")+1]
+	names := slices.Clip(l.unread)
+	for _, other := range l.entries {
+		names = append(names, other.name)
+	}
+	for _, name := range names {
+		if stem == "" || name == e.name || !strings.HasPrefix(name, stem) {
+			continue
+		}
+		switch err := b.remove(l.dir+"/"+name, 0); {
+		case err == nil:
+			some = true
+		case !raced(err): // somebody asks for a node that was written, so its TTL ends it
+			return some, err
+		}
+	}
+	return some, nil
+}
+
 // enter puts the claim in the queue, if it may hold at once or stays in the queue.
 func (a *attempt) enter(l *line) error {
 	switch {
-	case l.knows(a.c.ID):
+	case l.knows(a.c.ID), l.overwritten(a.c.ID):
 		return l.lost(a.c.ID)
 	case l.Last >= driver.MaxToken:
 		return fmt.Errorf("%w: the tokens of the key have run out", driver.ErrRefused)
@@ -197,7 +227,7 @@ func (b *backend) refused(l *line, i int, c driver.Claim) error {
 	h := l.held(i)
 	if !c.Queue {
 		h.Place = 0
-		if err := b.remove(e.path); err != nil {
+		if err := b.remove(e.path, e.stat.Version); err != nil {
 			return err
 		}
 		return h
@@ -232,6 +262,10 @@ func (a *attempt) join() (string, error) {
 	if err := b.mayDelete(c.Key); err != nil {
 		return "", err
 	}
+	free, err := b.reserve(c.Key, c.ID)
+	if err != nil {
+		return "", err
+	}
 	b.countNodes(c.ID, 1)
 	for range maxTries {
 		path, err := b.conn.Create(dir+"/"+protected(c.ID), encode(d), zk.FlagEphemeral|zk.FlagSequence, b.o.ACL)
@@ -242,12 +276,14 @@ func (a *attempt) join() (string, error) {
 		}
 		a.joined = a.joined || !b.harmless(err)
 		if err != nil {
-			b.recover(c.Key, c.ID, err)
+			b.recover(c.Key, c.ID, err, free)
 			return "", err
 		}
 		b.keep(path, nil, d, new(zk.Stat))
+		free()
 		return path, nil
 	}
+	free()
 	return "", fmt.Errorf("the node %.60q keeps vanishing", dir)
 }
 
@@ -261,7 +297,7 @@ func (b *backend) confirm(l *line, e *entry, c driver.Claim) (driver.Grant, erro
 	d.More, d.Since = max(c.Block-1, 0), l.now.UnixMilli()
 	last := d.last()
 	if last > driver.MaxToken {
-		b.remove(e.path)
+		b.remove(e.path, e.stat.Version)
 		return driver.Grant{}, fmt.Errorf("%w: the tokens of the key have run out", driver.ErrRefused)
 	}
 	ops := []any{
@@ -277,7 +313,7 @@ func (b *backend) confirm(l *line, e *entry, c driver.Claim) (driver.Grant, erro
 		r.Last = last
 		ops = append(ops, b.remember(l.key, l.record, r)...)
 	}
-	o := b.kept(e.path)
+	o := b.beforeWrite(e.path)
 	res, err := b.conn.Multi(ops...)
 	err = failed(res, err)
 	creates := outruns && l.record.stat == nil
@@ -313,9 +349,10 @@ func (b *backend) prolong(l *line, e *entry, d data) (driver.Grant, error) {
 	if e.stat.EphemeralOwner != b.conn.SessionID() {
 		return b.move(l, e, d)
 	}
-	o := b.kept(e.path)
+	o := b.beforeWrite(e.path)
 	st, err := b.conn.Set(e.path, encode(d), e.stat.Version)
 	if err != nil {
+		b.doubt(e.path)
 		return driver.Grant{}, err
 	}
 	if !b.keep(e.path, o, d, st) {
@@ -330,6 +367,10 @@ func (b *backend) prolong(l *line, e *entry, d data) (driver.Grant, error) {
 func (b *backend) move(l *line, e *entry, d data) (driver.Grant, error) {
 	path := l.dir + "/" + moved(e.name, e.ID)
 	d.Place = e.place()
+	free, err := b.reserve(l.key, d.ID)
+	if err != nil {
+		return driver.Grant{}, err
+	}
 	b.countNodes(d.ID, 2) // the other process may have left one more
 	res, err := b.conn.Multi(
 		&zk.SetDataRequest{Path: l.dir, Data: encode(l.meta), Version: l.stat.Version},
@@ -338,11 +379,12 @@ func (b *backend) move(l *line, e *entry, d data) (driver.Grant, error) {
 	)
 	if err != nil {
 		err = failed(res, err)
-		b.recover(l.key, d.ID, err)
+		b.recover(l.key, d.ID, err, free)
 		return driver.Grant{}, err
 	}
 	b.forget(e.path)
 	b.keep(path, nil, d, &zk.Stat{Mtime: res[0].Stat.Mtime}) // a new node has version 0
+	free()
 	return b.grant(path, d, res[0].Stat), nil
 }
 

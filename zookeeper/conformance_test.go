@@ -1,10 +1,6 @@
 package zookeeper_test
 
 import (
-	"flag"
-	"os"
-	"runtime"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -18,14 +14,15 @@ import (
 )
 
 func TestConformance(t *testing.T) {
-	const sessions = "maxSessionTimeout=600000" // some checks hold hundreds of keys, and renew them seldom
-	shared := testserver.StartZooKeeper(t, 1, sessions)[0]
+	t.Parallel()
+	shared := zookeeper.SharedServer(t)
 	drivertest.Run(t, drivertest.Harness{
 		New: func(t *testing.T) drivertest.Store {
-			server, crash := shared, (func())(nil)
+			addr, crash := shared, (func())(nil)
 			var backends []driver.Backend
 			if strings.Contains(t.Name(), "/Durability/") { // others would not like what it does
-				server = testserver.StartZooKeeper(t, 1, sessions)[0]
+				server := testserver.StartZooKeeper(t, 1, "maxSessionTimeout=600000")[0]
+				addr = server.Addr
 				crash = func() {
 					server.Kill()
 					server.Start()
@@ -37,8 +34,8 @@ func TestConformance(t *testing.T) {
 					}
 				}
 			}
-			store := storetest.Proxied(t, server.Addr, func(addr string) driver.Backend {
-				b := connectFor(t, 10*time.Minute, addr)
+			store := storetest.Proxied(t, addr, func(addr string) driver.Backend {
+				b := connect(t, addr)
 				backends = append(backends, b)
 				return b
 			})
@@ -49,27 +46,23 @@ func TestConformance(t *testing.T) {
 	})
 }
 
+// long is the TTL of a claim whose end is not the subject.
+const long = 5 * time.Minute
+
+// brief is the TTL of a claim whose end a test waits for. A third of it outlasts a pause of the machine.
+const brief = 12 * time.Second
+
 // connect returns a backend whose session is longer than any test has patience for.
 func connect(t testing.TB, addrs ...string) driver.Backend {
 	t.Helper()
-	return connectFor(t, 40*time.Second, addrs...)
+	return connectFor(t, 10*time.Minute, addrs...)
 }
 
 func connectFor(t testing.TB, session time.Duration, addrs ...string) driver.Backend {
 	t.Helper()
-	b, err := zookeeper.New(addrs, &zookeeper.Options{SessionTimeout: session, TickTime: testserver.ZooKeeperTick})
+	b, err := zookeeper.New(addrs, &zookeeper.Options{Root: zookeeper.RootOf(t), SessionTimeout: session, TickTime: testserver.ZooKeeperTick})
 	if err != nil {
 		t.Fatal(err)
 	}
 	return b
-}
-
-// TestMain lets more tests run at once than there are processors: they wait for
-// claims to end most of the time.
-func TestMain(m *testing.M) {
-	flag.Parse()
-	if flag.Lookup("test.parallel").Value.String() == strconv.Itoa(runtime.GOMAXPROCS(0)) {
-		flag.Set("test.parallel", "4")
-	}
-	os.Exit(m.Run())
 }

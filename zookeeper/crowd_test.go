@@ -28,10 +28,10 @@ func (m meter) Write(p []byte) (int, error) {
 // costs does not grow with the crowd.
 func TestACrowdSharesAFreeKey(t *testing.T) {
 	t.Parallel()
-	server := testserver.StartZooKeeper(t, 1)[0]
+	addr := zookeeper.SharedServer(t)
 	var requests atomic.Int64
-	b, err := zookeeper.New([]string{server.Addr}, &zookeeper.Options{
-		TickTime: testserver.ZooKeeperTick,
+	b, err := zookeeper.New([]string{addr}, &zookeeper.Options{
+		Root: zookeeper.RootOf(t), SessionTimeout: zookeeper.SharedSession, TickTime: testserver.ZooKeeperTick,
 		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 			c, err := new(net.Dialer).DialContext(ctx, network, address)
 			return meter{c, &requests}, err

@@ -42,6 +42,7 @@ func (b *backend) keep(path string, before *own, d data, st *zk.Stat) bool {
 		o = &own{path: path, reading: new(sync.Mutex)}
 		o.timer = time.AfterFunc(longest, func() { b.end(o) })
 		b.own[path] = o
+		b.charge(d.ID, 1, len(path)+4)
 	}
 	if o.over {
 		return false
@@ -70,6 +71,15 @@ func (b *backend) keep(path string, before *own, d data, st *zk.Stat) bool {
 func (b *backend) asks(path string) bool {
 	o := b.kept(path)
 	return o == nil && !b.over(path) || o != nil && b.keep(path, o, o.data, nil)
+}
+
+// beforeWrite returns what to pass to keep after a write to the node at path. Unlike kept, it
+// also returns a claim that is over. Otherwise keep would take that claim for a new one, if its
+// node was deleted between the write and the call of keep.
+func (b *backend) beforeWrite(path string) *own {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.own[path]
 }
 
 // kept returns what this process knows of its claim at path, nil if it keeps none
@@ -125,7 +135,7 @@ func (b *backend) readOnce(e *entry) error {
 	return nil
 }
 
-// doubt has the node at path read again: somebody else has changed it.
+// doubt has the node at path read again: somebody else has changed it, or a write had no answer.
 func (b *backend) doubt(path string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -154,9 +164,9 @@ func (b *backend) end(o *own) {
 		o.over = true
 		switch {
 		case o.data.Kept:
-			b.ended.Set(o.data.ID, released)
+			b.bury(o.data.ID, released)
 		case o.data.Token != 0:
-			b.ended.Set(o.data.ID, driver.Expired)
+			b.bury(o.data.ID, driver.Expired)
 		}
 		b.mu.Unlock()
 		b.expire(o.path)
@@ -165,22 +175,31 @@ func (b *backend) end(o *own) {
 	b.mu.Unlock()
 }
 
-// expire deletes the node at path, again and again until the session that keeps
-// it must have ended too.
+// expire deletes the node at path, again and again. No time proves that the node is gone, because
+// a session outlasts any outage of the whole ensemble. Only a backend that was closed gives up,
+// and then it ends its session.
 func (b *backend) expire(path string) {
-	for until := time.Now().Add(2 * b.o.SessionTimeout); time.Now().Before(until); time.Sleep(50 * time.Millisecond) {
-		if err := b.conn.Delete(path, -1); err == nil || errors.Is(err, zk.ErrNoNode) || errors.Is(err, zk.ErrClosing) {
-			break
+	began := time.Now()
+	for b.remove(path, -1) != nil {
+		tried := time.Since(began)
+		select {
+		case <-b.stop:
+			if tried > 2*b.o.SessionTimeout {
+				b.forget(path)
+				return
+			}
+		default:
 		}
+		time.Sleep(min(max(tried/10, 50*time.Millisecond), 5*time.Second))
 	}
-	b.forget(path)
 }
 
 // recover finds the node of id, the making of which has failed with err, if that
 // leaves open whether it was made. Our session would keep such a node for as long
-// as this process lives, and nobody need ask for it again.
-func (b *backend) recover(key, id string, err error) {
-	if err == nil || raced(err) || b.harmless(err) {
+// as this process lives, and nobody need ask for it again. It calls free once it knows.
+func (b *backend) recover(key, id string, err error, free func()) {
+	if raced(err) || b.harmless(err) {
+		free()
 		return
 	}
 	b.mu.Lock()
@@ -196,37 +215,36 @@ func (b *backend) recover(key, id string, err error) {
 			case <-time.After(100 * time.Millisecond):
 			}
 		}
+		free()
 	})
 }
 
-// adopt looks for a node of id that belongs to our session, and that we don't keep yet.
+// adopt looks for nodes of id that belong to our session, and that we don't keep yet.
 // It reports whether it knows the answer. Requests on an earlier connection have failed
 // by now, or their effect is visible.
 func (b *backend) adopt(key, id string) bool {
-	l, err := b.look(key, true)
+	l, err := b.lookFor(key, id)
 	if err != nil {
 		return false
 	}
-	i := l.find(id)
-	if i < 0 || l.entries[i].stat.EphemeralOwner != b.conn.SessionID() {
-		return true
-	}
-	e := l.entries[i]
-	b.mu.Lock()
-	known := b.own[e.path] != nil
-	b.mu.Unlock()
-	if known || !b.keep(e.path, nil, e.data, &e.stat) {
-		return true
-	}
-	if there, _, err := b.conn.Exists(e.path); err == nil && !there {
-		b.forget(e.path) // it was released meanwhile
+	for _, e := range l.entries {
+		b.mu.Lock()
+		known := b.own[e.path] != nil
+		b.mu.Unlock()
+		if known || e.ID != id || e.stat.EphemeralOwner != b.conn.SessionID() || !b.keep(e.path, nil, e.data, &e.stat) {
+			continue
+		}
+		if there, _, err := b.conn.Exists(e.path); err == nil && !there {
+			b.forget(e.path) // it was released meanwhile
+		}
 	}
 	return true
 }
 
-// remove deletes the node at path.
-func (b *backend) remove(path string) error {
-	if err := b.conn.Delete(path, -1); err != nil && !errors.Is(err, zk.ErrNoNode) {
+// remove deletes the node at path if it has that version. Version -1 is only for a claim that is
+// over: any other may have been granted since it was read.
+func (b *backend) remove(path string, version int32) error {
+	if err := b.conn.Delete(path, version); err != nil && !errors.Is(err, zk.ErrNoNode) {
 		return err
 	}
 	b.forget(path)
@@ -239,6 +257,7 @@ func (b *backend) forget(path string) {
 	if o := b.own[path]; o != nil {
 		o.timer.Stop()
 		delete(b.own, path)
+		b.charge(o.data.ID, -1, len(path)+4)
 	}
 	last := b.done()
 	b.mu.Unlock()

@@ -31,24 +31,39 @@ func (b *backend) explain(err error) error {
 		return fmt.Errorf("%w: %w", errClosed, err)
 	case errors.Is(err, zk.ErrNoServer):
 		if cause := b.link.rejections.byMost(b.servers); cause != nil {
-			return denied("check the certificates", cause)
+			return denied(b.certificateAdvice(cause), cause)
 		}
 		if cause := b.link.failure.Load(); cause != nil {
 			return fmt.Errorf("%w: no server can be reached: %w", driver.ErrRefused, *cause)
 		}
 		return fmt.Errorf("%w: no server can be reached: %w", driver.ErrRefused, err)
+	case errors.Is(err, zk.ErrNoAuth) && b.o.User == "":
+		return denied("the node belongs to a user, and none was given: "+giveUser, err)
 	case errors.Is(err, zk.ErrNoAuth):
 		return denied("the node belongs to another user, or the password is wrong", err)
 	case errors.Is(err, zk.ErrInvalidACL), errors.Is(err, zk.ErrAuthFailed):
 		return denied("the servers don't take that user or ACL", err)
 	case err.Error() == loginRequired:
-		return denied("the servers demand a login (enforce.auth.enabled or sessionRequireClientSASLAuth): let them take digest, and give a user", err)
+		return denied("the servers demand a login (enforce.auth.enabled or sessionRequireClientSASLAuth): let them take digest, and "+giveUser, err)
 	case err.Error() == localSession:
 		return fmt.Errorf("%w: the servers make no ephemeral nodes: set localSessionsUpgradingEnabled=true", driver.ErrUnsupported)
 	case err.Error() == overQuota:
 		return fmt.Errorf("%w: the hard quota of %s is used up (enforceQuota): raise it with setquota", driver.ErrRefused, b.o.Root)
 	}
 	return err
+}
+
+const giveUser = "give a user, as in zk://USER:PASSWORD@HOST"
+
+// certificateAdvice says what to do about a rejection.
+func (b *backend) certificateAdvice(rejection error) string {
+	switch _, theirs := errors.AsType[*tls.CertificateVerificationError](rejection); {
+	case theirs, b.o.TLS == nil: // or Options.Dial speaks TLS
+		return "check the certificates"
+	case len(b.o.TLS.Certificates) == 0 && b.o.TLS.GetClientCertificate == nil:
+		return "the servers want a client certificate: add ?cert=FILE&key=FILE to the URL, or set it in Options.TLS"
+	}
+	return "the servers don't take the client certificate: give ?cert=FILE&key=FILE of an authority in their ssl.trustStore"
 }
 
 // denied is a refusal that another attempt won't change.

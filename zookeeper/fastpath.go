@@ -75,7 +75,7 @@ func (b *backend) takeBlockers(id string) []*entry {
 // begin is the first step of an attempt.
 //
 // A claim that does not wait makes its node first only if the attempt before it was granted.
-// So a client that polls a taken key writes nothing.
+// So a client that polls a taken key changes no node.
 func (a *attempt) begin() (g driver.Grant, done bool, err error) {
 	c := a.c
 	switch t, known := a.stand(c.ID, "", ""); {
@@ -178,7 +178,7 @@ func (a *attempt) confirmFirst(l *line, path string) (g driver.Grant, done bool,
 	}
 	a.joined = true
 	g, err = a.confirm(l, &entry{data: o.data, path: path, stat: zk.Stat{Czxid: l.stat.Pzxid, Version: o.version}}, a.c)
-	if raced(err) {
+	if err != nil {
 		a.doubt(path)
 	}
 	return g, err == nil, err

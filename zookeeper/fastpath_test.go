@@ -21,6 +21,7 @@ import (
 // A rig is a process that counts its requests, and sweeps only when the test says so.
 type rig struct {
 	*backend
+	hooks
 	t        *testing.T
 	ids      *driver.Identity
 	requests atomic.Int64
@@ -29,28 +30,41 @@ type rig struct {
 type counted struct {
 	net.Conn
 	requests *atomic.Int64
+	root     string
 }
 
 // Write counts syncs, and requests for nodes below the root. The rest are signs of life.
 func (c counted) Write(p []byte) (int, error) {
-	const opSync = 9
-	if bytes.Contains(p, []byte("/pawl/")) || len(p) > 11 && p[11] == opSync {
+	const opSync, opMulti = 9, 14
+	if bytes.Contains(p, []byte(c.root+"/")) || len(p) > 11 && (p[11] == opSync || p[11] == opMulti) {
 		c.requests.Add(1)
 	}
 	return c.Conn.Write(p)
 }
 
-func newRig(t *testing.T, addr string) *rig {
+func newRig(t *testing.T, addr string, changes ...func(*Options)) *rig {
 	r := &rig{t: t, ids: driver.NewIdentity("t")}
-	b, err := New([]string{addr}, &Options{SessionTimeout: time.Hour, TickTime: testserver.ZooKeeperTick,
+	root := RootOf(t)
+	o := &Options{Root: root, SessionTimeout: time.Hour, TickTime: testserver.ZooKeeperTick,
 		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 			c, err := new(net.Dialer).DialContext(ctx, network, address)
-			return counted{c, &r.requests}, err
-		}})
+			return counted{c, &r.requests, root}, err
+		}}
+	for _, change := range changes {
+		change(o)
+	}
+	b, err := newPool([]string{addr}, o, func(c client) client { return intercepted{c, r.hooks.send} })
 	r.must(err)
-	r.backend = b.(*backend)
+	r.backend = b.(*pool).first
 	r.records = 1
-	t.Cleanup(func() { r.conn.Close(); b.Close() })
+	t.Cleanup(func() {
+		b.Close()
+		r.pool.mu.Lock()
+		defer r.pool.mu.Unlock()
+		for _, s := range r.pool.sessions {
+			s.conn.Close()
+		}
+	})
 	return r
 }
 
@@ -132,7 +146,7 @@ func (r *rig) outrun(token uint64) {
 
 func TestFastPath(t *testing.T) {
 	t.Parallel()
-	addr := testserver.StartZooKeeper(t, 1)[0].Addr
+	addr := SharedServer(t)
 	t.Run("a free key takes five requests", func(t *testing.T) {
 		r := newRig(t, addr)
 		r.pin("free")
@@ -195,7 +209,7 @@ func TestFastPath(t *testing.T) {
 		_, err := r.Acquire(t.Context(), c)
 		costs("a downgrade", 1, err)
 	})
-	t.Run("polling a taken key writes nothing", func(t *testing.T) {
+	t.Run("polling a taken key changes no node", func(t *testing.T) {
 		r := newRig(t, addr)
 		r.take(r.claim("polled", 1))
 		try := func() zk.Stat {

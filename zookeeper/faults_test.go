@@ -61,7 +61,7 @@ func (e ensemble) station(t *testing.T, ttl, session time.Duration, first *tests
 		}
 		s.proxies, addrs = append(s.proxies, p), append(addrs, p.Addr)
 	}
-	b, err := zookeeper.New(addrs, &zookeeper.Options{SessionTimeout: session, TickTime: testserver.ZooKeeperTick})
+	b, err := zookeeper.New(addrs, &zookeeper.Options{Root: zookeeper.RootOf(t), SessionTimeout: session, TickTime: testserver.ZooKeeperTick})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -122,6 +122,7 @@ func TestThreeServers(t *testing.T) {
 	servers := ensemble(testserver.StartZooKeeper(t, 3))
 	t.Run("a lock survives the loss of one", func(t *testing.T) { survives(t, servers) })
 	t.Run("a session lasts for as long as was granted", func(t *testing.T) { lasts(t, servers) })
+	t.Run("a leader that is cut off refuses nothing", func(t *testing.T) { cutOffLeader(t, servers) })
 	t.Run("one of three grants nothing", func(t *testing.T) { minority(t, servers) })
 	t.Run("what clients saw is sound", func(t *testing.T) { sound(t, servers) })
 }
@@ -129,7 +130,7 @@ func TestThreeServers(t *testing.T) {
 // survives: a lock goes on while one of the servers is lost, the one that its
 // holder used or the leader, killed or frozen.
 func survives(t *testing.T, servers ensemble) {
-	const ttl = 15 * time.Second
+	const ttl = 30 * time.Second
 	for _, fault := range []struct {
 		name, mode   string
 		strike, mend func(*testserver.ZooKeeper)
@@ -178,11 +179,9 @@ func survives(t *testing.T, servers ensemble) {
 // the lock, even if its session goes on for long.
 func TestAPartitionedHolderIsToldFirst(t *testing.T) {
 	t.Parallel()
-	servers := ensemble(testserver.StartZooKeeper(t, 1))
-	first := newUser(t, servers[0].Addr)
-	first.take(first.mutex("warm", 30*time.Second)) // a new server is slow with its first writes
-	const ttl = 10 * time.Second
-	for _, session := range []time.Duration{13 * time.Second, 40 * time.Second} { // either may end the claim
+	servers := ensemble{{Addr: zookeeper.SharedServer(t)}}
+	const ttl = brief
+	for _, session := range []time.Duration{ttl*5/4 + time.Second, long} { // either may end the claim
 		t.Run(session.String(), func(t *testing.T) {
 			t.Parallel()
 			holder, other := servers.station(t, ttl, session, nil), servers.station(t, ttl, session, nil)
@@ -225,24 +224,24 @@ func TestAPartitionedHolderIsToldFirst(t *testing.T) {
 // ones, in a new session. It holds by no node of the old one.
 func TestASessionThatExpired(t *testing.T) {
 	t.Parallel()
-	server := testserver.StartZooKeeper(t, 1)[0]
-	proxy := testserver.StartProxy(t, server.Addr)
-	b, err := zookeeper.New([]string{proxy.Addr}, &zookeeper.Options{SessionTimeout: 10 * time.Second, TickTime: testserver.ZooKeeperTick})
+	addr := zookeeper.SharedServer(t)
+	proxy := testserver.StartProxy(t, addr)
+	b, err := zookeeper.New([]string{proxy.Addr}, &zookeeper.Options{Root: zookeeper.RootOf(t), SessionTimeout: 24 * time.Second, TickTime: testserver.ZooKeeperTick})
 	if err != nil {
 		t.Fatal(err)
 	}
 	u := user{b, t, driver.NewIdentity("t")}
 	t.Cleanup(func() { u.Close() })
-	raw := rawClient(t, server.Addr)
+	raw := rawClient(t, addr)
 	nodes := func() []string {
-		names, _, err := raw.Children("/pawl/k")
+		names, _, err := raw.Children(zookeeper.RootOf(t) + "/k")
 		if err != nil && !errors.Is(err, zk.ErrNoNode) { // the server removes the parent when it is empty
 			t.Fatal(err)
 		}
 		return names
 	}
-	const ttl = 7 * time.Second
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	const ttl = 19 * time.Second
+	ctx, cancel := context.WithTimeout(t.Context(), long)
 	defer cancel()
 	held := u.await(ctx, u.mutex("k", ttl))
 	waits := u.mutex("k", ttl)
@@ -324,7 +323,7 @@ func sound(t *testing.T, servers ensemble) {
 // After Close, and once nothing is held, every call says so at once.
 func TestAClosedBackendIsFinal(t *testing.T) {
 	t.Parallel()
-	b := connect(t, testserver.StartZooKeeper(t, 1)[0].Addr)
+	b := connect(t, zookeeper.SharedServer(t))
 	c, err := pawl.New(b, nil)
 	if err != nil {
 		t.Fatal(err)

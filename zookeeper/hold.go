@@ -44,6 +44,9 @@ func (b *backend) renewKnown(c driver.Claim) (g driver.Grant, done bool, err err
 	}
 	d := o.data.restarted(c)
 	st, err := b.conn.Set(o.path, encode(d), o.version)
+	if err != nil {
+		b.doubt(o.path)
+	}
 	switch {
 	case raced(err):
 		return g, false, nil
@@ -68,6 +71,9 @@ func (b *backend) renew(c driver.Claim) (driver.Grant, error) {
 	l, err := b.look(c.Key, true)
 	if err != nil {
 		return driver.Grant{}, err
+	}
+	if l.missed(c.ID) {
+		return driver.Grant{}, zk.ErrNoNode
 	}
 	i := l.find(c.ID)
 	if i < 0 || l.entries[i].Token == 0 || !c.Downgrade && l.entries[i].Token != c.Grant.Token || l.entries[i].Kept || b.over(l.entries[i].path) {
@@ -206,6 +212,9 @@ func (b *backend) revoke(key, id string, n driver.Notice) error {
 	if err != nil {
 		return err
 	}
+	if l.missed(id) {
+		return zk.ErrNoNode
+	}
 	i := l.find(id)
 	if i < 0 || !l.holds(i) {
 		return l.lost(id)
@@ -227,9 +236,14 @@ func (b *backend) revoke(key, id string, n driver.Notice) error {
 	r := l.record.with(id, n)
 	r.Last = max(l.Last, e.last()) // the record may have been swept and made anew since we read it
 	res, err := b.conn.Multi(append(b.remember(key, l.record, r), &zk.DeleteRequest{Path: e.path, Version: e.stat.Version})...)
-	if err != nil {
-		return failed(res, err)
+	if err = failed(res, err); raced(err) && b.recall(l) == nil {
+		if left := l.record.notice(id); left != nil && left.At.Equal(n.At) && left.By == n.By {
+			err = nil // the transaction was carried out twice
+		}
 	}
-	b.sweep()
+	if err != nil {
+		return err
+	}
+	b.sweep(sweepAfterForce)
 	return nil
 }

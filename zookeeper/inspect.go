@@ -29,7 +29,7 @@ func (b *backend) List(ctx context.Context, prefix string) iter.Seq2[driver.Hold
 		err := b.ready(ctx)
 		var names []string
 		if err == nil {
-			if _, err = b.conn.Sync(b.o.Root); err == nil || errors.Is(err, zk.ErrNoNode) {
+			if err = b.syncWithLeader(); err == nil {
 				names, _, err = b.conn.Children(b.o.Root)
 			}
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
+	"github.com/pawlock/pawl/zookeeper"
 )
 
 // A user is a backend and an identity, as of a process of its own.
@@ -93,7 +94,7 @@ func (u user) lost(c driver.Claim) {
 // A raw client sees the nodes as other programs do.
 func rawClient(t *testing.T, addrs ...string) *zk.Conn {
 	t.Helper()
-	conn, events, err := zk.Connect(addrs, 10*time.Second, zk.WithLogInfo(false))
+	conn, events, err := zk.Connect(addrs, time.Minute, zk.WithLogInfo(false))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -109,21 +110,21 @@ func rawClient(t *testing.T, addrs ...string) *zk.Conn {
 // of a claim that was ended by force survives that, and so do floors.
 func TestWhatOutlivesTheNodeOfAKey(t *testing.T) {
 	t.Parallel()
-	server := testserver.StartZooKeeper(t, 1)[0]
-	raw := rawClient(t, server.Addr)
+	addr := zookeeper.SharedServer(t)
+	raw := rawClient(t, addr)
 	dropped := func(key string) {
 		t.Helper()
 		polltest.UntilNil(t, "the server drops the empty node of "+key, func() error {
-			there, _, err := raw.Exists("/pawl/" + key)
+			there, _, err := raw.Exists(zookeeper.RootOf(t) + "/" + key)
 			if err == nil && there {
 				err = errors.New("it is there")
 			}
 			return err
 		})
 	}
-	a, b := newUser(t, server.Addr), newUser(t, server.Addr)
+	a, b := newUser(t, addr), newUser(t, addr)
 
-	forced := a.take(a.mutex("forced", 20*time.Second))
+	forced := a.take(a.mutex("forced", long))
 	if err := b.Revoke(t.Context(), "forced", forced.ID, driver.Notice{Force: true, By: "ops", Why: "stuck"}); err != nil {
 		t.Fatal(err)
 	}
@@ -137,14 +138,14 @@ func TestWhatOutlivesTheNodeOfAKey(t *testing.T) {
 				t.Errorf("%s of a claim that was ended by force: got %v, want that ops forced it", what, err)
 			}
 		}
-		b.Release(t.Context(), b.take(b.mutex("forced", 20*time.Second))) // with a new node
+		b.Release(t.Context(), b.take(b.mutex("forced", long))) // with a new node
 		dropped("forced")
 	}
 	if st, err := b.Inspect(t.Context(), "forced", 1); err != nil || len(st.Notices) != 1 {
 		t.Errorf("Inspect: got %+v, %v, want the notice", st, err)
 	}
 
-	lifted := a.take(a.mutex("lifted", 20*time.Second))
+	lifted := a.take(a.mutex("lifted", long))
 	lifted.Floor = lifted.Grant.Token + 1<<40
 	if _, err := a.Renew(t.Context(), lifted); err != nil {
 		t.Fatal(err)
@@ -153,7 +154,7 @@ func TestWhatOutlivesTheNodeOfAKey(t *testing.T) {
 	last := lifted.Floor
 	for range 2 {
 		dropped("lifted")
-		next := b.take(b.mutex("lifted", 20*time.Second))
+		next := b.take(b.mutex("lifted", long))
 		if next.Grant.Token <= last {
 			t.Errorf("token after the floor %d, the node of the key dropped since: got %d, want more", last, next.Grant.Token)
 		}
@@ -161,8 +162,8 @@ func TestWhatOutlivesTheNodeOfAKey(t *testing.T) {
 		b.Release(t.Context(), next)
 	}
 
-	a.Release(t.Context(), a.take(a.mutex("plain", 20*time.Second)))
-	if names, _, err := raw.Children("/pawl/%kept"); err != nil || len(names) != 2 {
+	a.Release(t.Context(), a.take(a.mutex("plain", long)))
+	if names, _, err := raw.Children(zookeeper.RootOf(t) + "/%kept"); err != nil || len(names) != 2 {
 		t.Errorf("what is remembered: got %q, %v, want the two that have to be", names, err)
 	}
 	for holder, err := range a.List(t.Context(), "") {
@@ -174,10 +175,10 @@ func TestWhatOutlivesTheNodeOfAKey(t *testing.T) {
 // session, which is longer. It relies on nothing after that either.
 func TestTheDeadEndWithTheirTTL(t *testing.T) {
 	t.Parallel()
-	server := testserver.StartZooKeeper(t, 1)[0]
-	proxy := testserver.StartProxy(t, server.Addr)
-	dead, alive := newUser(t, proxy.Addr), newUser(t, server.Addr)
-	const ttl = 8 * time.Second
+	addr := zookeeper.SharedServer(t)
+	proxy := testserver.StartProxy(t, addr)
+	dead, alive := newUser(t, proxy.Addr), newUser(t, addr)
+	const ttl = brief
 	held := dead.take(dead.mutex("k", ttl))
 	dead.refuse(dead.mutex("k", ttl)) // and one in the queue, between the holder and the living
 	waits := alive.mutex("k", ttl)
@@ -188,7 +189,7 @@ func TestTheDeadEndWithTheirTTL(t *testing.T) {
 		t.Fatal(err)
 	}
 	proxy.Blackhole()
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second) // less than the session
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute) // less than the session
 	defer cancel()
 	next := alive.await(ctx, waits)
 	if since := time.Since(sent); since < g.TTL {
@@ -197,7 +198,7 @@ func TestTheDeadEndWithTheirTTL(t *testing.T) {
 	if next.Grant.Token <= held.Grant.Token {
 		t.Errorf("token of the next: got %d, want more than %d", next.Grant.Token, held.Grant.Token)
 	}
-	next.TTL = 30 * time.Second
+	next.TTL = long
 	next = alive.take(next)
 	proxy.Cut() // or the greeting of a connection that it gave up could take the session from its new one
 	proxy.Heal()
@@ -212,11 +213,11 @@ func TestTheDeadEndWithTheirTTL(t *testing.T) {
 // nobody has changed for the whole TTL is ended.
 func TestTheSlowAreNotTakenForDead(t *testing.T) {
 	t.Parallel()
-	server := testserver.StartZooKeeper(t, 1)[0]
-	a, b := newUser(t, server.Addr), newUser(t, server.Addr)
-	const ttl = 8 * time.Second
+	addr := zookeeper.SharedServer(t)
+	a, b := newUser(t, addr), newUser(t, addr)
+	const ttl = brief
 	held := a.take(a.mutex("k", ttl))
-	waits := b.mutex("k", 30*time.Second)
+	waits := b.mutex("k", long)
 	h := b.refuse(waits)
 	ctx, cancel := context.WithTimeout(t.Context(), 5*ttl/4)
 	defer cancel()
@@ -240,16 +241,16 @@ func TestTheSlowAreNotTakenForDead(t *testing.T) {
 // keep their order in the queue, go over to its session, and outlive the first one.
 func TestClaimsGoOverToTheProcessThatAsks(t *testing.T) {
 	t.Parallel()
-	server := testserver.StartZooKeeper(t, 1)[0]
-	raw := rawClient(t, server.Addr)
-	proxy := testserver.StartProxy(t, server.Addr)
-	a, b := newUser(t, proxy.Addr), newUser(t, server.Addr)
-	const ttl = 8 * time.Second
+	addr := zookeeper.SharedServer(t)
+	raw := rawClient(t, addr)
+	proxy := testserver.StartProxy(t, addr)
+	a, b := newUser(t, proxy.Addr), newUser(t, addr)
+	const ttl = brief
 	first := a.take(a.mutex("k", ttl))
-	second, third := a.mutex("k", 30*time.Second), b.mutex("k", 30*time.Second)
+	second, third := a.mutex("k", long), b.mutex("k", long)
 	a.refuse(second)
 	b.refuse(third)
-	before, _, err := raw.Children("/pawl/k")
+	before, _, err := raw.Children(zookeeper.RootOf(t) + "/k")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -258,13 +259,13 @@ func TestClaimsGoOverToTheProcessThatAsks(t *testing.T) {
 		t.Fatalf("Renew by another process: got %+v, %v, want the same token, %d", g, err, first.Grant.Token)
 	}
 	b.refuse(second)
-	after, _, err := raw.Children("/pawl/k")
+	after, _, err := raw.Children(zookeeper.RootOf(t) + "/k")
 	if err != nil || len(after) != len(before) {
 		t.Fatalf("nodes: got %q, %v, before it was %q", after, err, before)
 	}
 	owners := make(map[int64]bool)
 	for _, name := range after {
-		_, st, err := raw.Get("/pawl/k/" + name)
+		_, st, err := raw.Get(zookeeper.RootOf(t) + "/k/" + name)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -302,11 +303,11 @@ func TestClaimsGoOverToTheProcessThatAsks(t *testing.T) {
 // may have been granted what it sees.
 func TestALateAttemptUndoesNoOther(t *testing.T) {
 	t.Parallel()
-	server := testserver.StartZooKeeper(t, 1)[0]
-	proxy := testserver.StartProxy(t, server.Addr)
-	a, b := newUser(t, server.Addr), newUser(t, proxy.Addr)
+	addr := zookeeper.SharedServer(t)
+	proxy := testserver.StartProxy(t, addr)
+	a, b := newUser(t, addr), newUser(t, proxy.Addr)
 	for range 5 {
-		held, waits := a.take(a.mutex("k", 20*time.Second)), b.mutex("k", 20*time.Second)
+		held, waits := a.take(a.mutex("k", long)), b.mutex("k", long)
 		b.refuse(waits)
 		if err := a.Release(t.Context(), held); err != nil {
 			t.Fatal(err)

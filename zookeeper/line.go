@@ -56,6 +56,7 @@ type line struct {
 	stat     zk.Stat // of the key's node
 	entries  []*entry
 	unread   []string // the names of nodes that were left out
+	vanished []string // the names of nodes that were listed, and gone when they were read
 	skipped  int      // how many of those wait ahead of the claim
 	record   record
 	now      time.Time     // the store's clock, as far as we know it
@@ -93,9 +94,35 @@ func encode(v any) []byte {
 	return b
 }
 
-// look reads the line of key, after a sync if what others did has to show.
+// look reads the line of key. With sync it shows all that was done before the call.
 func (b *backend) look(key string, sync bool) (*line, error) {
-	return b.lookAt(&line{key: key, dir: b.dir(key)}, sync)
+	if sync {
+		if err := b.catchUp(); err != nil {
+			return nil, err
+		}
+	}
+	return b.lookAt(&line{key: key, dir: b.dir(key)})
+}
+
+// catchUp returns when our server has all that was done before the call.
+//
+// ZooKeeper's sync does not promise that, because the leader answers it alone. A leader that is
+// cut off goes on for syncLimit ticks, while the others may have elected a new one. A transaction
+// needs a majority, even one that only checks, and even if the check fails.
+func (b *backend) catchUp() error {
+	res, err := b.conn.Multi(&zk.CheckVersionRequest{Path: b.o.Root, Version: -1})
+	if err = failed(res, err); errors.Is(err, zk.ErrNoNode) || errors.Is(err, zk.ErrNoAuth) {
+		return nil
+	}
+	return err
+}
+
+// syncWithLeader is catchUp without a transaction, for a read that decides nothing.
+func (b *backend) syncWithLeader() error {
+	if _, err := b.conn.Sync(b.o.Root); !errors.Is(err, zk.ErrNoNode) {
+		return err
+	}
+	return nil
 }
 
 // glance is look for those who want room: it reads only the front of the queue, and
@@ -111,15 +138,19 @@ func (b *backend) glance(ctx context.Context, c driver.Claim, sync, survey bool)
 		return nil, err
 	}
 	defer leave()
-	return b.lookAt(&line{key: c.Key, dir: b.dir(c.Key), about: &c, survey: survey}, sync)
+	switch {
+	case sync && c.Queue && c.Grant.Token == 0: // if it reads an older state, it waits for the newer one
+		err = b.syncWithLeader()
+	case sync:
+		err = b.catchUp()
+	}
+	if err != nil {
+		return nil, err
+	}
+	return b.lookAt(&line{key: c.Key, dir: b.dir(c.Key), about: &c, survey: survey})
 }
 
-func (b *backend) lookAt(l *line, sync bool) (*line, error) {
-	if sync {
-		if _, err := b.conn.Sync(b.o.Root); err != nil && !errors.Is(err, zk.ErrNoNode) {
-			return nil, err
-		}
-	}
+func (b *backend) lookAt(l *line) (*line, error) {
 	for range 5 { // a node that vanishes between two reads may have moved
 		if whole, err := b.read(l); err != nil {
 			return nil, err
@@ -132,25 +163,37 @@ func (b *backend) lookAt(l *line, sync bool) (*line, error) {
 }
 
 // lookFor reads of key's line the nodes of id alone, which tell themselves by their
-// names. With many in the queue it would take long to read them all.
+// names. With many in the queue it would take long to read them all. If one vanishes
+// meanwhile it may have moved, and the error is zk.ErrNoNode.
 func (b *backend) lookFor(key, id string) (*line, error) {
-	if _, err := b.conn.Sync(b.o.Root); err != nil && !errors.Is(err, zk.ErrNoNode) {
+	if err := b.catchUp(); err != nil {
 		return nil, err
 	}
 	l := &line{key: key, dir: b.dir(key), only: id, now: b.now()}
-	for range 5 { // see look
-		if whole, err := b.read(l); whole || err != nil {
-			return l, err
-		}
+	whole, err := b.read(l)
+	if err == nil && !whole {
+		err = zk.ErrNoNode
 	}
-	return l, nil
+	return l, err
+}
+
+// missed reports whether the claim id is not in l only because its node vanished while l was
+// read. The claim may have moved to another session, so l does not show that it has ended.
+func (l *line) missed(id string) bool {
+	return slices.ContainsFunc(l.vanished, func(name string) bool { return ofClaim(name, id) }) && l.find(id) < 0
+}
+
+// overwritten reports whether another program has written a node of the claim id. The claim would
+// never find a further node behind that one.
+func (l *line) overwritten(id string) bool {
+	return slices.ContainsFunc(l.entries, func(e *entry) bool { return e.foreign && ofClaim(e.name, id) })
 }
 
 // read reads l, and reports whether nothing vanished meanwhile. The key's node is
 // read before what is below it: whoever confirms or moves after that changes its
 // version.
 func (b *backend) read(l *line) (whole bool, err error) {
-	l.meta, l.stat, l.entries, l.unread, l.skipped = meta{}, zk.Stat{}, nil, nil, 0
+	l.meta, l.stat, l.entries, l.unread, l.vanished, l.skipped = meta{}, zk.Stat{}, nil, nil, nil, 0
 	err = b.readKey(l)
 	gone := errors.Is(err, zk.ErrNoNode)
 	if err != nil && !gone {
@@ -167,6 +210,11 @@ func (b *backend) read(l *line) (whole bool, err error) {
 	whole, err = b.readQueue(l, names)
 	err = cmp.Or(err, <-recalled)
 	l.Last = max(l.Last, l.record.Last)
+	for _, e := range l.entries {
+		if e.vanished() {
+			l.vanished = append(l.vanished, e.name)
+		}
+	}
 	l.entries = slices.DeleteFunc(l.entries, (*entry).vanished)
 	slices.SortFunc(l.entries, func(x, y *entry) int { return cmp.Compare(x.place(), y.place()) })
 	return whole, err

@@ -14,7 +14,7 @@ import (
 // clients learn of an outage, and not that the lock is held. That is true even if the
 // last server would serve reads. When one server is back, everything works again.
 func minority(t *testing.T, servers ensemble) {
-	const ttl = 8 * time.Second
+	const ttl = brief
 	holder, other := servers.station(t, ttl, 40*time.Second, nil), servers.station(t, ttl, 40*time.Second, nil)
 	lease, err := holder.client.Mutex("minority").Acquire(t.Context())
 	if err != nil {
@@ -50,5 +50,31 @@ func minority(t *testing.T, servers ensemble) {
 	}
 	if err := next.Release(t.Context()); err != nil {
 		t.Error(err)
+	}
+}
+
+// cutOffLeader: a leader without followers answers a sync, and reads from its own state, until
+// syncLimit ticks have passed. Meanwhile the others may have elected a new leader, and freed the key.
+func cutOffLeader(t *testing.T, servers ensemble) {
+	leader := servers.find(t, "leader")
+	u := newUser(t, leader.Addr)
+	u.await(t.Context(), u.mutex("cut off", long))
+	try := func() error {
+		c := u.mutex("cut off", long)
+		c.Queue = false
+		_, err := u.Acquire(t.Context(), c)
+		return err
+	}
+	if err := firstAnswer(t, try); !errors.Is(err, pawl.ErrHeld) {
+		t.Fatalf("with a majority: got %v, want ErrHeld", err)
+	}
+	for _, s := range servers {
+		if s != leader {
+			s.Stop()
+			defer s.Continue()
+		}
+	}
+	if err := try(); err == nil || errors.Is(err, pawl.ErrHeld) {
+		t.Errorf("got %v, want an outage", err)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
+	"github.com/pawlock/pawl/zookeeper"
 )
 
 // nodes returns the names below path.
@@ -30,10 +31,10 @@ func nodes(t *testing.T, raw *zk.Conn, path string) []string {
 // told at its next renewal, and to force out what is gone changes nothing.
 func TestANodeIsDeletedByHand(t *testing.T) {
 	t.Parallel()
-	server := testserver.StartZooKeeper(t, 1)[0]
-	raw := rawClient(t, server.Addr)
-	a, b := newUser(t, server.Addr), newUser(t, server.Addr)
-	held, waits := a.take(a.mutex("k", 20*time.Second)), b.mutex("k", 20*time.Second)
+	addr := zookeeper.SharedServer(t)
+	raw := rawClient(t, addr)
+	a, b := newUser(t, addr), newUser(t, addr)
+	held, waits := a.take(a.mutex("k", long)), b.mutex("k", long)
 	b.refuse(waits)
 	if err := raw.Delete(held.Grant.Ref, -1); err != nil {
 		t.Fatal(err)
@@ -65,16 +66,16 @@ func TestANodeIsDeletedByHand(t *testing.T) {
 			t.Errorf("Revoke: got %v, want nil or ErrLost", err)
 		}
 	}
-	a.take(a.mutex("k", 20*time.Second))
+	a.take(a.mutex("k", long))
 }
 
 // Somebody deletes or overwrites a holder's node, and its work ends before the next
 // renewal: the release says so.
 func TestDoTellsThatItsNodeWasTaken(t *testing.T) {
 	t.Parallel()
-	server := testserver.StartZooKeeper(t, 1)[0]
-	raw := rawClient(t, server.Addr)
-	b := connect(t, server.Addr)
+	addr := zookeeper.SharedServer(t)
+	raw := rawClient(t, addr)
+	b := connect(t, addr)
 	defer b.Close()
 	c, err := pawl.New(b, nil)
 	if err != nil {
@@ -87,8 +88,8 @@ func TestDoTellsThatItsNodeWasTaken(t *testing.T) {
 			"overwritten": func(node string) error { _, err := raw.Set(node, []byte("x"), -1); return err },
 		} {
 			err := lock.Do(t.Context(), func(context.Context, *pawl.Lease) error {
-				for _, node := range nodes(t, raw, "/pawl/k") {
-					if err := take("/pawl/k/" + node); err != nil {
+				for _, node := range nodes(t, raw, zookeeper.RootOf(t)+"/k") {
+					if err := take(zookeeper.RootOf(t) + "/k/" + node); err != nil {
 						t.Error(err)
 					}
 				}
@@ -97,8 +98,8 @@ func TestDoTellsThatItsNodeWasTaken(t *testing.T) {
 			if !errors.Is(err, pawl.ErrLost) {
 				t.Errorf("%s, %s: Do: got %v, want ErrLost", name, how, err)
 			}
-			for _, node := range nodes(t, raw, "/pawl/k") {
-				raw.Delete("/pawl/k/"+node, -1)
+			for _, node := range nodes(t, raw, zookeeper.RootOf(t)+"/k") {
+				raw.Delete(zookeeper.RootOf(t)+"/k/"+node, -1)
 			}
 		}
 	}
@@ -107,11 +108,11 @@ func TestDoTellsThatItsNodeWasTaken(t *testing.T) {
 // The node ahead vanishes at any moment around the start of the wait.
 func TestTheNodeAheadVanishesAsItIsWatched(t *testing.T) {
 	t.Parallel()
-	server := testserver.StartZooKeeper(t, 1)[0]
-	raw := rawClient(t, server.Addr)
-	a, b := newUser(t, server.Addr), newUser(t, server.Addr)
+	addr := zookeeper.SharedServer(t)
+	raw := rawClient(t, addr)
+	a, b := newUser(t, addr), newUser(t, addr)
 	for range 40 {
-		held, waits := a.take(a.mutex("k", 20*time.Second)), b.mutex("k", 20*time.Second)
+		held, waits := a.take(a.mutex("k", long)), b.mutex("k", long)
 		h := b.refuse(waits)
 		woken := make(chan error, 1)
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
@@ -130,67 +131,14 @@ func TestTheNodeAheadVanishesAsItIsWatched(t *testing.T) {
 	}
 }
 
-// The answer to a create is lost: the next attempt of the claim finds its node, and
-// a release leaves none.
-func TestACreateWithoutAnAnswerIsFoundAgain(t *testing.T) {
-	t.Parallel()
-	server := testserver.StartZooKeeper(t, 1)[0]
-	raw := rawClient(t, server.Addr)
-	proxy := testserver.StartProxy(t, server.Addr)
-	a, b := newUser(t, server.Addr), newUser(t, proxy.Addr)
-	held := a.take(a.mutex("k", 20*time.Second))
-	for i := range 3 {
-		c := b.mutex("k", 20*time.Second)
-		if _, err := b.Inspect(t.Context(), "k", 1); err != nil { // it is connected
-			t.Fatal(err)
-		}
-		// The two reads before the create are answered, as far as it goes.
-		proxy.Delay(testserver.Replies, time.Duration(i+1)*15*time.Millisecond)
-		failed := make(chan error, 1)
-		go func() {
-			_, err := b.Acquire(t.Context(), c)
-			failed <- err
-		}()
-		polltest.UntilNil(t, "the node is made", func() error {
-			if n := len(nodes(t, raw, "/pawl/k")); n != 2 {
-				return fmt.Errorf("%d nodes", n)
-			}
-			return nil
-		})
-		proxy.Drop(testserver.Replies)
-		proxy.Cut()
-		proxy.Heal()
-		if err := <-failed; err == nil {
-			t.Fatal("Acquire of what is held: got a grant")
-		}
-		err := firstAnswer(t, func() error {
-			_, err := b.Acquire(t.Context(), c)
-			return err
-		})
-		if held, ok := errors.AsType[*driver.HeldError](err); !ok || held.Place != 1 {
-			t.Fatalf("the next attempt: got %#v, want place 1", err)
-		}
-		if names := nodes(t, raw, "/pawl/k"); len(names) != 2 {
-			t.Errorf("nodes: got %q, want one for each claim", names)
-		}
-		if err := b.Release(t.Context(), c); err != nil {
-			t.Error(err)
-		}
-		if names := nodes(t, raw, "/pawl/k"); len(names) != 1 {
-			t.Errorf("nodes: got %q, want the holder's", names)
-		}
-	}
-	a.Release(t.Context(), held)
-}
-
 // Connections break all the time, while clients acquire, release and give up locks at
 // random. Only the nodes of present holders stay. Later locks work as before, and a
 // closed client leaves nothing.
 func TestBrokenConnectionsLeaveNothingBehind(t *testing.T) {
 	t.Parallel()
-	server := testserver.StartZooKeeper(t, 1)[0]
-	raw := rawClient(t, server.Addr)
-	proxy := testserver.StartProxy(t, server.Addr)
+	addr := zookeeper.SharedServer(t)
+	raw := rawClient(t, addr)
+	proxy := testserver.StartProxy(t, addr)
 	b := connect(t, proxy.Addr)
 	defer b.Close()
 	const ttl = 8 * time.Second
@@ -223,7 +171,7 @@ func TestBrokenConnectionsLeaveNothingBehind(t *testing.T) {
 	close(stop)
 	<-stopped
 	polltest.UntilNil(t, "what was given up is gone", func() error {
-		if left := nodes(t, raw, "/pawl/k"); len(left) > 0 {
+		if left := nodes(t, raw, zookeeper.RootOf(t)+"/k"); len(left) > 0 {
 			return fmt.Errorf("%q are there", left)
 		}
 		return nil
@@ -241,7 +189,7 @@ func TestBrokenConnectionsLeaveNothingBehind(t *testing.T) {
 	}
 	client.Close()
 	polltest.UntilNil(t, "a closed client holds nothing", func() error {
-		if left := nodes(t, raw, "/pawl/k"); len(left) > 0 {
+		if left := nodes(t, raw, zookeeper.RootOf(t)+"/k"); len(left) > 0 {
 			return fmt.Errorf("%q are there", left)
 		}
 		return nil

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"path"
 	"testing"
 	"time"
 
@@ -16,49 +15,6 @@ import (
 	"github.com/pawlock/pawl/zookeeper"
 )
 
-// The answer to a create is lost, and nobody asks for the claim again, or takes it
-// back. The session goes on, and so would the node: it ends with the TTL of the claim
-// as soon as there is a connection again.
-func TestACreateOfWhichNobodyHears(t *testing.T) {
-	t.Parallel()
-	server := testserver.StartZooKeeper(t, 1)[0]
-	raw := rawClient(t, server.Addr)
-	proxy := testserver.StartProxy(t, server.Addr)
-	a, b := newUser(t, server.Addr), newUser(t, proxy.Addr)
-	held := a.take(a.mutex("k", 30*time.Second))
-	polltest.UntilNil(t, "the answer is lost", func() error {
-		c := b.mutex("k", 5*time.Second)
-		if _, err := b.Inspect(t.Context(), "k", 1); err != nil { // it is connected
-			return err
-		}
-		proxy.Delay(testserver.Replies, 100*time.Millisecond)
-		failed := make(chan error, 1)
-		go func() {
-			_, err := b.Acquire(t.Context(), c)
-			failed <- err
-		}()
-		polltest.UntilNil(t, "the node is made", func() error {
-			if n := len(nodes(t, raw, "/pawl/k")); n != 2 {
-				return fmt.Errorf("%d nodes", n)
-			}
-			return nil
-		})
-		isolate(proxy)
-		if err := <-failed; errors.Is(err, driver.ErrHeld) { // the answer was faster
-			proxy.Heal()
-			return errors.Join(errors.New("there was an answer"), b.Release(t.Context(), c))
-		}
-		return nil
-	})
-	proxy.Heal()
-	polltest.UntilNil(t, "the node ends", func() error {
-		if left := nodes(t, raw, "/pawl/k"); len(left) != 1 || left[0] != path.Base(held.Grant.Ref) {
-			return fmt.Errorf("%q are there, want the holder's alone", left)
-		}
-		return nil
-	})
-}
-
 // A server that is starting takes a connection and never answers on it: the client
 // turns to the server again long before a lease that it may keep would end.
 func TestAGreetingWithoutAnAnswer(t *testing.T) {
@@ -68,9 +24,9 @@ func TestAGreetingWithoutAnAnswer(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer silent.Close()
-	server := testserver.StartZooKeeper(t, 1)[0]
-	proxy := testserver.StartProxy(t, server.Addr)
-	b, err := zookeeper.New([]string{proxy.Addr}, &zookeeper.Options{SessionTimeout: time.Hour, TickTime: testserver.ZooKeeperTick})
+	addr := zookeeper.SharedServer(t)
+	proxy := testserver.StartProxy(t, addr)
+	b, err := zookeeper.New([]string{proxy.Addr}, &zookeeper.Options{Root: zookeeper.RootOf(t), SessionTimeout: time.Hour, TickTime: testserver.ZooKeeperTick})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -91,7 +47,7 @@ func TestAGreetingWithoutAnAnswer(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer greeted.Close()
-	proxy.Retarget(server.Addr)
+	proxy.Retarget(addr)
 	polltest.UntilNil(t, "the server answers", func() error {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
@@ -100,59 +56,19 @@ func TestAGreetingWithoutAnAnswer(t *testing.T) {
 	})
 }
 
-// The same for a claim that another process has renewed, and so taken over.
-func TestATakeoverOfWhichNobodyHears(t *testing.T) {
-	t.Parallel()
-	server := testserver.StartZooKeeper(t, 1)[0]
-	raw := rawClient(t, server.Addr)
-	proxy := testserver.StartProxy(t, server.Addr)
-	a, b := newUser(t, server.Addr), newUser(t, proxy.Addr)
-	polltest.UntilNil(t, "the answer is lost", func() error {
-		c := a.take(a.mutex("k", 6*time.Second))
-		if _, err := b.Inspect(t.Context(), "k", 1); err != nil { // it is connected
-			return err
-		}
-		proxy.Delay(testserver.Replies, 100*time.Millisecond)
-		failed := make(chan error, 1)
-		go func() {
-			_, err := b.Renew(t.Context(), c)
-			failed <- err
-		}()
-		polltest.UntilNil(t, "the claim goes over", func() error {
-			if there, _, err := raw.Exists(c.Grant.Ref); err != nil || there {
-				return fmt.Errorf("its node is there, or %v", err)
-			}
-			return nil
-		})
-		isolate(proxy)
-		if err := <-failed; err == nil || errors.Is(err, driver.ErrLost) {
-			proxy.Heal()
-			return errors.Join(fmt.Errorf("there was an answer: %v", err), a.Release(t.Context(), c))
-		}
-		return nil
-	})
-	proxy.Heal()
-	polltest.UntilNil(t, "the node ends", func() error {
-		if left := nodes(t, raw, "/pawl/k"); len(left) != 0 {
-			return fmt.Errorf("%q are there", left)
-		}
-		return nil
-	})
-}
-
 // A client that tries again and again, without waiting, ends the claim of a dead process
 // just like a waiter, and not sooner.
 func TestWhoTriesAgainEndsTheClaimOfTheDead(t *testing.T) {
 	t.Parallel()
-	server := testserver.StartZooKeeper(t, 1)[0]
-	proxy := testserver.StartProxy(t, server.Addr)
-	dead, other := newUser(t, proxy.Addr), newUser(t, server.Addr)
+	addr := zookeeper.SharedServer(t)
+	proxy := testserver.StartProxy(t, addr)
+	dead, other := newUser(t, proxy.Addr), newUser(t, addr)
 	const ttl = 5 * time.Second
 	sent := time.Now()
 	dead.take(dead.mutex("k", ttl))
 	proxy.Blackhole()
 	for {
-		c := other.mutex("k", 30*time.Second)
+		c := other.mutex("k", long)
 		c.Queue = false
 		_, err := other.Acquire(t.Context(), c)
 		if err == nil {
@@ -172,10 +88,10 @@ func TestWhoTriesAgainEndsTheClaimOfTheDead(t *testing.T) {
 // its TTL, unless it is released before.
 func TestAClosedBackendTakesNothing(t *testing.T) {
 	t.Parallel()
-	server := testserver.StartZooKeeper(t, 1)[0]
-	raw := rawClient(t, server.Addr)
-	u := newUser(t, server.Addr)
-	long, short := u.take(u.mutex("long", 20*time.Second)), u.take(u.mutex("short", 5*time.Second))
+	addr := zookeeper.SharedServer(t)
+	raw := rawClient(t, addr)
+	u := newUser(t, addr)
+	long, short := u.take(u.mutex("long", long)), u.take(u.mutex("short", 5*time.Second))
 	u.Close()
 	if g, err := u.Acquire(t.Context(), u.mutex("another", time.Second)); !errors.Is(err, driver.ErrClosed) {
 		t.Errorf("Acquire: got %+v, %v, want ErrClosed", g, err)
@@ -183,14 +99,14 @@ func TestAClosedBackendTakesNothing(t *testing.T) {
 	gone := func(c driver.Claim) {
 		t.Helper()
 		polltest.UntilNil(t, "the claim on "+c.Key+" ends", func() error {
-			if left := nodes(t, raw, "/pawl/"+c.Key); len(left) != 0 {
+			if left := nodes(t, raw, zookeeper.RootOf(t)+"/"+c.Key); len(left) != 0 {
 				return fmt.Errorf("%q are there", left)
 			}
 			return nil
 		})
 	}
 	gone(short)
-	if left := nodes(t, raw, "/pawl/long"); len(left) != 1 {
+	if left := nodes(t, raw, zookeeper.RootOf(t)+"/long"); len(left) != 1 {
 		t.Errorf("the other: got %q, want that it is there", left)
 	}
 	if err := u.Release(t.Context(), long); err != nil {
@@ -203,13 +119,6 @@ func TestAClosedBackendTakesNothing(t *testing.T) {
 		}
 		return nil
 	})
-}
-
-// isolate loses what is under way to the client, and lets it connect no more.
-func isolate(p *testserver.Proxy) {
-	p.Drop(testserver.Replies)
-	p.Refuse()
-	p.Cut()
 }
 
 // lasts: a follower is lost together with the holder, at once after it has answered

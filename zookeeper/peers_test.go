@@ -16,6 +16,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
+	"github.com/pawlock/pawl/zookeeper"
 )
 
 // A peer is another program with a lock of its own library.
@@ -112,26 +113,27 @@ func (p *peer) release(t *testing.T) {
 // The locks of others on the node of a key exclude ours, and are excluded by
 // them, in one line.
 func TestOthersShareTheLine(t *testing.T) {
-	server := testserver.StartZooKeeper(t, 1)[0]
+	t.Parallel()
+	addr := zookeeper.SharedServer(t)
 	for name, start := range map[string]func(*testing.T, string) *peer{"Curator": startCurator, "kazoo": startKazoo} {
 		t.Run(name, func(t *testing.T) {
-			theirs := start(t, server.Addr)
-			ours := newUser(t, server.Addr)
+			theirs := start(t, addr)
+			ours := newUser(t, addr)
 			key := "shared/" + name
-			path := "/pawl/shared%2F" + name
-			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			path := zookeeper.RootOf(t) + "/shared%2F" + name
+			ctx, cancel := context.WithTimeout(t.Context(), long)
 			defer cancel()
 			share := func() driver.Claim {
-				c := ours.mutex(key, 20*time.Second)
+				c := ours.mutex(key, long)
 				c.Capacity = driver.Unlimited
 				return c
 			}
 
 			// They hold it, and we wait.
-			if !theirs.acquire(t, path, 20*time.Second) {
+			if !theirs.acquire(t, path, time.Minute) {
 				t.Fatal("they can't have a free key")
 			}
-			for _, c := range []driver.Claim{ours.mutex(key, 20*time.Second), share()} {
+			for _, c := range []driver.Claim{ours.mutex(key, long), share()} {
 				c.Queue = false
 				if held := ours.refuse(c); !held.Holder.Foreign || !held.Holder.Held || held.Left >= 0 {
 					t.Errorf("holder: got %+v, want a foreign one", held)
@@ -144,7 +146,7 @@ func TestOthersShareTheLine(t *testing.T) {
 			if err := ours.Revoke(ctx, key, st.Holders[0].ID, driver.Notice{By: "me"}); !errors.Is(err, driver.ErrUnsupported) {
 				t.Errorf("Revoke that asks a foreign holder: got %v, want ErrUnsupported", err)
 			}
-			next := ours.mutex(key, 20*time.Second)
+			next := ours.mutex(key, long)
 			ours.refuse(next)
 			theirs.release(t)
 			next = ours.await(ctx, next)
@@ -167,16 +169,16 @@ func TestOthersShareTheLine(t *testing.T) {
 
 			// They wait, with one of ours behind them, and all are served in order. A
 			// claim that moves to another session keeps its place for them too.
-			theirs.send(t, "acquire %s 30000", path)
+			theirs.send(t, "acquire %s 120000", path)
 			polltest.UntilNil(t, "they are in the queue", func() error {
 				if st, err := ours.Inspect(ctx, key, 1); err != nil || st.Waiting != 1 {
 					return fmt.Errorf("%d wait, %v", st.Waiting, err)
 				}
 				return nil
 			})
-			behind := ours.mutex(key, 20*time.Second)
+			behind := ours.mutex(key, long)
 			ours.refuse(behind)
-			other := newUser(t, server.Addr)
+			other := newUser(t, addr)
 			if _, err := other.Renew(ctx, two); err != nil {
 				t.Errorf("Renew by another process: %v", err)
 			}
@@ -198,7 +200,7 @@ func TestOthersShareTheLine(t *testing.T) {
 			if err := ours.Release(ctx, behind); err != nil {
 				t.Error(err)
 			}
-			if !theirs.acquire(t, path, 20*time.Second) {
+			if !theirs.acquire(t, path, time.Minute) {
 				t.Fatal("they can't have a key that we have released")
 			}
 			if st, err = ours.Inspect(ctx, key, 1); err != nil || len(st.Holders) != 1 {
@@ -207,7 +209,7 @@ func TestOthersShareTheLine(t *testing.T) {
 			if err := ours.Revoke(ctx, key, st.Holders[0].ID, driver.Notice{Force: true}); err != nil {
 				t.Errorf("Revoke by force: %v", err)
 			}
-			ours.take(ours.mutex(key, 20*time.Second))
+			ours.take(ours.mutex(key, long))
 		})
 	}
 }

@@ -7,24 +7,25 @@ import (
 	"github.com/pawlock/pawl/internal/recipetest"
 	"github.com/pawlock/pawl/internal/storetest"
 	"github.com/pawlock/pawl/internal/testserver"
+	"github.com/pawlock/pawl/zookeeper"
 )
 
 func TestRecipes(t *testing.T) {
 	t.Parallel()
-	server := testserver.StartZooKeeper(t, 1)[0]
+	addr := zookeeper.SharedServer(t)
 	recipetest.Run(t, recipetest.Harness{
 		New: func(t *testing.T) func() driver.Backend {
-			return func() driver.Backend { return connect(t, server.Addr) }
+			return func() driver.Backend { return connect(t, addr) }
 		},
 	})
 }
 
 func TestSharedCases(t *testing.T) {
 	t.Parallel()
-	server := testserver.StartZooKeeper(t, 1)[0]
-	storetest.Run(t, func() driver.Backend { return connect(t, server.Addr) })
+	addr := zookeeper.SharedServer(t)
+	storetest.Run(t, func() driver.Backend { return connect(t, addr) })
 	storetest.RunWire(t, storetest.Server{
-		Addrs:   []string{server.Addr},
+		Addrs:   []string{addr},
 		Connect: func(t *testing.T, addrs []string) driver.Backend { return connect(t, addrs...) },
 	})
 }

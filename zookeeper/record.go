@@ -116,16 +116,16 @@ const released = "released"
 
 // bury remembers how the claim id ended.
 func (b *backend) bury(id, how string) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.ended.Set(id, how)
+	b.pool.mu.Lock()
+	defer b.pool.mu.Unlock()
+	b.pool.ended.Set(id, how)
 }
 
 // buried returns how id ended if this process has seen to it, or "".
 func (b *backend) buried(id string) string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	how, _ := b.ended.Get(id)
+	b.pool.mu.Lock()
+	defer b.pool.mu.Unlock()
+	how, _ := b.pool.ended.Get(id)
 	return how
 }
 

@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/testserver"
@@ -16,31 +15,31 @@ import (
 // ones. The locks of that time are held again, until their sessions end.
 func TestARestoreSetsTokensBack(t *testing.T) {
 	t.Parallel()
-	server := testserver.StartZooKeeper(t, 1)[0]
+	server := testserver.StartZooKeeper(t, 1, "maxSessionTimeout=600000")[0]
 	a := newUser(t, server.Addr)
-	before := a.take(a.mutex("old", 20*time.Second))
+	before := a.take(a.mutex("old", long))
 	server.Kill()
 	backup := copies(t, server)
 	server.Start()
 	var last driver.Claim
 	for range 5 {
-		last = a.await(t.Context(), a.mutex("k", 20*time.Second))
+		last = a.await(t.Context(), a.mutex("k", long))
 		if err := a.Release(t.Context(), last); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := a.Release(t.Context(), before); err != nil && !errors.Is(err, driver.ErrLost) { // the start may outlast its TTL
+	if err := a.Release(t.Context(), before); err != nil {
 		t.Fatal(err)
 	}
 	server.Kill()
 	putBack(t, server, backup)
 	server.Start()
 	b := newUser(t, server.Addr)
-	next := b.await(t.Context(), b.mutex("k", 20*time.Second))
+	next := b.await(t.Context(), b.mutex("k", long))
 	if next.Grant.Token > last.Grant.Token {
 		t.Errorf("token after the restore: got %d, more than %d before: the documents warn of less", next.Grant.Token, last.Grant.Token)
 	}
-	if held := b.refuse(b.mutex("old", 20*time.Second)); held.Holder.ID != before.ID {
+	if held := b.refuse(b.mutex("old", long)); held.Holder.ID != before.ID {
 		t.Errorf("what was released after the copy: held by %q, want %q again", held.Holder.ID, before.ID)
 	}
 }
@@ -50,9 +49,9 @@ func TestARestoreSetsTokensBack(t *testing.T) {
 // above the epoch that a majority has accepted.
 func TestAnEpochKeepsTokensRisingOverARestore(t *testing.T) {
 	t.Parallel()
-	servers := ensemble(testserver.StartZooKeeper(t, 3))
-	a := newUser(t, servers[0].Addr, servers[1].Addr, servers[2].Addr)
-	a.await(t.Context(), a.mutex("k", 20*time.Second))
+	servers := ensemble(testserver.StartZooKeeper(t, 2, "syncLimit=600"))
+	a := newUser(t, servers[0].Addr, servers[1].Addr)
+	a.await(t.Context(), a.mutex("k", long))
 	all := func(do func(*testserver.ZooKeeper)) {
 		for _, s := range servers {
 			do(s)
@@ -71,7 +70,7 @@ func TestAnEpochKeepsTokensRisingOverARestore(t *testing.T) {
 	backups := make(map[*testserver.ZooKeeper]string)
 	all(func(s *testserver.ZooKeeper) { backups[s] = copies(t, s) })
 	start() // with an epoch of its own, which the copies don't know
-	lifted := a.await(t.Context(), a.mutex("later", 20*time.Second))
+	lifted := a.await(t.Context(), a.mutex("later", long))
 	lifted.Floor = lifted.Grant.Token + 2000<<32 // far ahead of the zxid, as after very many blocks
 	if _, err := a.Renew(t.Context(), lifted); err != nil {
 		t.Fatal(err)
@@ -85,8 +84,8 @@ func TestAnEpochKeepsTokensRisingOverARestore(t *testing.T) {
 		}
 	})
 	start()
-	b := newUser(t, servers[0].Addr, servers[1].Addr, servers[2].Addr)
-	next := b.await(t.Context(), b.mutex("later", 20*time.Second))
+	b := newUser(t, servers[0].Addr, servers[1].Addr)
+	next := b.await(t.Context(), b.mutex("later", long))
 	if next.Grant.Token>>32 <= epoch {
 		t.Errorf("token after the restore: got %d of the epoch %d, want more than %d, and an epoch above %d", next.Grant.Token, next.Grant.Token>>32, lifted.Floor, epoch)
 	}

@@ -1,6 +1,7 @@
 package zookeeper_test
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -21,10 +22,10 @@ import (
 	"github.com/pawlock/pawl/zookeeper"
 )
 
-// with returns a user of a backend with o.
+// with returns a user of a backend with o, whose Root is below that of the test.
 func with(t *testing.T, addr string, o zookeeper.Options) user {
 	t.Helper()
-	o.TickTime = testserver.ZooKeeperTick
+	o.TickTime, o.Root, o.SessionTimeout = testserver.ZooKeeperTick, zookeeper.RootOf(t)+o.Root, cmp.Or(o.SessionTimeout, 10*time.Minute)
 	b, err := zookeeper.New([]string{addr}, &o)
 	if err != nil {
 		t.Fatal(err)
@@ -42,7 +43,7 @@ func TestTLS(t *testing.T) {
 	byName := "localhost" + strings.TrimPrefix(server.SecureAddr, "127.0.0.1")
 	for _, addr := range []string{server.SecureAddr, byName} {
 		u := with(t, addr, zookeeper.Options{TLS: certs.Client()})
-		if err := u.Release(t.Context(), u.await(t.Context(), u.mutex("k", 10*time.Second))); err != nil { // a busy server takes its time to agree
+		if err := u.Release(t.Context(), u.await(t.Context(), u.mutex("k", long))); err != nil { // a busy server takes its time to agree
 			t.Errorf("Release over TLS: %v", err)
 		}
 	}
@@ -60,9 +61,9 @@ func TestTLS(t *testing.T) {
 	}{
 		"an unknown authority":           {&tls.Config{MinVersion: tls.VersionTLS12}, "unknown authority"},
 		"a server of another name":       {stranger, "another.example"},
-		"a client without a certificate": {anonymous, "certificate"},
-		"the same with TLS 1.2":          {older, "certificate"},
-		"a client of another authority":  {foreign, "certificate"},
+		"a client without a certificate": {anonymous, "want a client certificate: add ?cert=FILE&key=FILE"},
+		"the same with TLS 1.2":          {older, "want a client certificate"},
+		"a client of another authority":  {foreign, "don't take the client certificate"},
 	} {
 		for _, login := range []string{"", "alice"} {
 			u := with(t, server.SecureAddr, zookeeper.Options{TLS: test.config, User: login})
@@ -83,7 +84,7 @@ func (u user) lock(key string) error {
 		u.t.Fatal(err)
 	}
 	defer c.Close()
-	ctx, cancel := context.WithTimeout(u.t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(u.t.Context(), 2*time.Minute)
 	defer cancel()
 	lease, err := c.Mutex(key).Acquire(ctx)
 	if err == nil {
@@ -97,39 +98,39 @@ func (u user) lock(key string) error {
 
 func TestEachMissingRightIsFinal(t *testing.T) {
 	t.Parallel()
-	server := testserver.StartZooKeeper(t, 1)[0]
-	raw, u := rawClient(t, server.Addr), newUser(t, server.Addr)
+	addr := zookeeper.SharedServer(t)
+	raw, u := rawClient(t, addr), newUser(t, addr)
 	if err := u.lock("first"); err != nil {
 		t.Fatal(err)
 	}
 	for key, right := range map[string]int32{"create": zk.PermCreate, "read": zk.PermRead, "write": zk.PermWrite, "delete": zk.PermDelete} {
-		if _, err := raw.Create("/pawl/"+key, nil, 0, zk.WorldACL(zk.PermAll&^right)); err != nil {
+		if _, err := raw.Create(zookeeper.RootOf(t)+"/"+key, nil, 0, zk.WorldACL(zk.PermAll&^right)); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := u.Acquire(t.Context(), u.mutex(key, 30*time.Second)); !errors.Is(err, fs.ErrPermission) {
+		if _, err := u.Acquire(t.Context(), u.mutex(key, long)); !errors.Is(err, fs.ErrPermission) {
 			t.Errorf("without the right to %s: got %v, want ErrPermission", key, err)
 		}
-		if st, err := raw.SetACL("/pawl/"+key, zk.WorldACL(zk.PermAll), -1); err != nil || st.NumChildren > 0 {
+		if st, err := raw.SetACL(zookeeper.RootOf(t)+"/"+key, zk.WorldACL(zk.PermAll), -1); err != nil || st.NumChildren > 0 {
 			t.Errorf("without the right to %s: got %+v, %v, want no node left", key, st, err)
 		}
 	}
-	storetest.Refused(t, with(t, server.Addr, zookeeper.Options{ACL: zk.WorldACL(zk.PermAll &^ zk.PermDelete)}).Backend, fs.ErrPermission, "Options.ACL")
+	storetest.Refused(t, with(t, addr, zookeeper.Options{ACL: zk.WorldACL(zk.PermAll &^ zk.PermDelete)}).Backend, fs.ErrPermission, "Options.ACL")
 }
 
 func TestANodeOfAnotherUserHidesNoOther(t *testing.T) {
 	t.Parallel()
-	server := testserver.StartZooKeeper(t, 1)[0]
-	raw := rawClient(t, server.Addr)
-	_, err := raw.Create("/pawl", nil, 0, zk.WorldACL(zk.PermAll))
+	addr := zookeeper.SharedServer(t)
+	raw := rawClient(t, addr)
+	_, err := raw.Create(zookeeper.RootOf(t), nil, 0, zk.WorldACL(zk.PermAll))
 	if err == nil {
-		_, err = raw.Create("/pawl/theirs", nil, 0, zk.DigestACL(zk.PermAll, "alice", "secret"))
+		_, err = raw.Create(zookeeper.RootOf(t)+"/theirs", nil, 0, zk.DigestACL(zk.PermAll, "alice", "secret"))
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	u := newUser(t, server.Addr)
-	u.take(u.mutex("a", 20*time.Second))
-	u.take(u.mutex("z", 20*time.Second))
+	u := newUser(t, addr)
+	u.take(u.mutex("a", long))
+	u.take(u.mutex("z", long))
 	var got []string
 	for h, err := range u.List(t.Context(), "") {
 		got = append(got, fmt.Sprint(h.Key, " ", errors.Is(err, driver.ErrRefused)))
@@ -144,11 +145,15 @@ func TestANodeOfAnotherUserHidesNoOther(t *testing.T) {
 // claim. Other users may have another root.
 func TestOnlyTheUserTouchesHisLocks(t *testing.T) {
 	t.Parallel()
-	server := testserver.StartZooKeeper(t, 1)[0]
+	addr := zookeeper.SharedServer(t)
+	raw := rawClient(t, addr)
+	if _, err := raw.Create(zookeeper.RootOf(t), nil, 0, zk.WorldACL(zk.PermAll)); err != nil {
+		t.Fatal(err)
+	}
 	alice := zookeeper.Options{Root: "/locks/alice", User: "alice", Password: "secret:1"}
-	first, second := with(t, server.Addr, alice), with(t, server.Addr, alice)
-	held := first.take(first.mutex("k", 20*time.Second))
-	waits := second.mutex("k", 20*time.Second)
+	first, second := with(t, addr, alice), with(t, addr, alice)
+	held := first.take(first.mutex("k", long))
+	waits := second.mutex("k", long)
 	second.refuse(waits)
 	if err := second.Release(t.Context(), waits); err != nil {
 		t.Error(err)
@@ -156,12 +161,12 @@ func TestOnlyTheUserTouchesHisLocks(t *testing.T) {
 	if err := second.Revoke(t.Context(), "k", held.ID, driver.Notice{Force: true, By: "me"}); err != nil {
 		t.Errorf("Revoke by the same user: %v", err)
 	}
-	held = first.take(first.mutex("k", 20*time.Second))
+	held = first.take(first.mutex("k", long))
 
 	wrong := alice
 	wrong.Password = "guessed"
-	for name, u := range map[string]user{"another password": with(t, server.Addr, wrong), "no user": with(t, server.Addr, zookeeper.Options{Root: "/locks/alice"})} {
-		_, acquired := u.Acquire(t.Context(), u.mutex("k", 20*time.Second))
+	for name, u := range map[string]user{"another password": with(t, addr, wrong), "no user": with(t, addr, zookeeper.Options{Root: "/locks/alice"})} {
+		_, acquired := u.Acquire(t.Context(), u.mutex("k", long))
 		_, inspected := u.Inspect(t.Context(), "k", 1)
 		for what, err := range map[string]error{
 			"Acquire": acquired, "Inspect": inspected, "Release": u.Release(t.Context(), held),
@@ -169,6 +174,9 @@ func TestOnlyTheUserTouchesHisLocks(t *testing.T) {
 		} {
 			if !errors.Is(err, driver.ErrRefused) || !errors.Is(err, fs.ErrPermission) || strings.Contains(err.Error(), "guessed") {
 				t.Errorf("%s with %s: got %v, want ErrRefused and ErrPermission, and no password", what, name, err)
+			}
+			if text := fmt.Sprint(err); name == "no user" && (strings.Contains(text, "password") || !strings.Contains(text, "give a user")) {
+				t.Errorf("%s with no user: got %v, want the advice to give one", what, err)
 			}
 		}
 		listed := false
@@ -182,8 +190,7 @@ func TestOnlyTheUserTouchesHisLocks(t *testing.T) {
 			t.Errorf("List with %s: got nothing, want ErrRefused", name)
 		}
 	}
-	raw := rawClient(t, server.Addr)
-	names, _, err := raw.Children("/locks")
+	names, _, err := raw.Children(zookeeper.RootOf(t) + "/locks")
 	if !errors.Is(err, zk.ErrNoAuth) {
 		t.Errorf("what others see of it: got %q, %v, want nothing", names, err)
 	}
@@ -192,30 +199,30 @@ func TestOnlyTheUserTouchesHisLocks(t *testing.T) {
 	}
 
 	// Roots are apart.
-	other := with(t, server.Addr, zookeeper.Options{Root: "/other", User: "bob", Password: "p"})
-	other.take(other.mutex("k", 20*time.Second))
+	other := with(t, addr, zookeeper.Options{Root: "/other", User: "bob", Password: "p"})
+	other.take(other.mutex("k", long))
 }
 
 // The servers shorten the session: the grant tells what is left of the TTL.
 func TestTheGrantTellsTheEffectiveTTL(t *testing.T) {
 	t.Parallel()
-	server := testserver.StartZooKeeper(t, 1)[0]
+	addr := zookeeper.SharedServer(t)
 	before := time.Now() // the backend connects in the background
-	u := with(t, server.Addr, zookeeper.Options{SessionTimeout: 5 * time.Minute})
+	u := with(t, addr, zookeeper.Options{SessionTimeout: 5 * zookeeper.SharedSession})
 	polltest.UntilNil(t, "the client is connected", func() error {
 		_, err := u.Inspect(t.Context(), "k", 1)
 		return err
 	})
-	c := u.mutex("k", 3*time.Minute)
+	c := u.mutex("k", 3*zookeeper.SharedSession)
 	for op, ask := range map[string]func(context.Context, driver.Claim) (driver.Grant, error){"Acquire": u.Acquire, "Renew": u.Renew} {
 		if op == "Renew" {
 			c = u.take(c)
 		}
 		g, err := ask(t.Context(), c)
-		least := testserver.ZooKeeperMaxSession - 2*time.Since(before)
-		if err != nil || g.TTL < least || g.TTL > testserver.ZooKeeperMaxSession {
-			t.Errorf("TTL that %s is granted of 3m: got %v, %v, want the session that the server allows, %v, less what passed since it heard of us, %v at least",
-				op, g.TTL, err, testserver.ZooKeeperMaxSession, least)
+		least := zookeeper.SharedSession - 2*time.Since(before)
+		if err != nil || g.TTL < least || g.TTL > zookeeper.SharedSession {
+			t.Errorf("TTL that %s is granted of 3h: got %v, %v, want the session that the server allows, %v, less what passed since it heard of us, %v at least",
+				op, g.TTL, err, zookeeper.SharedSession, least)
 		}
 	}
 	short := u.mutex("short", 50*time.Millisecond)
@@ -228,8 +235,8 @@ func TestTheGrantTellsTheEffectiveTTL(t *testing.T) {
 // are, can keep no claim.
 func TestASessionThatIsTooShort(t *testing.T) {
 	t.Parallel()
-	server := testserver.StartZooKeeper(t, 1)[0]
-	b, err := zookeeper.New([]string{server.Addr}, &zookeeper.Options{SessionTimeout: 5 * time.Minute, TickTime: testserver.ZooKeeperMaxSession})
+	addr := zookeeper.SharedServer(t)
+	b, err := zookeeper.New([]string{addr}, &zookeeper.Options{Root: zookeeper.RootOf(t), SessionTimeout: 5 * zookeeper.SharedSession, TickTime: zookeeper.SharedSession})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -82,6 +82,8 @@ func (b *backend) mayDelete(key string) error {
 		return denied("nobody could release a lock: add the right to delete to Options.ACL", zk.ErrInvalidACL)
 	}
 	switch err := b.conn.Delete(b.dir(key)+"/%none", -1); {
+	case errors.Is(err, zk.ErrNoAuth) && b.o.User == "":
+		return denied(fmt.Sprintf("a client without a user may not delete below %.100s: %s, or grant the rights cdrw with setAcl", b.dir(key), giveUser), err)
 	case errors.Is(err, zk.ErrNoAuth):
 		return denied(fmt.Sprintf("the user may not delete below %.100s: check the password, and grant the rights cdrw with setAcl", b.dir(key)), err)
 	case err != nil && !errors.Is(err, zk.ErrNoNode):

@@ -24,9 +24,9 @@ func TestSettings(t *testing.T) {
 		servers              int
 		refusal              error
 		names                string
+		anonymous            string // the setting that a client without the user is told
 	}{
-		{name: "a login is enforced", settings: "enforce.auth.enabled=true enforce.auth.schemes=digest", user: "alice"},
-		{name: "a login is missing", settings: "enforce.auth.enabled=true enforce.auth.schemes=digest", refusal: fs.ErrPermission, names: "enforce.auth.enabled"},
+		{name: "a login is enforced", settings: "enforce.auth.enabled=true enforce.auth.schemes=digest", user: "alice", anonymous: "enforce.auth.enabled"},
 		{name: "only SASL", settings: "sessionRequireClientSASLAuth=true authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider", user: "alice", refusal: fs.ErrPermission, names: "sessionRequireClientSASLAuth"},
 		{name: "tuned", settings: "skipACL=yes extendedTypesEnabled=true snapCount=200 preAllocSize=64 flushDelay=1 globalOutstandingLimit=10 " +
 			"request_throttle_max_requests=100 request_stale_latency_check=true maxResponseCacheSize=0 largeRequestThreshold=100 " +
@@ -35,8 +35,13 @@ func TestSettings(t *testing.T) {
 		{name: "sessions that stay local", servers: 2, settings: "localSessionsEnabled=true", refusal: driver.ErrUnsupported, names: "localSessionsUpgradingEnabled"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			settings := append(strings.Fields(row.settings), "syncLimit=600") // or a pause of 2 s starts an election
+			settings := append(strings.Fields(row.settings), "syncLimit=600", "maxSessionTimeout=600000") // or a pause of 2 s starts an election
 			addr := testserver.StartZooKeeper(t, max(row.servers, 1), settings...)[0].Addr
+			if row.anonymous != "" {
+				if err := with(t, addr, zookeeper.Options{}).lock("k"); !errors.Is(err, fs.ErrPermission) || !strings.Contains(err.Error(), row.anonymous) {
+					t.Errorf("without a user: got %v, want ErrPermission with %q", err, row.anonymous)
+				}
+			}
 			o := zookeeper.Options{User: row.user, Password: "secret"}
 			err := with(t, addr, o).lock("k")
 			if !errors.Is(err, row.refusal) || err != nil && !strings.Contains(err.Error(), row.names) {
@@ -51,15 +56,15 @@ func TestSettings(t *testing.T) {
 
 func TestAQuotaThatIsUsedUpIsNamed(t *testing.T) {
 	t.Parallel()
-	addr := testserver.StartZooKeeper(t, 1, "enforceQuota=true")[0].Addr
+	addr := zookeeper.SharedServer(t)
 	raw, u := rawClient(t, addr), newUser(t, addr)
-	held := u.take(u.mutex("k", 30*time.Second))
+	held := u.take(u.mutex("k", long))
 	for _, node := range [][2]string{{"", ""}, {"/zookeeper_limits", "count=-1,bytes=-1=;countHardLimit=3"}, {"/zookeeper_stats", "count=0,bytes=0"}} {
-		if _, err := raw.Create("/zookeeper/quota/pawl"+node[0], []byte(node[1]), 0, zk.WorldACL(zk.PermAll)); err != nil {
+		if _, err := raw.Create("/zookeeper/quota"+zookeeper.RootOf(t)+node[0], []byte(node[1]), 0, zk.WorldACL(zk.PermAll)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if _, err := u.Acquire(t.Context(), u.mutex("other", 30*time.Second)); !errors.Is(err, driver.ErrRefused) || !strings.Contains(err.Error(), "enforceQuota") {
+	if _, err := u.Acquire(t.Context(), u.mutex("other", long)); !errors.Is(err, driver.ErrRefused) || !strings.Contains(err.Error(), "enforceQuota") {
 		t.Errorf("Acquire: got %v, want ErrRefused with enforceQuota", err)
 	}
 	_, err := u.Renew(t.Context(), held)

@@ -11,8 +11,9 @@ import (
 )
 
 const (
-	sweepEvery = 32             // records that a backend makes from one sweep to the next
-	sweepSize  = 8 * sweepEvery // records that a sweep looks at
+	sweepEvery      = 32             // records that a backend makes from one sweep to the next
+	sweepSize       = 8 * sweepEvery // records that a sweep looks at
+	sweepAfterForce = 8              // the same after a forced release, whose caller waits for it
 )
 
 // madeRecord counts a new record, and starts a sweep now and then. The first record starts
@@ -21,14 +22,14 @@ func (b *backend) madeRecord() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.records%sweepEvery == 0 && !b.closed {
-		b.running.Go(b.sweep)
+		b.running.Go(func() { b.sweep(sweepSize) })
 	}
 	b.records++
 }
 
-// sweep deletes records that nobody needs any more. After an error it leaves them to the
+// sweep looks at size records, and deletes those that nobody needs any more. After an error it leaves them to the
 // next sweep.
-func (b *backend) sweep() {
+func (b *backend) sweep(size int) {
 	began, err := b.beginSweep()
 	if err != nil {
 		return
@@ -37,7 +38,7 @@ func (b *backend) sweep() {
 	if err != nil {
 		return
 	}
-	for _, i := range rand.Perm(len(names))[:min(len(names), sweepSize)] {
+	for _, i := range rand.Perm(len(names))[:min(len(names), size)] {
 		key, ok := unescape(names[i])
 		if !ok || b.sessionOver() {
 			continue

@@ -9,27 +9,26 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/polltest"
-	"github.com/pawlock/pawl/internal/testserver"
 )
 
 func TestSweep(t *testing.T) {
 	t.Parallel()
-	addr := testserver.StartZooKeeper(t, 1)[0].Addr
+	addr := SharedServer(t)
 	t.Run("the records of blocks don't pile up", func(t *testing.T) {
 		r := newRig(t, addr)
 		for i := range 5 * sweepEvery {
 			r.cycle(r.claim(fmt.Sprint("key", i), 16))
 		}
 		polltest.Until(t, "few records are left", func() bool {
-			names, _, err := r.conn.Children("/pawl/" + memories)
+			names, _, err := r.conn.Children(RootOf(t) + "/" + memories)
 			return err == nil && len(names) <= sweepEvery
 		})
 	})
 	t.Run("a record stays while it is above the zxid", func(t *testing.T) {
 		r := newRig(t, addr)
-		last := r.cycle(r.claim("above", 1000))
+		last := r.cycle(r.claim("above", driver.MaxBlock))
 		r.drop("above")
-		r.sweep()
+		r.sweep(sweepSize)
 		r.rises(r.claim("above", 1), last)
 	})
 	t.Run("a record stays for a claim that came before the zxid passed it", func(t *testing.T) {
@@ -39,7 +38,7 @@ func TestSweep(t *testing.T) {
 		c := r.claim("early", 1)
 		r.joined(c)
 		r.outrun(last)
-		r.sweep()
+		r.sweep(sweepSize)
 		r.rises(c, last)
 	})
 	t.Run("a slow sweep spares a record that was made anew", func(t *testing.T) {
@@ -51,11 +50,25 @@ func TestSweep(t *testing.T) {
 		if !ok {
 			t.Fatal("the first record is not obsolete")
 		}
-		r.sweep()
-		last := r.cycle(r.claim("anew", 1000))
+		r.sweep(sweepSize)
+		last := r.cycle(r.claim("anew", driver.MaxBlock))
 		r.discard("anew", version, began)
 		r.drop("anew")
 		r.rises(r.claim("anew", 1), last)
+	})
+	t.Run("a slow sweep spares a record that was written since", func(t *testing.T) {
+		r := newRig(t, addr)
+		r.outrun(r.cycle(r.claim("written", 16)))
+		began, err := r.beginSweep()
+		r.must(err)
+		version, ok := r.obsolete("written", began)
+		if !ok {
+			t.Fatal("the record is not obsolete")
+		}
+		last := r.cycle(r.claim("written", driver.MaxBlock))
+		r.discard("written", version, began)
+		r.drop("written")
+		r.rises(r.claim("written", 1), last)
 	})
 	t.Run("the sweep of an older release takes no block", func(t *testing.T) {
 		r := newRig(t, addr)
@@ -63,7 +76,7 @@ func TestSweep(t *testing.T) {
 		_, err := r.conn.Create(r.memory("theirs"), encode(record{Last: 1}), 0, r.o.ACL)
 		r.must(err)
 		for _, key := range []string{"ours", "theirs"} {
-			last := r.cycle(r.claim(key, 1000))
+			last := r.cycle(r.claim(key, driver.MaxBlock))
 			if err := r.conn.Delete(r.memory(key), -1); !errors.Is(err, zk.ErrNotEmpty) { // as 7d17174 deletes
 				t.Errorf("%s: got %v, want that the record stays", key, err)
 			}
@@ -85,7 +98,7 @@ func TestSweep(t *testing.T) {
 	t.Run("a user who may make no record gets one token", func(t *testing.T) {
 		r := newRig(t, addr)
 		r.must(r.makeParents(r.memory("denied")))
-		_, err := r.conn.SetACL("/pawl/"+memories, zk.DigestACL(zk.PermAll, "alice", "secret"), -1)
+		_, err := r.conn.(intercepted).client.(*zk.Conn).SetACL(RootOf(t)+"/"+memories, zk.DigestACL(zk.PermAll, "alice", "secret"), -1)
 		r.must(err)
 		if got := r.take(r.claim("denied", 16)).Grant.Block; got != 1 {
 			t.Errorf("Block: got %d, want 1", got)

@@ -40,7 +40,7 @@ func (b *backend) learnTick(address string) error {
 		case <-ctx.Done():
 		}
 	}()
-	server := zkprobe.Server(func(ctx context.Context) (net.Conn, error) { return b.link.open(ctx, "tcp", address) })
+	server := zkprobe.Server(func(ctx context.Context) (net.Conn, error) { return b.link.open(ctx, "tcp", address, handshake) })
 	tick := server.Tick(ctx)
 	if tick == 0 {
 		shortest, err := server.Agree(ctx, time.Millisecond)

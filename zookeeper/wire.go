@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"net"
 	"sync"
@@ -19,6 +20,8 @@ import (
 type link struct {
 	tls      *tls.Config
 	connect  func(ctx context.Context, network, address string) (net.Conn, error)
+	servers  int           // how many
+	session  time.Duration // that was asked for
 	patience func() time.Duration
 	watching func() bool
 	timeout  atomic.Int32          // milliseconds
@@ -40,8 +43,11 @@ func (l *link) dial(network, address string, timeout time.Duration) (net.Conn, e
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	c, err := l.open(ctx, network, address)
+	c, err := l.open(ctx, network, address, l.briefly(2*firstGreeting, handshake))
 	if err != nil {
+		if errors.Is(err, context.DeadlineExceeded) {
+			l.silences.Add(1)
+		}
 		l.failure.Store(&err)
 		l.rejections.note(address, err)
 		return nil, err
@@ -51,31 +57,30 @@ func (l *link) dial(network, address string, timeout time.Duration) (net.Conn, e
 	if l.watching() {
 		w.rewatch.done = make(chan struct{})
 	}
+	w.first = l.briefly(firstGreeting, l.patience())
 	if l.agreed() > 0 { // there is a session, and it may keep leases
 		w.first = min(2*time.Second<<min(l.silences.Load(), 10), l.patience())
 	}
-	w.alarm = time.AfterFunc(time.Hour, func() {
-		l.silences.Add(1)
-		c.Close()
-	})
-	w.alarm.Stop()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.alarm = time.AfterFunc(longest, w.countSilence)
 	return w, nil
 }
 
-// open connects to a server, with TLS if there is any.
-func (l *link) open(ctx context.Context, network, address string) (net.Conn, error) {
+// open connects to a server, with TLS if there is any. The server has limit to agree to TLS.
+func (l *link) open(ctx context.Context, network, address string, limit time.Duration) (net.Conn, error) {
 	c, err := l.connect(ctx, network, address)
 	if err != nil || l.tls == nil {
 		return c, err
 	}
-	return l.secure(c, address)
+	return l.secure(c, address, limit)
 }
 
 // handshake bounds what a server may take to agree to TLS: a busy one needs longer
 // for that than to accept a connection.
 const handshake = 5 * time.Second
 
-func (l *link) secure(c net.Conn, address string) (net.Conn, error) {
+func (l *link) secure(c net.Conn, address string, limit time.Duration) (net.Conn, error) {
 	config := l.tls
 	if config.ServerName == "" {
 		name, _, err := net.SplitHostPort(address)
@@ -85,7 +90,7 @@ func (l *link) secure(c net.Conn, address string) (net.Conn, error) {
 		config = config.Clone()
 		config.ServerName = name
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), handshake)
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 	s := tls.Client(c, config)
 	if err := s.HandshakeContext(ctx); err != nil {
@@ -110,8 +115,8 @@ type wire struct {
 
 	mu     sync.Mutex
 	alarm  *time.Timer
-	first  time.Duration // the patience with the greeting, if it is a special one, 0 once that was sent; guarded by mu
-	asked  bool          // something was sent since the last answer; guarded by mu
+	first  time.Duration // the patience with the greeting, 0 once that was answered; guarded by mu
+	owed   unanswered    // guarded by mu
 	unsure []time.Time   // when what has no answer yet was sent; guarded by mu
 }
 
@@ -122,15 +127,10 @@ type wire struct {
 // can block for good, and then the client neither connects again nor closes.
 func (w *wire) Write(p []byte) (int, error) {
 	w.mu.Lock()
-	if !w.asked {
-		w.asked = true
-		patience := w.first
-		if patience == 0 {
-			patience = w.link.patience()
-		}
-		w.alarm.Reset(patience)
+	if len(w.unsure) == 0 {
+		w.owed.end()
+		w.alarm.Reset(silenceStep)
 	}
-	w.first = 0
 	w.unsure = append(w.unsure, time.Now())
 	w.mu.Unlock()
 	if w.link.greeted.Load() == w {
@@ -145,18 +145,27 @@ func (w *wire) Write(p []byte) (int, error) {
 // Read implements net.Conn.
 func (w *wire) Read(p []byte) (int, error) {
 	n, err := w.Conn.Read(p)
-	w.mu.Lock()
-	if w.asked && n > 0 || err != nil {
-		w.asked = false
-		w.alarm.Stop()
-	}
-	w.mu.Unlock()
 	if err != nil {
 		w.link.rejections.note(w.address, err)
 	}
 	w.follow(p[:n])
+	w.mu.Lock()
+	if n > 0 {
+		w.first = 0
+		w.owed.end()
+	}
+	w.mu.Unlock()
 	w.rewatch.wait()
 	return n, err
+}
+
+// Close implements net.Conn.
+func (w *wire) Close() error {
+	w.mu.Lock()
+	w.unsure = nil // so the alarm stops
+	w.owed.end()
+	w.mu.Unlock()
+	return w.Conn.Close()
 }
 
 // headSize is the part of a packet that tells what it is: its length, and two
@@ -208,20 +217,4 @@ func (w *wire) came() {
 		w.link.signs.connected(sent)
 		w.link.greeted.Store(w)
 	}
-}
-
-// patience is how long a server may be silent. If there is another server, that is a part
-// of the shortest TTL that is in use. It is longer if the next connection would be to the
-// same server.
-func (b *backend) patience() time.Duration {
-	if b.servers == 1 {
-		return max(b.o.SessionTimeout/6, time.Second)
-	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	shortest := b.o.SessionTimeout
-	for _, o := range b.own {
-		shortest = min(shortest, o.data.TTL)
-	}
-	return min(max(shortest/4, time.Second), 3*time.Second)
 }

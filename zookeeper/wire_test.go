@@ -30,8 +30,8 @@ func (c brittle) Write(p []byte) (int, error) {
 func TestAWriteThatFailsStopsNoReconnection(t *testing.T) {
 	t.Parallel()
 	var logins atomic.Int32
-	b, err := New([]string{testserver.StartZooKeeper(t, 1)[0].Addr}, &Options{
-		SessionTimeout: time.Hour, TickTime: testserver.ZooKeeperTick, User: "alice", Password: "secret",
+	b, err := New([]string{SharedServer(t)}, &Options{
+		Root: RootOf(t), SessionTimeout: time.Hour, TickTime: testserver.ZooKeeperTick, User: "alice", Password: "secret",
 		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 			c, err := new(net.Dialer).DialContext(ctx, network, address)
 			return brittle{c, &logins}, err
@@ -39,7 +39,7 @@ func TestAWriteThatFailsStopsNoReconnection(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &rig{backend: b.(*backend), t: t, ids: driver.NewIdentity("t")}
+	r := &rig{backend: b.(*pool).first, t: t, ids: driver.NewIdentity("t")}
 	c := r.take(r.claim("k", 1))
 	if _, _, err := r.conn.Exists("/break"); err == nil || r.harmless(err) {
 		t.Errorf("a request whose write has failed: got %v, want an error that leaves its effect open", err)

@@ -68,10 +68,13 @@ type Options struct {
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
+// A backend is one session of a pool.
 type backend struct {
+	pool     *pool
+	load     load
 	o        Options
 	servers  int // how many
-	conn     *zk.Conn
+	conn     client
 	link     *link
 	gate     gate.Gate // for glance
 	express  gate.Gate // the same for urgent claims
@@ -87,7 +90,6 @@ type backend struct {
 
 	mu      sync.Mutex
 	own     map[string]*own                // claims that this process keeps, by path; guarded by mu
-	ended   recent.Map[string, string]     // how the claims ended that this process has ended last, by ID; guarded by mu
 	trails  recent.Map[string, trail]      // of the claims that have asked here last, by ID; guarded by mu
 	surveys recent.Map[string, time.Time]  // the last ones, by key; guarded by mu
 	cleared recent.Map[string, bool]       // the keys below which it may delete; guarded by mu
@@ -99,31 +101,67 @@ type backend struct {
 	closed  bool                           // guarded by mu
 }
 
+// A client has the methods of zk.Conn through which all requests leave. It sends none of them twice.
+type client interface {
+	AddAuth(scheme string, auth []byte) error
+	Children(path string) ([]string, *zk.Stat, error)
+	Close()
+	Create(path string, data []byte, flags int32, acl []zk.ACL) (string, error)
+	CreateContainer(path string, data []byte, flags int32, acl []zk.ACL) (string, error)
+	Delete(path string, version int32) error
+	Exists(path string) (bool, *zk.Stat, error)
+	Get(path string) ([]byte, *zk.Stat, error)
+	GetW(path string) ([]byte, *zk.Stat, <-chan zk.Event, error)
+	Multi(ops ...any) ([]zk.MultiResponse, error)
+	SessionID() int64
+	Set(path string, data []byte, version int32) (*zk.Stat, error)
+	Sync(path string) (string, error)
+}
+
 // New returns a backend on the ensemble of servers, host:port each. It dials in
 // the background, so that an ensemble which is down shows when it is first
 // needed. It returns an error of kind driver.ErrInvalid for options that can't be.
+//
+// The backend has one session and one connection for each megabyte of the paths of its
+// claims. That is about 12,000 claims with short keys.
 func New(servers []string, o *Options) (driver.Backend, error) {
+	return newPool(servers, o, func(c client) client { return c })
+}
+
+func newPool(servers []string, o *Options, wrap func(client) client) (driver.Backend, error) {
+	p := &pool{servers: slices.Clone(servers), wrap: wrap, limit: sessionBytes, linger: idleSession, routes: make(map[string]route)}
+	if o != nil {
+		p.o = *o
+	}
+	if err := p.o.complete(servers); err != nil {
+		return nil, err
+	}
+	var err error
+	if p.first, err = p.open(); err != nil {
+		return nil, err
+	}
+	return p, nil
+}
+
+// open begins a session. It is called with mu held, or by New.
+func (p *pool) open() (*backend, error) {
 	b := &backend{
-		servers: len(servers),
+		pool:    p,
+		o:       p.o,
+		servers: len(p.servers),
 		authed:  make(chan struct{}),
 		stop:    make(chan struct{}),
 		own:     make(map[string]*own),
 		seen:    make(map[string]map[string]sighting),
 		watches: make(map[string]*watch),
 	}
-	if o != nil {
-		b.o = *o
-	}
-	if err := b.o.complete(servers); err != nil {
-		return nil, err
-	}
-	b.link = &link{tls: b.o.TLS, connect: b.o.Dial, patience: b.patience, watching: b.watching}
-	conn, events, err := zk.Connect(servers, b.o.SessionTimeout, zk.WithDialer(b.link.dial), zk.WithHostProvider(new(hosts)),
+	b.link = &link{tls: b.o.TLS, connect: b.o.Dial, servers: b.servers, session: b.o.SessionTimeout, patience: b.patience, watching: b.watching}
+	conn, events, err := zk.Connect(p.servers, b.o.SessionTimeout, zk.WithDialer(b.link.dial), zk.WithHostProvider(new(hosts)),
 		zk.WithLogger(silence{}), zk.WithLogInfo(false))
 	if err != nil {
 		return nil, err
 	}
-	b.conn = conn
+	b.conn = p.wrap(conn)
 	b.running.Go(func() {
 		for range events { // closed with the connection; it must not run full
 		}
@@ -131,6 +169,7 @@ func New(servers []string, o *Options) (driver.Backend, error) {
 	b.running.Go(b.authenticate)
 	b.running.Go(b.beat)
 	b.running.Go(b.learnTicks)
+	p.sessions = append(p.sessions, b)
 	return b, nil
 }
 

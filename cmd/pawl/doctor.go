@@ -115,7 +115,7 @@ func whyUnreachable(target *storeurl.URL, err error) error {
 		return err
 	}
 	defer backend.Close()
-	ctx, cancel := context.WithTimeout(context.Background(), 3*doctor.Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), fault.Patience)
 	defer cancel()
 	if _, why := backend.Inspect(ctx, "pawl-doctor", 1); why != nil && fault.Denied(why) {
 		return why

@@ -162,17 +162,6 @@ func TestOpenDropsTheNewlineAfterAPassword(t *testing.T) {
 	}
 }
 
-func TestTheDoctorTellsARefusedCertificateFromSilence(t *testing.T) {
-	t.Parallel()
-	certs := testserver.NewCertificates(t)
-	url := "zks://" + testserver.StartSecureZooKeeper(t, certs).Addr
-	for _, url := range []string{url, url + "?ca=" + certs.CA} {
-		if code, out := ask(t, url, "doctor"); code != exitDenied && code != exitConfig {
-			t.Errorf("%s: got %d, want 77 or 78: %s", url, code, out)
-		}
-	}
-}
-
 func TestTheDoctorWarnsOfRedis6(t *testing.T) {
 	t.Parallel()
 	url := "redis://" + testserver.StartRedis(t, testserver.RedisOptions{Version: "6.2"}).Addr

@@ -1,10 +1,13 @@
 package main
 
 import (
+	"os/exec"
+	"strings"
 	"testing"
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
@@ -21,9 +24,39 @@ func TestCommandsOnZooKeeper(t *testing.T) {
 			env.Setenv("GORACE", quickEnd)
 			env.Setenv("PAWL_URL", "zk://"+server.Addr+"/test?tick=100ms")
 			env.Setenv("GUARDED", "zk://locker:secret@"+server.Addr+"/guarded?tick=100ms")
+			env.Setenv("NO_USER", "zk://"+server.Addr+"/guarded?tick=100ms")
 			env.Setenv("WRONG", "zk://locker:wrong@"+server.Addr+"/guarded?tick=100ms")
+			// A frozen server takes connections, and never answers.
+			frozen, third := testserver.StartProxy(t, server.Addr), testserver.StartProxy(t, server.Addr)
+			frozen.Blackhole()
+			env.Setenv("FROZEN", "zk://"+frozen.Addr+","+server.Addr+","+third.Addr+"/frozen?tick=100ms")
 			return nil
 		},
 	}
 	testscript.Run(t, scripts)
+}
+
+// With TLS 1.3 the server refuses a client only after the handshake.
+func TestZooKeeperWantsAClientCertificate(t *testing.T) {
+	t.Parallel()
+	certs := testserver.NewCertificates(t)
+	url := "zks://" + testserver.StartSecureZooKeeper(t, certs).SecureAddr + "?tick=100ms"
+	run := func(url string, args ...string) (int, string) {
+		cmd := exec.Command("pawl", append([]string{"--url", url}, args...)...)
+		out, _ := cmd.CombinedOutput()
+		return cmd.ProcessState.ExitCode(), string(out)
+	}
+	trusting := url + "&ca=" + certs.CA
+	polltest.Until(t, "the server speaks TLS", func() bool {
+		code, _ := run(trusting+"&cert="+certs.ClientCert+"&key="+certs.ClientKey, "doctor")
+		return code == 0
+	})
+	for _, args := range [][]string{{"doctor"}, {"run", "k", "--", "true"}, {"ls"}} {
+		if code, out := run(trusting, args...); code != exitDenied || !strings.Contains(out, "cert=FILE&key=FILE") {
+			t.Errorf("%s: got %d, want 77 and what to add to the URL: %s", args[0], code, out)
+		}
+	}
+	if code, out := run(url, "doctor"); code != exitDenied && code != exitConfig {
+		t.Errorf("an unknown authority: got %d, want 77 or 78: %s", code, out)
+	}
 }

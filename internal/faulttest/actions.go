@@ -148,6 +148,11 @@ func (p *play) insist(what string, call func(context.Context) error) error {
 	for end := time.Now().Add(hangLimit); ; time.Sleep(10 * time.Millisecond) {
 		ctx, cancel := context.WithTimeout(p.ctx, callLimit)
 		err := call(ctx)
+		if !decided(err) && ctx.Err() != nil { // the store may still carry it out
+			p.calls.mu.Lock()
+			p.calls.doubtful = true
+			p.calls.mu.Unlock()
+		}
 		cancel()
 		if err != nil {
 			p.injector.logf("the error: %v", err)

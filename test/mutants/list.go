@@ -31,6 +31,7 @@ func mutants() []mutant {
 	return slices.Concat(
 		protocolMutants(),
 		etcdMutants(),
+		zooKeeperMutants(),
 		natsMutants(),
 		recordMutants(),
 		sqlMutants(),

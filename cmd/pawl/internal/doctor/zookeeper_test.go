@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/go-zookeeper/zk"
+
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 	"github.com/pawlock/pawl/internal/testserver"
 )
@@ -41,6 +43,35 @@ func TestZooKeeper(t *testing.T) {
 	if do := expect(t, examine(t, strings.Replace(guarded, "secret", "wrong", 1)), "ZOOKEEPER-ACL", doctor.Fail); !strings.Contains(do, "password") {
 		t.Errorf("a wrong password: got %q to be done, want it to be checked", do)
 	}
+
+	// Without the right a, the server hides the digest of each user.
+	raw, _, err := zk.Connect([]string{s.Addr}, time.Minute, zk.WithLogInfo(false))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer raw.Close()
+	const cdrw = zk.PermAll &^ zk.PermAdmin
+	for root, test := range map[string]struct {
+		acl  []zk.ACL
+		want doctor.Status
+	}{
+		"/cdrw": {zk.DigestACL(cdrw, "locker", "secret"), doctor.Pass},
+		"/ip":   {[]zk.ACL{{Perms: cdrw, Scheme: "ip", ID: "127.0.0.1"}}, doctor.Pass},
+		"/two":  {append(zk.WorldACL(zk.PermRead), zk.DigestACL(cdrw&^zk.PermRead, "locker", "secret")...), doctor.Pass},
+		"/drw":  {zk.WorldACL(cdrw &^ zk.PermCreate), doctor.Fail},
+		"/crw":  {zk.WorldACL(cdrw &^ zk.PermDelete), doctor.Fail},
+		"/cdw":  {zk.WorldACL(cdrw &^ zk.PermRead), doctor.Fail},
+	} {
+		if _, err := raw.Create(root, nil, 0, test.acl); err != nil {
+			t.Fatal(err)
+		}
+		if f := of(examine(t, strings.Replace(guarded, "/guarded", root, 1)), "ZOOKEEPER-ACL"); f.Status != test.want {
+			t.Errorf("%s: got %+v, want %s", root, f, test.want)
+		}
+	}
+	if _, st, err := raw.Exists("/two"); err != nil || st.Cversion != 0 {
+		t.Errorf("the root after an exam: got %+v, %v, want no change", st, err)
+	}
 }
 
 // It is not parallel: three servers that elect have enough to do with each other.
@@ -57,7 +88,8 @@ func TestZooKeeperEnsemble(t *testing.T) {
 	}
 	for _, s := range servers {
 		if mode, err := s.Mode(); err == nil && mode == "follower" {
-			s.Kill()
+			s.Stop() // it takes connections, and never answers
+			defer s.Continue()
 			break
 		}
 	}

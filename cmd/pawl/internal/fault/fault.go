@@ -81,7 +81,7 @@ func Reason(err error) string {
 		return "i/o timeout"
 	case errors.As(err, &operation) && errors.As(err, &number):
 		return number.Error()
-	case errors.As(err, &operation):
+	case errors.As(err, &operation) && !errors.Is(err, fs.ErrPermission): // a denial has advice
 		return operation.Err.Error()
 	}
 	text := strings.TrimSuffix(strings.Join(strings.Fields(err.Error()), " "), ".") // some errors have several lines

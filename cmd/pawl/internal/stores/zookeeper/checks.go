@@ -41,6 +41,8 @@ The servers have to permit that: maxSessionTimeout=80000 in zoo.cfg.`},
 		{ID: zooKeeperACL, What: "you may make and delete nodes where the locks are", Text: `
 Locks are below /pawl, or the path of the URL. With a user in the URL, what pawl makes belongs to that user alone, and others can't use the same locks. ZooKeeper accepts any password, so a wrong one shows here, as missing rights.
 
+The user needs the rights cdrw. The doctor tries them in a transaction that is sure to fail at its end, so it changes nothing.
+
     zkCli.sh -server HOST getAcl /pawl`},
 	}
 }

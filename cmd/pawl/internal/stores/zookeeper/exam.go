@@ -3,12 +3,11 @@ package zookeeper
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net"
-	"path"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/go-zookeeper/zk"
@@ -20,35 +19,65 @@ import (
 
 // zooKeeper examines an ensemble.
 func (e *exam) zooKeeper(ctx context.Context) error {
-	servers, first := 0, error(nil)
+	var answered []string // those that serve come first
+	var first error
 	modes := map[string]int{}
 	e.Report.Servers = len(e.URL.Hosts)
-	for _, h := range e.URL.Hosts {
-		text, err := e.server(h.Addr()).Word(ctx, "srvr")
+	for _, a := range e.askAll(ctx) {
 		name := ""
 		if len(e.URL.Hosts) > 1 {
-			name = h.Addr()
+			name = a.addr
 		}
-		if err != nil {
-			first = cmp.Or(first, err)
+		if a.err != nil {
+			first = cmp.Or(first, a.err)
 			e.Found(zooKeeperEnsemble, doctor.Warn, name, "start it, or take it out of the URL", "a server does not answer")
 			continue
 		}
-		servers++
-		facts := doctor.ParseFields(text)
+		facts := doctor.ParseFields(a.text)
 		e.zooKeeperVersion(name, facts["Zookeeper version"])
-		modes[strings.TrimSpace(facts["Mode"])]++
+		mode := strings.TrimSpace(facts["Mode"])
+		modes[mode]++
+		if mode == "" {
+			answered = append(answered, a.addr)
+		} else {
+			answered = slices.Insert(answered, 0, a.addr)
+		}
 	}
-	if servers == 0 {
+	if len(answered) == 0 {
 		return first
 	}
-	e.ensemble(servers, modes)
-	e.sessions(ctx)
-	if err := e.nodes(ctx); err != nil {
+	e.ensemble(len(answered), modes)
+	e.sessions(ctx, answered)
+	if err := e.nodes(ctx, answered); err != nil {
 		return err
 	}
 	e.zooKeeperGuarantees(modes["standalone"] > 0)
 	return nil
+}
+
+// An answer is what one server says to the command srvr.
+type answer struct {
+	addr, text string
+	err        error
+}
+
+// askAll asks all servers at once, because a frozen one takes the connection and never answers.
+func (e *exam) askAll(ctx context.Context) []answer {
+	answers := make([]answer, len(e.URL.Hosts))
+	var all sync.WaitGroup
+	for i, h := range e.URL.Hosts {
+		all.Go(func() {
+			ctx, cancel := context.WithTimeout(ctx, 5*doctor.Patience)
+			defer cancel()
+			text, err := e.server(h.Addr()).Word(ctx, "srvr")
+			if err != nil {
+				err = cmp.Or(ctx.Err(), err)
+			}
+			answers[i] = answer{h.Addr(), text, err}
+		})
+	}
+	all.Wait()
+	return answers
 }
 
 func (e *exam) server(addr string) zkprobe.Server {
@@ -86,12 +115,9 @@ func (e *exam) ensemble(servers int, modes map[string]int) {
 
 // nodes looks at the rights to the root of the locks, or to the node below which it
 // would be made, and measures how fast answers come.
-func (e *exam) nodes(ctx context.Context) error {
-	var addrs []string
-	for _, h := range e.URL.Hosts {
-		addrs = append(addrs, h.Addr())
-	}
+func (e *exam) nodes(ctx context.Context, addrs []string) error {
 	conn, events, err := zk.Connect(addrs, 10*doctor.Patience, zk.WithLogger(silence{}), zk.WithLogInfo(false),
+		zk.WithHostProvider(&hostsByName{addrs: addrs}),
 		zk.WithDialer(func(_, addr string, _ time.Duration) (net.Conn, error) { return e.dial(ctx, addr) }))
 	if err != nil {
 		return err
@@ -113,36 +139,33 @@ func (e *exam) nodes(ctx context.Context) error {
 			return err
 		}
 	}
-	e.nodeRights(conn, password)
+	e.nodeRights(conn)
 	e.Timed(ctx, func(context.Context) error { _, _, err := conn.Exists("/"); return err })
 	return nil
 }
 
-func (e *exam) nodeRights(conn *zk.Conn, password string) {
-	at := cmp.Or(e.URL.Path, "/pawl")
-	acl, _, err := conn.GetACL(at)
-	for errors.Is(err, zk.ErrNoNode) && at != "/" {
-		at = path.Dir(at)
-		acl, _, err = conn.GetACL(at)
-	}
-	me := zk.DigestACL(zk.PermAll, e.URL.User, password)[0].ID
-	const need = zk.PermCreate | zk.PermRead | zk.PermDelete
-	allowed := slices.ContainsFunc(acl, func(a zk.ACL) bool {
-		return a.Perms&need == need && (a.Scheme == "world" || a.Scheme == "digest" && a.ID == me)
-	})
-	switch {
-	case errors.Is(err, zk.ErrNoAuth), err == nil && !allowed:
-		do := "put a user who may into the URL, or choose another path"
-		if e.URL.User != "" { // ZooKeeper accepts any password, and a wrong one only has no rights
-			do = "check the user and its password"
-		}
-		e.Found(zooKeeperACL, doctor.Fail, "", do+"; zkCli.sh: getAcl "+plain.Shell(at), "you may not make and delete nodes below %s", at)
-	case err != nil:
-		e.Found(zooKeeperACL, doctor.Unknown, "", "", "who may make nodes below %s is not told: %v", at, err)
-	default:
-		e.Found(zooKeeperACL, doctor.Pass, "", "", "you may make and delete nodes below %s", at)
-	}
+// hostsByName gives the client the servers in order, and does not look them up, because a
+// certificate is compared with the name. It implements zk.HostProvider.
+type hostsByName struct {
+	addrs []string
+	next  int
 }
+
+// Init implements zk.HostProvider.
+func (*hostsByName) Init([]string) error { return nil }
+
+// Len implements zk.HostProvider.
+func (h *hostsByName) Len() int { return len(h.addrs) }
+
+// Next implements zk.HostProvider.
+func (h *hostsByName) Next() (server string, retryStart bool) {
+	n := h.next
+	h.next++
+	return h.addrs[n%len(h.addrs)], n > 0 && n%len(h.addrs) == 0
+}
+
+// Connected implements zk.HostProvider.
+func (*hostsByName) Connected() {}
 
 func (e *exam) zooKeeperGuarantees(alone bool) {
 	table := [4]doctor.Guarantee{

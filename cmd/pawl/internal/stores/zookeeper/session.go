@@ -20,16 +20,16 @@ const (
 // sessions compares the TTL with what the servers agree to. They tell the bounds of a
 // session to everybody who asks for one that is too short or too long, and by default
 // these are two and twenty ticks.
-func (e *exam) sessions(ctx context.Context) {
+func (e *exam) sessions(ctx context.Context, addrs []string) {
 	tick, session := cmp.Or(opening.Duration(e.URL, "tick"), defaultTick), cmp.Or(opening.Duration(e.URL, "session"), defaultSession)
 	var least, most time.Duration
 	err := errors.New("no server answers")
-	for _, h := range e.URL.Hosts {
-		if least, err = e.server(h.Addr()).Agree(ctx, time.Millisecond); err == nil {
-			most, err = e.server(h.Addr()).Agree(ctx, math.MaxInt32*time.Millisecond)
+	for _, addr := range addrs {
+		if least, err = e.server(addr).Agree(ctx, time.Millisecond); err == nil {
+			most, err = e.server(addr).Agree(ctx, math.MaxInt32*time.Millisecond)
 		}
 		if err == nil {
-			e.ticks(ctx, h.Addr(), tick, least, most)
+			e.ticks(ctx, addr, tick, least, most)
 			break
 		}
 	}

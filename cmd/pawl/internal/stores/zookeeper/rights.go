@@ -1,0 +1,55 @@
+package zookeeper
+
+import (
+	"cmp"
+	"crypto/rand"
+	"errors"
+	"path"
+
+	"github.com/go-zookeeper/zk"
+
+	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
+	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+)
+
+// loginRequired is the client's text for a server with enforce.auth.enabled.
+const loginRequired = "unknown error: -124"
+
+// nodeRights tries the rights to the root of the locks, or to the node below which it would be made.
+func (e *exam) nodeRights(conn *zk.Conn) {
+	at := cmp.Or(e.URL.Path, "/pawl")
+	rights, err := "make and delete", tryRights(conn, at, true)
+	for errors.Is(err, zk.ErrNoNode) && at != "/" {
+		at = path.Dir(at)
+		rights, err = "make", tryRights(conn, at, false)
+	}
+	do := "put a user who may into the URL, or choose another path"
+	if e.URL.User != "" { // ZooKeeper accepts any password, and a wrong one only has no rights
+		do = "check the user and its password"
+	}
+	switch {
+	case err == nil:
+		e.Found(zooKeeperACL, doctor.Pass, "", "", "you may %s nodes below %s", rights, at)
+	case errors.Is(err, zk.ErrNoAuth):
+		e.Found(zooKeeperACL, doctor.Fail, "", do+"; zkCli.sh: getAcl "+plain.Shell(at), "you may not %s nodes below %s", rights, at)
+	case err.Error() == loginRequired:
+		e.Found(zooKeeperACL, doctor.Fail, "", "put a user into the URL, and let the servers take the scheme digest",
+			"the servers demand a login (enforce.auth.enabled or sessionRequireClientSASLAuth)")
+	default:
+		e.Found(zooKeeperACL, doctor.Unknown, "", "", "who may make nodes below %s is not told: %v", at, err)
+	}
+}
+
+// tryRights makes a node below at. For the root it also deletes that node, and reads the root. The
+// transaction ends by making the node twice, so it always fails, and changes nothing.
+func tryRights(conn *zk.Conn, at string, isRoot bool) error {
+	create := &zk.CreateRequest{Path: path.Join(at, "%doctor-"+rand.Text()), Acl: zk.WorldACL(zk.PermAll)}
+	var ops []any
+	if isRoot {
+		ops = []any{create, &zk.DeleteRequest{Path: create.Path, Version: -1}, &zk.CheckVersionRequest{Path: at, Version: -1}}
+	}
+	if _, err := conn.Multi(append(ops, create, create)...); !errors.Is(err, zk.ErrNodeExists) {
+		return err
+	}
+	return nil
+}

@@ -1,0 +1,67 @@
+package main
+
+// zooKeeperMutants has a mutant for each condition that guards a grant, a token or a session's size.
+func zooKeeperMutants() []mutant {
+	in := func(test string) func(name, file, from, to string) mutant {
+		return func(name, file, from, to string) mutant {
+			return mutant{"ZooKeeper: " + name, "zookeeper/" + file, []change{{from, to}}, suite{"zookeeper", test}}
+		}
+	}
+	guard, sweep, pool := in("TestGuards"), in("TestSweep"), in("TestNoSessionOutgrowsATransaction")
+	return []mutant{
+		sweep("a sweep deletes any version of a record", "sweep.go", "Version: st.Version", "Version: -1"),
+
+		guard("a claim is granted without room", "acquire.go", "case l.room(i, c):", "case true:"),
+		guard("a new claim takes itself for the only one", "fastpath.go", "l.stat.NumChildren == 1", "l.stat.NumChildren >= 1"),
+		guard("a foreign node is a share", "line.go", "Weight: driver.Unlimited, Capacity", "Weight: 1, Capacity"),
+		guard("a process grants what it has ended", "acquire.go", `b.buried(c.ID) != ""`, "false"),
+		guard("the slow path grants the key's last claim again", "acquire.go", "case l.knows(a.c.ID), ", "case "),
+		guard("the fast path grants the key's last claim again", "fastpath.go", "case err != nil, l.knows(a.c.ID):", "case err != nil:"),
+		guard("a kept claim is granted again", "acquire.go", "if e.Kept {", "if false {"),
+		guard("the slow path grants too late", "acquire.go", "driver.Late(a.ctx); err != nil", "driver.Late(a.ctx); false"),
+		guard("a new claim is granted too late", "fastpath.go", "err = driver.Late(a.ctx)", "_ = a.ctx"),
+		guard("a waiter is granted too late", "fastpath.go", "<-listed, driver.Late(a.ctx))", "<-listed)"),
+		guard("a holder is confirmed again", "fastpath.go", "o == nil || o.data.Token != 0 ||", "o == nil ||"),
+		guard("a grant ignores the version of the key", "acquire.go", "LastID: c.ID}), Version: l.stat.Version", "LastID: c.ID}), Version: -1"),
+		guard("a grant ignores the version of its node", "acquire.go", "Data: encode(d), Version: e.stat.Version", "Data: encode(d), Version: -1"),
+		guard("a claim that has run out is granted", "acquire.go", "if !b.keep(e.path, o, d, res[1].Stat) {", "if !b.keep(e.path, o, d, res[1].Stat) && false {"),
+		guard("a waiter is granted in another's session", "acquire.go", "case e.stat.EphemeralOwner != b.conn.SessionID():", "case false:"),
+		guard("a refusal deletes any version", "acquire.go", "err := b.remove(e.path, e.stat.Version)", "err := b.remove(e.path, -1)"),
+		guard("an attempt takes back any version", "fastpath.go", "Delete(path, 0)", "Delete(path, -1)"),
+		guard("a sync decides", "line.go", "func (b *backend) catchUp() error {", "func (b *backend) catchUp() error {\nif true {\nreturn b.syncWithLeader()\n}"),
+		guard("memory decides after a write without an answer", "hold.go", "b.doubt(o.path)", "_ = o"),
+
+		guard("a claim is renewed in another's session", "acquire.go", "if e.stat.EphemeralOwner != b.conn.SessionID() {", "if false {"),
+		guard("a move leaves the key's version", "acquire.go", "&zk.SetDataRequest{Path: l.dir, Data: encode(l.meta), Version: l.stat.Version}", "&zk.SetDataRequest{Path: b.o.Root, Version: -1}"),
+		guard("a move takes any version", "acquire.go", "DeleteRequest{Path: e.path, Version: e.stat.Version}", "DeleteRequest{Path: e.path, Version: -1}"),
+		guard("a move goes to the end of the queue", "acquire.go", "d.Place = e.place()", ""),
+		guard("a claim that moves is lost", "hold.go", "if l.missed(c.ID) {", "if false {"),
+
+		guard("a quick renewal takes any token", "hold.go", " || o.data.Token != c.Grant.Token || o.data.Kept {", " || o.data.Kept {"),
+		guard("a slow renewal takes any token", "hold.go", " || !c.Downgrade && l.entries[i].Token != c.Grant.Token", ""),
+		guard("a quick renewal revives a kept claim", "hold.go", " || o.data.Kept {", " {"),
+		guard("a slow renewal revives a kept claim", "hold.go", " || l.entries[i].Kept", ""),
+		guard("a waiter downgrades", "hold.go", " || l.entries[i].Token == 0", ""),
+		guard("a quick renewal writes any version", "hold.go", "encode(d), o.version)", "encode(d), -1)"),
+		guard("a slow renewal writes any version", "acquire.go", "encode(d), e.stat.Version)\n\tif err != nil {\n\t\tb.doubt", "encode(d), -1)\n\tif err != nil {\n\t\tb.doubt"),
+		guard("a claim that is being deleted is renewed", "ends.go", "if o.over {\n\t\treturn false", "if false {\n\t\treturn false"),
+		guard("a claim that was deleted is renewed", "ends.go", "if before != nil {", "if false {"),
+
+		guard("a waiter ends a holder early", "ends.go", "s.since.Add(e.TTL + e.TTL/50)", "s.since.Add(e.TTL / 2)"),
+		guard("a waiter counts from an older renewal", "ends.go", "s = sighting{e.stat.Version, e.read}", "if s.version = e.stat.Version; !ok {\ns.since = e.read\n}"),
+		guard("a waiter ends any version", "ends.go", "Delete(e.path, e.stat.Version)", "Delete(e.path, -1)"),
+
+		guard("a token ignores the zxid", "acquire.go", "max(uint64(e.stat.Czxid), l.Last+1)", "l.Last + 1"),
+		guard("a token ignores the last one", "acquire.go", "max(uint64(e.stat.Czxid), l.Last+1)", "uint64(e.stat.Czxid)"),
+		guard("the fast path ignores the record", "fastpath.go", "l.Last = max(l.Last, l.record.Last)", ""),
+		guard("the slow path ignores the record", "line.go", "l.Last = max(l.Last, l.record.Last)", ""),
+		guard("a floor is not recorded", "hold.go", "m.Last, r.Last = floor, floor", "m.Last = floor"),
+		guard("any candidate is the token", "acquire.go", "c.Floor <= d.Token+maxLift", "true"),
+		guard("a block runs past the greatest token", "acquire.go", "if last > driver.MaxToken {", "if false {"),
+
+		in("TestTheGrantTellsTheEffectiveTTL")("a grant outlasts its session", "acquire.go", "min(g.TTL, b.link.agreed()-age-age/50)", "g.TTL - age"),
+		in("TestASessionThatIsTooShort")("any session is long enough", "session.go", "agreed < 2*b.o.TickTime", "false"),
+		pool("a session takes any number of nodes", "pool.go", "case b.load.bytes+size > p.limit:", "case false:"),
+		pool("a node without an answer takes no room", "ends.go", "if raced(err) || b.harmless(err) {\n\t\tfree()", "free()\nfree = func() {}\nif raced(err) || b.harmless(err) {"),
+	}
+}

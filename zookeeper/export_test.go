@@ -1,0 +1,41 @@
+package zookeeper
+
+import (
+	"os"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/pawlock/pawl/internal/testserver"
+)
+
+func TestMain(m *testing.M) { os.Exit(testserver.Run(m)) }
+
+// SharedSession is the longest session that the shared server agrees to.
+const SharedSession = time.Hour
+
+// roots has the root of each top-level test on the shared server, by name.
+var roots sync.Map
+
+// SharedServer returns the address of the server of this package. It gives the test, with all
+// its subtests, a root of its own: see RootOf.
+func SharedServer(t testing.TB) string {
+	t.Helper()
+	name, _, _ := strings.Cut(t.Name(), "/")
+	if _, known := roots.LoadOrStore(name, "/"+testserver.Unique()); !known {
+		t.Cleanup(func() { roots.Delete(name) })
+	}
+	return testserver.Shared(t, "ZooKeeper", func(t testing.TB) string {
+		return testserver.StartZooKeeper(t, 1, "maxSessionTimeout=3600000", "enforceQuota=true")[0].Addr
+	})
+}
+
+// RootOf returns the root of the test. On a server of its own that is the default.
+func RootOf(t testing.TB) string {
+	name, _, _ := strings.Cut(t.Name(), "/")
+	if root, ok := roots.Load(name); ok {
+		return root.(string)
+	}
+	return "/pawl"
+}
