@@ -160,6 +160,11 @@ func (p *play) insist(what string, call func(context.Context) error) error {
 		if decided(err) {
 			return err
 		}
+		if !errors.Is(err, driver.ErrRefused) { // the caller may have left a call that succeeds later
+			p.calls.mu.Lock()
+			p.calls.doubtful = true
+			p.calls.mu.Unlock()
+		}
 		if driver.Final(err) || time.Now().After(end) {
 			p.t.Fatalf("%s in vain: %v", what, err)
 		}
