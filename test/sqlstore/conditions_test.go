@@ -59,7 +59,7 @@ func conditions(t *testing.T, d *database, key string) {
 	r, err := store.Load(ctx, key)
 	want(t, "load", err, nil)
 	want(t, "a transaction", sqlstore.Transact(ctx, db, d.dialect, unaware{held}, nil, func(*sql.Tx) error {
-		version, err := store.Swap(ctx, key, r.Version, record.Write{State: r.State, Until: soon, Grants: true})
+		version, err := store.Swap(ctx, key, r.Version, record.Write{State: []byte(key), Until: soon, Grants: true})
 		if version != "" {
 			t.Errorf("%s: a grant is written beside a transaction", key)
 		}

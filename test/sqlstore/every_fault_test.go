@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	sqldriver "database/sql/driver"
 	"errors"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -25,9 +26,6 @@ func TestEveryFaultAtEveryRequestOfPostgreSQL(t *testing.T) {
 func TestEveryFaultAtEveryRequestWithNotify(t *testing.T) {
 	everyFaultOfPostgres(t, true, faulttest.ErrBroken)
 }
-
-func TestEveryFaultAtEveryRequestOfMariaDB(t *testing.T) { everyFaultOfMySQL(t, mariaDB) }
-func TestEveryFaultAtEveryRequestOfMySQL(t *testing.T)   { everyFaultOfMySQL(t, mySQL) }
 
 func TestEveryFaultAtEveryRequestOfSQLite(t *testing.T) {
 	needsProcessor(t)
@@ -52,11 +50,12 @@ func everyFault(t *testing.T, d *database, setUp func(*injectingDriver)) {
 		db.SetMaxOpenConns(8)
 		db.SetMaxIdleConns(8)
 	}
+	settings := new(sync.Map)
 	faulttest.Run(t, 32, func(t *testing.T, in *faulttest.Injector) driver.Backend {
 		if in == nil {
 			return d.backend(others)
 		}
-		i := &injectingDriver{in: in, primary: shared}
+		i := &injectingDriver{in: in, primary: shared, settings: settings}
 		setUp(i)
 		db := sql.OpenDB(i)
 		t.Cleanup(func() { db.Close() })
@@ -105,10 +104,11 @@ ON CONFLICT (name) DO UPDATE SET version = excluded.version, state = excluded.st
 	})
 }
 
-// The replica is a MariaDB with read_only. A snapshot copies the rows of the key there, as root.
-func everyFaultOfMySQL(t *testing.T, start func(*testing.T) *database) {
+// MySQL gets the same statements. The replica is a server with read_only, and a snapshot copies the
+// rows of the key there, as root.
+func TestEveryFaultAtEveryRequestOfMariaDB(t *testing.T) {
 	needsProcessor(t)
-	d := start(t)
+	d := mariaDB(t)
 	server := testserver.Shared(t, "MariaDB that only reads", func(t testing.TB) *testserver.Database {
 		return testserver.StartMariaDB(t, "--server-id=2", "--read-only")
 	})

@@ -22,12 +22,13 @@ import (
 // An injectingDriver passes each statement through the suite of faults. Its connections cost
 // nothing, because the statements of all plays share one real pool.
 type injectingDriver struct {
-	in      *faulttest.Injector
-	primary *sql.DB
-	replica func(context.Context) (*sql.DB, error) // nil if there is none
-	broken  error                                  // what the real driver returns for a broken connection
-	source  string                                 // for a connection that listens
-	clients sync.Map                               // those whose IDs this play has written
+	in       *faulttest.Injector
+	primary  *sql.DB
+	replica  func(context.Context) (*sql.DB, error) // nil if there is none
+	broken   error                                  // what the real driver returns for a broken connection
+	source   string                                 // for a connection that listens
+	settings *sync.Map                              // the primary's answers by query, for all plays: they are costly, and never change
+	clients  sync.Map                               // those whose IDs this play has written
 }
 
 func (d *injectingDriver) Driver() sqldriver.Driver { return d.primary.Driver() }
@@ -64,7 +65,18 @@ func (c *injectedConn) ExecContext(ctx context.Context, query string, args []sql
 
 func (c *injectedConn) QueryContext(ctx context.Context, query string, args []sqldriver.NamedValue) (sqldriver.Rows, error) {
 	return send(ctx, c, query, args, func(ctx context.Context, db *sql.DB, args []any) (sqldriver.Rows, error) {
-		return readAll(db.QueryContext(ctx, query, args...))
+		if db != c.d.primary || statementName(query) != "settings" {
+			return readAll(db.QueryContext(ctx, query, args...))
+		}
+		known, ok := c.d.settings.Load(query)
+		if !ok {
+			rows, err := readAll(db.QueryContext(ctx, query, args...))
+			if err != nil {
+				return nil, err
+			}
+			known, _ = c.d.settings.LoadOrStore(query, rows)
+		}
+		return new(*known.(*table)), nil
 	})
 }
 
