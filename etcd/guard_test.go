@@ -80,6 +80,13 @@ func TestAGrantNeedsRoom(t *testing.T) {
 			o.expire(c)
 			o.release(holder)
 			o.take(o.claim("k"))
+			r.onWrite(0, func(send func() error) error {
+				err := send()
+				if kv := o.stored(c); kv != nil && strings.Contains(string(kv.Value), `"held"`) {
+					r.t.Fatal("two claims hold")
+				}
+				return err
+			})
 			r.refuse(c, 1)
 		},
 		"a downgrade asks for more": func(r, o *rig) {

@@ -100,7 +100,7 @@ func TestALateCopyOfAWriteChangesNoClaim(t *testing.T) {
 	}
 	r.live(func() {
 		before := claims()
-		for _, send := range copies {
+		for _, send := range slices.Backward(copies) { // so that no copy of a release undoes that of its put
 			_ = send()
 		}
 		if after := claims(); !slices.Equal(after, before) {

@@ -30,7 +30,7 @@ func etcdMutants() []mutant {
 		in("crowd", "a lagging member confirms a refusal",
 			", linearizable)", ", []clientv3.Op{linearizable}[:0]...)", "TestAFloorCountsInACrowd"),
 		in("ahead", "a watch says who has left",
-			"len(now.entries) == 1 && now.entries[0].create == e.create", "len(now.entries) == 1 && !e.Held", mirror),
+			"len(now.entries) == 1 && now.entries[0].create == e.create", "len(now.entries) < 0", mirror),
 
 		// A grant needs room.
 		in("acquire", "a new claim overlooks the others",
@@ -48,7 +48,7 @@ func etcdMutants() []mutant {
 
 		// A claim that has ended stays so.
 		in("acquire", "a new claim overlooks its notice",
-			`clientv3.Compare(clientv3.CreateRevision(a.names.notice(lock, id)), "=", 0),`, "", ended),
+			`a.names.notice(lock, id)), "=", 0)`, `a.names.notice(lock, id)), ">", -1)`, ended),
 		in("acquire", "a read overlooks a force",
 			"l.notice != nil && l.notice.Force, own == nil", "own == nil", ended),
 		in("acquire", "a grant overlooks a force after its read",
