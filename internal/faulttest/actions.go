@@ -119,12 +119,29 @@ func (p *play) awaitOr(h *hold, done <-chan struct{}) {
 		// do so only after each waiter has asked again, because they may be two holders with h.
 		if wakes++; wakes > len(p.queue) {
 			wakes = 0
+			p.endAbandoned()
 			for _, later := range p.queue {
 				if later != h && later.granted() {
 					p.release(later)
 				}
 			}
 		}
+	}
+}
+
+// endAbandoned stands for the TTL. A late copy of a request can bring back a claim that its client
+// has released. The client can't know that, so this one claim may keep the key until its TTL ends.
+func (p *play) endAbandoned() {
+	if !p.injector.plans(lateCopy) {
+		return
+	}
+	p.calls.mu.Lock()
+	abandoned := slices.Clone(p.calls.abandoned)
+	p.calls.mu.Unlock()
+	ctx, cancel := context.WithTimeout(p.ctx, hangLimit)
+	defer cancel()
+	for _, c := range abandoned {
+		_ = p.others.Release(ctx, c) // if that fails, the next round tries again
 	}
 }
 

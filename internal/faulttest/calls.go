@@ -11,12 +11,13 @@ import (
 
 // calls are the calls that the clients of one play make to their backends.
 type calls struct {
-	mu       sync.Mutex
-	underway int                   // not counting Wait
-	traffic  int                   // rises when a call begins or ends
-	waits    []*context.CancelFunc // end the calls of Wait, the oldest first
-	doubtful bool                  // a call has ended with an unknown outcome
-	ended    bool                  // the play is over
+	mu        sync.Mutex
+	underway  int                   // not counting Wait
+	traffic   int                   // rises when a call begins or ends
+	waits     []*context.CancelFunc // end the calls of Wait, the oldest first
+	abandoned []driver.Claim        // those that the subject has released, or tried in vain
+	doubtful  bool                  // a call has ended with an unknown outcome
+	ended     bool                  // the play is over
 }
 
 // wakeOldest ends the call of Wait that began first. A client does that after a third of the TTL,
@@ -49,6 +50,16 @@ func (c *calls) count(call func() error) error {
 	return err
 }
 
+// abandon notes that the subject has no use for c any more, unless the store is to keep c.
+func (c *calls) abandon(claim driver.Claim) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if claim.Keep == 0 {
+		claim.Grant = driver.Grant{}
+		c.abandoned = append(c.abandoned, claim)
+	}
+}
+
 // decided reports whether err is an answer of the store, and no failure.
 func decided(err error) bool {
 	return err == nil || errors.Is(err, driver.ErrHeld) || errors.Is(err, driver.ErrLost)
@@ -64,6 +75,9 @@ type countedBackend struct {
 // Acquire implements driver.Backend.
 func (b countedBackend) Acquire(ctx context.Context, c driver.Claim) (g driver.Grant, err error) {
 	err = b.calls.count(func() error { g, err = b.Backend.Acquire(ctx, c); return err })
+	if errors.Is(err, driver.ErrHeld) && !c.Queue && b.injector != nil {
+		b.calls.abandon(c)
+	}
 	return g, err
 }
 
@@ -79,6 +93,7 @@ func (b countedBackend) Release(ctx context.Context, c driver.Claim) error {
 		err := b.Backend.Release(ctx, c)
 		if decided(err) && b.injector != nil {
 			b.injector.deliverWithheld(afterRelease)
+			b.calls.abandon(c)
 		}
 		return err
 	})

@@ -9,6 +9,7 @@ const (
 	requestLost   fault = iota // the store never gets it, and the client gets an error
 	answerLost                 // the store carries it out, and the client gets an error
 	twice                      // the store carries it out twice, and the client gets the second answer
+	lateCopy                   // the client gets the first answer, and the store gets a copy after the client's next release
 	afterNext                  // the client gets an error, and the store gets it after the client's next request
 	afterRelease               // the same, but after the client's next release
 	atTheEnd                   // the same, but when the story is over and another client holds the key
@@ -26,7 +27,7 @@ const replicaAnswers = 4
 
 func (f fault) String() string {
 	return [...]string{
-		"lost", "answer-lost", "twice", "after-next", "after-release", "at-the-end",
+		"lost", "answer-lost", "twice", "late-copy", "after-next", "after-release", "at-the-end",
 		"replica", "silence", "dropped", "repeated",
 	}[f]
 }
@@ -43,7 +44,7 @@ func (k kind) faults() []fault {
 		faults = append(faults, answerLost, afterNext, afterRelease, atTheEnd)
 	}
 	if !k.readOnly && !k.inProcess {
-		faults = append(faults, twice)
+		faults = append(faults, twice, lateCopy)
 	}
 	if k.hasReplica {
 		faults = append(faults, replica)

@@ -75,6 +75,12 @@ func Send[T any](ctx context.Context, in *Injector, r Request[T]) (T, error) {
 		}
 		return r.Do(ctx)
 	}
+	doLate := func() {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), hangLimit)
+		defer cancel()
+		_, err := do(ctx)
+		in.logf("  the late %s has arrived, with the error %v", r.Name, err)
+	}
 	switch f {
 	case requestLost:
 		return none, ErrBroken
@@ -83,13 +89,10 @@ func Send[T any](ctx context.Context, in *Injector, r Request[T]) (T, error) {
 		return none, ErrBroken
 	case twice:
 		_, _ = do(ctx)
+	case lateCopy:
+		defer in.withhold(afterRelease, doLate)
 	case afterNext, afterRelease, atTheEnd:
-		in.withhold(f, func() {
-			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), hangLimit)
-			defer cancel()
-			_, err := do(ctx)
-			in.logf("  the late %s has arrived, with the error %v", r.Name, err)
-		})
+		in.withhold(f, doLate)
 		return none, ErrBroken
 	case silence:
 		_, _ = do(ctx)
@@ -252,6 +255,11 @@ func (in *Injector) snapshot(key string) {
 	for _, f := range all {
 		f(key)
 	}
+}
+
+// plans reports whether the play has the fault f.
+func (in *Injector) plans(f fault) bool {
+	return slices.ContainsFunc(in.plan, func(s strike) bool { return s.fault == f })
 }
 
 // result returns the points after the last strike, and whether the whole plan has struck.

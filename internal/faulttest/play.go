@@ -46,8 +46,9 @@ type play struct {
 	ctx     context.Context // ends with the play
 	traits  driver.Traits
 	ttl     time.Duration
-	subject actor // its requests have faults
-	rival   actor // stands for all other clients
+	subject actor          // its requests have faults
+	rival   actor          // stands for all other clients
+	others  driver.Backend // of the rival
 	calls   calls
 	ledger  ledger
 	waiting chan struct{}  // has a value if a call of Acquire was told to wait
@@ -72,6 +73,7 @@ func (p *play) run(t *testing.T, subject, others driver.Backend, later func(func
 	p.injector.change(func() { p.injector.over = make(chan struct{}) })
 	p.ttl, p.ledger.fencing = min(longTTL, cmp.Or(p.traits.MaxTTL, longTTL)), p.traits.Fencing
 	p.subject = p.newActor("the subject", countedBackend{subject, &p.calls, p.injector})
+	p.others = others
 	p.rival = p.newActor("a rival", countedBackend{others, &p.calls, nil})
 	defer func() {
 		p.injector.change(func() { p.injector.step = ""; close(p.injector.over) })
