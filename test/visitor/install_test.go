@@ -17,10 +17,10 @@ var likeDist = []string{"GOFLAGS=-modcacherw -trimpath -tags=grpcnotrace", "CGO_
 // of a user whose module cache has no pawl yet.
 func publish(t *testing.T, repo string) []string {
 	goenv := func(name string) string { return strings.TrimSpace(run(t, repo, nil, "go", "env", name)) }
-	bin := t.TempDir()
+	gopath := t.TempDir()
 	env := []string{
 		"GIT_AUTHOR_NAME=test", "GIT_AUTHOR_EMAIL=test@example.com", "GIT_COMMITTER_NAME=test", "GIT_COMMITTER_EMAIL=test@example.com",
-		"HOME=" + t.TempDir(), "GOBIN=" + bin, "PATH=" + bin + ":" + os.Getenv("PATH"),
+		"HOME=" + t.TempDir(), "GOPATH=" + gopath, "GOBIN=",
 		// The scratch versions must stay out of the real module cache, which serves as a proxy.
 		"GOMODCACHE=" + t.TempDir(), "GOPROXY=file://" + goenv("GOMODCACHE") + "/cache/download," + goenv("GOPROXY"), "GOSUMDB=off",
 	}
@@ -29,8 +29,20 @@ func publish(t *testing.T, repo string) []string {
 	return env
 }
 
+// followInstall runs the commands for go get in install.md. The last of them make the settings stay.
+func followInstall(t *testing.T, repo string, env []string) {
+	_, section, _ := strings.Cut(read(t, repo, "docs/install.md"), "## With Go\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	steps := blocks(section)
+	if len(steps) != 3 {
+		t.Fatalf("got %d blocks of commands, want the variables, go get, and the lasting settings", len(steps))
+	}
+	run(t, repo, env, "bash", "-ec", steps[0].text+`cd "$0"; go mod init example.com/hello`+"\n"+steps[1].text+`"$GOPATH"/bin/pawl version`, t.TempDir())
+	run(t, repo, env, "bash", "-ec", steps[2].text)
+}
+
 // getEveryLibrary uses each public module from a module of its own, without the clone's workspace.
-// The README has told git where pawl is.
+// followInstall has told git where pawl is.
 func getEveryLibrary(t *testing.T, repo string, env []string) {
 	libraries := strings.Fields(run(t, repo, env, ".ci/modules", "libraries"))
 	if len(libraries) < 13 {
@@ -57,7 +69,7 @@ func installARelease(t *testing.T, repo string, env []string) {
 	if got := get(t, env, root+"/redis/goredis", version); !strings.Contains(got, root+" "+version) {
 		t.Errorf("got a go.mod without the root at %s:\n%s", version, got)
 	}
-	got := run(t, t.TempDir(), env, "sh", "-ec", `go install "$0"; pawl version`, root+"/cmd/pawl@latest")
+	got := run(t, t.TempDir(), env, "sh", "-ec", `go install "$0"; "$GOPATH"/bin/pawl version`, root+"/cmd/pawl@latest")
 	if !strings.Contains(got, "build "+version+")") {
 		t.Errorf("got %q, want the version %s", got, version)
 	}

@@ -11,9 +11,6 @@ import (
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
-// byCI marks a block of shell commands that this test does not run, because CI does.
-const byCI = "<!-- run by .ci/run -->"
-
 // A block is a fenced part of a document.
 type block struct {
 	lang string
@@ -27,7 +24,8 @@ func TestTheCommandsOfTheDocumentsRun(t *testing.T) {
 	repo := clone(t)
 	server := testserver.StartRedis(t, testserver.RedisOptions{})
 	env := publish(t, repo)
-	if t.Run("README", func(t *testing.T) { runReadme(t, repo, env, server) }) {
+	t.Run("README", func(t *testing.T) { followReadme(t, repo, env, server) })
+	if t.Run("install.md", func(t *testing.T) { followInstall(t, repo, env) }) {
 		t.Run("libraries", func(t *testing.T) { getEveryLibrary(t, repo, env) })
 		t.Run("release", func(t *testing.T) { installARelease(t, repo, env) })
 	}
@@ -36,44 +34,6 @@ func TestTheCommandsOfTheDocumentsRun(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Run("guides", func(t *testing.T) { runGuides(t, repo) })
-}
-
-// runReadme runs every block of shell commands, as it is written but for the port of Redis,
-// and in order. A program among them becomes the main.go of the folder that the commands
-// have led to.
-func runReadme(t *testing.T, repo string, env []string, server *testserver.Redis) {
-	readme := read(t, repo, "README.md")
-	ci := read(t, repo, ".ci/run")
-
-	script, commands := "set -euo pipefail\n", 0
-	for _, b := range blocks(readme) {
-		switch {
-		case b.lang == "sh" && b.mark == byCI:
-			for line := range strings.Lines(b.text) {
-				if command, _, _ := strings.Cut(line, " #"); !strings.Contains(ci, "\n"+strings.TrimSpace(command)+"\n") {
-					t.Errorf("README.md:%d: .ci/run does not run %q", b.line, strings.TrimSpace(line))
-				}
-			}
-		case b.lang == "sh":
-			script += b.text
-			commands++
-		case b.lang == "go" && strings.HasPrefix(b.text, "package main\n"):
-			script += "cat >main.go <<'END OF PROGRAM'\n" + b.text + "END OF PROGRAM\ngofmt -d main.go | (! grep .)\n"
-		}
-	}
-	if commands < 2 {
-		t.Fatalf("got %d blocks of commands in the README, want at least one to try it and one to use it", commands)
-	}
-	const port = "localhost:6379"
-	if strings.Count(script, port) < 2 {
-		t.Fatalf("the commands or the program don't use Redis at %s", port)
-	}
-	out := run(t, repo, env, "bash", "-c", strings.ReplaceAll(script, port, server.Addr))
-	for _, want := range []string{"one at a time\n", "my fencing token is 1", "paying invoice 42, with fencing token 1"} {
-		if !strings.Contains(out, want) {
-			t.Errorf("what the README prints lacks %q:\n%s", want, out)
-		}
-	}
 }
 
 // TestTheDocumentsPointSomewhere follows every relative link in every document, to the

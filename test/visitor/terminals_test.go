@@ -1,0 +1,180 @@
+package visitor_test
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"regexp"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/pawlock/pawl/internal/testserver"
+)
+
+// followReadme does what the README says, in its order, with a new shell for each terminal. The
+// comment above a block says where it is typed. Only the ports are others.
+func followReadme(t *testing.T, repo string, env []string, redis *testserver.Redis) {
+	terminals := make(map[string]*terminal)
+	in := func(number string) *terminal {
+		if terminals[number] == nil {
+			terminals[number] = openTerminal(t, repo, env)
+		}
+		return terminals[number]
+	}
+	var m []string
+	for _, b := range blocks(read(t, repo, "README.md")) {
+		marked := func(pattern string) bool {
+			m = regexp.MustCompile("^<!-- " + pattern + " -->$").FindStringSubmatch(b.mark)
+			return m != nil
+		}
+		text := strings.ReplaceAll(b.text, "localhost:6379", redis.Addr)
+		switch {
+		case marked(`run by \.ci/run`):
+			if !strings.Contains(read(t, repo, ".ci/run"), "\n"+text) {
+				t.Errorf("README.md:%d: .ci/run does not run %q", b.line, text)
+			}
+		case marked(`terminal (\d)`):
+			in(m[1]).run(text)
+		case marked(`main\.go of terminal (\d)`):
+			in(m[1]).run("cat >main.go <<'END OF PROGRAM'\n" + text + "END OF PROGRAM\ngofmt -d main.go | (! grep .)\n")
+		case marked(`terminal (\d), until it prints: (.*)`):
+			in(m[1]).start(text)
+			in(m[1]).await(regexp.QuoteMeta(m[2]))
+		case marked(`Enter in terminal (\d), and terminal (\d) has printed`):
+			if strings.Contains(in(m[2]).screen.String(), "second, with") {
+				t.Errorf("the second command did not wait:\n%s", in(m[2]).screen.String())
+			}
+			fmt.Fprintln(in(m[1]).keyboard)
+			in(m[2]).run("")
+			if got := in(m[2]).screen.String(); !regexp.MustCompile(sample(text)).MatchString(got) {
+				t.Errorf("README.md:%d: got this output:\n%s", b.line, got)
+			}
+		case marked(`terminal (\d), until it serves the page`):
+			in("1").run("pawl acquire shown\n")
+			in(m[1]).start(strings.Replace(text, "pawl serve\n", "pawl serve --listen 127.0.0.1:0\n", 1))
+			url := in(m[1]).await(`http://127\.0\.0\.1:[0-9]+ `)
+			if url = strings.TrimSpace(url); !strings.Contains(page(t, url+"/v1/locks"), `"key":"shown"`) || !strings.Contains(page(t, url), "<html") {
+				t.Errorf("README.md:%d: the server does not show the lock of the first terminal", b.line)
+			}
+		case b.lang == "go": // a part of a program
+			if tests := flat(read(t, repo, "example_readme_test.go")); !strings.Contains(tests, flat(text)) {
+				t.Errorf("README.md:%d: example_readme_test.go does not have this code", b.line)
+			}
+		default:
+			t.Errorf("README.md:%d: no comment says what to do with this block", b.line)
+		}
+	}
+	for _, want := range []string{"one at a time\n", "my fencing token is 1", "paying invoice 42, with fencing token 1"} {
+		if got := in("1").screen.String(); !strings.Contains(got, want) {
+			t.Errorf("what the README prints lacks %q:\n%s", want, got)
+		}
+	}
+}
+
+// sample returns a pattern for an output in the README. Numbers, durations and the user may
+// differ, and three dots stand for any lines.
+func sample(text string) string {
+	text = regexp.MustCompile(`[0-9][0-9.]*s?|user@laptop`).ReplaceAllString(text, "ANY")
+	text = regexp.MustCompile(`(?m)^ *\.\.\.\n`).ReplaceAllString(text, "LINES")
+	return strings.NewReplacer("ANY", `.+`, "LINES", `(?s:.*)`).Replace(regexp.QuoteMeta(text))
+}
+
+// A terminal is a shell that ends at the first command that fails.
+type terminal struct {
+	t                  *testing.T
+	commands, keyboard io.Writer
+	ended              chan struct{}
+	runs               int
+	screen             output
+}
+
+func openTerminal(t *testing.T, dir string, env []string) *terminal {
+	script, commands, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer script.Close()
+	term := &terminal{t: t, commands: commands, ended: make(chan struct{})}
+	cmd := exec.Command("bash", "-euo", "pipefail", "/dev/fd/3")
+	cmd.Dir, cmd.Env, cmd.ExtraFiles, cmd.Stdout, cmd.Stderr = dir, append(environ(t), env...), []*os.File{script}, &term.screen, &term.screen
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	if term.keyboard, err = cmd.StdinPipe(); err == nil {
+		err = cmd.Start()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	go func() {
+		_ = cmd.Wait()
+		close(term.ended)
+	}()
+	t.Cleanup(func() {
+		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGTERM)
+		<-term.ended
+		commands.Close()
+	})
+	return term
+}
+
+func (term *terminal) start(commands string) { fmt.Fprint(term.commands, commands) }
+
+// run returns when the commands, and all before them, have ended.
+func (term *terminal) run(commands string) {
+	term.runs++
+	prompt := fmt.Sprintf("prompt %d:", term.runs)
+	term.start(commands + "echo " + prompt + "\n")
+	term.await(prompt)
+}
+
+// await returns the first text on the screen that matches. A new machine compiles for minutes
+// before that, so only the end of the shell, or of the test's time, ends the wait.
+func (term *terminal) await(pattern string) string {
+	term.t.Helper()
+	for want := regexp.MustCompile(pattern); ; {
+		if found := want.FindString(term.screen.String()); found != "" {
+			return found
+		}
+		select {
+		case <-term.ended:
+			term.t.Fatalf("a command has failed before the terminal showed %q:\n%s", pattern, term.screen.String())
+		case <-time.After(50 * time.Millisecond):
+		}
+	}
+}
+
+func page(t *testing.T, url string) string {
+	t.Helper()
+	resp, err := http.Get(url)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+type output struct {
+	mu sync.Mutex
+	b  bytes.Buffer // guarded by mu
+}
+
+func (o *output) Write(p []byte) (int, error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.b.Write(p)
+}
+
+func (o *output) String() string {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.b.String()
+}
