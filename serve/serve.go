@@ -83,6 +83,10 @@ type Options struct {
 	// the password. By default the page names only the kind of store.
 	StoreURL string
 
+	// Explain puts an error of the store into words for the caller. By default only the Log has
+	// the error, because it may name addresses and users of the store.
+	Explain func(error) string
+
 	Metrics  http.Handler // served at /metrics. By default there is nothing
 	Log      *slog.Logger // hears of failures of the store, refused logins, losses and forced releases; at the level Debug also of grants and releases. Default [slog.Default]
 	Observer Observer     // for metrics

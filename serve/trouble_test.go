@@ -19,6 +19,18 @@ import (
 	"github.com/pawlock/pawl/serve"
 )
 
+func TestExplainTellsTheCallerTheCause(t *testing.T) {
+	b := &backendtest.Faulty{Backend: memory.New(nil)}
+	h := newHandler(t, b, &serve.Options{Explain: func(err error) string { return "because " + err.Error() }})
+	for _, err := range []error{errors.New("a broken pipe"), fs.ErrPermission, driver.ErrRefused, driver.ErrUnsupported, context.DeadlineExceeded} {
+		b.Fail(err, backendtest.Acquire)
+		_, got := do(t, h, request("POST", "/v1/acquire", object{"key": "k", "id": strings.Repeat("0", 32)}))
+		if text, _ := got["error"].(string); !strings.Contains(text, "(because "+err.Error()+")") {
+			t.Errorf("got %v, want the cause %q", got, err)
+		}
+	}
+}
+
 // Each request has an answer in time, and the answer has nothing of the store's error in it.
 func TestAStoreInTrouble(t *testing.T) {
 	const secret = "hunter2"

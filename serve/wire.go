@@ -2,6 +2,7 @@ package serve
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -72,7 +73,7 @@ func post[In any](h *Handler, f func(context.Context, user, In) answer) func(htt
 
 // storeFailed answers if the store has failed. The text says what is known of the request,
 // and nothing else: errors of clients may have addresses and names of users in them. They
-// go into the log.
+// go into the log, and to Options.Explain.
 func (h *Handler) storeFailed(op, key string, err error, unknown string) answer {
 	what := op
 	if key != "" {
@@ -85,16 +86,25 @@ func (h *Handler) storeFailed(op, key string, err error, unknown string) answer 
 	case errors.Is(err, errNotYours):
 		return failure(http.StatusForbidden, what+": "+err.Error())
 	case errors.Is(err, driver.ErrUnsupported):
-		return failure(http.StatusNotImplemented, fmt.Sprintf("%s: the store %s can't do that", what, h.traits.Name))
+		return failure(http.StatusNotImplemented, fmt.Sprintf("%s: the store %s can't do that%s", what, h.traits.Name, h.cause(err)))
 	}
 	h.opts.Log.Warn("the store has failed", "op", op, "key", key, "store", h.traits.Name, "error", err)
+	cause := h.cause(err)
 	switch {
 	case errors.Is(err, fs.ErrPermission):
-		return failure(http.StatusBadGateway, fmt.Sprintf("%s: the store %s does not permit it to this server, whose log says more", what, h.traits.Name))
+		return failure(http.StatusBadGateway, fmt.Sprintf("%s: the store %s does not permit it to this server%s", what, h.traits.Name, cmp.Or(cause, ", whose log says more")))
 	case errors.Is(err, driver.ErrRefused), errors.Is(err, driver.ErrClosed):
-		return failure(http.StatusServiceUnavailable, fmt.Sprintf("%s: the store %s takes no such requests now, and nothing was done. Try again", what, h.traits.Name))
+		return failure(http.StatusServiceUnavailable, fmt.Sprintf("%s: the store %s takes no such requests now%s, and nothing was done. Try again", what, h.traits.Name, cause))
 	case errors.Is(err, context.DeadlineExceeded):
-		return failure(http.StatusGatewayTimeout, fmt.Sprintf("%s: the store %s did not answer in time. %s", what, h.traits.Name, unknown))
+		return failure(http.StatusGatewayTimeout, fmt.Sprintf("%s: the store %s did not answer in time%s. %s", what, h.traits.Name, cause, unknown))
 	}
-	return failure(http.StatusBadGateway, fmt.Sprintf("%s: the store %s has failed. %s", what, h.traits.Name, unknown))
+	return failure(http.StatusBadGateway, fmt.Sprintf("%s: the store %s has failed%s. %s", what, h.traits.Name, cause, unknown))
+}
+
+// cause returns what the caller may know of err, as a part of a sentence.
+func (h *Handler) cause(err error) string {
+	if h.opts.Explain == nil {
+		return ""
+	}
+	return " (" + h.opts.Explain(err) + ")"
 }

@@ -25,6 +25,7 @@ import (
 type serveFlags struct {
 	listen, users, rights, header, cert, key string
 	hosts, operators                         []string
+	private                                  bool
 }
 
 func (f serveFlags) hasUsers() bool { return f.users != "" || f.header != "" }
@@ -45,6 +46,8 @@ To share a server among teams, give --rights a file with lines such as "billing:
 viewer looks, a locker also acquires locks, and an operator also breaks those of others. A user with prefixes sees
 and uses only the keys that begin with them.
 
+The packages for Python and Node need no server of yours: they start one with --private.
+
 The locks are in the store, so you lose none if the server stops. You can run several servers with one store.`,
 		Example: `  pawl serve                                     # for this machine, at http://localhost:7295
 
@@ -53,6 +56,10 @@ The locks are in the store, so you lose none if the server stops. You can run se
 		Args: usageArgs(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
+			case f.private && (f.hasUsers() || f.rights+f.cert+f.key != "" || f.hosts != nil || f.operators != nil || cmd.Flags().Changed("listen")):
+				return usage("--private serves only its caller, on a socket of its own: leave out the other flags of pawl serve")
+			case f.private:
+				return p.servePrivately()
 			case (f.cert == "") != (f.key == ""):
 				return usage("give both --tls-cert and --tls-key")
 			case f.rights != "" && f.operators != nil:
@@ -79,6 +86,7 @@ The locks are in the store, so you lose none if the server stops. You can run se
 	flags.StringSliceVar(&f.operators, "operators", nil, "`names` of the users who may acquire and break locks; the others only look (default all)")
 	flags.StringVar(&f.cert, "tls-cert", "", "PEM `file` with the certificate of this server and its chain, for HTTPS")
 	flags.StringVar(&f.key, "tls-key", "", "PEM `file` with the key of --tls-cert")
+	flags.BoolVar(&f.private, "private", false, "serve only this user, as the packages for Python and Node do: print the path of a Unix socket as JSON, and end when standard input is closed")
 	return cmd
 }
 

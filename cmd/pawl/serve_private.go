@@ -1,0 +1,123 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
+	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	"github.com/pawlock/pawl/cmd/pawl/internal/proc"
+	"github.com/pawlock/pawl/serve"
+)
+
+// servePrivately serves the process that has started this one, and its forks. It ends when the
+// last of them has closed the pipe that is our standard input, or has died.
+func (p *program) servePrivately() error {
+	// Ctrl-C is for our users, which need us to release their locks. If Setsid fails, we lead a
+	// process group already.
+	_, _ = syscall.Setsid()
+	signal.Ignore(syscall.SIGINT, syscall.SIGHUP)
+	proc.CatchPipe() // nobody reads our output after the start
+	stopped, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	defer stop()
+
+	if len(p.urls) == 0 {
+		return fail(exitConfig, "--private needs a store: set PAWL_URL")
+	}
+	s, err := p.openStore()
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	options := &serve.Options{Log: slog.New(slog.DiscardHandler), Explain: s.explainer()}
+	handler, err := serve.New(s.Backend, options)
+	if err != nil {
+		return fail(exitConfig, "cannot serve %s: %v", s.name, err)
+	}
+	listener, err := listenPrivately(os.TempDir(), "/tmp", "/dev/shm")
+	if err != nil {
+		return fail(exitInternal, "cannot make a socket: %v; set TMPDIR to a directory with a short name that you may write to", err)
+	}
+	socket := listener.Addr().String()
+	defer os.RemoveAll(filepath.Dir(socket))
+
+	// There is no limit for a request: a user that was paused in the middle of one goes on with it.
+	server := &http.Server{Handler: handler, ErrorLog: slog.NewLogLogger(slog.DiscardHandler, slog.LevelDebug)}
+	served := make(chan error, 1)
+	go func() { served <- server.Serve(listener) }()
+	_ = json.NewEncoder(p.out).Encode(map[string]string{"socket": socket}) // if nobody reads it, our input ends too
+	go func() {
+		_, _ = io.Copy(io.Discard, os.Stdin)
+		stop()
+	}()
+	select {
+	case <-stopped.Done():
+	case err := <-served:
+		return fail(exitInternal, "the server has ended: %v", err)
+	}
+	_ = handler.Close()
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	defer cancel()
+	_ = server.Shutdown(ctx) // a last release may still be on its way to the store
+	return nil
+}
+
+// listenPrivately listens in a new directory that only this user can enter. It tries each parent,
+// because one may be read-only, or too long for the name of a socket.
+func listenPrivately(parents ...string) (net.Listener, error) {
+	var first error
+	for _, parent := range parents {
+		listener, err := listenBelow(parent)
+		if err == nil {
+			return listener, nil
+		}
+		if first == nil {
+			first = err
+		}
+	}
+	return nil, first
+}
+
+func listenBelow(parent string) (net.Listener, error) {
+	parent, err := filepath.Abs(parent) // our users may change their directory
+	if err != nil {
+		return nil, err
+	}
+	dir, err := os.MkdirTemp(parent, "pawl-") // with the mode 0700
+	if err != nil {
+		return nil, err
+	}
+	listener, err := net.Listen("unix", filepath.Join(dir, "socket"))
+	if err != nil {
+		return nil, errors.Join(err, os.Remove(dir))
+	}
+	return listener, nil
+}
+
+// explainer returns a function that puts an error of s into the words of the other commands.
+func (s *store) explainer() func(error) string {
+	var looking sync.Mutex // a thousand renewals that fail must not each look at the servers
+	return func(err error) string {
+		if looking.TryLock() {
+			err = s.explain(err)
+			looking.Unlock()
+		}
+		verb := "use"
+		if fault.Outage(err) {
+			verb = fault.Cannot(err)
+		}
+		return fmt.Sprintf("cannot %s %s: %s", verb, s.name, plain.Text(fault.Reason(err)))
+	}
+}
