@@ -93,7 +93,7 @@ func (c *contest) play(t *testing.T, r rival) {
 	for n, began := 1, time.Now(); c.unfinished.Load() > 0; {
 		sent := time.Now()
 		held, err := r.acquire()
-		if time.Since(began) > 5*hung {
+		if time.Since(began) > 3*hung {
 			t.Errorf("the contest does not end: %s is at turn %d, error %v", r.name, n, err)
 			c.unfinished.Store(0)
 		}

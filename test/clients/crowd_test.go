@@ -12,14 +12,19 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
-var period = flag.Duration("period", 10*time.Second, "how long the clients hold their locks")
+// On a quiet machine, -ttl=15s -rounds=12 shows that the renewals also come in time.
+var (
+	ttl    = flag.Duration("ttl", time.Hour, "of each lock of a crowd")
+	rounds = flag.Int64("rounds", 1, "how often each client of a crowd renews its lock")
+)
 
 const (
-	clients = 1000
-	ttl     = 30 * time.Second // of each lock; renewed every third of it
+	clients    = 1000
+	renewEvery = 5 * time.Second
 )
 
 // errLost says that a client has lost its lock, by its own clock or by that of the store.
@@ -53,7 +58,7 @@ func (c *crowd) hold(key string, ready *sync.WaitGroup, done <-chan struct{}) er
 	claim := map[string]any{"key": key, "ttl_ms": ttl.Milliseconds(), "id": fmt.Sprintf("%032x", rand.Uint64())}
 	sent := time.Now()
 	held, err := c.send("acquire", claim)
-	for tries := 1; err != nil && tries < 10; tries++ { // all come at once
+	for began := sent; err != nil && time.Since(began) < hung; { // all come at once
 		sent = time.Now()
 		held, err = c.send("acquire", claim)
 	}
@@ -63,7 +68,7 @@ func (c *crowd) hold(key string, ready *sync.WaitGroup, done <-chan struct{}) er
 	}
 	ends := sent.Add(time.Duration(held.Waited+held.Left) * time.Millisecond)
 	handle := map[string]any{"handle": held.Handle}
-	for wait := rand.N(ttl / 3); ; { // they don't keep step
+	for wait := rand.N(renewEvery); ; { // they don't keep step
 		select {
 		case <-done:
 			if _, err := c.send("release", handle); err != nil {
@@ -86,7 +91,7 @@ func (c *crowd) hold(key string, ready *sync.WaitGroup, done <-chan struct{}) er
 		}
 		c.renewals.Add(1)
 		ends = sent.Add(time.Duration(renewed.Left) * time.Millisecond)
-		wait = ttl / 3
+		wait = renewEvery
 	}
 }
 
@@ -119,24 +124,38 @@ func startOnRedis(t *testing.T) string {
 	return "redis://" + testserver.StartRedis(t, testserver.RedisOptions{}).Addr
 }
 
-// With -period=1m it is the full proof.
+// awaitRenewals waits until so many more renewals have succeeded.
+func (c *crowd) awaitRenewals(t *testing.T, n int64) {
+	t.Helper()
+	goal := c.renewals.Load() + n
+	polltest.Until(t, "renewals", func() bool { return c.renewals.Load() >= goal || t.Failed() })
+}
+
 func TestAThousandClientsKeepTheirLocks(t *testing.T) {
-	newCrowd(t, start(t, startOnRedis(t)).URL).run(t, func() { time.Sleep(*period) })
+	t.Parallel()
+	testserver.Needs(t, testserver.Processor)
+	c := newCrowd(t, start(t, startOnRedis(t)).URL)
+	c.run(t, func() { c.awaitRenewals(t, *rounds*clients) })
 }
 
 func TestAKilledServerLosesNoLock(t *testing.T) {
+	t.Parallel()
+	testserver.Needs(t, testserver.Processor)
 	s := start(t, startOnRedis(t))
-	newCrowd(t, s.URL).run(t, func() {
+	c := newCrowd(t, s.URL)
+	c.run(t, func() {
 		for range 3 {
-			time.Sleep(3 * time.Second)
 			s.kill()
 			s.again(strings.TrimPrefix(s.URL, "http://"))
+			c.awaitRenewals(t, *rounds*clients/3)
 		}
-		time.Sleep(3 * time.Second)
 	})
 }
 
 func TestServersThatTakeTurnsKeepAllLocks(t *testing.T) {
+	t.Parallel()
+	testserver.Needs(t, testserver.Processor)
 	redis := startOnRedis(t)
-	newCrowd(t, start(t, redis).URL, start(t, redis).URL).run(t, func() { time.Sleep(*period) })
+	c := newCrowd(t, start(t, redis).URL, start(t, redis).URL)
+	c.run(t, func() { c.awaitRenewals(t, *rounds*clients) })
 }

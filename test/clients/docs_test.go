@@ -12,7 +12,7 @@ import (
 )
 
 // blocks returns the code of a page in a language that begins with begin, at least one block.
-func blocks(t *testing.T, page, lang, begin string) (found []string) {
+func blocks(t testing.TB, page, lang, begin string) (found []string) {
 	t.Helper()
 	text, err := os.ReadFile("../../docs/" + page)
 	if err != nil {
@@ -41,28 +41,8 @@ func change(t *testing.T, text string, pairs ...string) string {
 	return text
 }
 
-func TestTheProgramsOfTheDocument(t *testing.T) {
-	t.Parallel()
-	url := start(t, "file://"+t.TempDir()).URL
-	for lang, command := range map[string]func(*testing.T, string) *exec.Cmd{
-		"python": func(t *testing.T, code string) *exec.Cmd { return python(t, "-c", code) },
-		"js":     func(t *testing.T, code string) *exec.Cmd { return node(t, "--input-type=module", "-e", code) },
-	} {
-		for _, code := range blocks(t, "clients.md", lang, "") {
-			t.Run(lang, func(t *testing.T) {
-				if lines := strings.Count(code, "\n"); lines > 10 {
-					t.Errorf("got %d lines, want at most 10", lines)
-				}
-				out := output(t, command(t, change(t, code, "http://localhost:7295", url)))
-				if !regexp.MustCompile(`^paying with token [1-9][0-9]*\n$`).MatchString(out) {
-					t.Errorf("got %q, want only the token", out)
-				}
-			})
-		}
-	}
-}
-
 func TestTheFirstRequestOfTheDocument(t *testing.T) {
+	t.Parallel()
 	testserver.Require(t, "curl", "curl")
 	command := change(t, blocks(t, "http.md", "sh", "curl")[0], "http://localhost:7295", start(t, "file://"+t.TempDir()).URL)
 	out, err := exec.Command("sh", "-c", command).Output()
@@ -75,7 +55,7 @@ func TestTheStatementOfTheDocumentRefusesALateWrite(t *testing.T) {
 	t.Parallel()
 	const late, next = 1797851000428621, 1797851000428622
 	testserver.Require(t, "postgres", "psql")
-	server := testserver.StartPostgres(t)
+	server := testserver.SharedPostgres(t)
 	host, port, _ := strings.Cut(server.Addr, ":")
 	psql := func(sql string, args ...string) string {
 		cmd := exec.Command("psql", append([]string{"-h", host, "-p", port, "-U", "postgres", "-v", "ON_ERROR_STOP=1"}, args...)...)

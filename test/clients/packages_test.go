@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"sync"
 	"testing"
 
@@ -21,7 +22,7 @@ type project struct {
 var pythonProject, nodeProject project
 
 // install runs script once beside a copy of clients/NAME, removes the copy, and returns the folder.
-func (p *project) install(t *testing.T, name, script string, env ...string) string {
+func (p *project) install(t testing.TB, name, script string, env ...string) string {
 	t.Helper()
 	dir := filepath.Join(filepath.Dir(pawl), name)
 	p.once.Do(func() {
@@ -42,20 +43,34 @@ func (p *project) install(t *testing.T, name, script string, env ...string) stri
 	return dir
 }
 
-// python returns a command of a Python that has the wheel.
-func python(t *testing.T, args ...string) *exec.Cmd {
+// debian names the Python that has the modules of Debian's packages.
+const debian = "/usr/bin/python3"
+
+// python returns a command of a Python that finds the installed wheel: debian, or one of .ci/conda.
+func python(t testing.TB, which string, args ...string) *exec.Cmd {
 	t.Helper()
 	const venv = `"$PYTHON" -m venv --without-pip --system-site-packages venv; . venv/bin/activate; `
-	dir := pythonProject.install(t, "python", venv+blocks(t, "clients.md", "sh", "python3")[0],
+	dir := pythonProject.install(t, "python", venv+blocks(t, "clients.md", "sh", "python3")[0]+"ln -s venv/lib/python3.??/site-packages site",
 		"PYTHON="+testserver.Conda(t, "python", "python"), "PIP_NO_INDEX=1",
 		"PIP_NO_BUILD_ISOLATION=0") // 0 turns the isolation off, so pip takes the setuptools that is there
-	cmd := exec.CommandContext(t.Context(), filepath.Join(dir, "venv/bin/python"), args...)
-	cmd.Dir = dir
+	if which != debian {
+		which = testserver.Conda(t, which, "python")
+	}
+	cmd := exec.CommandContext(t.Context(), which, args...)
+	cmd.Dir, cmd.Env = dir, append(os.Environ(), "PYTHONPATH="+filepath.Join(dir, "site"))
 	return cmd
 }
 
+// requireModule skips or fails the test unless Debian's Python has the module name.
+func requireModule(t testing.TB, name string) {
+	t.Helper()
+	if _, err := os.Stat("/usr/lib/python3/dist-packages/" + name); err != nil {
+		testserver.Miss(t, "python3-"+name, "Debian's package python3-"+name+" is not installed")
+	}
+}
+
 // node returns a command of a Node that has the file of npm pack.
-func node(t *testing.T, args ...string) *exec.Cmd {
+func node(t testing.TB, args ...string) *exec.Cmd {
 	t.Helper()
 	testserver.Require(t, "node", "node", "npm")
 	cmd := exec.CommandContext(t.Context(), "node", args...)
@@ -64,7 +79,20 @@ func node(t *testing.T, args ...string) *exec.Cmd {
 	return cmd
 }
 
-func output(t *testing.T, cmd *exec.Cmd) string {
+// npmPackage returns the path of a package that .ci/clients has put into .bin/folder.
+func npmPackage(t testing.TB, folder, name string) string {
+	t.Helper()
+	path, err := filepath.Abs(filepath.Join("../../.bin", folder, "node_modules", name))
+	if err == nil {
+		_, err = os.Stat(path)
+	}
+	if err != nil {
+		testserver.Miss(t, "node", err.Error()+": .ci/clients tools gets it")
+	}
+	return path
+}
+
+func output(t testing.TB, cmd *exec.Cmd) string {
 	t.Helper()
 	out, err := cmd.CombinedOutput()
 	if err != nil {
@@ -75,19 +103,46 @@ func output(t *testing.T, cmd *exec.Cmd) string {
 
 func TestThePythonPackage(t *testing.T) {
 	t.Parallel()
-	output(t, python(t, "-c", `from importlib.resources import files; assert (files("pawlock") / "py.typed").is_file()`))
-	cmd := python(t, "-m", "unittest")
-	cmd.Env = append(os.Environ(), "PAWL_TEST_SERVER="+start(t, startOnRedis(t)).URL)
-	if out := output(t, cmd); !regexp.MustCompile(`Ran [1-9].*\n\nOK\n`).MatchString(out) {
-		t.Errorf("got %s, want that all tests ran", out)
+	for _, which := range []string{"python-oldest", "python-newest"} {
+		t.Run(which, func(t *testing.T) {
+			t.Parallel()
+			cmd := python(t, which, "-m", "unittest")
+			if _, err := os.Stat(filepath.Join(cmd.Dir, "site/pawlock/py.typed")); err != nil {
+				t.Error(err)
+			}
+			cmd.Env = append(cmd.Env, "PAWL_TEST_SERVER="+start(t, "mem://").URL)
+			if out := output(t, cmd); !regexp.MustCompile(`Ran [1-9].*\n\nOK\n`).MatchString(out) {
+				t.Errorf("got %s, want that all tests ran", out)
+			}
+		})
 	}
 }
 
 func TestTheNodePackage(t *testing.T) {
 	t.Parallel()
-	cmd := node(t, "client.test.mjs")
-	output(t, cmd)
-	if _, err := os.Stat(filepath.Join(cmd.Dir, "node_modules/pawlock/dist/index.d.ts")); err != nil {
-		t.Error(err)
+	output(t, node(t, "client.test.mjs"))
+	output(t, node(t, "private.test.mjs"))
+}
+
+// A bundle in ESM has no require. The program must also end by itself, beside its private server.
+func TestABundleOfEsbuild(t *testing.T) {
+	t.Parallel()
+	const use = `; new Client("mem://").mutex("k").run(({ token }) => console.log(typeof token));`
+	for i, tt := range []struct{ code, flags string }{
+		{`import { Client } from "pawlock"`, "--format=esm"},
+		{`import all from "pawlock"; const { Client } = all`, "--format=esm --conditions=production --minify"},
+		{`const { Client } = require("pawlock")`, "--format=esm"},
+		{`const { Client } = require("pawlock")`, "--format=cjs"},
+	} {
+		bundle := filepath.Join(t.TempDir(), fmt.Sprint(i, ".mjs"))
+		if tt.flags == "--format=cjs" {
+			bundle += ".cjs"
+		}
+		cmd := node(t, npmPackage(t, "clients-users", "esbuild/bin/esbuild"), "--bundle", "--platform=node", "--outfile="+bundle)
+		cmd.Args, cmd.Stdin = append(cmd.Args, strings.Fields(tt.flags)...), strings.NewReader(tt.code+use)
+		output(t, cmd)
+		if got := output(t, node(t, bundle)); got != "bigint\n" {
+			t.Errorf("%s with %s: got %q, want a token", tt.code, tt.flags, got)
+		}
 	}
 }

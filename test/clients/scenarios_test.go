@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -26,37 +27,56 @@ const (
 
 func TestScenarios(t *testing.T) {
 	t.Parallel()
-	redis := testserver.StartRedis(t, testserver.RedisOptions{})
+	redis := testserver.SharedRedis(t)
 	store := "redis://" + redis.Addr
 	url := start(t, store).URL
-	for name, play := range map[string]func(scene){
-		"try and wait":         tryAndWait,
-		"semaphore":            semaphore,
-		"readers and writers":  readersAndWriters,
-		"once":                 once,
-		"hundreds of locks":    hundredsOfLocks,
-		"many want one key":    manyWantOneKey,
-		"cancelled acquire":    cancelledAcquire,
-		"forced release":       forcedRelease,
-		"stopped server":       stoppedServer,
-		"restarted server":     restartedServer,
-		"silent server":        silentServer,
-		"loss at a release":    lossAtARelease,
-		"lost answers":         lostAnswers,
-		"blocked event loop":   blockedEventLoop,
-		"logins and an own CA": loginsAndAnOwnCA,
+	type scenarios map[string]func(scene)
+	common := scenarios{
+		"try and wait":        tryAndWait,
+		"semaphore":           semaphore,
+		"readers and writers": readersAndWriters,
+		"once":                once,
+		"hundreds of locks":   hundredsOfLocks,
+		"many want one key":   manyWantOneKey,
+		"cancelled acquire":   cancelledAcquire,
+		"asked and forced":    askedAndForced,
+		"longest hold":        longestHold,
+		"silence":             silence,
+		"blocked event loop":  blockedEventLoop,
+	}
+	for _, server := range []struct {
+		kind, target string
+		own          scenarios
+	}{
+		{"shared", url, scenarios{
+			"a long wait":          aLongWait,
+			"cancelled on the way": cancelledOnTheWay,
+			"stopped server":       stoppedServer,
+			"restarted server":     restartedServer,
+			"loss at a release":    lossAtARelease,
+			"lost answers":         lostAnswers,
+			"logins and an own CA": loginsAndAnOwnCA,
+		}},
+		{"private", store, scenarios{
+			"life of the server": lifeOfAPrivateServer,
+			"killed server":      killedPrivateServer,
+			"wrong store":        wrongStore,
+		}},
 	} {
-		for _, flavour := range flavours {
-			t.Run(name+"/"+flavour, func(t *testing.T) {
-				t.Parallel()
-				play(scene{t, flavour, redis, store, url, t.Name() + `/Müller "🔒"`})
-			})
+		maps.Copy(server.own, common)
+		for name, play := range server.own {
+			for _, flavour := range flavours {
+				t.Run(name+"/"+server.kind+"/"+flavour, func(t *testing.T) {
+					t.Parallel()
+					play(scene{t, flavour, redis, store, url, server.target, testserver.Unique() + `/Müller "🔒"`})
+				})
+			}
 		}
 	}
 }
 
 func tryAndWait(s scene) {
-	w := s.worker(s.url)
+	w := s.worker(s.target)
 	first := w.ask(s.key, "ttl", long, "wait", 0)
 	token := first.token()
 	if want := s.await(1, 0).Holders[0].Token; token != want {
@@ -66,9 +86,18 @@ func tryAndWait(s scene) {
 	w.ask(s.key, "wait", 300, "ttl", long).want("LockHeldError")
 	s.await(1, 0)
 	w.ask("").want("PawlError")
+	second := w.ask(s.key, "ttl", long)
+	s.await(1, 1)
+	first.do("fail").want("SyntaxError")
+	takeTurns(s, token, second)
+}
 
-	// The second waiter sends several requests, and stays ahead of the third, which sends one.
+// The second waiter sends several requests, and stays ahead of the third, which sends one.
+func aLongWait(s scene) {
 	g := startGateway(s.T, s.url)
+	w := s.worker(s.url)
+	first := w.ask(s.key, "ttl", long)
+	token := first.token()
 	second := s.worker(g.URL).ask(s.key, "ttl", short, "wait", long)
 	ahead := s.await(1, 1).Waiters[0]
 	third := w.ask(s.key, "ttl", long)
@@ -78,7 +107,7 @@ func tryAndWait(s scene) {
 	if got := s.await(1, 2).Waiters[0]; got != ahead {
 		s.Errorf("got %v at the head of the queue, want %v", got, ahead)
 	}
-	first.do("fail").want("SyntaxError")
+	first.leave()
 	takeTurns(s, token, second, third)
 }
 
@@ -109,7 +138,7 @@ func wantBusy(s scene, args ...string) {
 }
 
 func semaphore(s scene) {
-	w := s.worker(s.url)
+	w := s.worker(s.target)
 	first := w.hold(s.key, "slots", 2)
 	output(s.T, exec.Command(pawl, "run", "-n", "--slots=2", "--url", s.store, s.key, "true"))
 	w.hold(s.key, "slots", 2)
@@ -121,7 +150,7 @@ func semaphore(s scene) {
 }
 
 func readersAndWriters(s scene) {
-	w := s.worker(s.url)
+	w := s.worker(s.target)
 	a, b := w.hold(s.key, "kind", "read"), w.hold(s.key, "kind", "read")
 	writer := w.ask(s.key, "kind", "write")
 	s.await(2, 1)
@@ -133,7 +162,7 @@ func readersAndWriters(s scene) {
 }
 
 func once(s scene) {
-	w := s.worker(s.url)
+	w := s.worker(s.target)
 	w.hold(s.key, "every", long).do("retry").want("left")
 	w.hold(s.key, "every", long).do("fail").want("SyntaxError")
 	w.ask(s.key, "every", long).want("LockHeldError")
@@ -143,17 +172,18 @@ func once(s scene) {
 }
 
 func hundredsOfLocks(s scene) {
-	const locks = 300
-	g := startGateway(s.T, s.url)
-	w := s.worker(g.URL)
+	const locks, ttl = 200, 60_000
+	w := s.worker(s.target)
 	var all []*block
+	var keys []string
 	for i := range locks {
-		all = append(all, w.ask(fmt.Sprint(s.key, i), "ttl", 60_000))
+		keys = append(keys, fmt.Sprint(s.key, i))
+		all = append(all, w.ask(keys[i], "ttl", ttl))
 	}
 	for _, b := range all {
 		b.want("held")
 	}
-	polltest.Until(s.T, "as many renewals as locks", func() bool { return g.count("renew") >= locks })
+	awaitRenewal(s.T, s.redis, ttl, keys...)
 	for _, b := range all {
 		b.do("leave")
 	}
@@ -164,11 +194,11 @@ func hundredsOfLocks(s scene) {
 
 // There are more waiters than a pool of asyncio has threads.
 func manyWantOneKey(s scene) {
-	w := s.worker(s.url)
+	w := s.worker(s.target)
 	holder := w.hold(s.key)
 	var waiters []*block
 	for range 40 {
-		waiters = append(waiters, w.ask(s.key))
+		waiters = append(waiters, w.ask(s.key, "ttl", long))
 	}
 	token := s.await(1, len(waiters)).Holders[0].Token
 	holder.leave()
@@ -176,18 +206,20 @@ func manyWantOneKey(s scene) {
 }
 
 func cancelledAcquire(s scene) {
-	g := startGateway(s.T, s.url)
-	w := s.worker(g.URL)
+	w := s.worker(s.target)
 	holder := w.hold(s.key, "ttl", long)
 	waiter := w.ask(s.key, "ttl", long, "cancellable", true)
 	s.await(1, 1)
 	waiter.do("cancel").want("cancelled")
 	s.await(1, 0)
 	holder.leave()
+}
 
+func cancelledOnTheWay(s scene) {
 	// The store has granted a period, and the client does not know it.
+	g := startGateway(s.T, s.url)
 	g.spoil("acquire", withholdAnswer)
-	waiter = w.ask(s.key, "every", long, "ttl", long, "wait", long, "cancellable", true)
+	waiter := s.worker(g.URL).ask(s.key, "every", long, "ttl", long, "wait", long, "cancellable", true)
 	s.await(1, 0)
 	waiter.do("cancel").want("cancelled")
 	s.await(0, 0)
@@ -215,19 +247,26 @@ func cancelledAcquire(s scene) {
 	s.await(0, 0)
 }
 
-func forcedRelease(s scene) {
-	g := startGateway(s.T, s.url)
-	w := s.worker(g.URL)
-	other, b := w.hold(s.key+"2"), w.hold(s.key, "ttl", short)
+func askedAndForced(s scene) {
+	w := s.worker(s.target)
+	other, b := w.hold(s.key+"2"), w.hold(s.key, "ttl", short, "listen", true)
+	if _, err := send(http.DefaultClient, s.url, "ask", object{"key": s.key, "why": "deploying"}); err != nil {
+		s.Fatal(err)
+	}
+	s.wantText(b.want("asked"), "a user of pawl serve: deploying")
+	b.do("check").want("valid")
 	s.force()
 	s.wantText(b.wantLoss(), "stuck since noon")
 	other.leave()
+}
 
-	// No renewal comes, so only the release can tell, and its first try fails.
-	b = w.hold(s.key, "ttl", long)
-	s.force()
-	g.spoil("release", errorPage(502))
-	s.wantText(b.do("leave").want("LockLostError"), "stuck since noon")
+// The holder is told, and the key stays taken until it has stopped its work.
+func longestHold(s scene) {
+	b := s.worker(s.target).hold(s.key, "ttl", long, "max_hold", short)
+	b.awaitLoss()
+	s.await(1, 0)
+	s.wantText(b.wantLoss(), "is over")
+	s.await(0, 0)
 }
 
 // Each lock has its own deadline, also after a nested lock has come and gone.
@@ -273,14 +312,14 @@ func restartedServer(s scene) {
 	released.want("left")
 	waiter.want("held")
 	s.await(1, 0)
-	s.staysHeld(s.key + "2")
-	s.staysHeld(s.key + "2")
+	awaitRenewal(s.T, s.redis, 2*short, s.key+"2")
 	renewed.leave()
 }
 
-func silentServer(s scene) {
-	wire := testserver.StartProxy(s.T, strings.TrimPrefix(s.url, "http://"))
-	w := s.worker("http://" + wire.Addr)
+// The shared server, or the store of the private one, answers nothing.
+func silence(s scene) {
+	wire, url := s.proxied()
+	w := s.worker(url)
 	checked, unchecked := w.hold(s.key, "ttl", short), w.hold(s.key+"2", "ttl", short)
 	wire.Blackhole()
 	try := w.ask(s.key+"3", "wait", 0)
@@ -316,6 +355,12 @@ func lossAtARelease(s scene) {
 	g.spoil("release", errorPage(429), halveRequest(s.url), stoppingServer(s.T))
 	b.do("leave").want("LockLostError")
 
+	// This try may have arrived, but the store knows of a forced release.
+	b = w.hold(s.key, "ttl", long)
+	s.force()
+	g.spoil("release", errorPage(502))
+	s.wantText(b.do("leave").want("LockLostError"), "stuck since noon")
+
 	// A proxy sends a release twice, and the lock was sound.
 	g.spoil("release", sendTwice)
 	w.hold(s.key, "ttl", long).leave()
@@ -334,7 +379,7 @@ func lossAtARelease(s scene) {
 
 // Python renews in threads and keeps the lock. Node loses it, and knows before any timer fires.
 func blockedEventLoop(s scene) {
-	b := s.worker(s.url).hold(s.key, "ttl", short)
+	b := s.worker(s.target).hold(s.key, "ttl", short)
 	file := filepath.Join(s.TempDir(), "go on")
 	b.do("check", "until", file).want("blocked")
 	if s.flavour == "node" {
@@ -344,7 +389,7 @@ func blockedEventLoop(s scene) {
 		b.wantLoss()
 		return
 	}
-	s.staysHeld(s.key)
+	awaitRenewal(s.T, s.redis, short, s.key)
 	write(s, file, "")
 	b.want("valid")
 	b.leave()

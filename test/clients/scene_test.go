@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/pawlock/pawl/internal/testserver"
 
@@ -20,7 +21,15 @@ type scene struct {
 	redis   *testserver.Redis
 	store   string // the URL of redis
 	url     string // of the shared server
+	target  string // what the workers get: url, or store for a private server
 	key     string // no other scene has a key that begins so
+}
+
+// proxied returns a proxy in front of the target, and the URL that leads through it.
+func (s scene) proxied() (*testserver.Proxy, string) {
+	scheme, address, _ := strings.Cut(s.target, "://")
+	wire := testserver.StartProxy(s.T, address)
+	return wire, scheme + "://" + wire.Addr
 }
 
 func (s scene) worker(url string) *worker {
@@ -28,14 +37,13 @@ func (s scene) worker(url string) *worker {
 	return startWorker(s.T, s.flavour, object{"url": url})
 }
 
-// take waits for key, and returns its token.
-func (s scene) take(key string) uint64 {
+// take waits until it holds key.
+func (s scene) take(key string) {
 	s.Helper()
-	g, err := send(http.DefaultClient, s.url, "acquire", object{"key": key, "wait_ms": hung.Milliseconds()})
-	if err != nil {
-		s.Fatal(err)
-	}
-	return g.Token
+	polltest.UntilNil(s.T, "the lock "+key, func() error {
+		_, err := send(http.DefaultClient, s.url, "acquire", object{"key": key, "wait_ms": 30_000})
+		return err
+	})
 }
 
 type lockState struct {
@@ -80,12 +88,20 @@ func (s scene) erase() {
 	}
 }
 
-// staysHeld tries to get key for longer than a short TTL, and must fail.
-func (s scene) staysHeld(key string) {
-	s.Helper()
-	_, err := send(http.DefaultClient, s.url, "acquire", object{"key": key, "wait_ms": short + 500})
-	if status(err) != http.StatusLocked {
-		s.Fatalf("a rival got %v, want 423", err)
+// awaitRenewal waits until each key was renewed after this call. ttl is that of their locks, in milliseconds.
+func awaitRenewal(t *testing.T, redis *testserver.Redis, ttl int, keys ...string) {
+	t.Helper()
+	c, began := redis.Client(), time.Now()
+	for _, key := range keys {
+		polltest.Until(t, "a renewal of "+key, func() bool {
+			passed := time.Since(began).Milliseconds() // before the request, so a pause can only make it too small
+			answer, err := c.Do(t.Context(), "PTTL", "lock:"+key)
+			left, _ := answer.(int64)
+			if left <= 0 {
+				t.Fatalf("got %v and %v as the TTL of %s, want that it is held", answer, err, key)
+			}
+			return passed+left > int64(ttl)+100
+		})
 	}
 }
 

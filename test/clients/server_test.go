@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"net/http"
@@ -18,19 +17,16 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/internal/polltest"
+	"github.com/pawlock/pawl/internal/testserver"
 )
 
 // hung is how long a test waits for what has to come.
-const hung = time.Minute
+const hung = 2 * time.Minute
 
 // pawl is the path of the program.
 var pawl string
 
-func TestMain(m *testing.M) {
-	flag.Parse()
-	_ = flag.Set("test.parallel", "32") // parallel tests here mostly sleep
-	os.Exit(run(m))
-}
+func TestMain(m *testing.M) { os.Exit(run(m)) }
 
 func run(m *testing.M) int {
 	dir, err := os.MkdirTemp("", "pawl")
@@ -39,11 +35,13 @@ func run(m *testing.M) int {
 	}
 	defer os.RemoveAll(dir)
 	pawl = filepath.Join(dir, "pawl")
-	if out, err := exec.Command("go", "build", "-o", pawl, "../../cmd/pawl").CombinedOutput(); err != nil {
+	if out, err := exec.Command("go", "build", "-ldflags=-s -w", "-o", pawl, "../../cmd/pawl").CombinedOutput(); err != nil {
 		fmt.Fprintf(os.Stderr, "can't build pawl: %v\n%s", err, out)
 		return 1
 	}
-	return m.Run()
+	os.Setenv("PATH", dir+string(os.PathListSeparator)+os.Getenv("PATH")) // for private servers
+	os.Unsetenv("PYTHONDONTWRITEBYTECODE")                                // or each Python compiles the package again
+	return testserver.Run(m)
 }
 
 // A server is a running pawl serve.

@@ -39,9 +39,10 @@ func get(t *testing.T, url string, header ...string) (int, string) {
 // Two servers behind a load balancer know the same: what one has granted, the other shows,
 // renews and breaks.
 func TestTwoServersAnswerAlike(t *testing.T) {
+	t.Parallel()
 	redis := startOnRedis(t)
 	a, b := start(t, redis).URL, start(t, redis).URL
-	held, err := send(http.DefaultClient, a, "acquire", map[string]any{"key": "k", "label": "worker"})
+	held, err := send(http.DefaultClient, a, "acquire", map[string]any{"key": "k", "label": "worker", "ttl_ms": long})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -125,6 +126,7 @@ func TestSlowClientsDelayNobody(t *testing.T) {
 // A page of another site can reach a server on this machine, through the browser of somebody
 // who works here.
 func TestPagesOfOtherSitesAreRefused(t *testing.T) {
+	t.Parallel()
 	s := start(t, "file://"+t.TempDir())
 	for _, path := range []string{"/", "/v1/locks", "/v1/events", "/metrics"} {
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, s.URL+path, nil)

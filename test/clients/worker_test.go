@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"strconv"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -20,8 +21,8 @@ import (
 //
 // With "until" the worker first says "blocked", and blocks its event loop until that file exists.
 //
-// A block says "told" when it hears of a loss. It ends with "left", "cancelled", or the name of
-// its error.
+// A block says "told" when it hears of a loss, and with "listen" it says "asked" when it hears of a
+// request to release. It ends with "left", "cancelled", or the name of its error.
 type worker struct {
 	t   *testing.T
 	cmd *exec.Cmd
@@ -40,7 +41,10 @@ type event struct {
 
 var flavours = []string{"threads", "asyncio", "node"}
 
-// startWorker starts a worker whose client has the settings url, token and ca.
+// pythonOf lets the scenarios meet both ends of the versions that the package supports.
+var pythonOf = map[string]string{"threads": "python-oldest", "asyncio": "python-newest"}
+
+// startWorker starts a worker whose client has the settings url, token, ca and program.
 func startWorker(t *testing.T, flavour string, settings object) *worker {
 	t.Helper()
 	text, _ := json.Marshal(settings) // only strings
@@ -48,8 +52,9 @@ func startWorker(t *testing.T, flavour string, settings object) *worker {
 	if flavour == "node" {
 		w.cmd = node(t, "worker.mjs", string(text))
 	} else {
-		w.cmd = python(t, "worker.py", flavour, string(text))
+		w.cmd = python(t, pythonOf[flavour], "worker.py", flavour, string(text))
 	}
+	w.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // as a shell starts it
 	log := new(buffer)
 	w.cmd.Stderr = log
 	in, _ := w.cmd.StdinPipe() // Start would fail too
@@ -120,7 +125,7 @@ func (b *block) next() event {
 	select {
 	case e := <-b.events:
 		return e
-	case <-time.After(2 * hung):
+	case <-time.After(hung):
 		return event{Event: "nothing"}
 	}
 }
@@ -152,10 +157,15 @@ func (b *block) leave() {
 // wantLoss waits until b is told of a loss, and returns the error of leaving it.
 func (b *block) wantLoss() string {
 	b.w.t.Helper()
+	b.awaitLoss()
+	return b.do("leave").want("LockLostError")
+}
+
+func (b *block) awaitLoss() {
+	b.w.t.Helper()
 	select {
 	case <-b.told:
 	case <-time.After(hung):
 		b.w.t.Fatal("the loss was never told")
 	}
-	return b.do("leave").want("LockLostError")
 }

@@ -3,7 +3,7 @@ import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promi
 import { clamp, jitter, stopwatch, type Stopwatch } from "./clock.js";
 import { LockLostError, UnavailableError } from "./errors.js";
 import { GoneError, type Grant, mayHaveArrived, type Server } from "./server.js";
-import type { Lease } from "./types.js";
+import type { Lease, Notice } from "./types.js";
 
 const TICK = 500; // Timers stand still while the machine is suspended, so none is longer.
 const RELEASE_FOR = 15_000;
@@ -18,9 +18,14 @@ export function usable(leftMs: number): number {
 export class RenewedLease implements Lease {
   readonly token: bigint;
   readonly signal: AbortSignal;
+  readonly noticeSignal: AbortSignal;
+  notice?: Notice;
   readonly #server: Server;
   readonly #handle: string;
   readonly #span: number;
+  readonly #maxHoldMs: number;
+  readonly #limit: number;
+  readonly #noticed = new AbortController();
   readonly #lost = new AbortController();
   readonly #renewals = new AbortController();
   readonly #now: Stopwatch;
@@ -33,12 +38,15 @@ export class RenewedLease implements Lease {
   #retry = false;
 
   /** sinceSent was started before the request that brought grant. */
-  constructor(server: Server, readonly key: string, grant: Grant, sinceSent: Stopwatch) {
+  constructor(server: Server, readonly key: string, grant: Grant, sinceSent: Stopwatch, maxHoldMs: number) {
     this.token = grant.token;
     this.#server = server;
     this.#handle = grant.handle;
     this.#span = usable(grant.left_ms);
     this.#now = sinceSent;
+    this.#maxHoldMs = maxHoldMs;
+    this.#limit = grant.waited_ms + maxHoldMs;
+    this.noticeSignal = this.#noticed.signal;
     this.#end = grant.waited_ms + this.#span;
     this.#due = grant.waited_ms + this.#span / 3;
     // No timer fires while the work blocks the event loop, so the signal reads the clock when it is asked.
@@ -46,6 +54,7 @@ export class RenewedLease implements Lease {
       aborted: { get: () => this.#loss() !== undefined },
       throwIfAborted: { value: () => this.#throwIfLost() },
     });
+    server.onClose.add(this.#close);
     this.#keep();
   }
 
@@ -60,13 +69,18 @@ export class RenewedLease implements Lease {
 
   readonly release = async (): Promise<void> => {
     this.#loss();
-    await (this.#released ??= this.#sendRelease());
+    await (this.#released ??= this.#sendRelease().finally(() => this.#server.onClose.delete(this.#close)));
     this.#throwIfLost();
   };
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.release();
   }
+
+  readonly #close = (): Promise<void> => {
+    if (!this.#released) this.#lose(`lock ${JSON.stringify(this.key)} is lost, because its client was closed`);
+    return this.release();
+  };
 
   async #sendRelease(): Promise<void> {
     clearTimeout(this.#timer);
@@ -112,7 +126,8 @@ export class RenewedLease implements Lease {
       this.#due = now + this.#span / 6;
       void this.#renew(now);
     }
-    this.#timer = setTimeout(() => this.#keep(), clamp(Math.min(this.#due, this.#end) - now, 1, TICK)).unref();
+    const next = Math.min(this.#due, this.#end, this.#limit);
+    this.#timer = setTimeout(() => this.#keep(), clamp(next - now, 1, TICK)).unref();
   }
 
   async #renew(sent: number): Promise<void> {
@@ -124,6 +139,10 @@ export class RenewedLease implements Lease {
         this.#end = sent + span;
         this.#due = sent + jitter(span / 3);
         this.#trouble = undefined;
+      }
+      if (answer.notice) {
+        this.notice = { by: answer.notice.by, why: answer.notice.why };
+        this.#noticed.abort();
       }
     } catch (error) {
       if (error instanceof GoneError && !this.#released) this.#lose(error.message);
@@ -140,9 +159,11 @@ export class RenewedLease implements Lease {
 
   /** Returns why the lock is lost, if it is. The clock decides, because a timer may fire late. */
   #loss(): LockLostError | undefined {
-    if (!this.#released && this.#now() >= this.#end) {
-      const why = this.#trouble ?? "no answer came, or the event loop was blocked";
-      this.#lose(`lock ${JSON.stringify(this.key)} is lost, because it was not renewed in time: ${why}`);
+    if (!this.#released && this.#now() >= Math.min(this.#end, this.#limit)) {
+      const why = this.#limit <= this.#end
+        ? `its maxHoldMs of ${this.#maxHoldMs} is over`
+        : `it was not renewed in time: ${this.#trouble ?? "no answer came, or the event loop was blocked"}`;
+      this.#lose(`lock ${JSON.stringify(this.key)} is lost, because ${why}`);
     }
     return this.#error;
   }
@@ -150,6 +171,7 @@ export class RenewedLease implements Lease {
   #lose(why: string): void {
     if (this.#error) return;
     this.#error = new LockLostError(why);
+    this.#server.onClose.delete(this.#close);
     this.#renewals.abort();
     this.#lost.abort(this.#error);
   }

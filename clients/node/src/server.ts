@@ -1,10 +1,9 @@
 import http from "node:http";
 import https from "node:https";
-import { unescape } from "node:querystring";
-import { createSecureContext, type SecureContextOptions } from "node:tls";
 
 import { LockHeldError, PawlError, UnavailableError } from "./errors.js";
-import type { ClientOptions } from "./types.js";
+import type { PrivateServer } from "./private.js";
+import { SharedServer } from "./shared.js";
 
 export interface Grant {
   token: bigint;
@@ -15,15 +14,21 @@ export interface Grant {
 
 interface Answers {
   acquire: Grant;
-  renew: { left_ms: number };
+  renew: { left_ms: number; notice?: { by: string; why: string } | null };
   release: object;
   withdraw: object;
 }
 
+interface Request {
+  op: keyof Answers;
+  body: object;
+  timeoutMs: number;
+  signal?: AbortSignal;
+  /** It was given to an open connection. */
+  sent: boolean;
+}
+
 const MAX_ANSWER = 1 << 20;
-// A TLS handshake costs more than a renewal, so connections are used again. They idle so briefly that a
-// retry soon gets a new one if the old ones have died in silence.
-const POOL = { keepAlive: true, timeout: 2000, autoSelectFamily: true };
 const FIELDS: Record<keyof Answers, Record<string, string>> = {
   acquire: { token: "bigint", left_ms: "number", waited_ms: "number", handle: "string" },
   renew: { left_ms: "number" },
@@ -31,6 +36,7 @@ const FIELDS: Record<keyof Answers, Record<string, string>> = {
   withdraw: {},
 };
 const NOTHING_DONE = /^this server is stopping|^the request did not arrive completely$|nothing was done\. Try again$/;
+const DENIED = "does not permit it to this server";
 
 const notArrived = new WeakSet<UnavailableError>();
 
@@ -52,58 +58,54 @@ export class GoneError extends PawlError {
   }
 }
 
-/** Sends requests to pawl serve. */
+/** Sends the requests of one client to its server. */
 export class Server {
+  readonly private: boolean;
+  /** A shared server has taken a connection, or the store of a private one has answered. */
   reached = false;
-  readonly #base: string;
-  readonly #headers: Record<string, string> = { "Content-Type": "application/json" };
-  readonly #agent: http.Agent;
+  /** One function for each wait and each lease. */
+  readonly onClose = new Set<() => Promise<unknown>>();
+  closing?: Promise<void>;
+  #place?: SharedServer | PrivateServer;
 
-  constructor(address: string, { token, tls }: ClientOptions) {
-    const url = URL.canParse(address) ? new URL(address) : undefined;
-    if (!url || !/^https?:$/.test(url.protocol) || url.search || url.hash || url.pathname.includes("@")) {
-      // The message leaves out the URL, which may have a password.
-      throw new TypeError("give the URL of pawl serve, such as http://localhost:7295; percent-encode a login");
-    }
-    this.#base = url.origin + url.pathname.replace(/\/+$/, "");
-    if (tls && url.protocol !== "https:") throw new TypeError("tls needs a URL that begins with https://");
-    this.#agent = url.protocol === "https:"
-      ? new https.Agent({ ...POOL, secureContext: createSecureContext(tls as SecureContextOptions | undefined) })
-      : new http.Agent(POOL);
-    if (token !== undefined) {
-      if (url.username || url.password || !/^[ -~]+$/.test(token.trim())) {
-        throw new TypeError("token must be one line of ASCII, and the URL must have no login beside it");
-      }
-      this.#headers.Authorization = `Bearer ${token.trim()}`;
-    } else if (url.username || url.password) {
-      const login = Buffer.from(unescape(`${url.username}:${url.password}`));
-      this.#headers.Authorization = `Basic ${login.toString("base64")}`;
-    }
+  constructor(place: SharedServer | PrivateServer) {
+    this.#place = place;
+    this.private = !(place instanceof SharedServer);
+  }
+
+  close(): Promise<void> {
+    return (this.closing ??= Promise.allSettled([...this.onClose].map((end) => end())).then(() => {
+      this.#place?.close();
+      this.#place = undefined;
+    }));
   }
 
   /** Sends one request. After an UnavailableError its outcome is unknown, and it may be repeated. */
   async post<Op extends keyof Answers>(
     op: Op, key: string, body: object, timeoutMs: number, signal?: AbortSignal,
   ): Promise<Answers[Op]> {
-    const what = `${op} ${JSON.stringify(key)} at ${this.#base}`;
-    const progress = { sent: false };
-    const [status, text] = await this.#exchange(op, body, timeoutMs, progress, signal).catch((cause: unknown) => {
+    const place = this.#place;
+    if (!place) throw closedError(op, key);
+    const what = `${op} ${JSON.stringify(key)} at ${place.name}`;
+    const request: Request = { op, body, timeoutMs, signal, sent: false };
+    const [status, text] = await this.#exchange(place, request).catch((cause: unknown) => {
       const { code = "", message } = cause as NodeJS.ErrnoException;
       throw /CERT|SIGNATURE|^ERR_SSL|^EPROTO$/.test(code)
         ? new PawlError(`${what}: ${message}. Check the URL and the option tls`, { cause })
-        : unavailable(`${what}: ${message || code}. Check that pawl serve runs there`, progress.sent, { cause });
+        : unavailable(`${what}: ${message || code}. ${place.advice}`, request.sent, { cause });
     });
-    return decode(op, what, status, text) as Answers[Op];
+    this.reached ||= [200, 410, 423].includes(status);
+    return decode(op, what, status, text, this.private) as Answers[Op];
   }
 
-  #exchange(
-    op: string, body: object, timeoutMs: number, progress: { sent: boolean }, signal?: AbortSignal,
-  ): Promise<[number, string]> {
+  async #exchange(place: SharedServer | PrivateServer, r: Request): Promise<[number, string]> {
+    const [base, socketPath] = place instanceof SharedServer ? [place.name] : ["http://localhost", await place.socket()];
+    const secure = place.agent instanceof https.Agent;
     return new Promise((resolve, reject) => {
-      if (signal?.aborted) throw new Error("aborted");
-      const url = `${this.#base}/v1/${op}`;
-      const options = { agent: this.#agent, method: "POST", headers: this.#headers };
-      const request = (this.#agent instanceof https.Agent ? https : http).request(url, options, (answer) => {
+      if (r.signal?.aborted) throw new Error("aborted");
+      const headers = { ...place.headers, "Content-Type": "application/json" };
+      const options = { agent: place.agent, method: "POST", headers, socketPath };
+      const request = (secure ? https : http).request(`${base}/v1/${r.op}`, options, (answer) => {
         let text = "";
         answer.setEncoding("utf8").on("data", (part: string) => {
           text += part;
@@ -111,28 +113,32 @@ export class Server {
         });
         answer.on("error", reject).on("end", () => resolve([answer.statusCode ?? 0, text]));
       });
-      const timer = setTimeout(() => request.destroy(new Error("timed out")), timeoutMs);
+      const timer = setTimeout(() => request.destroy(new Error("timed out")), r.timeoutMs);
       // The signal belongs to this request, and not to its connection, which others use later.
       const abort = (): void => void request.destroy(new Error("aborted"));
-      signal?.addEventListener("abort", abort);
+      r.signal?.addEventListener("abort", abort);
       request.on("socket", (socket) => {
         if (request.reusedSocket || !socket.connecting) {
-          progress.sent = socket.writable && !socket.readableEnded;
+          r.sent = socket.writable && !socket.readableEnded;
         } else {
-          socket.once("connect", () => (this.reached = true));
-          socket.once(this.#agent instanceof https.Agent ? "secureConnect" : "connect", () => (progress.sent = true));
+          socket.once("connect", () => (this.reached ||= !this.private));
+          socket.once(secure ? "secureConnect" : "connect", () => (r.sent = true));
         }
       });
       request.on("error", reject).on("close", () => {
         clearTimeout(timer);
-        signal?.removeEventListener("abort", abort);
+        r.signal?.removeEventListener("abort", abort);
       });
-      request.end(JSON.stringify(body));
+      request.end(JSON.stringify(r.body));
     });
   }
 }
 
-function decode(op: keyof Answers, what: string, status: number, text: string): object {
+export function closedError(op: string, key: string): PawlError {
+  return new PawlError(`${op} ${JSON.stringify(key)}: the client is closed`);
+}
+
+function decode(op: keyof Answers, what: string, status: number, text: string, isPrivate: boolean): object {
   let answer: Record<string, unknown> | undefined;
   try {
     const token = /"token"\s*:\s*(\d+)/.exec(text)?.[1]; // JSON.parse rounds above 2^53
@@ -150,7 +156,9 @@ function decode(op: keyof Answers, what: string, status: number, text: string): 
     if (status === 423) throw new LockHeldError(why);
     if (status === 410) throw new GoneError(why, answer.reason === "forced", answer.repeated === true);
   }
-  const message = `${what}: status ${status}: ${why}`;
+  const message = isPrivate ? why : `${what}: status ${status}: ${why}`;
   if (status === 408 || status === 429 || NOTHING_DONE.test(why)) throw unavailable(message, false);
-  throw new (status === 500 || status >= 502 ? UnavailableError : PawlError)(message);
+  // The login of a shared server may be repaired while we wait. That of a private one is our own.
+  const passing = (status === 500 || status >= 502) && !(isPrivate && why.includes(DENIED));
+  throw new (passing ? UnavailableError : PawlError)(message);
 }

@@ -1,6 +1,6 @@
 // What needs a clock that jumps, or is special to Node. The shared scenarios are in test/clients.
 import assert from "node:assert/strict";
-import { once } from "node:events";
+import { getEventListeners, once } from "node:events";
 import { createServer } from "node:http";
 import { createRequire } from "node:module";
 import os from "node:os";
@@ -14,13 +14,16 @@ import { inspect } from "node:util";
 import { Client, LockHeldError, LockLostError } from "pawlock";
 
 const grant = { token: 7, left_ms: 30_000, waited_ms: 0, handle: "h" };
-const usual = { acquire: [0, 200, grant], renew: [0, 503, {}], release: [0, 200, {}] };
+const usual = { acquire: [0, 200, grant], renew: [0, 503, {}], release: [0, 200, {}], withdraw: [0, 200, {}] };
 
 // Starts a server that answers with steps of [milliseconds that pass, status, answer], and then as usual.
 async function stage(t, script = {}) {
-  const s = { now: 0, slept: 0, acquire: [], renew: [], release: [] };
+  const s = { now: 0, slept: 0, acquire: [], renew: [], release: [], withdraw: [] };
   t.mock.method(performance, "now", () => s.now);
   t.mock.method(os, "uptime", () => (s.now + s.slept) / 1000);
+  // The timeout of a request counts real time, and a stall of the machine must not make the client repeat one.
+  const { setTimeout } = globalThis;
+  t.mock.method(globalThis, "setTimeout", (f, ms) => setTimeout(f, ms >= 1000 ? 120_000 : ms));
   const server = createServer(async (request, response) => {
     const op = request.url.split("/").pop();
     s[op].push(await json(request).catch(() => "aborted"));
@@ -29,7 +32,8 @@ async function stage(t, script = {}) {
     response.writeHead(status).end(typeof answer === "string" ? answer : JSON.stringify(answer));
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
-  t.after(() => server.close());
+  server.keepAliveTimeout = 0;
+  t.after(() => s.client.close().then(() => server.close()));
   s.client = new Client(`http://127.0.0.1:${server.address().port}`);
   return s;
 }
@@ -56,7 +60,7 @@ test("a renewal counts from its request", async (t) => {
   await assertEndsAt(s, lease, 10_000 + 29_000);
 });
 
-test("a late renewal revives nothing", { timeout: 60_000 }, async (t) => {
+test("a late renewal revives nothing", { timeout: 120_000 }, async (t) => {
   const s = await stage(t, { renew: [[20_000, 200, grant]] });
   const lease = await s.client.mutex("k").acquire();
   s.now = 10_000;
@@ -118,7 +122,7 @@ test("the answer of another program is no grant", async (t) => {
 });
 
 test("a wrong URL is refused without its password", () => {
-  for (const url of ["", "localhost:7295", "redis://:secret@h", "http://u:secret/@h", "http://u:1#secret@h"]) {
+  for (const url of ["", "localhost:7295", "http://u:secret/@h", "http://u:1#secret@h"]) {
     assert.throws(() => new Client(url), (error) => error instanceof TypeError && !inspect(error).includes("secret"));
   }
 });
@@ -136,6 +140,61 @@ test("wrong arguments are refused", async (t) => {
   assert.throws(() => new Client(undefined, { token: "a\r\nb: c" }), /token/);
 });
 
+test("the options of a call replace those of the lock", async (t) => {
+  const s = await stage(t, { acquire: [[0, 423, {}], [0, 423, {}]] });
+  const lock = s.client.mutex("k", { ttlMs: 60_000 });
+  await assert.rejects(lock.acquire({ waitMs: 0, ttlMs: undefined }), LockHeldError);
+  await assert.rejects(lock.run(assert.fail, { waitMs: 0, ttlMs: 9000 }), LockHeldError);
+  await lock.run(() => {});
+  assert.deepEqual(s.acquire.map((body) => [body.wait_ms, body.ttl_ms]), [[0, 60_000], [0, 9000], [20_000, 60_000]]);
+});
+
+test("the signal of the lock ends a wait, and so does that of the call", async (t) => {
+  for (const which of [0, 1]) {
+    const s = await stage(t, { acquire: { shift: () => [0, 503, {}] } });
+    const controllers = [new AbortController(), new AbortController()];
+    const waiter = s.client.mutex("k", { signal: controllers[0].signal }).acquire({ signal: controllers[1].signal });
+    while (!s.acquire.length) await sleep(10);
+    controllers[which].abort();
+    await assert.rejects(waiter, (error) => error === controllers[which].signal.reason);
+    assert.equal(s.withdraw[0].id, s.acquire[0].id);
+    assert.deepEqual(controllers.flatMap(({ signal }) => getEventListeners(signal, "abort")), []);
+  }
+});
+
+test("a wrong option of a call is refused before any request", async (t) => {
+  const s = await stage(t);
+  const controller = new AbortController();
+  for (const options of [{ wait: 0 }, { waitMs: -1 }, { maxHoldMs: 0 }, { signal: controller }, controller.signal, 5000, null]) {
+    const refused = (error) => (error instanceof TypeError || error instanceof RangeError) && /give/.test(error.message);
+    await assert.rejects(s.client.mutex("k").acquire(options), refused);
+    await assert.rejects(s.client.mutex("k").run(assert.fail, options), refused);
+  }
+  assert.deepEqual(s.acquire, []);
+});
+
+test("the longest hold ends a lease that is renewed", async (t) => {
+  const s = await stage(t, { acquire: [[3000, 200, { ...grant, waited_ms: 3000 }]], renew: [[10_000, 200, grant]] });
+  const lease = await s.client.mutex("k", { maxHoldMs: 40_000 }).acquire();
+  s.now = 20_000;
+  while (s.renew.length < 2) await sleep(10);
+  await assertEndsAt(s, lease, 3000 + 40_000);
+  assert.throws(lease.check, /maxHoldMs of 40000/);
+});
+
+test("close ends leases and waits", async (t) => {
+  const s = await stage(t, { acquire: { shift: () => (s.acquire.length > 1 ? [0, 503, {}] : undefined) } });
+  const lease = await s.client.mutex("held").acquire();
+  const waiter = assert.rejects(s.client.mutex("wanted").acquire(), /closed/);
+  while (s.acquire.length < 2) await sleep(10);
+  await s.client[Symbol.asyncDispose]();
+  assert.deepEqual([s.release.length, s.withdraw[0].key, lease.signal.aborted], [1, "wanted", true]);
+  await waiter;
+  await assert.rejects(lease.release(), LockLostError);
+  await assert.rejects(s.client.mutex("k").acquire(), /closed/);
+});
+
 test("require gives the classes of import", () => {
-  assert.equal(createRequire(import.meta.url)("pawlock").LockLostError, LockLostError);
+  const required = createRequire(import.meta.url)("pawlock");
+  assert.deepEqual([required.Client, required.LockLostError], [Client, LockLostError]);
 });

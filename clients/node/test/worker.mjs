@@ -5,16 +5,16 @@ import { createInterface } from "node:readline";
 
 import { Client } from "pawlock";
 
-const { url, token, ca } = JSON.parse(process.argv[2]);
-const client = new Client(url, { token, tls: ca && { ca: readFileSync(ca) } });
+const { url, token, ca, program } = JSON.parse(process.argv[2]);
+const client = new Client(url, { token, program, tls: ca && { ca: readFileSync(ca) } });
 const holds = new Map();
 
 function tell(name, event, text = "") {
   writeSync(1, JSON.stringify({ name, event, text: String(text) }) + "\n");
 }
 
-function lock({ key, kind, slots, every, ttl, wait }, signal) {
-  const options = { ttlMs: ttl, waitMs: wait, signal };
+function lock({ key, kind, slots, every, ttl, wait, max_hold }, signal) {
+  const options = { ttlMs: ttl, waitMs: wait, maxHoldMs: max_hold, signal };
   if (slots) return client.semaphore(key, slots, options);
   if (every) return client.once(key, every, options);
   return client[kind ? `${kind}Lock` : "mutex"](key, options);
@@ -27,6 +27,7 @@ async function hold(order) {
     await lock(order, state.cancel.signal).run(async (lease) => {
       state.lease = lease;
       lease.signal.addEventListener("abort", () => tell(order.name, "told"));
+      lease.noticeSignal.addEventListener("abort", () => tell(order.name, "asked", `${lease.notice.by}: ${lease.notice.why}`));
       if (order.inner) await client.mutex(order.inner).run(() => {});
       tell(order.name, "held", lease.token);
       const how = await new Promise((resolve) => (state.leave = resolve));

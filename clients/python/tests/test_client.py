@@ -1,72 +1,21 @@
 """What needs a clock that jumps, or is special to Python. The shared scenarios are in test/clients."""
 
 import asyncio
-import json
 import math
 import os
 import pickle
+import sys
 import threading
-import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from datetime import timedelta
 from unittest import mock
 
-from pawlock import Client, LockHeldError, LockLostError, PawlError
+from stage import GRANT, HUNG, Stage, eventually
+
+from pawlock import Client, Holder, LockHeldError, LockLostError, Notice, PawlError
 from pawlock._pool import Pool
-
-HUNG = 60
-GRANT = {"token": 2**63 - 1, "left_ms": 30_000, "waited_ms": 0, "handle": "h"}
-
-
-class Handler(BaseHTTPRequestHandler):
-    def do_POST(self):
-        test, op = self.server.test, self.path.rpartition("/")[2]
-        body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-        test.sent[op].append(body)
-        status, answer = test.answers[op](body)
-        self.send_response_only(status)
-        self.end_headers()
-        self.wfile.write(answer if isinstance(answer, bytes) else json.dumps(answer).encode())
-
-
-class Stage(unittest.IsolatedAsyncioTestCase):
-    """A server that answers as told, and a clock that moves only as told."""
-
-    def setUp(self):
-        self.now = 0
-        self.enterContext(mock.patch("pawlock._clock.now", lambda: self.now))
-        self.sent = {"acquire": [], "renew": [], "release": []}
-        self.answers = {
-            "acquire": lambda _: (200, GRANT),
-            "renew": lambda _: (503, {}),
-            "release": lambda _: (200, {}),
-        }
-        server = self.enterContext(ThreadingHTTPServer(("127.0.0.1", 0), Handler))
-        server.test = self
-        threading.Thread(target=server.serve_forever, args=[0.02]).start()
-        self.addCleanup(server.shutdown)
-        self.client = Client(f"http://127.0.0.1:{server.server_port}")
-
-    def script(self, op, *steps):
-        """Answer op with steps of (seconds that pass, status, answer), and then as before."""
-        steps, later = list(steps), self.answers[op]
-
-        def answer(body):
-            if not steps:
-                return later(body)
-            seconds, *result = steps.pop(0)
-            self.now += seconds
-            return result
-
-        self.answers[op] = answer
-
-    def eventually(self, done):
-        end = time.monotonic() + HUNG
-        while not done():
-            self.assertLess(time.monotonic(), end)
-            time.sleep(0.01)
 
 
 class Deadlines(Stage):
@@ -80,8 +29,8 @@ class Deadlines(Stage):
 
     def renew_at(self, now):
         self.now = now
-        self.eventually(lambda: self.sent["renew"])
-        self.eventually(lambda: all(thread.name != "pawl renewal" for thread in threading.enumerate()))
+        eventually(lambda: self.sent["renew"])
+        eventually(lambda: all(thread.name != "pawl renewal" for thread in threading.enumerate()))
 
     def test_a_grant_counts_from_its_request_and_ends_a_second_early(self):
         self.script("acquire", (8, 200, {**GRANT, "waited_ms": 3000}))
@@ -126,7 +75,7 @@ class Deadlines(Stage):
         self.assertEqual(len(threads), 2)
         for lease in leases:
             lease.release()
-        self.eventually(lambda: not any(t.is_alive() for t in threads))
+        eventually(lambda: not any(t.is_alive() for t in threads))
         lease = self.client.mutex("k").acquire()
         self.renew_at(10)
         lease.release()
@@ -144,6 +93,134 @@ class Deadlines(Stage):
         self.assertEqual(len(self.sent["release"]), 1)
         self.assertFalse(lease.lost.is_set())
         self.assertRaisesRegex(LockLostError, "was released", lease.check)
+
+    def test_the_longest_hold_ends_a_lease_that_is_renewed(self):
+        self.script("acquire", (3, 200, {**GRANT, "waited_ms": 3000}))
+        self.answers["renew"] = lambda _: (200, GRANT)
+        lease = self.client.mutex("k", max_hold=timedelta(seconds=40)).acquire()
+        self.renew_at(20)
+        self.assert_ends_at(lease, 3 + 40)
+        self.assertRaisesRegex(LockLostError, "max_hold of 40 s", lease.check)
+
+    def test_a_loss_is_logged_while_the_block_goes_on(self):
+        with self.assertRaises(LockLostError), self.client.mutex("slow"):
+            self.now = 30
+            eventually(lambda: any("'slow' is lost" in text for text in self.warnings))
+
+    def test_a_renewal_brings_a_request_to_release(self):
+        self.script("renew", (0, 200, {**GRANT, "notice": {"force": False, "by": "ann", "why": "deploy"}}))
+        with self.client.mutex("k") as lease:
+            self.assertEqual((lease.notice, lease.noticed.is_set()), (None, False))
+            self.now = 10
+            self.assertTrue(lease.noticed.wait(HUNG))
+            self.assertEqual(lease.notice, Notice("ann", "deploy"))
+
+
+class Habits(Stage):
+    """What people type who come from other locks."""
+
+    def test_a_timedelta_is_its_seconds(self):
+        self.script("acquire", (0, 423, {}))
+        lock = self.client.once("k", timedelta(days=1), ttl=timedelta(minutes=1), wait=timedelta())
+        self.assertRaises(LockHeldError, lock.acquire)
+        (sent,) = self.sent["acquire"]
+        self.assertEqual((sent["every_ms"], sent["ttl_ms"], sent["wait_ms"]), (86_400_000, 60_000, 0))
+
+    async def test_a_lease_is_a_block(self):
+        with self.client.mutex("k").acquire() as lease:
+            lease.check()
+        async with await self.client.mutex("k").acquire_async() as lease:
+            lease.check()
+        await (await self.client.mutex("k").acquire_async()).release_async()
+        self.assertEqual(len(self.sent["release"]), 3)
+        with self.assertRaisesRegex(LockLostError, "was released"), lease:
+            self.fail("the block ran")
+        with self.assertRaises(LockLostError):
+            async with await self.client.mutex("k").acquire_async():
+                self.now = 30
+                await asyncio.sleep(HUNG)
+                self.now = math.inf
+        self.assertEqual(self.now, 30)
+
+    async def test_await_of_the_blocking_acquire_leaves_no_key_held(self):
+        with self.assertRaisesRegex(TypeError, "acquire_async"):
+            await self.client.once("k", 3600).acquire()
+        self.assertEqual(self.sent["release"], [{"handle": "h", "retry": True}])
+
+    def test_a_refusal_names_the_holder(self):
+        holder = {"holder": "web:7/1", "label": "web:7", "token": 5, "left_ms": 1500}
+        foreign = {"holder": "x", "label": "", "token": 0, "left_ms": -1}
+        for shown, want in [
+            (holder, Holder("web:7", 5, 1.5)),
+            (foreign, Holder("", None, None)),
+            ({**foreign, "holder": ""}, None),
+        ]:
+            self.script("acquire", (0, 423, {"holders": [shown]}))
+            with self.assertRaises(LockHeldError) as caught:
+                self.client.mutex("k", wait=0).acquire()
+            self.assertEqual(pickle.loads(pickle.dumps(caught.exception)).holder, want)
+
+    def test_close_ends_leases_and_waits(self):
+        def queue(_):
+            eventually(lambda: self.sent["withdraw"])
+            return 423, {}
+
+        with ThreadPoolExecutor(1) as other:
+            with self.client as client:
+                lease = client.mutex("held").acquire()
+                self.answers["acquire"] = queue
+                waiter = other.submit(client.mutex("wanted").acquire)
+                eventually(lambda: len(self.sent["acquire"]) == 2)
+            self.assertRaisesRegex(PawlError, "closed", waiter.result)
+        self.assertRaisesRegex(LockLostError, "closed", lease.release)
+        self.assertEqual(len(self.sent["release"]), 1)
+        self.assertRaisesRegex(PawlError, "closed", client.mutex("k").acquire)
+        self.assertEqual(len(self.sent["acquire"]), 2)
+
+
+class Decorators(Stage):
+    async def test_the_key_is_made_from_the_arguments(self):
+        @self.client.mutex("{{eu}}/{order.real}/{shop}")
+        def pay(order, shop="main"):
+            """Pays."""
+            return len(self.sent["release"])
+
+        @self.client.mutex("{name}")
+        async def ship(*, name):
+            await asyncio.sleep(0)
+            return len(self.sent["release"])
+
+        self.assertEqual([pay(1), pay(shop="{x}", order=2), await ship(name="at 0x1>")], [0, 1, 2])
+        keys = [body["key"] for body in self.sent["acquire"]]
+        self.assertEqual(keys, ["{eu}/1/main", "{eu}/2/{x}", "at 0x1>"])
+        self.assertEqual((pay.__name__, pay.__doc__, len(self.sent["release"])), ("pay", "Pays.", 3))
+
+    async def test_a_loss_cancels_an_async_function(self):
+        @self.client.mutex("k")
+        async def work():
+            self.now = 30
+            await asyncio.sleep(HUNG)
+            self.now = math.inf
+
+        with self.assertRaises(LockLostError):
+            await work()
+        self.assertEqual(self.now, 30)
+
+    def test_what_would_run_without_its_lock_is_refused(self):
+        def rows():
+            yield
+
+        async def stream():
+            yield
+
+        lock = self.client.mutex("k")
+        for function in (rows, stream):
+            self.assertRaisesRegex(TypeError, "with statement", lock, function)
+        self.assertRaisesRegex(TypeError, "with statement", lock(lambda: asyncio.sleep(0)))
+        for key in ("{other}", "{}", "{0}", "{order"):
+            self.assertRaisesRegex(ValueError, "parameter", self.client.mutex(key), lambda order: None)
+        for order in (object(), [object()], {"a", "b"}):
+            self.assertRaisesRegex(TypeError, "each process", self.client.mutex("{x}")(lambda x: None), order)
 
 
 class Blocks(Stage):
@@ -210,9 +287,12 @@ class Blocks(Stage):
                 self.now = 30
                 await asyncio.sleep(HUNG)
         await asyncio.sleep(0)
-        self.assertEqual(asyncio.current_task().cancelling(), 0)
+        if sys.version_info >= (3, 11):
+            self.assertEqual(asyncio.current_task().cancelling(), 0)
 
     async def test_a_loss_does_not_swallow_another_cancellation(self):
+        if sys.version_info < (3, 11):
+            return await self.assert_ends_with_an_error_when_cancelled_twice()
         with self.assertRaises(TimeoutError):
             async with asyncio.timeout(None) as timeout, self.client.mutex("k") as lease:
                 self.now = 30
@@ -220,33 +300,42 @@ class Blocks(Stage):
                 timeout.reschedule(0)
                 await asyncio.sleep(HUNG)
 
+    async def assert_ends_with_an_error_when_cancelled_twice(self):
+        with self.assertRaises(LockLostError):  # Python 3.10 does not count cancellations.
+            async with self.client.mutex("k") as lease:
+                self.now = 30
+                lease.lost.is_set()
+                asyncio.get_running_loop().call_soon(asyncio.current_task().cancel)
+                await asyncio.sleep(HUNG)
+
     async def test_a_lock_is_released_although_no_thread_can_start(self):
         async with self.client.mutex("k"):
-            self.enterContext(mock.patch("pawlock._tasks._in_thread", side_effect=RuntimeError))
+            self.patch("pawlock._tasks._in_thread", side_effect=RuntimeError)
         self.assertEqual(len(self.sent["release"]), 1)
 
     async def test_a_grant_that_meets_a_cancellation_is_given_back(self):
         before = set(threading.enumerate())
         task = asyncio.create_task(self.client.once("k", 3600).__aenter__())
         await asyncio.sleep(0)
-        self.eventually(lambda: any(t.name == "pawl timers" for t in set(threading.enumerate()) - before))
+        eventually(lambda: any(t.name == "pawl timers" for t in set(threading.enumerate()) - before))
         task.cancel()
         with self.assertRaises(asyncio.CancelledError):
             await task
-        self.eventually(lambda: self.sent["release"] == [{"handle": "h", "retry": True}])
+        eventually(lambda: self.sent["release"] == [{"handle": "h", "retry": True}])
 
 
 class Input(Stage):
     def test_a_wrong_url_is_refused_without_its_password(self):
-        for url in ["", "localhost:7295", "redis://:secret@h", "http://u:secret/@h", "http://u:1#secret@h"]:
+        for url in ["", "localhost:7295", "http://u:secret/@h", "http://u:1#secret@h"]:
             with self.subTest(url), self.assertRaises(ValueError) as caught:
                 Client(url)
             self.assertNotIn("secret", str(caught.exception))
 
     def test_wrong_arguments_are_refused(self):
-        for value in [-1, math.nan, "5", True]:
+        for value in [-1, math.nan, "5", True, timedelta(seconds=-1)]:
             self.assertRaisesRegex(ValueError, "ttl", self.client.mutex, "k", ttl=value)
             self.assertRaisesRegex(ValueError, "wait", self.client.mutex, "k", wait=value)
+            self.assertRaisesRegex(ValueError, "max_hold", self.client.mutex, "k", max_hold=value)
         self.assertRaisesRegex(ValueError, "slots", self.client.semaphore, "k", 0)
         self.assertRaisesRegex(ValueError, "every", self.client.once, "k", 0)
         self.assertRaisesRegex(ValueError, "token", Client, token="a\r\nb: c")
@@ -260,7 +349,6 @@ class Input(Stage):
 class Connections(unittest.TestCase):
     def test_a_connection_is_used_again_only_soon_and_by_its_process(self):
         pool, connection = Pool(), mock.Mock()
-        connection.sock.recv.side_effect = BlockingIOError
         for pid, now, want in [(os.getpid(), 1, connection), (os.getpid(), 3, None), (-1, 1, None)]:
             with mock.patch("time.monotonic", return_value=0):
                 pool.put(connection)

@@ -14,7 +14,8 @@ import pawlock
 
 settings = json.loads(sys.argv[2])
 context = ssl.create_default_context(cafile=settings["ca"]) if "ca" in settings else None
-client = pawlock.Client(settings["url"], token=settings.get("token"), ssl_context=context)
+program = settings.get("program", "pawl")
+client = pawlock.Client(settings["url"], token=settings.get("token"), ssl_context=context, program=program)
 leases, inboxes, tasks = {}, {}, {}
 
 
@@ -23,7 +24,7 @@ def tell(name, event, text=""):
 
 
 def lock(order):
-    options = {name: order[name] / 1000 for name in ("ttl", "wait") if name in order}
+    options = {name: order[name] / 1000 for name in ("ttl", "wait", "max_hold") if name in order}
     if "slots" in order:
         return client.semaphore(order["key"], order["slots"], **options)
     if "every" in order:
@@ -32,9 +33,17 @@ def lock(order):
     return kinds[order.get("kind")](order["key"], **options)
 
 
-def enter(name, lease):
+def enter(order, lease):
+    name = order["name"]
     leases[name] = lease
     tell(name, "held", lease.token)
+    if "listen" in order:
+        threading.Thread(target=listen, args=[name, lease], daemon=True).start()
+
+
+def listen(name, lease):
+    lease.noticed.wait()
+    tell(name, "asked", f"{lease.notice.by}: {lease.notice.why}")
 
 
 def leave(lease, how):
@@ -67,7 +76,7 @@ def hold(order):
             if "inner" in order:
                 with client.mutex(order["inner"]):
                     pass
-            enter(name, lease)
+            enter(order, lease)
             threading.Thread(target=lambda: lease.lost.wait() and tell(name, "told"), daemon=True).start()
             leave(lease, inboxes[name].get())
         tell(name, "left")
@@ -110,7 +119,7 @@ async def hold_in_task(order):
             if "inner" in order:
                 async with client.mutex(order["inner"]):
                     pass
-            enter(name, lease)
+            enter(order, lease)
             try:
                 leave(lease, await inboxes[name].get())
             except asyncio.CancelledError:

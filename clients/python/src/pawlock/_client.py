@@ -4,73 +4,192 @@ import math
 import os
 import socket
 import ssl
+import time
+from datetime import timedelta
+from types import TracebackType
+from typing import TYPE_CHECKING
 
-from ._claim import Claim
+from . import _clock, _tasks
+from ._claim import RETRY_FOR, Claim
+from ._errors import UnavailableError
 from ._lock import Lock
+from ._private import private_server
 from ._server import Server
+from ._shared import SharedServer, names_a_store
 from ._timers import Keeper
+
+if TYPE_CHECKING:
+    from typing_extensions import Self
+
+DEFAULT_URL = "http://localhost:7295"
+CLOSE_FOR = 5.0
+LOOK_TIMEOUT = 12.0  # The server gives its store ten seconds.
+
+Duration = float | timedelta
 
 
 class Client:
-    """Makes locks of the pawl serve at url. Threads, event loops and forks may share it.
+    """Makes locks in the store at url. Threads, event loops and forks may share it.
 
-    Log in with token, or with user:password@ in the URL. label is the name that others see, by
-    default host:pid.
+    For the URL of a store, such as redis://localhost, it starts a private pawl serve: program is
+    the path of pawl, or its name in PATH. A wrong URL raises ValueError, and a missing program
+    PawlError. An http or https URL names a pawl serve that runs already. Log in there with token,
+    or with user:password@ in the URL. The default is PAWL_URL, or else http://localhost:7295.
 
-    Times are in seconds. ttl is how long a lock outlives a holder that has crashed. wait is how
-    long to wait for a lock: 0 tries once, and None has no limit.
+    label is the name that others see, by default host:pid.
+
+    Times are seconds or a timedelta. ttl is how long a lock outlives a holder that has crashed.
+    wait is how long to wait for a lock: 0 tries once, and None has no limit. max_hold is how long
+    after its grant a lock is lost, although it could be renewed.
     """
 
     def __init__(
         self,
-        url: str = "http://localhost:7295",
+        url: str | None = None,
         *,
         token: str | None = None,
         ssl_context: ssl.SSLContext | None = None,
         label: str | None = None,
+        program: str | os.PathLike[str] = "pawl",
     ) -> None:
-        self._server, self._label = Server(url, token, ssl_context), label
-        self._keeper = Keeper()
+        has_login = token is not None or ssl_context is not None
+        if url is None:
+            url = os.environ.get("PAWL_URL", "").strip()
+            if not url or (has_login and names_a_store(url)):  # Then PAWL_URL is meant for that server.
+                url = DEFAULT_URL
+        if not isinstance(url, str):
+            raise TypeError(f"url is a {type(url).__name__}: give a str, such as redis://localhost")
+        if not names_a_store(url):
+            self._server = Server(SharedServer(url, token, ssl_context))
+        elif has_login:
+            raise ValueError(
+                "token and ssl_context are for pawl serve: put the login of a store into its URL"
+            )
+        else:
+            self._server = Server(private_server(url, program))
+        self._label, self._keeper = label, Keeper()
 
-    def mutex(self, key: str, *, ttl: float = 30, wait: float | None = None) -> Lock:
+    def mutex(
+        self, key: str, *, ttl: Duration = 30, wait: Duration | None = None, max_hold: Duration | None = None
+    ) -> Lock:
         """Return a lock for one holder."""
-        return self._lock(key, ttl, wait)
+        return self._lock(key, ttl, wait, max_hold)
 
-    def semaphore(self, key: str, slots: int, *, ttl: float = 30, wait: float | None = None) -> Lock:
+    def semaphore(
+        self,
+        key: str,
+        slots: int,
+        *,
+        ttl: Duration = 30,
+        wait: Duration | None = None,
+        max_hold: Duration | None = None,
+    ) -> Lock:
         """Return a lock for up to slots holders. Use the same number everywhere."""
         if type(slots) is not int or slots < 1:
             raise ValueError(f"slots of {key!r} is {slots!r}: give a whole number above 0")
-        return self._lock(key, ttl, wait, slots=slots)
+        return self._lock(key, ttl, wait, max_hold, slots=slots)
 
-    def read_lock(self, key: str, *, ttl: float = 30, wait: float | None = None) -> Lock:
+    def read_lock(
+        self, key: str, *, ttl: Duration = 30, wait: Duration | None = None, max_hold: Duration | None = None
+    ) -> Lock:
         """Return a lock that readers share, and that excludes writers."""
-        return self._lock(key, ttl, wait, shared=True)
+        return self._lock(key, ttl, wait, max_hold, shared=True)
 
-    def write_lock(self, key: str, *, ttl: float = 30, wait: float | None = None) -> Lock:
+    def write_lock(
+        self, key: str, *, ttl: Duration = 30, wait: Duration | None = None, max_hold: Duration | None = None
+    ) -> Lock:
         """Return a lock that excludes readers and writers. It is the mutex of key."""
-        return self._lock(key, ttl, wait)
+        return self._lock(key, ttl, wait, max_hold)
 
-    def once(self, key: str, every: float, *, ttl: float = 30, wait: float | None = 0) -> Lock:
+    def once(
+        self,
+        key: str,
+        every: Duration,
+        *,
+        ttl: Duration = 30,
+        wait: Duration | None = 0,
+        max_hold: Duration | None = None,
+    ) -> Lock:
         """Return a lock that is granted once in a period. A run that fails uses up the period too."""
-        _check_duration("every", key, every)
-        return self._lock(key, ttl, wait, every_ms=math.ceil(every * 1000))
+        return self._lock(key, ttl, wait, max_hold, every_ms=math.ceil(_seconds("every", key, every) * 1000))
 
-    def _lock(self, key: str, ttl: float, wait: float | None, **kind: object) -> Lock:
+    def close(self) -> None:
+        """End all waits with PawlError, release all leases, and stop using the private server.
+
+        A lease that was still held counts as lost. You need not call close before the process ends.
+        """
+        keeper = self._own_keeper()
+        keeper.closed = True
+        give_up = _clock.now() + CLOSE_FOR
+        for end in keeper.on_close.copy():
+            if _clock.now() >= give_up:
+                self._server.close()  # The rest fail at once, and end with their TTL.
+            end()
+        self._server.close()
+
+    async def aclose(self) -> None:
+        """Do what close does, without blocking the event loop."""
+        await _tasks.clean_up(self.close, hurry=False)
+
+    def __enter__(self) -> "Self":
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        self.close()
+
+    async def __aenter__(self) -> "Self":
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        await self.aclose()
+
+    def _lock(
+        self, key: str, ttl: Duration, wait: Duration | None, max_hold: Duration | None, **kind: int
+    ) -> Lock:
         if not isinstance(key, str):
             raise TypeError(f"key is {key!r}: give a str")
-        _check_duration("ttl", key, ttl)
-        if wait not in (None, 0, math.inf):
-            _check_duration("wait", key, wait)
+        ttl_seconds, longest = _seconds("ttl", key, ttl), _limit("max_hold", key, max_hold)
+        shares = math.inf if "shared" in kind else kind.get("slots", 1)
 
-        def claim() -> Claim:
-            if self._keeper.pid != os.getpid():  # Threads don't survive a fork.
-                self._keeper = Keeper()
+        def claim(key: str) -> Claim:
             label = self._label or f"{socket.gethostname()}:{os.getpid()}"
-            return Claim(self._server, self._keeper, key, ttl, {**kind, "label": label})
+            return Claim(
+                self._server, self._own_keeper(), key, ttl_seconds, longest, {**kind, "label": label}
+            )
 
-        return Lock(claim, math.inf if wait is None else wait)
+        patience = 0 if wait in (0, timedelta()) else _limit("wait", key, wait)
+        return Lock(key, claim, lambda key: self._is_full(key, shares), patience)
+
+    def _own_keeper(self) -> Keeper:
+        if self._keeper.pid != os.getpid():  # Threads don't survive a fork.
+            self._keeper = Keeper()
+        return self._keeper
+
+    def _is_full(self, key: str, shares: float) -> bool:
+        give_up = _clock.now() + RETRY_FOR
+        while True:
+            try:
+                holders = self._server.send("lock", key, None, LOOK_TIMEOUT)["holders"]
+            except UnavailableError:
+                if _clock.now() >= give_up:
+                    raise
+                time.sleep(0.2)
+            else:
+                return sum(h.get("weight", 1) for h in holders) >= shares or not all(
+                    h["shared"] for h in holders
+                )
 
 
-def _check_duration(name: str, key: str, value: object) -> None:
-    if isinstance(value, bool) or not isinstance(value, int | float) or not 0 < value < math.inf:
-        raise ValueError(f"{name} of {key!r} is {value!r}: give a positive number of seconds")
+def _limit(name: str, key: str, value: Duration | None) -> float:
+    return math.inf if value is None or value == math.inf else _seconds(name, key, value)
+
+
+def _seconds(name: str, key: str, value: Duration) -> float:
+    seconds = value.total_seconds() if isinstance(value, timedelta) else value
+    if isinstance(seconds, bool) or not isinstance(seconds, int | float) or not 0 < seconds < math.inf:
+        raise ValueError(f"{name} of {key!r} is {value!r}: give a positive number of seconds, or a timedelta")
+    return seconds

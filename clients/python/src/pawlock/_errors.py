@@ -1,5 +1,7 @@
 """What a lock can raise."""
 
+from ._values import Holder
+
 
 class PawlError(Exception):
     """The base of the other errors. By itself it is a refusal that no retry cures, such as a wrong login."""
@@ -7,6 +9,9 @@ class PawlError(Exception):
 
 class LockHeldError(PawlError):
     """Somebody else held the lock until the wait was over."""
+
+    holder: Holder | None = None
+    """One of those who were in the way, unless the store does not tell."""
 
 
 class LockLostError(PawlError):
@@ -17,3 +22,7 @@ class UnavailableError(PawlError):
     """The server or its store did not answer in time."""
 
     _may_have_arrived = True  # False if the request has surely not reached the store
+
+
+class AbortedError(Exception):
+    """The caller has stopped waiting. It never gets this error."""

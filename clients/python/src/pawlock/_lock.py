@@ -4,33 +4,61 @@ import asyncio
 import sys
 import threading
 from collections.abc import Callable
-from contextlib import AbstractAsyncContextManager, suppress
+from contextlib import suppress
 from types import FrameType, TracebackType
-from typing import TypeVar
+from typing import Any, TypeVar, cast
 
-from . import _tasks
+from . import _decorator, _tasks
 from ._claim import Claim
-from ._errors import LockLostError
 from ._lease import Lease
 
 T = TypeVar("T")
+F = TypeVar("F", bound=Callable[..., Any])
 
 
 class Lock:
-    """A lock for `with` and `async with`. Only a Client makes one.
+    """A lock for `with` and `async with`, and a decorator. Only a Client makes one.
 
     Threads and tasks may share it: each block gets a lease of its own. It is not reentrant.
     With an ExitStack, leave a shared lock in the thread or task that entered it, innermost first.
     """
 
-    def __init__(self, claim: Callable[[], Claim], wait: float) -> None:
-        self._claim, self._wait = claim, wait
+    def __init__(
+        self, key: str, claim: Callable[[str], Claim], locked: Callable[[str], bool], wait: float
+    ) -> None:
+        self._key, self._claim, self._locked, self._wait = key, claim, locked, wait
         self._threads: list[tuple[FrameType, object, Lease]] = []
-        self._tasks: list[tuple[FrameType, object, AbstractAsyncContextManager[Lease]]] = []
+        self._tasks: list[tuple[FrameType, object, _tasks.Block]] = []
 
     def acquire(self) -> Lease:
         """Block until the lock is granted, or raise LockHeldError after the wait. You release the lease."""
-        return self._claim().acquire(self._wait)
+        return self._claim(self._key).acquire(self._wait)
+
+    async def acquire_async(self) -> Lease:
+        """Do what acquire does, without blocking the event loop. Only `async with` cancels on a loss."""
+        return await _tasks.acquire(self._claim(self._key), self._wait)
+
+    def locked(self) -> bool:
+        """Ask the store whether the holders of the key leave no room for this lock, whoever they are.
+
+        The answer may be out of date when you get it. To take the lock if it is free, use wait=0.
+        """
+        return self._locked(self._key)
+
+    async def locked_async(self) -> bool:
+        """Do what locked does, without blocking the event loop."""
+        return await _tasks.ask(self.locked)
+
+    def __call__(self, function: F) -> F:
+        """Hold the lock during each call of a plain or async function.
+
+        Here the key may name parameters of the function, as str.format does: "invoice/{order.id}".
+        """
+
+        def with_key(key: str) -> Lock:
+            return Lock(key, self._claim, self._locked, self._wait)
+
+        return cast(F, _decorator.decorate(function, self._key, with_key))
 
     def __enter__(self) -> Lease:
         lease = self.acquire()
@@ -40,22 +68,20 @@ class Lock:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        try:
-            _leave(self._threads, sys._getframe(1)).release()
-        except LockLostError:
-            if error is None or isinstance(error, Exception):  # SystemExit and KeyboardInterrupt pass
-                raise
+        _leave(self._threads, sys._getframe(1)).__exit__(kind, error, trace)
 
     async def __aenter__(self) -> Lease:
-        block = _tasks.hold(self._claim(), self._wait)
-        lease = await block.__aenter__()
-        self._tasks.append((sys._getframe(1), _owner(), block))
+        caller = sys._getframe(1)
+        block = _tasks.Block(caller)
+        lease = await self.acquire_async()
+        await block.enter(lease, unused=True)
+        self._tasks.append((caller, _owner(), block))
         return lease
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        await _leave(self._tasks, sys._getframe(1)).__aexit__(kind, error, trace)
+        await _leave(self._tasks, sys._getframe(1)).leave(error)
 
 
 def _owner() -> object:

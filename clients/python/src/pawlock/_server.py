@@ -1,31 +1,35 @@
 """Requests to pawl serve."""
 
-import base64
+import _socket
 import json
 import re
 import socket
 import ssl
 import threading
 import weakref
-from contextlib import suppress
 from http import HTTPStatus
-from http.client import HTTPConnection, HTTPException, HTTPSConnection
+from http.client import HTTPException
 from typing import Any
-from urllib.parse import quote, unquote_to_bytes, urlsplit
+from urllib.parse import quote
 
+from ._connection import Connection
 from ._errors import LockHeldError, PawlError, UnavailableError
 from ._pool import Pool
+from ._private import PrivateServer
+from ._shared import SharedServer
+from ._values import holder_of
 
-MAX_ANSWER = 1 << 20
 FIELDS: dict[str, dict[str, type]] = {
     "acquire": {"token": int, "left_ms": int, "waited_ms": int, "handle": str},
     "renew": {"left_ms": int},
     "release": {},
     "withdraw": {},
+    "lock": {"holders": list},
 }
 NOTHING_DONE = re.compile(
     "this server is stopping.*|the request did not arrive completely|.*nothing was done. Try again"
 )
+DENIED = "does not permit it to this server"
 
 
 class GoneError(PawlError):
@@ -39,96 +43,86 @@ class GoneError(PawlError):
 class Abort(threading.Event):
     """An event that also ends the request in progress."""
 
-    connection: socket.socket | None = None
+    connection: Connection | None = None
 
     def set(self) -> None:
         super().set()
-        if self.connection is not None:
-            with suppress(OSError):  # The method of SSLSocket would take the TLS state from the other thread.
-                socket.socket.shutdown(self.connection, socket.SHUT_RDWR)
+        if connection := self.connection:
+            connection.interrupt()
 
 
 class Server:
-    """The address of a server, and the login there."""
+    """The connections of one client to its server."""
 
-    def __init__(self, url: str, token: str | None, ssl_context: ssl.SSLContext | None) -> None:
-        # The message leaves out the URL, which may have a password.
-        wrong = ValueError(
-            "give the URL of pawl serve, such as http://localhost:7295; percent-encode a login"
+    def __init__(self, place: SharedServer | PrivateServer) -> None:
+        self._place: SharedServer | PrivateServer | None = place
+        self.private = isinstance(place, PrivateServer)
+        self.reached = (
+            False  # A shared server has taken a connection, or the store of a private one has answered.
         )
-        try:
-            parts = urlsplit(url.strip())
-            self._host = (parts.hostname or "").encode("idna").decode()
-            self._port = parts.port or (443 if parts.scheme == "https" else 80)
-        except ValueError:
-            raise wrong from None
-        extra = parts.query or parts.fragment or "@" in parts.path
-        if parts.scheme not in ("http", "https") or not re.fullmatch("[!-~]+", self._host) or extra:
-            raise wrong
-        if ssl_context is not None and parts.scheme != "https":
-            raise ValueError("ssl_context needs a URL that begins with https://")
-        self._tls = (ssl_context or ssl.create_default_context()) if parts.scheme == "https" else None
-        self._path = quote(parts.path.rstrip("/"), safe="/%:+,;=")
-        self._name = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}{self._path}"
-        self._headers = {"Content-Type": "application/json"}
-        if token is not None:
-            if parts.username is not None or not re.fullmatch("[ -~]+", token.strip()):
-                raise ValueError("token must be one line of ASCII, and the URL must have no login beside it")
-            self._headers["Authorization"] = "Bearer " + token.strip()
-        elif parts.username is not None:
-            login = unquote_to_bytes(f"{parts.username}:{parts.password or ''}")
-            self._headers["Authorization"] = "Basic " + base64.b64encode(login).decode()
-        self.reached = False
-        self._pool = Pool()
-        weakref.finalize(self, self._pool.clear)
+        self._callers, self._renewals = Pool(), Pool()
+        for pool in (self._callers, self._renewals):
+            weakref.finalize(self, pool.clear)
 
-    def post(
-        self, op: str, key: str, body: dict[str, object], timeout: float, abort: Abort | None = None
+    def close(self) -> None:
+        self._place = None
+        self._callers.clear()
+        self._renewals.clear()
+
+    def send(
+        self, op: str, key: str, body: dict[str, object] | None, timeout: float, abort: Abort | None = None
     ) -> dict[str, Any]:
         """Send one request. After an UnavailableError its outcome is unknown, and it may be repeated."""
-        what = f"{op} {key!r} at {self._name}"
+        if (place := self._place) is None:
+            raise PawlError(f"{op} {key!r}: the client is closed")
+        what, request = f"{op} {key!r} at {place.name}", _encode(place, op, key, body)
+        # Renewals run in native threads. Callers may be greenlets, and the module socket is patched for them.
+        pool, sockets = (self._renewals, _socket) if op == "renew" else (self._callers, socket)
         connection = None
         try:
-            connection = self._connect(timeout)
-            status, text = self._exchange(connection, op, json.dumps(body).encode(), timeout, abort)
+            connection = pool.take() or place.connect(sockets, timeout)
+            self.reached |= not self.private
+            status, text = self._exchange(connection, pool, request, timeout, abort)
         except (OSError, HTTPException) as error:
             if isinstance(error, ssl.SSLError) and error.errno == ssl.SSL_ERROR_SSL:
                 raise PawlError(f"{what}: {error}. Check the URL and ssl_context") from error
-            message = f"{what}: {error}. Check that pawl serve runs there"
+            message = f"{what}: {error}. {place.advice}"
             raise (_nothing_done if connection is None else UnavailableError)(message) from error
-        return _decode(op, what, status, text)
-
-    def _connect(self, timeout: float) -> HTTPConnection:
-        connection = self._pool.take() or (
-            HTTPSConnection(self._host, self._port, timeout=timeout, context=self._tls)
-            if self._tls
-            else HTTPConnection(self._host, self._port, timeout=timeout)
-        )
-        if connection.sock is None:
-            connection.connect()
-        return connection
+        if status in (HTTPStatus.OK, HTTPStatus.GONE, HTTPStatus.LOCKED):
+            self.reached = True
+        return _decode(op, what, status, text, self.private)
 
     def _exchange(
-        self, connection: HTTPConnection, op: str, body: bytes, timeout: float, abort: Abort | None
+        self, connection: Connection, pool: Pool, request: bytes, timeout: float, abort: Abort | None
     ) -> tuple[int, bytes]:
-        abort = abort or Abort()
         try:
-            connection.sock.settimeout(timeout)
-            self.reached, abort.connection = True, connection.sock
-            if abort.is_set():
-                raise ConnectionAbortedError
-            connection.request("POST", f"{self._path}/v1/{op}", body, self._headers)
-            with connection.getresponse() as answer:
-                text = answer.read(MAX_ANSWER)
-                abort.connection = None
-                if not answer.isclosed() or abort.is_set():  # Nobody may read the rest as another answer.
-                    connection.close()
+            if abort:
+                abort.connection = connection
+                if abort.is_set():
+                    raise ConnectionAbortedError
+            status, text, reusable = connection.exchange(request, timeout)
         except BaseException:
             connection.close()
-            self._pool.clear()
+            pool.clear()
             raise
-        self._pool.put(connection)
-        return answer.status, text
+        finally:
+            if abort:
+                abort.connection = None
+        if reusable and self._place and not (abort and abort.is_set()):
+            pool.put(connection)
+        else:
+            connection.close()
+        return status, text
+
+
+def _encode(place: SharedServer | PrivateServer, op: str, key: str, body: dict[str, object] | None) -> bytes:
+    if body is None:
+        return f"GET {place.path}/v1/{op}?key={quote(key, safe='')} HTTP/1.1\r\n{place.headers}\r\n".encode()
+    text = json.dumps(body)  # only ASCII
+    return (
+        f"POST {place.path}/v1/{op} HTTP/1.1\r\n{place.headers}Accept-Encoding: identity\r\n"
+        f"Content-Type: application/json\r\nContent-Length: {len(text)}\r\n\r\n{text}"
+    ).encode()
 
 
 def _nothing_done(message: str) -> UnavailableError:
@@ -137,7 +131,7 @@ def _nothing_done(message: str) -> UnavailableError:
     return error
 
 
-def _decode(op: str, what: str, status: int, text: bytes) -> dict[str, Any]:
+def _decode(op: str, what: str, status: int, text: bytes, private: bool) -> dict[str, Any]:
     try:
         answer = json.loads(text)
     except ValueError:
@@ -150,10 +144,18 @@ def _decode(op: str, what: str, status: int, text: bytes) -> dict[str, Any]:
             return answer
         why = str(answer.get("error", why))
         if status == HTTPStatus.LOCKED:
-            raise LockHeldError(why)
+            raise _held(why, answer)
         if status == HTTPStatus.GONE:
             raise GoneError(why, answer.get("reason") == "forced", answer.get("repeated") is True)
-    message = f"{what}: status {status}: {why}"
+    message = why if private else f"{what}: status {status}: {why}"
     if status in (408, 429) or NOTHING_DONE.fullmatch(why):
         raise _nothing_done(message)
-    raise (UnavailableError if status == 500 or status >= 502 else PawlError)(message)
+    # The login of a shared server may be repaired while we wait. That of a private one is our own.
+    passing = (status == 500 or status >= 502) and not (private and DENIED in why)
+    raise (UnavailableError if passing else PawlError)(message)
+
+
+def _held(why: str, answer: dict[str, Any]) -> LockHeldError:
+    error = LockHeldError(why)
+    error.holder = holder_of(answer)
+    return error

@@ -1,56 +1,101 @@
 """Leases in asyncio. Threads send the requests, so a blocked event loop keeps its locks."""
 
-import asyncio
-import threading
-from collections.abc import AsyncIterator, Callable
-from concurrent.futures import Future
-from contextlib import asynccontextmanager, suppress
-from typing import TypeVar
+from __future__ import annotations
 
-from ._claim import AbortedError, Claim
-from ._errors import LockLostError, PawlError
-from ._lease import Lease
+import asyncio
+import sys
+import threading
+import weakref
+from collections.abc import Callable
+from concurrent.futures import Future
+from contextlib import suppress
+from types import AsyncGeneratorType, FrameType
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from . import _generators
+from ._errors import AbortedError, LockLostError, PawlError
+
+if TYPE_CHECKING:
+    from ._claim import Claim
+    from ._lease import Lease
 
 T = TypeVar("T")
 
 
-@asynccontextmanager
-async def hold(claim: Claim, wait: float) -> AsyncIterator[Lease]:
-    """Hold a lock. A loss cancels the task, and becomes a LockLostError at the end of the block."""
-    task = asyncio.current_task()
-    if task is None:
-        raise RuntimeError("async with needs a task of asyncio")
-    lease = await _acquire(claim, wait)
-    earlier, inside, cancelled = task.cancelling(), True, False
+class Block:
+    """One async with. A loss cancels the task that waits in it, and becomes a LockLostError at its end."""
 
-    def cancel() -> None:
-        nonlocal cancelled
-        cancelled = inside and task.cancel()
+    def __init__(self, caller: FrameType) -> None:
+        task = asyncio.current_task()
+        if task is None:
+            raise RuntimeError("async with needs a task of asyncio")
+        self._task, self._loop = task, task.get_loop()
+        self._earlier = task.cancelling() if sys.version_info >= (3, 11) else 0
+        self._frame = _generators.frame_around(caller)
+        self._generator: Callable[[], AsyncGeneratorType[Any, Any] | None] = lambda: None
+        self._inside = False
+        self._cancelled: asyncio.Task[Any] | None = None
 
-    def on_loss() -> None:
-        with suppress(RuntimeError):  # the loop is closed
-            task.get_loop().call_soon_threadsafe(cancel)
+    async def enter(self, lease: Lease, unused: bool) -> None:
+        """Take over lease, and release it on failure. unused says that no work was done under it."""
+        self._lease = lease
+        try:
+            if self._frame:
+                self._loop.call_soon(self._find_generator)
+                await asyncio.sleep(0)
+            lease.check()  # The loop may have been blocked since the grant.
+        except BaseException as error:
+            if unused:
+                lease.allow_retry()
+            await self.leave(error)
+            raise
+        self._inside = True
+        lease._watch(self._on_loss)
 
-    lease._watch(on_loss)
-    interrupt: BaseException | None = None
-    try:
-        if lease.lost.is_set():  # The loop was blocked since the grant.
-            lease.allow_retry()
-            lease.check()
-        yield lease
-    except BaseException as error:
+    async def leave(self, error: BaseException | None) -> None:
+        self._inside = False
         interrupt = None if isinstance(error, Exception) else error
-        raise
-    finally:
-        inside = False
-        if cancelled and task.uncancel() <= earlier and isinstance(interrupt, asyncio.CancelledError):
-            interrupt = None  # Nobody else has cancelled the task.
-        await _clean_up(lambda: _release(lease))
-        if interrupt is None and lease.lost.is_set():
-            lease.check()
+        if self._take_back_cancellation() and isinstance(interrupt, asyncio.CancelledError):
+            interrupt = None
+        await release(self._lease, hurry=isinstance(interrupt, asyncio.CancelledError))
+        if interrupt is None and self._lease.lost.is_set():
+            self._lease.check()
+
+    def _find_generator(self) -> None:
+        for generator in _generators.awaited_by(self._task):
+            if generator.ag_frame is self._frame:
+                self._generator = weakref.ref(generator)  # asyncio closes it when its last reader drops it
+
+    def _on_loss(self) -> None:
+        with suppress(RuntimeError):  # the loop is closed
+            self._loop.call_soon_threadsafe(self._cancel, self._loop.time())
+
+    def _cancel(self, lost_at: float) -> None:
+        if not self._inside:
+            return
+        task: asyncio.Task[Any] | None = self._task
+        if self._frame:
+            if (generator := self._generator()) is None:
+                return
+            if generator.ag_await is None:
+                # It stands at a yield. Nothing tells when it goes on, if ever, so we look ever less often.
+                pause = min(max((self._loop.time() - lost_at) / 100, 0.001), 1)
+                self._loop.call_later(pause, self._cancel, lost_at)
+                return
+            task = next((t for t in asyncio.all_tasks() if generator in _generators.awaited_by(t)), None)
+        if task and task.cancel():
+            self._cancelled = task
+
+    def _take_back_cancellation(self) -> bool:
+        """Report whether the loss has cancelled a task, and nobody else has. Python 3.10 does not count."""
+        if self._cancelled is None:
+            return False
+        if sys.version_info >= (3, 11):
+            return self._cancelled.uncancel() <= (self._earlier if self._cancelled is self._task else 0)
+        return True
 
 
-async def _acquire(claim: Claim, wait: float) -> Lease:
+async def acquire(claim: Claim, wait: float) -> Lease:
     granted = _in_thread(lambda: claim.acquire(wait))
 
     def give_back() -> None:
@@ -63,24 +108,30 @@ async def _acquire(claim: Claim, wait: float) -> Lease:
         return await asyncio.wrap_future(granted)
     except asyncio.CancelledError:
         claim.abort.set()
-        await _clean_up(give_back)
+        await clean_up(give_back, hurry=True)
         raise
 
 
-def _release(lease: Lease) -> None:
-    with suppress(LockLostError):
-        lease.release()
+async def release(lease: Lease, hurry: bool) -> None:
+    def call() -> None:
+        with suppress(LockLostError):
+            lease.release()
+
+    await clean_up(call, hurry)
 
 
-async def _clean_up(call: Callable[[], None]) -> None:
-    """Wait for call, but only a second if the task is cancelled. Its thread goes on."""
-    task = asyncio.current_task()
+async def clean_up(call: Callable[[], None], hurry: bool) -> None:
+    """Wait for call, but in a hurry only for a second. Its thread goes on."""
     try:
         done = asyncio.wrap_future(_in_thread(call))
     except RuntimeError:  # There is no thread left. Blocking the loop is better than renewing for ever.
         call()
     else:
-        await asyncio.wait([done], timeout=1 if task and task.cancelling() else None)
+        await asyncio.wait([done], timeout=1 if hurry else None)
+
+
+async def ask(call: Callable[[], T]) -> T:
+    return await asyncio.wrap_future(_in_thread(call))
 
 
 def _in_thread(call: Callable[[], T]) -> Future[T]:

@@ -1,0 +1,52 @@
+import http from "node:http";
+import https from "node:https";
+import { unescape } from "node:querystring";
+import { createSecureContext, type SecureContextOptions } from "node:tls";
+
+import type { ClientOptions } from "./types.js";
+
+// A TLS handshake costs more than a renewal, so connections are used again. They idle so briefly that a
+// retry soon gets a new one if the old ones have died in silence.
+export const POOL = { keepAlive: true, timeout: 2000, autoSelectFamily: true };
+
+/** Reports whether url is for the program to judge. A bare host:port could mean either kind. */
+export function namesAStore(url: string): boolean {
+  return !/^(https?:|([\w.-]+|\[[\w:]+\]):\d+(\/|$)|$)/i.test(url.trim());
+}
+
+/** The address of a pawl serve that somebody else runs, and the login there. */
+export class SharedServer {
+  readonly name: string;
+  readonly advice = "Check that pawl serve runs there";
+  readonly agent: http.Agent;
+  readonly headers: Record<string, string> = {};
+
+  constructor(address: string, { token, tls }: ClientOptions) {
+    const url = URL.canParse(address) ? new URL(address) : undefined;
+    if (!url || !/^https?:$/.test(url.protocol) || url.search || url.hash || url.pathname.includes("@")) {
+      // The message leaves out the URL, which may have a password.
+      throw new TypeError(
+        "give the URL of a store, such as redis://localhost, or that of pawl serve, such as http://localhost:7295; " +
+        "percent-encode a login",
+      );
+    }
+    this.name = url.origin + url.pathname.replace(/\/+$/, "");
+    if (tls && url.protocol !== "https:") throw new TypeError("tls needs a URL that begins with https://");
+    this.agent = url.protocol === "https:"
+      ? new https.Agent({ ...POOL, secureContext: createSecureContext(tls as SecureContextOptions | undefined) })
+      : new http.Agent(POOL);
+    if (token !== undefined) {
+      if (url.username || url.password || !/^[ -~]+$/.test(token.trim())) {
+        throw new TypeError("token must be one line of ASCII, and the URL must have no login beside it");
+      }
+      this.headers.Authorization = `Bearer ${token.trim()}`;
+    } else if (url.username || url.password) {
+      const login = Buffer.from(unescape(`${url.username}:${url.password}`));
+      this.headers.Authorization = `Basic ${login.toString("base64")}`;
+    }
+  }
+
+  close(): void {
+    this.agent.destroy();
+  }
+}

@@ -1,0 +1,54 @@
+// The private server. The program pawl must be in PATH. test/clients has the scenarios with a real store.
+import assert from "node:assert/strict";
+import { mkdtempSync, readdirSync, rmdirSync, rmSync } from "node:fs";
+import { env } from "node:process";
+import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { inspect } from "node:util";
+
+import { Client, LockHeldError, PawlError } from "pawlock";
+
+// Runs play with a function that lists the directories of the servers. All servers must end afterwards.
+function testServers(name, play) {
+  test(name, { timeout: 120_000 }, async () => {
+    const dir = (env.TMPDIR = mkdtempSync("/tmp/pawlock-"));
+    const servers = () => readdirSync(dir).map((name) => `${dir}/${name}`);
+    await play(servers);
+    while (servers().length) await sleep(10);
+    rmdirSync(dir);
+  });
+}
+
+test("a wrong URL throws the advice of the program", () => {
+  for (const [url, advice] of [["reddis://:secret@h", /scheme is not one of/], ["redis://:secret@h\0", /NUL/]]) {
+    assert.throws(() => new Client(url), (e) => e instanceof TypeError && advice.test(e.message) && !inspect(e).includes("secret"));
+  }
+  assert.throws(() => new Client("mem://", { token: "t" }), /login of a store/);
+});
+
+test("a missing program throws", () => {
+  assert.throws(() => new Client("mem://", { program: "./missing" }), (e) => e instanceof PawlError && /Install it/.test(e.message));
+});
+
+testServers("clients of PAWL_URL share a server that ends with the last", async (servers) => {
+  env.PAWL_URL = "mem://";
+  const [first, second] = [new Client(), new Client()];
+  delete env.PAWL_URL;
+  await first.mutex("k", { ttlMs: 3_600_000 }).run(async () => {
+    await assert.rejects(second.mutex("k").acquire({ waitMs: 0 }), LockHeldError);
+    await Promise.all([second.close(), second.close()]);
+    assert.equal(servers().length, 1);
+  });
+  await first.close();
+});
+
+testServers("a socket that was cleaned away is replaced", async (servers) => {
+  const client = new Client("mem://");
+  await client.mutex("k").run(() => {});
+  const [old] = servers();
+  rmSync(`${old}/socket`);
+  await client.mutex("k").run(async () => {
+    while (servers().includes(old)) await sleep(10);
+  });
+  await client.close();
+});

@@ -1,0 +1,152 @@
+"""One connection to pawl serve.
+
+It takes any kind of socket, because a caller may need a green one and a renewal needs a native one.
+gevent and eventlet wrap only their own sockets in TLS, so TLS goes through memory here.
+"""
+
+import io
+import os
+import socket
+import ssl
+from collections.abc import Callable
+from contextlib import suppress
+from http.client import HTTPResponse
+from types import ModuleType
+from typing import Any, TypeVar, cast
+
+MAX_ANSWER = 1 << 20
+
+T = TypeVar("T")
+
+
+class _ClosedError(ConnectionError):
+    """The other side has closed the connection."""
+
+
+def dial(sockets: ModuleType, family: int, address: object, timeout: float) -> socket.socket:
+    """Return a connected socket of the module sockets."""
+    connected: socket.socket = sockets.socket(family, socket.SOCK_STREAM)
+    try:
+        connected.settimeout(timeout)
+        connected.connect(cast(Any, address))
+    except BaseException:
+        connected.close()
+        raise
+    return connected
+
+
+def dial_host(sockets: ModuleType, host: str, port: int, timeout: float) -> socket.socket:
+    """Return a socket that is connected to the first address of host that answers."""
+    failure = OSError(f"{host} has no address")
+    for family, _, _, _, address in sockets.getaddrinfo(host, port, 0, socket.SOCK_STREAM):
+        try:
+            connected = dial(sockets, family, address, timeout)
+        except OSError as error:
+            failure = error
+        else:
+            with suppress(OSError):
+                connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            return connected
+    raise failure
+
+
+class Connection:
+    """It carries one request at a time."""
+
+    def __init__(
+        self, connected: socket.socket, context: ssl.SSLContext | None = None, host: str = ""
+    ) -> None:
+        self._socket, self._file = connected, _file_of(connected)
+        self._tls: ssl.SSLObject | None = None
+        if context is not None:
+            self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+            try:
+                self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=host)
+                self._complete(self._tls.do_handshake)
+            except BaseException:
+                self.close()
+                raise
+
+    def exchange(self, request: bytes, timeout: float) -> tuple[int, bytes, bool]:
+        """Return the status and the body of the answer, and whether another request may follow."""
+        self._socket.settimeout(timeout)
+        if tls := self._tls:
+            self._complete(lambda: tls.write(request))
+        else:
+            self._socket.sendall(request)
+        with HTTPResponse(cast(socket.socket, self)) as answer:
+            answer.begin()
+            body = answer.read(MAX_ANSWER)
+            # Nobody may read the rest of this answer as another answer.
+            return answer.status, body, answer.isclosed() and not answer.will_close
+
+    def makefile(self, mode: str) -> io.BufferedReader:
+        """Return the stream of one answer. HTTPResponse calls this, and closes the stream."""
+        return io.BufferedReader(_Reader(self._read))
+
+    def is_open(self) -> bool:
+        """Report whether an idle connection can be used: the server has sent nothing, and not closed it."""
+        try:
+            self._socket.settimeout(0)
+            self._socket.recv(1)
+        except OSError as error:
+            return isinstance(error, BlockingIOError)
+        return False
+
+    def interrupt(self) -> None:
+        """End the exchange that another thread is in."""
+        with suppress(OSError):
+            self._socket.shutdown(socket.SHUT_RDWR)
+
+    def close(self) -> None:
+        if _file_of(self._socket) == self._file:
+            self._socket.close()
+        else:  # A daemon closes all files after its fork, and uses their numbers again.
+            self._socket.detach()
+
+    def _read(self, size: int) -> bytes:
+        if tls := self._tls:
+            try:
+                return self._complete(lambda: tls.read(size))
+            except _ClosedError:
+                return b""
+        return self._socket.recv(size)
+
+    def _complete(self, step: Callable[[], T]) -> T:
+        """Carry data between TLS and the socket until step succeeds."""
+        while True:
+            try:
+                result = step()
+            except ssl.SSLWantReadError:
+                self._flush()
+                if not (data := self._socket.recv(1 << 15)):
+                    raise _ClosedError("the server has closed the connection") from None
+                self._incoming.write(data)
+            else:
+                self._flush()
+                return result
+
+    def _flush(self) -> None:
+        if self._outgoing.pending:
+            self._socket.sendall(self._outgoing.read())
+
+
+def _file_of(connected: socket.socket) -> tuple[int, int] | None:
+    try:
+        stat = os.fstat(connected.fileno())
+    except OSError:  # It is closed, or this is Windows.
+        return None
+    return stat.st_dev, stat.st_ino
+
+
+class _Reader(io.RawIOBase):
+    def __init__(self, read: Callable[[int], bytes]) -> None:
+        self._read = read
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        data = self._read(min(len(buffer), 1 << 13))
+        buffer[: len(data)] = data
+        return len(data)

@@ -1,0 +1,48 @@
+"""Blocks in async generators.
+
+Such a block belongs to no task. Each row may be read by another task, and between two rows the
+reader does work of its own, which a loss must not cancel.
+"""
+
+import asyncio
+import gc
+import inspect
+from collections.abc import Iterator
+from types import AsyncGeneratorType, CoroutineType, FrameType, GeneratorType
+from typing import Any
+
+
+def frame_around(caller: FrameType) -> FrameType | None:
+    """Return the frame of the async generator that has the block which caller enters, if one has it.
+
+    A context manager enters a block for its own caller, also one that is written as a generator.
+    """
+    frame: FrameType | None = caller
+    while frame:
+        if frame.f_code.co_flags & inspect.CO_ASYNC_GENERATOR:
+            if not (frame.f_back and frame.f_back.f_code.co_name == "__aenter__"):
+                return frame
+        elif frame.f_code.co_name not in ("__aenter__", "enter_async_context"):
+            break
+        frame = frame.f_back
+    return None
+
+
+def awaited_by(task: "asyncio.Task[Any]") -> "Iterator[AsyncGeneratorType[Any, Any]]":
+    """Yield the async generators in which a suspended task waits."""
+    step: object = task.get_coro()
+    while step is not None:
+        if isinstance(step, CoroutineType):
+            step = step.cr_await
+        elif isinstance(step, GeneratorType):
+            step = step.gi_yieldfrom
+        elif isinstance(step, AsyncGeneratorType):
+            yield step
+            step = step.ag_await
+        else:  # The result of anext() has no attribute for its generator.
+            step = next(filter(_leads_on, gc.get_referents(step)), None)
+
+
+def _leads_on(step: object) -> bool:
+    kinds = (CoroutineType, GeneratorType, AsyncGeneratorType)
+    return isinstance(step, kinds) or type(step).__name__ == "async_generator_asend"

@@ -1,0 +1,70 @@
+"""Threads, locks and events that gevent and eventlet don't turn into green ones.
+
+A greenlet runs only while all others wait. So a query of psycopg2, or a long computation, would
+keep a green thread from renewing the lock.
+"""
+
+import _thread
+import sys
+import threading
+import time
+from collections.abc import Callable
+from typing import Any
+
+POLL = 0.05
+
+
+def green() -> bool:
+    """Report whether gevent or eventlet has patched this process."""
+    gevent, eventlet = sys.modules.get("gevent.monkey"), sys.modules.get("eventlet.patcher")
+    if gevent and (gevent.is_module_patched("threading") or gevent.is_module_patched("socket")):
+        return True
+    return bool(eventlet and eventlet.already_patched)
+
+
+def original(name: str) -> Any:
+    """Return a member of the module _thread as it was before any patch."""
+    if (eventlet := sys.modules.get("eventlet.patcher")) and eventlet.already_patched:
+        return getattr(eventlet.original("_thread"), name)
+    if gevent := sys.modules.get("gevent.monkey"):
+        return gevent.get_original("_thread", name)
+    return getattr(_thread, name)
+
+
+def start_thread(call: Callable[[], object], name: str) -> None:
+    """Run call in a native thread that does not keep the process alive. Raise RuntimeError without one."""
+    if green():
+        original("start_new_thread")(call, ())
+    else:
+        threading.Thread(target=call, name=name, daemon=True).start()
+
+
+class Event(threading.Event):
+    """An event that a native thread sets. Such a thread can't wake a greenlet, so a greenlet polls."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._green, self._happened = green(), False
+
+    def set(self) -> None:
+        self._happened = True
+        if not self._green:
+            super().set()
+
+    def clear(self) -> None:
+        self._happened = False
+        super().clear()
+
+    def is_set(self) -> bool:
+        return self._happened
+
+    def wait(self, timeout: float | None = None) -> bool:
+        if not self._green:
+            return self.is_set() or super().wait(timeout) or self.is_set()
+        began = time.monotonic()
+        while not self.is_set():
+            left = POLL if timeout is None else timeout - (time.monotonic() - began)
+            if left <= 0:
+                return False
+            time.sleep(min(left, POLL))
+        return True

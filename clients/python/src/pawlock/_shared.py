@@ -1,0 +1,52 @@
+"""The address of a pawl serve that somebody else runs, and the login there."""
+
+import base64
+import re
+import ssl
+from types import ModuleType
+from urllib.parse import quote, unquote_to_bytes, urlsplit
+
+from ._connection import Connection, dial_host
+
+
+def names_a_store(url: str) -> bool:
+    """Report whether url is for the program to judge. A bare host:port could mean either kind."""
+    return not re.match(r"(?i)https?:|([\w.-]+|\[[\w:]+\]):\d+(/|$)|$", url.strip())
+
+
+class SharedServer:
+    advice = "Check that pawl serve runs there"
+
+    def __init__(self, url: str, token: str | None, ssl_context: ssl.SSLContext | None) -> None:
+        # The message leaves out the URL, which may have a password.
+        wrong = ValueError(
+            "give the URL of a store, such as redis://localhost, or that of pawl serve, "
+            "such as http://localhost:7295; percent-encode a login"
+        )
+        try:
+            parts = urlsplit(url.strip())
+            self._host = (parts.hostname or "").encode("idna").decode()
+            usual_port = 443 if parts.scheme == "https" else 80
+            self._port = parts.port or usual_port
+        except ValueError:
+            raise wrong from None
+        extra = parts.query or parts.fragment or "@" in parts.path
+        if parts.scheme not in ("http", "https") or not re.fullmatch("[!-~]+", self._host) or extra:
+            raise wrong
+        if ssl_context is not None and parts.scheme != "https":
+            raise ValueError("ssl_context needs a URL that begins with https://")
+        self._tls = (ssl_context or ssl.create_default_context()) if parts.scheme == "https" else None
+        self.path = quote(parts.path.rstrip("/"), safe="/%:+,;=")
+        self.name = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}{self.path}"
+        host = f"[{self._host.partition('%')[0]}]" if ":" in self._host else self._host
+        self.headers = f"Host: {host}\r\n" if self._port == usual_port else f"Host: {host}:{self._port}\r\n"
+        if token is not None:
+            if parts.username is not None or not re.fullmatch("[ -~]+", token.strip()):
+                raise ValueError("token must be one line of ASCII, and the URL must have no login beside it")
+            self.headers += f"Authorization: Bearer {token.strip()}\r\n"
+        elif parts.username is not None:
+            login = unquote_to_bytes(f"{parts.username}:{parts.password or ''}")
+            self.headers += f"Authorization: Basic {base64.b64encode(login).decode()}\r\n"
+
+    def connect(self, sockets: ModuleType, timeout: float) -> Connection:
+        return Connection(dial_host(sockets, self._host, self._port, timeout), self._tls, self._host)

@@ -1,0 +1,44 @@
+"""The warnings of lost leases. The thread that finds a loss must not wait for a handler of the log."""
+
+import threading
+import time
+from collections import deque
+from collections.abc import Callable
+from contextlib import suppress
+
+from . import _native
+
+
+class Warnings:
+    """Calls each function that logs a loss in another thread.
+
+    Under gevent and eventlet the locks of the log are green. A native thread that takes one can hang a
+    greenlet, or crash the process as it exits. So there a green thread collects the calls.
+    """
+
+    def __init__(self, may_come: Callable[[], object]) -> None:
+        self._may_come = may_come
+        self._waiting: deque[Callable[[], None]] = deque()
+        self._collecting = False
+
+    def expect(self) -> None:
+        """Prepare for a lease. The thread of its user calls this, once may_come is true."""
+        if _native.green() and not self._collecting:
+            self._collecting = True
+            threading.Thread(target=self._collect, name="pawl warning", daemon=True).start()
+
+    def add(self, call: Callable[[], None]) -> None:
+        if _native.green():
+            self._waiting.append(call)
+        else:
+            with suppress(RuntimeError):
+                _native.start_thread(call, "pawl warning")
+
+    def _collect(self) -> None:
+        try:
+            while self._may_come() or self._waiting:
+                time.sleep(_native.POLL)
+                while self._waiting:
+                    self._waiting.popleft()()
+        finally:
+            self._collecting = False

@@ -1,0 +1,99 @@
+"""The private server. The program pawl must be in PATH. test/clients has the scenarios with a real store."""
+
+import asyncio
+import os
+import subprocess
+import sys
+import tempfile
+import unittest
+from unittest import mock
+
+from stage import eventually
+
+from pawlock import Client, LockHeldError, PawlError
+
+# The parent ends, and then its child takes a lock. mem:// shows whether both have had one server.
+ORPHAN = """
+import os, sys, time, pawlock
+client = pawlock.Client("mem://")
+client.mutex("parent", ttl=3600).acquire()
+gone, alive = os.pipe()
+if os.fork():
+    os.kill(os.getpid(), 9)
+os.close(alive)
+os.read(gone, 1)
+if sys.argv[1] == "daemon":
+    os.closerange(3, 1000)
+    own = [os.open(os.devnull, os.O_RDONLY) for _ in range(20)]
+    while os.listdir(os.environ["TMPDIR"]):
+        time.sleep(0.01)
+with client.mutex("child"):
+    print(client.mutex("parent").locked())
+if sys.argv[1] == "daemon":
+    print(sum(os.path.samestat(os.fstat(fd), os.stat(os.devnull)) for fd in own))
+"""
+
+
+class Private(unittest.TestCase):
+    def setUp(self):
+        temporary = tempfile.TemporaryDirectory(dir="/tmp")
+        self.addCleanup(temporary.cleanup)
+        self.dir = temporary.name
+        environment = mock.patch.dict(os.environ, TMPDIR=self.dir)
+        environment.start()
+        self.addCleanup(environment.stop)
+        self.addCleanup(eventually, lambda: not os.listdir(self.dir))  # Each server has ended.
+
+    def test_a_wrong_url_raises_the_advice_of_the_program(self):
+        for url, advice in [("reddis://:secret@h", "scheme is not one of"), ("redis://:secret@h:x", "port")]:
+            with self.assertRaisesRegex(ValueError, advice) as caught:
+                Client(url)
+            self.assertNotIn("secret", str(caught.exception))
+        self.assertRaisesRegex(ValueError, "login of a store", Client, "mem://", token="t")
+
+    def test_a_missing_program_raises(self):
+        self.assertRaisesRegex(PawlError, "Install it", Client, "mem://", program=self.dir + "/pawl")
+
+    def test_the_environment_names_the_store(self):
+        os.environ["PAWL_URL"] = "mem://"
+        with Client() as client, client.mutex("k"):
+            self.assertEqual(len(os.listdir(self.dir)), 1)
+        with Client(token="t") as client:
+            self.assertFalse(client._server.private)
+
+    def test_clients_share_a_server_that_ends_with_the_last(self):
+        with Client("mem://", label="first") as first, first.mutex("k", ttl=3600) as lease:
+            with Client("mem://") as second, self.assertRaises(LockHeldError) as caught:
+                second.mutex("k", wait=0).acquire()
+            self.assertEqual(
+                (caught.exception.holder.label, caught.exception.holder.token), ("first", lease.token)
+            )
+        eventually(lambda: not os.listdir(self.dir))
+        Client("mem://")  # The garbage collector ends this one.
+
+    def test_locked_says_whether_there_is_room(self):
+        with Client("mem://") as client:
+            key = "a b&c=ü#"
+            mutex, reader, pair = client.mutex(key), client.read_lock(key), client.semaphore(key, 2)
+            self.assertFalse(asyncio.run(mutex.locked_async()))
+            with mutex:
+                self.assertEqual([lock.locked() for lock in (mutex, reader, pair)], [True, True, True])
+            with pair:
+                self.assertEqual([lock.locked() for lock in (mutex, reader, pair)], [True, False, False])
+                with pair:
+                    self.assertTrue(pair.locked())
+
+    def test_a_socket_that_was_cleaned_away_is_replaced(self):
+        with Client("mem://") as client:
+            (folder,) = os.listdir(self.dir)
+            os.unlink(f"{self.dir}/{folder}/socket")
+            with client.mutex("k"):
+                eventually(lambda: folder not in os.listdir(self.dir))
+
+    def test_a_fork_keeps_the_server_after_its_parent_has_gone(self):
+        for kind, want in [("worker", "True\n"), ("daemon", "False\n20\n")]:
+            done = subprocess.run(
+                [sys.executable, "-c", ORPHAN, kind], capture_output=True, text=True, check=False
+            )
+            self.assertEqual(done.stdout, want, done.stderr)
+            eventually(lambda: not os.listdir(self.dir))

@@ -1,0 +1,41 @@
+package clients
+
+import (
+	"encoding/json"
+	"os/exec"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/pawlock/pawl/internal/testserver"
+)
+
+// BenchmarkAPrivateServer delays each request to Redis by 1 ms. It measures the time from the import
+// of a package to its first lock, and the rate of a free key beside the Lock of redis-py. An operation
+// is a new process of each language. The figures are medians, so give it -benchtime 9x.
+func BenchmarkAPrivateServer(b *testing.B) {
+	const firstInNode = `const began = performance.now();
+		const { Client } = await import("pawlock");
+		await new Client(process.argv[1]).mutex("k").run(() => console.log(JSON.stringify({ "node-first-ms": performance.now() - began })));`
+	requireModule(b, "redis")
+	wire := testserver.StartProxy(b, testserver.StartRedis(b, testserver.RedisOptions{}).Addr)
+	wire.Delay(testserver.Requests, time.Millisecond)
+	store := "redis://" + wire.Addr
+	all := map[string][]float64{}
+	for b.Loop() {
+		for _, cmd := range []*exec.Cmd{python(b, debian, "benchmark.py", store, "5"), node(b, "--input-type=module", "-e", firstInNode, store)} {
+			var figures map[string]float64
+			if out := output(b, cmd); json.Unmarshal([]byte(out), &figures) != nil {
+				b.Fatalf("got %s, want figures", out)
+			}
+			for unit, figure := range figures {
+				all[unit] = append(all[unit], figure)
+			}
+		}
+	}
+	b.ReportMetric(0, "ns/op")
+	for unit, figures := range all {
+		slices.Sort(figures)
+		b.ReportMetric(figures[len(figures)/2], unit)
+	}
+}

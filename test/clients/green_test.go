@@ -1,0 +1,38 @@
+package clients
+
+import (
+	"os"
+	"testing"
+
+	"github.com/pawlock/pawl/internal/testserver"
+)
+
+// No greenlet runs during a call of C or a busy loop. The renewals go on, over TLS too, and
+// start a new private server.
+func TestRenewalsGoOnBesideGreenThreads(t *testing.T) {
+	t.Parallel()
+	redis, certs := testserver.SharedRedis(t), testserver.NewCertificates(t)
+	store := "redis://" + redis.Addr
+	url := start(t, store, "--tls-cert", certs.ServerCert, "--tls-key", certs.ServerKey).URL
+	for _, library := range []string{"gevent", "eventlet"} {
+		t.Run(library, func(t *testing.T) {
+			t.Parallel()
+			requireModule(t, library)
+			l, key := newLauncher(t), testserver.Unique()
+			s := startScript(t, python(t, debian, "green.py", library, store, l.path, url, certs.CA, key))
+			s.await("in a call of C")
+			l.kill()
+			awaitRenewal(t, redis, short, key+"/private", key+"/shared")
+			s.proceed()
+			s.await("in a busy loop")
+			awaitRenewal(t, redis, short, key+"/private", key+"/shared")
+			if err := os.WriteFile(l.path+".enough", nil, 0o600); err != nil {
+				t.Fatal(err)
+			}
+			s.await("3 turns")
+			s.await("told: True True")
+			s.await(key + "/lost' is lost")
+			s.succeeds()
+		})
+	}
+}

@@ -1,0 +1,155 @@
+package clients
+
+import (
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/pawlock/pawl/internal/testserver"
+)
+
+// documented is the store of the samples.
+const documented = "redis://localhost:6379"
+
+func nodeModule(t *testing.T, code string) *exec.Cmd {
+	return node(t, "--input-type=module", "-e", code)
+}
+
+func TestTheProgramsOfTheDocument(t *testing.T) {
+	t.Parallel()
+	for lang, command := range map[string]func(*testing.T, string) *exec.Cmd{
+		"python": func(t *testing.T, code string) *exec.Cmd { return python(t, "python-oldest", "-c", code) },
+		"js":     nodeModule,
+		"ts":     oldestTypeScript,
+	} {
+		for _, code := range blocks(t, "clients.md", lang, "import") {
+			t.Run(lang, func(t *testing.T) {
+				t.Parallel()
+				if lines := strings.Count(code, "\n"); lines > 12 {
+					t.Errorf("got %d lines, want at most 12", lines)
+				}
+				store := "redis://" + testserver.SharedRedis(t).Addr + "?prefix=" + testserver.Unique() + ":"
+				out := output(t, command(t, change(t, code, documented, store)))
+				if !regexp.MustCompile(`^(paying with token [1-9][0-9]*|paying 42|{"token":"[1-9][0-9]*"})\n$`).MatchString(out) {
+					t.Errorf("got %q, want only the payment", out)
+				}
+			})
+		}
+	}
+}
+
+// oldestTypeScript checks code and the types of the package, and returns the command that runs it.
+func oldestTypeScript(t *testing.T, code string) *exec.Cmd {
+	tsc := node(t, npmPackage(t, "clients-users", "typescript/bin/tsc"), "--strict", "--target", "es2022", "--lib", "es2022", "--module", "node16",
+		"--typeRoots", npmPackage(t, "clients", "@types"), "--types", "node", "--skipDefaultLibCheck", "pay.mts")
+	if err := os.WriteFile(filepath.Join(tsc.Dir, "pay.mts"), []byte(code), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	output(t, tsc)
+	return node(t, "pay.mjs")
+}
+
+// An old worker and a new one take turns, whichever comes first.
+func TestTheStepsFromAnotherLock(t *testing.T) {
+	t.Parallel()
+	sample := func(t *testing.T, lang, begin, store string, pairs ...string) string {
+		return change(t, blocks(t, "clients-migrating.md", lang, begin)[0], append(pairs, documented, store)...)
+	}
+	type worker struct {
+		start func() *exec.Cmd
+		busy  string // what it prints if the key is taken
+	}
+	for name, workers := range map[string]func(*testing.T, string) [2]worker{
+		"redis-py": func(t *testing.T, store string) [2]worker {
+			requireModule(t, "redis")
+			const pay = "def pay():\n print('paying', flush=True); input()\n"
+			before := pay + sample(t, "python", "import redis", store, "timeout=30, blocking_timeout=5", "timeout=3600, blocking_timeout=0.1")
+			after := pay + sample(t, "python", "import pawlock", store, "ttl=30, wait=5", "ttl=3600, wait=0.1")
+			return [2]worker{
+				{func() *exec.Cmd { return python(t, debian, "-c", before) }, "LockError"},
+				{func() *exec.Cmd { return python(t, debian, "-c", after) }, "LockHeldError"},
+			}
+		},
+		"node-redlock": func(t *testing.T, store string) [2]worker {
+			const pay = `const pay = () => (console.log("paying"), new Promise((done) => process.stdin.once("data", () => done(process.stdin.destroy()))));`
+			before := pay + sample(t, "js", "import Redis", store, "30_000", "3_600_000", "retryCount: 25", "retryCount: 0")
+			after := pay + sample(t, "js", "import { Client", store, "30_000", "3_600_000", "waitMs: 5000", "waitMs: 100")
+			return [2]worker{
+				{func() *exec.Cmd {
+					cmd := nodeModule(t, before)
+					cmd.Dir = filepath.Dir(npmPackage(t, "clients-users", ""))
+					return cmd
+				}, "ExecutionError"},
+				{func() *exec.Cmd { return nodeModule(t, after) }, "LockHeldError"},
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			both := workers(t, startOnRedis(t))
+			for i, first := range both {
+				holder := startScript(t, first.start())
+				holder.await("paying")
+				startScript(t, both[1-i].start()).await(both[1-i].busy)
+				holder.proceed()
+				holder.succeeds()
+			}
+		})
+	}
+}
+
+// The task finds its key taken and comes back. Then it waits in a query of psycopg2, which stops
+// all greenlets, until the test has seen a renewal.
+func TestTheRecipeForCelery(t *testing.T) {
+	t.Parallel()
+	for _, pool := range []string{"prefork", "gevent"} {
+		t.Run(pool, func(t *testing.T) {
+			t.Parallel()
+			for _, module := range []string{"celery", "gevent", "psycopg2", "redis"} {
+				requireModule(t, module)
+			}
+			testserver.Require(t, "postgres", "psql")
+			redis := testserver.StartRedis(t, testserver.RedisOptions{})
+			host, port, _ := net.SplitHostPort(testserver.SharedPostgres(t).Addr)
+			database := fmt.Sprintf("host=%s port=%s user=postgres", host, port)
+			gate := fmt.Sprintf("SELECT pg_advisory_lock(%d);", len(pool))
+			code := change(t, blocks(t, "clients.md", "python", "# tasks.py")[0], documented, "redis://"+redis.Addr, "wait=0", "wait=0, ttl=9",
+				`    print("paying", number)`, fmt.Sprintf(`    import psycopg2
+    print("querying", flush=True)
+    psycopg2.connect(%q).cursor().execute(%q)
+
+import celery.signals
+celery.signals.worker_ready.connect(lambda **_: pay.delay(42), weak=False)`, database, gate))
+			dir := t.TempDir()
+			if err := os.WriteFile(filepath.Join(dir, "tasks.py"), []byte(code), 0o600); err != nil {
+				t.Fatal(err)
+			}
+
+			gatekeeper := startScript(t, exec.CommandContext(t.Context(), "psql", database))
+			fmt.Fprintln(gatekeeper.input, gate)
+			gatekeeper.await("(1 row)")
+			url := start(t, "redis://"+redis.Addr).URL
+			rival, err := send(http.DefaultClient, url, "acquire", object{"key": "invoice/42", "ttl_ms": long})
+			if err != nil {
+				t.Fatal(err)
+			}
+			cmd := python(t, debian, "-m", "celery", "-A", "tasks", "worker", "--pool", pool, "--concurrency=2", "--loglevel=info", "--without-mingle", "--without-gossip")
+			cmd.Dir = dir
+			worker := startScript(t, cmd)
+			worker.await("Retry in")
+			if _, err := send(http.DefaultClient, url, "release", object{"handle": rival.Handle}); err != nil {
+				t.Fatal(err)
+			}
+			worker.await("querying")
+			awaitRenewal(t, redis, short, "invoice/42")
+			fmt.Fprintln(gatekeeper.input, `\q`)
+			worker.await("succeeded in")
+		})
+	}
+}
