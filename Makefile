@@ -79,7 +79,7 @@ modules: ## each module tidy, built and vetted without the workspace
 	@$(STEP) modules .ci/modules
 
 .PHONY: compat
-compat: api surface ## nothing of the last release is gone or changed: Go names, commands, flags, variables, exit codes, routes, JSON
+compat: api surface ## nothing of the last release is gone or changed: Go names, commands, flags, variables, exit codes, routes, JSON, the packages for Python and Node
 
 .PHONY: released api surface
 released:
@@ -88,15 +88,18 @@ released:
 api: .bin/apidiff released
 	@$(STEP) api .ci/api
 
-surface: released
-	@PAWL_REQUIRE=released $(STEP) surface go test -vet=off -count=1 -run Surface ./test/compat
+surface: released client-tools
+	@PAWL_REQUIRE=released,conda,node $(STEP) surface go test -vet=off -count=1 -run Surface ./test/compat
 
 .PHONY: openapi
 openapi: ## lint serve/openapi.yaml; needs Node
 	@$(STEP) openapi .ci/openapi
 
-.PHONY: clients
-clients: ## lint the Python and Node packages, and check their types
+.PHONY: clients client-tools
+client-tools:
+	@$(STEP) 'tools of the clients' .ci/clients tools
+
+clients: client-tools ## lint the Python and Node packages, and check their types
 	@$(STEP) clients .ci/clients
 
 .PHONY: shellcheck

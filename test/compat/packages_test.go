@@ -1,0 +1,72 @@
+package compat_test
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/pawlock/pawl/internal/testserver"
+)
+
+func TestTheSurfaceOfThePackagesStays(t *testing.T) {
+	all := releases(t)
+	last := all[len(all)-1]
+	for language, tt := range map[string]struct {
+		command func(t *testing.T, source string) *exec.Cmd
+		facts   []string // of each release
+	}{
+		"python": {describePython, []string{
+			"LockHeldError is a PawlError", "Client.mutex has ttl=30", "Client.semaphore takes slots in place 1",
+			"Client.once requires ['key', 'every']", "Lease.token: int", "Lock.acquire is plain, and returns Lease",
+		}},
+		"node": {describeNode, []string{
+			"LockHeldError is a PawlError", "Client is a value", "new Client takes ClientOptions in place 1",
+			"LockOptions requires []", "Lease.token: bigint", "Lock.acquire requires 0 arguments, and returns Promise<Lease>",
+		}},
+	} {
+		t.Run(language, func(t *testing.T) {
+			was, is := surfaceOf(t, tt.command(t, last.source)), surfaceOf(t, tt.command(t, "../.."))
+			for _, fact := range was.missing(is) {
+				t.Errorf("gone or changed since %s: %s", last.name, fact)
+			}
+			for _, fact := range slices.DeleteFunc(tt.facts, func(fact string) bool { return was[fact] }) {
+				t.Errorf("got a surface without %q: this test does not look where it should", fact)
+			}
+		})
+	}
+}
+
+func describePython(t *testing.T, source string) *exec.Cmd {
+	cmd := exec.Command(testserver.Conda(t, "python", "python"), "-B", "testdata/surface.py")
+	cmd.Env = append(os.Environ(), "PYTHONPATH="+filepath.Join(source, "clients/python/src"))
+	return cmd
+}
+
+func describeNode(t *testing.T, source string) *exec.Cmd {
+	testserver.Require(t, "node", "node")
+	typescript, err := filepath.Abs("../../.bin/clients/node_modules/typescript")
+	if err == nil {
+		_, err = os.Stat(typescript)
+	}
+	if err != nil {
+		testserver.Miss(t, "node", err.Error()+": .ci/clients tools gets it")
+	}
+	return exec.Command("node", "testdata/surface.cjs", typescript, filepath.Join(source, "clients/node"))
+}
+
+// surfaceOf returns the lines that cmd prints.
+func surfaceOf(t *testing.T, cmd *exec.Cmd) surface {
+	t.Helper()
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	s := surface{}
+	for line := range strings.Lines(string(out)) {
+		s.add("%s", strings.TrimSpace(line))
+	}
+	return s
+}

@@ -1,0 +1,36 @@
+"""Prints the facts about the package pawlock that a program can depend on, one a line."""
+
+import inspect
+
+import pawlock
+
+MADE_BY_THE_PACKAGE = {"Holder", "Lease", "Lock", "Notice"}
+PROTOCOLS = {"__enter__", "__exit__", "__aenter__", "__aexit__", "__call__"}
+
+
+def describe(name, function):
+    signature = inspect.signature(function)
+    kind = "async" if inspect.iscoroutinefunction(function) else "plain"
+    result = inspect.formatannotation(signature.return_annotation).strip("'").rpartition(".")[2]
+    print(f"{name} is {kind}, and returns {result}")
+    parameters = list(signature.parameters.values())[1:]
+    print(name, "requires", [p.name for p in parameters if p.default is p.empty])
+    for place, p in enumerate(parameters):
+        print(f"{name} takes {p.name}", "by name" if p.kind is p.KEYWORD_ONLY else f"in place {place}")
+        # Without PAWL_URL, None stands for the URL that release 0.1.0 names here.
+        default = "http://localhost:7295" if (p.name, p.default) == ("url", None) else p.default
+        if default is not p.empty:
+            print(f"{name} has {p.name}={default!r}")
+
+
+for name in pawlock.__all__:
+    value = getattr(pawlock, name)
+    for base in value.__mro__:
+        print(name, "is a", base.__name__)
+    for field, kind in inspect.get_annotations(value).items():
+        if not field.startswith("_"):
+            print(f"{name}.{field}: {inspect.formatannotation(kind)}")
+    for member, function in inspect.getmembers(value, inspect.isfunction):
+        is_constructor = member == "__init__" and name not in MADE_BY_THE_PACKAGE
+        if is_constructor or member in PROTOCOLS or not member.startswith("_"):
+            describe(f"{name}.{member}", function)
