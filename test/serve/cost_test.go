@@ -1,65 +1,66 @@
 package serve
 
 import (
+	"context"
 	"fmt"
 	"math"
 	"net/http/httptest"
 	"regexp"
 	"strconv"
+	"sync/atomic"
 	"testing"
-	"time"
 
+	"github.com/pawlock/pawl/internal/backendtest"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
-// A page costs the store the same however many look at it, and little more if the store has
-// a million keys of other programs.
+// A scan costs the store little more if it has very many keys of other programs. The tests of package
+// serve show in virtual time how often the server scans, however many look at the page.
 func TestAPageCostsABoundedNumberOfCommands(t *testing.T) {
+	const many = 100_000
 	for _, tt := range []struct {
-		name    string
-		keys    int
-		key     string // the prefix of their names
-		viewers int
-		scan    int // commands that one scan takes, at most
+		name string
+		keys int
+		key  string // the prefix of their names
+		scan int64  // commands that one scan takes, at most
 	}{
-		{"one viewer", 0, "", 1, 22}, // SCAN, and two looks at each of the 10 locks
-		{"50 viewers", 0, "", 50, 22},
-		{"a million foreign keys", 1_000_000, "session", 50, 1_000_000 / 250},
-		{"a million foreign locks", 1_000_000, "lock", 50, 5200},
+		{"only our locks", 0, "", 22}, // SCAN, and two looks at each of the 10 locks
+		{"many foreign keys", many, "session", many/250 + 22},
+		{"many foreign locks", many, "lock", 5200},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
+			t.Parallel()
 			r := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--enable-debug-command", "local"}})
-			h := newHandler(t, backend(t, r))
-			for i := range 10 {
-				w := httptest.NewRecorder()
-				h.ServeHTTP(w, newRequest("POST", "/v1/acquire", fmt.Sprintf(`{"key":"%d","ttl_ms":600000}`, i)))
-				if w.Code != 200 {
-					t.Fatalf("acquire: got %d %s", w.Code, w.Body)
+			var scans atomic.Int64
+			h := newHandler(t, &backendtest.Faulty{Backend: backend(t, r), Before: func(_ context.Context, op backendtest.Op) error {
+				if op == backendtest.List {
+					scans.Add(1)
 				}
+				return nil
+			}})
+			succeed := func(method, path, body string) {
+				polltest.Until(t, path, func() bool {
+					w := httptest.NewRecorder()
+					h.ServeHTTP(w, newRequest(method, path, body))
+					if w.Code != 200 && w.Code != 504 { // the server gives its store a time that a pause can use up
+						t.Fatalf("%s: got %d %s", path, w.Code, w.Body)
+					}
+					return w.Code == 200
+				})
+			}
+			for i := range 10 {
+				succeed("POST", "/v1/acquire", fmt.Sprintf(`{"key":"%d","ttl_ms":3600000,"id":"%032x"}`, i, i))
 			}
 			if tt.keys > 0 {
 				r.Do("DEBUG", "POPULATE", tt.keys, tt.key)
 			}
 			r.Do("CONFIG", "RESETSTAT")
-			began, slowest := time.Now(), time.Duration(0)
-			for time.Since(began) < 3*time.Second {
-				for range tt.viewers {
-					asked := time.Now()
-					w := httptest.NewRecorder()
-					h.ServeHTTP(w, newRequest("GET", "/v1/locks", ""))
-					// On a busy machine the scan may find none of the locks in time.
-					if w.Code != 200 && (w.Code != 504 || tt.key != "session") {
-						t.Fatalf("list: got %d %s", w.Code, w.Body)
-					}
-					slowest = max(slowest, time.Since(asked))
-				}
-				time.Sleep(200 * time.Millisecond)
+			for range 50 {
+				succeed("GET", "/v1/locks", "")
 			}
-			got := commands(r)
-			took := time.Since(began)
-			t.Logf("%d commands in %v; the slowest answer took %v", got, took, slowest)
-			if most := tt.scan * (1 + int(took/time.Second)); got > most {
-				t.Errorf("got %d commands in %v, want at most %d: a scan each second", got, took, most)
+			if got := int64(commands(r)); got == 0 || got > tt.scan*scans.Load() {
+				t.Errorf("got %d commands in %d scans, want at most %d in each", got, scans.Load(), tt.scan)
 			}
 		})
 	}

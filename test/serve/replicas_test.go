@@ -29,7 +29,7 @@ import (
 
 // backend returns a backend on r with connections of its own, as each server has them.
 func backend(t testing.TB, r *testserver.Redis) driver.Backend {
-	rdb := goredis.NewClient(&goredis.Options{Addr: r.Addr})
+	rdb := goredis.NewClient(&goredis.Options{Addr: r.Addr, ReadTimeout: time.Minute})
 	t.Cleanup(func() { rdb.Close() })
 	return pawlredis.New(rdb)
 }
@@ -48,6 +48,7 @@ func newHandler(t testing.TB, b driver.Backend) *serve.Handler {
 // some requests twice, the copy late and to the other server. The servers are restarted
 // meanwhile. No two clients ever have the same lock.
 func TestTwoServersBehindABadNetwork(t *testing.T) {
+	t.Parallel()
 	r := testserver.StartRedis(t, testserver.RedisOptions{})
 	var handlers [2]atomic.Pointer[serve.Handler]
 	n := &network{}

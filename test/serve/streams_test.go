@@ -133,7 +133,7 @@ func BenchmarkStreams(b *testing.B) {
 // startProgram builds pawl, and lets it serve store.
 func startProgram(b *testing.B, store string) (address string, pid int) {
 	program := filepath.Join(b.TempDir(), "pawl")
-	if out, err := exec.Command("go", "build", "-C", "../../cmd/pawl", "-trimpath", "-o", program).CombinedOutput(); err != nil {
+	if out, err := exec.Command("go", "build", "-C", "../../cmd/pawl", "-o", program).CombinedOutput(); err != nil {
 		b.Fatalf("%v\n%s", err, out)
 	}
 	server := exec.CommandContext(b.Context(), program, "serve", "--listen", "127.0.0.1:0")
