@@ -22,6 +22,8 @@ var rules = []rule{
 	nothingIsLeftToDo,
 	documentsNameTests,
 	commandsRunTests,
+	parallelIsTheBudgets,
+	shortOnlySkips,
 }
 
 // rootStandsAlone keeps the root module free of requirements. An import of a

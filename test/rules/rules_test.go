@@ -124,6 +124,10 @@ var planted = []struct {
 		"lease.go:3: time.Sleep bypasses the clock"},
 	{"TermSetsATimer", "internal/term/term.go", "package term\nimport \"time\"\nvar _ = time.NewTimer(1)\n",
 		"internal/term/term.go:3: time.NewTimer bypasses the clock"},
+	{"OwnParallel", "main_test.go", "package pawl_test\nfunc TestMain(m *testing.M) { flag.Set(\"test.parallel\", \"32\") }\n",
+		"main_test.go:2: sets -parallel by itself"},
+	{"ShortShrinks", "mix_test.go", "package pawl_test\nfunc f() {\nif testing.Short() { t.Skip() }\nif testing.Short() { n = 1 }\n}\n",
+		"mix_test.go:4: testing.Short does more than skip"},
 	{"LeftToDo", "lease.go", "package pawl\n\n// TO" + "DO: finish.\n",
 		"lease.go:3: TO" + "DO in a comment"},
 }

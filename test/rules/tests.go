@@ -1,0 +1,55 @@
+package rules
+
+import (
+	"go/ast"
+	"go/types"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// parallelIsTheBudgets leaves -parallel to testserver.Run. A package that raises it takes the
+// processors of the packages beside it.
+func parallelIsTheBudgets(r *repository, report func(string, int, string)) {
+	flag := regexp.MustCompile("^[\"`]-*test\\.parallel\\b")
+	for _, f := range r.files {
+		if f.dir == "internal/testserver" {
+			continue
+		}
+		for n := range ast.Preorder(f.syntax) {
+			if lit, ok := n.(*ast.BasicLit); ok && flag.MatchString(lit.Value) {
+				report(f.path, f.line(lit), "sets -parallel by itself: let TestMain call testserver.Run, which has the budget of the machine")
+			}
+		}
+	}
+}
+
+// shortOnlySkips keeps -short from making a test smaller. CI does not repeat a test that has
+// passed whole with -short, so its large form would never run.
+func shortOnlySkips(r *repository, report func(string, int, string)) {
+	for _, f := range r.files {
+		var guard ast.Expr // the condition of the last if that skips
+		for n := range ast.Preorder(f.syntax) {
+			switch n := n.(type) {
+			case *ast.IfStmt:
+				if slices.ContainsFunc(n.Body.List, isSkip) {
+					guard = n.Cond
+				}
+			case *ast.SelectorExpr:
+				if types.ExprString(n) == "testing.Short" && (guard == nil || n.Pos() > guard.End()) {
+					report(f.path, f.line(n), "testing.Short does more than skip: put the long part into a test or subtest that skips")
+				}
+			}
+		}
+	}
+}
+
+func isSkip(s ast.Stmt) bool {
+	if e, ok := s.(*ast.ExprStmt); ok {
+		if call, ok := e.X.(*ast.CallExpr); ok {
+			method, ok := call.Fun.(*ast.SelectorExpr)
+			return ok && strings.HasPrefix(method.Sel.Name, "Skip")
+		}
+	}
+	return false
+}
