@@ -56,6 +56,9 @@ func look[T any](ctx context.Context, b *Backend, op string, limit time.Duration
 			if verdicts[a.node] = verdict(ballot.Find, a.err); a.err == nil && s.answers() == b.majority() {
 				patience.Reset(max(b.now()-began, minPause))
 			}
+			if a.err != nil && s.failures() == len(b.seats)-b.majority()+1 { // the others may fail too, and the error should say so
+				end.Reset(min(max(b.now()-began, lateProbe), began+limit-b.now()))
+			}
 		case <-patience.C:
 			hurried = true
 			end.Reset(min(max(lookTimeout, b.opts.Timeout), began+limit-b.now()))
@@ -67,7 +70,7 @@ func look[T any](ctx context.Context, b *Backend, op string, limit time.Duration
 			}
 			over = true
 		}
-		over = over || s.pending() == 0 || s.failures() > len(b.seats)-b.majority() || hurried && clear(s)
+		over = over || s.pending() == 0 || hurried && clear(s)
 	}
 	if s.answers() < b.majority() {
 		return nil, b.noMajority(op, "too few answered", verdicts, s.errs)

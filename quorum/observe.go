@@ -62,9 +62,12 @@ func (e *NoMajorityError) Error() string {
 	var s strings.Builder
 	fmt.Fprintf(&s, "%s: no majority: %s, %d of %d nodes are needed", e.Op, e.Why, e.Need, len(e.Votes))
 	for _, v := range e.Votes {
-		if v.Err != nil {
+		switch {
+		case v.Err != nil:
 			fmt.Fprintf(&s, "; %s: %v", v.Node, v.Err)
-		} else {
+		case v.Said == said(ballot.Silent): // the others may have decided before its answer was due
+			fmt.Fprintf(&s, "; %s: no answer yet", v.Node)
+		default:
 			fmt.Fprintf(&s, "; %s: %s", v.Node, v.Said)
 		}
 		if v.InARow > 1 {

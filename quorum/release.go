@@ -88,6 +88,11 @@ func (b *Backend) release(ctx context.Context, h *attempt, c driver.Claim) error
 	h.mu.Lock()
 	result, votes := round.Result(), append([]ballot.Verdict(nil), round.Votes()...)
 	h.mu.Unlock()
+	// A force may have reached a majority, and not yet the node that has confirmed. If one node
+	// tells of a force, only a majority of confirmations proves that the hold has lasted.
+	if result == ballot.Carried && confirmed(votes) < b.majority() && h.lost().Reason == driver.Forced {
+		result = ballot.Denied
+	}
 	h.tell("release", resultWords(result), votes, 1, b.now()-began)
 	switch {
 	case result == ballot.Carried:
@@ -101,6 +106,16 @@ func (b *Backend) release(ctx context.Context, h *attempt, c driver.Claim) error
 		return errors.Join(context.Cause(ctx), h.noMajority("release", "too few answered in time", votes))
 	}
 	return h.noMajority("release", "too few answered", votes)
+}
+
+// confirmed counts the nodes that have said yes.
+func confirmed(votes []ballot.Verdict) (n int) {
+	for _, v := range votes {
+		if v == ballot.Yes {
+			n++
+		}
+	}
+	return n
 }
 
 // free reports whether enough nodes are up and have nothing of an ended hold for

@@ -17,7 +17,7 @@ func KeyOf(prefix, name string) (string, bool) { return names{prefix}.key(name) 
 func Pattern(prefix, key string) string { return names{prefix}.pattern(key) }
 
 var allScripts = []*script{takeScript, leaveScript, acquireScript, renewScript, releaseScript, revokeScript,
-	inspectScript, bootstrapScript, factsScript, checkScript, rightsScript, recallScript, readmitScript}
+	inspectScript, bootstrapScript, factsScript, checkScript, rightsScript, recallScript, readmitScript, wholeScript}
 
 // Sources returns the scripts by name.
 func Sources() map[string]string {

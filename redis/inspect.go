@@ -3,6 +3,7 @@ package redis
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"iter"
 	"slices"
 	"strings"
@@ -76,6 +77,10 @@ func (b *backend) inspect(ctx context.Context, key string, limit int) (driver.St
 // example because it has another type, List goes on.
 func (b *backend) List(ctx context.Context, prefix string) iter.Seq2[driver.Holder, error] {
 	return func(yield func(driver.Holder, error) bool) {
+		if err := b.checkWhole(ctx, prefix); err != nil {
+			yield(driver.Holder{}, err)
+			return
+		}
 		seen := make(map[string]bool) // SCAN may repeat itself
 		for name, err := range b.node.Scan(ctx, b.names.pattern(prefix)) {
 			if err != nil {
@@ -105,4 +110,21 @@ func (b *backend) List(ctx context.Context, prefix string) iter.Seq2[driver.Hold
 			}
 		}
 	}
+}
+
+// checkWhole returns an error if the node is one master of a cluster, and is not used as a
+// cluster. A scan of it would pass off a part of the locks as all.
+func (b *backend) checkWhole(ctx context.Context, prefix string) error {
+	if b.sharded {
+		return nil
+	}
+	k := b.names.of(prefix + "x")
+	whole, err := b.evaluate(ctx, b.node, wholeScript, keys{fence: k.fence})
+	if err == nil && whole == int64(0) {
+		return fmt.Errorf("%w: %s", driver.ErrUnsupported, partOfCluster)
+	}
+	if failure.Code(err) == "NOPERM" { // the user may have only some keys
+		return nil
+	}
+	return err
 }

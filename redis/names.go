@@ -15,11 +15,11 @@ const derived = "pawl."
 type names struct{ prefix string }
 
 // keys are the KEYS of the scripts, in order. If a script does not use a key, it is "".
-type keys struct{ lock, line, shares, claims, fence, node string }
+type keys struct{ lock, line, shares, claims, fence, node, receipt string }
 
 func (k keys) slice() []string {
 	all := make([]string, 0, 6)
-	for _, name := range [...]string{k.lock, k.line, k.shares, k.claims, k.fence, k.node} {
+	for _, name := range [...]string{k.lock, k.line, k.shares, k.claims, k.fence, k.node, k.receipt} {
 		if name != "" {
 			all = append(all, name)
 		}

@@ -12,8 +12,9 @@ import (
 // Errors that the server sent have a method RedisError(), as those of go-redis
 // do. Errors that prove that nothing was sent wrap [driver.ErrRefused], or are
 // those of a failed dial as package net makes them; all others mean that the
-// outcome is unknown. No call is repeated by the library itself. Only after READONLY,
-// which proves that nothing was written, a node should send it again on a new connection.
+// outcome is unknown. A node should not repeat a call, but a second copy that a library or a
+// proxy sends gets the answer of the first. After READONLY, which proves that nothing was
+// written, a node should send it again on a new connection.
 type Node interface {
 	Evaluator
 

@@ -58,6 +58,7 @@ type backend struct {
 	durability *Durability // nil for none
 	clocks     clocks
 	wakeup     *subscriber
+	receipts   *receipts
 	waiting    atomic.Int64  // calls of Wait under way
 	waiters    atomic.Uint64 // that have waited in no queue
 	fast       fastPath
@@ -85,7 +86,7 @@ func newBackend(node Node, o *Options) (*backend, error) {
 	if node == nil {
 		return nil, &driver.FieldError{Field: "Node", Why: "is nil"}
 	}
-	b := &backend{node: node, sharded: node.Sharded(), names: names{cmp.Or(o.Prefix, DefaultPrefix)}}
+	b := &backend{node: node, sharded: node.Sharded(), names: names{cmp.Or(o.Prefix, DefaultPrefix)}, receipts: newReceipts()}
 	if err := validatePrefix(b.names.prefix); err != nil {
 		return nil, err
 	}
@@ -320,7 +321,11 @@ func (b *backend) renew(ctx context.Context, on Evaluator, c driver.Claim, keys 
 
 // Release implements driver.Backend.
 func (b *backend) Release(ctx context.Context, c driver.Claim) error {
-	if done, err := b.leave(ctx, c); done || err != nil {
+	return b.receipts.with(b.names.lock(c.Key), func(r receipt) error { return b.release(ctx, c, r) })
+}
+
+func (b *backend) release(ctx context.Context, c driver.Claim, receipt receipt) error {
+	if done, err := b.leave(ctx, c, receipt); done || err != nil {
 		return err
 	}
 	b.wakeup.forget(c.ID)
@@ -328,20 +333,20 @@ func (b *backend) Release(ctx context.Context, c driver.Claim) error {
 	if c.Keep > 0 {
 		keep = milliseconds(c.Keep)
 	}
-	return b.settle(ctx, releaseScript, c.Key, c.ID, c.Grant.Token, keep)
+	return b.settle(ctx, releaseScript, c.Key, receipt, c.ID, c.Grant.Token, keep)
 }
 
 // leave is the fast path to a release of c. It reports false if that takes more.
-func (b *backend) leave(ctx context.Context, c driver.Claim) (bool, error) {
+func (b *backend) leave(ctx context.Context, c driver.Claim, receipt receipt) (bool, error) {
 	if c.Keep > 0 || c.Grant.Token == 0 || !c.Exclusive() || !b.fast.open() {
 		return false, nil
 	}
-	lock := b.names.lock(c.Key)
-	args := []any{c.ID + ":" + strconv.FormatUint(c.Grant.Token, 10)}
+	lock := receipt.lock
+	args := []any{c.ID + ":" + strconv.FormatUint(c.Grant.Token, 10), receipt.number}
 	if strings.Contains(c.ID, "~") { // others of a quorum wait in no queue
 		args = append(args, freeChannel+lock)
 	}
-	done, err := b.brief(ctx, b.node, leaveScript, keys{lock: lock, claims: claimsOf(lock)}, args...)
+	done, err := b.brief(ctx, b.node, leaveScript, keys{lock: lock, claims: claimsOf(lock), receipt: receipt.key}, args...)
 	return done == 1, err
 }
 
@@ -352,14 +357,17 @@ func (b *backend) Revoke(ctx context.Context, key, id string, n driver.Notice) e
 	if n.Force {
 		kind = "f"
 	}
-	return b.settle(ctx, revokeScript, key, id, kind, n.By, n.Why)
+	return b.receipts.with(b.names.lock(key), func(r receipt) error {
+		return b.settle(ctx, revokeScript, key, r, id, kind, n.By, n.Why)
+	})
 }
 
 // settle runs a script that ends a claim.
-func (b *backend) settle(ctx context.Context, s *script, key string, args ...any) error {
+func (b *backend) settle(ctx context.Context, s *script, key string, receipt receipt, args ...any) error {
 	keys := b.names.of(key)
+	keys.receipt = receipt.key
 	sent := time.Now()
-	r, err := b.run(ctx, s, keys, args...)
+	r, err := b.run(ctx, s, keys, append(args, receipt.number)...)
 	if err != nil {
 		return err
 	}

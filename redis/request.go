@@ -47,6 +47,7 @@ var (
 	rightsScript    = &script{name: "rights.lua"}
 	recallScript    = &script{name: "recall.lua"}
 	readmitScript   = &script{name: "readmit.lua"}
+	wholeScript     = &script{name: "whole.lua"}
 )
 
 func (s *script) source() string {
@@ -144,10 +145,12 @@ func (b *backend) evaluate(ctx context.Context, on Evaluator, s *script, k keys,
 		return answer, nil
 	}
 	if node, ok := on.(Node); ok && !node.Sharded() && (failure.Code(err) == "MOVED" || failure.Code(err) == "CROSSSLOT") {
-		return nil, fmt.Errorf("%w: the server is one of a cluster, and others have the key: connect to it as a cluster, redis+cluster:// (%w)", driver.ErrUnsupported, err)
+		return nil, fmt.Errorf("%w: %s (%w)", driver.ErrUnsupported, partOfCluster, err)
 	}
 	return nil, b.explain(err, s, k)
 }
+
+const partOfCluster = "the server is one of a cluster, and others have the keys that it lacks: connect to it as a cluster, redis+cluster://"
 
 // brief runs a script that answers 0 if it has done nothing.
 func (b *backend) brief(ctx context.Context, on Evaluator, s *script, k keys, args ...any) (int64, error) {

@@ -58,6 +58,7 @@ func TestScriptSyntax(t *testing.T) {
 	for name, source := range readScripts(t) {
 		flags, body, _ := strings.Cut(source, "\n")
 		short := name == "take.lua" || name == "leave.lua" // to read flags takes a server as long as a command
+		short = short || name == "whole.lua"               // with flags it could not leave its slot
 		if strings.HasPrefix(flags, "#!lua") == short {
 			t.Errorf("%s begins with %q, want script flags: %v", name, flags, !short)
 		}

@@ -16,7 +16,7 @@ import (
 func (n *node) Pin(ctx context.Context, key string) (redis.Conn, error) {
 	switch {
 	case n.single != nil:
-		return &conn{node: n, rdb: n.single.Conn()}, nil
+		return &conn{node: n, key: key, rdb: n.single.Conn()}, nil
 	case n.cluster == nil:
 		return nil, unsupported(n.rdb)
 	}
@@ -24,12 +24,13 @@ func (n *node) Pin(ctx context.Context, key string) (redis.Conn, error) {
 	if err != nil {
 		return nil, n.sent(err)
 	}
-	return &conn{node: n, rdb: master.Conn()}, nil
+	return &conn{node: n, key: key, rdb: master.Conn()}, nil
 }
 
 // A conn is one connection, taken from the pool with the first command.
 type conn struct {
 	node     *node
+	key      string
 	rdb      *goredis.Conn
 	deserted <-chan struct{} // closed when a command that nobody waits for has ended; nil if there is none
 }
@@ -48,7 +49,9 @@ func (c *conn) Eval(ctx context.Context, script string, keys []string, args ...a
 
 func (c *conn) eval(ctx context.Context, cmd *goredis.Cmd) (any, error) {
 	send := func() error { return c.rdb.Process(ctx, once{cmd}) }
+	request := c.node.watch(ctx, c.key)
 	err := c.do(ctx, send)
+	request.End(err)
 	if failure.ReadOnly(err) {
 		err = c.node.findMaster(err, func() error {
 			c.rdb.Close()

@@ -15,6 +15,7 @@ import (
 	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 	adapter "github.com/pawlock/pawl/redis/goredis"
+	"github.com/pawlock/pawl/redis/internal/redistest"
 )
 
 func TestALateRequestGrantsNothing(t *testing.T) {
@@ -28,7 +29,7 @@ func TestALateRequestGrantsNothing(t *testing.T) {
 			if c.rdb.Ping(t.Context()); !fresh {
 				c.meet(t)
 			}
-			before := evaluations(t, s)
+			before := redistest.Evaluations(s)
 			s.Do("CLIENT", "PAUSE", 2*patience.Milliseconds(), "WRITE")
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
@@ -39,78 +40,10 @@ func TestALateRequestGrantsNothing(t *testing.T) {
 			}
 			time.Sleep(400 * time.Millisecond) // so late is the request
 			s.Do("CLIENT", "UNPAUSE")
-			polltest.Until(t, "the late request has been answered", func() bool { return evaluations(t, s) > before })
+			polltest.Until(t, "the late request has been answered", func() bool { return redistest.Evaluations(s) > before })
 			if got := s.Do("KEYS", "*lock:k*"); !reflect.DeepEqual(got, []any{}) {
 				t.Errorf("after the late request: got the keys %v, want none", got)
 			}
-		})
-	}
-}
-
-func TestABrokenSubscriptionLosesNoCall(t *testing.T) {
-	s := testserver.StartRedis(t, testserver.RedisOptions{})
-	holder, waiter := newClient(t, s.Addr), newClient(t, s.Addr)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
-	defer cancel()
-	for range 5 {
-		held := holder.must(t, holder.mutex("k"))
-		claim := waiter.mutex("k")
-		granted := make(chan error, 1)
-		go func() {
-			g, err := waiter.lock(ctx, claim)
-			claim.Grant = g
-			granted <- err
-		}()
-		polltest.Until(t, "the waiter listens", func() bool {
-			return strings.Contains(s.Do("CLIENT", "LIST", "TYPE", "pubsub").(string), " sub=1 ")
-		})
-		s.Do("CLIENT", "KILL", "TYPE", "pubsub")
-		began := time.Now()
-		holder.release(t, held)
-		if err := <-granted; err != nil {
-			t.Fatal(err)
-		}
-		if took := time.Since(began); took > patience/2 { // its place in the queue lasts a minute
-			t.Errorf("the waiter was granted %v after the release, want soon", took)
-		}
-		waiter.release(t, claim)
-	}
-}
-
-func TestCallsReturnAtTheDeadline(t *testing.T) {
-	for name, set := range map[string]func(*goredis.Options){
-		"default options":       func(o *goredis.Options) { o.ReadTimeout = patience },
-		"ContextTimeoutEnabled": func(o *goredis.Options) { o.ReadTimeout, o.ContextTimeoutEnabled = patience, true },
-		"connections without deadlines": func(o *goredis.Options) { // as those through SSH
-			o.ReadTimeout, o.WriteTimeout, o.ContextTimeoutEnabled = -2, -2, true
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			s := testserver.StartRedis(t, testserver.RedisOptions{})
-			p := testserver.StartProxy(t, s.Addr)
-			c := newClient(t, p.Addr, set)
-			c.meet(t)
-			held := c.must(t, c.mutex("held"))
-			p.Blackhole()
-			for name, call := range map[string]func(context.Context) error{
-				"Acquire": func(ctx context.Context) error { _, err := c.Acquire(ctx, c.mutex("k")); return err },
-				"Renew":   func(ctx context.Context) error { _, err := c.Renew(ctx, held); return err },
-				"Release": func(ctx context.Context) error { return c.Release(ctx, held) },
-				"Inspect": func(ctx context.Context) error { _, err := c.Inspect(ctx, "k", 1); return err },
-			} {
-				ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-				began := time.Now()
-				err := call(ctx)
-				cancel()
-				if took := time.Since(began); took > patience/2 || err == nil || errors.Is(err, driver.ErrRefused) {
-					t.Errorf("%s through a wire that lets nothing pass: got %v after %v, want an unknown outcome after 100ms", name, err, took)
-				}
-			}
-			p.Heal()
-			ctx, cancel := context.WithTimeout(t.Context(), patience)
-			defer cancel()
-			polltest.Until(t, "the user's client works again", func() bool { return c.rdb.Ping(ctx).Err() == nil })
-			c.release(t, c.must(t, c.mutex("after")))
 		})
 	}
 }
@@ -142,42 +75,6 @@ func TestCallsToAFrozenClusterReturnAtTheDeadline(t *testing.T) {
 			t.Errorf("%s: got %v after %v, want an error after 100ms", name, err, took)
 		}
 	}
-}
-
-func TestARequestIsSentOnce(t *testing.T) {
-	s := testserver.StartRedis(t, testserver.RedisOptions{})
-	p := testserver.StartProxy(t, s.Addr)
-	c := newClient(t, p.Addr)
-	c.release(t, c.must(t, c.mutex("before")))
-	before := evaluations(t, s)
-	p.Drop(testserver.Replies)
-	outcome := make(chan error, 1)
-	go func() { _, err := c.Acquire(t.Context(), c.mutex("k")); outcome <- err }()
-	polltest.Until(t, "the answer is lost", func() bool { return p.Lost(testserver.Replies) > 0 })
-	p.Heal()
-	p.Cut()
-	if err := <-outcome; err == nil || errors.Is(err, driver.ErrRefused) {
-		t.Errorf("Acquire whose answer was lost: got %v, want an unknown outcome", err)
-	}
-	if err := c.rdb.Ping(t.Context()).Err(); err != nil { // the user's own commands are repeated
-		t.Errorf("Ping through the same client: %v", err)
-	}
-	if got := evaluations(t, s) - before; got != 1 {
-		t.Errorf("the server got the request %d times, want once", got)
-	}
-}
-
-// evaluations counts the scripts that s has run.
-func evaluations(t *testing.T, s *testserver.Redis) (n int) {
-	for _, line := range strings.Split(s.Do("INFO", "commandstats").(string), "\r\n") {
-		var calls int
-		for _, name := range []string{"eval", "evalsha"} {
-			if _, err := fmt.Sscanf(line, "cmdstat_"+name+":calls=%d,", &calls); err == nil {
-				n += calls
-			}
-		}
-	}
-	return n
 }
 
 func TestAFullServerStillRenewsAndReleases(t *testing.T) {

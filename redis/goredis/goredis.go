@@ -14,7 +14,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 	"math/bits"
 	"sync"
 	"sync/atomic"
@@ -100,6 +99,7 @@ type node struct {
 	timeouts bool                           // with a timeout of their own: see timely
 	copies   [64]atomic.Pointer[copied]     // the last ones that timely has made, by the length of their timeouts in bits
 	gatherer *gather.Gatherer[*goredis.Cmd] // sends requests to one server in batches; nil for a cluster
+	checks   sync.Map                       // address of a server -> *overdue.Limiter
 }
 
 // timely returns the client for a request that has to return at the deadline of ctx.
@@ -173,7 +173,18 @@ func (n *node) eval(ctx context.Context, verb, script string, keys []string, arg
 	if n.single == nil && n.cluster == nil {
 		return nil, unsupported(n.rdb)
 	}
-	cmd := evalCommand(ctx, verb, script, keys, args)
+	key := ""
+	if len(keys) > 0 {
+		key = keys[0]
+	}
+	request := n.watch(ctx, key)
+	v, err := n.await(ctx, evalCommand(ctx, verb, script, keys, args))
+	request.End(err)
+	return v, err
+}
+
+// await sends cmd, and returns at the deadline of ctx.
+func (n *node) await(ctx context.Context, cmd *goredis.Cmd) (any, error) {
 	if n.punctual || ctx.Done() == nil {
 		return n.process(ctx, cmd)
 	}
@@ -251,53 +262,6 @@ func (n *node) sent(err error) error {
 		return fmt.Errorf("%w: %w", driver.ErrRefused, err) // nothing was sent
 	}
 	return err
-}
-
-// Scan implements redis.Node.
-func (n *node) Scan(ctx context.Context, pattern string) iter.Seq2[string, error] {
-	return func(yield func(string, error) bool) {
-		servers, err := n.servers(ctx)
-		if err != nil {
-			yield("", n.sent(err))
-			return
-		}
-		for _, server := range servers {
-			for cursor, first := uint64(0), true; first || cursor != 0; first = false {
-				names, next, err := server.ScanType(ctx, cursor, pattern, 256, "string").Result()
-				if err != nil {
-					yield("", n.sent(err))
-					return
-				}
-				for _, name := range names {
-					if !yield(name, nil) {
-						return
-					}
-				}
-				cursor = next
-			}
-		}
-	}
-}
-
-// servers returns a client for each server that has keys of its own.
-func (n *node) servers(ctx context.Context) ([]goredis.Cmdable, error) {
-	switch {
-	case n.single != nil:
-		return []goredis.Cmdable{n.single}, nil
-	case n.cluster == nil:
-		return nil, unsupported(n.rdb)
-	}
-	var (
-		mu      sync.Mutex
-		servers []goredis.Cmdable
-	)
-	err := n.cluster.ForEachMaster(ctx, func(_ context.Context, c *goredis.Client) error {
-		mu.Lock()
-		defer mu.Unlock()
-		servers = append(servers, c)
-		return nil
-	})
-	return servers, err
 }
 
 // Sharded implements redis.Node.

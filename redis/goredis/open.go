@@ -71,17 +71,20 @@ func dial(u *storeurl.URL) (goredis.UniversalClient, error) {
 			Protocol: tuned.Protocol, ClientName: tuned.ClientName, ReadTimeout: tuned.ReadTimeout, WriteTimeout: tuned.WriteTimeout,
 			PoolTimeout: tuned.PoolTimeout, PoolFIFO: tuned.PoolFIFO, MinIdleConns: tuned.MinIdleConns, MaxIdleConns: tuned.MaxIdleConns,
 			MaxActiveConns: tuned.MaxActiveConns, ConnMaxIdleTime: tuned.ConnMaxIdleTime, ConnMaxLifetime: tuned.ConnMaxLifetime,
-			DisableIdentity: true, Dialer: redisurl.Dialer(u, config, tuned.DialTimeout),
+			DisableIdentity: true, Dialer: redisurl.NewListed(u, config, tuned.DialTimeout).Dial,
 		}), nil
 	case redisurl.Cluster:
-		return goredis.NewClusterClient(&goredis.ClusterOptions{
+		listed := redisurl.NewListed(u, config, tuned.DialTimeout)
+		rdb := goredis.NewClusterClient(&goredis.ClusterOptions{
 			Addrs: addrs, CredentialsProviderContext: credentials, TLSConfig: config,
 			DialTimeout: tuned.DialTimeout, DialerRetries: 1, MaxRetries: -1, ContextTimeoutEnabled: true, PoolSize: tuned.PoolSize,
 			Protocol: tuned.Protocol, ClientName: tuned.ClientName, ReadTimeout: tuned.ReadTimeout, WriteTimeout: tuned.WriteTimeout,
 			PoolTimeout: tuned.PoolTimeout, PoolFIFO: tuned.PoolFIFO, MinIdleConns: tuned.MinIdleConns, MaxIdleConns: tuned.MaxIdleConns,
 			MaxActiveConns: tuned.MaxActiveConns, ConnMaxIdleTime: tuned.ConnMaxIdleTime, ConnMaxLifetime: tuned.ConnMaxLifetime,
-			DisableIdentity: true, MaintNotificationsConfig: quiet, Dialer: redisurl.Dialer(u, config, tuned.DialTimeout),
-		}), nil
+			DisableIdentity: true, MaintNotificationsConfig: quiet, Dialer: listed.Dial,
+		})
+		rdb.OnNewNode(func(c *goredis.Client) { c.AddHook(skipFrozen{c.Options().Addr, listed}) })
+		return rdb, nil
 	}
 	o := &goredis.Options{
 		Network: "tcp", DB: redisurl.Database(u), CredentialsProviderContext: credentials, TLSConfig: config,

@@ -47,6 +47,8 @@ func ProbePrefix(rdb goredis.UniversalClient, prefix string) func(ctx context.Co
 }
 
 func (n *node) info(ctx context.Context) (string, error) {
+	request := n.watch(ctx, "")
 	text, err := n.rdb.Info(ctx).Result()
+	request.End(err)
 	return text, n.sent(err)
 }

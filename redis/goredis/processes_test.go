@@ -36,7 +36,7 @@ func TestMain(m *testing.M) {
 		}
 		os.Exit(0)
 	}
-	os.Exit(m.Run())
+	os.Exit(testserver.Run(m))
 }
 
 // contend lets goroutines lock the same key again and again, and returns how often each

@@ -59,20 +59,20 @@ func takeTests() []scriptTest {
 	return tests
 }
 
-// ARGV of leave: the value of the lock, the channel to tell.
+// ARGV of leave: the value of the lock, the number of the request, the channel to tell.
 func leaveTests() []scriptTest {
 	held := []string{"SET lock me:7 PX 5000", "SET fence 7::me PX 50000"}
 	fence := []string{"fence: 7::me, 50000"}
 	tests := []scriptTest{
 		{name: "leave", before: held, call: "leave me:7", want: "1", after: fence},
-		{name: "leave and tell others", before: held, call: "leave me:7 pawl:free:lock:k", want: "1", heard: "pawl:free:lock:k: US", after: fence},
+		{name: "leave and tell others", before: held, call: "leave me:7 1 pawl:free:lock:k", want: "1", heard: "pawl:free:lock:k: US", after: fence},
 		{name: "leave what has ended", before: held[1:], call: "leave me:7", want: "0"},
-		{name: "leave what another holds", before: held, call: "leave you:7 pawl:free:lock:k", want: "0"},
+		{name: "leave what another holds", before: held, call: "leave you:7 1 pawl:free:lock:k", want: "0"},
 		{name: "leave what is held with another token", before: held, call: "leave me:8", want: "0"},
 		{
 			name:   "leave what somebody waits for",
 			before: append(held[:2:2], "ZADD line US-2 you", "HSET claims you 'w 1 1 MS+8 8000 0 0 ch.you y'", "PEXPIRE claims 9000", "PEXPIRE line 9000"),
-			call:   "leave me:7 pawl:free:lock:k", want: "0",
+			call:   "leave me:7 1 pawl:free:lock:k", want: "0",
 		},
 	}
 	for i := range tests {

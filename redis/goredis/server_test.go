@@ -63,10 +63,18 @@ func TestADuplicateOfARequestChangesNothing(t *testing.T) {
 	if got := s.Do(acquire...).([]any); got[0] != int64(-1) {
 		t.Errorf("the same Acquire after the Release: got %v, want lost", got)
 	}
-	if got := s.Do("KEYS", "*"); !reflect.DeepEqual(got, []any{keyOf("fence")}) {
+	if got := lasting(s); !reflect.DeepEqual(got, []any{keyOf("fence")}) {
 		t.Errorf("keys: got %v, want the fence only", got)
 	}
 	c.release(t, claim)
+}
+
+// lasting returns the keys of s, without the receipts that end within ten seconds.
+func lasting(s *testserver.Redis) []any {
+	return slices.DeleteFunc(s.Do("KEYS", "*").([]any), func(key any) bool {
+		left := s.Do("PTTL", key).(int64)
+		return strings.HasPrefix(key.(string), "pawl.done:") && left != -1 && left <= 10_000
+	})
 }
 
 func TestNothingIsLeftButTheFences(t *testing.T) {
@@ -100,7 +108,7 @@ func TestNothingIsLeftButTheFences(t *testing.T) {
 		})
 	}
 	all.Wait()
-	keys := s.Do("KEYS", "*").([]any)
+	keys := lasting(s)
 	slices.SortFunc(keys, func(a, b any) int { return strings.Compare(a.(string), b.(string)) })
 	want := []any{"pawl.fence:{lock:k0}", "pawl.fence:{lock:k1}", "pawl.fence:{lock:k2}"}
 	if !reflect.DeepEqual(keys, want) {
@@ -200,16 +208,6 @@ func aclRules(t *testing.T) (rules [][]string) {
 		t.Fatalf("docs/protocol.md has %d ACL SETUSER locker, want one for a server and one more for a cluster", len(rules))
 	}
 	return rules
-}
-
-func TestTheUsersClientStaysOpen(t *testing.T) {
-	s := testserver.StartRedis(t, testserver.RedisOptions{})
-	c := newClient(t, s.Addr)
-	c.must(t, c.mutex("k"))
-	c.Close()
-	if err := c.rdb.Ping(t.Context()).Err(); err != nil {
-		t.Errorf("Ping after Close of the backend: %v", err)
-	}
 }
 
 func TestPrefixesKeepLocksApart(t *testing.T) {

@@ -1,10 +1,14 @@
 package goredis_test
 
 import (
+	"context"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	goredis "github.com/redis/go-redis/v9"
 
+	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/redis"
 	adapter "github.com/pawlock/pawl/redis/goredis"
 	"github.com/pawlock/pawl/redis/internal/redistest"
@@ -27,4 +31,62 @@ func TestALockSurvivesASwitchover(t *testing.T) {
 	redistest.Switchover(t, func(t *testing.T, addr string) redis.Node {
 		return adapter.NewNode(newClient(t, addr, func(o *goredis.Options) { o.PoolSize = 20 }).rdb)
 	})
+}
+
+// userOf sends every other command in a pipeline, because pipelines have their own pool.
+func userOf(t *testing.T, rdb goredis.UniversalClient) redistest.User {
+	t.Cleanup(func() { rdb.Close() })
+	var sent atomic.Int64
+	return redistest.User{Node: adapter.NewNode(rdb), Send: func(ctx context.Context, command, key string, args ...string) error {
+		words := []any{command, key}
+		for _, arg := range args {
+			words = append(words, arg)
+		}
+		if sent.Add(1)%2 == 0 {
+			return rdb.Do(ctx, words...).Err()
+		}
+		_, err := rdb.Pipelined(ctx, func(p goredis.Pipeliner) error { return p.Do(ctx, words...).Err() })
+		return err
+	}}
+}
+
+func with(o goredis.Options) redistest.Connect {
+	return func(t *testing.T, addr string) redistest.User {
+		o := o
+		o.Addr = addr
+		return userOf(t, goredis.NewClient(&o))
+	}
+}
+
+func TestCallsReturnAtTheDeadline(t *testing.T) {
+	t.Parallel()
+	for name, o := range map[string]goredis.Options{
+		"default options":               {ReadTimeout: time.Hour},
+		"ContextTimeoutEnabled":         {ReadTimeout: time.Hour, ContextTimeoutEnabled: true},
+		"connections without deadlines": {ReadTimeout: -2, WriteTimeout: -2, ContextTimeoutEnabled: true}, // as those through SSH
+	} {
+		t.Run(name, func(t *testing.T) { redistest.Deadlines(t, with(o)) })
+	}
+}
+
+func TestARequestIsSentOnce(t *testing.T) { redistest.SentOnce(t, with(goredis.Options{})) }
+
+func TestABrokenSubscriptionLosesNoCall(t *testing.T) {
+	t.Parallel()
+	redistest.BrokenSubscription(t, with(goredis.Options{}))
+}
+
+func TestDeadConnectionsAreDroppedTogether(t *testing.T) {
+	t.Parallel()
+	redistest.DeadPool(t, with(goredis.Options{PoolSize: redistest.PoolSize, ReadTimeout: patience}))
+}
+
+func TestAFrozenSentinelHoldsUpNobody(t *testing.T) {
+	t.Parallel()
+	redistest.Sentinels(t, adapter.Opener())
+}
+
+func TestAClosedClientIsFinal(t *testing.T) {
+	rdb := goredis.NewClient(&goredis.Options{Addr: testserver.StartRedis(t, testserver.RedisOptions{}).Addr})
+	redistest.Closed(t, userOf(t, rdb), func() { rdb.Close() }, goredis.ErrClosed)
 }

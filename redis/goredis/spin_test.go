@@ -8,6 +8,7 @@ import (
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
+	"github.com/pawlock/pawl/redis/internal/redistest"
 )
 
 // A server that stands still for a while has all waiters' requests and messages
@@ -41,9 +42,9 @@ func TestAPauseMakesNobodySpin(t *testing.T) {
 	}
 	holder.awaitLine(t, "k", waiters)
 	asked := func(d time.Duration) float64 { // by each waiter, in a second
-		before, began := evaluations(t, s), time.Now()
+		before, began := redistest.Evaluations(s), time.Now()
 		time.Sleep(d)
-		return float64(evaluations(t, s)-before) / waiters / time.Since(began).Seconds()
+		return float64(redistest.Evaluations(s)-before) / waiters / time.Since(began).Seconds()
 	}
 	calm := asked(time.Second)
 	s.Do("CLIENT", "PAUSE", "2500", "ALL")

@@ -8,7 +8,6 @@ import (
 
 	goredis "github.com/redis/go-redis/v9"
 
-	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/redis"
@@ -73,39 +72,6 @@ func TestAnEmbeddedClientIsKnown(t *testing.T) {
 		}
 		if len(listed) != locks {
 			t.Errorf("List through a %T: got %d locks, want %d", rdb, len(listed), locks)
-		}
-	}
-}
-
-// After the user has closed the client, every call says so, and none is repeated.
-func TestAClosedClientIsFinal(t *testing.T) {
-	t.Parallel()
-	cluster := testserver.StartCluster(t, testserver.ClusterOptions{Steady: true})
-	server := testserver.StartRedis(t, testserver.RedisOptions{})
-	for _, rdb := range []goredis.UniversalClient{
-		goredis.NewClient(&goredis.Options{Addr: server.Addr}),
-		goredis.NewClusterClient(&goredis.ClusterOptions{Addrs: cluster.Addrs()}),
-	} {
-		c, err := pawl.New(adapter.New(rdb), nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		lease, other := lockOf(t, c.Mutex("k")), lockOf(t, c.Mutex("other"))
-		rdb.Close()
-		_, errAcquire := c.Mutex("free").Acquire(t.Context())
-		_, errTry := c.Mutex("free").TryAcquire(t.Context())
-		_, errInspect := c.Inspect(t.Context(), "k")
-		var errList error
-		for _, err := range c.List(t.Context(), "") {
-			errList = err
-		}
-		for call, err := range map[string]error{
-			"Acquire": errAcquire, "TryAcquire": errTry, "Inspect": errInspect, "List": errList,
-			"Renew": other.Renew(t.Context()), "Release": lease.Release(t.Context()), "Close": c.Close(),
-		} {
-			if !errors.Is(err, pawl.ErrClosed) || !errors.Is(err, goredis.ErrClosed) {
-				t.Errorf("%s after Close of the %T: got %v, want ErrClosed", call, rdb, err)
-			}
 		}
 	}
 }

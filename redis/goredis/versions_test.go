@@ -53,6 +53,9 @@ func (o older) EvalSHA(ctx context.Context, sha string, keys []string, args ...a
 		return o.Node.EvalSHA(ctx, sha, keys, args...)
 	}
 	o.ran.Add(1)
+	if strings.HasPrefix(keys[len(keys)-1], "pawl.done:") { // version 1 began without receipts
+		keys, args = keys[:len(keys)-1], args[:len(args)-1]
+	}
 	if err := asInVersion1(keys, args); err != nil {
 		return nil, err
 	}

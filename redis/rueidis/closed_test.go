@@ -1,7 +1,6 @@
 package rueidis_test
 
 import (
-	"errors"
 	"fmt"
 	"sync"
 	"testing"
@@ -14,40 +13,6 @@ import (
 	"github.com/pawlock/pawl/internal/testserver"
 	adapter "github.com/pawlock/pawl/redis/rueidis"
 )
-
-// After the user has closed the client, every call says so, and none is repeated.
-func TestAClosedClientIsFinal(t *testing.T) {
-	s := testserver.StartRedis(t, testserver.RedisOptions{})
-	user := connect(t, s.Addr)
-	c, err := pawl.New(adapter.New(user), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	lease, err := c.Mutex("k").Acquire(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	other, err := c.Mutex("other").Acquire(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	user.Close()
-	_, errAcquire := c.Mutex("free").Acquire(t.Context())
-	_, errTry := c.Mutex("free").TryAcquire(t.Context())
-	_, errInspect := c.Inspect(t.Context(), "k")
-	var errList error
-	for _, err := range c.List(t.Context(), "") {
-		errList = err
-	}
-	for call, err := range map[string]error{
-		"Acquire": errAcquire, "TryAcquire": errTry, "Inspect": errInspect, "List": errList,
-		"Renew": other.Renew(t.Context()), "Release": lease.Release(t.Context()), "Close": c.Close(),
-	} {
-		if !errors.Is(err, pawl.ErrClosed) || !errors.Is(err, rueidis.ErrClosing) {
-			t.Errorf("%s after Close of the user's client: got %v, want ErrClosed", call, err)
-		}
-	}
-}
 
 // The server pauses, for less than a third of the TTL. The requests share a connection,
 // which rueidis closes when one of them gives up.

@@ -18,15 +18,17 @@ func (n *node) Pin(ctx context.Context, _ string) (redis.Conn, error) {
 		return nil, err
 	}
 	own, giveBack := c.Dedicate()
-	return &conn{client: c, own: own, giveBack: giveBack}, nil
+	return &conn{node: n, client: c, own: own, giveBack: giveBack}, nil
 }
 
 // A conn is one connection, taken from the pool with the first command. If a command on
 // it was given up, it does not go back to the pool.
 type conn struct {
+	node     *node
 	client   rueidis.Client // owns the connection
 	own      rueidis.DedicatedClient
 	giveBack func()
+	failed   bool // a command had no answer
 }
 
 // EvalSHA implements redis.Conn.
@@ -45,7 +47,10 @@ const maxStale = 32
 
 func (c *conn) eval(ctx context.Context, verb, script string, keys []string, args []any) (any, error) {
 	for stale := 0; ; stale++ {
-		v, err := evaluated(ctx, c.client, c.own.Do(ctx, evalCommand(c.own, verb, script, keys, args, false)))
+		watched := c.node.watch(ctx, c.client)
+		answer := c.do(ctx, evalCommand(c.own, verb, script, keys, args, false).Build())
+		watched.End(answer.NonRedisError())
+		v, err := evaluated(ctx, c.client, answer)
 		if stale == maxStale || !failure.ReadOnly(err) {
 			return v, err
 		}
@@ -56,7 +61,7 @@ func (c *conn) eval(ctx context.Context, verb, script string, keys []string, arg
 
 // Wait implements redis.Conn.
 func (c *conn) Wait(ctx context.Context, replicas int, d time.Duration) (int, error) {
-	have, err := c.own.Do(ctx, c.own.B().Wait().Numreplicas(int64(replicas)).Timeout(d.Milliseconds()).Build()).AsInt64()
+	have, err := c.do(ctx, c.own.B().Wait().Numreplicas(int64(replicas)).Timeout(d.Milliseconds()).Build()).AsInt64()
 	if err != nil {
 		return 0, sent(ctx, c.client, err)
 	}
@@ -65,7 +70,7 @@ func (c *conn) Wait(ctx context.Context, replicas int, d time.Duration) (int, er
 
 // WaitAOF implements redis.Conn.
 func (c *conn) WaitAOF(ctx context.Context, replicas int, d time.Duration) (server bool, have int, err error) {
-	v, err := c.own.Do(ctx, c.own.B().Waitaof().Numlocal(1).Numreplicas(int64(replicas)).Timeout(d.Milliseconds()).Build()).AsIntSlice()
+	v, err := c.do(ctx, c.own.B().Waitaof().Numlocal(1).Numreplicas(int64(replicas)).Timeout(d.Milliseconds()).Build()).AsIntSlice()
 	if err != nil {
 		return false, 0, sent(ctx, c.client, err)
 	}
@@ -75,8 +80,18 @@ func (c *conn) WaitAOF(ctx context.Context, replicas int, d time.Duration) (serv
 	return v[0] >= 1, int(v[1]), nil
 }
 
+func (c *conn) do(ctx context.Context, cmd rueidis.Completed) rueidis.RedisResult {
+	answer := c.own.Do(ctx, cmd)
+	c.failed = c.failed || answer.NonRedisError() != nil
+	return answer
+}
+
 // Close implements redis.Conn.
 func (c *conn) Close() error {
+	if c.failed {
+		go c.own.Close() // giveBack may send a command, and wait for its answer without a limit
+		return nil
+	}
 	c.giveBack()
 	return nil
 }

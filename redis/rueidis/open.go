@@ -58,6 +58,7 @@ func dialURL(u *storeurl.URL) (redisurl.Client, error) {
 			connect = o.Dialer.DialContext
 		}
 	case redisurl.Sentinel:
+		connect = redisurl.NewListed(u, o.TLSConfig, o.Dialer.Timeout).Dial
 		// Rueidis would send the answer of AuthCredentialsFn to the sentinels too.
 		o.AuthCredentialsFn = nil
 		if o.Username, o.Password, err = redisurl.Credentials(u); err != nil {
@@ -105,6 +106,6 @@ func (n *node) info(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	text, err := c.Do(ctx, c.B().Info().Build()).ToString()
+	text, err := n.do(ctx, c, c.B().Arbitrary("INFO")).ToString()
 	return text, sent(ctx, c, err)
 }

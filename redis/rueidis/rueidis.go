@@ -18,6 +18,7 @@ import (
 	"iter"
 	"strconv"
 	"sync/atomic"
+	"time"
 
 	"github.com/redis/rueidis"
 
@@ -25,6 +26,7 @@ import (
 	"github.com/pawlock/pawl/internal/gather"
 	"github.com/pawlock/pawl/redis"
 	"github.com/pawlock/pawl/redis/internal/failure"
+	"github.com/pawlock/pawl/redis/internal/overdue"
 )
 
 // New returns a backend on the server of client, with the default options. It does
@@ -56,6 +58,9 @@ type node struct {
 
 	drops    atomic.Int64  // of the shared connection, see drop
 	dropping chan struct{} // has room for one: the caller that drops it
+
+	checks     overdue.Limiter
+	avoidUntil atomic.Pointer[time.Time] // until when requests avoid the shared connections, see watch
 }
 
 // A request is a command and, later, its answer.
@@ -112,15 +117,44 @@ func (n *node) eval(ctx context.Context, verb, script string, keys []string, arg
 	}
 	for repeated := false; ; repeated = true {
 		drops := n.drops.Load()
-		r := &request{client: c, cmd: evalCommand(c, verb, script, keys, args, drops == 0)}
+		r := &request{client: c, cmd: n.build(evalCommand(c, verb, script, keys, args, drops == 0))}
+		watched := n.watch(ctx, c)
 		if err := n.gatherer.Do(ctx, r); err != nil {
+			watched.End(err)
 			return nil, err
 		}
+		watched.End(r.answer.NonRedisError())
 		v, err := evaluated(ctx, c, r.answer)
-		if repeated || !failure.ReadOnly(err) || !n.drop(ctx, c, drops) {
+		if !failure.ReadOnly(err) {
+			return v, err
+		}
+		n.avoidUntil.Store(nil) // the pool leads to the old master too, and drop mends only a shared connection
+		if repeated || !n.drop(ctx, c, drops) {
 			return v, err
 		}
 	}
+}
+
+// do sends a command that is no script.
+func (n *node) do(ctx context.Context, c rueidis.Client, cmd command) rueidis.RedisResult {
+	watched := n.watch(ctx, c)
+	answer := c.Do(ctx, n.build(cmd))
+	watched.End(answer.NonRedisError())
+	return answer
+}
+
+// A command is one that is not built yet. Rueidis does not export its type.
+type command interface {
+	Build() rueidis.Completed
+	Blocking() rueidis.Completed
+}
+
+// build builds cmd. Rueidis sends a blocking command through its pool.
+func (n *node) build(cmd command) rueidis.Completed {
+	if n.avoidsShared() {
+		return cmd.Blocking()
+	}
+	return cmd.Build()
 }
 
 // drop replaces the first connection of c, unless that was done since a caller counted
@@ -145,10 +179,10 @@ func (n *node) drop(ctx context.Context, c rueidis.Client, drops int64) bool {
 	return true
 }
 
-// evalCommand builds a command that is sent once: rueidis repeats only commands that are
-// marked as read-only, and commands that a server refused while it was loading. With spread,
-// it may go over any connection.
-func evalCommand(c rueidis.CoreClient, verb, script string, keys []string, args []any, spread bool) rueidis.Completed {
+// evalCommand returns a command that is not marked as read-only, so rueidis does not repeat it
+// after an error. It does repeat it if the ConnLifetime of its connection ends before the answer
+// comes. With spread, it may go over any connection.
+func evalCommand(c rueidis.CoreClient, verb, script string, keys []string, args []any, spread bool) command {
 	cmd := c.B().Arbitrary(verb, script, strconv.Itoa(len(keys)))
 	if spread {
 		cmd = cmd.Keys(keys...)
@@ -158,7 +192,7 @@ func evalCommand(c rueidis.CoreClient, verb, script string, keys []string, args 
 	for _, arg := range args {
 		cmd = cmd.Args(word(arg))
 	}
-	return cmd.Build()
+	return cmd
 }
 
 func evaluated(ctx context.Context, c rueidis.Client, answer rueidis.RedisResult) (any, error) {
@@ -253,8 +287,8 @@ func (n *node) Scan(ctx context.Context, pattern string) iter.Seq2[string, error
 			var page rueidis.ScanEntry
 			// Don't use B().Scan(): SendToReplicas may send it to a replica that lags
 			// behind.
-			scan := c.B().Arbitrary("SCAN", strconv.FormatUint(cursor, 10), "MATCH", pattern, "COUNT", "256", "TYPE", "string").Build()
-			page, err = c.Do(ctx, scan).AsScanEntry()
+			scan := c.B().Arbitrary("SCAN", strconv.FormatUint(cursor, 10), "MATCH", pattern, "COUNT", "256", "TYPE", "string")
+			page, err = n.do(ctx, c, scan).AsScanEntry()
 			cursor = page.Cursor
 			for _, name := range page.Elements {
 				if !yield(name, nil) {

@@ -1,10 +1,13 @@
 package rueidis_test
 
 import (
+	"context"
 	"testing"
+	"time"
 
 	"github.com/redis/rueidis"
 
+	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/redis"
 	"github.com/pawlock/pawl/redis/internal/redistest"
 	adapter "github.com/pawlock/pawl/redis/rueidis"
@@ -27,4 +30,65 @@ func TestALockSurvivesASwitchover(t *testing.T) {
 	redistest.Switchover(t, func(t *testing.T, addr string) redis.Node {
 		return adapter.NewNode(connect(t, addr, func(o *rueidis.ClientOption) { o.PipelineMultiplex = 2 }))
 	})
+}
+
+func userOf(c rueidis.Client) redistest.User {
+	return redistest.User{Node: adapter.NewNode(c), Send: func(ctx context.Context, command, key string, args ...string) error {
+		cmd := c.B().Arbitrary(command).Keys(key).Args(args...)
+		if command == "BLPOP" {
+			return c.Do(ctx, cmd.Blocking()).Error()
+		}
+		return c.Do(ctx, cmd.Build()).Error()
+	}}
+}
+
+func with(o rueidis.ClientOption) redistest.Connect {
+	return func(t *testing.T, addr string) redistest.User {
+		return userOf(connect(t, addr, func(to *rueidis.ClientOption) {
+			*to = o
+			to.InitAddress = []string{addr}
+		}))
+	}
+}
+
+func TestCallsReturnAtTheDeadline(t *testing.T) {
+	t.Parallel()
+	redistest.Deadlines(t, with(rueidis.ClientOption{ConnWriteTimeout: time.Hour, PipelineMultiplex: -1}))
+}
+
+func TestARequestIsSentOnce(t *testing.T) {
+	o := rueidis.ClientOption{PipelineMultiplex: -1}
+	o.Dialer.KeepAlive = time.Hour
+	redistest.SentOnce(t, with(o))
+}
+
+func TestABrokenSubscriptionLosesNoCall(t *testing.T) {
+	t.Parallel()
+	redistest.BrokenSubscription(t, with(rueidis.ClientOption{}))
+}
+
+func TestDeadConnectionsAreDroppedTogether(t *testing.T) {
+	t.Parallel()
+	for name, o := range map[string]rueidis.ClientOption{
+		"shared":                {PipelineMultiplex: 5},
+		"always pipelining":     {PipelineMultiplex: -1, AlwaysPipelining: true},
+		"full pool":             {PipelineMultiplex: 5, BlockingPoolSize: redistest.PoolSize},
+		"DisableAutoPipelining": {DisableAutoPipelining: true},
+	} {
+		o.ConnWriteTimeout = time.Hour // else rueidis finds them by itself, after a while
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			redistest.DeadPool(t, with(o))
+		})
+	}
+}
+
+func TestAFrozenSentinelHoldsUpNobody(t *testing.T) {
+	t.Parallel()
+	redistest.Sentinels(t, adapter.Opener())
+}
+
+func TestAClosedClientIsFinal(t *testing.T) {
+	c := connect(t, testserver.StartRedis(t, testserver.RedisOptions{}).Addr)
+	redistest.Closed(t, userOf(c), c.Close, rueidis.ErrClosing)
 }

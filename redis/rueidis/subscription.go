@@ -9,6 +9,7 @@ import (
 	"github.com/redis/rueidis"
 
 	"github.com/pawlock/pawl/redis"
+	"github.com/pawlock/pawl/redis/internal/overdue"
 )
 
 // heartbeat is how long a subscription may be silent before it is probed. The answer may
@@ -20,6 +21,7 @@ const heartbeat = 3 * time.Second
 // them from there.
 type subscription struct {
 	own    rueidis.DedicatedClient
+	watch  func(context.Context) *overdue.Request
 	gone   <-chan error
 	ctx    context.Context // ends with Close
 	cancel context.CancelFunc
@@ -46,6 +48,7 @@ func (n *node) Subscribe(ctx context.Context, _, channel string) (redis.Subscrip
 	}
 	own, giveBack := c.Dedicate()
 	s := &subscription{own: own, asks: make(chan rueidis.Completed, 4096), failed: make(chan error, 1), filled: make(chan struct{}, 1), heard: time.Now()}
+	s.watch = func(ctx context.Context) *overdue.Request { return n.watch(ctx, c) } // own may have been idle in the pool
 	s.ctx, s.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	s.gone = own.SetPubSubHooks(rueidis.PubSubHooks{
 		OnMessage: func(m rueidis.PubSubMessage) { s.put(redis.Message{Channel: m.Channel, Payload: m.Message}) },
@@ -101,7 +104,10 @@ func (s *subscription) work() {
 			return
 		}
 		ctx, cancel := context.WithTimeout(s.ctx, heartbeat)
-		err := s.own.Do(ctx, cmd).Error()
+		watched := s.watch(ctx)
+		answer := s.own.Do(ctx, cmd)
+		watched.End(answer.NonRedisError())
+		err := answer.Error()
 		cancel()
 		if errors.Is(err, context.DeadlineExceeded) {
 			err = errSilent

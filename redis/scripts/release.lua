@@ -6,10 +6,13 @@
 -- KEYS[3]  shares  see acquire.lua
 -- KEYS[4]  claims  see acquire.lua
 -- KEYS[5]  fence   see acquire.lua
+-- KEYS[6]  receipt string, optional: the number of the last request that has ended a claim,
+--                  for ten seconds. No other request under way has this key
 --
 -- ARGV[1]  claim ID. It alone is compared: the caller may not know its token
 -- ARGV[2]  token, 0 if the caller knows of no grant
 -- ARGV[3]  milliseconds for which a granted claim goes on without its holder, or 0
+-- ARGV[4]  with a receipt, the number of the request. A copy of the request has the same
 --
 -- Returns {1, now} if the claim is released or was never granted, or
 -- {-1, now, reason, notice...} if it was granted and the server has it no more.
@@ -19,6 +22,10 @@ local id, keep = ARGV[1], tonumber(ARGV[3])
 local cur = redis.call('GET', lock)
 local time = redis.call('TIME')
 local now = time[1] * 1000000 + time[2]
+
+local function receipt()
+  if KEYS[6] then redis.call('SET', KEYS[6], ARGV[4], 'PX', '10000') end
+end
 
 local freed, stays = false, false
 local after = cur and string.sub(cur, 1, #id + 1) == id .. ':' and string.match(string.sub(cur, #id + 2), '^%d+(.*)$')
@@ -31,6 +38,7 @@ if after == '' then
     redis.call('DEL', lock)
     cur, freed = nil, true
   end
+  receipt()
 end
 if freed and string.find(id, '~', 1, true) then -- others of a quorum wait in no queue
   redis.pcall('PUBLISH', 'pawl:free:' .. lock, string.format('%.0f', now))
@@ -75,6 +83,7 @@ if state and tonumber(expiry) > ms and cur == '#shares' and redis.call('ZSCORE',
     outlive(shares, keep + 1000)
     outlive(claims, keep + 1000)
     settle()
+    receipt()
     tell()
     return {1, now}
   end
@@ -82,9 +91,10 @@ if state and tonumber(expiry) > ms and cur == '#shares' and redis.call('ZSCORE',
   redis.call('HDEL', claims, id)
   units = units - tonumber(w)
   settle()
+  receipt()
   wake(true)
   return {1, now}
 end
 
-if ARGV[2] == '0' then return {1, now} end
+if ARGV[2] == '0' or KEYS[6] and redis.call('GET', KEYS[6]) == ARGV[4] then return {1, now} end
 return lost()

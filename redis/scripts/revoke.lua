@@ -6,11 +6,13 @@
 -- KEYS[3]  shares  see acquire.lua
 -- KEYS[4]  claims  see acquire.lua
 -- KEYS[5]  fence   see acquire.lua
+-- KEYS[6]  receipt optional, see release.lua
 --
 -- ARGV[1]  claim ID; for a foreign holder the whole value of lock
 -- ARGV[2]  a to ask, f to force
 -- ARGV[3]  who asks
 -- ARGV[4]  why
+-- ARGV[5]  with a receipt, the number of the request
 --
 -- Returns {1, now} if the claim held the key, or {-1, now, reason, notice...}; see
 -- acquire.lua.
@@ -24,10 +26,16 @@ local id, kind = ARGV[1], ARGV[2]
 local time = redis.call('TIME')
 local now = time[1] * 1000000 + time[2]
 local cur = redis.call('GET', lock)
+if KEYS[6] and redis.call('GET', KEYS[6]) == ARGV[5] then return {1, now} end
 
 -- prelude.lua is put in here.
 
 units = tonumber(redis.call('HGET', claims, '#w') or 0)
+
+local function done()
+  if KEYS[6] then redis.call('SET', KEYS[6], ARGV[5], 'PX', '10000') end
+  return {1, now}
+end
 
 local foreign = cur == id and cur ~= '#shares'
 local holds = mine ~= nil
@@ -44,7 +52,7 @@ if foreign then
   redis.call('DEL', lock)
   cur = nil
   wake(true)
-  return {1, now}
+  return done()
 end
 if not holds then return lost() end
 
@@ -78,4 +86,4 @@ if kind == 'f' then
   end
   wake(true)
 end
-return {1, now}
+return done()

@@ -275,7 +275,7 @@ return bad`
 	}
 }
 
-// leftovers waits until nothing is left but fences and markers: claims that could
+// leftovers waits until nothing is left but fences, markers and receipts: claims that could
 // not be withdrawn end with their TTL.
 func (a *arena) leftovers(wrong func(string, ...any)) {
 	var left []string
@@ -287,7 +287,7 @@ func (a *arena) leftovers(wrong func(string, ...any)) {
 				continue
 			}
 			for _, k := range v.([]any) {
-				if k := k.(string); !strings.HasPrefix(k, "pawl.fence:") && !strings.HasPrefix(k, "pawl.node:") {
+				if k := k.(string); !strings.HasPrefix(k, "pawl.fence:") && !strings.HasPrefix(k, "pawl.node:") && !strings.HasPrefix(k, "pawl.done:") {
 					left = append(left, k)
 				}
 			}

@@ -29,7 +29,7 @@ func Explain(what string, err error) error {
 	case errors.As(err, new(*tls.CertificateVerificationError)), errors.As(err, new(tls.RecordHeaderError)):
 		return fmt.Errorf("%w: no TLS with the server: %w", driver.ErrUnsupported, err) // nothing was sent
 	case op != nil && op.Op == "remote error" && strings.Contains(op.Error(), "certificate"):
-		return unsupported("no TLS with the server: tls-auth-clients asks for a certificate that it trusts: add ?cert=FILE&key=FILE", err)
+		return unsupported(clientCertificate(op), err)
 	case errors.Is(err, driver.ErrRefused):
 		return err
 	case op != nil && op.Op == "dial":
@@ -38,6 +38,15 @@ func Explain(what string, err error) error {
 		return fmt.Errorf("%s: %w", what, err)
 	}
 	return answered(what, err)
+}
+
+// clientCertificate explains the alert of a server that has refused the client's certificate.
+func clientCertificate(alert *net.OpError) string {
+	if strings.Contains(alert.Error(), "certificate required") {
+		return "no TLS with the server: tls-auth-clients asks for a client certificate that it trusts: add ?cert=FILE&key=FILE"
+	}
+	return "no TLS with the server: it does not accept the client certificate: give ?cert=FILE&key=FILE one that is valid, " +
+		"and signed by an authority in the server's tls-ca-cert-file"
 }
 
 // answered explains an error that the server sent.
@@ -57,7 +66,9 @@ func answered(what string, err error) error {
 		return fmt.Errorf("%w: the server is a replica: connect to its master (%w)", driver.ErrRefused, err)
 	case "NOREPLICAS":
 		return fmt.Errorf("%w: start the replicas, or lower min-replicas-to-write (%w)", driver.ErrRefused, err)
-	case "LOADING", "MISCONF", "OOM", "BUSY", "MOVED", "ASK", "TRYAGAIN", "CLUSTERDOWN", "CROSSSLOT", "NOSCRIPT",
+	case "ASK", "TRYAGAIN":
+		return fmt.Errorf("%w: the slot of the key is moving to another master: if that does not end, run redis-cli --cluster fix HOST:PORT (%w)", driver.ErrRefused, err)
+	case "LOADING", "MISCONF", "OOM", "BUSY", "MOVED", "CLUSTERDOWN", "CROSSSLOT", "NOSCRIPT",
 		"FENCEOVERFLOW", "BADFENCE", "TTLTOOLONG": // of acquire.lua, before it grants
 		return Refused(err)
 	case "NORUNID", "EVICTS", // so are these
@@ -90,8 +101,26 @@ func answered(what string, err error) error {
 }
 
 func unsupported(why string, err error) error {
-	return fmt.Errorf("%w: %s (%w)", driver.ErrUnsupported, why, err)
+	return fmt.Errorf("%w: %w", driver.ErrUnsupported, Advise(why, err))
 }
+
+// Advise puts advice before err. The program shortens an error of the network to its last words,
+// unless it has advice.
+func Advise(advice string, err error) error { return &advised{advice, err} }
+
+type advised struct {
+	advice string
+	err    error
+}
+
+// Error implements the error interface.
+func (e *advised) Error() string { return e.advice + " (" + e.err.Error() + ")" }
+
+// Unwrap returns the cause.
+func (e *advised) Unwrap() error { return e.err }
+
+// Advised marks the error for the program.
+func (*advised) Advised() {}
 
 // Refused marks err as the error of a request that has done nothing.
 func Refused(err error) error {

@@ -85,6 +85,9 @@ func URLs(t *testing.T, o storeurl.Opener) {
 		t.Errorf("got the clients %s, want the user and the name of the URL", got)
 	}
 	storetest.Refused(t, open(t, o, "rediss://"+s.Addr+query), driver.ErrUnsupported, "insecure=true")
+	trusting, other := "rediss://"+s.Addr+query+"&ca="+certs.CA, testserver.NewCertificates(t)
+	storetest.Refused(t, open(t, o, trusting), driver.ErrUnsupported, "add ?cert=FILE&key=FILE")
+	storetest.Refused(t, open(t, o, trusting+"&cert="+other.ClientCert+"&key="+other.ClientKey), driver.ErrUnsupported, "does not accept the client certificate")
 
 	t.Run("Redlock", func(t *testing.T) {
 		servers := three(t, "6.2", "")

@@ -74,10 +74,6 @@ func Settings(t *testing.T, o storeurl.Opener) {
 			return errors.Is(err, fs.ErrPermission)
 		})
 	})
-	t.Run("no such master", func(t *testing.T) {
-		s := testserver.StartSentinel(t, testserver.SentinelOptions{Replicas: 1, Sentinels: 1, Steady: true})
-		storetest.Refused(t, open(t, o, "redis+sentinel://"+s.Addrs()[0]+"/other?dial_timeout=1m"), driver.ErrUnsupported, "SENTINEL MASTERS")
-	})
 	t.Run("twemproxy", func(t *testing.T) { twemproxy(t, o) })
 }
 

@@ -160,7 +160,7 @@ func TestKeysAndScriptsOfOthers(t *testing.T) {
 	s.Do("CONFIG", "RESETSTAT")
 	expect(t, examine(t, url), "REDIS-SCRIPT-CACHE", doctor.Pass)
 	for _, k := range s.Do("KEYS", "*").([]any) {
-		if k != "lock:mine" && !strings.HasPrefix(k.(string), "pawl.fence:{lock:pawl-doctor/") {
+		if k != "lock:mine" && !strings.HasPrefix(k.(string), "pawl.fence:{lock:pawl-doctor/") && !strings.HasPrefix(k.(string), "pawl.done:{lock:pawl-doctor/") {
 			t.Errorf("got the key %v after the examinations, want none but the last token of the probe", k)
 		}
 	}

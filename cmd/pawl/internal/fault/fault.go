@@ -74,7 +74,9 @@ func Reason(err error) string {
 	var network net.Error
 	var operation *net.OpError
 	var number syscall.Errno
+	var advised interface{ Advised() }
 	switch {
+	case errors.As(err, &advised): // the store has said what to do
 	case errors.Is(err, context.DeadlineExceeded):
 		return "no answer in time"
 	case errors.As(err, &network) && network.Timeout():

@@ -8,6 +8,8 @@ import (
 const (
 	redisVersion       = "REDIS-VERSION"
 	redisRole          = "REDIS-ROLE"
+	redisNodes         = "REDIS-NODES"
+	redisSlots         = "REDIS-SLOTS"
 	redisWrites        = "REDIS-WRITES"
 	redisACL           = "REDIS-ACL"
 	redisScripting     = "REDIS-SCRIPTING"
@@ -45,6 +47,21 @@ A replica takes no writes, and so no locks. It also tells of locks later than it
 
 Give the URL of the master, or redis+sentinel:// and redis+cluster://, which find it after each failover. A server of a cluster has a part of the keys
 only, and refuses the locks whose keys are elsewhere: there it takes redis+cluster://.`},
+
+		{ID: redisNodes, What: "each server that Sentinel or the cluster announces answers", Text: `
+The URL names some servers, and they announce the others. A client connects to the announced address. If the servers are in containers or behind
+NAT, that address may work between them and not from here. Then announce one that clients can reach:
+
+    CONFIG SET cluster-announce-ip ADDRESS
+    CONFIG SET replica-announce-ip ADDRESS
+
+Sentinel announces a master under the address in its line sentinel monitor. If the address is right, the server is down or frozen: see its log.`},
+
+		{ID: redisSlots, What: "no slot of the cluster is half moved", Text: `
+While a slot moves to another master, its locks can't be acquired, renewed or released. A move takes a moment. If the program that moves slots
+was interrupted, the slot stays half moved, and the cluster still calls its state ok. Unless somebody is moving slots right now, run:
+
+    redis-cli --cluster fix HOST:PORT`},
 
 		{ID: redisWrites, What: "the server takes writes", Text: `
 A server that is up and answers may still refuse all writes, and so all locks: because its disk is full, a snapshot has failed, replicas are missing, or

@@ -41,7 +41,7 @@ func (e *exam) redis(ctx context.Context) error {
 	if len(masters) > 0 {
 		e.wakeups(ctx, client, masters[0])
 	}
-	e.failover(ctx, client, masters)
+	e.failover(ctx, masters)
 	e.answers(ctx, servers)
 	e.redisGuarantees(servers)
 	return nil
@@ -56,6 +56,9 @@ func (e *exam) inspect(ctx context.Context, s *server) {
 		return // the rest is for those who have locks
 	}
 	e.role(ctx, s)
+	if e.sharded() {
+		e.slots(ctx, s)
+	}
 	e.rights(ctx, s)
 	e.writes(ctx, s)
 	e.replicas(s)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	"github.com/pawlock/pawl/driver"
 )
 
 // quorum examines servers of which a majority decides: each by itself, and whether
@@ -30,12 +31,15 @@ func (e *exam) quorum(ctx context.Context) error {
 		e.Owned = append(e.Owned, client)
 		name := n.Hosts[0].Addr()
 		if err := client.Ping(ctx).Err(); !letIn(err) {
+			told := explain(ctx, client, err)
 			if _, answered := errors.AsType[goredis.Error](err); answered {
 				name += " (" + err.Error() + ")"
+			} else if errors.Is(told, driver.ErrUnsupported) {
+				name += " (" + told.Error() + ")"
 			}
 			silent = append(silent, name)
 			if first == nil {
-				first = err
+				first = told
 			}
 			continue
 		}

@@ -44,13 +44,20 @@ func (e *exam) connect(ctx context.Context) (client goredis.UniversalClient, ser
 		}
 		servers = append(servers, more...)
 	}
+	if e.sentinels() || e.sharded() {
+		if servers, err = e.reachable(ctx, servers); err != nil {
+			return nil, nil, explain(ctx, client, err)
+		}
+	}
 	return client, servers, nil
 }
 
 // explain returns what a lock would be told by a server that gave err to the doctor. The
-// backend knows the causes: a proxy, a wrong database, a wrong name of the master.
+// backend knows the causes: a proxy, a refused certificate, a wrong database, a wrong name of the master.
 func explain(ctx context.Context, client goredis.UniversalClient, err error) error {
-	if _, answered := errors.AsType[goredis.Error](err); !answered && !errors.Is(err, io.EOF) {
+	_, answered := errors.AsType[goredis.Error](err)
+	op, _ := errors.AsType[*net.OpError](err)
+	if alert := op != nil && op.Op == "remote error"; !answered && !alert && !errors.Is(err, io.EOF) {
 		return err
 	}
 	b := adapter.New(client)
@@ -153,9 +160,9 @@ func (e *exam) dialReplicas(list []map[string]string) (found []*server) {
 
 // failover judges who takes over where there are no sentinels, which are asked by
 // themselves.
-func (e *exam) failover(ctx context.Context, client goredis.UniversalClient, servers []*server) {
+func (e *exam) failover(ctx context.Context, servers []*server) {
 	if e.sharded() {
-		e.clusterFailover(ctx, client, servers)
+		e.clusterFailover(ctx, servers)
 		return
 	}
 	s := servers[0]
@@ -173,8 +180,8 @@ func (e *exam) failover(ctx context.Context, client goredis.UniversalClient, ser
 
 // clusterFailover judges whether each master of a cluster has a replica, and whether
 // enough of them are left to agree on it.
-func (e *exam) clusterFailover(ctx context.Context, client goredis.UniversalClient, servers []*server) {
-	text, err := client.ClusterInfo(ctx).Result()
+func (e *exam) clusterFailover(ctx context.Context, servers []*server) {
+	text, err := servers[0].rdb.ClusterInfo(ctx).Result()
 	if err != nil {
 		e.Found(redisFailover, doctor.Unknown, "", e.grant("+cluster|info"), "the state of the cluster is not told: %v", err)
 		return

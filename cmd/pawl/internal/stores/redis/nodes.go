@@ -1,0 +1,85 @@
+package redis
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"strings"
+	"sync"
+
+	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
+	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+)
+
+// reachable returns those of the announced servers that answer, and judges the others. All are
+// asked at once, so frozen servers cost one timeout together. If no master answers, that is an error.
+func (e *exam) reachable(ctx context.Context, servers []*server) ([]*server, error) {
+	errs := make([]error, len(servers))
+	var pings sync.WaitGroup
+	for i, s := range servers {
+		pings.Go(func() { errs[i] = s.rdb.Ping(ctx).Err() })
+	}
+	pings.Wait()
+	var up []*server
+	masters := int64(0)
+	for i, s := range servers {
+		if !letIn(errs[i]) {
+			continue
+		}
+		if up = append(up, s); !s.replica {
+			masters++
+		}
+	}
+	if masters == 0 {
+		return nil, cmp.Or(append(errs, errors.New("the cluster has no master with slots"))...)
+	}
+	if len(up) == len(servers) {
+		e.Found(redisNodes, doctor.Pass, "", "", "each announced server answers")
+		return up, nil
+	}
+	who, setting := "Sentinel", "replica-announce-ip"
+	if e.sharded() {
+		who, setting = "the cluster", "cluster-announce-ip"
+	}
+	size := up[0].masters(ctx) // a master that was replaced has no slots, and is not counted
+	for i, s := range servers {
+		status, cost := doctor.Warn, ""
+		if !s.replica && (size == 0 || masters < size) {
+			status, cost = doctor.Fail, ", and neither can its locks"
+		}
+		if !letIn(errs[i]) {
+			e.Found(redisNodes, status, "", "start it; if it is up, give "+setting+" an address that clients can reach",
+				"%s announces %s, which can't be used from here%s: %v", who, s.name, cost, innermost(errs[i]))
+		}
+	}
+	return up, nil
+}
+
+// innermost returns the first cause of err.
+func innermost(err error) error {
+	for errors.Unwrap(err) != nil {
+		err = errors.Unwrap(err)
+	}
+	return err
+}
+
+// slots finds the slots that are moving to or from a master. Only that master tells of them.
+func (e *exam) slots(ctx context.Context, s *server) {
+	nodes, err := s.rdb.ClusterNodes(ctx).Result()
+	if err != nil {
+		e.Found(redisSlots, doctor.Unknown, s.name, e.grant("+cluster|nodes"), "whether a slot is half moved is not told")
+		return
+	}
+	var moving []string
+	for word := range strings.FieldsSeq(nodes) { // [93->-ID] leaves, and [93-<-ID] arrives
+		if slot, _, _ := strings.Cut(word, "-"); strings.HasPrefix(slot, "[") && (strings.Contains(word, "->-") || strings.Contains(word, "-<-")) {
+			moving = append(moving, slot[1:])
+		}
+	}
+	if len(moving) == 0 {
+		e.Found(redisSlots, doctor.Pass, s.name, "", "no slot is half moved")
+		return
+	}
+	e.Found(redisSlots, doctor.Fail, s.name, "unless somebody is moving slots now: redis-cli --cluster fix "+s.name,
+		"%s half moved, and locks there are refused: %s", plain.Count(len(moving), "slot is", "slots are"), strings.Join(moving[:min(len(moving), 10)], ", "))
+}

@@ -1,0 +1,50 @@
+package quorum_test
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/pawlock/pawl/driver"
+)
+
+// The force has reached two nodes of three. One of the two does not answer the release.
+func TestAReleaseTellsAForceThatOneNodeHasMissed(t *testing.T) {
+	for _, sick := range []health{frozen, losing, dead} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCluster(t, 3)
+			p := c.process(t, nil)
+			held := p.mutex("k")
+			var err error
+			if held.Grant, err = p.try(held); err != nil {
+				t.Fatal(err)
+			}
+			synctest.Wait()
+			c.servers[2].set(away)
+			if err := c.process(t, nil).Revoke(t.Context(), "k", held.ID, driver.Notice{Force: true, By: "admin"}); err != nil {
+				t.Fatal(err)
+			}
+			synctest.Wait()
+			c.servers[2].set(alive)
+			c.servers[1].set(sick)
+			defer c.servers[1].set(alive)
+			if err := p.Release(t.Context(), held); !errors.Is(err, driver.ErrLost) || !strings.Contains(err.Error(), "forced by admin") {
+				t.Errorf("health %d: got %v, want that it was forced", sick, err)
+			}
+		})
+	}
+}
+
+func TestAnErrorSaysWhyEachDeadNodeHasFailed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		p := c.process(t, nil)
+		for _, s := range c.servers {
+			s.set(dead)
+		}
+		if _, err := p.Inspect(t.Context(), "k", 1); err == nil || strings.Count(err.Error(), errDead.Error()) != 3 {
+			t.Errorf("got %v, want the error of each of three nodes", err)
+		}
+	})
+}

@@ -1,0 +1,123 @@
+package goredis_test
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	goredis "github.com/redis/go-redis/v9"
+
+	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/opening"
+	"github.com/pawlock/pawl/internal/testserver"
+	"github.com/pawlock/pawl/internal/wire"
+	adapter "github.com/pawlock/pawl/redis/goredis"
+	"github.com/pawlock/pawl/redis/internal/redistest"
+	"github.com/pawlock/pawl/storeurl"
+)
+
+// pooled returns a client whose pool is full of idle connections, and their wire.
+func pooled(t *testing.T, o goredis.Options) (*goredis.Client, *wire.Wire) {
+	m, w := newMiniredis(t), new(wire.Wire)
+	t.Cleanup(w.Close)
+	o.Addr, o.Protocol, o.DisableIdentity = "127.0.0.1:1", 2, true
+	o.Dialer = func(context.Context, string, string) (net.Conn, error) {
+		server, err := m.Dial()
+		if err != nil {
+			return nil, err
+		}
+		near, far := net.Pipe()
+		w.Join(far, server)
+		return near, nil
+	}
+	rdb := goredis.NewClient(&o)
+	t.Cleanup(func() { rdb.Close() })
+	for range o.PoolSize {
+		conn := rdb.Conn()
+		defer conn.Close()
+		if err := conn.Ping(t.Context()).Err(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return rdb, w
+}
+
+func TestALeaseOutlivesAPoolOfDeadConnections(t *testing.T) {
+	for _, o := range []goredis.Options{
+		{PoolSize: 1}, {PoolSize: 4, ContextTimeoutEnabled: true, MaxRetries: -1}, {PoolSize: 100}, {PoolSize: 100, PoolFIFO: true},
+		{PoolSize: 20, ReadTimeout: -1}, {PoolSize: 20, ReadTimeout: -2, WriteTimeout: -2}, {PoolSize: 20, MaxActiveConns: 20},
+	} {
+		for _, ttl := range []time.Duration{time.Second, pawl.DefaultTTL} {
+			t.Run(fmt.Sprintf("size=%d,fifo=%v,timeout=%d,max=%d,ttl=%v", o.PoolSize, o.PoolFIFO, o.ReadTimeout, o.MaxActiveConns, ttl), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					rdb, w := pooled(t, o)
+					c := newLocks(t, adapter.New(rdb), &pawl.Options{TTL: ttl})
+					lease := lockOf(t, c.Mutex("k"))
+					w.Silence()
+					time.Sleep(2 * ttl)
+					if err := lease.Release(t.Context()); err != nil {
+						t.Errorf("Release after two TTLs: got %v, want a lease that was kept", err)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestASlowServerKeepsItsConnections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		rdb, w := pooled(t, goredis.Options{PoolSize: 10})
+		lease := lockOf(t, newLocks(t, adapter.New(rdb), nil).Mutex("k"))
+		w.Delay(wire.Replies, 1500*time.Millisecond)
+		time.Sleep(2 * pawl.DefaultTTL)
+		w.Heal()
+		if err := lease.Release(t.Context()); err != nil {
+			t.Errorf("Release: %v", err)
+		}
+		if s := rdb.PoolStats(); s.TotalConns != 10 || s.Misses != 10 {
+			t.Errorf("got %d connections of %d that were made, want the first 10", s.TotalConns, s.Misses)
+		}
+	})
+}
+
+// The connections to the sentinel are dead too, so a new one to the master has to wait for them.
+func TestDeadConnectionsToSentinelAreDroppedTogether(t *testing.T) {
+	t.Parallel()
+	for name, connect := range map[string]func(*testing.T, *testserver.Sentinel, *wire.Wire) goredis.UniversalClient{
+		"URL": func(t *testing.T, s *testserver.Sentinel, w *wire.Wire) goredis.UniversalClient {
+			u, err := storeurl.Parse(fmt.Sprintf("redis+sentinel://%s/%s%s&pool_size=%d", s.Addrs()[0], s.Name, redistest.Unhurried, redistest.PoolSize), adapter.Opener())
+			if err != nil {
+				t.Fatal(err)
+			}
+			u.Dial = w.Dial
+			rdb, err := opening.Client[goredis.UniversalClient](adapter.Opener(), u)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return rdb
+		},
+		"user": func(_ *testing.T, s *testserver.Sentinel, w *wire.Wire) goredis.UniversalClient {
+			return goredis.NewFailoverClient(&goredis.FailoverOptions{MasterName: s.Name, SentinelAddrs: s.Addrs(), Dialer: w.Dial, PoolSize: redistest.PoolSize})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s, w := testserver.StartSentinel(t, testserver.SentinelOptions{Replicas: 1, Sentinels: 1, Steady: true}), new(wire.Wire)
+			t.Cleanup(w.Close)
+			rdb := connect(t, s, w)
+			user := userOf(t, rdb)
+			c := &client{Backend: adapter.New(rdb), ids: driver.NewIdentity("test")}
+			defer c.Close()
+			held := c.mutex("k")
+			held.TTL = time.Hour
+			held = c.must(t, held)
+			redistest.FillPool(t, s.Servers[0], user)
+			w.Silence()
+			redistest.RenewsSoon(t, c, held)
+		})
+	}
+}

@@ -1,0 +1,96 @@
+package goredis
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	goredis "github.com/redis/go-redis/v9"
+
+	"github.com/pawlock/pawl/redis/internal/failure"
+)
+
+// Scan implements redis.Node.
+func (n *node) Scan(ctx context.Context, pattern string) iter.Seq2[string, error] {
+	return func(yield func(string, error) bool) {
+		servers, err := n.servers(ctx)
+		if err != nil {
+			yield("", n.sent(err))
+			return
+		}
+		for _, server := range servers {
+			for cursor, first := uint64(0), true; first || cursor != 0; first = false {
+				request := n.watchServer(ctx, server)
+				names, next, err := server.ScanType(ctx, cursor, pattern, 256, "string").Result()
+				request.End(err)
+				if err != nil {
+					yield("", n.unlisted(server, n.sent(err)))
+					return
+				}
+				for _, name := range names {
+					if !yield(name, nil) {
+						return
+					}
+				}
+				cursor = next
+			}
+		}
+	}
+}
+
+// unlisted names the master of a cluster that has not answered a scan.
+func (n *node) unlisted(server single, err error) error {
+	if n.cluster == nil || failure.Code(err) != "" {
+		return err
+	}
+	return failure.Advise(fmt.Sprintf("the locks on the master %s can't be listed", server.Options().Addr), err)
+}
+
+// servers returns a client for each server that has keys of its own.
+func (n *node) servers(ctx context.Context) ([]single, error) {
+	switch {
+	case n.single != nil:
+		return []single{n.single}, nil
+	case n.cluster == nil:
+		return nil, unsupported(n.rdb)
+	}
+	var mu sync.Mutex
+	masters := make(map[string]single)
+	err := n.cluster.ForEachMaster(ctx, func(_ context.Context, c *goredis.Client) error {
+		mu.Lock()
+		defer mu.Unlock()
+		masters[c.Options().Addr] = c
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	// A master that was replaced stays a master without slots until it comes back. A new
+	// master has no slots either, but may have keys of a slot that is moving to it.
+	for addr, master := range n.withoutSlots(ctx, masters) {
+		short, cancel := context.WithTimeout(ctx, time.Second)
+		if err := master.WithTimeout(time.Second).Process(short, once{goredis.NewCmd(short, "ping")}); err != nil && failure.Code(err) == "" {
+			delete(masters, addr)
+		}
+		cancel()
+	}
+	return slices.Collect(maps.Values(masters)), nil
+}
+
+// withoutSlots returns those of masters that have no slot. go-redis tells only the master of a
+// key, but the keys of two bytes reach every slot.
+func (n *node) withoutSlots(ctx context.Context, masters map[string]single) map[string]single {
+	left := maps.Clone(masters)
+	for i := 0; i < 1<<16 && len(left) > 0; i++ {
+		master, err := n.cluster.MasterForKey(ctx, string([]byte{byte(i >> 8), byte(i)}))
+		if err != nil {
+			return nil // any of them may have that slot
+		}
+		delete(left, master.Options().Addr)
+	}
+	return left
+}

@@ -1,0 +1,92 @@
+// Package overdue starts a check of the connections to a server when a request gets no answer.
+//
+// A balancer or a firewall can forget idle connections without a word. Each request on such a
+// connection waits for its timeout, so a lease would end long before a large pool is used up.
+package overdue
+
+import (
+	"context"
+	"errors"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/pawlock/pawl/redis/internal/failure"
+)
+
+const (
+	// maxCheck limits the time of a check. A request with less time left has a shorter one.
+	maxCheck = 4 * time.Second
+	// minCheck is the limit for a request with hardly any time left.
+	minCheck = 200 * time.Millisecond
+	// pause is the time between a check and the next one of the same server.
+	pause = 100 * time.Millisecond
+)
+
+// A Check looks at the connections to the server of r, until ctx ends.
+type Check func(ctx context.Context, r *Request)
+
+// A Request is one that is watched.
+type Request struct {
+	check    Check
+	limit    time.Duration // of the check
+	timer    *time.Timer
+	answered atomic.Bool
+}
+
+// Watch starts check if a request that is about to be sent has no answer after a quarter of its
+// time, or after a second. Call [Request.End] with the outcome.
+func Watch(ctx context.Context, check Check) *Request {
+	r := &Request{check: check, limit: maxCheck}
+	if end, ok := ctx.Deadline(); ok {
+		r.limit = min(max(time.Until(end), minCheck), maxCheck)
+	}
+	r.timer = time.AfterFunc(r.limit/4, r.run)
+	return r
+}
+
+// End notes the error of the request. If its connection has failed, End starts the check.
+func (r *Request) End(err error) {
+	r.timer.Stop()
+	if err == nil || failure.Code(err) != "" {
+		r.answered.Store(true)
+		return
+	}
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" || errors.Is(err, context.Canceled) {
+		return // that says nothing about the idle connections
+	}
+	go r.run()
+}
+
+// Answered reports whether the server has answered r. Then it was only slow.
+func (r *Request) Answered() bool { return r.answered.Load() }
+
+func (r *Request) run() {
+	ctx, cancel := context.WithTimeout(context.Background(), r.limit)
+	defer cancel()
+	r.check(ctx, r)
+}
+
+// A Limiter lets one check of a server run at a time, with a pause after each. The zero value
+// is ready.
+type Limiter struct {
+	mu      sync.Mutex
+	running bool      // guarded by mu
+	ended   time.Time // guarded by mu
+}
+
+// Run calls check, unless another one is running or has just ended.
+func (l *Limiter) Run(check func()) {
+	l.mu.Lock()
+	if l.running || time.Since(l.ended) < pause {
+		l.mu.Unlock()
+		return
+	}
+	l.running = true
+	l.mu.Unlock()
+	check()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.running, l.ended = false, time.Now()
+}

@@ -1,0 +1,106 @@
+package redistest
+
+import (
+	"context"
+	"crypto/sha1"
+	"encoding/hex"
+	"errors"
+	"regexp"
+	"strings"
+	"sync"
+
+	"github.com/pawlock/pawl/internal/faulttest"
+	"github.com/pawlock/pawl/redis"
+	"github.com/pawlock/pawl/redis/internal/failure"
+)
+
+// Scripts are the scripts that the clients of a test have sent. The zero value is ready.
+type Scripts struct {
+	bySum sync.Map // SHA-1 sum -> script
+}
+
+type script struct{ name, source string }
+
+// Injected returns node with each script and each message of a subscription passed through in.
+// No replica answers, because a replica refuses each script that decides something.
+func (s *Scripts) Injected(node redis.Node, in *faulttest.Injector) redis.Node {
+	return injected{node, in, s}
+}
+
+type injected struct {
+	redis.Node
+	in      *faulttest.Injector
+	scripts *Scripts
+}
+
+// noScript is the answer of a server that needs the source of a script.
+type noScript struct{ error }
+
+// RedisError marks it.
+func (noScript) RedisError() {}
+
+var scriptName = regexp.MustCompile(`(\w+)\.lua`)
+
+// Eval implements redis.Node. The first words of a script have its name.
+func (n injected) Eval(ctx context.Context, source string, keys []string, args ...any) (any, error) {
+	sum := sha1.Sum([]byte(source))
+	sha := hex.EncodeToString(sum[:])
+	n.scripts.bySum.LoadOrStore(sha, script{scriptName.FindStringSubmatch(source)[1], source})
+	return n.EvalSHA(ctx, sha, keys, args...)
+}
+
+// EvalSHA implements redis.Node. A script is one request, whether or not the server knows it,
+// so that the requests have the same numbers in each play.
+func (n injected) EvalSHA(ctx context.Context, sha string, keys []string, args ...any) (any, error) {
+	known, ok := n.scripts.bySum.Load(sha)
+	if !ok {
+		return nil, noScript{errors.New("NOSCRIPT the injector has not seen it")}
+	}
+	s := known.(script)
+	return faulttest.Send(ctx, n.in, faulttest.Request[any]{
+		Name: s.name, ReadOnly: strings.HasPrefix(s.source, "#!lua flags=no-writes"),
+		Do: func(ctx context.Context) (any, error) {
+			answer, err := n.Node.EvalSHA(ctx, sha, keys, args...)
+			if failure.Code(err) == "NOSCRIPT" {
+				return n.Node.Eval(ctx, s.source, keys, args...)
+			}
+			return answer, err
+		},
+	})
+}
+
+// Subscribe implements redis.Node.
+func (n injected) Subscribe(ctx context.Context, home, channel string) (redis.Subscription, error) {
+	s, err := n.Node.Subscribe(ctx, home, channel)
+	if err != nil {
+		return nil, err
+	}
+	return &injectedSubscription{Subscription: s, stream: n.in.Stream()}, nil
+}
+
+type injectedSubscription struct {
+	redis.Subscription
+	stream *faulttest.Stream
+	last   redis.Message
+	copies int // of last, still to deliver
+}
+
+// Receive implements redis.Subscription.
+func (s *injectedSubscription) Receive(ctx context.Context) (redis.Message, error) {
+	for s.copies == 0 {
+		m, err := s.Subscription.Receive(ctx)
+		if err != nil {
+			return m, err
+		}
+		name, _, called := strings.Cut(m.Payload, " ")
+		switch {
+		case m.Confirmed, m.Ended:
+			name = "subscription"
+		case !called:
+			name = "freed"
+		}
+		s.last, s.copies = m, s.stream.Copies(name)
+	}
+	s.copies--
+	return s.last, nil
+}

@@ -1,0 +1,33 @@
+package redistest
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/storetest"
+	"github.com/pawlock/pawl/internal/testserver"
+	"github.com/pawlock/pawl/storeurl"
+)
+
+// Unhurried are the parameters of a URL whose timeouts end no wait for a frozen server.
+const Unhurried = "?dial_timeout=1h&read_timeout=1h"
+
+// Sentinels freezes each of three sentinels in turn. Then it stops the master that they announce.
+func Sentinels(t *testing.T, o storeurl.Opener) {
+	s := testserver.StartSentinel(t, testserver.SentinelOptions{Replicas: 1, Steady: true})
+	url := "redis+sentinel://" + strings.Join(s.Addrs(), ",") + "/" + s.Name + Unhurried
+	for _, frozen := range s.Sentinels {
+		frozen.Stop()
+		b := open(t, o, url)
+		release(t, b, take(t, b, mutex("k")))
+		frozen.Continue()
+	}
+	s.Servers[0].Kill()
+	_, err := open(t, o, url).Acquire(patient(t), mutex("k"))
+	if !errors.Is(err, driver.ErrRefused) || !strings.Contains(err.Error(), "Sentinel announces "+s.Servers[0].Addr) {
+		t.Errorf("Acquire: got %v, want ErrRefused and the announced address", err)
+	}
+	storetest.Refused(t, open(t, o, "redis+sentinel://"+s.Addrs()[0]+"/other"+Unhurried), driver.ErrUnsupported, "SENTINEL MASTERS")
+}

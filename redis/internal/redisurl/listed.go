@@ -1,0 +1,190 @@
+package redisurl
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/pawlock/pawl/redis/internal/failure"
+	"github.com/pawlock/pawl/storeurl"
+)
+
+// Listed are the sentinels, or the nodes of a cluster, that a URL names. Any of them can tell
+// where the locks are, so a frozen one must not hold up a client.
+type Listed struct {
+	addrs     []string
+	sentinels bool
+	dial      func(ctx context.Context, network, address string) (net.Conn, error)
+}
+
+// NewListed returns the servers of u. See [Dialer] for config and timeout.
+func NewListed(u *storeurl.URL, config *tls.Config, timeout time.Duration) *Listed {
+	l := &Listed{sentinels: u.Kind().Name == Sentinel, dial: Dialer(u, config, timeout)}
+	if l.dial == nil {
+		l.dial = (&net.Dialer{Timeout: timeout}).DialContext
+	}
+	for _, h := range u.Hosts {
+		l.addrs = append(l.addrs, h.Addr())
+	}
+	return l
+}
+
+// Dial connects to a listed server, or to one that they have announced.
+func (l *Listed) Dial(ctx context.Context, network, address string) (net.Conn, error) {
+	listed := slices.Contains(l.addrs, address)
+	if listed && l.sentinels {
+		return l.dialSentinel(ctx, network, address)
+	}
+	c, err := l.dial(ctx, network, address)
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" && !listed {
+		return nil, failure.Advise(l.announced(address), err)
+	}
+	return c, err
+}
+
+func (l *Listed) announced(address string) string {
+	if l.sentinels {
+		return fmt.Sprintf("Sentinel announces %s, which can't be reached from here: if that server is up, "+
+			"give sentinel monitor and replica-announce-ip an address that clients can reach", address)
+	}
+	return fmt.Sprintf("the cluster announces %s, which can't be reached from here: if that server is up, "+
+		"give cluster-announce-ip and cluster-announce-port an address that clients can reach", address)
+}
+
+// dialSentinel returns a connection that is closed if it keeps a request waiting while a new
+// connection gets an answer. go-redis waits for the answers of all sentinels, and rueidis asks
+// one after the other.
+func (l *Listed) dialSentinel(ctx context.Context, network, address string) (net.Conn, error) {
+	dialing, skip := context.WithCancelCause(ctx)
+	defer skip(nil)
+	defer l.watch(address, skip)()
+	c, err := l.dial(dialing, network, address)
+	if err != nil && dialing.Err() != nil && ctx.Err() == nil {
+		return nil, context.Cause(dialing)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return &watchedConn{Conn: c, listed: l, address: address}, nil
+}
+
+// watch calls skip with the error of [Listed.AwaitOther], unless stop is called first.
+func (l *Listed) watch(address string, skip func(error)) (stop func()) {
+	ctx, stop := context.WithCancel(context.Background())
+	go func() {
+		if err := l.AwaitOther(ctx, address); err != nil {
+			skip(err)
+		}
+	}()
+	return stop
+}
+
+// A watchedConn is watched from each request to the next answer.
+type watchedConn struct {
+	net.Conn
+	listed  *Listed
+	address string
+
+	mu   sync.Mutex
+	stop func() // guarded by mu; nil unless a request waits
+}
+
+// Write implements net.Conn.
+func (c *watchedConn) Write(p []byte) (int, error) {
+	c.mu.Lock()
+	if c.stop == nil {
+		c.stop = c.listed.watch(c.address, func(error) { c.Conn.Close() })
+	}
+	c.mu.Unlock()
+	n, err := c.Conn.Write(p)
+	if err != nil {
+		c.unwatch()
+	}
+	return n, err
+}
+
+// Read implements net.Conn.
+func (c *watchedConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if n > 0 {
+		c.unwatch()
+	}
+	return n, err
+}
+
+// Close implements net.Conn.
+func (c *watchedConn) Close() error {
+	defer c.unwatch()
+	return c.Conn.Close()
+}
+
+func (c *watchedConn) unwatch() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.stop != nil {
+		c.stop()
+		c.stop = nil
+	}
+}
+
+// headStart is how long a server may take before the others are asked.
+const headStart = 250 * time.Millisecond
+
+// AwaitOther returns an error if a request to address should be given up. That is when a listed
+// server has answered on a new connection, and as much time has passed again. End ctx when the
+// request is answered: then AwaitOther returns nil.
+func (l *Listed) AwaitOther(ctx context.Context, address string) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if !sleep(ctx, headStart) {
+		return nil
+	}
+	began, answered := time.Now(), make(chan string, len(l.addrs))
+	for _, other := range l.addrs {
+		go func() {
+			if l.answers(ctx, other) {
+				answered <- other
+			}
+		}()
+	}
+	select {
+	case other := <-answered:
+		if sleep(ctx, time.Since(began)+headStart/10) {
+			return &net.OpError{Op: "dial", Net: "tcp", Err: fmt.Errorf("%s does not answer, though a new connection to %s does", address, other)}
+		}
+	case <-ctx.Done():
+	}
+	return nil
+}
+
+// answers reports whether the server at address says anything. A demand for a password counts.
+func (l *Listed) answers(ctx context.Context, address string) bool {
+	c, err := l.dial(ctx, "tcp", address)
+	if err != nil {
+		return false
+	}
+	defer c.Close()
+	defer context.AfterFunc(ctx, func() { c.Close() })()
+	if _, err := c.Write([]byte("*1\r\n$4\r\nPING\r\n")); err != nil {
+		return false
+	}
+	n, _ := c.Read(make([]byte, 128))
+	return n > 0
+}
+
+// sleep reports whether d has passed before ctx ended.
+func sleep(ctx context.Context, d time.Duration) bool {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return ctx.Err() == nil
+	case <-ctx.Done():
+		return false
+	}
+}
