@@ -1,12 +1,14 @@
 package goredis_test
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/redis"
 )
@@ -97,5 +99,25 @@ func BenchmarkServerTime(b *testing.B) {
 	}
 	for name, each := range least {
 		b.ReportMetric(each, name+"-µs")
+	}
+}
+
+// A waiter that asks again costs as much at the end of a long queue as of a short one.
+func BenchmarkAWaiterAsksAgain(b *testing.B) {
+	for _, waiters := range []int{10, 10_000} {
+		b.Run(fmt.Sprint(waiters, " waiters"), func(b *testing.B) {
+			c := newClient(b, testserver.StartRedis(b, testserver.RedisOptions{}).Addr)
+			var claim driver.Claim
+			for range 1 + waiters {
+				claim = c.mutex("k")
+				claim.TTL, claim.Queue = time.Hour, true
+				c.Acquire(b.Context(), claim)
+			}
+			for b.Loop() {
+				if _, err := c.Acquire(b.Context(), claim); !errors.Is(err, driver.ErrHeld) {
+					b.Fatal(err)
+				}
+			}
+		})
 	}
 }

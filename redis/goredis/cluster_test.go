@@ -81,9 +81,15 @@ func granted(t testing.TB, done <-chan answer) answer {
 	return a
 }
 
+func sharedCluster(t *testing.T) *testserver.Cluster {
+	return testserver.Shared(t, "cluster", func(t testing.TB) *testserver.Cluster {
+		return testserver.StartCluster(t, testserver.ClusterOptions{Steady: true})
+	})
+}
+
 func TestConformanceOfACluster(t *testing.T) {
 	t.Parallel()
-	cluster := testserver.StartCluster(t, testserver.ClusterOptions{Steady: true})
+	cluster := sharedCluster(t)
 	drivertest.Run(t, drivertest.Harness{
 		New: func(t *testing.T) drivertest.Store {
 			return drivertest.Store{Connect: func() driver.Backend { return newClusterClient(t, cluster) }}
@@ -239,7 +245,7 @@ func TestAClusterFailsOverUnderAHolderAndAWaiter(t *testing.T) {
 	t.Parallel()
 	cluster := testserver.StartCluster(t, testserver.ClusterOptions{Replicas: 1, Steady: true})
 	holder, other := newClusterClient(t, cluster), newClusterClient(t, cluster)
-	locks, err := pawl.New(holder.Backend, &pawl.Options{TTL: 40 * time.Second, RenewEvery: 500 * time.Millisecond})
+	locks, err := pawl.New(holder.Backend, &pawl.Options{TTL: 10 * time.Minute, RenewEvery: 500 * time.Millisecond})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -273,12 +279,12 @@ func TestAClusterFailsOverUnderAHolderAndAWaiter(t *testing.T) {
 
 func TestListOfAClusterHasTheKeysOfAllMasters(t *testing.T) {
 	t.Parallel()
-	cluster := testserver.StartCluster(t, testserver.ClusterOptions{Steady: true})
+	cluster, prefix := sharedCluster(t), testserver.Unique()
 	c := newClusterClient(t, cluster)
 	masters := make(map[*testserver.Redis]bool)
 	var want []string
 	for i := range 30 {
-		key := fmt.Sprintf("job-%02d", i)
+		key := fmt.Sprintf("%s-{%02[2]d}", prefix, i)
 		c.must(t, c.mutex(key))
 		masters[cluster.Master("lock:"+key)] = true
 		want = append(want, key)
@@ -287,7 +293,7 @@ func TestListOfAClusterHasTheKeysOfAllMasters(t *testing.T) {
 		t.Fatalf("the keys are on %d masters, want 3", len(masters))
 	}
 	var got []string
-	for h, err := range c.List(t.Context(), "job-") {
+	for h, err := range c.List(t.Context(), prefix+"-") {
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -31,8 +31,9 @@ func TestConformanceAfterAQuarantine(t *testing.T) {
 
 func testConformance(t *testing.T, o *redis.Options) {
 	t.Parallel()
-	server := testserver.StartRedis(t, testserver.RedisOptions{})
+	server := testserver.SharedRedis(t)
 	if o != nil {
+		server = testserver.StartRedis(t, testserver.RedisOptions{})
 		newGuarded(t, server.Addr, *o.Quarantine) // begins it
 	}
 	drivertest.Run(t, drivertest.Harness{

@@ -18,6 +18,7 @@ import (
 // and no lock is there without the token that it was granted with. Nor is something
 // said to have been refused that was done.
 func TestAScriptThatStopsHalfWayLeavesNothingForEver(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	full := newClient(t, s.Addr)
 	rule := aclRule(t)

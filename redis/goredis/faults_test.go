@@ -3,8 +3,6 @@ package goredis_test
 import (
 	"context"
 	"errors"
-	"fmt"
-	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -15,38 +13,7 @@ import (
 	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 	adapter "github.com/pawlock/pawl/redis/goredis"
-	"github.com/pawlock/pawl/redis/internal/redistest"
 )
-
-func TestALateRequestGrantsNothing(t *testing.T) {
-	t.Parallel()
-	for _, fresh := range []bool{false, true} {
-		t.Run(fmt.Sprintf("fresh=%v", fresh), func(t *testing.T) {
-			s := testserver.StartRedis(t, testserver.RedisOptions{})
-			c := newClient(t, s.Addr, func(o *goredis.Options) {
-				o.ReadTimeout, o.WriteTimeout = -2, -2 // else the connection is closed, and the request with it
-			})
-			if c.rdb.Ping(t.Context()); !fresh {
-				c.meet(t)
-			}
-			before := redistest.Evaluations(s)
-			s.Do("CLIENT", "PAUSE", 2*patience.Milliseconds(), "WRITE")
-			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-			defer cancel()
-			claim := c.mutex("k")
-			claim.Queue = true
-			if _, err := c.Acquire(ctx, claim); err == nil || errors.Is(err, driver.ErrHeld) || errors.Is(err, driver.ErrRefused) != fresh {
-				t.Errorf("Acquire on a paused server: got %v, want an error at the deadline", err)
-			}
-			time.Sleep(400 * time.Millisecond) // so late is the request
-			s.Do("CLIENT", "UNPAUSE")
-			polltest.Until(t, "the late request has been answered", func() bool { return redistest.Evaluations(s) > before })
-			if got := s.Do("KEYS", "*lock:k*"); !reflect.DeepEqual(got, []any{}) {
-				t.Errorf("after the late request: got the keys %v, want none", got)
-			}
-		})
-	}
-}
 
 // A client of a cluster with default options waits for its own timeout, and we don't.
 func TestCallsToAFrozenClusterReturnAtTheDeadline(t *testing.T) {

@@ -1,11 +1,8 @@
 package goredis_test
 
 import (
-	"context"
 	"fmt"
-	"net"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	goredis "github.com/redis/go-redis/v9"
@@ -22,20 +19,7 @@ import (
 
 // pooled returns a client whose pool is full of idle connections, and their wire.
 func pooled(t *testing.T, o goredis.Options) (*goredis.Client, *wire.Wire) {
-	m, w := newMiniredis(t), new(wire.Wire)
-	t.Cleanup(w.Close)
-	o.Addr, o.Protocol, o.DisableIdentity = "127.0.0.1:1", 2, true
-	o.Dialer = func(context.Context, string, string) (net.Conn, error) {
-		server, err := m.Dial()
-		if err != nil {
-			return nil, err
-		}
-		near, far := net.Pipe()
-		w.Join(far, server)
-		return near, nil
-	}
-	rdb := goredis.NewClient(&o)
-	t.Cleanup(func() { rdb.Close() })
+	rdb, w := overWire(t, newMiniredis(t), o)
 	for range o.PoolSize {
 		conn := rdb.Conn()
 		defer conn.Close()
@@ -53,7 +37,7 @@ func TestALeaseOutlivesAPoolOfDeadConnections(t *testing.T) {
 	} {
 		for _, ttl := range []time.Duration{time.Second, pawl.DefaultTTL} {
 			t.Run(fmt.Sprintf("size=%d,fifo=%v,timeout=%d,max=%d,ttl=%v", o.PoolSize, o.PoolFIFO, o.ReadTimeout, o.MaxActiveConns, ttl), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				bubble(t, func(t *testing.T) {
 					rdb, w := pooled(t, o)
 					c := newLocks(t, adapter.New(rdb), &pawl.Options{TTL: ttl})
 					lease := lockOf(t, c.Mutex("k"))
@@ -69,7 +53,7 @@ func TestALeaseOutlivesAPoolOfDeadConnections(t *testing.T) {
 }
 
 func TestASlowServerKeepsItsConnections(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble(t, func(t *testing.T) {
 		rdb, w := pooled(t, goredis.Options{PoolSize: 10})
 		lease := lockOf(t, newLocks(t, adapter.New(rdb), nil).Mutex("k"))
 		w.Delay(wire.Replies, 1500*time.Millisecond)

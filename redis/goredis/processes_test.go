@@ -26,7 +26,7 @@ const childEnv = "PAWL_TEST_REDIS_CHILD"
 func TestMain(m *testing.M) {
 	if addr := os.Getenv(childEnv); addr != "" {
 		rdb := goredis.NewClient(&goredis.Options{Addr: addr})
-		holds, err := contend(context.Background(), rdb, 8, 5*time.Second)
+		holds, err := contend(context.Background(), rdb, 8)
 		if err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
@@ -39,23 +39,24 @@ func TestMain(m *testing.M) {
 	os.Exit(testserver.Run(m))
 }
 
+const holdsOfEach = 20
+
 // contend lets goroutines lock the same key again and again, and returns how often each
 // held it. Each holder writes to the store, in separate commands. It raises a counter,
 // which shows two holders at the same time. And it appends its token to a list, which
 // shows tokens out of order.
-func contend(ctx context.Context, rdb *goredis.Client, goroutines int, d time.Duration) ([]int, error) {
+func contend(ctx context.Context, rdb *goredis.Client, goroutines int) ([]int, error) {
 	b := adapter.New(rdb)
 	defer b.Close()
 	c := &client{Backend: b, rdb: rdb, ids: driver.NewIdentity("host:" + strconv.Itoa(os.Getpid()))}
 	ctx, cancel := context.WithTimeoutCause(ctx, 2*time.Minute, fmt.Errorf("a lock was waited for in vain"))
 	defer cancel()
-	until := time.Now().Add(d)
 	holds := make([]int, goroutines)
 	failed := make(chan error, goroutines)
 	var all sync.WaitGroup
 	for i := range goroutines {
 		all.Go(func() {
-			for time.Now().Before(until) {
+			for range holdsOfEach {
 				claim := c.mutex("k")
 				g, err := c.lock(ctx, claim)
 				if err != nil {
@@ -87,8 +88,9 @@ func contend(ctx context.Context, rdb *goredis.Client, goroutines int, d time.Du
 
 func TestManyProcessesOnOneKey(t *testing.T) {
 	if testing.Short() {
-		t.Skip("takes 5 s")
+		t.Skip("make test-all runs it")
 	}
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	const processes = 7
 	var (
@@ -118,7 +120,7 @@ func TestManyProcessesOnOneKey(t *testing.T) {
 	}
 	rdb := goredis.NewClient(&goredis.Options{Addr: s.Addr})
 	defer rdb.Close()
-	mine, err := contend(t.Context(), rdb, 64, 5*time.Second)
+	mine, err := contend(t.Context(), rdb, 64)
 	if err != nil {
 		t.Error(err)
 	}
@@ -143,8 +145,7 @@ func TestManyProcessesOnOneKey(t *testing.T) {
 		}
 		last = token
 	}
-	t.Logf("%d holds by %d claimants, %d to %d each", total, len(holds), slices.Min(holds), slices.Max(holds))
-	if slices.Min(holds) == 0 {
+	if slices.Min(holds) != holdsOfEach {
 		t.Errorf("holds of each: got %v, want none to be starved", holds)
 	}
 }

@@ -15,7 +15,7 @@ import (
 
 func TestRecipes(t *testing.T) {
 	t.Parallel()
-	server := testserver.StartRedis(t, testserver.RedisOptions{})
+	server := testserver.SharedRedis(t)
 	recipetest.Run(t, recipetest.Harness{New: func(t *testing.T) func() driver.Backend {
 		return func() driver.Backend {
 			rdb := goredis.NewClient(&goredis.Options{Addr: server.Addr})

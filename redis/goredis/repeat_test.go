@@ -20,15 +20,21 @@ import (
 // A repeating node sends each script twice and passes on the second answer, as a proxy may.
 type repeating struct {
 	redis.Node
-	between *func() // runs between the two copies of each script
+	between *func()     // runs between the two copies of each script
+	turn    *sync.Mutex // a large batch would fill the pipe to miniredis both ways
 }
 
 func (n repeating) twice(send func() (any, error)) (any, error) {
-	if _, err := send(); err != nil {
+	alone := func() (any, error) {
+		n.turn.Lock()
+		defer n.turn.Unlock()
+		return send()
+	}
+	if _, err := alone(); err != nil {
 		return nil, err
 	}
 	(*n.between)()
-	return send()
+	return alone()
 }
 
 func (n repeating) EvalSHA(ctx context.Context, sha string, keys []string, args ...any) (any, error) {
@@ -65,7 +71,7 @@ func TestARequestThatIsCarriedOutTwiceIsNoLoss(t *testing.T) {
 		for _, weight := range []int{2, 3} { // a share, and all of the key
 			t.Run(fmt.Sprint(name, weight), func(t *testing.T) {
 				between := func() {}
-				b, err := redis.New(repeating{adapter.NewNode(rdb), &between}, nil)
+				b, err := redis.New(repeating{adapter.NewNode(rdb), &between, new(sync.Mutex)}, nil)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -103,7 +109,7 @@ func TestReleasesThatAreRepeatedTogetherAreNoLoss(t *testing.T) {
 	m := newMiniredis(t)
 	m.ClockTTL(false)
 	between := func() {}
-	b, err := redis.New(repeating{adapter.NewNode(dialMiniredis(t, m.Dial)), &between}, nil)
+	b, err := redis.New(repeating{adapter.NewNode(dialMiniredis(t, m.Dial)), &between, new(sync.Mutex)}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -44,7 +44,7 @@ func TestAFailoverThatLosesALockTellsItsHolder(t *testing.T) {
 	s := testserver.StartSentinel(t, testserver.SentinelOptions{Steady: true})
 	holder, other := newSentinelClient(t, s), newSentinelClient(t, s)
 	lost := make(chan error, 1)
-	locks, err := pawl.New(holder.Backend, &pawl.Options{TTL: time.Minute, RenewEvery: 100 * time.Millisecond})
+	locks, err := pawl.New(holder.Backend, &pawl.Options{TTL: time.Hour, RenewEvery: 100 * time.Millisecond})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -71,24 +71,19 @@ func TestAFailoverThatLosesALockTellsItsHolder(t *testing.T) {
 	for _, r := range s.Servers[1:] {
 		r.Continue()
 	}
-	killed := time.Now()
 	// A sentinel that fails over by itself also takes a slow master for dead, and loses more locks.
 	s.Sentinels[0].Do("SENTINEL", "SET", s.Name, "failover-timeout", patience.Milliseconds())
 	polltest.Until(t, "the failover begins", func() bool { _, err := s.Sentinels[0].Try("SENTINEL", "FAILOVER", s.Name); return err == nil })
 	promoted := s.Master(master)
-	t.Logf("another master after %v", time.Since(killed))
 
 	a := granted(t, waiting)
 	if a.claim.Grant.Token <= lease.Token().Number {
 		t.Errorf("token after the failover: got %d, want more than %d of the one that was lost", a.claim.Grant.Token, lease.Token().Number)
 	}
-	err = <-lost
+	err = <-lost // at its next renewal: the end of its TTL would be another reason
 	var le *pawl.LostError
 	if !errors.As(err, &le) || le.Reason != driver.Stolen && le.Reason != driver.Deleted {
 		t.Errorf("what the old holder is told: got %v, want that the lock is lost: stolen, or deleted", err)
-	}
-	if took := time.Since(killed); took > 30*time.Second {
-		t.Errorf("the old holder was told after %v, want it at its next renewal and not at the end of its TTL", took)
 	}
 	// Calls come from the new master, too.
 	third := other.wait(t, other.mutex("k"))

@@ -46,7 +46,7 @@ func (o older) EvalSHA(ctx context.Context, sha string, keys []string, args ...a
 		return o.Node.EvalSHA(ctx, sha, keys, args...)
 	}
 	source, ok := o.sources[sha]
-	if !ok && len(keys) < 4 { // take.lua or leave.lua, which version 1 began without
+	if !ok && len(keys) > 1 && len(keys) < 4 { // take.lua or leave.lua, which version 1 began without
 		return int64(0), nil
 	}
 	if !ok {
@@ -137,7 +137,7 @@ func TestConformanceOfTwoVersions(t *testing.T) {
 	for _, version := range frozen {
 		t.Run(filepath.Base(version.dir), func(t *testing.T) {
 			t.Parallel()
-			server := testserver.StartRedis(t, testserver.RedisOptions{})
+			server := testserver.SharedRedis(t)
 			connect, ran := mixed(t, version.dir, false)
 			var orders sync.WaitGroup
 			for name, oldFirst := range map[string]bool{"old first": true, "new first": false} {

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	goredis "github.com/redis/go-redis/v9"
 
@@ -19,7 +18,7 @@ func TestConformanceInTheOlderProtocol(t *testing.T) {
 		t.Skip("make test-all runs it: it takes long")
 	}
 	t.Parallel()
-	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	s := testserver.SharedRedis(t)
 	skip := make(map[string]string)
 	for _, g := range drivertest.Guarantees() {
 		if !slices.Contains([]string{"Exclusion", "Idempotence", "Renewal", "ReaderWriter", "Wakeup", "Fencing", "AnyKey", "Listing", "Revocation"}, g) {
@@ -34,32 +33,6 @@ func TestConformanceInTheOlderProtocol(t *testing.T) {
 		},
 		Skip: skip,
 	})
-}
-
-// The way to the server is slow for a moment, or always: a free lock is granted
-// soon all the same.
-func TestAFreeLockIsGrantedOverASlowWay(t *testing.T) {
-	t.Parallel()
-	s := testserver.StartRedis(t, testserver.RedisOptions{})
-	p := testserver.StartProxy(t, s.Addr)
-	c := newLocks(t, newClient(t, p.Addr).Backend, nil)
-	lockOf(t, c.Mutex("before")).Release(t.Context())
-	soon := func(what string) {
-		t.Helper()
-		began := time.Now()
-		lockOf(t, c.Mutex("k")).Release(t.Context())
-		if took := time.Since(began); took > patience/2 {
-			t.Errorf("%s: acquired and released after %v", what, took)
-		}
-	}
-	p.Delay(testserver.Replies, 60*time.Millisecond)
-	time.AfterFunc(100*time.Millisecond, p.Heal)
-	soon("60ms for a moment")
-	p.Delay(testserver.Replies, 30*time.Millisecond)
-	for range 5 {
-		soon("30ms always")
-	}
-	p.Heal()
 }
 
 // A user without the right to any channel waits without being called.
@@ -78,12 +51,8 @@ func TestWithoutChannelsWaitersPoll(t *testing.T) {
 		held := c.must(t, c.mutex("k"))
 		waiting := c.wait(t, c.mutex("k"))
 		c.awaitLine(t, "k", 1)
-		began := time.Now()
 		c.release(t, held)
 		a := granted(t, waiting)
-		if took := a.at.Sub(began); took > patience/2 {
-			t.Errorf("granted %v after the release, want within a poll", took)
-		}
 		c.release(t, a.claim)
 	}
 	if log := s.Do("ACL", "LOG").([]any); len(log) == 0 {

@@ -15,7 +15,7 @@ import (
 
 func TestConformance(t *testing.T) {
 	t.Parallel()
-	server := testserver.StartRedis(t, testserver.RedisOptions{})
+	server := testserver.SharedRedis(t)
 	drivertest.Run(t, drivertest.Harness{
 		New: func(t *testing.T) drivertest.Store {
 			return storetest.Proxied(t, server.Addr, func(addr string) driver.Backend {
@@ -43,7 +43,7 @@ func TestConformanceThroughSentinel(t *testing.T) {
 
 func TestRecipes(t *testing.T) {
 	t.Parallel()
-	server := testserver.StartRedis(t, testserver.RedisOptions{})
+	server := testserver.SharedRedis(t)
 	recipetest.Run(t, recipetest.Harness{New: func(t *testing.T) func() driver.Backend {
 		return func() driver.Backend { return adapter.New(connect(t, server.Addr)) }
 	}})

@@ -2,6 +2,7 @@ package rueidis_test
 
 import (
 	"context"
+	"os"
 	"testing"
 	"time"
 
@@ -12,6 +13,8 @@ import (
 	"github.com/pawlock/pawl/redis/internal/redistest"
 	adapter "github.com/pawlock/pawl/redis/rueidis"
 )
+
+func TestMain(m *testing.M) { os.Exit(testserver.Run(m)) }
 
 func TestURLs(t *testing.T) { redistest.URLs(t, adapter.Opener()) }
 
