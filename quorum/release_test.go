@@ -15,9 +15,8 @@ func TestAReleaseTellsAForceThatOneNodeHasMissed(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c := newCluster(t, 3)
 			p := c.process(t, nil)
-			held := p.mutex("k")
-			var err error
-			if held.Grant, err = p.try(held); err != nil {
+			held, err := p.try(p.mutex("k"))
+			if err != nil {
 				t.Fatal(err)
 			}
 			synctest.Wait()

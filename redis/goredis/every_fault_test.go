@@ -19,7 +19,7 @@ func TestEveryFaultAtEveryRequest(t *testing.T) {
 		t.Skip("make test-all runs it: it takes long")
 	}
 	t.Parallel()
-	testserver.Needs(t, testserver.Processor)
+	testserver.Needs(t, testserver.NoRaceDetector)
 	s := testserver.SharedRedis(t)
 	node := adapter.NewNode(newClient(t, s.Addr, func(o *goredis.Options) { o.ReadTimeout, o.ReadBufferSize, o.WriteBufferSize = patience, 4096, 4096 }).rdb)
 	var scripts redistest.Scripts
