@@ -15,6 +15,7 @@ from unittest import mock
 from stage import GRANT, HUNG, Stage, eventually
 
 from pawlock import Client, Holder, LockHeldError, LockLostError, Notice, PawlError
+from pawlock._connection import Connection
 from pawlock._pool import Pool
 
 
@@ -347,6 +348,25 @@ class Input(Stage):
 
 
 class Connections(unittest.TestCase):
+    def test_an_answer_reads_the_same_wherever_the_network_splits_it(self):
+        for answer, want in [
+            (b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}", (200, b"{}", True)),
+            (b"HTTP/1.1 423 Locked\r\ncontent-length: 0\r\nA: b\r\n\r\n", (423, b"", True)),
+            (b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\n{}", (200, b"{}", False)),
+            (b"HTTP/1.0 200 OK\r\nContent-Length: 2\r\n\r\n{}", (200, b"{}", False)),
+            (b"HTTP/1.1 100 Go\r\nContent-Length: 0\r\n\r\nHTTP/1.1 502 No\r\n\r\nx", (502, b"x", False)),
+            (
+                b"HTTP/1.1 200 OK\r\nContent-Length: 3\r\nTransfer-Encoding: chunked\r\n\r\n"
+                + b"2\r\n{}\r\n0\r\n\r\n",
+                (200, b"{}", True),
+            ),
+        ]:
+            for cut in range(1, len(answer) + 1):
+                network = mock.Mock()
+                network.fileno.return_value = -1
+                network.recv.side_effect = [answer[:cut], answer[cut:], b"", b""]
+                self.assertEqual(Connection(network).exchange(b"", 1), want, answer[:cut])
+
     def test_a_connection_is_used_again_only_soon_and_by_its_process(self):
         pool, connection = Pool(), mock.Mock()
         for pid, now, want in [(os.getpid(), 1, connection), (os.getpid(), 3, None), (-1, 1, None)]:

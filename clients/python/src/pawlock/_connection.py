@@ -6,6 +6,7 @@ gevent and eventlet wrap only their own sockets in TLS, so TLS goes through memo
 
 import io
 import os
+import re
 import socket
 import ssl
 from collections.abc import Callable
@@ -15,6 +16,8 @@ from types import ModuleType
 from typing import Any, TypeVar, cast
 
 MAX_ANSWER = 1 << 20
+PART = 1 << 13
+FINAL_STATUS = re.compile(rb"http/1\.1 ([2-5]\d\d) ")
 
 T = TypeVar("T")
 
@@ -58,6 +61,7 @@ class Connection:
     ) -> None:
         self._socket, self._file = connected, _file_of(connected)
         self._tls: ssl.SSLObject | None = None
+        self._unread = b""
         if context is not None:
             self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
             try:
@@ -74,6 +78,10 @@ class Connection:
             self._complete(lambda: tls.write(request))
         else:
             self._socket.sendall(request)
+        first = self._read(PART)
+        if plain := _plain_answer(first):
+            return *plain, True
+        self._unread = first
         with HTTPResponse(cast(socket.socket, self)) as answer:
             answer.begin()
             body = answer.read(MAX_ANSWER)
@@ -105,6 +113,9 @@ class Connection:
             self._socket.detach()
 
     def _read(self, size: int) -> bytes:
+        if self._unread:
+            data, self._unread = self._unread[:size], self._unread[size:]
+            return data
         if tls := self._tls:
             try:
                 return self._complete(lambda: tls.read(size))
@@ -131,6 +142,20 @@ class Connection:
             self._socket.sendall(self._outgoing.read())
 
 
+def _plain_answer(data: bytes) -> tuple[int, bytes] | None:
+    """Return the status and the body if data is one whole answer as pawl serve sends it.
+
+    This is the fast path. HTTPResponse reads all other answers, but its parser for headers takes
+    about as long as everything else that the client does for a lock.
+    """
+    head, complete, body = data.partition(b"\r\n\r\n")
+    head = head.lower() + b"\r\n"
+    status = FINAL_STATUS.match(head)
+    if not (complete and status) or b"\r\ntransfer-encoding:" in head or b"\r\nconnection:" in head:
+        return None
+    return (int(status[1]), body) if b"\r\ncontent-length: %d\r\n" % len(body) in head else None
+
+
 def _file_of(connected: socket.socket) -> tuple[int, int] | None:
     try:
         stat = os.fstat(connected.fileno())
@@ -147,6 +172,6 @@ class _Reader(io.RawIOBase):
         return True
 
     def readinto(self, buffer: Any) -> int:
-        data = self._read(min(len(buffer), 1 << 13))
+        data = self._read(min(len(buffer), PART))
         buffer[: len(data)] = data
         return len(data)
