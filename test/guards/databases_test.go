@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"fmt"
 	"net/url"
+	"os"
 	"strings"
 	"testing"
 
@@ -16,6 +17,18 @@ import (
 	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
+
+func TestMain(m *testing.M) { os.Exit(testserver.Run(m)) }
+
+// emptyPostgres returns a new database on the server that the tests share.
+func emptyPostgres(t *testing.T) *sql.DB {
+	t.Helper()
+	server, name := "postgres://postgres@"+testserver.SharedPostgres(t).Addr, testserver.Unique()
+	if _, err := connect(t, "pgx", server+"/postgres?sslmode=disable").ExecContext(t.Context(), "CREATE DATABASE "+name); err != nil {
+		t.Fatal(err)
+	}
+	return connect(t, "pgx", server+"/"+name+"?sslmode=disable")
+}
 
 // A database is a server, or a file, with the table of the guards and one that
 // they protect.

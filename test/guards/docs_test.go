@@ -42,7 +42,7 @@ func TestTheCodeInTheDocument(t *testing.T) {
 		}
 	})
 	t.Run("PostgreSQL", func(t *testing.T) {
-		db := connect(t, "pgx", "postgres://postgres@"+testserver.StartPostgres(t).Addr+"/postgres?sslmode=disable")
+		db := emptyPostgres(t)
 		exec := func(query string) {
 			t.Helper()
 			if _, err := db.ExecContext(t.Context(), query); err != nil {
@@ -66,7 +66,7 @@ func TestTheCodeInTheDocument(t *testing.T) {
 			})
 	})
 	t.Run("several locks", func(t *testing.T) {
-		db := connect(t, "pgx", "postgres://postgres@"+testserver.StartPostgres(t).Addr+"/postgres?sslmode=disable")
+		db := emptyPostgres(t)
 		for _, query := range []string{fencesql.Migration(fencesql.PostgreSQL), "CREATE TABLE account (id int, balance int)", "INSERT INTO account VALUES (1, 100), (2, 100)"} {
 			if _, err := db.ExecContext(t.Context(), query); err != nil {
 				t.Fatal(err)

@@ -15,13 +15,14 @@ import (
 
 func TestAMarkDoesNotDependOnTheEncoding(t *testing.T) {
 	t.Run("PostgreSQL", func(t *testing.T) {
-		server := "postgres://postgres@" + testserver.StartPostgres(t).Addr
+		server := "postgres://postgres@" + testserver.SharedPostgres(t).Addr
 		for stored, other := range map[string]string{"utf8": "LATIN1", "latin1": "LATIN1", "win1252": "WIN1252"} {
 			t.Run(stored, func(t *testing.T) {
-				if _, err := connect(t, "pgx", server).Exec("CREATE DATABASE " + stored + " TEMPLATE template0 ENCODING " + stored); err != nil {
+				name := testserver.Unique()
+				if _, err := connect(t, "pgx", server).Exec("CREATE DATABASE " + name + " TEMPLATE template0 ENCODING " + stored); err != nil {
 					t.Fatal(err)
 				}
-				url := server + "/" + stored + "?client_encoding="
+				url := server + "/" + name + "?client_encoding="
 				shareMarks(t, fencesql.PostgreSQL, connect(t, "pgx", url+"UTF8"), connect(t, "pgx", url+other))
 			})
 		}

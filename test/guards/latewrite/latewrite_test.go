@@ -27,7 +27,7 @@ func TestMain(m *testing.M) {
 		main()
 		return
 	}
-	os.Exit(m.Run())
+	os.Exit(testserver.Run(m))
 }
 
 // A worker that was stopped past its lease, while another wrote, or has read
@@ -196,7 +196,7 @@ func (w *worker) signal(s syscall.Signal) {
 }
 
 func startPostgres(t *testing.T) (string, func(int), func() string) {
-	url := "postgres://postgres@" + testserver.StartPostgres(t).Addr + "/postgres?sslmode=disable"
+	url := "postgres://postgres@" + testserver.SharedPostgres(t).Addr + "/postgres?sslmode=disable"
 	db, err := sql.Open("pgx", url)
 	if err != nil {
 		t.Fatal(err)
@@ -207,6 +207,7 @@ func startPostgres(t *testing.T) (string, func(int), func() string) {
 			t.Fatal(err)
 		}
 	}
+	exec("DROP SCHEMA public CASCADE; CREATE SCHEMA public") // the tests use the server in turn
 	exec(fencesql.Migration(fencesql.PostgreSQL))
 	exec(sqlstore.Migration(sqlstore.PostgreSQL))
 	exec("CREATE TABLE account (balance int)")
