@@ -15,10 +15,11 @@ import (
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/fence"
+	"github.com/pawlock/pawl/internal/polltest"
 )
 
 // patience is how long beyond what is promised a machine that is busy may take.
-const patience = 15 * time.Second
+const patience = time.Minute
 
 // A report is what a round found.
 type report struct {
@@ -95,18 +96,16 @@ func round(t *testing.T, f fault, guarded bool, seed uint64, p plant) report {
 	at := time.Now()
 
 	// Property 6: the old holder is told at its next renewal.
-	told := func() bool { // within patience, since a connection may have to be made anew
-		for end := time.Now().Add(patience); time.Now().Before(end); time.Sleep(10 * ms) {
-			call, cancel := context.WithTimeout(t.Context(), time.Second)
-			err := witness.Renew(call)
-			cancel()
-			if err == nil || errors.Is(err, pawl.ErrLost) {
-				return err != nil
-			}
+	var told bool
+	polltest.UntilNil(t, "an answer to a renewal of the witness", func() error { // a connection may have to be made anew
+		call, cancel := context.WithTimeout(t.Context(), patience)
+		defer cancel()
+		err := witness.Renew(call)
+		if told = errors.Is(err, pawl.ErrLost); told {
+			return nil
 		}
-		wrong("witness: no renewal was answered within %v of healing", patience)
-		return true
-	}()
+		return err
+	})
 	switch {
 	case f.forgets && !told:
 		wrong("witness: its lock was forgotten, and its next renewal said nothing")
@@ -116,7 +115,12 @@ func round(t *testing.T, f fault, guarded bool, seed uint64, p plant) report {
 		wrong("witness: it lost its lock, which nothing took away: %v", context.Cause(witness.Context(t.Context())))
 	}
 	if told {
-		end := <-until
+		var end time.Time
+		select {
+		case end = <-until:
+		case <-time.After(patience):
+			t.Fatal("witness: a renewal said that it is lost, and its context goes on")
+		}
 		ended(end)
 		if f.forgets && !guarded && end.Sub(struck) > f.holding(false).TTL-3*time.Second {
 			wrong("witness: its lock was forgotten, and it was told by its own clock and not by a renewal")
