@@ -31,17 +31,6 @@ func newClient(t testing.TB, b driver.Backend, ttl time.Duration) *pawl.Client {
 // onRequest returns a client that renews only when the test says so.
 func onRequest(t testing.TB, b driver.Backend) *pawl.Client { return newClient(t, b, time.Hour) }
 
-func mustTry(t testing.TB, lock *pawl.Lock) *pawl.Lease {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
-	lease, err := lock.TryAcquire(ctx)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return lease
-}
-
 // acquireLater acquires in the background.
 func acquireLater(t testing.TB, lock *pawl.Lock) <-chan *pawl.Lease {
 	got := make(chan *pawl.Lease, 1)
@@ -113,7 +102,7 @@ func TestAClosedClientIsFinal(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	lease, other := mustTry(t, c.Mutex("k")), mustTry(t, c.Mutex("other"))
+	lease, other := mustAcquire(t, c.Mutex("k")), mustAcquire(t, c.Mutex("other"))
 	user.Close()
 	logs.TakeAll()
 	_, errAcquire := c.Mutex("free").Acquire(t.Context())

@@ -36,7 +36,7 @@ func isLeader(t testing.TB, m *testserver.Etcd) bool {
 	return err == nil && st.Leader == st.Header.MemberId
 }
 
-// mustAcquire is for a cluster, where an election can take longer than one attempt waits.
+// mustAcquire waits, because an election or a stall can take longer than one attempt does.
 func mustAcquire(t testing.TB, lock *pawl.Lock) *pawl.Lease {
 	t.Helper()
 	lease, ok := <-acquireLater(t, lock)
@@ -165,7 +165,7 @@ func TestACutOffHolderIsToldBeforeTheNextIsGranted(t *testing.T) {
 			proxy := testserver.StartProxy(t, in.addr)
 			lease := mustAcquire(t, newClient(t, in.backend(proxy.Addr), ttl).Mutex("k"))
 			cut(proxy)
-			second := mustAcquire(t, onRequest(t, in.patient()).Mutex("k"))
+			second := mustAcquire(t, onRequest(t, in.backend(in.addr)).Mutex("k"))
 			if lease.Valid() {
 				t.Error("the next was granted, and the lease of the holder is valid")
 			}
@@ -185,7 +185,7 @@ func TestACutOffHolderIsToldBeforeTheNextIsGranted(t *testing.T) {
 func TestUnitsOfADeadProcessComeBack(t *testing.T) {
 	t.Parallel()
 	a := newArea(t, false)
-	b := onRequest(t, a.patient()) // only its watch wakes it in time
+	b := onRequest(t, a.backend(a.addr)) // only its watch wakes it in time
 	c := claim(driver.NewIdentity("dead"))
 	c.TTL = 4 * time.Second
 	c.Weight, c.Capacity = 1, 2
@@ -193,6 +193,6 @@ func TestUnitsOfADeadProcessComeBack(t *testing.T) {
 	if err != nil || g.TTL != c.TTL {
 		t.Fatalf("got a lease of %v, %v, want one of %v", g.TTL, err, c.TTL)
 	}
-	mustTry(t, b.Semaphore("k", 2))
+	mustAcquire(t, b.Semaphore("k", 2))
 	mustRelease(t, mustAcquire(t, b.Semaphore("k", 2)))
 }

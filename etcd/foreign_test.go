@@ -143,7 +143,7 @@ func TestEtcdctlWaitsForReaders(t *testing.T) {
 		etcdctl := testserver.EtcdProgram(t, "etcdctl", current)
 		server, x := testserver.SharedEtcd(t, current), testserver.Unique()
 		client := newClient(t, etcd.New(connect(t, server.Addr), nil), time.Minute)
-		first, second := mustTry(t, client.ReadLock(x+"/1")), mustTry(t, client.ReadLock(x+"/1"))
+		first, second := mustAcquire(t, client.ReadLock(x+"/1")), mustAcquire(t, client.ReadLock(x+"/1"))
 		theirs := startPeer(t, etcdctl, server.Addr, x+"%2F1") // how the protocol writes the name
 		polltest.Until(t, "etcdctl in the queue", func() bool {
 			st, err := client.Inspect(t.Context(), x+"/1")

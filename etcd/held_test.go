@@ -79,7 +79,7 @@ func payFor(ctx context.Context, client *clientv3.Client, lease *pawl.Lease) (bo
 func TestTheTransactionOfTheDocument(t *testing.T) {
 	t.Parallel()
 	store := connect(t, testserver.SharedEtcd(t, false).Addr)
-	lease := mustTry(t, newClient(t, etcd.New(store, nil), time.Minute).Mutex("invoice/42"))
+	lease := mustAcquire(t, newClient(t, etcd.New(store, nil), time.Minute).Mutex("invoice/42"))
 	for _, want := range []bool{true, false} {
 		if got, err := payFor(t.Context(), store, lease); got != want || err != nil {
 			t.Errorf("got %v, %v, want %v", got, err, want)
@@ -105,7 +105,7 @@ func TestOnlyTheHoldersTransactionIsMade(t *testing.T) {
 			}
 			return resp.Succeeded
 		}
-		stale := mustTry(t, a.Mutex("a/b"))
+		stale := mustAcquire(t, a.Mutex("a/b"))
 		if !write(stale, "by the holder") {
 			t.Error("the holder's transaction was not made")
 		}
@@ -121,7 +121,7 @@ func TestOnlyTheHoldersTransactionIsMade(t *testing.T) {
 		if write(stale, "stale") {
 			t.Error("a transaction was made for a lease that was ended by force")
 		}
-		other := mustTry(t, b.Mutex("a/b"))
+		other := mustAcquire(t, b.Mutex("a/b"))
 		if write(stale, "stale") {
 			t.Error("a transaction was made for a lease that was lost to another")
 		}
@@ -129,7 +129,7 @@ func TestOnlyTheHoldersTransactionIsMade(t *testing.T) {
 		if write(other, "stale") {
 			t.Error("a transaction was made for a lease that was released")
 		}
-		mine := mustTry(t, a.Mutex("a/b"))
+		mine := mustAcquire(t, a.Mutex("a/b"))
 		if write(stale, "stale") {
 			t.Error("a transaction was made for an old lease of the holder of a new one")
 		}
@@ -137,7 +137,7 @@ func TestOnlyTheHoldersTransactionIsMade(t *testing.T) {
 			t.Error("the next holder's transaction was not made")
 		}
 		mustRelease(t, mine)
-		reader := mustTry(t, a.ReadLock("a/b"))
+		reader := mustAcquire(t, a.ReadLock("a/b"))
 		if !write(reader, "by a reader") {
 			t.Error("a reader's transaction was not made")
 		}

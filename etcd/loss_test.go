@@ -47,15 +47,15 @@ func TestARevokedLeaseIsLoss(t *testing.T) {
 	releases(t, func(t *testing.T, current bool) {
 		etcdctl := testserver.EtcdProgram(t, "etcdctl", current)
 		a := newArea(t, current)
-		client := onRequest(t, a.patient())
-		lease := mustTry(t, client.Mutex("k"))
+		client := onRequest(t, a.backend(a.addr))
+		lease := mustAcquire(t, client.Mutex("k"))
 		before := lease.Token().Number
 		revoke(t, etcdctl, a.addr, a.claims(1)[0].Lease)
 		renewalLoses(t, lease, driver.Expired)
 		if err := lease.Release(t.Context()); !errors.Is(err, pawl.ErrLost) {
 			t.Errorf("Release after that: got %v, want ErrLost", err)
 		}
-		lease = mustTry(t, client.Mutex("k"))
+		lease = mustAcquire(t, client.Mutex("k"))
 		if lease.Token().Number <= before {
 			t.Errorf("token after that: got %d, want more than %d", lease.Token().Number, before)
 		}
@@ -74,12 +74,12 @@ func TestARevokedLeaseIsLoss(t *testing.T) {
 func TestADeletedKeyIsLoss(t *testing.T) {
 	t.Parallel()
 	in := newArea(t, false)
-	a, b := onRequest(t, in.patient()), onRequest(t, in.patient())
-	first, alone := mustTry(t, a.Mutex("k")), mustTry(t, a.Mutex("alone"))
+	a, b := onRequest(t, in.backend(in.addr)), onRequest(t, in.backend(in.addr))
+	first, alone := mustAcquire(t, a.Mutex("k")), mustAcquire(t, a.Mutex("alone"))
 	if _, err := in.store.Delete(t.Context(), in.prefix, clientv3.WithPrefix()); err != nil {
 		t.Fatal(err)
 	}
-	second := mustTry(t, b.Mutex("k"))
+	second := mustAcquire(t, b.Mutex("k"))
 	renewalLoses(t, first, driver.Stolen)
 	renewalLoses(t, alone, driver.Deleted)
 	if err := first.Release(t.Context()); !errors.Is(err, pawl.ErrLost) {

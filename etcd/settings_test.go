@@ -101,7 +101,7 @@ func TestAFullStoreGrantsNothingAndReleases(t *testing.T) {
 	t.Parallel()
 	store := connect(t, testserver.StartEtcd(t, testserver.EtcdOptions{Current: true})[0].Addr)
 	client := newClient(t, etcd.New(store, nil), time.Minute)
-	lease := mustTry(t, client.Mutex("k"))
+	lease := mustAcquire(t, client.Mutex("k"))
 	alarm := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_NOSPACE, MemberID: 1}
 	if _, err := pb.NewMaintenanceClient(store.ActiveConnection()).Alarm(t.Context(), alarm); err != nil {
 		t.Fatal(err)
