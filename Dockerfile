@@ -6,7 +6,7 @@
 # In the image of a command:
 #
 #   COPY --from=pawl /usr/local/bin/pawl /usr/local/bin/
-#   ENTRYPOINT ["pawl", "run", "nightly", "--"]
+#   ENTRYPOINT ["pawl", "run", "migrate", "--"]
 
 FROM golang:1.26 AS build
 WORKDIR /src

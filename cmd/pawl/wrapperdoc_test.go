@@ -70,6 +70,9 @@ func TestTheCronJobOfTheDocumentsIsValid(t *testing.T) {
 			t.Fatalf("got %+v, want a CronJob with one container", job)
 		}
 		dryRun(t, pod.Containers[0].Command)
+		if command := pod.Containers[0].Command; command[1] != "once" {
+			t.Errorf("got %q, want pawl once: pawl run would run the job in every cluster", command)
+		}
 		for _, env := range pod.Containers[0].Env {
 			if !slices.Contains(append(open.Secrets(), "PAWL_URL"), env.Name) {
 				t.Errorf("got the variable %s, which pawl does not know", env.Name)
@@ -109,6 +112,9 @@ func TestTheUnitsOfTheDocumentsAreValid(t *testing.T) {
 		m := name.FindStringSubmatch(text)
 		if m == nil {
 			t.Fatalf("got a unit without a name: %q", text)
+		}
+		if strings.Contains(text, "Type=oneshot") && !strings.Contains(text, "pawl once ") || strings.Contains(text, "Persistent=true") {
+			t.Errorf("%s can run its job on several machines: want pawl once, and a timer that does not catch up", m[1])
 		}
 		if start := regexp.MustCompile(`(?m)^ExecStart=(.*)$`).FindStringSubmatch(text); start != nil {
 			dryRun(t, strings.Fields(start[1]))

@@ -38,12 +38,13 @@ func TestGuaranteesAreTheSubtestsOfTheSuite(t *testing.T) {
 	if got := find(text, `(?m)^## (.*)$`); !slices.Equal(got, want) {
 		t.Errorf("headings: got %v, want %v", got, want)
 	}
+	files := read(t, "../../docs/internals/testing.md")
 	sections := strings.Split(text, "\n## ")[1:]
 	for _, s := range sections {
 		name, _, _ := strings.Cut(s, "\n")
-		shown := find(s, "Shown by `([a-z]+\\.go)`")
+		shown := find(files, "(?m)^\\| `([a-z]+\\.go)` \\|.* "+name+"[ ,]")
 		if len(shown) != 1 {
-			t.Errorf("%s: got %d sentences that say what shows it, want 1", name, len(shown))
+			t.Errorf("%s: got %d rows in docs/internals/testing.md that name its file, want 1", name, len(shown))
 			continue
 		}
 		if _, err := os.Stat(shown[0]); err != nil {

@@ -71,19 +71,22 @@ func TestDocsOfGuaranteesNameTheirScenarios(t *testing.T) {
 	want := map[string]string{}
 	for _, s := range lab.Scenarios() {
 		if want[s.Guarantee] == "" {
-			want[s.Guarantee] = "In the [lab](lab.md): `" + s.Name + "`.\n\n"
+			want[s.Guarantee] = "In the [lab](lab.md): `" + s.Name + "`.\n"
 		} else {
-			want[s.Guarantee] = strings.TrimSuffix(want[s.Guarantee], ".\n\n") + ", `" + s.Name + "`.\n\n"
+			want[s.Guarantee] = strings.TrimSuffix(want[s.Guarantee], ".\n") + ", `" + s.Name + "`.\n"
 		}
 	}
-	line := regexp.MustCompile("(?m)^In the \\[lab\\]\\(lab\\.md\\): .*\\.\n\n")
+	line := regexp.MustCompile("(?m)^In the \\[lab\\]\\(lab\\.md\\): .*\\.\n")
 	sections := strings.Split(read(t, "guarantees.md"), "\n## ")
 	for i, section := range sections[1:] {
 		name, _, _ := strings.Cut(section, "\n")
 		if got := line.FindString(section); got != want[name] && !*update {
 			t.Errorf("%s: got the scenarios %q, want %q: run go test ./cmd/pawl/internal/lab -run Docs -update", name, got, want[name])
 		}
-		sections[i+1] = strings.Replace(line.ReplaceAllString(section, ""), "\nShown by ", "\n"+want[name]+"Shown by ", 1)
+		sections[i+1] = strings.TrimRight(line.ReplaceAllString(section, ""), "\n") + "\n"
+		if want[name] != "" {
+			sections[i+1] += "\n" + want[name]
+		}
 		delete(want, name)
 	}
 	for name := range want {
