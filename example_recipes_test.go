@@ -240,7 +240,7 @@ func ExampleLease_Revoked() {
 		for _, part := range parts {
 			select {
 			case <-lease.Revoked():
-				return nil // the work is done; Do releases
+				return nil // stop early; Do releases the lock
 			case <-ctx.Done():
 				return context.Cause(ctx)
 			default:

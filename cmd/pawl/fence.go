@@ -43,8 +43,9 @@ func (p *program) fenceCheckCommand() *cobra.Command {
 		Use:   "check --resource NAME --state FILE [-- COMMAND [ARG...]]",
 		Short: "Check a fencing token, and run a command that writes if it is not stale",
 		Long: `Compare the fencing token of this process with the highest one that the resource has seen. If the token is
-smaller, a later holder has already written: pawl does not run COMMAND. exit 79. Otherwise pawl remembers the
-token in FILE, on disk, and runs COMMAND. It passes signals on to COMMAND, and ends with its exit code.
+smaller, a later holder has already written. Then pawl does not run COMMAND, and exits with 79. Otherwise pawl
+remembers the token in FILE, on disk, and runs COMMAND. It passes signals on to COMMAND,
+and ends with its exit code.
 
 pawl locks FILE.lock until COMMAND has ended, with all processes that it has started. So nobody with a later
 token can write in between, even if COMMAND is killed and leaves something running. Other checks wait. pawl does

@@ -31,8 +31,8 @@ func (p *program) forceReleaseCommand() *cobra.Command {
 		Long: `Take a lock away from its holder. This does not stop the holder's work: it learns of the loss when it renews
 the lock, and until then two may work at once. Only writes that check the fencing token are safe then.
 
-HOLDER is the ID that pawl show prints. If the holder has changed since, nothing happens. exit 75. On a terminal
-pawl asks you to type the name of the lock. Elsewhere say --yes.
+HOLDER is the ID that pawl show prints. If the holder has changed since, nothing happens, and pawl exits with 75.
+On a terminal pawl asks you to type the name of the lock. Elsewhere give --yes.
 
 The store keeps a record of who took the lock from whom, from where, when and why, for an hour, or for the TTL of
 the lock if that is longer. pawl show prints it, and the old holder is told. To keep it for longer, save the

@@ -28,8 +28,8 @@ func (p *program) renewCommand() *cobra.Command {
 		Short: "Restart the TTL of a lock that pawl acquire acquired",
 		Example: `  pawl renew deploy --handle-file h
   pawl renew deploy --handle "$PAWL_HANDLE" --ttl 10m`,
-		Long: `Restart the TTL of a lock that pawl acquire has acquired. exit 79 if the lock was lost: pawl renew
-never acquires it again.`,
+		Long: `Restart the TTL of a lock that pawl acquire has acquired. If the lock was lost, pawl exits with 79.
+It never acquires the lock again.`,
 		Args:              usageArgs(cobra.ExactArgs(1)),
 		ValidArgsFunction: p.completeLock,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -82,8 +82,8 @@ func (p *program) releaseCommand() *cobra.Command {
 		Use:     "release LOCK --handle HANDLE",
 		Short:   "Release a lock that pawl acquire acquired",
 		Example: `  pawl release deploy --handle-file h`,
-		Long: `Release a lock that pawl acquire has acquired. exit 79 if the lock was lost before: then someone else
-may have worked at the same time.`,
+		Long: `Release a lock that pawl acquire has acquired. If the lock was lost before, pawl exits with 79.
+Someone else may then have worked at the same time.`,
 		Args:              usageArgs(cobra.ExactArgs(1)),
 		ValidArgsFunction: p.completeLock,
 		RunE: func(_ *cobra.Command, args []string) error {

@@ -78,8 +78,8 @@ func (p *program) labRunCommand() *cobra.Command {
 127.0.0.1, and stops them at the end. It touches no other store. Each line shows the clients that believe that
 they hold the lock, and the client that holds it as the store says.
 
-exit 0 if exactly that went wrong which was predicted, else exit 1. A scenario whose server is not installed is
-skipped, and also gives exit 1.`,
+pawl exits with 0 if the scenario went exactly as predicted, and with 1 otherwise. If the server of a scenario
+is not installed, pawl skips that scenario and exits with 1.`,
 		Example: `  pawl lab run expired
   pawl lab run all --html lab.html`,
 		Args:      usageArgs(cobra.ExactArgs(1)),

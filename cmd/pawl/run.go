@@ -22,9 +22,10 @@ func (p *program) runCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "run [flags] LOCK [flags] [--] COMMAND [ARG...]",
 		Short: "Run a command while holding a lock",
-		Long: `Run a command while holding a lock. If LOCK is taken, pawl waits in the queue.
+		Long: `Run a command while holding a lock. If LOCK is taken, pawl waits in the queue. So if several
+machines start the same job, each runs it in turn. To run it on only one of them, use pawl once.
 
-Flags stand before LOCK or right after it. The command begins with the first word that is no flag,
+Flags stand before LOCK or right after it. The command begins with the first word that is not a flag,
 or after --. Everything from there belongs to the command. In scripts write the --: then pawl notices
 if a variable with the name of the lock is empty.
 
@@ -47,14 +48,15 @@ are those of LOCK. Name all locks that you need in one run: if you take more loc
 runs can wait for each other.
 
 If the lock is lost or can't be renewed, pawl stops the command and all its processes before anyone
-else can get the lock: TERM when --kill-after is left of the lease, KILL at its end. exit 79.
+else can get the lock. It sends TERM when --kill-after is left of the lease, and KILL just before the
+lease ends. Then it exits with 79.
 
 If the command ends and leaves a process running, pawl prints its name and releases the lock anyway;
 see --leftovers.
 
 pawl passes signals on to the command. After a TERM the command has --stop-timeout to end, and pawl
-renews the lock meanwhile. Then pawl kills it. Ctrl-Z stops everything. fg continues it, if the lock is
-still held then.
+renews the lock meanwhile. After that time pawl kills the command. Ctrl-Z suspends the command and the
+renewals. After fg the command goes on, if you still hold the lock.
 
 If somebody asks for the lock, for example on the page of pawl serve, pawl prints the request. With
 --on-request signal:TERM it also sends the command that signal.
@@ -63,7 +65,7 @@ Under systemd the command can use Type=notify, the watchdog and socket activatio
 
 ` + exitTable(),
 		Example: `  pawl run deploy -- ./deploy.sh --verbose
-  pawl run -n -E 0 nightly -- ./report.sh           # cron: skip quietly if it still runs
+  pawl run -n -E 0 nightly -- ./report.sh           # cron, one machine: skip quietly if it still runs
   pawl run --wait 10m --reason "release 2.41" deploy ./deploy.sh
   pawl run --slots 4 build make -j8                 # at most four at a time
   pawl run -s data ./read.sh                        # readers share, writers (without -s) exclude

@@ -37,7 +37,7 @@ the grant and its use, delays or drops their answers, and cuts their connections
   - the store took no lock from its holder before its time (with a quarantine in the URL it may, because nobody
     else can get the lock then)
 
-exit 0 if all of this is true, else exit 1.
+pawl exits with 0 if all of this is true, and with 1 otherwise.
 
 The locks are new ones. Their names begin with pawl-verify/ and something random, and pawl releases them at the
 end. It reads and writes no others. The store remembers the last token of each, as of every lock: Redis and a
