@@ -33,7 +33,7 @@ func TestACrowdSharesAFreeKey(t *testing.T) {
 	b, err := zookeeper.New([]string{addr}, &zookeeper.Options{
 		Root: zookeeper.RootOf(t), SessionTimeout: zookeeper.SharedSession, TickTime: testserver.ZooKeeperTick,
 		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
-			c, err := new(net.Dialer).DialContext(ctx, network, address)
+			c, err := zookeeper.Dial(ctx, network, address)
 			return meter{c, &requests}, err
 		},
 	})

@@ -22,7 +22,7 @@ func TestEveryFaultAtEveryRequest(t *testing.T) {
 	addr := SharedServer(t)
 	observer := newRig(t, addr)
 	faulttest.Run(t, 16, func(t *testing.T, in *faulttest.Injector) driver.Backend {
-		o := &Options{Root: RootOf(t), SessionTimeout: SharedSession, TickTime: testserver.ZooKeeperTick}
+		o := &Options{Root: RootOf(t), SessionTimeout: SharedSession, TickTime: testserver.ZooKeeperTick, Dial: Dial}
 		b, err := newPool([]string{addr}, o, func(c client) client {
 			if in == nil {
 				return c

@@ -1,6 +1,8 @@
 package zookeeper
 
 import (
+	"context"
+	"net"
 	"os"
 	"strings"
 	"sync"
@@ -38,4 +40,9 @@ func RootOf(t testing.TB) string {
 		return root.(string)
 	}
 	return "/pawl"
+}
+
+// Dial is Options.Dial without the client's limit of a second, which a pause of the machine outlasts.
+func Dial(_ context.Context, network, address string) (net.Conn, error) {
+	return net.DialTimeout(network, address, time.Minute)
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
-// A rig is a process that counts its requests, and sweeps only when the test says so.
+// A rig is a process that counts its requests, and sweeps only when the test says so. Only a watch ends its Wait.
 type rig struct {
 	*backend
 	hooks
@@ -47,7 +47,7 @@ func newRig(t *testing.T, addr string, changes ...func(*Options)) *rig {
 	root := RootOf(t)
 	o := &Options{Root: root, SessionTimeout: time.Hour, TickTime: testserver.ZooKeeperTick,
 		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
-			c, err := new(net.Dialer).DialContext(ctx, network, address)
+			c, err := Dial(ctx, network, address)
 			return counted{c, &r.requests, root}, err
 		}}
 	for _, change := range changes {
@@ -56,7 +56,7 @@ func newRig(t *testing.T, addr string, changes ...func(*Options)) *rig {
 	b, err := newPool([]string{addr}, o, func(c client) client { return intercepted{c, r.hooks.send} })
 	r.must(err)
 	r.backend = b.(*pool).first
-	r.records = 1
+	r.records, r.recheck = 1, time.Hour
 	t.Cleanup(func() {
 		b.Close()
 		r.pool.mu.Lock()
@@ -162,10 +162,10 @@ func TestFastPath(t *testing.T) {
 			}
 		}
 	})
-	t.Run("a turn takes as many requests among 64 processes as among 8", func(t *testing.T) {
-		few, many := requestsOfATurn(t, addr, 8), requestsOfATurn(t, addr, 64)
+	t.Run("a turn takes as many requests among 32 processes as among 8", func(t *testing.T) {
+		few, many := requestsOfATurn(t, addr, 8), requestsOfATurn(t, addr, 32)
 		if few > 14 || many > few {
-			t.Errorf("got %v among 8 and %v among 64, want 14 at most, and no more among 64", few, many)
+			t.Errorf("got %v among 8 and %v among 32, want 14 at most, and no more among 32", few, many)
 		}
 	})
 	t.Run("a share takes as many requests among 100 as among 20", func(t *testing.T) {

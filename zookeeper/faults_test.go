@@ -61,7 +61,7 @@ func (e ensemble) station(t *testing.T, ttl, session time.Duration, first *tests
 		}
 		s.proxies, addrs = append(s.proxies, p), append(addrs, p.Addr)
 	}
-	b, err := zookeeper.New(addrs, &zookeeper.Options{Root: zookeeper.RootOf(t), SessionTimeout: session, TickTime: testserver.ZooKeeperTick})
+	b, err := zookeeper.New(addrs, &zookeeper.Options{Root: zookeeper.RootOf(t), SessionTimeout: session, TickTime: testserver.ZooKeeperTick, Dial: zookeeper.Dial})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -119,7 +119,7 @@ func disconnected(err error) bool {
 // Three servers, of which one is down or silent now and then.
 func TestThreeServers(t *testing.T) {
 	t.Parallel()
-	servers := ensemble(testserver.StartZooKeeper(t, 3))
+	servers := ensemble(testserver.StartZooKeeper(t, 3, "syncLimit=45")) // so a pause of the machine starts no election
 	t.Run("a lock survives the loss of one", func(t *testing.T) { survives(t, servers) })
 	t.Run("a session lasts for as long as was granted", func(t *testing.T) { lasts(t, servers) })
 	t.Run("a leader that is cut off refuses nothing", func(t *testing.T) { cutOffLeader(t, servers) })
@@ -226,7 +226,7 @@ func TestASessionThatExpired(t *testing.T) {
 	t.Parallel()
 	addr := zookeeper.SharedServer(t)
 	proxy := testserver.StartProxy(t, addr)
-	b, err := zookeeper.New([]string{proxy.Addr}, &zookeeper.Options{Root: zookeeper.RootOf(t), SessionTimeout: 24 * time.Second, TickTime: testserver.ZooKeeperTick})
+	b, err := zookeeper.New([]string{proxy.Addr}, &zookeeper.Options{Root: zookeeper.RootOf(t), SessionTimeout: 24 * time.Second, TickTime: testserver.ZooKeeperTick, Dial: zookeeper.Dial})
 	if err != nil {
 		t.Fatal(err)
 	}

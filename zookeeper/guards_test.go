@@ -106,6 +106,10 @@ var guardCases = map[string]func(t *testing.T, r, other *rig, key string){
 		downgrade.Downgrade = true
 		r.take(downgrade)
 	},
+	"a share waits for the token of the one ahead": func(t *testing.T, r, other *rig, key string) {
+		other.joined(other.share(key))
+		r.refuse(r.share(key))
+	},
 	"a foreign node is exclusive": func(t *testing.T, r, other *rig, key string) {
 		_, err := other.conn.Create(r.dir(key)+"/x-lock-", nil, zk.FlagEphemeral|zk.FlagSequence, r.o.ACL)
 		r.must(err)

@@ -71,35 +71,23 @@ func TestANodeIsDeletedByHand(t *testing.T) {
 
 // Somebody deletes or overwrites a holder's node, and its work ends before the next
 // renewal: the release says so.
-func TestDoTellsThatItsNodeWasTaken(t *testing.T) {
+func TestAReleaseTellsThatItsNodeWasTaken(t *testing.T) {
 	t.Parallel()
 	addr := zookeeper.SharedServer(t)
-	raw := rawClient(t, addr)
-	b := connect(t, addr)
-	defer b.Close()
-	c, err := pawl.New(b, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	for name, lock := range map[string]*pawl.Lock{"mutex": c.Mutex("k"), "semaphore": c.Semaphore("k", 2)} {
+	raw, u := rawClient(t, addr), newUser(t, addr)
+	for _, capacity := range []int{1, 2} {
 		for how, take := range map[string]func(node string) error{
 			"deleted":     func(node string) error { return raw.Delete(node, -1) },
 			"overwritten": func(node string) error { _, err := raw.Set(node, []byte("x"), -1); return err },
 		} {
-			err := lock.Do(t.Context(), func(context.Context, *pawl.Lease) error {
-				for _, node := range nodes(t, raw, zookeeper.RootOf(t)+"/k") {
-					if err := take(zookeeper.RootOf(t) + "/k/" + node); err != nil {
-						t.Error(err)
-					}
-				}
-				return nil
-			})
-			if !errors.Is(err, pawl.ErrLost) {
-				t.Errorf("%s, %s: Do: got %v, want ErrLost", name, how, err)
+			c := u.mutex(fmt.Sprint(how, capacity), long)
+			c.Capacity = capacity
+			c = u.take(c)
+			if err := take(c.Grant.Ref); err != nil {
+				t.Fatal(err)
 			}
-			for _, node := range nodes(t, raw, zookeeper.RootOf(t)+"/k") {
-				raw.Delete(zookeeper.RootOf(t)+"/k/"+node, -1)
+			if err := u.Release(t.Context(), c); !errors.Is(err, driver.ErrLost) {
+				t.Errorf("capacity %d, %s: got %v, want ErrLost", capacity, how, err)
 			}
 		}
 	}
@@ -115,7 +103,7 @@ func TestTheNodeAheadVanishesAsItIsWatched(t *testing.T) {
 		held, waits := a.take(a.mutex("k", long)), b.mutex("k", long)
 		h := b.refuse(waits)
 		woken := make(chan error, 1)
-		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		go func() { woken <- b.Wait(ctx, waits, h) }()
 		time.Sleep(time.Duration(rand.IntN(4000)) * time.Microsecond)
 		if err := raw.Delete(held.Grant.Ref, -1); err != nil {

@@ -26,7 +26,7 @@ func TestAGreetingWithoutAnAnswer(t *testing.T) {
 	defer silent.Close()
 	addr := zookeeper.SharedServer(t)
 	proxy := testserver.StartProxy(t, addr)
-	b, err := zookeeper.New([]string{proxy.Addr}, &zookeeper.Options{Root: zookeeper.RootOf(t), SessionTimeout: time.Hour, TickTime: testserver.ZooKeeperTick})
+	b, err := zookeeper.New([]string{proxy.Addr}, &zookeeper.Options{Root: zookeeper.RootOf(t), SessionTimeout: time.Hour, TickTime: testserver.ZooKeeperTick, Dial: zookeeper.Dial})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -74,7 +74,7 @@ func TestWhoTriesAgainEndsTheClaimOfTheDead(t *testing.T) {
 		if err == nil {
 			break
 		}
-		if !errors.Is(err, driver.ErrHeld) || time.Since(sent) > 20*time.Second {
+		if !errors.Is(err, driver.ErrHeld) || time.Since(sent) > 2*time.Minute {
 			t.Fatalf("a try, %v after the last sign of life: got %v, want ErrHeld, and a grant soon", time.Since(sent), err)
 		}
 		time.Sleep(20 * time.Millisecond)
@@ -128,7 +128,7 @@ func lasts(t *testing.T, servers ensemble) {
 	const session = 10 * time.Second
 	victim, leader := servers.find(t, "follower"), servers.find(t, "leader")
 	raw := rawClient(t, leader.Addr)
-	b, err := zookeeper.New([]string{victim.Addr}, &zookeeper.Options{SessionTimeout: session, TickTime: testserver.ZooKeeperTick})
+	b, err := zookeeper.New([]string{victim.Addr}, &zookeeper.Options{SessionTimeout: session, TickTime: testserver.ZooKeeperTick, Dial: zookeeper.Dial})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -176,7 +176,7 @@ func TestLongWatchesSurviveANewConnection(t *testing.T) {
 	conns := make(chan net.Conn, 100)
 	holder, r := newRig(t, addr), newRig(t, addr, func(o *Options) {
 		o.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
-			c, err := new(net.Dialer).DialContext(ctx, network, address)
+			c, err := Dial(ctx, network, address)
 			conns <- c
 			return c, err
 		}

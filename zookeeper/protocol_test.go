@@ -26,7 +26,7 @@ func TestWhatTheProtocolExcludes(t *testing.T) {
 	t.Run("the second answer to a request", func(t *testing.T) {
 		r := newRig(t, addr, func(o *Options) {
 			o.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
-				c, err := new(net.Dialer).DialContext(ctx, network, address)
+				c, err := Dial(ctx, network, address)
 				return tampered{c, func(c net.Conn, p []byte) (int, error) {
 					if bytes.Contains(p, []byte(o.Root)) {
 						c.Write(p)
@@ -47,7 +47,7 @@ func TestWhatTheProtocolExcludes(t *testing.T) {
 		arrive, first := make(chan func(), 1), new(atomic.Bool)
 		r := newRig(t, addr, func(o *Options) {
 			o.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
-				server, err := new(net.Dialer).DialContext(ctx, network, address)
+				server, err := Dial(ctx, network, address)
 				if err != nil {
 					return nil, err
 				}

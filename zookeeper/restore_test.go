@@ -72,7 +72,7 @@ func TestAnEpochKeepsTokensRisingOverARestore(t *testing.T) {
 	start() // with an epoch of its own, which the copies don't know
 	lifted := a.await(t.Context(), a.mutex("later", long))
 	lifted.Floor = lifted.Grant.Token + 2000<<32 // far ahead of the zxid, as after very many blocks
-	if _, err := a.Renew(t.Context(), lifted); err != nil {
+	if err := firstAnswer(t, func() error { _, err := a.Renew(t.Context(), lifted); return err }); err != nil {
 		t.Fatal(err)
 	}
 	epoch := lifted.Floor>>32 + 1000

@@ -26,6 +26,7 @@ import (
 func with(t *testing.T, addr string, o zookeeper.Options) user {
 	t.Helper()
 	o.TickTime, o.Root, o.SessionTimeout = testserver.ZooKeeperTick, zookeeper.RootOf(t)+o.Root, cmp.Or(o.SessionTimeout, 10*time.Minute)
+	o.Dial = zookeeper.Dial
 	b, err := zookeeper.New([]string{addr}, &o)
 	if err != nil {
 		t.Fatal(err)
@@ -236,7 +237,7 @@ func TestTheGrantTellsTheEffectiveTTL(t *testing.T) {
 func TestASessionThatIsTooShort(t *testing.T) {
 	t.Parallel()
 	addr := zookeeper.SharedServer(t)
-	b, err := zookeeper.New([]string{addr}, &zookeeper.Options{Root: zookeeper.RootOf(t), SessionTimeout: 5 * zookeeper.SharedSession, TickTime: zookeeper.SharedSession})
+	b, err := zookeeper.New([]string{addr}, &zookeeper.Options{Root: zookeeper.RootOf(t), SessionTimeout: 5 * zookeeper.SharedSession, TickTime: zookeeper.SharedSession, Dial: zookeeper.Dial})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -114,7 +114,7 @@ func (b *backend) changed(ctx context.Context, key string, list []*entry, inTheW
 	}
 	for {
 		b.see(key, list)
-		next := time.Now().Add(time.Minute) // whatever was missed
+		next := time.Now().Add(b.recheck)
 		for _, e := range list {
 			if at, ok := b.due(key, e); ok && at.Before(next) {
 				next = at

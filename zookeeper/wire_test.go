@@ -33,7 +33,7 @@ func TestAWriteThatFailsStopsNoReconnection(t *testing.T) {
 	b, err := New([]string{SharedServer(t)}, &Options{
 		Root: RootOf(t), SessionTimeout: time.Hour, TickTime: testserver.ZooKeeperTick, User: "alice", Password: "secret",
 		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
-			c, err := new(net.Dialer).DialContext(ctx, network, address)
+			c, err := Dial(ctx, network, address)
 			return brittle{c, &logins}, err
 		}})
 	if err != nil {

@@ -73,7 +73,8 @@ type backend struct {
 	pool     *pool
 	load     load
 	o        Options
-	servers  int // how many
+	servers  int           // how many
+	recheck  time.Duration // the longest Wait, in case a watch has missed something
 	conn     client
 	link     *link
 	gate     gate.Gate // for glance
@@ -147,6 +148,7 @@ func newPool(servers []string, o *Options, wrap func(client) client) (driver.Bac
 func (p *pool) open() (*backend, error) {
 	b := &backend{
 		pool:    p,
+		recheck: time.Minute,
 		o:       p.o,
 		servers: len(p.servers),
 		authed:  make(chan struct{}),

@@ -13,7 +13,7 @@ func zooKeeperMutants() []mutant {
 
 		guard("a claim is granted without room", "acquire.go", "case l.room(i, c):", "case true:"),
 		guard("a new claim takes itself for the only one", "fastpath.go", "l.stat.NumChildren == 1", "l.stat.NumChildren >= 1"),
-		guard("a foreign node is a share", "line.go", "Weight: driver.Unlimited, Capacity", "Weight: 1, Capacity"),
+		guard("a share overtakes one that has no token yet", "line.go", "Held: e.Token != 0, Expires", "Held: true, Expires"),
 		guard("a process grants what it has ended", "acquire.go", `b.buried(c.ID) != ""`, "false"),
 		guard("the slow path grants the key's last claim again", "acquire.go", "case l.knows(a.c.ID), ", "case "),
 		guard("the fast path grants the key's last claim again", "fastpath.go", "case err != nil, l.knows(a.c.ID):", "case err != nil:"),
