@@ -86,5 +86,13 @@ func TestEtcdWithoutSpace(t *testing.T) {
 		_, err := client.Put(ctx, "big", strings.Repeat("x", 100_000))
 		return errors.Is(err, rpctypes.ErrNoSpace)
 	})
-	soon(t, url, "ETCD-SPACE", doctor.Fail)
+	if _, err := client.Delete(t.Context(), "big"); err != nil {
+		t.Fatal(err)
+	}
+	paste := exec.Command("sh", "-c", of(soon(t, url, "ETCD-SPACE", doctor.Fail), "ETCD-SPACE").Do)
+	paste.Env = append(paste.Environ(), "ETCDCTL_COMMAND_TIMEOUT=2m", "ETCDCTL_DIAL_TIMEOUT=2m")
+	if out, err := paste.CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v\n%s", paste, err, out)
+	}
+	soon(t, url, "ETCD-SPACE", doctor.Pass)
 }

@@ -58,7 +58,7 @@ func (e *exam) etcdRights(ctx context.Context, client *clientv3.Client, key stri
 		Else(clientv3.OpGet(key)).Commit()
 	switch {
 	case errors.Is(err, rpctypes.ErrPermissionDenied):
-		e.Found(etcdACL, doctor.Fail, "", fmt.Sprintf("etcdctl role grant-permission ROLE readwrite --prefix=true %s", plain.Shell(e.URL.Path)),
+		e.Found(etcdACL, doctor.Fail, "", e.etcdctl("role", "grant-permission", "ROLE", "readwrite", "--prefix=true", e.URL.Path),
 			"the user may not read and write all keys that begin with %s", plain.Quote(e.URL.Path))
 	case err != nil:
 		e.Found(etcdACL, doctor.Unknown, "", "", "the servers did not say whether the user may read and write: %v", err)
@@ -133,11 +133,12 @@ func (e *exam) etcdSpace(server string, s *clientv3.StatusResponse) {
 	alarms := strings.Join(slices.DeleteFunc(slices.Clone(s.Errors), func(a string) bool { return a == rpctypes.ErrNoLeader.Error() }), ", ")
 	switch quota := s.DbSizeQuota; {
 	case strings.Contains(alarms, "NOSPACE"):
-		e.Found(etcdSpace, doctor.Fail, server, "etcdctl compact REVISION, etcdctl defrag, etcdctl alarm disarm", "its space is used up (%s): locks are refused", doctor.Size(s.DbSize))
+		do := e.etcdctl("compact", "--physical", fmt.Sprint(s.Header.GetRevision())) + "; " + e.etcdctl("defrag") + " && " + e.etcdctl("alarm", "disarm")
+		e.Found(etcdSpace, doctor.Fail, server, do, "its space is used up (%s): locks are refused", doctor.Size(s.DbSize))
 	case alarms != "":
-		e.Found(etcdSpace, doctor.Fail, server, "etcdctl alarm list", "it has raised an alarm: %s", alarms)
+		e.Found(etcdSpace, doctor.Fail, server, e.etcdctl("alarm", "list"), "it has raised an alarm: %s", alarms)
 	case quota > 0 && s.DbSize > quota*8/10:
-		e.Found(etcdSpace, doctor.Warn, server, "etcdctl defrag, or a greater --quota-backend-bytes", "%s of %s are used", doctor.Size(s.DbSize), doctor.Size(quota))
+		e.Found(etcdSpace, doctor.Warn, server, "raise --quota-backend-bytes, or run "+e.etcdctl("defrag"), "%s of %s are used", doctor.Size(s.DbSize), doctor.Size(quota))
 	default:
 		e.Found(etcdSpace, doctor.Pass, server, "", "%s are used", doctor.Size(s.DbSize))
 	}
@@ -159,9 +160,9 @@ func (e *exam) etcdMembers(ctx context.Context, client *clientv3.Client) (voters
 	}
 	switch named := len(e.URL.Hosts); {
 	case voters < 3:
-		e.Found(etcdMembers, doctor.Warn, "", "etcdctl member add, until there are three", "%s: without it locks can be neither taken nor renewed", plain.Count(voters, "member", "members"))
+		e.Found(etcdMembers, doctor.Warn, "", "add members until there are three", "%s: without it locks can be neither taken nor renewed", plain.Count(voters, "member", "members"))
 	case voters%2 == 0:
-		e.Found(etcdMembers, doctor.Warn, "", "etcdctl member add, or member remove", "%d members survive the loss of no more than %d do", voters, voters-1)
+		e.Found(etcdMembers, doctor.Warn, "", "add a member, or remove one", "%d members survive the loss of no more than %d do", voters, voters-1)
 	case named < voters:
 		e.Found(etcdMembers, doctor.Warn, "", "name all members in the URL", "the URL names %d of %d members: locks depend on those", named, voters)
 	default:

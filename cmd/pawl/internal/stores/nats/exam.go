@@ -75,7 +75,8 @@ func (e *exam) natsReplicas(replicas int, clustered bool, bucket *jetstream.Stre
 			}
 		}
 	}
-	more := "nats stream edit KV_pawl --replicas 3"
+	stream := plain.Command("nats", "--server", e.URL.Scheme+"://"+e.URL.Hosts[0].String(), "stream")
+	more := stream + " edit KV_pawl --replicas 3"
 	if bucket == nil {
 		more = "replicas=3 in the URL, before the first lock"
 	}
@@ -87,7 +88,7 @@ func (e *exam) natsReplicas(replicas int, clustered bool, bucket *jetstream.Stre
 	case replicas < 3:
 		e.Found(natsReplicas, doctor.Warn, "", more, "the locks are on %s of the cluster: while one is down, nobody gets or renews a lock", plain.Count(replicas, "server", "servers"))
 	case behind > 0:
-		e.Found(natsReplicas, doctor.Warn, "", "start it, and look at nats stream info KV_pawl", "%d servers have the locks. Down or behind: %d", replicas, behind)
+		e.Found(natsReplicas, doctor.Warn, "", "start it, and look at "+stream+" info KV_pawl", "%d servers have the locks. Down or behind: %d", replicas, behind)
 	default:
 		e.Found(natsReplicas, doctor.Pass, "", "", "%d servers have the locks, and a majority decides", replicas)
 	}
