@@ -173,7 +173,7 @@ func etcdURL(t *testing.T) string {
 
 // zooKeeperURL returns an empty store on the shared server.
 func zooKeeperURL(t *testing.T) string {
-	return "zk://" + testserver.SharedZooKeeper(t).Addr + "/" + testserver.Unique() + "?tick=100ms"
+	return "zk://" + warmZooKeeper(t) + "/" + testserver.Unique() + "?tick=100ms"
 }
 
 // An operator deletes the key. Someone else may have it from now on, and so the

@@ -7,29 +7,53 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
+	"github.com/pawlock/pawl/storeurl"
+	"github.com/pawlock/pawl/zookeeper"
 )
+
+// warmZooKeeper returns the address of the shared server, once that has granted a lock. A new JVM
+// can take longer for its first one than the program waits for a first answer.
+func warmZooKeeper(t *testing.T) string {
+	t.Helper()
+	addr := testserver.SharedZooKeeper(t).Addr
+	backend, err := storeurl.Open("zk://"+addr+"/warm?tick=100ms", zookeeper.Opener())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer backend.Close()
+	client, err := pawl.New(backend, &pawl.Options{Wait: hung})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	if _, err := client.Mutex(testserver.Unique()).Acquire(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	return addr
+}
 
 // The session of a command that has ended is nobody's: its claims go on by their
 // TTL, and can be renewed and released by others.
 func TestCommandsOnZooKeeper(t *testing.T) {
 	t.Parallel()
-	server := testserver.SharedZooKeeper(t)
+	addr := warmZooKeeper(t)
 	scripts := testscript.Params{
 		Dir:                 "testdata/zookeeper",
 		RequireExplicitExec: true,
 		RequireUniqueNames:  true,
 		Setup: func(env *testscript.Env) error {
 			env.Setenv("GORACE", quickEnd)
-			env.Setenv("PAWL_URL", "zk://"+server.Addr+"/test?tick=100ms")
-			env.Setenv("GUARDED", "zk://locker:secret@"+server.Addr+"/guarded?tick=100ms")
-			env.Setenv("NO_USER", "zk://"+server.Addr+"/guarded?tick=100ms")
-			env.Setenv("WRONG", "zk://locker:wrong@"+server.Addr+"/guarded?tick=100ms")
+			env.Setenv("PAWL_URL", "zk://"+addr+"/test?tick=100ms")
+			env.Setenv("GUARDED", "zk://locker:secret@"+addr+"/guarded?tick=100ms")
+			env.Setenv("NO_USER", "zk://"+addr+"/guarded?tick=100ms")
+			env.Setenv("WRONG", "zk://locker:wrong@"+addr+"/guarded?tick=100ms")
 			// A frozen server takes connections, and never answers.
-			frozen, third := testserver.StartProxy(t, server.Addr), testserver.StartProxy(t, server.Addr)
+			frozen, third := testserver.StartProxy(t, addr), testserver.StartProxy(t, addr)
 			frozen.Blackhole()
-			env.Setenv("FROZEN", "zk://"+frozen.Addr+","+server.Addr+","+third.Addr+"/frozen?tick=100ms")
+			env.Setenv("FROZEN", "zk://"+frozen.Addr+","+addr+","+third.Addr+"/frozen?tick=100ms")
 			return nil
 		},
 	}
