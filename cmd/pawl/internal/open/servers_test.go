@@ -20,6 +20,7 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/cmd/pawl/internal/stores/database"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/internal/wire"
 	"github.com/pawlock/pawl/sqlstore"
@@ -47,11 +48,15 @@ func use(t *testing.T, raw string, change ...func(*storeurl.URL)) error {
 		wires = append(wires, w)
 		return w
 	}))
-	for i, w := range wires {
-		if err == nil && w.Struck().Delayed[wire.Replies] == 0 {
-			t.Errorf("%s: nothing came over wire %d of %d", raw, i+1, len(wires))
+	used := 0
+	for _, w := range wires {
+		if w.Struck().Delayed[wire.Replies] > 0 {
+			used++
 		}
 		w.Close()
+	}
+	if err == nil && (len(wires) < len(target.Nodes) || len(wires) > 0 && 2*used <= len(wires)) { // a quorum does not wait for its last server
+		t.Errorf("%s: got answers over %d of %d wires, want a wire for each server, and answers over most", raw, used, len(wires))
 	}
 	return err
 }
@@ -65,35 +70,75 @@ func take(t *testing.T, target *storeurl.URL) error {
 		return err
 	}
 	defer b.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-	defer cancel()
 	ids := driver.NewIdentity("me")
 	claim := func() driver.Claim {
 		return driver.Claim{Key: "k", ID: ids.Next(), Weight: 1, Capacity: 1, TTL: 10 * time.Second}
 	}
 	first, second := claim(), claim()
-	if first.Grant, err = b.Acquire(ctx, first); err != nil {
+	if err := answer(t, func(ctx context.Context) (err error) { first.Grant, err = b.Acquire(ctx, first); return err }); err != nil {
 		return err
 	}
 	second.Queue = b.Traits().Fair
-	time.AfterFunc(50*time.Millisecond, func() { b.Release(ctx, first) })
-	for {
-		second.Grant, err = b.Acquire(ctx, second)
-		var held *driver.HeldError
-		if !errors.As(err, &held) {
-			break
+	time.AfterFunc(50*time.Millisecond, func() { b.Release(t.Context(), first) }) // or it ends with its TTL
+	err = answer(t, func(ctx context.Context) (err error) {
+		for {
+			second.Grant, err = b.Acquire(ctx, second)
+			var held *driver.HeldError
+			if !errors.As(err, &held) {
+				return err
+			}
+			if err = b.Wait(ctx, second, held); err != nil {
+				return err
+			}
 		}
-		if err = b.Wait(ctx, second, held); err != nil {
-			break
-		}
-	}
+	})
 	if err != nil {
 		return err
 	}
 	if second.Grant.Token <= first.Grant.Token {
 		t.Errorf("%s: the second token is %d, want more than %d", target, second.Grant.Token, first.Grant.Token)
 	}
-	return b.Release(ctx, second)
+	sent := 0
+	return answer(t, func(ctx context.Context) error {
+		err := b.Release(ctx, second)
+		if sent++; sent > 1 && errors.Is(err, driver.ErrLost) {
+			return nil // the one before has arrived
+		}
+		return err
+	})
+}
+
+// answer returns what the server says to a request. A backend gives up on a silent server after
+// its own timeout, and leaves it to the core to ask again. So a slow failure is no answer yet.
+func answer(t *testing.T, request func(context.Context) error) (err error) {
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	for range 4 {
+		sent := time.Now()
+		if err = request(ctx); err == nil || ctx.Err() != nil || time.Since(sent) < 250*time.Millisecond {
+			break
+		}
+	}
+	return err
+}
+
+// refusedQuorum waits until Open refuses raw as invalid, and returns that error. Open asks the
+// servers for only a second, and opens the quorum unchecked if they are silent.
+func refusedQuorum(t *testing.T, raw string, passwords func(*storeurl.URL)) (err error) {
+	t.Helper()
+	target, err := open.Parse(raw)
+	if err != nil {
+		t.Fatal(err)
+	}
+	passwords(target)
+	polltest.Until(t, "the refusal of "+raw, func() bool {
+		var b driver.Backend
+		if b, err = target.Open(); err == nil {
+			b.Close()
+		}
+		return errors.Is(err, driver.ErrInvalid)
+	})
+	return err
 }
 
 func TestTLSServers(t *testing.T) {
@@ -234,7 +279,7 @@ func TestAQuorumOfServers(t *testing.T) {
 	if err := use(t, "redlock://"+strings.Join(hosts, ","), passwords); err != nil {
 		t.Errorf("a quorum of three: %v", err)
 	}
-	if err := use(t, "redlock://"+strings.Join(append(hosts[:2:2], "127.0.0.1:1"), ","), passwords); !errors.Is(err, driver.ErrInvalid) {
+	if err := refusedQuorum(t, "redlock://"+strings.Join(append(hosts[:2:2], "127.0.0.1:1"), ","), passwords); !strings.Contains(err.Error(), "configuration") {
 		t.Errorf("other servers than before: got %v, want that the configuration is another", err)
 	}
 	for i := range 2 {
@@ -248,11 +293,11 @@ func TestAQuorumOfServers(t *testing.T) {
 	same := "localhost" + strings.TrimPrefix(hosts[0], "127.0.0.1")
 	// The third node is down, so both names must answer. With a majority, Open would not wait for the last.
 	servers[2].Kill()
-	if err := use(t, "redlock://"+hosts[0]+","+same+","+hosts[2], func(target *storeurl.URL) {
+	if err := refusedQuorum(t, "redlock://"+hosts[0]+","+same+","+hosts[2], func(target *storeurl.URL) {
 		for _, n := range target.Servers() {
 			n.Password = "p0"
 		}
-	}); !errors.Is(err, driver.ErrInvalid) || !strings.Contains(err.Error(), "same server") {
+	}); !strings.Contains(err.Error(), "same server") {
 		t.Errorf("a server under two names: got %v, want ErrInvalid that says so", err)
 	}
 }

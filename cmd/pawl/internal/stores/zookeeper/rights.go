@@ -31,7 +31,7 @@ func (e *exam) nodeRights(conn *zk.Conn) {
 	case err == nil:
 		e.Found(zooKeeperACL, doctor.Pass, "", "", "you may %s nodes below %s", rights, at)
 	case errors.Is(err, zk.ErrNoAuth):
-		e.Found(zooKeeperACL, doctor.Fail, "", do+"; zkCli.sh: getAcl "+plain.Shell(at), "you may not %s nodes below %s", rights, at)
+		e.Found(zooKeeperACL, doctor.Fail, "", do+"; see "+plain.Command("zkCli.sh", "-server", e.URL.Hosts[0].Addr(), "getAcl", at), "you may not %s nodes below %s", rights, at)
 	case err.Error() == loginRequired:
 		e.Found(zooKeeperACL, doctor.Fail, "", "put a user into the URL, and let the servers take the scheme digest",
 			"the servers demand a login (enforce.auth.enabled or sessionRequireClientSASLAuth)")
