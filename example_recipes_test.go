@@ -151,7 +151,7 @@ func ExampleClient_Once() {
 	for range 3 {
 		client, _ := pawl.New(memory.New(store), nil)
 		defer client.Close()
-		ran, err := client.Once("nightly report", 23*time.Hour).Do(ctx, func(ctx context.Context, _ *pawl.Lease) error {
+		ran, err := client.Once("nightly report", 22*time.Hour).Do(ctx, func(ctx context.Context, _ *pawl.Lease) error {
 			return writeReport(ctx)
 		})
 		fmt.Println(ran, err)
@@ -172,7 +172,7 @@ func ExampleOnce_Do() {
 	} {
 		client, _ := pawl.New(memory.New(store), nil)
 		defer client.Close()
-		ran, err := client.Once("nightly report", 23*time.Hour).Do(context.Background(), func(ctx context.Context, _ *pawl.Lease) error {
+		ran, err := client.Once("nightly report", 22*time.Hour).Do(context.Background(), func(ctx context.Context, _ *pawl.Lease) error {
 			if err := connect(ctx); err != nil {
 				return fmt.Errorf("%w: %w", pawl.ErrRetry, err)
 			}
@@ -190,7 +190,7 @@ func ExampleOnce_Lock() {
 	client, _ := pawl.New(memory.New(nil), &pawl.Options{Label: "web-3"})
 	defer client.Close()
 	ctx := context.Background()
-	once := client.Once("nightly report", 23*time.Hour)
+	once := client.Once("nightly report", 22*time.Hour)
 	if _, err := once.Do(ctx, func(context.Context, *pawl.Lease) error { return nil }); err != nil {
 		log.Fatal(err)
 	}
@@ -199,7 +199,7 @@ func ExampleOnce_Lock() {
 	if errors.As(err, &held) {
 		fmt.Println(held.Holder.Label, "was first; again in", held.Left.Round(time.Hour))
 	}
-	// Output: web-3 was first; again in 23h0m0s
+	// Output: web-3 was first; again in 22h0m0s
 }
 
 // Somebody who needs the lock asks for it. The holder first finishes its work.

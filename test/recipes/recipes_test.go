@@ -84,7 +84,7 @@ func connect(t *testing.T, addr string) *pawl.Client {
 func startCron(ctx context.Context, client *pawl.Client, sendBills func(context.Context, *pawl.Lease) error) *cron.Cron {
 	c := cron.New()
 	c.AddFunc("0 3 * * *", func() {
-		if _, err := client.Once("bills", 23*time.Hour).Do(ctx, sendBills); err != nil {
+		if _, err := client.Once("bills", 22*time.Hour).Do(ctx, sendBills); err != nil {
 			log.Print(err)
 		}
 	})
