@@ -31,7 +31,7 @@ func Opener() storeurl.Opener {
 		Aliases: map[string]string{"nats+tls": "tls"},
 		Parameters: append(opening.TLS(),
 			storeurl.Parameter{Name: "replicas", Read: readReplicas, Form: "replicas=3",
-				Help: "NATS: how many servers of a cluster keep the locks; counts when the first client makes the bucket (default 1)"},
+				Help: "NATS: how many servers of a cluster keep the locks; used only when pawl creates the bucket (default 1)"},
 			storeurl.Parameter{Name: "creds", Form: "creds=file",
 				Help: "NATS: the credentials of the user, as nsc writes them; without it user:password@ or token@ before the first host"}),
 		PasswordVariables: []string{"PAWL_PASSWORD"},

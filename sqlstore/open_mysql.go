@@ -32,7 +32,7 @@ func MySQLOpener(registerTLS func(string, *tls.Config) error) storeurl.Opener {
 	return storeurl.Opener{
 		Schemes: []storeurl.Scheme{
 			{Name: "mysql", Port: 3306, Form: "mysql://host[:3306]/database",
-				Help: "a MySQL or MariaDB database, likewise"},
+				Help: "a MySQL or MariaDB database; pawl sql prints the tables to create"},
 		},
 		Aliases:           map[string]string{"mariadb": "mysql", "mysql2": "mysql", "trilogy": "mysql"},
 		Parameters:        mysqlParameters(),

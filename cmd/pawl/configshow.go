@@ -41,11 +41,12 @@ func (p *program) configCommand() *cobra.Command {
 		Long: `Print every setting that has a value. With --origin also print where the value comes from. Secrets are
 printed as ***.
 
-A flag beats an environment variable (for --kill-after it is PAWL_KILL_AFTER), and a variable beats the
-configuration file. That is the file of --config or PAWL_CONFIG, or else pawl/config.toml in your
-configuration folder ($XDG_CONFIG_HOME, ~/.config). /etc/pawl/config.toml has the settings for all users.
-pawl reads no file in the working directory. A file can have 1 MiB, 8 levels of nesting, 20000 settings and
-tables, and names of 256 bytes.
+A flag wins over an environment variable (for --kill-after it is PAWL_KILL_AFTER), and a variable wins over
+the configuration files. If you name a file with --config or PAWL_CONFIG, pawl reads only that file. Otherwise
+it reads pawl/config.toml in your configuration folder ($XDG_CONFIG_HOME, ~/.config), and then
+/etc/pawl/config.toml, which has the settings for all users. pawl reads no file in the working directory. A
+file can have 1 MiB, 8 levels of nesting, 20000 settings and tables, and names of 256 bytes.
+docs/configuration.md lists all settings.
 
   url = "redis://r1"                 # or a list, for a quorum
   password_file = "/etc/pawl/password"

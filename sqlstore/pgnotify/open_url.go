@@ -18,7 +18,7 @@ const tlsSettings = "sslrootcert sslcert sslkey sslcertmode sslnegotiation sslsn
 func parameters() []storeurl.Parameter {
 	mode := opening.As("sslmode")
 	return slices.Concat(opening.Certificates(), opening.Login(),
-		[]storeurl.Parameter{{Form: "sslmode=require, …", Help: "PostgreSQL: what else psql and pgx take in a URL, and settings of the server"}},
+		[]storeurl.Parameter{{Form: "sslmode=require, …", Help: "PostgreSQL: the other URL parameters of psql and pgx, and server settings"}},
 		opening.Names("currentSchema", opening.As("search_path")),
 		opening.Names("schema", readSchema),
 		opening.Names("unix_sock", readSocket),

@@ -53,7 +53,7 @@ func (l Library) Opener() storeurl.Opener {
 			{Name: "redis+cluster", TLSName: "rediss+cluster", Port: 6379, Several: true, Form: "redis+cluster://h1[:6379],h2",
 				Help: "a Redis Cluster, some of its nodes; over TLS: rediss+cluster://"},
 			{Name: "redlock+redis", TLSName: "redlock+rediss", Port: 6379, Several: true, Form: "redlock+redis://h1[:6379],h2,h3[/db]",
-				Help: "independent servers, of which a majority decides; write the hosts alike for all clients; over TLS: redlock+rediss://"},
+				Help: "independent servers, of which a majority decides; use the same host names everywhere; over TLS: redlock+rediss://"},
 		},
 		Aliases: map[string]string{
 			"unix": Socket, "redis+socket": Socket, "redis-socket": Socket, "redlock": Redlock,
@@ -79,7 +79,7 @@ func (l Library) parameters() []storeurl.Parameter {
 			{Name: "sentinelMasterId"},
 			{Name: "password", Secret: true, Read: readPassword},
 			opening.Span("quarantine", "60s", "Redis, but no cluster: how long a server grants nothing after it may have forgotten its locks; give the longest --ttl of all clients"),
-			{Name: "prefix", Form: "prefix=lock:", Help: "Redis: begins the name of each lock; all clients of a lock must agree on it"},
+			{Name: "prefix", Form: "prefix=lock:", Help: "Redis: the text before the name of each lock; all clients of a lock must agree on it"},
 			{Form: "pool_size=4, dial_timeout=2s, …", Help: "Redis: the timeouts, pool, protocol and client_name of go-redis"},
 		},
 		opening.Names("master_name master_set", opening.As("sentinelMasterId")),

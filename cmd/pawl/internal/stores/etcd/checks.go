@@ -16,13 +16,13 @@ const (
 
 func checks() []doctor.Check {
 	return []doctor.Check{
-		{ID: etcdVersion, What: "the release keeps leases when its leader changes", Text: `
+		{ID: etcdVersion, What: "this version keeps leases when the leader changes", Text: `
 Releases before 3.4.38, 3.5.23 and 3.6.5 may confirm a lease that has been revoked, or revoke one that has been renewed, when the leader changes. Then two can hold
 a lock of etcdctl or concurrency.Mutex. Holders of pawl rely on no renewed lease. 3.5.0 to 3.5.2 can also lose data, so pawl refuses them. Debian 12 has 3.4.23.
 
 Upgrade the members one after the other, to the latest release of the same series first.`},
 
-		{ID: etcdMembers, What: "a member can be lost, and the URL names them all", Text: `
+		{ID: etcdMembers, What: "one member may fail, and the URL names all members", Text: `
 Locks need a majority of the members. Of three one may be lost, of five two; an even number is no better than one less.
 
     etcdctl member list

@@ -20,7 +20,7 @@ NATS does not answer a request to a subject that is forbidden. These permissions
     publish: ["$KV.pawl.*", "pawl.wake.*", "$JS.API.STREAM.INFO.KV_pawl",
               "$JS.API.STREAM.CREATE.KV_pawl", "$JS.API.STREAM.MSG.*.KV_pawl"]`},
 
-		{ID: natsReplicas, What: "a server can be lost, and the others have the locks", Text: `
+		{ID: natsReplicas, What: "if one server fails, the others have the locks", Text: `
 The locks are in the bucket pawl. In a cluster one server has it, unless the first client asked for more. While that server is down, nobody gets or renews
 a lock. Of three servers one may be lost, of five two.
 

@@ -83,7 +83,7 @@ Each operation on a lock is one script, so that nothing comes between its steps.
 
 Some hosted servers, and some proxies before a server, have no scripts. Use another server there.`},
 
-		{ID: redisScriptCache, What: "the server does not gather scripts without end", Text: `
+		{ID: redisScriptCache, What: "the server's cache of scripts stays small", Text: `
 pawl has a handful of scripts, which a server remembers until it restarts. Thousands come from a program that writes values into the text of
 its scripts, in place of passing them as arguments. They take memory that nothing frees, and in the end locks are refused for want of it. Newer servers
 keep the latest five hundred, and forget those of pawl as well: it sends them again, which costs each operation a round trip.
@@ -93,7 +93,7 @@ Find the program with MONITOR, and then:
     SCRIPT FLUSH
     CONFIG RESETSTAT`},
 
-		{ID: redisPubSub, What: "those who wait can be woken", Text: `
+		{ID: redisPubSub, What: "the server can wake waiters", Text: `
 A release calls the next in the queue through a channel that begins with pawl:. Without the right to listen or to publish, waiting works by asking
 again and again: each hand-over takes up to half a second longer, and the server has more to do.
 
@@ -154,7 +154,7 @@ The log of the server has the reason. Mostly the disk is full, or vm.overcommit_
 
 A snapshot alone does not keep locks: it is minutes old when it is needed. See REDIS-AOF.`},
 
-		{ID: redisQuarantine, What: "a server that has forgotten grants nothing for a while", Text: `
+		{ID: redisQuarantine, What: "a server that lost its data grants nothing for a while", Text: `
 With quarantine=60s in the URL a server that was restarted, flushed or promoted grants nothing until all leases of before have ended. It costs
 an outage of that time for new locks, and nothing otherwise. The time has to be the longest --ttl of all clients, and all clients have to give the same.
 
@@ -172,7 +172,7 @@ learns that it has been replaced. With these settings it stops:
 
 A replica that is promoted may still lack the last locks. Against that there is a quarantine, which has to cover the longest TTL and that lag.`},
 
-		{ID: redisFailover, What: "somebody takes over when the master dies", Text: `
+		{ID: redisFailover, What: "a replica takes over when the master dies", Text: `
 Replicas don't replace a master by themselves. Sentinels do, of which a majority has to agree, so that there ought to be three on three machines; and
 so do the masters of a cluster. pawl finds the new master with redis+sentinel:// and redis+cluster:// only.
 
@@ -185,21 +185,21 @@ held, a step back lets those of the dead live on. The servers of a quorum have n
 Run chrony, or systemd-timesyncd, on all machines. They slew a clock that is nearly right and set one that is not, so let the server start after
 time-sync.target.`},
 
-		{ID: redisStep, What: "no clock is set while one looks", Text: `
+		{ID: redisStep, What: "no clock jumps during the check", Text: `
 The clocks of the servers are read at the beginning and at the end of the examination, and compared with the time that has passed. What they say
 beyond that is a clock that was set, or one that runs at another rate: locks end too early or too late by as much.
 
 Look for two programs that both set the clock, for a virtual machine whose host does, and for chronyd with makestep at any time. A step
 between two examinations is not seen.`},
 
-		{ID: redisKeys, What: "the store of locks is small, and each lock ends", Text: `
+		{ID: redisKeys, What: "the number of locks is small, and each has a TTL", Text: `
 Every lock of pawl has a time limit. A key that begins with lock: and has none was made by another program, which has died, or forgot EXPIRE
 after SETNX. It is held for ever. Look at it with pawl show NAME, and end it with pawl force-release.
 
 At most ten thousand keys of the server are looked at, with SCAN. In a store of millions of others pawl ls and completion are slow: give the locks
 a server, or a database number, of their own.`},
 
-		{ID: quorumSize, What: "the servers are three, five or seven", Text: `
+		{ID: quorumSize, What: "there are three, five or seven servers", Text: `
 Each lock needs a majority. Of three servers one may be lost, of five two. An even number is no better than one server less, and two are worse than
 one: pawl refuses both.
 

@@ -20,7 +20,7 @@ Each lock is a container, a node that goes away by itself when it is empty. ZooK
 
 The version comes from the command srvr, which servers permit unless 4lw.commands.whitelist says otherwise.`},
 
-		{ID: zooKeeperEnsemble, What: "a server can be lost, and the URL names them all", Text: `
+		{ID: zooKeeperEnsemble, What: "one server may fail, and the URL names all servers", Text: `
 Locks need a majority of the servers. Of three one may be lost, of five two. The URL should name all of them, as pawl goes to another one if one is
 silent: zk://h1,h2,h3.`},
 
