@@ -23,9 +23,9 @@ import (
 
 func TestEveryFaultAtEveryRequest(t *testing.T) {
 	t.Parallel()
-	testserver.Needs(t, testserver.Processor)
+	testserver.Needs(t, testserver.NoRaceDetector)
 	addr := testserver.StartEtcd(t, testserver.EtcdOptions{Current: true})[0].Addr // its load would stall the shared one
-	faulttest.Run(t, 16, func(t *testing.T, in *faulttest.Injector) driver.Backend {
+	faulttest.Run(t, 32, func(t *testing.T, in *faulttest.Injector) driver.Backend {
 		i := injector{t, in}
 		b := New(dial(t, addr, grpc.WithChainUnaryInterceptor(i.unary), grpc.WithChainStreamInterceptor(i.stream)), nil).(*backend)
 		// A busy client takes its spare even on a slow machine. The drift of the long TTL allows for that.
