@@ -253,6 +253,7 @@ func section(ctx context.Context, client *pawl.Client, r *rand.Rand, granted fun
 
 // sampleKeys looks at all keys again and again: each ends by itself, fences within a
 // day, and the rest soon after the longest TTL. The marker of a quarantine lives longer.
+// The receipt of a request may live for 10 s.
 func (a *arena) sampleKeys(ctx context.Context, longest time.Duration, samples *atomic.Int64, wrong func(string, ...any)) {
 	const script = `
 local bad = {}
@@ -260,6 +261,7 @@ for _, k in ipairs(redis.call('KEYS', '*')) do
 	local left = redis.call('PTTL', k)
 	local most = tonumber(ARGV[1])
 	if string.sub(k, 1, 11) == 'pawl.fence:' then most = 86400000 end
+	if string.sub(k, 1, 10) == 'pawl.done:' then most = math.max(most, 10000) end
 	if string.sub(k, 1, 10) ~= 'pawl.node:' and k ~= 'snapshot' and (left == -1 or left > most) then bad[#bad+1] = k .. ' ' .. left end
 end
 return bad`
