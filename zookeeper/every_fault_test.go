@@ -18,10 +18,10 @@ import (
 
 func TestEveryFaultAtEveryRequest(t *testing.T) {
 	t.Parallel()
-	testserver.Needs(t, testserver.Processor)
+	testserver.Needs(t, testserver.NoRaceDetector)
 	addr := SharedServer(t)
 	observer := newRig(t, addr)
-	faulttest.Run(t, 16, func(t *testing.T, in *faulttest.Injector) driver.Backend {
+	faulttest.Run(t, 32, func(t *testing.T, in *faulttest.Injector) driver.Backend {
 		o := &Options{Root: RootOf(t), SessionTimeout: SharedSession, TickTime: testserver.ZooKeeperTick, Dial: Dial}
 		b, err := newPool([]string{addr}, o, func(c client) client {
 			if in == nil {
@@ -47,7 +47,8 @@ func TestEveryFaultAtEveryRequest(t *testing.T) {
 //   - The client takes the first answer to a request that is carried out twice. Here it gets the
 //     second, except for a deletion: nothing could tell that from a node that was deleted by hand.
 //   - A server carries out no request of an old connection after one of the new. Here all late
-//     requests arrive, except for a new claim: nobody could know of it before its TTL.
+//     requests and copies arrive, except for a new claim. Its node would hold nothing, but would
+//     block the key until a waiter ends it after its TTL.
 //   - A session never sees an older state than it has seen, on any server.
 type injector struct {
 	in       *faulttest.Injector
