@@ -21,6 +21,7 @@ import (
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/redis"
 	adapter "github.com/pawlock/pawl/redis/goredis"
+	"github.com/pawlock/pawl/redis/internal/redistest"
 )
 
 func newClusterClient(t testing.TB, c *testserver.Cluster, options ...func(*goredis.ClusterOptions)) *client {
@@ -174,12 +175,12 @@ func (s tapped) Receive(ctx context.Context) (redis.Message, error) {
 	return m, err
 }
 
-// An unhurried node gives a waiter that it calls a minute to answer, in place of a second. So
+// An unhurried node gives a waiter that it calls an hour to answer, in place of a second. So
 // a slow waiter keeps its turn. The server must not have the real scripts from another client.
 type unhurried struct{ redis.Node }
 
 func (n unhurried) Eval(ctx context.Context, script string, keys []string, args ...any) (any, error) {
-	return n.Node.Eval(ctx, strings.ReplaceAll(script, "expiry), ms + 1000)", "expiry), ms + 60000)"), keys, args...)
+	return n.Node.Eval(ctx, redistest.Unhurry(script), keys, args...)
 }
 
 // While a slot moves the server refuses requests with several keys. A holder
@@ -245,7 +246,7 @@ func TestAClusterFailsOverUnderAHolderAndAWaiter(t *testing.T) {
 	t.Parallel()
 	cluster := testserver.StartCluster(t, testserver.ClusterOptions{Replicas: 1, Steady: true})
 	holder, other := newClusterClient(t, cluster), newClusterClient(t, cluster)
-	locks, err := pawl.New(holder.Backend, &pawl.Options{TTL: 10 * time.Minute, RenewEvery: 500 * time.Millisecond})
+	locks, err := pawl.New(holder.Backend, &pawl.Options{TTL: time.Minute, RenewEvery: 500 * time.Millisecond})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -23,7 +23,7 @@ func TestEveryFaultAtEveryRequest(t *testing.T) {
 	s := testserver.SharedRedis(t)
 	node := adapter.NewNode(newClient(t, s.Addr, func(o *goredis.Options) { o.ReadTimeout, o.ReadBufferSize, o.WriteBufferSize = patience, 4096, 4096 }).rdb)
 	var scripts redistest.Scripts
-	prefix := testserver.Unique() + ":"
+	prefix := testserver.Unique()
 	faulttest.Run(t, 64, func(t *testing.T, in *faulttest.Injector) driver.Backend {
 		b, err := redis.New(scripts.Injected(node, in), &redis.Options{Prefix: prefix})
 		if err != nil {

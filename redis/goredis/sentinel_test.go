@@ -44,7 +44,7 @@ func TestAFailoverThatLosesALockTellsItsHolder(t *testing.T) {
 	s := testserver.StartSentinel(t, testserver.SentinelOptions{Steady: true})
 	holder, other := newSentinelClient(t, s), newSentinelClient(t, s)
 	lost := make(chan error, 1)
-	locks, err := pawl.New(holder.Backend, &pawl.Options{TTL: time.Hour, RenewEvery: 100 * time.Millisecond})
+	locks, err := pawl.New(holder.Backend, &pawl.Options{TTL: time.Minute, RenewEvery: 100 * time.Millisecond})
 	if err != nil {
 		t.Fatal(err)
 	}

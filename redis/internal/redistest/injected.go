@@ -19,10 +19,22 @@ type Scripts struct {
 	bySum sync.Map // SHA-1 sum -> script
 }
 
-type script struct{ name, source string }
+type script struct{ name, source, sum string }
+
+func sum(source string) string {
+	sum := sha1.Sum([]byte(source))
+	return hex.EncodeToString(sum[:])
+}
+
+// Unhurry returns a script that gives a waiter an hour to answer its call, in place of a second.
+// So a waiter keeps its place if it is slow, or if the call is lost.
+func Unhurry(source string) string {
+	return strings.ReplaceAll(source, "expiry), ms + 1000)", "expiry), ms + 3600000)")
+}
 
 // Injected returns node with each script and each message of a subscription passed through in.
-// No replica answers, because a replica refuses each script that decides something.
+// No replica answers, because a replica refuses each script that decides something. The stories
+// rely on the order of the queue, so the scripts are those of [Unhurry].
 func (s *Scripts) Injected(node redis.Node, in *faulttest.Injector) redis.Node {
 	return injected{node, in, s}
 }
@@ -43,9 +55,8 @@ var scriptName = regexp.MustCompile(`(\w+)\.lua`)
 
 // Eval implements redis.Node. The first words of a script have its name.
 func (n injected) Eval(ctx context.Context, source string, keys []string, args ...any) (any, error) {
-	sum := sha1.Sum([]byte(source))
-	sha := hex.EncodeToString(sum[:])
-	n.scripts.bySum.LoadOrStore(sha, script{scriptName.FindStringSubmatch(source)[1], source})
+	sha, unhurried := sum(source), Unhurry(source)
+	n.scripts.bySum.LoadOrStore(sha, script{scriptName.FindStringSubmatch(source)[1], unhurried, sum(unhurried)})
 	return n.EvalSHA(ctx, sha, keys, args...)
 }
 
@@ -60,7 +71,7 @@ func (n injected) EvalSHA(ctx context.Context, sha string, keys []string, args .
 	return faulttest.Send(ctx, n.in, faulttest.Request[any]{
 		Name: s.name, ReadOnly: strings.HasPrefix(s.source, "#!lua flags=no-writes"),
 		Do: func(ctx context.Context) (any, error) {
-			answer, err := n.Node.EvalSHA(ctx, sha, keys, args...)
+			answer, err := n.Node.EvalSHA(ctx, s.sum, keys, args...)
 			if failure.Code(err) == "NOSCRIPT" {
 				return n.Node.Eval(ctx, s.source, keys, args...)
 			}

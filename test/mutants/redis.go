@@ -1,0 +1,22 @@
+package main
+
+func redisMutants() []mutant {
+	twice := suite{"redis/goredis", "TestARequestThatIsCarriedOutTwiceIsNoLoss"}
+	return []mutant{
+		{"a release on Redis ignores its receipt", "redis/scripts/release.lua", []change{{
+			" or KEYS[6] and redis.call('GET', KEYS[6]) == ARGV[4]", ""}}, twice},
+		{"any receipt on Redis answers for a release", "redis/scripts/release.lua", []change{{
+			"redis.call('GET', KEYS[6]) == ARGV[4]", "redis.call('GET', KEYS[6])"}}, twice},
+		{"a force on Redis ignores its receipt", "redis/scripts/revoke.lua", []change{{
+			"if KEYS[6] and redis.call('GET', KEYS[6]) == ARGV[5] then return {1, now} end", ""}}, twice},
+		{"dead connections of go-redis stay in the pool", "redis/goredis/pool.go", []change{{
+			"== nil && !r.Answered()", "== nil && false"}},
+			suite{"redis/goredis", "TestALeaseOutlivesAPoolOfDeadConnections"}},
+		{"rueidis goes on with its dead shared connections", "redis/rueidis/rueidis.go", []change{{
+			"if n.avoidsShared() {", "if false {"}},
+			suite{"redis/rueidis", "TestDeadConnectionsAreDroppedTogether"}},
+		{"one node's confirmation hides a force from a release", "quorum/release.go", []change{{
+			"confirmed(votes) < b.majority()", "confirmed(votes) == 0"}},
+			suite{"quorum", "TestAReleaseTellsAForceThatOneNodeHasMissed"}},
+	}
+}
