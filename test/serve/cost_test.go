@@ -23,7 +23,7 @@ func TestAPageCostsABoundedNumberOfCommands(t *testing.T) {
 		name string
 		keys int
 		key  string // the prefix of their names
-		scan int64  // commands that one scan takes, at most
+		scan int64  // commands that one scan takes if none is repeated
 	}{
 		{"only our locks", 0, "", 22}, // SCAN, and two looks at each of the 10 locks
 		{"many foreign keys", many, "session", many/250 + 22},
@@ -59,8 +59,9 @@ func TestAPageCostsABoundedNumberOfCommands(t *testing.T) {
 			for range 50 {
 				succeed("GET", "/v1/locks", "")
 			}
-			if got := int64(commands(r)); got == 0 || got > tt.scan*scans.Load() {
-				t.Errorf("got %d commands in %d scans, want at most %d in each", got, scans.Load(), tt.scan)
+			// After a pause, a request may be sent once more.
+			if got := int64(commands(r)); got == 0 || got > 2*tt.scan*scans.Load() {
+				t.Errorf("got %d commands in %d scans, want at most %d in each", got, scans.Load(), 2*tt.scan)
 			}
 		})
 	}
