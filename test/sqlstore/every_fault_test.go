@@ -40,7 +40,7 @@ func needsProcessor(t *testing.T) {
 		t.Skip("has a thousand plays")
 	}
 	t.Parallel()
-	testserver.Needs(t, testserver.Processor)
+	testserver.Needs(t, testserver.Processor, testserver.NoRaceDetector)
 }
 
 // everyFault lets setUp complete the driver of each play.
