@@ -72,6 +72,10 @@ const (
 	// each name in a step get faults.
 	crowdRepeats = 4
 
+	// A waiter that polls repeats its read for as long as a step takes, so a slow machine would have
+	// more plays. Only the first reads of each name in a step get faults.
+	readRepeats = 6
+
 	// pairDistance is how many requests after the first fault get a second one.
 	pairDistance = 3
 )
@@ -124,9 +128,9 @@ func (s *suite) runScenario(t *testing.T, sc scenario, setting setting) {
 	if len(points) == 0 && !t.Failed() && s.failures.Load() < maxFailures {
 		t.Fatal("no request came through the injector")
 	}
-	if setting == crowd {
-		points = slices.DeleteFunc(points, func(p point) bool { return p.number > crowdRepeats })
-	}
+	points = slices.DeleteFunc(points, func(p point) bool {
+		return setting == crowd && p.number > crowdRepeats || p.kind.readOnly && p.number > readRepeats
+	})
 	s.runStrikes(t, sc, setting, nil, points)
 }
 
