@@ -19,7 +19,7 @@ import (
 // The subject takes its one server for a cluster. Its replica is a leader that was deposed.
 func TestEveryFaultAtEveryRequest(t *testing.T) {
 	t.Parallel()
-	testserver.Needs(t, testserver.Processor)
+	testserver.Needs(t, testserver.NoRaceDetector)
 	nc := dial(t, testserver.StartNATS(t, 1)[0].Addr)
 	_, err := nats.New(nc, nil).Acquire(t.Context(), mutex("makes the bucket"))
 	must(t, err)
