@@ -199,11 +199,11 @@ func (e *exam) clusterFailover(ctx context.Context, servers []*server) {
 	}
 	switch state := doctor.ParseFields(text)["cluster_state"]; {
 	case state != "ok":
-		e.Found(redisFailover, doctor.Fail, "", "redis-cli --cluster check, and --cluster fix", "the cluster is not whole (cluster_state is %s): locks are refused", state)
+		e.Found(redisFailover, doctor.Fail, "", "start the nodes that are down, and see redis-cli --cluster check "+e.URL.Hosts[0].Addr(), "the cluster is not whole (cluster_state is %s): locks are refused", state)
 	case masters < 3:
-		e.Found(redisFailover, doctor.Warn, "", "redis-cli --cluster add-node, and --cluster rebalance", "%s can't agree on a failover: it takes three", plain.Count(masters, "master", "masters"))
+		e.Found(redisFailover, doctor.Warn, "", "add masters until there are three, and move slots to them", "%s can't agree on a failover: it takes three", plain.Count(masters, "master", "masters"))
 	case len(alone) > 0:
-		e.Found(redisFailover, doctor.Warn, "", "redis-cli --cluster add-node --cluster-slave", "nobody takes over for %s", strings.Join(alone, ", "))
+		e.Found(redisFailover, doctor.Warn, "", "give each master a replica", "nobody takes over for %s", strings.Join(alone, ", "))
 	default:
 		e.Found(redisFailover, doctor.Pass, "", "", "each of %d masters has a replica", masters)
 	}
