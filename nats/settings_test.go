@@ -97,6 +97,7 @@ func TestSettingsOfACluster(t *testing.T) {
 		n++
 		return nats.New(dial(t, servers[n%3].Addr), &nats.Options{Replicas: 3})
 	})
+	t.Run("ARefusalDoesNotBlockASwap", func(t *testing.T) { swapDuringConfirmation(t, js) })
 	hurry(t, nats.New(js.Conn(), nil))
 	t.Run("ALeaderWithoutAMajorityDecidesNothing", func(t *testing.T) { isolateLeader(t, servers) })
 }
