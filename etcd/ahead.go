@@ -17,6 +17,7 @@ import (
 type lastRead struct {
 	mu       sync.Mutex // held during the reads
 	revision int64      // of the last read of the whole queue; guarded by mu
+	latest   int64      // of the last read of any part; guarded by mu
 	entries  []entry    // in order of arrival; guarded by mu
 }
 
@@ -45,7 +46,7 @@ func (r *lastRead) readUpTo(ctx context.Context, b *backend, hint *line, id stri
 	if !found || r.entries[i].Held {
 		return nil, errChanged
 	}
-	return &line{lock: hint.lock, about: own.key, revision: r.revision, entries: slices.Clone(r.entries[:i+1])}, nil
+	return &line{lock: hint.lock, about: own.key, revision: r.latest, entries: slices.Clone(r.entries[:i+1])}, nil
 }
 
 // changed returns the entries ahead of own, except the holders that hint agrees with.
@@ -68,7 +69,7 @@ func (r *lastRead) readAll(ctx context.Context, b *backend, lock string) error {
 	}
 	l := &line{lock: lock}
 	l.setEntries(b.names, resp.Responses[0].GetResponseRange().Kvs)
-	r.revision, r.entries = resp.Header.Revision, l.entries
+	r.revision, r.latest, r.entries = resp.Header.Revision, resp.Header.Revision, l.entries
 	return nil
 }
 
@@ -82,6 +83,7 @@ func (r *lastRead) readKeys(ctx context.Context, b *backend, lock string, entrie
 		if err != nil {
 			return err
 		}
+		r.latest = resp.Header.Revision
 		for n, e := range part {
 			now := &line{lock: lock}
 			now.setEntries(b.names, resp.Responses[n].GetResponseRange().Kvs)

@@ -95,6 +95,19 @@ func TestAFloorCountsInACrowd(t *testing.T) {
 	}
 }
 
+// The last waiter is granted from a read of the queue that is older than the grant before it.
+func TestACandidateThatWasPassedIsNoTokenInACrowd(t *testing.T) {
+	r := newRig(t)
+	claims := r.lineUp(4, 1)
+	r.serve(claims[:3], 1)
+	r.release(claims[2])
+	claims[3].Floor = claims[2].Grant.Token - 1
+	r.must(r.Wait(t.Context(), claims[3], nil))
+	if got, before := r.take(claims[3]).Grant.Token, claims[2].Grant.Token; got <= before {
+		t.Errorf("token %d came after %d", got, before)
+	}
+}
+
 func TestAMirrorDecidesNothing(t *testing.T) {
 	t.Parallel()
 	// watching returns when the mirror has read the queue, so that it needs its watch for the rest.
