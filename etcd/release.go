@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -45,7 +46,7 @@ func (b *backend) release(ctx context.Context, c driver.Claim, id clientv3.Lease
 			return nil
 		case errors.Is(err, errChanged):
 			deleted = was == unknown
-		case !errors.Is(err, rpctypes.ErrNoSpace): // a full store takes no receipt
+		default:
 			return err
 		}
 	}
@@ -97,14 +98,26 @@ func (b *backend) releaseUnread(ctx context.Context, c driver.Claim, lease clien
 		[]clientv3.Op{clientv3.OpDelete(key), clientv3.OpPut(receipt, mine, clientv3.WithLease(lease))},
 		[]clientv3.Op{clientv3.OpGet(receipt)},
 	)
+	var kvs []*mvccpb.KeyValue
 	switch {
+	case errors.Is(err, rpctypes.ErrNoSpace):
+		// A full store takes no receipt. But it gives that answer also to the write that has filled it.
+		got, err := ask(ctx, b, func(ctx context.Context, c connection) (*clientv3.GetResponse, error) {
+			return c.Get(ctx, receipt)
+		})
+		if err != nil {
+			return 0, unknown, errChanged
+		}
+		kvs = got.Kvs
 	case resp == nil:
 		return 0, unknown, err
 	case resp.Succeeded:
 		return resp.Header.Revision, made, nil
+	default:
+		kvs = resp.Responses[0].GetResponseRange().Kvs
 	}
-	if kvs := resp.Responses[0].GetResponseRange().Kvs; len(kvs) == 1 && string(kvs[0].Value) == mine {
+	if len(kvs) == 1 && string(kvs[0].Value) == mine {
 		return kvs[0].ModRevision, made, nil
 	}
-	return 0, notMade, err
+	return 0, notMade, errChanged
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/pawlock/pawl/driver"
@@ -123,4 +124,21 @@ func TestAPutOnASpareThatArrivesTwiceEndsNoOtherClaim(t *testing.T) {
 	if r.settle(); !r.holds(first) || !r.holds(second) {
 		t.Errorf("the first claim holds: %v, the second: %v; want both", r.holds(first), r.holds(second))
 	}
+}
+
+// etcd carries out a write that uses up its quota, and then answers that it has no space.
+func TestAReleaseThatFillsTheStoreIsNoLoss(t *testing.T) {
+	r := newRig(t)
+	full := func(send func() error) error {
+		r.must(send())
+		return rpctypes.ErrGRPCNoSpace
+	}
+	c := r.take(r.claim("k"))
+	r.onWrite(0, full)
+	r.release(c)
+
+	c = r.take(r.claim("k"))
+	r.expire(c)
+	r.onWrite(0, full)
+	r.lost(driver.Grant{}, r.Release(t.Context(), c))
 }
