@@ -45,7 +45,7 @@ func replica(err error) bool { return errors.As(err, new(replicaError)) }
 
 // readOnly reports whether the server must take no writes, as after a switchover.
 func readOnly(err error) bool {
-	return replica(err) || hasCode(err, "25006", "1290", "1792", "1836")
+	return replica(err) || hasCode(err, "25006", "1036", "1290", "1792", "1836", "1874")
 }
 
 // failed says what could not be done. Without the tables no attempt can succeed.

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/sqlcheck"
@@ -90,14 +91,14 @@ func checkOneWriter(ctx context.Context, tx *sql.Tx) error {
 	var name, value string
 	err := tx.QueryRowContext(ctx, `SHOW VARIABLES WHERE (Variable_name = 'wsrep_on' AND Value = 'ON')
 OR (Variable_name = 'group_replication_single_primary_mode' AND Value = 'OFF')
-OR (Variable_name = 'read_only' AND Value <> 'OFF')`).Scan(&name, &value)
+OR (Variable_name IN ('read_only', 'innodb_read_only') AND Value <> 'OFF')`).Scan(&name, &value)
 	if errors.Is(err, sql.ErrNoRows) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	if name == "read_only" {
+	if strings.HasSuffix(name, "read_only") {
 		return errReadOnly
 	}
 	return fmt.Errorf("%w: with %s=%s another node could grant the lock during the transaction: guard the write with package fencesql", driver.ErrUnsupported, name, value)

@@ -16,7 +16,8 @@ const (
 	MySQLCommits = `(@@autocommit AND NOT (` + MySQLChains + `))`
 
 	// read_only does not stop an administrator, who would go on writing to a former primary.
-	MySQLWrites = `CONVERT(@@read_only USING ascii) IN (_ascii'0', _ascii'OFF')`
+	// A reader of Aurora has only innodb_read_only.
+	MySQLWrites = `(CONVERT(@@read_only USING ascii) IN (_ascii'0', _ascii'OFF') AND NOT @@innodb_read_only)`
 )
 
 const of = ` FROM information_schema.tables WHERE table_schema = DATABASE() AND table_name = `

@@ -5,11 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"testing"
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
+	"github.com/pawlock/pawl/record"
 	"github.com/pawlock/pawl/sqlstore"
 )
 
@@ -108,4 +111,36 @@ func decidesNothing(t *testing.T, d *database, replica string, gone driver.Claim
 		want(t, what+" in a mixed pool", send(), nil)
 	}
 	want(t, "the primary has the grant", try(t, d.backend(d.open()), mutex(gone.Key, time.Hour)), driver.ErrHeld)
+}
+
+// A reader of Aurora has read_only=0, and runs no replication that a client could see.
+func TestAServerWithInnoDBReadOnlyDecidesNothing(t *testing.T) {
+	t.Parallel()
+	ctx, d := t.Context(), onMariaDB(t, testserver.StartMariaDB(t))
+	admin := d.open()
+	held := acquire(t, d.backend(admin), mutex("k", time.Hour))
+	var data, pid string
+	want(t, "paths", admin.QueryRow("SELECT @@datadir, @@pid_file").Scan(&data, &pid), nil)
+	run(t, admin, "SHUTDOWN")
+	polltest.Until(t, "the server has ended", func() bool { _, err := os.Stat(pid); return err != nil })
+
+	db := d.connect(testserver.StartMariaDB(t, "--datadir="+data, "--innodb-read-only").Addr)
+	b, later := d.backend(db), mutex("later", time.Hour)
+	later.Grant = held.Grant
+	store, _ := sqlstore.Records(db, d.dialect)
+	_, renewed := b.Renew(ctx, later)
+	_, swapped := store.Swap(ctx, held.Key, "1", record.Write{State: []byte("{}")})
+	for what, err := range map[string]error{
+		"a key that it has as held": try(t, b, mutex(held.Key, time.Hour)),
+		"a claim that it lacks":     renewed,
+		"a write":                   swapped,
+		"a transaction":             sqlstore.Transact(ctx, db, d.dialect, unaware{later}, nil, nil),
+	} {
+		if !errors.Is(err, driver.ErrRefused) {
+			t.Errorf("%s: got %v, want ErrRefused", what, err)
+		}
+	}
+	if s, err := b.Inspect(ctx, held.Key, 1); err != nil || len(s.Holders) != 1 {
+		t.Errorf("inspect: got %s, want the holder", fmt.Sprint(s, err))
+	}
 }
