@@ -26,11 +26,12 @@ func (b *backend) attempt(k *known, batch []*request) (again []*request) {
 	if loaded {
 		if looks {
 			var cancel context.CancelFunc
-			ctx, cancel = context.WithTimeoutCause(ctx, max(lookTimeout, 4*k.at.Sub(k.sent)), errSlowLook)
+			ctx, cancel = context.WithTimeoutCause(ctx, max(lookTimeout<<k.slowLooks, 4*k.at.Sub(k.sent)), errSlowLook)
 			defer cancel()
 		}
 		if err := k.load(ctx, b.store); err != nil {
 			if looks && errors.Is(workers.Why(ctx), errSlowLook) {
+				k.slowLooks = min(k.slowLooks+1, maxSlowLooks)
 				return batch
 			}
 			fail(batch, refused(err))
@@ -130,7 +131,11 @@ func (b *backend) confirm(ctx context.Context, k *known, n lane) (bool, error) {
 
 // A waiter has much time, and its load keeps the acquires of the key waiting. So that load ends
 // after lookTimeout, or after four times as long as the last one, and the waiter looks again.
-const lookTimeout = 2 * time.Second
+// The store may have become slow, so the limit doubles up to maxSlowLooks times.
+const (
+	lookTimeout  = 2 * time.Second
+	maxSlowLooks = 3
+)
 
 var errSlowLook = errors.New("the store did not answer a waiter")
 

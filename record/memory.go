@@ -44,6 +44,7 @@ type known struct {
 	next      <-chan reading // from readAhead
 	yield     time.Time      // until then acquires leave the record to other clients
 	rival     time.Time      // when a load last found the write of another client
+	slowLooks int            // loads of waiters that ran out of time since a load has succeeded
 }
 
 const (
@@ -100,6 +101,7 @@ func (k *known) load(ctx context.Context, s Store) error {
 	if err != nil {
 		return err
 	}
+	k.slowLooks = 0
 	if r.Stale != nil {
 		return r.Stale
 	}

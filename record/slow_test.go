@@ -130,3 +130,20 @@ func TestADeadLoadOfAWaiterDoesNotHoldUpATry(t *testing.T) {
 		}
 	})
 }
+
+func TestAWaiterFollowsAStoreThatHasBecomeSlow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := &pool{server: newServer()}
+		b := record.New(p, traits)
+		held := acquire(t, b, mutex("k", time.Hour))
+		p.takes.Store(int64(5 * time.Second))
+		if err := record.New(p.server, traits).Release(t.Context(), held); err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if err := b.Wait(ctx, mutex("k", time.Hour), nil); err != nil {
+			t.Errorf("got %v, want to hear that the key is free", err)
+		}
+	})
+}
