@@ -100,12 +100,16 @@ func dialURL(u *storeurl.URL) (*sql.DB, error) {
 	if dial := u.Dial; dial != nil {
 		c.DialFunc = dial
 	}
-	return sql.OpenDB(connector(c, stdlib.OptionBeforeConnect(func(_ context.Context, c *pgx.ConnConfig) (err error) {
+	refresh := stdlib.OptionBeforeConnect(func(_ context.Context, c *pgx.ConnConfig) (err error) {
 		if u.Refresh != nil {
 			c.Password, err = u.Refresh()
 		}
 		return err
-	}))), nil
+	})
+	if target := q.Get("target_session_attrs"); target != "read-write" && target != "primary" {
+		return stdlib.OpenDB(*c, refresh), nil // a standby may accept, so the order of the hosts counts
+	}
+	return sql.OpenDB(connector(c, refresh)), nil
 }
 
 // limitFiles refuses a large file that pgx would read whole. A parameter names it, or else
