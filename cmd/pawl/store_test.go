@@ -120,13 +120,29 @@ func excludeEachOther(t *testing.T, backend driver.Backend, url string) {
 	}
 }
 
+// takeFirstLock takes a lock in a new store. That can take longer than the program waits for a first answer.
+func takeFirstLock(t *testing.T, url string, opener storeurl.Opener) {
+	t.Helper()
+	backend, err := storeurl.Open(url, opener)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer backend.Close()
+	client, err := pawl.New(backend, &pawl.Options{Wait: hung})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	if _, err := client.Mutex(testserver.Unique()).Acquire(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+}
+
 func TestRequireQuorumCountsTheReplicasOfTheBucket(t *testing.T) {
 	t.Parallel()
 	for servers, want := range map[int]int{1: exitConfig, 3: 0} {
 		url := "nats://" + testserver.StartNATS(t, servers)[0].Addr + "?replicas="
-		if code, out := ask(t, url+strconv.Itoa(servers), "run", "--wait", "1m", "job", "--", "true"); code != 0 {
-			t.Fatalf("the first lock: got %d, want 0: %s", code, out)
-		}
+		takeFirstLock(t, url+strconv.Itoa(servers), nats.Opener()) // makes the bucket
 		if code, out := ask(t, url+"3", "run", "--require", "quorum", "job", "--", "true"); code != want {
 			t.Errorf("%d replicas: got %d, want %d: %s", servers, code, want, out)
 		}

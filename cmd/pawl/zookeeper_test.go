@@ -7,31 +7,16 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
-	"github.com/pawlock/pawl/storeurl"
 	"github.com/pawlock/pawl/zookeeper"
 )
 
-// warmZooKeeper returns the address of the shared server, once that has granted a lock. A new JVM
-// can take longer for its first one than the program waits for a first answer.
+// warmZooKeeper returns the address of the shared server, once that has granted a lock.
 func warmZooKeeper(t *testing.T) string {
 	t.Helper()
 	addr := testserver.SharedZooKeeper(t).Addr
-	backend, err := storeurl.Open("zk://"+addr+"/warm?tick=100ms", zookeeper.Opener())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer backend.Close()
-	client, err := pawl.New(backend, &pawl.Options{Wait: hung})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer client.Close()
-	if _, err := client.Mutex(testserver.Unique()).Acquire(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	takeFirstLock(t, "zk://"+addr+"/warm?tick=100ms", zookeeper.Opener())
 	return addr
 }
 
