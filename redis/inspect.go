@@ -113,14 +113,15 @@ func (b *backend) List(ctx context.Context, prefix string) iter.Seq2[driver.Hold
 }
 
 // checkWhole returns an error if the node is one master of a cluster, and is not used as a
-// cluster. A scan of it would pass off a part of the locks as all.
+// cluster. A scan of it would pass off a part of the locks as all. If the names begin with a hash
+// tag, the master of that slot has them all, and any other node refuses the script.
 func (b *backend) checkWhole(ctx context.Context, prefix string) error {
 	if b.sharded {
 		return nil
 	}
 	k := b.names.of(prefix + "x")
 	whole, err := b.evaluate(ctx, b.node, wholeScript, keys{fence: k.fence})
-	if err == nil && whole == int64(0) {
+	if _, _, tagged := hashTag(k.lock); err == nil && whole == int64(0) && !tagged {
 		return fmt.Errorf("%w: %s", driver.ErrUnsupported, partOfCluster)
 	}
 	if failure.Code(err) == "NOPERM" { // the user may have only some keys

@@ -11,9 +11,11 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/opening"
 	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/internal/wire"
+	"github.com/pawlock/pawl/redis"
 	adapter "github.com/pawlock/pawl/redis/goredis"
 	"github.com/pawlock/pawl/redis/internal/redistest"
 	"github.com/pawlock/pawl/storeurl"
@@ -65,6 +67,52 @@ func TestAClusterInTrouble(t *testing.T) {
 				t.Fatalf("List: got %d holders and %v, want %d", n, err, locks)
 			}
 			c.meet(t)
+		}
+	})
+	t.Run("the last seed is not given up", func(t *testing.T) {
+		for _, seeds := range []string{master.Addr, master.Addr + "," + other.Addr} {
+			u, err := storeurl.Parse("redis+cluster://"+seeds+redistest.Unhurried, adapter.Opener())
+			if err != nil {
+				t.Fatal(err)
+			}
+			u.Refresh = func() (string, error) { // each login is slow, and a ping needs none
+				time.Sleep(1500 * time.Millisecond)
+				return "", nil
+			}
+			rdb, err := opening.Client[goredis.UniversalClient](adapter.Opener(), u)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer rdb.Close()
+			if _, err := rdb.(*goredis.ClusterClient).MasterForKey(t.Context(), "k"); err != nil {
+				t.Errorf("the map of the cluster from %s: %v", seeds, err)
+			}
+		}
+	})
+	t.Run("one node lists the locks of its hash tag", func(t *testing.T) {
+		for _, c := range []struct{ prefix, keys string }{{"{lock:k}", ""}, {"tagged:", "{lock:k}"}} {
+			on := func(node *testserver.Redis) *client {
+				rdb := goredis.NewClient(&goredis.Options{Addr: node.Addr, ReadTimeout: patience})
+				b, err := redis.New(adapter.NewNode(rdb), &redis.Options{Prefix: c.prefix})
+				if err != nil {
+					t.Fatal(err)
+				}
+				t.Cleanup(func() { b.Close(); rdb.Close() })
+				return &client{Backend: b, ids: driver.NewIdentity("test")}
+			}
+			here := on(master)
+			claim := here.mutex(c.keys + "a")
+			claim.TTL = time.Hour
+			here.must(t, claim)
+			for node, want := range map[*client]error{here: nil, on(other): driver.ErrUnsupported} {
+				var got []error
+				for _, err := range node.List(t.Context(), c.keys) {
+					got = append(got, err)
+				}
+				if len(got) != 1 || !errors.Is(got[0], want) {
+					t.Errorf("List of %v: got %v, want one result with %v", c, got, want)
+				}
+			}
 		}
 	})
 	t.Run("one node does not list a part as all", func(t *testing.T) {

@@ -20,11 +20,14 @@ type Listed struct {
 	addrs     []string
 	sentinels bool
 	dial      func(ctx context.Context, network, address string) (net.Conn, error)
+
+	mu      sync.Mutex
+	givenUp map[string]time.Time // when each of addrs was given up last; guarded by mu
 }
 
 // NewListed returns the servers of u. See [Dialer] for config and timeout.
 func NewListed(u *storeurl.URL, config *tls.Config, timeout time.Duration) *Listed {
-	l := &Listed{sentinels: u.Kind().Name == Sentinel, dial: Dialer(u, config, timeout)}
+	l := &Listed{sentinels: u.Kind().Name == Sentinel, dial: Dialer(u, config, timeout), givenUp: make(map[string]time.Time)}
 	if l.dial == nil {
 		l.dial = (&net.Dialer{Timeout: timeout}).DialContext
 	}
@@ -145,7 +148,7 @@ func (l *Listed) AwaitOther(ctx context.Context, address string) error {
 		return nil
 	}
 	began, answered := time.Now(), make(chan string, len(l.addrs))
-	for _, other := range l.addrs {
+	for _, other := range l.alternatives(address) {
 		go func() {
 			if l.answers(ctx, other) {
 				answered <- other
@@ -155,11 +158,38 @@ func (l *Listed) AwaitOther(ctx context.Context, address string) error {
 	select {
 	case other := <-answered:
 		if sleep(ctx, time.Since(began)+headStart/10) {
+			l.giveUp(address)
 			return &net.OpError{Op: "dial", Net: "tcp", Err: fmt.Errorf("%s does not answer, though a new connection to %s does", address, other)}
 		}
 	case <-ctx.Done():
 	}
 	return nil
+}
+
+// givenUpTime is how long a node that was given up is no alternative to another one.
+const givenUpTime = 10 * time.Second
+
+// alternatives returns the servers whose answer is a reason to give up address.
+//
+// go-redis asks each node of a cluster once, and the wait includes the login. If logins are slow,
+// every node is slower than a ping. So the last node that is left keeps its whole timeout.
+func (l *Listed) alternatives(address string) []string {
+	if l.sentinels {
+		return l.addrs
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(l.addrs), func(other string) bool {
+		return other == address || time.Since(l.givenUp[other]) < givenUpTime
+	})
+}
+
+func (l *Listed) giveUp(address string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if slices.Contains(l.addrs, address) {
+		l.givenUp[address] = time.Now()
+	}
 }
 
 // answers reports whether the server at address says anything. A demand for a password counts.
