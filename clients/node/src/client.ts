@@ -1,5 +1,5 @@
 import { hostname } from "node:os";
-import { inspect } from "node:util";
+import { inspect, types } from "node:util";
 
 import { Claim } from "./claim.js";
 import { LockLostError } from "./errors.js";
@@ -117,6 +117,9 @@ function settle(key: string, options: LockOptions, base: Settings): Settings {
 
 async function run<T>(acquire: () => Promise<Lease>, work: (lease: Lease) => T | PromiseLike<T>): Promise<T> {
   if (typeof work !== "function") throw new TypeError("run needs a function, which it calls with the lease");
+  if (types.isGeneratorFunction(work)) {
+    throw new TypeError("a generator would run after the lock is released: call acquire inside it");
+  }
   const lease = await acquire();
   const keepAlive = setInterval(() => undefined, 60_000); // The work may wait for nothing but the signal.
   let result: T;

@@ -140,6 +140,14 @@ test("wrong arguments are refused", async (t) => {
   assert.throws(() => new Client(undefined, { token: "a\r\nb: c" }), /token/);
 });
 
+test("run refuses a generator, which would run after the release", async (t) => {
+  const s = await stage(t);
+  for (const work of [function* () { yield 1; }, async function* () { yield 1; }]) {
+    await assert.rejects(s.client.mutex("k").run(work), (e) => e instanceof TypeError && /acquire/.test(e.message));
+  }
+  assert.deepEqual(s.acquire, []);
+});
+
 test("the options of a call replace those of the lock", async (t) => {
   const s = await stage(t, { acquire: [[0, 423, {}], [0, 423, {}]] });
   const lock = s.client.mutex("k", { ttlMs: 60_000 });

@@ -1,6 +1,7 @@
 """What needs a clock that jumps, or is special to Python. The shared scenarios are in test/clients."""
 
 import asyncio
+import functools
 import math
 import os
 import pickle
@@ -8,7 +9,8 @@ import sys
 import threading
 import unittest
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, asynccontextmanager, contextmanager
+from dataclasses import dataclass
 from datetime import timedelta
 from unittest import mock
 
@@ -222,6 +224,57 @@ class Decorators(Stage):
             self.assertRaisesRegex(ValueError, "parameter", self.client.mutex(key), lambda order: None)
         for order in (object(), [object()], {"a", "b"}):
             self.assertRaisesRegex(TypeError, "each process", self.client.mutex("{x}")(lambda x: None), order)
+
+    def test_a_generator_is_refused_behind_another_decorator(self):
+        def rows():
+            yield 1
+
+        async def stream():
+            yield 1
+
+        def traced(function):
+            return functools.wraps(function)(lambda: function())
+
+        lock = self.client.mutex("k")
+        for function in (traced(rows), traced(stream), contextmanager(rows), asynccontextmanager(stream)):
+            self.assertRaisesRegex(TypeError, "with statement", lock(function))
+        self.assertEqual([body["retry"] for body in self.sent["release"]], [True] * 4)
+        self.assertEqual(lock(functools.wraps(rows)(lambda: list(rows())))(), [1])
+        self.assertEqual(list(lock(lambda: (row for row in [1]))()), [1])
+
+    async def test_static_and_class_methods_stay_what_they_are(self):
+        class Shop:
+            @self.client.mutex("{order}")
+            @staticmethod
+            async def pay(order):
+                return order
+
+            @self.client.mutex("{cls.__name__}/{order}")
+            @classmethod
+            def ship(cls, order):
+                return order
+
+        self.assertEqual([await Shop.pay(1), await Shop().pay(2), Shop.ship(3), Shop().ship(4)], [1, 2, 3, 4])
+        self.assertEqual([body["key"] for body in self.sent["acquire"]], ["1", "2", "Shop/3", "Shop/4"])
+
+    def test_a_key_reads_the_same_in_each_process(self):
+        @dataclass
+        class Order:
+            tags: object
+
+        class Named:
+            def __str__(self):
+                return "ann"
+
+        def call(key, value):
+            self.client.mutex(key)(lambda x: None)(value)
+
+        for value in (({"a", "b"},), {"tags": [{"a", "b"}]}, {frozenset("ab"): 1}, Order({"a", "b"})):
+            self.assertRaisesRegex(TypeError, "each process", call, "{x}", value)
+        self.assertRaisesRegex(TypeError, "each process", call, "{x!r}", Named())
+        call("{x}", Named())
+        call("{x}", ("a", {"b": 1}))
+        self.assertEqual([body["key"] for body in self.sent["acquire"]], ["ann", "('a', {'b': 1})"])
 
 
 class Blocks(Stage):

@@ -2,23 +2,32 @@
 
 from __future__ import annotations
 
+import dataclasses
 import functools
 import inspect
 import re
 import string
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import AbstractAsyncContextManager, AbstractContextManager
+from types import AsyncGeneratorType, GeneratorType
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from ._lock import Lock
 
+# What a generator function returns, also as a context manager of contextlib. None of it has run yet.
+NOT_STARTED = (GeneratorType, AsyncGeneratorType, AbstractContextManager, AbstractAsyncContextManager)
 
-def decorate(function: Callable[..., Any], pattern: str, lock: Callable[[str], Lock]) -> Callable[..., Any]:
+
+def decorate(function: Callable[..., Any], pattern: str, lock: Callable[[str], Lock]) -> Any:
     """Return function under the lock whose key is pattern, filled with the arguments of each call."""
+    if isinstance(function, staticmethod | classmethod):
+        return type(function)(decorate(function.__func__, pattern, lock))
     if not callable(function) or inspect.isclass(function):
         raise TypeError(f"lock {pattern!r} decorates a function, and {function!r} is none")
-    if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+    if _yields(function):
         raise _runs_later(pattern, function)
+    hides_generator = _yields(inspect.unwrap(function))  # That is fine if the wrapper reads it to its end.
     key = _key_maker(function, pattern)
 
     @functools.wraps(function)
@@ -27,9 +36,10 @@ def decorate(function: Callable[..., Any], pattern: str, lock: Callable[[str], L
             result = function(*args, **kwargs)
             if inspect.iscoroutine(result):  # Another decorator hides an async function.
                 result.close()
-                lease.allow_retry()
-                raise _runs_later(pattern, function)
-            return result
+            elif not (hides_generator and isinstance(result, NOT_STARTED)):
+                return result
+            lease.allow_retry()
+            raise _runs_later(pattern, function)
 
     @functools.wraps(function)
     async def in_task(*args: Any, **kwargs: Any) -> Any:
@@ -37,6 +47,10 @@ def decorate(function: Callable[..., Any], pattern: str, lock: Callable[[str], L
             return await function(*args, **kwargs)
 
     return in_task if inspect.iscoroutinefunction(function) else plain
+
+
+def _yields(function: object) -> bool:
+    return inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function)
 
 
 def _runs_later(pattern: str, function: object) -> TypeError:
@@ -71,10 +85,30 @@ class _KeyFormatter(string.Formatter):
     """Refuses values whose text differs between processes: each process would get a lock of its own."""
 
     def convert_field(self, value: Any, conversion: str | None) -> Any:
-        addressed = not isinstance(value, str) and re.search(" at 0x[0-9a-fA-F]+>", format(value))
-        if addressed or isinstance(value, set | frozenset):
+        converted = super().convert_field(value, conversion)
+        addressed = not isinstance(value, str) and re.search(" at 0x[0-9a-fA-F]+>", format(converted))
+        shows_set = any(one is value or repr(one) in format(converted) for one in _sets_in(value, set()))
+        if addressed or shows_set:
             raise TypeError(
                 f"a {type(value).__name__} reads differently in each process, so it can't be in a key: "
                 "name an attribute, as in {order.id}"
             )
-        return super().convert_field(value, conversion)
+        return converted
+
+
+def _sets_in(value: Any, seen: set[int]) -> Iterator[object]:
+    """Yield the sets in value. The order of a set differs between processes."""
+    if id(value) in seen:
+        return
+    seen.add(id(value))
+    parts: Iterable[object] = ()
+    if isinstance(value, set | frozenset):
+        yield value
+    elif isinstance(value, list | tuple):
+        parts = value
+    elif isinstance(value, dict):
+        parts = [*value, *value.values()]
+    elif dataclasses.is_dataclass(value):
+        parts = [getattr(value, field.name, None) for field in dataclasses.fields(value)]
+    for part in parts:
+        yield from _sets_in(part, seen)
