@@ -41,7 +41,9 @@ function check(program: string, env: NodeJS.ProcessEnv): void {
   if (stderr.includes("unknown flag: --private")) {
     throw new PawlError("the URL of a store needs the program pawl in version 0.2.0 or later: upgrade it");
   }
-  if (status !== 0) throw new (status === 78 ? TypeError : PawlError)(adviceIn(stderr));
+  if (status === 0) return;
+  const source = env.PAWL_URL === process.env.PAWL_URL?.trim() ? "PAWL_URL" : "the argument of Client";
+  throw new (status === 78 ? TypeError : PawlError)(adviceIn(stderr).replace("PAWL_URL is not", `${source} is not`));
 }
 
 function adviceIn(stderr: string): string {

@@ -37,6 +37,8 @@ const FIELDS: Record<keyof Answers, Record<string, string>> = {
 };
 const NOTHING_DONE = /^this server is stopping|^the request did not arrive completely$|nothing was done\. Try again$/;
 const DENIED = "does not permit it to this server";
+// A lease counts its own tries, and reports no loss that an earlier try explains.
+const SECOND_TRY = "If this was your second try, the first has released the lock. If not, somebody";
 
 const notArrived = new WeakSet<UnavailableError>();
 
@@ -154,7 +156,9 @@ function decode(op: keyof Answers, what: string, status: number, text: string, i
     if (status === 200 && complete) return answer;
     if (typeof answer.error === "string") why = answer.error;
     if (status === 423) throw new LockHeldError(why);
-    if (status === 410) throw new GoneError(why, answer.reason === "forced", answer.repeated === true);
+    if (status === 410) {
+      throw new GoneError(why.replace(SECOND_TRY, "Somebody"), answer.reason === "forced", answer.repeated === true);
+    }
   }
   const message = isPrivate ? why : `${what}: status ${status}: ${why}`;
   if (status === 408 || status === 429 || NOTHING_DONE.test(why)) throw unavailable(message, false);

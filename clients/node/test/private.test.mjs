@@ -26,6 +26,21 @@ test("a wrong URL throws the advice of the program", () => {
   assert.throws(() => new Client("mem://", { token: "t" }), /login of a store/);
 });
 
+test("a wrong URL is named by its source", () => {
+  env.PAWL_URL = "reddis://localhost";
+  assert.throws(() => new Client(), /PAWL_URL is not/);
+  assert.throws(() => new Client("memm://"), /the argument of Client is not/);
+  delete env.PAWL_URL;
+});
+
+testServers("a loss at the release is told without doubt", async (servers) => {
+  const client = new Client("mem://");
+  const lease = await client.mutex("k", { ttlMs: 3_600_000 }).acquire();
+  rmSync(`${servers()[0]}/socket`); // The next server has no locks.
+  await assert.rejects(lease.release, /lost: \w+\. Somebody else may have/);
+  await client.close();
+});
+
 test("a missing program throws", () => {
   assert.throws(() => new Client("mem://", { program: "./missing" }), (e) => e instanceof PawlError && /Install it/.test(e.message));
 });

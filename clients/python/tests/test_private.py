@@ -1,7 +1,9 @@
 """The private server. The program pawl must be in PATH. test/clients has the scenarios with a real store."""
 
 import asyncio
+import glob
 import os
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -10,7 +12,7 @@ from unittest import mock
 
 from stage import eventually
 
-from pawlock import Client, LockHeldError, PawlError
+from pawlock import Client, LockHeldError, LockLostError, PawlError
 
 # The parent ends, and then its child takes a lock. mem:// shows whether both have had one server.
 ORPHAN = """
@@ -50,6 +52,18 @@ class Private(unittest.TestCase):
                 Client(url)
             self.assertNotIn("secret", str(caught.exception))
         self.assertRaisesRegex(ValueError, "login of a store", Client, "mem://", token="t")
+
+    def test_a_wrong_url_is_named_by_its_source(self):
+        os.environ["PAWL_URL"] = "reddis://localhost"
+        self.assertRaisesRegex(ValueError, "PAWL_URL is not", Client)
+        self.assertRaisesRegex(ValueError, "the argument of Client is not", Client, "memm://")
+
+    def test_a_loss_at_the_release_is_told_without_doubt(self):
+        with tempfile.TemporaryDirectory(dir="/tmp") as store, Client(f"file://{store}") as client:
+            lease = client.mutex("k", ttl=3600).acquire()
+            for path in glob.glob(store + "/*"):
+                shutil.rmtree(path) if os.path.isdir(path) else os.unlink(path)
+            self.assertRaisesRegex(LockLostError, r"\. Somebody else may have", lease.release)
 
     def test_a_missing_program_raises(self):
         self.assertRaisesRegex(PawlError, "Install it", Client, "mem://", program=self.dir + "/pawl")

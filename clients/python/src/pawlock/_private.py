@@ -44,7 +44,12 @@ def private_server(url: str, program: "str | os.PathLike[str]") -> "PrivateServe
         )
     path, environment = os.path.abspath(path), {**os.environ, "PAWL_URL": url}
     settings = (path, frozenset(environment.items()))
-    return _servers.get(settings) or _servers.setdefault(settings, PrivateServer(path, environment))
+    try:
+        return _servers.get(settings) or _servers.setdefault(settings, PrivateServer(path, environment))
+    except ValueError as error:
+        if url == os.environ.get("PAWL_URL", "").strip():
+            raise
+        raise ValueError(str(error).replace("PAWL_URL is not", "the argument of Client is not")) from None
 
 
 class PrivateServer:

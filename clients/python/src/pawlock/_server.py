@@ -30,6 +30,8 @@ NOTHING_DONE = re.compile(
     "this server is stopping.*|the request did not arrive completely|.*nothing was done. Try again"
 )
 DENIED = "does not permit it to this server"
+# A lease counts its own tries, and reports no loss that an earlier try explains.
+SECOND_TRY = "If this was your second try, the first has released the lock. If not, somebody"
 
 
 class GoneError(PawlError):
@@ -146,6 +148,7 @@ def _decode(op: str, what: str, status: int, text: bytes, private: bool) -> dict
         if status == HTTPStatus.LOCKED:
             raise _held(why, answer)
         if status == HTTPStatus.GONE:
+            why = why.replace(SECOND_TRY, "Somebody")
             raise GoneError(why, answer.get("reason") == "forced", answer.get("repeated") is True)
     message = why if private else f"{what}: status {status}: {why}"
     if status in (408, 429) or NOTHING_DONE.fullmatch(why):
