@@ -32,7 +32,8 @@ const (
 )
 
 // LaterEnv names the environment variable with the file to which Needs appends each [Later], as JSON.
-const LaterEnv = "PAWL_TEST_LATER"
+// It does not begin with PAWL_, because the program under test would warn of it.
+const LaterEnv = "TESTS_LATER"
 
 // A Later is a test that has left its run, because it needs another.
 type Later struct {
