@@ -101,6 +101,8 @@ func insteadOfFlag(typed string) (meant, advice string) {
 		return "shell", "pawl releases the lock when the command ends; in a script use pawl acquire and pawl release"
 	case "--password":
 		return "password-file", "give the password in PAWL_PASSWORD, or with --password-file"
+	case "--port", "-p", "--bind", "--addr", "--address":
+		return "listen", "give the address and the port with --listen, such as --listen 127.0.0.1:7295"
 	case "--nonblock", "--nonblocking", "--nb", "--try":
 		meant = "no-wait"
 	case "--command":

@@ -13,6 +13,7 @@ func TestWrongUsageGetsAPlainHint(t *testing.T) {
 		"run a --wiat 5 true":          "do you mean --wait?",
 		"run --timeout 5 a true":       "--wait limits the wait for the lock",
 		"run --nonblock a true":        "do you mean --no-wait?",
+		"serve --port 8080":            "give the address and the port with --listen",
 		"run -x a true":                "has no flag -x; leave it out",
 		"run -ttl 5 a true":            "do you mean --ttl, with two dashes?",
 		"run -wait 5 a true":           "do you mean --wait, with two dashes?",
