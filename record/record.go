@@ -30,6 +30,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/backlog"
+	"github.com/pawlock/pawl/internal/current"
 	"github.com/pawlock/pawl/internal/linejson"
 )
 
@@ -174,6 +175,9 @@ func (b *backend) Inspect(ctx context.Context, key string, limit int) (driver.St
 		return driver.State{}, err
 	}
 	r, err := b.store.Load(ctx, key)
+	if err == nil && current.Required(ctx) {
+		err = r.Stale
+	}
 	if err != nil {
 		return driver.State{}, refused(err)
 	}

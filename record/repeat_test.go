@@ -10,6 +10,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/driver/drivertest"
+	"github.com/pawlock/pawl/internal/current"
 	"github.com/pawlock/pawl/record"
 )
 
@@ -178,8 +179,9 @@ func TestAStaleRecordIsShownAndDecidesNothing(t *testing.T) {
 		s.stale = &old
 		_, acquired := b.Acquire(ctx, mutex("k", time.Minute))
 		_, renewed := b.Renew(ctx, held)
+		_, checked := b.Inspect(current.Require(ctx), "k", 1)
 		for op, err := range map[string]error{
-			"acquire": acquired, "renew": renewed, "release": b.Release(ctx, held),
+			"acquire": acquired, "renew": renewed, "check": checked, "release": b.Release(ctx, held),
 			"withdraw": b.Release(ctx, driver.Claim{Key: "k", ID: held.ID}),
 			"force":    b.Revoke(ctx, "k", held.ID, driver.Notice{Force: true}),
 		} {
