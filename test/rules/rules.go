@@ -81,7 +81,7 @@ func floorsHold(r *repository, report func(string, int, string)) {
 			case from == to:
 			case from == "driver":
 				report(f.path, line, "driver imports "+p+": it is the ground and stands on the standard library alone")
-			case (f.dir == "internal/faulttest" || f.dir == "internal/recipetest" || f.dir == "internal/storetest") && to == ".": // they test what the core makes of a backend
+			case slices.Contains([]string{"internal/faulttest", "internal/recipetest", "internal/storetest", "redis/internal/redistest"}, f.dir) && to == ".": // they test what the core makes of a backend
 			case from == "storeurl" && to != "driver" && to != "internal":
 				report(f.path, line, "storeurl imports "+p+": it knows no store, so that users choose theirs")
 			case to == "storeurl" && (slices.Contains(backends, from) || f.dir == "internal/opening"):

@@ -147,11 +147,7 @@ func BrokenSubscription(t *testing.T, connect Connect) {
 		}
 		return id
 	}
-	breaks := []func(){func() { s.Do("CLIENT", "KILL", "TYPE", "pubsub") }}
-	if !testing.Short() { // silence takes seconds to notice
-		breaks = append(breaks, p.Silence)
-	}
-	for _, breakIt := range breaks {
+	survive := func(t *testing.T, breakIt func()) {
 		held := mutex("k")
 		held.TTL = time.Hour
 		held = take(t, holder, held)
@@ -168,6 +164,13 @@ func BrokenSubscription(t *testing.T, connect Connect) {
 			t.Fatal(err)
 		}
 	}
+	t.Run("killed", func(t *testing.T) { survive(t, func() { s.Do("CLIENT", "KILL", "TYPE", "pubsub") }) })
+	t.Run("silent", func(t *testing.T) {
+		if testing.Short() {
+			t.Skip("silence takes seconds to notice")
+		}
+		survive(t, p.Silence)
+	})
 }
 
 // PoolSize is how many connections the pool of a client needs for [DeadPool].
