@@ -70,7 +70,7 @@ const (
 
 	// The readers of a crowd all send the same requests. So in a crowd only the first requests of
 	// each name in a step get faults.
-	crowdRepeats = 4
+	crowdRepeats = 2
 
 	// A waiter that polls repeats its read for as long as a step takes, so a slow machine would have
 	// more plays. Only the first reads of each name in a step get faults.
