@@ -2,6 +2,7 @@ package storeurl
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"net"
 	"strconv"
@@ -27,6 +28,9 @@ func (h Host) String() string {
 // parseHosts takes apart a list of hosts with commas.
 func (u *URL) parseHosts(s string) error {
 	list := strings.Split(s, ",")
+	if strings.Contains(s, ";") && u.Kind().Several && u.parseHosts(strings.ReplaceAll(s, ";", ",")) == nil {
+		return errors.New("it has a semicolon between its hosts: write a comma")
+	}
 	if len(list) > 1 && !u.Kind().Several {
 		var others []string
 		for _, s := range u.opener.Schemes {

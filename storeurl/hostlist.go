@@ -40,13 +40,33 @@ func (u *URL) refuseLateHosts(hosts, path, query string) error {
 		return u.parseHosts(hosts) // it names the schemes that take a list
 	}
 	right := u.Scheme + "://" + percent.Encode(strings.ReplaceAll(hosts, " ", ""), "")
-	if own != "" {
+	if why := u.wrongPath(own, later); why != nil {
+		right += " (without the path: " + why.Error() + ")"
+	} else if own != "" {
 		right += "/" + percent.Encode(own, "")
 	}
 	if query != "" || u.User != "" || u.HasPassword {
 		right += " (with your user, password and parameters, each once)"
 	}
 	return fmt.Errorf("%w: write %s; if a comma or semicolon belongs to a name, write it as %%2C or %%3B", errLateHosts, right)
+}
+
+// wrongPath returns why the store refuses path, if it takes u with the later hosts and no path.
+func (u *URL) wrongPath(path string, later []string) error {
+	if path == "" || u.opener.Clean == nil {
+		return nil
+	}
+	clean := func(path string) error {
+		v := URL{Scheme: u.Scheme, opener: u.opener, Hosts: slices.Clone(u.Hosts), RawPath: "/" + path, Path: percent.Decode(path)}
+		if err := v.parseHosts(strings.Join(later, ",")); err != nil {
+			return err
+		}
+		return u.opener.Clean(&v)
+	}
+	if clean("") != nil {
+		return nil
+	}
+	return clean(path)
 }
 
 // isName reports whether the value of a parameter is free text that messages may show.

@@ -71,6 +71,14 @@ func TestSuggestionsForABusyLockWorkWhenPasted(t *testing.T) {
 	}
 }
 
+func TestANameWithADashAmongFlagsGetsAHint(t *testing.T) {
+	for _, args := range [][]string{{"show", "--url", "mem://", "-rf"}, {"show", "-rf", "--url", "mem://"}} {
+		if got := says(t, args...); !strings.Contains(got, "-- before the name") {
+			t.Errorf("%q: got %q, want a hint at --", args, got)
+		}
+	}
+}
+
 func TestSuggestionsNameTheStoreWithoutSecrets(t *testing.T) {
 	for raw, want := range map[string]string{
 		"redis://bob:MARKER@h":                          "redis://bob@h:6379/0",

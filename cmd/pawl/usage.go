@@ -70,6 +70,10 @@ func (p *program) unknownFlag(cmd *cobra.Command, e *pflag.NotExistError) string
 	if len(p.args) == 2 && !strings.Contains(p.args[1], "=") && strings.HasPrefix(cmd.Use, cmd.Name()+" LOCK") {
 		return text + "; if that is the name of a lock, type " + plain.LockCommand(cmd.Name(), p.args[1])
 	}
+	if cmd.Flags().NArg() == 0 && strings.HasPrefix(cmd.Use, cmd.Name()+" LOCK") && !slices.Contains(p.args, "--") &&
+		(p.args[len(p.args)-1] == typed || len(e.GetSpecifiedShortnames()) > 1) {
+		return text + "; if that is the name of a lock, write all flags first, and -- before the name"
+	}
 	return text
 }
 

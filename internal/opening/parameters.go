@@ -108,8 +108,11 @@ func Choice(read Read, meanings map[string]string) Read {
 func Span(name, example, help string) storeurl.Parameter {
 	return storeurl.Parameter{Name: name, Form: name + "=" + example, Help: help, Read: func(u *storeurl.URL, value string) error {
 		d, err := time.ParseDuration(value)
-		if err != nil || d <= 0 {
+		if err != nil {
 			return fmt.Errorf("is not a length of time, as %s", example)
+		}
+		if d <= 0 {
+			return fmt.Errorf("must be more than 0: write a time such as %s, or leave the parameter out", example)
 		}
 		u.Set(name, d.String())
 		return nil

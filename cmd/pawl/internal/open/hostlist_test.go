@@ -42,6 +42,8 @@ func TestHostsAfterThePathAreRefusedWithTheRightSpelling(t *testing.T) {
 		"redis+cluster://a?prefix=x,b?prefix=x":               "redis+cluster://a,b",
 		"redis+cluster://a?password=MARKER&prefix=x,b:6379":   "redis+cluster://a,b:6379",
 		"redlock://a/1,b/1,c/1":                               "redlock+redis://a,b,c/1",
+		"nats://a/x,b/x":                                      "nats://a,b",
+		"redis+cluster://a/1,b/1":                             "redis+cluster://a,b",
 		"nats://a/,b/":                                        "nats://a,b",
 		"nats://a:4222/,nats://b:4222/":                       "nats://a:4222,b:4222",
 		"postgres://a/db,b/db":                                "postgres://a,b/db",
@@ -64,6 +66,22 @@ func TestHostsAfterThePathAreRefusedWithTheRightSpelling(t *testing.T) {
 	for _, raw := range []string{"mysql://a/db,b/db", "redis://a/0,b/0", "redis://a?prefix=x,b?prefix=x"} {
 		if _, err := open.Parse(raw); err == nil || !strings.Contains(err.Error(), "several hosts") {
 			t.Errorf("Parse(%q): got %v, want it refused for its several hosts", raw, err)
+		}
+	}
+}
+
+func TestARefusedURLSaysWhatToChange(t *testing.T) {
+	for raw, want := range map[string]string{
+		"etcd://a:1;b:2/app":       "write a comma",
+		"zk://a,b;c":               "write a comma",
+		"etcd://a:1;x=y/app":       "its port",
+		"nats://a/x,b/x":           "without the path: nothing but parameters",
+		"redis://a?quarantine=0s":  "must be more than 0",
+		"zk://a?session=-1s":       "must be more than 0",
+		"redis://a?quarantine=ten": "is not a length of time",
+	} {
+		if _, err := open.Parse(raw); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("Parse(%q): got %v, want %q", raw, err, want)
 		}
 	}
 }
