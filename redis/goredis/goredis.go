@@ -15,6 +15,8 @@ import (
 	"errors"
 	"fmt"
 	"math/bits"
+	"net"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -180,7 +182,25 @@ func (n *node) eval(ctx context.Context, verb, script string, keys []string, arg
 	request := n.watch(ctx, key)
 	v, err := n.await(ctx, evalCommand(ctx, verb, script, keys, args))
 	request.End(err)
-	return v, err
+	return v, n.nameSilent(key, err)
+}
+
+// nameSilent adds the master of key to a timeout in a cluster, whose URL need not name it.
+// go-redis leaves the address out if the login times out.
+func (n *node) nameSilent(key string, err error) error {
+	if n.cluster == nil || !errors.Is(err, os.ErrDeadlineExceeded) {
+		return err
+	}
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" {
+		return err // it has the address
+	}
+	ended, cancel := context.WithCancel(context.Background())
+	cancel() // only a map that is loaded already shall answer
+	addr, unknown := n.Home(ended, key)
+	if unknown != nil {
+		return err
+	}
+	return failure.Advise("the master "+addr+" of the cluster does not answer", err)
 }
 
 // await sends cmd, and returns at the deadline of ctx.
