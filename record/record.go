@@ -21,6 +21,7 @@
 package record
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -174,10 +175,11 @@ func (b *backend) Inspect(ctx context.Context, key string, limit int) (driver.St
 	if err := driver.ValidateKey(key); err != nil {
 		return driver.State{}, err
 	}
-	r, err := b.store.Load(ctx, key)
-	if err == nil && current.Required(ctx) {
-		err = r.Stale
+	load := b.store.Load
+	if current.Required(ctx) {
+		load = b.loadCurrent
 	}
+	r, err := load(ctx, key)
 	if err != nil {
 		return driver.State{}, refused(err)
 	}
@@ -186,6 +188,21 @@ func (b *backend) Inspect(ctx context.Context, key string, limit int) (driver.St
 		return driver.State{}, refused(err)
 	}
 	return backlog.Inspect(&l.Line, l.backlogs, limit, l.at(r.Now)), nil
+}
+
+// loadCurrent returns a record that is not from a replica, and to which a [Confirmer] has agreed.
+func (b *backend) loadCurrent(ctx context.Context, key string) (Record, error) {
+	for ctx.Err() == nil {
+		r, err := b.store.Load(ctx, key)
+		c, confirms := b.store.(Confirmer)
+		if err = cmp.Or(err, r.Stale); err != nil || !confirms {
+			return r, err
+		}
+		if confirmed, err := c.Confirm(ctx, key, r.Version); confirmed || err != nil {
+			return r, err
+		}
+	}
+	return Record{}, ctx.Err()
 }
 
 // List implements driver.Backend.

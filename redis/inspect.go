@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/current"
 	"github.com/pawlock/pawl/redis/internal/failure"
 )
 
@@ -32,8 +33,12 @@ func (b *backend) Inspect(ctx context.Context, key string, limit int) (driver.St
 
 func (b *backend) inspect(ctx context.Context, key string, limit int) (driver.State, error) {
 	keys := b.names.of(key)
+	s, args := inspectScript, []any{limit}
+	if current.Required(ctx) {
+		s, args = currentScript, append(args, "master")
+	}
 	sent := time.Now()
-	r, err := b.run(ctx, inspectScript, keys, limit)
+	r, err := b.run(ctx, s, keys, args...)
 	if err != nil {
 		return driver.State{}, err
 	}

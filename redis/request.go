@@ -23,7 +23,8 @@ var scripts embed.FS
 // A script is one operation, as the server runs it. It is read when it is first run:
 // a program that can use Redis need not do so each time it starts.
 type script struct {
-	name string
+	name   string
+	master bool // it only reads, but is declared to write, so that a replica refuses it
 
 	once     sync.Once
 	contents string // written by once, as are the fields below
@@ -41,6 +42,7 @@ var (
 	releaseScript   = &script{name: "release.lua"}
 	revokeScript    = &script{name: "revoke.lua"}
 	inspectScript   = &script{name: "inspect.lua"}
+	currentScript   = &script{name: "inspect.lua", master: true}
 	bootstrapScript = &script{name: "bootstrap.lua"}
 	factsScript     = &script{name: "facts.lua"}
 	checkScript     = &script{name: "check.lua"}
@@ -67,13 +69,16 @@ func (s *script) read() {
 	if shared {
 		s.contents += embedded("prelude.lua") + after
 	}
+	if s.master {
+		s.contents = strings.Replace(s.contents, "flags=no-writes", "flags=allow-oom", 1)
+	}
 	// With flags, a replica or a full server refuses a script before it runs. Without them,
 	// the first write decides, and until then a replica would answer from its old data. So
 	// the scripts that change claims begin with a write that changes nothing.
 	switch flags, _, _ := strings.Cut(s.contents, "\n"); {
 	case !strings.HasPrefix(flags, "#!"):
 		s.bare = s.contents
-	case !shared:
+	case !shared && !s.master:
 		s.bare = "--" + s.contents
 	case strings.Contains(flags, "allow-oom"):
 		s.bare = "redis.call('ZREM', KEYS[2], '') --" + s.contents

@@ -17,6 +17,7 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/view"
 	"github.com/pawlock/pawl/cmd/pawl/internal/who"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/current"
 	"github.com/pawlock/pawl/internal/handle"
 )
 
@@ -118,7 +119,7 @@ func (p *program) changed(key, id string) *failure {
 
 // holderByID returns the holder of key that id, in full or in short, names.
 func (p *program) holderByID(s *store, key, id string) (pawl.Holder, error) {
-	state, err := p.inspect(s, key, wholeLine)
+	state, err := p.inspect(current.Require(context.Background()), s, key, wholeLine)
 	if err != nil {
 		return pawl.Holder{}, err
 	}

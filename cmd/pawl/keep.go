@@ -16,7 +16,6 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/cmd/pawl/internal/view"
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/current"
 	"github.com/pawlock/pawl/internal/handle"
 )
 
@@ -220,7 +219,7 @@ func (p *program) withHandleOrEnv(f *handleFlags, key string) (handles, *store, 
 
 // check returns what the store knows of h, or a *pawl.LostError if h does not hold its key.
 func check(ctx context.Context, s *store, h handle.Handle) (pawl.Holder, error) {
-	holder, err := find(current.Require(ctx), s, h.Key, h.ID)
+	holder, err := find(ctx, s, h.Key, h.ID)
 	switch {
 	case err != nil:
 		return pawl.Holder{}, err

@@ -10,6 +10,7 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/cmd/pawl/internal/view"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/current"
 )
 
 // An outerLock is one of PAWL_LOCKS: a lock that the caller runs under.
@@ -66,9 +67,9 @@ func (p *program) refuseDeadlock(s *store, keys []string) error {
 // wholeLine asks Inspect for all there is.
 const wholeLine = driver.MaxBlock
 
-// find returns the claim of key that holds under the ID id, nil if none does.
+// find returns the claim of key that holds under the ID id, nil if none does. No replica answers.
 func find(ctx context.Context, s *store, key, id string) (*pawl.Holder, error) {
-	state, err := s.Inspect(ctx, key, wholeLine)
+	state, err := s.Inspect(current.Require(ctx), key, wholeLine)
 	if err != nil {
 		return nil, err
 	}

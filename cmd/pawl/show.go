@@ -46,7 +46,7 @@ is held, and 1 if it is free. If an open transaction keeps a lock that nobody ho
 				return err
 			}
 			defer s.Close()
-			state, err := p.inspect(s, key, max(1, limit)) // without its first holder the lock would look free
+			state, err := p.inspect(context.Background(), s, key, max(1, limit)) // without its first holder the lock would look free
 			if err != nil {
 				return err
 			}
@@ -83,8 +83,8 @@ func (s *store) blocker(key string) string {
 }
 
 // inspect looks key up.
-func (p *program) inspect(s *store, key string, limit int) (pawl.State, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), fault.Patience)
+func (p *program) inspect(ctx context.Context, s *store, key string, limit int) (pawl.State, error) {
+	ctx, cancel := context.WithTimeout(ctx, fault.Patience)
 	defer cancel()
 	state, err := s.Inspect(ctx, key, limit)
 	if err != nil {

@@ -65,7 +65,7 @@ any moment, and one failure may miss them all. Ctrl-C ends the test early, and p
 				return err
 			}
 			defer s.Close()
-			if _, err := p.inspect(s, verify.Prefix, 1); err != nil {
+			if _, err := p.inspect(context.Background(), s, verify.Prefix, 1); err != nil {
 				return err
 			}
 			p.note("%s compete for locks of %s for %s", plain.Count(clients, "client", "clients"), s.name, plain.Duration(duration))

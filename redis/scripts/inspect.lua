@@ -8,6 +8,7 @@
 -- KEYS[5]  fence   see acquire.lua
 --
 -- ARGV[1]  how many holders to tell of, and how many who wait
+-- ARGV[2]  optional: refuse on a replica that takes writes, if the user may read INFO
 --
 -- Returns {now,
 --   value of lock or "", its time left in milliseconds,
@@ -21,6 +22,14 @@
 
 local lock, line, shares, claims, fence = KEYS[1], KEYS[2], KEYS[3], KEYS[4], KEYS[5]
 local limit = tonumber(ARGV[1])
+if ARGV[2] then
+  local known, allowed = true, true
+  if redis.acl_check_cmd then known, allowed = pcall(redis.acl_check_cmd, 'INFO', 'replication') end
+  local info = known and allowed and redis.pcall('INFO', 'replication')
+  if type(info) == 'string' and string.find(info, '\nrole:slave') then
+    return redis.error_reply('READONLY the state of a replica may be old')
+  end
+end
 local time = redis.call('TIME')
 local now = time[1] * 1000000 + time[2]
 local ms = math.floor(now / 1000)

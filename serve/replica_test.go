@@ -1,0 +1,35 @@
+package serve_test
+
+import (
+	"context"
+	"net/http"
+	"testing"
+	"testing/synctest"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backendtest"
+	"github.com/pawlock/pawl/internal/current"
+	"github.com/pawlock/pawl/memory"
+)
+
+// The replica has not heard of any lock. No route may conclude from it that nothing is left to do.
+func TestAReplicaDecidesNoRoute(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHandler(t, &backendtest.Faulty{Backend: memory.New(nil), Before: func(ctx context.Context, op backendtest.Op) error {
+			if op == backendtest.Inspect && !current.Required(ctx) {
+				return nil
+			}
+			return driver.ErrRefused
+		}}, nil)
+		for _, r := range []*http.Request{
+			request("POST", "/v1/ask", object{"key": "k"}),
+			request("POST", "/v1/force-release", object{"key": "k", "holder": "h"}),
+			request("UNLOCK", "/terraform/k", object{}),
+			withHeader(request("POST", "/v1/steady-state", object{"client_params": object{"id": "m", "group": "g"}}), "fleet-lock-protocol", "true"),
+		} {
+			if status, body := do(t, h, r); status != http.StatusServiceUnavailable {
+				t.Errorf("%s: got %d %v, want 503", r.URL.Path, status, body)
+			}
+		}
+	})
+}
