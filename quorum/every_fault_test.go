@@ -7,6 +7,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/faulttest"
+	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/memory"
 	"github.com/pawlock/pawl/quorum"
 )
@@ -16,6 +17,7 @@ func TestEveryFaultAtEveryRequest(t *testing.T) {
 	if testing.Short() {
 		t.Skip("make test-all runs it: it takes long")
 	}
+	testserver.Needs(t, testserver.NoRaceDetector)
 	for down := range 2 {
 		t.Run(fmt.Sprint(down, "-down"), func(t *testing.T) {
 			faulttest.RunVirtual(t, func(*testing.T) faulttest.Connect {

@@ -31,9 +31,8 @@ func TestConformanceAfterAQuarantine(t *testing.T) {
 
 func testConformance(t *testing.T, o *redis.Options) {
 	t.Parallel()
-	server := testserver.SharedRedis(t)
+	server := testserver.StartRedis(t, testserver.RedisOptions{}) // its own: List scans all keys of a server
 	if o != nil {
-		server = testserver.StartRedis(t, testserver.RedisOptions{})
 		newGuarded(t, server.Addr, *o.Quarantine) // begins it
 	}
 	drivertest.Run(t, drivertest.Harness{

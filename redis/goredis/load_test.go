@@ -145,8 +145,9 @@ func TestTenThousandKeysAreWaitedForOverOneConnection(t *testing.T) {
 	if testing.Short() {
 		t.Skip("make test-all runs it: it takes long")
 	}
-	testserver.Needs(t, testserver.Processor)
-	rdb := newClient(t, testserver.SharedRedis(t).Addr, func(o *goredis.Options) { o.PoolTimeout, o.ReadTimeout = patience, patience }).rdb
+	testserver.Needs(t, testserver.NoRaceDetector)
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	rdb := newClient(t, s.Addr, func(o *goredis.Options) { o.PoolTimeout, o.ReadTimeout = patience, patience }).rdb
 	node := &counting{Node: adapter.NewNode(rdb)}
 	c, prefix := clientOn(t, node), testserver.Unique()
 	const keys = 10_000

@@ -11,7 +11,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	goredis "github.com/redis/go-redis/v9"
 
@@ -25,7 +24,7 @@ const childEnv = "PAWL_TEST_REDIS_CHILD"
 
 func TestMain(m *testing.M) {
 	if addr := os.Getenv(childEnv); addr != "" {
-		rdb := goredis.NewClient(&goredis.Options{Addr: addr})
+		rdb := goredis.NewClient(&goredis.Options{Addr: addr, ReadTimeout: patience})
 		holds, err := contend(context.Background(), rdb, 8)
 		if err != nil {
 			fmt.Fprintln(os.Stderr, err)
@@ -49,8 +48,6 @@ func contend(ctx context.Context, rdb *goredis.Client, goroutines int) ([]int, e
 	b := adapter.New(rdb)
 	defer b.Close()
 	c := &client{Backend: b, rdb: rdb, ids: driver.NewIdentity("host:" + strconv.Itoa(os.Getpid()))}
-	ctx, cancel := context.WithTimeoutCause(ctx, 2*time.Minute, fmt.Errorf("a lock was waited for in vain"))
-	defer cancel()
 	holds := make([]int, goroutines)
 	failed := make(chan error, goroutines)
 	var all sync.WaitGroup
@@ -58,7 +55,10 @@ func contend(ctx context.Context, rdb *goredis.Client, goroutines int) ([]int, e
 		all.Go(func() {
 			for range holdsOfEach {
 				claim := c.mutex("k")
-				g, err := c.lock(ctx, claim)
+				// One wait is limited, and not all: their sum depends on the machine.
+				wait, cancel := context.WithTimeoutCause(ctx, patience, fmt.Errorf("a lock was waited for in vain"))
+				g, err := c.lock(wait, claim)
+				cancel()
 				if err != nil {
 					failed <- fmt.Errorf("lock: %w", err)
 					return
@@ -86,11 +86,11 @@ func contend(ctx context.Context, rdb *goredis.Client, goroutines int) ([]int, e
 	return holds, <-failed
 }
 
+// It is not parallel: each of the holds, one after the other, would wait for the goroutines of other tests.
 func TestManyProcessesOnOneKey(t *testing.T) {
 	if testing.Short() {
 		t.Skip("make test-all runs it")
 	}
-	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	const processes = 7
 	var (
@@ -118,7 +118,7 @@ func TestManyProcessesOnOneKey(t *testing.T) {
 			}
 		})
 	}
-	rdb := goredis.NewClient(&goredis.Options{Addr: s.Addr})
+	rdb := goredis.NewClient(&goredis.Options{Addr: s.Addr, ReadTimeout: patience})
 	defer rdb.Close()
 	mine, err := contend(t.Context(), rdb, 64)
 	if err != nil {

@@ -137,7 +137,7 @@ func TestConformanceOfTwoVersions(t *testing.T) {
 	for _, version := range frozen {
 		t.Run(filepath.Base(version.dir), func(t *testing.T) {
 			t.Parallel()
-			server := testserver.SharedRedis(t)
+			server := testserver.StartRedis(t, testserver.RedisOptions{}) // its own: List scans all keys of a server
 			connect, ran := mixed(t, version.dir, false)
 			var orders sync.WaitGroup
 			for name, oldFirst := range map[string]bool{"old first": true, "new first": false} {

@@ -18,7 +18,7 @@ func TestConformanceInTheOlderProtocol(t *testing.T) {
 		t.Skip("make test-all runs it: it takes long")
 	}
 	t.Parallel()
-	s := testserver.SharedRedis(t)
+	s := testserver.StartRedis(t, testserver.RedisOptions{}) // its own: List scans all keys of a server
 	skip := make(map[string]string)
 	for _, g := range drivertest.Guarantees() {
 		if !slices.Contains([]string{"Exclusion", "Idempotence", "Renewal", "ReaderWriter", "Wakeup", "Fencing", "AnyKey", "Listing", "Revocation"}, g) {

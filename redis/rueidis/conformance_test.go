@@ -15,7 +15,7 @@ import (
 
 func TestConformance(t *testing.T) {
 	t.Parallel()
-	server := testserver.SharedRedis(t)
+	server := testserver.StartRedis(t, testserver.RedisOptions{}) // its own: List scans all keys of a server
 	drivertest.Run(t, drivertest.Harness{
 		New: func(t *testing.T) drivertest.Store {
 			return storetest.Proxied(t, server.Addr, func(addr string) driver.Backend {
