@@ -11,6 +11,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/etcd"
 	"github.com/pawlock/pawl/internal/polltest"
+	"github.com/pawlock/pawl/internal/storetest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
@@ -174,7 +175,7 @@ func TestACutOffHolderIsToldBeforeTheNextIsGranted(t *testing.T) {
 				t.Errorf("token: got %d after %d", second.Token().Number, lease.Token().Number)
 			}
 			proxy.Heal()
-			if err := lease.Release(t.Context()); !errors.Is(err, pawl.ErrLost) {
+			if err := storetest.Release(t.Context(), lease); !errors.Is(err, pawl.ErrLost) {
 				t.Errorf("Release of the first: got %v, want ErrLost", err)
 			}
 		})

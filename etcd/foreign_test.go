@@ -17,6 +17,7 @@ import (
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/etcd"
 	"github.com/pawlock/pawl/internal/polltest"
+	"github.com/pawlock/pawl/internal/storetest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
@@ -92,7 +93,7 @@ func TestEtcdctlAndPawlExcludeEachOther(t *testing.T) {
 			}
 		}
 		for what, lock := range map[string]*pawl.Lock{"mutex": client.Mutex(x), "reader": client.ReadLock(x), "semaphore": client.Semaphore(x, 5)} {
-			if _, err := lock.TryAcquire(ctx); !errors.Is(err, pawl.ErrHeld) {
+			if _, err := storetest.Try(ctx, lock); !errors.Is(err, pawl.ErrHeld) {
 				t.Errorf("%s while etcdctl holds: got %v, want ErrHeld", what, err)
 			}
 		}
@@ -114,7 +115,7 @@ func TestEtcdctlAndPawlExcludeEachOther(t *testing.T) {
 			t.Fatalf("etcdctl holds %s while we do", key)
 		case <-time.After(300 * time.Millisecond): // long enough for one that does not wait
 		}
-		if err := lease.Release(ctx); err != nil {
+		if err := storetest.Release(ctx, lease); err != nil {
 			t.Fatal(err)
 		}
 		next.holds(t)
@@ -127,11 +128,14 @@ func TestEtcdctlAndPawlExcludeEachOther(t *testing.T) {
 		if err := client.ForceRelease(ctx, x, st.Holders[0].ID, "maintenance"); err != nil {
 			t.Fatal(err)
 		}
-		lease, err = client.Mutex(x).TryAcquire(ctx)
+		err = polltest.Grant(ctx, func() error {
+			lease, err = client.Mutex(x).TryAcquire(ctx)
+			return err
+		})
 		if err != nil {
 			t.Fatalf("after the force: %v", err)
 		}
-		if err := lease.Release(ctx); err != nil {
+		if err := storetest.Release(ctx, lease); err != nil {
 			t.Fatal(err)
 		}
 	})
@@ -155,7 +159,7 @@ func TestEtcdctlWaitsForReaders(t *testing.T) {
 				t.Fatalf("etcdctl holds %s while a reader does", key)
 			case <-time.After(200 * time.Millisecond):
 			}
-			if err := lease.Release(t.Context()); err != nil {
+			if err := storetest.Release(t.Context(), lease); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -182,7 +186,7 @@ func TestEtcdctlAndPawlContend(t *testing.T) {
 			})
 			all.Go(func() {
 				for range 30 {
-					err := client.Mutex(x).Do(t.Context(), func(context.Context, *pawl.Lease) error {
+					err := storetest.Do(t.Context(), client.Mutex(x), func(context.Context, *pawl.Lease) error {
 						if err := os.Mkdir(dir, 0o700); err != nil {
 							return fmt.Errorf("not alone: %w", err)
 						}

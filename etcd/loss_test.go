@@ -16,6 +16,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/etcd"
 	"github.com/pawlock/pawl/internal/polltest"
+	"github.com/pawlock/pawl/internal/storetest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
@@ -52,7 +53,7 @@ func TestARevokedLeaseIsLoss(t *testing.T) {
 		before := lease.Token().Number
 		revoke(t, etcdctl, a.addr, a.claims(1)[0].Lease)
 		renewalLoses(t, lease, driver.Expired)
-		if err := lease.Release(t.Context()); !errors.Is(err, pawl.ErrLost) {
+		if err := storetest.Release(t.Context(), lease); !errors.Is(err, pawl.ErrLost) {
 			t.Errorf("Release after that: got %v, want ErrLost", err)
 		}
 		lease = mustAcquire(t, client.Mutex("k"))
@@ -62,7 +63,7 @@ func TestARevokedLeaseIsLoss(t *testing.T) {
 		if err := lease.Renew(t.Context()); err != nil {
 			t.Errorf("Renew of the new lease: %v", err)
 		}
-		if err := lease.Release(t.Context()); err != nil {
+		if err := storetest.Release(t.Context(), lease); err != nil {
 			t.Error(err)
 		}
 		a.claims(0)
@@ -243,7 +244,7 @@ func refused(t testing.TB, b driver.Backend, c driver.Claim) *driver.HeldError {
 
 func mustRelease(t testing.TB, lease *pawl.Lease) {
 	t.Helper()
-	if err := lease.Release(context.Background()); err != nil {
+	if err := storetest.Release(context.Background(), lease); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/internal/polltest"
 )
 
 // askRelease: a holder is asked, and lets go when it can.
@@ -129,7 +130,7 @@ func grace() []check {
 			wait := s.ttl
 			c, line := s.severable(&pawl.Options{Label: "crashes", Grace: wait})
 			s.release(s.acquire(c.Mutex(s.key("k"))))
-			lease, err := s.a.Mutex(s.key("k")).TryAcquire(s.ctx)
+			lease, err := try(s, s.grant, s.a.Mutex(s.key("k")).TryAcquire)
 			if err != nil {
 				s.Fatalf("after a clean release: %v", err)
 			}
@@ -180,20 +181,23 @@ func once() []check {
 		{"one_of_many_runs", func(s *stage) {
 			key := s.key("k")
 			var runs atomic.Int32
+			var doubt atomic.Bool // an attempt had no answer
 			var all sync.WaitGroup
 			for i := range 8 {
 				c := []*pawl.Client{s.a, s.b}[i%2]
 				all.Go(func() {
-					_, err := c.Once(key, 30*time.Second).Do(s.ctx, func(context.Context, *pawl.Lease) error {
-						runs.Add(1)
-						return nil
-					})
-					if err != nil {
+					err := s.once(c.Once(key, 30*time.Second), func() { runs.Add(1) })
+					if !s.virtual && polltest.Unanswered(err) {
+						doubt.Store(true)
+					} else if err != nil && !errors.Is(err, pawl.ErrHeld) {
 						s.Errorf("got %v, want a run or none", err)
 					}
 				})
 			}
 			all.Wait()
+			if runs.Load() == 0 && doubt.Load() { // that attempt may have won, and is withdrawn
+				polltest.UntilNil(s.T, "a run", func() error { return s.once(s.a.Once(key, 30*time.Second), func() { runs.Add(1) }) })
+			}
 			if n := runs.Load(); n != 1 {
 				s.Errorf("got %d runs, want 1", n)
 			}
@@ -201,9 +205,8 @@ func once() []check {
 		{"the_period_is_over_when_it_is", func(s *stage) {
 			period := 2 * s.ttl
 			began := time.Now()
-			ran, err := s.a.Once(s.key("k"), period).Do(s.ctx, func(context.Context, *pawl.Lease) error { return nil })
-			if !ran || err != nil {
-				s.Fatalf("the first: got %v, %v, want a run", ran, err)
+			if err := s.grant(func() error { return s.once(s.a.Once(s.key("k"), period), func() {}) }); err != nil {
+				s.Fatalf("the first: got %v, want a run", err)
 			}
 			s.sleeps()
 			s.release(s.acquire(s.b.Once(s.key("k"), period).Lock())) // which waits in no queue
@@ -214,7 +217,7 @@ func once() []check {
 			c, line := s.severable(&pawl.Options{Label: "crashes"})
 			s.available(c.Mutex(s.key("k")), 1) // it is connected before its one attempt
 			began := time.Now()
-			ran, err := c.Once(s.key("k"), period).Do(s.ctx, func(context.Context, *pawl.Lease) error {
+			ran, err := s.mustRun(c.Once(s.key("k"), period), func(context.Context, *pawl.Lease) error {
 				line.cut()
 				return pawl.ErrRetry // the store never hears of it
 			})
@@ -234,15 +237,19 @@ func once() []check {
 				},
 			} {
 				c, line := s.severable(&pawl.Options{Label: name, TTL: 20 * time.Second})
-				ran, err := c.Once(s.key(name), period).Do(s.ctx, func(_ context.Context, lease *pawl.Lease) error {
+				var held *pawl.Lease
+				ran, err := s.mustRun(c.Once(s.key(name), period), func(_ context.Context, lease *pawl.Lease) error {
+					held = lease
 					return errors.Join(pawl.ErrRetry, end(line, lease))
 				})
 				if !ran || !errors.Is(err, pawl.ErrRetry) {
 					s.Errorf("%s: got %v, %v, want a run that does not count", name, ran, err)
 				}
-				ran, err = s.b.Once(s.key(name), period).Do(s.ctx, func(context.Context, *pawl.Lease) error { return nil })
-				if !ran || err != nil {
-					s.Errorf("%s, the next: got %v, %v, want a run", name, ran, err)
+				if ran && !s.virtual && polltest.Unanswered(err) {
+					s.release(held)
+				}
+				if err := s.grant(func() error { return s.once(s.b.Once(s.key(name), period), func() {}) }); err != nil {
+					s.Errorf("%s, the next: got %v, want a run", name, err)
 				}
 			}
 		}},

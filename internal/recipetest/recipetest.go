@@ -178,7 +178,7 @@ func (s *stage) severable(opts *pawl.Options) (*pawl.Client, *wire) {
 		s.Fatal(err)
 	}
 	s.Cleanup(func() {
-		if err := c.Close(); err != nil && !b.Failing() {
+		if err := c.Close(); err != nil && !b.Failing() && !s.closedEarly(err) {
 			s.Errorf("close of %s: %v", opts.Label, err)
 		}
 		if err := b.Backend.Close(); err != nil {
@@ -192,14 +192,14 @@ func (s *stage) severable(opts *pawl.Options) (*pawl.Client, *wire) {
 // checked that it says so.
 func (s *stage) refusesShares() bool {
 	s.Helper()
-	_, err := s.a.ReadLock(s.key("probe")).TryAcquire(s.ctx)
+	_, err := try(s, s.answer, s.a.ReadLock(s.key("probe")).TryAcquire)
 	if !errors.Is(err, pawl.ErrUnsupported) {
 		return false
 	}
 	if s.traits.Counting {
 		s.Errorf("the store claims to count, and refuses a share: %v", err)
 	}
-	if _, err := s.a.Semaphore(s.key("probe"), 2).TryAcquire(s.ctx); !errors.Is(err, pawl.ErrUnsupported) {
+	if _, err := try(s, s.answer, s.a.Semaphore(s.key("probe"), 2).TryAcquire); !errors.Is(err, pawl.ErrUnsupported) {
 		s.Errorf("a permit: got %v, want ErrUnsupported as a reader gets", err)
 	}
 	if _, err := s.a.Semaphore(s.key("probe"), 2).Available(s.ctx); !errors.Is(err, pawl.ErrUnsupported) {
@@ -221,7 +221,7 @@ func (s *stage) acquire(l *pawl.Lock) *pawl.Lease {
 
 func (s *stage) refuse(l *pawl.Lock, why string) {
 	s.Helper()
-	if lease, err := l.TryAcquire(s.ctx); !errors.Is(err, pawl.ErrHeld) {
+	if lease, err := try(s, s.answer, l.TryAcquire); !errors.Is(err, pawl.ErrHeld) {
 		s.Errorf("%s: got %v, want ErrHeld", why, err)
 		if err == nil {
 			s.release(lease)
@@ -229,9 +229,9 @@ func (s *stage) refuse(l *pawl.Lock, why string) {
 	}
 }
 
-func (s *stage) release(lease *pawl.Lease) {
+func (s *stage) release(lease releaser) {
 	s.Helper()
-	if err := lease.Release(s.ctx); err != nil {
+	if err := s.released(lease); err != nil {
 		s.Errorf("release: %v", err)
 	}
 }
@@ -239,7 +239,7 @@ func (s *stage) release(lease *pawl.Lease) {
 // available checks how many more holders l has room for.
 func (s *stage) available(l *pawl.Lock, want int) {
 	s.Helper()
-	if n, err := l.Available(s.ctx); n != want || err != nil {
+	if n, err := try(s, s.answer, l.Available); n != want || err != nil {
 		s.Errorf("available: got %d, %v, want %d", n, err, want)
 	}
 }

@@ -23,7 +23,9 @@ func multi() []check {
 				}
 				all.Go(func() {
 					for range 5 {
-						err := m.Do(s.ctx, func(context.Context, pawl.MultiLease) error {
+						var held pawl.MultiLease
+						err := m.Do(s.ctx, func(_ context.Context, leases pawl.MultiLease) error {
+							held = leases
 							if n := inside.Add(1); n > 1 {
 								s.Errorf("%d hold both at a time", n)
 							}
@@ -31,6 +33,9 @@ func multi() []check {
 							inside.Add(-1)
 							return nil
 						})
+						if held != nil {
+							err = s.done(held, err)
+						}
 						if err != nil {
 							s.Errorf("round: %v", err)
 							return
@@ -48,7 +53,7 @@ func multi() []check {
 		{"without_the_last_none_is_held", func(s *stage) {
 			x, y := s.key("x"), s.key("y")
 			held := s.acquire(s.b.Mutex(y))
-			_, err := s.a.Multi(s.a.Mutex(y), s.a.Mutex(x)).TryAcquire(s.ctx)
+			_, err := try(s, s.answer, s.a.Multi(s.a.Mutex(y), s.a.Mutex(x)).TryAcquire)
 			var e *pawl.Error
 			if !errors.Is(err, pawl.ErrHeld) || !errors.As(err, &e) || e.Key != y {
 				s.Errorf("got %v, want that %s is held", err, y)
@@ -62,9 +67,7 @@ func multi() []check {
 			if lease.Lease(y).Token().Number <= held.Token().Number {
 				s.Errorf("token of y: got %d, want more than %d", lease.Lease(y).Token().Number, held.Token().Number)
 			}
-			if err := lease.Release(s.ctx); err != nil {
-				s.Errorf("release: %v", err)
-			}
+			s.release(lease)
 		}},
 		{"a_member_lost_ends_the_whole", func(s *stage) {
 			x, y := s.key("x"), s.key("y")
@@ -76,7 +79,7 @@ func multi() []check {
 				s.Fatalf("ForceRelease: %v", err)
 			}
 			receive(s, lease.Context(s.ctx).Done(), "the end of the whole")
-			for _, err := range []error{context.Cause(lease.Context(s.ctx)), lease.Release(s.ctx)} {
+			for _, err := range []error{context.Cause(lease.Context(s.ctx)), s.released(lease)} {
 				s.wantForced(err, "the whole")
 				var e *pawl.Error
 				if !errors.As(err, &e) || e.Key != y {
@@ -90,20 +93,18 @@ func multi() []check {
 				s.Skip("the store keeps exclusive claims only")
 			}
 			one := func(c *pawl.Client) pawl.MultiLease {
-				lease, err := c.Multi(c.ReadLock(s.key("r")), c.Semaphore(s.key("s"), 2), c.Weighted(s.key("w"), 2, 4)).TryAcquire(s.ctx)
+				lease, err := try(s, s.grant, c.Multi(c.ReadLock(s.key("r")), c.Semaphore(s.key("s"), 2), c.Weighted(s.key("w"), 2, 4)).TryAcquire)
 				if err != nil {
 					s.Fatalf("acquire: %v", err)
 				}
 				return lease
 			}
 			first, second := one(s.a), one(s.b)
-			if _, err := s.a.Multi(s.a.ReadLock(s.key("r")), s.a.Semaphore(s.key("s"), 2)).TryAcquire(s.ctx); !errors.Is(err, pawl.ErrHeld) {
+			if _, err := try(s, s.answer, s.a.Multi(s.a.ReadLock(s.key("r")), s.a.Semaphore(s.key("s"), 2)).TryAcquire); !errors.Is(err, pawl.ErrHeld) {
 				s.Errorf("a third permit of two: got %v, want ErrHeld", err)
 			}
 			for _, lease := range []pawl.MultiLease{first, second} {
-				if err := lease.Release(s.ctx); err != nil {
-					s.Errorf("release: %v", err)
-				}
+				s.release(lease)
 			}
 			for _, key := range []string{"r", "s", "w"} {
 				s.empty(s.key(key))

@@ -12,16 +12,17 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
 // busy checks that a key that is held is ErrHeld, for one attempt and for a wait that ends.
 func busy(t *testing.T, connect func() driver.Backend) {
 	a, b := client(t, connect()), client(t, connect())
-	if _, err := a.Mutex("busy").Acquire(patient(t)); err != nil {
+	if _, err := answer(patient(t), a.Mutex("busy").Acquire); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := b.Mutex("busy").TryAcquire(t.Context()); !errors.Is(err, pawl.ErrHeld) {
+	if _, err := Try(patient(t), b.Mutex("busy")); !errors.Is(err, pawl.ErrHeld) {
 		t.Errorf("one attempt: got %v, want ErrHeld", err)
 	}
 	// This wait ends by its deadline. If that comes before the store's first answer, the client
@@ -35,7 +36,7 @@ func busy(t *testing.T, connect func() driver.Backend) {
 	ctx, cancel := context.WithCancel(patient(t))
 	defer cancel()
 	told := b.With(pawl.Options{Observer: &pawl.Observer{Waiting: func(string, *pawl.HeldError) { cancel() }}})
-	if _, err := told.Mutex("busy").Acquire(ctx); !errors.Is(err, pawl.ErrHeld) {
+	if _, err := answer(ctx, told.Mutex("busy").Acquire); !errors.Is(err, pawl.ErrHeld) {
 		t.Errorf("a wait that is cancelled: got %v, want ErrHeld", err)
 	}
 }
@@ -57,7 +58,7 @@ func Down(t *testing.T, s Server) {
 				proxies, addrs = append(proxies, p), append(addrs, p.Addr)
 			}
 			c, key := client(t, s.connect(t, addrs)), "down/"+name
-			lease, err := c.Mutex(key).Acquire(patient(t))
+			lease, err := answer(patient(t), c.Mutex(key).Acquire)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -69,7 +70,7 @@ func Down(t *testing.T, s Server) {
 				p.Heal()
 			}
 			lockAndUnlock(t, c, key+"/back")
-			if err := lease.Release(patient(t)); err != nil {
+			if err := Release(patient(t), lease); err != nil {
 				t.Errorf("the lease from before the outage: %v", err)
 			}
 		})
@@ -101,21 +102,21 @@ func outage(t *testing.T, c *pawl.Client, lease *pawl.Lease) {
 	all.Wait()
 }
 
-// Refused checks that b, which its store refuses for good, says so without another attempt,
+// Refused checks that b, which its store refuses for good, says so at the first answer,
 // also to a caller that would wait. The error must be of the kind, and have the word in it.
 func Refused(t *testing.T, b driver.Backend, kind error, word string) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(patient(t))
 	defer cancel()
-	lock := client(t, b).With(pawl.Options{Observer: &pawl.Observer{Trouble: func(op, _ string, _ error) {
-		if op == "acquire" {
+	lock := client(t, b).With(pawl.Options{Observer: &pawl.Observer{Trouble: func(op, _ string, err error) {
+		if op == "acquire" && !polltest.Unanswered(err) {
 			cancel() // the client is about to try again
 		}
 	}}}).Mutex("refused")
 	for _, acquire := range []func(context.Context) (*pawl.Lease, error){lock.Acquire, lock.TryAcquire} {
-		_, err := acquire(ctx)
+		_, err := answer(ctx, acquire)
 		if !forGood(err) || !errors.Is(err, kind) || errors.Is(err, pawl.ErrHeld) || !strings.Contains(err.Error(), word) {
-			t.Errorf("got %v, want %q at the first attempt, with %q", err, kind, word)
+			t.Errorf("got %v, want %q at the first answer, with %q", err, kind, word)
 			return
 		}
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/polltest"
 )
 
 // Run runs the cases on a store that nobody has used yet. Each call of connect returns another
@@ -51,7 +52,7 @@ func patient(t testing.TB) context.Context {
 
 func lockAndUnlock(t *testing.T, c *pawl.Client, key string) {
 	t.Helper()
-	if err := c.Mutex(key).Do(patient(t), func(context.Context, *pawl.Lease) error { return nil }); err != nil {
+	if err := Do(patient(t), c.Mutex(key), func(context.Context, *pawl.Lease) error { return nil }); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -70,13 +71,21 @@ func firstStart(t *testing.T, connect func() driver.Backend) {
 	var (
 		all     sync.WaitGroup
 		holders atomic.Int32
+		doubt   atomic.Bool // an attempt had no answer
 	)
 	start := make(chan struct{})
 	for range 4 {
 		c := client(t, connect())
 		all.Go(func() {
 			<-start
-			if _, err := c.Mutex("first").TryAcquire(t.Context()); err == nil {
+			_, err := answer(t.Context(), func(ctx context.Context) (*pawl.Lease, error) {
+				lease, err := c.Mutex("first").TryAcquire(ctx)
+				if polltest.Unanswered(err) {
+					doubt.Store(true)
+				}
+				return lease, err
+			})
+			if err == nil {
 				holders.Add(1)
 			} else if !errors.Is(err, pawl.ErrHeld) {
 				t.Errorf("got %v, want the lock or ErrHeld", err)
@@ -85,7 +94,9 @@ func firstStart(t *testing.T, connect func() driver.Backend) {
 	}
 	close(start)
 	all.Wait()
-	if n := holders.Load(); n != 1 {
+	if holders.Load() == 0 && doubt.Load() {
+		lockAndUnlock(t, client(t, connect()), "first") // that attempt may have won, and is withdrawn
+	} else if n := holders.Load(); n != 1 {
 		t.Errorf("got %d holders, want 1", n)
 	}
 }
@@ -109,7 +120,7 @@ func Crowd(t testing.TB, n int, backends ...driver.Backend) {
 	)
 	for i := range n {
 		all.Go(func() {
-			lease, err := clients[i%len(clients)].Semaphore("crowd", capacity).Acquire(ctx)
+			lease, err := answer(ctx, clients[i%len(clients)].Semaphore("crowd", capacity).Acquire)
 			if err != nil {
 				t.Error(err)
 				return
@@ -119,7 +130,7 @@ func Crowd(t testing.TB, n int, backends ...driver.Backend) {
 			}
 			time.Sleep(10 * time.Millisecond)
 			inside.Add(-1)
-			if err := lease.Release(ctx); err != nil {
+			if err := Release(ctx, lease); err != nil {
 				t.Error(err)
 			}
 		})

@@ -67,7 +67,7 @@ func vanishAfter(t *testing.T, s Server, n int, others []*pawl.Client) {
 	)
 	for _, c := range others {
 		all.Go(func() {
-			err := c.Mutex(v.key).Do(ctx, func(ctx context.Context, lease *pawl.Lease) error {
+			err := Do(ctx, c.Mutex(v.key), func(ctx context.Context, lease *pawl.Lease) error {
 				if !inside.TryLock() {
 					return errors.New("both other clients hold the key")
 				}

@@ -1,0 +1,41 @@
+package polltest
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/workers"
+)
+
+// Unanswered reports whether err says that the time of a request was over before the store
+// had decided.
+func Unanswered(err error) bool {
+	return (errors.Is(err, workers.ErrNoAnswer) || errors.Is(err, context.DeadlineExceeded)) &&
+		!errors.Is(err, driver.ErrHeld) && !errors.Is(err, driver.ErrLost) && !driver.Final(err)
+}
+
+// Answer returns the store's first answer to call, right or wrong. The client waits only some
+// seconds for one, so Answer calls again while there is none, until ctx ends or for two minutes.
+func Answer(ctx context.Context, call func() error) error {
+	return repeat(ctx, call, Unanswered)
+}
+
+// Grant is [Answer] for one attempt at a key that must have room. An attempt without an answer
+// may hold the key until its client has withdrawn it. Only after such a one ErrHeld is not final.
+func Grant(ctx context.Context, attempt func() error) error {
+	doubt := false
+	return repeat(ctx, attempt, func(err error) bool {
+		doubt = doubt || Unanswered(err)
+		return Unanswered(err) || doubt && errors.Is(err, driver.ErrHeld)
+	})
+}
+
+func repeat(ctx context.Context, call func() error, again func(error) bool) error {
+	for began := time.Now(); ; time.Sleep(10 * time.Millisecond) {
+		if err := call(); !again(err) || ctx.Err() != nil || time.Since(began) > limit {
+			return err
+		}
+	}
+}
