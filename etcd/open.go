@@ -12,6 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/opening"
@@ -98,6 +99,7 @@ func clientConfig(u *storeurl.URL) (clientv3.Config, error) {
 			return c, err
 		}
 		scheme = "https://"
+		c.DialOptions = append(c.DialOptions, grpc.WithTransportCredentials(alertCredentials{credentials.NewTLS(c.TLS)}))
 	}
 	for _, h := range u.Hosts {
 		c.Endpoints = append(c.Endpoints, scheme+h.Addr())

@@ -44,13 +44,17 @@ func (b *backend) connected(ctx context.Context) error {
 // context ends, and then says only that it has ended.
 //
 // With TLS 1.3 a server rejects our certificate after the handshake. If gRPC writes before it
-// reads that, it sees only a broken connection. So then we connect again, to hear the reason.
+// reads that, it sees only a broken connection. We can't give [alertCredentials] to a client of
+// the user. So then we connect again, until a read tells the reason or ctx ends.
 func unreachable(ctx context.Context, b *backend) error {
 	conn := b.client.ActiveConnection()
 	why := dialFailure(ctx, conn)
-	for i := 0; i < 20 && why != nil && strings.Contains(why.Error(), ": write: ") && ctx.Err() == nil; i++ {
+	for wait := 25 * time.Millisecond; why != nil && strings.Contains(why.Error(), ": write: "); wait = min(wait+wait/8, time.Second) {
+		if ctx.Err() != nil {
+			return fmt.Errorf("%w: %w", ctx.Err(), why)
+		}
 		conn.ResetConnectBackoff()
-		pause(ctx, 25*time.Millisecond)
+		pause(ctx, wait)
 		why = dialFailure(ctx, conn)
 	}
 	return why

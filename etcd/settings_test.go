@@ -1,23 +1,30 @@
 package etcd_test
 
 import (
+	"context"
 	"crypto/tls"
 	"errors"
 	"io/fs"
+	"net"
+	"os"
 	"slices"
 	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+	"google.golang.org/grpc"
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/driver/drivertest"
 	"github.com/pawlock/pawl/etcd"
 	"github.com/pawlock/pawl/internal/storetest"
 	"github.com/pawlock/pawl/internal/testserver"
+	"github.com/pawlock/pawl/storeurl"
 )
 
 // Under each setting of the servers pawl is right, or it grants nothing and names the setting.
@@ -92,9 +99,56 @@ func TestABadCertificateIsFinal(t *testing.T) {
 	stranger.RootCAs, anonymous.Certificates = nil, nil
 	older, foreign := anonymous.Clone(), certs.Client()
 	older.MaxVersion, foreign.Certificates = tls.VersionTLS12, testserver.NewCertificates(t).Client().Certificates
-	for _, config := range []*tls.Config{stranger, anonymous, older, foreign} {
-		storetest.Refused(t, backendWith(t, addr, "", clientv3.Config{TLS: config}), fs.ErrPermission, "certificate")
+	for name, config := range map[string]*tls.Config{"stranger": stranger, "anonymous": anonymous, "older": older, "foreign": foreign} {
+		t.Run(name, func(t *testing.T) {
+			storetest.Refused(t, backendWith(t, addr, "", clientv3.Config{TLS: config}), fs.ErrPermission, "certificate")
+		})
 	}
+	t.Run("a URL, and each connection is reset", func(t *testing.T) {
+		u, err := storeurl.Parse("etcds://"+addr, etcd.Opener())
+		if err != nil {
+			t.Fatal(err)
+		}
+		u.TLS.CA, u.Dial = certs.CA, dialReset
+		b, err := u.Open()
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { b.Close() })
+		storetest.Refused(t, b, fs.ErrPermission, "certificate")
+	})
+	t.Run("the first connection is reset, and the next is slow", func(t *testing.T) {
+		var dialed atomic.Bool
+		dial := grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
+			if !dialed.Swap(true) {
+				return dialReset(ctx, "tcp", addr)
+			}
+			time.Sleep(2 * time.Second)
+			return new(net.Dialer).DialContext(ctx, "tcp", addr)
+		})
+		storetest.Refused(t, backendWith(t, addr, "", clientv3.Config{TLS: anonymous, DialOptions: []grpc.DialOption{dial}}), fs.ErrPermission, "certificate")
+	})
+}
+
+// dialReset returns a connection whose writes fail after the two of a TLS 1.3 handshake.
+func dialReset(ctx context.Context, network, addr string) (net.Conn, error) {
+	conn, err := new(net.Dialer).DialContext(ctx, network, addr)
+	if err != nil {
+		return nil, err
+	}
+	return &resetConn{Conn: conn}, nil
+}
+
+type resetConn struct {
+	net.Conn
+	writes atomic.Int32
+}
+
+func (c *resetConn) Write(p []byte) (int, error) {
+	if c.writes.Add(1) > 2 {
+		return 0, &net.OpError{Op: "write", Net: "tcp", Err: os.NewSyscallError("write", syscall.EPIPE)}
+	}
+	return c.Conn.Write(p)
 }
 
 func TestAFullStoreGrantsNothingAndReleases(t *testing.T) {
@@ -107,7 +161,7 @@ func TestAFullStoreGrantsNothingAndReleases(t *testing.T) {
 		t.Fatal(err)
 	}
 	mustRelease(t, lease)
-	if _, err := client.Mutex("k").TryAcquire(t.Context()); !errors.Is(err, driver.ErrRefused) || !strings.Contains(err.Error(), "--quota-backend-bytes") {
+	if _, err := storetest.Try(t.Context(), client.Mutex("k")); !errors.Is(err, driver.ErrRefused) || !strings.Contains(err.Error(), "--quota-backend-bytes") {
 		t.Errorf("got %v, want ErrRefused with the name of the quota", err)
 	}
 }

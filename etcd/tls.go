@@ -1,0 +1,58 @@
+package etcd
+
+import (
+	"context"
+	"errors"
+	"net"
+	"sync/atomic"
+	"syscall"
+
+	"google.golang.org/grpc/credentials"
+)
+
+// alertCredentials make connections that tell why the server has refused them.
+//
+// With TLS 1.3 a server checks our certificate after the handshake. It sends an alert, and
+// closes. If a write fails for that, gRPC reports the write and not the alert.
+type alertCredentials struct {
+	credentials.TransportCredentials
+}
+
+// ClientHandshake implements credentials.TransportCredentials.
+func (c alertCredentials) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	conn, info, err := c.TransportCredentials.ClientHandshake(ctx, authority, raw)
+	if err != nil {
+		return nil, nil, err
+	}
+	return &alertConn{Conn: conn}, info, nil
+}
+
+// Clone implements credentials.TransportCredentials.
+func (c alertCredentials) Clone() credentials.TransportCredentials {
+	return alertCredentials{c.TransportCredentials.Clone()}
+}
+
+// An alertConn leaves it to Read to report a reset, until the server has sent data. gRPC sends
+// no request before that.
+type alertConn struct {
+	net.Conn
+	greeted atomic.Bool
+}
+
+// Read implements net.Conn.
+func (c *alertConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if n > 0 {
+		c.greeted.Store(true)
+	}
+	return n, err
+}
+
+// Write implements net.Conn.
+func (c *alertConn) Write(p []byte) (int, error) {
+	n, err := c.Conn.Write(p)
+	if err != nil && !c.greeted.Load() && (errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)) {
+		return len(p), nil
+	}
+	return n, err
+}
