@@ -53,6 +53,8 @@ func TestConformance(t *testing.T) {
 			server := shared
 			if strings.Contains(t.Name(), "/Durability/") || strings.Contains(t.Name(), "/AnyKey/") {
 				server = testserver.StartNATS(t, 1)[0] // alone, because the check kills it, or lists all keys a hundred times
+			} else if strings.Contains(t.Name(), "/Listing/") { // List reads all records, also those of other tests
+				server = testserver.Shared(t, "NATS with few records", func(t testing.TB) *testserver.NATS { return testserver.StartNATS(t, 1)[0] })
 			}
 			var clients []*natsgo.Conn
 			store := storetest.Proxied(t, server.Addr, func(addr string) driver.Backend {
