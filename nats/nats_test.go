@@ -87,7 +87,7 @@ func TestRecipes(t *testing.T) {
 }
 
 func mutex(key string) driver.Claim {
-	return driver.Claim{Key: key, ID: driver.NewIdentity("test").Next(), Weight: 1, Capacity: 1, TTL: time.Minute}
+	return driver.Claim{Key: key, ID: driver.NewIdentity("test").Next(), Weight: 1, Capacity: 1, TTL: time.Hour}
 }
 
 // The server deletes a key that nobody uses any more, and each message that another replaced.

@@ -16,7 +16,7 @@ import (
 
 // testsPerProcessor is how many parallel tests of a package run at once for each processor.
 // Most tests wait most of the time. Work that computes takes a slot first.
-const testsPerProcessor = 4
+const testsPerProcessor = 2
 
 // Run runs the tests of a package within the budget of the machine, and then ends the servers
 // that they have shared. A -parallel on the command line has the last word.

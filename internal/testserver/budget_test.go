@@ -29,10 +29,6 @@ func TestAPoolHasOneSlotForEachProcessor(t *testing.T) {
 func TestATestInTheWrongRunLeavesItsName(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir()) // a budget of its own
 	list := filepath.Join(t.TempDir(), "later")
-	met, unmet := NoRaceDetector, RaceDetector
-	if raceDetector {
-		met, unmet = unmet, met
-	}
 	for _, c := range []struct {
 		name, list string
 		need       Need
@@ -40,8 +36,8 @@ func TestATestInTheWrongRunLeavesItsName(t *testing.T) {
 	}{
 		{"go_test", "", Machine, true},
 		{"processor", list, Processor, true},
-		{"met", list, met, true},
-		{"unmet", list, unmet, false},
+		{"watched", list, RaceDetector, raceDetector},
+		{"large", list, NoRaceDetector, false},
 		{"machine", list, Machine, false},
 	} {
 		ran := false
@@ -54,8 +50,11 @@ func TestATestInTheWrongRunLeavesItsName(t *testing.T) {
 			t.Errorf("%s: got ran=%v, want %v", c.name, ran, c.runs)
 		}
 	}
-	want := `{"Test":"` + t.Name() + `/unmet","Needs":["` + string(unmet) + `"]}` + "\n" +
+	want := `{"Test":"` + t.Name() + `/large","Needs":["no race detector"]}` + "\n" +
 		`{"Test":"` + t.Name() + `/machine","Needs":["the machine to itself"]}` + "\n"
+	if !raceDetector {
+		want = `{"Test":"` + t.Name() + `/watched","Needs":["the race detector"]}` + "\n" + want
+	}
 	if got, err := os.ReadFile(list); string(got) != want {
 		t.Errorf("got %s, %v, want %s", got, err, want)
 	}

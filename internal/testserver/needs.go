@@ -23,7 +23,7 @@ const (
 	Machine Need = "the machine to itself"
 
 	// NoRaceDetector is for a test that is too large for the race detector. make test-all runs it
-	// without. It includes Processor.
+	// without, after the other tests, because it would keep them waiting. It includes Processor.
 	NoRaceDetector Need = "no race detector"
 
 	// RaceDetector is for a test in which goroutines share our code, in a package that make test-all
@@ -48,7 +48,7 @@ type Later struct {
 func Needs(t testing.TB, needs ...Need) {
 	t.Helper()
 	has := func(n Need) bool { return slices.Contains(needs, n) }
-	if list := os.Getenv(LaterEnv); list != "" && (has(Machine) || has(NoRaceDetector) && raceDetector || has(RaceDetector) && !raceDetector) {
+	if list := os.Getenv(LaterEnv); list != "" && (has(Machine) || has(NoRaceDetector) || has(RaceDetector) && !raceDetector) {
 		if err := appendTo(list, Later{t.Name(), needs}); err != nil {
 			t.Fatal(err)
 		}
