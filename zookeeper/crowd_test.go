@@ -25,9 +25,8 @@ func (m meter) Write(p []byte) (int, error) {
 }
 
 // Many goroutines want a share of a free key at once: each gets one, and what one
-// costs does not grow with the crowd.
+// costs does not grow with the crowd. The test runs alone, because it would starve the others.
 func TestACrowdSharesAFreeKey(t *testing.T) {
-	t.Parallel()
 	addr := zookeeper.SharedServer(t)
 	var requests atomic.Int64
 	b, err := zookeeper.New([]string{addr}, &zookeeper.Options{

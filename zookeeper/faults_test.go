@@ -17,6 +17,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/recipetest"
+	"github.com/pawlock/pawl/internal/storetest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/internal/workers"
 	"github.com/pawlock/pawl/zookeeper"
@@ -162,7 +163,7 @@ func survives(t *testing.T, servers ensemble) {
 			if err := other.try(t, fault.name); !errors.Is(err, pawl.ErrHeld) {
 				t.Fatalf("the other: got %v, want ErrHeld", err)
 			}
-			if err := lease.Release(t.Context()); err != nil {
+			if err := storetest.Release(t.Context(), lease); err != nil {
 				t.Errorf("Release: %v", err)
 			}
 			fault.mend(victim)
@@ -184,9 +185,13 @@ func TestAPartitionedHolderIsToldFirst(t *testing.T) {
 	for _, session := range []time.Duration{ttl*5/4 + time.Second, long} { // either may end the claim
 		t.Run(session.String(), func(t *testing.T) {
 			t.Parallel()
-			holder, other := servers.station(t, ttl, session, nil), servers.station(t, ttl, session, nil)
+			holder, other := servers.station(t, ttl, session, nil), servers.station(t, 3*time.Minute, long, nil)
 			key := session.String()
-			lease, err := holder.client.Mutex(key).Acquire(t.Context())
+			var lease *pawl.Lease
+			err := polltest.Answer(t.Context(), func() (err error) {
+				lease, err = holder.client.Mutex(key).Acquire(t.Context())
+				return err
+			})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -332,7 +337,7 @@ func TestAClosedBackendIsFinal(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := lease.Release(t.Context()); err != nil {
+	if err := storetest.Release(t.Context(), lease); err != nil {
 		t.Fatal(err)
 	}
 	b.Close()

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/internal/storetest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
@@ -48,7 +49,7 @@ func minority(t *testing.T, servers ensemble) {
 	if err != nil || next.Token().Number <= lease.Token().Number {
 		t.Fatalf("the next: got %v, %v, want a token above %d", next, err, lease.Token().Number)
 	}
-	if err := next.Release(t.Context()); err != nil {
+	if err := storetest.Release(t.Context(), next); err != nil {
 		t.Error(err)
 	}
 }

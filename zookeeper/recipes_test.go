@@ -10,8 +10,8 @@ import (
 	"github.com/pawlock/pawl/zookeeper"
 )
 
+// The recipes run alone, because their crowds and the other tests would starve each other.
 func TestRecipes(t *testing.T) {
-	t.Parallel()
 	addr := zookeeper.SharedServer(t)
 	recipetest.Run(t, recipetest.Harness{
 		New: func(t *testing.T) func() driver.Backend {
@@ -21,9 +21,9 @@ func TestRecipes(t *testing.T) {
 }
 
 func TestSharedCases(t *testing.T) {
-	t.Parallel()
 	addr := zookeeper.SharedServer(t)
 	storetest.Run(t, func() driver.Backend { return connect(t, addr) })
+	t.Parallel() // only now, because the crowd would starve the other tests of this server
 	storetest.RunWire(t, storetest.Server{
 		Addrs:   []string{addr},
 		Connect: func(t *testing.T, addrs []string) driver.Backend { return connect(t, addrs...) },

@@ -2,6 +2,7 @@
 package polltest
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"time"
@@ -9,6 +10,18 @@ import (
 
 // limit only catches a hang. It is no measure of speed.
 const limit = 2 * time.Minute
+
+// WhileMoving returns a context for work of many steps, which ends with the test, or if moved
+// is not called for two minutes. So it catches a hang, however slow the machine is.
+func WhileMoving(t testing.TB) (ctx context.Context, moved func()) {
+	ctx, cancel := context.WithCancelCause(context.Background())
+	timer := time.AfterFunc(limit, func() { cancel(errors.New("nothing has moved for two minutes")) })
+	t.Cleanup(func() {
+		timer.Stop()
+		cancel(nil)
+	})
+	return ctx, func() { timer.Reset(limit) }
+}
 
 // Until calls done until it reports true. It fails the test after two minutes.
 func Until(t testing.TB, what string, done func() bool) {

@@ -122,16 +122,14 @@ type stage struct {
 	*testing.T
 	connect func() driver.Backend
 	ttl     time.Duration
-	ctx     context.Context // ends long after everything should have come
+	ctx     context.Context // ends if nothing is acquired or released for long
+	moved   func()          // puts that off
 	prefix  string
 	virtual bool // the clock, so nothing pauses
 	traits  driver.Traits
 	sleeps  func()       // lets the next check begin
 	a, b    *pawl.Client // of two processes
 }
-
-// patience is for what has to come, however slow the machine is.
-const patience = 2 * time.Minute
 
 // shortTTL is for leases that a check outlasts. They survive a machine that stands still for
 // some seconds, so every error is a failure.
@@ -141,9 +139,7 @@ var stages atomic.Int64
 
 func newStage(t *testing.T, h Harness) *stage {
 	s := &stage{T: t, connect: h.New(t), ttl: h.TTL, virtual: h.Wrap != nil, sleeps: func() {}}
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	t.Cleanup(cancel)
-	s.ctx = ctx
+	s.ctx, s.moved = polltest.WhileMoving(t)
 	s.prefix = fmt.Sprintf("%s#%d/", t.Name(), stages.Add(1))
 	s.a, s.b = s.client(&pawl.Options{Label: "a"}), s.client(&pawl.Options{Label: "b"})
 	return s
@@ -212,10 +208,11 @@ func (s *stage) refusesShares() bool {
 
 func (s *stage) acquire(l *pawl.Lock) *pawl.Lease {
 	s.Helper()
-	lease, err := l.Acquire(s.ctx)
+	lease, err := try(s, s.answer, l.Acquire)
 	if err != nil {
 		s.Fatalf("acquire: %v", err)
 	}
+	s.moved()
 	return lease
 }
 
@@ -234,6 +231,7 @@ func (s *stage) release(lease releaser) {
 	if err := s.released(lease); err != nil {
 		s.Errorf("release: %v", err)
 	}
+	s.moved()
 }
 
 // available checks how many more holders l has room for.
@@ -272,7 +270,7 @@ func receive[T any](s *stage, ch <-chan T, what string) T {
 	case v := <-ch:
 		return v
 	case <-s.ctx.Done():
-		s.Fatalf("waited %v in vain for: %s", patience, what)
+		s.Fatalf("waited in vain for %s: %v", what, context.Cause(s.ctx))
 		panic("not reached")
 	}
 }

@@ -30,6 +30,7 @@ func multi() []check {
 								s.Errorf("%d hold both at a time", n)
 							}
 							rounds.Add(1)
+							s.moved()
 							inside.Add(-1)
 							return nil
 						})

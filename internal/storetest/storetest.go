@@ -108,8 +108,7 @@ func Crowd(t testing.TB, n int, backends ...driver.Backend) {
 	if !backends[0].Traits().Counting {
 		capacity = 1
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute+time.Duration(n)*50*time.Millisecond)
-	defer cancel()
+	ctx, moved := polltest.WhileMoving(t)
 	var clients []*pawl.Client
 	for _, b := range backends {
 		clients = append(clients, client(t, b))
@@ -125,6 +124,7 @@ func Crowd(t testing.TB, n int, backends ...driver.Backend) {
 				t.Error(err)
 				return
 			}
+			moved()
 			if got := inside.Add(1); int(got) > capacity {
 				t.Errorf("got %d holders, want at most %d", got, capacity)
 			}
