@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -214,8 +215,10 @@ func TestSentinels(t *testing.T) {
 			t.Errorf("%s: %v", url, err)
 		}
 	}
-	if v := s.Servers[0].Do("INFO", "keyspace").(string); !strings.Contains(v, "db2:keys=1,") {
-		t.Errorf("databases: got %q, want the fence of a lock in number 2", v)
+	keys := s.Servers[0].Do("EVAL", "redis.call('SELECT', 2) return redis.call('KEYS', '*')", 0).([]any)
+	keys = slices.DeleteFunc(keys, func(key any) bool { return strings.HasPrefix(key.(string), "pawl.done:") })
+	if len(keys) != 1 {
+		t.Errorf("database 2: got %q beside the receipts, want the fence of a lock", keys)
 	}
 	for url, want := range map[string]string{
 		"rediss+sentinel://locker:MARKER@" + servers + "/" + s.Name + query:                                           "WRONGPASS",
