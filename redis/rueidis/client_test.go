@@ -1,6 +1,7 @@
 package rueidis_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"testing"
@@ -28,6 +29,10 @@ func connect(t testing.TB, addr string, options ...func(*rueidis.ClientOption)) 
 	for _, set := range options {
 		set(&o)
 	}
+	// By default a greeting has five seconds, and each connection a megabyte of buffers,
+	// which is slow to get under the race detector.
+	o.Dialer.Timeout = cmp.Or(o.Dialer.Timeout, patience)
+	o.ReadBufferEachConn, o.WriteBufferEachConn = 16<<10, 16<<10
 	c, err := rueidis.NewClient(o)
 	if err != nil {
 		t.Fatal(err)

@@ -79,6 +79,7 @@ func TestDeadConnectionsAreDroppedTogether(t *testing.T) {
 		"DisableAutoPipelining": {DisableAutoPipelining: true},
 	} {
 		o.ConnWriteTimeout = time.Hour // else rueidis finds them by itself, after a while
+		o.RingScaleEachConn = 6        // the default costs each of the many connections a thousand slots
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			redistest.DeadPool(t, with(o))
