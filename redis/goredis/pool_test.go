@@ -85,7 +85,7 @@ func TestDeadConnectionsToSentinelAreDroppedTogether(t *testing.T) {
 			return rdb
 		},
 		"user": func(_ *testing.T, s *testserver.Sentinel, w *wire.Wire) goredis.UniversalClient {
-			return goredis.NewFailoverClient(&goredis.FailoverOptions{MasterName: s.Name, SentinelAddrs: s.Addrs(), Dialer: w.Dial, PoolSize: redistest.PoolSize, ReadTimeout: patience})
+			return goredis.NewFailoverClient(&goredis.FailoverOptions{MasterName: s.Name, SentinelAddrs: s.Addrs(), Dialer: w.Dial, PoolSize: redistest.PoolSize})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
