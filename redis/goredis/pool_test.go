@@ -93,7 +93,7 @@ func TestDeadConnectionsToSentinelAreDroppedTogether(t *testing.T) {
 			s, w := testserver.StartSentinel(t, testserver.SentinelOptions{Replicas: 1, Sentinels: 1, Steady: true}), new(wire.Wire)
 			t.Cleanup(w.Close)
 			rdb := connect(t, s, w)
-			user := userOf(t, rdb)
+			user := userOf(t, rdb.(*goredis.Client).WithTimeout(patience)) // the same pools, and time to fill them
 			c := &client{Backend: adapter.New(rdb), ids: driver.NewIdentity("test")}
 			defer c.Close()
 			held := c.mutex("k")
