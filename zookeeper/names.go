@@ -47,17 +47,18 @@ func sequential(name string) bool {
 
 // escape makes one name of a node of any key, and no two keys the same.
 func escape(key string) string {
-	var s strings.Builder
+	const hex = "0123456789ABCDEF"
+	name := make([]byte, 0, len(key))
 	for i := range len(key) {
 		switch c := key[i]; {
 		case 'a' <= c && c <= 'z', 'A' <= c && c <= 'Z', '0' <= c && c <= '9', c == '-', c == '_', c == '~', c == ':',
 			c == '.' && key != "." && key != "..":
-			s.WriteByte(c)
+			name = append(name, c)
 		default:
-			fmt.Fprintf(&s, "%%%02X", c)
+			name = append(name, '%', hex[c>>4], hex[c&15])
 		}
 	}
-	return s.String()
+	return string(name)
 }
 
 // unescape returns the key of a node, and false if escape made no such name.

@@ -1,6 +1,7 @@
 package zookeeper
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 )
@@ -37,6 +38,21 @@ func TestClaimsEndInANumber(t *testing.T) {
 	} {
 		if got := sequential(name); got != want {
 			t.Errorf("sequential(%q): got %v, want %v", name, got, want)
+		}
+	}
+}
+
+// The names of nodes are stored, so they are the same in every release.
+func TestTheNameOfEachByte(t *testing.T) {
+	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_~:."
+	for c := range 256 {
+		key := string([]byte{'k', byte(c)})
+		want := key
+		if !strings.Contains(plain, key[1:]) {
+			want = fmt.Sprintf("k%%%02X", c)
+		}
+		if got := escape(key); got != want {
+			t.Errorf("%q: got %q, want %q", key, got, want)
 		}
 	}
 }
