@@ -14,7 +14,7 @@ import (
 )
 
 func TestConformance(t *testing.T) {
-	t.Parallel()
+	// Not parallel, because work on the longest keys would starve the tests with a brief TTL.
 	shared := zookeeper.SharedServer(t)
 	drivertest.Run(t, drivertest.Harness{
 		New: func(t *testing.T) drivertest.Store {
