@@ -2,8 +2,6 @@ package rueidis_test
 
 import (
 	"cmp"
-	"context"
-	"errors"
 	"testing"
 	"time"
 
@@ -57,21 +55,6 @@ func newClientOf(t testing.TB, node redis.Node, o *redis.Options) *client {
 
 func (c *client) mutex(key string) driver.Claim {
 	return driver.Claim{Key: key, ID: c.ids.Next(), Weight: 1, Capacity: 1, TTL: time.Minute}
-}
-
-// lock waits in the queue until claim is granted.
-func (c *client) lock(ctx context.Context, claim driver.Claim) (driver.Grant, error) {
-	claim.Queue = true
-	for {
-		g, err := c.Acquire(ctx, claim)
-		var h *driver.HeldError
-		if !errors.As(err, &h) {
-			return g, err
-		}
-		if err := c.Wait(ctx, claim, h); err != nil {
-			return g, err
-		}
-	}
 }
 
 // must returns claim with its grant.
