@@ -3,7 +3,7 @@ module github.com/pawlock/pawl/etcd
 go 1.26.0
 
 require (
-	github.com/pawlock/pawl v0.0.0-20261226084111-72d7ba2b6d48
+	github.com/pawlock/pawl v0.0.0-20261226091327-629ba3ea5dcf
 	go.etcd.io/etcd/api/v3 v3.7.4
 	go.etcd.io/etcd/client/v3 v3.7.4
 	go.uber.org/zap v1.28.0

@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/nats-io/nats.go v1.56.0
-	github.com/pawlock/pawl v0.0.0-20261226084111-72d7ba2b6d48
+	github.com/pawlock/pawl v0.0.0-20261226091327-629ba3ea5dcf
 )
 
 require (

@@ -3,7 +3,7 @@ module github.com/pawlock/pawl/adapters/tusdlock
 go 1.26.0
 
 require (
-	github.com/pawlock/pawl v0.0.0-20261226084111-72d7ba2b6d48
+	github.com/pawlock/pawl v0.0.0-20261226091327-629ba3ea5dcf
 	github.com/tus/tusd/v2 v2.9.1
 )
 
