@@ -151,7 +151,7 @@ func (p *play) serve(n int) {
 		h := p.queue[0]
 		p.await(h)
 		if p.queue = p.queue[1:]; len(p.queue) > 0 && p.queue[0].writer && !h.writer {
-			p.settle() // a reader that overtakes the writer has time to do so
+			p.settleWithin(callLimit) // a reader that overtakes the writer has time to do so
 		}
 		p.release(h)
 	}

@@ -163,10 +163,12 @@ func (p *play) step(name string, f func()) {
 }
 
 // settle gives the clients a moment for their work in the background, such as opening a watch.
-func (p *play) settle() {
-	const maxRounds = 40
+func (p *play) settle() { p.settleWithin(wakeEvery) }
+
+// settleWithin returns when the clients have been quiet for a moment, or after about limit.
+func (p *play) settleWithin(limit time.Duration) {
 	last := -1
-	for range maxRounds {
+	for range limit / quietTime {
 		traffic, underway := p.activity()
 		if traffic == last && underway == 0 {
 			return

@@ -29,8 +29,9 @@ var scenarios = []scenario{
 	{name: "once", story: once},
 }
 
-// crowdReaders is enough for each store to take its shortcuts for a crowd.
-const crowdReaders = 8
+// crowdReaders is one more than a store needs to take its shortcuts for a crowd. So the last reader
+// joins through them, and they are ready when it waits.
+const crowdReaders = 9
 
 // enqueueReaders lets the readers of a crowd wait, and returns how many they are.
 func (p *play) enqueueReaders() int {
@@ -67,9 +68,11 @@ func try(p *play) {
 func wait(p *play) {
 	first := p.acquire(p.rival, writer)
 	readers := p.enqueueReaders()
-	p.step("behind", func() { p.enqueue(p.rival, writer) })
 	var h *hold
-	p.step("join", func() { h = p.enqueue(p.subject, size(p.setting != crowd)) })
+	p.step("join", func() { // one step for both, because the subject may hear of the writer late
+		p.enqueue(p.rival, writer)
+		h = p.enqueue(p.subject, size(p.setting != crowd))
+	})
 	p.step("advance", func() {
 		p.release(first)
 		p.serve(readers)
