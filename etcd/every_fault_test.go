@@ -3,6 +3,7 @@ package etcd
 import (
 	"context"
 	"errors"
+	"fmt"
 	"path"
 	"slices"
 	"strings"
@@ -113,7 +114,7 @@ func (i injector) stream(ctx context.Context, d *grpc.StreamDesc, cc *grpc.Clien
 	if err != nil {
 		return nil, err
 	}
-	return watchStream{s, i.in.Stream()}, nil
+	return watchStream{s, i.in.Stream(), make(map[string]int)}, nil
 }
 
 // A keepAliveStream has one request and its answer.
@@ -148,9 +149,12 @@ func (s *keepAliveStream) RecvMsg(m any) error {
 	return asStatus(err)
 }
 
+// A watchStream carries all watches of a client. Several of them may get the same event, in any
+// order. So an event is numbered once, and its fault strikes all of them.
 type watchStream struct {
 	grpc.ClientStream
 	events *faulttest.Stream
+	copies map[string]int // by revision and key
 }
 
 func (s watchStream) RecvMsg(m any) error {
@@ -158,7 +162,11 @@ func (s watchStream) RecvMsg(m any) error {
 	if w, ok := m.(*pb.WatchResponse); ok && err == nil {
 		var events []*mvccpb.Event
 		for _, e := range w.Events {
-			events = append(events, slices.Repeat([]*mvccpb.Event{e}, s.events.Copies("event-"+e.Type.String()))...)
+			id := fmt.Sprint(e.Kv.ModRevision, " ", string(e.Kv.Key))
+			if _, seen := s.copies[id]; !seen {
+				s.copies[id] = s.events.Copies("event-" + e.Type.String())
+			}
+			events = append(events, slices.Repeat([]*mvccpb.Event{e}, s.copies[id])...)
 		}
 		w.Events = events
 	}

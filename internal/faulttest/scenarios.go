@@ -73,6 +73,9 @@ func wait(p *play) {
 		p.enqueue(p.rival, writer)
 		h = p.enqueue(p.subject, size(p.setting != crowd))
 	})
+	if p.setting == crowd {
+		p.enqueue(p.subject, reader) // a client ends its shortcuts with its last waiter, so h must not be that
+	}
 	p.step("advance", func() {
 		p.release(first)
 		p.serve(readers)
