@@ -3,7 +3,7 @@ module github.com/pawlock/pawl/redis/rueidis
 go 1.26.0
 
 require (
-	github.com/pawlock/pawl v0.0.0-20261226091753-6eb9e4dad263
+	github.com/pawlock/pawl v0.0.0-20261226092015-c83544c93097
 	github.com/redis/rueidis v1.0.80
 )
 
