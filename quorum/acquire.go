@@ -9,6 +9,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/ballot"
 	"github.com/pawlock/pawl/internal/dice"
+	"github.com/pawlock/pawl/internal/workers"
 )
 
 // When the nodes are split between several that all came at once, none of them
@@ -56,7 +57,7 @@ func (b *Backend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, er
 			return g, err
 		}
 		window := min(max(b.now()-began, minPause)<<splits, b.timeout(c.TTL))
-		if pause(ctx, dice.N(ctx, window)) != nil {
+		if workers.Sleep(ctx, dice.N(ctx, window)) != nil {
 			return g, err
 		}
 	}
@@ -245,17 +246,5 @@ func (h *attempt) grant(c driver.Claim) driver.Grant {
 		Ref:    h.ref(),
 		Now:    h.nodeTime,
 		Notice: h.notice,
-	}
-}
-
-// pause sleeps for d unless ctx ends.
-func pause(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
 	}
 }

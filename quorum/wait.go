@@ -6,6 +6,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/dice"
+	"github.com/pawlock/pawl/internal/workers"
 )
 
 // Wait polls so often when no node tells that there is room: for a while after
@@ -67,7 +68,7 @@ func (b *Backend) Wait(ctx context.Context, c driver.Claim, held *driver.HeldErr
 	}
 	if losses > 1 {
 		window := min(minPause<<min(losses, maxGrowth), b.timeout(c.TTL))
-		return pause(ctx, dice.N(ctx, window))
+		return workers.Sleep(ctx, dice.N(ctx, window))
 	}
 	return nil
 }

@@ -1,12 +1,12 @@
 package record
 
 import (
-	"context"
 	"math"
 	"slices"
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/workers"
 )
 
 // A swap succeeds only if nobody has written since its load. So clients that write a key without a
@@ -148,15 +148,9 @@ func (k *known) dropResting(batch []*request, clock time.Time) []*request {
 
 // rest waits for d, and returns the answer to r if its caller leaves before.
 func (r *request) rest(d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-r.ctx.Done():
+	err := workers.Sleep(r.ctx, d)
+	if err == nil || r.unsure() { // then the outcome is unknown
+		return err
 	}
-	if r.unsure() {
-		return context.Cause(r.ctx) // the outcome is unknown
-	}
-	return refused(context.Cause(r.ctx))
+	return refused(err)
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/doubt"
 	"github.com/pawlock/pawl/internal/storehttp"
+	"github.com/pawlock/pawl/internal/workers"
 )
 
 // The folders below the prefix. No name in them has a slash, so two prefixes share no object.
@@ -109,10 +110,10 @@ func (b *Bucket) put(ctx context.Context, name, old string, data []byte) (Object
 			case a.Status == http.StatusConflict && (code == "ConditionalRequestConflict" || code == "OperationAborted"):
 				// The other write may be a copy of ours that a proxy has sent. A read could come too
 				// early to show it. So ask again, until the server has decided about the condition.
-				if err = pause(ctx, 10*time.Millisecond<<try); err == nil && try+1 < conflicts {
+				if workers.Sleep(ctx, upToTwice(10*time.Millisecond<<try)) == nil && try+1 < conflicts {
 					continue
 				}
-				return Object{}, cmp.Or(err, fmt.Errorf("the server says again and again that another write of %q is under way (%s)", b.Prefix+name, code))
+				return Object{}, cmp.Or(ctx.Err(), fmt.Errorf("the server says again and again that another write of %q is under way (%s)", b.Prefix+name, code))
 			}
 			err = b.explain(a, PutObject, name)
 		} else if a, ok := errors.AsType[*storehttp.Answer](err); ok && a.Status/100 == 4 && a.Status != http.StatusTooManyRequests {
@@ -125,17 +126,7 @@ func (b *Bucket) put(ctx context.Context, name, old string, data []byte) (Object
 	}
 }
 
-// pause waits for between d and twice as long.
-func pause(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d + rand.N(d))
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
+func upToTwice(d time.Duration) time.Duration { return d + rand.N(d) }
 
 // Delete removes an object. Locks never need that.
 func (b *Bucket) Delete(ctx context.Context, name string) error {
@@ -174,7 +165,7 @@ func (b *Bucket) send(ctx context.Context, method, path string, body []byte, hea
 	for try := 1; ; try++ {
 		a, err := b.requests.Do(ctx, storehttp.Request{Method: method, URL: b.URL + path, Header: header, Body: body})
 		// S3 fails now and then, and one such read must not end a list of thousands.
-		if err != nil || method != http.MethodGet || a.Status < 500 || a.Status == http.StatusNotImplemented || try == readTries || pause(ctx, 50*time.Millisecond) != nil {
+		if err != nil || method != http.MethodGet || a.Status < 500 || a.Status == http.StatusNotImplemented || try == readTries || workers.Sleep(ctx, upToTwice(50*time.Millisecond)) != nil {
 			return a, unconnected(err)
 		}
 	}

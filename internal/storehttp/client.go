@@ -15,6 +15,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/doubt"
+	"github.com/pawlock/pawl/internal/workers"
 )
 
 const (
@@ -82,7 +83,7 @@ func (c *Client) Do(ctx context.Context, r Request) (*Answer, error) {
 			return nil, a
 		}
 		pause := firstPause << min(tries-1, maxUnnamedTries)
-		if err := sleep(ctx, pause/2+rand.N(pause/2)); err != nil {
+		if err := workers.Sleep(ctx, pause/2+rand.N(pause/2)); err != nil {
 			return nil, fmt.Errorf("%w: %w", a, err)
 		}
 	}
@@ -151,17 +152,8 @@ func (c *Client) awaitRetryAfter(ctx context.Context) error {
 		if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= d {
 			return refusal // at the deadline the caller would only hear of a timeout
 		}
-		if err := sleep(ctx, d); err != nil {
+		if err := workers.Sleep(ctx, d); err != nil {
 			return fmt.Errorf("%w: %w", refusal, err)
 		}
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
 	}
 }

@@ -124,6 +124,18 @@ func Why(ctx context.Context) error {
 	return fmt.Errorf("%w: %w", err, cause)
 }
 
+// Sleep waits for d. If ctx ends first, it returns the cause of that.
+func Sleep(ctx context.Context, d time.Duration) error {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
 // Workers run each function on a goroutine of its own, which then waits for the next one. A
 // new goroutine has to grow its stack for each request.
 // The zero value keeps no goroutines.
