@@ -19,6 +19,6 @@ func leaseName(key string) string {
 }
 
 func looksHashed(name string) bool {
-	hash := name[strings.LastIndexByte(name, '-')+1:]
-	return strings.HasPrefix(name, hashedPrefix) && len(hash) == 32 && strings.Trim(hash, "0123456789abcdef") == ""
+	_, hashed := storehttp.CutHash(name)
+	return hashed && strings.HasPrefix(name, hashedPrefix)
 }

@@ -63,7 +63,7 @@ func (l *line) fitsNotice(id string, n driver.Notice, limit int) error {
 
 // size returns the most bytes that the record of l can take without a new part.
 func (l *line) size() int {
-	size, lastID := recordBytes+textBytes(l.key), textBytes(l.LastID)
+	size := recordBytes + textBytes(l.key) + textBytes(l.LastID)
 	for i := range l.Entries {
 		c := &l.Entries[i].Claim
 		size += entryBytes + textBytes(c.ID) + textBytes(c.Label)
@@ -74,7 +74,7 @@ func (l *line) size() int {
 	for _, n := range l.backlogs {
 		size += backlogBytes + textBytes(n.After)
 	}
-	return size + lastID
+	return size
 }
 
 // textBytes returns the most bytes that s takes in JSON, without its quotes.

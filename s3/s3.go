@@ -70,10 +70,7 @@ type objects struct {
 }
 
 // The name of an object has the first bytes of its key, a dash and a hash.
-const (
-	readable   = 100
-	hashLength = 32
-)
+const readable = 100
 
 func objectName(key string) string { return s3api.Locks + storehttp.Name(key, readable) }
 
@@ -132,8 +129,8 @@ func (s *objects) List(ctx context.Context, prefix string) iter.Seq2[record.Obje
 // isLock reports whether name ends with a hash, as those of objectName do. A console leaves an empty
 // object for each folder that it makes.
 func isLock(name string) bool {
-	hash := name[strings.LastIndexByte(name, '-')+1:]
-	return len(hash) == hashLength && strings.Trim(hash, "0123456789abcdef") == ""
+	_, hashed := storehttp.CutHash(name)
+	return hashed
 }
 
 func (s *objects) getAll(ctx context.Context, names []string) ([]record.Object, error) {
@@ -142,7 +139,7 @@ func (s *objects) getAll(ctx context.Context, names []string) ([]record.Object, 
 	for i, name := range names {
 		all.Go(func() {
 			found[i], errs[i] = s.get(ctx, name)
-			if key := name[len(s3api.Locks) : len(name)-hashLength-1]; objectName(key) == name {
+			if key, _ := storehttp.CutHash(strings.TrimPrefix(name, s3api.Locks)); objectName(key) == name {
 				found[i].Key = key // so a damaged object of a plain key shows in the list, and does not end it
 			}
 		})

@@ -3,6 +3,7 @@ package storehttp
 import (
 	"crypto/sha256"
 	"fmt"
+	"strings"
 )
 
 // Slug returns the first n bytes of key in lower case, with a dash for all but letters and digits.
@@ -25,4 +26,13 @@ func Slug(key string, n int) string {
 func Name(key string, n int) string {
 	sum := sha256.Sum256([]byte(key))
 	return fmt.Sprintf("%s-%x", Slug(key, n), sum[:16])
+}
+
+// CutHash returns the slug in a name, and whether name ends with a hash as those of Name do.
+func CutHash(name string) (slug string, ok bool) {
+	dash := strings.LastIndexByte(name, '-')
+	if hash := name[dash+1:]; dash < 0 || len(hash) != 32 || strings.Trim(hash, "0123456789abcdef") != "" {
+		return "", false
+	}
+	return name[:dash], true
 }
