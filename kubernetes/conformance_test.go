@@ -2,13 +2,13 @@ package kubernetes_test
 
 import (
 	"net/http"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/driver/drivertest"
+	"github.com/pawlock/pawl/internal/backendtest"
 	"github.com/pawlock/pawl/internal/recipetest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
@@ -29,7 +29,7 @@ func TestConformance(t *testing.T) {
 							stalls[b] = wire
 							return b
 						},
-						Stall: func(b driver.Backend, d time.Duration) { stalls[b].until.Store(time.Now().Add(d).UnixNano()) },
+						Stall: func(b driver.Backend, d time.Duration) { stalls[b].Stall(d) },
 					}
 				},
 				Wrap: synctest.Test, TTL: 2 * time.Second,
@@ -40,26 +40,15 @@ func TestConformance(t *testing.T) {
 
 // A stalled transport carries requests out late, even if their sender has given up.
 type stalled struct {
-	to    http.RoundTripper
-	until atomic.Int64
+	to http.RoundTripper
+	backendtest.Delay
 }
 
 func (s *stalled) RoundTrip(r *http.Request) (*http.Response, error) {
-	wait := time.Until(time.Unix(0, s.until.Load()))
-	if wait <= 0 || verbOf(r) == "watch" {
+	if verbOf(r) == "watch" || r.Context().Err() != nil {
 		return s.to.RoundTrip(r)
 	}
-	send, answer := repeatable(s.to, r), make(chan *http.Response, 1)
-	time.AfterFunc(wait, func() {
-		resp, _ := send()
-		answer <- resp
-	})
-	select {
-	case resp := <-answer:
-		return resp, nil
-	case <-r.Context().Done():
-		return nil, r.Context().Err()
-	}
+	return backendtest.Send(r.Context(), &s.Delay, repeatable(s.to, r))
 }
 
 func TestRecipes(t *testing.T) {

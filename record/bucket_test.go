@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backendtest"
 	"github.com/pawlock/pawl/record"
 )
 
@@ -119,15 +120,15 @@ func (w watchedBucket) Watch(_, id string) (<-chan struct{}, func()) {
 // wiredObjects delay what a client sends, as a wire does.
 type wiredObjects struct {
 	record.Objects
-	wire *wire
+	delay *backendtest.Delay
 }
 
 func (w wiredObjects) Get(ctx context.Context, key string) (record.Object, error) {
-	return send(ctx, w.wire, func() (record.Object, error) { return w.Objects.Get(ctx, key) })
+	return backendtest.Send(ctx, w.delay, func() (record.Object, error) { return w.Objects.Get(ctx, key) })
 }
 
 func (w wiredObjects) Put(ctx context.Context, key, old string, c record.Change) (string, time.Time, error) {
-	o, err := send(ctx, w.wire, func() (record.Object, error) { return put(ctx, w.Objects, key, old, c) })
+	o, err := backendtest.Send(ctx, w.delay, func() (record.Object, error) { return put(ctx, w.Objects, key, old, c) })
 	return o.Version, o.Date, err
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/driver/drivertest"
+	"github.com/pawlock/pawl/internal/backendtest"
 	"github.com/pawlock/pawl/internal/faulttest"
 	"github.com/pawlock/pawl/internal/recipetest"
 	"github.com/pawlock/pawl/internal/testserver"
@@ -20,10 +21,10 @@ func TestConformanceOfObjects(t *testing.T) {
 			drivertest.Run(t, drivertest.Harness{
 				New: func(*testing.T) drivertest.Store {
 					s := newBucket()
-					wires := make(map[driver.Backend]*wire)
+					wires := make(map[driver.Backend]*backendtest.Delay)
 					return drivertest.Store{
 						Connect: func() driver.Backend {
-							w := new(wire)
+							w := new(backendtest.Delay)
 							var o record.Objects = wiredObjects{s, w}
 							if watched {
 								o = watchedBucket{o, s}
@@ -32,7 +33,7 @@ func TestConformanceOfObjects(t *testing.T) {
 							wires[b] = w
 							return b
 						},
-						Stall: func(b driver.Backend, d time.Duration) { wires[b].stall(d) },
+						Stall: func(b driver.Backend, d time.Duration) { wires[b].Stall(d) },
 					}
 				},
 				Wrap:   synctest.Test,

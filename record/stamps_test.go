@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backendtest"
 	"github.com/pawlock/pawl/record"
 )
 
@@ -252,9 +253,9 @@ func TestAWriteChangesOnlyTheStampOfItsClaim(t *testing.T) {
 
 func TestASlowReadMakesNoTokenFromTheFuture(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, w := newBucket(), new(wire)
+		s, w := newBucket(), new(backendtest.Delay)
 		b := s.through(wiredObjects{s, w})
-		w.stall(4 * time.Second)
+		w.Stall(4 * time.Second)
 		if err := b.Release(t.Context(), acquire(t, b, mutex("k", time.Minute))); err != nil {
 			t.Fatal(err)
 		}

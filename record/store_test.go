@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backendtest"
 	"github.com/pawlock/pawl/record"
 )
 
@@ -100,8 +101,7 @@ func (w waker) Watch(_, id string) (<-chan struct{}, func()) {
 // gone meanwhile.
 type wire struct {
 	record.Store
-	mu    sync.Mutex
-	until time.Time // guarded by mu
+	delay backendtest.Delay
 }
 
 // A wakingWire is a wire to a store that tells waiters to look.
@@ -110,44 +110,14 @@ type wakingWire struct {
 	record.Watcher
 }
 
-func (w *wire) stall(d time.Duration) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.until = time.Now().Add(d)
-}
-
-func send[T any](ctx context.Context, w *wire, request func() (T, error)) (T, error) {
-	w.mu.Lock()
-	delay := time.Until(w.until)
-	w.mu.Unlock()
-	if delay <= 0 {
-		return request()
-	}
-	var (
-		answer T
-		err    error
-	)
-	done := make(chan struct{})
-	go func() {
-		time.Sleep(delay)
-		answer, err = request()
-		close(done)
-	}()
-	select {
-	case <-done:
-		return answer, err
-	case <-ctx.Done():
-		var none T
-		return none, ctx.Err()
-	}
-}
+func (w *wire) stall(d time.Duration) { w.delay.Stall(d) }
 
 func (w *wire) Load(ctx context.Context, key string) (record.Record, error) {
-	return send(ctx, w, func() (record.Record, error) { return w.Store.Load(ctx, key) })
+	return backendtest.Send(ctx, &w.delay, func() (record.Record, error) { return w.Store.Load(ctx, key) })
 }
 
 func (w *wire) Swap(ctx context.Context, key, old string, write record.Write) (string, error) {
-	return send(ctx, w, func() (string, error) { return w.Store.Swap(ctx, key, old, write) })
+	return backendtest.Send(ctx, &w.delay, func() (string, error) { return w.Store.Swap(ctx, key, old, write) })
 }
 
 var traits = driver.Traits{

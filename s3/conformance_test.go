@@ -4,13 +4,13 @@ import (
 	"context"
 	"net/http"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/driver/drivertest"
+	"github.com/pawlock/pawl/internal/backendtest"
 	"github.com/pawlock/pawl/internal/faulttest"
 	"github.com/pawlock/pawl/internal/recipetest"
 	"github.com/pawlock/pawl/internal/s3test"
@@ -54,15 +54,15 @@ func acquire(t *testing.T, b driver.Backend, key string) driver.Claim {
 func TestConformance(t *testing.T) {
 	drivertest.Run(t, drivertest.Harness{
 		New: func(t *testing.T) drivertest.Store {
-			server, stalls := new(s3test.Server), make(map[driver.Backend]*atomic.Int64)
+			server, stalls := new(s3test.Server), make(map[driver.Backend]*backendtest.Delay)
 			return drivertest.Store{
 				Connect: func() driver.Backend {
-					until := new(atomic.Int64)
-					b := open(t, stalling(server, until), "a/b")
-					stalls[b] = until
+					delay := new(backendtest.Delay)
+					b := open(t, stalling(server, delay), "a/b")
+					stalls[b] = delay
 					return b
 				},
-				Stall: func(b driver.Backend, d time.Duration) { stalls[b].Store(time.Now().Add(d).UnixNano()) },
+				Stall: func(b driver.Backend, d time.Duration) { stalls[b].Stall(d) },
 			}
 		},
 		Wrap: synctest.Test, TTL: time.Second,
@@ -70,20 +70,14 @@ func TestConformance(t *testing.T) {
 	})
 }
 
-// stalling returns a client whose requests reach h no sooner than until, even if their sender has left.
-func stalling(h http.Handler, until *atomic.Int64) *http.Client {
+// stalling returns a client whose requests reach h when delay lets them, even if their sender has left.
+func stalling(h http.Handler, delay *backendtest.Delay) *http.Client {
 	return &http.Client{Transport: s3test.Transport(func(r *http.Request) (*http.Response, error) {
 		if err := r.Context().Err(); err != nil {
 			return nil, err
 		}
-		do, answer := s3test.Prepare(h, r), make(chan *http.Response, 1)
-		time.AfterFunc(time.Until(time.Unix(0, until.Load())), func() { answer <- do() })
-		select {
-		case resp := <-answer:
-			return resp, nil
-		case <-r.Context().Done():
-			return nil, r.Context().Err()
-		}
+		do := s3test.Prepare(h, r)
+		return backendtest.Send(r.Context(), delay, func() (*http.Response, error) { return do(), nil })
 	})}
 }
 

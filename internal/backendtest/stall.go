@@ -11,54 +11,68 @@ import (
 // Stallable returns b with requests that Stall can delay.
 func Stallable(b driver.Backend) driver.Backend { return &slow{Backend: b} }
 
-// A slow backend delays an Acquire, and delivers it even if its sender has gone. A paused
-// server does the same with the requests in its socket.
-type slow struct {
-	driver.Backend
+// A Delay holds back the requests of one client. The zero value holds back none.
+type Delay struct {
 	mu    sync.Mutex
 	until time.Time // guarded by mu
 }
 
-// Stall is drivertest.Store.Stall for a backend from Stallable.
-func Stall(b driver.Backend, d time.Duration) {
-	s := b.(*slow)
+// Stall holds requests back until d from now.
+func (s *Delay) Stall(d time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.until = time.Now().Add(d)
 }
 
+func (s *Delay) left() time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return time.Until(s.until)
+}
+
+// Send makes a request when s lets it, even if its sender has gone. A paused server does the same
+// with the requests in its socket.
+func Send[T any](ctx context.Context, s *Delay, request func() (T, error)) (T, error) {
+	delay := s.left()
+	if delay <= 0 {
+		return request()
+	}
+	var (
+		answer T
+		err    error
+	)
+	done := make(chan struct{})
+	go func() {
+		time.Sleep(delay)
+		answer, err = request()
+		close(done)
+	}()
+	select {
+	case <-done:
+		return answer, err
+	case <-ctx.Done():
+		var none T
+		return none, ctx.Err()
+	}
+}
+
+// A slow backend delays an Acquire and a Release.
+type slow struct {
+	driver.Backend
+	delay Delay
+}
+
+// Stall is drivertest.Store.Stall for a backend from Stallable.
+func Stall(b driver.Backend, d time.Duration) { b.(*slow).delay.Stall(d) }
+
 // Release implements driver.Backend. It comes back when the store does, whatever its
 // context says.
 func (s *slow) Release(ctx context.Context, c driver.Claim) error {
-	s.mu.Lock()
-	delay := time.Until(s.until)
-	s.mu.Unlock()
-	time.Sleep(delay)
+	time.Sleep(s.delay.left())
 	return s.Backend.Release(ctx, c)
 }
 
 // Acquire implements driver.Backend.
 func (s *slow) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, error) {
-	s.mu.Lock()
-	delay := time.Until(s.until)
-	s.mu.Unlock()
-	if delay <= 0 {
-		return s.Backend.Acquire(ctx, c)
-	}
-	type answer struct {
-		driver.Grant
-		error
-	}
-	arrived := make(chan answer, 1)
-	go func() {
-		time.Sleep(delay)
-		g, err := s.Backend.Acquire(ctx, c)
-		arrived <- answer{g, err}
-	}()
-	select {
-	case a := <-arrived:
-		return a.Grant, a.error
-	case <-ctx.Done():
-		return driver.Grant{}, ctx.Err()
-	}
+	return Send(ctx, &s.delay, func() (driver.Grant, error) { return s.Backend.Acquire(ctx, c) })
 }
