@@ -167,7 +167,7 @@ func (e *exam) guarantees() {
 	const fenced = "the last token is in the Lease"
 	durable := doctor.Holds("etcd has each grant on disk before the server answers")
 	e.Conclude([4]doctor.Guarantee{
-		{Fault: doctor.ClockJump, Exclusion: doctor.Holds("if it is set by less than a day, and the clients' clocks agree"), Fencing: doctor.Holds(fenced), Liveness: doctor.Holds("")},
+		{Fault: doctor.ClockJump, Exclusion: doctor.Holds("if the clients' clocks agree"), Fencing: doctor.Holds(fenced), Liveness: doctor.Holds("")},
 		{Fault: doctor.Restart, Exclusion: durable, Fencing: doctor.Holds(fenced), Liveness: doctor.Holds("when an API server is back")},
 		{Fault: doctor.Failover, Exclusion: doctor.Holds("a majority of etcd has each grant"), Fencing: doctor.Holds(fenced),
 			Liveness: doctor.Cell{Answer: doctor.Unsure, Why: "Kubernetes does not tell how many servers its control plane has"}},

@@ -146,7 +146,7 @@ func (e *exam) guarantees() {
 	}
 	const kept = "if the server keeps each write that it has answered"
 	e.Conclude([4]doctor.Guarantee{
-		{Fault: doctor.ClockJump, Exclusion: swap("unless the clients' clocks are wrong too, or it jumps by a day"), Fencing: swap("the last token is in the object"), Liveness: doctor.Holds("")},
+		{Fault: doctor.ClockJump, Exclusion: swap("unless the clients' clocks are wrong too"), Fencing: swap("the last token is in the object"), Liveness: doctor.Holds("")},
 		{Fault: doctor.Restart, Exclusion: swap(kept), Fencing: swap(kept), Liveness: doctor.Holds("when the server is back")},
 		{Fault: doctor.Failover, Exclusion: swap(kept + ", and no replica of the bucket takes over"), Fencing: swap(kept), Liveness: doctor.Cell{Answer: doctor.Unsure, Why: "S3 does not tell how many servers have the bucket"}},
 		{Fault: doctor.Partition, Exclusion: swap("one bucket decides"), Fencing: swap(""), Liveness: doctor.Holds("for clients that reach the bucket")},
