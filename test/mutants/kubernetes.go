@@ -32,6 +32,18 @@ func kubernetesMutants() []mutant {
 			" && statusOf(a).Details.Kind == kind",
 			` && kind == "leases"`}},
 			test("TestAnswersThatAreNoLease")},
+		{"a user who may not patch creates a Lease", "kubernetes/api.go", []change{{
+			"if c.patchChecked.Load() {",
+			"if true {"}},
+			suite{"kubernetes/kubeconfig", "TestAMissingRightNamesItsVerb"}},
+		{"a Lease that a webhook has changed is a grant", "kubernetes/store.go", []change{{
+			"if !l.shows(c) {",
+			"if false {"}},
+			test("TestAnswersThatAreNoLease")},
+		{"a Lease of a coordinated election is a lock", "kubernetes/store.go", []change{{
+			"if l.coordinated() {",
+			"if false {"}},
+			test("TestAnswersThatAreNoLease")},
 		{"a sweep deletes any version of a Lease", sweep, []change{{
 			`, "resourceVersion": l.Metadata.ResourceVersion`,
 			""}},

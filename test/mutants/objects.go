@@ -8,6 +8,9 @@ func objectMutants() []mutant {
 	http := func(name, from, to, test string) mutant {
 		return mutant{"storehttp: " + name, "internal/storehttp/client.go", []change{{from, to}}, suite{"internal/storehttp", test}}
 	}
+	line := func(name, from, to string) mutant {
+		return mutant{"objects: " + name, "driver/line.go", []change{{from, to}}, suite{"record", "TestAForeignHolder"}}
+	}
 	const (
 		early      = "TestNoClaimEndsEarlyWhileOneKindOfClockIsRight"
 		paused     = "TestAGrantAfterAPauseOfTheMachineLastsForItsTTL"
@@ -34,6 +37,9 @@ func objectMutants() []mutant {
 		in("objectstore.go", "a claim that a rival has ended is granted", "if b.stampedBy(sent.write()) < sent.stampedBy(sent.write()) {", "if false {", paused),
 		in("attempt.go", "a token is from the latest time that the store may have", "latest.Wall = now.Wall //", "_ = now //", "TestASlowReadMakesNoTokenFromTheFuture"),
 		in("objectbody.go", "our holder outlasts a foreign one", "return e.Held || e.ID == f.ID", "return e.ID == f.ID", "TestAForeignHolder"),
+		line("a foreign holder with our ID is a grant", "(l.Entries[i].Kept || l.Entries[i].Foreign):", "l.Entries[i].Kept:"),
+		line("a foreign holder with our ID is renewed", "|| l.Entries[i].Foreign || l.Entries[i].Claim", "|| l.Entries[i].Claim"),
+		line("a release ends a foreign holder", "if i >= 0 && l.Entries[i].Foreign {", "if false {"),
 		in("objectbody.go", "any JSON is a record", `case b.Key == "" || b.write() == "":`, "case false:", "TestADamagedObjectIsNotOverwritten"),
 		in("size.go", "newcomers leave no room", "room := limit / 4 * 3", "room := limit", "TestAFullObjectRefusesNewcomersAndServesTheOthers"),
 		in("size.go", "a backlog overfills a record", "room = limit / 8 * 7", "return nil", "TestReadersFromABacklogDoNotOverfillAnObject"),

@@ -22,6 +22,9 @@ func s3Mutants() []mutant {
 		{"the probe of S3 takes any error for a refusal", probe, []change{{
 			"driver.ErrUnsupported, header)\n	}\n	return err", "driver.ErrUnsupported, header)\n	}\n	_ = err\n	return nil"}},
 			suite{"s3", "TestAProbeInDoubtProvesNothing"}},
+		{"the probe of S3 overwrites the object of another program", probe, []change{{
+			`if o.ETag != "" && !bytes.HasPrefix(`, `if false && !bytes.HasPrefix(`}},
+			suite{"s3", "TestTheProbeOverwritesNoObjectOfAnotherProgram"}},
 		{"a slash makes another prefix of S3", "internal/s3api/names.go", []change{{
 			`case "", ".":`, `case ".":`}},
 			suite{"s3", "TestSpellingsOfAPrefixAreOneLockAndOtherPrefixesAreNot"}},
