@@ -122,7 +122,10 @@ func (b *backend) attempt(k *known, batch []*request) (again []*request) {
 		answer(batch)
 		return nil
 	case w.Grants:
-		return k.dropStalled(batch, clock)
+		batch = k.dropStalled(batch, clock)
+	}
+	if k.rival.After(sent) {
+		return k.backOff(batch, time.Since(sent))
 	}
 	return batch
 }

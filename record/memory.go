@@ -5,6 +5,7 @@ import (
 	"context"
 	"maps"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/pawlock/pawl/internal/backlog"
@@ -29,11 +30,13 @@ type known struct {
 	waiters backlog.Waiters
 	users   int           // goroutines between enter and leave; guarded by memory.mu
 	poke    chan struct{} // tells an owner that pauses of a new request
+	size    atomic.Int64  // of state, for others than the owner
 
 	mu      sync.Mutex
-	owned   bool              // guarded by mu
-	pending [lanes][]*request // guarded by mu
-	called  time.Time         // when the owner began, or last called the store; guarded by mu
+	owned   bool                 // guarded by mu
+	pending [lanes][]*request    // guarded by mu
+	called  time.Time            // when the owner began, or last called the store; guarded by mu
+	pauses  map[string]time.Time // by claim: when a backoff ends that has outlasted its request; guarded by mu
 
 	// The rest is the owner's.
 	line      *line          // as the record has it; changes are made to a clone
@@ -125,6 +128,7 @@ func (k *known) keep(r Record, clock reading) error {
 			k.othersLast, k.rival = l.Last, clock.at
 		}
 		k.line, k.version, k.state = l, r.Version, r.State
+		k.size.Store(int64(len(r.State)))
 	}
 	// The store may read its clock first, and then a record that was written after that.
 	behind := k.line.clock - k.line.ahead - time.Duration(r.Now.UnixNano())

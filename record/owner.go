@@ -50,9 +50,11 @@ type request struct {
 	applied bool // it may be in a swap; guarded by known.mu
 
 	// The rest is the owner's.
-	answer    error  // of op; it counts when the store has confirmed the record
-	granted   bool   // by op
-	onlyTries bool   // op takes no place in the queue
+	answer    error // of op; it counts when the store has confirmed the record
+	granted   bool  // by op
+	onlyTries bool  // op takes no place in the queue
+	onlyReads bool  // op neither takes nor renews a place in the queue
+	backoffs  int
 	loadedBy  *known // which has loaded its record since the request came
 	swaps     swaps
 	stall     stall
@@ -85,6 +87,9 @@ func (b *backend) submit(ctx context.Context, key string, r *request, op func(*l
 func (b *backend) await(at seat, r *request) error {
 	ctx, k := r.ctx, b.memory.enter(at)
 	defer b.memory.leave(k)
+	if d := k.pauseLeft(r.id); d > 0 {
+		return resting(d)
+	}
 	if r.lane == asking && k.waiters.Hides(r.id) {
 		r.lane = staying
 	}

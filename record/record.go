@@ -151,6 +151,9 @@ func (b *backend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, er
 		if err := l.fitsClaim(c, now, b.maxSize); err != nil {
 			return err
 		}
+		if r.onlyReads && !l.Ready(c, now) {
+			return l.refusal(c, now)
+		}
 		asked := c
 		asked.Queue = c.Queue && !r.onlyTries
 		g, err = l.edit.Acquire(asked)

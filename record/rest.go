@@ -126,10 +126,8 @@ func (k *known) dropResting(batch []*request, clock time.Time) []*request {
 		if r.onlyTries = false; left <= 0 || c == nil || r.lane == staying {
 			return false
 		}
-		if r.lane == asking && !c.Queue {
-			if l := k.line.clone(); !l.Ready(*c, l.at(clock)) {
-				return false // a refusal writes nothing
-			}
+		if r.lane == asking && !c.Queue && !k.hasRoom(*c, clock) {
+			return false // a refusal writes nothing
 		}
 		if deadline, ok := r.ctx.Deadline(); ok && time.Until(deadline) < left+spareTime+spareTrips*k.trip() {
 			stored := slices.ContainsFunc(k.line.Entries, func(e driver.Entry) bool { return e.Claim.ID == c.ID })
@@ -137,13 +135,24 @@ func (k *known) dropResting(batch []*request, clock time.Time) []*request {
 			r.onlyTries = forHolder && !stored && givesUp
 			return false
 		}
-		k.mu.Lock()
-		r.alone, r.applied = false, r.unsure()
-		k.mu.Unlock()
-		r.stall = stall{} // the store has not held it back meanwhile
-		r.done <- resting(left)
+		k.putOff(r, left)
 		return true
 	})
+}
+
+// hasRoom reports whether the line that k has would grant c when the store's clock shows clock.
+func (k *known) hasRoom(c driver.Claim, clock time.Time) bool {
+	l := k.line.clone()
+	return l.Ready(c, l.at(clock))
+}
+
+// putOff tells r to come again after d.
+func (k *known) putOff(r *request, d time.Duration) {
+	k.mu.Lock()
+	r.alone, r.applied = false, r.unsure()
+	k.mu.Unlock()
+	r.stall = stall{} // the store has not held it back meanwhile
+	r.done <- resting(d)
 }
 
 // rest waits for d, and returns the answer to r if its caller leaves before.

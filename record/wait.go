@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/workers"
 )
 
 // The first waiter looks at the record at growing intervals, from firstLook to lastLook. It
@@ -22,11 +23,25 @@ const (
 // further back look less often than every wokenLook, but at least once in woken.
 type pace struct{ first, last, rarely, woken time.Duration }
 
+// Each waiter costs the store something for each look, and a watch may bring all of the record
+// with each write. So a long queue could keep the store too busy for the holder.
+//
+// Therefore a waiter looks less often the slower the store is and the further back it stands. It
+// does not watch if the record would take more than watchBytes for it and all before it.
+const (
+	nearPlaces  = 2 // these wait as if they were alone
+	watchBytes  = 512 << 10
+	slowestLook = 4 // times pace.rarely
+)
+
 // Wait implements driver.Backend. It starts to watch before it loads the record, so it
 // misses no change.
-func (b *backend) Wait(ctx context.Context, c driver.Claim, _ *driver.HeldError) error {
+func (b *backend) Wait(ctx context.Context, c driver.Claim, h *driver.HeldError) error {
 	k := b.memory.enter(seat{key: c.Key})
 	defer b.memory.leave(k)
+	if d := k.pauseLeft(c.ID); d > 0 {
+		return workers.Sleep(ctx, d) // then it tries again to join the queue
+	}
 	turn, leave := k.waiters.Turn(c.ID)
 	defer leave()
 	if !k.waiters.AwaitShown(ctx, c) {
@@ -37,11 +52,21 @@ func (b *backend) Wait(ctx context.Context, c driver.Claim, _ *driver.HeldError)
 	var woken <-chan struct{}
 	look, last := b.pace.first, uint64(0)
 	var before sight
+	var stop func()
+	unwatch := func() {
+		if woken != nil {
+			stop()
+			woken = nil
+		}
+	}
+	defer unwatch()
+	far := h != nil && k.tooFarToWatch(h.Place)
+	if far {
+		recent = b.pace.first // the Acquire has just seen the record
+	}
 	for {
-		if watches && woken == nil {
-			var stop func()
+		if watches && woken == nil && !far {
 			if woken, stop = watcher.Watch(c.Key, c.ID); woken != nil {
-				defer stop()
 				recent = 0
 			}
 		}
@@ -49,15 +74,24 @@ func (b *backend) Wait(ctx context.Context, c driver.Claim, _ *driver.HeldError)
 		if err != nil || s.ready {
 			return err
 		}
+		wasFar := far
+		if far = k.tooFarToWatch(s.place); wasFar && !far && watches {
+			continue
+		}
 		if s.last != last {
 			look, last = b.pace.first, s.last
 		}
 		d := min(max(look*time.Duration(s.place), s.halfway(before)), b.pace.rarely)
 		before = s
-		if s.queued && woken != nil {
-			d = min(wokenLook*time.Duration(s.place), b.pace.woken)
+		// The queue hardly moves faster than one place in two round trips.
+		soonest := min(s.trip*time.Duration(2*max(0, s.place-nearPlaces)), slowestLook*b.pace.rarely)
+		if far {
+			unwatch()
+			d = max(d, soonest)
+		} else if s.queued && woken != nil {
+			d = max(min(wokenLook*time.Duration(s.place), b.pace.woken), 4*soonest)
 		}
-		d = min(d/2+rand.N(d), s.expiry)
+		d = min(d/2+rand.N(d), max(s.expiry, soonest))
 		recent = d / 2 // what others have seen meanwhile spares a load
 		look = min(2*look, b.pace.last)
 		timer := time.NewTimer(d)
@@ -69,7 +103,7 @@ func (b *backend) Wait(ctx context.Context, c driver.Claim, _ *driver.HeldError)
 			recent = 0
 			timer.Stop()
 			if !open {
-				woken = nil
+				unwatch()
 			} else {
 				time.Sleep(s.afterCall())
 			}
@@ -79,6 +113,11 @@ func (b *backend) Wait(ctx context.Context, c driver.Claim, _ *driver.HeldError)
 			return context.Cause(ctx)
 		}
 	}
+}
+
+// tooFarToWatch reports whether a waiter at place only polls.
+func (k *known) tooFarToWatch(place int) bool {
+	return place > nearPlaces && int64(place)*k.size.Load() > watchBytes
 }
 
 // A sight is what a waiter needs to know of the line.

@@ -1,0 +1,242 @@
+package record_test
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/testserver"
+	"github.com/pawlock/pawl/record"
+)
+
+// A processor serves one request at a time, so each request delays all others.
+type processor struct {
+	turn chan struct{}
+	read time.Duration // a write takes twice as long
+}
+
+func (p processor) work(ctx context.Context, reads time.Duration) error {
+	select {
+	case p.turn <- struct{}{}:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	time.Sleep(reads*p.read + rand.N(p.read/8))
+	<-p.turn
+	return nil
+}
+
+type slowServer struct {
+	*server
+	processor
+}
+
+func (s slowServer) Load(ctx context.Context, key string) (record.Record, error) {
+	if err := s.work(ctx, 1); err != nil {
+		return record.Record{}, err
+	}
+	return s.server.Load(ctx, key)
+}
+
+func (s slowServer) Swap(ctx context.Context, key, old string, w record.Write) (string, error) {
+	if err := s.work(ctx, 2); err != nil {
+		return "", err
+	}
+	return s.server.Swap(ctx, key, old, w)
+}
+
+type slowBucket struct {
+	*bucket
+	processor
+}
+
+func (s slowBucket) Get(ctx context.Context, key string) (record.Object, error) {
+	if err := s.work(ctx, 1); err != nil {
+		return record.Object{}, err
+	}
+	return s.bucket.Get(ctx, key)
+}
+
+func (s slowBucket) Put(ctx context.Context, key, old string, c record.Change) (string, time.Time, error) {
+	if err := s.work(ctx, 2); err != nil {
+		return "", time.Time{}, err
+	}
+	return s.bucket.Put(ctx, key, old, c)
+}
+
+// eachSlowStore runs test in virtual time. Connect returns a client of its own, as a process has.
+func eachSlowStore(t *testing.T, name string, read time.Duration, test func(t *testing.T, connect func(ttl time.Duration) *pawl.Client)) {
+	for _, kind := range []string{"records", "objects"} {
+		t.Run(name+"/"+kind, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				p, s, b := processor{make(chan struct{}, 1), read}, newServer(), newBucket()
+				test(t, func(ttl time.Duration) *pawl.Client {
+					backend := record.New(woken{slowServer{s, p}, waker{s}}, traits)
+					if kind == "objects" {
+						backend = record.OnObjects(watchedBucket{slowBucket{b, p}, b}, traits, record.ObjectOptions{})
+					}
+					c, err := pawl.New(backend, &pawl.Options{TTL: ttl, Label: "job"})
+					if err != nil {
+						t.Fatal(err)
+					}
+					t.Cleanup(func() { _ = c.Close() })
+					return c
+				})
+			})
+		})
+	}
+}
+
+type woken struct {
+	record.Store
+	record.Watcher
+}
+
+// hold takes a lock, and fails the test unless the lease lasts for d.
+func hold(t *testing.T, lock *pawl.Lock, d time.Duration) {
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	defer cancel()
+	lease, err := lock.Acquire(ctx)
+	if err != nil {
+		t.Error(err)
+		return
+	}
+	time.Sleep(d)
+	if err := lease.Check(0); err != nil {
+		t.Error(err)
+	}
+	if err := lease.Release(t.Context()); errors.Is(err, pawl.ErrLost) {
+		t.Error(err)
+	}
+}
+
+func TestACrowdOnASlowStoreStarvesNoHolder(t *testing.T) {
+	testserver.Needs(t, testserver.NoRaceDetector)
+	for name, gap := range map[string]time.Duration{"at once": 0, "one by one": 50 * ms} {
+		eachSlowStore(t, name, 10*ms, func(t *testing.T, connect func(time.Duration) *pawl.Client) {
+			var all sync.WaitGroup
+			defer all.Wait()
+			first := connect(15 * time.Second).Mutex("k")
+			all.Go(func() { hold(t, first, 25*time.Second) })
+			time.Sleep(time.Second)
+			for range 70 {
+				lock := connect(30 * time.Second).Mutex("k")
+				all.Go(func() { hold(t, lock, 0) })
+				time.Sleep(gap)
+			}
+		})
+	}
+}
+
+func TestReadersOnASlowStoreKeepTheirLeases(t *testing.T) {
+	testserver.Needs(t, testserver.NoRaceDetector)
+	eachSlowStore(t, "at once", 10*ms, func(t *testing.T, connect func(time.Duration) *pawl.Client) {
+		var readers sync.WaitGroup
+		defer readers.Wait()
+		for range 50 {
+			lock := connect(30*time.Second).Semaphore("k", 100)
+			readers.Go(func() { hold(t, lock, 40*time.Second) })
+		}
+	})
+}
+
+// Each try loses its swap after more than a second, and needs no other.
+func TestATryThatLosesOnASlowStoreHearsThatTheKeyIsHeld(t *testing.T) {
+	eachSlowStore(t, "at once", 10*ms, func(t *testing.T, connect func(time.Duration) *pawl.Client) {
+		var all sync.WaitGroup
+		var granted atomic.Int64
+		for range 100 {
+			lock := connect(time.Minute).Mutex("k")
+			all.Go(func() {
+				if _, err := lock.TryAcquire(t.Context()); err == nil {
+					granted.Add(1)
+				} else if !errors.Is(err, pawl.ErrHeld) {
+					t.Error(err)
+				}
+			})
+		}
+		if all.Wait(); granted.Load() != 1 {
+			t.Errorf("%d have the lock, want 1", granted.Load())
+		}
+	})
+}
+
+// An outracedBucket lets another client write before each Put.
+type outracedBucket struct {
+	*bucket
+	rival func()
+}
+
+func (o outracedBucket) Put(ctx context.Context, key, old string, c record.Change) (string, time.Time, error) {
+	time.Sleep(300 * ms)
+	o.rival()
+	return o.bucket.Put(ctx, key, old, c)
+}
+
+func TestAWaiterThatCannotWriteHearsThatTheKeyIsHeld(t *testing.T) {
+	for place := range 2 {
+		synctest.Test(t, func(t *testing.T) {
+			b, c := newBucket(), mutex("k", time.Hour)
+			c.Queue = true
+			holder := b.connect()
+			held := acquire(t, holder, mutex("k", time.Hour))
+			if place > 0 {
+				_, _ = b.connect().Acquire(t.Context(), c)
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+			defer cancel()
+			_, err := b.through(outracedBucket{b, func() { _, _ = holder.Renew(t.Context(), held) }}).Acquire(ctx, c)
+			state, _ := holder.Inspect(t.Context(), "k", 0)
+			if h, ok := errors.AsType[*driver.HeldError](err); !ok || h.Place != place || state.Waiting != place {
+				t.Errorf("got %#v and %d waiters, want the place %d", err, state.Waiting, place)
+			}
+		})
+	}
+}
+
+func TestOnlyTheFrontOfALargeQueueWatches(t *testing.T) {
+	testserver.Needs(t, testserver.NoRaceDetector)
+	synctest.Test(t, func(t *testing.T) {
+		b := newBucket()
+		holder := b.connect()
+		held := acquire(t, holder, mutex("k", time.Hour))
+		var crowd sync.WaitGroup
+		var order []int
+		for i := range 30 {
+			c, err := pawl.New(b.through(watchedBucket{b, b}), &pawl.Options{TTL: time.Hour, Label: strings.Repeat("<", driver.MaxLabel)})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer c.Close()
+			crowd.Go(func() {
+				if err := c.Mutex("k").Do(t.Context(), func(context.Context, *pawl.Lease) error { order = append(order, i); return nil }); err != nil {
+					t.Error(err)
+				}
+			})
+			synctest.Wait()
+		}
+		time.Sleep(8 * time.Second) // each has seen how large the record is by now
+		b.mu.Lock()
+		watching, size := len(b.waiting), len(b.last.Data)
+		b.mu.Unlock()
+		if want := 512 << 10 / size; watching != want || want >= 30 {
+			t.Errorf("%d waiters watch %d bytes, want %d", watching, size, want)
+		}
+		began := time.Now()
+		if err := holder.Release(t.Context(), held); err != nil {
+			t.Fatal(err)
+		}
+		if crowd.Wait(); len(order) != 30 || !slices.IsSorted(order) || time.Since(began) > 2*time.Second {
+			t.Errorf("got the turns %v after %v", order, time.Since(began))
+		}
+	})
+}
