@@ -103,15 +103,19 @@ func (p *pool) closeDead(ctx context.Context, d time.Duration) {
 	began, most := time.Now(), reads
 	for guess := 4; ctx.Err() == nil; guess = min(4*guess, maxPings) {
 		stats := p.db.Stats()
-		idle := stats.Idle
+		idle, enough := stats.Idle, max(stats.Idle, 1)
 		if borrows(stats) && !p.keepsIdle.Load() {
-			idle = guess
+			if idle, enough = guess, guess; guess == maxPings {
+				// The pool may be small, and the other pings may only have waited for their turn.
+				// They have taken all of its idle connections, so the dead ones are closed.
+				enough = 1
+			}
 		}
 		if full(stats) { // a ping would only wait for the connection of a call
 			time.Sleep(d)
 			continue
 		}
-		if p.ping(max(idle, 1), d) {
+		if p.ping(max(idle, 1), d) >= enough {
 			time.Sleep(d / 2) // a server that was frozen answers the calls too
 			p.calls.interrupt(maxConnections, began, most)
 			return
@@ -122,9 +126,9 @@ func (p *pool) closeDead(ctx context.Context, d time.Duration) {
 	}
 }
 
-// ping reports whether n connections answer within d. The driver closes those that don't. It does
+// ping returns how many of n connections answer within d. The driver closes the others. It does
 // not wait for a driver that ignores the deadline.
-func (p *pool) ping(n int, d time.Duration) bool {
+func (p *pool) ping(n int, d time.Duration) int {
 	ctx, cancel := context.WithTimeout(context.Background(), d)
 	defer cancel()
 	// A connection that answers is kept for a moment. Otherwise the next ping would get it again.
@@ -148,7 +152,7 @@ func (p *pool) ping(n int, d time.Duration) bool {
 		}()
 	}
 	<-ctx.Done()
-	return answered.Load() == int64(n)
+	return int(answered.Load())
 }
 
 // makeRoom interrupts one call for a request that has waited for a connection since t, if all

@@ -314,3 +314,72 @@ func TestAReleaseWithoutAConnectionHidesNoLoss(t *testing.T) {
 		}
 	})
 }
+
+// A lender is a pool behind an sql.DB, as a pgxpool is.
+type lender struct {
+	connector
+	places chan sqldriver.Conn // nil for one that is not connected
+}
+
+func (l lender) Connect(ctx context.Context) (c sqldriver.Conn, err error) {
+	select {
+	case c = <-l.places:
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	if c == nil {
+		if c, err = l.connector.Connect(ctx); err != nil {
+			l.places <- nil
+			return nil, err
+		}
+	}
+	return lent{c.(*conn), l.places}, nil
+}
+
+type lent struct {
+	*conn
+	places chan sqldriver.Conn
+}
+
+func (l lent) Close() error {
+	if l.broken {
+		l.places <- nil
+	} else {
+		l.places <- l.conn
+	}
+	return nil
+}
+
+// On a slow server, a small pool can't answer many pings in the time of one.
+func TestARenewalGetsPastTheDeadConnectionsOfAnotherPool(t *testing.T) {
+	for _, size := range []int{2, 4, 20, 100} {
+		for _, trip := range []time.Duration{time.Millisecond, 300 * time.Millisecond} {
+			synctest.Test(t, func(t *testing.T) {
+				s := &server{rows: make(map[string][2]sqldriver.Value), trip: trip}
+				l := lender{connector{s}, make(chan sqldriver.Conn, size)}
+				for range size {
+					c, err := l.connector.Connect(t.Context())
+					must(t, err)
+					l.places <- c
+				}
+				db := sql.OpenDB(l)
+				db.SetMaxIdleConns(0)
+				defer db.Close()
+				b := sqlstore.New(db, sqlstore.PostgreSQL)
+				defer b.Close()
+				c := driver.Claim{Key: "k", ID: "a", Weight: 1, Capacity: 1, TTL: time.Hour}
+				var err error
+				c.Grant, err = b.Acquire(t.Context(), c)
+				must(t, err)
+				time.Sleep(10 * time.Second)
+				s.set(func() { s.dead = s.dialed })
+				ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
+				defer cancel()
+				if _, err := b.Renew(ctx, c); err != nil {
+					t.Errorf("%d connections, trips of %v: %v", size, trip, err)
+				}
+				time.Sleep(time.Minute) // for the pings
+			})
+		}
+	}
+}
