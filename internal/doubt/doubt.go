@@ -3,6 +3,7 @@ package doubt
 
 import (
 	"errors"
+	"strings"
 
 	"github.com/pawlock/pawl/driver"
 )
@@ -19,7 +20,7 @@ func Wrap(err error) error {
 type unknown struct{ err error }
 
 func (u unknown) Error() string {
-	return "the request may have been carried out, and the next one failed: " + u.err.Error()
+	return "the request may have been carried out, and the next one failed: " + strings.ReplaceAll(u.err.Error(), driver.ErrRefused.Error()+": ", "")
 }
 
 func (u unknown) Is(target error) bool {

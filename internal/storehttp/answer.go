@@ -47,6 +47,12 @@ func (a *Answer) busy() bool {
 	return a.Status == http.StatusTooManyRequests || a.Status == http.StatusServiceUnavailable
 }
 
+// Busy reports whether err comes from an answer 429 or 503. Such a server is there, and asks for patience.
+func Busy(err error) bool {
+	a, ok := errors.AsType[*Answer](err)
+	return ok && a.busy()
+}
+
 // conditionFailed reports whether a may be the answer to a write of a version that is gone.
 func (a *Answer) conditionFailed() bool {
 	return a.Status == http.StatusPreconditionFailed || a.Status == http.StatusConflict || a.Status == http.StatusNotFound

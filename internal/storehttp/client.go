@@ -63,8 +63,12 @@ func (r Request) writes() bool { return r.Method != http.MethodGet && r.Method !
 // Do sends r, and returns the answer whatever its status is, except 429 and 503. After those it
 // waits as Retry-After says, and sends r again. The other requests of c wait too.
 func (c *Client) Do(ctx context.Context, r Request) (*Answer, error) {
+	var busy *Answer // the last one
 	for tries := 1; ; tries++ {
 		a, err := c.once(ctx, r)
+		if err != nil && busy != nil && ctx.Err() != nil && !Busy(err) {
+			err = fmt.Errorf("%w: %w", busy, err) // that has used up the time
+		}
 		// A proxy may answer 429 or 503 although the server has written. So from then on no error
 		// may say that nothing was done.
 		unsure := r.writes() && tries > 1
@@ -78,6 +82,7 @@ func (c *Client) Do(ctx context.Context, r Request) (*Answer, error) {
 		case !a.busy():
 			return a, nil
 		}
+		busy = a
 		named := c.noteRetryAfter(a)
 		if tries >= maxTries || !named && tries >= maxUnnamedTries {
 			return nil, a

@@ -75,7 +75,7 @@ func TestRetryAfterOutlastsARequest(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 			_, err := client.Do(ctx, put)
 			cancel()
-			if sent := i == 0; err == nil || !strings.Contains(err.Error(), "429") || errors.Is(err, driver.ErrRefused) == sent {
+			if sent := i == 0; err == nil || !strings.Contains(err.Error(), "429") || errors.Is(err, driver.ErrRefused) == sent || strings.Contains(err.Error(), "nothing was done") == sent {
 				t.Errorf("request %d: got %v; want the 429, as a refusal unless the request was sent", i, err)
 			}
 		}

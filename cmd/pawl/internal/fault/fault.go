@@ -17,6 +17,7 @@ import (
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/storehttp"
 	"github.com/pawlock/pawl/storeurl"
 )
 
@@ -84,6 +85,9 @@ func Reason(err error) string {
 	}
 	switch {
 	case errors.As(err, &advised): // the store has said what to do
+	case storehttp.Busy(err):
+		busy, _ := errors.AsType[*storehttp.Answer](err)
+		return busy.Error()
 	case errors.Is(err, context.DeadlineExceeded):
 		return "no answer in time" + at
 	case errors.As(err, &network) && network.Timeout():
@@ -112,7 +116,7 @@ func Unanswered(err error) bool {
 // Cannot returns the verb for a message about err: "reach", or "use" if the store
 // answers.
 func Cannot(err error) string {
-	if errors.Is(err, driver.ErrRefused) && !Unanswered(err) {
+	if storehttp.Busy(err) || errors.Is(err, driver.ErrRefused) && !Unanswered(err) {
 		return "use"
 	}
 	return "reach"

@@ -9,6 +9,7 @@ import (
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/storehttp"
 	"github.com/pawlock/pawl/storeurl"
 )
 
@@ -46,7 +47,7 @@ func (s *store) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, erro
 		s.answered, s.tries = true, 0
 	case errors.As(err, &held):
 		s.answered, s.tries, s.held, s.heldAt = true, 0, held, time.Now()
-	case !fault.Unanswered(err) && !fault.Denied(err) && (errors.Is(err, driver.ErrRefused) || errors.Is(err, driver.ErrLost)):
+	case storehttp.Busy(err), !fault.Unanswered(err) && !fault.Denied(err) && (errors.Is(err, driver.ErrRefused) || errors.Is(err, driver.ErrLost)):
 		s.answered, s.trouble = true, err
 	default:
 		s.trouble = err

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -15,6 +16,8 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backendtest"
+	"github.com/pawlock/pawl/internal/storehttp"
 	"github.com/pawlock/pawl/memory"
 	"github.com/pawlock/pawl/storeurl"
 )
@@ -64,5 +67,53 @@ func TestAStoreThatNeverAnswersEndsTheWaiting(t *testing.T) {
 				t.Errorf("got %q and %q after %v, want one note and an outage after %v", notes, why, took, want)
 			}
 		})
+	}
+}
+
+// An overloaded server answers with status until a time.
+type overloaded struct {
+	status     int
+	retryAfter string
+	until      time.Time
+}
+
+func (o overloaded) RoundTrip(r *http.Request) (*http.Response, error) {
+	if time.Sleep(300 * time.Millisecond); r.Context().Err() != nil {
+		return nil, r.Context().Err()
+	}
+	if !time.Now().Before(o.until) {
+		o.status = http.StatusOK
+	}
+	return &http.Response{StatusCode: o.status, Header: http.Header{"Retry-After": {o.retryAfter}}, Body: http.NoBody}, nil
+}
+
+func (o overloaded) backend() driver.Backend {
+	store, client := memory.New(nil), storehttp.New(&http.Client{Transport: o})
+	return &backendtest.Faulty{Backend: store, OnAcquire: func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+		if _, err := client.Do(ctx, storehttp.Request{Method: http.MethodPut, URL: "http://127.0.0.1/k"}); err != nil {
+			return driver.Grant{}, err
+		}
+		return store.Acquire(ctx, c)
+	}}
+}
+
+func TestAServerThatAsksForPatienceIsWaitedOut(t *testing.T) {
+	for _, status := range []int{http.StatusTooManyRequests, http.StatusServiceUnavailable} {
+		for _, retryAfter := range []string{"", "0", "1", "2", "10"} {
+			synctest.Test(t, func(t *testing.T) {
+				defer time.Sleep(time.Minute)
+				b := overloaded{status, retryAfter, time.Now().Add(20 * time.Second)}.backend()
+				lease, _, err := Acquire(b, &storeurl.URL{Scheme: "mem"}, Request{Keys: []string{"k"}, Wait: Forever}, nil)
+				if err != nil {
+					t.Fatalf("%d with Retry-After %q: %v", status, retryAfter, err)
+				}
+				_ = lease.Release(t.Context())
+
+				_, _, why := giveUp(t, overloaded{status, retryAfter, time.Now().Add(time.Hour)}.backend(), Forever)
+				if !fault.Outage(why.Kind) || !strings.Contains(why.Text, fmt.Sprint("cannot use mem://: the server answers ", status)) {
+					t.Errorf("%d with Retry-After %q for good: got %q", status, retryAfter, why)
+				}
+			})
+		}
 	}
 }
