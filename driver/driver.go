@@ -66,6 +66,8 @@ type Backend interface {
 	// backend is fair, c keeps a place in the queue. Otherwise c leaves no trace.
 	// A backend may put off joining the queue so that a holder can renew, if the deadline of
 	// ctx is less than a quarter of c.TTL away. Then c has no place yet, and Place is 0.
+	// It may also do so if other clients keep it from writing before the deadline. If c has
+	// a place then, it keeps that only for the TTL of an earlier Acquire.
 	//
 	// After the deadline of ctx the store must not grant anything, even if the request
 	// arrives later: that is [ErrRefused].

@@ -27,7 +27,7 @@ func TestMain(m *testing.M) {
 		log.Fatal(err)
 	}
 	defer os.RemoveAll(scratch)
-	m.Run()
+	testserver.Run(m)
 }
 
 // A program is one version of pawl.
@@ -66,7 +66,7 @@ func (p program) with(env ...string) program {
 
 func (p program) command(t *testing.T, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(t.Context(), p.path, args...)
-	cmd.Env = append([]string{"PATH=" + os.Getenv("PATH"), "HOME=" + scratch}, p.env...)
+	cmd.Env = slices.Concat([]string{"PATH=" + os.Getenv("PATH"), "HOME=" + scratch}, testserver.AWSEnv(), p.env)
 	return cmd
 }
 

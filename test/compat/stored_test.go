@@ -44,6 +44,10 @@ var stores = []struct {
 		execute(t, "mysql", "root@tcp("+addr+")/test?multiStatements=true", old.exits(t, 0, "sql", "--dialect", "mysql"))
 		return "mysql://root@" + addr + "/test"
 	}},
+	{"Kubernetes", 4, true, func(t *testing.T, _ program) string { return testserver.SharedKubernetes(t).StoreURL() }},
+	{"S3", 4, true, func(t *testing.T, _ program) string {
+		return testserver.SharedMinIO(t).URL(testserver.MinIOBucket + "/locks")
+	}},
 }
 
 func redis(t *testing.T) string { return testserver.StartRedis(t, testserver.RedisOptions{}).Addr }

@@ -40,6 +40,7 @@ func mutants() []mutant {
 		objectMutants(),
 		sqlMutants(),
 		handOverMutants(),
+		backoffMutants(),
 	)
 }
 

@@ -1,0 +1,20 @@
+package main
+
+// backoffMutants break what keeps a crowd from overloading a store.
+func backoffMutants() []mutant {
+	in := func(file, name, from, to, test string) mutant {
+		return mutant{"backoff: " + name, "record/" + file, []change{{from, to}}, suite{"record", test}}
+	}
+	const (
+		cannotWrite = "TestAWaiterThatCannotWriteHearsThatTheKeyIsHeld"
+		front       = "TestOnlyTheFrontOfALargeQueueWatches"
+	)
+	return []mutant{
+		in("backoff.go", "nobody backs off", "if limit <= 0 {", "if true {", "TestACrowdOnASlowStoreStarvesNoHolder"),
+		in("backoff.go", "a try pauses before its refusal", "return 0 // a refusal writes nothing", "_ = 0", "TestATryThatLosesOnASlowStoreHearsThatTheKeyIsHeld"),
+		in("backoff.go", "a waiter without a place is told one", "_, c.Queue = l.place(c.ID)", "c.Queue = true", cannotWrite),
+		in("record.go", "a waiter that can't write only hears of a timeout", "if r.onlyReads && ", "if false && ", cannotWrite),
+		in("wait.go", "all waiters watch", "return place > nearPlaces && ", "return false && ", front),
+		in("wait.go", "a watch goes on while the record grows", "if far {\n\t\t\tunwatch()", "if far {", front),
+	}
+}
