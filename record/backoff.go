@@ -43,7 +43,7 @@ func (k *known) backOff(batch []*request, attempt time.Duration) []*request {
 	again := slices.DeleteFunc(batch, func(r *request) bool {
 		pause := d
 		switch deadline, ok := r.ctx.Deadline(); {
-		case !ok || time.Until(deadline) >= d+2*attempt:
+		case !ok || time.Until(deadline) >= 2*(d+2*attempt): // the next attempt may be slower
 		case r.lane != asking || !r.rests.Queue:
 			pause = rand.N(max(attempt, time.Until(deadline)-2*attempt))
 		default:

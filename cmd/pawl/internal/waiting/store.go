@@ -58,6 +58,20 @@ func (s *store) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, erro
 	return g, err
 }
 
+// read lets a store that has not answered yet show that it is there. On a crowded key an Acquire
+// takes several requests, so it can run out of time although the store answers each of them.
+func (s *store) read(ctx context.Context) {
+	seen := s.seen()
+	if seen.answered || seen.tries == 0 {
+		return
+	}
+	if _, err := s.Inspect(ctx, seen.claim.Key, 1); err == nil {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.answered = true
+	}
+}
+
 // A seen is what a store has noted.
 type seen struct {
 	claim    driver.Claim

@@ -134,6 +134,8 @@ func watch(ctx context.Context, s *store, signals <-chan os.Signal, cancel conte
 	defer reach.Stop()
 	look := time.NewTimer(firstLook)
 	defer look.Stop()
+	read := time.AfterFunc(fault.Patience/2, func() { s.read(ctx) })
+	defer read.Stop()
 	for {
 		select {
 		case <-ctx.Done():

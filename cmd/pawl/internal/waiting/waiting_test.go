@@ -57,6 +57,29 @@ func (down) Acquire(context.Context, driver.Claim) (driver.Grant, error) {
 	return driver.Grant{}, io.EOF
 }
 
+func (down) Inspect(context.Context, string, int) (driver.State, error) {
+	return driver.State{}, io.EOF
+}
+
+func TestASlowAcquireIsNoOutageIfTheStoreAnswers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		defer time.Sleep(time.Minute)
+		store, calm := memory.New(nil), time.Now().Add(12*time.Second)
+		b := &backendtest.Faulty{Backend: store, OnAcquire: func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+			if time.Now().Before(calm) {
+				<-ctx.Done()
+				return driver.Grant{}, ctx.Err()
+			}
+			return store.Acquire(ctx, c)
+		}}
+		lease, _, err := Acquire(b, &storeurl.URL{Scheme: "mem"}, Request{Keys: []string{"k"}, Wait: Forever}, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_ = lease.Release(t.Context())
+	})
+}
+
 func TestAStoreThatNeverAnswersEndsTheWaiting(t *testing.T) {
 	for wait, want := range map[time.Duration]time.Duration{time.Second: time.Second, Forever: fault.Patience} {
 		synctest.Test(t, func(t *testing.T) {
@@ -89,7 +112,7 @@ func (o overloaded) RoundTrip(r *http.Request) (*http.Response, error) {
 
 func (o overloaded) backend() driver.Backend {
 	store, client := memory.New(nil), storehttp.New(&http.Client{Transport: o})
-	return &backendtest.Faulty{Backend: store, OnAcquire: func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+	return &backendtest.Faulty{Backend: down{store}, OnAcquire: func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 		if _, err := client.Do(ctx, storehttp.Request{Method: http.MethodPut, URL: "http://127.0.0.1/k"}); err != nil {
 			return driver.Grant{}, err
 		}
