@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"net/http"
 	"strings"
@@ -14,6 +13,7 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/percent"
+	"github.com/pawlock/pawl/internal/storehttp"
 	"github.com/pawlock/pawl/kubernetes"
 	"github.com/pawlock/pawl/kubernetes/kubeconfig"
 )
@@ -24,6 +24,7 @@ const patience = 10 * doctor.Patience
 type exam struct {
 	*doctor.Exam
 	cluster *kubeconfig.Cluster
+	http    *storehttp.Client
 }
 
 func examine(ctx context.Context, of *doctor.Exam) error {
@@ -46,7 +47,7 @@ func examine(ctx context.Context, of *doctor.Exam) error {
 	if err := look(ctx); err != nil { // names a verb, or a missing namespace
 		return inCluster{err, describe(cluster)}
 	}
-	e := &exam{of, cluster}
+	e := &exam{of, cluster, storehttp.New(cluster.Client)}
 	e.name()
 	e.version(ctx)
 	e.rights(ctx)
@@ -144,23 +145,17 @@ func (e *exam) rights(ctx context.Context) {
 func (e *exam) ask(ctx context.Context, method, path, body string, into any) (time.Time, error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, method, e.cluster.Server+path, strings.NewReader(body))
-	if err != nil {
+	a, err := e.http.Do(ctx, storehttp.Request{Method: method, URL: e.cluster.Server + path, Header: http.Header{"Content-Type": {"application/json"}}, Body: []byte(body)})
+	switch {
+	case err != nil:
+		return time.Time{}, err
+	case a.Status/100 != 2:
+		return time.Time{}, a
+	}
+	if err := json.Unmarshal(a.Body, into); err != nil {
 		return time.Time{}, err
 	}
-	req.Header.Set("Content-Type", "application/json")
-	resp, err := e.cluster.Client.Do(req)
-	if err != nil {
-		return time.Time{}, err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode/100 != 2 {
-		return time.Time{}, fmt.Errorf("it answers %s", resp.Status)
-	}
-	if err := json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(into); err != nil {
-		return time.Time{}, err
-	}
-	return http.ParseTime(resp.Header.Get("Date"))
+	return http.ParseTime(a.Header.Get("Date"))
 }
 
 func (e *exam) guarantees() {
