@@ -109,9 +109,10 @@ func (b *backend) attempt(k *known, batch []*request) (again []*request) {
 		answer(batch)
 		return nil
 	}
-	if k.losing.IsZero() {
+	if k.losing.IsZero() || sent.Sub(k.lastLost) > maxBackoff {
 		k.losing = sent
 	}
+	k.lastLost = time.Now()
 	switch wrote, err := k.wrote(ctx, b.store, found, sent, l, batch); {
 	case err != nil:
 		fail(batch, err)
@@ -125,7 +126,7 @@ func (b *backend) attempt(k *known, batch []*request) (again []*request) {
 		batch = k.dropStalled(batch, clock)
 	}
 	if k.rival.After(sent) {
-		return k.backOff(batch, time.Since(sent))
+		return k.backOff(batch, time.Since(sent), k.line.history.Serial-before.history.Serial)
 	}
 	return batch
 }

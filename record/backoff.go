@@ -19,17 +19,18 @@ import (
 const (
 	manyClaims  = 48
 	manyHolders = 8
+	fewWrites   = 2 // if more pass during one attempt, the client is far away and the store is not slow
 	backoffStep = 4 // each pause may be so many times longer than the one before
 	maxBackoffs = 4 // then the pauses grow no more
 	maxBackoff  = 20 * time.Second
 )
 
-// backOff lets the requests of batch pause, after their attempt has lost to another client. It
-// returns those that begin again at once.
-func (k *known) backOff(batch []*request, attempt time.Duration) []*request {
+// backOff lets the requests of batch pause, after their attempt has lost to so many writes of other
+// clients. It returns those that begin again at once.
+func (k *known) backOff(batch []*request, attempt time.Duration, writes uint64) []*request {
 	crowded := len(k.line.Entries) >= manyClaims || k.line.holders() >= manyHolders
-	if k.traffic.closerThan(busyGap) || !crowded && !k.starves() {
-		return batch // on a fast store, rests let each client write
+	if k.traffic.closerThan(busyGap) || !crowded && (!k.starves() || writes > fewWrites) {
+		return batch
 	}
 	limit := maxBackoff
 	for _, r := range batch {
@@ -42,17 +43,20 @@ func (k *known) backOff(batch []*request, attempt time.Duration) []*request {
 	d := rand.N(limit)
 	again := slices.DeleteFunc(batch, func(r *request) bool {
 		pause := d
-		switch deadline, ok := r.ctx.Deadline(); {
-		case !ok || time.Until(deadline) >= 2*(d+2*attempt): // the next attempt may be slower
-		case r.lane != asking || !r.rests.Queue:
-			pause = rand.N(max(attempt, time.Until(deadline)-2*attempt))
+		deadline, ok := r.ctx.Deadline()
+		spare := time.Until(deadline) - 2*attempt
+		switch queues := r.lane == asking && r.rests.Queue; {
+		case !ok || spare >= 2*(d+attempt): // the next attempt may be slower
+		case queues && !k.hasRoom(*r.rests, k.now):
+			k.notePause(r.id, d)
+			r.onlyReads = true
+			return false
+		case queues && crowded:
+			k.notePause(r.id, d)
+		case spare <= 0:
+			return false
 		default:
-			if _, queued := k.line.place(r.id); !queued {
-				k.notePause(r.id, time.Now().Add(d))
-			}
-			if r.onlyReads = !k.hasRoom(*r.rests, k.now); r.onlyReads {
-				return false
-			}
+			pause = rand.N(min(limit, spare))
 		}
 		k.putOff(r, pause)
 		return true
@@ -63,7 +67,7 @@ func (k *known) backOff(batch []*request, attempt time.Duration) []*request {
 	return again
 }
 
-// longestBackoff returns how long r may pause. A waiter whose turn it is never pauses. A holder
+// longestBackoff returns how long r may pause. A waiter must be back before its turn comes. A holder
 // pauses only for the sake of the other holders.
 func (k *known) longestBackoff(r *request, attempt time.Duration) time.Duration {
 	attempts := 1
@@ -73,8 +77,8 @@ func (k *known) longestBackoff(r *request, attempt time.Duration) time.Duration 
 	if r.rests == nil {
 		return min(time.Duration(min(attempts, 2*(k.line.holders()-1)))*attempt, r.ttl/8)
 	}
-	if _, queued := k.line.place(r.id); queued && r.granted {
-		return 0
+	if place, queued := k.line.place(r.rests.ID); queued {
+		attempts = min(attempts, 2*(place-nearPlaces))
 	}
 	if r.lane == asking && !r.rests.Queue && !k.hasRoom(*r.rests, k.now) {
 		return 0 // a refusal writes nothing
@@ -82,14 +86,17 @@ func (k *known) longestBackoff(r *request, attempt time.Duration) time.Duration 
 	return min(time.Duration(attempts)*attempt, r.rests.TTL/3)
 }
 
-// notePause lets the pause of the claim id, which has no place, outlast its request.
-func (k *known) notePause(id string, end time.Time) {
+// notePause lets a pause of the claim id outlast its request, unless the claim has a place.
+func (k *known) notePause(id string, d time.Duration) {
+	if _, queued := k.line.place(id); queued {
+		return
+	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.pauses == nil {
 		k.pauses = make(map[string]time.Time)
 	}
-	k.pauses[id] = end
+	k.pauses[id] = time.Now().Add(d)
 }
 
 // pauseLeft returns what is left of the pause of the claim id, and forgets those that are over.

@@ -182,13 +182,67 @@ func (o outracedBucket) Put(ctx context.Context, key, old string, c record.Chang
 	return o.bucket.Put(ctx, key, old, c)
 }
 
-func TestAWaiterThatCannotWriteHearsThatTheKeyIsHeld(t *testing.T) {
-	for place := range 2 {
+func queued() driver.Claim {
+	c := mutex("k", time.Hour)
+	c.Queue = true
+	return c
+}
+
+// Each loses ten swaps of 300 ms, and then wins one.
+func TestWhoNeverBacksOff(t *testing.T) {
+	for name, test := range map[string]struct {
+		holds, waits   bool
+		others, writes int // waiters behind it; writes of the rival during one swap
+	}{
+		"the only holder":  {holds: true, others: 60, writes: 1},
+		"the next waiter":  {waits: true, others: 60, writes: 1},
+		"a distant client": {writes: 3},
+	} {
 		synctest.Test(t, func(t *testing.T) {
-			b, c := newBucket(), mutex("k", time.Hour)
-			c.Queue = true
+			b, ours := newBucket(), queued()
+			others, rival := b.connect(), mutex("k", time.Hour)
+			if test.holds {
+				ours, rival = acquire(t, others, ours), queued()
+			} else {
+				acquire(t, others, rival)
+			}
+			if test.waits {
+				_, _ = others.Acquire(t.Context(), ours)
+			}
+			for range test.others {
+				_, _ = others.Acquire(t.Context(), queued())
+			}
+			time.Sleep(time.Minute)
+			losses, began := 10, time.Now()
+			client := b.through(outracedBucket{b, func() {
+				if losses--; losses >= 0 {
+					for range test.writes {
+						_, _ = b.connect().Acquire(t.Context(), rival)
+					}
+				}
+			}})
+			var err error
+			if test.holds {
+				_, err = client.Renew(t.Context(), ours)
+			} else if _, err = client.Acquire(t.Context(), ours); errors.Is(err, driver.ErrHeld) {
+				err = nil
+			}
+			if took := time.Since(began); err != nil || losses != -1 || took > 5*time.Second {
+				t.Errorf("%s: got %v after %v and %d swaps, want 11 swaps within 5s", name, err, took, 10-losses)
+			}
+		})
+	}
+}
+
+func TestAWaiterThatCannotWriteHearsThatTheKeyIsHeld(t *testing.T) {
+	for _, place := range []int{0, 40} {
+		synctest.Test(t, func(t *testing.T) {
+			b, c := newBucket(), queued()
 			holder := b.connect()
 			held := acquire(t, holder, mutex("k", time.Hour))
+			for range place - 1 {
+				_, _ = holder.Acquire(t.Context(), queued())
+			}
 			if place > 0 {
 				_, _ = b.connect().Acquire(t.Context(), c)
 			}

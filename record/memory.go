@@ -52,6 +52,7 @@ type known struct {
 	traffic    traffic
 	othersLast uint64    // other clients have got no token above this, as far as the record shows
 	losing     time.Time // since then all swaps have failed; zero if the last one has not
+	lastLost   time.Time
 }
 
 const (

@@ -23,11 +23,11 @@ const (
 // further back look less often than every wokenLook, but at least once in woken.
 type pace struct{ first, last, rarely, woken time.Duration }
 
-// Each waiter costs the store something for each look, and a watch may bring all of the record
-// with each write. So a long queue could keep the store too busy for the holder.
+// Each waiter costs the store something for each look, and a watch of Objects may bring all of
+// the record with each write. So a long queue could keep the store too busy for the holder.
 //
 // Therefore a waiter looks less often the slower the store is and the further back it stands. It
-// does not watch if the record would take more than watchBytes for it and all before it.
+// does not watch Objects if the record would take more than watchBytes for it and all before it.
 const (
 	nearPlaces  = 2 // these wait as if they were alone
 	watchBytes  = 512 << 10
@@ -41,6 +41,11 @@ func (b *backend) Wait(ctx context.Context, c driver.Claim, h *driver.HeldError)
 	defer b.memory.leave(k)
 	if d := k.pauseLeft(c.ID); d > 0 {
 		return workers.Sleep(ctx, d) // then it tries again to join the queue
+	}
+	if c.Queue && h != nil && h.Place == 0 { // the pause may be over already
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, maxBackoff)
+		defer cancel()
 	}
 	turn, leave := k.waiters.Turn(c.ID)
 	defer leave()
@@ -60,7 +65,7 @@ func (b *backend) Wait(ctx context.Context, c driver.Claim, h *driver.HeldError)
 		}
 	}
 	defer unwatch()
-	far := h != nil && k.tooFarToWatch(h.Place)
+	far := h != nil && b.tooFarToWatch(k, h.Place)
 	if far {
 		recent = b.pace.first // the Acquire has just seen the record
 	}
@@ -75,7 +80,7 @@ func (b *backend) Wait(ctx context.Context, c driver.Claim, h *driver.HeldError)
 			return err
 		}
 		wasFar := far
-		if far = k.tooFarToWatch(s.place); wasFar && !far && watches {
+		if far = b.tooFarToWatch(k, s.place); wasFar && !far && watches {
 			continue
 		}
 		if s.last != last {
@@ -116,8 +121,8 @@ func (b *backend) Wait(ctx context.Context, c driver.Claim, h *driver.HeldError)
 }
 
 // tooFarToWatch reports whether a waiter at place only polls.
-func (k *known) tooFarToWatch(place int) bool {
-	return place > nearPlaces && int64(place)*k.size.Load() > watchBytes
+func (b *backend) tooFarToWatch(k *known, place int) bool {
+	return b.relativeTimes && place > nearPlaces && int64(place)*k.size.Load() > watchBytes
 }
 
 // A sight is what a waiter needs to know of the line.

@@ -100,7 +100,7 @@ func (p *pool) closeDead(ctx context.Context, d time.Duration) {
 	case <-ctx.Done():
 		return
 	}
-	began, most := time.Now(), reads
+	began, most, silence := time.Now(), reads, false
 	for guess := 4; ctx.Err() == nil; guess = min(4*guess, maxPings) {
 		stats := p.db.Stats()
 		idle, enough := stats.Idle, max(stats.Idle, 1)
@@ -115,7 +115,12 @@ func (p *pool) closeDead(ctx context.Context, d time.Duration) {
 			time.Sleep(d)
 			continue
 		}
-		if p.ping(max(idle, 1), d) >= enough {
+		answered := p.ping(max(idle, 1), d)
+		silence = silence || answered == 0
+		if answered >= enough {
+			if answered < idle && !silence {
+				most = reads // no ping has shown that a connection was dead
+			}
 			time.Sleep(d / 2) // a server that was frozen answers the calls too
 			p.calls.interrupt(maxConnections, began, most)
 			return

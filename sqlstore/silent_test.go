@@ -350,23 +350,33 @@ func (l lent) Close() error {
 	return nil
 }
 
+// lend returns a backend on a lender with size connections.
+func (s *server) lend(t *testing.T, size int) driver.Backend {
+	s.rows = make(map[string][2]sqldriver.Value)
+	l := lender{connector{s}, make(chan sqldriver.Conn, size)}
+	for range size {
+		c, err := l.connector.Connect(t.Context())
+		must(t, err)
+		l.places <- c
+	}
+	db := sql.OpenDB(l)
+	db.SetMaxIdleConns(0)
+	b := sqlstore.New(db, sqlstore.PostgreSQL)
+	t.Cleanup(func() {
+		b.Close()
+		time.Sleep(time.Minute) // for the pings
+		db.Close()
+	})
+	return b
+}
+
 // On a slow server, a small pool can't answer many pings in the time of one.
 func TestARenewalGetsPastTheDeadConnectionsOfAnotherPool(t *testing.T) {
 	for _, size := range []int{2, 4, 20, 100} {
 		for _, trip := range []time.Duration{time.Millisecond, 300 * time.Millisecond} {
 			synctest.Test(t, func(t *testing.T) {
-				s := &server{rows: make(map[string][2]sqldriver.Value), trip: trip}
-				l := lender{connector{s}, make(chan sqldriver.Conn, size)}
-				for range size {
-					c, err := l.connector.Connect(t.Context())
-					must(t, err)
-					l.places <- c
-				}
-				db := sql.OpenDB(l)
-				db.SetMaxIdleConns(0)
-				defer db.Close()
-				b := sqlstore.New(db, sqlstore.PostgreSQL)
-				defer b.Close()
+				s := &server{trip: trip}
+				b := s.lend(t, size)
 				c := driver.Claim{Key: "k", ID: "a", Weight: 1, Capacity: 1, TTL: time.Hour}
 				var err error
 				c.Grant, err = b.Acquire(t.Context(), c)
@@ -378,8 +388,16 @@ func TestARenewalGetsPastTheDeadConnectionsOfAnotherPool(t *testing.T) {
 				if _, err := b.Renew(ctx, c); err != nil {
 					t.Errorf("%d connections, trips of %v: %v", size, trip, err)
 				}
-				time.Sleep(time.Minute) // for the pings
 			})
 		}
 	}
+}
+
+func TestASlowWriteOnAnotherPoolIsNotInterrupted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := (&server{trip: 300 * time.Millisecond, commits: 6 * time.Second}).lend(t, 2)
+		if _, err := b.Acquire(t.Context(), driver.Claim{Key: "k", ID: "a", Weight: 1, Capacity: 1, TTL: time.Hour}); err != nil {
+			t.Error(err)
+		}
+	})
 }
