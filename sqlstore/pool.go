@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net"
 	"sync/atomic"
 	"time"
 
@@ -62,6 +63,8 @@ func (p *pool) use(ctx context.Context, e effect, do request) error {
 			if stale--; stale < 0 {
 				return err
 			}
+		case !sent && try == 0 && timedOut(err) && driver.Late(ctx) == nil:
+			// The server or this machine may only have stood still while the driver connected.
 		case locked(err) && ctx.Value(hastyKey{}) != nil:
 			return fmt.Errorf("%w: %w", errFileLocked, err)
 		case conflict(err) || locked(err):
@@ -72,6 +75,11 @@ func (p *pool) use(ctx context.Context, e effect, do request) error {
 			return err
 		}
 	}
+}
+
+func timedOut(err error) bool {
+	late, ok := errors.AsType[net.Error](err)
+	return ok && late.Timeout()
 }
 
 // backOff pauses before another try, and returns false if ctx ends first.

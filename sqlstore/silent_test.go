@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"strings"
 	"sync"
 	"testing"
@@ -235,6 +236,34 @@ func TestATryOutlivesAPoolOfDeadConnections(t *testing.T) {
 			s.set(func() { s.dead = s.dialed })
 			_, err := client.Mutex("k").TryAcquire(t.Context())
 			must(t, err)
+		})
+	}
+}
+
+// A hastyConnector gives up after two seconds, as pgx does with the settings of a URL.
+type hastyConnector struct {
+	connector
+	thaws time.Time
+}
+
+func (c hastyConnector) Connect(ctx context.Context) (sqldriver.Conn, error) {
+	if time.Sleep(min(time.Until(c.thaws), 2*time.Second)); time.Now().Before(c.thaws) {
+		return nil, fmt.Errorf("connect: %w", os.ErrDeadlineExceeded)
+	}
+	return c.connector.Connect(ctx)
+}
+
+func TestATryOutlivesOneTimeoutOfItsFirstConnection(t *testing.T) {
+	for frozen, want := range map[time.Duration]error{3 * time.Second: nil, time.Minute: driver.ErrRefused} {
+		synctest.Test(t, func(t *testing.T) {
+			db := sql.OpenDB(hastyConnector{connector{&server{rows: make(map[string][2]sqldriver.Value)}}, time.Now().Add(frozen)})
+			defer db.Close()
+			defer time.Sleep(time.Hour) // for the pings
+			b := sqlstore.New(db, sqlstore.PostgreSQL)
+			defer b.Close()
+			if _, err := b.Acquire(t.Context(), driver.Claim{Key: "k", ID: "a", Weight: 1, Capacity: 1, TTL: time.Hour}); !errors.Is(err, want) {
+				t.Errorf("frozen for %v: got %v, want %v", frozen, err, want)
+			}
 		})
 	}
 }

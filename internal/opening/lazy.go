@@ -2,7 +2,9 @@ package opening
 
 import (
 	"context"
+	"errors"
 	"iter"
+	"net"
 	"sync"
 
 	"github.com/pawlock/pawl/driver"
@@ -24,7 +26,17 @@ type lazy struct {
 	closed  bool           // guarded by mu
 }
 
-func (l *lazy) get() (driver.Backend, error) {
+// get connects once more after a timeout, if the request has time left. The server or this machine
+// may only have stood still for a moment, and a caller that does not wait has no other attempt.
+func (l *lazy) get(ctx context.Context) (driver.Backend, error) {
+	b, err := l.once()
+	if late, ok := errors.AsType[net.Error](err); ok && late.Timeout() && driver.Late(ctx) == nil {
+		return l.once()
+	}
+	return b, err
+}
+
+func (l *lazy) once() (driver.Backend, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.backend != nil {
@@ -42,7 +54,7 @@ func (l *lazy) get() (driver.Backend, error) {
 
 // Acquire implements driver.Backend.
 func (l *lazy) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, error) {
-	b, err := l.get()
+	b, err := l.get(ctx)
 	if err != nil {
 		return driver.Grant{}, err
 	}
@@ -51,7 +63,7 @@ func (l *lazy) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, error
 
 // Wait implements driver.Backend.
 func (l *lazy) Wait(ctx context.Context, c driver.Claim, h *driver.HeldError) error {
-	b, err := l.get()
+	b, err := l.get(ctx)
 	if err != nil {
 		return err
 	}
@@ -60,7 +72,7 @@ func (l *lazy) Wait(ctx context.Context, c driver.Claim, h *driver.HeldError) er
 
 // Renew implements driver.Backend.
 func (l *lazy) Renew(ctx context.Context, c driver.Claim) (driver.Grant, error) {
-	b, err := l.get()
+	b, err := l.get(ctx)
 	if err != nil {
 		return driver.Grant{}, err
 	}
@@ -69,7 +81,7 @@ func (l *lazy) Renew(ctx context.Context, c driver.Claim) (driver.Grant, error) 
 
 // Release implements driver.Backend.
 func (l *lazy) Release(ctx context.Context, c driver.Claim) error {
-	b, err := l.get()
+	b, err := l.get(ctx)
 	if err != nil {
 		return err
 	}
@@ -78,7 +90,7 @@ func (l *lazy) Release(ctx context.Context, c driver.Claim) error {
 
 // Revoke implements driver.Backend.
 func (l *lazy) Revoke(ctx context.Context, key, id string, n driver.Notice) error {
-	b, err := l.get()
+	b, err := l.get(ctx)
 	if err != nil {
 		return err
 	}
@@ -87,7 +99,7 @@ func (l *lazy) Revoke(ctx context.Context, key, id string, n driver.Notice) erro
 
 // Inspect implements driver.Backend.
 func (l *lazy) Inspect(ctx context.Context, key string, limit int) (driver.State, error) {
-	b, err := l.get()
+	b, err := l.get(ctx)
 	if err != nil {
 		return driver.State{}, err
 	}
@@ -96,7 +108,7 @@ func (l *lazy) Inspect(ctx context.Context, key string, limit int) (driver.State
 
 // List implements driver.Backend.
 func (l *lazy) List(ctx context.Context, prefix string) iter.Seq2[driver.Holder, error] {
-	b, err := l.get()
+	b, err := l.get(ctx)
 	if err != nil {
 		return func(yield func(driver.Holder, error) bool) { yield(driver.Holder{}, err) }
 	}
