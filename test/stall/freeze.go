@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"regexp"
 	"runtime"
 	"strconv"
 	"syscall"
@@ -79,7 +80,7 @@ func halt(p process) (halted int, err error) {
 			}
 			if err == nil {
 				halted++
-			} else if !errors.Is(err, syscall.ESRCH) && !hasEnded(tid) {
+			} else if !errors.Is(err, syscall.ESRCH) && !hasEnded(tid) && !isTraced(tid) {
 				return halted, err
 			}
 		}
@@ -91,6 +92,14 @@ func hasEnded(tid int) bool {
 	p, ok := readProcess(tid)
 	return !ok || p.state == "Z" || p.state == "X"
 }
+
+// isTraced reports whether a debugger has the thread, or another run of this program.
+func isTraced(tid int) bool {
+	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", tid)) // empty, if it has ended
+	return tracer.Match(status)
+}
+
+var tracer = regexp.MustCompile(`(?m)^TracerPid:\s+[1-9]`)
 
 func ptrace(request uintptr, tid int) error {
 	if _, _, errno := syscall.Syscall6(syscall.SYS_PTRACE, request, uintptr(tid), 0, 0, 0, 0); errno != 0 {
