@@ -182,6 +182,25 @@ func (o outracedBucket) Put(ctx context.Context, key, old string, c record.Chang
 	return o.bucket.Put(ctx, key, old, c)
 }
 
+func TestATryThatHasLostTheLastUnitDoesNotPause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		unit := func() driver.Claim {
+			c := mutex("k", time.Hour)
+			c.Capacity = 10
+			return c
+		}
+		b := newBucket()
+		for range 9 {
+			acquire(t, b.connect(), unit())
+		}
+		began := time.Now()
+		_, err := b.through(outracedBucket{b, func() { acquire(t, b.connect(), unit()) }}).Acquire(t.Context(), unit())
+		if took := time.Since(began); !errors.Is(err, driver.ErrHeld) || took != 300*ms {
+			t.Errorf("got %v after %v, want ErrHeld after one swap", err, took)
+		}
+	})
+}
+
 func queued() driver.Claim {
 	c := mutex("k", time.Hour)
 	c.Queue = true

@@ -11,7 +11,7 @@ func backoffMutants() []mutant {
 	)
 	return []mutant{
 		in("backoff.go", "nobody backs off", "if limit <= 0 {", "if true {", "TestACrowdOnASlowStoreStarvesNoHolder"),
-		in("backoff.go", "a try pauses before its refusal", "return 0 // a refusal writes nothing", "_ = 0", "TestATryThatLosesOnASlowStoreHearsThatTheKeyIsHeld"),
+		in("backoff.go", "a try pauses before its refusal", "return 0 // a refusal writes nothing", "_ = 0", "TestATryThatHasLostTheLastUnitDoesNotPause"),
 		in("backoff.go", "a waiter without a place is told one", "_, c.Queue = l.place(c.ID)", "c.Queue = true", cannotWrite),
 		in("record.go", "a waiter that can't write only hears of a timeout", "if r.onlyReads && ", "if false && ", cannotWrite),
 		in("backoff.go", "the next waiter pauses", "attempts = min(attempts, 2*(place-nearPlaces))", "_ = place", "TestWhoNeverBacksOff"),
