@@ -19,7 +19,9 @@ import (
 const (
 	manyClaims  = 48
 	manyHolders = 8
-	fewWrites   = 2 // if more pass during one attempt, the client is far away and the store is not slow
+	manyBytes   = 32 << 10
+	fewWrites   = 2 // if more pass during an attempt below farAttempt, the client is only far away
+	farAttempt  = 500 * time.Millisecond
 	backoffStep = 4 // each pause may be so many times longer than the one before
 	maxBackoffs = 4 // then the pauses grow no more
 	maxBackoff  = 20 * time.Second
@@ -28,13 +30,17 @@ const (
 // backOff lets the requests of batch pause, after their attempt has lost to so many writes of other
 // clients. It returns those that begin again at once.
 func (k *known) backOff(batch []*request, attempt time.Duration, writes uint64) []*request {
-	crowded := len(k.line.Entries) >= manyClaims || k.line.holders() >= manyHolders
-	if k.traffic.closerThan(busyGap) || !crowded && (!k.starves() || writes > fewWrites) {
+	crowded := len(k.line.Entries) >= manyClaims || k.line.holders() >= manyHolders || len(k.state) >= manyBytes
+	distant := writes > fewWrites && attempt < farAttempt
+	if k.traffic.closerThan(busyGap) || !crowded && (!k.starves() || distant) {
 		return batch
 	}
 	limit := maxBackoff
+	late := crowded && k.restForHolders(time.Duration(k.now.UnixNano())+k.line.ahead, false) > 0 // a holder
 	for _, r := range batch {
-		r.backoffs = min(r.backoffs+1, maxBackoffs)
+		if r.backoffs = min(r.backoffs+1, maxBackoffs); late && r.rests != nil {
+			r.backoffs = maxBackoffs
+		}
 		limit = min(limit, k.longestBackoff(r, attempt))
 	}
 	if limit <= 0 {
