@@ -23,6 +23,9 @@ type Answer struct {
 // Error implements the error interface.
 func (a *Answer) Error() string {
 	s := strings.TrimSpace(fmt.Sprintf("the server answers %d %s", a.Status, http.StatusText(a.Status)))
+	if d, named := a.retryAfter(); named && a.busy() {
+		s += fmt.Sprintf(" (Retry-After %v)", d.Round(time.Second))
+	}
 	if text := strings.Join(strings.Fields(string(a.Body[:min(len(a.Body), 1024)])), " "); text != "" {
 		s += fmt.Sprintf(": %.300q", text)
 	}

@@ -63,7 +63,7 @@ func (r Request) writes() bool { return r.Method != http.MethodGet && r.Method !
 // Do sends r, and returns the answer whatever its status is, except 429 and 503. After those it
 // waits as Retry-After says, and sends r again. The other requests of c wait too.
 func (c *Client) Do(ctx context.Context, r Request) (*Answer, error) {
-	var busy *Answer // the last one
+	_, busy := c.pause() // the last answer that has made r wait
 	for tries := 1; ; tries++ {
 		a, err := c.once(ctx, r)
 		if err != nil && busy != nil && ctx.Err() != nil && !Busy(err) {
@@ -145,11 +145,19 @@ func (c *Client) noteRetryAfter(a *Answer) bool {
 	return named
 }
 
+// pause returns for how long requests have to wait, and the answer that says so. That is nil if they need not.
+func (c *Client) pause() (time.Duration, *Answer) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if d := time.Until(c.notBefore); d > 0 {
+		return d, c.busy
+	}
+	return 0, nil
+}
+
 func (c *Client) awaitRetryAfter(ctx context.Context) error {
 	for {
-		c.mu.Lock()
-		d, busy := time.Until(c.notBefore), c.busy
-		c.mu.Unlock()
+		d, busy := c.pause()
 		if d <= 0 {
 			return nil
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/cmd/pawl/internal/proc"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/storehttp"
 	"github.com/pawlock/pawl/storeurl"
 )
 
@@ -113,11 +114,11 @@ func Acquire(b driver.Backend, u *storeurl.URL, r Request, signals <-chan os.Sig
 }
 
 // closeSoon withdraws the claim before this process ends. If the store has never
-// answered, it does not wait long.
+// answered, or has only asked for patience, it does not wait long.
 func closeSoon(c *pawl.Client, s *store) {
 	closed := make(chan error, 1)
 	go func() { closed <- c.Close() }()
-	if s.seen().answered {
+	if seen := s.seen(); seen.answered && (seen.held != nil || !storehttp.Busy(seen.trouble)) {
 		<-closed // at most 5 s
 		return
 	}

@@ -112,7 +112,13 @@ func (o overloaded) RoundTrip(r *http.Request) (*http.Response, error) {
 
 func (o overloaded) backend() driver.Backend {
 	store, client := memory.New(nil), storehttp.New(&http.Client{Transport: o})
-	return &backendtest.Faulty{Backend: down{store}, OnAcquire: func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+	release := func(ctx context.Context, c driver.Claim) error {
+		if _, err := client.Do(ctx, storehttp.Request{Method: http.MethodPut, URL: "http://127.0.0.1/k"}); err != nil {
+			return err
+		}
+		return store.Release(ctx, c)
+	}
+	return &backendtest.Faulty{Backend: down{store}, OnRelease: release, OnAcquire: func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 		if _, err := client.Do(ctx, storehttp.Request{Method: http.MethodPut, URL: "http://127.0.0.1/k"}); err != nil {
 			return driver.Grant{}, err
 		}
@@ -135,6 +141,9 @@ func TestAServerThatAsksForPatienceIsWaitedOut(t *testing.T) {
 				_, _, why := giveUp(t, overloaded{status, retryAfter, time.Now().Add(time.Hour)}.backend(), Forever)
 				if !fault.Outage(why.Kind) || !strings.Contains(why.Text, fmt.Sprint("cannot use mem://: the server answers ", status)) {
 					t.Errorf("%d with Retry-After %q for good: got %q", status, retryAfter, why)
+				}
+				if _, took, _ := giveUp(t, overloaded{status, retryAfter, time.Now().Add(time.Hour)}.backend(), 8*time.Second); took > 9*time.Second {
+					t.Errorf("%d with Retry-After %q: a wait of 8s took %v", status, retryAfter, took)
 				}
 			})
 		}
