@@ -21,8 +21,8 @@ func TestRecipes(t *testing.T) {
 	})
 }
 
+// It is not parallel: on a slow machine its crowd would starve the other tests of this process.
 func TestSharedCases(t *testing.T) {
-	t.Parallel()
 	testserver.Needs(t, testserver.Processor)
 	a := newArea(t, false)
 	storetest.Run(t, func() driver.Backend { return a.backend(a.addr) })
