@@ -370,14 +370,10 @@ func (w *waiter) wait(took time.Duration) error {
 
 // sleep waits for d, or until ctx ends. Then it says why.
 func sleep(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
+	if workers.Sleep(ctx, d) != nil {
 		return workers.Why(ctx)
 	}
+	return nil
 }
 
 // compareCapacities tells the observer, once, if the holder in the way has another

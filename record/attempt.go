@@ -97,8 +97,8 @@ func (b *backend) attempt(k *known, batch []*request) (again []*request) {
 		return nil
 	case version != "":
 		l.missing, l.setBack = false, false
-		k.line, k.version, k.state, k.confirmed = l, version, state, sent
-		k.losing = time.Time{}
+		k.setRecord(l, version, state)
+		k.confirmed, k.losing = sent, time.Time{}
 		k.traffic.note(l.history.Serial)
 		trip := time.Since(sent)
 		k.makeWay(before, trip)

@@ -36,7 +36,7 @@ func (k *known) backOff(batch []*request, attempt time.Duration, writes uint64) 
 		return batch
 	}
 	limit := maxBackoff
-	late := crowded && k.restForHolders(time.Duration(k.now.UnixNano())+k.line.ahead, false) > 0 // a holder
+	late := crowded && k.holderIsLate(time.Duration(k.now.UnixNano())+k.line.ahead)
 	for _, r := range batch {
 		if r.backoffs = min(r.backoffs+1, maxBackoffs); late && r.rests != nil {
 			r.backoffs = maxBackoffs

@@ -90,6 +90,11 @@ func (m *memory) leave(k *known) {
 
 func (k *known) forget() { k.confirmed = time.Time{} }
 
+func (k *known) setRecord(l *line, version string, state []byte) {
+	k.line, k.version, k.state = l, version, state
+	k.size.Store(int64(len(state)))
+}
+
 // fresh reports whether the line may still be as the store has it, and k.clock is right. It is
 // not if the machine has slept. Then our clock stood still, and what we write would end early.
 func (k *known) fresh() bool {
@@ -128,8 +133,7 @@ func (k *known) keep(r Record, clock reading) error {
 		} else if !k.line.history.same(l.history) { // on Objects each load has other times
 			k.othersLast, k.rival = l.Last, clock.at
 		}
-		k.line, k.version, k.state = l, r.Version, r.State
-		k.size.Store(int64(len(r.State)))
+		k.setRecord(l, r.Version, r.State)
 	}
 	// The store may read its clock first, and then a record that was written after that.
 	behind := k.line.clock - k.line.ahead - time.Duration(r.Now.UnixNano())

@@ -87,7 +87,7 @@ func OnObjects(o Objects, t driver.Traits, opts ObjectOptions) driver.Backend {
 	s := &objectStore{objects: o, clocks: clocks{wall: time.Now}}
 	poll := cmp.Or(max(0, opts.Poll), time.Second)
 	b := &backend{store: s, traits: t, maxSize: opts.MaxSize, relativeTimes: true}
-	b.pace = pace{first: max(1, poll/8), last: poll, rarely: 5 * poll, woken: 5 * wokenLook}
+	b.pace = pace{first: max(1, poll/8), last: poll, rarely: 5 * poll, woken: 5 * wokenLook, watchBringsRecord: true}
 	if w, ok := o.(Watcher); ok {
 		b.store = watchedObjects{s, w}
 	}

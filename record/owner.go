@@ -87,8 +87,10 @@ func (b *backend) submit(ctx context.Context, key string, r *request, op func(*l
 func (b *backend) await(at seat, r *request) error {
 	ctx, k := r.ctx, b.memory.enter(at)
 	defer b.memory.leave(k)
-	if d := k.pauseLeft(r.id); d > 0 && r.rests != nil {
-		return resting(d)
+	if r.rests != nil {
+		if d := k.pauseLeft(r.id); d > 0 {
+			return resting(d)
+		}
 	}
 	if r.lane == asking && k.waiters.Hides(r.id) {
 		r.lane = staying

@@ -125,7 +125,7 @@ type backend struct {
 // Counting, Blocks and Downgrade, and s decides about Durable. Without Blocks each
 // lease asks s for the lock, and no goroutine gets it from another.
 func New(s Store, t driver.Traits) driver.Backend {
-	return &backend{store: s, traits: t, pace: pace{firstLook, lastLook, rarely, wokenLook}}
+	return &backend{store: s, traits: t, pace: pace{first: firstLook, last: lastLook, rarely: rarely, woken: wokenLook}}
 }
 
 // Traits implements driver.Backend.

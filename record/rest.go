@@ -84,21 +84,33 @@ func (k *known) restLeft(clock time.Time) (left time.Duration, forHolder bool) {
 }
 
 // restForHolders returns how long the first part of a rest is at the time now of the line.
-func (k *known) restForHolders(now time.Duration, busy bool) (d time.Duration) {
-	for i := range k.line.Entries {
-		e := &k.line.Entries[i]
-		if !e.Held || e.Kept || e.Expires <= now || e.Claim.Grant.Token > k.othersLast {
-			continue
-		}
+func (k *known) restForHolders(now time.Duration, busy bool) time.Duration {
+	switch {
+	case k.holderIsLate(now):
+		return lateHolderRest
+	case busy && k.anyOtherHolder(now, func(e *driver.Entry) bool { return now-e.Since >= lasting }):
+		return holderRest
+	}
+	return 0
+}
+
+// holderIsLate reports whether a holder of another client should have renewed by the time now of the line.
+func (k *known) holderIsLate(now time.Duration) bool {
+	return k.anyOtherHolder(now, func(e *driver.Entry) bool {
 		// A lease is renewed after about a third of its TTL, so two fifths are late.
-		if late := now - (e.Expires - e.Claim.TTL/5*3); late > 0 && late < lateFor {
-			return lateHolderRest
-		}
-		if busy && now-e.Since >= lasting {
-			d = holderRest
+		late := now - (e.Expires - e.Claim.TTL/5*3)
+		return late > 0 && late < lateFor
+	})
+}
+
+// anyOtherHolder reports whether match is true for a holder of another client that may still renew.
+func (k *known) anyOtherHolder(now time.Duration, match func(*driver.Entry) bool) bool {
+	for i := range k.line.Entries {
+		if e := &k.line.Entries[i]; e.Held && !e.Kept && e.Expires > now && e.Claim.Grant.Token <= k.othersLast && match(e) {
+			return true
 		}
 	}
-	return d
+	return false
 }
 
 // starves reports whether all swaps of k have failed for a second.

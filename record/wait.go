@@ -21,7 +21,10 @@ const (
 
 // A pace has firstLook, lastLook and rarely for one backend. If the store will wake them, waiters
 // further back look less often than every wokenLook, but at least once in woken.
-type pace struct{ first, last, rarely, woken time.Duration }
+type pace struct {
+	first, last, rarely, woken time.Duration
+	watchBringsRecord          bool // with each write
+}
 
 // Each waiter costs the store something for each look, and a watch of Objects may bring all of
 // the record with each write. So a long queue could keep the store too busy for the holder.
@@ -122,7 +125,7 @@ func (b *backend) Wait(ctx context.Context, c driver.Claim, h *driver.HeldError)
 
 // tooFarToWatch reports whether a waiter at place only polls.
 func (b *backend) tooFarToWatch(k *known, place int) bool {
-	return b.relativeTimes && place > nearPlaces && int64(place)*k.size.Load() > watchBytes
+	return b.pace.watchBringsRecord && place > nearPlaces && int64(place)*k.size.Load() > watchBytes
 }
 
 // A sight is what a waiter needs to know of the line.

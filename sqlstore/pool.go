@@ -7,11 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"sync/atomic"
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/workers"
 )
 
 // maxConnections is how many connections one backend uses at a time. An sql.DB has no
@@ -63,7 +63,7 @@ func (p *pool) use(ctx context.Context, e effect, do request) error {
 			if stale--; stale < 0 {
 				return err
 			}
-		case !sent && try == 0 && timedOut(err) && driver.Late(ctx) == nil:
+		case !sent && try == 0 && workers.TimedOutEarly(ctx, err):
 			// The server or this machine may only have stood still while the driver connected.
 		case locked(err) && ctx.Value(hastyKey{}) != nil:
 			return fmt.Errorf("%w: %w", errFileLocked, err)
@@ -75,11 +75,6 @@ func (p *pool) use(ctx context.Context, e effect, do request) error {
 			return err
 		}
 	}
-}
-
-func timedOut(err error) bool {
-	late, ok := errors.AsType[net.Error](err)
-	return ok && late.Timeout()
 }
 
 // backOff pauses before another try, and returns false if ctx ends first.

@@ -2,12 +2,11 @@ package opening
 
 import (
 	"context"
-	"errors"
 	"iter"
-	"net"
 	"sync"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/workers"
 )
 
 // Lazy returns a backend that calls connect with each request, until that succeeds.
@@ -30,7 +29,7 @@ type lazy struct {
 // may only have stood still for a moment, and a caller that does not wait has no other attempt.
 func (l *lazy) get(ctx context.Context) (driver.Backend, error) {
 	b, err := l.once()
-	if late, ok := errors.AsType[net.Error](err); ok && late.Timeout() && driver.Late(ctx) == nil {
+	if workers.TimedOutEarly(ctx, err) {
 		return l.once()
 	}
 	return b, err

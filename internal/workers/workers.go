@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/bits"
+	"net"
 	"sync/atomic"
 	"time"
 
@@ -122,6 +123,12 @@ func Why(ctx context.Context) error {
 		return cause
 	}
 	return fmt.Errorf("%w: %w", err, cause)
+}
+
+// TimedOutEarly reports whether err is a timeout of a client library, while ctx has time left.
+func TimedOutEarly(ctx context.Context, err error) bool {
+	late, ok := errors.AsType[net.Error](err)
+	return ok && late.Timeout() && driver.Late(ctx) == nil
 }
 
 // Sleep waits for d. If ctx ends first, it returns the cause of that.

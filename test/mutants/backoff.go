@@ -16,7 +16,7 @@ func backoffMutants() []mutant {
 		in("record.go", "a waiter that can't write only hears of a timeout", "if r.onlyReads && ", "if false && ", cannotWrite),
 		in("backoff.go", "the next waiter pauses", "attempts = min(attempts, 2*(place-nearPlaces))", "_ = place", "TestWhoNeverBacksOff"),
 		in("backoff.go", "a distant client pauses", " || distant) {", " || distant && false) {", "TestWhoNeverBacksOff"),
-		in("wait.go", "all waiters watch", "b.relativeTimes && place > nearPlaces && ", "false && ", front),
+		in("wait.go", "all waiters watch", "b.pace.watchBringsRecord && place > nearPlaces && ", "false && ", front),
 		in("wait.go", "a watch goes on while the record grows", "if far {\n\t\t\tunwatch()", "if far {", front),
 	}
 }
