@@ -15,5 +15,9 @@ func natsMutants() []mutant {
 			"if late(stored.Header, stored.Time) {",
 			"if stored == nil {"}},
 			suite{"nats", "TestAClockSetForwardMakesNoSecondHolder"}},
+		{"one timeout of the connection to NATS ends a try", "internal/opening/lazy.go", []change{{
+			"if workers.TimedOutEarly(ctx, err) {",
+			"if workers.TimedOutEarly(ctx, err) && false {"}},
+			suite{"internal/opening", "TestALazyBackendConnectsOnceMoreAfterATimeout"}},
 	}
 }

@@ -36,6 +36,9 @@ func sqlMutants() []mutant {
 	in := func(file, name, from, to, test string) mutant {
 		return mutant{"sqlstore: " + name, "sqlstore/" + file, []change{{from, to}}, suite{"test/sqlstore", test}}
 	}
+	pool := func(file, name, from, to, test string) mutant {
+		return mutant{"sqlstore: " + name, "sqlstore/" + file, []change{{from, to}}, suite{"sqlstore", test}}
+	}
 	postgres := func(name, from, to string) mutant {
 		return in("dialect.go", "PostgreSQL "+name, from, to, "TestConditionsOfPostgreSQL")
 	}
@@ -53,6 +56,10 @@ func sqlMutants() []mutant {
 		in("mysql.go", "a node of Galera that lags decides", "err == nil && p.galera", "err == nil && p.galera && false", "TestGaleraHasOneHolderAndRefusesHeld"),
 		in("settings.go", "no setting is refused", "flaw != nil && !flaw.Accepted", "false", "TestRefusalsOfPostgreSQL"),
 		in("held.go", "any claim may write", "lease.ID()); err != nil {", "lease.ID()); false {", "TestConditionsOfSQLite"),
+
+		pool("pool.go", "one timeout of a connection ends a try", "try == 0 && workers", "try < 0 && workers", "TestATryOutlivesOneTimeoutOfItsFirstConnection"),
+		pool("silent.go", "all pings through a small pool must answer", "enough = 1\n", "", "TestARenewalGetsPastTheDeadConnectionsOfAnotherPool"),
+		pool("silent.go", "a slow pool is a dead one", "answered < idle && !silence", "answered < idle && !silence && false", "TestASlowWriteOnAnotherPoolIsNotInterrupted"),
 
 		postgres("writes any version", "` AND version = $5`", "` AND $5::bigint IS NOT NULL`"),
 		postgres("creates late", "` < $5::bigint`", "` <> $5::bigint`"),
