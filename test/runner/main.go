@@ -132,7 +132,7 @@ func (r *runner) report(res result) {
 	case r.verbose:
 		fmt.Fprint(r.out, res.stdout, res.stderr)
 	case res.err != nil:
-		fmt.Fprint(r.out, res.log.failures(), res.stderr)
+		fmt.Fprint(r.out, res.log.Failures(), res.stderr)
 	}
 	if res.err != nil {
 		verdict = "FAIL"

@@ -33,7 +33,7 @@ func (o options) writePassed(first []result) error {
 	passed := make(map[string]pass)
 	for _, res := range first {
 		if res.err == nil {
-			passed[res.build.String()] = pass{res.log.passedWhole(), !strings.Contains(res.stdout, "--- SKIP")}
+			passed[res.build.String()] = pass{res.log.PassedWhole(), !strings.Contains(res.stdout, "--- SKIP")}
 		}
 	}
 	text, err := json.Marshal(passed)

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/internal/testserver"
+	"github.com/pawlock/pawl/test/internal/testlog"
 )
 
 // A result is what became of a job.
@@ -21,7 +22,7 @@ type result struct {
 	job
 	err             error
 	stdout, stderr  string
-	log             testLog
+	log             testlog.Log
 	later           []testserver.Later
 	took, processor time.Duration // the second includes the servers that the tests have waited for
 }
@@ -44,9 +45,9 @@ func (r *runner) run(ctx context.Context, j job) result {
 	if s := cmd.ProcessState; s != nil {
 		res.processor = s.UserTime() + s.SystemTime()
 	}
-	res.stdout, res.stderr, res.log = stdout.String(), stderr.String(), parseLog(stdout.String())
+	res.stdout, res.stderr, res.log = stdout.String(), stderr.String(), testlog.Parse(stdout.String())
 	for _, test := range j.only {
-		if res.err == nil && res.log.verdicts[test] == "" {
+		if res.err == nil && res.log.Verdicts[test] == "" {
 			res.err = fmt.Errorf("%s has asked to run later, and did not run: its name must be the same in each run", test)
 		}
 	}
@@ -84,7 +85,7 @@ func readLater(name string) (all []testserver.Later, err error) {
 
 // command returns what to type to run the tests that have failed.
 func (res result) command() string {
-	tests := res.log.topLevel("FAIL")
+	tests := res.log.TopLevel("FAIL")
 	if len(tests) == 0 {
 		tests = res.only
 	}

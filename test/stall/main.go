@@ -21,13 +21,13 @@ import (
 	"os/signal"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"syscall"
 	"time"
 
 	"github.com/pawlock/pawl/test/internal/golist"
+	"github.com/pawlock/pawl/test/internal/testlog"
 )
 
 type options struct {
@@ -76,17 +76,25 @@ func (o options) stall(ctx context.Context, patterns []string) error {
 	if len(patterns) == 0 {
 		return errors.New("name the packages: make stall PACKAGES=./etcd")
 	}
+	if o.count < 1 {
+		return fmt.Errorf("COUNT=%d runs no test: write COUNT=1 or more", o.count)
+	}
+	if _, err := regexp.Compile(o.run); err != nil {
+		return fmt.Errorf("RUN is no pattern: %w", err)
+	}
 	packages, err := golist.WithTests(ctx, patterns)
 	if err != nil {
 		return err
+	}
+	if len(packages) == 0 {
+		return fmt.Errorf("no package with tests matches %q", strings.Join(patterns, " "))
 	}
 	scratch, err := os.MkdirTemp("", "pawl-stall-")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(scratch)
-	var repeats []string
-	ran := false
+	var all []result
 	for _, p := range packages {
 		dir, binary := p.Dir, filepath.Join(scratch, p.Binary)
 		if out, err := exec.CommandContext(ctx, "go", "test", "-vet=off", "-ldflags=-s -w", "-c", "-o", binary, dir).CombinedOutput(); err != nil {
@@ -97,23 +105,19 @@ func (o options) stall(ctx context.Context, patterns []string) error {
 			if err != nil {
 				return err
 			}
-			ran = ran || !strings.Contains(r.output, "testing: warning: no tests to run")
-			repeats = append(repeats, o.report(dir, seed, r)...)
+			o.report(r)
+			all = append(all, r)
 		}
 	}
-	if len(repeats) > 0 {
-		fmt.Fprintf(o.out, "\n%s\n", strings.Join(repeats, "\n"))
-		return errors.New("a test needs a virtual clock, or no hurry: see docs/internals/testing.md")
-	}
-	if !ran {
-		return fmt.Errorf("no test matches %q", o.run)
-	}
-	return nil
+	return o.judge(all)
 }
 
 // A result is what became of one run of a test binary.
 type result struct {
+	dir     string
+	seed    uint64
 	output  string
+	log     testlog.Log
 	failed  bool
 	took    time.Duration
 	freezes []string
@@ -123,7 +127,7 @@ func (o options) runOnce(ctx context.Context, binary, dir string, seed uint64) (
 	// The shell stays between us and the test. The kernel would report each freeze of a direct
 	// child to cmd.Wait, which would take it for the end.
 	cmd := exec.CommandContext(ctx, "sh", "-c", `"$@"; exit $?`, "sh", binary, "-test.paniconexit0", "-test.timeout=1h",
-		"-test.run="+o.run, fmt.Sprint("-test.count=", o.count), fmt.Sprint("-test.v=", o.verbose))
+		"-test.run="+o.run, fmt.Sprint("-test.count=", o.count), "-test.v")
 	var out bytes.Buffer
 	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, &out, &out
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
@@ -146,42 +150,5 @@ func (o options) runOnce(ctx context.Context, binary, dir string, seed uint64) (
 	if err = errors.Join(err, ctx.Err()); err != nil {
 		return result{}, err
 	}
-	return result{out.String(), !cmd.ProcessState.Success(), time.Since(began), freezes}, nil
-}
-
-var failure = regexp.MustCompile(`(?m)^--- FAIL: (\S+)`)
-
-// report prints a result, and returns a line for each test that has failed.
-func (o options) report(dir string, seed uint64, r result) (repeats []string) {
-	if r.failed || o.verbose {
-		fmt.Fprintf(o.out, "%s%s", r.output, strings.Join(r.freezes, ""))
-	}
-	verdict := "ok  "
-	if r.failed {
-		verdict = "FAIL"
-	}
-	fmt.Fprintf(o.out, "%s %s  seed %d  %.0fs  %d freezes\n", verdict, dir, seed, r.took.Seconds(), len(r.freezes))
-	if !r.failed {
-		return nil
-	}
-	var tests []string
-	for _, m := range failure.FindAllStringSubmatch(r.output, -1) {
-		tests = append(tests, m[1])
-	}
-	if len(tests) == 0 {
-		tests = []string{"the test process"}
-	}
-	// Another choice of tests would move the freezes, so the command keeps it.
-	command := fmt.Sprintf("make stall PACKAGES=%s SEEDS=%d", dir, seed)
-	if o.run != "" {
-		command += " RUN='" + o.run + "'"
-	}
-	if o.count != 1 {
-		command += fmt.Sprint(" COUNT=", o.count)
-	}
-	slices.Sort(tests)
-	for _, test := range slices.Compact(tests) {
-		repeats = append(repeats, test+" fails: "+command)
-	}
-	return repeats
+	return result{dir, seed, out.String(), testlog.Parse(out.String()), !cmd.ProcessState.Success(), time.Since(began), freezes}, nil
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/internal/polltest"
+	"github.com/pawlock/pawl/test/internal/testlog"
 )
 
 // seedThatHits returns a seed whose first freeze is late enough for a test to have begun, and long.
@@ -50,6 +51,48 @@ func TestAPatientTestPasses(t *testing.T) {
 	err := options{seeds: []uint64{seedThatHits(true)}, run: "Patient", count: 1, verbose: true, out: &out}.stall(t.Context(), []string{"./testdata/sample"})
 	if err != nil || !strings.Contains(out.String(), "--- PASS: TestPatient") {
 		t.Errorf("got %v and\n%s\nwant a pass", err, &out)
+	}
+}
+
+func TestARunThatShowsNothingIsNotGreen(t *testing.T) {
+	const pass, skip = "--- PASS: TestA (0.00s)\n", "--- SKIP: TestB (0.00s)\n"
+	for _, c := range []struct {
+		output     string
+		freezes    int
+		failed     bool
+		line, want string
+	}{
+		{pass + skip, 1, false, "ok   ./p  seed 1  0s  1 freezes  skipped: TestB\n", "<nil>"},
+		{pass, 0, false, "none ./p", "COUNT=20"},
+		{skip, 1, false, "none ./p", "./p has skipped all tests"},
+		{pass + "    --- SKIP: TestA/etcd (0.00s)\n", 1, false, "none ./p", "./p has skipped all tests"},
+		{pass + "testing: warning: no tests to run\n", 1, false, "none ./p", "no test matches"},
+		{"--- FAIL: TestA (0.00s)\n", 0, true, "FAIL ./p", "./p fails without a freeze"},
+		{"--- FAIL: TestA (0.00s)\n", 1, true, "FAIL ./p", "a virtual clock, or no hurry"},
+	} {
+		var out strings.Builder
+		o := options{seeds: []uint64{1}, count: 1, out: &out}
+		r := result{dir: "./p", seed: 1, output: c.output, log: testlog.Parse(c.output), failed: c.failed, freezes: make([]string, c.freezes)}
+		o.report(r)
+		if err := o.judge([]result{r}); !strings.Contains(fmt.Sprint(err), c.want) || !strings.Contains(out.String(), c.line) {
+			t.Errorf("%q with %d freezes: got %q and %v, want %q and %s", c.output, c.freezes, &out, err, c.line, c.want)
+		}
+	}
+}
+
+func TestBadInputIsNamed(t *testing.T) {
+	for want, c := range map[string]struct {
+		run, pattern string
+		count        int
+	}{
+		"COUNT=0 runs no test":  {"", "./testdata/sample", 0},
+		"RUN is no pattern":     {"(", "./testdata/sample", 1},
+		"no package with tests": {"", "../internal/golist", 1},
+	} {
+		err := options{seeds: []uint64{1}, run: c.run, count: c.count}.stall(t.Context(), []string{c.pattern})
+		if !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("got %v, want %s", err, want)
+		}
 	}
 }
 

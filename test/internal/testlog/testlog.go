@@ -1,4 +1,5 @@
-package main
+// Package testlog reads the output of test binaries.
+package testlog
 
 import (
 	"regexp"
@@ -6,10 +7,10 @@ import (
 	"strings"
 )
 
-// A testLog is the output of a test binary with -test.v. The exit code decides whether the
+// A Log is the output of a test binary with -test.v. The exit code decides whether the
 // binary has passed, and the log only says more.
-type testLog struct {
-	verdicts map[string]string // of each test and subtest: PASS, FAIL or SKIP; the worst, if it ran twice
+type Log struct {
+	Verdicts map[string]string // of each test and subtest: PASS, FAIL or SKIP; the worst, if it ran twice
 	lines    []logLine
 }
 
@@ -23,16 +24,17 @@ var (
 	verdictLine = regexp.MustCompile(`^ *--- (PASS|FAIL|SKIP): (\S+) \(`)
 )
 
-func parseLog(out string) testLog {
-	l := testLog{verdicts: make(map[string]string)}
+// Parse reads out.
+func Parse(out string) Log {
+	l := Log{Verdicts: make(map[string]string)}
 	rank := func(verdict string) int { return slices.Index([]string{"PASS", "SKIP", "FAIL"}, verdict) }
 	current := ""
 	for text := range strings.Lines(out) {
 		if m := turnLine.FindStringSubmatch(text); m != nil {
 			current = m[1]
 		} else if m := verdictLine.FindStringSubmatch(text); m != nil {
-			if rank(m[1]) > rank(l.verdicts[m[2]]) {
-				l.verdicts[m[2]] = m[1]
+			if rank(m[1]) > rank(l.Verdicts[m[2]]) {
+				l.Verdicts[m[2]] = m[1]
 			}
 			if m[1] == "FAIL" {
 				l.lines = append(l.lines, logLine{"", text})
@@ -46,12 +48,12 @@ func parseLog(out string) testLog {
 	return l
 }
 
-// failures returns the log without the lines of the tests that passed or skipped.
-func (l testLog) failures() string {
+// Failures returns the log without the lines of the tests that passed or skipped.
+func (l Log) Failures() string {
 	var b strings.Builder
 	last := ""
 	for _, line := range l.lines {
-		if v := l.verdicts[line.test]; v == "PASS" || v == "SKIP" {
+		if v := l.Verdicts[line.test]; v == "PASS" || v == "SKIP" {
 			continue
 		}
 		if line.test != last && line.test != "" {
@@ -63,9 +65,9 @@ func (l testLog) failures() string {
 	return b.String()
 }
 
-// topLevel returns the tests with this verdict, and no subtests.
-func (l testLog) topLevel(verdict string) (tests []string) {
-	for test, v := range l.verdicts {
+// TopLevel returns the tests with this verdict, and no subtests.
+func (l Log) TopLevel(verdict string) (tests []string) {
+	for test, v := range l.Verdicts {
 		if v == verdict && !strings.Contains(test, "/") {
 			tests = append(tests, test)
 		}
@@ -74,10 +76,10 @@ func (l testLog) topLevel(verdict string) (tests []string) {
 	return tests
 }
 
-// passedWhole returns the tests that passed, and skipped no subtest.
-func (l testLog) passedWhole() []string {
-	tests := l.topLevel("PASS")
-	for test, v := range l.verdicts {
+// PassedWhole returns the tests that passed, and skipped no subtest.
+func (l Log) PassedWhole() []string {
+	tests := l.TopLevel("PASS")
+	for test, v := range l.Verdicts {
 		if top, _, _ := strings.Cut(test, "/"); v != "PASS" {
 			tests = slices.DeleteFunc(tests, func(t string) bool { return t == top })
 		}
