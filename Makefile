@@ -130,7 +130,7 @@ fuzz: ## fuzz each fuzz target for FUZZTIME
 	@$(STEP) fuzz .ci/fuzz $(FUZZTIME)
 
 .PHONY: mutants
-mutants: ## make mistakes in the source, one at a time, and see that a test finds each
+mutants: ## make mistakes in the source, one at a time, and see that a test finds each; MUTANTS=etcd chooses by name or file
 	@$(STEP) mutants go run ./test/mutants -run='$(value MUTANTS)' $(if $(V),-v)
 
 .PHONY: bench-peers

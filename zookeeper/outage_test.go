@@ -67,18 +67,15 @@ func TestWhoTriesAgainEndsTheClaimOfTheDead(t *testing.T) {
 	sent := time.Now()
 	dead.take(dead.mutex("k", ttl))
 	proxy.Blackhole()
-	for {
+	polltest.Until(t, "a try is granted", func() bool {
 		c := other.mutex("k", long)
 		c.Queue = false
 		_, err := other.Acquire(t.Context(), c)
-		if err == nil {
-			break
+		if err != nil && !errors.Is(err, driver.ErrHeld) {
+			t.Fatalf("a try, %v after the last sign of life: got %v, want ErrHeld or a grant", time.Since(sent), err)
 		}
-		if !errors.Is(err, driver.ErrHeld) || time.Since(sent) > 2*time.Minute {
-			t.Fatalf("a try, %v after the last sign of life: got %v, want ErrHeld, and a grant soon", time.Since(sent), err)
-		}
-		time.Sleep(20 * time.Millisecond)
-	}
+		return err == nil
+	})
 	if took := time.Since(sent); took < ttl {
 		t.Errorf("granted %v after the last sign of life, want not before its TTL of %v", took, ttl)
 	}

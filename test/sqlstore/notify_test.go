@@ -3,6 +3,7 @@ package sqlstore_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"sync"
 	"testing"
@@ -12,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/sqlstore/pgnotify"
 )
@@ -73,11 +75,7 @@ func (c *client) sent(prefix string) (n int) {
 // await waits until the client has sent n queries that begin with prefix.
 func (c *client) await(t *testing.T, n int, prefix string) {
 	t.Helper()
-	for deadline := time.Now().Add(2 * time.Minute); c.sent(prefix) < n; time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("after 2 minutes the client has sent %q %d times, want %d", prefix, c.sent(prefix), n)
-		}
-	}
+	polltest.Until(t, fmt.Sprintf("the client has sent %q %d times", prefix, n), func() bool { return c.sent(prefix) >= n })
 }
 
 // wait puts a claim into the queue of key. The channel gets the error of Wait.
