@@ -20,7 +20,7 @@ func (n *node) Pin(ctx context.Context, key string) (redis.Conn, error) {
 	case n.cluster == nil:
 		return nil, unsupported(n.rdb)
 	}
-	master, err := n.cluster.MasterForKey(ctx, key)
+	master, err := n.master(ctx, key)
 	if err != nil {
 		return nil, n.sent(err)
 	}
@@ -113,7 +113,7 @@ func (c *conn) do(ctx context.Context, command func() error) error {
 	if c.deserted != nil {
 		return errDeserted
 	}
-	if c.node.punctual && !c.node.timeouts || ctx.Done() == nil {
+	if c.node.obeys(ctx) {
 		return c.node.sent(command())
 	}
 	done, answer := make(chan struct{}), make(chan error, 1)

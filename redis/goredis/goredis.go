@@ -11,6 +11,7 @@
 package goredis
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,6 +27,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/gather"
 	"github.com/pawlock/pawl/redis"
+	"github.com/pawlock/pawl/redis/internal/deadline"
 	"github.com/pawlock/pawl/redis/internal/failure"
 )
 
@@ -196,35 +198,44 @@ func (n *node) nameSilent(key string, err error) error {
 	}
 	ended, cancel := context.WithCancel(context.Background())
 	cancel() // only a map that is loaded already shall answer
-	addr, unknown := n.Home(ended, key)
+	master, unknown := n.cluster.MasterForKey(ended, key)
 	if unknown != nil {
 		return err
 	}
-	return failure.Advise("the master "+addr+" of the cluster does not answer", err)
+	return failure.Advise("the master "+master.Options().Addr+" of the cluster does not answer", err)
 }
 
 // await sends cmd, and returns at the deadline of ctx.
 func (n *node) await(ctx context.Context, cmd *goredis.Cmd) (any, error) {
-	if n.punctual || ctx.Done() == nil {
+	if n.obeys(ctx) {
 		return n.process(ctx, cmd)
 	}
-	// go-redis waits for its own timeout here. We don't wait
-	// with it: the command ends later, and its answer is dropped.
+	return leaveAtDeadline(ctx, func() (any, error) { return n.process(ctx, cmd) })
+}
+
+// obeys reports whether go-redis returns by itself at the deadline of ctx. The timeouts of timely
+// don't suffice, because they begin anew after a wait for the pool, and with each step of a login.
+func (n *node) obeys(ctx context.Context) bool { return n.punctual && !n.timeouts || ctx.Done() == nil }
+
+// leaveAtDeadline returns when ctx ends. Then call ends later, and its answer is dropped.
+func leaveAtDeadline[T any](ctx context.Context, call func() (T, error)) (T, error) {
 	type answer struct {
-		v   any
+		v   T
 		err error
 	}
-	done := make(chan answer, 1)
-	go func() {
-		v, err := n.process(ctx, cmd)
-		done <- answer{v, err}
-	}()
-	select {
-	case a := <-done:
-		return a.v, a.err
-	case <-ctx.Done():
-		return nil, context.Cause(ctx)
+	a, late := deadline.Await(ctx, 0, func() (a answer) {
+		a.v, a.err = call()
+		return a
+	}, nil)
+	return a.v, cmp.Or(late, a.err)
+}
+
+// master returns the master of key in a cluster. The first call loads the map of the cluster.
+func (n *node) master(ctx context.Context, key string) (*goredis.Client, error) {
+	if n.obeys(ctx) {
+		return n.cluster.MasterForKey(ctx, key)
 	}
+	return leaveAtDeadline(ctx, func() (*goredis.Client, error) { return n.cluster.MasterForKey(ctx, key) })
 }
 
 func evalCommand(ctx context.Context, verb, script string, keys []string, args []any) *goredis.Cmd {
@@ -292,7 +303,7 @@ func (n *node) Home(ctx context.Context, name string) (string, error) {
 	if n.cluster == nil {
 		return "", nil
 	}
-	master, err := n.cluster.MasterForKey(ctx, name)
+	master, err := n.master(ctx, name)
 	if err != nil {
 		return "", err
 	}

@@ -17,7 +17,10 @@ func (n *node) Pin(ctx context.Context, _ string) (redis.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	own, giveBack := c.Dedicate()
+	own, giveBack, err := dedicate(ctx, c)
+	if err != nil {
+		return nil, err
+	}
 	return &conn{node: n, client: c, own: own, giveBack: giveBack}, nil
 }
 
@@ -54,8 +57,13 @@ func (c *conn) eval(ctx context.Context, verb, script string, keys []string, arg
 		if stale == maxStale || !failure.ReadOnly(err) {
 			return v, err
 		}
-		c.own.Close()
-		c.own, c.giveBack = c.client.Dedicate()
+		finish(ctx, c.own.Close)
+		own, giveBack, late := dedicate(ctx, c.client)
+		if late != nil {
+			c.giveBack = func() {} // closing has given it back
+			return v, err
+		}
+		c.own, c.giveBack = own, giveBack
 	}
 }
 
@@ -92,6 +100,8 @@ func (c *conn) Close() error {
 		go c.own.Close() // giveBack may send a command, and wait for its answer without a limit
 		return nil
 	}
-	c.giveBack()
+	ended, cancel := context.WithCancel(context.Background())
+	cancel()
+	finish(ended, c.giveBack) // only for the grace: the server may have frozen since its last answer
 	return nil
 }

@@ -76,7 +76,7 @@ type request struct {
 // rueidis.Client.Dedicate may wait for one without end.
 func newNode(client func(context.Context) (rueidis.Client, error)) *node {
 	return &node{client: client, dropping: make(chan struct{}, 1), gatherer: gather.Gatherer[*request]{
-		One: func(ctx context.Context, r *request) { r.answer = r.client.Do(ctx, r.cmd) },
+		One: func(ctx context.Context, r *request) { r.answer = send(ctx, r.client, r.cmd) },
 		Many: func(ctx context.Context, rs []*request) {
 			cmds := make([]rueidis.Completed, len(rs))
 			for i, r := range rs {
@@ -138,7 +138,7 @@ func (n *node) eval(ctx context.Context, verb, script string, keys []string, arg
 // do sends a command that is no script.
 func (n *node) do(ctx context.Context, c rueidis.Client, cmd command) rueidis.RedisResult {
 	watched := n.watch(ctx, c)
-	answer := c.Do(ctx, n.build(cmd))
+	answer := send(ctx, c, n.build(cmd))
 	watched.End(answer.NonRedisError())
 	return answer
 }
@@ -173,7 +173,7 @@ func (n *node) drop(ctx context.Context, c rueidis.Client, drops int64) bool {
 	}
 	if n.drops.Load() == drops {
 		// The PING fails, and so rueidis learns that it needs a new connection.
-		c.DoMulti(ctx, c.B().Arbitrary("QUIT").Build(), c.B().Arbitrary("PING").Build())
+		finish(ctx, func() { c.DoMulti(ctx, c.B().Arbitrary("QUIT").Build(), c.B().Arbitrary("PING").Build()) })
 		n.drops.Add(1)
 	}
 	return true
@@ -262,7 +262,7 @@ func sent(ctx context.Context, c rueidis.CoreClient, err error) error {
 	// When a client of Sentinel moves to another server, it closes the old connection,
 	// and returns ErrClosing once. A client that was closed returns it each time. So ask
 	// again.
-	if errors.Is(err, rueidis.ErrClosing) && errors.Is(c.Do(ctx, c.B().Ping().Build()).Error(), rueidis.ErrClosing) {
+	if errors.Is(err, rueidis.ErrClosing) && errors.Is(send(ctx, c, c.B().Ping().Build()).Error(), rueidis.ErrClosing) {
 		return fmt.Errorf("%w: %w", driver.ErrClosed, err)
 	}
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {

@@ -46,7 +46,10 @@ func (n *node) Subscribe(ctx context.Context, _, channel string) (redis.Subscrip
 	if err != nil {
 		return nil, err
 	}
-	own, giveBack := c.Dedicate()
+	own, giveBack, err := dedicate(ctx, c)
+	if err != nil {
+		return nil, err
+	}
 	s := &subscription{own: own, asks: make(chan rueidis.Completed, 4096), failed: make(chan error, 1), filled: make(chan struct{}, 1), heard: time.Now()}
 	s.watch = func(ctx context.Context) *overdue.Request { return n.watch(ctx, c) } // own may have been idle in the pool
 	s.ctx, s.cancel = context.WithCancel(context.WithoutCancel(ctx))

@@ -15,6 +15,15 @@ func redisMutants() []mutant {
 		{"rueidis goes on with its dead shared connections", "redis/rueidis/rueidis.go", []change{{
 			"if n.avoidsShared() {", "if false {"}},
 			suite{"redis/rueidis", "TestDeadConnectionsAreDroppedTogether"}},
+		{"a call waits for rueidis beyond its deadline", "redis/internal/deadline/deadline.go", []change{{
+			"time.After(grace)", "time.After(time.Hour)"}},
+			suite{"redis/rueidis", "TestACallDoesNotWaitForADialBeyondItsDeadline"}},
+		{"a call waits for the timeouts of go-redis", "redis/goredis/goredis.go", []change{{
+			"n.punctual && !n.timeouts ||", "n.punctual ||"}},
+			suite{"redis/goredis", "TestSlowStepsDoNotAddUpBeyondTheDeadline"}},
+		{"a call waits for the map of a cluster", "redis/goredis/goredis.go", []change{{
+			"n.master(ctx, name)", "n.cluster.MasterForKey(ctx, name)"}},
+			suite{"redis/goredis", "TestSlowStepsDoNotAddUpBeyondTheDeadline"}},
 		{"one node's confirmation hides a force from a release", "quorum/release.go", []change{{
 			"confirmed(votes) < b.majority()", "confirmed(votes) == 0"}},
 			suite{"quorum", "TestAReleaseTellsAForceThatOneNodeHasMissed"}},

@@ -1,0 +1,29 @@
+// Package deadline lets a caller leave a call of a client library that ignores its context.
+package deadline
+
+import (
+	"context"
+	"time"
+)
+
+// Await runs call on a goroutine of its own, and returns its result. If ctx ends first, Await waits
+// for grace more, and then returns the cause of ctx. Call goes on then, and its result goes to
+// discard, unless that is nil.
+func Await[T any](ctx context.Context, grace time.Duration, call func() T, discard func(T)) (result T, err error) {
+	done := make(chan T, 1)
+	go func() { done <- call() }()
+	select {
+	case result = <-done:
+		return result, nil
+	case <-ctx.Done():
+	}
+	select {
+	case result = <-done:
+		return result, nil
+	case <-time.After(grace):
+	}
+	if discard != nil {
+		go func() { discard(<-done) }()
+	}
+	return result, context.Cause(ctx)
+}

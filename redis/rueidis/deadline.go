@@ -1,0 +1,45 @@
+package rueidis
+
+import (
+	"context"
+	"time"
+
+	"github.com/redis/rueidis"
+
+	"github.com/pawlock/pawl/redis/internal/deadline"
+)
+
+// Rueidis does not always return when its context ends. A request waits for the dial of another
+// goroutine, and for up to a second while a connection closes. Dedicate takes no context at all.
+// So such calls run on a goroutine of their own, and their callers can leave.
+
+// grace is how long a caller waits for rueidis after its context has ended. Mostly rueidis returns
+// by then. It has replaced the broken connection, and its error may prove that nothing was sent.
+const grace = 5 * time.Millisecond
+
+// send is c.Do, but returns when ctx ends.
+func send(ctx context.Context, c rueidis.CoreClient, cmd rueidis.Completed) rueidis.RedisResult {
+	answer, err := deadline.Await(ctx, grace, func() rueidis.RedisResult { return c.Do(ctx, cmd) }, nil)
+	if err != nil {
+		return rueidis.NewErrorResult(err)
+	}
+	return answer
+}
+
+// dedicate is c.Dedicate, but returns when ctx ends.
+func dedicate(ctx context.Context, c rueidis.Client) (own rueidis.DedicatedClient, giveBack func(), err error) {
+	type lent struct {
+		own      rueidis.DedicatedClient
+		giveBack func()
+	}
+	l, err := deadline.Await(ctx, grace, func() (l lent) {
+		l.own, l.giveBack = c.Dedicate()
+		return l
+	}, func(l lent) { l.giveBack() })
+	return l.own, l.giveBack, err
+}
+
+// finish waits for call until ctx ends.
+func finish(ctx context.Context, call func()) {
+	_, _ = deadline.Await(ctx, grace, func() struct{} { call(); return struct{}{} }, nil) // call goes on anyway
+}
