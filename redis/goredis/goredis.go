@@ -223,7 +223,7 @@ func leaveAtDeadline[T any](ctx context.Context, call func() (T, error)) (T, err
 		v   T
 		err error
 	}
-	a, late := deadline.Await(ctx, 0, func() (a answer) {
+	a, late := deadline.Await(ctx, deadline.NoGrace, func() (a answer) {
 		a.v, a.err = call()
 		return a
 	}, nil)

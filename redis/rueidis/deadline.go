@@ -13,11 +13,18 @@ import (
 // goroutine, and for up to a second while a connection closes. Dedicate takes no context at all.
 // So such calls run on a goroutine of their own, and their callers can leave.
 
-// grace is how long a caller waits for rueidis after its context has ended. Mostly rueidis returns
-// by then. It has replaced the broken connection, and its error may prove that nothing was sent.
-const grace = 5 * time.Millisecond
+// grace returns how long a caller waits for rueidis after ctx has ended. At the deadline of a request
+// rueidis may close its shared connection, even if the request was cancelled before. The caller
+// waits for that, because its next request would otherwise fail on that connection.
+func grace(ctx context.Context) time.Duration {
+	const closing = 50 * time.Millisecond
+	if end, ok := ctx.Deadline(); ok {
+		return max(0, time.Until(end)) + closing
+	}
+	return closing
+}
 
-// send is c.Do, but returns when ctx ends.
+// send is c.Do, but returns soon after the deadline of ctx.
 func send(ctx context.Context, c rueidis.CoreClient, cmd rueidis.Completed) rueidis.RedisResult {
 	answer, err := deadline.Await(ctx, grace, func() rueidis.RedisResult { return c.Do(ctx, cmd) }, nil)
 	if err != nil {
@@ -32,14 +39,14 @@ func dedicate(ctx context.Context, c rueidis.Client) (own rueidis.DedicatedClien
 		own      rueidis.DedicatedClient
 		giveBack func()
 	}
-	l, err := deadline.Await(ctx, grace, func() (l lent) {
+	l, err := deadline.Await(ctx, deadline.NoGrace, func() (l lent) {
 		l.own, l.giveBack = c.Dedicate()
 		return l
 	}, func(l lent) { l.giveBack() })
 	return l.own, l.giveBack, err
 }
 
-// finish waits for call until ctx ends.
+// finish waits for call until ctx has ended and its grace is over.
 func finish(ctx context.Context, call func()) {
 	_, _ = deadline.Await(ctx, grace, func() struct{} { call(); return struct{}{} }, nil) // call goes on anyway
 }

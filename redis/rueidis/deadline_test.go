@@ -78,3 +78,32 @@ func TestACallDoesNotWaitForADialBeyondItsDeadline(t *testing.T) {
 		})
 	}
 }
+
+// A deafClient ignores that a request is cancelled, as rueidis does while it reads an answer.
+type deafClient struct {
+	rueidis.Client
+	reads func()
+}
+
+func (c deafClient) Do(context.Context, rueidis.Completed) rueidis.RedisResult {
+	c.reads()
+	return rueidis.NewErrorResult(context.Canceled)
+}
+
+// Rueidis closes its connection at the deadline of a cancelled request. The caller's next request
+// must not be on that connection by then.
+func TestACallerWaitsForItsCancelledRequest(t *testing.T) {
+	t.Parallel()
+	client := connect(t, testserver.SharedRedis(t).Addr)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+	defer cancel()
+	var returned atomic.Bool
+	_, _ = adapter.NewNode(deafClient{client, func() {
+		cancel()
+		time.Sleep(300 * time.Millisecond)
+		returned.Store(true)
+	}}).Eval(ctx, "return 1", nil)
+	if !returned.Load() {
+		t.Error("the caller has left before rueidis, and before its deadline")
+	}
+}

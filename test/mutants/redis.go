@@ -16,8 +16,11 @@ func redisMutants() []mutant {
 			"if n.avoidsShared() {", "if false {"}},
 			suite{"redis/rueidis", "TestDeadConnectionsAreDroppedTogether"}},
 		{"a call waits for rueidis beyond its deadline", "redis/internal/deadline/deadline.go", []change{{
-			"time.After(grace)", "time.After(time.Hour)"}},
+			"time.After(grace(ctx))", "time.After(time.Hour)"}},
 			suite{"redis/rueidis", "TestACallDoesNotWaitForADialBeyondItsDeadline"}},
+		{"a cancelled call leaves before rueidis", "redis/rueidis/deadline.go", []change{{
+			"max(0, time.Until(end)) + closing", "0*time.Until(end) + closing"}},
+			suite{"redis/rueidis", "TestACallerWaitsForItsCancelledRequest"}},
 		{"a call waits for the timeouts of go-redis", "redis/goredis/goredis.go", []change{{
 			"n.punctual && !n.timeouts ||", "n.punctual ||"}},
 			suite{"redis/goredis", "TestSlowStepsDoNotAddUpBeyondTheDeadline"}},
