@@ -109,6 +109,7 @@ func TestALeaseIsSmall(t *testing.T) {
 	})
 	t.Run("renewed by the client", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
+			defer time.Sleep(time.Second) // Close does not wait for a renewal that is under way
 			var renewed atomic.Int64
 			keepsNothing := &backendtest.Faulty{
 				Backend: memory.New(nil),
