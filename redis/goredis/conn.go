@@ -113,7 +113,7 @@ func (c *conn) do(ctx context.Context, command func() error) error {
 	if c.deserted != nil {
 		return errDeserted
 	}
-	if c.node.obeys(ctx) {
+	if c.node.punctual && !c.node.timeouts || ctx.Done() == nil {
 		return c.node.sent(command())
 	}
 	done, answer := make(chan struct{}), make(chan error, 1)

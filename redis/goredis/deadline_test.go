@@ -49,6 +49,9 @@ func TestSlowStepsDoNotAddUpBeyondTheDeadline(t *testing.T) {
 				if took := time.Since(began); err == nil || took != time.Second {
 					t.Errorf("%s, %d replicas: got %v after %v, want an error after 1s", name, replicas, err, took)
 				}
+				if c, ok := rdb.(*goredis.Client); ok && c.Options().ContextTimeoutEnabled {
+					t.Error("the options of the user's client have changed")
+				}
 			})
 		}
 	}

@@ -124,6 +124,9 @@ func (n *node) timely(ctx context.Context) goredis.UniversalClient {
 	if c == nil || c.timeout > left || c.timeout < left-left/8 || now.Sub(c.made) > time.Second {
 		timeout := left - left/16
 		c = &copied{n.single.WithTimeout(timeout), timeout, now}
+		// A timeout alone begins anew after a wait for the pool, and with each step of a login.
+		// The copy has options of its own, and nobody reads them yet.
+		c.client.Options().ContextTimeoutEnabled = true
 		last.Store(c)
 	}
 	return c.client
@@ -207,15 +210,11 @@ func (n *node) nameSilent(key string, err error) error {
 
 // await sends cmd, and returns at the deadline of ctx.
 func (n *node) await(ctx context.Context, cmd *goredis.Cmd) (any, error) {
-	if n.obeys(ctx) {
+	if n.punctual || ctx.Done() == nil {
 		return n.process(ctx, cmd)
 	}
 	return leaveAtDeadline(ctx, func() (any, error) { return n.process(ctx, cmd) })
 }
-
-// obeys reports whether go-redis returns by itself at the deadline of ctx. The timeouts of timely
-// don't suffice, because they begin anew after a wait for the pool, and with each step of a login.
-func (n *node) obeys(ctx context.Context) bool { return n.punctual && !n.timeouts || ctx.Done() == nil }
 
 // leaveAtDeadline returns when ctx ends. Then call ends later, and its answer is dropped.
 func leaveAtDeadline[T any](ctx context.Context, call func() (T, error)) (T, error) {
@@ -232,7 +231,7 @@ func leaveAtDeadline[T any](ctx context.Context, call func() (T, error)) (T, err
 
 // master returns the master of key in a cluster. The first call loads the map of the cluster.
 func (n *node) master(ctx context.Context, key string) (*goredis.Client, error) {
-	if n.obeys(ctx) {
+	if n.punctual || ctx.Done() == nil {
 		return n.cluster.MasterForKey(ctx, key)
 	}
 	return leaveAtDeadline(ctx, func() (*goredis.Client, error) { return n.cluster.MasterForKey(ctx, key) })

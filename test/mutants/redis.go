@@ -22,7 +22,7 @@ func redisMutants() []mutant {
 			"max(0, time.Until(end)) + closing", "0*time.Until(end) + closing"}},
 			suite{"redis/rueidis", "TestACallerWaitsForItsCancelledRequest"}},
 		{"a call waits for the timeouts of go-redis", "redis/goredis/goredis.go", []change{{
-			"n.punctual && !n.timeouts ||", "n.punctual ||"}},
+			"c.client.Options().ContextTimeoutEnabled = true", ""}},
 			suite{"redis/goredis", "TestSlowStepsDoNotAddUpBeyondTheDeadline"}},
 		{"a call waits for the map of a cluster", "redis/goredis/goredis.go", []change{{
 			"n.master(ctx, name)", "n.cluster.MasterForKey(ctx, name)"}},
