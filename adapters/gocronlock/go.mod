@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/go-co-op/gocron/v2 v2.23.2
-	github.com/pawlock/pawl v0.0.0-20261226170430-59132a087e55
+	github.com/pawlock/pawl v0.0.0-20261226175215-180627ac5571
 )
 
 require (

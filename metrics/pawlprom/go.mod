@@ -3,7 +3,7 @@ module github.com/pawlock/pawl/metrics/pawlprom
 go 1.26.0
 
 require (
-	github.com/pawlock/pawl v0.0.0-20261226170430-59132a087e55
+	github.com/pawlock/pawl v0.0.0-20261226175215-180627ac5571
 	github.com/prometheus/client_golang v1.25.0
 )
 
