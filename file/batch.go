@@ -62,8 +62,10 @@ func (b *backend) submit(ctx context.Context, key string, r *request) error {
 func (b *backend) write(ctx context.Context, key string, c *crowd, first *request) {
 	var edit *backlog.Edit
 	batch, acquires := []*request{first}, first.acquires != ""
-	found, failed := b.update(ctx, key, acquires, func(l *line, now driver.Instant) (granted bool) {
-		batch = c.fill(batch)
+	// The batch is complete before the record and the clock are read. A holder counts its TTL from
+	// when it sent its request. If that request joined later, its claim would end too early.
+	fill := func() { batch = c.fill(batch) }
+	found, failed := b.update(ctx, key, acquires, fill, func(l *line, now driver.Instant) (granted bool) {
 		edit = c.waiters.Edit(&l.Line, l.backlogs, now)
 		backlog.Sort(&l.Line, batch, func(r *request) string { return r.acquires })
 		for _, r := range batch {

@@ -7,7 +7,6 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/file"
 	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/storetest"
@@ -22,11 +21,6 @@ func TestALongQueueKeepsItsOrderInASmallRecord(t *testing.T) {
 func TestGrantsShareAFlushAndItsFailure(t *testing.T) {
 	const readers = 50
 	b := open(t, inMemory(t))
-	reader := func(i int) driver.Claim {
-		c := mutex("k", fmt.Sprint(i))
-		c.Capacity = driver.Unlimited
-		return c
-	}
 	var all sync.WaitGroup
 	flushes := 0
 	file.OnFlush(b, func(*os.File) error {
@@ -35,14 +29,14 @@ func TestGrantsShareAFlushAndItsFailure(t *testing.T) {
 		}
 		for i := range readers {
 			all.Go(func() {
-				_, err := b.Acquire(t.Context(), reader(i))
+				_, err := b.Acquire(t.Context(), reader(fmt.Sprint(i)))
 				wantErr(t, "a grant that is not on disk", err, syscall.EIO)
 			})
 		}
 		polltest.Until(t, "all readers wait", func() bool { return file.Pending(b, "k") == readers })
 		return nil
 	})
-	acquire(t, b, reader(readers))
+	acquire(t, b, reader("first"))
 	all.Wait()
 	if flushes != 2 {
 		t.Errorf("got %d flushes, want one for the first reader and one for the others", flushes)

@@ -60,6 +60,13 @@ func mutex(key, id string) driver.Claim {
 	return driver.Claim{Key: key, ID: id, Weight: 1, Capacity: 1, TTL: 10 * time.Second}
 }
 
+// reader returns a claim for a share of the key k.
+func reader(id string) driver.Claim {
+	c := mutex("k", id)
+	c.Capacity = driver.Unlimited
+	return c
+}
+
 func acquire(t *testing.T, b driver.Backend, c driver.Claim) driver.Grant {
 	t.Helper()
 	g, err := b.Acquire(t.Context(), c)

@@ -28,11 +28,12 @@ type recordFile struct {
 // update applies op to the line of key, and writes the result, while it holds the lock of
 // the record. If there is no record, it makes one if create is set. Otherwise op gets an
 // empty line, nothing is written, and found is false. If op returns true, the result is
-// on disk before update returns.
+// on disk before update returns. Whenever update has got the lock, it calls locked before it
+// reads anything.
 //
 // If errors.Is(err, driver.ErrRefused) is false, we can't know whether the result was
 // written.
-func (b *backend) update(ctx context.Context, key string, create bool, op func(*line, driver.Instant) bool) (found bool, err error) {
+func (b *backend) update(ctx context.Context, key string, create bool, locked func(), op func(*line, driver.Instant) bool) (found bool, err error) {
 	path := filepath.Join(b.dir, recordName(key))
 	for {
 		r, err := b.open(ctx, path)
@@ -52,6 +53,7 @@ func (b *backend) update(ctx context.Context, key string, create bool, op func(*
 		case err != nil:
 			return false, refused(err)
 		}
+		locked()
 		err = b.apply(r, key, op)
 		gone := r.gone() // it was removed before we had the lock, or by somebody who needs no lock
 		r.close()

@@ -41,6 +41,7 @@ func mutants() []mutant {
 		sqlMutants(),
 		handOverMutants(),
 		backoffMutants(),
+		fileMutants(),
 	)
 }
 
