@@ -1,6 +1,8 @@
 package drivertest
 
 import (
+	"errors"
+	"sync"
 	"time"
 
 	"github.com/pawlock/pawl/driver"
@@ -72,6 +74,19 @@ func renewal() []check {
 				s.notBefore(b.answered, a.until(), 3*s.ttl, "end of a claim that was renewed with a longer TTL")
 			}
 		}},
+		// A backend may let requests share a write. Each TTL must still begin after its own request was sent.
+		{"of_many_in_one_process", func(s *stage) {
+			const readers = 12
+			s.a.drop(s.a.take(s.a.reader(s.key("probe"))).Claim)
+			var all sync.WaitGroup
+			for i := range time.Duration(readers) {
+				all.Go(func() {
+					s.store.Sleep(i * s.ttl / readers)
+					s.a.renewLate(s.a.reader(s.key("k")))
+				})
+			}
+			all.Wait()
+		}},
 		{"never_resurrects", func(s *stage) {
 			expired, released, followed := s.key("expired"), s.key("released"), s.key("followed")
 			a := s.a.leave(s.a.mutex(expired))
@@ -111,6 +126,25 @@ func renewal() []check {
 			s.lost(s.b.renew(&waiting), "Renew of the next in the queue")
 			s.b.take(waiting.Claim)
 		}},
+	}
+}
+
+// renewLate acquires c, and renews it a few times, each time when a quarter of its TTL is left.
+func (p *process) renewLate(c driver.Claim) {
+	s := p.stage
+	h, err := p.try(lasting(s.ttl, c))
+	if err != nil {
+		// A store may refuse a reader because an earlier one has not got its answer yet.
+		if !errors.Is(err, driver.ErrHeld) && !excused(err, h.sent, s.ttl) {
+			s.Errorf("Acquire of %q among readers: got %v, want a grant", c.Key, err)
+		}
+		return
+	}
+	for range 3 {
+		s.store.Sleep(max(0, time.Until(h.sent.Add(s.ttl*3/4))))
+		if err := p.renew(&h); !s.inTime(h, err, "Renew") {
+			return
+		}
 	}
 }
 

@@ -173,6 +173,11 @@ func mutants() []mutant {
 			g, _ := do()
 			g.TTL = asked
 		})},
+		{name: "renewals of a crowd count from an earlier request", killers: []string{"Renewal"}, flaws: on("renew", func(l *line, c *claim, _ *driver.Instant, do act) {
+			if _, err := do(); *err == nil && len(l.Entries) > 8 {
+				entry(l, c.ID).Expires -= c.TTL / 3
+			}
+		})},
 		{name: "renewed claims expire early", killers: []string{"Renewal", "History"}, flaws: on("renew", func(l *line, c *claim, _ *driver.Instant, do act) {
 			asked := c.TTL
 			c.TTL = asked * 9 / 10
