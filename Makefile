@@ -123,7 +123,7 @@ soak: ## play pairs of faults on every store; then run all tests COUNT times ove
 stall: SEEDS = 1 2 3
 stall: COUNT = 1
 stall: ## run the tests RUN of PACKAGES with each of SEEDS, while the test or one of its servers freezes for up to 3 s
-	@$(STEP) stall go run ./test/stall -seeds='$(SEEDS)' -run='$(value RUN)' -count=$(COUNT) $(if $(V),-v) $(PACKAGES)
+	@$(STEP) stall go run ./test/stall -seeds='$(SEEDS)' -run='$(value RUN)' -count=$(COUNT) -pause='$(PAUSE)' $(if $(V),-v) $(PACKAGES)
 
 .PHONY: fuzz
 fuzz: ## fuzz each fuzz target for FUZZTIME

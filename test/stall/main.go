@@ -33,6 +33,7 @@ import (
 type options struct {
 	seeds   []uint64
 	run     string
+	pause   []string // patterns of packages whose goroutines pause, in place of freezes
 	count   int
 	verbose bool
 	out     io.Writer
@@ -44,7 +45,9 @@ func main() {
 	flag.StringVar(&o.run, "run", "", "`pattern` of tests, as for go test")
 	flag.IntVar(&o.count, "count", 1, "run each test `n` times with each seed, so that a freeze hits a short test too")
 	flag.BoolVar(&o.verbose, "v", false, "print the output of tests that pass too")
+	paused := flag.String("pause", "", "freeze nothing, but pause single goroutines in the code of these `packages`")
 	flag.Parse()
+	o.pause = strings.Fields(*paused)
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	var err error
@@ -94,10 +97,18 @@ func (o options) stall(ctx context.Context, patterns []string) error {
 		return err
 	}
 	defer os.RemoveAll(scratch)
+	build := []string{"test", "-vet=off", "-ldflags=-s -w", "-c"}
+	if len(o.pause) > 0 {
+		overlay, err := writeOverlay(ctx, o.pause, scratch)
+		if err != nil {
+			return err
+		}
+		build = append(build, "-overlay="+overlay)
+	}
 	var all []result
 	for _, p := range packages {
 		dir, binary := p.Dir, filepath.Join(scratch, p.Binary)
-		if out, err := exec.CommandContext(ctx, "go", "test", "-vet=off", "-ldflags=-s -w", "-c", "-o", binary, dir).CombinedOutput(); err != nil {
+		if out, err := exec.CommandContext(ctx, "go", append(build, "-o", binary, dir)...).CombinedOutput(); err != nil {
 			return fmt.Errorf("build %s: %w\n%s", dir, err, out)
 		}
 		for _, seed := range o.seeds {
@@ -133,6 +144,13 @@ func (o options) runOnce(ctx context.Context, binary, dir string, seed uint64) (
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	cmd.WaitDelay = 10 * time.Second // a child that the test leaves behind has the pipe open
+	disturb := freezeProcesses
+	if len(o.pause) > 0 {
+		var err error
+		if disturb, err = pauseGoroutines(cmd, binary+".pauses", seed); err != nil {
+			return result{}, err
+		}
+	}
 	began := time.Now()
 	if err := cmd.Start(); err != nil {
 		return result{}, err

@@ -36,9 +36,9 @@ func steps(seed uint64) func() step {
 	}
 }
 
-// disturb freezes the test, which is the child of shell, and its descendants until ctx ends. It
+// freezeProcesses freezes the test, which is the child of shell, and its descendants until ctx ends. It
 // returns a line for each freeze.
-func disturb(ctx context.Context, shell int, seed uint64) (freezes []string, err error) {
+func freezeProcesses(ctx context.Context, shell int, seed uint64) (freezes []string, err error) {
 	began, next := time.Now(), steps(seed)
 	for {
 		s := next()

@@ -22,18 +22,16 @@ func WithTests(ctx context.Context, patterns []string) (all []Package, err error
 	if len(patterns) == 0 {
 		return nil, nil
 	}
-	cmd := exec.CommandContext(ctx, "go", append([]string{"list", "-f", "{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}} {{.Dir}}{{end}}"}, patterns...)...)
-	cmd.Stderr = os.Stderr
-	out, err := cmd.Output()
+	lines, err := list(ctx, "{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}} {{.Dir}}{{end}}", patterns)
 	if err != nil {
-		return nil, fmt.Errorf("go list: %w", err)
+		return nil, err
 	}
 	here, err := os.Getwd()
 	if err != nil {
 		return nil, err
 	}
-	for line := range strings.Lines(string(out)) {
-		importPath, dir, _ := strings.Cut(strings.TrimSpace(line), " ")
+	for _, line := range lines {
+		importPath, dir, _ := strings.Cut(line, " ")
 		if dir, err = filepath.Rel(here, dir); err != nil {
 			return nil, err
 		}
@@ -43,4 +41,20 @@ func WithTests(ctx context.Context, patterns []string) (all []Package, err error
 		all = append(all, Package{Dir: dir, Binary: path.Base(importPath) + ".test"})
 	}
 	return all, nil
+}
+
+// Sources returns the paths of the Go files of the packages that match the patterns, without tests.
+func Sources(ctx context.Context, patterns []string) ([]string, error) {
+	return list(ctx, "{{range .GoFiles}}{{$.Dir}}/{{.}}\n{{end}}", patterns)
+}
+
+// list returns the lines that format makes of the packages.
+func list(ctx context.Context, format string, patterns []string) ([]string, error) {
+	cmd := exec.CommandContext(ctx, "go", append([]string{"list", "-f", format}, patterns...)...)
+	cmd.Stderr = os.Stderr
+	out, err := cmd.Output()
+	if err != nil {
+		return nil, fmt.Errorf("go list: %w", err)
+	}
+	return strings.FieldsFunc(string(out), func(r rune) bool { return r == '\n' }), nil
 }

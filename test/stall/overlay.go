@@ -1,0 +1,111 @@
+//go:build linux
+
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/pawlock/pawl/test/internal/golist"
+	"github.com/pawlock/pawl/test/stall/pause"
+)
+
+const pausePackage = "github.com/pawlock/pawl/test/stall/pause"
+
+// writeOverlay copies the source of the packages that match patterns into scratch, with pauses.
+// It returns the file that tells the compiler of the copies.
+func writeOverlay(ctx context.Context, patterns []string, scratch string) (string, error) {
+	files, err := golist.Sources(ctx, patterns)
+	if err != nil {
+		return "", err
+	}
+	if len(files) == 0 {
+		return "", fmt.Errorf("PAUSE=%q matches no source: write PAUSE=./file", strings.Join(patterns, " "))
+	}
+	copies := make(map[string]string)
+	for i, file := range files {
+		source, err := os.ReadFile(file)
+		if err != nil {
+			return "", err
+		}
+		text, err := withPauses(file, source)
+		if err != nil {
+			return "", err
+		}
+		copies[file] = filepath.Join(scratch, fmt.Sprint(i, ".go"))
+		if err := os.WriteFile(copies[file], text, 0o666); err != nil {
+			return "", err
+		}
+	}
+	text, err := json.Marshal(map[string]map[string]string{"Replace": copies})
+	if err != nil {
+		return "", err
+	}
+	overlay := filepath.Join(scratch, "overlay.json")
+	return overlay, os.WriteFile(overlay, text, 0o666)
+}
+
+// withPauses returns source with a call of pause.At before each statement. All lines keep their numbers.
+func withPauses(file string, source []byte) ([]byte, error) {
+	set := token.NewFileSet()
+	tree, err := parser.ParseFile(set, file, source, parser.SkipObjectResolution)
+	if err != nil {
+		return nil, err
+	}
+	starts := statements(tree)
+	if len(starts) == 0 {
+		return source, nil
+	}
+	done := set.Position(tree.Name.End()).Offset
+	text := fmt.Appendf(nil, "%s; import stallpause %q", source[:done], pausePackage)
+	for _, start := range starts {
+		at := set.Position(start)
+		text = fmt.Appendf(text, "%s stallpause.At(%q); ", source[done:at.Offset], fmt.Sprint(file, ":", at.Line))
+		done = at.Offset
+	}
+	return append(text, source[done:]...), nil
+}
+
+// statements returns where the statements of all blocks and cases begin, in order.
+func statements(tree *ast.File) (starts []token.Pos) {
+	for node := range ast.Preorder(tree) {
+		var list []ast.Stmt
+		switch n := node.(type) {
+		case *ast.BlockStmt:
+			list = n.List
+		case *ast.CaseClause:
+			list = n.Body
+		case *ast.CommClause:
+			list = n.Body
+		}
+		for _, s := range list {
+			switch s.(type) {
+			case *ast.CaseClause, *ast.CommClause: // nothing may stand before them
+			default:
+				starts = append(starts, s.Pos())
+			}
+		}
+	}
+	slices.Sort(starts)
+	return starts
+}
+
+// pauseGoroutines makes cmd, which was built with the overlay, note its pauses in the file log. It
+// returns a function that waits for the end of cmd, and returns a line for each pause.
+func pauseGoroutines(cmd *exec.Cmd, log string, seed uint64) (func(context.Context, int, uint64) ([]string, error), error) {
+	cmd.Env = append(cmd.Environ(), fmt.Sprint(pause.SeedVariable, "=", seed), pause.LogVariable+"="+log)
+	return func(running context.Context, _ int, _ uint64) ([]string, error) {
+		<-running.Done()
+		text, err := os.ReadFile(log)
+		return slices.Collect(strings.Lines(string(text))), err
+	}, os.WriteFile(log, nil, 0o666)
+}
