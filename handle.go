@@ -69,6 +69,10 @@ func (l *Lease) Detach(ctx context.Context) (text string, err error) {
 // behind, in this process or another one. It renews the lock once. The lease has the token
 // and the TTL that it had before. All other options are those of c.
 //
+// The period of a [Once] goes on, but the lease must be renewed within its TTL like any other.
+// On etcd the time since Detach comes from the clocks of the two machines. If the second clock
+// is ahead, the period ends that much earlier.
+//
 // If the lock was lost meanwhile, the error wraps a [*LostError]. If text is no handle, or
 // one of another kind of store, it is [ErrInvalid]. After any other error the lock is as
 // it was, and you can try again within its TTL.
@@ -88,7 +92,7 @@ func (c *Client) Resume(ctx context.Context, text string) (*Lease, error) {
 	// its way, and with a shorter TTL it would end our lease before its time.
 	same := *c
 	same.opts.TTL, same.opts.MinHold = h.TTL, max(h.MinHold, c.opts.MinHold)
-	lock := &Lock{client: &same, key: h.Key, weight: h.Weight, capacity: h.Capacity, every: h.Every}
+	lock := &Lock{client: &same, key: h.Key, weight: h.Weight, capacity: h.Capacity, every: h.Every, resumed: true}
 	w := &waiter{ctx: ctx, lock: lock, attempts: 1}
 	return w.obtain("resume", func() (*Lease, error) { return w.resume(h) })
 }

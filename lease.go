@@ -86,7 +86,7 @@ func (c carrier) Value(key any) any {
 func newLease(w *waiter, sent term.Instant) *Lease {
 	c, o := w.lock.client, &w.lock.client.opts
 	config := term.Config{RenewEvery: o.renewEvery(), Grace: o.Grace, Drift: o.Drift, MaxHold: o.MaxHold}
-	t, ok := term.Start(config, w.claim.Grant.TTL, sent, c.now())
+	t, ok := term.Start(config, w.lock.reliable(w.claim.TTL, w.claim.Grant.TTL), sent, c.now())
 	if !ok {
 		return nil
 	}

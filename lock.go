@@ -22,6 +22,7 @@ type Lock struct {
 	every            time.Duration // the period of a Once; otherwise 0
 	reentrant        bool          // it may be acquired again within itself
 	alone            bool          // leases never share a claim, so each has the token that Inspect shows
+	resumed          bool          // its claim comes from a handle
 }
 
 // Key returns the name of the lock.
@@ -213,6 +214,23 @@ func (l *Lock) minHold() time.Duration { return max(l.client.opts.MinHold, l.eve
 func (l *Lock) ttl(passed time.Duration) time.Duration {
 	o := &l.client.opts
 	return max(o.TTL, l.every-passed) + o.Grace
+}
+
+// reliable returns for how long the holder can count on a claim on l. It has asked for one TTL,
+// and the store has granted another.
+//
+// In the period of a Once each renewal asks for less than the one before. So the next renewal
+// takes back what the store has added, for example by rounding. After a Resume we can only
+// estimate the end of the period, and a late renewal of the last holder may set an earlier one.
+// No renewal asks for less than the TTL of the options.
+func (l *Lock) reliable(asked, granted time.Duration) time.Duration {
+	switch least := l.client.opts.TTL + l.client.opts.Grace; {
+	case asked <= least:
+		return granted
+	case l.resumed:
+		return min(granted, least)
+	}
+	return min(granted, asked)
 }
 
 // attemptTimeout limits an attempt if a third of the TTL is longer.

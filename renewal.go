@@ -99,7 +99,7 @@ func (k *claim) restart(ctx context.Context, op string, send restarter) error {
 		k.look(now)
 		every := max(c.opts.renewEvery(), minRenewEvery)
 		jitter := dice.N(l.values, every/5) - every/10
-		if !k.term.Renewed(grant.TTL, sent, now, jitter) {
+		if !k.term.Renewed(l.lock.reliable(claim.TTL, grant.TTL), sent, now, jitter) {
 			k.tooLate(now)
 			break
 		}

@@ -42,6 +42,7 @@ func mutants() []mutant {
 		handOverMutants(),
 		backoffMutants(),
 		fileMutants(),
+		onceMutants(),
 	)
 }
 
@@ -90,8 +91,8 @@ local exclusive = cur`}},
 			"local exclusive = mine ~= nil\n"}},
 			redis("TestScripts")},
 		{"a renewal counts from its answer", "renewal.go", []change{{
-			`k.term.Renewed(grant.TTL, sent, now, jitter)`,
-			`k.term.Renewed(grant.TTL, now, now, jitter)`}},
+			`grant.TTL), sent, now, jitter)`,
+			`grant.TTL), now, now, jitter)`}},
 			suite{".", "TestARenewalCountsFromItsRequest"}},
 		{"a lease is valid until a timer says that it is not", "lease.go", []change{{
 			"now := k.client.now()\n	k.look(now)",
