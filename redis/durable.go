@@ -34,9 +34,9 @@ type Durability struct {
 
 // A DurabilityError says that a grant or a renewal was not acknowledged where it
 // had to be, in time. A grant was taken back, and errors.Is(err,
-// driver.ErrRefused) holds. A renewal was not, and neither was a grant that the
-// claim had before: the TTL may have been restarted, and the caller must not
-// count on it.
+// driver.ErrRefused) holds. A renewal was not, and neither was a grant that another
+// request of the claim may have got too: the TTL may have been restarted, and the
+// caller must not count on it. Nor was a share, if the key has had a later grant.
 type DurabilityError struct {
 	Asked    Durability
 	Replicas int  // that have acknowledged it
@@ -99,20 +99,22 @@ func (b *backend) durably(ctx context.Context, c driver.Claim, k keys, f func(Ev
 		return g, nil
 	case err != nil && failure.Code(err) == "":
 		return driver.Grant{}, fmt.Errorf("waiting for replicas: %w", err) // it may or may not last
-	case c.Downgrade, c.Grant.Token == g.Token: // it is not ours to take back
-		if err == nil {
-			return driver.Grant{}, short
+	}
+	undone := false
+	if !c.Downgrade && c.Grant.Token != g.Token { // else it is not ours to take back
+		var undoing error
+		if undone, undoing = b.undo(ctx, conn, k, g); undoing != nil {
+			return driver.Grant{}, fmt.Errorf("undo a grant that is not durable: %v", undoing)
 		}
-		return driver.Grant{}, fmt.Errorf("waiting for replicas: %v", err)
 	}
-	if undoing := b.undo(ctx, conn, k, g); undoing != nil {
-		return driver.Grant{}, fmt.Errorf("undo a grant that is not durable: %v", undoing)
-	}
-	if err != nil {
+	switch {
+	case err == nil:
+		short.Undone = undone
+		return driver.Grant{}, short
+	case undone:
 		return driver.Grant{}, b.durability.cannotWait(err)
 	}
-	short.Undone = true
-	return driver.Grant{}, short
+	return driver.Grant{}, fmt.Errorf("waiting for replicas: %v", err)
 }
 
 // await waits until what conn wrote has arrived where it has to. It returns a
@@ -132,16 +134,19 @@ func (b *backend) await(ctx context.Context, conn Conn, ttl time.Duration) (*Dur
 	return e, nil
 }
 
-// undo takes back a grant that nobody has been told of.
-func (b *backend) undo(ctx context.Context, conn Conn, k keys, g driver.Grant) error {
-	r, err := b.runOn(ctx, conn, releaseScript, k, g.Holder, g.Token, 0)
+// undo takes back a grant that nobody has been told of, and reports whether it is gone. The grant
+// stays if the key has had another grant since, or a repeat of this one. The holder may know of a repeat.
+func (b *backend) undo(ctx context.Context, conn Conn, k keys, g driver.Grant) (bool, error) {
+	const keep, receipt = 0, ""
+	r, err := b.runOn(ctx, conn, releaseScript, k, g.Holder, g.Token, keep, receipt, g.Token+uint64(g.Block)-1)
 	if err != nil {
-		return err
+		return false, err
 	}
-	if code := r.int(); r.err == nil && code != codeDone && code != codeLost {
-		return r.unknown(code)
+	code := r.int()
+	if r.err == nil && code != codeDone && code != codeLost && code != codeHeld {
+		return false, r.unknown(code)
 	}
-	return r.err
+	return code != codeHeld, r.err
 }
 
 // cannotWait is the error for a server that does not do what it takes to wait,

@@ -216,6 +216,7 @@ const (
 	modeQueue     = 1
 	modeDowngrade = 2
 	modeEvicts    = 4
+	modeUndoes    = 8
 )
 
 // acquire asks for a grant of c, whatever that takes.
@@ -229,6 +230,9 @@ func (b *backend) acquire(ctx context.Context, on Evaluator, c driver.Claim, key
 	}
 	if clock.evicts.Load() {
 		mode += modeEvicts
+	}
+	if b.durability != nil {
+		mode += modeUndoes
 	}
 	for attempt := 1; ; attempt++ {
 		if err := driver.Late(ctx); err != nil {

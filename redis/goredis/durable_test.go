@@ -201,3 +201,68 @@ func TestTheRightToWaitIsMissed(t *testing.T) {
 		t.Errorf("the lock is there after the Acquire: want nothing")
 	}
 }
+
+// A waitingNode calls before when a backend is about to wait for the replicas.
+type waitingNode struct {
+	redis.Node
+	before func()
+}
+
+func (n waitingNode) Pin(ctx context.Context, key string) (redis.Conn, error) {
+	conn, err := n.Node.Pin(ctx, key)
+	return waitingConn{conn, n.before}, err
+}
+
+type waitingConn struct {
+	redis.Conn
+	before func()
+}
+
+// Wait finds no replica.
+func (c waitingConn) Wait(context.Context, int, time.Duration) (int, error) {
+	c.before()
+	return 0, nil
+}
+
+// Two copies of an acquire may come through two servers of pawl serve, or as attempts of one waiter.
+// If the replicas confirm one of them, the other must not take the grant back.
+func TestAGrantThatAnotherCopyHasToldIsNotUndone(t *testing.T) {
+	t.Parallel()
+	master, _ := startReplicated(t)
+	for _, unconfirmed := range []string{"first", "second"} {
+		for _, capacity := range []int{1, driver.Unlimited} {
+			for _, block := range []int{1, 5} {
+				key := fmt.Sprintf("%s/%d/%d", unconfirmed, capacity, block)
+				t.Run(key, func(t *testing.T) {
+					c := newDurable(t, master.Addr, redis.Durability{Replicas: 1, Timeout: patience})
+					claim := c.mutex(key)
+					claim.Capacity, claim.Block = capacity, block
+					var held driver.Claim
+					node := waitingNode{adapter.NewNode(c.rdb), func() {}}
+					if unconfirmed == "first" {
+						node.before = func() { held = c.must(t, claim) }
+					} else {
+						held = c.must(t, claim)
+					}
+					other, err := redis.New(node, &redis.Options{Durability: redis.Durability{Replicas: 1}})
+					if err != nil {
+						t.Fatal(err)
+					}
+					defer other.Close()
+
+					_, err = other.Acquire(t.Context(), claim)
+					if d, ok := errors.AsType[*redis.DurabilityError](err); !ok || d.Undone {
+						t.Errorf("the copy that no replica confirms: got %v, want a *DurabilityError that has undone nothing", err)
+					}
+					if _, err := c.Acquire(t.Context(), c.mutex(key)); !errors.Is(err, driver.ErrHeld) {
+						t.Errorf("a rival: got %v, want ErrHeld", err)
+					}
+					c.release(t, held)
+					if next := c.must(t, c.mutex(key)); next.Grant.Token < held.Grant.Token+uint64(block) {
+						t.Errorf("the next token: got %d, want one above %d and its block", next.Grant.Token, held.Grant.Token)
+					}
+				})
+			}
+		}
+	}
+}

@@ -22,7 +22,7 @@
 -- ARGV[4]  capacity; equal to the weight for an exclusive claim
 -- ARGV[5]  the sender's deadline in microseconds of this server's clock, 0 for none
 -- ARGV[6]  1 to stay in the queue when there is no room, 2 to downgrade a granted claim,
---          else 0; plus 4 if the server may evict keys
+--          else 0; plus 4 if the server may evict keys; plus 8 if senders may undo a grant
 -- ARGV[7]  number of tokens wanted
 -- ARGV[8]  candidate token, 0 for none
 -- ARGV[9]  wake channel; {} in it stands for the hash tag of the keys, and is for
@@ -51,7 +51,7 @@
 local lock, line, shares, claims, fence = KEYS[1], KEYS[2], KEYS[3], KEYS[4], KEYS[5]
 local id, ttl = ARGV[1], ARGV[2]
 local exclusive = ARGV[3] == ARGV[4]
-local queue, downgrade, evicts = ARGV[6] % 4 == 1, ARGV[6] % 4 == 2, tonumber(ARGV[6]) >= 4
+local queue, downgrade, evicts = ARGV[6] % 4 == 1, ARGV[6] % 4 == 2, ARGV[6] % 8 >= 4
 local call, format = redis.call, string.format
 
 local time = call('TIME')
@@ -174,12 +174,23 @@ local function share(w, c, token, block)
   if units > 0 then redis.call('HSET', claims, '#w', int(units)) end
 end
 
+-- repeated keeps the fence for a claim that gets its grant again. Another copy of the request
+-- may be about to undo the grant, while this copy tells the holder of it. So the fence skips a
+-- token, and then release.lua undoes nothing.
+local function repeated()
+  if tonumber(ARGV[6]) >= 8 and lastid == id then
+    redis.call('SET', fence, int(last + 1) .. ':' .. lastinc .. ':' .. id, 'PX', fencettl)
+  else
+    redis.call('PEXPIRE', fence, fencettl)
+  end
+end
+
 -- The claim holds all of the key: the same grant again, or a share of it.
 if mine then
   if kept ~= '' then return lost() end
   local granted = tonumber(mine)
   block = lastid == id and math.max(1, math.min(block, last - granted + 1)) or 1
-  redis.call('PEXPIRE', fence, fencettl)
+  repeated()
   local less = downgrade and not exclusive
   if not less then
     redis.call('PEXPIRE', lock, ARGV[2])
@@ -211,7 +222,7 @@ if state and tonumber(expiry) > ms then
       w, c = weight, capacity
     end
     share(tonumber(w), tonumber(c), tonumber(held), tonumber(tokens))
-    redis.call('PEXPIRE', fence, fencettl)
+    repeated()
     local reply = with({1, now, tonumber(held), tonumber(tokens)}, notice(id))
     if less then wake(true) end
     return reply

@@ -13,15 +13,20 @@
 -- ARGV[2]  token, 0 if the caller knows of no grant
 -- ARGV[3]  milliseconds for which a granted claim goes on without its holder, or 0
 -- ARGV[4]  with a receipt, the number of the request. A copy of the request has the same
+-- ARGV[5]  optional, to undo a grant: its last token. Nothing is done unless the fence still
+--          has that token, because a repeated acquire may have told the holder of the grant
 --
--- Returns {1, now} if the claim is released or was never granted, or
--- {-1, now, reason, notice...} if it was granted and the server has it no more.
+-- Returns {1, now} if the claim is released or was never granted,
+-- {-1, now, reason, notice...} if it was granted and the server has it no more, or
+-- {0, now} if it is not undone.
 
 local lock, line, shares, claims, fence = KEYS[1], KEYS[2], KEYS[3], KEYS[4], KEYS[5]
 local id, keep = ARGV[1], tonumber(ARGV[3])
 local cur = redis.call('GET', lock)
 local time = redis.call('TIME')
 local now = time[1] * 1000000 + time[2]
+
+if ARGV[5] and string.match(redis.call('GET', fence) or '', '^%d+') ~= ARGV[5] then return {0, now} end
 
 local function receipt()
   if KEYS[6] then redis.call('SET', KEYS[6], ARGV[4], 'PX', '10000') end

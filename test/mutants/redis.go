@@ -2,7 +2,10 @@ package main
 
 func redisMutants() []mutant {
 	twice := suite{"redis/goredis", "TestARequestThatIsCarriedOutTwiceIsNoLoss"}
+	told := suite{"redis/goredis", "TestAGrantThatAnotherCopyHasToldIsNotUndone"}
 	return []mutant{
+		{"a repeated grant on Redis can be undone", acquire, []change{{"int(last + 1)", "int(last)"}}, told},
+		{"an undo on Redis ignores the fence", "redis/scripts/release.lua", []change{{"if ARGV[5] and ", "if false and "}}, told},
 		{"a release on Redis ignores its receipt", "redis/scripts/release.lua", []change{{
 			" or KEYS[6] and redis.call('GET', KEYS[6]) == ARGV[4]", ""}}, twice},
 		{"any receipt on Redis answers for a release", "redis/scripts/release.lua", []change{{
