@@ -62,9 +62,9 @@ with the name LOCK, and a line with the token of each lock. If one lock is lost,
 				_ = s.Close()
 				return err
 			}
-			ends := forever // without a renewal
+			at, ends := time.Now(), forever // without a renewal
 			for _, l := range h.MultiLease {
-				ends = min(ends, time.Until(l.Deadline()))
+				ends = min(ends, l.Deadline().Sub(at))
 			}
 			handles, err := p.detach(h)
 			if err != nil {
@@ -87,7 +87,7 @@ with the name LOCK, and a line with the token of each lock. If one lock is lost,
 			case asJSON:
 				v := acquired{
 					Lock: lease.Key(), Handle: handles.String(), Fence: lease.Token().Number, Holder: lease.ID(), Backend: s.name,
-					TTL: handles[0].TTL.Milliseconds(), AcquiredAt: time.Now().UTC().Format(time.RFC3339Nano), EndsIn: ends.Milliseconds(),
+					TTL: handles[0].TTL.Milliseconds(), AcquiredAt: at.UTC().Format(time.RFC3339Nano), EndsIn: ends.Milliseconds(),
 				}
 				if len(h.MultiLease) > 1 {
 					v.Locks = h.outer()

@@ -29,7 +29,10 @@ func (p *program) renewCommand() *cobra.Command {
 		Example: `  pawl renew deploy --handle-file h
   pawl renew deploy --handle "$PAWL_HANDLE" --ttl 10m`,
 		Long: `Restart the TTL of a lock that pawl acquire has acquired. If the lock was lost, pawl exits with 79.
-It never acquires the lock again.`,
+It never acquires the lock again.
+
+The last renewal that reaches the store sets the TTL. So if you change it with --ttl, count only on the
+shortest TTL that you have used with this handle. The background process of --for-pid keeps the first TTL.`,
 		Args:              usageArgs(cobra.ExactArgs(1)),
 		ValidArgsFunction: p.completeLock,
 		RunE: func(cmd *cobra.Command, args []string) error {
