@@ -122,7 +122,7 @@ soak: ## play pairs of faults on every store; then run all tests COUNT times ove
 .PHONY: stall
 stall: SEEDS = 1 2 3
 stall: COUNT = 1
-stall: ## run the tests RUN of PACKAGES with each of SEEDS, while the test or one of its servers freezes for up to 3 s
+stall: ## run the tests RUN of PACKAGES with each of SEEDS, while the test or one of its servers freezes for up to 3 s; or while goroutines pause in the packages PAUSE
 	@$(STEP) stall go run ./test/stall -seeds='$(SEEDS)' -run='$(value RUN)' -count=$(COUNT) -pause='$(PAUSE)' $(if $(V),-v) $(PACKAGES)
 
 .PHONY: fuzz

@@ -5,6 +5,10 @@
 //
 //	go run ./test/stall -seeds '1 2 3' -run Renew ./etcd ./zookeeper
 //
+// With -pause it freezes no process. Single goroutines pause instead, while the others go on.
+//
+//	go run ./test/stall -pause './file ./internal/backlog' -run Conformance ./file
+//
 // A seed decides when a freeze begins, how long it lasts and whom it hits. The tests keep their
 // own pace, so the same seed hits the same place often, but not always.
 package main
@@ -131,7 +135,7 @@ type result struct {
 	log     testlog.Log
 	failed  bool
 	took    time.Duration
-	freezes []string
+	freezes []string // or pauses
 }
 
 func (o options) runOnce(ctx context.Context, binary, dir string, seed uint64) (result, error) {
@@ -144,12 +148,12 @@ func (o options) runOnce(ctx context.Context, binary, dir string, seed uint64) (
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	cmd.WaitDelay = 10 * time.Second // a child that the test leaves behind has the pipe open
-	disturb := freezeProcesses
-	if len(o.pause) > 0 {
-		var err error
-		if disturb, err = pauseGoroutines(cmd, binary+".pauses", seed); err != nil {
+	disturb := func(running context.Context) ([]string, error) { return freezeProcesses(running, cmd.Process.Pid, seed) }
+	if log := binary + ".pauses"; len(o.pause) > 0 {
+		if err := notePauses(cmd, seed, log); err != nil {
 			return result{}, err
 		}
+		disturb = func(running context.Context) ([]string, error) { return awaitPauses(running, log) }
 	}
 	began := time.Now()
 	if err := cmd.Start(); err != nil {
@@ -160,7 +164,7 @@ func (o options) runOnce(ctx context.Context, binary, dir string, seed uint64) (
 		defer ended()
 		_ = cmd.Wait() // ProcessState has the verdict
 	}()
-	freezes, err := disturb(running, cmd.Process.Pid, seed)
+	freezes, err := disturb(running)
 	if err != nil {
 		_ = cmd.Cancel() // it may have ended
 	}

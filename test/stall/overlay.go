@@ -11,6 +11,7 @@ import (
 	"go/token"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -62,14 +63,15 @@ func withPauses(file string, source []byte) ([]byte, error) {
 		return nil, err
 	}
 	starts := statements(tree)
-	if len(starts) == 0 {
+	if len(starts) == 0 || tree.Name.Name == path.Base(pausePackage) { // that one can't import itself
 		return source, nil
 	}
 	done := set.Position(tree.Name.End()).Offset
 	text := fmt.Appendf(nil, "%s; import stallpause %q", source[:done], pausePackage)
+	name := filepath.Join(filepath.Base(filepath.Dir(file)), filepath.Base(file))
 	for _, start := range starts {
 		at := set.Position(start)
-		text = fmt.Appendf(text, "%s stallpause.At(%q); ", source[done:at.Offset], fmt.Sprint(file, ":", at.Line))
+		text = fmt.Appendf(text, "%s stallpause.At(%q); ", source[done:at.Offset], fmt.Sprint(name, ":", at.Line))
 		done = at.Offset
 	}
 	return append(text, source[done:]...), nil
@@ -99,13 +101,15 @@ func statements(tree *ast.File) (starts []token.Pos) {
 	return starts
 }
 
-// pauseGoroutines makes cmd, which was built with the overlay, note its pauses in the file log. It
-// returns a function that waits for the end of cmd, and returns a line for each pause.
-func pauseGoroutines(cmd *exec.Cmd, log string, seed uint64) (func(context.Context, int, uint64) ([]string, error), error) {
+// notePauses makes cmd, which was built with the overlay, pause by the seed and note that in the file log.
+func notePauses(cmd *exec.Cmd, seed uint64, log string) error {
 	cmd.Env = append(cmd.Environ(), fmt.Sprint(pause.SeedVariable, "=", seed), pause.LogVariable+"="+log)
-	return func(running context.Context, _ int, _ uint64) ([]string, error) {
-		<-running.Done()
-		text, err := os.ReadFile(log)
-		return slices.Collect(strings.Lines(string(text))), err
-	}, os.WriteFile(log, nil, 0o666)
+	return os.WriteFile(log, nil, 0o666)
+}
+
+// awaitPauses returns the lines of log, one for each pause, when ctx has ended.
+func awaitPauses(ctx context.Context, log string) ([]string, error) {
+	<-ctx.Done()
+	text, err := os.ReadFile(log)
+	return slices.Collect(strings.Lines(string(text))), err
 }

@@ -27,7 +27,15 @@ func (o options) report(r result) {
 	if tests := r.log.TopLevel("SKIP"); len(tests) > 0 {
 		skipped = "  skipped: " + strings.Join(tests, " ")
 	}
-	fmt.Fprintf(o.out, "%s %s  seed %d  %.0fs  %d freezes%s\n", verdict, r.dir, r.seed, r.took.Seconds(), len(r.freezes), skipped)
+	fmt.Fprintf(o.out, "%s %s  seed %d  %.0fs  %d %ss%s\n", verdict, r.dir, r.seed, r.took.Seconds(), len(r.freezes), o.disturbance(), skipped)
+}
+
+// disturbance returns the word for what happens to the tests.
+func (o options) disturbance() string {
+	if len(o.pause) > 0 {
+		return "pause"
+	}
+	return "freeze"
 }
 
 // matches reports whether the package has a test or subtest that matches the pattern.
@@ -57,7 +65,10 @@ func (o options) judge(all []result) error {
 		case !runs[0].matches(): // the pattern is for another package
 		case !slices.ContainsFunc(runs, result.ran):
 			errs = append(errs, fmt.Errorf("%s has skipped all tests: add V=1 to see why", dir))
-		case !slices.ContainsFunc(runs, func(r result) bool { return len(r.freezes) > 0 }):
+		case slices.ContainsFunc(runs, func(r result) bool { return len(r.freezes) > 0 }):
+		case len(o.pause) > 0:
+			errs = append(errs, fmt.Errorf("no goroutine of %s has paused: name in PAUSE code that its tests run on the real clock, or add COUNT=%d", dir, 20*o.count))
+		default:
 			errs = append(errs, fmt.Errorf("%s has ended before the first freeze: repeat its tests with COUNT=%d", dir, 20*o.count))
 		}
 	}
@@ -73,6 +84,9 @@ func (o options) listFailures(failed []result) error {
 		if o.run != "" {
 			command += " RUN='" + o.run + "'"
 		}
+		if len(o.pause) > 0 {
+			command += " PAUSE='" + strings.Join(o.pause, " ") + "'"
+		}
 		if o.count != 1 {
 			command += fmt.Sprint(" COUNT=", o.count)
 		}
@@ -85,7 +99,10 @@ func (o options) listFailures(failed []result) error {
 		}
 	}
 	if i := slices.IndexFunc(failed, func(r result) bool { return len(r.freezes) == 0 }); i >= 0 {
-		return fmt.Errorf("%s fails without a freeze: run go test %[1]s first", failed[i].dir)
+		return fmt.Errorf("%s fails without a %s: run go test %[1]s first", failed[i].dir, o.disturbance())
+	}
+	if len(o.pause) > 0 {
+		return errors.New("the code has a race, or a test is in a hurry: read the code around the last pauses before the failure")
 	}
 	return errors.New("a test needs a virtual clock, or no hurry: see docs/internals/testing.md. A seed may hit another place next time")
 }

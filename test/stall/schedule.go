@@ -8,10 +8,12 @@ import (
 	"math"
 	"math/rand/v2"
 	"time"
+
+	"github.com/pawlock/pawl/test/stall/pause"
 )
 
 // longest is the longest freeze, which every test must bear.
-const longest = 3 * time.Second
+const longest = pause.Longest
 
 // A step is a time in which all processes run, and the freeze after it.
 type step struct {

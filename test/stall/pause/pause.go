@@ -18,7 +18,7 @@ const (
 	LogVariable  = "PAWL_TEST_PAUSE_LOG" // a file that gets a line for each pause
 )
 
-// Longest is the longest pause or freeze, which every test must bear.
+// Longest is the longest pause.
 const Longest = 3 * time.Second
 
 const (

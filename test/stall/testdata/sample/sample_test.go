@@ -5,7 +5,9 @@ import (
 	"bufio"
 	"io"
 	"os/exec"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -50,4 +52,32 @@ func slowStep(t *testing.T, step func()) time.Duration {
 	}
 	t.Skip("nothing froze")
 	return 0
+}
+
+// Another goroutine goes on during the pause, so this test passes if all of the process freezes.
+func TestOneGoroutine(t *testing.T) {
+	var ticks atomic.Int64
+	go func() {
+		for ; t.Context().Err() == nil; ticks.Add(1) {
+			time.Sleep(time.Millisecond)
+		}
+	}()
+	for range 50_000 {
+		before := ticks.Load()
+		if age := Age(); age >= 100*time.Millisecond && ticks.Load() > before+10 {
+			t.Fatalf("got an age of %v, want none", age)
+		}
+		time.Sleep(time.Millisecond)
+	}
+}
+
+func TestVirtual(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for range 100 {
+			if age := Age(); age != 0 {
+				t.Fatalf("got an age of %v, want none", age)
+			}
+			time.Sleep(time.Second)
+		}
+	})
 }
