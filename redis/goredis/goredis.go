@@ -210,11 +210,14 @@ func (n *node) nameSilent(key string, err error) error {
 
 // await sends cmd, and returns at the deadline of ctx.
 func (n *node) await(ctx context.Context, cmd *goredis.Cmd) (any, error) {
-	if n.punctual || ctx.Done() == nil {
+	if n.keepsDeadline(ctx) {
 		return n.process(ctx, cmd)
 	}
 	return leaveAtDeadline(ctx, func() (any, error) { return n.process(ctx, cmd) })
 }
+
+// keepsDeadline reports whether go-redis returns by itself when ctx ends.
+func (n *node) keepsDeadline(ctx context.Context) bool { return n.punctual || ctx.Done() == nil }
 
 // leaveAtDeadline returns when ctx ends. Then call ends later, and its answer is dropped.
 func leaveAtDeadline[T any](ctx context.Context, call func() (T, error)) (T, error) {
@@ -231,7 +234,7 @@ func leaveAtDeadline[T any](ctx context.Context, call func() (T, error)) (T, err
 
 // master returns the master of key in a cluster. The first call loads the map of the cluster.
 func (n *node) master(ctx context.Context, key string) (*goredis.Client, error) {
-	if n.punctual || ctx.Done() == nil {
+	if n.keepsDeadline(ctx) {
 		return n.cluster.MasterForKey(ctx, key)
 	}
 	return leaveAtDeadline(ctx, func() (*goredis.Client, error) { return n.cluster.MasterForKey(ctx, key) })
