@@ -222,15 +222,16 @@ func (l *Lock) ttl(passed time.Duration) time.Duration {
 // In the period of a Once each renewal asks for less than the one before. So the next renewal
 // takes back what the store has added, for example by rounding. After a Resume we can only
 // estimate the end of the period, and a late renewal of the last holder may set an earlier one.
-// No renewal asks for less than the TTL of the options.
+// That renewal may also lack our Grace. No renewal asks for less than the TTL of the options.
 func (l *Lock) reliable(asked, granted time.Duration) time.Duration {
-	switch least := l.client.opts.TTL + l.client.opts.Grace; {
-	case asked <= least:
-		return granted
-	case l.resumed:
-		return min(granted, least)
+	o := &l.client.opts
+	switch {
+	case l.resumed && asked > o.TTL:
+		return min(granted, o.TTL+o.Grace)
+	case asked > o.TTL+o.Grace:
+		return min(granted, asked)
 	}
-	return min(granted, asked)
+	return granted
 }
 
 // attemptTimeout limits an attempt if a third of the TTL is longer.

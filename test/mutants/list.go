@@ -42,7 +42,7 @@ func mutants() []mutant {
 		handOverMutants(),
 		backoffMutants(),
 		fileMutants(),
-		onceMutants(),
+		deadlineMutants(),
 	)
 }
 

@@ -1,14 +1,15 @@
 package main
 
-// onceMutants let the holder of a Once count on time that a later renewal takes back.
-func onceMutants() []mutant {
+// deadlineMutants let a holder count on time that a later renewal takes back.
+func deadlineMutants() []mutant {
 	in := func(file, name, from, to, test string) mutant {
-		return mutant{"once: " + name, file, []change{{from, to}}, suite{".", test}}
+		return mutant{"deadline: " + name, file, []change{{from, to}}, suite{".", test}}
 	}
 	return []mutant{
 		in("lease.go", "a rounded grant counts", "w.lock.reliable(w.claim.TTL, w.claim.Grant.TTL)", "w.claim.Grant.TTL", "TestAOnceCountsOnNoRoundedTTL"),
 		in("renewal.go", "the wait of a renewal counts", "l.lock.reliable(claim.TTL, grant.TTL)", "grant.TTL", "TestAOnceCountsOnNoTimeOfWaiting"),
 		in("handle.go", "the period counts after Resume", ", resumed: true", "", "TestAResumedOnceHoldsAlone"),
-		in("lock.go", "the period never counts", "case l.resumed:", "case true:", "TestAOnceOutlastsAnOutageInItsPeriod"),
+		in("lock.go", "the period never counts", "case l.resumed && ", "case ", "TestAOnceOutlastsAnOutageInItsPeriod"),
+		in("lock.go", "a rounded Grace counts after Resume", "asked > o.TTL:", "asked > o.TTL+o.Grace:", "TestAResumedLeaseCountsOnNoRoundedGrace"),
 	}
 }

@@ -14,8 +14,24 @@ import (
 	"github.com/pawlock/pawl/memory"
 )
 
-// Each renewal of a Once asks for the rest of the period, so it asks for less than the one before.
+// Some renewals ask for less than the one before: those of a Once, and late ones of the last holder.
 // The tests of this file check that no such renewal ends the claim before the holder's deadline.
+
+// rounding returns a backend that rounds each TTL up to a multiple of unit, as etcd does.
+func rounding(store *memory.Store, unit time.Duration) driver.Backend {
+	b := &backendtest.Faulty{Backend: memory.New(store)}
+	rounded := func(c driver.Claim) driver.Claim {
+		c.TTL = (c.TTL + unit - 1).Truncate(unit)
+		return c
+	}
+	b.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+		return b.Backend.Acquire(ctx, rounded(c))
+	}
+	b.OnRenew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+		return b.Backend.Renew(ctx, rounded(c))
+	}
+	return b
+}
 
 // wantFreeAfterDeadline waits until a rival gets the key of lease, which must have ended by then.
 func wantFreeAfterDeadline(t *testing.T, store *memory.Store, lease *pawl.Lease) {
@@ -32,19 +48,33 @@ func TestAOnceCountsOnNoRoundedTTL(t *testing.T) {
 	const unit = 10 * time.Second
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
-		b := &backendtest.Faulty{Backend: memory.New(store)}
-		rounded := func(send func(context.Context, driver.Claim) (driver.Grant, error)) func(context.Context, driver.Claim) (driver.Grant, error) {
-			return func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
-				c.TTL = (c.TTL + unit - 1).Truncate(unit)
-				return send(ctx, c)
-			}
-		}
-		b.OnAcquire, b.OnRenew = rounded(b.Backend.Acquire), rounded(b.Backend.Renew)
-		c := newClient(t, b, &pawl.Options{TTL: unit, RenewEvery: -1})
+		c := newClient(t, rounding(store, unit), &pawl.Options{TTL: unit, RenewEvery: -1})
 		defer c.Close()
 		lease := acquire(t, c.Once("k", 31*time.Second).Lock()) // the store keeps it until 40s
 		time.Sleep(2 * time.Second)
 		if err := lease.Renew(t.Context()); err != nil { // and now until 32s
+			t.Fatal(err)
+		}
+		wantFreeAfterDeadline(t, store, lease)
+	})
+}
+
+func TestAResumedLeaseCountsOnNoRoundedGrace(t *testing.T) {
+	const unit = 10 * time.Second
+	synctest.Test(t, func(t *testing.T) {
+		store := new(memory.Store)
+		first := &backendtest.Faulty{Backend: rounding(store, unit)}
+		var last driver.Claim
+		first.OnRenew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+			last = c
+			return first.Backend.Renew(ctx, c)
+		}
+		a := newClient(t, first, &pawl.Options{TTL: unit})
+		defer a.Close()
+		b := newClient(t, rounding(store, unit), &pawl.Options{Grace: time.Second, RenewEvery: -1})
+		defer b.Close()
+		lease := resume(t, b, detach(t, acquire(t, a.Mutex("k"))))        // the store keeps it until 20s
+		if _, err := first.Backend.Renew(t.Context(), last); err != nil { // and after this late copy until 10s
 			t.Fatal(err)
 		}
 		wantFreeAfterDeadline(t, store, lease)
