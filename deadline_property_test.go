@@ -12,6 +12,7 @@ import (
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/backendtest"
+	"github.com/pawlock/pawl/internal/dice"
 	"github.com/pawlock/pawl/internal/gate"
 	"github.com/pawlock/pawl/memory"
 )
@@ -27,14 +28,17 @@ type relay struct {
 	rand *rand.Rand // guarded by mu
 }
 
-func pick[T any](r *relay, all ...T) T {
+func (r *relay) throw() uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return all[r.rand.IntN(len(all))]
+	return r.rand.Uint64()
 }
 
+func pick[T any](r *relay, all ...T) T { return all[r.throw()%uint64(len(all))] }
+
 func (r *relay) delay() time.Duration {
-	return pick(r, 0, 0, 0, 10*time.Millisecond, time.Second, 4*time.Second, 15*time.Second)
+	d := pick(r, 0, 0, 0, 10*time.Millisecond, time.Second, 4*time.Second, 15*time.Second)
+	return d + time.Duration(r.throw()%1e6) // few events have the same time, so a seed mostly plays the same
 }
 
 func (r *relay) client(t *testing.T, ttl time.Duration) *pawl.Client {
@@ -72,8 +76,9 @@ func TestNoLeaseOutlivesItsClaim(t *testing.T) {
 				r := &relay{store: new(memory.Store), rand: rand.New(rand.NewPCG(seed, 0))}
 				r.unit = pick(r, 1, time.Second, 7*time.Second)
 				t.Cleanup(func() { time.Sleep(time.Hour) }) // for the requests under way
+				ctx := dice.With(t.Context(), r.throw)
 				c, look := r.client(t, pick(r, 10*time.Second, time.Minute)), memory.New(r.store)
-				lease := acquire(t, pick(r, c.Mutex("k"), c.Once("k", 45*time.Second).Lock(), c.Once("k", 200*time.Second).Lock()))
+				lease := acquireIn(t, pick(r, c.Mutex("k"), c.Once("k", 45*time.Second).Lock(), c.Once("k", 200*time.Second).Lock()), ctx)
 				for step := 0; step < 200 && lease.Valid(); step++ {
 					until := lease.Deadline().Add(lease.Margin())
 					state, err := look.Inspect(t.Context(), "k", 1)
@@ -89,14 +94,14 @@ func TestNoLeaseOutlivesItsClaim(t *testing.T) {
 							continue
 						}
 						time.Sleep(r.delay())
-						if lease, err = r.client(t, time.Hour).Resume(t.Context(), handle); err != nil {
+						if lease, err = r.client(t, time.Hour).Resume(ctx, handle); err != nil {
 							return
 						}
 						resumed++
 					default:
 						time.Sleep(time.Second)
-						synctest.Wait()
 					}
+					synctest.Wait()
 				}
 			})
 		})
