@@ -95,7 +95,7 @@ func traits() []check {
 			if !s.traits.Punctual || s.store.Stall == nil {
 				s.Skip("it is not claimed, or the harness has no Stall")
 			}
-			key, stall := s.key("k"), max(2*s.ttl, 2*time.Second)
+			key, stall := s.key("k"), max(2*s.ttl, 2*time.Second, s.prompt/2) // the calls may pause while the test goes on
 			held := s.a.take(s.a.mutex(key)).Claim
 			s.store.Stall(s.a.Backend, stall)
 			end, returned := time.Now().Add(stall), make(chan struct{})
