@@ -17,13 +17,17 @@ import (
 type attempt struct {
 	*backend
 	claim  driver.Claim
-	id     clientv3.LeaseID // of its first lease, and the end of its key
+	id     clientv3.LeaseID // the end of its key
 	key    string
-	leased bool          // there may be a lease without a key
+	leased bool          // it has asked for its first lease
 	ttl    time.Duration // of that lease, 0 if no answer said so
-	old    bool          // servers may have known that lease before this attempt
+	made   bool          // the answer said that the lease is new
 	beaten bool          // others changed the line under our hands
 	known  bool          // it was granted before
+}
+
+func (b *backend) attempt(c driver.Claim) *attempt {
+	return &attempt{backend: b, claim: c, id: leaseID(c.Key, c.ID), key: b.names.claim(c.Key, c.ID), known: c.Grant.Token != 0}
 }
 
 // Acquire implements driver.Backend. It reads the line and then asks for one
@@ -39,11 +43,7 @@ func (b *backend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, er
 		c.Floor = 0
 		return b.renewals.Do(ctx, c, b.renew)
 	}
-	a := &attempt{
-		backend: b, claim: c,
-		id: leaseID(c.Key, c.ID), key: b.names.claim(c.Key, c.ID),
-		known: c.Grant.Token != 0,
-	}
+	a := b.attempt(c)
 	if c.Queue && !a.known {
 		defer b.attend(c.Key)()
 		if a.mirror(c.Key).line(c.ID) == nil { // a claim in the mirror reads nothing
@@ -67,8 +67,8 @@ func (b *backend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, er
 			// It was released while this was under way, and the release came first.
 			b.tidy(ctx, parseRef(g.Ref).lease)
 			return driver.Grant{}, &driver.LostError{Reason: driver.Expired}
-		case a.leased && (errors.Is(err, driver.ErrHeld) && !c.Queue || errors.Is(err, driver.ErrRefused)):
-			b.tidy(ctx, a.id)
+		case a.made && (errors.Is(err, driver.ErrHeld) && !c.Queue || errors.Is(err, driver.ErrRefused)):
+			b.tidy(ctx, b.firstLease(a.id)) // if another attempt has made it, it may bear the grant of that one
 		}
 		return g, err
 	}
@@ -85,7 +85,7 @@ func (a *attempt) once(ctx context.Context) (driver.Grant, error) {
 	if plain && isNew && !a.over.has(a.id) && a.spares.pay() {
 		return a.arriveOnSpare(ctx)
 	}
-	if plain && a.claim.Queue && !a.leased && !a.used.has(a.id) {
+	if plain && a.claim.Queue && !a.leased && a.used.count(a.id) == 0 {
 		return a.arrive(ctx)
 	}
 	l, err := a.readAhead(ctx, a.claim)
@@ -108,7 +108,7 @@ func (a *attempt) arrive(ctx context.Context) (driver.Grant, error) {
 	switch {
 	case err != nil:
 		return driver.Grant{}, err
-	case a.old, a.over.has(a.id):
+	case !a.alone(), a.over.has(a.id):
 		return driver.Grant{}, errChanged // read the line after all
 	}
 	rec := recordOf(a.claim)
@@ -124,8 +124,9 @@ func (a *attempt) arrive(ctx context.Context) (driver.Grant, error) {
 		return a.next(ctx, a.lineOf(lock, id, resp)) // if an answer was lost, we may find ourselves there
 	case err != nil:
 		return driver.Grant{}, err
+	case !a.alone():
+		return driver.Grant{}, errChanged
 	}
-	a.leased = false
 	return grantOf(rec, uint64(resp.Header.Revision), lease, ttl, nil), nil
 }
 
@@ -183,8 +184,8 @@ func (a *attempt) take(ctx context.Context, l *line) (driver.Grant, error) {
 	switch {
 	case err != nil:
 		return driver.Grant{}, err
-	case a.old:
-		return driver.Grant{}, errChanged // it moves to another lease before anybody relies on it: see Renew
+	case !a.alone():
+		return driver.Grant{}, errChanged
 	}
 	return a.granted(l, rec, resp.Header.Revision, lease, ttl), nil
 }
@@ -261,7 +262,6 @@ func (a *attempt) granting(l *line, rec record, lease clientv3.LeaseID, room cli
 
 // granted returns the grant that was written at revision, after the read of l.
 func (a *attempt) granted(l *line, rec record, revision int64, lease clientv3.LeaseID, ttl time.Duration) driver.Grant {
-	a.leased = false
 	a.mirror(l.lock).expect(revision, l)
 	return grantOf(rec, cmp.Or(rec.Token, uint64(revision)), lease, ttl, nil)
 }
@@ -300,27 +300,6 @@ func (a *attempt) stay(ctx context.Context, l *line, own *entry, refusal error) 
 		}
 	}
 	return a.describe(ctx, l, refusal)
-}
-
-// lease makes the first lease of the claim, unless this attempt has one already.
-func (a *attempt) lease(ctx context.Context) (clientv3.LeaseID, time.Duration, error) {
-	if a.over.has(a.id) {
-		return 0, 0, &driver.LostError{Reason: driver.Expired}
-	}
-	if a.leased && a.ttl > 0 {
-		return a.id, a.ttl, nil // this attempt made it just now
-	}
-	first := !a.leased
-	a.leased = true
-	ttl, there, err := a.named(ctx, a.id, seconds(a.claim.TTL))
-	a.ttl = ttl
-	if first { // our own request lasts longer than the attempt may still be granted
-		a.old = a.used.add(a.id) || there
-	}
-	if errors.Is(err, rpctypes.ErrLeaseNotFound) {
-		err = errChanged // it was there, and ended before it was renewed
-	}
-	return a.id, ttl, err
 }
 
 // relet begins the time of an entry's lease anew, or makes another where the TTL

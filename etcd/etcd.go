@@ -45,7 +45,9 @@ type backend struct {
 	// claim is released must not bring it back, and a release whose answer was lost is
 	// no loss when it is repeated.
 	over leaseSet
-	used leaseSet // those whose first lease was asked for here
+
+	used leaseCounts      // how often the first lease of a claim was asked for here
+	salt clientv3.LeaseID // see firstLease
 
 	asked   leaseSet // those that have made an attempt here
 	spares  spares
@@ -73,6 +75,7 @@ func New(client *clientv3.Client, o *Options) driver.Backend {
 	return &backend{
 		client:   client,
 		names:    names{o.Prefix},
+		salt:     drawLease(),
 		share:    share,
 		tidyTime: 2 * time.Second,
 		spares:   spares{now: readClocks, after: time.AfterFunc},

@@ -235,7 +235,7 @@ func TestTokensRiseAndStay(t *testing.T) {
 // if that lease is still there.
 func TestNobodyHoldsByTheLeaseOfAnAttemptBefore(t *testing.T) {
 	check := func(r *rig, c driver.Claim) {
-		first := leaseID(c.Key, c.ID)
+		first := r.firstLease(leaseID(c.Key, c.ID))
 		c = r.take(c)
 		l, err := r.read(r.t.Context(), c.Key, c.ID)
 		r.must(err)
@@ -254,7 +254,7 @@ func TestNobodyHoldsByTheLeaseOfAnAttemptBefore(t *testing.T) {
 		r.lost(r.Acquire(r.t.Context(), r.release(c)))
 	}
 	unheard := func(r, o *rig, c driver.Claim) {
-		_, _, err := o.grant(r.t.Context(), leaseID(c.Key, c.ID), 600)
+		_, _, err := o.grant(r.t.Context(), r.firstLease(leaseID(c.Key, c.ID)), 600)
 		r.must(err)
 		check(r, c)
 	}
@@ -263,7 +263,7 @@ func TestNobodyHoldsByTheLeaseOfAnAttemptBefore(t *testing.T) {
 		"nobody heard of the lease of a waiter": func(r, o *rig) { unheard(r, o, r.claim("k")) },
 		"its lease was made here, and ended": func(r, _ *rig) {
 			c := r.try("k")
-			id, _, err := (&attempt{backend: r.backend, claim: c, id: leaseID(c.Key, c.ID)}).lease(r.t.Context())
+			id, _, err := r.attempt(c).lease(r.t.Context())
 			r.must(errors.Join(err, r.revoke(r.t.Context(), id)))
 			check(r, c)
 		},

@@ -52,8 +52,8 @@ func (n names) parse(key string) (lock, last string, ok bool) {
 	return lock, key[slash+1:], ok && lock != ""
 }
 
-// leaseID draws the ID of a lease from that of a claim, so that the lease and the
-// key of a claim are found again when the answer was lost. IDs of claims carry
+// leaseID draws a number like the ID of a lease from that of a claim, so that the
+// key of a claim is found again when the answer was lost. IDs of claims carry
 // 128 random bits; 63 of their hash keep any two apart that live at one time.
 func leaseID(lock, id string) clientv3.LeaseID {
 	h := sha256.New()

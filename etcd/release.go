@@ -30,7 +30,7 @@ func (b *backend) Release(ctx context.Context, c driver.Claim) error {
 	return err
 }
 
-// release ends the claim c, whose first lease is id.
+// release ends the claim c, whose key ends with id.
 func (b *backend) release(ctx context.Context, c driver.Claim, id clientv3.LeaseID) error {
 	deleted := false // a request of ours may have deleted the key
 	if lease := parseRef(c.Grant.Ref).lease; lease != clientv3.NoLease && c.Grant.Token != 0 && c.Keep <= 0 {
@@ -53,7 +53,7 @@ func (b *backend) release(ctx context.Context, c driver.Claim, id clientv3.Lease
 	for {
 		l, err := b.readOwn(ctx, c)
 		if err == nil && l.find(c.ID) == nil {
-			err = b.revoke(ctx, id)
+			err = b.revoke(ctx, b.firstLease(id))
 		}
 		switch {
 		case err != nil && !deleted:

@@ -87,7 +87,7 @@ func TestASlowDuplicateIsNotGrantedAfterTheEnd(t *testing.T) {
 		l, err := r.read(r.t.Context(), c.Key, c.ID)
 		r.must(err)
 		meanwhile(c)
-		a := &attempt{backend: r.backend, claim: c, id: leaseID(c.Key, c.ID), key: r.names.claim(c.Key, c.ID)}
+		a := r.attempt(c)
 		if g, err := a.take(r.t.Context(), l); err == nil {
 			r.t.Errorf("the slow one got %+v, want none", g)
 		}

@@ -6,6 +6,7 @@ func etcdMutants() []mutant {
 		ended      = "TestAClaimThatHasEndedIsNotGranted"
 		tokens     = "TestTokensRiseAndStay"
 		oldLease   = "TestNobodyHoldsByTheLeaseOfAnAttemptBefore"
+		copies     = "TestNoCopyOfAnAcquireEndsTheGrantOfAnother"
 		mirror     = "TestAMirrorDecidesNothing"
 		everyFault = "TestEveryFaultAtEveryRequest"
 		twice      = "TestEachRequestMayArriveTwice"
@@ -101,9 +102,17 @@ func etcdMutants() []mutant {
 
 		// Leases.
 		in("acquire", "a try holds by an old lease",
-			"\tcase a.old:\n", "\tcase false:\n", oldLease),
-		in("acquire", "a new claim holds by an old lease",
-			"case a.old, a.over.has(a.id):", "case a.over.has(a.id):", oldLease),
+			"case !a.alone():\n\t\treturn driver.Grant{}, errChanged\n\t}\n\treturn a.granted(", "}\nreturn a.granted(", oldLease),
+		in("acquire", "a new claim holds by a lease that another copy has asked for",
+			"case !a.alone():\n\t\treturn driver.Grant{}, errChanged\n\t}\n\treturn grantOf(", "}\nreturn grantOf(", copies),
+		in("firstlease", "a claim holds by a lease that it has not made",
+			"return a.made && ", "return ", oldLease),
+		in("firstlease", "a claim holds by a lease that was asked for twice",
+			"count(a.id) == 1", "count(a.id) > 0", copies),
+		in("firstlease", "two backends have the same first lease",
+			"id^b.salt", "id", copies),
+		in("acquire", "a refused copy revokes the lease of another",
+			"case a.made && (", "case a.leased && (", copies),
 		in("renew", "a slow renewal moves a claim to an older lease",
 			" && own.lease == parseRef(r.claim.Grant.Ref).lease", "", "TestARenewalNeverMovesToAnOlderLease"),
 		in("version", "an unsafe release grants",

@@ -1,0 +1,142 @@
+package etcd
+
+import (
+	"context"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/pawlock/pawl/driver"
+)
+
+// keepRevocations returns a function that sends a late copy of each revocation that r has sent
+// since. If race is set, it runs before the next transaction that writes.
+func (r *rig) keepRevocations(race func()) (resend func()) {
+	var copies []func() error
+	r.intercept(func(_ context.Context, req, _ any, send func() error) error {
+		if _, ok := req.(*pb.LeaseRevokeRequest); ok {
+			r.mu.Lock()
+			copies = append(copies, send)
+			r.mu.Unlock()
+		}
+		if writes(req) && race != nil {
+			f := race
+			race = nil
+			f()
+		}
+		return send()
+	})
+	return func() {
+		r.t.Helper()
+		if r.settle(); len(copies) == 0 {
+			r.t.Fatal("no lease was revoked")
+		}
+		for _, send := range copies {
+			_ = send() // the lease may have ended
+		}
+	}
+}
+
+// Callers of pawl serve repeat an acquire, at the same server or at another. One copy tells the holder
+// of its grant. Whatever the other copy cleans up must leave that grant alone.
+func TestNoCopyOfAnAcquireEndsTheGrantOfAnother(t *testing.T) {
+	t.Parallel()
+	for name, play := range map[string]func(teller, other, rival *rig) driver.Claim{
+		"the server is too busy for the second copy": func(teller, other, _ *rig) driver.Claim {
+			c := teller.claim("k")
+			held := teller.take(c)
+			other.intercept(func(_ context.Context, req, _ any, send func() error) error {
+				if _, ok := req.(*pb.LeaseGrantRequest); ok {
+					return rpctypes.ErrGRPCRequestTooManyRequests
+				}
+				return send()
+			})
+			if _, err := other.Acquire(other.t.Context(), c); err == nil {
+				other.t.Error("the second copy: got a grant without a lease")
+			}
+			return held
+		},
+		"the second copy has read the line before the grant, and is refused": func(teller, other, _ *rig) (held driver.Claim) {
+			c, granting := teller.try("k"), false
+			other.intercept(func(_ context.Context, req, _ any, send func() error) error {
+				if _, ok := req.(*pb.LeaseGrantRequest); !ok || granting {
+					return send()
+				}
+				granting = true
+				held = teller.take(c)
+				return rpctypes.ErrGRPCRequestTooManyRequests
+			})
+			if _, err := other.Acquire(other.t.Context(), c); err == nil {
+				other.t.Error("the second copy: got a grant without a lease")
+			}
+			return held
+		},
+		"the first copy has met a rival": func(teller, other, rival *rig) driver.Claim {
+			c, first := teller.try("k"), rival.try("k")
+			resend := other.keepRevocations(func() { first = rival.take(first) })
+			other.refuse(c, 0)
+			rival.release(first)
+			defer resend()
+			return teller.take(c)
+		},
+		"the first copy has left the queue": func(teller, other, rival *rig) driver.Claim {
+			first := rival.take(rival.try("k"))
+			c := other.refuse(other.claim("k"), 1)
+			resend := other.keepRevocations(nil)
+			c.Queue = false
+			other.refuse(c, 0)
+			rival.release(first)
+			defer resend()
+			return teller.take(c)
+		},
+		"the grant of the first copy has expired": func(teller, other, rival *rig) driver.Claim {
+			first := rival.take(rival.try("k"))
+			c := other.refuse(other.claim("k"), 1)
+			rival.release(first)
+			resend := other.keepRevocations(nil)
+			other.take(c)
+			other.settle()
+			rival.expire(c)
+			defer resend()
+			return teller.take(c)
+		},
+		"the second copy comes and goes before the first one writes":         func(teller, other, rival *rig) driver.Claim { return overtaken(teller, other, rival, true) },
+		"the second copy comes and goes before the first one, a try, writes": func(teller, other, rival *rig) driver.Claim { return overtaken(teller, other, rival, false) },
+	} {
+		for _, backends := range []string{"one backend", "two backends"} {
+			t.Run(name+"/"+backends, func(t *testing.T) {
+				teller := newRig(t)
+				other, rival := teller, teller.other()
+				if backends == "two backends" {
+					other = teller.other()
+				}
+				if held := play(teller, other, rival); !rival.holds(held) {
+					t.Errorf("the claim with the token %d has ended, want that it holds", held.Grant.Token)
+				}
+			})
+		}
+	}
+}
+
+// overtaken returns a claim whose attempt has made its lease and then paused. Meanwhile other
+// copies have joined the queue, left it, and asked for their lease again.
+func overtaken(teller, other, rival *rig, queue bool) driver.Claim {
+	c := teller.claim("k")
+	c.Queue = queue
+	var resend func()
+	teller.beforeWrite(0, func() {
+		first, again := rival.take(rival.try("k")), c
+		resend = other.keepRevocations(nil)
+		again.Queue = true
+		other.refuse(again, 1)
+		again.Queue = false
+		other.refuse(again, 0)
+		rival.release(first)
+		_, _, err := other.attempt(c).lease(other.t.Context())
+		other.must(err)
+	})
+	held := teller.take(c)
+	resend()
+	return held
+}
