@@ -18,6 +18,10 @@ import (
 // Another replica may be promoted, or the lock may have expired by the clock of the
 // replica. Nobody waits for the replicas after a release: if a release is lost, the lock
 // comes back until its TTL is over.
+//
+// If copies of one acquire can come through several clients, as with several servers of
+// package serve, give a Durability to all of them or to none. Otherwise one client may
+// take back a grant that another has reported.
 type Durability struct {
 	// Replicas is how many replicas have to have acknowledged it. Default 0.
 	Replicas int
@@ -99,22 +103,24 @@ func (b *backend) durably(ctx context.Context, c driver.Claim, k keys, f func(Ev
 		return g, nil
 	case err != nil && failure.Code(err) == "":
 		return driver.Grant{}, fmt.Errorf("waiting for replicas: %w", err) // it may or may not last
-	}
-	undone := false
-	if !c.Downgrade && c.Grant.Token != g.Token { // else it is not ours to take back
-		var undoing error
-		if undone, undoing = b.undo(ctx, conn, k, g); undoing != nil {
-			return driver.Grant{}, fmt.Errorf("undo a grant that is not durable: %v", undoing)
+	case c.Downgrade, c.Grant.Token == g.Token: // it is not ours to take back
+		if err == nil {
+			return driver.Grant{}, short
 		}
+		return driver.Grant{}, fmt.Errorf("waiting for replicas: %v", err)
 	}
+	undone, undoing := b.undo(ctx, conn, k, g)
 	switch {
+	case undoing != nil:
+		return driver.Grant{}, fmt.Errorf("undo a grant that is not durable: %v", undoing)
 	case err == nil:
 		short.Undone = undone
 		return driver.Grant{}, short
-	case undone:
-		return driver.Grant{}, b.durability.cannotWait(err)
 	}
-	return driver.Grant{}, fmt.Errorf("waiting for replicas: %v", err)
+	if err = b.durability.cannotWait(err); undone && !driver.Final(err) {
+		err = fmt.Errorf("%w: %w", driver.ErrRefused, err)
+	}
+	return driver.Grant{}, err
 }
 
 // await waits until what conn wrote has arrived where it has to. It returns a
@@ -149,12 +155,11 @@ func (b *backend) undo(ctx context.Context, conn Conn, k keys, g driver.Grant) (
 	return code != codeHeld, r.err
 }
 
-// cannotWait is the error for a server that does not do what it takes to wait,
-// when nothing is left of what was to be waited for.
+// cannotWait is the error for a server that does not do what it takes to wait.
 func (d Durability) cannotWait(err error) error {
 	text := err.Error()
 	if failure.Code(err) == "NOPERM" {
-		return fmt.Errorf("%w: %w: Durability needs the right +wait, or +waitaof for Disk (%w)", driver.ErrRefused, fs.ErrPermission, err)
+		return fmt.Errorf("%w: Durability needs the right +wait, or +waitaof for Disk (%w)", fs.ErrPermission, err)
 	}
 	if !d.Disk && strings.Contains(text, "unknown command") {
 		return fmt.Errorf("%w: the server has no WAIT command: enable it, or leave out Durability.Replicas (%w)", driver.ErrUnsupported, err)
@@ -162,5 +167,5 @@ func (d Durability) cannotWait(err error) error {
 	if strings.Contains(text, "unknown command") || strings.Contains(text, "WAITAOF cannot be used") {
 		return fmt.Errorf("%w: the server can't tell what is on disk: it takes Redis 7.2 and appendonly yes (%w)", driver.ErrUnsupported, err)
 	}
-	return fmt.Errorf("%w: %w", driver.ErrRefused, err)
+	return err
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -143,6 +144,21 @@ func TestWhatWasHeldBeforeIsNotUndone(t *testing.T) {
 		}
 		if err == nil || errors.Is(err, driver.ErrRefused) || errors.Is(err, driver.ErrLost) || slices.Contains(conn.asked, "release.lua") {
 			t.Errorf("%s of what is held: got %v after %q, want an error that leaves the outcome open and no release", test, err, conn.asked)
+		}
+	}
+}
+
+// The caller must withdraw a grant that stays, so the error is no refusal. It still says what is wrong.
+func TestAGrantThatStaysIsNotRefused(t *testing.T) {
+	for waiting, want := range map[serverError]error{
+		"NOPERM this user has no permissions to run the 'wait' command": fs.ErrPermission,
+		"ERR unknown command 'WAIT'":                                    driver.ErrUnsupported,
+	} {
+		conn := &fakeConn{waiting: waiting}
+		b := newDurable(t, conn, redis.Durability{Replicas: 1})
+		conn.answers["release.lua"] = []any{int64(0), int64(1)}
+		if _, err := b.Acquire(t.Context(), mutex()); !errors.Is(err, want) || errors.Is(err, driver.ErrRefused) {
+			t.Errorf("after %q: got %v, want %v and no ErrRefused", waiting, err, want)
 		}
 	}
 }
