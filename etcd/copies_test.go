@@ -2,6 +2,7 @@ package etcd
 
 import (
 	"context"
+	"errors"
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -38,6 +39,23 @@ func (r *rig) keepRevocations(race func()) (resend func()) {
 	}
 }
 
+// refuseLeases makes the server too busy to grant a lease to r.
+func (r *rig) refuseLeases() {
+	r.intercept(func(_ context.Context, req, _ any, send func() error) error {
+		if _, ok := req.(*pb.LeaseGrantRequest); ok {
+			return rpctypes.ErrGRPCRequestTooManyRequests
+		}
+		return send()
+	})
+}
+
+func (r *rig) wantRefusal(c driver.Claim) {
+	r.t.Helper()
+	if g, err := r.Acquire(r.t.Context(), c); !errors.Is(err, driver.ErrRefused) {
+		r.t.Errorf("Acquire: got %+v, %v, want ErrRefused", g, err)
+	}
+}
+
 // Callers of pawl serve repeat an acquire, at the same server or at another. One copy tells the holder
 // of its grant. Whatever the other copy cleans up must leave that grant alone.
 func TestNoCopyOfAnAcquireEndsTheGrantOfAnother(t *testing.T) {
@@ -46,30 +64,20 @@ func TestNoCopyOfAnAcquireEndsTheGrantOfAnother(t *testing.T) {
 		"the server is too busy for the second copy": func(teller, other, _ *rig) driver.Claim {
 			c := teller.claim("k")
 			held := teller.take(c)
-			other.intercept(func(_ context.Context, req, _ any, send func() error) error {
-				if _, ok := req.(*pb.LeaseGrantRequest); ok {
-					return rpctypes.ErrGRPCRequestTooManyRequests
-				}
-				return send()
-			})
-			if _, err := other.Acquire(other.t.Context(), c); err == nil {
-				other.t.Error("the second copy: got a grant without a lease")
-			}
+			other.refuseLeases()
+			other.wantRefusal(c)
 			return held
 		},
 		"the second copy has read the line before the grant, and is refused": func(teller, other, _ *rig) (held driver.Claim) {
-			c, granting := teller.try("k"), false
-			other.intercept(func(_ context.Context, req, _ any, send func() error) error {
-				if _, ok := req.(*pb.LeaseGrantRequest); !ok || granting {
-					return send()
-				}
-				granting = true
+			c := teller.try("k")
+			other.must(other.vet(other.t.Context()))
+			other.breakAt(0, func(read func() error) error {
+				err := read()
 				held = teller.take(c)
-				return rpctypes.ErrGRPCRequestTooManyRequests
+				other.refuseLeases()
+				return err
 			})
-			if _, err := other.Acquire(other.t.Context(), c); err == nil {
-				other.t.Error("the second copy: got a grant without a lease")
-			}
+			other.wantRefusal(c)
 			return held
 		},
 		"the first copy has met a rival": func(teller, other, rival *rig) driver.Claim {
