@@ -18,7 +18,7 @@ type keeper struct {
 	mu      sync.Mutex
 	claims  claimHeap          // guarded by mu
 	timer   *time.Timer        // guarded by mu
-	at      time.Duration      // guarded by mu: when the timer fires, or never
+	at      time.Duration      // guarded by mu: when the timer is due, or never
 	servers map[string]*server // guarded by mu: those to which a renewal waits or is under way
 }
 
@@ -103,7 +103,7 @@ func (kp *keeper) arm() {
 	}
 	first, now := kp.claims[0], kp.shared.now().At
 	wait := min(max(0, first.due-now), max(glance, first.client.opts.TTL/30))
-	kp.at = now + wait
+	kp.at = min(now+wait, first.due) // else each call would start another run while first is overdue
 	if kp.timer == nil {
 		kp.timer = time.AfterFunc(wait, kp.run)
 		return

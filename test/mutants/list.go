@@ -90,6 +90,10 @@ local exclusive = cur`}},
 			"local exclusive = cur == id .. ':' .. ARGV[2]\n",
 			"local exclusive = mine ~= nil\n"}},
 			redis("TestScripts")},
+		{"an overdue renewal sets the timer again and again", "keeper.go", []change{{
+			"min(now+wait, first.due)",
+			"now + wait"}},
+			suite{".", "TestAnOverdueClaimStartsOneRun"}},
 		{"a renewal counts from its answer", "renewal.go", []change{{
 			`grant.TTL), sent, now, jitter)`,
 			`grant.TTL), now, now, jitter)`}},
