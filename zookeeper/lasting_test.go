@@ -316,11 +316,11 @@ func TestALateAttemptUndoesNoOther(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 		proxy.Hold(testserver.Requests, 200*time.Millisecond)
 		late := make(chan error, 1)
-		go func() {
+		go func(c driver.Claim) {
 			defer cancel()
-			_, err := b.Acquire(ctx, waits)
+			_, err := b.Acquire(ctx, c)
 			late <- err
-		}()
+		}(waits)
 		waits = b.take(waits)
 		if err := <-late; err == nil || errors.Is(err, driver.ErrHeld) || errors.Is(err, driver.ErrLost) {
 			t.Errorf("Acquire after its deadline: got %v, want an error that leaves the outcome open", err)

@@ -39,6 +39,7 @@ type program struct {
 
 	completionTime time.Duration // limits the search for names of locks, because a user waits for it
 	passwordTime   time.Duration // limits --password-command where no user can answer it
+	outputTime     time.Duration // limits the wait for a disk or a reader of events after everything has ended
 
 	commandPassword *string                  // what --password-command has printed
 	oddPassword     string                   // what looks wrong about the password, in case the store refuses it
@@ -49,7 +50,7 @@ type program struct {
 }
 
 func main() {
-	p := &program{out: os.Stdout, err: os.Stderr, completionTime: 300 * time.Millisecond, passwordTime: 10 * time.Second}
+	p := &program{out: os.Stdout, err: os.Stderr, completionTime: 300 * time.Millisecond, passwordTime: 10 * time.Second, outputTime: time.Second}
 	os.Exit(p.execute(os.Args[1:]))
 }
 

@@ -106,7 +106,7 @@ func (p *program) run(cmd *cobra.Command, f *runFlags, args []string) error {
 	if err != nil {
 		return err
 	}
-	defer job.Events.Close()
+	defer job.Events.Close(p.outputTime)
 	if job.Service, err = systemd.Open(f.readyEarly); err != nil {
 		p.say("warning: cannot pass notifications on to systemd: %v; set NotifyAccess=all in the unit", err)
 	}
@@ -157,9 +157,6 @@ func outcome(err error) error {
 	return notStarted(err)
 }
 
-// metricsTimeout bounds how long pawl waits for a disk after everything has ended.
-const metricsTimeout = time.Second
-
 // writeMetrics writes the file of --metrics-file. The lock is released by then. All files
 // of a machine end up on one page, where the label lock tells their metrics apart.
 func (p *program) writeMetrics(file, lock string, metrics prometheus.Collector) {
@@ -177,8 +174,8 @@ func (p *program) writeMetrics(file, lock string, metrics prometheus.Collector) 
 		if err != nil {
 			p.say("could not write --metrics-file: %v", err)
 		}
-	case <-time.After(metricsTimeout):
-		p.say("could not write --metrics-file within %s", plain.Duration(metricsTimeout))
+	case <-time.After(p.outputTime):
+		p.say("could not write --metrics-file within %s", plain.Duration(p.outputTime))
 	}
 }
 

@@ -175,14 +175,6 @@ func (s tapped) Receive(ctx context.Context) (redis.Message, error) {
 	return m, err
 }
 
-// An unhurried node gives a waiter that it calls an hour to answer, in place of a second. So
-// a slow waiter keeps its turn. The server must not have the real scripts from another client.
-type unhurried struct{ redis.Node }
-
-func (n unhurried) Eval(ctx context.Context, script string, keys []string, args ...any) (any, error) {
-	return n.Node.Eval(ctx, redistest.Unhurry(script), keys, args...)
-}
-
 // While a slot moves the server refuses requests with several keys. A holder
 // keeps its lock over that, and one who waits its place.
 func TestASlotMovesUnderAHolderAndAWaiter(t *testing.T) {
@@ -193,7 +185,7 @@ func TestASlotMovesUnderAHolderAndAWaiter(t *testing.T) {
 	t.Cleanup(func() { rdb.Close() })
 	holder.Close()
 	var err error
-	if holder.Backend, err = redis.New(unhurried{adapter.NewNode(rdb)}, nil); err != nil {
+	if holder.Backend, err = redis.New(redistest.UnhurriedNode(adapter.NewNode(rdb)), nil); err != nil {
 		t.Fatal(err)
 	}
 	held := holder.must(t, holder.mutex("k"))

@@ -108,6 +108,9 @@ func TestQuorumProcess(t *testing.T) {
 		if !stop() {
 			ended = <-lost
 		}
+		if deadline := lease.Deadline(); deadline.Before(ended) { // this process has paused
+			ended = deadline
+		}
 		straggler := make(chan error, 1)
 		go func() { straggler <- writeNowAndThen(resource, token, plant) }() // nobody waits for it
 		_ = lease.Release(context.Background())

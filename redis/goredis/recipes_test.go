@@ -11,16 +11,17 @@ import (
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/quorum"
 	adapter "github.com/pawlock/pawl/redis/goredis"
+	"github.com/pawlock/pawl/redis/internal/redistest"
 )
 
 func TestRecipes(t *testing.T) {
 	t.Parallel()
-	server := testserver.SharedRedis(t)
+	server := testserver.StartRedis(t, testserver.RedisOptions{})
 	recipetest.Run(t, recipetest.Harness{New: func(t *testing.T) func() driver.Backend {
 		return func() driver.Backend {
 			rdb := goredis.NewClient(&goredis.Options{Addr: server.Addr})
 			t.Cleanup(func() { rdb.Close() })
-			return adapter.New(rdb)
+			return redistest.UnhurriedBackend(t, adapter.NewNode(rdb))
 		}
 	}})
 }

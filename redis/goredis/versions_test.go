@@ -24,6 +24,7 @@ import (
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/redis"
 	adapter "github.com/pawlock/pawl/redis/goredis"
+	"github.com/pawlock/pawl/redis/internal/redistest"
 )
 
 // frozen are the scripts of each protocol version, as its first clients had them,
@@ -114,7 +115,7 @@ func mixed(t *testing.T, dir string, slow bool) (connect func(addr string, old b
 		rdb := goredis.NewClient(&goredis.Options{Addr: addr})
 		node := adapter.NewNode(rdb)
 		if slow {
-			node = unhurried{node}
+			node = redistest.UnhurriedNode(node)
 		}
 		if old {
 			node = older{node, sources, ran, new(sync.Map)}

@@ -9,6 +9,7 @@ import (
 	"github.com/pawlock/pawl/internal/recipetest"
 	"github.com/pawlock/pawl/internal/storetest"
 	"github.com/pawlock/pawl/internal/testserver"
+	"github.com/pawlock/pawl/redis/internal/redistest"
 	adapter "github.com/pawlock/pawl/redis/rueidis"
 	"github.com/pawlock/pawl/storeurl"
 )
@@ -43,8 +44,8 @@ func TestConformanceThroughSentinel(t *testing.T) {
 
 func TestRecipes(t *testing.T) {
 	t.Parallel()
-	server := testserver.SharedRedis(t)
+	server := testserver.StartRedis(t, testserver.RedisOptions{})
 	recipetest.Run(t, recipetest.Harness{New: func(t *testing.T) func() driver.Backend {
-		return func() driver.Backend { return adapter.New(connect(t, server.Addr)) }
+		return func() driver.Backend { return redistest.UnhurriedBackend(t, adapter.NewNode(connect(t, server.Addr))) }
 	}})
 }

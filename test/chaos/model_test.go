@@ -113,6 +113,20 @@ func TestAnUndecidedHistoryIsNoViolationAndNoSuccess(t *testing.T) {
 	}
 }
 
+// The first caller pauses on its way out of Acquire. Its lease ends, and the second holds meanwhile.
+func TestALeaseThatEndsBeforeItsCallerSeesItIsNoViolation(t *testing.T) {
+	for firstEnds, violated := range map[time.Duration]bool{10: false, 40: true} {
+		r := newRecorder()
+		at := r.began.Add
+		r.granted("k", "second", 2, at(20), at(21))(at(30))
+		r.granted("k", "third", 3, at(31), at(32))(at(45))
+		r.granted("k", "first", 1, at(0), at(50))(at(firstEnds))
+		if wrong, _ := r.check(true); slices.ContainsFunc(wrong, isOfModel) != violated {
+			t.Errorf("the first lease ends at %v: got %q, want a violation: %v", firstEnds, wrong, violated)
+		}
+	}
+}
+
 // Both the model and the direct invariants find each planted violation.
 func TestBothJudgesFindPlantedViolations(t *testing.T) {
 	hold := func(token uint64, from, to time.Duration) []op {

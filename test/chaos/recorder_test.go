@@ -42,6 +42,7 @@ func (r *recorder) granted(key, id string, token uint64, sent, answered time.Tim
 	hold := r.history.Granted(c, sent, answered)
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	acquire := len(r.ops[key])
 	r.ops[key] = append(r.ops[key], op{opAcquire, token, false, r.since(sent), r.since(answered)})
 	if answered.After(r.answered[key]) {
 		r.answered[key] = answered
@@ -50,8 +51,9 @@ func (r *recorder) granted(key, id string, token uint64, sent, answered time.Tim
 		r.history.Ended(hold, at)
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		// A lease that was over when it was answered is free from then on.
-		r.ops[key] = append(r.ops[key], op{opFree, token, false, max(r.since(at), r.since(answered)), forever})
+		// After a pause, a lease may be over before its caller sees it. The client had its answer before that end.
+		r.ops[key][acquire].ret = min(r.since(at), r.since(answered))
+		r.ops[key] = append(r.ops[key], op{opFree, token, false, r.since(at), forever})
 	}
 }
 

@@ -8,7 +8,9 @@ import (
 	"regexp"
 	"strings"
 	"sync"
+	"testing"
 
+	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/faulttest"
 	"github.com/pawlock/pawl/redis"
 	"github.com/pawlock/pawl/redis/internal/failure"
@@ -30,6 +32,26 @@ func sum(source string) string {
 // So a waiter keeps its place if it is slow, or if the call is lost.
 func Unhurry(source string) string {
 	return strings.ReplaceAll(source, "expiry), ms + 1000)", "expiry), ms + 3600000)")
+}
+
+// UnhurriedNode returns node with the scripts of [Unhurry]. The server must not have the real scripts
+// from another client.
+func UnhurriedNode(node redis.Node) redis.Node { return unhurried{node} }
+
+// UnhurriedBackend returns a backend on [UnhurriedNode], for tests that rely on the order of the queue.
+func UnhurriedBackend(t testing.TB, node redis.Node) driver.Backend {
+	b, err := redis.New(UnhurriedNode(node), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return b
+}
+
+type unhurried struct{ redis.Node }
+
+// Eval implements redis.Node.
+func (n unhurried) Eval(ctx context.Context, source string, keys []string, args ...any) (any, error) {
+	return n.Node.Eval(ctx, Unhurry(source), keys, args...)
 }
 
 // Injected returns node with each script and each message of a subscription passed through in.

@@ -37,7 +37,7 @@ type event struct {
 }
 
 // Events writes the events of a run for another program. A reader that does not read
-// delays nothing: the lines wait in memory, and for a second at the end. A nil *Events
+// delays nothing: the lines wait in memory, and for a moment at the end. A nil *Events
 // writes nothing.
 type Events struct {
 	lock string // LOCK, where an event is of no other of several
@@ -86,8 +86,8 @@ func (e *Events) tell(v event) {
 	}
 }
 
-// Close waits until what was told has been written, if somebody reads.
-func (e *Events) Close() {
+// Close waits until what was told has been written, but no longer than patience.
+func (e *Events) Close(patience time.Duration) {
 	if e == nil {
 		return
 	}
@@ -99,7 +99,7 @@ func (e *Events) Close() {
 	e.mu.Unlock()
 	select {
 	case <-e.ended:
-	case <-time.After(time.Second):
+	case <-time.After(patience):
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"os"
 	"testing"
+	"time"
 )
 
 // Lines that nobody reads are left out at the end, and their numbers say so to
@@ -19,7 +20,7 @@ func TestEventsOfAReaderWhoIsFarBehind(t *testing.T) {
 	for range many {
 		e.tell(event{Event: "renewed"})
 	}
-	e.Close()                        // returns though nobody reads
+	e.Close(time.Millisecond)        // returns though nobody reads
 	e.tell(event{Event: "released"}) // comes to nothing
 	go func() {
 		<-e.ended
