@@ -19,11 +19,11 @@ type attempt struct {
 	claim  driver.Claim
 	id     clientv3.LeaseID // the end of its key
 	key    string
-	leased bool          // it has asked for its first lease
-	ttl    time.Duration // of that lease, 0 if no answer said so
-	made   bool          // the answer said that the lease is new
-	beaten bool          // others changed the line under our hands
-	known  bool          // it was granted before
+	first  clientv3.LeaseID // the first lease, if it has asked for that
+	ttl    time.Duration    // of that lease, 0 if no answer said so
+	made   bool             // the answer said that the lease is new
+	beaten bool             // others changed the line under our hands
+	known  bool             // it was granted before
 }
 
 func (b *backend) attempt(c driver.Claim) *attempt {
@@ -67,8 +67,8 @@ func (b *backend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, er
 			// It was released while this was under way, and the release came first.
 			b.tidy(ctx, parseRef(g.Ref).lease)
 			return driver.Grant{}, &driver.LostError{Reason: driver.Expired}
-		case a.made && (errors.Is(err, driver.ErrHeld) && !c.Queue || errors.Is(err, driver.ErrRefused)):
-			b.tidy(ctx, b.firstLease(a.id)) // if another attempt has made it, it may bear the grant of that one
+		case err != nil:
+			a.failed(ctx, err)
 		}
 		return g, err
 	}
@@ -85,7 +85,7 @@ func (a *attempt) once(ctx context.Context) (driver.Grant, error) {
 	if plain && isNew && !a.over.has(a.id) && a.spares.pay() {
 		return a.arriveOnSpare(ctx)
 	}
-	if plain && a.claim.Queue && !a.leased && a.used.count(a.id) == 0 {
+	if _, leased := a.firsts.get(a.id); plain && a.claim.Queue && !leased && a.first == clientv3.NoLease {
 		return a.arrive(ctx)
 	}
 	l, err := a.readAhead(ctx, a.claim)
@@ -143,6 +143,9 @@ func (a *attempt) free() []clientv3.Cmp {
 // next does the one thing that l leaves to do.
 func (a *attempt) next(ctx context.Context, l *line) (driver.Grant, error) {
 	own := l.find(a.claim.ID)
+	if a.made && own != nil && own.lease != a.first {
+		a.dropLease(ctx) // another copy has put the key
+	}
 	switch {
 	case a.over.has(a.id), l.notice != nil && l.notice.Force, own == nil && a.known, own != nil && own.Kept:
 		return driver.Grant{}, l.lost(a.claim.ID, driver.Expired)

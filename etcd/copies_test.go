@@ -7,6 +7,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/pawlock/pawl/driver"
 )
@@ -147,4 +148,72 @@ func overtaken(teller, other, rival *rig, queue bool) driver.Claim {
 	held := teller.take(c)
 	resend()
 	return held
+}
+
+func TestARepeatThatTheBackendHasForgottenGetsANewLease(t *testing.T) {
+	r := newRig(t)
+	rival := r.other()
+	c, first := r.try("k"), rival.try("k")
+	resend := r.keepRevocations(func() { first = rival.take(first) })
+	r.refuse(c, 0)
+	rival.release(first)
+	for id, known := clientv3.LeaseID(1), true; known; id++ { // other claims come
+		r.firsts.set(id, firstLease{})
+		_, known = r.firsts.get(leaseID(c.Key, c.ID))
+	}
+	c = r.take(c)
+	if resend(); !rival.holds(c) {
+		t.Error("the claim has ended, want that it holds")
+	}
+}
+
+func TestAReleaseStopsALatePutAfterAGrantElsewhere(t *testing.T) {
+	r := newRig(t)
+	c := r.claim("k")
+	var late func() error
+	r.onWrite(0, func(send func() error) error {
+		late = send
+		return errBroken
+	})
+	if _, err := r.Acquire(t.Context(), c); !errors.Is(err, errBroken) {
+		t.Fatalf("got %v, want an unknown outcome", err)
+	}
+	r.release(r.other().take(c))
+	if err := late(); err == nil || r.stored(c) != nil {
+		t.Errorf("the late put: got %v and the key %v, want an error and no key", err, r.stored(c))
+	}
+}
+
+func TestARepeatElsewhereLeavesNothing(t *testing.T) {
+	cases(t, map[string]func(r, o *rig){
+		"of a holder": func(r, o *rig) {
+			c := o.claim("k")
+			o.take(c)
+			r.release(r.take(c))
+			r.nothingLeft()
+		},
+		"of a waiter": func(r, o *rig) {
+			holder := o.take(o.claim("k"))
+			c := r.refuse(o.refuse(o.claim("k"), 1), 1)
+			o.release(holder)
+			r.release(r.take(c))
+			r.nothingLeft()
+		},
+	})
+}
+
+func TestABeatenTryNeedsNoMove(t *testing.T) {
+	r := newRig(t)
+	o := r.other()
+	r.must(r.vet(t.Context()))
+	r.sent = nil
+	var other driver.Claim
+	r.beforeWrite(0, func() { other = o.take(reader(o.try("k"))) })
+	c := r.take(reader(r.try("k")))
+	if r.settle(); len(r.sent) != 7 {
+		t.Errorf("got %q, want twice a read, a lease and a put, and one revocation", r.sent)
+	}
+	o.release(other)
+	r.release(c)
+	r.nothingLeft()
 }

@@ -46,9 +46,7 @@ type backend struct {
 	// no loss when it is repeated.
 	over leaseSet
 
-	used leaseCounts      // how often the first lease of a claim was asked for here
-	salt clientv3.LeaseID // see firstLease
-
+	firsts  memo[firstLease]
 	asked   leaseSet // those that have made an attempt here
 	spares  spares
 	gate    gate.Gate   // for claims that may wait
@@ -75,7 +73,6 @@ func New(client *clientv3.Client, o *Options) driver.Backend {
 	return &backend{
 		client:   client,
 		names:    names{o.Prefix},
-		salt:     drawLease(),
 		share:    share,
 		tidyTime: 2 * time.Second,
 		spares:   spares{now: readClocks, after: time.AfterFunc},

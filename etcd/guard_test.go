@@ -235,7 +235,8 @@ func TestTokensRiseAndStay(t *testing.T) {
 // if that lease is still there.
 func TestNobodyHoldsByTheLeaseOfAnAttemptBefore(t *testing.T) {
 	check := func(r *rig, c driver.Claim) {
-		first := r.firstLease(leaseID(c.Key, c.ID))
+		before, _ := r.firsts.get(leaseID(c.Key, c.ID))
+		first := before.id
 		c = r.take(c)
 		l, err := r.read(r.t.Context(), c.Key, c.ID)
 		r.must(err)
@@ -254,8 +255,9 @@ func TestNobodyHoldsByTheLeaseOfAnAttemptBefore(t *testing.T) {
 		r.lost(r.Acquire(r.t.Context(), r.release(c)))
 	}
 	unheard := func(r, o *rig, c driver.Claim) {
-		_, _, err := o.grant(r.t.Context(), r.firstLease(leaseID(c.Key, c.ID)), 600)
+		lease, _, err := o.grant(r.t.Context(), clientv3.NoLease, 600)
 		r.must(err)
+		r.firsts.set(leaseID(c.Key, c.ID), firstLease{id: lease})
 		check(r, c)
 	}
 	cases(t, map[string]func(r, o *rig){
@@ -293,4 +295,12 @@ func TestTheLongestKeyFitsEachRequest(t *testing.T) {
 			r.pass(time.Hour, time.Hour)
 		}
 	}
+}
+
+func TestARecordOfAnotherVersionHolds(t *testing.T) {
+	r := newRig(t)
+	kv := r.stored(r.take(reader(r.try("k"))))
+	_, err := r.client.Put(t.Context(), string(kv.Key), strings.Replace(string(kv.Value), `"pawl":1`, `"pawl":2`, 1), clientv3.WithIgnoreLease())
+	r.must(err)
+	r.refuse(reader(r.try("k")), 0)
 }

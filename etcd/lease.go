@@ -156,6 +156,16 @@ func (m *memo[V]) set(id clientv3.LeaseID, v V) bool {
 	return known
 }
 
+// change lets f change the value of id, and returns the result.
+func (m *memo[V]) change(id clientv3.LeaseID, f func(*V)) V {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	v, _ := m.recent.Get(id)
+	f(&v)
+	m.recent.Set(id, v)
+	return v
+}
+
 func (m *memo[V]) get(id clientv3.LeaseID) (V, bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

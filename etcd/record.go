@@ -52,9 +52,10 @@ func entryOf(kv *mvccpb.KeyValue, lock, last string) (entry, bool) {
 	if json.Unmarshal(kv.Value, &e.record) == nil && e.Version == version && last == hex(leaseID(lock, e.ID)) {
 		return e, true
 	}
+	otherVersion := e.Version != 0 && e.Version != version
 	e.foreign = true
 	e.record = record{ID: last, Weight: 1, Capacity: 1}
-	return e, kv.Lease != 0 && last == hex(e.lease)
+	return e, kv.Lease != 0 && (last == hex(e.lease) || otherVersion)
 }
 
 // token returns the fencing token of a holder, 0 if e waits.

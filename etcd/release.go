@@ -24,6 +24,9 @@ func (b *backend) Release(ctx context.Context, c driver.Claim) error {
 		return refused(err)
 	}
 	err := b.release(ctx, c, id)
+	if first, _ := b.firsts.get(id); first.unsure && err == nil {
+		b.dispose(ctx, first.id) // the key may have been on the lease of another backend
+	}
 	if s := b.spares.unanswered(id); s != nil {
 		return cmp.Or(err, b.revoke(ctx, s.lease))
 	}
@@ -52,8 +55,8 @@ func (b *backend) release(ctx context.Context, c driver.Claim, id clientv3.Lease
 	}
 	for {
 		l, err := b.readOwn(ctx, c)
-		if err == nil && l.find(c.ID) == nil {
-			err = b.revoke(ctx, b.firstLease(id))
+		if first, _ := b.firsts.get(id); err == nil && l.find(c.ID) == nil && first.id != clientv3.NoLease {
+			err = b.revoke(ctx, first.id)
 		}
 		switch {
 		case err != nil && !deleted:

@@ -5,6 +5,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"go/ast"
 	"go/parser"
@@ -26,11 +27,8 @@ const pausePackage = "github.com/pawlock/pawl/test/stall/pause"
 // It returns the file that tells the compiler of the copies.
 func writeOverlay(ctx context.Context, patterns []string, scratch string) (string, error) {
 	files, err := golist.Sources(ctx, patterns)
-	if err != nil {
-		return "", err
-	}
-	if len(files) == 0 {
-		return "", fmt.Errorf("PAUSE=%q matches no source: write PAUSE=./file", strings.Join(patterns, " "))
+	if err != nil || len(files) == 0 {
+		return "", errors.Join(err, fmt.Errorf("PAUSE=%q matches no source: name packages as in PAUSE='./file ./record'", strings.Join(patterns, " ")))
 	}
 	copies := make(map[string]string)
 	for i, file := range files {

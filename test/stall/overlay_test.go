@@ -14,6 +14,7 @@ func TestAPauseOfOneGoroutineIsFound(t *testing.T) {
 		{"OneGoroutine", "./testdata/sample", "TestOneGoroutine fails: make stall PACKAGES=./testdata/sample SEEDS=1 RUN='OneGoroutine' PAUSE='./testdata/sample'\n", "the code has a race"},
 		{"Virtual", "./testdata/sample", "none ./testdata/sample", "no goroutine of ./testdata/sample has paused"},
 		{"Virtual", "./testdata/...", "", "matches no source"},
+		{"Virtual", "sample", "", `PAUSE="sample" matches no source`},
 	} {
 		t.Run(c.run+" "+c.paused, func(t *testing.T) {
 			t.Parallel()
