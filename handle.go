@@ -69,7 +69,7 @@ func (l *Lease) Detach(ctx context.Context) (text string, err error) {
 // behind, in this process or another one. It renews the lock once. The lease has the token
 // and the TTL that it had before. All other options are those of c.
 //
-// The period of a [Once] goes on, but the lease must be renewed within its TTL like any other.
+// You can resume a [Once] until its period is over. Its lease is then lost after one TTL without a renewal.
 // On etcd the time since Detach comes from the clocks of the two machines. If the second clock
 // is ahead, the period ends that much earlier.
 //

@@ -112,7 +112,7 @@ with the name LOCK, and a line with the token of each lock. If one lock is lost,
 	flags.BoolVar(&asJSON, "json", false, "print JSON")
 	flags.BoolVar(&export, "export", false, "print for eval in a shell")
 	flags.IntVar(&pid, "for-pid", 0, "renew the lock until the process `pid` has ended, and release it then")
-	flags.StringVar(&file, "handle-file", "", "write the handle to `file`, which only you can read, instead of printing it")
+	flags.StringVar(&file, "handle-file", "", "write the handle to `file`, which only you can read, instead of printing it (--json and --export still print it)")
 	cmd.MarkFlagsMutuallyExclusive("json", "export")
 	return cmd
 }
