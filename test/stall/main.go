@@ -148,7 +148,9 @@ func (o options) runOnce(ctx context.Context, binary, dir string, seed uint64) (
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	cmd.WaitDelay = 10 * time.Second // a child that the test leaves behind has the pipe open
-	disturb := func(running context.Context) ([]string, error) { return freezeProcesses(running, cmd.Process.Pid, seed) }
+	disturb := func(running context.Context) ([]string, error) {
+		return freezeProcesses(running, cmd.Process.Pid, seed)
+	}
 	if log := binary + ".pauses"; len(o.pause) > 0 {
 		if err := notePauses(cmd, seed, log); err != nil {
 			return result{}, err
