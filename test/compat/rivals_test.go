@@ -1,13 +1,11 @@
 package compat_test
 
 import (
-	"encoding/json"
 	"flag"
 	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -16,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/pawlock/pawl/internal/testserver"
+	gooverlay "github.com/pawlock/pawl/test/internal/overlay"
 )
 
 var (
@@ -111,13 +110,9 @@ func (o overlay) aliases(name string) string {
 
 // save returns the path of the overlay for the go command.
 func (o overlay) save() string {
-	dir, replace := o.t.TempDir(), make(map[string]string)
-	for path, text := range o.files {
-		replace[path] = filepath.Join(dir, fmt.Sprint(len(replace), ".go"))
-		if err := os.WriteFile(replace[path], []byte(text), 0o600); err != nil {
-			o.t.Fatal(err)
-		}
+	list, _, err := gooverlay.Write(o.t.TempDir(), o.files)
+	if err != nil {
+		o.t.Fatal(err)
 	}
-	list, _ := json.Marshal(map[string]any{"Replace": replace}) // strings can't fail
-	return write(o.t, string(list))
+	return list
 }

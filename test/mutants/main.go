@@ -7,7 +7,6 @@
 package main
 
 import (
-	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
@@ -21,6 +20,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/pawlock/pawl/test/internal/overlay"
 )
 
 func main() {
@@ -175,10 +176,8 @@ func (m mutant) writeOverlay(in tree, scratch string) (env []string, err error) 
 	if err != nil {
 		return nil, err
 	}
-	file, overlay := filepath.Join(scratch, filepath.Base(name)), filepath.Join(scratch, "overlay.json")
-	text, err := json.Marshal(map[string]map[string]string{"Replace": {name: file}})
-	env = []string{"GOFLAGS=" + strings.TrimSpace(string(flags)) + " -overlay=" + overlay, "PAWL_TEST_MUTATED_FILE=" + file}
-	return env, errors.Join(err, os.WriteFile(file, []byte(mutated), 0o666), os.WriteFile(overlay, text, 0o666))
+	list, copies, err := overlay.Write(scratch, map[string]string{name: mutated})
+	return []string{"GOFLAGS=" + strings.TrimSpace(string(flags)) + " -overlay=" + list, "PAWL_TEST_MUTATED_FILE=" + copies[name]}, err
 }
 
 // apply returns source with the mistake. It fails if the code has moved on.

@@ -4,7 +4,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"go/ast"
@@ -18,6 +17,7 @@ import (
 	"strings"
 
 	"github.com/pawlock/pawl/test/internal/golist"
+	"github.com/pawlock/pawl/test/internal/overlay"
 	"github.com/pawlock/pawl/test/stall/pause"
 )
 
@@ -30,8 +30,8 @@ func writeOverlay(ctx context.Context, patterns []string, scratch string) (strin
 	if err != nil || len(files) == 0 {
 		return "", errors.Join(err, fmt.Errorf("PAUSE=%q matches no source: name packages as in PAUSE='./file ./record'", strings.Join(patterns, " ")))
 	}
-	copies := make(map[string]string)
-	for i, file := range files {
+	texts := make(map[string]string)
+	for _, file := range files {
 		source, err := os.ReadFile(file)
 		if err != nil {
 			return "", err
@@ -40,17 +40,10 @@ func writeOverlay(ctx context.Context, patterns []string, scratch string) (strin
 		if err != nil {
 			return "", err
 		}
-		copies[file] = filepath.Join(scratch, fmt.Sprint(i, ".go"))
-		if err := os.WriteFile(copies[file], text, 0o666); err != nil {
-			return "", err
-		}
+		texts[file] = string(text)
 	}
-	text, err := json.Marshal(map[string]map[string]string{"Replace": copies})
-	if err != nil {
-		return "", err
-	}
-	overlay := filepath.Join(scratch, "overlay.json")
-	return overlay, os.WriteFile(overlay, text, 0o666)
+	list, _, err := overlay.Write(scratch, texts)
+	return list, err
 }
 
 // withPauses returns source with a call of pause.At before each statement. All lines keep their numbers.

@@ -1,0 +1,29 @@
+// Package overlay shows the compiler other source than the disk has.
+package overlay
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+)
+
+// Write copies the texts, which are by path, into dir. It returns the file for the flag -overlay
+// of the go command, and the copy for each path. A copy has the name of its file.
+func Write(dir string, texts map[string]string) (list string, copies map[string]string, err error) {
+	copies = make(map[string]string)
+	for path, text := range texts {
+		folder := filepath.Join(dir, fmt.Sprint(len(copies)))
+		copies[path] = filepath.Join(folder, filepath.Base(path))
+		if err := errors.Join(os.Mkdir(folder, 0o777), os.WriteFile(copies[path], []byte(text), 0o666)); err != nil {
+			return "", nil, err
+		}
+	}
+	text, err := json.Marshal(map[string]map[string]string{"Replace": copies})
+	if err != nil {
+		return "", nil, err
+	}
+	list = filepath.Join(dir, "overlay.json")
+	return list, copies, os.WriteFile(list, text, 0o666)
+}
