@@ -14,7 +14,9 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"regexp"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -90,16 +92,30 @@ func (o options) runAll(ctx context.Context, patterns []string) error {
 	if err := r.round(ctx, alone, 1); err != nil {
 		return err
 	}
-	var failed []string
-	for _, res := range r.results {
+	return summary(r.results)
+}
+
+var crashLine = regexp.MustCompile(`(?m)^(panic:|fatal error:|WARNING: DATA RACE).*`)
+
+// summary returns nil if all tests have passed. Otherwise it tells in short why not, because the
+// end of a long log may be all that somebody sees.
+func summary(results []result) error {
+	const maxReasons, maxLength = 5, 600
+	var reasons, commands []string
+	for _, res := range results {
 		if res.err != nil {
-			failed = append(failed, res.command())
+			reasons = slices.Concat(reasons, crashLine.FindAllString(res.stderr, 1), res.log.Reasons())
+			commands = append(commands, res.command())
 		}
 	}
-	if len(failed) > 0 {
-		return errors.New("tests have failed. To run them again:\n" + strings.Join(failed, "\n"))
+	if len(commands) == 0 {
+		return nil
 	}
-	return nil
+	text := "tests have failed.\n"
+	for _, reason := range reasons[:min(len(reasons), maxReasons)] {
+		text += fmt.Sprintf("%.*s\n", maxLength, reason)
+	}
+	return errors.New(text + "To run them again:\n" + strings.Join(commands, "\n"))
 }
 
 // round compiles the jobs and then runs them. A test that fails is a result, and no error.

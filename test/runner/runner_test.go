@@ -59,8 +59,18 @@ func TestALaterTestFailsTheRun(t *testing.T) {
 	if want := "go test ./testdata/sample -run '^TestParts$'"; err == nil || !strings.HasSuffix(err.Error(), want) {
 		t.Errorf("got %v, want an error that ends with %s", err, want)
 	}
+	if want := `(?m)^TestParts/watched: sample_test.go:\d+: ran watched / sample_test.go:\d+: as asked\nTo run`; !regexp.MustCompile(want).MatchString(fmt.Sprint(err)) {
+		t.Errorf("got %v, want an error that matches %s", err, want)
+	}
 	if !strings.Contains(out, "as asked") || !slices.Equal(ran(out), []string{"watched"}) {
 		t.Errorf("got\n%s\nwant the log of the test that failed, and of no other", out)
+	}
+}
+
+func TestTheSummaryNamesAPanic(t *testing.T) {
+	t.Setenv("SAMPLE", "panics")
+	if _, err := runSamples(t, options{}); !strings.Contains(fmt.Sprint(err), "\npanic: as asked") {
+		t.Errorf("got %v, want the panic", err)
 	}
 }
 

@@ -2,6 +2,7 @@
 package testlog
 
 import (
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -63,6 +64,29 @@ func (l Log) Failures() string {
 		b.WriteString(line.text)
 	}
 	return b.String()
+}
+
+// Reasons returns a line for each test or subtest that failed and has logged something: its
+// name and its messages. A test whose subtest failed is left out.
+func (l Log) Reasons() (reasons []string) {
+	parents := make(map[string]bool)
+	for test, v := range l.Verdicts {
+		for parent := path.Dir(test); v == "FAIL" && parent != "." && parent != "/"; parent = path.Dir(parent) {
+			parents[parent] = true
+		}
+	}
+	index := make(map[string]int)
+	for _, line := range l.lines {
+		if l.Verdicts[line.test] != "FAIL" || parents[line.test] {
+			continue
+		}
+		if i, ok := index[line.test]; ok {
+			reasons[i] += " / " + strings.TrimSpace(line.text)
+		} else {
+			index[line.test], reasons = len(reasons), append(reasons, line.test+": "+strings.TrimSpace(line.text))
+		}
+	}
+	return reasons
 }
 
 // TopLevel returns the tests with this verdict, and no subtests.

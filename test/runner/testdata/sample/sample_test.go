@@ -8,7 +8,11 @@ import (
 	"github.com/pawlock/pawl/internal/testserver"
 )
 
-func TestQuick(t *testing.T) { t.Log("ran quick") }
+func TestQuick(t *testing.T) {
+	if t.Log("ran quick"); os.Getenv("SAMPLE") == "panics" {
+		panic("as asked")
+	}
+}
 
 func TestPartly(t *testing.T) {
 	t.Run("slow", func(t *testing.T) {
