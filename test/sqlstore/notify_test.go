@@ -50,8 +50,12 @@ func (c *client) TraceQueryStart(ctx context.Context, _ *pgx.Conn, q pgx.TraceQu
 
 type queryKey struct{}
 
-// A query counts when it has ended, because a waiter looks often until LISTEN is answered.
+// A query counts when it has ended, because a waiter looks often until LISTEN is answered. One that
+// was interrupted does not count: after a pause of the server the pool repeats it at once.
 func (c *client) TraceQueryEnd(ctx context.Context, conn *pgx.Conn, _ pgx.TraceQueryEndData) {
+	if ctx.Err() != nil {
+		return
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.listens != nil && strings.HasPrefix(ctx.Value(queryKey{}).(string), listen) {
