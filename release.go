@@ -71,11 +71,11 @@ func (l *Lease) Release(ctx context.Context) error {
 	k.releasing = make(chan struct{})
 	claim, end := k.kept(now), min(now.At+releaseTimeout, k.term.Deadline()+c.opts.Grace)
 	k.mu.Unlock()
-	return k.endRelease(claim, c.release(ctx, claim, end))
+	return k.endRelease(claim, now.At, c.release(ctx, claim, end))
 }
 
-// endRelease notes the outcome of a release.
-func (k *claim) endRelease(claim driver.Claim, err error) error {
+// endRelease notes the outcome of a release that began at sent.
+func (k *claim) endRelease(claim driver.Claim, sent time.Duration, err error) error {
 	c := k.client
 	now := c.now().At
 	decided := err == nil || errors.Is(err, driver.ErrLost)
@@ -95,14 +95,14 @@ func (k *claim) endRelease(claim driver.Claim, err error) error {
 	k.queue.ended(l)
 	k.mu.Unlock()
 	if decided {
-		c.releaseAgain(claim, late)
+		c.releaseAgain(claim, sent, late)
 	} else {
 		claim := claim // goes to the heap only here
 		c.background(func() {
 			if end > c.now().At {
 				_ = c.release(context.Background(), claim, end) // the caller already knows that the outcome is unknown
 			}
-			c.releaseAgain(claim, late)
+			c.releaseAgain(claim, sent, late)
 		})
 	}
 	if !again {
@@ -111,10 +111,10 @@ func (k *claim) endRelease(claim driver.Claim, err error) error {
 	return err
 }
 
-// releaseAgain withdraws a claim that was released, in the background, if an attempt without
-// an answer may reach the store until late, and take the key again.
-func (c *Client) releaseAgain(claim driver.Claim, late time.Duration) {
-	if late > c.now().At && claim.Keep == 0 {
+// releaseAgain withdraws a claim in the background, after a release that began at sent. An attempt
+// without an answer may reach the store until late, behind that release, and take the key again.
+func (c *Client) releaseAgain(claim driver.Claim, sent, late time.Duration) {
+	if mayFollow(late, sent) && claim.Keep == 0 {
 		claim := claim // goes to the heap only here
 		c.background(func() { c.withdraw(claim, late) })
 	}
@@ -150,7 +150,7 @@ func (k *claim) endClosed() error {
 	claim, end, late := k.kept(now), min(now.At+closeTimeout-time.Second, k.term.Deadline()), k.late
 	k.mu.Unlock()
 	err := c.release(context.Background(), claim, end)
-	c.releaseAgain(claim, late)
+	c.releaseAgain(claim, now.At, late)
 	if errors.Is(err, driver.ErrLost) {
 		err = nil
 	}
@@ -174,18 +174,21 @@ func (k *claim) kept(now term.Instant) driver.Claim {
 // that.
 func (c *Client) withdraw(claim driver.Claim, late time.Duration) {
 	end := max(c.now().At, late) + claim.TTL
-	for again := late > 0; ; again = false {
+	for again := mayFollow(late, c.now().At); ; again = false {
 		err := c.release(context.Background(), claim, end)
 		if err != nil && !errors.Is(err, driver.ErrLost) { // a claim that has ended needs no withdrawal
 			c.opts.Observer.trouble("withdraw", claim.Key, err)
 		}
-		pause := late + lateSlack - c.now().At
-		if !again || pause <= 0 || hopeless(err) {
+		if !again || hopeless(err) {
 			return
 		}
-		_ = sleep(context.Background(), pause)
+		_ = sleep(context.Background(), late+lateSlack-c.now().At)
 	}
 }
+
+// mayFollow reports whether an attempt that is valid until late may reach the store behind a release
+// that began at sent. The time of the release's answer says nothing, because the answer may be slow.
+func mayFollow(late, sent time.Duration) bool { return late > 0 && sent < late+lateSlack }
 
 // lateSlack allows for the difference between our deadline and the store's view of it.
 const lateSlack = 10 * time.Millisecond
