@@ -24,6 +24,7 @@ type attempt struct {
 	made   bool             // the answer said that the lease is new
 	beaten bool             // others changed the line under our hands
 	known  bool             // it was granted before
+	put    bool             // it has sent a put that grants the claim
 }
 
 func (b *backend) attempt(c driver.Claim) *attempt {
@@ -68,7 +69,7 @@ func (b *backend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, er
 			b.tidy(ctx, parseRef(g.Ref).lease)
 			return driver.Grant{}, &driver.LostError{Reason: driver.Expired}
 		case err != nil:
-			a.failed(ctx, err)
+			err = a.failed(ctx, err)
 		}
 		return g, err
 	}
@@ -114,6 +115,7 @@ func (a *attempt) arrive(ctx context.Context) (driver.Grant, error) {
 	rec := recordOf(a.claim)
 	rec.Held = true
 	lock, id := a.claim.Key, a.claim.ID
+	a.put = true
 	resp, err := a.writeOrRead(ctx,
 		a.free(),
 		[]clientv3.Op{clientv3.OpPut(a.key, rec.encode(), clientv3.WithLease(lease))},
@@ -183,6 +185,7 @@ func (a *attempt) take(ctx context.Context, l *line) (driver.Grant, error) {
 	if a.over.has(a.id) {
 		return driver.Grant{}, l.lost(rec.ID, driver.Expired)
 	}
+	a.put = true
 	resp, err := a.write(ctx, still, then...)
 	switch {
 	case err != nil:

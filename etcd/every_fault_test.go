@@ -12,6 +12,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -68,7 +69,7 @@ func (i injector) unary(ctx context.Context, method string, req, reply any, cc *
 	}
 	opts = slices.DeleteFunc(slices.Clone(opts), func(o grpc.CallOption) bool { _, shared := o.(grpc.PeerCallOption); return shared })
 	empty := reply.(message).ProtoReflect().Type()
-	got, err := faulttest.Send(ctx, i.in, faulttest.Request[message]{Name: name, ReadOnly: readOnly, Do: func(ctx context.Context) (message, error) {
+	got, err := faulttest.Send(ctx, i.in, faulttest.Request[message]{Name: name, ReadOnly: readOnly, Refusal: rpctypes.ErrGRPCRequestTooManyRequests, RefusesCopy: true, Do: func(ctx context.Context) (message, error) {
 		got := empty.New().Interface()
 		return got, invoke(ctx, method, req, got, cc, opts...)
 	}})

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -65,8 +66,9 @@ func (a *attempt) dropLease(ctx context.Context) {
 	a.made, a.ttl = false, 0
 }
 
-// failed cleans up after an attempt that has ended with err, and not with a grant.
-func (a *attempt) failed(ctx context.Context, err error) {
+// failed cleans up after an attempt that has ended with err, and not with a grant. It returns
+// the error for the caller, who must withdraw a claim that the store may still have.
+func (a *attempt) failed(ctx context.Context, err error) error {
 	switch held := errors.Is(err, driver.ErrHeld); {
 	case a.first == clientv3.NoLease, held && a.claim.Queue:
 	case a.made && (held || errors.Is(err, driver.ErrRefused)):
@@ -74,4 +76,8 @@ func (a *attempt) failed(ctx context.Context, err error) {
 	default: // the lease may bear the grant of another attempt, or one whose answer was lost
 		a.firsts.change(a.id, func(f *firstLease) { f.unsure = f.unsure || f.id == a.first })
 	}
+	if !a.put {
+		return err
+	}
+	return a.checkRefusal(ctx, err, a.key, func(*mvccpb.KeyValue) bool { return true })
 }

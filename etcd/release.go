@@ -28,7 +28,7 @@ func (b *backend) Release(ctx context.Context, c driver.Claim) error {
 		b.dispose(ctx, first.id) // the key may have been on the lease of another backend
 	}
 	if s := b.spares.unanswered(id); s != nil {
-		return cmp.Or(err, b.revoke(ctx, s.lease))
+		return cmp.Or(err, afterChange(b.revoke(ctx, s.lease)))
 	}
 	return err
 }
@@ -62,7 +62,7 @@ func (b *backend) release(ctx context.Context, c driver.Claim, id clientv3.Lease
 		case err != nil && !deleted:
 			return refused(err) // after an unknown outcome, the caller would take a loss for its own release
 		case err != nil:
-			return err
+			return afterChange(err)
 		}
 		switch own := l.find(c.ID); {
 		case own == nil:
@@ -82,6 +82,7 @@ func (b *backend) release(ctx context.Context, c driver.Claim, id clientv3.Lease
 			if _, err = b.write(ctx, []clientv3.Cmp{unmodified(own)}, clientv3.OpDelete(own.key)); err == nil {
 				b.dispose(ctx, own.lease)
 			}
+			err = afterChange(err)
 		}
 		if !errors.Is(err, errChanged) {
 			return err
@@ -105,15 +106,11 @@ func (b *backend) releaseUnread(ctx context.Context, c driver.Claim, lease clien
 	switch {
 	case errors.Is(err, rpctypes.ErrNoSpace):
 		// A full store takes no receipt. But it gives that answer also to the write that has filled it.
-		got, err := ask(ctx, b, func(ctx context.Context, c connection) (*clientv3.GetResponse, error) {
-			return c.Get(ctx, receipt)
-		})
-		if err != nil {
+		if kvs, err = b.get(ctx, receipt); err != nil {
 			return 0, unknown, errChanged
 		}
-		kvs = got.Kvs
 	case resp == nil:
-		return 0, unknown, err
+		return 0, unknown, b.checkRefusal(ctx, err, receipt, func(kv *mvccpb.KeyValue) bool { return string(kv.Value) == mine })
 	case resp.Succeeded:
 		return resp.Header.Revision, made, nil
 	default:

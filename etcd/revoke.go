@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/pawlock/pawl/driver"
@@ -32,8 +33,12 @@ type revocation struct {
 
 func (r *revocation) run(ctx context.Context) error {
 	for {
-		err := r.once(ctx)
-		if !errors.Is(err, errChanged) {
+		unsure := len(r.doubt) > 0
+		switch err := r.once(ctx); {
+		case errors.Is(err, errChanged):
+		case unsure || r.sent:
+			return afterChange(err)
+		default:
 			return err
 		}
 	}
@@ -89,7 +94,7 @@ func (r *revocation) once(ctx context.Context) error {
 		b.dispose(ctx, own.lease)
 	}
 	if err != nil {
-		return err
+		return b.checkRefusal(ctx, err, mine, func(kv *mvccpb.KeyValue) bool { return kv.Lease == int64(lease) })
 	}
 	kept := 1
 	for _, kv := range old.Kvs {

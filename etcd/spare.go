@@ -191,6 +191,7 @@ func (a *attempt) arriveOnSpare(ctx context.Context) (driver.Grant, error) {
 	if err != nil {
 		return driver.Grant{}, err
 	}
+	a.put = true
 	resp, err := a.writeOrRead(ctx,
 		append(a.free(), clientv3.Compare(clientv3.ModRevision(a.names.receipt(s.lease)), "=", s.receipt)),
 		[]clientv3.Op{clientv3.OpPut(a.key, rec.encode(), clientv3.WithLease(s.lease))},

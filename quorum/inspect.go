@@ -10,6 +10,8 @@ import (
 	"slices"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/ballot"
+	"github.com/pawlock/pawl/internal/doubt"
 )
 
 // Inspect implements driver.Backend. A claim holds if a majority of the nodes
@@ -154,6 +156,9 @@ func (b *Backend) Revoke(ctx context.Context, key, id string, n driver.Notice) e
 		did, gone := count(s)
 		return did >= b.majority() || gone > len(b.seats)-b.majority()
 	})
+	if few, ok := errors.AsType[*NoMajorityError](err); ok && slices.ContainsFunc(few.Votes, func(v Vote) bool { return v.Said != said(ballot.Refused) }) {
+		return doubt.Wrap(err) // one node may be all that the holder had to spare
+	}
 	if err != nil {
 		return err
 	}

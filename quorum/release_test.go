@@ -35,6 +35,27 @@ func TestAReleaseTellsAForceThatOneNodeHasMissed(t *testing.T) {
 	}
 }
 
+func TestAForceIsRefusedOnlyIfNoNodeHasMadeIt(t *testing.T) {
+	for _, refusing := range []int{2, 3} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCluster(t, 3)
+			p := c.process(t, nil)
+			held, err := p.try(p.mutex("k"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			synctest.Wait()
+			for _, s := range c.servers[:refusing] {
+				s.refuseRevoke.Store(true)
+			}
+			err = p.Revoke(t.Context(), "k", held.ID, driver.Notice{Force: true})
+			if err == nil || errors.Is(err, driver.ErrRefused) != (refusing == 3) {
+				t.Errorf("%d nodes refuse: got %v, want a refusal only from all three", refusing, err)
+			}
+		})
+	}
+}
+
 func TestAnErrorSaysWhyEachDeadNodeHasFailed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)

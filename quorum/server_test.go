@@ -22,6 +22,7 @@ type server struct {
 	unreadable   string      // a key of which List tells an error
 	breakRenew   bool        // loses the answers to renewals
 	breakRelease atomic.Bool // carries out no release
+	refuseRevoke atomic.Bool
 
 	busy sync.WaitGroup // requests under way
 
@@ -125,7 +126,7 @@ func carry[T any](ctx context.Context, l *line, op string, f func(context.Contex
 	switch {
 	case health == dead || op == "release" && s.breakRelease.Load():
 		return answer{}.value, errDead
-	case health == away:
+	case health == away || op == "revoke" && s.refuseRevoke.Load():
 		return answer{}.value, errAway
 	}
 	s.busy.Go(func() {

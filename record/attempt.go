@@ -93,7 +93,7 @@ func (b *backend) attempt(k *known, batch []*request) (again []*request) {
 	version, found, err := b.swap(ctx, k, w)
 	switch {
 	case err != nil:
-		fail(batch, err)
+		fail(batch, k.checkRefusal(ctx, b.store, l, err))
 		return nil
 	case version != "":
 		l.missing, l.setBack = false, false

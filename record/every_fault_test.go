@@ -57,7 +57,7 @@ func (s injected) Load(ctx context.Context, key string) (record.Record, error) {
 }
 
 func (s injected) Swap(ctx context.Context, key, old string, w record.Write) (string, error) {
-	return faulttest.Send(ctx, s.in, faulttest.Request[string]{Name: "swap",
+	return faulttest.Send(ctx, s.in, faulttest.Request[string]{Name: "swap", Refusal: driver.ErrRefused, RefusesCopy: true,
 		Do: func(ctx context.Context) (string, error) { return s.Store.Swap(ctx, key, old, w) },
 	})
 }
@@ -77,7 +77,7 @@ func (s injectedWatcher) SwapOrLoad(ctx context.Context, key, old string, w reco
 		version string
 		found   record.Record
 	}
-	a, err := faulttest.Send(ctx, s.in, faulttest.Request[answer]{Name: "swap",
+	a, err := faulttest.Send(ctx, s.in, faulttest.Request[answer]{Name: "swap", Refusal: driver.ErrRefused, RefusesCopy: true,
 		Do: func(ctx context.Context) (a answer, err error) {
 			if a.version, err = s.Store.Swap(ctx, key, old, w); a.version == "" && err == nil {
 				a.found, err = s.Store.Load(ctx, key)

@@ -65,13 +65,13 @@ type injectedObjects struct {
 }
 
 func (s injectedObjects) Get(ctx context.Context, key string) (record.Object, error) {
-	return faulttest.Send(ctx, s.in, faulttest.Request[record.Object]{Name: "get", ReadOnly: true,
+	return faulttest.Send(ctx, s.in, faulttest.Request[record.Object]{Name: "get", ReadOnly: true, Refusal: driver.ErrRefused,
 		Do: func(ctx context.Context) (record.Object, error) { return s.Objects.Get(ctx, key) },
 	})
 }
 
 func (s injectedObjects) Put(ctx context.Context, key, old string, c record.Change) (string, time.Time, error) {
-	o, err := faulttest.Send(ctx, s.in, faulttest.Request[record.Object]{Name: "put",
+	o, err := faulttest.Send(ctx, s.in, faulttest.Request[record.Object]{Name: "put", Refusal: driver.ErrRefused, RefusesCopy: true,
 		Do: func(ctx context.Context) (record.Object, error) { return put(ctx, s.Objects, key, old, c) },
 	})
 	return o.Version, o.Date, err

@@ -84,6 +84,25 @@ func (k *known) wrote(ctx context.Context, s Store, found Record, sent time.Time
 	return false, nil
 }
 
+// checkRefusal returns the error of a swap of l. A store may become busy or read-only between two
+// copies, and refuse only the second. So a refusal is an unknown outcome if the record shows the
+// swap, even on a replica, or if the time is over before the record comes.
+func (k *known) checkRefusal(ctx context.Context, s Store, l *line, err error) error {
+	if !errors.Is(err, driver.ErrRefused) || driver.Late(ctx) != nil {
+		return err
+	}
+	k.call()
+	r, failed := s.Load(ctx, k.key)
+	if failed != nil {
+		if driver.Late(ctx) != nil {
+			return doubt.Wrap(err)
+		}
+	} else if found, failed := parse(k.key, r); failed == nil && found.history.has(l.history) {
+		return doubt.Wrap(err)
+	}
+	return err
+}
+
 // swaps are the failed ones of a request. The load after such a swap may come too early to show
 // it, because a cluster can reject the second copy while it still commits the first.
 type swaps struct {

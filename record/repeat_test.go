@@ -145,6 +145,64 @@ func TestARepeatedGrantIsNotRefused(t *testing.T) {
 	}
 }
 
+// A refuser carries out a swap if it is told to, and answers with a refusal.
+type refuser struct {
+	*server
+	writes, refused bool
+	load            func(context.Context, record.Record) (record.Record, error) // after the refusal
+}
+
+func (r *refuser) Swap(ctx context.Context, key, old string, w record.Write) (string, error) {
+	if r.refused = true; r.writes {
+		r.server.Swap(ctx, key, old, w)
+	}
+	return "", driver.ErrRefused
+}
+
+func (r *refuser) Load(ctx context.Context, key string) (record.Record, error) {
+	found, err := r.server.Load(ctx, key)
+	if r.refused {
+		return r.load(ctx, found)
+	}
+	return found, err
+}
+
+func TestARefusalOfASecondCopyIsAnUnknownOutcome(t *testing.T) {
+	type answer = func(context.Context, record.Record) (record.Record, error)
+	var (
+		primary answer = func(_ context.Context, r record.Record) (record.Record, error) { return r, nil }
+		replica answer = func(_ context.Context, r record.Record) (record.Record, error) {
+			r.Stale = errors.New("the server only reads")
+			return r, nil
+		}
+		silent answer = func(ctx context.Context, _ record.Record) (record.Record, error) {
+			<-ctx.Done()
+			return record.Record{}, ctx.Err()
+		}
+		down answer = func(context.Context, record.Record) (record.Record, error) { return record.Record{}, driver.ErrRefused }
+	)
+	for name, test := range map[string]struct {
+		writes bool
+		load   answer
+	}{
+		"a copy has written":                 {true, primary},
+		"a replica shows that":               {true, replica},
+		"nothing shows that in time":         {true, silent},
+		"no copy has written":                {false, primary},
+		"a replica shows no copy":            {false, replica},
+		"the store refuses the load as well": {false, down},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			_, err := record.New(&refuser{server: newServer(), writes: test.writes, load: test.load}, traits).Acquire(ctx, share())
+			if err == nil || unknown(err) != test.writes {
+				t.Errorf("%s: got %v, want an unknown outcome: %t", name, err, test.writes)
+			}
+		})
+	}
+}
+
 // Two acquires share a swap, and one caller leaves before the answer.
 func TestACallerThatLeavesASwapIsNotRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

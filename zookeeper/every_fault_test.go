@@ -62,7 +62,7 @@ func (i *injector) send(r request) (reply, error) {
 	var returned atomic.Bool
 	defer returned.Store(true)
 	deleted := false
-	q := faulttest.Request[reply]{Name: r.name(), ReadOnly: !slices.Contains([]string{"create", "delete", "multi", "set"}, r.op)}
+	q := faulttest.Request[reply]{Name: r.name(), Refusal: zk.ErrNoServer, ReadOnly: !slices.Contains([]string{"create", "delete", "multi", "set"}, r.op)}
 	q.Do = func(context.Context) (reply, error) {
 		if returned.Load() && r.name() == "create-claim" {
 			return reply{}, zk.ErrSessionMoved

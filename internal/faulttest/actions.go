@@ -64,8 +64,11 @@ func (p *play) try(name string, l *pawl.Lock, s size) *hold {
 
 // tryFree gets a key that nobody has. If the store fails, it waits for the key instead.
 func (p *play) tryFree(name string, l *pawl.Lock, s size) *hold {
+	began := time.Now()
 	h := p.try(name, l, s)
-	if errors.Is(h.err, pawl.ErrHeld) && !p.inDoubt() {
+	held, refused := errors.AsType[*pawl.HeldError](h.err)
+	blocked := refused && held.Holder.ID == "" && held.Left < 0 && time.Since(began) >= blockedAfter
+	if errors.Is(h.err, pawl.ErrHeld) && !blocked && !p.inDoubt() {
 		p.t.Fatalf("a false refusal: the key is free, and %s gets %v", name, h.err)
 	}
 	if h.err != nil {

@@ -8,7 +8,9 @@ type fault int
 const (
 	requestLost   fault = iota // the store never gets it, and the client gets an error
 	answerLost                 // the store carries it out, and the client gets an error
+	refused                    // the store says that it has done nothing, as when it is busy
 	twice                      // the store carries it out twice, and the client gets the second answer
+	copyRefused                // the store carries it out, and refuses a copy, and the client gets the refusal
 	lateCopy                   // the client gets the first answer, and the store gets a copy after the client's next release
 	afterNext                  // the client gets an error, and the store gets it after the client's next request
 	afterRelease               // the same, but after the client's next release
@@ -27,13 +29,13 @@ const replicaAnswers = 4
 
 func (f fault) String() string {
 	return [...]string{
-		"lost", "answer-lost", "twice", "late-copy", "after-next", "after-release", "at-the-end",
+		"lost", "answer-lost", "refused", "twice", "copy-refused", "late-copy", "after-next", "after-release", "at-the-end",
 		"replica", "silence", "dropped", "repeated",
 	}[f]
 }
 
 // A kind says which faults can happen to a request or an event.
-type kind struct{ event, readOnly, hasReplica, inProcess bool }
+type kind struct{ event, readOnly, hasReplica, hasRefusal, refusesCopy, inProcess bool }
 
 func (k kind) faults() []fault {
 	if k.event {
@@ -45,6 +47,12 @@ func (k kind) faults() []fault {
 	}
 	if !k.readOnly && !k.inProcess {
 		faults = append(faults, twice, lateCopy)
+	}
+	if k.hasRefusal {
+		faults = append(faults, refused)
+	}
+	if k.refusesCopy && !k.readOnly {
+		faults = append(faults, copyRefused)
 	}
 	if k.hasReplica {
 		faults = append(faults, replica)

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/backendtest"
@@ -44,7 +45,7 @@ var mistakes = map[string]func(b driver.Backend) driver.Backend{
 		return &backendtest.Faulty{Backend: b, OnAcquire: func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 			g, err := b.Acquire(ctx, c)
 			if broken(err) {
-				return g, &driver.HeldError{}
+				return g, &driver.HeldError{Left: -1}
 			}
 			return g, err
 		}}
@@ -110,6 +111,25 @@ func TestAPlayWaitsUntilAWaiterHasItsPlace(t *testing.T) {
 			var asked sync.Map
 			return &backendtest.Faulty{Backend: b, OnAcquire: func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 				if _, again := asked.LoadOrStore(c.ID, true); !again && c.Queue && !c.Exclusive() {
+					return driver.Grant{}, &driver.HeldError{Left: -1}
+				}
+				return b.Acquire(ctx, c)
+			}}
+		}
+	})
+}
+
+// SQLite says that a free key is held, if other writes keep its file locked for seconds.
+func TestATryMayFindTheStoreBlocked(t *testing.T) {
+	faulttest.RunVirtual(t, func(*testing.T) faulttest.Connect {
+		s := new(memory.Store)
+		return func(_ *testing.T, in *faulttest.Injector) driver.Backend {
+			b := faulttest.InProcess(memory.New(s), in)
+			var asked sync.Map
+			return &backendtest.Faulty{Backend: b, OnAcquire: func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+				if _, again := asked.LoadOrStore(c.ID, true); !again && !c.Queue {
+					deadline, _ := ctx.Deadline()
+					time.Sleep(time.Until(deadline) / 3 * 2)
 					return driver.Grant{}, &driver.HeldError{Left: -1}
 				}
 				return b.Acquire(ctx, c)

@@ -30,6 +30,13 @@ type Request[T any] struct {
 	// [Injector.OnSnapshot]. It is nil if no replica can answer this request.
 	Replica func(context.Context) (T, error)
 
+	// Refusal is an error with which the store says that it has done nothing, as when it is busy.
+	// Without it no play has a refusal.
+	Refusal error
+
+	// RefusesCopy adds a play in which the store carries the request out, and refuses a second copy.
+	RefusesCopy bool
+
 	inProcess bool // it is a call in this process, which nothing can repeat
 }
 
@@ -66,7 +73,7 @@ func Send[T any](ctx context.Context, in *Injector, r Request[T]) (T, error) {
 	}
 	var none T
 	in.runInterleaved()
-	f, late := in.arrive(r.Name, kind{readOnly: r.ReadOnly, hasReplica: r.Replica != nil, inProcess: r.inProcess})
+	f, late := in.arrive(r.Name, kind{readOnly: r.ReadOnly, hasReplica: r.Replica != nil, hasRefusal: r.Refusal != nil, refusesCopy: r.RefusesCopy, inProcess: r.inProcess})
 	defer deliver(late)
 	do := func(ctx context.Context) (T, error) {
 		defer in.atStore()()
@@ -87,8 +94,13 @@ func Send[T any](ctx context.Context, in *Injector, r Request[T]) (T, error) {
 	case answerLost:
 		_, _ = do(ctx)
 		return none, ErrBroken
+	case refused:
+		return none, r.Refusal
 	case twice:
 		_, _ = do(ctx)
+	case copyRefused:
+		_, _ = do(ctx)
+		return none, r.Refusal
 	case lateCopy:
 		defer in.withhold(afterRelease, doLate)
 	case afterNext, afterRelease, atTheEnd:

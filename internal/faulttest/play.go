@@ -20,6 +20,10 @@ const (
 	// callLimit is how long a caller waits for a renewal, a downgrade or a force. Then it calls again.
 	callLimit = 3 * time.Second
 
+	// A store may count a transaction as a holder without a name, once it has waited so long for it.
+	// In SQLite that can be a write of any other play.
+	blockedAfter = 3 * time.Second
+
 	// These decide only the order of events, and no verdict.
 	quietTime       = 5 * time.Millisecond   // without traffic, after which the clients count as settled
 	wakeEvery       = 200 * time.Millisecond // of waiting in vain, after which one waiter asks again

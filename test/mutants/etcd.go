@@ -7,6 +7,7 @@ func etcdMutants() []mutant {
 		tokens     = "TestTokensRiseAndStay"
 		oldLease   = "TestNobodyHoldsByTheLeaseOfAnAttemptBefore"
 		copies     = "TestNoCopyOfAnAcquireEndsTheGrantOfAnother"
+		changed    = "TestACallThatHasChangedTheLineIsNotRefused"
 		mirror     = "TestAMirrorDecidesNothing"
 		everyFault = "TestEveryFaultAtEveryRequest"
 		twice      = "TestEachRequestMayArriveTwice"
@@ -20,6 +21,19 @@ func etcdMutants() []mutant {
 			"l, err := m.read.readUpTo(ctx, a.backend, hint, a.claim.ID)", "l, err := hint, error(nil)", everyFault),
 		in("spare", "a spare is lent again after a put that seems refused",
 			"if l.find(a.claim.ID) == nil {", "if !a.spares.takeBack(a.id, s.lease, 0, s.receipt) {", everyFault),
+		in("release", "a refusal after the deletion refuses the release",
+			"afterChange(b.revoke(ctx, s.lease))", "b.revoke(ctx, s.lease)", everyFault),
+		in("release", "a refused copy refuses the release",
+			"return string(kv.Value) == mine", "return false", everyFault),
+		in("revoke", "a refused copy refuses the force",
+			"return kv.Lease == int64(lease)", "return false", everyFault),
+
+		// A refusal says that nothing was done.
+		in("firstlease", "a try whose key stays is refused", "if !a.put {", "if true {", changed),
+		in("refusal", "each refused put was made", "len(kvs) == 1 && shows(kvs[0])", "len(kvs) >= 0", "TestATryThatABusyServerRefusesSaysSo"),
+		in("release", "a refused copy of a deletion refuses the release", "err = afterChange(err)", "", changed),
+		in("release", "a refused read after the deletion refuses the release", "return afterChange(err)", "return err", changed),
+		in("revoke", "a refused read after the force refuses the force", "case unsure || r.sent:", "case unsure && r.sent:", changed),
 
 		// A mirror only wakes.
 		in("mirror", "a mirror's watch begins now",

@@ -114,6 +114,18 @@ local exclusive = cur`}},
 			"if late > 0 {",
 			"if false {"}},
 			suite{".", "TestDetachWaitsForALateAcquire"}},
+		{"a slow answer to a withdrawal spares the second one", "release.go", []change{{
+			"if !again || hopeless(err) {",
+			"if !again || !mayFollow(late, c.now().At) || hopeless(err) {"}},
+			suite{".", "TestAReleaseWithASlowAnswerIsRepeatedToo"}},
+		{"a slow answer to a release spares the second one", "release.go", []change{{
+			"if mayFollow(late, sent) &&",
+			"if mayFollow(late, c.now().At) &&"}},
+			suite{".", "TestAReleaseWithASlowAnswerIsRepeatedToo"}},
+		{"a force that one node has made is refused", "quorum/inspect.go", []change{{
+			"; ok && slices.ContainsFunc(few.Votes",
+			"; ok && false && slices.ContainsFunc(few.Votes"}},
+			suite{"quorum", "TestAForceIsRefusedOnlyIfNoNodeHasMadeIt"}},
 		{"a restarted server grants at once", acquire, []change{{
 			"if now < ends and not downgrade then",
 			"if now < 0 then"}},

@@ -5,7 +5,7 @@ func recordMutants() []mutant {
 	in := func(file, name, from, to, test string) mutant {
 		return mutant{"record: " + name, "record/" + file, []change{{from, to}}, suite{"record", test}}
 	}
-	const everyFault = "TestEveryFaultAtEveryRequest"
+	const everyFault, refusedCopy = "TestEveryFaultAtEveryRequest", "TestARefusalOfASecondCopyIsAnUnknownOutcome"
 	return []mutant{
 		in("memory.go", "a replica decides", "if r.Stale != nil {", "if false {", everyFault),
 		in("owner.go", "a request in a swap is told as refused", "r.applied = true", "r.applied = false", "TestACallerThatLeavesASwapIsNotRefused"),
@@ -24,6 +24,9 @@ func recordMutants() []mutant {
 		in("line.go", "a record may go before its claims end", "d = max(d, l.Entries[i].Expires-now.Clock)", "_ = i", "TestARecordOutlastsItsClaimsAndTokens"),
 		in("line.go", "a waiter holds", "e.Held && e.Claim.ID == id", "e.Claim.ID == id", "TestOnlyAHolderHolds"),
 		in("repeat.go", "each failed swap has written", "if k.line.history.has(l.history) {", "if true {", "TestARememberedRecordDecidesNothing"),
+		in("repeat.go", "a refused swap has never written", "failed == nil && found.history", "false && failed == nil && found.history", everyFault),
+		in("repeat.go", "each refused swap has written", "failed == nil && found.history.has(l.history)", "failed == nil && found != nil", refusedCopy),
+		in("repeat.go", "a refusal stands without a look", "if driver.Late(ctx) != nil {", "if false {", refusedCopy),
 		in("repeat.go", "no failed swap has written", "return slices.Contains(h.Writes,", "return false && slices.Contains(h.Writes,", everyFault),
 		in("repeat.go", "a deleted record has had too many writes", "h.Serial >= sent.Serial+maxWrites && h.Serial < sent.Serial+maxSerialGap", "h.Serial >= sent.Serial+maxWrites || h.Serial+maxSerialGap < sent.Serial", "TestAFailedSwapHidesNoLoss"),
 		in("repeat.go", "a grant that was sent twice is refused", "return false, doubt.Wrap(err)", "return false, err", "TestARepeatedGrantIsNotRefused"),
@@ -50,6 +53,7 @@ func sqlMutants() []mutant {
 	}
 	const replica = "TestALaggingReplicaDecidesNothing"
 	return []mutant{
+		in("busy.go", "SQLite repeats a request that may have written", " || !errors.Is(err, driver.ErrRefused) {", " {", "TestEveryFaultAtEveryRequestOfSQLite"),
 		in("sqlstore.go", "a standby decides", `r.Stale = failed(s.d, "read", key, err)`, "", "TestEveryFaultAtEveryRequestOfPostgreSQL"),
 		in("mysql_role.go", "a replica that takes writes decides", "if flaw != nil {", "if false {", replica),
 		in("dialect.go", "a write goes to any server", "AND @@server_id = ?`", "AND ? IS NOT NULL`", replica),

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/go-sql-driver/mysql"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/faulttest"
@@ -35,7 +36,9 @@ func TestEveryFaultAtEveryRequestOfSQLite(t *testing.T) {
 	d := sqliteFile(t)
 	// The plays share connections, so these have the settings that the store would give them.
 	d.source = func(string) string { return "file:" + d.name + "?_pragma=busy_timeout(20)&_pragma=synchronous(3)" }
-	everyFault(t, d, func(i *injectingDriver) { i.broken = faulttest.ErrBroken })
+	everyFault(t, d, func(i *injectingDriver) {
+		i.broken, i.refusal = faulttest.ErrBroken, errors.New("database is locked (5) (SQLITE_BUSY)")
+	})
 }
 
 func needsProcessor(t *testing.T) {
@@ -91,7 +94,7 @@ ON CONFLICT (name) DO UPDATE SET version = excluded.version, state = excluded.st
 				t.Error(err)
 			}
 		})
-		i.broken = broken
+		i.broken, i.refusal = broken, &pgconn.PgError{Code: "25006", Message: "cannot execute UPDATE in a read-only transaction"}
 		i.replica = func(ctx context.Context) (*sql.DB, error) {
 			for row, there := copied.Load(), false; row != nil && !there; time.Sleep(time.Millisecond) {
 				if err := standby.QueryRowContext(ctx, "SELECT count(*) = 1 FROM pawl_lock WHERE name = $1 AND version::text = $2", row[0], row[1]).Scan(&there); err != nil {
@@ -131,7 +134,7 @@ func TestEveryFaultAtEveryRequestOfMariaDB(t *testing.T) {
 				t.Error(err)
 			}
 		})
-		i.broken = mysql.ErrInvalidConn
+		i.broken, i.refusal = mysql.ErrInvalidConn, &mysql.MySQLError{Number: 1290, Message: "The server is running with the --read-only option"}
 		i.replica = func(context.Context) (*sql.DB, error) { return replica, nil }
 	})
 }

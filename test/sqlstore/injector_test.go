@@ -26,6 +26,7 @@ type injectingDriver struct {
 	primary  *sql.DB
 	replica  func(context.Context) (*sql.DB, error) // nil if there is none
 	broken   error                                  // what the real driver returns for a broken connection
+	refusal  error                                  // what it returns if the server takes no write now
 	source   string                                 // for a connection that listens
 	settings *sync.Map                              // the primary's answers by query, for all plays: they are costly, and never change
 	clients  sync.Map                               // those whose IDs this play has written
@@ -92,7 +93,7 @@ func send[T any](ctx context.Context, c *injectedConn, query string, named []sql
 			}
 		}
 	}
-	r := faulttest.Request[T]{Name: statementName(query), Do: func(ctx context.Context) (T, error) {
+	r := faulttest.Request[T]{Name: statementName(query), Refusal: c.d.refusal, RefusesCopy: true, Do: func(ctx context.Context) (T, error) {
 		return do(context.WithoutCancel(ctx), c.d.primary, args)
 	}}
 	if r.Name == "pragma" { // it does not leave the connection

@@ -67,11 +67,11 @@ type injected struct {
 	scripts *Scripts
 }
 
-// noScript is the answer of a server that needs the source of a script.
-type noScript struct{ error }
+// A serverError is an error that the server has sent.
+type serverError struct{ error }
 
 // RedisError marks it.
-func (noScript) RedisError() {}
+func (serverError) RedisError() {}
 
 var scriptName = regexp.MustCompile(`(\w+)\.lua`)
 
@@ -87,11 +87,12 @@ func (n injected) Eval(ctx context.Context, source string, keys []string, args .
 func (n injected) EvalSHA(ctx context.Context, sha string, keys []string, args ...any) (any, error) {
 	known, ok := n.scripts.bySum.Load(sha)
 	if !ok {
-		return nil, noScript{errors.New("NOSCRIPT the injector has not seen it")}
+		return nil, serverError{errors.New("NOSCRIPT the injector has not seen it")}
 	}
 	s := known.(script)
 	return faulttest.Send(ctx, n.in, faulttest.Request[any]{
 		Name: s.name, ReadOnly: strings.HasPrefix(s.source, "#!lua flags=no-writes"),
+		Refusal: serverError{errors.New("BUSY Redis is busy running a script")},
 		Do: func(ctx context.Context) (any, error) {
 			answer, err := n.Node.EvalSHA(ctx, s.sum, keys, args...)
 			if failure.Code(err) == "NOSCRIPT" {

@@ -1,0 +1,49 @@
+package etcd
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/doubt"
+)
+
+// A refusal tells the caller that nothing was done. Then it withdraws no claim, and takes a claim
+// that is gone for a lost one. But a busy etcd may refuse only the last request of a call, or only
+// the second copy of a request.
+
+// afterChange returns the error of a call that may have changed the line. A final error and a
+// lack of rights stay as they are, because the caller must not try again.
+func afterChange(err error) error {
+	if driver.Final(err) || errors.Is(err, fs.ErrPermission) {
+		return err
+	}
+	return doubt.Wrap(err)
+}
+
+// checkRefusal returns the error of a transaction that puts key. A refusal is an unknown outcome
+// if the key shows that put, or if the time is over before the key comes.
+func (b *backend) checkRefusal(ctx context.Context, err error, key string, shows func(*mvccpb.KeyValue) bool) error {
+	if !errors.Is(err, driver.ErrRefused) {
+		return err
+	}
+	if kvs, failed := b.get(ctx, key); len(kvs) == 1 && shows(kvs[0]) || failed != nil && driver.Late(ctx) != nil {
+		return afterChange(err)
+	}
+	return err
+}
+
+// get reads one key, if it is there.
+func (b *backend) get(ctx context.Context, key string) ([]*mvccpb.KeyValue, error) {
+	got, err := ask(ctx, b, func(ctx context.Context, c connection) (*clientv3.GetResponse, error) {
+		return c.Get(ctx, key)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return got.Kvs, nil
+}

@@ -1,0 +1,88 @@
+package etcd
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/pawlock/pawl/driver"
+)
+
+// busyAfterWrite lets first stand in for the next write. After that the server is too busy for all
+// but reads, and with noReads for those too.
+func (r *rig) busyAfterWrite(noReads bool, first func(send func() error) error) {
+	var busy atomic.Bool
+	r.intercept(func(_ context.Context, req, _ any, send func() error) error {
+		_, txn := req.(*pb.TxnRequest)
+		_, get := req.(*pb.RangeRequest)
+		switch {
+		case writes(req) && busy.CompareAndSwap(false, true):
+			return first(send)
+		case busy.Load() && (noReads || writes(req) || !txn && !get):
+			return rpctypes.ErrGRPCRequestTooManyRequests
+		}
+		return send()
+	})
+}
+
+func sendTwice(send func() error) error { return errors.Join(send(), send()) }
+
+func refuseCopy(send func() error) error {
+	_ = send()
+	return rpctypes.ErrGRPCRequestTooManyRequests
+}
+
+func (r *rig) wantNoRefusal(err error) {
+	r.t.Helper()
+	if errors.Is(err, driver.ErrRefused) {
+		r.t.Errorf("got %v, want no refusal of a call that has changed the line", err)
+	}
+}
+
+func TestACallThatHasChangedTheLineIsNotRefused(t *testing.T) {
+	try := func(first func(func() error) error) func(r, o *rig) {
+		return func(r, o *rig) {
+			c := r.try("k")
+			r.busyAfterWrite(false, first)
+			if _, err := r.Acquire(r.t.Context(), c); o.stored(c) != nil {
+				r.wantNoRefusal(err)
+			} else {
+				r.t.Errorf("got %v and no key, want the key of the first copy", err)
+			}
+		}
+	}
+	cases(t, map[string]func(r, o *rig){
+		"a try that is sent twice":    try(sendTwice),
+		"a try whose copy is refused": try(refuseCopy),
+		"a release that reads first": func(r, _ *rig) {
+			c := r.take(r.claim("k"))
+			c.Grant.Ref = ""
+			r.busyAfterWrite(false, refuseCopy)
+			r.wantNoRefusal(r.Release(r.t.Context(), c))
+		},
+		"a release that reads again": func(r, _ *rig) {
+			c := r.take(r.claim("k"))
+			c.Grant.Ref = ""
+			r.busyAfterWrite(true, sendTwice)
+			r.wantNoRefusal(r.Release(r.t.Context(), c))
+		},
+		"a force that reads again": func(r, o *rig) {
+			c := o.take(o.claim("k"))
+			r.busyAfterWrite(true, func(send func() error) error {
+				_ = send()
+				return rpctypes.ErrGRPCLeaseNotFound
+			})
+			r.wantNoRefusal(r.Revoke(r.t.Context(), c.Key, c.ID, driver.Notice{Force: true}))
+		},
+	})
+}
+
+func TestATryThatABusyServerRefusesSaysSo(t *testing.T) {
+	r := newRig(t)
+	r.busyAfterWrite(false, func(func() error) error { return rpctypes.ErrGRPCRequestTooManyRequests })
+	r.wantRefusal(r.try("k"))
+}
