@@ -75,11 +75,11 @@ func (b oneWriter) Inspect(ctx context.Context, key string, limit int) (s driver
 }
 
 // untilUnlocked repeats request while the file is locked, and reports whether it still was
-// after limit. Then nothing was written. It does not repeat a request whose outcome is unknown.
+// after limit. Then nothing was written.
 func untilUnlocked(ctx context.Context, limit time.Duration, request func(context.Context) error) (busy bool, err error) {
 	start, hasty := time.Now(), context.WithValue(ctx, hastyKey{}, true)
 	for try := 0; ; try++ {
-		if err = request(hasty); !errors.Is(err, errFileLocked) || !errors.Is(err, driver.ErrRefused) {
+		if err = request(hasty); !errors.Is(err, errFileLocked) {
 			return false, err
 		}
 		if time.Since(start) >= limit {
