@@ -62,7 +62,7 @@ func start(t *testing.T, url string, args ...string) *server {
 			t.Logf("log of the server:\n%s", s.log)
 		}
 	})
-	s.again("127.0.0.1:0")
+	s.again("127.0.0.1:" + testserver.FreePort(t)) // it stays ours while the server is down
 	return s
 }
 
