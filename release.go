@@ -32,8 +32,8 @@ const releaseTimeout = 5 * time.Second
 //   - The claim was handed over to another goroutine that waits for the key
 //     ([Options.Handover]). No request is sent, and that goroutine hears of the loss.
 //     Set Handover to 1 if each release must ask the store.
-//   - The answer was lost, and the release was repeated. Then the store can't tell who
-//     ended the claim.
+//   - The outcome was unknown, as when the answer was lost, and the release was repeated.
+//     Then the store can't tell who ended the claim.
 //
 // Release of a nil lease, which a failed acquire returns, is [ErrInvalid].
 func (l *Lease) Release(ctx context.Context) error {
@@ -95,14 +95,15 @@ func (k *claim) endRelease(claim driver.Claim, sent time.Duration, err error) er
 	k.queue.ended(l)
 	k.mu.Unlock()
 	if decided {
-		c.releaseAgain(claim, sent, late)
+		c.releaseAgain(claim, sent, late, err)
 	} else {
 		claim := claim // goes to the heap only here
 		c.background(func() {
+			err := err
 			if end > c.now().At {
-				_ = c.release(context.Background(), claim, end) // the caller already knows that the outcome is unknown
+				err = c.release(context.Background(), claim, end) // the caller already knows that the outcome is unknown
 			}
-			c.releaseAgain(claim, sent, late)
+			c.releaseAgain(claim, sent, late, err)
 		})
 	}
 	if !again {
@@ -111,9 +112,12 @@ func (k *claim) endRelease(claim driver.Claim, sent time.Duration, err error) er
 	return err
 }
 
-// releaseAgain withdraws a claim in the background, after a release that began at sent. An attempt
-// without an answer may reach the store until late, behind that release, and take the key again.
-func (c *Client) releaseAgain(claim driver.Claim, sent, late time.Duration) {
+// releaseAgain withdraws a claim in the background, after a release that began at sent and ended
+// with err. An attempt without an answer may reach the store until late, and take the key again.
+func (c *Client) releaseAgain(claim driver.Claim, sent, late time.Duration, err error) {
+	if err != nil && !errors.Is(err, driver.ErrLost) {
+		sent = c.now().At // a store that does not answer shall not keep Close waiting
+	}
 	if mayFollow(late, sent) && claim.Keep == 0 {
 		claim := claim // goes to the heap only here
 		c.background(func() { c.withdraw(claim, late) })
@@ -150,7 +154,7 @@ func (k *claim) endClosed() error {
 	claim, end, late := k.kept(now), min(now.At+closeTimeout-time.Second, k.term.Deadline()), k.late
 	k.mu.Unlock()
 	err := c.release(context.Background(), claim, end)
-	c.releaseAgain(claim, now.At, late)
+	c.releaseAgain(claim, now.At, late, err)
 	if errors.Is(err, driver.ErrLost) {
 		err = nil
 	}
@@ -178,8 +182,9 @@ func (c *Client) withdraw(claim driver.Claim, late time.Duration) {
 		err := c.release(context.Background(), claim, end)
 		if err != nil && !errors.Is(err, driver.ErrLost) { // a claim that has ended needs no withdrawal
 			c.opts.Observer.trouble("withdraw", claim.Key, err)
+			return
 		}
-		if !again || hopeless(err) {
+		if !again {
 			return
 		}
 		_ = sleep(context.Background(), late+lateSlack-c.now().At)

@@ -24,7 +24,7 @@ type attempt struct {
 	made   bool             // the answer said that the lease is new
 	beaten bool             // others changed the line under our hands
 	known  bool             // it was granted before
-	put    bool             // it has sent a put that grants the claim
+	put    bool             // it has sent a put that adds the claim to the line
 }
 
 func (b *backend) attempt(c driver.Claim) *attempt {
@@ -203,6 +203,7 @@ func (a *attempt) queue(ctx context.Context, l *line) (driver.Grant, error) {
 	if err != nil {
 		return driver.Grant{}, err
 	}
+	a.put = true
 	resp, err := a.write(ctx,
 		[]clientv3.Cmp{clientv3.Compare(clientv3.CreateRevision(a.key), "=", 0), a.unforced(l)},
 		clientv3.OpPut(a.key, recordOf(a.claim).encode(), clientv3.WithLease(lease)),

@@ -110,6 +110,7 @@ func (a *attempt) join(ctx context.Context, m *mirror) error {
 	if err != nil {
 		return err
 	}
+	a.put = true
 	resp, err := a.write(ctx,
 		[]clientv3.Cmp{clientv3.Compare(clientv3.CreateRevision(a.key), "=", 0), a.unforced(&line{lock: m.lock})},
 		clientv3.OpPut(a.key, recordOf(a.claim).encode(), clientv3.WithLease(lease)),

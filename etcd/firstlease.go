@@ -79,5 +79,5 @@ func (a *attempt) failed(ctx context.Context, err error) error {
 	if !a.put {
 		return err
 	}
-	return a.checkRefusal(ctx, err, a.key, func(*mvccpb.KeyValue) bool { return true })
+	return a.checkRefusal(ctx, err, a.key, func(kvs []*mvccpb.KeyValue) bool { return len(kvs) > 0 })
 }

@@ -16,23 +16,27 @@ import (
 // that is gone for a lost one. But a busy etcd may refuse only the last request of a call, or only
 // the second copy of a request.
 
-// afterChange returns the error of a call that may have changed the line. A final error and a
-// lack of rights stay as they are, because the caller must not try again.
-func afterChange(err error) error {
-	if driver.Final(err) || errors.Is(err, fs.ErrPermission) {
-		return err
-	}
-	return doubt.Wrap(err)
+// busy reports whether err is a refusal after which the caller may try again.
+func busy(err error) bool {
+	return errors.Is(err, driver.ErrRefused) && !driver.Final(err) && !errors.Is(err, fs.ErrPermission)
 }
 
-// checkRefusal returns the error of a transaction that puts key. A refusal is an unknown outcome
-// if the key shows that put, or if the time is over before the key comes.
-func (b *backend) checkRefusal(ctx context.Context, err error, key string, shows func(*mvccpb.KeyValue) bool) error {
-	if !errors.Is(err, driver.ErrRefused) {
+// afterChange returns the error of a call that may have changed the line.
+func afterChange(err error) error {
+	if busy(err) {
+		return doubt.Wrap(err)
+	}
+	return err
+}
+
+// checkRefusal returns the error of a transaction that changes key. A refusal is an unknown outcome
+// if the key shows that change, or if the time is over before the key comes.
+func (b *backend) checkRefusal(ctx context.Context, err error, key string, shows func([]*mvccpb.KeyValue) bool) error {
+	if !busy(err) {
 		return err
 	}
-	if kvs, failed := b.get(ctx, key); len(kvs) == 1 && shows(kvs[0]) || failed != nil && driver.Late(ctx) != nil {
-		return afterChange(err)
+	if kvs, failed := b.get(ctx, key); failed == nil && shows(kvs) || failed != nil && driver.Late(ctx) != nil {
+		return doubt.Wrap(err)
 	}
 	return err
 }

@@ -15,14 +15,14 @@ import (
 // busyAfterWrite lets first stand in for the next write. After that the server is too busy for all
 // but reads, and with noReads for those too.
 func (r *rig) busyAfterWrite(noReads bool, first func(send func() error) error) {
-	var busy atomic.Bool
+	var began atomic.Bool
 	r.intercept(func(_ context.Context, req, _ any, send func() error) error {
 		_, txn := req.(*pb.TxnRequest)
 		_, get := req.(*pb.RangeRequest)
 		switch {
-		case writes(req) && busy.CompareAndSwap(false, true):
+		case writes(req) && began.CompareAndSwap(false, true):
 			return first(send)
-		case busy.Load() && (noReads || writes(req) || !txn && !get):
+		case began.Load() && (noReads || writes(req) || !txn && !get):
 			return rpctypes.ErrGRPCRequestTooManyRequests
 		}
 		return send()
@@ -58,6 +58,14 @@ func TestACallThatHasChangedTheLineIsNotRefused(t *testing.T) {
 	cases(t, map[string]func(r, o *rig){
 		"a try that is sent twice":    try(sendTwice),
 		"a try whose copy is refused": try(refuseCopy),
+		"a waiter whose copy is refused": func(r, o *rig) {
+			o.take(o.claim("k"))
+			c := r.claim("k")
+			c.Floor = 1 // so it reads the line first
+			r.busyAfterWrite(false, refuseCopy)
+			_, err := r.Acquire(r.t.Context(), c)
+			r.wantNoRefusal(err)
+		},
 		"a release that reads first": func(r, _ *rig) {
 			c := r.take(r.claim("k"))
 			c.Grant.Ref = ""
@@ -81,8 +89,20 @@ func TestACallThatHasChangedTheLineIsNotRefused(t *testing.T) {
 	})
 }
 
-func TestATryThatABusyServerRefusesSaysSo(t *testing.T) {
-	r := newRig(t)
-	r.busyAfterWrite(false, func(func() error) error { return rpctypes.ErrGRPCRequestTooManyRequests })
-	r.wantRefusal(r.try("k"))
+func TestACallThatABusyServerRefusesSaysSo(t *testing.T) {
+	refuse := func(func() error) error { return rpctypes.ErrGRPCRequestTooManyRequests }
+	cases(t, map[string]func(r, o *rig){
+		"a try": func(r, _ *rig) {
+			r.busyAfterWrite(false, refuse)
+			r.wantRefusal(r.try("k"))
+		},
+		"a release that reads first": func(r, _ *rig) {
+			c := r.take(r.claim("k"))
+			c.Grant.Ref = ""
+			r.busyAfterWrite(false, refuse)
+			if err := r.Release(r.t.Context(), c); !errors.Is(err, driver.ErrRefused) {
+				r.t.Errorf("got %v, want ErrRefused", err)
+			}
+		},
+	})
 }

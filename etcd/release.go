@@ -82,7 +82,7 @@ func (b *backend) release(ctx context.Context, c driver.Claim, id clientv3.Lease
 			if _, err = b.write(ctx, []clientv3.Cmp{unmodified(own)}, clientv3.OpDelete(own.key)); err == nil {
 				b.dispose(ctx, own.lease)
 			}
-			err = afterChange(err)
+			err = b.checkRefusal(ctx, err, own.key, func(kvs []*mvccpb.KeyValue) bool { return len(kvs) == 0 })
 		}
 		if !errors.Is(err, errChanged) {
 			return err
@@ -102,6 +102,7 @@ func (b *backend) releaseUnread(ctx context.Context, c driver.Claim, lease clien
 		[]clientv3.Op{clientv3.OpDelete(key), clientv3.OpPut(receipt, mine, clientv3.WithLease(lease))},
 		[]clientv3.Op{clientv3.OpGet(receipt)},
 	)
+	hasMine := func(kvs []*mvccpb.KeyValue) bool { return len(kvs) == 1 && string(kvs[0].Value) == mine }
 	var kvs []*mvccpb.KeyValue
 	switch {
 	case errors.Is(err, rpctypes.ErrNoSpace):
@@ -110,13 +111,13 @@ func (b *backend) releaseUnread(ctx context.Context, c driver.Claim, lease clien
 			return 0, unknown, errChanged
 		}
 	case resp == nil:
-		return 0, unknown, b.checkRefusal(ctx, err, receipt, func(kv *mvccpb.KeyValue) bool { return string(kv.Value) == mine })
+		return 0, unknown, b.checkRefusal(ctx, err, receipt, hasMine)
 	case resp.Succeeded:
 		return resp.Header.Revision, made, nil
 	default:
 		kvs = resp.Responses[0].GetResponseRange().Kvs
 	}
-	if len(kvs) == 1 && string(kvs[0].Value) == mine {
+	if hasMine(kvs) {
 		return kvs[0].ModRevision, made, nil
 	}
 	return 0, notMade, errChanged

@@ -94,7 +94,7 @@ func (r *revocation) once(ctx context.Context) error {
 		b.dispose(ctx, own.lease)
 	}
 	if err != nil {
-		return b.checkRefusal(ctx, err, mine, func(kv *mvccpb.KeyValue) bool { return kv.Lease == int64(lease) })
+		return b.checkRefusal(ctx, err, mine, func(kvs []*mvccpb.KeyValue) bool { return len(kvs) > 0 && kvs[0].Lease == int64(lease) })
 	}
 	kept := 1
 	for _, kv := range old.Kvs {

@@ -88,16 +88,20 @@ func (k *known) wrote(ctx context.Context, s Store, found Record, sent time.Time
 // copies, and refuse only the second. So a refusal is an unknown outcome if the record shows the
 // swap, even on a replica, or if the time is over before the record comes.
 func (k *known) checkRefusal(ctx context.Context, s Store, l *line, err error) error {
-	if !errors.Is(err, driver.ErrRefused) || driver.Late(ctx) != nil {
+	if !errors.Is(err, driver.ErrRefused) {
 		return err
 	}
-	k.call()
-	r, failed := s.Load(ctx, k.key)
-	if failed != nil {
-		if driver.Late(ctx) != nil {
-			return doubt.Wrap(err)
+	if driver.Late(ctx) == nil {
+		k.call()
+		if r, failed := s.Load(ctx, k.key); failed == nil {
+			if found, failed := parse(k.key, r); failed == nil && found.history.has(l.history) {
+				// It wraps nothing, because SQLite repeats a request that has found its file locked.
+				return fmt.Errorf("the store has carried out the request, and answered a second copy with %q", err.Error())
+			}
+			return err
 		}
-	} else if found, failed := parse(k.key, r); failed == nil && found.history.has(l.history) {
+	}
+	if driver.Late(ctx) != nil {
 		return doubt.Wrap(err)
 	}
 	return err

@@ -149,6 +149,7 @@ func TestARepeatedGrantIsNotRefused(t *testing.T) {
 type refuser struct {
 	*server
 	writes, refused bool
+	takes           time.Duration
 	load            func(context.Context, record.Record) (record.Record, error) // after the refusal
 }
 
@@ -156,6 +157,7 @@ func (r *refuser) Swap(ctx context.Context, key, old string, w record.Write) (st
 	if r.refused = true; r.writes {
 		r.server.Swap(ctx, key, old, w)
 	}
+	time.Sleep(r.takes)
 	return "", driver.ErrRefused
 }
 
@@ -184,18 +186,20 @@ func TestARefusalOfASecondCopyIsAnUnknownOutcome(t *testing.T) {
 	for name, test := range map[string]struct {
 		writes bool
 		load   answer
+		takes  time.Duration
 	}{
-		"a copy has written":                 {true, primary},
-		"a replica shows that":               {true, replica},
-		"nothing shows that in time":         {true, silent},
-		"no copy has written":                {false, primary},
-		"a replica shows no copy":            {false, replica},
-		"the store refuses the load as well": {false, down},
+		"a copy has written":                 {true, primary, 0},
+		"a replica shows that":               {true, replica, 0},
+		"nothing shows that in time":         {true, silent, 0},
+		"the refusal comes too late":         {true, silent, 2 * time.Second},
+		"no copy has written":                {false, primary, 0},
+		"a replica shows no copy":            {false, replica, 0},
+		"the store refuses the load as well": {false, down, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
-			_, err := record.New(&refuser{server: newServer(), writes: test.writes, load: test.load}, traits).Acquire(ctx, share())
+			_, err := record.New(&refuser{server: newServer(), writes: test.writes, load: test.load, takes: test.takes}, traits).Acquire(ctx, share())
 			if err == nil || unknown(err) != test.writes {
 				t.Errorf("%s: got %v, want an unknown outcome: %t", name, err, test.writes)
 			}

@@ -24,14 +24,14 @@ func etcdMutants() []mutant {
 		in("release", "a refusal after the deletion refuses the release",
 			"afterChange(b.revoke(ctx, s.lease))", "b.revoke(ctx, s.lease)", everyFault),
 		in("release", "a refused copy refuses the release",
-			"return string(kv.Value) == mine", "return false", everyFault),
+			"b.checkRefusal(ctx, err, receipt, hasMine)", "err", everyFault),
 		in("revoke", "a refused copy refuses the force",
-			"return kv.Lease == int64(lease)", "return false", everyFault),
+			"return len(kvs) > 0 &&", "return false &&", everyFault),
 
 		// A refusal says that nothing was done.
 		in("firstlease", "a try whose key stays is refused", "if !a.put {", "if true {", changed),
-		in("refusal", "each refused put was made", "len(kvs) == 1 && shows(kvs[0])", "len(kvs) >= 0", "TestATryThatABusyServerRefusesSaysSo"),
-		in("release", "a refused copy of a deletion refuses the release", "err = afterChange(err)", "", changed),
+		in("refusal", "each refused put was made", "failed == nil && shows(kvs)", "len(kvs) >= 0", "TestACallThatABusyServerRefusesSaysSo"),
+		in("release", "a refused copy of a deletion refuses the release", "return len(kvs) == 0", "return false", changed),
 		in("release", "a refused read after the deletion refuses the release", "return afterChange(err)", "return err", changed),
 		in("revoke", "a refused read after the force refuses the force", "case unsure || r.sent:", "case unsure && r.sent:", changed),
 

@@ -115,8 +115,8 @@ local exclusive = cur`}},
 			"if false {"}},
 			suite{".", "TestDetachWaitsForALateAcquire"}},
 		{"a slow answer to a withdrawal spares the second one", "release.go", []change{{
-			"if !again || hopeless(err) {",
-			"if !again || !mayFollow(late, c.now().At) || hopeless(err) {"}},
+			"if !again {\n\t\t\treturn",
+			"if !again || !mayFollow(late, c.now().At) {\nreturn"}},
 			suite{".", "TestAReleaseWithASlowAnswerIsRepeatedToo"}},
 		{"a slow answer to a release spares the second one", "release.go", []change{{
 			"if mayFollow(late, sent) &&",

@@ -53,7 +53,8 @@ func sqlMutants() []mutant {
 	}
 	const replica = "TestALaggingReplicaDecidesNothing"
 	return []mutant{
-		in("busy.go", "SQLite repeats a request that may have written", " || !errors.Is(err, driver.ErrRefused) {", " {", "TestEveryFaultAtEveryRequestOfSQLite"),
+		{"sqlstore: SQLite repeats a request that has written", "record/repeat.go", []change{{`with %q", err.Error())`, `with %w", doubt.Wrap(err))`}},
+			suite{"test/sqlstore", "TestEveryFaultAtEveryRequestOfSQLite"}},
 		in("sqlstore.go", "a standby decides", `r.Stale = failed(s.d, "read", key, err)`, "", "TestEveryFaultAtEveryRequestOfPostgreSQL"),
 		in("mysql_role.go", "a replica that takes writes decides", "if flaw != nil {", "if false {", replica),
 		in("dialect.go", "a write goes to any server", "AND @@server_id = ?`", "AND ? IS NOT NULL`", replica),
