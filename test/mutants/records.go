@@ -55,6 +55,7 @@ func sqlMutants() []mutant {
 	return []mutant{
 		{"sqlstore: SQLite repeats a request that has written", "record/repeat.go", []change{{`with %q", err.Error())`, `with %w", doubt.Wrap(err))`}},
 			suite{"test/sqlstore", "TestEveryFaultAtEveryRequestOfSQLite"}},
+		in("busy.go", "SQLite gives up after a lost swap", "!errors.Is(err, errFileLocked) {", "!errors.Is(err, errFileLocked) || !errors.Is(err, driver.ErrRefused) {", "TestSQLiteWaitsForItsFileAfterALostSwap"),
 		in("sqlstore.go", "a standby decides", `r.Stale = failed(s.d, "read", key, err)`, "", "TestEveryFaultAtEveryRequestOfPostgreSQL"),
 		in("mysql_role.go", "a replica that takes writes decides", "if flaw != nil {", "if false {", replica),
 		in("dialect.go", "a write goes to any server", "AND @@server_id = ?`", "AND ? IS NOT NULL`", replica),

@@ -37,7 +37,7 @@ func TestEveryFaultAtEveryRequestOfSQLite(t *testing.T) {
 	// The plays share connections, so these have the settings that the store would give them.
 	d.source = func(string) string { return "file:" + d.name + "?_pragma=busy_timeout(20)&_pragma=synchronous(3)" }
 	everyFault(t, d, func(i *injectingDriver) {
-		i.broken, i.refusal = faulttest.ErrBroken, errors.New("database is locked (5) (SQLITE_BUSY)")
+		i.broken, i.refusal = faulttest.ErrBroken, errSQLiteBusy
 	})
 }
 

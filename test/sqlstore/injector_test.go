@@ -27,6 +27,7 @@ type injectingDriver struct {
 	replica  func(context.Context) (*sql.DB, error) // nil if there is none
 	broken   error                                  // what the real driver returns for a broken connection
 	refusal  error                                  // what it returns if the server takes no write now
+	refuses  func(statement string) bool            // nil, or chooses statements that get the refusal
 	source   string                                 // for a connection that listens
 	settings *sync.Map                              // the primary's answers by query, for all plays: they are costly, and never change
 	clients  sync.Map                               // those whose IDs this play has written
@@ -98,6 +99,9 @@ func send[T any](ctx context.Context, c *injectedConn, query string, named []sql
 	}}
 	if r.Name == "pragma" { // it does not leave the connection
 		return r.Do(ctx)
+	}
+	if c.d.refuses != nil && c.d.refuses(r.Name) {
+		return answer, c.d.refusal
 	}
 	r.ReadOnly = !strings.Contains("create swap grant turn sweep", r.Name)
 	if c.d.replica != nil {

@@ -2,8 +2,11 @@ package sqlstore_test
 
 import (
 	"database/sql"
+	"errors"
 	"strings"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/pawlock/pawl"
@@ -48,6 +51,28 @@ func TestATransactionOfSQLiteIsAHolder(t *testing.T) {
 			}
 		})
 	}
+}
+
+var errSQLiteBusy = errors.New("database is locked (5) (SQLITE_BUSY)")
+
+func TestSQLiteWaitsForItsFileAfterALostSwap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, swaps := sqliteFile(t), 0
+		db := sql.OpenDB(&injectingDriver{primary: d.open(), settings: new(sync.Map), refusal: errSQLiteBusy, refuses: func(statement string) bool {
+			if statement == "swap" {
+				swaps++
+			}
+			return statement == "swap" && swaps == 2
+		}})
+		defer db.Close()
+		b, c := d.backend(db), mutex("k", time.Hour)
+		c.Capacity = 10
+		c = acquire(t, b, c)
+		want(t, "another client", cycles(t, d.backend(d.open()), "k"), nil) // so the next swap of b fails
+		if want(t, "release", b.Release(t.Context(), c), nil); swaps != 3 {
+			t.Errorf("got %d swaps, want one that is lost, one that is refused, and one that writes", swaps)
+		}
+	})
 }
 
 func TestSQLiteWritesLocksDurablyAndKeepsTheSettings(t *testing.T) {
