@@ -82,7 +82,7 @@ func TestThePageHasTheCostOfAMonth(t *testing.T) {
 			}
 			time.Sleep(time.Minute)
 			server.Requests()
-			const measured = 8 * time.Minute
+			measured := time.Hour / time.Duration(1+waiters/2) // so the counts spread by about 1%
 			time.Sleep(measured)
 			gets, puts := server.Requests()
 			reads, writes := float64(gets)*time.Hour.Seconds()/measured.Seconds(), float64(puts)*time.Hour.Seconds()/measured.Seconds()
