@@ -114,8 +114,10 @@ func (s *suite) run(t *testing.T) {
 	all.Wait()
 	for f := range faultCount {
 		planned, struck := s.planned[f].Load(), s.struck[f].Load()
-		t.Logf("%v: struck in %d of %d plays", f, struck, planned)
-		if planned > 0 && struck == 0 {
+		if planned == 0 {
+			continue
+		}
+		if t.Logf("%v: struck in %d of %d plays", f, struck, planned); struck == 0 {
 			t.Errorf("the fault %q never struck: a request must have the same name in each play", f)
 		}
 	}
