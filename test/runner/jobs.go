@@ -25,7 +25,7 @@ type job struct {
 	without []string // tests
 }
 
-// firstJobs returns one job for each package that has a test left to run.
+// firstJobs returns one job for each build that has a test left to run.
 func (o options) firstJobs(ctx context.Context, patterns []string) (jobs []job, err error) {
 	all, err := golist.WithTests(ctx, patterns)
 	if err != nil {
@@ -38,14 +38,23 @@ func (o options) firstJobs(ctx context.Context, patterns []string) (jobs []job, 
 	if err != nil {
 		return nil, err
 	}
+	twice, err := golist.WithTests(ctx, o.twice)
+	if err != nil {
+		return nil, err
+	}
 	passed, err := o.readPassed()
 	if err != nil {
 		return nil, err
 	}
 	for _, p := range all {
-		b := build{p, o.withRace(slices.Contains(watched, p))}
-		if done := passed[b.String()]; !done.All {
-			jobs = append(jobs, job{build: b, without: done.Tests})
+		builds := []build{{p, o.withRace(slices.Contains(watched, p))}}
+		if builds[0].race && slices.Contains(twice, p) {
+			builds = append(builds, build{p, false})
+		}
+		for _, b := range builds {
+			if done := passed[b.String()]; !done.All {
+				jobs = append(jobs, job{build: b, without: done.Tests})
+			}
 		}
 	}
 	return jobs, nil
@@ -67,7 +76,9 @@ func (o options) laterJobs(first []result) (together, alone []job) {
 			needs := func(n testserver.Need) bool { return slices.Contains(l.Needs, n) }
 			b := res.build
 			b.race = o.withRace(needs(testserver.RaceDetector) || b.race && !needs(testserver.NoRaceDetector))
+			hasIt := func(j job) bool { return j.build == b && slices.Contains(j.only, l.Test) }
 			switch i := slices.IndexFunc(together, func(j job) bool { return j.build == b }); {
+			case slices.ContainsFunc(together, hasIt) || slices.ContainsFunc(alone, hasIt): // its package has run twice
 			case needs(testserver.Machine):
 				alone = append(alone, job{build: b, only: []string{l.Test}})
 			case i < 0:

@@ -28,6 +28,7 @@ const packagesPerProcessor = 2
 
 type options struct {
 	watch        []string // patterns of the packages that run under the race detector
+	twice        []string // patterns of those among them that run without it too
 	race, noRace bool     // for all tests, whatever they need
 	short        bool
 	verbose      bool
@@ -40,6 +41,7 @@ type options struct {
 func main() {
 	o := options{out: os.Stdout}
 	watch := flag.String("watch", "", "the `packages` that run under the race detector")
+	twice := flag.String("twice", "", "those `packages` of -watch that also run without the race detector")
 	flag.BoolVar(&o.race, "race", false, "run all tests under the race detector")
 	flag.BoolVar(&o.noRace, "no-race", false, "run no test under the race detector")
 	flag.BoolVar(&o.short, "short", false, "as for go test")
@@ -48,7 +50,7 @@ func main() {
 	flag.DurationVar(&o.timeout, "timeout", time.Hour, "as for go test")
 	flag.StringVar(&o.passed, "passed", "", "with -short, note in this `file` the tests that pass whole; without, leave those out")
 	flag.Parse()
-	o.watch = strings.Fields(*watch)
+	o.watch, o.twice = strings.Fields(*watch), strings.Fields(*twice)
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if err := o.runAll(ctx, flag.Args()); err != nil {
@@ -95,7 +97,7 @@ func (o options) runAll(ctx context.Context, patterns []string) error {
 	return summary(r.results)
 }
 
-var crashLine = regexp.MustCompile(`(?m)^(panic:|fatal error:|WARNING: DATA RACE).*`)
+var crashLine = regexp.MustCompile(`(?m)^(panic:|fatal error:|SIG[A-Z]+:|WARNING: DATA RACE).*`)
 
 // summary returns nil if all tests have passed. Otherwise it tells in short why not, because the
 // end of a long log may be all that somebody sees.

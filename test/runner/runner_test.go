@@ -102,3 +102,34 @@ func TestALaterTestGetsTheBuildThatItNeeds(t *testing.T) {
 		}
 	}
 }
+
+func TestAPackageOfTwiceRunsWithAndWithoutTheRaceDetector(t *testing.T) {
+	const a, b = "./testdata/sample", "./testdata/other/sample"
+	for _, c := range []struct {
+		o    options
+		want string
+	}{
+		{options{watch: []string{a, b}, twice: []string{a}}, "[-race " + a + " " + a + " -race " + b + "]"},
+		{options{watch: []string{a, b}, twice: []string{a}, noRace: true}, "[" + a + " " + b + "]"},
+	} {
+		if jobs, err := c.o.firstJobs(t.Context(), []string{a, b}); err != nil || fmt.Sprint(jobs) != c.want {
+			t.Errorf("%+v: got %v, %v, want %s", c.o, jobs, err, c.want)
+		}
+	}
+}
+
+func TestALaterTestRunsOnceIfBothBuildsLeaveIt(t *testing.T) {
+	later := []testserver.Later{
+		{Test: "TestLarge", Needs: []testserver.Need{testserver.NoRaceDetector}},
+		{Test: "TestAlone", Needs: []testserver.Need{testserver.NoRaceDetector, testserver.Machine}},
+	}
+	p := golist.Package{Dir: "./p"}
+	together, alone := options{}.laterJobs([]result{{job: job{build: build{p, true}}, later: later}, {job: job{build: build{p, false}}, later: later}})
+	var got []string
+	for _, j := range slices.Concat(together, alone) {
+		got = append(got, j.only...)
+	}
+	if want := []string{"TestLarge", "TestAlone"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
