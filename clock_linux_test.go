@@ -2,8 +2,9 @@ package pawl
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/pawlock/pawl/internal/synctest"
 )
 
 // A sleep that moves the wall clock is seen at once, and one that somebody has hidden

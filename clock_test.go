@@ -3,8 +3,9 @@ package pawl
 import (
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/pawlock/pawl/internal/synctest"
 )
 
 // A machine that is not suspended has not slept, however long its processes

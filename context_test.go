@@ -5,12 +5,12 @@ import (
 	"errors"
 	"runtime"
 	"testing"
-	"testing/synctest"
 	"time"
 	"weak"
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/internal/polltest"
+	"github.com/pawlock/pawl/internal/synctest"
 	"github.com/pawlock/pawl/memory"
 )
 

@@ -6,7 +6,6 @@ import (
 	"math/rand/v2"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/pawlock/pawl"
@@ -14,6 +13,7 @@ import (
 	"github.com/pawlock/pawl/internal/backendtest"
 	"github.com/pawlock/pawl/internal/dice"
 	"github.com/pawlock/pawl/internal/gate"
+	"github.com/pawlock/pawl/internal/synctest"
 	"github.com/pawlock/pawl/memory"
 )
 

@@ -3,12 +3,12 @@ package pawl_test
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/backendtest"
+	"github.com/pawlock/pawl/internal/synctest"
 	"github.com/pawlock/pawl/memory"
 )
 

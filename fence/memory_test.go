@@ -7,12 +7,12 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/fence"
 	"github.com/pawlock/pawl/fence/fencetest"
+	"github.com/pawlock/pawl/internal/synctest"
 )
 
 // A journal holds what was appended to resources. Like any memory, it keeps what

@@ -4,11 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/synctest"
 )
 
 // A rival campaigns for the Lease k by the rules of client-go. It takes a Lease that has no holder,

@@ -2,11 +2,11 @@ package memory_test
 
 import (
 	"testing"
-	"testing/synctest"
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/recipetest"
 	"github.com/pawlock/pawl/internal/storetest"
+	"github.com/pawlock/pawl/internal/synctest"
 	"github.com/pawlock/pawl/memory"
 )
 

@@ -8,10 +8,10 @@ import (
 	"math/rand/v2"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/internal/synctest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/record"
 )

@@ -2,12 +2,12 @@ package record_test
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/driver/drivertest"
 	"github.com/pawlock/pawl/internal/recipetest"
+	"github.com/pawlock/pawl/internal/synctest"
 	"github.com/pawlock/pawl/record"
 )
 

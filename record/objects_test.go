@@ -3,7 +3,6 @@ package record_test
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/pawlock/pawl/driver"
@@ -11,6 +10,7 @@ import (
 	"github.com/pawlock/pawl/internal/backendtest"
 	"github.com/pawlock/pawl/internal/faulttest"
 	"github.com/pawlock/pawl/internal/recipetest"
+	"github.com/pawlock/pawl/internal/synctest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/record"
 )

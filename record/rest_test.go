@@ -5,12 +5,12 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/storetest"
+	"github.com/pawlock/pawl/internal/synctest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/record"
 )

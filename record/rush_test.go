@@ -7,11 +7,11 @@ import (
 	"math/rand/v2"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/storetest"
+	"github.com/pawlock/pawl/internal/synctest"
 	"github.com/pawlock/pawl/record"
 )
 

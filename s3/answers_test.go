@@ -9,11 +9,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/s3test"
+	"github.com/pawlock/pawl/internal/synctest"
 )
 
 // kind says what the program makes of err: 77 for denied, 78 for final, and 69 for the others.

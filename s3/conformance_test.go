@@ -5,7 +5,6 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/pawlock/pawl/driver"
@@ -14,6 +13,7 @@ import (
 	"github.com/pawlock/pawl/internal/faulttest"
 	"github.com/pawlock/pawl/internal/recipetest"
 	"github.com/pawlock/pawl/internal/s3test"
+	"github.com/pawlock/pawl/internal/synctest"
 	"github.com/pawlock/pawl/s3"
 )
 

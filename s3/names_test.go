@@ -8,10 +8,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/s3test"
+	"github.com/pawlock/pawl/internal/synctest"
 	"github.com/pawlock/pawl/s3"
 )
 

@@ -10,12 +10,12 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/internal/s3api"
 	"github.com/pawlock/pawl/internal/s3test"
+	"github.com/pawlock/pawl/internal/synctest"
 )
 
 func newClient(t *testing.T, server *s3test.Server) *pawl.Client {

@@ -4,11 +4,11 @@ import (
 	"context"
 	"net/http"
 	"testing"
-	"testing/synctest"
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/backendtest"
 	"github.com/pawlock/pawl/internal/current"
+	"github.com/pawlock/pawl/internal/synctest"
 	"github.com/pawlock/pawl/memory"
 )
 

@@ -7,10 +7,11 @@ import (
 	"net"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/go-zookeeper/zk"
+
+	"github.com/pawlock/pawl/internal/synctest"
 )
 
 // A fakeEnsemble lives in a bubble. Its servers give sessions, and answer all else with "no node".

@@ -3,8 +3,9 @@ package zookeeper
 import (
 	"encoding/binary"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/pawlock/pawl/internal/synctest"
 )
 
 func TestAnswersWaitForTheWatches(t *testing.T) {

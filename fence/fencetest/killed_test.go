@@ -5,10 +5,10 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"github.com/pawlock/pawl/fence"
 	"github.com/pawlock/pawl/fence/fencetest"
+	"github.com/pawlock/pawl/internal/synctest"
 )
 
 // mutantEnv is set in the process that TestSuiteKillsMutants starts, since a suite

@@ -4,8 +4,9 @@ import (
 	"context"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/pawlock/pawl/internal/synctest"
 )
 
 func TestAFewPassForEachKey(t *testing.T) {

@@ -7,10 +7,10 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/pawlock/pawl/internal/gather"
+	"github.com/pawlock/pawl/internal/synctest"
 )
 
 // takes is for whatever a server is asked.

@@ -9,11 +9,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/storehttp"
+	"github.com/pawlock/pawl/internal/synctest"
 )
 
 // A script answers with its steps in turn, and then repeats the last.

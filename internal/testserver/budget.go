@@ -18,6 +18,9 @@ import (
 // Most tests wait most of the time. Work that computes takes a slot first.
 const testsPerProcessor = 2
 
+// processors is read once, because package synctest lowers GOMAXPROCS for some tests.
+var processors = runtime.GOMAXPROCS(0)
+
 // Run runs the tests of a package within the budget of the machine, and then ends the servers
 // that they have shared. A -parallel on the command line has the last word.
 //
@@ -27,7 +30,7 @@ func Run(m *testing.M) int {
 	given := false
 	flag.Visit(func(f *flag.Flag) { given = given || f.Name == "test.parallel" })
 	if !given {
-		if err := flag.Set("test.parallel", strconv.Itoa(testsPerProcessor*runtime.GOMAXPROCS(0))); err != nil {
+		if err := flag.Set("test.parallel", strconv.Itoa(testsPerProcessor*processors)); err != nil {
 			panic(err)
 		}
 	}
@@ -71,7 +74,7 @@ func (p pool) take(t testing.TB) (free func()) {
 // try is take without the wait. It returns nil if all slots are taken.
 func (p pool) try(t testing.TB, dir string) (free func()) {
 	t.Helper()
-	for i := range runtime.GOMAXPROCS(0) {
+	for i := range processors {
 		f, err := os.OpenFile(filepath.Join(dir, fmt.Sprint(p, i)), os.O_CREATE|os.O_RDWR, 0o600)
 		if err != nil {
 			t.Fatal(err)

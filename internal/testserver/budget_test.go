@@ -3,14 +3,13 @@ package testserver
 import (
 	"os"
 	"path/filepath"
-	"runtime"
 	"testing"
 )
 
 func TestAPoolHasOneSlotForEachProcessor(t *testing.T) {
 	dir := t.TempDir()
 	var free func()
-	for i := range runtime.GOMAXPROCS(0) {
+	for i := range processors {
 		if free = starting.try(t, dir); free == nil {
 			t.Fatalf("slot %d is taken, want it free", i)
 		}

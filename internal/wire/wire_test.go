@@ -6,9 +6,9 @@ import (
 	"net"
 	"os"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/pawlock/pawl/internal/synctest"
 	"github.com/pawlock/pawl/internal/wire"
 )
 

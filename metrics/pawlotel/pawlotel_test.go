@@ -9,7 +9,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"go.opentelemetry.io/otel"
@@ -22,6 +21,7 @@ import (
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/backendtest"
+	"github.com/pawlock/pawl/internal/synctest"
 	"github.com/pawlock/pawl/memory"
 	"github.com/pawlock/pawl/metrics/pawlotel"
 )

@@ -5,7 +5,6 @@ import (
 	"net"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/alicebob/miniredis/v2"
@@ -14,6 +13,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/driver/drivertest"
 	"github.com/pawlock/pawl/internal/storetest"
+	"github.com/pawlock/pawl/internal/synctest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/redis"
 	adapter "github.com/pawlock/pawl/redis/goredis"

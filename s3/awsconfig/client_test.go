@@ -14,13 +14,13 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/s3test"
+	"github.com/pawlock/pawl/internal/synctest"
 	"github.com/pawlock/pawl/s3"
 	"github.com/pawlock/pawl/s3/awsconfig"
 )

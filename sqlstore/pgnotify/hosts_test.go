@@ -5,9 +5,9 @@ import (
 	"errors"
 	"net"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/pawlock/pawl/internal/synctest"
 	"github.com/pawlock/pawl/storeurl"
 )
 

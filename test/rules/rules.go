@@ -24,6 +24,7 @@ var rules = []rule{
 	commandsRunTests,
 	parallelIsTheBudgets,
 	shortOnlySkips,
+	synctestIsWrapped,
 }
 
 // rootStandsAlone keeps the root module free of requirements. An import of a

@@ -128,6 +128,8 @@ var planted = []struct {
 		"main_test.go:2: sets -parallel by itself"},
 	{"ShortShrinks", "mix_test.go", "package pawl_test\nfunc f() {\nif testing.Short() { t.Skip() }\nif testing.Short() { n = 1 }\n}\n",
 		"mix_test.go:4: testing.Short does more than skip"},
+	{"BareSynctest", "mix_test.go", "package pawl_test\nimport \"testing/synctest\"\n",
+		"mix_test.go:2: imports testing/synctest"},
 	{"LeftToDo", "lease.go", "package pawl\n\n// TO" + "DO: finish.\n",
 		"lease.go:3: TO" + "DO in a comment"},
 }

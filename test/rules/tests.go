@@ -24,6 +24,17 @@ func parallelIsTheBudgets(r *repository, report func(string, int, string)) {
 	}
 }
 
+// synctestIsWrapped keeps tests from a crash of Go's race detector, which internal/synctest avoids.
+func synctestIsWrapped(r *repository, report func(string, int, string)) {
+	for _, f := range r.files {
+		for p, line := range f.imports {
+			if p == "testing/synctest" && f.dir != "internal/synctest" {
+				report(f.path, line, "imports testing/synctest, which can crash under the race detector: import pawl's internal/synctest")
+			}
+		}
+	}
+}
+
 // shortOnlySkips keeps -short from making a test smaller. CI does not repeat a test that has
 // passed whole with -short, so its large form would never run.
 func shortOnlySkips(r *repository, report func(string, int, string)) {

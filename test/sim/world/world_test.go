@@ -8,9 +8,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/pawlock/pawl/internal/synctest"
 	"github.com/pawlock/pawl/test/sim/world"
 )
 

@@ -1,0 +1,5 @@
+//go:build !race
+
+package synctest
+
+func limitProcessors() (restore func()) { return func() {} }

@@ -1,0 +1,31 @@
+//go:build race
+
+package synctest
+
+import (
+	"runtime"
+	"sync"
+)
+
+// limit belongs to the process, as GOMAXPROCS does.
+var limit struct {
+	sync.Mutex
+	bubbles    int // that run now
+	processors int // before the first of them began
+}
+
+// limitProcessors sets GOMAXPROCS to 1 until each caller has called restore.
+func limitProcessors() (restore func()) {
+	limit.Lock()
+	defer limit.Unlock()
+	if limit.bubbles++; limit.bubbles == 1 {
+		limit.processors = runtime.GOMAXPROCS(1)
+	}
+	return func() {
+		limit.Lock()
+		defer limit.Unlock()
+		if limit.bubbles--; limit.bubbles == 0 {
+			runtime.GOMAXPROCS(limit.processors)
+		}
+	}
+}
