@@ -29,7 +29,7 @@ func synctestIsWrapped(r *repository, report func(string, int, string)) {
 	for _, f := range r.files {
 		for p, line := range f.imports {
 			if p == "testing/synctest" && f.dir != "internal/synctest" {
-				report(f.path, line, "imports testing/synctest, which can crash under the race detector: import pawl's internal/synctest")
+				report(f.path, line, "imports testing/synctest, which can crash under the race detector: import github.com/pawlock/pawl/internal/synctest")
 			}
 		}
 	}

@@ -48,7 +48,7 @@ func (o options) firstJobs(ctx context.Context, patterns []string) (jobs []job, 
 	}
 	for _, p := range all {
 		builds := []build{{p, o.withRace(slices.Contains(watched, p))}}
-		if builds[0].race && slices.Contains(twice, p) {
+		if builds[0].race && !o.race && slices.Contains(twice, p) {
 			builds = append(builds, build{p, false})
 		}
 		for _, b := range builds {

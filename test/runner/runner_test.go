@@ -111,6 +111,7 @@ func TestAPackageOfTwiceRunsWithAndWithoutTheRaceDetector(t *testing.T) {
 	}{
 		{options{watch: []string{a, b}, twice: []string{a}}, "[-race " + a + " " + a + " -race " + b + "]"},
 		{options{watch: []string{a, b}, twice: []string{a}, noRace: true}, "[" + a + " " + b + "]"},
+		{options{watch: []string{a, b}, twice: []string{a}, race: true}, "[-race " + a + " -race " + b + "]"},
 	} {
 		if jobs, err := c.o.firstJobs(t.Context(), []string{a, b}); err != nil || fmt.Sprint(jobs) != c.want {
 			t.Errorf("%+v: got %v, %v, want %s", c.o, jobs, err, c.want)
