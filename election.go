@@ -5,6 +5,8 @@ import (
 	"errors"
 	"iter"
 	"time"
+
+	"github.com/pawlock/pawl/internal/retry"
 )
 
 // An Election decides which of many candidates leads. The leader is the holder of the
@@ -43,7 +45,7 @@ func (e *Election) Run(ctx context.Context, f func(ctx context.Context, lease *L
 		lease, err := e.lock.acquire(ctx, true) // whatever Options.Wait is
 		switch {
 		case err == nil:
-		case ctx.Err() != nil, hopeless(err), errors.Is(err, ErrDeadlock):
+		case ctx.Err() != nil, retry.Hopeless(err), errors.Is(err, ErrDeadlock):
 			return err
 		default:
 			continue // Acquire has tried for a TTL, with pauses

@@ -35,6 +35,7 @@ func (l *Lease) Detach(ctx context.Context) (text string, err error) {
 	}
 	k.mu.Lock()
 	late := k.late
+	k.Persist = true // the renewal below tells the store
 	k.mu.Unlock()
 	if late > 0 {
 		// An acquire without an answer may still be on its way. If it reached the store after
@@ -73,13 +74,15 @@ func (l *Lease) Detach(ctx context.Context) (text string, err error) {
 // On etcd the time since Detach comes from the clocks of the two machines. If the second clock
 // is ahead, the period ends that much earlier.
 //
-// If the lock was lost meanwhile, the error wraps a [*LostError]. If text is no handle, or
+// If the lock was lost meanwhile, the error wraps a [*LostError]. It also does if the lock
+// was downgraded after this handle was made. If text is no handle, or
 // one of another kind of store, it is [ErrInvalid]. After any other error the lock is as
 // it was, and you can try again within its TTL.
 //
-// Give a handle to one process only. If two resume it, both hold the lock, with the same
-// token, and no store can tell them apart. If your queue may deliver a job twice, let the
-// worker also acquire a lock with the name of the job.
+// Resume a handle only once. If two processes resume it, both hold the lock, with the same
+// token, and no store can tell them apart. Taking turns does not help, because a late release
+// of the first would end the lease of the second. The example shows what to do if your queue
+// may deliver a job twice.
 func (c *Client) Resume(ctx context.Context, text string) (*Lease, error) {
 	h, err := handle.Parse(text)
 	if err == nil && h.Backend != "" && h.Backend != c.traits.Name {
@@ -105,7 +108,7 @@ func (w *waiter) resume(h handle.Handle) (*Lease, error) {
 	claim.TTL = w.lock.ttl(h.Age)
 	sent := c.now()
 	r, _ := workers.Ask(ctx, c.workers, min(h.TTL/3, attemptTimeout), func(ctx context.Context) (driver.Grant, error) {
-		return c.backend.Renew(ctx, claim)
+		return handle.Whole(c.backend.Renew(ctx, claim))
 	})
 	switch {
 	case c.closed.Err() != nil:

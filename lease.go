@@ -40,7 +40,7 @@ type claim struct {
 	queue  *queue // of the goroutines that may have it next; nil if it is not handed over
 
 	mu           sync.Mutex            // never held across I/O; taken before the mutexes of the queues and the keeper
-	driver.Claim                       // only Grant and the size change; guarded by mu
+	driver.Claim                       // only Grant, Persist and the size change; guarded by mu
 	lease        *Lease                // guarded by mu: the lease that has it now, or had it last
 	term         term.Term             // guarded by mu
 	lost         *LostError            // guarded by mu: why it was lost, nil if it was not
@@ -86,6 +86,9 @@ func (c carrier) Value(key any) any {
 func newLease(w *waiter, sent term.Instant) *Lease {
 	c, o := w.lock.client, &w.lock.client.opts
 	config := term.Config{RenewEvery: o.renewEvery(), Grace: o.Grace, Drift: o.Drift, MaxHold: o.MaxHold}
+	if w.lock.every > 0 {
+		config.Pace = o.TTL
+	}
 	t, ok := term.Start(config, w.lock.reliable(w.claim.TTL, w.claim.Grant.TTL), sent, c.now())
 	if !ok {
 		return nil

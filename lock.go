@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"iter"
 	"time"
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/dice"
+	"github.com/pawlock/pawl/internal/retry"
 	"github.com/pawlock/pawl/internal/workers"
 )
 
@@ -202,6 +202,7 @@ func (l *Lock) claim(wait bool) driver.Claim {
 		TTL:      l.ttl(0),
 		Queue:    wait && l.every == 0,
 		Block:    1,
+		Persist:  l.every > 0,
 	}
 }
 
@@ -287,7 +288,7 @@ func (w *waiter) run() (*Lease, error) {
 			if err := w.wait(c.now().At - sent.At); err != nil {
 				return nil, w.giveUp(err)
 			}
-		case hopeless(err), !w.waits:
+		case retry.Hopeless(err), !w.waits:
 			if w.attempts > 1 || unknown(err) || errors.Is(err, driver.ErrLost) {
 				w.withdraw(nil, 0) // the claim may be in the store
 			}
@@ -477,9 +478,4 @@ func asHeld(err error) *HeldError {
 func unknown(err error) bool {
 	return err != nil &&
 		!errors.Is(err, driver.ErrHeld) && !errors.Is(err, driver.ErrLost) && !errors.Is(err, driver.ErrRefused) && !driver.Final(err)
-}
-
-// hopeless reports whether a request that failed with err would fail again.
-func hopeless(err error) bool {
-	return driver.Final(err) || errors.Is(err, fs.ErrPermission)
 }

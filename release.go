@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/retry"
 	"github.com/pawlock/pawl/internal/term"
 	"github.com/pawlock/pawl/internal/workers"
 )
@@ -151,6 +152,10 @@ func (k *claim) endClosed() error {
 	}
 	k.gone = true
 	k.lose(&LostError{Reason: driver.Closed})
+	if k.lease.lock.resumed && !k.lease.used { // Resume fails, and leaves the lock to its handle
+		k.mu.Unlock()
+		return nil
+	}
 	claim, end, late := k.kept(now), min(now.At+closeTimeout-time.Second, k.term.Deadline()), k.late
 	k.mu.Unlock()
 	err := c.release(context.Background(), claim, end)
@@ -214,7 +219,7 @@ func (c *Client) release(ctx context.Context, claim driver.Claim, end time.Durat
 		if doubt {
 			err = afterDoubt(err)
 		}
-		if err == nil || errors.Is(err, driver.ErrLost) || hopeless(err) || c.now().At+next >= end {
+		if err == nil || errors.Is(err, driver.ErrLost) || retry.Hopeless(err) || c.now().At+next >= end {
 			return err
 		}
 		doubt = doubt || unknown(err)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/dice"
+	"github.com/pawlock/pawl/internal/handle"
 	"github.com/pawlock/pawl/internal/term"
 	"github.com/pawlock/pawl/internal/workers"
 )
@@ -89,6 +90,9 @@ func (k *claim) restart(ctx context.Context, op string, send restarter) error {
 	k.mu.Lock()
 	l, now := k.lease, c.now()
 	left := k.term.Left(now)
+	if err == nil && grant.Units != 0 && grant.Units < k.Units() {
+		err = handle.Outdated() // the downgrade was not ours, because shrink changes k first
+	}
 	switch {
 	case errors.Is(err, driver.ErrLost):
 		if k.term.State() == term.Live {

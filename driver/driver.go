@@ -44,8 +44,13 @@ import (
 	"unicode/utf8"
 )
 
-// A Backend keeps claims in a store. All methods must be safe for concurrent use. Each
-// method except Wait is one exchange with the store.
+// A Backend keeps claims in a store. All methods must be safe for concurrent use.
+//
+// A grant that was told ends only by its release, by force, or by its TTL. The holder may be
+// another process, and may send the requests of one ID through several backends. So no
+// clean-up, no Close and no other copy of a request may end a claim that any backend may have
+// told. The exceptions are a store's loss of data, the expiry of a ZooKeeper session, and the
+// reboot of a store's machine for a claim without [Claim].Persist.
 //
 // A method need not return as soon as its context ends, because the core does not wait
 // for it any longer. If the backend has started work for a call, it must let that work
@@ -60,7 +65,8 @@ type Backend interface {
 	// With c.Downgrade, Acquire only repeats a grant: if the ID does not hold, the error is
 	// [ErrLost], and c leaves no trace. If c has fewer [Claim.Units] than the granted claim,
 	// that takes the Weight and Capacity of c, and waiters hear of the room. The answer may be
-	// lost, so later requests may name either size, and change neither.
+	// lost, so later requests may name either size, and change neither. If an Acquire or a
+	// Renew names the larger one, its grant has the smaller one in [Grant].Units.
 	//
 	// If there is no room, Acquire returns a [*HeldError]. If c.Queue is set and the
 	// backend is fair, c keeps a place in the queue. Otherwise c leaves no trace.
@@ -132,6 +138,11 @@ type Claim struct {
 	Grant    Grant         // the last grant, for Renew and Release
 
 	Downgrade bool // for Acquire, where [Traits].Downgrade is set: make the granted claim smaller
+
+	// Persist says that the claim must outlive a reboot of the machine that sends the request:
+	// its holder is another process, or it keeps a period. Only a store on that machine needs
+	// to know. After one Acquire or Renew with Persist, that holds until the claim ends.
+	Persist bool
 }
 
 const (
@@ -172,6 +183,10 @@ type Grant struct {
 	Now    time.Time     // the store's clock when it granted
 	Home   string        // the server that has the claim, where a store has several that can fail alone; else empty
 	Notice *Notice       // message of a Revoke to the holder, nil if there is none
+
+	// Units is what the claim takes in the store, if the request has named more [Claim.Units]
+	// than that, because it comes from before a downgrade. Otherwise it is 0.
+	Units int
 }
 
 // A Notice is a message to the holder of a claim.

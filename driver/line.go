@@ -252,7 +252,12 @@ func micros(t time.Time) uint64 { return uint64(max(0, t.UnixMicro())) }
 // restart restarts the TTL of e, which is that of c now, and returns its grant.
 func (l *Line) restart(e *Entry, c Claim, now Instant) Grant {
 	e.Claim.TTL, e.Expires = c.TTL, now.Clock+c.TTL
-	return l.answer(e, now)
+	e.Claim.Persist = e.Claim.Persist || c.Persist
+	g := l.answer(e, now)
+	if e.Claim.Units() < c.Units() {
+		g.Units = e.Claim.Units()
+	}
+	return g
 }
 
 // answer is the grant of e as it is told now.

@@ -72,7 +72,7 @@ func (h *Handler) claim(in acquireIn) (driver.Claim, error) {
 	if err != nil {
 		return driver.Claim{}, err
 	}
-	c := driver.Claim{Key: in.Key, Label: in.Label, Weight: weight, Capacity: capacity, TTL: max(in.ttl(), in.every()), Block: 1}
+	c := driver.Claim{Key: in.Key, Label: in.Label, Weight: weight, Capacity: capacity, TTL: max(in.ttl(), in.every()), Block: 1, Persist: true}
 	if c.ID, err = claimID(in, c); err != nil {
 		return driver.Claim{}, err
 	}

@@ -89,7 +89,7 @@ func (h *Handler) renew(ctx context.Context, u user, in handleIn) answer {
 		}
 		longer := c
 		longer.TTL = max(c.TTL, rest)
-		return h.backend.Renew(ctx, longer)
+		return handle.Whole(h.backend.Renew(ctx, longer))
 	})
 	switch {
 	case notForced(err) && h.releases.began(c): // the release has overtaken this renewal, and tells of a loss itself

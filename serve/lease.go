@@ -9,6 +9,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/handle"
+	"github.com/pawlock/pawl/internal/retry"
 	"github.com/pawlock/pawl/internal/term"
 	"github.com/pawlock/pawl/internal/workers"
 )
@@ -89,7 +90,7 @@ func (h *Handler) acquire(ctx context.Context, u user, in acquireIn) answer {
 		case errors.Is(err, driver.ErrLost) && in.ID != "":
 			done(grant, err)
 			return answer{http.StatusGone, goneOf("acquire", c, err, "This id was granted before, and its lock has ended. Draw a new id for each lock")}
-		case last || driver.Final(err):
+		case last || retry.Hopeless(err):
 			done(grant, err)
 			if in.ID == "" {
 				h.withdraw(c)
@@ -128,7 +129,7 @@ func (h *Handler) giveUp(_ context.Context, u user, in acquireIn) answer {
 // After the timeout the store grants nothing any more.
 func (h *Handler) attempt(c driver.Claim) (driver.Grant, error) {
 	return request(context.Background(), h, min(c.TTL/3, attemptTimeout), func(ctx context.Context) (driver.Grant, error) {
-		return h.backend.Acquire(ctx, c)
+		return handle.Whole(h.backend.Acquire(ctx, c))
 	})
 }
 

@@ -228,6 +228,8 @@ func check(ctx context.Context, s *store, h handle.Handle) (pawl.Holder, error) 
 		return pawl.Holder{}, err
 	case holder == nil, holder.Grant.Token != 0 && h.Grant != 0 && holder.Grant.Token != h.Grant:
 		return pawl.Holder{}, &pawl.LostError{Reason: driver.Expired}
+	case h.Weight > 1 && holder.Units() < h.Claim().Units():
+		return pawl.Holder{}, handle.Outdated()
 	}
 	return *holder, nil
 }

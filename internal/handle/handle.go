@@ -4,6 +4,7 @@ package handle
 import (
 	"encoding/base64"
 	"encoding/json"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -27,6 +28,20 @@ type Handle struct {
 	Every    time.Duration `json:"e,omitempty"` // the period of a Once
 	Age      time.Duration `json:"a"`           // since the grant
 	Now      time.Time     `json:"n"`           // the store's clock at that age
+}
+
+// Whole passes on the answer to a request for a holder in another process. If the store has
+// less than the request has named, the answer is [Outdated].
+func Whole(g driver.Grant, err error) (driver.Grant, error) {
+	if err == nil && g.Units != 0 {
+		return driver.Grant{}, Outdated()
+	}
+	return g, err
+}
+
+// Outdated returns the loss that a handle gets if its claim was downgraded after it was made.
+func Outdated() error {
+	return fmt.Errorf("%w: the lock was downgraded since this handle was made, so others may share it", &driver.LostError{Reason: driver.Stolen})
 }
 
 // version begins the text of each handle.
@@ -90,7 +105,7 @@ func (h Handle) damaged() bool {
 func (h Handle) Claim() driver.Claim {
 	id, _ := driver.ParseID(h.ID)
 	return driver.Claim{
-		Key: h.Key, ID: h.ID, Label: id.Label, Weight: h.Weight, Capacity: h.Capacity, TTL: h.TTL,
+		Key: h.Key, ID: h.ID, Label: id.Label, Weight: h.Weight, Capacity: h.Capacity, TTL: h.TTL, Persist: true,
 		Grant: driver.Grant{Token: h.Grant, Block: int(h.Token-h.Grant) + 1, TTL: h.TTL, Holder: h.ID, Ref: h.Ref},
 	}
 }

@@ -18,6 +18,7 @@
 package term
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/pawlock/pawl/driver"
@@ -35,6 +36,7 @@ type Config struct {
 	Grace      time.Duration // part of the store's TTL that is not the holder's
 	Drift      float64       // share of the TTL given away to clocks of unequal rate
 	MaxHold    time.Duration // the lease ends so long after its grant; 0 is never
+	Pace       time.Duration // if the store's TTL is longer, renewals are timed as with this one; 0 is no limit
 }
 
 // Epsilon is given away in every lease beside the drift: stores end claims on
@@ -100,8 +102,15 @@ func (t *Term) Next() time.Duration {
 // which an earlier renewal may still move.
 func (t *Term) Patience(now Instant) time.Duration {
 	left := t.End() - now.At
-	return max(t.ttl/6, 3*t.rtt, left-left/5)
+	if pace := t.pace(); pace < t.ttl {
+		left = min(left, pace-(now.At-t.sent.At)%pace)
+	}
+	return max(t.pace()/6, 3*t.rtt, left-left/5)
 }
+
+// pace returns the TTL by which renewals are repeated and given up. The store keeps a period for
+// hours, but its holder must hear of a force as soon as any other.
+func (t *Term) pace() time.Duration { return min(t.ttl, cmp.Or(t.cfg.Pace, t.ttl)) }
 
 // Overdue returns after how long the answer to a renewal is later than this store's usual ones.
 func (t *Term) Overdue() time.Duration { return 2 * t.rtt }
@@ -109,7 +118,7 @@ func (t *Term) Overdue() time.Duration { return 2 * t.rtt }
 // Try notes that a renewal is about to be sent, and returns after how long the next
 // try is due if no answer comes.
 func (t *Term) Try(now Instant) time.Duration {
-	timeout := min(t.ttl/6, t.End()-now.At)
+	timeout := min(t.pace()/6, t.End()-now.At)
 	t.next = now.At + timeout
 	return timeout
 }
@@ -137,7 +146,7 @@ func (t *Term) Renewed(ttl time.Duration, sent, now Instant, jitter time.Duratio
 // that succeeds.
 func (t *Term) Failed(now Instant) {
 	t.fails++
-	t.next = min(t.next, now.At+min(t.ttl/6, t.ttl/40<<min(t.fails-1, 3)))
+	t.next = min(t.next, now.At+min(t.pace()/6, t.pace()/40<<min(t.fails-1, 3)))
 }
 
 // Lose ends a live term for reason, one of those of driver.LostError.
@@ -221,7 +230,7 @@ func (t *Term) extend(ttl time.Duration, sent Instant, jitter time.Duration) {
 	}
 	t.until, t.ttl, t.sent, t.fails = until, ttl, sent, 0
 	t.end = max(t.end, until-t.margin())
-	t.next = sent.At + min(t.cfg.RenewEvery+jitter, (t.end-sent.At)*2/3)
+	t.next = sent.At + min(t.cfg.RenewEvery+jitter, min(t.end-sent.At, t.pace())*2/3)
 	t.next = min(t.next, max(sent.At+ttl/6, t.end-t.rtt*3/2)) // a slow answer must come before the end
 }
 
