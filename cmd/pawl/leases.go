@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl"
-	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/cmd/pawl/internal/proc"
 	"github.com/pawlock/pawl/cmd/pawl/internal/waiting"
 )
@@ -75,7 +74,7 @@ func (ls *leases) outer() []outerLock {
 
 // environment returns the environment of the command. It is ours, with the identity of
 // this lock instead of an outer one.
-func (ls *leases) environment(scrub bool) []string {
+func (ls *leases) environment() []string {
 	lease := ls.first()
 	locks, _ := json.Marshal(append(outerLocks(), ls.outer()...)) // strings and numbers: it can't fail
 	own := []string{
@@ -88,12 +87,6 @@ func (ls *leases) environment(scrub bool) []string {
 		"PAWL_LOCKS=" + string(locks),
 	}
 	drop := []string{}
-	if scrub {
-		drop = append(drop, open.Secrets()...)
-		if os.Getenv("PAWL_URL") != "" {
-			own = append(own, "PAWL_URL="+ls.store.name)
-		}
-	}
 	for _, entry := range own {
 		name, _, _ := strings.Cut(entry, "=")
 		drop = append(drop, name)

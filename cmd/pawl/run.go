@@ -130,7 +130,10 @@ func (p *program) run(cmd *cobra.Command, f *runFlags, args []string) error {
 	if err != nil {
 		return err
 	}
-	job.Env = h.environment(f.scrubEnv)
+	job.Env = h.environment()
+	if f.scrubEnv {
+		job.Env = scrub(job.Env, s.target)
+	}
 	job.Finished = func(exit proc.Exit) {
 		if f.once && exit.Code == exitBusy {
 			p.retry(h)

@@ -143,6 +143,9 @@ func (p *program) parseStore(raws []string, from string) (*storeurl.URL, error) 
 	}
 	var targets []*storeurl.URL
 	for _, raw := range raws {
+		if raw == removed {
+			return nil, fail(exitConfig, "PAWL_URL of the pawl run around this one is not the URL of a store, so --scrub-env has hidden it: correct it there, or give --url")
+		}
 		t, err := open.Parse(raw)
 		if err != nil {
 			return nil, fail(exitConfig, "%s is not the URL of a store: %v", from, err)
