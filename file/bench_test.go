@@ -1,6 +1,7 @@
 package file_test
 
 import (
+	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -87,4 +88,36 @@ func handover(b *testing.B, unwatched bool) {
 func BenchmarkCrowd(b *testing.B) {
 	dir := b.TempDir()
 	storetest.BenchmarkCrowds(b, "file", func() driver.Backend { return open(b, dir) })
+}
+
+func BenchmarkRenew(b *testing.B) {
+	for name, c := range map[string]driver.Claim{"local": mutex("k", "a"), "persistent": lasting("a")} {
+		b.Run(name, func(b *testing.B) {
+			s := open(b, onDisk(b))
+			var err error
+			c.Grant, err = s.Acquire(b.Context(), c)
+			for err == nil && b.Loop() {
+				_, err = s.Renew(b.Context(), c)
+			}
+			if err != nil {
+				b.Fatal(err)
+			}
+		})
+	}
+}
+
+func BenchmarkListOf10000ReleasedKeys(b *testing.B) {
+	s := open(b, inMemory(b))
+	ids := driver.NewIdentity("bench")
+	for n := range 10000 {
+		c := mutex(fmt.Sprint("invoice/", n), ids.Next())
+		if err := errors.Join(second(s.Acquire(b.Context(), c)), s.Release(b.Context(), c)); err != nil {
+			b.Fatal(err)
+		}
+	}
+	for b.Loop() {
+		for h, err := range s.List(b.Context(), "") {
+			b.Fatal(h, err)
+		}
+	}
 }

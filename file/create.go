@@ -26,12 +26,19 @@ func makeDir(dir string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	_, missing := os.Stat(dir)
+	var parents []string // of the directories that are missing
+	for d := dir; d != filepath.Dir(d); d = filepath.Dir(d) {
+		if _, err := os.Stat(d); err == nil {
+			break
+		}
+		parents = append(parents, filepath.Dir(d))
+	}
 	if err := os.MkdirAll(dir, 0o700); err != nil { // also if dir is a file
 		return "", err
 	}
-	if missing != nil {
-		if err := flock.SyncDir(filepath.Dir(dir)); err != nil {
+	for _, parent := range parents {
+		// A directory further up may let us write, and not read. Then we can't flush it.
+		if err := flock.SyncDir(parent); err != nil && (parent == parents[0] || !errors.Is(err, fs.ErrPermission)) {
 			return "", err
 		}
 	}
@@ -61,7 +68,9 @@ func (b *backend) create(ctx context.Context, path, key string) error {
 		return err
 	}
 	defer floor.close() // no removal may raise the floor above the new record before it has its name
-	b.sweep(floor)
+	if sweepDue(floor, key) {
+		b.sweep(floor)
+	}
 	return b.place(path, key, floor.header.last)
 }
 

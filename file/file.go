@@ -11,8 +11,12 @@
 //     with it returns. So tokens go on rising after a crash of the machine, even if
 //     its wall clock is wrong afterwards.
 //   - Claims expire on the boot clock, which counts the time that the machine
-//     sleeps, and which nobody can set. A reboot ends all claims, because it has
-//     ended all holders.
+//     sleeps, and which nobody can set. A reboot ends the claims of the processes that it has
+//     ended.
+//   - Periods, detached leases and the claims of package serve outlive a reboot or a
+//     power cut: see [driver.Claim].Persist. Their time passes only while the machine is
+//     known to run. So they can end late, but a wrong wall clock ends none early. Versions
+//     before 0.4.0 refuse a key that has such a claim.
 //   - If a waiting process is killed, it loses its place at once. If a holder is
 //     killed, its claim stays until the TTL ends, because processes that it started
 //     may still work.
@@ -54,6 +58,7 @@ import (
 	"fmt"
 	"os"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -68,6 +73,10 @@ type backend struct {
 	clock clock
 	alive presence
 	flush func(*os.File) error // writes a file's data to disk
+
+	nextNote  atomic.Int64 // when the uptime is due to be noted, on the boot clock
+	persisted atomic.Bool  // a request has met a persistent claim
+	lastNote  sync.Once
 
 	crowds  crowds
 	parser  parser
@@ -113,7 +122,10 @@ func (*backend) Traits() driver.Traits {
 }
 
 // Close implements driver.Backend. Claims that wait or hold stay until their TTL ends.
-func (b *backend) Close() error { return errors.Join(b.alive.leave(), b.watcher.close()) }
+func (b *backend) Close() error {
+	b.lastNote.Do(func() { b.noteUptime(false) }) // the machine may be shutting down
+	return errors.Join(b.alive.leave(), b.watcher.close())
+}
 
 // Acquire implements driver.Backend.
 func (b *backend) Acquire(ctx context.Context, c driver.Claim) (g driver.Grant, err error) {
@@ -151,7 +163,13 @@ func (b *backend) Renew(ctx context.Context, c driver.Claim) (g driver.Grant, er
 
 // Release implements driver.Backend.
 func (b *backend) Release(ctx context.Context, c driver.Claim) error {
-	return b.submit(ctx, c.Key, &request{op: func(_ *line, e *backlog.Edit, _ driver.Instant) error { return e.Release(c) }})
+	return b.submit(ctx, c.Key, &request{op: func(l *line, e *backlog.Edit, _ driver.Instant) error {
+		err := e.Release(c)
+		if c.Keep > 0 {
+			l.persistKept(c.ID)
+		}
+		return err
+	}})
 }
 
 // Revoke implements driver.Backend.

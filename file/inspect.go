@@ -29,8 +29,24 @@ func (b *backend) Inspect(ctx context.Context, key string, limit int) (driver.St
 	if err != nil {
 		return driver.State{}, refused(err)
 	}
+	b.storeExpiry(key, l, now)
 	b.dropDead(l)
 	return backlog.Inspect(&l.Line, l.backlogs, limit, now), nil
+}
+
+// storeExpiry writes the record that l was read from, if its last persistent claim has expired.
+// Then older programs can use the key again, and no reboot brings the claim back. If the record
+// is busy, or we may not write, that is left to the next caller.
+func (b *backend) storeExpiry(key string, l *line, now driver.Instant) {
+	if l.Expire(now); !l.wasPersistent || l.persistent() {
+		return
+	}
+	noWait, cancel := context.WithCancel(context.Background())
+	cancel()
+	_, _ = b.update(noWait, key, false, func() {}, func(l *line, now driver.Instant) bool {
+		l.Expire(now)
+		return false
+	})
 }
 
 // floorDamage returns a [*DamageError] if no record can be made, because the floor is damaged.

@@ -15,6 +15,7 @@ const (
 	newPrefix   = "new-"  // a record that is being made
 	alivePrefix = "alive-"
 	floorName   = "floor"
+	uptimeName  = "uptime"
 )
 
 // maxName is the longest name on the strictest common file system, eCryptfs.

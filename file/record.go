@@ -26,8 +26,14 @@ import (
 // A change writes a new body beside the old one, and then the header. The header is so
 // small that the disk writes it whole or not at all. Until then the old body counts. If
 // the power fails, see [recordFile.commit].
+//
+// While a record has a claim that must outlive a reboot, its header has persistentFormat, and the
+// field wall. Older programs would drop that claim after a reboot. They refuse a format that they
+// don't know, and quote its name, so the name says what to do.
 const (
-	version    = 1
+	plainFormat      = "1"
+	persistentFormat = "2-needs-pawl-0.4.0"
+
 	magic      = "pawl-lock"
 	headerSize = 512
 	blockSize  = 4096 // the size of a new file, so that writes change no metadata
@@ -43,11 +49,18 @@ type header struct {
 	boot   string        // the boot in which it was written, unknownBoot if that can't be known
 	clock  time.Duration // since that boot
 	rooted bool          // the file's name is on disk too
+
+	persistent bool  // the body has a claim that must outlive a reboot
+	wall       int64 // only if persistent: when it was written, in microseconds since 1970
 }
 
 func (h header) text() string {
-	return fmt.Sprintf("%s %d seq=%d at=%d len=%d sum=%s last=%d boot=%s clock=%d rooted=%t check=",
-		magic, version, h.seq, h.at, h.size, h.sum, h.last, h.boot, int64(h.clock), h.rooted)
+	format, wall := plainFormat, ""
+	if h.persistent {
+		format, wall = persistentFormat, fmt.Sprintf(" wall=%d", h.wall)
+	}
+	return fmt.Sprintf("%s %s seq=%d at=%d len=%d sum=%s last=%d boot=%s clock=%d rooted=%t%s check=",
+		magic, format, h.seq, h.at, h.size, h.sum, h.last, h.boot, int64(h.clock), h.rooted, wall)
 }
 
 // encode returns the sector that h fills.
@@ -69,11 +82,15 @@ func parseHeader(sector []byte) (header, error) {
 	if len(fields) < 2 || fields[0] != magic {
 		return header{}, errors.New("it does not begin with a header")
 	}
-	if fields[1] != strconv.Itoa(version) {
-		return header{}, fmt.Errorf("its format is %q: this program knows %d", fields[1], version)
+	h, count := header{}, 11
+	switch fields[1] {
+	case plainFormat:
+	case persistentFormat:
+		h.persistent, count = true, 12
+	default:
+		return header{}, fmt.Errorf("its format is %q: this program knows %s and %s", fields[1], plainFormat, persistentFormat)
 	}
-	var h header
-	if len(fields) != 11 {
+	if len(fields) != count {
 		return header{}, errors.New("its header has missing or unknown fields")
 	}
 	value := func(i int, name string) string {
@@ -89,6 +106,9 @@ func parseHeader(sector []byte) (header, error) {
 	clock, _ := strconv.ParseInt(value(8, "clock"), 10, 64)
 	h.clock = time.Duration(clock)
 	h.rooted = value(9, "rooted") == "true"
+	if h.persistent {
+		h.wall, _ = strconv.ParseInt(value(10, "wall"), 10, 64)
+	}
 	if !bytes.Equal(h.encode(), sector) {
 		return header{}, errors.New("its header does not match its checksum")
 	}
@@ -110,6 +130,7 @@ type body struct {
 	linejson.Line
 	Backlogs []backlog.Note `json:"backlogs,omitempty"`
 	Swept    int64          `json:"swept,omitempty"` // of the floor: how far the directory was looked through
+	Boots    []uptime       `json:"boots,omitempty"` // of the file uptimeName
 }
 
 // A line is a driver.Line that also knows the processes of its waiters.
@@ -117,6 +138,8 @@ type line struct {
 	driver.Line
 	presence map[string]string // by the ID of a waiting claim
 	backlogs []backlog.Note
+
+	wasPersistent bool // its record has persistentFormat
 }
 
 func newLine() *line { return &line{presence: make(map[string]string)} }
@@ -127,6 +150,7 @@ func encodeBody(key string, l *line) ([]byte, error) { return linejson.Marshal(n
 func newBody(key string, l *line) body {
 	b := body{Key: key, Line: linejson.From(&l.Line), Backlogs: l.backlogs}
 	for i := range b.Entries {
+		b.Entries[i].Persist = persistent(l.Entries[i])
 		if e := &b.Entries[i]; !e.Held {
 			e.Presence = l.presence[e.ID]
 		}
@@ -164,11 +188,12 @@ func (p *parser) parseBody(h header, text []byte) (key string, l *line, err erro
 		return "", nil, fmt.Errorf("its body can't be read: %w", err)
 	}
 	p.remember(b, text)
-	l = &line{presence: make(map[string]string, len(b.Entries)), backlogs: b.Backlogs}
+	l = &line{presence: make(map[string]string, len(b.Entries)), backlogs: b.Backlogs, wasPersistent: h.persistent}
 	if l.Line, err = b.Restore(b.Key, h.last); err != nil {
 		return "", nil, err
 	}
-	for _, e := range b.Entries {
+	for i, e := range b.Entries {
+		l.Entries[i].Claim.Persist = e.Held && e.Persist
 		if !e.Held && e.Presence != "" {
 			l.presence[e.ID] = e.Presence
 		}

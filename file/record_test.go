@@ -76,7 +76,7 @@ func TestRecordWithAFlippedBitIsNeverAccepted(t *testing.T) {
 func TestLargestHeaderFitsItsSector(t *testing.T) {
 	h := header{
 		seq: 1<<64 - 1, at: 4 * maxBody, size: maxBody, sum: checksum(nil), last: 1<<64 - 1,
-		boot: string(bytes.Repeat([]byte{'x'}, 64)), clock: 1<<63 - 1,
+		boot: string(bytes.Repeat([]byte{'x'}, 64)), clock: 1<<63 - 1, persistent: true, wall: -1 << 63,
 	}
 	if got, err := parseHeader(h.encode()); err != nil || got != h {
 		t.Errorf("got %+v, %v, want %+v", got, err, h)
@@ -94,6 +94,8 @@ func TestNewerFormatIsNamed(t *testing.T) {
 // FuzzHeader holds that a header is taken only as it would be written.
 func FuzzHeader(f *testing.F) {
 	h, _ := sampleRecord(f)
+	f.Add(h.encode())
+	h.persistent, h.wall = true, 1<<50
 	f.Add(h.encode())
 	f.Add([]byte("pawl-lock 1 seq=1"))
 	f.Fuzz(func(t *testing.T, sector []byte) {

@@ -82,6 +82,10 @@ func (b *backend) apply(r *recordFile, key string, op func(*line, driver.Instant
 		return refused(fmt.Errorf("the claims of %q need more than %d MiB: spread them over several keys", key, maxBody>>20))
 	}
 	h := header{last: l.Last, boot: b.clock.boot, clock: now.Clock}
+	if l.persistent() {
+		h.persistent, h.wall = true, now.Wall.UnixMicro()
+	}
+	defer b.noteUptimeIfDue(now.Clock, h.persistent)
 	b.parser.remember(next, text) // before the commit, which wakes the waiters
 	return r.commit(h, text, sync || l.Last > r.header.last)
 }
@@ -94,7 +98,7 @@ func (b *backend) line(r *recordFile, key string) (*line, driver.Instant, error)
 	}
 	stored, l, err := b.parser.parseBody(r.header, r.body)
 	switch {
-	case err != nil && same:
+	case err != nil && (same || r.header.persistent):
 		return nil, now, &DamageError{Path: r.path, Why: err.Error()}
 	case err != nil:
 		l = newLine() // the power failed, see commit
@@ -102,7 +106,7 @@ func (b *backend) line(r *recordFile, key string) (*line, driver.Instant, error)
 	case key != "" && stored != key:
 		return nil, now, &DamageError{Path: r.path, Why: fmt.Sprintf("it belongs to the key %q", stored)}
 	case !same:
-		l.Entries, l.Notices = nil, nil // all holders and waiters have ended
+		b.carryOver(l, r.header, now)
 	}
 	return l, now, nil
 }
@@ -173,15 +177,20 @@ func (r *recordFile) read() error {
 //
 // If a process is killed, the record has the old body or the new one, because the kernel
 // keeps the order of its writes. If the power fails, the disk may have the new header
-// without its body. That does no harm. After the boot all claims have ended anyway, and
-// the header shows that it is from another boot. Only the counter must outlive the boot,
+// without its body. Without persistent claims that does no harm. The others end with the boot,
+// and the header shows that it is from another boot. Only the counter must outlive the boot,
 // and the counter is in the header.
 //
-// If boots have no names, the body goes to disk first. Most changes need no sync, because
+// A body with a persistent claim goes to disk before its header. Each change of such a record
+// is flushed, even that of a waiter, and also the change that ends the last such claim. Otherwise
+// the next change would write over the body that the header on disk still points to.
+//
+// If boots have no names, every body goes to disk first. Other changes need no sync, because
 // each token was on disk in some header before it was returned, and later headers only
 // raise it.
 func (r *recordFile) commit(h header, text []byte, sync bool) error {
-	if bytes.Equal(text, r.body) && h.last == r.header.last {
+	sync = sync || h.persistent || r.header.persistent
+	if bytes.Equal(text, r.body) && !h.replaces(r.header) {
 		if sync { // the process that wrote the body may have been killed before it was on disk
 			return r.sync()
 		}
@@ -196,7 +205,7 @@ func (r *recordFile) commit(h header, text []byte, sync bool) error {
 	if err := r.reserve(h); err != nil && h.size > r.header.size {
 		return refused(err)
 	}
-	if h.boot == unknownBoot {
+	if h.persistent || h.boot == unknownBoot {
 		if err := r.toDisk(); err != nil {
 			return refused(err)
 		}
@@ -218,6 +227,12 @@ func (r *recordFile) commit(h header, text []byte, sync bool) error {
 		return r.toDisk()
 	}
 	return nil
+}
+
+// replaces reports whether h is worth a write although the body of old stays. After a reboot,
+// the clock in the header says how much of a persistent claim had passed.
+func (h header) replaces(old header) bool {
+	return h.last != old.last || h.persistent && (h.boot != old.boot || h.clock-old.clock >= time.Minute)
 }
 
 // sync brings to disk what was written before.

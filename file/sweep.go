@@ -1,6 +1,7 @@
 package file
 
 import (
+	"crypto/sha256"
 	"encoding/json"
 	"os"
 	"path/filepath"
@@ -13,23 +14,32 @@ import (
 
 // A record that has no claims, and that nobody has changed for the time idle, is removed.
 // A caller that makes a new record also looks at some hundred names for that, but only
-// once every sweepEvery. The next caller goes on from there. So even a full directory
+// if sweepDue says so. The next caller goes on from there. So even a full directory
 // delays no caller for long. Both times are on the clock of the file system. If that
 // clock is wrong, old records stay longer, or go earlier.
 const (
 	idle       = 24 * time.Hour
 	sweepEvery = time.Second
+	sweepKeys  = 8
 )
+
+// sweepDue reports whether the caller that makes the record of key must sweep. That is so once in
+// sweepEvery, and for one of sweepKeys keys. A sweep looks at 25 names or more, so sweeps are three
+// times as fast as any clients that make new keys. The hash chooses the keys, because a count would
+// miss the processes that make one key each.
+func sweepDue(floor *recordFile, key string) bool {
+	if sha256.Sum256([]byte(key))[0]%sweepKeys == 0 {
+		return true
+	}
+	info, err := floor.f.Stat()
+	return err == nil && time.Since(info.ModTime()).Abs() >= sweepEvery
+}
 
 // sweep removes unused records among the next names of the directory. The floor is
 // locked, so a new record can't begin to count below a record that is removed here. After
 // an error a file stays until the next round.
 func (b *backend) sweep(floor *recordFile) {
-	info, err := floor.f.Stat()
 	now := time.Now()
-	if err != nil || now.Sub(info.ModTime()).Abs() < sweepEvery {
-		return
-	}
 	var done body
 	_ = json.Unmarshal(floor.body, &done) // if the power failed, it begins again
 	names, next := namesFrom(b.dir, done.Swept)

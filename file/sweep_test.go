@@ -175,3 +175,26 @@ func TestRemovalOfRecordsLosesNoGrant(t *testing.T) {
 		t.Error("no record was ever removed: the test shows nothing")
 	}
 }
+
+// Each round is a day, in which a client makes new keys without a pause.
+func TestSweepsKeepPaceWithNewKeys(t *testing.T) {
+	const keys = 500
+	for _, format := range []string{"order-%d", "%0135d"} { // a sweep sees fewest of the longest names
+		dir := inMemory(t)
+		b := open(t, dir)
+		for round := range 4 {
+			for i := range keys {
+				c := mutex(fmt.Sprintf(format, round*keys+i), "a")
+				c.Grant = acquire(t, b, c)
+				wantErr(t, "Release", b.Release(t.Context(), c), nil)
+			}
+			records, err := filepath.Glob(filepath.Join(dir, "lock-*"))
+			if most := keys * 3 / 2; err != nil || len(records) > most {
+				t.Fatalf("after day %d: got %d records, %v, want at most %d", round+1, len(records), err, most)
+			}
+			for _, path := range records {
+				makeOld(t, path)
+			}
+		}
+	}
+}

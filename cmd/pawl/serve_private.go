@@ -42,7 +42,7 @@ func (p *program) servePrivately() error {
 	}
 	defer s.Close()
 	options := &serve.Options{Log: slog.New(slog.DiscardHandler), Explain: s.explainer()}
-	handler, err := serve.New(s.Backend, options)
+	handler, err := serve.New(localHolders{s.Backend}, options)
 	if err != nil {
 		return fail(exitConfig, "cannot serve %s: %v", s.name, err)
 	}

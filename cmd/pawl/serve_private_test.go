@@ -1,10 +1,15 @@
 package main
 
 import (
+	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/pawlock/pawl/memory"
+	"github.com/pawlock/pawl/serve"
 )
 
 func TestAPrivateSocketAvoidsADirectoryThatCannotHaveIt(t *testing.T) {
@@ -24,5 +29,27 @@ func TestAPrivateSocketAvoidsADirectoryThatCannotHaveIt(t *testing.T) {
 	defer listener.Close()
 	if left, err := os.ReadDir(long); len(left) > 0 || err != nil {
 		t.Errorf("got %v and %v, want nothing left of the failed tries", left, err)
+	}
+}
+
+func TestOnlyThePeriodsOfAPrivateServerOutliveAReboot(t *testing.T) {
+	for body, want := range map[string]bool{`{"key":"k"}`: false, `{"key":"k","every_ms":3600000}`: true} {
+		store := memory.New(nil)
+		handler, err := serve.New(localHolders{store}, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer handler.Close()
+		for _, path := range []string{"acquire", "renew"} {
+			r, w := httptest.NewRequest("POST", "http://localhost/v1/"+path, strings.NewReader(body)), httptest.NewRecorder()
+			r.RemoteAddr = "127.0.0.1:1"
+			r.Header.Set("Content-Type", "application/json")
+			handler.ServeHTTP(w, r)
+			state, err := store.Inspect(t.Context(), "k", 1)
+			if w.Code != 200 || err != nil || state.Holders[0].Persist != want {
+				t.Fatalf("%s %s: got %s and %+v, %v, want Persist %t", path, body, w.Body, state, err, want)
+			}
+			body = "{" + regexp.MustCompile(`"handle": ?"[^"]*"`).FindString(w.Body.String()) + "}"
+		}
 	}
 }

@@ -92,7 +92,13 @@ func TestTheServerLogsAndCountsWhatItsUsersDo(t *testing.T) {
 
 func TestTheServerGoesOnWithTheLocksOfReleases(t *testing.T) {
 	t.Parallel()
-	store := fileURL(t)
+	t.Run("file", func(t *testing.T) { serveBesideReleases(t, fileURL(t)) })
+	t.Run("Redis", func(t *testing.T) {
+		serveBesideReleases(t, "redis://"+testserver.StartRedis(t, testserver.RedisOptions{}).Addr)
+	})
+}
+
+func serveBesideReleases(t *testing.T, store string) {
 	released := exec.CommandContext(t.Context(), testserver.Released(t, "7d17174"), "serve", "--listen", "127.0.0.1:0")
 	released.Env = []string{"PAWL_URL=" + store}
 	said, _ := released.StderrPipe()
@@ -107,6 +113,10 @@ func TestTheServerGoesOnWithTheLocksOfReleases(t *testing.T) {
 		first, second := servers[0], servers[1]
 		acquire := fmt.Sprintf(`{"key":"%d","ttl_ms":600000,"id":"0b1c2d3e-0000-4000-8000-000000000001"}`, i)
 		own := posted(t, 200, "POST", first+"/v1/acquire", acquire)
+		if second == before && strings.HasPrefix(store, "file:") { // it refuses a key with a persistent claim
+			posted(t, 503, "POST", before+"/v1/acquire", acquire)
+			second = now
+		}
 		posted(t, 200, "POST", second+"/v1/acquire", acquire)
 		posted(t, 200, "POST", second+"/v1/renew", own)
 		posted(t, 200, "POST", second+"/v1/release", own)

@@ -33,6 +33,7 @@ type Entry struct {
 	Token    uint64        `json:"token,omitempty"`
 	Block    int           `json:"block,omitempty"`
 	Presence string        `json:"presence,omitempty"` // of a waiter in package file
+	Persist  bool          `json:"persist,omitempty"`  // of a holder in package file
 	TTL      time.Duration `json:"ttl"`
 	Since    time.Duration `json:"since"`
 	Expires  time.Duration `json:"expires"`

@@ -69,12 +69,19 @@ func TestReleasesShareEveryStoreWithToday(t *testing.T) {
 	for _, store := range stores {
 		t.Run(store.name, func(t *testing.T) {
 			url := "PAWL_URL=" + store.start(t, all[store.since])
-			for _, old := range all[store.since:] {
+			for i, old := range all[store.since:] {
+				refuses := store.name == "file" && i <= lastWithoutPersist // a key with a persistent claim
 				old, now, key := old.with(url), now.with(url), "büro 7/"+old.name
-				t.Run(old.name+"/handles", func(t *testing.T) { handlesCarryOver(t, old, now, key+"/h") })
+				t.Run(old.name+"/handles", func(t *testing.T) { handlesCarryOver(t, old, now, key+"/h", refuses) })
 				t.Run(old.name+"/tokens", func(t *testing.T) { tokensRise(t, old, now, key) })
-				t.Run(old.name+"/old holds", func(t *testing.T) { excludes(t, old, now, key+"/a", store.shares) })
-				t.Run(old.name+"/new holds", func(t *testing.T) { excludes(t, now, old, key+"/b", store.shares) })
+				t.Run(old.name+"/old holds", func(t *testing.T) { excludes(t, old, now, key+"/a", store.shares && !refuses) })
+				t.Run(old.name+"/new holds", func(t *testing.T) {
+					if refuses {
+						excludesOnFiles(t, now, old, key+"/b")
+					} else {
+						excludes(t, now, old, key+"/b", store.shares)
+					}
+				})
 			}
 		})
 	}
@@ -88,16 +95,20 @@ func (p program) acquire(t *testing.T, args ...string) string {
 	return handle
 }
 
-func handlesCarryOver(t *testing.T, old, now program, key string) {
+func handlesCarryOver(t *testing.T, old, now program, key string, refuses bool) {
 	for _, args := range [][]string{{key}, {key + "1", "--also", key + "2"}} {
 		key, last := args[0], args[len(args)-1]
 		handle := old.acquire(t, args...)
 		now.exits(t, 0, "check", key, handle)
-		now.exits(t, 0, "renew", key, handle)
 		if old.with("PAWL_URL=").command(t, "check", key, handle).Run() == nil { // a handle names its store, but no user
 			now.with("PAWL_URL=").exits(t, 0, "renew", key, handle)
 		}
-		old.exits(t, 75, "acquire", "-n", last)
+		now.exits(t, 0, "renew", key, handle)
+		if refuses {
+			old.refuses(t, last)
+		} else {
+			old.exits(t, 75, "acquire", "-n", last)
+		}
 		now.exits(t, 0, "release", key, handle)
 		now.exits(t, 79, "check", key, handle)
 		old.exits(t, 1, "show", "-q", last)

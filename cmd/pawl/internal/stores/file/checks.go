@@ -16,7 +16,7 @@ func checks() []doctor.Check {
 	return []doctor.Check{
 		{ID: fileSystem, What: "the directory is on a local disk", Text: `
 Locks of files on NFS, SMB and the like may reach further than this machine, or not as far as one thinks: whether two machines exclude each other can't be known. pawl
-refuses such a directory. One in memory (tmpfs) works, and forgets its tokens with a reboot: they go on from the clock then.
+refuses such a directory. One in memory (tmpfs) works until a reboot. Then it forgets periods, handles and the locks of pawl serve, and tokens go on from the clock.
 
 Give another directory, --url file:///var/lib/pawl, say. For several machines take another store.`},
 
@@ -30,13 +30,14 @@ Several users can share locks in a directory that belongs to a group of theirs. 
     sudo install -d -m 2770 -g GROUP DIRECTORY`},
 
 		{ID: fileDamage, What: "no record is damaged", Text: `
-Nobody can tell who holds a lock whose record is damaged, so nobody gets it. Stop the programs that use the lock, or wait for the longest of their TTLs.
+Nobody can tell who holds a lock whose record is damaged, so nobody gets it. Stop the programs that use the lock, or wait for the longest of their TTLs and periods.
 Then move the file away.
 
     mv DIRECTORY/FILE DIRECTORY/damaged-FILE`},
 
 		{ID: fileSpace, What: "there is room for new locks", Text: `
 Each lock takes a file of 4 KiB. On a full disk new locks are refused, and those that are held can't be renewed.
+The file stays for a day after its last use. The doctor warns at 250,000 files, or if the disk lacks the bytes or inodes for as many again.
 
     df -h DIRECTORY; df -i DIRECTORY`},
 	}

@@ -39,15 +39,25 @@ func (e *exam) file(ctx context.Context) error {
 	if made {
 		e.damage(ctx, dir)
 	}
-	e.space(dir)
+	e.space(dir, countRecords(e.URL.Path))
 	const one = "there is one machine"
 	e.Conclude([4]doctor.Guarantee{
 		{Fault: doctor.ClockJump, Exclusion: doctor.Holds("locks end on the boot clock, which nobody can set"), Fencing: doctor.Holds(""), Liveness: doctor.Holds("")},
-		{Fault: doctor.Restart, Exclusion: doctor.Holds("a reboot ends the holders with their locks"), Fencing: doctor.Holds("tokens are on disk"), Liveness: doctor.Holds("")},
+		{Fault: doctor.Restart, Exclusion: afterReboot(dir), Fencing: doctor.Holds("tokens are on disk"), Liveness: doctor.Holds("")},
 		{Fault: doctor.Failover, Exclusion: doctor.Impossible(one), Fencing: doctor.Impossible(one), Liveness: doctor.Breaks("the locks are on this machine alone")},
 		{Fault: doctor.Partition, Exclusion: doctor.Impossible(one), Fencing: doctor.Impossible(one), Liveness: doctor.Impossible(one)},
 	}, doctor.Holds("a grant is on disk when it is answered"), doctor.Holds("in order of arrival"), doctor.Breaks("one machine decides"))
 	return nil
+}
+
+// afterReboot says whether the locks in dir are exclusive across a reboot.
+func afterReboot(dir string) doctor.Cell {
+	const tmpfs = 0x01021994 // of Linux
+	var st unix.Statfs_t
+	if unix.Statfs(dir, &st) == nil && st.Type == tmpfs {
+		return doctor.Holds("only for pawl run: tmpfs forgets periods, handles and the locks of pawl serve")
+	}
+	return doctor.Holds("periods, handles and the locks of pawl serve outlive a reboot")
 }
 
 // reach judges what keeps the locks of the directory, which has a name if that is not
@@ -88,7 +98,7 @@ func (e *exam) recordsDiffer(dir string, info os.FileInfo) bool {
 	owner, want := info.Sys().(*syscall.Stat_t), flock.Mode(info.Mode())
 	for _, f := range files {
 		file, err := f.Info()
-		ours := f.Name() == "floor" || strings.HasPrefix(f.Name(), "lock-") || strings.HasPrefix(f.Name(), "hash-")
+		ours := f.Name() == "floor" || isRecord(f.Name())
 		if err != nil || !ours || !file.Mode().IsRegular() {
 			continue
 		}
@@ -137,20 +147,54 @@ func readAll(ctx context.Context, dir string) error {
 	return first
 }
 
-// leastSpace is room for some thousand locks.
-const leastSpace = 16 << 20
+func isRecord(name string) bool {
+	return strings.HasPrefix(name, "lock-") || strings.HasPrefix(name, "hash-")
+}
 
-func (e *exam) space(dir string) {
+// countRecords returns how many keys have a file in dir, as far as it can be read.
+func countRecords(dir string) (n int64) {
+	d, err := os.Open(dir)
+	if err != nil {
+		return 0
+	}
+	defer d.Close()
+	for err == nil {
+		var names []string
+		names, err = d.Readdirnames(1024)
+		for _, name := range names {
+			if isRecord(name) {
+				n++
+			}
+		}
+	}
+	return n
+}
+
+const (
+	recordSize  = 4 << 10
+	leastSpace  = 16 << 20 // room for some thousand locks
+	manyRecords = 250_000  // they take a gigabyte, and pawl ls takes seconds
+)
+
+func (e *exam) space(dir string, records int64) {
 	var st unix.Statfs_t
 	if err := unix.Statfs(dir, &st); err != nil {
 		e.Found(fileSpace, doctor.Unknown, "", "", "the room on the disk is not told: %v", err)
 		return
 	}
+	e.judgeSpace(dir, &st, records)
+}
+
+func (e *exam) judgeSpace(dir string, st *unix.Statfs_t, records int64) {
 	free := int64(st.Bavail) * int64(st.Bsize)
 	do := "delete what is not needed: df -h " + plain.Shell(dir)
 	switch {
 	case free < 64<<10 || st.Files > 0 && st.Ffree == 0:
 		e.Found(fileSpace, doctor.Fail, "", do, "the disk is full (%s, %d files): locks can be neither taken nor renewed", doctor.Size(free), st.Ffree)
+	case records >= manyRecords || records*recordSize > free || st.Files > 0 && records > int64(st.Ffree):
+		e.Found(fileSpace, doctor.Warn, "", "use fewer keys, or another store for a key for each order",
+			"the files of %d keys take %s, and each stays for a day after its last use; there is room for %s, and %d files",
+			records, doctor.Size(records*recordSize), doctor.Size(free), st.Ffree)
 	case free < leastSpace || st.Files > 0 && st.Ffree < 1000:
 		e.Found(fileSpace, doctor.Warn, "", do, "there is little room left: %s, and %d files", doctor.Size(free), st.Ffree)
 	default:

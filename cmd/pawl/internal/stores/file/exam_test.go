@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/file"
@@ -24,6 +26,39 @@ func TestLocksOfOtherMachines(t *testing.T) {
 		if f := e.Report.Findings; len(f) != 1 || f[0].Status != test.want {
 			t.Errorf("a directory on %q: got %+v, want %s", test.name, f, test.want)
 		}
+	}
+}
+
+func TestLeftoversWarnBeforeTheyFillTheDisk(t *testing.T) {
+	for _, test := range []struct {
+		records int64
+		disk    unix.Statfs_t
+		want    doctor.Status
+	}{
+		{50_000, unix.Statfs_t{Bavail: 50_000, Files: 1e9, Ffree: 50_000}, doctor.Pass},
+		{50_000, unix.Statfs_t{Bavail: 49_999, Files: 1e9, Ffree: 50_000}, doctor.Warn},
+		{50_000, unix.Statfs_t{Bavail: 50_000, Files: 1e9, Ffree: 49_999}, doctor.Warn},
+		{50_000, unix.Statfs_t{Bavail: 1e9}, doctor.Pass}, // Btrfs counts no inodes
+		{250_000, unix.Statfs_t{Bavail: 1e9}, doctor.Warn},
+	} {
+		e := &exam{&doctor.Exam{Report: new(doctor.Report)}}
+		test.disk.Bsize = 4096
+		e.judgeSpace("/locks", &test.disk, test.records)
+		if f := e.Report.Findings[0]; f.Status != test.want {
+			t.Errorf("got %+v, want %+v", f, test)
+		}
+	}
+}
+
+func TestOnlyRecordsAreCounted(t *testing.T) {
+	dir := t.TempDir()
+	for _, name := range []string{"lock-k", "hash-0", "floor", "notes"} {
+		if err := os.WriteFile(filepath.Join(dir, name), nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got := countRecords(dir); got != 2 {
+		t.Errorf("got %d, want 2", got)
 	}
 }
 
