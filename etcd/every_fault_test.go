@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -30,14 +29,6 @@ func TestEveryFaultAtEveryRequest(t *testing.T) {
 	faulttest.Run(t, 32, func(t *testing.T, in *faulttest.Injector) driver.Backend {
 		i := injector{t, in}
 		b := New(dial(t, addr, grpc.WithChainUnaryInterceptor(i.unary), grpc.WithChainStreamInterceptor(i.stream)), nil).(*backend)
-		// A busy client takes its spare even on a slow machine. The drift of the long TTL allows for that.
-		const slower = 4
-		began := time.Now()
-		b.spares.now = func() instant {
-			now := began.Add(time.Since(began) / slower)
-			return instant{now, now}
-		}
-		b.spares.after = func(d time.Duration, f func()) *time.Timer { return time.AfterFunc(slower*d, f) }
 		return b
 	})
 }

@@ -1,9 +1,14 @@
 package file_test
 
 import (
+	"fmt"
+	"os"
+	"sync"
 	"testing"
+	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/file"
 	"github.com/pawlock/pawl/internal/faulttest"
 	"github.com/pawlock/pawl/internal/testserver"
 )
@@ -18,4 +23,70 @@ func TestEveryFaultAtEveryRequest(t *testing.T) {
 	faulttest.Run(t, 48, func(t *testing.T, in *faulttest.Injector) driver.Backend {
 		return faulttest.InProcess(open(t, dir), in)
 	})
+}
+
+// Each restart of a backend is a power cut. The time is virtual, so the suite also checks what is
+// left of each TTL.
+func TestEveryFaultAtEveryRequestWithPowerCuts(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-all runs it: it has hundreds of plays")
+	}
+	testserver.Needs(t, testserver.NoRaceDetector)
+	faulttest.RunVirtual(t, func(t *testing.T) faulttest.Connect {
+		m := &playMachine{t: t, dir: inMemory(t), booted: time.Now()}
+		return func(_ *testing.T, in *faulttest.Injector) driver.Backend {
+			in.OnRestart(m.cutPower)
+			p := &playProcess{m.open()}
+			m.processes = append(m.processes, p)
+			return faulttest.InProcess(p, in)
+		}
+	})
+}
+
+// A playMachine has the directory of one play.
+type playMachine struct {
+	t         *testing.T
+	dir       string
+	boots     int
+	booted    time.Time
+	processes []*playProcess
+	flushed   sync.Map // what the disk has, by path
+}
+
+// A playProcess gets a new backend with each boot.
+type playProcess struct{ driver.Backend }
+
+func (m *playMachine) open() driver.Backend {
+	booted := m.booted
+	b, err := file.NewAt(m.dir, fmt.Sprint("boot", m.boots), func() time.Duration { return time.Since(booted) }, time.Now)
+	if err != nil {
+		m.t.Fatal(err)
+	}
+	m.t.Cleanup(func() { b.Close() })
+	file.Unwatch(b) // a goroutine that waits for the kernel would stop virtual time
+	file.OnFlush(b, func(f *os.File) error {
+		text, err := os.ReadFile(f.Name())
+		m.flushed.Store(f.Name(), text)
+		return err
+	})
+	return b
+}
+
+// cutPower takes from each file what was written since its last flush, and starts all processes again.
+func (m *playMachine) cutPower() {
+	for _, p := range m.processes {
+		p.Close()
+	}
+	for path, text := range m.flushed.Range {
+		if _, err := os.Stat(path.(string)); err != nil {
+			continue // a new record has got its name since
+		}
+		if err := os.WriteFile(path.(string), text.([]byte), 0o600); err != nil {
+			m.t.Fatal(err)
+		}
+	}
+	m.boots, m.booted = m.boots+1, time.Now()
+	for _, p := range m.processes {
+		p.Backend = m.open()
+	}
 }

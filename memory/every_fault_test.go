@@ -5,6 +5,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/faulttest"
+	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/memory"
 )
 
@@ -15,4 +16,13 @@ func TestEveryFaultAtEveryRequest(t *testing.T) {
 			return faulttest.InProcess(memory.New(s), in)
 		}
 	})
+}
+
+func TestEveryPairOfFaults(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-all runs it: it has thousands of plays")
+	}
+	testserver.Needs(t, testserver.NoRaceDetector)
+	t.Setenv("PAWL_FAULTS", "pairs")
+	TestEveryFaultAtEveryRequest(t)
 }

@@ -41,7 +41,7 @@ func (p *play) start(name string, l *pawl.Lock, s size, get func(*pawl.Lock, con
 			return
 		}
 		p.injector.logf("%s holds with the token %d", name, h.lease.Token().Number)
-		p.ledger.grant(h)
+		p.ledger.grant(h, h.lease.Token().Number)
 	})
 	return h
 }
@@ -66,9 +66,7 @@ func (p *play) try(name string, l *pawl.Lock, s size) *hold {
 func (p *play) tryFree(name string, l *pawl.Lock, s size) *hold {
 	began := time.Now()
 	h := p.try(name, l, s)
-	held, refused := errors.AsType[*pawl.HeldError](h.err)
-	blocked := refused && held.Holder.ID == "" && held.Left < 0 && time.Since(began) >= blockedAfter
-	if errors.Is(h.err, pawl.ErrHeld) && !blocked && !p.inDoubt() {
+	if errors.Is(h.err, pawl.ErrHeld) && !blocked(h.err, began) && !p.inDoubt() {
 		p.t.Fatalf("a false refusal: the key is free, and %s gets %v", name, h.err)
 	}
 	if h.err != nil {
@@ -76,6 +74,12 @@ func (p *play) tryFree(name string, l *pawl.Lock, s size) *hold {
 		p.await(h)
 	}
 	return h
+}
+
+// blocked reports whether err names no holder, and ends a call that has waited since began for the store.
+func blocked(err error, began time.Time) bool {
+	held, refused := errors.AsType[*pawl.HeldError](err)
+	return refused && held.Holder.ID == "" && held.Left < 0 && time.Since(began) >= blockedAfter
 }
 
 // enqueue lets a wait for the key, and returns when it has its place, or in a store without a
@@ -135,8 +139,9 @@ func (p *play) awaitOr(h *hold, done <-chan struct{}) {
 
 // endAbandoned stands for the TTL. A late copy of a request can bring back a claim that its client
 // has released. The client can't know that, so this one claim may keep the key until its TTL ends.
+// If the claim travels, any late request can do that, because the other backend has not sent it.
 func (p *play) endAbandoned() {
-	if !p.injector.plans(lateCopy) {
+	if !p.injector.plans(lateCopy) && !(p.setting.travels() && slices.ContainsFunc([]fault{afterNext, afterGrant, afterRelease, atTheEnd}, p.injector.plans)) {
 		return
 	}
 	p.calls.mu.Lock()
@@ -167,29 +172,31 @@ func (p *play) serveQueue() { p.serve(len(p.queue)) }
 func (p *play) insist(what string, call func(context.Context) error) error {
 	p.injector.logf("%s", what)
 	for end := time.Now().Add(hangLimit); ; time.Sleep(10 * time.Millisecond) {
-		ctx, cancel := context.WithTimeout(p.ctx, callLimit)
-		err := call(ctx)
-		if !decided(err) && ctx.Err() != nil { // the store may still carry it out
-			p.calls.mu.Lock()
-			p.calls.doubtful = true
-			p.calls.mu.Unlock()
-		}
-		cancel()
-		if err != nil {
-			p.injector.logf("the error: %v", err)
-		}
+		err := p.call(call)
 		if decided(err) {
 			return err
-		}
-		if !errors.Is(err, driver.ErrRefused) { // the caller may have left a call that succeeds later
-			p.calls.mu.Lock()
-			p.calls.doubtful = true
-			p.calls.mu.Unlock()
 		}
 		if driver.Final(err) || time.Now().After(end) {
 			p.t.Fatalf("%s in vain: %v", what, err)
 		}
 	}
+}
+
+// call makes a call once.
+func (p *play) call(call func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(p.ctx, callLimit)
+	err := call(ctx)
+	if !decided(err) && (ctx.Err() != nil || !errors.Is(err, driver.ErrRefused)) { // the store may still carry it out
+		p.calls.mu.Lock()
+		p.calls.doubtful = true
+		p.calls.mu.Unlock()
+	}
+	cancel()
+	if err != nil {
+		p.injector.logf("the error: %v", err)
+	}
+	p.restartStruck()
+	return err
 }
 
 // keep makes a call for a holder that has not lost the key.
@@ -200,10 +207,10 @@ func (p *play) keep(h *hold, verb string, call func(context.Context) error) {
 	}
 }
 
-// lose makes a call for a holder that was forced.
+// lose makes a call for a holder whose claim has ended.
 func (p *play) lose(h *hold, verb string, call func(context.Context) error) {
 	if err := p.insist(h.name+" "+verb, call); !errors.Is(err, pawl.ErrLost) {
-		p.t.Fatalf("a hidden loss: %s %s after it was forced, and gets %v", h.name, verb, err)
+		p.t.Fatalf("a hidden loss: %s %s after its claim has ended, and gets %v", h.name, verb, err)
 	}
 }
 

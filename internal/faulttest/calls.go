@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/pawlock/pawl/driver"
 )
@@ -107,13 +108,38 @@ func decided(err error) bool {
 // A countedBackend is a backend whose calls a play can see.
 type countedBackend struct {
 	driver.Backend
+	play     *play
 	calls    *calls
 	injector *Injector // nil unless this is the subject
 }
 
+// ask makes a call that may tell a grant.
+func (b countedBackend) ask(ctx context.Context, c driver.Claim, call func(context.Context, driver.Claim) (driver.Grant, error)) (g driver.Grant, err error) {
+	// Where the claim travels, the rivals are on other machines too.
+	c.Persist = c.Persist || b.injector == nil && b.play.setting.travels()
+	err = b.calls.count(func() error {
+		sent := time.Now()
+		b.play.told.limit(c.ID, c.TTL, c.Units())
+		if g, err = call(ctx, c); err == nil {
+			b.play.told.tell(c, g, sent)
+			b.check()
+		}
+		return err
+	})
+	return g, err
+}
+
+// check judges the store after a call. The injector sees neither the requests of a rival, nor what a
+// call has told. On a real store that costs a read, so there the next request or step has to do.
+func (b countedBackend) check() {
+	if b.play.virtual {
+		b.play.checkGrants("a call")
+	}
+}
+
 // Acquire implements driver.Backend.
 func (b countedBackend) Acquire(ctx context.Context, c driver.Claim) (g driver.Grant, err error) {
-	err = b.calls.count(func() error { g, err = b.Backend.Acquire(ctx, c); return err })
+	g, err = b.ask(ctx, c, b.Backend.Acquire)
 	if errors.Is(err, driver.ErrHeld) && !c.Queue && b.injector != nil {
 		b.calls.abandon(c)
 	}
@@ -124,14 +150,15 @@ func (b countedBackend) Acquire(ctx context.Context, c driver.Claim) (g driver.G
 }
 
 // Renew implements driver.Backend.
-func (b countedBackend) Renew(ctx context.Context, c driver.Claim) (g driver.Grant, err error) {
-	err = b.calls.count(func() error { g, err = b.Backend.Renew(ctx, c); return err })
-	return g, err
+func (b countedBackend) Renew(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+	return b.ask(ctx, c, b.Backend.Renew)
 }
 
 // Release implements driver.Backend.
 func (b countedBackend) Release(ctx context.Context, c driver.Claim) error {
 	return b.calls.count(func() error {
+		defer b.check()
+		b.play.told.release(c.ID, c.Keep)
 		err := b.Backend.Release(ctx, c)
 		if decided(err) && b.injector != nil {
 			b.injector.deliverWithheld(afterRelease)
@@ -143,7 +170,13 @@ func (b countedBackend) Release(ctx context.Context, c driver.Claim) error {
 
 // Revoke implements driver.Backend.
 func (b countedBackend) Revoke(ctx context.Context, key, id string, n driver.Notice) error {
-	return b.calls.count(func() error { return b.Backend.Revoke(ctx, key, id, n) })
+	if n.Force {
+		b.play.told.release(id, 0)
+	}
+	return b.calls.count(func() error {
+		defer b.check()
+		return b.Backend.Revoke(ctx, key, id, n)
+	})
 }
 
 // Wait implements driver.Backend.

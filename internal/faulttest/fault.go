@@ -17,6 +17,10 @@ const (
 	atTheEnd                   // the same, but when the story is over and another client holds the key
 	replica                    // a replica answers this request and the next few from an older state
 	silence                    // the store carries it out, but no answer comes, and the open streams fall silent
+	afterGrant                 // the client gets an error, and the store gets it after a later call was granted
+	slow                       // the backend waits for it, while the caller leaves and is granted by a later call
+	slowRefused                // the same, and then the store refuses it
+	slowAnswer                 // the store carries it out, and the answer comes after that grant, or after the backend was closed
 	eventDropped               // a watch or subscription leaves the event out
 	eventRepeated              // it delivers the event twice
 	faultCount
@@ -30,14 +34,14 @@ const replicaAnswers = 4
 func (f fault) String() string {
 	return [...]string{
 		"lost", "answer-lost", "refused", "twice", "copy-refused", "late-copy", "after-next", "after-release", "at-the-end",
-		"replica", "silence", "dropped", "repeated",
+		"replica", "silence", "after-grant", "slow", "slow-refused", "slow-answer", "dropped", "repeated",
 	}[f]
 }
 
 // A kind says which faults can happen to a request or an event.
 type kind struct{ event, readOnly, hasReplica, hasRefusal, refusesCopy, inProcess bool }
 
-func (k kind) faults() []fault {
+func (k kind) faults(s setting) []fault {
 	if k.event {
 		return []fault{eventDropped, eventRepeated}
 	}
@@ -57,7 +61,32 @@ func (k kind) faults() []fault {
 	if k.hasReplica {
 		faults = append(faults, replica)
 	}
+	if s.travels() {
+		faults = append(faults, slowAnswer)
+	}
+	if s.travels() && !k.readOnly {
+		faults = append(faults, afterGrant, slow)
+	}
+	if s.travels() && k.hasRefusal {
+		faults = append(faults, slowRefused)
+	}
 	return faults
+}
+
+// hasTwin reports whether a claim that travels meets another fault that is much like f.
+func (k kind) hasTwin(f fault) bool {
+	switch f {
+	case silence: // slowAnswer
+	case refused: // slowRefused
+	case afterNext: // afterGrant
+	case atTheEnd: // afterRelease
+	case twice: // answerLost, after which the caller sends the copy
+	case requestLost: // afterRelease for a write, and slowRefused for a read
+		return !k.readOnly || k.hasRefusal
+	default:
+		return false
+	}
+	return true
 }
 
 // A point names one request or event of a play. Requests are numbered for each step and name, so a

@@ -8,7 +8,12 @@
 // Each play must keep the promises: no two holders, rising tokens, no false and no hidden loss,
 // no false refusal, and the key becomes free before any TTL has passed. No verdict depends on
 // chance or on time. The only time limit ends a play that hangs.
+// After each request that may have changed the store, the store must have every grant that was told.
 //
+// In further scenarios the claim travels: its calls go in turn through two backends, as through two
+// pawl serve. A backend that has had a fault is closed and opened again.
+//
+// On a real store those scenarios leave out some faults, unless PAWL_FAULTS is all or pairs.
 // With PAWL_FAULTS=pairs the suite also plays a second fault at each of the next requests.
 package faulttest
 
@@ -34,14 +39,21 @@ type Connect func(t *testing.T, in *Injector) driver.Backend
 
 // Run plays the suite on a real store. Up to atOnce plays run at a time, each with a client of its
 // own. Many plays only wait for a timeout of that client, so use 32 or more if the store allows it.
-func Run(t *testing.T, atOnce int, connect Connect) {
+func Run(t *testing.T, atOnce int, connect Connect) { runReal(t, atOnce, connect, false) }
+
+// RunTravel is like [Run], but plays only the scenarios in which the claim travels, with all faults.
+func RunTravel(t *testing.T, atOnce int, connect Connect) { runReal(t, atOnce, connect, true) }
+
+func runReal(t *testing.T, atOnce int, connect Connect, onlyTravel bool) {
 	others := connect(t, nil)
 	defer others.Close()
 	var closing sync.WaitGroup
 	defer closing.Wait()
-	newSuite(atOnce, others.Traits(), func(t *testing.T, p *play) {
-		p.run(t, connect(t, p.injector), others, closing.Go)
-	}).run(t)
+	s := newSuite(atOnce, others.Traits(), func(t *testing.T, p *play) {
+		p.run(t, connect, others, closing.Go)
+	})
+	s.onlyTravel, s.lean = onlyTravel, !onlyTravel && os.Getenv("PAWL_FAULTS") == ""
+	s.run(t)
 }
 
 // RunVirtual plays the suite on a store in this process. Each play has a bubble of
@@ -59,7 +71,8 @@ func RunVirtual(t *testing.T, open func(t *testing.T) Connect) {
 			others := connect(t, nil)
 			defer outlastTimers()
 			defer others.Close()
-			p.run(t, connect(t, p.injector), others, func(closeClients func()) { closeClients() })
+			p.virtual = true
+			p.run(t, connect, others, func(closeClients func()) { closeClients() })
 		})
 	}).run(t)
 }
@@ -82,11 +95,13 @@ const (
 
 // A suite is one run of all plays on one store.
 type suite struct {
-	traits  driver.Traits
-	perform func(*testing.T, *play)
-	pairs   bool
-	prefix  string        // of all keys
-	places  chan struct{} // has a value for each play under way
+	traits     driver.Traits
+	perform    func(*testing.T, *play)
+	pairs      bool
+	onlyTravel bool
+	lean       bool          // a claim that travels gets no fault that has a near twin
+	prefix     string        // of all keys
+	places     chan struct{} // has a value for each play under way
 
 	plays, failures atomic.Int64
 	planned, struck [faultCount]atomic.Int64
@@ -105,7 +120,10 @@ func (s *suite) run(t *testing.T) {
 		if sc.needs != nil && !sc.needs(s.traits) {
 			continue
 		}
-		for _, setting := range []setting{idle, busy, crowd} {
+		for _, setting := range sc.settings() {
+			if s.onlyTravel && !setting.travels() {
+				continue
+			}
 			all.Go(func() {
 				t.Run(fmt.Sprint(sc.name, "/", setting), func(t *testing.T) { s.runScenario(t, sc, setting) })
 			})
@@ -141,7 +159,10 @@ func (s *suite) runStrikes(t *testing.T, sc scenario, setting setting, before []
 	var all sync.WaitGroup
 	defer all.Wait()
 	for _, at := range points {
-		for _, f := range at.kind.faults() {
+		for _, f := range at.kind.faults(setting) {
+			if s.lean && setting.travels() && at.kind.hasTwin(f) {
+				continue
+			}
 			plan := append(slices.Clone(before), strike{at, f})
 			all.Go(func() {
 				var next []point

@@ -127,7 +127,7 @@ func TestATryMayFindTheStoreBlocked(t *testing.T) {
 			b := faulttest.InProcess(memory.New(s), in)
 			var asked sync.Map
 			return &backendtest.Faulty{Backend: b, OnAcquire: func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
-				if _, again := asked.LoadOrStore(c.ID, true); !again && !c.Queue {
+				if _, again := asked.LoadOrStore(c.ID, true); !again && !c.Queue && !c.Downgrade {
 					deadline, _ := ctx.Deadline()
 					time.Sleep(time.Until(deadline) / 3 * 2)
 					return driver.Grant{}, &driver.HeldError{Left: -1}

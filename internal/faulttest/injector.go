@@ -42,7 +42,8 @@ type Request[T any] struct {
 
 // An Injector stands between one client and the store. A nil Injector lets everything pass.
 type Injector struct {
-	plan []strike
+	plan    []strike
+	stalled chan struct{} // gets a value when a stall begins
 
 	mu         sync.Mutex
 	over       chan struct{}      // closed at the end of the play
@@ -54,6 +55,9 @@ type Injector struct {
 	doubtful   bool               // a request was withheld
 	replica    int                // how many more requests the replica answers
 	streams    []*Stream
+	stalling   []stall
+	check      func(after string) // judges the store; nil before the play begins
+	reboot     func()             // nil if a restart is no reboot
 	snapshots  []func(key string)
 	interleave []func() // other work of the client: one runs before each request after a strike
 	aside      int      // how much of that work runs now; its requests get no numbers
@@ -80,6 +84,9 @@ func Send[T any](ctx context.Context, in *Injector, r Request[T]) (T, error) {
 		if f == replica {
 			return r.Replica(ctx)
 		}
+		if !r.ReadOnly {
+			defer in.delivered(r.Name)
+		}
 		return r.Do(ctx)
 	}
 	doLate := func() {
@@ -103,7 +110,14 @@ func Send[T any](ctx context.Context, in *Injector, r Request[T]) (T, error) {
 		return none, r.Refusal
 	case lateCopy:
 		defer in.withhold(afterRelease, doLate)
-	case afterNext, afterRelease, atTheEnd:
+	case slow:
+		in.stall(f, r.Name)
+	case slowRefused:
+		in.stall(f, r.Name)
+		return none, r.Refusal
+	case slowAnswer:
+		defer in.stall(f, r.Name)
+	case afterNext, afterGrant, afterRelease, atTheEnd:
 		in.withhold(f, doLate)
 		return none, ErrBroken
 	case silence:
@@ -127,6 +141,14 @@ func (in *Injector) OnSnapshot(f func(key string)) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.snapshots = append(in.snapshots, f)
+}
+
+// OnRestart has reboot called when a backend was closed after a fault, before the next one is opened.
+// No call is under way then. It replaces an earlier function.
+func (in *Injector) OnRestart(reboot func()) {
+	if in != nil {
+		in.change(func() { in.reboot = reboot })
+	}
 }
 
 // A Stream is a watch or a subscription.
@@ -227,6 +249,33 @@ func (in *Injector) withhold(until fault, request func()) {
 	in.change(func() { in.withheld[until], in.doubtful = append(in.withheld[until], request), true })
 }
 
+// withholds reports whether a late request waits for that moment.
+func (in *Injector) withholds(until fault) (some bool) {
+	in.change(func() { some = len(in.withheld[until]) > 0 })
+	return some
+}
+
+// delivered lets the play judge the store after a request.
+func (in *Injector) delivered(name string) {
+	var check func(string)
+	if in.change(func() { check = in.check }); check != nil {
+		check("the request " + name)
+	}
+}
+
+func (in *Injector) restarted() {
+	var reboot func()
+	if in.change(func() { reboot = in.reboot }); reboot != nil {
+		in.logf("the machine reboots")
+		reboot()
+	}
+}
+
+func (in *Injector) awaitsFirstStrike() (awaits bool) {
+	in.change(func() { awaits = len(in.plan) > 0 && in.strikes == 0 })
+	return awaits
+}
+
 // deliverWithheld lets the late requests of these faults arrive.
 func (in *Injector) deliverWithheld(faults ...fault) {
 	var late []func()
@@ -262,6 +311,9 @@ func (in *Injector) runInterleaved() {
 
 // snapshot lets the replica catch up.
 func (in *Injector) snapshot(key string) {
+	if !in.plans(replica) {
+		return
+	}
 	var all []func(string)
 	in.change(func() { all = slices.Clone(in.snapshots) })
 	for _, f := range all {

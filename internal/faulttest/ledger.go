@@ -2,6 +2,7 @@ package faulttest
 
 import (
 	"fmt"
+	"strings"
 	"sync"
 
 	"github.com/pawlock/pawl"
@@ -19,6 +20,7 @@ type hold struct {
 	err   error
 
 	// These are guarded by the mutex of the ledger.
+	token  uint64
 	writer bool // it asked for all of the key
 	shared bool // readers may hold beside it
 	ended  bool // its holder does not rely on it any more, or somebody forces it
@@ -49,15 +51,15 @@ func (l *ledger) ask(name, key string, writer bool) *hold {
 	return &hold{name: name, key: key, writer: writer, shared: !writer, asked: len(l.grants), decided: make(chan struct{})}
 }
 
-// grant judges the lease of h against all earlier ones.
-func (l *ledger) grant(h *hold) {
+// grant judges the grant of h against all earlier ones.
+func (l *ledger) grant(h *hold, token uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for i, old := range l.grants {
 		if old.key != h.key {
 			continue
 		}
-		token, oldToken := h.lease.Token().Number, old.lease.Token().Number
+		oldToken := old.token
 		if !old.ended && !(old.shared && h.shared) {
 			l.findings = append(l.findings, fmt.Sprintf("two holders: %s has got the key, and %s still has it", h.name, old.name))
 		}
@@ -67,7 +69,7 @@ func (l *ledger) grant(h *hold) {
 			l.findings = append(l.findings, fmt.Sprintf("tokens don't rise: %s has got %d after %s got %d", h.name, token, old.name, oldToken))
 		}
 	}
-	l.grants = append(l.grants, h)
+	h.token, l.grants = token, append(l.grants, h)
 }
 
 // end notes that h is over, and reports whether that is news.
@@ -85,12 +87,15 @@ func (l *ledger) share(h *hold) {
 	h.shared = true
 }
 
-// found returns the first broken promise, or "".
+func (l *ledger) report(finding string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.findings = append(l.findings, finding)
+}
+
+// found returns the broken promises, or "".
 func (l *ledger) found() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.findings) == 0 {
-		return ""
-	}
-	return l.findings[0]
+	return strings.Join(l.findings, "\n")
 }

@@ -20,6 +20,12 @@ const (
 	// callLimit is how long a caller waits for a renewal, a downgrade or a force. Then it calls again.
 	callLimit = 3 * time.Second
 
+	// attemptLimit is how long pawl serve gives an acquire.
+	attemptLimit = 5 * time.Second
+
+	// shortTTL is for a claim that shall run out, if the store allows it.
+	shortTTL = 100 * time.Millisecond
+
 	// A store may count a transaction as a holder without a name, once it has waited so long for it.
 	// In SQLite that can be a write of any other play.
 	blockedAfter = 3 * time.Second
@@ -27,6 +33,7 @@ const (
 	// These decide only the order of events, and no verdict.
 	quietTime       = 5 * time.Millisecond   // without traffic, after which the clients count as settled
 	wakeEvery       = 200 * time.Millisecond // of waiting in vain, after which one waiter asks again
+	stallLimit      = 500 * time.Millisecond // for a slow request or answer
 	interleaveLimit = time.Second            // for other work, which may have to wait for the request that it delays
 )
 
@@ -37,7 +44,13 @@ const (
 	idle  setting = "idle"  // it has never sent a request
 	busy  setting = "busy"  // it has just used the key, holds a second one, and locks more after a fault
 	crowd setting = "crowd" // it has many readers that wait for the key, with a writer among them
+
+	travel setting = "travel" // its calls go in turn through two backends, and one that has had a fault is restarted
+	sticky setting = "sticky" // the same stories, but all calls come to one backend, which stays
 )
+
+// travels reports whether the holder is another process than the one that talks to the store.
+func (s setting) travels() bool { return s == travel || s == sticky }
 
 // A play is one scenario in one setting, with one plan of faults, on a key of its own.
 type play struct {
@@ -45,6 +58,7 @@ type play struct {
 	setting  setting
 	key      string
 	injector *Injector
+	virtual  bool // its time
 
 	t       *testing.T
 	ctx     context.Context // ends with the play
@@ -55,8 +69,13 @@ type play struct {
 	others  driver.Backend // of the rival
 	calls   calls
 	ledger  ledger
+	told    toldGrants
 	queue   []*hold        // those that were not served yet, in order of arrival
 	running sync.WaitGroup // calls of Acquire
+
+	connect     Connect
+	balancer    *balancer // nil unless the claim travels
+	localHolder bool      // the holder would end with its backend, so no backend is restarted now
 
 	mu        sync.Mutex
 	otherKeys []*hold // of a busy subject; guarded by mu
@@ -69,16 +88,23 @@ type actor struct {
 }
 
 // run performs the play. Closing the clients may take seconds, so it is left to later.
-func (p *play) run(t *testing.T, subject, others driver.Backend, later func(func())) {
-	defer subject.Close()
+func (p *play) run(t *testing.T, connect Connect, others driver.Backend, later func(func())) {
 	ctx, cancel := context.WithCancel(t.Context())
-	p.t, p.ctx, p.traits = t, ctx, subject.Traits()
+	p.t, p.ctx, p.connect, p.others = t, ctx, connect, others
+	subject := p.openSubject()
+	if p.traits = subject.Traits(); p.setting.travels() {
+		p.balancer = p.newBalancer(subject)
+		subject = p.balancer
+	}
+	defer subject.Close()
+	p.told.released = make(map[string]bool)
 	p.calls.told, p.calls.waiting = make(map[string]bool), make(chan struct{}, 1)
-	p.injector.change(func() { p.injector.over = make(chan struct{}) })
+	p.injector.change(func() { // in virtual time, the channels must be made in the bubble
+		p.injector.over, p.injector.stalled, p.injector.check = make(chan struct{}), make(chan struct{}), p.checkGrants
+	})
 	p.ttl, p.ledger.fencing = min(longTTL, cmp.Or(p.traits.MaxTTL, longTTL)), p.traits.Fencing
-	p.subject = p.newActor("the subject", countedBackend{subject, &p.calls, p.injector})
-	p.others = others
-	p.rival = p.newActor("a rival", countedBackend{others, &p.calls, nil})
+	p.subject = p.newActor("the subject", subject)
+	p.rival = p.newActor("a rival", countedBackend{others, p, &p.calls, nil})
 	defer func() {
 		p.injector.change(func() { p.injector.step = ""; close(p.injector.over) })
 		cancel()
@@ -96,6 +122,12 @@ func (p *play) run(t *testing.T, subject, others driver.Backend, later func(func
 	p.scenario.story(p)
 	p.finish()
 }
+
+func (p *play) openSubject() driver.Backend {
+	return countedBackend{p.connect(p.t, p.injector), p, &p.calls, p.injector}
+}
+
+func (p *play) onQuorum() bool { return p.traits.Name == "quorum" }
 
 func (p *play) newActor(name string, b driver.Backend) actor {
 	observer := &pawl.Observer{Waiting: func(_ string, held *pawl.HeldError) {
@@ -136,7 +168,7 @@ func (p *play) lockOtherKey(name string) *hold {
 // finish checks that the key becomes free, and that the last late requests harm nobody.
 func (p *play) finish() {
 	p.serveQueue()
-	p.injector.deliverWithheld(afterNext, afterRelease)
+	p.injector.deliverWithheld(afterNext, afterGrant, afterRelease)
 	next := p.acquire(p.rival, writer)
 	p.injector.deliverWithheld(atTheEnd)
 	p.release(next)
@@ -159,8 +191,12 @@ func (p *play) step(name string, f func()) {
 	p.settle()
 	p.injector.change(func() { p.injector.step = name })
 	f()
+	p.injector.endStalls()
 	p.settle()
 	p.injector.change(func() { p.injector.step, p.injector.replica = "", 0 })
+	p.injector.endStalls() // of requests in the background
+	p.restartStruck()
+	p.checkGrants("the step " + name)
 }
 
 // settle gives the clients a moment for their work in the background, such as opening a watch.

@@ -14,6 +14,7 @@ type scenario struct {
 	name  string
 	story func(*play)
 	needs func(driver.Traits) bool // nil if every store can play it
+	only  []setting                // nil for idle, busy and crowd
 }
 
 var scenarios = []scenario{
@@ -27,6 +28,22 @@ var scenarios = []scenario{
 	{name: "renew-after-force", story: renewAfterForce},
 	{name: "release-after-force", story: releaseAfterForce},
 	{name: "once", story: once},
+
+	{name: "repeated-acquire", story: repeatedAcquire, only: []setting{travel, sticky}},
+	{name: "repeated-release", story: repeatedRelease, only: []setting{travel}},
+	{name: "repeated-wait", story: repeatedWait, only: []setting{travel, sticky}},
+	{name: "repeated-try", story: repeatedTry, only: []setting{travel, sticky}},
+	{name: "expired-id", story: expiredID, only: []setting{travel}},
+	{name: "detach", story: detachAndResume, only: []setting{travel}},
+	{name: "old-handle", story: oldHandle, only: []setting{travel}, needs: func(t driver.Traits) bool { return t.Downgrade }},
+	{name: "period", story: period, only: []setting{travel}},
+}
+
+func (sc scenario) settings() []setting {
+	if sc.only != nil {
+		return sc.only
+	}
+	return []setting{idle, busy, crowd}
 }
 
 // crowdReaders is one more than a store needs to take its shortcuts for a crowd. So the last reader
@@ -179,7 +196,12 @@ func once(p *play) {
 	p.enqueueOthers()
 	// The ledger does not hear of the release, so each grant from now on is a second holder.
 	p.step("end", func() { p.keep(h, "releases", h.lease.Release) })
-	p.injector.deliverWithheld(afterNext, afterRelease)
+	p.endPeriod(h)
+}
+
+// endPeriod lets a rival try the job of h, and then end its period by force.
+func (p *play) endPeriod(h *hold) {
+	p.injector.deliverWithheld(afterNext, afterGrant, afterRelease)
 	_ = p.insist("a rival tries the same job", func(context.Context) error {
 		return p.try("a rival's run", p.rival.Once(p.key, p.ttl).Lock(), writer).err
 	})

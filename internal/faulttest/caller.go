@@ -1,0 +1,124 @@
+package faulttest
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/pawlock/pawl/driver"
+)
+
+// A caller holds a claim as a caller of pawl serve does. It repeats a request with the same ID, and
+// nobody withdraws its claim. Its handle never changes, so each request names the first grant.
+type caller struct {
+	*play
+	claim driver.Claim // without a grant
+	grant driver.Grant
+	hold  *hold // nil while it has no grant
+}
+
+func (p *play) newCaller() *caller {
+	const label = "the caller"
+	return &caller{play: p, claim: driver.Claim{
+		Key: p.key, ID: driver.NewIdentity(label).Next(), Label: label, Weight: 1, Capacity: 1, TTL: p.ttl, Block: 1, Persist: true,
+	}}
+}
+
+// handle returns the claim with its grant.
+func (c *caller) handle() driver.Claim {
+	claim := c.claim
+	claim.Grant = c.grant
+	return claim
+}
+
+// sendAcquire makes one attempt, and judges its grant.
+func (c *caller) sendAcquire(ctx context.Context) error {
+	h := c.ledger.ask(c.claim.Label, c.key, true)
+	g, err := c.balancer.Acquire(ctx, c.claim)
+	if err != nil && c.onQuorum() && !errors.Is(err, driver.ErrLost) {
+		// Only the backend that has made a grant can repeat it. So the caller takes the answer of any copy.
+		told := c.told.valid()
+		if i := slices.IndexFunc(told, func(g toldGrant) bool { return g.claim.ID == c.claim.ID }); i >= 0 {
+			g, err = told[i].claim.Grant, nil
+		}
+	}
+	switch {
+	case err != nil:
+	case c.hold == nil:
+		c.injector.logf("the caller holds with the token %d", g.Token)
+		c.hold, c.grant = h, g
+		c.ledger.grant(h, g.Token)
+	case g.Token != c.grant.Token:
+		c.t.Fatalf("a hidden loss: the caller holds with the token %d, and a repeat of its acquire gets %d", c.grant.Token, g.Token)
+	}
+	return err
+}
+
+func (c *caller) sendRenewal(ctx context.Context) error {
+	_, err := c.balancer.Renew(ctx, c.handle())
+	return err
+}
+
+func (c *caller) sendRelease(ctx context.Context) error { return c.balancer.Release(ctx, c.handle()) }
+
+// askFree asks for a key that nobody else has. It returns nil or a loss.
+func (c *caller) askFree() error {
+	for end := time.Now().Add(hangLimit); ; time.Sleep(wakeEvery) {
+		began := time.Now()
+		err := c.insist("the caller asks", func(context.Context) error {
+			ctx, cancel := context.WithTimeout(c.ctx, attemptLimit)
+			defer cancel()
+			return c.sendAcquire(ctx)
+		})
+		if !errors.Is(err, driver.ErrHeld) {
+			return err
+		}
+		if !blocked(err, began) && (c.hold != nil || !c.inDoubt()) || time.Now().After(end) {
+			c.t.Fatalf("a false refusal: nobody else has the key, and the caller gets %v", err)
+		}
+	}
+}
+
+// get acquires a key that nobody else has, or repeats that.
+func (c *caller) get() {
+	if err := c.askFree(); err != nil {
+		c.t.Fatalf("a false loss: the caller asks, and gets %v", err)
+	}
+}
+
+// join asks for a place behind a rival.
+func (c *caller) join() {
+	c.claim.Queue = true
+	if err := c.insist("the caller joins the queue", c.sendAcquire); !errors.Is(err, driver.ErrHeld) {
+		c.t.Fatalf("a false loss: the caller joins the queue, and gets %v", err)
+	}
+}
+
+func (c *caller) renew() { c.keep(c.hold, "renews", c.sendRenewal) }
+
+// giveBack releases the key. Only after an unknown outcome may the claim be gone already.
+func (c *caller) giveBack() {
+	c.ledger.end(c.hold)
+	unknown := false
+	c.keep(c.hold, "releases", func(ctx context.Context) error {
+		err := c.sendRelease(ctx)
+		if unknown && errors.Is(err, driver.ErrLost) {
+			return nil
+		}
+		unknown = unknown || !errors.Is(err, driver.ErrRefused)
+		return err
+	})
+}
+
+// expire lets the claim run out soon. On the real clock, the renewal itself may outlast it.
+func (c *caller) expire() {
+	c.ledger.end(c.hold)
+	short := c.handle()
+	short.TTL = max(c.traits.MinTTL, shortTTL)
+	_ = c.insist("the caller lets its claim run out", func(ctx context.Context) error {
+		_, err := c.balancer.Renew(ctx, short)
+		return err
+	})
+	time.Sleep(short.TTL)
+}

@@ -1,0 +1,150 @@
+package faulttest
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/pawlock/pawl/driver"
+)
+
+// A toldGrant is a grant that a backend has returned. Its holder may rely on it.
+type toldGrant struct {
+	claim driver.Claim // with the grant
+	units int          // the store must count at least so many
+	until time.Time
+}
+
+// toldGrants are those of one play for which nobody has sent a release or a force.
+type toldGrants struct {
+	mu       sync.Mutex
+	grants   []toldGrant
+	released map[string]bool // by ID
+}
+
+// tell notes the answer g to a request for c that began at sent.
+func (t *toldGrants) tell(c driver.Claim, g driver.Grant, sent time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	c.Grant = g
+	switch i, until := t.index(c), sent.Add(g.TTL); {
+	case t.released[c.ID]: // the release has overtaken this answer
+	case i < 0:
+		t.grants = append(t.grants, toldGrant{c, c.Units(), until})
+	case until.After(t.grants[i].until):
+		t.grants[i].until = until
+	}
+}
+
+// index is called with mu held.
+func (t *toldGrants) index(c driver.Claim) int {
+	return slices.IndexFunc(t.grants, func(g toldGrant) bool { return g.claim.ID == c.ID && g.claim.Grant.Token == c.Grant.Token })
+}
+
+// limit notes that a request is about to ask for only so much time and so many units.
+func (t *toldGrants) limit(id string, d time.Duration, units int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for i := range t.grants {
+		if g := &t.grants[i]; g.claim.ID == id {
+			if g.units = min(g.units, units); time.Until(g.until) > d {
+				g.until = time.Now().Add(d)
+			}
+		}
+	}
+}
+
+// release notes that a request is about to end the claim id after keep.
+func (t *toldGrants) release(id string, keep time.Duration) {
+	t.mu.Lock()
+	t.released[id] = true
+	t.mu.Unlock()
+	t.limit(id, keep, driver.Unlimited)
+}
+
+// valid returns the grants whose time is not over.
+func (t *toldGrants) valid() []toldGrant {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.grants = slices.DeleteFunc(t.grants, func(g toldGrant) bool { return time.Until(g.until) <= 0 })
+	return slices.Clone(t.grants)
+}
+
+// still returns what is left of g. It does not count renewals since g was read.
+func (t *toldGrants) still(g toldGrant) (_ toldGrant, valid bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	i := t.index(g.claim)
+	if i < 0 {
+		return g, false
+	}
+	if g.units = t.grants[i].units; t.grants[i].until.Before(g.until) {
+		g.until = t.grants[i].until
+	}
+	return g, time.Until(g.until) > 0
+}
+
+// checkGrants checks that the store has every grant that was told. Any goroutine may call it. Up to
+// its first fault a play repeats the play without faults, which has made the same checks.
+func (p *play) checkGrants(after string) {
+	if p.injector.awaitsFirstStrike() || p.ledger.found() != "" {
+		return
+	}
+	byKey := make(map[string][]toldGrant)
+	for _, g := range p.told.valid() {
+		byKey[g.claim.Key] = append(byKey[g.claim.Key], g)
+	}
+	for _, grants := range byKey {
+		// In etcd each claim that is shown costs a request. So only a second look has room for
+		// holders that have not heard of their grants.
+		if p.missing(grants, len(grants)) == "" {
+			continue
+		}
+		if finding := p.missing(grants, 4*crowdReaders); finding != "" {
+			p.injector.logf("a grant is broken here")
+			p.ledger.report(fmt.Sprintf("a broken grant: after %s, %s", after, finding))
+		}
+	}
+}
+
+// missing looks at the first claims of a key, and returns what they lack of its grants, or "".
+func (p *play) missing(grants []toldGrant, limit int) string {
+	state, err := p.inspect(grants[0].claim.Key, limit)
+	switch {
+	case p.ctx.Err() != nil:
+		return ""
+	case err != nil:
+		return fmt.Sprint("the key can't be read: ", err)
+	}
+	for _, g := range grants {
+		g, valid := p.told.still(g) // its release may have begun during the look
+		id, token := g.claim.ID, g.claim.Grant.Token
+		i := slices.IndexFunc(state.Holders, func(h driver.Holder) bool {
+			return h.Held && h.ID == id && (h.Grant.Token == token || p.onQuorum()) // each node has a number of its own
+		})
+		switch {
+		case !valid:
+		case i < 0:
+			return fmt.Sprintf("%s was told the token %d, and the store has only %s", id, token, claims(state))
+		case state.Holders[i].Units() < g.units:
+			return fmt.Sprintf("%s was told %d units, and the store counts only %d", id, g.units, state.Holders[i].Units())
+		case p.virtual && state.Holders[i].Left+time.Nanosecond < time.Until(g.until): // objects show a nanosecond less
+			return fmt.Sprintf("%s may rely on %v more, and the store keeps it for only %v", id, time.Until(g.until), state.Holders[i].Left)
+		}
+	}
+	return ""
+}
+
+// inspect reads a key without faults, however slow the store is.
+func (p *play) inspect(key string, limit int) (driver.State, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), hangLimit)
+	defer cancel()
+	for ; p.ctx.Err() == nil; time.Sleep(quietTime) {
+		if state, err := p.others.Inspect(ctx, key, limit); err == nil || ctx.Err() != nil {
+			return state, err
+		}
+	}
+	return driver.State{}, p.ctx.Err()
+}
