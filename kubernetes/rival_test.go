@@ -163,6 +163,29 @@ func TestANewProcessFindsClientGoDead(t *testing.T) {
 	})
 }
 
+// One manager has named the holder long ago, and another renews. The holder's clock is behind, so
+// only the server's date of that renewal shows that it lives.
+func TestTheLatestManagerSaysWhenClientGoHasRenewed(t *testing.T) {
+	for place := range 2 {
+		synctest.Test(t, func(t *testing.T) {
+			s := newServer()
+			(&rival{server: s, id: "go", ahead: -time.Hour}).try()
+			manager := func(field string, ago time.Duration) object {
+				return object{"time": s.now().Add(-ago).Format(time.RFC3339), "fieldsV1": object{"f:spec": object{field: object{}}}}
+			}
+			managers := make([]object, 2)
+			managers[place], managers[1-place] = manager("f:renewTime", 0), manager("f:holderIdentity", time.Hour)
+			s.leases["k"] = merge(s.leases["k"], object{"metadata": object{"managedFields": managers}})
+
+			if _, err := open(t, s).Acquire(t.Context(), mutex("k", time.Minute)); !errors.Is(err, driver.ErrHeld) {
+				t.Fatalf("with the renewal in place %d: got %v, want ErrHeld", place, err)
+			}
+			time.Sleep(rivalTTL + 3*time.Second)
+			acquire(t, open(t, s), mutex("k", time.Minute))
+		})
+	}
+}
+
 func TestAReleaseOfClientGoWakesTheWaiter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newServer()

@@ -20,6 +20,14 @@ func kubernetesMutants() []mutant {
 			`case holder == "" && l.Metadata`,
 			`case false && l.Metadata`}},
 			test("TestALateReleaseOfClientGoEndsNoLock")},
+		{"the first manager of a Lease says when it was renewed", lease, []change{{
+			"m.Time.After(f.Date)",
+			"f.Date.IsZero()"}},
+			test("TestTheLatestManagerSaysWhenClientGoHasRenewed")},
+		{"the last manager in the list says when a Lease was renewed", lease, []change{{
+			" && m.Time.After(f.Date)",
+			""}},
+			test("TestTheLatestManagerSaysWhenClientGoHasRenewed")},
 		{"a waiter overwrites the spec of client-go", lease, []change{{
 			"if c.Foreign {",
 			"if false {"}},
