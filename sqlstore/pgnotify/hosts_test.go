@@ -2,45 +2,223 @@ package pgnotify
 
 import (
 	"context"
+	sqldriver "database/sql/driver"
 	"errors"
-	"net"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/sqlcheck"
 	"github.com/pawlock/pawl/internal/synctest"
-	"github.com/pawlock/pawl/storeurl"
+	"github.com/pawlock/pawl/internal/workers"
 )
 
-// If the URL accepts a standby, only the order of the hosts leads to the primary.
-func TestASlowHostIsOvertakenOnlyByAPrimary(t *testing.T) {
-	const slow = time.Second
-	for query, want := range map[string]time.Duration{
-		"":                              nextHost,
-		"&target_session_attrs=primary": nextHost,
-		"&target_session_attrs=any":     slow,
+const (
+	connectTime = 2 * time.Second
+	ms          = time.Millisecond
+)
+
+// A fakeHost answers each connection in the same way.
+type fakeHost struct {
+	server server
+	err    error
+	delay  time.Duration
+}
+
+func (f fakeHost) after(d time.Duration) fakeHost { f.delay = d; return f }
+
+var (
+	primary   = fakeHost{server: server{"primary", "1", "00000009"}}
+	restarted = fakeHost{server: server{"restarted", "1", "00000009"}}
+	promoted  = fakeHost{server: server{"promoted", "1", "0000000A"}}
+	stranger  = fakeHost{server: server{"stranger", "2", "0000000B"}}
+	discreet  = fakeHost{server: server{started: "discreet"}}
+	standby   = fakeHost{err: pgconn.ErrReadOnlyConnection}
+	down      = fakeHost{err: errors.New("connection refused")}
+	starting  = fakeHost{err: &pgconn.PgError{Code: "57P03"}}
+	crowded   = fakeHost{err: &pgconn.PgError{Code: "53300"}}
+	frozen    = fakeHost{err: context.DeadlineExceeded, delay: connectTime}
+)
+
+type fakeURL struct {
+	*hosts
+	mu          sync.Mutex
+	now         []fakeHost
+	open, dials atomic.Int32
+}
+
+type fakeConn struct {
+	sqldriver.Conn
+	server server
+	open   *atomic.Int32
+}
+
+func (c *fakeConn) Close() error { c.open.Add(-1); return nil }
+
+func newFakeURL(t *testing.T, now ...fakeHost) *fakeURL {
+	u := &fakeURL{hosts: &hosts{limit: time.Minute}, now: now}
+	u.ctx, u.cancel = context.WithCancel(context.Background())
+	for i := range now {
+		u.each = append(u.each, host{fmt.Sprint("h", i), func(ctx context.Context) (sqldriver.Conn, server, error) {
+			u.dials.Add(1)
+			u.mu.Lock()
+			f := u.now[i]
+			u.mu.Unlock()
+			if err := errors.Join(workers.Sleep(ctx, f.delay), f.err); err != nil {
+				return nil, server{}, err
+			}
+			u.open.Add(1)
+			return &fakeConn{server: f.server, open: &u.open}, f.server, nil
+		}})
+	}
+	t.Cleanup(func() {
+		u.Close()
+		if synctest.Wait(); u.open.Load() != 0 {
+			t.Errorf("%d connections are left open", u.open.Load())
+		}
+	})
+	return u
+}
+
+func (u *fakeURL) set(now ...fakeHost) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.now = now
+}
+
+// connect says how a connection ends, and when.
+func (u *fakeURL) connect(ctx context.Context) string {
+	began, got := time.Now(), "failed"
+	switch conn, err := u.Connect(ctx); {
+	case err == nil:
+		got = conn.(*fakeConn).server.started
+		conn.Close()
+	case errors.Is(err, sqlcheck.ErrTwoServers) && driver.Final(err):
+		got = "refused for good"
+	case errors.Is(err, sqlcheck.ErrTwoServers):
+		got = "refused"
+	}
+	return fmt.Sprint(got, " after ", time.Since(began))
+}
+
+func TestWhichHostGetsAConnection(t *testing.T) {
+	type url = []fakeHost
+	for name, c := range map[string]struct {
+		before []url // the client has lived through these
+		now    url
+		want   string
+	}{
+		"a standby first":               {nil, url{standby, starting, down, primary}, "primary after 0s"},
+		"a frozen host first":           {nil, url{frozen, frozen, primary}, "primary after 2s"},
+		"a frozen host last":            {nil, url{primary, frozen}, "primary after 750ms"},
+		"two names":                     {nil, url{primary.after(ms), primary}, "primary after 1ms"},
+		"two writers, the first slow":   {nil, url{primary.after(1999 * ms), stranger}, "refused for good after 1.999s"},
+		"two writers, the second slow":  {nil, url{primary, stranger.after(500 * ms)}, "refused for good after 500ms"},
+		"a split brain":                 {nil, url{primary, standby, promoted}, "refused for good after 0s"},
+		"a copy of the data":            {nil, url{primary, restarted}, "refused for good after 0s"},
+		"a full host first":             {nil, url{crowded, stranger}, "failed after 0s"},
+		"a full host last":              {nil, url{primary, crowded}, "primary after 0s"},
+		"no writer":                     {nil, url{standby, frozen}, "failed after 2s"},
+		"the standby freezes":           {[]url{{standby, primary}}, url{frozen, primary}, "primary after 0s"},
+		"a restart":                     {[]url{{standby, primary}}, url{frozen, restarted}, "restarted after 0s"},
+		"one of two names freezes":      {[]url{{primary, down}}, url{frozen, primary}, "primary after 200ms"},
+		"a failover":                    {[]url{{standby, primary, standby}}, url{frozen, frozen, promoted}, "promoted after 200ms"},
+		"a switchover":                  {[]url{{standby, primary, standby}}, url{frozen, standby, promoted}, "promoted after 0s"},
+		"a successor that tells little": {[]url{{primary, standby}}, url{frozen, discreet}, "discreet after 2s"},
+		"a copy beside a full server":   {[]url{{primary, down}}, url{crowded, restarted}, "failed after 0s"},
+		"a stranger takes over":         {[]url{{primary, down}}, url{frozen, stranger}, "refused after 2s"},
+		"the former primary returns":    {[]url{{down, promoted}}, url{primary, down}, "refused after 0s"},
+		"the server is replaced":        {[]url{{primary, standby}}, url{stranger, standby}, "stranger after 0s"},
+		"it is replaced beside another": {[]url{{primary, down}}, url{stranger, primary}, "refused for good after 0s"},
+		"a stranger comes up":           {[]url{{down, primary}, {stranger.after(ms), primary}}, url{stranger.after(ms), primary}, "refused for good after 1ms"},
+		"a promotion beside it":         {[]url{{primary, standby}, {primary, promoted}}, url{primary, promoted}, "refused after 0s"},
+		"the stranger freezes":          {[]url{{primary, stranger}}, url{primary, frozen}, "refused for good after 2s"},
+		"the stranger is full":          {[]url{{primary, stranger}}, url{primary, crowded}, "refused for good after 0s"},
+		"the stranger is stopped":       {[]url{{primary, stranger}}, url{primary, down}, "primary after 0s"},
+		"the former primary is cut off": {[]url{{primary, promoted}}, url{frozen, promoted}, "promoted after 2s"},
+		"a promotion is taken back":     {[]url{{primary, standby}, {primary.after(ms), promoted}}, url{primary, standby}, "primary after 0s"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				u := newFakeURL(t, c.now...)
+				for _, hosts := range c.before {
+					u.set(hosts...)
+					u.connect(t.Context())
+					time.Sleep(askAgain + time.Second)
+				}
+				u.set(c.now...)
+				if got := u.connect(t.Context()); got != c.want {
+					t.Errorf("got %s, want %s", got, c.want)
+				}
+			})
+		})
+	}
+}
+
+func TestShortRequestsGetPastAFrozenHostAfterItsTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		u := newFakeURL(t, frozen, primary)
+		for _, want := range []string{"failed after 700ms", "failed after 700ms", "failed after 700ms", "primary after 0s"} {
+			ctx, cancel := context.WithTimeout(t.Context(), 700*ms)
+			defer cancel()
+			if got := u.connect(ctx); got != want {
+				t.Fatalf("got %s, want %s", got, want)
+			}
+		}
+		if dials := u.dials.Load(); dials != 7 {
+			t.Errorf("got %d connections, want two for each of three rounds, and then one", dials)
+		}
+	})
+}
+
+func TestOpenConnectionsEndWithTheChoiceOfTheirServer(t *testing.T) {
+	for name, c := range map[string]struct {
+		first, then []fakeHost
+		after       time.Duration
+	}{
+		"a late answer":  {[]fakeHost{primary, stranger.after(time.Second)}, []fakeHost{primary, stranger}, time.Second},
+		"a split brain":  {[]fakeHost{primary, standby}, []fakeHost{primary, promoted}, askAgain},
+		"a new location": {[]fakeHost{primary, standby}, []fakeHost{down, promoted}, askAgain},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			u, err := storeurl.Parse("postgres://u@127.0.0.1:1,127.0.0.1:2/d?sslmode=disable"+query, Opener())
-			if err != nil {
-				t.Fatal(err)
-			}
-			start, second := time.Now(), time.Duration(-1)
-			u.Dial = func(_ context.Context, _, addr string) (net.Conn, error) {
-				if addr == "127.0.0.1:1" {
-					time.Sleep(slow)
-				} else {
-					second = time.Since(start)
-				}
-				return nil, errors.New("no server")
-			}
-			db, err := dialURL(u)
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer db.Close()
-			if err := db.Ping(); err == nil || second != want {
-				t.Errorf("%q: the second host was tried after %v, want %v (%v)", query, second, want, err)
+			u, end := newFakeURL(t, c.first...), time.Now().Add(c.after)
+			u.connect(t.Context())
+			u.set(c.then...)
+			time.Sleep(time.Until(end) - ms)
+			before := u.choice.allows(primary.server)
+			time.Sleep(2 * ms)
+			if after := u.choice.allows(primary.server); !before || after {
+				t.Errorf("%s: the connections are used before %v: %v, and after it: %v", name, c.after, before, after)
 			}
 		})
 	}
+}
+
+func TestAnOlderRoundEndsNoSplit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		u, older := newFakeURL(t, primary.after(time.Second), down), make(chan string)
+		go func() { older <- u.connect(t.Context()) }()
+		time.Sleep(500 * ms)
+		u.set(primary, stranger)
+		u.connect(t.Context())
+		if got, want := <-older, "refused for good after 1s"; got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	})
+}
+
+func TestTheDoctorWaitsForEveryHost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var unheard []string
+		got := newFakeURL(t, primary, standby, frozen, down).connect(sqlcheck.WithEveryHost(t.Context(), &unheard))
+		if got != "primary after 2s" || !slices.Equal(unheard, []string{"h2", "h3"}) {
+			t.Errorf("got %s without %v, want primary after 2s without h2 and h3", got, unheard)
+		}
+	})
 }

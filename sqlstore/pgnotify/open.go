@@ -106,10 +106,7 @@ func dialURL(u *storeurl.URL) (*sql.DB, error) {
 		}
 		return err
 	})
-	if target := q.Get("target_session_attrs"); target != "read-write" && target != "primary" {
-		return stdlib.OpenDB(*c, refresh), nil // a standby may accept, so the order of the hosts counts
-	}
-	return sql.OpenDB(connector(c, refresh)), nil
+	return sql.OpenDB(connector(c, q.Get("target_session_attrs"), refresh)), nil
 }
 
 // limitFiles refuses a large file that pgx would read whole. A parameter names it, or else

@@ -52,7 +52,7 @@ func sqlMutants() []mutant {
 		return in("dialect.go", "SQLite "+name, from, to, "TestConditionsOfSQLite")
 	}
 	const replica = "TestALaggingReplicaDecidesNothing"
-	return []mutant{
+	return append(hostMutants(), []mutant{
 		{"sqlstore: SQLite repeats a request that has written", "record/repeat.go", []change{{`with %q", err.Error())`, `with %w", doubt.Wrap(err))`}},
 			suite{"test/sqlstore", "TestEveryFaultAtEveryRequestOfSQLite"}},
 		in("busy.go", "SQLite gives up after a lost swap", "!errors.Is(err, errFileLocked) {", "!errors.Is(err, errFileLocked) || !errors.Is(err, driver.ErrRefused) {", "TestSQLiteWaitsForItsFileAfterALostSwap"),
@@ -81,5 +81,5 @@ func sqlMutants() []mutant {
 		sqlite("creates late", "` < ? ON CONFLICT", "` <> ? ON CONFLICT"),
 		sqlite("swaps late", "AND version = ? AND ` + now + ` < ?`", "AND version = ? AND ` + now + ` <> ?`"),
 		sqlite("swaps any version", "WHERE name = ? AND version = ?", "WHERE name = ? AND ? IS NOT NULL"),
-	}
+	}...)
 }

@@ -10,8 +10,6 @@ import (
 	"github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/pawlock/pawl/internal/testserver"
-	"github.com/pawlock/pawl/sqlstore/pgnotify"
-	"github.com/pawlock/pawl/storeurl"
 )
 
 // Package sqlstore tests in virtual time that this is soon enough for a lease.
@@ -52,22 +50,4 @@ func TestRequestsGetPastDeadConnections(t *testing.T) {
 		t.Cleanup(pool.Close)
 		return stdlib.OpenDBFromPool(pool)
 	}))
-}
-
-// The frozen hosts have an hour each, so a client that waits for one fails.
-func TestAFrozenHostOfSeveralStopsNothing(t *testing.T) {
-	t.Parallel()
-	d := postgres(t)
-	frozen := testserver.StartProxy(t, d.addr())
-	frozen.Blackhole()
-	for _, hosts := range []string{frozen.Addr + "," + d.addr(), d.addr() + "," + frozen.Addr} {
-		for _, mode := range []string{"disable", "prefer"} {
-			u, err := storeurl.Parse("postgres://postgres@"+hosts+"/"+d.name+"?connect_timeout=3600&sslmode="+mode, pgnotify.Opener())
-			want(t, "parse", err, nil)
-			b, err := u.Open()
-			want(t, "open", err, nil)
-			want(t, hosts, cycles(t, b, "k"), nil)
-			want(t, "close", b.Close(), nil)
-		}
-	}
 }
