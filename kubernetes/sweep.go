@@ -5,8 +5,10 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -14,13 +16,20 @@ const (
 	sweepEvery = time.Hour
 	sweepTime  = 5 * time.Minute // limits one sweep
 	sweepGrace = time.Second     // for which Close lets a sweep go on, so that short processes sweep too
+
+	// After so many new Leases, the next sweep comes sooner.
+	manyLeases  = 250
+	sweepSooner = time.Minute
 )
 
 // A sweeper removes the Leases that pawl has made and nobody has used for a day. It begins when
 // this backend first creates a Lease, because only that adds to them, and then once an hour
-// after a write. A sweep that fails is not reported: the Role need not allow it.
+// after a write, or once a minute while it creates many.
+// A sweep that fails is not reported: the Role need not allow it.
 type sweeper struct {
-	api *api
+	api     *api
+	created atomic.Int64 // Leases, since the last sweep began
+	running atomic.Bool
 
 	mu     sync.Mutex
 	last   time.Time          // when the last sweep began, or else the backend; guarded by mu
@@ -35,39 +44,66 @@ func newSweeper(a *api) *sweeper { return &sweeper{api: a, last: time.Now()} }
 func (s *sweeper) wrote(date time.Time, created bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if due := created && s.done == nil || time.Since(s.last) >= sweepEvery; !due || s.closed || date.IsZero() {
+	if created {
+		s.created.Add(1)
+	}
+	pause := sweepEvery
+	if s.created.Load() >= manyLeases {
+		pause = sweepSooner
+	}
+	if due := created && s.done == nil || time.Since(s.last) >= pause; !due || s.closed || date.IsZero() || s.running.Swap(true) {
 		return
 	}
+	s.created.Store(0)
 	ctx, cancel := context.WithTimeout(context.Background(), sweepTime)
 	done := make(chan struct{})
 	s.last, s.done, s.cancel = time.Now(), done, cancel
 	go func() {
 		defer close(done)
+		defer s.running.Store(false)
 		defer cancel()
 		s.sweep(ctx, date)
 	}()
 }
 
-// sweep deletes each Lease only if it is still as the list has shown it. So a Lease stays if
-// somebody has taken it meanwhile, or has made it anew, or if the list or the request is late.
+// sweep deletes one Lease at a time, and beside it two for each that the backend has created
+// meanwhile. So it keeps pace with any number of goroutines, and an idle client sends no burst.
 func (s *sweeper) sweep(ctx context.Context, date time.Time) {
+	extra := 0
 	for p, err := range s.api.pages(ctx, fmt.Sprintf("%s,%s<%d", madeLabel, untilLabel, date.Unix())) {
 		if err != nil {
 			return
 		}
-		for i := range p.Items {
-			l := &p.Items[i]
-			if !l.unused(p.date) {
-				continue
+		for left := slices.DeleteFunc(p.Items, func(l lease) bool { return !l.unused(p.date) }); len(left) > 0; {
+			n := min(len(left), 1+2*int(s.created.Load())-extra)
+			if !s.remove(ctx, left[:n]) {
+				return
 			}
+			left, extra = left[n:], extra+n-1
+		}
+	}
+}
+
+// remove deletes each Lease only if it is still as the list has shown it. So a Lease stays if
+// somebody has taken it meanwhile, or has made it anew, or if the list or the request is late.
+// It returns false after an error.
+func (s *sweeper) remove(ctx context.Context, leases []lease) bool {
+	var (
+		all    sync.WaitGroup
+		failed atomic.Bool
+	)
+	for _, l := range leases {
+		all.Go(func() {
 			a, err := send(ctx, s.api.lists, http.MethodDelete, s.api.leases()+"/"+l.Metadata.Name, map[string]any{
 				"preconditions": map[string]string{"uid": l.Metadata.UID, "resourceVersion": l.Metadata.ResourceVersion},
 			})
 			if err != nil || a.Status/100 != 2 && !lostRace(a) {
-				return
+				failed.Store(true)
 			}
-		}
+		})
 	}
+	all.Wait()
+	return !failed.Load()
 }
 
 // unused reports whether l may go at date. It stays if another program holds it or owns it, and if

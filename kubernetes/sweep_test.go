@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -157,4 +158,39 @@ func TestADeletedLeaseIsAForcedRelease(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestSweepsKeepPaceWithNewKeys(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newServer()
+		b := open(t, roundTripper(func(r *http.Request) (*http.Response, error) {
+			time.Sleep(400 * time.Millisecond)
+			return s.RoundTrip(r)
+		}))
+		const goroutines, keys = 8, 80
+		orders := func(name string) {
+			var all sync.WaitGroup
+			for g := range goroutines {
+				all.Go(func() {
+					for i := range keys {
+						must(t, b.Release(t.Context(), acquire(t, b, mutex(fmt.Sprint(name, g, "-", i), time.Minute))))
+					}
+				})
+			}
+			all.Wait()
+		}
+		held := acquire(t, b, mutex("held", 3*day))
+		orders("old")
+		time.Sleep(day - 10*time.Minute)
+		_, err := b.Renew(t.Context(), held) // the sweep of this hour finds nothing yet
+		must(t, err)
+		time.Sleep(20 * time.Minute)
+		orders("new")
+		orders("newer")
+		if synctest.Wait(); len(s.leases) != 2*goroutines*keys+1 {
+			t.Errorf("got %d Leases, want the %d of today and the held one", len(s.leases), 2*goroutines*keys)
+		}
+		_, err = b.Renew(t.Context(), held)
+		must(t, err)
+	})
 }

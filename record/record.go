@@ -55,8 +55,8 @@ type Store interface {
 	// w.Before. That is no error either. After an error the outcome is unknown.
 	Swap(ctx context.Context, key, old string, w Write) (version string, err error)
 
-	// List yields the records of all keys that begin with prefix, and maybe of others. After
-	// an error it ends.
+	// List yields the records of all keys that begin with prefix, and maybe of others. It may
+	// leave out records without claims. After an error it ends.
 	List(ctx context.Context, prefix string) iter.Seq2[Record, error]
 }
 

@@ -51,10 +51,15 @@ type statements struct {
 	held      string // name: returns a state with those who held the lock after the last grant
 	probe     string // name: fails at once if a transaction has called Held
 	unblock   string // tells a person how to end that transaction
-	listFrom  string // name, number of rows: the rows from that name on
+	listFrom  string // name, number of rows: the rows from that name on, a released one without its state
 	listAfter string // name, number of rows: the rows after it
 	sweep     string // removes rows whose day is over
 }
+
+// unlessReleased begins an expression that is NULL for a whole record without claims. Most rows
+// are such, and a list need not carry them. A record ends with a newline, and in a JSON
+// string the quotes would be escaped.
+const unlessReleased = `CASE WHEN state NOT LIKE '{"key":%"]}_' OR state LIKE '%"line":%' THEN `
 
 // now() and its like stand still in a transaction, so clock_timestamp().
 //
@@ -78,7 +83,7 @@ func postgres() statements {
 	const first = `convert_from($1` + raw
 	const update = `UPDATE pawl_lock SET version = $1, day = $2, state = convert_from($3` + raw
 	const unchanged = ` WHERE name = convert_from($4` + raw + ` AND version = $5`
-	const list = `SELECT encode(convert_to(name` + raw + `, 'hex'), ` + now + `, version, ` + state + ` FROM pawl_lock WHERE name `
+	const list = `SELECT encode(convert_to(name` + raw + `, 'hex'), ` + now + `, version, ` + unlessReleased + state + ` END FROM pawl_lock WHERE name `
 	const two = `WITH two AS (SELECT name FROM pawl_lock` + unchanged + ` OR name = convert_from($8` + raw + ` AND version = $9 ORDER BY name `
 	const both = `) ` + update + ` WHERE name IN (SELECT name FROM two) AND (SELECT count(*) = 2 AND ` + now + ` < $6 FROM two)` + durably + `
 RETURNING CASE WHEN $7 <> '' THEN pg_notify('pawl_lock', $7) END`
@@ -127,7 +132,7 @@ func mysql() statements {
 	const took = `IF(` + sqlcheck.MySQLCommits + `, TIMESTAMPDIFF(MICROSECOND, NOW(6), SYSDATE(6)), 0)`
 	const allowed = sqlcheck.MySQLCommits + ` AND ` + sqlcheck.MySQLWrites + ` AND ` + now + ` < ? AND @@server_id = ?`
 	const exists = `SELECT count(*) > 0 FROM information_schema.tables WHERE table_schema = DATABASE() AND table_name = `
-	const list = `SELECT name, ` + mysqlBegin + `, version, state FROM pawl_lock WHERE name `
+	const list = `SELECT name, ` + mysqlBegin + `, version, ` + unlessReleased + `state END FROM pawl_lock WHERE name `
 	return statements{
 		tables: []string{`CREATE TABLE IF NOT EXISTS pawl_lock (
 	name    varbinary(255) NOT NULL PRIMARY KEY, -- the key
@@ -165,7 +170,7 @@ const sqliteUnblock = "find its process with `lsof FILE`, and end that"
 // One transaction writes at a time. So Held writes, and everybody else waits.
 func sqlite() statements {
 	const now = `CAST(unixepoch('subsec') * 1000000 AS INTEGER)`
-	const list = `SELECT name, ` + now + `, version, state FROM pawl_lock WHERE name `
+	const list = `SELECT name, ` + now + `, version, ` + unlessReleased + `state END FROM pawl_lock WHERE name `
 	const exists = `SELECT count(*) > 0 FROM sqlite_master WHERE name = `
 	return statements{
 		tables: []string{`CREATE TABLE IF NOT EXISTS pawl_lock (

@@ -13,7 +13,7 @@ import (
 	"github.com/pawlock/pawl/record"
 )
 
-// List implements record.Store.
+// List implements record.Store. It leaves out released keys.
 func (s *store) List(ctx context.Context, prefix string) iter.Seq2[record.Record, error] {
 	if s.d != PostgreSQL {
 		return s.rows(ctx, prefix)
@@ -63,7 +63,7 @@ func (s *store) rows(ctx context.Context, prefix string) iter.Seq2[record.Record
 				return
 			}
 			for i, r := range page {
-				if !strings.HasPrefix(names[i], from) || !yield(r, nil) {
+				if !strings.HasPrefix(names[i], from) || r.Version != "" && !yield(r, nil) {
 					return
 				}
 				last = names[i]
@@ -77,6 +77,7 @@ func (s *store) rows(ctx context.Context, prefix string) iter.Seq2[record.Record
 
 const pageSize = 500
 
+// page returns the zero Record for a released key.
 func (s *store) page(ctx context.Context, conn *sql.Conn, query, from string) (page []record.Record, names []string, err error) {
 	if s.d == MySQL { // without autocommit the rows may be from an old snapshot
 		if _, _, err := mysqlSession(ctx, conn); err != nil && !replica(err) {
@@ -93,12 +94,20 @@ func (s *store) page(ctx context.Context, conn *sql.Conn, query, from string) (p
 		var (
 			r            record.Record
 			name         []byte
+			state        sql.NullString
 			now, version int64
 		)
-		if err := rows.Scan(s.d.into(&name), &now, &version, s.d.into(&r.State)); err != nil {
+		if err := rows.Scan(s.d.into(&name), &now, &version, &state); err != nil {
 			return nil, nil, err
 		}
-		r.Now, r.Version = time.UnixMicro(now), strconv.FormatInt(version, 10)
+		if state.Valid {
+			r.Now, r.Version, r.State = time.UnixMicro(now), strconv.FormatInt(version, 10), []byte(state.String)
+		}
+		if decoder, ok := s.d.into(&r.State).(sql.Scanner); ok && state.Valid {
+			if err := decoder.Scan(state.String); err != nil {
+				return nil, nil, err
+			}
+		}
 		page, names = append(page, r), append(names, string(name))
 	}
 	return page, names, rows.Err()

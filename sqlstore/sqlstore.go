@@ -61,7 +61,7 @@ type store struct {
 	pool      *pool
 	d         Dialect
 	sql       statements
-	swept     atomic.Int64              // when old rows were last removed, in seconds since 1970
+	sweeps    sweepPace
 	checked   atomic.Pointer[time.Time] // when the settings were last found to be sound
 	encoding  encoding                  // of PostgreSQL
 	primaries primaries                 // of MySQL
@@ -245,14 +245,4 @@ func (s *store) write(ctx context.Context, conn *sql.Conn, c change) (bool, erro
 		return s.writeMySQL(ctx, conn, c)
 	}
 	return s.writePostgres(ctx, conn, c)
-}
-
-// sweep removes some rows that nobody has used for a day or two, but not more often than
-// once a second. If it fails, the rows stay until the next time.
-func (s *store) sweep(ctx context.Context, conn *sql.Conn) (due bool) {
-	now, last := time.Now().Unix(), s.swept.Load()
-	if due = now != last && s.swept.CompareAndSwap(last, now); due {
-		_, _ = conn.ExecContext(ctx, s.sql.sweep)
-	}
-	return due
 }

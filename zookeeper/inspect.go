@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"slices"
 	"strings"
+	"sync"
 
 	"github.com/go-zookeeper/zk"
 
@@ -37,11 +39,7 @@ func (b *backend) List(ctx context.Context, prefix string) iter.Seq2[driver.Hold
 			yield(driver.Holder{}, b.explain(err))
 			return
 		}
-		for _, name := range names {
-			key, ok := unescape(name)
-			if !ok || !strings.HasPrefix(key, prefix) {
-				continue
-			}
+		for key := range b.keysInUse(ctx, names, prefix) {
 			if ctx.Err() != nil {
 				yield(driver.Holder{}, context.Cause(ctx))
 				return
@@ -59,6 +57,34 @@ func (b *backend) List(ctx context.Context, prefix string) iter.Seq2[driver.Hold
 			}
 			for _, h := range l.inspect(len(l.entries)).Holders {
 				if h.Held && !yield(h, nil) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// keysAtOnce is how many keys List asks for at the same time.
+const keysAtOnce = 128
+
+// keysInUse yields the keys of names that begin with prefix, except those that are known to have no claim.
+func (b *backend) keysInUse(ctx context.Context, names []string, prefix string) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		for some := range slices.Chunk(names, keysAtOnce) {
+			var all sync.WaitGroup
+			keys := make([]string, len(some))
+			for i, name := range some {
+				if key, ok := unescape(name); ok && strings.HasPrefix(key, prefix) {
+					all.Go(func() {
+						if _, dir, err := b.conn.Get(b.dir(key)); ctx.Err() != nil || !errors.Is(err, zk.ErrNoNode) && (err != nil || dir.NumChildren > 0) {
+							keys[i] = key // List reports the error
+						}
+					})
+				}
+			}
+			all.Wait()
+			for _, key := range keys {
+				if key != "" && !yield(key) {
 					return
 				}
 			}

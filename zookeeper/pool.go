@@ -39,6 +39,9 @@ type pool struct {
 	wrap    func(client) client // lets a test stand between a session and its server
 	first   *backend            // it stays, and serves the calls that have no claim
 
+	containers containers
+	sweeps     sweeps
+
 	mu       sync.Mutex
 	limit    int                        // sessionBytes; guarded by mu
 	linger   time.Duration              // idleSession; guarded by mu

@@ -104,6 +104,9 @@ func (b *backend) makeDir(dir string) error {
 
 func (b *backend) createDir(dir string) error {
 	_, err := b.conn.CreateContainer(dir, nil, zk.FlagContainer, b.o.ACL)
+	if err == nil {
+		b.madeDir(dir)
+	}
 	if errors.Is(err, zk.ErrNodeExists) {
 		return nil
 	}

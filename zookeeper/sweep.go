@@ -3,6 +3,9 @@ package zookeeper
 import (
 	"encoding/json"
 	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/go-zookeeper/zk"
@@ -22,9 +25,26 @@ func (b *backend) madeRecord() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.records%sweepEvery == 0 && !b.closed {
-		b.running.Go(func() { b.sweep(sweepSize) })
+		b.pool.sweeps.due.Add(1)
+		b.running.Go(b.sweepInTurn)
 	}
 	b.records++
+}
+
+// sweeps lets the sweeps of a client take turns, because each would end the one before it.
+type sweeps struct {
+	turn sync.Mutex // taken before all other mutexes
+	due  atomic.Int64
+}
+
+// sweepInTurn does the work of all sweeps that have become due.
+func (b *backend) sweepInTurn() {
+	s := &b.pool.sweeps
+	s.turn.Lock()
+	defer s.turn.Unlock()
+	if n := int(s.due.Swap(0)); n > 0 && !b.sessionOver() {
+		b.sweep(n * sweepSize)
+	}
 }
 
 // sweep looks at size records, and deletes those that nobody needs any more. After an error it leaves them to the
@@ -38,12 +58,20 @@ func (b *backend) sweep(size int) {
 	if err != nil {
 		return
 	}
-	for _, i := range rand.Perm(len(names))[:min(len(names), size)] {
-		key, ok := unescape(names[i])
-		if !ok || b.sessionOver() {
-			continue
+	var failed atomic.Bool
+	// Many goroutines make records at once, so a sweep that took one after the other would fall behind.
+	for some := range slices.Chunk(rand.Perm(len(names))[:min(len(names), size)], max(1, size/8)) {
+		var all sync.WaitGroup
+		for _, i := range some {
+			if key, ok := unescape(names[i]); ok && !b.sessionOver() {
+				all.Go(func() {
+					if st, ok := b.obsolete(key, began); ok && b.discard(key, st, began) != nil {
+						failed.Store(true)
+					}
+				})
+			}
 		}
-		if st, ok := b.obsolete(key, began); ok && b.discard(key, st, began) != nil {
+		if all.Wait(); failed.Load() {
 			return
 		}
 	}

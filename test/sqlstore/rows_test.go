@@ -117,3 +117,37 @@ func TestAFullRowOfMySQLIsRefused(t *testing.T) {
 		want(t, "a swap", err, driver.ErrRefused)
 	}
 }
+
+func TestThousandsOfReleasedKeysHideNoLockAndGo(t *testing.T) {
+	eachDatabase(t, func(t *testing.T, d *database) {
+		db := d.open()
+		b := sqlstore.New(db, d.dialect)
+		want(t, "release", b.Release(t.Context(), acquire(t, b, mutex("released", time.Hour))), nil)
+		held := acquire(t, b, mutex("z", time.Hour))
+		var state string
+		want(t, "read", db.QueryRow("SELECT state FROM pawl_lock WHERE name = 'released'").Scan(&state), nil)
+		rows := []string{fmt.Sprintf("('torn', 1, 99999, '%s')", state[:len(state)/2])}
+		for i := range 2500 {
+			rows = append(rows, fmt.Sprintf("('order%d', 1, 1, '%s')", i, state))
+		}
+		run(t, db, "INSERT INTO pawl_lock (name, version, day, state) VALUES "+strings.Join(rows, ","))
+		store, _ := sqlstore.Records(db, d.dialect)
+		listed := 0
+		for _, err := range store.List(t.Context(), "") {
+			want(t, "list", err, nil)
+			listed++
+		}
+		if listed != 2 {
+			t.Errorf("got %d records, want the held one and the torn one", listed)
+		}
+		for _, left := range []int{1500, 500, 0} {
+			acquire(t, sqlstore.New(db, d.dialect), mutex(fmt.Sprint("new", left), time.Hour))
+			var n int
+			if err := db.QueryRow("SELECT count(*) FROM pawl_lock WHERE day = 1").Scan(&n); err != nil || n != left {
+				t.Errorf("after a sweep: got %d old rows, %v, want %d", n, err, left)
+			}
+		}
+		_, err := b.Renew(t.Context(), held)
+		want(t, "renew", err, nil)
+	})
+}
