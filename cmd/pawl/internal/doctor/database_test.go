@@ -76,6 +76,10 @@ func TestPostgres(t *testing.T) {
 		t.Errorf("fsync is on: got the promises %+v, want a durable and an exclusive one", r.Promises)
 	}
 
+	expect(t, r, "SQL-KEYS", doctor.Pass)
+	o.run("UPDATE pg_class SET reltuples = 1e6 WHERE relname = 'pawl_lock'")
+	expect(t, examine(t, url), "SQL-KEYS", doctor.Warn)
+
 	o.run("ALTER TABLE pawl_lock SET UNLOGGED")
 	expect(t, examine(t, url), "SQL-FLUSH", doctor.Fail)
 	o.run("COMMENT ON TABLE pawl_lock IS 'pawl: not durable'")

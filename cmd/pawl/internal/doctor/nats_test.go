@@ -36,6 +36,7 @@ func TestNATSClusters(t *testing.T) {
 		t.Errorf("three servers with the bucket: got %+v, want exclusion after a failover, and a quorum", r.Guarantees)
 	}
 	soon(t, url, "NATS-REPLICAS", doctor.Pass) // the bucket has three
+	soon(t, url+","+servers[1].Addr+","+servers[2].Addr, "NATS-REPLICAS", doctor.Pass)
 	servers[2].Kill()
 	polltest.Until(t, "only the dead server is behind", func() bool { // after an election the other one has to catch up
 		return strings.HasSuffix(of(soon(t, url, "NATS-REPLICAS", doctor.Warn), "NATS-REPLICAS").What, "behind: 1")

@@ -19,7 +19,7 @@ func TestS3(t *testing.T) {
 	server, bucket := testserver.SharedMinIO(t), testserver.Unique()
 	server.Run("mb", "minio/"+bucket)
 	r := examine(t, server.URL(bucket+"/app"))
-	for _, id := range []string{"S3-RIGHTS", "S3-CONDITIONS", "S3-RACE", "S3-VERSIONING", "S3-LIFECYCLE", "S3-CLOCK"} {
+	for _, id := range []string{"S3-RIGHTS", "S3-CONDITIONS", "S3-RACE", "S3-VERSIONING", "S3-LIFECYCLE", "S3-CLOCK", "S3-KEYS"} {
 		expect(t, r, id, doctor.Pass)
 	}
 	if r.Promises.Exclusive.Answer != doctor.Yes || !strings.Contains(r.Kind, server.Addr) {

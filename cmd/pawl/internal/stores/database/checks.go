@@ -12,6 +12,7 @@ const (
 	sqlReplicas    = "SQL-REPLICAS"
 	sqlConnections = "SQL-CONNECTIONS"
 	sqlClock       = "SQL-CLOCK"
+	sqlKeys        = "SQL-KEYS"
 )
 
 func checks() []doctor.Check {
@@ -28,7 +29,9 @@ The user of the URL needs the rights to SELECT, INSERT, UPDATE and DELETE. Nothi
 A replica takes no writes, and so no locks. A primary can be set to read only, too. A replica of MySQL or MariaDB takes writes unless
 read_only is on, and pawl refuses it. If two primaries replicate each other and all clients use the same one, give pawl_lock the comment 'pawl: one writer'.
 
-Give the URL of the primary, or an address that follows it after a failover.`},
+Give the URL of the primary, or an address that follows it after a failover.
+
+The hosts of a PostgreSQL URL must be one primary and its standbys. The doctor asks each host, and fails if two different servers take writes.`},
 
 		{ID: sqlFlush, What: "a grant is on disk before it is answered", Text: `
 If the server answers before a commit is on disk, a crash forgets the latest locks. Then another process gets a lock that is still held.
@@ -65,5 +68,10 @@ Raise max_connections, or put a pooler such as PgBouncer before the server. On P
 A lock ends on the wall clock of the server. A clock that is wrong does no harm until somebody sets it right: a step forward ends locks that are held.
 
 Run chrony, or systemd-timesyncd, on the server.`},
+
+		{ID: sqlKeys, What: "released keys leave few rows", Text: `
+A released key keeps its row for one to two days. Then clients remove it when they make new keys. The doctor warns from a million rows on.
+
+Locks still work then, but the table takes room on the disk and in backups, and pawl ls gets slow. Give pawl ls a prefix, or use fewer keys.`},
 	}
 }

@@ -25,13 +25,23 @@ func (e *exam) database(ctx context.Context) error {
 	e.Owned = append(e.Owned, db)
 	ctx, cancel := context.WithTimeout(ctx, 20*doctor.Patience)
 	defer cancel()
-	if err := db.PingContext(ctx); err != nil {
+	var unheard []string
+	switch err := db.PingContext(sqlcheck.WithEveryHost(ctx, &unheard)); {
+	case errors.Is(err, sqlcheck.ErrTwoServers):
+		e.Report.Kind = "PostgreSQL"
+		e.TwoStores(sqlRole, "", "%s", strings.TrimPrefix(err.Error(), driver.ErrUnsupported.Error()+": "))
+		return nil
+	case err != nil:
 		_, why := sqlstore.New(db, dialect).Inspect(ctx, "pawl-doctor", 1)
 		return e.unopened(dialect, err, why)
+	}
+	for _, host := range unheard {
+		e.Found(sqlRole, doctor.Warn, host, "start it, or take it out of the URL", "a host does not tell whether it takes writes too")
 	}
 	if err := e.tables(ctx, db, dialect); err != nil {
 		return err
 	}
+	e.keys(ctx, db, dialect)
 	clock := "SELECT CAST(unixepoch('subsec') * 1000000 AS INTEGER)"
 	successor := doctor.Impossible("there is one machine")
 	switch dialect {

@@ -28,7 +28,7 @@ Locks need a majority of the members. Of three one may be lost, of five two; an 
     etcdctl member list
     etcdctl member add NAME --peer-urls=http://HOST:2380
 
-The URL should name all members, as pawl asks another one if one is silent: etcd://h1,h2,h3.`},
+The URL should name all members, as pawl asks another one if one is silent: etcd://h1,h2,h3. The check fails if the hosts are of two clusters.`},
 
 		{ID: etcdHealth, What: "each member that the URL names answers", Text: `
 Locks work while a majority of the members answers. A request that meets a silent one takes longer.

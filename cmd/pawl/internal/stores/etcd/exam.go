@@ -33,6 +33,9 @@ func (e *exam) etcd(ctx context.Context) error {
 	if err := ask(ctx); err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {
 		return err
 	}
+	if e.twoClusters(ctx, client) {
+		return nil
+	}
 	e.etcdRights(ctx, client, key)
 	old := e.etcdServers(ctx, client)
 	members := e.etcdMembers(ctx, client)
@@ -129,6 +132,9 @@ func (e *exam) etcdVersion(server, version string) (old bool) {
 	return true
 }
 
+// defaultQuota counts for a server that does not tell its own.
+const defaultQuota = 2 << 30
+
 func (e *exam) etcdSpace(server string, s *clientv3.StatusResponse) {
 	alarms := strings.Join(slices.DeleteFunc(slices.Clone(s.Errors), func(a string) bool { return a == rpctypes.ErrNoLeader.Error() }), ", ")
 	switch quota := s.DbSizeQuota; {
@@ -139,6 +145,9 @@ func (e *exam) etcdSpace(server string, s *clientv3.StatusResponse) {
 		e.Found(etcdSpace, doctor.Fail, server, e.etcdctl("alarm", "list"), "it has raised an alarm: %s", alarms)
 	case quota > 0 && s.DbSize > quota*8/10:
 		e.Found(etcdSpace, doctor.Warn, server, "raise --quota-backend-bytes, or run "+e.etcdctl("defrag"), "%s of %s are used", doctor.Size(s.DbSize), doctor.Size(quota))
+	case quota <= 0 && s.DbSize > defaultQuota*8/10:
+		e.Found(etcdSpace, doctor.Warn, server, "start the members with --auto-compaction-retention=1h, and run "+e.etcdctl("defrag"),
+			"%s are used, and the quota is %s unless you have raised it", doctor.Size(s.DbSize), doctor.Size(defaultQuota))
 	default:
 		e.Found(etcdSpace, doctor.Pass, server, "", "%s are used", doctor.Size(s.DbSize))
 	}

@@ -10,6 +10,7 @@ const (
 	versionCheck = "KUBERNETES-VERSION"
 	rightsCheck  = "KUBERNETES-RIGHTS"
 	clockCheck   = "KUBERNETES-CLOCK"
+	keysCheck    = "KUBERNETES-KEYS"
 )
 
 func checks() []doctor.Check {
@@ -37,5 +38,13 @@ A new process takes a lock for ended if the servers' clocks and the clients' clo
 the end of a dead holder's lock, or of a period. If both kinds are wrong, a lock can end early.
 
 The server tells its time in whole seconds, so the check finds only a larger difference.`},
+
+		{ID: keysCheck, What: "released keys leave few Leases", Text: `
+A released key keeps its Lease for a day, in the etcd of the cluster and in the memory of each API server. If that etcd is full, the whole cluster takes no
+writes. The doctor warns from 5,000 Leases in the namespace on. One new key in 17 seconds is enough for that.
+
+Use a fixed number of keys, or another store. The Role needs list and delete, or the Leases stay. A quota protects the cluster:
+
+    kubectl -n NAMESPACE create quota leases --hard count/leases.coordination.k8s.io=10000`},
 	}
 }

@@ -51,6 +51,7 @@ func examine(ctx context.Context, of *doctor.Exam) error {
 	e.name()
 	e.version(ctx)
 	e.rights(ctx)
+	e.keys(ctx)
 	e.Timed(ctx, look)
 	e.guarantees()
 	return nil
@@ -139,6 +140,28 @@ func (e *exam) rights(ctx context.Context) {
 	}
 	e.Found(rightsCheck, status, "", "add that to the user's Role, for leases of the group coordination.k8s.io",
 		"the user may not %s Leases, so %s", strings.Join(missing, ", "), strings.Join(costs, ", and "))
+}
+
+const manyLeases = 5000
+
+// keys counts the Leases of the namespace. The server counts only for a list without a selector.
+func (e *exam) keys(ctx context.Context) {
+	var list struct {
+		Items    []struct{}
+		Metadata struct {
+			Continue           string
+			RemainingItemCount int64
+		}
+	}
+	switch _, err := e.ask(ctx, http.MethodGet, "/apis/coordination.k8s.io/v1/namespaces/"+e.URL.Path+"/leases?limit=1", "", &list); {
+	case err != nil:
+		e.Found(keysCheck, doctor.Unknown, "", "", "the server does not list the Leases: %v", err)
+	case list.Metadata.Continue != "" && list.Metadata.RemainingItemCount == 0:
+		e.Found(keysCheck, doctor.Unknown, "", "", "the server does not count the Leases")
+	default:
+		e.Keys(keysCheck, int64(len(list.Items))+list.Metadata.RemainingItemCount, manyLeases, "Leases in the namespace",
+			"a released key stays for a day in the etcd that the whole cluster needs", doctor.FewerKeys+", or use another store")
+	}
 }
 
 // ask sends a request, decodes the answer, and returns its date.

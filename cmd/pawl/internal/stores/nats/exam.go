@@ -20,6 +20,9 @@ func (e *exam) nats(ctx context.Context) error {
 		return err
 	}
 	defer conn.Close()
+	if e.twoSystems(ctx) {
+		return nil
+	}
 	js, err := jetstream.New(conn)
 	if err != nil {
 		return err
@@ -54,6 +57,7 @@ func (e *exam) nats(ctx context.Context) error {
 		replicas = bucket.Config.Replicas
 	}
 	e.natsReplicas(replicas, conn.ConnectedClusterName() != "", bucket)
+	e.keys(bucket)
 	durable := doctor.Cell{Answer: doctor.Unsure, Why: "a power failure may forget the latest locks (NATS-FLUSH)"}
 	e.Found(natsFlush, doctor.Unknown, "", "sync_interval: always, in the block jetstream of the server's configuration",
 		"the server does not tell its clients when it writes to the disk. By default that is every 2 minutes, and a power failure forgets the locks since then")

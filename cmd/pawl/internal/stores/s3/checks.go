@@ -10,6 +10,7 @@ const (
 	s3Versioning = "S3-VERSIONING"
 	s3Lifecycle  = "S3-LIFECYCLE"
 	s3Clock      = "S3-CLOCK"
+	s3Keys       = "S3-KEYS"
 )
 
 func checks() []doctor.Check {
@@ -48,5 +49,10 @@ A client that has not watched a lock ends it when the server's clock and the cli
 that. If both kinds are wrong, a lock can end early. The server tells its time in whole seconds, so the doctor sees only larger differences.
 
 Synchronise the clocks of the clients, and of your own server, with chrony, say.`},
+
+		{ID: s3Keys, What: "released keys leave few objects", Text: `
+A released key keeps its object until a lifecycle rule deletes it, and pawl ls sends a request for each object. The doctor warns from 5,000 objects on.
+
+Add a rule that waits a day longer than your longest TTL or period, or use a fixed number of keys.`},
 	}
 }

@@ -48,6 +48,7 @@ func examine(ctx context.Context, of *doctor.Exam) error {
 	}
 	e.versioning(ctx)
 	e.lifecycle(ctx)
+	e.keys(ctx)
 	if read == nil {
 		e.clock(ctx)
 	}

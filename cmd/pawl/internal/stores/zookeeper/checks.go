@@ -11,6 +11,7 @@ const (
 	zooKeeperTick     = "ZOOKEEPER-TICK"
 	zooKeeperSession  = "ZOOKEEPER-SESSION"
 	zooKeeperACL      = "ZOOKEEPER-ACL"
+	zooKeeperKeys     = "ZOOKEEPER-KEYS"
 )
 
 func checks() []doctor.Check {
@@ -22,7 +23,7 @@ The version comes from the command srvr, which servers permit unless 4lw.command
 
 		{ID: zooKeeperEnsemble, What: "one server may fail, and the URL names all servers", Text: `
 Locks need a majority of the servers. Of three one may be lost, of five two. The URL should name all of them, as pawl goes to another one if one is
-silent: zk://h1,h2,h3.`},
+silent: zk://h1,h2,h3. The check fails if the hosts are of two ensembles.`},
 
 		{ID: zooKeeperTick, What: "pawl knows the servers' tickTime", Text: `
 A follower tells its leader only every half a tick which sessions live. A holder therefore counts a tick less than its session, and needs to know how long
@@ -44,5 +45,11 @@ Locks are below /pawl, or the path of the URL. With a user in the URL, what pawl
 The user needs the rights cdrw. The doctor tries them in a transaction that is sure to fail at its end, so it changes nothing.
 
     zkCli.sh -server HOST getAcl /pawl`},
+
+		{ID: zooKeeperKeys, What: "released keys leave few nodes", Text: `
+A released key leaves an empty node in the memory of each server. By default the servers delete 10,000 of them a minute. A client that makes many keys deletes
+its own after 10 seconds, but short processes and releases before 0.4.0 don't. The doctor warns from 20,000 nodes on.
+
+To let the servers delete faster, start them with -Dznode.container.maxPerMinute=100000.`},
 	}
 }

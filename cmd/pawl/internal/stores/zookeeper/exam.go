@@ -46,6 +46,12 @@ func (e *exam) zooKeeper(ctx context.Context) error {
 	if len(answered) == 0 {
 		return first
 	}
+	for _, other := range answered[1:] {
+		if same, err := e.server(answered[0]).SameEnsemble(ctx, e.server(other)); err == nil && !same {
+			e.TwoStores(zooKeeperEnsemble, "name only the servers of one ensemble", "%s and %s are of two ensembles, and each would grant the same lock", answered[0], other)
+			return nil
+		}
+	}
 	e.ensemble(len(answered), modes)
 	e.sessions(ctx, answered)
 	if err := e.nodes(ctx, answered); err != nil {
@@ -140,8 +146,27 @@ func (e *exam) nodes(ctx context.Context, addrs []string) error {
 		}
 	}
 	e.nodeRights(conn)
+	e.keys(conn)
 	e.Timed(ctx, func(context.Context) error { _, _, err := conn.Exists("/"); return err })
 	return nil
+}
+
+const manyNodes = 20_000
+
+// keys counts the nodes of keys, and their records.
+func (e *exam) keys(conn *zk.Conn) {
+	var n int64
+	root := cmp.Or(e.URL.Path, "/pawl")
+	for _, parent := range []string{root, root + "/%kept"} {
+		switch there, stat, err := conn.Exists(parent); {
+		case err != nil:
+			e.Found(zooKeeperKeys, doctor.Unknown, "", "", "the number of nodes is not told: %v", err)
+			return
+		case there:
+			n += int64(stat.NumChildren)
+		}
+	}
+	e.Keys(zooKeeperKeys, n, manyNodes, "nodes of keys", "each server has them all in memory", "raise znode.container.maxPerMinute, or "+doctor.FewerKeys)
 }
 
 // hostsByName gives the client the servers in order, and does not look them up, because a

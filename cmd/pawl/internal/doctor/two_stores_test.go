@@ -1,0 +1,41 @@
+package doctor_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
+	"github.com/pawlock/pawl/internal/testserver"
+)
+
+func TestTheHostsOfTwoStoresFail(t *testing.T) {
+	t.Parallel()
+	for scheme, c := range map[string]struct {
+		check, user, rest string
+		start             func(*testing.T) string
+	}{
+		"postgres": {"SQL-ROLE", "postgres@", "/postgres", func(t *testing.T) string { return testserver.StartPostgres(t).Addr }},
+		"nats":     {"NATS-REPLICAS", "", "", func(t *testing.T) string { return testserver.StartNATS(t, 1)[0].Addr }},
+		"zk":       {"ZOOKEEPER-ENSEMBLE", "", "", func(t *testing.T) string { return testserver.StartZooKeeper(t, 1)[0].Addr }},
+		"etcd": {"ETCD-MEMBERS", "", "", func(t *testing.T) string {
+			return testserver.StartEtcd(t, testserver.EtcdOptions{Current: true, Members: 1})[0].Addr
+		}},
+	} {
+		t.Run(scheme, func(t *testing.T) {
+			t.Parallel()
+			one, two := c.start(t), c.start(t)
+			with := func(other string) string { return scheme + "://" + c.user + one + "," + other + c.rest }
+			r := soon(t, with(two), c.check, doctor.Fail)
+			if what := of(r, c.check).What; !strings.Contains(what, one) || !strings.Contains(what, two) || r.Promises.Exclusive.Answer != doctor.No {
+				t.Errorf("got %q and %+v, want both hosts, and no exclusion", what, r.Promises)
+			}
+			alias := testserver.StartProxy(t, one)
+			if f := of(examine(t, with(alias.Addr)), c.check); f.Status == doctor.Fail {
+				t.Errorf("one server under two names: got %+v", f)
+			}
+			if alias.Refuse(); scheme == "postgres" {
+				expect(t, examine(t, with(alias.Addr)), c.check, doctor.Warn)
+			}
+		})
+	}
+}

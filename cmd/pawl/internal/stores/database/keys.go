@@ -1,0 +1,33 @@
+package database
+
+import (
+	"context"
+	"database/sql"
+
+	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
+	"github.com/pawlock/pawl/sqlstore"
+)
+
+const manyRows = 1_000_000
+
+// keys judges the size of the table. It takes a server's estimate, because a count reads all rows.
+func (e *exam) keys(ctx context.Context, db *sql.DB, d sqlstore.Dialect) {
+	if e.Failed(sqlTables) {
+		return
+	}
+	things, query := "rows of keys, by the server's estimate", ""
+	switch d {
+	case sqlstore.PostgreSQL:
+		query = `SELECT greatest(reltuples::bigint, pg_stat_get_live_tuples(oid)) FROM pg_class WHERE oid = 'pawl_lock'::regclass`
+	case sqlstore.MySQL:
+		query = `SELECT table_rows FROM information_schema.tables WHERE table_schema = DATABASE() AND table_name = 'pawl_lock'`
+	default:
+		things, query = "rows of keys", `SELECT count(*) FROM pawl_lock`
+	}
+	var rows int64
+	if err := db.QueryRowContext(ctx, query).Scan(&rows); err != nil {
+		e.Found(sqlKeys, doctor.Unknown, "", "", "the number of rows is not told: %v", err)
+		return
+	}
+	e.Keys(sqlKeys, rows, manyRows, things, "a released key keeps its row for up to two days", "see that the disk has room, or "+doctor.FewerKeys)
+}

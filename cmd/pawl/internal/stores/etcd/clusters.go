@@ -1,0 +1,65 @@
+package etcd
+
+import (
+	"context"
+	"slices"
+	"sync"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
+)
+
+// A member is what one host has said of itself. It is zero if the host was silent.
+type member struct {
+	cluster, id uint64
+	revision    int64
+}
+
+// twoClusters reports whether the hosts are of two clusters, and then concludes the exam.
+func (e *exam) twoClusters(ctx context.Context, client *clientv3.Client) bool {
+	if len(e.URL.Hosts) == 1 {
+		return false
+	}
+	first := askMembers(ctx, client, nil)
+	one, two, found := strangers(first, askMembers(ctx, client, first))
+	if found {
+		e.Report.Kind = "etcd"
+		e.TwoStores(etcdMembers, "name only the members of one cluster", "%s and %s are of two clusters, and each would grant the same lock",
+			e.URL.Hosts[one].Addr(), e.URL.Hosts[two].Addr())
+	}
+	return found
+}
+
+// askMembers asks all hosts at once, except those that were silent before.
+func askMembers(ctx context.Context, client *clientv3.Client, before []member) []member {
+	ctx, cancel := context.WithTimeout(ctx, 3*doctor.Patience)
+	defer cancel()
+	members := make([]member, len(client.Endpoints()))
+	var all sync.WaitGroup
+	for i, endpoint := range client.Endpoints() {
+		if before == nil || before[i].id != 0 {
+			all.Go(func() {
+				if s, err := client.Status(ctx, endpoint); err == nil {
+					members[i] = member{s.Header.GetClusterId(), s.Header.GetMemberId(), s.Header.GetRevision()}
+				}
+			})
+		}
+	}
+	all.Wait()
+	return members
+}
+
+// strangers finds two hosts of different clusters. The IDs are hashes of the flags, so two lone
+// servers may share them. But the revision of one member never falls.
+func strangers(first, later []member) (one, two int, found bool) {
+	for i, a := range first {
+		j := slices.IndexFunc(later, func(b member) bool {
+			return a.id != 0 && b.id != 0 && (a.cluster != b.cluster || a.id == b.id && b.revision < a.revision)
+		})
+		if j >= 0 {
+			return i, j, true
+		}
+	}
+	return 0, 0, false
+}

@@ -1,0 +1,67 @@
+package nats
+
+import (
+	"context"
+	"crypto/rand"
+	"slices"
+	"sync"
+	"time"
+
+	natsclient "github.com/nats-io/nats.go"
+
+	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
+	"github.com/pawlock/pawl/internal/opening"
+	"github.com/pawlock/pawl/nats"
+)
+
+// twoSystems reports whether two hosts have a JetStream each, and then concludes the exam. The names
+// of clusters don't tell: two clusters can share a name, and gateways join clusters of different names.
+func (e *exam) twoSystems(ctx context.Context) bool {
+	if len(e.URL.Hosts) == 1 {
+		return false
+	}
+	conns := make([]*natsclient.Conn, len(e.URL.Hosts))
+	var all sync.WaitGroup
+	for i := range conns {
+		all.Go(func() {
+			one := *e.URL
+			one.Hosts = one.Hosts[i : i+1]
+			conns[i], _ = opening.Client[*natsclient.Conn](nats.Opener(), &one) // a host that is down shows nothing
+		})
+	}
+	all.Wait()
+	conns = slices.DeleteFunc(conns, func(c *natsclient.Conn) bool { return c == nil })
+	for _, c := range conns {
+		defer c.Close()
+	}
+	for i, c := range conns {
+		if i > 0 && apart(ctx, conns[0], c) {
+			e.Report.Kind = "NATS " + c.ConnectedServerVersion()
+			e.TwoStores(natsReplicas, "name only the servers of one cluster, or mend the route between them",
+				"%s and %s share no JetStream, so each could grant the same lock", conns[0].ConnectedAddr(), c.ConnectedAddr())
+			return true
+		}
+	}
+	return false
+}
+
+// apart reports whether the servers have two domains of JetStream, or whether both answer and no
+// message gets from one to the other.
+func apart(ctx context.Context, a, b *natsclient.Conn) bool {
+	if one, two := a.ConnectedDomain(), b.ConnectedDomain(); one != "" && two != "" && one != two {
+		return true
+	}
+	sub, err := a.SubscribeSync("pawl.wake." + rand.Text())
+	if err != nil {
+		return false
+	}
+	for range 40 { // a subscription takes a moment to reach the other servers
+		if ctx.Err() != nil || b.Publish(sub.Subject, nil) != nil || b.FlushTimeout(5*doctor.Patience) != nil || a.FlushTimeout(5*doctor.Patience) != nil {
+			return false
+		}
+		if _, err := sub.NextMsg(50 * time.Millisecond); err == nil {
+			return false
+		}
+	}
+	return a.LastError() == nil && b.LastError() == nil // else the user may lack the subject
+}

@@ -1,0 +1,23 @@
+package nats
+
+import (
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
+)
+
+const manyRecords = 500_000
+
+// keys judges the size of the bucket, which is nil if there is none yet.
+func (e *exam) keys(bucket *jetstream.StreamInfo) {
+	if bucket == nil {
+		bucket = new(jetstream.StreamInfo)
+	}
+	if used, most := int64(bucket.State.Bytes), bucket.Config.MaxBytes; most > 0 && used > most/2 {
+		e.Found(natsKeys, doctor.Warn, "", "raise max_bytes with nats stream edit KV_pawl, or "+doctor.FewerKeys,
+			"the bucket has used %s of %s: from three quarters on, new locks are refused", doctor.Size(used), doctor.Size(most))
+		return
+	}
+	e.Keys(natsKeys, int64(bucket.State.NumSubjects), manyRecords, "records of keys",
+		"a released key stays for a day, and the server has its subject in memory", "see that the server has room, or "+doctor.FewerKeys)
+}

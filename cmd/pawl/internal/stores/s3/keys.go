@@ -1,0 +1,37 @@
+package s3
+
+import (
+	"context"
+
+	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
+	"github.com/pawlock/pawl/internal/s3api"
+)
+
+const (
+	manyObjects = 5000
+	mostPages   = 50 // a server may send few names in each
+)
+
+// keys counts the objects of locks until they are many.
+func (e *exam) keys(ctx context.Context) {
+	var (
+		n     int64
+		token string
+	)
+	for range mostPages {
+		names, next, err := e.bucket.List(ctx, s3api.Locks, token)
+		if err != nil {
+			e.Found(s3Keys, doctor.Unknown, "", "", "the server does not list the locks: %v", err)
+			return
+		}
+		if n, token = n+int64(len(names)), next; token == "" || n >= manyObjects {
+			break
+		}
+	}
+	things := "objects of keys"
+	if token != "" {
+		things += ", at least"
+	}
+	e.Keys(s3Keys, n, manyObjects, things, "pawl deletes none, and pawl ls reads each",
+		"let a lifecycle rule expire them a day after your longest TTL or period, or "+doctor.FewerKeys)
+}
