@@ -141,7 +141,7 @@ func (p *play) awaitOr(h *hold, done <-chan struct{}) {
 // has released. The client can't know that, so this one claim may keep the key until its TTL ends.
 // If the claim travels, any late request can do that, because the other backend has not sent it.
 func (p *play) endAbandoned() {
-	if !p.injector.plans(lateCopy) && !(p.setting.travels() && slices.ContainsFunc([]fault{afterNext, afterGrant, afterRelease, atTheEnd}, p.injector.plans)) {
+	if !p.injector.plans(lateCopy, copyAfterGrant) && !(p.setting.travels() && p.injector.plans(afterNext, afterGrant, afterRelease, atTheEnd)) {
 		return
 	}
 	p.calls.mu.Lock()

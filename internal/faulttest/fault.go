@@ -6,23 +6,24 @@ import "fmt"
 type fault int
 
 const (
-	requestLost   fault = iota // the store never gets it, and the client gets an error
-	answerLost                 // the store carries it out, and the client gets an error
-	refused                    // the store says that it has done nothing, as when it is busy
-	twice                      // the store carries it out twice, and the client gets the second answer
-	copyRefused                // the store carries it out, and refuses a copy, and the client gets the refusal
-	lateCopy                   // the client gets the first answer, and the store gets a copy after the client's next release
-	afterNext                  // the client gets an error, and the store gets it after the client's next request
-	afterRelease               // the same, but after the client's next release
-	atTheEnd                   // the same, but when the story is over and another client holds the key
-	replica                    // a replica answers this request and the next few from an older state
-	silence                    // the store carries it out, but no answer comes, and the open streams fall silent
-	afterGrant                 // the client gets an error, and the store gets it after a later call was granted
-	slow                       // the backend waits for it, while the caller leaves and is granted by a later call
-	slowRefused                // the same, and then the store refuses it
-	slowAnswer                 // the store carries it out, and the answer comes after that grant, or after the backend was closed
-	eventDropped               // a watch or subscription leaves the event out
-	eventRepeated              // it delivers the event twice
+	requestLost    fault = iota // the store never gets it, and the client gets an error
+	answerLost                  // the store carries it out, and the client gets an error
+	refused                     // the store says that it has done nothing, as when it is busy
+	twice                       // the store carries it out twice, and the client gets the second answer
+	copyRefused                 // the store carries it out, and refuses a copy, and the client gets the refusal
+	lateCopy                    // the client gets the first answer, and the store gets a copy after the client's next release
+	afterNext                   // the client gets an error, and the store gets it after the client's next request
+	afterRelease                // the same, but after the client's next release
+	atTheEnd                    // the same, but when the story is over and another client holds the key
+	replica                     // a replica answers this request and the next few from an older state
+	silence                     // the store carries it out, but no answer comes, and the open streams fall silent
+	afterGrant                  // the client gets an error, and the store gets it after a later call was granted
+	copyAfterGrant              // the client gets the first answer, and the store gets a copy after a later call was granted
+	slow                        // the backend waits for it, while the caller leaves and is granted by a later call
+	slowRefused                 // the same, and then the store refuses it
+	slowAnswer                  // the store carries it out, and the answer comes after that grant, or after the backend was closed
+	eventDropped                // a watch or subscription leaves the event out
+	eventRepeated               // it delivers the event twice
 	faultCount
 
 	noFault fault = -1
@@ -34,7 +35,7 @@ const replicaAnswers = 4
 func (f fault) String() string {
 	return [...]string{
 		"lost", "answer-lost", "refused", "twice", "copy-refused", "late-copy", "after-next", "after-release", "at-the-end",
-		"replica", "silence", "after-grant", "slow", "slow-refused", "slow-answer", "dropped", "repeated",
+		"replica", "silence", "after-grant", "copy-after-grant", "slow", "slow-refused", "slow-answer", "dropped", "repeated",
 	}[f]
 }
 
@@ -67,6 +68,9 @@ func (k kind) faults(s setting) []fault {
 	if s.travels() && !k.readOnly {
 		faults = append(faults, afterGrant, slow)
 	}
+	if s.travels() && !k.readOnly && !k.inProcess {
+		faults = append(faults, copyAfterGrant)
+	}
 	if s.travels() && k.hasRefusal {
 		faults = append(faults, slowRefused)
 	}
@@ -79,6 +83,7 @@ func (k kind) hasTwin(f fault) bool {
 	case silence: // slowAnswer
 	case refused: // slowRefused
 	case afterNext: // afterGrant
+	case lateCopy: // copyAfterGrant
 	case atTheEnd: // afterRelease
 	case twice: // answerLost, after which the caller sends the copy
 	case requestLost: // afterRelease for a write, and slowRefused for a read

@@ -13,7 +13,7 @@
 // In further scenarios the claim travels: its calls go in turn through two backends, as through two
 // pawl serve. A backend that has had a fault is closed and opened again.
 //
-// On a real store those scenarios leave out some faults, unless PAWL_FAULTS is all or pairs.
+// On a real store the suite leaves out some plays and checks, unless PAWL_FAULTS is all or pairs.
 // With PAWL_FAULTS=pairs the suite also plays a second fault at each of the next requests.
 package faulttest
 
@@ -99,7 +99,7 @@ type suite struct {
 	perform    func(*testing.T, *play)
 	pairs      bool
 	onlyTravel bool
-	lean       bool          // a claim that travels gets no fault that has a near twin
+	lean       bool          // it leaves out some plays and checks, because a real store makes them costly
 	prefix     string        // of all keys
 	places     chan struct{} // has a value for each play under way
 
@@ -121,7 +121,7 @@ func (s *suite) run(t *testing.T) {
 			continue
 		}
 		for _, setting := range sc.settings() {
-			if s.onlyTravel && !setting.travels() {
+			if s.onlyTravel && !setting.travels() || s.lean && setting == sc.extra {
 				continue
 			}
 			all.Go(func() {
@@ -189,6 +189,9 @@ func (s *suite) withPlace(f func()) {
 // play performs one play, and returns the requests and events that came after the last strike.
 func (s *suite) play(t *testing.T, sc scenario, setting setting, plan []strike) []point {
 	p := &play{scenario: sc, setting: setting, key: fmt.Sprint(s.prefix, "-", s.plays.Add(1)), injector: newInjector(plan)}
+	if !s.lean || len(plan) == 0 || setting != busy && setting != crowd {
+		p.injector.check = p.checkGrants
+	}
 	defer func() {
 		if t.Failed() {
 			s.failures.Add(1)

@@ -68,6 +68,15 @@ var mistakes = map[string]func(b driver.Backend) driver.Backend{
 			return g, err
 		}}
 	},
+	"a broken grant": func(b driver.Backend) driver.Backend {
+		return &backendtest.Faulty{Backend: b, OnRenew: func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+			g, err := b.Renew(ctx, c)
+			if broken(err) {
+				_ = b.Release(ctx, c) // but the holder relies on its last grant
+			}
+			return g, err
+		}}
+	},
 	"the key does not become free": func(b driver.Backend) driver.Backend {
 		return &backendtest.Faulty{Backend: b, OnRelease: func(ctx context.Context, c driver.Claim) error {
 			err := b.Release(ctx, c)
@@ -92,8 +101,9 @@ func TestEachVerdictFindsItsMistake(t *testing.T) {
 	for verdict, scenario := range map[string]string{
 		"two holders": "try", "tokens don't rise": "wait", "a false refusal": "try",
 		"a false loss": "release", "a hidden loss": "renew-after-force", "the key does not become free": "release",
+		"a broken grant": "repeated-acquire",
 	} {
-		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$/^"+scenario+"$/^idle$")
+		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$/^"+scenario+"$/^(idle|travel)$")
 		cmd.Env = append(os.Environ(), mistakeEnv+"="+verdict)
 		if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), verdict+":") {
 			t.Errorf("got %v, want the verdict %q. The output:\n%s", err, verdict, out)

@@ -43,7 +43,8 @@ type Request[T any] struct {
 // An Injector stands between one client and the store. A nil Injector lets everything pass.
 type Injector struct {
 	plan    []strike
-	stalled chan struct{} // gets a value when a stall begins
+	stalled chan struct{}      // gets a value when a stall begins
+	check   func(after string) // judges the store after a request; may be nil
 
 	mu         sync.Mutex
 	over       chan struct{}      // closed at the end of the play
@@ -56,8 +57,7 @@ type Injector struct {
 	replica    int                // how many more requests the replica answers
 	streams    []*Stream
 	stalling   []stall
-	check      func(after string) // judges the store; nil before the play begins
-	reboot     func()             // nil if a restart is no reboot
+	reboot     func() // nil if a restart is no reboot
 	snapshots  []func(key string)
 	interleave []func() // other work of the client: one runs before each request after a strike
 	aside      int      // how much of that work runs now; its requests get no numbers
@@ -84,8 +84,8 @@ func Send[T any](ctx context.Context, in *Injector, r Request[T]) (T, error) {
 		if f == replica {
 			return r.Replica(ctx)
 		}
-		if !r.ReadOnly {
-			defer in.delivered(r.Name)
+		if !r.ReadOnly && in.check != nil {
+			defer in.check("the request " + r.Name)
 		}
 		return r.Do(ctx)
 	}
@@ -110,6 +110,8 @@ func Send[T any](ctx context.Context, in *Injector, r Request[T]) (T, error) {
 		return none, r.Refusal
 	case lateCopy:
 		defer in.withhold(afterRelease, doLate)
+	case copyAfterGrant:
+		defer in.withhold(afterGrant, doLate)
 	case slow:
 		in.stall(f, r.Name)
 	case slowRefused:
@@ -255,14 +257,6 @@ func (in *Injector) withholds(until fault) (some bool) {
 	return some
 }
 
-// delivered lets the play judge the store after a request.
-func (in *Injector) delivered(name string) {
-	var check func(string)
-	if in.change(func() { check = in.check }); check != nil {
-		check("the request " + name)
-	}
-}
-
 func (in *Injector) restarted() {
 	var reboot func()
 	if in.change(func() { reboot = in.reboot }); reboot != nil {
@@ -321,9 +315,9 @@ func (in *Injector) snapshot(key string) {
 	}
 }
 
-// plans reports whether the play has the fault f.
-func (in *Injector) plans(f fault) bool {
-	return slices.ContainsFunc(in.plan, func(s strike) bool { return s.fault == f })
+// plans reports whether the play has one of the faults.
+func (in *Injector) plans(faults ...fault) bool {
+	return slices.ContainsFunc(in.plan, func(s strike) bool { return slices.Contains(faults, s.fault) })
 }
 
 // result returns the points after the last strike, and whether the whole plan has struck.

@@ -100,7 +100,7 @@ func (p *play) run(t *testing.T, connect Connect, others driver.Backend, later f
 	p.told.released = make(map[string]bool)
 	p.calls.told, p.calls.waiting = make(map[string]bool), make(chan struct{}, 1)
 	p.injector.change(func() { // in virtual time, the channels must be made in the bubble
-		p.injector.over, p.injector.stalled, p.injector.check = make(chan struct{}), make(chan struct{}), p.checkGrants
+		p.injector.over, p.injector.stalled = make(chan struct{}), make(chan struct{})
 	})
 	p.ttl, p.ledger.fencing = min(longTTL, cmp.Or(p.traits.MaxTTL, longTTL)), p.traits.Fencing
 	p.subject = p.newActor("the subject", subject)

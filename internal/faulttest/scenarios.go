@@ -15,6 +15,7 @@ type scenario struct {
 	story func(*play)
 	needs func(driver.Traits) bool // nil if every store can play it
 	only  []setting                // nil for idle, busy and crowd
+	extra setting                  // one of those, which a lean suite leaves out
 }
 
 var scenarios = []scenario{
@@ -29,9 +30,9 @@ var scenarios = []scenario{
 	{name: "release-after-force", story: releaseAfterForce},
 	{name: "once", story: once},
 
-	{name: "repeated-acquire", story: repeatedAcquire, only: []setting{travel, sticky}},
+	{name: "repeated-acquire", story: repeatedAcquire, only: []setting{travel, sticky}, extra: sticky},
 	{name: "repeated-release", story: repeatedRelease, only: []setting{travel}},
-	{name: "repeated-wait", story: repeatedWait, only: []setting{travel, sticky}},
+	{name: "repeated-wait", story: repeatedWait, only: []setting{travel, sticky}, extra: sticky},
 	{name: "repeated-try", story: repeatedTry, only: []setting{travel, sticky}},
 	{name: "expired-id", story: expiredID, only: []setting{travel}},
 	{name: "detach", story: detachAndResume, only: []setting{travel}},

@@ -49,6 +49,7 @@ func repeatedWait(p *play) {
 func repeatedTry(p *play) {
 	first, c := p.acquire(p.rival, writer), p.newCaller()
 	c.join()
+	c.join() // so the grant comes from the backend that has not made the place
 	c.claim.Queue = false
 	p.step("try", func() {
 		_ = p.call(c.sendAcquire) // the ledger judges a grant
