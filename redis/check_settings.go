@@ -83,12 +83,7 @@ func (c *check) waiting(ctx context.Context, k keys, f *facts) error {
 		return nil
 	}
 	defer conn.Close()
-	if d.Disk {
-		_, _, err = conn.WaitAOF(ctx, 0, time.Millisecond)
-	} else {
-		_, err = conn.Wait(ctx, 0, time.Millisecond)
-	}
-	switch {
+	switch err := d.tryWait(ctx, conn); {
 	case err != nil && failure.Code(err) == "":
 		return fmt.Errorf("wait: %w", err)
 	case err != nil && d.Disk:

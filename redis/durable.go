@@ -93,6 +93,12 @@ func (b *backend) durably(ctx context.Context, c driver.Claim, k keys, f func(Ev
 		return driver.Grant{}, failure.Refused(err)
 	}
 	defer conn.Close()
+	if b.waitless.Load() && c.Grant.Token == 0 {
+		if err := b.durability.tryWait(ctx, conn); err != nil {
+			return driver.Grant{}, failure.Refused(b.durability.cannotWait(err))
+		}
+		b.waitless.Store(false)
+	}
 	g, err := f(conn)
 	if err != nil {
 		return g, err
@@ -117,10 +123,26 @@ func (b *backend) durably(ctx context.Context, c driver.Claim, k keys, f func(Ev
 		short.Undone = undone
 		return driver.Grant{}, short
 	}
-	if err = b.durability.cannotWait(err); undone && !driver.Final(err) {
-		err = fmt.Errorf("%w: %w", driver.ErrRefused, err)
+	switch err = b.durability.cannotWait(err); {
+	case undone:
+		err = failure.Refused(err)
+	case driver.Final(err):
+		// A final error says that nothing was done, so the caller would not withdraw the grant
+		// that has stayed. Its next attempt gets the final error, before anything is written.
+		b.waitless.Store(true)
+		err = fmt.Errorf("waiting for replicas: %v", err)
 	}
 	return driver.Grant{}, err
+}
+
+// tryWait sends the command that d needs, and waits for no replica.
+func (d Durability) tryWait(ctx context.Context, conn Conn) (err error) {
+	if d.Disk {
+		_, _, err = conn.WaitAOF(ctx, 0, time.Millisecond)
+	} else {
+		_, err = conn.Wait(ctx, 0, time.Millisecond)
+	}
+	return err
 }
 
 // await waits until what conn wrote has arrived where it has to. It returns a

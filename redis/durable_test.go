@@ -148,7 +148,7 @@ func TestWhatWasHeldBeforeIsNotUndone(t *testing.T) {
 	}
 }
 
-// The caller must withdraw a grant that stays, so the error is no refusal. It still says what is wrong.
+// The caller must withdraw a grant that stays, so the error is no refusal. The next attempt says what is wrong.
 func TestAGrantThatStaysIsNotRefused(t *testing.T) {
 	for waiting, want := range map[serverError]error{
 		"NOPERM this user has no permissions to run the 'wait' command": fs.ErrPermission,
@@ -157,6 +157,9 @@ func TestAGrantThatStaysIsNotRefused(t *testing.T) {
 		conn := &fakeConn{waiting: waiting}
 		b := newDurable(t, conn, redis.Durability{Replicas: 1})
 		conn.answers["release.lua"] = []any{int64(0), int64(1)}
+		if _, err := b.Acquire(t.Context(), mutex()); err == nil || driver.Final(err) || errors.Is(err, driver.ErrRefused) {
+			t.Errorf("after %q: got %v, want an error that leaves the outcome open", waiting, err)
+		}
 		if _, err := b.Acquire(t.Context(), mutex()); !errors.Is(err, want) || errors.Is(err, driver.ErrRefused) {
 			t.Errorf("after %q: got %v, want %v and no ErrRefused", waiting, err, want)
 		}

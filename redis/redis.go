@@ -63,6 +63,7 @@ type backend struct {
 	waiters    atomic.Uint64 // that have waited in no queue
 	fast       fastPath
 	flagless   atomic.Bool // the server knows no script flags
+	waitless   atomic.Bool // the server has lacked the command that durability needs
 	forgot     atomic.Bool // the server has lacked a script since the last renewal
 }
 
@@ -256,7 +257,7 @@ func (b *backend) acquire(ctx context.Context, on Evaluator, c driver.Claim, key
 		switch code {
 		case codeDone:
 			g := driver.Grant{TTL: wholeMilliseconds(c.TTL), Holder: c.ID, Now: time.UnixMicro(now), Home: clock.home}
-			g.Token, g.Block, g.Notice = uint64(r.int()), int(r.int()), r.notice()
+			g.Token, g.Block, g.Units, g.Notice = uint64(r.int()), int(r.int()), r.units(c), r.notice()
 			return g, r.err
 		case codeHeld:
 			b.fast.skip()
@@ -312,9 +313,9 @@ func (b *backend) renew(ctx context.Context, on Evaluator, c driver.Claim, keys 
 	switch code {
 	case codeDone:
 		g := c.Grant
-		g.TTL, g.Holder, g.Now, g.Home, g.Notice = wholeMilliseconds(c.TTL), c.ID, time.UnixMicro(now), clock.home, nil
+		g.TTL, g.Holder, g.Now, g.Home, g.Units, g.Notice = wholeMilliseconds(c.TTL), c.ID, time.UnixMicro(now), clock.home, 0, nil
 		if !r.short {
-			g.Token, g.Notice = uint64(r.int()), r.notice()
+			g.Token, g.Units, g.Notice = uint64(r.int()), r.units(c), r.notice()
 		}
 		return g, r.err
 	case codeLost:

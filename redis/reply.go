@@ -61,6 +61,20 @@ func (r *reply) list() *reply {
 // more reports whether there is something left to read.
 func (r *reply) more() bool { return r.err == nil && len(r.values) > 0 }
 
+// units reads the weight of a share that may follow. It returns 0 unless c names more.
+func (r *reply) units(c driver.Claim) int {
+	if !r.more() {
+		return 0
+	}
+	if _, ok := r.values[0].(int64); !ok {
+		return 0
+	}
+	if weight := int(r.int()); weight < c.Units() {
+		return weight
+	}
+	return 0
+}
+
 // notice reads the notice that may follow.
 func (r *reply) notice() *driver.Notice {
 	if !r.more() {

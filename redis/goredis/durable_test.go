@@ -10,7 +10,9 @@ import (
 
 	goredis "github.com/redis/go-redis/v9"
 
+	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/polltest"
 	"github.com/pawlock/pawl/internal/testserver"
 	"github.com/pawlock/pawl/redis"
 	adapter "github.com/pawlock/pawl/redis/goredis"
@@ -222,6 +224,40 @@ type waitingConn struct {
 func (c waitingConn) Wait(context.Context, int, time.Duration) (int, error) {
 	c.before()
 	return 0, nil
+}
+
+// WaitAOF asks the server.
+func (c waitingConn) WaitAOF(ctx context.Context, replicas int, d time.Duration) (bool, int, error) {
+	c.before()
+	return c.Conn.WaitAOF(ctx, replicas, d)
+}
+
+// After another reader's grant the backend can't undo a share, so the share's own client withdraws it.
+func TestAShareThatCannotBeDurableIsWithdrawn(t *testing.T) {
+	t.Parallel()
+	other := newClient(t, testserver.StartRedis(t, testserver.RedisOptions{}).Addr) // it has no append-only file
+	b, err := redis.New(waitingNode{adapter.NewNode(other.rdb), func() {
+		reader := other.mutex("k")
+		reader.Capacity = driver.Unlimited
+		other.release(t, other.must(t, reader))
+	}}, &redis.Options{Durability: redis.Durability{Disk: true}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	locks, err := pawl.New(b, &pawl.Options{TTL: time.Hour})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer locks.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	if _, err := locks.Semaphore("k", 5).Acquire(ctx); !errors.Is(err, driver.ErrUnsupported) {
+		t.Fatalf("Acquire: got %v, want ErrUnsupported", err)
+	}
+	polltest.Until(t, "the share is gone", func() bool {
+		s, err := other.Inspect(t.Context(), "k", 1)
+		return err == nil && len(s.Holders) == 0
+	})
 }
 
 // Two copies of an acquire may come through two servers of pawl serve, or as attempts of one waiter.

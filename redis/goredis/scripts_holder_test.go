@@ -83,14 +83,14 @@ func renewTests() []scriptTest {
 		{
 			name: "renew a share", before: shared,
 			call: "renew me 7 10000 0",
-			want: "[1 US+0 7]",
+			want: "[1 US+0 7 1]",
 			after: []string{"lock: #shares, 10000", "shares: it=MS+8 me=MS+10, 11000",
 				"claims: #w=(2) it=(h 1 9 MS+8 8000 8 1 ch.it i) me=(h 1 9 MS+10 10000 7 1 ch.me m), 11000", "fence: 8::it, 86400000"},
 		},
 		{
 			name: "renew the longest share to a shorter TTL", before: shared,
 			call: "renew it 8 5000 0",
-			want: "[1 US+0 8]",
+			want: "[1 US+0 8 1]",
 			after: []string{"lock: #shares, 5000", "shares: me=MS+3 it=MS+5, 9000",
 				"claims: #w=(2) it=(h 1 9 MS+5 5000 8 1 ch.it i) me=(h 1 9 MS+3 3000 7 1 ch.me m), 9000", "fence: 8::it, 86400000"},
 		},

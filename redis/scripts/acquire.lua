@@ -34,6 +34,7 @@
 --
 -- Returns one of
 --   {1, now, token, block, notice...}               granted
+--   {1, now, token, block, weight, notice...}       a share of that weight is granted again
 --   {0, now, place, left, last, kind, id, record}   no room; what is in the way is of
 --       kind 1 (id is the value of lock), 2 (a share) or 3 (a claim that waits)
 --   {-1, now, reason, notice...}                    was granted, and is not any more
@@ -223,7 +224,7 @@ if state and tonumber(expiry) > ms then
     end
     share(tonumber(w), tonumber(c), tonumber(held), tonumber(tokens))
     repeated()
-    local reply = with({1, now, tonumber(held), tonumber(tokens)}, notice(id))
+    local reply = with({1, now, tonumber(held), tonumber(tokens), tonumber(w)}, notice(id))
     if less then wake(true) end
     return reply
   end

@@ -15,6 +15,7 @@
 --
 -- Returns {1, now, token, notice...}, now alone for the same without a notice, or
 -- {-1, now, reason, notice...} if the claim is not granted; see acquire.lua.
+-- For a share, its weight follows the token.
 
 local lock, line, shares, claims, fence = KEYS[1], KEYS[2], KEYS[3], KEYS[4], KEYS[5]
 local id, ttl, floor = ARGV[1], tonumber(ARGV[3]), tonumber(ARGV[4])
@@ -48,6 +49,7 @@ if floor > 0 then
   if floor > tonumber(last) then redis.call('SET', fence, int(floor) .. rest, 'KEEPTTL') end
 end
 
+local reply = {1, now, tonumber(ARGV[2])}
 if exclusive then
   redis.call('PEXPIRE', lock, ARGV[3])
 else
@@ -57,5 +59,6 @@ else
   redis.call('PEXPIREAT', lock, int(tonumber(redis.call('ZREVRANGE', shares, 0, 0, 'WITHSCORES')[2])))
   outlive(shares, ttl + 1000)
   outlive(claims, ttl + 1000)
+  reply[4] = tonumber(w)
 end
-return with({1, now, tonumber(ARGV[2])}, notice(id))
+return with(reply, notice(id))

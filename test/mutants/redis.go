@@ -3,9 +3,14 @@ package main
 func redisMutants() []mutant {
 	twice := suite{"redis/goredis", "TestARequestThatIsCarriedOutTwiceIsNoLoss"}
 	told := suite{"redis/goredis", "TestAGrantThatAnotherCopyHasToldIsNotUndone"}
+	smaller := suite{"redis/goredis", "TestARequestFromBeforeADowngradeHearsOfIt"}
 	return []mutant{
 		{"a repeated grant on Redis can be undone", acquire, []change{{"int(last + 1)", "int(last)"}}, told},
 		{"an undo on Redis ignores the fence", "redis/scripts/release.lua", []change{{"if ARGV[5] and ", "if false and "}}, told},
+		{"a grant that stays on Redis gets a final error", "redis/durable.go", []change{{"case driver.Final(err):", "case false:"}},
+			suite{"redis/goredis", "TestAShareThatCannotBeDurableIsWithdrawn"}},
+		{"a renewal on Redis hides a downgrade", renew, []change{{"reply[4] = tonumber(w)", ""}}, smaller},
+		{"a repeated grant on Redis hides a downgrade", acquire, []change{{"tonumber(tokens), tonumber(w)}", "tonumber(tokens)}"}}, smaller},
 		{"a release on Redis ignores its receipt", "redis/scripts/release.lua", []change{{
 			" or KEYS[6] and redis.call('GET', KEYS[6]) == ARGV[4]", ""}}, twice},
 		{"any receipt on Redis answers for a release", "redis/scripts/release.lua", []change{{
