@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/sqlcheck"
 )
 
 const errReadOnly = replicaError("the server only reads (read_only): connect to the primary")
@@ -50,6 +51,9 @@ func readOnly(err error) bool {
 
 // failed says what could not be done. Without the tables no attempt can succeed.
 func failed(d Dialect, what, key string, err error) error {
+	if errors.Is(err, sqlcheck.ErrTwoServers) {
+		return err // no row has a part in it
+	}
 	if hasCode(err, "42P01", "1146") || strings.Contains(err.Error(), "no such table") {
 		return fmt.Errorf("%w: the database has no table for locks: create it with `pawl sql --dialect %s`, or call sqlstore.Migrate: %w",
 			driver.ErrUnsupported, d, err)

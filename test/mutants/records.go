@@ -52,7 +52,11 @@ func sqlMutants() []mutant {
 		return in("dialect.go", "SQLite "+name, from, to, "TestConditionsOfSQLite")
 	}
 	const replica = "TestALaggingReplicaDecidesNothing"
-	return append(hostMutants(), []mutant{
+	hosts := func(file, name, from, to string) mutant {
+		return mutant{"hosts: " + name, "sqlstore/pgnotify/" + file, []change{{from, to}}, suite{"sqlstore/pgnotify", "TestWhichHostGetsAConnection"}}
+	}
+	by := func(dir, test string, m mutant) mutant { m.suite = suite{dir, test}; return m }
+	return []mutant{
 		{"sqlstore: SQLite repeats a request that has written", "record/repeat.go", []change{{`with %q", err.Error())`, `with %w", doubt.Wrap(err))`}},
 			suite{"test/sqlstore", "TestEveryFaultAtEveryRequestOfSQLite"}},
 		in("busy.go", "SQLite gives up after a lost swap", "!errors.Is(err, errFileLocked) {", "!errors.Is(err, errFileLocked) || !errors.Is(err, driver.ErrRefused) {", "TestSQLiteWaitsForItsFileAfterALostSwap"),
@@ -81,5 +85,18 @@ func sqlMutants() []mutant {
 		sqlite("creates late", "` < ? ON CONFLICT", "` <> ? ON CONFLICT"),
 		sqlite("swaps late", "AND version = ? AND ` + now + ` < ?`", "AND version = ? AND ` + now + ` <> ?`"),
 		sqlite("swaps any version", "WHERE name = ? AND version = ?", "WHERE name = ? AND ? IS NOT NULL"),
-	}...)
+
+		hosts("choice.go", "two writers are not compared", "if i < 0 {", "if i < 99 {"),
+		hosts("choice.go", "a slow host is overtaken", "case slices.ContainsFunc(before, answer.pending):", "case false:"),
+		hosts("choice.go", "a full host is passed over", "case slices.ContainsFunc(before, answer.rejects):", "case false:"),
+		hosts("choice.go", "later hosts are not heard", "case !r.waited &&", "case false &&"),
+		hosts("choice.go", "silence ends a split", "a.timedOut() && !w", "false && !w"),
+		hosts("choice.go", "a client moves to any server", "case w.lacksLocksOf(current.server):", "case false:"),
+		hosts("choice.go", "a client leaves a full server", "case a.rejects():", "case false:"),
+		hosts("server.go", "a stranger is a successor", "s.system == other.system && ", ""),
+		hosts("server.go", "a client returns to a former primary", " || other.succeeds(s)", ""),
+		hosts("hosts.go", "a client never asks again", "go h.watch()", ""),
+		by("sqlstore/pgnotify", "TestAnOlderRoundEndsNoSplit", hosts("choice.go", "an older round ends a split", "c.split != r.split", "false")),
+		by("test/sqlstore", "TestAPromotionBesideThePrimaryIsRefused", hosts("hosts.go", "open connections outlast a split", "if !h.choice.allows(", "if false && !h.choice.allows(")),
+	}
 }

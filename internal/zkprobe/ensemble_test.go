@@ -1,0 +1,41 @@
+package zkprobe
+
+import (
+	"bytes"
+	"context"
+	"net"
+	"slices"
+	"testing"
+	"time"
+)
+
+// A scripted connection has all its answers ready.
+type scripted struct {
+	net.Conn
+	answers *bytes.Reader
+}
+
+func (s scripted) Read(p []byte) (int, error) { return s.answers.Read(p) }
+func (scripted) Write(p []byte) (int, error)  { return len(p), nil }
+func (scripted) Close() error                 { return nil }
+func (scripted) SetDeadline(time.Time) error  { return nil }
+
+func answering(answers []byte) Server {
+	return func(context.Context) (net.Conn, error) { return scripted{answers: bytes.NewReader(answers)}, nil }
+}
+
+// Two ensembles are reported only after a whole greeting of each, and two replies of the first.
+func FuzzSameEnsemble(f *testing.F) {
+	known, unknown, reply := []byte{3: 36, 11: 1, 39: 0}, []byte{3: 36, 39: 0}, []byte{3: 16, 19: 0}
+	whole := slices.Concat(known, reply, reply)
+	f.Add(whole, known)
+	f.Add(whole, unknown)
+	f.Add(whole, unknown[:20])
+	f.Add(slices.Concat(known, reply), unknown)
+	f.Fuzz(func(t *testing.T, first, second []byte) {
+		same, err := answering(first).SameEnsemble(t.Context(), answering(second))
+		if !same && err == nil && (len(first) < len(whole) || len(second) < len(unknown)) {
+			t.Error("got two ensembles from answers that were cut off")
+		}
+	})
+}
