@@ -27,6 +27,8 @@ func (c *check) settings(f *facts) {
 	case policy == "noeviction", policy == "":
 	case f.number("maxmemory") == 0:
 		c.find(Note, "eviction", "set maxmemory-policy noeviction", "locks would be evicted (%s) if memory were limited, which it is not", policy)
+	case c.evictable:
+		c.find(Risk, "eviction", "use a server for locks alone", "a full server evicts locks (%s), and with AllowEviction two can then hold a lock", policy)
 	default:
 		c.find(Risk, "eviction", "set maxmemory-policy noeviction, or use a server for locks alone", "a full server evicts locks (%s) while they are held", policy)
 	}

@@ -166,7 +166,15 @@ func (b *backend) await(ctx context.Context, conn Conn, ttl time.Duration) (*Dur
 // stays if the key has had another grant since, or a repeat of this one. The holder may know of a repeat.
 func (b *backend) undo(ctx context.Context, conn Conn, k keys, g driver.Grant) (bool, error) {
 	const keep, receipt = 0, ""
-	r, err := b.runOn(ctx, conn, releaseScript, k, g.Holder, g.Token, keep, receipt, g.Token+uint64(g.Block)-1)
+	var r *reply
+	err := b.withCounter(ctx, conn, g.Holder, k, func(k keys) (err error) {
+		args := []any{g.Holder, g.Token, keep, receipt, g.Token + uint64(g.Block) - 1}
+		if b.shortens(k) {
+			args = append(args, shortLife(ctx, g.Holder))
+		}
+		r, err = b.runOn(ctx, conn, releaseScript, k, args...)
+		return err
+	})
 	if err != nil {
 		return false, err
 	}

@@ -10,6 +10,9 @@ import (
 // Names returns the names of the keys for key, the lock's first.
 func Names(prefix, key string) []string { return names{prefix}.of(key).slice() }
 
+// CounterOf returns the name of the slot counter for key.
+func CounterOf(prefix, key string) string { return names{prefix}.counter(names{prefix}.lock(key)) }
+
 // KeyOf is the inverse of Names.
 func KeyOf(prefix, name string) (string, bool) { return names{prefix}.key(name) }
 

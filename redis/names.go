@@ -15,11 +15,11 @@ const derived = "pawl."
 type names struct{ prefix string }
 
 // keys are the KEYS of the scripts, in order. If a script does not use a key, it is "".
-type keys struct{ lock, line, shares, claims, fence, node, receipt string }
+type keys struct{ lock, line, shares, claims, fence, node, receipt, counter string }
 
 func (k keys) slice() []string {
-	all := make([]string, 0, 6)
-	for _, name := range [...]string{k.lock, k.line, k.shares, k.claims, k.fence, k.node, k.receipt} {
+	all := make([]string, 0, 7)
+	for _, name := range [...]string{k.lock, k.line, k.shares, k.claims, k.fence, k.node, k.receipt, k.counter} {
 		if name != "" {
 			all = append(all, name)
 		}
@@ -44,12 +44,6 @@ func (n names) of(key string) keys {
 		return name
 	}
 	return keys{lock: lock, line: next(line), shares: next(shares), claims: next(claims), fence: next(fence)}
-}
-
-// claimsOf returns the name of the claims on lock alone.
-func claimsOf(lock string) string {
-	before, after := braces(lock)
-	return derived + "claims:" + before + lock + after
 }
 
 // braces returns what makes a hash tag of the name of a lock, unless it has one.

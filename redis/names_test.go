@@ -2,6 +2,7 @@ package redis_test
 
 import (
 	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -105,6 +106,27 @@ func slot(name string) uint16 {
 		}
 	}
 	return crc % 16384
+}
+
+func TestEachSlotHasOneCounter(t *testing.T) {
+	for _, prefix := range []string{"lock:", "é%", "a{app}:"} {
+		counters, slots := make(map[string]bool), make(map[uint16]bool)
+		for i := range 2000 {
+			n := strconv.Itoa(i)
+			key := [...]string{n, "a{" + n + "}b", "{}%" + n}[i%3]
+			counter, lock := redis.CounterOf(prefix, key), redis.Names(prefix, key)[0]
+			if slot(counter) != slot(lock) {
+				t.Fatalf("%q: got the counter %q in slot %d, want slot %d", lock, counter, slot(counter), slot(lock))
+			}
+			counters[counter], slots[slot(lock)] = true, true
+		}
+		if len(counters) != len(slots) {
+			t.Errorf("prefix %q: got %d counters, want %d", prefix, len(counters), len(slots))
+		}
+	}
+	if got, want := redis.CounterOf("lock:", "k"), "pawl.fence:{lock:%@CIE}"; got != want {
+		t.Errorf("got %q, want %q, as all other clients have it", got, want)
+	}
 }
 
 func TestSlotIsThatOfRedisCluster(t *testing.T) {

@@ -65,6 +65,7 @@ func TestAnAcquireSaysWhatTheQuarantineIs(t *testing.T) {
 		{&redis.Quarantine{MaxTTL: time.Minute}, true, 5, []any{int64(60000), int64(1000), ""}},
 	} {
 		n := &fakeNode{evalSHA: func(_ context.Context, _ string, keys []string, args []any) (any, error) {
+			keys = keys[:len(keys)-1] // the slot counter
 			if len(keys) != test.keys || test.keys == 6 && keys[5] != "pawl.node:lock:" {
 				t.Errorf("keys with %+v: got %q, want %d", test.q, keys, test.keys)
 			}

@@ -16,7 +16,6 @@ import (
 	"context"
 	"fmt"
 	"strconv"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -38,6 +37,16 @@ type Options struct {
 	// Durability says where a grant or a renewal has to have arrived before it
 	// counts. Default: at the server, in memory.
 	Durability Durability
+
+	// Retention says how long the server keeps the last token of a released key.
+	// Default RetainAuto, so that a key for each order does not fill the server.
+	Retention Retention
+
+	// AllowEviction goes on locking on a server that has evicted keys, as a cache does.
+	// Then two can hold a lock: the server may evict it, and its holder hears of
+	// that only at its next renewal. It has no effect on guards, or on the nodes of a
+	// quorum. Default false: after the first eviction, new locks are refused.
+	AllowEviction bool
 }
 
 // DefaultPrefix begins the names of locks unless Options say otherwise.
@@ -56,6 +65,10 @@ type backend struct {
 	names      names
 	quarantine *Quarantine // nil for none
 	durability *Durability // nil for none
+	retention  Retention
+	evictable  bool // the user accepts evictions
+	first      firstKeys
+	hidden     atomic.Pointer[time.Time] // when the server last took a request only without its slot counter
 	clocks     clocks
 	wakeup     *subscriber
 	receipts   *receipts
@@ -91,9 +104,10 @@ func newBackend(node Node, o *Options) (*backend, error) {
 	if err := validatePrefix(b.names.prefix); err != nil {
 		return nil, err
 	}
-	if err := o.Durability.validate(); err != nil {
+	if err := cmp.Or(o.Durability.validate(), o.Retention.validate()); err != nil {
 		return nil, err
 	}
+	b.retention, b.evictable = o.Retention, o.AllowEviction
 	if o.Durability.Replicas > 0 || o.Durability.Disk {
 		b.durability = &o.Durability
 	}
@@ -143,22 +157,26 @@ func (b *backend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, er
 		return driver.Grant{}, err
 	}
 	c.Floor = min(c.Floor, driver.MaxToken) // far beyond the clock: ignored
-	keys := b.names.of(c.Key)
-	ask := func(on Evaluator) (driver.Grant, error) {
-		clock, err := b.learnClock(ctx, keys)
+	all := b.names.of(c.Key)
+	ask := func(on Evaluator) (g driver.Grant, err error) {
+		clock, err := b.learnClock(ctx, all)
 		if err != nil {
 			return driver.Grant{}, err
 		}
 		if err := driver.Late(ctx); err != nil {
 			return driver.Grant{}, err
 		}
-		g, done, err := b.take(ctx, on, c, keys, clock)
-		if !done && err == nil {
-			if c.Queue {
-				b.wakeup.expect(c.ID, b.channel(id.Client, keys), c.TTL)
+		err = b.withCounter(ctx, on, c.ID, all, func(k keys) (err error) {
+			var done bool
+			if g, done, err = b.take(ctx, on, c, k, clock); done || err != nil {
+				return err
 			}
-			g, err = b.acquire(ctx, on, c, keys, clock, b.channelField(id.Client))
-		}
+			if c.Queue {
+				b.wakeup.expect(c.ID, b.channel(id.Client, k), c.TTL)
+			}
+			g, err = b.acquire(ctx, on, c, k, clock, b.channelField(id.Client))
+			return err
+		})
 		if _, held := err.(*driver.HeldError); !held {
 			b.wakeup.forget(c.ID)
 		}
@@ -167,7 +185,7 @@ func (b *backend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, er
 	if b.durability == nil {
 		return ask(b.node)
 	}
-	return b.durably(ctx, c, keys, ask)
+	return b.durably(ctx, c, all, ask)
 }
 
 // A fastPath tells whether to send take.lua and leave.lua. Mostly nobody else wants a key,
@@ -184,22 +202,25 @@ func (p *fastPath) skip() { p.skips.Store(8) }
 
 // take is the fast path to a grant of c. It reports false if that takes more.
 func (b *backend) take(ctx context.Context, on Evaluator, c driver.Claim, k keys, clock *clock) (driver.Grant, bool, error) {
-	plain := clock.known() && !clock.evicts.Load() && !c.Downgrade &&
+	plain := clock.known() && !c.Downgrade &&
 		c.Exclusive() && (c.Block <= 1 || c.Floor == 0) && c.TTL <= fenceLife/fenceTTLs && b.quarantine == nil &&
 		(c.Floor == 0 || c.Floor >= 1e15) // of 16 digits, as the script wants it
 	if !plain || c.Queue && b.wakeup.knows(c.ID) || !b.fast.open() { // a claim in the queue is not alone
 		return driver.Grant{}, false, nil
 	}
-	args := []any{c.ID, milliseconds(c.TTL), clock.deadline(ctx), c.Floor, c.Block}
+	mode := b.mode(c, k, clock)
+	args := []any{c.ID, milliseconds(c.TTL), clock.deadline(ctx), mode, c.Floor, c.Block}
 	switch { // each takes time
 	case c.Block > 1:
 	case c.Floor > 0:
+		args = args[:5]
+	case mode != 0:
 		args = args[:4]
 	default:
 		args = args[:3]
 	}
 	sent := time.Now()
-	now, err := b.brief(ctx, on, takeScript, keys{lock: k.lock, claims: k.claims, fence: k.fence}, args...)
+	now, err := b.brief(ctx, on, takeScript, keys{lock: k.lock, claims: k.claims, fence: k.fence, counter: k.counter}, args...)
 	if now == 0 || err != nil {
 		return driver.Grant{}, false, err
 	}
@@ -218,19 +239,28 @@ const (
 	modeDowngrade = 2
 	modeEvicts    = 4
 	modeUndoes    = 8
+	modeRaises    = 16
 )
+
+// mode returns the parts that take.lua knows too.
+func (b *backend) mode(c driver.Claim, k keys, clock *clock) (mode int) {
+	if clock.evicts.Load() && (!b.evictable || ofQuorum(c.ID)) {
+		mode += modeEvicts
+	}
+	if b.shortens(k) {
+		mode += modeRaises
+	}
+	return mode
+}
 
 // acquire asks for a grant of c, whatever that takes.
 func (b *backend) acquire(ctx context.Context, on Evaluator, c driver.Claim, keys keys, clock *clock, channel string) (driver.Grant, error) {
-	mode := 0
+	mode := b.mode(c, keys, clock)
 	switch {
 	case c.Downgrade:
-		mode = modeDowngrade
+		mode += modeDowngrade
 	case c.Queue:
-		mode = modeQueue
-	}
-	if clock.evicts.Load() {
-		mode += modeEvicts
+		mode += modeQueue
 	}
 	if b.durability != nil {
 		mode += modeUndoes
@@ -291,11 +321,18 @@ func (b *backend) Renew(ctx context.Context, c driver.Claim) (driver.Grant, erro
 	if err := validateFloor(c.Floor); err != nil {
 		return driver.Grant{}, err
 	}
-	keys := b.names.of(c.Key)
-	if b.durability == nil {
-		return b.renew(ctx, b.node, c, keys)
+	all := b.names.of(c.Key)
+	ask := func(on Evaluator) (g driver.Grant, err error) {
+		err = b.withCounter(ctx, on, c.ID, all, func(k keys) (err error) {
+			g, err = b.renew(ctx, on, c, k)
+			return err
+		})
+		return g, err
 	}
-	return b.durably(ctx, c, keys, func(on Evaluator) (driver.Grant, error) { return b.renew(ctx, on, c, keys) })
+	if b.durability == nil {
+		return ask(b.node)
+	}
+	return b.durably(ctx, c, all, ask)
 }
 
 func (b *backend) renew(ctx context.Context, on Evaluator, c driver.Claim, keys keys) (driver.Grant, error) {
@@ -326,11 +363,16 @@ func (b *backend) renew(ctx context.Context, on Evaluator, c driver.Claim, keys 
 
 // Release implements driver.Backend.
 func (b *backend) Release(ctx context.Context, c driver.Claim) error {
-	return b.receipts.with(b.names.lock(c.Key), func(r receipt) error { return b.release(ctx, c, r) })
+	all := b.names.of(c.Key)
+	return b.receipts.with(all.lock, func(r receipt) error {
+		all.receipt = r.key
+		return b.withCounter(ctx, b.node, c.ID, all, func(k keys) error { return b.release(ctx, c, k, r.number) })
+	})
 }
 
-func (b *backend) release(ctx context.Context, c driver.Claim, receipt receipt) error {
-	if done, err := b.leave(ctx, c, receipt); done || err != nil {
+// release releases c. The request has that number in its receipt.
+func (b *backend) release(ctx context.Context, c driver.Claim, k keys, number uint64) error {
+	if done, err := b.leave(ctx, c, k, number); done || err != nil {
 		return err
 	}
 	b.wakeup.forget(c.ID)
@@ -338,20 +380,29 @@ func (b *backend) release(ctx context.Context, c driver.Claim, receipt receipt) 
 	if c.Keep > 0 {
 		keep = milliseconds(c.Keep)
 	}
-	return b.settle(ctx, releaseScript, c.Key, receipt, c.ID, c.Grant.Token, keep)
+	args := []any{c.ID, c.Grant.Token, keep, number}
+	if b.shortens(k) {
+		const noUndo = 0
+		args = append(args, noUndo, shortLife(ctx, c.ID))
+	}
+	return b.settle(ctx, releaseScript, k, args...)
 }
 
 // leave is the fast path to a release of c. It reports false if that takes more.
-func (b *backend) leave(ctx context.Context, c driver.Claim, receipt receipt) (bool, error) {
+func (b *backend) leave(ctx context.Context, c driver.Claim, k keys, number uint64) (bool, error) {
 	if c.Keep > 0 || c.Grant.Token == 0 || !c.Exclusive() || !b.fast.open() {
 		return false, nil
 	}
-	lock := receipt.lock
-	args := []any{c.ID + ":" + strconv.FormatUint(c.Grant.Token, 10), receipt.number}
-	if strings.Contains(c.ID, "~") { // others of a quorum wait in no queue
-		args = append(args, freeChannel+lock)
+	token := strconv.AppendUint(make([]byte, 0, 20), c.Grant.Token, 10)
+	args := append(make([]any, 0, 3), c.ID+":"+string(token), number)
+	few := keys{lock: k.lock, claims: k.claims, receipt: k.receipt}
+	switch {
+	case b.shortens(k):
+		few.fence, few.counter, args = k.fence, k.counter, append(args, shortLife(ctx, c.ID))
+	case ofQuorum(c.ID): // its rivals wait in no queue
+		args = append(args, freeChannel+k.lock)
 	}
-	done, err := b.brief(ctx, b.node, leaveScript, keys{lock: lock, claims: claimsOf(lock), receipt: receipt.key}, args...)
+	done, err := b.brief(ctx, b.node, leaveScript, few, args...)
 	return done == 1, err
 }
 
@@ -362,17 +413,17 @@ func (b *backend) Revoke(ctx context.Context, key, id string, n driver.Notice) e
 	if n.Force {
 		kind = "f"
 	}
-	return b.receipts.with(b.names.lock(key), func(r receipt) error {
-		return b.settle(ctx, revokeScript, key, r, id, kind, n.By, n.Why)
+	k := b.names.of(key)
+	return b.receipts.with(k.lock, func(r receipt) error {
+		k.receipt = r.key
+		return b.settle(ctx, revokeScript, k, id, kind, n.By, n.Why, r.number)
 	})
 }
 
 // settle runs a script that ends a claim.
-func (b *backend) settle(ctx context.Context, s *script, key string, receipt receipt, args ...any) error {
-	keys := b.names.of(key)
-	keys.receipt = receipt.key
+func (b *backend) settle(ctx context.Context, s *script, keys keys, args ...any) error {
 	sent := time.Now()
-	r, err := b.run(ctx, s, keys, append(args, receipt.number)...)
+	r, err := b.run(ctx, s, keys, args...)
 	if err != nil {
 		return err
 	}

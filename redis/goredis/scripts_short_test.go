@@ -1,6 +1,6 @@
 package goredis_test
 
-// ARGV of take: ID, TTL, deadline, candidate, tokens.
+// ARGV of take: ID, TTL, deadline, mode, candidate, tokens.
 func takeTests() []scriptTest {
 	keys := []string{"lock", "claims", "fence"}
 	tests := []scriptTest{
@@ -27,13 +27,13 @@ func takeTests() []scriptTest {
 		{
 			name:   "take with a candidate",
 			before: []string{"SET fence US-1::you PX 50000"},
-			call:   "take me 10000 0 US-0",
+			call:   "take me 10000 0 0 US-0",
 			want:   "US+0",
 			after:  []string{"lock: me:US+0, 10000", "fence: US+0::me, 86400000"},
 		},
 		{
 			name:  "take a block",
-			call:  "take me 10000 0 0 2000001",
+			call:  "take me 10000 0 0 0 2000001",
 			want:  "US+0",
 			after: []string{"lock: me:US+0, 10000", "fence: US+2::me, 86400000"},
 		},
@@ -49,9 +49,9 @@ func takeTests() []scriptTest {
 		{name: "take after a token ahead of the clock", before: []string{"SET fence US+100::you PX 50000"}, call: "take me 10000 0", want: "0"},
 		{name: "take after a token that no clock reaches", before: []string{"SET fence 9007199254740000::you PX 50000"}, call: "take me 10000 0", want: "0"},
 		{name: "take after a token that is none", before: []string{"SET fence what PX 50000"}, call: "take me 10000 0", want: "0"},
-		{name: "take with a candidate that is behind", before: []string{"SET fence US-1::you PX 50000"}, call: "take me 10000 0 US-2", want: "0"},
-		{name: "take with a candidate too far ahead", before: []string{"SET fence US-1::you PX 50000"}, call: "take me 10000 0 US+5", want: "0"},
-		{name: "take with an old candidate and no fence", call: "take me 10000 0 US-5", want: "0"},
+		{name: "take with a candidate that is behind", before: []string{"SET fence US-1::you PX 50000"}, call: "take me 10000 0 0 US-2", want: "0"},
+		{name: "take with a candidate too far ahead", before: []string{"SET fence US-1::you PX 50000"}, call: "take me 10000 0 0 US+5", want: "0"},
+		{name: "take with an old candidate and no fence", call: "take me 10000 0 0 US-5", want: "0"},
 	}
 	for i := range tests {
 		tests[i].keys = keys

@@ -36,12 +36,14 @@ type scriptTest struct {
 }
 
 // The keys of the tables, by the names that the scripts give them.
-var scriptKeys = []string{"lock", "line", "shares", "claims", "fence", "node"}
+var scriptKeys = []string{"lock", "line", "shares", "claims", "fence", "node", "counter"}
 
 func keyOf(name string) string {
 	switch name {
 	case "lock":
 		return "lock:k"
+	case "counter":
+		return "pawl.fence:{lock:k}%"
 	case "node":
 		return "pawl.node:lock:"
 	}
@@ -66,11 +68,11 @@ func TestScripts(t *testing.T) {
 
 func testScripts(t *testing.T, rdb *goredis.Client, reset func(), run string, mini bool) {
 	var tests []scriptTest
-	for _, some := range [][]scriptTest{takeTests(), leaveTests(), acquireTests(), sharesTests(), lineTests(), renewTests(), releaseTests(), revokeTests(), inspectTests()} {
+	for _, some := range [][]scriptTest{takeTests(), leaveTests(), acquireTests(), sharesTests(), lineTests(), renewTests(), releaseTests(), revokeTests(), inspectTests(), counterTests()} {
 		tests = append(tests, some...)
 	}
 	if !mini { // it has no INFO in scripts
-		tests = append(tests, quarantineTests()...)
+		tests = slices.Concat(tests, quarantineTests(), counterQuarantineTests())
 	}
 	listen := rdb.Subscribe(t.Context(), "ch.me", "ch.you", "ch.it", "pawl:free:lock:k", "end")
 	t.Cleanup(func() { listen.Close() })

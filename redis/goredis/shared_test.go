@@ -21,6 +21,16 @@ func TestSettings(t *testing.T) {
 	redistest.Settings(t, adapter.Opener())
 }
 
+func TestReleasedKeysLeave(t *testing.T) {
+	t.Parallel()
+	redistest.Retention(t, adapter.Opener())
+}
+
+func TestEvictionsCanBeAllowed(t *testing.T) {
+	t.Parallel()
+	redistest.AllowedEviction(t, adapter.Opener())
+}
+
 func TestTheWireFails(t *testing.T) {
 	t.Parallel()
 	redistest.Wire(t, adapter.Opener())

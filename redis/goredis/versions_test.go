@@ -47,13 +47,16 @@ func (o older) EvalSHA(ctx context.Context, sha string, keys []string, args ...a
 		return o.Node.EvalSHA(ctx, sha, keys, args...)
 	}
 	source, ok := o.sources[sha]
-	if !ok && len(keys) > 1 && len(keys) < 4 { // take.lua or leave.lua, which version 1 began without
+	if !ok && len(keys) > 1 && strings.HasPrefix(keys[1], "pawl.claims:") { // take.lua or leave.lua, which version 1 began without
 		return int64(0), nil
 	}
 	if !ok {
 		return o.Node.EvalSHA(ctx, sha, keys, args...)
 	}
 	o.ran.Add(1)
+	if n := len(keys) - 1; n > 4 && strings.HasPrefix(keys[n], "pawl.fence:") { // version 1 began without slot counters
+		keys = keys[:n]
+	}
 	if strings.HasPrefix(keys[len(keys)-1], "pawl.done:") { // version 1 began without receipts
 		keys, args = keys[:len(keys)-1], args[:len(args)-1]
 	}
@@ -117,10 +120,11 @@ func mixed(t *testing.T, dir string, slow bool) (connect func(addr string, old b
 		if slow {
 			node = redistest.UnhurriedNode(node)
 		}
+		retention := redis.RetainShort
 		if old {
-			node = older{node, sources, ran, new(sync.Map)}
+			node, retention = older{node, sources, ran, new(sync.Map)}, redis.RetainDay
 		}
-		b, err := redis.New(node, nil)
+		b, err := redis.New(node, &redis.Options{Retention: retention})
 		if err != nil {
 			t.Fatal(err)
 		}

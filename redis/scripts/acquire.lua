@@ -7,10 +7,14 @@
 -- KEYS[3]  shares  sorted set: claims that hold a share, by expiry in milliseconds
 -- KEYS[4]  claims  hash: claim ID -> record, for claims in the two sets;
 --                  "#w" -> the weight of all shares; "!claimID" -> a notice, and
---                  "#n" -> the IDs that have one (see revoke.lua)
+--                  "#n" -> the IDs that have one (see revoke.lua); "#f", see release.lua
 -- KEYS[5]  fence   string: "token:incarnation:claimID", the last token given out
 -- KEYS[6]  marker  string: "run until floor written length settings", the server that may
 --                  grant, and when; only with a quarantine, and not on a cluster
+--
+-- The slot counter may follow as the last key. It is a string, "high:incarnation:born", and
+-- stands in for the fences that releases have shortened. High has 16 digits, and never falls.
+-- Born is the time of its first grant, in microseconds.
 --
 -- A record is "state weight capacity expiry ttl token block channel label", with
 -- times in milliseconds. States: w waits, c was called and waits, h holds a share,
@@ -22,7 +26,8 @@
 -- ARGV[4]  capacity; equal to the weight for an exclusive claim
 -- ARGV[5]  the sender's deadline in microseconds of this server's clock, 0 for none
 -- ARGV[6]  1 to stay in the queue when there is no room, 2 to downgrade a granted claim,
---          else 0; plus 4 if the server may evict keys; plus 8 if senders may undo a grant
+--          else 0; plus 4 if the server may evict keys; plus 8 if senders may undo a grant;
+--          plus 16 to raise the slot counter
 -- ARGV[7]  number of tokens wanted
 -- ARGV[8]  candidate token, 0 for none
 -- ARGV[9]  wake channel; {} in it stands for the hash tag of the keys, and is for
@@ -50,6 +55,7 @@
 -- Without it a server begins a quarantine, because it may have lost everything.
 
 local lock, line, shares, claims, fence = KEYS[1], KEYS[2], KEYS[3], KEYS[4], KEYS[5]
+local counter = KEYS[6] and string.find(KEYS[#KEYS], '^pawl%.fence:') and table.remove(KEYS)
 local id, ttl = ARGV[1], ARGV[2]
 local exclusive = ARGV[3] == ARGV[4]
 local queue, downgrade, evicts = ARGV[6] % 4 == 1, ARGV[6] % 4 == 2, ARGV[6] % 8 >= 4
@@ -104,12 +110,15 @@ if ARGV[11] then
 end
 
 -- Once a server has evicted a key, a lock that looks free may have a holder.
-if evicts and not downgrade and string.find(call('INFO', 'stats'), '\nevicted_keys:[1-9]') then
+local stats = evicts and not downgrade and call('INFO', 'stats')
+local evicted = stats and string.find(stats, '\nevicted_keys:', 1, true) -- much faster than a pattern
+if evicted and string.find(stats, '^[1-9]', evicted + 14) then
   local memory = call('INFO', 'memory')
   local policy = string.match(memory, '\nmaxmemory_policy:(%S+)')
   if policy ~= 'noeviction' and string.find(memory, '\nmaxmemory:[1-9]') then
     return redis.error_reply('EVICTS maxmemory-policy is ' .. policy .. ' and the server has evicted keys, so it may have dropped ' ..
-      'a held lock: stop the holders and run CONFIG SET maxmemory-policy noeviction, or use another server')
+      'a held lock: stop the holders and run CONFIG SET maxmemory-policy noeviction, or use another server' ..
+      (string.find(id, '~%d+$') and '' or '; or accept that two can hold a lock, with ?allow_eviction=true or Options.AllowEviction'))
   end
 end
 
@@ -142,6 +151,24 @@ else
   end
   if candidate > token and candidate <= now + 1000000 then token = candidate end
 end
+
+-- The slot counter rises with the clock, or by the block. It takes no candidate, floor or large
+-- block, because then one key could push the tokens of all others ahead.
+local raises, newcounter, counterttl = ARGV[6] % 32 >= 16, nil, nil
+if counter and (raises or not f) then
+  local high, highinc, born = string.match(call('GET', counter) or '0::', '^(%d+):(%x*):(%d*)$')
+  if not high then
+    return redis.error_reply('BADFENCE the slot counter ' .. counter .. ' is unreadable: delete it if the clock is right')
+  end
+  high = high + 1
+  if inc ~= '' and highinc ~= inc then high, highinc = high + 1048575, inc end
+  if not f and high > token then token = high end
+  if raises then
+    high = math.max(now, high) + (block > 16 and 0 or block - 1)
+    newcounter = format('%016.0f:%s:%s', high, highinc, born == '' and format('%.0f', now) or born)
+    counterttl = format('%.0f', 86400000 + (high - now) / 1000)
+  end
+end
 local spent = token > 9007199254740992 - 65536 -- beyond, Lua can't count exactly
 local text = format('%.0f', token)
 local newfence = (block == 1 and text or format('%.0f', token + block - 1)) .. ':' .. inc .. ':' .. id
@@ -150,6 +177,7 @@ if ttl * 10 > 86400000 then fencettl = format('%.0f', ttl * 10) end
 
 -- Nobody holds the key, nobody waits for it and nobody has had a notice.
 if exclusive and not downgrade and not cur and lastid ~= id and not spent and call('EXISTS', claims) == 0 then
+  if newcounter then call('SET', counter, newcounter, 'PX', counterttl) end
   call('SET', fence, newfence, 'PX', fencettl)
   call('SET', lock, id .. ':' .. text, 'PX', ttl)
   return {1, now, token, block}
@@ -179,7 +207,7 @@ end
 -- may be about to undo the grant, while this copy tells the holder of it. So the fence skips a
 -- token, and then release.lua undoes nothing.
 local function repeated()
-  if tonumber(ARGV[6]) >= 8 and lastid == id then
+  if ARGV[6] % 16 >= 8 and lastid == id then
     redis.call('SET', fence, int(last + 1) .. ':' .. lastinc .. ':' .. id, 'PX', fencettl)
   else
     redis.call('PEXPIRE', fence, fencettl)
@@ -290,6 +318,7 @@ if not crowded and (not head or head == id) and fits(weight, capacity) then
     redis.call('ZREM', line, id)
     redis.call('HDEL', claims, id)
   end
+  if newcounter then call('SET', counter, newcounter, 'PX', counterttl) end
   redis.call('SET', fence, newfence, 'PX', fencettl)
   if exclusive then
     redis.call('SET', lock, id .. ':' .. text, 'PX', ARGV[2])

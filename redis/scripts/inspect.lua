@@ -12,7 +12,7 @@
 --
 -- Returns {now,
 --   value of lock or "", its time left in milliseconds,
---   value of fence or "", its time left,
+--   value of fence or "", its time left as if a release with a Keep had not shortened it,
 --   number of live shares, {share, record, ...},
 --   number that wait, {claim, record, since, ...},
 --   {kind, at, by, why, ...}}
@@ -74,4 +74,10 @@ while index ~= '' do
   index = string.sub(rest, n + 1)
 end
 
-return {now, cur, redis.call('PTTL', lock), f, redis.call('PTTL', fence), live, held, waiting, waits, notices}
+local left, fenceleft = redis.call('PTTL', lock), redis.call('PTTL', fence)
+if string.sub(cur, -5) == ':kept' then
+  local longer, token = string.match(redis.call('HGET', claims, '#f') or '', '^(%d+) (%d+)$')
+  if token and token == string.match(cur, ':(%d+):kept$') then fenceleft = left + longer end
+end
+
+return {now, cur, left, f, fenceleft, live, held, waiting, waits, notices}

@@ -53,11 +53,14 @@ local function with(reply, n)
   return reply
 end
 
--- lost returns the answer that the claim is not granted any more, and why.
-local function lost()
+-- lost returns the answer that the claim is not granted any more, and why. If the slot counter
+-- has been there since the grant of token, a missing fence is no sign of lost data.
+local function lost(counter, token)
   local n = notice(id)
   if n and n[1] == 'f' then return with({-1, now, 'forced'}, n) end
   if cur and cur ~= '#shares' and not mine then return {-1, now, 'stolen'} end
+  local high, born = string.match(counter and redis.call('GET', counter) or '', '^(%d+):%x*:(%d+)$')
+  if high and born - token <= 0 and high - token >= 0 then return {-1, now, 'expired'} end
   return {-1, now, redis.call('EXISTS', fence) == 1 and 'expired' or 'deleted'}
 end
 

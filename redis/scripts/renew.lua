@@ -6,6 +6,7 @@
 -- KEYS[3]  shares  see acquire.lua
 -- KEYS[4]  claims  see acquire.lua
 -- KEYS[5]  fence   see acquire.lua
+-- KEYS[6]  counter optional: the slot counter, see acquire.lua
 --
 -- ARGV[1]  claim ID
 -- ARGV[2]  token
@@ -35,7 +36,7 @@ end
 local exclusive = cur == id .. ':' .. ARGV[2]
 local record
 if not exclusive then
-  if cur ~= '#shares' then return lost() end
+  if cur ~= '#shares' then return lost(KEYS[6], ARGV[2]) end
   record = redis.call('HGET', claims, id)
   local expiry, token = string.match(record or '', '^h %d+ %d+ (%d+) %d+ (%d+) ')
   if token ~= ARGV[2] or tonumber(expiry) <= ms or not redis.call('ZSCORE', shares, id) then return lost() end

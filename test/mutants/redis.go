@@ -4,9 +4,37 @@ func redisMutants() []mutant {
 	twice := suite{"redis/goredis", "TestARequestThatIsCarriedOutTwiceIsNoLoss"}
 	told := suite{"redis/goredis", "TestAGrantThatAnotherCopyHasToldIsNotUndone"}
 	smaller := suite{"redis/goredis", "TestARequestFromBeforeADowngradeHearsOfIt"}
+	scripts := suite{"redis/goredis", "TestScripts"}
+	rising := suite{"redis/goredis", "TestTokensRiseWhenFencesGoAndTheClockIsSetBack"}
+	leaving := suite{"redis/goredis", "TestReleasedKeysLeave"}
+	evictions := suite{"redis/goredis", "TestEvictionsCanBeAllowed"}
+	const release = "redis/scripts/release.lua"
+	counter := func(name, file, old, new string, s suite) mutant {
+		return mutant{"slot counter: " + name, file, []change{{old, new}}, s}
+	}
 	return []mutant{
+		counter("the fast path ignores it", take, "high > now or ", "", rising),
+		counter("a candidate may be below it", take, " or token ~= now", "", scripts),
+		counter("the fast path of a first key ignores it", take, "(raises or not f)", "raises", scripts),
+		counter("the fast path gives it a large block", take, "<= 16", "> 0", scripts),
+		counter("a token may be below it", acquire, "if not f and high > token then", "if false then", rising),
+		counter("a token may equal it", acquire, "  high = high + 1\n", "  high = high + 0\n", rising),
+		counter("a first key ignores it", acquire, "(raises or not f)", "raises", rising),
+		counter("it falls with the clock", acquire, "math.max(now, high)", "now", rising),
+		counter("it takes a large block", acquire, "block > 16 and 0 or ", "", scripts),
+		counter("it ends before the clock is back", acquire, " + (high - now) / 1000", "", scripts),
+		counter("that of another incarnation is believed", acquire, "inc ~= '' and highinc ~= inc", "false", scripts),
+		counter("the fast path shortens a fence above it", leave, " and string.sub(f, 1, 16) < high", "", scripts),
+		counter("a release shortens a fence above it", release, " or high - last < 0", "", scripts),
+		counter("the first keys lose their day", "redis/retention.go", " && !b.first.admit(k.lock)", "", leaving),
+		counter("a quorum uses it", "redis/slotcounter.go", "ofQuorum(id) || ", "", suite{"redis/goredis", "TestHowLongAReleasedIDIsRemembered"}),
+		counter("a passing fault hides it", "redis/slotcounter.go", "failure.Code(again) == failure.Code(err)", "again == nil || err != nil",
+			suite{"redis/goredis", "TestAProxyThatRefusesTheSlotCounter"}),
+		{"the fast path grants after an eviction", take, []change{{"if evicts and ", "if false and "}}, evictions},
+		{"acquire.lua grants after an eviction", acquire, []change{{"evicted + 14", "evicted + 13"}}, evictions},
+		{"a quorum may allow an eviction", "redis/redis.go", []change{{" || ofQuorum(c.ID)", ""}}, evictions},
 		{"a repeated grant on Redis can be undone", acquire, []change{{"int(last + 1)", "int(last)"}}, told},
-		{"an undo on Redis ignores the fence", "redis/scripts/release.lua", []change{{"if ARGV[5] and ", "if false and "}}, told},
+		{"an undo on Redis ignores the fence", "redis/scripts/release.lua", []change{{"if undoes and ", "if false and "}}, told},
 		{"a grant that stays on Redis gets a final error", "redis/durable.go", []change{{"case driver.Final(err):", "case false:"}},
 			suite{"redis/goredis", "TestAShareThatCannotBeDurableIsWithdrawn"}},
 		{"a renewal on Redis hides a downgrade", renew, []change{{"reply[4] = tonumber(w)", ""}}, smaller},

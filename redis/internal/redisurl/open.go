@@ -77,7 +77,13 @@ func (l Library) openQuorum(u *storeurl.URL) (driver.Backend, error) {
 }
 
 func urlOptions(u *storeurl.URL, config string) *redis.Options {
-	o := &redis.Options{Prefix: u.Get("prefix")}
+	o := &redis.Options{Prefix: u.Get("prefix"), AllowEviction: u.Get("allow_eviction") == "true"}
+	switch u.Get("retention") {
+	case "day":
+		o.Retention = redis.RetainDay
+	case "short":
+		o.Retention = redis.RetainShort
+	}
 	if d := opening.Duration(u, "quarantine"); d > 0 {
 		o.Quarantine = &redis.Quarantine{MaxTTL: d, Config: config}
 	}

@@ -80,6 +80,10 @@ func (l Library) parameters() []storeurl.Parameter {
 			{Name: "password", Secret: true, Read: readPassword},
 			opening.Span("quarantine", "60s", "Redis, but no cluster: how long a server grants nothing after it may have forgotten its locks; give the longest --ttl of all clients"),
 			{Name: "prefix", Form: "prefix=lock:", Help: "Redis: the text before the name of each lock; all clients of a lock must agree on it"},
+			{Name: "retention", Form: "retention=day|short", Read: opening.Choice(opening.As("retention"), map[string]string{"auto": "auto", "day": "day", "short": "short"}),
+				Help: "Redis: how long the server keeps the last token of a released key; by default a day for the first hundred keys of a process, and 10s for others"},
+			{Name: "allow_eviction", Form: "allow_eviction=true", Read: readAllowEviction,
+				Help: "Redis: go on locking after the server has evicted keys; two can then hold a lock"},
 			{Form: "pool_size=4, dial_timeout=2s, …", Help: "Redis: the timeouts, pool, protocol and client_name of go-redis"},
 		},
 		opening.Names("master_name master_set", opening.As("sentinelMasterId")),
@@ -138,6 +142,25 @@ func readTLS(u *storeurl.URL, value string) error {
 	return nil
 }
 
+func readAllowEviction(u *storeurl.URL, value string) error {
+	on, err := strconv.ParseBool(value)
+	if err != nil {
+		return errors.New("is neither true nor false")
+	}
+	return opening.As("allow_eviction")(u, strconv.FormatBool(on))
+}
+
+// fitsRedlock refuses the parameters that the nodes of a quorum can't honour.
+func fitsRedlock(u *storeurl.URL) error {
+	switch {
+	case u.Get("allow_eviction") != "":
+		return errors.New("a quorum does not take the parameter allow_eviction: leave it out, and set maxmemory-policy noeviction")
+	case u.Get("retention") == "short":
+		return errors.New("a quorum keeps the last token of each key for a day: leave the parameter retention out")
+	}
+	return nil
+}
+
 // verifies notes for cleanURL that a parameter has said how certificates are checked.
 const verifies = "verifyPeer"
 
@@ -166,8 +189,10 @@ func cleanURL(u *storeurl.URL) error {
 	}
 	u.Set("ssl_check_hostname", "")
 	u.Set(verifies, "")
-	if u.Get("prefix") == redis.DefaultPrefix {
-		u.Set("prefix", "")
+	for name, usual := range map[string]string{"prefix": redis.DefaultPrefix, "retention": "auto", "allow_eviction": "false"} {
+		if u.Get(name) == usual {
+			u.Set(name, "")
+		}
 	}
 	number := ""
 	if kind != Socket {
@@ -195,6 +220,7 @@ func cleanURL(u *storeurl.URL) error {
 			u.Nodes = append(u.Nodes, &n)
 		}
 		u.User, u.Password, u.HasPassword = "", "", false // the nodes have them
+		return fitsRedlock(u)
 	}
 	return nil
 }
@@ -229,6 +255,9 @@ func Database(u *storeurl.URL) int {
 
 func joinURLs(nodes []*storeurl.URL) (*storeurl.URL, error) {
 	first := nodes[0]
+	if err := fitsRedlock(first); err != nil {
+		return nil, err
+	}
 	u := *first
 	u.Scheme, u.Hosts, u.Nodes = "redlock+"+first.Scheme, nil, nodes
 	u.User, u.Password, u.HasPassword = "", "", false

@@ -32,6 +32,8 @@ func TestAPastedFormMeansTheSameAsACleanOne(t *testing.T) {
 		"rediss://h/0?ssl_cert_reqs=CERT_REQUIRED&family=0":       "rediss://h",
 		"rediss://h?verifyPeer=NONE&clientName=a":                 "rediss://h?insecure=true&client_name=a",
 		"redis-cli --tls -u redis://default:p@h:1":                "rediss://default:p@h:1",
+		"redis://h?retention=auto&allow_eviction=0":               "redis://h",
+		"redis://h?retention=Day&allow_eviction=1":                "redis://h?retention=day&allow_eviction=true",
 		"valkey-cluster://a,b":                                    "redis+cluster://a,b",
 	} {
 		got, err := parse(pasted)
@@ -52,6 +54,10 @@ func TestAnAmbiguousFormSaysWhatToType(t *testing.T) {
 		"redis://:a@h?password=SECRET":                    "contradicts",
 		"h,ssl=true,sslHost=other":                        "sslhost",
 		"rediss://h?ssl_check_hostname=false":             "insecure=true",
+		"redis://h?retention=1h":                          "day, short",
+		"redis://h?allow_eviction=maybe":                  "true",
+		"redlock://a,b,c?allow_eviction=true":             "noeviction",
+		"redlock://a,b,c?retention=short":                 "for a day",
 		"redis:///run/redis.sock":                         "redis+unix://",
 	} {
 		if _, err := parse(text); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "SECRET") {

@@ -93,6 +93,30 @@ func TestExclusionAfterARestartTakesTheDiskOrAQuarantine(t *testing.T) {
 	}
 }
 
+func TestAllowedEvictionsAreAWarningAndNoPromise(t *testing.T) {
+	t.Parallel()
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	for _, policy := range []string{"noeviction", "allkeys-lru"} {
+		run(t, s, "CONFIG SET maxmemory-policy "+policy)
+		r := examine(t, "redis://"+s.Addr+"?quarantine=30s&allow_eviction=true")
+		expect(t, r, "REDIS-EVICTION", doctor.Warn)
+		if got := r.Promises.Exclusive; got.Answer != doctor.No || !strings.Contains(got.Why, "two can hold a lock") {
+			t.Errorf("%s: got the promise %+v, want that two can hold a lock", policy, got)
+		}
+	}
+}
+
+func TestAnACLThatHidesTheSlotCounters(t *testing.T) {
+	t.Parallel()
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	run(t, s, "ACL SETUSER u on >p &* +@all ~lock:a* ~pawl.*{lock:a*")
+	url := "redis://u:p@" + s.Addr
+	run(t, s, expect(t, examine(t, url), "REDIS-RETENTION", doctor.Warn))
+	if f := of(examine(t, url), "REDIS-RETENTION"); f.Status != doctor.Pass || !strings.Contains(f.What, "retention=day") {
+		t.Errorf("got %+v, want that it passes, and says when to choose the day", f)
+	}
+}
+
 func TestAServerThatIsNearlyFullOfClients(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--maxclients", "40"}})

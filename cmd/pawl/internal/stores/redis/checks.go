@@ -27,6 +27,7 @@ const (
 	redisClock         = "REDIS-CLOCK"
 	redisStep          = "REDIS-CLOCK-STEP"
 	redisKeys          = "REDIS-KEYS"
+	redisRetention     = "REDIS-RETENTION"
 	quorumSize         = "QUORUM-SIZE"
 	quorumNodes        = "QUORUM-NODES"
 	quorumIndependence = "QUORUM-INDEPENDENCE"
@@ -108,7 +109,8 @@ them. So after the first eviction pawl grants no more locks there. Without the r
     CONFIG SET maxmemory-policy noeviction
     CONFIG REWRITE
 
-A server that has to be a cache should be another one than that of the locks.`},
+A server that has to be a cache should be another one than that of the locks. If you have no other, allow_eviction=true in the URL goes on
+locking after an eviction. Two can then hold a lock, so the doctor warns, and --require exclusive refuses. Guards and Redlock stay strict.`},
 
 		{ID: redisClients, What: "the server takes more clients", Text: `
 A server closes each new connection beyond maxclients, which is 10000 unless set. Each pawl run that waits for a lock has two connections, so that five
@@ -198,6 +200,19 @@ after SETNX. It is held for ever. Look at it with pawl show NAME, and end it wit
 
 At most ten thousand keys of the server are looked at, with SCAN. In a store of millions of others pawl ls and completion are slow: give the locks
 a server, or a database number, of their own.`},
+
+		{ID: redisRetention, What: "released keys leave the server's memory", Text: `
+The server keeps the last token of a released key for a day, if the key is among the first hundred that a process uses. Other tokens go after ten
+seconds, and one counter for each hash slot stands in for them. retention=day or retention=short in the URL chooses one time for all keys.
+
+Clients before version 0.4.0 don't read those counters, and neither does a user whose ACL hides them. If the server's clock is set back, such a client
+can get a lower token than an earlier holder had. So give retention=day to all new clients while they share many keys with such clients.
+
+A user without the counters keeps each token for a day. To let it use them:
+
+    ACL SETUSER locker ~pawl.*
+
+The servers of a quorum always keep the day.`},
 
 		{ID: quorumSize, What: "there are three, five or seven servers", Text: `
 Each lock needs a majority. Of three servers one may be lost, of five two. An even number is no better than one server less, and two are worse than

@@ -64,6 +64,7 @@ func (e *exam) inspect(ctx context.Context, s *server) {
 	e.replicas(s)
 	e.quarantine(ctx, s)
 	e.keys(ctx, s)
+	e.retention(ctx, s)
 }
 
 // settingNames are those that are asked for, one by one: older servers take one

@@ -36,8 +36,10 @@ func (e *exam) redisGuarantees(servers []*server) {
 	restart := doctor.Guarantee{Fault: doctor.Restart, Exclusion: e.afterRestart(flushed), Fencing: doctor.Holds(fenced), Liveness: doctor.Holds("when the server is back")}
 	failover, partition := e.afterFailover(servers)
 	table := [4]doctor.Guarantee{clock, restart, failover, partition}
-	if evicts == doctor.Yes {
-		for i := range table {
+	for i := range table {
+		if e.allowsEviction() {
+			table[i].Exclusion = doctor.Breaks("with allow_eviction two can hold a lock (REDIS-EVICTION)")
+		} else if evicts == doctor.Yes {
 			table[i].Exclusion = doctor.Breaks("the server drops locks when memory is full (REDIS-EVICTION)")
 		}
 	}

@@ -36,6 +36,10 @@ func (e *exam) eviction(s *server) {
 	limit, _ := s.get("maxmemory", "maxmemory")
 	const set = "CONFIG SET maxmemory-policy noeviction"
 	switch {
+	case e.allowsEviction() && policy == "noeviction":
+		e.Found(redisEviction, doctor.Warn, s.name, "take allow_eviction out of the URL", "maxmemory-policy is noeviction, but the URL has allow_eviction: if the policy changes, two can hold a lock")
+	case e.allowsEviction():
+		e.Found(redisEviction, doctor.Warn, s.name, "keep locks that must be exclusive on a server with noeviction", "the URL has allow_eviction: a full server drops locks that are held, and two can then hold a lock")
 	case !known:
 		e.hidden(redisEviction, s, "maxmemory-policy", "+info")
 	case policy == "noeviction":

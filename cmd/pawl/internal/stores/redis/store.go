@@ -49,6 +49,8 @@ func (e *exam) prefix() string { return cmp.Or(e.URL.Get("prefix"), redis.Defaul
 
 func (e *exam) quarantined() time.Duration { return opening.Duration(e.URL, "quarantine") }
 
+func (e *exam) allowsEviction() bool { return e.URL.Get("allow_eviction") == "true" }
+
 // dial returns the client that the opener makes for u.
 func dial(u *storeurl.URL) (goredis.UniversalClient, error) {
 	return opening.Client[goredis.UniversalClient](adapter.Opener(), u)

@@ -1,0 +1,152 @@
+package goredis_test
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/internal/polltest"
+	"github.com/pawlock/pawl/internal/testserver"
+)
+
+// locker returns a function that locks and unlocks a key, with the default options.
+func locker(b *testing.B, c *client) func(ctx context.Context, key string) {
+	locks, err := pawl.New(c.Backend, nil)
+	if err != nil {
+		b.Fatal(err)
+	}
+	b.Cleanup(func() { locks.Close() })
+	return func(ctx context.Context, key string) {
+		lease, err := locks.Mutex(key).Acquire(ctx)
+		if err == nil {
+			err = lease.Release(ctx)
+		}
+		if err != nil {
+			b.Error(err)
+		}
+	}
+}
+
+func newOrder() string { return "order/" + rand.Text() }
+
+// figure returns the number after name and a colon, at the start of a line.
+func figure(b *testing.B, text, name string) float64 {
+	m := regexp.MustCompile(`(?m)^` + name + `: ?(\d+)`).FindStringSubmatch(text)
+	if m == nil {
+		b.Fatalf("got no %s in %.200q", name, text)
+	}
+	n, _ := strconv.ParseFloat(m[1], 64) // it is digits
+	return n
+}
+
+// BenchmarkAllocations counts what a lock and unlock allocates in the client.
+func BenchmarkAllocations(b *testing.B) {
+	s := testserver.StartRedis(b, testserver.RedisOptions{})
+	for _, n := range []int{1, 10_000} {
+		keys := make([]string, n)
+		for i := range keys {
+			keys[i] = newOrder()
+		}
+		for _, ctx := range []context.Context{context.Background(), b.Context()} {
+			b.Run(fmt.Sprintf("keys=%d/cancellable=%v", n, ctx.Done() != nil), func(b *testing.B) {
+				lock := locker(b, newClient(b, s.Addr))
+				for i := range 300 {
+					lock(ctx, keys[i%n])
+				}
+				b.ReportAllocs()
+				for i := 300; b.Loop(); i++ {
+					lock(ctx, keys[i%n])
+				}
+			})
+		}
+	}
+}
+
+// BenchmarkServerInstructions counts the instructions of the server for a lock and unlock of a new
+// key, without the kernel's. It needs valgrind.
+func BenchmarkServerInstructions(b *testing.B) {
+	testserver.Require(b, "valgrind", "valgrind")
+	for _, policy := range []string{"noeviction", "volatile-lru"} {
+		b.Run(policy, func(b *testing.B) {
+			port, counts := testserver.FreePort(b), filepath.Join(b.TempDir(), "counts")
+			// Each PING writes the counts to a new file, and resets them.
+			server := exec.CommandContext(b.Context(), "valgrind", "--tool=callgrind", "--vgdb=no", "--dump-before=pingCommand", "--callgrind-out-file="+counts,
+				testserver.Program(), "--bind", "127.0.0.1", "--port", port, "--save", "", "--hz", "1", "--maxmemory", "1gb", "--maxmemory-policy", policy)
+			if err := server.Start(); err != nil {
+				b.Fatal(err)
+			}
+			b.Cleanup(func() { server.Wait() })
+			c := newClient(b, "127.0.0.1:"+port)
+			polltest.Until(b, "the server answers", func() bool { return c.rdb.Time(b.Context()).Err() == nil })
+			dump := func() (total float64) {
+				if err := c.rdb.Ping(b.Context()).Err(); err != nil {
+					b.Fatal(err)
+				}
+				files, _ := filepath.Glob(counts + ".*") // the pattern is sound
+				for _, file := range files {
+					text, err := os.ReadFile(file)
+					if err != nil {
+						b.Fatal(err)
+					}
+					total += figure(b, string(text), "totals")
+				}
+				return total
+			}
+			lock := locker(b, c)
+			for range 200 {
+				lock(b.Context(), newOrder())
+			}
+			before := dump()
+			for b.Loop() {
+				lock(b.Context(), newOrder())
+			}
+			b.ReportMetric((dump()-before)/float64(b.N), "instructions/op")
+		})
+	}
+}
+
+// BenchmarkReleasedKeys locks each key once, and reads the server's memory a minute later.
+func BenchmarkReleasedKeys(b *testing.B) {
+	for _, run := range []struct {
+		name, args string
+		keys       int64
+		pace       time.Duration
+	}{
+		{"100k", "", 100_000, 0},
+		{"1M", "", 1_000_000, 0},
+		{"25MB", "--maxmemory 25mb --maxmemory-policy volatile-lru", 1_000_000, time.Second / 2000},
+	} {
+		b.Run(run.name, func(b *testing.B) {
+			s := testserver.StartRedis(b, testserver.RedisOptions{Args: strings.Fields(run.args)})
+			info := func(name string) float64 { return figure(b, s.Do("INFO").(string), name) }
+			lock, before, began := locker(b, newClient(b, s.Addr)), info("used_memory"), time.Now()
+			var done atomic.Int64
+			var all sync.WaitGroup
+			for range 16 {
+				all.Go(func() {
+					for i := done.Add(1); i <= run.keys && !b.Failed(); i = done.Add(1) {
+						time.Sleep(time.Until(began.Add(time.Duration(i) * run.pace)))
+						lock(context.Background(), newOrder())
+					}
+				})
+			}
+			all.Wait()
+			b.ReportMetric(float64(run.keys)/time.Since(began).Seconds(), "keys/s")
+			time.Sleep(time.Minute)
+			b.ReportMetric((info("used_memory")-before)/1e6, "MB-left")
+			b.ReportMetric(info("used_memory_peak")/1e6, "MB-peak")
+			b.ReportMetric(info("evicted_keys"), "evictions")
+		})
+	}
+}
