@@ -32,7 +32,8 @@ type entry struct {
 
 // An ending is how a claim ended.
 type ending struct {
-	lost *driver.LostError // nil: it was released
+	lost   *driver.LostError // nil: it was released
+	number uint64            // of the attempt that was granted
 }
 
 const minSwept = 1024
@@ -83,14 +84,31 @@ func (k *book) find(id string) (*entry, ending, bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	end, ended := k.ended.Get(id)
-	return k.claims[id], end, ended
+	e := k.claims[id]
+	return e, end, ended && (e == nil || e.hold == nil) // else the ID has got a new grant
+}
+
+// findGrant is like find, but leaves out what belongs to another grant than that of c. An ID that
+// has run out can get a new grant through another backend.
+func (k *book) findGrant(c driver.Claim) (*entry, ending, bool) {
+	e, end, ended := k.find(c.ID)
+	number, granted := attemptNumber(c.Grant.Ref)
+	if !granted {
+		return e, end, ended
+	}
+	if e != nil {
+		if h := k.held(e); h != nil && h.number != number {
+			e = nil
+		}
+	}
+	return e, end, ended && end.number == number
 }
 
 // win notes that h is what the claim holds.
 func (k *book) win(id string, e *entry, h *attempt, until time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if _, ended := k.ended.Get(id); ended {
+	if end, ended := k.ended.Get(id); ended && end.number == h.number {
 		return // released while it was being renewed
 	}
 	switch {
@@ -122,12 +140,15 @@ func (k *book) held(e *entry) *attempt {
 	return e.hold
 }
 
-// end notes that the claim has ended, and how. Only the first call counts.
+// end notes that a grant of the claim has ended, and how. Only the first call for a grant counts.
 func (k *book) end(id string, how ending) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	if e := k.claims[id]; e != nil && e.hold != nil && e.hold.number != how.number {
+		return
+	}
 	delete(k.claims, id)
-	if _, ok := k.ended.Get(id); !ok {
+	if end, ok := k.ended.Get(id); !ok || end.number != how.number {
 		k.ended.Set(id, how)
 	}
 }

@@ -112,3 +112,41 @@ func TestAnOldGrantDoesNotMakeAClockWrong(t *testing.T) {
 		}
 	})
 }
+
+// An ID that has run out can get a new grant in another process. Whatever a process remembers of
+// the old grant says nothing about the new one.
+func TestTwoGrantsOfOneIDAreTwoHolds(t *testing.T) {
+	for _, heard := range []bool{false, true} {
+		for _, renews := range []bool{false, true} {
+			synctest.Test(t, func(t *testing.T) {
+				c := newCluster(t, 3)
+				p, q := c.process(t, nil), c.process(t, nil)
+				claim := p.mutex("k")
+				old := p.take(claim)
+				loseOld := func(b driver.Backend) {
+					if _, err := b.Renew(t.Context(), old); !errors.Is(err, driver.ErrLost) {
+						t.Errorf("Renew of the old grant: got %v, want ErrLost", err)
+					}
+				}
+				time.Sleep(2 * ttl)
+				next := q.take(claim)
+				synctest.Wait() // for the node that was not waited for
+				if heard {
+					loseOld(p)
+				}
+				loseOld(q)
+				_ = q.Release(t.Context(), old) // whatever it says, it must not touch the new grant
+				q.take(claim)
+				if renews {
+					p.renew(next)
+					p.take(claim)
+				}
+				synctest.Wait()
+				c.holds(t, "k", 0, 1, 2)
+				p.release(next)
+				time.Sleep(100 * ms)
+				c.holds(t, "k")
+			})
+		}
+	}
+}

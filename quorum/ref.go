@@ -40,6 +40,15 @@ func (h *attempt) ref() string {
 	return s.String()
 }
 
+// attemptNumber returns the number of the attempt that ref names, if it names one.
+func attemptNumber(ref string) (uint64, bool) {
+	_, ref, _ = strings.Cut(ref, " ")
+	_, ref, _ = strings.Cut(ref, " ")
+	text, _, _ := strings.Cut(ref, " ")
+	number, err := strconv.ParseUint(text, 10, 64)
+	return number, err == nil
+}
+
 // resume returns the hold that c's grant refers to. It is nil if the grant has no
 // Ref, so that nothing was ever granted.
 func (b *Backend) resume(c driver.Claim) (*attempt, error) {
@@ -54,9 +63,9 @@ func (b *Backend) resume(c driver.Claim) (*attempt, error) {
 	if parts[1] != b.config {
 		return nil, invalid("is of a quorum of other nodes, or with another MaxTTL")
 	}
-	number, err := strconv.ParseUint(parts[2], 10, 64)
+	number, ok := attemptNumber(c.Grant.Ref)
 	seats := strings.Split(parts[3], ",")
-	if err != nil || len(seats) != len(b.seats) {
+	if !ok || len(seats) != len(b.seats) {
 		return nil, invalid(fmt.Sprintf("is damaged: %q", c.Grant.Ref))
 	}
 	states, values := make([]ballot.State, len(seats)), make([]uint64, len(seats))

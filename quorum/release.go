@@ -14,7 +14,7 @@ import (
 // over. A node that has not answered the acquire is told after it has, or when
 // it can't grant it any more.
 func (b *Backend) Release(ctx context.Context, c driver.Claim) error {
-	e, end, ended := b.book.find(c.ID)
+	e, end, ended := b.book.findGrant(c)
 	if ended {
 		if end.lost != nil && c.Grant.Token != 0 {
 			return end.lost
@@ -96,11 +96,11 @@ func (b *Backend) release(ctx context.Context, h *attempt, c driver.Claim) error
 	h.tell("release", resultWords(result), votes, 1, b.now()-began)
 	switch {
 	case result == ballot.Carried:
-		b.book.end(c.ID, ending{})
+		b.book.end(c.ID, ending{nil, h.number})
 		return nil
 	case result == ballot.Denied:
 		lost := h.lost()
-		b.book.end(c.ID, ending{lost})
+		b.book.end(c.ID, ending{lost, h.number})
 		return lost
 	case ctx.Err() != nil:
 		return errors.Join(context.Cause(ctx), h.noMajority("release", "too few answered in time", votes))

@@ -25,7 +25,7 @@ func (b *Backend) Renew(ctx context.Context, c driver.Claim) (driver.Grant, erro
 
 // holdOf returns the hold that c was granted, here or in another process.
 func (b *Backend) holdOf(c driver.Claim) (*attempt, error) {
-	e, end, ended := b.book.find(c.ID)
+	e, end, ended := b.book.findGrant(c)
 	if ended {
 		return nil, end.asLost()
 	}
@@ -88,7 +88,7 @@ func (b *Backend) renew(ctx context.Context, op string, h *attempt, c driver.Cla
 		return h.grant(c), nil
 	case ballot.Denied:
 		lost := h.lost()
-		b.book.end(c.ID, ending{lost})
+		b.book.end(c.ID, ending{lost, h.number})
 		h.feed(l, (*ballot.Attempt).Abandon) // release the votes that a minority still has
 		return driver.Grant{}, lost
 	}
