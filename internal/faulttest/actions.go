@@ -114,7 +114,7 @@ func (p *play) awaitOr(h *hold, done <-chan struct{}) {
 			return
 		case <-time.After(wakeEvery):
 		}
-		if p.judge(); time.Now().After(end) {
+		if p.judge(); p.hangs(&end) {
 			state, err := p.rival.Inspect(p.ctx, h.key)
 			p.t.Fatalf("the key does not become free: %s still waits. The store has %s, with the error %v", h.name, claims(state), err)
 		}
@@ -135,6 +135,16 @@ func (p *play) awaitOr(h *hold, done <-chan struct{}) {
 			}
 		}
 	}
+}
+
+// hangs reports whether end has passed. A quorum that is closed leaves to the TTL what single nodes
+// have of its failed attempts. After two faults that can block the key, so there one TTL may pass first.
+func (p *play) hangs(end *time.Time) bool {
+	if time.Now().After(*end) && p.onQuorum() && p.setting == travel && len(p.injector.plan) > 1 && !p.waitedOneTTL {
+		time.Sleep(p.ttl)
+		*end, p.waitedOneTTL = time.Now().Add(hangLimit), true
+	}
+	return time.Now().After(*end)
 }
 
 // endAbandoned stands for the TTL. A late copy of a request can bring back a claim that its client
@@ -176,7 +186,7 @@ func (p *play) insist(what string, call func(context.Context) error) error {
 		if decided(err) {
 			return err
 		}
-		if driver.Final(err) || time.Now().After(end) {
+		if driver.Final(err) || p.hangs(&end) {
 			p.t.Fatalf("%s in vain: %v", what, err)
 		}
 	}

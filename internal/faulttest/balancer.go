@@ -96,6 +96,13 @@ func (b *balancer) pass(ctx context.Context, c driver.Claim, call func(driver.Ba
 	return grant, err
 }
 
+// stay sends the next call to the backend of the last one.
+func (b *balancer) stay() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.turn = (b.turn + len(b.backends) - 1) % len(b.backends)
+}
+
 // noteStrikes puts new faults down to the backend of the last call. It is called with mu held.
 func (b *balancer) noteStrikes() {
 	in := b.play.injector

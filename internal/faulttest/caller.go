@@ -3,7 +3,7 @@ package faulttest
 import (
 	"context"
 	"errors"
-	"slices"
+	"fmt"
 	"time"
 
 	"github.com/pawlock/pawl/driver"
@@ -34,25 +34,36 @@ func (c *caller) handle() driver.Claim {
 
 // sendAcquire makes one attempt, and judges its grant.
 func (c *caller) sendAcquire(ctx context.Context) error {
-	h := c.ledger.ask(c.claim.Label, c.key, true)
 	g, err := c.balancer.Acquire(ctx, c.claim)
-	if err != nil && c.onQuorum() && !errors.Is(err, driver.ErrLost) {
-		// Only the backend that has made a grant can repeat it. So the caller takes the answer of any copy.
-		told := c.told.valid()
-		if i := slices.IndexFunc(told, func(g toldGrant) bool { return g.claim.ID == c.claim.ID }); i >= 0 {
-			g, err = told[i].claim.Grant, nil
-		}
-	}
 	switch {
-	case err != nil:
-	case c.hold == nil:
-		c.injector.logf("the caller holds with the token %d", g.Token)
-		c.hold, c.grant = h, g
-		c.ledger.grant(h, g.Token)
-	case g.Token != c.grant.Token:
-		c.t.Fatalf("a hidden loss: the caller holds with the token %d, and a repeat of its acquire gets %d", c.grant.Token, g.Token)
+	case err == nil:
+		c.hear(g)
+	case c.onQuorum() && !errors.Is(err, driver.ErrLost) && c.hearAnyCopy():
+		return nil // only the backend that has made a grant can repeat it
 	}
 	return err
+}
+
+// hearAnyCopy reports whether a copy of the acquire was granted, even one that the caller has left.
+func (c *caller) hearAnyCopy() (granted bool) {
+	for _, g := range c.told.valid() {
+		if g.claim.ID == c.claim.ID {
+			c.hear(g.claim.Grant)
+			granted = true
+		}
+	}
+	return granted
+}
+
+func (c *caller) hear(g driver.Grant) {
+	switch {
+	case c.hold == nil:
+		c.injector.logf("the caller holds with the token %d", g.Token)
+		c.hold, c.grant = c.ledger.ask(c.claim.Label, c.key, true), g
+		c.ledger.grant(c.hold, g.Token)
+	case g.Token != c.grant.Token:
+		c.ledger.report(fmt.Sprintf("a hidden loss: the caller holds with the token %d, and a repeat of its acquire gets %d", c.grant.Token, g.Token))
+	}
 }
 
 func (c *caller) sendRenewal(ctx context.Context) error {
@@ -74,7 +85,7 @@ func (c *caller) askFree() error {
 		if !errors.Is(err, driver.ErrHeld) {
 			return err
 		}
-		if !blocked(err, began) && (c.hold != nil || !c.inDoubt()) || time.Now().After(end) {
+		if !blocked(err, began) && (c.hold != nil || !c.inDoubt()) || c.hangs(&end) {
 			c.t.Fatalf("a false refusal: nobody else has the key, and the caller gets %v", err)
 		}
 	}

@@ -73,9 +73,10 @@ type play struct {
 	queue   []*hold        // those that were not served yet, in order of arrival
 	running sync.WaitGroup // calls of Acquire
 
-	connect     Connect
-	balancer    *balancer // nil unless the claim travels
-	localHolder bool      // the holder would end with its backend, so no backend is restarted now
+	connect      Connect
+	balancer     *balancer // nil unless the claim travels
+	localHolder  bool      // the holder would end with its backend, so no backend is restarted now
+	waitedOneTTL bool      // see hangs
 
 	mu        sync.Mutex
 	otherKeys []*hold // of a busy subject; guarded by mu

@@ -66,17 +66,22 @@ func expiredID(p *play) {
 	c := p.newCaller()
 	c.get()
 	p.injector.snapshot(p.key)
+	p.settle()
+	p.balancer.stay() // so the other backend knows nothing of the first grant
 	c.expire()
 	p.release(p.acquire(p.rival, writer))
 	again := &caller{play: p, claim: c.claim}
 	p.step("again", func() { _ = again.askFree() })
-	p.lose(c.hold, "renews its old grant", c.sendRenewal)
-	if again.hold == nil {
+	for range p.balancer.backends {
+		p.lose(c.hold, "renews its old grant", c.sendRenewal)
+	}
+	if !again.hearAnyCopy() {
 		_ = p.insist("the caller withdraws", again.sendRelease)
 		return
 	}
-	again.renew()
-	again.renew()
+	for range p.balancer.backends {
+		again.renew()
+	}
 	again.giveBack()
 }
 

@@ -13,8 +13,23 @@ import (
 	"github.com/pawlock/pawl/redis/internal/redistest"
 )
 
+// newRival makes the other clients of a key. test/compat puts the code of a release here.
+var newRival = redis.New
+
 // The faults strike above the adapter, so rueidis would play the same.
 func TestEveryFaultAtEveryRequest(t *testing.T) {
+	faulttest.Run(t, 64, injectedClients(t, redis.Options{}))
+}
+
+func TestEveryFaultAtEveryRequestWithShortRetention(t *testing.T) {
+	faulttest.Run(t, 64, injectedClients(t, redis.Options{Retention: redis.RetainShort}))
+}
+
+func TestEveryFaultAtEveryRequestWithDurability(t *testing.T) {
+	faulttest.RunTravel(t, 64, injectedClients(t, redis.Options{Durability: redis.Durability{Replicas: 1}, Retention: redis.RetainShort}))
+}
+
+func injectedClients(t *testing.T, options redis.Options) faulttest.Connect {
 	if testing.Short() {
 		t.Skip("make test-all runs it: it takes long")
 	}
@@ -23,12 +38,16 @@ func TestEveryFaultAtEveryRequest(t *testing.T) {
 	s := testserver.SharedRedis(t)
 	node := adapter.NewNode(newClient(t, s.Addr, func(o *goredis.Options) { o.ReadTimeout, o.ReadBufferSize, o.WriteBufferSize = patience, 4096, 4096 }).rdb)
 	var scripts redistest.Scripts
-	prefix := testserver.Unique()
-	faulttest.Run(t, 64, func(t *testing.T, in *faulttest.Injector) driver.Backend {
-		b, err := redis.New(scripts.Injected(node, in), &redis.Options{Prefix: prefix})
+	options.Prefix = testserver.Unique()
+	return func(t *testing.T, in *faulttest.Injector) driver.Backend {
+		open := redis.New
+		if in == nil {
+			open = newRival
+		}
+		b, err := open(scripts.Injected(node, in), &options)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return b
-	})
+	}
 }

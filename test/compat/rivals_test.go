@@ -18,11 +18,11 @@ import (
 )
 
 var (
-	rivalsIn  = flag.String("rivals", "record", "the `folder` whose tests get rivals of a release: record, nats or test/sqlstore")
-	rivalArgs = flag.String("rival-args", "-run=^TestEveryFaultAtEveryRequest(Of[^O].*|WithNotify)?$|StarvesNoRival", "the `flags` of those tests")
+	rivalsIn  = flag.String("rivals", "record", "the `folder` whose tests get rivals of a release: record, nats, redis/goredis or test/sqlstore")
+	rivalArgs = flag.String("rival-args", "-run=^TestEveryFaultAtEveryRequest(Of[^O].*|With.*)?$|StarvesNoRival", "the `flags` of those tests")
 )
 
-// The tests of record, nats and test/sqlstore make the other clients of a key with newRival. Here
+// The tests of some stores make the other clients of a key with newRival. Here
 // those run the code of a release, in the same process, while today's client has the faults.
 func TestEveryFaultBesideAReleasedRival(t *testing.T) {
 	testserver.Needs(t, testserver.NoRaceDetector)
@@ -60,6 +60,10 @@ func (o overlay) add(path, text string) {
 	o.files[path] = text
 	for _, match := range releasedImport.FindAllStringSubmatch(text, -1) {
 		names, _ := filepath.Glob(filepath.Join(o.source, match[1], "*.go")) // the pattern is sound
+		scripts, _ := filepath.Glob(filepath.Join(o.source, match[1], "scripts", "*.lua"))
+		for _, name := range scripts {
+			o.files[filepath.Join("released", match[1], "scripts", filepath.Base(name))] = read(o.t, name)
+		}
 		for _, name := range names {
 			path := filepath.Join("released", match[1], filepath.Base(name))
 			switch _, added := o.files[path]; {

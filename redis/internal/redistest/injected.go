@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/faulttest"
@@ -102,6 +103,35 @@ func (n injected) EvalSHA(ctx context.Context, sha string, keys []string, args .
 		},
 	})
 }
+
+// Pin implements redis.Node. A late script arrives after its connection was given back, so the
+// scripts go through the pool. Then the server can't count the replicas that have them, and the
+// injector answers in its place.
+func (n injected) Pin(context.Context, string) (redis.Conn, error) { return injectedConn{n}, nil }
+
+type injectedConn struct{ injected }
+
+var errUnconfirmed = errors.New("no replica has confirmed in time")
+
+// Wait implements redis.Conn. All replicas confirm, or none if the play has a refusal here.
+func (c injectedConn) Wait(ctx context.Context, replicas int, _ time.Duration) (int, error) {
+	have, err := faulttest.Send(ctx, c.in, faulttest.Request[int]{Name: "wait", ReadOnly: true, Refusal: errUnconfirmed,
+		Do: func(context.Context) (int, error) { return replicas, nil },
+	})
+	if errors.Is(err, errUnconfirmed) {
+		return 0, nil
+	}
+	return have, err
+}
+
+// WaitAOF implements redis.Conn.
+func (c injectedConn) WaitAOF(ctx context.Context, replicas int, d time.Duration) (bool, int, error) {
+	have, err := c.Wait(ctx, replicas, d)
+	return err == nil, have, err
+}
+
+// Close implements redis.Conn.
+func (injectedConn) Close() error { return nil }
 
 // Subscribe implements redis.Node.
 func (n injected) Subscribe(ctx context.Context, home, channel string) (redis.Subscription, error) {
