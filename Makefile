@@ -149,6 +149,12 @@ bench-growth: ## measure what a lock costs the more waiters, keys and processes 
 bench-rush: ## measure hand-overs between clients on SQL and NATS, and the renewals of a distant holder beside them
 	@go test ./test/sqlstore ./nats -p 1 -timeout=30m -run '^$$' -bench Rush -benchtime 2x
 
+.PHONY: bench-keys
+bench-keys: ## measure what a key for each order costs on Redis: allocations, instructions (with valgrind) and memory
+	@go test ./redis/goredis -timeout=30m -run '^$$' -bench 'Allocations|ServerInstructions' -benchtime 2000x
+	@go build -o .bin/bench/pawl ./cmd/pawl
+	@PATH="$(CURDIR)/.bin/bench:$$PATH" go test ./redis/goredis -timeout=30m -run '^$$' -bench ReleasedKeys -benchtime 1x
+
 .PHONY: bench-run
 bench-run: ## measure what pawl run costs beside the command that it runs
 	@go test ./cmd/pawl -count=1 -timeout=10m -run '^TestRunCostsLittle$$' -v -overhead=200

@@ -33,15 +33,21 @@ func (n names) node() string { return derived + "node:" + n.prefix }
 // of returns the names for key. All of them are in one hash slot: that of the
 // hash tag in the name of the lock if it has one, else of the whole name.
 func (n names) of(key string) keys {
-	lock := n.lock(key)
-	before, after := braces(lock)
+	prefix, key := n.prefix, n.escape(key)
 	// They are cut from one string: every request makes them anew.
 	const line, shares, claims, fence = derived + "line:", derived + "shares:", derived + "claims:", derived + "fence:"
-	tagged := before + lock + after
-	all := line + tagged + shares + tagged + claims + tagged + fence + tagged
-	next := func(kind string) (name string) {
-		name, all = all[:len(kind)+len(tagged)], all[len(kind)+len(tagged):]
-		return name
+	var all strings.Builder
+	all.Grow(len(line+shares+claims+fence) + 5*(len(prefix)+len(key)+len("{}")))
+	all.WriteString(prefix)
+	all.WriteString(key)
+	lock := all.String()
+	before, after := braces(lock)
+	next := func(kind string) string {
+		start := all.Len()
+		for _, part := range [...]string{kind, before, lock, after} {
+			all.WriteString(part)
+		}
+		return all.String()[start:]
 	}
 	return keys{lock: lock, line: next(line), shares: next(shares), claims: next(claims), fence: next(fence)}
 }
@@ -54,23 +60,26 @@ func braces(lock string) (before, after string) {
 	return "{", "}"
 }
 
-// lock escapes key, so that the whole name in braces is one hash tag. A } would end the
+// lock returns the name of the lock for key.
+func (n names) lock(key string) string { return n.prefix + n.escape(key) }
+
+// escape escapes key, so that the whole name in braces is one hash tag. A } would end the
 // tag early, unless it ends a hash tag of the key itself.
-func (n names) lock(key string) string {
+func (n names) escape(key string) string {
 	if !strings.ContainsAny(key, "%}") {
-		return n.prefix + key
+		return key
 	}
 	key = strings.ReplaceAll(key, "%", "%25")
 	name := n.prefix + key
 	_, end, ok := hashTag(name)
 	if !ok {
-		return n.prefix + strings.ReplaceAll(key, "}", "%7D")
+		return strings.ReplaceAll(key, "}", "%7D")
 	}
 	if end < len(n.prefix) { // the tag is the prefix's own
-		return n.prefix + strings.ReplaceAll(key, "}", "%7D")
+		return strings.ReplaceAll(key, "}", "%7D")
 	}
 	end -= len(n.prefix)
-	return n.prefix + strings.ReplaceAll(key[:end], "}", "%7D") + "}" + strings.ReplaceAll(key[end+1:], "}", "%7D")
+	return strings.ReplaceAll(key[:end], "}", "%7D") + "}" + strings.ReplaceAll(key[end+1:], "}", "%7D")
 }
 
 // key is the inverse of lock. It reports false for what lock never returns.

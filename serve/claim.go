@@ -144,6 +144,12 @@ func (h *Handler) claimFor(u user, in acquireIn) (driver.Claim, error) {
 		in.Label = cmp.Or(in.Label, u.address)
 	}
 	c, err := h.claim(in)
+	if err == nil && in.ID == "" {
+		// Nobody can repeat this request, so its ID needs no digest: the mark and a digit will do.
+		// Redis forgets such an ID sooner.
+		id, _ := driver.ParseID(c.ID)
+		c = withTail(c, id.Tail[:min(len(id.Tail), len(handle.OnceMark)+1)])
+	}
 	if err == nil && in.ID != "" && h.opts.Authorize != nil {
 		in.ID = ownID(u, c.ID)
 		c, err = h.claim(in)

@@ -29,6 +29,7 @@ import (
 	"github.com/pawlock/pawl/redis"
 	"github.com/pawlock/pawl/redis/internal/deadline"
 	"github.com/pawlock/pawl/redis/internal/failure"
+	"github.com/pawlock/pawl/redis/internal/overdue"
 )
 
 // New returns a backend on the server of rdb, with the default options. It does no I/O.
@@ -58,6 +59,7 @@ func NewNode(rdb goredis.UniversalClient) redis.Node {
 		n.punctual = o.ReadTimeout >= 0 && o.WriteTimeout >= 0 // else its connections know no deadlines
 		n.timeouts = n.punctual && !o.ContextTimeoutEnabled
 		n.single = rdb
+		n.check = func(ctx context.Context, r *overdue.Request) { n.checkPool(ctx, rdb, r) }
 		n.gatherer = n.newGatherer()
 	case cluster:
 		o := rdb.Options()
@@ -104,6 +106,8 @@ type node struct {
 	copies   [64]atomic.Pointer[copied]     // the last ones that timely has made, by the length of their timeouts in bits
 	gatherer *gather.Gatherer[*goredis.Cmd] // sends requests to one server in batches; nil for a cluster
 	checks   sync.Map                       // address of a server -> *overdue.Limiter
+	check    overdue.Check                  // of the pool of single
+	watcher  overdue.Watcher
 }
 
 // timely returns the client for a request that has to return at the deadline of ctx.
@@ -176,7 +180,7 @@ func (n *node) Eval(ctx context.Context, script string, keys []string, args ...a
 	return n.eval(ctx, "eval", script, keys, args)
 }
 
-func (n *node) eval(ctx context.Context, verb, script string, keys []string, args []any) (any, error) {
+func (n *node) eval(ctx context.Context, verb any, script string, keys []string, args []any) (any, error) {
 	if n.single == nil && n.cluster == nil {
 		return nil, unsupported(n.rdb)
 	}
@@ -240,7 +244,8 @@ func (n *node) master(ctx context.Context, key string) (*goredis.Client, error) 
 	return leaveAtDeadline(ctx, func() (*goredis.Client, error) { return n.cluster.MasterForKey(ctx, key) })
 }
 
-func evalCommand(ctx context.Context, verb, script string, keys []string, args []any) *goredis.Cmd {
+// evalCommand returns the command. A constant verb becomes an any without an allocation.
+func evalCommand(ctx context.Context, verb any, script string, keys []string, args []any) *goredis.Cmd {
 	all := make([]any, 0, 3+len(keys)+len(args))
 	all = append(all, verb, script, len(keys))
 	for _, k := range keys {

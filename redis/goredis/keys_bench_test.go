@@ -129,24 +129,47 @@ func BenchmarkReleasedKeys(b *testing.B) {
 	} {
 		b.Run(run.name, func(b *testing.B) {
 			s := testserver.StartRedis(b, testserver.RedisOptions{Args: strings.Fields(run.args)})
-			info := func(name string) float64 { return figure(b, s.Do("INFO").(string), name) }
-			lock, before, began := locker(b, newClient(b, s.Addr)), info("used_memory"), time.Now()
-			var done atomic.Int64
-			var all sync.WaitGroup
-			for range 16 {
-				all.Go(func() {
-					for i := done.Add(1); i <= run.keys && !b.Failed(); i = done.Add(1) {
-						time.Sleep(time.Until(began.Add(time.Duration(i) * run.pace)))
-						lock(context.Background(), newOrder())
-					}
-				})
-			}
-			all.Wait()
-			b.ReportMetric(float64(run.keys)/time.Since(began).Seconds(), "keys/s")
-			time.Sleep(time.Minute)
-			b.ReportMetric((info("used_memory")-before)/1e6, "MB-left")
-			b.ReportMetric(info("used_memory_peak")/1e6, "MB-peak")
-			b.ReportMetric(info("evicted_keys"), "evictions")
+			lock := locker(b, newClient(b, s.Addr))
+			reportMemory(b, s, run.keys, func() {
+				began := time.Now()
+				var done atomic.Int64
+				var all sync.WaitGroup
+				for range 16 {
+					all.Go(func() {
+						for i := done.Add(1); i <= run.keys && !b.Failed(); i = done.Add(1) {
+							time.Sleep(time.Until(began.Add(time.Duration(i) * run.pace)))
+							lock(context.Background(), newOrder())
+						}
+					})
+				}
+				all.Wait()
+			})
 		})
 	}
+}
+
+// BenchmarkReleasedKeysFromPython does the same through the Python package. It needs pawl in the path.
+func BenchmarkReleasedKeysFromPython(b *testing.B) {
+	const keys = 100_000
+	testserver.Require(b, "pawl", "pawl")
+	s := testserver.StartRedis(b, testserver.RedisOptions{})
+	python := exec.CommandContext(b.Context(), "python3", "-B", "testdata/orders.py", fmt.Sprint(keys))
+	python.Env = append(os.Environ(), "PYTHONPATH=../../clients/python/src", "PAWL_URL=redis://"+s.Addr)
+	reportMemory(b, s, keys, func() {
+		if out, err := python.CombinedOutput(); err != nil {
+			b.Fatalf("%v: %s", err, out)
+		}
+	})
+}
+
+// reportMemory reports what the server needs for work, which locks so many keys.
+func reportMemory(b *testing.B, s *testserver.Redis, keys int64, work func()) {
+	info := func(name string) float64 { return figure(b, s.Do("INFO").(string), name) }
+	before, began := info("used_memory"), time.Now()
+	work()
+	b.ReportMetric(float64(keys)/time.Since(began).Seconds(), "keys/s")
+	time.Sleep(time.Minute)
+	b.ReportMetric((info("used_memory")-before)/1e6, "MB-left")
+	b.ReportMetric(info("used_memory_peak")/1e6, "MB-peak")
+	b.ReportMetric(info("evicted_keys"), "evictions")
 }

@@ -12,10 +12,11 @@ import (
 
 // watch watches a request for key. If it gets no answer, the pool of its server is checked.
 func (n *node) watch(ctx context.Context, key string) *overdue.Request {
-	return overdue.Watch(ctx, func(ctx context.Context, r *overdue.Request) {
-		if n.single != nil {
-			n.checkPool(ctx, n.single, r)
-		} else if master, err := n.cluster.MasterForKey(ctx, key); err == nil {
+	if n.single != nil {
+		return n.watcher.Watch(ctx, n.check)
+	}
+	return n.watcher.Watch(ctx, func(ctx context.Context, r *overdue.Request) {
+		if master, err := n.cluster.MasterForKey(ctx, key); err == nil {
 			n.checkPool(ctx, master, r)
 		}
 	})
@@ -23,7 +24,7 @@ func (n *node) watch(ctx context.Context, key string) *overdue.Request {
 
 // watchServer is watch for a request without a key.
 func (n *node) watchServer(ctx context.Context, server single) *overdue.Request {
-	return overdue.Watch(ctx, func(ctx context.Context, r *overdue.Request) { n.checkPool(ctx, server, r) })
+	return n.watcher.Watch(ctx, func(ctx context.Context, r *overdue.Request) { n.checkPool(ctx, server, r) })
 }
 
 // checkPool drops the dead connections of server, if a new connection gets an answer and r

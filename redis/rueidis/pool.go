@@ -17,7 +17,7 @@ const avoidance = time.Minute
 // watch watches a request of c. If it gets no answer though another connection does, later
 // requests go through the pool of rueidis, and not over its shared connections.
 func (n *node) watch(ctx context.Context, c rueidis.Client) *overdue.Request {
-	return overdue.Watch(ctx, func(ctx context.Context, r *overdue.Request) {
+	return n.watcher.Watch(ctx, func(ctx context.Context, r *overdue.Request) {
 		n.checks.Run(func() {
 			began := time.Now()
 			if !pingDedicated(ctx, c) || r.Answered() {

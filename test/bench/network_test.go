@@ -1,6 +1,7 @@
 package bench_test
 
 import (
+	"context"
 	"crypto/rand"
 	"flag"
 	"fmt"
@@ -25,6 +26,7 @@ type workload struct {
 
 var (
 	freeKey     = workload{"free key", 1, 1, false}
+	newKeys     = workload{"a new key for each lock", 1, 1, false}
 	ownKeys     = workload{"64 goroutines, own keys", 1, contenders, false}
 	oneKey      = workload{"64 goroutines, one key", 1, contenders, true}
 	processes8  = workload{"8 processes, one key", 8, 1, true}
@@ -49,7 +51,9 @@ type store struct {
 
 var stores = []store{
 	{name: "Redis", start: startRedis(1), pawl: "pawl", matches: []match{
-		{freeKey, "redislock"}, {ownKeys, "redislock"}, {oneKey, "redislock"}, {processes8, "by hand"}}},
+		{freeKey, "redislock"}, {newKeys, "redislock"}, {ownKeys, "redislock"}, {oneKey, "redislock"}, {processes8, "by hand"}}},
+	{name: "Redis with volatile-lru", start: startRedisWithPolicy, pawl: "pawl", matches: []match{
+		{newKeys, "redislock"}}},
 	{name: "rueidis", start: startRedis(1), pawl: "pawl on rueidis", matches: []match{
 		{freeKey, "redsync on rueidis"}, {ownKeys, "redsync on rueidis"}}},
 	{name: "Redlock", start: startRedis(5), pawl: "pawl on Redlock", matches: []match{
@@ -74,6 +78,10 @@ var stores = []store{
 
 func startRedis(n int) func(testing.TB) []string {
 	return func(t testing.TB) []string { return newServers(t, n).addrs() }
+}
+
+func startRedisWithPolicy(t testing.TB) []string {
+	return []string{testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--maxmemory", "1gb", "--maxmemory-policy", "volatile-lru"}}).Addr}
 }
 
 func startEtcd(t testing.TB) []string {
@@ -148,6 +156,16 @@ func (m match) compare(t testing.TB, pawl string, addrs []string) string {
 // locks a second or, on one key, the hand-overs.
 func (w workload) turn(t testing.TB, maker string, addrs []string) func() float64 {
 	r, p := &report{t: t, guard: newGuard(t)}, makers[maker](t, addrs)
+	if w == newKeys {
+		lock := p.lock
+		p.lock = func(ctx context.Context, _ string) (func(context.Context) error, uint64, error) {
+			unlock, _, err := lock(ctx, "order/"+rand.Text())
+			return unlock, 0, err // tokens of different keys have no order
+		}
+		for range 100 { // pawl's first keys cost less
+			warm(t, p, r.guard, 1)
+		}
+	}
 	warm(t, p, r.guard, w.goroutines)
 	return func() float64 {
 		switch key := rand.Text()[:8]; {

@@ -105,7 +105,7 @@ export class Server {
     const secure = place.agent instanceof https.Agent;
     return new Promise((resolve, reject) => {
       if (r.signal?.aborted) throw new Error("aborted");
-      const headers = { ...place.headers, "Content-Type": "application/json" };
+      const headers = { ...place.headers, "Content-Type": "application/json", "Pawl-Single-Use": "true" };
       const options = { agent: place.agent, method: "POST", headers, socketPath };
       const request = (secure ? https : http).request(`${base}/v1/${r.op}`, options, (answer) => {
         let text = "";

@@ -29,26 +29,43 @@ type Check func(ctx context.Context, r *Request)
 
 // A Request is one that is watched.
 type Request struct {
+	watcher  *Watcher
 	check    Check
 	limit    time.Duration // of the check
 	timer    *time.Timer
 	answered atomic.Bool
 }
 
+// A Watcher watches the requests of one client. The zero value is ready.
+type Watcher struct {
+	idle sync.Pool // of *Request, whose check has never started
+}
+
 // Watch starts check if a request that is about to be sent has no answer after a quarter of its
-// time, or after a second. Call [Request.End] with the outcome.
-func Watch(ctx context.Context, check Check) *Request {
-	r := &Request{check: check, limit: maxCheck}
+// time, or after a second. Call [Request.End] with the outcome, once.
+func (w *Watcher) Watch(ctx context.Context, check Check) *Request {
+	r, used := w.idle.Get().(*Request)
+	if !used {
+		r = &Request{watcher: w}
+	}
+	r.check, r.limit = check, maxCheck
 	if end, ok := ctx.Deadline(); ok {
 		r.limit = min(max(time.Until(end), minCheck), maxCheck)
 	}
-	r.timer = time.AfterFunc(r.limit/4, r.run)
+	if used {
+		r.timer.Reset(r.limit / 4)
+	} else {
+		r.timer = time.AfterFunc(r.limit/4, r.run)
+	}
 	return r
 }
 
 // End notes the error of the request. If its connection has failed, End starts the check.
 func (r *Request) End(err error) {
-	r.timer.Stop()
+	if r.timer.Stop() && err == nil {
+		r.watcher.idle.Put(r)
+		return
+	}
 	if err == nil || failure.Code(err) != "" {
 		r.answered.Store(true)
 		return
