@@ -34,6 +34,7 @@ var scenarios = []scenario{
 	{name: "repeated-release", story: repeatedRelease, only: []setting{travel}},
 	{name: "repeated-wait", story: repeatedWait, only: []setting{travel, sticky}, extra: sticky},
 	{name: "repeated-try", story: repeatedTry, only: []setting{travel, sticky}},
+	{name: "repeated-try-elsewhere", story: repeatedTryElsewhere, only: []setting{travel}, extra: travel},
 	{name: "expired-id", story: expiredID, only: []setting{travel}},
 	{name: "detach", story: detachAndResume, only: []setting{travel}},
 	{name: "old-handle", story: oldHandle, only: []setting{travel}, needs: func(t driver.Traits) bool { return t.Downgrade }},

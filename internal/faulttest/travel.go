@@ -46,10 +46,15 @@ func repeatedWait(p *play) {
 }
 
 // repeatedTry finds the key held, and so leaves the queue. A copy of that request finds the key free.
-func repeatedTry(p *play) {
+func repeatedTry(p *play) { tryTwice(p, p.balancer.stay) }
+
+// repeatedTryElsewhere is the same, but one backend gives up the place that the other has made.
+func repeatedTryElsewhere(p *play) { tryTwice(p, func() {}) }
+
+func tryTwice(p *play, afterJoin func()) {
 	first, c := p.acquire(p.rival, writer), p.newCaller()
 	c.join()
-	c.join() // so the grant comes from the backend that has not made the place
+	afterJoin()
 	c.claim.Queue = false
 	p.step("try", func() {
 		_ = p.call(c.sendAcquire) // the ledger judges a grant

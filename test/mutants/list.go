@@ -43,6 +43,8 @@ func mutants() []mutant {
 		backoffMutants(),
 		fileMutants(),
 		deadlineMutants(),
+		travelMutants(),
+		randomMutants(),
 	)
 }
 
@@ -126,6 +128,14 @@ local exclusive = cur`}},
 			"; ok && slices.ContainsFunc(few.Votes",
 			"; ok && false && slices.ContainsFunc(few.Votes"}},
 			suite{"quorum", "TestAForceIsRefusedOnlyIfNoNodeHasMadeIt"}},
+		{"a quorum takes two grants of an ID for one hold", "quorum/book.go", []change{{
+			"h != nil && h.number != number",
+			"h != nil && false"}},
+			suite{"quorum", "TestTwoGrantsOfOneIDAreTwoHolds"}},
+		{"the end of an old grant ends the new one in a quorum's book", "quorum/book.go", []change{{
+			"e.hold.number != how.number",
+			"false"}},
+			suite{"quorum", "TestTwoGrantsOfOneIDAreTwoHolds"}},
 		{"a restarted server grants at once", acquire, []change{{
 			"if now < ends and not downgrade then",
 			"if now < 0 then"}},

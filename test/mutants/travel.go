@@ -1,0 +1,64 @@
+package main
+
+// travelMutants end a grant whose holder is another process. The suite of every fault must find
+// each by itself, without knowing of it.
+func travelMutants() []mutant {
+	everyFault := func(dir string) suite { return suite{dir, "TestEveryFaultAtEveryRequest"} }
+	durable := suite{"redis/goredis", "TestEveryFaultAtEveryRequestWithDurability"}
+	reboots := suite{"file", "TestEveryFaultAtEveryRequestWithPowerCuts"}
+	in := func(name, file, from, to string, s suite) mutant {
+		return mutant{"travel: " + name, file, []change{{from, to}}, s}
+	}
+	return []mutant{
+		// A clean-up ends the grant of another copy of the request.
+		{"travel: a refused copy revokes the first lease of all copies", "etcd/firstlease.go", []change{
+			{"f.id = drawLease()", "f.id = a.id"},
+			{"case a.made && (", "case ("},
+		}, everyFault("etcd")},
+		in("two backends of etcd share a first lease", "etcd/firstlease.go",
+			"f.id = drawLease()", "f.id = a.id", everyFault("etcd")),
+		in("a refusal of ZooKeeper deletes any version", "zookeeper/acquire.go",
+			"err := b.remove(e.path, e.stat.Version)", "err := b.remove(e.path, -1)", everyFault("zookeeper")),
+		in("Redis undoes a grant that was told", "redis/scripts/release.lua",
+			"if undoes and ", "if false and ", durable),
+		in("Redis does not note the repeat of a grant", acquire,
+			"int(last + 1)", "int(last)", durable),
+		in("two quorums number their attempts alike", "quorum/quorum.go",
+			"rand.Uint64() >> 24", "rand.Uint64() & 0", everyFault("quorum")),
+
+		// An ID gets a second grant.
+		in("a quorum takes a new grant for the one that has ended", "quorum/book.go",
+			"ended && end.number == number", "ended", everyFault("quorum")),
+
+		// A backend is closed.
+		in("Close of ZooKeeper does not wait for a move", "zookeeper/acquire.go",
+			"\tdefer b.use()()\n", "", everyFault("zookeeper")),
+		{"travel: Close of ZooKeeper knows nothing of moves", "zookeeper/acquire.go", []change{
+			{"\tdefer b.use()()\n", ""},
+			{"end := b.use()", "end := func() {}"},
+			{"max(e.TTL, d.TTL)", "0"},
+		}, everyFault("zookeeper")},
+
+		// The machine reboots.
+		in("a reboot ends all claims", "file/recordfile.go",
+			"b.carryOver(l, r.header, now)", "l.Entries = nil", reboots),
+		in("a renewal does not reach the disk", "file/recordfile.go",
+			"sync = sync || h.persistent || r.header.persistent", "sync = sync || h.persistent != r.header.persistent", reboots),
+		in("a reboot ends a detached lease", "handle.go",
+			"k.Persist = true", "k.Persist = k.Persist || false", reboots),
+		in("a reboot ends a period", "lock.go",
+			"Persist:  l.every > 0,", "", reboots),
+
+		// Handles.
+		in("Resume gives more than the store has", "handle.go",
+			"handle.Whole(c.backend.Renew(ctx, claim))", "c.backend.Renew(ctx, claim)", everyFault("memory")),
+		in("a line does not tell of a downgrade", "driver/line.go",
+			"g.Units = e.Claim.Units()", "", everyFault("memory")),
+		in("Detach writes the weight of the lock", "handle.go",
+			"Weight: k.Weight,", "Weight: l.lock.weight,", everyFault("memory")),
+		in("Detach leaves out the period", "handle.go",
+			"Every: l.lock.every, ", "", everyFault("memory")),
+		in("a renewal leaves the end of a claim as it is", "driver/line.go",
+			"e.Claim.TTL, e.Expires = c.TTL, now.Clock+c.TTL", "e.Claim.TTL, e.Expires = c.TTL, min(e.Expires, now.Clock+c.TTL)", everyFault("memory")),
+	}
+}
