@@ -132,7 +132,7 @@ func (b countedBackend) ask(ctx context.Context, c driver.Claim, call func(conte
 // check judges the store after a call. The injector sees neither the requests of a rival, nor what a
 // call has told. On a real store that costs a read, so there the next request or step has to do.
 func (b countedBackend) check() {
-	if b.play.virtual {
+	if b.play.virtual && b.play.injector.check != nil {
 		b.play.checkGrants("a call")
 	}
 }

@@ -13,7 +13,8 @@
 // In further scenarios the claim travels: its calls go in turn through two backends, as through two
 // pawl serve. A backend that has had a fault is closed and opened again.
 //
-// On a real store the suite leaves out some plays and checks, unless PAWL_FAULTS is all or pairs.
+// On a real store, and under the race detector, the suite leaves out some plays and checks,
+// unless PAWL_FAULTS is all or pairs.
 // With PAWL_FAULTS=pairs the suite also plays a second fault at each of the next requests.
 package faulttest
 
@@ -65,7 +66,7 @@ func RunVirtual(t *testing.T, open func(t *testing.T) Connect) {
 		defer b.Close()
 		traits = b.Traits()
 	})
-	newSuite(2, traits, func(t *testing.T, p *play) {
+	s := newSuite(2, traits, func(t *testing.T, p *play) {
 		synctest.Test(t, func(t *testing.T) {
 			connect := open(t)
 			others := connect(t, nil)
@@ -74,7 +75,9 @@ func RunVirtual(t *testing.T, open func(t *testing.T) Connect) {
 			p.virtual = true
 			p.run(t, connect, others, func(closeClients func()) { closeClients() })
 		})
-	}).run(t)
+	})
+	s.lean = raceDetector && os.Getenv("PAWL_FAULTS") == "" // make test-all plays these stores without the detector too
+	s.run(t)
 }
 
 const (
@@ -99,7 +102,7 @@ type suite struct {
 	perform    func(*testing.T, *play)
 	pairs      bool
 	onlyTravel bool
-	lean       bool          // it leaves out some plays and checks, because a real store makes them costly
+	lean       bool          // it leaves out some plays and checks, because they are costly here
 	prefix     string        // of all keys
 	places     chan struct{} // has a value for each play under way
 
