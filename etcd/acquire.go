@@ -75,17 +75,13 @@ func (b *backend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, er
 	}
 }
 
-// once reads the line and does the next thing. A new claim begins with arriveOnSpare in a
-// busy client, and otherwise with arrive if it may wait.
+// once reads the line and does the next thing. A new claim begins with arrive if it may wait.
 func (a *attempt) once(ctx context.Context) (driver.Grant, error) {
 	isNew := !a.asked.add(a.id)
 	if m := a.mirror(a.claim.Key); m != nil && a.claim.Queue && !a.known && !a.beaten {
 		return a.inCrowd(ctx, m, isNew && m.line(a.claim.ID) == nil)
 	}
 	plain := !a.known && a.claim.Floor == 0 && len(a.key) <= longKey
-	if plain && isNew && !a.over.has(a.id) && a.spares.pay() {
-		return a.arriveOnSpare(ctx)
-	}
 	if _, leased := a.firsts.get(a.id); plain && a.claim.Queue && !leased && a.first == clientv3.NoLease {
 		return a.arrive(ctx)
 	}
@@ -96,7 +92,7 @@ func (a *attempt) once(ctx context.Context) (driver.Grant, error) {
 	return a.next(ctx, l)
 }
 
-// longKey is the longest key of etcd for arrive and arriveOnSpare, which name it nine times. By
+// longKey is the longest key of etcd for arrive, which names it nine times. By
 // default a request has at most 1.5 MiB, and the key of a lock can have 192 KiB. No other request
 // names it more than six times.
 const longKey = 128 << 10
@@ -281,7 +277,7 @@ func (a *attempt) again(ctx context.Context, l *line, own *entry) (driver.Grant,
 		return driver.Grant{}, err
 	}
 	rec.TTL = ask
-	return grantOf(rec, own.token(), lease, ttl, l.notice), nil
+	return sized(grantOf(rec, own.token(), lease, ttl, l.notice), rec, a.claim), nil
 }
 
 // stay keeps the place of a claim that has no room, or gives it up if the claim
@@ -372,6 +368,14 @@ func grantOf(rec record, token uint64, lease clientv3.LeaseID, ttl time.Duration
 		Token: token, Block: 1, TTL: ttl, Holder: rec.ID,
 		Ref: ref{lease, rec.TTL}.String(), Now: time.Now(), Notice: n,
 	}
+}
+
+// sized returns g, the grant of rec, as the answer to c. It tells its units if c has named more.
+func sized(g driver.Grant, rec record, c driver.Claim) driver.Grant {
+	if units := (driver.Claim{Weight: rec.Weight, Capacity: rec.Capacity}).Units(); units < c.Units() {
+		g.Units = units
+	}
+	return g
 }
 
 // describe completes a refusal with what the line alone does not tell.

@@ -150,6 +150,36 @@ func overtaken(teller, other, rival *rig, queue bool) driver.Claim {
 	return held
 }
 
+// A holder of pawl serve keeps its first handle. A put, a revocation and a repeated release of it
+// come late. If the backend used its lease again, that revocation would end the next claim.
+func TestLateRequestsOfOneClaimEndNoOther(t *testing.T) {
+	r := newRig(t)
+	r.release(r.take(r.claim("k")))
+	var put, revocation func() error
+	r.onWrite(0, func(send func() error) error {
+		put = send
+		return send()
+	})
+	first := r.take(r.claim("k"))
+	r.intercept(func(_ context.Context, req, _ any, send func() error) error {
+		if _, ok := req.(*pb.LeaseRevokeRequest); ok {
+			revocation = send
+			return errBroken
+		}
+		return send()
+	})
+	r.renewed(first)
+	r.settle()
+	r.intercept(nil)
+	r.release(first)
+	r.must(put())
+	r.release(first)
+	next := r.take(r.claim("k"))
+	if _ = revocation(); !r.holds(next) {
+		t.Error("the next claim has ended, want that it holds")
+	}
+}
+
 func TestARepeatThatTheBackendHasForgottenGetsANewLease(t *testing.T) {
 	r := newRig(t)
 	rival := r.other()

@@ -47,8 +47,7 @@ type backend struct {
 	over leaseSet
 
 	firsts  memo[firstLease]
-	asked   leaseSet // those that have made an attempt here
-	spares  spares
+	asked   leaseSet    // those that have made an attempt here
 	gate    gate.Gate   // for claims that may wait
 	places  memo[int64] // the revisions at which claims have joined their queues
 	mirrors mirrors
@@ -75,7 +74,6 @@ func New(client *clientv3.Client, o *Options) driver.Backend {
 		names:    names{o.Prefix},
 		share:    share,
 		tidyTime: 2 * time.Second,
-		spares:   spares{now: readClocks, after: time.AfterFunc},
 	}
 }
 
@@ -98,16 +96,9 @@ func Traits() driver.Traits {
 	}
 }
 
-// Close implements driver.Backend. It ends the leases that were kept for the next claim.
+// Close implements driver.Backend. It waits for the revocations of leases that nobody needs.
 func (b *backend) Close() error {
 	b.discarding.Lock()
 	defer b.discarding.Unlock()
-	ctx, cancel := context.WithTimeout(context.Background(), b.tidyTime)
-	defer cancel()
-	for _, s := range b.spares.drain() {
-		if b.revoke(ctx, s.lease) != nil {
-			break // they bear nothing, and end by themselves
-		}
-	}
 	return nil
 }

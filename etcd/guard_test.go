@@ -292,7 +292,6 @@ func TestTheLongestKeyFitsEachRequest(t *testing.T) {
 			r.release(r.renewed(holder))
 			waiter = r.take(waiter)
 			r.must(r.Revoke(t.Context(), key, waiter.ID, driver.Notice{Force: true}))
-			r.pass(time.Hour, time.Hour)
 		}
 	}
 }

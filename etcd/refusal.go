@@ -30,12 +30,12 @@ func afterChange(err error) error {
 }
 
 // checkRefusal returns the error of a transaction that changes key. A refusal is an unknown outcome
-// if the key shows that change, or if the time is over before the key comes.
+// if the key shows that change, or if it can't be read.
 func (b *backend) checkRefusal(ctx context.Context, err error, key string, shows func([]*mvccpb.KeyValue) bool) error {
 	if !busy(err) {
 		return err
 	}
-	if kvs, failed := b.get(ctx, key); failed == nil && shows(kvs) || failed != nil && driver.Late(ctx) != nil {
+	if kvs, failed := b.get(ctx, key); failed == nil && shows(kvs) || failed != nil {
 		return doubt.Wrap(err)
 	}
 	return err

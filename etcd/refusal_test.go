@@ -58,6 +58,11 @@ func TestACallThatHasChangedTheLineIsNotRefused(t *testing.T) {
 	cases(t, map[string]func(r, o *rig){
 		"a try that is sent twice":    try(sendTwice),
 		"a try whose copy is refused": try(refuseCopy),
+		"a try whose copy is refused, and the read after it": func(r, _ *rig) {
+			r.busyAfterWrite(true, refuseCopy)
+			_, err := r.Acquire(r.t.Context(), r.try("k"))
+			r.wantNoRefusal(err)
+		},
 		"a waiter whose copy is refused": func(r, o *rig) {
 			o.take(o.claim("k"))
 			c := r.claim("k")
@@ -105,4 +110,18 @@ func TestACallThatABusyServerRefusesSaysSo(t *testing.T) {
 			}
 		},
 	})
+}
+
+// If the key can't be read after a refusal, the outcome is unknown. A withdrawal settles it.
+func TestARefusalThatNoReadConfirmsIsADoubt(t *testing.T) {
+	r := newRig(t)
+	c := r.try("k")
+	r.busyAfterWrite(true, func(func() error) error { return rpctypes.ErrGRPCRequestTooManyRequests })
+	_, err := r.Acquire(t.Context(), c)
+	if err == nil || errors.Is(err, driver.ErrRefused) || errors.Is(err, driver.ErrHeld) {
+		t.Errorf("got %v, want an unknown outcome", err)
+	}
+	r.intercept(nil)
+	r.release(c)
+	r.nothingLeft()
 }

@@ -1,7 +1,6 @@
 package etcd
 
 import (
-	"cmp"
 	"context"
 	"errors"
 
@@ -15,8 +14,7 @@ import (
 // Release implements driver.Backend. It deletes the key of the claim, which no other
 // claim ever has, and then ends the lease. It ends the lease even if there is no key.
 // Then a late request of the claim fails, because the key that it writes needs that
-// lease. A spare goes to the next claim instead: the receipt of the release
-// makes a late request fail.
+// lease.
 func (b *backend) Release(ctx context.Context, c driver.Claim) error {
 	id := leaseID(c.Key, c.ID)
 	b.over.add(id)
@@ -27,9 +25,6 @@ func (b *backend) Release(ctx context.Context, c driver.Claim) error {
 	if first, _ := b.firsts.get(id); first.unsure && err == nil {
 		b.dispose(ctx, first.id) // the key may have been on the lease of another backend
 	}
-	if s := b.spares.unanswered(id); s != nil {
-		return cmp.Or(err, afterChange(b.revoke(ctx, s.lease)))
-	}
 	return err
 }
 
@@ -37,15 +32,10 @@ func (b *backend) Release(ctx context.Context, c driver.Claim) error {
 func (b *backend) release(ctx context.Context, c driver.Claim, id clientv3.LeaseID) error {
 	deleted := false // a request of ours may have deleted the key
 	if lease := parseRef(c.Grant.Ref).lease; lease != clientv3.NoLease && c.Grant.Token != 0 && c.Keep <= 0 {
-		receipt, was, err := b.releaseUnread(ctx, c, lease)
+		was, err := b.releaseUnread(ctx, c, lease)
 		switch {
 		case was == made:
-			if _, queued := b.places.get(id); !queued {
-				b.spares.wanted(true)
-			}
-			if !b.spares.takeBack(id, lease, c.Grant.Token, receipt) {
-				b.dispose(ctx, lease)
-			}
+			b.dispose(ctx, lease)
 			return nil
 		case errors.Is(err, errChanged):
 			deleted = was == unknown
@@ -91,11 +81,12 @@ func (b *backend) release(ctx context.Context, c driver.Claim, id clientv3.Lease
 }
 
 // releaseUnread deletes the key of c if it still hangs on the lease of its grant, as it mostly
-// does. It leaves a receipt on that lease, and returns the revision of the receipt.
+// does. It leaves a receipt on that lease.
 //
 // If the request arrives twice, the second copy finds no key. The receipt tells that from a
-// loss. It has a random value, because only the call that wrote it may end or lend the lease.
-func (b *backend) releaseUnread(ctx context.Context, c driver.Claim, lease clientv3.LeaseID) (int64, outcome, error) {
+// loss. It has a random value, because only the call that wrote it may end the lease: a
+// client before 0.4.0 puts its next claim on the lease that it has released.
+func (b *backend) releaseUnread(ctx context.Context, c driver.Claim, lease clientv3.LeaseID) (outcome, error) {
 	key, receipt, mine := b.names.claim(c.Key, c.ID), b.names.receipt(lease), hex(drawLease())
 	resp, err := b.writeOrRead(ctx,
 		[]clientv3.Cmp{clientv3.Compare(clientv3.LeaseValue(key), "=", lease)},
@@ -108,17 +99,17 @@ func (b *backend) releaseUnread(ctx context.Context, c driver.Claim, lease clien
 	case errors.Is(err, rpctypes.ErrNoSpace):
 		// A full store takes no receipt. But it gives that answer also to the write that has filled it.
 		if kvs, err = b.get(ctx, receipt); err != nil {
-			return 0, unknown, errChanged
+			return unknown, errChanged
 		}
 	case resp == nil:
-		return 0, unknown, b.checkRefusal(ctx, err, receipt, hasMine)
+		return unknown, b.checkRefusal(ctx, err, receipt, hasMine)
 	case resp.Succeeded:
-		return resp.Header.Revision, made, nil
+		return made, nil
 	default:
 		kvs = resp.Responses[0].GetResponseRange().Kvs
 	}
 	if hasMine(kvs) {
-		return kvs[0].ModRevision, made, nil
+		return made, nil
 	}
-	return 0, notMade, errChanged
+	return notMade, errChanged
 }

@@ -78,7 +78,7 @@ func (r *renewal) try(ctx context.Context, l *line) (driver.Grant, error) {
 	if err := r.rewrite(ctx, own, rec, lease); err != nil {
 		return driver.Grant{}, err
 	}
-	return grantOf(rec, own.token(), lease, ttl, l.notice), nil
+	return sized(grantOf(rec, own.token(), lease, ttl, l.notice), rec, c), nil
 }
 
 // lease returns the next lease for own. The early one will do only if own has not moved since

@@ -26,15 +26,13 @@ func (r *rig) live(check func()) {
 		}
 		return c
 	}
-	for _, c := range []driver.Claim{r.claim("first"), r.claim("on a new spare"), r.try("on an old spare")} {
+	for _, c := range []driver.Claim{r.claim("may wait"), r.try("a try")} {
 		r.release(step(r.take(c)))
 	}
 	beside := step(r.take(r.claim("beside")))
 
-	r.release(r.take(r.claim("leaves a spare")))
 	holder := o.take(o.claim("taken"))
 	waiter := step(r.refuse(r.claim("taken"), 1))
-	r.release(r.take(r.claim("leaves a spare")))
 	r.refuse(r.try("taken"), 0)
 	o.release(holder)
 	waiter = step(r.renewed(step(r.take(waiter))))
@@ -110,19 +108,32 @@ func TestALateCopyOfAWriteChangesNoClaim(t *testing.T) {
 	})
 }
 
-// The second copy of a put finds the key taken, by the first. Then another claim of the same
-// client comes, before the first one has moved off its spare.
-func TestAPutOnASpareThatArrivesTwiceEndsNoOtherClaim(t *testing.T) {
+// A client before 0.4.0 has released a claim, and has put its next one on the same lease.
+func TestARepeatedReleaseLeavesALeaseThatIsUsedAgain(t *testing.T) {
 	r := newRig(t)
-	r.warm()
-	var second driver.Claim
-	r.onWrite(0, func(send func() error) error {
-		r.beforeWrite(0, func() { second = r.take(r.claim("second")) })
-		return errors.Join(send(), send())
-	})
-	first := r.take(r.claim("first"))
-	if r.settle(); !r.holds(first) || !r.holds(second) {
-		t.Errorf("the first claim holds: %v, the second: %v; want both", r.holds(first), r.holds(second))
+	first, next := r.take(r.claim("k")), r.claim("k")
+	lease := parseRef(first.Grant.Ref).lease
+	_, err := r.releaseUnread(t.Context(), first, lease)
+	r.must(err)
+	_, err = r.client.Put(t.Context(), r.names.claim(next.Key, next.ID), recordOf(next).encode(), clientv3.WithLease(lease))
+	r.must(err)
+	r.lost(driver.Grant{}, r.other().Release(t.Context(), first))
+	if r.stored(next) == nil {
+		t.Error("the next claim has ended")
+	}
+}
+
+func TestAFreeLockTakesFewRequests(t *testing.T) {
+	r := newRig(t)
+	r.must(r.vet(t.Context()))
+	for c, want := range map[driver.Claim][]string{
+		r.claim("k"): {"LeaseGrant", "Txn", "Txn", "LeaseRevoke"},
+		r.try("k"):   {"Txn", "LeaseGrant", "Txn", "Txn", "LeaseRevoke"},
+	} {
+		r.sent = nil
+		if r.release(r.take(c)); !slices.Equal(r.sent, want) {
+			t.Errorf("a lock that may wait (%v), and its release: got %v, want %v", c.Queue, r.sent, want)
+		}
 	}
 }
 

@@ -19,14 +19,12 @@ import (
 )
 
 // A rig is a backend on the shared server, with a prefix of its own. It never repeats a request
-// or gives one up, and its spares age only when the test says so. One goroutine uses it.
+// or gives one up. One goroutine uses it.
 type rig struct {
 	*backend
-	t      *testing.T
-	addr   string
-	ids    *driver.Identity
-	clock  instant
-	timers []func()
+	t    *testing.T
+	addr string
+	ids  *driver.Identity
 
 	mu      sync.Mutex // old leases are revoked in the background
 	sent    []string
@@ -45,15 +43,10 @@ func newRig(t *testing.T) *rig {
 }
 
 func rigOn(t *testing.T, addr, prefix string) *rig {
-	r := &rig{t: t, addr: addr, ids: driver.NewIdentity("t"), clock: readClocks()}
+	r := &rig{t: t, addr: addr, ids: driver.NewIdentity("t")}
 	client := dial(t, addr, grpc.WithChainUnaryInterceptor(r.unary), grpc.WithChainStreamInterceptor(r.stream))
 	r.backend = New(client, &Options{Prefix: prefix}).(*backend)
 	r.share, r.tidyTime = never, time.Hour
-	r.spares.now = func() instant { return r.clock }
-	r.spares.after = func(_ time.Duration, f func()) *time.Timer {
-		r.timers = append(r.timers, f)
-		return nil
-	}
 	t.Cleanup(r.settle)
 	return r
 }
@@ -163,10 +156,6 @@ func (r *rig) settle() {
 	defer r.discarding.Unlock()
 }
 
-func (r *rig) pass(monotonic, wall time.Duration) {
-	r.clock = instant{r.clock.monotonic.Add(monotonic), r.clock.wall.Add(wall)}
-}
-
 func (r *rig) claim(key string) driver.Claim {
 	return driver.Claim{Key: key, ID: r.ids.Next(), Weight: 1, Capacity: 1, TTL: 10 * time.Minute, Queue: true}
 }
@@ -230,12 +219,6 @@ func (r *rig) lost(g driver.Grant, err error) {
 	}
 }
 
-// warm leaves an idle spare, and returns the claim that had it.
-func (r *rig) warm() driver.Claim {
-	r.release(r.take(r.claim("k")))
-	return r.release(r.take(r.claim("k")))
-}
-
 // stored returns the key of c, or nil.
 func (r *rig) stored(c driver.Claim) *mvccpb.KeyValue {
 	r.t.Helper()
@@ -257,14 +240,6 @@ func (r *rig) holds(c driver.Claim) bool {
 func (r *rig) expire(c driver.Claim) {
 	r.t.Helper()
 	r.must(r.revoke(r.t.Context(), clientv3.LeaseID(r.stored(c).Lease)))
-}
-
-// lasts returns the TTL with which the server made the lease of c, 0 if that has ended.
-func (r *rig) lasts(c driver.Claim) time.Duration {
-	r.t.Helper()
-	resp, err := r.client.TimeToLive(r.t.Context(), parseRef(c.Grant.Ref).lease)
-	r.must(err)
-	return time.Duration(resp.GrantedTTL) * time.Second
 }
 
 // mirrored gives key a mirror, as a crowd would.
