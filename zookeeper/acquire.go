@@ -45,12 +45,10 @@ func (b *backend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, er
 	if err := b.ready(ctx); err != nil {
 		return driver.Grant{}, err
 	}
-	select {
-	case <-b.stop: // while it still keeps what it had
+	if b.stopped() { // while it still keeps what it had
 		return driver.Grant{}, errClosed
-	default:
 	}
-	if b.buried(c.ID) != "" {
+	if b.buried(c.ID) == released {
 		return driver.Grant{}, &driver.LostError{Reason: driver.Expired}
 	}
 	if c.Downgrade {
@@ -78,7 +76,7 @@ func (b *backend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, er
 			continue
 		case err == nil:
 			b.lucky.Store(true)
-			return b.bounded(g, sent), nil
+			return sized(b.bounded(g, sent), c), nil
 		case errors.Is(err, driver.ErrHeld), errors.Is(err, driver.ErrLost):
 			b.lucky.Store(false)
 			return driver.Grant{}, err
@@ -189,6 +187,8 @@ func (a *attempt) enter(l *line) error {
 	switch {
 	case l.knows(a.c.ID), l.overwritten(a.c.ID):
 		return l.lost(a.c.ID)
+	case a.buried(a.c.ID) != "":
+		return &driver.LostError{Reason: driver.Expired}
 	case l.Last >= driver.MaxToken:
 		return fmt.Errorf("%w: the tokens of the key have run out", driver.ErrRefused)
 	case !a.c.Queue && !l.room(len(l.entries), a.c):
@@ -286,7 +286,7 @@ func (a *attempt) join() (string, error) {
 		a.joined = a.joined || !b.harmless(err)
 		if err != nil {
 			b.endWait(c.ID)
-			b.recover(c.Key, c.ID, err, free)
+			b.recover(c.Key, c.ID, err, 0, free)
 			return "", err
 		}
 		b.keep(path, nil, d, new(zk.Stat))
@@ -375,7 +375,14 @@ func (b *backend) prolong(l *line, e *entry, d data) (driver.Grant, error) {
 // move takes over the claim of e from the session of another process. In one transaction
 // it makes a new node and deletes the old one. A client that reads the queue at that
 // moment may see neither node. But then the version of the key has changed.
+//
+// From the moment of that transaction, the end of our session ends the claim. Its holder still
+// counts on its last grant, even if it gets no answer. So the session stays until we know the outcome.
 func (b *backend) move(l *line, e *entry, d data) (driver.Grant, error) {
+	defer b.use()()
+	if b.stopped() {
+		return driver.Grant{}, errClosed
+	}
 	path := l.dir + "/" + moved(e.name, e.ID)
 	d.Place = e.place()
 	free, err := b.reserve(l.key, d.ID)
@@ -390,7 +397,11 @@ func (b *backend) move(l *line, e *entry, d data) (driver.Grant, error) {
 	)
 	if err != nil {
 		err = failed(res, err)
-		b.recover(l.key, d.ID, err, free)
+		end := b.use()
+		b.recover(l.key, d.ID, err, max(e.TTL, d.TTL), func() {
+			free()
+			end()
+		})
 		return driver.Grant{}, err
 	}
 	b.forget(e.path)
@@ -401,7 +412,15 @@ func (b *backend) move(l *line, e *entry, d data) (driver.Grant, error) {
 
 // grant is what is told of d.
 func (b *backend) grant(path string, d data, st *zk.Stat) driver.Grant {
-	return driver.Grant{Token: d.Token, Block: 1 + d.More, TTL: d.TTL, Holder: d.ID, Ref: path, Now: time.UnixMilli(st.Mtime), Notice: d.Notice}
+	return driver.Grant{Token: d.Token, Block: 1 + d.More, TTL: d.TTL, Holder: d.ID, Ref: path, Now: time.UnixMilli(st.Mtime), Notice: d.Notice, Units: d.units()}
+}
+
+// sized returns g as the answer to c: it tells its units only if c has named more.
+func sized(g driver.Grant, c driver.Claim) driver.Grant {
+	if g.Units >= c.Units() {
+		g.Units = 0
+	}
+	return g
 }
 
 // bounded returns g with the rest of its TTL. The request was sent at sent. The session

@@ -37,7 +37,7 @@ func (b *backend) keep(path string, before *own, d data, st *zk.Stat) bool {
 	defer b.mu.Unlock()
 	o := b.own[path]
 	if o == nil {
-		if before != nil {
+		if before != nil || b.ending {
 			return false
 		}
 		o = &own{path: path, reading: new(sync.Mutex)}
@@ -50,6 +50,9 @@ func (b *backend) keep(path string, before *own, d data, st *zk.Stat) bool {
 	}
 	if st != nil && st.Version < o.version {
 		return true // a later write has restarted it, and may have made it smaller
+	}
+	if st == nil {
+		d = o.data // another copy of the request may have been granted since the caller read it
 	}
 	o.data = d
 	if d.Token != 0 {
@@ -201,23 +204,22 @@ func (b *backend) expire(path string) {
 // recover finds the node of id, the making of which has failed with err, if that
 // leaves open whether it was made. Our session would keep such a node for as long
 // as this process lives, and nobody need ask for it again. It calls free once it knows.
-func (b *backend) recover(key, id string, err error, free func()) {
+//
+// A holder may count on the node for the time relied. A closed backend gives up only after that.
+func (b *backend) recover(key, id string, err error, relied time.Duration, free func()) {
 	if raced(err) || b.harmless(err) {
 		free()
 		return
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.closed {
+	if b.closed && relied == 0 {
 		return // the rest ends with the session
 	}
+	began := time.Now()
 	b.running.Go(func() {
-		for !b.adopt(key, id) {
-			select {
-			case <-b.stop:
-				return
-			case <-time.After(100 * time.Millisecond):
-			}
+		for !b.adopt(key, id) && (!b.stopped() || time.Since(began) < relied) {
+			time.Sleep(100 * time.Millisecond)
 		}
 		free()
 	})

@@ -85,6 +85,7 @@ func (a *attempt) begin() (g driver.Grant, done bool, err error) {
 	c := a.c
 	switch t, known := a.stand(c.ID, "", ""); {
 	case c.Grant.Token != 0:
+	case a.buried(c.ID) != "": // its node here has run out, but it may have moved to another session before
 	case !known && (c.Queue || a.lucky.Load()):
 		return a.arrive()
 	case t.own != "" && c.Exclusive() && a.crowd(a.dir(c.Key)) == nil:

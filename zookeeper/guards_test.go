@@ -69,11 +69,13 @@ func (r *rig) age(key string, d time.Duration) {
 	}
 }
 
+func TestGuards(t *testing.T) { runCases(t, guardCases) }
+
 // Each case has two processes and a key of its own. Hooks put the steps of a race in order.
-func TestGuards(t *testing.T) {
+func runCases(t *testing.T, cases map[string]func(t *testing.T, r, other *rig, key string)) {
 	t.Parallel()
 	addr := SharedServer(t)
-	for name, test := range guardCases {
+	for name, test := range cases {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			r, other := newRig(t, addr), newRig(t, addr)

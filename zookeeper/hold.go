@@ -8,6 +8,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/doubt"
 )
 
 // Renew implements driver.Backend. A claim that the session of another process
@@ -24,12 +25,12 @@ func (b *backend) restart(ctx context.Context, c driver.Claim) (driver.Grant, er
 		return driver.Grant{}, err
 	}
 	if g, done, err := b.renewKnown(c); done {
-		return b.bounded(g, sent), b.explain(err)
+		return sized(b.bounded(g, sent), c), b.explain(err)
 	}
 	for range maxTries {
 		g, err := b.renew(c)
 		if !raced(err) {
-			return b.bounded(g, sent), b.explain(err)
+			return sized(b.bounded(g, sent), c), b.explain(err)
 		}
 	}
 	return driver.Grant{}, fmt.Errorf("%d attempts to renew %.40q met other writers", maxTries, c.Key)
@@ -61,7 +62,7 @@ func (b *backend) renewKnown(c driver.Claim) (g driver.Grant, done bool, err err
 // restarted returns d with the TTL of c. A downgrade makes it smaller.
 func (d data) restarted(c driver.Claim) data {
 	d.TTL = c.TTL
-	if c.Downgrade && c.Units() < (driver.Claim{Weight: d.Weight, Capacity: d.Capacity}).Units() {
+	if c.Downgrade && c.Units() < d.units() {
 		d.Weight, d.Capacity = c.Weight, c.Capacity
 	}
 	return d
@@ -128,7 +129,11 @@ func (b *backend) Release(ctx context.Context, c driver.Claim) error {
 		return b.explain(err)
 	}
 	for range maxTries {
-		if err := b.release(c); !raced(err) {
+		switch err := b.release(c); {
+		case raced(err):
+		case b.buried(c.ID) == released:
+			return doubt.Wrap(b.explain(err)) // only the search for a second node can have failed
+		default:
 			return b.explain(err)
 		}
 	}

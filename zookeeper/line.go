@@ -40,6 +40,9 @@ type data struct {
 // last returns the last token of the block.
 func (d data) last() uint64 { return d.Token + uint64(d.More) }
 
+// units returns what the claim takes for the others.
+func (d data) units() int { return driver.Claim{Weight: d.Weight, Capacity: d.Capacity}.Units() }
+
 // An entry is a node in the queue.
 type entry struct {
 	data

@@ -100,8 +100,9 @@ type backend struct {
 	seen    map[string]map[string]sighting // the claims of others, by key and path; guarded by mu
 	watches map[string]*watch              // by path; guarded by mu
 	offset  time.Duration                  // of the store's clock against ours; guarded by mu
-	using   int                            // releases under way; guarded by mu
+	using   int                            // releases and moves under way; guarded by mu
 	closed  bool                           // guarded by mu
+	ending  bool                           // its session is being closed, and keeps no further claim; guarded by mu
 }
 
 // A client has the methods of zk.Conn through which all requests leave. It sends none of them twice.
@@ -250,7 +251,7 @@ func (b *backend) rest(most time.Duration) bool {
 }
 
 // Close implements driver.Backend. The session goes on until the claims that it
-// keeps have ended by their TTL.
+// keeps, or may keep after a request without an answer, have ended by their TTL.
 func (b *backend) Close() error {
 	b.mu.Lock()
 	first := !b.closed
@@ -261,6 +262,13 @@ func (b *backend) Close() error {
 	}
 	b.closeIfIdle()
 	return nil
+}
+
+// stopped reports whether Close was called.
+func (b *backend) stopped() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.closed
 }
 
 // done reports whether a backend that was closed has nothing more to do. It is called
@@ -297,6 +305,7 @@ func (b *backend) use() (end func()) {
 func (b *backend) closeIfIdle() {
 	b.mu.Lock()
 	idle := b.done()
+	b.ending = b.ending || idle
 	b.mu.Unlock()
 	if idle {
 		b.conn.Close()

@@ -34,7 +34,7 @@ func (r *Renewals) Do(ctx context.Context, c driver.Claim, send func(context.Con
 	if follows {
 		c.Grant.Ref = last.grant.Ref
 	}
-	if !follows || !last.sent.After(began) || last.claim.TTL != c.TTL || c.Floor != 0 || c.Downgrade {
+	if !follows || !last.sent.After(began) || last.claim.TTL != c.TTL || c.Floor != 0 || c.Downgrade || last.claim.Units() != c.Units() {
 		sent := time.Now()
 		g, err := send(ctx, c)
 		if err != nil {

@@ -9,13 +9,21 @@ func zooKeeperMutants() []mutant {
 	}
 	guard, sweep, pool := in("TestGuards"), in("TestSweep"), in("TestNoSessionOutgrowsATransaction")
 	listing, complete := in("TestACrowdSharesAListing"), in("TestAListingIsCompleteUntilANodeIsCreated")
+	travel := in("TestAClaimTravels")
 	return []mutant{
 		sweep("a sweep deletes any version of a record", "sweep.go", "Version: st.Version", "Version: -1"),
 
 		guard("a claim is granted without room", "acquire.go", "case l.room(i, c):", "case true:"),
 		guard("a new claim takes itself for the only one", "fastpath.go", "l.stat.NumChildren == 1", "l.stat.NumChildren >= 1"),
 		guard("a share overtakes one that has no token yet", "line.go", "Held: e.Token != 0, Expires", "Held: true, Expires"),
-		guard("a process grants what it has ended", "acquire.go", `b.buried(c.ID) != ""`, "false"),
+		travel("a process grants what has run out there", "acquire.go", `a.buried(a.c.ID) != ""`, "false"),
+		travel("a claim that has moved away counts as ended", "acquire.go", "b.buried(c.ID) == released", `b.buried(c.ID) != ""`),
+		travel("Close does not wait for a move", "acquire.go", "\tdefer b.use()()\n", ""),
+		travel("Close does not wait for a move without an answer", "acquire.go", "end := b.use()", "end := func() {}"),
+		travel("a claim moves into a closed backend", "acquire.go", "if b.stopped() {\n", "if false {\n"),
+		travel("a session that is being closed grants", "ends.go", " || b.ending", ""),
+		travel("an older copy of an acquire undoes what we know of its grant", "ends.go", "if st == nil {", "if false {"),
+		travel("a release is refused after its deletion", "hold.go", "case b.buried(c.ID) == released:", "case false:"),
 		guard("the slow path grants the key's last claim again", "acquire.go", "case l.knows(a.c.ID), ", "case "),
 		guard("the fast path grants the key's last claim again", "fastpath.go", "case err != nil, l.knows(a.c.ID):", "case err != nil:"),
 		guard("a kept claim is granted again", "acquire.go", "if e.Kept {", "if false {"),
@@ -46,7 +54,7 @@ func zooKeeperMutants() []mutant {
 		guard("a quick renewal writes any version", "hold.go", "encode(d), o.version)", "encode(d), -1)"),
 		guard("a slow renewal writes any version", "acquire.go", "encode(d), e.stat.Version)\n\tif err != nil {\n\t\tb.doubt", "encode(d), -1)\n\tif err != nil {\n\t\tb.doubt"),
 		guard("a claim that is being deleted is renewed", "ends.go", "if o.over {\n\t\treturn false", "if false {\n\t\treturn false"),
-		guard("a claim that was deleted is renewed", "ends.go", "if before != nil {", "if false {"),
+		guard("a claim that was deleted is renewed", "ends.go", "if before != nil || b.ending {", "if false {"),
 
 		guard("a waiter ends a holder early", "ends.go", "s.since.Add(e.TTL + e.TTL/50)", "s.since.Add(e.TTL / 2)"),
 		guard("a waiter counts from an older renewal", "ends.go", "s = sighting{e.stat.Version, e.read}", "if s.version = e.stat.Version; !ok {\ns.since = e.read\n}"),

@@ -1,0 +1,100 @@
+package zookeeper
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/go-zookeeper/zk"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/polltest"
+)
+
+// ringTimer lets the TTL of the node of c pass, as far as r knows.
+func (r *rig) ringTimer(c driver.Claim) {
+	r.mu.Lock()
+	o := r.own[c.Grant.Ref]
+	o.ends = time.Now()
+	r.mu.Unlock()
+	r.end(o)
+}
+
+// The holder is a third process. Its requests go through r and other, as through two pawl serve.
+func TestAClaimTravels(t *testing.T) {
+	runCases(t, map[string]func(t *testing.T, r, other *rig, key string){
+		"Close comes before the answer to a move": func(t *testing.T, r, other *rig, key string) {
+			c := other.take(other.claim(key, 1))
+			r.after("multi-key", func() { r.Close() })
+			r.renews(c)
+			other.renews(c)
+		},
+		"Close comes after a move without an answer": func(t *testing.T, r, other *rig, key string) {
+			c := other.take(other.claim(key, 1))
+			r.instead("multi-key", func(move request) (reply, error) {
+				move.do()
+				r.instead("check-root", func(request) (reply, error) {
+					<-r.stop
+					return reply{}, zk.ErrNoServer
+				})
+				return reply{}, zk.ErrConnectionClosed
+			})
+			r.fails(r.Renew, c, nil)
+			go r.Close()
+			polltest.Until(t, "the backend has found the node, or ends its session", func() bool {
+				r.mu.Lock()
+				defer r.mu.Unlock()
+				if r.ending {
+					t.Error("the session ends with a holder in it")
+				}
+				return r.ending || len(r.own) > 0
+			})
+			other.renews(c)
+		},
+		"nothing moves into a closed backend": func(t *testing.T, r, other *rig, key string) {
+			r.take(r.claim(key+" keeps the session", 1))
+			r.Close()
+			r.fails(r.Renew, other.take(other.claim(key, 1)), driver.ErrClosed)
+		},
+		"a session that is being closed grants nothing": func(t *testing.T, r, other *rig, key string) {
+			r.after("create-claim", func() {
+				r.mu.Lock()
+				defer r.mu.Unlock()
+				r.ending = true
+			})
+			r.fails(r.Acquire, r.claim(key, 1), nil)
+		},
+		"the timer of its first node is no loss": func(t *testing.T, r, other *rig, key string) {
+			c := r.claim(key, 1)
+			first := r.take(c)
+			other.renews(first)
+			r.ringTimer(first)
+			if again := r.take(c); again.Grant.Token != first.Grant.Token {
+				t.Errorf("got the token %d, want %d again", again.Grant.Token, first.Grant.Token)
+			}
+		},
+		"a claim that has run out is not granted again": func(t *testing.T, r, other *rig, key string) {
+			c := r.claim(key, 1)
+			r.ringTimer(r.take(c))
+			other.cycle(other.claim(key, 1))
+			r.fails(r.Acquire, c, driver.ErrLost)
+		},
+		"a copy that has read before the grant leaves its token": func(t *testing.T, r, other *rig, key string) {
+			c := r.claim(key, 1)
+			first := r.take(c)
+			r.keep(first.Grant.Ref, r.kept(first.Grant.Ref), asked(c), nil) // the second half of asks
+			if again := r.take(c); again.Grant.Token != first.Grant.Token {
+				t.Errorf("got the token %d, want %d again", again.Grant.Token, first.Grant.Token)
+			}
+		},
+		"a release that has deleted the node is not refused": func(t *testing.T, r, other *rig, key string) {
+			c := other.take(other.claim(key, 1))
+			r.after("delete-claim", func() {
+				r.instead("check-root", func(request) (reply, error) { return reply{}, zk.ErrNoServer })
+			})
+			if err := r.Release(t.Context(), c); errors.Is(err, driver.ErrRefused) {
+				t.Errorf("got %v, want no refusal", err)
+			}
+		},
+	})
+}
