@@ -152,14 +152,6 @@ func (s *store) guard(ctx context.Context, prefixes ...string) (_ context.Contex
 	}
 }
 
-// unknown returns err, which came after a write, without a kind that says that nothing was done.
-func unknown(err error) error {
-	if errors.Is(err, driver.ErrUnsupported) {
-		return errors.New(err.Error())
-	}
-	return err
-}
-
 // otherVersion reports whether err says that the record has another version than a write expects,
 // or that another write of it is under way.
 func otherVersion(err error) bool {

@@ -20,6 +20,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/doubt"
 	"github.com/pawlock/pawl/record"
 )
 
@@ -199,12 +200,15 @@ func (s *store) SwapOrLoad(ctx context.Context, key, old string, w record.Write)
 		m.Header.Set(before, w.Before.Format(time.RFC3339Nano))
 		ttl = 2 * Traits().MaxTTL // longer than that of the message before it, which must not come back
 	}
+	wasOpen := !s.nc.IsClosed()
 	followed := s.follow(ctx, v, key, w)
 	ack, err := s.js.PublishMsg(ctx, m, jetstream.WithExpectLastSequencePerSubject(version), jetstream.WithMsgTTL(ttl))
 	found := followed(err == nil || otherVersion(err))
 	switch {
 	case otherVersion(err):
 		return "", found, nil
+	case wasOpen && errors.Is(err, nats.ErrConnectionClosed): // it may have been closed behind the write
+		return "", none, doubt.Wrap(fail(err))
 	case err != nil:
 		return "", none, unwritten(key, err)
 	}
@@ -213,13 +217,13 @@ func (s *store) SwapOrLoad(ctx context.Context, key, old string, w record.Write)
 		// Somebody may have set the server's clock forward since we read it. Then other clients
 		// take the write for a late one, so the clock is read again.
 		if v, err = s.look(ctx); err != nil {
-			return "", none, unknown(err)
+			return "", none, doubt.Wrap(err)
 		}
 		if v.CachedInfo().TimeStamp.Add(v.skew()).After(w.Before) {
 			// Too close to tell by the clock. The message has the time that all clients go by.
 			stored, err := v.GetMsg(ctx, ack.Sequence)
 			if err != nil {
-				return "", none, fail(fmt.Errorf("the server has the write so late that it may not count: %w", err))
+				return "", none, doubt.Wrap(fail(fmt.Errorf("the server has the write so late that it may not count: %w", err)))
 			}
 			if late(stored.Header, stored.Time) {
 				return "", none, nil

@@ -142,6 +142,34 @@ func TestTheBucketOfAnotherIsRefused(t *testing.T) {
 	}
 }
 
+// closedBehindWrite closes its connection when the server has a write.
+type closedBehindWrite struct {
+	jetstream.JetStream
+	answers bool
+}
+
+func (js closedBehindWrite) PublishMsg(ctx context.Context, m *natsgo.Msg, options ...jetstream.PublishOpt) (*jetstream.PubAck, error) {
+	ack, err := js.JetStream.PublishMsg(ctx, m, options...)
+	if js.Conn().Close(); !js.answers {
+		return nil, natsgo.ErrConnectionClosed
+	}
+	return ack, err
+}
+
+func TestAWriteBeforeACloseIsNotDenied(t *testing.T) {
+	t.Parallel()
+	for _, answers := range []bool{true, false} {
+		js, err := jetstream.New(dial(t, testserver.SharedNATS(t).Addr), jetstream.WithDefaultTimeout(noHurry))
+		must(t, err)
+		b := nats.NewThrough(closedBehindWrite{js, answers}, func(s nats.Store) nats.Store { return s })
+		ctx, cancel := context.WithTimeout(t.Context(), noHurry)
+		defer cancel()
+		if _, err := b.Acquire(ctx, mutex(testserver.Unique())); !js.Conn().IsClosed() || driver.Final(err) || errors.Is(err, driver.ErrRefused) {
+			t.Errorf("with an answer (%v): got %v, want a write, and no error that denies it", answers, err)
+		}
+	}
+}
+
 func TestAClosedConnectionIsFinal(t *testing.T) {
 	t.Parallel()
 	nc := dial(t, testserver.SharedNATS(t).Addr)
