@@ -127,6 +127,7 @@ func (w *waiter) resume(h handle.Handle) (*Lease, error) {
 	if !h.Now.IsZero() {
 		away = min(max(0, r.Value.Now.Sub(h.Now)), claim.TTL)
 	}
-	l.token, l.began = h.Token, sent.At-h.Age-away
+	// The store may have read its clock just now. Counted from sent, a period would end too early.
+	l.token, l.began = h.Token, c.now().At-h.Age-away
 	return l, nil
 }

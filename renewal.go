@@ -108,6 +108,9 @@ func (k *claim) restart(ctx context.Context, op string, send restarter) error {
 			break
 		}
 		grant.Token, grant.Block = k.Grant.Token, k.Grant.Block // a renewal never changes them
+		if sent.At < k.term.Sent().At {
+			grant.Now = k.Grant.Now // a handle needs the store's clock at the latest renewal
+		}
 		k.Grant = grant
 		c.keeper.schedule(k)
 		asked := k.hear(grant.Notice)

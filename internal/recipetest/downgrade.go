@@ -1,6 +1,14 @@
 package recipetest
 
-import "time"
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/internal/polltest"
+)
 
 // downgrade: from writer to reader with nobody in between.
 func downgrade() []check {
@@ -45,6 +53,33 @@ func downgrade() []check {
 			s.refuse(s.b.WriteLock(key), "a writer beside a reader")
 			s.release(r)
 			s.empty(key)
+		}},
+		{"an_old_handle_is_refused", func(s *stage) {
+			for _, sizes := range [][2]int{{6, 1}, {5, 3}} {
+				key := s.key(fmt.Sprint("k", sizes[0]))
+				first := s.acquire(s.a.Weighted(key, sizes[0], 6))
+				handle, err := polltest.Value(s.ctx, polltest.Answer, first.Detach)
+				if err != nil {
+					s.Fatalf("detach: %v", err)
+				}
+				resume := func(c *pawl.Client) (*pawl.Lease, error) {
+					return polltest.Value(s.ctx, polltest.Answer, func(ctx context.Context) (*pawl.Lease, error) { return c.Resume(ctx, handle) })
+				}
+				lease, err := resume(s.b)
+				if err == nil {
+					err = lease.Downgrade(s.ctx, s.b.Weighted(key, sizes[1], 6))
+				}
+				if err != nil {
+					s.Fatalf("resume and downgrade: %v", err)
+				}
+				for _, c := range []*pawl.Client{s.b, s.a} {
+					if _, err := resume(c); !errors.Is(err, pawl.ErrLost) {
+						s.Errorf("a handle of %d units for a claim of %d: got %v, want ErrLost", sizes[0], sizes[1], err)
+					}
+				}
+				s.release(s.acquire(s.a.Weighted(key, 6-sizes[1], 6)))
+				s.release(lease)
+			}
 		}},
 		{"fewer_units", func(s *stage) {
 			key := s.key("k")

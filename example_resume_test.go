@@ -1,0 +1,48 @@
+package pawl_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/memory"
+)
+
+// A Job is what a web handler puts into the queue.
+type Job struct{ ID, Key, Handle string }
+
+// lockFor resumes the handle of a job at most once. Each later delivery acquires the lock anew.
+// The period must be longer than the time in which the queue may deliver a job again.
+func lockFor(ctx context.Context, worker *pawl.Client, job Job) (*pawl.Lease, error) {
+	first, err := worker.Once("resumed/"+job.ID, 24*time.Hour).Do(ctx, func(context.Context, *pawl.Lease) error { return nil })
+	if first && err == nil {
+		if lease, err := worker.Resume(ctx, job.Handle); !errors.Is(err, pawl.ErrLost) {
+			return lease, err
+		}
+	}
+	return worker.Mutex(job.Key).Acquire(ctx)
+}
+
+// A queue delivers a job twice. Only the first delivery gets the lease of the handle.
+func ExampleClient_Resume() {
+	client, _ := pawl.New(memory.New(nil), nil)
+	defer client.Close()
+	ctx := context.Background()
+	handler, _ := client.Mutex("invoice/42").TryAcquire(ctx)
+	handle, _ := handler.Detach(ctx)
+
+	for range 2 {
+		lease, err := lockFor(ctx, client, Job{ID: "7", Key: "invoice/42", Handle: handle})
+		if err != nil {
+			fmt.Println(err)
+			return
+		}
+		fmt.Println("a new token:", lease.Token() != handler.Token())
+		lease.Release(ctx)
+	}
+	// Output:
+	// a new token: false
+	// a new token: true
+}

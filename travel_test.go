@@ -1,0 +1,180 @@
+package pawl_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backendtest"
+	"github.com/pawlock/pawl/internal/synctest"
+	"github.com/pawlock/pawl/memory"
+)
+
+// The tests of this file are about claims that outlive their process: periods and handles.
+
+func TestAOnceHearsOfAForceWithinItsTTL(t *testing.T) {
+	const ttl = 10 * time.Second // that of newClient
+	for name, fault := range map[string]func(context.Context) error{
+		"an error": func(context.Context) error { return errDown },
+		"silence":  func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() },
+	} {
+		for _, outage := range []time.Duration{ttl/3 + time.Second, time.Hour} {
+			t.Run(name+" for "+outage.String(), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					b, healed := &backendtest.Faulty{Backend: memory.New(nil)}, time.Now().Add(outage)
+					turn := make(chan struct{}, 1) // as on etcd, a silent renewal blocks those behind it
+					b.OnRenew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+						turn <- struct{}{}
+						defer func() { <-turn }()
+						if time.Now().Before(healed) {
+							return driver.Grant{}, fault(ctx)
+						}
+						return b.Backend.Renew(ctx, c)
+					}
+					c := newClient(t, b, nil)
+					defer c.Close()
+					lease := acquire(t, c.Once("k", 22*time.Hour).Lock())
+					time.Sleep(outage)
+					if err := c.ForceRelease(t.Context(), "k", lease.ID(), "run it again"); err != nil {
+						t.Fatal(err)
+					}
+					<-lease.Context(t.Context()).Done()
+					if took := time.Since(healed); took > ttl {
+						t.Errorf("it heard of the force after %v, want %v at most", took, ttl)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestASlowResumeEndsNoPeriodEarly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store, began := new(memory.Store), time.Now()
+		web := newClient(t, memory.New(store), nil)
+		defer web.Close()
+		worker := newClient(t, &backendtest.Faulty{Backend: memory.New(store), Before: backendtest.Sleep(2*time.Second, backendtest.Renew)}, nil)
+		defer worker.Close()
+		resume(t, worker, detach(t, acquire(t, web.Once("k", time.Hour).Lock()))).Release(t.Context())
+		acquire(t, web.Mutex("k"))
+		if got := time.Since(began); got < time.Hour {
+			t.Errorf("the period ended after %v, want an hour", got)
+		}
+	})
+}
+
+// The downgrade of a worker that has crashed may reach the store after the next Resume.
+func TestALeaseEndsIfAnotherProcessDowngradesItsClaim(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newClient(t, memory.New(nil), nil)
+		defer c.Close()
+		handle := detach(t, acquire(t, c.WriteLock("k")))
+		reader, writer := resume(t, c, handle), resume(t, c, handle)
+		if err := reader.Downgrade(t.Context(), c.ReadLock("k")); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(pawl.DefaultTTL / 2)
+		if err := writer.Release(t.Context()); !errors.Is(err, pawl.ErrLost) {
+			t.Errorf("the writer: got %v, want ErrLost", err)
+		}
+		time.Sleep(pawl.DefaultTTL)
+		if err := reader.Check(0); err != nil {
+			t.Errorf("the reader: %v", err)
+		}
+	})
+}
+
+func TestARenewalThatOurDowngradeOvertakesIsNoLoss(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newClient(t, &backendtest.Faulty{Backend: memory.New(nil), Before: backendtest.Sleep(time.Second, backendtest.Renew)}, nil)
+		defer c.Close()
+		lease := acquire(t, c.WriteLock("k"))
+		time.AfterFunc(time.Millisecond, func() { lease.Downgrade(t.Context(), c.ReadLock("k")) })
+		if err := lease.Renew(t.Context()); err != nil || !lease.Token().Shared {
+			t.Errorf("got %v and %+v, want a valid reader", err, lease.Token())
+		}
+	})
+}
+
+func TestAResumeThatMeetsCloseLeavesTheLock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := new(memory.Store)
+		web := newClient(t, memory.New(store), nil)
+		defer web.Close()
+		var worker *pawl.Client
+		worker = newClient(t, memory.New(store), &pawl.Options{Observer: &pawl.Observer{
+			Acquired: func(context.Context, *pawl.Lease, time.Duration, int) {
+				go worker.Close()
+				synctest.Wait()
+			},
+		}})
+		handle := detach(t, acquire(t, web.Mutex("k")))
+		if _, err := worker.Resume(t.Context(), handle); !errors.Is(err, pawl.ErrClosed) {
+			t.Fatalf("got %v, want ErrClosed", err)
+		}
+		time.Sleep(time.Second)
+		resume(t, web, handle)
+	})
+}
+
+// The recipe of ExampleClient_Resume, after each way in which the first worker can end.
+func TestAJobThatIsDeliveredTwiceHasOneHolder(t *testing.T) {
+	for name, end := range map[string]func(*pawl.Lease, *backendtest.Faulty){
+		"it releases": func(l *pawl.Lease, _ *backendtest.Faulty) { l.Release(context.Background()) },
+		"it crashes":  func(_ *pawl.Lease, b *backendtest.Faulty) { b.Fail(errDown) },
+		"it still works": func(l *pawl.Lease, _ *backendtest.Faulty) {
+			time.AfterFunc(time.Hour, func() { l.Release(context.Background()) })
+		},
+		"its release goes on in the background": func(l *pawl.Lease, b *backendtest.Faulty) {
+			b.Fail(errDown)
+			l.Release(context.Background())
+			synctest.Wait()
+			b.Heal()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				store := new(memory.Store)
+				b := &backendtest.Faulty{Backend: memory.New(store)}
+				web, one, two := newClient(t, memory.New(store), nil), newClient(t, b, nil), newClient(t, memory.New(store), nil)
+				defer web.Close()
+				defer one.Close()
+				defer two.Close()
+				handler := acquire(t, web.Mutex("k"))
+				job := Job{ID: "7", Key: "k", Handle: detach(t, handler)}
+				first, err := lockFor(t.Context(), one, job)
+				if err != nil || first.Token() != handler.Token() {
+					t.Fatalf("the first delivery: got %v, want the lease of the handle", err)
+				}
+				end(first, b)
+				second, err := lockFor(t.Context(), two, job)
+				if err != nil || first.Valid() || second.Token().Number <= first.Token().Number {
+					t.Fatalf("the second delivery: got %v, want a greater token after the end of the first lease", err)
+				}
+				time.Sleep(time.Minute)
+				if err := second.Release(t.Context()); err != nil {
+					t.Error(err)
+				}
+			})
+		})
+	}
+}
+
+func TestOnlyAClaimThatOutlivesItsProcessMustPersist(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := memory.New(nil)
+		c := newClient(t, b, nil)
+		defer c.Close()
+		acquire(t, c.Mutex("mutex"))
+		acquire(t, c.Once("period", time.Hour).Lock())
+		detach(t, acquire(t, c.Mutex("handle")))
+		for key, want := range map[string]bool{"mutex": false, "period": true, "handle": true} {
+			if s, err := b.Inspect(t.Context(), key, 1); err != nil || s.Holders[0].Persist != want {
+				t.Errorf("%s: got %+v, %v, want Persist to be %v", key, s, err, want)
+			}
+		}
+	})
+}
