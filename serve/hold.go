@@ -9,6 +9,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/handle"
+	"github.com/pawlock/pawl/internal/singleuse"
 )
 
 type handleIn struct {
@@ -114,7 +115,11 @@ func (h *Handler) release(ctx context.Context, u user, in releaseIn) answer {
 			return h.storeFailed("release", c.Key, err, "The release was not sent, so nothing was done. Try again")
 		}
 	}
-	repeated, err := h.releases.do(c, h.end)
+	values := context.Background()
+	if u.singleUse {
+		values = singleuse.Promise(values)
+	}
+	repeated, err := h.releases.do(c, func(c driver.Claim) error { return h.endWith(values, c) })
 	switch {
 	case repeated && notForced(err):
 		g := goneOf("release", c, err, "This server got the same release before, which has probably ended the lock")

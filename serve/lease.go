@@ -145,8 +145,11 @@ func (h *Handler) withdraw(c driver.Claim) {
 }
 
 // end releases c in the store.
-func (h *Handler) end(c driver.Claim) error {
-	_, err := request(context.Background(), h, attemptTimeout, func(ctx context.Context) (struct{}, error) {
+func (h *Handler) end(c driver.Claim) error { return h.endWith(context.Background(), c) }
+
+// endWith is end with the values of ctx.
+func (h *Handler) endWith(ctx context.Context, c driver.Claim) error {
+	_, err := request(ctx, h, attemptTimeout, func(ctx context.Context) (struct{}, error) {
 		return struct{}{}, h.backend.Release(ctx, c)
 	})
 	return err

@@ -85,6 +85,13 @@ paths:
         If you repeat a release that may have arrived, take 410 for success, unless its reason is forced.
         Also take it for success if it has `repeated`. A release has not arrived if you could not connect,
         or if its error says "nothing was done" or "this server is stopping".
+      parameters:
+        - name: Pawl-Single-Use
+          in: header
+          description: >-
+            Send true if you never send the `id` of this lock again. Redis may then forget the `id`
+            after ten seconds, in place of five minutes.
+          schema: { type: boolean }
       requestBody:
         required: true
         content:

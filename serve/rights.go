@@ -45,11 +45,13 @@ type user struct {
 	address  string   // of the machine that has sent the request; empty if unknown
 	bounded  bool     // to the keys that begin with one of the prefixes
 	prefixes []string // sorted, and none begins with another
+
+	singleUse bool // it never sends the id of a lock again after its release
 }
 
 // userOf returns who has sent r.
 func (h *Handler) userOf(r *http.Request) user {
-	u := user{role: Operator, address: addressOf(r)}
+	u := user{role: Operator, address: addressOf(r), singleUse: r.Header.Get("Pawl-Single-Use") == "true"}
 	if h.opts.Authorize != nil {
 		u.name, u.role = h.opts.Authorize(r)
 	}

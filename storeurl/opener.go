@@ -92,6 +92,8 @@ type Parameter struct {
 type Promises struct {
 	Private bool // only this process sees the locks
 	Quorum  bool // a majority of the store's servers decides
+
+	Evictable bool // the user accepts that the store drops a held lock, and grants it again
 }
 
 func (o *Opener) scheme(name string) (Scheme, bool) {

@@ -108,6 +108,9 @@ func (r request) kept(s *store) error {
 		switch promise {
 		case "exclusive":
 			ok, why = !s.target.Promises().Private, "only this process sees its locks"
+			if s.target.Promises().Evictable {
+				ok, why = false, "with allow_eviction two can hold a lock, so take that out of the URL"
+			}
 		case "fencing":
 			ok, why = traits.Fencing, "its tokens may fall"
 		case "durable":

@@ -62,12 +62,16 @@ func (l Library) Opener() storeurl.Opener {
 		},
 		Parameters:        l.parameters(),
 		PasswordVariables: []string{"PAWL_PASSWORD", "REDISCLI_AUTH"},
-		Promises:          func(u *storeurl.URL) storeurl.Promises { return storeurl.Promises{Quorum: len(u.Nodes) > 0} },
+		Promises:          promises,
 		Rewrite:           rewriteURL,
 		Clean:             cleanURL,
 		Join:              joinURLs,
 		Open:              l.open,
 	}
+}
+
+func promises(u *storeurl.URL) storeurl.Promises {
+	return storeurl.Promises{Quorum: len(u.Nodes) > 0, Evictable: u.Get("allow_eviction") == "true"}
 }
 
 func (l Library) parameters() []storeurl.Parameter {
