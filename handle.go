@@ -106,6 +106,7 @@ func (w *waiter) resume(h handle.Handle) (*Lease, error) {
 	ctx, cancel := c.whileOpen(w.ctx)
 	defer cancel()
 	claim.TTL = w.lock.ttl(h.Age)
+	mostAway := min(claim.TTL, c.longestAway(ctx, h))
 	sent := c.now()
 	r, _ := workers.Ask(ctx, c.workers, min(h.TTL/3, attemptTimeout), func(ctx context.Context) (driver.Grant, error) {
 		return handle.Whole(c.backend.Renew(ctx, claim))
@@ -125,9 +126,29 @@ func (w *waiter) resume(h handle.Handle) (*Lease, error) {
 	}
 	var away time.Duration // from one renewal to the other, by the store's clock
 	if !h.Now.IsZero() {
-		away = min(max(0, r.Value.Now.Sub(h.Now)), claim.TTL)
+		away = min(max(0, r.Value.Now.Sub(h.Now)), mostAway)
 	}
 	// The store may have read its clock just now. Counted from sent, a period would end too early.
 	l.token, l.began = h.Token, c.now().At-h.Age-away
 	return l, nil
+}
+
+// longestAway returns how much of a period can have passed since h was made. The times in grants
+// may be from a wall clock that was set forward, so the store must confirm the age of the claim.
+// Without an answer no time counts, and the period ends late.
+func (c *Client) longestAway(ctx context.Context, h handle.Handle) time.Duration {
+	if h.Every <= 0 {
+		return never
+	}
+	r, _ := workers.Ask(ctx, c.workers, min(h.TTL/3, attemptTimeout), func(ctx context.Context) (driver.State, error) {
+		return c.backend.Inspect(ctx, h.Key, 1)
+	})
+	switch holders := r.Value.Holders; {
+	case r.Err != nil, len(holders) == 0, holders[0].ID != h.ID:
+		return 0
+	case holders[0].Age < 0: // this store tells no age
+		return never
+	default:
+		return max(0, holders[0].Age-h.Age)
+	}
 }

@@ -51,16 +51,37 @@ func TestAOnceHearsOfAForceWithinItsTTL(t *testing.T) {
 	}
 }
 
-func TestASlowResumeEndsNoPeriodEarly(t *testing.T) {
+func TestASlowResumeEndsNoMinHoldEarly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store, began := new(memory.Store), time.Now()
-		web := newClient(t, memory.New(store), nil)
+		web := newClient(t, memory.New(store), &pawl.Options{MinHold: time.Hour})
 		defer web.Close()
 		worker := newClient(t, &backendtest.Faulty{Backend: memory.New(store), Before: backendtest.Sleep(2*time.Second, backendtest.Renew)}, nil)
 		defer worker.Close()
-		resume(t, worker, detach(t, acquire(t, web.Once("k", time.Hour).Lock()))).Release(t.Context())
+		resume(t, worker, detach(t, acquire(t, web.Mutex("k")))).Release(t.Context())
 		acquire(t, web.Mutex("k"))
 		if got := time.Since(began); got < time.Hour {
+			t.Errorf("the key was free after %v, want an hour", got)
+		}
+	})
+}
+
+func TestAWallClockThatIsSetForwardEndsNoResumedPeriod(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, began := &backendtest.Faulty{Backend: memory.New(nil)}, time.Now()
+		b.OnRenew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+			g, err := b.Backend.Renew(ctx, c)
+			g.Now = g.Now.Add(24 * time.Hour)
+			return g, err
+		}
+		web, worker := newClient(t, b.Backend, nil), newClient(t, b, nil)
+		defer web.Close()
+		defer worker.Close()
+		handle := detach(t, acquire(t, web.Once("k", time.Hour).Lock()))
+		time.Sleep(time.Minute)
+		resume(t, worker, handle).Release(t.Context())
+		acquire(t, web.Mutex("k"))
+		if got := time.Since(began); got != time.Hour {
 			t.Errorf("the period ended after %v, want an hour", got)
 		}
 	})

@@ -54,7 +54,7 @@ func zooKeeperMutants() []mutant {
 		guard("a quick renewal writes any version", "hold.go", "encode(d), o.version)", "encode(d), -1)"),
 		guard("a slow renewal writes any version", "acquire.go", "encode(d), e.stat.Version)\n\tif err != nil {\n\t\tb.doubt", "encode(d), -1)\n\tif err != nil {\n\t\tb.doubt"),
 		guard("a claim that is being deleted is renewed", "ends.go", "if o.over {\n\t\treturn false", "if false {\n\t\treturn false"),
-		guard("a claim that was deleted is renewed", "ends.go", "if before != nil || b.ending {", "if false {"),
+		guard("a claim that was deleted is renewed", "ends.go", "if before != nil || ", "if "),
 
 		guard("a waiter ends a holder early", "ends.go", "s.since.Add(e.TTL + e.TTL/50)", "s.since.Add(e.TTL / 2)"),
 		guard("a waiter counts from an older renewal", "ends.go", "s = sighting{e.stat.Version, e.read}", "if s.version = e.stat.Version; !ok {\ns.since = e.read\n}"),
