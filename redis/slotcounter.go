@@ -17,18 +17,22 @@ import (
 //   - A key without a fence gets a token above the counter.
 
 // withCounter sends a request of the claim id with the slot counter in its keys. If an ACL or
-// a proxy refuses that key, requests go without it for a minute, and their fences keep the day.
+// a proxy refuses that key, the request goes without it, and its fence keeps the day.
+//
+// The refusal of an ACL counts for a minute. That of a proxy counts only for this request, because
+// it may take the counters of other keys, and their tokens may depend on them.
 func (b *backend) withCounter(ctx context.Context, on Evaluator, id string, k keys, send func(keys) error) error {
 	if at := b.hidden.Load(); ofQuorum(id) || at != nil && time.Since(*at) < checkLife {
 		return send(k)
 	}
 	counted := k
 	counted.counter = b.names.counter(k.lock)
-	if err := send(counted); !b.refusesKeys(ctx, on, counted, err) {
-		return err
+	first := send(counted)
+	if !b.refusesKeys(ctx, on, counted, first) {
+		return first
 	}
 	err := send(k)
-	if err == nil || errors.Is(err, driver.ErrHeld) {
+	if deniedAtOnce(first) && (err == nil || errors.Is(err, driver.ErrHeld)) {
 		b.hidden.Store(new(time.Now()))
 	}
 	return err

@@ -179,3 +179,16 @@ func TestAProxyThatRefusesTheSlotCounter(t *testing.T) {
 		t.Errorf("after a passing fault: got a fence for %v, want 10s", got)
 	}
 }
+
+// Such a proxy refuses the counter only for some keys. The others may have shortened fences.
+func TestAProxyThatRefusesOneSlotCounterHidesNoOther(t *testing.T) {
+	t.Parallel()
+	s := testserver.SharedRedis(t)
+	c := retaining(t, &shardingNode{adapter.NewNode(newClient(t, s.Addr).rdb), "CROSSSLOT keys of two slots", 1}, "", redis.RetainShort)
+	redistest.Cycle(t, c, c.mutex(testserver.Unique()))
+	next := c.mutex(testserver.Unique())
+	redistest.Cycle(t, c, next)
+	if ms := s.Do("PTTL", "pawl.fence:{lock:"+next.Key+"}").(int64); ms > 10_000 {
+		t.Errorf("got a fence for %d ms, want the 10s of a key whose counter was read", ms)
+	}
+}

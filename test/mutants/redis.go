@@ -28,6 +28,8 @@ func redisMutants() []mutant {
 		counter("a release shortens a fence above it", release, " or high - last < 0", "", scripts),
 		counter("the first keys lose their day", "redis/retention.go", " && !b.first.admit(k.lock)", "", leaving),
 		counter("a quorum uses it", "redis/slotcounter.go", "ofQuorum(id) || ", "", suite{"redis/goredis", "TestHowLongAReleasedIDIsRemembered"}),
+		counter("one refusal of a proxy hides all", "redis/slotcounter.go", "deniedAtOnce(first) && ", "",
+			suite{"redis/goredis", "TestAProxyThatRefusesOneSlotCounterHidesNoOther"}),
 		counter("a passing fault hides it", "redis/slotcounter.go", "failure.Code(again) == failure.Code(err)", "again == nil || err != nil",
 			suite{"redis/goredis", "TestAProxyThatRefusesTheSlotCounter"}),
 		{"the fast path grants after an eviction", take, []change{{"if evicts and ", "if false and "}}, evictions},
