@@ -3,7 +3,7 @@ module github.com/pawlock/pawl/adapters/tusdlock
 go 1.26.0
 
 require (
-	github.com/pawlock/pawl v0.0.0-20261227112200-5bc3bc25ee07
+	github.com/pawlock/pawl v0.0.0-20261227112940-2c366bfbdf83
 	github.com/tus/tusd/v2 v2.9.1
 )
 

@@ -3,7 +3,7 @@ module github.com/pawlock/pawl/kubernetes/kubeconfig
 go 1.26.0
 
 require (
-	github.com/pawlock/pawl v0.0.0-20261227112200-5bc3bc25ee07
+	github.com/pawlock/pawl v0.0.0-20261227112940-2c366bfbdf83
 	golang.org/x/term v0.47.0
 	k8s.io/client-go v0.36.8
 )

@@ -3,7 +3,7 @@ module github.com/pawlock/pawl/metrics/pawlotel
 go 1.26.0
 
 require (
-	github.com/pawlock/pawl v0.0.0-20261227112200-5bc3bc25ee07
+	github.com/pawlock/pawl v0.0.0-20261227112940-2c366bfbdf83
 	go.opentelemetry.io/otel v1.48.0
 	go.opentelemetry.io/otel/metric v1.48.0
 	go.opentelemetry.io/otel/sdk v1.48.0

@@ -5,7 +5,7 @@ go 1.26.0
 require (
 	github.com/aws/aws-sdk-go-v2 v1.51.1
 	github.com/aws/aws-sdk-go-v2/config v1.34.2
-	github.com/pawlock/pawl v0.0.0-20261227112200-5bc3bc25ee07
+	github.com/pawlock/pawl v0.0.0-20261227112940-2c366bfbdf83
 )
 
 require (
