@@ -122,7 +122,8 @@ def _encode(place: SharedServer | PrivateServer, op: str, key: str, body: dict[s
         return f"GET {place.path}/v1/{op}?key={quote(key, safe='')} HTTP/1.1\r\n{place.headers}\r\n".encode()
     text = json.dumps(body)  # only ASCII
     return (
-        f"POST {place.path}/v1/{op} HTTP/1.1\r\n{place.headers}Accept-Encoding: identity\r\nPawl-Single-Use: true\r\n"
+        f"POST {place.path}/v1/{op} HTTP/1.1\r\n{place.headers}Accept-Encoding: identity\r\n"
+        "Pawl-Single-Use: true\r\n"
         f"Content-Type: application/json\r\nContent-Length: {len(text)}\r\n\r\n{text}"
     ).encode()
 
