@@ -23,9 +23,10 @@ func (p *program) onceCommand() *cobra.Command {
 code of -E.
 
 The store keeps LOCK until the period is over, counted from the start of the command. It does not matter whether
-the command succeeds or fails, or whether its machine crashes. The clocks of the machines may show different
-times. If the command takes longer than the period, it keeps LOCK until it ends. By default ZooKeeper keeps LOCK for
-30 s at most, and Redlock for a minute, so use another store for longer periods.
+the command succeeds or fails, or whether its machine crashes. The store counts the time, but on Kubernetes and S3
+a machine with a wrong clock can make the period longer. If the command takes longer than the period, it keeps LOCK
+until it ends. By default ZooKeeper keeps LOCK for 30 s at most, and Redlock for a minute, so use another store for
+longer periods.
 
 If the command exits with 75, the run does not count, and the next machine that asks runs the command. 75 is the
 usual code for "try again later". To end a period by hand, see pawl show and pawl force-release.
