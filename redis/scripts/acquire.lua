@@ -353,7 +353,8 @@ if cur == '#shares' then
   local who, ends = unpack(redis.call('ZRANGE', shares, 0, 0, 'WITHSCORES'))
   local other = head ~= id and string.match(headrecord or '', '^%a %d+ %d+ (%d+) ')
   if other then ends = math.min(ends or ms, tonumber(other)) end
-  reply = {0, now, place, math.max(0, (ends or ms) - ms), last, 2, who or '', redis.call('HGET', claims, who or '') or ''}
+  local left = math.floor((ends or ms) - ms) -- on Dragonfly a score is a float, and would be sent as one
+  reply = {0, now, place, math.max(0, left), last, 2, who or '', redis.call('HGET', claims, who or '') or ''}
 elseif cur then
   reply = {0, now, place, redis.call('PTTL', lock), last, 1, cur, ''}
 else

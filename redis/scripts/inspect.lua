@@ -56,7 +56,7 @@ for i = 1, #queue, 2 do
   elseif #waits < 3 * limit then
     waits[#waits + 1] = queue[i]
     waits[#waits + 1] = record
-    waits[#waits + 1] = tonumber(queue[i + 1])
+    waits[#waits + 1] = math.floor(tonumber(queue[i + 1])) -- on Dragonfly a score is a float, and would be sent as one
   end
 end
 

@@ -29,7 +29,8 @@ local time, f = call('TIME'), call('GET', fence)
 -- a command. They compare alike if they have as many digits: 16, the most that a token
 -- can have, unless the clock stands before 2001. One of fewer digits is less, whatever
 -- the comparison says.
-local now = time[1] .. (#time[2] == 6 and time[2] or string.sub('00000' .. time[2], -6))
+local micro = time[2] .. '' -- Dragonfly gives a number
+local now = time[1] .. (#micro == 6 and micro or string.sub('00000' .. micro, -6))
 if #now ~= 16 or ARGV[3] ~= '0' and now > ARGV[3] then return 0 end
 local token = now
 if ARGV[5] and ARGV[5] ~= '0' then

@@ -62,6 +62,39 @@ func HidesTime(words []string) []string {
 	return words
 }
 
+// HasFloats gives scripts the numbers of Dragonfly. There TIME returns numbers, a score is a float,
+// and a float in the answer is sent as text. The Lua of Redis has only one type of number, so a
+// fraction marks a float here.
+func HasFloats(words []string) []string {
+	if words[0] == "EVAL" && !strings.HasPrefix(words[1], "#!") {
+		words[1] = fmt.Sprintf(withFloats, words[1])
+	}
+	return words
+}
+
+const withFloats = `
+local function numbers(call)
+  return function(name, ...)
+    local reply = call(name, ...)
+    if name == 'TIME' then return {tonumber(reply[1]), tonumber(reply[2])} end
+    if select(-1, name, ...) == 'WITHSCORES' then
+      for i = 2, #reply, 2 do reply[i] = reply[i] + 0.25 end
+    end
+    return reply
+  end
+end
+local function sent(v)
+  if type(v) == 'table' then
+    for i, item in ipairs(v) do v[i] = sent(item) end
+  end
+  return type(v) == 'number' and v ~= math.floor(v) and tostring(v) or v
+end
+local redis = setmetatable({call = numbers(redis.call), pcall = numbers(redis.pcall)}, {__index = redis})
+local function script()
+%s
+end
+return sent(script())`
+
 // StartLookalike returns an address at which the Redis server at target has quirk.
 func StartLookalike(t testing.TB, target string, quirk Quirk) string {
 	t.Helper()

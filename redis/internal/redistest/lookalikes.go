@@ -1,6 +1,7 @@
 package redistest
 
 import (
+	"errors"
 	"os"
 	"os/exec"
 	"strings"
@@ -33,6 +34,12 @@ func Lookalikes(t *testing.T, o storeurl.Opener) {
 	} {
 		t.Run(name, func(t *testing.T) { works(t, o, like(t, quirk)) })
 	}
+	t.Run("the numbers of Dragonfly", func(t *testing.T) {
+		flagless := testserver.RefusesScripts(`^#!`, "ERR user_script:2: unexpected symbol near '#'")
+		url := like(t, func(words []string) []string { return flagless(testserver.HasFloats(words)) })
+		t.Run("free", func(t *testing.T) { works(t, o, url) })
+		t.Run("taken", func(t *testing.T) { queues(t, open(t, o, url)) })
+	})
 	t.Run("a passing fault does not cost the flags", func(t *testing.T) {
 		var failed, flagged atomic.Bool
 		b := open(t, o, like(t, func(words []string) []string {
@@ -77,6 +84,22 @@ func works(t *testing.T, o storeurl.Opener, url string) {
 			t.Errorf("Renew: %v", err)
 		}
 		release(t, open(t, o, url), c)
+	}
+}
+
+// queues lets a writer wait for a reader.
+func queues(t *testing.T, b driver.Backend) {
+	t.Helper()
+	key := testserver.Unique()
+	reader, writer := mutex(key), mutex(key)
+	reader.Capacity = 2
+	writer.Weight, writer.Capacity, writer.Queue = 2, 2, true
+	take(t, b, reader)
+	if _, err := b.Acquire(patient(t), writer); !errors.Is(err, driver.ErrHeld) {
+		t.Errorf("Acquire: got %v, want ErrHeld", err)
+	}
+	if s, err := b.Inspect(patient(t), key, 10); err != nil || len(s.Holders) != 2 {
+		t.Errorf("Inspect: got %+v, %v, want a holder and a waiter", s, err)
 	}
 }
 
