@@ -80,3 +80,33 @@ func TestTheDoctorWarnsOfASilentAddress(t *testing.T) {
 		}
 	})
 }
+
+func TestLocalhostNeedsOneFreeConnection(t *testing.T) {
+	for _, c := range []struct {
+		v4, v6 fakeHost
+		free   int32
+		want   string
+	}{
+		{primary.after(2 * ms), primary.after(ms), 1, "primary after 3ms"},
+		{primary.after(2 * ms), stranger.after(ms), 2, "refused for good after 3ms"},
+		{down, primary, 1, "primary after 0s"},
+		{frozen, primary, 1, "primary after 2s"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			u := newFakeURL(t, c.v4, c.v6)
+			each, both := u.each, []address{{ip: "127.0.0.1"}, {ip: "::1"}}
+			u.each = []host{{"localhost:1", func(context.Context) []address { return both },
+				func(ctx context.Context, a address) (sqldriver.Conn, server, error) {
+					conn, s, err := each[slices.Index(both, a)].dial(ctx, a)
+					if err == nil && u.open.Load() > c.free {
+						conn.Close()
+						return nil, server{}, crowded.err
+					}
+					return conn, s, err
+				}}}
+			if got := u.connect(t.Context()); got != c.want {
+				t.Errorf("got %s, want %s", got, c.want)
+			}
+		})
+	}
+}

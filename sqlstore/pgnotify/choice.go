@@ -101,6 +101,17 @@ func (r *round) before(w writer) []answer {
 	})
 }
 
+// yields reports whether the answer i is that of ::1, and has to wait for that of 127.0.0.1. Both
+// mostly lead to one server. If ::1 took its last free connection, the first address would be full,
+// and a new client does not pass over a full server.
+func (r *round) yields(i int) bool {
+	if i == 0 || r.slow {
+		return false
+	}
+	a, earlier := r.answers[i], r.answers[i-1]
+	return a.host == earlier.host && a.local() && earlier.local() && earlier.asked && earlier.pending()
+}
+
 // unheard reports whether the doctor should warn of a. A server need not listen at each address of its name.
 func (r *round) unheard(a answer) bool {
 	told := func(b answer) bool { return b.host == a.host && (b.writes() || b.reads()) }

@@ -221,7 +221,7 @@ func (h *hosts) ask(all bool, wait time.Duration, tell func(outcome) bool) {
 	slow, waited := time.After(headStart), (<-chan time.Time)(nil)
 	for decided := false; ; {
 		for i, a := range r.answers {
-			if !a.asked && (all || !decided && i == r.index(*current)) {
+			if !a.asked && !r.yields(i) && (all || !decided && i == r.index(*current)) {
 				r.answers[i].asked, pending = true, pending+1
 				go h.each[a.host].step(ctx, r.answers[i], found, answers)
 			}
