@@ -23,6 +23,7 @@ Use a longer --ttl, or a store that is nearer. Look also for commands that keep 
 
 		{ID: probe, What: "a lock can be taken, renewed and released", Text: `
 Only with --probe. It takes the lock pawl-doctor/ and a random name, which nobody else uses, renews it and releases it. If that fails while all else
-is in order, the message is that of the store. On Redis, twelve new clients also try to get the lock while it is held.`},
+is in order, the message is that of the store. Twelve new clients also try to get the lock while it is held, unless the store is on this
+machine alone. That finds a balancer which leads to two stores.`},
 	}
 }

@@ -11,10 +11,13 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 )
 
+// rivals is how many new clients must find the lock of the probe held. One address may lead to several stores.
+const rivals = 12
+
 // probe takes a lock that nobody else uses, renews it and releases it.
-func (e *Exam) probe(ctx context.Context, rivals int) {
+func (e *Exam) probe(ctx context.Context) {
 	began := time.Now()
-	token, err := e.scratch(ctx, rivals)
+	token, err := e.scratch(ctx)
 	if errors.Is(err, errTwoHolders) {
 		e.TwoStores(probe, "let the address lead to one master only", "%v", err)
 		return
@@ -26,13 +29,13 @@ func (e *Exam) probe(ctx context.Context, rivals int) {
 	e.Found(probe, Pass, "", "", "a lock was taken, with token %d, renewed and released, in %s", token, plain.Duration(time.Since(began)))
 }
 
-func (e *Exam) scratch(ctx context.Context, rivals int) (token uint64, err error) {
+func (e *Exam) scratch(ctx context.Context) (token uint64, err error) {
 	b, err := e.URL.Open()
 	if err != nil {
 		return 0, err
 	}
 	defer b.Close()
-	ctx, cancel := context.WithTimeout(ctx, 10*Patience)
+	ctx, cancel := context.WithTimeout(ctx, 15*Patience) // the rivals may take a third
 	defer cancel()
 	client, err := pawl.New(b, &pawl.Options{TTL: e.TTL, Label: "pawl doctor"})
 	if err != nil {
@@ -44,7 +47,7 @@ func (e *Exam) scratch(ctx context.Context, rivals int) (token uint64, err error
 	if err != nil {
 		return 0, fmt.Errorf("a lock can't be taken: %w", err)
 	}
-	twice := e.grantsAgain(ctx, key, rivals)
+	twice := !e.URL.Kind().Local && e.grantsAgain(ctx, key)
 	renewErr := lease.Renew(ctx)
 	if twice && renewErr == nil { // else the lease may have ended before
 		return 0, errTwoHolders
@@ -60,11 +63,11 @@ func (e *Exam) scratch(ctx context.Context, rivals int) (token uint64, err error
 
 var errTwoHolders = errors.New("two clients held the same lock at once: the address leads to two masters")
 
-// grantsAgain reports whether one of so many new clients gets key.
-func (e *Exam) grantsAgain(ctx context.Context, key string, rivals int) bool {
+// grantsAgain reports whether one of the rivals gets key.
+func (e *Exam) grantsAgain(ctx context.Context, key string) bool {
 	ctx, cancel := context.WithTimeout(ctx, 5*Patience)
 	defer cancel()
-	for ; rivals > 0 && ctx.Err() == nil; rivals-- {
+	for i := 0; i < rivals && ctx.Err() == nil; i++ {
 		if e.tryAsRival(ctx, key) == nil {
 			return true
 		}

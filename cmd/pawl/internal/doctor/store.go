@@ -27,8 +27,6 @@ type Store struct {
 	Full struct{ Words, Setting string }
 	// Forgets names the parameter under which a server that restarts may forget its locks.
 	Forgets string
-	// Rivals is how many new clients must find the lock of the probe held. One address may lead to several stores.
-	Rivals int
 	// Where says for -v which servers a URL means on this machine. It is nil if the URL says that.
 	Where func(*storeurl.URL) string
 	// Unmade reports whether to open the store would create it. It is nil if that never happens.
@@ -48,7 +46,7 @@ func (s Store) Examine(ctx context.Context, u *storeurl.URL, o Options) (*Report
 		return nil, err
 	}
 	if e.Probe {
-		e.probe(ctx, s.Rivals)
+		e.probe(ctx)
 	}
 	order := make(map[string]int)
 	for i, c := range slices.Concat(s.Checks, Checks()) {

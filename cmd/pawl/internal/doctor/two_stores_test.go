@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
+	"github.com/pawlock/pawl/internal/testkit/polltest"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
@@ -36,6 +37,26 @@ func TestTheHostsOfTwoStoresFail(t *testing.T) {
 			if alias.Refuse(); scheme == "postgres" {
 				expect(t, examine(t, with(alias.Addr)), c.check, doctor.Warn)
 			}
+		})
+	}
+}
+
+func TestTheProbeFindsTwoStoresBehindOneAddress(t *testing.T) {
+	t.Parallel()
+	for scheme, start := range map[string]func(*testing.T) string{
+		"nats": func(t *testing.T) string { return testserver.StartNATS(t, 1)[0].Addr },
+		"etcd": func(t *testing.T) string {
+			return testserver.StartEtcd(t, testserver.EtcdOptions{Current: true, Members: 1})[0].Addr
+		},
+	} {
+		t.Run(scheme, func(t *testing.T) {
+			t.Parallel()
+			one, two := start(t), start(t)
+			url := scheme + "://" + testserver.StartRoundRobin(t, one, two)
+			polltest.Until(t, "the probe finds two stores", func() bool {
+				return strings.Contains(of(examine(t, url, probing), "PROBE").What, "two clients held the same lock")
+			})
+			soon(t, scheme+"://"+testserver.StartRoundRobin(t, one, one), "PROBE", doctor.Pass, probing)
 		})
 	}
 }

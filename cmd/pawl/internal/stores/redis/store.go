@@ -25,8 +25,8 @@ func Store() doctor.Store {
 	}
 	return doctor.Store{
 		Opener: o, Checks: checks(), Run: examine, Greeting: "PING\r\n",
-		Forgets: "quarantine", Rivals: newConnections,
-		Full: struct{ Words, Setting string }{"max number of clients", "maxclients"},
+		Forgets: "quarantine",
+		Full:    struct{ Words, Setting string }{"max number of clients", "maxclients"},
 		Denials: map[string]string{
 			"NOAUTH":    "name a file with the password in --password-file or PAWL_PASSWORD_FILE",
 			"WRONGPASS": "", "NOPERM": "", "ERR invalid password": "", "ERR AUTH": "", "unauthenticated": "",
