@@ -63,6 +63,20 @@ class Memory(unittest.IsolatedAsyncioTestCase):
                 await self.lock.acquire_async()
         (await started).release()
 
+    def test_a_block_around_an_event_loop_counts_only_for_its_main_task(self):
+        async def main():
+            started = asyncio.create_task(self.lock.acquire_async())
+            await asyncio.sleep(0)
+            self.assertRaises(DeadlockError, self.lock.acquire)
+            with self.assertRaises(DeadlockError):
+                await self.lock.acquire_async()
+            return started
+
+        with contextlib.closing(asyncio.new_event_loop()) as loop:
+            with self.lock:
+                started = loop.run_until_complete(main())
+            loop.run_until_complete(started).release()
+
     def test_a_multi_begins_again_after_a_loss_in_its_wait(self):
         rival, last = self.client.occupy("z"), self.client.mutex("z")
         self.assertRaises(LockHeldError, self.client.multi(self.client.once("k", 3600), last, wait=0).acquire)

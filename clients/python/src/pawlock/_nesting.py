@@ -77,14 +77,20 @@ def _begins_a_block(frame: FrameType) -> bool:
 
 def refuse_deadlock(store: object, key: str, shares: float) -> None:
     """Raise DeadlockError if the blocks around the caller leave no room in a lock for so many holders."""
-    if not (blocks := _open.get((store, key, owner()))):
+    us, thread = owner(), threading.get_ident()
+    blocks = _open.get((store, key, us), []).copy()
+    outside_the_loop = [] if us == thread else _open.get((store, key, thread), []).copy()
+    if not blocks and not outside_the_loop:
         return
     callers = set()
     frame: FrameType | None = sys._getframe()
     while frame:
         callers.add(id(frame))
+        # A block around asyncio.run waits for the main task. Any other task may outlast the block.
+        if frame.f_code.co_name == "run_until_complete" and frame.f_locals.get("future") is us:
+            blocks, outside_the_loop = outside_the_loop + blocks, []
         frame = frame.f_back
-    around = [block for block in blocks.copy() if block.frame_id in callers and block.holder()]
+    around = [block for block in blocks if block.frame_id in callers and block.holder()]
     if len(around) >= shares or not all(block.shared for block in around):
         holder = around[0].holder()
         who = f" as {holder.label}" if holder and holder.label else ""
