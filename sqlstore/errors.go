@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/retry"
 	"github.com/pawlock/pawl/internal/sqlcheck"
 )
 
@@ -92,6 +93,8 @@ func classify(err, cause error) error {
 		return fmt.Errorf("%w: the table is not the one that `pawl sql` prints: %w", driver.ErrUnsupported, err)
 	case readOnly(cause):
 		return fmt.Errorf("%w: %w", driver.ErrRefused, err)
+	case hasCode(cause, "57P03"): // the answer to a login while the server starts, recovers or shuts down
+		return retry.Mark(fmt.Errorf("%w: %w", driver.ErrRefused, err), retry.ErrPassing)
 	}
 	return err
 }

@@ -430,3 +430,20 @@ func TestASlowWriteOnAnotherPoolIsNotInterrupted(t *testing.T) {
 		}
 	})
 }
+
+// After a crash, PostgreSQL answers 57P03 to each login until it has replayed its log.
+func TestAWaiterOutwaitsAServerThatIsStarting(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := new(server)
+		lock := s.open(t, 0, false, time.Minute).Mutex("k")
+		s.set(func() { s.down = stateError("57P03") })
+		defer time.AfterFunc(4*time.Minute, func() { s.set(func() { s.down = nil }) }).Stop()
+		if _, err := lock.Acquire(t.Context()); !errors.Is(err, driver.ErrRefused) {
+			t.Errorf("without a deadline: got %v, want a refusal", err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+		defer cancel()
+		_, err := lock.Acquire(ctx)
+		must(t, err)
+	})
+}
