@@ -74,10 +74,15 @@ func TestASwitchoverOfMariaDBKeepsLocks(t *testing.T) {
 	})
 }
 
+// awaitSynced waits until a node of Galera has joined its cluster.
+func awaitSynced(t *testing.T, node *testserver.Database) {
+	eventually(t, openMySQL(t, node, "test", ""), "SELECT variable_value = 'Synced' FROM information_schema.global_status WHERE variable_name = 'wsrep_local_state_comment'")
+}
+
 func TestGaleraHasOneHolderAndRefusesHeld(t *testing.T) {
 	t.Parallel()
 	nodes := testserver.StartGalera(t)
-	eventually(t, openMySQL(t, nodes[1], "test", ""), "SELECT variable_value = 'Synced' FROM information_schema.global_status WHERE variable_name = 'wsrep_local_state_comment'")
+	awaitSynced(t, nodes[1])
 	d := onMariaDB(t, nodes[0])
 	dbs := []*sql.DB{d.open(), d.connect(nodes[1].Addr)}
 	eventually(t, dbs[1], "SELECT count(*) = 0 FROM entry")

@@ -12,6 +12,7 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/opening"
 	"github.com/pawlock/pawl/internal/sqlcheck"
 	"github.com/pawlock/pawl/sqlstore"
 )
@@ -34,6 +35,9 @@ func (e *exam) database(ctx context.Context) error {
 	case err != nil:
 		_, why := sqlstore.New(db, dialect).Inspect(ctx, "pawl-doctor", 1)
 		return e.unopened(dialect, err, why)
+	}
+	if dialect == sqlstore.MySQL && e.twoMySQLServers(ctx) {
+		return nil
 	}
 	for _, host := range unheard {
 		e.Found(sqlRole, doctor.Warn, host, "start it, or take it out of the URL", "a host does not tell whether it takes writes too")
@@ -72,6 +76,19 @@ func (e *exam) database(ctx context.Context) error {
 	}
 	e.databaseGuarantees(successor)
 	return nil
+}
+
+// twoMySQLServers reports whether the name in the URL has the addresses of two stores. Then the exam is over.
+func (e *exam) twoMySQLServers(ctx context.Context) bool {
+	hosts := opening.MySQLHosts(e.URL, dialMySQL)
+	defer hosts.Close()
+	err := hosts.Pass(ctx)
+	if err != nil {
+		_, what, _ := strings.Cut(err.Error(), driver.ErrUnsupported.Error()+": ")
+		e.Report.Kind = "MySQL or MariaDB"
+		e.TwoStores(sqlRole, "", "%s", what)
+	}
+	return err != nil
 }
 
 // unopened makes a finding of err if the backend's error, why, is a refusal for good.
