@@ -31,9 +31,14 @@ func startHTTP(t testing.TB) []string {
 	return []string{server.Listener.Addr().String(), redis[0]}
 }
 
-func newPawlOverHTTP(t testing.TB, addrs []string) *peer {
+func httpClient(t testing.TB) *http.Client {
 	client := &http.Client{Transport: new(http.Transport)}
 	t.Cleanup(client.CloseIdleConnections)
+	return client
+}
+
+func newPawlOverHTTP(t testing.TB, addrs []string) *peer {
+	client := httpClient(t)
 	post := func(ctx context.Context, path string, request map[string]any, answer any) error {
 		body, _ := json.Marshal(request) // strings and numbers
 		req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+addrs[0]+path, bytes.NewReader(body))

@@ -58,6 +58,11 @@ var makers = map[string]func(t testing.TB, addrs []string) *peer{
 	"pawl on SQLite":      newPawlOnSQLite,
 	"a row in SQLite":     newSQLiteRow,
 
+	"pawl on Kubernetes": newPawlOnKubernetes,
+	"a Lease":            newLease,
+	"pawl on S3":         newPawlOnS3,
+	"an object":          newObject,
+
 	"pawl on NATS":   newPawlOnNATS,
 	"a key in NATS":  newNATSKey,
 	"pawl on files":  newPawlOnFiles,

@@ -39,7 +39,7 @@ func TestMemory(t *testing.T) {
 	}
 	measure(t, "rueidislock", newServers(t, 1).addrs(), ttl)
 	for _, s := range stores {
-		if s.local || s.name == "HTTP" { // an HTTP client has only a handle
+		if s.local || s.fewKeys || s.name == "HTTP" { // an HTTP client has only a handle
 			continue
 		}
 		t.Run(s.name, func(t *testing.T) { measure(t, s.pawl, s.start(t), longTTL) })

@@ -45,6 +45,7 @@ type store struct {
 	start   func(testing.TB) (addrs []string)
 	durable func(testing.TB) (addrs []string) // starts servers that flush each write to a disk; may be nil
 	local   bool                              // its address is a path
+	fewKeys bool                              // TestMemory would take too long
 	pawl    string                            // a maker
 	matches []match
 }
@@ -68,6 +69,10 @@ var stores = []store{
 		{freeKey, "a row in MySQL"}, {processes8, "GET_LOCK"}}},
 	{name: "NATS", start: startNATS, pawl: "pawl on NATS", matches: []match{
 		{freeKey, "a key in NATS"}, {processes8, "a key in NATS"}}},
+	{name: "Kubernetes", start: startKubernetes, fewKeys: true, pawl: "pawl on Kubernetes", matches: []match{
+		{freeKey, "a Lease"}}},
+	{name: "S3", start: startS3, fewKeys: true, pawl: "pawl on S3", matches: []match{
+		{freeKey, "an object"}}},
 	{name: "HTTP", start: startHTTP, pawl: "pawl over HTTP", matches: []match{
 		{freeKey, "pawl on Redis"}, {processes8, "pawl on Redis"}}},
 	{name: "SQLite", start: startSQLite, local: true, pawl: "pawl on SQLite", matches: []match{

@@ -33,12 +33,13 @@ type Kubernetes struct {
 // skips the test if .ci/conda has not got the server, or fails it if PAWL_REQUIRE names conda.
 func SharedKubernetes(t testing.TB) *Kubernetes {
 	t.Helper()
-	k := *Shared(t, "Kubernetes", startKubernetes)
+	k := *Shared(t, "Kubernetes", StartKubernetes)
 	k.process = k.sharedWith(t)
 	return &k
 }
 
-func startKubernetes(t testing.TB) *Kubernetes {
+// StartKubernetes starts an API server for one test, and waits until it is ready.
+func StartKubernetes(t testing.TB) *Kubernetes {
 	t.Helper()
 	program := Conda(t, "kubernetes", "kube-apiserver")
 	etcd := StartEtcd(t, EtcdOptions{Current: true})[0]
