@@ -41,6 +41,7 @@ func TestS3OnSeaweedFS(t *testing.T) {
 	for _, id := range []string{"S3-RIGHTS", "S3-CONDITIONS", "S3-RACE", "S3-LIFECYCLE"} {
 		expect(t, r, id, doctor.Pass)
 	}
+	soon(t, url, "PROBE", doctor.Pass, probing)
 	u, err := storeurl.Parse(url, awsconfig.Opener())
 	if err != nil {
 		t.Fatal(err)
