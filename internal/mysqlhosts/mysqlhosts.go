@@ -73,10 +73,8 @@ func (b *checked) Close() error {
 // A server is one address at which pawl would grant locks.
 type server struct {
 	db      *sql.DB
-	cluster string // the ID of its Galera cluster or replication group, if it has one
+	cluster string // see clusterOf
 }
-
-var errReplica = errors.New("the server is a replica, on which pawl grants nothing")
 
 func reach(ctx context.Context, db *sql.DB) (server, error) {
 	conn, err := db.Conn(ctx)
@@ -93,18 +91,51 @@ func reach(ctx context.Context, db *sql.DB) (server, error) {
 		return server{}, err
 	}
 	if !writes || flaw != nil {
-		return server{}, errReplica
+		return server{}, onestore.ErrGrantsNothing
 	}
-	s := server{db: db}
+	values := make(map[string]string)
 	for _, query := range []string{
-		`SHOW GLOBAL STATUS WHERE Variable_name = 'wsrep_cluster_state_uuid' AND Value <> ''`,
-		`SHOW GLOBAL VARIABLES WHERE Variable_name = 'group_replication_group_name' AND Value <> ''`,
+		`SHOW GLOBAL STATUS WHERE Variable_name IN ('wsrep_ready', 'wsrep_cluster_size', 'wsrep_cluster_state_uuid')`,
+		`SHOW GLOBAL VARIABLES WHERE Variable_name IN ('wsrep_on', 'group_replication_group_name', 'group_replication_single_primary_mode')`,
 	} {
-		if err := conn.QueryRowContext(ctx, query).Scan(new(string), &s.cluster); !errors.Is(err, sql.ErrNoRows) {
-			return s, err
+		if err := readValues(ctx, conn, query, values); err != nil {
+			return server{}, err
 		}
 	}
-	return s, nil
+	cluster, err := clusterOf(values)
+	return server{db, cluster}, err
+}
+
+// readValues adds the rows of a SHOW statement to values.
+func readValues(ctx context.Context, conn *sql.Conn, query string, values map[string]string) error {
+	rows, err := conn.QueryContext(ctx, query)
+	if err != nil {
+		return err
+	}
+	defer rows.Close()
+	for rows.Next() {
+		var name string
+		var value sql.NullString
+		if err := rows.Scan(&name, &value); err != nil {
+			return err
+		}
+		values[name] = value.String
+	}
+	return rows.Err()
+}
+
+// clusterOf returns the ID of the cluster in which other servers may write too, or "". A server keeps
+// that ID when it runs alone, so the ID counts only where several writers are to be expected.
+func clusterOf(values map[string]string) (string, error) {
+	switch size := values["wsrep_cluster_size"]; {
+	case values["wsrep_on"] == "ON" && values["wsrep_ready"] == "OFF":
+		return "", onestore.ErrGrantsNothing
+	case size != "" && size != "0" && size != "1":
+		return values["wsrep_cluster_state_uuid"], nil
+	case values["group_replication_single_primary_mode"] == "OFF":
+		return values["group_replication_group_name"], nil
+	}
+	return "", nil
 }
 
 var errUnsure = errors.New("the server has not kept the named lock")

@@ -39,6 +39,12 @@ func (g *groups) list(hosts []Host) {
 	g.splits = slices.DeleteFunc(g.splits, func(s [2]int) bool { return g.first(s[0]) < 0 || g.first(s[1]) < 0 })
 }
 
+// forget drops what is known of one host.
+func (g *groups) forget(h Host) {
+	delete(g.group, h)
+	g.list(g.names[h.Index])
+}
+
 // unite notes that two hosts are of one store. A server may have joined the others.
 func (g *groups) unite(a, b Host) {
 	from, to := g.group[a], g.group[b]

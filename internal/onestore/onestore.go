@@ -5,6 +5,7 @@ package onestore
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -22,6 +23,10 @@ const (
 
 // MarkTTL is how long a store should keep what Same has written. It outlasts a round.
 const MarkTTL = 3 * roundTime
+
+// ErrGrantsNothing is the error of Reach for a host that answers, and on which no client gets a lock.
+// It ends a refusal that the host has caused.
+var ErrGrantsNothing = errors.New("pawl grants nothing on this server")
 
 // Hosts says how to ask the hosts of a store. H is a connection to one of them.
 type Hosts[H any] struct {
@@ -210,6 +215,8 @@ func (h Hosts[H]) ask(ctx context.Context, c *Check, r *round, silent map[Host]b
 			delete(awaited, a.host)
 			silent[a.host] = a.err != nil && first != nil && time.Since(began) > grace
 			switch {
+			case errors.Is(a.err, ErrGrantsNothing):
+				c.note(func() { c.known.forget(a.host) })
 			case a.err != nil:
 			case first == nil:
 				first, graceOver = &a, time.After(grace+time.Since(began))

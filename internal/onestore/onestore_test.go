@@ -16,7 +16,7 @@ const trip = 10 * time.Millisecond
 
 // A world has a letter for each host: its store, - if it is dead, ~ if it is frozen, or ? if it has
 // no majority. A capital is a slow host. A ! does not know the first mark of another host.
-// A # is a store of its own that loses its first request.
+// A # is a store of its own that loses its first request. A = grants nothing.
 type world struct {
 	*Check
 	t     *testing.T
@@ -50,6 +50,8 @@ func (w *world) reach(ctx context.Context, h Host) (string, error) {
 	switch host {
 	case "-":
 		return "", errors.New("refused")
+	case "=":
+		return "", ErrGrantsNothing
 	case "~":
 		<-ctx.Done()
 		return "", ctx.Err()
@@ -73,6 +75,23 @@ func (w *world) pass(refused bool, after time.Duration) {
 func (w *world) become(hosts string) {
 	time.Sleep(roundTime + pause)
 	w.hosts.Store(hosts)
+}
+
+func TestARefusalEndsWhenTheSecondStoreGrantsNothing(t *testing.T) {
+	play(t, "ab", func(w *world) {
+		w.pass(true, 3*trip)
+		w.become("a-")
+		w.pass(true, trip)
+		w.become("a=")
+		w.pass(false, trip)
+		w.become("ab")
+		w.pass(true, 3*trip)
+	})
+	play(t, "abb", func(w *world) {
+		w.pass(true, 3*trip)
+		w.become("a=-")
+		w.pass(true, trip)
+	})
 }
 
 func TestOnlyTwoStoresAreRefused(t *testing.T) {

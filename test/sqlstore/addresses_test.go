@@ -2,11 +2,14 @@ package sqlstore_test
 
 import (
 	"database/sql"
+	"errors"
 	"testing"
+	"time"
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/mysqlhosts"
 	"github.com/pawlock/pawl/internal/onestore"
+	"github.com/pawlock/pawl/internal/testkit/polltest"
 	"github.com/pawlock/pawl/internal/testkit/storetest"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
@@ -36,6 +39,16 @@ func TestTheAddressOfAReplicaIsNoSecondStore(t *testing.T) {
 	storetest.OneStore(t, behindAName(d, both))
 	run(t, admin, "SET GLOBAL read_only = 0")
 	storetest.TwoStores(t, func() driver.Backend { return behindAName(d, both) }, d.addr(), replica.Addr)
+
+	b := behindAName(d, both)
+	defer b.Close()
+	acquire := func() error {
+		_, err := b.Acquire(t.Context(), driver.Claim{Key: t.Name(), ID: driver.NewIdentity("test").Next(), Weight: 1, Capacity: 1, TTL: time.Second})
+		return err
+	}
+	polltest.Until(t, "a refusal", func() bool { return errors.Is(acquire(), driver.ErrUnsupported) })
+	run(t, admin, "SET GLOBAL read_only = 1")
+	polltest.UntilNil(t, "a grant of the same client", acquire)
 }
 
 func TestTheAddressesOfGaleraAreOneStore(t *testing.T) {
