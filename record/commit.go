@@ -16,13 +16,15 @@ import (
 //     time that the store's clock had not passed when the request came: see storeTime. Its holder,
 //     in package pawl, counts from before the request. So the holder stops first.
 //
+// The exceptions are a forced release, and a store whose clock is set forward.
+//
 // A known is the snapshot of one key, and one goroutine at a time uses it. A batch has requests for
 // that key, which all came before commit was called. begin, adviseBefore and adviseAfter can take
 // requests out, let an acquire ask for less, or cause a load. They never grant. call, beforeSwap and
 // the methods that note something only serve the timing.
 
 // commit makes one attempt for batch, with at most one swap. It answers the requests, or returns those
-// that have to begin again. No other function tells a caller that a change has succeeded.
+// that have to begin again. No other function tells a caller of a grant or a renewal.
 func (b *backend) commit(ctx context.Context, k *known, batch []*request) (again []*request) {
 	now, usable := k.estimate()
 	if !usable {
