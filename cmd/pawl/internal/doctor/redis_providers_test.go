@@ -47,6 +47,16 @@ func TestServersThatAreOnlyLikeRedis(t *testing.T) {
 	})
 }
 
+func TestARenamedTIMEIsNoMissingRight(t *testing.T) {
+	t.Parallel()
+	s := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--rename-command", "TIME", "other"}})
+	r := soon(t, "redis://"+s.Addr, "REDIS-SCRIPTING", doctor.Fail)
+	if do := expect(t, r, "REDIS-SCRIPTING", doctor.Fail); !strings.Contains(do, "rename-command") {
+		t.Errorf("got the advice %q, want one that names rename-command", do)
+	}
+	expect(t, r, "REDIS-ACL", doctor.Pass)
+}
+
 func TestTwoRedisMastersBehindOneAddress(t *testing.T) {
 	t.Parallel()
 	start := func() string {

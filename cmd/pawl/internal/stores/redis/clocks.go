@@ -34,6 +34,11 @@ func (e *exam) answers(ctx context.Context, servers []*server) {
 			continue
 		}
 		e.Speed(s.name, times)
+		if unknownCommand(last.Err) {
+			e.Found(redisClock, doctor.Unknown, s.name, restoreTime, "the server has no command TIME")
+			e.Found(redisStep, doctor.Unknown, s.name, restoreTime, "the server has no command TIME")
+			continue
+		}
 		if last.Err != nil {
 			e.hidden(redisClock, s, "the server's clock", "+time")
 			e.hidden(redisStep, s, "the server's clock", "+time")

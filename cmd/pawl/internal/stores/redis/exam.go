@@ -106,7 +106,12 @@ func (s *server) look(ctx context.Context) {
 // forbidden reports whether the server answered that the user may not do this, or
 // that there is no such command, as hosted servers do where they have closed one.
 func forbidden(err error) bool {
-	return err != nil && (strings.HasPrefix(err.Error(), "NOPERM") || strings.HasPrefix(err.Error(), "ERR unknown command"))
+	return err != nil && (strings.HasPrefix(err.Error(), "NOPERM") || unknownCommand(err))
+}
+
+// unknownCommand reports whether the server lacks the command, whatever the user's rights are.
+func unknownCommand(err error) bool {
+	return err != nil && strings.HasPrefix(err.Error(), "ERR unknown command")
 }
 
 // answered reports whether the server has sent err.

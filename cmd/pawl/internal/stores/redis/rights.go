@@ -64,9 +64,13 @@ func (e *exam) rights(ctx context.Context, s *server) {
 		return
 	}
 	missing, optional := e.lacks(answer, plain)
-	if slices.Contains(missing, "+time") { // REDIS-ACL says so
+	switch {
+	case unknownCommand(s.clock.Err): // no right would help
+		missing = slices.DeleteFunc(missing, func(right string) bool { return right == "+time" })
+		e.Found(redisScripting, doctor.Fail, s.name, restoreTime, "the server has no command TIME, and locks need its clock")
+	case slices.Contains(missing, "+time"): // REDIS-ACL says so
 		e.Found(redisScripting, doctor.Pass, s.name, "", "scripts run")
-	} else {
+	default:
 		e.timeInScripts(ctx, s)
 	}
 	if s.six() && forbidden(s.rdb.EvalSha(ctx, "x", nil).Err()) { // a script can't try it
@@ -82,6 +86,9 @@ func (e *exam) rights(ctx context.Context, s *server) {
 		e.Found(redisACL, doctor.Pass, s.name, "", "the user has all rights that locks take")
 	}
 }
+
+// restoreTime is the advice for a server that has no command TIME.
+const restoreTime = "remove rename-command TIME from the server's configuration, or use another server"
 
 // timeInScripts tries TIME, which some servers keep from scripts whatever the user's rights are.
 func (e *exam) timeInScripts(ctx context.Context, s *server) {
