@@ -72,6 +72,9 @@ func answered(what string, err error) error {
 	switch {
 	case says("The user executing the script can't"), // up to Redis 7.0
 		says("ACL failure in script"):
+		if Code(err) == "NOTIME" { // of rights.lua; Redis 7.0 does not name the command
+			err = Advise("the user may not run TIME, and locks need the server's clock: ACL SETUSER name +time", err)
+		}
 		return fmt.Errorf("%s: %w: %w", what, fs.ErrPermission, err) // it had begun
 	case says("replica-read-only"):
 		return fmt.Errorf("%w: %w", driver.ErrUnsupported, err)
