@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/caddyserver/certmagic v0.25.6
-	github.com/pawlock/pawl v0.0.0-20261227112940-2c366bfbdf83
+	github.com/pawlock/pawl v0.0.0-20261228033837-5a0e44a0eb9a
 )
 
 require (
