@@ -2,10 +2,13 @@ package rueidis
 
 import (
 	"context"
+	"errors"
+	"net"
 	"time"
 
 	"github.com/redis/rueidis"
 
+	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/redis/internal/deadline"
 )
 
@@ -31,6 +34,29 @@ func send(ctx context.Context, c rueidis.CoreClient, cmd rueidis.Completed) ruei
 		return rueidis.NewErrorResult(err)
 	}
 	return answer
+}
+
+// repeatIfInterrupted calls request a second time if the context of another request has ended it.
+// Rueidis dials and reads for all users of a shared connection with the context of the first one.
+// When that ends, they all get its error.
+//
+// The first copy may have reached the server. So if the second one fails, the first error stays,
+// which does not say that nothing was done.
+func repeatIfInterrupted(ctx context.Context, request func() rueidis.RedisResult) rueidis.RedisResult {
+	first := request()
+	err := first.NonRedisError()
+	if !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, context.Canceled) || driver.Late(ctx) != nil {
+		return first
+	}
+	second := request()
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" {
+		return second // the first copy was not sent
+	}
+	err = second.Error()
+	if refusal, ok := rueidis.IsRedisErr(err); err == nil || rueidis.IsRedisNil(err) || ok && refusal.IsNoScript() {
+		return second
+	}
+	return first
 }
 
 // dedicate is c.Dedicate, but returns when ctx ends.

@@ -115,6 +115,6 @@ func (n *node) info(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	text, err := n.do(ctx, c, c.B().Arbitrary("INFO")).ToString()
+	text, err := n.do(ctx, c, "INFO").ToString()
 	return text, sent(ctx, c, err)
 }

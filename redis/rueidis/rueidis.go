@@ -120,14 +120,9 @@ func (n *node) eval(ctx context.Context, verb, script string, keys []string, arg
 	}
 	for repeated := false; ; repeated = true {
 		drops := n.drops.Load()
-		r := &request{client: c, cmd: n.build(evalCommand(c, verb, script, keys, args, drops == 0))}
-		watched := n.watch(ctx, c)
-		if err := n.gatherer.Do(ctx, r); err != nil {
-			watched.End(err)
-			return nil, err
-		}
-		watched.End(r.answer.NonRedisError())
-		v, err := evaluated(ctx, c, r.answer)
+		v, err := evaluated(ctx, c, repeatIfInterrupted(ctx, func() rueidis.RedisResult {
+			return n.gather(ctx, c, evalCommand(c, verb, script, keys, args, drops == 0))
+		}))
 		if !failure.ReadOnly(err) {
 			return v, err
 		}
@@ -138,12 +133,26 @@ func (n *node) eval(ctx context.Context, verb, script string, keys []string, arg
 	}
 }
 
-// do sends a command that is no script.
-func (n *node) do(ctx context.Context, c rueidis.Client, cmd command) rueidis.RedisResult {
+// gather sends a script, alone or in a batch.
+func (n *node) gather(ctx context.Context, c rueidis.Client, cmd command) rueidis.RedisResult {
+	r := &request{client: c, cmd: n.build(cmd)}
 	watched := n.watch(ctx, c)
-	answer := send(ctx, c, n.build(cmd))
-	watched.End(answer.NonRedisError())
-	return answer
+	if err := n.gatherer.Do(ctx, r); err != nil {
+		watched.End(err)
+		return rueidis.NewErrorResult(err)
+	}
+	watched.End(r.answer.NonRedisError())
+	return r.answer
+}
+
+// do sends a command that is no script.
+func (n *node) do(ctx context.Context, c rueidis.Client, words ...string) rueidis.RedisResult {
+	return repeatIfInterrupted(ctx, func() rueidis.RedisResult {
+		watched := n.watch(ctx, c)
+		answer := send(ctx, c, n.build(c.B().Arbitrary(words...)))
+		watched.End(answer.NonRedisError())
+		return answer
+	})
 }
 
 // A command is one that is not built yet. Rueidis does not export its type.
@@ -290,8 +299,7 @@ func (n *node) Scan(ctx context.Context, pattern string) iter.Seq2[string, error
 			var page rueidis.ScanEntry
 			// Don't use B().Scan(): SendToReplicas may send it to a replica that lags
 			// behind.
-			scan := c.B().Arbitrary("SCAN", strconv.FormatUint(cursor, 10), "MATCH", pattern, "COUNT", "256", "TYPE", "string")
-			page, err = n.do(ctx, c, scan).AsScanEntry()
+			page, err = n.do(ctx, c, "SCAN", strconv.FormatUint(cursor, 10), "MATCH", pattern, "COUNT", "256", "TYPE", "string").AsScanEntry()
 			cursor = page.Cursor
 			for _, name := range page.Elements {
 				if !yield(name, nil) {

@@ -72,6 +72,12 @@ func redisMutants() []mutant {
 		{"a call waits for rueidis beyond its deadline", "redis/internal/deadline/deadline.go", []change{{
 			"time.After(grace(ctx))", "time.After(time.Hour)"}},
 			suite{"redis/rueidis", "TestACallDoesNotWaitForADialBeyondItsDeadline"}},
+		{"rueidis fails a request for the context of another", "redis/rueidis/deadline.go", []change{{
+			"second := request()", "second := first"}},
+			suite{"redis/rueidis", "TestTheContextOfAnotherRequestFailsNoLock"}},
+		{"rueidis tells the refusal of a second copy", "redis/rueidis/deadline.go", []change{{
+			"ok && refusal.IsNoScript()", "ok && refusal != nil"}},
+			suite{"redis/rueidis", "TestARefusalAfterAnInterruptionIsAnUnknownOutcome"}},
 		{"a cancelled call leaves before rueidis", "redis/rueidis/deadline.go", []change{{
 			"max(0, time.Until(end)) + closing", "0*time.Until(end) + closing"}},
 			suite{"redis/rueidis", "TestACallerWaitsForItsCancelledRequest"}},
