@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 
@@ -314,7 +315,8 @@ func (b *Backend) probeAll() error {
 		case r := <-results:
 			if errors.Is(r.err, errUnfit) {
 				b.crew.close(0)
-				return &driver.FieldError{Field: "Nodes", Why: "have " + r.seat.Name + ": " + r.err.Error()}
+				why := strings.TrimPrefix(r.err.Error(), driver.ErrRefused.Error()+": ")
+				return &driver.FieldError{Field: "Nodes", Why: "include " + r.seat.Name + ", which is " + why}
 			}
 			if r.err == nil {
 				fit++
