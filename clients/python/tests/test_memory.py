@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import sqlite3
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 
@@ -29,6 +30,10 @@ class Memory(unittest.IsolatedAsyncioTestCase):
     def test_each_client_has_its_own_store(self):
         with self.client.occupy("k"), MemoryClient() as other, other.mutex("k", wait=0):
             self.assert_waits()
+
+    def test_fence_asks_for_a_cursor(self):
+        with contextlib.closing(sqlite3.connect(":memory:")) as db, self.lock as lease:
+            self.assertRaisesRegex(TypeError, r"connection\.cursor\(\)", lease.fence, db, "sqlite")
 
     def test_a_nested_block_raises_at_once(self):
         both, pair = self.client.multi(self.client.mutex("a"), self.lock), self.client.semaphore("k", 2)

@@ -86,6 +86,8 @@ class Guard:
                     sql = steps.send(value)
 
     def _steps(self, cursor: Any) -> Steps[None]:
+        if not hasattr(cursor, "fetchall"):
+            raise TypeError(f"{self._what}: got a {type(cursor).__name__}. Give connection.cursor()")
         unguarded = PawlError(f"{self._what}: no transaction is open, so nothing is guarded. Begin one first")
         if self._dialect != "sqlite":
             try:
