@@ -148,6 +148,34 @@ func TestEachRuleOfThePolicyPays(t *testing.T) {
 	}
 }
 
+// The figure of readAhead.
+func TestTheSlowestStoreThatKeepsALease(t *testing.T) {
+	if *figures == 0 {
+		t.Skip("give -figures 5")
+	}
+	const ttl, step = 3 * time.Second, 50 * ms
+	keeps := func(trip time.Duration) (kept bool) {
+		synctest.Test(t, func(t *testing.T) {
+			defer time.Sleep(time.Minute) // for withdrawals
+			p := &pool{server: newServer()}
+			c, _ := pawl.New(record.New(p, traits), &pawl.Options{TTL: ttl})
+			defer c.Close()
+			lease, _ := c.Mutex("k").Acquire(t.Context())
+			p.takes.Store(int64(trip))
+			time.Sleep(time.Duration(*figures) * time.Minute)
+			kept = lease.Valid()
+		})
+		return kept
+	}
+	var trip time.Duration
+	for keeps(trip + step) {
+		trip += step
+	}
+	if t.Logf("a TTL of %v bears a round trip of %v", ttl, trip); trip < ttl/5 {
+		t.Errorf("want at least %v", ttl/5)
+	}
+}
+
 func BenchmarkFreeKey(b *testing.B) {
 	s := &counter{server: newServer()}
 	backend := record.New(s, traits)
