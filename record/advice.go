@@ -2,6 +2,7 @@ package record
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/throttle"
 	"github.com/pawlock/pawl/record/internal/pace"
 )
 
@@ -19,6 +21,8 @@ import (
 type timing struct {
 	pauses pauses
 	size   atomic.Int64 // of the record, for waiters
+
+	throttles atomic.Int32 // of the attempt that is under way
 
 	// The rest is the owner's.
 	policy    pace.Policy
@@ -31,6 +35,20 @@ func (k *known) noteRecord() {
 }
 
 func (t *timing) noteLostSwap(sent time.Time) { t.policy.Swapped(time.Now(), pace.Swap{Sent: sent}) }
+
+// countThrottles returns the context for an attempt on Objects.
+func (b *backend) countThrottles(ctx context.Context, k *known) context.Context {
+	if b.throttled.Load() {
+		if k.policy.Throttle(time.Now(), pace.Throttles, false); !k.policy.Throttled(time.Now()) {
+			b.throttled.Store(false) // this key has had more writes
+		}
+	}
+	if k.policy.Throttled(time.Now()) {
+		k.forget() // even the swap of an old record may use up the one write of a second
+	}
+	k.throttles.Store(0)
+	return throttle.Count(ctx, &k.throttles)
+}
 
 // adviseBefore returns the requests of batch that may make an attempt now.
 func (k *known) adviseBefore(batch []*request, now storeTime) []*request {
@@ -56,10 +74,18 @@ func (s *snapshot) beforeSwap(d decision, now storeTime) sentSwap {
 
 // adviseAfter returns batch, without the requests that stop or pause because their swap was lost.
 func (b *backend) adviseAfter(ctx context.Context, k *known, s sentSwap, won bool, err error, batch []*request) []*request {
+	if errors.Is(err, throttle.ErrFound) {
+		b.throttled.Store(true)
+		for _, r := range batch {
+			k.putOff(r, time.Millisecond)
+		}
+		return nil
+	}
 	if err != nil {
 		return batch
 	}
 	k.noteRecord()
+	k.policy.Throttle(time.Now(), int(k.throttles.Load()), won)
 	if s.Won, s.Rival = won, k.rival; won {
 		k.policy.Swapped(time.Now(), s.Swap)
 		if pace.ReadsAhead(time.Since(s.Sent), batch[0].holderTTL()) && len(k.line.Entries) > 0 && !b.relativeTimes {

@@ -176,5 +176,8 @@ func (b *backend) attempt(k *known, batch []*request) (again []*request) {
 	if batch[0].lane == looking {
 		return b.answerLooks(ctx, k, batch)
 	}
+	if b.relativeTimes {
+		ctx = b.countThrottles(ctx, k)
+	}
 	return b.commit(ctx, k, batch)
 }

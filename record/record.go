@@ -33,6 +33,7 @@ import (
 	"fmt"
 	"iter"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/pawlock/pawl/driver"
@@ -120,6 +121,7 @@ type backend struct {
 	memory    memory
 	intervals pace.Intervals
 	format
+	throttled atomic.Bool // the store has found a limit on the writes of each key
 }
 
 // New returns a backend on s. It promises what t says. The rule gives Fencing, Fair,

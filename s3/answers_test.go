@@ -118,7 +118,7 @@ func TestARefusalAfterARepeatedWriteIsNoProofThatNothingWasDone(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			server, writes := new(s3test.Server), 0
 			_, err := connect(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				if a := answer(server, r); !writesLock(r) {
+				if a := answer(server, r); !writesLock(r) && writes == 0 { // a later read would show the grant
 					pass(w, a)
 				} else if writes++; writes == 1 {
 					s3test.Fail(w, status, code)

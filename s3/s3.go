@@ -25,6 +25,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/s3api"
 	"github.com/pawlock/pawl/internal/storehttp"
+	"github.com/pawlock/pawl/internal/throttle"
 	"github.com/pawlock/pawl/record"
 )
 
@@ -91,6 +92,9 @@ func (s *objects) Put(ctx context.Context, key, old string, c record.Change) (st
 			err = fmt.Errorf("%w: %w", driver.ErrRefused, err) // whatever became of the probe, no lock was written
 		}
 		return "", time.Time{}, err
+	}
+	if s.probe.FoundThrottle() {
+		return "", time.Time{}, throttle.ErrFound
 	}
 	o, err := s.bucket.Put(ctx, objectName(key), old, c.Data)
 	return o.ETag, o.Date, err

@@ -18,6 +18,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/doubt"
 	"github.com/pawlock/pawl/internal/storehttp"
+	"github.com/pawlock/pawl/internal/throttle"
 )
 
 // The folders below the prefix. No name in them has a slash, so two prefixes share no object.
@@ -56,7 +57,7 @@ type Object struct {
 
 // Get reads an object.
 func (b *Bucket) Get(ctx context.Context, name string) (Object, error) {
-	a, err := b.send(ctx, http.MethodGet, b.path(name), nil, http.Header{})
+	a, err := b.send(ctx, http.MethodGet, b.path(name))
 	if err != nil {
 		return Object{}, err
 	}
@@ -78,17 +79,33 @@ func (b *Bucket) Get(ctx context.Context, name string) (Object, error) {
 // Put writes an object if it has the ETag old, and returns its new ETag. If old is empty, there must be
 // no object. If the condition fails, Put returns an empty ETag, and no error.
 func (b *Bucket) Put(ctx context.Context, name, old string, data []byte) (Object, error) {
-	o, err := b.put(ctx, name, old, data)
+	o, err := b.put(ctx, name, old, data, func(ctx context.Context) *storehttp.Answer {
+		return b.checkCondition(ctx, name, old)
+	})
 	if errors.Is(err, errMissing) {
 		return o, nil
 	}
 	return o, err
 }
 
+// checkCondition reads an object for whose write the server was too busy. If the object has changed,
+// it returns the answer that the write would get: no ETag comes back, so no copy can succeed any more.
+// On a server that takes one write a second, sending it again might use up that write.
+func (b *Bucket) checkCondition(ctx context.Context, name, old string) *storehttp.Answer {
+	o, err := b.Get(ctx, name)
+	if err != nil {
+		return nil
+	}
+	if throttle.Note(ctx); o.ETag == old {
+		return nil
+	}
+	return &storehttp.Answer{Status: http.StatusPreconditionFailed, Date: o.Date}
+}
+
 var errMissing = errors.New("the object was deleted")
 
 // put is Put, but returns errMissing if the server has found no object to compare old with.
-func (b *Bucket) put(ctx context.Context, name, old string, data []byte) (Object, error) {
+func (b *Bucket) put(ctx context.Context, name, old string, data []byte, afterBusy func(context.Context) *storehttp.Answer) (Object, error) {
 	var sum [md5.Size]byte // a bucket with Object Lock demands it. It secures nothing: the signature has a SHA-256
 	fips140.WithoutEnforcement(func() { sum = md5.Sum(data) })
 	header := http.Header{"Content-Type": {"application/json"}, "Content-Md5": {base64.StdEncoding.EncodeToString(sum[:])}}
@@ -100,7 +117,7 @@ func (b *Bucket) put(ctx context.Context, name, old string, data []byte) (Object
 	default:
 		header.Set("If-Match", `"`+old+`"`)
 	}
-	a, err := b.send(ctx, http.MethodPut, b.path(name), data, header)
+	a, err := b.do(ctx, storehttp.Request{Method: http.MethodPut, URL: b.URL + b.path(name), Header: header, Body: data, AfterBusy: afterBusy})
 	if a, ok := errors.AsType[*storehttp.Answer](err); ok && !storehttp.Busy(err) {
 		err = a.Doubt(b.explain(a, PutObject, name)) // its body may quote the session token
 	}
@@ -122,7 +139,7 @@ func (b *Bucket) put(ctx context.Context, name, old string, data []byte) (Object
 
 // Delete removes an object. Locks never need that.
 func (b *Bucket) Delete(ctx context.Context, name string) error {
-	a, err := b.send(ctx, http.MethodDelete, b.path(name), nil, http.Header{})
+	a, err := b.send(ctx, http.MethodDelete, b.path(name))
 	if err == nil && a.Status/100 != 2 {
 		err = b.explain(a, "s3:DeleteObject", name)
 	}
@@ -132,7 +149,7 @@ func (b *Bucket) Delete(ctx context.Context, name string) error {
 // Setting returns the XML of a setting of the bucket, such as "versioning", or nil if the bucket has
 // none. The user needs the right to action.
 func (b *Bucket) Setting(ctx context.Context, name, action string) ([]byte, error) {
-	a, err := b.send(ctx, http.MethodGet, "/?"+name+"=", nil, http.Header{})
+	a, err := b.send(ctx, http.MethodGet, "/?"+name+"=")
 	if err != nil {
 		return nil, err
 	}
@@ -149,10 +166,15 @@ func (b *Bucket) path(name string) string {
 	return "/" + strings.ReplaceAll(escape(b.Prefix+name), "%2F", "/")
 }
 
-func (b *Bucket) send(ctx context.Context, method, path string, body []byte, header http.Header) (*storehttp.Answer, error) {
-	header.Set("Accept-Encoding", "identity") // a proxy that compresses an object changes its ETag
-	a, err := b.requests.Do(ctx, storehttp.Request{Method: method, URL: b.URL + path, Header: header, Body: body, Passing: passing})
-	if method == http.MethodPut && !errors.Is(err, driver.ErrRefused) {
+func (b *Bucket) send(ctx context.Context, method, path string) (*storehttp.Answer, error) {
+	return b.do(ctx, storehttp.Request{Method: method, URL: b.URL + path, Header: http.Header{}})
+}
+
+func (b *Bucket) do(ctx context.Context, r storehttp.Request) (*storehttp.Answer, error) {
+	r.Passing = passing
+	r.Header.Set("Accept-Encoding", "identity") // a proxy that compresses an object changes its ETag
+	a, err := b.requests.Do(ctx, r)
+	if r.Method == http.MethodPut && !errors.Is(err, driver.ErrRefused) {
 		return a, doubt.Wrap(unconnected(err)) // an earlier copy may have written
 	}
 	return a, unconnected(err)

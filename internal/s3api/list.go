@@ -16,7 +16,7 @@ func (b *Bucket) List(ctx context.Context, start, token string) (names []string,
 	if token != "" {
 		query += "&continuation-token=" + escape(token)
 	}
-	a, err := b.send(ctx, http.MethodGet, query, nil, http.Header{})
+	a, err := b.send(ctx, http.MethodGet, query)
 	if err != nil {
 		return nil, "", err
 	}

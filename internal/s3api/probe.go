@@ -8,8 +8,10 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"sync/atomic"
+	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/storehttp"
 )
 
 const (
@@ -19,6 +21,9 @@ const (
 
 	// probeRivals is how often one call begins again, because another client has used the same object.
 	probeRivals = 8
+
+	// throttledWrite is less than a write waits if the server takes one in a second.
+	throttledWrite = 500 * time.Millisecond
 )
 
 // A Probe finds out whether a server can keep locks. Some servers take a condition and ignore it,
@@ -27,9 +32,10 @@ const (
 // A probe writes an object that is no lock. It then sends two writes whose conditions are false, and
 // reads the object again. Only a clear answer to each request counts.
 type Probe struct {
-	bucket *Bucket
-	passed atomic.Bool
-	turn   chan struct{} // has a value while a call runs
+	bucket    *Bucket
+	passed    atomic.Bool
+	throttled atomic.Bool   // see FoundThrottle
+	turn      chan struct{} // has a value while a call runs
 
 	// The rest is guarded by turn. It outlasts a call, because on a slow network no single attempt
 	// of a client may have time for all requests.
@@ -38,6 +44,7 @@ type Probe struct {
 	old  string // the ETag before our write
 	sent []byte // by our last write
 	bare bool   // our write has tried old without quotes
+	busy int    // how often the server was too busy for a write
 }
 
 // A step makes one request, and returns the next step. After the last one it returns nil.
@@ -90,6 +97,10 @@ func (p *Probe) Run(ctx context.Context) error {
 	}
 	return nil
 }
+
+// FoundThrottle reports, once, whether the server was too busy for the writes of the probe again and
+// again. They follow each other at once, so they meet any limit on the writes to one object.
+func (p *Probe) FoundThrottle() bool { return p.throttled.Swap(false) }
 
 var errRival = errors.New("other clients keep changing the objects with which pawl tests the server")
 
@@ -185,6 +196,13 @@ func (p *Probe) readAgain(ctx context.Context) (step, error) {
 // put writes a new content each time, so that no ETag comes back.
 func (p *Probe) put(ctx context.Context, old string) (string, error) {
 	p.sent = fmt.Appendf(nil, `%s,"write":%q}`, ProbeMark, crypto.Text())
-	o, err := p.bucket.put(ctx, p.name, old, p.sent)
+	sent := time.Now()
+	o, err := p.bucket.put(ctx, p.name, old, p.sent, func(context.Context) *storehttp.Answer {
+		p.busy++
+		return nil
+	})
+	if p.busy > 1 && time.Since(sent) > throttledWrite {
+		p.throttled.Store(true)
+	}
 	return o.ETag, err
 }

@@ -59,6 +59,10 @@ type Request struct {
 
 	// Passing reports more answers after which the request is sent again. It may be nil.
 	Passing func(*Answer) bool
+
+	// AfterBusy is called after a 429 or 503, before the request is sent again. If it returns an
+	// answer, that is the result. It may be nil.
+	AfterBusy func(context.Context) *Answer
 }
 
 func (r Request) writes() bool { return r.Method != http.MethodGet && r.Method != http.MethodHead }
@@ -100,6 +104,11 @@ func (c *Client) Do(ctx context.Context, r Request) (*Answer, error) {
 		// The server may have written all the same, and a conflict may be with a copy that a proxy
 		// has sent. So from now on no error may say that nothing was done.
 		unsure = unsure || r.writes() && (broke || a.Status != http.StatusBadRequest)
+		if !broke && a.busy() && r.AfterBusy != nil {
+			if a := r.AfterBusy(ctx); a != nil {
+				return outcome(a, nil, unsure)
+			}
+		}
 	}
 }
 

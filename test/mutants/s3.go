@@ -16,6 +16,18 @@ func s3Mutants() []mutant {
 		{"troubles: a client stays on a connection of HTTP/2", "internal/storehttp/connection.go", []change{{
 			"req.Close = true", ""}},
 			suite{"internal/storehttp", "TestAServerThatFailsIsLeft"}},
+		{"throttle: a write with an old ETag is sent again", bucket, []change{{
+			"o.ETag == old {", "true {"}},
+			suite{"s3", "TestAThrottledWriteIsNotRepeatedAfterARivals"}},
+		{"throttle: the probe tells of no limit", probe, []change{{
+			"p.throttled.Store(true)", ""}},
+			suite{"s3", "TestANewClientLearnsOfOneWriteASecondBeforeItJoins"}},
+		{"throttle: a client learns nothing from its writes", bucket, []change{{
+			"throttle.Note(ctx);", "_ = throttle.Note;"}},
+			suite{"s3", "TestWaitersLearnOfOneWriteASecondFromTheirOwnWrites"}},
+		{"throttle: waiters write as on any key", "record/internal/pace/rest.go", []change{{
+			"p.Throttled(now) || p.throttle.endangers(now, k)", "false"}},
+			suite{"s3", "TestWaitersLeaveAHolderItsWritesAtOneASecond"}},
 		{"a new object of S3 is written without a condition", bucket, []change{{
 			`header.Set("If-None-Match", "*")`, ""}},
 			suite{"s3", "TestLocksWorkWithHarmlessHabitsOfServers"}},

@@ -7,6 +7,7 @@
 //   - A rest is a moment in each second in which the acquires of a busy key wait: rest.go.
 //   - A backoff is the pause of a request that has lost a swap in a crowd: backoff.go.
 //   - After any other lost swap, and after a release, there may be a short pause: retry.go.
+//   - On a key that takes one write a second, only a few waiters get a place: throttle.go.
 //   - A waiter looks at the record at intervals: waiter.go.
 package pace
 
@@ -18,6 +19,8 @@ type Policy interface {
 	Saw(now time.Time, serial uint64)
 	// Swapped takes the outcome of a swap.
 	Swapped(now time.Time, s Swap)
+	// Throttle takes how often the server was too busy for a swap, although it served reads.
+	Throttle(now time.Time, answers int, won bool)
 
 	// Before advises each request of batch before its attempt. Nil lets all go on.
 	Before(now time.Time, k Key, batch func() []Request) []Advice
@@ -29,6 +32,8 @@ type Policy interface {
 	NextAcquire() time.Time
 	// Busy reports whether the key is written without a pause, for a client whose load takes trip.
 	Busy(trip time.Duration) bool
+	// Throttled reports whether the server seems to take only one write a second to the key.
+	Throttled(now time.Time) bool
 }
 
 // New returns the policy for a key that this client has not used yet.
@@ -36,6 +41,7 @@ func New() Policy { return new(policy) }
 
 type policy struct {
 	traffic     traffic
+	throttle    throttle
 	losing      time.Time // since then all swaps have failed; zero if the last one has not
 	lastLost    time.Time
 	nextAcquire time.Time
@@ -102,7 +108,10 @@ type Advice struct {
 }
 
 // Saw implements Policy.
-func (p *policy) Saw(now time.Time, serial uint64) { p.traffic.note(now, serial) }
+func (p *policy) Saw(now time.Time, serial uint64) {
+	p.traffic.note(now, serial)
+	p.throttle.saw(now, serial)
+}
 
 // Swapped implements Policy.
 func (p *policy) Swapped(now time.Time, s Swap) {

@@ -114,6 +114,9 @@ const (
 // A waiter whose caller gives up before then would write twice, to join and to leave, and the queue
 // does not move in between. So in a rest for a holder it only tries, and takes no place.
 func (p *policy) Before(now time.Time, k Key, batch func() []Request) []Advice {
+	if p.Throttled(now) || p.throttle.endangers(now, k) {
+		return p.throttle.advise(now, k, batch())
+	}
 	left, forHolder := p.restLeft(now, k)
 	if left <= 0 {
 		return nil

@@ -1,0 +1,111 @@
+package pace
+
+import (
+	"math/rand/v2"
+	"time"
+)
+
+// Some servers take only one write a second to a key. Each place in the queue costs three writes in
+// a TTL, so a few waiters would use up all writes, and the holder could not renew.
+//
+// Therefore the queue of a throttled key has only as many places as the server can bear. The other
+// waiters only read, until there is a place or room for them. A waiter joins only after quietToJoin
+// without a write: by then a grant, a renewal or a release that was throttled has come again.
+const (
+	ttlPerClaim = 10 * time.Second // so most seconds are left for grants and releases
+	quietToJoin = 2 * time.Second
+	writeTime   = 2 * time.Second // that a throttled write may need
+)
+
+// Throttles is how often in a row the server must throttle a client. Fewer are usual after an outage.
+const Throttles = 3
+
+const (
+	throttledFor = 5 * time.Minute // or up to six times that, so that the waiters don't all try again at once
+	countFor     = 30 * time.Second
+	spareWrites  = 3 // in a count, for the time that an answer takes
+)
+
+// A throttle is what a client knows of a limit on the writes of a key.
+type throttle struct {
+	answers int       // that have throttled it, since a swap has passed by its second try
+	last    time.Time // of the latest such answer
+	until   time.Time // then the key counts as throttled no more
+	quick   time.Time // when a count last had more than one write a second
+	counted version   // the start of the count that is under way
+	latest  version
+}
+
+// A version is the serial of a record, and when the client saw it.
+type version struct {
+	serial uint64
+	seen   time.Time
+}
+
+func (t *throttle) saw(now time.Time, serial uint64) {
+	if serial != t.latest.serial {
+		t.latest = version{serial, now}
+	}
+	d, writes := now.Sub(t.counted.seen), serial-t.counted.serial
+	if writes < otherRecord && writes > uint64(d/time.Second)+spareWrites {
+		*t = throttle{quick: now, counted: t.counted, latest: t.latest}
+	}
+	if d > countFor {
+		t.counted = version{serial, now}
+	}
+}
+
+// Throttle implements Policy.
+func (p *policy) Throttle(now time.Time, answers int, won bool) {
+	t := &p.throttle
+	if now.Sub(t.quick) <= countFor {
+		return
+	}
+	if answers > 0 {
+		t.last = now
+	}
+	if t.answers += answers; won && answers <= 1 { // any server is busy now and then
+		t.answers = 0
+	}
+	if answers > 0 && t.answers >= Throttles {
+		t.until = now.Add(throttledFor + rand.N(5*throttledFor))
+	}
+}
+
+// Throttled implements Policy.
+func (p *policy) Throttled(now time.Time) bool { return now.Before(p.throttle.until) }
+
+// endangers reports whether a holder is late, and the server has lately throttled this client. That
+// proves no limit, but the holder has no time to wait for a proof.
+func (t *throttle) endangers(now time.Time, k Key) bool {
+	return now.Sub(t.last) < countFor && k.holderIsLate()
+}
+
+// advise is Before for a throttled key. Only requests that take or keep a place wait.
+func (t *throttle) advise(now time.Time, k Key, batch []Request) []Advice {
+	all := make([]Advice, len(batch))
+	for i, r := range batch {
+		a := &all[i]
+		if a.Backoffs = r.Backoffs; r.Kind != Acquire || !r.Queue || r.Room {
+			continue
+		}
+		var wait time.Duration
+		if !r.Stored || k.Holders == 0 || k.holderIsLate() {
+			wait = max(0, quietToJoin+2*k.Trip-now.Sub(t.latest.seen))
+		}
+		if r.Place > k.throttledPlaces(r.TTL) || !r.Deadline.IsZero() && r.Deadline.Sub(now) < wait+writeTime {
+			a.OnlyReads = true
+		} else {
+			a.Wait = wait
+		}
+	}
+	return all
+}
+
+// throttledPlaces returns how long the queue may be for a waiter with ttl.
+func (k Key) throttledPlaces(ttl time.Duration) int {
+	for _, h := range k.Others {
+		ttl = min(ttl, h.TTL)
+	}
+	return max(1, int(ttl/ttlPerClaim)-max(1, k.Holders))
+}

@@ -1,0 +1,205 @@
+package s3_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/internal/testkit/s3test"
+	"github.com/pawlock/pawl/internal/testkit/synctest"
+)
+
+// A writeLimit is how a server refuses the second write to an object within a second.
+type writeLimit struct {
+	status      int
+	retryAfter  string
+	countsStale bool // a write whose condition fails uses up the second too
+	onlyLocks   bool // so the probe of a client does not meet the limit
+}
+
+var writeLimits = []writeLimit{{status: 429, countsStale: true}, {status: 429, retryAfter: "1", countsStale: true}, {status: 503}}
+
+func (l writeLimit) server() http.Handler {
+	var mu sync.Mutex
+	server, written := new(s3test.Server), map[string]time.Time{}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		time.Sleep(20 * time.Millisecond)
+		defer time.Sleep(20 * time.Millisecond)
+		if r.Method != http.MethodPut || l.onlyLocks && isProbe(r) {
+			server.ServeHTTP(w, r)
+			return
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		if time.Since(written[r.URL.Path]) < time.Second {
+			w.Header().Set("Retry-After", l.retryAfter)
+			s3test.Fail(w, l.status, "TooManyRequests")
+			return
+		}
+		if server.ServeHTTP(w, r); l.countsStale || w.(*httptest.ResponseRecorder).Code == http.StatusOK {
+			written[r.URL.Path] = time.Now()
+		}
+	})
+}
+
+// A queue is the clients of one test.
+type queue struct {
+	ttl     time.Duration
+	waiters int
+	gap     time.Duration // between their arrivals
+	used    bool          // each has locked another key before
+}
+
+func (q queue) lock(t *testing.T, server http.Handler) *pawl.Lock {
+	t.Helper()
+	c, err := pawl.New(connect(t, server), &pawl.Options{TTL: q.ttl, Wait: time.Hour})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { c.Close() })
+	if q.used {
+		if err := c.Mutex("other").Do(t.Context(), func(context.Context, *pawl.Lease) error { return nil }); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return c.Mutex("k")
+}
+
+// takeTurns lets one client hold the key for two minutes, while waiters come one after the other.
+// It returns the order in which they have held it.
+func (q queue) takeTurns(t *testing.T, server http.Handler) (order []int) {
+	var (
+		all sync.WaitGroup
+		mu  sync.Mutex
+	)
+	hold := func(i int, lock *pawl.Lock, d time.Duration) {
+		lease, err := lock.Acquire(t.Context())
+		if err != nil {
+			t.Errorf("client %d: %v", i, err)
+			return
+		}
+		if !mu.TryLock() {
+			t.Errorf("client %d holds beside another", i)
+			return
+		}
+		order = append(order, i)
+		select {
+		case <-time.After(d):
+		case <-lease.Context(t.Context()).Done():
+		}
+		mu.Unlock()
+		if err := lease.Release(context.Background()); err != nil {
+			t.Errorf("client %d: %v", i, err)
+		}
+	}
+	locks := make([]*pawl.Lock, 1+q.waiters)
+	for i := range locks {
+		locks[i] = q.lock(t, server)
+	}
+	all.Go(func() { hold(0, locks[0], 2*time.Minute) })
+	time.Sleep(7 * time.Second)
+	for i, lock := range locks[1:] {
+		all.Go(func() { hold(i+1, lock, time.Duration(i%3)*8*time.Second) })
+		time.Sleep(q.gap)
+	}
+	all.Wait()
+	return order
+}
+
+func TestWaitersLeaveAHolderItsWritesAtOneASecond(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes some seconds")
+	}
+	const ttl = 15 * time.Second
+	for _, limit := range writeLimits {
+		for _, q := range []queue{
+			{ttl: ttl, waiters: 2, gap: 700 * time.Millisecond},
+			{ttl: ttl, waiters: 20},
+			{ttl: ttl, waiters: 20, gap: 700 * time.Millisecond},
+			{ttl: ttl, waiters: 20, gap: 3 * time.Second, used: true},
+		} {
+			inVirtualTime(t, fmt.Sprint(limit, q.waiters, q.gap), func(t *testing.T) { q.takeTurns(t, limit.server()) })
+		}
+	}
+}
+
+func TestWaitersLearnOfOneWriteASecondFromTheirOwnWrites(t *testing.T) {
+	for _, limit := range writeLimits {
+		limit.onlyLocks = true
+		inVirtualTime(t, fmt.Sprint(limit), func(t *testing.T) {
+			queue{ttl: 30 * time.Second, waiters: 20}.takeTurns(t, limit.server())
+		})
+	}
+}
+
+func TestAShortQueueKeepsItsOrderAtOneWriteASecond(t *testing.T) {
+	for _, limit := range writeLimits {
+		inVirtualTime(t, fmt.Sprint(limit), func(t *testing.T) {
+			order := queue{ttl: 30 * time.Second, waiters: 3, gap: 30 * time.Second}.takeTurns(t, limit.server())
+			if !slices.IsSorted(order) {
+				t.Errorf("got the order %v, want that of arrival", order)
+			}
+		})
+	}
+}
+
+func TestALongQueueKeepsItsOrderOnAServerThatIsSometimesBusy(t *testing.T) {
+	inVirtualTime(t, "each third write", func(t *testing.T) {
+		server, writes := new(s3test.Server), new(atomic.Int64)
+		order := queue{ttl: 30 * time.Second, waiters: 20, gap: 3 * time.Second}.takeTurns(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if writesLock(r) && writes.Add(1)%3 == 0 {
+				s3test.Fail(w, 503, "SlowDown")
+			} else {
+				server.ServeHTTP(w, r)
+			}
+		}))
+		if !slices.IsSorted(order) {
+			t.Errorf("got the order %v, want that of arrival", order)
+		}
+	})
+}
+
+func TestAThrottledWriteIsNotRepeatedAfterARivals(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server, writes := new(s3test.Server), 0
+		_, err := connect(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if writesLock(r) {
+				if writes++; writes == 1 {
+					acquire(t, connect(t, server), "k")
+					s3test.Fail(w, 429, "TooManyRequests")
+					return
+				}
+			}
+			server.ServeHTTP(w, r)
+		})).Acquire(t.Context(), mutex("k"))
+		if !errors.Is(err, pawl.ErrHeld) || writes != 1 {
+			t.Errorf("got %v after %d writes, want ErrHeld after 1", err, writes)
+		}
+	})
+}
+
+func TestANewClientLearnsOfOneWriteASecondBeforeItJoins(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := writeLimits[0].server()
+		holder := connect(t, server)
+		acquire(t, holder, "k")
+		for range 3 { // each finds the key quiet, so no write of the lock is throttled
+			c := mutex("k")
+			c.Queue, c.TTL = true, 30*time.Second
+			if _, err := connect(t, server).Acquire(t.Context(), c); !errors.Is(err, pawl.ErrHeld) {
+				t.Fatalf("got %v, want ErrHeld", err)
+			}
+		}
+		if state, err := holder.Inspect(t.Context(), "k", 9); err != nil || state.Waiting != 2 {
+			t.Errorf("got %d waiting and %v, want the 2 places of that TTL", state.Waiting, err)
+		}
+	})
+}
