@@ -30,7 +30,9 @@ func TestAClaimTravels(t *testing.T) {
 			other.renews(c)
 		},
 		"Close comes after a move without an answer": func(t *testing.T, r, other *rig, key string) {
-			c := other.take(other.claim(key, 1))
+			c := other.claim(key, 1)
+			c.TTL = 2 * time.Minute // if the test fails, Close looks for the node for so long
+			c = other.take(c)
 			r.instead("multi-key", func(move request) (reply, error) {
 				move.do()
 				r.instead("check-root", func(request) (reply, error) {
