@@ -51,7 +51,7 @@ func TestNewRefusesWhatCanBeNoQuorum(t *testing.T) {
 		{"a name twice", 3, quorum.Options{}, func(n []quorum.Node, _ []quorum.Facts) { n[1].Name = n[0].Name }, "twice"},
 		{"no backend", 3, quorum.Options{}, func(n []quorum.Node, _ []quorum.Facts) { n[2].Backend = nil }, "no backend"},
 		{"a server twice", 3, quorum.Options{}, func(_ []quorum.Node, f []quorum.Facts) { f[1].Server = f[2].Server }, "same server"},
-		{"a replica", 3, quorum.Options{}, func(_ []quorum.Node, f []quorum.Facts) { f[1].Replica = true }, "replica"},
+		{"a replica", 3, quorum.Options{}, func(_ []quorum.Node, f []quorum.Facts) { f[1].Replica = true }, "include b, which is unfit to be a node: it is a replica"},
 		{"a cluster", 3, quorum.Options{}, func(_ []quorum.Node, f []quorum.Facts) { f[0].Cluster = true }, "cluster"},
 		{"another configuration", 3, quorum.Options{}, func(_ []quorum.Node, f []quorum.Facts) { f[0].Config = "0" }, "other nodes or another MaxTTL"},
 		{"a TTL too long for a node", 3, quorum.Options{MaxTTL: 1000 * 24 * time.Hour}, nil, "keeps no more"},
