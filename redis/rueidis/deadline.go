@@ -41,15 +41,19 @@ func send(ctx context.Context, c rueidis.CoreClient, cmd rueidis.Completed) ruei
 // When that ends, they all get its error.
 //
 // The first copy may have reached the server. So if the second one fails, the first error stays,
-// which does not say that nothing was done.
+// which does not say that nothing was done. The exception is NOSCRIPT, for which the caller sends
+// the source: the first copy has got the same answer, unless the server lost its scripts just then.
 func repeatIfInterrupted(ctx context.Context, request func() rueidis.RedisResult) rueidis.RedisResult {
 	first := request()
 	err := first.NonRedisError()
-	if !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, context.Canceled) || driver.Late(ctx) != nil {
+	op, _ := errors.AsType[*net.OpError](err)
+	dialed := op != nil && op.Op == "dial"
+	interrupted := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) || dialed && op.Timeout()
+	if !interrupted || driver.Late(ctx) != nil {
 		return first
 	}
 	second := request()
-	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" {
+	if dialed {
 		return second // the first copy was not sent
 	}
 	err = second.Error()

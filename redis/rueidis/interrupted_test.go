@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"os"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -34,9 +35,10 @@ func (c *interruptedClient) Do(ctx context.Context, cmd rueidis.Completed) rueid
 func TestTheContextOfAnotherRequestFailsNoLock(t *testing.T) {
 	t.Parallel()
 	for name, interrupt := range map[string]func(func()) error{
-		"in the dial":       func(func()) error { return &net.OpError{Op: "dial", Err: context.Canceled} },
-		"before it is sent": func(func()) error { return context.DeadlineExceeded },
-		"after it is sent":  func(send func()) error { send(); return context.DeadlineExceeded },
+		"in the dial":            func(func()) error { return &net.OpError{Op: "dial", Err: context.Canceled} },
+		"at the dial's deadline": func(func()) error { return &net.OpError{Op: "dial", Err: os.ErrDeadlineExceeded} },
+		"before it is sent":      func(func()) error { return context.DeadlineExceeded },
+		"after it is sent":       func(send func()) error { send(); return context.DeadlineExceeded },
 	} {
 		t.Run(name, func(t *testing.T) {
 			shared := &interruptedClient{Client: connect(t, testserver.StartRedis(t, testserver.RedisOptions{}).Addr)}
