@@ -38,16 +38,21 @@ func (t *timing) noteLostSwap(sent time.Time) { t.policy.Swapped(time.Now(), pac
 
 // countThrottles returns the context for an attempt on Objects.
 func (b *backend) countThrottles(ctx context.Context, k *known) context.Context {
-	if b.throttled.Load() {
+	if b.isThrottled() {
 		if k.policy.Throttle(time.Now(), pace.Throttles, false); !k.policy.Throttled(time.Now()) {
-			b.throttled.Store(false) // this key has had more writes
+			b.throttled.Store(nil) // this key has had more writes
 		}
 	}
-	if k.policy.Throttled(time.Now()) {
+	if k.policy.Throttled(time.Now()) && pace.AffordsLoad(k.trip()) {
 		k.forget() // even the swap of an old record may use up the one write of a second
 	}
 	k.throttles.Store(0)
 	return throttle.Count(ctx, &k.throttles)
+}
+
+func (b *backend) isThrottled() bool {
+	last := b.throttled.Load()
+	return last != nil && time.Since(*last) < pace.StoreThrottledFor
 }
 
 // adviseBefore returns the requests of batch that may make an attempt now.
@@ -74,8 +79,11 @@ func (s *snapshot) beforeSwap(d decision, now storeTime) sentSwap {
 
 // adviseAfter returns batch, without the requests that stop or pause because their swap was lost.
 func (b *backend) adviseAfter(ctx context.Context, k *known, s sentSwap, won bool, err error, batch []*request) []*request {
-	if errors.Is(err, throttle.ErrFound) {
-		b.throttled.Store(true)
+	found, throttles := errors.Is(err, throttle.ErrFound), int(k.throttles.Load())
+	if found || throttles > 0 && b.isThrottled() {
+		b.throttled.Store(new(time.Now()))
+	}
+	if found {
 		for _, r := range batch {
 			k.putOff(r, time.Millisecond)
 		}
@@ -85,7 +93,7 @@ func (b *backend) adviseAfter(ctx context.Context, k *known, s sentSwap, won boo
 		return batch
 	}
 	k.noteRecord()
-	k.policy.Throttle(time.Now(), int(k.throttles.Load()), won)
+	k.policy.Throttle(time.Now(), throttles, won)
 	if s.Won, s.Rival = won, k.rival; won {
 		k.policy.Swapped(time.Now(), s.Swap)
 		if pace.ReadsAhead(time.Since(s.Sent), batch[0].holderTTL()) && len(k.line.Entries) > 0 && !b.relativeTimes {

@@ -121,7 +121,7 @@ type backend struct {
 	memory    memory
 	intervals pace.Intervals
 	format
-	throttled atomic.Bool // the store has found a limit on the writes of each key
+	throttled atomic.Pointer[time.Time] // when the store last showed a limit on the writes of each key; may be nil
 }
 
 // New returns a backend on s. It promises what t says. The rule gives Fencing, Fair,

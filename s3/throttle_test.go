@@ -58,7 +58,7 @@ type queue struct {
 	used    bool          // each has locked another key before
 }
 
-func (q queue) lock(t *testing.T, server http.Handler) *pawl.Lock {
+func (q queue) client(t *testing.T, server http.Handler) *pawl.Client {
 	t.Helper()
 	c, err := pawl.New(connect(t, server), &pawl.Options{TTL: q.ttl, Wait: time.Hour})
 	if err != nil {
@@ -66,11 +66,15 @@ func (q queue) lock(t *testing.T, server http.Handler) *pawl.Lock {
 	}
 	t.Cleanup(func() { c.Close() })
 	if q.used {
-		if err := c.Mutex("other").Do(t.Context(), func(context.Context, *pawl.Lease) error { return nil }); err != nil {
+		if err := c.Mutex("other").Do(t.Context(), work(0)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	return c.Mutex("k")
+	return c
+}
+
+func work(d time.Duration) func(context.Context, *pawl.Lease) error {
+	return func(context.Context, *pawl.Lease) error { time.Sleep(d); return nil }
 }
 
 // takeTurns lets one client hold the key for two minutes, while waiters come one after the other.
@@ -102,7 +106,7 @@ func (q queue) takeTurns(t *testing.T, server http.Handler) (order []int) {
 	}
 	locks := make([]*pawl.Lock, 1+q.waiters)
 	for i := range locks {
-		locks[i] = q.lock(t, server)
+		locks[i] = q.client(t, server).Mutex("k")
 	}
 	all.Go(func() { hold(0, locks[0], 2*time.Minute) })
 	time.Sleep(7 * time.Second)
@@ -200,6 +204,77 @@ func TestANewClientLearnsOfOneWriteASecondBeforeItJoins(t *testing.T) {
 		}
 		if state, err := holder.Inspect(t.Context(), "k", 9); err != nil || state.Waiting != 2 {
 			t.Errorf("got %d waiting and %v, want the 2 places of that TTL", state.Waiting, err)
+		}
+	})
+}
+
+func TestReadersKeepNoWriterOutAtOneWriteASecond(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var readers sync.WaitGroup
+		defer readers.Wait()
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+		defer cancel()
+		server, q := writeLimit{status: 429}.server(), queue{ttl: 30 * time.Second}
+		for range 3 {
+			lock := q.client(t, server).ReadLock("k")
+			readers.Go(func() {
+				for ; ctx.Err() == nil; time.Sleep(time.Second) {
+					lock.Do(ctx, work(5*time.Second))
+				}
+			})
+			time.Sleep(2 * time.Second)
+		}
+		time.Sleep(20 * time.Second)
+		if _, err := q.client(t, server).Mutex("k").Acquire(ctx); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// On a throttled key a client reads before each write, so a release takes two requests.
+func TestAnOutageDuringTheProbeThrottlesNoClientForLong(t *testing.T) {
+	for first, later := range map[int64]time.Duration{1: 0, 2: 15 * time.Minute} {
+		inVirtualTime(t, fmt.Sprint("from write ", first), func(t *testing.T) {
+			server, writes, requests := new(s3test.Server), new(atomic.Int64), new(atomic.Int64)
+			b := connect(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if requests.Add(1); r.Method == http.MethodPut && writes.Add(1) >= first && writes.Load() < first+3 {
+					s3test.Fail(w, 503, "SlowDown")
+				} else {
+					server.ServeHTTP(w, r)
+				}
+			}))
+			acquire(t, b, "other")
+			time.Sleep(later)
+			held := acquire(t, b, "k")
+			requests.Store(0)
+			if err := b.Release(t.Context(), held); err != nil || requests.Load() != 1 {
+				t.Errorf("got %v after %d requests, want one request", err, requests.Load())
+			}
+		})
+	}
+}
+
+func TestASlowAndBusyServerGetsNoReadBetweenTwoWrites(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server, slow := new(s3test.Server), false
+		var methods []string
+		b := connect(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if slow {
+				methods = append(methods, r.Method)
+				time.Sleep(900 * time.Millisecond)
+			}
+			if len(methods) == 1 {
+				s3test.Fail(w, 503, "SlowDown")
+			} else {
+				server.ServeHTTP(w, r)
+			}
+		}))
+		held := acquire(t, b, "k")
+		slow = true
+		ctx, cancel := context.WithTimeout(t.Context(), 7*time.Second)
+		defer cancel()
+		if err := b.Release(ctx, held); err != nil || !slices.Equal(methods, []string{"PUT", "PUT"}) {
+			t.Errorf("got %v after %v, want two writes", err, methods)
 		}
 	})
 }

@@ -39,12 +39,13 @@ type Probe struct {
 
 	// The rest is guarded by turn. It outlasts a call, because on a slow network no single attempt
 	// of a client may have time for all requests.
-	next step
-	name string
-	old  string // the ETag before our write
-	sent []byte // by our last write
-	bare bool   // our write has tried old without quotes
-	busy int    // how often the server was too busy for a write
+	next  step
+	name  string
+	old   string // the ETag before our write
+	sent  []byte // by our last write
+	bare  bool   // our write has tried old without quotes
+	busy  int    // how often the server was too busy for a write
+	wrote bool   // until then, a busy server shows no limit on one object
 }
 
 // A step makes one request, and returns the next step. After the last one it returns nil.
@@ -196,13 +197,14 @@ func (p *Probe) readAgain(ctx context.Context) (step, error) {
 // put writes a new content each time, so that no ETag comes back.
 func (p *Probe) put(ctx context.Context, old string) (string, error) {
 	p.sent = fmt.Appendf(nil, `%s,"write":%q}`, ProbeMark, crypto.Text())
-	sent := time.Now()
+	sent, before := time.Now(), p.busy
 	o, err := p.bucket.put(ctx, p.name, old, p.sent, func(context.Context) *storehttp.Answer {
 		p.busy++
 		return nil
 	})
-	if p.busy > 1 && time.Since(sent) > throttledWrite {
+	if p.wrote && p.busy > max(1, before) && time.Since(sent) > throttledWrite {
 		p.throttled.Store(true)
 	}
+	p.wrote = p.wrote || o.ETag != ""
 	return o.ETag, err
 }

@@ -27,6 +27,9 @@ const (
 	// after a broken connection, or if neither its context nor the server names a time.
 	maxTries = 10
 	fewTries = 4
+
+	// With time for fewer round trips, a request can't afford one for AfterBusy.
+	spareTrips = 10
 )
 
 // pauses come between the tries, and the last one repeats. The first three take just over a
@@ -60,8 +63,8 @@ type Request struct {
 	// Passing reports more answers after which the request is sent again. It may be nil.
 	Passing func(*Answer) bool
 
-	// AfterBusy is called after a 429 or 503, before the request is sent again. If it returns an
-	// answer, that is the result. It may be nil.
+	// AfterBusy is called after a 429 or 503, before the request is sent again, if there is time.
+	// If it returns an answer, that is the result. It may be nil.
 	AfterBusy func(context.Context) *Answer
 }
 
@@ -74,7 +77,10 @@ func (c *Client) Do(ctx context.Context, r Request) (*Answer, error) {
 	_, bounded := ctx.Deadline()
 	unsure := false
 	for tries := 1; ; tries++ {
+		held, _ := c.retryAfter.left(ctx)
+		sent := time.Now().Add(held)
 		a, broke, err := c.try(ctx, r, tries)
+		trip := time.Since(sent)
 		if err != nil && busy != nil && ctx.Err() != nil && !Busy(err) {
 			err = fmt.Errorf("%w: %w", busy, err) // that has used up the time
 		}
@@ -104,7 +110,7 @@ func (c *Client) Do(ctx context.Context, r Request) (*Answer, error) {
 		// The server may have written all the same, and a conflict may be with a copy that a proxy
 		// has sent. So from now on no error may say that nothing was done.
 		unsure = unsure || r.writes() && (broke || a.Status != http.StatusBadRequest)
-		if !broke && a.busy() && r.AfterBusy != nil {
+		if !broke && a.busy() && r.AfterBusy != nil && timeLeft(ctx) > spareTrips*trip {
 			if a := r.AfterBusy(ctx); a != nil {
 				return outcome(a, nil, unsure)
 			}

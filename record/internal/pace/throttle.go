@@ -11,6 +11,7 @@ import (
 // Therefore the queue of a throttled key has only as many places as the server can bear. The other
 // waiters only read, until there is a place or room for them. A waiter joins only after quietToJoin
 // without a write: by then a grant, a renewal or a release that was throttled has come again.
+// The first waiter does not wait for that, or readers that take turns would keep a writer out.
 const (
 	ttlPerClaim = 10 * time.Second // so most seconds are left for grants and releases
 	quietToJoin = 2 * time.Second
@@ -72,6 +73,12 @@ func (p *policy) Throttle(now time.Time, answers int, won bool) {
 	}
 }
 
+// StoreThrottledFor is how long all keys of a store count as throttled after the last such answer.
+const StoreThrottledFor = 15 * time.Minute
+
+// AffordsLoad reports whether a client whose load takes trip has time for one before each swap.
+func AffordsLoad(trip time.Duration) bool { return trip < writeTime/4 }
+
 // Throttled implements Policy.
 func (p *policy) Throttled(now time.Time) bool { return now.Before(p.throttle.until) }
 
@@ -90,7 +97,7 @@ func (t *throttle) advise(now time.Time, k Key, batch []Request) []Advice {
 			continue
 		}
 		var wait time.Duration
-		if !r.Stored || k.Holders == 0 || k.holderIsLate() {
+		if !r.Stored && r.Place > 1 || k.Holders == 0 || k.holderIsLate() {
 			wait = max(0, quietToJoin+2*k.Trip-now.Sub(t.latest.seen))
 		}
 		if r.Place > k.throttledPlaces(r.TTL) || !r.Deadline.IsZero() && r.Deadline.Sub(now) < wait+writeTime {

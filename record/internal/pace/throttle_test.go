@@ -47,7 +47,7 @@ func TestWhoWritesAThrottledKey(t *testing.T) {
 		return pace.Request{Kind: pace.Acquire, Queue: true, TTL: ttl, Place: place, Stored: stored}
 	}
 	now, late := time.Unix(1e9, 0), held(17*time.Second)
-	hurried, granted := waiter(1, false), waiter(3, false)
+	hurried, granted := waiter(2, false), waiter(3, false)
 	hurried.Deadline, granted.Room = now.Add(3*time.Second), true
 	waits, reads := pace.Advice{Wait: 1500 * ms}, pace.Advice{OnlyReads: true}
 	for name, c := range map[string]struct {
@@ -60,6 +60,7 @@ func TestWhoWritesAThrottledKey(t *testing.T) {
 		"a waiter with room":              {3, late, granted, pace.Advice{}},
 		"the second waiter":               {3, held(ttl), waiter(2, true), pace.Advice{}},
 		"the third waiter":                {3, held(ttl), waiter(3, true), reads},
+		"a new first waiter":              {3, held(ttl), waiter(1, false), pace.Advice{}},
 		"a new waiter":                    {3, held(ttl), waiter(2, false), waits},
 		"a new waiter without time":       {3, held(ttl), hurried, reads},
 		"behind a grant that is due":      {3, pace.Key{}, waiter(2, true), waits},
