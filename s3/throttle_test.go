@@ -278,3 +278,16 @@ func TestASlowAndBusyServerGetsNoReadBetweenTwoWrites(t *testing.T) {
 		}
 	})
 }
+
+func TestARenewalTakesTheNextWriteOfASecondAtOnce(t *testing.T) {
+	for _, retryAfter := range []string{"", "1"} {
+		inVirtualTime(t, retryAfter, func(t *testing.T) {
+			b := connect(t, writeLimit{status: 429, retryAfter: retryAfter, onlyLocks: true}.server())
+			held, written := acquire(t, b, "k"), time.Now()
+			time.Sleep(400 * time.Millisecond)
+			if _, err := b.Renew(t.Context(), held); err != nil || time.Since(written) > 1160*time.Millisecond {
+				t.Errorf("got %v, %v after the last write, want a renewal just after 1s", err, time.Since(written))
+			}
+		})
+	}
+}

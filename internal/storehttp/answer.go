@@ -62,6 +62,12 @@ func (a *Answer) busy() bool {
 	return a.Status == http.StatusTooManyRequests || a.Status == http.StatusServiceUnavailable
 }
 
+// limitsRate reports whether a may come from a limit on the requests in one second.
+func (a *Answer) limitsRate() bool {
+	d, _ := a.retryAfter()
+	return a.Status == http.StatusTooManyRequests && d <= time.Second
+}
+
 // failed reports whether the server, or a proxy, has given up on the way.
 func (a *Answer) failed() bool {
 	return a.Status >= 500 && a.Status != http.StatusNotImplemented && a.Status != http.StatusInsufficientStorage ||

@@ -36,6 +36,13 @@ const (
 // second, because some servers allow one write to an object in each second.
 var pauses = [...]time.Duration{50 * time.Millisecond, 200 * time.Millisecond, 760 * time.Millisecond, time.Second}
 
+// If a server takes one write a second, the client that asks first gets the next one. So a renewal
+// asks often, for just over a second. The read of AfterBusy slows it down if the whole server is busy.
+const (
+	eagerPause = 60 * time.Millisecond
+	eagerTries = 20
+)
+
 // A Client sends the requests of one backend.
 type Client struct {
 	http       http.Client
@@ -84,11 +91,14 @@ func (c *Client) Do(ctx context.Context, r Request) (*Answer, error) {
 		if err != nil && busy != nil && ctx.Err() != nil && !Busy(err) {
 			err = fmt.Errorf("%w: %w", busy, err) // that has used up the time
 		}
-		allowed := 1
+		checks := err == nil && a.busy() && r.AfterBusy != nil && timeLeft(ctx) > spareTrips*trip
+		allowed, pause := 1, pauses[min(tries, len(pauses))-1]
 		switch {
 		case broke:
 			allowed = fewTries
 		case err != nil:
+		case checks && a.limitsRate() && patienceOf(ctx).renews:
+			allowed, pause, busy = eagerTries, eagerPause, a
 		case a.busy(), a.failed(), r.Passing != nil && r.Passing(a):
 			if allowed = fewTries; a.busy() && c.retryAfter.note(a) || bounded {
 				allowed = maxTries
@@ -97,7 +107,6 @@ func (c *Client) Do(ctx context.Context, r Request) (*Answer, error) {
 				busy = a
 			}
 		}
-		pause := pauses[min(tries, len(pauses))-1]
 		if pause += rand.N(pause / 5); tries >= allowed || pause >= timeLeft(ctx) {
 			return outcome(a, err, unsure)
 		}
@@ -110,7 +119,7 @@ func (c *Client) Do(ctx context.Context, r Request) (*Answer, error) {
 		// The server may have written all the same, and a conflict may be with a copy that a proxy
 		// has sent. So from now on no error may say that nothing was done.
 		unsure = unsure || r.writes() && (broke || a.Status != http.StatusBadRequest)
-		if !broke && a.busy() && r.AfterBusy != nil && timeLeft(ctx) > spareTrips*trip {
+		if checks {
 			if a := r.AfterBusy(ctx); a != nil {
 				return outcome(a, nil, unsure)
 			}

@@ -13,6 +13,7 @@ import (
 type patience struct {
 	longest time.Duration // of one pause
 	urgent  bool          // no later request can make up for this one, so it tries again before its deadline
+	renews  bool
 }
 
 const (
@@ -43,7 +44,7 @@ type backend struct{ driver.Backend }
 
 // Acquire implements driver.Backend.
 func (b backend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, error) {
-	return b.Backend.Acquire(withPatience(ctx, patience{c.TTL / 3, !c.Queue || c.Downgrade}), c)
+	return b.Backend.Acquire(withPatience(ctx, patience{longest: c.TTL / 3, urgent: !c.Queue || c.Downgrade}), c)
 }
 
 // Wait implements driver.Backend.
@@ -53,17 +54,17 @@ func (b backend) Wait(ctx context.Context, c driver.Claim, h *driver.HeldError) 
 
 // Renew implements driver.Backend.
 func (b backend) Renew(ctx context.Context, c driver.Claim) (driver.Grant, error) {
-	return b.Backend.Renew(withPatience(ctx, patience{c.TTL / 10, true}), c)
+	return b.Backend.Renew(withPatience(ctx, patience{longest: c.TTL / 10, urgent: true, renews: true}), c)
 }
 
 // Release implements driver.Backend.
 func (b backend) Release(ctx context.Context, c driver.Claim) error {
-	return b.Backend.Release(withPatience(ctx, patience{usualPause, true}), c)
+	return b.Backend.Release(withPatience(ctx, patience{longest: usualPause, urgent: true}), c)
 }
 
 // Revoke implements driver.Backend.
 func (b backend) Revoke(ctx context.Context, key, id string, n driver.Notice) error {
-	return b.Backend.Revoke(withPatience(ctx, patience{usualPause, true}), key, id, n)
+	return b.Backend.Revoke(withPatience(ctx, patience{longest: usualPause, urgent: true}), key, id, n)
 }
 
 // Inspect implements driver.Backend.

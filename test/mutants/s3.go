@@ -28,6 +28,9 @@ func s3Mutants() []mutant {
 		{"throttle: waiters write as on any key", "record/internal/pace/rest.go", []change{{
 			"p.Throttled(now) || p.throttle.endangers(now, k)", "false"}},
 			suite{"s3", "TestWaitersLeaveAHolderItsWritesAtOneASecond"}},
+		{"throttle: a renewal pauses as long as a waiter", "internal/storehttp/patience.go", []change{{
+			"renews: true", "renews: false"}},
+			suite{"s3", "TestARenewalTakesTheNextWriteOfASecondAtOnce"}},
 		{"a new object of S3 is written without a condition", bucket, []change{{
 			`header.Set("If-None-Match", "*")`, ""}},
 			suite{"s3", "TestLocksWorkWithHarmlessHabitsOfServers"}},
