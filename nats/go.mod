@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/nats-io/nats.go v1.56.0
-	github.com/pawlock/pawl v0.0.0-20261228033837-5a0e44a0eb9a
+	github.com/pawlock/pawl v0.0.0-20261228073648-cec9c643e688
 )
 
 require (
