@@ -31,6 +31,27 @@ func s3Mutants() []mutant {
 		{"throttle: a renewal pauses as long as a waiter", "internal/storehttp/patience.go", []change{{
 			"renews: true", "renews: false"}},
 			suite{"s3", "TestARenewalTakesTheNextWriteOfASecondAtOnce"}},
+		{"throttle: the first waiter waits for a quiet key", "record/internal/pace/throttle.go", []change{{
+			"!r.Stored && r.Place > 1", "!r.Stored"}},
+			suite{"record/internal/pace", "TestWhoWritesAThrottledKey"}},
+		{"throttle: the queue has any length", "record/internal/pace/throttle.go", []change{{
+			"r.Place > k.throttledPlaces(r.TTL)", "false"}},
+			suite{"record/internal/pace", "TestWhoWritesAThrottledKey"}},
+		{"throttle: a late holder waits for a proof", "record/internal/pace/throttle.go", []change{{
+			"now.Sub(t.last) < countFor", "false"}},
+			suite{"record/internal/pace", "TestWhoWritesAThrottledKey"}},
+		{"throttle: quick writes don't end it", "record/internal/pace/throttle.go", []change{{
+			"writes < otherRecord", "false"}},
+			suite{"record/internal/pace", "TestWhatShowsThatAKeyIsThrottled"}},
+		{"throttle: a store counts as throttled for ever", "record/advice.go", []change{{
+			"time.Since(*last) < pace.StoreThrottledFor", "true"}},
+			suite{"s3", "TestAnOutageDuringTheProbeThrottlesNoClientForLong"}},
+		{"throttle: an outage at the first write counts", probe, []change{{
+			"if p.wrote &&", "if"}},
+			suite{"s3", "TestAnOutageDuringTheProbeThrottlesNoClientForLong"}},
+		{"throttle: a slow client reads between two writes", "internal/storehttp/client.go", []change{{
+			"spareTrips*trip", "0*trip"}},
+			suite{"s3", "TestASlowAndBusyServerGetsNoReadBetweenTwoWrites"}},
 		{"a new object of S3 is written without a condition", bucket, []change{{
 			`header.Set("If-None-Match", "*")`, ""}},
 			suite{"s3", "TestLocksWorkWithHarmlessHabitsOfServers"}},
