@@ -24,11 +24,14 @@ func TestMain(m *testing.M) { os.Exit(testserver.Run(m)) }
 // election takes. Clients are cut off and lose answers, and the history is compacted.
 // Still two clients never rely on the same unit at once, no two grants share a token, and
 // tokens rise in the order of the grants.
+//
+// It is not parallel. On a slow machine its short TTL makes the clients send many copies of each
+// request, and those would starve the other tests of this process.
 func TestNobodyOverlapsWhileMembersFail(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes 15 s")
 	}
-	t.Parallel()
+	testserver.Needs(t, testserver.Processor)
 	members := threeMembers(t, true)
 	store := connect(t, addrs(members)...)
 	var (

@@ -10,8 +10,8 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
+// It is not parallel: its many leases and the other tests of this process would starve each other.
 func TestRecipes(t *testing.T) {
-	t.Parallel()
 	testserver.Needs(t, testserver.Processor)
 	recipetest.Run(t, recipetest.Harness{
 		New: func(t *testing.T) func() driver.Backend {
