@@ -368,9 +368,16 @@ class Blocks(Stage):
         self.assertEqual(len(self.sent["release"]), 1)
 
     async def test_a_grant_that_meets_a_cancellation_is_given_back(self):
-        before = set(threading.enumerate())
+        before, waiting = set(threading.enumerate()), threading.Event()
+
+        def grant(_):
+            waiting.wait(HUNG)  # After an earlier answer, the task could end without ever waiting.
+            return 200, GRANT
+
+        self.answers["acquire"] = grant
         task = asyncio.create_task(self.client.once("k", 3600).__aenter__())
         await asyncio.sleep(0)
+        waiting.set()
         eventually(lambda: any(t.name == "pawl timers" for t in set(threading.enumerate()) - before))
         task.cancel()
         with self.assertRaises(asyncio.CancelledError):
