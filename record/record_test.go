@@ -77,6 +77,25 @@ func TestAClaimLastsForItsTTLIfTheClockIsKnownRoughly(t *testing.T) {
 	})
 }
 
+// The holder's own allowance for drift begins with its request. It does not cover the time since
+// the store's clock was read.
+func TestAClaimLastsForItsTTLIfTheStoresClockIsFast(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newServer()
+		a, b := record.New(s, traits), record.New(s, traits)
+		held := acquire(t, a, mutex("k", 12*time.Second))
+		time.Sleep(4 * time.Second)
+		s.setClock(40 * time.Millisecond) // 1 %
+		if _, err := a.Renew(t.Context(), held); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(12*time.Second - 1)
+		if _, err := b.Acquire(t.Context(), mutex("k", time.Minute)); !errors.Is(err, driver.ErrHeld) {
+			t.Errorf("before the end of the TTL: got %v, want ErrHeld", err)
+		}
+	})
+}
+
 // If somebody sets the store's clock forward, all claims end early, but only until they are
 // renewed.
 func TestARenewalLearnsThatTheClockWasSet(t *testing.T) {

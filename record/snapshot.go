@@ -24,7 +24,8 @@ type snapshot struct {
 
 const (
 	maxAge = 5 * time.Second  // after that a record is loaded again: somebody may have set the store's clock
-	drift  = 1000             // clocks differ by less than one part of this
+	drift  = 100              // our clock and the store's differ by at most one part of this
+	slew   = 1000             // the same for the two clocks of this machine, while it is awake
 	nap    = time.Millisecond // two readings of the clocks may be so far apart
 )
 
@@ -60,7 +61,7 @@ func (s *snapshot) fresh() bool {
 	now := time.Now()
 	awake := now.Sub(s.sent)
 	slept := now.Round(0).Sub(s.wall) - awake // or somebody has set the wall clock
-	return awake < maxAge && slept.Abs() <= nap+awake/drift
+	return awake < maxAge && slept.Abs() <= nap+awake/slew
 }
 
 func (s *snapshot) forget() { s.confirmed = time.Time{} }

@@ -117,7 +117,7 @@ func playDeath(t *testing.T, dice *rand.Rand, server, client func() errorOfClock
 				return
 			case !errors.Is(err, driver.ErrHeld):
 				t.Fatal(err)
-			case rival == watcher && left < -5*time.Millisecond: // a Keep is longer by the drift that record allows for
+			case rival == watcher && left < -50*time.Millisecond: // a Keep is longer by the drift that record allows for: 1 % of 5 s
 				t.Fatalf("a rival that has watched is refused %v after the end", -left)
 			}
 		}
