@@ -39,6 +39,9 @@ func (e *fakeEnsemble) serve(c net.Conn, number int32) {
 			if _, err := io.ReadFull(c, p); err != nil {
 				return
 			}
+			if string(p) == "conf" { // gets no answer. Read as a length, it would take 1.7 GB
+				continue
+			}
 			if string(p) != "ruok" {
 				p = make([]byte, binary.BigEndian.Uint32(p))
 				io.ReadFull(c, p)
