@@ -140,7 +140,8 @@ class ServerProcess {
         child.stderr.destroy();
         this.#input?.unref();
         if (!orphan && !this.#ended) child.unref();
-        resolve((this.#path = (JSON.parse(line[0]) as { socket: string }).socket));
+        const path = (this.#path = (JSON.parse(line[0]) as { socket: string }).socket);
+        resolve(orphan ? this.reaped.then(() => path) : path); // The worker must not end before it has reaped the shell.
       });
     }).catch((error: unknown) => {
       this.end();
