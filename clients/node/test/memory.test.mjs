@@ -1,5 +1,6 @@
 // What a MemoryClient can show. The program pawl must be in PATH.
 import assert from "node:assert/strict";
+import { getEventListeners } from "node:events";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 
@@ -62,8 +63,9 @@ testClient("a multi begins again after a loss in its wait, and tells of one in i
   const rival = await client.occupy("z");
   await assert.rejects(client.multi([client.once("k", 3_600_000), client.mutex("z")], { waitMs: 0 }).acquire(), LockHeldError);
   assert.equal(await lock.locked(), false);
-  const waiting = client.multi([client.mutex("z"), lock]).acquire();
-  while (!(await lock.locked())) await sleep(10);
+  const { signal } = new globalThis.AbortController();
+  const waiting = client.multi([client.mutex("z", { signal }), lock]).acquire();
+  while (!getEventListeners(signal, "abort").length) await sleep(10); // It waits for z, so it has read the grant of k.
   await client.lose("k");
   await rival.release();
   const held = await waiting;
