@@ -24,6 +24,9 @@ func Holder(h pawl.Holder) string {
 // InTheWay describes a lock for those who want it: it is held, or reserved for the first
 // in the queue, who may be stopped.
 func InTheWay(h pawl.Holder) string {
+	if h.Done {
+		return "held by " + Holder(h) + " (its job is done)"
+	}
 	if Holds(h) {
 		return "held by " + Holder(h)
 	}

@@ -27,7 +27,7 @@ func State(key string, state pawl.State, blocked string) []byte {
 	place := 0
 	for _, h := range state.Holders {
 		if h.Held {
-			add("%s is held by %s", plain.Quote(key), Holder(h))
+			add("%s is %s", plain.Quote(key), InTheWay(h))
 			if h.Foreign {
 				add("  it was written by another program than pawl")
 			}
