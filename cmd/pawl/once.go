@@ -36,7 +36,7 @@ moment early. Or use a --wait that is longer than the difference of the clocks.
 
 pawl once runs the command as pawl run does, and stops it when the lock is lost.`,
 		Example: `  pawl once --every 55m -E 0 hourly-bill -- ./bill.sh    # in the crontab of every machine: 0 * * * *
-  pawl once --every 24h --wait 1m report -- ./report.sh`,
+  pawl once --every 22h --wait 1m report -- ./report.sh`,
 		ValidArgsFunction: p.completeRun,
 		RunE:              func(cmd *cobra.Command, args []string) error { return p.run(cmd, &f, args) },
 	}
