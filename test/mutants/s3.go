@@ -37,6 +37,9 @@ func s3Mutants() []mutant {
 		{"throttle: the queue has any length", "record/internal/pace/throttle.go", []change{{
 			"r.Place > k.throttledPlaces(r.TTL)", "false"}},
 			suite{"record/internal/pace", "TestWhoWritesAThrottledKey"}},
+		{"throttle: a waiter that has missed a free place asks at the usual time", "record/internal/pace/throttle.go", []change{{
+			"a.ClaimWait = wait", "a.ClaimWait = 0"}},
+			suite{"record/internal/pace", "TestWhoWritesAThrottledKey"}},
 		{"throttle: a late holder waits for a proof", "record/internal/pace/throttle.go", []change{{
 			"now.Sub(t.last) < countFor", "false"}},
 			suite{"record/internal/pace", "TestWhoWritesAThrottledKey"}},

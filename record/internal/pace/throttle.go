@@ -100,9 +100,15 @@ func (t *throttle) advise(now time.Time, k Key, batch []Request) []Advice {
 		if !r.Stored && r.Place > 1 || k.Holders == 0 || k.holderIsLate() {
 			wait = max(0, quietToJoin+2*k.Trip-now.Sub(t.latest.seen))
 		}
-		if r.Place > k.throttledPlaces(r.TTL) || !r.Deadline.IsZero() && r.Deadline.Sub(now) < wait+writeTime {
+		switch {
+		case r.Place > k.throttledPlaces(r.TTL):
 			a.OnlyReads = true
-		} else {
+		case !r.Deadline.IsZero() && r.Deadline.Sub(now) < wait+writeTime:
+			a.OnlyReads = true
+			if !r.Stored && k.Holders > 0 {
+				a.ClaimWait = wait // after a third of the TTL it would meet the next renewals of the same claims
+			}
+		default:
 			a.Wait = wait
 		}
 	}

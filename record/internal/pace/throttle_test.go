@@ -62,7 +62,7 @@ func TestWhoWritesAThrottledKey(t *testing.T) {
 		"the third waiter":                {3, held(ttl), waiter(3, true), reads},
 		"a new first waiter":              {3, held(ttl), waiter(1, false), pace.Advice{}},
 		"a new waiter":                    {3, held(ttl), waiter(2, false), waits},
-		"a new waiter without time":       {3, held(ttl), hurried, reads},
+		"a new waiter without time":       {3, held(ttl), hurried, pace.Advice{OnlyReads: true, ClaimWait: waits.Wait}},
 		"behind a grant that is due":      {3, pace.Key{}, waiter(2, true), waits},
 		"one answer, and a late holder":   {1, late, waiter(1, true), waits},
 		"one answer, and a timely holder": {1, held(ttl), waiter(9, false), pace.Advice{}},
