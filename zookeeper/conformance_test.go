@@ -60,7 +60,7 @@ func connect(t testing.TB, addrs ...string) driver.Backend {
 
 func connectFor(t testing.TB, session time.Duration, addrs ...string) driver.Backend {
 	t.Helper()
-	b, err := zookeeper.New(addrs, &zookeeper.Options{Root: zookeeper.RootOf(t), SessionTimeout: session, TickTime: testserver.ZooKeeperTick, Dial: zookeeper.Dial})
+	b, err := zookeeper.New(addrs, &zookeeper.Options{Root: zookeeper.RootOf(t), SessionTimeout: session, TickTime: testserver.ZooKeeperTick, Dial: zookeeper.DialFor(t)})
 	if err != nil {
 		t.Fatal(err)
 	}

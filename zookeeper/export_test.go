@@ -6,6 +6,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -45,4 +46,21 @@ func RootOf(t testing.TB) string {
 // Dial is Options.Dial without the client's limit of a second, which a pause of the machine outlasts.
 func Dial(_ context.Context, network, address string) (net.Conn, error) {
 	return net.DialTimeout(network, address, time.Minute)
+}
+
+// DialFor is Dial until that fails after the end of t. A closed backend dials on while its claims
+// last, and by then another test may have the port.
+func DialFor(t testing.TB) func(context.Context, string, string) (net.Conn, error) {
+	var gone atomic.Bool
+	test := t.Context()
+	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		if gone.Load() {
+			return nil, net.ErrClosed
+		}
+		conn, err := Dial(ctx, network, address)
+		if err != nil && test.Err() != nil {
+			gone.Store(true)
+		}
+		return conn, err
+	}
 }
