@@ -56,6 +56,13 @@ type judge struct {
 
 const judgedUnits = 3
 
+// enough reports whether there were enough grants to judge by.
+func (j *judge) enough() bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return len(j.weights) >= 9
+}
+
 // hold locks the key once. Bad advice may cost the lock or its lease, and nothing else.
 func (j *judge) hold(c *pawl.Client, weight int, d time.Duration) {
 	j.mu.Lock()
@@ -111,13 +118,13 @@ func TestRandomAdviceBreaksNoPromise(t *testing.T) {
 					defer c.Close()
 					for range 3 {
 						all.Go(func() {
-							for range 5 {
+							for i := 0; i < 5 || i < 50 && !j.enough(); i++ {
 								j.hold(c, 1+roll(judgedUnits), time.Duration(roll(8000))*ms)
 							}
 						})
 					}
 				}
-				if all.Wait(); len(j.weights) < 9 {
+				if all.Wait(); !j.enough() {
 					t.Errorf("got %d grants, which are too few to judge by", len(j.weights))
 				}
 			})

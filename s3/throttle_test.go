@@ -56,15 +56,23 @@ type queue struct {
 	waiters int
 	gap     time.Duration // between their arrivals
 	used    bool          // each has locked another key before
+
+	through func(server http.Handler) http.Handler // if set, it is called for each client
 }
 
 func (q queue) client(t *testing.T, server http.Handler) *pawl.Client {
 	t.Helper()
+	if q.through != nil {
+		server = q.through(server)
+	}
 	c, err := pawl.New(connect(t, server), &pawl.Options{TTL: q.ttl, Wait: time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { c.Close() })
+	t.Cleanup(func() {
+		c.Close()
+		time.Sleep(time.Minute) // at one write a second, a withdrawal can outlast Close
+	})
 	if q.used {
 		if err := c.Mutex("other").Do(t.Context(), work(0)); err != nil {
 			t.Fatal(err)
@@ -155,16 +163,25 @@ func TestAShortQueueKeepsItsOrderAtOneWriteASecond(t *testing.T) {
 	}
 }
 
+// refuseEachThirdWrite refuses the next only after one has succeeded. A client that is refused three
+// times without a success takes the server for throttled.
+func refuseEachThirdWrite(server http.Handler) http.Handler {
+	var writes atomic.Int64
+	var refused atomic.Bool
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if writesLock(r) && writes.Add(1)%3 == 0 && !refused.Swap(true) {
+			s3test.Fail(w, 503, "SlowDown")
+			return
+		}
+		if server.ServeHTTP(w, r); writesLock(r) && w.(*httptest.ResponseRecorder).Code == http.StatusOK {
+			refused.Store(false)
+		}
+	})
+}
+
 func TestALongQueueKeepsItsOrderOnAServerThatIsSometimesBusy(t *testing.T) {
 	inVirtualTime(t, "each third write", func(t *testing.T) {
-		server, writes := new(s3test.Server), new(atomic.Int64)
-		order := queue{ttl: 30 * time.Second, waiters: 20, gap: 3 * time.Second}.takeTurns(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if writesLock(r) && writes.Add(1)%3 == 0 {
-				s3test.Fail(w, 503, "SlowDown")
-			} else {
-				server.ServeHTTP(w, r)
-			}
-		}))
+		order := queue{ttl: 30 * time.Second, waiters: 20, gap: 3 * time.Second, through: refuseEachThirdWrite}.takeTurns(t, new(s3test.Server))
 		if !slices.IsSorted(order) {
 			t.Errorf("got the order %v, want that of arrival", order)
 		}
