@@ -150,3 +150,29 @@ func TestTwoGrantsOfOneIDAreTwoHolds(t *testing.T) {
 		}
 	}
 }
+
+// Two of three nodes have a period. Its release has reached one of them, when a late copy of a
+// renewal comes to another process.
+func TestALateRenewalEndsNoPeriod(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		p, q := c.process(t, nil), c.process(t, nil)
+		c.servers[2].set(away)
+		claim := p.mutex("k")
+		claim.Persist = true
+		claim = p.take(claim)
+		time.Sleep(100 * ms)
+		c.servers[2].set(alive)
+		kept := claim
+		kept.Keep = ttl
+		q.lines[1].stall(100 * ms)
+		go q.Release(t.Context(), kept)
+		time.Sleep(20 * ms)
+		if _, err := p.Renew(t.Context(), claim); !errors.Is(err, driver.ErrLost) {
+			t.Errorf("the late renewal: got %v, want ErrLost", err)
+		}
+		time.Sleep(ttl / 2)
+		rival := c.process(t, nil)
+		rival.refuse(rival.mutex("k"))
+	})
+}

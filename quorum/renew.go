@@ -69,6 +69,9 @@ func (b *Backend) renew(ctx context.Context, op string, h *attempt, c driver.Cla
 	if op == "renew" {
 		floor = c.Floor
 	}
+	if c.Persist {
+		h.attempt.Share()
+	}
 	round, requests := h.attempt.Renew(floor, began)
 	h.mu.Unlock()
 	h.send(l, requests)

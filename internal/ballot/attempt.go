@@ -14,6 +14,7 @@ type Attempt struct {
 	token     uint64
 	impatient bool
 	resumed   bool   // and no renewal has shown yet that the values are right
+	shared    bool   // see Share
 	release   *Round // of Release, nil before
 }
 
@@ -201,6 +202,10 @@ func (a *Attempt) Impatient(now time.Duration) []Request {
 	return a.decide(now)
 }
 
+// Share says that another process may release the hold and keep the key for a period. A node that
+// has that release denies a renewal. So a denied renewal must leave the other nodes alone.
+func (a *Attempt) Share() { a.shared = true }
+
 // Abandon ends the attempt because nobody wants it any more.
 func (a *Attempt) Abandon(now time.Duration) []Request {
 	if a.phase == Ended {
@@ -325,6 +330,9 @@ func (a *Attempt) end(o Outcome, now time.Duration) []Request {
 // withdraw sends a release to each node that may have the attempt, and was not sent one
 // yet. A node that is still Asked gets its release after its answer.
 func (a *Attempt) withdraw(now time.Duration) []Request {
+	if a.shared && a.outcome == Lost && a.release == nil {
+		return nil
+	}
 	var requests []Request
 	for i := range a.seats {
 		s := &a.seats[i]

@@ -17,6 +17,8 @@ func travelMutants() []mutant {
 		}, everyFault("etcd")},
 		in("two backends of etcd share a first lease", "etcd/leases.go",
 			"f.id = drawLease()", "f.id = a.id", everyFault("etcd")),
+		in("a denied renewal of a quorum ends a period", "quorum/renew.go",
+			"if c.Persist {", "if false {", suite{"quorum", "TestALateRenewalEndsNoPeriod"}),
 		in("a refusal of ZooKeeper deletes any version", "zookeeper/remove.go",
 			"return b.remove(e.path, e.stat.Version)", "return b.remove(e.path, -1)", everyFault("zookeeper")),
 		in("Redis undoes a grant that was told", "redis/scripts/release.lua",
