@@ -23,7 +23,8 @@ import (
 var often = []string{"--ttl", "12", "--kill-after", "0.5"}
 
 // drains is a command that notes a TERM in the directory $1, and ends when that has the file done.
-const drains = `trap 'touch "$1/term"' TERM; touch "$1/ready"; until test -e "$1/done"; do sleep 0.1; done`
+// It sets its status itself, because that of the loop is 143 if the TERM has ended the last sleep.
+const drains = `trap 'touch "$1/term"' TERM; touch "$1/ready"; until test -e "$1/done"; do sleep 0.1; done; exit 0`
 
 func awaitFile(t *testing.T, dir, name string) {
 	t.Helper()
