@@ -21,10 +21,7 @@ import (
 // master, and the sentinels, who decide on that.
 func TestSentinel(t *testing.T) {
 	t.Parallel()
-	s := testserver.StartSentinel(t, testserver.SentinelOptions{Replicas: 1})
-	for _, watcher := range s.Sentinels { // a busy machine is no reason for a failover
-		watcher.Do("SENTINEL", "SET", s.Name, "down-after-milliseconds", "60000")
-	}
+	s := testserver.StartSentinel(t, testserver.SentinelOptions{Replicas: 1, Steady: true})
 	url := "redis+sentinel://" + strings.Join(s.Addrs(), ",") + "/" + s.Name
 	r := examine(t, url)
 	expect(t, r, "REDIS-FAILOVER", doctor.Pass)
@@ -77,9 +74,9 @@ func TestAServerInPlaceOfASentinel(t *testing.T) {
 
 func TestCluster(t *testing.T) {
 	t.Parallel()
-	c := testserver.StartCluster(t, testserver.ClusterOptions{Replicas: 1})
-	for _, n := range c.Nodes { // a busy machine is no reason for a failover
-		n.Do("CONFIG", "SET", "cluster-node-timeout", "60000")
+	c := testserver.StartCluster(t, testserver.ClusterOptions{Replicas: 1, Steady: true})
+	for _, n := range c.Nodes { // until it has heard from a replica, a node takes it for a master
+		polltest.Until(t, "the node knows the replicas", func() bool { return strings.Count(n.Do("CLUSTER", "NODES").(string), "slave") == 3 })
 	}
 	url := "redis+cluster://" + c.Nodes[0].Addr
 	r := soon(t, url, "PROBE", doctor.Pass, probing)

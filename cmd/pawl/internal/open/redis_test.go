@@ -75,7 +75,7 @@ func TestSentinels(t *testing.T) {
 	t.Parallel()
 	certs := testserver.NewCertificates(t)
 	s := testserver.StartSentinel(t, testserver.SentinelOptions{
-		Replicas: 1, Sentinels: 1,
+		Replicas: 1, Sentinels: 1, Steady: true,
 		Server: testserver.RedisOptions{TLS: certs, Args: []string{
 			"--user", "locker", "on", ">p1", "~*", "&*", "+@all", "--user", "default", "on", "nopass", "~*", "&*", "+@all"}},
 		Auth: []string{"user watcher on >p2 +@all ~* &*", "user default on nopass +@all ~* &*"},
