@@ -543,6 +543,8 @@ func TestMessagesThatNobodyReads(t *testing.T) {
 			t.Fatal(err)
 		}
 		_ = r.Close()
+		// A child of another test has a copy of r between its fork and its exec.
+		polltest.Until(t, "a pipe without a reader", func() bool { _, err := w.WriteString("x"); return errors.Is(err, syscall.EPIPE) })
 		cmd := exec.Command("pawl", test.args...)
 		cmd.Env = append(os.Environ(), "PAWL_URL="+url)
 		cmd.Stdout, cmd.Stderr = w, w

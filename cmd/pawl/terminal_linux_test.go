@@ -112,6 +112,7 @@ func TestInterruptIsSeenOnceAndByTheScriptAround(t *testing.T) {
 	if ws := c.wait(); ws.Signal() != syscall.SIGINT {
 		t.Errorf("got wait status %#x of the script, want death by INT", ws)
 	}
+	c.see("INT") // the screen may lag behind the end of the script
 	if got := strings.Count(c.screen.String(), "INT"); got != 1 {
 		t.Errorf("the command saw INT %d times, want 1", got)
 	}
