@@ -157,11 +157,7 @@ func TestALateRenewalEndsNoPeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		p, q := c.process(t, nil), c.process(t, nil)
-		c.servers[2].set(away)
-		claim := p.mutex("k")
-		claim.Persist = true
-		claim = p.take(claim)
-		time.Sleep(100 * ms)
+		claim := takeOnTwo(c, p)
 		c.servers[2].set(alive)
 		kept := claim
 		kept.Keep = ttl
@@ -173,6 +169,74 @@ func TestALateRenewalEndsNoPeriod(t *testing.T) {
 		}
 		time.Sleep(ttl / 2)
 		rival := c.process(t, nil)
+		rival.refuse(rival.mutex("k"))
+	})
+}
+
+// takeOnTwo takes a claim with Persist while the third of three nodes is away.
+func takeOnTwo(c *cluster, p *process) driver.Claim {
+	c.servers[2].set(away)
+	claim := p.mutex("k")
+	claim.Persist = true
+	claim = p.take(claim)
+	time.Sleep(100 * ms)
+	return claim
+}
+
+func TestAReleaseAfterADeniedRenewalFreesTheKey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		p, q, rival := c.process(t, nil), c.process(t, nil), c.process(t, nil)
+		claim := takeOnTwo(c, p)
+		c.servers[1].breakRelease.Store(true)
+		_ = q.Release(t.Context(), claim) // it reaches one node
+		q.Close()
+		c.servers[1].breakRelease.Store(false)
+		if _, err := p.Renew(t.Context(), claim); !errors.Is(err, driver.ErrLost) {
+			t.Errorf("Renew: got %v, want ErrLost", err)
+		}
+		if err := p.Release(t.Context(), claim); !errors.Is(err, driver.ErrLost) {
+			t.Errorf("Release: got %v, want ErrLost", err)
+		}
+		time.Sleep(100 * ms)
+		rival.take(rival.mutex("k"))
+	})
+}
+
+func TestAHolderThatHearsOfAForceFreesTheOtherNodes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		p, rival := c.process(t, nil), c.process(t, nil)
+		claim := takeOnTwo(c, p)
+		c.servers[1].refuseRevoke.Store(true)
+		if err := rival.Revoke(t.Context(), "k", claim.ID, driver.Notice{Force: true}); err == nil {
+			t.Error("a force that reaches one node: got nil, want an error")
+		}
+		if _, err := p.Renew(t.Context(), claim); !errors.Is(err, driver.ErrLost) {
+			t.Errorf("Renew: got %v, want ErrLost", err)
+		}
+		time.Sleep(100 * ms)
+		rival.take(rival.mutex("k"))
+	})
+}
+
+func TestAKeepBeyondTheTTLNeedsAMajority(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		p, rival := c.process(t, nil), c.process(t, nil)
+		claim := takeOnTwo(c, p)
+		c.servers[2].set(alive)
+		c.servers[1].breakRelease.Store(true)
+		claim.Keep = 3 * ttl
+		if err := p.Release(t.Context(), claim); err == nil || errors.Is(err, driver.ErrLost) || errors.Is(err, driver.ErrRefused) {
+			t.Errorf("a release that reaches one node: got %v, want an unknown outcome", err)
+		}
+		c.servers[1].breakRelease.Store(false)
+		if err := p.Release(t.Context(), claim); err != nil {
+			t.Errorf("the second release: got %v, want nil", err)
+		}
+		p.Close()
+		time.Sleep(2 * ttl)
 		rival.refuse(rival.mutex("k"))
 	})
 }

@@ -16,10 +16,14 @@ import (
 func (b *Backend) Release(ctx context.Context, c driver.Claim) error {
 	e, end, ended := b.book.findGrant(c)
 	if ended {
-		if end.lost != nil && c.Grant.Token != 0 {
-			return end.lost
+		if end.lost == nil || c.Grant.Token == 0 {
+			return nil
 		}
-		return nil
+		// A denied renewal leaves such a claim on the other nodes: see ballot.Attempt.Share.
+		if h, _ := b.resume(c); h != nil && c.Persist {
+			_ = b.release(ctx, h, c) // a node that fails is asked again in the background
+		}
+		return end.lost
 	}
 	if e != nil {
 		// An Acquire that is under way is let end: what it may bring has to go too.
@@ -69,6 +73,7 @@ func (b *Backend) release(ctx context.Context, h *attempt, c driver.Claim) error
 	h.send(l, requests)
 	settled := func() bool { return round.Result() != ballot.Pending }
 	enough := func() bool { return settled() || h.attempt.Left() <= len(b.seats)-b.majority() }
+	kept := func() bool { return h.kept <= h.valid || h.attempt.Kept() }
 	if err := h.wait(ctx, b.timeout(h.ttl())+lateSlack, enough); err == nil {
 		took := b.now() - began
 		patience := max(took, minPause)
@@ -83,6 +88,7 @@ func (b *Backend) release(ctx context.Context, h *attempt, c driver.Claim) error
 		// A majority may be nodes that never had it, because they are down; each
 		// of the others is then needed by whoever comes next.
 		_ = h.wait(ctx, b.timeout(h.ttl()), h.free)
+		_ = h.wait(ctx, b.timeout(h.ttl()), kept)
 		// The rest are given half as long again, so that whoever comes next finds
 		// the key free at all nodes, and none of them is waited for.
 		_ = h.wait(ctx, took/2, func() bool { return !round.Open() })
@@ -90,11 +96,15 @@ func (b *Backend) release(ctx context.Context, h *attempt, c driver.Claim) error
 
 	h.mu.Lock()
 	result, votes := round.Result(), append([]ballot.Verdict(nil), round.Votes()...)
+	unkept := !kept()
 	h.mu.Unlock()
 	// A force may have reached a majority, and not yet the node that has confirmed. If one node
 	// tells of a force, only a majority of confirmations proves that the hold has lasted.
 	if result == ballot.Carried && confirmed(votes) < b.majority() && h.lost().Reason == driver.Forced {
 		result = ballot.Denied
+	}
+	if result == ballot.Carried && unkept {
+		result = ballot.Failed
 	}
 	h.tell("release", resultWords(result), votes, 1, b.now()-began)
 	switch {

@@ -92,7 +92,12 @@ func (b *Backend) renew(ctx context.Context, op string, h *attempt, c driver.Cla
 	case ballot.Denied:
 		lost := h.lost()
 		b.book.end(c.ID, ending{lost, h.number})
-		h.feed(l, (*ballot.Attempt).Abandon) // release the votes that a minority still has
+		switch {
+		case !c.Persist:
+			h.feed(l, (*ballot.Attempt).Abandon) // release the votes that a minority still has
+		case lost.Reason == driver.Forced:
+			h.feed(l, (*ballot.Attempt).Forced)
+		}
 		return driver.Grant{}, lost
 	}
 	if err != nil && ctx.Err() != nil {

@@ -27,6 +27,7 @@ type seat struct {
 	asked   bool    // to confirm
 	freeing bool    // a release was sent, or is due
 	pending bool    // and not answered once
+	freed   bool    // it had the hold, and has confirmed the release
 	renew   Request // to be sent once it has granted, if Round is set
 }
 
@@ -205,6 +206,13 @@ func (a *Attempt) Impatient(now time.Duration) []Request {
 // Share says that another process may release the hold and keep the key for a period. A node that
 // has that release denies a renewal. So a denied renewal must leave the other nodes alone.
 func (a *Attempt) Share() { a.shared = true }
+
+// Forced ends a hold that a node has lost by force. A force also ends a period, so it
+// releases the other nodes in spite of [Attempt.Share].
+func (a *Attempt) Forced(now time.Duration) []Request {
+	a.shared = false
+	return a.end(Lost, now)
+}
 
 // Abandon ends the attempt because nobody wants it any more.
 func (a *Attempt) Abandon(now time.Duration) []Request {

@@ -191,6 +191,7 @@ func (a *Attempt) Released(node int, ans Answer) {
 		if s.state != Ours && vote == Yes {
 			vote = Unknown
 		}
+		s.freed = s.freed || vote == Yes
 		if s.state != Asked {
 			s.state = Never
 		}
@@ -198,6 +199,20 @@ func (a *Attempt) Released(node int, ans Answer) {
 	if a.release != nil && a.release.votes[node] == Silent {
 		a.release.votes[node] = vote
 	}
+}
+
+// Kept reports whether a release has reached enough nodes to keep the key beyond its TTL: a
+// majority has confirmed it, or no node with the hold is left to ask.
+func (a *Attempt) Kept() bool {
+	var freed, left int
+	for i := range a.seats {
+		if s := &a.seats[i]; s.freed {
+			freed++
+		} else if s.state == Ours {
+			left++
+		}
+	}
+	return freed >= Majority(len(a.seats)) || left == 0
 }
 
 // Expire tells the attempt that whatever it had at a node has ended by itself.
