@@ -110,9 +110,14 @@ func (h *Handler) release(ctx context.Context, u user, in releaseIn) answer {
 		return h.storeFailed("release", of.Key, err, "")
 	}
 	c := of.Claim()
+	if outdated, err := h.outdated(c); outdated {
+		return h.lost("release", c, handle.Outdated(), "Nothing was released: use the newer handle")
+	} else if err != nil {
+		return h.storeFailed("release", c.Key, err, notSent)
+	}
 	if !in.Retry {
 		if c.Keep, err = h.rest(context.WithoutCancel(ctx), of); err != nil {
-			return h.storeFailed("release", c.Key, err, "The release was not sent, so nothing was done. Try again")
+			return h.storeFailed("release", c.Key, err, notSent)
 		}
 	}
 	values := context.Background()
@@ -132,6 +137,23 @@ func (h *Handler) release(ctx context.Context, u user, in releaseIn) answer {
 	}
 	h.noteRelease(u, c)
 	return answer{http.StatusOK, struct{}{}}
+}
+
+const notSent = "The release was not sent, so nothing was done. Try again"
+
+// outdated reports whether c is from before a downgrade. Then another process holds the claim.
+// The store says so only to a renewal.
+func (h *Handler) outdated(c driver.Claim) (bool, error) {
+	if c.Weight == 1 || c.Grant.Token == 0 || !h.traits.Downgrade {
+		return false, nil
+	}
+	grant, err := request(context.Background(), h, attemptTimeout, func(ctx context.Context) (driver.Grant, error) {
+		return h.backend.Renew(ctx, c)
+	})
+	if errors.Is(err, driver.ErrLost) {
+		return false, nil // the release tells of that
+	}
+	return grant.Units != 0, err
 }
 
 // notForced reports whether err says that a claim has ended, and that nobody forced it.

@@ -31,6 +31,7 @@ func TestARequestFromBeforeADowngradeGetsNoWriter(t *testing.T) {
 		}
 		want(t, 410, h, "POST", "/v1/renew", object{"handle": handle})
 		want(t, 410, h, "POST", "/v1/acquire", acquire)
+		want(t, 410, h, "POST", "/v1/release", object{"handle": handle})
 		if err := lease.Renew(t.Context()); err != nil {
 			t.Error(err)
 		}
