@@ -17,8 +17,12 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
+// On a busy machine the many clients of this test starve each other, and the tests beside them.
 func TestConformance(t *testing.T) {
-	releases(t, func(t *testing.T, current bool) { testConformance(t, testserver.EtcdOptions{Current: current}) })
+	releases(t, func(t *testing.T, current bool) {
+		testserver.Needs(t, testserver.Machine)
+		testConformance(t, testserver.EtcdOptions{Current: current})
+	})
 }
 
 // releases runs a test on the etcd of Debian, an old one, and on the current one.

@@ -25,13 +25,13 @@ func TestMain(m *testing.M) { os.Exit(testserver.Run(m)) }
 // Still two clients never rely on the same unit at once, no two grants share a token, and
 // tokens rise in the order of the grants.
 //
-// It is not parallel. On a slow machine its short TTL makes the clients send many copies of each
-// request, and those would starve the other tests of this process.
+// On a busy machine its short TTL makes the clients send so many copies of each request that
+// none is answered in time.
 func TestNobodyOverlapsWhileMembersFail(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes 15 s")
 	}
-	testserver.Needs(t, testserver.Processor)
+	testserver.Needs(t, testserver.Machine)
 	members := threeMembers(t, true)
 	store := connect(t, addrs(members)...)
 	var (
