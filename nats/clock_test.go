@@ -94,7 +94,7 @@ func TestAClockSetForwardMakesNoSecondHolder(t *testing.T) {
 	var server clock
 	addr := testserver.StartNATS(t, 1)[0].Addr
 	connect := func() driver.Backend {
-		nc, err := natsgo.Connect(addr, natsgo.SetCustomDialer(&server))
+		nc, err := natsgo.Connect(addr, natsgo.SetCustomDialer(&server), natsgo.Timeout(noHurry))
 		if err != nil {
 			t.Fatal(err)
 		}

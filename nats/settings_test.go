@@ -36,12 +36,14 @@ func configured(t *testing.T, config string) string {
 	return testserver.StartNATS(t, 1, "-c", path)[0].Addr
 }
 
+// By default a server hangs up on a client that has not logged in after 2 s, even with no_auth_user.
+
 func permissions(p string) string {
-	return "no_auth_user: u\nauthorization { users: [{user: u, password: p, permissions: {" + p + "}}] }"
+	return "no_auth_user: u\nauthorization { timeout: 60, users: [{user: u, password: p, permissions: {" + p + "}}] }"
 }
 
 func account(limits string) string {
-	return "no_auth_user: u\naccounts { A { jetstream {" + limits + "}, users: [{user: u, password: p}] } }"
+	return "no_auth_user: u\nauthorization { timeout: 60 }\naccounts { A { jetstream {" + limits + "}, users: [{user: u, password: p}] } }"
 }
 
 var leastRights = permissions(`subscribe: ["_INBOX.>", "pawl.wake.*"], publish: ["$KV.pawl.*", "pawl.wake.*",
@@ -278,7 +280,7 @@ func TestAMissingRightIsNamed(t *testing.T) {
 
 func TestAWrongPasswordIsARefusalForGood(t *testing.T) {
 	t.Parallel()
-	b, err := storeurl.Open("nats://u:wrong@"+configured(t, "authorization { user: u, password: p }"), nats.Opener())
+	b, err := storeurl.Open("nats://u:wrong@"+configured(t, "authorization { user: u, password: p, timeout: 60 }"), nats.Opener())
 	must(t, err)
 	defer b.Close()
 	storetest.Refused(t, b, fs.ErrPermission, "password")
