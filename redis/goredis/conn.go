@@ -16,7 +16,7 @@ import (
 func (n *node) Pin(ctx context.Context, key string) (redis.Conn, error) {
 	switch {
 	case n.single != nil:
-		return &conn{node: n, key: key, rdb: n.single.Conn()}, nil
+		return &conn{node: n, key: key, rdb: connOf(n.single)}, nil
 	case n.cluster == nil:
 		return nil, unsupported(n.rdb)
 	}
@@ -24,7 +24,16 @@ func (n *node) Pin(ctx context.Context, key string) (redis.Conn, error) {
 	if err != nil {
 		return nil, n.sent(err)
 	}
-	return &conn{node: n, key: key, rdb: master.Conn()}, nil
+	return &conn{node: n, key: key, rdb: connOf(master)}, nil
+}
+
+// connOf is server.Conn with a copy of the options. A Conn of go-redis writes to its options when
+// it logs in, and does not share the mutex with which its client guards them.
+func connOf(server single) *goredis.Conn {
+	o := server.Options()
+	client := server.WithTimeout(o.ReadTimeout)
+	client.Options().WriteTimeout = o.WriteTimeout
+	return client.Conn()
 }
 
 // A conn is one connection, taken from the pool with the first command.
@@ -55,7 +64,7 @@ func (c *conn) eval(ctx context.Context, cmd *goredis.Cmd) (any, error) {
 	if failure.ReadOnly(err) {
 		err = c.node.findMaster(err, func() error {
 			c.rdb.Close()
-			c.rdb, cmd = c.node.single.Conn(), goredis.NewCmd(ctx, cmd.Args()...)
+			c.rdb, cmd = connOf(c.node.single), goredis.NewCmd(ctx, cmd.Args()...)
 			return c.do(ctx, send)
 		})
 	}
