@@ -140,6 +140,10 @@ func (j *Job) Run(h *Locks, signals <-chan os.Signal) error {
 		j.release()
 		return &ExitError{proc.Death(sig)}
 	}
+	typed := !j.NewGroup && proc.Terminal()
+	if typed {
+		j.children = proc.CatchChildren() // before the command starts, which may stop at once
+	}
 	restore := proc.SaveTerminal()
 	tree, err := proc.Start(j.Service.Prepare(proc.Command{Path: j.Path, Args: j.Argv, Env: j.Env, NewGroup: j.NewGroup}))
 	if err != nil {
@@ -149,9 +153,9 @@ func (j *Job) Run(h *Locks, signals <-chan os.Signal) error {
 	j.tree = tree
 	j.Service.Started()
 	j.Events.tell(event{Event: "started", PID: tree.PID(), Fence: h.first().Token().Number})
-	relay := proc.Relay{Tree: tree, Typed: !j.NewGroup && proc.Terminal()}
+	relay := proc.Relay{Tree: tree, Typed: typed}
 	j.pass = relay.Pass
-	err = j.attend(relay.Typed)
+	err = j.attend(typed)
 	if exit, ended := tree.Ended(); ended && exit.Signal != 0 {
 		restore() // the command may not have done it
 	}
@@ -165,9 +169,6 @@ func (j *Job) attend(typed bool) error {
 	runtime := newAlarm(j.MaxRuntime)
 	defer runtime.Stop()
 	j.overtime = runtime.C
-	if typed {
-		j.children = proc.CatchChildren()
-	}
 	watch := time.NewTimer(0)
 	defer watch.Stop()
 	lost := lease.Context(context.Background()).Done()
