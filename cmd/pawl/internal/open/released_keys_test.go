@@ -73,7 +73,7 @@ func measuredStore(b *testing.B, store string) (url string, size func() int64) {
 	case "nats":
 		url = "nats://" + testserver.StartNATS(b, 1)[0].Addr
 		return url, func() int64 {
-			conn := sure(nats.Connect(url))
+			conn := sure(nats.Connect(url, nats.Timeout(time.Minute)))
 			defer conn.Close()
 			return int64(sure(sure(jetstream.New(conn)).Stream(b.Context(), "KV_pawl")).CachedInfo().State.Bytes)
 		}
