@@ -59,7 +59,7 @@ func list(t *testing.T, rdb goredis.UniversalClient, key string) []string {
 // In a cluster the mark is where the key is that has the name of the resource, with
 // or without a hash tag.
 func TestAResourceOfAClusterIsWhereItsKeyIs(t *testing.T) {
-	cluster := testserver.StartCluster(t, testserver.ClusterOptions{})
+	cluster := testserver.StartCluster(t, testserver.ClusterOptions{Steady: true})
 	rdb := goredis.NewClusterClient(&goredis.ClusterOptions{Addrs: cluster.Addrs(), ContextTimeoutEnabled: true, ReadTimeout: time.Minute})
 	t.Cleanup(func() { rdb.Close() })
 	guard := fenceredis.New(adapter.NewNode(rdb))
