@@ -58,6 +58,7 @@ with the name LOCK, and a line with the token of each lock. If one lock is lost,
 			if err != nil {
 				return err
 			}
+			proc.CatchPipe()
 			h, err := p.acquire(s, r, proc.Catch())
 			if err != nil {
 				_ = s.Close()

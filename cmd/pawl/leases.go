@@ -33,7 +33,6 @@ type request struct {
 // acquire gets the locks that r asks for, or returns a *failure. A stop signal ends the
 // waiting, and then the process ends by that signal.
 func (p *program) acquire(s *store, r request, signals <-chan os.Signal) (*leases, error) {
-	proc.CatchPipe()
 	if err := r.kept(s); err != nil {
 		return nil, err
 	}

@@ -142,6 +142,7 @@ func (p *program) run(cmd *cobra.Command, f *runFlags, args []string) error {
 		r.Options.Observer = metrics.Observer(r.Options.Observer)
 		defer p.writeMetrics(f.metricsFile, key, metrics)
 	}
+	proc.CatchPipe()
 	signals := proc.Catch(append(f.forwarded, job.Service.Signals()...)...)
 	h, err := acquire(s, r, signals)
 	if err != nil {

@@ -11,7 +11,6 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
-	"github.com/pawlock/pawl/cmd/pawl/internal/proc"
 )
 
 // A step is a command that pawl run --handle-file runs under a lock that is already held.
@@ -61,7 +60,6 @@ func (p *program) beginStep(cmd *cobra.Command, f *runFlags, r request) (*step, 
 
 // resumeStep renews the locks of st, and goes on renewing them until this process ends.
 func (p *program) resumeStep(s *store, r request, st *step) (*leases, error) {
-	proc.CatchPipe()
 	if err := r.kept(s); err != nil {
 		return nil, err
 	}
