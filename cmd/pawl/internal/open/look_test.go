@@ -16,7 +16,7 @@ import (
 func TestALookTellsWhatIsWrongWithTheURL(t *testing.T) {
 	t.Parallel()
 	certs := testserver.NewCertificates(t)
-	plain := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--maxclients", "10"}})
+	plain := testserver.StartRedis(t, testserver.RedisOptions{})
 	secure := testserver.StartRedis(t, testserver.RedisOptions{TLS: certs, AnyClient: true})
 	etcd := testserver.SharedEtcd(t, false)
 	secureEtcd := testserver.StartEtcd(t, testserver.EtcdOptions{TLS: certs})[0]
@@ -53,8 +53,9 @@ func TestALookTellsWhatIsWrongWithTheURL(t *testing.T) {
 			t.Errorf("%s: got %v, want %q", url, err, want)
 		}
 	}
-	for range 10 {
-		plain.Client()
+	// This client stays. Those of the looks may leave at any time.
+	if _, err := plain.Client().Do(t.Context(), "CONFIG", "SET", "maxclients", "1"); err != nil {
+		t.Fatal(err)
 	}
 	if err := look("redis://"+plain.Addr, time.Minute); !errors.Is(err, driver.ErrRefused) || !strings.Contains(err.Error(), "maxclients") {
 		t.Errorf("a server with as many clients as it takes: got %v, want an error that names maxclients", err)
