@@ -240,3 +240,20 @@ func TestAKeepBeyondTheTTLNeedsAMajority(t *testing.T) {
 		rival.refuse(rival.mutex("k"))
 	})
 }
+
+// An acquire returns at a majority, so its handle does not say whether the slowest node has the claim.
+func TestAnotherProcessReleasesAPeriodWhileANodeIsAway(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		p, q := c.process(t, nil), c.process(t, nil)
+		p.lines[2].stall(20 * ms)
+		claim := p.take(p.mutex("k"))
+		time.Sleep(100 * ms)
+		c.servers[0].set(away)
+		claim.Keep = ttl / 2
+		if err := q.Release(t.Context(), claim); err != nil {
+			t.Errorf("got %v, want nil", err)
+		}
+		q.refuse(q.mutex("k"))
+	})
+}

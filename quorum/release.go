@@ -21,7 +21,7 @@ func (b *Backend) Release(ctx context.Context, c driver.Claim) error {
 		}
 		// A denied renewal leaves such a claim on the other nodes: see ballot.Attempt.Share.
 		if h, _ := b.resume(c); h != nil && c.Persist {
-			_ = b.release(ctx, h, c) // a node that fails is asked again in the background
+			b.sendRelease(ctx, h, c)
 		}
 		return end.lost
 	}
@@ -59,21 +59,12 @@ func (b *Backend) Release(ctx context.Context, c driver.Claim) error {
 
 // release ends h at the nodes.
 func (b *Backend) release(ctx context.Context, h *attempt, c driver.Claim) error {
-	l := b.newCall(ctx, h.ttl())
 	began := b.now()
-	h.mu.Lock()
-	if c.Keep > 0 && h.kept == 0 {
-		h.claim.Keep, h.kept = c.Keep, began+c.Keep
-		h.until = max(h.until, h.kept)
-	}
-	expired := h.valid > 0 && began >= h.valid
-	round, requests := h.attempt.Release(began)
-	h.wake()
-	h.mu.Unlock()
-	h.send(l, requests)
+	round, expired := b.sendRelease(ctx, h, c)
 	settled := func() bool { return round.Result() != ballot.Pending }
 	enough := func() bool { return settled() || h.attempt.Left() <= len(b.seats)-b.majority() }
-	kept := func() bool { return h.kept <= h.valid || h.attempt.Kept() }
+	// Only a period is released with a Keep by a process that has not renewed it, and its TTL covers it.
+	kept := func() bool { return h.valid == 0 || h.kept <= h.valid || h.attempt.Kept() }
 	if err := h.wait(ctx, b.timeout(h.ttl())+lateSlack, enough); err == nil {
 		took := b.now() - began
 		patience := max(took, minPause)
@@ -119,6 +110,23 @@ func (b *Backend) release(ctx context.Context, h *attempt, c driver.Claim) error
 		return errors.Join(context.Cause(ctx), h.noMajority("release", "too few answered in time", votes))
 	}
 	return h.noMajority("release", "too few answered", votes)
+}
+
+// sendRelease begins the release of h, and reports whether its TTL was over by then.
+func (b *Backend) sendRelease(ctx context.Context, h *attempt, c driver.Claim) (round *ballot.Round, expired bool) {
+	l := b.newCall(ctx, h.ttl())
+	began := b.now()
+	h.mu.Lock()
+	if c.Keep > 0 && h.kept == 0 {
+		h.claim.Keep, h.kept = c.Keep, began+c.Keep
+		h.until = max(h.until, h.kept)
+	}
+	expired = h.valid > 0 && began >= h.valid
+	round, requests := h.attempt.Release(began)
+	h.wake()
+	h.mu.Unlock()
+	h.send(l, requests)
+	return round, expired
 }
 
 // confirmed counts the nodes that have said yes.

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/current"
 	"github.com/pawlock/pawl/internal/handle"
 	"github.com/pawlock/pawl/internal/singleuse"
 )
@@ -142,18 +144,14 @@ func (h *Handler) release(ctx context.Context, u user, in releaseIn) answer {
 const notSent = "The release was not sent, so nothing was done. Try again"
 
 // outdated reports whether c is from before a downgrade. Then another process holds the claim.
-// The store says so only to a renewal.
 func (h *Handler) outdated(c driver.Claim) (bool, error) {
-	if c.Weight == 1 || c.Grant.Token == 0 || !h.traits.Downgrade {
+	if c.Weight == 1 || !h.traits.Downgrade {
 		return false, nil
 	}
-	grant, err := request(context.Background(), h, attemptTimeout, func(ctx context.Context) (driver.Grant, error) {
-		return h.backend.Renew(ctx, c)
+	state, err := request(context.Background(), h, attemptTimeout, func(ctx context.Context) (driver.State, error) {
+		return h.backend.Inspect(current.Require(ctx), c.Key, driver.Unlimited)
 	})
-	if errors.Is(err, driver.ErrLost) {
-		return false, nil // the release tells of that
-	}
-	return grant.Units != 0, err
+	return slices.ContainsFunc(state.Holders, func(o driver.Holder) bool { return o.ID == c.ID && o.Units() < c.Units() }), err
 }
 
 // notForced reports whether err says that a claim has ended, and that nobody forced it.
