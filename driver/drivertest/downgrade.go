@@ -33,6 +33,17 @@ func downgrade() []check {
 			s.a.drop(r.Claim)
 			s.b.take(s.b.writer(key))
 		}},
+		{"shown_by_inspect", func(s *stage) {
+			s.needs(s.traits.Downgrade, "Downgrade")
+			s.needs(s.traits.Counting, "Counting")
+			h := s.a.take(s.a.claim(s.key("k"), 3, 3))
+			for _, weight := range []int{2, 1} {
+				h = smaller(s, h, weight, 3)
+				if got := s.b.inspect(h.Key, driver.Unlimited).Holders; len(got) != 1 || got[0].Units() != weight {
+					s.Errorf("got the holders %+v, want one with %d units", got, weight)
+				}
+			}
+		}},
 		{"serves_a_waiter", func(s *stage) {
 			s.needs(s.traits.Downgrade, "Downgrade")
 			key := s.key("k")
