@@ -3,7 +3,7 @@ module github.com/pawlock/pawl/adapters/tusdlock
 go 1.26.0
 
 require (
-	github.com/pawlock/pawl v0.0.0-20261228110452-1c7375c31a96
+	github.com/pawlock/pawl v0.0.0-20261228125054-be0bf428bd85
 	github.com/tus/tusd/v2 v2.9.1
 )
 
