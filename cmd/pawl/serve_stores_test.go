@@ -19,7 +19,7 @@ func TestTheServerOnRealStores(t *testing.T) {
 		},
 		"etcd":       etcdURL,
 		"s3":         s3URL,
-		"nats":       func(t *testing.T) string { return "nats://" + testserver.SharedNATS(t).Addr },
+		"nats":       func(t *testing.T) string { return "nats://" + testserver.StartNATS(t, 1)[0].Addr },
 		"kubernetes": kubernetesURL,
 	} {
 		t.Run(name, func(t *testing.T) {
