@@ -56,6 +56,10 @@ func sqlMutants() []mutant {
 	hosts := func(file, name, from, to string) mutant {
 		return mutant{"hosts: " + name, "sqlstore/pgnotify/" + file, []change{{from, to}}, suite{"sqlstore/pgnotify", "TestWhichHostGetsAConnection"}}
 	}
+	addresses := func(name, from, to, test string) mutant {
+		const dir = "cmd/pawl/internal/stores/database"
+		return mutant{"mysql addresses: " + name, dir + "/mysql_addresses.go", []change{{from, to}}, suite{dir, test}}
+	}
 	by := func(dir, test string, m mutant) mutant { m.suite = suite{dir, test}; return m }
 	return []mutant{
 		{"sqlstore: SQLite repeats a request that has written", "record/repeat.go", []change{{`with %q", err.Error())`, `with %w", doubt.Wrap(err))`}},
@@ -86,6 +90,13 @@ func sqlMutants() []mutant {
 		sqlite("creates late", "` < ? ON CONFLICT", "` <> ? ON CONFLICT"),
 		sqlite("swaps late", "AND version = ? AND ` + now + ` < ?`", "AND version = ? AND ` + now + ` <> ?`"),
 		sqlite("swaps any version", "WHERE name = ? AND version = ?", "WHERE name = ? AND ? IS NOT NULL"),
+
+		addresses("each server of MySQL is the same", `return !second, nil`, `return true, nil`, "TestTheAddressesOfTwoDatabasesFail"),
+		addresses("a replica of MySQL is a stranger", `!writes || flaw != nil`, `!writes && flaw != nil`, "TestTheAddressOfAReplicaIsNoSecondStore"),
+		addresses("a node of Galera that is not ready counts", `values["wsrep_ready"] == "OFF"`, `false`, "TestOnlyAClusterWithSeveralWritersHasAnID"),
+		addresses("a lone node of Galera has an ID that counts", ` && size != "1"`, ``, "TestOnlyAClusterWithSeveralWritersHasAnID"),
+		addresses("a group with one primary has an ID that counts", `_mode"] == "OFF"`, `_mode"] != ""`, "TestOnlyAClusterWithSeveralWritersHasAnID"),
+		addresses("the nodes of Galera are strangers", `return a.cluster == b.cluster, nil`, `return false, nil`, "TestTheAddressesOfGaleraAreOneStore"),
 
 		hosts("choice.go", "two writers are not compared", "if i < 0 {", "if i < 99 {"),
 		hosts("choice.go", "a slow host is overtaken", "case slices.ContainsFunc(before, answer.pending):", "case false:"),
