@@ -5,7 +5,6 @@ import (
 	sqldriver "database/sql/driver"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -43,6 +42,7 @@ var (
 	down      = fakeHost{err: errors.New("connection refused")}
 	starting  = fakeHost{err: &pgconn.PgError{Code: "57P03"}}
 	crowded   = fakeHost{err: &pgconn.PgError{Code: "53300"}}
+	denies    = fakeHost{err: &pgconn.PgError{Code: "28P01"}}
 	broken    = fakeHost{err: &pgconn.PgError{Code: "58P01"}}
 	frozen    = fakeHost{err: context.DeadlineExceeded, delay: connectTime}
 )
@@ -68,7 +68,7 @@ func newFakeURL(t *testing.T, now ...fakeHost) *fakeURL {
 	for i := range now {
 		name := fmt.Sprint("h", i)
 		lookup := func(context.Context) []address { return []address{{name: name}} }
-		u.each = append(u.each, host{name, lookup, func(ctx context.Context, _ address) (sqldriver.Conn, server, error) {
+		u.each = append(u.each, &host{lookup: lookup, dial: func(ctx context.Context, _ address) (sqldriver.Conn, server, error) {
 			u.dials.Add(1)
 			u.mu.Lock()
 			f := u.now[i]
@@ -110,6 +110,18 @@ func (u *fakeURL) connect(ctx context.Context) string {
 	return fmt.Sprint(got, " after ", time.Since(began))
 }
 
+// connectAfter connects once in each earlier state of the hosts. Only the last connection counts in dials.
+func (u *fakeURL) connectAfter(t *testing.T, before [][]fakeHost, now []fakeHost) string {
+	for _, hosts := range before {
+		u.set(hosts...)
+		u.connect(t.Context())
+		time.Sleep(time.Minute)
+	}
+	u.set(now...)
+	u.dials.Store(0)
+	return u.connect(t.Context())
+}
+
 func TestWhichHostGetsAConnection(t *testing.T) {
 	type url = []fakeHost
 	for name, c := range map[string]struct {
@@ -117,59 +129,60 @@ func TestWhichHostGetsAConnection(t *testing.T) {
 		now    url
 		want   string
 	}{
-		"a standby first":               {nil, url{standby, starting, down, primary}, "primary after 0s"},
-		"a frozen host first":           {nil, url{frozen, frozen, primary}, "primary after 2s"},
-		"a frozen host last":            {nil, url{primary, frozen}, "primary after 750ms"},
-		"two names":                     {nil, url{primary.after(ms), primary}, "primary after 1ms"},
-		"two writers, the first slow":   {nil, url{primary.after(1999 * ms), stranger}, "refused for good after 1.999s"},
-		"two writers, the second slow":  {nil, url{primary, stranger.after(500 * ms)}, "refused for good after 500ms"},
-		"a split brain":                 {nil, url{primary, standby, promoted}, "refused for good after 0s"},
-		"a copy of the data":            {nil, url{primary, restarted}, "refused for good after 0s"},
-		"a full host first":             {nil, url{crowded, stranger}, "failed after 0s"},
-		"a full host last":              {nil, url{primary, crowded}, "primary after 0s"},
-		"no writer":                     {nil, url{standby, frozen}, "failed after 2s"},
-		"the standby freezes":           {[]url{{standby, primary}}, url{frozen, primary}, "primary after 0s"},
-		"a restart":                     {[]url{{standby, primary}}, url{frozen, restarted}, "restarted after 0s"},
-		"one of two names freezes":      {[]url{{primary, down}}, url{frozen, primary}, "primary after 200ms"},
-		"a failover":                    {[]url{{standby, primary, standby}}, url{frozen, frozen, promoted}, "promoted after 200ms"},
-		"a switchover":                  {[]url{{standby, primary, standby}}, url{frozen, standby, promoted}, "promoted after 0s"},
-		"a successor that tells little": {[]url{{primary, standby}}, url{frozen, discreet}, "discreet after 2s"},
-		"a copy beside a full server":   {[]url{{primary, down}}, url{crowded, restarted}, "failed after 0s"},
-		"a copy beside a broken server": {[]url{{primary, down}}, url{broken, restarted}, "failed after 0s"},
-		"a broken server is succeeded":  {[]url{{primary, standby}}, url{broken, promoted}, "promoted after 0s"},
-		"the stranger is broken":        {[]url{{primary, stranger}}, url{primary, broken}, "refused for good after 0s"},
-		"a stranger takes over":         {[]url{{primary, down}}, url{frozen, stranger}, "refused after 2s"},
-		"the former primary returns":    {[]url{{down, promoted}}, url{primary, down}, "refused after 0s"},
-		"the server is replaced":        {[]url{{primary, standby}}, url{stranger, standby}, "stranger after 0s"},
-		"it is replaced beside another": {[]url{{primary, down}}, url{stranger, primary}, "refused for good after 0s"},
-		"a stranger comes up":           {[]url{{down, primary}, {stranger.after(ms), primary}}, url{stranger.after(ms), primary}, "refused for good after 1ms"},
-		"a promotion beside it":         {[]url{{primary, standby}, {primary, promoted}}, url{primary, promoted}, "refused after 0s"},
-		"the stranger freezes":          {[]url{{primary, stranger}}, url{primary, frozen}, "refused for good after 2s"},
-		"the stranger is full":          {[]url{{primary, stranger}}, url{primary, crowded}, "refused for good after 0s"},
-		"the stranger is stopped":       {[]url{{primary, stranger}}, url{primary, down}, "primary after 0s"},
-		"the former primary is cut off": {[]url{{primary, promoted}}, url{frozen, promoted}, "promoted after 2s"},
-		"a promotion is taken back":     {[]url{{primary, standby}, {primary.after(ms), promoted}}, url{primary, standby}, "primary after 0s"},
+		"a standby first":                {nil, url{standby, starting, down, primary}, "primary after 0s"},
+		"a frozen host first":            {nil, url{frozen, frozen, primary}, "primary after 2s"},
+		"a frozen host last":             {nil, url{primary, frozen}, "primary after 750ms"},
+		"two names":                      {nil, url{primary.after(ms), primary}, "primary after 1ms"},
+		"two writers, the first slow":    {nil, url{primary.after(1999 * ms), stranger}, "refused for good after 1.999s"},
+		"two writers, the second slow":   {nil, url{primary, stranger.after(500 * ms)}, "refused for good after 500ms"},
+		"a split brain":                  {nil, url{primary, standby, promoted}, "refused for good after 0s"},
+		"a copy of the data":             {nil, url{primary, restarted}, "refused for good after 0s"},
+		"a full host first":              {nil, url{crowded, stranger}, "failed after 0s"},
+		"a full host last":               {nil, url{primary, crowded}, "primary after 0s"},
+		"no writer":                      {nil, url{standby, frozen}, "failed after 2s"},
+		"the standby freezes":            {[]url{{standby, primary}}, url{frozen, primary}, "primary after 0s"},
+		"a restart":                      {[]url{{standby, primary}}, url{frozen, restarted}, "restarted after 0s"},
+		"one of two names freezes":       {[]url{{primary, down}}, url{frozen, primary}, "primary after 200ms"},
+		"a failover":                     {[]url{{standby, primary, standby}}, url{frozen, frozen, promoted}, "promoted after 200ms"},
+		"a switchover":                   {[]url{{standby, primary, standby}}, url{frozen, standby, promoted}, "promoted after 0s"},
+		"a successor that tells little":  {[]url{{primary, standby}}, url{frozen, discreet}, "discreet after 2s"},
+		"a copy beside a full server":    {[]url{{primary, down}}, url{crowded, restarted}, "failed after 0s"},
+		"a copy beside a broken server":  {[]url{{primary, down}}, url{broken, restarted}, "failed after 0s"},
+		"a broken server is succeeded":   {[]url{{primary, standby}}, url{broken, promoted}, "promoted after 0s"},
+		"the stranger is broken":         {[]url{{primary, stranger}}, url{primary, broken}, "refused for good after 0s"},
+		"a stranger takes over":          {[]url{{primary, down}}, url{frozen, stranger}, "refused after 2s"},
+		"the former primary returns":     {[]url{{down, promoted}}, url{primary, down}, "refused after 0s"},
+		"the server is replaced":         {[]url{{primary, standby}}, url{stranger, standby}, "stranger after 0s"},
+		"it is replaced beside another":  {[]url{{primary, down}}, url{stranger, primary}, "refused for good after 0s"},
+		"a stranger comes up":            {[]url{{down, primary}, {stranger, primary.after(time.Second)}}, url{stranger.after(ms), primary}, "refused for good after 1ms"},
+		"a promotion beside it":          {[]url{{primary, standby}, {primary.after(time.Second), promoted}}, url{primary, promoted}, "refused after 0s"},
+		"the stranger freezes":           {[]url{{primary, stranger}}, url{primary, frozen}, "refused for good after 2s"},
+		"the stranger is full":           {[]url{{primary, stranger}}, url{primary, crowded}, "refused for good after 0s"},
+		"the stranger is stopped":        {[]url{{primary, stranger}}, url{primary, down}, "primary after 0s"},
+		"the former primary is cut off":  {[]url{{primary, promoted}}, url{frozen, promoted}, "promoted after 2s"},
+		"a promotion is taken back":      {[]url{{primary, standby}, {primary.after(ms), promoted}}, url{primary, standby}, "primary after 0s"},
+		"a quick server is not compared": {[]url{{primary, standby}}, url{primary.after(199 * ms), promoted}, "primary after 199ms"},
 	} {
-		for _, form := range []string{"hosts", "addresses"} {
-			t.Run(name+"/"+form, func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
-					u := newFakeURL(t, c.now...)
-					if form == "addresses" {
-						u.underOneName()
-					}
-					for _, hosts := range c.before {
-						u.set(hosts...)
-						u.connect(t.Context())
-						time.Sleep(askAgain + time.Second)
-					}
-					u.set(c.now...)
-					if got := u.connect(t.Context()); got != c.want {
-						t.Errorf("got %s, want %s", got, c.want)
-					}
-				})
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				if got := newFakeURL(t, c.now...).connectAfter(t, c.before, c.now); got != c.want {
+					t.Errorf("got %s, want %s", got, c.want)
+				}
 			})
-		}
+		})
 	}
+}
+
+func TestOnlyTheFirstConnectionAsksEveryHost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		u := newFakeURL(t, standby, primary, standby)
+		for _, want := range []int32{3, 4, 5} {
+			u.connect(t.Context())
+			if time.Sleep(time.Hour); u.dials.Load() != want {
+				t.Fatalf("got %d logins, want %d", u.dials.Load(), want)
+			}
+		}
+	})
 }
 
 func TestShortRequestsGetPastAFrozenHostAfterItsTime(t *testing.T) {
@@ -194,13 +207,14 @@ func TestOpenConnectionsEndWithTheChoiceOfTheirServer(t *testing.T) {
 		after       time.Duration
 	}{
 		"a late answer":  {[]fakeHost{primary, stranger.after(time.Second)}, []fakeHost{primary, stranger}, time.Second},
-		"a split brain":  {[]fakeHost{primary, standby}, []fakeHost{primary, promoted}, askAgain},
-		"a new location": {[]fakeHost{primary, standby}, []fakeHost{down, promoted}, askAgain},
+		"a split brain":  {[]fakeHost{primary, standby}, []fakeHost{primary.after(time.Second), restarted}, time.Second},
+		"a new location": {[]fakeHost{primary, standby}, []fakeHost{frozen, promoted}, headStart},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			u, end := newFakeURL(t, c.first...), time.Now().Add(c.after)
 			u.connect(t.Context())
 			u.set(c.then...)
+			go u.connect(t.Context())
 			time.Sleep(time.Until(end) - ms)
 			before := u.choice.allows(primary.server)
 			time.Sleep(2 * ms)
@@ -220,16 +234,6 @@ func TestAnOlderRoundEndsNoSplit(t *testing.T) {
 		u.connect(t.Context())
 		if got, want := <-older, "refused for good after 1s"; got != want {
 			t.Errorf("got %s, want %s", got, want)
-		}
-	})
-}
-
-func TestTheDoctorWaitsForEveryHost(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var unheard []string
-		got := newFakeURL(t, primary, standby, frozen, down).connect(sqlcheck.WithEveryHost(t.Context(), &unheard))
-		if got != "primary after 2s" || !slices.Equal(unheard, []string{"h2", "h3"}) {
-			t.Errorf("got %s without %v, want primary after 2s without h2 and h3", got, unheard)
 		}
 	})
 }

@@ -14,7 +14,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgproto3"
@@ -46,7 +45,7 @@ func openNamed(t *testing.T, settings string, roots *x509.CertPool, z zone) *nam
 	db.zone.Store(z)
 	c.LookupFunc = func(context.Context, string) ([]string, error) {
 		db.lookups.Add(1)
-		return slices.Collect(maps.Keys(db.zone.Load().(zone))), nil
+		return slices.Sorted(maps.Keys(db.zone.Load().(zone))), nil
 	}
 	c.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
 		db.dials.Add(1)
@@ -63,7 +62,6 @@ func openNamed(t *testing.T, settings string, roots *x509.CertPool, z zone) *nam
 
 // server returns the address of the server that answers a query, or the error.
 func (db *namedDB) server(ctx context.Context) (addr string) {
-	ctx = sqlcheck.WithEveryHost(ctx, new([]string))
 	if err := db.QueryRowContext(ctx, "SELECT host(inet_server_addr()) || ':' || inet_server_port()").Scan(&addr); err != nil {
 		return err.Error()
 	}
@@ -97,12 +95,11 @@ func TestTheServersBehindOneName(t *testing.T) {
 	closed := answerLogins(t, nil, &pgproto3.ErrorResponse{Severity: "FATAL", Code: "28000"})
 	check := func(name string, db *namedDB, want string) {
 		t.Helper()
-		got := db.server(t.Context())
-		for try := 0; try < 20 && strings.HasPrefix(want, refused) && got == one; try++ { // the second server may stand still
-			time.Sleep(250 * ms)
-			got = db.server(t.Context())
+		ctx := t.Context()
+		if strings.HasPrefix(want, refused) { // only the doctor compares
+			ctx = sqlcheck.WithEveryHost(ctx, new([]string))
 		}
-		if !strings.Contains(got, want) {
+		if got := db.server(ctx); !strings.Contains(got, want) {
 			t.Errorf("%s: got %s, want %s", name, got, want)
 		}
 	}
@@ -110,16 +107,17 @@ func TestTheServersBehindOneName(t *testing.T) {
 		zone zone
 		want string
 	}{
-		"two servers":            {zone{a: one, b: two}, refused},
-		"localhost":              {zone{"::1": one, "127.0.0.1": one}, one},
-		"localhost without IPv6": {zone{"::1": "", "127.0.0.1": one}, one},
-		"a login only for ::1":   {zone{"::1": one, "127.0.0.1": closed}, one},
-		"a refused login first":  {zone{a: closed, b: two}, "SQLSTATE 28000"},
-		"poolers":                {zone{a: testserver.StartPgBouncer(t, first).Addr, b: testserver.StartPgBouncer(t, first).Addr}, one},
-		"a dead address":         {zone{a: "", b: one}, one},
-		"a standby first":        {zone{a: standby, b: one}, one},
-		"only a standby":         {zone{a: "", b: standby}, standby},
-		"no address":             {zone{}, "db.test has no address"},
+		"two servers":               {zone{a: one, b: two}, refused},
+		"two servers, for a client": {zone{a: one, b: two}, one},
+		"localhost":                 {zone{"::1": one, "127.0.0.1": one}, one},
+		"localhost without IPv6":    {zone{"::1": "", "127.0.0.1": one}, one},
+		"a login only for ::1":      {zone{"::1": one, "127.0.0.1": closed}, one},
+		"a refused login first":     {zone{a: closed, b: two}, two},
+		"poolers":                   {zone{a: testserver.StartPgBouncer(t, first).Addr, b: testserver.StartPgBouncer(t, first).Addr}, one},
+		"a dead address":            {zone{a: "", b: one}, one},
+		"a standby first":           {zone{a: standby, b: one}, one},
+		"only a standby":            {zone{a: "", b: standby}, standby},
+		"no address":                {zone{}, "db.test has no address"},
 	} {
 		db := openNamed(t, "", nil, c.zone)
 		check(name, db, c.want)
@@ -151,5 +149,8 @@ func TestTheServersBehindOneName(t *testing.T) {
 		}
 	}
 	check("two servers that tell nothing", openNamed(t, "user=app", nil, zone{a: one, b: two}), refused+": name only one primary and its standbys; if they are one server")
-	check("localhost that tells nothing", openNamed(t, "user=app", nil, zone{"::1": one, "127.0.0.1": one}), one)
+	db = openNamed(t, "user=app", nil, zone{"::1": one, "127.0.0.1": one})
+	if got := db.server(sqlcheck.WithEveryHost(t.Context(), new([]string))); got != one {
+		t.Errorf("localhost that tells nothing: got %s, want %s", got, one)
+	}
 }

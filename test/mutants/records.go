@@ -111,12 +111,15 @@ func sqlMutants() []mutant {
 		by("sqlstore/pgnotify", "TestTheEnvironmentGivesAHostItsTimeToConnect", hosts("hosts.go", "PGCONNECT_TIMEOUT is ignored", "one.ConnectTimeout = passOver", "")),
 		hosts("server.go", "a stranger is a successor", "s.system == other.system && ", ""),
 		hosts("server.go", "a client returns to a former primary", " || other.succeeds(s)", ""),
-		hosts("hosts.go", "a client never asks again", "go h.watch()", ""),
+		hosts("hosts.go", "each connection compares", "all := current == nil || split != nil", "all := true"),
 		by("sqlstore/pgnotify", "TestAnOlderRoundEndsNoSplit", hosts("choice.go", "an older round ends a split", "c.split != r.split", "false")),
 		by("test/sqlstore", "TestAPromotionBesideThePrimaryIsRefused", hosts("hosts.go", "open connections outlast a split", "&& !h.choice.allows(", "&& false && !h.choice.allows(")),
-		hosts("addresses.go", "DNS orders the addresses", "x.Compare(y)", "x.Compare(y) * 0"),
+		by("sqlstore/pgnotify", "TestWhichAddressGetsAConnection", hosts("addresses.go", "the last address is forgotten", "j > 0 {", "j > 99 {")),
+		by("sqlstore/pgnotify", "TestWhichAddressGetsAConnection", hosts("addresses.go", "each address gets a wrong password", " || a.wrongPassword()", "")),
+		by("sqlstore/pgnotify", "TestAStandbyHidesNoPrimaryOfItsName", hosts("addresses.go", "a standby hides a full primary", "worst = i", "")),
+		by("sqlstore/pgnotify", "TestTheDoctorComparesEveryAddress", hosts("survey.go", "the doctor compares nothing", "h.choice.compare(all, a)", "")),
+		by("sqlstore/pgnotify", "TestTheRequestAfterAConnectionAhead", hosts("ahead.go", "a wrong password is sent twice", "return r.err", "return nil")),
 		by("sqlstore/pgnotify", "TestTheServersBehindOneName", hosts("hosts.go", "only one of the addresses is asked", "len(list) == 1", "len(list) > 0")),
-		by("sqlstore/pgnotify", "TestTheServersBehindOneName", hosts("choice.go", "addresses that refuse the login are passed over", " && a.local() && w.local()", "")),
 		by("sqlstore/pgnotify", "TestTheServersBehindOneName", hosts("server.go", "addresses that tell nothing are one server", "!at.local()", "false")),
 	}
 }

@@ -119,7 +119,8 @@ func TestAPromotionBesideThePrimaryIsRefused(t *testing.T) {
 		return "postgres://" + d.name + "@" + first + "," + second + "/" + d.name + patient
 	}
 	toStandby, toPrimary := testserver.StartProxy(t, standby.Addr), testserver.StartProxy(t, d.addr())
-	stays, moves := openURL(t, url(standby.Addr, d.addr())), openURL(t, url(toStandby.Addr, toPrimary.Addr))
+	slow := testserver.StartProxy(t, d.addr())
+	stays, moves := openURL(t, url(standby.Addr, slow.Addr)), openURL(t, url(toStandby.Addr, toPrimary.Addr))
 	stayed, moved := acquire(t, stays, mutex("stays", time.Hour)), acquire(t, moves, mutex("moves", time.Hour))
 
 	toStandby.Blackhole()
@@ -139,8 +140,13 @@ func TestAPromotionBesideThePrimaryIsRefused(t *testing.T) {
 
 	advice, newcomer := "stop the former primary, "+d.addr(), openURL(t, url(d.addr(), standby.Addr))
 	untilRefused(t, advice, func() error { return try(t, newcomer, mutex("stays", time.Hour)) })
-	untilRefused(t, advice, func() error { return renew(t, stays, stayed) })
+	// A running client asks the other host when its own is slow to connect. It may go to the
+	// successor first, so the refusal must also end a connection that is open.
+	slow.Delay(testserver.Replies, 300*time.Millisecond)
+	slow.Cut()
+	untilRefused(t, "stop the former primary, "+slow.Addr, func() error { return renew(t, stays, stayed) })
 	d.server.Kill()
+	slow.Heal()
 	polltest.UntilNil(t, "a renewal on the successor", func() error { return renew(t, stays, stayed) })
 }
 

@@ -31,8 +31,8 @@ read_only is on, and pawl refuses it. If two primaries replicate each other and 
 
 Give the URL of the primary, or an address that follows it after a failover.
 
-The hosts of a PostgreSQL URL must be one primary and its standbys. The doctor asks each host, and fails if two different servers take writes.
-On MySQL it fails if the name in the URL has the addresses of two unrelated servers.`},
+The hosts of a PostgreSQL URL must be one primary and its standbys. The doctor asks each address of each host, and fails if two different servers
+take writes. On MySQL it fails if the name in the URL has the addresses of two unrelated servers. It warns of an address that it could not compare.`},
 
 		{ID: sqlFlush, What: "a grant is on disk before it is answered", Text: `
 If the server answers before a commit is on disk, a crash forgets the latest locks. Then another process gets a lock that is still held.

@@ -1,0 +1,52 @@
+package pgnotify
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+)
+
+// survey is the round of the doctor. It compares the servers at all addresses of all hosts, and
+// then chooses as a client would. It also returns the addresses that it could not compare.
+func (h *hosts) survey(ctx context.Context) (o outcome, unheard []string) {
+	if deadline, ok := ctx.Deadline(); ok { // the other checks need time too
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)/3)
+		defer cancel()
+	}
+	_, split := h.choice.state()
+	r := &round{split: split}
+	var all []answer
+	for _, answers := range h.askEveryAddress(ctx) {
+		for _, a := range answers {
+			h.choice.compare(all, a)
+			all = append(all, a)
+			// A server need not listen at both addresses of localhost.
+			if !a.told() && !(a.local() && slices.ContainsFunc(answers, func(b answer) bool { return b.local() && b.told() })) {
+				unheard = append(unheard, a.name)
+			}
+		}
+		r.answers = append(r.answers, firstWriter(slices.Values(answers)))
+	}
+	o = h.decide(r)
+	closeAllBut(all, o.conn)
+	return o, unheard
+}
+
+// askEveryAddress returns the answers by host, and then by address.
+func (h *hosts) askEveryAddress(ctx context.Context) [][]answer {
+	answers := make([][]answer, len(h.each))
+	var all sync.WaitGroup
+	for i, host := range h.each {
+		all.Go(func() {
+			list := host.lookup(ctx)
+			answers[i] = make([]answer, len(list))
+			for j, at := range list {
+				all.Go(func() { answers[i][j] = h.askAddress(ctx, i, at) })
+			}
+		})
+	}
+	all.Wait()
+	return answers
+}
