@@ -9,6 +9,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/testkit/backendtest"
 	"github.com/pawlock/pawl/internal/testkit/synctest"
 	"github.com/pawlock/pawl/memory"
 )
@@ -50,6 +51,42 @@ func TestDoJoinsTheErrors(t *testing.T) {
 				}
 				synctest.Wait()
 				wantFree(t, store, "k")
+			})
+		}
+	}
+}
+
+// Callers compare an error with ==, or look at its type.
+func TestASingleErrorIsNotWrapped(t *testing.T) {
+	type work = func(context.Context, *pawl.Lease) error
+	for name, do := range map[string]func(context.Context, *pawl.Client, work) error{
+		"Lock":     func(ctx context.Context, c *pawl.Client, f work) error { return c.Mutex("k").Do(ctx, f) },
+		"Election": func(ctx context.Context, c *pawl.Client, f work) error { return c.Election("k").Run(ctx, f) },
+		"Once": func(ctx context.Context, c *pawl.Client, f work) error {
+			_, err := c.Once("k", time.Second).Do(ctx, f)
+			return err
+		},
+		"Multi": func(ctx context.Context, c *pawl.Client, f work) error {
+			return c.Multi(c.Mutex("k")).Do(ctx, func(ctx context.Context, l pawl.MultiLease) error { return f(ctx, l[0]) })
+		},
+	} {
+		for _, tt := range []struct{ work, release error }{{errWork, nil}, {nil, errDown}, {errWork, errDown}} {
+			synctest.Test(t, func(t *testing.T) {
+				b := &backendtest.Faulty{Backend: memory.New(nil)}
+				b.Fail(tt.release, backendtest.Release)
+				c := newClient(t, b, nil)
+				defer c.Close()
+				err := do(t.Context(), c, func(context.Context, *pawl.Lease) error { return tt.work })
+				_, ours := err.(*pawl.Error)
+				switch {
+				case tt.release == nil && err != tt.work:
+					t.Errorf("%s: got a %T, want the very error of the work", name, err)
+				case tt.work == nil && !ours:
+					t.Errorf("%s: got a %T, want the very error of the release", name, err)
+				case tt.work != nil && !errors.Is(err, tt.work), tt.release != nil && !errors.Is(err, tt.release):
+					t.Errorf("%s: got %v, want %v and %v", name, err, tt.work, tt.release)
+				}
+				time.Sleep(time.Minute) // the release is being repeated
 			})
 		}
 	}

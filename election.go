@@ -36,7 +36,7 @@ func (e *Election) Campaign(ctx context.Context) (*Lease, error) { return e.lock
 //
 // If the lease was lost, Run campaigns again as soon as f has returned. If f returns
 // while it still leads, the work is over: Run releases the lease, and returns the error
-// of f joined with that of the release. Run also returns when ctx is done.
+// of f as [Lock.Do] does. Run also returns when ctx is done.
 //
 // Run waits out an outage of the store, however long that takes, and tells the
 // [Observer]. If it can never win, it returns the error of [Election.Campaign]. That
@@ -57,7 +57,7 @@ func (e *Election) Run(ctx context.Context, f func(ctx context.Context, lease *L
 			return nil
 		})
 		if !errors.Is(released, ErrLost) || ctx.Err() != nil {
-			return errors.Join(failed, released)
+			return join(failed, released)
 		}
 	}
 }

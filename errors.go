@@ -82,3 +82,17 @@ func (c *Client) fail(op, key string, err error) error {
 	}
 	return &Error{Op: op, Key: key, Backend: c.traits.Name, Err: err}
 }
+
+// join is [errors.Join], but returns a single error as it is. Callers compare their own
+// errors with ==, or look at their types.
+func join(errs ...error) error {
+	var only error
+	for _, err := range errs {
+		if only == nil {
+			only = err
+		} else if err != nil {
+			return errors.Join(errs...)
+		}
+	}
+	return only
+}

@@ -121,7 +121,8 @@ func (l *Lease) announce(w *waiter) {
 // and after a loss an error that wraps a [*LostError].
 //
 // It also carries the lease and its token, for [Lock.Reentrant] and [TokenFromContext].
-// You need not cancel it: it frees its resources when it ends.
+// You need not cancel it: it frees its resources when it ends. So for a long lease call
+// Context once, or give it a ctx that ends.
 func (l *Lease) Context(ctx context.Context) context.Context {
 	inner, cancel := context.WithCancelCause(carrier{ctx, l})
 	forget := context.AfterFunc(ctx, func() {
@@ -269,6 +270,6 @@ func asLost(err error) *LostError {
 
 // do calls f within l, and releases l.
 func (l *Lease) do(ctx context.Context, f func(ctx context.Context, lease *Lease) error) (err error) {
-	defer func() { err = errors.Join(err, l.Release(ctx)) }() // also when f panics
+	defer func() { err = join(err, l.Release(ctx)) }() // also when f panics
 	return f(l.Context(ctx), l)
 }

@@ -67,8 +67,9 @@ func (l *Lock) TryAcquire(ctx context.Context) (*Lease, error) {
 // context of f ends with ctx or with the lease, whichever is first, and [context.Cause]
 // says which.
 //
-// Do returns the error of f joined with that of the release. So it reports a lock that
-// was lost on the way, with the two exceptions of [Lease.Release].
+// If the release succeeds, Do returns the very error of f. Otherwise it returns the error of
+// the release, joined with that of f if there is one. So Do can fail after f has succeeded.
+// It reports a lock that was lost on the way, with the two exceptions of [Lease.Release].
 func (l *Lock) Do(ctx context.Context, f func(ctx context.Context, lease *Lease) error) error {
 	lease, err := l.Acquire(ctx)
 	if err != nil {

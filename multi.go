@@ -58,7 +58,7 @@ func (m *Multi) Do(ctx context.Context, f func(ctx context.Context, leases Multi
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, leases.Release(ctx)) }() // also when f panics
+	defer func() { err = join(err, leases.Release(ctx)) }() // also when f panics
 	return f(leases.Context(ctx), leases)
 }
 
@@ -188,5 +188,5 @@ func (m MultiLease) Release(ctx context.Context) error {
 		releases.Go(func() { failed[i] = l.Release(ctx) })
 	}
 	releases.Wait()
-	return errors.Join(failed...)
+	return join(failed...)
 }

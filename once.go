@@ -49,7 +49,7 @@ var ErrRetry = errors.New("pawl: this run does not count")
 // its f.
 //
 // If f takes longer than the period, the key is kept until f ends. Do returns the error
-// of f joined with that of the release: ErrLost means that somebody else may have run it
+// of f as [Lock.Do] does. ErrLost means that somebody else may have run it
 // too. To end a period early, call [Client.ForceRelease].
 //
 // If the period is not positive, or longer than the store can keep, Do returns

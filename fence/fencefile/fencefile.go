@@ -99,7 +99,9 @@ func (g *Guard) Do(ctx context.Context, resource string, token pawl.Token, write
 	inner = context.WithValue(inner, turnKey{g.path}, turn)
 	err = write(context.WithValue(inner, lockKey{}, turn))
 	if errors.Is(err, fence.ErrNotWritten) {
-		err = errors.Join(err, g.change(resource, func(fence.Mark) (fence.Mark, error) { return before, nil }))
+		if back := g.change(resource, func(fence.Mark) (fence.Mark, error) { return before, nil }); back != nil {
+			return errors.Join(err, back)
+		}
 	}
 	return err
 }

@@ -367,3 +367,12 @@ func FuzzTable(f *testing.F) {
 	f.Add([]byte("pawl fence 1\nend 0\n"))
 	f.Fuzz(func(t *testing.T, text []byte) { fencefile.RoundTrip(t, text) })
 }
+
+func TestTheErrorOfAWriteIsNotWrapped(t *testing.T) {
+	g := guard(t, filepath.Join(t.TempDir(), "fence"))
+	for _, want := range []error{fs.ErrNotExist, fence.ErrNotWritten} {
+		if got := g.Do(t.Context(), "r", pawl.Token{Key: "k", Number: 1}, func(context.Context) error { return want }); got != want {
+			t.Errorf("got a %T, want the very error %q", got, want)
+		}
+	}
+}
