@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pawlock/pawl/internal/lifetime"
 	"github.com/pawlock/pawl/redis/internal/failure"
 )
 
@@ -119,7 +120,7 @@ func (s *subscriber) listen(ctx context.Context, channel string, limit time.Dura
 	if err != nil {
 		return false
 	}
-	ready := s.join(channel, home)
+	ready := s.join(lifetime.Of(ctx), channel, home)
 	if ready == nil {
 		return false
 	}
@@ -133,7 +134,7 @@ func (s *subscriber) listen(ctx context.Context, channel string, limit time.Dura
 
 // join adds name to the channels of the session with home, begins one if there is
 // none, and returns what is closed on confirmation: nil if s is closed.
-func (s *subscriber) join(name, home string) <-chan struct{} {
+func (s *subscriber) join(client context.Context, name, home string) <-chan struct{} {
 	s.mu.Lock()
 	if s.closed {
 		s.mu.Unlock()
@@ -148,7 +149,7 @@ func (s *subscriber) join(name, home string) <-chan struct{} {
 		n.ctx, n.cancel = context.WithCancel(context.Background())
 		n.timer = time.AfterFunc(rest, func() { s.retire(n) })
 		s.sessions[home] = n
-		s.running.Go(func() { s.run(n) })
+		s.running.Go(func() { s.run(client, n) })
 	}
 	ready := n.channels[name]
 	var conn Subscription
@@ -186,8 +187,15 @@ func (s *subscriber) drop(n *session, name string) {
 	}
 }
 
-// run keeps the connection of n until n is cancelled.
-func (s *subscriber) run(n *session) {
+// run keeps the connection of n until n is cancelled, or until the client that began n is closed.
+// For the waiters of other clients that is a broken connection: they ask again, and begin a new
+// session.
+func (s *subscriber) run(client context.Context, n *session) {
+	defer context.AfterFunc(client, func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.end(n)
+	})()
 	backoff := minBackoff
 	for n.ctx.Err() == nil {
 		worked := s.connect(n)
@@ -255,7 +263,9 @@ func (s *subscriber) leaveMoved(n *session) {
 			continue
 		}
 		s.mu.Lock()
-		s.remove(n, name)
+		if s.homes[name] == n { // a newer session may have it by now
+			s.remove(n, name)
+		}
 		s.mu.Unlock()
 	}
 	s.endUnlessNeeded(n)
@@ -283,7 +293,7 @@ func (s *subscriber) endUnlessNeeded(n *session) {
 	}
 }
 
-// end ends n, for which there are no latches. The caller holds s.mu.
+// end ends n. Its goroutine then sets the latches that are left. The caller holds s.mu.
 func (s *subscriber) end(n *session) {
 	if s.sessions[n.home] == n {
 		delete(s.sessions, n.home)

@@ -69,7 +69,9 @@ func (s *subscription) Receive(ctx context.Context) (redis.Message, error) {
 			}
 		}
 		if err != nil {
-			s.node.doubt(err)
+			if ctx.Err() == nil { // else we have closed the connection ourselves
+				s.node.doubt(err)
+			}
 			return redis.Message{}, err
 		}
 		s.probed = false
