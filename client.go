@@ -3,6 +3,7 @@ package pawl
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,6 +17,9 @@ import (
 // A Client takes locks in one store. A process needs one client for each store, and any
 // number of goroutines may use it. After a request, a few of its goroutines stay for a
 // second, unless the client is closed.
+//
+// A client copies the keys, labels and reasons that it gets, because a request to the store
+// can outlast your call. So you may pass a string whose bytes are used again, as in Fiber.
 type Client struct {
 	*shared
 	opts Options // complete; without the Clock, so that they can be compared
@@ -96,14 +100,14 @@ func (c *Client) nextID() string { return c.opts.Label + c.identity.Next() }
 
 // Mutex returns the lock of key for one holder at a time.
 func (c *Client) Mutex(key string) *Lock {
-	return &Lock{client: c, key: key, weight: 1, capacity: 1}
+	return c.Weighted(key, 1, 1)
 }
 
 // Semaphore returns the lock of key for n holders at a time. Use the same n in all
 // clients: a client grants by its own n, and waits behind those that came before. A
 // semaphore of 1 is a [Client.Mutex].
 func (c *Client) Semaphore(key string, n int) *Lock {
-	return &Lock{client: c, key: key, weight: 1, capacity: n}
+	return c.Weighted(key, 1, n)
 }
 
 // ReadLock returns the lock of key for any number of readers, as long as nobody holds its
@@ -111,13 +115,13 @@ func (c *Client) Semaphore(key string, n int) *Lock {
 // keeps out later readers, and waiting readers keep out later writers. So neither
 // starves.
 func (c *Client) ReadLock(key string) *Lock {
-	return &Lock{client: c, key: key, weight: 1, capacity: driver.Unlimited}
+	return c.Weighted(key, 1, driver.Unlimited)
 }
 
 // WriteLock returns the lock of key for one writer and no reader. It is the
 // same as the [Client.Mutex] of key.
 func (c *Client) WriteLock(key string) *Lock {
-	return &Lock{client: c, key: key, weight: driver.Unlimited, capacity: driver.Unlimited}
+	return c.Weighted(key, driver.Unlimited, driver.Unlimited)
 }
 
 // Weighted returns the lock of key for a holder that takes weight of its units. The key
@@ -125,18 +129,20 @@ func (c *Client) WriteLock(key string) *Lock {
 // gigabytes of a machine. Weight is 1 to capacity. A holder that takes all units is alone
 // on the key, as with [Client.Mutex]. Use the same capacity in all clients.
 func (c *Client) Weighted(key string, weight, capacity int) *Lock {
-	return &Lock{client: c, key: key, weight: weight, capacity: capacity}
+	return &Lock{client: c, key: strings.Clone(key), weight: weight, capacity: capacity}
 }
 
 // closeTimeout bounds how long Close waits for claims to be withdrawn.
 const closeTimeout = 5 * time.Second
 
 // Close ends the client. Calls that wait return [ErrClosed]. Each lease that is still
-// held ends with a [*LostError] of reason "closed", and is released.
+// held ends with a [*LostError] of reason "closed", and is released. Close does not wait
+// for the work under a lease, so call it after that work has returned.
 //
 // Close waits up to 5 seconds until the store has confirmed the releases. The error names
 // the locks that could not be released: they end with their TTL. The backend and its
-// connections stay open, because they belong to the caller.
+// connections stay open, because they belong to the caller. Close the backend next, and
+// then its connections.
 func (c *Client) Close() error {
 	if c.closing.Swap(true) {
 		return nil

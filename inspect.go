@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"strings"
 	"time"
 
 	"github.com/pawlock/pawl/driver"
@@ -47,6 +48,7 @@ const inspectLimit = 100
 // clients see only that. This client also counts the goroutines behind its own claim. They
 // come last, and have no ID.
 func (c *Client) Inspect(ctx context.Context, key string) (State, error) {
+	key = strings.Clone(key)
 	if err := driver.ValidateKey(key); err != nil {
 		return State{}, c.fail("inspect", key, err)
 	}
@@ -122,6 +124,7 @@ func (c *Client) inspect(ctx context.Context, key string, limit int) (State, err
 // an error with a Holder that has only the Key, and goes on. After any other error it
 // ends. If ctx ends before the list does, that is such an error.
 func (c *Client) List(ctx context.Context, prefix string) iter.Seq2[Holder, error] {
+	prefix = strings.Clone(prefix)
 	return func(yield func(Holder, error) bool) {
 		listing, cancel := context.WithCancel(ctx)
 		defer cancel()
@@ -172,6 +175,7 @@ type Notice = driver.Notice
 // another program can't be asked for: that is [ErrUnsupported]. If the store fails, some
 // holders may have been asked. It does no harm to ask again.
 func (c *Client) AskRelease(ctx context.Context, key, why string) error {
+	key, why = strings.Clone(key), strings.Clone(why)
 	if err := validateNotice(key, why); err != nil {
 		return c.fail("revoke", key, err)
 	}
@@ -205,6 +209,7 @@ func (c *Client) AskRelease(ctx context.Context, key, why string) error {
 // ForceRelease ends a claim. If the claim is handed over to another goroutine meanwhile
 // ([Options].Handover), that one hears of it.
 func (c *Client) ForceRelease(ctx context.Context, key, holder, why string) error {
+	key, holder, why = strings.Clone(key), strings.Clone(holder), strings.Clone(why)
 	if err := validateNotice(key, why); err != nil {
 		return c.fail("revoke", key, err)
 	}

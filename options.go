@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/pawlock/pawl/driver"
@@ -72,7 +73,7 @@ func (o Options) or(base Options) Options {
 		MaxHold:    cmp.Or(o.MaxHold, base.MaxHold),
 		MinHold:    cmp.Or(o.MinHold, base.MinHold),
 		Handover:   cmp.Or(o.Handover, base.Handover),
-		Label:      cmp.Or(o.Label, base.Label),
+		Label:      cmp.Or(strings.Clone(o.Label), base.Label),
 		Observer:   cmp.Or(o.Observer, base.Observer),
 		Clock:      cmp.Or(o.Clock, base.Clock),
 	}

@@ -53,7 +53,7 @@ func ParseToken(text string) (Token, error) {
 	if err != nil || strconv.FormatUint(number, 10) != digits { // each token has only one text
 		return bad("does not end with a number")
 	}
-	t := Token{Key: key, Shared: mode == "s", Number: number}
+	t := Token{Key: strings.Clone(key), Shared: mode == "s", Number: number}
 	return t, t.Validate()
 }
 
@@ -88,6 +88,7 @@ type tokenKey struct{}
 // ContextWithToken returns a context that carries t. Use it if another process holds the
 // lease, and you only have its token.
 func ContextWithToken(ctx context.Context, t Token) context.Context {
+	t.Key = strings.Clone(t.Key)
 	return context.WithValue(ctx, tokenKey{}, t)
 }
 

@@ -23,8 +23,10 @@ type Mark struct {
 }
 
 // Raise returns m as it is when t has been seen. It returns a [*StaleError], or
-// an [*OtherLockError], that names resource, if t must be refused.
+// an [*OtherLockError], that names resource, if t must be refused. The mark and
+// the errors have copies of the names, because a web framework may use their bytes again.
 func (m Mark) Raise(resource string, t pawl.Token) (Mark, error) {
+	resource, t.Key = strings.Clone(resource), strings.Clone(t.Key)
 	switch {
 	case m.Key == "":
 		m.Key = t.Key
@@ -54,7 +56,7 @@ func Enter(ctx context.Context, g Guard, resource string, token pawl.Token) (con
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
-	in := inside{g, resource}
+	in := inside{g, strings.Clone(resource)}
 	if ctx.Value(in) != nil {
 		return nil, fmt.Errorf("%w: %q", ErrNested, resource)
 	}

@@ -51,9 +51,6 @@ func (m *Memory) Do(ctx context.Context, resource string, token pawl.Token, writ
 	if err != nil {
 		return err
 	}
-	if before.Key == "" {
-		mark.Key = strings.Clone(mark.Key) // it may be a part of a long text, a request say
-	}
 	r.mark = mark
 	err = write(inner)
 	if errors.Is(err, ErrNotWritten) {

@@ -12,6 +12,7 @@ import (
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/fence"
 	"github.com/pawlock/pawl/fence/fencetest"
+	"github.com/pawlock/pawl/internal/testkit/lendtest"
 	"github.com/pawlock/pawl/internal/testkit/synctest"
 )
 
@@ -84,4 +85,18 @@ func TestAWriteOfNothingIsForgotten(t *testing.T) {
 			t.Errorf("6 after 9 has written nothing: %v", err)
 		}
 	})
+}
+
+func TestBorrowedNamesStayInMarksAndErrors(t *testing.T) {
+	var m fence.Memory
+	var err error
+	for _, number := range []uint64{7, 6} {
+		lendtest.Handle(func(lend func(string) string) {
+			err = m.Do(t.Context(), lend("bill"), pawl.Token{Key: lend("lock"), Number: number}, func(context.Context) error { return nil })
+		})
+	}
+	want := &fence.StaleError{Resource: "bill", Token: pawl.Token{Key: "lock", Number: 6}, Highest: pawl.Token{Key: "lock", Number: 7}}
+	if got, ok := errors.AsType[*fence.StaleError](err); !ok || *got != *want {
+		t.Errorf("got %v, want %v", err, want)
+	}
 }

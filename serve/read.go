@@ -166,5 +166,5 @@ func parameter(r *http.Request, name string) (string, error) {
 	if err != nil || !utf8.ValidString(values.Get(name)) {
 		return "", &driver.FieldError{Field: name, Why: "can't be read from the query: send UTF-8 with percent-encoding, and % as %25"}
 	}
-	return values.Get(name), nil
+	return strings.Clone(values.Get(name)), nil // a search outlasts r, whose bytes a framework may use again
 }

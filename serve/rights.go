@@ -54,6 +54,7 @@ func (h *Handler) userOf(r *http.Request) user {
 	u := user{role: Operator, address: addressOf(r), singleUse: r.Header.Get("Pawl-Single-Use") == "true"}
 	if h.opts.Authorize != nil {
 		u.name, u.role = h.opts.Authorize(r)
+		u.name = strings.Clone(u.name) // it may be a part of r, and labels and notices outlast r
 	}
 	if h.opts.Prefixes == nil || !u.role.includes(Viewer) {
 		return u

@@ -76,7 +76,7 @@ func (h *Handler) terraform(w http.ResponseWriter, r *http.Request, u user) {
 		fail(w, http.StatusMethodNotAllowed, "pawl keeps locks and no state. In the backend \"http\", set lock_address and unlock_address to this URL, and address to where your state is")
 		return
 	}
-	key := strings.TrimPrefix(r.URL.Path, "/")
+	key := strings.Clone(strings.TrimPrefix(r.URL.Path, "/")) // the claim outlasts r, whose bytes a framework may use again
 	if err := u.reach(key); err != nil {
 		send(w, h.storeFailed("lock", key, err, ""))
 		return

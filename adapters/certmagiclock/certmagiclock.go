@@ -15,6 +15,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -56,7 +57,7 @@ type entry struct {
 func (s *Storage) Lock(ctx context.Context, name string) error {
 	h := &entry{over: make(chan struct{})}
 	for {
-		first, busy := s.held.LoadOrStore(name, h)
+		first, busy := s.held.LoadOrStore(strings.Clone(name), h)
 		if !busy {
 			lease, err := s.mutex(name).Acquire(ctx)
 			return s.begin(name, h, lease, err)
@@ -72,7 +73,7 @@ func (s *Storage) Lock(ctx context.Context, name string) error {
 // TryLock makes one attempt, and reports whether it got the lock.
 func (s *Storage) TryLock(ctx context.Context, name string) (bool, error) {
 	h := &entry{over: make(chan struct{})}
-	if _, busy := s.held.LoadOrStore(name, h); busy {
+	if _, busy := s.held.LoadOrStore(strings.Clone(name), h); busy {
 		return false, nil
 	}
 	lease, err := s.mutex(name).TryAcquire(ctx)

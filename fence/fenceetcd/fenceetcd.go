@@ -16,6 +16,7 @@ package fenceetcd
 import (
 	"context"
 	"fmt"
+	"strings"
 	"sync"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -46,7 +47,7 @@ func New(kv clientv3.KV, o *Options) *Guard {
 	}
 	g := &Guard{kv: kv}
 	if o != nil {
-		g.prefix = o.Prefix
+		g.prefix = strings.Clone(o.Prefix)
 	}
 	return g
 }

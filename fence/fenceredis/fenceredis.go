@@ -69,6 +69,7 @@ func (g *Guard) Do(ctx context.Context, resource string, token pawl.Token, write
 	if err != nil {
 		return err
 	}
+	resource, token.Key = strings.Clone(resource), strings.Clone(token.Key) // the request and the error can outlast Do
 	q := new(queue)
 	if err := write(context.WithValue(inner, queueKey{}, q)); err != nil {
 		return err

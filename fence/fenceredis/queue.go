@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"sync"
 
 	"github.com/pawlock/pawl"
@@ -53,7 +55,17 @@ func (q *queue) add(keys []string, words []any) *Reply {
 		panic("fenceredis: Queue is called after the write has ended")
 	}
 	r := new(Reply)
-	q.keys = append(q.keys, keys...)
+	// The request may be sent after a cancelled Do has returned. By then a web framework
+	// may have put its next request into the bytes of these strings.
+	for _, key := range keys {
+		q.keys = append(q.keys, strings.Clone(key))
+	}
+	words = slices.Clone(words)
+	for i, word := range words {
+		if text, ok := word.(string); ok {
+			words[i] = strings.Clone(text)
+		}
+	}
 	q.commands = append(q.commands, words)
 	q.replies = append(q.replies, r)
 	return r

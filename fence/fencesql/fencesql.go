@@ -161,7 +161,7 @@ func check(ctx context.Context, tx *sql.Tx, d Dialect, resource string, token pa
 			return failed(resource, err)
 		}
 		if mark.Key == row.key {
-			mark.Key = token.Key
+			mark.Key = strings.Clone(token.Key) // an error may keep it
 		} else {
 			mark.Key = unescape(mark.Key)
 		}

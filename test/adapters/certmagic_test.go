@@ -17,8 +17,11 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/adapters/certmagiclock"
+	"github.com/pawlock/pawl/internal/testkit/lendtest"
 	"github.com/pawlock/pawl/internal/testkit/polltest"
 	"github.com/pawlock/pawl/internal/testkit/storetest"
+	"github.com/pawlock/pawl/internal/testkit/synctest"
+	"github.com/pawlock/pawl/memory"
 )
 
 // lockName is the name that certmagic gives to the lock of a certificate.
@@ -160,4 +163,21 @@ func obtain(ctx context.Context, r *replica, dir string, ca *authority) error {
 		Issuers: []certmagic.Issuer{ca},
 	})
 	return config.ObtainCertSync(ctx, "example.com")
+}
+
+func TestBorrowedNamesAreUnlocked(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		client, _ := pawl.New(memory.New(nil), nil)
+		defer client.Close()
+		s := certmagiclock.New(nil, client)
+		lendtest.Handle(func(lend func(string) string) {
+			s.Lock(t.Context(), lend("locked"))
+			s.TryLock(t.Context(), lend("tried"))
+		})
+		for _, name := range []string{"locked", "tried"} {
+			if err := s.Unlock(t.Context(), name); err != nil {
+				t.Error(err)
+			}
+		}
+	})
 }

@@ -45,6 +45,7 @@ func mutants() []mutant {
 		fileMutants(),
 		deadlineMutants(),
 		travelMutants(),
+		serviceMutants(),
 		randomMutants(),
 	)
 }

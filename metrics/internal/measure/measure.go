@@ -23,7 +23,7 @@ const (
 type Classes struct {
 	of    func(key string) string
 	mu    sync.Mutex
-	known map[string]bool // guarded by mu
+	known map[string]string // our own copy of each class, which metrics may keep; guarded by mu
 }
 
 // NewClasses returns Classes that call of for the class of a key. If of is nil, the class
@@ -37,7 +37,7 @@ func NewClasses(of func(key string) string) *Classes {
 			return key
 		}
 	}
-	return &Classes{of: of, known: make(map[string]bool)}
+	return &Classes{of: of, known: make(map[string]string)}
 }
 
 // Of returns the class of key, and whether it is new. It is "other" for a key without a
@@ -47,12 +47,15 @@ func (c *Classes) Of(key string) (class string, added bool) {
 	class = strings.Map(harmless, class)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.known[class] && (class == "" || len(c.known) >= maxClasses-1) {
+	if c.known[class] == "" && (class == "" || len(c.known) >= maxClasses-1) {
 		class = other
 	}
-	added = !c.known[class]
-	c.known[class] = true
-	return class, added
+	if own, ok := c.known[class]; ok {
+		return own, false
+	}
+	class = strings.Clone(class)
+	c.known[class] = class
+	return class, true
 }
 
 // harmless replaces a character that would steer the terminal of somebody who reads the
