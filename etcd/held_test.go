@@ -23,7 +23,9 @@ func ExampleNew() {
 		log.Fatal(err)
 	}
 	defer store.Close()
-	client, err := pawl.New(etcd.New(store, nil), nil)
+	backend := etcd.New(store, nil)
+	defer backend.Close()
+	client, err := pawl.New(backend, nil)
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -17,7 +17,27 @@
 //
 // A [Locker] fits jobs that are due at a time of day, or at a full minute. A DurationJob
 // counts from the start of its scheduler, so it is due at another moment on each machine.
-// For such jobs use an [Elector].
+// For such jobs run the scheduler on the leader, which needs no adapter:
+//
+//	err := client.Election("scheduler").Run(ctx, func(ctx context.Context, _ *pawl.Lease) error {
+//		s, err := gocron.NewScheduler()
+//		if err != nil {
+//			return err
+//		}
+//		defer s.Shutdown()
+//		_, err = s.NewJob(
+//			gocron.DurationJob(time.Hour),
+//			gocron.NewTask(refresh),
+//			gocron.WithContext(ctx), // the task's context ends with the lead
+//			gocron.WithStartAt(gocron.WithStartImmediately()),
+//		)
+//		if err != nil {
+//			return err
+//		}
+//		s.Start()
+//		<-ctx.Done()
+//		return nil
+//	})
 package gocronlock
 
 import (
@@ -102,6 +122,10 @@ func (l *Locker) Context(ctx context.Context) context.Context {
 //	elector := new(gocronlock.Elector)
 //	go client.Election("scheduler").Run(ctx, elector.Lead)
 //	s, err := gocron.NewScheduler(gocron.WithDistributedElector(elector))
+//
+// Deprecated: Run the scheduler inside [pawl.Election.Run], as the package comment shows.
+// With an Elector, all machines skip a job that is due before the election is won. And each
+// call of [Elector.Context] keeps some memory until the lead ends.
 type Elector struct {
 	lease atomic.Pointer[pawl.Lease] // the last one
 }

@@ -1,3 +1,5 @@
+//lint:file-ignore SA1019 The Elector is deprecated, and must keep working.
+
 package adapters_test
 
 import (

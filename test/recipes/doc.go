@@ -1,3 +1,3 @@
 // Package recipes runs the code in docs/guides/recipes.md that needs a library of others: goose,
-// robfig/cron or asynq.
+// robfig/cron, gocron or asynq.
 package recipes

@@ -3,13 +3,17 @@ package recipes_test
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"log"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/go-co-op/gocron/v2"
 	"github.com/hibiken/asynq"
 	"github.com/pressly/goose/v3"
 	"github.com/redis/go-redis/v9"
@@ -17,6 +21,8 @@ import (
 	_ "modernc.org/sqlite"
 
 	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/testkit/backendtest"
 	"github.com/pawlock/pawl/internal/testkit/synctest"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 	"github.com/pawlock/pawl/memory"
@@ -84,8 +90,19 @@ func connect(t *testing.T, addr string) *pawl.Client {
 func startCron(ctx context.Context, client *pawl.Client, sendBills func(context.Context, *pawl.Lease) error) *cron.Cron {
 	c := cron.New()
 	c.AddFunc("0 3 * * *", func() {
-		if _, err := client.Once("bills", 22*time.Hour).Do(ctx, sendBills); err != nil {
-			log.Print(err)
+		for range 30 {
+			ran, err := client.Once("bills", 22*time.Hour).Do(ctx, sendBills)
+			if err != nil {
+				log.Print(err)
+			}
+			if ran || err == nil {
+				return
+			}
+			select { // the store has failed, and nothing ran here
+			case <-time.After(time.Minute):
+			case <-ctx.Done():
+				return
+			}
 		}
 	})
 	c.Start()
@@ -114,6 +131,117 @@ func TestACronJobRunsOnceANight(t *testing.T) {
 		if runs != 7 {
 			t.Errorf("got %d runs in seven nights", runs)
 		}
+	})
+}
+
+// The store is down at three o'clock. The job runs when it is back, and is not repeated if it fails.
+func TestACronJobOutlastsARestartOfTheStore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := &backendtest.Faulty{Backend: memory.New(nil)}
+		store.Fail(driver.ErrRefused)
+		client, _ := pawl.New(store, nil)
+		defer client.Close()
+		var runs atomic.Int32
+		c := startCron(t.Context(), client, func(context.Context, *pawl.Lease) error {
+			runs.Add(1)
+			return pawl.ErrRetry
+		})
+		defer c.Stop()
+		time.Sleep(time.Until(c.Entries()[0].Next) + 90*time.Second)
+		store.Heal()
+		time.Sleep(time.Hour)
+		if got := runs.Load(); got != 1 {
+			t.Errorf("got %d runs, want 1", got)
+		}
+	})
+}
+
+func consume(ctx context.Context, client *pawl.Client, pay func(context.Context) error) error {
+	done := false
+	err := client.Mutex("invoice/42").Do(ctx, func(ctx context.Context, _ *pawl.Lease) error {
+		err := pay(ctx)
+		done = err == nil
+		return err
+	})
+	if done && err != nil && !errors.Is(err, pawl.ErrLost) {
+		log.Print(err) // only the release has failed, and pawl repeats it
+		return nil
+	}
+	return err
+}
+
+func TestAConsumerRepeatsNoWorkForAFailedRelease(t *testing.T) {
+	declined := errors.New("the card was declined")
+	for _, tt := range []struct{ work, release, want error }{
+		{nil, nil, nil},
+		{nil, context.DeadlineExceeded, nil},
+		{nil, pawl.ErrLost, pawl.ErrLost},
+		{declined, context.DeadlineExceeded, declined},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			store := &backendtest.Faulty{Backend: memory.New(nil)}
+			store.Fail(tt.release, backendtest.Release)
+			client, _ := pawl.New(store, nil)
+			defer client.Close()
+			if got := consume(t.Context(), client, func(context.Context) error { return tt.work }); !errors.Is(got, tt.want) {
+				t.Errorf("work %v, release %v: got %v, want %v", tt.work, tt.release, got, tt.want)
+			}
+			time.Sleep(time.Minute) // the release is being repeated
+		})
+	}
+}
+
+func leadGocron(ctx context.Context, client *pawl.Client, refresh func(context.Context)) error {
+	err := client.Election("scheduler").Run(ctx, func(ctx context.Context, _ *pawl.Lease) error {
+		s, err := gocron.NewScheduler()
+		if err != nil {
+			return err
+		}
+		defer s.Shutdown()
+		_, err = s.NewJob(
+			gocron.DurationJob(time.Hour),
+			gocron.NewTask(refresh),
+			gocron.WithContext(ctx), // the task's context ends with the lead
+			gocron.WithStartAt(gocron.WithStartImmediately()),
+		)
+		if err != nil {
+			return err
+		}
+		s.Start()
+		<-ctx.Done()
+		return nil
+	})
+	return err
+}
+
+// Each new leader runs the job at once, and then each hour. Its runs end with its lead.
+func TestGocronRunsOnTheLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var store memory.Store
+		var machines sync.WaitGroup
+		var started, working [2]atomic.Int32
+		ctx, stop := context.WithCancel(t.Context())
+		for i := range started {
+			client, _ := pawl.New(memory.New(&store), &pawl.Options{MaxHold: 90 * time.Minute})
+			defer client.Close()
+			machines.Go(func() {
+				leadGocron(ctx, client, func(ctx context.Context) {
+					started[i].Add(1)
+					working[i].Add(1)
+					defer working[i].Add(-1)
+					<-ctx.Done()
+				})
+			})
+			time.Sleep(time.Second)
+		}
+		for hour, want := range [][]int32{{1, 1, 0, 0}, {2, 2, 0, 0}, {2, 0, 1, 1}} {
+			if got := []int32{started[0].Load(), working[0].Load(), started[1].Load(), working[1].Load()}; !slices.Equal(got, want) {
+				t.Errorf("hour %d: got %v runs started and at work on the two machines, want %v", hour, got, want)
+			}
+			time.Sleep(time.Hour)
+		}
+		stop()
+		machines.Wait()
 	})
 }
 
