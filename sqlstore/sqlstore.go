@@ -3,7 +3,9 @@
 //
 //	err := sqlstore.Migrate(ctx, db, sqlstore.PostgreSQL) // once
 //	...
-//	client, err := pawl.New(sqlstore.New(db, sqlstore.PostgreSQL), nil)
+//	backend := sqlstore.New(db, sqlstore.PostgreSQL)
+//	defer backend.Close() // after the client, and before db
+//	client, err := pawl.New(backend, nil)
 //
 // If the data that a lock protects is in the same database, write it with [Transact].
 // Then nobody else gets the lock before the commit.

@@ -3,7 +3,9 @@
 //
 //	db, err := sql.Open("pgx", "postgres://...") // with github.com/jackc/pgx/v5/stdlib
 //	...
-//	client, err := pawl.New(pgnotify.New(db), nil)
+//	backend := pgnotify.New(db)
+//	defer backend.Close() // after the client, and before db
+//	client, err := pawl.New(backend, nil)
 //
 // The table is that of package sqlstore, and so are the guarantees. Clients of both packages
 // can share locks.
