@@ -36,7 +36,7 @@ func (l *Lease) Detach(ctx context.Context) (text string, err error) {
 	}
 	k.mu.Lock()
 	late := k.late
-	k.Persist = true // the renewal below tells the store
+	k.Persist, k.Local = true, false // the renewal below tells the store
 	k.mu.Unlock()
 	if late > 0 {
 		// An acquire without an answer may still be on its way. If it reached the store after

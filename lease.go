@@ -40,7 +40,7 @@ type claim struct {
 	queue  *queue // of the goroutines that may have it next; nil if it is not handed over
 
 	mu           sync.Mutex            // never held across I/O; taken before the mutexes of the queues and the keeper
-	driver.Claim                       // only Grant, Persist and the size change; guarded by mu
+	driver.Claim                       // only Grant, Persist, Local and the size change; guarded by mu
 	lease        *Lease                // guarded by mu: the lease that has it now, or had it last
 	term         term.Term             // guarded by mu
 	lost         *LostError            // guarded by mu: why it was lost, nil if it was not

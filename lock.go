@@ -144,6 +144,7 @@ func (l *Lock) claim(wait bool) driver.Claim {
 		Queue:    wait && l.every == 0,
 		Block:    1,
 		Persist:  l.every > 0,
+		Local:    l.every > 0,
 	}
 }
 

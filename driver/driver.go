@@ -144,6 +144,11 @@ type Claim struct {
 	// its holder is another process, or it keeps a period. Only a store on that machine needs
 	// to know. After one Acquire or Renew with Persist, that holds until the claim ends.
 	Persist bool
+
+	// Local says that the holder of a claim with Persist ends with the machine that sends the
+	// request. After a reboot nobody works under the claim, so a store may end it by the wall
+	// clock. After one Acquire or Renew without Local, the claim is never local again.
+	Local bool
 }
 
 const (

@@ -256,6 +256,7 @@ func micros(t time.Time) uint64 { return uint64(max(0, t.UnixMicro())) }
 func (l *Line) restart(e *Entry, c Claim, now Instant) Grant {
 	e.Claim.TTL, e.Expires = c.TTL, now.Clock+c.TTL
 	e.Claim.Persist = e.Claim.Persist || c.Persist
+	e.Claim.Local = e.Claim.Local && c.Local
 	g := l.answer(e, now)
 	if e.Claim.Units() < c.Units() {
 		g.Units = e.Claim.Units()

@@ -14,9 +14,10 @@
 //     sleeps, and which nobody can set. A reboot ends the claims of the processes that it has
 //     ended.
 //   - Periods, detached leases and the claims of package serve are persistent, and outlive a
-//     reboot or a power cut: see [driver.Claim].Persist. Their time passes only while the machine is
-//     known to run. So they can end late, but a wrong wall clock ends none early. Versions
-//     before 0.4.0 refuse a key that has such a claim.
+//     reboot or a power cut: see [driver.Claim].Persist. After a reboot, a period goes on by
+//     the wall clock. A claim whose holder may still work counts only the time since the boot, so
+//     a wrong wall clock never gives two holders. Versions before 0.4.0 refuse a key that has a
+//     persistent claim.
 //   - If a waiting process is killed, it loses its place at once. If a holder is
 //     killed, its claim stays until the TTL ends, because processes that it started
 //     may still work.
@@ -58,7 +59,6 @@ import (
 	"fmt"
 	"os"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -73,10 +73,6 @@ type backend struct {
 	clock clock
 	alive presence
 	flush func(*os.File) error // writes a file's data to disk
-
-	nextNote  atomic.Int64 // when the uptime is due to be noted, on the boot clock
-	persisted atomic.Bool  // a request has met a persistent claim
-	lastNote  sync.Once
 
 	crowds  crowds
 	parser  parser
@@ -123,7 +119,6 @@ func (*backend) Traits() driver.Traits {
 
 // Close implements driver.Backend. Claims that wait or hold stay until their TTL ends.
 func (b *backend) Close() error {
-	b.lastNote.Do(func() { b.noteUptime(false) }) // the machine may be shutting down
 	return errors.Join(b.alive.leave(), b.watcher.close())
 }
 

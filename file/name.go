@@ -15,7 +15,6 @@ const (
 	newPrefix   = "new-"  // a record that is being made
 	alivePrefix = "alive-"
 	floorName   = "floor"
-	uptimeName  = "uptime"
 )
 
 // maxName is the longest name on the strictest common file system, eCryptfs.

@@ -68,10 +68,13 @@ func TestPersistentClaimsOutliveARebootWhateverTheWallClockSays(t *testing.T) {
 			c.Persist = false // a late renewal of the process that has detached it
 			return errors.Join(err, second(b.Renew(t.Context(), c)))
 		},
-		"kept": func(t *testing.T, b driver.Backend) error {
-			c := mutex("k", "a")
-			c.Grant, c.Keep = acquire(t, b, c), day
-			return b.Release(t.Context(), c)
+		"local at first": func(t *testing.T, b driver.Backend) error {
+			local, detached := lasting("a"), lasting("a")
+			local.Local = true
+			local.Grant = acquire(t, b, local)
+			detached.Grant = local.Grant
+			_, err := b.Renew(t.Context(), detached)
+			return errors.Join(err, second(b.Renew(t.Context(), local)), second(b.Acquire(t.Context(), local))) // late copies
 		},
 	} {
 		for _, boot := range []string{"boot", file.UnknownBoot} {
@@ -133,32 +136,6 @@ func TestAPeriodEndsOnAMachineThatRebootsOften(t *testing.T) {
 			}
 		}
 		acquire(t, m.open(t, dir), mutex("k", "b"))
-	}
-}
-
-func TestUptimeCountsAlthoughNobodyTouchesTheKey(t *testing.T) {
-	for _, damaged := range []bool{false, true} {
-		dir, m := inMemory(t), newMachine("boot")
-		b := m.open(t, dir)
-		acquire(t, b, mutex("early", "a"))
-		acquire(t, b, lasting("a"))
-		m.sleep(10 * time.Hour)
-		acquire(t, b, mutex("other", "a")) // and then the power fails
-		m = m.reboot(day)
-		m.sleep(5 * time.Hour)
-		m.open(t, dir).Close() // a server shuts down
-		want := 8 * time.Hour
-		if damaged {
-			path := filepath.Join(dir, "uptime")
-			text, err := os.ReadFile(path)
-			text = bytes.ReplaceAll(text, []byte(`"clock":3`), []byte(`"clock":9`))
-			wantErr(t, "damage", errors.Join(err, os.WriteFile(path, text, 0o600)), nil)
-			want = 23 * time.Hour
-		}
-		m = m.reboot(day)
-		m.sleep(time.Hour)
-		m.open(t, dir).Close()
-		wantLeft(t, m.open(t, dir), want)
 	}
 }
 
@@ -258,7 +235,7 @@ func TestATornPersistentRecordIsNotFreeAfterAReboot(t *testing.T) {
 }
 
 func TestAClaimThatWasSeenExpiredStaysSoAfterAReboot(t *testing.T) {
-	dir, m := inMemory(t), newMachine(file.UnknownBoot) // which notes no uptime
+	dir, m := inMemory(t), newMachine("boot")
 	b := m.open(t, dir)
 	acquire(t, b, lasting("a"))
 	m.sleep(day)

@@ -25,41 +25,43 @@ func (l *line) persistKept(id string) {
 
 // carryOver brings l from the earlier boot of h into this one. It drops the claims whose
 // processes have ended with that boot, and moves the others to the present clock.
-func (b *backend) carryOver(l *line, h header, now driver.Instant) {
+func (l *line) carryOver(h header, now driver.Instant) {
 	// A period of an older client is kept, but not persistent.
 	l.Entries = slices.DeleteFunc(l.Entries, func(e driver.Entry) bool { return !persistent(e) && !e.Kept })
 	if len(l.Entries) == 0 {
 		l.Notices = nil
 		return
 	}
-	oldNow := h.clock + b.passedSince(h, now)
-	move := func(t time.Duration) time.Duration { return now.Clock + min(t-oldNow, math.MaxInt64-now.Clock) }
+	certain, byWall := passedSince(h, now)
+	move := func(t, passed time.Duration) time.Duration {
+		return now.Clock + min(t-h.clock-passed, math.MaxInt64-now.Clock)
+	}
 	for i := range l.Entries {
-		e := &l.Entries[i]
-		e.Since, e.Expires = move(e.Since), move(e.Expires)
+		e, passed := &l.Entries[i], certain
+		if e.Kept || e.Claim.Local { // nobody works under it, so a wrong clock can't give two holders
+			passed = byWall
+		}
+		e.Since, e.Expires = move(e.Since, passed), move(e.Expires, passed)
 	}
 	for i := range l.Notices {
-		l.Notices[i].Expires = move(l.Notices[i].Expires)
+		l.Notices[i].Expires = move(l.Notices[i].Expires, certain)
 	}
 }
 
 // A wall clock that has gone back by more than resetWall was reset, and tells nothing.
 const resetWall = 24 * time.Hour
 
-// passedSince returns the time that has certainly passed since h was written in an earlier boot.
+// passedSince returns the time that has certainly passed since h was written in an earlier boot,
+// and the time that has passed if the wall clock is right.
 //
-// That is the time for which the machine is known to have run. Only the wall clock knows for how
-// long it was off, and that clock may be wrong. So the wall clock never makes the result larger.
-//
-// It can make the result smaller, because the clock of a new boot may have begun before h was
-// written. That happens if a disk moves to a machine that runs already, or if a container gets a
-// new name for the boot at each start.
-func (b *backend) passedSince(h header, now driver.Instant) time.Duration {
-	reached, between := b.knownUptime(h.boot)
-	sameBoot := max(0, reached-h.clock)
-	passed := sameBoot + between + now.Clock
-	if wall := now.Wall.Sub(time.UnixMicro(h.wall)); h.persistent && wall > -resetWall {
-		passed = min(passed, max(wall, sameBoot))
+// Only the time since this boot is certain. The wall clock can make that smaller, because the
+// clock of a new boot may have begun before h was written. That happens if a disk moves to a
+// machine that runs already, or if a container gets a new name for the boot at each start.
+func passedSince(h header, now driver.Instant) (certain, byWall time.Duration) {
+	byWall = now.Wall.Sub(time.UnixMicro(h.wall))
+	if !h.persistent || byWall <= -resetWall { // only a persistent header has a date
+		return now.Clock, now.Clock
 	}
-	return passed
+	byWall = min(max(0, byWall), math.MaxInt64/2) // the caller's sums must not overflow
+	return min(now.Clock, byWall), byWall
 }

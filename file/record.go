@@ -130,7 +130,6 @@ type body struct {
 	linejson.Line
 	Backlogs []backlog.Note `json:"backlogs,omitempty"`
 	Swept    int64          `json:"swept,omitempty"` // of the floor: how far the directory was looked through
-	Boots    []uptime       `json:"boots,omitempty"` // of the file uptimeName
 }
 
 // A line is a driver.Line that also knows the processes of its waiters.
@@ -151,6 +150,7 @@ func newBody(key string, l *line) body {
 	b := body{Key: key, Line: linejson.From(&l.Line), Backlogs: l.backlogs}
 	for i := range b.Entries {
 		b.Entries[i].Persist = persistent(l.Entries[i])
+		b.Entries[i].Local = b.Entries[i].Persist && l.Entries[i].Claim.Local
 		if e := &b.Entries[i]; !e.Held {
 			e.Presence = l.presence[e.ID]
 		}
@@ -194,6 +194,7 @@ func (p *parser) parseBody(h header, text []byte) (key string, l *line, err erro
 	}
 	for i, e := range b.Entries {
 		l.Entries[i].Claim.Persist = e.Held && e.Persist
+		l.Entries[i].Claim.Local = e.Local
 		if !e.Held && e.Presence != "" {
 			l.presence[e.ID] = e.Presence
 		}

@@ -85,7 +85,6 @@ func (b *backend) apply(r *recordFile, key string, op func(*line, driver.Instant
 	if l.persistent() {
 		h.persistent, h.wall = true, now.Wall.UnixMicro()
 	}
-	defer b.noteUptimeIfDue(now.Clock, h.persistent)
 	b.parser.remember(next, text) // before the commit, which wakes the waiters
 	return r.commit(h, text, sync || l.Last > r.header.last)
 }
@@ -106,7 +105,7 @@ func (b *backend) line(r *recordFile, key string) (*line, driver.Instant, error)
 	case key != "" && stored != key:
 		return nil, now, &DamageError{Path: r.path, Why: fmt.Sprintf("it belongs to the key %q", stored)}
 	case !same:
-		b.carryOver(l, r.header, now)
+		l.carryOver(r.header, now)
 	}
 	return l, now, nil
 }

@@ -257,3 +257,21 @@ func TestAnotherProcessReleasesAPeriodWhileANodeIsAway(t *testing.T) {
 		q.refuse(q.mutex("k"))
 	})
 }
+
+func TestTheNodesHearThatAClaimIsDetached(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		p := c.process(t, nil)
+		claim := p.mutex("k")
+		claim.Local = true
+		claim = p.take(claim)
+		claim.Persist, claim.Local = true, false
+		p.renew(claim)
+		time.Sleep(100 * ms)
+		for i, node := range p.lines {
+			if s, err := node.Inspect(t.Context(), "k", 1); err != nil || !s.Holders[0].Persist || s.Holders[0].Local {
+				t.Errorf("node %d: got %+v, %v, want Persist without Local", i, s, err)
+			}
+		}
+	})
+}

@@ -63,7 +63,7 @@ func (b *Backend) renew(ctx context.Context, op string, h *attempt, c driver.Cla
 	began := b.now()
 	left := time.Until(l.deadline)
 	h.mu.Lock()
-	h.claim.TTL = c.TTL
+	h.claim.TTL, h.claim.Persist, h.claim.Local = c.TTL, c.Persist, c.Local
 	h.until = max(h.until, began+left+lateSlack+c.TTL)
 	floor := uint64(0)
 	if op == "renew" {

@@ -14,11 +14,13 @@ type localHolders struct{ driver.Backend }
 // Acquire implements driver.Backend.
 func (b localHolders) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 	c.Persist = handle.Marked(c.ID, handle.OnceMark)
+	c.Local = c.Persist
 	return b.Backend.Acquire(ctx, c)
 }
 
 // Renew implements driver.Backend.
 func (b localHolders) Renew(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 	c.Persist = handle.Marked(c.ID, handle.OnceMark)
+	c.Local = c.Persist
 	return b.Backend.Renew(ctx, c)
 }

@@ -93,7 +93,9 @@ type detachedHolders struct{ driver.Backend }
 
 // Renew implements driver.Backend.
 func (b detachedHolders) Renew(ctx context.Context, c driver.Claim) (driver.Grant, error) {
-	c.Persist = c.Persist || ctx.Value(detachKey{}) != nil
+	if ctx.Value(detachKey{}) != nil {
+		c.Persist, c.Local = true, false
+	}
 	return b.Backend.Renew(ctx, c)
 }
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
@@ -46,10 +47,32 @@ func TestOnlyThePeriodsOfAPrivateServerOutliveAReboot(t *testing.T) {
 			r.Header.Set("Content-Type", "application/json")
 			handler.ServeHTTP(w, r)
 			state, err := store.Inspect(t.Context(), "k", 1)
-			if w.Code != 200 || err != nil || state.Holders[0].Persist != want {
-				t.Fatalf("%s %s: got %s and %+v, %v, want Persist %t", path, body, w.Body, state, err, want)
+			if w.Code != 200 || err != nil || state.Holders[0].Persist != want || state.Holders[0].Local != want {
+				t.Fatalf("%s %s: got %s and %+v, %v, want Persist and Local %t", path, body, w.Body, state, err, want)
 			}
 			body = "{" + regexp.MustCompile(`"handle": ?"[^"]*"`).FindString(w.Body.String()) + "}"
 		}
+	}
+}
+
+func TestADetachedPeriodOfAPrivateServerIsNeverLocalAgain(t *testing.T) {
+	store := memory.New(nil)
+	handler, err := serve.New(localHolders{detachedHolders{store}}, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer handler.Close()
+	body := `{"key":"k","every_ms":3600000}`
+	for _, step := range []struct {
+		path, detach string
+		local        bool
+	}{{"acquire", "", true}, {"renew", "true", false}, {"renew", "", false}} {
+		r, w := httptest.NewRequest("POST", "http://localhost/v1/"+step.path, strings.NewReader(body)), httptest.NewRecorder()
+		r.RemoteAddr, r.Header = "127.0.0.1:1", http.Header{"Content-Type": {"application/json"}, "Pawl-Detach": {step.detach}}
+		noteDetach(handler).ServeHTTP(w, r)
+		if state, err := store.Inspect(t.Context(), "k", 1); w.Code != 200 || err != nil || state.Holders[0].Local != step.local {
+			t.Fatalf("got %s and %+v, %v, want %+v", w.Body, state, err, step)
+		}
+		body = "{" + regexp.MustCompile(`"handle": ?"[^"]*"`).FindString(w.Body.String()) + "}"
 	}
 }

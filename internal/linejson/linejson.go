@@ -34,6 +34,7 @@ type Entry struct {
 	Block    int           `json:"block,omitempty"`
 	Presence string        `json:"presence,omitempty"` // of a waiter in package file
 	Persist  bool          `json:"persist,omitempty"`  // of a holder in package file
+	Local    bool          `json:"local,omitempty"`    // of a holder with Persist
 	TTL      time.Duration `json:"ttl"`
 	Since    time.Duration `json:"since"`
 	Expires  time.Duration `json:"expires"`

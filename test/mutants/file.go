@@ -22,23 +22,31 @@ func fileMutants() []mutant {
 		{"file: a release with Keep is not persistent", "file/file.go", []change{{
 			"l.persistKept(c.ID)",
 			"_ = l"}},
-			suite{"file", "TestPersistentClaimsOutliveARebootWhateverTheWallClockSays"}},
+			suite{"file", "TestAClaimUnderWhichNobodyWorksAgesByTheWallClockAfterAReboot"}},
 		{"file: the wall clock says how long the machine was off", "file/reboot.go", []change{{
-			"min(passed, max(wall, sameBoot))",
-			"max(wall, sameBoot)"}},
+			"min(now.Clock, byWall)",
+			"byWall"}},
 			suite{"file", "TestPersistentClaimsOutliveARebootWhateverTheWallClockSays"}},
 		{"file: the uptime of another machine counts", "file/reboot.go", []change{{
-			"min(passed, max(wall, sameBoot))",
-			"max(passed, sameBoot)"}},
+			"min(now.Clock, byWall)",
+			"now.Clock"}},
 			suite{"file", "TestADiskThatMovesToARunningMachineKeepsItsClaims"}},
-		{"file: this boot counts twice", "file/uptime.go", []change{{
-			"u.Boot != b.clock.boot",
-			"true"}},
-			suite{"file", "TestUptimeCountsAlthoughNobodyTouchesTheKey"}},
-		{"file: a damaged uptime counts", "file/uptime.go", []change{{
-			" || checksum(r.body) != r.header.sum",
+		{"file: a night does not count for a minimum hold", "file/reboot.go", []change{{
+			"e.Kept || e.Claim.Local",
+			"e.Claim.Local"}},
+			suite{"file", "TestAClaimUnderWhichNobodyWorksAgesByTheWallClockAfterAReboot"}},
+		{"file: a night does not count after a power cut", "lock.go", []change{{
+			"Local:    l.every > 0,",
 			""}},
-			suite{"file", "TestUptimeCountsAlthoughNobodyTouchesTheKey"}},
+			suite{"file", "TestADailyJobRunsOnceADayOnAMachineThatIsOffAtNight"}},
+		{"file: a detached period stays local", "handle.go", []change{{
+			"k.Persist, k.Local = true, false",
+			"k.Persist = true"}},
+			suite{"file", "TestNoWallClockEndsADetachedPeriod"}},
+		{"file: a late renewal makes a claim local again", "driver/line.go", []change{{
+			"e.Claim.Local && c.Local",
+			"c.Local"}},
+			suite{"file", "TestPersistentClaimsOutliveARebootWhateverTheWallClockSays"}},
 		{"file: a persistent header goes to disk before its body", "file/recordfile.go", []change{{
 			"h.persistent || h.boot == unknownBoot",
 			"h.boot == unknownBoot"}},

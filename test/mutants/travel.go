@@ -56,11 +56,11 @@ func travelMutants() []mutant {
 
 		// The machine reboots.
 		in("a reboot ends all claims", "file/recordfile.go",
-			"b.carryOver(l, r.header, now)", "l.Entries = nil", reboots),
+			"l.carryOver(r.header, now)", "l.Entries = nil", reboots),
 		in("a renewal does not reach the disk", "file/recordfile.go",
 			"sync = sync || h.persistent || r.header.persistent", "sync = sync || h.persistent != r.header.persistent", reboots),
 		in("a reboot ends a detached lease", "handle.go",
-			"k.Persist = true", "k.Persist = k.Persist || false", reboots),
+			"k.Persist, k.Local = true, false", "k.Local = false", reboots),
 		in("a reboot ends a lease that a package has detached", "cmd/pawl/serve_private.go",
 			"ctx.Value(detachKey{}) != nil", "false", suite{"test/clients", "TestADetachedLockInFilesOutlivesAReboot"}),
 		in("a reboot ends a period", "lock.go",
