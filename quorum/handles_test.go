@@ -241,6 +241,24 @@ func TestAKeepBeyondTheTTLNeedsAMajority(t *testing.T) {
 	})
 }
 
+func TestANodeWithoutTheClaimDoesNotCountForAKeep(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		p := c.process(t, nil)
+		c.servers[2].set(dead) // so the client does not know whether it has granted
+		claim := p.take(p.mutex("k"))
+		c.servers[2].set(alive)
+		time.Sleep(ttl - 300*ms)
+		p.lines[1].stall(400 * ms) // there the claim expires before the release comes
+		claim.Keep = 3 * ttl
+		for n := range 3 {
+			if err := p.Release(t.Context(), claim); err == nil {
+				t.Errorf("release %d: got nil, want an error, because only the nodes %v keep the key", n, c.having(t, "k"))
+			}
+		}
+	})
+}
+
 // An acquire returns at a majority, so its handle does not say whether the slowest node has the claim.
 func TestAnotherProcessReleasesAPeriodWhileANodeIsAway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

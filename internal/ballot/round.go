@@ -201,18 +201,15 @@ func (a *Attempt) Released(node int, ans Answer) {
 	}
 }
 
-// Kept reports whether a release has reached enough nodes to keep the key beyond its TTL: a
-// majority has confirmed it, or no node with the hold is left to ask.
+// Kept reports whether a majority has confirmed the release. Only then can it keep the key beyond its TTL.
 func (a *Attempt) Kept() bool {
-	var freed, left int
+	freed := 0
 	for i := range a.seats {
-		if s := &a.seats[i]; s.freed {
+		if a.seats[i].freed {
 			freed++
-		} else if s.state == Ours {
-			left++
 		}
 	}
-	return freed >= Majority(len(a.seats)) || left == 0
+	return freed >= Majority(len(a.seats))
 }
 
 // Expire tells the attempt that whatever it had at a node has ended by itself.

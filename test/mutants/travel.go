@@ -25,6 +25,8 @@ func travelMutants() []mutant {
 			"a.shared = false", "", suite{"quorum", "TestAHolderThatHearsOfAForceFreesTheOtherNodes"}),
 		in("a quorum keeps a key on a minority", "quorum/release.go",
 			"unkept := !kept()", "unkept := false", suite{"quorum", "TestAKeepBeyondTheTTLNeedsAMajority"}),
+		in("a node without the claim counts for a Keep", "internal/ballot/round.go",
+			"s.freed || vote == Yes", "true", suite{"quorum", "TestANodeWithoutTheClaimDoesNotCountForAKeep"}),
 		in("a quorum doubts the period of another process", "quorum/release.go",
 			"h.valid == 0 || ", "", suite{"quorum", "TestAnotherProcessReleasesAPeriodWhileANodeIsAway"}),
 		in("an old handle releases a reader over HTTP", "serve/hold.go",
