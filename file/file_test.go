@@ -105,7 +105,7 @@ func TestDeletedRecordIsALossAndNotAnOutage(t *testing.T) {
 	}
 }
 
-func second(_ driver.Grant, err error) error { return err }
+func second[T any](_ T, err error) error { return err }
 
 func TestIDThatARecordCantKeepIsInvalid(t *testing.T) {
 	_, err := open(t, t.TempDir()).Acquire(t.Context(), mutex("k", "a\xff"))
