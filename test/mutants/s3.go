@@ -23,7 +23,7 @@ func s3Mutants() []mutant {
 			"p.throttled.Store(true)", ""}},
 			suite{"s3", "TestANewClientLearnsOfOneWriteASecondBeforeItJoins"}},
 		{"throttle: a client learns nothing from its writes", bucket, []change{{
-			"throttle.Note(ctx);", "_ = throttle.Note;"}},
+			"throttle.Note(ctx, o.ETag);", "_ = throttle.Note;"}},
 			suite{"s3", "TestWaitersLearnOfOneWriteASecondFromTheirOwnWrites"}},
 		{"throttle: waiters write as on any key", "record/internal/pace/rest.go", []change{{
 			"p.Throttled(now) || p.throttle.endangers(now, k)", "false"}},
@@ -31,6 +31,15 @@ func s3Mutants() []mutant {
 		{"throttle: a renewal pauses as long as a waiter", "internal/storehttp/patience.go", []change{{
 			"renews: true", "renews: false"}},
 			suite{"s3", "TestARenewalTakesTheNextWriteOfASecondAtOnce"}},
+		{"outage: each refusal counts for a limit", "internal/throttle/throttle.go", []change{{
+			" && c.version.Swap(version) != version", ""}},
+			suite{"s3", "TestWaitersKeepTheirPlacesInAShortOutage"}},
+		{"outage: a suspicion costs a place", "record/internal/pace/throttle.go", []change{{
+			"r.Stored && !now.Before(t.until)", "false"}},
+			suite{"s3", "TestWaitersKeepTheirPlacesInAShortOutage"}},
+		{"outage: a waiter pauses for a third of its TTL", "internal/storehttp/patience.go", []change{{
+			"c.TTL / 6, urgent", "c.TTL / 3, urgent"}},
+			suite{"s3", "TestWaitersKeepTheirPlacesInAShortOutage"}},
 		{"throttle: the first waiter waits for a quiet key", "record/internal/pace/throttle.go", []change{{
 			"!r.Stored && r.Place > 1", "!r.Stored"}},
 			suite{"record/internal/pace", "TestWhoWritesAThrottledKey"}},
