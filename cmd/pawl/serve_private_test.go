@@ -73,6 +73,8 @@ func TestADetachedPeriodOfAPrivateServerIsNeverLocalAgain(t *testing.T) {
 		if state, err := store.Inspect(t.Context(), "k", 1); w.Code != 200 || err != nil || state.Holders[0].Local != step.local {
 			t.Fatalf("got %s and %+v, %v, want %+v", w.Body, state, err, step)
 		}
-		body = "{" + regexp.MustCompile(`"handle": ?"[^"]*"`).FindString(w.Body.String()) + "}"
+		if step.path == "acquire" {
+			body = "{" + regexp.MustCompile(`"handle": ?"[^"]*"`).FindString(w.Body.String()) + "}"
+		}
 	}
 }

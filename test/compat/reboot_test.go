@@ -130,6 +130,24 @@ func TestFilesKeepPersistentClaimsAcrossAReboot(t *testing.T) {
 	}
 }
 
+func TestReleasesShareTheirPersistentClaimsAcrossAReboot(t *testing.T) {
+	for _, old := range releases(t)[lastWithoutPersist+1:] {
+		dir := t.TempDir()
+		now, old := today(t).with("PAWL_URL=file://"+dir), old.with("PAWL_URL=file://"+dir)
+		for i, p := range []program{old, now} {
+			p.acquire(t, "--ttl=1h", fmt.Sprint("detached", i))
+			p.exits(t, 0, "once", "--every=1h", fmt.Sprint("period", i), "--", "true")
+			p.command(t, "once", "--every=1h", fmt.Sprint("crashed", i), "--", "sh", "-c", "kill -KILL $PPID").Run()
+		}
+		for _, p := range []program{now, old, now} {
+			reboot(t, dir)
+			for _, key := range []string{"detached0", "detached1", "period0", "period1", "crashed0", "crashed1"} {
+				p.exits(t, 75, "run", "-n", key, "--", "true")
+			}
+		}
+	}
+}
+
 // lastWithoutPersist is the index of the last release that ends all claims in files at a reboot.
 const lastWithoutPersist = 5
 
