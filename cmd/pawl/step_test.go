@@ -1,6 +1,9 @@
 package main
 
 import (
+	"bytes"
+	"context"
+	"encoding/json"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -89,5 +92,44 @@ func TestAStepIsStoppedAtALoss(t *testing.T) {
 	server.Do("DEL", "lock:k")
 	if ws := step.wait(); ws.ExitStatus() != exitLost || alive(words(t, pid)[0]) {
 		t.Errorf("got wait status %#x, want %d and the end of the step", ws, exitLost)
+	}
+}
+
+// startKeeper acquires "k" as with --for-pid, but the test can wait for the process that keeps the lock.
+func startKeeper(t *testing.T, url, file string) (endScript, waitForKeeper func()) {
+	t.Helper()
+	ask(t, url, "acquire", "k", "--ttl", "1h", "--handle-file", file)
+	ctx, cancel := context.WithTimeout(t.Context(), hung)
+	t.Cleanup(cancel)
+	script, keeper := exec.CommandContext(ctx, "sleep", "600"), exec.CommandContext(ctx, "pawl", "keep-for")
+	if err := script.Start(); err != nil {
+		t.Fatal(err)
+	}
+	e, _ := json.Marshal(errand{Handle: read(t, file), URLs: []string{url}, PID: script.Process.Pid, File: []byte(file)})
+	said := new(testserver.Output)
+	keeper.Stdin, keeper.Stdout = bytes.NewReader(e), said
+	if err := keeper.Start(); err != nil {
+		t.Fatal(err)
+	}
+	polltest.Until(t, "the start of the keeper", func() bool { return said.String() != "" })
+	endScript = func() {
+		script.Process.Kill()
+		script.Wait()
+	}
+	return endScript, func() {
+		if err := keeper.Wait(); err != nil {
+			t.Fatalf("the keeper: %v", err)
+		}
+	}
+}
+
+func TestTheKeeperLeavesTheLockOfAKilledStepToItsTTL(t *testing.T) {
+	t.Parallel()
+	url, file := "file://"+t.TempDir(), filepath.Join(t.TempDir(), "handle")
+	endScript, waitForKeeper := startKeeper(t, url, file)
+	startPawl(t, url, "run", "k", "--handle-file", file, "-c", `rm "$1"; kill -KILL $PPID`, file).wait()
+	endScript()
+	if waitForKeeper(); !isHeld(t, url, "k") {
+		t.Error("got a free lock, want that it stays")
 	}
 }
