@@ -56,19 +56,7 @@ func withUsers(t *testing.T, o testserver.EtcdOptions) (addr string, root *clien
 	return addr, root
 }
 
-func TestHostsOfTwoStoresAreRefused(t *testing.T) {
-	t.Parallel()
-	// The same flags give the same IDs. A lone member never calls its own peer address.
-	twin := []string{"--initial-advertise-peer-urls=http://127.0.0.1:1", "--initial-cluster=m0=http://127.0.0.1:1"}
-	a, _ := withUsers(t, testserver.EtcdOptions{Args: twin})
-	b, _ := withUsers(t, testserver.EtcdOptions{Args: twin, Current: true})
-	storetest.TwoStores(t, func() driver.Backend { return openURL(t, "etcd://app:old@"+a+","+b+"/app/", nil) }, a, b)
-	storetest.OneStore(t, openURL(t, "etcd://app:old@"+b+","+testserver.StartProxy(t, b).Addr+"/app/", nil))
-	a, b = testserver.SharedEtcd(t, false).Addr, testserver.SharedEtcd(t, true).Addr
-	storetest.TwoStores(t, func() driver.Backend { return etcd.New(connect(t, a, b), nil) }, a, b)
-}
-
-func TestHostsOfOneStoreAreNotRefused(t *testing.T) {
+func TestANewClientLocksWhileOneHostIsDown(t *testing.T) {
 	t.Parallel()
 	servers := testserver.StartEtcd(t, testserver.EtcdOptions{Members: 3, Current: true})
 	url := "etcd://" + servers[0].Addr + "," + servers[1].Addr + "," + servers[2].Addr
@@ -130,16 +118,4 @@ func TestALoginWorksWithOnlyFIPS(t *testing.T) {
 		addr, _ := withUsers(t, testserver.EtcdOptions{Current: true, TLS: certs})
 		return []string{"etcds://app:old@" + addr + "/app/" + files}
 	}, func(url string) driver.Backend { return openURL(t, url, nil) })
-}
-
-func TestTwoStoresAreRefusedOnALateNetwork(t *testing.T) {
-	t.Parallel()
-	u, err := storeurl.Parse("etcd://"+testserver.SharedEtcd(t, false).Addr+","+testserver.SharedEtcd(t, true).Addr+"/late/", etcd.Opener())
-	if err != nil {
-		t.Fatal(err)
-	}
-	storetest.TwoStoresOnALateNetwork(t, func(dial storetest.Dial) (driver.Backend, error) {
-		u.Dial = dial
-		return u.Open()
-	})
 }

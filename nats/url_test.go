@@ -28,18 +28,7 @@ func openURL(t *testing.T, url string, refresh func() (string, error)) driver.Ba
 	return b
 }
 
-func TestHostsOfTwoStoresAreRefused(t *testing.T) {
-	t.Parallel()
-	a, b := configured(t, ""), configured(t, leastRights)
-	storetest.TwoStores(t, func() driver.Backend { return openURL(t, "nats://"+a+","+b, nil) }, a, b)
-	url := "nats://" + b + "," + testserver.StartProxy(t, b).Addr
-	storetest.OneStore(t, openURL(t, url, nil))
-	for h, err := range nats.New(dial(t, b), nil).List(t.Context(), "pawl") {
-		t.Errorf("the check has left %+v, %v, want no holder", h, err)
-	}
-}
-
-func TestHostsOfOneStoreAreNotRefused(t *testing.T) {
+func TestANewClientLocksWhileOneHostIsDown(t *testing.T) {
 	t.Parallel()
 	servers := testserver.StartNATS(t, 3)
 	url := "nats://" + servers[0].Addr + "," + servers[1].Addr + "," + servers[2].Addr + "?replicas=3"

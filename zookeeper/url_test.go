@@ -28,13 +28,6 @@ func openURL(t *testing.T, url string, refresh func() (string, error)) driver.Ba
 	return b
 }
 
-func TestHostsOfTwoStoresAreRefused(t *testing.T) {
-	t.Parallel()
-	a, b := zookeeper.SharedServer(t), testserver.StartZooKeeper(t, 1, "enforce.auth.enabled=true", "enforce.auth.schemes=digest")[0].Addr
-	storetest.TwoStores(t, func() driver.Backend { return openURL(t, "zk://app:old@"+a+","+b+zookeeper.RootOf(t), nil) }, a, b)
-	storetest.OneStore(t, openURL(t, "zk://app:old@"+b+","+testserver.StartProxy(t, b).Addr, nil))
-}
-
 func TestAChangedPasswordLosesNothing(t *testing.T) {
 	t.Parallel()
 	addr := zookeeper.SharedServer(t)
@@ -75,16 +68,4 @@ func TestALoginWorksWithOnlyFIPS(t *testing.T) {
 		storetest.OneStore(t, openURL(t, "zk://app:old@"+server.Addr, nil))
 		storetest.Refused(t, openURL(t, "zk://app:wrong@"+server.Addr, nil), fs.ErrPermission, "password")
 	}
-}
-
-func TestTwoStoresAreRefusedOnALateNetwork(t *testing.T) {
-	t.Parallel()
-	u, err := storeurl.Parse("zk://"+zookeeper.SharedServer(t)+","+testserver.StartZooKeeper(t, 1)[0].Addr+zookeeper.RootOf(t), zookeeper.Opener())
-	if err != nil {
-		t.Fatal(err)
-	}
-	storetest.TwoStoresOnALateNetwork(t, func(dial storetest.Dial) (driver.Backend, error) {
-		u.Dial = dial
-		return u.Open()
-	})
 }

@@ -2,8 +2,6 @@ package storetest
 
 import (
 	"context"
-	"errors"
-	"strings"
 	"testing"
 	"time"
 
@@ -26,21 +24,6 @@ func attemptOnce(t *testing.T, b driver.Backend) error {
 		err = b.Release(ctx, c)
 	}
 	return err
-}
-
-// TwoStores checks that the first Acquire of a backend is refused, with the names of both hosts.
-// A backend can't see a host that stands still, so the check may need several backends.
-func TwoStores(t *testing.T, open func() driver.Backend, one, other string) {
-	t.Helper()
-	var err error
-	for range 20 {
-		b := open()
-		err = attemptOnce(t, b)
-		if b.Close(); errors.Is(err, driver.ErrUnsupported) && strings.Contains(err.Error(), one) && strings.Contains(err.Error(), other) {
-			return
-		}
-	}
-	t.Errorf("got %v, want ErrUnsupported with %s and %s", err, one, other)
 }
 
 // OneStore checks that b comes to grant, and refuses nothing for good on the way. It closes b.

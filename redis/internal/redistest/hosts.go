@@ -22,8 +22,9 @@ func ByName(certs *testserver.Certificates, addrs ...string) (hosts, query strin
 // TwoStores checks that url is refused with words, once all its hosts have answered.
 func TwoStores(t *testing.T, o storeurl.Opener, url, words string) {
 	t.Helper()
-	b := open(t, o, url)
+	var b driver.Backend
 	polltest.Until(t, "all hosts have answered", func() bool {
+		b = open(t, o, url) // a client does not ask a silent host again
 		_, err := b.Inspect(patient(t), "k", 1)
 		return errors.Is(err, driver.ErrUnsupported)
 	})

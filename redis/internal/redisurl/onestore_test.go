@@ -5,15 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/iotest"
 	"time"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/onestore"
 	"github.com/pawlock/pawl/internal/testkit/synctest"
 	"github.com/pawlock/pawl/memory"
 	"github.com/pawlock/pawl/storeurl"
@@ -30,10 +29,12 @@ func parsed(t testing.TB, url string) *storeurl.URL {
 func TestTwoStoresAreRefusedFromTheirAnswerUntilTheyAreOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var told sync.Map // a host without an entry is frozen
+		var asked atomic.Int32
 		open := func() driver.Backend {
-			b := newOneStore(memory.New(nil), parsed(t, "redis+cluster://a:7000,b:7000"), nil, func(ctx context.Context, h onestore.Host) (members, error) {
-				if m, ok := told.Load(h.Name[:1]); ok {
-					time.Sleep(time.Duration(h.Name[0]-'a') * time.Millisecond)
+			b := newOneStore(memory.New(nil), parsed(t, "redis+cluster://a:7000,b:7000"), func(ctx context.Context, address string) (members, error) {
+				asked.Add(1)
+				if m, ok := told.Load(address[:1]); ok {
+					time.Sleep(time.Duration(address[0]-'a') * time.Millisecond)
 					return m.(members), nil
 				}
 				<-ctx.Done()
@@ -53,27 +54,32 @@ func TestTwoStoresAreRefusedFromTheirAnswerUntilTheyAreOne(t *testing.T) {
 		}
 		b := open()
 		survey := func() {
-			time.Sleep(surveyTimeout + surveySoon)
+			time.Sleep(surveyTimeout + surveyAgain)
 			_, _ = b.Inspect(t.Context(), "k", 1)
 			time.Sleep(time.Second)
+		}
+		staysQuiet := func(when string) {
+			t.Helper()
+			asked.Store(0)
+			time.Sleep(time.Hour)
+			survey()
+			if expect(when, b, nil, 0); asked.Load() != 0 {
+				t.Errorf("%s: got %d more connections, want none", when, asked.Load())
+			}
 		}
 		told.Store("a", members{"1"})
 		expect("one host is frozen", b, nil, headStart)
 		told.Store("b", members{"2"})
-		expect("the first request of a client", open(), driver.ErrUnsupported, time.Millisecond)
-		survey()
-		expect("the host has woken up", b, driver.ErrUnsupported, 0)
+		staysQuiet("a host was frozen at first")
+		b = open()
+		expect("the first request of a client", b, driver.ErrUnsupported, time.Millisecond)
 		told.Delete("b")
 		survey()
 		expect("it is frozen again", b, driver.ErrUnsupported, 0)
 		told.Store("b", members{"2", "1"})
 		survey()
 		expect("it has joined", b, nil, 0)
-		time.Sleep(surveyEvery)
-		told.Delete("b")
-		told.Store("a", members{"3"})
-		survey()
-		expect("all nodes were replaced", b, nil, 0)
+		staysQuiet("the refusal has ended")
 	})
 }
 
@@ -132,9 +138,6 @@ func FuzzMembers(f *testing.F) {
 	f.Add("+OK\r\n" + shardsAnswer("*2\r\n:0\r\n:9"))
 	urls := []*storeurl.URL{parsed(f, "redis+sentinel://a/m"), parsed(f, "redis+cluster://u:p@a")}
 	f.Fuzz(func(t *testing.T, answer string) {
-		if m := masterMembers(answer); slices.Contains(m, "") {
-			t.Errorf("got an empty member in %q", m)
-		}
 		for _, u := range urls {
 			m, _ := askMembers(answering(answer), u)
 			if _, _, two := unrelated([]members{m, m}); two {

@@ -24,6 +24,10 @@ Use a longer --ttl, or a store that is nearer. Look also for commands that keep 
 		{ID: probe, What: "a lock can be taken, renewed and released", Text: `
 Only with --probe. It takes the lock pawl-doctor/ and a random name, which nobody else uses, renews it and releases it. If that fails while all else
 is in order, the message is that of the store. Twelve new clients also try to get the lock while it is held, unless the store is on this
-machine alone. That finds a balancer which leads to two stores.`},
+machine alone. That finds a balancer which leads to two stores.
+
+On Redis, etcd, ZooKeeper and NATS, it also tries one lock at each host of the URL, and at each address of a DNS name. It fails if two of them grant
+that lock at once. Then take the other store out of the URL, or out of DNS. An address that is down or has a replica can't be compared, and the
+message names it.`},
 	}
 }

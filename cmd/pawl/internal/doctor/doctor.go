@@ -6,6 +6,7 @@
 package doctor
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"slices"
@@ -41,6 +42,9 @@ type Options struct {
 	Probe bool          // take a lock, renew and release it
 
 	StoreFlags []string // that a suggested command of pawl needs for this store
+
+	// Lookup returns the addresses of a host. If it is nil, the resolver of the system does.
+	Lookup func(context.Context, storeurl.Host) []storeurl.Host
 }
 
 // A Report is all that was found.

@@ -37,6 +37,7 @@ func TestNATSClusters(t *testing.T) {
 	}
 	soon(t, url, "NATS-REPLICAS", doctor.Pass) // the bucket has three
 	soon(t, url+","+servers[1].Addr+","+servers[2].Addr, "NATS-REPLICAS", doctor.Pass)
+	expectProbe(t, probeUntilCompared(t, "nats://"+byName(servers[0].Addr), resolving(servers[0].Addr, servers[1].Addr, servers[2].Addr)), doctor.Pass)
 	servers[2].Kill()
 	polltest.Until(t, "only the dead server is behind", func() bool { // after an election the other one has to catch up
 		return strings.HasSuffix(of(soon(t, url, "NATS-REPLICAS", doctor.Warn), "NATS-REPLICAS").What, "behind: 1")

@@ -9,13 +9,18 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	"github.com/pawlock/pawl/storeurl"
 )
 
 // rivals is how many new clients must find the lock of the probe held. One address may lead to several stores.
 const rivals = 12
 
 // probe takes a lock that nobody else uses, renews it and releases it.
-func (e *Exam) probe(ctx context.Context) {
+func (e *Exam) probe(ctx context.Context, each HostKind) {
+	remark := e.probeAddresses(ctx, each)
+	if e.Failed(probe) {
+		return
+	}
 	began := time.Now()
 	token, err := e.scratch(ctx)
 	if errors.Is(err, errTwoHolders) {
@@ -26,23 +31,18 @@ func (e *Exam) probe(ctx context.Context) {
 		e.Found(probe, Fail, "", "see what the store says", "%v", err)
 		return
 	}
-	e.Found(probe, Pass, "", "", "a lock was taken, with token %d, renewed and released, in %s", token, plain.Duration(time.Since(began)))
+	e.Found(probe, Pass, "", "", "a lock was taken, with token %d, renewed and released, in %s%s", token, plain.Duration(time.Since(began)), remark)
 }
 
 func (e *Exam) scratch(ctx context.Context) (token uint64, err error) {
-	b, err := e.URL.Open()
+	client, closeClient, err := e.newClient(e.URL)
 	if err != nil {
 		return 0, err
 	}
-	defer b.Close()
+	defer closeClient()
 	ctx, cancel := context.WithTimeout(ctx, 15*Patience) // the rivals may take a third
 	defer cancel()
-	client, err := pawl.New(b, &pawl.Options{TTL: e.TTL, Label: "pawl doctor"})
-	if err != nil {
-		return 0, err
-	}
-	defer client.Close()
-	key := "pawl-doctor/" + rand.Text()
+	key := probeKey()
 	lease, err := client.Mutex(key).TryAcquire(ctx)
 	if err != nil {
 		return 0, fmt.Errorf("a lock can't be taken: %w", err)
@@ -76,19 +76,33 @@ func (e *Exam) grantsAgain(ctx context.Context, key string) bool {
 }
 
 func (e *Exam) tryAsRival(ctx context.Context, key string) error {
-	b, err := e.URL.Open()
+	client, closeClient, err := e.newClient(e.URL)
 	if err != nil {
 		return err
 	}
-	defer b.Close()
-	client, err := pawl.New(b, &pawl.Options{TTL: e.TTL, Label: "pawl doctor"})
-	if err != nil {
-		return err
-	}
-	defer client.Close()
+	defer closeClient()
 	lease, err := client.Mutex(key).TryAcquire(ctx)
 	if err == nil {
 		_ = lease.Release(ctx) // it ends with its TTL otherwise
 	}
 	return err
+}
+
+func probeKey() string { return "pawl-doctor/" + rand.Text() }
+
+// newClient returns a client with its own connections. closeClient also releases its locks.
+func (e *Exam) newClient(u *storeurl.URL) (client *pawl.Client, closeClient func(), err error) {
+	b, err := u.Open()
+	if err != nil {
+		return nil, nil, err
+	}
+	client, err = pawl.New(b, &pawl.Options{TTL: e.TTL, Label: "pawl doctor"})
+	if err != nil {
+		b.Close()
+		return nil, nil, err
+	}
+	return client, func() {
+		client.Close()
+		b.Close()
+	}, nil
 }

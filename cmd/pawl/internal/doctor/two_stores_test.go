@@ -17,7 +17,9 @@ func TestTheHostsOfTwoStoresFail(t *testing.T) {
 	}{
 		"postgres": {"SQL-ROLE", "postgres@", "/postgres", func(t *testing.T) string { return testserver.StartPostgres(t).Addr }},
 		"nats":     {"NATS-REPLICAS", "", "", func(t *testing.T) string { return testserver.StartNATS(t, 1)[0].Addr }},
-		"zk":       {"ZOOKEEPER-ENSEMBLE", "", "", func(t *testing.T) string { return testserver.StartZooKeeper(t, 1)[0].Addr }},
+		"zk": {"ZOOKEEPER-ENSEMBLE", "app:p@", "", func(t *testing.T) string {
+			return testserver.StartZooKeeper(t, 1, "enforce.auth.enabled=true", "enforce.auth.schemes=digest")[0].Addr
+		}},
 		"etcd": {"ETCD-MEMBERS", "", "", func(t *testing.T) string {
 			return testserver.StartEtcd(t, testserver.EtcdOptions{Current: true, Members: 1})[0].Addr
 		}},

@@ -86,6 +86,7 @@ func TestZooKeeperEnsemble(t *testing.T) {
 	if p := r.Promises; p.Exclusive.Answer != doctor.Yes || p.Quorum.Answer != doctor.Yes {
 		t.Errorf("three servers: got the promises %+v, want all", p)
 	}
+	soon(t, url, "PROBE", doctor.Pass, probing)
 	for _, s := range servers {
 		if mode, err := s.Mode(); err == nil && mode == "follower" {
 			s.Stop() // it takes connections, and never answers

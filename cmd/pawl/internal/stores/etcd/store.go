@@ -14,7 +14,7 @@ import (
 // Store returns the entry for the list of stores.
 func Store() doctor.Store {
 	return doctor.Store{
-		Opener: etcd.Opener(), Checks: checks(), Run: examine, Greeting: "GET /version HTTP/1.0\r\n\r\n",
+		Opener: etcd.Opener(), Checks: checks(), Run: examine, ProbeEach: doctor.Members, Greeting: "GET /version HTTP/1.0\r\n\r\n",
 		Denials: map[string]string{"etcdserver: permission denied": "", "etcdserver: authentication failed": "", "etcdserver: user name is empty": ""},
 	}
 }

@@ -4,12 +4,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"strings"
 
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
-	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/opening"
 	"github.com/pawlock/pawl/storeurl"
 )
 
@@ -21,10 +20,18 @@ func (e *exam) twoStores(ctx context.Context, servers []*server) bool {
 	if !e.sentinels() && !e.sharded() {
 		return e.twoMasters(ctx, e.URL, servers[0])
 	}
-	if len(e.URL.Hosts) < 2 {
+	// A client compares the hosts that its URL lists. So list each address, and keep the names for TLS.
+	all := *e.URL
+	all.Hosts = nil
+	for _, a := range e.Addresses(ctx, e.URL) {
+		if a.At != a.Host {
+			all.Hosts = append(all.Hosts, a.At)
+		}
+	}
+	if all.Hosts = append(all.Hosts, e.URL.Hosts...); len(all.Hosts) < 2 {
 		return false
 	}
-	b, err := e.URL.Open()
+	b, err := all.Open()
 	if err != nil {
 		return false
 	}
@@ -32,22 +39,32 @@ func (e *exam) twoStores(ctx context.Context, servers []*server) bool {
 	ctx, cancel := context.WithTimeout(ctx, 2*doctor.Patience)
 	defer cancel()
 	_, err = b.Inspect(ctx, "doctor", 0)
-	if !errors.Is(err, driver.ErrUnsupported) || !strings.Contains(err.Error(), "would grant the same lock") {
-		return false
+	two, found := errors.AsType[*opening.TwoStoresError](err)
+	if found {
+		e.TwoStores(redisNodes, two.Do, "%s", two.What)
 	}
-	what, do, _ := strings.Cut(strings.TrimPrefix(err.Error(), driver.ErrUnsupported.Error()+": "), ": ")
-	e.TwoStores(redisNodes, do, "%s", what)
-	return true
+	return found
 }
 
-// twoMasters is twoStores for the one address of u, behind which a balancer may have several servers.
+// twoMasters is twoStores for the one host of u. Its name or a balancer may lead to several servers.
 func (e *exam) twoMasters(ctx context.Context, u *storeurl.URL, s *server) bool {
 	if s.info == nil {
 		return false
 	}
+	urls := []*storeurl.URL{u}
+	for _, a := range e.Addresses(ctx, u) {
+		if a.At != a.Host {
+			urls = append(urls, a.Pin(u, doctor.Seeds))
+		}
+	}
+	failed := make(map[*storeurl.URL]bool)
 	var first goredis.UniversalClient
 	var firstID string
-	for range newConnections {
+	for i := range max(newConnections, len(urls)) {
+		u := urls[i%len(urls)]
+		if failed[u] {
+			continue
+		}
 		client, err := dial(u)
 		if err != nil {
 			return false
@@ -59,9 +76,7 @@ func (e *exam) twoMasters(ctx context.Context, u *storeurl.URL, s *server) bool 
 			continue
 		}
 		client.Close()
-		if err != nil {
-			return false
-		}
+		failed[u] = err != nil
 		if id == "" || id == firstID {
 			continue
 		}

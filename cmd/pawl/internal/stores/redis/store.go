@@ -24,7 +24,7 @@ func Store() doctor.Store {
 		return adapter.Opener().Open(u)
 	}
 	return doctor.Store{
-		Opener: o, Checks: checks(), Run: examine, Greeting: "PING\r\n",
+		Opener: o, Checks: checks(), Run: examine, ProbeEach: doctor.Seeds, Greeting: "PING\r\n",
 		Forgets: "quarantine",
 		Full:    struct{ Words, Setting string }{"max number of clients", "maxclients"},
 		Denials: map[string]string{

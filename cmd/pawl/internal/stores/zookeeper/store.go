@@ -14,7 +14,7 @@ import (
 // Store returns the entry for the list of stores.
 func Store() doctor.Store {
 	return doctor.Store{
-		Opener: zookeeper.Opener(), Checks: checks(), Run: examine, Greeting: "srvr\r\n",
+		Opener: zookeeper.Opener(), Checks: checks(), Run: examine, ProbeEach: doctor.Members, Greeting: "srvr\r\n",
 		Denials: map[string]string{"zk: not authenticated": ""},
 	}
 }
