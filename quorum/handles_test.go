@@ -247,8 +247,8 @@ func TestANodeWithoutTheClaimDoesNotCountForAKeep(t *testing.T) {
 		p := c.process(t, nil)
 		c.servers[2].set(dead) // so the client does not know whether it has granted
 		claim := p.take(p.mutex("k"))
-		c.servers[2].set(alive)
 		time.Sleep(ttl - 300*ms)
+		c.servers[2].set(alive)
 		p.lines[1].stall(400 * ms) // there the claim expires before the release comes
 		claim.Keep = 3 * ttl
 		for n := range 3 {

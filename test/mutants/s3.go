@@ -36,7 +36,7 @@ func s3Mutants() []mutant {
 			suite{"s3", "TestWaitersKeepTheirPlacesInAShortOutage"}},
 		{"outage: a suspicion costs a place", "record/internal/pace/throttle.go", []change{{
 			"r.Stored && !now.Before(t.until)", "false"}},
-			suite{"s3", "TestWaitersKeepTheirPlacesInAShortOutage"}},
+			suite{"record/internal/pace", "TestWhoWritesAThrottledKey"}},
 		{"outage: a waiter pauses for a third of its TTL", "internal/storehttp/patience.go", []change{{
 			"c.TTL / 6, urgent", "c.TTL / 3, urgent"}},
 			suite{"s3", "TestWaitersKeepTheirPlacesInAShortOutage"}},

@@ -65,6 +65,7 @@ func TestWhoWritesAThrottledKey(t *testing.T) {
 		"a new waiter without time":       {3, held(ttl), hurried, pace.Advice{OnlyReads: true, ClaimWait: waits.Wait}},
 		"behind a grant that is due":      {3, pace.Key{}, waiter(2, true), waits},
 		"one answer, and a late holder":   {1, late, waiter(1, true), waits},
+		"one answer costs no place":       {1, late, waiter(9, true), waits},
 		"one answer, and a timely holder": {1, held(ttl), waiter(9, false), pace.Advice{}},
 		"no answer, and a late holder":    {0, late, waiter(9, false), pace.Advice{}},
 	} {
