@@ -49,14 +49,19 @@ func (p *program) acquire(s *store, r request, signals <-chan os.Signal) (*lease
 	case err == nil:
 		return &leases{all, s, ttl}, nil
 	case errors.As(err, &stop):
-		exit := proc.Death(stop.Signal)
-		return nil, &failure{code: exit.Code, death: &exit}
+		return nil, stoppedBy(stop.Signal)
 	case errors.As(err, &why) && classify(why.Kind) != exitBusy:
 		return nil, fail(classify(why.Kind), "%v. %s", err, r.purpose)
 	case r.conflict == exitOK:
 		return nil, &failure{}
 	}
 	return nil, fail(r.conflict, "%v", err)
+}
+
+// stoppedBy ends this process as sig would have.
+func stoppedBy(sig os.Signal) error {
+	exit := proc.Death(sig)
+	return &failure{code: exit.Code, death: &exit}
 }
 
 // first returns the lease of LOCK itself.

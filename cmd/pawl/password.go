@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
 	"github.com/pawlock/pawl/cmd/pawl/internal/input"
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
@@ -102,6 +103,7 @@ func denies(u *storeurl.URL) bool {
 		return fault.Denied(err)
 	}
 	defer b.Close()
+	<-doctor.ConnectAhead(b)
 	ctx, cancel := context.WithTimeout(context.Background(), fault.Patience)
 	defer cancel()
 	_, err = b.Inspect(ctx, "pawl-login", 1)

@@ -20,6 +20,7 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/reload"
 	"github.com/pawlock/pawl/cmd/pawl/internal/users"
 	"github.com/pawlock/pawl/serve"
+	"github.com/pawlock/pawl/storeurl"
 )
 
 type serveFlags struct {
@@ -138,11 +139,16 @@ func (p *program) serve(f serveFlags) error {
 	if f.users != "" {
 		p.warnIfReadable(f.users)
 	}
-	s, err := p.openStore()
+	s, err := p.beginOpen((*storeurl.URL).Open)
 	if err != nil {
 		return err
 	}
 	defer s.Close()
+	for sig := proc.Await(s.connected, signals); sig != nil; sig = proc.Await(s.connected, signals) {
+		if sig != syscall.SIGHUP {
+			return nil
+		}
+	}
 	options := &serve.Options{StoreURL: s.name, Hosts: f.hosts, Log: log}
 	if f.hasUsers() {
 		options.Authorize = func(r *http.Request) (string, serve.Role) { return login.Get().Authorize(r) }

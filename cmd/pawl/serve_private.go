@@ -21,6 +21,7 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/proc"
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/serve"
+	"github.com/pawlock/pawl/storeurl"
 )
 
 // servePrivately serves the process that has started this one, and its forks. It ends when the
@@ -37,11 +38,19 @@ func (p *program) servePrivately() error {
 	if len(p.urls) == 0 {
 		return fail(exitConfig, "--private needs a store: set PAWL_URL")
 	}
-	s, err := p.openStore()
+	s, err := p.beginOpen((*storeurl.URL).Open)
 	if err != nil {
 		return err
 	}
 	defer s.Close()
+	go func() {
+		_, _ = io.Copy(io.Discard, os.Stdin)
+		stop()
+	}()
+	select {
+	case <-s.connected:
+	case <-stopped.Done(): // go on all the same: a start with an empty input checks the steps below
+	}
 	options := &serve.Options{Log: slog.New(slog.DiscardHandler), Explain: s.explainer()}
 	handler, err := serve.New(localHolders{detachedHolders{s.Backend}}, options)
 	if err != nil {
@@ -59,10 +68,6 @@ func (p *program) servePrivately() error {
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(listener) }()
 	_ = json.NewEncoder(p.out).Encode(map[string]string{"socket": socket}) // if nobody reads it, our input ends too
-	go func() {
-		_, _ = io.Copy(io.Discard, os.Stdin)
-		stop()
-	}()
 	select {
 	case <-stopped.Done():
 	case err := <-served:

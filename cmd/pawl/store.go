@@ -12,6 +12,7 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/input"
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	"github.com/pawlock/pawl/cmd/pawl/internal/proc"
 	"github.com/pawlock/pawl/cmd/pawl/internal/relogin"
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/percent"
@@ -24,7 +25,8 @@ type store struct {
 	name   string // its URL, without user and password
 	target *storeurl.URL
 
-	password *relogin.Password // nil without --password-command
+	password  *relogin.Password // nil without --password-command
+	connected <-chan struct{}   // closed when requests may begin: see doctor.ConnectAhead
 }
 
 // storeURLs has a row for each kind of URL: its form, and where the locks are then.
@@ -66,7 +68,22 @@ func (p *program) openStore() (*store, error) { return p.openWith((*storeurl.URL
 // readStore is openStore for a command that must not create the store.
 func (p *program) readStore() (*store, error) { return p.openWith(open.Existing) }
 
+// openWith also waits until the store has chosen among its hosts. So a silent host uses up no
+// attempt, and no part of --wait.
 func (p *program) openWith(how func(*storeurl.URL) (driver.Backend, error)) (*store, error) {
+	s, err := p.beginOpen(how)
+	if err != nil {
+		return nil, err
+	}
+	if sig := proc.CatchUntil(s.connected); sig != nil {
+		_ = s.Close()
+		return nil, stoppedBy(sig)
+	}
+	return s, nil
+}
+
+// beginOpen is openWith for a caller that waits for store.connected itself.
+func (p *program) beginOpen(how func(*storeurl.URL) (driver.Backend, error)) (*store, error) {
 	target, err := p.target()
 	if err != nil {
 		return nil, err
@@ -85,7 +102,10 @@ func (p *program) openWith(how func(*storeurl.URL) (driver.Backend, error)) (*st
 	if where := open.StoreOf(target).Where; where != nil && p.verbose {
 		p.note("%s is %s", target, plain.Text(where(target)))
 	}
-	return &store{Backend: withRelogin(backend, p.commandPassword), name: target.String(), target: target, password: p.commandPassword}, nil
+	return &store{
+		Backend: withRelogin(backend, p.commandPassword), name: target.String(), target: target,
+		password: p.commandPassword, connected: doctor.ConnectAhead(backend),
+	}, nil
 }
 
 // target returns what is to be opened, with its password.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
@@ -70,8 +71,10 @@ any moment, and one failure may miss them all. Ctrl-C ends the test early, and p
 				return err
 			}
 			p.note("%s compete for locks of %s for %s", plain.Count(clients, "client", "clients"), s.name, plain.Duration(duration))
-			r, err := verify.Run(untilStopped(), verify.Config{
-				Connect: s.again, Forgets: s.target.Get(open.StoreOf(s.target).Forgets) != "", Clients: clients, Duration: duration,
+			ctx := untilStopped()
+			again := func(lay func() *verify.Wire) (driver.Backend, error) { return s.again(ctx, lay) }
+			r, err := verify.Run(ctx, verify.Config{
+				Connect: again, Forgets: s.target.Get(open.StoreOf(s.target).Forgets) != "", Clients: clients, Duration: duration,
 			})
 			if err != nil {
 				return p.unseen(s, err)
@@ -108,7 +111,7 @@ any moment, and one failure may miss them all. Ctrl-C ends the test early, and p
 }
 
 // again returns the backend of another process that uses the same store.
-func (s *store) again(lay func() *verify.Wire) (driver.Backend, error) {
+func (s *store) again(ctx context.Context, lay func() *verify.Wire) (driver.Backend, error) {
 	switch {
 	case s.target.Promises().Private:
 		return lay().Backend(shared{s.Backend}), nil
@@ -122,6 +125,10 @@ func (s *store) again(lay func() *verify.Wire) (driver.Backend, error) {
 	b, err := open.Over(s.target, func() *wire.Wire { return &lay().Net }).Open()
 	if err != nil {
 		return nil, err
+	}
+	select {
+	case <-doctor.ConnectAhead(b):
+	case <-ctx.Done():
 	}
 	return withRelogin(b, s.password), nil
 }

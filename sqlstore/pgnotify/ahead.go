@@ -4,12 +4,15 @@ import (
 	"context"
 	sqldriver "database/sql/driver"
 	"errors"
+	"fmt"
 	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pawlock/pawl/internal/opening"
 )
 
-// keepRefusedLogin is how long a refused login waits for the first request. After that, the
+// keepRefusedLogin is how long a refused login answers for the first requests. After that, the
 // password may be right.
 const keepRefusedLogin = 5 * time.Second
 
@@ -32,16 +35,27 @@ func (h *hosts) connectAhead(ctx context.Context) (sqldriver.Conn, error) {
 		h.several.Store(true)
 	}
 	conn, err := h.connect(ctx)
-	if a := (answer{err: err}); a.rejects() || a.wrongPassword() {
-		h.refused.Store(&refusedLogin{err, time.Now()})
-	}
-	return conn, err
+	return conn, h.noteRefusedLogin(err)
 }
 
-// takeRefusedLogin returns the refusal of connectAhead once, so that the first request does not
-// send a wrong password again. Some poolers ban an address for that.
-func (h *hosts) takeRefusedLogin() error {
-	if r := h.refused.Swap(nil); r != nil && time.Since(r.at) < keepRefusedLogin {
+// noteRefusedLogin keeps err for the next connections if it is a refused login. It returns the error to report.
+func (h *hosts) noteRefusedLogin(err error) error {
+	a := answer{err: err}
+	if !a.wrongPassword() && !hasCode(err, "28", "3D000", "42501") {
+		return err
+	}
+	// With the timeout of a silent host in the error, a request would try again.
+	if refusal, ok := errors.AsType[*pgconn.PgError](err); ok && (a.timedOut() || errors.Is(err, context.DeadlineExceeded)) {
+		err = fmt.Errorf("failed to connect to `%s`: %w", h.login, refusal)
+	}
+	h.refused.Store(&refusedLogin{err, time.Now()})
+	return err
+}
+
+// recentRefusal returns the noted error, so that the first requests don't send a wrong password
+// again. Some poolers ban an address for that.
+func (h *hosts) recentRefusal() error {
+	if r := h.refused.Load(); r != nil && time.Since(r.at) < keepRefusedLogin {
 		return r.err
 	}
 	return nil

@@ -1,6 +1,7 @@
 package pgnotify
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"time"
@@ -21,6 +22,7 @@ func TestTheRequestAfterAConnectionAhead(t *testing.T) {
 		"a wrong password":          {url{denies, denies}, 0, "failed after 0s", 0},
 		"the same behind a standby": {url{standby, denies}, 0, "failed after 0s", 0},
 		"the same long ago":         {url{denies, denies}, keepRefusedLogin, "primary after 2s", 2},
+		"a full server":             {url{crowded, down}, 0, "primary after 2s", 2},
 		"an outage":                 {url{frozen, starting}, 0, "primary after 2s", 2},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -30,11 +32,24 @@ func TestTheRequestAfterAConnectionAhead(t *testing.T) {
 			if got := u.connectAfter(t, nil, url{frozen, primary}); got != c.want || u.dials.Load() != c.dials {
 				t.Errorf("%s: got %s with %d logins, want %s with %d", name, got, u.dials.Load(), c.want, c.dials)
 			}
-			if got := u.connectAfter(t, nil, url{down, primary}); got != "primary after 0s" {
-				t.Errorf("%s: the second request got %s, want the primary", name, got)
+			lasts := c.dials == 0
+			if got := u.connectAfter(t, nil, url{down, primary}); (got == "failed after 0s") != lasts {
+				t.Errorf("%s: the second request got %s, want a failure: %v", name, got, lasts)
 			}
 		})
 	}
+}
+
+func TestAWrongPasswordBehindASilentHostIsNoTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for _, first := range []context.Context{sqlcheck.WithAhead(t.Context()), sqlcheck.WithEveryHost(t.Context(), new([]string))} {
+			u := newFakeURL(t, frozen, denies)
+			u.connect(first)
+			if _, err := u.Connect(t.Context()); !errors.Is(err, denies.err) || errors.Is(err, context.DeadlineExceeded) {
+				t.Errorf("got %v, want only the refusal", err)
+			}
+		}
+	})
 }
 
 func TestOneAddressGetsNoConnectionAhead(t *testing.T) {

@@ -98,6 +98,8 @@ func sqlMutants() []mutant {
 		addresses("a group with one primary has an ID that counts", `_mode"] == "OFF"`, `_mode"] != ""`, "TestOnlyAClusterWithSeveralWritersHasAnID"),
 		addresses("the nodes of Galera are strangers", `return a.cluster == b.cluster, nil`, `return false, nil`, "TestTheAddressesOfGaleraAreOneStore"),
 
+		{"hosts: the program does not wait for its first connection", "cmd/pawl/internal/doctor/ahead.go", []change{{"c.Choose()", "_ = c"}},
+			suite{"cmd/pawl", "TestShortCommandsPassAFrozenHostOfPostgreSQL"}},
 		hosts("choice.go", "two writers are not compared", "if i < 0 {", "if i < 99 {"),
 		hosts("choice.go", "a slow host is overtaken", "case slices.ContainsFunc(before, answer.pending):", "case false:"),
 		hosts("choice.go", "a full host is passed over", "case slices.ContainsFunc(before, answer.mayServeOthers):", "case false:"),

@@ -35,7 +35,7 @@ func (e *Exam) probe(ctx context.Context, each HostKind) {
 }
 
 func (e *Exam) scratch(ctx context.Context) (token uint64, err error) {
-	client, closeClient, err := e.newClient(e.URL)
+	client, closeClient, err := e.newClient(ctx, e.URL)
 	if err != nil {
 		return 0, err
 	}
@@ -76,7 +76,7 @@ func (e *Exam) grantsAgain(ctx context.Context, key string) bool {
 }
 
 func (e *Exam) tryAsRival(ctx context.Context, key string) error {
-	client, closeClient, err := e.newClient(e.URL)
+	client, closeClient, err := e.newClient(ctx, e.URL)
 	if err != nil {
 		return err
 	}
@@ -91,10 +91,14 @@ func (e *Exam) tryAsRival(ctx context.Context, key string) error {
 func probeKey() string { return "pawl-doctor/" + rand.Text() }
 
 // newClient returns a client with its own connections. closeClient also releases its locks.
-func (e *Exam) newClient(u *storeurl.URL) (client *pawl.Client, closeClient func(), err error) {
+func (e *Exam) newClient(ctx context.Context, u *storeurl.URL) (client *pawl.Client, closeClient func(), err error) {
 	b, err := u.Open()
 	if err != nil {
 		return nil, nil, err
+	}
+	select {
+	case <-ConnectAhead(b):
+	case <-ctx.Done():
 	}
 	client, err = pawl.New(b, &pawl.Options{TTL: e.TTL, Label: "pawl doctor"})
 	if err != nil {

@@ -66,7 +66,7 @@ func (e *Exam) tryEach(ctx context.Context, addresses []Address, kind HostKind) 
 	defer cancel()
 	defer closed.Wait()
 	for _, a := range addresses {
-		client, closeClient, err := e.newClient(a.Pin(e.URL, kind))
+		client, closeClient, err := e.newClient(trying, a.Pin(e.URL, kind))
 		p := &addressProbe{address: a, err: err}
 		if probes = append(probes, p); err == nil {
 			defer closed.Go(closeClient)

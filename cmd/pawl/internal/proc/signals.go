@@ -3,6 +3,7 @@
 package proc
 
 import (
+	"cmp"
 	"os"
 	"os/signal"
 	"syscall"
@@ -66,6 +67,38 @@ func (r *Relay) Pass(s os.Signal) {
 func (t *Tree) inOurGroup() bool {
 	group, err := syscall.Getpgid(t.pid)
 	return err == nil && group == syscall.Getpgrp()
+}
+
+// Await waits for done. If a stop signal comes first, it returns that signal.
+func Await(done <-chan struct{}, signals <-chan os.Signal) os.Signal {
+	for {
+		select {
+		case <-done:
+			return nil
+		case sig := <-signals:
+			if Stops(sig) {
+				return sig
+			}
+		}
+	}
+}
+
+// CatchUntil is [Await] for a process that catches no signals yet. Afterwards it again catches none.
+func CatchUntil(done <-chan struct{}) os.Signal {
+	select {
+	case <-done:
+		return nil
+	default:
+	}
+	signals := make(chan os.Signal, 1)
+	for _, s := range []os.Signal{syscall.SIGTERM, syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGALRM} {
+		if !signal.Ignored(s) {
+			signal.Notify(signals, s)
+		}
+	}
+	sig := Await(done, signals)
+	signal.Stop(signals)
+	return cmp.Or(sig, Pending(signals))
 }
 
 // Pending returns the stop signal that has come and was not looked at yet.

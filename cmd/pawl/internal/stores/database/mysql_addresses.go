@@ -5,44 +5,27 @@ import (
 	"crypto/rand"
 	"database/sql"
 	"errors"
-	"net"
-	"slices"
-	"strconv"
 	"sync"
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 	"github.com/pawlock/pawl/internal/sqlcheck"
 )
 
-// mysqlAddresses returns the addresses of the host of the URL, with their ports, if it has several.
-// The two addresses of localhost count as one.
-func (e *exam) mysqlAddresses(ctx context.Context) (addresses []string) {
-	if e.URL.Get("socket") != "" {
-		return nil
-	}
-	host := e.URL.Hosts[0]
-	ips, err := net.DefaultResolver.LookupHost(ctx, host.Name)
-	if err != nil {
-		e.notCompared(host.Addr(), err)
-	}
-	slices.Sort(ips)
-	if ips = slices.Compact(ips); len(ips) < 2 || slices.Equal(ips, []string{"127.0.0.1", "::1"}) {
-		return nil
-	}
-	for _, ip := range ips {
-		addresses = append(addresses, net.JoinHostPort(ip, strconv.Itoa(host.Port)))
-	}
-	return addresses
-}
-
 func (e *exam) notCompared(address string, err error) {
 	e.Found(sqlRole, doctor.Warn, address, "repair it, or take it out of DNS", "an address was not compared with the others, and may lead to a second database: %v", err)
 }
 
-// twoMySQLServers reports whether two of the addresses lead to unrelated servers. Then the exam is over.
+// twoMySQLServers reports whether two addresses of the host lead to unrelated servers. Then the exam is over.
 //
 // It writes no row, because the same row on a primary and on its replica would stop the replication.
-func (e *exam) twoMySQLServers(ctx context.Context, addresses []string) bool {
+func (e *exam) twoMySQLServers(ctx context.Context) bool {
+	if e.URL.Get("socket") != "" {
+		return false
+	}
+	addresses := e.Addresses(ctx, e.URL)
+	if len(addresses) < 2 {
+		return false
+	}
 	servers := e.reachMySQL(ctx, addresses)
 	for _, s := range servers {
 		defer s.db.Close()
@@ -55,8 +38,7 @@ func (e *exam) twoMySQLServers(ctx context.Context, addresses []string) bool {
 				break
 			}
 			if err == nil {
-				e.Report.Kind = "MySQL or MariaDB"
-				e.TwoStores(sqlRole, "name only the servers of one database", "%s and %s are of two databases, and each would grant the same lock", a.name, b.name)
+				e.twoServers("MySQL or MariaDB", a.name+" and "+b.name+" are of two databases, and each would grant the same lock: name only the servers of one database")
 				return true
 			}
 		}
@@ -77,19 +59,16 @@ type mysqlServer struct {
 var errGrantsNothing = errors.New("pawl grants nothing on this server")
 
 // reachMySQL connects to all addresses at once. The caller closes the servers.
-func (e *exam) reachMySQL(ctx context.Context, addresses []string) (granting []mysqlServer) {
+func (e *exam) reachMySQL(ctx context.Context, addresses []doctor.Address) (granting []mysqlServer) {
 	ctx, cancel := context.WithTimeout(ctx, 10*doctor.Patience)
 	defer cancel()
 	servers, errs := make([]mysqlServer, len(addresses)), make([]error, len(addresses))
 	var all sync.WaitGroup
 	for i, address := range addresses {
 		all.Go(func() {
-			s, u := &servers[i], *e.URL // u keeps the name, which TLS checks
-			s.name = u.Hosts[0].Addr() + " (" + address + ")"
-			u.Dial = func(ctx context.Context, network, _ string) (net.Conn, error) {
-				return new(net.Dialer).DialContext(ctx, network, address)
-			}
-			if s.db, errs[i] = dialMySQL(&u); errs[i] != nil {
+			s := &servers[i]
+			s.name = address.String()
+			if s.db, errs[i] = dialMySQL(address.Pin(e.URL, doctor.Members)); errs[i] != nil {
 				return
 			}
 			if s.cluster, errs[i] = readCluster(ctx, s.db); errs[i] != nil {

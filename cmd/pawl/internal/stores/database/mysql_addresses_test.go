@@ -1,9 +1,11 @@
 package database
 
 import (
+	"context"
 	"database/sql"
 	"errors"
 	"net"
+	"net/netip"
 	"os"
 	"slices"
 	"strings"
@@ -24,10 +26,17 @@ func expect(t *testing.T, want []doctor.Status, addresses ...string) (last docto
 	if err != nil {
 		t.Fatal(err)
 	}
+	lookup := func(context.Context, storeurl.Host) (list []storeurl.Host) {
+		for _, address := range addresses {
+			at := netip.MustParseAddrPort(address)
+			list = append(list, storeurl.Host{Name: at.Addr().String(), Port: int(at.Port())})
+		}
+		return list
+	}
 	var e *exam
 	polltest.Until(t, "an answer from each address", func() bool {
-		e = &exam{&doctor.Exam{URL: u, Report: new(doctor.Report)}}
-		e.twoMySQLServers(t.Context(), addresses)
+		e = &exam{&doctor.Exam{Options: doctor.Options{Probe: true, Lookup: lookup}, URL: u, Report: new(doctor.Report)}}
+		e.twoMySQLServers(t.Context())
 		return !slices.ContainsFunc(e.Report.Findings, func(f doctor.Finding) bool { return strings.Contains(f.What, "deadline") })
 	})
 	var got []doctor.Status
@@ -36,6 +45,9 @@ func expect(t *testing.T, want []doctor.Status, addresses ...string) (last docto
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("%v: got %+v, want %v", addresses, e.Report.Findings, want)
+	}
+	if e.Probe == e.Failed(sqlRole) {
+		t.Errorf("%v: got a probe: %v, want one only for one database", addresses, e.Probe)
 	}
 	return last
 }
