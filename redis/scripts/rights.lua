@@ -21,17 +21,19 @@ end
 local reply = {time[1] * 1000000 + time[2]}
 
 -- Redis 6 can't be asked, so there the command is tried. Each write below has an argument
--- that is invalid, or names something that never exists.
+-- that is invalid, or names something that never exists. The key for DEL is not in KEYS, because
+-- a narrow ACL would refuse the script. Kvrocks with lua-strict-key-accessing raises an error for
+-- that key, even in redis.pcall. So only the words of an error tell that a right is missing.
 local may = redis.acl_check_cmd or function(...)
-  local answer = redis.pcall(...)
-  local err = type(answer) == 'table' and answer.err or ''
+  local returned, answer = pcall(redis.pcall, ...)
+  local err = type(answer) == 'table' and answer.err or returned and '' or tostring(answer)
   return not (string.find(err, 'The user executing') or string.find(err, 'Unknown Redis command') or
     string.find(err, 'not allowed from script'))
 end
 
 local function info(section)
   local known, allowed = pcall(may, 'INFO', section)
-  local text = known and allowed and redis.pcall('INFO', section)
+  local text = known and allowed and select(2, pcall(redis.pcall, 'INFO', section))
   return type(text) == 'string' and text or ''
 end
 

@@ -23,6 +23,7 @@ func redisMutants() []mutant {
 	return []mutant{
 		rented("an outdated token releases a mutex", release, "'^' .. token .. '(.*)$'", "'^%d+(.*)$'", outdated),
 		rented("an outdated token releases a share", release, "then state = nil end", "then end", outdated),
+		rented("a key that is not declared counts as a missing right", "redis/scripts/rights.lua", "pcall(redis.pcall, ...)", "true, redis.pcall(...)", lookalikes),
 		rented("flags are refused in unknown words", "redis/request.go", "|| failsOnFlags", "|| false && failsOnFlags", lookalikes),
 		rented("a passing fault costs the flags", "redis/request.go", "return failure.Unexplained(err)", "return true", lookalikes),
 		rented("any name of a certificate will do", "redis/internal/redisurl/dial.go", "{{Name: own}}", "{{Name: wrong.Certificate.DNSNames[0]}}", cluster),

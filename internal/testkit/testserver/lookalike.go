@@ -13,15 +13,16 @@ import (
 	"testing"
 )
 
-// StartKvrocks starts Apache Kvrocks, which speaks the protocol of Redis. Only make soak installs and runs it.
-func StartKvrocks(t testing.TB) *Redis {
+// StartKvrocks starts Apache Kvrocks, which speaks the protocol of Redis, with more arguments.
+// Only make soak installs and runs it.
+func StartKvrocks(t testing.TB, args ...string) *Redis {
 	t.Helper()
 	if os.Getenv("PAWL_SOAK") == "" {
 		t.Skip("make soak runs it")
 	}
 	program, dir, port := Conda(t, "kvrocks", "kvrocks"), tempDir(t), FreePort(t)
 	r := &Redis{Addr: "127.0.0.1:" + port, process: newProcess(t, "Kvrocks"), program: program}
-	r.args = []string{"--bind", "127.0.0.1", "--port", port, "--dir", dir, "--workers", "4"}
+	r.args = append([]string{"--bind", "127.0.0.1", "--port", port, "--dir", dir, "--workers", "4"}, args...)
 	r.Start()
 	return r
 }
@@ -94,6 +95,28 @@ local function script()
 %s
 end
 return sent(script())`
+
+// HasStrictKeys mocks Kvrocks with lua-strict-key-accessing. There a script can't ask for rights, and
+// a write to a key that is not in KEYS raises an error, even in redis.pcall.
+func HasStrictKeys(words []string) []string {
+	if words[0] == "EVAL" && !strings.HasPrefix(words[1], "#!") {
+		words[1] = withStrictKeys + words[1]
+	}
+	return RefusesScripts(`^#!`, "ERR allow-oom is not supported yet")(words)
+}
+
+const withStrictKeys = `
+local function strict(call)
+  return function(...)
+    local name, key = ...
+    local allowed = not string.find(' SET DEL PEXPIRE PEXPIREAT HSET HDEL ZADD ZREM ', ' ' .. string.upper(name) .. ' ')
+    for _, declared in ipairs(KEYS) do allowed = allowed or key == declared end
+    if not allowed then error("Script attempted to access key '" .. key .. "' which is not in the allowed keys") end
+    return call(...)
+  end
+end
+local redis = setmetatable({call = strict(redis.call), pcall = strict(redis.pcall), acl_check_cmd = false}, {__index = redis})
+`
 
 // StartLookalike returns an address at which the Redis server at target has quirk.
 func StartLookalike(t testing.TB, target string, quirk Quirk) string {

@@ -31,6 +31,7 @@ func Lookalikes(t *testing.T, o storeurl.Opener) {
 		"a syntax error":         testserver.RefusesScripts(`^#!`, "ERR user_script:2: unexpected symbol near '#'"),
 		"unknown words":          testserver.RefusesScripts(`^#!.*allow-oom`, "ERR no way"),
 		"scripts need a key":     testserver.NeedsKey,
+		"strict keys":            testserver.HasStrictKeys,
 	} {
 		t.Run(name, func(t *testing.T) { works(t, o, like(t, quirk)) })
 	}
@@ -65,12 +66,14 @@ func Lookalikes(t *testing.T, o storeurl.Opener) {
 			t.Errorf("got %v, want an outage that names the balancer", err)
 		}
 	})
-	t.Run("Kvrocks", func(t *testing.T) {
-		url := "redis://" + testserver.StartKvrocks(t).Addr + slowly
-		works(t, o, url)
-		storetest.Run(t, func() driver.Backend { return open(t, o, url) })
-		storetest.Refused(t, open(t, o, url+"&quarantine=1h"), driver.ErrUnsupported, "run_id")
-	})
+	for _, strict := range []string{"no", "yes"} {
+		t.Run("Kvrocks, strict keys: "+strict, func(t *testing.T) {
+			url := "redis://" + testserver.StartKvrocks(t, "--lua-strict-key-accessing", strict).Addr + slowly
+			works(t, o, url)
+			storetest.Run(t, func() driver.Backend { return open(t, o, url) })
+			storetest.Refused(t, open(t, o, url+"&quarantine=1h"), driver.ErrUnsupported, "run_id")
+		})
+	}
 }
 
 // works uses a mutex and a semaphore. Each step has a new client, as with a handle.

@@ -24,6 +24,7 @@ func TestServersThatAreOnlyLikeRedis(t *testing.T) {
 		}
 	}
 	t.Run("scripts need a key", func(t *testing.T) { passes(t, like(testserver.NeedsKey)) })
+	t.Run("strict keys", func(t *testing.T) { passes(t, like(testserver.HasStrictKeys)) })
 	t.Run("no flags", func(t *testing.T) { passes(t, like(testserver.RefusesScripts(`^#!`, "ERR no way"))) })
 	t.Run("no TIME", func(t *testing.T) {
 		if f := of(examine(t, like(testserver.HidesTime)), "REDIS-SCRIPTING"); f.Status != doctor.Fail || !strings.Contains(f.What, "TIME") {
@@ -37,6 +38,9 @@ func TestServersThatAreOnlyLikeRedis(t *testing.T) {
 			}
 			return words
 		}), "REDIS-RETENTION", doctor.Warn)
+	})
+	t.Run("Kvrocks with strict keys", func(t *testing.T) {
+		passes(t, "redis://"+testserver.StartKvrocks(t, "--lua-strict-key-accessing", "yes").Addr)
 	})
 	t.Run("Kvrocks", func(t *testing.T) {
 		url := "redis://" + testserver.StartKvrocks(t).Addr

@@ -14,10 +14,11 @@ import (
 
 // permitted asks the server which of ARGV, commands with their arguments, the user
 // may not run. Redis 6 can't be asked, so there it tries them: they must change nothing.
+// Kvrocks with lua-strict-key-accessing raises an error for their keys. That is no missing right.
 const permitted = `#!lua flags=no-writes
 local may = redis.acl_check_cmd or function(...)
-  local answer = redis.pcall(...)
-  local err = type(answer) == 'table' and answer.err or ''
+  local returned, answer = pcall(redis.pcall, ...)
+  local err = type(answer) == 'table' and answer.err or returned and '' or tostring(answer)
   return not (string.find(err, 'The user executing') or string.find(err, 'Unknown Redis command'))
 end
 local denied = {}
