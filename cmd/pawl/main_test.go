@@ -33,6 +33,9 @@ func TestMain(m *testing.M) {
 		"impatient-pawl": func() {
 			os.Exit((&program{out: os.Stdout, err: os.Stderr, passwordTime: time.Millisecond}).execute(os.Args[1:]))
 		},
+		"tapped-pawl": tappedPawl,
+		"idle-client": idleClient,
+
 		"told":      told,
 		"renewed":   renewed,
 		"contested": contested,

@@ -30,20 +30,27 @@ func rentedRedis(t *testing.T) rented {
 	}}
 }
 
-func rentedPostgres(t *testing.T) rented {
-	at := testserver.StartPostgres(t).Addr + "/postgres"
-	admin := "postgres://postgres@" + at
+// postgresWithPasswords starts a server with the tables. Only the URL admin needs no password.
+func postgresWithPasswords(t *testing.T) (server *testserver.Database, admin string) {
+	server = testserver.StartPostgres(t)
+	at := server.Addr + "/postgres"
+	admin = "postgres://postgres@" + at
 	createTables(t, sqlstore.PostgreSQL, "pgx", admin)
 	// The method md5 uses SCRAM, unless a password is stored as MD5.
 	execute(t, "pgx", admin, `DO $$ BEGIN EXECUTE format('COPY (VALUES (%L), (%L)) TO %L',
-		'host all postgres all trust', 'host all all all md5', current_setting('hba_file')); PERFORM pg_reload_conf(); END $$`)
+		'host all,replication postgres all trust', 'host all all all md5', current_setting('hba_file')); PERFORM pg_reload_conf(); END $$`)
 	polltest.Until(t, "the new pg_hba.conf", func() bool {
 		db, _ := sql.Open("pgx", "postgres://nobody:x@"+at)
 		defer db.Close()
 		var state interface{ SQLState() string }
 		return errors.As(db.Ping(), &state) && state.SQLState() == "28P01"
 	})
-	return rented{admin, "postgres://%s@" + at, func(t *testing.T, user, password string) {
+	return server, admin
+}
+
+func rentedPostgres(t *testing.T) rented {
+	server, admin := postgresWithPasswords(t)
+	return rented{admin, "postgres://%s@" + server.Addr + "/postgres", func(t *testing.T, user, password string) {
 		verb := map[string]string{"old": "CREATE", "new": "ALTER"}[password]
 		execute(t, "pgx", admin, verb+" USER "+user+" SUPERUSER PASSWORD '"+password+"'")
 		execute(t, "pgx", admin, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = '"+user+"'")

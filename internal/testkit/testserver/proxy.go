@@ -34,6 +34,10 @@ func StartProxy(t testing.TB, target string) *Proxy {
 	if err != nil {
 		t.Fatal(err)
 	}
+	return startProxyOn(t, l, target)
+}
+
+func startProxyOn(t testing.TB, l net.Listener, target string) *Proxy {
 	p := &Proxy{Addr: l.Addr().String(), target: target}
 	var accepting sync.WaitGroup
 	accepting.Go(func() { p.accept(l) })

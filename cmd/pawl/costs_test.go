@@ -1,0 +1,192 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log"
+	"net"
+	"os"
+	"os/exec"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/internal/testkit/polltest"
+	"github.com/pawlock/pawl/internal/testkit/testserver"
+)
+
+type cost struct{ connections, logins, writes int }
+
+// ordinaryCosts says what pawl costs a store that is set up well. Every user pays this for every job.
+// So a change that raises a count gives its reason here, above the row.
+//
+// Each client has a password. Its URL lists three hosts if the store takes several, and each host is
+// a name with two addresses. The function of a row says what counts as a write.
+var ordinaryCosts = []struct {
+	store string
+	start func(*testing.T, *testserver.Tap) metered
+	run   cost // of one pawl run on a new key, in a store that has been used before
+	idle  cost // of an open client that has released its lock, in idleTime
+}{
+	{"Redis", meteredRedis, cost{1, 1, 4}, cost{}},
+	// Three of the logins compare the listed sentinels.
+	{"Sentinel", meteredSentinel, cost{8, 8, 4}, cost{}},
+	// Three of the logins compare the listed seeds.
+	{"Cluster", meteredCluster, cost{5, 5, 4}, cost{}},
+	{"Redlock", meteredRedlock, cost{3, 3, 15}, cost{}},
+	// etcd's library connects to each host.
+	{"etcd", meteredEtcd, cost{3, 1, 4}, cost{}},
+	// A client that stays open asks its server for the tickTime, once.
+	{"ZooKeeper", meteredZooKeeper, cost{1, 1, 6}, cost{1, 0, 0}},
+	{"NATS", meteredNATS, cost{1, 1, 2}, cost{}},
+	// Four of the logins look for a second primary, at both addresses of each standby.
+	{"PostgreSQL", meteredPostgres, cost{5, 5, 2}, cost{}},
+	{"MariaDB", meteredMariaDB, cost{1, 1, 5}, cost{}},
+	{"Kubernetes", meteredKubernetes, cost{1, 5, 3}, cost{}},
+	// Five of the requests test that the server honours conditions. Three of those are writes.
+	{"S3", meteredS3, cost{3, 8, 5}, cost{}},
+}
+
+const (
+	jobTime  = 500 * time.Millisecond // lets a client finish what it does in the background
+	slowTime = 250 * time.Millisecond // after that, pawl run connects to each address to see whether the URL is wrong
+	idleTime = 12 * time.Second       // the table does not show a slower timer
+)
+
+func TestOrdinaryCosts(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-all runs it")
+	}
+	t.Parallel()
+	var rows sync.WaitGroup // all at once, because they mostly sleep
+	for _, row := range ordinaryCosts {
+		rows.Go(func() {
+			t.Run(row.store, func(t *testing.T) {
+				tap := new(testserver.Tap)
+				m := meter{t, tap, row.start(t, tap)}
+				polltest.UntilNil(t, "the first run, which sets the store up", func() error { _, err := m.run(); return err })
+				expectCost(t, "pawl run", m.run, row.run)
+				expectCost(t, "an idle client", m.idle, row.idle)
+			})
+		})
+	}
+	rows.Wait()
+}
+
+// expectCost wants one measurement with exactly the counts of the table. A late answer makes a client
+// ask another host, or send a copy. So a busy machine changes some measurements, but new code changes all.
+//
+// A starved machine may have only slow runs. Then their logins and writes count, but not their connections.
+func expectCost(t *testing.T, what string, measure func() (measurement, error), want cost) {
+	t.Helper()
+	var (
+		got          = map[cost]int{}
+		slow, prompt int // measurements that differ only by more connections
+	)
+	polltest.UntilNil(t, what+" with its ordinary cost", func() error {
+		m, err := measure()
+		if err != nil || m.cost == want {
+			return err
+		}
+		got[m.cost]++
+		if m.connections > want.connections && m.logins == want.logins && m.writes == want.writes {
+			if !m.slow {
+				prompt++
+			} else if slow++; slow == 15 && prompt == 0 {
+				t.Logf("%s was too slow for a count of its connections: got %+v times", what, got)
+				return nil
+			}
+		}
+		return fmt.Errorf("got %+v times, want %+v: mend the code, or change ordinaryCosts and give the reason for a rise", got, want)
+	})
+}
+
+type measurement struct {
+	cost
+	slow bool // pawl run took more than slowTime, beside its job
+}
+
+// A meter measures the clients of one store, one at a time.
+type meter struct {
+	t   *testing.T
+	tap *testserver.Tap
+	metered
+}
+
+func (m meter) run() (measurement, error) {
+	before, began := m.since(cost{}), time.Now()
+	out, err := m.command("tapped-pawl", "run", "--url", m.url, testserver.Unique(), "--", "sleep", fmt.Sprint(jobTime.Seconds())).CombinedOutput()
+	if err != nil {
+		return measurement{}, fmt.Errorf("%w: %s", err, out)
+	}
+	slow := time.Since(began) > jobTime+slowTime
+	return measurement{m.since(before), slow}, nil
+}
+
+func (m meter) idle() (measurement, error) {
+	cmd, said := m.command("idle-client", m.url, testserver.Unique()), new(testserver.Output)
+	cmd.Stderr = said
+	input, err := cmd.StdinPipe()
+	if err == nil {
+		err = cmd.Start()
+	}
+	if err != nil {
+		m.t.Fatal(err)
+	}
+	polltest.Until(m.t, "the client has released its lock, or has failed", func() bool { return said.String() != "" })
+	time.Sleep(jobTime)
+	before := m.since(cost{})
+	time.Sleep(idleTime)
+	c := m.since(before)
+	input.Close()
+	if err := cmd.Wait(); err != nil {
+		return measurement{}, fmt.Errorf("%w: %s", err, said)
+	}
+	return measurement{cost: c}, nil
+}
+
+func (m meter) since(before cost) cost {
+	return cost{len(m.tap.Sent()) - before.connections, m.logins() - before.logins, m.writes() - before.writes}
+}
+
+// command passes on few variables, because HTTPS_PROXY or PGSSLMODE would change how a client connects.
+func (m meter) command(name string, args ...string) *exec.Cmd {
+	ctx, cancel := context.WithTimeout(m.t.Context(), hung)
+	m.t.Cleanup(cancel)
+	cmd := exec.CommandContext(ctx, name, args...)
+	cmd.Env = append(testserver.AWSEnv(), "PATH="+os.Getenv("PATH"), "HOME="+m.t.TempDir(), "GORACE="+quickEnd)
+	return cmd
+}
+
+// tappedPawl is the program, with the names of a testserver.Tap.
+func tappedPawl() {
+	net.DefaultResolver = testserver.TapResolver()
+	main()
+}
+
+// idleClient is a command that takes a URL and a key. It acquires and releases the key, says so, and
+// keeps its client open until its input ends.
+func idleClient() {
+	net.DefaultResolver = testserver.TapResolver()
+	store, err := (&program{err: io.Discard, urls: os.Args[1:2]}).openStore()
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer store.Close()
+	client, err := pawl.New(store.Backend, nil)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer client.Close()
+	lease, err := client.Mutex(os.Args[2]).Acquire(context.Background())
+	if err == nil {
+		err = lease.Release(context.Background())
+	}
+	if err != nil {
+		log.Fatal(err)
+	}
+	log.Print("released")
+	io.Copy(io.Discard, os.Stdin)
+}
