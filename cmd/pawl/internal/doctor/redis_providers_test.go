@@ -51,6 +51,15 @@ func TestServersThatAreOnlyLikeRedis(t *testing.T) {
 	})
 }
 
+// Redis 6 can't be asked for rights, so the doctor tries each command.
+func TestAMissingRightOnRedis6(t *testing.T) {
+	t.Parallel()
+	s := testserver.StartRedis(t, testserver.RedisOptions{Version: "6.2", Args: strings.Fields("--user u on >p ~* &* +@all -del")})
+	if f := of(soon(t, "redis://u:p@"+s.Addr, "REDIS-ACL", doctor.Fail), "REDIS-ACL"); !strings.HasSuffix(f.What, ": +del") {
+		t.Errorf("got %+v, want a failure that names only +del", f)
+	}
+}
+
 func TestARenamedTIMEIsNoMissingRight(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--rename-command", "TIME", "other"}})
