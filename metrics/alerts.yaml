@@ -19,10 +19,11 @@ groups:
           summary: Locks of class {{ $labels.class }} are renewed only {{ $value | humanizeDuration }} before they end.
           description: If it gets worse, they are lost. The store is slow, or the processes get too little CPU time.
 
-      # Set 60 to the seconds that your callers can wait.
+      # Set 60 to the seconds that your callers can wait. A standby that takes over has waited long
+      # too, but only once. So keep "for" at twice the window.
       - alert: PawlWaitsLong
-        expr: histogram_quantile(0.95, sum by (class, le) (rate(pawl_acquire_wait_seconds_bucket[10m]))) > 60
-        for: 1m
+        expr: histogram_quantile(0.95, sum by (class, le) (rate(pawl_acquire_wait_seconds_bucket[6m]))) > 60
+        for: 12m
         labels: {severity: warning}
         annotations:
           summary: One in 20 callers waits {{ $value | humanizeDuration }} or longer for a lock of class {{ $labels.class }}.
@@ -41,9 +42,14 @@ groups:
           summary: Nobody holds a lock of class {{ $labels.class }}, but callers wait for one.
           description: Either the store is down, or a process has the lock that Prometheus doesn't scrape. `pawl show` names the holder.
 
+      # pawl_store_up stays 0 until the next request, which may come tomorrow. So requests must go on
+      # failing. Keep the offset above your scrape interval, and "for" above the offset.
       - alert: PawlStoreDown
-        expr: pawl_store_up == 0
-        for: 1m
+        expr: |
+          pawl_store_up == 0
+            unless sum without (op) (pawl_store_request_seconds_count)
+              == sum without (op) (pawl_store_request_seconds_count offset 75s)
+        for: 90s
         labels: {severity: critical}
         annotations:
           summary: The lock store {{ $labels.store }} has not served {{ $labels.instance }} for a minute.

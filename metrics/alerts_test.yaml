@@ -86,3 +86,36 @@ tests:
             exp_annotations:
               summary: The lock store redis has not served a for a minute.
               description: Locks that can't be renewed are lost when their TTL is over. `pawl doctor` examines the store.
+
+  - name: single events never fire
+    interval: 1m
+    input_series:
+      # A standby takes over eight elections, and another one a few minutes later.
+      - {series: 'pawl_acquire_wait_seconds_bucket{class="leader",le="60",instance="a"}', values: '0x40'}
+      - {series: 'pawl_acquire_wait_seconds_bucket{class="leader",le="1800",instance="a"}', values: '0x9 8x3 9x26'}
+      - {series: 'pawl_acquire_wait_seconds_bucket{class="leader",le="+Inf",instance="a"}', values: '0x9 8x3 9x26'}
+      # One request of a nightly job fails. For b it is the first request.
+      - {series: 'pawl_store_up{store="redis",instance="a"}', values: '1x9 0x30'}
+      - {series: 'pawl_store_request_seconds_count{store="redis",op="acquire",instance="a"}', values: '4x9 5x30'}
+      - {series: 'pawl_store_up{store="redis",instance="b"}', values: '_x10 0x30'}
+      - {series: 'pawl_store_request_seconds_count{store="redis",op="acquire",instance="b"}', values: '_x10 1x30'}
+    promql_expr_test:
+      - {eval_time: 40m, expr: 'count_over_time(ALERTS{alertstate="firing"}[40m])'}
+
+  - name: lasting trouble fires without a break
+    interval: 1m
+    input_series:
+      # Every five minutes a caller has waited long.
+      - {series: 'pawl_acquire_wait_seconds_bucket{class="leader",le="60",instance="a"}', values: '0x40'}
+      - {series: 'pawl_acquire_wait_seconds_bucket{class="leader",le="1800",instance="a"}', values: '0x4 1x4 2x4 3x4 4x4 5x4 6x4 7x4 8x4'}
+      - {series: 'pawl_acquire_wait_seconds_bucket{class="leader",le="+Inf",instance="a"}', values: '0x4 1x4 2x4 3x4 4x4 5x4 6x4 7x4 8x4'}
+      # The store stays down under a leader, which stops renewing and campaigns again.
+      - {series: 'pawl_store_up{store="redis",instance="a"}', values: '1x9 0x30'}
+      - {series: 'pawl_store_request_seconds_count{store="redis",op="acquire",instance="a"}', values: '1x9 20+20x30'}
+      - {series: 'pawl_store_request_seconds_count{store="redis",op="renew",instance="a"}', values: '0+6x10 60x29'}
+    promql_expr_test:
+      - eval_time: 40m5s
+        expr: sum by (alertname) (count_over_time(ALERTS{alertstate="firing"}[20m]))
+        exp_samples:
+          - {labels: '{alertname="PawlWaitsLong"}', value: 80}
+          - {labels: '{alertname="PawlStoreDown"}', value: 80}
