@@ -30,6 +30,8 @@ func startStore(t *testing.T, page string) store {
 		return store{url: "sqlite://" + t.TempDir() + "/locks.db"}
 	case "redis":
 		return one("redis://%s", "6379", redis())
+	case "cluster":
+		return one("redis+cluster://%s", "6379", testserver.StartCluster(t, testserver.ClusterOptions{Steady: true}).Addrs()[0])
 	case "redlock":
 		a, b, c := redis(), redis(), redis()
 		return store{"redlock+redis://" + a + "," + b + "," + c, map[string]string{"6379": a, "6380": b, "6381": c}}
@@ -52,7 +54,8 @@ func startStore(t *testing.T, page string) store {
 	return store{}
 }
 
-// The program of each store's page runs on a real server. Then a lock moves there and back.
+// The program of each store's page runs on a real server, waits for a lock, and shuts down.
+// Then a lock moves there and back.
 func TestTheProgramsOfTheStorePagesRun(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts every store")
@@ -66,14 +69,30 @@ func TestTheProgramsOfTheStorePagesRun(t *testing.T) {
 	for _, page := range pages {
 		t.Run(pageName(page), func(t *testing.T) {
 			s := startStore(t, pageName(page))
-			env := []string{"PAGE=" + pageName(page), "PAWL_URL=" + s.url}
-			for port, addr := range s.addrs {
-				env = append(env, "ADDR_"+port+"="+addr)
-			}
-			run(t, t.TempDir(), env, program)
+			s.runPage(t, program, pageName(page))
 			moveThereAndBack(t, program, s.url)
+			for _, v := range variants() {
+				if v.page == pageName(page) {
+					t.Run(v.name, func(t *testing.T) {
+						on := s
+						if v.name == "cluster" {
+							on = startStore(t, v.name)
+						}
+						on.runPage(t, program, v.name)
+					})
+				}
+			}
 		})
 	}
+}
+
+// runPage runs the program of a page or a variant on s, and checks its shutdown.
+func (s store) runPage(t *testing.T, program, name string) {
+	env := []string{"PAGE=" + name, "PAWL_URL=" + s.url, "SHUTDOWN=1"}
+	for port, addr := range s.addrs {
+		env = append(env, "ADDR_"+port+"="+addr)
+	}
+	run(t, t.TempDir(), env, program)
 }
 
 func pageName(path string) string { return strings.TrimSuffix(filepath.Base(path), ".md") }
@@ -91,14 +110,23 @@ func buildPages(t *testing.T, pages []string) string {
 	}
 	address := regexp.MustCompile(`(?:localhost|127\.0\.0\.1):(\d+)`)
 	var mains string
-	for _, page := range pages {
-		name, b := pageName(page), programOf(t, page)
-		text := strings.NewReplacer("func main()", "func main_"+name+"()", "storeurl.Open(", "withAll(storeurl.Open)(").Replace(b.text)
+	addProgram := func(name string, b block) {
+		text := strings.NewReplacer("func main()", "func main_"+name+"()", "storeurl.Open(", "withAll(storeurl.Open)(").Replace(asStandby(b.text))
 		text = strings.Replace(text, "\t<-ctx.Done()\n", "\t<-ctx.Done(); hangIfAsked()\n", 1) // the work of leader.md
 		text = address.ReplaceAllString(text, `" + addrOf("$1") + "`)
 		add(name, fmt.Sprintf("//line %s.md:%d\n%s", name, b.line, text))
 		mains += fmt.Sprintf("%q: main_%s,", name, name)
 	}
+	for _, page := range pages {
+		b := programOf(t, page)
+		addProgram(pageName(page), b)
+		for _, v := range variants() {
+			if v.page == pageName(page) {
+				addProgram(v.name, block{line: b.line, text: v.of(t, b.text)})
+			}
+		}
+	}
+	add("shutdown", shutdownCheck)
 	add("main", fmt.Sprintf(allPages, mains))
 	run(t, "../..", nil, "go", build...)
 	return filepath.Join(dir, "pages")
@@ -139,7 +167,7 @@ import (
 	"github.com/pawlock/pawl/zookeeper"
 )
 
-func main() { map[string]func(){%s}[os.Getenv("PAGE")]() }
+func main() { runPage(map[string]func(){%s}[os.Getenv("PAGE")]) }
 
 func hangIfAsked() {
 	if os.Getenv("HANGS") != "" {
