@@ -27,7 +27,7 @@ func TestBorrowedKeysAreReleased(t *testing.T) {
 			handlers.Go(func() {
 				lendtest.Handle(func(lend func(string) string) {
 					err := c.Mutex(lend("key")).Do(after(t, time.Minute), func(context.Context, *pawl.Lease) error {
-						time.Sleep(time.Second)
+						time.Sleep(time.Millisecond) // after a long hold there is no hand-over
 						return nil
 					})
 					if err != nil {
