@@ -23,7 +23,7 @@ func s3Mutants() []mutant {
 			"p.throttled.Store(true)", ""}},
 			suite{"s3", "TestANewClientLearnsOfOneWriteASecondBeforeItJoins"}},
 		{"throttle: a client learns nothing from its writes", bucket, []change{{
-			"throttle.Note(ctx, o.ETag);", "_ = throttle.Note;"}},
+			"throttle.Note(ctx, old, o.ETag);", "_ = throttle.Note;"}},
 			suite{"s3", "TestWaitersLearnOfOneWriteASecondFromTheirOwnWrites"}},
 		{"throttle: waiters write as on any key", "record/internal/pace/rest.go", []change{{
 			"p.Throttled(now) || p.throttle.endangers(now, k)", "false"}},
@@ -32,8 +32,11 @@ func s3Mutants() []mutant {
 			"renews: true", "renews: false"}},
 			suite{"s3", "TestARenewalTakesTheNextWriteOfASecondAtOnce"}},
 		{"outage: each refusal counts for a limit", "internal/throttle/throttle.go", []change{{
-			" && c.version.Swap(version) != version", ""}},
+			"else if c.raced", "else"}},
 			suite{"s3", "TestWaitersKeepTheirPlacesInAShortOutage"}},
+		{"outage: a crowd takes a limit for an outage", "internal/throttle/throttle.go", []change{{
+			"c.loaded && read != old", "false"}},
+			suite{"internal/throttle", "TestWhichRefusalsCount"}},
 		{"outage: a suspicion costs a place", "record/internal/pace/throttle.go", []change{{
 			"r.Stored && !now.Before(t.until)", "false"}},
 			suite{"record/internal/pace", "TestWhoWritesAThrottledKey"}},
