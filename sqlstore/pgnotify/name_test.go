@@ -132,7 +132,14 @@ func TestTheServersBehindOneName(t *testing.T) {
 		check("verify-full", openNamed(t, "sslmode=verify-full sslnegotiation=direct host="+host, roots, zone{a: secure, b: secure}), want)
 	}
 
-	db := openNamed(t, "", nil, zone{a: standby})
+	db := openNamed(t, "", nil, zone{a: closed, b: standby})
+	if _, err := db.Conn(sqlcheck.WithAhead(t.Context())); !errors.Is(err, errNoWriter) {
+		t.Errorf("only a standby: got %v, want no connection ahead", err)
+	}
+	db.zone.Store(zone{a: "", b: standby})
+	check("only a standby, after that", db, standby)
+
+	db = openNamed(t, "", nil, zone{a: standby})
 	check("one address", db, standby)
 	if check("one address again", db, standby); db.lookups.Load() != 1 || db.dials.Load() != 1 {
 		t.Errorf("one address: got %d lookups and %d connections, want one of each", db.lookups.Load(), db.dials.Load())

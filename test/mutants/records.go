@@ -114,6 +114,7 @@ func sqlMutants() []mutant {
 		hosts("server.go", "a stranger is a successor", "s.system == other.system && ", ""),
 		hosts("server.go", "a client returns to a former primary", " || other.succeeds(s)", ""),
 		hosts("hosts.go", "each connection compares", "all := current == nil || split != nil", "all := true"),
+		by("sqlstore/pgnotify", "TestTheServersBehindOneName", hosts("hosts.go", "a standby is connected ahead", "return nil, errNoWriter", "")),
 		by("sqlstore/pgnotify", "TestAnOlderRoundEndsNoSplit", hosts("choice.go", "an older round ends a split", "c.split != r.split", "false")),
 		by("test/sqlstore", "TestAPromotionBesideThePrimaryIsRefused", hosts("hosts.go", "open connections outlast a split", "&& !h.choice.allows(", "&& false && !h.choice.allows(")),
 		by("sqlstore/pgnotify", "TestWhichAddressGetsAConnection", hosts("addresses.go", "the last address is forgotten", "j > 0 {", "j > 99 {")),
