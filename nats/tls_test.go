@@ -1,8 +1,11 @@
 package nats_test
 
 import (
+	"context"
 	"fmt"
 	"io/fs"
+	"net"
+	"sync/atomic"
 	"testing"
 
 	"github.com/pawlock/pawl"
@@ -29,9 +32,25 @@ func TestSettingsOfTLS(t *testing.T) {
 	storetest.Refused(t, open("tls://"+configured(t, "debug: false")), driver.ErrUnsupported, "turn TLS on")
 	storetest.Refused(t, open("nats://"+strict), fs.ErrPermission, "ca=FILE")
 	storetest.Refused(t, open("nats://"+strict+trust), fs.ErrPermission, "cert=FILE")
+	tlsFirst := "tls://" + server(`handshake_first: "3s"`) + trust // longer than a dial waits for the greeting
+	hangsUp, err := storeurl.Parse(tlsFirst, nats.Opener())
+	must(t, err)
+	var dials atomic.Int32
+	hangsUp.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+		if dials.Add(1)%2 == 1 { // the server's timeout for TLS comes before the client's
+			client, server := net.Pipe()
+			return client, server.Close()
+		}
+		return new(net.Dialer).DialContext(ctx, network, address)
+	}
+	impatient, err := hangsUp.Open()
+	must(t, err)
+	defer impatient.Close()
+	_, err = impatient.Inspect(t.Context(), "k", 0)
+	must(t, err)
 	for _, url := range []string{
 		"nats://" + strict + trust + "&cert=" + certs.ClientCert + "&key=" + certs.ClientKey,
-		"tls://" + server(`handshake_first: "3s"`) + trust, // longer than a dial waits for the greeting
+		tlsFirst,
 	} {
 		client, err := pawl.New(open(url), nil)
 		must(t, err)

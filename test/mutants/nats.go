@@ -15,6 +15,10 @@ func natsMutants() []mutant {
 			"if late(stored.Header, stored.Time) {",
 			"if stored == nil {"}},
 			suite{"nats", "TestAClockSetForwardMakesNoSecondHolder"}},
+		{"NATS hangs up before TLS, and is not asked again", "nats/open.go", []change{{
+			"|| errors.Is(err, io.EOF)",
+			"|| false && errors.Is(err, io.EOF)"}},
+			suite{"nats", "TestSettingsOfTLS"}},
 		{"one timeout of the connection to NATS ends a try", "internal/opening/lazy.go", []change{{
 			"if workers.TimedOutEarly(ctx, err) {",
 			"if workers.TimedOutEarly(ctx, err) && false {"}},
