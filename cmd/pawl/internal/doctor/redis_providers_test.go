@@ -89,6 +89,9 @@ func TestTwoRedisMastersBehindOneAddress(t *testing.T) {
 		return strings.Contains(of(examine(t, "redis://blind:p@"+two, probing), "PROBE").What, "two masters")
 	})
 	expect(t, soon(t, "redis://"+testserver.StartRoundRobin(t, a, a), "PROBE", doctor.Pass, probing), "REDIS-ROLE", doctor.Pass)
+
+	narrow := testserver.StartRedis(t, testserver.RedisOptions{Args: strings.Fields("--user default on nopass ~other:* &* +@all -eval")})
+	soon(t, "redis://"+testserver.StartRoundRobin(t, a, narrow.Addr), "REDIS-ROLE", doctor.Fail)
 }
 
 func TestSentinelsWhoseCertificateHasNoIPAddress(t *testing.T) {

@@ -94,6 +94,9 @@ func (e *exam) twoMasters(ctx context.Context, u *storeurl.URL, s *server) bool 
 // in a script with a key, because a proxy with several shards may send a plain INFO to any of them.
 func (s *server) masterID(ctx context.Context, client goredis.UniversalClient) (string, error) {
 	text, err := client.Eval(ctx, "return redis.call('INFO', 'server') .. redis.call('INFO', 'replication')", s.keys).Text()
+	if forbidden(err) { // this server may refuse the key or the script, and still grant other locks
+		text, err = client.Info(ctx).Result()
+	}
 	info := doctor.ParseFields(text)
 	if info["role"] != "master" {
 		return "", err
