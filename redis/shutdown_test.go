@@ -14,8 +14,13 @@ import (
 // Two clients wait on one backend. The subscription ends with the first client, and the second
 // subscribes again at once.
 func TestASubscriptionEndsWithItsClient(t *testing.T) {
+	t.Run("confirmed", func(t *testing.T) { closeTwoWaiters(t, 0, time.Second) })
+	t.Run("not yet confirmed", func(t *testing.T) { closeTwoWaiters(t, time.Hour, 5*time.Millisecond) })
+}
+
+func closeTwoWaiters(t *testing.T, confirmAfter, gap time.Duration) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newStage(t, 0)
+		s := newStage(t, confirmAfter)
 		s.node.evalSHA = held(s.ids.Next()+":7", 9, time.Minute)
 		b := &backendtest.Faulty{
 			Backend: s,
@@ -33,7 +38,7 @@ func TestASubscriptionEndsWithItsClient(t *testing.T) {
 			defer c.Close()
 			clients = append(clients, c)
 			go c.Mutex("k").Acquire(t.Context())
-			time.Sleep(time.Second)
+			time.Sleep(gap)
 		}
 		for i, c := range clients {
 			if len(s.subs) != 1 {

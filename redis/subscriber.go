@@ -57,7 +57,8 @@ type latch struct {
 
 // A session is a goroutine that keeps one connection.
 type session struct {
-	home     string // the server of a cluster, else ""
+	home     string          // the server of a cluster, else ""
+	client   context.Context // ends when the client that began the session is closed
 	ctx      context.Context
 	cancel   context.CancelFunc
 	conn     Subscription             // nil while down; guarded by subscriber.mu
@@ -120,36 +121,41 @@ func (s *subscriber) listen(ctx context.Context, channel string, limit time.Dura
 	if err != nil {
 		return false
 	}
-	ready := s.join(lifetime.Of(ctx), channel, home)
-	if ready == nil {
-		return false
+	for client := lifetime.Of(ctx); client.Err() == nil; {
+		n, ready := s.join(client, channel, home)
+		if ready == nil {
+			return false
+		}
+		select {
+		case <-ready:
+			return true
+		case <-ctx.Done():
+			return false
+		case <-n.client.Done():
+			<-n.ctx.Done() // run ends n, so the next join begins a new session
+		}
 	}
-	select {
-	case <-ready:
-		return true
-	case <-ctx.Done():
-		return false
-	}
+	return false
 }
 
 // join adds name to the channels of the session with home, begins one if there is
-// none, and returns what is closed on confirmation: nil if s is closed.
-func (s *subscriber) join(client context.Context, name, home string) <-chan struct{} {
+// none, and returns it with what is closed on confirmation: nil if s is closed.
+func (s *subscriber) join(client context.Context, name, home string) (*session, <-chan struct{}) {
 	s.mu.Lock()
 	if s.closed {
 		s.mu.Unlock()
-		return nil
+		return nil, nil
 	}
 	if n := s.homes[name]; n != nil && n.home != home {
 		s.drop(n, name)
 	}
 	n := s.sessions[home]
 	if n == nil {
-		n = &session{home: home, channels: make(map[string]chan struct{}), ending: make(map[string]bool)}
+		n = &session{home: home, client: client, channels: make(map[string]chan struct{}), ending: make(map[string]bool)}
 		n.ctx, n.cancel = context.WithCancel(context.Background())
 		n.timer = time.AfterFunc(rest, func() { s.retire(n) })
 		s.sessions[home] = n
-		s.running.Go(func() { s.run(client, n) })
+		s.running.Go(func() { s.run(n) })
 	}
 	ready := n.channels[name]
 	var conn Subscription
@@ -165,7 +171,7 @@ func (s *subscriber) join(client context.Context, name, home string) <-chan stru
 	if conn != nil {
 		conn.Subscribe(n.ctx, name) // an error comes from Receive too, and ends the connection
 	}
-	return ready
+	return n, ready
 }
 
 // remove takes name, for which there are no latches, from n. The caller holds s.mu.
@@ -190,8 +196,8 @@ func (s *subscriber) drop(n *session, name string) {
 // run keeps the connection of n until n is cancelled, or until the client that began n is closed.
 // For the waiters of other clients that is a broken connection: they ask again, and begin a new
 // session.
-func (s *subscriber) run(client context.Context, n *session) {
-	defer context.AfterFunc(client, func() {
+func (s *subscriber) run(n *session) {
+	defer context.AfterFunc(n.client, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.end(n)

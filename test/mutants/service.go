@@ -12,7 +12,9 @@ func serviceMutants() []mutant {
 			"strings.Clone(text)", "text", suite{"fence/fenceredis", "TestBorrowedStringsStayInALateWrite"}),
 		in("a single error is joined", "errors.go",
 			"return only", "return errors.Join(only)", suite{".", "TestASingleErrorIsNotWrapped"}),
+		in("a waiter waits for a subscription that has ended", "redis/subscriber.go",
+			"<-n.client.Done()", "<-context.Background().Done()", suite{"redis", "TestASubscriptionEndsWithItsClient"}),
 		in("a subscription outlasts its client", "redis/subscriber.go",
-			"s.run(client, n)", "s.run(context.Background(), n)", suite{"redis", "TestASubscriptionEndsWithItsClient"}),
+			"client: client,", "client: context.Background(),", suite{"redis", "TestASubscriptionEndsWithItsClient"}),
 	}
 }
