@@ -20,7 +20,7 @@
 // For such jobs run the scheduler on the leader, which needs no adapter:
 //
 //	err := client.Election("scheduler").Run(ctx, func(ctx context.Context, _ *pawl.Lease) error {
-//		s, err := gocron.NewScheduler()
+//		s, err := gocron.NewScheduler(gocron.WithStopTimeout(time.Hour)) // above your longest job
 //		if err != nil {
 //			return err
 //		}

@@ -193,7 +193,7 @@ func TestAConsumerRepeatsNoWorkForAFailedRelease(t *testing.T) {
 
 func leadGocron(ctx context.Context, client *pawl.Client, refresh func(context.Context)) error {
 	err := client.Election("scheduler").Run(ctx, func(ctx context.Context, _ *pawl.Lease) error {
-		s, err := gocron.NewScheduler()
+		s, err := gocron.NewScheduler(gocron.WithStopTimeout(time.Hour)) // above your longest job
 		if err != nil {
 			return err
 		}
