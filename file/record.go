@@ -130,6 +130,12 @@ type body struct {
 	linejson.Line
 	Backlogs []backlog.Note `json:"backlogs,omitempty"`
 	Swept    int64          `json:"swept,omitempty"` // of the floor: how far the directory was looked through
+
+	// Boots is reserved. Versions 0.4.0 and 0.5.0 keep it in the file "uptime", which this package leaves alone.
+	Boots []struct {
+		Boot  string        `json:"boot"`
+		Clock time.Duration `json:"clock"`
+	} `json:"boots,omitempty"`
 }
 
 // A line is a driver.Line that also knows the processes of its waiters.
