@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/current"
+	"github.com/pawlock/pawl/internal/ctxvalue"
 	"github.com/pawlock/pawl/internal/workers"
 )
 
@@ -179,7 +179,7 @@ func (c *Client) AskRelease(ctx context.Context, key, why string) error {
 	if err := validateNotice(key, why); err != nil {
 		return c.fail("revoke", key, err)
 	}
-	s, err := c.inspect(current.Require(ctx), key, driver.Unlimited)
+	s, err := c.inspect(ctxvalue.RequireCurrent(ctx), key, driver.Unlimited)
 	if err != nil {
 		return c.fail("revoke", key, err)
 	}

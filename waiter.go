@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/ctxvalue"
 	"github.com/pawlock/pawl/internal/dice"
-	"github.com/pawlock/pawl/internal/lifetime"
 	"github.com/pawlock/pawl/internal/retry"
 	"github.com/pawlock/pawl/internal/workers"
 )
@@ -215,7 +215,7 @@ func (w *waiter) wait(took time.Duration) error {
 	defer cancel()
 	sent := c.now()
 	r, later := workers.Ask(bounded, c.workers, limit, func(context.Context) (struct{}, error) {
-		return struct{}{}, c.backend.Wait(lifetime.With(bounded, c.closed), claim, held)
+		return struct{}{}, c.backend.Wait(ctxvalue.WithLifetime(bounded, c.closed), claim, held)
 	})
 	ended := workers.Why(bounded) != nil
 	w.last = w.last || last && ended

@@ -9,7 +9,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/doubt"
+	"github.com/pawlock/pawl/internal/retry"
 )
 
 // A refusal tells the caller that nothing was done. Then it withdraws no claim, and takes a claim
@@ -24,7 +24,7 @@ func busy(err error) bool {
 // afterChange returns the error of a call that may have changed the line.
 func afterChange(err error) error {
 	if busy(err) {
-		return doubt.Wrap(err)
+		return retry.Unknown(err)
 	}
 	return err
 }
@@ -36,7 +36,7 @@ func (b *backend) checkRefusal(ctx context.Context, err error, key string, shows
 		return err
 	}
 	if kvs, failed := b.get(ctx, key); failed == nil && shows(kvs) || failed != nil {
-		return doubt.Wrap(err)
+		return retry.Unknown(err)
 	}
 	return err
 }

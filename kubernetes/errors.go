@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/kuberole"
+	"github.com/pawlock/pawl/internal/kubename"
 	"github.com/pawlock/pawl/internal/storehttp"
 )
 
@@ -78,7 +78,7 @@ func (c *api) blameNames(ctx context.Context, a *storehttp.Answer, verb, name st
 	if a.Status != http.StatusForbidden || !strings.Contains(statusOf(a).Message, " cannot "+verb+" ") {
 		return err
 	}
-	switch names := kuberole.Names(ctx, c.lists, c.server, c.namespace, verb); {
+	switch names := kubename.Permitted(ctx, c.lists, c.server, c.namespace, verb); {
 	case names != nil && verb == "create":
 		return fmt.Errorf("%w: %w: the user's Role has resourceNames for create, which Kubernetes never matches: give create a rule without resourceNames", driver.ErrRefused, fs.ErrPermission)
 	case names != nil && !slices.Contains(names, name):

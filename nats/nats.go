@@ -20,7 +20,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/doubt"
+	"github.com/pawlock/pawl/internal/retry"
 	"github.com/pawlock/pawl/record"
 )
 
@@ -219,7 +219,7 @@ func (s *store) SwapOrLoad(ctx context.Context, key, old string, w record.Write)
 	case otherVersion(err):
 		return "", found, nil
 	case wasOpen && errors.Is(err, nats.ErrConnectionClosed): // it may have been closed behind the write
-		return "", none, doubt.Wrap(fail(err))
+		return "", none, retry.Unknown(fail(err))
 	case err != nil:
 		return "", none, unwritten(key, err)
 	}
@@ -228,13 +228,13 @@ func (s *store) SwapOrLoad(ctx context.Context, key, old string, w record.Write)
 		// Somebody may have set the server's clock forward since we read it. Then other clients
 		// take the write for a late one, so the clock is read again.
 		if v, err = s.look(ctx); err != nil {
-			return "", none, doubt.Wrap(err)
+			return "", none, retry.Unknown(err)
 		}
 		if v.CachedInfo().TimeStamp.Add(v.skew()).After(w.Before) {
 			// Too close to tell by the clock. The message has the time that all clients go by.
 			stored, err := v.GetMsg(ctx, ack.Sequence)
 			if err != nil {
-				return "", none, doubt.Wrap(fail(fmt.Errorf("the server has the write so late that it may not count: %w", err)))
+				return "", none, retry.Unknown(fail(fmt.Errorf("the server has the write so late that it may not count: %w", err)))
 			}
 			if late(stored.Header, stored.Time) {
 				return "", none, nil

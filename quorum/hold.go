@@ -10,7 +10,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/ballot"
-	"github.com/pawlock/pawl/internal/current"
+	"github.com/pawlock/pawl/internal/ctxvalue"
 )
 
 // An attempt is one try to get a claim granted, and later the hold that came of it. It has
@@ -145,7 +145,7 @@ func notAsked(err error) error {
 
 // find looks whether the node has c, and with which value.
 func (s *seat) find(ctx context.Context, c driver.Claim) (driver.Grant, error) {
-	st, err := s.Backend.Inspect(current.Require(ctx), c.Key, 1)
+	st, err := s.Backend.Inspect(ctxvalue.RequireCurrent(ctx), c.Key, 1)
 	if err != nil {
 		return driver.Grant{}, err
 	}

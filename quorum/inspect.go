@@ -11,7 +11,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/ballot"
-	"github.com/pawlock/pawl/internal/doubt"
+	"github.com/pawlock/pawl/internal/retry"
 )
 
 // Inspect implements driver.Backend. A claim holds if a majority of the nodes
@@ -157,7 +157,7 @@ func (b *Backend) Revoke(ctx context.Context, key, id string, n driver.Notice) e
 		return did >= b.majority() || gone > len(b.seats)-b.majority()
 	})
 	if few, ok := errors.AsType[*NoMajorityError](err); ok && slices.ContainsFunc(few.Votes, func(v Vote) bool { return v.Said != said(ballot.Refused) }) {
-		return doubt.Wrap(err) // one node may be all that the holder had to spare
+		return retry.Unknown(err) // one node may be all that the holder had to spare
 	}
 	if err != nil {
 		return err

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/doubt"
 	"github.com/pawlock/pawl/internal/linejson"
+	"github.com/pawlock/pawl/internal/retry"
 )
 
 // An objectStore makes a Store of Objects. Load turns the stamps into times on a clock of this
@@ -111,7 +111,7 @@ func (s *objectStore) Swap(ctx context.Context, key, old string, w Write) (strin
 	b.restamp(&before, fresh)
 	version, date, err := s.put(ctx, old, b, w)
 	if err == nil && date.Add(-time.Since(sent)).After(fresh.Date) && b.stampedBy(fresh.Write) > 0 {
-		version, err = "", doubt.Wrap(s.redate(ctx, &b, w, date.Add(time.Second)))
+		version, err = "", retry.Unknown(s.redate(ctx, &b, w, date.Add(time.Second)))
 	}
 	if version == "" && !errors.Is(err, driver.ErrRefused) && (w.Grants || !w.Before.IsZero()) {
 		// Even if the condition has failed, another copy of the request may be under way. But then

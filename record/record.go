@@ -38,7 +38,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/backlog"
-	"github.com/pawlock/pawl/internal/current"
+	"github.com/pawlock/pawl/internal/ctxvalue"
 	"github.com/pawlock/pawl/internal/linejson"
 	"github.com/pawlock/pawl/record/internal/pace"
 )
@@ -184,7 +184,7 @@ func (b *backend) Inspect(ctx context.Context, key string, limit int) (driver.St
 		return driver.State{}, err
 	}
 	load := b.store.Load
-	if current.Required(ctx) {
+	if ctxvalue.CurrentRequired(ctx) {
 		load = b.loadCurrent
 	}
 	r, err := load(ctx, key)

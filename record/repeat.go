@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/doubt"
+	"github.com/pawlock/pawl/internal/retry"
 )
 
 // A driver or a proxy may send a swap twice. The first copy writes, and its answer is lost. The
@@ -70,7 +70,7 @@ func (b *backend) wrote(ctx context.Context, k *known, found Record, sent time.T
 		err = k.keep(k.key, found, readSince(sent, found))
 	}
 	if err != nil {
-		return false, doubt.Wrap(err)
+		return false, retry.Unknown(err)
 	}
 	if k.line.history.has(l.history) {
 		return true, nil
@@ -102,7 +102,7 @@ func (b *backend) checkRefusal(ctx context.Context, k *known, l *line, err error
 		}
 	}
 	if driver.Late(ctx) != nil {
-		return doubt.Wrap(err)
+		return retry.Unknown(err)
 	}
 	return err
 }
@@ -154,7 +154,7 @@ func (r *request) fail(err error) {
 		err = fmt.Errorf("%w: %w", context.Cause(r.ctx), err) // why the shared context has ended
 	}
 	if r.unsure() {
-		err = doubt.Wrap(err)
+		err = retry.Unknown(err)
 	}
 	r.done <- err
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/driver/drivertest"
-	"github.com/pawlock/pawl/internal/current"
+	"github.com/pawlock/pawl/internal/ctxvalue"
 	"github.com/pawlock/pawl/internal/testkit/synctest"
 	"github.com/pawlock/pawl/record"
 )
@@ -241,7 +241,7 @@ func TestAStaleRecordIsShownAndDecidesNothing(t *testing.T) {
 		s.stale = &old
 		_, acquired := b.Acquire(ctx, mutex("k", time.Minute))
 		_, renewed := b.Renew(ctx, held)
-		_, checked := b.Inspect(current.Require(ctx), "k", 1)
+		_, checked := b.Inspect(ctxvalue.RequireCurrent(ctx), "k", 1)
 		for op, err := range map[string]error{
 			"acquire": acquired, "renew": renewed, "check": checked, "release": b.Release(ctx, held),
 			"withdraw": b.Release(ctx, driver.Claim{Key: "k", ID: held.ID}),

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/current"
+	"github.com/pawlock/pawl/internal/ctxvalue"
 	"github.com/pawlock/pawl/redis/internal/failure"
 )
 
@@ -34,7 +34,7 @@ func (b *backend) Inspect(ctx context.Context, key string, limit int) (driver.St
 func (b *backend) inspect(ctx context.Context, key string, limit int) (driver.State, error) {
 	keys := b.names.of(key)
 	s, args := inspectScript, []any{limit}
-	if current.Required(ctx) {
+	if ctxvalue.CurrentRequired(ctx) {
 		s, args = currentScript, append(args, "master")
 	}
 	sent := time.Now()

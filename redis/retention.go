@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/singleuse"
+	"github.com/pawlock/pawl/internal/ctxvalue"
 )
 
 // A Retention says how long the server keeps the last token of a key after its release.
@@ -68,7 +68,7 @@ func (f *firstKeys) admit(lock string) bool {
 // to each copy of a request. The IDs that it makes for such requests end with a long digest.
 func shortLife(ctx context.Context, id string) any {
 	const longestSequence = 12 // digits
-	if len(tail(id)) > longestSequence && !singleuse.Promised(ctx) {
+	if len(tail(id)) > longestSequence && !ctxvalue.SingleUsePromised(ctx) {
 		return "300000"
 	}
 	return "10000"

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pawlock/pawl/internal/lifetime"
+	"github.com/pawlock/pawl/internal/ctxvalue"
 	"github.com/pawlock/pawl/redis/internal/failure"
 )
 
@@ -121,7 +121,7 @@ func (s *subscriber) listen(ctx context.Context, channel string, limit time.Dura
 	if err != nil {
 		return false
 	}
-	for client := lifetime.Of(ctx); client.Err() == nil; {
+	for client := ctxvalue.Lifetime(ctx); client.Err() == nil; {
 		n, ready := s.join(client, channel, home)
 		if ready == nil {
 			return false

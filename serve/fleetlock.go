@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/current"
+	"github.com/pawlock/pawl/internal/ctxvalue"
 	"github.com/pawlock/pawl/internal/handle"
 )
 
@@ -97,7 +97,7 @@ func (h *Handler) preReboot(_ context.Context, u user, key, machine string) answ
 
 // steadyState releases the slot of a group if machine has it.
 func (h *Handler) steadyState(ctx context.Context, u user, key, machine string) answer {
-	holder, err := h.holder(current.Require(ctx), key)
+	holder, err := h.holder(ctxvalue.RequireCurrent(ctx), key)
 	switch {
 	case err != nil:
 		return h.storeFailed("steady-state", key, err, "Try again")

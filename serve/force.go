@@ -9,7 +9,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/current"
+	"github.com/pawlock/pawl/internal/ctxvalue"
 )
 
 // as returns a client that acts in the name of u.
@@ -71,7 +71,7 @@ func (h *Handler) forceRelease(ctx context.Context, u user, in forceIn) answer {
 // unveil returns the claim that the API has shown as name, or whose ID that is.
 func (h *Handler) unveil(ctx context.Context, key, name string) (driver.Claim, error) {
 	s, err := request(ctx, h, lookTimeout, func(ctx context.Context) (driver.State, error) {
-		return h.backend.Inspect(current.Require(ctx), key, driver.Unlimited)
+		return h.backend.Inspect(ctxvalue.RequireCurrent(ctx), key, driver.Unlimited)
 	})
 	for _, holder := range s.Holders {
 		if nameOf(holder.Claim) == name || holder.ID == name && !holder.Foreign {

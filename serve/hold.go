@@ -9,9 +9,8 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/current"
+	"github.com/pawlock/pawl/internal/ctxvalue"
 	"github.com/pawlock/pawl/internal/handle"
-	"github.com/pawlock/pawl/internal/singleuse"
 )
 
 type handleIn struct {
@@ -124,7 +123,7 @@ func (h *Handler) release(ctx context.Context, u user, in releaseIn) answer {
 	}
 	values := context.Background()
 	if u.singleUse {
-		values = singleuse.Promise(values)
+		values = ctxvalue.PromiseSingleUse(values)
 	}
 	repeated, err := h.releases.do(c, func(c driver.Claim) error { return h.endWith(values, c) })
 	switch {
@@ -149,7 +148,7 @@ func (h *Handler) outdated(c driver.Claim) (bool, error) {
 		return false, nil
 	}
 	state, err := request(context.Background(), h, attemptTimeout, func(ctx context.Context) (driver.State, error) {
-		return h.backend.Inspect(current.Require(ctx), c.Key, driver.Unlimited)
+		return h.backend.Inspect(ctxvalue.RequireCurrent(ctx), c.Key, driver.Unlimited)
 	})
 	return slices.ContainsFunc(state.Holders, func(o driver.Holder) bool { return o.ID == c.ID && o.Units() < c.Units() }), err
 }

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/ctxvalue"
 	"github.com/pawlock/pawl/internal/handle"
-	"github.com/pawlock/pawl/internal/lifetime"
 	"github.com/pawlock/pawl/internal/retry"
 	"github.com/pawlock/pawl/internal/term"
 	"github.com/pawlock/pawl/internal/workers"
@@ -197,7 +197,7 @@ func (h *Handler) wait(ctx context.Context, c driver.Claim, held *driver.HeldErr
 	defer cancel()
 	began := time.Now()
 	_, err := request(bounded, h, limit, func(context.Context) (struct{}, error) {
-		return struct{}{}, h.backend.Wait(lifetime.With(bounded, h.closed), c, held)
+		return struct{}{}, h.backend.Wait(ctxvalue.WithLifetime(bounded, h.closed), c, held)
 	})
 	if err == nil && time.Since(began) >= time.Millisecond {
 		return 0

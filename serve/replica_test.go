@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/current"
+	"github.com/pawlock/pawl/internal/ctxvalue"
 	"github.com/pawlock/pawl/internal/testkit/backendtest"
 	"github.com/pawlock/pawl/internal/testkit/synctest"
 	"github.com/pawlock/pawl/memory"
@@ -16,7 +16,7 @@ import (
 func TestAReplicaDecidesNoRoute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHandler(t, &backendtest.Faulty{Backend: memory.New(nil), Before: func(ctx context.Context, op backendtest.Op) error {
-			if op == backendtest.Inspect && !current.Required(ctx) {
+			if op == backendtest.Inspect && !ctxvalue.CurrentRequired(ctx) {
 				return nil
 			}
 			return driver.ErrRefused

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/singleuse"
+	"github.com/pawlock/pawl/internal/ctxvalue"
 	"github.com/pawlock/pawl/memory"
 	"github.com/pawlock/pawl/serve"
 )
@@ -18,7 +18,7 @@ type forgetful struct {
 
 func (b *forgetful) Release(ctx context.Context, c driver.Claim) error {
 	id, _ := driver.ParseID(c.ID)
-	b.soon = singleuse.Promised(ctx) || len(id.Tail) <= 12
+	b.soon = ctxvalue.SingleUsePromised(ctx) || len(id.Tail) <= 12
 	return b.Backend.Release(ctx, c)
 }
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/current"
+	"github.com/pawlock/pawl/internal/ctxvalue"
 	"github.com/pawlock/pawl/internal/handle"
 )
 
@@ -139,7 +139,7 @@ func (h *Handler) lock(u user, key string, info lockInfo) answer {
 // unlock releases the lock that was acquired with info. Any other request is a force-unlock.
 // It may have no ID, and then it is for whatever lock there is.
 func (h *Handler) unlock(ctx context.Context, u user, key string, info lockInfo) answer {
-	holder, err := h.holder(current.Require(ctx), key)
+	holder, err := h.holder(ctxvalue.RequireCurrent(ctx), key)
 	switch {
 	case err != nil:
 		return h.storeFailed("unlock", key, err, "Try again")

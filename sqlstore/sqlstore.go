@@ -54,8 +54,8 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/blocker"
-	"github.com/pawlock/pawl/internal/doubt"
+	"github.com/pawlock/pawl/internal/ctxvalue"
+	"github.com/pawlock/pawl/internal/retry"
 	"github.com/pawlock/pawl/record"
 )
 
@@ -148,7 +148,7 @@ func (s *store) loadRow(ctx context.Context, conn *sql.Conn, name string, more .
 	if err == nil && !primary {
 		err = errReadOnly
 	}
-	if answer := blocker.Asked(ctx); err == nil && answer != nil {
+	if answer := ctxvalue.BlockerAsked(ctx); err == nil && answer != nil {
 		if s.blocked(ctx, conn, name) {
 			*answer = "a transaction in the database keeps the lock until it ends; " + s.sql.unblock
 		} else if errors.Is(context.Cause(ctx), errSilent) {
@@ -196,7 +196,7 @@ func (s *store) SwapOrLoad(ctx context.Context, key, old string, w record.Write)
 	if err != nil {
 		switch err = failed(s.d, "write", key, err); {
 		case broken:
-			err = doubt.Wrap(err)
+			err = retry.Unknown(err)
 		case !sent && !errors.Is(err, driver.ErrRefused):
 			err = fmt.Errorf("%w: %w", driver.ErrRefused, err)
 		}

@@ -11,7 +11,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/doubt"
+	"github.com/pawlock/pawl/internal/retry"
 )
 
 // This file alone deletes the nodes of claims. A grant and a renewal each write the node. So each
@@ -45,7 +45,7 @@ func (b *backend) Release(ctx context.Context, c driver.Claim) error {
 		switch err := b.release(c); {
 		case raced(err):
 		case b.buried(c.ID) == released:
-			return doubt.Wrap(b.explain(err)) // only the search for a second node can have failed
+			return retry.Unknown(b.explain(err)) // only the search for a second node can have failed
 		default:
 			return b.explain(err)
 		}

@@ -17,7 +17,7 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/view"
 	"github.com/pawlock/pawl/cmd/pawl/internal/who"
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/current"
+	"github.com/pawlock/pawl/internal/ctxvalue"
 	"github.com/pawlock/pawl/internal/handle"
 )
 
@@ -123,7 +123,7 @@ func (p *program) changed(key, id string) *failure {
 
 // holderByID returns the holder of key that id, in full or in short, names.
 func (p *program) holderByID(s *store, key, id string) (pawl.Holder, error) {
-	state, err := p.inspect(current.Require(context.Background()), s, key, wholeLine)
+	state, err := p.inspect(ctxvalue.RequireCurrent(context.Background()), s, key, wholeLine)
 	if err != nil {
 		return pawl.Holder{}, err
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/cmd/pawl/internal/view"
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/current"
+	"github.com/pawlock/pawl/internal/ctxvalue"
 )
 
 // An outerLock is one of PAWL_LOCKS: a lock that the caller runs under.
@@ -69,7 +69,7 @@ const wholeLine = driver.MaxBlock
 
 // find returns the claim of key that holds under the ID id, nil if none does. No replica answers.
 func find(ctx context.Context, s *store, key, id string) (*pawl.Holder, error) {
-	state, err := s.Inspect(current.Require(ctx), key, wholeLine)
+	state, err := s.Inspect(ctxvalue.RequireCurrent(ctx), key, wholeLine)
 	if err != nil {
 		return nil, err
 	}

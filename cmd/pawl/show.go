@@ -17,7 +17,7 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/view"
 	"github.com/pawlock/pawl/cmd/pawl/internal/who"
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/blocker"
+	"github.com/pawlock/pawl/internal/ctxvalue"
 )
 
 // schema names the JSON that this program prints.
@@ -78,7 +78,7 @@ is held, and 1 if it is free. If an open transaction keeps a lock that nobody ho
 func (s *store) blocker(key string) string {
 	ctx, cancel := context.WithTimeout(context.Background(), fault.Patience)
 	defer cancel()
-	what, _ := blocker.Find(ctx, s.Backend, key) // the rest is worth printing without it
+	what, _ := ctxvalue.FindBlocker(ctx, s.Backend, key) // the rest is worth printing without it
 	return what
 }
 

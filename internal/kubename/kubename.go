@@ -1,4 +1,4 @@
-// Package kubename knows which names Kubernetes accepts.
+// Package kubename knows which names Kubernetes accepts, and which a user's Roles permit.
 package kubename
 
 import "strings"

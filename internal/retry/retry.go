@@ -1,5 +1,5 @@
-// Package retry decides which errors of a store are worth another request. The core and
-// package serve share it.
+// Package retry decides which errors of a store are worth another request. It also marks
+// errors with what that decision needs.
 package retry
 
 import (

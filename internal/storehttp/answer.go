@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/doubt"
+	"github.com/pawlock/pawl/internal/retry"
 )
 
 // An Answer is a response that was read to its end. As an error it tells what the server said.
@@ -27,7 +27,7 @@ type Answer struct {
 // does not say that nothing was done.
 func (a *Answer) Doubt(err error) error {
 	if a.unsure {
-		return doubt.Wrap(err)
+		return retry.Unknown(err)
 	}
 	return err
 }

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/doubt"
+	"github.com/pawlock/pawl/internal/retry"
 	"github.com/pawlock/pawl/internal/workers"
 )
 
@@ -131,14 +131,14 @@ func (c *Client) Do(ctx context.Context, r Request) (*Answer, error) {
 func outcome(a *Answer, err error, unsure bool) (*Answer, error) {
 	switch {
 	case err != nil && unsure:
-		return nil, doubt.Wrap(err)
+		return nil, retry.Unknown(err)
 	case err != nil:
 		return nil, err
 	case a.busy():
 		return nil, a
 	}
 	if a.unsure = unsure; unsure && a.Status/100 == 4 && !a.conditionFailed() {
-		return nil, doubt.Wrap(a)
+		return nil, retry.Unknown(a)
 	}
 	return a, nil
 }

@@ -13,7 +13,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/singleuse"
+	"github.com/pawlock/pawl/internal/ctxvalue"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 	"github.com/pawlock/pawl/redis"
 	adapter "github.com/pawlock/pawl/redis/goredis"
@@ -76,7 +76,7 @@ func TestHowLongAReleasedIDIsRemembered(t *testing.T) {
 	}{
 		"library":    {"", t.Context(), 10 * time.Second},
 		"HTTP":       {digest, t.Context(), 5 * time.Minute},
-		"single use": {digest, singleuse.Promise(t.Context()), 10 * time.Second},
+		"single use": {digest, ctxvalue.PromiseSingleUse(t.Context()), 10 * time.Second},
 		"quorum":     {"~1", t.Context(), 24 * time.Hour},
 	} {
 		claim := c.mutex(key)

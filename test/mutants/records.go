@@ -30,7 +30,7 @@ func recordMutants() []mutant {
 		in("repeat.go", "a refusal stands without a look", "if driver.Late(ctx) != nil {", "if false {", refusedCopy),
 		in("repeat.go", "no failed swap has written", "return slices.Contains(h.Writes,", "return false && slices.Contains(h.Writes,", everyFault),
 		in("repeat.go", "a deleted record has had too many writes", "h.Serial >= sent.Serial+maxWrites && h.Serial < sent.Serial+maxSerialGap", "h.Serial >= sent.Serial+maxWrites || h.Serial+maxSerialGap < sent.Serial", "TestAFailedSwapHidesNoLoss"),
-		in("repeat.go", "a grant that was sent twice is refused", "return false, doubt.Wrap(err)", "return false, err", "TestARepeatedGrantIsNotRefused"),
+		in("repeat.go", "a grant that was sent twice is refused", "return false, retry.Unknown(err)", "return false, err", "TestARepeatedGrantIsNotRefused"),
 		in("repeat.go", "a grant that was sent twice is refused later", "return len(r.swaps.failed) > 0", "return false", "TestARepeatedGrantIsNotRefused"),
 	}
 }
@@ -62,7 +62,7 @@ func sqlMutants() []mutant {
 	}
 	by := func(dir, test string, m mutant) mutant { m.suite = suite{dir, test}; return m }
 	return []mutant{
-		{"sqlstore: SQLite repeats a request that has written", "record/repeat.go", []change{{`with %q", err.Error())`, `with %w", doubt.Wrap(err))`}},
+		{"sqlstore: SQLite repeats a request that has written", "record/repeat.go", []change{{`with %q", err.Error())`, `with %w", retry.Unknown(err))`}},
 			suite{"test/sqlstore", "TestEveryFaultAtEveryRequestOfSQLite"}},
 		in("busy.go", "SQLite gives up after a lost swap", "!errors.Is(err, errFileLocked) {", "!errors.Is(err, errFileLocked) || !errors.Is(err, driver.ErrRefused) {", "TestSQLiteWaitsForItsFileAfterALostSwap"),
 		in("sqlstore.go", "a standby decides", `r.Stale = failed(s.d, "read", key, err)`, "", "TestEveryFaultAtEveryRequestOfPostgreSQL"),

@@ -13,7 +13,7 @@ import (
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/kuberole"
+	"github.com/pawlock/pawl/internal/kubename"
 	"github.com/pawlock/pawl/internal/percent"
 	"github.com/pawlock/pawl/internal/storehttp"
 	"github.com/pawlock/pawl/kubernetes"
@@ -92,7 +92,7 @@ func (inCluster) Advised() {}
 func (e *exam) findNames(ctx context.Context) {
 	for _, verb := range []string{"patch", "get"} {
 		if e.names == nil {
-			e.names = kuberole.Names(ctx, e.http, e.cluster.Server, e.URL.Path, verb)
+			e.names = kubename.Permitted(ctx, e.http, e.cluster.Server, e.URL.Path, verb)
 		}
 	}
 	if e.names != nil && e.Probe {

@@ -1,5 +1,4 @@
-// Package doubt marks the failure of a request of which an earlier copy may have been carried out.
-package doubt
+package retry
 
 import (
 	"errors"
@@ -8,9 +7,10 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// Wrap returns err as an unknown outcome. For errors.Is the result is all that err is, except
-// the errors of package driver which say that nothing was done.
-func Wrap(err error) error {
+// Unknown returns err as an unknown outcome, because an earlier copy of the request may have been
+// carried out. For errors.Is the result is all that err is, except the errors of package driver
+// which say that nothing was done.
+func Unknown(err error) error {
 	if !errors.Is(err, driver.ErrRefused) && !driver.Final(err) {
 		return err
 	}

@@ -1,6 +1,4 @@
-// Package kuberole asks an API server which Leases a user's Roles name. Package kubernetes and
-// pawl doctor share it.
-package kuberole
+package kubename
 
 import (
 	"context"
@@ -13,9 +11,9 @@ import (
 	"github.com/pawlock/pawl/internal/storehttp"
 )
 
-// Names returns the resourceNames to which verb is limited. It returns nil if the user has the verb
-// for all Leases or for none, and if the server does not tell. The review stores nothing.
-func Names(ctx context.Context, c *storehttp.Client, server, namespace, verb string) (names []string) {
+// Permitted returns the resourceNames to which verb is limited. It returns nil if the user has the
+// verb for all Leases or for none, and if the server does not tell. The review stores nothing.
+func Permitted(ctx context.Context, c *storehttp.Client, server, namespace, verb string) (names []string) {
 	if deadline, ok := ctx.Deadline(); ok { // the caller must still have time to tell the denial
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)/2)

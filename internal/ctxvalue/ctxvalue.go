@@ -1,0 +1,62 @@
+// Package ctxvalue has the values that callers give to a backend in the context of a request.
+// A context passes every wrapper of a backend. [driver.Backend] says what the values demand.
+package ctxvalue
+
+import (
+	"context"
+
+	"github.com/pawlock/pawl/driver"
+)
+
+type (
+	currentKey   struct{}
+	singleUseKey struct{}
+	lifetimeKey  struct{}
+	blockerKey   struct{}
+)
+
+// RequireCurrent returns a context with which Inspect refuses an answer that it knows may be old,
+// such as the answer of a replica.
+func RequireCurrent(ctx context.Context) context.Context {
+	return context.WithValue(ctx, currentKey{}, true)
+}
+
+// CurrentRequired reports whether ctx is from [RequireCurrent].
+func CurrentRequired(ctx context.Context) bool { return ctx.Value(currentKey{}) != nil }
+
+// PromiseSingleUse returns a context with which Release may forget the ID of the claim within
+// seconds. The caller must never send that ID again.
+func PromiseSingleUse(ctx context.Context) context.Context {
+	return context.WithValue(ctx, singleUseKey{}, true)
+}
+
+// SingleUsePromised reports whether ctx is from [PromiseSingleUse].
+func SingleUsePromised(ctx context.Context) bool { return ctx.Value(singleUseKey{}) != nil }
+
+// WithLifetime returns ctx for a Wait of a client that is open until client ends. After that the
+// backend can give up the connection that it keeps for the next wait.
+func WithLifetime(ctx, client context.Context) context.Context {
+	return context.WithValue(ctx, lifetimeKey{}, client)
+}
+
+// Lifetime returns the client of [WithLifetime], or else a context that never ends.
+func Lifetime(ctx context.Context) context.Context {
+	if client, ok := ctx.Value(lifetimeKey{}).(context.Context); ok {
+		return client
+	}
+	return context.Background()
+}
+
+// FindBlocker asks Inspect what keeps key besides its holders. It returns a sentence on what that
+// is and how to end it, or "" if b knows of nothing.
+func FindBlocker(ctx context.Context, b driver.Backend, key string) (string, error) {
+	var answer string
+	_, err := b.Inspect(context.WithValue(ctx, blockerKey{}, &answer), key, 1)
+	return answer, err
+}
+
+// BlockerAsked returns where a store puts its answer, or nil if ctx is not from [FindBlocker].
+func BlockerAsked(ctx context.Context) *string {
+	answer, _ := ctx.Value(blockerKey{}).(*string)
+	return answer
+}
