@@ -10,6 +10,8 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/pawlock/pawl/driver"
 )
 
 // errChanged: what a request was based on is not so any more, so the line has to be read
@@ -26,6 +28,8 @@ func ask[T any](ctx context.Context, b *backend, send func(context.Context, conn
 // copies, the first after share(ctx, n). Each goes to another member, so one silent member costs
 // only its share of the time. Every second copy takes an [extra] connection. The earlier copies
 // stay open, because all members may be slow.
+//
+// Copies make a slow store slower. So the pauses between them never shrink, and a [calm] puts off the first.
 func exchange[T any](ctx context.Context, b *backend, n int, send func(context.Context, connection) (T, error)) (v T, repeated bool, err error) {
 	if err := b.closed(); err != nil {
 		return v, false, err
@@ -33,20 +37,26 @@ func exchange[T any](ctx context.Context, b *backend, n int, send func(context.C
 	open, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var first sync.Once
-	var copies atomic.Bool
+	var overdue, triedExtra atomic.Bool
 	answer := func(got T, failure error) {
 		first.Do(func() { v, err = got, failure })
 		cancel()
 	}
-	timer := time.AfterFunc(b.share(ctx, n), func() {
-		copies.Store(true)
+	began, wait, calmEnd := time.Now(), b.share(ctx, n), b.calm.end(ctx)
+	timer := time.AfterFunc(wait, func() {
+		overdue.Store(true)
 		var last *extra
-		for second := false; open.Err() == nil; second = !second {
+		for second := false; driver.Late(open) == nil; {
 			if why := cmp.Or(b.closed(), unreachable(open, b)); why != nil {
 				answer(*new(T), why)
 				return
 			}
+			if rest := time.Until(calmEnd); rest > 0 {
+				pause(open, min(rest, wait)) // meanwhile the caller still hears why there is no connection
+				continue
+			}
 			if second {
+				triedExtra.Store(true)
 				last = b.extras.open(open, b.client, last)
 			}
 			if e := last; second && e != nil {
@@ -58,13 +68,20 @@ func exchange[T any](ctx context.Context, b *backend, n int, send func(context.C
 			} else {
 				go func() { answer(send(open, b.connection())) }()
 			}
-			n++
-			pause(open, b.share(ctx, n))
+			n, second = n+1, !second
+			wait = max(wait, calmEnd.Sub(began), b.share(ctx, n))
+			pause(open, wait)
 		}
 	})
-	answer(send(open, b.connection()))
+	got, failure := send(open, b.connection())
+	answer(got, failure)
 	timer.Stop()
-	return v, copies.Load(), err
+	// A timeout counts only after the second copy. Otherwise one calm could follow the other, and no
+	// request would ever leave a dead connection.
+	if answered(failure) || triedExtra.Load() && driver.Late(ctx) != nil {
+		b.calm.restart(time.Since(began))
+	}
+	return v, overdue.Load(), err
 }
 
 // pause returns after d, or when ctx ends.

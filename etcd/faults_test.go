@@ -25,8 +25,7 @@ func TestMain(m *testing.M) { os.Exit(testserver.Run(m)) }
 // Still two clients never rely on the same unit at once, no two grants share a token, and
 // tokens rise in the order of the grants.
 //
-// On a busy machine its short TTL makes the clients send so many copies of each request that
-// none is answered in time.
+// On a busy machine its short TTL leaves too little time for an answer.
 func TestNobodyOverlapsWhileMembersFail(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes 15 s")

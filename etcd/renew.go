@@ -35,6 +35,7 @@ type renewal struct {
 
 // renew takes two round trips, because it asks for the new lease while it reads the claim.
 func (b *backend) renew(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+	ctx = withUrgency(ctx, true) // after a slow election, a holder must still get past a frozen member
 	r := &renewal{backend: b, claim: c}
 	var asking sync.WaitGroup
 	asking.Go(func() { r.early, r.ttl, _ = b.grant(ctx, clientv3.NoLease, seconds(c.TTL)) }) // after an error, lease asks again

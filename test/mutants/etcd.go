@@ -10,6 +10,7 @@ func etcdMutants() []mutant {
 		changed    = "TestACallThatHasChangedTheLineIsNotRefused"
 		mirror     = "TestAMirrorDecidesNothing"
 		everyFault = "TestEveryFaultAtEveryRequest"
+		when       = "TestWhenCopiesAreSent"
 		twice      = "TestEachRequestMayArriveTwice"
 	)
 	in := func(file, name, from, to, test string) mutant {
@@ -138,9 +139,18 @@ func etcdMutants() []mutant {
 		in("version", "an unsafe release grants",
 			`case flaw(version) != "":`, "case false:", "TestAnUnsafeReleaseIsRefused"),
 
+		// Copies feed no overload.
+		in("exchange", "the pauses between copies shrink", "max(wait, calmEnd", "max(calmEnd", when),
+		in("exchange", "a slow answer begins no calm", "answered(failure) || tried", "tried", when),
+		in("exchange", "each timeout begins a calm", "triedExtra.Load() && ", "", when),
+		in("exchange", "a quicker copy begins a calm", " && driver.Late(ctx) != nil", "", when),
+		in("calm", "a calm has no limit", "min(2*took, longestCalm)", "2*took", when),
+		in("renew", "a renewal waits for the end of a calm",
+			"withUrgency(ctx, true)", "withUrgency(ctx, false)", "TestAHolderGetsPastAFrozenMemberInACalm"),
+
 		// Requests that are slow, repeated or long.
 		in("exchange", "a slow request is given up for its copy",
-			"copies.Store(true)", "cancel()", "TestASlowAnswerCounts"),
+			"overdue.Store(true)", "cancel()", "TestASlowAnswerCounts"),
 		in("exchange", "a repeated renewal ends its own lease",
 			"len(kvs) == 1 && kvs[0].Lease == int64(lease)", "len(kvs) < 0", twice),
 		in("release", "a repeated release is a loss",
