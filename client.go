@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/attempts"
 	"github.com/pawlock/pawl/internal/retry"
 	"github.com/pawlock/pawl/internal/term"
 	"github.com/pawlock/pawl/internal/workers"
@@ -38,6 +39,7 @@ type shared struct {
 	queues   queues
 	rights   retry.Rights
 	workers  *workers.Workers // make its requests
+	limit    *attempts.Limit  // nil without a limit
 
 	closing atomic.Bool     // Close was called
 	closed  context.Context // ends when Close is called
@@ -69,6 +71,7 @@ func New(b driver.Backend, opts *Options) (*Client, error) {
 	s.queues.byKey = make(map[string]*queue)
 	s.workers = workers.New(s.closed.Done(), restTime)
 	s.workers.Punctual = s.traits.Punctual
+	s.limit = attempts.New(c.opts.ConcurrentAttempts, s.closed.Done())
 	return c, nil
 }
 
@@ -81,13 +84,16 @@ func New(b driver.Backend, opts *Options) (*Client, error) {
 // call it as often as you like. But goroutines with different options don't hand a lock
 // over to each other ([Options].Handover).
 //
-// If an option can't be used, the first acquire returns [ErrInvalid]. The Clock can't be
-// changed.
+// If an option can't be used, the first acquire returns [ErrInvalid]. Clock and
+// ConcurrentAttempts can't be changed.
 func (c *Client) With(opts Options) *Client {
 	changed := &Client{shared: c.shared, opts: opts.or(c.opts)}
 	changed.bad = changed.opts.validate(c.traits)
 	if opts.Clock != nil {
 		changed.bad = &FieldError{Field: "Clock", Why: "can't be changed: it is that of New"}
+	}
+	if changed.opts.ConcurrentAttempts != c.opts.ConcurrentAttempts {
+		changed.bad = &FieldError{Field: "ConcurrentAttempts", Why: "can't be changed: give it to New"}
 	}
 	if changed.bad != nil {
 		changed.opts = c.opts

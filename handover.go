@@ -220,6 +220,13 @@ func (q *queue) ended(l *Lease) {
 	})
 }
 
+// taken reports whether a goroutine of this client holds the key, or the last head has heard that
+// it is held.
+func (q *queue) taken() (taken bool) {
+	q.change(func() { taken = q.lease != nil || q.answer.held != nil })
+	return taken
+}
+
 // inTheWay returns the lease of this client that w waits for, or has waited for, or nil.
 // It is called with mu held.
 func (q *queue) inTheWay(w *waiter) *Lease {

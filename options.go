@@ -24,6 +24,11 @@ type Options struct {
 	Label      string        // name of this process that others see, at most 512 bytes. Default host:pid
 	Observer   *Observer     // functions that are called when something happens. Default none
 	Clock      Clock         // for simulations. Default the real clock
+
+	// ConcurrentAttempts is how many attempts to acquire the client has under way in the store.
+	// Further acquires wait for their turn, so that a burst does not overload the store. Raise it
+	// if a distant store has capacity left. Default: the number in the store's [driver.Traits].
+	ConcurrentAttempts int
 }
 
 // A Clock tells a client the time. Replace it in simulations. Timers are still those of
@@ -58,7 +63,7 @@ const minRenewEvery = time.Millisecond
 func defaults(t driver.Traits) Options {
 	return Options{
 		TTL: min(max(DefaultTTL, t.MinTTL), t.MaxTTL), Drift: 0.01, Handover: 16, Label: defaultLabel(),
-		Observer: new(Observer), Clock: newRealClock(),
+		Observer: new(Observer), Clock: newRealClock(), ConcurrentAttempts: t.ConcurrentAttempts,
 	}
 }
 
@@ -76,6 +81,8 @@ func (o Options) or(base Options) Options {
 		Label:      cmp.Or(strings.Clone(o.Label), base.Label),
 		Observer:   cmp.Or(o.Observer, base.Observer),
 		Clock:      cmp.Or(o.Clock, base.Clock),
+
+		ConcurrentAttempts: cmp.Or(o.ConcurrentAttempts, base.ConcurrentAttempts),
 	}
 }
 
@@ -94,6 +101,8 @@ func (o *Options) validate(t driver.Traits) error {
 		return &FieldError{Field: "Drift", Why: fmt.Sprintf("is %v: it must be above 0 and below 0.5", o.Drift)}
 	case o.Handover < 1 || o.Handover > driver.MaxBlock:
 		return &FieldError{Field: "Handover", Why: fmt.Sprintf("is %d: it must be 1 to %d", o.Handover, driver.MaxBlock)}
+	case o.ConcurrentAttempts < 0:
+		return &FieldError{Field: "ConcurrentAttempts", Why: fmt.Sprintf("is %d: it must be positive, or 0 for the default of the store", o.ConcurrentAttempts)}
 	case o.Grace < 0:
 		return &FieldError{Field: "Grace", Why: fmt.Sprintf("is %v: it must not be negative", o.Grace)}
 	case o.Grace > t.MaxTTL-o.TTL:

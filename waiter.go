@@ -28,6 +28,7 @@ type waiter struct {
 	told     bool          // the observer knows that it waits
 	spins    int           // how many waits in a row ended at once
 	last     bool          // it has made its last try before the deadline
+	placed   bool          // the store has told its ID a place in the queue
 	place                  // among the goroutines of this client
 }
 
@@ -86,12 +87,19 @@ func (w *waiter) run() (*Lease, error) {
 		if err := w.stopped(); err != nil {
 			return nil, w.giveUp(err)
 		}
+		timeout := min(c.opts.TTL/3, attemptTimeout)
+		turn, err := w.awaitAttempt(timeout)
+		if err != nil {
+			return nil, err
+		}
+		queued, outage := turn.Waited()
+		w.answer.since += queued - outage // the store has answered others in that time
 		claim := w.claim
 		claim.Block = w.queue.block(w)
 		w.attempts++
 		sent := c.now()
-		r, later := workers.AskUntil(w.ctx, c.closed.Done(), c.workers, min(c.opts.TTL/3, attemptTimeout), func(ctx context.Context) (driver.Grant, error) {
-			return c.backend.Acquire(ctx, claim)
+		r, later := workers.AskUntil(w.ctx, c.closed.Done(), c.workers, timeout, func(ctx context.Context) (driver.Grant, error) {
+			return turn.Acquire(ctx, c.backend, claim)
 		})
 		if err := w.stopped(); later != nil && err != nil {
 			w.withdraw(later, c.at(r.Deadline))
@@ -114,6 +122,7 @@ func (w *waiter) run() (*Lease, error) {
 		case errors.Is(err, driver.ErrHeld):
 			w.fails = 0
 			w.queue.hear(w, answer{held: asHeld(err)})
+			w.placed = w.placed || w.answer.held.Place > 0
 			w.compareCapacities()
 			switch {
 			case !w.waits:
@@ -131,7 +140,7 @@ func (w *waiter) run() (*Lease, error) {
 			}
 			return nil, err
 		default:
-			if err := w.again(err, sent.At); err != nil {
+			if err := w.again(err, sent.At-outage); err != nil {
 				return nil, err
 			}
 		}
@@ -155,7 +164,7 @@ func (w *waiter) stopped() error {
 	return workers.Why(w.ctx)
 }
 
-// again handles an error of the store, whose request was sent at sent. It returns nil
+// again handles an error of the store, which has been failing since sent. It returns nil
 // after a pause, if another attempt makes sense, or an error if the trouble has lasted too
 // long. The next attempt uses the same claim, so it finds a grant whose answer was lost.
 // Only if the store says that the claim has ended, it gets a new ID.
@@ -180,7 +189,7 @@ func (w *waiter) again(err error, sent time.Duration) error {
 	c.opts.Observer.trouble("acquire", w.claim.Key, err)
 	if errors.Is(err, driver.ErrLost) || errors.Is(err, errTooLate) {
 		w.withdraw(nil, 0)
-		w.claim.ID, w.claim.Grant = c.nextID(), driver.Grant{}
+		w.claim.ID, w.claim.Grant, w.placed = c.nextID(), driver.Grant{}, false
 	}
 	ctx, stop := c.whileOpen(w.ctx)
 	defer stop()

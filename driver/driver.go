@@ -239,6 +239,11 @@ type Traits struct {
 	MaxTTL   time.Duration // longer ones are [ErrInvalid]
 
 	Downgrade bool // a granted claim can become smaller, with nobody in between: see [Backend.Acquire]
+
+	// ConcurrentAttempts is how many calls of Acquire one client should have under way. Further
+	// callers wait in the client, before their timeouts begin. Claims that have a place in the
+	// queue don't count. 0 means no limit.
+	ConcurrentAttempts int
 }
 
 // Facts are what a server says about itself. They show whether it is independent of other

@@ -114,6 +114,8 @@ func (*backend) Traits() driver.Traits {
 		Downgrade: true,
 		MinTTL:    10 * time.Millisecond,
 		MaxTTL:    365 * 24 * time.Hour,
+
+		ConcurrentAttempts: 64,
 	}
 }
 

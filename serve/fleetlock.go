@@ -78,10 +78,10 @@ func (h *Handler) fleet(f func(ctx context.Context, u user, key, machine string)
 // preReboot gives the slot of a group to a machine, or says that it has it. If the machine
 // seems to have gone, the server doesn't take the slot back. The machine may have repeated
 // its request, and have heard from another server that it has the slot.
-func (h *Handler) preReboot(_ context.Context, u user, key, machine string) answer {
+func (h *Handler) preReboot(ctx context.Context, u user, key, machine string) answer {
 	c, err := h.unrenewedClaim(acquireIn{Key: key, Label: machine})
 	if err == nil {
-		err = h.attemptAgain(u, withTail(c, handle.FleetMark+digest(u.name)), func(in driver.Claim) bool { return isSlotOf(in, u, machine) })
+		err = h.attemptAgain(ctx, u, withTail(c, handle.FleetMark+digest(u.name)), func(in driver.Claim) bool { return isSlotOf(in, u, machine) })
 	}
 	var held *driver.HeldError
 	switch {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/attempts"
 	"github.com/pawlock/pawl/internal/ctxvalue"
 	"github.com/pawlock/pawl/internal/handle"
 	"github.com/pawlock/pawl/internal/retry"
@@ -63,14 +64,30 @@ func (h *Handler) acquire(ctx context.Context, u user, in acquireIn) answer {
 	done := h.acquiring(u, c.Key)
 	end := received.Add(in.Wait.duration())
 	spins, rule := 0, retry.Wait{Rights: &h.allowed, Key: c.Key, TTL: in.ttl()}
+	kind := attempts.First
+	if in.Wait == 0 {
+		kind = attempts.Try
+	}
+	var grant driver.Grant
 	for ctx.Err() == nil {
+		turn, noTurn := h.awaitAttempt(ctx, c, kind, received.Add(max(in.Wait.duration(), timeoutOf(c))))
+		if noTurn != nil && kind != attempts.Begun { // nothing was sent, so nothing is withdrawn
+			if ctx.Err() != nil || h.closed.Err() != nil {
+				break
+			}
+			done(grant, noTurn)
+			return h.storeFailed("acquire", c.Key, noTurn, "")
+		}
 		sent := time.Now()
-		last := !sent.Before(end)
+		last := !sent.Before(end) || noTurn != nil
 		// With an id the caller can come back, so it keeps its place in the queue. Otherwise
 		// the last attempt leaves the queue, if it gets nothing. A once takes no place: if its
 		// caller crashed there, the place would last a whole period.
 		c.Queue = in.Wait > 0 && in.Every == nil && (!last || in.ID != "")
-		grant, err := h.attempt(c)
+		if noTurn == nil { // otherwise the last answer of the store stands
+			grant, err = h.attempt(turn, c)
+			kind = attempts.Begun
+		}
 		rule.Note(err)
 		var held *driver.HeldError
 		switch {
@@ -103,7 +120,7 @@ func (h *Handler) acquire(ctx context.Context, u user, in acquireIn) answer {
 		}
 	}
 	done(driver.Grant{}, context.Canceled)
-	if in.ID == "" {
+	if in.ID == "" && kind == attempts.Begun {
 		h.withdraw(c)
 	}
 	return failure(http.StatusServiceUnavailable, fmt.Sprintf("acquire %q: this server is stopping. Send the request again", c.Key))
@@ -125,14 +142,6 @@ func (h *Handler) giveUp(_ context.Context, u user, in acquireIn) answer {
 	}
 	h.noteRelease(u, c)
 	return answer{http.StatusOK, struct{}{}}
-}
-
-// attempt asks the store for c once. It waits for the answer even if the caller has gone.
-// After the timeout the store grants nothing any more.
-func (h *Handler) attempt(c driver.Claim) (driver.Grant, error) {
-	return request(context.Background(), h, min(c.TTL/3, attemptTimeout), func(ctx context.Context) (driver.Grant, error) {
-		return handle.Whole(h.backend.Acquire(ctx, c))
-	})
 }
 
 // inspectError returns the error with which the store answers a look at key.
@@ -159,6 +168,7 @@ func (h *Handler) end(c driver.Claim) error { return h.endWith(context.Backgroun
 
 // endWith is end with the values of ctx.
 func (h *Handler) endWith(ctx context.Context, c driver.Claim) error {
+	h.places.remove(c.ID)
 	_, err := request(ctx, h, attemptTimeout, func(ctx context.Context) (struct{}, error) {
 		return struct{}{}, h.backend.Release(ctx, c)
 	})

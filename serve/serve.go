@@ -59,6 +59,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/attempts"
 	"github.com/pawlock/pawl/internal/retry"
 	"github.com/pawlock/pawl/internal/workers"
 )
@@ -88,6 +89,10 @@ type Options struct {
 	// the error, because it may name addresses and users of the store.
 	Explain func(error) string
 
+	// ConcurrentAttempts is how many attempts to acquire the server has under way in the store,
+	// as in [pawl.Options].
+	ConcurrentAttempts int
+
 	Metrics  http.Handler // served at /metrics. By default there is nothing
 	Log      *slog.Logger // hears of failures of the store, refused logins, losses and forced releases; at the level Debug also of grants and releases. Default [slog.Default]
 	Observer Observer     // for metrics
@@ -98,6 +103,8 @@ type Handler struct {
 	backend  driver.Backend // for requests of holders
 	allowed  retry.Rights
 	workers  workers.Workers // make the requests to the backend
+	limit    *attempts.Limit // nil without a limit
+	places   places
 	traits   driver.Traits
 	client   *pawl.Client // for all others
 	opts     Options
@@ -126,12 +133,12 @@ type route struct {
 // New returns a handler for the locks of b. It does no I/O, so a store that is down shows
 // only in the answers. The error names an option that can't be used.
 func New(b driver.Backend, o *Options) (*Handler, error) {
-	client, err := pawl.New(b, nil)
-	if err != nil {
-		return nil, err
-	}
 	if o == nil {
 		o = new(Options)
+	}
+	client, err := pawl.New(b, &pawl.Options{ConcurrentAttempts: o.ConcurrentAttempts})
+	if err != nil {
+		return nil, err
 	}
 	h := &Handler{backend: b, traits: b.Traits(), client: client, opts: *o, origins: http.NewCrossOriginProtection()}
 	h.opts.Log = cmp.Or(o.Log, slog.Default())
@@ -144,6 +151,8 @@ func New(b driver.Backend, o *Options) (*Handler, error) {
 		}
 	}
 	h.closed, h.close = context.WithCancel(context.Background())
+	h.limit = attempts.New(cmp.Or(o.ConcurrentAttempts, h.traits.ConcurrentAttempts), h.closed.Done())
+	h.places.byID = map[string]*time.Timer{}
 	h.seen.since = time.Now()
 	h.turns = make(chan struct{}, maxTurns)
 	h.scan.init(h)

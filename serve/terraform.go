@@ -93,7 +93,7 @@ func (h *Handler) terraform(w http.ResponseWriter, r *http.Request, u user) {
 	case err != nil:
 		send(w, failure(statusOf(err), err.Error()))
 	case lock:
-		send(w, h.lock(u, key, info))
+		send(w, h.lock(r.Context(), u, key, info))
 	default:
 		send(w, h.unlock(r.Context(), u, key, info))
 	}
@@ -116,13 +116,13 @@ func terraformOwner(u user, key string) string { return handle.TerraformMark + d
 
 // lock acquires key for Terraform. If the answer is lost, Terraform sends the same request
 // again, and gets the same grant because info is the same.
-func (h *Handler) lock(u user, key string, info lockInfo) answer {
+func (h *Handler) lock(ctx context.Context, u user, key string, info lockInfo) answer {
 	if info.ID == "" {
 		return failure(http.StatusBadRequest, "the lock has no ID")
 	}
 	c, bare, err := h.terraformClaims(u, key, info)
 	if err == nil {
-		err = h.attemptAgain(u, c, func(in driver.Claim) bool { return in.ID == bare.ID })
+		err = h.attemptAgain(ctx, u, c, func(in driver.Claim) bool { return in.ID == bare.ID })
 	}
 	var held *driver.HeldError
 	switch {

@@ -1,6 +1,7 @@
 package serve
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -38,13 +39,13 @@ func ownerless(c driver.Claim, prefix string) bool {
 
 // attemptAgain asks for c. If the claim in the way is the caller's own, it gets that grant
 // again, with a new TTL.
-func (h *Handler) attemptAgain(u user, c driver.Claim, own func(driver.Claim) bool) error {
+func (h *Handler) attemptAgain(ctx context.Context, u user, c driver.Claim, own func(driver.Claim) bool) error {
 	done := h.acquiring(u, c.Key)
-	grant, err := h.attempt(c)
+	grant, err := h.try(ctx, c)
 	if held, ok := errors.AsType[*driver.HeldError](err); ok {
 		if held.Holder.Key = c.Key; own(held.Holder.Claim) {
 			c.ID = held.Holder.ID
-			grant, err = h.attempt(c)
+			grant, err = h.try(ctx, c)
 		}
 	}
 	done(grant, err)

@@ -96,6 +96,8 @@ func Records(db *sql.DB, d Dialect) (record.Store, driver.Traits) {
 		Downgrade: true,
 		MinTTL:    10 * time.Millisecond,
 		MaxTTL:    365 * 24 * time.Hour,
+
+		ConcurrentAttempts: 64,
 	}
 }
 

@@ -104,6 +104,9 @@ func (p *program) settingRows(cmd *cobra.Command) []settingRow {
 			if flag == nil {
 				flag = run.Flags().Lookup(string(s))
 			}
+			if flag == nil { // a setting of pawl serve, whose default depends on the store
+				continue
+			}
 			v = value{[]string{flag.DefValue}, "default"}
 			if v.text[0] == "" {
 				continue

@@ -26,7 +26,7 @@ import (
 
 // servePrivately serves the process that has started this one, and its forks. It ends when the
 // last of them has closed the pipe that is our standard input, or has died.
-func (p *program) servePrivately() error {
+func (p *program) servePrivately(attempts int) error {
 	// Ctrl-C is for our users, which need us to release their locks. If Setsid fails, we lead a
 	// process group already.
 	_, _ = syscall.Setsid()
@@ -51,7 +51,7 @@ func (p *program) servePrivately() error {
 	case <-s.connected:
 	case <-stopped.Done(): // go on all the same: a start with an empty input checks the steps below
 	}
-	options := &serve.Options{Log: slog.New(slog.DiscardHandler), Explain: s.explainer()}
+	options := &serve.Options{Log: slog.New(slog.DiscardHandler), Explain: s.explainer(), ConcurrentAttempts: attempts}
 	handler, err := serve.New(localHolders{detachedHolders{s.Backend}}, options)
 	if err != nil {
 		return fail(exitConfig, "cannot serve %s: %v", s.name, err)

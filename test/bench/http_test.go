@@ -32,7 +32,7 @@ func startHTTP(t testing.TB) []string {
 }
 
 func httpClient(t testing.TB) *http.Client {
-	client := &http.Client{Transport: new(http.Transport)}
+	client := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 10_000}}
 	t.Cleanup(client.CloseIdleConnections)
 	return client
 }

@@ -28,6 +28,8 @@ type peer struct {
 	keys  string   // pattern of the keys that are its locks
 	takes []string // commands that it acquires with
 
+	backend driver.Backend // of pawl; nil for other libraries
+
 	// lock takes key, waiting for it, and returns how to let it go. The token is
 	// 0 if the library has none.
 	lock func(ctx context.Context, key string) (unlock func(context.Context) error, token uint64, err error)
@@ -75,7 +77,7 @@ func newPawlOn(t testing.TB, b driver.Backend) *peer {
 		client.Close()
 		b.Close()
 	})
-	return &peer{name: "pawl", keys: "lock:*", takes: []string{"evalsha", "eval"}, lock: func(ctx context.Context, key string) (func(context.Context) error, uint64, error) {
+	return &peer{name: "pawl", backend: b, keys: "lock:*", takes: []string{"evalsha", "eval"}, lock: func(ctx context.Context, key string) (func(context.Context) error, uint64, error) {
 		lease, err := client.Mutex(key).Acquire(ctx)
 		if err != nil {
 			return nil, 0, err

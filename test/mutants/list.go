@@ -46,6 +46,7 @@ func mutants() []mutant {
 		deadlineMutants(),
 		travelMutants(),
 		serviceMutants(),
+		burstMutants(),
 		randomMutants(),
 	)
 }

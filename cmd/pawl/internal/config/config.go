@@ -26,6 +26,7 @@ func Settings() []Setting {
 	return []Setting{
 		"url", "password-file", "password-command", "color", "log-format",
 		"ttl", "wait", "kill-after", "kill-signal", "stop-timeout", "max-runtime", "min-hold", "on-lost", "on-request", "leftovers", "pgroup", "show-command",
+		"concurrent-attempts",
 	}
 }
 

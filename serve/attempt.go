@@ -1,0 +1,89 @@
+package serve
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/attempts"
+	"github.com/pawlock/pawl/internal/handle"
+)
+
+// timeoutOf returns how long an attempt for c may take.
+func timeoutOf(c driver.Claim) time.Duration { return min(c.TTL/3, attemptTimeout) }
+
+// awaitAttempt waits until an attempt for c may begin, the caller has gone, or end has come.
+func (h *Handler) awaitAttempt(ctx context.Context, c driver.Claim, kind attempts.Kind, end time.Time) (*attempts.Turn, error) {
+	if h.limit == nil {
+		return nil, nil
+	}
+	if h.places.has(c.ID) {
+		kind = attempts.Placed
+	}
+	return h.limit.Wait(ctx, attempts.Request{Key: c.Key, Kind: kind, Timeout: timeoutOf(c), MaxWait: max(time.Until(end), time.Nanosecond)})
+}
+
+// attempt asks the store for c once. It waits for the answer even if the caller has gone.
+// After the timeout the store tells no grant any more.
+func (h *Handler) attempt(turn *attempts.Turn, c driver.Claim) (driver.Grant, error) {
+	grant, err := request(context.Background(), h, timeoutOf(c), func(ctx context.Context) (driver.Grant, error) {
+		return handle.Whole(turn.Acquire(ctx, h.backend, c))
+	})
+	if h.limit != nil {
+		h.places.note(c, err)
+	}
+	return grant, err
+}
+
+// try makes one attempt for a caller that does not wait for the key.
+func (h *Handler) try(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+	turn, err := h.awaitAttempt(ctx, c, attempts.Try, time.Now().Add(timeoutOf(c)))
+	if err != nil {
+		return driver.Grant{}, err
+	}
+	return h.attempt(turn, c)
+}
+
+// places remembers for one TTL which claims were told a place in the store's queue. A caller
+// keeps its place by repeating its request, and would lose it while it waits for a turn.
+type places struct {
+	mu   sync.Mutex
+	byID map[string]*time.Timer // guarded by mu; each timer removes its entry
+}
+
+func (p *places) has(id string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.byID[id] != nil
+}
+
+// note takes the answer to an attempt. After a failure of the store, c may still have its place.
+func (p *places) note(c driver.Claim, err error) {
+	switch held, ok := errors.AsType[*driver.HeldError](err); {
+	case ok && held.Place > 0:
+		p.add(c.ID, c.TTL)
+	case err == nil, ok && !c.Queue, errors.Is(err, driver.ErrLost):
+		p.remove(c.ID)
+	}
+}
+
+func (p *places) add(id string, ttl time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if timer := p.byID[id]; timer != nil {
+		timer.Reset(ttl)
+	} else {
+		p.byID[id] = time.AfterFunc(ttl, func() { p.remove(id) })
+	}
+}
+
+func (p *places) remove(id string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if timer := p.byID[id]; timer != nil {
+		timer.Stop()
+		delete(p.byID, id)
+	}
+}
