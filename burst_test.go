@@ -225,6 +225,25 @@ func TestABurstOnOneKeyLeavesTurnsForOthers(t *testing.T) {
 	})
 }
 
+func TestABurstSharesTurnsWhereTheStoreBatchesByKey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := backendtest.NewLimited(memory.New(nil), 8, time.Second)
+		b.BatchesByKey = true
+		c, began := newClient(t, b, nil), time.Now()
+		defer c.Close()
+		var crowds []func() []error
+		for i := range 22 {
+			crowds = append(crowds, inBurst(20, func(string) error { return c.ReadLock(fmt.Sprint(i)).Do(t.Context(), noWork) }))
+		}
+		for _, crowd := range crowds {
+			wantErrors(t, crowd(), 0, nil)
+		}
+		if b.Peak() > 8*20 || time.Since(began) != 3*time.Second {
+			t.Errorf("%d attempts at once, and %v for all", b.Peak(), time.Since(began))
+		}
+	})
+}
+
 func TestABurstOfWaitersStarvesNoOtherKind(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, c := limitedClient(t, 100*time.Millisecond, pawl.Options{})

@@ -71,7 +71,7 @@ func New(b driver.Backend, opts *Options) (*Client, error) {
 	s.queues.byKey = make(map[string]*queue)
 	s.workers = workers.New(s.closed.Done(), restTime)
 	s.workers.Punctual = s.traits.Punctual
-	s.limit = attempts.New(c.opts.ConcurrentAttempts, s.closed.Done())
+	s.limit = attempts.New(s.traits, c.opts.ConcurrentAttempts, s.closed.Done())
 	return c, nil
 }
 

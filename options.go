@@ -63,7 +63,7 @@ const minRenewEvery = time.Millisecond
 func defaults(t driver.Traits) Options {
 	return Options{
 		TTL: min(max(DefaultTTL, t.MinTTL), t.MaxTTL), Drift: 0.01, Handover: 16, Label: defaultLabel(),
-		Observer: new(Observer), Clock: newRealClock(), ConcurrentAttempts: t.ConcurrentAttempts,
+		Observer: new(Observer), Clock: newRealClock(),
 	}
 }
 

@@ -244,6 +244,10 @@ type Traits struct {
 	// callers wait in the client, before their timeouts begin. Claims that have a place in the
 	// queue don't count. 0 means no limit.
 	ConcurrentAttempts int
+
+	// BatchesByKey says that concurrent calls of Acquire for one key share their requests to the
+	// store. Then they count as one of the ConcurrentAttempts.
+	BatchesByKey bool
 }
 
 // Facts are what a server says about itself. They show whether it is independent of other

@@ -116,6 +116,7 @@ func (*backend) Traits() driver.Traits {
 		MaxTTL:    365 * 24 * time.Hour,
 
 		ConcurrentAttempts: 64,
+		BatchesByKey:       true,
 	}
 }
 

@@ -52,7 +52,10 @@ func (s *store) backend() driver.Backend { return backend{record.New(s, Traits()
 
 // Traits returns the promises of the backend.
 func Traits() driver.Traits {
-	return driver.Traits{Name: "nats", Fencing: true, Fair: true, Counting: true, Blocks: true, Downgrade: true, MinTTL: time.Second, MaxTTL: 365 * 24 * time.Hour, ConcurrentAttempts: 64}
+	return driver.Traits{
+		Name: "nats", Fencing: true, Fair: true, Counting: true, Blocks: true, Downgrade: true,
+		MinTTL: time.Second, MaxTTL: 365 * 24 * time.Hour, ConcurrentAttempts: 64, BatchesByKey: true,
+	}
 }
 
 // A store implements record.Store. NATS can't refuse a write that comes too late. So a write

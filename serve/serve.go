@@ -151,7 +151,7 @@ func New(b driver.Backend, o *Options) (*Handler, error) {
 		}
 	}
 	h.closed, h.close = context.WithCancel(context.Background())
-	h.limit = attempts.New(cmp.Or(o.ConcurrentAttempts, h.traits.ConcurrentAttempts), h.closed.Done())
+	h.limit = attempts.New(h.traits, o.ConcurrentAttempts, h.closed.Done())
 	h.places.byID = map[string]*time.Timer{}
 	h.seen.since = time.Now()
 	h.turns = make(chan struct{}, maxTurns)

@@ -98,6 +98,7 @@ func Records(db *sql.DB, d Dialect) (record.Store, driver.Traits) {
 		MaxTTL:    365 * 24 * time.Hour,
 
 		ConcurrentAttempts: 64,
+		BatchesByKey:       true,
 	}
 }
 

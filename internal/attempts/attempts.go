@@ -7,6 +7,7 @@
 package attempts
 
 import (
+	"cmp"
 	"container/list"
 	"context"
 	"errors"
@@ -54,12 +55,14 @@ type Limit struct {
 	since   time.Time // with a failure, when the failures began; otherwise when the last answer came
 }
 
-// New returns a limit of n attempts, or nil if n is not positive. All waits end with closed.
-func New(n int, closed <-chan struct{}) *Limit {
+// New returns the limit for a store with the traits t, or nil if it has none. If n is not 0, it
+// replaces the number of the store. All waits end with closed.
+func New(t driver.Traits, n int, closed <-chan struct{}) *Limit {
+	n = cmp.Or(n, t.ConcurrentAttempts)
 	if n <= 0 {
 		return nil
 	}
-	return &Limit{closed: closed, queue: queue{size: n, groups: make(map[groupName]*group)}}
+	return &Limit{closed: closed, queue: queue{size: n, batches: t.BatchesByKey, groups: make(map[groupName]*group)}}
 }
 
 // A Turn permits one attempt. Its owner must call [Turn.Acquire], once.

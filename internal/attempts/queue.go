@@ -9,6 +9,7 @@ import (
 // within a kind among the keys. It is not safe for concurrent use.
 type queue struct {
 	size, running int
+	batches       bool // the attempts of a group share one turn
 	groups        map[groupName]*group
 	due           [Placed]list.List // for each kind, the groups that have a waiter and may have another turn
 	kind          Kind              // of the last turn
@@ -31,7 +32,15 @@ type group struct {
 
 // full reports whether g has three quarters of all turns. Readers and semaphores wait for each
 // other inside a backend, so their key would gather all turns.
-func (q *queue) full(g *group) bool { return g.running >= q.size-q.size/4 }
+func (q *queue) full(g *group) bool { return !q.batches && g.running >= q.size-q.size/4 }
+
+// count adds n, which is 1 or -1, to the attempts of g that are under way.
+func (q *queue) count(g *group, n int) {
+	if !q.batches || g.running == 0 || g.running+n == 0 {
+		q.running += n
+	}
+	g.running += n
+}
 
 // add begins t, or lets it wait for t.ready.
 func (q *queue) add(t *Turn, name groupName) {
@@ -43,8 +52,7 @@ func (q *queue) add(t *Turn, name groupName) {
 	t.group = g
 	g.members++
 	if q.running < q.size && !q.full(g) {
-		q.running++
-		g.running++
+		q.count(g, 1)
 		return
 	}
 	t.ready, t.element = make(chan struct{}), g.waiting.PushBack(t)
@@ -55,8 +63,7 @@ func (q *queue) add(t *Turn, name groupName) {
 func (q *queue) remove(t *Turn) {
 	g := t.group
 	if t.element == nil {
-		q.running--
-		g.running--
+		q.count(g, -1)
 	} else {
 		g.waiting.Remove(t.element) // a list ignores an element of another list
 		q.late.Remove(t.element)
@@ -70,12 +77,19 @@ func (q *queue) remove(t *Turn) {
 		if next == nil {
 			return
 		}
-		q.running++
-		next.group.running++
+		q.begin(next)
+		for waiting := &next.group.waiting; q.batches && waiting.Len() > 0; {
+			q.begin(waiting.Remove(waiting.Front()).(*Turn))
+		}
 		q.update(next.group)
-		next.element = nil
-		close(next.ready)
 	}
+}
+
+// begin wakes t, which has been taken out of its list.
+func (q *queue) begin(t *Turn) {
+	q.count(t.group, 1)
+	t.element = nil
+	close(t.ready)
 }
 
 // update adds g to the groups that are due, or takes it out.

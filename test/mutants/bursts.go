@@ -9,6 +9,7 @@ func burstMutants() []mutant {
 	}
 	return []mutant{
 		in("one key takes all turns", queue, "q.size-q.size/4", "q.size", core),
+		in("a batch takes one turn after the other", queue, "q.batches && waiting.Len() > 0", "false", core),
 		in("an attempt is sent just before its deadline", queue, "min(2*q.took, t.timeout)", "0", core),
 		in("nobody finds that a stall is over", queue, "q.running == 0 || ", "", core),
 		in("a turn outlasts its deadline", limit, "context.AfterFunc(ctx,", "context.AfterFunc(context.Background(),", core),

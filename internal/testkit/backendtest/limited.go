@@ -12,7 +12,8 @@ import (
 // their context says, and counts them.
 type Limited struct {
 	Faulty
-	limit int
+	BatchesByKey bool
+	limit        int
 
 	mu                            sync.Mutex
 	takes                         map[string]time.Duration // guarded by mu, like the counts
@@ -50,7 +51,7 @@ func (l *Limited) add(count *int, n int) int {
 // Traits implements driver.Backend.
 func (l *Limited) Traits() driver.Traits {
 	t := l.Backend.Traits()
-	t.ConcurrentAttempts, t.Punctual = l.limit, false
+	t.ConcurrentAttempts, t.BatchesByKey, t.Punctual = l.limit, l.BatchesByKey, false
 	return t
 }
 
