@@ -72,6 +72,9 @@ func TestTerraformWithAnyName(t *testing.T) {
 
 // TestRealTerraform runs terraform apply twice at once.
 func TestRealTerraform(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-all runs it: it needs Terraform or OpenTofu")
+	}
 	terraform, err := exec.LookPath("terraform")
 	if err != nil {
 		if terraform, err = exec.LookPath("tofu"); err != nil {
@@ -106,6 +109,7 @@ resource "terraform_data" "x" {
 	run := func(args ...string) (string, error) {
 		cmd := exec.CommandContext(t.Context(), terraform, args...)
 		cmd.Dir = dir
+		cmd.Env = append(cmd.Environ(), "CHECKPOINT_DISABLE=1") // or Terraform asks HashiCorp for updates
 		out, err := cmd.CombinedOutput()
 		return string(out), err
 	}

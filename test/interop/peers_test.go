@@ -187,7 +187,7 @@ func startNode(t *testing.T, s *testserver.Redis, kind string) peer {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	install := exec.CommandContext(ctx, "npm", "install", "--prefix", dir, "--no-audit", "--no-fund", "--ignore-scripts", "--legacy-peer-deps",
-		"--prefer-offline", "--fetch-retries=0", "redlock@4.2.0", "ioredis@5", "ioredis-lock@4.0.0")
+		"--no-update-notifier", "--prefer-offline", "--fetch-retries=0", "redlock@4.2.0", "ioredis@5", "ioredis-lock@4.0.0")
 	install.WaitDelay = time.Second
 	if out, err := install.CombinedOutput(); err != nil {
 		testserver.Miss(t, "npm", fmt.Sprintf("npm can't get the packages: %v\n%s", err, out))
