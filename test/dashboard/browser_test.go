@@ -30,6 +30,8 @@ func TestMain(m *testing.M) {
 	ctx, stop := chromedp.NewExecAllocator(context.Background(), append(chromedp.DefaultExecAllocatorOptions[:],
 		// The first start on a busy machine is slow.
 		chromedp.WSURLReadTimeout(3*time.Minute),
+		// No flag turns off all requests of Chromium to Google, so let it find no host but ours.
+		chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"), chromedp.Flag("no-proxy-server", true),
 		chromedp.ExecPath("chromium"), chromedp.NoSandbox)...) // its sandbox does not work as root
 	ctx, end := chromedp.NewContext(ctx)
 	browser = ctx
