@@ -38,7 +38,10 @@ func emptyDatabase(t *testing.T, dialect fencesql.Dialect, encoding string) (*sq
 		must(t, err)
 		return open("pgx", server+name+"?client_encoding=UTF8"), server + name
 	case fencesql.MySQL:
-		addr := testserver.Shared(t, "MariaDB of the guards", func(t testing.TB) string { return testserver.StartMariaDB(t).Addr })
+		addr := testserver.Shared(t, "MariaDB of the guards", func(t testing.TB) string {
+			// As MySQL does, let a transaction with an old snapshot lock a newer row.
+			return testserver.StartMariaDB(t, "--loose-innodb-snapshot-isolation=OFF").Addr
+		})
 		_, err := open("mysql", "root@tcp("+addr+")/").Exec("CREATE DATABASE " + name)
 		must(t, err)
 		return open("mysql", "root@tcp("+addr+")/"+name), "mysql://root@" + addr + "/" + name
@@ -49,7 +52,8 @@ func emptyDatabase(t *testing.T, dialect fencesql.Dialect, encoding string) (*sq
 
 // A fencer, fencer.py or fencer.mjs, reads one order a line. It resumes "handle", and guards
 // "resource" in a transaction, or with "autocommit" in none. It prints the number of the order,
-// and "accepted" or the error.
+// and "accepted" or the error. With "snapshot" it first reads in the transaction, prints "has read",
+// and waits for a line.
 func TestGoAndThePackagesRefuseEachOthersLateWrites(t *testing.T) {
 	t.Parallel()
 	server := start(t, "mem://").URL
@@ -78,7 +82,11 @@ func TestGoAndThePackagesRefuseEachOthersLateWrites(t *testing.T) {
 				requireModule(t, tt.driver)
 			}
 			cmd.Args = append(cmd.Args, server, tt.driver, string(tt.dialect), source)
-			fenceInTurns(t, server, startScript(t, cmd), fencesql.New(db, tt.dialect))
+			fencer, guard := startScript(t, cmd), fencesql.New(db, tt.dialect)
+			fenceInTurns(t, server, fencer, guard)
+			if tt.dialect == fencesql.MySQL {
+				fenceAfterARead(t, server, fencer, guard)
+			}
 		})
 	}
 }
@@ -121,5 +129,24 @@ func fenceInTurns(t *testing.T, server string, fencer *script, guard fence.Guard
 			here(key+"2", library.Token{Key: "other", Number: 1}, nil)
 			there(key+"2", "belongs to lock")
 		}
+	}
+}
+
+// On MySQL, the first read of a transaction fixes what its later plain reads see.
+func fenceAfterARead(t *testing.T, server string, fencer *script, guard fence.Guard) {
+	key := testserver.Unique()
+	g, err := send(http.DefaultClient, server, "acquire", object{"key": key, "ttl_ms": long})
+	must(t, err)
+	raise := func(number uint64) {
+		must(t, fence.Raise(library.ContextWithToken(t.Context(), library.Token{Key: key, Number: number}), guard, key))
+	}
+	raise(g.Token)
+	must(t, json.NewEncoder(fencer.input).Encode(object{"handle": g.Handle, "resource": key, "autocommit": false, "snapshot": true}))
+	fencer.await("has read\n")
+	raise(g.Token + 1)
+	fencer.proceed()
+	fencer.await("has read\n<")
+	if _, got, _ := strings.Cut(fencer.out.String(), "has read\n"); !strings.Contains(got, "StaleTokenError") {
+		t.Errorf("with a snapshot from before the next holder: got %q, want a StaleTokenError", got)
 	}
 }

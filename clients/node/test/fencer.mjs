@@ -16,10 +16,16 @@ const execute = (sql) => (db.exec ? db.exec(sql) : (db.promise?.() ?? db).query(
 await execute(fenceTable(dialect));
 
 let number = 0;
-for await (const line of createInterface({ input: stdin })) {
-  const { handle, resource, autocommit } = JSON.parse(line);
+const lines = createInterface({ input: stdin })[Symbol.asyncIterator]();
+for await (const line of lines) {
+  const { handle, resource, autocommit, snapshot } = JSON.parse(line);
   const connection = number % 2 && !db.exec ? execute : db;
   if (!autocommit) await execute("BEGIN");
+  if (snapshot) {
+    await execute("SELECT * FROM pawl_fence");
+    stdout.write("has read\n");
+    await lines.next();
+  }
   const error = await client.resume(handle).then((lease) => lease.fence(connection, dialect, resource)).catch((error) => error);
   if (!autocommit) await execute(error ? "ROLLBACK" : "COMMIT");
   stdout.write(`<${number++}> ${error ?? "accepted"}\n`);

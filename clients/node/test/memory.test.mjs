@@ -77,6 +77,17 @@ testClient("a multi begins again after a loss in its wait, and tells of one in i
   for (const locks of [[], ["k"], [lock, client.readLock("k")]]) assert.throws(() => client.multi(locks), TypeError);
 });
 
+testClient("a multi sends the abort event for each of its keys", async (client) => {
+  const keys = ["a", "k", "z"];
+  for (const key of keys) {
+    const [held, reasons] = [await client.multi(keys.map((one) => client.mutex(one))).acquire(), []];
+    held.signal.addEventListener("abort", () => reasons.push(held.signal.reason));
+    await client.lose(key);
+    assert.deepEqual(reasons, [held.lease(key).signal.reason]);
+    await assert.rejects(held.release, LockLostError);
+  }
+});
+
 testClient("an election passes on the loss of another lock", async (client, lock) => {
   const election = client.election("e");
   await assert.rejects(election.run(async ({ token }) => {

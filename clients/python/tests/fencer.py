@@ -23,7 +23,7 @@ def connect(autocommit):
     return db
 
 
-async def fence(lease, resource, autocommit):
+async def fence(lease, resource, autocommit, snapshot):
     if driver == "psycopg":
         async with await module.AsyncConnection.connect(source, autocommit=autocommit) as db:
             await db.execute(pawlock.fence_table(dialect))
@@ -31,6 +31,10 @@ async def fence(lease, resource, autocommit):
     db = connect(autocommit)
     try:
         db.cursor().execute(pawlock.fence_table(dialect))
+        if snapshot:
+            db.cursor().execute("SELECT * FROM pawl_fence")
+            print("has read", flush=True)
+            next(sys.stdin)
         lease.fence(db.cursor(), dialect, resource)
         db.commit()
     finally:
@@ -39,7 +43,8 @@ async def fence(lease, resource, autocommit):
 
 for number, order in enumerate(map(json.loads, sys.stdin)):
     try:
-        asyncio.run(fence(client.resume(order["handle"]), order["resource"], order["autocommit"]))
+        lease = client.resume(order["handle"])
+        asyncio.run(fence(lease, order["resource"], order["autocommit"], order.get("snapshot")))
         print(f"<{number}> accepted", flush=True)
     except pawlock.PawlError as error:
         print(f"<{number}> {error!a}", flush=True)

@@ -96,6 +96,15 @@ class Memory(unittest.IsolatedAsyncioTestCase):
         for locks in [[], ["k"], [self.lock, self.client.read_lock("k")]]:
             self.assertRaises(ValueError, self.client.multi, *locks)
 
+    async def test_the_loss_of_any_key_cancels_a_multi(self):
+        for key in "akz":
+            slept = False
+            with self.assertRaises(LockLostError):
+                async with self.client.multi(*map(self.client.mutex, "akz")):
+                    self.client.lose(key)
+                    slept = await asyncio.sleep(HUNG, True)
+            self.assertFalse(slept, key)
+
     async def test_two_losses_cancel_a_multi_once(self):
         with self.assertRaises(LockLostError):
             async with self.client.multi(*map(self.client.mutex, "akz")):
