@@ -60,11 +60,11 @@ func rootStandsAlone(r *repository, report func(string, int, string)) {
 
 // The floors, from the ground up. A folder stands on a floor with all that is
 // in it. Backends may stand on record, which is half of one. fence and metrics stand on
-// pawl, beside the backends. adapters, serve, cmd and test are the roof, which nothing
+// pawl, beside the backends. adapters, serve, cmd, examples and test are the roof, which nothing
 // else imports.
 var (
 	backends = []string{"memory", "file", "redis", "quorum", "etcd", "zookeeper", "fault", "record", "sqlstore", "nats", "kubernetes", "s3"}
-	roof     = []string{"adapters", "serve", "cmd", "test"}
+	roof     = []string{"adapters", "serve", "cmd", "examples", "test"}
 )
 
 // floorsHold keeps every import pointing down. Tests may look up: a backend's
