@@ -106,7 +106,7 @@ func (b *backend) place(path, key string, last uint64) error {
 // newFile makes a file in dir whose name begins with prefix. Everybody who may write to
 // dir may write to it. Nobody can guess the name, and put another file there before.
 func newFile(dir, prefix string) (*os.File, error) {
-	f, err := os.OpenFile(filepath.Join(dir, prefix+strings.ToLower(rand.Text())), os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+	f, err := flock.Open(filepath.Join(dir, prefix+strings.ToLower(rand.Text())), os.O_RDWR|os.O_CREATE|os.O_EXCL)
 	if err != nil {
 		return nil, err
 	}

@@ -31,9 +31,9 @@ func Try(f *os.File, exclusive bool) (bool, error) {
 func Unlock(f *os.File) { _ = syscall.Flock(int(f.Fd()), syscall.LOCK_UN) } // closing it will do
 
 // Open opens the file at path. It follows no symbolic link, since another user may
-// have put it there, and does not wait at a pipe.
+// have put it there, and does not wait at a pipe. A new file is for its owner alone.
 func Open(path string, flag int) (*os.File, error) {
-	return os.OpenFile(path, flag|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
+	return os.OpenFile(path, flag|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0o600)
 }
 
 // Share gives f, a new file in dir, to those who may write to dir: see [Mode]. A

@@ -1,7 +1,9 @@
 package flock
 
 import (
+	"errors"
 	"os"
+	"path/filepath"
 	"syscall"
 	"unsafe"
 )
@@ -40,8 +42,21 @@ func Unlock(f *os.File) {
 	_, _, _ = kernel32("UnlockFileEx").Call(f.Fd(), 0, 1, 0, uintptr(unsafe.Pointer(byteFarOut()))) // closing it will do
 }
 
-// Open opens the file at path.
-func Open(path string, flag int) (*os.File, error) { return os.OpenFile(path, flag, 0) }
+// Open opens the file at path. As on Unix, the file can be removed while it is open.
+// Windows allows that only if all who have it open have asked for FILE_SHARE_DELETE.
+// A Root asks for that, and os.OpenFile does not.
+func Open(path string, flag int) (*os.File, error) {
+	dir, err := os.OpenRoot(filepath.Dir(path))
+	if err != nil {
+		return nil, err
+	}
+	defer dir.Close()
+	f, err := dir.OpenFile(filepath.Base(path), flag, 0o600)
+	if failed, ok := errors.AsType[*os.PathError](err); ok {
+		failed.Path = path // a Root leaves the directory out
+	}
+	return f, err
+}
 
 // Share does nothing: a new file has the rights that its directory hands down.
 func Share(*os.File, string) error { return nil }
