@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -414,14 +415,34 @@ func TestCommandThatUsesUpTheProcessLimit(t *testing.T) {
 	if got := cmd.ProcessState.ExitCode(); got != exitMaxRuntime {
 		t.Errorf("got %v, want exit status %d after --max-runtime\n%s", err, exitMaxRuntime, out)
 	}
-	if left, err := exec.Command("pgrep", "-s", fmt.Sprint(cmd.Process.Pid)).Output(); err == nil {
-		t.Errorf("got the processes %q after the end, want none", left)
-		for pid := range strings.FieldsSeq(string(left)) {
-			if n, err := strconv.Atoi(pid); err == nil {
-				_ = syscall.Kill(n, syscall.SIGKILL)
-			}
+	if left := processesOfSession(t, cmd.Process.Pid); len(left) > 0 {
+		t.Errorf("got the processes %v after the end, want none", left)
+		for pid := range left {
+			_ = syscall.Kill(pid, syscall.SIGKILL)
 		}
 	}
+}
+
+// processesOfSession returns the names of the processes in a session, by their numbers.
+func processesOfSession(t *testing.T, session int) map[int]string {
+	t.Helper()
+	entries, err := os.ReadDir("/proc")
+	if err != nil {
+		t.Fatal(err)
+	}
+	member := regexp.MustCompile(`^\d+ \((.*)\) \S \d+ \d+ ` + strconv.Itoa(session) + ` `) // name, state, parent, group, session
+	names := make(map[int]string)
+	for _, e := range entries {
+		pid, err := strconv.Atoi(e.Name())
+		if err != nil {
+			continue
+		}
+		stat, _ := os.ReadFile("/proc/" + e.Name() + "/stat") // the process may have ended
+		if m := member.FindSubmatch(stat); m != nil {
+			names[pid] = string(m[1])
+		}
+	}
+	return names
 }
 
 // A home that is closed to this user belongs to another one: programs such as setpriv keep HOME.
@@ -485,13 +506,14 @@ func TestWhatCanNotBeStoppedKeepsTheLock(t *testing.T) {
 			return strings.Contains(stderr.String(), "could not be stopped")
 		}
 	})
-	select {
-	case <-ended:
+	if !strings.Contains(stderr.String(), "could not be stopped") {
 		t.Skipf("setuid has no effect here: %s", stderr)
-	default:
 	}
-	if held := isHeld(t, url, "k"); !held && exec.Command("pgrep", "-xf", "sleep 7.25").Run() == nil {
-		t.Error("the lock was released, and the command runs")
+	held := isHeld(t, url, "k")
+	for pid, name := range processesOfSession(t, cmd.Process.Pid) {
+		if !held && name == "sleep" && alive(strconv.Itoa(pid)) {
+			t.Error("the lock was released, and the command runs")
+		}
 	}
 	<-ended
 	if got := cmd.ProcessState.ExitCode(); got != exitMaxRuntime {

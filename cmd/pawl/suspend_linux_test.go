@@ -178,7 +178,7 @@ func TestJobInTheBackgroundLeavesTheTerminalAlone(t *testing.T) {
 	c.enter("bg; echo back-$((1+1))\n")
 	c.see("back-2")
 	polltest.Until(t, "the command in the background", func() bool { return state(command) != "T" })
-	if err := exec.Command("kill", "-KILL", command).Run(); err != nil {
+	if err := exec.Command("sh", "-c", "kill -KILL "+command).Run(); err != nil {
 		t.Fatal(err)
 	}
 	polltest.Until(t, "the end of the wrapper", func() bool { return !alive(wrapper) })
@@ -213,7 +213,7 @@ func TestWrapperCanBeProcessOne(t *testing.T) {
 		{"exit 7", 7},
 		{"kill -TERM $$", 128 + int(syscall.SIGTERM)},
 		{"kill -KILL $$", 128 + int(syscall.SIGKILL)},
-		{`(sh -c 'exit 3' &) ; (sleep 0.05; exit 4) & sleep 0.2; for i in $(seq 300); do test "$(ps -e -o stat= | grep -c Z)" = 0 && exit; sleep 0.1; done; exit 1`, 0},
+		{`(sh -c 'exit 3' &) ; (sleep 0.05; exit 4) & sleep 0.2; for i in $(seq 300); do case $(cat /proc/[0-9]*/stat) in *") Z "*) ;; *"(sh)"*) exit 0;; esac; sleep 0.1; done; exit 1`, 0},
 	} {
 		if got := unshared(t, "run", "k", "--", "sh", "-c", test.script); got != test.want {
 			t.Errorf("%s: got exit code %d, want %d", test.script, got, test.want)
