@@ -20,7 +20,7 @@ func TestALongQueueKeepsItsOrderInASmallRecord(t *testing.T) {
 
 func TestGrantsShareAFlushAndItsFailure(t *testing.T) {
 	const readers = 50
-	b := open(t, inMemory(t))
+	b := newMachine("boot").open(t, inMemory(t))
 	var all sync.WaitGroup
 	flushes := 0
 	file.OnFlush(b, func(*os.File) error {

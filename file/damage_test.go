@@ -147,7 +147,7 @@ func TestNoLinkIsFollowed(t *testing.T) {
 		for _, name := range []string{file.RecordName("k"), file.FloorName} {
 			dir := t.TempDir()
 			path := filepath.Join(dir, name)
-			if err := os.Symlink(to, path); err != nil {
+			if err := errors.Join(os.Symlink(to, path), second(os.Lstat(path))); err != nil { // Wine only says that it has made one
 				t.Skipf("needs symbolic links: %v", err)
 			}
 			_, err := m.open(t, dir).Acquire(t.Context(), mutex("k", "b"))

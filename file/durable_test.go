@@ -15,7 +15,7 @@ import (
 
 func TestTokensAreOnDiskBeforeTheyAreToldAndNothingElseCostsAFlush(t *testing.T) {
 	dir := t.TempDir()
-	b := open(t, dir)
+	b := newMachine("boot").open(t, dir)
 	var flushed []string // the record at each flush
 	file.OnFlush(b, func(f *os.File) error {
 		text, err := os.ReadFile(f.Name())
@@ -67,7 +67,7 @@ func TestBodyGoesToDiskFirstWhereBootsHaveNoName(t *testing.T) {
 
 func TestFailedFlushLeavesTheOutcomeUnknown(t *testing.T) {
 	dir := t.TempDir()
-	b := open(t, dir)
+	b := newMachine("boot").open(t, dir)
 	file.OnFlush(b, func(*os.File) error { return syscall.EIO })
 	_, err := b.Acquire(t.Context(), mutex("k", "a"))
 	if !errors.Is(err, syscall.EIO) || errors.Is(err, driver.ErrRefused) || !strings.Contains(err.Error(), filepath.Join(dir, file.RecordName("k"))) {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -16,6 +17,7 @@ import (
 )
 
 func TestUnusedRecordsAreRemovedAndTheirTokensRemembered(t *testing.T) {
+	needsSweeps(t)
 	dir := t.TempDir()
 	m := newMachine("boot")
 	b := m.open(t, dir)
@@ -67,6 +69,13 @@ func TestUnusedRecordsAreRemovedAndTheirTokensRemembered(t *testing.T) {
 	}
 }
 
+func needsSweeps(t *testing.T) {
+	t.Helper()
+	if runtime.GOOS == "windows" {
+		t.Skip("on Windows the store removes no record")
+	}
+}
+
 // makeOld has the file at path last changed more than a day ago.
 func makeOld(t *testing.T, path string) {
 	t.Helper()
@@ -77,6 +86,7 @@ func makeOld(t *testing.T, path string) {
 }
 
 func TestManyUnusedRecordsDelayNoCaller(t *testing.T) {
+	needsSweeps(t)
 	if testing.Short() {
 		t.Skip("make test-all runs it: it takes long")
 	}
@@ -118,6 +128,7 @@ func TestManyUnusedRecordsDelayNoCaller(t *testing.T) {
 // Those who wait for the lock of a record that is removed meanwhile must not
 // write to what no longer has a name.
 func TestRemovalOfRecordsLosesNoGrant(t *testing.T) {
+	needsSweeps(t)
 	dir := inMemory(t)
 	var (
 		workers sync.WaitGroup
@@ -178,6 +189,7 @@ func TestRemovalOfRecordsLosesNoGrant(t *testing.T) {
 
 // Each round is a day, in which a client makes new keys without a pause.
 func TestSweepsKeepPaceWithNewKeys(t *testing.T) {
+	needsSweeps(t)
 	const keys = 500
 	for _, format := range []string{"order-%d", "%0135d"} { // a sweep sees fewest of the longest names
 		dir := inMemory(t)

@@ -199,7 +199,7 @@ type (
 // LockFromContext returns the locked file of the innermost Do around ctx. The file stays
 // locked until all processes that have it open have ended or closed it. Pass it to a
 // command as one of exec.Cmd's ExtraFiles: then the command keeps the turn even if this
-// process is killed. Do not close the file.
+// process is killed. Do not close the file. On Windows a command can't keep the turn.
 func LockFromContext(ctx context.Context) (*os.File, bool) {
 	f, ok := ctx.Value(lockKey{}).(*os.File)
 	return f, ok

@@ -100,9 +100,7 @@ func TestAllNamesOfTheFileAreOneGuard(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, to := range map[string]string{"link": filepath.Join("real", "fence"), "directory": "real"} {
-		if err := os.Symlink(to, filepath.Join(dir, name)); err != nil {
-			t.Skip(err)
-		}
+		symlink(t, to, filepath.Join(dir, name))
 	}
 	names := []string{file, filepath.Join(dir, "directory", "fence")}
 	for i, name := range names {
@@ -127,6 +125,18 @@ func TestAllNamesOfTheFileAreOneGuard(t *testing.T) {
 	}
 }
 
+// symlink makes a link, or skips the test. Windows may forbid links, and Wine only says that it has made one.
+func symlink(t *testing.T, to, path string) {
+	t.Helper()
+	err := os.Symlink(to, path)
+	if err == nil {
+		_, err = os.Lstat(path)
+	}
+	if err != nil {
+		t.Skipf("needs symbolic links: %v", err)
+	}
+}
+
 // Whoever may write to the directory plants links where the guard makes files.
 func TestAPlantedLinkIsNotFollowed(t *testing.T) {
 	for _, name := range []string{"fence", "fence.lock", "fence.new"} {
@@ -139,9 +149,7 @@ func TestAPlantedLinkIsNotFollowed(t *testing.T) {
 				}
 			}
 			g := guard(t, filepath.Join(dir, "fence"))
-			if err := os.Symlink(victim, filepath.Join(dir, name)); err != nil {
-				t.Skip(err)
-			}
+			symlink(t, victim, filepath.Join(dir, name))
 			err := g.Do(t.Context(), "r", token(1), nothing)
 			if name == "fence.lock" && err == nil {
 				t.Errorf("fence.lock is a link, to a file: %v: it was taken for the lock", there)
@@ -328,6 +336,9 @@ func TestAMissingDirectoryIsSaidAtOnce(t *testing.T) {
 // A command that has the lock's file keeps the turn when the process that started
 // it is gone: here, has returned from its Do.
 func TestACommandCanKeepTheTurn(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("on Windows a child can't inherit the lock of a file")
+	}
 	path := filepath.Join(t.TempDir(), "fence")
 	g := guard(t, path)
 	cmd := exec.Command("cat")
