@@ -24,7 +24,7 @@ type Harness struct {
 
 	// Wrap runs one check, in a bubble say: synctest.Test for a store in
 	// this process. Without it the checks run concurrently, on
-	// the real clock.
+	// the real clock. Then a check begins only while fewer than four others are awake.
 	Wrap func(t *testing.T, check func(*testing.T))
 
 	// TTL is that of claims which are left to end, and sets the pace of the
@@ -82,16 +82,16 @@ func Run(t *testing.T, h Harness) {
 	}
 	var running sync.WaitGroup
 	defer running.Wait()
-	slots := make(chan struct{}, len(guarantees())) // limits the connections to the store
+	admission := newAdmission()
 	for _, g := range guarantees() {
 		if h.Wrap != nil {
-			t.Run(g.name, func(t *testing.T) { g.run(t, h, slots) })
+			t.Run(g.name, func(t *testing.T) { g.run(t, h, admission) })
 			continue
 		}
 		// Not t.Parallel: most of the time is spent asleep, and the number
 		// of processors is no reason to sleep one after the other.
 		running.Go(func() {
-			t.Run(g.name, func(t *testing.T) { g.run(t, h, slots) })
+			t.Run(g.name, func(t *testing.T) { g.run(t, h, admission) })
 		})
 	}
 }
@@ -154,22 +154,22 @@ func known(name string) bool {
 	return false
 }
 
-// run runs the checks of g. On the real clock each needs one of the slots.
-func (g guarantee) run(t *testing.T, h Harness, slots chan struct{}) {
+// run runs the checks of g. On the real clock each waits for its admission.
+func (g guarantee) run(t *testing.T, h Harness, admission *admission) {
 	if why, ok := h.Skip[g.name]; ok {
 		t.Skip(why)
 	}
 	var running sync.WaitGroup
 	defer running.Wait()
 	for _, c := range g.checks {
-		play := func(t *testing.T) { c.run(newStage(t, h)) }
+		play := func(t *testing.T) { c.run(newStage(t, h, admission)) }
 		if h.Wrap != nil {
 			t.Run(c.name, func(t *testing.T) { h.Wrap(t, play) })
 			continue
 		}
-		slots <- struct{}{}
+		end := admission.begin()
 		running.Go(func() {
-			defer func() { <-slots }()
+			defer end()
 			t.Run(c.name, play)
 		})
 		if g.name == "Durability" { // its checks may share the server that they crash

@@ -177,7 +177,7 @@ func idempotence() []check {
 		{"restarts_the_ttl", func(s *stage) {
 			key := s.key("k")
 			a := s.a.takeFor(s.ttl, s.a.mutex(key))
-			s.store.Sleep(s.ttl * 6 / 10)
+			s.sleep(s.ttl * 6 / 10)
 			if again, err := s.a.try(a.Claim); s.inTime(a, err, "repeated Acquire") {
 				b := s.b.takeBy(s.gone(again), s.b.mutex(key))
 				s.notBefore(b.answered, again.until(), s.ttl, "end of a claim whose Acquire was repeated")

@@ -45,7 +45,7 @@ func renewal() []check {
 			a := s.a.leave(s.a.mutex(key))
 			token := a.Grant.Token
 			for range 8 {
-				s.store.Sleep(s.ttl / 3)
+				s.sleep(s.ttl / 3)
 				if b, err := s.b.try(s.b.mutex(key)); err == nil {
 					s.notBefore(b.answered, a.until(), s.ttl, "grant of a key whose holder renews")
 					return

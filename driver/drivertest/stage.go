@@ -27,6 +27,8 @@ type stage struct {
 	seed   uint64        // see Harness.Seed
 	corner string        // begins every key of the check
 	a, b   *process
+
+	admission *admission
 }
 
 // A process is one client program, with an identity of its own.
@@ -45,8 +47,8 @@ type granted struct {
 	answered time.Time // and the answer
 }
 
-func newStage(t *testing.T, h Harness) *stage {
-	s := &stage{T: t, store: h.New(t), ttl: h.TTL, prompt: h.Prompt, seed: h.Seed, corner: "t" + rand.Text() + "-"}
+func newStage(t *testing.T, h Harness, admission *admission) *stage {
+	s := &stage{T: t, admission: admission, store: h.New(t), ttl: h.TTL, prompt: h.Prompt, seed: h.Seed, corner: "t" + rand.Text() + "-"}
 	if s.store.Sleep == nil {
 		s.store.Sleep = time.Sleep
 	}
@@ -150,7 +152,7 @@ func (p *process) takeBy(deadline time.Time, c driver.Claim) granted {
 		case h.sent.After(deadline):
 			s.Fatalf("Acquire of %q: still %v, %v after it had to be free", c.Key, describe(err), h.sent.Sub(deadline))
 		}
-		s.store.Sleep(s.ttl / 20)
+		s.sleep(s.ttl / 20)
 	}
 }
 
@@ -248,7 +250,7 @@ func (s *stage) by(deadline time.Time, what string, done func() bool) {
 		if sent.After(deadline) {
 			s.Fatalf("%s: has not come, %v after it was due", what, sent.Sub(deadline))
 		}
-		s.store.Sleep(s.ttl / 20)
+		s.sleep(s.ttl / 20)
 	}
 }
 

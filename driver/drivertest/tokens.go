@@ -45,7 +45,7 @@ func fencing() []check {
 			h = s.b.takeBy(s.soon().Add(s.ttl), s.b.mutex(key))
 			s.rises(&last, h, "after a release with Keep")
 			s.b.drop(h.Claim)
-			s.store.Sleep(2 * s.ttl)
+			s.sleep(2 * s.ttl)
 			h = s.a.take(s.a.mutex(key))
 			s.rises(&last, h, "after a while with no claim")
 		})},

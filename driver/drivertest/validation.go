@@ -113,7 +113,7 @@ func traits() []check {
 			}()
 			// The time is counted in steps, so a pause of the test counts as one step only.
 			for range 16 {
-				s.store.Sleep(stall / 20)
+				s.sleep(stall / 20)
 			}
 			select {
 			case <-returned:
@@ -121,7 +121,7 @@ func traits() []check {
 				s.Errorf("Acquire, Renew and Release with %v each: they wait for a store that does not answer", stall/40)
 				<-returned
 			}
-			s.store.Sleep(time.Until(end) + stall/20)
+			s.sleep(time.Until(end) + stall/20)
 		}},
 		{"sound", func(s *stage) {
 			t := s.traits

@@ -84,6 +84,7 @@ func (p *process) waitAndTry(ctx context.Context, c driver.Claim, held *driver.H
 // by returns the waiter's hold, which must come by the deadline.
 func (w *waiter) by(deadline time.Time) granted {
 	w.stage.Helper()
+	defer w.stage.admission.fallAsleep()()
 	timer := time.NewTimer(time.Until(deadline))
 	defer timer.Stop()
 	select {

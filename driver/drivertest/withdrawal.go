@@ -106,7 +106,7 @@ func withdrawal() []check {
 				}
 			}
 			if len(unknown) > 0 {
-				s.store.Sleep(max(0, time.Until(settled)))
+				s.sleep(max(0, time.Until(settled)))
 			}
 			for _, c := range unknown {
 				s.a.drop(c)
@@ -148,10 +148,10 @@ func lateRequest() []check {
 				end := time.Now().Add(stall)
 				_, err := s.a.Acquire(ctx, queued(recipe(s.a, key)))
 				denied(s, err, "Acquire of which the store knew nothing until its deadline")
-				s.store.Sleep(max(0, time.Until(end)) + s.ttl/4)
+				s.sleep(max(0, time.Until(end)) + s.ttl/4)
 				// When this is answered, the requests before it have arrived.
 				s.a.inspect(key, 1)
-				s.store.Sleep(s.ttl / 4)
+				s.sleep(s.ttl / 4)
 				s.b.empty(key)
 				s.b.drop(s.b.take(s.b.mutex(key)).Claim)
 				cancel()
