@@ -1,7 +1,7 @@
 // Command runner runs the tests of make test and make test-all within the budget of the machine.
 // It compiles all packages first. Then it runs them in the order of its arguments, two for each
 // processor at once. Then it runs the tests that have asked testserver.Needs for another build,
-// and last, one by one, those that need the machine to themselves.
+// and last, one by one, those that need the machine to themselves. With -short it leaves out both.
 //
 //	go run ./test/runner -watch='. ./memory' ./cmd/pawl . ./memory
 package main
@@ -44,7 +44,7 @@ func main() {
 	twice := flag.String("twice", "", "those `packages` of -watch that also run without the race detector")
 	flag.BoolVar(&o.race, "race", false, "run all tests under the race detector")
 	flag.BoolVar(&o.noRace, "no-race", false, "run no test under the race detector")
-	flag.BoolVar(&o.short, "short", false, "as for go test")
+	flag.BoolVar(&o.short, "short", false, "as for go test, and leave out the tests that need a later round")
 	flag.BoolVar(&o.verbose, "v", false, "as for go test")
 	flag.IntVar(&o.count, "count", 1, "as for go test")
 	flag.DurationVar(&o.timeout, "timeout", time.Hour, "as for go test")
@@ -84,8 +84,8 @@ func (o options) runAll(ctx context.Context, patterns []string) error {
 	if err := r.round(ctx, first, atOnce); err != nil {
 		return err
 	}
-	if err := o.writePassed(r.results); err != nil {
-		return err
+	if o.short {
+		return errors.Join(o.writePassed(r.results), summary(r.results))
 	}
 	together, alone := o.laterJobs(r.results)
 	if err := r.round(ctx, together, atOnce); err != nil {

@@ -27,7 +27,7 @@ func (o options) readPassed() (passed map[string]pass, err error) {
 }
 
 func (o options) writePassed(first []result) error {
-	if o.passed == "" || !o.short {
+	if o.passed == "" {
 		return nil
 	}
 	passed := make(map[string]pass)

@@ -41,10 +41,11 @@ func TestEachTestRunsOnceAndThoseThatNeedTheMachineLast(t *testing.T) {
 
 func TestOnlyWhatPassedWholeIsLeftOut(t *testing.T) {
 	passed := filepath.Join(t.TempDir(), "passed")
-	if out, err := runSamples(t, options{short: true, passed: passed}, "./testdata/other/sample"); err != nil {
-		t.Fatal(err, out)
+	out, err := runSamples(t, options{short: true, verbose: true, passed: passed}, "./testdata/other/sample")
+	if got, want := slices.Sorted(slices.Values(ran(out))), []string{"other", "quick"}; err != nil || !slices.Equal(got, want) {
+		t.Fatalf("with -short: got %q, %v, want %q\n%s", got, err, want, out)
 	}
-	out, err := runSamples(t, options{verbose: true, passed: passed}, "./testdata/other/sample")
+	out, err = runSamples(t, options{verbose: true, passed: passed}, "./testdata/other/sample")
 	if strings.Contains(out, "other/sample") {
 		t.Errorf("got a run of a package that has no test left, want none:\n%s", out)
 	}

@@ -45,8 +45,8 @@ type Later struct {
 
 // Needs says what the test needs. Call it once, after t.Parallel and outside synctest.Test.
 //
-// Under make test and make test-all, a test that is in the wrong run leaves it here, and runs
-// later as it asks. Under go test it always runs.
+// Under make test-all, a test that is in the wrong run leaves it here, and runs later as it
+// asks. make test leaves such a test out. Under go test it always runs.
 func Needs(t testing.TB, needs ...Need) {
 	t.Helper()
 	has := func(n Need) bool { return slices.Contains(needs, n) }
