@@ -113,6 +113,7 @@ func ExampleLease_Renew() {
 		log.Fatal(err)
 	}
 	before := lease.Deadline()
+	time.Sleep(20 * time.Millisecond) // the work so far
 	err = lease.Renew(context.Background())
 	fmt.Println(err, lease.Deadline().After(before))
 	// Output: <nil> true
