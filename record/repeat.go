@@ -87,19 +87,28 @@ func (b *backend) wrote(ctx context.Context, k *known, found Record, sent time.T
 // checkRefusal returns the error of a swap of l. A store may become busy or read-only between two
 // copies, and refuse only the second. So a refusal is an unknown outcome if the record shows the
 // swap, even on a replica, or if the time is over before the record comes.
+//
+// The same trouble may break a connection, so a failed load is repeated once. If the store stays
+// down, the refusal stands. To doubt it would hide a loss, because the caller takes ErrLost for
+// success after a release with an unknown outcome.
 func (b *backend) checkRefusal(ctx context.Context, k *known, l *line, err error) error {
 	if !errors.Is(err, driver.ErrRefused) {
 		return err
 	}
-	if driver.Late(ctx) == nil {
+	for loads := 0; loads < 2 && driver.Late(ctx) == nil; loads++ {
 		k.call()
-		if r, failed := b.store.Load(ctx, k.key); failed == nil {
-			if found, failed := parse(k.key, r); failed == nil && found.history.has(l.history) {
-				// It wraps nothing, because SQLite repeats a request that has found its file locked.
-				return fmt.Errorf("the store has carried out the request, and answered a second copy with %q", err.Error())
-			}
-			return err
+		r, failed := b.store.Load(ctx, k.key)
+		if retry.Hopeless(failed) {
+			break
 		}
+		if failed != nil {
+			continue
+		}
+		if found, failed := parse(k.key, r); failed == nil && found.history.has(l.history) {
+			// It wraps nothing, because SQLite repeats a request that has found its file locked.
+			return fmt.Errorf("the store has carried out the request, and answered a second copy with %q", err.Error())
+		}
+		return err
 	}
 	if driver.Late(ctx) != nil {
 		return retry.Unknown(err)

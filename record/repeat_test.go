@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"testing"
 	"time"
 
@@ -183,6 +184,12 @@ func TestARefusalOfASecondCopyIsAnUnknownOutcome(t *testing.T) {
 		}
 		down answer = func(context.Context, record.Record) (record.Record, error) { return record.Record{}, driver.ErrRefused }
 	)
+	failsOnce := func(err error) answer {
+		return func(_ context.Context, r record.Record) (_ record.Record, first error) {
+			first, err = err, nil
+			return r, first
+		}
+	}
 	for name, test := range map[string]struct {
 		writes bool
 		load   answer
@@ -192,6 +199,9 @@ func TestARefusalOfASecondCopyIsAnUnknownOutcome(t *testing.T) {
 		"a replica shows that":               {true, replica, 0},
 		"nothing shows that in time":         {true, silent, 0},
 		"the refusal comes too late":         {true, silent, 2 * time.Second},
+		"the first load is lost":             {true, failsOnce(io.ErrUnexpectedEOF), 0},
+		"the first load is refused":          {true, failsOnce(driver.ErrRefused), 0},
+		"the second load shows no copy":      {false, failsOnce(io.ErrUnexpectedEOF), 0},
 		"no copy has written":                {false, primary, 0},
 		"a replica shows no copy":            {false, replica, 0},
 		"the store refuses the load as well": {false, down, 0},

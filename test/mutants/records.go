@@ -27,6 +27,7 @@ func recordMutants() []mutant {
 		in("repeat.go", "each failed swap has written", "if k.line.history.has(l.history) {", "if true {", "TestARememberedRecordDecidesNothing"),
 		in("repeat.go", "a refused swap has never written", "failed == nil && found.history", "false && failed == nil && found.history", everyFault),
 		in("repeat.go", "each refused swap has written", "failed == nil && found.history.has(l.history)", "failed == nil && found != nil", refusedCopy),
+		in("repeat.go", "a refusal stands after one failed load", "loads < 2", "loads < 1", refusedCopy),
 		in("repeat.go", "a refusal stands without a look", "if driver.Late(ctx) != nil {", "if false {", refusedCopy),
 		in("repeat.go", "no failed swap has written", "return slices.Contains(h.Writes,", "return false && slices.Contains(h.Writes,", everyFault),
 		in("repeat.go", "a deleted record has had too many writes", "h.Serial >= sent.Serial+maxWrites && h.Serial < sent.Serial+maxSerialGap", "h.Serial >= sent.Serial+maxWrites || h.Serial+maxSerialGap < sent.Serial", "TestAFailedSwapHidesNoLoss"),

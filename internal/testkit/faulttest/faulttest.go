@@ -168,6 +168,11 @@ func (s *suite) runStrikes(t *testing.T, sc scenario, setting setting, before []
 			if s.lean && setting.travels() && at.kind.hasTwin(f) {
 				continue
 			}
+			if len(before) > 0 && before[0].fault == copyRefused && f == replica {
+				// A replica that lags hides the first copy. The client gets the same answers as from
+				// a store that has only refused, so it can't be right in both plays.
+				continue
+			}
 			plan := append(slices.Clone(before), strike{at, f})
 			all.Go(func() {
 				var next []point
