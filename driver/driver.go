@@ -55,6 +55,20 @@ import (
 // A method need not return as soon as its context ends, because the core does not wait
 // for it any longer. If the backend has started work for a call, it must let that work
 // end by itself.
+//
+// pawl puts private values into the context of a call. If your backend wraps another, pass on
+// that context, or one that is derived from it. A backend outside this repository can't read
+// the values, so it follows these rules in every call:
+//
+//   - Inspect returns the current state. If the answer may be from a replica or a cache, Inspect
+//     returns an error. Forced releases, nested runs, releases over HTTP and a quorum decide by
+//     that state. They mark their context as "current", and only without that mark may a backend
+//     show an older state.
+//   - A backend that deletes what it knows of a released key waits for at least five minutes.
+//     A client of package serve may repeat its Acquire so late, and should get [ErrLost]. Only
+//     after a Release whose context is marked as "single use" are seconds enough for such an ID.
+//
+// The other values are hints, and demand nothing.
 type Backend interface {
 	// Acquire makes one attempt to get c granted. It never waits for room.
 	//
