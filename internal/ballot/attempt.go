@@ -380,6 +380,3 @@ func (a *Attempt) Backs(node int) bool {
 	s := &a.seats[node]
 	return s.vote == Yes && s.value == a.token || s.confirm == Yes
 }
-
-// Acknowledged reports whether a node has confirmed the token.
-func (a *Attempt) Acknowledged(node int) bool { return a.seats[node].confirm == Yes }

@@ -1,8 +1,7 @@
 // Package ballot is one attempt to hold a key on a majority of nodes, from the first
 // request to the last release. It is a pure state machine: it reads no clock, starts no
 // timer and does no I/O. The caller sends the requests that it returns, and passes it the
-// answers, in any order and however late. The quorum backend and the simulator use the
-// same state machine.
+// answers, in any order and however late.
 //
 // The rules, with N nodes of which Q = N/2 + 1 are a majority:
 //

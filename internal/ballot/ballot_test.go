@@ -171,6 +171,21 @@ func TestARenewalIsCountedOutOfAllNodes(t *testing.T) {
 	}
 }
 
+// A slow acquire reaches the third node after another client has had the key with the token 109.
+func TestALateGrantDoesNotKeepAnOldLeaseAlive(t *testing.T) {
+	a, _ := ballot.Begin(3, 0, deadline, ttl)
+	for node, value := range []uint64{108, 108, 110} {
+		a.Acquired(node, yes(value), 0)
+	}
+	round, _ := a.Renew(0, 0)
+	for node, answer := range []ballot.Answer{yes(108), gone, yes(110)} {
+		round.Renewed(node, answer, 0)
+	}
+	if round.Result() != ballot.Denied || a.Outcome() != ballot.Lost {
+		t.Errorf("got the result %v and the outcome %v, want a denied renewal and a loss", round.Result(), a.Outcome())
+	}
+}
+
 // Whatever is answered in whatever order, each node that may have something in
 // the end is sent a release, and none before it can be of use.
 func TestEveryNodeThatMayHaveSomethingIsReleased(t *testing.T) {

@@ -79,6 +79,10 @@ local exclusive = cur`}},
 			"if now >= a.sent+a.ttl-Allowance(a.ttl) {",
 			"if now < a.sent {"}},
 			ballot("TestAnElectionThatTookTooLongIsNone")},
+		{"a late grant above the token votes for a renewal", "internal/ballot/round.go", []change{{
+			" || s.value > a.token",
+			""}},
+			ballot("TestALateGrantDoesNotKeepAnOldLeaseAlive")},
 		{"all attempts of a claim share a nonce", "quorum/acquire.go", []change{{
 			"strconv.FormatUint(h.number, 10)",
 			"strconv.FormatUint(1, 10)"}},
@@ -147,6 +151,14 @@ local exclusive = cur`}},
 			"local run = at and string.match(info, '^%x+', at + 7)",
 			"local run = at and format('%040x', time[1] - string.match(info, 'uptime_in_seconds:(%d+)'))"}},
 			redis("TestANewStoreBeginsWithAQuarantine")},
+		{"a restart is told by a missing marker", acquire, []change{{
+			"if ran ~= run then",
+			"if not ran then"}},
+			redis("TestWhatAServerForgotIsNotGrantedAgainTooSoon")},
+		{"a missing counter starts at one", acquire, []change{{
+			"token = math.max(token, least + 1, now - 1000000)",
+			""}},
+			redis("TestScripts")},
 		{"the counter of another incarnation is believed", acquire, []change{{
 			"elseif inc ~= '' and lastinc ~= inc then",
 			"elseif false then"}},

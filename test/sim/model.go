@@ -1,3 +1,5 @@
+// Package sim is a model of what the Redis scripts do at one node of a quorum. Its tests compare
+// the model with a real server. Package world runs the real client and quorum on such nodes.
 package sim
 
 import (
@@ -15,7 +17,7 @@ type Model struct {
 
 // An Operation is a request to a node, as a client sends it.
 type Operation struct {
-	Op       ballot.Op
+	Op       ballot.Op // any but Find
 	Nonce    string
 	TTL      time.Duration
 	Value    uint64    // to Renew and Release: what the node has granted
@@ -27,9 +29,9 @@ type Operation struct {
 // it is one that takes a counter as it finds it and grants after a restart as
 // before.
 func NewModel(quarantine bool) *Model {
-	n := newNode(1, 0)
+	n := newNode(1)
 	n.strict = quarantine
-	return &Model{node: n, mutant: Mutant{QuarantineOff: !quarantine, FloorForMissingOnly: !quarantine}}
+	return &Model{node: n}
 }
 
 // The settings of every node's quarantine: the longest TTL, and what is added to it.
@@ -38,13 +40,17 @@ const (
 	Slack  = quarantine - maxTTL
 )
 
-// Plant makes the node one with mistakes, beside those that it has for want of a
-// quarantine.
-func (m *Model) Plant(x Mutant) {
-	x.QuarantineOff = x.QuarantineOff || m.mutant.QuarantineOff
-	x.FloorForMissingOnly = x.FloorForMissingOnly || m.mutant.FloorForMissingOnly
-	m.mutant = x
+// A Mutant is a node with a mistake. The zero value has none.
+type Mutant struct {
+	RenewRecreates bool // a renewal writes a lock again that is gone
+	NoncePerClient bool // a nonce whose hold has ended is granted again
 }
+
+// Plant gives the node the mistakes of x.
+func (m *Model) Plant(x Mutant) { m.mutant = x }
+
+// Raise raises the counter to floor, whoever holds. Only a mutant asks for that.
+func (m *Model) Raise(floor uint64) { m.node.fence.counter = max(m.node.fence.counter, floor) }
 
 // Bootstrap lets the node grant at once that would begin with a quarantine.
 func (m *Model) Bootstrap(now time.Time) { m.node.bootstrap(now.UnixMicro()) }
@@ -60,11 +66,9 @@ func (m *Model) Do(o Operation, now time.Time) Reply {
 		}
 		return m.node.acquire(&m.mutant, o.Nonce, o.TTL, o.Floor, notAfter, at)
 	case ballot.Confirm, ballot.Renew:
-		return m.node.renew(&m.mutant, false, o.Nonce, o.Value, o.Floor, o.TTL, at)
-	case ballot.Release:
-		return m.node.release(&m.mutant, o.Nonce, o.Value, at)
+		return m.node.renew(&m.mutant, o.Nonce, o.Value, o.Floor, o.TTL, at)
 	default:
-		return m.node.find(o.Nonce, at)
+		return m.node.release(o.Nonce, o.Value, at)
 	}
 }
 
@@ -83,7 +87,7 @@ func (m *Model) Snapshot() { m.snapshot = *m.node }
 func (m *Model) Forget()   { m.snapshot = Node{} }
 
 // Restart starts the node anew from its snapshot.
-func (m *Model) Restart(now time.Time) { m.node.restart(m.snapshot, m.node.run+1, now.UnixMicro()) }
+func (m *Model) Restart() { m.node.restart(m.snapshot, m.node.run+1) }
 
 // Ends returns when what holds the key ends, and false if nothing does.
 func (m *Model) Ends() (time.Time, bool) {

@@ -11,6 +11,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/ballot"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 	"github.com/pawlock/pawl/redis"
 	adapter "github.com/pawlock/pawl/redis/goredis"
@@ -93,7 +94,7 @@ const blur = 5 * time.Millisecond
 // alike checks that server and model have given the same answer.
 func alike(t *testing.T, key string, o sim.Operation, got, want sim.Reply) {
 	t.Helper()
-	if got.Code != want.Code || got.Value != want.Value && o.Op != sim.Release || want.Code == sim.Busy && got.Last != want.Last {
+	if got.Code != want.Code || got.Value != want.Value && o.Op != ballot.Release || want.Code == sim.Busy && got.Last != want.Last {
 		t.Fatalf("%s, %v of %s with value %d, floor %d: the server said %v, value %d, last %d; the model %v, %d, %d",
 			key, o.Op, o.Nonce, o.Value, o.Floor, got.Code, got.Value, got.Last, want.Code, want.Value, want.Last)
 	}
@@ -103,15 +104,15 @@ func alike(t *testing.T, key string, o sim.Operation, got, want sim.Reply) {
 func operate(r *rand.Rand, o *sim.Operation) {
 	switch r.IntN(8) {
 	case 0, 1, 2, 3:
-		o.Op = sim.Acquire
+		o.Op = ballot.Acquire
 		o.Floor = candidate(r)
 	case 4, 5:
-		o.Op = sim.Renew
+		o.Op = ballot.Renew
 		if o.Floor = candidate(r); r.IntN(4) == 0 {
 			o.Value++ // not what was granted
 		}
 	default:
-		o.Op = sim.Release
+		o.Op = ballot.Release
 	}
 }
 
@@ -140,12 +141,12 @@ func carryOut(ctx context.Context, b driver.Backend, c *driver.Claim, o sim.Oper
 	var g driver.Grant
 	var err error
 	switch o.Op {
-	case sim.Acquire:
+	case ballot.Acquire:
 		g, err = b.Acquire(ctx, claim)
 		if err == nil {
 			c.Grant = g
 		}
-	case sim.Renew:
+	case ballot.Renew:
 		g, err = b.Renew(ctx, claim)
 	default:
 		err = b.Release(ctx, claim)

@@ -1,9 +1,6 @@
 package sim
 
-import (
-	"strconv"
-	"time"
-)
+import "time"
 
 // Every node of a simulated quorum has these settings, as a real one does.
 const (
@@ -18,13 +15,11 @@ const (
 // operations as pure steps on it. Its clock is the wall clock of the server,
 // which may be set, in microseconds.
 type Node struct {
-	run     int // identifies the running server
-	started int64
-	lock    lock
-	fence   fence
-	marker  marker
-	strict  bool // the restart quarantine is on
-	dies    bool // in the middle of the next grant, having written one of two keys
+	run    int // identifies the running server
+	lock   lock
+	fence  fence
+	marker marker
+	strict bool // the restart quarantine is on
 }
 
 // A lock is a hold as the node keeps it.
@@ -53,8 +48,8 @@ type marker struct {
 }
 
 // newNode returns a server that runs for long.
-func newNode(run int, now int64) *Node {
-	return &Node{run: run, started: now, marker: marker{known: true, run: run}, strict: true}
+func newNode(run int) *Node {
+	return &Node{run: run, marker: marker{known: true, run: run}, strict: true}
 }
 
 // A Reply is a node's answer.
@@ -76,7 +71,7 @@ const (
 	Late          // the request came after its sender's deadline
 	Quarantined
 	Overflow // no token is left
-	Died     // an error in the middle
+	Died     // any other error of a real server
 )
 
 // String returns the code in words.
@@ -85,10 +80,10 @@ func (c Code) String() string {
 }
 
 // restart loses all that is not in the snapshot, and the run_id.
-func (n *Node) restart(snapshot Node, run int, now int64) {
+func (n *Node) restart(snapshot Node, run int) {
 	strict := n.strict
 	*n = snapshot
-	n.run, n.started, n.strict = run, now, strict
+	n.run, n.strict = run, strict
 }
 
 // bootstrap lets a node grant at once of which somebody knows that nothing was
@@ -116,7 +111,7 @@ func (n *Node) acquire(m *Mutant, nonce string, ttl time.Duration, cand uint64, 
 	if notAfter > 0 && now > notAfter {
 		return Reply{Code: Late, Now: now}
 	}
-	if n.strict && !m.QuarantineOff && n.quarantined(m, now) {
+	if n.strict && n.quarantined(now) {
 		return Reply{Code: Quarantined, Now: now}
 	}
 	if n.lock.nonce == nonce {
@@ -129,45 +124,29 @@ func (n *Node) acquire(m *Mutant, nonce string, ttl time.Duration, cand uint64, 
 	if n.fence.known && n.fence.nonce == nonce && !m.NoncePerClient {
 		return Reply{Code: NotYours, Now: now}
 	}
-	v := n.next(m, now)
-	if cand > v && (int64(cand) <= now+delta.Microseconds() || m.ClampOff) {
+	v := n.next(now)
+	if cand > v && int64(cand) <= now+delta.Microseconds() {
 		v = cand
 	}
-	if v >= tokenLimit && !m.ClampOff {
+	if v >= tokenLimit {
 		return Reply{Code: Overflow, Now: now}
 	}
-	if m.ClampOff {
-		v = uint64(float64(v)) // as Lua rounds it
-	}
-	v = m.format(v)
-	f := fence{known: true, counter: v, run: n.run, nonce: nonce}
-	l := lock{nonce: nonce, value: v, until: now + ttl.Microseconds()}
-	if n.dies {
-		n.dies = false
-		if m.LockBeforeFence {
-			n.lock = l
-		} else {
-			n.fence = f
-		}
-		return Reply{Code: Died, Now: now}
-	}
-	n.fence, n.lock = f, l
+	n.fence = fence{known: true, counter: v, run: n.run, nonce: nonce}
+	n.lock = lock{nonce: nonce, value: v, until: now + ttl.Microseconds()}
 	return Reply{Code: Done, Value: v, Last: v, Now: now}
 }
 
 // next returns the smallest token that may be granted now. If the counter is from before
 // a restart, or missing, it may be older than tokens that were granted since. Then the
 // token is at least the clock.
-func (n *Node) next(m *Mutant, now int64) uint64 {
+func (n *Node) next(now int64) uint64 {
 	d := delta.Microseconds()
 	switch f := n.fence; {
-	case f.known && (f.run == n.run || m.FloorForMissingOnly):
+	case f.known && (f.run == n.run || !n.strict):
 		return f.counter + 1
 	case f.known:
 		return max(f.counter+incJump, uint64(max(1, now+d)))
-	case m.NoFloor:
-		return 1
-	case n.strict && !m.QuarantineOff:
+	case n.strict:
 		return uint64(max(n.marker.floor+1, now-d, 1))
 	default:
 		return uint64(max(now-d, 1))
@@ -176,21 +155,9 @@ func (n *Node) next(m *Mutant, now int64) uint64 {
 
 // quarantined reports whether the node may have lost what it granted, so that it
 // must not grant before all of that has ended.
-func (n *Node) quarantined(m *Mutant, now int64) bool {
+func (n *Node) quarantined(now int64) bool {
 	q := quarantine.Microseconds()
-	fresh := n.marker.known && n.marker.run == n.run
-	if m.UptimeForRunID {
-		// A server is taken for restarted only if it has been up for less than the
-		// quarantine, by its own clock.
-		fresh = n.marker.known && now-n.started >= 0 && n.marker.until <= now
-		if now-n.started >= q {
-			return false
-		}
-	}
-	if m.MarkerOnly {
-		fresh = n.marker.known
-	}
-	if !fresh {
+	if !n.marker.known || n.marker.run != n.run {
 		n.marker = marker{known: true, run: n.run, until: now + q, floor: max(n.marker.floor, now+2*delta.Microseconds())}
 		return true
 	}
@@ -202,15 +169,12 @@ func (n *Node) quarantined(m *Mutant, now int64) bool {
 
 // renew restarts the TTL of exactly the hold (nonce, value), and raises the
 // counter to floor. A confirmation is the same.
-func (n *Node) renew(m *Mutant, confirm bool, nonce string, value, floor uint64, ttl time.Duration, now int64) Reply {
+func (n *Node) renew(m *Mutant, nonce string, value, floor uint64, ttl time.Duration, now int64) Reply {
 	n.expire(now)
-	mine := n.lock.nonce == nonce && (n.lock.value == value || m.RenewByNonceOnly)
+	mine := n.lock.nonce == nonce && n.lock.value == value
 	switch {
 	case mine:
-	case confirm && (m.UnconditionalConfirm || m.NonGranterAcks):
-		n.fence.counter, n.fence.known = max(n.fence.counter, floor), true
-		return Reply{Code: Done, Last: n.fence.counter, Now: now}
-	case !confirm && m.RenewRecreates && n.lock.nonce == "":
+	case m.RenewRecreates && n.lock.nonce == "":
 		n.lock = lock{nonce: nonce, value: value}
 	default:
 		return Reply{Code: NotYours, Now: now}
@@ -218,16 +182,16 @@ func (n *Node) renew(m *Mutant, confirm bool, nonce string, value, floor uint64,
 	if !n.fence.known && !m.RenewRecreates {
 		return Reply{Code: NotYours, Now: now} // it vanished under a live lock: no vote
 	}
-	n.fence.counter = max(n.fence.counter, m.format(floor))
+	n.fence.counter = max(n.fence.counter, floor)
 	n.lock.until = now + ttl.Microseconds()
 	return Reply{Code: Done, Value: n.lock.value, Last: n.fence.counter, Now: now}
 }
 
 // release ends what nonce holds, whatever its value. A client that knows of no
 // grant, value 0, is told nothing about one.
-func (n *Node) release(m *Mutant, nonce string, value uint64, now int64) Reply {
+func (n *Node) release(nonce string, value uint64, now int64) Reply {
 	n.expire(now)
-	if n.lock.nonce != nonce && !(m.ReleaseByKey && n.lock.nonce != "") {
+	if n.lock.nonce != nonce {
 		if value == 0 {
 			return Reply{Code: Done, Now: now}
 		}
@@ -235,23 +199,4 @@ func (n *Node) release(m *Mutant, nonce string, value uint64, now int64) Reply {
 	}
 	n.lock = lock{}
 	return Reply{Code: Done, Now: now}
-}
-
-// find tells what nonce holds.
-func (n *Node) find(nonce string, now int64) Reply {
-	n.expire(now)
-	if n.lock.nonce != nonce {
-		return Reply{Code: NotYours, Now: now}
-	}
-	return Reply{Code: Done, Value: n.lock.value, Now: now}
-}
-
-// format is what becomes of a token that is written with Lua's "..", which keeps
-// 14 digits.
-func (m *Mutant) format(v uint64) uint64 {
-	if !m.FormatInLua {
-		return v
-	}
-	f, _ := strconv.ParseFloat(strconv.FormatFloat(float64(v), 'g', 14, 64), 64)
-	return uint64(f)
 }

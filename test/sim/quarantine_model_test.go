@@ -170,7 +170,7 @@ func harmTwins(t *testing.T, rdb *goredis.Client, s *testserver.Redis, twins []*
 	s.Kill()
 	s.Start()
 	for _, x := range twins {
-		x.model.Restart(time.Now())
+		x.model.Restart()
 	}
 	if err := rdb.Ping(t.Context()).Err(); err != nil { // over a new connection
 		t.Fatal(err)

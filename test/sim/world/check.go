@@ -10,11 +10,25 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/driver/history"
-	"github.com/pawlock/pawl/test/sim"
 )
 
-// L1 is the property that the key can be had again before long when all is well.
-const L1 = "L1"
+// The properties that each world is checked for.
+const (
+	P1 = "P1" // no two leases have the same token
+	P2 = "P2" // a lease that was granted before another was asked for has the smaller token
+	P3 = "P3" // tokens rise in the order of the grants at each node, and with sound clocks in the order of the leases
+	P4 = "P4" // no two leases are valid at the same time
+	P5 = "P5" // the tokens that a resource accepts never fall, and each is one holder's
+	P6 = "P6" // a lease that was lost is never valid again
+	P7 = "P7" // a request about one hold never touches another, and never makes one
+	L1 = "L1" // each client gets the key soon after the faults have ended
+)
+
+// A Violation is a property that did not hold.
+type Violation struct{ Property, What string }
+
+// String implements fmt.Stringer.
+func (v Violation) String() string { return v.Property + ": " + v.What }
 
 // A Report is what came of a world.
 type Report struct {
@@ -24,17 +38,17 @@ type Report struct {
 	Messages   int
 	Writes     int // that the resource accepted
 	Refused    int // and that it did not
-	Violations []sim.Violation
+	Violations []Violation
 	Trace      []string
 }
 
 // check looks at the whole run, and reports it. P6 and P7 were checked as it went.
 func (w *World) check() *Report {
 	names := map[string]string{
-		history.DistinctTokens: sim.P1, history.TokenOrder: sim.P2, history.NoOverlap: sim.P4, history.FencedWrites: sim.P5,
+		history.DistinctTokens: P1, history.TokenOrder: P2, history.NoOverlap: P4, history.FencedWrites: P5,
 	}
 	for _, v := range w.history.Check() {
-		if p := names[v.Property]; p != sim.P4 || w.cfg.sound() {
+		if p := names[v.Property]; p != P4 || w.cfg.sound() {
 			w.violateAt(w.when(v), p, "%s", v.What)
 		}
 	}
@@ -57,6 +71,13 @@ func (w *World) check() *Report {
 	return &w.report
 }
 
+// checkSequence looks for P3 when an exclusive lease begins.
+func (w *World) checkSequence(token uint64) {
+	if last := w.last.Swap(token); token < last && w.cfg.sound() {
+		w.violate(P3, "a lease with %s follows one with %s", w.token(token), w.token(last))
+	}
+}
+
 // checkOrder looks for P3: at each server, the leases whose token it stands for, in
 // the order in which it granted them.
 func (w *World) checkOrder() {
@@ -76,7 +97,7 @@ func (w *World) checkOrder() {
 					continue
 				}
 				if t < last {
-					w.violateAt(g.at, sim.P3, "%s granted %s after %s, and the tokens are %s and %s", s.name, w.short(g.id), w.short(whose), w.token(t), w.token(last))
+					w.violateAt(g.at, P3, "%s granted %s after %s, and the tokens are %s and %s", s.name, w.short(g.id), w.short(whose), w.token(t), w.token(last))
 				}
 				last, whose = t, g.id
 			}
@@ -176,7 +197,7 @@ func (w *World) violate(property, format string, args ...any) {
 }
 
 func (w *World) violateAt(at time.Duration, property, format string, args ...any) {
-	v := sim.Violation{Property: property, What: fmt.Sprintf(format, args...)}
+	v := Violation{Property: property, What: fmt.Sprintf(format, args...)}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.report.Violations = append(w.report.Violations, v)

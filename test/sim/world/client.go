@@ -157,6 +157,9 @@ func (c *Client) Cut(hosts ...int) {
 	}
 }
 
+// Delay adds d to the way of each request that the client sends to that server from now on.
+func (c *Client) Delay(server int, d time.Duration) { c.wires[server].detour.Store(int64(d)) }
+
 // Deafen loses all answers to the client from now on, or no more of them.
 func (c *Client) Deafen(deaf bool) {
 	word := "hears answers again"

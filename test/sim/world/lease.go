@@ -7,7 +7,6 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/test/sim"
 )
 
 // A Lease is one that a client has, or had, with its place in the history.
@@ -49,6 +48,9 @@ func (c *Client) Acquire(patience time.Duration) *Lease {
 	} else {
 		w.tell(c.name, holding+" with others, with %s", w.token(lease.Token().Number))
 	}
+	if claim.Exclusive() && lease.Valid() {
+		w.checkSequence(lease.Token().Number)
+	}
 	context.AfterFunc(lease.Context(context.Background()), h.ended)
 	return h
 }
@@ -64,10 +66,10 @@ func (h *Lease) ended() {
 		w.tell(c.name, "is told that %s is over: %s", w.token(h.lease.Token().Number), reason(cause))
 	}
 	if h.lease.Valid() {
-		w.violate(sim.P6, "%s has ended with %s, and is valid", w.short(h.lease.ID()), w.token(h.lease.Token().Number))
+		w.violate(P6, "%s has ended with %s, and is valid", w.short(h.lease.ID()), w.token(h.lease.Token().Number))
 	}
 	if late := now - end; late > punctual && c.clock.stopped() < h.invoked {
-		w.violate(sim.P6, "%s was told %v late that %s is over", c.name, late, w.token(h.lease.Token().Number))
+		w.violate(P6, "%s was told %v late that %s is over", c.name, late, w.token(h.lease.Token().Number))
 	}
 }
 
@@ -78,7 +80,7 @@ const punctual = TTL / 100
 func (c *Client) renewed(l *pawl.Lease, _, left time.Duration) {
 	c.world.tell(c.name, "renewed %s", c.world.token(l.Token().Number))
 	if left <= 0 {
-		c.world.violate(sim.P6, "%s was over, and has been renewed", c.world.token(l.Token().Number))
+		c.world.violate(P6, "%s was over, and has been renewed", c.world.token(l.Token().Number))
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/pawlock/pawl/test/sim"
 	"github.com/pawlock/pawl/test/sim/world"
 )
 
@@ -30,17 +29,17 @@ func TestEachPlantedMistakeIsFound(t *testing.T) {
 		properties []string
 		seed       int
 	}{
-		{"no write-back", []string{sim.P1, sim.P2, sim.P3}, 2},
-		{"a renewal re-creates", []string{sim.P7}, 1},
-		{"valid from the answer", []string{sim.P4}, 66},
-		{"one nonce of the client", []string{sim.P1, sim.P4}, 6},
-		{"leases on a wall clock", []string{sim.P4, sim.P6}, 0},
+		{"no write-back", []string{world.P1, world.P2, world.P3}, 2},
+		{"a renewal re-creates", []string{world.P7}, 1},
+		{"valid from the answer", []string{world.P4}, 5},
+		{"one nonce of the client", []string{world.P1, world.P4}, 6},
+		{"leases on a wall clock", []string{world.P4, world.P6}, 0},
 		{"nothing expires", []string{world.L1}, 1},
 	} {
 		t.Run(test.mutant, func(t *testing.T) {
 			shows := func(t *testing.T, s int) bool {
 				r := run(t, s, mutants[test.mutant], false)
-				return slices.ContainsFunc(r.Violations, func(v sim.Violation) bool { return slices.Contains(test.properties, v.Property) })
+				return slices.ContainsFunc(r.Violations, func(v world.Violation) bool { return slices.Contains(test.properties, v.Property) })
 			}
 			found := -1
 			if shows(t, test.seed) {

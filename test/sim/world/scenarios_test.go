@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/internal/testkit/synctest"
-	"github.com/pawlock/pawl/test/sim"
 	"github.com/pawlock/pawl/test/sim/world"
 )
 
@@ -62,11 +61,11 @@ var scenarios = []scenario{
 		time.AfterFunc(100*ms, func() { a.Deafen(false) })
 		first.Release() // and so is the release
 	}},
-	{"a node forgets, without a quarantine", 3, world.Faults{Unguarded: true}, []string{sim.P4}, forgetful},
+	{"a node forgets, without a quarantine", 3, world.Faults{Unguarded: true}, []string{world.P4}, forgetful},
 	{"a node forgets, with a quarantine", 3, world.Faults{}, nil, forgetful},
 	{"a node's clock is set", 3, world.Faults{}, nil, clockSet},
-	{"the clock of a single server is set", 1, world.Faults{}, []string{sim.P4}, clockSet},
-	{"a failover loses the lock", 1, world.Faults{}, []string{sim.P4}, func(w *world.World, a, b *world.Client) {
+	{"the clock of a single server is set", 1, world.Faults{}, []string{world.P4}, clockSet},
+	{"a failover loses the lock", 1, world.Faults{}, []string{world.P4}, func(w *world.World, a, b *world.Client) {
 		w.Server(0).Snapshot() // the last that the replica has heard
 		first := a.Acquire(world.TTL)
 		first.Write()

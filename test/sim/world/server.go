@@ -1,13 +1,13 @@
 package world
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/test/sim"
 )
 
 // Key is the one that all clients want.
@@ -36,9 +36,9 @@ type store interface {
 	release(c driver.Claim, now time.Time) error
 	holders(now time.Time) []driver.Holder
 	ready(c driver.Claim, now time.Time) bool
-	keep()                 // a snapshot, for restart
-	forget()               // the snapshot
-	restart(now time.Time) // from the snapshot, empty without one
+	keep()    // a snapshot, for restart
+	forget()  // the snapshot
+	restart() // from the snapshot, empty without one
 }
 
 // A grant is one that a server has given: what it stands for.
@@ -59,8 +59,8 @@ func newServer(w *World, number int) *Server {
 		s.name = "S"
 		s.store = newSingle(w)
 	} else {
-		s.offset = luck.about(20 * time.Millisecond)
-		s.store = newNode(w, luck)
+		s.offset = luck.about(cmp.Or(w.cfg.Faults.Skew, 20*time.Millisecond))
+		s.store = newNode(w, number, luck)
 	}
 	return s
 }
@@ -100,7 +100,7 @@ func (s *Server) carryOut(op, id string, do func(store, time.Time) answer) answe
 	after := s.store.holders(now)
 	for _, h := range before {
 		if h.ID != id && !has(after, h) {
-			w.violate(sim.P7, "%s by %s ended the hold of %s at %s", op, w.short(id), w.short(h.ID), s.name)
+			w.violate(P7, "%s by %s ended the hold of %s at %s", op, w.short(id), w.short(h.ID), s.name)
 		}
 	}
 	for _, h := range after {
@@ -109,7 +109,7 @@ func (s *Server) carryOut(op, id string, do func(store, time.Time) answer) answe
 		case op == acquisition:
 			s.grants = append(s.grants, &grant{id: id, value: h.Grant.Token, at: w.now()})
 		default:
-			w.violate(sim.P7, "%s by %s of what had ended has made a hold at %s", op, w.short(id), s.name)
+			w.violate(P7, "%s by %s of what had ended has made a hold at %s", op, w.short(id), s.name)
 		}
 	}
 	if op == release || len(after) > 0 && !after[0].Exclusive() { // a share leaves room for more
@@ -160,6 +160,17 @@ func (s *Server) correct() {
 	}
 }
 
+// Expire ends the holds at the server before their time. Its counter stays.
+func (s *Server) Expire() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, h := range s.store.holders(s.clock()) {
+		s.world.tell(s.name, "ends the hold of %s early", s.world.short(h.ID))
+		_ = s.store.release(h.Claim, s.clock()) // it holds, so the release succeeds
+	}
+	s.wake()
+}
+
 // Freeze stops the server for d: what comes meanwhile is carried out later.
 func (s *Server) Freeze(d time.Duration) {
 	s.mu.Lock()
@@ -194,7 +205,7 @@ func (s *Server) Restart(d time.Duration, empty bool) {
 			s.store.forget()
 			from = "nothing"
 		}
-		s.store.restart(s.clock())
+		s.store.restart()
 		s.down = false
 		s.world.tell(s.name, "is up again, with %s", from)
 		s.wake()

@@ -18,11 +18,16 @@ type node struct {
 	since  map[string]time.Time // when each was granted
 }
 
-func newNode(w *World, luck luck) store {
+func newNode(w *World, number int, luck luck) store {
 	n := &node{Model: sim.NewModel(!w.cfg.Faults.Unguarded), silent: w.cfg.Faults.NoWall, since: make(map[string]time.Time)}
-	n.Plant(sim.Mutant{RenewRecreates: w.cfg.Mutant.RenewRecreates, NoncePerClient: w.cfg.Mutant.NoncePerClient})
+	m := w.cfg.Mutant
+	n.Plant(sim.Mutant{RenewRecreates: m.RenewRecreates, NoncePerClient: m.NoncePerClient})
 	if w.cfg.Faults.NoWall { // counters that differ
-		o := sim.Operation{Nonce: "of before", TTL: TTL, Floor: 98_000_001 + luck.Uint64N(50)}
+		ahead := luck.Uint64N(50)
+		if w.cfg.Counters != nil {
+			ahead = w.cfg.Counters[number]
+		}
+		o := sim.Operation{Nonce: "of before", TTL: TTL, Floor: 98_000_001 + ahead}
 		n.Do(o, time.Unix(99, 0))
 		o.Op = ballot.Release
 		n.Do(o, time.Unix(99, 0))
@@ -82,9 +87,9 @@ func (n *node) ready(c driver.Claim, now time.Time) bool {
 	return id == "" || id == c.ID
 }
 
-func (n *node) keep()                 { n.Snapshot() }
-func (n *node) forget()               { n.Forget() }
-func (n *node) restart(now time.Time) { n.Restart(now) }
+func (n *node) keep()    { n.Snapshot() }
+func (n *node) forget()  { n.Forget() }
+func (n *node) restart() { n.Restart() }
 
 // A single is a server that keeps the key by itself, as Redis does: the one rule,
 // on a clock that may be set. After a failover its snapshot is what the replica
@@ -136,7 +141,7 @@ func (s *single) keep() {
 
 func (s *single) forget() { s.snapshot = driver.Line{} }
 
-func (s *single) restart(time.Time) {
+func (s *single) restart() {
 	s.Line = s.snapshot
 	s.Entries = slices.Clone(s.snapshot.Entries)
 }

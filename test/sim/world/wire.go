@@ -18,8 +18,9 @@ type wire struct {
 	client *Client
 	server *Server
 	name   string
-	cut    atomic.Bool // nothing gets through
-	deaf   atomic.Bool // no answer does
+	cut    atomic.Bool  // nothing gets through
+	deaf   atomic.Bool  // no answer does
+	detour atomic.Int64 // how much longer a request takes, as a duration
 
 	mu    sync.Mutex
 	ahead time.Duration // of the server's clock, as the last answer told; guarded by mu
@@ -64,6 +65,9 @@ func (x *wire) Renew(ctx context.Context, c driver.Claim) (driver.Grant, error) 
 		a.grant.TTL = ttl
 		return a
 	})
+	if a.err != nil && x.confirmsWrongly(ctx, c) {
+		return c.Grant, nil
+	}
 	return a.grant, a.err
 }
 
@@ -169,7 +173,7 @@ func (x *wire) exchange(ctx context.Context, op, id string, do func(store, time.
 	f := w.faults()
 	m := message{
 		wire: x, op: op, id: id, do: do, answers: make(chan answer, 1),
-		there: x.client.delay(l), back: x.client.delay(l), lost: l.chance(f.Loss), mute: l.chance(f.Loss),
+		there: x.client.delay(l) + time.Duration(x.detour.Load()), back: x.client.delay(l), lost: l.chance(f.Loss), mute: l.chance(f.Loss),
 	}
 	if f.Moves && l.chance(0.05/float64(len(w.servers))) {
 		m.move = l.upTo(TTL / 2)

@@ -4,10 +4,6 @@
 // delayed and delivered twice, servers forget, and clocks are set. One seed decides
 // everything. Every run is checked for the properties that the locks promise.
 //
-// Package sim does the same to the protocol alone, as a state machine, and is four times
-// as fast. But it does not run the code around the protocol: goroutines, timeouts,
-// renewals, and releases that are repeated.
-//
 // Everything happens at a nanosecond of its own, and what is thrown for depends
 // on nothing but the seed, the time and the names of those who are concerned. So a
 // seed that fails fails again, although the goroutines of one moment run in any
@@ -26,17 +22,18 @@ import (
 
 // A Config is one world.
 type Config struct {
-	Seed    uint64
-	Nodes   int           // servers; one of them is a store by itself, more are a quorum. Default 3 or 5, by the seed
-	Clients int           // processes that want the key. Default 3
-	Workers int           // goroutines in each of them that do. Default 1
-	For     time.Duration // how long they go on. Default 5s
-	Readers bool          // most of them want to share the key
-	Varied  bool          // clients have different options
-	Steady  time.Duration // how long every message takes, but for a moment. Default: by the dice
-	Faults  Faults
-	Mutant  Mutant
-	Trace   bool // keep what happens, for Report.Trace
+	Seed     uint64
+	Nodes    int           // servers; one of them is a store by itself, more are a quorum. Default 3 or 5, by the seed
+	Clients  int           // processes that want the key. Default 3
+	Workers  int           // goroutines in each of them that do. Default 1
+	For      time.Duration // how long they go on. Default 5s
+	Readers  bool          // most of them want to share the key
+	Varied   bool          // clients have different options
+	Steady   time.Duration // how long every message takes, but for a moment. Default: by the dice
+	Counters []uint64      // by how much the counter of each node begins ahead, with NoWall. Default: by the dice
+	Faults   Faults
+	Mutant   Mutant
+	Trace    bool // keep what happens, for Report.Trace
 }
 
 // Faults are what may go wrong in a world.
@@ -50,6 +47,7 @@ type Faults struct {
 	Partitions  bool          // clients are cut off from some of the servers, or from all
 	Freezes     bool          // servers stop, and carry out later what has come meanwhile
 	Rates       bool          // no two clocks run equally fast
+	Skew        time.Duration // how far the clock of a node may be off. Default 20ms
 	Restarts    bool          // servers come back empty, or from an old snapshot
 	Together    bool          // several of them at once
 	Unguarded   bool          // servers grant right after a restart, without a quarantine
@@ -76,6 +74,7 @@ type World struct {
 	lines  []line            // of the trace; guarded by mu
 	leases []*Lease          // guarded by mu
 	first  map[string]uint64 // number of the first attempt, by client; guarded by mu
+	last   atomic.Uint64     // the token of the last exclusive lease
 	sent   atomic.Int64      // messages
 	calm   atomic.Bool       // the faults are over
 }

@@ -37,6 +37,8 @@ var weathers = []weather{
 	{"one server, far away", world.Config{Nodes: 1, Clients: 4, For: 20 * time.Second, Faults: rough(world.Faults{Far: true})}},
 	{"readers and writers", world.Config{Nodes: 1, Workers: 2, Readers: true, Faults: rough(world.Faults{})}},
 	{"one server that forgets", world.Config{Nodes: 1, Workers: 2, Faults: rough(world.Faults{Restarts: true})}},
+	{"clocks set, counters alone", world.Config{Faults: rough(world.Faults{NoWall: true, Steps: true, Blind: true})}},
+	{"restarts, clocks apart", world.Config{Faults: rough(world.Faults{Restarts: true, Together: true, Skew: 100 * ms})}},
 }
 
 func rough(f world.Faults) world.Faults {
@@ -81,7 +83,7 @@ func TestEveryPropertyHoldsInEveryWorld(t *testing.T) {
 		return !t.Failed()
 	})
 	for i, s := range sums {
-		t.Logf("%-24s %6d leases, %5d confirmed in a second round; %7d messages; %6d writes, %5d refused",
+		t.Logf("%-26s %6d leases, %5d confirmed in a second round; %7d messages; %6d writes, %5d refused",
 			weathers[i].name, s.Holds, s.Confirmed, s.Messages, s.Writes, s.Refused)
 		if s.Holds == 0 && *seeds >= len(weathers) && !t.Failed() {
 			t.Errorf("%s: nobody got a lease: the run proves nothing", weathers[i].name)
