@@ -120,6 +120,9 @@ func hold(t *testing.T, lock *pawl.Lock, d time.Duration) {
 }
 
 func TestACrowdOnASlowStoreStarvesNoHolder(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-all runs it: it takes long")
+	}
 	testserver.Needs(t, testserver.NoRaceDetector)
 	for name, gap := range map[string]time.Duration{"at once": 0, "one by one": 50 * ms} {
 		eachSlowStore(t, name, 10*ms, func(t *testing.T, connect func(time.Duration) *pawl.Client) {

@@ -16,6 +16,9 @@ import (
 var newRival = record.New
 
 func TestEveryFaultAtEveryRequest(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-all runs it: it takes long")
+	}
 	for name, store := range stores {
 		t.Run(name, func(t *testing.T) {
 			faulttest.RunVirtual(t, func(*testing.T) faulttest.Connect {

@@ -52,6 +52,9 @@ func TestRecipesOnObjects(t *testing.T) {
 }
 
 func TestEveryFaultAtEveryRequestOfObjects(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-all runs it: it takes long")
+	}
 	testserver.Needs(t, testserver.NoRaceDetector)
 	faulttest.RunVirtual(t, func(*testing.T) faulttest.Connect {
 		s := newBucket()

@@ -63,6 +63,9 @@ func off(by time.Duration) errorOfClock { return func() time.Duration { return b
 // A holder renews for a while, maybe releases with a Keep, and dies. Rivals try all the time: one
 // that lives on, and a new process for each try.
 func TestNoClaimEndsEarlyWhileOneKindOfClockIsRight(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-all runs it: it takes long")
+	}
 	for how, wrongClock := range wrongClocks {
 		for _, whose := range []string{"servers", "clients"} {
 			t.Run(whose+" "+how, func(t *testing.T) {
