@@ -7,7 +7,6 @@ SHELL := /bin/bash
 STEP := .ci/step
 COUNT ?= 20
 FUZZTIME ?= 30s
-SEEDS ?= 10000
 WORLDS ?= 2000
 ROUNDS ?= 7
 MUTANTS ?=
@@ -40,8 +39,7 @@ valkey: ## the conformance of the Redis backend on Valkey, if that is there
 	@$(STEP) valkey .ci/valkey -count=1
 
 .PHONY: seeds
-seeds: ## simulate the protocol of the quorum in SEEDS worlds, and the real code in WORLDS, without the race detector
-	@$(STEP) seeds go test -vet=off -count=1 -timeout=1h -run '^TestEveryPropertyHoldsInEveryWorld$$' ./test/sim -seeds=$(SEEDS)
+seeds: ## run the client and the quorum in WORLDS simulated worlds, without the race detector
 	@$(STEP) worlds go test -vet=off -count=1 -timeout=1h -run '^TestEveryPropertyHoldsInEveryWorld$$' ./test/sim/world -seeds=$(WORLDS)
 
 .PHONY: check

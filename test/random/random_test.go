@@ -35,6 +35,9 @@ type run struct {
 func TestRandom(t *testing.T) {
 	for name, store := range stores {
 		t.Run(name, func(t *testing.T) {
+			if testing.Short() && name != "memory" {
+				t.Skip("make test-all runs it: it takes long")
+			}
 			t.Parallel()
 			counts, played, seeds := map[string]int{}, 0, *seeds
 			if name == "memory" {
