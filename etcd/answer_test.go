@@ -10,6 +10,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/testkit/polltest"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
@@ -145,4 +146,27 @@ func TestAFailedReleaseHidesNoLoss(t *testing.T) {
 			check(r, New(dial(r.t, proxy.Addr), nil).(*backend), r.take(r.claim("k")))
 		},
 	})
+}
+
+// etcd can't refuse a put that arrives after its caller has given up. Here nobody withdraws the claim.
+func TestALatePutIsNeverToldAndEndsByItsTTL(t *testing.T) {
+	r := newRig(t)
+	c, o := r.claim("k"), r.other()
+	c.TTL = 15 * time.Second // outlasts a stall of the machine
+	ctx, giveUp := context.WithCancel(t.Context())
+	defer giveUp()
+	var put func() error
+	r.onWrite(0, func(send func() error) error {
+		put = send
+		giveUp()
+		return context.DeadlineExceeded
+	})
+	if g, err := r.Acquire(ctx, c); err == nil || errors.Is(err, driver.ErrRefused) || g.Token != 0 {
+		t.Fatalf("got %+v, %v, want an unknown outcome", g, err)
+	}
+	r.must(put())
+	o.refuse(o.try("k"), 0)
+	polltest.Until(t, "the claim ends", func() bool { return o.stored(c) == nil })
+	r.nothingLeft()
+	o.take(o.try("k"))
 }

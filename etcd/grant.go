@@ -15,6 +15,12 @@ import (
 )
 
 // This file has each transaction that writes a holder. Its lines come from linearizable reads.
+//
+// The rule for a grant: a caller is told of it only on a lease that this call has made, and that no
+// other call has asked for. Any other lease may end early, because its revocation may be under way,
+// or because a frozen leader knows it. So arrive and take, which put the key on the claim's first
+// lease, check [attempt.alone] after their write. Every other path first moves the key to a new
+// lease: confirm, again, and a renewal.
 
 // arrive takes a free lock without reading the line first, which saves one of three round
 // trips. The claim holds if there is no other claim, no floor and no notice. Otherwise the

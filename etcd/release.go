@@ -47,7 +47,7 @@ func (b *backend) release(ctx context.Context, c driver.Claim, id clientv3.Lease
 		was, err := b.releaseUnread(ctx, c, lease)
 		switch {
 		case was == made:
-			b.endDeleted(ctx, lease)
+			b.endReleased(ctx, lease)
 			return nil
 		case errors.Is(err, errChanged):
 			deleted = was == unknown

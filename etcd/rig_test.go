@@ -198,6 +198,7 @@ func (r *rig) renewed(c driver.Claim) driver.Claim {
 func (r *rig) release(c driver.Claim) driver.Claim {
 	r.t.Helper()
 	r.must(r.Release(r.t.Context(), c))
+	r.settle()
 	return c
 }
 

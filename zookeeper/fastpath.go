@@ -105,14 +105,15 @@ func (a *attempt) arrive() (g driver.Grant, err error) {
 	if err := cmp.Or(driver.Late(a.ctx), a.checkSession()); err != nil {
 		return g, orAgain(err)
 	}
-	if a.blind, err = a.join(); err != nil {
+	var peek func() (*line, error)
+	if a.blind, peek, err = a.joinAndPeek(); err != nil {
 		return g, orAgain(err)
 	}
 	if a.crowd(a.dir(a.c.Key)) != nil {
 		a.urge(a.c.ID, urgent) // it has waited at the gate for arrivals
 		return g, errAgain
 	}
-	l, err := a.peek(a.c.Key)
+	l, err := peek()
 	if err == nil {
 		err = driver.Late(a.ctx)
 	}
@@ -121,7 +122,10 @@ func (a *attempt) arrive() (g driver.Grant, err error) {
 		return g, orAgain(err)
 	case l.stat.NumChildren == 1:
 		// If that one node is not ours, then ours is gone, and the transaction fails.
-		return a.confirmFirst(l, a.blind)
+		if g, err = a.confirmFirst(l, a.blind); err == nil && l.stat.NumChildren > 1 {
+			a.removeLateRepeats(l)
+		}
+		return g, err
 	case a.c.Queue && a.c.Exclusive():
 		return a.lineUp(l)
 	}

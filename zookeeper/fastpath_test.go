@@ -110,7 +110,7 @@ func (r *rig) cycle(c driver.Claim) uint64 {
 func (r *rig) joined(c driver.Claim) (*attempt, string) {
 	r.t.Helper()
 	a := &attempt{backend: r.backend, ctx: r.t.Context(), c: c}
-	path, err := a.join()
+	path, err := a.join(a.create)
 	r.must(err)
 	return a, path
 }

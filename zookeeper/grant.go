@@ -13,7 +13,7 @@ import (
 
 // This file has each write that makes a holder, or restarts its TTL.
 
-// confirm makes the claim of e a holder, unless another was faster.
+// confirm makes the claim of e a holder, unless another was faster. It brings l.stat up to date.
 func (b *backend) confirm(l *line, e *entry, c driver.Claim) (driver.Grant, error) {
 	d := e.asked(c)
 	d.Token = max(uint64(e.stat.Czxid), l.Last+1)
@@ -55,6 +55,7 @@ func (b *backend) confirm(l *line, e *entry, c driver.Claim) (driver.Grant, erro
 	case creates:
 		b.madeRecord()
 	}
+	l.stat = *res[0].Stat
 	if !b.keep(e.path, o, d, res[1].Stat) {
 		return driver.Grant{}, errEnded
 	}

@@ -32,6 +32,7 @@ type link struct {
 	last     net.Conn // the one that was dialled last, by one goroutine
 
 	rejections rejections
+	pipeline   pipeline
 }
 
 // agreed returns the negotiated session timeout, 0 before there is one.
@@ -135,6 +136,7 @@ func (w *wire) Write(p []byte) (int, error) {
 	w.mu.Unlock()
 	if w.link.greeted.Load() == w {
 		w.rewatch.sent(p)
+		defer w.link.pipeline.written(p)
 	}
 	if _, err := w.Conn.Write(p); err != nil {
 		w.Conn.Close()

@@ -9,9 +9,15 @@ func zooKeeperMutants() []mutant {
 	}
 	guard, sweep, pool := in("TestGuards"), in("TestSweep"), in("TestNoSessionOutgrowsATransaction")
 	listing, complete := in("TestACrowdSharesAListing"), in("TestAListingIsCompleteUntilANodeIsCreated")
-	travel := in("TestAClaimTravels")
+	travel, pipeline := in("TestAClaimTravels"), in("TestReadsFollowACreate")
 	return []mutant{
 		sweep("a sweep deletes any version of a record", "sweep.go", "Version: st.Version", "Version: -1"),
+
+		pipeline("the reads overtake the create", "pipeline.go", "p.next.Store(path, f)", "f()"),
+		pipeline("a read between two copies of a create counts", "pipeline.go", "uint64(created(&l.stat)) <= n", "n > lastNumber"),
+		pipeline("a grant leaves a second copy of its create", "fastpath.go", "l.stat.NumChildren > 1", "false"),
+		pipeline("a release leaves a second copy of its create", "pipeline.go", "a.countNodes(a.c.ID, 1)", ""),
+		in("TestAGreetingIsNoCreate")("a greeting is taken for a create", "wire.go", "if w.link.greeted.Load() == w {", "if true {"),
 
 		guard("a claim is granted without room", "acquire.go", "case l.room(i, c):", "case true:"),
 		guard("a new claim takes itself for the only one", "fastpath.go", "l.stat.NumChildren == 1", "l.stat.NumChildren >= 1"),
