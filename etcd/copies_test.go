@@ -261,3 +261,34 @@ func TestALateRevocationOfAPlaceIsNoLoss(t *testing.T) {
 	r.beforeWrite(1, func() { o.must(o.revoke(t.Context(), place)) })
 	r.release(r.renewed(r.take(c)))
 }
+
+// A try has put its key on a lease that was asked for before, so it has to move the key. The
+// server refuses that, while a repeat of the try is about to do the same.
+func TestARefusalAfterThePutIsNoLossForARepeat(t *testing.T) {
+	r := newRig(t)
+	o := r.other()
+	holder := o.take(o.claim("k"))
+	c := r.refuse(r.claim("k"), 1)
+	c.Queue = false
+	r.refuse(c, 0)
+	o.release(holder)
+	put, moving, failed := make(chan struct{}), make(chan struct{}), make(chan error, 1)
+	r.beforeWrite(0, func() {
+		r.breakAt(0, func(func() error) error {
+			close(put)
+			<-moving
+			return rpctypes.ErrGRPCRequestTooManyRequests
+		})
+	})
+	go func() {
+		_, err := r.Acquire(t.Context(), c)
+		failed <- err
+	}()
+	<-put
+	o.beforeWrite(0, func() {
+		close(moving)
+		r.wantNoRefusal(<-failed)
+	})
+	o.release(o.take(c))
+	r.nothingLeft()
+}

@@ -42,6 +42,7 @@ func (a *attempt) arrive(ctx context.Context) (driver.Grant, error) {
 		[]clientv3.Op{clientv3.OpPut(a.key, rec.encode(), clientv3.WithLease(lease))},
 		a.lineOps(lock, id),
 	)
+	a.holder = err == nil
 	switch {
 	case resp != nil && !resp.Succeeded:
 		return a.next(ctx, a.lineOf(lock, id, resp)) // if an answer was lost, we may find ourselves there
@@ -80,6 +81,7 @@ func (a *attempt) take(ctx context.Context, l *line) (driver.Grant, error) {
 	}
 	a.put = true
 	resp, err := a.write(ctx, still, then...)
+	a.holder = a.holder || err == nil
 	switch {
 	case err != nil:
 		return driver.Grant{}, err

@@ -134,6 +134,8 @@ func etcdMutants() []mutant {
 			"first.unsure {", "first.unsure && false {", "TestAReleaseStopsALatePutAfterAGrantElsewhere"),
 		in("leases", "a repeat keeps a lease that it does not need",
 			"if a.made && own != nil", "if false && own != nil", "TestARepeatElsewhereLeavesNothing"),
+		in("leases", "a refused try revokes the holder that it has put",
+			"if a.holder && ", "if false && ", "TestARefusalAfterThePutIsNoLossForARepeat"),
 		in("leases", "revocations pile up behind releases",
 			"b.revoking.Load() >= maxRevoking", "false", "TestReleasesWaitWhileRevocationsPileUp"),
 		in("renew", "a slow renewal moves a claim to an older lease",
