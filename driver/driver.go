@@ -89,8 +89,10 @@ type Backend interface {
 	// It may also do so if other clients keep it from writing before the deadline. If c has
 	// a place then, it keeps that only for the TTL of an earlier Acquire.
 	//
-	// After the deadline of ctx the store must not grant anything, even if the request
-	// arrives later: that is [ErrRefused].
+	// A request that reaches the store after the deadline of ctx must give its caller no grant.
+	// A store that can check the deadline refuses it: that is [ErrRefused]. In another store,
+	// such as etcd, a late write can still take the key. Then nobody is told, the outcome is
+	// unknown, and the claim stays until it is withdrawn or its TTL ends.
 	Acquire(ctx context.Context, c Claim) (Grant, error)
 
 	// Wait returns when another Acquire of c may succeed. It may return early, or with an
