@@ -42,8 +42,8 @@ pawl exits with 0 if all of this is true, and with 1 otherwise. If the store ren
 and fails.
 
 The locks are new ones. Their names begin with pawl-verify/ and something random, and pawl releases them at the
-end. It reads and writes no others. The store remembers the last token of each, as of every lock: Redis and a
-directory for a day.
+end. It reads and writes no others. The store remembers the last token of each, as of every lock: a directory for
+a day, and Redis for up to a day.
 
 pawl harms only its own clients and their connections, never the store. To see what a failure of the store does to
 locks, restart it or let a replica take over while this runs. Do so more than once, because few locks are held at
