@@ -16,7 +16,7 @@ help: ## list the targets
 	@sed -n 's/^\([a-z.-]*\):.*## \(.*\)/\1\t\2/p' Makefile | expand -t 14
 
 .PHONY: test
-test: ## the quick tests: installs nothing, and unpacks a Redis into .bin if you have none
+test: ## the quick tests of the root module and of Redis: installs nothing, and unpacks a Redis into .bin if you have none
 	@.ci/test
 
 .PHONY: test-all
