@@ -57,7 +57,12 @@ func everyFault(t *testing.T, d *database, setUp func(*injectingDriver)) {
 		db.SetMaxIdleConns(8)
 	}
 	settings := new(sync.Map)
-	faulttest.Run(t, 32, func(t *testing.T, in *faulttest.Injector) driver.Backend {
+	// A crowd has no statements of its own. Package record decides for it, and plays it too.
+	play := faulttest.RunWithoutCrowd
+	if d.notify {
+		play = faulttest.Run
+	}
+	play(t, 32, func(t *testing.T, in *faulttest.Injector) driver.Backend {
 		if in == nil {
 			return newRival(d, others)
 		}

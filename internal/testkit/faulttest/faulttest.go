@@ -42,12 +42,26 @@ type Connect func(t *testing.T, in *Injector) driver.Backend
 
 // Run plays the suite on a real store. Up to atOnce plays run at a time, each with a client of its
 // own. Many plays only wait for a timeout of that client, so use 32 or more if the store allows it.
-func Run(t *testing.T, atOnce int, connect Connect) { runReal(t, atOnce, connect, false) }
+func Run(t *testing.T, atOnce int, connect Connect) { runReal(t, atOnce, connect, !playsAll()) }
+
+// RunWithoutCrowd is like [Run], but leaves out the crowd, which costs most, unless PAWL_FAULTS is set.
+// Use it if a crowd sends no requests of its own kind, and another store plays it on the same backend.
+func RunWithoutCrowd(t *testing.T, atOnce int, connect Connect) {
+	if playsAll() {
+		Run(t, atOnce, connect)
+		return
+	}
+	runReal(t, atOnce, connect, true, crowd)
+}
 
 // RunTravel is like [Run], but plays only the scenarios in which the claim travels, with all faults.
-func RunTravel(t *testing.T, atOnce int, connect Connect) { runReal(t, atOnce, connect, true) }
+func RunTravel(t *testing.T, atOnce int, connect Connect) {
+	runReal(t, atOnce, connect, false, idle, busy, crowd)
+}
 
-func runReal(t *testing.T, atOnce int, connect Connect, onlyTravel bool) {
+func playsAll() bool { return os.Getenv("PAWL_FAULTS") != "" }
+
+func runReal(t *testing.T, atOnce int, connect Connect, lean bool, without ...setting) {
 	others := connect(t, nil)
 	defer others.Close()
 	var closing sync.WaitGroup
@@ -55,7 +69,7 @@ func runReal(t *testing.T, atOnce int, connect Connect, onlyTravel bool) {
 	s := newSuite(atOnce, others.Traits(), func(t *testing.T, p *play) {
 		p.run(t, connect, others, closing.Go)
 	})
-	s.onlyTravel, s.lean = onlyTravel, !onlyTravel && os.Getenv("PAWL_FAULTS") == ""
+	s.lean, s.without = lean, without
 	s.run(t)
 }
 
@@ -78,7 +92,7 @@ func RunVirtual(t *testing.T, open func(t *testing.T) Connect) {
 			p.run(t, connect, others, func(closeClients func()) { closeClients() })
 		})
 	})
-	s.lean = race.Enabled && os.Getenv("PAWL_FAULTS") == "" // make test-all plays these stores without the detector too
+	s.lean = race.Enabled && !playsAll() // make test-all plays these stores without the detector too
 	s.run(t)
 }
 
@@ -100,13 +114,13 @@ const (
 
 // A suite is one run of all plays on one store.
 type suite struct {
-	traits     driver.Traits
-	perform    func(*testing.T, *play)
-	pairs      bool
-	onlyTravel bool
-	lean       bool          // it leaves out some plays and checks, because they are costly here
-	prefix     string        // of all keys
-	places     chan struct{} // has a value for each play under way
+	traits  driver.Traits
+	perform func(*testing.T, *play)
+	pairs   bool
+	without []setting
+	lean    bool          // it leaves out some plays and checks, because they are costly here
+	prefix  string        // of all keys
+	places  chan struct{} // has a value for each play under way
 
 	plays, failures atomic.Int64
 	planned, struck [faultCount]atomic.Int64
@@ -126,7 +140,7 @@ func (s *suite) run(t *testing.T) {
 			continue
 		}
 		for _, setting := range sc.settings() {
-			if s.onlyTravel && !setting.travels() || s.lean && setting == sc.extra {
+			if slices.Contains(s.without, setting) || s.lean && setting == sc.extra {
 				continue
 			}
 			all.Go(func() {
