@@ -4,6 +4,7 @@ import (
 	"database/sql"
 	"fmt"
 	"net/http"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
@@ -200,14 +201,18 @@ func TestMarksInServersCarryOver(t *testing.T) {
 	}
 }
 
-// guardOf builds testdata/guard.go with the libraries of p.
+// guardOf builds testdata/guard.go with the libraries of p. The source and the result lie beside
+// the program of p, so that Go links the guard of a release only once for all clones.
 func guardOf(t *testing.T, p program) program {
-	source, err := filepath.Abs("testdata/guard.go")
+	dir, err := filepath.EvalSymlinks(filepath.Dir(p.path))
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.path = filepath.Join(t.TempDir(), "guard")
-	if out, err := exec.Command("go", "-C", p.source, "build", "-ldflags=-s -w", "-o", p.path, source).CombinedOutput(); err != nil {
+	p.path = filepath.Join(dir, "guard")
+	if err := os.WriteFile(p.path+".go", []byte(read(t, "testdata/guard.go")), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	if out, err := exec.Command("go", "-C", p.source, "build", "-ldflags=-s -w", "-o", p.path, p.path+".go").CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", p.name, err, out)
 	}
 	return p
