@@ -12,7 +12,12 @@ const root = "github.com/pawlock/pawl"
 
 // With the flags of .ci/dist the build cache has most packages, in whatever folder they are. Without
 // debug information a link takes much less time.
-var likeDist = []string{"GOFLAGS=-modcacherw -trimpath -tags=grpcnotrace -ldflags=-s", "CGO_ENABLED=0"}
+const distFlags = "GOFLAGS=-modcacherw -trimpath -tags=grpcnotrace -ldflags=-s"
+
+var likeDist = []string{distFlags, "CGO_ENABLED=0"}
+
+// Go compiles pawl anew for each version that a test publishes. Optimizing it would double that time.
+const unoptimized = distFlags + " '-gcflags=" + root + "/...=-N -l -dwarf=false'"
 
 // publish commits the files of repo to a branch main, and pins it. It returns the environment
 // of a user whose module cache has no pawl yet.
@@ -23,11 +28,25 @@ func publish(t *testing.T, repo string) []string {
 		"GIT_AUTHOR_NAME=test", "GIT_AUTHOR_EMAIL=test@example.com", "GIT_COMMITTER_NAME=test", "GIT_COMMITTER_EMAIL=test@example.com",
 		"HOME=" + t.TempDir(), "GOPATH=" + gopath, "GOBIN=",
 		// The scratch versions must stay out of the real module cache, which serves as a proxy.
-		"GOMODCACHE=" + t.TempDir(), "GOPROXY=file://" + goenv("GOMODCACHE") + "/cache/download," + goenv("GOPROXY"), "GOSUMDB=off",
+		"GOMODCACHE=" + moduleCache(t, goenv("GOMODCACHE")), "GOPROXY=file://" + goenv("GOMODCACHE") + "/cache/download," + goenv("GOPROXY"), "GOSUMDB=off",
 	}
 	env = append(env, likeDist...)
 	run(t, repo, env, "sh", "-c", "git init -q -b main && git add -A && git commit -qm scratch && make pin")
 	return env
+}
+
+// moduleCache returns a new module cache without pawl. It has links to the other modules of the
+// cache from, so that Go need not unpack them again.
+func moduleCache(t *testing.T, from string) string {
+	cache := t.TempDir()
+	run(t, from, nil, "sh", "-ec", `mkdir -p "$0/github.com" "$0/cache/download/github.com"
+		for dir in *.* github.com/*; do
+			case $dir in github.com | github.com/pawlock) continue ;; esac
+			[ -d "cache/download/$dir" ] || continue
+			ln -s "$PWD/$dir" "$0/$dir"
+			ln -s "$PWD/cache/download/$dir" "$0/cache/download/$dir"
+		done`, cache)
+	return cache
 }
 
 // followInstall runs the commands for go get in install.md. The last of them make the settings stay.
