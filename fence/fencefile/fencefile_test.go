@@ -341,7 +341,7 @@ func TestACommandCanKeepTheTurn(t *testing.T) {
 	}
 	path := filepath.Join(t.TempDir(), "fence")
 	g := guard(t, path)
-	cmd := exec.Command("cat")
+	cmd := exec.Command("/bin/sh", "-c", "read line || :") // ends with its input
 	in, err := cmd.StdinPipe()
 	if err != nil {
 		t.Fatal(err)
