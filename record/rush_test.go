@@ -12,6 +12,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/testkit/storetest"
 	"github.com/pawlock/pawl/internal/testkit/synctest"
+	"github.com/pawlock/pawl/internal/testkit/testserver"
 	"github.com/pawlock/pawl/record"
 )
 
@@ -91,6 +92,7 @@ func (r *rush) start(t *testing.T, clients int, trip time.Duration) (stop func()
 }
 
 func TestWhatAHandOverCosts(t *testing.T) {
+	testserver.Needs(t, testserver.NoRaceDetector)
 	const trip, period = 5 * ms, 4 * time.Second
 	for _, clients := range []int{8, 32} {
 		eachRush(t, fmt.Sprint(clients), func(t *testing.T, r *rush) {

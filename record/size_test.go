@@ -8,6 +8,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/testkit/synctest"
+	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
 func isFull(err error) bool {
@@ -75,6 +76,7 @@ func TestAFullObjectRefusesNewcomersAndServesTheOthers(t *testing.T) {
 
 // The readers wait in a backlog, where they take no room until they get the lock.
 func TestReadersFromABacklogDoNotOverfillAnObject(t *testing.T) {
+	testserver.Needs(t, testserver.NoRaceDetector)
 	synctest.Test(t, func(t *testing.T) {
 		s := newBucket()
 		s.maxSize = 72 << 10

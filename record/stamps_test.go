@@ -9,6 +9,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/testkit/backendtest"
 	"github.com/pawlock/pawl/internal/testkit/synctest"
+	"github.com/pawlock/pawl/internal/testkit/testserver"
 	"github.com/pawlock/pawl/record"
 )
 
@@ -66,6 +67,7 @@ func TestNoClaimEndsEarlyWhileOneKindOfClockIsRight(t *testing.T) {
 	if testing.Short() {
 		t.Skip("make test-all runs it: it takes long")
 	}
+	testserver.Needs(t, testserver.NoRaceDetector)
 	for how, wrongClock := range wrongClocks {
 		for _, whose := range []string{"servers", "clients"} {
 			t.Run(whose+" "+how, func(t *testing.T) {

@@ -93,6 +93,9 @@ func TestRecipes(t *testing.T) {
 
 // The requests of the probe have tests of their own, because they are the same in each play.
 func TestEveryFaultAtEveryRequest(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-all runs it: it takes long")
+	}
 	faulttest.RunVirtual(t, func(*testing.T) faulttest.Connect {
 		server := new(s3test.Server)
 		return func(t *testing.T, in *faulttest.Injector) driver.Backend {

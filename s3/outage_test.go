@@ -11,6 +11,9 @@ import (
 )
 
 func TestWaitersKeepTheirPlacesInAShortOutage(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-all runs it: it takes long")
+	}
 	for _, outage := range []struct {
 		length     time.Duration
 		retryAfter string

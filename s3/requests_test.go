@@ -61,6 +61,9 @@ func TestRequestsForAFreeKey(t *testing.T) {
 
 // Waiters pause for random times, so the counts of an hour may differ from the page by a tenth.
 func TestThePageHasTheCostOfAMonth(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-all runs it: it takes long")
+	}
 	page, err := os.ReadFile("../docs/stores/s3.md")
 	if err != nil {
 		t.Fatal(err)

@@ -19,6 +19,7 @@ import (
 // said to have been refused that was done.
 func TestAScriptThatStopsHalfWayLeavesNothingForEver(t *testing.T) {
 	t.Parallel()
+	testserver.Needs(t, testserver.NoRaceDetector)
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	full := newClient(t, s.Addr)
 	rule := aclRule(t)
