@@ -44,6 +44,7 @@ func mutants() []mutant {
 		backoffMutants(),
 		fileMutants(),
 		deadlineMutants(),
+		admissionMutants(),
 		travelMutants(),
 		serviceMutants(),
 		burstMutants(),
