@@ -292,3 +292,15 @@ func TestARefusalAfterThePutIsNoLossForARepeat(t *testing.T) {
 	o.release(o.take(c))
 	r.nothingLeft()
 }
+
+// A repeat puts the key on the lease that the first copy has made. Then the first copy is refused.
+func TestTheRefusalOfAnEarlierCopyIsNoLoss(t *testing.T) {
+	r := newRig(t)
+	c := r.try("k")
+	first := r.attempt(c)
+	_, _, err := first.lease(t.Context())
+	r.must(err)
+	r.beforeWrite(1, func() { _ = first.failed(t.Context(), driver.ErrRefused) })
+	r.release(r.renewed(r.take(c)))
+	r.nothingLeft()
+}

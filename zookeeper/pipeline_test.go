@@ -55,17 +55,6 @@ var pipelineCases = map[string]func(t *testing.T, r, other *rig, key string){
 			t.Errorf("got %d lists of the queue, want the fast path", n)
 		}
 	},
-	"no read overtakes a slow create": func(t *testing.T, r, other *rig, key string) {
-		other.take(other.claim(key, 1))
-		r.before("create-claim", func() {
-			r.reconnect()
-			r.pin(key + " too") // other creates pass
-			if n := r.count("get-key") + r.count("get-record"); n != 0 {
-				t.Errorf("got %d reads before the create, want none", n)
-			}
-		})
-		r.refuse(r.claim(key, 1))
-	},
 	"a read between two copies of a create grants nothing": func(t *testing.T, r, other *rig, key string) {
 		r.afterEarlyReads(func(create request, first reply) (reply, error) {
 			r.must(other.conn.Delete(first.text, -1))
@@ -119,6 +108,21 @@ var pipelineCases = map[string]func(t *testing.T, r, other *rig, key string){
 		r.cycle(c)
 		r.hasNodes(key, 0)
 	},
+}
+
+func TestNoReadOvertakesASlowCreate(t *testing.T) {
+	t.Parallel()
+	const key = "k"
+	r, other := newRig(t, SharedServer(t)), newRig(t, SharedServer(t))
+	other.take(other.claim(key, 1))
+	r.before("create-claim", func() {
+		r.reconnect()
+		r.pin(key + " too") // other creates pass
+		if n := r.count("get-key") + r.count("get-record"); n != 0 {
+			t.Errorf("got %d reads before the create, want none", n)
+		}
+	})
+	r.refuse(r.claim(key, 1))
 }
 
 // A client that connects again sends its last zxid. In an ensemble's first epoch, its two halves

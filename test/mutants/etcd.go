@@ -115,7 +115,7 @@ func etcdMutants() []mutant {
 
 		// Leases.
 		in("acquire", "a put that nobody was told of can be lost",
-			"a.known || !a.made || own.lease != a.first", "true", "TestALateRevocationOfAPlaceIsNoLoss"),
+			"a.known || !a.made && !a.holder || own.lease != a.first", "true", "TestALateRevocationOfAPlaceIsNoLoss"),
 		in("grant", "a try holds by an old lease",
 			"case !a.alone():\n\t\treturn driver.Grant{}, errChanged\n\t}\n\treturn a.granted(", "}\nreturn a.granted(", oldLease),
 		in("grant", "a new claim holds by a lease that another copy has asked for",
