@@ -60,7 +60,7 @@ type pipeline struct {
 // afterCreate starts f in a goroutine when the create of path has been written, unless stop comes first.
 func (p *pipeline) afterCreate(path string, f func()) (stop func()) {
 	p.next.Store(path, f)
-	return func() { p.next.Delete(path) }
+	return func() { p.take(path) }
 }
 
 // written notes a request that follows the greeting. The greeting itself can look like a create.
@@ -70,7 +70,14 @@ func (p *pipeline) written(request []byte) {
 		return
 	}
 	path := request[pathAt:][:binary.BigEndian.Uint32(request[headSize:])]
-	if f, ok := p.next.LoadAndDelete(string(path)); ok {
-		go f.(func())()
+	if f := p.take(string(path)); f != nil {
+		go f()
 	}
+}
+
+// take returns the function for path once, and otherwise nil.
+func (p *pipeline) take(path string) func() {
+	v, _ := p.next.LoadAndDelete(path)
+	f, _ := v.(func())
+	return f
 }

@@ -134,7 +134,7 @@ func TestAGreetingIsNoCreate(t *testing.T) {
 	w := &wire{Conn: client, link: new(link), alarm: time.NewTimer(time.Hour)}
 	w.link.pipeline.afterCreate("/k", func() {})
 	w.Write(append(binary.BigEndian.AppendUint64(make([]byte, 8), 1<<32|2), "/k"...))
-	if _, waits := w.link.pipeline.next.Load("/k"); !waits {
+	if w.link.pipeline.take("/k") == nil {
 		t.Error("the greeting has started the reads of a create")
 	}
 }
