@@ -203,9 +203,23 @@ func TestABurstWithDeadlinesWastesNoAttempts(t *testing.T) {
 func TestABurstWithDeadlinesIsServedAfterAShortStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, c := limitedClient(t, 3*time.Second, pawl.Options{Wait: 4 * time.Second})
+		b.TakesFor("slow", 4500*time.Millisecond)
+		slow := inBurst(1, func(string) error { return c.With(pawl.Options{Wait: time.Hour}).Mutex("slow").Do(t.Context(), noWork) })
 		burst := lockBurst(t.Context(), c, 400)
 		b.TakesFor("", 10*time.Millisecond)
-		wantErrors(t, burst(), 0, nil)
+		wantErrors(t, append(burst(), slow()...), 0, nil)
+	})
+}
+
+func TestABurstReturnsToACallerThatItHasPassedOver(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, c := limitedClient(t, 3*time.Second, pawl.Options{})
+		hurried := inBurst(9, func(key string) error {
+			return c.With(pawl.Options{Wait: 7 * time.Second}).Mutex("hurried/"+key).Do(t.Context(), noWork)
+		})
+		burst := lockBurst(t.Context(), c, 1000)
+		b.TakesFor("", 50*time.Millisecond)
+		wantErrors(t, append(hurried(), burst()...), 0, nil)
 	})
 }
 
@@ -215,6 +229,7 @@ func TestABurstOnOneKeyLeavesTurnsForOthers(t *testing.T) {
 		b.TakesFor("read", 4*time.Second)
 		ctx, cancel := context.WithCancel(t.Context())
 		readers, began := inBurst(10_000, func(string) error { return c.ReadLock("read").Do(ctx, noWork) }), time.Now()
+		defer inBurst(20, func(string) error { _, err := c.ReadLock("read").TryAcquire(ctx); return err })()
 		ran, err := c.Once("job", time.Hour).Do(ctx, noWork)
 		if err := errors.Join(err, c.Mutex("free").Do(ctx, noWork)); err != nil || !ran || time.Since(began) > 0 {
 			t.Errorf("ran %v after %v: %v", ran, time.Since(began), err)

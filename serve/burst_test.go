@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -104,4 +105,28 @@ func TestABurstLeavesAWaiterWithoutAPlaceItsLastAnswer(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 	})
+}
+
+// Callers come five times as fast as the store answers, for 30 s. Each leaves after 3 s.
+func TestABurstOfCallersWithTimeoutsIsServed(t *testing.T) {
+	for _, waitMS := range []int{0, 60_000} {
+		synctest.Test(t, func(t *testing.T) {
+			b := backendtest.NewLimited(memory.New(nil), 4, 400*time.Millisecond)
+			h := newHandler(t, b, nil)
+			var granted atomic.Int32
+			for i := range 1500 {
+				ctx, leave := context.WithCancel(t.Context())
+				time.AfterFunc(3*time.Second, leave)
+				go func() {
+					if status, _ := do(t, h, request("POST", "/v1/acquire", object{"key": fmt.Sprint(i), "wait_ms": waitMS}).WithContext(ctx)); status == 200 {
+						granted.Add(1)
+					}
+				}()
+				time.Sleep(20 * time.Millisecond)
+			}
+			if time.Sleep(time.Minute); granted.Load() < 300 {
+				t.Errorf("wait_ms %d: %d locks from %d attempts", waitMS, granted.Load(), b.Sent())
+			}
+		})
+	}
 }

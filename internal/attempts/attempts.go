@@ -62,19 +62,20 @@ func New(t driver.Traits, n int, closed <-chan struct{}) *Limit {
 	if n <= 0 {
 		return nil
 	}
-	return &Limit{closed: closed, queue: queue{size: n, batches: t.BatchesByKey, groups: make(map[groupName]*group)}}
+	return &Limit{closed: closed, queue: queue{size: n, batches: t.BatchesByKey, keys: make(map[string]*key)}}
 }
 
 // A Turn permits one attempt. Its owner must call [Turn.Acquire], once.
 type Turn struct {
 	limit    *Limit
+	kind     Kind
 	timeout  time.Duration
 	deadline time.Time // of the caller; zero if it has none
+	arrived  time.Time
 	began    time.Time
-	waited   time.Duration
 	outage   time.Duration
 
-	group   *group        // nil for the kind Placed
+	key     *key          // nil for the kind Placed
 	ready   chan struct{} // closed when the turn begins; nil if it never waited
 	element *list.Element // while it waits; guarded by Limit.mu
 }
@@ -86,13 +87,13 @@ func (l *Limit) Wait(ctx context.Context, r Request) (*Turn, error) {
 		return nil, nil
 	}
 	arrived := time.Now()
-	t := &Turn{limit: l, timeout: r.Timeout, began: arrived}
+	t := &Turn{limit: l, kind: r.Kind, timeout: r.Timeout, arrived: arrived, began: arrived}
 	if r.Kind == Placed {
 		return t, nil
 	}
 	t.deadline, _ = ctx.Deadline()
 	l.mu.Lock()
-	l.queue.add(t, groupName{r.Key, r.Kind})
+	l.queue.add(t, r.Key)
 	l.mu.Unlock()
 	if t.ready == nil {
 		return t, nil
@@ -104,7 +105,6 @@ func (l *Limit) Wait(ctx context.Context, r Request) (*Turn, error) {
 		return nil, err
 	}
 	t.began = time.Now()
-	t.waited = t.began.Sub(arrived)
 	t.outage, _ = l.failing(arrived)
 	return t, nil
 }
@@ -166,7 +166,7 @@ func (t *Turn) Waited() (all, outage time.Duration) {
 	if t == nil {
 		return 0, 0
 	}
-	return t.waited, t.outage
+	return t.began.Sub(t.arrived), t.outage
 }
 
 // Acquire makes the attempt. The context must end at the attempt's deadline, and not when the
@@ -190,14 +190,15 @@ func (t *Turn) end(err error) {
 	defer l.mu.Unlock()
 	switch {
 	case driver.Final(err): // that says nothing about the store
-	case err == nil, errors.Is(err, driver.ErrHeld), errors.Is(err, driver.ErrLost), errors.Is(err, retry.ErrEnding), errors.Is(err, retry.ErrPassing):
+	case err == nil, errors.Is(err, driver.ErrHeld), errors.Is(err, driver.ErrLost), retry.Denied(err),
+		errors.Is(err, retry.ErrEnding), errors.Is(err, retry.ErrPassing):
 		l.failure, l.since = nil, time.Now()
 	case l.failure == nil && t.began.After(l.since):
 		l.failure, l.since = err, t.began
 	default:
 		l.failure = err
 	}
-	if t.group != nil {
+	if t.key != nil {
 		l.queue.measure(time.Since(t.began))
 		l.queue.remove(t)
 	}
