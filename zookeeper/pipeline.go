@@ -4,7 +4,9 @@ import (
 	"encoding/binary"
 	"errors"
 	"path"
+	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/go-zookeeper/zk"
 )
@@ -17,8 +19,13 @@ import (
 // session's requests. They must not leave earlier: the key's one child could then be a holder. If
 // the connection breaks between the create and the reads, then either the create fails, or the
 // session has seen its answer. No server shows that session an older state.
+//
+// If the create was carried out twice, the reads may be from between the two copies. Their content
+// can't show that, because a key that is made anew counts its versions and children from 0. So
+// the reads count only if the wire has seen nothing out of order.
 func (a *attempt) joinAndPeek() (own string, peek func() (*line, error), err error) {
 	var early func() (*line, error) // of the last create; on a new key the first one fails
+	disorders := a.link.pipeline.disorders.Load()
 	own, err = a.join(func(dir, stem string, d data) (string, error) {
 		read := sync.OnceValues(func() (*line, error) { return a.peek(a.c.Key) })
 		if early = read; a.crowd(dir) != nil { // a crowd needs no peek
@@ -33,8 +40,8 @@ func (a *attempt) joinAndPeek() (own string, peek func() (*line, error), err err
 	})
 	return own, func() (*line, error) {
 		l, err := early()
-		if n, ok := numberOf(own); err == nil && (!ok || uint64(created(&l.stat)) <= n) {
-			return a.peek(a.c.Key) // the create may have been carried out twice, with the reads in between
+		if a.link.pipeline.disorders.Load() != disorders {
+			return a.peek(a.c.Key)
 		}
 		return l, err
 	}, err
@@ -54,30 +61,65 @@ func (a *attempt) removeLateRepeats(l *line) {
 
 // A pipeline tells when a create has been written. The client itself tells only of the answer.
 type pipeline struct {
-	next sync.Map // a func() for each path
+	disorders atomic.Uint64 // creates that were written twice, and answers out of order
+
+	mu   sync.Mutex
+	next map[string]func() // by path; nil once the create was written. Guarded by mu
 }
 
 // afterCreate starts f in a goroutine when the create of path has been written, unless stop comes first.
 func (p *pipeline) afterCreate(path string, f func()) (stop func()) {
-	p.next.Store(path, f)
-	return func() { p.take(path) }
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.next == nil {
+		p.next = make(map[string]func())
+	}
+	p.next[path] = f
+	return func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		delete(p.next, path)
+	}
 }
 
-// written notes a request that follows the greeting. The greeting itself can look like a create.
-func (p *pipeline) written(request []byte) {
+// take notes a request that is about to be written, and returns what to start behind it, or nil.
+// The request must follow the greeting, because the greeting itself can look like a create.
+func (p *pipeline) take(request []byte) func() {
 	const opCreate, pathAt = 1, headSize + 4
 	if len(request) < pathAt || binary.BigEndian.Uint32(request[8:]) != opCreate {
-		return
+		return nil
 	}
-	path := request[pathAt:][:binary.BigEndian.Uint32(request[headSize:])]
-	if f := p.take(string(path)); f != nil {
-		go f()
+	path := string(request[pathAt:][:binary.BigEndian.Uint32(request[headSize:])])
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	f, ok := p.next[path]
+	if f != nil {
+		p.next[path] = nil
+	} else if ok {
+		p.disorders.Add(1)
 	}
+	return f
 }
 
-// take returns the function for path once, and otherwise nil.
-func (p *pipeline) take(path string) func() {
-	v, _ := p.next.LoadAndDelete(path)
-	f, _ := v.(func())
-	return f
+// An order checks that a connection answers its requests in order, each from a state that is no
+// older than the one before.
+type order struct {
+	xids []uint32 // of the requests without an answer
+	zxid int64    // the highest in an answer
+}
+
+func (o *order) sent(request []byte) { o.xids = append(o.xids, binary.BigEndian.Uint32(request[4:])) }
+
+// answered reports whether the answer that begins with head is in order.
+func (o *order) answered(head []byte) bool {
+	i := slices.Index(o.xids, binary.BigEndian.Uint32(head[4:]))
+	if i == 0 {
+		o.xids = o.xids[1:]
+	} else if i > 0 {
+		o.xids = slices.Delete(o.xids, i, i+1)
+	}
+	zxid := int64(binary.BigEndian.Uint64(head[8:]))
+	older := zxid > 0 && zxid < o.zxid // the answer to a login has no zxid
+	o.zxid = max(o.zxid, zxid)
+	return i == 0 && !older
 }

@@ -27,6 +27,13 @@ func (r *rig) afterEarlyReads(f func(create request, first reply) (reply, error)
 	})
 }
 
+// copyUnseen repeats a create as a proxy would, where the wire can't see it.
+func (r *rig) copyUnseen(create request) error {
+	defer r.link.pipeline.disorders.Store(r.link.pipeline.disorders.Load())
+	_, err := create.do()
+	return err
+}
+
 // reconnect breaks the connection, and returns when the session has a new one.
 func (r *rig) reconnect() {
 	old := r.link.greeted.Load()
@@ -64,6 +71,17 @@ var pipelineCases = map[string]func(t *testing.T, r, other *rig, key string){
 		})
 		r.refuse(r.claim(key, 1))
 	},
+	"a read from before the key was made anew grants nothing": func(t *testing.T, r, other *rig, key string) {
+		r.drop(key)
+		r.cycle(r.claim(key, 1))
+		r.afterEarlyReads(func(create request, first reply) (reply, error) {
+			r.must(other.conn.Delete(first.text, -1))
+			other.drop(key)
+			other.take(other.claim(key, 1))
+			return create.do()
+		})
+		r.refuse(r.claim(key, 1))
+	},
 	"the answer of a copy behind the reads leaves one node": func(t *testing.T, r, other *rig, key string) {
 		r.afterEarlyReads(func(create request, _ reply) (reply, error) { return create.do() })
 		r.take(r.claim(key, 1))
@@ -72,16 +90,14 @@ var pipelineCases = map[string]func(t *testing.T, r, other *rig, key string){
 	"a grant deletes a copy that came behind the reads, and no waiter": func(t *testing.T, r, other *rig, key string) {
 		r.afterEarlyReads(func(create request, first reply) (reply, error) {
 			other.joined(other.claim(key, 1))
-			_, err := create.do()
-			return first, err
+			return first, r.copyUnseen(create)
 		})
 		r.renews(r.take(r.claim(key, 1)))
 		r.hasNodes(key, 2)
 	},
 	"the release deletes that copy if the connection breaks after the grant": func(t *testing.T, r, other *rig, key string) {
 		r.afterEarlyReads(func(create request, first reply) (reply, error) {
-			_, err := create.do()
-			return first, err
+			return first, r.copyUnseen(create)
 		})
 		r.loseAnswer("children-key")
 		r.cycle(r.claim(key, 1))
@@ -134,7 +150,35 @@ func TestAGreetingIsNoCreate(t *testing.T) {
 	w := &wire{Conn: client, link: new(link), alarm: time.NewTimer(time.Hour)}
 	w.link.pipeline.afterCreate("/k", func() {})
 	w.Write(append(binary.BigEndian.AppendUint64(make([]byte, 8), 1<<32|2), "/k"...))
-	if w.link.pipeline.take("/k") == nil {
+	if w.link.pipeline.next["/k"] == nil {
 		t.Error("the greeting has started the reads of a create")
+	}
+}
+
+// A proxy that repeats a create answers it behind the reads, or from a later state.
+func TestAnswersOutOfOrderAreCounted(t *testing.T) {
+	packet := func(xid int32, zxid uint64) []byte {
+		p := binary.BigEndian.AppendUint32([]byte{0, 0, 0, 16}, uint32(xid))
+		return append(binary.BigEndian.AppendUint64(p, zxid), 0, 0, 0, 0)
+	}
+	for name, c := range map[string]struct {
+		answers [][]byte
+		want    uint64
+	}{
+		"in order, with an event": {[][]byte{packet(1, 7), packet(-1, 9), packet(2, 7), packet(3, 8)}, 0},
+		"without a zxid":          {[][]byte{packet(1, 7), packet(2, 0), packet(3, 7)}, 0},
+		"overtaken":               {[][]byte{packet(2, 7), packet(1, 9), packet(3, 9)}, 1},
+		"from a later state":      {[][]byte{packet(1, 9), packet(2, 7), packet(3, 9)}, 1},
+	} {
+		w := &wire{link: new(link), greeted: true}
+		for xid := range int32(3) {
+			w.order.sent(packet(xid+1, 0))
+		}
+		for _, p := range c.answers {
+			w.follow(p)
+		}
+		if got := w.link.pipeline.disorders.Load(); got != c.want || len(w.order.xids) > 0 {
+			t.Errorf("%s: got %d, want %d; unanswered: %v", name, got, c.want, w.order.xids)
+		}
 	}
 }

@@ -117,6 +117,7 @@ type wire struct {
 	mu     sync.Mutex
 	alarm  *time.Timer
 	first  time.Duration // the patience with the greeting, 0 once that was answered; guarded by mu
+	order  order         // of what follows the greeting; guarded by mu
 	owed   unanswered    // guarded by mu
 	unsure []time.Time   // when what has no answer yet was sent; guarded by mu
 }
@@ -133,13 +134,21 @@ func (w *wire) Write(p []byte) (int, error) {
 		w.alarm.Reset(silenceStep)
 	}
 	w.unsure = append(w.unsure, time.Now())
+	greeted := w.link.greeted.Load() == w
+	if greeted {
+		w.order.sent(p)
+	}
 	w.mu.Unlock()
-	if w.link.greeted.Load() == w {
+	var reads func()
+	if greeted {
 		w.rewatch.sent(p)
-		defer w.link.pipeline.written(p)
+		reads = w.link.pipeline.take(p)
 	}
 	if _, err := w.Conn.Write(p); err != nil {
 		w.Conn.Close()
+	}
+	if reads != nil {
+		go reads()
 	}
 	return len(p), nil
 }
@@ -174,13 +183,16 @@ func (w *wire) Close() error {
 // numbers more. None is shorter.
 const headSize = 12
 
+// answerHeadSize also has all of the zxid, which only the packets of a server have.
+const answerHeadSize = 16
+
 // follow reads along what came.
 func (w *wire) follow(p []byte) {
 	for len(p) > 0 {
-		if n := min(len(p), headSize-len(w.head)); n > 0 {
+		if n := min(len(p), answerHeadSize-len(w.head)); n > 0 {
 			w.head, p = append(w.head, p[:n]...), p[n:]
-			if len(w.head) == headSize {
-				w.rest = int(binary.BigEndian.Uint32(w.head)) + 4 - headSize
+			if len(w.head) == answerHeadSize {
+				w.rest = int(binary.BigEndian.Uint32(w.head)) + 4 - answerHeadSize
 				w.came()
 			}
 			continue
@@ -201,6 +213,9 @@ func (w *wire) came() {
 		return
 	}
 	w.mu.Lock()
+	if w.greeted && !w.order.answered(w.head) {
+		w.link.pipeline.disorders.Add(1)
+	}
 	if len(w.unsure) == 0 {
 		w.mu.Unlock()
 		return

@@ -13,8 +13,8 @@ func zooKeeperMutants() []mutant {
 	return []mutant{
 		sweep("a sweep deletes any version of a record", "sweep.go", "Version: st.Version", "Version: -1"),
 
-		in("TestNoReadOvertakesASlowCreate")("the reads overtake the create", "pipeline.go", "p.next.Store(path, f)", "f()"),
-		pipeline("a read between two copies of a create counts", "pipeline.go", "uint64(created(&l.stat)) <= n", "n > lastNumber"),
+		in("TestNoReadOvertakesASlowCreate")("the reads overtake the create", "pipeline.go", "p.next[path] = f", "go f()"),
+		pipeline("a read between two copies of a create counts", "pipeline.go", "disorders.Load() != disorders", "disorders.Load() < disorders"),
 		pipeline("a grant leaves a second copy of its create", "fastpath.go", "l.stat.NumChildren > 1", "false"),
 		pipeline("a release leaves a second copy of its create", "pipeline.go", "a.countNodes(a.c.ID, 1)", ""),
 		in("TestAGreetingIsNoCreate")("a greeting is taken for a create", "wire.go", "if w.link.greeted.Load() == w {", "if true {"),
