@@ -180,7 +180,7 @@ func (b *Backend) seat(nodes []Node) error {
 
 // promise works out what the nodes can keep together.
 func (b *Backend) promise() error {
-	t := driver.Traits{Name: "quorum", Fencing: true, Durable: true, MaxTTL: b.opts.MaxTTL, ConcurrentAttempts: 64}
+	t := driver.Traits{Name: "quorum", Fencing: true, Durable: true, MaxTTL: b.opts.MaxTTL, ConcurrentAttempts: 128}
 	if t.MaxTTL == 0 {
 		t.MaxTTL = defaultMaxTTL
 	}

@@ -97,7 +97,7 @@ func Records(db *sql.DB, d Dialect) (record.Store, driver.Traits) {
 		MinTTL:    10 * time.Millisecond,
 		MaxTTL:    365 * 24 * time.Hour,
 
-		ConcurrentAttempts: 64,
+		ConcurrentAttempts: 32,
 		BatchesByKey:       true,
 	}
 }
