@@ -135,7 +135,7 @@ mutants: ## make mistakes in the source, one at a time, and see that a test find
 .PHONY: bench-peers
 bench-peers: ## measure other lock libraries beside pawl; prints the tables of docs/reference/performance.md
 	@mkdir -p .bin && rm -f .bin/peers.md
-	@GOWORK=off go test -C test/bench -count=1 -timeout=1h -run '^Test' -skip '^TestGrowth$$' . -rounds=$(ROUNDS) -period=1s -batch=500 -held=100000 -report='$(CURDIR)/.bin/peers.md' >&2
+	@GOWORK=off go test -C test/bench -count=1 -timeout=1h -run '^Test' -skip '^Test(Growth|Burst|Ceiling)$$' . -rounds=$(ROUNDS) -period=1s -batch=500 -held=100000 -report='$(CURDIR)/.bin/peers.md' >&2
 	@cat .bin/peers.md
 
 .PHONY: bench-growth
