@@ -23,7 +23,7 @@ func TestTheFlagLimitsTheAttemptsOfAServer(t *testing.T) {
 		for i := range 8 {
 			tries.Go(func() {
 				status, answer := call(t, url+"/v1/acquire", fmt.Sprintf(`{"key":"k%d","ttl_ms":1000}`, i), nil)
-				if status == http.StatusServiceUnavailable && strings.Contains(answer, "more acquires are under way") {
+				if status == http.StatusServiceUnavailable && strings.Contains(answer, "more acquires than the store") {
 					refused.Store(true)
 				}
 			})
