@@ -154,6 +154,21 @@ func (b *backend) grant(path string, d data, st *zk.Stat) driver.Grant {
 	return driver.Grant{Token: d.Token, Block: 1 + d.More, TTL: d.TTL, Holder: d.ID, Ref: path, Now: time.UnixMilli(st.Mtime), Notice: d.Notice, Units: d.units()}
 }
 
+// inSession returns the grant of write, bounded by its session. If a session has expired meanwhile,
+// it returns errAgain. The node may have ended with that session, and the signs of life would be
+// those of the next one.
+func (b *backend) inSession(sent time.Time, write func() (driver.Grant, error)) (driver.Grant, error) {
+	expiries := b.link.expiries.Load()
+	g, err := write()
+	if err != nil {
+		return g, err
+	}
+	if g = b.bounded(g, sent); b.link.expiries.Load() != expiries {
+		return driver.Grant{}, errAgain
+	}
+	return g, nil
+}
+
 // bounded returns g with the rest of its TTL. The request was sent at sent. The session
 // may end the claim earlier than the TTL: it counts from the last sign of life that the
 // leader certainly has.

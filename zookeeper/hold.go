@@ -24,13 +24,17 @@ func (b *backend) restart(ctx context.Context, c driver.Claim) (driver.Grant, er
 	if err := b.ready(ctx); err != nil {
 		return driver.Grant{}, err
 	}
-	if g, done, err := b.renewKnown(c); done {
-		return units.Tell(b.bounded(g, sent), g.Units, c), b.explain(err)
-	}
-	for range maxTries {
-		g, err := b.renew(c)
+	for try := range maxTries {
+		g, err := b.inSession(sent, func() (driver.Grant, error) {
+			if try == 0 {
+				if g, done, err := b.renewKnown(c); done {
+					return g, err
+				}
+			}
+			return b.renew(c)
+		})
 		if !raced(err) {
-			return units.Tell(b.bounded(g, sent), g.Units, c), b.explain(err)
+			return units.Tell(g, g.Units, c), b.explain(err)
 		}
 	}
 	return driver.Grant{}, fmt.Errorf("%d attempts to renew %.40q met other writers", maxTries, c.Key)

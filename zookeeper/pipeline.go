@@ -41,6 +41,10 @@ func (a *attempt) joinAndPeek() (own string, peek func() (*line, error), err err
 	return own, func() (*line, error) {
 		l, err := early()
 		if a.link.pipeline.disorders.Load() != disorders {
+			// The client reconnects with the zxid of its last answer, which may be older than the node.
+			if err := a.catchUp(); err != nil {
+				return nil, err
+			}
 			return a.peek(a.c.Key)
 		}
 		return l, err

@@ -28,6 +28,7 @@ type link struct {
 	failure  atomic.Pointer[error] // the last one of a dial
 	silences atomic.Int32          // connections given up for that since a greeting was answered
 	greeted  atomic.Pointer[wire]  // the last one that a server gave a session
+	expiries atomic.Uint64         // greetings whose answer was that the session has expired
 	signs    signs
 	last     net.Conn // the one that was dialled last, by one goroutine
 
@@ -233,5 +234,7 @@ func (w *wire) came() {
 		w.link.timeout.Store(ms)
 		w.link.signs.connected(sent)
 		w.link.greeted.Store(w)
+	} else {
+		w.link.expiries.Add(1)
 	}
 }

@@ -17,6 +17,7 @@ func zooKeeperMutants() []mutant {
 		pipeline("a read between two copies of a create counts", "pipeline.go", "disorders.Load() != disorders", "disorders.Load() < disorders"),
 		pipeline("a grant leaves a second copy of its create", "fastpath.go", "l.stat.NumChildren > 1", "false"),
 		pipeline("a release leaves a second copy of its create", "pipeline.go", "a.countNodes(a.c.ID, 1)", ""),
+		in("TestNoGrantOutlivesItsSession")("the next session bounds a grant", "grant.go", "expiries.Load() != expiries", "expiries.Load() < expiries"),
 		in("TestAGreetingIsNoCreate")("a greeting is taken for a create", "wire.go", "greeted := w.link.greeted.Load() == w", "greeted := true"),
 
 		guard("a claim is granted without room", "acquire.go", "case l.room(i, c):", "case true:"),
