@@ -490,6 +490,7 @@ func TestWhatCanNotBeStoppedKeepsTheLock(t *testing.T) {
 	cmd := pawlAs(nobody, dir, "run", "--max-runtime", "0.1", "-k", "0.1", "k", "--", dir+"/sudo", "--reuid", "0", "sleep", "7.25")
 	stderr := new(testserver.Output)
 	cmd.Stderr = stderr
+	cmd.WaitDelay = time.Second // a command that outlives pawl holds its standard error
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -506,14 +507,14 @@ func TestWhatCanNotBeStoppedKeepsTheLock(t *testing.T) {
 			return strings.Contains(stderr.String(), "could not be stopped")
 		}
 	})
-	if !strings.Contains(stderr.String(), "could not be stopped") {
-		t.Skipf("setuid has no effect here: %s", stderr)
-	}
 	held := isHeld(t, url, "k")
 	for pid, name := range processesOfSession(t, cmd.Process.Pid) {
 		if !held && name == "sleep" && alive(strconv.Itoa(pid)) {
 			t.Error("the lock was released, and the command runs")
 		}
+	}
+	if !strings.Contains(stderr.String(), "could not be stopped") {
+		t.Skipf("setuid has no effect here: %s", stderr)
 	}
 	<-ended
 	if got := cmd.ProcessState.ExitCode(); got != exitMaxRuntime {
