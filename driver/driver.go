@@ -64,7 +64,7 @@ import (
 //     returns an error. Forced releases, nested runs, releases over HTTP and a quorum decide by
 //     that state. They mark their context as "current", and only without that mark may a backend
 //     show an older state.
-//   - A backend that deletes what it knows of a released key waits for at least five minutes.
+//   - A backend that deletes the record of an idle key after a time waits for at least five minutes.
 //     A client of package serve may repeat its Acquire so late, and should get [ErrLost]. Only
 //     after a Release whose context is marked as "single use" are seconds enough for such an ID.
 //

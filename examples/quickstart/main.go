@@ -26,6 +26,7 @@ import (
 const dirEnv = "QUICKSTART_DIR"
 
 func main() {
+	// A closed terminal or pipe ends ctx too, so run still removes its directory.
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
 	defer stop()
 	var err error
@@ -35,7 +36,7 @@ func main() {
 		err = run(ctx)
 	}
 	if err != nil {
-		fmt.Fprintln(os.Stderr, "quickstart:", cmp.Or(context.Cause(ctx), err))
+		fmt.Fprintln(os.Stderr, "quickstart:", cmp.Or(context.Cause(ctx), err)) // name the signal, if there was one
 		os.Exit(1)
 	}
 }
