@@ -58,8 +58,6 @@ The locks are in the store, so you lose none if the server stops. You can run se
 		Args: usageArgs(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
-			case f.attempts < 0:
-				return usage("--concurrent-attempts is %d: give a positive number, or 0 for the default of the store", f.attempts)
 			case f.private && (f.hasUsers() || f.rights+f.cert+f.key != "" || f.hosts != nil || f.operators != nil || cmd.Flags().Changed("listen")):
 				return usage("--private serves only its caller, on a socket of its own: leave out the other flags of pawl serve")
 			case f.private:
@@ -90,7 +88,7 @@ The locks are in the store, so you lose none if the server stops. You can run se
 	flags.StringSliceVar(&f.operators, "operators", nil, "`names` of the users who may acquire and break locks; the others only look (default all)")
 	flags.StringVar(&f.cert, "tls-cert", "", "PEM `file` with the certificate of this server and its chain, for HTTPS")
 	flags.StringVar(&f.key, "tls-key", "", "PEM `file` with the key of --tls-cert")
-	flags.IntVar(&f.attempts, "concurrent-attempts", 0, "`number` of acquires that are under way in the store at once; the others wait (default depends on the store)")
+	flags.Var((*attemptsFlag)(&f.attempts), "concurrent-attempts", "`number` of acquires that are under way in the store at once; the others wait (default depends on the store)")
 	flags.BoolVar(&f.private, "private", false, "serve only this user, as the packages for Python and Node do: print the path of a Unix socket as JSON, and end when standard input is closed")
 	return cmd
 }

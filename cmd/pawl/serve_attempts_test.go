@@ -36,7 +36,7 @@ func TestTheFlagLimitsTheAttemptsOfAServer(t *testing.T) {
 func TestANegativeLimitOfAttemptsIsRefused(t *testing.T) {
 	t.Parallel()
 	r := startPawl(t, fileURL(t), "serve", "--concurrent-attempts", "-1")
-	if got := r.wait().ExitStatus(); got != exitUsage || !strings.Contains(r.stderr.String(), "give a positive number") {
+	if got := r.wait().ExitStatus(); got != exitUsage || !strings.Contains(r.stderr.String(), "give a positive whole number") {
 		t.Errorf("got exit code %d and %q, want %d and what to type", got, r.stderr.String(), exitUsage)
 	}
 }
