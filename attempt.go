@@ -1,12 +1,19 @@
 package pawl
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"time"
 
 	"github.com/pawlock/pawl/internal/attempts"
 )
+
+// A multiStep says which lock of a [Multi] a waiter acquires.
+type multiStep struct {
+	call         context.Context // without the leases of the Multi itself
+	index, locks int
+}
 
 // awaitAttempt waits until w may make an attempt that lasts timeout. After an error w has given up.
 func (w *waiter) awaitAttempt(timeout time.Duration) (*attempts.Turn, error) {
@@ -15,12 +22,20 @@ func (w *waiter) awaitAttempt(timeout time.Duration) (*attempts.Turn, error) {
 		return nil, nil
 	}
 	r := attempts.Request{Key: w.claim.Key, Kind: attempts.First, Timeout: timeout, TTL: c.opts.TTL, Age: c.now().At - w.began}
+	call := w.ctx
+	if m := w.multi; m != nil && w.attempts == 0 {
+		// The later keys go before the first keys of other calls. Otherwise thousands would hold
+		// a part of their locks, and time out together.
+		if call, r.Front = m.call, m.index > 0; !r.Front {
+			r.Following = m.locks - 1
+		}
+	}
 	switch {
 	case !w.waits:
 		r.Kind, r.MaxWait = attempts.Try, timeout
 	case w.placed:
 		r.Kind = attempts.Placed
-	case w.attempts > 0, w.ctx.Value(leaseKey{}) != nil:
+	case w.attempts > 0, call.Value(leaseKey{}) != nil:
 		r.Kind = attempts.Begun
 	}
 	turn, err := c.limit.Wait(w.ctx, r)
@@ -30,6 +45,8 @@ func (w *waiter) awaitAttempt(timeout time.Duration) (*attempts.Turn, error) {
 	switch why := w.stopped(); {
 	case why != nil && (w.attempts > 0 || w.queue.taken()):
 		return nil, w.giveUp(why)
+	case errors.Is(why, ErrClosed):
+		return nil, why
 	case why != nil:
 		return nil, fmt.Errorf("%w: %w", why, err)
 	case !errors.Is(err, attempts.ErrNoTurn):

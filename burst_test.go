@@ -348,3 +348,41 @@ func TestABurstIsNoOutage(t *testing.T) {
 		}
 	})
 }
+
+// If the later keys queued behind all first keys, thousands would hold a part, and none the whole.
+func TestABurstOfMultisFinishesWhatItBegins(t *testing.T) {
+	type call = func(*pawl.Multi, context.Context) (pawl.MultiLease, error)
+	for name, acquire := range map[string]call{"try": (*pawl.Multi).TryAcquire, "wait": (*pawl.Multi).Acquire} {
+		for _, underLeader := range []bool{false, true} {
+			synctest.Test(t, func(t *testing.T) {
+				b, c := limitedClient(t, 50*time.Millisecond, pawl.Options{})
+				ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second)
+				defer cancel()
+				if underLeader {
+					leader, err := c.Mutex("leader").Acquire(ctx)
+					if err != nil {
+						t.Fatal(err)
+					}
+					ctx = leader.Context(ctx)
+				}
+				const callers, keys = 1000, 5
+				served := callers - len(inBurst(callers, func(key string) error {
+					var locks []*pawl.Lock
+					for i := range keys {
+						locks = append(locks, c.Mutex(fmt.Sprint(key, "/", i)))
+					}
+					held, err := acquire(c.Multi(locks...), ctx)
+					if err != nil {
+						return err
+					}
+					return held.Release(t.Context())
+				})())
+				// The store has time for 640 attempts.
+				if served < 100 || b.Peak() > 8 {
+					t.Errorf("%s, under a leader %v: %d served by %d attempts, %d at once", name, underLeader, served, b.Sent(), b.Peak())
+				}
+				time.Sleep(time.Minute)
+			})
+		}
+	}
+}

@@ -43,7 +43,7 @@ func (e *Election) Campaign(ctx context.Context) (*Lease, error) { return e.lock
 // includes a right that the store has denied for a whole TTL.
 func (e *Election) Run(ctx context.Context, f func(ctx context.Context, lease *Lease) error) error {
 	for {
-		lease, err := e.lock.acquire(ctx, true) // whatever Options.Wait is
+		lease, err := e.lock.acquire(ctx, true, nil) // whatever Options.Wait is
 		switch {
 		case err == nil:
 		case ctx.Err() != nil, retry.Hopeless(err), errors.Is(err, ErrDeadlock):

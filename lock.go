@@ -46,7 +46,7 @@ func (l *Lock) exclusive() bool { return l.weight == l.capacity }
 func (l *Lock) Acquire(ctx context.Context) (*Lease, error) {
 	ctx, cancel := l.client.patience(ctx)
 	defer cancel()
-	return l.acquire(ctx, true)
+	return l.acquire(ctx, true, nil)
 }
 
 // patience returns ctx with an end after [Options].Wait, if there is one.
@@ -63,7 +63,7 @@ func (c *Client) patience(ctx context.Context) (context.Context, context.CancelF
 // In a burst it first waits for its turn ([Options].ConcurrentAttempts), for 5 seconds or a
 // third of the TTL at most. Then it fails with [driver.ErrRefused], and not with [ErrHeld].
 func (l *Lock) TryAcquire(ctx context.Context) (*Lease, error) {
-	return l.acquire(ctx, false)
+	return l.acquire(ctx, false, nil)
 }
 
 // Do acquires l, calls f and releases l. If l can't be acquired, f is not called. The
@@ -81,7 +81,7 @@ func (l *Lock) Do(ctx context.Context, f func(ctx context.Context, lease *Lease)
 	return lease.do(ctx, f)
 }
 
-func (l *Lock) acquire(ctx context.Context, wait bool) (*Lease, error) {
+func (l *Lock) acquire(ctx context.Context, wait bool, multi *multiStep) (*Lease, error) {
 	c := l.client
 	if c.bad != nil {
 		return nil, c.fail("acquire", l.key, c.bad)
@@ -92,7 +92,7 @@ func (l *Lock) acquire(ctx context.Context, wait bool) (*Lease, error) {
 		}
 	}
 	inside, stuck := l.within(ctx)
-	w := &waiter{ctx: ctx, lock: l, claim: l.claim(wait), waits: wait, inside: inside}
+	w := &waiter{ctx: ctx, lock: l, claim: l.claim(wait), waits: wait, inside: inside, multi: multi}
 	return w.obtain("acquire", func() (*Lease, error) {
 		switch {
 		case c.closed.Err() != nil:

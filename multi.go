@@ -94,8 +94,8 @@ func (m *Multi) acquire(ctx context.Context, queue bool) (MultiLease, error) {
 		}
 	}
 	held := make(MultiLease, 0, len(m.locks))
-	for _, l := range m.locks {
-		lease, err := l.acquire(wait, queue)
+	for i, l := range m.locks {
+		lease, err := l.acquire(wait, queue, &multiStep{call: ctx, index: i, locks: len(m.locks)})
 		if lost := held.Check(0); lost != nil && (err == nil || ctx.Err() == nil) {
 			err = fmt.Errorf("%w: %w", errMemberLost, lost)
 		}

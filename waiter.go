@@ -20,6 +20,7 @@ type waiter struct {
 	claim    driver.Claim
 	waits    bool          // until there is room, in the store's queue or without a place there
 	inside   bool          // its caller runs under a lease of the same key
+	multi    *multiStep    // nil unless its caller is a Multi
 	began    time.Duration // when it was called
 	attempts int
 	answer   answer        // the last one of the store

@@ -43,6 +43,9 @@ type Request struct {
 	MaxWait time.Duration // for the turn; 0 is no limit
 	TTL     time.Duration // if not 0, the wait ends when all attempts have failed for this long
 	Age     time.Duration // of the call; an outage does not count from before it
+
+	Following int  // attempts for other keys that the caller needs before the same deadline
+	Front     bool // it is one of those, and goes before the others of its kind
 }
 
 // A Limit gives out turns. A nil Limit lets every attempt begin at once.
@@ -70,6 +73,8 @@ type Turn struct {
 	limit    *Limit
 	kind     Kind
 	timeout  time.Duration
+	front    bool
+	needed   int       // attempts that must end before the deadline
 	deadline time.Time // of the caller; zero if it has none
 	arrived  time.Time
 	began    time.Time
@@ -87,7 +92,7 @@ func (l *Limit) Wait(ctx context.Context, r Request) (*Turn, error) {
 		return nil, nil
 	}
 	arrived := time.Now()
-	t := &Turn{limit: l, kind: r.Kind, timeout: r.Timeout, arrived: arrived, began: arrived}
+	t := &Turn{limit: l, kind: r.Kind, timeout: r.Timeout, front: r.Front, needed: 1 + r.Following, arrived: arrived, began: arrived}
 	if r.Kind == Placed {
 		return t, nil
 	}
@@ -127,7 +132,7 @@ func (l *Limit) await(ctx context.Context, t *Turn, r Request) error {
 		case <-check:
 			continue
 		case <-t.ready:
-			if ctx.Err() == nil && !l.isClosed() {
+			if workers.Why(ctx) == nil && !l.isClosed() {
 				return nil
 			}
 		case <-over:
@@ -199,7 +204,7 @@ func (t *Turn) end(err error) {
 		l.failure = err
 	}
 	if t.key != nil {
-		l.queue.measure(time.Since(t.began))
+		l.queue.measure(time.Since(t.began), l.failure == nil)
 		l.queue.remove(t)
 	}
 }

@@ -46,7 +46,7 @@ func (q *queue) count(k *key, n int) {
 	k.running += n
 }
 
-// add begins t, or lets it wait for t.ready.
+// add begins t, or lets it wait for t.ready, at the front of its kind or at the back.
 func (q *queue) add(t *Turn, name string) {
 	k := q.keys[name]
 	if k == nil {
@@ -61,6 +61,12 @@ func (q *queue) add(t *Turn, name string) {
 	}
 	t.ready, t.element = make(chan struct{}), k.waiting[t.kind].PushBack(t)
 	q.update(k)
+	if t.front {
+		k.waiting[t.kind].MoveToFront(t.element)
+		if due := k.due[t.kind]; due != nil {
+			q.kinds[t.kind].due.MoveToFront(due)
+		}
+	}
 }
 
 // remove ends t, whether it has begun or waits, and gives out the free turns.
@@ -125,7 +131,7 @@ func (q *queue) next() *Turn {
 	for range q.kinds {
 		q.kind = (q.kind + 1) % Placed
 		kind := &q.kinds[q.kind]
-		if t := q.eligible(kind.late.Front()); t != nil && q.hasTime(t) && !q.mayLeave(t) {
+		if t := q.eligible(kind.late.Front()); t != nil && q.hasTime(t) && !q.mayLeave(t) && !q.frontWaits() {
 			return t
 		}
 		for kind.due.Len() > 0 {
@@ -152,6 +158,12 @@ func (q *queue) next() *Turn {
 	return nil
 }
 
+// frontWaits reports whether the next turn of the current kind has asked for the front.
+func (q *queue) frontWaits() bool {
+	e := q.kinds[q.kind].due.Front()
+	return e != nil && e.Value.(*key).waiting[q.kind].Front().Value.(*Turn).front
+}
+
 // eligible returns the turn in e, if there is one and its key may have another.
 func (q *queue) eligible(e *list.Element) *Turn {
 	if e == nil || q.full(e.Value.(*Turn).key) {
@@ -163,7 +175,7 @@ func (q *queue) eligible(e *list.Element) *Turn {
 // hasTime reports whether t can expect its answer. That takes twice the mean time, because half
 // of all attempts take longer than the mean.
 func (q *queue) hasTime(t *Turn) bool {
-	return t.deadline.IsZero() || time.Until(t.deadline) >= min(2*q.took, t.timeout)
+	return t.deadline.IsZero() || time.Until(t.deadline) >= time.Duration(t.needed)*min(2*q.took, t.timeout)
 }
 
 // mayLeave reports whether callers like that of t are leaving the queue just now, after about as
@@ -174,8 +186,12 @@ func (q *queue) mayLeave(t *Turn) bool {
 		waited+2*q.took > kind.leftAfter*3/4 && waited < kind.leftAfter*5/4
 }
 
-// measure notes how long an attempt took.
-func (q *queue) measure(d time.Duration) {
+// measure notes how long an attempt took. One without an answer would have taken longer, so it
+// never lowers the mean.
+func (q *queue) measure(d time.Duration, answered bool) {
+	if !answered {
+		d = max(d, q.took)
+	}
 	if q.took == 0 {
 		q.took = d
 	}
