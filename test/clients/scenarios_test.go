@@ -199,12 +199,15 @@ func hundredsOfLocks(s scene) {
 // There are more waiters than a pool of asyncio has threads.
 func manyWantOneKey(s scene) {
 	w := s.worker(s.target)
-	holder := w.hold(s.key)
+	holder := w.ask(s.key, "ttl", long)
+	token := holder.token()
 	var waiters []*block
 	for range 40 {
 		waiters = append(waiters, w.ask(s.key, "ttl", long))
 	}
-	token := s.await(1, len(waiters)).Holders[0].Token
+	w.ask(s.key, "wait", 0).want("LockHeldError") // A try does not wait behind them.
+	w.ask(s.key, "wait", 300, "ttl", long).want("LockHeldError")
+	polltest.Until(s.T, "a waiter in the store", func() bool { return len(s.state(s.key).Waiters) > 0 })
 	holder.leave()
 	takeTurns(s, token, waiters...)
 }
