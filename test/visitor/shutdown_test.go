@@ -1,7 +1,6 @@
 package visitor_test
 
 import (
-	"regexp"
 	"strings"
 	"testing"
 )
@@ -22,7 +21,7 @@ func variants() []variant {
 			connect, `rdb := must(rueidis.NewClient(rueidis.ClientOption{InitAddress: []string{"localhost:6379"}}))`,
 		}},
 		{"pgnotify", "postgresql", []string{
-			`"database/sql"`, `"github.com/jackc/pgx/v5/pgxpool"; "github.com/pawlock/pawl/sqlstore/pgnotify"`,
+			`"database/sql"`, `"database/sql"; "github.com/jackc/pgx/v5/pgxpool"; "github.com/pawlock/pawl/sqlstore/pgnotify"`,
 			`_ "github`, `"github`,
 			`db, err := sql.Open("pgx",`, `pool, err := pgxpool.New(ctx,`,
 			`defer db.Close()`, `defer pool.Close(); db := stdlib.OpenDBFromPool(pool); defer db.Close()`,
@@ -43,7 +42,7 @@ func (v variant) of(t *testing.T, program string) string {
 
 // asStandby lets program wait for a lock just before it closes its client.
 func asStandby(program string) string {
-	return regexp.MustCompile(`defer (client|locks)\.Close\(\)`).ReplaceAllString(program, "$0; defer standBy($1)")
+	return strings.ReplaceAll(program, "defer client.Close()", "defer client.Close(); defer standBy(client)")
 }
 
 // shutdownCheck is linked with the programs. With $SHUTDOWN it fails unless the shutdown of

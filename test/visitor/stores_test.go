@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -132,21 +133,38 @@ func buildPages(t *testing.T, pages []string) string {
 	return filepath.Join(dir, "pages")
 }
 
+// programOf returns the only Go code of a page as a program. The page of a store has only the
+// imports and the lines that make its backend.
 func programOf(t *testing.T, page string) block {
-	var programs []block
-	for _, b := range blocks(read(t, "", page)) {
-		if b.lang == "go" {
-			programs = append(programs, b)
+	code := slices.DeleteFunc(blocks(read(t, "", page)), func(b block) bool { return b.lang != "go" })
+	if len(code) != 1 {
+		t.Fatalf("%s: got %d blocks of Go, want one", page, len(code))
+	}
+	b := code[0]
+	parts := []string{b.text}
+	if !strings.HasPrefix(b.text, "package main\n") {
+		imports, lines, _ := strings.Cut(b.text, "\n\n")
+		parts, b.text = []string{imports, lines}, fmt.Sprintf(aroundBackend, imports, lines)
+	}
+	for _, part := range parts {
+		if tidy, err := format.Source([]byte(part)); err != nil || string(tidy) != part {
+			t.Errorf("%s: gofmt changes the code: %v", page, err)
 		}
 	}
-	if len(programs) != 1 || !strings.HasPrefix(programs[0].text, "package main\n") {
-		t.Fatalf("%s: got %d blocks of Go, want one with a whole program", page, len(programs))
-	}
-	if tidy, err := format.Source([]byte(programs[0].text)); err != nil || string(tidy) != programs[0].text {
-		t.Errorf("%s: gofmt changes the program: %v", page, err)
-	}
-	return programs[0]
+	return b
 }
+
+// aroundBackend adds no line before those of the page, so that errors name the right ones.
+const aroundBackend = `package main; import ("context"; "database/sql"; "os"; "time"; "github.com/pawlock/pawl"); %s
+func main() { must(0, func(ctx context.Context) error {
+%s
+	client := must(pawl.New(backend, nil))
+	defer client.Close()
+	return client.Mutex("report").Do(ctx, func(context.Context, *pawl.Lease) error { return nil })
+}(context.Background())) }
+
+var _, _, _ = sql.Open, os.Getenv, time.Second // only some pages use these packages
+`
 
 const allPages = `package main
 
