@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -18,6 +19,8 @@ import (
 type hint struct{ guess line }
 
 func (h *hint) hasRoom(c driver.Claim) bool { return h.guess.room(c) == nil }
+
+func (h *hint) nextDate() <-chan time.Time { return h.guess.nextDate() }
 
 // place returns the key of the waiter, and the revision at which it has joined.
 func (h *hint) place() (key string, create int64) {

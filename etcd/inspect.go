@@ -24,7 +24,7 @@ func (b *backend) Inspect(ctx context.Context, key string, limit int) (driver.St
 	if err != nil {
 		return driver.State{}, err
 	}
-	l := &line{lock: key}
+	l := &line{lock: key, raftTerm: resp.Header.RaftTerm}
 	l.setEntries(b.names, resp.Responses[0].GetResponseRange().Kvs)
 	l.setFloor(resp.Responses[1].GetResponseRange().Kvs)
 	now := time.Now()
@@ -44,7 +44,7 @@ func (b *backend) Inspect(ctx context.Context, key string, limit int) (driver.St
 // holder tells of an entry what others may know. Asking the servers how long it
 // lasts takes an exchange of its own.
 func (b *backend) holder(ctx context.Context, l *line, e *entry, now time.Time) driver.Holder {
-	return driver.Holder{Claim: e.claim(l.lock), Held: e.Held, Done: e.Kept, Foreign: e.foreign, Left: b.left(ctx, e), Age: e.age(now)}
+	return driver.Holder{Claim: e.claim(l.lock), Held: e.Held, Done: e.Kept, Foreign: e.foreign, Left: l.capLeft(e, b.left(ctx, e)), Age: e.age(now)}
 }
 
 // page is how many keys List reads at a time.
@@ -65,7 +65,7 @@ func (b *backend) List(ctx context.Context, prefix string) iter.Seq2[driver.Hold
 			if len(kvs) == 0 {
 				return true
 			}
-			ok := b.tell(ctx, l.lock, kvs, yield)
+			ok := b.tell(ctx, l, kvs, yield)
 			kvs = nil
 			return ok
 		}
@@ -85,7 +85,7 @@ func (b *backend) List(ctx context.Context, prefix string) iter.Seq2[driver.Hold
 				if lock != l.lock && !tell() {
 					return
 				}
-				l.lock = lock
+				l.lock, l.raftTerm = lock, resp.Header.RaftTerm
 				kvs = append(kvs, kv)
 			}
 			if !resp.More {
@@ -98,9 +98,8 @@ func (b *backend) List(ctx context.Context, prefix string) iter.Seq2[driver.Hold
 }
 
 // tell yields the holders of one lock.
-func (b *backend) tell(ctx context.Context, lock string, kvs []*mvccpb.KeyValue, yield func(driver.Holder, error) bool) bool {
+func (b *backend) tell(ctx context.Context, l *line, kvs []*mvccpb.KeyValue, yield func(driver.Holder, error) bool) bool {
 	sortByArrival(kvs)
-	l := &line{lock: lock}
 	l.setEntries(b.names, kvs)
 	now := time.Now()
 	for i := range l.entries {

@@ -20,6 +20,7 @@ import (
 type line struct {
 	lock     string
 	revision int64
+	raftTerm uint64  // 0 if unknown
 	entries  []entry // in order of arrival
 	floor    uint64  // the least token that is free, 0 if the next revision is
 	floorMod int64   // revision of its key, 0 if there is none
@@ -47,7 +48,7 @@ func (b *backend) lineOps(lock, id string, part ...clientv3.OpOption) []clientv3
 }
 
 func (b *backend) lineOf(lock, id string, resp *clientv3.TxnResponse) *line {
-	l := &line{lock: lock, about: b.names.claim(lock, id), revision: resp.Header.Revision}
+	l := &line{lock: lock, about: b.names.claim(lock, id), revision: resp.Header.Revision, raftTerm: resp.Header.RaftTerm}
 	l.setEntries(b.names, resp.Responses[0].GetResponseRange().Kvs)
 	l.setFloor(resp.Responses[1].GetResponseRange().Kvs)
 	l.setNotice(resp.Responses[2].GetResponseRange().Kvs)

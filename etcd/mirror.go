@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -20,6 +21,8 @@ type mirror struct {
 	ctx   context.Context // ends with the mirror
 	stop  context.CancelFunc
 	lag   time.Duration // after which it is given up
+
+	raftTerm atomic.Uint64 // of the latest read: no event tells of an election
 
 	mu       sync.Mutex
 	revision int64                // guarded by mu
@@ -71,6 +74,7 @@ func (m *mirror) follow(b *backend) {
 	for _, kv := range resp.Responses[0].GetResponseRange().Kvs {
 		puts = append(puts, &clientv3.Event{Type: clientv3.EventTypePut, Kv: kv})
 	}
+	m.noteTerm(resp.Header.RaftTerm)
 	m.apply(puts, resp.Header.Revision)
 	watcher := b.watcher.Load()
 	for w := range (*watcher).Watch(clientv3.WithRequireLeader(m.ctx), b.names.line(m.lock), clientv3.WithPrefix(), clientv3.WithRev(resp.Header.Revision+1)) {
@@ -81,6 +85,13 @@ func (m *mirror) follow(b *backend) {
 		if n := len(w.Events); n > 0 {
 			m.apply(w.Events, w.Events[n-1].Kv.ModRevision)
 		}
+	}
+}
+
+// noteTerm tells the mirror the Raft term of a read, or 0.
+func (m *mirror) noteTerm(raftTerm uint64) {
+	if m != nil && raftTerm != 0 {
+		m.raftTerm.Store(raftTerm)
 	}
 }
 
@@ -146,7 +157,7 @@ func (m *mirror) look(id string) (*hint, <-chan struct{}) {
 	if own == nil || own.Held || own.ID != id {
 		return nil, nil
 	}
-	l := line{lock: m.lock, about: key, revision: m.revision}
+	l := line{lock: m.lock, about: key, revision: m.revision, raftTerm: m.raftTerm.Load()}
 	for i, place := 0, m.index(own); i <= place; i++ {
 		e := m.claims[i].entry
 		e.Held = e.Held || e.foreign && i == 0 // see setEntries
@@ -158,7 +169,7 @@ func (m *mirror) look(id string) (*hint, <-chan struct{}) {
 	return &hint{l}, own.stirred.listen()
 }
 
-// wait returns true when c has room, or ctx has ended. It returns false if the mirror can't tell.
+// wait returns true when c may have room, or ctx has ended. It returns false if the mirror can't tell.
 func (m *mirror) wait(ctx context.Context, c driver.Claim) bool {
 	for {
 		h, stirred := m.look(c.ID)
@@ -169,6 +180,8 @@ func (m *mirror) wait(ctx context.Context, c driver.Claim) bool {
 			return true
 		}
 		select {
+		case <-h.nextDate():
+			return true
 		case <-stirred:
 		case <-m.ctx.Done():
 		case <-ctx.Done():

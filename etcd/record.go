@@ -27,6 +27,10 @@ type record struct {
 	Kept     bool   `json:"kept,omitempty"`  // its holder has let go of it
 	Token    uint64 `json:"token,omitempty"` // of a holder; 0: the revision that last changed the key
 	At       int64  `json:"at"`              // since when it is held or waits, in µs since 1970, on the clock of its client
+
+	// Of a kept claim: see kept.go. Older clients write neither.
+	Until    int64  `json:"until,omitempty"` // its date: when it ends, in µs since 1970, on the clock of its client
+	RaftTerm uint64 `json:"term,omitempty"`  // of the read before its release
 }
 
 // An entry is a claim that stands in the queue.

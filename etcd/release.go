@@ -80,9 +80,7 @@ func (b *backend) release(ctx context.Context, c driver.Claim, id clientv3.Lease
 		case own.Kept:
 			return nil
 		case own.Held && c.Keep > 0:
-			rec := own.record
-			rec.Kept = true
-			_, _, err = b.move(ctx, own, rec, seconds(c.Keep))
+			_, _, err = b.move(ctx, own, l.kept(own, c.Keep), seconds(c.Keep))
 		default:
 			// The claim was there after its holder had stopped. So it was not lost, whoever ends it.
 			deleted = true

@@ -49,7 +49,7 @@ func (b *backend) Wait(ctx context.Context, c driver.Claim, _ *driver.HeldError)
 		if m.Ready(c, driver.Instant{Wall: time.Now()}) || own < 0 && c.Queue || l.notice != nil && l.notice.Force {
 			return nil
 		}
-		if err := b.watch(ctx, l, own); err != nil || c.Exclusive() {
+		if err := b.watch(ctx, l, own); err != nil || c.Exclusive() || l.overdue() != nil {
 			return err // mostly it is our turn now, and Acquire reads the line anyway
 		}
 	}
@@ -88,10 +88,13 @@ func (b *backend) watchWith(ctx context.Context, w clientv3.Watcher, l *line, ow
 	for i := range ahead {
 		concerns[ahead[i].key] = &ahead[i]
 	}
+	date := l.nextDate()
 	for {
 		var resp clientv3.WatchResponse
 		var ok bool
 		select {
+		case <-date:
+			return nil
 		case resp, ok = <-mine:
 			if ok && resp.Err() == nil && len(resp.Events) > 0 {
 				return nil

@@ -25,6 +25,13 @@ func etcdMutants() []mutant {
 		in("revoke", "a refused copy refuses the force",
 			"return len(kvs) > 0 &&", "return false &&", everyFault),
 
+		// A date ends only a kept claim, and only after an election.
+		in("kept", "a date ends a running job", "e.Kept && ", "", "TestADateEndsNoOtherClaim"),
+		in("kept", "a date ends the period of an older client", "e.RaftTerm != 0 && ", "", "TestADateEndsNoOtherClaim"),
+		in("kept", "a date counts without an election", "l.raftTerm > e.RaftTerm", "l.raftTerm >= e.RaftTerm", "TestADateCountsAfterARestart"),
+		in("kept", "a date need not pass", "counts && left <= 0", "counts && left != 0", "TestADateCountsAfterARestart"),
+		in("acquire", "a date deletes whatever is there", "[]clientv3.Cmp{unmodified(e)}", "nil", "TestALateDeletionByDateSparesANewHolder"),
+
 		// A refusal says that nothing was done.
 		in("leases", "a try whose key stays is refused", "if !a.put {", "if true {", changed),
 		in("refusal", "each refused put was made", "failed == nil && shows(kvs)", "len(kvs) >= 0", "TestACallThatABusyServerRefusesSaysSo"),
