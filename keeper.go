@@ -13,6 +13,10 @@ import (
 // A keeper looks after all claims of a client. It starts renewals when they are due, and
 // ends leases when their time is over. It has one heap and one timer. It never waits for
 // I/O, so a slow store can't delay the next claim.
+//
+// A lease goes on renewing even if its caller keeps no reference to it, because that is a correct
+// way to hold a lock for the life of a process. A finalizer would end the lease whenever the
+// garbage collector runs, and nobody would hear of the loss.
 type keeper struct {
 	shared  *shared
 	mu      sync.Mutex

@@ -16,6 +16,7 @@ import (
 // A deleted Lease stays while it has a finalizer, and takes writes. But it may go at any moment, with
 // its holders. So it grants nothing, and its holders still renew and release. The deletion changes
 // the resourceVersion, so a write that does not know of it fails.
+// To refuse a renewal would end a job for certain, while the finalizer may outlast the job.
 
 // A deletion is what a version has of such a Lease.
 type deletion struct {

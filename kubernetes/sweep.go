@@ -26,6 +26,9 @@ const (
 // this backend first creates a Lease, because only that adds to them, and then once an hour
 // after a write, or once a minute while it creates many.
 // A sweep that fails is not reported: the Role need not allow it.
+//
+// Kubernetes has no time to live for a Lease, so nothing else would remove one. The time is a
+// label, so the server selects the few unused Leases, and a short process can afford to ask.
 type sweeper struct {
 	api     *api
 	created atomic.Int64 // Leases, since the last sweep began

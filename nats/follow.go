@@ -14,6 +14,8 @@ import (
 //
 // They may overtake the write all the same. Then the waiter looks in vain, and the load shows the old
 // record. So the client repeats the call after the answer, and the check if it has not seen its write.
+//
+// The bucket could republish each write instead, but then every waiter would get every record.
 const (
 	distant    = 2 * time.Millisecond // a round trip from which that pays
 	followPart = 8                    // of a round trip is that moment

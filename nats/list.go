@@ -21,6 +21,8 @@ const (
 )
 
 // List implements record.Store. Subjects are hashes, so it reads all records whatever the prefix.
+//
+// An index of the keys would miss the locks of older clients, which don't write to it.
 func (s *store) List(ctx context.Context, _ string) iter.Seq2[record.Record, error] {
 	return func(yield func(record.Record, error) bool) {
 		v, left, err := s.subjects(ctx)

@@ -13,6 +13,8 @@ import (
 //
 // A step has flock(2) on the file, and appends stepMark while its command runs. A KILL of the
 // step's pawl frees the flock, but leaves the mark, and the processes of the command may go on.
+//
+// A step never releases, so no late release can end the next step.
 type handleFile struct{ *os.File }
 
 // stepMark has only empty lines, because every reader of handles drops those, and $(cat FILE) too.

@@ -38,13 +38,13 @@ func TestGuaranteesAreTheSubtestsOfTheSuite(t *testing.T) {
 	if got := find(text, `(?m)^## (.*)$`); !slices.Equal(got, want) {
 		t.Errorf("headings: got %v, want %v", got, want)
 	}
-	files := read(t, "../../docs/internals/testing.md")
+	files := read(t, "drivertest.go")
 	sections := strings.Split(text, "\n## ")[1:]
 	for _, s := range sections {
 		name, _, _ := strings.Cut(s, "\n")
-		shown := find(files, "(?m)^\\| `([a-z]+\\.go)` \\|.* "+name+"[ ,]")
+		shown := find(files, `(?m)^//   - ([a-z]+\.go):.* `+name+`\b`)
 		if len(shown) != 1 {
-			t.Errorf("%s: got %d rows in docs/internals/testing.md that name its file, want 1", name, len(shown))
+			t.Errorf("%s: got %d lines in the package comment that name its file, want 1", name, len(shown))
 			continue
 		}
 		if _, err := os.Stat(shown[0]); err != nil {

@@ -5,6 +5,45 @@
 // The suite judges a store by its answers and by the clock of the test. No check is
 // repeated. If the test or the store pauses for longer than a TTL, a check accepts what the
 // contract allows then. So give the suite a virtual clock too, if your store can have one.
+//
+// # On the real clock
+//
+// A real store's clock goes on while the test is paused. So a check reads the clock before each
+// request and after its answer. It draws only conclusions that are true even after a pause:
+//
+//   - A holder's claim lasts at least one TTL from the moment when the holder sent its request. If
+//     another client gets the key before that, the store is wrong, however slow the machine was.
+//   - An answer counts as too late only after a generous time, Harness.Prompt.
+//   - If a check needs a claim to expire, it acquires the claim with a long TTL, and then shortens
+//     the TTL with Renew. So the claim gets its token, however slow the store is.
+//   - If a check tests the TTL of the acquire itself, Acquire may fail once that TTL is over. In
+//     the same way, an error of Renew or Release is wrong only before the holder's own deadline.
+//   - A store may skip a waiter that does not answer in its turn. So it is wrong to overtake a
+//     waiter only while the key has no room for that waiter, and for 400 ms after that.
+//
+// A few checks need a claim with a short TTL to be alive. If a pause outlasts that TTL, they check
+// less, and pass. In virtual time they always check everything.
+//
+// On the real clock a check begins only while fewer than four others are awake, and fewer than 23
+// run. A check is awake unless it waits for time to pass, or for a waiter. So a slow machine gets
+// fewer checks at once. A check that wakes up never waits for the others, because its short claims
+// would end meanwhile.
+//
+// # The file of each guarantee
+//
+//   - exclusion.go: Exclusion, Ownership, Idempotence
+//   - expiry.go: Expiry, Renewal, Keep
+//   - shares.go: ReaderWriter, Counting
+//   - downgrade.go: Downgrade
+//   - fairness.go: Fairness
+//   - wakeup.go: Wakeup
+//   - withdrawal.go: Withdrawal, LateRequest
+//   - tokens.go: Fencing, Floors, Blocks
+//   - keys.go: AnyKey
+//   - inspect.go: Listing, Revocation
+//   - durability.go: Durability
+//   - validation.go: Validation, Traits
+//   - histories.go: History
 package drivertest
 
 import (

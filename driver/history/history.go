@@ -1,6 +1,12 @@
 // Package history judges what the clients of a store saw. It knows nothing about the
 // store, so it can judge any store, even through wires that fail. The suite in drivertest
 // uses it, and so does pawl verify.
+//
+// It checks these promises:
+//   - No two grants on a key share a token.
+//   - A grant that was asked for after another was answered has the greater token.
+//   - Clients never rely on more units than there are.
+//   - A guard accepts no falling token, and refuses one only if a greater one was granted.
 package history
 
 import (

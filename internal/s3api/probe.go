@@ -31,6 +31,10 @@ const (
 //
 // A probe writes an object that is no lock. It then sends two writes whose conditions are false, and
 // reads the object again. Only a clear answer to each request counts.
+//
+// Each process probes for itself. A result in the bucket could not be trusted, because the server
+// or its proxy can change. The write that must succeed finds a cache, a changed ETag, and servers
+// that want If-Match without quotes.
 type Probe struct {
 	bucket    *Bucket
 	passed    atomic.Bool

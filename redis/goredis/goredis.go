@@ -116,6 +116,10 @@ type node struct {
 // to an eighth less. The copy shares connections, hooks and limits with the client. To make
 // it takes a third of the memory of a lock and unlock, so requests share one for a second.
 // After that it may lack a hook that the user has added.
+//
+// go-redis calls the options of a client read-only, so a test checks that the copy works, and that
+// the user's options stay. A goroutine for each request would cost a quarter of the rate on
+// loopback.
 func (n *node) timely(ctx context.Context) goredis.UniversalClient {
 	end, ok := ctx.Deadline()
 	if !n.timeouts || !ok {

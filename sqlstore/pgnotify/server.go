@@ -12,6 +12,9 @@ import (
 
 // A server is a running PostgreSQL that takes writes. Its address does not identify it, because
 // it may have several names, and poolers in front of it.
+//
+// Its standbys share its system identifier, so it is known by the time of its start. The same
+// identifier with a later timeline shows a successor.
 type server struct {
 	started  string // in microseconds, so no two servers share it; the name of its address if it is not told
 	system   string // from initdb; a standby has that of its primary. Empty if it is not told

@@ -4,6 +4,16 @@
 //
 //	go run ./test/mutants              all of them
 //	go run ./test/mutants -run nonce   those with a name or a file that matches
+//
+// It first checks that the tests pass without a mistake, and tries one mutant for each processor at
+// once. A mutant counts as caught only if its test fails. If the test hangs instead, or the mutant
+// does not compile, make mutants goes on with the others and then fails.
+//
+// The suite of every fault must find the mutants of MUTANTS=^travel by itself, without a test that
+// was written for them.
+//
+// To add a list of mutants, put it into a file of its own, and add one line for it to mutants in
+// list.go.
 package main
 
 import (

@@ -4,6 +4,20 @@
 // and last, one by one, those that need the machine to themselves. With -short it leaves out both.
 //
 //	go run ./test/runner -watch='. ./memory' ./cmd/pawl . ./memory
+//
+// A test that needs a later round skips itself in the first round. If it does not run in a later
+// round either, the whole run fails. make test has only the first round. Plain go test has only one
+// round, and skips no test for its needs.
+//
+// The runner prints the time of each package, and how much processor time it took.
+//
+// Package testserver has the other limits of the budget. For each processor, it allows:
+//   - two parallel tests in a package whose TestMain calls testserver.Run, and else one;
+//   - one etcd, ZooKeeper or NATS server that starts, or one database that is set up;
+//   - one test that needs a Processor.
+//
+// The last two limits count all packages of a clone together, and make a test wait for its turn.
+// After two minutes the test goes on anyway, so they can't cause a deadlock.
 package main
 
 import (

@@ -11,6 +11,32 @@
 //
 // A seed decides when a freeze begins, how long it lasts and whom it hits. The tests keep their
 // own pace, so the same seed hits the same place often, but not always.
+//
+// For a run that fails, stall prints the output and the time of each freeze, and the command that
+// repeats the run.
+//
+// A run shows nothing if it ends before the first freeze, or if all its tests skip. Its line then
+// says none, and make stall fails if all seeds of a package say so. It passes over a package in
+// which no test matches RUN. Each line also names the tests that skipped.
+//
+// make stall freezes processes with ptrace, so it needs Linux. No process gets a signal, and a
+// server that the test has stopped stays stopped. If you kill make stall, the kernel lets the
+// frozen processes go on. A process can have only one tracer, so make stall does not freeze one
+// that is traced already.
+//
+// # Pauses of one goroutine
+//
+// With -pause, which is PAUSE for make, the compiler gets a copy of the named packages, with a call
+// before each statement. Every 20 ms it chooses one of the statements that have run. The next
+// goroutine that comes there sleeps for 0.1 to 3 s. Nothing pauses in virtual time, or in a program
+// that a test builds. PAUSE also takes the files of one package. A run that fails prints the file,
+// line and time of each pause. Those are many, so let your test log the time of its failure. A
+// pause loses or repeats no request: package faulttest does that.
+//
+// Use pauses with the conformance suite if you change code in which goroutines share a request or a
+// reading of the clock. A pause must hit the right statement, so give the run some minutes. CI runs
+// no pauses. When you have found a fault, write a test that makes the pause itself, as
+// file/batch_test.go does.
 package main
 
 import (

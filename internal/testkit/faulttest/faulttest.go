@@ -1,22 +1,3 @@
-// Package faulttest plays every fault at every request.
-//
-// A scenario is a short story of one key: try, wait, hand over, renew, release, downgrade, force
-// or once. One client of the story, the subject, sends all its requests through an [Injector].
-// The suite first plays the scenario without a fault, and notes the requests. Then it plays the
-// scenario again on a new key, once for each request and each fault.
-//
-// A play is one run of a scenario, with at most two faults.
-// Each play must keep the promises: no two holders, rising tokens, no false and no hidden loss,
-// no false refusal, and the key becomes free before any TTL has passed. No verdict depends on
-// chance or on time. The only time limit ends a play that hangs.
-// After each request that may have changed the store, the store must have every grant that was told.
-//
-// In further scenarios the claim travels: its calls go in turn through two backends, as through two
-// pawl serve. A backend that has had a fault is closed and opened again.
-//
-// On a real store, and under the race detector, the suite leaves out some plays and checks,
-// unless PAWL_FAULTS is all or pairs.
-// With PAWL_FAULTS=pairs the suite also plays a second fault at each of the next requests.
 package faulttest
 
 import (

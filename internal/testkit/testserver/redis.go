@@ -1,6 +1,18 @@
 // Package testserver starts real servers for tests. A server listens on the
 // loopback interface, keeps its files in the test's directory, and is gone when
 // the test has ended.
+//
+// The tests of a package can share one server of each kind: SharedEtcd, SharedZooKeeper,
+// SharedNATS, SharedKubernetes, SharedRedis, SharedPostgres, SharedMariaDB and SharedMySQL. To
+// share any other server, such as a cluster, use Shared. The first test that asks for a server
+// starts it, and Run ends it. Give each test a prefix, bucket or database of its own, and get its
+// name from Unique.
+//
+// A test that kills, stops or configures a server starts its own. So does a test that counts all
+// requests to a server.
+//
+// Only make soak installs and runs Kvrocks. Other runs mock its answers with StartLookalike, which
+// changes commands on their way to a real Redis.
 package testserver
 
 import (

@@ -2,6 +2,10 @@
 //
 // A balancer or a firewall can forget idle connections without a word. Each request on such a
 // connection waits for its timeout, so a lease would end long before a large pool is used up.
+//
+// A timeout alone can't tell a dead connection from a slow server, and new handshakes would make a
+// slow server slower. pawl does not send the request again through a Redis client of its own,
+// because that would bypass the hooks and limits of the user's client.
 package overdue
 
 import (

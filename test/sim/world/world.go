@@ -8,6 +8,16 @@
 // on nothing but the seed, the time and the names of those who are concerned. So a
 // seed that fails fails again, although the goroutines of one moment run in any
 // order.
+//
+// The seed also decides the random pauses of internal/dice. To check that, a test runs worlds twice
+// and compares their events. A failing world prints its events, and the command that repeats it.
+// The quorum's timers go on while a process is paused.
+//
+// The tests also plant mistakes, and check that a world or a fixed schedule finds each.
+//
+//	go test ./test/sim/world -run EveryWorld -seeds=10000 -timeout=10m
+//	go test ./test/sim/world -run EveryWorld -seed=13 -v    # all events of one world
+//	go test ./test/sim/world -run Scenarios -update         # rewrite the transcripts in testdata
 package world
 
 import (

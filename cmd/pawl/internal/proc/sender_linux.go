@@ -12,7 +12,8 @@ import (
 // process alone. The kernel tells a signal handler which of the two it was, but Go's
 // handler does not pass that on. So a handler of our own, note in assembly, runs before
 // Go's: it marks a signal that a process has sent, and goes on to Go's handler.
-// docs/design.md says why the other ways don't work.
+// A separate process group for the command would break pipes into less, password prompts, and
+// Ctrl-C in scripts. signalfd does not work with Go's threads.
 //
 // The handlers of signals belong to the whole process, and so do these variables.
 var (

@@ -3,6 +3,9 @@
 // systemd knows pawl as the main process. It takes notifications only from that process, and it
 // names that process in the variables of the watchdog and of socket activation. So pawl passes
 // the command's notifications on, and gives the command those variables with its own process ID.
+//
+// If pawl named the command with MAINPID=, systemd would end pawl when the command ends, before the
+// release.
 package systemd
 
 import (

@@ -32,7 +32,7 @@ func (s releasedStore) Load(ctx context.Context, key string) (released.Record, e
 
 func (s releasedStore) Swap(ctx context.Context, key, old string, w released.Write) (string, error) {
 	// Version 0.1.0 drops the IDs of the last writes. If it writes between two copies of a release,
-	// that release is reported as a loss: see docs/design.md. In virtual time, this lets both go first.
+	// that release is reported as a loss: see docs/internals/protocol.md. In virtual time, this lets both go first.
 	time.Sleep(time.Microsecond)
 	return s.today.Swap(ctx, key, old, record.Write{State: w.State, Before: w.Before, Until: w.Until, Grants: w.Grants, Wakes: w.Wakes})
 }
