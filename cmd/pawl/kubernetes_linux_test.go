@@ -47,7 +47,7 @@ func TestTheCronJobOfTheDocumentsRunsOncePerPeriod(t *testing.T) {
 	t.Parallel()
 	k := testserver.SharedKubernetes(t)
 	ns := k.Namespace()
-	k.Kubectl(strings.Join(fenced(t, "yaml"), "---\n"), "-n", ns, "apply", "-f", "-")
+	k.Kubectl(read(t, "../../examples/nightly/manifests.yaml"), "-n", ns, "apply", "-f", "-")
 	var pod struct {
 		Account    string `yaml:"serviceAccountName"`
 		Containers []struct {

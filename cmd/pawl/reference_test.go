@@ -47,7 +47,7 @@ func reference(root *cobra.Command) string {
 		"The [guides](../README.md#guides) show it in scripts, cron, systemd, Kubernetes and CI.\n\n" +
 		"<!-- Written by: go test ./cmd/pawl -run TestReference -update -->\n")
 
-	b.WriteString("\n## Stores\n\nName the store with `--url`, in `PAWL_URL`, or in a [configuration file](#pawl-config-show).\n" +
+	b.WriteString("\n## Stores\n\nName the store with `--url`, in `PAWL_URL`, or in a [configuration file](configuration.md).\n" +
 		"Without a URL the locks are files on this machine. They protect only against other processes of the same user.\n\n")
 	table(&b, "URL", "where the locks are", storeURLs())
 	b.WriteString("\nA user and a password can stand before the first host: `redis://user:password@host`.\n" +
@@ -107,7 +107,7 @@ func document(b *strings.Builder, cmd *cobra.Command, explained map[string]bool)
 			text = use + "\n" + text
 		}
 		// No other page explains these.
-		if slices.Contains([]string{"pawl watch", "pawl force-release", "pawl verify", "pawl config show"}, c.CommandPath()) {
+		if slices.Contains([]string{"pawl watch", "pawl force-release", "pawl verify"}, c.CommandPath()) {
 			text += "\n" + c.Long + "\n"
 		}
 		if text != "" {

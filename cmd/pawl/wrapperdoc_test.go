@@ -15,15 +15,15 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// fenced returns the blocks of a language in the guides on cron and standbys.
+// fenced returns the blocks of a language in the guide on cron.
 func fenced(t *testing.T, lang string) []string {
 	t.Helper()
 	var found []string
-	for _, m := range regexp.MustCompile("(?ms)^```"+lang+"\n(.*?)^```$").FindAllStringSubmatch(read(t, "../../docs/guides/cron.md")+read(t, "../../docs/guides/standby.md"), -1) {
+	for _, m := range regexp.MustCompile("(?ms)^```"+lang+"\n(.*?)^```$").FindAllStringSubmatch(read(t, "../../docs/guides/cron.md"), -1) {
 		found = append(found, m[1])
 	}
 	if len(found) == 0 {
-		t.Fatalf("the guides have no %s", lang)
+		t.Fatalf("the guide has no %s", lang)
 	}
 	return found
 }
@@ -43,40 +43,39 @@ func dryRun(t *testing.T, args []string) {
 
 func TestTheCronJobOfTheDocumentsIsValid(t *testing.T) {
 	t.Parallel()
-	for _, text := range fenced(t, "yaml") {
-		var job struct {
-			Kind string
-			Spec struct {
-				JobTemplate struct {
-					Spec struct {
-						Template struct {
-							Spec struct {
-								RestartPolicy string `yaml:"restartPolicy"`
-								Containers    []struct {
-									Command []string
-									Env     []struct{ Name string }
-								}
+	text := read(t, "../../examples/nightly/manifests.yaml")
+	var job struct {
+		Kind string
+		Spec struct {
+			JobTemplate struct {
+				Spec struct {
+					Template struct {
+						Spec struct {
+							RestartPolicy string `yaml:"restartPolicy"`
+							Containers    []struct {
+								Command []string
+								Env     []struct{ Name string }
 							}
 						}
 					}
-				} `yaml:"jobTemplate"`
-			}
+				}
+			} `yaml:"jobTemplate"`
 		}
-		if err := yaml.Unmarshal([]byte(text), &job); err != nil {
-			t.Fatal(err)
-		}
-		pod := job.Spec.JobTemplate.Spec.Template.Spec
-		if job.Kind != "CronJob" || len(pod.Containers) != 1 || pod.RestartPolicy != "Never" {
-			t.Fatalf("got %+v, want a CronJob with one container", job)
-		}
-		dryRun(t, pod.Containers[0].Command)
-		if command := pod.Containers[0].Command; command[1] != "once" {
-			t.Errorf("got %q, want pawl once: pawl run would run the job in every cluster", command)
-		}
-		for _, env := range pod.Containers[0].Env {
-			if !slices.Contains(append(open.Secrets(), "PAWL_URL", "NAMESPACE"), env.Name) {
-				t.Errorf("got the variable %s, which pawl does not know", env.Name)
-			}
+	}
+	if err := yaml.Unmarshal([]byte(text), &job); err != nil {
+		t.Fatal(err)
+	}
+	pod := job.Spec.JobTemplate.Spec.Template.Spec
+	if job.Kind != "CronJob" || len(pod.Containers) != 1 || pod.RestartPolicy != "Never" {
+		t.Fatalf("got %+v, want a CronJob with one container", job)
+	}
+	dryRun(t, pod.Containers[0].Command)
+	if command := pod.Containers[0].Command; command[1] != "once" {
+		t.Errorf("got %q, want pawl once: pawl run would run the job in every cluster", command)
+	}
+	for _, env := range pod.Containers[0].Env {
+		if !slices.Contains(append(open.Secrets(), "PAWL_URL", "NAMESPACE"), env.Name) {
+			t.Errorf("got the variable %s, which pawl does not know", env.Name)
 		}
 	}
 }
@@ -108,7 +107,8 @@ func TestTheUnitsOfTheDocumentsAreValid(t *testing.T) {
 	}
 	name := regexp.MustCompile(`^# /etc/systemd/system/(\S+)\n`)
 	var units []string
-	for _, text := range fenced(t, "ini") {
+	for _, example := range []string{"nightly/nightly.service", "nightly/nightly.timer", "standby/worker.service"} {
+		text := read(t, "../../examples/"+example)
 		m := name.FindStringSubmatch(text)
 		if m == nil {
 			t.Fatalf("got a unit without a name: %q", text)

@@ -83,6 +83,9 @@ type Options struct {
 // Next can't stream, and can't hijack the connection.
 //
 // A nil opts means the defaults. A nil guard or next panics.
+//
+// A fence.Memory or a fencefile remembers every resource that was written to, with the name of its
+// lock. To limit that memory, set [Options].Lock, and let Resource return one name for many URLs.
 func Guard(guard fence.Guard, next http.Handler, opts *Options) http.Handler {
 	if guard == nil || next == nil {
 		panic("fencehttp: the guard or the handler is nil")

@@ -79,6 +79,11 @@ type file struct {
 // line tells where n stands in f.
 func (f *file) line(n ast.Node) int { return f.set.Position(n.Pos()).Line }
 
+// isIgnoredExample reports whether f is an example that the go command counts to no module.
+func (f *file) isIgnoredExample() bool {
+	return top(f.dir) == "examples" && len(f.syntax.Comments) > 0 && f.syntax.Comments[0].List[0].Text == "//go:build ignore"
+}
+
 // imports yields what f imports, and the line where it does.
 func (f *file) imports(yield func(string, int) bool) {
 	for _, spec := range f.syntax.Imports {

@@ -42,7 +42,7 @@ func rootStandsAlone(r *repository, report func(string, int, string)) {
 		}
 	}
 	for _, f := range r.files {
-		if f.module != "." {
+		if f.module != "." || f.isIgnoredExample() {
 			continue
 		}
 		for p, line := range f.imports {

@@ -63,6 +63,8 @@ var planted = []struct {
 		"lease_test.go:2: the root module imports github.com/pawlock/pawl/redis/goredis, which is another module"},
 	{"RootUsesC", "file/lock.go", "package file\nimport \"C\"\n",
 		"file/lock.go:2: the root module imports C"},
+	{"ExampleImportsAModule", "examples/x/main.go", "package main\nimport \"example.com/x\"\n",
+		"examples/x/main.go:2: the root module imports example.com/x: it needs nothing but the standard library, in tests too"},
 	{"DocumentNamesNoTest", "docs/debate.md", "It is shown by `TestLost` and\n`go test -run TestFound`.\n",
 		"docs/debate.md:2: names the test TestFound, which does not exist"},
 	{"CommandRunsNoTest", "docs/debate.md", "    go test ./memory -run Lost\n",

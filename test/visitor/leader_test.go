@@ -6,7 +6,6 @@ import (
 	"io"
 	"net/http"
 	"os/exec"
-	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -39,7 +38,7 @@ type replica struct {
 	out        *testserver.Output
 }
 
-// followLeaderRecipe runs docs/guides/leader.md. program is that of buildPages.
+// followLeaderRecipe runs examples/leader. program is that of buildPages.
 func followLeaderRecipe(t *testing.T, program string) {
 	k := testserver.SharedKubernetes(t)
 	ns := k.Namespace()
@@ -48,10 +47,8 @@ func followLeaderRecipe(t *testing.T, program string) {
 	polltest.Until(t, "the server checks PodSecurity", func() bool {
 		return strings.Contains(k.Kubectl("", "-n", ns, "create", "deployment", "lax", "--image=none", "--dry-run=server"), "PodSecurity")
 	})
-	for _, page := range []string{"leader.md", "deploying.md"} {
-		all := blocks(read(t, "", "../../docs/guides/"+page))
-		manifests := all[slices.IndexFunc(all, func(b block) bool { return strings.Contains(b.text, "kind: Deployment") })]
-		k.Kubectl(manifests.text, "-n", ns, "apply", "--warnings-as-errors", "-f", "-")
+	for _, example := range []string{"leader", "serve"} {
+		k.Kubectl(read(t, "../../examples/"+example, "manifests.yaml"), "-n", ns, "apply", "--warnings-as-errors", "-f", "-")
 	}
 	var pod podSpec
 	if err := json.Unmarshal([]byte(k.Kubectl("", "-n", ns, "get", "deployment", "worker", "-o", "jsonpath={.spec.template.spec}")), &pod); err != nil {

@@ -69,7 +69,6 @@ const instead = `package main
 import (
 	"context"
 	"errors"
-	"log"
 	"time"
 
 	"github.com/pawlock/pawl"
@@ -87,7 +86,6 @@ func main() {
 		lease  *pawl.Lease
 		locks  []*pawl.Lock
 		err    error
-		mgr    interface{ Start(context.Context) error }
 		f      func(context.Context, *pawl.Lease) error
 	)
 	use(ctx, client, lease, locks, err, f)

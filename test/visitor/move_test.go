@@ -39,7 +39,7 @@ func moveThereAndBack(t *testing.T, program, url string) {
 
 	out, done := new(testserver.Output), make(chan error, 1)
 	move := exec.CommandContext(ctx, program, "file://"+dir, url, "deploy")
-	move.Env, move.Stderr = append(environ(t), "PAGE=troubleshooting"), out
+	move.Env, move.Stderr = append(environ(t), "PAGE=move"), out
 	go func() { done <- move.Run() }()
 	for state := (driver.State{}); state.Waiting == 0; {
 		select {
@@ -60,7 +60,7 @@ func moveThereAndBack(t *testing.T, program, url string) {
 	first, second := token(url), token(url)
 
 	back := "file://" + t.TempDir()
-	run(t, dir, []string{"PAGE=troubleshooting"}, program, url, back, "deploy")
+	run(t, dir, []string{"PAGE=move"}, program, url, back, "deploy")
 	if last := token(back); first <= holder.Floor || second <= first || last <= second {
 		t.Errorf("got the tokens %d, then %d and %d, then %d, want them to rise", holder.Floor, first, second, last)
 	}

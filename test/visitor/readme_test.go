@@ -107,6 +107,29 @@ func TestTheSourceNamesPagesThatExist(t *testing.T) {
 	}
 }
 
+// The messages and help texts of released programs name these pages, whatever today's source does.
+func TestThePagesThatReleasesNameCanBeFound(t *testing.T) {
+	for page := range strings.FieldsSeq(`guides/django.md guides/fencing.md guides/http.md internals/protocol.md
+		reference/configuration.md start/node.md start/python.md stores/README.md stores/redlock.md`) {
+		if _, err := os.Stat("../../docs/" + page); err != nil {
+			t.Error(err)
+		}
+	}
+	guarantees := anchors(read(t, "../../docs", "reference/guarantees.md"))
+	for heading := range strings.FieldsSeq("durability exclusion expiry fencing ownership") { // of pawl lab
+		if !slices.Contains(guarantees, heading) {
+			t.Errorf("guarantees.md has no heading for #%s", heading)
+		}
+	}
+	// Releases before 0.5.0 name pages without a folder. The index has a link for each.
+	index := read(t, "../../docs", "README.md")
+	for page := range strings.FieldsSeq("choosing.md configuration.md fencing.md guarantees.md http.md install.md protocol.md redlock.md") {
+		if !strings.Contains(index, "["+page+"](") {
+			t.Errorf("docs/README.md does not say where %s is", page)
+		}
+	}
+}
+
 // anchors returns the names that GitHub gives to the headings of a document.
 func anchors(text string) []string {
 	for _, b := range blocks(text) { // a # in there is a comment

@@ -3,6 +3,7 @@ package visitor_test
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -45,6 +46,21 @@ func TestTheCodeInTheDocumentsIsTested(t *testing.T) {
 		}
 		if found == 0 {
 			t.Errorf("%s: got no code at all: this test does not look where it should", doc)
+		}
+	}
+}
+
+// Other tests run the examples. A guide shows only some of their lines.
+func TestTheGuidesQuoteTheirExamples(t *testing.T) {
+	for _, c := range []struct{ page, lang, example string }{
+		{"leader.md", "go", "leader/main.go"},
+		{"cron.md", "ini", "nightly/nightly.service"},
+		{"cron.md", "yaml", "nightly/manifests.yaml"},
+		{"standby.md", "ini", "standby/worker.service"},
+	} {
+		quotes := slices.DeleteFunc(blocks(read(t, "../../docs/guides", c.page)), func(b block) bool { return b.lang != c.lang })
+		if len(quotes) != 1 || !strings.Contains(flat(read(t, "../../examples", c.example)), flat(quotes[0].text)) {
+			t.Errorf("%s: got %+v, want one block of %s with lines of examples/%s", c.page, quotes, c.lang, c.example)
 		}
 	}
 }

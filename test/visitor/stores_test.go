@@ -65,7 +65,7 @@ func TestTheProgramsOfTheStorePagesRun(t *testing.T) {
 	if err != nil || len(pages) == 0 {
 		t.Fatalf("got no pages: %v", err)
 	}
-	program := buildPages(t, append(pages, "../../docs/stores/README.md", "../../docs/guides/troubleshooting.md", "../../docs/guides/leader.md"))
+	program := buildPages(t, append(pages, "../../docs/stores/README.md", "../../examples/move", "../../examples/leader"))
 	t.Run("leader", func(t *testing.T) { followLeaderRecipe(t, program) })
 	for _, page := range pages {
 		t.Run(pageName(page), func(t *testing.T) {
@@ -99,7 +99,8 @@ func (s store) runPage(t *testing.T, program, name string) {
 func pageName(path string) string { return strings.TrimSuffix(filepath.Base(path), ".md") }
 
 // buildPages links the programs of all pages into one, because linking takes most of the time.
-// $PAGE chooses among them. They get the addresses of the test's servers, and all openers.
+// $PAGE chooses among them. They get the addresses of the test's servers.
+// That of the stores' index also gets all openers.
 func buildPages(t *testing.T, pages []string) string {
 	dir := t.TempDir()
 	build := []string{"build", "-ldflags=-s -w", "-o", filepath.Join(dir, "pages")}
@@ -112,10 +113,13 @@ func buildPages(t *testing.T, pages []string) string {
 	address := regexp.MustCompile(`(?:localhost|127\.0\.0\.1):(\d+)`)
 	var mains string
 	addProgram := func(name string, b block) {
-		text := strings.NewReplacer("func main()", "func main_"+name+"()", "storeurl.Open(", "withAll(storeurl.Open)(").Replace(asStandby(b.text))
-		text = strings.Replace(text, "\t<-ctx.Done()\n", "\t<-ctx.Done(); hangIfAsked()\n", 1) // the work of leader.md
+		text := strings.Replace(asStandby(b.text), "func main()", "func main_"+name+"()", 1)
+		if name == "README" {
+			text = strings.Replace(text, "storeurl.Open(", "withAll(storeurl.Open)(", 1)
+		}
+		text = strings.Replace(text, "\t<-ctx.Done()\n", "\t<-ctx.Done(); hangIfAsked()\n", 1) // the work of the leader
 		text = address.ReplaceAllString(text, `" + addrOf("$1") + "`)
-		add(name, fmt.Sprintf("//line %s.md:%d\n%s", name, b.line, text))
+		add(name, fmt.Sprintf("//line %s:%d\n%s", name, b.line, text))
 		mains += fmt.Sprintf("%q: main_%s,", name, name)
 	}
 	for _, page := range pages {
@@ -133,9 +137,12 @@ func buildPages(t *testing.T, pages []string) string {
 	return filepath.Join(dir, "pages")
 }
 
-// programOf returns the only Go code of a page as a program. The page of a store has only the
-// imports and the lines that make its backend.
+// programOf returns the program of an example, or the only Go code of a page as a program.
+// The page of a store has only the imports and the lines that make its backend.
 func programOf(t *testing.T, page string) block {
+	if filepath.Ext(page) != ".md" {
+		return block{line: 1, text: read(t, page, "main.go")}
+	}
 	code := slices.DeleteFunc(blocks(read(t, "", page)), func(b block) bool { return b.lang != "go" })
 	if len(code) != 1 {
 		t.Fatalf("%s: got %d blocks of Go, want one", page, len(code))

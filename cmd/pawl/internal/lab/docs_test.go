@@ -4,7 +4,6 @@ package lab_test
 
 import (
 	"flag"
-	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -14,7 +13,7 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/lab"
 )
 
-// To write the tables and the output in docs/guides/lab.md anew:
+// To write the output in docs/guides/lab.md, and the scenarios in guarantees.md, anew:
 //
 //	go test ./cmd/pawl/internal/lab -run Docs -update
 var update = flag.Bool("update", false, "write docs/guides/lab.md anew")
@@ -33,37 +32,6 @@ func read(t *testing.T, name string) string {
 		t.Fatal(err)
 	}
 	return string(text)
-}
-
-// row is what docs/guides/lab.md says of a scenario.
-func row(s lab.Scenario) string {
-	breaks := "nothing"
-	if len(s.Predicted) > 0 {
-		var words []string
-		for _, a := range s.Predicted {
-			words = append(words, a.String())
-		}
-		breaks = strings.Join(words, "; ")
-	}
-	return fmt.Sprintf("| `%s` | %s | %s | %s | [%s](../reference/guarantees.md#%s) |",
-		s.Name, s.Store, s.Title, breaks, s.Guarantee, strings.ToLower(s.Guarantee))
-}
-
-func TestDocsListTheScenarios(t *testing.T) {
-	var want strings.Builder
-	for _, s := range lab.Scenarios() {
-		want.WriteString(row(s) + "\n")
-	}
-	const head = "\n|---|---|---|---|---|\n"
-	before, rest, _ := strings.Cut(read(t, "guides/lab.md"), head)
-	got := regexp.MustCompile("^(\\|.*\n)*").FindString(rest)
-	if *update {
-		write(t, "guides/lab.md", before+head+want.String()+rest[len(got):])
-		return
-	}
-	if got != want.String() {
-		t.Errorf("the table of docs/guides/lab.md is not that of the scenarios: run go test ./cmd/pawl/internal/lab -run Docs -update")
-	}
 }
 
 // Each guarantee names the scenarios that show it, and no others.

@@ -1,0 +1,76 @@
+//go:build ignore
+
+// This program leads or stands by, and answers the probes of Kubernetes. docs/guides/leader.md
+// explains it.
+//
+// The build tag keeps the libraries that it imports out of pawl's root module. Remove the tag in
+// your copy.
+package main
+
+import (
+	"context"
+	"fmt"
+	"log"
+	"net/http"
+	"os"
+	"os/signal"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/kubernetes/kubeconfig"
+	"github.com/pawlock/pawl/storeurl"
+)
+
+func main() {
+	backend, err := storeurl.Open(os.Getenv("PAWL_URL"), kubeconfig.Opener())
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer backend.Close()
+	client, err := pawl.New(backend, &pawl.Options{TTL: 15 * time.Second, Grace: 2 * time.Second, Label: os.Getenv("POD")})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer client.Close()
+	election := client.Election("worker")
+	var working atomic.Pointer[pawl.Lease] // set while the work runs
+
+	http.HandleFunc("GET /leader", func(w http.ResponseWriter, _ *http.Request) {
+		if lease := working.Load(); lease != nil && lease.Valid() {
+			fmt.Fprintln(w, lease.Token().Number)
+		} else {
+			http.Error(w, "this replica does not lead", http.StatusServiceUnavailable)
+		}
+	})
+	http.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
+		if _, err := election.Leader(r.Context()); err != nil {
+			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+		}
+	})
+	http.HandleFunc("GET /healthz", func(http.ResponseWriter, *http.Request) {})
+	go func() { log.Fatal(http.ListenAndServe(os.Getenv("LISTEN"), nil)) }()
+
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
+	defer stop()
+	err = election.Run(ctx, func(_ context.Context, lease *pawl.Lease) error {
+		// After a loss another replica leads, so there is no time to stop gracefully.
+		held := lease.Context(context.Background())
+		disarm := context.AfterFunc(held, func() { log.Fatal("the lead is lost: ", context.Cause(held)) })
+		defer disarm()
+		working.Store(lease)
+		defer working.Store(nil)
+		return work(ctx, lease.Token())
+	})
+	if ctx.Err() == nil {
+		log.Fatal("the election has ended: ", err)
+	}
+}
+
+// work may take its time after ctx has ended. Send the token with each write.
+func work(ctx context.Context, token pawl.Token) error {
+	log.Println("leading with the token", token)
+	<-ctx.Done()
+	return nil
+}

@@ -1,0 +1,47 @@
+# A job that runs at most once a night: see docs/guides/cron.md#kubernetes.
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: nightly
+spec:
+  schedule: "0 3 * * *"
+  concurrencyPolicy: Forbid
+  jobTemplate:
+    spec:
+      backoffLimit: 0
+      template:
+        spec:
+          serviceAccountName: nightly
+          restartPolicy: Never
+          terminationGracePeriodSeconds: 30
+          containers:
+            - name: report
+              image: registry.example.com/report:1.0
+              command: ["pawl", "once", "--every", "22h", "-E", "0", "nightly", "--", "/usr/local/bin/report"]
+              env:
+                - name: NAMESPACE
+                  valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+                - name: PAWL_URL
+                  value: kubernetes://$(NAMESPACE)
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: nightly
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: nightly
+rules:
+  - apiGroups: [coordination.k8s.io]
+    resources: [leases]
+    verbs: [get, create, patch]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: nightly
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: nightly}
+subjects:
+  - {kind: ServiceAccount, name: nightly}

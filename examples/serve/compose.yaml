@@ -1,0 +1,21 @@
+# pawl serve on Redis: see docs/guides/deploying.md#compose.
+services:
+  redis:
+    image: redis:8
+    command: ["redis-server", "--appendonly", "yes", "--appendfsync", "always"]
+    volumes: ["redis:/data"]
+    restart: unless-stopped
+  pawl:
+    image: pawl
+    command: ["serve", "--listen", ":7295", "--users", "/run/secrets/users"]
+    environment:
+      PAWL_URL: redis://redis:6379
+    secrets: [users]
+    ports: ["127.0.0.1:7295:7295"]
+    depends_on: [redis]
+    restart: unless-stopped
+secrets:
+  users:
+    file: ./users
+volumes:
+  redis:

@@ -1,0 +1,48 @@
+# Two copies of pawl serve: see docs/guides/deploying.md#kubernetes.
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: pawl
+spec:
+  replicas: 2
+  selector:
+    matchLabels: {app: pawl}
+  template:
+    metadata:
+      labels: {app: pawl}
+    spec:
+      securityContext:
+        runAsNonRoot: true
+        fsGroup: 65532
+        seccompProfile: {type: RuntimeDefault}
+      containers:
+        - name: pawl
+          image: registry.example.com/pawl:VERSION
+          args: ["serve", "--listen", ":7295", "--users", "/secret/users", "--password-file", "/secret/password"]
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities: {drop: [ALL]}
+          env:
+            - name: PAWL_URL
+              value: rediss://lock.example.com
+          ports:
+            - {name: http, containerPort: 7295}
+          livenessProbe:
+            httpGet: {path: /healthz, port: http}
+          readinessProbe:
+            httpGet: {path: /readyz, port: http}
+            timeoutSeconds: 3
+          volumeMounts:
+            - {name: secret, mountPath: /secret, readOnly: true}
+      volumes:
+        - name: secret
+          secret: {secretName: pawl, defaultMode: 0440}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: pawl
+spec:
+  selector: {app: pawl}
+  ports:
+    - {name: http, port: 7295, targetPort: http}
