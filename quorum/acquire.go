@@ -146,6 +146,9 @@ func (b *Backend) begin(l call, c driver.Claim) (*attempt, []ballot.Request) {
 	h.valid, h.until = sent+c.TTL, sent+left+lateSlack+c.TTL
 	var requests []ballot.Request
 	h.attempt, requests = ballot.Begin(len(b.seats), sent, sent+left, c.TTL)
+	if !c.Persist && b.canRejoin() {
+		h.attempt.AllowRejoins()
+	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.overdue = time.AfterFunc(left, func() { h.feed(l, (*ballot.Attempt).Overdue) })

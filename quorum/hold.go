@@ -70,6 +70,10 @@ func (h *attempt) send(l call, requests []ballot.Request) {
 
 // exchange carries out r and goes on with what follows from the answer.
 func (h *attempt) exchange(l call, r ballot.Request) {
+	if r.Op == ballot.Rejoin {
+		h.rejoin(l, r)
+		return
+	}
 	b := h.quorum
 	s := b.seats[r.Node]
 	h.mu.Lock()
@@ -108,13 +112,18 @@ func (h *attempt) feed(l call, event func(*ballot.Attempt, time.Duration) []ball
 
 // carryOut asks the node to do op on c.
 func (s *seat) carryOut(ctx context.Context, op ballot.Op, c driver.Claim) (ans ballot.Answer, g driver.Grant, err error) {
+	creates := op == ballot.Acquire || op == ballot.Rejoin
 	ans, err = s.ask(op, func() (time.Time, error) {
-		switch op {
-		case ballot.Acquire:
+		if creates {
 			if err := s.fit(ctx); err != nil {
 				return time.Time{}, notAsked(err)
 			}
+		}
+		switch op {
+		case ballot.Acquire:
 			g, err = s.Backend.Acquire(ctx, c)
+		case ballot.Rejoin:
+			g, err = s.Backend.(rejoiner).Rejoin(ctx, c)
 		case ballot.Confirm, ballot.Renew:
 			g, err = s.Backend.Renew(ctx, c)
 		case ballot.Find:
@@ -127,7 +136,7 @@ func (s *seat) carryOut(ctx context.Context, op ballot.Op, c driver.Claim) (ans 
 	if ans.Verdict == ballot.Yes && (op == ballot.Acquire || op == ballot.Renew) {
 		s.refresh()
 	}
-	if ans.Verdict == ballot.Refused && op == ballot.Acquire {
+	if ans.Verdict == ballot.Refused && creates {
 		s.remind()
 	}
 	ans.Value = g.Token
@@ -164,7 +173,7 @@ func (h *attempt) nodeClaim(r ballot.Request) driver.Claim {
 	c.Queue, c.Block = false, 1
 	c.Grant = driver.Grant{Token: r.Value, Holder: h.nonce}
 	switch r.Op {
-	case ballot.Confirm, ballot.Renew:
+	case ballot.Confirm, ballot.Renew, ballot.Rejoin:
 		c.Floor = r.Floor
 	case ballot.Release:
 		if c.Keep > 0 {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/ballot"
+	"github.com/pawlock/pawl/internal/ctxvalue"
 	"github.com/pawlock/pawl/internal/retry"
 )
 
@@ -38,13 +39,35 @@ func (b *Backend) Inspect(ctx context.Context, key string, limit int) (driver.St
 			st.Holders = append(st.Holders, h)
 		}
 	}
+	if count := ctxvalue.ServerCountAsked(ctx); count != nil {
+		*count = ctxvalue.ServerCount{All: len(b.seats)}
+		for _, m := range b.holders(s) {
+			count.Holding = max(count.Holding, m.lasting())
+		}
+	}
 	return st, nil
+}
+
+// lasting counts the nodes that will still have the claim at its next renewal. A node that has
+// just returned may have only a moment left, so it needs half of the longest time.
+func (m *merge) lasting() (n int) {
+	longest := slices.MaxFunc(m.seen, func(x, y driver.Holder) int { return cmp.Compare(x.Left, y.Left) }).Left
+	for _, h := range m.seen {
+		if h.Left < 0 || h.Left >= longest/2 {
+			n++
+		}
+	}
+	return n
 }
 
 func (b *Backend) inspect(ctx context.Context, key string) (*sight[driver.State], error) {
 	return look(ctx, b, "inspect", lookTimeout, unowed, func(ctx context.Context, s *seat) (driver.State, error) {
 		return s.Backend.Inspect(ctx, key, 16)
-	}, func(s *sight[driver.State]) bool { return certain(b, s, merged(s, held)) })
+	}, func(s *sight[driver.State]) bool {
+		claims := merged(s, held)
+		counts := ctxvalue.ServerCountAsked(ctx) != nil && len(claims) > 0
+		return !counts && certain(b, s, claims)
+	})
 }
 
 // holders returns the claims that a majority of the nodes has, or may have.

@@ -34,7 +34,8 @@ type Node struct {
 	Name string
 
 	// Backend keeps the node's locks. It must be Fencing. The quorum does not
-	// close it.
+	// close it. A server gets back the locks that it has lost only if all nodes have a
+	// backend of package redis, without a wrapper.
 	Backend driver.Backend
 
 	// Probe asks the server whether it is fit to be a node. It gets the hash of the

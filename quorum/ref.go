@@ -16,7 +16,7 @@ import (
 // A ref has these parts: the format, the hash of the configuration, the number of the
 // attempt, and one value for each node, in the order of their names. The value is how
 // much the node's token is below the token of the grant: mostly 0, and negative if it is
-// above. It is ? if the node may have granted, and - if it has not.
+// above. It is ? if the node may have the hold, now or after a rejoin, and else -.
 const refFormat = "1"
 
 // ref returns the Ref of h. mu is held.
@@ -28,10 +28,10 @@ func (h *attempt) ref() string {
 		if i > 0 {
 			s.WriteByte(',')
 		}
-		switch state, value := h.attempt.Seat(node); state {
-		case ballot.Ours:
+		switch state, value := h.attempt.Seat(node); {
+		case state == ballot.Ours:
 			s.WriteString(strconv.FormatInt(int64(h.attempt.Token()-value), 10))
-		case ballot.Never:
+		case state == ballot.Never && !h.attempt.MayRejoin():
 			s.WriteByte('-')
 		default:
 			s.WriteByte('?')

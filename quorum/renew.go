@@ -11,7 +11,8 @@ import (
 
 // Renew implements driver.Backend. It takes a majority of the nodes that granted
 // the claim; on those that did it lifts the counter to the token, so that all
-// agree on the next one.
+// agree on the next one. Then it gives the claim back to Redis servers that lack it, unless
+// the claim has Persist or was granted to another backend.
 func (b *Backend) Renew(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 	if err := driver.ValidateTTL("TTL", c.TTL, b.traits); err != nil {
 		return driver.Grant{}, err
@@ -55,6 +56,11 @@ func (h *attempt) token() uint64 {
 
 // renew restarts the TTL of h at the nodes that have it.
 func (b *Backend) renew(ctx context.Context, op string, h *attempt, c driver.Claim) (driver.Grant, error) {
+	if c.Persist {
+		if err := h.share(ctx); err != nil {
+			return driver.Grant{}, err
+		}
+	}
 	l := b.newCall(ctx, c.TTL)
 	if end, ok := ctx.Deadline(); ok && op == "renew" && b.opts.Timeout == 0 {
 		// To give up on slow nodes would cost the lease.
@@ -69,10 +75,7 @@ func (b *Backend) renew(ctx context.Context, op string, h *attempt, c driver.Cla
 	if op == "renew" {
 		floor = c.Floor
 	}
-	if c.Persist {
-		h.attempt.Share()
-	}
-	round, requests := h.attempt.Renew(floor, began)
+	round, requests := h.beginRenewal(floor, began)
 	h.mu.Unlock()
 	h.send(l, requests)
 	err := h.wait(ctx, left+lateSlack, func() bool { return round.Result() != ballot.Pending })

@@ -242,6 +242,7 @@ func (b *backend) take(ctx context.Context, on Evaluator, c driver.Claim, k keys
 const (
 	modeQueue     = 1
 	modeDowngrade = 2
+	modeRejoin    = 3
 	modeEvicts    = 4
 	modeUndoes    = 8
 	modeRaises    = 16
@@ -270,13 +271,18 @@ func (b *backend) acquire(ctx context.Context, on Evaluator, c driver.Claim, key
 	if b.durability != nil {
 		mode += modeUndoes
 	}
+	return b.runAcquire(ctx, on, c, keys, clock, mode, channel)
+}
+
+// runAcquire runs acquire.lua, and reads its answer.
+func (b *backend) runAcquire(ctx context.Context, on Evaluator, c driver.Claim, keys keys, clock *clock, mode int, channelOrToken string) (driver.Grant, error) {
 	for attempt := 1; ; attempt++ {
 		if err := driver.Late(ctx); err != nil {
 			return driver.Grant{}, err
 		}
 		sent := time.Now()
 		args := []any{c.ID, milliseconds(c.TTL), c.Weight, c.Capacity,
-			clock.deadline(ctx), mode, max(c.Block, 1), c.Floor, channel, c.Label}
+			clock.deadline(ctx), mode, max(c.Block, 1), c.Floor, channelOrToken, c.Label}
 		if b.quarantine != nil {
 			keys.node, args = b.marker(), append(args, b.quarantine.args()...)
 		}

@@ -33,7 +33,8 @@ func (p *program) showCommand() *cobra.Command {
   pawl show -q deploy && echo "somebody deploys"
   pawl show deploy --json | jq .holders[].label`,
 		Long: `Show who holds a lock, and who waits for it, in order of arrival. With -q it prints nothing: exit 0 if the lock
-is held, and 1 if it is free. If an open transaction keeps a lock that nobody holds, it says how to end that.`,
+is held, and 1 if it is free. If an open transaction keeps a lock that nobody holds, it says how to end that.
+On Redlock it says how many servers have the lock.`,
 		Args:              usageArgs(cobra.ExactArgs(1)),
 		ValidArgsFunction: p.completeLock,
 		RunE: func(_ *cobra.Command, args []string) error {
@@ -46,7 +47,12 @@ is held, and 1 if it is free. If an open transaction keeps a lock that nobody ho
 				return err
 			}
 			defer s.Close()
-			state, err := p.inspect(context.Background(), s, key, max(1, limit)) // without its first holder the lock would look free
+			var servers ctxvalue.ServerCount
+			ctx := context.Background()
+			if !p.quiet {
+				ctx = ctxvalue.CountServers(ctx, &servers)
+			}
+			state, err := p.inspect(ctx, s, key, max(1, limit)) // without its first holder the lock would look free
 			if err != nil {
 				return err
 			}
@@ -62,10 +68,10 @@ is held, and 1 if it is free. If an open transaction keeps a lock that nobody ho
 			}
 			if asJSON {
 				j := stateJSON(s, key, state)
-				j.BlockedBy = blocked
+				j.BlockedBy, j.Servers, j.ServersHolding = blocked, servers.All, servers.Holding
 				return p.printJSON(j)
 			}
-			_, err = p.out.Write(view.State(key, state, blocked))
+			_, err = p.out.Write(view.State(key, state, blocked, servers))
 			return unprinted(err)
 		},
 	}
@@ -133,6 +139,9 @@ type shown struct {
 	Notices []noticeJSON      `json:"notices"`
 
 	BlockedBy string `json:"blocked_by,omitempty"`
+
+	Servers        int `json:"servers,omitempty"` // only on Redlock
+	ServersHolding int `json:"servers_holding,omitempty"`
 }
 
 func stateJSON(s *store, key string, state pawl.State) shown {

@@ -16,12 +16,15 @@ type Attempt struct {
 	resumed   bool   // and no renewal has shown yet that the values are right
 	shared    bool   // see Share
 	release   *Round // of Release, nil before
+
+	rejoins     bool   // see AllowRejoins
+	storedFloor uint64 // the highest floor for rejoins that a majority has confirmed
 }
 
 // A seat is a node of an attempt.
 type seat struct {
 	state   State
-	value   uint64  // if state is Ours
+	value   uint64  // if state is Ours, or was
 	vote    Verdict // on the election
 	confirm Verdict // on the token
 	asked   bool    // to confirm
@@ -29,6 +32,8 @@ type seat struct {
 	pending bool    // and not answered once
 	freed   bool    // it had the hold, and has confirmed the release
 	renew   Request // to be sent once it has granted, if Round is set
+
+	rejoinEnds time.Duration // the node carries out no rejoin from then on; 0 if none was sent
 }
 
 // Begin starts an attempt on n nodes at the time sent, which nobody grants after
@@ -118,7 +123,9 @@ func (a *Attempt) Acquired(node int, ans Answer, now time.Duration) []Request {
 	s := &a.seats[node]
 	switch {
 	case s.state == Never && (ans.Verdict != Yes || a.phase != Ended):
-		return nil // a claim that is over at a node never comes back
+		return nil // an acquire never brings back a claim that is over at a node
+	case s.state != Never && s.rejoinMayFollow(a.sent):
+		return nil
 	case s.state == Ours && ans.Verdict != Yes:
 		return nil // a second answer tells nothing of the first
 	}
@@ -165,7 +172,7 @@ func (a *Attempt) joins(node int, now time.Duration) []Request {
 // Confirmed takes a node's answer to a confirmation.
 func (a *Attempt) Confirmed(node int, ans Answer, now time.Duration) []Request {
 	s := &a.seats[node]
-	if s.confirm == Yes {
+	if s.confirm == Yes || s.rejoinMayFollow(a.sent) {
 		return nil
 	}
 	s.confirm = ans.Verdict
@@ -351,7 +358,7 @@ func (a *Attempt) withdraw(now time.Duration) []Request {
 		case Ours:
 			requests = append(requests, Request{Node: i, Op: Release, Value: s.value, At: now})
 		case Doubt:
-			requests = append(requests, Request{Node: i, Op: Release, At: max(now, a.notAfter+settling)})
+			requests = append(requests, Request{Node: i, Op: Release, At: max(now, a.notAfter+settling, s.rejoinEnds)})
 		default:
 			continue
 		}

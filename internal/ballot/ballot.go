@@ -15,6 +15,8 @@
 //     the node can't grant it any more.
 //   - A node votes for a renewal by renewing the very hold that it granted. As
 //     soon as so many can't that no majority is left, the hold is lost.
+//   - A node gets back a hold only with a floor that a majority has stored, and
+//     only if its own counter is below that floor.
 package ballot
 
 import "time"
@@ -31,11 +33,12 @@ const (
 	Renew             // the same, and restart the TTL
 	Find              // tell whether the attempt holds, and with which value
 	Release           // end whatever the attempt holds
+	Rejoin            // write the hold with Value, if the key is free and the counter is below Floor
 )
 
 // String returns the name of the operation.
 func (o Op) String() string {
-	return [...]string{"acquire", "confirm", "renew", "find", "release"}[o]
+	return [...]string{"acquire", "confirm", "renew", "find", "release", "rejoin"}[o]
 }
 
 // A Request is to be sent to a node.
@@ -43,9 +46,11 @@ type Request struct {
 	Node  int
 	Op    Op
 	Value uint64        // the token that the node granted; with the attempt's nonce it identifies the hold
-	Floor uint64        // the token, for Confirm and Renew
+	Floor uint64        // the token or more, for Confirm, Renew and Rejoin
 	At    time.Duration // not before that time
 	Round *Round        // that it is a part of, nil if it is none's
+
+	NotAfter time.Duration // the deadline of a Rejoin
 }
 
 // A Verdict is what a node has answered.
@@ -55,7 +60,7 @@ const (
 	Silent  Verdict = iota // nothing yet
 	Yes                    // granted, confirmed, renewed, found, released
 	Held                   // to Acquire: another claim holds the key
-	Gone                   // the attempt does not hold the key there, and never will again
+	Gone                   // the attempt does not hold the key there, and never will again without a Rejoin
 	Refused                // nothing was done, for a reason of the node's own
 	Unknown                // it may have been done, or not, or may be done later
 )
@@ -74,7 +79,7 @@ const (
 	Asked State = iota // an acquire is under way
 	Ours               // the node has granted it
 	Doubt              // it may have been granted, or may be yet
-	Never              // it holds nothing there, and never will
+	Never              // it holds nothing there, and never will without a Rejoin
 )
 
 // A Phase is how far an attempt has come.

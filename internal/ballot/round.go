@@ -9,6 +9,10 @@ type Round struct {
 	votes     []Verdict // Yes, Gone, Unknown; Silent if it is to come
 	release   bool
 	impatient bool
+	began     time.Duration // of a renewal
+
+	rejoinFloor   uint64 // 0 if the round sends no rejoins
+	rejoinTimeout time.Duration
 }
 
 // A Result is how the votes of a [Round] stand.
@@ -74,7 +78,7 @@ func (r *Round) Votes() []Verdict { return r.votes }
 // is asked after its answer. A node that never granted counts as one that has lost the
 // hold.
 func (a *Attempt) Renew(floor uint64, now time.Duration) (*Round, []Request) {
-	r := &Round{attempt: a, votes: make([]Verdict, len(a.seats))}
+	r := &Round{attempt: a, votes: make([]Verdict, len(a.seats)), began: now}
 	var requests []Request
 	for i := range a.seats {
 		switch s := &a.seats[i]; {
@@ -95,16 +99,18 @@ func (a *Attempt) Renew(floor uint64, now time.Duration) (*Round, []Request) {
 }
 
 // Renewed takes a node's answer to a renewal of the round. If a node has granted a higher
-// number than the token, it keeps its claim, but has no vote. It may have granted late,
+// number than highestVote, it keeps its claim, but has no vote. It may have granted late,
 // after another client had the lock and released it. So after another election no renewal
 // succeeds, whatever the clocks do.
 func (r *Round) Renewed(node int, ans Answer, now time.Duration) []Request {
 	a := r.attempt
 	switch s := &a.seats[node]; {
+	case s.rejoinMayFollow(r.began):
+		r.votes[node] = Unknown
 	case ans.Verdict == Gone:
-		s.state = Never // also if the round is long over: nothing ever comes back
+		s.state = Never // also if the round is long over: only a rejoin brings the hold back
 		r.votes[node] = Gone
-	case ans.Verdict == Yes && (ans.Barred || s.value > a.token):
+	case ans.Verdict == Yes && (ans.Barred || max(s.value, ans.Value) > a.highestVote()):
 		r.votes[node] = Gone
 	case ans.Verdict == Yes:
 		r.votes[node] = Yes
@@ -114,6 +120,7 @@ func (r *Round) Renewed(node int, ans Answer, now time.Duration) []Request {
 	switch result := r.Result(); {
 	case result == Carried:
 		a.resumed = false
+		return r.rejoin(now)
 	case result == Denied && a.phase == Elected && a.resumed:
 		// A caller with wrong values must not end a hold that others still use.
 		a.phase, a.outcome = Ended, Lost
@@ -131,7 +138,7 @@ func (r *Round) Found(node int, ans Answer, req Request, now time.Duration) []Re
 	case ans.Verdict == Yes && a.phase == Ended:
 		r.votes[node] = Unknown
 		return nil // it is being released
-	case ans.Verdict == Yes && s.state != Never:
+	case ans.Verdict == Yes && s.state != Never && !s.rejoinMayFollow(r.began):
 		s.state, s.value = Ours, ans.Value
 		return []Request{{Node: node, Op: Renew, Value: s.value, Floor: req.Floor, At: now, Round: r}}
 	case ans.Verdict == Gone && now > a.notAfter+settling:

@@ -13,6 +13,7 @@ type (
 	singleUseKey struct{}
 	lifetimeKey  struct{}
 	blockerKey   struct{}
+	serversKey   struct{}
 )
 
 // RequireCurrent returns a context with which Inspect refuses an answer that it knows may be old,
@@ -59,4 +60,19 @@ func FindBlocker(ctx context.Context, b driver.Backend, key string) (string, err
 func BlockerAsked(ctx context.Context) *string {
 	answer, _ := ctx.Value(blockerKey{}).(*string)
 	return answer
+}
+
+// A ServerCount says how many servers of a quorum have a lock. It is zero for other stores.
+type ServerCount struct{ Holding, All int }
+
+// CountServers returns a context with which the Inspect of a quorum waits for slow servers too,
+// and fills in count.
+func CountServers(ctx context.Context, count *ServerCount) context.Context {
+	return context.WithValue(ctx, serversKey{}, count)
+}
+
+// ServerCountAsked returns the count of [CountServers], or nil.
+func ServerCountAsked(ctx context.Context) *ServerCount {
+	count, _ := ctx.Value(serversKey{}).(*ServerCount)
+	return count
 }

@@ -26,12 +26,12 @@
 -- ARGV[4]  capacity; equal to the weight for an exclusive claim
 -- ARGV[5]  the sender's deadline in microseconds of this server's clock, 0 for none
 -- ARGV[6]  1 to stay in the queue when there is no room, 2 to downgrade a granted claim,
---          else 0; plus 4 if the server may evict keys; plus 8 if senders may undo a grant;
---          plus 16 to raise the slot counter
+--          3 to rejoin a hold of a quorum, else 0; plus 4 if the server may evict keys;
+--          plus 8 if senders may undo a grant; plus 16 to raise the slot counter
 -- ARGV[7]  number of tokens wanted
--- ARGV[8]  candidate token, 0 for none
+-- ARGV[8]  candidate token, 0 for none; to rejoin, the floor that a majority has stored
 -- ARGV[9]  wake channel; {} in it stands for the hash tag of the keys, and is for
---          Redis Cluster
+--          Redis Cluster. To rejoin, the token that the hold has on this server
 -- ARGV[10] label
 -- ARGV[11] with a quarantine, the longest TTL in milliseconds
 -- ARGV[12] with a quarantine, what is added to it, in milliseconds
@@ -59,6 +59,7 @@ local counter = KEYS[6] and string.find(KEYS[#KEYS], '^pawl%.fence:') and table.
 local id, ttl = ARGV[1], ARGV[2]
 local exclusive = ARGV[3] == ARGV[4]
 local queue, downgrade, evicts = ARGV[6] % 4 == 1, ARGV[6] % 4 == 2, ARGV[6] % 8 >= 4
+local rejoin = ARGV[6] % 4 == 3
 local call, format = redis.call, string.format
 
 local time = call('TIME')
@@ -176,7 +177,7 @@ local fencettl = '86400000'
 if ttl * 10 > 86400000 then fencettl = format('%.0f', ttl * 10) end
 
 -- Nobody holds the key, nobody waits for it and nobody has had a notice.
-if exclusive and not downgrade and not cur and lastid ~= id and not spent and call('EXISTS', claims) == 0 then
+if exclusive and not rejoin and not downgrade and not cur and lastid ~= id and not spent and call('EXISTS', claims) == 0 then
   if newcounter then call('SET', counter, newcounter, 'PX', counterttl) end
   call('SET', fence, newfence, 'PX', fencettl)
   call('SET', lock, id .. ':' .. text, 'PX', ttl)
@@ -187,6 +188,17 @@ ttl = tonumber(ttl)
 local weight, capacity = tonumber(ARGV[3]), tonumber(ARGV[4])
 
 -- prelude.lua is put in here.
+
+-- A later winner has raised the counter above the floor, so its servers refuse a rejoin. The
+-- marker's floor stands in for a counter that was lost. The fence keeps its incarnation, so the
+-- next token still leaps over those that an old snapshot lacks.
+if rejoin then
+  local floor, n = tonumber(ARGV[8]), notice(id)
+  if cur or last >= floor or least >= floor or n and n[1] == 'f' then return lost() end
+  call('SET', fence, ARGV[8] .. ':' .. (lastinc or inc) .. ':' .. id, 'PX', fencettl)
+  call('SET', lock, id .. ':' .. ARGV[9], 'PX', ARGV[2])
+  return {1, now, tonumber(ARGV[9]), 1}
+end
 
 local function record(state, w, c, token, block)
   return string.format('%s %.0f %.0f %.0f %.0f %.0f %.0f %s %s', state, w, c, up + ttl, ttl, token, block, ARGV[9], ARGV[10])

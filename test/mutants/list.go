@@ -81,7 +81,7 @@ local exclusive = cur`}},
 			"if now < a.sent {"}},
 			ballot("TestAnElectionThatTookTooLongIsNone")},
 		{"a late grant above the token votes for a renewal", "internal/ballot/round.go", []change{{
-			" || s.value > a.token",
+			" || max(s.value, ans.Value) > a.highestVote()",
 			""}},
 			ballot("TestALateGrantDoesNotKeepAnOldLeaseAlive")},
 		{"all attempts of a claim share a nonce", "quorum/acquire.go", []change{{

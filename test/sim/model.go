@@ -20,9 +20,9 @@ type Operation struct {
 	Op       ballot.Op // any but Find
 	Nonce    string
 	TTL      time.Duration
-	Value    uint64    // to Renew and Release: what the node has granted
-	Floor    uint64    // to Acquire the candidate, to Renew what the counter is raised to
-	NotAfter time.Time // to Acquire: the deadline, on the node's clock; zero for none
+	Value    uint64    // to Renew, Rejoin and Release: what the node has granted
+	Floor    uint64    // to Acquire the candidate, to Renew and Rejoin what the counter is raised to
+	NotAfter time.Time // to Acquire and Rejoin: the deadline, on the node's clock; zero for none
 }
 
 // NewModel returns the model of a node that has run for long. Without quarantine
@@ -58,12 +58,14 @@ func (m *Model) Bootstrap(now time.Time) { m.node.bootstrap(now.UnixMicro()) }
 // Do carries out o at the time now of the node's clock.
 func (m *Model) Do(o Operation, now time.Time) Reply {
 	at := now.UnixMicro()
+	notAfter := int64(0)
+	if !o.NotAfter.IsZero() {
+		notAfter = o.NotAfter.UnixMicro()
+	}
 	switch o.Op {
+	case ballot.Rejoin:
+		return m.node.rejoin(o.Nonce, o.Value, o.Floor, o.TTL, notAfter, at)
 	case ballot.Acquire:
-		notAfter := int64(0)
-		if !o.NotAfter.IsZero() {
-			notAfter = o.NotAfter.UnixMicro()
-		}
 		return m.node.acquire(&m.mutant, o.Nonce, o.TTL, o.Floor, notAfter, at)
 	case ballot.Confirm, ballot.Renew:
 		return m.node.renew(&m.mutant, o.Nonce, o.Value, o.Floor, o.TTL, at)

@@ -102,7 +102,10 @@ func alike(t *testing.T, key string, o sim.Operation, got, want sim.Reply) {
 
 // operate draws what is asked of the node.
 func operate(r *rand.Rand, o *sim.Operation) {
-	switch r.IntN(8) {
+	switch r.IntN(9) {
+	case 8:
+		o.Op = ballot.Rejoin
+		o.Value, o.Floor = max(1, o.Value), candidate(r)
 	case 0, 1, 2, 3:
 		o.Op = ballot.Acquire
 		o.Floor = candidate(r)
@@ -143,6 +146,13 @@ func carryOut(ctx context.Context, b driver.Backend, c *driver.Claim, o sim.Oper
 	switch o.Op {
 	case ballot.Acquire:
 		g, err = b.Acquire(ctx, claim)
+		if err == nil {
+			c.Grant = g
+		}
+	case ballot.Rejoin:
+		g, err = b.(interface {
+			Rejoin(context.Context, driver.Claim) (driver.Grant, error)
+		}).Rejoin(ctx, claim)
 		if err == nil {
 			c.Grant = g
 		}

@@ -136,6 +136,25 @@ func (n *Node) acquire(m *Mutant, nonce string, ttl time.Duration, cand uint64, 
 	return Reply{Code: Done, Value: v, Last: v, Now: now}
 }
 
+// rejoin writes the hold (nonce, value), if the key is free and the counter is below floor.
+func (n *Node) rejoin(nonce string, value, floor uint64, ttl time.Duration, notAfter, now int64) Reply {
+	n.expire(now)
+	switch {
+	case notAfter > 0 && now > notAfter:
+		return Reply{Code: Late, Now: now}
+	case n.strict && n.quarantined(now):
+		return Reply{Code: Quarantined, Now: now}
+	case n.lock.nonce != "", n.fence.counter >= floor, n.strict && uint64(n.marker.floor) >= floor:
+		return Reply{Code: NotYours, Now: now}
+	}
+	if !n.fence.known {
+		n.fence = fence{known: true, run: n.run}
+	}
+	n.fence.counter, n.fence.nonce = floor, nonce
+	n.lock = lock{nonce: nonce, value: value, until: now + ttl.Microseconds()}
+	return Reply{Code: Done, Value: value, Last: floor, Now: now}
+}
+
 // next returns the smallest token that may be granted now. If the counter is from before
 // a restart, or missing, it may be older than tokens that were granted since. Then the
 // token is at least the clock.

@@ -20,7 +20,8 @@ const (
 	P4 = "P4" // no two leases are valid at the same time
 	P5 = "P5" // the tokens that a resource accepts never fall, and each is one holder's
 	P6 = "P6" // a lease that was lost is never valid again
-	P7 = "P7" // a request about one hold never touches another, and never makes one
+	P7 = "P7" // a request about one hold never touches another, and only a rejoin before its release brings it back
+	P8 = "P8" // a quorum renews no lease after it has granted a higher token
 	L1 = "L1" // each client gets the key soon after the faults have ended
 )
 
@@ -35,6 +36,7 @@ type Report struct {
 	Config     Config
 	Holds      int // leases that clients had
 	Confirmed  int // grants of a quorum that took a second round
+	Rejoins    int // holds that a node has taken back
 	Messages   int
 	Writes     int // that the resource accepted
 	Refused    int // and that it did not
@@ -42,7 +44,7 @@ type Report struct {
 	Trace      []string
 }
 
-// check looks at the whole run, and reports it. P6 and P7 were checked as it went.
+// check looks at the whole run, and reports it. P6 to P8 were checked as it went.
 func (w *World) check() *Report {
 	names := map[string]string{
 		history.DistinctTokens: P1, history.TokenOrder: P2, history.NoOverlap: P4, history.FencedWrites: P5,
@@ -57,6 +59,7 @@ func (w *World) check() *Report {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.report.Holds, w.report.Messages = len(holds), int(w.sent.Load())
+	w.report.Rejoins = int(w.rejoins.Load())
 	for _, x := range writes {
 		if x.Accepted {
 			w.report.Writes++

@@ -41,7 +41,7 @@ func newClient(w *World, number int) *Client {
 		if err != nil {
 			panic(err) // the options are ours
 		}
-		c.store = b
+		c.store = renewalCheck{b, w}
 	}
 	c.store = unhurried{c.store, c}
 	if w.cfg.Mutant.ValidityFromReply {

@@ -27,6 +27,8 @@ type Server struct {
 	frozen  time.Duration // until when it does nothing; guarded by mu
 	changed chan struct{} // closed and replaced when there may be room; guarded by mu
 	grants  []*grant      // in order; guarded by mu
+
+	released map[string]bool // the IDs whose release has come; guarded by mu
 }
 
 // A store is what a server keeps of the key. It reads no clock.
@@ -50,7 +52,7 @@ type grant struct {
 }
 
 func newServer(w *World, number int) *Server {
-	s := &Server{world: w, name: fmt.Sprintf("n%d", number), changed: make(chan struct{})}
+	s := &Server{world: w, name: fmt.Sprintf("n%d", number), changed: make(chan struct{}), released: make(map[string]bool)}
 	luck := w.luck(s.name)
 	if w.cfg.Faults.Rates {
 		s.rate = luck.Float64()*0.008 - 0.004
@@ -106,11 +108,19 @@ func (s *Server) carryOut(op, id string, do func(store, time.Time) answer) answe
 	for _, h := range after {
 		switch {
 		case has(before, h):
+		case op == rejoin && s.released[id] && w.cfg.sound():
+			w.violate(P7, "a rejoin has brought back %s after its release at %s", w.short(id), s.name)
+		case op == rejoin:
+			w.rejoins.Add(1)
+			fallthrough
 		case op == acquisition:
 			s.grants = append(s.grants, &grant{id: id, value: h.Grant.Token, at: w.now()})
 		default:
 			w.violate(P7, "%s by %s of what had ended has made a hold at %s", op, w.short(id), s.name)
 		}
+	}
+	if op == release {
+		s.released[id] = true
 	}
 	if op == release || len(after) > 0 && !after[0].Exclusive() { // a share leaves room for more
 		s.wake()

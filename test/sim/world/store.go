@@ -47,6 +47,10 @@ func (n *node) renew(c driver.Claim, now time.Time) (driver.Grant, error) {
 	return n.reply(c, n.Do(sim.Operation{Op: ballot.Renew, Nonce: c.ID, TTL: c.TTL, Value: c.Grant.Token, Floor: c.Floor}, now), now)
 }
 
+func (n *node) rejoin(c driver.Claim, notAfter, now time.Time) (driver.Grant, error) {
+	return n.reply(c, n.Do(sim.Operation{Op: ballot.Rejoin, Nonce: c.ID, TTL: c.TTL, Value: c.Grant.Token, Floor: c.Floor, NotAfter: notAfter}, now), now)
+}
+
 func (n *node) release(c driver.Claim, now time.Time) error {
 	_, err := n.reply(c, n.Do(sim.Operation{Op: ballot.Release, Nonce: c.ID, Value: c.Grant.Token}, now), now)
 	return err

@@ -32,6 +32,7 @@ const (
 	acquisition = "acquire"
 	renewal     = "renew"
 	release     = "release"
+	rejoin      = "rejoin"
 )
 
 var errNoAnswer = errors.New("no answer came in time")
@@ -68,6 +69,18 @@ func (x *wire) Renew(ctx context.Context, c driver.Claim) (driver.Grant, error) 
 	if a.err != nil && x.confirmsWrongly(ctx, c) {
 		return c.Grant, nil
 	}
+	return a.grant, a.err
+}
+
+// Rejoin lets a node of a quorum take back a hold.
+func (x *wire) Rejoin(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+	c = x.disguise(c)
+	deadline, _ := ctx.Deadline()
+	notAfter := deadline.Add(time.Until(x.server.time())) // the latest that a real client may name
+	a := x.exchange(ctx, rejoin, c.ID, func(s store, now time.Time) (a answer) {
+		a.grant, a.err = s.(*node).rejoin(c, notAfter, now)
+		return a
+	})
 	return a.grant, a.err
 }
 

@@ -87,6 +87,9 @@ type World struct {
 	last   atomic.Uint64     // the token of the last exclusive lease
 	sent   atomic.Int64      // messages
 	calm   atomic.Bool       // the faults are over
+
+	granted uint64       // the highest token that a quorum has granted; guarded by mu
+	rejoins atomic.Int64 // that have made a hold
 }
 
 // New returns a world in which nothing happens yet. It has to be made, and to

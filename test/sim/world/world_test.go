@@ -4,6 +4,7 @@ import (
 	"flag"
 	"fmt"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -77,14 +78,18 @@ func TestEveryPropertyHoldsInEveryWorld(t *testing.T) {
 		sum := &sums[s%len(weathers)]
 		sum.Holds += r.Holds
 		sum.Confirmed += r.Confirmed
+		sum.Rejoins += r.Rejoins
 		sum.Messages += r.Messages
 		sum.Writes += r.Writes
 		sum.Refused += r.Refused
 		return !t.Failed()
 	})
+	if *seeds >= 80 && !slices.ContainsFunc(sums, func(s world.Report) bool { return s.Rejoins > 0 }) {
+		t.Error("no node has taken back a hold: the run proves nothing about rejoins")
+	}
 	for i, s := range sums {
-		t.Logf("%-26s %6d leases, %5d confirmed in a second round; %7d messages; %6d writes, %5d refused",
-			weathers[i].name, s.Holds, s.Confirmed, s.Messages, s.Writes, s.Refused)
+		t.Logf("%-26s %6d leases, %5d confirmed in a second round, %5d rejoins; %7d messages; %6d writes, %5d refused",
+			weathers[i].name, s.Holds, s.Confirmed, s.Rejoins, s.Messages, s.Writes, s.Refused)
 		if s.Holds == 0 && *seeds >= len(weathers) && !t.Failed() {
 			t.Errorf("%s: nobody got a lease: the run proves nothing", weathers[i].name)
 		}

@@ -6,13 +6,14 @@ import (
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/cmd/pawl/internal/who"
+	"github.com/pawlock/pawl/internal/ctxvalue"
 )
 
 // Held reports whether somebody holds the lock.
 func Held(state pawl.State) bool { return len(state.Holders) > 0 && state.Holders[0].Held }
 
 // State returns the text of pawl show. If blocked is not empty, it keeps a lock that nobody holds.
-func State(key string, state pawl.State, blocked string) []byte {
+func State(key string, state pawl.State, blocked string, servers ctxvalue.ServerCount) []byte {
 	var b []byte
 	add := func(format string, args ...any) { b = fmt.Appendf(b, format+"\n", args...) }
 	if blocked != "" {
@@ -35,6 +36,9 @@ func State(key string, state pawl.State, blocked string) []byte {
 				add("  %s", d)
 			}
 			add("  lease: %s", Lease(h))
+			if servers.All > 0 {
+				add("  servers: %d of %d have the lock", servers.Holding, servers.All)
+			}
 			if h.Foreign {
 				add("  id: %s", TypedID(h))
 			} else {
