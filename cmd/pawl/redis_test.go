@@ -87,6 +87,14 @@ func TestRedlockInTrouble(t *testing.T) {
 		servers, addrs = append(servers, s), append(addrs, s.Addr)
 	}
 	url := "redlock://" + strings.Join(addrs, ",")
+	for _, s := range servers[1:] {
+		s.Do("SET", "lock:counted", "theirs")
+	}
+	expectOnRedis(t, url, "show counted", 0, "servers: 2 of 3 have the lock")
+	expectOnRedis(t, url, "show counted --json", 0, `"servers":3,"servers_holding":2`)
+	for _, s := range servers {
+		s.Do("DEL", "lock:counted")
+	}
 	shortCommandsWork(t, url, servers[0])
 	for _, s := range servers {
 		s.Kill()

@@ -7,7 +7,7 @@ import (
 )
 
 // A rejoin gives the hold back to a node that has lost it, or has never had it.
-// docs/internals/quorum.md proves that each condition here is needed, and that they are enough.
+// docs/internals/quorum.md has the rule, and proves that it is safe.
 
 // AllowRejoins says that the nodes know [Rejoin], and that only this process can release the
 // hold. A node can't tell a release from an expiry, so a rejoin would undo the release of another process.

@@ -68,11 +68,11 @@ func TestScripts(t *testing.T) {
 
 func testScripts(t *testing.T, rdb *goredis.Client, reset func(), run string, mini bool) {
 	var tests []scriptTest
-	for _, some := range [][]scriptTest{takeTests(), leaveTests(), acquireTests(), sharesTests(), lineTests(), renewTests(), releaseTests(), revokeTests(), inspectTests(), counterTests()} {
+	for _, some := range [][]scriptTest{takeTests(), leaveTests(), acquireTests(), sharesTests(), lineTests(), renewTests(), releaseTests(), revokeTests(), inspectTests(), counterTests(), rejoinTests()} {
 		tests = append(tests, some...)
 	}
 	if !mini { // it has no INFO in scripts
-		tests = slices.Concat(tests, quarantineTests(), counterQuarantineTests())
+		tests = slices.Concat(tests, quarantineTests(), counterQuarantineTests(), rejoinQuarantineTests())
 	}
 	listen := rdb.Subscribe(t.Context(), "ch.me", "ch.you", "ch.it", "pawl:free:lock:k", "end")
 	t.Cleanup(func() { listen.Close() })

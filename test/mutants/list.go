@@ -46,6 +46,7 @@ func mutants() []mutant {
 		deadlineMutants(),
 		admissionMutants(),
 		travelMutants(),
+		rejoinMutants(),
 		serviceMutants(),
 		burstMutants(),
 		randomMutants(),

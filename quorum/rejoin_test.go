@@ -1,0 +1,95 @@
+package quorum_test
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/ctxvalue"
+	"github.com/pawlock/pawl/internal/testkit/synctest"
+	"github.com/pawlock/pawl/quorum"
+)
+
+// refusesRejoins is a node that counts its rejoins.
+type refusesRejoins struct {
+	driver.Backend
+	count *atomic.Int32
+}
+
+func (n refusesRejoins) Rejoin(context.Context, driver.Claim) (driver.Grant, error) {
+	n.count.Add(1)
+	return driver.Grant{}, driver.ErrRefused
+}
+
+func TestARejoinProbesAndReseedsAsAnAcquireDoes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, _ := nodes(3)
+		var rejoins, reseeds atomic.Int32
+		for i := range n {
+			n[i].Backend = refusesRejoins{n[i].Backend, &rejoins}
+		}
+		var facts atomic.Pointer[quorum.Facts]
+		n[0].Probe = func(context.Context, string) (quorum.Facts, error) {
+			if f := facts.Load(); f != nil {
+				return *f, nil
+			}
+			return quorum.Facts{}, errAway
+		}
+		n[0].Reseed = func(context.Context) error {
+			reseeds.Add(1)
+			return nil
+		}
+		b, err := quorum.New(n, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer b.Close()
+		p := &process{b, t, driver.NewIdentity("p"), nil}
+		claim := p.take(p.mutex("k"))
+		for want, replica := range []bool{true, false} {
+			time.Sleep(ttl / 3)
+			reseeds.Store(0)
+			facts.Store(&quorum.Facts{Replica: replica})
+			claim = p.renew(claim)
+			synctest.Wait()
+			if got := int(rejoins.Load()); got != want {
+				t.Errorf("replica %v: got %d rejoins, want %d", replica, got, want)
+			}
+		}
+		if got := reseeds.Load(); got != 1 {
+			t.Errorf("reseeds after a refused rejoin: got %d, want 1", got)
+		}
+	})
+}
+
+func TestInspectCountsTheServersThatNeedNoRejoin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		p := c.process(t, nil)
+		counts := func(when string, want int) {
+			t.Helper()
+			var got ctxvalue.ServerCount
+			if _, err := p.Inspect(ctxvalue.CountServers(t.Context(), &got), "k", 1); err != nil || got.Holding != want || got.All != 3 {
+				t.Errorf("%s: got %+v and %v, want %d of 3", when, got, err, want)
+			}
+			synctest.Wait()
+		}
+		counts("free", 0)
+		claim := p.take(p.mutex("k"))
+		synctest.Wait()
+		c.servers[0].jitter(100 * ms)
+		counts("with a slow server", 3)
+		c.servers[0].set(away)
+		counts("with a server away", 2)
+		for range 2 {
+			time.Sleep(ttl / 3)
+			claim = p.renew(claim)
+		}
+		synctest.Wait()
+		c.servers[0].set(alive)
+		c.holds(t, "k", 0, 1, 2)
+		counts("with a hold that ends before the next renewal", 2)
+	})
+}
