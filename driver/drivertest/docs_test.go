@@ -33,12 +33,16 @@ func find(text, pattern string) []string {
 }
 
 func TestGuaranteesAreTheSubtestsOfTheSuite(t *testing.T) {
-	text := read(t, "../../docs/reference/guarantees.md")
-	want := drivertest.Guarantees()
-	if got := find(text, `(?m)^## (.*)$`); !slices.Equal(got, want) {
+	files := read(t, "drivertest.go")
+	// The package comment ends with the guarantees that only a backend must know.
+	_, ofBackends, _ := strings.Cut(files, "# The file of each guarantee")
+	text := read(t, "../../docs/reference/guarantees.md") + strings.ReplaceAll(ofBackends, "\n// # ", "\n## ")
+	got, want := find(text, `(?m)^## (.*)$`), drivertest.Guarantees()
+	slices.Sort(got)
+	slices.Sort(want)
+	if !slices.Equal(got, want) {
 		t.Errorf("headings: got %v, want %v", got, want)
 	}
-	files := read(t, "drivertest.go")
 	sections := strings.Split(text, "\n## ")[1:]
 	for _, s := range sections {
 		name, _, _ := strings.Cut(s, "\n")
@@ -50,7 +54,7 @@ func TestGuaranteesAreTheSubtestsOfTheSuite(t *testing.T) {
 		if _, err := os.Stat(shown[0]); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
-		if !strings.Contains(s, "*Broken by:*") {
+		if !strings.Contains(s, "Broken by:") {
 			t.Errorf("%s: does not say what breaks it", name)
 		}
 	}

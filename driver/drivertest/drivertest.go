@@ -1,6 +1,6 @@
 // Package drivertest is the conformance suite: what every backend of pawl
 // promises, as tests. Each subtest of [Run] is a guarantee under the name that
-// it has in docs/reference/guarantees.md.
+// it has in docs/reference/guarantees.md. The guarantees that only a backend must know are below.
 //
 // The suite judges a store by its answers and by the clock of the test. No check is
 // repeated. If the test or the store pauses for longer than a TTL, a check accepts what the
@@ -44,6 +44,39 @@
 //   - durability.go: Durability
 //   - validation.go: Validation, Traits
 //   - histories.go: History
+//
+// # Floors
+//
+// A client can make the later tokens of a key start above a given number, the floor. An acquire can
+// propose a token, and a renewal can raise the key's token counter. Neither can lower the counter.
+// A quorum and a move to another store need floors. The store ignores a proposed token that is far
+// ahead, so a wrong clock can't use up the numbers. The store does not check the number in a
+// renewal.
+//
+// Broken by: what breaks Fencing.
+//
+// # Blocks
+//
+// A grant can reserve a block of several tokens, which the client uses for hand-overs among its
+// goroutines. The next grant gets a token above that block. On ZooKeeper, a user who may not write
+// the node %kept gets only one token for each grant.
+//
+// Broken by: what breaks Fencing.
+//
+// # Traits
+//
+// A backend describes its abilities in driver.Traits. They never change, and the tests check each
+// of them. For example, a Punctual backend returns by the deadline of a request even if the store
+// has stopped.
+//
+// Broken by: nothing.
+//
+// # History
+//
+// Exclusion, Counting and Fencing also hold while several processes acquire, renew, give up and
+// crash at random. A guard then accepts no write out of order, and never refuses the real holder.
+//
+// Broken by: what breaks Exclusion and Fencing.
 package drivertest
 
 import (

@@ -328,7 +328,7 @@ func TestAServerThatDoesNotAnswer(t *testing.T) {
 	}
 }
 
-// pay is as in docs/guides/fencing.md.
+// pay does what docs/guides/fencing.md describes.
 func pay(ctx context.Context, locks *pawl.Client, client *clientv3.Client) error {
 	guard := fenceetcd.New(client, nil)
 

@@ -24,8 +24,8 @@ import (
 )
 
 // The code in docs/guides/fencing.md works: the holder of the lock can write, and after a later
-// holder has written, it can't. test/visitor checks that the function bodies are those of
-// the document.
+// holder has written, it can't. test/visitor checks that the samples of the document are
+// among the function bodies.
 func TestTheCodeInTheDocument(t *testing.T) {
 	client := func(t *testing.T) *pawl.Client {
 		locks, err := pawl.New(memory.New(nil), &pawl.Options{TTL: time.Hour})

@@ -16,7 +16,7 @@
 // repeats the run.
 //
 // A run shows nothing if it ends before the first freeze, or if all its tests skip. Its line then
-// says none, and make stall fails if all seeds of a package say so. It passes over a package in
+// says "none", and make stall fails if all seeds of a package say so. It passes over a package in
 // which no test matches RUN. Each line also names the tests that skipped.
 //
 // make stall freezes processes with ptrace, so it needs Linux. No process gets a signal, and a

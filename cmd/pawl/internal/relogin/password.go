@@ -1,4 +1,8 @@
 // Package relogin asks for a password again when the store refuses it, and repeats the request.
+//
+// It asks only then, because a pool opens many connections, and a password command may take seconds
+// or count against a quota. The command goes on when the request runs out of time, so that the next
+// request finds its answer.
 package relogin
 
 import (
