@@ -43,10 +43,7 @@ func Client(cfg aws.Config) *http.Client {
 func newClient(region string, c *credentials, next http.RoundTripper) *http.Client {
 	region = cmp.Or(region, defaultRegion)
 	return &http.Client{
-		Transport: &signing{
-			next: next, credentials: c, firstRegion: region, region: region,
-			signer: v4.NewSigner(func(o *v4.SignerOptions) { o.DisableURIPathEscaping = true }),
-		},
+		Transport:     &signing{next: next, credentials: c, firstRegion: region, region: region},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 }
@@ -88,7 +85,6 @@ func (d doer) RoundTrip(r *http.Request) (*http.Response, error) { return d.Do(r
 // signing is a transport that signs for S3.
 type signing struct {
 	next        http.RoundTripper
-	signer      *v4.Signer
 	credentials *credentials
 	firstRegion string // the URLs of requests name it
 
@@ -172,7 +168,9 @@ func (t *signing) sign(r *http.Request, body []byte) (*http.Request, signature, 
 	for _, name := range unsigned {
 		signed.Header.Del(name)
 	}
-	if err := t.signer.SignHTTP(r.Context(), keys, signed, hash, "s3", with.region, time.Now().Add(with.ahead)); err != nil {
+	// A signer remembers the first secret of an access key for the day, so each request has its own.
+	signer := v4.NewSigner(func(o *v4.SignerOptions) { o.DisableURIPathEscaping = true })
+	if err := signer.SignHTTP(r.Context(), keys, signed, hash, "s3", with.region, time.Now().Add(with.ahead)); err != nil {
 		return nil, signature{}, fmt.Errorf("%w: the request can't be signed: %w", driver.ErrRefused, err)
 	}
 	for _, name := range unsigned {

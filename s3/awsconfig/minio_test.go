@@ -252,3 +252,19 @@ func TestAWrongRegionIsCorrectedOnMinIO(t *testing.T) {
 		}
 	}
 }
+
+func TestAHolderGoesOnIfOnlyItsSecretChanges(t *testing.T) {
+	server := testserver.SharedMinIO(t)
+	user := server.AddUser(leastPolicy(t))
+	file := settings(t, "") + "/credentials"
+	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", file)
+	profile := "[p]\naws_access_key_id = " + user + "\naws_secret_access_key = "
+	write(t, file, profile+testserver.MinIOSecret)
+	b := open(t, server.URL(testserver.MinIOBucket+"/least/secret")+"&profile=p")
+	c := acquire(t, b, testserver.Unique())
+	server.Run("admin", "accesskey", "edit", "minio", user, "--secret-key", "another-secret")
+	write(t, file, profile+"another-secret")
+	if err := polltest.Answer(t.Context(), func() error { _, err := b.Renew(t.Context(), c); return err }); err != nil {
+		t.Errorf("got %v, want a renewal", err)
+	}
+}
