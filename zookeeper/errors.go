@@ -33,6 +33,9 @@ func (b *backend) explain(err error) error {
 		if cause := b.link.rejections.byMost(b.servers); cause != nil {
 			return denied(b.certificateAdvice(cause), cause)
 		}
+		if server := b.link.hangUp.Load(); server != nil && b.link.agreed() > 0 {
+			return fmt.Errorf("%w: no server can be reached: %s hangs up on this client. %s", driver.ErrRefused, *server, hangUpAdvice)
+		}
 		if cause := b.link.failure.Load(); cause != nil {
 			return fmt.Errorf("%w: no server can be reached: %w", driver.ErrRefused, *cause)
 		}
@@ -52,6 +55,11 @@ func (b *backend) explain(err error) error {
 	}
 	return err
 }
+
+// A server hangs up on a client that has seen a later transaction than it has itself. A new session
+// would be served, but its tokens would fall. A server without a majority hangs up in the same way.
+const hangUpAdvice = "It may lack a majority, or it may have lost its data. " +
+	"If this lasts while new clients get locks, restart all clients, and make guards forget their tokens"
 
 const giveUser = "give a user, as in zk://USER:PASSWORD@HOST"
 

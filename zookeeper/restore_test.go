@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"testing"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/testkit/polltest"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
@@ -108,4 +110,32 @@ func putBack(t *testing.T, server *testserver.ZooKeeper, backup string) {
 	if err := errors.Join(os.RemoveAll(dir), os.CopyFS(dir, os.DirFS(backup))); err != nil {
 		t.Fatal(fmt.Errorf("restore: %w", err))
 	}
+}
+
+// A server returns empty, as a container without a volume does. It hangs up on a client that has
+// seen a later transaction, which keeps the tokens of that client from falling.
+func TestAClientSaysThatItsServerMayHaveLostItsData(t *testing.T) {
+	t.Parallel()
+	server := testserver.StartZooKeeper(t, 1, "maxSessionTimeout=600000")[0]
+	a := newUser(t, server.Addr)
+	a.await(t.Context(), a.mutex("old", long))
+	refusal := func(want string) {
+		t.Helper()
+		polltest.UntilNil(t, "a refusal with "+want, func() error {
+			_, err := a.Acquire(t.Context(), a.mutex("k", long))
+			if err == nil {
+				t.Fatal("got a grant")
+			}
+			if errors.Is(err, driver.ErrRefused) && regexp.MustCompile(want).MatchString(err.Error()) {
+				return nil
+			}
+			return err
+		})
+	}
+	server.Kill()
+	putBack(t, server, t.TempDir())
+	server.Start()
+	refusal("may have lost its data.*restart.*guards forget their tokens")
+	server.Kill()
+	refusal("connection refused$")
 }

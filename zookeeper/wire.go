@@ -6,9 +6,11 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 )
 
@@ -24,11 +26,12 @@ type link struct {
 	session  time.Duration // that was asked for
 	patience func() time.Duration
 	watching func() bool
-	timeout  atomic.Int32          // milliseconds
-	failure  atomic.Pointer[error] // the last one of a dial
-	silences atomic.Int32          // connections given up for that since a greeting was answered
-	greeted  atomic.Pointer[wire]  // the last one that a server gave a session
-	expiries atomic.Uint64         // greetings whose answer was that the session has expired
+	timeout  atomic.Int32           // milliseconds
+	failure  atomic.Pointer[error]  // the last one of a dial
+	hangUp   atomic.Pointer[string] // the last server that hung up on a greeting, while it listens and none has answered one
+	silences atomic.Int32           // connections given up for that since a greeting was answered
+	greeted  atomic.Pointer[wire]   // the last one that a server gave a session
+	expiries atomic.Uint64          // greetings whose answer was that the session has expired
 	signs    signs
 	last     net.Conn // the one that was dialled last, by one goroutine
 
@@ -51,6 +54,9 @@ func (l *link) dial(network, address string, timeout time.Duration) (net.Conn, e
 			l.silences.Add(1)
 		}
 		l.failure.Store(&err)
+		if server := l.hangUp.Load(); server != nil && *server == address {
+			l.hangUp.Store(nil)
+		}
 		l.rejections.note(address, err)
 		return nil, err
 	}
@@ -160,6 +166,9 @@ func (w *wire) Read(p []byte) (int, error) {
 	if err != nil {
 		w.link.rejections.note(w.address, err)
 	}
+	if !w.greeted && (errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)) {
+		w.link.hangUp.Store(&w.address)
+	}
 	w.follow(p[:n])
 	w.mu.Lock()
 	if n > 0 {
@@ -229,6 +238,7 @@ func (w *wire) came() {
 		return
 	}
 	w.link.silences.Store(0)
+	w.link.hangUp.Store(nil)
 	w.link.rejections.forget()
 	if ms := int32(binary.BigEndian.Uint32(w.head[8:])); ms > 0 { // 0: the session has expired
 		w.link.timeout.Store(ms)
