@@ -71,7 +71,7 @@ output of --json.`,
 			case err == nil:
 				then := "its work goes on until it notices"
 				if h.Done {
-					then = "the job was done, and can now run a second time"
+					then = "the job had ended, and can now run a second time"
 				}
 				p.note("%s was taken from %s; %s", plain.Quote(key), view.Holder(h), then)
 				blocked := s.blocker(key)
@@ -166,7 +166,7 @@ func (p *program) confirm(key string, h pawl.Holder) error {
 	risk := "Forcing does not stop it. Until it notices (at most " + left + "), two processes may work at once;\n" +
 		"only writes that check the fencing token" + tokens + " are safe."
 	if h.Done {
-		risk = "The job is done, and can run again in " + left + ". Forcing lets it run a second time now."
+		risk = "The job has ended, and can run again in " + left + ". Forcing lets it run a second time now."
 	}
 	fmt.Fprintf(p.err, "%s is held by %s%s.\n%s%s\nType the lock name to go on: ", plain.Quote(key), view.Holder(h), alive, indented(view.Details(h, 0)), risk)
 	line, _ := bufio.NewReader(os.Stdin).ReadString('\n') // at the end of input nothing was typed

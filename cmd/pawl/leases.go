@@ -53,6 +53,9 @@ func (p *program) acquire(s *store, r request, signals <-chan os.Signal) (*lease
 	case errors.As(err, &why) && classify(why.Kind) != exitBusy:
 		return nil, fail(classify(why.Kind), "%v. %s", err, r.purpose)
 	case r.conflict == exitOK:
+		if why != nil && why.Overdue {
+			p.say("%v", why)
+		}
 		return nil, &failure{}
 	}
 	return nil, fail(r.conflict, "%v", err)

@@ -47,28 +47,33 @@ func TestHoldersThatNeverRenew(t *testing.T) {
 	}
 }
 
-func TestAFinishedOnceIsShownAsDone(t *testing.T) {
+func TestAFinishedOnceIsShownAsEnded(t *testing.T) {
 	b := memory.New(nil)
 	s := start(t, b, serve.Operator)
 	s.hold(t, "deploy", "eva@web:7 cmd=deploy.sh", time.Hour)
-	c, _ := pawl.New(b, &pawl.Options{Label: "cron@batch:9"})
+	c, _ := pawl.New(b, &pawl.Options{Label: "cron@batch-worker-1:47110"})
 	defer c.Close()
 	p := s.open(t, "", 1)
 	if _, err := c.Once("nightly", 22*time.Hour).Do(t.Context(), func(context.Context, *pawl.Lease) error {
 		p.see("2 locks")
-		if got := p.get("document.body.innerText"); strings.Contains(got, "done") {
-			t.Errorf("a job that runs is shown as done:\n%s", got)
+		if got := p.get("document.body.innerText"); strings.Contains(got, "ended") {
+			t.Errorf("a job that runs is shown as ended:\n%s", got)
 		}
 		return nil
 	}); err != nil {
 		t.Fatal(err)
 	}
-	for _, page := range [][2]string{{"list", "can run again in 21 h"}, {"key", "cron@batch:9 is done."}} {
+	p.do(chromedp.EmulateViewport(390, 800))
+	for _, page := range [][2]string{{"list", "can run again in 21 h"}, {"key", "The job of cron@batch-worker-1:47110 has ended."}} {
 		if page[0] == "key" {
 			p.do(chromedp.Navigate(s.url + "?key=nightly"))
 		}
 		if p.see(page[1]); *pictures != "" {
 			p.picture("done-"+page[0], "light")
+		}
+		const lines = `String(Math.max(...[...document.querySelectorAll("td .who")].map(e => Math.round(e.offsetHeight / parseFloat(getComputedStyle(e).lineHeight)))))`
+		if got := p.get(lines); page[0] == "list" && got != "1" {
+			t.Errorf("on a phone a holder takes %s lines, want 1", got)
 		}
 	}
 	p.see("Force release")

@@ -25,7 +25,7 @@ func Holder(h pawl.Holder) string {
 // in the queue, who may be stopped.
 func InTheWay(h pawl.Holder) string {
 	if h.Done {
-		return "held by " + Holder(h) + " (its job is done)"
+		return "held by " + Holder(h) + " (its job has ended)"
 	}
 	if Holds(h) {
 		return "held by " + Holder(h)
@@ -54,7 +54,7 @@ func Process(h pawl.Holder) string {
 // Listed returns who h is in a table of locks.
 func Listed(h pawl.Holder) string {
 	if h.Done {
-		return Process(h) + " (done; can run again in " + plain.Duration(h.Left) + ")"
+		return Process(h) + " (has ended; can run again in " + plain.Duration(h.Left) + ")"
 	}
 	return Process(h)
 }
@@ -89,7 +89,7 @@ func Details(h pawl.Holder, last uint64) string {
 // Lease returns what is known of the lease of h.
 func Lease(h pawl.Holder) string {
 	if h.Done {
-		return "ends in " + plain.Duration(h.Left) + "; the job is done, and can run again then"
+		return "ends in " + plain.Duration(h.Left) + "; the job has ended, and can run again then"
 	}
 	if h.Left < 0 {
 		return "never ends by itself"

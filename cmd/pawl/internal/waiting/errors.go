@@ -11,19 +11,22 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/cmd/pawl/internal/view"
+	"github.com/pawlock/pawl/cmd/pawl/internal/who"
 )
 
 // An Error says why there is no lock.
 type Error struct {
 	Text string
 	Kind error // the error that decides the exit code
+
+	Overdue bool // a run is skipped although the period is over
 }
 
 // Error implements the error interface.
 func (e *Error) Error() string { return e.Text }
 
 func fail(kind error, format string, args ...any) error {
-	return &Error{plain.Sprintf(format, args...), kind}
+	return &Error{Text: plain.Sprintf(format, args...), Kind: kind}
 }
 
 // notAcquired says why there is no lock.
@@ -80,7 +83,12 @@ func unreachable(s *store, seen seen, waited time.Duration) error {
 // busy says who has the lock instead of us.
 func busy(r Request, key string, held *pawl.HeldError, waited time.Duration) error {
 	name, by := plain.Quote(key), view.InTheWay(held.Holder)
-	if r.Every > 0 && r.Wait == 0 {
+	if past := pastPeriod(r, held.Holder); r.Every > 0 && held.Holder.Done && past >= overdueAfter {
+		text := plain.Sprintf("%s is still taken %s after the end of its period, so this run is skipped. %s ran it %s ago. %s",
+			name, plain.Duration(past), view.Process(held.Holder), plain.Duration(held.Holder.Age), overdueAdvice)
+		return &Error{Text: text, Kind: held, Overdue: true}
+	}
+	if r.Every > 0 && r.Wait == 0 && view.Holds(held.Holder) {
 		return hadItsRun(r, held)
 	}
 	if r.Wait == 0 {
@@ -99,10 +107,31 @@ func busy(r Request, key string, held *pawl.HeldError, waited time.Duration) err
 
 // hadItsRun says who was first in the period.
 func hadItsRun(r Request, held *pawl.HeldError) error {
-	again := ""
-	if held.Left >= 0 {
-		again = fmt.Sprintf("; the next run may begin in %s", plain.Duration(held.Left))
+	name, h := plain.Quote(r.Keys[0]), held.Holder
+	by, again := view.Process(h), ""
+	if h.Age >= 0 && h.ID != "" {
+		by += ", " + plain.Duration(h.Age) + " ago"
 	}
-	return fail(held, "%s was already run within --every %s, by %s%s",
-		plain.Quote(r.Keys[0]), plain.Duration(r.Every), view.Holder(held.Holder), again)
+	// A store tells 1ms for a claim that it should have ended. A job that outlasts its period goes on renewing.
+	if held.Left > time.Millisecond && (h.Done || pastPeriod(r, h) < 0) {
+		again = "; the next run may begin in " + plain.Duration(held.Left)
+	}
+	switch {
+	case !h.Done:
+		return fail(held, "%s was started by %s, and may still be running%s", name, by, again)
+	case h.Age > r.Every:
+		return fail(held, "%s was already run by %s%s", name, by, again)
+	}
+	return fail(held, "%s was already run within --every %s, by %s%s", name, plain.Duration(r.Every), by, again)
 }
+
+// pastPeriod returns by how much h has outlasted our period, its own, and its minimum hold.
+func pastPeriod(r Request, h pawl.Holder) time.Duration {
+	l, _ := who.Parse(view.Label(h))
+	return h.Age - max(r.Every, l.Every, l.MinHold)
+}
+
+// overdueAfter is more than the few seconds by which a period ends late on Kubernetes and S3.
+const overdueAfter = 10 * time.Second
+
+const overdueAdvice = "To wait for the lock, give a longer --wait. On ZooKeeper a period lasts until its runner's session ends: try ?session=15s with --ttl 5s"

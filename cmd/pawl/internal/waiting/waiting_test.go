@@ -149,3 +149,29 @@ func TestAServerThatAsksForPatienceIsWaitedOut(t *testing.T) {
 		}
 	}
 }
+
+func TestARefusedOnceSaysWhatHappenedToTheJob(t *testing.T) {
+	const overdue = `"k" is still taken 11s after the end of its period, so this run is skipped. ann@a pid 7 ran it 1m11s ago. ` + overdueAdvice
+	for _, tt := range []struct {
+		label           string
+		done            bool
+		age, left, wait time.Duration
+		want            string
+	}{
+		{"", true, 20 * time.Second, 40 * time.Second, 0, `"k" was already run within --every 1m, by ann@a pid 7, 20s ago; the next run may begin in 40s`},
+		{"", true, -1, -1, 0, `"k" was already run within --every 1m, by ann@a pid 7`},
+		{"", false, 20 * time.Second, 40 * time.Second, 0, `"k" was started by ann@a pid 7, 20s ago, and may still be running; the next run may begin in 40s`},
+		{"", false, time.Hour, 20 * time.Second, 0, `"k" was started by ann@a pid 7, 1h ago, and may still be running`},
+		{"", true, 69 * time.Second, time.Millisecond, 0, `"k" was already run by ann@a pid 7, 1m9s ago`},
+		{" every=2h0m0s", true, time.Hour, time.Hour, 0, `"k" was already run by ann@a pid 7, 1h ago; the next run may begin in 1h`},
+		{" min-hold=2h0m0s", true, time.Hour, time.Hour, 0, `"k" was already run by ann@a pid 7, 1h ago; the next run may begin in 1h`},
+		{"", true, 71 * time.Second, time.Millisecond, 0, overdue},
+		{"", true, 71 * time.Second, time.Millisecond, time.Second, overdue},
+	} {
+		h := pawl.Holder{Claim: driver.Claim{ID: "a", Label: "ann@a:7" + tt.label}, Held: true, Done: tt.done, Age: tt.age}
+		got := busy(Request{Keys: []string{"k"}, Every: time.Minute, Wait: tt.wait}, "k", &pawl.HeldError{Holder: h, Left: tt.left}, tt.wait).(*Error)
+		if got.Text != tt.want || got.Overdue != (tt.want == overdue) {
+			t.Errorf("got %q, overdue: %t, want %q", got.Text, got.Overdue, tt.want)
+		}
+	}
+}

@@ -45,11 +45,17 @@ export function Who({ claim }) {
 		: name}</bdi>${more && html`<bdi class="more" title=${more}>${more}</bdi>`}`;
 }
 
+// Age says for how long a claim has been there. Of a job that has ended, that is when it began.
+export function Age({ claim, ms }) {
+	if (ms == null) return null;
+	return claim.done ? html`<span class="narrow">began </span>${span(ms)}<span class="narrow"> ago</span>` : html`<span class="narrow">for </span>${span(ms)}`;
+}
+
 // Left draws what is left of a lease.
 export function Left({ claim, ms }) {
 	if (ms == null) return html`<span class="soft">never ends</span>`;
 	if (ms <= 0 && (claim.kind || claim.done)) return html`<span class="soft">ended</span>`;
-	if (claim.done) return html`<span class="done">done<span class="more">can run again in ${span(ms)}</span></span>`;
+	if (claim.done) return html`<span class="done">has ended<span class="more">can run again in ${span(ms)}</span></span>`;
 	if (ms <= 0) return html`<b class="bad">expired</b>`;
 	return html`<span class=${late(claim, ms) ? "lease late" : "lease"}>
 		<svg width="56" height="8" aria-hidden="true"><rect class="rail" width="56" height="8" rx="4"/><rect width=${56 * Math.min(1, ms / (claim.ttl_ms || ms))} height="8" rx="4"/></svg>

@@ -1,6 +1,6 @@
 // The page of one key: who holds it, who waits, and why it is stuck.
 import { html, useEffect, useRef, useState } from "./preact.js";
-import { age, late, Left, left, modeOf, nameOf, span, Who } from "./claim.js";
+import { Age, age, late, Left, left, modeOf, nameOf, span, Who } from "./claim.js";
 import { ask, link, visible } from "./live.js";
 
 export function Key({ where, page, now, operator, say }) {
@@ -39,12 +39,12 @@ function why(page, now) {
 	// Of several holders, one that is in trouble tells more.
 	const holder = holders.find(c => c.foreign || late(c, left(c, page, now))) || holders.find(c => !c.done) || holders[0];
 	const name = nameOf(holder), held = age(holder, page, now), rest = left(holder, page, now), many = holders.length > 1;
-	const said = [many ? `${holders.length} ${holder.slots ? "clients" : "readers"} share this key.` : holder.done ? `${name} is done.` : `${name} ${held == null ? "holds this key" : `has held this key for ${span(held)}`}.`];
+	const said = [many ? `${holders.length} ${holder.slots ? "clients" : "readers"} share this key.` : holder.done ? `The job of ${name} has ended.` : `${name} ${held == null ? "holds this key" : `has held this key for ${span(held)}`}.`];
 	if (holders[0].slots) said[0] += ` It is a semaphore, and ${modeOf(holders)} slots are taken.`;
 	if (holder.foreign) {
 		said.push("Another program than pawl wrote this lock, and can't be asked to release it." + (rest == null ? " The lock never ends by itself. If that program has died, release it by force." : ""));
 	} else if (holder.done) {
-		said.push(`Nothing is stuck. The key stays taken so that the job does not run twice. It can run again in ${span(rest)}.`);
+		said.push(`pawl does not know whether it has succeeded. The key stays taken so that the job does not run twice. It can run again in ${span(rest)}.`);
 	} else if (holder.kind) {
 		said.push(kinds[holder.kind](span(rest)));
 	} else if (late(holder, rest)) {
@@ -68,11 +68,11 @@ function Queue({ page, now, force }) {
 	const row = (claim, place) => {
 		const since = age(claim, page, now), rest = left(claim, page, now);
 		return html`<tr role="row" key=${claim.holder} class=${place ? "waits" : claim.done ? "done" : late(claim, rest) ? "holds late" : "holds"}>
-			<td role="cell" class="place">${place || (claim.done ? "done" : "holds")}</td>
+			<td role="cell" class="place">${place || (claim.done ? "ended" : "holds")}</td>
 			<td role="cell" class="client"><${Who} claim=${claim}/></td>
 			<td aria-hidden="true" class="picture"><${Bar} past=${since == null ? 1 : since / past} rest=${place ? 0 : rest == null ? 1 : rest / lease}/></td>
-			<td role="cell" class="age">${since != null && html`<span class="narrow">for </span>${span(since)}`}</td>
-			<td role="cell" class="left">${!place && html`<span class="narrow">lease left: </span><${Left} claim=${claim} ms=${rest}/>`}</td>
+			<td role="cell" class="age"><${Age} claim=${claim} ms=${since}/></td>
+			<td role="cell" class="left">${!place && html`<span class="narrow">${claim.done ? "job " : "lease left: "}</span><${Left} claim=${claim} ms=${rest}/>`}</td>
 			<td role="cell" class="token">${claim.token > 0 && claim.token}</td>
 			${force && html`<td role="cell" class="do">${!place && html`<button type="button" class="danger" onClick=${() => force(claim)}>Force release</button>`}</td>`}
 		</tr>`;
@@ -138,7 +138,7 @@ function Dialog({ name: key, holder, page, say, close }) {
 				<dt>Key</dt><dd class="key"><bdi>${visible(key)}</bdi></dd>
 				${force && html`<dt>Holder</dt><dd><bdi>${nameOf(holder)}</bdi></dd><dt>ID</dt><dd class="key">${force.slice(force.lastIndexOf("/") + 1)}</dd>`}
 			</dl>
-			<p>${holder.done ? "This job is done. If you release its key, it can run a second time at once."
+			<p>${holder.done ? "This job has ended. If you release its key, it can run a second time at once."
 				: deaf(holder) ? "The next client gets the key at once. This holder never hears of it, so make sure that it has stopped."
 				: force ? "The next client in the queue gets the key at once. This holder may go on working until its next renewal. Until then, only a fencing token stops its writes."
 				: "The holder hears of it with its next renewal, and decides when to release."}</p>

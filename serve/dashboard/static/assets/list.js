@@ -1,6 +1,6 @@
 // The table of the keys that are held.
 import { html, useEffect, useRef, useState } from "./preact.js";
-import { age, count, hostOf, Left, left, modeOf, nameOf, span, Who } from "./claim.js";
+import { Age, age, count, hostOf, Left, left, modeOf, nameOf, span, Who } from "./claim.js";
 import { link, visible } from "./live.js";
 
 const rows = 100; // locks are drawn at once, so that the page stays quick with thousands of them
@@ -86,7 +86,7 @@ function Lock({ lock, page, now, where, waiters }) {
 					<td role="cell" rowspan=${height} class="key"><a href=${to} title=${visible(lock.key)}><bdi>${visible(lock.key)}</bdi></a></td>
 					<td role="cell" rowspan=${height} class="mode">${modeOf(lock.all)}</td>`}
 				<td role="cell" class="client"><${Who} claim=${c}/></td>
-				<td role="cell" class="age">${held != null && html`<span class="narrow">for </span>${span(held)}`}</td>
+				<td role="cell" class="age"><${Age} claim=${c} ms=${held}/></td>
 				<td role="cell" class="left"><${Left} claim=${c} ms=${left(c, page, now)}/></td>
 				<td role="cell" class="token">${c.token > 0 && c.token}</td>
 				${i == 0 && waiters && html`<td role="cell" rowspan=${height} class="waiting">${lock.waiting > 0 && html`<${Next} lock=${lock}/>`}</td>`}
