@@ -66,6 +66,7 @@ func execute(t *testing.T, driver, source, statements string) {
 
 // The oldest release sets each store up, as it has done for a user who upgrades.
 func TestReleasesShareEveryStoreWithToday(t *testing.T) {
+	t.Parallel() // beside the rolling restart, which mostly sleeps
 	all, now := releases(t), today(t)
 	for _, store := range stores {
 		t.Run(store.name, func(t *testing.T) {
@@ -134,9 +135,15 @@ func tokensRise(t *testing.T, old, now program, key string) {
 		crowd.Go(func() { hold(p) })
 	}
 	crowd.Wait()
+	tookTurns(t, log, 2*len(turns))
+}
+
+// tookTurns checks a log into which each holder has written its token at its start, and at its end.
+func tookTurns(t *testing.T, log string, holders int) {
+	t.Helper()
 	lines := strings.Fields(read(t, log))
-	if len(lines) != 4*len(turns) {
-		t.Fatalf("got %d lines, want %d", len(lines), 4*len(turns))
+	if len(lines) != 2*holders {
+		t.Fatalf("got %d lines, want %d", len(lines), 2*holders)
 	}
 	for i, last := 0, uint64(0); i < len(lines); i += 2 {
 		token, err := strconv.ParseUint(lines[i], 10, 64)

@@ -3,6 +3,7 @@ package testserver
 import (
 	"os/exec"
 	"sync"
+	"syscall"
 	"testing"
 )
 
@@ -46,7 +47,12 @@ func (p *process) run(cmd *exec.Cmd) {
 }
 
 // Kill ends the server at once, as a crash would, and waits for its end.
-func (p *process) Kill() {
+func (p *process) Kill() { p.end(syscall.SIGKILL) }
+
+// Shutdown asks the server to end, as an operator would, and waits for its end.
+func (p *process) Shutdown() { p.end(syscall.SIGTERM) }
+
+func (p *process) end(s syscall.Signal) {
 	if p.shared {
 		refuseShared(p.t, p.name)
 	}
@@ -55,7 +61,7 @@ func (p *process) Kill() {
 	if p.cmd == nil {
 		return
 	}
-	p.cmd.Process.Kill()
+	p.cmd.Process.Signal(s)
 	p.cmd.Wait() // the error is that it was killed
 	p.cmd = nil
 }
