@@ -13,7 +13,8 @@ import (
 // It is a mutex that the store keeps for the whole period, counted from the grant.
 // Releasing it, or a crash, does not end the period. The store counts the time. On
 // Kubernetes and S3 the clocks of the machines matter too: a period can end three seconds
-// late, and a machine with a wrong clock can make it longer.
+// late, and a machine with a wrong clock can make it longer. After an election on etcd, the
+// clocks of the machines end the period of a run that is over.
 //
 // The end of the period is not exact to the millisecond. So for an hourly job choose a
 // period that is a little shorter than an hour, or wait a little for the next period with
