@@ -19,8 +19,9 @@ import (
 type trio struct {
 	url     string
 	servers []server
-	well    func() error // says why the next server may not stop yet
-	periods bool         // it keeps long periods
+	well    func() error  // says why the next server may not stop yet
+	periods bool          // it keeps long periods
+	ttl     time.Duration // two thirds of it cover an election, and a stall of the machine
 }
 
 type server interface {
@@ -28,10 +29,27 @@ type server interface {
 	Start()
 }
 
+// The servers return empty.
+func redlockTrio(t *testing.T) trio {
+	var s [3]*testserver.Redis
+	for i := range s {
+		s[i] = testserver.StartRedis(t, testserver.RedisOptions{})
+	}
+	url := fmt.Sprintf("redlock+redis://%s,%s,%s", s[0].Addr, s[1].Addr, s[2].Addr)
+	well := func() error {
+		time.Sleep(time.Second) // each look costs a process
+		if out, _ := today(t).command(t, "show", "--url", url, "leader").CombinedOutput(); !strings.Contains(string(out), "servers: 3 of 3") {
+			return fmt.Errorf("pawl show says: %s", out)
+		}
+		return nil
+	}
+	return trio{url, []server{s[0], s[1], s[2]}, well, false, 21 * time.Second}
+}
+
 func etcdTrio(t *testing.T) trio {
 	s := testserver.StartEtcd(t, testserver.EtcdOptions{Members: 3, Current: true})
 	well := func() error { return nil } // Start waits until the member is healthy
-	return trio{fmt.Sprintf("etcd://%s,%s,%s", s[0].Addr, s[1].Addr, s[2].Addr), []server{s[0], s[1], s[2]}, well, true}
+	return trio{fmt.Sprintf("etcd://%s,%s,%s", s[0].Addr, s[1].Addr, s[2].Addr), []server{s[0], s[1], s[2]}, well, true, 30 * time.Second}
 }
 
 func zooKeeperTrio(t *testing.T) trio {
@@ -44,7 +62,7 @@ func zooKeeperTrio(t *testing.T) trio {
 		}
 		return nil
 	}
-	return trio{fmt.Sprintf("zk://%s,%s,%s", s[0].Addr, s[1].Addr, s[2].Addr), []server{s[0], s[1], s[2]}, well, false}
+	return trio{fmt.Sprintf("zk://%s,%s,%s", s[0].Addr, s[1].Addr, s[2].Addr), []server{s[0], s[1], s[2]}, well, false, 30 * time.Second}
 }
 
 func natsTrio(t *testing.T) trio {
@@ -65,23 +83,20 @@ func natsTrio(t *testing.T) trio {
 		}
 		return nil
 	}
-	return trio{fmt.Sprintf("nats://%s,%s,%s?replicas=3", s[0].Addr, s[1].Addr, s[2].Addr), []server{s[0], s[1], s[2]}, well, true}
+	return trio{fmt.Sprintf("nats://%s,%s,%s?replicas=3", s[0].Addr, s[1].Addr, s[2].Addr), []server{s[0], s[1], s[2]}, well, true, 30 * time.Second}
 }
 
 // Each server in turn stops, stays away for more than a TTL, and returns. Today's leader has one
 // term, and its period ends on time. An older release may lose its lock, but overlaps with nobody.
 func TestALeaderAndAPeriodOutlastARollingRestart(t *testing.T) {
 	t.Parallel()
-	const (
-		ttl    = 30 * time.Second // the default: two thirds of it cover an election of NATS, and a stall
-		period = 3 * ttl
-	)
 	all, now := releases(t), today(t)
 	old := all[slices.IndexFunc(all, func(p program) bool { return p.name == "6ffd73c" })]
-	for name, start := range map[string]func(*testing.T) trio{"etcd": etcdTrio, "ZooKeeper": zooKeeperTrio, "NATS": natsTrio} {
+	for name, start := range map[string]func(*testing.T) trio{"Redlock": redlockTrio, "etcd": etcdTrio, "ZooKeeper": zooKeeperTrio, "NATS": natsTrio} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			store := start(t)
+			ttl, period := store.ttl, 3*store.ttl
 			env := []string{"PAWL_URL=" + store.url, "PAWL_TTL=" + ttl.String()}
 			old, now := old.with(env...), now.with(env...)
 			now.answer(t, "run", "first", "true")
