@@ -2,42 +2,54 @@ package main
 
 // rejoinMutants each drop one condition under which a node of a quorum gets back a hold.
 func rejoinMutants() []mutant {
-	in := func(file, dir, tests string) func(name, from, to string) mutant {
+	in := func(file, dir, test string) func(name, from, to string) mutant {
 		return func(name, from, to string) mutant {
-			return mutant{"rejoin: " + name, file, []change{{from, to}}, suite{dir, tests}}
+			return mutant{"rejoin: " + name, file, []change{{from, to}}, suite{dir, test}}
 		}
 	}
-	ballot := func(name, file, from, to string) mutant {
-		return in("internal/ballot/"+file, "internal/ballot", "Rejoin")(name, from, to)
+	ballot := func(test, name, file, from, to string) mutant {
+		return in("internal/ballot/"+file, "internal/ballot", test)(name, from, to)
 	}
-	world := func(name, file, from, to string) mutant {
-		return in(file, "test/sim/world", "Rejoin|OneAtATime")(name, from, to)
+	world := func(test, name, file, from, to string) mutant {
+		return in(file, "test/sim/world", test)(name, from, to)
 	}
+	const (
+		stored   = "TestARejoinFollowsAMajorityThatHasStoredItsFloor"
+		votes    = "TestValuesVoteUpToTheStoredFloorOfRejoins"
+		ended    = "TestALateVoteSendsNoRejoinOfAnEndedOrSharedHold"
+		value    = "TestARejoinBringsBackTheOldValue"
+		older    = "TestAnswersThatMayPrecedeARejoinTellNothing"
+		release  = "TestNoRejoinOutlivesARelease"
+		shared   = "TestNoRejoinOfAHoldThatAnotherProcessMayRelease"
+		handle   = "TestAHandleFromBeforeARejoinReleasesItsNode"
+		clock    = "TestOneWrongClockDoesNotChooseTheFloorOfARejoin"
+		restarts = "TestALeaseOutlastsRestartsOneAtATime"
+	)
 	script := in("redis/scripts/acquire.lua", "redis/goredis", "TestScripts")
 	return []mutant{
-		ballot("the majority gets no floor", "rejoin.go", "a.Renew(max(floor, clock), now)", "a.Renew(floor, now)"),
-		ballot("before a majority", "round.go", "case result == Carried:", "case result == Carried || result == Pending:"),
-		ballot("a floor counts before it is stored", "round.go", "a.highestVote())", "max(a.highestVote(), r.rejoinFloor))"),
-		ballot("after the end", "rejoin.go", " && a.phase == Elected", ""),
-		ballot("with another value", "rejoin.go", "cmp.Or(s.value, a.token)", "cmp.Or(a.token)"),
-		ballot("with a value above the counter", "rejoin.go", "value > r.rejoinFloor", "r.rejoinFloor == 0"),
-		ballot("an older find counts", "round.go", " && !s.rejoinMayFollow(r.began)", ""),
-		ballot("an older acquire counts", "attempt.go", "s.state != Never && s.rejoinMayFollow(a.sent)", "false"),
-		ballot("an older confirmation counts", "attempt.go", " || s.rejoinMayFollow(a.sent)", ""),
-		world("an older renewal counts", "internal/ballot/round.go", "case s.rejoinMayFollow(r.began):", "case false:"),
-		world("the seat is not in doubt", "internal/ballot/rejoin.go", "= Doubt, notAfter", "= Never, notAfter"),
-		world("a release does not wait", "internal/ballot/attempt.go", ", s.rejoinEnds)", ")"),
-		world("Detach does not wait", "quorum/rejoin.go", "if wait <= 0 {", "if true {"),
-		world("with a later deadline", "quorum/rejoin.go", "b.epoch.Add(r.NotAfter)", "b.epoch.Add(r.NotAfter+c.TTL)"),
-		world("of a detached hold", "internal/ballot/rejoin.go", " && !a.shared", ""),
-		world("of a served hold", "quorum/acquire.go", "!c.Persist && ", ""),
-		world("of a resumed hold", "internal/ballot/attempt.go", "resumed: true", "resumed: true, rejoins: true"),
-		world("a handle says never", "quorum/ref.go", " && !h.attempt.MayRejoin()", ""),
-		world("the upper clock is the floor", "quorum/rejoin.go", "c.lower", "c.ahead"),
-		world("the token is the floor", "quorum/rejoin.go", "c.known >= b.majority()", "false"),
-		in("quorum/hold.go", "quorum", "Rejoin")("without a probe", " || op == ballot.Rejoin", ""),
-		in("quorum/inspect.go", "quorum", "Rejoin")("show counts a hold that is about to end", "longest/2", "longest/20"),
-		in("redis/rejoin.go", "redis/goredis", "RefusesARejoin")("after an eviction", "b.mode(c, k, clock)+", ""),
+		ballot(stored, "the majority gets no floor", "rejoin.go", "a.Renew(max(floor, clock), now)", "a.Renew(floor, now)"),
+		ballot(stored, "before a majority", "round.go", "case result == Carried:", "case result == Carried || result == Pending:"),
+		ballot(votes, "a floor counts before it is stored", "round.go", "a.highestVote())", "max(a.highestVote(), r.rejoinFloor))"),
+		ballot(ended, "after the end", "rejoin.go", " && a.phase == Elected", ""),
+		ballot(value, "with another value", "rejoin.go", "cmp.Or(s.value, a.token)", "cmp.Or(a.token)"),
+		ballot(value, "with a value above the counter", "rejoin.go", "value > r.rejoinFloor", "r.rejoinFloor == 0"),
+		ballot(older, "an older find counts", "round.go", " && !s.rejoinMayFollow(r.began)", ""),
+		ballot(older, "an older acquire counts", "attempt.go", "s.state != Never && s.rejoinMayFollow(a.sent)", "false"),
+		ballot(older, "an older confirmation counts", "attempt.go", " || s.rejoinMayFollow(a.sent)", ""),
+		world(release, "an older renewal counts", "internal/ballot/round.go", "case s.rejoinMayFollow(r.began):", "case false:"),
+		world(release, "the seat is not in doubt", "internal/ballot/rejoin.go", "= Doubt, notAfter", "= Never, notAfter"),
+		world(release, "a release does not wait", "internal/ballot/attempt.go", ", s.rejoinEnds)", ")"),
+		world(release, "Detach does not wait", "quorum/rejoin.go", "if wait <= 0 {", "if true {"),
+		world(release, "with a later deadline", "quorum/rejoin.go", "b.epoch.Add(r.NotAfter)", "b.epoch.Add(r.NotAfter+c.TTL)"),
+		world(shared, "of a detached hold", "internal/ballot/rejoin.go", " && !a.shared", ""),
+		world(shared, "of a served hold", "quorum/acquire.go", "!c.Persist && ", ""),
+		world(shared, "of a resumed hold", "internal/ballot/attempt.go", "resumed: true", "resumed: true, rejoins: true"),
+		world(handle, "a handle says never", "quorum/ref.go", " && !h.attempt.MayRejoin()", ""),
+		world(clock, "the upper clock is the floor", "quorum/rejoin.go", "c.lower", "c.ahead"),
+		world(restarts, "the token is the floor", "quorum/rejoin.go", "c.known >= b.majority()", "false"),
+		in("quorum/hold.go", "quorum", "TestARejoinProbesAndReseedsAsAnAcquireDoes")("without a probe", " || op == ballot.Rejoin", ""),
+		in("quorum/inspect.go", "quorum", "TestInspectCountsTheServersThatNeedNoRejoin")("show counts a hold that is about to end", "longest/2", "longest/20"),
+		in("redis/rejoin.go", "redis/goredis", "TestAServerThatHasEvictedRefusesARejoin")("after an eviction", "b.mode(c, k, clock)+", ""),
 		script("over another hold", "if cur or last >= floor", "if last >= floor"),
 		script("at the counter", "last >= floor", "last > floor"),
 		script("at the marker's floor", "least >= floor", "least > floor"),
