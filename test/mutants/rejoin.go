@@ -36,7 +36,7 @@ func rejoinMutants() []mutant {
 		ballot(older, "an older find counts", "round.go", " && !s.rejoinMayFollow(r.began)", ""),
 		ballot(older, "an older acquire counts", "attempt.go", "s.state != Never && s.rejoinMayFollow(a.sent)", "false"),
 		ballot(older, "an older confirmation counts", "attempt.go", " || s.rejoinMayFollow(a.sent)", ""),
-		world(release, "an older renewal counts", "internal/ballot/round.go", "case s.rejoinMayFollow(r.began):", "case false:"),
+		ballot(older, "an older renewal counts", "round.go", "case s.rejoinMayFollow(r.began):", "case false:"),
 		world(release, "the seat is not in doubt", "internal/ballot/rejoin.go", "= Doubt, notAfter", "= Never, notAfter"),
 		world(release, "a release does not wait", "internal/ballot/attempt.go", ", s.rejoinEnds)", ")"),
 		world(release, "Detach does not wait", "quorum/rejoin.go", "if wait <= 0 {", "if true {"),
