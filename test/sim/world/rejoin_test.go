@@ -225,8 +225,10 @@ func TestNoRejoinOfAHoldThatAnotherProcessMayRelease(t *testing.T) {
 				c := hold(s)
 				s.claim.Persist = false // as a private server sends it
 				s.loseFirstNode(c)
-				s.renew(c)
-				s.renew(c)
+				for range 3 {
+					time.Sleep(TTL / 3)
+					s.renew(c)
+				}
 				s.wantHolds(1, 2)
 			})
 		})
