@@ -58,7 +58,8 @@ class Stage(unittest.IsolatedAsyncioTestCase):
         server.test = self
         threading.Thread(target=server.serve_forever, args=[0.02]).start()
         self.addCleanup(server.shutdown)
-        self.client = Client(f"http://127.0.0.1:{server.server_port}")
+        self.url = f"http://127.0.0.1:{server.server_port}"
+        self.client = Client(self.url)
         self.addCleanup(self.client.close)
 
     def patch(self, *args, **kwargs):

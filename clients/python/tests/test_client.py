@@ -16,7 +16,7 @@ from unittest import mock
 
 from stage import GRANT, HUNG, Stage, eventually
 
-from pawlock import Client, Holder, LockHeldError, LockLostError, Notice, PawlError
+from pawlock import Client, Holder, LockHeldError, LockLostError, Notice, PawlError, UnavailableError
 from pawlock._connection import Connection
 from pawlock._pool import Pool
 
@@ -117,6 +117,40 @@ class Deadlines(Stage):
             self.now = 10
             self.assertTrue(lease.noticed.wait(HUNG))
             self.assertEqual(lease.notice, Notice("ann", "deploy"))
+
+
+class Outages(Stage):
+    def fail_slowly(self, _):
+        self.now += 4
+        return 503, {}
+
+    def test_retry_says_how_long_a_try_and_a_release_are_repeated(self):
+        for retry, tries, releases in [(None, 2, 4), (0, 1, 1), (timedelta(seconds=9), 3, 3)]:
+            with self.subTest(retry), Client(self.url, retry=retry) as client:
+                self.answers.update(acquire=self.fail_slowly, release=self.fail_slowly)
+                self.sent.update(acquire=[], release=[])
+                self.assertRaises(UnavailableError, client.mutex("k", wait=0).acquire)
+                self.assertEqual(len(self.sent["acquire"]), tries)
+                self.script("acquire", (0, 200, GRANT))
+                client.mutex("k").acquire().release()
+                self.assertEqual(len(self.sent["release"]), releases)
+
+    def test_retry_shortens_no_wait_and_no_renewal(self):
+        self.script("acquire", (4, 503, {}), (4, 503, {}))
+        with Client(self.url, retry=0) as client, client.mutex("k", wait=9):
+            self.now += 10
+            eventually(lambda: len(self.sent["renew"]) == 1)
+            self.now += 5
+            eventually(lambda: len(self.sent["renew"]) == 2)
+
+    def test_failed_tries_leave_a_limited_number_of_threads(self):
+        self.patch("pawlock._claim.MAX_LATE_WITHDRAWALS", 2)
+        self.answers["acquire"], before = self.fail_slowly, set(threading.enumerate())
+        with Client(self.url, retry=0) as client:
+            for _ in range(5):
+                self.assertRaises(UnavailableError, client.mutex("k", wait=0).acquire)
+        names = [thread.name for thread in set(threading.enumerate()) - before]
+        self.assertLessEqual(names.count("pawl withdrawal"), 2)
 
 
 class Habits(Stage):
@@ -397,6 +431,7 @@ class Input(Stage):
             self.assertRaisesRegex(ValueError, "ttl", self.client.mutex, "k", ttl=value)
             self.assertRaisesRegex(ValueError, "wait", self.client.mutex, "k", wait=value)
             self.assertRaisesRegex(ValueError, "max_hold", self.client.mutex, "k", max_hold=value)
+            self.assertRaisesRegex(ValueError, "retry is", Client, self.url, retry=value)
         self.assertRaisesRegex(ValueError, "slots", self.client.semaphore, "k", 0)
         self.assertRaisesRegex(ValueError, "every", self.client.once, "k", 0)
         self.assertRaisesRegex(ValueError, "token", Client, token="a\r\nb: c")

@@ -16,6 +16,11 @@ class Handles(Stage):
             lease.check()
         self.assertEqual(len(self.sent["release"]), 1)
 
+    async def test_a_handle_may_be_given_by_name(self):
+        self.answers["renew"] = lambda _: (200, GRANT)
+        self.assertEqual(self.client.resume(handle=HANDLE).token, 7)
+        self.assertEqual((await self.client.resume_async(handle=HANDLE)).token, 7)
+
     def test_a_resumed_lease_counts_from_its_request(self):
         self.script("renew", (25, 200, GRANT), (5, 200, GRANT))
         self.assertRaisesRegex(UnavailableError, "too late", self.client.resume, HANDLE)

@@ -8,6 +8,7 @@ import subprocess
 import sys
 import tempfile
 import unittest
+from contextlib import ExitStack
 from unittest import mock
 
 from stage import eventually
@@ -84,6 +85,14 @@ class Private(unittest.TestCase):
             )
         eventually(lambda: not os.listdir(self.dir))
         Client("mem://")  # The garbage collector ends this one.
+
+    def test_only_the_trace_of_lambda_may_differ_among_the_clients_of_a_server(self):
+        with ExitStack() as clients:
+            for variable, servers in [("_X_AMZN_TRACE_ID", 1), ("AWS_PROFILE", 3)]:
+                for value in "ab":
+                    os.environ[variable] = value
+                    clients.enter_context(Client("mem://"))
+                self.assertEqual(len(os.listdir(self.dir)), servers)
 
     def test_locked_says_whether_there_is_room(self):
         with Client("mem://") as client:

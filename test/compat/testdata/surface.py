@@ -1,6 +1,7 @@
 """Prints the facts about the package pawlock that a program can depend on, one a line."""
 
 import inspect
+import typing
 
 import pawlock
 
@@ -8,10 +9,20 @@ MADE_BY_THE_PACKAGE = {"Election", "Holder", "Lease", "Lock", "Multi", "MultiLea
 PROTOCOLS = {"__enter__", "__exit__", "__aenter__", "__aexit__", "__call__"}
 
 
-def describe(name, function):
+def type_arguments(cls):
+    """Return the types that cls gives to the type variables of its bases."""
+    return {
+        variable: argument
+        for base in getattr(cls, "__orig_bases__", ())
+        for variable, argument in zip(getattr(typing.get_origin(base), "__parameters__", ()), typing.get_args(base))
+    }
+
+
+def describe(name, function, cls=None):
     signature = inspect.signature(function)
     kind = "async" if inspect.iscoroutinefunction(function) else "plain"
-    result = inspect.formatannotation(signature.return_annotation).strip("'").rpartition(".")[2]
+    returns = type_arguments(cls).get(signature.return_annotation, signature.return_annotation)
+    result = inspect.formatannotation(returns).strip("'").rpartition(".")[2]
     print(f"{name} is {kind}, and returns {result}")
     parameters = [p for p in signature.parameters.values() if p.name != "self"]
     print(name, "requires", [p.name for p in parameters if p.default is p.empty])
@@ -37,4 +48,4 @@ for name in pawlock.__all__:
     for member, function in inspect.getmembers(value, inspect.isfunction):
         is_constructor = member == "__init__" and name not in MADE_BY_THE_PACKAGE
         if is_constructor or member in PROTOCOLS or not member.startswith("_"):
-            describe(f"{name}.{member}", function)
+            describe(f"{name}.{member}", function, value)

@@ -5,16 +5,22 @@ import random
 import threading
 import time
 import uuid
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from typing import Any
 
 from . import _clock
 from ._errors import AbortedError, LockHeldError, PawlError, UnavailableError
 from ._lease import Lease, usable
-from ._server import Abort, GoneError, Server
+from ._server import GoneError, Server
 from ._timers import Keeper
+from ._turns import Abort, Turn, at_once
 
 RETRY_FOR = 5.0  # Even a short wait outlasts a restart of the server.
 FIRST_TIMEOUT = 8.0
+SHORT_WAIT = 0.05  # how long a request waits in the server if too many others wait there
+MAX_SHORT_WAITS = 16  # More at once would only keep the processor busy.
+MAX_LATE_WITHDRAWALS = 1024  # Each has a thread, and in an outage each failed try leaves one.
 
 
 class Claim:
@@ -27,27 +33,52 @@ class Claim:
         key: str,
         ttl: float,
         max_hold: float,
-        fields: dict[str, object],
+        fields: dict[str, Any],
+        wait: float,
         abort: Abort,
     ) -> None:
-        self.abort = abort
+        self.wait, self.abort, self._began = wait, abort, _clock.now()
+        self._end = self._began + wait
         self._server, self._keeper, self._key, self._id = server, keeper, key, uuid.uuid4()
         self._max_hold = max_hold
         self._fields = {**fields, "key": key, "ttl_ms": math.ceil(ttl * 1000)}
         # A lost answer shows after the sum of these two, while the store still has the claim.
         self._poll = min(max(ttl / 3, 1), 20)
         self._timeout = min(max(ttl / 3, 2), 5)
+        self._last_wait: float | None = None  # of the last request. Without one, the store knows nothing
+        self._at_once = at_once()
+        # A writer asks alone, because two requests could overtake each other. Shares ask together.
+        weight = 1 if "shared" in fields else self._at_once // fields.get("slots", 1) or 1
+        self._key_turn = Turn((server.store, "key", key), self._at_once, weight)
 
-    def acquire(self, wait: float) -> Lease:
+    @contextmanager
+    def queued(self, start: Callable[[], None]) -> Iterator[None]:
+        """Queue for the key without a thread. Any thread may call start when it is time to call acquire."""
+        if self.wait:
+            self._key_turn.wake = self.abort.interrupt = start
+        self._keeper.on_close.add(self._close)
+        try:
+            if not self.wait or self._key_turn.wait(0) or self._keeper.closed:
+                start()
+            yield
+        finally:
+            self._key_turn.leave()
+            self._keeper.on_close.discard(self._close)
+
+    def acquire(self, urgent: bool = False) -> Lease:
+        """urgent says that other locks are held for this one."""
         self._keeper.on_close.add(self._close)
         try:
             self._keeper.warnings.expect()
-            lease = None if self._keeper.closed else self._acquire(wait)
-        except (AbortedError, PawlError):
+            lease = None if self._keeper.closed else self._acquire(urgent)
+        except (AbortedError, PawlError) as error:
+            if isinstance(error, UnavailableError) and not self._server.reached:
+                self._key_turn.leave(error)
             if not self._keeper.closed:
                 raise
             lease = None
         finally:
+            self._key_turn.leave()  # only after a withdrawal, or each task of a cancelled crowd would ask
             self._keeper.on_close.discard(self._close)
         if lease and not self._keeper.closed:
             return lease
@@ -60,9 +91,16 @@ class Claim:
         self.abort.set()
         self._withdraw(1)
 
-    def _acquire(self, wait: float) -> Lease:
+    def _acquire(self, urgent: bool) -> Lease:
+        if self.wait and not self._key_turn.wait(self._end - _clock.now(), self.abort):
+            self._key_turn.leave()  # One try follows, because only the store can refuse.
+        # Without this, each waiter at a wrong address would take its five seconds in turn. A newcomer asks
+        # for itself, or two candidates of an election would pass one failure to and fro without a pause.
+        failure = self._key_turn.failure_ahead
+        if failure and self._doubts_the_address() and _clock.now() >= self._give_up_at(self._began):
+            raise UnavailableError(str(failure))
         try:
-            return self._repeat(_clock.now() + wait)
+            return self._repeat(urgent)
         except UnavailableError:
             self._withdraw_later()
             raise
@@ -73,33 +111,61 @@ class Claim:
             self._withdraw(1)
             raise
 
-    def _repeat(self, end: float) -> Lease:
+    def _repeat(self, urgent: bool) -> Lease:
         failures, failing_since = 0, 0.0
         while not self.abort.is_set():
             sent = _clock.now()
-            wait = min(max(end - sent, 0), self._poll)
-            # A server keeps the errors of its store to itself until the wait is over. So the first request to
-            # our own store does not wait, and leaves the server time to look for the cause of a failure.
-            unproven = self._server.private and not self._server.reached
             try:
-                return self._attempt(0, FIRST_TIMEOUT) if unproven else self._attempt(wait, self._timeout)
+                return self._attempt_in_turn(self._end - sent, urgent)
             except LockHeldError:
-                if wait == 0:
+                if self._last_wait == 0 and _clock.now() >= self._end:
                     raise
                 failures = 0
             except UnavailableError:
+                if self.abort.is_set():
+                    break
                 if failures == 0:
                     failing_since = sent
                 failures += 1
-                # Nobody should wait for ever at a wrong address.
-                over = unproven or _clock.now() >= end or (end == math.inf and not self._server.reached)
-                if over and failures > 1 and _clock.now() >= failing_since + RETRY_FOR:
+                left = self._give_up_at(failing_since) - _clock.now()
+                # By default there is a second try, even if the first has used up the time.
+                if left <= 0 and (failures > 1 or self._server.retry is not None):
                     raise
-                self.abort.wait(min(failures / 10, 1) * random.uniform(0.5, 1))
+                self.abort.wait(min(min(failures / 10, 1) * random.uniform(0.5, 1), max(left, 0)))
         raise AbortedError
 
+    def _give_up_at(self, failing_since: float) -> float:
+        retry = RETRY_FOR if self._server.retry is None else self._server.retry
+        end = max(self._end, failing_since + retry)
+        return min(end, failing_since + max(retry, RETRY_FOR)) if self._doubts_the_address() else end
+
+    def _doubts_the_address(self) -> bool:
+        """Nobody should wait for ever at a wrong address."""
+        return not self._server.reached and (self._server.private or self.wait == math.inf)
+
+    def _attempt_in_turn(self, left: float, urgent: bool) -> Lease:
+        """Each turn here lasts for one request, so no key waits for the holder of another key."""
+        store, reached = self._server.store, self._server.reached
+        # A server keeps the errors of its store to itself until the wait is over. So the first request to
+        # our own store does not wait, and leaves the server time to look for the cause of a failure.
+        unproven = self._server.private and not reached
+        if left > 0 and not unproven:
+            with Turn((store, "long wait"), 4 * self._at_once) as turn:
+                if turn.wait(0):
+                    return self._attempt(min(left, self._poll), self._timeout)
+            # The first request is a try, because the key may be free. Later ones must wait a little,
+            # because a try gives up the place in the store's queue.
+            if self._last_wait is not None and reached:
+                with Turn((store, "short wait"), min(self._at_once, MAX_SHORT_WAITS)) as turn:
+                    if turn.wait(left, self.abort):
+                        return self._attempt(SHORT_WAIT, self._timeout)
+        timeout = FIRST_TIMEOUT if unproven else self._timeout
+        with Turn((store, "try"), self._at_once, urgent=urgent) as turn:
+            turn.wait_for_answers(f"acquire {self._key!r}", timeout, self.abort)
+            return self._attempt(0, timeout)
+
     def _attempt(self, wait: float, timeout: float) -> Lease:
-        sent = _clock.now()
+        sent, self._last_wait = _clock.now(), wait
         with suppress(GoneError):
             grant = self._server.send("acquire", self._key, self._body(wait), wait + timeout, self.abort)
             since = sent + grant["waited_ms"] / 1000
@@ -124,19 +190,25 @@ class Claim:
         return {**self._fields, "id": str(self._id), "wait_ms": math.ceil(wait * 1000)}
 
     def _withdraw(self, timeout: float) -> None:
-        with suppress(PawlError):
-            self._server.send("withdraw", self._key, self._body(0), timeout)
+        if self._last_wait is not None:
+            with suppress(PawlError):
+                self._server.send("withdraw", self._key, self._body(0), timeout)
 
     def _withdraw_later(self) -> None:
         """Behind a proxy the last request may go on until its wait is over, and queue or be granted."""
+        turn = Turn((self._server.store, "late withdrawal"), MAX_LATE_WITHDRAWALS)
 
         def repeat() -> None:
-            for pause in (1, self._poll + self._timeout):
-                time.sleep(pause)
-                self._withdraw(self._timeout)
+            with turn:
+                for pause in (1, self._poll + self._timeout):
+                    time.sleep(pause)
+                    self._withdraw(self._timeout)
 
-        with suppress(RuntimeError):  # Without a thread, the claim ends with its TTL.
-            threading.Thread(target=repeat, name="pawl withdrawal", daemon=True).start()
+        if self._last_wait is not None and turn.wait(0):
+            with suppress(RuntimeError):
+                threading.Thread(target=repeat, name="pawl withdrawal", daemon=True).start()
+                return
+        turn.leave()  # Without a thread, the claim ends with its TTL.
 
     def _give_back(self, handle: str) -> None:
         """A release without an answer may still arrive, so the id must not be granted again."""

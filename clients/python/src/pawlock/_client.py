@@ -18,9 +18,10 @@ from ._lease import Lease, usable
 from ._lock import Kind, Lock
 from ._multi import Multi
 from ._private import private_server
-from ._server import Abort, GoneError, Server
+from ._server import GoneError, Server
 from ._shared import SharedServer, names_a_store
 from ._timers import Keeper
+from ._turns import Abort
 
 if TYPE_CHECKING:
     from typing_extensions import Self
@@ -44,6 +45,9 @@ class Client:
 
     label is the name that others see, by default host:pid.
 
+    retry is how long a try and a release are repeated while the server or the store fails. With 0 they
+    are sent once. The default is 5 seconds for a try, and 15 for a release. Renewals ignore it.
+
     Times are seconds or a timedelta. ttl is how long a lock outlives a holder that has crashed.
     wait is how long to wait for a lock: 0 tries once, and None has no limit. max_hold is how long
     after its grant a lock is lost, although it could be renewed.
@@ -57,8 +61,11 @@ class Client:
         ssl_context: ssl.SSLContext | None = None,
         label: str | None = None,
         program: str | os.PathLike[str] = "pawl",
+        retry: Duration | None = None,
     ) -> None:
         _hosts.require_threads()
+        if retry is not None:
+            retry = 0 if retry in (0, timedelta()) else _seconds("retry", None, retry)
         has_login = token is not None or ssl_context is not None
         if url is None:
             url = os.environ.get("PAWL_URL", "").strip()
@@ -67,13 +74,13 @@ class Client:
         if not isinstance(url, str):
             raise TypeError(f"url is a {type(url).__name__}: give a str, such as redis://localhost")
         if not names_a_store(url):
-            self._server = Server(SharedServer(url, token, ssl_context))
+            self._server = Server(SharedServer(url, token, ssl_context), retry)
         elif has_login:
             raise ValueError(
                 "token and ssl_context are for pawl serve: put the login of a store into its URL"
             )
         else:
-            self._server = Server(private_server(url, program))
+            self._server = Server(private_server(url, program), retry)
         self._label, self._keeper = label, Keeper()
 
     def mutex(
@@ -189,11 +196,9 @@ class Client:
         ttl_seconds, longest = _seconds("ttl", key, ttl), _limit("max_hold", key, max_hold)
         shares = math.inf if "shared" in kind else kind.get("slots", 1)
 
-        def claim(key: str, abort: Abort) -> Claim:
-            label = self._label or f"{socket.gethostname()}:{os.getpid()}"
-            return Claim(
-                self._server, self._own_keeper(), key, ttl_seconds, longest, {**kind, "label": label}, abort
-            )
+        def claim(key: str, wait: float, abort: Abort) -> Claim:
+            fields = {**kind, "label": self._label or f"{socket.gethostname()}:{os.getpid()}"}
+            return Claim(self._server, self._own_keeper(), key, ttl_seconds, longest, fields, wait, abort)
 
         return Lock(key, Kind(self._server, shares, claim, self._holders), _patience(key, wait))
 
@@ -252,8 +257,9 @@ def _limit(name: str, key: str, value: Duration | None) -> float:
     return math.inf if value is None or value == math.inf else _seconds(name, key, value)
 
 
-def _seconds(name: str, key: str, value: Duration) -> float:
+def _seconds(name: str, key: str | None, value: Duration) -> float:
     seconds = value.total_seconds() if isinstance(value, timedelta) else value
     if isinstance(seconds, bool) or not isinstance(seconds, int | float) or not 0 < seconds < math.inf:
-        raise ValueError(f"{name} of {key!r} is {value!r}: give a positive number of seconds, or a timedelta")
+        what = name if key is None else f"{name} of {key!r}"
+        raise ValueError(f"{what} is {value!r}: give a positive number of seconds, or a timedelta")
     return seconds

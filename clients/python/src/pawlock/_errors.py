@@ -32,5 +32,11 @@ class UnavailableError(PawlError):
     _may_have_arrived = True  # False if the request has surely not reached the store
 
 
+def nothing_done(message: str) -> UnavailableError:
+    error = UnavailableError(message)
+    error._may_have_arrived = False
+    return error
+
+
 class AbortedError(Exception):
     """The caller has stopped waiting. It never gets this error."""

@@ -169,7 +169,8 @@ class Lease(Held):
             return first
 
     def _send_release(self, body: dict[str, object]) -> None:
-        give_up = min(self._end, _clock.now() + RELEASE_FOR)
+        retry = self._server.retry
+        give_up = min(self._end, _clock.now() + (RELEASE_FOR if retry is None else retry))
         may_have_arrived = False
         while True:
             try:
@@ -180,9 +181,9 @@ class Lease(Held):
                 if error.forced or (not (may_have_arrived or error.repeated) and _clock.now() < self._end):
                     self._lose(str(error), warn=False)
             except PawlError as error:
-                if isinstance(error, UnavailableError) and _clock.now() < give_up:
+                if isinstance(error, UnavailableError) and (left := give_up - _clock.now()) > 0:
                     may_have_arrived |= error._may_have_arrived
-                    time.sleep(random.uniform(0.1, 0.5))
+                    time.sleep(min(random.uniform(0.1, 0.5), left))
                     continue
                 logging.getLogger("pawlock").warning("%s. The lock ends with its TTL", error)
             return

@@ -9,8 +9,9 @@ from ._client import LOOK_TIMEOUT, Client
 from ._errors import PawlError
 from ._lease import Lease
 from ._private import private_server
-from ._server import Abort, Server
+from ._server import Server
 from ._timers import Keeper
+from ._turns import Abort
 
 
 class MemoryClient(Client):
@@ -24,7 +25,7 @@ class MemoryClient(Client):
     def occupy(self, key: str) -> Lease:
         """Let "somebody else" hold key until you release the result."""
         fields: dict[str, object] = {"label": "somebody else"}
-        lease = Claim(self._server, self._own_keeper(), key, 3600, math.inf, fields, Abort()).acquire(0)
+        lease = Claim(self._server, self._own_keeper(), key, 3600, math.inf, fields, 0, Abort()).acquire()
         lease._stands_for_a_rival = True
         return lease
 

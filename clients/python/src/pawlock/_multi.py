@@ -1,17 +1,18 @@
 """Several locks, of which the caller holds all or none."""
 
 import itertools
-import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, suppress
-from types import FrameType, TracebackType
+from types import FrameType
 
 from . import _clock, _tasks
+from ._blocks import Blocks
+from ._claim import Claim
 from ._errors import LockLostError
 from ._held import Held
 from ._lease import Lease, LostEvent
-from ._lock import Blocks, Lock
-from ._server import Abort
+from ._lock import Lock
+from ._turns import Abort
 
 
 class MultiLease(Held):
@@ -60,12 +61,13 @@ class MultiLease(Held):
             lease._note_block(caller)
 
 
-class Multi:
+class Multi(Blocks[MultiLease]):
     """Several locks as one, for `with` and `async with`. Only a Client makes one."""
 
     def __init__(self, locks: tuple[Lock, ...], wait: float) -> None:
+        super().__init__()
         # Code points sort as their bytes in UTF-8 do, which is the order of Go.
-        self._locks, self._wait, self._blocks = sorted(locks, key=lambda lock: lock._key), wait, Blocks()
+        self._locks, self._wait = sorted(locks, key=lambda lock: lock._key), wait
         for first, second in itertools.pairwise(self._locks):
             if first._key == second._key:
                 raise ValueError(f"multi names {first._key!r} twice, and would wait for itself: name it once")
@@ -73,50 +75,37 @@ class Multi:
     def acquire(self) -> MultiLease:
         """Block until all locks are granted. After an error none is held."""
         self._refuse_deadlock()
-        return self._acquire(Abort())
+        began = _clock.now()
+        return self._acquire(self._claim(self._locks[0], began, Abort()), began)
 
     async def acquire_async(self) -> MultiLease:
         """Do what acquire does, without blocking the event loop."""
         self._refuse_deadlock()
-        abort = Abort()
-        return await _tasks.acquire(lambda: self._acquire(abort), abort.set)
-
-    def __enter__(self) -> MultiLease:
-        return self._blocks.enter(sys._getframe(1), self.acquire())
-
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        self._blocks.leave(sys._getframe(1)).__exit__(kind, error, trace)
-
-    async def __aenter__(self) -> MultiLease:
-        return await self._blocks.enter_async(sys._getframe(1), self.acquire_async)
-
-    async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        await self._blocks.leave_async(sys._getframe(1), error)
+        began = _clock.now()
+        first = self._claim(self._locks[0], began, Abort())
+        return await _tasks.acquire(first, lambda: self._acquire(first, began))
 
     def _refuse_deadlock(self) -> None:
         if self._wait:
             for lock in self._locks:
                 lock._refuse_deadlock()
 
-    def _acquire(self, abort: Abort) -> MultiLease:
-        began = _clock.now()
+    def _acquire(self, first: Claim, began: float) -> MultiLease:
         while True:
             try:
-                return self._take_each(began, abort)
+                return self._take_each(first, began)
             except LockLostError:  # while it waited for a later lock
                 if _clock.now() >= began + self._wait:
                     raise
+                first = self._claim(self._locks[0], began, first.abort)
 
-    def _take_each(self, began: float, abort: Abort) -> MultiLease:
+    def _take_each(self, first: Claim, began: float) -> MultiLease:
         held: list[Lease] = []
         try:
             for lock in self._locks:
-                wait = max(began + min(self._wait, lock._wait) - _clock.now(), 0)
-                held.append(lock._kind.claim(lock._key, abort).acquire(wait))
+                # Later keys are urgent. Otherwise all callers of a burst would hold their first keys at once.
+                claim = self._claim(lock, began, first.abort) if held else first
+                held.append(claim.acquire(urgent=bool(held)))
                 for lease in held:
                     lease.check()
             return MultiLease(held)
@@ -126,3 +115,6 @@ class Multi:
             with suppress(LockLostError):
                 unused.release()
             raise
+
+    def _claim(self, lock: Lock, began: float, abort: Abort) -> Claim:
+        return lock._kind.claim(lock._key, max(began + min(self._wait, lock._wait) - _clock.now(), 0), abort)

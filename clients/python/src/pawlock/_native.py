@@ -5,6 +5,7 @@ keep a green thread from renewing the lock.
 """
 
 import _thread
+import importlib
 import sys
 import threading
 import time
@@ -37,6 +38,20 @@ def start_thread(call: Callable[[], object], name: str) -> None:
         original("start_new_thread")(call, ())
     else:
         threading.Thread(target=call, name=name, daemon=True).start()
+
+
+def thread_of_greenlets() -> int | None:
+    """Return the native thread of the caller in a patched process. Green sockets and events belong to it."""
+    return original("get_ident")() if green() else None
+
+
+def callers_event() -> Any:
+    """Return an event on which a caller waits as it does on a socket. threading may be left unpatched."""
+    if (gevent := sys.modules.get("gevent.monkey")) and gevent.is_module_patched("socket"):
+        return importlib.import_module("gevent.event").Event()
+    if (eventlet := sys.modules.get("eventlet.patcher")) and eventlet.is_monkey_patched("socket"):
+        return importlib.import_module("eventlet.green.threading").Event()
+    return threading.Event()
 
 
 class Event(threading.Event):

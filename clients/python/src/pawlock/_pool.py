@@ -2,12 +2,22 @@
 
 import os
 import time
+import weakref
 from contextlib import suppress
 
+from . import _native
 from ._connection import Connection
 
 MAX_IDLE = 32
 IDLE_FOR = 2.0  # So short that a retry soon gets a new connection if the old ones have died in silence.
+
+# A program may make a client for each task. With a pool of its own, each client would keep an idle socket.
+_pools: "weakref.WeakValueDictionary[object, Pool]" = weakref.WeakValueDictionary()
+
+
+def pool_of(route: object, native: bool) -> "Pool":
+    """Return the pool of all clients whose connections take this route."""
+    return _pools.setdefault((route, native, _native.thread_of_greenlets()), Pool())
 
 
 class Pool:
@@ -15,6 +25,7 @@ class Pool:
 
     def __init__(self) -> None:
         self._idle: list[tuple[Connection, int, float]] = []
+        weakref.finalize(self, _close_all, self._idle)
 
     def take(self) -> Connection | None:
         with suppress(IndexError):
@@ -33,6 +44,10 @@ class Pool:
             connection.close()
 
     def clear(self) -> None:
-        with suppress(IndexError):
-            while True:
-                self._idle.pop()[0].close()
+        _close_all(self._idle)
+
+
+def _close_all(idle: list[tuple[Connection, int, float]]) -> None:
+    with suppress(IndexError):
+        while True:
+            idle.pop()[0].close()

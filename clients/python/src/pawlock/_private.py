@@ -43,6 +43,7 @@ def private_server(url: str, program: "str | os.PathLike[str]", own: bool = Fals
             "put it in PATH, or name it: Client(url, program=...)"
         )
     path, environment = os.path.abspath(path), {**os.environ, "PAWL_URL": url}
+    environment.pop("_X_AMZN_TRACE_ID", None)  # AWS Lambda changes it for each call.
     if own:
         return PrivateServer(path, environment)
     settings = (path, frozenset(environment.items()))
@@ -62,6 +63,7 @@ class PrivateServer:
 
     def __init__(self, program: str, environment: dict[str, str]) -> None:
         self._program, self._environment = program, environment
+        self.route = object()
         self._mutexes: dict[int, Any] = {}  # one for each pid, because a fork may leave one locked
         self._process = _Process(program, environment)
         for line in self._process.warnings:

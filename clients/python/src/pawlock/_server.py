@@ -5,18 +5,17 @@ import json
 import re
 import socket
 import ssl
-import threading
-import weakref
 from http import HTTPStatus
 from http.client import HTTPException
 from typing import Any
 from urllib.parse import quote
 
 from ._connection import Connection
-from ._errors import LockHeldError, PawlError, UnavailableError
-from ._pool import Pool
+from ._errors import LockHeldError, PawlError, UnavailableError, nothing_done
+from ._pool import Pool, pool_of
 from ._private import PrivateServer
 from ._shared import SharedServer
+from ._turns import Abort, Turn, at_once
 from ._values import holder_of
 
 FIELDS: dict[str, dict[str, type]] = {
@@ -45,30 +44,18 @@ class GoneError(PawlError):
         self.forced, self.repeated = forced, repeated
 
 
-class Abort(threading.Event):
-    """An event that also ends the request in progress."""
-
-    connection: Connection | None = None
-
-    def set(self) -> None:
-        super().set()
-        if connection := self.connection:
-            connection.interrupt()
-
-
 class Server:
     """The connections of one client to its server."""
 
-    def __init__(self, place: SharedServer | PrivateServer) -> None:
+    def __init__(self, place: SharedServer | PrivateServer, retry: float | None = None) -> None:
+        self.retry = retry  # the option of the client
         self._place: SharedServer | PrivateServer | None = place
         self.private = isinstance(place, PrivateServer)
         self.store = id(place) if self.private else place.name  # equal for the clients of one server
         self.reached = (
             False  # A shared server has taken a connection, or the store of a private one has answered.
         )
-        self._callers, self._renewals = Pool(), Pool()
-        for pool in (self._callers, self._renewals):
-            weakref.finalize(self, pool.clear)
+        self._callers, self._renewals = pool_of(place.route, native=False), pool_of(place.route, native=True)
 
     def close(self) -> None:
         self._place = None
@@ -87,6 +74,23 @@ class Server:
         native: bool = False,
     ) -> dict[str, Any]:
         """Send one request. After an UnavailableError its outcome is unknown, and it may be repeated."""
+        # A claim has taken its own turn. A renewal takes none, or a few that hang would stop all others.
+        if op == "acquire" or native:
+            return self._send(op, key, body, timeout, abort, headers, native)
+        with Turn((self.store, op), at_once()) as turn:
+            turn.wait_for_answers(f"{op} {key!r}", timeout)
+            return self._send(op, key, body, timeout, abort, headers, native)
+
+    def _send(
+        self,
+        op: str,
+        key: str,
+        body: dict[str, object] | None,
+        timeout: float,
+        abort: Abort | None,
+        headers: str,
+        native: bool,
+    ) -> dict[str, Any]:
         if (place := self._place) is None:
             raise PawlError(f"{op} {key!r}: the client is closed")
         what, request = f"{op} {key!r} at {place.name}", _encode(place, op, key, body, headers)
@@ -101,7 +105,7 @@ class Server:
             if isinstance(error, ssl.SSLError) and error.errno == ssl.SSL_ERROR_SSL:
                 raise PawlError(f"{what}: {error}. Check the URL and ssl_context") from error
             message = f"{what}: {error}. {place.advice}"
-            raise (_nothing_done if connection is None else UnavailableError)(message) from error
+            raise (nothing_done if connection is None else UnavailableError)(message) from error
         if status in (HTTPStatus.OK, HTTPStatus.GONE, HTTPStatus.LOCKED) or b'"starting":true' in text:
             self.reached = True
         return _decode(op, what, status, text, self.private)
@@ -111,7 +115,7 @@ class Server:
     ) -> tuple[int, bytes]:
         try:
             if abort:
-                abort.connection = connection
+                abort.interrupt = connection.interrupt
                 if abort.is_set():
                     raise ConnectionAbortedError
             status, text, reusable = connection.exchange(request, timeout)
@@ -121,7 +125,7 @@ class Server:
             raise
         finally:
             if abort:
-                abort.connection = None
+                abort.interrupt = None
         if reusable and self._place and not (abort and abort.is_set()):
             pool.put(connection)
         else:
@@ -139,12 +143,6 @@ def _encode(
         f"POST {place.path}/v1/{op} HTTP/1.1\r\n{place.headers}Accept-Encoding: identity\r\n"
         f"{headers}Content-Type: application/json\r\nContent-Length: {len(text)}\r\n\r\n{text}"
     ).encode()
-
-
-def _nothing_done(message: str) -> UnavailableError:
-    error = UnavailableError(message)
-    error._may_have_arrived = False
-    return error
 
 
 def _decode(op: str, what: str, status: int, text: bytes, private: bool) -> dict[str, Any]:
@@ -166,7 +164,7 @@ def _decode(op: str, what: str, status: int, text: bytes, private: bool) -> dict
             raise GoneError(why, answer.get("reason") == "forced", answer.get("repeated") is True)
     message = why if private else f"{what}: status {status}: {why}"
     if status in (408, 429) or NOTHING_DONE.fullmatch(why):
-        raise _nothing_done(message)
+        raise nothing_done(message)
     # The login of a shared server may be repaired while we wait. That of a private one is our own.
     passing = (status == 500 or status >= 502) and not (private and DENIED in why)
     raise (UnavailableError if passing else PawlError)(message)

@@ -38,6 +38,7 @@ class SharedServer:
         self._tls = (ssl_context or ssl.create_default_context()) if parts.scheme == "https" else None
         self.path = quote(parts.path.rstrip("/"), safe="/%:+,;=")
         self.name = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}{self.path}"
+        self.route = self.name, ssl_context  # A login goes with each request, and a certificate does not.
         host = f"[{self._host.partition('%')[0]}]" if ":" in self._host else self._host
         self.headers = f"Host: {host}\r\n" if self._port == usual_port else f"Host: {host}:{self._port}\r\n"
         if token is not None:

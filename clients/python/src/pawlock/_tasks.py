@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import sys
 import threading
 import weakref
 from collections.abc import Callable
 from concurrent.futures import Future
-from contextlib import suppress
+from contextlib import AbstractContextManager, suppress
 from types import AsyncGeneratorType, FrameType
 from typing import Any, Protocol, TypeVar
 
 from . import _generators
 from ._errors import AbortedError, LockLostError, PawlError
+from ._turns import Abort
 
 
 class Holding(Protocol):
@@ -25,6 +27,15 @@ class Holding(Protocol):
     def allow_retry(self) -> None: ...
     def release(self) -> None: ...
     def _watch(self, on_loss: Callable[[], None]) -> None: ...
+
+
+class Waiter(Protocol):
+    """A claim that has sent no request yet."""
+
+    wait: float
+    abort: Abort
+
+    def queued(self, start: Callable[[], None]) -> AbstractContextManager[None]: ...
 
 
 T = TypeVar("T")
@@ -104,8 +115,18 @@ class Block:
         return True
 
 
-async def acquire(take: Callable[[], H], abort: Callable[[], None]) -> H:
-    granted = _in_thread(take)
+async def acquire(first: Waiter, take: Callable[[], H]) -> H:
+    """Call take in a thread, once the turn of its first claim has come or its wait is over."""
+    granted: Future[H] = _running_future()
+    decided = threading.Lock()  # is taken by the first start, or by a cancellation before it
+
+    def start() -> None:
+        """It must not need the event loop, which may be blocked by a caller that waits behind this task."""
+        if decided.acquire(blocking=False):
+            try:
+                _in_thread(take, granted)
+            except RuntimeError as error:
+                granted.set_exception(error)
 
     def give_back() -> None:
         with suppress(AbortedError, PawlError):
@@ -113,12 +134,19 @@ async def acquire(take: Callable[[], H], abort: Callable[[], None]) -> H:
             lease.allow_retry()
             lease.release()
 
-    try:
-        return await asyncio.wrap_future(granted)
-    except asyncio.CancelledError:
-        abort()
-        await clean_up(give_back, hurry=True)
-        raise
+    with first.queued(start):
+        needs_timer = first.wait < math.inf and not decided.locked()
+        timer = asyncio.get_running_loop().call_later(first.wait, start) if needs_timer else None
+        try:
+            return await asyncio.wrap_future(granted)
+        except asyncio.CancelledError:
+            if not decided.acquire(blocking=False):
+                first.abort.set()
+                await clean_up(give_back, hurry=True)
+            raise
+        finally:
+            if timer:
+                timer.cancel()
 
 
 async def release(lease: Holding, hurry: bool) -> None:
@@ -132,7 +160,7 @@ async def release(lease: Holding, hurry: bool) -> None:
 async def clean_up(call: Callable[[], None], hurry: bool) -> None:
     """Wait for call, but in a hurry only for a second. Its thread goes on."""
     try:
-        done = asyncio.wrap_future(_in_thread(call))
+        done = asyncio.wrap_future(_in_thread(call, _running_future()))
     except RuntimeError:  # There is no thread left. Blocking the loop is better than renewing for ever.
         call()
     else:
@@ -140,13 +168,18 @@ async def clean_up(call: Callable[[], None], hurry: bool) -> None:
 
 
 async def ask(call: Callable[[], T]) -> T:
-    return await asyncio.wrap_future(_in_thread(call))
+    return await asyncio.wrap_future(_in_thread(call, _running_future()))
 
 
-def _in_thread(call: Callable[[], T]) -> Future[T]:
-    """Run call in a new thread. In a pool, the waiters would fill it and keep the holder from releasing."""
-    future: Future[T] = Future()
+def _running_future() -> Future[Any]:
+    """Return a future that the cancellation of a task does not cancel."""
+    future: Future[Any] = Future()
     future.set_running_or_notify_cancel()
+    return future
+
+
+def _in_thread(call: Callable[[], T], future: Future[T]) -> Future[T]:
+    """Run call in a new thread. In a pool, the waiters would fill it and keep the holder from releasing."""
 
     def run() -> None:
         try:
