@@ -36,3 +36,17 @@ func TestRenewalsGoOnBesideGreenThreads(t *testing.T) {
 		})
 	}
 }
+
+// Two native threads each have a client and a crowd of greenlets.
+func TestGreenletsQueueWhileThreadsAreNotPatched(t *testing.T) {
+	t.Parallel()
+	for _, library := range []string{"gevent", "eventlet"} {
+		t.Run(library, func(t *testing.T) {
+			t.Parallel()
+			requireModule(t, library)
+			s := startScript(t, python(t, debian, "green_crowd.py", library, "redis://"+testserver.SharedRedis(t).Addr, testserver.Unique()))
+			s.await("40 turns")
+			s.succeeds()
+		})
+	}
+}

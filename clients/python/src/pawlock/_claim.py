@@ -1,10 +1,10 @@
 """The requests that lead to a lease."""
 
 import math
+import os
 import random
 import threading
 import time
-import uuid
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Any
@@ -39,7 +39,7 @@ class Claim:
     ) -> None:
         self.wait, self.abort, self._began = wait, abort, _clock.now()
         self._end = self._began + wait
-        self._server, self._keeper, self._key, self._id = server, keeper, key, uuid.uuid4()
+        self._server, self._keeper, self._key, self._id = server, keeper, key, os.urandom(16).hex()
         self._max_hold = max_hold
         self._fields = {**fields, "key": key, "ttl_ms": math.ceil(ttl * 1000)}
         # A lost answer shows after the sum of these two, while the store still has the claim.
@@ -183,11 +183,11 @@ class Claim:
                     label=label,
                 )
             self._give_back(grant["handle"])
-        self._id = uuid.uuid4()
+        self._id = os.urandom(16).hex()
         raise UnavailableError(f"acquire {self._key!r}: the grant came too late. Choose a longer ttl")
 
     def _body(self, wait: float) -> dict[str, object]:
-        return {**self._fields, "id": str(self._id), "wait_ms": math.ceil(wait * 1000)}
+        return {**self._fields, "id": self._id, "wait_ms": math.ceil(wait * 1000)}
 
     def _withdraw(self, timeout: float) -> None:
         if self._last_wait is not None:

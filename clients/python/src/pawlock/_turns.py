@@ -31,15 +31,25 @@ def at_once() -> int:
     return (files // 16 or 1) if 0 <= files < 4096 else 256
 
 
-class Abort(threading.Event):
-    """An event that also ends the request in progress, or the wait for a turn."""
+class Abort:
+    """A flag that ends the request, the pause or the wait for a turn that is in progress."""
 
     interrupt: Callable[[], None] | None = None
+    _happened = False
 
     def set(self) -> None:
-        super().set()
+        self._happened = True
         if interrupt := self.interrupt:
             interrupt()
+
+    def is_set(self) -> bool:
+        return self._happened
+
+    def wait(self, timeout: float) -> None:
+        event = _native.callers_event()
+        self.interrupt = event.set
+        if not self._happened:
+            event.wait(timeout)
 
 
 class _Queue:
