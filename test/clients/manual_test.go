@@ -109,6 +109,45 @@ func TestTheStepsFromAnotherLock(t *testing.T) {
 	}
 }
 
+// An old worker that takes both keys excludes the other old workers, and pawl.
+func TestTheStepForKeysThatPawlEscapes(t *testing.T) {
+	t.Parallel()
+	const page = "guides/clients-migrating.md"
+	names := []string{"plain", "{tag}", "a%20b", "a}b", "a}b{c%}d}", "{}{a}", "🔒{{a}}"}
+	list := `["lock:` + strings.Join(names, `", "lock:`) + `"]`
+	for library, command := range map[string]func(*testing.T, string) *exec.Cmd{
+		"redis-py": func(t *testing.T, store string) *exec.Cmd {
+			requireModule(t, "redis")
+			return python(t, debian, "-c", blocks(t, page, "python", "import re\n")[0]+fmt.Sprintf(`import redis
+for old in %s:
+    for key in both_keys(old):
+        assert redis.Redis.from_url(%q).lock(key).acquire(blocking=False)`, list, store))
+		},
+		"node-redlock": func(t *testing.T, store string) *exec.Cmd {
+			cmd := nodeModule(t, blocks(t, page, "js", "function")[0]+fmt.Sprintf(`import Redis from "ioredis";
+				import Redlock from "redlock";
+				const redis = new Redis(%q);
+				for (const old of %s) await new Redlock([redis]).acquire(bothKeys(old), 3_600_000);
+				redis.disconnect();`, store, list))
+			cmd.Dir = filepath.Dir(npmPackage(t, "clients-users", ""))
+			return cmd
+		},
+	} {
+		t.Run(library, func(t *testing.T) {
+			t.Parallel()
+			redis := testserver.StartRedis(t, testserver.RedisOptions{})
+			store := "redis://" + redis.Addr
+			output(t, command(t, store))
+			for _, name := range names {
+				wantBusy(scene{T: t, store: store, key: name}, "run", "-n")
+				if n := redis.Do("EXISTS", "lock:"+name); fmt.Sprint(n) != "1" {
+					t.Errorf("got %v keys lock:%s, want that the old key is held too", n, name)
+				}
+			}
+		})
+	}
+}
+
 // The task finds its key taken and comes back. Then it waits in a query of psycopg2, which stops
 // all greenlets, until the test has seen a renewal.
 func TestTheRecipeForCelery(t *testing.T) {
