@@ -54,9 +54,12 @@ func startWorker(t *testing.T, flavour string, settings object) *worker {
 	t.Helper()
 	text, _ := json.Marshal(settings) // only strings
 	w := &worker{t: t}
-	if flavour == "node" {
+	switch flavour {
+	case "node":
 		w.cmd = node(t, "worker.mjs", string(text))
-	} else {
+	case "bun":
+		w.cmd = bun(t, node(t, "worker.mjs", string(text)))
+	default:
 		w.cmd = python(t, pythonOf[flavour], "worker.py", flavour, string(text))
 	}
 	w.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // as a shell starts it

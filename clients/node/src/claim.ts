@@ -5,19 +5,25 @@ import { clamp, jitter, stopwatch } from "./clock.js";
 import { LockHeldError, UnavailableError } from "./errors.js";
 import { RenewedLease, type Terms, usable } from "./lease.js";
 import { closedError, GoneError, type Grant, RETRY_FOR, type Server } from "./server.js";
+import type { Outage, Queue, Turn } from "./turns.js";
 
 const FIRST_TIMEOUT = 8000;
+const SHORT_WAIT = 50; // A wait of 0 would give up the place in the queue of the store.
 
 /** One call of acquire. Its requests share an id, so a retry gets the same grant or place in the queue. */
 export class Claim {
   #id = randomUUID();
   readonly #poll: number;
   readonly #timeout: number;
+  readonly #now = stopwatch();
+  #sent = false;
 
+  /** The later keys of a multi are urgent. Behind the first keys of a burst, all would hold a part and none the whole. */
   constructor(
     private readonly server: Server,
-    private readonly fields: { key: string; ttl_ms: number },
+    private readonly fields: { key: string; ttl_ms: number; slots?: number; shared?: true },
     private readonly terms: Terms,
+    private readonly urgent = false,
   ) {
     // A lost answer shows after the sum of these two, while the store still has the claim.
     this.#poll = clamp(fields.ttl_ms / 3, 1000, 20_000);
@@ -46,44 +52,96 @@ export class Claim {
   }
 
   async #acquire(waitMs: number, signal: AbortSignal): Promise<RenewedLease> {
+    const { key, slots = 1, shared } = this.fields;
+    const turn = waitMs > 0 ? this.server.queues.joinKey(key, shared ? Infinity : slots) : undefined;
     try {
-      return await this.#repeat(waitMs, signal);
+      // If the wait ends in the queue, one try follows, because only the store can refuse.
+      if (turn && !turn.came) await this.#awaitTurn(turn, waitMs, signal);
+      return await this.#repeat(waitMs, turn?.queue ?? {}, signal);
     } catch (error) {
-      if (signal.aborted || error instanceof UnavailableError) void this.#withdrawLater();
-      if (signal.aborted) await this.#withdraw(1000);
+      if (this.#sent && (signal.aborted || error instanceof UnavailableError)) void this.#withdrawLater();
+      if (this.#sent && signal.aborted) await this.#withdraw(1000);
       signal.throwIfAborted();
       throw error;
+    } finally {
+      turn?.leave();
     }
   }
 
-  async #repeat(waitMs: number, signal: AbortSignal): Promise<RenewedLease> {
-    const now = stopwatch();
-    for (let failures = 0, failingSince = 0; ; ) {
-      const sent = now();
-      const wait = Math.ceil(clamp(waitMs - sent, 0, this.#poll));
-      // A server keeps the errors of its store to itself until the wait is over. So the first request to our
-      // own store does not wait, and leaves the server time to look for the cause of a failure.
-      const unproven = this.server.private && !this.server.reached;
+  /** Reports whether turn has come before this claim is untilMs old. If not, the claim has left that queue. */
+  async #awaitTurn(turn: Turn, untilMs: number, signal: AbortSignal): Promise<boolean> {
+    for (let left; !turn.came && (left = untilMs - this.#now()) > 0; ) await turn.wait(left, signal);
+    if (!turn.came) turn.leave();
+    return turn.came;
+  }
+
+  /** The waiters of a key share what they know of an outage. Otherwise each would take five seconds in turn. */
+  async #repeat(waitMs: number, known: Pick<Queue, "outage">, signal: AbortSignal): Promise<RenewedLease> {
+    if (known.outage && this.#wrongAddress(waitMs, known.outage)) throw new UnavailableError(known.outage.message);
+    for (let failures = 0; ; ) {
+      const began = this.#now();
       try {
-        return await (unproven ? this.#attempt(0, FIRST_TIMEOUT, signal) : this.#attempt(wait, this.#timeout, signal));
+        const lease = await this.#attemptInTurn(began, waitMs, signal);
+        known.outage = undefined;
+        return lease;
       } catch (error) {
-        if (error instanceof LockHeldError && wait > 0) {
-          failures = 0;
-          continue;
+        if (error instanceof LockHeldError) {
+          [failures, known.outage] = [0, undefined];
+          if (began < waitMs) continue;
         }
-        if (!(error instanceof UnavailableError)) throw error;
-        if (failures++ === 0) failingSince = sent;
-        // Nobody should wait for ever at a wrong address.
-        const over = unproven || now() >= waitMs || (waitMs === Infinity && !this.server.reached);
-        if (over && failures > 1 && now() >= failingSince + RETRY_FOR) throw error;
-        await sleep(jitter(Math.min(failures * 100, 1000)), undefined, { signal });
+        if (!(error instanceof UnavailableError) || signal.aborted) throw error;
+        const outage = (known.outage ??= { message: "", failures: 0, lasted: () => this.#now() - began });
+        outage.message = error.message;
+        outage.failures++;
+        const { retryMs } = this.server;
+        const left = Math.max(waitMs - this.#now(), (retryMs ?? RETRY_FOR) - this.#endured(outage), 0);
+        // By default a request is repeated once, even if its timeout has used up the time.
+        if ((left === 0 && (outage.failures > 1 || retryMs !== undefined)) || this.#wrongAddress(waitMs, outage)) throw error;
+        await sleep(Math.min(jitter(Math.min(++failures * 100, 1000)), left), undefined, { signal });
       }
     }
   }
 
+  /** Nobody should wait for ever at a wrong address. */
+  #wrongAddress(waitMs: number, outage: Outage): boolean {
+    if (this.server.reached || !(this.server.private || waitMs === Infinity)) return false;
+    return outage.failures > 1 && this.#endured(outage) >= Math.max(this.server.retryMs ?? 0, RETRY_FOR);
+  }
+
+  /** The time before this claim does not count. Otherwise two candidates would pass an error back and forth at once. */
+  #endured(outage: Outage): number {
+    return Math.min(outage.lasted(), this.#now());
+  }
+
+  /** It keeps a turn for one request only, so no key waits for the holder of another. */
+  async #attemptInTurn(began: number, waitMs: number, signal: AbortSignal): Promise<RenewedLease> {
+    const { longWaits, shortWaits, tries } = this.server.queues;
+    // A server keeps the errors of its store to itself until the wait is over. So the first request to our
+    // own store does not wait, and leaves the server time to look for the cause of a failure.
+    const unproven = this.server.private && !this.server.reached;
+    const [waits, timeoutMs] = unproven ? [false, FIRST_TIMEOUT] : [began < waitMs, this.#timeout];
+    let turn: Turn | undefined;
+    try {
+      if (waits && !longWaits.full) {
+        turn = longWaits.join();
+        return await this.#attempt(Math.ceil(Math.min(waitMs - began, this.#poll)), timeoutMs, signal);
+      }
+      // The first request is a try, so that a free key does not queue behind all busy ones.
+      if (waits && this.#sent) {
+        turn = shortWaits.join();
+        if (await this.#awaitTurn(turn, waitMs, signal)) return await this.#attempt(SHORT_WAIT, timeoutMs, signal);
+      }
+    } finally {
+      turn?.leave();
+    }
+    const send = (): Promise<RenewedLease> => this.#attempt(0, timeoutMs, signal);
+    return await this.server.inTurn(tries.join(1, this.urgent), "acquire", this.fields.key, timeoutMs, send, signal);
+  }
+
   async #attempt(wait: number, timeoutMs: number, signal: AbortSignal): Promise<RenewedLease> {
     const { key } = this.fields;
-    const sinceSent = stopwatch();
+    const sinceSent = stopwatch(); // only now, or the wait for a turn would shorten the lease
+    this.#sent = true;
     try {
       const body = { ...this.fields, id: this.#id, wait_ms: wait };
       const grant = await this.server.post("acquire", key, body, wait + timeoutMs, signal);

@@ -34,8 +34,16 @@ export class Client implements AsyncDisposable {
    * runs already. The default is PAWL_URL, or else http://localhost:7295.
    */
   constructor(url?: string | URL, options: ClientOptions = {}) {
-    checkOptions(options, ["token", "label", "tls", "program"]);
+    // The message leaves out the object, which may have a password.
+    if (typeof url === "object" && !URL.canParse(String(url))) {
+      throw new TypeError('Client takes a URL, and no connection or options: write new Client("redis://localhost:6379")');
+    }
+    checkOptions(options, ["token", "label", "tls", "program", "retryMs"]);
     checkOptions(options.tls ?? {}, ["ca", "cert", "key"]);
+    const { retryMs } = options;
+    if (retryMs !== undefined && !(Number.isFinite(retryMs) && retryMs >= 0)) {
+      throw new RangeError(`retryMs is ${inspect(retryMs)}: give 0 or a positive number of milliseconds`);
+    }
     const hasLogin = options.token !== undefined || Boolean(options.tls);
     if (url === undefined) {
       url = process.env.PAWL_URL?.trim();
@@ -43,13 +51,13 @@ export class Client implements AsyncDisposable {
     }
     const address = String(url);
     if (!namesAStore(address)) {
-      this.#server = new Server(new SharedServer(address, options));
+      this.#server = new Server(new SharedServer(address, options), retryMs);
     } else if (hasLogin) {
       throw new TypeError("token and tls are for pawl serve: put the login of a store into its URL");
     } else if (address.includes("\0")) {
       throw new TypeError("the URL has a NUL character"); // The message of spawn would show the password.
     } else {
-      this.#server = new Server(privateServer(address, options.program ?? "pawl", this instanceof MemoryClient));
+      this.#server = new Server(privateServer(address, options.program ?? "pawl", this instanceof MemoryClient), retryMs);
     }
     this.#label = options.label ?? `${hostname()}:${process.pid}`;
   }
@@ -103,8 +111,8 @@ export class Client implements AsyncDisposable {
       for (const { key, shares, usual } of members) {
         if (waitMs > 0 && usual.waitMs > 0) await refuseDeadlock(this.#server.store, key, shares, [...signals, ...usual.signals]);
       }
-      const takes = members.map(({ usual, take }) => (elapsedMs: number) =>
-        take({ ...usual, waitMs: Math.max(Math.min(waitMs, usual.waitMs) - elapsedMs, 0), signals: [...signals, ...usual.signals] }));
+      const takes = members.map(({ usual, take }, i) => (elapsedMs: number) =>
+        take({ ...usual, waitMs: Math.max(Math.min(waitMs, usual.waitMs) - elapsedMs, 0), signals: [...signals, ...usual.signals] }, i > 0));
       return await acquireAll(takes, waitMs);
     };
     return { acquire, run: (work, overrides) => run(() => acquire(overrides), work) };
@@ -149,9 +157,9 @@ export class Client implements AsyncDisposable {
     if (typeof key !== "string") throw new TypeError(`key is ${inspect(key)}: give a string`);
     const usual = settle(key, options, { ...DEFAULTS, waitMs: defaultWait });
     const [shares, label] = [kind.shared ? Infinity : (kind.slots ?? 1), this.#label];
-    const take = ({ ttlMs, waitMs, maxHoldMs, signals }: Settings): Promise<RenewedLease> => {
+    const take = ({ ttlMs, waitMs, maxHoldMs, signals }: Settings, urgent = false): Promise<RenewedLease> => {
       const fields = { ...kind, key, label, ttl_ms: ttlMs };
-      return new Claim(this.#server, fields, { maxHoldMs, label, shared: shares > 1 }).acquire(waitMs, signals);
+      return new Claim(this.#server, fields, { maxHoldMs, label, shared: shares > 1 }, urgent).acquire(waitMs, signals);
     };
     const acquire = async (overrides: LockOptions = {}): Promise<RenewedLease> => {
       const settings = settle(key, overrides, usual);
@@ -195,7 +203,7 @@ interface Member {
   key: string;
   shares: number;
   usual: Settings;
-  take: (settings: Settings) => Promise<RenewedLease>;
+  take: (settings: Settings, urgent: boolean) => Promise<RenewedLease>;
 }
 
 interface Settings {

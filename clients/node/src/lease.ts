@@ -88,9 +88,13 @@ export class RenewedLease implements Lease {
 
   readonly detach = async (): Promise<string> => {
     this.check();
-    const failure = await this.renew(Math.min(this.#span / 3, LOOK_TIMEOUT), { "Pawl-Detach": "true" });
+    const timeout = Math.min(this.#span / 3, LOOK_TIMEOUT);
+    await this.#server.inTurn(this.#server.queues.looks.join(), "detach", this.key, timeout, async () => {
+      const failure = await this.renew(timeout, { "Pawl-Detach": "true" });
+      this.check();
+      if (failure) throw failure;
+    });
     this.check(); // It may have been released or lost meanwhile.
-    if (failure) throw failure;
     this.#released = Promise.resolve();
     clearTimeout(this.#timer);
     this.#renewals.abort();
@@ -139,9 +143,10 @@ export class RenewedLease implements Lease {
         await this.#server.post("release", this.key, body, clamp(this.#span / 3, 1000, RELEASE_TIMEOUT), undefined, headers);
       } catch (error) {
         const valid = this.#now() < this.#end;
-        if (error instanceof UnavailableError && valid && elapsed() < RELEASE_FOR) {
+        const left = (this.#server.retryMs ?? RELEASE_FOR) - elapsed();
+        if (error instanceof UnavailableError && valid && left > 0) {
           doubt ||= mayHaveArrived(error);
-          await sleep(jitter(400));
+          await sleep(Math.min(jitter(400), left));
           continue;
         }
         if (error instanceof GoneError) {

@@ -8,6 +8,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 
 import { DeadlockError, withHolder } from "./errors.js";
 import type { RenewedLease } from "./lease.js";
+import { callSites } from "./stack.js";
 
 const open = new Map<string, Map<RenewedLease, string>>(); // by key: the name of the function of each lease
 
@@ -39,14 +40,6 @@ export async function refuseDeadlock(store: unknown, key: string, shares: number
 }
 
 function awaitingFunctions(): unknown[] {
-  const settings = {
-    stackTraceLimit: Infinity,
-    prepareStackTrace: (_: Error, calls: NodeJS.CallSite[]) => calls.map((call) => call.getFunctionName()),
-  };
-  const before = Object.keys(settings).map((name): [string, unknown] => [name, Reflect.get(Error, name)]);
-  for (const [name, value] of Object.entries(settings)) Reflect.set(Error, name, value); // Error may be frozen
-  const names: unknown = new Error().stack;
-  for (const [name, value] of before) Reflect.set(Error, name, value);
-  if (!Array.isArray(names)) return [];
+  const names = callSites().map((call) => call.getFunctionName());
   return names.includes("any") ? names.slice(0, names.indexOf("any")) : names; // Promise.any can go on without us
 }

@@ -6,8 +6,9 @@ import { dirname } from "node:path";
 import { isMainThread } from "node:worker_threads";
 
 import { PawlError } from "./errors.js";
-import { findProgram } from "./program.js";
+import { adviceForMissing, findProgram } from "./program.js";
 import { POOL } from "./shared.js";
+import { Queues } from "./turns.js";
 
 const ARGUMENTS = ["serve", "--private", "--color=never", "--log-format=text"];
 const START_TIMEOUT = 60_000;
@@ -19,7 +20,8 @@ const servers = new Map<string | symbol, PrivateServer>();
 export function privateServer(url: string, program: string, own: boolean): PrivateServer {
   if (process.platform === "win32") throw new PawlError("the program pawl does not run on Windows: give the URL of a pawl serve");
   const [path, env] = [findProgram(program), { ...process.env, PAWL_URL: url }];
-  const settings = own ? Symbol() : JSON.stringify([path, env]);
+  // AWS Lambda changes this variable for each call.
+  const settings = own ? Symbol() : JSON.stringify([path, { ...env, _X_AMZN_TRACE_ID: undefined }]);
   let server = servers.get(settings);
   if (!server) {
     check(path, env);
@@ -34,10 +36,7 @@ export function privateServer(url: string, program: string, own: boolean): Priva
 function check(program: string, env: NodeJS.ProcessEnv): void {
   const { error, status, stderr } = spawnSync(program, ARGUMENTS, { env, encoding: "utf8", timeout: START_TIMEOUT });
   if (error && "code" in error && error.code === "ENOENT") {
-    throw new PawlError(
-      `the URL of a store needs the program pawl, and ${JSON.stringify(program)} was not found. ` +
-      "Install it with the package for this system (see docs/start/node.md), put it in PATH, or name it: new Client(url, { program })",
-    );
+    throw new PawlError(`the URL of a store needs the program pawl, and ${JSON.stringify(program)} was not found. ${adviceForMissing(program)}`);
   }
   if (error) throw new PawlError(`cannot start ${program}: ${error.message}`);
   if (stderr.includes("unknown flag: --private")) {
@@ -58,6 +57,7 @@ export class PrivateServer {
   readonly advice = "Check the store with pawl doctor";
   readonly agent = new http.Agent(POOL);
   readonly headers = {};
+  readonly queues = new Queues();
   users = 0;
   #process?: ServerProcess;
   readonly #program: string;
@@ -138,7 +138,7 @@ class ServerProcess {
         // From now on the server keeps no process alive.
         child.stdout.destroy();
         child.stderr.destroy();
-        this.#input?.unref();
+        this.#input?.unref?.(); // The pipe of Bun has no unref, and needs none.
         if (!orphan && !this.#ended) child.unref();
         const path = (this.#path = (JSON.parse(line[0]) as { socket: string }).socket);
         resolve(orphan ? this.reaped.then(() => path) : path); // The worker must not end before it has reaped the shell.

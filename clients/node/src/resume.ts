@@ -7,7 +7,7 @@ import { closedError, GoneError, LOOK_TIMEOUT, retry, type Server } from "./serv
 /** Renews the lock of a handle, and returns a lease of it. No failure releases the lock. */
 export function resume(server: Server, handle: string, maxHoldMs: number): Promise<RenewedLease> {
   const { key, token, shared } = parseHandle(handle);
-  return retry(async () => {
+  const renew = async (): Promise<RenewedLease> => {
     const sinceSent = stopwatch();
     const { left_ms } = await server.post("renew", key, { handle }, LOOK_TIMEOUT).catch((error: unknown) => {
       throw error instanceof GoneError ? new LockLostError(error.message) : error;
@@ -16,5 +16,6 @@ export function resume(server: Server, handle: string, maxHoldMs: number): Promi
     if (sinceSent() >= (usable(left_ms) * 2) / 3) throw new UnavailableError(`resume ${JSON.stringify(key)}: the answer came too late. Try again`);
     const grant = { token, left_ms, waited_ms: 0, handle: handle.trim() };
     return new RenewedLease(server, key, grant, sinceSent, { maxHoldMs, shared, label: "", resumed: true });
-  });
+  };
+  return retry(() => server.inTurn(server.queues.looks.join(), "resume", key, LOOK_TIMEOUT, renew));
 }

@@ -6,6 +6,7 @@ import { stopwatch } from "./clock.js";
 import { LockHeldError, PawlError, UnavailableError, withHolder } from "./errors.js";
 import type { PrivateServer } from "./private.js";
 import { SharedServer } from "./shared.js";
+import type { Queues, Turn } from "./turns.js";
 import type { Holder } from "./types.js";
 
 export const RETRY_FOR = 5000; // Even a short wait outlasts a restart of the server.
@@ -58,6 +59,7 @@ const FIELDS: Record<keyof Answers, Record<string, string>> = {
   lock: { holders: "object" },
 };
 const NOTHING_DONE = /^this server is stopping|^the request did not arrive completely$|nothing was done\. Try again$/;
+const NO_TURN = "the earlier requests of this process got no answer in time";
 const DENIED = "does not permit it to this server";
 // A lease counts its own tries, and reports no loss that an earlier try explains.
 const SECOND_TRY = "If this was your second try, the first has released the lock. If not, somebody";
@@ -92,11 +94,13 @@ export class Server {
   readonly leases = new Set<{ key: string; renew(): Promise<unknown> }>();
   /** It is equal for the clients of one server. */
   readonly store: unknown;
+  readonly queues: Queues;
   closing?: Promise<void>;
   #place?: SharedServer | PrivateServer;
 
-  constructor(place: SharedServer | PrivateServer) {
+  constructor(place: SharedServer | PrivateServer, readonly retryMs?: number) {
     this.#place = place;
+    this.queues = place.queues;
     this.store = place instanceof SharedServer ? place.name : place;
     this.private = !(place instanceof SharedServer);
   }
@@ -118,25 +122,57 @@ export class Server {
     op: Op, key: string, body: object | undefined, timeoutMs: number, signal?: AbortSignal,
     headers: object = { "Pawl-Single-Use": "true" },
   ): Promise<Answers[Op]> {
+    const path = body ? op : `${op}?key=${encodeURIComponent(key)}`;
+    const request: Request = { path, body, headers, timeoutMs, signal, sent: false };
+    // A claim has taken its own turn, and a renewal needs none.
+    if (op === "acquire" || op === "renew") return await this.#send(op, key, request);
+    const queue = op === "lock" ? this.queues.looks : op === "withdraw" ? this.queues.withdrawals : this.queues.releases;
+    return await this.inTurn(queue.join(), op, key, timeoutMs, () => this.#send(op, key, request));
+  }
+
+  /** Calls send when turn comes, and leaves it. It gives up if the requests ahead get no answer for timeoutMs. */
+  async inTurn<T>(turn: Turn, op: string, key: string, timeoutMs: number, send: () => Promise<T>, signal?: AbortSignal): Promise<T> {
+    const { queue } = turn;
+    try {
+      for (let seen = -1; !turn.came; await turn.wait(timeoutMs, signal)) {
+        const place = this.#place;
+        if (!place) throw closedError(op, key);
+        if (seen === queue.answers) throw unavailable(`${op} ${JSON.stringify(key)} at ${place.name}: ${NO_TURN}. ${place.advice}`, false);
+        seen = queue.answers;
+      }
+      const answer = await send();
+      queue.answers++;
+      return answer;
+    } catch (error) {
+      if (error instanceof LockHeldError || error instanceof GoneError) queue.answers++;
+      throw error;
+    } finally {
+      turn.leave();
+    }
+  }
+
+  async #send<Op extends keyof Answers>(op: Op, key: string, request: Request): Promise<Answers[Op]> {
     const place = this.#place;
     if (!place) throw closedError(op, key);
     const what = `${op} ${JSON.stringify(key)} at ${place.name}`;
-    const path = body ? op : `${op}?key=${encodeURIComponent(key)}`;
-    const request: Request = { path, body, headers, timeoutMs, signal, sent: false };
     const [status, text] = await this.#exchange(place, request).catch((cause: unknown) => {
       const { code = "", message } = cause as NodeJS.ErrnoException;
+      // Bun 1.3 has no event for a connection, so only the outcome tells whether there was one.
+      if (code === "ECONNREFUSED") request.sent = false;
+      if (code === "ECONNRESET") this.reached ||= !this.private;
       throw /CERT|SIGNATURE|^ERR_SSL|^EPROTO$/.test(code)
         ? new PawlError(`${what}: ${message}. Check the URL and the option tls`, { cause })
         : unavailable(`${what}: ${message || code}. ${place.advice}`, request.sent, { cause });
     });
-    this.reached ||= [200, 410, 423].includes(status) || text.includes('"starting":true');
+    this.reached ||= !this.private || [200, 410, 423].includes(status) || text.includes('"starting":true');
     return decode(op, what, status, text, this.private) as Answers[Op];
   }
 
   async #exchange(place: SharedServer | PrivateServer, r: Request): Promise<[number, string]> {
     const [base, socketPath] = place instanceof SharedServer ? [place.name] : ["http://localhost", await place.socket()];
     const secure = place.agent instanceof https.Agent;
-    return new Promise((resolve, reject) => {
+    let finish: (() => void) | undefined;
+    return new Promise<[number, string]>((resolve, reject) => {
       if (r.signal?.aborted) throw new Error("aborted");
       const headers = { ...place.headers, "Content-Type": "application/json", ...r.headers };
       const options = { agent: place.agent, method: r.body ? "POST" : "GET", headers, socketPath };
@@ -144,13 +180,18 @@ export class Server {
         let text = "";
         answer.setEncoding("utf8").on("data", (part: string) => {
           text += part;
-          if (text.length > MAX_ANSWER) request.destroy(new Error("the answer is too long"));
+          if (text.length > MAX_ANSWER) fail("the answer is too long");
         });
         answer.on("error", reject).on("end", () => resolve([answer.statusCode ?? 0, text]));
       });
-      const timer = setTimeout(() => request.destroy(new Error("timed out")), r.timeoutMs);
+      const fail = (why: string): void => {
+        const error = new Error(why);
+        reject(error); // Under Bun 1.3, destroy sends no event.
+        request.destroy(error);
+      };
+      const timer = setTimeout(() => fail("timed out"), r.timeoutMs);
       // The signal belongs to this request, and not to its connection, which others use later.
-      const abort = (): void => void request.destroy(new Error("aborted"));
+      const abort = (): void => fail("aborted");
       r.signal?.addEventListener("abort", abort);
       request.on("socket", (socket) => {
         if (request.reusedSocket || !socket.connecting) {
@@ -160,12 +201,12 @@ export class Server {
           socket.once(secure ? "secureConnect" : "connect", () => (r.sent = true));
         }
       });
-      request.on("error", reject).on("close", () => {
+      finish = () => {
         clearTimeout(timer);
         r.signal?.removeEventListener("abort", abort);
-      });
-      request.end(JSON.stringify(r.body));
-    });
+      };
+      request.on("error", reject).end(JSON.stringify(r.body));
+    }).finally(() => finish?.());
   }
 }
 

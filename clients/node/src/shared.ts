@@ -3,11 +3,14 @@ import https from "node:https";
 import { unescape } from "node:querystring";
 import { createSecureContext, type SecureContextOptions } from "node:tls";
 
+import { AT_ONCE, Queues } from "./turns.js";
 import type { ClientOptions } from "./types.js";
 
 // A TLS handshake costs more than a renewal, so connections are used again. They idle so briefly that a
 // retry soon gets a new one if the old ones have died in silence.
-export const POOL = { keepAlive: true, timeout: 2000, autoSelectFamily: true };
+export const POOL = { keepAlive: true, timeout: 2000, maxFreeSockets: 2 * AT_ONCE, autoSelectFamily: true };
+
+const queuesByServer = new Map<string, Queues>();
 
 /** Reports whether url is for the program to judge. A bare host:port could mean either kind. */
 export function namesAStore(url: string): boolean {
@@ -19,6 +22,7 @@ export class SharedServer {
   readonly name: string;
   readonly advice = "Check that pawl serve runs there";
   readonly agent: http.Agent;
+  readonly queues: Queues;
   readonly headers: Record<string, string> = {};
 
   constructor(address: string, { token, tls }: ClientOptions) {
@@ -31,9 +35,12 @@ export class SharedServer {
       );
     }
     this.name = url.origin + url.pathname.replace(/\/+$/, "");
+    this.queues = queuesByServer.get(this.name) ?? new Queues();
+    queuesByServer.set(this.name, this.queues);
     if (tls && url.protocol !== "https:") throw new TypeError("tls needs a URL that begins with https://");
+    const pem = tls as SecureContextOptions | undefined;
     this.agent = url.protocol === "https:"
-      ? new https.Agent({ ...POOL, secureContext: createSecureContext(tls as SecureContextOptions | undefined) })
+      ? new https.Agent({ ...POOL, ...(process.versions.bun ? pem : { secureContext: createSecureContext(pem) }) }) // Bun 1.3 ignores a context.
       : new http.Agent(POOL);
     if (token !== undefined) {
       if (url.username || url.password || !/^[ -~]+$/.test(token.trim())) {

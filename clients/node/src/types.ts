@@ -9,6 +9,11 @@ export interface ClientOptions {
   tls?: { ca?: string | Uint8Array; cert?: string | Uint8Array; key?: string | Uint8Array };
   /** For the URL of a store: the path of the program pawl, or its name in PATH. Default: that of the package for this system, or else "pawl". */
   program?: string;
+  /**
+   * How long an acquire whose wait is over, and a release, repeat a request that has failed: 0 sends it once.
+   * Default 5,000 for an acquire, and 15,000 for a release. Renewals ignore it.
+   */
+  retryMs?: number;
 }
 
 export interface LockOptions {

@@ -128,11 +128,18 @@ test("a wrong URL is refused without its password", () => {
   }
 });
 
+test("the connection of another library is refused in one line", () => {
+  const redis = { options: { password: "secret" } };
+  for (const url of [redis, [redis]]) assert.throws(() => new Client(url, { retryCount: 3 }), /^TypeError: Client takes a URL.*6379"\)$/);
+  assert.ok(new Client(new globalThis.URL("http://127.0.0.1:1")));
+});
+
 test("wrong arguments are refused", async (t) => {
   const { client } = await stage(t);
   for (const value of [-1, NaN, "5", true]) {
     assert.throws(() => client.mutex("k", { ttlMs: value }), /ttlMs/);
     assert.throws(() => client.mutex("k", { waitMs: value }), /waitMs/);
+    assert.throws(() => new Client(undefined, { retryMs: value }), /RangeError: retryMs/);
   }
   assert.throws(() => client.mutex("k", { wait: 0 }), /unknown option wait/);
   assert.throws(() => client.mutex("k", () => {}), /are a function/);

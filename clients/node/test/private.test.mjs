@@ -59,6 +59,17 @@ testServers("clients of PAWL_URL share a server that ends with the last", async 
   await first.close();
 });
 
+testServers("the calls of a Lambda share a server, unless another variable changes", async (servers) => {
+  const clients = [];
+  for (const [name, want] of [["_X_AMZN_TRACE_ID", 1], ["_X_AMZN_TRACE_ID", 1], ["ANOTHER", 2]]) {
+    env[name] = `Root=${clients.length}`;
+    clients.unshift(new Client("mem://"));
+    delete env[name];
+    await clients[0].mutex("k").run(() => assert.equal(servers().length, want));
+  }
+  await Promise.all(clients.map((client) => client.close()));
+});
+
 testServers("a socket that was cleaned away is replaced", async (servers) => {
   const client = new Client("mem://");
   await client.mutex("k").run(() => {});

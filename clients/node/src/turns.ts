@@ -1,0 +1,124 @@
+// Queues inside this process. Each request takes a socket, so a crowd must not send all of its requests at once.
+// A queue only delays requests: the store still decides each grant and each refusal.
+import { readFileSync } from "node:fs";
+
+import type { Stopwatch } from "./clock.js";
+
+// Bun 1.3 sends only 256 requests at once, so renewals would queue behind more waiters than that.
+const MOST = process.versions.bun ? 16 : 256;
+
+/** How many requests of one kind may be under way. */
+export const AT_ONCE = Math.min(Math.ceil(fileLimit() / 16), MOST);
+
+const LONGEST_TIMER = 2 ** 31 - 1;
+
+function fileLimit(): number {
+  try {
+    return Number(/^Max open files +(\d+)/m.exec(readFileSync("/proc/self/limits", "utf8"))?.[1] ?? Infinity);
+  } catch {
+    return 256; // the default of macOS
+  }
+}
+
+/** The queues that all clients of one server share. Renewals have none, or a few that hang would stop all others. */
+export class Queues {
+  readonly longWaits = new Queue(4 * AT_ONCE);
+  readonly shortWaits = new Queue(Math.min(AT_ONCE, 16));
+  readonly tries = new Queue(AT_ONCE);
+  readonly releases = new Queue(AT_ONCE);
+  readonly withdrawals = new Queue(AT_ONCE);
+  readonly looks = new Queue(AT_ONCE);
+  readonly #keys = new Map<string, Queue>();
+
+  /** Queues a waiter for a lock that so many can hold. A writer asks the server alone, and shares ask together. */
+  joinKey(key: string, shares: number): Turn {
+    let queue = this.#keys.get(key);
+    if (!queue) this.#keys.set(key, (queue = new Queue(AT_ONCE, () => this.#keys.delete(key))));
+    return queue.join(Math.max(Math.floor(AT_ONCE / shares), 1));
+  }
+}
+
+/** Requests that have failed in a row. */
+export interface Outage {
+  message: string;
+  failures: number;
+  lasted: Stopwatch;
+}
+
+/** Gives turns in order of arrival, as long as their weights fit into its capacity. */
+export class Queue {
+  /** For a key: what its waiters have met since the last answer. */
+  outage?: Outage;
+  /** For requests: how many have got an answer. */
+  answers = 0;
+  readonly #urgent = new Set<Turn>();
+  readonly #usual = new Set<Turn>();
+  #used = 0;
+
+  constructor(private readonly capacity: number, private readonly onEmpty?: () => void) {}
+
+  get full(): boolean {
+    return this.#used === this.capacity;
+  }
+
+  /** An urgent turn comes before all usual ones. Call leave on the result, whether or not the turn has come. */
+  join(weight = 1, urgent = false): Turn {
+    const turn = new Turn(this, weight);
+    if (this.#urgent.size + this.#usual.size > 0 || !this.#admit(turn)) (urgent ? this.#urgent : this.#usual).add(turn);
+    return turn;
+  }
+
+  remove(turn: Turn): void {
+    if (!this.#urgent.delete(turn) && !this.#usual.delete(turn)) this.#used -= turn.weight;
+    for (const waiting of [this.#urgent, this.#usual]) {
+      for (const head of waiting) {
+        if (!this.#admit(head)) return;
+        waiting.delete(head);
+      }
+    }
+    if (this.#used === 0) this.onEmpty?.();
+  }
+
+  #admit(turn: Turn): boolean {
+    if (this.#used + turn.weight > this.capacity) return false;
+    this.#used += turn.weight;
+    turn.come();
+    return true;
+  }
+}
+
+/** A place in a queue. */
+export class Turn {
+  came = false;
+  #left = false;
+  #wake?: () => void;
+
+  constructor(readonly queue: Queue, readonly weight: number) {}
+
+  come(): void {
+    this.came = true;
+    this.#wake?.();
+  }
+
+  /** Returns when the turn has come, or after timeoutMs at most. It rejects if signal is aborted. */
+  async wait(timeoutMs: number, signal?: AbortSignal): Promise<void> {
+    signal?.throwIfAborted();
+    if (this.came) return;
+    await new Promise<void>((resolve) => {
+      const wake = (this.#wake = () => {
+        clearTimeout(timer);
+        signal?.removeEventListener("abort", wake);
+        resolve();
+      });
+      const timer = setTimeout(wake, Math.min(timeoutMs, LONGEST_TIMER));
+      signal?.addEventListener("abort", wake);
+    });
+    signal?.throwIfAborted();
+  }
+
+  /** It may be called twice. */
+  leave(): void {
+    if (!this.#left) this.queue.remove(this);
+    this.#left = true;
+  }
+}

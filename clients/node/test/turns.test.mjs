@@ -1,0 +1,224 @@
+// The queues inside the process, and retryMs, on a virtual clock. The limit of open files must be 256.
+import assert from "node:assert/strict";
+import { Buffer } from "node:buffer";
+import { randomUUID } from "node:crypto";
+import { EventEmitter } from "node:events";
+import http from "node:http";
+import os from "node:os";
+import { performance } from "node:perf_hooks";
+import process from "node:process";
+import { Readable } from "node:stream";
+import { test } from "node:test";
+import timers from "node:timers/promises";
+
+import { Client } from "pawlock";
+
+const grant = { token: 7, left_ms: 30_000, waited_ms: 0, handle: "h", holders: [] };
+const times = (n, f) => Array.from({ length: n }, (_, i) => f(i));
+
+// A request stays in s.open until the test answers it. If s.status is set, that is the answer at once.
+function stage(t, options) {
+  const s = { now: 0, sent: [], open: [], url: `http://127.0.0.1:1/${randomUUID()}` };
+  const due = new Set();
+  const after = (f, ms) => {
+    const timer = { at: s.now + Math.ceil(ms), f, unref: () => timer };
+    due.add(timer);
+    return timer;
+  };
+  t.mock.method(performance, "now", () => s.now);
+  t.mock.method(os, "uptime", () => 0);
+  t.mock.method(process, "emitWarning", () => {});
+  t.mock.method(globalThis, "setTimeout", after);
+  t.mock.method(globalThis, "clearTimeout", (timer) => due.delete(timer));
+  t.mock.method(timers, "setTimeout", (ms) => new Promise((resolve) => after(resolve, ms)));
+  t.mock.method(http, "request", (url, _, respond) => {
+    const r = new EventEmitter().on("close", () => (s.open = s.open.filter((other) => other !== r)));
+    r.destroy = (error) => r.emit("error", error) && r.emit("close");
+    r.answer = (statusCode) => r.emit("close") && respond(Object.assign(Readable.from([JSON.stringify(grant)]), { statusCode }));
+    r.end = (body = "{}") => {
+      s.sent.push(Object.assign(r, JSON.parse(body), { op: /v1\/(\w+)/.exec(url)[1] }));
+      s.open.push(r);
+      if (s.status) r.answer(s.status);
+    };
+    return r;
+  });
+  s.pass = async (ms = 0) => {
+    for (const end = s.now + ms; ; ) {
+      for (let i = 0; i < 3; i++) await timers.setImmediate();
+      const next = [...due].reduce((a, b) => (b.at < a.at ? b : a), { at: Infinity });
+      s.now = Math.min(next.at, end);
+      if (next.at > end) return;
+      due.delete(next);
+      next.f();
+    }
+  };
+  s.answer = (status, requests = s.open) => {
+    for (const r of requests) r.answer(status);
+    return s.pass();
+  };
+  s.count = (op) => s.open.filter((r) => r.op === op).length;
+  s.outcome = (call) => call.then(() => ["done", s.now], ({ name }) => [name, s.now]);
+  s.client = new Client(s.url, options);
+  s.hold = async (n) => {
+    s.status = 200;
+    const leases = await Promise.all(times(n, (i) => s.client.mutex(`held${i}`).acquire()));
+    [s.status, s.sent] = [undefined, []];
+    return leases;
+  };
+  s.fillLongWaits = async () => {
+    times(64, (i) => s.client.mutex(`busy${i}`).acquire());
+    await s.pass();
+    assert.deepEqual(s.open.splice(0).map((r) => r.wait_ms), times(64, () => 10_000));
+  };
+  return s;
+}
+
+test("the waiters of all clients ask in order: a writer alone, and shares together", async (t) => {
+  const s = stage(t);
+  for (const label of ["w1", "w2", "r1", "r2", "w3", "s1", "s2", "s3"]) {
+    const client = new Client(s.url, { label });
+    ({ w: client.mutex("k"), r: client.readLock("k"), s: client.semaphore("k", 2) })[label[0]].acquire();
+  }
+  const rounds = [];
+  for (await s.pass(); s.open.length; await s.answer(200)) rounds.push(s.open.map((r) => r.label).join());
+  assert.deepEqual(rounds, ["w1", "w2", "r1,r2", "w3", "s1,s2", "s3"]);
+});
+
+test("a wait that ends in the queue makes one try", async (t) => {
+  const s = stage(t);
+  const calls = [Infinity, 300, Infinity].map((waitMs) => s.outcome(s.client.mutex("k", { waitMs }).acquire()));
+  await s.pass(300);
+  await s.answer(200, [s.open[0]]);
+  assert.deepEqual(s.open.map((r) => r.wait_ms), [0, 10_000]);
+  await s.answer(423);
+  assert.deepEqual(await calls[1], ["LockHeldError", 300]);
+});
+
+test("of cancelled waiters only the first withdraws, and then the next asks", async (t) => {
+  const s = stage(t);
+  const controllers = times(50, () => new AbortController());
+  const calls = controllers.map(({ signal }) => s.outcome(s.client.mutex("k", { signal }).acquire()));
+  s.client.mutex("k").acquire();
+  await s.pass();
+  for (const controller of controllers) controller.abort();
+  await s.pass();
+  assert.deepEqual(s.open.map((r) => r.op), ["withdraw"]);
+  await s.answer(200);
+  assert.deepEqual(s.sent.map((r) => r.op), ["acquire", "withdraw", "acquire"]);
+  assert.deepEqual(await Promise.all(calls), times(50, () => ["AbortError", 0]));
+});
+
+test("further keys take turns with a short wait and the same id, and a free key passes them", async (t) => {
+  const s = stage(t);
+  await s.fillLongWaits();
+  times(48, (i) => s.client.mutex(`k${i}`).acquire());
+  for (let round = 0; round < 12; round++) await s.answer(423);
+  for (const key of times(48, (i) => `k${i}`)) {
+    const requests = s.sent.filter((r) => r.key === key);
+    assert.match(requests.map((r) => r.wait_ms).join(), /^0(,50){3,}$/);
+    assert.equal(new Set(requests.map((r) => r.id)).size, 1);
+  }
+  s.client.mutex("free").acquire();
+  await s.pass();
+  assert.deepEqual(s.open.slice(16).map((r) => r.key), ["free"]);
+});
+
+test("each kind of request has a cap, and renewals have none", async (t) => {
+  const s = stage(t);
+  const leases = await s.hold(80);
+  const controllers = times(40, () => new AbortController());
+  controllers.forEach(({ signal }, i) => s.outcome(s.client.mutex(`k${i}`, { signal }).acquire()));
+  await s.pass(9500);
+  controllers.forEach((controller, i) => {
+    controller.abort();
+    leases[i].release();
+    s.client.mutex("k").acquire({ waitMs: 0 });
+    s.client.mutex("k").locked();
+  });
+  await s.pass(500);
+  assert.deepEqual(["acquire", "release", "withdraw", "lock", "renew"].map(s.count), [16, 16, 16, 16, 40]);
+});
+
+test("a burst of detaches and resumes has a cap", async (t) => {
+  const s = stage(t);
+  const handle = `pawl1.${Buffer.from('{"k":"k","f":7,"w":1,"c":1}').toString("base64url")}`;
+  const calls = (await s.hold(24)).flatMap((lease) => [lease.detach(), s.client.resume(handle)]);
+  for (await s.pass(); s.open.length; await s.answer(200)) assert.equal(s.open.length, 16);
+  await Promise.all(calls);
+});
+
+test("a lease counts from its request, and not from the wait for a turn", async (t) => {
+  const s = stage(t);
+  const last = times(17, (i) => s.client.mutex(`k${i}`).acquire({ waitMs: 0 })).pop();
+  await s.pass(4000);
+  assert.equal(s.open.length, 16);
+  await s.answer(200);
+  await s.answer(200);
+  const { signal } = await last;
+  s.now = 4000 + 28_999;
+  assert.equal(signal.aborted, false);
+});
+
+test("a burst of multis finishes what it begins", async (t) => {
+  for (const waitMs of [0, Infinity]) await t.test(`with a wait of ${waitMs}`, async (t) => {
+    const s = stage(t);
+    await s.fillLongWaits();
+    let done = 0;
+    times(160, (i) => s.client.multi([s.client.mutex(`a${i}`), s.client.mutex(`b${i}`)], { waitMs }).acquire().then(() => done++));
+    for (await s.pass(); s.open.length; await s.answer(200)) {
+      const unfinished = s.sent.filter((r) => r.key[0] === "a").length - done;
+      assert.ok(unfinished <= 32, `got ${unfinished} multis under way, want at most 32`);
+    }
+    assert.equal(done, 160);
+  });
+});
+
+test("close releases each of many leases at a slow server", async (t) => {
+  const s = stage(t);
+  await s.hold(80);
+  const closed = s.outcome(s.client.close());
+  for (let round = 0; round < 5; round++) await s.pass(900).then(() => s.answer(200));
+  assert.deepEqual([s.sent.length, await closed], [80, ["done", 4500]]);
+});
+
+test("at a silent server, the wait for a turn has the timeout of the request", async (t) => {
+  const s = stage(t, { retryMs: 0 });
+  const calls = (await s.hold(80)).flatMap((lease) => [lease.release(), s.client.mutex("k").acquire({ waitMs: 0 })]).map(s.outcome);
+  await s.pass(30_000);
+  for (const [, at] of await Promise.all(calls)) assert.ok(at <= 10_000, `got an end at ${at}, want one within two timeouts`);
+});
+
+test("at a wrong address a queue fails together, but a newcomer has five seconds too", async (t) => {
+  const s = stage(t, { retryMs: 0 });
+  s.status = 502;
+  const acquire = () => s.outcome(s.client.mutex("k").acquire());
+  const crowd = times(100, acquire);
+  await s.pass(4000);
+  const newcomer = acquire();
+  await s.pass(6000);
+  const seconds = (await Promise.all([...crowd, newcomer])).map(([name, at]) => [name, Math.floor(at / 1000)]);
+  assert.deepEqual(seconds, [...times(100, () => ["UnavailableError", 5]), ["UnavailableError", 9]]);
+  assert.equal(new Set(s.sent.map((r) => r.id)).size, 2);
+});
+
+test("in an outage, queued waits end on time", async (t) => {
+  const s = stage(t);
+  s.status = 503;
+  const calls = times(3, () => s.outcome(s.client.mutex("k").acquire({ waitMs: 8000 })));
+  await s.pass(20_000);
+  assert.deepEqual(await Promise.all(calls), times(3, () => ["UnavailableError", 8000]));
+});
+
+for (const [retryMs, tried, released] of [[undefined, 5000, 15_000], [0, 0, 0], [700, 700, 700], [20_000, 20_000, 20_000]]) {
+  test(`a retryMs of ${retryMs} limits a try and a release, but no wait and no renewal`, async (t) => {
+    const s = stage(t, { retryMs });
+    const [ended, kept] = await s.hold(2);
+    s.status = 503;
+    const calls = [s.client.mutex("k").acquire({ waitMs: 0 }), ended.release(), s.client.mutex("k").acquire({ waitMs: 21_000 })].map(s.outcome);
+    await s.pass(25_000);
+    s.status = 200;
+    await s.pass(10_000);
+    assert.deepEqual(await Promise.all(calls), [["UnavailableError", tried], ["done", released], ["UnavailableError", 21_000]]);
+    kept.check();
+  });
+}

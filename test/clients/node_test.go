@@ -1,0 +1,187 @@
+package clients
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pawlock/pawl/internal/testkit/testserver"
+)
+
+var nextJS = flag.String("nextjs", "", "the version of Next.js to install and test")
+
+// withFiles returns cmd with a limit of open files, and one of time. Node would raise a soft limit.
+func withFiles(t testing.TB, files int, cmd *exec.Cmd) *exec.Cmd {
+	ctx, cancel := context.WithTimeout(t.Context(), 2*hung)
+	t.Cleanup(cancel)
+	limited := exec.CommandContext(ctx, "sh", "-c", `ulimit -n $0 && exec "$@"`, fmt.Sprint(files), cmd.Path)
+	limited.Args = append(limited.Args, cmd.Args[1:]...)
+	limited.Dir, limited.Env, limited.WaitDelay = cmd.Dir, cmd.Env, time.Minute
+	return limited
+}
+
+func TestNodeBearsACrowd(t *testing.T) {
+	t.Parallel()
+	testserver.Needs(t, testserver.Processor)
+	output(t, withFiles(t, 256, node(t, "turns.test.mjs")))
+	store := startOnRedis(t)
+	for kind, tasks := range map[string]string{"one-key": "500", "tries": "2000", "clients": "300", "multis": "150"} {
+		t.Run(kind, func(t *testing.T) { output(t, withFiles(t, 256, node(t, "crowd.mjs", store, kind, tasks))) })
+	}
+}
+
+// BenchmarkCrowdsInNode measures the time and the peak memory of a process that may open 256 files.
+func BenchmarkCrowdsInNode(b *testing.B) {
+	store := "redis://" + testserver.StartRedis(b, testserver.RedisOptions{}).Addr
+	for _, name := range []string{"one-key/1000", "one-key/10000", "tries/1000", "tries/2000", "in-a-row/10000"} {
+		b.Run(name, func(b *testing.B) {
+			kind, tasks, _ := strings.Cut(name, "/")
+			var seconds, peak float64
+			for b.Loop() {
+				var s, mb float64
+				out := output(b, withFiles(b, 256, node(b, "crowd.mjs", store, kind, tasks)))
+				if _, err := fmt.Sscanf(out, "%f s %f MB", &s, &mb); err != nil {
+					b.Fatalf("got %s, want figures", out)
+				}
+				seconds, peak = seconds+s, max(peak, mb)
+			}
+			b.ReportMetric(0, "ns/op")
+			b.ReportMetric(seconds/float64(b.N), "s")
+			b.ReportMetric(peak, "MB")
+		})
+	}
+}
+
+// bun lets Bun run cmd.
+func bun(t testing.TB, cmd *exec.Cmd) *exec.Cmd {
+	cmd.Path, cmd.Env = testserver.Conda(t, "bun", "bun"), append(cmd.Environ(), "DO_NOT_TRACK=1")
+	cmd.Args[0] = "bun"
+	return cmd
+}
+
+// Bun sends only 256 requests at once. The process must also end by itself, beside its private server.
+func TestBun(t *testing.T) {
+	t.Parallel()
+	const code = `import { Client, MemoryClient } from "pawlock";
+		const client = new MemoryClient(), lock = (key) => client.mutex(String(key), { ttlMs: 3_600_000 });
+		const held = await lock("k").acquire();
+		await client.lose("k");
+		await client.occupy("k");
+		console.log(held.signal.aborted, await lock("k").acquire({ waitMs: 1 }).catch((error) => error.name));
+		for (let i = 0; i < 300; i++) await lock(i).acquire().then(() => void lock(i).acquire().catch(() => {}));
+		await client.close();
+		await new Client("mem://").mutex("k").run(({ token }) => console.log(typeof token));`
+	if got, want := output(t, withFiles(t, 4096, bun(t, node(t, "-e", code)))), "true LockHeldError\nbigint\n"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+// These scenarios meet the places where the HTTP client of Bun differs.
+func TestScenariosUnderBun(t *testing.T) {
+	t.Parallel()
+	redis := testserver.SharedRedis(t)
+	store := "redis://" + redis.Addr
+	url := start(t, store).URL
+	for name, play := range map[string]func(scene){
+		"cancelled acquire":    cancelledAcquire,
+		"restarted server":     restartedServer,
+		"logins and an own CA": loginsAndAnOwnCA,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			play(scene{t, "bun", redis, store, url, url, testserver.Unique()})
+		})
+	}
+}
+
+// installProgram puts the package with the program for this system into the node_modules of dir.
+func installProgram(t *testing.T, dir string) {
+	t.Helper()
+	dir = filepath.Join(dir, "node_modules", "pawlock-"+runtime.GOOS+"-"+strings.Replace(runtime.GOARCH, "amd", "x", 1))
+	output(t, exec.Command("sh", "-ec", `mkdir -p "$0"; cp "$1" "$0"; echo {} >"$0/package.json"`, dir, pawl))
+}
+
+// As on Lambda, a launcher in another folder imports the bundle, and pawl is not in PATH.
+func TestABundleFindsItsProgram(t *testing.T) {
+	t.Parallel()
+	task, elsewhere := filepath.Join(t.TempDir(), "my task"), t.TempDir()
+	save(t, elsewhere, "// launcher.mjs\nconsole.log(await (await import(process.argv[2])).handler());")
+	launch := func(format, name string) *exec.Cmd {
+		bundle := filepath.Join(task, name)
+		cmd := node(t, npmPackage(t, "clients-users", "esbuild/bin/esbuild"), "--bundle", "--platform=node", "--minify", "--sourcemap", "--format="+format, "--outfile="+bundle)
+		cmd.Stdin = strings.NewReader(`import { Client } from "pawlock"; export const handler = () => new Client("mem://").mutex("k").run(() => "paid");`)
+		output(t, cmd)
+		cmd = node(t, "--enable-source-maps", "launcher.mjs", bundle)
+		cmd.Dir, cmd.Env = elsewhere, []string{"PATH=" + elsewhere}
+		return cmd
+	}
+	startScript(t, launch("esm", "index.mjs")).await("If this is a bundle, copy node_modules/pawlock-")
+	installProgram(t, task)
+	for format, name := range map[string]string{"esm": "index.mjs", "cjs": "index.cjs"} {
+		if got := output(t, launch(format, name)); got != "paid\n" {
+			t.Errorf("%s: got %q, want the payment", format, got)
+		}
+	}
+}
+
+func TestTheErrorInNextJSNamesTheLineOfTheDocument(t *testing.T) {
+	t.Parallel()
+	cmd := nodeModule(t, `import { Client } from "pawlock"; new Client("mem://");`)
+	cmd.Env = []string{"PATH=" + t.TempDir(), "NEXT_RUNTIME=nodejs"}
+	line := regexp.MustCompile(`(outputFile.*),`).FindStringSubmatch(blocks(t, "reference/node.md", "js", "// next.config.js")[0])[1]
+	startScript(t, cmd).await(line)
+}
+
+func TestARouteOfNextJS(t *testing.T) {
+	if *nextJS == "" {
+		t.Skip("make nextjs runs it")
+	}
+	app := t.TempDir()
+	in := func(dir string, args ...string) *exec.Cmd {
+		cmd := node(t, args...)
+		cmd.Dir, cmd.Env = dir, []string{"PATH=" + t.TempDir(), "HOME=" + t.TempDir(), "NEXT_TELEMETRY_DISABLED=1", "HOSTNAME=127.0.0.1"}
+		return cmd
+	}
+	output(t, exec.Command("sh", "-ec", `cd "$0"; echo {} >package.json
+		npm install --ignore-scripts --no-audit --no-update-notifier --prefer-offline "$1"/vendor/*.tgz "next@$2" react@19 react-dom@19`, app, node(t).Dir, *nextJS))
+	installProgram(t, app)
+	save(t, app, blocks(t, "reference/node.md", "js", "// next.config.js")[0])
+	save(t, filepath.Join(app, "app/pay"), `// route.js
+		import { Client } from "pawlock";
+		const client = new Client("mem://");
+		export const POST = () => client.mutex("k").run(() => new Response("paid"));`)
+	const next = "node_modules/next/dist/bin/next"
+	for _, bundler := range []string{"--turbopack", "--webpack"} {
+		output(t, in(app, next, "build", bundler))
+		image := filepath.Join(t.TempDir(), "image")
+		must(t, os.Rename(filepath.Join(app, ".next/standalone"), image))
+		wantPaid(t, in(app, next, "start", "--hostname=127.0.0.1"))
+		must(t, os.Rename(app, app+"-gone"))
+		wantPaid(t, in(image, "server.js"))
+		must(t, os.Rename(app+"-gone", app))
+	}
+}
+
+// wantPaid starts a server of Next.js, and calls its route.
+func wantPaid(t *testing.T, server *exec.Cmd) {
+	t.Helper()
+	port := testserver.FreePort(t)
+	server.Env = append(server.Env, "PORT="+port)
+	startScript(t, server).await("Ready")
+	answer, err := http.Post("http://127.0.0.1:"+port+"/pay", "", nil)
+	must(t, err)
+	defer answer.Body.Close()
+	if got, err := io.ReadAll(answer.Body); string(got) != "paid" {
+		t.Errorf("%v: got %s, %q and %v, want the payment", server.Args, answer.Status, got, err)
+	}
+}
