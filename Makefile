@@ -100,6 +100,10 @@ client-tools:
 clients: client-tools ## lint the Python and Node packages, and check their types
 	@$(STEP) clients .ci/clients
 
+.PHONY: nextjs
+nextjs: ## install Next.js in a temporary folder, and take a lock in a route, with both of its bundlers
+	@$(STEP) nextjs go test -vet=off -count=1 -timeout=20m -run '^TestARouteOfNextJS$$' ./test/clients -nextjs=16.5.3
+
 .PHONY: shellcheck
 shellcheck: ## lint the shell scripts
 	@$(STEP) shellcheck shellcheck $(filter-out $(addprefix .ci/,cross install),$(wildcard .ci/*))
@@ -157,6 +161,14 @@ bench-keys: ## measure what a key for each order costs on Redis: allocations, in
 .PHONY: bench-run
 bench-run: ## measure what pawl run costs beside the command that it runs
 	@go test ./cmd/pawl -count=1 -timeout=10m -run '^TestRunCostsLittle$$' -v -overhead=200
+
+.PHONY: bench-node
+bench-node: ## measure the time and the memory of crowds in Node, and a free key
+	@go test ./test/clients -timeout=30m -run '^$$' -bench CrowdsInNode -benchtime 3x
+
+.PHONY: packages
+packages: ## build only the packages for Python and Node into dist/, for this system or for SYSTEMS=linux/amd64
+	@$(STEP) 'wheel, npm' .ci/packages $(SYSTEMS)
 
 .PHONY: dist
 dist: ## build the program and the packages for Python and Node into dist/, for all systems or for SYSTEMS=linux/amd64

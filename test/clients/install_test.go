@@ -42,8 +42,9 @@ func TestTheFirstPages(t *testing.T) {
 	for page, tt := range map[string]struct{ lang, comment, first, before, after, passed string }{
 		"python": {"python", "# ", "pay.py", `"$PYTHON" -m venv --without-pip --system-site-packages venv; python3() { venv/bin/python "$@"; }`, `
 			python3 pay.py; python3 -m unittest; venv/bin/pawl version
+			python3 -m pip freeze | grep "^pawlock @ file:.*/vendor/"
 			for system in macosx_14_0_arm64 musllinux_1_1_x86_64; do
-				python3 -m pip download --no-index --find-links vendor --no-deps --platform $system pawlock | grep "Saved.*${system%%_*}"
+				python3 -m pip download --no-index --find-links pawl/dist --no-deps --platform $system pawlock | grep "Saved.*${system%%_*}"
 			done`, "Ran 3 tests"},
 		// The lock file is made for macOS, and used in a copy of the application.
 		"node": {"js", "// ", "pay.mjs", "echo {} >package.json; export npm_config_os=darwin npm_config_cpu=arm64", `
@@ -59,7 +60,7 @@ func TestTheFirstPages(t *testing.T) {
 			cmd := exec.Command("bash", "-exc", `mkdir pawl; ln -s "$0" pawl/dist; `+tt.before+"\n"+blocks(t, page, "sh", "")[0]+tt.after, built)
 			cmd.Dir = filepath.Join(home, "app")
 			cmd.Env = []string{"PATH=" + tools, "HOME=" + home, "PYTHON=" + testserver.Conda(t, "python", "python"),
-				"npm_config_offline=true", "npm_config_audit=false", "npm_config_update_notifier=false"}
+				"PIP_NO_INDEX=1", "npm_config_offline=true", "npm_config_audit=false", "npm_config_update_notifier=false"}
 			save(t, cmd.Dir, tt.comment+tt.first+"\n"+change(t, blocks(t, page, tt.lang, "import")[0], documented, startOnRedis(t)))
 			for _, code := range blocks(t, page, tt.lang, tt.comment) {
 				save(t, cmd.Dir, code)
