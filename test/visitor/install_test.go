@@ -10,7 +10,7 @@ import (
 
 const root = "github.com/pawlock/pawl"
 
-// With the flags of .ci/dist the build cache has most packages, in whatever folder they are. Without
+// With the flags of .ci/build the build cache has most packages, in whatever folder they are. Without
 // debug information a link takes much less time.
 const distFlags = "GOFLAGS=-modcacherw -trimpath -tags=grpcnotrace -ldflags=-s"
 

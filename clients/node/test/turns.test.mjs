@@ -38,7 +38,8 @@ function stage(t, options) {
     r.end = (body = "{}") => {
       s.sent.push(Object.assign(r, JSON.parse(body), { op: /v1\/(\w+)/.exec(url)[1] }));
       s.open.push(r);
-      if (s.status) r.answer(s.status);
+      if (s.status === "refused") r.destroy(new Error("refused"));
+      else if (s.status) r.answer(s.status);
     };
     return r;
   });
@@ -190,7 +191,7 @@ test("at a silent server, the wait for a turn has the timeout of the request", a
 
 test("at a wrong address a queue fails together, but a newcomer has five seconds too", async (t) => {
   const s = stage(t, { retryMs: 0 });
-  s.status = 502;
+  s.status = "refused";
   const acquire = () => s.outcome(s.client.mutex("k").acquire());
   const crowd = times(100, acquire);
   await s.pass(4000);
