@@ -97,6 +97,7 @@ func (s *sweeper) remove(ctx context.Context, leases []lease) bool {
 	)
 	for _, l := range leases {
 		all.Go(func() {
+			// With these conditions, a delete that arrives late removes no lock.
 			a, err := send(ctx, s.api.lists, http.MethodDelete, s.api.leases()+"/"+l.Metadata.Name, map[string]any{
 				"preconditions": map[string]string{"uid": l.Metadata.UID, "resourceVersion": l.Metadata.ResourceVersion},
 			})

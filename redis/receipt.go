@@ -24,8 +24,9 @@ type receipt struct {
 	number uint64 // of the request: no other request of the backend has it
 }
 
-// receipts gives each request under way on a lock its own key. A later request uses the key
-// again, so a busy lock has only as many receipts as it has requests at once.
+// receipts gives each request under way on a lock its own key, because a whole batch of requests
+// can be repeated. A later request uses the key again, so a busy lock has only as many receipts as
+// it has requests at once.
 type receipts struct {
 	backend string      // tells the keys from those of other backends
 	denied  atomic.Bool // the user may not write them

@@ -17,6 +17,9 @@ import (
 // A server sends all names or none. If each claim of a crowd asked for them, the cost of the crowd
 // would grow with its square. So they share a listing for as long as the key's node shows that
 // nobody else has created a node since.
+//
+// An old listing alone is not enough, although nobody joins ahead of a claim. A holder that moves
+// to another process gets a new name, and would look as if it had left.
 type listing struct {
 	czxid int64 // of the key's node
 

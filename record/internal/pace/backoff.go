@@ -16,7 +16,7 @@ const (
 	manyClaims  = 48
 	manyHolders = 8
 	manyBytes   = 32 << 10
-	fewWrites   = 2 // if more pass during an attempt below farAttempt, the client is only far away
+	fewWrites   = 2 // if more pass during an attempt below farAttempt, the client is distant, and the store is not overloaded
 	farAttempt  = 500 * time.Millisecond
 	backoffStep = 4 // each pause may be so many times longer than the one before
 	maxBackoffs = 4 // then the pauses grow no more

@@ -14,7 +14,11 @@ import (
 // of its round trips. A rest decides nothing: to the store it is a request that comes later.
 //
 // The first part of a rest is for the holders of other clients. The second part is for clients
-// that have not been able to join the queue, and those don't wait in it.
+// that have not been able to join the queue, and those don't wait in it. The two parts add up. A
+// key that only one client uses never rests.
+//
+// A rest of 50 ms is enough for a round trip of 15 ms, one of 200 ms for 60 ms, and one of 500 ms
+// for 160 ms. docs/reference/limits.md lists the writes against which no rest helps.
 const (
 	holderRest     = 200 * time.Millisecond
 	lateHolderRest = 500 * time.Millisecond
@@ -27,7 +31,7 @@ const (
 )
 
 // A key is busy if its writes are less than busyGap apart on average, or busyTrips round trips.
-// For a late renewal, lateGap suffices.
+// A lock takes two or three writes. For a late renewal, lateGap suffices.
 const (
 	busyGap   = 25 * time.Millisecond
 	busyTrips = 3

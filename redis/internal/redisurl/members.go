@@ -12,6 +12,9 @@ import (
 // members are the IDs and addresses of the servers that one host of a URL counts to its store.
 // Replicas and dead servers are among them, so the members before and after a failover overlap.
 // They are empty if the host does not tell, or leads to no server that could grant a lock.
+//
+// Nothing simpler identifies a store: a cluster has no ID, and sentinels name different masters
+// during a failover.
 type members []string
 
 var errLogin = errors.New("the host has refused the login")
