@@ -6,7 +6,7 @@
 // All nodes are asked at once and the answer is given as soon as a majority
 // decides. Nothing is called off then: a node that grants late is kept with the
 // others, and one that grants when it is not wanted any more is released.
-// docs/stores/redlock.md says what a quorum needs, and docs/design.md why it is sound.
+// docs/stores/redlock.md says what a quorum needs, and docs/internals/quorum.md why it is sound.
 //
 // A quorum does not serve waiters in order, and it has no shares. If a claim is not
 // exclusive, the error is [driver.ErrUnsupported], because the majorities of two readers
