@@ -207,7 +207,7 @@ func manyWantOneKey(s scene) {
 	}
 	w.ask(s.key, "wait", 0).want("LockHeldError") // A try does not wait behind them.
 	w.ask(s.key, "wait", 300, "ttl", long).want("LockHeldError")
-	polltest.Until(s.T, "a waiter in the store", func() bool { return len(s.state(s.key).Waiters) > 0 })
+	s.await(1, 1) // The others queue inside the worker.
 	holder.leave()
 	takeTurns(s, token, waiters...)
 }
