@@ -3,7 +3,8 @@ package etcd
 import "time"
 
 // A new leader of etcd restarts all leases, and so it would begin each period anew. So a release
-// with a Keep also writes a date, and the Raft term. The date counts once the term has risen.
+// with a Keep also writes a date, and the Raft term. The date counts once the term has changed.
+// It falls if the cluster is restored from a snapshot.
 //
 // The date is from a client's clock, which may be wrong. That gives no second holder, because the
 // holder of a kept claim has stopped, and nobody can renew it. No date may end any other claim: a
@@ -18,7 +19,7 @@ func (l *line) kept(own *entry, keep time.Duration) record {
 
 // leftByDate returns the time until the date of e, and whether that date counts.
 func (l *line) leftByDate(e *entry) (left time.Duration, counts bool) {
-	return time.Until(time.UnixMicro(e.Until)), e.Kept && e.RaftTerm != 0 && l.raftTerm > e.RaftTerm
+	return time.Until(time.UnixMicro(e.Until)), e.Kept && e.RaftTerm != 0 && l.raftTerm != 0 && l.raftTerm != e.RaftTerm
 }
 
 // overdue returns a claim whose date counts and has passed, or nil.

@@ -63,12 +63,18 @@ func TestADateCountsAfterARestart(t *testing.T) {
 	}
 }
 
+// A cluster that is restored from a snapshot begins with a low term.
+func TestADateCountsAfterARestore(t *testing.T) {
+	r := newRig(t)
+	r.edit(r.keep(r.try("k")), endsIn(-time.Hour), func(rec *record) { rec.RaftTerm = 1 << 40 })
+	r.take(r.try("k"))
+}
+
 func TestADateEndsNoOtherClaim(t *testing.T) {
 	r := newRig(t)
 	for key, change := range map[string]func(*record){
 		"not released":       func(rec *record) { rec.Kept = false },
 		"of an older client": func(rec *record) { rec.Until, rec.RaftTerm = 0, 0 },
-		"of a later term":    func(rec *record) { rec.RaftTerm = 1 << 40 },
 		"of another version": func(rec *record) { rec.Version++ },
 	} {
 		r.edit(r.keep(r.try(key)), beforeElection, endsIn(-time.Hour), change)

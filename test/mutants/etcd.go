@@ -28,7 +28,7 @@ func etcdMutants() []mutant {
 		// A date ends only a kept claim, and only after an election.
 		in("kept", "a date ends a running job", "e.Kept && ", "", "TestADateEndsNoOtherClaim"),
 		in("kept", "a date ends the period of an older client", "e.RaftTerm != 0 && ", "", "TestADateEndsNoOtherClaim"),
-		in("kept", "a date counts without an election", "l.raftTerm > e.RaftTerm", "l.raftTerm >= e.RaftTerm", "TestADateCountsAfterARestart"),
+		in("kept", "a date counts without an election", " && l.raftTerm != e.RaftTerm", "", "TestADateCountsAfterARestart"),
 		in("kept", "a date need not pass", "counts && left <= 0", "counts && left != 0", "TestADateCountsAfterARestart"),
 		in("acquire", "a date deletes whatever is there", "[]clientv3.Cmp{unmodified(e)}", "nil", "TestALateDeletionByDateSparesANewHolder"),
 
