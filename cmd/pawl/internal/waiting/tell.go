@@ -21,6 +21,9 @@ func tellWaiting(ctx context.Context, s *store, r Request, began time.Time) (tol
 	defer timer.Stop()
 	next := thenAt
 	key := "" // of which the circumstances were told
+	tellTrouble := func(err error) {
+		r.Note("cannot %s %s: %s; still trying", fault.Cannot(err), s.name, plain.Text(fault.Reason(err)))
+	}
 	for outage := false; ; {
 		select {
 		case <-ctx.Done():
@@ -34,7 +37,7 @@ func tellWaiting(ctx context.Context, s *store, r Request, began time.Time) (tol
 		switch {
 		case seen.held == nil && seen.trouble != nil && !outage:
 			outage = true
-			r.Note("cannot %s %s: %s; still trying", fault.Cannot(seen.trouble), s.name, plain.Text(fault.Reason(seen.trouble)))
+			tellTrouble(seen.trouble)
 			fallthrough
 		case seen.held == nil:
 			timer.Reset(firstWord)
@@ -43,6 +46,9 @@ func tellWaiting(ctx context.Context, s *store, r Request, began time.Time) (tol
 			told, key = true, seen.claim.Key
 			r.Note("waiting for %s, %s%s", plain.Quote(key), view.InTheWay(seen.held.Holder), circumstances(ctx, s, r, seen))
 		case time.Since(began) < next:
+		case seen.tries > 2 && seen.trouble != nil: // two have failed, so the last known holder may be gone
+			tellTrouble(seen.trouble)
+			next *= 2
 		default:
 			r.Note("still waiting for %s after %s, %s%s", plain.Quote(key), plain.Duration(time.Since(began)), view.InTheWay(seen.held.Holder), placeOf(seen.held))
 			next *= 2

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -47,6 +48,26 @@ func TestALongWaitIsWaitedAndToldEverMoreRarely(t *testing.T) {
 		}
 		if len(notes) != 10 || !strings.HasPrefix(notes[0], `400ms waiting for "k", held by ann`) || !strings.HasPrefix(notes[9], "1h4m0s still waiting") {
 			t.Errorf("got %q, want one after 400ms, one after 15s, and one each time that has doubled", notes)
+		}
+	})
+}
+
+func TestAWaiterTellsOfAnOutageAndNotOfItsLastKnownHolder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store, began := memory.New(nil), time.Now()
+		if _, err := store.Acquire(t.Context(), driver.Claim{Key: "k", ID: "a", Label: "ann", Weight: 1, Capacity: 1, TTL: time.Hour}); err != nil {
+			t.Fatal(err)
+		}
+		b := &backendtest.Faulty{Backend: store, OnAcquire: func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+			if at := time.Since(began); at > 45*time.Second && at < 65*time.Second {
+				return driver.Grant{}, errors.New("it hangs up")
+			}
+			return store.Acquire(ctx, c)
+		}}
+		notes, _, _ := giveUp(t, b, 3*time.Minute)
+		last := strings.Join(notes[len(notes)-3:], "\n")
+		if !regexp.MustCompile(`^30s still waiting.*\n1m0s .*it hangs up; still trying\n2m0s still waiting`).MatchString(last) {
+			t.Errorf("got %q, want the outage once, and then the holder again", notes)
 		}
 	})
 }
