@@ -113,12 +113,14 @@ func (h *attempt) feed(l call, event func(*ballot.Attempt, time.Duration) []ball
 // carryOut asks the node to do op on c.
 func (s *seat) carryOut(ctx context.Context, op ballot.Op, c driver.Claim) (ans ballot.Answer, g driver.Grant, err error) {
 	creates := op == ballot.Acquire || op == ballot.Rejoin
+	sent := false
 	ans, err = s.ask(op, func() (time.Time, error) {
 		if creates {
 			if err := s.fit(ctx); err != nil {
 				return time.Time{}, notAsked(err)
 			}
 		}
+		sent = true
 		switch op {
 		case ballot.Acquire:
 			g, err = s.Backend.Acquire(ctx, c)
@@ -139,7 +141,7 @@ func (s *seat) carryOut(ctx context.Context, op ballot.Op, c driver.Claim) (ans 
 	if ans.Verdict == ballot.Refused && creates {
 		s.remind()
 	}
-	ans.Value = g.Token
+	ans.Value, ans.Unsent = g.Token, !sent
 	return ans, g, err
 }
 

@@ -42,18 +42,25 @@ func (b *Backend) Inspect(ctx context.Context, key string, limit int) (driver.St
 	if count := ctxvalue.ServerCountAsked(ctx); count != nil {
 		*count = ctxvalue.ServerCount{All: len(b.seats)}
 		for _, m := range b.holders(s) {
-			count.Holding = max(count.Holding, m.lasting())
+			count.Holding = max(count.Holding, b.voters(m, s.seen))
 		}
 	}
 	return st, nil
 }
 
-// lasting counts the nodes that will still have the claim at its next renewal. A node that has
-// just returned may have only a moment left, so it needs half of the longest time.
-func (m *merge) lasting() (n int) {
+// voters counts the nodes that can vote for the next renewal of m. A node that has just returned may
+// have only a moment left, so it needs half of the longest time. A node that has granted late may
+// have a value that the counters of a majority have not reached yet.
+func (b *Backend) voters(m *merge, states []driver.State) (n int) {
 	longest := slices.MaxFunc(m.seen, func(x, y driver.Holder) int { return cmp.Compare(x.Left, y.Left) }).Left
+	var counters []uint64
+	for _, node := range m.at {
+		counters = append(counters, states[node].Last)
+	}
+	slices.Sort(counters)
+	reached := counters[max(0, len(counters)-b.majority())]
 	for _, h := range m.seen {
-		if h.Left < 0 || h.Left >= longest/2 {
+		if (h.Left < 0 || h.Left >= longest/2) && h.Grant.Token <= reached {
 			n++
 		}
 	}

@@ -2,7 +2,9 @@ package quorum
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"time"
 
@@ -51,7 +53,16 @@ func (h *attempt) rejoin(l call, r ballot.Request) {
 	h.mu.Unlock()
 	ctx, cancel := context.WithDeadline(l.ctx, b.epoch.Add(r.NotAfter))
 	defer cancel()
-	_, _, _ = b.seats[r.Node].carryOut(ctx, r.Op, c) // a later renewal finds the hold
+	ans, _, err := b.seats[r.Node].carryOut(ctx, r.Op, c)
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" && ans.Verdict == ballot.Refused {
+		ans.Unsent = true
+	}
+	h.feed(l, func(a *ballot.Attempt, now time.Duration) []ballot.Request {
+		if err == nil {
+			h.errs[r.Node] = nil // a release must not take the node for down
+		}
+		return a.Rejoined(r, ans, now)
+	})
 }
 
 // share prepares h for a release by another process. That process does not know of our

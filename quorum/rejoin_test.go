@@ -2,6 +2,9 @@ package quorum_test
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"net"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -9,10 +12,11 @@ import (
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/ctxvalue"
 	"github.com/pawlock/pawl/internal/testkit/synctest"
+	"github.com/pawlock/pawl/memory"
 	"github.com/pawlock/pawl/quorum"
 )
 
-// refusesRejoins is a node that counts its rejoins.
+// refusesRejoins is a node that counts its rejoins, and can't be dialled for them.
 type refusesRejoins struct {
 	driver.Backend
 	count *atomic.Int32
@@ -20,7 +24,7 @@ type refusesRejoins struct {
 
 func (n refusesRejoins) Rejoin(context.Context, driver.Claim) (driver.Grant, error) {
 	n.count.Add(1)
-	return driver.Grant{}, driver.ErrRefused
+	return driver.Grant{}, fmt.Errorf("%w: %w", driver.ErrRefused, &net.OpError{Op: "dial", Err: errDead})
 }
 
 func TestARejoinProbesAndReseedsAsAnAcquireDoes(t *testing.T) {
@@ -64,6 +68,39 @@ func TestARejoinProbesAndReseedsAsAnAcquireDoes(t *testing.T) {
 	})
 }
 
+func TestARejoinThatWasNotSentDoesNotDelayTheNewsOfALoss(t *testing.T) {
+	for _, probeFails := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCluster(t, 3)
+			n, _ := nodes(3)
+			for i, s := range c.servers {
+				n[i].Backend = refusesRejoins{&line{Backend: memory.New(s.store), server: s}, new(atomic.Int32)}
+			}
+			c.servers[0].set(away)
+			if probeFails {
+				n[0].Probe = func(context.Context, string) (quorum.Facts, error) { return quorum.Facts{}, errDead }
+			}
+			b, err := quorum.New(n, nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer b.Close()
+			p := &process{b, t, driver.NewIdentity("p"), nil}
+			claim := p.take(p.mutex("k"))
+			time.Sleep(ttl / 3)
+			claim = p.renew(claim)
+			time.Sleep(ttl / 3)
+			st, err := n[1].Backend.Inspect(t.Context(), "k", 1)
+			if err != nil || n[1].Backend.Release(t.Context(), st.Holders[0].Claim) != nil {
+				t.Fatalf("end the hold of one node: %v", err)
+			}
+			if _, err := p.Renew(t.Context(), claim); !errors.Is(err, driver.ErrLost) {
+				t.Errorf("probe fails %v: Renew: got %v, want ErrLost", probeFails, err)
+			}
+		})
+	}
+}
+
 func TestInspectCountsTheServersThatNeedNoRejoin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
@@ -91,5 +128,21 @@ func TestInspectCountsTheServersThatNeedNoRejoin(t *testing.T) {
 		c.servers[0].set(alive)
 		c.holds(t, "k", 0, 1, 2)
 		counts("with a hold that ends before the next renewal", 2)
+
+		p.release(claim)
+		time.Sleep(ttl)
+		ahead := p.mutex("k")
+		ahead.Floor = uint64(time.Now().Add(900 * ms).UnixMicro())
+		node := memory.New(c.servers[0].store)
+		if _, err := node.Acquire(t.Context(), ahead); err != nil || node.Release(t.Context(), ahead) != nil {
+			t.Fatalf("raise the counter of one node: %v", err)
+		}
+		claim = p.take(p.mutex("k"))
+		time.Sleep(time.Second)
+		c.holds(t, "k", 0, 1, 2)
+		counts("with a late grant above the token", 2)
+		claim.Floor = uint64(time.Now().UnixMicro())
+		p.renew(claim)
+		counts("after a majority has reached that value", 3)
 	})
 }

@@ -70,6 +70,7 @@ type Answer struct {
 	Verdict Verdict
 	Value   uint64 // granted or found
 	Barred  bool   // the answer is valid, but is not a vote
+	Unsent  bool   // no copy of the request has left this process
 }
 
 // A State is what is known of the attempt at a node.

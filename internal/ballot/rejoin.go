@@ -31,13 +31,13 @@ func (a *Attempt) highestVote() uint64 { return max(a.token, a.storedFloor) }
 // nodes in microseconds. After a majority has done that, the round asks each node without the
 // hold to take it within timeout.
 func (a *Attempt) RenewAndRejoin(floor, clock uint64, timeout, now time.Duration) (*Round, []Request) {
-	r, requests := a.Renew(max(floor, clock), now)
-	r.rejoinFloor, r.rejoinTimeout = max(a.token, clock), timeout
+	fresh := max(clock, a.highestVote()+1) // the token may be ahead of the clock
+	r, requests := a.Renew(max(floor, fresh), now)
+	r.rejoinFloor, r.rejoinTimeout = fresh, timeout
 	return r, requests
 }
 
-// rejoin returns the rejoins of a round that a majority has carried. Their answers decide
-// nothing: a later renewal looks for the hold.
+// rejoin returns the rejoins of a round that a majority has carried.
 func (r *Round) rejoin(now time.Duration) []Request {
 	a := r.attempt
 	a.storedFloor = max(a.storedFloor, r.rejoinFloor)
@@ -56,6 +56,29 @@ func (r *Round) rejoin(now time.Duration) []Request {
 		requests = append(requests, Request{Node: i, Op: Rejoin, Value: value, Floor: r.rejoinFloor, At: now, NotAfter: notAfter})
 	}
 	return requests
+}
+
+// Rejoined takes a node's answer to the rejoin req. That is never a vote. After a success the counter
+// is at the floor, so the node refuses all further copies. After a refusal another copy may
+// still succeed, so the node stays in Doubt.
+func (a *Attempt) Rejoined(req Request, ans Answer, now time.Duration) []Request {
+	s := &a.seats[req.Node]
+	switch {
+	case now > req.NotAfter: // a renewal may know more by now
+		return nil
+	case ans.Unsent:
+		s.state = Never
+	case ans.Verdict == Yes:
+		s.state, s.value = Ours, req.Value
+	default:
+		return nil
+	}
+	s.rejoinEnds = now + 1 // a coarse clock may show now for an earlier request too
+	if !s.freeing {
+		return nil
+	}
+	s.freeing = false // its release need not wait any longer
+	return a.withdraw(now)
 }
 
 // rejoinMayFollow reports whether the node may carry out a rejoin after a request that was sent

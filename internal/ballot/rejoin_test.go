@@ -121,3 +121,32 @@ func TestAnswersThatMayPrecedeARejoinTellNothing(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyASuccessOrAnUnsentRejoinEndsTheDoubt(t *testing.T) {
+	for _, test := range []struct {
+		answer ballot.Answer
+		after  time.Duration
+		want   ballot.State
+	}{
+		{yes(token), 0, ballot.Ours},
+		{ballot.Answer{Verdict: ballot.Refused, Unsent: true}, 0, ballot.Never},
+		{ballot.Answer{Verdict: ballot.Refused}, 0, ballot.Doubt},
+		{gone, 0, ballot.Doubt},
+		{yes(token), 2 * rejoinTimeout, ballot.Doubt},
+	} {
+		a := electedByTwo(held)
+		rejoin := carry(a, floor)[0]
+		early, _ := a.Renew(0, renewedAt)
+		a.Rejoined(rejoin, test.answer, renewedAt+test.after)
+		early.Renewed(0, gone, renewedAt+test.after)
+		if got, _ := a.Seat(0); got != test.want {
+			t.Errorf("%+v: got the state %v", test, got)
+		}
+	}
+}
+
+func TestTheFloorOfARejoinRisesIfTheClockIsBehind(t *testing.T) {
+	if got := carry(electedByTwo(held), token-10); got[0].Floor <= token {
+		t.Errorf("got the floor %d, which a node refuses that has granted %d", got[0].Floor, token)
+	}
+}

@@ -14,6 +14,8 @@ func rejoinMutants() []mutant {
 		return in(file, "test/sim/world", test)(name, from, to)
 	}
 	const (
+		doubt    = "TestOnlyASuccessOrAnUnsentRejoinEndsTheDoubt"
+		exit     = "TestAProcessThatEndsRightAfterARejoinLeavesNoHold"
 		stored   = "TestARejoinFollowsAMajorityThatHasStoredItsFloor"
 		votes    = "TestValuesVoteUpToTheStoredFloorOfRejoins"
 		ended    = "TestALateVoteSendsNoRejoinOfAnEndedOrSharedHold"
@@ -27,7 +29,7 @@ func rejoinMutants() []mutant {
 	)
 	script := in("redis/scripts/acquire.lua", "redis/goredis", "TestScripts")
 	return []mutant{
-		ballot(stored, "the majority gets no floor", "rejoin.go", "a.Renew(max(floor, clock), now)", "a.Renew(floor, now)"),
+		ballot(stored, "the majority gets no floor", "rejoin.go", "a.Renew(max(floor, fresh), now)", "a.Renew(floor, now)"),
 		ballot(stored, "before a majority", "round.go", "case result == Carried:", "case result == Carried || result == Pending:"),
 		ballot(votes, "a floor counts before it is stored", "round.go", "a.highestVote())", "max(a.highestVote(), r.rejoinFloor))"),
 		ballot(ended, "after the end", "rejoin.go", " && a.phase == Elected", ""),
@@ -37,6 +39,10 @@ func rejoinMutants() []mutant {
 		ballot(older, "an older acquire counts", "attempt.go", "s.state != Never && s.rejoinMayFollow(a.sent)", "false"),
 		ballot(older, "an older confirmation counts", "attempt.go", " || s.rejoinMayFollow(a.sent)", ""),
 		ballot(older, "an older renewal counts", "round.go", "case s.rejoinMayFollow(r.began):", "case false:"),
+		ballot(doubt, "a refusal ends the doubt", "rejoin.go", "case ans.Unsent:", "case ans.Verdict != Yes:"),
+		ballot(doubt, "a late answer ends the doubt", "rejoin.go", "now > req.NotAfter", "false"),
+		ballot(doubt, "older answers count after a success", "rejoin.go", "s.rejoinEnds = now + 1", "s.rejoinEnds = 0"),
+		world(exit, "a release waits after a success", "internal/ballot/rejoin.go", "if !s.freeing {", "if true {"),
 		world(release, "the seat is not in doubt", "internal/ballot/rejoin.go", "= Doubt, notAfter", "= Never, notAfter"),
 		world(release, "a release does not wait", "internal/ballot/attempt.go", ", s.rejoinEnds)", ")"),
 		world(release, "Detach does not wait", "quorum/rejoin.go", "if wait <= 0 {", "if true {"),

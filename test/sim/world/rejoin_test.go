@@ -180,6 +180,21 @@ func TestNoRejoinOutlivesARelease(t *testing.T) {
 	}
 }
 
+func TestAProcessThatEndsRightAfterARejoinLeavesNoHold(t *testing.T) {
+	for _, delay := range []time.Duration{0, 2 * exchanges} {
+		playSchedule(t, 3, func(s *schedule) {
+			s.acquire()
+			s.loseFirstNode(s.holder)
+			s.holder.Delay(0, delay)
+			s.renew(s.holder)
+			s.release(s.holder)
+			s.holder.store.Close()
+			time.Sleep(2 * rejoinTimeout)
+			s.wantHolds()
+		})
+	}
+}
+
 func TestAHandleFromBeforeARejoinReleasesItsNode(t *testing.T) {
 	playSchedule(t, 3, func(s *schedule) {
 		s.acquire()
