@@ -83,6 +83,25 @@ class Deadlines(Stage):
         self.renew_at(10)
         lease.release()
 
+    def test_renewals_go_on_while_the_start_of_a_thread_is_slow(self):
+        def start_slowly(call, _):
+            threading.Thread(target=call).start()
+            done.wait()
+
+        done = threading.Event()
+        self.addCleanup(done.set)
+        for key in "abcde":
+            self.client.mutex(key).acquire()
+        self.patch("pawlock._native.start_thread", start_slowly)
+        self.now = 10
+        eventually(lambda: len(self.sent["renew"]) == 5)
+
+    def test_a_lease_is_renewed_if_no_thread_is_left(self):
+        self.client.mutex("k").acquire()
+        self.patch("pawlock._native.start_thread", side_effect=RuntimeError)
+        self.now = 10
+        eventually(lambda: self.sent["renew"])
+
     def test_a_wait_of_five_minutes_has_one_id(self):
         self.script("acquire", *[(10, 423, {})] * 31)
         self.assertRaises(LockHeldError, self.client.mutex("k", wait=300).acquire)

@@ -109,6 +109,29 @@ class OneKey(Crowd):
         self.assertEqual(len(self.sent["acquire"]), 2)
         self.assertEqual({body["id"] for body in self.sent["withdraw"]}, {self.asked("id")[0]})
 
+    async def test_a_cancelled_task_sends_nothing_if_its_turn_comes_before_the_loop_runs(self):
+        first, *cancelled, last = await self.start([self.client.mutex("k")] * 5)
+        for task in cancelled:
+            task.cancel()
+        self.go.set()
+        eventually(lambda: not self.queues())
+        await self.finish([first, last])
+        await asyncio.wait(cancelled)
+        self.assertEqual(len(self.sent["acquire"]), 2)
+
+    async def test_the_time_in_the_queue_counts_as_an_outage_until_an_answer_comes(self):
+        for second, repeats in [((423, {}), 3), ((503, {}), 2)]:
+            self.go.clear()
+            self.sent["acquire"].clear()
+            self.script("acquire", (HUNG, 503, {}), (0, *second), *[(2, 503, {})] * repeats)
+            scripted = self.answers["acquire"]
+            self.answers["acquire"] = lambda body, answer=scripted: self.go.wait(HUNG) and answer(body)
+            first, queued = await self.start([self.client.mutex("k", wait=HUNG)] * 2)
+            self.go.set()
+            await asyncio.gather(first, queued, return_exceptions=True)
+            self.assertIsInstance(queued.exception(), UnavailableError)
+            self.assertEqual(len(self.sent["acquire"]), 2 + repeats)
+
     async def test_close_ends_the_waits_behind_another_client(self):
         ahead = await self.start([self.client.mutex("k")])
         with ThreadPoolExecutor() as pool, Client(self.url) as other:

@@ -52,10 +52,11 @@ class Claim:
         self._key_turn = Turn((server.store, "key", key), self._at_once, weight)
 
     @contextmanager
-    def queued(self, start: Callable[[], None]) -> Iterator[None]:
+    def queued(self, start: Callable[[], None], cancelled: Callable[[], bool]) -> Iterator[None]:
         """Queue for the key without a thread. Any thread may call start when it is time to call acquire."""
         if self.wait:
             self._key_turn.wake = self.abort.interrupt = start
+            self._key_turn.cancelled = cancelled
         self._keeper.on_close.add(self._close)
         try:
             if not self.wait or self._key_turn.wait(0) or self._keeper.closed:
@@ -124,8 +125,9 @@ class Claim:
             except UnavailableError:
                 if self.abort.is_set():
                     break
-                if failures == 0:
-                    failing_since = sent
+                outage = self._server.failing_since = min(self._server.failing_since, sent)
+                if failures == 0:  # The outage may have begun while this claim was queued.
+                    failing_since = max(outage, self._began)
                 failures += 1
                 left = self._give_up_at(failing_since) - _clock.now()
                 # By default there is a second try, even if the first has used up the time.

@@ -192,25 +192,21 @@ class Lease(Held):
         self._due = renewal
         if not self._why_lost and not self._released:
             self._keeper.deadlines.set(self._loss, min(self._end, self._limit))
-            self._keeper.renewals.set(self._start_renewal, renewal)
+            self._keeper.renewals.set(self._renew_when_due, renewal)
 
     def _unschedule(self) -> None:
         self._keeper.on_close.discard(self._close)
         self._keeper.leases.discard(self)
         self._keeper.deadlines.remove(self._loss)
-        self._keeper.renewals.remove(self._start_renewal)
+        self._keeper.renewals.remove(self._renew_when_due)
 
-    def _start_renewal(self) -> None:
-        """Each renewal has its own thread, so one that hangs does not delay the next try."""
+    def _renew_when_due(self) -> None:
+        """Schedule the next try first, because this one may hang."""
         with self._mutex:
             if self._loss() or self._released:
                 return
             self._schedule(_clock.now() + self._span / 6)
-        try:
-            _native.start_thread(self._renew, "pawl renewal")
-        except RuntimeError as error:
-            with self._mutex:
-                self._trouble = str(error)
+        self._renew()
 
     def _renew(self, detaching: bool = False) -> PawlError | None:
         sent, headers = _clock.now(), DETACH if detaching else ""

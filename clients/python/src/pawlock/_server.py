@@ -2,6 +2,7 @@
 
 import _socket
 import json
+import math
 import re
 import socket
 import ssl
@@ -55,6 +56,7 @@ class Server:
         self.reached = (
             False  # A shared server has taken a connection, or the store of a private one has answered.
         )
+        self.failing_since = math.inf  # when the first acquire was sent that has failed since the last answer
         self._callers, self._renewals = pool_of(place.route, native=False), pool_of(place.route, native=True)
 
     def close(self) -> None:
@@ -107,7 +109,7 @@ class Server:
             message = f"{what}: {error}. {place.advice}"
             raise (nothing_done if connection is None else UnavailableError)(message) from error
         if status in (HTTPStatus.OK, HTTPStatus.GONE, HTTPStatus.LOCKED) or b'"starting":true' in text:
-            self.reached = True
+            self.reached, self.failing_since = True, math.inf
         return _decode(op, what, status, text, self.private)
 
     def _exchange(

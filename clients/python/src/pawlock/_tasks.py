@@ -35,7 +35,9 @@ class Waiter(Protocol):
     wait: float
     abort: Abort
 
-    def queued(self, start: Callable[[], None]) -> AbstractContextManager[None]: ...
+    def queued(
+        self, start: Callable[[], None], cancelled: Callable[[], bool]
+    ) -> AbstractContextManager[None]: ...
 
 
 T = TypeVar("T")
@@ -118,6 +120,7 @@ class Block:
 async def acquire(first: Waiter, take: Callable[[], H]) -> H:
     """Call take in a thread, once the turn of its first claim has come or its wait is over."""
     granted: Future[H] = _running_future()
+    outcome = asyncio.wrap_future(granted)
     decided = threading.Lock()  # is taken by the first start, or by a cancellation before it
 
     def start() -> None:
@@ -134,11 +137,11 @@ async def acquire(first: Waiter, take: Callable[[], H]) -> H:
             lease.allow_retry()
             lease.release()
 
-    with first.queued(start):
+    with first.queued(start, outcome.cancelled):
         needs_timer = first.wait < math.inf and not decided.locked()
         timer = asyncio.get_running_loop().call_later(first.wait, start) if needs_timer else None
         try:
-            return await asyncio.wrap_future(granted)
+            return await outcome
         except asyncio.CancelledError:
             if not decided.acquire(blocking=False):
                 first.abort.set()

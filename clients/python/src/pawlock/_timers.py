@@ -2,7 +2,9 @@
 
 import math
 import os
-from collections.abc import Callable
+from collections import deque
+from collections.abc import Callable, Iterator
+from contextlib import suppress
 from typing import Protocol
 
 from . import _clock, _native
@@ -15,6 +17,7 @@ class Timers:
     """Calls functions at their time, in one native thread. The thread ends when all have been removed."""
 
     def __init__(self) -> None:
+        self._due: deque[Callable[[], object]] = deque()  # needs no mutex, because popleft is atomic
         self._changed = _native.original("allocate_lock")()  # is released to wake the thread
         self._mutex = _native.original("RLock")()  # guards the fields below, and is not held during a call
         self._times: dict[Callable[[], object], float] = {}
@@ -35,22 +38,54 @@ class Timers:
             self._times.pop(call, None)
 
     def _run(self) -> None:
-        while call := self._next():
-            call()
+        while calls := self._next():
+            self._due.extend(calls)
+            for call in self._take_due():
+                self._call(call)
 
-    def _next(self) -> Callable[[], object] | None:
+    def _call(self, call: Callable[[], object]) -> None:
+        call()
+
+    def _take_due(self) -> Iterator[Callable[[], object]]:
+        with suppress(IndexError):
+            while True:
+                yield self._due.popleft()
+
+    def _next(self) -> list[Callable[[], object]]:
+        """Wait for calls that are due, and return them all. A search for each would fall behind a crowd."""
         while True:
             with self._mutex:
                 if not self._times:
                     self._running = False
-                    return None
-                call, now = min(self._times, key=self._times.__getitem__), _clock.now()
-                if self._times[call] <= now:
-                    self._times[call] = math.inf
-                    return call
-                self._wake = min(self._times[call], now + TICK)
+                    return []
+                first, now = min(self._times.values()), _clock.now()
+                if first <= now:
+                    due = [call for call, at in self._times.items() if at <= now]
+                    due.sort(key=self._times.__getitem__)
+                    self._times.update(dict.fromkeys(due, math.inf))
+                    return due
+                self._wake = min(first, now + TICK)
                 pause = self._wake - now
             self._changed.acquire(timeout=pause)
+
+
+class ParallelTimers(Timers):
+    """Starts a thread for each call, so a call that hangs delays no other.
+
+    A busy process starts threads slowly, because each start waits for the GIL. So a thread that has
+    finished its call goes on with the calls that are still due.
+    """
+
+    def _call(self, call: Callable[[], object]) -> None:
+        def run() -> None:
+            call()
+            for later in self._take_due():
+                later()
+
+        try:
+            _native.start_thread(run, "pawl renewal")
+        except RuntimeError:  # There is no thread left.
+            call()
 
 
 class Renewable(Protocol):
@@ -63,7 +98,7 @@ class Keeper:
     """The timers of one process. Deadlines have their own, so that a crowd of renewals delays no loss."""
 
     def __init__(self) -> None:
-        self.pid, self.deadlines, self.renewals = os.getpid(), Timers(), Timers()
+        self.pid, self.deadlines, self.renewals = os.getpid(), Timers(), ParallelTimers()
         self.closed = False
         self.on_close: set[Callable[[], None]] = set()  # one function for each wait and each lease
         self.leases: set[Renewable] = set()

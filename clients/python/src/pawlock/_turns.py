@@ -70,6 +70,7 @@ class Turn:
         self.came = False
         self.failure_ahead: UnavailableError | None = None  # of the turn that has made room for this one
         self.wake: Callable[[], None] | None = None  # is called by the thread that has made room
+        self.cancelled: Callable[[], bool] | None = None  # is true before the event loop tells the task
         self._name, self._room, self._weight, self._urgent = name, capacity - weight, weight, urgent
         self._queue: _Queue | None = None
         home = os.getpid(), _native.thread_of_greenlets()
@@ -111,7 +112,7 @@ class Turn:
         if (queue := self._queue) is None:
             return
         with self._mutex:
-            self.wake = None
+            self.wake = self.cancelled = None
             if not queue.going.pop(self, 0):
                 (queue.urgent if self._urgent else queue.waiting).pop(self, None)
             elif failure is None:
@@ -119,6 +120,9 @@ class Turn:
             called = []
             while waiters := queue.urgent or queue.waiting:
                 head = next(iter(waiters))
+                if head.cancelled and head.cancelled():
+                    del waiters[head]
+                    continue
                 if sum(queue.going.values()) > head._room:
                     break
                 del waiters[head]
