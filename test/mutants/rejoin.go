@@ -43,7 +43,7 @@ func rejoinMutants() []mutant {
 		ballot(doubt, "a late answer ends the doubt", "rejoin.go", "now > req.NotAfter", "false"),
 		ballot(doubt, "older answers count after a success", "rejoin.go", "s.rejoinEnds = now + 1", "s.rejoinEnds = 0"),
 		world(exit, "a release waits after a success", "internal/ballot/rejoin.go", "if !s.freeing {", "if true {"),
-		world(release, "the seat is not in doubt", "internal/ballot/rejoin.go", "= Doubt, notAfter", "= Never, notAfter"),
+		ballot(doubt, "the seat is not in doubt", "rejoin.go", "= Doubt, notAfter", "= Never, notAfter"),
 		world(release, "a release does not wait", "internal/ballot/attempt.go", ", s.rejoinEnds)", ")"),
 		world(release, "Detach does not wait", "quorum/rejoin.go", "if wait <= 0 {", "if true {"),
 		world(release, "with a later deadline", "quorum/rejoin.go", "b.epoch.Add(r.NotAfter)", "b.epoch.Add(r.NotAfter+c.TTL)"),
