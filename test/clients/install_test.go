@@ -17,7 +17,6 @@ func dist(t *testing.T) string {
 	if dir := os.Getenv("TESTED_DIST"); dir != "" {
 		return dir
 	}
-	testserver.Conda(t, "python", "python") // has the tools that make wheels
 	dir := t.TempDir()
 	output(t, exec.Command("bash", "-ec", `for name in pawl_test_{linux,darwin}_{amd64,arm64}; do
 			mkdir "$0/$name"
@@ -29,10 +28,21 @@ func dist(t *testing.T) string {
 	return dir
 }
 
+// The tool wheel checks each file against its checksum when it unpacks.
+func TestOurWheelIsWhatSetuptoolsMakes(t *testing.T) {
+	t.Parallel()
+	output(t, exec.Command("bash", "-ec", `tar -C ../../clients -c --exclude=build python | tar -C "$0" -x; cd "$0"; mkdir ours theirs
+		"$1" -I -S python/make_wheel.py ours
+		"$1" -m pip wheel --no-index --no-build-isolation --wheel-dir theirs ./python
+		for dir in ours theirs; do "$1" -m wheel unpack --dest $dir $dir/*.whl; done
+		diff -r -x '*.whl' -x RECORD -I ^Generator: -I ^Metadata-Version: -I ^Dynamic: -I '^$' ours theirs`,
+		t.TempDir(), testserver.Conda(t, "python", "python")))
+}
+
 // A new user has neither Go nor pawl in PATH, and no registry has the packages.
 func TestTheFirstPages(t *testing.T) {
 	t.Parallel()
-	testserver.Require(t, "node", "node", "npm")
+	testserver.Require(t, "node", "node", "npm", "python3")
 	built, tools := dist(t), t.TempDir()
 	for _, tool := range []string{"mkdir", "cp", "mv", "rm", "ln", "grep", "uname", "npm", testserver.Conda(t, "node-newest", "node")} {
 		path, err := exec.LookPath(tool)
