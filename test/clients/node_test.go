@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -126,7 +127,26 @@ func TestABundleFindsItsProgram(t *testing.T) {
 		return cmd
 	}
 	startScript(t, launch("esm", "index.mjs")).await("If this is a bundle, copy node_modules/pawlock-")
-	installProgram(t, task)
+	// Bun installs a package that it can't resolve, and the name of ours may belong to anybody in a registry.
+	registry := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		t.Errorf("got a request for %s, want none to a registry", r.URL)
+		http.NotFound(w, r)
+	}))
+	defer registry.Close()
+	underBun := func(dir string) *exec.Cmd {
+		cmd := node(t, filepath.Join(elsewhere, "launcher.mjs"), filepath.Join(task, "index.mjs"))
+		cmd.Dir, cmd.Env = dir, []string{"PATH=" + elsewhere, "HOME=" + elsewhere, "BUN_CONFIG_REGISTRY=" + registry.URL}
+		return bun(t, cmd)
+	}
+	foreign := t.TempDir()
+	installProgram(t, foreign)
+	for _, dir := range []string{elsewhere, foreign} {
+		startScript(t, underBun(dir)).await(`"pawl" was not found. If this is a bundle`)
+	}
+	must(t, os.Rename(filepath.Join(foreign, "node_modules"), filepath.Join(task, "node_modules")))
+	if got := output(t, underBun(elsewhere)); got != "paid\n" {
+		t.Errorf("Bun: got %q, want the payment", got)
+	}
 	for format, name := range map[string]string{"esm": "index.mjs", "cjs": "index.cjs"} {
 		if got := output(t, launch(format, name)); got != "paid\n" {
 			t.Errorf("%s: got %q, want the payment", format, got)

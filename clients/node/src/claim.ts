@@ -1,6 +1,7 @@
 import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 
+import { onAbort } from "./abort.js";
 import { clamp, jitter, stopwatch } from "./clock.js";
 import { LockHeldError, UnavailableError } from "./errors.js";
 import { RenewedLease, type Terms, usable } from "./lease.js";
@@ -41,12 +42,12 @@ export class Claim {
       ended.abort(closedError("acquire", this.fields.key));
       return lease.then(({ release }) => release());
     };
-    for (const signal of signals) signal.addEventListener("abort", abort);
+    const undos = signals.map((signal) => onAbort(signal, abort));
     this.server.onClose.add(close);
     try {
       return await lease;
     } finally {
-      for (const signal of signals) signal.removeEventListener("abort", abort);
+      for (const undo of undos) undo();
       this.server.onClose.delete(close);
     }
   }
@@ -93,6 +94,7 @@ export class Claim {
         const outage = (known.outage ??= { message: "", failures: 0, lasted: () => this.#now() - began });
         outage.message = error.message;
         outage.failures++;
+        outage.reached ||= this.server.reached;
         const { retryMs } = this.server;
         const left = Math.max(waitMs - this.#now(), (retryMs ?? RETRY_FOR) - this.#endured(outage), 0);
         // By default a request is repeated once, even if its timeout has used up the time.
@@ -104,7 +106,7 @@ export class Claim {
 
   /** Nobody should wait for ever at a wrong address. */
   #wrongAddress(waitMs: number, outage: Outage): boolean {
-    if (this.server.reached || !(this.server.private || waitMs === Infinity)) return false;
+    if (this.server.reached || outage.reached || !(this.server.private || waitMs === Infinity)) return false;
     return outage.failures > 1 && this.#endured(outage) >= Math.max(this.server.retryMs ?? 0, RETRY_FOR);
   }
 

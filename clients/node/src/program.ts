@@ -1,3 +1,4 @@
+import { existsSync } from "node:fs";
 import Module from "node:module";
 import { resolve } from "node:path";
 
@@ -18,7 +19,10 @@ export function findProgram(program: string): string {
 function installedFor(file?: string | null): string | undefined {
   try {
     // The bundlers of Next.js replace each call of createRequire that they can see.
-    return Reflect.get(Module, "createRequire")(file ?? "").resolve(`${PACKAGE}/pawl`);
+    const { resolve: locate } = Reflect.get(Module, "createRequire")(file ?? "");
+    if (!process.versions.bun) return locate(`${PACKAGE}/pawl`);
+    // Bun would download a missing package, and in a registry this name is not ours.
+    return locate.paths(PACKAGE)?.map((folder) => `${folder}/${PACKAGE}/pawl`).find(existsSync);
   } catch {
     return undefined;
   }

@@ -196,6 +196,7 @@ export class Server {
       request.on("socket", (socket) => {
         if (request.reusedSocket || !socket.connecting) {
           r.sent = socket.writable && !socket.readableEnded;
+          this.reached ||= request.reusedSocket && !this.private; // Another client may have connected it.
         } else {
           socket.once("connect", () => (this.reached ||= !this.private));
           socket.once(secure ? "secureConnect" : "connect", () => (r.sent = true));

@@ -10,7 +10,14 @@ import type { ClientOptions } from "./types.js";
 // retry soon gets a new one if the old ones have died in silence.
 export const POOL = { keepAlive: true, timeout: 2000, maxFreeSockets: 2 * AT_ONCE, autoSelectFamily: true };
 
+interface Pool {
+  agent: http.Agent;
+  users: number;
+}
+
 const queuesByServer = new Map<string, Queues>();
+// A program may make a client for each request. With a pool of its own, each would keep an idle socket.
+const poolsByServer = new Map<string, Pool>();
 
 /** Reports whether url is for the program to judge. A bare host:port could mean either kind. */
 export function namesAStore(url: string): boolean {
@@ -24,6 +31,7 @@ export class SharedServer {
   readonly agent: http.Agent;
   readonly queues: Queues;
   readonly headers: Record<string, string> = {};
+  readonly #pool: Pool;
 
   constructor(address: string, { token, tls }: ClientOptions) {
     const url = URL.canParse(address) ? new URL(address) : undefined;
@@ -38,10 +46,6 @@ export class SharedServer {
     this.queues = queuesByServer.get(this.name) ?? new Queues();
     queuesByServer.set(this.name, this.queues);
     if (tls && url.protocol !== "https:") throw new TypeError("tls needs a URL that begins with https://");
-    const pem = tls as SecureContextOptions | undefined;
-    this.agent = url.protocol === "https:"
-      ? new https.Agent({ ...POOL, ...(process.versions.bun ? pem : { secureContext: createSecureContext(pem) }) }) // Bun 1.3 ignores a context.
-      : new http.Agent(POOL);
     if (token !== undefined) {
       if (url.username || url.password || !/^[ -~]+$/.test(token.trim())) {
         throw new TypeError("token must be one line of ASCII, and the URL must have no login beside it");
@@ -51,9 +55,20 @@ export class SharedServer {
       const login = Buffer.from(unescape(`${url.username}:${url.password}`));
       this.headers.Authorization = `Basic ${login.toString("base64")}`;
     }
+    this.#pool = (tls ? undefined : poolsByServer.get(this.name)) ?? { agent: newAgent(url, tls as SecureContextOptions | undefined), users: 0 };
+    if (!tls) poolsByServer.set(this.name, this.#pool);
+    this.#pool.users++;
+    this.agent = this.#pool.agent;
   }
 
   close(): void {
+    if (--this.#pool.users > 0) return;
+    if (poolsByServer.get(this.name) === this.#pool) poolsByServer.delete(this.name);
     this.agent.destroy();
   }
+}
+
+function newAgent(url: URL, pem?: SecureContextOptions): http.Agent {
+  if (url.protocol !== "https:") return new http.Agent(POOL);
+  return new https.Agent({ ...POOL, ...(process.versions.bun ? pem : { secureContext: createSecureContext(pem) }) }); // Bun 1.3 ignores a context.
 }

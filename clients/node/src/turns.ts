@@ -43,6 +43,8 @@ export interface Outage {
   message: string;
   failures: number;
   lasted: Stopwatch;
+  /** The client of one of them has reached the server before, so the address is right. */
+  reached?: boolean;
 }
 
 /** Gives turns in order of arrival, as long as their weights fit into its capacity. */

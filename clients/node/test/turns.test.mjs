@@ -2,8 +2,9 @@
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { randomUUID } from "node:crypto";
-import { EventEmitter } from "node:events";
+import { EventEmitter, getEventListeners } from "node:events";
 import http from "node:http";
+import https from "node:https";
 import os from "node:os";
 import { performance } from "node:perf_hooks";
 import process from "node:process";
@@ -31,18 +32,19 @@ function stage(t, options) {
   t.mock.method(globalThis, "setTimeout", after);
   t.mock.method(globalThis, "clearTimeout", (timer) => due.delete(timer));
   t.mock.method(timers, "setTimeout", (ms) => new Promise((resolve) => after(resolve, ms)));
-  t.mock.method(http, "request", (url, _, respond) => {
+  t.mock.method(http, "request", (url, { agent }, respond) => {
     const r = new EventEmitter().on("close", () => (s.open = s.open.filter((other) => other !== r)));
     r.destroy = (error) => r.emit("error", error) && r.emit("close");
     r.answer = (statusCode) => r.emit("close") && respond(Object.assign(Readable.from([JSON.stringify(grant)]), { statusCode }));
     r.end = (body = "{}") => {
-      s.sent.push(Object.assign(r, JSON.parse(body), { op: /v1\/(\w+)/.exec(url)[1] }));
+      s.sent.push(Object.assign(r, JSON.parse(body), { agent, op: /v1\/(\w+)/.exec(url)[1] }));
       s.open.push(r);
       if (s.status === "refused") r.destroy(new Error("refused"));
       else if (s.status) r.answer(s.status);
     };
     return r;
   });
+  t.mock.method(https, "request", (...args) => http.request(...args));
   s.pass = async (ms = 0) => {
     for (const end = s.now + ms; ; ) {
       for (let i = 0; i < 3; i++) await timers.setImmediate();
@@ -85,6 +87,20 @@ test("the waiters of all clients ask in order: a writer alone, and shares togeth
   assert.deepEqual(rounds, ["w1", "w2", "r1,r2", "w3", "s1,s2", "s3"]);
 });
 
+test("clients share their connections until the last is closed, unless they have the option tls", async (t) => {
+  const s = stage(t);
+  s.status = 200;
+  const clients = [{ tls: {} }, {}, {}, { tls: {} }].map((options) => new Client(s.url.replace("http", "https"), options));
+  for (const client of clients) await client.mutex("k").locked();
+  const agents = s.sent.map((r) => r.agent);
+  assert.deepEqual(agents.map((agent) => agents.indexOf(agent)), [0, 1, 1, 3]);
+  const { mock } = t.mock.method(agents[1], "destroy");
+  for (const [i, destroyed] of [0, 0, 1, 1].entries()) {
+    await clients[i].close();
+    assert.equal(mock.callCount(), destroyed);
+  }
+});
+
 test("a wait that ends in the queue makes one try", async (t) => {
   const s = stage(t);
   const calls = [Infinity, 300, Infinity].map((waitMs) => s.outcome(s.client.mutex("k", { waitMs }).acquire()));
@@ -107,6 +123,18 @@ test("of cancelled waiters only the first withdraws, and then the next asks", as
   await s.answer(200);
   assert.deepEqual(s.sent.map((r) => r.op), ["acquire", "withdraw", "acquire"]);
   assert.deepEqual(await Promise.all(calls), times(50, () => ["AbortError", 0]));
+});
+
+test("a crowd adds one listener to its signal", async (t) => {
+  const [s, controller] = [stage(t), new AbortController()];
+  const calls = times(50, () => s.outcome(s.client.mutex("k", { signal: controller.signal }).acquire()));
+  await s.pass();
+  await s.answer(200);
+  assert.equal(getEventListeners(controller.signal, "abort").length, 1);
+  s.status = 200;
+  controller.abort();
+  assert.deepEqual(await Promise.all(calls), [["done", 0], ...times(49, () => ["AbortError", 0])]);
+  assert.deepEqual(getEventListeners(controller.signal, "abort"), []);
 });
 
 test("further keys take turns with a short wait and the same id, and a free key passes them", async (t) => {
@@ -200,6 +228,19 @@ test("at a wrong address a queue fails together, but a newcomer has five seconds
   const seconds = (await Promise.all([...crowd, newcomer])).map(([name, at]) => [name, Math.floor(at / 1000)]);
   assert.deepEqual(seconds, [...times(100, () => ["UnavailableError", 5]), ["UnavailableError", 9]]);
   assert.equal(new Set(s.sent.map((r) => r.id)).size, 2);
+});
+
+test("a new client that has only queued does not take an outage for a wrong address", async (t) => {
+  const s = stage(t);
+  const calls = [8000, Infinity].map((waitMs) => s.outcome(new Client(s.url).mutex("k").acquire({ waitMs })));
+  await s.pass();
+  Object.assign(s.open[0], { reusedSocket: true }).emit("socket", { writable: true });
+  s.status = "refused";
+  s.open[0].destroy(new Error("timed out"));
+  await s.pass(20_000);
+  s.status = 200;
+  await s.pass(1000);
+  assert.deepEqual((await Promise.all(calls)).map(([name]) => name), ["UnavailableError", "done"]);
 });
 
 test("in an outage, queued waits end on time", async (t) => {
