@@ -17,7 +17,7 @@ PROGRAM = "pawlock/bin/pawl"
 
 def main(directory: str, platforms: str = "any", program: str = "") -> None:
     # Python 3.9 has no tomllib.
-    project = dict(re.findall(r'^([\w-]+) = "(.*)"$', (HERE / "pyproject.toml").read_text("utf-8"), re.M))
+    project = dict(re.findall(r'(?m)^([\w-]+) = "(.*)"$', (HERE / "pyproject.toml").read_text("utf-8")))
     release = f"pawlock-{project['version']}"
     info, source = f"{release}.dist-info", HERE / "src"
     paths = sorted([*source.glob("pawlock/**/*.py"), source / "pawlock/py.typed"])
