@@ -2,9 +2,7 @@ package quorum
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"net"
 	"slices"
 	"time"
 
@@ -54,9 +52,6 @@ func (h *attempt) rejoin(l call, r ballot.Request) {
 	ctx, cancel := context.WithDeadline(l.ctx, b.epoch.Add(r.NotAfter))
 	defer cancel()
 	ans, _, err := b.seats[r.Node].carryOut(ctx, r.Op, c)
-	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" && ans.Verdict == ballot.Refused {
-		ans.Unsent = true
-	}
 	h.feed(l, func(a *ballot.Attempt, now time.Duration) []ballot.Request {
 		if err == nil {
 			h.errs[r.Node] = nil // a release must not take the node for down

@@ -3,8 +3,6 @@ package quorum_test
 import (
 	"context"
 	"errors"
-	"fmt"
-	"net"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -16,7 +14,7 @@ import (
 	"github.com/pawlock/pawl/quorum"
 )
 
-// refusesRejoins is a node that counts its rejoins, and can't be dialled for them.
+// refusesRejoins is a node that counts its rejoins.
 type refusesRejoins struct {
 	driver.Backend
 	count *atomic.Int32
@@ -24,7 +22,7 @@ type refusesRejoins struct {
 
 func (n refusesRejoins) Rejoin(context.Context, driver.Claim) (driver.Grant, error) {
 	n.count.Add(1)
-	return driver.Grant{}, fmt.Errorf("%w: %w", driver.ErrRefused, &net.OpError{Op: "dial", Err: errDead})
+	return driver.Grant{}, driver.ErrRefused
 }
 
 func TestARejoinProbesAndReseedsAsAnAcquireDoes(t *testing.T) {
@@ -69,22 +67,26 @@ func TestARejoinProbesAndReseedsAsAnAcquireDoes(t *testing.T) {
 }
 
 func TestARejoinThatWasNotSentDoesNotDelayTheNewsOfALoss(t *testing.T) {
-	for _, probeFails := range []bool{false, true} {
+	for _, awayAtStart := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newCluster(t, 3)
 			n, _ := nodes(3)
 			for i, s := range c.servers {
 				n[i].Backend = refusesRejoins{&line{Backend: memory.New(s.store), server: s}, new(atomic.Int32)}
 			}
-			c.servers[0].set(away)
-			if probeFails {
-				n[0].Probe = func(context.Context, string) (quorum.Facts, error) { return quorum.Facts{}, errDead }
+			if awayAtStart {
+				c.servers[0].set(away)
+			}
+			n[0].Probe = func(ctx context.Context, _ string) (quorum.Facts, error) {
+				_, err := n[0].Backend.Inspect(ctx, "k", 1)
+				return quorum.Facts{}, err
 			}
 			b, err := quorum.New(n, nil)
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer b.Close()
+			c.servers[0].set(away)
 			p := &process{b, t, driver.NewIdentity("p"), nil}
 			claim := p.take(p.mutex("k"))
 			time.Sleep(ttl / 3)
@@ -95,7 +97,7 @@ func TestARejoinThatWasNotSentDoesNotDelayTheNewsOfALoss(t *testing.T) {
 				t.Fatalf("end the hold of one node: %v", err)
 			}
 			if _, err := p.Renew(t.Context(), claim); !errors.Is(err, driver.ErrLost) {
-				t.Errorf("probe fails %v: Renew: got %v, want ErrLost", probeFails, err)
+				t.Errorf("away at the start %v: Renew: got %v, want ErrLost", awayAtStart, err)
 			}
 		})
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"strings"
 	"sync"
 	"time"
@@ -118,7 +119,7 @@ func (s *seat) note(v ballot.Verdict, err error, took time.Duration) {
 		s.stats.Failed++
 		s.stats.InARow++
 		s.stats.LastError = err
-		if v == ballot.Unknown {
+		if _, unreachable := errors.AsType[*net.OpError](err); unreachable || v == ballot.Unknown {
 			s.probed = false // it may be another server when it comes back
 		}
 	default:

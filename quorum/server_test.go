@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"net"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -88,7 +89,7 @@ func (s *server) called(op string) int {
 
 var (
 	errDead = errors.New("connection refused")
-	errAway = fmt.Errorf("%w: no such host", driver.ErrRefused)
+	errAway = fmt.Errorf("%w: %w", driver.ErrRefused, &net.OpError{Op: "dial", Err: errors.New("no such host")})
 	errLost = errors.New("connection reset")
 )
 

@@ -350,3 +350,13 @@ func TestAReleaseOfALostHoldIsNoSuccess(t *testing.T) {
 		})
 	}
 }
+
+// The acquire may have arrived between the look and its late answer.
+func TestALookBeforeTheDeadlineOfAnAcquireLeavesTheDoubt(t *testing.T) {
+	a := electedByTwo(ballot.Answer{Verdict: ballot.Unknown})
+	r, requests := a.Renew(0, 0)
+	r.Found(0, gone, requests[0], renewedAt)
+	if _, releases := a.Release(renewedAt); len(releases) != 3 {
+		t.Errorf("releases: got %+v, want one for each node", releases)
+	}
+}

@@ -31,7 +31,9 @@ func (a *Attempt) highestVote() uint64 { return max(a.token, a.storedFloor) }
 // nodes in microseconds. After a majority has done that, the round asks each node without the
 // hold to take it within timeout.
 func (a *Attempt) RenewAndRejoin(floor, clock uint64, timeout, now time.Duration) (*Round, []Request) {
-	fresh := max(clock, a.highestVote()+1) // the token may be ahead of the clock
+	// The token may be ahead of the clock. Then the floor rises half as fast as a clock. So it
+	// outruns the attempts of waiters, and the clock still catches up.
+	fresh := max(clock, a.token+uint64((now-a.sent).Microseconds()/2))
 	r, requests := a.Renew(max(floor, fresh), now)
 	r.rejoinFloor, r.rejoinTimeout = fresh, timeout
 	return r, requests

@@ -10,7 +10,7 @@ import (
 
 const (
 	token         = 100
-	floor         = 200
+	floor         = 10_000_000
 	renewedAt     = 10 * time.Second
 	rejoinTimeout = time.Second
 )
@@ -53,7 +53,7 @@ func TestValuesVoteUpToTheStoredFloorOfRejoins(t *testing.T) {
 		{floor, floor, token, ballot.Gone},
 		{floor, floor, floor - 1, ballot.Gone},
 		{floor, floor, floor, ballot.Yes},
-		{token, floor, token, ballot.Gone}, // an older answer has told another value meanwhile
+		{token, floor, floor - 1, ballot.Gone}, // an older answer has told another value meanwhile
 	} {
 		a := electedByTwo(yes(test.granted))
 		carry(a, test.stored)
@@ -146,7 +146,7 @@ func TestOnlyASuccessOrAnUnsentRejoinEndsTheDoubt(t *testing.T) {
 }
 
 func TestTheFloorOfARejoinRisesIfTheClockIsBehind(t *testing.T) {
-	if got := carry(electedByTwo(held), token-10); got[0].Floor <= token {
-		t.Errorf("got the floor %d, which a node refuses that has granted %d", got[0].Floor, token)
+	if got := carry(electedByTwo(held), token-10); got[0].Floor <= token+1000 {
+		t.Errorf("got the floor %d, which a node refuses after a thousand attempts of waiters", got[0].Floor)
 	}
 }

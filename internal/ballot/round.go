@@ -141,7 +141,7 @@ func (r *Round) Found(node int, ans Answer, req Request, now time.Duration) []Re
 	case ans.Verdict == Yes && s.state != Never && !s.rejoinMayFollow(r.began):
 		s.state, s.value = Ours, ans.Value
 		return []Request{{Node: node, Op: Renew, Value: s.value, Floor: req.Floor, At: now, Round: r}}
-	case ans.Verdict == Gone && now > a.notAfter+settling:
+	case ans.Verdict == Gone && (a.notAfter == 0 || r.began > a.notAfter+settling): // 0 if it was resumed
 		return r.Renewed(node, ans, now) // and it can't come any more
 	}
 	r.votes[node] = Unknown

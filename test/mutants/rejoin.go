@@ -52,7 +52,7 @@ func rejoinMutants() []mutant {
 		world(shared, "of a resumed hold", "internal/ballot/attempt.go", "resumed: true", "resumed: true, rejoins: true"),
 		world(handle, "a handle says never", "quorum/ref.go", " && !h.attempt.MayRejoin()", ""),
 		world(clock, "the upper clock is the floor", "quorum/rejoin.go", "c.lower", "c.ahead"),
-		world(restarts, "the token is the floor", "quorum/rejoin.go", "c.known >= b.majority()", "false"),
+		world(restarts, "the floor ignores the clocks", "quorum/rejoin.go", "c.known >= b.majority()", "false"),
 		in("quorum/hold.go", "quorum", "TestARejoinProbesAndReseedsAsAnAcquireDoes")("without a probe", " || op == ballot.Rejoin", ""),
 		in("quorum/inspect.go", "quorum", "TestInspectCountsTheServersThatNeedNoRejoin")("show counts a hold that is about to end", "longest/2", "longest/20"),
 		in("redis/rejoin.go", "redis/goredis", "TestAServerThatHasEvictedRefusesARejoin")("after an eviction", "b.mode(c, k, clock)+", ""),
