@@ -35,9 +35,22 @@ def original(name: str) -> Any:
 def start_thread(call: Callable[[], object], name: str) -> None:
     """Run call in a native thread that does not keep the process alive. Raise RuntimeError without one."""
     if green():
-        original("start_new_thread")(call, ())
+        start_bare_thread(call)
     else:
         threading.Thread(target=call, name=name, daemon=True).start()
+
+
+def start_bare_thread(call: Callable[[], object]) -> None:
+    """Start a thread without threading, and wait until it runs. Python may crash if it exits before."""
+    started = original("allocate_lock")()
+    started.acquire()
+
+    def run() -> None:
+        started.release()
+        call()
+
+    original("start_new_thread")(run, ())
+    started.acquire(timeout=1)  # While Python exits, no new thread runs.
 
 
 def thread_of_greenlets() -> int | None:

@@ -170,4 +170,4 @@ def _stop_using(writer: int, pipe: os.stat_result, pid: int, parent: int) -> Non
         with suppress(
             RuntimeError
         ):  # The garbage collector calls this, so it must take no lock of threading.
-            _native.original("start_new_thread")(reap, ())
+            _native.start_bare_thread(reap)

@@ -1,7 +1,6 @@
 """The warnings of lost leases. The thread that finds a loss must not wait for a handler of the log."""
 
 import threading
-import time
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
@@ -37,7 +36,9 @@ class Warnings:
     def _collect(self) -> None:
         try:
             while self._may_come() or self._waiting:
-                time.sleep(_native.POLL)
+                # If threading is not patched, this thread is native. time.sleep would run greenlets in it,
+                # and such a thread can crash the process as it exits.
+                threading.Event().wait(_native.POLL)
                 while self._waiting:
                     self._waiting.popleft()()
         finally:
