@@ -36,11 +36,12 @@ class Claim:
         fields: dict[str, Any],
         wait: float,
         abort: Abort,
+        auto_renew: bool = True,
     ) -> None:
         self.wait, self.abort, self._began = wait, abort, _clock.now()
         self._end = self._began + wait
         self._server, self._keeper, self._key, self._id = server, keeper, key, os.urandom(16).hex()
-        self._max_hold = max_hold
+        self._max_hold, self.auto_renew = max_hold, auto_renew
         self._fields = {**fields, "key": key, "ttl_ms": math.ceil(ttl * 1000)}
         # A lost answer shows after the sum of these two, while the store still has the claim.
         self._poll = min(max(ttl / 3, 1), 20)
@@ -182,6 +183,7 @@ class Claim:
                     since,
                     self._max_hold,
                     shared=shared,
+                    auto_renew=self.auto_renew,
                     label=label,
                 )
             self._give_back(grant["handle"])

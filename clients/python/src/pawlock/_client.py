@@ -51,6 +51,8 @@ class Client:
     Times are seconds or a timedelta. ttl is how long a lock outlives a holder that has crashed.
     wait is how long to wait for a lock: 0 tries once, and None has no limit. max_hold is how long
     after its grant a lock is lost, although it could be renewed.
+
+    With auto_renew=False only lease.renew() restarts the TTL, so a holder that hangs loses its lock.
     """
 
     def __init__(
@@ -84,10 +86,16 @@ class Client:
         self._label, self._keeper = label, Keeper()
 
     def mutex(
-        self, key: str, *, ttl: Duration = 30, wait: Duration | None = None, max_hold: Duration | None = None
+        self,
+        key: str,
+        *,
+        ttl: Duration = 30,
+        wait: Duration | None = None,
+        max_hold: Duration | None = None,
+        auto_renew: bool = True,
     ) -> Lock:
         """Return a lock for one holder."""
-        return self._lock(key, ttl, wait, max_hold)
+        return self._lock(key, ttl, wait, max_hold, auto_renew)
 
     def semaphore(
         self,
@@ -97,23 +105,36 @@ class Client:
         ttl: Duration = 30,
         wait: Duration | None = None,
         max_hold: Duration | None = None,
+        auto_renew: bool = True,
     ) -> Lock:
         """Return a lock for up to slots holders. Use the same number everywhere."""
         if type(slots) is not int or slots < 1:
             raise ValueError(f"slots of {key!r} is {slots!r}: give a whole number above 0")
-        return self._lock(key, ttl, wait, max_hold, slots=slots)
+        return self._lock(key, ttl, wait, max_hold, auto_renew, slots=slots)
 
     def read_lock(
-        self, key: str, *, ttl: Duration = 30, wait: Duration | None = None, max_hold: Duration | None = None
+        self,
+        key: str,
+        *,
+        ttl: Duration = 30,
+        wait: Duration | None = None,
+        max_hold: Duration | None = None,
+        auto_renew: bool = True,
     ) -> Lock:
         """Return a lock that readers share, and that excludes writers."""
-        return self._lock(key, ttl, wait, max_hold, shared=True)
+        return self._lock(key, ttl, wait, max_hold, auto_renew, shared=True)
 
     def write_lock(
-        self, key: str, *, ttl: Duration = 30, wait: Duration | None = None, max_hold: Duration | None = None
+        self,
+        key: str,
+        *,
+        ttl: Duration = 30,
+        wait: Duration | None = None,
+        max_hold: Duration | None = None,
+        auto_renew: bool = True,
     ) -> Lock:
         """Return a lock that excludes readers and writers. It is the mutex of key."""
-        return self._lock(key, ttl, wait, max_hold)
+        return self._lock(key, ttl, wait, max_hold, auto_renew)
 
     def once(
         self,
@@ -123,35 +144,42 @@ class Client:
         ttl: Duration = 30,
         wait: Duration | None = 0,
         max_hold: Duration | None = None,
+        auto_renew: bool = True,
     ) -> Lock:
         """Return a lock that is granted once in a period. A run that fails uses up the period too."""
-        return self._lock(key, ttl, wait, max_hold, every_ms=math.ceil(_seconds("every", key, every) * 1000))
+        return self._lock(
+            key, ttl, wait, max_hold, auto_renew, every_ms=math.ceil(_seconds("every", key, every) * 1000)
+        )
 
-    def multi(self, *locks: Lock, wait: Duration | None = None) -> Multi:
+    def multi(self, *locks: Lock, wait: Duration | None = None, auto_renew: bool = True) -> Multi:
         """Return locks of this client as one: you hold all or none. wait limits the wait for all together.
 
         Every client takes the keys in the same order, so two of them never wait for each other.
+        auto_renew=False applies to all the locks. Otherwise each keeps its own setting.
         """
         if not locks or not all(isinstance(one, Lock) and one._kind.server is self._server for one in locks):
             raise ValueError(
                 "multi needs locks of this client: write multi(client.mutex(a), client.mutex(b))"
             )
-        return Multi(locks, _patience(locks[0]._key, wait))
+        _check_auto_renew(locks[0]._key, auto_renew)
+        return Multi(locks, _patience(locks[0]._key, wait), auto_renew)
 
-    def election(self, key: str, *, ttl: Duration = 30) -> Election:
+    def election(self, key: str, *, ttl: Duration = 30, auto_renew: bool = True) -> Election:
         """Return the election of key. The others see a leader by the label of its client."""
-        return Election(self.mutex(key, ttl=ttl))
+        return Election(self.mutex(key, ttl=ttl, auto_renew=auto_renew))
 
-    def resume(self, handle: str, *, max_hold: Duration | None = None) -> Lease:
+    def resume(self, handle: str, *, max_hold: Duration | None = None, auto_renew: bool = True) -> Lease:
         """Go on with a lease that was detached, in any language, or raise LockLostError.
 
         Resume a handle only once: two processes that resume it both hold the lock, with one token.
         """
-        return self._renew_handle(handle, max_hold)()
+        return self._renew_handle(handle, max_hold, auto_renew)()
 
-    async def resume_async(self, handle: str, *, max_hold: Duration | None = None) -> Lease:
+    async def resume_async(
+        self, handle: str, *, max_hold: Duration | None = None, auto_renew: bool = True
+    ) -> Lease:
         """Do what resume does, without blocking the event loop."""
-        begin = await _tasks.ask(lambda: self._renew_handle(handle, max_hold))
+        begin = await _tasks.ask(lambda: self._renew_handle(handle, max_hold, auto_renew))
         return begin()
 
     def close(self) -> None:
@@ -189,16 +217,25 @@ class Client:
         await self.aclose()
 
     def _lock(
-        self, key: str, ttl: Duration, wait: Duration | None, max_hold: Duration | None, **kind: int
+        self,
+        key: str,
+        ttl: Duration,
+        wait: Duration | None,
+        max_hold: Duration | None,
+        auto_renew: bool,
+        **kind: int,
     ) -> Lock:
         if not isinstance(key, str):
             raise TypeError(f"key is {key!r}: give a str")
+        _check_auto_renew(key, auto_renew)
         ttl_seconds, longest = _seconds("ttl", key, ttl), _limit("max_hold", key, max_hold)
         shares = math.inf if "shared" in kind else kind.get("slots", 1)
 
         def claim(key: str, wait: float, abort: Abort) -> Claim:
             fields = {**kind, "label": self._label or f"{socket.gethostname()}:{os.getpid()}"}
-            return Claim(self._server, self._own_keeper(), key, ttl_seconds, longest, fields, wait, abort)
+            return Claim(
+                self._server, self._own_keeper(), key, ttl_seconds, longest, fields, wait, abort, auto_renew
+            )
 
         return Lock(key, Kind(self._server, shares, claim, self._holders), _patience(key, wait))
 
@@ -210,9 +247,10 @@ class Client:
     def _holders(self, key: str) -> list[dict[str, Any]]:
         return list(_retry(lambda: self._server.send("lock", key, None, LOOK_TIMEOUT))["holders"])
 
-    def _renew_handle(self, text: str, max_hold: Duration | None) -> Callable[[], Lease]:
+    def _renew_handle(self, text: str, max_hold: Duration | None, auto_renew: bool) -> Callable[[], Lease]:
         """Return the function that begins the lease. Without that call the lock stays for another try."""
         key, token, shared = _handle.parse(text)
+        _check_auto_renew(key, auto_renew)
         longest, keeper = _limit("max_hold", key, max_hold), self._own_keeper()
 
         def renew() -> tuple[float, dict[str, Any]]:
@@ -228,7 +266,17 @@ class Client:
         sent, grant = _retry(renew)
 
         def begin() -> Lease:
-            lease = Lease(self._server, keeper, key, grant, sent, longest, shared=shared, resumed=True)
+            lease = Lease(
+                self._server,
+                keeper,
+                key,
+                grant,
+                sent,
+                longest,
+                shared=shared,
+                auto_renew=auto_renew,
+                resumed=True,
+            )
             if keeper.closed:
                 lease._stop()
                 raise PawlError(f"resume {key!r}: the client is closed")
@@ -247,6 +295,12 @@ def _retry(request: Callable[[], T]) -> T:
             if _clock.now() >= give_up:
                 raise
             time.sleep(0.2)
+
+
+def _check_auto_renew(key: str, auto_renew: bool) -> None:
+    """None means the default for other options, and must not turn the renewals off."""
+    if not isinstance(auto_renew, bool):
+        raise TypeError(f"auto_renew of {key!r} is {auto_renew!r}: give True or False")
 
 
 def _patience(key: str, wait: Duration | None) -> float:

@@ -26,6 +26,9 @@ class Held(ABC):
     def check(self) -> None: ...
 
     @abstractmethod
+    def renew(self) -> None: ...
+
+    @abstractmethod
     def allow_retry(self) -> None: ...
 
     @abstractmethod
@@ -39,6 +42,10 @@ class Held(ABC):
 
     @abstractmethod
     def _note_block(self, caller: FrameType) -> None: ...
+
+    async def renew_async(self) -> None:
+        """Do what renew does, without blocking the event loop."""
+        await _tasks.ask(self.renew)
 
     async def release_async(self) -> None:
         """Do what release does, without blocking the event loop."""

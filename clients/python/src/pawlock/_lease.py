@@ -20,6 +20,7 @@ from ._values import Holder, Notice, notice_of
 
 RELEASE_FOR = 15.0
 RELEASE_TIMEOUT = 5.0
+RENEW_TIMEOUT = 60.0
 
 
 def usable(left_ms: int) -> float:
@@ -29,6 +30,8 @@ def usable(left_ms: int) -> float:
 
 class Lease(Held):
     """A held lock, which a thread renews until it is released or lost. Only this package makes one.
+
+    With auto_renew=False, only your calls of renew do that.
 
     `with lease` and `async with lease` release it at their end, as the block of a Lock does.
     """
@@ -53,11 +56,12 @@ class Lease(Held):
         max_hold: float,
         *,
         shared: bool,
+        auto_renew: bool,
         label: str = "",
         resumed: bool = False,
     ) -> None:
         super().__init__(repr(key))
-        self._shared, self._label = shared, label
+        self._shared, self._label, self._auto_renew = shared, label, auto_renew
         # Only the process that drew the id of a claim can promise never to send it again.
         self._release_headers = "" if resumed else SINGLE_USE
         self.key, self.token, self.lost = key, grant["token"], LostEvent(self._loss)
@@ -86,6 +90,19 @@ class Lease(Held):
         if self._released:
             raise LockLostError(f"lock {self.key!r} was released: acquire it again")
 
+    def renew(self) -> None:
+        """Restart the TTL, counted from this call. Raise LockLostError if the lease has ended.
+
+        It sends one request. After any other error the lease lasts as long as before, and you can try again.
+        """
+        self.check()
+        # A slow response is as good as a quick one. The rest of the lease is for another try.
+        timeout = min(max((self._end - _clock.now()) * 4 / 5, self._span / 6), RENEW_TIMEOUT)
+        failure = self._send_renewal(timeout)
+        self.check()
+        if failure:
+            raise failure
+
     def allow_retry(self) -> None:
         """Let this run of a once not count: the release frees the key for another try in the same period."""
         self._retry = True
@@ -111,12 +128,12 @@ class Lease(Held):
         It renews the lock first. After an UnavailableError the lease goes on here.
         """
         self.check()
-        return self._hand_over(self._renew(detaching=True))
+        return self._hand_over(self._renew_to_detach())
 
     async def detach_async(self) -> str:
         """Do what detach does, without blocking the event loop. If it is cancelled, the lease goes on."""
         self.check()
-        return self._hand_over(await _tasks.ask(lambda: self._renew(detaching=True)))
+        return self._hand_over(await _tasks.ask(self._renew_to_detach))
 
     def fence(self, cursor: Any, dialect: str, resource: str | None = None) -> None:
         """Guard the transaction of a DB-API cursor: raise StaleTokenError if a later holder has written.
@@ -192,7 +209,8 @@ class Lease(Held):
         self._due = renewal
         if not self._why_lost and not self._released:
             self._keeper.deadlines.set(self._loss, min(self._end, self._limit))
-            self._keeper.renewals.set(self._renew_when_due, renewal)
+            if self._auto_renew:
+                self._keeper.renewals.set(self._renew_when_due, renewal)
 
     def _unschedule(self) -> None:
         self._keeper.on_close.discard(self._close)
@@ -208,12 +226,17 @@ class Lease(Held):
             self._schedule(_clock.now() + self._span / 6)
         self._renew()
 
-    def _renew(self, detaching: bool = False) -> PawlError | None:
-        sent, headers = _clock.now(), DETACH if detaching else ""
-        timeout = min(self._span / 3, 12) if detaching else min(self._span, 60)
+    def _renew(self) -> PawlError | None:
+        return self._send_renewal(min(self._span, RENEW_TIMEOUT), native=True)
+
+    def _renew_to_detach(self) -> PawlError | None:
+        return self._send_renewal(min(self._span / 3, 12), DETACH)
+
+    def _send_renewal(self, timeout: float, headers: str = "", native: bool = False) -> PawlError | None:
+        sent = _clock.now()
         try:
             answer = self._server.send(
-                "renew", self.key, {"handle": self._handle}, timeout, headers=headers, native=not detaching
+                "renew", self.key, {"handle": self._handle}, timeout, headers=headers, native=native
             )
         except PawlError as error:
             with self._mutex:
@@ -239,8 +262,10 @@ class Lease(Held):
             return f"lock {self.key!r} belongs to process {self._keeper.pid}: acquire a lock after the fork"
         with self._mutex:
             if not self._released and _clock.now() >= min(self._end, self._limit):
-                trouble = self._trouble or "no answer came, or this process was paused"
-                why = f"it was not renewed in time: {trouble}"
+                usual = "no answer came, or this process was paused"
+                if not self._auto_renew:
+                    usual = "auto_renew is off, so call renew() more often, or choose a longer ttl"
+                why = f"it was not renewed in time: {self._trouble or usual}"
                 if self._limit <= self._end:
                     why = f"its max_hold of {self._max_hold:g} s is over"
                 self._lose(f"lock {self.key!r} is lost, because {why}")

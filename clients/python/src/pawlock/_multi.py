@@ -8,7 +8,7 @@ from types import FrameType
 from . import _clock, _tasks
 from ._blocks import Blocks
 from ._claim import Claim
-from ._errors import LockLostError
+from ._errors import LockLostError, PawlError
 from ._held import Held
 from ._lease import Lease, LostEvent
 from ._lock import Lock
@@ -38,6 +38,22 @@ class MultiLease(Held):
         for lease in self:
             lease.check()
 
+    def renew(self) -> None:
+        """Restart the TTL of each lock. Raise LockLostError if one of the leases has ended.
+
+        After any other error it renews the remaining locks, and then raises the first error.
+        """
+        self.check()
+        failure: PawlError | None = None
+        for lease in self:
+            try:
+                lease.renew()
+            except PawlError as error:
+                failure = failure or error
+            self.check()
+        if failure:
+            raise failure
+
     def allow_retry(self) -> None:
         """Let this run not count for any once among the locks."""
         for lease in self:
@@ -64,8 +80,9 @@ class MultiLease(Held):
 class Multi(Blocks[MultiLease]):
     """Several locks as one, for `with` and `async with`. Only a Client makes one."""
 
-    def __init__(self, locks: tuple[Lock, ...], wait: float) -> None:
+    def __init__(self, locks: tuple[Lock, ...], wait: float, auto_renew: bool) -> None:
         super().__init__()
+        self._auto_renew = auto_renew
         # Code points sort as their bytes in UTF-8 do, which is the order of Go.
         self._locks, self._wait = sorted(locks, key=lambda lock: lock._key), wait
         for first, second in itertools.pairwise(self._locks):
@@ -117,4 +134,6 @@ class Multi(Blocks[MultiLease]):
             raise
 
     def _claim(self, lock: Lock, began: float, abort: Abort) -> Claim:
-        return lock._kind.claim(lock._key, max(began + min(self._wait, lock._wait) - _clock.now(), 0), abort)
+        claim = lock._kind.claim(lock._key, max(began + min(self._wait, lock._wait) - _clock.now(), 0), abort)
+        claim.auto_renew &= self._auto_renew
+        return claim
