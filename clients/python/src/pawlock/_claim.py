@@ -12,6 +12,7 @@ from typing import Any
 from . import _clock
 from ._errors import AbortedError, LockHeldError, PawlError, UnavailableError
 from ._lease import Lease, usable
+from ._outage import OutageWarning
 from ._server import GoneError, Server
 from ._timers import Keeper
 from ._turns import Abort, Turn, at_once
@@ -115,6 +116,7 @@ class Claim:
 
     def _repeat(self, urgent: bool) -> Lease:
         failures, failing_since = 0, 0.0
+        warning = OutageWarning(self._server)
         while not self.abort.is_set():
             sent = _clock.now()
             try:
@@ -122,8 +124,8 @@ class Claim:
             except LockHeldError:
                 if self._last_wait == 0 and _clock.now() >= self._end:
                     raise
-                failures = 0
-            except UnavailableError:
+                failures, warning = 0, OutageWarning(self._server)
+            except UnavailableError as error:
                 if self.abort.is_set():
                     break
                 outage = self._server.failing_since = min(self._server.failing_since, sent)
@@ -134,6 +136,8 @@ class Claim:
                 # By default there is a second try, even if the first has used up the time.
                 if left <= 0 and (failures > 1 or self._server.retry is not None):
                     raise
+                if left > 0:
+                    warning.note_failure(error, sent, self._last_wait or 0)
                 self.abort.wait(min(min(failures / 10, 1) * random.uniform(0.5, 1), max(left, 0)))
         raise AbortedError
 

@@ -11,6 +11,7 @@ import _socket
 import json
 import logging
 import os
+import re
 import socket
 import sys
 import weakref
@@ -64,6 +65,7 @@ class PrivateServer:
     def __init__(self, program: str, environment: dict[str, str]) -> None:
         self._program, self._environment = program, environment
         self.route = object()
+        self.store_name = _store_name(environment["PAWL_URL"])
         self._mutexes: dict[int, Any] = {}  # one for each pid, because a fork may leave one locked
         self._process = _Process(program, environment)
         for line in self._process.warnings:
@@ -129,6 +131,15 @@ class _Process:
         """Once the directory is gone, another user can make one with the same name."""
         if os.lstat(os.path.dirname(self.socket)).st_uid != os.geteuid():
             raise PermissionError(f"{self.socket} belongs to another user")
+
+
+def _store_name(url: str) -> str:
+    """Return the scheme and the hosts of url. Leave out hosts that could be a part of a password."""
+    scheme = re.match(r"([\w+-]+)://(.*)", url.strip(), re.DOTALL)
+    if not scheme:
+        return "the store"
+    hosts = re.fullmatch(r"(?:[^/?#,;]*@)?([\w.:,\[\]-]+)(?:[/?#][^@]*)?", scheme[2])
+    return f"{scheme[1]}://{hosts[1]}" if hosts else f"the store {scheme[1]}"
 
 
 def _inheritable() -> list[int]:

@@ -53,10 +53,12 @@ class Server:
         self._place: SharedServer | PrivateServer | None = place
         self.private = isinstance(place, PrivateServer)
         self.store = id(place) if self.private else place.name  # equal for the clients of one server
+        self.store_name = place.store_name if isinstance(place, PrivateServer) else place.name
         self.reached = (
             False  # A shared server has taken a connection, or the store of a private one has answered.
         )
         self.failing_since = math.inf  # when the first acquire was sent that has failed since the last answer
+        self.warned_of_outage = False  # since the last answer
         self._callers, self._renewals = pool_of(place.route, native=False), pool_of(place.route, native=True)
 
     def close(self) -> None:
@@ -108,7 +110,10 @@ class Server:
                 raise PawlError(f"{what}: {error}. Check the URL and ssl_context") from error
             message = f"{what}: {error}. {place.advice}"
             raise (nothing_done if connection is None else UnavailableError)(message) from error
-        if status in (HTTPStatus.OK, HTTPStatus.GONE, HTTPStatus.LOCKED) or b'"starting":true' in text:
+        answered = status in (HTTPStatus.OK, HTTPStatus.GONE, HTTPStatus.LOCKED)
+        if answered:
+            self.warned_of_outage = False
+        if answered or b'"starting":true' in text:
             self.reached, self.failing_since = True, math.inf
         return _decode(op, what, status, text, self.private)
 

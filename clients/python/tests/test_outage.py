@@ -1,0 +1,75 @@
+"""The warning of a waiter. test/clients has the same with a Redis that is down or frozen."""
+
+from stage import GRANT, Stage
+
+from pawlock import Client, UnavailableError
+from pawlock._private import _store_name
+
+DOWN = 503, {"error": "the store is down"}
+
+
+class Outage(Stage):
+    def setUp(self):
+        super().setUp()
+        self.patch("pawlock._turns.Abort.wait")
+        self.patch("pawlock._claim.Claim._withdraw_later")
+        self.times = []
+
+    def note_warning(self, text, *args):
+        if "still waiting" in text:
+            self.warnings.append(text % args)
+            self.times.append(self.now)
+
+    def wait_through(self, *steps):
+        self.script("acquire", *steps, (0, 200, GRANT))
+        self.client.mutex("k").acquire().release()
+
+    def test_a_waiter_warns_once_after_five_seconds_of_each_outage(self):
+        self.wait_through(*[(1, *DOWN)] * 19, (1, 423, {}), *[(1, *DOWN)] * 20)
+        self.assertEqual(self.times, [1 + 5, 21 + 5])
+
+    def test_the_time_that_the_server_has_retried_counts(self):
+        self.wait_through(*[(10, *DOWN)] * 3)
+        self.assertEqual(self.times, [10])
+
+    def test_a_short_outage_in_a_long_wait_is_silent(self):
+        self.wait_through(*[(10, 423, {}), (9, *DOWN), (4, *DOWN)] * 2)
+        self.assertEqual(self.times, [])
+
+    def test_a_try_only_raises(self):
+        self.script("acquire", *[(6, *DOWN)] * 2)
+        self.assertRaises(UnavailableError, self.client.mutex("k", wait=0).acquire)
+        self.assertEqual(self.times, [])
+
+    async def test_the_waiters_of_a_client_share_one_warning(self):
+        self.script("acquire", *[(10, 503, b'{"starting":true}')] * 6)
+        for key in "abc":
+            with self.assertRaises(UnavailableError):
+                await self.client.mutex(key, wait=20).acquire_async()
+        self.assertEqual(self.times, [10])
+
+    def test_responses_for_other_keys_neither_delay_nor_repeat_the_warning(self):
+        self.answers["lock"] = lambda _: (200, {"holders": []})
+        self.patch("pawlock._turns.Abort.wait", lambda *_: self.client.mutex("other").locked())
+        self.wait_through(*[(1, *DOWN)] * 20)
+        self.assertEqual(self.times, [1 + 5])
+
+    def test_a_shared_server_is_named_without_its_login(self):
+        self.client = Client(self.url.replace("//", "//ann:secret@"))
+        self.wait_through((10, *DOWN))
+        self.assertRegex(self.warnings[0], f"for {self.url}: .*the store is down")
+        self.assertNotIn("secret", self.warnings[0])
+
+    def test_a_store_is_named_without_its_password(self):
+        for url, want in {
+            "redis://ann:secret@host:6379/0": "redis://host:6379",
+            "redis://:sec@ret@[::1]:6379": "redis://[::1]:6379",
+            "redlock+redis://a:1,b:2?password=secret": "redlock+redis://a:1,b:2",
+            "nats://secret@host": "nats://host",
+            "redis://:sec/ret@host": "the store redis",
+            "redis://host?password=sec@ret": "the store redis",
+            "redis://host,password=sec@ret": "the store redis",
+            "file:///var/locks": "the store file",
+            "host=db password=sec://ret": "the store",
+        }.items():
+            self.assertEqual(_store_name(url), want)
