@@ -11,4 +11,5 @@ export default defineConfig(
     languageOptions: { parserOptions: { projectService: true } },
   },
   { files: ["test/*.mjs"], languageOptions: { globals: { AbortController: "readonly" } } },
+  { files: ["test/tools/*.cjs"], languageOptions: { globals: { process: "readonly" } } },
 );

@@ -1,11 +1,11 @@
 import { randomUUID } from "node:crypto";
-import { setTimeout as sleep } from "node:timers/promises";
 
 import { onAbort } from "./abort.js";
 import { clamp, jitter, stopwatch } from "./clock.js";
 import { LockHeldError, UnavailableError } from "./errors.js";
 import { RenewedLease, type Terms, usable } from "./lease.js";
 import { closedError, GoneError, type Grant, RETRY_FOR, type Server } from "./server.js";
+import { sleep } from "./timers.js";
 import type { Outage, Queue, Turn } from "./turns.js";
 
 const FIRST_TIMEOUT = 8000;
@@ -99,7 +99,7 @@ export class Claim {
         const left = Math.max(waitMs - this.#now(), (retryMs ?? RETRY_FOR) - this.#endured(outage), 0);
         // By default a request is repeated once, even if its timeout has used up the time.
         if ((left === 0 && (outage.failures > 1 || retryMs !== undefined)) || this.#wrongAddress(waitMs, outage)) throw error;
-        await sleep(Math.min(jitter(Math.min(++failures * 100, 1000)), left), undefined, { signal });
+        await sleep(Math.min(jitter(Math.min(++failures * 100, 1000)), left), { signal });
       }
     }
   }
@@ -166,7 +166,7 @@ export class Claim {
   /** Behind a proxy the last request may go on until its wait is over, and queue or be granted. */
   async #withdrawLater(): Promise<void> {
     for (const pause of [1000, this.#poll + this.#timeout]) {
-      await sleep(pause, undefined, { ref: false });
+      await sleep(pause, { ref: false });
       await this.#withdraw(this.#timeout);
     }
   }

@@ -11,6 +11,7 @@ import { privateServer } from "./private.js";
 import { resume } from "./resume.js";
 import { firstHolder, LOOK_TIMEOUT, Server } from "./server.js";
 import { namesAStore, SharedServer } from "./shared.js";
+import { clearInterval, setInterval } from "./timers.js";
 import type { ClientOptions, Election, Lease, Lock, LockOptions, Multi, MultiOptions } from "./types.js";
 
 const DEFAULT_URL = "http://localhost:7295";

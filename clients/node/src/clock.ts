@@ -1,15 +1,17 @@
 import os from "node:os";
 
+import { now } from "./timers.js";
+
 /** Returns the milliseconds since it was started. */
 export type Stopwatch = () => number;
 
 /** Starts a stopwatch that goes on while the machine is suspended, as the TTL in the store does. */
 export function stopwatch(): Stopwatch {
-  const [awake, up] = [performance.now(), uptime()];
-  return () => Math.max(performance.now() - awake, uptime() - up);
+  const [awake, up] = [now(), uptime()];
+  return () => Math.max(now() - awake, uptime() - up);
 }
 
-// On Linux, performance.now leaves out a suspension. The uptime has it, but is coarse.
+// On Linux, the monotonic clock leaves out a suspension. The uptime has it, but is coarse.
 function uptime(): number {
   return process.platform === "linux" ? os.uptime() * 1000 : 0;
 }

@@ -1,9 +1,8 @@
-import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
-
 import { clamp, jitter, stopwatch, type Stopwatch } from "./clock.js";
 import { LockLostError, UnavailableError } from "./errors.js";
 import { Guard } from "./fence.js";
 import { GoneError, type Grant, LOOK_TIMEOUT, mayHaveArrived, type Server } from "./server.js";
+import { clearTimeout, nextTurn, setTimeout, sleep } from "./timers.js";
 import type { Dialect, Holder, Lease, Notice, Transaction } from "./types.js";
 
 const TICK = 500; // Timers stand still while the machine is suspended, so none is longer.

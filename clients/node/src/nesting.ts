@@ -4,11 +4,11 @@
 // trace can: it lists the async functions that await the running one. So each run awaits its work in a
 // function with a name of its own.
 import { randomUUID } from "node:crypto";
-import { setImmediate as nextTurn } from "node:timers/promises";
 
 import { DeadlockError, withHolder } from "./errors.js";
 import type { RenewedLease } from "./lease.js";
 import { callSites } from "./stack.js";
+import { nextTurn } from "./timers.js";
 
 const open = new Map<string, Map<RenewedLease, string>>(); // by key: the name of the function of each lease
 

@@ -8,6 +8,7 @@ import { isMainThread } from "node:worker_threads";
 import { PawlError } from "./errors.js";
 import { adviceForMissing, findProgram } from "./program.js";
 import { POOL } from "./shared.js";
+import { clearTimeout, setTimeout } from "./timers.js";
 import { Queues } from "./turns.js";
 
 const ARGUMENTS = ["serve", "--private", "--color=never", "--log-format=text"];

@@ -1,13 +1,14 @@
 import http from "node:http";
 import https from "node:https";
-import { setTimeout as sleep } from "node:timers/promises";
 
 import { stopwatch } from "./clock.js";
 import { LockHeldError, PawlError, UnavailableError, withHolder } from "./errors.js";
 import type { PrivateServer } from "./private.js";
 import { SharedServer } from "./shared.js";
+import { clearTimeout, setTimeout, sleep } from "./timers.js";
 import type { Queues, Turn } from "./turns.js";
 import type { Holder } from "./types.js";
+import { unmockedRequest } from "./unmocked.js";
 
 export const RETRY_FOR = 5000; // Even a short wait outlasts a restart of the server.
 export const LOOK_TIMEOUT = 12_000; // The server gives its store ten seconds.
@@ -171,12 +172,13 @@ export class Server {
   async #exchange(place: SharedServer | PrivateServer, r: Request): Promise<[number, string]> {
     const [base, socketPath] = place instanceof SharedServer ? [place.name] : ["http://localhost", await place.socket()];
     const secure = place.agent instanceof https.Agent;
+    const send = this.private ? unmockedRequest : (secure ? https : http).request;
     let finish: (() => void) | undefined;
     return new Promise<[number, string]>((resolve, reject) => {
       if (r.signal?.aborted) throw new Error("aborted");
       const headers = { ...place.headers, "Content-Type": "application/json", ...r.headers };
       const options = { agent: place.agent, method: r.body ? "POST" : "GET", headers, socketPath };
-      const request = (secure ? https : http).request(`${base}/v1/${r.path}`, options, (answer) => {
+      const request = send(`${base}/v1/${r.path}`, options, (answer) => {
         let text = "";
         answer.setEncoding("utf8").on("data", (part: string) => {
           text += part;

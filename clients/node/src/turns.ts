@@ -3,6 +3,7 @@
 import { readFileSync } from "node:fs";
 
 import type { Stopwatch } from "./clock.js";
+import { clearTimeout, setTimeout } from "./timers.js";
 
 // Bun 1.3 sends only 256 requests at once, so renewals would queue behind more waiters than that.
 const MOST = process.versions.bun ? 16 : 256;

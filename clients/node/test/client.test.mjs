@@ -5,7 +5,6 @@ import { getEventListeners, once } from "node:events";
 import { createServer } from "node:http";
 import { createRequire } from "node:module";
 import os from "node:os";
-import { performance } from "node:perf_hooks";
 import { platform } from "node:process";
 import { json } from "node:stream/consumers";
 import { test } from "node:test";
@@ -14,17 +13,19 @@ import { inspect } from "node:util";
 
 import { Client, LockHeldError, LockLostError } from "pawlock";
 
+import { packageTimers } from "./timers.mjs";
+
 const grant = { token: 7, left_ms: 30_000, waited_ms: 0, handle: "h" };
 const usual = { acquire: [0, 200, grant], renew: [0, 503, {}], release: [0, 200, {}], withdraw: [0, 200, {}] };
 
 // Starts a server that answers with steps of [milliseconds that pass, status, answer], and then as usual.
 async function stage(t, script = {}) {
   const s = { now: 0, slept: 0, acquire: [], renew: [], release: [], withdraw: [] };
-  t.mock.method(performance, "now", () => s.now);
+  t.mock.method(packageTimers, "now", () => s.now);
   t.mock.method(os, "uptime", () => (s.now + s.slept) / 1000);
   // The timeout of a request counts real time, and a stall of the machine must not make the client repeat one.
-  const { setTimeout } = globalThis;
-  t.mock.method(globalThis, "setTimeout", (f, ms) => setTimeout(f, ms >= 1000 ? 120_000 : ms));
+  const { setTimeout } = packageTimers;
+  t.mock.method(packageTimers, "setTimeout", (f, ms) => setTimeout(f, ms >= 1000 ? 120_000 : ms));
   const server = createServer(async (request, response) => {
     const op = request.url.split("/").pop();
     s[op].push(await json(request).catch(() => "aborted"));

@@ -6,13 +6,14 @@ import { EventEmitter, getEventListeners } from "node:events";
 import http from "node:http";
 import https from "node:https";
 import os from "node:os";
-import { performance } from "node:perf_hooks";
 import process from "node:process";
 import { Readable } from "node:stream";
 import { test } from "node:test";
 import timers from "node:timers/promises";
 
 import { Client } from "pawlock";
+
+import { packageTimers } from "./timers.mjs";
 
 const grant = { token: 7, left_ms: 30_000, waited_ms: 0, handle: "h", holders: [] };
 const times = (n, f) => Array.from({ length: n }, (_, i) => f(i));
@@ -26,12 +27,11 @@ function stage(t, options) {
     due.add(timer);
     return timer;
   };
-  t.mock.method(performance, "now", () => s.now);
+  t.mock.method(packageTimers, "now", () => s.now);
   t.mock.method(os, "uptime", () => 0);
   t.mock.method(process, "emitWarning", () => {});
-  t.mock.method(globalThis, "setTimeout", after);
-  t.mock.method(globalThis, "clearTimeout", (timer) => due.delete(timer));
-  t.mock.method(timers, "setTimeout", (ms) => new Promise((resolve) => after(resolve, ms)));
+  t.mock.method(packageTimers, "setTimeout", after);
+  t.mock.method(packageTimers, "clearTimeout", (timer) => due.delete(timer));
   t.mock.method(http, "request", (url, { agent }, respond) => {
     const r = new EventEmitter().on("close", () => (s.open = s.open.filter((other) => other !== r)));
     r.destroy = (error) => r.emit("error", error) && r.emit("close");

@@ -1,0 +1,51 @@
+// Timers that the fake timers of a test don't affect. The store keeps real time, so a lease must too.
+import timers from "node:timers";
+
+import { onAbort } from "./abort.js";
+
+export const setTimeout = original("setTimeout");
+export const clearTimeout = original("clearTimeout");
+export const setInterval = original("setInterval");
+export const clearInterval = original("clearInterval");
+const setImmediate = original("setImmediate");
+const uptime = process.uptime.bind(process);
+
+/** Returns monotonic milliseconds. It reads the same clock as performance.now, which fake timers replace. */
+export const now = (): number => uptime() * 1000;
+
+/** Resolves after ms. It rejects as soon as signal is aborted. */
+export async function sleep(ms: number, { signal, ref = true }: { signal?: AbortSignal; ref?: boolean } = {}): Promise<void> {
+  signal?.throwIfAborted();
+  await new Promise<void>((resolve) => {
+    const wake = (): void => {
+      clearTimeout(timer);
+      stopListening?.();
+      resolve();
+    };
+    const timer = setTimeout(wake, ms);
+    const stopListening = signal && onAbort(signal, wake);
+    if (!ref) timer.unref();
+  });
+  signal?.throwIfAborted();
+}
+
+/** Resolves in the next turn of the event loop. */
+export function nextTurn(): Promise<void> {
+  return new Promise((resolve) => setImmediate(resolve));
+}
+
+type Timers = Pick<typeof timers, "setTimeout" | "clearTimeout" | "setInterval" | "clearInterval" | "setImmediate">;
+
+/** A fake from @sinonjs/fake-timers, which Vitest uses. */
+interface Fake<F> {
+  clock?: { timersModuleMethods?: { methodName: string; original: F }[] };
+}
+
+/** Jest fakes only the globals. Vitest and node:test also fake node:timers, and may have done so before this import. */
+function original<Name extends keyof Timers>(name: Name): Timers[Name] {
+  const saved = (timers[name] as Fake<Timers[Name]>).clock?.timersModuleMethods?.find(({ methodName }) => methodName === name);
+  const found = saved?.original ?? timers[name];
+  if (found.name === name) return found;
+  // This fake hides its original, and never fires after its test. Each call must look the function up again.
+  return ((...args: unknown[]): unknown => Reflect.apply(timers[name], undefined, args)) as Timers[Name];
+}
