@@ -37,6 +37,19 @@ async def one_key(tasks):
     assert served == list(tasks), f"got the order {served}"
 
 
+async def one_key_timed(tasks):
+    await asyncio.gather(*(use(mutex("one", wait=3600)) for _ in tasks))
+
+
+async def beside_hot_keys(tasks):
+    """Timed waiters for a few held keys want more long waits than there are. Another key is served."""
+    hot = [mutex(f"hot/{i}", wait=3600) for i in range(6)]
+    leases = [lock.acquire() for lock in hot]
+    waiters = asyncio.gather(*(use(hot[i % len(hot)]) for i in tasks))
+    await one_key_timed(range(20))
+    await asyncio.gather(waiters, *(lease.release_async() for lease in leases))
+
+
 async def tries(tasks):
     await asyncio.gather(*(use(mutex(f"free/{i}", wait=0)) for i in tasks))
 

@@ -120,6 +120,7 @@ class OneKey(Crowd):
         self.assertEqual(len(self.sent["acquire"]), 2)
 
     async def test_the_time_in_the_queue_counts_as_an_outage_until_an_answer_comes(self):
+        self.patch("resource.getrlimit", return_value=(16, 16))  # The cap is 1, so the second waiter queues.
         for second, repeats in [((423, {}), 3), ((503, {}), 2)]:
             self.go.clear()
             self.sent["acquire"].clear()
@@ -180,6 +181,69 @@ class OneKey(Crowd):
         self.occupy("try", 2)
         with mock.patch("os.getpid", return_value=os.getpid() + 1):
             self.occupy("try", 2)
+
+
+class TimedWaiters(Crowd):
+    """Four waiters may ask for one key, and sixteen for all keys."""
+
+    def setUp(self):
+        super().setUp()
+        self.patch("resource.getrlimit", return_value=(64, 64))
+
+    def timed(self, key):
+        return self.client.mutex(key, wait=HUNG)
+
+    async def test_all_kinds_ask_together_up_to_the_cap(self):
+        client = self.client
+        for lock in [
+            self.timed("k"),
+            client.write_lock("k", wait=HUNG),
+            client.semaphore("k", 2, wait=HUNG),
+            client.multi(client.mutex("k"), client.mutex("z"), wait=HUNG),
+        ]:
+            self.go.clear()
+            tasks = await self.start([lock] * 6)
+            self.assertEqual(self.queued(), 6 - 4)
+            await self.finish(tasks)
+
+    async def test_timed_and_untimed_waiters_do_not_overtake_each_other(self):
+        untimed = self.client.mutex("k", ttl=60)
+        tasks = await self.start([untimed, self.timed("k"), self.timed("k")] * 2)
+        self.assertEqual(self.threads(), 1)
+        both = threading.Barrier(2)
+        eventually(lambda: self.sent["acquire"])
+
+        def grant_in_pairs(body):
+            if body["ttl_ms"] == 30_000:
+                both.wait(HUNG)
+            return 200, GRANT
+
+        self.answers["acquire"] = grant_in_pairs
+        await self.finish(tasks)
+        self.assertEqual(self.asked("ttl_ms"), [60_000, 30_000, 30_000] * 2)
+
+    async def test_hot_keys_share_the_long_waits(self):
+        tasks = await self.start([self.timed(key) for key in "abcdefgh"] * 4)
+        self.assertEqual([len(self.asking(key)) for key in "abcdefgh"], [2] * 8)
+        await self.finish(tasks)
+
+    async def test_keys_with_one_waiter_leave_the_rest_to_a_hot_key(self):
+        tasks = await self.start([self.timed(str(i)) for i in range(13)] + [self.timed("hot")] * 4)
+        self.assertEqual(len(self.asking("hot")), 16 - 13)
+        await self.finish(tasks)
+
+    async def test_beyond_the_long_waits_as_many_ask_as_can_hold(self):
+        locks = [
+            self.timed("m"),
+            self.client.semaphore("s", 2, wait=HUNG),
+            self.client.read_lock("r", wait=HUNG),
+        ]
+        tasks = await self.start([self.timed(str(i)) for i in range(16)] + locks * 5)
+        self.assertEqual([len(self.asking(key)) for key in "msr"], [1, 2, 4])
+        await self.finish(tasks)
+
+    def asking(self, key):
+        return [turn for queue in self.queues() for turn in queue.going.copy() if turn._name[-1] == key]
 
 
 class ManyKeys(Crowd):

@@ -15,7 +15,7 @@ from ._lease import Lease, usable
 from ._outage import OutageWarning
 from ._server import GoneError, Server
 from ._timers import Keeper
-from ._turns import Abort, Turn, at_once
+from ._turns import Abort, KeyTurn, Turn, at_once, long_waits
 
 RETRY_FOR = 5.0  # Even a short wait outlasts a restart of the server.
 FIRST_TIMEOUT = 8.0
@@ -49,9 +49,8 @@ class Claim:
         self._timeout = min(max(ttl / 3, 2), 5)
         self._last_wait: float | None = None  # of the last request. Without one, the store knows nothing
         self._at_once = at_once()
-        # A writer asks alone, because two requests could overtake each other. Shares ask together.
-        weight = 1 if "shared" in fields else self._at_once // fields.get("slots", 1) or 1
-        self._key_turn = Turn((server.store, "key", key), self._at_once, weight)
+        shares = self._at_once if "shared" in fields else fields.get("slots", 1)
+        self._key_turn = KeyTurn(server.store, key, self._at_once, shares, timed=wait < math.inf)
 
     @contextmanager
     def queued(self, start: Callable[[], None], cancelled: Callable[[], bool]) -> Iterator[None]:
@@ -157,7 +156,7 @@ class Claim:
         # our own store does not wait, and leaves the server time to look for the cause of a failure.
         unproven = self._server.private and not reached
         if left > 0 and not unproven:
-            with Turn((store, "long wait"), 4 * self._at_once) as turn:
+            with Turn((store, "long wait"), long_waits(self._at_once)) as turn:
                 if turn.wait(0):
                     return self._attempt(min(left, self._poll), self._timeout)
             # The first request is a try, because the key may be free. Later ones must wait a little,

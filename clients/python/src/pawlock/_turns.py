@@ -31,6 +31,11 @@ def at_once() -> int:
     return (files // 16 or 1) if 0 <= files < 4096 else 256
 
 
+def long_waits(requests_at_once: int) -> int:
+    """Return how many requests may wait in the server for long."""
+    return 4 * requests_at_once
+
+
 class Abort:
     """A flag that ends the request, the pause or the wait for a turn that is in progress."""
 
@@ -64,16 +69,19 @@ class Turn:
     """One place in the queue of name. The turn comes when the weights ahead leave room for its own.
 
     An urgent turn goes ahead of all that wait and are not urgent. The end of a with block leaves the queue.
+    The queues of one group have one mutex, so a turn can look at the others.
     """
 
-    def __init__(self, name: object, capacity: int, weight: int = 1, urgent: bool = False) -> None:
+    def __init__(
+        self, name: object, capacity: int, weight: int = 1, urgent: bool = False, group: object = None
+    ) -> None:
         self.came = False
         self.failure_ahead: UnavailableError | None = None  # of the turn that has made room for this one
         self.wake: Callable[[], None] | None = None  # is called by the thread that has made room
         self.cancelled: Callable[[], bool] | None = None  # is true before the event loop tells the task
         self._name, self._room, self._weight, self._urgent = name, capacity - weight, weight, urgent
         self._queue: _Queue | None = None
-        home = os.getpid(), _native.thread_of_greenlets()
+        home = os.getpid(), _native.thread_of_greenlets(), group
         self._mutex, self._queues = _queues.get(home) or _queues.setdefault(
             home, (_native.original("RLock")(), {})
         )
@@ -123,7 +131,7 @@ class Turn:
                 if head.cancelled and head.cancelled():
                     del waiters[head]
                     continue
-                if sum(queue.going.values()) > head._room:
+                if not head._fits(queue):
                     break
                 del waiters[head]
                 queue.going[head], head.failure_ahead, head.came = head._weight, failure, True
@@ -139,8 +147,43 @@ class Turn:
             return queue
         with self._mutex:
             queue = self._queue = self._queues[self._name] = self._queues.get(self._name) or _Queue()
-            if queue.urgent or queue.waiting or sum(queue.going.values()) > self._room:
+            if queue.urgent or queue.waiting or not self._fits(queue):
                 (queue.urgent if self._urgent else queue.waiting)[self] = None
             else:
                 queue.going[self], self.came = self._weight, True
         return queue
+
+    def _fits(self, queue: _Queue) -> bool:
+        return sum(queue.going.values()) <= self._room
+
+
+class KeyTurn(Turn):
+    """A place among the waiters for one key. shares is how many can hold the lock at once.
+
+    Only so many waiters ask together, because two requests could overtake each other. Waiters with a time
+    limit accept that: one after the other, each would join the store's queue too late.
+    """
+
+    def __init__(self, store: object, key: str, capacity: int, shares: int, timed: bool) -> None:
+        weight = 1 if timed else max(capacity // shares, 1)
+        super().__init__((store, "key", key), capacity, weight, group="keys")
+        self._shares, self._timed, self._long_waits = shares, timed, long_waits(capacity)
+
+    def _fits(self, queue: _Queue) -> bool:
+        if not super()._fits(queue):
+            return False
+        asking = len(queue.going) + 1
+        return not self._timed or asking <= self._shares or self._is_fair_share(queue, asking)
+
+    def _is_fair_share(self, own: _Queue, asking: int) -> bool:
+        """Report whether there are enough long waits if every key lets up to so many waiters ask.
+
+        A waiter without a long wait is mostly absent from the server. When it is first in the store's
+        queue, the key stands idle. So with many hot keys, more requests would serve fewer waiters.
+        """
+        if len(self._queues) > self._long_waits:
+            return False
+        others = [
+            len(queue.going) + len(queue.waiting) for queue in list(self._queues.values()) if queue is not own
+        ]
+        return asking + sum(min(waiters, asking) for waiters in others) <= self._long_waits
