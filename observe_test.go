@@ -94,7 +94,10 @@ func TestLogObserver(t *testing.T) {
 			`level=DEBUG msg="pawl: released" key=k held=3.335333333s`,
 			`level=DEBUG msg="pawl: acquired" key="cut off" waited=0s attempts=1`,
 		}
-		for _, left := range []string{"5.564666667s", "5.314666667s", "4.814666667s", "3.814666667s", "2.148000001s", "481.333335ms"} {
+		for _, left := range []string{
+			"5.564666667s", "5.314666667s", "4.814666667s", "4.314666667s", "3.814666667s", "3.314666667s",
+			"2.814666667s", "2.314666667s", "1.814666667s", "1.314666667s", "814.666667ms", "314.666667ms",
+		} {
 			want = append(want, `level=WARN msg="pawl: not renewed" key="cut off" err="pawl: renew \"cut off\" (memory): connection reset" left=`+left)
 		}
 		want = append(want, `level=ERROR msg="pawl: lost" key="cut off" reason=expired`)

@@ -80,8 +80,8 @@ func TestAFailedRenewalIsTriedAgain(t *testing.T) {
 		if !lease.Valid() {
 			t.Errorf("lost: %v", context.Cause(lease.Context(t.Context())))
 		}
-		if got := failed.Load(); got != 5 { // at 3.33, 3.58, 4.08, 5.08 and 6.75 s
-			t.Errorf("got %d failures, want 5", got)
+		if got := failed.Load(); got != 10 { // at 3.33 and 3.58 s, and then twice a second
+			t.Errorf("got %d failures, want 10", got)
 		}
 		lease.Release(t.Context())
 	})

@@ -144,9 +144,16 @@ func (t *Term) Renewed(ttl time.Duration, sent, now Instant, jitter time.Duratio
 // when it would have ended before. Another renewal is due soon, but never later than
 // before: otherwise a caller that renews in vain again and again would delay the renewal
 // that succeeds.
+//
+// The pause is at most a twentieth of the TTL, or the lease could expire while the store is back.
+// Only a period with more than a TTL left backs off further.
 func (t *Term) Failed(now Instant) {
 	t.fails++
-	t.next = min(t.next, now.At+min(t.pace()/6, t.pace()/40<<min(t.fails-1, 3)))
+	longest := t.pace() / 20
+	if t.Left(now) > t.pace() {
+		longest = t.pace() / 6
+	}
+	t.next = min(t.next, now.At+min(longest, t.pace()/40<<min(t.fails-1, 3)))
 }
 
 // Lose ends a live term for reason, one of those of driver.LostError.

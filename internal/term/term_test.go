@@ -189,7 +189,10 @@ func TestCadenceOfRetries(t *testing.T) {
 			tm.Failed(now) // refused at once
 		}
 	}
-	want := []time.Duration{3333333333, 3583333333, 4083333333, 5083333333, 6749999999, 8416666665}
+	want := []time.Duration{
+		3333333333, 3583333333, 4083333333, 4583333333, 5083333333, 5583333333,
+		6083333333, 6583333333, 7083333333, 7583333333, 8083333333, 8583333333,
+	}
 	if len(tries) != len(want) {
 		t.Fatalf("tries: got %v, want %v", tries, want)
 	}
@@ -200,5 +203,20 @@ func TestCadenceOfRetries(t *testing.T) {
 	}
 	if tm.State() != term.Lost || tm.Reason() != driver.Expired {
 		t.Errorf("got state %v, reason %q, want lost, expired", tm.State(), tm.Reason())
+	}
+}
+
+func TestALongPeriodBacksOffUntilItsLastTTL(t *testing.T) {
+	tm := start(t, term.Config{RenewEvery: 10 * sec, Drift: 0.01, Pace: 30 * sec}, time.Hour, 0, 0)
+	for now := at(10 * sec); tm.Left(now) > 2*sec; now.At = tm.Next() {
+		tm.Try(now)
+		tm.Failed(now)
+		want := 5 * sec
+		if tm.Left(now) <= 30*sec {
+			want = 1500 * time.Millisecond
+		}
+		if got := tm.Next() - now.At; now.At > 15*sec && got != want {
+			t.Fatalf("with %v left: got a pause of %v, want %v", tm.Left(now), got, want)
+		}
 	}
 }
