@@ -75,12 +75,9 @@ func fileClient(t *testing.T, url string) *pawl.Client {
 	return client
 }
 
-func TestLossEndsTheTimeToStop(t *testing.T) {
-	t.Parallel()
-	url, dir := fileURL(t), t.TempDir()
-	run := startPawl(t, url, append(append([]string{"run", "--stop-timeout", "forever", "--leftovers", "kill"}, often...),
-		"k", "--", "sh", "-c", `sh -c "$0" sh "$1" & until test -e "$1/ready"; do sleep 0.1; done`, drains, dir)...)
-	awaitFile(t, dir, "term")
+// forceHolder releases the lock k of a file store by force.
+func forceHolder(t *testing.T, url string) {
+	t.Helper()
 	client := fileClient(t, url)
 	state, err := client.Inspect(t.Context(), "k")
 	if err != nil || len(state.Holders) != 1 {
@@ -89,6 +86,15 @@ func TestLossEndsTheTimeToStop(t *testing.T) {
 	if err := client.ForceRelease(t.Context(), "k", state.Holders[0].ID, ""); err != nil {
 		t.Fatal(err)
 	}
+}
+
+func TestLossEndsTheTimeToStop(t *testing.T) {
+	t.Parallel()
+	url, dir := fileURL(t), t.TempDir()
+	run := startPawl(t, url, append(append([]string{"run", "--stop-timeout", "forever", "--leftovers", "kill"}, often...),
+		"k", "--", "sh", "-c", `sh -c "$0" sh "$1" & until test -e "$1/ready"; do sleep 0.1; done`, drains, dir)...)
+	awaitFile(t, dir, "term")
+	forceHolder(t, url)
 	if ws := run.wait(); ws.ExitStatus() != exitLost {
 		t.Errorf("got wait status %#x, want exit status %d", ws, exitLost)
 	}

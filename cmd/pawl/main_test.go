@@ -44,6 +44,7 @@ func TestMain(m *testing.M) {
 		"tree":      tree,
 		"apart":     apart,
 		"signals":   signals,
+		"worker":    worker,
 	})
 }
 
@@ -182,6 +183,24 @@ func signals() {
 	for s := range got {
 		fmt.Println(s)
 	}
+}
+
+// worker is a command that logs "ready", and then each stop signal and CONT, in the file that is
+// its argument. It exits once the file is gone.
+func worker() {
+	got := make(chan os.Signal, 64)
+	signal.Notify(got, syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGCONT)
+	log, err := os.Create(os.Args[1])
+	if err != nil {
+		panic(err)
+	}
+	fmt.Fprintln(log, "ready")
+	go func() {
+		for s := range got {
+			fmt.Fprintln(log, s)
+		}
+	}()
+	poll("the removal of the log", func() bool { _, err := os.Stat(os.Args[1]); return err != nil })
 }
 
 func TestScripts(t *testing.T) {

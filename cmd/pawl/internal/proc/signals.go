@@ -56,8 +56,14 @@ type Relay struct {
 // Pass passes s on, unless the terminal has sent it to the command as well.
 func (r *Relay) Pass(s os.Signal) {
 	number, ok := s.(syscall.Signal)
-	if !ok || r.Typed && fromKeys(number) && typed(number) && r.Tree.inOurGroup() {
+	if !ok {
 		return
+	}
+	if r.Typed && fromKeys(number) && typed(number) {
+		r.Tree.recordTyped(number)
+		if r.Tree.inOurGroup() {
+			return
+		}
 	}
 	r.Tree.Signal(number)
 }

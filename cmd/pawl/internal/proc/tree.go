@@ -5,7 +5,7 @@
 // A command is started directly, never through a shell, with the standard streams of this
 // process. On Linux this process adopts every descendant that loses its parent. So it
 // finds and ends all of them, even after setsid or a double fork. Elsewhere it ends the
-// process group of the command.
+// process group of the command, and on macOS also the descendants that it has seen.
 //
 // The package waits for all children of this process, except those of package os/exec. So
 // nothing in the program may start a child in another way while a [Tree] lives.
@@ -32,6 +32,7 @@ type Command struct {
 
 // A Tree is a running command and all processes that descend from it.
 type Tree struct {
+	finder
 	group bool
 	pid   int
 	done  chan struct{} // closed once the command itself is gone
@@ -39,19 +40,33 @@ type Tree struct {
 	paused []Process  // that Pause has stopped
 	mu     sync.Mutex // between the last reading of the command's PID and its reuse
 	exited bool       // guarded by mu
+	stops  []delivery // guarded by mu: the stop signals that the command has received
 	exit   Exit       // written before done is closed
 
 	// A signal is sent through a pidfd. If ownChildren saw that, it would leave the process out of the tree.
 	signalling sync.Mutex
 }
 
+// A finder finds the processes of a [Tree], in the way that the system allows.
+type finder interface {
+	// Processes returns the live processes of the tree, parents before children.
+	Processes() []Process
+	// Empty reports whether nothing of the tree is left.
+	Empty() bool
+	// wait returns when the command has exited, and has called [Tree.ended] by then.
+	wait()
+}
+
 // Start starts c. It returns a [*StartError] if that fails.
-func Start(c Command) (*Tree, error) {
+func Start(c Command) (*Tree, error) { return start(c, newFinder) }
+
+func start(c Command, newFinder func(*Tree) finder) (*Tree, error) {
 	if err := adopt(); err != nil {
 		return nil, err
 	}
 	reserveThreads()
 	t := &Tree{group: c.NewGroup, done: make(chan struct{})}
+	t.finder = newFinder(t)
 	started := make(chan error)
 	files := []uintptr{os.Stdin.Fd(), os.Stdout.Fd(), os.Stderr.Fd()}
 	if c.Keep != nil {
@@ -140,16 +155,22 @@ func (t *Tree) Ended() (Exit, bool) {
 // own, and to the command alone otherwise. It does nothing once the command has
 // ended.
 func (t *Tree) Signal(s syscall.Signal) {
+	d := t.newDelivery(s, t.target())
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.exited {
 		return
 	}
+	t.record(d)
+	_ = syscall.Kill(d.target, s)
+}
+
+// target returns the argument of kill(2) for the command, or for its own process group.
+func (t *Tree) target() int {
 	if t.group {
-		_ = syscall.Kill(-t.pid, s)
-		return
+		return -t.pid
 	}
-	_ = syscall.Kill(t.pid, s)
+	return t.pid
 }
 
 // Pace of the loops that look for what is left of a tree.
@@ -163,8 +184,9 @@ const (
 	leastKills = 20
 )
 
-// Stop ends the whole tree. It sends s to every process that exists now, and CONT to
-// those that are stopped. When kill fires, it sends KILL to the rest, until none is left.
+// Stop ends the whole tree. It sends s to every process that exists now, unless that has had
+// a stop signal, and CONT to those that are stopped. When kill fires, it sends KILL to the
+// rest, until none is left.
 // Processes that start after s are left alone until then, because they may clean up. A
 // nil kill never fires. With the result of [Now], all processes are killed before any of
 // them runs again.
@@ -183,8 +205,8 @@ func (t *Tree) Stop(s syscall.Signal, kill <-chan time.Time) []Process {
 	if s == syscall.SIGKILL {
 		t.killGroup(all)
 	}
+	postponed := t.signalOnce(s, all, setOf(all))
 	for _, p := range all {
-		t.signal(p, s)
 		t.signal(p, syscall.SIGCONT)
 	}
 	for pause := firstLook; !t.Empty(); pause = min(2*pause, lastLook) {
@@ -197,6 +219,9 @@ func (t *Tree) Stop(s syscall.Signal, kill <-chan time.Time) []Process {
 		}
 		timer.Stop()
 		if deadline.IsZero() {
+			if len(postponed) > 0 {
+				postponed = t.signalOnce(s, t.Processes(), postponed)
+			}
 			continue
 		}
 		left := t.Processes()
@@ -232,16 +257,6 @@ func Now() <-chan time.Time {
 	fired := make(chan time.Time)
 	close(fired)
 	return fired
-}
-
-// A Process is one of a [Tree].
-type Process struct {
-	PID  int
-	Name string // of its executable, as the kernel has it; foreign text
-
-	started uint64 // with PID, tells it from a later process of the same number
-	group   int    // its process group; 0 where that can't be told
-	stopped bool   // by a signal; false where that can't be told
 }
 
 func (t *Tree) ended(status syscall.WaitStatus) {

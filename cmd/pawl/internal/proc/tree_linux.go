@@ -48,9 +48,14 @@ func attributes(newGroup bool) *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: newGroup, Pdeathsig: syscall.SIGKILL}
 }
 
+// A reaper is the finder for Linux, where this process adopts the orphans of the tree.
+type reaper struct{ *Tree }
+
+func newFinder(t *Tree) finder { return reaper{t} }
+
 // wait reaps every child until the command has ended. Only this loop, and later Empty,
 // reap children. So nobody else takes the status of the command.
-func (t *Tree) wait() {
+func (t reaper) wait() {
 	for {
 		// Don't reap yet: until mu is held, the PID must stay taken.
 		err := unix.Waitid(unix.P_ALL, 0, nil, unix.WEXITED|unix.WNOWAIT, nil)
@@ -89,7 +94,7 @@ func (t *Tree) reap(pid int) (ended bool) {
 
 // Empty reports whether nothing of the tree is left. A process without
 // children has no descendants either, since orphans become its children.
-func (t *Tree) Empty() bool {
+func (t reaper) Empty() bool {
 	select {
 	case <-t.done:
 	default:
@@ -110,28 +115,33 @@ func (t *Tree) Empty() bool {
 	}
 }
 
-// Processes returns the live processes of the tree, parents before children.
-func (t *Tree) Processes() []Process {
-	children := map[int][]Process{}
-	entries, err := os.ReadDir("/proc")
+// Processes implements finder.
+func (t reaper) Processes() []Process {
+	all, err := listProcesses()
 	if err != nil {
 		return t.commandAlone()
 	}
+	self, own := os.Getpid(), t.ownChildren()
+	return withDescendants(all, func(p Process) bool { return p.parent == self && !slices.Contains(own, p.PID) })
+}
+
+// listProcesses returns the live processes of the system.
+func listProcesses() ([]Process, error) {
+	entries, err := os.ReadDir("/proc")
+	if err != nil {
+		return nil, err
+	}
+	var all []Process
 	for _, e := range entries {
 		pid, err := strconv.Atoi(e.Name())
 		if err != nil {
 			continue
 		}
-		if p, parent, ok := readStat(pid); ok {
-			children[parent] = append(children[parent], p)
+		if p, ok := readStat(pid); ok {
+			all = append(all, p)
 		}
 	}
-	own := t.ownChildren()
-	list := slices.DeleteFunc(children[os.Getpid()], func(p Process) bool { return slices.Contains(own, p.PID) })
-	for i := 0; i < len(list); i++ {
-		list = append(list, children[list[i].PID]...)
-	}
-	return list
+	return all, nil
 }
 
 // commandAlone stands for the tree where /proc can't be read.
@@ -144,25 +154,29 @@ func (t *Tree) commandAlone() []Process {
 	return []Process{{PID: t.pid}}
 }
 
-// readStat reads a process and its parent, and reports whether it is alive.
-func readStat(pid int) (p Process, parent int, ok bool) {
+// readStat reads a process, and reports whether it is alive.
+func readStat(pid int) (p Process, ok bool) {
 	// The kernel writes the name in parentheses, and it may contain some.
 	b, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 	if err != nil {
-		return p, 0, false
+		return p, false
 	}
 	begin, end := bytes.IndexByte(b, '('), bytes.LastIndexByte(b, ')')
 	if begin < 0 || end < begin {
-		return p, 0, false
+		return p, false
 	}
 	fields := bytes.Fields(b[end+1:])
-	if len(fields) < 20 || fields[0][0] == 'Z' || fields[0][0] == 'X' {
-		return p, 0, false
+	if len(fields) < 31 || fields[0][0] == 'Z' || fields[0][0] == 'X' {
+		return p, false
 	}
 	parent, err1 := strconv.Atoi(string(fields[1]))
 	group, _ := strconv.Atoi(string(fields[2]))
 	started, err2 := strconv.ParseUint(string(fields[19]), 10, 64)
-	return Process{PID: pid, Name: string(b[begin+1 : end]), started: started, group: group, stopped: fields[0][0] == 'T'}, parent, err1 == nil && err2 == nil
+	ignores, _ := strconv.ParseUint(string(fields[30]), 10, 64)
+	return Process{
+		PID: pid, Name: string(b[begin+1 : end]),
+		started: started, parent: parent, group: group, stopped: fields[0][0] == 'T', ignores: ignores,
+	}, err1 == nil && err2 == nil
 }
 
 // ignored reports whether this process ignores s. The runtime does not know it of
@@ -190,12 +204,12 @@ func Descends(pid int) bool {
 }
 
 func parentOf(pid int) (parent int, known bool) {
-	_, parent, known = readStat(pid)
-	return parent, known
+	p, known := readStat(pid)
+	return p.parent, known
 }
 
 func isStopped(pid int) bool {
-	p, _, ok := readStat(pid)
+	p, ok := readStat(pid)
 	return ok && p.stopped
 }
 
@@ -207,7 +221,7 @@ func (p Process) signal(s syscall.Signal) {
 		return
 	}
 	if p.started != 0 {
-		if now, _, ok := readStat(p.PID); !ok || now.started != p.started {
+		if now, ok := readStat(p.PID); !ok || now.started != p.started {
 			if err == nil {
 				_ = unix.Close(fd)
 			}
@@ -225,7 +239,7 @@ func (p Process) signal(s syscall.Signal) {
 // identity tells a process from a later one with the same number. A process that has
 // ended, and waits for its parent to notice, has another identity.
 func identity(pid int) uint64 {
-	p, _, ok := readStat(pid)
+	p, ok := readStat(pid)
 	if !ok {
 		return 0
 	}

@@ -3,7 +3,6 @@
 package proc
 
 import (
-	"errors"
 	"os"
 	"os/signal"
 	"syscall"
@@ -25,44 +24,7 @@ func attributes(newGroup bool) *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: newGroup}
 }
 
-func (t *Tree) wait() {
-	var status syscall.WaitStatus
-	_, err := syscall.Wait4(t.pid, &status, 0, nil)
-	for errors.Is(err, syscall.EINTR) {
-		_, err = syscall.Wait4(t.pid, &status, 0, nil)
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if err != nil {
-		status = exitUnknown
-	}
-	t.ended(status)
-}
-
-// Empty reports whether the command, and its process group if it has one of its
-// own, are gone.
-func (t *Tree) Empty() bool {
-	select {
-	case <-t.done:
-		return !t.group || errors.Is(syscall.Kill(-t.pid, 0), syscall.ESRCH)
-	default:
-		return false
-	}
-}
-
-// Processes returns the command, or its group as one process with a negative
-// number.
-func (t *Tree) Processes() []Process {
-	if t.group && !t.Empty() {
-		return []Process{{PID: -t.pid}}
-	}
-	select {
-	case <-t.done:
-		return nil
-	default:
-		return []Process{{PID: t.pid}}
-	}
-}
+func newFinder(t *Tree) finder { return &tracker{tree: t, list: listProcesses} }
 
 func (p Process) signal(s syscall.Signal) { _ = syscall.Kill(p.PID, s) }
 

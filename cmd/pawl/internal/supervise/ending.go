@@ -72,6 +72,8 @@ func (j *Job) stopInTime() <-chan []proc.Process {
 	}
 	kill, survivors := make(chan time.Time), make(chan []proc.Process, 1)
 	stopped := j.stop(kill)
+	// If a deploy follows --max-runtime, its first TERM would be the command's second stop signal.
+	skipTerm := j.stopBy.IsZero()
 	go func() {
 		for left := j.untilKill(by); left > 0; left = j.untilKill(by) {
 			select {
@@ -79,6 +81,10 @@ func (j *Job) stopInTime() <-chan []proc.Process {
 				survivors <- list
 				return
 			case s := <-j.signals:
+				if s == syscall.SIGTERM && skipTerm {
+					skipTerm = false
+					continue
+				}
 				j.pass(s)
 			case <-time.After(min(left, j.Timing.Margin/10)): // a renewal or a loss moves the end
 			}

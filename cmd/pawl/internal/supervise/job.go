@@ -231,8 +231,15 @@ func (j *Job) notice() time.Duration { return j.Timing.notice(j.leases.MultiLeas
 // interrupted reports whether the command, which has ended, was told to by a
 // signal that has come to its notice sooner than to ours.
 func (j *Job) interrupted(typed bool) bool {
-	exit := j.tree.Exit()
-	return proc.Pending(j.signals) != nil || typed && (exit.Signal == syscall.SIGINT || exit.Signal == syscall.SIGQUIT)
+	s, exit := proc.Pending(j.signals), j.tree.Exit()
+	byKeys := typed && (exit.Signal == syscall.SIGINT || exit.Signal == syscall.SIGQUIT)
+	if s == nil && byKeys {
+		s = exit.Signal
+	}
+	if s != nil {
+		j.pass(s) // sends nothing now, but records which processes the terminal has signalled
+	}
+	return s != nil
 }
 
 // refresh renews a lease if a slow store has left little of it. Otherwise the command

@@ -108,3 +108,18 @@ func TestWhenACommandIsKilled(t *testing.T) {
 		})
 	}
 }
+
+func TestTheFirstTermAfterMaxRuntimeIsNotPassedOn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		signals, passed := make(chan os.Signal), ""
+		j := Job{Timing: Timing{Margin: time.Second}, OnLost: "ignore", StopTimeout: time.Minute}
+		j.tree, j.signals, j.pass = newDeafTree(), signals, func(s os.Signal) { passed += s.String() + " " }
+		stopped := j.stopInTime()
+		for _, s := range []os.Signal{syscall.SIGTERM, syscall.SIGHUP, syscall.SIGTERM} {
+			signals <- s
+		}
+		if <-stopped; passed != "hangup terminated " {
+			t.Errorf("got %q passed on, want HUP and the second TERM", passed)
+		}
+	})
+}

@@ -1,0 +1,94 @@
+//go:build unix
+
+package proc
+
+import (
+	"slices"
+	"syscall"
+)
+
+// A delivery records which processes have received a stop signal.
+//
+// A shell dies of a TERM to its process group, while the worker behind it is still cleaning up.
+// Many programs abort at a second stop signal, so [Tree.Stop] must not send that worker another.
+// A delivery to a group also covers the processes that join it later, because they may be part
+// of the clean-up.
+type delivery struct {
+	signal  syscall.Signal
+	target  int        // as for kill(2): a PID, or a process group with a minus sign
+	typed   bool       // the terminal has sent it
+	ignored processSet // by these. A shell starts its background jobs with INT and QUIT ignored
+}
+
+// newDelivery prepares the record of s. Call it before s is sent, because a handler may
+// ignore further signals.
+func (t *Tree) newDelivery(s syscall.Signal, target int) delivery {
+	d := delivery{signal: s, target: target}
+	if Stops(s) {
+		d.ignored = setOf(slices.DeleteFunc(t.Processes(), func(p Process) bool { return p.ignores>>(s-1)&1 == 0 }))
+	}
+	return d
+}
+
+// ambiguous reports whether d may mean something other than "stop". A daemon reloads at a HUP,
+// and an interactive program continues after Ctrl-C. Such a delivery counts only if it was the
+// last one before the command exited.
+func (d delivery) ambiguous() bool {
+	return d.typed || d.signal != syscall.SIGTERM && d.signal != syscall.SIGINT
+}
+
+func (d delivery) reached(p Process) bool {
+	return (d.target == p.PID || d.target == -p.group) && !d.ignored[p.id()]
+}
+
+// record keeps d if it is of a stop signal. It is called with mu held.
+func (t *Tree) record(d delivery) {
+	if !Stops(d.signal) {
+		return
+	}
+	t.stops = slices.DeleteFunc(t.stops, delivery.ambiguous)
+	repeated := slices.ContainsFunc(t.stops, func(old delivery) bool { return old.signal == d.signal && old.target == d.target })
+	if !repeated {
+		t.stops = append(t.stops, d)
+	}
+}
+
+// recordTyped records that the terminal has sent s to our process group.
+func (t *Tree) recordTyped(s syscall.Signal) {
+	d := t.newDelivery(s, -syscall.Getpgrp())
+	d.typed = true
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.record(d)
+}
+
+// signalOnce sends s to the processes of due that have had no stop signal. all is the current tree.
+//
+// A supervisor behind a shell passes the signal on to its children in other process groups. So
+// once the command has exited, the descendants of a signalled process are postponed until that
+// process exits too, just as if it were the command. signalOnce returns those descendants.
+func (t *Tree) signalOnce(s syscall.Signal, all []Process, due processSet) (postponed processSet) {
+	t.mu.Lock()
+	stops, exited := slices.Clone(t.stops), t.exited
+	t.mu.Unlock()
+	switch {
+	case s == syscall.SIGKILL:
+		stops = nil
+	case !exited:
+		stops = slices.DeleteFunc(stops, delivery.ambiguous)
+	}
+	postponed = processSet{}
+	stopping := map[int]bool{} // the process or an ancestor has had a stop signal
+	for _, p := range all {
+		signalled := slices.ContainsFunc(stops, func(d delivery) bool { return d.reached(p) })
+		stopping[p.PID] = signalled || stopping[p.parent]
+		switch {
+		case signalled, !due[p.id()]:
+		case exited && stopping[p.parent]:
+			postponed[p.id()] = true
+		default:
+			t.signal(p, s)
+		}
+	}
+	return postponed
+}

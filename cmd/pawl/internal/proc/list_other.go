@@ -1,0 +1,7 @@
+//go:build unix && !linux && !darwin
+
+package proc
+
+import "errors"
+
+func listProcesses() ([]Process, error) { return nil, errors.ErrUnsupported }

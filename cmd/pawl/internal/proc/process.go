@@ -1,0 +1,67 @@
+//go:build unix
+
+package proc
+
+import "slices"
+
+// A Process is one of a [Tree].
+type Process struct {
+	PID  int
+	Name string // of its executable, as the kernel has it; foreign text
+
+	started uint64 // with PID, tells it from a later process of the same number
+	parent  int    // 0 where that can't be told
+	group   int    // its process group; 0 where that can't be told
+	stopped bool   // by a signal; false where that can't be told
+	ignores uint64 // bit n-1 is set if it ignores signal n
+}
+
+// A processID identifies a process even if its PID is reused.
+type processID struct {
+	pid     int
+	started uint64
+}
+
+func (p Process) id() processID { return processID{p.PID, p.started} }
+
+type processSet map[processID]bool
+
+func setOf(list []Process) processSet {
+	set := processSet{}
+	for _, p := range list {
+		set[p.id()] = true
+	}
+	return set
+}
+
+// withDescendants returns the processes of all that match, and their descendants. Each is listed
+// once, and after its parent.
+func withDescendants(all []Process, match func(Process) bool) []Process {
+	children := map[int][]Process{}
+	var roots []Process
+	for _, p := range all {
+		children[p.parent] = append(children[p.parent], p)
+		if match(p) {
+			roots = append(roots, p)
+		}
+	}
+	// One match may descend from another, so first find the members, and then order them.
+	member := map[int]bool{}
+	for _, p := range walk(roots, children) {
+		member[p.PID] = true
+	}
+	return walk(slices.DeleteFunc(roots, func(p Process) bool { return member[p.parent] }), children)
+}
+
+// walk returns roots and then their descendants, each once.
+func walk(roots []Process, children map[int][]Process) []Process {
+	list, isRoot := slices.Clone(roots), setOf(roots)
+	for i := 0; i < len(list); i++ {
+		for _, child := range children[list[i].PID] {
+			if !isRoot[child.id()] {
+				list = append(list, child)
+			}
+		}
+	}
+	return list
+}
