@@ -122,21 +122,41 @@ func TestABurstHoldsUpNoHolderAndNoWaiterWithAPlace(t *testing.T) {
 	})
 }
 
-func TestABurstOfTriesEndsAfterOneAttemptsTime(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b, c := limitedClient(t, 2*time.Second, pawl.Options{})
-		wantErrors(t, inBurst(100, func(key string) error {
-			began := time.Now()
-			ran, err := c.Once(key, time.Hour).Do(t.Context(), noWork)
-			if !ran && time.Since(began) != 5*time.Second {
-				t.Errorf("refused after %v", time.Since(began))
-			}
-			return err
-		})(), 100-3*8, driver.ErrRefused)
-		if b.Sent() != 3*8 || b.Released() != 3*8 {
-			t.Errorf("%d attempts and %d releases, want 24 of each", b.Sent(), b.Released())
-		}
-	})
+func TestABurstOfTriesWaitsWhileTheStoreResponds(t *testing.T) {
+	const s = time.Second
+	for name, test := range map[string]struct {
+		freeze, deadline time.Duration // attempts that begin after freeze get no response
+		served           int
+		refused          time.Duration
+	}{
+		"for one TTL":                  {time.Hour, time.Hour, 8 * 8, pawl.DefaultTTL},
+		"until its deadline":           {time.Hour, 9 * s, 2 * 8, 9 * s},
+		"until 5 s without a response": {7 * s, time.Hour, 2 * 8, 13 * s},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				defer time.Sleep(2 * time.Minute) // for the frozen attempts
+				b, c := limitedClient(t, 4*s, pawl.Options{})
+				defer time.AfterFunc(test.freeze, func() { b.TakesFor("", time.Minute) }).Stop()
+				ctx, cancel := context.WithTimeout(t.Context(), test.deadline)
+				defer cancel()
+				var refused atomic.Int64
+				errs := inBurst(100, func(key string) error {
+					began := time.Now()
+					_, err := c.Once(key, time.Hour).Do(ctx, noWork)
+					if errors.Is(err, driver.ErrRefused) {
+						if refused.Add(1); time.Since(began) != test.refused {
+							t.Errorf("got a refusal after %v, want it after %v", time.Since(began), test.refused)
+						}
+					}
+					return err
+				})()
+				if len(errs) != 100-test.served || int(refused.Load()) != 100-b.Sent() {
+					t.Errorf("got %d errors, %d refusals and %d attempts, want %d served and the unsent refused", len(errs), refused.Load(), b.Sent(), test.served)
+				}
+			})
+		})
+	}
 }
 
 func TestABurstEndsWithItsContextOrItsClient(t *testing.T) {

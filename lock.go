@@ -60,8 +60,9 @@ func (c *Client) patience(ctx context.Context) (context.Context, context.CancelF
 // TryAcquire makes one attempt. If there is no room, it returns a [*HeldError], and
 // leaves no trace in the store.
 //
-// In a burst it first waits for its turn ([Options].ConcurrentAttempts), for 5 seconds or a
-// third of the TTL at most. Then it fails with [driver.ErrRefused], and not with [ErrHeld].
+// In a burst it first waits for its turn ([Options].ConcurrentAttempts), for one TTL at most.
+// It gives up sooner if the store answers no attempt for 5 seconds or a third of the TTL. In both
+// cases it fails with [driver.ErrRefused], and not with [ErrHeld].
 func (l *Lock) TryAcquire(ctx context.Context) (*Lease, error) {
 	return l.acquire(ctx, false, nil)
 }

@@ -40,7 +40,7 @@ type Request struct {
 	Key     string
 	Kind    Kind
 	Timeout time.Duration // of the attempt
-	MaxWait time.Duration // for the turn; 0 is no limit
+	MaxWait time.Duration // for the turn; 0 is no limit. Each response of the store restarts it, for TTL in total
 	TTL     time.Duration // if not 0, the wait ends when all attempts have failed for this long
 	Age     time.Duration // of the call; an outage does not count from before it
 
@@ -136,6 +136,10 @@ func (l *Limit) await(ctx context.Context, t *Turn, r Request) error {
 				return nil
 			}
 		case <-over:
+			if left := min(r.MaxWait-l.silence(), r.TTL-time.Since(t.arrived)); left > 0 {
+				over = time.After(left)
+				continue
+			}
 		case <-ctx.Done():
 		case <-l.closed:
 		}
@@ -144,6 +148,13 @@ func (l *Limit) await(ctx context.Context, t *Turn, r Request) error {
 		}
 		return ErrNoTurn
 	}
+}
+
+// silence returns for how long the store has answered no attempt.
+func (l *Limit) silence() time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return time.Since(l.since)
 }
 
 func (l *Limit) isClosed() bool {
