@@ -128,6 +128,8 @@ func (w *waiter) run() (*Lease, error) {
 			switch {
 			case !w.waits:
 				return nil, w.answer.held // this attempt left no trace
+			case w.leftForHolder() <= 0:
+				return nil, w.skipPeriod()
 			case w.inside:
 				w.withdraw(nil, 0) // the one ahead of us may wait for the lease that we run under
 				return nil, fmt.Errorf("%w: %w", ErrDeadlock, w.answer.held)
@@ -183,7 +185,7 @@ func (w *waiter) again(err error, sent time.Duration) error {
 	}
 	w.queue.hear(w, answer{trouble: err, since: since, denied: denied})
 	w.fails++
-	if !w.waits || c.now().At-since >= c.opts.TTL {
+	if !w.waits || c.now().At-since >= w.longestOutage() {
 		w.withdraw(nil, 0)
 		return err
 	}
@@ -214,7 +216,7 @@ func (w *waiter) wait(took time.Duration) error {
 	w.tell(held)
 	ctx, stop := c.whileOpen(w.ctx)
 	defer stop()
-	limit, last := c.opts.TTL/3, false
+	limit, last := min(c.opts.TTL/3, w.leftForHolder()), false
 	if end, ok := ctx.Deadline(); ok && !w.last {
 		left := time.Until(end)
 		if early := left - min(left/2, lastTry+2*took); early <= limit {

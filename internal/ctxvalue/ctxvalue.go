@@ -1,9 +1,10 @@
-// Package ctxvalue has the values that callers give to a backend in the context of a request.
+// Package ctxvalue has the values that callers give to a backend, or to the core, in a context.
 // A context passes every wrapper of a backend. [driver.Backend] says what the values demand.
 package ctxvalue
 
 import (
 	"context"
+	"time"
 
 	"github.com/pawlock/pawl/driver"
 )
@@ -14,6 +15,7 @@ type (
 	lifetimeKey  struct{}
 	blockerKey   struct{}
 	serversKey   struct{}
+	onceWaitKey  struct{}
 )
 
 // RequireCurrent returns a context with which Inspect refuses an answer that it knows may be old,
@@ -75,4 +77,22 @@ func CountServers(ctx context.Context, count *ServerCount) context.Context {
 func ServerCountAsked(ctx context.Context) *ServerCount {
 	count, _ := ctx.Value(serversKey{}).(*ServerCount)
 	return count
+}
+
+// An OnceWait gives the Acquire of a Once separate limits for a holder and for an outage. The
+// deadline of the context still ends both.
+type OnceWait struct {
+	Holder time.Duration // after this time, the response that the key is held is final
+	Outage time.Duration // errors of the store are retried for this long, or for a TTL if that is longer
+}
+
+// WithOnceWait returns ctx for an Acquire that follows w.
+func WithOnceWait(ctx context.Context, w OnceWait) context.Context {
+	return context.WithValue(ctx, onceWaitKey{}, w)
+}
+
+// OnceWaitOf returns the limits of [WithOnceWait], if ctx has some.
+func OnceWaitOf(ctx context.Context) (OnceWait, bool) {
+	w, ok := ctx.Value(onceWaitKey{}).(OnceWait)
+	return w, ok
 }

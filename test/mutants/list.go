@@ -49,6 +49,7 @@ func mutants() []mutant {
 		rejoinMutants(),
 		serviceMutants(),
 		burstMutants(),
+		outageMutants(),
 		randomMutants(),
 	)
 }

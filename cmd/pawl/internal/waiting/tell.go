@@ -14,7 +14,7 @@ import (
 
 // tellWaiting prints who holds the lock, and reports whether it has printed anything.
 func tellWaiting(ctx context.Context, s *store, r Request, began time.Time) (told bool) {
-	if r.Note == nil || r.Wait == 0 {
+	if r.Note == nil || r.triesOnce() {
 		return false
 	}
 	timer := time.NewTimer(firstWord)
@@ -39,7 +39,7 @@ func tellWaiting(ctx context.Context, s *store, r Request, began time.Time) (tol
 			outage = true
 			tellTrouble(seen.trouble)
 			fallthrough
-		case seen.held == nil:
+		case seen.held == nil, r.Wait == 0:
 			timer.Reset(firstWord)
 			continue
 		case key != seen.claim.Key: // the first time, or the next of several

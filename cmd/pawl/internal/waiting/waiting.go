@@ -17,6 +17,7 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/cmd/pawl/internal/proc"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/ctxvalue"
 	"github.com/pawlock/pawl/internal/storehttp"
 	"github.com/pawlock/pawl/storeurl"
 )
@@ -39,7 +40,7 @@ type Request struct {
 	Keys    []string // LOCK, and those of --also
 	Shared  bool
 	Slots   int
-	Wait    time.Duration // 0: do not wait
+	Wait    time.Duration // 0: do not wait for a holder
 	Every   time.Duration // the period in which there is one run at most, 0 if there is none
 	NoWait  bool          // --no-wait was said, rather than --wait 0
 	Options pawl.Options
@@ -48,6 +49,16 @@ type Request struct {
 	Verbose bool                             // also tell of a lock that came at once
 
 	Suggest func(command, key string, flags ...string) string // a command of pawl for this store; set with Note
+}
+
+// triesOnce reports whether r makes a single attempt, even if the store fails.
+func (r Request) triesOnce() bool { return r.Wait == 0 && r.Every == 0 }
+
+// storeWait returns how long r waits for the first response of the store. Nobody retries a
+// scheduled job, so it must survive a restart of the store. But it must not start so late that
+// its period covers the next run.
+func (r Request) storeWait() time.Duration {
+	return max(fault.Patience, min(r.Every/10, r.Options.TTL))
 }
 
 // Forever is the Wait without an end.
@@ -73,10 +84,14 @@ func Acquire(b driver.Backend, u *storeurl.URL, r Request, signals <-chan os.Sig
 	if err != nil {
 		return nil, 0, fail(err, "%s", fault.Reason(err))
 	}
-	wait := ctx
-	if r.Wait > 0 && r.Wait < Forever {
+	wait, limit := ctx, r.Wait
+	if r.Every > 0 {
+		wait = ctxvalue.WithOnceWait(ctx, ctxvalue.OnceWait{Holder: r.Wait, Outage: r.storeWait()})
+		limit = max(r.Wait, r.storeWait())
+	}
+	if limit > 0 && limit < Forever {
 		var free context.CancelFunc
-		wait, free = context.WithTimeout(ctx, r.Wait)
+		wait, free = context.WithTimeout(wait, limit)
 		defer free()
 	}
 
@@ -85,7 +100,7 @@ func Acquire(b driver.Backend, u *storeurl.URL, r Request, signals <-chan os.Sig
 	var teller sync.WaitGroup
 	teller.Go(func() { told = tellWaiting(wait, s, r, began) })
 	var watcher sync.WaitGroup
-	watcher.Go(func() { watch(wait, s, signals, cancel) })
+	watcher.Go(func() { watch(wait, s, r.storeWait(), signals, cancel) })
 
 	all, err := take(wait, client, r)
 	cause := context.Cause(ctx)
@@ -129,9 +144,9 @@ func closeSoon(c *pawl.Client, s *store) {
 }
 
 // watch ends the waiting at a stop signal, or when the store has never
-// answered.
-func watch(ctx context.Context, s *store, signals <-chan os.Signal, cancel context.CancelCauseFunc) {
-	reach := time.NewTimer(fault.Patience)
+// answered within limit.
+func watch(ctx context.Context, s *store, limit time.Duration, signals <-chan os.Signal, cancel context.CancelCauseFunc) {
+	reach := time.NewTimer(limit)
 	defer reach.Stop()
 	look := time.NewTimer(firstLook)
 	defer look.Stop()
@@ -170,7 +185,7 @@ func take(ctx context.Context, c *pawl.Client, r Request) (pawl.MultiLease, erro
 		locks[i] = lockOf(c, r, key)
 	}
 	acquire := (*pawl.Multi).Acquire
-	if r.Wait == 0 {
+	if r.triesOnce() {
 		acquire = (*pawl.Multi).TryAcquire
 	}
 	held, err := acquire(c.Multi(locks...), ctx)

@@ -1,0 +1,126 @@
+package waiting
+
+import (
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/retry"
+	"github.com/pawlock/pawl/internal/testkit/backendtest"
+	"github.com/pawlock/pawl/internal/testkit/synctest"
+	"github.com/pawlock/pawl/memory"
+	"github.com/pawlock/pawl/storeurl"
+)
+
+// runOnce acquires the key k as pawl once does, and releases it. It returns the time that the
+// acquire took, and the kind of its error.
+func runOnce(b driver.Backend, every, ttl, wait time.Duration) (took time.Duration, kind error) {
+	defer time.Sleep(2 * (every + ttl)) // a withdrawal is retried for as long as its claim could last
+	observer := &pawl.Observer{NotAcquired: func(_ context.Context, _ string, d time.Duration, _ error) { took = d }}
+	lease, _, err := Acquire(b, &storeurl.URL{Scheme: "mem"}, Request{Keys: []string{"k"}, Every: every, Wait: wait, Options: pawl.Options{TTL: ttl, Observer: observer}}, nil)
+	if why, ok := errors.AsType[*Error](err); ok {
+		return took, why.Kind
+	}
+	return took, errors.Join(err, lease.Release(context.Background()))
+}
+
+// failsFor returns a hook that fails with err for d from now. With a nil err, requests hang.
+func failsFor(d time.Duration, err error) backendtest.Hook {
+	end := time.Now().Add(d)
+	return func(ctx context.Context, _ backendtest.Op) error {
+		switch {
+		case !time.Now().Before(end):
+			return nil
+		case err != nil:
+			return err
+		}
+		<-ctx.Done()
+		return ctx.Err()
+	}
+}
+
+var outages = []error{io.EOF, driver.ErrRefused, retry.Mark(driver.ErrRefused, retry.ErrEnding), nil}
+
+func TestOnceSurvivesAnOutage(t *testing.T) {
+	for _, outage := range outages {
+		for _, wait := range []time.Duration{0, time.Second, Forever} {
+			synctest.Test(t, func(t *testing.T) {
+				b := &backendtest.Faulty{Backend: memory.New(nil), Before: failsFor(20*time.Second, outage)}
+				if _, err := runOnce(b, 9*time.Minute, pawl.DefaultTTL, wait); err != nil {
+					t.Errorf("%v with --wait %v: got %v, want the lock", outage, wait, err)
+				}
+			})
+		}
+	}
+}
+
+func TestOnceFindsAGrantWhoseResponseWasLost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := &backendtest.Faulty{Backend: memory.New(nil), After: failsFor(3*time.Second, io.EOF)}
+		b.Fail(driver.ErrUnsupported, backendtest.Release) // so no withdrawal frees the key
+		if _, err := runOnce(b, time.Minute, pawl.DefaultTTL, 0); !errors.Is(err, driver.ErrUnsupported) {
+			t.Errorf("got %v, want the lock, and then the error of its release", err)
+		}
+	})
+}
+
+func TestOnceGivesUpAtItsLimit(t *testing.T) {
+	const s = time.Second
+	for _, test := range []struct{ every, ttl, want time.Duration }{
+		{9 * time.Minute, 30 * s, 30 * s},
+		{100 * s, 30 * s, 10 * s},
+		{10 * s, 30 * s, 6 * s},
+		{9 * time.Minute, 2 * s, 6 * s},
+	} {
+		for _, outage := range outages {
+			synctest.Test(t, func(t *testing.T) {
+				b := &backendtest.Faulty{Backend: memory.New(nil), Before: failsFor(time.Minute, outage)}
+				if took, err := runOnce(b, test.every, test.ttl, 0); took != test.want || !fault.Outage(err) {
+					t.Errorf("%+v with %v: got %v after %v, want an outage", test, outage, err, took)
+				}
+			})
+		}
+	}
+}
+
+func TestNoRetryForAWrongPasswordOrAPlainTry(t *testing.T) {
+	for every, failure := range map[time.Duration]error{time.Hour: fs.ErrPermission, 0: io.EOF} {
+		synctest.Test(t, func(t *testing.T) {
+			b := &backendtest.Faulty{Backend: memory.New(nil), Before: failsFor(time.Second, failure)}
+			if took, err := runOnce(b, every, pawl.DefaultTTL, 0); took != 0 || err == nil {
+				t.Errorf("%v: got %v after %v, want an error immediately", failure, err, took)
+			}
+		})
+	}
+}
+
+func TestOnceWaitsForAHolderOnlyAsAsked(t *testing.T) {
+	for _, test := range []struct {
+		wait, outage time.Duration
+		withdraws    bool
+	}{{0, 0, false}, {0, time.Millisecond, true}, {2 * time.Second, 0, true}, {time.Minute, 0, true}} {
+		synctest.Test(t, func(t *testing.T) {
+			store := memory.New(nil)
+			if _, err := store.Acquire(t.Context(), driver.Claim{Key: "k", ID: "a", Weight: 1, Capacity: 1, TTL: time.Hour}); err != nil {
+				t.Fatal(err)
+			}
+			var withdrew atomic.Bool
+			b := &backendtest.Faulty{Backend: store, Before: failsFor(test.outage, io.EOF), OnRelease: func(ctx context.Context, c driver.Claim) error {
+				withdrew.Store(true)
+				return store.Release(ctx, c)
+			}}
+			took, err := runOnce(b, time.Hour, pawl.DefaultTTL, test.wait)
+			// The pause before a retry is random, and below 50 ms.
+			if took.Truncate(50*time.Millisecond) != test.wait || !errors.Is(err, pawl.ErrHeld) || withdrew.Load() != test.withdraws {
+				t.Errorf("%+v: got %v after %v, withdrawn: %t", test, err, took, withdrew.Load())
+			}
+		})
+	}
+}

@@ -1,0 +1,38 @@
+package main
+
+// outageMutants cost a job at a deploy, or in a short outage of the store.
+func outageMutants() []mutant {
+	const (
+		proc, supervise, waiting = "cmd/pawl/internal/proc", "cmd/pawl/internal/supervise", "cmd/pawl/internal/waiting"
+		delivery, tracker        = proc + "/delivery.go", proc + "/tracker.go"
+	)
+	in := func(name, file, from, to string, s suite) mutant {
+		return mutant{"outage: " + name, file, []change{{from, to}}, s}
+	}
+	behindShell := suite{"cmd/pawl", "TestAWorkerBehindAShellGetsOneStopSignal"}
+	holder := suite{waiting, "TestOnceWaitsForAHolderOnlyAsAsked"}
+	tries := suite{".", "TestABurstOfTriesWaitsWhileTheStoreResponds"}
+	return []mutant{
+		in("a group gets a second stop signal", delivery, " || d.target == -p.group", "", behindShell),
+		in("the child of a supervisor gets a second stop signal", delivery, "exited && stopping[p.parent]", "false", behindShell),
+		in("TERM follows Ctrl-C", proc+"/signals.go", "r.Tree.recordTyped(number)", "", suite{"cmd/pawl", "TestCtrlCIsTheOneStopSignal"}),
+		in("a reload counts as a stop signal", delivery, "case !exited:", "case false:", suite{"cmd/pawl", "TestALossSendsOneStopSignal"}),
+		in("an ignored signal counts", delivery, " && !d.ignored[p.id()]", "", suite{proc, "TestABackgroundJobThatIgnoresIntGetsTerm"}),
+		in("an earlier Ctrl-C counts", delivery, "t.stops = slices.DeleteFunc(t.stops, delivery.ambiguous)", "",
+			suite{proc, "TestAnEarlierCtrlCDoesNotReplaceTerm"}),
+		in("a postponed signal is never sent", proc+"/tree.go", "len(postponed) > 0", "false", suite{proc, "TestAChildInAnotherGroupGetsTermAfterItsParent"}),
+		in("a deploy after --max-runtime sends a second TERM", supervise+"/ending.go", "skipTerm := j.stopBy.IsZero()", "skipTerm := false",
+			suite{supervise, "TestTheFirstTermAfterMaxRuntimeIsNotPassedOn"}),
+		in("macOS forgets orphans", tracker, " || k.seen[p.id()]", "", suite{proc, "TestTrackerStopsAllDescendants"}),
+		in("macOS ignores the group", tracker, "t.group && !k.groupGone", "false", suite{proc, "TestTrackerStopsAnUnseenOrphanInTheGroup"}),
+		in("once makes one attempt", waiting+"/waiting.go", " && r.Every == 0", "", suite{waiting, "TestOnceSurvivesAnOutage"}),
+		in("once gives up after a short TTL", "once_wait.go", "limits.Outage)", "0*limits.Outage)", suite{waiting, "TestOnceGivesUpAtItsLimit"}),
+		in("once waits for a holder", waiting+"/waiting.go", "Holder: r.Wait", "Holder: Forever", holder),
+		in("once sleeps beyond its --wait", "waiter.go", "min(c.opts.TTL/3, w.leftForHolder())", "c.opts.TTL/3", holder),
+		in("once leaves an unanswered attempt behind", "once_wait.go", "w.late > 0", "false", holder),
+		in("renewals back off until the lease expires", "internal/term/term.go", "t.Left(now) > t.pace()", "true",
+			suite{supervise, "TestHoldersSurviveTheOutagesOfTheManual"}),
+		in("a try waits for a silent store", "internal/attempts/attempts.go", "r.MaxWait-l.silence()", "r.MaxWait", tries),
+		in("a try waits beyond a TTL", "internal/attempts/attempts.go", "r.TTL-time.Since(t.arrived)", "r.TTL", tries),
+	}
+}
