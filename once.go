@@ -29,7 +29,7 @@ func (c *Client) Once(key string, every time.Duration) *Once {
 	case every <= 0:
 		checked.bad = &FieldError{Field: "Every", Why: fmt.Sprintf("is %v: a period must be positive", every)}
 	case every > longest:
-		checked.bad = &FieldError{Field: "Every", Why: fmt.Sprintf("is %v: the longest period in this store is %v", every, longest)}
+		checked.bad = c.traits.TooLong("Every", fmt.Sprintf("is %v: the longest period in this store is %v", every, longest))
 	}
 	l := checked.Mutex(key)
 	l.every = every

@@ -106,11 +106,11 @@ func (o *Options) validate(t driver.Traits) error {
 	case o.Grace < 0:
 		return &FieldError{Field: "Grace", Why: fmt.Sprintf("is %v: it must not be negative", o.Grace)}
 	case o.Grace > t.MaxTTL-o.TTL:
-		return &FieldError{Field: "Grace", Why: fmt.Sprintf("is %v: with the TTL of %v it is more than can be kept, %v", o.Grace, o.TTL, t.MaxTTL)}
+		return t.TooLong("Grace", fmt.Sprintf("is %v: with the TTL of %v it is more than can be kept, %v", o.Grace, o.TTL, t.MaxTTL))
 	case o.MinHold < 0:
 		return &FieldError{Field: "MinHold", Why: fmt.Sprintf("is %v: it must not be negative", o.MinHold)}
 	case o.MinHold > t.MaxTTL:
-		return &FieldError{Field: "MinHold", Why: fmt.Sprintf("is %v: at most %v can be kept", o.MinHold, t.MaxTTL)}
+		return t.TooLong("MinHold", fmt.Sprintf("is %v: at most %v can be kept", o.MinHold, t.MaxTTL))
 	case o.MaxHold < 0 || o.MaxHold > 0 && o.MaxHold < minTTL:
 		return &FieldError{Field: "MaxHold", Why: fmt.Sprintf("is %v: it must be 0, or at least %v", o.MaxHold, minTTL)}
 	case o.MaxHold > 0 && o.MinHold > o.MaxHold:

@@ -264,6 +264,18 @@ type Traits struct {
 	// BatchesByKey says that concurrent calls of Acquire for one key share their requests to the
 	// store. Then they count as one of the ConcurrentAttempts.
 	BatchesByKey bool
+
+	// MaxTTLHint names the setting that limits MaxTTL, and says what to do about it. Errors for a
+	// longer TTL or period include it. It may be empty.
+	MaxTTLHint string
+}
+
+// TooLong returns the error for a field whose value exceeds t.MaxTTL. It adds t.MaxTTLHint to why.
+func (t Traits) TooLong(field, why string) error {
+	if t.MaxTTLHint != "" {
+		why += ". " + t.MaxTTLHint
+	}
+	return &FieldError{field, why}
 }
 
 // Facts are what a server says about itself. They show whether it is independent of other
@@ -417,7 +429,7 @@ func ValidateTTL(field string, d time.Duration, t Traits) error {
 	case d < t.MinTTL:
 		return &FieldError{field, fmt.Sprintf("is %v: %s keeps no less than %v", d, t.Name, t.MinTTL)}
 	case t.MaxTTL > 0 && d > t.MaxTTL:
-		return &FieldError{field, fmt.Sprintf("is %v: %s keeps no more than %v", d, t.Name, t.MaxTTL)}
+		return t.TooLong(field, fmt.Sprintf("is %v: %s keeps no more than %v", d, t.Name, t.MaxTTL))
 	}
 	return nil
 }

@@ -196,6 +196,9 @@ func (b *Backend) promise() error {
 		case n.MaxTTL < t.MaxTTL:
 			return &driver.FieldError{Field: "MaxTTL", Why: fmt.Sprintf("is %v: node %s keeps no more than %v", t.MaxTTL, s.Name, n.MaxTTL)}
 		}
+		if n.MaxTTL == t.MaxTTL {
+			t.MaxTTLHint = n.MaxTTLHint
+		}
 	}
 	t.MinTTL = max(t.MinTTL, minTTL)
 	b.traits = t

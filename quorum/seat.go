@@ -258,7 +258,9 @@ func (v *servers) check(s *seat, f Facts) error {
 	case f.Cluster:
 		return fmt.Errorf("%w: it is a part of a cluster, which moves keys to other servers", errUnfit)
 	case f.Config != "" && f.Config != s.quorum.config:
-		return fmt.Errorf("%w: it serves clients with other nodes or another MaxTTL (configuration %s, here %s): majorities of theirs and ours need not meet", errUnfit, f.Config, s.quorum.config)
+		return fmt.Errorf("%w: it serves clients with other nodes or another MaxTTL (configuration %s, here %s): majorities of theirs and ours need not meet. "+
+			"To change the nodes or the quarantine on Redis, stop all clients, wait until their locks have expired, "+
+			"and delete the keys pawl.quorum:PREFIX and pawl.node:PREFIX on all servers", errUnfit, f.Config, s.quorum.config)
 	case f.Server == "":
 		return nil
 	}

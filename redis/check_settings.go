@@ -66,7 +66,7 @@ func (c *check) quarantining(f *facts) {
 	case !made || m.run != f.get("run_id"):
 		c.find(Risk, "quarantine", "wait, or call Bootstrap if nobody can hold anything", "the server is new, was restarted, failed over or flushed: it will grant nothing for %v once it is asked", max(q.MaxTTL+q.Slack, leastQuarantine))
 	case m.settings != *q:
-		e := &DisagreementError{Theirs: m.settings, Ours: *q}
+		e := &DisagreementError{Theirs: m.settings, Ours: *q, Marker: c.marker()}
 		c.find(Fault, "quarantine", "use the same for all clients", "%v", e)
 	case m.until.After(f.now):
 		c.find(Risk, "quarantine", "wait, or call Bootstrap if nobody can hold anything", "the server grants nothing for %v more", m.until.Sub(f.now).Round(time.Millisecond))

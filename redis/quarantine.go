@@ -65,6 +65,10 @@ const (
 	leastQuarantine = 2 * time.Second // acquire.lua and bootstrap.lua have it too
 )
 
+// quarantineHint also serves a quorum, which limits the TTL even without a quarantine.
+const quarantineHint = "The quarantine sets this limit. A longer one would block all locks for that long on a new or restarted server, " +
+	"so give long jobs a separate prefix without a quarantine, as in redis://HOST?prefix=jobs/"
+
 // A QuarantineError says that the server may have forgotten what it has granted,
 // and grants nothing until that has ended. errors.Is(err, driver.ErrRefused)
 // holds: nothing was done.
@@ -94,6 +98,7 @@ func (e *QuarantineError) Is(target error) bool {
 // [Bootstrap] with the new one.
 type DisagreementError struct {
 	Theirs, Ours Quarantine
+	Marker       string // the Redis key that stores Theirs
 }
 
 // Error implements the error interface.
@@ -111,7 +116,11 @@ func (e *DisagreementError) Error() string {
 	if e.Theirs.Config != e.Ours.Config {
 		differ = append(differ, fmt.Sprintf("Config is %q, theirs %q", e.Ours.Config, e.Theirs.Config))
 	}
-	return "other clients of the store have another Quarantine: " + strings.Join(differ, ", ")
+	text := "other clients of the store have another Quarantine: " + strings.Join(differ, ", ")
+	if e.Marker != "" {
+		text += fmt.Sprintf(". To change it, stop all clients, wait until their locks have expired, and delete the Redis key %q", e.Marker)
+	}
+	return text
 }
 
 // Unwrap makes errors.Is(err, driver.ErrInvalid) hold.
@@ -173,7 +182,7 @@ func (b *backend) marker() string {
 func (b *backend) quarantined(code int64, r *reply) error {
 	var err error
 	if code == codeDisagree {
-		err = &DisagreementError{Theirs: parseSettings(r.string()), Ours: *b.quarantine}
+		err = &DisagreementError{Theirs: parseSettings(r.string()), Ours: *b.quarantine, Marker: b.marker()}
 	} else {
 		left := time.Duration(r.int()) * time.Millisecond
 		if b.quarantine.Reseeded {

@@ -99,9 +99,10 @@ func TestAQuarantineIsToldWithItsTime(t *testing.T) {
 		{[]any{int64(-4), int64(1), "30000 1000 a b"}, driver.ErrInvalid, &redis.DisagreementError{
 			Theirs: redis.Quarantine{MaxTTL: 30 * time.Second, Slack: time.Second, Config: "a b"},
 			Ours:   redis.Quarantine{MaxTTL: time.Minute, Slack: time.Second, Config: "a"},
+			Marker: "pawl.node:lock:",
 		}},
 		{[]any{int64(-4), int64(1), "nonsense"}, driver.ErrInvalid, &redis.DisagreementError{
-			Ours: redis.Quarantine{MaxTTL: time.Minute, Slack: time.Second, Config: "a"},
+			Ours: redis.Quarantine{MaxTTL: time.Minute, Slack: time.Second, Config: "a"}, Marker: "pawl.node:lock:",
 		}},
 	} {
 		b, err := redis.New(&fakeNode{evalSHA: func(context.Context, string, []string, []any) (any, error) { return test.answer, nil }},

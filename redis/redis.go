@@ -140,7 +140,7 @@ func (b *backend) Traits() driver.Traits {
 		MaxTTL:    365 * 24 * time.Hour,
 	}
 	if b.quarantine != nil {
-		t.MaxTTL = b.quarantine.MaxTTL
+		t.MaxTTL, t.MaxTTLHint = b.quarantine.MaxTTL, quarantineHint
 	}
 	return t
 }

@@ -66,7 +66,11 @@ func (h *Handler) claim(in acquireIn) (driver.Claim, error) {
 		return driver.Claim{}, err
 	}
 	if most := min(cmp.Or(limits.MaxTTL, longest), longest); in.Every != nil && (in.every() <= 0 || in.every() > most) {
-		return driver.Claim{}, &driver.FieldError{Field: "every_ms", Why: fmt.Sprintf("is %d: a period in the store %s must be 1 to %d", *in.Every, limits.Name, most.Milliseconds())}
+		why := fmt.Sprintf("is %d: a period in the store %s must be 1 to %d", *in.Every, limits.Name, most.Milliseconds())
+		if in.every() > most {
+			return driver.Claim{}, limits.TooLong("every_ms", why)
+		}
+		return driver.Claim{}, &driver.FieldError{Field: "every_ms", Why: why}
 	}
 	weight, capacity, err := in.size()
 	if err != nil {

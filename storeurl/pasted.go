@@ -83,7 +83,7 @@ func suggest(text string, openers []Opener) string {
 	if scheme, _, _ := strings.Cut(strings.ToLower(text), "://"); scheme == "http" || scheme == "https" {
 		for _, o := range openers {
 			if p, _ := o.parameter("endpoint"); p.Name != "" && len(o.Schemes) > 0 && o.Schemes[0].Named {
-				return "; for a bucket write " + o.Schemes[0].Form + ", and add ?endpoint=" + scheme + "://HOST:PORT if it is not on AWS"
+				return "; if that is a pawl serve, give the URL of its store instead; for a bucket write " + o.Schemes[0].Form + ", and add ?endpoint=" + scheme + "://HOST:PORT if it is not on AWS"
 			}
 		}
 	}

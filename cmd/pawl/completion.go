@@ -44,7 +44,9 @@ func (p *program) completionCommand() *cobra.Command {
 		Use:   "completion SHELL",
 		Short: "Print a script that completes commands, flags and the names of locks",
 		Long: `Print a script for bash, zsh, fish or powershell. It completes commands, flags and their values, the names
-of held locks, and the command that pawl run shall run.`,
+of held locks, and the command that pawl run shall run.
+
+The bash script needs bash 4.3 or later. macOS comes with bash 3.2, so use zsh there, or install a newer bash.`,
 		Example: `  source <(pawl completion bash)     # or zsh, there after compinit
   pawl completion fish >~/.config/fish/completions/pawl.fish`,
 		Args:      usageArgs(cobra.ExactArgs(1)),

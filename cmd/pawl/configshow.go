@@ -43,9 +43,11 @@ printed as ***.
 
 A flag wins over an environment variable (for --kill-after it is PAWL_KILL_AFTER), and a variable wins over
 the configuration files. If you name a file with --config or PAWL_CONFIG, pawl reads only that file. Otherwise
-it reads pawl/config.toml in your configuration folder ($XDG_CONFIG_HOME, ~/.config), and then
-/etc/pawl/config.toml, which has the settings for all users. pawl reads no file in the working directory. A
-file can have 1 MiB, 8 levels of nesting, 20000 settings and tables, and names of 256 bytes.
+it reads pawl/config.toml in your configuration folder, and then /etc/pawl/config.toml, which has the settings
+for all users. On Linux your folder is $XDG_CONFIG_HOME or ~/.config, and on macOS it is
+~/Library/Application Support. pawl reads no file in the working directory.
+
+A file can have 1 MiB, 8 levels of nesting, 20000 settings and tables, and names of 256 bytes.
 docs/reference/configuration.md lists all settings.
 
   url = "redis://r1"                 # or a list, for a quorum

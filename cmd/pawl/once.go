@@ -26,17 +26,24 @@ The store keeps LOCK until the period is over, counted from the start of the com
 the command succeeds or fails, or whether its machine crashes. The store counts the time, but on Kubernetes and S3
 a machine with a wrong clock can make the period longer. If the command takes longer than the period, it keeps LOCK
 until it ends. By default ZooKeeper keeps LOCK for 30 s at most, and Redlock for a minute, so use another store for
-longer periods.
+longer periods. On Redis a quarantine limits the period too, so give long jobs a separate ?prefix= without one.
+
+If the store is unavailable, pawl retries for a tenth of the period, but at most for --ttl and at least for 6 s.
+It waits for a holder only if you give --wait.
 
 If the command exits with 75, the run does not count, and the next machine that asks runs the command. 75 is the
 usual code for "try again later". To end a period by hand, see pawl show and pawl force-release.
+
+For a trial, or to rerun a failed job by hand, use pawl run -n. pawl once would start a new period, and the next
+scheduled run would be skipped. Before a rerun, end the period of the failed run.
 
 In cron, choose a period that is a little shorter than the time between two runs, because cron may start a
 moment early. Or use a --wait that is longer than the difference of the clocks.
 
 pawl once runs the command as pawl run does, and stops it when the lock is lost.`,
 		Example: `  pawl once --every 55m -E 0 hourly-bill -- ./bill.sh    # in the crontab of every machine: 0 * * * *
-  pawl once --every 22h --wait 1m report -- ./report.sh`,
+  pawl once --every 22h --wait 1m report -- ./report.sh
+  pawl run -n report -- ./report.sh                      # a trial or a rerun: it starts no period`,
 		ValidArgsFunction: p.completeRun,
 		RunE:              func(cmd *cobra.Command, args []string) error { return p.run(cmd, &f, args) },
 	}
@@ -68,7 +75,7 @@ func (f *runFlags) period(cmd *cobra.Command) error {
 		}
 	}
 	if f.every <= 0 {
-		return usage("--every is missing: give the period in which the command runs once, such as 1h")
+		return usage("--every is missing: give the period in which the command runs once. Make it a little shorter than the time between two runs, such as 55m for an hourly job")
 	}
 	for _, name := range []string{"wait", "min-hold"} {
 		cmd.Flags().Lookup(name).Changed = true // so that it stays as it is

@@ -23,6 +23,7 @@ func TestWhatIsToBeDoneMendsTheServer(t *testing.T) {
 			t.Errorf("a server in order: got %+v, want it to pass", f)
 		}
 	}
+	const cost = " (this slows all writes; if the server has other data too, see REDIS-QUARANTINE instead)"
 	for _, test := range []struct {
 		id     string
 		status doctor.Status
@@ -32,8 +33,8 @@ func TestWhatIsToBeDoneMendsTheServer(t *testing.T) {
 		{"REDIS-EVICTION", doctor.Fail, "CONFIG SET maxmemory-policy allkeys-lru", "CONFIG SET maxmemory-policy noeviction"},
 		{"REDIS-EVICTION", doctor.Fail, "CONFIG SET maxmemory-policy volatile-ttl maxmemory 1gb", "CONFIG SET maxmemory-policy noeviction"},
 		{"REDIS-MEMORY", doctor.Fail, "CONFIG SET maxmemory 100", ""},
-		{"REDIS-AOF", doctor.Warn, "CONFIG SET appendonly no", "CONFIG SET appendonly yes appendfsync always"},
-		{"REDIS-AOF-FSYNC", doctor.Warn, "CONFIG SET appendfsync everysec", "CONFIG SET appendfsync always"},
+		{"REDIS-AOF", doctor.Warn, "CONFIG SET appendonly no", "CONFIG SET appendonly yes appendfsync always" + cost},
+		{"REDIS-AOF-FSYNC", doctor.Warn, "CONFIG SET appendfsync everysec", "CONFIG SET appendfsync always" + cost},
 		{"REDIS-AOF-FSYNC", doctor.Warn, "CONFIG SET no-appendfsync-on-rewrite yes", "CONFIG SET no-appendfsync-on-rewrite no"},
 	} {
 		run(t, s, test.spoil)
@@ -41,7 +42,7 @@ func TestWhatIsToBeDoneMendsTheServer(t *testing.T) {
 		if test.do != "" && do != test.do {
 			t.Errorf("after %s: got %q to be done, want %q", test.spoil, do, test.do)
 		}
-		run(t, s, do)
+		run(t, s, strings.TrimSuffix(do, cost))
 		expect(t, examine(t, url), test.id, doctor.Pass)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pawlock/pawl"
@@ -131,9 +132,24 @@ func (l *listing) end() error {
 		return err
 	}
 	if l.printed == 0 && l.bad == 0 {
-		l.Note("no lock is held")
+		l.Note("%s", noMatch(l.Waiting, l.Prefix))
 	}
 	return nil
+}
+
+// noMatch says that no lock under prefixes is held, or has waiters. Other locks may be held.
+func noMatch(waiting bool, prefixes ...string) string {
+	text := "no lock is held"
+	if waiting {
+		text = "no lock has waiters"
+	}
+	if !slices.Contains(prefixes, "") {
+		text += " under " + plain.QuoteAll(prefixes)
+	}
+	if strings.Contains(strings.Join(prefixes, ""), "*") {
+		text += "; a prefix has no wildcards, so leave out the *"
+	}
+	return text
 }
 
 // Collect returns the holders that q asks for.

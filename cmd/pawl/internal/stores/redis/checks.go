@@ -138,7 +138,7 @@ Or find out what fills it: redis-cli --bigkeys.`},
 
 		{ID: redisAOF, What: "the server writes what it grants to disk", Text: `
 Without an append-only file a server that restarts has forgotten the locks that were held, or has those of its last snapshot. Another process gets
-a lock that is still held; the holder learns it with the next renewal. Either write everything to disk,
+a lock that is still held; the holder learns it with the next renewal. Either write everything to disk, which slows all writes to this server,
 
     CONFIG SET appendonly yes
     CONFIG SET appendfsync always
@@ -167,9 +167,12 @@ A snapshot alone does not keep locks: it is minutes old when it is needed. See R
 
 		{ID: redisQuarantine, What: "a server that lost its data grants nothing for a while", Text: `
 With quarantine=60s in the URL a server that was restarted, flushed or promoted grants nothing until all leases of before have ended. It costs
-an outage of that time for new locks, and nothing otherwise. The time has to be the longest --ttl of all clients, and all clients have to give the same.
+an outage of that time for new locks, also on a new database. It is also the longest --ttl, --min-hold and --every, so give long jobs a
+separate prefix without a quarantine. All clients of a prefix must use the same quarantine.
 
     pawl run --url 'redis://host?quarantine=60s' ...
+
+To change it, stop all clients, wait until their locks have expired, and delete the key pawl.node:PREFIX, by default pawl.node:lock:.
 
 It needs the right to INFO. A cluster has no quarantine.`},
 
@@ -251,7 +254,7 @@ A quorum is as good as its weakest majority, so that one server that evicts or f
 
 Clients that name different servers, write them in another way, or have another quarantine don't have the same majorities, and may hold the same
 lock. The servers keep a hash of what their clients say, pawl.quorum:lock:, and refuse others. After a change that is meant, stop all clients, wait for the
-longest TTL and delete that key on all servers.`},
+longest TTL and delete that key on all servers. With a quarantine, delete pawl.node:lock: too.`},
 
 		{ID: quorumClocks, What: "the clocks of the servers agree", Text: `
 A server whose clock is more than half a second from those of the others has no vote. After a loss of data, tokens rise only if the clocks are within a second

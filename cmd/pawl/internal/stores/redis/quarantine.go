@@ -44,9 +44,9 @@ func (e *exam) quarantine(ctx context.Context, s *server) {
 	case s.info["run_id"] == "":
 		e.Found(redisQuarantine, doctor.Fail, s.name, "take quarantine out of the URL, or use Redis or Valkey", "a quarantine takes a run_id, and this server has none: locks are refused")
 	case e.TTL > ours:
-		e.Found(redisQuarantine, doctor.Fail, s.name, "use quarantine="+e.TTL.String()+" for all clients, or a shorter --ttl", "it is %v, so that a TTL of %v is refused", ours, e.TTL)
+		e.Found(redisQuarantine, doctor.Fail, s.name, "use a shorter --ttl, or a separate prefix without a quarantine for long jobs", "it is %v, so that a TTL of %v is refused", ours, e.TTL)
 	case theirs != 0 && theirs != ours:
-		e.Found(redisQuarantine, doctor.Fail, s.name, "use the same for all clients", "it is %v, and %v for other clients: locks are refused", ours, theirs)
+		e.Found(redisQuarantine, doctor.Fail, s.name, "use the same for all clients; to change it, see pawl doctor --explain REDIS-QUARANTINE", "it is %v, and %v for other clients: locks are refused", ours, theirs)
 	case theirs == 0 || words[0] != s.info["run_id"]:
 		e.Found(redisQuarantine, doctor.Warn, s.name, "wait", "the server is new, or was restarted: the first who asks for a lock begins a quarantine of %v", ours)
 	case until > now:

@@ -175,7 +175,7 @@ func (e *exam) failover(ctx context.Context, servers []*server) {
 		e.Found(redisFailover, doctor.Warn, s.name, "redis+sentinel://SENTINELS/MASTER, or an address that follows the master",
 			"%s could take over, and this URL names one server", plain.Count(int(n), "replica", "replicas"))
 	default:
-		e.Found(redisFailover, doctor.Pass, s.name, "", "nobody takes over, and so nobody without the locks")
+		e.Found(redisFailover, doctor.Pass, s.name, "", "no failover is configured")
 	}
 }
 

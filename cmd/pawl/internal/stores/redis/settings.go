@@ -103,6 +103,9 @@ func (e *exam) clients(s *server) {
 	}
 }
 
+// fsyncCost follows the advice to flush each write.
+const fsyncCost = " (this slows all writes; if the server has other data too, see REDIS-QUARANTINE instead)"
+
 // disk judges whether a grant is on disk when it is answered.
 func (e *exam) disk(s *server) {
 	aof, known := s.get("aof_enabled", "appendonly")
@@ -116,7 +119,7 @@ func (e *exam) disk(s *server) {
 	case guarded:
 		e.Found(redisAOF, doctor.Pass, s.name, "", "appendonly is no, and the quarantine makes up for it")
 	default:
-		e.Found(redisAOF, doctor.Warn, s.name, "CONFIG SET appendonly yes appendfsync always", "appendonly is no: a restart forgets the locks that are held")
+		e.Found(redisAOF, doctor.Warn, s.name, "CONFIG SET appendonly yes appendfsync always"+fsyncCost, "appendonly is no: a restart forgets the locks that are held")
 	}
 }
 
@@ -134,7 +137,7 @@ func (e *exam) flushes(s *server, guarded bool) {
 	case fsync == "always":
 		e.Found(redisFsync, doctor.Warn, s.name, "CONFIG SET no-appendfsync-on-rewrite no", "no-appendfsync-on-rewrite is yes: what is granted meanwhile is lost in a crash")
 	default:
-		e.Found(redisFsync, doctor.Warn, s.name, "CONFIG SET appendfsync always", "appendfsync is %s: a crash forgets the latest locks", fsync)
+		e.Found(redisFsync, doctor.Warn, s.name, "CONFIG SET appendfsync always"+fsyncCost, "appendfsync is %s: a crash forgets the latest locks", fsync)
 	}
 }
 

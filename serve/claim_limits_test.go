@@ -1,0 +1,31 @@
+package serve_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/memory"
+)
+
+type hintingBackend struct{ driver.Backend }
+
+func (b hintingBackend) Traits() driver.Traits {
+	t := b.Backend.Traits()
+	t.MaxTTL, t.MaxTTLHint = time.Minute, "Try another prefix"
+	return t
+}
+
+func TestOnlyATimeThatIsTooLongGetsTheHintOfTheStore(t *testing.T) {
+	h := newHandler(t, hintingBackend{memory.New(nil)}, nil)
+	for _, field := range []string{"ttl_ms", "every_ms"} {
+		for value, hinted := range map[int]bool{60_001: true, -1: false} {
+			got := fmt.Sprint(want(t, 400, h, "POST", "/v1/acquire", object{"key": "k", field: value}))
+			if strings.Contains(got, "Try another prefix") != hinted {
+				t.Errorf("%s %d: got %s, want the hint: %t", field, value, got, hinted)
+			}
+		}
+	}
+}
