@@ -23,7 +23,7 @@ func nodeModule(t *testing.T, code string) *exec.Cmd {
 
 func TestTheProgramsOfTheDocument(t *testing.T) {
 	t.Parallel()
-	pages := map[string][]string{"python": {"clients.md", "python.md"}, "js": {"clients.md"}, "ts": {"node.md"}}
+	pages := map[string][]string{"python": {"clients.md", "python.md", "../../clients/python/README.md"}, "js": {"clients.md"}, "ts": {"node.md"}}
 	for lang, command := range map[string]func(*testing.T, string) *exec.Cmd{
 		"python": func(t *testing.T, code string) *exec.Cmd { return python(t, "python-oldest", "-c", code) },
 		"js":     nodeModule,
