@@ -36,15 +36,53 @@ func TestNodeBearsACrowd(t *testing.T) {
 	testserver.Needs(t, testserver.Processor)
 	output(t, withFiles(t, 256, node(t, "turns.test.mjs")))
 	store := startOnRedis(t)
-	for kind, tasks := range map[string]string{"one-key": "500", "tries": "2000", "clients": "300", "multis": "150"} {
+	for kind, tasks := range map[string]string{
+		"one-key": "500", "tries": "2000", "clients": "300", "multis": "150",
+		"one-key-timed": "500", "hot-keys-timed": "500", "renewals": "500",
+	} {
 		t.Run(kind, func(t *testing.T) { output(t, withFiles(t, 256, node(t, "crowd.mjs", store, kind, tasks))) })
+	}
+}
+
+func TestNodeRenewsOnRequest(t *testing.T) {
+	t.Parallel()
+	output(t, withFiles(t, 256, node(t, "renew.test.mjs")))
+}
+
+func TestNodeWarnsOfAnOutageAndKeepsWaiting(t *testing.T) {
+	t.Parallel()
+	output(t, withFiles(t, 256, node(t, "outage.test.mjs")))
+	redis := testserver.StartRedis(t, testserver.RedisOptions{})
+	redis.Do("ACL", "SETUSER", "ann", "on", ">hunter2", "~*", "&*", "+@all")
+	waiter := startScript(t, nodeModule(t, fmt.Sprintf(`import { Client } from "pawlock";
+		const lock = new Client("redis://ann:hunter2@%s").mutex("k");
+		await lock.run(() => {});
+		console.log("connected");
+		for await (const _ of process.stdin) break;
+		await lock.run(() => {});`, redis.Addr)))
+	waiter.await("connected")
+	redis.Stop()
+	waiter.proceed()
+	waiter.await("PawlWarning: still waiting for redis://" + redis.Addr)
+	redis.Continue()
+	waiter.succeeds()
+	if got := waiter.out.String(); strings.Contains(got, "hunter2") {
+		t.Errorf("got %s, want no password", got)
+	}
+}
+
+func TestTheSampleOfTheNodeREADME(t *testing.T) {
+	t.Parallel()
+	code := change(t, blocks(t, "../clients/node/README.md", "js", "import")[0], documented, "mem://")
+	if got := output(t, nodeModule(t, code)); !strings.HasPrefix(got, "paying with token ") {
+		t.Errorf("got %q, want the payment", got)
 	}
 }
 
 // BenchmarkCrowdsInNode measures the time and the peak memory of a process that may open 256 files.
 func BenchmarkCrowdsInNode(b *testing.B) {
 	store := "redis://" + testserver.StartRedis(b, testserver.RedisOptions{}).Addr
-	for _, name := range []string{"one-key/1000", "one-key/10000", "tries/1000", "tries/2000", "in-a-row/10000"} {
+	for _, name := range []string{"one-key/1000", "one-key/10000", "one-key-timed/10000", "hot-keys-timed/10000", "tries/1000", "tries/2000", "in-a-row/10000"} {
 		b.Run(name, func(b *testing.B) {
 			kind, tasks, _ := strings.Cut(name, "/")
 			var seconds, peak float64
@@ -75,7 +113,8 @@ func TestBun(t *testing.T) {
 	t.Parallel()
 	const code = `import { Client, MemoryClient } from "pawlock";
 		const client = new MemoryClient(), lock = (key) => client.mutex(String(key), { ttlMs: 3_600_000 });
-		const held = await lock("k").acquire();
+		const held = await lock("k").acquire({ autoRenew: false });
+		await held.renew();
 		await client.lose("k");
 		await client.occupy("k");
 		console.log(held.signal.aborted, await lock("k").acquire({ waitMs: 1 }).catch((error) => error.name));

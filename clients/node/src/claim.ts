@@ -4,6 +4,7 @@ import { onAbort } from "./abort.js";
 import { clamp, jitter, stopwatch } from "./clock.js";
 import { LockHeldError, UnavailableError } from "./errors.js";
 import { RenewedLease, type Terms, usable } from "./lease.js";
+import { OutageWarning } from "./outage.js";
 import { closedError, GoneError, type Grant, RETRY_FOR, type Server } from "./server.js";
 import { sleep } from "./timers.js";
 import type { Outage, Queue, Turn } from "./turns.js";
@@ -18,6 +19,7 @@ export class Claim {
   readonly #timeout: number;
   readonly #now = stopwatch();
   #sent = false;
+  #lastWait = 0; // how long the last request was allowed to wait in the server
 
   /** The later keys of a multi are urgent. Behind the first keys of a burst, all would hold a part and none the whole. */
   constructor(
@@ -37,7 +39,8 @@ export class Claim {
     if (this.server.closing) throw closedError("acquire", this.fields.key);
     const ended = new AbortController();
     const abort = (): void => ended.abort(signals.find(({ aborted }) => aborted)?.reason);
-    const lease = this.#acquire(waitMs, ended.signal);
+    const timed = waitMs < Infinity || signals.length > 0; // A signal may be a timeout.
+    const lease = this.#acquire(waitMs, timed, ended.signal);
     const close = (): Promise<void> => {
       ended.abort(closedError("acquire", this.fields.key));
       return lease.then(({ release }) => release());
@@ -52,9 +55,9 @@ export class Claim {
     }
   }
 
-  async #acquire(waitMs: number, signal: AbortSignal): Promise<RenewedLease> {
+  async #acquire(waitMs: number, timed: boolean, signal: AbortSignal): Promise<RenewedLease> {
     const { key, slots = 1, shared } = this.fields;
-    const turn = waitMs > 0 ? this.server.queues.joinKey(key, shared ? Infinity : slots) : undefined;
+    const turn = waitMs > 0 ? this.server.queues.joinKey(key, shared ? Infinity : slots, timed) : undefined;
     try {
       // If the wait ends in the queue, one try follows, because only the store can refuse.
       if (turn && !turn.came) await this.#awaitTurn(turn, waitMs, signal);
@@ -79,6 +82,7 @@ export class Claim {
   /** The waiters of a key share what they know of an outage. Otherwise each would take five seconds in turn. */
   async #repeat(waitMs: number, known: Pick<Queue, "outage">, signal: AbortSignal): Promise<RenewedLease> {
     if (known.outage && this.#wrongAddress(waitMs, known.outage)) throw new UnavailableError(known.outage.message);
+    let warning = new OutageWarning(this.server);
     for (let failures = 0; ; ) {
       const began = this.#now();
       try {
@@ -88,6 +92,7 @@ export class Claim {
       } catch (error) {
         if (error instanceof LockHeldError) {
           [failures, known.outage] = [0, undefined];
+          warning = new OutageWarning(this.server);
           if (began < waitMs) continue;
         }
         if (!(error instanceof UnavailableError) || signal.aborted) throw error;
@@ -99,6 +104,7 @@ export class Claim {
         const left = Math.max(waitMs - this.#now(), (retryMs ?? RETRY_FOR) - this.#endured(outage), 0);
         // By default a request is repeated once, even if its timeout has used up the time.
         if ((left === 0 && (outage.failures > 1 || retryMs !== undefined)) || this.#wrongAddress(waitMs, outage)) throw error;
+        if (left > 0) warning.noteFailure(error, began, this.#lastWait, this.#now());
         await sleep(Math.min(jitter(Math.min(++failures * 100, 1000)), left), { signal });
       }
     }
@@ -144,6 +150,7 @@ export class Claim {
     const { key } = this.fields;
     const sinceSent = stopwatch(); // only now, or the wait for a turn would shorten the lease
     this.#sent = true;
+    this.#lastWait = wait;
     try {
       const body = { ...this.fields, id: this.#id, wait_ms: wait };
       const grant = await this.server.post("acquire", key, body, wait + timeoutMs, signal);

@@ -15,7 +15,7 @@ import { clearInterval, setInterval } from "./timers.js";
 import type { ClientOptions, Election, Lease, Lock, LockOptions, Multi, MultiOptions } from "./types.js";
 
 const DEFAULT_URL = "http://localhost:7295";
-const DEFAULTS: Settings = { ttlMs: 30_000, waitMs: Infinity, maxHoldMs: Infinity, signals: [] };
+const DEFAULTS: Settings = { ttlMs: 30_000, waitMs: Infinity, maxHoldMs: Infinity, autoRenew: true, signals: [] };
 
 let serverOf: (client: Client) => Server; // for MemoryClient, and for no subclass of a user
 
@@ -104,24 +104,31 @@ export class Client implements AsyncDisposable {
     const twice = members.find(({ key }, i) => key === members[i + 1]?.key);
     if (twice) throw new TypeError(`multi names ${JSON.stringify(twice.key)} twice, and would wait for itself: name it once`);
     const first = members[0].key;
-    checkOptions(options, ["waitMs", "signal"]);
+    checkOptions(options, ["waitMs", "signal", "autoRenew"]);
     const base = settle(first, options, DEFAULTS);
     const acquire = async (overrides: MultiOptions = {}): Promise<Leases> => {
-      checkOptions(overrides, ["waitMs", "signal"]);
-      const { waitMs, signals } = settle(first, overrides, base);
+      checkOptions(overrides, ["waitMs", "signal", "autoRenew"]);
+      const { waitMs, signals, autoRenew } = settle(first, overrides, base);
       for (const { key, shares, usual } of members) {
         if (waitMs > 0 && usual.waitMs > 0) await refuseDeadlock(this.#server.store, key, shares, [...signals, ...usual.signals]);
       }
-      const takes = members.map(({ usual, take }, i) => (elapsedMs: number) =>
-        take({ ...usual, waitMs: Math.max(Math.min(waitMs, usual.waitMs) - elapsedMs, 0), signals: [...signals, ...usual.signals] }, i > 0));
+      const takes = members.map(({ usual, take }, i) => (elapsedMs: number) => take({
+        ...usual,
+        waitMs: Math.max(Math.min(waitMs, usual.waitMs) - elapsedMs, 0),
+        autoRenew: autoRenew && usual.autoRenew,
+        signals: [...signals, ...usual.signals],
+      }, i > 0));
       return await acquireAll(takes, waitMs);
     };
     return { acquire, run: (work, overrides) => run(() => acquire(overrides), work) };
   }
 
   /** Returns the election of key. The others see a leader by the label of its client. */
-  election(key: string, options: { ttlMs?: number } = {}): Election {
-    checkOptions(options, ["ttlMs"]);
+  election(key: string, options?: { ttlMs?: number }): Election;
+  /** With autoRenew: false, a leader leads only as long as it calls lease.renew(). */
+  election(key: string, options?: { ttlMs?: number; autoRenew?: boolean }): Election;
+  election(key: string, options: LockOptions = {}): Election {
+    checkOptions(options, ["ttlMs", "autoRenew"]);
     const lock = this.mutex(key, options);
     return {
       run: async (work, candidacy = {}) => {
@@ -137,9 +144,13 @@ export class Client implements AsyncDisposable {
    * Goes on with a lease that was detached, in any language, or rejects with LockLostError. You release the lease.
    * Resume a handle only once: two processes that resume it both hold the lock, with one token.
    */
-  async resume(handle: string, options: { maxHoldMs?: number } = {}): Promise<Lease> {
-    checkOptions(options, ["maxHoldMs"]);
-    return await resume(this.#server, handle, settle("resume", options, DEFAULTS).maxHoldMs);
+  resume(handle: string, options?: { maxHoldMs?: number }): Promise<Lease>;
+  /** A handle does not keep autoRenew: false, so give it again. */
+  resume(handle: string, options?: { maxHoldMs?: number; autoRenew?: boolean }): Promise<Lease>;
+  async resume(handle: string, options: LockOptions = {}): Promise<Lease> {
+    checkOptions(options, ["maxHoldMs", "autoRenew"]);
+    const { maxHoldMs, autoRenew } = settle("resume", options, DEFAULTS);
+    return await resume(this.#server, handle, maxHoldMs, autoRenew);
   }
 
   /**
@@ -158,9 +169,9 @@ export class Client implements AsyncDisposable {
     if (typeof key !== "string") throw new TypeError(`key is ${inspect(key)}: give a string`);
     const usual = settle(key, options, { ...DEFAULTS, waitMs: defaultWait });
     const [shares, label] = [kind.shared ? Infinity : (kind.slots ?? 1), this.#label];
-    const take = ({ ttlMs, waitMs, maxHoldMs, signals }: Settings, urgent = false): Promise<RenewedLease> => {
+    const take = ({ ttlMs, waitMs, maxHoldMs, autoRenew, signals }: Settings, urgent = false): Promise<RenewedLease> => {
       const fields = { ...kind, key, label, ttl_ms: ttlMs };
-      return new Claim(this.#server, fields, { maxHoldMs, label, shared: shares > 1 }, urgent).acquire(waitMs, signals);
+      return new Claim(this.#server, fields, { maxHoldMs, autoRenew, label, shared: shares > 1 }, urgent).acquire(waitMs, signals);
     };
     const acquire = async (overrides: LockOptions = {}): Promise<RenewedLease> => {
       const settings = settle(key, overrides, usual);
@@ -186,7 +197,7 @@ export class MemoryClient extends Client {
   /** Lets "somebody else" hold key until you release the result. */
   occupy(key: string): Promise<Lease> {
     const fields = { key, label: "somebody else", ttl_ms: 3_600_000 };
-    return new Claim(serverOf(this), fields, { maxHoldMs: Infinity, shared: false, label: fields.label }).acquire(0, []);
+    return new Claim(serverOf(this), fields, { maxHoldMs: Infinity, autoRenew: true, shared: false, label: fields.label }).acquire(0, []);
   }
 
   /** Takes key from its holders. Their leases know it when the promise resolves. */
@@ -195,7 +206,7 @@ export class MemoryClient extends Client {
     const holders = await server.holders(key);
     if (holders.length === 0) throw new PawlError(`lose ${JSON.stringify(key)}: nobody holds it. Call lose while your code has the lock`);
     for (const { holder } of holders) await server.post("force-release", key, { key, holder, why: "a test called lose" }, LOOK_TIMEOUT);
-    await Promise.all([...server.leases].filter((lease) => lease.key === key).map((lease) => lease.renew()));
+    await Promise.all([...server.leases].filter((lease) => lease.key === key).map((lease) => lease.tryRenew()));
   }
 }
 
@@ -211,20 +222,23 @@ interface Settings {
   ttlMs: number;
   waitMs: number;
   maxHoldMs: number;
+  autoRenew: boolean;
   signals: AbortSignal[];
 }
 
 /** Returns base with options in it. A signal is added to those of base. */
 function settle(key: string, options: LockOptions, base: Settings): Settings {
-  checkOptions(options, ["ttlMs", "waitMs", "maxHoldMs", "signal"]);
-  const { ttlMs = base.ttlMs, waitMs = base.waitMs, maxHoldMs = base.maxHoldMs, signal } = options;
+  checkOptions(options, ["ttlMs", "waitMs", "maxHoldMs", "signal", "autoRenew"]);
+  const { ttlMs = base.ttlMs, waitMs = base.waitMs, maxHoldMs = base.maxHoldMs, autoRenew = base.autoRenew, signal } = options;
   if (signal && typeof signal.throwIfAborted !== "function") {
     throw new TypeError(`signal of ${inspect(key)} is no AbortSignal: give controller.signal`);
   }
+  if (typeof autoRenew !== "boolean") throw new TypeError(`autoRenew of ${inspect(key)} is ${inspect(autoRenew)}: give true or false`);
   return {
     ttlMs: duration("ttlMs", key, ttlMs),
     waitMs: waitMs === 0 || waitMs === Infinity ? waitMs : duration("waitMs", key, waitMs),
     maxHoldMs: maxHoldMs === Infinity ? maxHoldMs : duration("maxHoldMs", key, maxHoldMs),
+    autoRenew,
     signals: signal ? [...base.signals, signal] : base.signals,
   };
 }

@@ -8,6 +8,7 @@ import type { Dialect, Holder, Lease, Notice, Transaction } from "./types.js";
 const TICK = 500; // Timers stand still while the machine is suspended, so none is longer.
 const RELEASE_FOR = 15_000;
 const RELEASE_TIMEOUT = 5000;
+const RENEW_TIMEOUT = 60_000;
 
 /** Returns the time until a loss is told. The rest of leftMs is for the work to stop. */
 export function usable(leftMs: number): number {
@@ -16,6 +17,7 @@ export function usable(leftMs: number): number {
 
 export interface Terms {
   maxHoldMs: number;
+  autoRenew: boolean;
   shared: boolean;
   label: string;
   resumed?: boolean;
@@ -71,6 +73,22 @@ export class RenewedLease implements Lease {
     if (this.#released) throw new LockLostError(`lock ${JSON.stringify(this.key)} was released: acquire it again`);
   };
 
+  readonly renew = async (): Promise<void> => {
+    await noticeClosedConnections();
+    // A slow response is as good as a quick one. The rest of the lease is for another try.
+    const timeout = clamp(((this.#end - this.#now()) * 4) / 5, this.#span / 6, RENEW_TIMEOUT);
+    const send = async (): Promise<void> => {
+      this.check();
+      const failure = await this.tryRenew(timeout);
+      if (failure) throw failure;
+    };
+    try {
+      await this.#server.inTurn(this.#server.queues.manualRenewals.join(), "renew", this.key, timeout, send, this.#renewals.signal);
+    } finally {
+      this.check(); // The end of the lease counts before the outcome of the request.
+    }
+  };
+
   readonly allowRetry = (): void => {
     this.#retry = true;
   };
@@ -89,7 +107,7 @@ export class RenewedLease implements Lease {
     this.check();
     const timeout = Math.min(this.#span / 3, LOOK_TIMEOUT);
     await this.#server.inTurn(this.#server.queues.looks.join(), "detach", this.key, timeout, async () => {
-      const failure = await this.renew(timeout, { "Pawl-Detach": "true" });
+      const failure = await this.tryRenew(timeout, { "Pawl-Detach": "true" });
       this.check();
       if (failure) throw failure;
     });
@@ -133,10 +151,7 @@ export class RenewedLease implements Lease {
       return;
     }
     const elapsed = stopwatch();
-    // The work may have blocked the event loop while the server closed our idle connections. A release on
-    // one of them would look as if it may have arrived. Two turns include a whole look at the sockets.
-    await nextTurn();
-    await nextTurn();
+    await noticeClosedConnections(); // A release on one of them would look as if it may have arrived.
     for (let doubt = false; ; ) {
       try {
         await this.#server.post("release", this.key, body, clamp(this.#span / 3, 1000, RELEASE_TIMEOUT), undefined, headers);
@@ -164,16 +179,17 @@ export class RenewedLease implements Lease {
     clearTimeout(this.#timer);
     if (this.#loss() || this.#released) return;
     const now = this.#now();
+    if (!this.#terms.autoRenew) this.#due = Infinity;
     if (now >= this.#due) {
       this.#due = now + this.#span / 6;
-      void this.renew();
+      void this.tryRenew();
     }
     const next = Math.min(this.#due, this.#end, this.#limit);
     this.#timer = setTimeout(() => this.#keep(), clamp(next - now, 1, TICK)).unref();
   }
 
   /** Renews once, and returns the error if that fails. */
-  async renew(timeout = Math.min(this.#span, 60_000), headers?: object): Promise<Error | undefined> {
+  async tryRenew(timeout = Math.min(this.#span, RENEW_TIMEOUT), headers?: object): Promise<Error | undefined> {
     const [body, sent] = [{ handle: this.#handle }, this.#now()];
     let failure: Error | undefined;
     try {
@@ -206,9 +222,12 @@ export class RenewedLease implements Lease {
   /** Returns why the lock is lost, if it is. The clock decides, because a timer may fire late. */
   #loss(): LockLostError | undefined {
     if (!this.#released && this.#now() >= Math.min(this.#end, this.#limit)) {
+      const usualCause = this.#terms.autoRenew
+        ? "no answer came, or the event loop was blocked"
+        : "autoRenew is off, so call renew() more often, or choose a longer ttlMs";
       const why = this.#limit <= this.#end
         ? `its maxHoldMs of ${this.#terms.maxHoldMs} is over`
-        : `it was not renewed in time: ${this.#trouble ?? "no answer came, or the event loop was blocked"}`;
+        : `it was not renewed in time: ${this.#trouble ?? usualCause}`;
       this.#lose(`lock ${JSON.stringify(this.key)} is lost, because ${why}`);
     }
     return this.#error;
@@ -221,4 +240,13 @@ export class RenewedLease implements Lease {
     this.#renewals.abort();
     this.#lost.abort(this.#error);
   }
+}
+
+/**
+ * The work may have blocked the event loop while the server closed our idle connections.
+ * Two turns include a whole look at the sockets.
+ */
+async function noticeClosedConnections(): Promise<void> {
+  await nextTurn();
+  await nextTurn();
 }

@@ -44,6 +44,14 @@ export class Leases implements MultiLease {
 
   readonly check = (): void => this.leases.forEach((lease) => lease.check());
 
+  readonly renew = async (): Promise<void> => {
+    this.check();
+    const outcomes = await Promise.allSettled(this.leases.map((lease) => lease.renew()));
+    this.check();
+    const failed = outcomes.find((outcome) => outcome.status === "rejected");
+    if (failed) throw failed.reason;
+  };
+
   readonly allowRetry = (): void => this.leases.forEach((lease) => lease.allowRetry());
 
   readonly release = async (): Promise<void> => {

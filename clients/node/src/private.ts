@@ -6,6 +6,7 @@ import { dirname } from "node:path";
 import { isMainThread } from "node:worker_threads";
 
 import { PawlError } from "./errors.js";
+import { storeName } from "./outage.js";
 import { adviceForMissing, findProgram } from "./program.js";
 import { POOL } from "./shared.js";
 import { clearTimeout, setTimeout } from "./timers.js";
@@ -59,6 +60,7 @@ export class PrivateServer {
   readonly agent = new http.Agent(POOL);
   readonly headers = {};
   readonly queues = new Queues();
+  readonly storeName: string;
   users = 0;
   #process?: ServerProcess;
   readonly #program: string;
@@ -67,6 +69,7 @@ export class PrivateServer {
 
   constructor(program: string, env: NodeJS.ProcessEnv, forget: () => void) {
     [this.#program, this.#env, this.#forget] = [program, env, forget];
+    this.storeName = storeName(env.PAWL_URL ?? "");
   }
 
   /** Returns the path of the socket, once a server listens there. */

@@ -5,7 +5,7 @@ import { RenewedLease, usable } from "./lease.js";
 import { closedError, GoneError, LOOK_TIMEOUT, retry, type Server } from "./server.js";
 
 /** Renews the lock of a handle, and returns a lease of it. No failure releases the lock. */
-export function resume(server: Server, handle: string, maxHoldMs: number): Promise<RenewedLease> {
+export function resume(server: Server, handle: string, maxHoldMs: number, autoRenew: boolean): Promise<RenewedLease> {
   const { key, token, shared } = parseHandle(handle);
   const renew = async (): Promise<RenewedLease> => {
     const sinceSent = stopwatch();
@@ -15,7 +15,7 @@ export function resume(server: Server, handle: string, maxHoldMs: number): Promi
     if (server.closing) throw closedError("resume", key);
     if (sinceSent() >= (usable(left_ms) * 2) / 3) throw new UnavailableError(`resume ${JSON.stringify(key)}: the answer came too late. Try again`);
     const grant = { token, left_ms, waited_ms: 0, handle: handle.trim() };
-    return new RenewedLease(server, key, grant, sinceSent, { maxHoldMs, shared, label: "", resumed: true });
+    return new RenewedLease(server, key, grant, sinceSent, { maxHoldMs, autoRenew, shared, label: "", resumed: true });
   };
   return retry(() => server.inTurn(server.queues.looks.join(), "resume", key, LOOK_TIMEOUT, renew));
 }

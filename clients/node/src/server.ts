@@ -1,6 +1,7 @@
 import http from "node:http";
 import https from "node:https";
 
+import { onAbort } from "./abort.js";
 import { stopwatch } from "./clock.js";
 import { LockHeldError, PawlError, UnavailableError, withHolder } from "./errors.js";
 import type { PrivateServer } from "./private.js";
@@ -90,11 +91,15 @@ export class Server {
   readonly private: boolean;
   /** A shared server has taken a connection, or the store of a private one has answered. */
   reached = false;
+  /** A waiter has warned of an outage since the last response of the store. */
+  warnedOfOutage = false;
   /** One function for each wait and each lease. */
   readonly onClose = new Set<() => Promise<unknown>>();
-  readonly leases = new Set<{ key: string; renew(): Promise<unknown> }>();
+  readonly leases = new Set<{ key: string; tryRenew(): Promise<unknown> }>();
   /** It is equal for the clients of one server. */
   readonly store: unknown;
+  /** It has no password. */
+  readonly storeName: string;
   readonly queues: Queues;
   closing?: Promise<void>;
   #place?: SharedServer | PrivateServer;
@@ -103,6 +108,7 @@ export class Server {
     this.#place = place;
     this.queues = place.queues;
     this.store = place instanceof SharedServer ? place.name : place;
+    this.storeName = place instanceof SharedServer ? place.name : place.storeName;
     this.private = !(place instanceof SharedServer);
   }
 
@@ -165,7 +171,9 @@ export class Server {
         ? new PawlError(`${what}: ${message}. Check the URL and the option tls`, { cause })
         : unavailable(`${what}: ${message || code}. ${place.advice}`, request.sent, { cause });
     });
-    this.reached ||= !this.private || [200, 410, 423].includes(status) || text.includes('"starting":true');
+    const storeAnswered = [200, 410, 423].includes(status);
+    if (storeAnswered) this.warnedOfOutage = false;
+    this.reached ||= !this.private || storeAnswered || text.includes('"starting":true');
     return decode(op, what, status, text, this.private) as Answers[Op];
   }
 
@@ -193,8 +201,7 @@ export class Server {
       };
       const timer = setTimeout(() => fail("timed out"), r.timeoutMs);
       // The signal belongs to this request, and not to its connection, which others use later.
-      const abort = (): void => fail("aborted");
-      r.signal?.addEventListener("abort", abort);
+      const stopListening = r.signal && onAbort(r.signal, () => fail("aborted"));
       request.on("socket", (socket) => {
         if (request.reusedSocket || !socket.connecting) {
           r.sent = socket.writable && !socket.readableEnded;
@@ -206,7 +213,7 @@ export class Server {
       });
       finish = () => {
         clearTimeout(timer);
-        r.signal?.removeEventListener("abort", abort);
+        stopListening?.();
       };
       request.on("error", reject).end(JSON.stringify(r.body));
     }).finally(() => finish?.());

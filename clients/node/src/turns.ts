@@ -2,6 +2,7 @@
 // A queue only delays requests: the store still decides each grant and each refusal.
 import { readFileSync } from "node:fs";
 
+import { onAbort } from "./abort.js";
 import type { Stopwatch } from "./clock.js";
 import { clearTimeout, setTimeout } from "./timers.js";
 
@@ -11,6 +12,7 @@ const MOST = process.versions.bun ? 16 : 256;
 /** How many requests of one kind may be under way. */
 export const AT_ONCE = Math.min(Math.ceil(fileLimit() / 16), MOST);
 
+const LONG_WAITS = 4 * AT_ONCE;
 const LONGEST_TIMER = 2 ** 31 - 1;
 
 function fileLimit(): number {
@@ -21,21 +23,39 @@ function fileLimit(): number {
   }
 }
 
-/** The queues that all clients of one server share. Renewals have none, or a few that hang would stop all others. */
+/** The queues that all clients of one server share. Automatic renewals have none, or a few that hang would stop all others. */
 export class Queues {
-  readonly longWaits = new Queue(4 * AT_ONCE);
+  readonly longWaits = new Queue(LONG_WAITS);
   readonly shortWaits = new Queue(Math.min(AT_ONCE, 16));
   readonly tries = new Queue(AT_ONCE);
   readonly releases = new Queue(AT_ONCE);
   readonly withdrawals = new Queue(AT_ONCE);
   readonly looks = new Queue(AT_ONCE);
+  readonly manualRenewals = new Queue(AT_ONCE);
   readonly #keys = new Map<string, Queue>();
 
-  /** Queues a waiter for a lock that so many can hold. A writer asks the server alone, and shares ask together. */
-  joinKey(key: string, shares: number): Turn {
-    let queue = this.#keys.get(key);
-    if (!queue) this.#keys.set(key, (queue = new Queue(AT_ONCE, () => this.#keys.delete(key))));
-    return queue.join(Math.max(Math.floor(AT_ONCE / shares), 1));
+  /**
+   * Queues a waiter for a lock that so many can hold. A writer asks the server alone, and shares ask together.
+   * So do timed waiters: one after the other, each would join the store's queue too late.
+   */
+  joinKey(key: string, shares: number, timed: boolean): Turn {
+    const queue = this.#keys.get(key) ?? new Queue(AT_ONCE, () => this.#keys.delete(key));
+    this.#keys.set(key, queue);
+    if (!timed) return queue.join(Math.max(Math.floor(AT_ONCE / shares), 1));
+    return queue.join(1, false, (asking) => asking <= shares || this.#isFairShare(queue, asking));
+  }
+
+  /**
+   * Reports whether there are enough long waits if every key lets up to so many waiters ask.
+   *
+   * A waiter without a long wait is mostly absent from the server. When it is first in the store's queue,
+   * the key stands idle. So with many hot keys, more requests would serve fewer waiters.
+   */
+  #isFairShare(own: Queue, asking: number): boolean {
+    if (this.#keys.size > LONG_WAITS) return false;
+    let needed = 0;
+    for (const queue of this.#keys.values()) needed += queue === own ? asking : Math.min(queue.length, asking);
+    return needed <= LONG_WAITS;
   }
 }
 
@@ -57,6 +77,7 @@ export class Queue {
   readonly #urgent = new Set<Turn>();
   readonly #usual = new Set<Turn>();
   #used = 0;
+  #admitted = 0;
 
   constructor(private readonly capacity: number, private readonly onEmpty?: () => void) {}
 
@@ -64,15 +85,26 @@ export class Queue {
     return this.#used === this.capacity;
   }
 
-  /** An urgent turn comes before all usual ones. Call leave on the result, whether or not the turn has come. */
-  join(weight = 1, urgent = false): Turn {
-    const turn = new Turn(this, weight);
+  /** How many turns have come or wait. */
+  get length(): number {
+    return this.#admitted + this.#urgent.size + this.#usual.size;
+  }
+
+  /**
+   * An urgent turn comes before all usual ones. Call leave on the result, whether or not the turn has come.
+   * If allows is given, the turn comes only if that allows so many turns at once. It must allow one.
+   */
+  join(weight = 1, urgent = false, allows?: (turns: number) => boolean): Turn {
+    const turn = new Turn(this, weight, allows);
     if (this.#urgent.size + this.#usual.size > 0 || !this.#admit(turn)) (urgent ? this.#urgent : this.#usual).add(turn);
     return turn;
   }
 
   remove(turn: Turn): void {
-    if (!this.#urgent.delete(turn) && !this.#usual.delete(turn)) this.#used -= turn.weight;
+    if (!this.#urgent.delete(turn) && !this.#usual.delete(turn)) {
+      this.#used -= turn.weight;
+      this.#admitted--;
+    }
     for (const waiting of [this.#urgent, this.#usual]) {
       for (const head of waiting) {
         if (!this.#admit(head)) return;
@@ -84,7 +116,9 @@ export class Queue {
 
   #admit(turn: Turn): boolean {
     if (this.#used + turn.weight > this.capacity) return false;
+    if (turn.allows && !turn.allows(this.#admitted + 1)) return false;
     this.#used += turn.weight;
+    this.#admitted++;
     turn.come();
     return true;
   }
@@ -96,7 +130,7 @@ export class Turn {
   #left = false;
   #wake?: () => void;
 
-  constructor(readonly queue: Queue, readonly weight: number) {}
+  constructor(readonly queue: Queue, readonly weight: number, readonly allows?: (turns: number) => boolean) {}
 
   come(): void {
     this.came = true;
@@ -110,11 +144,11 @@ export class Turn {
     await new Promise<void>((resolve) => {
       const wake = (this.#wake = () => {
         clearTimeout(timer);
-        signal?.removeEventListener("abort", wake);
+        stopListening?.();
         resolve();
       });
       const timer = setTimeout(wake, Math.min(timeoutMs, LONGEST_TIMER));
-      signal?.addEventListener("abort", wake);
+      const stopListening = signal && onAbort(signal, wake);
     });
     signal?.throwIfAborted();
   }

@@ -23,6 +23,8 @@ export interface LockOptions {
   waitMs?: number;
   /** How long after its grant the lock is lost, although it could be renewed. Default Infinity. */
   maxHoldMs?: number;
+  /** If false, only lease.renew() restarts the TTL, so a holder that hangs loses its lock. Default true. */
+  autoRenew?: boolean;
   /** Ends the wait. It has no effect on a granted lock. */
   signal?: AbortSignal;
 }
@@ -40,10 +42,12 @@ export interface Lock {
   locked(): Promise<boolean>;
 }
 
-/** These limit the wait for all locks together. Each lock keeps its own options too. */
+/** These apply to all locks together. Each lock keeps its own options too. */
 export interface MultiOptions {
   waitMs?: number;
   signal?: AbortSignal;
+  /** false turns off the automatic renewal of all locks. Otherwise each keeps its own setting. */
+  autoRenew?: boolean;
 }
 
 /** Several locks as one. After an error of the wait, none is held. */
@@ -52,7 +56,7 @@ export interface Multi {
   acquire(options?: MultiOptions): Promise<MultiLease>;
 }
 
-/** The leases of a Multi. check, allowRetry and release act on all of them. */
+/** The leases of a Multi. check, renew, allowRetry and release act on all of them. */
 export interface MultiLease extends AsyncDisposable {
   /** In the order of their keys. */
   readonly leases: readonly Lease[];
@@ -60,6 +64,7 @@ export interface MultiLease extends AsyncDisposable {
   /** Is aborted when one lock is lost. The others are held until the release. */
   readonly signal: AbortSignal;
   readonly check: () => void;
+  readonly renew: () => Promise<void>;
   readonly allowRetry: () => void;
   readonly release: () => Promise<void>;
 }
@@ -103,7 +108,7 @@ export interface Notice {
   readonly why: string;
 }
 
-/** A held lock. It is renewed until it is released or lost. */
+/** A held lock. It is renewed until it is released or lost, unless autoRenew is false. */
 export interface Lease extends AsyncDisposable {
   readonly key: string;
   /** The fencing token. Send it with each write. */
@@ -116,6 +121,11 @@ export interface Lease extends AsyncDisposable {
   readonly noticeSignal: AbortSignal;
   /** Throws LockLostError unless the lock is held now. It reads the clock, and sends no request. */
   readonly check: () => void;
+  /**
+   * Restarts the TTL, counted from when the request is sent. Rejects with LockLostError if the lease has ended.
+   * It sends one request. After any other error the lease lasts as long as before, and you can try again.
+   */
+  readonly renew: () => Promise<void>;
   /** Lets this run of a once not count: the release frees the key for another try in the same period. */
   readonly allowRetry: () => void;
   /**

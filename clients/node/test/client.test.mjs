@@ -13,7 +13,7 @@ import { inspect } from "node:util";
 
 import { Client, LockHeldError, LockLostError } from "pawlock";
 
-import { packageTimers } from "./timers.mjs";
+import { packageTimers } from "./internals.mjs";
 
 const grant = { token: 7, left_ms: 30_000, waited_ms: 0, handle: "h" };
 const usual = { acquire: [0, 200, grant], renew: [0, 503, {}], release: [0, 200, {}], withdraw: [0, 200, {}] };

@@ -24,6 +24,12 @@ async function work(lease) {
 
 const crowds = {
   "one-key": () => all(() => mutex("k").run(work)),
+  "one-key-timed": () => all(() => mutex("k").run(work, { waitMs: 3_600_000 })),
+  "hot-keys-timed": () => all((i) => mutex(i % 20).run(work, { waitMs: 3_600_000 })),
+  async renewals() {
+    const leases = await all((i) => mutex(i).acquire({ autoRenew: false }));
+    await all((i) => leases[i].renew());
+  },
   tries: () => all((i) => mutex(i).run(work, { waitMs: 0 })),
   clients: () => all((i) => mutex(i, connect()).run(work)),
   async "in-a-row"() {

@@ -97,6 +97,17 @@ testClient("an election passes on the loss of another lock", async (client, lock
   assert.equal(await election.leader(), undefined);
 });
 
+testClient("without autoRenew, the holder learns of the expiry before a waiter gets the lock", async (client, lock) => {
+  const lease = await lock.acquire({ ttlMs: 6000, autoRenew: false });
+  await lock.run(() => assert.equal(lease.signal.aborted, true));
+  await assert.rejects(lease.renew, LockLostError);
+  assert.equal(await lock.locked(), false);
+  const { renew, signal } = await lock.acquire({ autoRenew: false });
+  await renew();
+  await client.lose("k");
+  assert.equal(signal.aborted, true);
+});
+
 testClient("a damaged handle is refused, and not shown", async (client, lock) => {
   const handle = await lock.run((lease) => lease.detach());
   for (const text of [null, `${handle},${handle}`, ...[...handle].map((_, i) => handle.slice(0, i))]) {

@@ -1,80 +1,12 @@
 // The queues inside the process, and retryMs, on a virtual clock. The limit of open files must be 256.
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
-import { randomUUID } from "node:crypto";
-import { EventEmitter, getEventListeners } from "node:events";
-import http from "node:http";
-import https from "node:https";
-import os from "node:os";
-import process from "node:process";
-import { Readable } from "node:stream";
+import { getEventListeners } from "node:events";
 import { test } from "node:test";
-import timers from "node:timers/promises";
 
 import { Client } from "pawlock";
 
-import { packageTimers } from "./timers.mjs";
-
-const grant = { token: 7, left_ms: 30_000, waited_ms: 0, handle: "h", holders: [] };
-const times = (n, f) => Array.from({ length: n }, (_, i) => f(i));
-
-// A request stays in s.open until the test answers it. If s.status is set, that is the answer at once.
-function stage(t, options) {
-  const s = { now: 0, sent: [], open: [], url: `http://127.0.0.1:1/${randomUUID()}` };
-  const due = new Set();
-  const after = (f, ms) => {
-    const timer = { at: s.now + Math.ceil(ms), f, unref: () => timer };
-    due.add(timer);
-    return timer;
-  };
-  t.mock.method(packageTimers, "now", () => s.now);
-  t.mock.method(os, "uptime", () => 0);
-  t.mock.method(process, "emitWarning", () => {});
-  t.mock.method(packageTimers, "setTimeout", after);
-  t.mock.method(packageTimers, "clearTimeout", (timer) => due.delete(timer));
-  t.mock.method(http, "request", (url, { agent }, respond) => {
-    const r = new EventEmitter().on("close", () => (s.open = s.open.filter((other) => other !== r)));
-    r.destroy = (error) => r.emit("error", error) && r.emit("close");
-    r.answer = (statusCode) => r.emit("close") && respond(Object.assign(Readable.from([JSON.stringify(grant)]), { statusCode }));
-    r.end = (body = "{}") => {
-      s.sent.push(Object.assign(r, JSON.parse(body), { agent, op: /v1\/(\w+)/.exec(url)[1] }));
-      s.open.push(r);
-      if (s.status === "refused") r.destroy(new Error("refused"));
-      else if (s.status) r.answer(s.status);
-    };
-    return r;
-  });
-  t.mock.method(https, "request", (...args) => http.request(...args));
-  s.pass = async (ms = 0) => {
-    for (const end = s.now + ms; ; ) {
-      for (let i = 0; i < 3; i++) await timers.setImmediate();
-      const next = [...due].reduce((a, b) => (b.at < a.at ? b : a), { at: Infinity });
-      s.now = Math.min(next.at, end);
-      if (next.at > end) return;
-      due.delete(next);
-      next.f();
-    }
-  };
-  s.answer = (status, requests = s.open) => {
-    for (const r of requests) r.answer(status);
-    return s.pass();
-  };
-  s.count = (op) => s.open.filter((r) => r.op === op).length;
-  s.outcome = (call) => call.then(() => ["done", s.now], ({ name }) => [name, s.now]);
-  s.client = new Client(s.url, options);
-  s.hold = async (n) => {
-    s.status = 200;
-    const leases = await Promise.all(times(n, (i) => s.client.mutex(`held${i}`).acquire()));
-    [s.status, s.sent] = [undefined, []];
-    return leases;
-  };
-  s.fillLongWaits = async () => {
-    times(64, (i) => s.client.mutex(`busy${i}`).acquire());
-    await s.pass();
-    assert.deepEqual(s.open.splice(0).map((r) => r.wait_ms), times(64, () => 10_000));
-  };
-  return s;
-}
+import { stage, times } from "./stage.mjs";
 
 test("the waiters of all clients ask in order: a writer alone, and shares together", async (t) => {
   const s = stage(t);
@@ -85,6 +17,56 @@ test("the waiters of all clients ask in order: a writer alone, and shares togeth
   const rounds = [];
   for (await s.pass(); s.open.length; await s.answer(200)) rounds.push(s.open.map((r) => r.label).join());
   assert.deepEqual(rounds, ["w1", "w2", "r1,r2", "w3", "s1,s2", "s3"]);
+});
+
+for (const [limit, options] of Object.entries({ waitMs: { waitMs: 5000 }, signal: { signal: new AbortController().signal } })) {
+  for (const [kind, lock] of Object.entries({
+    writers: (client) => client.writeLock("k"),
+    semaphores: (client) => client.semaphore("k", 2),
+    multis: (client) => client.multi([client.mutex("k"), client.mutex("z")]),
+  })) {
+    test(`${kind} with a ${limit} ask together, up to the cap`, async (t) => {
+      const s = stage(t);
+      times(40, () => lock(s.client).acquire(options));
+      await s.pass();
+      assert.equal(s.open.length, 16);
+    });
+  }
+}
+
+test("timed and untimed waiters don't overtake each other", async (t) => {
+  const s = stage(t);
+  for (const label of ["u1", "u2", "t1", "t2", "u3", "t3"]) {
+    new Client(s.url, { label }).mutex("k").acquire({ waitMs: label[0] === "t" ? 5000 : Infinity });
+  }
+  const rounds = [];
+  for (await s.pass(); s.open.length; await s.answer(200)) rounds.push(s.open.map((r) => r.label).join());
+  assert.deepEqual(rounds, ["u1", "u2", "t1,t2", "u3", "t3"]);
+});
+
+test("the timed waiters of hot keys share the long waits equally", async (t) => {
+  const s = stage(t);
+  times(8, (key) => times(60, () => s.client.mutex(`k${key}`).acquire({ waitMs: 5000 })));
+  await s.pass();
+  for (let round = 0; round < 4; round++) await s.answer(200); // The first keys began with more than their share.
+  const waits = times(8, (key) => s.open.filter((r) => r.key === `k${key}`).map((r) => r.wait_ms));
+  assert.deepEqual(waits, times(8, () => times(8, () => 5000)));
+});
+
+test("a key with one waiter takes only one long wait from a hot key", async (t) => {
+  const s = stage(t);
+  times(54, (i) => s.client.mutex(`k${i}`).acquire());
+  times(20, () => s.client.mutex("hot").acquire({ waitMs: 5000 }));
+  await s.pass();
+  assert.equal(s.open.filter((r) => r.key === "hot").length, 10);
+});
+
+test("without a free long wait, as many timed waiters ask as can hold the lock", async (t) => {
+  const s = stage(t);
+  await s.fillLongWaits();
+  for (const lock of [s.client.mutex("m"), s.client.semaphore("s", 2)]) times(5, () => lock.acquire({ waitMs: 5000 }));
+  await s.pass();
+  assert.deepEqual(s.open.map((r) => r.key), ["m", "s", "s"]);
 });
 
 test("clients share their connections until the last is closed, unless they have the option tls", async (t) => {
@@ -111,7 +93,7 @@ test("a wait that ends in the queue makes one try", async (t) => {
   assert.deepEqual(await calls[1], ["LockHeldError", 300]);
 });
 
-test("of cancelled waiters only the first withdraws, and then the next asks", async (t) => {
+test("of cancelled waiters only those that have asked withdraw, and then the next asks", async (t) => {
   const s = stage(t);
   const controllers = times(50, () => new AbortController());
   const calls = controllers.map(({ signal }) => s.outcome(s.client.mutex("k", { signal }).acquire()));
@@ -119,9 +101,9 @@ test("of cancelled waiters only the first withdraws, and then the next asks", as
   await s.pass();
   for (const controller of controllers) controller.abort();
   await s.pass();
-  assert.deepEqual(s.open.map((r) => r.op), ["withdraw"]);
+  assert.deepEqual(s.open.map((r) => r.op), times(16, () => "withdraw"));
   await s.answer(200);
-  assert.deepEqual(s.sent.map((r) => r.op), ["acquire", "withdraw", "acquire"]);
+  assert.deepEqual(s.sent.map((r) => r.op), [...times(16, () => "acquire"), ...times(16, () => "withdraw"), "acquire"]);
   assert.deepEqual(await Promise.all(calls), times(50, () => ["AbortError", 0]));
 });
 
@@ -133,7 +115,7 @@ test("a crowd adds one listener to its signal", async (t) => {
   assert.equal(getEventListeners(controller.signal, "abort").length, 1);
   s.status = 200;
   controller.abort();
-  assert.deepEqual(await Promise.all(calls), [["done", 0], ...times(49, () => ["AbortError", 0])]);
+  assert.deepEqual(await Promise.all(calls), [...times(16, () => ["done", 0]), ...times(34, () => ["AbortError", 0])]);
   assert.deepEqual(getEventListeners(controller.signal, "abort"), []);
 });
 

@@ -1,0 +1,9 @@
+// Parts of the installed package that it does not export.
+import { createRequire } from "node:module";
+
+const load = createRequire(createRequire(import.meta.url).resolve("pawlock"));
+
+// The package ignores fake timers, so a test with a virtual clock mocks these.
+export const packageTimers = load("./timers.js");
+
+export const { storeName } = load("./outage.js");

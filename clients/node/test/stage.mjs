@@ -1,0 +1,77 @@
+// A client with a virtual clock and a mock server. The limit of open files must be 256.
+import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
+import { EventEmitter } from "node:events";
+import http from "node:http";
+import https from "node:https";
+import os from "node:os";
+import process from "node:process";
+import { Readable } from "node:stream";
+import timers from "node:timers/promises";
+
+import { Client } from "pawlock";
+
+import { packageTimers } from "./internals.mjs";
+
+const grant = { token: 7, left_ms: 30_000, waited_ms: 0, handle: "h", holders: [] };
+export const times = (n, f) => Array.from({ length: n }, (_, i) => f(i));
+
+// A request stays in s.open until the test answers it. If s.status is set, that is the answer at once.
+export function stage(t, options) {
+  const s = { now: 0, sent: [], open: [], warnings: [], url: `http://127.0.0.1:1/${randomUUID()}` };
+  const due = new Set();
+  const after = (f, ms) => {
+    const timer = { at: s.now + Math.ceil(ms), f, unref: () => timer };
+    due.add(timer);
+    return timer;
+  };
+  t.mock.method(packageTimers, "now", () => s.now);
+  t.mock.method(os, "uptime", () => 0);
+  t.mock.method(process, "emitWarning", (message) => s.warnings.push(message));
+  t.mock.method(packageTimers, "setTimeout", after);
+  t.mock.method(packageTimers, "clearTimeout", (timer) => due.delete(timer));
+  t.mock.method(packageTimers, "setInterval", () => {}); // It only keeps the process alive during a run.
+  t.mock.method(http, "request", (url, { agent }, respond) => {
+    const r = new EventEmitter().on("close", () => (s.open = s.open.filter((other) => other !== r)));
+    r.destroy = (error) => r.emit("error", error) && r.emit("close");
+    r.answer = (statusCode) => r.emit("close") && respond(Object.assign(Readable.from([JSON.stringify(grant)]), { statusCode }));
+    r.end = (body = "{}") => {
+      s.sent.push(Object.assign(r, JSON.parse(body), { agent, op: /v1\/(\w+)/.exec(url)[1] }));
+      s.open.push(r);
+      if (s.status === "refused") r.destroy(new Error("refused"));
+      else if (s.status) r.answer(s.status);
+    };
+    return r;
+  });
+  t.mock.method(https, "request", (...args) => http.request(...args));
+  s.pass = async (ms = 0) => {
+    for (const end = s.now + ms; ; ) {
+      for (let i = 0; i < 3; i++) await timers.setImmediate();
+      const next = [...due].reduce((a, b) => (b.at < a.at ? b : a), { at: Infinity });
+      s.now = Math.min(next.at, end);
+      if (next.at > end) return;
+      due.delete(next);
+      next.f();
+    }
+  };
+  t.after(() => s.pass()); // A waiter that still runs when the mocks are removed would send real requests.
+  s.answer = (status, requests = s.open) => {
+    for (const r of requests) r.answer(status);
+    return s.pass();
+  };
+  s.count = (op) => s.open.filter((r) => r.op === op).length;
+  s.outcome = (call) => call.then(() => ["done", s.now], ({ name }) => [name, s.now]);
+  s.client = new Client(s.url, options);
+  s.hold = async (n) => {
+    s.status = 200;
+    const leases = await Promise.all(times(n, (i) => s.client.mutex(`held${i}`).acquire()));
+    [s.status, s.sent] = [undefined, []];
+    return leases;
+  };
+  s.fillLongWaits = async () => {
+    times(64, (i) => s.client.mutex(`busy${i}`).acquire());
+    await s.pass();
+    assert.deepEqual(s.open.splice(0).map((r) => r.wait_ms), times(64, () => 10_000));
+  };
+  return s;
+}
