@@ -46,15 +46,20 @@ func describePython(t *testing.T, source string) *exec.Cmd {
 }
 
 func describeNode(t *testing.T, source string) *exec.Cmd {
+	return exec.Command("node", "testdata/surface.cjs", typescript(t), filepath.Join(source, "clients/node"))
+}
+
+// typescript returns the folder of the TypeScript compiler.
+func typescript(t *testing.T) string {
 	testserver.Require(t, "node", "node")
-	typescript, err := filepath.Abs("../../.bin/clients/node_modules/typescript")
+	dir, err := filepath.Abs("../../.bin/clients/node_modules/typescript")
 	if err == nil {
-		_, err = os.Stat(typescript)
+		_, err = os.Stat(dir)
 	}
 	if err != nil {
 		testserver.Miss(t, "node", err.Error()+": .ci/clients tools gets it")
 	}
-	return exec.Command("node", "testdata/surface.cjs", typescript, filepath.Join(source, "clients/node"))
+	return dir
 }
 
 // surfaceOf returns the lines that cmd prints.

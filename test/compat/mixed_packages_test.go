@@ -1,0 +1,67 @@
+package compat_test
+
+import (
+	"context"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/pawlock/pawl/internal/testkit/testserver"
+)
+
+// A shared server and its clients are upgraded at different times, and so are a plain package and
+// the program that it starts.
+func TestPackagesWorkWithTheServerOfAnotherVersion(t *testing.T) {
+	t.Parallel()
+	all := releases(t)
+	last, now := all[len(all)-1], today(t)
+	for name, tt := range map[string]struct{ packages, server program }{
+		"released package": {last, now},
+		"released server":  {now, last},
+	} {
+		for language, scenario := range map[string]func(*testing.T, string) []string{"python": pythonScenario, "node": nodeScenario} {
+			t.Run(name+"/"+language, func(t *testing.T) {
+				source, err := filepath.Abs(tt.packages.source)
+				if err != nil {
+					t.Fatal(err)
+				}
+				command := scenario(t, source)
+				for _, url := range []string{"mem://", tt.server.serve(t, "--url", "mem://")} {
+					if got := outputOf(t, slices.Concat(command, []string{url, tt.server.path})...); got != "done\n" {
+						t.Errorf("%s: got %q, want only the end of the scenario", url, got)
+					}
+				}
+			})
+		}
+	}
+}
+
+// pythonScenario returns the command line that plays the scenario with the package in source.
+func pythonScenario(t *testing.T, source string) []string {
+	return []string{"env", "PYTHONPATH=" + filepath.Join(source, "clients/python/src"), testserver.Conda(t, "python", "python"), "-B", "testdata/scenario.py"}
+}
+
+// nodeScenario is pythonScenario for Node. It compiles the package first.
+func nodeScenario(t *testing.T, source string) []string {
+	compiler, dist := typescript(t), t.TempDir()
+	outputOf(t, "node", filepath.Join(compiler, "bin/tsc"), "--project", filepath.Join(source, "clients/node"),
+		"--typeRoots", filepath.Join(compiler, "../@types"), "--noCheck", "--declaration", "false", "--outDir", dist)
+	return []string{"node", "testdata/scenario.cjs", dist}
+}
+
+// outputOf runs a command line. The test ends if the command fails or hangs.
+func outputOf(t *testing.T, args ...string) string {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
+	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + scratch}
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%v: %v\n%s", args, err, out)
+	}
+	return string(out)
+}
