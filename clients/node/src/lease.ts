@@ -74,16 +74,17 @@ export class RenewedLease implements Lease {
   };
 
   readonly renew = async (): Promise<void> => {
+    this.check();
     await noticeClosedConnections();
     // A slow response is as good as a quick one. The rest of the lease is for another try.
     const timeout = clamp(((this.#end - this.#now()) * 4) / 5, this.#span / 6, RENEW_TIMEOUT);
     const send = async (): Promise<void> => {
-      this.check();
+      this.check(); // The lease may have ended during the wait for a turn.
       const failure = await this.tryRenew(timeout);
       if (failure) throw failure;
     };
     try {
-      await this.#server.inTurn(this.#server.queues.manualRenewals.join(), "renew", this.key, timeout, send, this.#renewals.signal);
+      await this.#server.inTurn(this.#server.queues.manualRenewals.join(), "renew", this.key, timeout, send);
     } finally {
       this.check(); // The end of the lease counts before the outcome of the request.
     }

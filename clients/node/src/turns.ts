@@ -2,7 +2,6 @@
 // A queue only delays requests: the store still decides each grant and each refusal.
 import { readFileSync } from "node:fs";
 
-import { onAbort } from "./abort.js";
 import type { Stopwatch } from "./clock.js";
 import { clearTimeout, setTimeout } from "./timers.js";
 
@@ -144,11 +143,11 @@ export class Turn {
     await new Promise<void>((resolve) => {
       const wake = (this.#wake = () => {
         clearTimeout(timer);
-        stopListening?.();
+        signal?.removeEventListener("abort", wake);
         resolve();
       });
       const timer = setTimeout(wake, Math.min(timeoutMs, LONGEST_TIMER));
-      const stopListening = signal && onAbort(signal, wake);
+      signal?.addEventListener("abort", wake);
     });
     signal?.throwIfAborted();
   }

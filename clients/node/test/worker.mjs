@@ -27,7 +27,8 @@ async function hold(order) {
   const state = { cancel: new AbortController() };
   holds.set(order.name, state);
   try {
-    await lock(order, state.cancel.signal).run(async (lease) => {
+    const signal = order.cancellable ? state.cancel.signal : undefined; // A signal makes a waiter timed.
+    await lock(order, signal).run(async (lease) => {
       state.lease = lease;
       lease.signal.addEventListener("abort", () => tell(order.name, "told"));
       lease.noticeSignal?.addEventListener("abort", () => tell(order.name, "asked", `${lease.notice.by}: ${lease.notice.why}`));
