@@ -11,11 +11,15 @@ import (
 // try has a new claim ID, so a grant whose response was lost would look like another machine's
 // run. It calls Acquire instead, which keeps its ID, with the limits of a [ctxvalue.OnceWait].
 
-// leftForHolder returns how much longer w may wait for a holder, apart from its context.
+// leftForHolder returns how much longer w may wait for the holder in its way, apart from its context.
 func (w *waiter) leftForHolder() time.Duration {
 	limits, ok := ctxvalue.OnceWaitOf(w.ctx)
 	if !ok {
 		return never
+	}
+	// A busy SQLite file counts as held, but by nobody. That does not show that the job has run.
+	if h := &w.answer.held.Holder; h.ID == "" && !h.Foreign {
+		limits.Holder = max(limits.Holder, limits.Outage)
 	}
 	return limits.Holder - (w.lock.client.now().At - w.began)
 }

@@ -84,6 +84,17 @@ func TestCtrlCIsTheOneStopSignal(t *testing.T) {
 	c.wait()
 }
 
+func TestCtrlCIsTheOneStopSignalOfALeftover(t *testing.T) {
+	t.Parallel()
+	log := filepath.Join(t.TempDir(), "log")
+	c := startTerminal(t, "pawl", "run", "--stop-timeout", "1h", "--leftovers", "wait", "k", "-c", `worker "$1" &`, log)
+	awaitLogged(t, log, "ready")
+	c.see("waiting for the end")
+	c.enter("\x03")
+	wantStopSignals(t, log, "interrupt")
+	c.wait()
+}
+
 func TestProcess1SendsOneStopSignal(t *testing.T) {
 	t.Parallel()
 	if !hasNamespaces() {

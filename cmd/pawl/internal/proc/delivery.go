@@ -5,6 +5,7 @@ package proc
 import (
 	"slices"
 	"syscall"
+	"time"
 )
 
 // A delivery records which processes have received a stop signal.
@@ -15,6 +16,7 @@ import (
 // of the clean-up.
 type delivery struct {
 	signal  syscall.Signal
+	at      time.Time
 	target  int        // as for kill(2): a PID, or a process group with a minus sign
 	typed   bool       // the terminal has sent it
 	ignored processSet // by these. A shell starts its background jobs with INT and QUIT ignored
@@ -23,7 +25,7 @@ type delivery struct {
 // newDelivery prepares the record of s. Call it before s is sent, because a handler may
 // ignore further signals.
 func (t *Tree) newDelivery(s syscall.Signal, target int) delivery {
-	d := delivery{signal: s, target: target}
+	d := delivery{signal: s, at: time.Now(), target: target}
 	if Stops(s) {
 		d.ignored = setOf(slices.DeleteFunc(t.Processes(), func(p Process) bool { return p.ignores>>(s-1)&1 == 0 }))
 	}
@@ -47,10 +49,11 @@ func (t *Tree) record(d delivery) {
 		return
 	}
 	t.stops = slices.DeleteFunc(t.stops, delivery.ambiguous)
-	repeated := slices.ContainsFunc(t.stops, func(old delivery) bool { return old.signal == d.signal && old.target == d.target })
-	if !repeated {
-		t.stops = append(t.stops, d)
+	if i := slices.IndexFunc(t.stops, func(old delivery) bool { return old.signal == d.signal && old.target == d.target }); i >= 0 {
+		t.stops[i].at = d.at
+		return
 	}
+	t.stops = append(t.stops, d)
 }
 
 // recordTyped records that the terminal has sent s to our process group.
@@ -75,7 +78,7 @@ func (t *Tree) signalOnce(s syscall.Signal, all []Process, due processSet) (post
 	case s == syscall.SIGKILL:
 		stops = nil
 	case !exited:
-		stops = slices.DeleteFunc(stops, delivery.ambiguous)
+		stops = slices.DeleteFunc(stops, func(d delivery) bool { return d.ambiguous() || time.Since(d.at) >= t.stopTimeout })
 	}
 	postponed = processSet{}
 	stopping := map[int]bool{} // the process or an ancestor has had a stop signal

@@ -58,3 +58,12 @@ func TestAnEarlierCtrlCDoesNotReplaceTerm(t *testing.T) {
 	tree.Exit()
 	wantTermFromStop(t, tree, log)
 }
+
+// The command has no StopTimeout, so it has declined as soon as it survives the INT.
+func TestACommandThatDeclinedToStopGetsTerm(t *testing.T) {
+	log := filepath.Join(t.TempDir(), "log")
+	tree := start(t, true, `exec sh -c "trap : INT; $1" "$2"`, logsTerm, log)
+	awaitLines(t, log, 1)
+	tree.Signal(syscall.SIGINT)
+	wantTermFromStop(t, tree, log)
+}

@@ -28,6 +28,10 @@ type Command struct {
 	Env      []string
 	NewGroup bool     // in a process group of its own
 	Keep     *os.File // open in the command, too, as its file 3; may be nil
+
+	// If the command survives a stop signal for StopTimeout, it has declined to stop, and
+	// [Tree.Stop] sends it another.
+	StopTimeout time.Duration
 }
 
 // A Tree is a running command and all processes that descend from it.
@@ -36,6 +40,8 @@ type Tree struct {
 	group bool
 	pid   int
 	done  chan struct{} // closed once the command itself is gone
+
+	stopTimeout time.Duration
 
 	paused []Process  // that Pause has stopped
 	mu     sync.Mutex // between the last reading of the command's PID and its reuse
@@ -65,7 +71,7 @@ func start(c Command, newFinder func(*Tree) finder) (*Tree, error) {
 		return nil, err
 	}
 	reserveThreads()
-	t := &Tree{group: c.NewGroup, done: make(chan struct{})}
+	t := &Tree{group: c.NewGroup, stopTimeout: c.StopTimeout, done: make(chan struct{})}
 	t.finder = newFinder(t)
 	started := make(chan error)
 	files := []uintptr{os.Stdin.Fd(), os.Stdout.Fd(), os.Stderr.Fd()}

@@ -73,7 +73,7 @@ func (j *Job) stopInTime() <-chan []proc.Process {
 	kill, survivors := make(chan time.Time), make(chan []proc.Process, 1)
 	stopped := j.stop(kill)
 	// If a deploy follows --max-runtime, its first TERM would be the command's second stop signal.
-	skipTerm := j.stopBy.IsZero()
+	skipTerm := j.stopBy.IsZero() && proc.Stops(j.KillSignal)
 	go func() {
 		for left := j.untilKill(by); left > 0; left = j.untilKill(by) {
 			select {
@@ -148,6 +148,7 @@ func (j *Job) waitForLeftovers() error {
 		select {
 		case s := <-j.signals:
 			if proc.Stops(s) {
+				j.pass(s) // records a Ctrl-C, which the leftovers have received too
 				return j.outlast(<-j.stopInTime())
 			}
 		case r := <-j.requests:

@@ -145,7 +145,7 @@ func (j *Job) Run(h *Locks, signals <-chan os.Signal) error {
 		j.children = proc.CatchChildren() // before the command starts, which may stop at once
 	}
 	restore := proc.SaveTerminal()
-	tree, err := proc.Start(j.Service.Prepare(proc.Command{Path: j.Path, Args: j.Argv, Env: j.Env, NewGroup: j.NewGroup}))
+	tree, err := proc.Start(j.Service.Prepare(proc.Command{Path: j.Path, Args: j.Argv, Env: j.Env, NewGroup: j.NewGroup, StopTimeout: j.StopTimeout}))
 	if err != nil {
 		j.release()
 		return err

@@ -112,7 +112,7 @@ func TestWhenACommandIsKilled(t *testing.T) {
 func TestTheFirstTermAfterMaxRuntimeIsNotPassedOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		signals, passed := make(chan os.Signal), ""
-		j := Job{Timing: Timing{Margin: time.Second}, OnLost: "ignore", StopTimeout: time.Minute}
+		j := Job{Timing: Timing{Margin: time.Second}, OnLost: "ignore", KillSignal: syscall.SIGTERM, StopTimeout: time.Minute}
 		j.tree, j.signals, j.pass = newDeafTree(), signals, func(s os.Signal) { passed += s.String() + " " }
 		stopped := j.stopInTime()
 		for _, s := range []os.Signal{syscall.SIGTERM, syscall.SIGHUP, syscall.SIGTERM} {

@@ -124,3 +124,26 @@ func TestOnceWaitsForAHolderOnlyAsAsked(t *testing.T) {
 		})
 	}
 }
+
+func TestOnceRetriesADenialOnlyRightAfterAnOutage(t *testing.T) {
+	for denied, want := range map[time.Duration]error{6 * time.Second: nil, 12 * time.Second: fs.ErrPermission} {
+		synctest.Test(t, func(t *testing.T) {
+			starting := &backendtest.Faulty{Backend: memory.New(nil), Before: failsFor(denied, fs.ErrPermission)}
+			b := &backendtest.Faulty{Backend: starting, Before: failsFor(3*time.Second, io.EOF)}
+			if _, err := runOnce(b, time.Hour, pawl.DefaultTTL, 0); !errors.Is(err, want) {
+				t.Errorf("denied until %v: got %v, want %v", denied, err, want)
+			}
+		})
+	}
+}
+
+func TestOnceWaitsForABusyStoreThatNamesNoHolder(t *testing.T) {
+	for busy, want := range map[time.Duration]error{20 * time.Second: nil, time.Minute: pawl.ErrHeld} {
+		synctest.Test(t, func(t *testing.T) {
+			b := &backendtest.Faulty{Backend: memory.New(nil), Before: failsFor(busy, &driver.HeldError{Left: -1})}
+			if _, err := runOnce(b, time.Hour, pawl.DefaultTTL, 0); !errors.Is(err, want) {
+				t.Errorf("busy for %v: got %v, want %v", busy, err, want)
+			}
+		})
+	}
+}

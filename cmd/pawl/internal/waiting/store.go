@@ -28,7 +28,14 @@ type store struct {
 	tries    int             // guarded by mu: requests of Acquire since one was granted, or found the lock held
 	trouble  error           // guarded by mu: the last error that was no answer
 	denied   func(error)     // is told when the store does not permit something
+
+	denialGrace time.Duration // for how long denials are retried if they follow an outage
+	failedAt    time.Time     // guarded by mu: when the outage last showed
 }
+
+// errStarting replaces a denial right after an outage, so that the client retries. A Kubernetes
+// API server that starts denies everything until it has loaded its roles.
+var errStarting = errors.New("the store may still be starting")
 
 // Acquire implements driver.Backend.
 func (s *store) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, error) {
@@ -54,7 +61,13 @@ func (s *store) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, erro
 		s.trouble = err
 	}
 	s.allowed = s.allowed || err == nil || held != nil
+	if fault.Outage(err) {
+		s.failedAt = time.Now()
+	}
 	if !s.allowed && fault.Denied(err) {
+		if time.Since(s.failedAt) < s.denialGrace {
+			return g, errStarting
+		}
 		s.denied(err)
 	}
 	return g, err

@@ -87,7 +87,7 @@ func Acquire(b driver.Backend, u *storeurl.URL, r Request, signals <-chan os.Sig
 	wait, limit := ctx, r.Wait
 	if r.Every > 0 {
 		wait = ctxvalue.WithOnceWait(ctx, ctxvalue.OnceWait{Holder: r.Wait, Outage: r.storeWait()})
-		limit = max(r.Wait, r.storeWait())
+		limit, s.denialGrace = max(r.Wait, r.storeWait()), fault.Patience
 	}
 	if limit > 0 && limit < Forever {
 		var free context.CancelFunc
