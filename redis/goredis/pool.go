@@ -15,33 +15,29 @@ func (n *node) watch(ctx context.Context, key string) *overdue.Request {
 	if n.single != nil {
 		return n.watcher.Watch(ctx, n.check)
 	}
-	abandoned := ctx.Done()
 	return n.watcher.Watch(ctx, func(ctx context.Context, r *overdue.Request) {
 		var reloads sync.WaitGroup
 		defer reloads.Wait()
-		reloads.Go(func() { n.reloadUntilAnswered(ctx, abandoned, r) })
+		reloads.Go(func() { n.reloadWhilePending(ctx, r) })
 		if master, err := n.cluster.MasterForKey(ctx, key); err == nil {
 			n.checkPool(ctx, master, r)
 		}
 	})
 }
 
-// reloadUntilAnswered reloads the map of the cluster each second while r hangs. Its master may be
-// dead, and a replica may take over meanwhile. A reload at the timeout of r comes too late: the
-// retry is already on its way to the dead master, and hangs too.
-func (n *node) reloadUntilAnswered(ctx context.Context, abandoned <-chan struct{}, r *overdue.Request) {
-	for {
+// reloadWhilePending reloads the map of the cluster each second, until r or its check ends. The
+// master of r may be dead, and a replica may take over meanwhile. A reload at the timeout of r
+// comes too late: the retry is already on its way to the dead master, and hangs too.
+func (n *node) reloadWhilePending(ctx context.Context, r *overdue.Request) {
+	for r.Pending() {
 		select {
 		case <-ctx.Done():
 			return
-		case <-abandoned:
-			return
 		case <-time.After(time.Second):
 		}
-		if r.Answered() {
-			return
+		if r.Pending() {
+			n.reload()
 		}
-		n.reload()
 	}
 }
 

@@ -38,6 +38,7 @@ type Request struct {
 	limit    time.Duration // of the check
 	timer    *time.Timer
 	answered atomic.Bool
+	ended    atomic.Bool
 }
 
 // A Watcher watches the requests of one client. The zero value is ready.
@@ -70,6 +71,7 @@ func (r *Request) End(err error) {
 		r.watcher.idle.Put(r)
 		return
 	}
+	r.ended.Store(true)
 	if err == nil || failure.Code(err) != "" {
 		r.answered.Store(true)
 		return
@@ -82,6 +84,9 @@ func (r *Request) End(err error) {
 
 // Answered reports whether the server has answered r. Then it was only slow.
 func (r *Request) Answered() bool { return r.answered.Load() }
+
+// Pending reports whether r has neither been answered nor failed.
+func (r *Request) Pending() bool { return !r.ended.Load() }
 
 func (r *Request) run() {
 	ctx, cancel := context.WithTimeout(context.Background(), r.limit)

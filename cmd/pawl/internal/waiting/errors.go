@@ -19,7 +19,7 @@ type Error struct {
 	Text string
 	Kind error // the error that decides the exit code
 
-	Overdue bool // a run is skipped although the period is over
+	Overdue bool // a run is skipped although the period is over, or may be
 }
 
 // Error implements the error interface.
@@ -44,6 +44,9 @@ func notAcquired(s *store, r Request, err, cause error, waited time.Duration) er
 		err = cause
 	} else if why := fault.Cause(s.target, err); why != nil {
 		err, seen.trouble = why, why
+	}
+	if errors.Is(err, errStarting) && fault.Denied(seen.trouble) { // the denial has lasted to the end
+		err, cause = seen.trouble, nil
 	}
 	var held *pawl.HeldError
 	switch {
@@ -86,6 +89,10 @@ func busy(r Request, key string, held *pawl.HeldError, waited time.Duration) err
 	if past := pastPeriod(r, held.Holder); r.Every > 0 && held.Holder.Done && past >= overdueAfter {
 		text := plain.Sprintf("%s is still taken %s after the end of its period, so this run is skipped. %s ran it %s ago. %s",
 			name, plain.Duration(past), view.Process(held.Holder), plain.Duration(held.Holder.Age), overdueAdvice)
+		return &Error{Text: text, Kind: held, Overdue: true}
+	}
+	if anonymous := held.Holder.ID == "" && !held.Holder.Foreign; r.Every > 0 && anonymous {
+		text := plain.Sprintf("%s was busy for %s with no known holder, so this run is skipped. Look for a long transaction in the database", name, plain.Duration(waited))
 		return &Error{Text: text, Kind: held, Overdue: true}
 	}
 	if r.Every > 0 && r.Wait == 0 && view.Holds(held.Holder) {

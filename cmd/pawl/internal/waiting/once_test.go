@@ -137,6 +137,23 @@ func TestOnceRetriesADenialOnlyRightAfterAnOutage(t *testing.T) {
 	}
 }
 
+func TestADenialAtTheLimitOfOnceIsNoOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		denies := &backendtest.Faulty{Backend: memory.New(nil), Before: failsFor(time.Hour, fs.ErrPermission)}
+		b := &backendtest.Faulty{Backend: denies, Before: failsFor(2*time.Second, io.EOF)}
+		if _, err := runOnce(b, time.Minute, pawl.DefaultTTL, 0); !errors.Is(err, fs.ErrPermission) {
+			t.Errorf("got %v, want the denial", err)
+		}
+	})
+}
+
+func TestASkipWithoutAHolderIsNeverSilent(t *testing.T) {
+	got := busy(Request{Keys: []string{"k"}, Every: time.Hour}, "k", &pawl.HeldError{Left: -1}, time.Second).(*Error)
+	if !got.Overdue || !errors.Is(got.Kind, pawl.ErrHeld) {
+		t.Errorf("got %#v, want a busy lock that -E 0 reports too", got)
+	}
+}
+
 func TestOnceWaitsForABusyStoreThatNamesNoHolder(t *testing.T) {
 	for busy, want := range map[time.Duration]error{20 * time.Second: nil, time.Minute: pawl.ErrHeld} {
 		synctest.Test(t, func(t *testing.T) {
