@@ -21,6 +21,13 @@ const (
 
 	// maxPoll is for all others, because a call can be lost.
 	maxPoll = 5 * time.Second
+
+	// callTime is how long a waiter that was called keeps its place. prelude.lua has it too.
+	callTime = time.Second
+
+	// nearFront is how many waiters check that the first one takes a free key. Each asks about
+	// once a second at most. Behind more dead waiters than that, the default TTL ends their places sooner.
+	nearFront = 32
 )
 
 // channel returns the name of the channel on which the store calls a client about k. A
@@ -117,13 +124,17 @@ func isFreeChannel(name string) bool { return strings.HasPrefix(name, freeChanne
 // pauseFor returns how long c may wait uncalled, as one of so many waiters. It is listening
 // if a call would reach it.
 func pauseFor(c driver.Claim, h *driver.HeldError, listening bool, waiting int64) time.Duration {
-	pause := maxPoll
+	pause, sharedPause := maxPoll, time.Duration(waiting)*time.Second/maxPolls
 	if !listening || h.Holder.Foreign && h.Place <= 1 {
-		pause = min(maxPoll, max(poll, time.Duration(waiting)*time.Second/maxPolls))
+		pause = min(maxPoll, max(poll, sharedPause))
 	}
 	// A holder that has died calls nobody, nor does the first in the queue.
 	if h.Left >= 0 && h.Place <= 2 {
 		pause = min(pause, h.Left+time.Millisecond) // the store rounds down
+	}
+	// A process that dies can leave many waiters in a row, and only a request calls the next of them.
+	if keyIsFree := !h.Holder.Held && h.Holder.ID != ""; keyIsFree && h.Place <= nearFront {
+		pause = min(pause, max(callTime+time.Millisecond, sharedPause))
 	}
 	if c.Queue {
 		pause = min(pause, c.TTL/3) // its place ends with the TTL

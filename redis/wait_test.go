@@ -347,3 +347,22 @@ func TestWaitReturnsWhenTheContextEnds(t *testing.T) {
 		}
 	})
 }
+
+func TestWaitersNearTheFrontCheckAFreeKeyEachSecond(t *testing.T) {
+	for _, test := range []struct {
+		held    bool
+		place   int
+		waiting int64
+		want    time.Duration
+	}{
+		{false, 32, 1, 1001 * time.Millisecond},
+		{false, 32, 1000, 2 * time.Second},
+		{false, 33, 1, 5 * time.Second},
+		{true, 3, 1, 5 * time.Second},
+	} {
+		h := &driver.HeldError{Place: test.place, Left: time.Second, Holder: driver.Holder{Claim: driver.Claim{ID: "a"}, Held: test.held}}
+		if got := redis.PauseFor(driver.Claim{Queue: true, TTL: time.Minute}, h, true, test.waiting); got != test.want {
+			t.Errorf("%+v: got %v", test, got)
+		}
+	}
+}

@@ -52,7 +52,8 @@ func (p *program) servePrivately(attempts int) error {
 	case <-stopped.Done(): // go on all the same: a start with an empty input checks the steps below
 	}
 	options := &serve.Options{Log: slog.New(slog.DiscardHandler), Explain: s.explainer(), ConcurrentAttempts: attempts}
-	handler, err := serve.New(localHolders{detachedHolders{s.Backend}}, options)
+	queued := newQueuedClaims(s.Backend)
+	handler, err := serve.New(localHolders{detachedHolders{queued}}, options)
 	if err != nil {
 		return fail(exitConfig, "cannot serve %s: %v", s.name, err)
 	}
@@ -77,6 +78,7 @@ func (p *program) servePrivately(attempts int) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	_ = server.Shutdown(ctx) // a last release may still be on its way to the store
+	queued.leaveQueues(ctx)
 	return nil
 }
 
