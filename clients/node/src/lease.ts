@@ -9,6 +9,8 @@ const TICK = 500; // Timers stand still while the machine is suspended, so none 
 const RELEASE_FOR = 15_000;
 const RELEASE_TIMEOUT = 5000;
 const RENEW_TIMEOUT = 60_000;
+// The last sentence of some errors of the server. It is wrong once the lock is lost.
+const RETRY_ADVICE = /\. [^.]*[Tt]ry again[^.]*$/;
 
 /** Returns the time until a loss is told. The rest of leftMs is for the work to stop. */
 export function usable(leftMs: number): number {
@@ -208,7 +210,7 @@ export class RenewedLease implements Lease {
     } catch (error) {
       if (error instanceof GoneError && !this.#released) this.#lose(error.message);
       failure = error as Error;
-      this.#trouble = failure.message;
+      this.#trouble = failure.message.replace(RETRY_ADVICE, "");
       this.#due = Math.min(this.#due, this.#now() + jitter(Math.min(this.#span / 20, 5000)));
     }
     this.#keep();
@@ -225,7 +227,7 @@ export class RenewedLease implements Lease {
     if (!this.#released && this.#now() >= Math.min(this.#end, this.#limit)) {
       const usualCause = this.#terms.autoRenew
         ? "no answer came, or the event loop was blocked"
-        : "autoRenew is off, so call renew() more often, or choose a longer ttlMs";
+        : "autoRenew is off, and no renewal succeeded before the lease expired";
       const why = this.#limit <= this.#end
         ? `its maxHoldMs of ${this.#terms.maxHoldMs} is over`
         : `it was not renewed in time: ${this.#trouble ?? usualCause}`;

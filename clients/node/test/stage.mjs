@@ -34,7 +34,8 @@ export function stage(t, options) {
   t.mock.method(http, "request", (url, { agent }, respond) => {
     const r = new EventEmitter().on("close", () => (s.open = s.open.filter((other) => other !== r)));
     r.destroy = (error) => r.emit("error", error) && r.emit("close");
-    r.answer = (statusCode) => r.emit("close") && respond(Object.assign(Readable.from([JSON.stringify(grant)]), { statusCode }));
+    r.answer = (statusCode, body = grant) =>
+      r.emit("close") && respond(Object.assign(Readable.from([JSON.stringify(body)]), { statusCode }));
     r.end = (body = "{}") => {
       s.sent.push(Object.assign(r, JSON.parse(body), { agent, op: /v1\/(\w+)/.exec(url)[1] }));
       s.open.push(r);

@@ -2,6 +2,7 @@
 
 import asyncio
 import threading
+from unittest import mock
 
 from stage import GRANT, HUNG, Stage, eventually
 from test_handles import HANDLE
@@ -90,6 +91,29 @@ class ManualRenewal(Stage):
         self.assertRaisesRegex(LockLostError, "is lost", expired.renew)
         self.assertEqual(self.sent["renew"], [])
 
+    def test_a_lease_that_ends_during_the_wait_for_a_turn_sends_nothing(self):
+        def wait(*_):
+            self.now += USABLE
+
+        for call in ["renew", "detach"]:
+            lease = self.lock.acquire()
+            with self.subTest(call), mock.patch("pawlock._turns.Turn.wait_for_answers", wait):
+                self.assertRaisesRegex(LockLostError, "is lost", getattr(lease, call))
+                self.assertEqual(self.sent["renew"], [])
+
+    def test_a_loss_names_the_last_failure_without_its_advice_to_try_again(self):
+        for advice in ["The lock lasts as long as before: try again until then", "Try again"]:
+            lease = self.lock.acquire()
+            self.script("renew", (0, 503, {"error": f"the store has failed. {advice}"}))
+            self.assertRaisesRegex(UnavailableError, advice, lease.renew)
+            self.now += USABLE
+            self.assertRaisesRegex(LockLostError, "the store has failed$", lease.check)
+
+    def test_a_loss_during_a_renewal_does_not_blame_the_holder(self):
+        lease = self.lock.acquire()
+        self.script("renew", (USABLE, 200, GRANT))
+        self.assertRaisesRegex(LockLostError, "no renewal succeeded before the lease expired$", lease.renew)
+
     def test_a_late_response_revives_nothing(self):
         lease = self.lock.acquire()
         self.now = USABLE - 1
@@ -138,6 +162,28 @@ class ManualRenewal(Stage):
         self.assertRaises(UnavailableError, leases.renew)
         self.assert_ends_at(leases["a"], USABLE)
         self.assert_ends_at(leases["b"], 20 + USABLE)
+
+    def test_a_multi_leaves_time_for_a_retry_within_its_shortest_lease(self):
+        def hang(_connection, _request, timeout):
+            self.now += timeout
+            raise TimeoutError
+
+        self.script("acquire", (0, 200, GRANT | {"left_ms": 300_000}))
+        leases = self.client.multi(*map(self.client.mutex, "abc"), auto_renew=False).acquire()
+        with mock.patch("pawlock._connection.Connection.exchange", hang):
+            self.assertRaises(UnavailableError, leases.renew)
+        self.assertEqual(self.now, USABLE * 4 / 5)
+        leases.renew()
+        self.assert_ends_at(leases, self.now + USABLE)
+
+    def test_the_retry_of_a_slow_multi_begins_with_the_locks_that_were_left_out(self):
+        leases = self.both.acquire()
+        self.now = 10
+        self.script("renew", (16, 200, GRANT), (1, 200, GRANT))
+        self.assertRaisesRegex(UnavailableError, "renew 'b'", leases.renew)
+        leases.renew()
+        self.assert_ends_at(leases["b"], 26 + USABLE)
+        self.assert_ends_at(leases["a"], 27 + USABLE)
 
     def test_a_multi_reports_a_loss_rather_than_a_failure(self):
         leases = self.both.acquire()

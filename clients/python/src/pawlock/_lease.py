@@ -3,6 +3,7 @@
 import logging
 import os
 import random
+import re
 import threading
 import time
 from collections.abc import Callable
@@ -21,6 +22,8 @@ from ._values import Holder, Notice, notice_of
 RELEASE_FOR = 15.0
 RELEASE_TIMEOUT = 5.0
 RENEW_TIMEOUT = 60.0
+# The last sentence of some errors of the server. It is wrong once the lock is lost.
+RETRY_ADVICE = re.compile(r"\. [^.]*[Tt]ry again[^.]*$")
 
 
 def usable(left_ms: int) -> float:
@@ -96,9 +99,7 @@ class Lease(Held):
         It sends one request. After any other error the lease lasts as long as before, and you can try again.
         """
         self.check()
-        # A slow response is as good as a quick one. The rest of the lease is for another try.
-        timeout = min(max((self._end - _clock.now()) * 4 / 5, self._span / 6), RENEW_TIMEOUT)
-        failure = self._send_renewal(timeout)
+        failure = self._send_renewal(self._renew_timeout())
         self.check()
         if failure:
             raise failure
@@ -232,17 +233,22 @@ class Lease(Held):
     def _renew_to_detach(self) -> PawlError | None:
         return self._send_renewal(min(self._span / 3, 12), DETACH)
 
+    def _renew_timeout(self) -> float:
+        """A slow response is as good as a quick one. The rest of the lease is for another try."""
+        return min(max((self._end - _clock.now()) * 4 / 5, self._span / 6), RENEW_TIMEOUT)
+
     def _send_renewal(self, timeout: float, headers: str = "", native: bool = False) -> PawlError | None:
+        body: dict[str, object] = {"handle": self._handle}
         sent = _clock.now()
         try:
             answer = self._server.send(
-                "renew", self.key, {"handle": self._handle}, timeout, headers=headers, native=native
+                "renew", self.key, body, timeout, headers=headers, native=native, check=self.check
             )
         except PawlError as error:
             with self._mutex:
                 if isinstance(error, GoneError) and not self._released:
                     self._lose(str(error))
-                self._trouble = str(error)
+                self._trouble = RETRY_ADVICE.sub("", str(error))
                 pause = min(self._span / 20, 5) * random.uniform(0.5, 1)
                 self._schedule(min(self._due, _clock.now() + pause))
             return error
@@ -264,7 +270,7 @@ class Lease(Held):
             if not self._released and _clock.now() >= min(self._end, self._limit):
                 usual = "no answer came, or this process was paused"
                 if not self._auto_renew:
-                    usual = "auto_renew is off, so call renew() more often, or choose a longer ttl"
+                    usual = "auto_renew is off, and no renewal succeeded before the lease expired"
                 why = f"it was not renewed in time: {self._trouble or usual}"
                 if self._limit <= self._end:
                     why = f"its max_hold of {self._max_hold:g} s is over"

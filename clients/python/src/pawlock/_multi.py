@@ -8,7 +8,7 @@ from types import FrameType
 from . import _clock, _tasks
 from ._blocks import Blocks
 from ._claim import Claim
-from ._errors import LockLostError, PawlError
+from ._errors import LockLostError, PawlError, UnavailableError
 from ._held import Held
 from ._lease import Lease, LostEvent
 from ._lock import Lock
@@ -41,16 +41,22 @@ class MultiLease(Held):
     def renew(self) -> None:
         """Restart the TTL of each lock. Raise LockLostError if one of the leases has ended.
 
-        After any other error it renews the remaining locks, and then raises the first error.
+        All requests share the timeout of the shortest lease, which leaves time to try again. After any other
+        error it renews the remaining locks within that timeout, and then raises the first error.
         """
         self.check()
+        give_up = _clock.now() + min(lease._renew_timeout() for lease in self)
         failure: PawlError | None = None
-        for lease in self:
-            try:
-                lease.renew()
-            except PawlError as error:
-                failure = failure or error
-            self.check()
+        # In this order, a retry begins with the locks that the last call has left out.
+        for lease in sorted(self, key=lambda lease: lease._end):
+            if (left := give_up - _clock.now()) <= 0:
+                why = f"renew {lease.key!r}: the other locks of the multi took too long. Try again"
+                failure = failure or UnavailableError(why)
+                break
+            error = lease._send_renewal(left)
+            failure = failure or error
+            lease.check()
+        self.check()
         if failure:
             raise failure
 

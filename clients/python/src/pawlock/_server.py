@@ -6,6 +6,7 @@ import math
 import re
 import socket
 import ssl
+from collections.abc import Callable
 from http import HTTPStatus
 from http.client import HTTPException
 from typing import Any
@@ -76,13 +77,19 @@ class Server:
         *,
         headers: str = SINGLE_USE,
         native: bool = False,
+        check: Callable[[], None] | None = None,
     ) -> dict[str, Any]:
-        """Send one request. After an UnavailableError its outcome is unknown, and it may be repeated."""
+        """Send one request. After an UnavailableError its outcome is unknown, and it may be repeated.
+
+        check is called after the wait for a turn. If it raises, nothing is sent.
+        """
         # A claim has taken its own turn. A renewal takes none, or a few that hang would stop all others.
         if op == "acquire" or native:
             return self._send(op, key, body, timeout, abort, headers, native)
         with Turn((self.store, op), at_once()) as turn:
             turn.wait_for_answers(f"{op} {key!r}", timeout)
+            if check:
+                check()
             return self._send(op, key, body, timeout, abort, headers, native)
 
     def _send(
