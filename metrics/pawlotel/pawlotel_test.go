@@ -88,11 +88,11 @@ pawl.lock.held leader: 1{lock}
 pawl.lock.held report: 0{lock}
 pawl.lock.hold.duration expired report: 1, 8.01s
 pawl.lock.hold.duration invoice: 1, 2s
-pawl.lock.renew.errors report: 5{renewal}
+pawl.lock.renew.errors report: 10{renewal}
 pawl.lock.renew.margin invoice: 1, 7.01s
 pawl.lock.store.duration acquire memory: 4, 0s
 pawl.lock.store.duration release memory: 1, 0s
-pawl.lock.store.duration renew memory error: 5, 0s
+pawl.lock.store.duration renew memory error: 10, 0s
 pawl.lock.store.duration renew memory: 1, 0s
 pawl.lock.waiting invoice: 0{attempt}
 pawl.lock.waiting leader: 0{attempt}

@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -75,6 +76,14 @@ func TestEachEndOfALockIsCounted(t *testing.T) {
 		m := pawlprom.New(nil)
 		store := &backendtest.Faulty{Backend: memory.New(nil)}
 		next, heard := recorder()
+		var failedRenewals atomic.Int64 // the jitter of the first decides how many fit into the lease
+		store.OnRenew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+			if store.Failing() {
+				failedRenewals.Add(1)
+				return driver.Grant{}, errDown
+			}
+			return store.Backend.Renew(ctx, c)
+		}
 		c := newClient(t, store, &pawl.Options{Observer: m.Observer(next), TTL: 9 * time.Second, RenewEvery: 4 * time.Second})
 
 		lease := acquire(t, c.Mutex("invoice/1"))
@@ -107,7 +116,7 @@ func TestEachEndOfALockIsCounted(t *testing.T) {
 		if err := lost.Renew(t.Context()); err != nil {
 			t.Error(err)
 		}
-		store.Fail(errDown, backendtest.Acquire, backendtest.Renew)
+		store.Fail(errDown, backendtest.Acquire)
 		if _, err := c.Mutex("invoice/3").TryAcquire(t.Context()); !errors.Is(err, errDown) {
 			t.Errorf("got %v, want %v", err, errDown)
 		}
@@ -127,7 +136,7 @@ pawl_hold_seconds invoice: 2, 2s
 pawl_lost_total invoice forced: 1
 pawl_lost_total report expired: 1
 pawl_renew_margin_seconds report: 1, 8.008s
-pawl_renew_total error: 5
+pawl_renew_total error: `+fmt.Sprint(failedRenewals.Load())+`
 pawl_renew_total renewed: 1
 `); got != want {
 			t.Errorf("got\n%s\nwant\n%s", got, want)

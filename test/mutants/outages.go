@@ -26,7 +26,7 @@ func outageMutants() []mutant {
 		in("macOS forgets orphans", tracker, " || k.seen[p.id()]", "", suite{proc, "TestTrackerStopsAllDescendants"}),
 		in("macOS ignores the group", tracker, "t.group && !k.groupGone", "false", suite{proc, "TestTrackerStopsAnUnseenOrphanInTheGroup"}),
 		in("once makes one attempt", waiting+"/waiting.go", " && r.Every == 0", "", suite{waiting, "TestOnceSurvivesAnOutage"}),
-		in("once gives up after a short TTL", "once_wait.go", "limits.Outage)", "0*limits.Outage)", suite{waiting, "TestOnceGivesUpAtItsLimit"}),
+		in("once gives up after a short TTL", "once_wait.go", "TTL, limits.Outage)", "TTL, 0*limits.Outage)", suite{waiting, "TestOnceGivesUpAtItsLimit"}),
 		in("once waits for a holder", waiting+"/waiting.go", "Holder: r.Wait", "Holder: Forever", holder),
 		in("once sleeps beyond its --wait", "waiter.go", "min(c.opts.TTL/3, w.leftForHolder())", "c.opts.TTL/3", holder),
 		in("once leaves an unanswered attempt behind", "once_wait.go", "w.late > 0", "false", holder),

@@ -36,7 +36,7 @@ func (e *exam) retention(ctx context.Context, s *server) {
 		e.Found(redisRetention, doctor.Warn, s.name, "connect to Redis itself, or give all clients retention=day",
 			"a proxy refuses the slot counters: %s, and requests take more round trips", day)
 	default:
-		e.Found(redisRetention, doctor.Pass, s.name, "", "released keys don't pile up")
+		e.Found(redisRetention, doctor.Pass, s.name, "", "released keys don't pile up; set retention=day if the clock may go back and another client can't read the slot counters")
 	}
 }
 
