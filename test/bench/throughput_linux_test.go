@@ -1,0 +1,217 @@
+package bench_test
+
+import (
+	"bufio"
+	"context"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+	"unsafe"
+)
+
+var installed = flag.String("installed", "", "the absolute path of the folder in which make bench-throughput has put the CLI and the packages")
+
+// A language is one way to use pawl, and the library that it is compared with.
+type language struct {
+	name, peer string
+	command    func(t testing.TB, library, addr, callers string) *exec.Cmd // of a loadProcess
+}
+
+var languages = []language{
+	{"Go", "redislock", func(t testing.TB, library, addr, callers string) *exec.Cmd {
+		return memberCommand(t, "TestNewKeysMember", library, []string{addr}, "-goroutines="+callers)
+	}},
+	{"Node", "node-redlock", loadScript("node", "throughput.mjs")},
+	{"asyncio", "redis-py", loadScript("/usr/bin/python3", "throughput.py", "asyncio")},
+	{"threads", "redis-py", loadScript("/usr/bin/python3", "throughput.py", "threads")},
+}
+
+func loadScript(program string, args ...string) func(testing.TB, string, string, string) *exec.Cmd {
+	return func(t testing.TB, library, addr, callers string) *exec.Cmd {
+		cmd := exec.CommandContext(t.Context(), program, slices.Concat(args, []string{library, "redis://" + addr, callers})...)
+		cmd.Dir, cmd.Stderr = *installed, os.Stderr
+		cmd.Env = append(cmd.Environ(), "PATH="+*installed+":"+os.Getenv("PATH"))
+		return cmd
+	}
+}
+
+// TestThroughput compares each language with its peer on Redis, with a new key for each lock.
+// Its subtests are LANGUAGE/CALLERS/NETWORK, such as Node/64/1ms and asyncio/1/loopback.
+func TestThroughput(t *testing.T) {
+	if *installed == "" {
+		t.Skip("make bench-throughput runs it")
+	}
+	table := newReport(t, "Throughput on Redis").table("A new key for each lock. Pairs are pawl / peer, and sums are client + private server",
+		"client", "peer", "callers", "network", "ratio (range)", "locks a second", "CPU µs per lock", "Redis CPU µs per lock", "peak MiB")
+	for _, l := range languages {
+		for _, network := range []string{"loopback", delay.String()} {
+			for _, callers := range []string{"1", "64"} {
+				t.Run(l.name+"/"+callers+"/"+network, func(t *testing.T) {
+					redis := newServers(t, 1)
+					addrs := redis.addrs()
+					if network != "loopback" {
+						addrs = delayed(t, addrs)
+					}
+					ours := startLoad(t, redis, l.command(t, "pawl", addrs[0], callers))
+					theirs := startLoad(t, redis, l.command(t, l.peer, addrs[0], callers))
+					row := []any{l.name, l.peer, callers, network, alternate(ours, theirs)}
+					peers := theirs.cells()
+					for i, cell := range ours.cells() {
+						row = append(row, cell+" / "+peers[i])
+					}
+					table.row(row...)
+				})
+			}
+		}
+	}
+}
+
+// alternate lets both take turns, and returns the median and the range of the ratios of their rates.
+func alternate(ours, theirs *loadProcess) string {
+	var ratios []float64
+	first, second := ours, theirs
+	for round := range *rounds {
+		first.measure()
+		second.measure()
+		first, second = second, first
+		ratios = append(ratios, ours.rates[round]/theirs.rates[round])
+	}
+	return fmt.Sprintf("%.2f (%.2f to %.2f)", median(ratios), slices.Min(ratios), slices.Max(ratios))
+}
+
+// A loadProcess runs one library. For each line of its input, it locks and releases new keys for
+// that many milliseconds, and then prints the number of locks.
+type loadProcess struct {
+	t     testing.TB
+	redis *servers
+	in    io.Writer
+	out   *bufio.Reader
+	pids  []int // its own, and that of its private server
+
+	// These have one value for each round. CPU times are microseconds per lock.
+	rates, redisCPU []float64
+	cpu             map[int][]float64 // by pid
+}
+
+// startLoad starts cmd, and warms it up with one turn.
+func startLoad(t testing.TB, redis *servers, cmd *exec.Cmd) *loadProcess {
+	in, _ := cmd.StdinPipe() // Start would fail too
+	out, _ := cmd.StdoutPipe()
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = cmd.Wait() }) // the test's context has killed it
+	p := &loadProcess{t: t, redis: redis, in: in, out: bufio.NewReader(out), cpu: map[int][]float64{}}
+	p.turn()
+	p.pids = withChildren(cmd.Process.Pid)
+	return p
+}
+
+func (p *loadProcess) measure() {
+	before := map[int]time.Duration{}
+	for _, pid := range p.pids {
+		before[pid] = cpuTime(p.t, pid)
+	}
+	served, began := p.redis.processors(), time.Now()
+	locks := p.turn()
+	p.rates = append(p.rates, locks/time.Since(began).Seconds())
+	p.redisCPU = append(p.redisCPU, float64((p.redis.processors()-served).Microseconds())/locks)
+	for _, pid := range p.pids {
+		p.cpu[pid] = append(p.cpu[pid], float64((cpuTime(p.t, pid)-before[pid]).Microseconds())/locks)
+	}
+}
+
+func (p *loadProcess) turn() (locks float64) {
+	fmt.Fprintln(p.in, period.Milliseconds())
+	line, _ := p.out.ReadString('\n')
+	if _, err := fmt.Sscan(line, &locks); err != nil {
+		p.t.Fatalf("got %q, want the number of locks", line)
+	}
+	return locks
+}
+
+// cells returns the rate, the CPU time, the CPU time of Redis, and the memory.
+func (p *loadProcess) cells() []string {
+	rounded := func(values []float64) string { return fmt.Sprintf("%.0f", median(values)) }
+	var cpu, memory []string
+	for _, pid := range p.pids {
+		cpu = append(cpu, rounded(p.cpu[pid]))
+		memory = append(memory, fmt.Sprint(processStatus(pid, "VmHWM")/1024))
+	}
+	return []string{rounded(p.rates), strings.Join(cpu, " + "), rounded(p.redisCPU), strings.Join(memory, " + ")}
+}
+
+func withChildren(parent int) []int {
+	pids := []int{parent}
+	dirs, _ := filepath.Glob("/proc/[0-9]*") // the pattern is valid
+	for _, dir := range dirs {
+		if pid, _ := strconv.Atoi(filepath.Base(dir)); processStatus(pid, "PPid") == parent {
+			pids = append(pids, pid)
+		}
+	}
+	return pids
+}
+
+// processStatus returns a number from /proc/PID/status, or 0 if the process has exited.
+func processStatus(pid int, field string) (n int) {
+	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	_, value, _ := strings.Cut(string(text), "\n"+field+":")
+	_, _ = fmt.Sscan(value, &n)
+	return n
+}
+
+// cpuTime reads the clock that clock_getcpuclockid(3) names. The times in /proc have steps of 10 ms.
+func cpuTime(t testing.TB, pid int) time.Duration {
+	var now syscall.Timespec
+	if _, _, errno := syscall.Syscall(syscall.SYS_CLOCK_GETTIME, uintptr(^pid<<3|2), uintptr(unsafe.Pointer(&now)), 0); errno != 0 {
+		t.Fatalf("CPU time of process %d: %v", pid, errno)
+	}
+	return time.Duration(now.Nano())
+}
+
+// TestNewKeysMember is the loadProcess for Go.
+func TestNewKeysMember(t *testing.T) {
+	p := memberPeer(t)
+	var keys atomic.Int64
+	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
+		length, err := time.ParseDuration(lines.Text() + "ms")
+		if err != nil {
+			t.Fatal(err)
+		}
+		before, end := keys.Load(), time.Now().Add(length)
+		var callers sync.WaitGroup
+		for range *each {
+			callers.Go(func() {
+				for time.Now().Before(end) {
+					if err := p.lockAndRelease(fmt.Sprint("order/", keys.Add(1))); err != nil {
+						panic(err) // its message reaches stderr, and the parent reads only a number from stdout
+					}
+				}
+			})
+		}
+		callers.Wait()
+		fmt.Println(keys.Load() - before)
+	}
+}
+
+// lockAndRelease has no guard, whose memory would grow with each new key.
+func (p *peer) lockAndRelease(key string) error {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	unlock, _, err := p.lock(ctx, key)
+	if err != nil {
+		return err
+	}
+	return unlock(ctx)
+}
