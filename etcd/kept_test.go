@@ -70,6 +70,23 @@ func TestADateCountsAfterARestore(t *testing.T) {
 	r.take(r.try("k"))
 }
 
+// Keep is what remains of a period after the job, so the job's length must not be subtracted again.
+func TestADateIsMeasuredFromTheRelease(t *testing.T) {
+	const job, keep = 5 * time.Hour, 19 * time.Hour
+	r := newRig(t)
+	c := r.take(r.try("k"))
+	r.edit(c, func(rec *record) {
+		rec.At -= job.Microseconds()
+		rec.Token = c.Grant.Token // the edit changes the key's revision
+	})
+	c.Keep = keep
+	r.edit(r.release(c), beforeElection)
+	_, err := r.Acquire(t.Context(), r.try("k"))
+	if held, ok := errors.AsType[*driver.HeldError](err); !ok || held.Left < keep-time.Hour {
+		t.Errorf("got %v, want a refusal for nearly %v", err, keep)
+	}
+}
+
 func TestADateEndsNoOtherClaim(t *testing.T) {
 	r := newRig(t)
 	for key, change := range map[string]func(*record){

@@ -3,6 +3,7 @@ package file_test
 import (
 	"bytes"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"testing"
@@ -93,4 +94,26 @@ func TestNoWallClockEndsADetachedPeriod(t *testing.T) {
 	wantErr(t, "the run", err, nil)
 	wantErr(t, "Detach", second(lease.Detach(t.Context())), nil)
 	wantErr(t, "a second run", second(startJob(t, m.reboot(1000*day), dir)), driver.ErrHeld)
+}
+
+func TestOnlyTheKeptShareOfAKeyAgesByTheWallClockAfterAReboot(t *testing.T) {
+	const off = 9 * time.Hour
+	dir, m := inMemory(t), newMachine("boot")
+	b := m.open(t, dir)
+	for _, id := range []string{"before", "kept", "behind"} {
+		c := lasting(id)
+		c.Capacity = 3
+		c.Grant = acquire(t, b, c)
+		if id == "kept" {
+			c.Keep = day
+			wantErr(t, "Release", b.Release(t.Context(), c), nil)
+		}
+	}
+	got := make(map[string]time.Duration)
+	for _, h := range holdersOf(t, m.reboot(off).open(t, dir)) {
+		got[h.ID] = h.Left
+	}
+	if want := map[string]time.Duration{"before": day, "kept": day - off, "behind": day}; !maps.Equal(got, want) {
+		t.Errorf("time left: got %v, want %v", got, want)
+	}
 }

@@ -103,6 +103,47 @@ func TestARejoinThatWasNotSentDoesNotDelayTheNewsOfALoss(t *testing.T) {
 	}
 }
 
+// repeatsRejoins is a node behind a proxy that sends each rejoin twice. The first copy restores the
+// hold, and the client gets the refusal of the second.
+type repeatsRejoins struct{ driver.Backend }
+
+func (n repeatsRejoins) Rejoin(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+	c.Grant = driver.Grant{}
+	if _, err := n.Acquire(ctx, c); err != nil {
+		return driver.Grant{}, err
+	}
+	return driver.Grant{}, driver.ErrRefused
+}
+
+func TestANodeThatRefusedARejoinIsReleased(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		n, _ := nodes(3)
+		for i, s := range c.servers {
+			n[i].Backend = repeatsRejoins{&line{Backend: memory.New(s.store), server: s}}
+		}
+		b, err := quorum.New(n, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer b.Close()
+		p := &process{b, t, driver.NewIdentity("p"), nil}
+		c.servers[0].set(away)
+		claim := p.take(p.mutex("k"))
+		time.Sleep(ttl / 3)
+		c.holds(t, "k", 1, 2)
+
+		c.servers[0].set(alive)
+		claim = p.renew(claim)
+		time.Sleep(ttl / 3)
+		c.holds(t, "k", 0, 1, 2)
+
+		p.release(claim)
+		time.Sleep(ttl / 3) // less than the restored hold has left
+		c.holds(t, "k")
+	})
+}
+
 func TestInspectCountsTheServersThatNeedNoRejoin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)

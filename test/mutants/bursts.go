@@ -17,6 +17,8 @@ func burstMutants() []mutant {
 			suite{".", "TestABurstWithDeadlinesIsServedAfterAShortStall"}),
 		in("an attempt is sent just before its caller leaves", queue, "time.Since(kind.leftAt) < 2*q.took", "false",
 			suite{"serve", "TestABurstOfCallersWithTimeoutsIsServed"}),
+		in("a cancelled caller keeps its turn", limit, "l.queue.remove(t)\n\t\treturn nil, err", "if t.element != nil {\nl.queue.remove(t)\n}\nreturn nil, err",
+			suite{"internal/attempts", "TestACallerThatIsCancelledAsItsTurnComesPassesItOn"}),
 		in("a turn outlasts its deadline", limit, "context.AfterFunc(ctx,", "context.AfterFunc(context.Background(),",
 			suite{".", "TestABurstKeepsItsTurnsUntilTheAnswerOrTheDeadline"}),
 		in("a store that needs time has failed", limit, "errors.Is(err, retry.ErrEnding), ", "",

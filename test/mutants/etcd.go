@@ -168,6 +168,8 @@ func etcdMutants() []mutant {
 			"len(kvs) == 1 && string(kvs[0].Value) == mine", "len(kvs) < 0", twice),
 		in("release", "a release takes any receipt for its own",
 			" && string(kvs[0].Value) == mine", "", "TestARepeatedReleaseLeavesALeaseThatIsUsedAgain"),
+		in("kept", "a date is measured from the grant",
+			"time.Now().Add(keep)", "time.UnixMicro(own.At).Add(keep)", "TestADateIsMeasuredFromTheRelease"),
 		in("acquire", "the longest key takes the shortcut",
 			" && len(a.key) <= longKey", "", "TestTheLongestKeyFitsEachRequest"),
 	}

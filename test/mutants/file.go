@@ -35,6 +35,10 @@ func fileMutants() []mutant {
 			"e.Kept || e.Claim.Local",
 			"e.Claim.Local"}},
 			suite{"file", "TestAClaimUnderWhichNobodyWorksAgesByTheWallClockAfterAReboot"}},
+		{"file: the wall clock ages a live share behind a kept one", "file/reboot.go", []change{{
+			"for i := range l.Entries {\n\t\te, passed := &l.Entries[i], certain",
+			"passed := certain\nfor i := range l.Entries {\ne := &l.Entries[i]"}},
+			suite{"file", "TestOnlyTheKeptShareOfAKeyAgesByTheWallClockAfterAReboot"}},
 		{"file: a night does not count after a power cut", "lock.go", []change{{
 			"Local:    l.every > 0,",
 			""}},

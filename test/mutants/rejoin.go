@@ -54,6 +54,7 @@ func rejoinMutants() []mutant {
 		world(clock, "the upper clock is the floor", "quorum/rejoin.go", "c.lower", "c.ahead"),
 		world(restarts, "the floor ignores the clocks", "quorum/rejoin.go", "c.known >= b.majority()", "false"),
 		in("quorum/hold.go", "quorum", "TestARejoinProbesAndReseedsAsAnAcquireDoes")("without a probe", " || op == ballot.Rejoin", ""),
+		in("quorum/hold.go", "quorum", "TestANodeThatRefusedARejoinIsReleased")("a refusal counts as unsent", "g.Token, !sent", "g.Token, !sent || ans.Verdict == ballot.Refused"),
 		in("quorum/inspect.go", "quorum", "TestInspectCountsTheServersThatNeedNoRejoin")("show counts a hold that is about to end", "longest/2", "longest/20"),
 		in("redis/rejoin.go", "redis/goredis", "TestAServerThatHasEvictedRefusesARejoin")("after an eviction", "b.mode(c, k, clock)+", ""),
 		script("over another hold", "if cur or last >= floor", "if last >= floor"),
@@ -62,6 +63,7 @@ func rejoinMutants() []mutant {
 		script("after a force", "floor or n and n[1] == 'f'", "floor"),
 		script("in a quarantine", "now < ends and", "now < ends and not rejoin and"),
 		script("after the deadline", "if ARGV[5] ~= '0' and", "if ARGV[5] ~= '0' and not rejoin and"),
+		script("the counter falls to the old token", "fence, ARGV[8] ..", "fence, ARGV[9] .."),
 		script("with a new incarnation", "(lastinc or inc)", "inc"),
 	}
 }

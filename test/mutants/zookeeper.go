@@ -15,6 +15,7 @@ func zooKeeperMutants() []mutant {
 
 		in("TestNoReadOvertakesASlowCreate")("the reads overtake the create", "pipeline.go", "p.next[path] = f", "go f()"),
 		pipeline("a read between two copies of a create counts", "pipeline.go", "disorders.Load() != disorders", "disorders.Load() < disorders"),
+		pipeline("the reads of the first create count for the second", "pipeline.go", "if early = read; ", "if early == nil {\nearly = read\n}\nif "),
 		pipeline("a grant leaves a second copy of its create", "fastpath.go", "l.stat.NumChildren > 1", "false"),
 		pipeline("a release leaves a second copy of its create", "pipeline.go", "a.countNodes(a.c.ID, 1)", ""),
 		in("TestNoGrantOutlivesItsSession")("the next session bounds a grant", "grant.go", "expiries.Load() != expiries", "expiries.Load() < expiries"),
