@@ -231,7 +231,7 @@ func TestUnusableDirectoriesAreRefusedAtOnce(t *testing.T) {
 func TestFullDiskRefusesAndKeepsWhatIsThere(t *testing.T) {
 	dir := t.TempDir()
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=16k"); err != nil {
-		t.Skipf("no file system to fill: %v", err)
+		t.Skipf("needs a file system to fill: %v", err)
 	}
 	t.Cleanup(func() { syscall.Unmount(dir, syscall.MNT_DETACH) })
 	b := open(t, dir)

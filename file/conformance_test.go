@@ -75,7 +75,7 @@ func onDisk(t testing.TB) string { return t.TempDir() }
 func inMemory(t testing.TB) string {
 	dir, err := os.MkdirTemp("/dev/shm", "pawl")
 	if err != nil {
-		t.Skipf("no tmpfs: %v", err)
+		t.Skipf("needs a tmpfs: %v", err)
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	return dir

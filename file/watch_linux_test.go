@@ -22,7 +22,7 @@ func TestWatcherTellsOfChanges(t *testing.T) {
 	elsewhere, stopElsewhere := w.watch(other)
 	defer stopElsewhere()
 	if first == nil || second == nil || elsewhere == nil {
-		t.Skip("inotify can't be had")
+		t.Skip("needs inotify")
 	}
 	told := func(what string, changed <-chan struct{}) {
 		t.Helper()

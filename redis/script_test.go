@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pawlock/pawl/internal/testkit/testserver"
 	"github.com/pawlock/pawl/redis"
 )
 
@@ -53,7 +54,7 @@ func TestScriptHeadersDocumentWhatIsUsed(t *testing.T) {
 func TestScriptSyntax(t *testing.T) {
 	luac, err := exec.LookPath("luac5.1")
 	if err != nil {
-		t.Skip("luac5.1 is not installed")
+		testserver.Miss(t, "lua", "luac5.1 is not installed")
 	}
 	for name, source := range readScripts(t) {
 		flags, body, _ := strings.Cut(source, "\n")

@@ -214,7 +214,7 @@ func (s suite) run(in tree, overlay []string) (output string, failed error) {
 		cmd.Args = append(cmd.Args, "-count=1")
 	}
 	if os.Getenv("PAWL_REQUIRE") == "" { // a test that skips finds nothing
-		cmd.Env = append(cmd.Env, "PAWL_REQUIRE=redis,etcd,etcd-current,zookeeper,nats,postgres,pgbouncer,mariadb,conda,released")
+		cmd.Env = append(cmd.Env, "PAWL_REQUIRE=all")
 	}
 	out, failed := cmd.CombinedOutput()
 	if failed == nil && strings.Contains(string(out), "no tests to run") {

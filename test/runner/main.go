@@ -9,7 +9,8 @@
 // round either, the whole run fails. make test has only the first round. Plain go test has only one
 // round, and skips no test for its needs.
 //
-// The runner prints the time of each package, and how much processor time it took.
+// The runner prints the time of each package, and how much processor time it took. At the end it
+// lists the tests that skipped because the machine lacks a tool or a permission.
 //
 // Package testserver has the other limits of the budget. For each processor, it allows:
 //   - two parallel tests in a package whose TestMain calls testserver.Run, and else one;
@@ -94,6 +95,7 @@ func (o options) runAll(ctx context.Context, patterns []string) error {
 	if err != nil {
 		return err
 	}
+	defer func() { fmt.Fprint(o.out, skipped(r.results)) }()
 	atOnce := packagesPerProcessor * runtime.GOMAXPROCS(0)
 	if err := r.round(ctx, first, atOnce); err != nil {
 		return err

@@ -68,6 +68,20 @@ func TestALaterTestFailsTheRun(t *testing.T) {
 	}
 }
 
+func TestAMissingToolIsListedOrFailsTheRun(t *testing.T) {
+	t.Setenv("SAMPLE", "lacks")
+	t.Setenv("PAWL_REQUIRE", "redis")
+	out, err := runSamples(t, options{})
+	_, got, _ := strings.Cut(out, "SKIPPED")
+	if want := ", needs tool: no-such-tool is not installed\n    ./testdata/sample: TestWithATool\n"; err != nil || got != want {
+		t.Errorf("got %q, %v, want %q", got, err, want)
+	}
+	t.Setenv("PAWL_REQUIRE", "all")
+	if _, err := runSamples(t, options{}); !strings.Contains(fmt.Sprint(err), "tool is required") {
+		t.Errorf("with PAWL_REQUIRE=all: got %v, want a failure that names the tool", err)
+	}
+}
+
 func TestTheSummaryNamesAPanic(t *testing.T) {
 	t.Setenv("SAMPLE", "panics")
 	if _, err := runSamples(t, options{}); !strings.Contains(fmt.Sprint(err), "\npanic: as asked") {

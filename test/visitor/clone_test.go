@@ -27,7 +27,7 @@ func clone(t *testing.T) string {
 	}
 	names, err := exec.Command("git", "-C", root, "ls-files", "-z", "--cached", "--others", "--exclude-standard").Output()
 	if err != nil {
-		t.Skipf("git can't list the files of the repository: %v", err)
+		testserver.Miss(t, "git", "git can't list the files of the repository: "+err.Error())
 	}
 	dir := filepath.Join(t.TempDir(), "pawl")
 	for name := range strings.SplitSeq(strings.TrimRight(string(names), "\x00"), "\x00") {

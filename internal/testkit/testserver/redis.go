@@ -149,10 +149,10 @@ func skipIfShort(t testing.TB) {
 }
 
 // Miss skips the test for lack of what name names, or fails it where PAWL_REQUIRE
-// has name.
+// has name or is "all".
 func Miss(t testing.TB, name, why string) {
 	t.Helper()
-	if slices.Contains(strings.Split(os.Getenv("PAWL_REQUIRE"), ","), name) {
+	if required := os.Getenv("PAWL_REQUIRE"); required == "all" || slices.Contains(strings.Split(required, ","), name) {
 		t.Fatalf("%s is required, but %s", name, why)
 	}
 	t.Skipf("needs %s: %s", name, why)

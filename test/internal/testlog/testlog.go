@@ -23,6 +23,7 @@ type logLine struct {
 var (
 	turnLine    = regexp.MustCompile(`^=== (?:RUN|PAUSE|CONT|NAME) +(\S*)`)
 	verdictLine = regexp.MustCompile(`^ *--- (PASS|FAIL|SKIP): (\S+) \(`)
+	needsLine   = regexp.MustCompile(`^ +\S+\.go:\d+: (needs .*)`)
 )
 
 // Parse reads out.
@@ -87,6 +88,18 @@ func (l Log) Reasons() (reasons []string) {
 		}
 	}
 	return reasons
+}
+
+// Unmet returns the message of each test that skipped because the machine lacks a tool or a
+// permission. Such a message begins with "needs".
+func (l Log) Unmet() map[string]string {
+	unmet := make(map[string]string)
+	for _, line := range l.lines {
+		if m := needsLine.FindStringSubmatch(line.text); m != nil && l.Verdicts[line.test] == "SKIP" {
+			unmet[line.test] = m[1]
+		}
+	}
+	return unmet
 }
 
 // TopLevel returns the tests with this verdict, and no subtests.

@@ -14,6 +14,12 @@ func TestQuick(t *testing.T) {
 	}
 }
 
+func TestWithATool(t *testing.T) {
+	if os.Getenv("SAMPLE") == "lacks" {
+		testserver.Require(t, "tool", "no-such-tool")
+	}
+}
+
 func TestPartly(t *testing.T) {
 	t.Run("slow", func(t *testing.T) {
 		if testing.Short() {
