@@ -66,8 +66,8 @@ func TestTheDockerfileBuildsWhatIsHere(t *testing.T) {
 // tested in with go.mod.
 func TestTheImagesHaveTheGoOfTheModule(t *testing.T) {
 	want := regexp.MustCompile(`(?m)^go (\d+\.\d+)`).FindStringSubmatch(read(t, "../..", "go.mod"))[1]
-	for _, name := range []string{"Dockerfile", ".github/workflows/ci.yml"} {
-		image := regexp.MustCompile(`golang:(\d+\.\d+)`).FindStringSubmatch(read(t, "../..", name))
+	for _, name := range []string{"Dockerfile", ".github/workflows/linux.yml", ".github/workflows/ci.yml"} {
+		image := regexp.MustCompile(`(?:golang:|go-version: ")(\d+\.\d+)`).FindStringSubmatch(read(t, "../..", name))
 		if image == nil || image[1] != want {
 			t.Errorf("%s: got the image %q, want one of golang:%s", name, image, want)
 		}

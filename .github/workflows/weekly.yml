@@ -1,0 +1,21 @@
+name: Weekly
+
+on:
+  schedule:
+    - cron: "17 3 * * 1"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  long:
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [race, mutants]
+    uses: ./.github/workflows/linux.yml
+    with:
+      name: ${{ matrix.target }}
+      command: make install ${{ matrix.target }}
+      minutes: 360
