@@ -121,11 +121,11 @@ func TestThePagesThatReleasesNameCanBeFound(t *testing.T) {
 			t.Errorf("guarantees.md has no heading for #%s", heading)
 		}
 	}
-	// Releases before 0.5.0 name pages without a folder. The index has a link for each.
-	index := read(t, "../../docs", "README.md")
+	// Releases before 0.5.0 name pages without a folder. upgrading.md has a link for each.
+	index := read(t, "../../docs", "guides/upgrading.md")
 	for page := range strings.FieldsSeq("choosing.md configuration.md fencing.md guarantees.md http.md install.md protocol.md redlock.md") {
 		if !strings.Contains(index, "["+page+"](") {
-			t.Errorf("docs/README.md does not say where %s is", page)
+			t.Errorf("upgrading.md does not say where %s is", page)
 		}
 	}
 }
