@@ -28,7 +28,7 @@ func (h *Handler) awaitAttempt(ctx context.Context, c driver.Claim, kind attempt
 // attempt asks the store for c once. It waits for the answer even if the caller has gone.
 // After the timeout the store tells no grant any more.
 func (h *Handler) attempt(turn *attempts.Turn, c driver.Claim) (driver.Grant, error) {
-	grant, err := request(context.Background(), h, timeoutOf(c), func(ctx context.Context) (driver.Grant, error) {
+	grant, err := change(context.Background(), h, timeoutOf(c), func(ctx context.Context) (driver.Grant, error) {
 		return handle.Whole(turn.Acquire(ctx, h.backend, c))
 	})
 	if h.limit != nil {

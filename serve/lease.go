@@ -169,7 +169,7 @@ func (h *Handler) end(c driver.Claim) error { return h.endWith(context.Backgroun
 // endWith is end with the values of ctx.
 func (h *Handler) endWith(ctx context.Context, c driver.Claim) error {
 	h.places.remove(c.ID)
-	_, err := request(ctx, h, attemptTimeout, func(ctx context.Context) (struct{}, error) {
+	_, err := change(ctx, h, attemptTimeout, func(ctx context.Context) (struct{}, error) {
 		return struct{}{}, h.backend.Release(ctx, c)
 	})
 	return err
@@ -233,6 +233,18 @@ func pause(ctx context.Context, d time.Duration) {
 func request[T any](ctx context.Context, h *Handler, timeout time.Duration, f func(context.Context) (T, error)) (T, error) {
 	r, later := workers.Ask(ctx, &h.workers, timeout, f)
 	if later != nil {
+		return r.Value, context.DeadlineExceeded
+	}
+	return r.Value, r.Err
+}
+
+// change is like request for an acquire or a release. A punctual backend ends these by their
+// deadline, so they need no second goroutine. It promises no such thing for Inspect.
+func change[T any](ctx context.Context, h *Handler, timeout time.Duration, f func(context.Context) (T, error)) (T, error) {
+	r, later := workers.Ask(ctx, &h.changes, timeout, f)
+	decided := r.Err == nil || errors.Is(r.Err, driver.ErrHeld) || errors.Is(r.Err, driver.ErrLost)
+	timedOut := !decided && !time.Now().Before(r.Deadline) // each client library has its own error for that
+	if later != nil || timedOut {
 		return r.Value, context.DeadlineExceeded
 	}
 	return r.Value, r.Err

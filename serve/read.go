@@ -90,6 +90,9 @@ func decode(body []byte, in any) error {
 	if _, err := d.Token(); err != io.EOF {
 		return errors.New("the request has more than one JSON object")
 	}
+	if checkText(body) == nil {
+		return nil
+	}
 	// Only the key must be exact. A label or a reason is for people, who can read it with U+FFFD.
 	return json.Unmarshal(body, &struct{ Key exactText }{})
 }
@@ -137,6 +140,10 @@ type integer int64
 
 // UnmarshalJSON implements [json.Unmarshaler].
 func (n *integer) UnmarshalJSON(text []byte) error {
+	if plain, err := strconv.ParseInt(string(text), 10, 64); err == nil {
+		*n = integer(plain)
+		return nil
+	}
 	err := json.Unmarshal(text, (*int64)(n))
 	var f float64
 	if err != nil && json.Unmarshal(text, &f) == nil && f == math.Trunc(f) && math.Abs(f) <= 1<<53 {

@@ -103,6 +103,7 @@ type Handler struct {
 	backend  driver.Backend // for requests of holders
 	allowed  retry.Rights
 	workers  workers.Workers // make the requests to the backend
+	changes  workers.Workers // likewise for acquires and releases: see change
 	limit    *attempts.Limit // nil without a limit
 	places   places
 	traits   driver.Traits
@@ -151,6 +152,7 @@ func New(b driver.Backend, o *Options) (*Handler, error) {
 		}
 	}
 	h.closed, h.close = context.WithCancel(context.Background())
+	h.changes.Punctual = h.traits.Punctual
 	h.limit = attempts.New(h.traits, o.ConcurrentAttempts, h.closed.Done())
 	h.places.byID = map[string]*time.Timer{}
 	h.seen.since = time.Now()

@@ -86,14 +86,17 @@ func decode(text string) []Handle {
 	if !ok || err != nil {
 		return nil
 	}
-	if all := readFirstForm(b); all != nil {
-		return all
+	var h struct {
+		Handle
+		Store any `json:"s"` // only the first form has it
 	}
-	var h Handle
-	if json.Unmarshal(b, &h) != nil {
-		return nil
+	err = json.Unmarshal(b, &h)
+	if err != nil || h.Store != nil {
+		if all := readFirstForm(b); all != nil || err != nil {
+			return all
+		}
 	}
-	return []Handle{h}
+	return []Handle{h.Handle}
 }
 
 func (h Handle) damaged() bool {
