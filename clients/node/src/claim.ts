@@ -1,6 +1,7 @@
 import { randomUUID } from "node:crypto";
 
 import { onAbort } from "./abort.js";
+import { Cancellation } from "./cancellation.js";
 import { clamp, jitter, stopwatch } from "./clock.js";
 import { LockHeldError, UnavailableError } from "./errors.js";
 import { RenewedLease, type Terms, usable } from "./lease.js";
@@ -37,10 +38,10 @@ export class Claim {
   async acquire(waitMs: number, signals: AbortSignal[]): Promise<RenewedLease> {
     for (const signal of signals) signal.throwIfAborted();
     if (this.server.closing) throw closedError("acquire", this.fields.key);
-    const ended = new AbortController();
+    const ended = new Cancellation();
     const abort = (): void => ended.abort(signals.find(({ aborted }) => aborted)?.reason);
     const timed = waitMs < Infinity || signals.length > 0; // A signal may be a timeout.
-    const lease = this.#acquire(waitMs, timed, ended.signal);
+    const lease = this.#acquire(waitMs, timed, ended);
     const close = (): Promise<void> => {
       ended.abort(closedError("acquire", this.fields.key));
       return lease.then(({ release }) => release());
@@ -55,7 +56,7 @@ export class Claim {
     }
   }
 
-  async #acquire(waitMs: number, timed: boolean, signal: AbortSignal): Promise<RenewedLease> {
+  async #acquire(waitMs: number, timed: boolean, signal: Cancellation): Promise<RenewedLease> {
     const { key, slots = 1, shared } = this.fields;
     const turn = waitMs > 0 ? this.server.queues.joinKey(key, shared ? Infinity : slots, timed) : undefined;
     try {
@@ -73,14 +74,14 @@ export class Claim {
   }
 
   /** Reports whether turn has come before this claim is untilMs old. If not, the claim has left that queue. */
-  async #awaitTurn(turn: Turn, untilMs: number, signal: AbortSignal): Promise<boolean> {
+  async #awaitTurn(turn: Turn, untilMs: number, signal: Cancellation): Promise<boolean> {
     for (let left; !turn.came && (left = untilMs - this.#now()) > 0; ) await turn.wait(left, signal);
     if (!turn.came) turn.leave();
     return turn.came;
   }
 
   /** The waiters of a key share what they know of an outage. Otherwise each would take five seconds in turn. */
-  async #repeat(waitMs: number, known: Pick<Queue, "outage">, signal: AbortSignal): Promise<RenewedLease> {
+  async #repeat(waitMs: number, known: Pick<Queue, "outage">, signal: Cancellation): Promise<RenewedLease> {
     if (known.outage && this.#wrongAddress(waitMs, known.outage)) throw new UnavailableError(known.outage.message);
     let warning = new OutageWarning(this.server);
     for (let failures = 0; ; ) {
@@ -122,7 +123,7 @@ export class Claim {
   }
 
   /** It keeps a turn for one request only, so no key waits for the holder of another. */
-  async #attemptInTurn(began: number, waitMs: number, signal: AbortSignal): Promise<RenewedLease> {
+  async #attemptInTurn(began: number, waitMs: number, signal: Cancellation): Promise<RenewedLease> {
     const { longWaits, shortWaits, tries } = this.server.queues;
     // A server keeps the errors of its store to itself until the wait is over. So the first request to our
     // own store does not wait, and leaves the server time to look for the cause of a failure.
@@ -146,13 +147,13 @@ export class Claim {
     return await this.server.inTurn(tries.join(1, this.urgent), "acquire", this.fields.key, timeoutMs, send, signal);
   }
 
-  async #attempt(wait: number, timeoutMs: number, signal: AbortSignal): Promise<RenewedLease> {
+  async #attempt(wait: number, timeoutMs: number, signal: Cancellation): Promise<RenewedLease> {
     const { key } = this.fields;
     const sinceSent = stopwatch(); // only now, or the wait for a turn would shorten the lease
     this.#sent = true;
     this.#lastWait = wait;
     try {
-      const body = { ...this.fields, id: this.#id, wait_ms: wait };
+      const body = { id: this.#id, wait_ms: wait, ...this.fields };
       const grant = await this.server.post("acquire", key, body, wait + timeoutMs, signal);
       signal.throwIfAborted();
       const renewable = sinceSent() < grant.waited_ms + (usable(grant.left_ms) * 2) / 3;

@@ -170,7 +170,7 @@ export class Client implements AsyncDisposable {
     const usual = settle(key, options, { ...DEFAULTS, waitMs: defaultWait });
     const [shares, label] = [kind.shared ? Infinity : (kind.slots ?? 1), this.#label];
     const take = ({ ttlMs, waitMs, maxHoldMs, autoRenew, signals }: Settings, urgent = false): Promise<RenewedLease> => {
-      const fields = { ...kind, key, label, ttl_ms: ttlMs };
+      const fields = { key, label, ttl_ms: ttlMs, ...kind };
       return new Claim(this.#server, fields, { maxHoldMs, autoRenew, label, shared: shares > 1 }, urgent).acquire(waitMs, signals);
     };
     const acquire = async (overrides: LockOptions = {}): Promise<RenewedLease> => {

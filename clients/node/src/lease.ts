@@ -1,3 +1,4 @@
+import { Cancellation } from "./cancellation.js";
 import { clamp, jitter, stopwatch, type Stopwatch } from "./clock.js";
 import { LockLostError, UnavailableError } from "./errors.js";
 import { Guard } from "./fence.js";
@@ -25,21 +26,27 @@ export interface Terms {
   resumed?: boolean;
 }
 
+// An AbortSignal is slow to make, and most work reads none, so a lease makes its signals on first use.
+// The getters are own properties, which a spread copies. They use no private field, which a Proxy would hide.
+const signalOf = Symbol("signalOf");
+const LAZY_SIGNAL = { enumerable: true, configurable: true, get(this: RenewedLease) { return this[signalOf]("loss"); } };
+const LAZY_NOTICE_SIGNAL = { ...LAZY_SIGNAL, get(this: RenewedLease) { return this[signalOf]("notice"); } };
+
 /** A granted lock: its deadline, its renewals and its release. */
 export class RenewedLease implements Lease {
   readonly token: bigint;
-  readonly signal: AbortSignal;
-  readonly noticeSignal: AbortSignal;
+  declare readonly signal: AbortSignal;
+  declare readonly noticeSignal: AbortSignal;
   notice?: Notice;
   readonly #server: Server;
   readonly #handle: string;
   readonly #span: number;
   readonly #terms: Terms;
   readonly #limit: number;
-  readonly #noticed = new AbortController();
-  readonly #lost = new AbortController();
-  readonly #renewals = new AbortController();
+  readonly #renewals = new Cancellation();
   readonly #now: Stopwatch;
+  #noticed?: AbortController;
+  #lost?: AbortController;
   #end: number;
   #due: number;
   #timer?: NodeJS.Timeout;
@@ -57,18 +64,17 @@ export class RenewedLease implements Lease {
     this.#now = sinceSent;
     this.#terms = terms;
     this.#limit = grant.waited_ms + terms.maxHoldMs;
-    this.noticeSignal = this.#noticed.signal;
     this.#end = grant.waited_ms + this.#span;
     this.#due = grant.waited_ms + this.#span / 3;
-    // No timer fires while the work blocks the event loop, so the signal reads the clock when it is asked.
-    this.signal = Object.defineProperties(this.#lost.signal, {
-      aborted: { get: () => this.#loss() !== undefined },
-      throwIfAborted: { value: () => this.#throwIfLost() },
-    });
+    Object.defineProperty(this, "signal", LAZY_SIGNAL);
+    Object.defineProperty(this, "noticeSignal", LAZY_NOTICE_SIGNAL);
     server.onClose.add(this.#close);
     server.leases.add(this);
     this.#keep();
   }
+
+  readonly [signalOf] = (event: "loss" | "notice"): AbortSignal =>
+    (event === "loss" ? this.#lossController() : this.#noticeController()).signal;
 
   readonly check = (): void => {
     this.#throwIfLost();
@@ -130,6 +136,21 @@ export class RenewedLease implements Lease {
     if (store !== this.#server.store || this.#loss() || this.#released) return undefined;
     const { shared, label } = this.#terms;
     return { shared, holder: { label, token: this.token, leftMs: Math.floor(this.#end - this.#now()) } };
+  }
+
+  #lossController(): AbortController {
+    if (this.#lost) return this.#lost;
+    this.#lost = new AbortController();
+    // No timer fires while the work blocks the event loop, so the signal reads the clock when it is asked.
+    Object.defineProperties(this.#lost.signal, {
+      aborted: { get: () => this.#loss() !== undefined },
+      throwIfAborted: { value: () => this.#throwIfLost() },
+    });
+    return this.#lost;
+  }
+
+  #noticeController(): AbortController {
+    return (this.#noticed ??= new AbortController());
   }
 
   #forget(): void {
@@ -196,7 +217,7 @@ export class RenewedLease implements Lease {
     const [body, sent] = [{ handle: this.#handle }, this.#now()];
     let failure: Error | undefined;
     try {
-      const answer = await this.#server.post("renew", this.key, body, timeout, this.#renewals.signal, headers);
+      const answer = await this.#server.post("renew", this.key, body, timeout, this.#renewals, headers);
       const span = usable(answer.left_ms);
       if (!this.#loss() && sent + span > this.#end) {
         this.#end = sent + span;
@@ -205,7 +226,7 @@ export class RenewedLease implements Lease {
       }
       if (answer.notice) {
         this.notice = { by: answer.notice.by, why: answer.notice.why };
-        this.#noticed.abort();
+        this.#noticeController().abort();
       }
     } catch (error) {
       if (error instanceof GoneError && !this.#released) this.#lose(error.message);
@@ -241,7 +262,7 @@ export class RenewedLease implements Lease {
     this.#error = new LockLostError(why);
     this.#forget();
     this.#renewals.abort();
-    this.#lost.abort(this.#error);
+    this.#lossController().abort(this.#error);
   }
 }
 

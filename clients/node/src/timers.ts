@@ -1,7 +1,7 @@
 // Timers that the fake timers of a test don't affect. The store keeps real time, so a lease must too.
 import timers from "node:timers";
 
-import { onAbort } from "./abort.js";
+import type { Cancellation } from "./cancellation.js";
 
 export const setTimeout = original("setTimeout");
 export const clearTimeout = original("clearTimeout");
@@ -14,7 +14,7 @@ const uptime = process.uptime.bind(process);
 export const now = (): number => uptime() * 1000;
 
 /** Resolves after ms. It rejects as soon as signal is aborted. */
-export async function sleep(ms: number, { signal, ref = true }: { signal?: AbortSignal; ref?: boolean } = {}): Promise<void> {
+export async function sleep(ms: number, { signal, ref = true }: { signal?: Cancellation; ref?: boolean } = {}): Promise<void> {
   signal?.throwIfAborted();
   await new Promise<void>((resolve) => {
     const wake = (): void => {
@@ -23,15 +23,26 @@ export async function sleep(ms: number, { signal, ref = true }: { signal?: Abort
       resolve();
     };
     const timer = setTimeout(wake, ms);
-    const stopListening = signal && onAbort(signal, wake);
+    const stopListening = signal?.onAbort(wake);
     if (!ref) timer.unref();
   });
   signal?.throwIfAborted();
 }
 
-/** Resolves in the next turn of the event loop. */
+let awaitingTurn: (() => void)[] = [];
+
+/**
+ * Resolves when the event loop next runs immediates. All callers resume together, so that their requests share
+ * a write. Each still sets its own immediate, because a fake one of an earlier caller may never fire.
+ */
 export function nextTurn(): Promise<void> {
-  return new Promise((resolve) => setImmediate(resolve));
+  const callers = awaitingTurn;
+  setImmediate(() => {
+    if (callers !== awaitingTurn) return;
+    awaitingTurn = [];
+    for (const resume of callers) resume();
+  });
+  return new Promise((resolve) => callers.push(resolve));
 }
 
 type Timers = Pick<typeof timers, "setTimeout" | "clearTimeout" | "setInterval" | "clearInterval" | "setImmediate">;

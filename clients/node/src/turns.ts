@@ -2,6 +2,7 @@
 // A queue only delays requests: the store still decides each grant and each refusal.
 import { readFileSync } from "node:fs";
 
+import type { Cancellation } from "./cancellation.js";
 import type { Stopwatch } from "./clock.js";
 import { clearTimeout, setTimeout } from "./timers.js";
 
@@ -137,17 +138,17 @@ export class Turn {
   }
 
   /** Returns when the turn has come, or after timeoutMs at most. It rejects if signal is aborted. */
-  async wait(timeoutMs: number, signal?: AbortSignal): Promise<void> {
+  async wait(timeoutMs: number, signal?: Cancellation): Promise<void> {
     signal?.throwIfAborted();
     if (this.came) return;
     await new Promise<void>((resolve) => {
       const wake = (this.#wake = () => {
         clearTimeout(timer);
-        signal?.removeEventListener("abort", wake);
+        stopListening?.();
         resolve();
       });
       const timer = setTimeout(wake, Math.min(timeoutMs, LONGEST_TIMER));
-      signal?.addEventListener("abort", wake);
+      const stopListening = signal?.onAbort(wake);
     });
     signal?.throwIfAborted();
   }

@@ -13,7 +13,7 @@ import { inspect } from "node:util";
 
 import { Client, LockHeldError, LockLostError } from "pawlock";
 
-import { packageTimers } from "./internals.mjs";
+import { packageTimers, stopwatch } from "./internals.mjs";
 
 const grant = { token: 7, left_ms: 30_000, waited_ms: 0, handle: "h" };
 const usual = { acquire: [0, 200, grant], renew: [0, 503, {}], release: [0, 200, {}], withdraw: [0, 200, {}] };
@@ -23,6 +23,7 @@ async function stage(t, script = {}) {
   const s = { now: 0, slept: 0, acquire: [], renew: [], release: [], withdraw: [] };
   t.mock.method(packageTimers, "now", () => s.now);
   t.mock.method(os, "uptime", () => (s.now + s.slept) / 1000);
+  t.mock.method(Date, "now", () => s.now + s.slept);
   // The timeout of a request counts real time, and a stall of the machine must not make the client repeat one.
   const { setTimeout } = packageTimers;
   t.mock.method(packageTimers, "setTimeout", (f, ms) => setTimeout(f, ms >= 1000 ? 120_000 : ms));
@@ -85,6 +86,29 @@ test("a suspension is told long before the next renewal", { skip: platform !== "
     return work;
   });
   await assert.rejects(run, (error) => error instanceof LockLostError && error.cause.name === "AbortError");
+});
+
+test("a reading of the uptime lasts until either clock moves", { skip: platform !== "linux" }, async (t) => {
+  const s = await stage(t);
+  const elapsed = stopwatch();
+  os.uptime.mock.resetCalls();
+  assert.deepEqual([elapsed(), os.uptime.mock.callCount()], [0, 0]);
+  s.slept = 1000;
+  assert.equal(elapsed(), 1000);
+  Date.now.mock.mockImplementation(() => 1000);
+  [s.now, s.slept] = [1, 1999];
+  assert.equal(elapsed(), 2000);
+});
+
+test("signals that are first read late, from a copy or through a proxy, know what has happened", async (t) => {
+  const s = await stage(t, { renew: [[0, 200, { ...grant, notice: { by: "ann", why: "deploy" } }], [0, 410, {}]] });
+  const lease = await s.client.mutex("k").acquire();
+  await lease.renew();
+  await assert.rejects(lease.renew, LockLostError);
+  for (const { signal, noticeSignal } of [new Proxy(lease, {}), { ...lease }, Object.create(lease)]) {
+    assert.ok(signal === lease.signal && signal.reason instanceof LockLostError);
+    assert.ok(noticeSignal === lease.noticeSignal && noticeSignal.aborted);
+  }
 });
 
 test("the signal throws although no timer has fired", async (t) => {

@@ -6,4 +6,7 @@ const load = createRequire(createRequire(import.meta.url).resolve("pawlock"));
 // The package ignores fake timers, so a test with a virtual clock mocks these.
 export const packageTimers = load("./timers.js");
 
+export const { stopwatch } = load("./clock.js");
+export const { Multiplexer } = load("./multiplex.js");
+export const { Cancellation } = load("./cancellation.js");
 export const { storeName } = load("./outage.js");

@@ -39,6 +39,7 @@ testServers("a loss at the release is told without doubt", async (servers) => {
   const client = new Client("mem://");
   const lease = await client.mutex("k", { ttlMs: 3_600_000 }).acquire();
   rmSync(`${servers()[0]}/socket`); // The next server has no locks.
+  await client.mutex("k").locked(); // An open connection outlives its socket, but this request needs the socket.
   await assert.rejects(lease.release, /lost: \w+\. Somebody else may have/);
   await client.close();
 });
@@ -75,6 +76,8 @@ testServers("a socket that was cleaned away is replaced", async (servers) => {
   await client.mutex("k").run(() => {});
   const [old] = servers();
   rmSync(`${old}/socket`);
+  await client.mutex("k").run(() => assert.deepEqual(servers(), [old])); // on the open connection
+  await client.mutex("k").locked();
   await client.mutex("k").run(async () => {
     while (servers().includes(old)) await sleep(10);
   });

@@ -1,0 +1,138 @@
+// The protocol is described in cmd/pawl/internal/multiplex.
+import { Socket } from "node:net";
+
+import type { Request } from "./server.js";
+import { clearTimeout, setTimeout } from "./timers.js";
+
+export const PROTOCOL = "pawl-multiplex/1";
+
+const UPGRADE = `GET /multiplex HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: ${PROTOCOL}\r\n\r\n`;
+
+type Response = [status: number, text: string];
+
+interface Pending {
+  request: Request;
+  settle: (outcome: Response | Error) => void;
+}
+
+/** One connection that carries all POST requests to a private server. */
+export class Multiplexer {
+  /** It takes new requests. */
+  usable = true;
+  readonly #socket = new Socket();
+  readonly #pending = new Map<number, Pending>();
+  readonly #unsent = new Map<number, string>(); // for each ID, its request or its cancellation
+  #lastID = 0;
+  #unread = "";
+  #upgraded = false;
+
+  constructor(path: string) {
+    this.#socket.setEncoding("utf8").on("data", (part: string) => this.#read(part));
+    this.#socket.on("error", (error) => this.close(error)).on("end", () => this.close()).on("close", () => this.close());
+    this.#socket.connect({ path }, () => {
+      this.#socket.unref(); // The timer of a request keeps the process alive.
+      this.#socket.write(UPGRADE);
+    });
+  }
+
+  /** Sends request, which may have one header, with the value "true". */
+  exchange(request: Request): Promise<Response> {
+    return new Promise((resolve, reject) => {
+      const { path, headers, body, signal } = request;
+      if (signal?.aborted) throw new Error("aborted");
+      const id = ++this.#lastID;
+      this.#queue(id, `${id} /v1/${path} ${Object.keys(headers)[0] ?? "-"} ${JSON.stringify(body)}\n`);
+      const timer = setTimeout(() => this.#cancel(id, "timed out"), request.timeoutMs);
+      const stopListening = signal?.onAbort(() => this.#cancel(id, "aborted"));
+      const settle = (outcome: Response | Error): void => {
+        this.#pending.delete(id);
+        clearTimeout(timer);
+        stopListening?.();
+        if (Array.isArray(outcome)) resolve(outcome);
+        else reject(outcome);
+        if (!this.usable) this.closeWhenIdle();
+      };
+      this.#pending.set(id, { request, settle });
+    });
+  }
+
+  /** Takes no more requests, but lets those in flight get their responses. */
+  closeWhenIdle(): void {
+    this.usable = false;
+    if (this.#pending.size === 0) this.#socket.destroy();
+  }
+
+  /** Fails the requests in flight. */
+  close(error = new Error("socket hang up")): void {
+    this.#unsent.clear();
+    this.closeWhenIdle();
+    for (const { settle } of this.#pending.values()) settle(error);
+  }
+
+  #cancel(id: number, why: string): void {
+    if (!this.#unsent.delete(id)) this.#queue(id, `${id}\n`);
+    this.#pending.get(id)?.settle(new Error(why));
+  }
+
+  /** Callers that were resumed together share a write. Fake timers replace queueMicrotask, but not promises. */
+  #queue(id: number, line: string): void {
+    if (this.#unsent.size === 0) void Promise.resolve().then(() => this.#flush());
+    this.#unsent.set(id, line);
+  }
+
+  /**
+   * Nothing is written before the server has accepted the connection. If a release counted as sent to a server
+   * that was already dead, its retry would take a lost lock for one that the first try has released.
+   */
+  #flush(): void {
+    if (!this.#upgraded || !this.#socket.writable || this.#unsent.size === 0) return;
+    let lines = "";
+    for (const [id, line] of this.#unsent) {
+      lines += line;
+      const pending = this.#pending.get(id);
+      if (pending) pending.request.sent = true;
+    }
+    this.#unsent.clear();
+    this.#socket.write(lines);
+  }
+
+  #read(part: string): void {
+    const lines = (this.#unread + part).split("\n");
+    this.#unread = lines.pop() ?? "";
+    for (const line of lines) {
+      if (this.#upgraded) this.#readResponse(line);
+      else this.#readUpgrade(line.trim());
+    }
+  }
+
+  #readUpgrade(line: string): void {
+    if (/^HTTP\/\S+ (?!101)/.test(line)) this.close(new Error(`the server refused the connection: ${line}`));
+    this.#upgraded = line === "";
+    this.#flush();
+  }
+
+  #readResponse(line: string): void {
+    const [head, id, status] = /^(\d+) (\d{3}) /.exec(line) ?? [];
+    if (!head) this.close(new Error("the server sent a malformed line"));
+    else if (id === "0") this.#readEndOfInput(line.slice(head.length));
+    else this.#pending.get(Number(id))?.settle([Number(status), line.slice(head.length)]);
+  }
+
+  /** The server has stopped reading, and names the last request that it has started. */
+  #readEndOfInput(text: string): void {
+    let notice: { error: string; last: number };
+    try {
+      notice = { ...(JSON.parse(text) as typeof notice) };
+    } catch {
+      return this.close(new Error("the server sent a malformed line"));
+    }
+    this.#unsent.clear();
+    this.closeWhenIdle();
+    for (const [id, { request, settle }] of this.#pending) {
+      if (id > notice.last) {
+        request.sent = false;
+        settle(new Error(notice.error));
+      }
+    }
+  }
+}
