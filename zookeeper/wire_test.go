@@ -45,9 +45,9 @@ func TestAWriteThatFailsStopsNoReconnection(t *testing.T) {
 		t.Errorf("a request whose write has failed: got %v, want an error that leaves its effect open", err)
 	}
 	polltest.Until(t, "the client logs in a third time", func() bool { return logins.Load() >= 3 })
-	polltest.Until(t, "the lock is renewed", func() bool {
+	polltest.UntilRecovered(t, "a renewal", func() error {
 		_, err := b.Renew(t.Context(), c)
-		return err == nil
+		return err
 	})
 	r.must(b.Release(t.Context(), c))
 	r.must(b.Close())

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/testkit/polltest"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
@@ -51,8 +53,11 @@ var ordinaryCosts = []struct {
 
 const (
 	jobTime  = 500 * time.Millisecond // lets a client finish what it does in the background
-	slowTime = 250 * time.Millisecond // after that, pawl run connects to each address to see whether the URL is wrong
+	slowTime = 200 * time.Millisecond // after that, a client begins to try other addresses
 	idleTime = 12 * time.Second       // the table does not show a slower timer
+
+	// Redlock waits only so long for its last server, and a later one changes the counts. Few runs are faster.
+	slowRedlockTime = 20 * time.Millisecond
 )
 
 func TestOrdinaryCosts(t *testing.T) {
@@ -65,67 +70,92 @@ func TestOrdinaryCosts(t *testing.T) {
 		rows.Go(func() {
 			t.Run(row.store, func(t *testing.T) {
 				tap := new(testserver.Tap)
-				m := meter{t, tap, row.start(t, tap)}
-				polltest.UntilNil(t, "the first run, which sets the store up", func() error { _, err := m.run(); return err })
-				expectCost(t, "pawl run", m.run, row.run)
-				expectCost(t, "an idle client", m.idle, row.idle)
+				m := meter{t, tap, slowTime, row.start(t, tap)}
+				if row.store == "Redlock" {
+					m.slowTime = slowRedlockTime
+				}
+				m.setUp()
+				expectCost(t, "an idle client", m.idle, row.idle) // first, because runs are slow while other servers start
+				for range 3 {
+					if starved := expectCost(t, "pawl run", m.run, row.run); starved {
+						break
+					}
+				}
 			})
 		})
 	}
 	rows.Wait()
 }
 
-// expectCost wants one measurement with exactly the counts of the table. A late answer makes a client
-// ask another host, or send a copy. So a busy machine changes some measurements, but new code changes all.
+// expectCost wants a measurement with exactly the counts of the table. It repeats only a slow one,
+// because a late answer makes a client ask another host, send a copy, or give up.
 //
 // A starved machine may have only slow runs. Then their logins and writes count, but not their connections.
-func expectCost(t *testing.T, what string, measure func() (measurement, error), want cost) {
+func expectCost(t *testing.T, what string, measure func() (measurement, error), want cost) (starved bool) {
 	t.Helper()
-	var (
-		got          = map[cost]int{}
-		slow, prompt int // measurements that differ only by more connections
-	)
+	moreConnections := 0 // slow measurements that differ in nothing else
 	polltest.UntilNil(t, what+" with its ordinary cost", func() error {
 		m, err := measure()
-		if err != nil || m.cost == want {
+		switch {
+		case m.slow && m.unreachable:
 			return err
+		case err != nil:
+			t.Fatalf("%s: %v", what, err)
+		case m.cost == want:
+			return nil
 		}
-		got[m.cost]++
+		err = fmt.Errorf("got %+v, want %+v: mend the code, or change ordinaryCosts and give the reason for a rise", m.cost, want)
+		if !m.slow {
+			t.Fatalf("%s: %v", what, err)
+		}
+		t.Logf("%s was slow, and cost %+v", what, m.cost)
 		if m.connections > want.connections && m.logins == want.logins && m.writes == want.writes {
-			if !m.slow {
-				prompt++
-			} else if slow++; slow == 15 && prompt == 0 {
-				t.Logf("%s was too slow for a count of its connections: got %+v times", what, got)
-				return nil
-			}
+			moreConnections++
 		}
-		return fmt.Errorf("got %+v times, want %+v: mend the code, or change ordinaryCosts and give the reason for a rise", got, want)
+		if starved = moreConnections == 15; starved {
+			t.Logf("%s was too slow for a count of its connections", what)
+			return nil
+		}
+		return err
 	})
+	return starved
 }
 
 type measurement struct {
 	cost
-	slow bool // pawl run took more than slowTime, beside its job
+	slow        bool // it took more than the meter's slowTime, beside its sleeps
+	unreachable bool // the client exited with exitUnreachable
 }
 
 // A meter measures the clients of one store, one at a time.
 type meter struct {
-	t   *testing.T
-	tap *testserver.Tap
+	t        *testing.T
+	tap      *testserver.Tap
+	slowTime time.Duration
 	metered
 }
 
+// setUp makes the first run, which costs more. A new cluster may still have to elect its leader.
+func (m meter) setUp() {
+	polltest.UntilNil(m.t, "the first run", func() error {
+		first, err := m.run()
+		if err != nil && !first.unreachable {
+			m.t.Fatalf("the first run: %v", err)
+		}
+		return err
+	})
+}
+
 func (m meter) run() (measurement, error) {
-	before, began := m.since(cost{}), time.Now()
+	began := time.Now() // the counting is timed too: it waits for a frozen server that the client has passed over
+	before := m.since(cost{})
 	out, err := m.command("tapped-pawl", "run", "--url", m.url, testserver.Unique(), "--", "sleep", fmt.Sprint(jobTime.Seconds())).CombinedOutput()
-	if err != nil {
-		return measurement{}, fmt.Errorf("%w: %s", err, out)
-	}
-	slow := time.Since(began) > jobTime+slowTime
-	return measurement{m.since(before), slow}, nil
+	c := m.since(before)
+	return m.result(c, time.Since(began)-jobTime, err, string(out))
 }
 
 func (m meter) idle() (measurement, error) {
+	began := time.Now()
 	cmd, said := m.command("idle-client", m.url, testserver.Unique()), new(testserver.Output)
 	cmd.Stderr = said
 	input, err := cmd.StdinPipe()
@@ -141,10 +171,16 @@ func (m meter) idle() (measurement, error) {
 	time.Sleep(idleTime)
 	c := m.since(before)
 	input.Close()
-	if err := cmd.Wait(); err != nil {
-		return measurement{}, fmt.Errorf("%w: %s", err, said)
+	err = cmd.Wait()
+	return m.result(c, time.Since(began)-jobTime-idleTime, err, said.String())
+}
+
+func (m meter) result(c cost, overhead time.Duration, err error, output string) (measurement, error) {
+	exit, exited := errors.AsType[*exec.ExitError](err)
+	if err != nil {
+		err = fmt.Errorf("%w: %s", err, output)
 	}
-	return measurement{cost: c}, nil
+	return measurement{cost: c, slow: overhead > m.slowTime, unreachable: exited && exit.ExitCode() == exitUnreachable}, err
 }
 
 func (m meter) since(before cost) cost {
@@ -183,6 +219,10 @@ func idleClient() {
 	lease, err := client.Mutex(os.Args[2]).Acquire(context.Background())
 	if err == nil {
 		err = lease.Release(context.Background())
+	}
+	if polltest.Unanswered(err) || errors.Is(err, driver.ErrRefused) {
+		log.Print(err)
+		os.Exit(exitUnreachable)
 	}
 	if err != nil {
 		log.Fatal(err)

@@ -486,8 +486,19 @@ func TestWhatCanNotBeStoppedKeepsTheLock(t *testing.T) {
 	if err := os.Chmod(dir+"/sudo", 0o755|os.ModeSetuid); err != nil {
 		t.Fatal(err)
 	}
+	sudo := exec.Command(dir+"/sudo", "--reuid", "0", "true")
+	sudo.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nobody, Gid: nobody}}
+	if out, err := sudo.CombinedOutput(); err != nil {
+		t.Skipf("setuid has no effect here: %v: %s", err, out)
+	}
 	url := "file://" + dir + "/locks"
-	cmd := pawlAs(nobody, dir, "run", "--max-runtime", "0.1", "-k", "0.1", "k", "--", dir+"/sudo", "--reuid", "0", "sleep", "7.25")
+	// The command has 5 s to become root, and runs until its input is closed.
+	cmd := pawlAs(nobody, dir, "run", "--max-runtime", "5", "-k", "0.1", "k", "--", dir+"/sudo", "--reuid", "0", "cat")
+	input, err := cmd.StdinPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer input.Close()
 	stderr := new(testserver.Output)
 	cmd.Stderr = stderr
 	cmd.WaitDelay = time.Second // a command that outlives pawl holds its standard error
@@ -507,15 +518,13 @@ func TestWhatCanNotBeStoppedKeepsTheLock(t *testing.T) {
 			return strings.Contains(stderr.String(), "could not be stopped")
 		}
 	})
-	held := isHeld(t, url, "k")
-	for pid, name := range processesOfSession(t, cmd.Process.Pid) {
-		if !held && name == "sleep" && alive(strconv.Itoa(pid)) {
-			t.Error("the lock was released, and the command runs")
-		}
-	}
 	if !strings.Contains(stderr.String(), "could not be stopped") {
-		t.Skipf("setuid has no effect here: %s", stderr)
+		t.Fatalf("got %q, want a message that the command could not be stopped", stderr)
 	}
+	if !isHeld(t, url, "k") {
+		t.Error("the lock was released, and the command runs")
+	}
+	input.Close()
 	<-ended
 	if got := cmd.ProcessState.ExitCode(); got != exitMaxRuntime {
 		t.Errorf("got exit status %d, want %d\n%s", got, exitMaxRuntime, stderr)

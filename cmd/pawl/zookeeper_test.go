@@ -1,9 +1,12 @@
 package main
 
 import (
+	"fmt"
+	"net"
 	"os/exec"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
 
@@ -49,16 +52,23 @@ func TestCommandsOnZooKeeper(t *testing.T) {
 func TestZooKeeperWantsAClientCertificate(t *testing.T) {
 	t.Parallel()
 	certs := testserver.NewCertificates(t)
-	url := "zks://" + testserver.StartSecureZooKeeper(t, certs).SecureAddr + "?tick=100ms"
+	addr := testserver.StartSecureZooKeeper(t, certs).SecureAddr
+	polltest.Until(t, "the TLS port is open", func() bool {
+		conn, err := net.Dial("tcp", addr)
+		return err == nil && conn.Close() == nil
+	})
+	url := "zks://" + addr + "?tick=100ms"
 	run := func(url string, args ...string) (int, string) {
 		cmd := exec.Command("pawl", append([]string{"--url", url}, args...)...)
 		out, _ := cmd.CombinedOutput()
 		return cmd.ProcessState.ExitCode(), string(out)
 	}
 	trusting := url + "&ca=" + certs.CA
-	polltest.Until(t, "the server speaks TLS", func() bool {
-		code, _ := run(trusting+"&cert="+certs.ClientCert+"&key="+certs.ClientKey, "doctor")
-		return code == 0
+	polltest.RetryIfSlow(t, "the doctor with a certificate", time.Second, func() error {
+		if code, out := run(trusting+"&cert="+certs.ClientCert+"&key="+certs.ClientKey, "doctor"); code != 0 {
+			return fmt.Errorf("got %d, want 0: %s", code, out)
+		}
+		return nil
 	})
 	for _, args := range [][]string{{"doctor"}, {"run", "k", "--", "true"}, {"ls"}} {
 		if code, out := run(trusting, args...); code != exitDenied || !strings.Contains(out, "cert=FILE&key=FILE") {

@@ -131,7 +131,7 @@ func TestADeadConnectionIsReplaced(t *testing.T) {
 	c := acquire(t, b, mutex("k"))
 	dead.Blackhole()
 	ctx, _ := polltest.WhileMoving(t)
-	polltest.UntilNil(t, "a renewal", func() error {
+	polltest.UntilRecovered(t, "a renewal", func() error {
 		_, err := b.Renew(ctx, c)
 		return err
 	})

@@ -337,7 +337,7 @@ func TestTheRightsInTheProtocolAreEnoughForACluster(t *testing.T) {
 	cluster.BeginMove(slot, from, to)
 	c.Acquire(t.Context(), c.mutex("{lock:k}:new")) // ASK
 	cluster.EndMove(slot, from, to)
-	polltest.Until(t, "it can be released", func() bool { return c.Release(t.Context(), held) == nil })
+	polltest.UntilRecovered(t, "the release", func() error { return c.Release(t.Context(), held) })
 	for _, r := range cluster.Nodes {
 		if log := r.Do("ACL", "LOG"); !reflect.DeepEqual(log, []any{}) {
 			t.Errorf("the server denied something: %v", log)

@@ -3,6 +3,7 @@ package goredis_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"strings"
 	"testing"
@@ -38,25 +39,23 @@ func TestServersThatCanBeNoNodesAreRefused(t *testing.T) {
 		})
 	}
 
+	// New accepts servers that are late. It waits at least this long for the last one, if a majority is fit.
+	timeout := 20 * time.Millisecond
 	refused := func(want string, addrs []string, o *quorum.Options) {
 		t.Helper()
-		// New gives the servers a second, which a busy machine may need for itself.
-		for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(50 * time.Millisecond) {
+		polltest.RetryIfSlow(t, "New", timeout, func() error {
 			b, err := quorum.New(probed(t, addrs), o)
 			if err == nil {
 				b.Close()
+				return fmt.Errorf("got a quorum, want ErrInvalid that says %q", want)
 			}
-			if errors.Is(err, driver.ErrInvalid) && strings.Contains(err.Error(), want) {
-				return
-			}
-			if time.Now().After(deadline) {
+			if !errors.Is(err, driver.ErrInvalid) || !strings.Contains(err.Error(), want) {
 				t.Errorf("New: got %v, want ErrInvalid that says %q", err, want)
-				return
 			}
-		}
+			return nil
+		})
 	}
 	refused("same server", []string{addrs[0], addrs[1], strings.Replace(addrs[0], "127.0.0.1", "localhost", 1)}, nil)
-	refused("other nodes or another MaxTTL", addrs, &quorum.Options{MaxTTL: 7 * time.Second})
 
 	host, port, _ := net.SplitHostPort(addrs[0])
 	replica := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--replicaof", host, port}})
@@ -64,6 +63,8 @@ func TestServersThatCanBeNoNodesAreRefused(t *testing.T) {
 	cluster := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--cluster-enabled", "yes", "--cluster-port", testserver.FreePort(t)}})
 	refused("cluster", []string{cluster.Addr, addrs[1], addrs[2]}, nil)
 
+	timeout = time.Second // from here on, no majority is fit
+	refused("other nodes or another MaxTTL", addrs, &quorum.Options{MaxTTL: 7 * time.Second})
 	r.servers[1].Kill() // which by itself is no reason
 	refused("same server", []string{addrs[0], addrs[1], strings.Replace(addrs[0], "127.0.0.1", "localhost", 1)}, nil)
 	quorumOf(t, probed(t, addrs), nil)

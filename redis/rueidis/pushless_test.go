@@ -1,8 +1,10 @@
 package rueidis_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/pawlock/pawl/internal/testkit/polltest"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
@@ -19,7 +21,7 @@ func TestNobodySubscribesAtAServerThatGreetsLikeKvrocks(t *testing.T) {
 		return words
 	})
 	node := adapter.NewNode(connect(t, addr))
-	polltest.Until(t, "the server answers within a heartbeat", func() bool {
+	polltest.RetryIfSlow(t, "Subscribe", time.Second, func() error {
 		s, err := node.Subscribe(t.Context(), "", "pawl:wake:test")
 		if err == nil {
 			defer s.Close()
@@ -28,6 +30,9 @@ func TestNobodySubscribesAtAServerThatGreetsLikeKvrocks(t *testing.T) {
 		if err == nil {
 			t.Fatal("got a subscription, want a refusal")
 		}
-		return strings.Contains(err.Error(), "use redis/goredis")
+		if !strings.Contains(err.Error(), "use redis/goredis") {
+			return fmt.Errorf("got %w, want the advice to use redis/goredis", err)
+		}
+		return nil
 	})
 }

@@ -43,11 +43,25 @@ func renew(t *testing.T, b driver.Backend, c driver.Claim) error {
 func untilRefused(t *testing.T, words string, call func() error) {
 	t.Helper()
 	polltest.UntilNil(t, "a refusal with "+words, func() error {
-		if err := call(); !errors.Is(err, sqlcheck.ErrTwoServers) || !errors.Is(err, driver.ErrRefused) || !strings.Contains(err.Error(), words) {
+		err := call()
+		if errors.Is(err, driver.ErrLost) {
+			t.Fatalf("got %v, want a refusal with %s", err, words)
+		}
+		if !errors.Is(err, sqlcheck.ErrTwoServers) || !errors.Is(err, driver.ErrRefused) || !strings.Contains(err.Error(), words) {
 			return fmt.Errorf("got %v", err)
 		}
 		return nil
 	})
+}
+
+// tryHeld tries a key that has a holder. A grant fails the test.
+func tryHeld(t *testing.T, b driver.Backend, key string) error {
+	t.Helper()
+	err := try(t, b, mutex(key, time.Hour))
+	if err == nil {
+		t.Fatalf("got a second holder of %q", key)
+	}
+	return err
 }
 
 func addPlainUser(t *testing.T, d *database) {
@@ -73,13 +87,7 @@ func TestTwoServersOfOneURLGiveOneHolder(t *testing.T) {
 		b := openURL(t, url)
 		defer b.Close()
 		way.Hold(testserver.Replies, 500*time.Millisecond)
-		untilRefused(t, "name only one primary", func() error {
-			err := try(t, b, mutex("k", time.Hour))
-			if err == nil {
-				t.Fatalf("%s: got a second holder", url)
-			}
-			return err
-		})
+		untilRefused(t, "name only one primary", func() error { return tryHeld(t, b, "k") })
 	}
 	refused(url(way.Addr, two.addr()))
 	refused(url(way.Addr, two.addr()) + "&target_session_attrs=any")
@@ -125,7 +133,7 @@ func TestAPromotionBesideThePrimaryIsRefused(t *testing.T) {
 
 	toStandby.Blackhole()
 	toPrimary.Cut()
-	polltest.UntilNil(t, "a renewal beside a frozen standby", func() error { return renew(t, moves, moved) })
+	polltest.UntilRecovered(t, "a renewal beside a frozen standby", func() error { return renew(t, moves, moved) })
 	toStandby.Heal()
 
 	toPrimary.Refuse()
@@ -136,10 +144,10 @@ func TestAPromotionBesideThePrimaryIsRefused(t *testing.T) {
 	eventually(t, d.open(), "SELECT coalesce(replay_lsn >= pg_current_wal_flush_lsn(), false) FROM pg_stat_replication")
 	toPrimary.Blackhole()
 	run(t, d.connect(standby.Addr), "SELECT pg_promote()")
-	polltest.UntilNil(t, "a renewal beside a frozen former primary", func() error { return renew(t, moves, moved) })
+	polltest.UntilRecovered(t, "a renewal beside a frozen former primary", func() error { return renew(t, moves, moved) })
 
 	advice, newcomer := "stop the former primary, "+d.addr(), openURL(t, url(d.addr(), standby.Addr))
-	untilRefused(t, advice, func() error { return try(t, newcomer, mutex("stays", time.Hour)) })
+	untilRefused(t, advice, func() error { return tryHeld(t, newcomer, "stays") })
 	// A running client asks the other host when its own is slow to connect. It may go to the
 	// successor first, so the refusal must also end a connection that is open.
 	slow.Delay(testserver.Replies, 300*time.Millisecond)
@@ -147,7 +155,7 @@ func TestAPromotionBesideThePrimaryIsRefused(t *testing.T) {
 	untilRefused(t, "stop the former primary, "+slow.Addr, func() error { return renew(t, stays, stayed) })
 	d.server.Kill()
 	slow.Heal()
-	polltest.UntilNil(t, "a renewal on the successor", func() error { return renew(t, stays, stayed) })
+	polltest.UntilRecovered(t, "a renewal on the successor", func() error { return renew(t, stays, stayed) })
 }
 
 func TestANewClientGetsPastAFrozenHost(t *testing.T) {

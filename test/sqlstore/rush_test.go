@@ -3,7 +3,7 @@ package sqlstore_test
 import (
 	"bytes"
 	"database/sql"
-	"math"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -17,7 +17,7 @@ import (
 )
 
 // A pool pings and checks settings now and then, and more often if the machine stalls. So the
-// fewest statements of some rounds count.
+// median of some rounds counts.
 func TestStatementsOfALoadAndOfALostSwap(t *testing.T) {
 	eachServer(t, func(t *testing.T, d *database) {
 		ctx, proxy := t.Context(), testserver.StartProxy(t, d.addr())
@@ -27,14 +27,15 @@ func TestStatementsOfALoadAndOfALostSwap(t *testing.T) {
 				sent.Add(1)
 			}
 		})
-		fewest := func(request func()) int64 {
-			least := int64(math.MaxInt64)
-			for range 10 {
+		median := func(request func()) int64 {
+			counts := make([]int64, 31)
+			for i := range counts {
 				before := sent.Load()
 				request()
-				least = min(least, sent.Load()-before)
+				counts[i] = sent.Load() - before
 			}
-			return least
+			slices.Sort(counts)
+			return counts[len(counts)/2]
 		}
 		store, _ := sqlstore.Records(d.connect(proxy.Addr), d.dialect)
 		for _, key := range []string{"k", "tür"} {
@@ -48,11 +49,11 @@ func TestStatementsOfALoadAndOfALostSwap(t *testing.T) {
 					t.Fatalf("%s: got %+v, %v, want the version %s", key, r, err, current)
 				}
 			}
-			if n := fewest(func() { check(store.Load(ctx, key)) }); n != 1 {
+			if n := median(func() { check(store.Load(ctx, key)) }); n != 1 {
 				t.Errorf("%s: got %d statements for a load, want 1", key, n)
 			}
 			for _, w.Grants = range []bool{false, true} {
-				n := fewest(func() {
+				n := median(func() {
 					_, found, err := store.(record.SwapLoader).SwapOrLoad(ctx, key, old, w)
 					check(found, err)
 				})

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/testkit/polltest"
@@ -23,10 +24,13 @@ func ByName(certs *testserver.Certificates, addrs ...string) (hosts, query strin
 func TwoStores(t *testing.T, o storeurl.Opener, url, words string) {
 	t.Helper()
 	var b driver.Backend
-	polltest.Until(t, "all hosts have answered", func() bool {
+	const headStart = 250 * time.Millisecond // after that, a client goes on without a silent host
+	polltest.RetryIfSlow(t, "Inspect", headStart, func() error {
 		b = open(t, o, url) // a client does not ask a silent host again
-		_, err := b.Inspect(patient(t), "k", 1)
-		return errors.Is(err, driver.ErrUnsupported)
+		if _, err := b.Inspect(patient(t), "k", 1); !errors.Is(err, driver.ErrUnsupported) {
+			return fmt.Errorf("got %v, want ErrUnsupported", err)
+		}
+		return nil
 	})
 	storetest.Refused(t, b, driver.ErrUnsupported, words)
 }

@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/testkit/polltest"
 	"github.com/pawlock/pawl/internal/testkit/storetest"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 	"github.com/pawlock/pawl/storeurl"
@@ -118,9 +117,5 @@ func FIPS(t *testing.T, o storeurl.Opener) {
 	}
 	servers := three(t, "", "")
 	Cycle(t, open(t, o, "redis://"+servers[0]+slowly), mutex("k"))
-	b := open(t, o, "redlock://"+strings.Join(servers, ","))
-	polltest.UntilNil(t, "a majority answers within its second", func() error {
-		_, err := b.Acquire(patient(t), mutex(testserver.Unique()))
-		return err
-	})
+	acquireOnRedlock(t, o, "redlock://"+strings.Join(servers, ","), nil)
 }

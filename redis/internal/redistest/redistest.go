@@ -4,6 +4,8 @@ package redistest
 import (
 	"context"
 	"crypto/rand"
+	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -91,11 +93,7 @@ func URLs(t *testing.T, o storeurl.Opener) {
 
 	t.Run("Redlock", func(t *testing.T) {
 		servers := three(t, "6.2", "")
-		b := open(t, o, "redlock://"+strings.Join(servers, ","))
-		polltest.Until(t, "a majority answers within its second", func() bool {
-			_, err := b.Acquire(patient(t), mutex(rand.Text()))
-			return err == nil
-		})
+		acquireOnRedlock(t, o, "redlock://"+strings.Join(servers, ","), nil)
 		same := []string{servers[0], testserver.StartProxy(t, servers[0]).Addr, testserver.StartProxy(t, servers[0]).Addr}
 		b, err := storeurl.Open("redlock://"+strings.Join(same, ",")+"?prefix=same:", o)
 		if err == nil { // Open has not waited for the probes
@@ -108,5 +106,18 @@ func URLs(t *testing.T, o storeurl.Opener) {
 		if err == nil || !strings.Contains(err.Error(), "same server") {
 			t.Errorf("one server under three names: got %v, want that it is refused", err)
 		}
+	})
+}
+
+// acquireOnRedlock wants that result of an attempt at a new key.
+func acquireOnRedlock(t *testing.T, o storeurl.Opener, url string, want error) {
+	t.Helper()
+	const maxSkew = 500 * time.Millisecond // a later answer may cost a server its vote
+	polltest.RetryIfSlow(t, "Acquire", maxSkew, func() error {
+		b := open(t, o, url) // a new client, which remembers no silent server
+		if _, err := b.Acquire(patient(t), mutex(rand.Text())); !errors.Is(err, want) {
+			return fmt.Errorf("got %v, want %v", err, want)
+		}
+		return nil
 	})
 }

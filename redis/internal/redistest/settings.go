@@ -2,7 +2,6 @@ package redistest
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"io/fs"
 	"net"
@@ -69,11 +68,7 @@ func Settings(t *testing.T, o storeurl.Opener) {
 	}
 	t.Run("eviction", func(t *testing.T) { eviction(t, o) })
 	t.Run("wrong password of Redlock", func(t *testing.T) {
-		b := open(t, o, "redlock://:q@"+strings.Join(three(t, "", "--requirepass p"), ","))
-		polltest.Until(t, "the nodes answer, and that is a refusal for good", func() bool {
-			_, err := b.Acquire(patient(t), mutex("k"))
-			return errors.Is(err, fs.ErrPermission)
-		})
+		acquireOnRedlock(t, o, "redlock://:q@"+strings.Join(three(t, "", "--requirepass p"), ","), fs.ErrPermission)
 	})
 	t.Run("twemproxy", func(t *testing.T) { twemproxy(t, o) })
 }

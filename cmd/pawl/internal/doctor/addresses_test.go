@@ -3,6 +3,8 @@ package doctor_test
 import (
 	"context"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -36,14 +38,16 @@ func tlsQuery(c *testserver.Certificates) string {
 	return "?ca=" + c.CA + "&cert=" + c.ClientCert + "&key=" + c.ClientKey
 }
 
-// probeUntilCompared probes until no server has stood still. Only an address in missing may be left out.
+// probeUntilCompared repeats a slow probe that has not compared the addresses. Only those in missing may be left out.
 func probeUntilCompared(t *testing.T, url string, lookup func(*doctor.Options), missing ...string) (r *doctor.Report) {
 	t.Helper()
-	polltest.UntilNil(t, "each address has answered", func() error {
+	polltest.RetryIfSlow(t, "the probe of "+url, slowExam, func() error {
 		r = examine(t, url, probing, lookup)
 		f := of(r, "PROBE")
-		if stalled(f.What) || f.Status == doctor.Pass && strings.Count(f.What, "127.0.0.1") > len(missing) {
-			return fmt.Errorf("got %+v", f)
+		requestFailed := strings.HasPrefix(f.What, "a lock can't be")
+		leftOut := f.Status == doctor.Pass && strings.Count(f.What, "127.0.0.1") > len(missing)
+		if requestFailed || leftOut {
+			return fmt.Errorf("got %+v, want an answer from each address", f)
 		}
 		return nil
 	})
@@ -68,10 +72,15 @@ func natsWith(t *testing.T, config string) string {
 	return testserver.StartNATS(t, 1, "-c", path)[0].Addr
 }
 
-// twinEtcd starts a server with the same IDs as each other twin. A lone member never calls its own peer address.
-func twinEtcd(t *testing.T, certs *testserver.Certificates) string {
-	flags := []string{"--initial-advertise-peer-urls=http://127.0.0.1:1", "--initial-cluster=m0=http://127.0.0.1:1"}
-	return testserver.StartEtcd(t, testserver.EtcdOptions{Current: true, TLS: certs, Args: flags})[0].Addr
+// twinEtcds returns a function that starts servers with the same IDs, which follow from their peer address.
+// A lone member never calls that address.
+func twinEtcds(t *testing.T, certs *testserver.Certificates) func(*testing.T) string {
+	peer := httptest.NewServer(http.NotFoundHandler())
+	t.Cleanup(peer.Close)
+	flags := []string{"--initial-advertise-peer-urls=" + peer.URL, "--initial-cluster=m0=" + peer.URL}
+	return func(t *testing.T) string {
+		return testserver.StartEtcd(t, testserver.EtcdOptions{Current: true, TLS: certs, Args: flags})[0].Addr
+	}
 }
 
 func TestTheProbeFindsTwoStoresBehindAName(t *testing.T) {
@@ -82,7 +91,7 @@ func TestTheProbeFindsTwoStoresBehindAName(t *testing.T) {
 		path, plain string // plain is the check that finds them without the probe
 		start       func(*testing.T) string
 	}{
-		"etcds": {"", "", func(t *testing.T) string { return twinEtcd(t, certs) }},
+		"etcds": {"", "", twinEtcds(t, certs)},
 		"zks":   {"", "", func(t *testing.T) string { return testserver.StartSecureZooKeeper(t, certs).SecureAddr }},
 		"nats": {"", "", func(t *testing.T) string {
 			return natsWith(t, fmt.Sprintf("tls { cert_file: %q, key_file: %q, timeout: 60 }", certs.ServerCert, certs.ServerKey))
@@ -101,8 +110,9 @@ func TestTheProbeFindsTwoStoresBehindAName(t *testing.T) {
 			url := scheme + "://" + byName(one) + c.path + tlsQuery(certs)
 			alias := testserver.StartProxy(t, one).Addr
 			r := probeUntilCompared(t, url, resolving(one, alias))
-			if expectProbe(t, r, doctor.Pass); of(r, c.plain).Status == doctor.Fail && !stalled(of(r, c.plain).What) {
-				t.Errorf("two addresses of one store: got %+v", of(r, c.plain))
+			expectProbe(t, r, doctor.Pass)
+			if c.plain != "" {
+				soon(t, url, c.plain, doctor.Pass, resolving(one, alias))
 			}
 			r = probeUntilCompared(t, url, resolving(one, two))
 			if expectProbe(t, r, doctor.Fail, "two stores", one, two); exclusion(r, doctor.Partition) != doctor.No {
@@ -117,10 +127,9 @@ func TestTheProbeFindsTwoStoresBehindAName(t *testing.T) {
 
 func TestTheProbeFindsListedEtcdsWithTheSameIDs(t *testing.T) {
 	t.Parallel()
-	one, two := twinEtcd(t, nil), twinEtcd(t, nil)
-	polltest.Until(t, "the probe names both hosts", func() bool { // if one stands still, the other steps can fail in many ways
-		return strings.Contains(of(examine(t, "etcd://"+one+","+two, probing), "PROBE").What, one+" and "+two+" lead to two stores")
-	})
+	start := twinEtcds(t, nil)
+	one, two := start(t), start(t)
+	probeFails(t, "etcd://"+one+","+two, one+" and "+two+" lead to two stores")
 }
 
 func TestTheProbeFailsAtAMemberThatRefusesButNotAtADeadOne(t *testing.T) {

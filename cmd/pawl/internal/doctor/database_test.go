@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
+	"github.com/pawlock/pawl/internal/testkit/polltest"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 	"github.com/pawlock/pawl/sqlstore"
 )
@@ -40,6 +41,17 @@ func (o operator) run(do string) {
 			o.t.Fatalf("%s: %v", statement, err)
 		}
 	}
+}
+
+// await waits until an SQL condition is true.
+func (o operator) await(condition string) {
+	o.t.Helper()
+	polltest.Until(o.t, condition, func() (ok bool) {
+		if err := o.db.QueryRowContext(o.t.Context(), "SELECT "+condition).Scan(&ok); err != nil {
+			o.t.Fatalf("%s: %v", condition, err)
+		}
+		return ok
+	})
 }
 
 func (o operator) createTables(d sqlstore.Dialect) {
@@ -72,6 +84,7 @@ func TestPostgres(t *testing.T) {
 	}
 	o.run(do)
 	o.run("ALTER SYSTEM SET synchronous_commit = off, then SELECT pg_reload_conf()")
+	o.await("current_setting('synchronous_commit') = 'off'")
 	if r := soon(t, url, "SQL-FLUSH", doctor.Pass); r.Promises.Durable.Answer != doctor.Yes || r.Promises.Exclusive.Answer != doctor.Yes {
 		t.Errorf("fsync is on: got the promises %+v, want a durable and an exclusive one", r.Promises)
 	}
@@ -103,15 +116,19 @@ func TestPostgres(t *testing.T) {
 	}
 	expect(t, examine(t, locker), "SQL-REPLICAS", doctor.Warn)
 	o.run(of(r, "SQL-REPLICAS").Do)
+	o.await("current_setting('synchronous_standby_names') <> ''")
 	if r := soon(t, url, "SQL-REPLICAS", doctor.Pass); exclusion(r, doctor.Failover) != doctor.Yes {
 		t.Errorf("a replica that commits wait for: got %+v, want exclusion after a failover", r.Guarantees)
 	}
 	leave()
+	o.await("count(*) = 0 FROM pg_stat_replication")
 	soon(t, url, "SQL-REPLICAS", doctor.Fail)
 	o.run("ALTER SYSTEM RESET synchronous_standby_names, then SELECT pg_reload_conf()")
+	o.await("current_setting('synchronous_standby_names') = ''")
 	soon(t, url, "SQL-REPLICAS", doctor.Pass)
 
 	o.run("ALTER SYSTEM SET default_transaction_read_only = on, then SELECT pg_reload_conf()")
+	o.await("current_setting('default_transaction_read_only') = 'on'")
 	soon(t, url, "SQL-ROLE", doctor.Fail)
 }
 
@@ -183,6 +200,7 @@ func TestMariaDB(t *testing.T) {
 		replica.Process.Kill()
 		replica.Wait()
 	})
+	o.await("count(*) > 0 FROM information_schema.processlist WHERE command LIKE 'Binlog Dump%'")
 	if r := soon(t, url, "SQL-REPLICAS", doctor.Warn); exclusion(r, doctor.Failover) != doctor.No {
 		t.Errorf("a replica that lags: got %+v, want no exclusion after a failover", r.Guarantees)
 	}

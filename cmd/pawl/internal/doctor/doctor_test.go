@@ -1,16 +1,21 @@
 package doctor_test
 
 import (
-	"regexp"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
+	"github.com/pawlock/pawl/internal/testkit/polltest"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 	"github.com/pawlock/pawl/storeurl"
 )
+
+// slowExam is the shortest time after which the doctor or a client goes on without a silent server.
+// The result of a faster exam is final.
+const slowExam = 250 * time.Millisecond
 
 // examine examines the store at url for locks of 30 s, or as change has it.
 func examine(t *testing.T, url string, change ...func(*doctor.Options)) *doctor.Report {
@@ -32,25 +37,16 @@ func examine(t *testing.T, url string, change ...func(*doctor.Options)) *doctor.
 		t.Fatal(err)
 	}
 	var r *doctor.Report
-	for began := time.Now(); ; { // a busy machine may not connect in time
-		if r, err = open.Examine(t.Context(), target, o); err == nil {
-			break
-		}
-		if !stalled(err.Error()) || time.Since(began) > time.Minute {
-			t.Fatalf("Examine(%s): %v", url, err)
-		}
-	}
+	polltest.RetryIfSlow(t, "Examine("+url+")", slowExam, func() error {
+		r, err = open.Examine(t.Context(), target, o)
+		return err
+	})
 	for _, f := range r.Findings {
 		if _, ok := open.Explain(f.ID); !ok || f.What == "" {
 			t.Errorf("finding %+v: got no explanation of its ID, or no words", f)
 		}
 	}
 	return r
-}
-
-// stalled reports whether text tells of a server that was silent, or of the election after that.
-func stalled(text string) bool {
-	return regexp.MustCompile(`(?i)deadline|time(d )?out|in time|answer|respon|leader|unavailable|not serving|no servers|no suitable peers|connect|EOF|CLUSTERDOWN|refuses a session|no vote`).MatchString(text)
 }
 
 func probing(o *doctor.Options) { o.Probe = true }
@@ -81,22 +77,33 @@ func expect(t *testing.T, r *doctor.Report, id string, want doctor.Status) (do s
 	return f.Do
 }
 
-// soon examines the store at url until a check has the wanted outcome, and returns that
-// report. On a busy machine a server can be silent for a while, and the others elect
-// another leader. A probe that fails for another cause fails the test at once.
-func soon(t *testing.T, url, id string, want doctor.Status, change ...func(*doctor.Options)) *doctor.Report {
+// soon examines the store at url, wants that outcome of a check, and returns the report. It repeats
+// only a slow exam, so wait until a change has reached the servers before you call it.
+func soon(t *testing.T, url, id string, want doctor.Status, change ...func(*doctor.Options)) (r *doctor.Report) {
 	t.Helper()
-	for began := time.Now(); ; {
-		r := examine(t, url, change...)
-		if of(r, id).Status == want {
-			return r
+	polltest.RetryIfSlow(t, id+" of "+url, slowExam, func() error {
+		r = examine(t, url, change...)
+		f := of(r, id)
+		if f.Status == want {
+			return nil
 		}
-		probe := of(r, "PROBE")
-		broken := id == "PROBE" && probe.Status == doctor.Fail && !stalled(probe.What)
-		if broken || time.Since(began) > 2*time.Minute {
-			t.Fatalf("%s: got %+v, want %s for %s", url, r, want, id)
+		if f.Status == doctor.Pass && want == doctor.Warn { // silence can hide a second store, but no warning
+			t.Fatalf("%s of %s: got %+v, want %s", id, url, f, want)
 		}
-	}
+		return fmt.Errorf("got %+v, want %s", r.Findings, want)
+	})
+	return r
+}
+
+// probeFails wants the probe of url to fail with words. It repeats only a slow exam.
+func probeFails(t *testing.T, url, words string) {
+	t.Helper()
+	polltest.RetryIfSlow(t, "the probe of "+url, slowExam, func() error {
+		if f := of(examine(t, url, probing), "PROBE"); f.Status != doctor.Fail || !strings.Contains(f.What, words) {
+			return fmt.Errorf("got %+v, want a failure with %q", f, words)
+		}
+		return nil
+	})
 }
 
 // exclusion returns what the table says of exclusion if fault strikes.

@@ -19,7 +19,8 @@ import (
 
 func TestEtcd(t *testing.T) {
 	t.Parallel()
-	members := testserver.StartEtcd(t, testserver.EtcdOptions{Current: true, Members: 3})
+	noElectionAfterAFreeze := []string{"--election-timeout", "5000"}
+	members := testserver.StartEtcd(t, testserver.EtcdOptions{Current: true, Members: 3, Args: noElectionAfterAFreeze})
 	var addrs []string
 	for _, m := range members {
 		addrs = append(addrs, m.Addr)
@@ -35,6 +36,15 @@ func TestEtcd(t *testing.T) {
 	soon(t, "etcd://"+addrs[0], "ETCD-MEMBERS", doctor.Warn)
 	soon(t, url, "ETCD-LEASE", doctor.Fail, ttl(time.Second))
 	members[2].Kill()
+	client, err := clientv3.New(clientv3.Config{Endpoints: addrs[:2], Logger: zap.NewNop()})
+	noError(t, err)
+	defer client.Close()
+	polltest.UntilNil(t, "the others have a leader", func() error {
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		_, err := client.Get(ctx, "any")
+		return err
+	})
 	soon(t, url, "ETCD-HEALTH", doctor.Warn)
 }
 

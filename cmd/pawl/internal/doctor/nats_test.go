@@ -1,10 +1,17 @@
 package doctor_test
 
 import (
+	"context"
+	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
@@ -29,8 +36,20 @@ func TestNATSClusters(t *testing.T) {
 	t.Parallel()
 	servers := testserver.StartNATS(t, 3)
 	url := "nats://" + servers[0].Addr
+	conn, err := nats.Connect(url, nats.Timeout(time.Minute))
+	noError(t, err)
+	defer conn.Close()
+	js, err := jetstream.New(conn)
+	noError(t, err)
+	polltest.UntilNil(t, "the cluster has formed", func() error {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, err := js.CreateStream(ctx, jetstream.StreamConfig{Name: "other", Replicas: 3})
+		return err
+	})
 	soon(t, url, "NATS-REPLICAS", doctor.Warn)                // the URL asks for one
 	soon(t, url+"?replicas=3", "PROBE", doctor.Pass, probing) // makes the bucket
+	awaitReplicas(t, js)
 	r := soon(t, url+"?replicas=3", "NATS-REPLICAS", doctor.Pass)
 	if exclusion(r, doctor.Failover) != doctor.Yes || r.Promises.Quorum.Answer != doctor.Yes {
 		t.Errorf("three servers with the bucket: got %+v, want exclusion after a failover, and a quorum", r.Guarantees)
@@ -39,8 +58,34 @@ func TestNATSClusters(t *testing.T) {
 	soon(t, url+","+servers[1].Addr+","+servers[2].Addr, "NATS-REPLICAS", doctor.Pass)
 	expectProbe(t, probeUntilCompared(t, "nats://"+byName(servers[0].Addr), resolving(servers[0].Addr, servers[1].Addr, servers[2].Addr)), doctor.Pass)
 	servers[2].Kill()
-	polltest.Until(t, "only the dead server is behind", func() bool { // after an election the other one has to catch up
-		return strings.HasSuffix(of(soon(t, url, "NATS-REPLICAS", doctor.Warn), "NATS-REPLICAS").What, "behind: 1")
+	awaitReplicas(t, js, "n2")
+	if f := of(soon(t, url, "NATS-REPLICAS", doctor.Warn), "NATS-REPLICAS"); !strings.HasSuffix(f.What, "behind: 1") {
+		t.Errorf("got %+v, want one server that is behind", f)
+	}
+}
+
+// awaitReplicas waits until the bucket has a leader, and only the dead servers are behind it.
+func awaitReplicas(t *testing.T, js jetstream.JetStream, dead ...string) {
+	t.Helper()
+	polltest.UntilNil(t, "the replicas have caught up", func() error {
+		if _, err := js.AccountInfo(t.Context()); err != nil { // the cluster has a leader of its own
+			return err
+		}
+		bucket, err := js.Stream(t.Context(), "KV_pawl")
+		if err != nil {
+			return err
+		}
+		cluster := bucket.CachedInfo().Cluster
+		var behind []string
+		for _, r := range cluster.Replicas {
+			if r.Offline || !r.Current {
+				behind = append(behind, r.Name)
+			}
+		}
+		if cluster.Leader == "" || !slices.Equal(behind, dead) {
+			return fmt.Errorf("the leader is %q, and %q are behind", cluster.Leader, behind)
+		}
+		return nil
 	})
 }
 

@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
-	"github.com/pawlock/pawl/internal/testkit/polltest"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
@@ -85,9 +84,7 @@ func TestTwoRedisMastersBehindOneAddress(t *testing.T) {
 			t.Errorf("%s: got exclusion %s, want none", r.Store, got)
 		}
 	}
-	polltest.Until(t, "the probe finds two masters without INFO", func() bool {
-		return strings.Contains(of(examine(t, "redis://blind:p@"+two, probing), "PROBE").What, "two masters")
-	})
+	probeFails(t, "redis://blind:p@"+two, "two masters") // without INFO
 	expect(t, soon(t, "redis://"+testserver.StartRoundRobin(t, a, a), "PROBE", doctor.Pass, probing), "REDIS-ROLE", doctor.Pass)
 
 	narrow := testserver.StartRedis(t, testserver.RedisOptions{Args: strings.Fields("--user default on nopass ~other:* &* +@all -eval")})

@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
-	"github.com/pawlock/pawl/internal/testkit/polltest"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
@@ -55,9 +54,7 @@ func TestTheProbeFindsTwoStoresBehindOneAddress(t *testing.T) {
 			t.Parallel()
 			one, two := start(t), start(t)
 			url := scheme + "://" + testserver.StartRoundRobin(t, one, two)
-			polltest.Until(t, "the probe finds two stores", func() bool {
-				return strings.Contains(of(examine(t, url, probing), "PROBE").What, "two clients held the same lock")
-			})
+			probeFails(t, url, "two clients held the same lock")
 			soon(t, scheme+"://"+testserver.StartRoundRobin(t, one, one), "PROBE", doctor.Pass, probing)
 		})
 	}

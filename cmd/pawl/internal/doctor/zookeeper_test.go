@@ -77,7 +77,8 @@ func TestZooKeeper(t *testing.T) {
 // It is not parallel: three servers that elect have enough to do with each other.
 func TestZooKeeperEnsemble(t *testing.T) {
 	var addrs []string
-	servers := testserver.StartZooKeeper(t, 3, "localSessionsEnabled=true", "localSessionsUpgradingEnabled=true") // no other server knows a new session
+	const noElectionAfterAFreeze = "syncLimit=600"
+	servers := testserver.StartZooKeeper(t, 3, noElectionAfterAFreeze, "localSessionsEnabled=true", "localSessionsUpgradingEnabled=true") // no other server knows a new session
 	for _, s := range servers {
 		addrs = append(addrs, s.Addr)
 	}

@@ -88,7 +88,9 @@ func TestDocsShowWhatIsPrinted(t *testing.T) {
 	doc := read(t, "guides/lab.md")
 	numbers := regexp.MustCompile(`(valkey|redis)-server [0-9.]+|[0-9]+`)
 	var got, want string
-	for range 5 { // a machine that pauses for the TTL has another timeline
+	// On a slow machine the TTL ends before A reads, or the times need a wider column.
+	slow := regexp.MustCompile(`(?m)- +A reads the balance|^[0-9]{2}\.[0-9]+s`)
+	for range 5 {
 		r := play(t, s)
 		if !r.AsPredicted() {
 			t.Fatalf("not as predicted:\n%s", text(t, r))
@@ -100,6 +102,9 @@ func TestDocsShowWhatIsPrinted(t *testing.T) {
 		}
 		if numbers.ReplaceAllString(got, "N") == numbers.ReplaceAllString(want, "N") {
 			return
+		}
+		if !slow.MatchString(want) {
+			break
 		}
 	}
 	t.Errorf("docs/guides/lab.md shows\n%s\nand pawl lab run expired prints\n%s", got, want)

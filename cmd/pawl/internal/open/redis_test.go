@@ -159,7 +159,9 @@ func TestAQuorumOfServers(t *testing.T) {
 	if err := use(t, "redlock://"+strings.Join(hosts, ","), passwords); err != nil {
 		t.Errorf("a quorum of three: %v", err)
 	}
-	if err := refusedQuorum(t, "redlock://"+strings.Join(append(hosts[:2:2], "127.0.0.1:1"), ","), passwords); !strings.Contains(err.Error(), "configuration") {
+	dead := testserver.StartProxy(t, hosts[2])
+	dead.Refuse()
+	if err := refusedQuorum(t, "redlock://"+strings.Join(append(hosts[:2:2], dead.Addr), ","), passwords); !strings.Contains(err.Error(), "configuration") {
 		t.Errorf("other servers than before: got %v, want that the configuration is another", err)
 	}
 	for i := range 2 {
@@ -182,7 +184,7 @@ func TestAQuorumOfServers(t *testing.T) {
 	}
 }
 
-// refusedQuorum waits until Open refuses raw as invalid, and returns that error. Open asks the
+// refusedQuorum wants Open to refuse raw as invalid, and returns that error. Open asks the
 // servers for only a second, and opens the quorum unchecked if they are silent.
 func refusedQuorum(t *testing.T, raw string, passwords func(*storeurl.URL)) (err error) {
 	t.Helper()
@@ -191,13 +193,17 @@ func refusedQuorum(t *testing.T, raw string, passwords func(*storeurl.URL)) (err
 		t.Fatal(err)
 	}
 	passwords(target)
-	polltest.Until(t, "the refusal of "+raw, func() bool {
+	polltest.RetryIfSlow(t, "Open of "+raw, time.Second, func() error {
 		var b driver.Backend
 		if b, err = target.Open(); err == nil {
 			b.Close()
+			return errors.New("got a quorum, want ErrInvalid")
 		}
-		return errors.Is(err, driver.ErrInvalid)
+		return nil
 	})
+	if !errors.Is(err, driver.ErrInvalid) {
+		t.Errorf("Open of %s: got %v, want ErrInvalid", raw, err)
+	}
 	return err
 }
 
@@ -233,7 +239,7 @@ func TestThePasswordIsReadForEachConnection(t *testing.T) {
 	s.Do("CLIENT", "KILL", "USER", "locker", "SKIPME", "yes")
 	var refused error
 	for range 10 { // the first ones find their connections closed
-		if _, refused = b.Renew(t.Context(), c); errors.Is(refused, driver.ErrRefused) {
+		if _, refused = b.Renew(t.Context(), c); refused == nil || errors.Is(refused, driver.ErrRefused) || errors.Is(refused, driver.ErrLost) {
 			break
 		}
 	}

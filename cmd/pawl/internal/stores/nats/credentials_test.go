@@ -75,7 +75,7 @@ func TestAHolderGoesOnWithANewFileOfCredentials(t *testing.T) {
 	b := open(url)
 	defer b.Close()
 	c := driver.Claim{Key: "k", ID: "holder", Weight: 1, Capacity: 1, TTL: time.Hour}
-	polltest.UntilNil(t, "a grant", func() (err error) {
+	polltest.RetryIfSlow(t, "a grant", time.Second, func() (err error) {
 		c.Grant, err = b.Acquire(t.Context(), c)
 		return err
 	})
@@ -90,10 +90,13 @@ func TestAHolderGoesOnWithANewFileOfCredentials(t *testing.T) {
 	o.server.Start()
 	polltest.Until(t, "a refused login", func() bool {
 		err := renew()
+		if err == nil || errors.Is(err, driver.ErrLost) {
+			t.Fatalf("a renewal of a revoked user: got %v, want a refusal", err)
+		}
 		return errors.Is(err, fs.ErrPermission) && errors.Is(err, driver.ErrRefused)
 	})
 	o.newUser()
-	polltest.UntilNil(t, "a renewal", renew)
+	polltest.UntilRecovered(t, "a renewal", renew)
 }
 
 func TestCredentialsWorkWithOnlyFIPS(t *testing.T) {
