@@ -19,7 +19,7 @@ func (b punctual) Traits() driver.Traits {
 	return t
 }
 
-// The release of a once begins with Inspect, which even a punctual backend may never end.
+// The release of several slots begins with Inspect, which even a punctual backend may never end.
 func TestAPunctualStoreThatIsSilentCausesATimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		good := newHandler(t, memory.New(nil), nil)
@@ -30,7 +30,7 @@ func TestAPunctualStoreThatIsSilentCausesATimeout(t *testing.T) {
 			<-ctx.Done()
 			return os.ErrDeadlineExceeded
 		}}}, nil)
-		for _, lock := range []object{{"key": "mutex", "id": uuid1}, {"key": "once", "id": uuid1, "every_ms": 60_000}} {
+		for _, lock := range []object{{"key": "mutex", "id": uuid1}, {"key": "slots", "id": uuid1, "slots": 3, "weight": 2}} {
 			want(t, 504, silent, "POST", "/v1/acquire", lock)
 			want(t, 504, silent, "POST", "/v1/release", object{"handle": want(t, 200, good, "POST", "/v1/acquire", lock)["handle"]})
 		}
