@@ -3,6 +3,7 @@ package gather
 
 import (
 	"context"
+	"runtime"
 	"sync"
 	"time"
 )
@@ -12,6 +13,9 @@ import (
 // for the next batch, because a system call costs the server and the client more than a
 // script.
 //
+// Requests also go alone while batches are in flight, so that a hanging batch or a backlog
+// does not delay a renewal.
+//
 // Its methods are safe for concurrent use. The fields must not change.
 type Gatherer[R any] struct {
 	// One makes a request by itself, and returns at the end of ctx.
@@ -20,6 +24,8 @@ type Gatherer[R any] struct {
 	// Many makes requests together. It returns when all have their answers or errors,
 	// or at the end of ctx.
 	Many func(ctx context.Context, rs []R)
+
+	yielder yielder
 
 	mu      sync.Mutex
 	alone   int           // guarded by mu: requests under way by themselves
@@ -103,6 +109,7 @@ func (g *Gatherer[R]) send() {
 
 // next takes the next batch. If there is none the sender is to end.
 func (g *Gatherer[R]) next() []*request[R] {
+	g.yielder.yield(runtime.Gosched)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	n := min(len(g.waiting), maxBatch)

@@ -3,6 +3,7 @@ package gather_test
 import (
 	"context"
 	"errors"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -160,4 +161,47 @@ func TestNobodyWaitsBehindTheDead(t *testing.T) {
 		}
 		all.Wait()
 	})
+}
+
+func TestARequestOvertakesHangingBatchesAndTheirBacklog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := new(server)
+		g := newGatherer(s)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		var all sync.WaitGroup
+		for i := range 2000 {
+			s.dead.Store(i >= 4) // only the batches hang
+			all.Go(func() { _ = g.Do(ctx, &i) })
+			synctest.Wait()
+		}
+		time.Sleep(takes)
+		synctest.Wait()
+		s.dead.Store(false)
+		for i := 1; i <= 3; i++ {
+			ask(t, g, i, takes)
+		}
+		all.Wait()
+	})
+}
+
+// The scheduler promises no order, so the test asks only that some of many rounds have one batch.
+func TestCallersThatWakeTogetherShareABatch(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	var batches []int
+	for range 100 {
+		synctest.Test(t, func(t *testing.T) {
+			s := new(server)
+			g := newGatherer(s)
+			var all sync.WaitGroup
+			for i := range 20 {
+				all.Go(func() { _ = g.Do(t.Context(), &i) }) // the context does not end
+			}
+			all.Wait()
+			batches = append(batches, len(s.many))
+		})
+	}
+	if slices.Sort(batches); batches[len(batches)/4] != 1 {
+		t.Errorf("got %v batches for 20 callers, want 1 in at least a quarter of the rounds", batches)
+	}
 }

@@ -1,12 +1,19 @@
 package main
 
-// burstMutants break the limit on attempts under way.
+// burstMutants break the limit on attempts under way, and the batches of requests to Redis.
 func burstMutants() []mutant {
 	const limit, queue = "internal/attempts/attempts.go", "internal/attempts/queue.go"
+	const gather, yield = "internal/gather/gather.go", "internal/gather/yield.go"
 	in := func(name, file, from, to string, s suite) mutant {
 		return mutant{"burst: " + name, file, []change{{from, to}}, s}
 	}
 	return []mutant{
+		in("a request waits for a hanging batch", gather, "g.alone < maxAlone", "g.alone < maxAlone && g.sending == 0",
+			suite{"internal/gather", "TestARequestOvertakesHangingBatchesAndTheirBacklog"}),
+		in("a batch leaves without runnable callers", gather, "g.yielder.yield(runtime.Gosched)", "_ = runtime.Gosched",
+			suite{"internal/gather", "TestCallersThatWakeTogetherShareABatch"}),
+		in("each batch yields to a busy process", yield, "> slowYield", "> time.Hour",
+			suite{"internal/gather", "TestASlowYieldPausesYielding"}),
 		in("one key takes all turns", queue, "q.size-q.size/4", "q.size",
 			suite{".", "TestABurstOnOneKeyLeavesTurnsForOthers"}),
 		in("a batch takes one turn after the other", queue, "q.batches && waiting.Len() > 0", "false",
