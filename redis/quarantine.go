@@ -67,7 +67,8 @@ const (
 
 // quarantineHint also serves a quorum, which limits the TTL even without a quarantine.
 const quarantineHint = "The quarantine sets this limit, and blocks all locks for as long on a new or restarted server. " +
-	"Don't raise it beyond a few minutes: give long jobs a separate prefix without a quarantine, and not on Redlock, as in redis://HOST?prefix=jobs/"
+	"Don't raise it beyond a few minutes. Give long jobs a separate prefix without a quarantine, as in redis://HOST?prefix=jobs/ " +
+	"(Redlock always limits the TTL, so use a single server for them)"
 
 // A QuarantineError says that the server may have forgotten what it has granted,
 // and grants nothing until that has ended. errors.Is(err, driver.ErrRefused)
