@@ -417,7 +417,7 @@ class Blocks(Stage):
 
     async def test_a_lock_is_released_although_no_thread_can_start(self):
         async with self.client.mutex("k"):
-            self.patch("pawlock._tasks._in_thread", side_effect=RuntimeError)
+            self.patch("pawlock._workers.start", side_effect=RuntimeError)
         self.assertEqual(len(self.sent["release"]), 1)
 
     async def test_a_grant_that_meets_a_cancellation_is_given_back(self):

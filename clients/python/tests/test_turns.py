@@ -19,6 +19,7 @@ class Crowd(Stage):
         super().setUp()
         self.patch("resource.getrlimit", return_value=(32, 32))
         self.patch("pawlock._turns._queues", {})
+        self.patch("pawlock._workers._idle", {})  # The tests count new threads.
         # A stall of the machine must not make a request give up its place.
         wait = Turn.wait_for_answers
         self.patch(
@@ -147,7 +148,7 @@ class OneKey(Crowd):
 
     async def test_a_task_that_gets_no_thread_leaves_the_queue(self):
         first, *others = await self.start([self.client.mutex("k")] * 3)
-        self.patch("pawlock._tasks._in_thread", side_effect=RuntimeError)
+        self.patch("pawlock._workers.start", side_effect=RuntimeError)
         await self.finish([first])
         for task in others:
             with self.assertRaises(RuntimeError):

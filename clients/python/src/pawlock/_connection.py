@@ -7,6 +7,7 @@ gevent and eventlet wrap only their own sockets in TLS, so TLS goes through memo
 import io
 import os
 import re
+import select
 import socket
 import ssl
 from collections.abc import Callable
@@ -73,11 +74,7 @@ class Connection:
 
     def exchange(self, request: bytes, timeout: float) -> tuple[int, bytes, bool]:
         """Return the status and the body of the answer, and whether another request may follow."""
-        self._socket.settimeout(timeout)
-        if tls := self._tls:
-            self._complete(lambda: tls.write(request))
-        else:
-            self._socket.sendall(request)
+        self._send(request, timeout)
         first = self._read(PART)
         if plain := _plain_answer(first):
             return *plain, True
@@ -112,6 +109,14 @@ class Connection:
         else:  # A daemon closes all files after its fork, and uses their numbers again.
             self._socket.detach()
 
+    def _send(self, request: bytes, timeout: float) -> None:
+        """The timeout also applies to each read of the answer."""
+        self._socket.settimeout(timeout)
+        if tls := self._tls:
+            self._complete(lambda: tls.write(request))
+        else:
+            self._socket.sendall(request)
+
     def _read(self, size: int) -> bytes:
         if self._unread:
             data, self._unread = self._unread[:size], self._unread[size:]
@@ -140,6 +145,39 @@ class Connection:
     def _flush(self) -> None:
         if self._outgoing.pending:
             self._socket.sendall(self._outgoing.read())
+
+
+class PolledConnection(Connection):
+    """The fast path for a native socket without TLS. It needs select.poll.
+
+    A request takes four system calls instead of seven, because the socket stays non-blocking. Each call
+    passes the GIL to another thread, which costs a busy process more than the call itself.
+    """
+
+    def __init__(self, connected: socket.socket) -> None:
+        super().__init__(connected)
+        connected.settimeout(0)
+        self._timeout = 0.0
+        self._readable = select.poll()
+        self._readable.register(connected, select.POLLIN)
+
+    def is_open(self) -> bool:
+        return not self._readable.poll(0)
+
+    def _send(self, request: bytes, timeout: float) -> None:
+        self._timeout = timeout
+        try:
+            sent = self._socket.send(request)
+        except BlockingIOError:
+            sent = 0
+        if sent < len(request):
+            super()._send(request[sent:], timeout)
+            self._socket.settimeout(0)
+
+    def _read(self, size: int) -> bytes:
+        if not self._unread and not self._readable.poll(self._timeout * 1000):
+            raise TimeoutError("timed out")
+        return super()._read(size)
 
 
 def _plain_answer(data: bytes) -> tuple[int, bytes] | None:

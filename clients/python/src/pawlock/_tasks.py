@@ -8,12 +8,12 @@ import sys
 import threading
 import weakref
 from collections.abc import Callable
-from concurrent.futures import Future
 from contextlib import AbstractContextManager, suppress
 from types import AsyncGeneratorType, FrameType
 from typing import Any, Protocol, TypeVar
 
 from . import _generators
+from ._calls import Call
 from ._errors import AbortedError, LockLostError, PawlError
 from ._turns import Abort
 
@@ -119,17 +119,16 @@ class Block:
 
 async def acquire(first: Waiter, take: Callable[[], H]) -> H:
     """Call take in a thread, once the turn of its first claim has come or its wait is over."""
-    granted: Future[H] = _running_future()
-    outcome = asyncio.wrap_future(granted)
+    granted = Call(take)
     decided = threading.Lock()  # is taken by the first start, or by a cancellation before it
 
     def start() -> None:
         """It must not need the event loop, which may be blocked by a caller that waits behind this task."""
         if decided.acquire(blocking=False):
             try:
-                _in_thread(take, granted)
+                granted.start()
             except RuntimeError as error:
-                granted.set_exception(error)
+                granted.finish(error)
 
     def give_back() -> None:
         with suppress(AbortedError, PawlError):
@@ -137,11 +136,11 @@ async def acquire(first: Waiter, take: Callable[[], H]) -> H:
             lease.allow_retry()
             lease.release()
 
-    with first.queued(start, outcome.cancelled):
+    with first.queued(start, granted.future.cancelled):
         needs_timer = first.wait < math.inf and not decided.locked()
         timer = asyncio.get_running_loop().call_later(first.wait, start) if needs_timer else None
         try:
-            return await outcome
+            return await granted.future
         except asyncio.CancelledError:
             if not decided.acquire(blocking=False):
                 first.abort.set()
@@ -163,32 +162,12 @@ async def release(lease: Holding, hurry: bool) -> None:
 async def clean_up(call: Callable[[], None], hurry: bool) -> None:
     """Wait for call, but in a hurry only for a second. Its thread goes on."""
     try:
-        done = asyncio.wrap_future(_in_thread(call, _running_future()))
+        done = Call(call).start()
     except RuntimeError:  # There is no thread left. Blocking the loop is better than renewing for ever.
         call()
     else:
-        await asyncio.wait([done], timeout=1 if hurry else None)
+        await (asyncio.wait([done], timeout=1) if hurry else done)
 
 
 async def ask(call: Callable[[], T]) -> T:
-    return await asyncio.wrap_future(_in_thread(call, _running_future()))
-
-
-def _running_future() -> Future[Any]:
-    """Return a future that the cancellation of a task does not cancel."""
-    future: Future[Any] = Future()
-    future.set_running_or_notify_cancel()
-    return future
-
-
-def _in_thread(call: Callable[[], T], future: Future[T]) -> Future[T]:
-    """Run call in a new thread. In a pool, the waiters would fill it and keep the holder from releasing."""
-
-    def run() -> None:
-        try:
-            future.set_result(call())
-        except Exception as error:  # noqa: BLE001 - the future raises it
-            future.set_exception(error)
-
-    threading.Thread(target=run, name="pawl request", daemon=True).start()
-    return future
+    return await Call(call).start()
