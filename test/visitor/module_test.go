@@ -47,6 +47,21 @@ func TestAModuleOfTheirOwnBuildsAndRuns(t *testing.T) {
 	}
 }
 
+// writing-a-backend.md tells the author of a store to copy these files.
+func TestTheExampleStoreAndItsTestCompileInAnotherModule(t *testing.T) {
+	repo := clone(t)
+	dir := module(t, repo, hello, "github.com/pawlock/pawl=.")
+	for _, name := range []string{"example_test.go", "logfile_test.go"} {
+		if err := copyFile(filepath.Join(dir, "store", name), filepath.Join(repo, "record", name)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	got := run(t, dir, []string{"GOWORK=off", "GOFLAGS=-mod=mod"}, "go", "test", "-list=.", "./store")
+	if want := "TestTheExampleConforms\nExample\n"; !strings.HasPrefix(got, want) {
+		t.Errorf("got the tests %q, want %q", got, want)
+	}
+}
+
 func TestRedisBringsItsClientAndNothingElse(t *testing.T) {
 	repo := clone(t)
 	dir := module(t, repo, "package main\n\nimport (\n\t_ \"github.com/pawlock/pawl\"\n\t_ \"github.com/pawlock/pawl/redis/goredis\"\n)\n\nfunc main() {}\n",
