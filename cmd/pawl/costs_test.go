@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -168,7 +169,9 @@ func (m meter) idle() (measurement, error) {
 	polltest.Until(m.t, "the client has released its lock, or has failed", func() bool { return said.String() != "" })
 	time.Sleep(jobTime)
 	before := m.since(cost{})
-	time.Sleep(idleTime)
+	for range idleTime / jobTime { // in steps, so that a freeze of the tap makes the measurement slow
+		time.Sleep(jobTime)
+	}
 	c := m.since(before)
 	input.Close()
 	err = cmd.Wait()
@@ -184,7 +187,13 @@ func (m meter) result(c cost, overhead time.Duration, err error, output string) 
 }
 
 func (m meter) since(before cost) cost {
-	return cost{len(m.tap.Sent()) - before.connections, m.logins() - before.logins, m.writes() - before.writes}
+	connections := 0
+	for _, sent := range m.tap.Sent() {
+		if !strings.Contains(sent, "\r\nsentinel-") { // a sentinel's client name: they reconnect through the tap after a freeze
+			connections++
+		}
+	}
+	return cost{connections - before.connections, m.logins() - before.logins, m.writes() - before.writes}
 }
 
 // command passes on few variables, because HTTPS_PROXY or PGSSLMODE would change how a client connects.
