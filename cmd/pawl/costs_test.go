@@ -9,7 +9,6 @@ import (
 	"net"
 	"os"
 	"os/exec"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -187,13 +186,7 @@ func (m meter) result(c cost, overhead time.Duration, err error, output string) 
 }
 
 func (m meter) since(before cost) cost {
-	connections := 0
-	for _, sent := range m.tap.Sent() {
-		if !strings.Contains(sent, "\r\nsentinel-") { // a sentinel's client name: they reconnect through the tap after a freeze
-			connections++
-		}
-	}
-	return cost{connections - before.connections, m.logins() - before.logins, m.writes() - before.writes}
+	return cost{len(m.tap.Sent()) - before.connections, m.logins() - before.logins, m.writes() - before.writes}
 }
 
 // command passes on few variables, because HTTPS_PROXY or PGSSLMODE would change how a client connects.
