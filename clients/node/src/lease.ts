@@ -29,8 +29,24 @@ export interface Terms {
 // An AbortSignal is slow to make, and most work reads none, so a lease makes its signals on first use.
 // The getters are own properties, which a spread copies. They use no private field, which a Proxy would hide.
 const signalOf = Symbol("signalOf");
-const LAZY_SIGNAL = { enumerable: true, configurable: true, get(this: RenewedLease) { return this[signalOf]("loss"); } };
-const LAZY_NOTICE_SIGNAL = { ...LAZY_SIGNAL, get(this: RenewedLease) { return this[signalOf]("notice"); } };
+const LAZY_SIGNAL = lazySignal("signal");
+const LAZY_NOTICE_SIGNAL = lazySignal("noticeSignal");
+
+type SignalName = "signal" | "noticeSignal";
+
+function lazySignal(name: SignalName): PropertyDescriptor {
+  return {
+    enumerable: true,
+    configurable: true,
+    get(this: RenewedLease): AbortSignal {
+      return this[signalOf](name);
+    },
+    // Plain JavaScript may replace a signal, for example with one that also has a timeout.
+    set(this: RenewedLease, value: AbortSignal): void {
+      Object.defineProperty(this, name, { value, writable: true, enumerable: true, configurable: true });
+    },
+  };
+}
 
 /** A granted lock: its deadline, its renewals and its release. */
 export class RenewedLease implements Lease {
@@ -73,8 +89,8 @@ export class RenewedLease implements Lease {
     this.#keep();
   }
 
-  readonly [signalOf] = (event: "loss" | "notice"): AbortSignal =>
-    (event === "loss" ? this.#lossController() : this.#noticeController()).signal;
+  readonly [signalOf] = (name: SignalName): AbortSignal =>
+    (name === "signal" ? this.#lossController() : this.#noticeController()).signal;
 
   readonly check = (): void => {
     this.#throwIfLost();

@@ -111,6 +111,15 @@ test("signals that are first read late, from a copy or through a proxy, know wha
   }
 });
 
+test("a signal can be replaced, and the original still reports the loss", async (t) => {
+  const s = await stage(t, { renew: [[0, 410, {}]] });
+  const lease = await s.client.mutex("k").acquire();
+  const [original, other] = [lease.signal, new AbortController().signal];
+  lease.signal = lease.noticeSignal = other;
+  await assert.rejects(lease.renew, LockLostError);
+  assert.ok(lease.signal === other && lease.noticeSignal === other && original.aborted);
+});
+
 test("the signal throws although no timer has fired", async (t) => {
   const s = await stage(t);
   const { signal } = await s.client.mutex("k").acquire();
