@@ -104,5 +104,5 @@ func (o options) listFailures(failed []result) error {
 	if len(o.pause) > 0 {
 		return errors.New("the code has a race, or a test is in a hurry: read the code around the last pauses before the failure")
 	}
-	return errors.New("a test needs a virtual clock, or no hurry: see docs/internals/testing.md. A seed may hit another place next time")
+	return errors.New("a test needs a virtual clock, or generous timeouts: see docs/internals/testing.md. A seed may hit another place next time")
 }

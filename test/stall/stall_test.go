@@ -68,7 +68,7 @@ func TestARunThatShowsNothingIsNotGreen(t *testing.T) {
 		{pass + "    --- SKIP: TestA/etcd (0.00s)\n", 1, false, "none ./p", "./p has skipped all tests"},
 		{pass + "testing: warning: no tests to run\n", 1, false, "none ./p", "no test matches"},
 		{"--- FAIL: TestA (0.00s)\n", 0, true, "FAIL ./p", "./p fails without a freeze"},
-		{"--- FAIL: TestA (0.00s)\n", 1, true, "FAIL ./p", "a virtual clock, or no hurry"},
+		{"--- FAIL: TestA (0.00s)\n", 1, true, "FAIL ./p", "a virtual clock, or generous timeouts"},
 	} {
 		var out strings.Builder
 		o := options{seeds: []uint64{1}, count: 1, out: &out}
