@@ -403,7 +403,7 @@ func TestCommandThatUsesUpTheProcessLimit(t *testing.T) {
 	t.Parallel()
 	prlimit, err := exec.LookPath("prlimit")
 	if err != nil {
-		t.Skip("needs prlimit")
+		testserver.Miss(t, "prlimit", err.Error())
 	}
 	const uid = 64321 // nobody else's: the limit is for all processes of a user
 	dir := homeOf(t, uid)
@@ -476,7 +476,7 @@ func TestWhatCanNotBeStoppedKeepsTheLock(t *testing.T) {
 	t.Parallel()
 	setpriv, err := exec.LookPath("setpriv")
 	if err != nil {
-		t.Skip("needs setpriv")
+		testserver.Miss(t, "setpriv", err.Error())
 	}
 	const nobody = 65534
 	dir := homeOf(t, nobody)
@@ -489,7 +489,7 @@ func TestWhatCanNotBeStoppedKeepsTheLock(t *testing.T) {
 	sudo := exec.Command(dir+"/sudo", "--reuid", "0", "true")
 	sudo.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nobody, Gid: nobody}}
 	if out, err := sudo.CombinedOutput(); err != nil {
-		t.Skipf("setuid has no effect here: %v: %s", err, out)
+		t.Skipf("needs setuid, which has no effect here: %v: %s", err, out)
 	}
 	url := "file://" + dir + "/locks"
 	// The command has 5 s to become root, and runs until its input is closed.
