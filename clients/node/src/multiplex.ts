@@ -2,11 +2,14 @@
 import { Socket } from "node:net";
 
 import type { Request } from "./server.js";
-import { clearTimeout, setTimeout } from "./timers.js";
+import { responseTimeout } from "./timers.js";
 
 export const PROTOCOL = "pawl-multiplex/1";
 
 const UPGRADE = `GET /multiplex HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: ${PROTOCOL}\r\n\r\n`;
+
+// The server rejects a line with a body of this length, so the rest of a longer body need not be sent.
+const OVERSIZED = 1 << 20;
 
 type Response = [status: number, text: string];
 
@@ -41,12 +44,12 @@ export class Multiplexer {
       const { path, headers, body, signal } = request;
       if (signal?.aborted) throw new Error("aborted");
       const id = ++this.#lastID;
-      this.#queue(id, `${id} /v1/${path} ${Object.keys(headers)[0] ?? "-"} ${JSON.stringify(body)}\n`);
-      const timer = setTimeout(() => this.#cancel(id, "timed out"), request.timeoutMs);
+      this.#queue(id, `${id} /v1/${path} ${Object.keys(headers)[0] ?? "-"} ${JSON.stringify(body).slice(0, OVERSIZED)}\n`);
+      const stopTimeout = responseTimeout(() => this.#cancel(id, "timed out"), request.timeoutMs);
       const stopListening = signal?.onAbort(() => this.#cancel(id, "aborted"));
       const settle = (outcome: Response | Error): void => {
         this.#pending.delete(id);
-        clearTimeout(timer);
+        stopTimeout();
         stopListening?.();
         if (Array.isArray(outcome)) resolve(outcome);
         else reject(outcome);
@@ -87,13 +90,17 @@ export class Multiplexer {
   #flush(): void {
     if (!this.#upgraded || !this.#socket.writable || this.#unsent.size === 0) return;
     let lines = "";
+    const requests: Request[] = [];
     for (const [id, line] of this.#unsent) {
       lines += line;
       const pending = this.#pending.get(id);
-      if (pending) pending.request.sent = true;
+      if (pending) requests.push(pending.request);
     }
     this.#unsent.clear();
     this.#socket.write(lines);
+    // If the server died after the event loop's last poll, the write fails immediately, and has sent nothing.
+    const sent = !this.#socket.errored;
+    for (const request of requests) request.sent = sent;
   }
 
   #read(part: string): void {

@@ -60,3 +60,16 @@ function original<Name extends keyof Timers>(name: Name): Timers[Name] {
   // This fake hides its original, and never fires after its test. Each call must look the function up again.
   return ((...args: unknown[]): unknown => Reflect.apply(timers[name], undefined, args)) as Timers[Name];
 }
+
+/**
+ * Calls expire after ms, unless the returned function is called first. After a blocked event loop, timers fire
+ * before sockets are read. It therefore waits for one more poll, or it could drop a response that reports a loss.
+ */
+export function responseTimeout(expire: () => void, ms: number): () => void {
+  let stopped = false;
+  const timer = setTimeout(() => void nextTurn().then(() => stopped || expire()), ms);
+  return () => {
+    stopped = true;
+    clearTimeout(timer);
+  };
+}

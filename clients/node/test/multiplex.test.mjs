@@ -92,6 +92,35 @@ for (const [response, want] of [["1 200 {}", /^sent: socket hang up/], ["what\n"
   });
 }
 
+test("nothing was sent to a server that died since the last poll", async (t) => {
+  const s = await stage(t);
+  const first = s.send();
+  s.accept();
+  await s.read();
+  s.socket.destroy();
+  assert.match(await s.send(), /^not sent: /);
+  assert.match(await first, /^sent: /);
+});
+
+test("a response counts if it arrived while the event loop was blocked past the timeout", async (t) => {
+  const s = await stage(t);
+  s.send();
+  s.accept();
+  await s.read();
+  await packageTimers.nextTurn(); // timers come next
+  const outcome = s.send({ timeoutMs: 1 });
+  s.socket.write("2 410 {}\n");
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 20);
+  assert.deepEqual(await outcome, [410, "{}"]);
+});
+
+test("an oversized body is cut, but stays too long for the server", async (t) => {
+  const s = await stage(t);
+  s.send({ body: { key: "k".repeat(3 << 20) } });
+  s.accept();
+  assert.equal((await s.read()).length, "1 /v1/release - ".length + (1 << 20));
+});
+
 test("a stopping server responds to what it has started, and the rest counts as not sent", async (t) => {
   const s = await stage(t);
   const [first, second] = [s.send(), s.send()];
