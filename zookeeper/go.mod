@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/go-zookeeper/zk v1.0.4
-	github.com/pawlock/pawl v0.0.0-20261230004451-a9824a67799a
+	github.com/pawlock/pawl v0.0.0-20261230064104-a5b4a7ba4bfc
 )
 
 replace github.com/pawlock/pawl => ..

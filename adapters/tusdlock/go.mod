@@ -3,7 +3,7 @@ module github.com/pawlock/pawl/adapters/tusdlock
 go 1.26.0
 
 require (
-	github.com/pawlock/pawl v0.0.0-20261230004451-a9824a67799a
+	github.com/pawlock/pawl v0.0.0-20261230064104-a5b4a7ba4bfc
 	github.com/tus/tusd/v2 v2.9.1
 )
 
