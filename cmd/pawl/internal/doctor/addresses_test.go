@@ -44,7 +44,7 @@ func probeUntilCompared(t *testing.T, url string, lookup func(*doctor.Options), 
 	polltest.RetryIfSlow(t, "the probe of "+url, slowExam, func() error {
 		r = examine(t, url, probing, lookup)
 		f := of(r, "PROBE")
-		requestFailed := strings.HasPrefix(f.What, "a lock can't be")
+		requestFailed := strings.HasPrefix(f.What, "a lock can't be") && stalled(f.What)
 		leftOut := f.Status == doctor.Pass && strings.Count(f.What, "127.0.0.1") > len(missing)
 		if requestFailed || leftOut {
 			return fmt.Errorf("got %+v, want an answer from each address", f)

@@ -2,6 +2,7 @@ package doctor_test
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -38,7 +39,9 @@ func examine(t *testing.T, url string, change ...func(*doctor.Options)) *doctor.
 	}
 	var r *doctor.Report
 	polltest.RetryIfSlow(t, "Examine("+url+")", slowExam, func() error {
-		r, err = open.Examine(t.Context(), target, o)
+		if r, err = open.Examine(t.Context(), target, o); err != nil && !stalled(err.Error()) {
+			t.Fatalf("Examine(%s): %v", url, err)
+		}
 		return err
 	})
 	for _, f := range r.Findings {
@@ -47,6 +50,12 @@ func examine(t *testing.T, url string, change ...func(*doctor.Options)) *doctor.
 		}
 	}
 	return r
+}
+
+// stalled reports whether text tells of a server that was silent, or of the election after that.
+// It is broad, so it never justifies a retry by itself: the exam must also have been slow.
+func stalled(text string) bool {
+	return regexp.MustCompile(`(?i)deadline|time(d )?out|in time|answer|respon|leader|unavailable|not serving|no servers|no suitable peers|connect|EOF|CLUSTERDOWN|refuses a session|no vote`).MatchString(text)
 }
 
 func probing(o *doctor.Options) { o.Probe = true }
@@ -87,7 +96,9 @@ func soon(t *testing.T, url, id string, want doctor.Status, change ...func(*doct
 		if f.Status == want {
 			return nil
 		}
-		if f.Status == doctor.Pass && want == doctor.Warn { // silence can hide a second store, but no warning
+		missedWarning := f.Status == doctor.Pass && want == doctor.Warn // silence can hide a second store, but no warning
+		brokenProbe := id == "PROBE" && f.Status == doctor.Fail && !stalled(f.What)
+		if missedWarning || brokenProbe {
 			t.Fatalf("%s of %s: got %+v, want %s", id, url, f, want)
 		}
 		return fmt.Errorf("got %+v, want %s", r.Findings, want)
