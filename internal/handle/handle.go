@@ -90,9 +90,11 @@ func decode(text string) []Handle {
 		Handle
 		Store any `json:"s"` // only the first form has it
 	}
-	err = json.Unmarshal(b, &h)
-	if err != nil || h.Store != nil {
-		if all := readFirstForm(b); all != nil || err != nil {
+	if json.Unmarshal(b, &h) != nil {
+		return readFirstForm(b)
+	}
+	if h.Store != nil {
+		if all := readFirstForm(b); all != nil {
 			return all
 		}
 	}

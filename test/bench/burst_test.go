@@ -101,13 +101,7 @@ func burstClient(t *testing.T, s store, addrs []string) *peer {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { client.Close() })
-	p.lock = func(ctx context.Context, key string) (func(context.Context) error, uint64, error) {
-		lease, err := client.Mutex(key).Acquire(ctx)
-		if err != nil {
-			return nil, 0, err
-		}
-		return lease.Release, lease.Token().Number, nil
-	}
+	p.lock = lockWith(client)
 	return p
 }
 

@@ -77,13 +77,17 @@ func newPawlOn(t testing.TB, b driver.Backend) *peer {
 		client.Close()
 		b.Close()
 	})
-	return &peer{name: "pawl", backend: b, keys: "lock:*", takes: []string{"evalsha", "eval"}, lock: func(ctx context.Context, key string) (func(context.Context) error, uint64, error) {
+	return &peer{name: "pawl", backend: b, keys: "lock:*", takes: []string{"evalsha", "eval"}, lock: lockWith(client)}
+}
+
+func lockWith(client *pawl.Client) func(context.Context, string) (func(context.Context) error, uint64, error) {
+	return func(ctx context.Context, key string) (func(context.Context) error, uint64, error) {
 		lease, err := client.Mutex(key).Acquire(ctx)
 		if err != nil {
 			return nil, 0, err
 		}
 		return lease.Release, lease.Token().Number, nil
-	}}
+	}
 }
 
 // newRedsync is go-redsync. With contexts its clients keep to its timeouts, as
