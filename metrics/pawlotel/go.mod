@@ -3,7 +3,7 @@ module github.com/pawlock/pawl/metrics/pawlotel
 go 1.26.0
 
 require (
-	github.com/pawlock/pawl v0.0.0-20261230064104-a5b4a7ba4bfc
+	github.com/pawlock/pawl v0.0.0-20261230064549-6060493f81b4
 	go.opentelemetry.io/otel v1.48.0
 	go.opentelemetry.io/otel/metric v1.48.0
 	go.opentelemetry.io/otel/sdk v1.48.0
