@@ -2,6 +2,7 @@ package goredis_test
 
 import (
 	"context"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -70,12 +71,14 @@ func with(o goredis.Options) redistest.Connect {
 
 func TestCallsReturnAtTheDeadline(t *testing.T) {
 	t.Parallel()
+	var all sync.WaitGroup // they only wait, so they share one of the parallel slots
+	defer all.Wait()
 	for name, o := range map[string]goredis.Options{
 		"default options":               {ReadTimeout: time.Hour},
 		"ContextTimeoutEnabled":         {ReadTimeout: time.Hour, ContextTimeoutEnabled: true},
 		"connections without deadlines": {ReadTimeout: -2, WriteTimeout: -2, ContextTimeoutEnabled: true}, // as those through SSH
 	} {
-		t.Run(name, func(t *testing.T) { redistest.Deadlines(t, with(o)) })
+		all.Go(func() { t.Run(name, func(t *testing.T) { redistest.Deadlines(t, with(o)) }) })
 	}
 }
 

@@ -56,6 +56,7 @@ func release(t *testing.T, b driver.Backend, c driver.Claim) {
 // Deadlines checks that calls return at their deadline while the wire lets nothing pass. The
 // timeouts of the client must be an hour or more.
 func Deadlines(t *testing.T, connect Connect) {
+	const timeout = 4 * time.Second // survives a freeze, because a call that times out in its dial is rightly refused
 	p := testserver.StartProxy(t, start(t, "", "").Addr)
 	b := connect(t, p.Addr).backend(t, nil)
 	held := take(t, b, mutex("held"))
@@ -70,7 +71,7 @@ func Deadlines(t *testing.T, connect Connect) {
 			var all sync.WaitGroup
 			for range crowd {
 				all.Go(func() {
-					ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+					ctx, cancel := context.WithTimeout(t.Context(), timeout)
 					defer cancel()
 					hang := time.AfterFunc(time.Minute, p.Heal)
 					err := call(ctx)
