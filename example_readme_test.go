@@ -18,7 +18,7 @@ func ExampleLock_Do_token() {
 	}
 
 	err := client.Mutex("invoice/42").Do(ctx, func(ctx context.Context, lease *pawl.Lease) error {
-		return pay(ctx, lease.Token()) // ctx ends if the lock is lost
+		return pay(ctx, lease.Token()) // ctx is cancelled if the lock is lost
 	})
 	fmt.Println(err)
 	// Output:
