@@ -72,7 +72,6 @@ var pipelineCases = map[string]func(t *testing.T, r, other *rig, key string){
 		r.refuse(r.claim(key, 1))
 	},
 	"a read from before the key was made anew grants nothing": func(t *testing.T, r, other *rig, key string) {
-		r.drop(key)
 		r.cycle(r.claim(key, 1))
 		r.afterEarlyReads(func(create request, first reply) (reply, error) {
 			r.must(other.conn.Delete(first.text, -1))
