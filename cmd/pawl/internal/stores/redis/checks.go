@@ -144,7 +144,10 @@ a lock that is still held; the holder learns it with the next renewal. Either wr
     CONFIG SET appendfsync always
     CONFIG REWRITE
 
-or have a restarted server wait until all leases of before are over: quarantine=60s in the URL of all clients, see REDIS-QUARANTINE.`},
+or have a restarted server wait until all leases of before are over: quarantine=60s in the URL of all clients, see REDIS-QUARANTINE.
+
+Redis 7 and Valkey 8 load the file with the default user's permissions, and skip the locks that this user may not write. To disable the user, write
+"user default off ~* +@all". The doctor checks this only if your user has +acl|dryrun.`},
 
 		{ID: redisFsync, What: "a grant is on disk before it is answered", Text: `
 With appendfsync everysec a crash of the machine loses up to two seconds of grants, with no up to half a minute. Only always writes first and answers

@@ -26,6 +26,8 @@ type server struct {
 
 	keys     []string // for scripts: one that does not exist, or none if the server takes none
 	flagless bool     // it refuses script flags
+
+	skipsReplay bool // it may skip locks when it loads its append-only file
 }
 
 // redis examines a server, what Sentinel names, or a cluster.
@@ -56,6 +58,7 @@ func (e *exam) redis(ctx context.Context) error {
 // inspect examines one server by itself.
 func (e *exam) inspect(ctx context.Context, s *server) {
 	s.look(ctx)
+	s.skipsReplay = s.appendOnly() && s.replayMayFail(ctx, e.prefix())
 	e.version(s)
 	e.settings(s)
 	if s.replica {

@@ -108,13 +108,17 @@ const fsyncCost = " (this slows all writes; if the server has other data too, se
 
 // disk judges whether a grant is on disk when it is answered.
 func (e *exam) disk(s *server) {
-	aof, known := s.get("aof_enabled", "appendonly")
+	_, known := s.get("aof_enabled", "appendonly")
 	guarded := e.quarantined() > 0 && !e.sharded()
 	switch {
 	case !known:
 		e.hidden(redisAOF, s, "appendonly", "+info")
-	case aof == "1" || aof == "yes":
-		e.Found(redisAOF, doctor.Pass, s.name, "", "appendonly is yes now; a restart goes by what the server's configuration says")
+	case s.skipsReplay:
+		e.Found(redisAOF, doctor.Warn, s.name, "if no client connects as the default user: ACL SETUSER default off ~* +@all",
+			"the default user may not write locks, so a restart may skip them when it loads the append-only file")
+		e.flushes(s, guarded)
+	case s.appendOnly():
+		e.Found(redisAOF, doctor.Pass, s.name, "", "appendonly is yes now; a restart goes by what the server's configuration says, and needs a default user with write permissions")
 		e.flushes(s, guarded)
 	case guarded:
 		e.Found(redisAOF, doctor.Pass, s.name, "", "appendonly is no, and the quarantine makes up for it")
@@ -141,13 +145,18 @@ func (e *exam) flushes(s *server, guarded bool) {
 	}
 }
 
+func (s *server) appendOnly() bool {
+	aof, _ := s.get("aof_enabled", "appendonly")
+	return aof == "1" || aof == "yes"
+}
+
 // flushed reports whether the server has on disk what it has granted.
 func (s *server) flushed() doctor.Answer {
-	aof, known := s.get("aof_enabled", "appendonly")
+	_, known := s.get("aof_enabled", "appendonly")
 	switch {
 	case !known:
 		return doctor.Unsure
-	case aof != "1" && aof != "yes":
+	case !s.appendOnly(), s.skipsReplay:
 		return doctor.No
 	case s.config["appendfsync"] == "":
 		return doctor.Unsure
