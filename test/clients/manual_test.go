@@ -109,41 +109,44 @@ func TestTheStepsFromAnotherLock(t *testing.T) {
 	}
 }
 
-// An old worker that takes both keys excludes the other old workers, and pawl.
-func TestTheStepForKeysThatPawlEscapes(t *testing.T) {
+// A worker of the first deploy excludes the old workers, and those of the second deploy.
+func TestMigratingWithNestedLocks(t *testing.T) {
 	t.Parallel()
-	const page = "guides/clients-migrating.md"
-	names := []string{"plain", "{tag}", "a%20b", "a}b", "a}b{c%}d}", "{}{a}", "🔒{{a}}"}
-	list := `["lock:` + strings.Join(names, `", "lock:`) + `"]`
+	const page, name = "guides/clients-migrating.md", "lock:a%20b}🔒"
 	for library, command := range map[string]func(*testing.T, string) *exec.Cmd{
 		"redis-py": func(t *testing.T, store string) *exec.Cmd {
 			requireModule(t, "redis")
-			return python(t, debian, "-c", blocks(t, page, "python", "import re\n")[0]+fmt.Sprintf(`import redis
-for old in %s:
-    for key in both_keys(old):
-        assert redis.Redis.from_url(%q).lock(key).acquire(blocking=False)`, list, store))
+			return python(t, debian, "-c", fmt.Sprintf(`import pawlock, redis
+r, name = redis.Redis.from_url(%q), %q
+def pay(): print("paying", flush=True); input()
+`, store, name)+change(t, blocks(t, page, "python", "client =")[0], documented, store, "timeout=30", "timeout=3600", "wait=5", "wait=600"))
 		},
 		"node-redlock": func(t *testing.T, store string) *exec.Cmd {
-			cmd := nodeModule(t, blocks(t, page, "js", "function")[0]+fmt.Sprintf(`import Redis from "ioredis";
-				import Redlock from "redlock";
-				const redis = new Redis(%q);
-				for (const old of %s) await new Redlock([redis]).acquire(bothKeys(old), 3_600_000);
-				redis.disconnect();`, store, list))
-			cmd.Dir = filepath.Dir(npmPackage(t, "clients-users", ""))
-			return cmd
+			return nodeModule(t, fmt.Sprintf(`import { createRequire } from "node:module";
+				import { Client } from "pawlock";
+				const require = createRequire(%q);
+				const redis = new (require("ioredis"))(%q), redlock = new (require("redlock").default)([redis]), name = %q;
+				const pay = () => (console.log("paying"), new Promise((done) => process.stdin.once("data", () => done(process.stdin.destroy()))));
+				%s redis.disconnect();`, npmPackage(t, "clients-users", ""), store, name,
+				change(t, blocks(t, page, "js", "const client")[0], documented, store, "30_000", "3_600_000", "5000", "600_000")))
 		},
 	} {
 		t.Run(library, func(t *testing.T) {
 			t.Parallel()
 			redis := testserver.StartRedis(t, testserver.RedisOptions{})
 			store := "redis://" + redis.Addr
-			output(t, command(t, store))
-			for _, name := range names {
-				wantBusy(scene{T: t, store: store, key: name}, "run", "-n")
-				if n := redis.Do("EXISTS", "lock:"+name); fmt.Sprint(n) != "1" {
-					t.Errorf("got %v keys lock:%s, want that the old key is held too", n, name)
-				}
+			worker := startScript(t, command(t, store))
+			worker.await("paying")
+			if redis.Do("SET", name, "old worker", "NX") != nil {
+				t.Error("an old worker got the lock")
 			}
+			wantBusy(scene{T: t, store: store + "?prefix=pawl-lock:", key: name}, "run", "-n")
+			worker.proceed()
+			worker.succeeds()
+			if redis.Do("SET", name, "old worker", "NX") == nil {
+				t.Error("the old lock was not released")
+			}
+			output(t, exec.Command(pawl, "run", "-n", "--url", store+"?prefix=pawl-lock:", name, "true"))
 		})
 	}
 }
