@@ -32,11 +32,24 @@ func find(text, pattern string) []string {
 	return all
 }
 
+// guaranteesByTestName returns guarantees.md with the names of the subtests as headings and as
+// the labels of table rows. A heading that differs from its subtest is followed by a "Test:" line.
+func guaranteesByTestName(t *testing.T) string {
+	t.Helper()
+	text := read(t, "../../docs/reference/guarantees.md")
+	marked := regexp.MustCompile("(?m)^## (.*)\n\n\\*Test:\\* `(.*)`$")
+	for _, found := range marked.FindAllStringSubmatch(text, -1) {
+		heading, name := found[1], found[2]
+		text = strings.ReplaceAll(text, "\n| ["+heading+"]", "\n| ["+name+"]")
+	}
+	return marked.ReplaceAllString(text, "## $2")
+}
+
 func TestGuaranteesAreTheSubtestsOfTheSuite(t *testing.T) {
 	files := read(t, "drivertest.go")
 	// The package comment ends with the guarantees that only a backend must know.
 	_, ofBackends, _ := strings.Cut(files, "# The file of each guarantee")
-	text := read(t, "../../docs/reference/guarantees.md") + strings.ReplaceAll(ofBackends, "\n// # ", "\n## ")
+	text := guaranteesByTestName(t) + strings.ReplaceAll(ofBackends, "\n// # ", "\n## ")
 	got, want := find(text, `(?m)^## (.*)$`), drivertest.Guarantees()
 	slices.Sort(got)
 	slices.Sort(want)
@@ -63,7 +76,7 @@ func TestGuaranteesAreTheSubtestsOfTheSuite(t *testing.T) {
 // The table says yes exactly where the store claims the trait. It has no row for Fencing,
 // which every store must claim.
 func TestGuaranteesSayWhatTheStoresClaim(t *testing.T) {
-	text := read(t, "../../docs/reference/guarantees.md")
+	text := guaranteesByTestName(t)
 	dir, err := file.New(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
