@@ -90,6 +90,9 @@ func (p *program) fenceCheck(f *fenceFlags, argv []string) error {
 	write := func(context.Context) error { return nil }
 	if len(argv) > 0 {
 		path, err := proc.Resolve(argv[0])
+		if err == nil {
+			err = proc.CheckArgs(path, argv)
+		}
 		if err != nil {
 			return notStarted(err)
 		}

@@ -152,6 +152,7 @@ Help topics:
 	flags.BoolVarP(&p.quiet, "quiet", "q", false, "print errors only")
 	flags.BoolVarP(&p.verbose, "verbose", "v", false, "also report what succeeds")
 	root.MarkFlagsMutuallyExclusive("quiet", "verbose")
+	cobra.MousetrapHelpText = ""       // or cobra refuses to run from a Windows shortcut
 	cobra.EnableCommandSorting = false // the help begins with what new users need
 	for _, g := range []struct {
 		title    string

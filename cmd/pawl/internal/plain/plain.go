@@ -35,9 +35,8 @@ func Text(s string) string {
 // Quote returns s in double quotes, escaped as in a Go string.
 func Quote(s string) string { return strconv.Quote(s) }
 
-// Shell returns s as one word of a shell, so that what is printed can be
-// pasted.
-func Shell(s string) string {
+// POSIXShell returns s as one word for sh.
+func POSIXShell(s string) string {
 	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_./:@%+=,"
 	if s != "" && strings.Trim(s, plain) == "" {
 		return s

@@ -4,9 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"syscall"
 )
 
@@ -25,29 +23,6 @@ type StartError struct {
 
 // Error implements the error interface.
 func (e *StartError) Error() string { return fmt.Sprintf("cannot run %q: %s", e.Name, e.Why) }
-
-// Resolve returns the path of the command name, looked for in PATH as a shell
-// does, or a [*StartError].
-func Resolve(name string) (string, error) {
-	path, err := exec.LookPath(name)
-	switch {
-	case err == nil, errors.Is(err, exec.ErrDot):
-		return path, nil // a relative entry in PATH is the user's wish
-	case errors.Is(err, exec.ErrNotFound) && inPath(name):
-		return "", &StartError{name, NotExecutable, "permission denied"}
-	}
-	return "", NotStarted(name, err)
-}
-
-// inPath reports whether PATH has a file name, be it executable or not.
-func inPath(name string) bool {
-	for _, dir := range filepath.SplitList(os.Getenv("PATH")) {
-		if info, err := os.Stat(filepath.Join(dir, name)); err == nil && info.Mode().IsRegular() {
-			return true
-		}
-	}
-	return false
-}
 
 // NotStarted says why name was not started.
 func NotStarted(name string, err error) *StartError {

@@ -1,0 +1,42 @@
+//go:build unix
+
+package proc
+
+import (
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+)
+
+// Resolve returns the path of the command name, looked for in PATH as a shell
+// does, or a [*StartError].
+func Resolve(name string) (string, error) {
+	path, err := exec.LookPath(name)
+	switch {
+	case err == nil, errors.Is(err, exec.ErrDot):
+		return path, nil // a relative entry in PATH is the user's wish
+	case errors.Is(err, exec.ErrNotFound) && inPath(name):
+		return "", &StartError{name, NotExecutable, "permission denied"}
+	}
+	return "", NotStarted(name, err)
+}
+
+// inPath reports whether PATH has a file name, be it executable or not.
+func inPath(name string) bool {
+	for _, dir := range filepath.SplitList(os.Getenv("PATH")) {
+		if info, err := os.Stat(filepath.Join(dir, name)); err == nil && info.Mode().IsRegular() {
+			return true
+		}
+	}
+	return false
+}
+
+// CheckArgs returns nil, because Unix passes any argument unchanged.
+func CheckArgs(path string, args []string) error { return nil }
+
+// Shell returns the arguments that run script with sh.
+func Shell(script string) []string { return []string{"sh", "-c", script} }
+
+// PrepareShell does nothing, because sh needs no special quoting.
+func PrepareShell(*exec.Cmd) {}

@@ -1,0 +1,73 @@
+//go:build unix
+
+package proc
+
+import (
+	"os"
+	"os/signal"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// WarnsBeforeKill says whether [Tree.Stop] can ask processes to exit before it kills them.
+const WarnsBeforeKill = true
+
+// SignalName returns a name such as SIGTERM, or "" if s has none.
+func SignalName(s syscall.Signal) string { return unix.SignalName(s) }
+
+// Catch delivers the signals that are passed on to a command, and more. It leaves out HUP
+// and INT if this process was started to ignore them: nohup must stay in force, for this
+// process and for its command. For most other signals the Go runtime no longer knows
+// whether they were ignored.
+func Catch(more ...os.Signal) <-chan os.Signal {
+	signals := make(chan os.Signal, 64)
+	for _, s := range append(more,
+		syscall.SIGTERM, syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT,
+		syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGCONT, syscall.SIGWINCH,
+		syscall.SIGALRM, // an alarm that was set before exec comes to us, but is meant for the command
+	) {
+		if signal.Ignored(s) {
+			continue
+		}
+		signal.Notify(signals, s)
+		if number, ok := s.(syscall.Signal); ok && fromKeys(number) {
+			noteSender(number)
+		}
+	}
+	return signals
+}
+
+// fromKeys reports whether a terminal sends s to the whole foreground group. It does so
+// for Ctrl-C, Ctrl-\, and a new size of its window.
+func fromKeys(s syscall.Signal) bool {
+	return s == syscall.SIGINT || s == syscall.SIGQUIT || s == syscall.SIGWINCH
+}
+
+// A Relay passes signals on to a [Tree], so that each reaches the command once.
+type Relay struct {
+	Tree  *Tree
+	Typed bool // the command was started in our process group, and that has a terminal
+}
+
+// Pass passes s on, unless the terminal has sent it to the command as well.
+func (r *Relay) Pass(s os.Signal) {
+	number, ok := s.(syscall.Signal)
+	if !ok {
+		return
+	}
+	if r.Typed && fromKeys(number) && typed(number) {
+		r.Tree.recordTyped(number)
+		if r.Tree.inOurGroup() {
+			return
+		}
+	}
+	r.Tree.Signal(number)
+}
+
+// inOurGroup reports whether the command is still in our process group. A shell, for
+// instance, makes one of its own.
+func (t *Tree) inOurGroup() bool {
+	group, err := syscall.Getpgid(t.pid)
+	return err == nil && group == syscall.Getpgrp()
+}
