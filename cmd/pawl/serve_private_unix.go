@@ -1,0 +1,66 @@
+//go:build unix
+
+package main
+
+import (
+	"errors"
+	"net"
+	"net/http"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"syscall"
+)
+
+func ignoreTerminal() {
+	_, _ = syscall.Setsid() // if it fails, we lead a process group already
+	signal.Ignore(syscall.SIGINT, syscall.SIGHUP)
+}
+
+// A privateEndpoint is a Unix socket that only this user can reach.
+type privateEndpoint struct{}
+
+func newPrivateEndpoint() (privateEndpoint, error) { return privateEndpoint{}, nil }
+
+// protect has nothing to add to the permissions of the socket's directory.
+func (privateEndpoint) protect(*http.Server) {}
+
+func (privateEndpoint) listen() (listener net.Listener, cleanUp func(), err error) {
+	listener, err = listenPrivately(os.TempDir(), "/tmp", "/dev/shm")
+	if err != nil {
+		return nil, nil, fail(exitInternal, "cannot make a socket: %v; set TMPDIR to a directory with a short name that you may write to", err)
+	}
+	return listener, func() { _ = os.RemoveAll(filepath.Dir(listener.Addr().String())) }, nil
+}
+
+// listenPrivately listens in a new directory that only this user can enter. It tries each parent,
+// because one may be read-only, or too long for the name of a socket.
+func listenPrivately(parents ...string) (net.Listener, error) {
+	var first error
+	for _, parent := range parents {
+		listener, err := listenBelow(parent)
+		if err == nil {
+			return listener, nil
+		}
+		if first == nil {
+			first = err
+		}
+	}
+	return nil, first
+}
+
+func listenBelow(parent string) (net.Listener, error) {
+	parent, err := filepath.Abs(parent) // our users may change their directory
+	if err != nil {
+		return nil, err
+	}
+	dir, err := os.MkdirTemp(parent, "pawl-") // with the mode 0700
+	if err != nil {
+		return nil, err
+	}
+	listener, err := net.Listen("unix", filepath.Join(dir, "socket"))
+	if err != nil {
+		return nil, errors.Join(err, os.Remove(dir))
+	}
+	return listener, nil
+}
