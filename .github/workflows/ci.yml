@@ -45,9 +45,50 @@ jobs:
           cache-dependency-path: go.mod
       - run: go test -short ./...
 
+  windows-packages:
+    runs-on: ubuntu-latest
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-go@v5
+        with:
+          go-version-file: go.mod
+          cache-dependency-path: cmd/pawl/go.sum
+      - run: make packages SYSTEMS=windows/amd64
+      - uses: actions/upload-artifact@v4
+        with:
+          name: windows-packages
+          path: dist
+
+  windows: # the runner has no Redis, so the tests that need one run only in the lane windows
+    needs: windows-packages
+    runs-on: windows-latest
+    timeout-minutes: 45
+    steps:
+      - run: git config --global core.autocrlf false
+      - uses: actions/checkout@v4
+      - uses: actions/setup-go@v5
+        with:
+          go-version-file: go.mod
+          cache-dependency-path: cmd/pawl/go.sum
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.12"
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 22
+      - uses: actions/download-artifact@v4
+        with:
+          name: windows-packages
+          path: dist
+      - run: go test -v -timeout 30m ./test/windows
+        env:
+          PAWL_REQUIRE: python,node,packages
+          TESTED_DIST: ${{ github.workspace }}\dist
+
   release:
     if: github.ref_type == 'tag'
-    needs: [lane, short]
+    needs: [lane, short, windows]
     runs-on: ubuntu-latest
     timeout-minutes: 60
     permissions:

@@ -32,9 +32,11 @@ jobs:
           fetch-depth: 0 # the tests build the released commits
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: apt-get update && apt-get install -y bzip2 zstd
+      - if: inputs.name == 'windows'
+        run: apt-get install -y --no-install-recommends npm python3
       - uses: mamba-org/setup-micromamba@v2
       - name: Cache what make install downloads and builds
-        if: inputs.name != 'quick' # it installs nothing, and would save an incomplete cache first
+        if: inputs.name != 'quick' && inputs.name != 'windows' # they skip make install, and would save an incomplete cache first
         uses: actions/cache@v4
         with:
           path: |
