@@ -6,12 +6,12 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// Opener returns the opener of file:///dir.
+// Opener returns the opener of file:///dir, and on Windows also of file:///C:/dir.
 func Opener() storeurl.Opener {
 	return storeurl.Opener{
 		Schemes: []storeurl.Scheme{
 			{Name: "file", Local: true, Form: "file:///dir",
-				Help: "a directory of this machine"},
+				Help: "a local directory"},
 		},
 		Clean: opening.LocalPath,
 		Open:  func(u *storeurl.URL) (driver.Backend, error) { return New(u.Path) },

@@ -22,7 +22,7 @@ import (
 func (p *program) fenceCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "fence",
-		Short:   "Let a resource refuse writes from clients that have lost the lock",
+		Short:   "Make a resource reject writes from clients that have lost the lock",
 		Example: "  pawl run deploy -- sh -c './build && pawl fence check --resource site --state /srv/fence -- ./install'",
 		Args:    group,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
@@ -41,20 +41,19 @@ func (p *program) fenceCheckCommand() *cobra.Command {
 	f := fenceFlags{wait: forever}
 	cmd := &cobra.Command{
 		Use:   "check --resource NAME --state FILE [-- COMMAND [ARG...]]",
-		Short: "Check a fencing token, and run a command that writes if it is not stale",
-		Long: `Compare the fencing token of this process with the highest one that the resource has seen. If the token is
-smaller, a later holder has already written. Then pawl does not run COMMAND, and exits with 79. Otherwise pawl
-remembers the token in FILE, on disk, and runs COMMAND. It passes signals on to COMMAND,
-and ends with its exit code.
+		Short: "Check a fencing token, and run a command unless it is stale",
+		Long: `Compare this process's fencing token with the highest one that the resource has seen. If the token is lower, a
+later holder has already written, so pawl exits with 79 without running COMMAND. Otherwise pawl saves the token
+to disk in FILE and runs COMMAND. It forwards signals to COMMAND, and exits with its exit code.
 
-pawl locks FILE.lock until COMMAND has ended, with all processes that it has started. So nobody with a later
-token can write in between, even if COMMAND is killed and leaves something running. Other checks wait. pawl does
-not wait for a daemon that closes all its files. Without COMMAND pawl only checks and remembers the token, and
-does not protect a write that comes later.
+pawl locks FILE.lock until COMMAND and all processes that it started have exited, and other checks wait. This
+keeps a holder with a later token from writing in between, even if COMMAND is killed and leaves a process running.
+pawl does not wait for a daemon that closes all its file descriptors. Without COMMAND, pawl only checks and saves
+the token, and does not protect a later write.
 
-FILE must be on the machine of the resource. The token is that of the pawl run around this process. If that has
-several locks, choose one with --lock. On another machine give the token with --token. You can't compare tokens
-of different locks, so a resource that has seen the token of another lock refuses.`,
+FILE must be on the same machine as the resource. The token comes from the enclosing pawl run. If that holds
+several locks, select one with --lock. On another machine, pass the token with --token. Tokens of different locks
+are not comparable, so the check fails if the resource has seen another lock's token.`,
 		Example: `  pawl run deploy -- sh -c './build && pawl fence check --resource site --state /srv/fence -- ./install'
   pawl run deploy -- sh -c 'ssh web1 pawl fence check --resource site --state /srv/fence \
       --token "$PAWL_LOCK:$PAWL_MODE:$PAWL_FENCE" -- ./install'`,
@@ -63,11 +62,11 @@ of different locks, so a resource that has seen the token of another lock refuse
 	flags := cmd.Flags()
 	flags.SetInterspersed(false)
 	flags.StringVar(&f.resource, "resource", "", "`name` of the resource that the lock protects")
-	flags.StringVar(&f.state, "state", "", "`file` that remembers the highest tokens")
-	flags.StringVar(&f.token, "token", "", "`token` to check, as NAME:MODE:NUMBER (default that of PAWL_LOCK, PAWL_MODE and PAWL_FENCE)")
+	flags.StringVar(&f.state, "state", "", "`file` that stores the highest tokens")
+	flags.StringVar(&f.token, "token", "", "`token` to check, as NAME:MODE:NUMBER (default from PAWL_LOCK, PAWL_MODE and PAWL_FENCE)")
 	flags.StringVar(&f.lock, "lock", "", "check the token of this lock, a `name` in PAWL_LOCKS (default PAWL_LOCK)")
 	cmd.MarkFlagsMutuallyExclusive("lock", "token")
-	flags.VarP(durationFlag{value: &f.wait, forever: true}, "wait", "w", "how long to wait for others that write under the same file")
+	flags.VarP(durationFlag{value: &f.wait, forever: true}, "wait", "w", "how long to wait for other writers using the same file")
 	return cmd
 }
 
@@ -119,7 +118,7 @@ func withinWrite(state string) bool {
 	if err != nil {
 		return false
 	}
-	inherited, err := os.Stat("/dev/fd/3") // see proc.Command.Keep
+	inherited, err := os.Stat(proc.KeptFile())
 	return err == nil && os.SameFile(locked, inherited)
 }
 

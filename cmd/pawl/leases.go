@@ -100,7 +100,7 @@ func (ls *leases) environment() []string {
 	}
 	env := slices.DeleteFunc(os.Environ(), func(entry string) bool {
 		name, _, _ := strings.Cut(entry, "=")
-		return slices.Contains(drop, name)
+		return slices.Contains(drop, variableName(name))
 	})
 	return append(env, own...)
 }

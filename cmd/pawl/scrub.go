@@ -20,7 +20,7 @@ const removed = "removed-by-scrub-env"
 func scrub(environ []string, used *storeurl.URL) []string {
 	environ, postgres := slices.Clone(environ), used.Scheme == "postgres"
 	for i, entry := range environ {
-		if raw, ok := strings.CutPrefix(entry, "PAWL_URL="); ok && input.Trim(raw) != "" {
+		if name, raw, _ := strings.Cut(entry, "="); variableName(name) == "PAWL_URL" && input.Trim(raw) != "" {
 			url := scrubURL(input.Trim(input.Unquote(raw)), used)
 			environ[i], postgres = "PAWL_URL="+url, postgres || strings.HasPrefix(url, "postgres:")
 		}
@@ -31,7 +31,7 @@ func scrub(environ []string, used *storeurl.URL) []string {
 	}
 	return slices.DeleteFunc(environ, func(entry string) bool {
 		name, _, _ := strings.Cut(entry, "=")
-		return slices.Contains(secrets, name)
+		return slices.Contains(secrets, variableName(name))
 	})
 }
 

@@ -21,8 +21,8 @@ var ErrConflict = errors.New("contradicts another part of the URL: leave one out
 // Certificates returns the parameters for the files of TLS.
 func Certificates() []storeurl.Parameter {
 	return []storeurl.Parameter{
-		{Name: "ca", Form: "ca=file", Help: "TLS: the certificates to trust, in PEM (default those of the system)", Read: CA},
-		{Name: "cert", Form: "cert=file, key=file", Help: "TLS: the certificate of the client and its key, in PEM", Read: Cert},
+		{Name: "ca", Form: "ca=file", Help: "TLS: trusted CA certificates, in PEM (default the system's)", Read: CA},
+		{Name: "cert", Form: "cert=file, key=file", Help: "TLS: the client certificate and key, in PEM", Read: Cert},
 		{Name: "key", Read: Key},
 	}
 }

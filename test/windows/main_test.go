@@ -16,6 +16,9 @@ import (
 var pawlExe = os.Getenv("TESTED_PAWL")
 
 func TestMain(m *testing.M) {
+	if len(os.Args) > 2 && os.Args[1] == childFlag {
+		os.Exit(runChild(os.Args[2], os.Args[3:]))
+	}
 	if pawlExe != "" {
 		os.Exit(m.Run())
 	}

@@ -93,7 +93,7 @@ func Reason(err error) string {
 	case errors.As(err, &network) && network.Timeout():
 		return "i/o timeout" + at
 	case errors.As(err, &operation) && errors.As(err, &number):
-		return number.Error() + at
+		return strings.TrimSuffix(number.Error(), ".") + at // Windows writes whole sentences
 	case errors.As(err, &operation) && !errors.Is(err, fs.ErrPermission): // a denial has advice
 		return operation.Err.Error() + at
 	}

@@ -20,6 +20,9 @@ func Terminal() bool {
 	return true
 }
 
+// GetsCtrlC reports whether the terminal sends Ctrl-C to a command itself.
+func GetsCtrlC(newGroup bool) bool { return !newGroup && Terminal() }
+
 func openTerminal() (*os.File, error) {
 	return os.OpenFile("/dev/tty", os.O_RDWR|syscall.O_NOCTTY, 0)
 }

@@ -84,6 +84,9 @@ func start(c Command, newFinder func(*Tree) finder) (*Tree, error) {
 	return t, nil
 }
 
+// KeptFile returns a path to the Keep of the [Command] that this process runs under, if there is one.
+func KeptFile() string { return "/dev/fd/3" }
+
 // reserve is how many threads are made before the command starts.
 const reserve = 16
 

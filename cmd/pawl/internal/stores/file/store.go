@@ -17,9 +17,15 @@ import (
 // Store returns the entry for the list of stores.
 func Store() doctor.Store {
 	return doctor.Store{
-		Opener: file.Opener(), Checks: checks(), Run: examine,
+		Opener: opener(), Checks: checks(), Run: examine,
 		Unmade: func(u *storeurl.URL) bool { return !opening.Exists(u.Path) },
 	}
+}
+
+func opener() storeurl.Opener {
+	o := file.Opener()
+	o.Clean = opening.StrictLocalPath
+	return o
 }
 
 type exam struct{ *doctor.Exam }
@@ -48,5 +54,5 @@ func Default() (*storeurl.URL, error) {
 	if err != nil {
 		return nil, err
 	}
-	return storeurl.Parse("file://"+percent.Encode(dir, "%"), file.Opener())
+	return storeurl.Parse("file://"+percent.Encode(dir, "%"), opener())
 }

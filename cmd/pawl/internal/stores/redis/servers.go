@@ -10,12 +10,12 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"syscall"
 
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	"github.com/pawlock/pawl/internal/neterr"
 	adapter "github.com/pawlock/pawl/redis/goredis"
 	"github.com/pawlock/pawl/storeurl"
 )
@@ -56,7 +56,7 @@ func (e *exam) connect(ctx context.Context) (client goredis.UniversalClient, ser
 // explain returns what a lock would be told by a server that gave err to the doctor. The
 // backend knows the causes: a proxy, a refused certificate, a wrong database, a wrong name of the master.
 func explain(ctx context.Context, client goredis.UniversalClient, err error) error {
-	closed := errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
+	closed := errors.Is(err, io.EOF) || neterr.Dropped(err)
 	op, _ := errors.AsType[*net.OpError](err)
 	if alert := op != nil && op.Op == "remote error"; !answered(err) && !alert && !closed {
 		return err
