@@ -1,12 +1,13 @@
 // The protocol is described in cmd/pawl/internal/multiplex.
 import { Socket } from "node:net";
 
+import { type Endpoint, EXITED } from "./endpoint.js";
 import type { Request } from "./server.js";
 import { responseTimeout } from "./timers.js";
 
 export const PROTOCOL = "pawl-multiplex/1";
 
-const UPGRADE = `GET /multiplex HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: ${PROTOCOL}\r\n\r\n`;
+const UPGRADE = `GET /multiplex HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: ${PROTOCOL}\r\n`;
 
 // The server rejects a line with a body of this length, so the rest of a longer body need not be sent.
 const OVERSIZED = 1 << 20;
@@ -22,6 +23,7 @@ interface Pending {
 export class Multiplexer {
   /** It takes new requests. */
   usable = true;
+  readonly #endpoint: Endpoint;
   readonly #socket = new Socket();
   readonly #pending = new Map<number, Pending>();
   readonly #unsent = new Map<number, string>(); // for each ID, its request or its cancellation
@@ -29,12 +31,16 @@ export class Multiplexer {
   #unread = "";
   #upgraded = false;
 
-  constructor(path: string) {
+  constructor(endpoint: Endpoint) {
+    this.#endpoint = endpoint;
     this.#socket.setEncoding("utf8").on("data", (part: string) => this.#read(part));
     this.#socket.on("error", (error) => this.close(error)).on("end", () => this.close()).on("close", () => this.close());
-    this.#socket.connect({ path }, () => {
+    this.#socket.connect(endpoint.address, () => {
+      if (endpoint.hasExited?.()) return this.close(new Error(EXITED));
+      this.#socket.setNoDelay();
       this.#socket.unref(); // The timer of a request keeps the process alive.
-      this.#socket.write(UPGRADE);
+      const headers = Object.entries(endpoint.headers).map(([name, value]) => `${name}: ${value}\r\n`);
+      this.#socket.write(`${UPGRADE}${headers.join("")}\r\n`);
     });
   }
 
@@ -89,6 +95,7 @@ export class Multiplexer {
    */
   #flush(): void {
     if (!this.#upgraded || !this.#socket.writable || this.#unsent.size === 0) return;
+    if (this.#endpoint.hasExited?.()) return this.close(new Error(EXITED));
     let lines = "";
     const requests: Request[] = [];
     for (const [id, line] of this.#unsent) {

@@ -8,5 +8,6 @@ export const packageTimers = load("./timers.js");
 
 export const { stopwatch } = load("./clock.js");
 export const { Multiplexer } = load("./multiplex.js");
+export const { socketEndpoint } = load("./unix.js");
 export const { Cancellation } = load("./cancellation.js");
 export const { storeName } = load("./outage.js");

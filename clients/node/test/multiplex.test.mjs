@@ -8,14 +8,14 @@ import { createInterface } from "node:readline";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { Cancellation, Multiplexer, packageTimers } from "./internals.mjs";
+import { Cancellation, Multiplexer, packageTimers, socketEndpoint } from "./internals.mjs";
 
 // Returns when the server has read the request to upgrade.
 async function stage(t) {
   const dir = mkdtempSync("/tmp/pawlock-");
   const server = createServer();
   await once(server.listen(`${dir}/socket`), "listening");
-  const client = new Multiplexer(`${dir}/socket`);
+  const client = new Multiplexer(socketEndpoint(`${dir}/socket`));
   const [socket] = await once(server, "connection");
   t.after(() => {
     socket.destroy();

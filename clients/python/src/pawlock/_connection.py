@@ -7,9 +7,9 @@ gevent and eventlet wrap only their own sockets in TLS, so TLS goes through memo
 import io
 import os
 import re
-import select
 import socket
 import ssl
+import sys
 from collections.abc import Callable
 from contextlib import suppress
 from http.client import HTTPResponse
@@ -147,39 +147,6 @@ class Connection:
             self._socket.sendall(self._outgoing.read())
 
 
-class PolledConnection(Connection):
-    """The fast path for a native socket without TLS. It needs select.poll.
-
-    A request takes four system calls instead of seven, because the socket stays non-blocking. Each call
-    passes the GIL to another thread, which costs a busy process more than the call itself.
-    """
-
-    def __init__(self, connected: socket.socket) -> None:
-        super().__init__(connected)
-        connected.settimeout(0)
-        self._timeout = 0.0
-        self._readable = select.poll()
-        self._readable.register(connected, select.POLLIN)
-
-    def is_open(self) -> bool:
-        return not self._readable.poll(0)
-
-    def _send(self, request: bytes, timeout: float) -> None:
-        self._timeout = timeout
-        try:
-            sent = self._socket.send(request)
-        except BlockingIOError:
-            sent = 0
-        if sent < len(request):
-            super()._send(request[sent:], timeout)
-            self._socket.settimeout(0)
-
-    def _read(self, size: int) -> bytes:
-        if not self._unread and not self._readable.poll(self._timeout * 1000):
-            raise TimeoutError("timed out")
-        return super()._read(size)
-
-
 def _plain_answer(data: bytes) -> tuple[int, bytes] | None:
     """Return the status and the body if data is one whole answer as pawl serve sends it.
 
@@ -195,9 +162,11 @@ def _plain_answer(data: bytes) -> tuple[int, bytes] | None:
 
 
 def _file_of(connected: socket.socket) -> tuple[int, int] | None:
+    if sys.platform == "win32":  # The number of a socket may be that of an unrelated file.
+        return None
     try:
         stat = os.fstat(connected.fileno())
-    except OSError:  # It is closed, or this is Windows.
+    except OSError:  # It is closed.
         return None
     return stat.st_dev, stat.st_ino
 

@@ -12,6 +12,8 @@ import time
 from collections.abc import Callable
 from typing import Any
 
+from . import _ctrl_c
+
 POLL = 0.05
 
 
@@ -88,7 +90,7 @@ class Event(threading.Event):
 
     def wait(self, timeout: float | None = None) -> bool:
         if not self._green:
-            return self.is_set() or super().wait(timeout) or self.is_set()
+            return self.is_set() or _ctrl_c.wait(super().wait, timeout) or self.is_set()
         began = time.monotonic()
         while not self.is_set():
             left = POLL if timeout is None else timeout - (time.monotonic() - began)

@@ -7,8 +7,8 @@ from contextlib import suppress
 
 from . import _native
 from ._connection import Connection
+from ._system import MAX_IDLE
 
-MAX_IDLE = 32
 IDLE_FOR = 2.0  # So short that a retry soon gets a new connection if the old ones have died in silence.
 
 # A program may make a client for each task. With a pool of its own, each client would keep an idle socket.

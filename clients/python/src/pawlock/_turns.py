@@ -12,7 +12,7 @@ from collections import OrderedDict
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from . import _native
+from . import _ctrl_c, _native
 from ._errors import UnavailableError, nothing_done
 
 if sys.platform != "win32":
@@ -27,7 +27,10 @@ _queues: dict[object, tuple[Any, dict[object, _Queue]]] = {}
 
 def at_once() -> int:
     """Return how many requests of one kind may be under way: a sixteenth of the limit on open files."""
-    files = 256 if sys.platform == "win32" else resource.getrlimit(resource.RLIMIT_NOFILE)[0]
+    if sys.platform == "win32":
+        files = 256
+    else:
+        files = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
     return (files // 16 or 1) if 0 <= files < 4096 else 256
 
 
@@ -112,7 +115,7 @@ class Turn:
             if abort:
                 abort.interrupt = event.set
             if not (self.came or (abort and abort.is_set())):  # Either may have happened before the event.
-                event.wait(timeout if timeout < threading.TIMEOUT_MAX else None)
+                _ctrl_c.wait(event.wait, timeout if timeout < threading.TIMEOUT_MAX else None)
         return self.came
 
     def leave(self, failure: UnavailableError | None = None) -> None:

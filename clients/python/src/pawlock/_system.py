@@ -1,0 +1,10 @@
+"""Selects how this operating system finds, runs and connects to the program pawl."""
+
+import sys
+
+if sys.platform == "win32":
+    from ._windows import MAX_IDLE, PROGRAM_FILE, Process, become, which
+else:
+    from ._unix import MAX_IDLE, PROGRAM_FILE, Process, become, which
+
+__all__ = ["MAX_IDLE", "PROGRAM_FILE", "Process", "become", "which"]

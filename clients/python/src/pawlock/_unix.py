@@ -1,0 +1,152 @@
+"""Runs the program pawl on Linux and macOS, where a private server listens on a Unix socket.
+
+The calls here are those of the modules posix and _socket, which gevent and eventlet leave alone:
+the native thread of a renewal may have to start a server.
+"""
+
+import _socket
+import os
+import posix
+import select
+import shutil
+import signal
+import socket
+import sys
+import weakref
+from contextlib import suppress
+from types import BuiltinFunctionType, ModuleType
+from typing import Any, NoReturn
+
+from . import _native
+from ._connection import Connection, dial
+from ._errors import PawlError
+from ._startup import ARGUMENTS, START_TIMEOUT, read_start
+
+assert sys.platform != "win32"  # for type checkers
+
+PROGRAM_FILE = "pawl"
+MAX_IDLE = 32  # connections in a pool
+
+
+def which(program: str) -> str | None:
+    return shutil.which(program)
+
+
+def become(command: list[str]) -> NoReturn:
+    for ignored_by_python in (signal.SIGPIPE, signal.SIGXFSZ):
+        signal.signal(ignored_by_python, signal.SIG_DFL)
+    os.execv(command[0], command)
+
+
+class Process:
+    def __init__(self, program: str, environment: dict[str, str]) -> None:
+        ours, theirs = _socket.socketpair()
+        try:
+            try:
+                self._end = self._spawn(program, environment, theirs.fileno())
+            finally:
+                theirs.close()
+            ours.settimeout(START_TIMEOUT)
+            self.socket, self.warnings = read_start(ours.recv)
+        except OSError as error:
+            raise PawlError(f"cannot start {program}: {error}") from error
+        finally:
+            ours.close()
+
+    def _spawn(self, program: str, environment: dict[str, str], output: int) -> "weakref.finalize[Any, Any]":
+        reader, writer = os.pipe()
+        try:
+            actions: list[tuple[int, ...]] = [(os.POSIX_SPAWN_CLOSE, fd) for fd in _inheritable()]
+            actions += [(os.POSIX_SPAWN_DUP2, *pair) for pair in ((reader, 0), (output, 1), (output, 2))]
+            pid = posix.posix_spawn(program, [program, *ARGUMENTS], environment, file_actions=actions)
+        except BaseException:
+            posix.close(writer)
+            raise
+        finally:
+            posix.close(reader)
+        end = weakref.finalize(self, _stop_using, writer, os.fstat(writer), pid, os.getpid())
+        end.atexit = False  # type: ignore[misc]  # Another exit handler may still release a lock.
+        return end
+
+    def connect(self, sockets: ModuleType, timeout: float) -> Connection:
+        self._check_owner()
+        connected = dial(sockets, socket.AF_UNIX, self.socket, timeout)
+        return PolledConnection(connected) if _has_native_poll() else Connection(connected)
+
+    def abandon(self) -> None:
+        """Stop using a process that takes no connection, and remove what it may have left."""
+        self._end()
+        with suppress(OSError):
+            self._check_owner()
+            os.unlink(self.socket)
+            os.rmdir(os.path.dirname(self.socket))
+
+    def _check_owner(self) -> None:
+        """Once the directory is gone, another user can make one with the same name."""
+        if os.lstat(os.path.dirname(self.socket)).st_uid != os.geteuid():
+            raise PermissionError(f"{self.socket} belongs to another user")
+
+
+class PolledConnection(Connection):
+    """The fast path for a native socket without TLS. It needs select.poll.
+
+    A request takes four system calls instead of seven, because the socket stays non-blocking. Each call
+    passes the GIL to another thread, which costs a busy process more than the call itself.
+    """
+
+    def __init__(self, connected: socket.socket) -> None:
+        super().__init__(connected)
+        connected.settimeout(0)
+        self._timeout = 0.0
+        self._readable = select.poll()
+        self._readable.register(connected, select.POLLIN)
+
+    def is_open(self) -> bool:
+        return not self._readable.poll(0)
+
+    def _send(self, request: bytes, timeout: float) -> None:
+        self._timeout = timeout
+        try:
+            sent = self._socket.send(request)
+        except BlockingIOError:
+            sent = 0
+        if sent < len(request):
+            super()._send(request[sent:], timeout)
+            self._socket.settimeout(0)
+
+    def _read(self, size: int) -> bytes:
+        if not self._unread and not self._readable.poll(self._timeout * 1000):
+            raise TimeoutError("timed out")
+        return super()._read(size)
+
+
+def _has_native_poll() -> bool:
+    """gevent and eventlet may patch select alone, or the sockets alone."""
+    return isinstance(getattr(select, "poll", None), BuiltinFunctionType) and not _native.green()
+
+
+def _inheritable() -> list[int]:
+    """Return the open files that a child would keep open, such as the port of a web server."""
+    found = []
+    with suppress(OSError):
+        for fd in map(int, os.listdir("/dev/fd")):
+            with suppress(OSError):
+                if fd > 2 and os.get_inheritable(fd):
+                    found.append(fd)
+    return found
+
+
+def _stop_using(writer: int, pipe: os.stat_result, pid: int, parent: int) -> None:
+    with suppress(OSError):
+        if os.path.samestat(os.fstat(writer), pipe):  # A daemon closes all files, and uses the numbers again.
+            posix.close(writer)
+
+    def reap() -> None:
+        with suppress(ChildProcessError):
+            posix.waitpid(pid, 0)
+
+    if os.getpid() == parent:
+        with suppress(
+            RuntimeError
+        ):  # The garbage collector calls this, so it must take no lock of threading.
+            _native.start_bare_thread(reap)

@@ -1,0 +1,162 @@
+"""Runs the program pawl on Windows, where a private server listens on a loopback port and needs a secret."""
+
+import _winapi
+import msvcrt
+import os
+import signal
+import socket
+import struct
+import subprocess
+import sys
+import time
+import weakref
+from contextlib import suppress
+from types import ModuleType
+from typing import NoReturn
+
+from . import _native
+from ._connection import Connection, dial
+from ._errors import PawlError
+from ._startup import ARGUMENTS, START_TIMEOUT, read_start
+
+assert sys.platform == "win32"  # for type checkers
+
+PROGRAM_FILE = "pawl.exe"
+MAX_IDLE = 128  # A pool keeps all connections of a crowd, because each closed one blocks a port for minutes.
+
+
+def which(program: str) -> str | None:
+    """Unlike shutil.which, this does not search the working directory, which may belong to somebody else."""
+    file = program if program.lower().endswith(".exe") else program + ".exe"
+    if os.path.dirname(file):
+        return file if os.path.isfile(file) else None
+    folders = filter(os.path.isabs, (folder.strip('"') for folder in os.get_exec_path()))
+    return next(filter(os.path.isfile, (os.path.join(folder, file) for folder in folders)), None)
+
+
+def become(command: list[str]) -> NoReturn:
+    """Run command and exit as it does. os.execv would exit at once, with the code 0."""
+    for handled_by_command in (signal.SIGINT, signal.SIGBREAK):
+        signal.signal(handled_by_command, signal.SIG_IGN)
+    child = subprocess.Popen(command, stdin=sys.stdin, stdout=sys.stdout, stderr=sys.stderr)
+    _kill_with_this_process(child.pid)
+    code = child.wait()
+    sys.exit(code if code < 1 << 31 else code - (1 << 32))  # Python takes a signed number.
+
+
+def _kill_with_this_process(pid: int) -> None:
+    """Put pid, but not its children, in a job object. If that fails, pawl still supervises its command."""
+    import ctypes  # here, because only the command pawl needs it
+
+    extended_limit_information, kill_on_job_close, silent_breakaway_ok = 9, 0x2000, 0x1000
+    size = 144 if sys.maxsize > 1 << 32 else 112  # of JOBOBJECT_EXTENDED_LIMIT_INFORMATION
+    limits = struct.pack("16xI", kill_on_job_close | silent_breakaway_ok).ljust(size, b"\0")
+    kernel = ctypes.WinDLL("kernel32")
+    job = ctypes.c_void_p(kernel.CreateJobObjectW(None, None))
+    process = ctypes.c_void_p(kernel.OpenProcess(_winapi.PROCESS_ALL_ACCESS, False, pid))
+    if kernel.SetInformationJobObject(job, extended_limit_information, limits, size):
+        kernel.AssignProcessToJobObject(job, process)
+
+
+class Process:
+    """The secret stays out of the local variables of a request, because error trackers record those."""
+
+    def __init__(self, program: str, environment: dict[str, str]) -> None:
+        self._secret = os.urandom(32).hex()
+        ours, theirs = os.pipe()
+        try:
+            try:
+                self._spawn(program, environment, theirs)
+            finally:
+                os.close(theirs)
+            self._await_start(ours)
+        except OSError as error:
+            raise PawlError(f"cannot start {program}: {error}") from error
+        finally:
+            os.close(ours)
+
+    def _spawn(self, program: str, environment: dict[str, str], output: int) -> None:
+        reader, writer = os.pipe()
+        self._end = weakref.finalize(self, os.close, writer)
+        self._end.atexit = False  # type: ignore[misc]  # Another exit handler may still release a lock.
+        try:
+            self._child = _Child(
+                [program, *ARGUMENTS],
+                env={**environment, "PAWLOCK_SECRET": self._secret},
+                stdin=reader,
+                stdout=output,
+                stderr=output,
+                creationflags=subprocess.CREATE_NO_WINDOW,  # its own console, out of reach of Ctrl-C
+            )
+        finally:
+            os.close(reader)
+
+    def _await_start(self, output: int) -> None:
+        deadline = time.monotonic() + START_TIMEOUT
+        try:
+            address, self.warnings = read_start(lambda size: _read_pipe(output, size, deadline))
+        except BaseException:
+            with suppress(OSError):  # It is exiting already.
+                self._child.kill()
+            self._end()
+            raise
+        self._port = int(address.rpartition(":")[2])
+
+    def connect(self, sockets: ModuleType, timeout: float) -> Connection:
+        """Raise ConnectionRefusedError only if the server has exited."""
+        self._check_alive()
+        try:
+            connected = dial(sockets, socket.AF_INET, ("127.0.0.1", self._port), timeout)
+        except OSError as error:
+            self._check_alive()
+            raise ConnectionError(str(error)) from error  # A live server refuses if its backlog is full.
+        try:
+            self._check_alive()
+            connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        except BaseException:
+            connected.close()
+            raise
+        return _AuthorizedConnection(connected, self._child, self._secret)
+
+    def abandon(self) -> None:
+        self._end()
+
+    def _check_alive(self) -> None:
+        """Once the server has exited, any user can listen on its port."""
+        if self._child.poll() is not None:
+            raise ConnectionRefusedError("it has exited")
+
+
+class _Child(subprocess.Popen[bytes]):
+    def __del__(self) -> None:
+        """Do not warn that the server still runs: it exits when its input is closed."""
+
+
+class _AuthorizedConnection(Connection):
+    """It adds the secret of its server to each request."""
+
+    def __init__(self, connected: socket.socket, server: _Child, secret: str) -> None:
+        super().__init__(connected)
+        self._server = server
+        self._header = f"\r\nAuthorization: Bearer {secret}\r\n".encode()
+
+    def is_open(self) -> bool:
+        """The connection may learn of the server's exit a moment too late."""
+        return self._server.poll() is None and super().is_open()
+
+    def _send(self, request: bytes, timeout: float) -> None:
+        self._socket.settimeout(timeout)
+        self._socket.sendall(request.replace(b"\r\n", self._header, 1))
+
+
+def _read_pipe(pipe: int, size: int, deadline: float) -> bytes:
+    """Poll, because a read from a pipe has no timeout, and Ctrl-C does not interrupt it."""
+    pause = _native.original("allocate_lock")()  # A green sleep would switch while the caller holds a mutex.
+    try:
+        while not _winapi.PeekNamedPipe(msvcrt.get_osfhandle(pipe))[0]:
+            if time.monotonic() > deadline:
+                raise TimeoutError("timed out")
+            pause.acquire(timeout=0.005)
+    except BrokenPipeError:
+        return b""
+    return os.read(pipe, size)
