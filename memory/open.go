@@ -12,7 +12,7 @@ func Opener() storeurl.Opener {
 	return storeurl.Opener{
 		Schemes: []storeurl.Scheme{
 			{Name: "mem", Local: true, Form: "mem://",
-				Help: "the memory of this process, to try things out"},
+				Help: "in-process memory, for experiments"},
 		},
 		Aliases:  map[string]string{"memory": "mem"},
 		Promises: func(*storeurl.URL) storeurl.Promises { return storeurl.Promises{Private: true} },

@@ -101,7 +101,7 @@ func (h *Handler) storeFailed(op, key string, err error, unknown string) answer 
 	case errors.Is(err, retry.ErrEnding) && errors.Is(err, driver.ErrRefused):
 		return answer{http.StatusServiceUnavailable, problem{fmt.Sprintf("%s: the store %s is starting%s, and nothing was done. Try again", what, h.traits.Name, cause), true}}
 	case errors.Is(err, driver.ErrRefused), errors.Is(err, driver.ErrClosed):
-		return failure(http.StatusServiceUnavailable, fmt.Sprintf("%s: the store %s takes no such requests now%s, and nothing was done. Try again", what, h.traits.Name, cause))
+		return failure(http.StatusServiceUnavailable, fmt.Sprintf("%s: the store %s is unavailable%s, and nothing was done. Try again", what, h.traits.Name, cause))
 	case errors.Is(err, context.DeadlineExceeded):
 		return failure(http.StatusGatewayTimeout, fmt.Sprintf("%s: the store %s did not answer in time%s. %s", what, h.traits.Name, cause, unknown))
 	}

@@ -32,16 +32,16 @@ type claimFlags struct {
 func (f *claimFlags) add(cmd *cobra.Command) {
 	f.ttl, f.wait = pawl.DefaultTTL, forever
 	flags := cmd.Flags()
-	flags.Var(durationFlag{value: &f.ttl}, "ttl", "how long the lock stays taken if its holder vanishes")
+	flags.Var(durationFlag{value: &f.ttl}, "ttl", "time until the lock expires if its holder dies")
 	flags.VarP(durationFlag{value: &f.wait, forever: true}, "wait", "w", "how long to wait for the lock")
 	flags.BoolVarP(&f.noWait, "no-wait", "n", false, "do not wait: exit 75 if the lock is held")
-	flags.BoolVarP(&f.shared, "shared", "s", false, "share the lock with others that use --shared; exclude those that do not")
-	flags.IntVar(&f.slots, "slots", 1, "let `n` holders have the lock at the same time; use the same n everywhere")
-	flags.StringArrayVar(&f.also, "also", nil, "also acquire this `lock`: all or none; may be repeated")
+	flags.BoolVarP(&f.shared, "shared", "s", false, "share the lock with other --shared holders only")
+	flags.IntVar(&f.slots, "slots", 1, "allow `n` concurrent holders; use the same n everywhere")
+	flags.StringArrayVar(&f.also, "also", nil, "also acquire this `lock`, all or none; repeatable")
 	flags.IntVarP(&f.conflict, "conflict-exit-code", "E", exitBusy, "exit `code` if the lock is held, 0 to 255; 0 also prints nothing")
-	flags.StringVar(&f.reason, "reason", "", "`text` that waiters see")
-	flags.StringArrayVar(&f.meta, "meta", nil, "`name=value` that pawl show prints; may be repeated")
-	flags.StringSliceVar(&f.require, "require", nil, "`promises` that the store must keep, else exit 78: "+strings.Join(promises, ", "))
+	flags.StringVar(&f.reason, "reason", "", "`text` shown to waiters")
+	flags.StringArrayVar(&f.meta, "meta", nil, "`name=value` that pawl show prints; repeatable")
+	flags.StringSliceVar(&f.require, "require", nil, "exit 78 unless the store has these `guarantees`: "+strings.Join(promises, ", "))
 }
 
 // request checks the flags. The label gets the details of the command from about.

@@ -42,12 +42,12 @@ func (p *program) completionCommand() *cobra.Command {
 	names := []string{"bash", "zsh", "fish", "powershell"}
 	return &cobra.Command{
 		Use:   "completion SHELL",
-		Short: "Print a script that completes commands, flags and the names of locks",
-		Long: `Print a script for bash, zsh, fish or powershell. It completes commands, flags and their values, the names
-of held locks, and the command that pawl run shall run.
+		Short: "Print a shell completion script",
+		Long: `Print a completion script for bash, zsh, fish or powershell. It completes commands, flags and their values, the
+names of held locks, and the command that you pass to pawl run.
 
 The bash script needs bash 4.3 or later. macOS comes with bash 3.2, so use zsh there, or install a newer bash.`,
-		Example: `  source <(pawl completion bash)     # or zsh, there after compinit
+		Example: `  source <(pawl completion bash)     # or zsh, after compinit
   pawl completion fish >~/.config/fish/completions/pawl.fish`,
 		Args:      usageArgs(cobra.ExactArgs(1)),
 		ValidArgs: names,

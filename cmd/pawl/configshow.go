@@ -37,17 +37,17 @@ func (p *program) configCommand() *cobra.Command {
 	var origin, asJSON bool
 	show := &cobra.Command{
 		Use:   "show",
-		Short: "Print all settings, and where each value comes from",
-		Long: `Print every setting that has a value. With --origin also print where the value comes from. Secrets are
+		Short: "Print all settings and their sources",
+		Long: `Print every setting that has a value. With --origin, also print where the value comes from. Secrets are
 printed as ***.
 
-A flag wins over an environment variable (for --kill-after it is PAWL_KILL_AFTER), and a variable wins over
-the configuration files. If you name a file with --config or PAWL_CONFIG, pawl reads only that file. Otherwise
-it reads pawl/config.toml in your configuration folder, and then /etc/pawl/config.toml, which has the settings
-for all users. On Linux your folder is $XDG_CONFIG_HOME or ~/.config, and on macOS it is
-~/Library/Application Support. pawl reads no file in the working directory.
+A flag overrides an environment variable (PAWL_KILL_AFTER for --kill-after), and a variable overrides the
+configuration files. If you specify a file with --config or PAWL_CONFIG, pawl reads only that file. Otherwise
+it reads pawl/config.toml in your configuration directory, and then the system-wide /etc/pawl/config.toml. Your
+directory is $XDG_CONFIG_HOME or ~/.config on Linux, ~/Library/Application Support on macOS, and %AppData% on
+Windows, which has no system-wide file. pawl does not look for a file in the working directory.
 
-A file can have 1 MiB, 8 levels of nesting, 20000 settings and tables, and names of 256 bytes.
+A file is limited to 1 MiB, 8 levels of nesting, 20000 settings and tables, and names of 256 bytes.
 docs/reference/configuration.md lists all settings.
 
   url = "redis://r1"                 # or a list, for a quorum

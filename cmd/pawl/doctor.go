@@ -28,25 +28,25 @@ func (p *program) doctorCommand() *cobra.Command {
 	o := doctor.Options{TTL: pawl.DefaultTTL}
 	cmd := &cobra.Command{
 		Use:   "doctor",
-		Short: "Check whether the store is fit for locks, and what it promises",
+		Short: "Check the store's setup and report its guarantees",
 		Example: `  pawl doctor --url redis://r1
-  pawl doctor --require exclusive,durable --ttl 1m    # in a deployment: exit 78 if the store can't promise that
+  pawl doctor --require exclusive,durable --ttl 1m    # in a deployment: exit 78 if the store can't guarantee that
   pawl doctor --explain REDIS-EVICTION
   pawl doctor --json | jq '.checks[] | select(.status == "FAIL")'`,
-		Long: `Examine the store: its settings, your rights, its clock, and how fast it answers. Each check ends with PASS,
-WARN, FAIL, or UNKNOWN if the store does not tell, and with the setting to change. Then a table shows what
-happens to a lock when something goes wrong:
+		Long: `Check the store's settings, clock and latency, and your permissions. Each check reports PASS, WARN, FAIL, or
+UNKNOWN if the store does not provide the information, and names the setting to change. A table then shows which
+guarantees survive each kind of failure:
 
-  exclusion  no two holders work at once
-  fencing    tokens rise, so a resource that checks them refuses a holder that has lost the lock
-  liveness   someone can get the lock again
+  exclusion  no two holders work concurrently
+  fencing    tokens keep increasing, so a resource that checks them rejects a holder that has lost the lock
+  liveness   the lock can be acquired again
 
-The doctor only reads, unless you say --probe. On S3 it also writes a few objects that are no locks, to test the
-server. It exits 1 if a check failed. It exits 78 if the store does not promise what --require asks for, or does
-not tell. With -q it prints nothing.
+pawl doctor is read-only unless you pass --probe, except that on S3 it tests the server by writing a few objects
+that are not locks. It exits with 1 if a check failed, and with 78 if a guarantee listed in --require is missing
+or can't be confirmed. With -q it prints nothing.
 
---require exclusive asks whether no two hold the lock after a restart, a failover or a cut network. It does not
-count a paused holder, because no store can prevent that, and a clock that somebody sets, because you can.`,
+--require exclusive checks that a restart, a failover or a network partition can't result in two holders. It
+ignores paused holders, which no store can prevent, and clock steps, which you can prevent yourself.`,
 		Args: usageArgs(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if cmd.Flags().Changed("explain") {
@@ -78,9 +78,9 @@ count a paused holder, because no store can prevent that, and a clock that someb
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringSliceVar(&require, "require", nil, "`promises` that the store must keep, else exit 78: "+strings.Join(promises, ", "))
+	flags.StringSliceVar(&require, "require", nil, "exit 78 unless the store has these `guarantees`: "+strings.Join(promises, ", "))
 	flags.Var(durationFlag{value: &o.TTL}, "ttl", "the longest TTL of your locks")
-	flags.BoolVar(&o.Probe, "probe", false, "also acquire, renew and release a lock that nobody else uses")
+	flags.BoolVar(&o.Probe, "probe", false, "also acquire, renew and release a test lock")
 	flags.BoolVar(&asJSON, "json", false, "print JSON")
 	flags.StringVar(&explain, "explain", "", "print why the check with this `ID` matters, and what to do")
 	_ = cmd.RegisterFlagCompletionFunc("explain", cobra.FixedCompletions(checkIDs(), cobra.ShellCompDirectiveNoFileComp)) // once
@@ -169,7 +169,7 @@ func (p *program) printReport(r *doctor.Report) error {
 	b.WriteString("\n")
 	var reasons []string
 	w := tabwriter.NewWriter(&b, 0, 0, 3, ' ', 0)
-	fmt.Fprintf(w, "What is left of a lock if\texclusion\tfencing\tliveness\n")
+	fmt.Fprintf(w, "Guarantees under failure\texclusion\tfencing\tliveness\n")
 	for _, g := range r.Guarantees {
 		cells := ""
 		for _, c := range []doctor.Cell{g.Exclusion, g.Fencing, g.Liveness} {

@@ -26,18 +26,18 @@ func (p *program) forceReleaseCommand() *cobra.Command {
 	var yes, asJSON bool
 	cmd := &cobra.Command{
 		Use:   "force-release LOCK --id HOLDER",
-		Short: "Take a lock away from its holder",
+		Short: "Forcibly release another holder's lock",
 		Example: `  pawl show deploy
   pawl force-release deploy --id 1f0c3a5e.1 --reason "host is gone, OPS-7"`,
-		Long: `Take a lock away from its holder. This does not stop the holder's work: it learns of the loss when it renews
-the lock, and until then two may work at once. Only writes that check the fencing token are safe then.
+		Long: `Forcibly release a lock. This does not stop the holder, which only detects the loss at its next renewal. Until
+then two processes may work concurrently, and only writes that check the fencing token are safe.
 
-HOLDER is the ID that pawl show prints. If the holder has changed since, nothing happens, and pawl exits with 75.
-On a terminal pawl asks you to type the name of the lock. Elsewhere give --yes.
+HOLDER is the ID that pawl show prints. If the holder has changed since, pawl does nothing and exits with 75.
+On a terminal, pawl asks you to confirm by typing the lock name. Otherwise, pass --yes.
 
-The store keeps a record of who took the lock from whom, from where, when and why, for an hour, or for the TTL of
-the lock if that is longer. pawl show prints it, and the old holder is told. To keep it for longer, save the
-output of --json.`,
+The store records who took the lock from whom, from where, when and why. It keeps this audit record for an hour,
+or for the lock's TTL if that is longer. pawl show prints it, and the old holder is notified. To keep it longer,
+save the --json output.`,
 		Args:              usageArgs(cobra.ExactArgs(1)),
 		ValidArgsFunction: p.completeLock,
 		RunE: func(_ *cobra.Command, args []string) error {
@@ -91,10 +91,10 @@ output of --json.`,
 			}
 		},
 	}
-	cmd.Flags().StringVar(&id, "id", "", "id of the `holder`, as pawl show prints it")
-	cmd.Flags().StringVar(&why, "reason", "", "`text` that the holder sees")
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON, a record to keep")
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	cmd.Flags().StringVar(&id, "id", "", "`holder` ID, as printed by pawl show")
+	cmd.Flags().StringVar(&why, "reason", "", "`text` shown to the holder")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print the audit record as JSON")
+	cmd.Flags().BoolVar(&yes, "yes", false, "skip confirmation")
 	return cmd
 }
 

@@ -42,8 +42,8 @@ type handleFlags struct {
 }
 
 func (f *handleFlags) add(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.text, "handle", "", "`handle` that pawl acquire printed (default PAWL_HANDLE)")
-	cmd.Flags().StringVar(&f.file, "handle-file", "", "`file` that pawl acquire wrote, 1 MiB at most")
+	cmd.Flags().StringVar(&f.text, "handle", "", "`handle` from pawl acquire (default PAWL_HANDLE)")
+	cmd.Flags().StringVar(&f.file, "handle-file", "", "`file` written by pawl acquire, at most 1 MiB")
 	cmd.MarkFlagsMutuallyExclusive("handle", "handle-file")
 }
 

@@ -39,14 +39,14 @@ func help(w io.Writer, cmd *cobra.Command) {
 	for _, part := range []struct{ title, text string }{
 		{"", cmd.Long},
 		{"Flags:\n", cmd.LocalFlags().FlagUsages()},
-		{"Flags of all commands:\n", cmd.InheritedFlags().FlagUsages()},
+		{"Global flags:\n", cmd.InheritedFlags().FlagUsages()},
 	} {
 		if text := strings.TrimRight(part.text, " \n"); text != "" {
 			fmt.Fprintf(w, "\n%s%s\n", part.title, text)
 		}
 	}
 	if cmd.HasAvailableSubCommands() {
-		fmt.Fprintf(w, "\n%s COMMAND --help tells more.\n", cmd.CommandPath())
+		fmt.Fprintf(w, "\nRun %s COMMAND --help for details.\n", cmd.CommandPath())
 	}
 }
 
@@ -54,9 +54,9 @@ func help(w io.Writer, cmd *cobra.Command) {
 func helpTopics() []*cobra.Command {
 	return []*cobra.Command{
 		{Use: "stores", Long: storesHelp() + `
-Give the password in PAWL_PASSWORD or with --password-file. Other users of the machine can read a URL on the
-command line. pawl reads the file again for each new connection, so you can change the password at any time. If
-the sentinels have a password of their own, give it in PAWL_SENTINEL_PASSWORD.`},
+Pass the password in PAWL_PASSWORD or with --password-file, because other users of the machine can read a URL on
+the command line. pawl rereads the file for each new connection, so you can rotate the password at any time. If
+the sentinels have their own password, set PAWL_SENTINEL_PASSWORD.`},
 		{Use: "exit-codes", Long: exitTable()},
 	}
 }

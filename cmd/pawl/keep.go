@@ -25,14 +25,14 @@ func (p *program) renewCommand() *cobra.Command {
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "renew LOCK --handle HANDLE",
-		Short: "Restart the TTL of a lock that pawl acquire acquired",
+		Short: "Renew a lock from pawl acquire, restarting its TTL",
 		Example: `  pawl renew deploy --handle-file h
   pawl renew deploy --handle "$PAWL_HANDLE" --ttl 10m`,
-		Long: `Restart the TTL of a lock that pawl acquire has acquired. If the lock was lost, pawl exits with 79.
-It never acquires the lock again.
+		Long: `Restart the TTL of a lock acquired with pawl acquire. If the lock was lost, pawl exits with 79.
+It never reacquires the lock.
 
-The last renewal that reaches the store sets the TTL. So if you change it with --ttl, count only on the
-shortest TTL that you have used with this handle. The background process of --for-pid keeps the first TTL.`,
+The last renewal to reach the store sets the TTL, so if you change it with --ttl, rely only on the shortest
+TTL that you have used with this handle. The --for-pid background process keeps the original TTL.`,
 		Args:              usageArgs(cobra.ExactArgs(1)),
 		ValidArgsFunction: p.completeLock,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -61,7 +61,7 @@ shortest TTL that you have used with this handle. The background process of --fo
 		},
 	}
 	f.add(cmd)
-	cmd.Flags().Var(durationFlag{value: &ttl}, "ttl", "the new TTL (default the one that the lock was acquired with)")
+	cmd.Flags().Var(durationFlag{value: &ttl}, "ttl", "new TTL (default the original TTL)")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	return cmd
 }
@@ -87,8 +87,8 @@ func (p *program) checkCommand() *cobra.Command {
 		Short: "Check whether you still hold a lock: exit 0 or 79",
 		Example: `  pawl run deploy -- sh -c 'make build && pawl check deploy && make install'
   pawl check deploy --handle-file h`,
-		Long: `Tell whether a lock is still held, exit 0, or was lost, exit 79. Without a handle this is the lock of the
-pawl run around this process, or else that of PAWL_HANDLE.`,
+		Long: `Exit with 0 if the lock is still held, and with 79 if it was lost. If you pass no handle, pawl checks the lock of
+the enclosing pawl run, or else the one in PAWL_HANDLE.`,
 		Args:              usageArgs(cobra.ExactArgs(1)),
 		ValidArgsFunction: p.completeLock,
 		RunE: func(_ *cobra.Command, args []string) error {

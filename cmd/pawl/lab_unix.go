@@ -20,13 +20,13 @@ import (
 func (p *program) labCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "lab",
-		Short: "Watch locks fail and hold, on servers that pawl starts for it",
+		Short: "Demonstrate failure scenarios on temporary servers",
 		Args:  usageArgs(cobra.NoArgs),
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(p.labListCommand(), p.labRunCommand(), &cobra.Command{
 		Use:    labClient,
-		Short:  "Be a client of a scenario, which starts it",
+		Short:  "Run as a client process of a scenario",
 		Hidden: true,
 		RunE: func(_ *cobra.Command, args []string) error {
 			if err := lab.RunClient(args); err != nil {
@@ -75,13 +75,13 @@ func (p *program) labRunCommand() *cobra.Command {
 	var f labFlags
 	cmd := &cobra.Command{
 		Use:   "run SCENARIO|all",
-		Short: "Play a scenario, or all of them",
-		Long: `Play a scenario in which a lock breaks, or holds although something else breaks. pawl starts servers for it on
-127.0.0.1, and stops them at the end. It touches no other store. Each line shows the clients that believe that
-they hold the lock, and the client that holds it as the store says.
+		Short: "Run one scenario, or all of them",
+		Long: `Run a scenario in which a lock fails, or survives another failure. pawl starts servers on 127.0.0.1 and stops
+them afterwards. It touches no other store. Each line shows which clients believe that they hold the lock, and
+which client holds it according to the store.
 
-pawl exits with 0 if the scenario went exactly as predicted, and with 1 otherwise. If the server of a scenario
-is not installed, pawl skips that scenario and exits with 1.`,
+pawl exits with 0 if the scenario went exactly as predicted, and with 1 otherwise. If a scenario's server is not
+installed, pawl skips that scenario and exits with 1.`,
 		Example: `  pawl lab run expired
   pawl lab run all --html lab.html`,
 		Args:      usageArgs(cobra.ExactArgs(1)),
@@ -89,8 +89,8 @@ is not installed, pawl skips that scenario and exits with 1.`,
 		RunE:      func(_ *cobra.Command, args []string) error { return p.labRun(&f, args[0]) },
 	}
 	cmd.Flags().BoolVar(&f.asJSON, "json", false, "print JSON")
-	cmd.Flags().StringVar((*string)(&f.page), "html", "", "also write a page with a picture of the timeline to `file`")
-	cmd.Flags().BoolVar(&f.keep, "keep", false, "keep the servers running after the scenario, until Ctrl-C, so that you can look at them")
+	cmd.Flags().StringVar((*string)(&f.page), "html", "", "also write an HTML timeline to `file`")
+	cmd.Flags().BoolVar(&f.keep, "keep", false, "keep the servers running for inspection until Ctrl-C")
 	return cmd
 }
 

@@ -17,11 +17,11 @@ func (p *program) lsCommand() *cobra.Command {
 	var order string
 	cmd := &cobra.Command{
 		Use:   "ls [PREFIX]",
-		Short: "List the locks that are held",
-		Long: `List the locks that are held: all of them, or those whose names begin with PREFIX. They are sorted by name. If
-the store takes longer than a second, pawl prints what it has so far, and goes on. --sort waits for all of them.
-If pawl can't read a lock, it names it on standard error. It counts the waiters only with --waiting and
---sort waiters, because that takes one more request for each lock.`,
+		Short: "List held locks",
+		Long: `List all held locks, or those whose names start with PREFIX, sorted by name. If the store takes longer than a
+second, pawl prints the results so far and continues. With --sort it waits for the complete list. Locks that can't
+be read are reported on standard error. Waiters are counted only with --waiting or --sort waiters, because that
+takes an extra request per lock.`,
 		Example: `  pawl ls
   pawl ls deploy/ --sort age
   pawl ls --waiting --json`,
@@ -55,8 +55,8 @@ If pawl can't read a lock, it names it on standard error. It counts the waiters 
 		},
 	}
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	cmd.Flags().BoolVar(&waiting, "waiting", false, "only locks that somebody waits for")
-	cmd.Flags().StringVar(&order, "sort", "name", "`order`: name, age (longest held first), ttl (first to end first) or waiters (most first)")
+	cmd.Flags().BoolVar(&waiting, "waiting", false, "list only locks with waiters")
+	cmd.Flags().StringVar(&order, "sort", "name", "`order`: name, age (longest held first), ttl (next to expire first) or waiters (most first)")
 	cmd.Flags().IntVar(&limit, "limit", 1000, "print at most `n` holders")
 	return cmd
 }

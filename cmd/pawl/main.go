@@ -100,12 +100,12 @@ func (p *program) root() *cobra.Command {
 		Example: `  pawl run deploy -- ./deploy.sh                       one at a time, the others wait
   pawl run -n nightly -- ./report.sh                   one at a time, the others give up (exit 75)
   pawl run --url redis://r1 --slots 3 build -- make    three at a time, on all machines that use r1
-  pawl show deploy                                     who holds it, who waits`,
+  pawl show deploy                                     show the holders and waiters`,
 		Long: `pawl runs a command while it holds a lock, and stops the command before anyone else can get the lock.
-Without --url the locks are files of yours, and exclude only you on this machine.
+Without --url the locks are files, local to this user and host.
 
 Help topics:
-  pawl help stores       the URL of each store, its parameters, and passwords
+  pawl help stores       store URLs, their parameters, and passwords
   pawl help exit-codes   what each exit code means`,
 		Args: group,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -140,17 +140,17 @@ Help topics:
 		}
 		return p.wrongFlag(cmd, err)
 	})
-	root.Flags().BoolVar(&askedVersion, "version", false, "version for pawl")
+	root.Flags().BoolVar(&askedVersion, "version", false, "print the version")
 	flags := root.PersistentFlags()
-	flags.StringArrayVar(&p.urls, "url", nil, "`store` that keeps the locks; several are the servers of a quorum (default PAWL_URL, else a directory of this user)")
-	flags.StringVar(&p.passwordFile, "password-file", "", "`file` with the password of the store on its first line")
-	flags.StringVar(&p.passwordCommand, "password-command", "", "`command` for sh that prints the password of the store on its first line")
+	flags.StringArrayVar(&p.urls, "url", nil, "`store` URL; repeat for the servers of a quorum (default PAWL_URL, else a per-user directory)")
+	flags.StringVar(&p.passwordFile, "password-file", "", "`file` with the store password on its first line")
+	flags.StringVar(&p.passwordCommand, "password-command", "", "`command` for sh (Windows: cmd.exe) that prints the store password on its first line")
 	flags.StringVar(&p.configFile, "config", "", "configuration `file` (default PAWL_CONFIG, else see pawl config show --help)")
-	flags.StringVar(&p.profile, "profile", "", "`name` of a profile in the configuration (default PAWL_PROFILE)")
+	flags.StringVar(&p.profile, "profile", "", "configuration profile `name` (default PAWL_PROFILE)")
 	flags.StringVar(&p.color, "color", "auto", "`when` to use colours: auto, always or never")
 	flags.StringVar(&p.logFormat, "log-format", "text", "`format` of messages on standard error: text or json")
 	flags.BoolVarP(&p.quiet, "quiet", "q", false, "print errors only")
-	flags.BoolVarP(&p.verbose, "verbose", "v", false, "also report what succeeds")
+	flags.BoolVarP(&p.verbose, "verbose", "v", false, "also report successes")
 	root.MarkFlagsMutuallyExclusive("quiet", "verbose")
 	cobra.MousetrapHelpText = ""       // or cobra refuses to run from a Windows shortcut
 	cobra.EnableCommandSorting = false // the help begins with what new users need
@@ -158,11 +158,11 @@ Help topics:
 		title    string
 		commands []*cobra.Command
 	}{
-		{"Begin with", []*cobra.Command{p.runCommand(), p.lsCommand(), p.doctorCommand()}},
-		{"More about locks", []*cobra.Command{p.showCommand(), p.watchCommand(), p.onceCommand(), p.forceReleaseCommand(), p.serveCommand()}},
-		{"For scripts", []*cobra.Command{p.acquireCommand(), p.checkCommand(), p.renewCommand(), p.releaseCommand(), p.fenceCommand(), p.sqlCommand()}},
-		{"Try out a store", []*cobra.Command{p.verifyCommand(), p.labCommand()}},
-		{"The program itself", []*cobra.Command{p.configCommand(), p.completionCommand(), p.manCommand(), p.versionCommand()}},
+		{"Basic commands", []*cobra.Command{p.runCommand(), p.lsCommand(), p.doctorCommand()}},
+		{"More lock commands", []*cobra.Command{p.showCommand(), p.watchCommand(), p.onceCommand(), p.forceReleaseCommand(), p.serveCommand()}},
+		{"Scripting", []*cobra.Command{p.acquireCommand(), p.checkCommand(), p.renewCommand(), p.releaseCommand(), p.fenceCommand(), p.sqlCommand()}},
+		{"Testing a store", []*cobra.Command{p.verifyCommand(), p.labCommand()}},
+		{"CLI setup", []*cobra.Command{p.configCommand(), p.completionCommand(), p.manCommand(), p.versionCommand()}},
 	} {
 		root.AddGroup(&cobra.Group{ID: g.title, Title: g.title})
 		for _, c := range g.commands {

@@ -15,8 +15,8 @@ import (
 func (p *program) manCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "man DIRECTORY",
-		Short:   "Write the manual pages",
-		Long:    "Write a manual page for each command to a directory, which is made if it is not there.",
+		Short:   "Generate man pages",
+		Long:    "Write a man page for each command to DIRECTORY, which is created if it does not exist.",
 		Example: "  pawl man ~/.local/share/man/man1",
 		Args:    usageArgs(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -82,7 +82,7 @@ func page(cmd *cobra.Command) []byte {
 		}
 	}
 	writeOptions(&b, "OPTIONS", cmd.NonInheritedFlags())
-	writeOptions(&b, "OPTIONS OF ALL COMMANDS", cmd.InheritedFlags())
+	writeOptions(&b, "GLOBAL OPTIONS", cmd.InheritedFlags())
 	if cmd.Example != "" {
 		b.WriteString(".SH EXAMPLES\n")
 		writeText(&b, cmd.Example)

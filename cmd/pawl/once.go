@@ -19,31 +19,31 @@ func (p *program) onceCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "once --every PERIOD [flags] LOCK [flags] [--] COMMAND [ARG...]",
 		Short: "Run a command at most once in a period, on one of many machines",
-		Long: `Run a command at most once in a period. The first of your machines runs it. The others don't: exit 75, or the
-code of -E.
+		Long: `Run a command at most once in a period. The first machine runs it. The others skip it and exit with 75, or with
+the code set by -E.
 
-The store keeps LOCK until the period is over, counted from the start of the command. It does not matter whether
-the command succeeds or fails, or whether its machine crashes. The store counts the time, but on Kubernetes and S3
-a machine with a wrong clock can make the period longer. If the command takes longer than the period, it keeps LOCK
-until it ends. By default ZooKeeper keeps LOCK for 30 s at most, and Redlock for a minute, so use another store for
-longer periods. On Redis a quarantine limits the period too, so give long jobs a separate ?prefix= without one.
+The store keeps LOCK until the period expires, measured from the start of the command, whether the command
+succeeds, fails, or its machine crashes. The store measures the time, but on Kubernetes and S3 a machine with a
+wrong clock can extend the period. A command that runs longer than the period keeps LOCK until it exits. By default
+ZooKeeper keeps LOCK for at most 30 s, and Redlock for a minute, so use another store for longer periods. On Redis
+a quarantine also limits the period, so give long jobs a separate ?prefix= without a quarantine.
 
 If the store is unavailable, pawl retries for a tenth of the period, but at most for --ttl and at least for 6 s.
-It waits for a holder only if you give --wait.
+It waits for a holder only if you pass --wait.
 
-If the command exits with 75, the run does not count, and the next machine that asks runs the command. 75 is the
-usual code for "try again later". To end a period by hand, see pawl show and pawl force-release.
+If the command exits with 75, the conventional code for "try again later", the run does not count, and the next
+machine to try runs the command. To clear a period manually, see pawl show and pawl force-release.
 
-For a trial, or to rerun a failed job by hand, use pawl run -n. pawl once would start a new period, and the next
-scheduled run would be skipped. Before a rerun, end the period of the failed run.
+For a test run, or to rerun a failed job manually, use pawl run -n. pawl once would start a new period, and the
+next scheduled run would be skipped. Before a rerun, clear the failed run's period.
 
-In cron, choose a period that is a little shorter than the time between two runs, because cron may start a
-moment early. Or use a --wait that is longer than the difference of the clocks.
+In cron, choose a period slightly shorter than the interval between runs, because cron may start a moment early.
+Alternatively, use a --wait that is longer than the clock skew.
 
 pawl once runs the command as pawl run does, and stops it when the lock is lost.`,
-		Example: `  pawl once --every 55m -E 0 hourly-bill -- ./bill.sh    # in the crontab of every machine: 0 * * * *
+		Example: `  pawl once --every 55m -E 0 hourly-bill -- ./bill.sh    # in every machine's crontab: 0 * * * *
   pawl once --every 22h --wait 1m report -- ./report.sh
-  pawl run -n report -- ./report.sh                      # a trial or a rerun: it starts no period`,
+  pawl run -n report -- ./report.sh                      # a test run or rerun: does not start a period`,
 		ValidArgsFunction: p.completeRun,
 		RunE:              func(cmd *cobra.Command, args []string) error { return p.run(cmd, &f, args) },
 	}
@@ -53,7 +53,7 @@ pawl once runs the command as pawl run does, and stops it when the lock is lost.
 	flags.Var(durationFlag{value: &f.every}, "every", "run the command at most once in this `period`")
 	f.wait = 0
 	wait := flags.Lookup("wait")
-	wait.DefValue, wait.Usage = "0s", "how long to wait for the period to be over"
+	wait.DefValue, wait.Usage = "0s", "how long to wait for the period to expire"
 	for _, name := range notForOnce {
 		flags.Lookup(name).Hidden = true
 	}

@@ -47,23 +47,23 @@ func reference(root *cobra.Command) string {
 		"The [guides](../README.md#guides) show it in scripts, cron, systemd, Kubernetes and CI.\n\n" +
 		"<!-- Written by: go test ./cmd/pawl -run TestReference -update -->\n")
 
-	b.WriteString("\n## Stores\n\nName the store with `--url`, in `PAWL_URL`, or in a [configuration file](configuration.md).\n" +
-		"Without a URL the locks are files on this machine. They protect only against other processes of the same user.\n\n")
-	table(&b, "URL", "where the locks are", storeURLs())
-	b.WriteString("\nA user and a password can stand before the first host: `redis://user:password@host`.\n" +
-		"[Other ways](../guides/passwords.md) keep the password from the other users of the machine.\n")
-	b.WriteString("\nParameters come after a `?`, with `&` between them:\n\n")
-	table(&b, "parameter", "means", urlParameters())
-	b.WriteString("\n" + urlNotes)
+	b.WriteString("\n## Stores\n\nSelect the store with `--url`, in `PAWL_URL`, or in a [configuration file](configuration.md).\n" +
+		"Without a URL the locks are files, local to this user and host.\n\n")
+	table(&b, "URL", "store", storeURLs())
+	b.WriteString("\nCredentials can precede the first host: `redis://user:password@host`.\n" +
+		"[Other methods](../guides/passwords.md) hide the password from other users of the machine.\n")
+	b.WriteString("\nParameters follow a `?`, separated by `&`:\n\n")
+	table(&b, "parameter", "meaning", urlParameters())
+	b.WriteString("\n" + urlNotes + "See [limits.md](limits.md) for size limits.\n")
 
 	b.WriteString("\n## Exit codes\n\n")
 	var codes [][2]string
 	for _, row := range codeTable() {
 		codes = append(codes, [2]string{row.Code, row.Meaning})
 	}
-	table(&b, "code", "means", codes)
+	table(&b, "code", "meaning", codes)
 
-	b.WriteString("\n## Flags of all commands\n\n```\n" + root.PersistentFlags().FlagUsages() + "```\n")
+	b.WriteString("\n## Global flags\n\n```\n" + root.PersistentFlags().FlagUsages() + "```\n")
 	document(&b, root, map[string]bool{})
 	return b.String()
 }
@@ -74,7 +74,19 @@ func table(b *strings.Builder, left, right string, rows [][2]string) {
 		if !strings.Contains(row[0], "'") { // "the command's" is no code
 			row[0] = "`" + row[0] + "`"
 		}
-		fmt.Fprintf(b, "| %s | %s |\n", row[0], literal.ReplaceAllString(row[1], "`$0`"))
+		fmt.Fprintf(b, "| %s | %s |\n", escapePipes(row[0]), escapePipes(literal.ReplaceAllString(row[1], "`$0`")))
+	}
+}
+
+// escapePipes keeps text in one table cell. Markdown splits a row at a pipe even inside backticks.
+func escapePipes(text string) string { return strings.ReplaceAll(text, "|", `\|`) }
+
+func TestReferenceEscapesPipesInTableCells(t *testing.T) {
+	var b strings.Builder
+	table(&b, "left", "right", [][2]string{{"a=b|c", "d|e|f"}})
+	want := "| left | right |\n|---|---|\n| `a=b\\|c` | d\\|e\\|f |\n"
+	if got := b.String(); got != want {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }
 

@@ -36,24 +36,26 @@ func (p *program) serveCommand() *cobra.Command {
 	var f serveFlags
 	cmd := &cobra.Command{
 		Use:   "serve",
-		Short: "Show all locks in a browser, and let any language use them over HTTP",
-		Long: `Serve a page that shows who holds which lock and who waits. Programs in any language can acquire the same
-locks over HTTP, see docs/guides/http.md. Metrics for Prometheus are at /metrics.
+		Short: "Serve a dashboard and an HTTP API for locks",
+		Long: `Serve a dashboard that shows each lock's holders and waiters. Programs in any language can acquire the same
+locks over HTTP; see docs/guides/http.md. Prometheus metrics are at /metrics.
 
-Without --users only this machine can connect. To let others in, write a file with one line for each user: the
-name, a colon, and a long random token, or the hash of a password from htpasswd -B. Browsers ask for both. For
-HTTPS give --tls-cert and --tls-key. SIGHUP reads the users, the rights and the certificate again.
+Without --users, only this machine can connect. To allow remote access, write a file with one line per user: the
+name, a colon, and either a long random token or a password hash from htpasswd -B. Browsers prompt for these
+credentials. For HTTPS, pass --tls-cert and --tls-key. SIGHUP reloads the users, permissions and certificate.
 
-To share a server among teams, give --rights a file with lines such as "billing: locker billing/ invoice/". A
-viewer looks, a locker also acquires locks, and an operator also breaks those of others. A user with prefixes sees
-and uses only the keys that begin with them.
+To share a server among teams, pass --rights a file with lines such as "billing: locker billing/ invoice/". A
+viewer has read-only access, a locker can also acquire locks, and an operator can also force-release other users'
+locks. A user with prefixes can only see and use keys that start with them.
 
-The packages for Python and Node need no server of yours: they start one with --private.
+You don't need to run a server for the Python and Node packages: they start their own with --private. It listens
+on a Unix socket. On Windows it listens on a loopback port instead, and each request must send the secret from
+PAWLOCK_SECRET as a bearer token.
 
-The locks are in the store, so you lose none if the server stops. You can run several servers with one store.`,
-		Example: `  pawl serve                                     # for this machine, at http://localhost:7295
+Locks are kept in the store, so none are lost if the server stops. Several servers can share one store.`,
+		Example: `  pawl serve                                     # local access only, at http://localhost:7295
 
-  echo "anna:$(openssl rand -hex 20)" >users     # for others too
+  echo "anna:$(openssl rand -hex 20)" >users     # allow remote access
   pawl serve --listen :7295 --users users`,
 		Args: usageArgs(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -81,15 +83,15 @@ The locks are in the store, so you lose none if the server stops. You can run se
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&f.listen, "listen", "127.0.0.1:7295", "`address` and port to listen on")
-	flags.StringSliceVar(&f.hosts, "hosts", nil, "`names` under which browsers reach the server through a proxy, for example locks.example.com")
-	flags.StringVar(&f.users, "users", "", "`file` with the users, NAME:TOKEN or NAME:HASH in each line")
-	flags.StringVar(&f.rights, "rights", "", "`file` with roles and key prefixes, NAME: ROLE PREFIX... in each line")
-	flags.StringVar(&f.header, "user-header", "", "trust a proxy on this machine, which names the user in the header `name`, for example X-Forwarded-User")
-	flags.StringSliceVar(&f.operators, "operators", nil, "`names` of the users who may acquire and break locks; the others only look (default all)")
-	flags.StringVar(&f.cert, "tls-cert", "", "PEM `file` with the certificate of this server and its chain, for HTTPS")
-	flags.StringVar(&f.key, "tls-key", "", "PEM `file` with the key of --tls-cert")
-	flags.Var((*attemptsFlag)(&f.attempts), "concurrent-attempts", "`number` of acquires that are under way in the store at once; the others wait (default depends on the store)")
-	flags.BoolVar(&f.private, "private", false, "serve only this user, as the packages for Python and Node do: print the path of a Unix socket as JSON, and end when standard input is closed")
+	flags.StringSliceVar(&f.hosts, "hosts", nil, "host `names` that browsers use to reach the server through a proxy, such as locks.example.com")
+	flags.StringVar(&f.users, "users", "", "users `file`, one NAME:TOKEN or NAME:HASH per line")
+	flags.StringVar(&f.rights, "rights", "", "permissions `file`, one NAME: ROLE PREFIX... per line")
+	flags.StringVar(&f.header, "user-header", "", "trust a local proxy to identify the user in header `name`, such as X-Forwarded-User")
+	flags.StringSliceVar(&f.operators, "operators", nil, "`names` of users who may acquire and force-release locks; others are read-only (default all)")
+	flags.StringVar(&f.cert, "tls-cert", "", "PEM `file` with the server certificate and its chain, for HTTPS")
+	flags.StringVar(&f.key, "tls-key", "", "PEM `file` with the key for --tls-cert")
+	flags.Var((*attemptsFlag)(&f.attempts), "concurrent-attempts", "maximum `number` of acquires in flight to the store; others wait (default depends on the store)")
+	flags.BoolVar(&f.private, "private", false, "serve only this user, as for the Python and Node packages: print a Unix socket path (Windows: a loopback port, which needs a secret) as JSON, and exit when standard input closes")
 	return cmd
 }
 

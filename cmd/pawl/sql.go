@@ -11,9 +11,9 @@ import (
 
 func (p *program) sqlCommand() *cobra.Command {
 	return p.printSQL(&cobra.Command{
-		Short: "Print the tables that locks in a database need",
-		Long: `Print the SQL that creates the tables of the locks, if they do not exist. The program and package sqlstore
-keep their locks there. For MariaDB use mysql. The tables of guards are those of pawl fence sql.`,
+		Short: "Print the SQL schema for locks",
+		Long: `Print the SQL that creates the lock tables if they do not exist. The CLI and package sqlstore keep their locks
+there. For MariaDB, use mysql. For the table that fencing guards need, see pawl fence sql.`,
 		Example: `  pawl sql --dialect postgres | psql invoices
   pawl run --url postgres://localhost/invoices nightly -- ./report`,
 	}, func(d fencesql.Dialect) string { return sqlstore.Migration(sqlstore.Dialect(d)) })
@@ -21,9 +21,9 @@ keep their locks there. For MariaDB use mysql. The tables of guards are those of
 
 func (p *program) fenceSQLCommand() *cobra.Command {
 	return p.printSQL(&cobra.Command{
-		Short: "Print the table that guards in a database need",
-		Long: `Print the SQL that creates the table pawl_fence, if it does not exist. Package fencesql remembers the highest
-tokens there, and so does every program that follows docs/internals/protocol.md. For MariaDB use mysql.`,
+		Short: "Print the SQL schema for fencing guards",
+		Long: `Print the SQL that creates the pawl_fence table if it does not exist. Package fencesql stores the highest
+tokens there, as does any program that follows docs/internals/protocol.md. For MariaDB, use mysql.`,
 		Example: `  pawl fence sql --dialect postgres | psql invoices`,
 	}, fencesql.Migration)
 }

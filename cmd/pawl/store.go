@@ -51,15 +51,15 @@ func urlParameters() (rows [][2]string) {
 	return rows
 }
 
-const urlNotes = `Write all hosts first, and the path once: etcd://a,b/app. If pawl takes a comma in a prefix for more hosts, write it as %2C.
-You can paste the URL of another client: valkey://, postgresql+psycopg://, jdbc:mysql://, user:password@tcp(host)/db,
+const urlNotes = `List all hosts first, then the path: etcd://a,b/app. If a comma in a prefix is read as a host separator, write it as %2C.
+You can paste another client's URL: valkey://, postgresql+psycopg://, jdbc:mysql://, user:password@tcp(host)/db,
 host=h dbname=db.
-A URL or a password can have 64 KiB. A file with certificates, a key or credentials can have 4 MiB.
 `
 
 func storesHelp() string {
-	return "Stores (--url or PAWL_URL); user:password@ can stand before the first host:\n" + columns(storeURLs()) +
-		"\nParameters of a URL (?name=value&name=value):\n" + columns(urlParameters()) + "\n" + urlNotes
+	return "Stores (--url or PAWL_URL); user:password@ can precede the first host:\n" + columns(storeURLs()) +
+		"\nURL parameters (?name=value&name=value):\n" + columns(urlParameters()) + "\n" + urlNotes +
+		"A URL or password is limited to 64 KiB, and a certificate, key or credentials file to 4 MiB.\n"
 }
 
 // openStore opens what --url, PAWL_URL, the configuration or the default names.
@@ -160,7 +160,7 @@ func (p *program) parseStore(raws []string, from string) (*storeurl.URL, error) 
 		}
 		// Say so even with --quiet. In a crontab nothing else shows that the machines
 		// don't exclude each other.
-		p.say("neither --url nor PAWL_URL is set, so the locks are in %s, and protect only against yourself on this machine; "+
+		p.say("neither --url nor PAWL_URL is set, so the locks are in %s, and are local to this user and host; "+
 			"to choose a store, set --url or PAWL_URL", plain.Text(target.Path))
 		return target, nil
 	}

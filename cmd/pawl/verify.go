@@ -28,26 +28,24 @@ func (p *program) verifyCommand() *cobra.Command {
 	var page htmlFile
 	cmd := &cobra.Command{
 		Use:   "verify",
-		Short: "Test whether the locks of a store hold",
-		Long: `Test whether the locks of a store hold. Clients compete for locks, and pawl makes trouble: it pauses them between
-the grant and its use, delays or drops their answers, and cuts their connections. Then it checks that
+		Short: "Test a store's locks under injected faults",
+		Long: `Test whether a store's locks are safe. Clients contend for locks while pawl injects faults: it pauses clients
+between a grant and its use, delays or drops responses, and cuts connections. Then it checks that
 
-  - no two clients relied on the same lock at once
-  - tokens rose with each grant
-  - a resource that checks tokens accepted no write out of order
-  - the store took no lock from its holder before its time (with a quarantine in the URL it may, because nobody
-    else can get the lock then)
+  - no two clients relied on the same lock concurrently
+  - tokens increased with each grant
+  - a resource that checks tokens accepted no out-of-order write
+  - the store dropped no lock before it expired (allowed with a quarantine in the URL, because nobody else can
+    acquire the lock then)
 
-pawl exits with 0 if all of this is true, and with 1 otherwise. If the store renews no lock, pawl gives no verdict
-and fails.
+pawl exits with 0 if all checks pass, and with 1 otherwise. If no renewal succeeds, it fails without a verdict.
 
-The locks are new ones. Their names begin with pawl-verify/ and something random, and pawl releases them at the
-end. It reads and writes no others. The store remembers the last token of each, as of every lock: a directory for
-a day, and Redis for up to a day.
+The test reads and writes only new locks, with random names under pawl-verify/, and releases them afterwards.
+As for any lock, the store retains the last token: the file store for a day, and Redis for up to a day.
 
-pawl harms only its own clients and their connections, never the store. To see what a failure of the store does to
-locks, restart it or let a replica take over while this runs. Do so more than once, because few locks are held at
-any moment, and one failure may miss them all. Ctrl-C ends the test early, and prints the result so far.`,
+The faults affect only the test's clients and connections, never the store. To test a store failure, restart the
+store or trigger a failover during the run. Do so several times, because few locks are held at any moment, and one
+failure may miss them all. Ctrl-C stops the test early and prints the results so far.`,
 		Example: `  pawl verify --url redis://r1 --duration 1m
   pawl verify --url redis+sentinel://s1,s2,s3/main --clients 20 --html verify.html
   pawl verify --json | jq .sound`,
@@ -106,7 +104,7 @@ any moment, and one failure may miss them all. Ctrl-C ends the test early, and p
 	cmd.Flags().IntVar(&clients, "clients", clients, "`number` of clients")
 	cmd.Flags().Var(durationFlag{value: &duration}, "duration", "how long the test runs")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	cmd.Flags().StringVar((*string)(&page), "html", "", "also write a web page to `file` that shows who held which lock when")
+	cmd.Flags().StringVar((*string)(&page), "html", "", "also write an HTML timeline of lock holders to `file`")
 	return cmd
 }
 

@@ -11,17 +11,16 @@ func (p *program) watchCommand() *cobra.Command {
 	interval := time.Second
 	cmd := &cobra.Command{
 		Use:   "watch [PREFIX...]",
-		Short: "Watch locks as they are taken and released",
-		Long: `Watch the locks whose names begin with a PREFIX, or all of them. On a terminal pawl shows a table, elsewhere it
-prints one line for each event. It looks every --interval, so it can miss what comes and goes in between. Ctrl-C
-ends it with exit 0.
+		Short: "Watch locks being acquired and released",
+		Long: `Watch all locks, or those whose names start with a PREFIX. On a terminal pawl shows a table; otherwise it prints
+one line per event. It polls every --interval, so it can miss changes between polls. On Ctrl-C it exits with 0.
 
 The events are:
 
-  held, freed  a lock was taken or released
-  waiting      the number of waiting clients has changed
-  trouble      pawl can't reach the store, or can't read one lock, which it names
-  resync       a new list of all held locks follows, at the beginning and after trouble with the store`,
+  held, freed  a lock was acquired or released
+  waiting      the number of waiters changed
+  trouble      pawl can't reach the store, or can't read the named lock
+  resync       a full list of held locks follows, at startup and after a store error`,
 		Example: `  pawl watch deploy
   pawl watch --json | jq 'select(.event == "freed")'`,
 		ValidArgsFunction: p.completeLock,
@@ -40,7 +39,7 @@ The events are:
 			return p.surveyed(s, p.survey(s).Watch(args, interval, asJSON, untilStopped().Done()))
 		},
 	}
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON, an object per line")
-	cmd.Flags().Var(durationFlag{value: &interval}, "interval", "how often to look at the store")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON lines")
+	cmd.Flags().Var(durationFlag{value: &interval}, "interval", "how often to poll the store")
 	return cmd
 }

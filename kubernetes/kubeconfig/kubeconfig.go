@@ -27,10 +27,10 @@ import (
 func Opener() storeurl.Opener {
 	return storeurl.Opener{
 		Schemes: []storeurl.Scheme{{Name: "kubernetes", Named: true, Form: "kubernetes://namespace",
-			Help: "Leases of Kubernetes, in the cluster that kubectl would use, or in that of the pod"}},
+			Help: "Kubernetes Leases, in kubectl's current cluster or the pod's own"}},
 		Aliases: map[string]string{"k8s": "kubernetes"},
 		Parameters: []storeurl.Parameter{
-			{Name: "context", Form: "context=name", Help: "Kubernetes: the context of the kubeconfig (default the current one)"},
+			{Name: "context", Form: "context=name", Help: "Kubernetes: the kubeconfig context (default the current one)"},
 			{Name: "kubeconfig", Form: "kubeconfig=file", Help: "Kubernetes: the kubeconfig (default KUBECONFIG, or ~/.kube/config)"},
 		},
 		Promises: func(*storeurl.URL) storeurl.Promises { return storeurl.Promises{Quorum: true} }, // as on etcd

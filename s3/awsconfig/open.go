@@ -24,15 +24,15 @@ import (
 func Opener() storeurl.Opener {
 	return storeurl.Opener{
 		Schemes: []storeurl.Scheme{
-			{Name: "s3", Named: true, Form: "s3://bucket[/prefix]", Help: "objects in S3, with the credentials and the region of the AWS tools"},
+			{Name: "s3", Named: true, Form: "s3://bucket[/prefix]", Help: "S3 objects, using the same credentials and region as the AWS tools"},
 		},
 		Aliases: map[string]string{"s3a": "s3", "s3n": "s3"},
 		Parameters: append([]storeurl.Parameter{
 			{Name: "endpoint", Read: readEndpoint, Form: "endpoint=https://host", Help: "S3: the server, if it is not AWS (default AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL or the profile)"},
-			{Name: "region", Read: readRegion, Form: "region=eu-west-1", Help: "S3: the region of the bucket (default AWS_REGION or the profile)"},
-			{Name: "profile", Form: "profile=name", Help: "S3: the profile of the AWS tools (default AWS_PROFILE)"},
+			{Name: "region", Read: readRegion, Form: "region=eu-west-1", Help: "S3: the bucket's region (default AWS_REGION or the profile)"},
+			{Name: "profile", Form: "profile=name", Help: "S3: the AWS profile (default AWS_PROFILE)"},
 			{Name: "addressing", Read: opening.Choice(opening.As("addressing"), map[string]string{"path": "path", "virtual": "virtual"}),
-				Form: "addressing=virtual", Help: "S3: put the bucket into the host name, or with path after it (default path if there is an endpoint)"},
+				Form: "addressing=virtual", Help: "S3: virtual puts the bucket in the host name, path in the URL path (default path if an endpoint is set)"},
 		}, opening.TLS()...),
 		Clean:   cleanURL,
 		Connect: opening.Connect(connect),

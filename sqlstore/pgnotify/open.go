@@ -22,7 +22,7 @@ func Opener() storeurl.Opener {
 	return storeurl.Opener{
 		Schemes: []storeurl.Scheme{
 			{Name: "postgres", Port: 5432, Several: true, Form: "postgres://h1[:5432],h2/database",
-				Help: "a PostgreSQL database, on the host that takes writes; pawl sql prints the tables to create; with TLS if the server has it"},
+				Help: "a PostgreSQL database, on the writable host; pawl sql prints the schema; with TLS if the server supports it"},
 		},
 		Aliases:           map[string]string{"postgresql": "postgres", "pgsql": "postgres", "postgis": "postgres", "pgx": "postgres", "pgx5": "postgres"},
 		Parameters:        parameters(),

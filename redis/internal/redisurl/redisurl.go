@@ -49,11 +49,11 @@ func (l Library) Opener() storeurl.Opener {
 			{Name: "redis+unix", Form: "redis+unix:///path[?db=n]",
 				Help: "the same on a Unix socket; also unix://"},
 			{Name: "redis+sentinel", TLSName: "rediss+sentinel", Port: 26379, Several: true, Form: "redis+sentinel://s1[:26379],s2/master[/db]",
-				Help: "the master that Sentinel names; over TLS: rediss+sentinel://; also redis-sentinel://"},
+				Help: "a Sentinel-managed master; over TLS: rediss+sentinel://; also redis-sentinel://"},
 			{Name: "redis+cluster", TLSName: "rediss+cluster", Port: 6379, Several: true, Form: "redis+cluster://h1[:6379],h2",
-				Help: "a Redis Cluster, some of its nodes; over TLS: rediss+cluster://"},
+				Help: "a Redis Cluster (list some nodes); over TLS: rediss+cluster://"},
 			{Name: "redlock+redis", TLSName: "redlock+rediss", Port: 6379, Several: true, Form: "redlock+redis://h1[:6379],h2,h3[/db]",
-				Help: "independent servers, of which a majority decides; use the same host names everywhere; over TLS: redlock+rediss://"},
+				Help: "a majority quorum of independent servers; use the same host names everywhere; over TLS: redlock+rediss://"},
 		},
 		Aliases: map[string]string{
 			"unix": Socket, "redis+socket": Socket, "redis-socket": Socket, "redlock": Redlock,
@@ -78,16 +78,16 @@ func (l Library) parameters() []storeurl.Parameter {
 	list := slices.Concat(opening.Names("db database dbindex virtual_host", opening.As("db")), opening.TLS(),
 		[]storeurl.Parameter{
 			{Name: "sentinel_username", Secret: true, Form: "sentinel_username=name, sentinel_password=text",
-				Help: "Sentinel: user and password for the sentinels themselves"},
+				Help: "Sentinel: credentials for the sentinels themselves"},
 			{Name: "sentinel_password", Secret: true, Variable: "PAWL_SENTINEL_PASSWORD"},
 			{Name: "sentinelMasterId"},
 			{Name: "password", Secret: true, Read: readPassword},
-			opening.Span("quarantine", "60s", "Redis, but no cluster: how long a server grants nothing after it may have forgotten its locks; give the longest --ttl of all clients"),
-			{Name: "prefix", Form: "prefix=lock:", Help: "Redis: the text before the name of each lock; all clients of a lock must agree on it"},
+			opening.Span("quarantine", "60s", "Redis, except Cluster: how long a server grants no locks after possible data loss; use the longest --ttl of any client"),
+			{Name: "prefix", Form: "prefix=lock:", Help: "Redis: the key prefix; all clients of a lock must use the same one"},
 			{Name: "retention", Form: "retention=day|short", Read: opening.Choice(opening.As("retention"), map[string]string{"auto": "auto", "day": "day", "short": "short"}),
-				Help: "Redis: how long the server keeps the last token of a released key; by default a day for the first hundred keys of a process, and 10s for others"},
+				Help: "Redis: how long the server keeps a released key's last token; by default a day for a process's first hundred keys, and 10s for others"},
 			{Name: "allow_eviction", Form: "allow_eviction=true", Read: readAllowEviction,
-				Help: "Redis: go on locking after the server has evicted keys; two can then hold a lock"},
+				Help: "Redis: keep granting locks after the server has evicted keys, at the risk of two holders"},
 		},
 		opening.Names("master_name master_set", opening.As("sentinelMasterId")),
 		opening.Names("ssl tls", readTLS), opening.Names("skip_verify", readInsecure),
@@ -109,7 +109,7 @@ func (l Library) parameters() []storeurl.Parameter {
 			return l.Check(u)
 		}}
 		if name == "pool_size" {
-			p.Form, p.Help = "pool_size=4, dial_timeout=2s, …", "Redis: the timeouts, pool, protocol and client_name of go-redis"
+			p.Form, p.Help = "pool_size=4, dial_timeout=2s, …", "Redis: go-redis timeouts, pool options, protocol and client_name"
 		}
 		list = append(list, p)
 	}

@@ -39,230 +39,230 @@ const (
 func checks() []doctor.Check {
 	return []doctor.Check{
 		{ID: redisVersion, What: "the server is Redis 7.0, Valkey 7.2 or later", Text: `
-Redis 6 keeps locks, with two limits, so the doctor warns. Its scripts ignore min-replicas-to-write, and in a cluster its waiters poll.
+Locks work on Redis 6, but the doctor warns about two limitations: scripts ignore min-replicas-to-write, and waiters in a cluster poll.
 
-A server before Redis 6 refuses the scripts. Upgrade it, or use another one for locks.
+Servers older than Redis 6 reject pawl's scripts. Upgrade the server, or use another one for locks.
 
-Kvrocks and Dragonfly only speak the protocol of Redis, so the doctor warns. Test such a server with pawl verify.`},
+Kvrocks and Dragonfly only implement the Redis protocol, so the doctor warns. Test such a server with pawl verify.`},
 
 		{ID: redisRole, What: "the server is a master", Text: `
-A replica takes no writes, and so no locks. It also tells of locks later than its master does.
+A replica rejects writes, so it can't grant locks. Its view of the locks also lags behind the master's.
 
-Give the URL of the master, or redis+sentinel:// and redis+cluster://, which find it after each failover. A server of a cluster has a part of the keys
-only, and refuses the locks whose keys are elsewhere: there it takes redis+cluster://.
+Use the master's URL, or redis+sentinel:// or redis+cluster://, which find the master after each failover. A cluster node has only some of the
+keys and rejects locks on the others, so a cluster needs redis+cluster://.
 
-A balancer or a DNS name must lead to one master, because each of two would grant the same lock. The doctor compares the servers of twelve
-connections. It misses a balancer that always sends this machine to the same server.`},
+A load balancer or DNS name must lead to a single master, because two masters would both grant the same lock. The doctor compares the servers
+behind twelve connections. It can't detect a load balancer that always routes this machine to the same server.`},
 
 		{ID: redisNodes, What: "each server that Sentinel or the cluster announces answers", Text: `
-The URL names some servers, and they announce the others. A client connects to the announced address. If the servers are in containers or behind
-NAT, that address may work between them and not from here. Then announce one that clients can reach:
+The servers in the URL announce the other servers, and clients connect to the announced addresses. If the servers run in containers or behind
+NAT, an address may work between them but not from this machine. In that case, announce one that clients can reach:
 
     CONFIG SET cluster-announce-ip ADDRESS
     CONFIG SET replica-announce-ip ADDRESS
 
-Sentinel announces a master under the address in its line sentinel monitor. If the address is right, the server is down or frozen: see its log.
+Sentinel announces a master at the address in its "sentinel monitor" line. If the address is correct, the server is down or frozen: check its log.
 
-The check also fails if the hosts of the URL belong to two clusters, or watch two unrelated masters. pawl refuses such a URL.`},
+The check also fails if the hosts in the URL belong to two clusters, or monitor two unrelated masters. pawl rejects such a URL.`},
 
 		{ID: redisSlots, What: "no slot of the cluster is half moved", Text: `
-While a slot moves to another master, its locks can't be acquired, renewed or released. A move takes a moment. If the program that moves slots
-was interrupted, the slot stays half moved, and the cluster still calls its state ok. Unless somebody is moving slots right now, run:
+While a slot migrates to another master, its locks can't be acquired, renewed or released. This is normally brief, but if the resharding tool
+was interrupted, the slot stays half migrated while the cluster still reports its state as ok. Unless resharding is in progress, run:
 
     redis-cli --cluster fix HOST:PORT`},
 
 		{ID: redisWrites, What: "the server takes writes", Text: `
-A server that is up and answers may still refuse all writes, and so all locks: because its disk is full, a snapshot has failed, replicas are missing, or
-memory has run out. The finding has the server's own words. Nothing is written for this check: the server judges a script that may write, and does not.
+A responsive server may still reject all writes, and therefore all locks, because its disk is full, a snapshot failed, replicas are missing, or it
+is out of memory. The finding quotes the server's error. This check writes nothing: it sends a script that is allowed to write, but doesn't.
 
-Mend what the server names, and see its log for more. Holders renew and release while only memory is short; otherwise they lose their locks, too.`},
+Fix the reported problem, and see the server's log for details. If the server is only out of memory, holders can still renew and release.
+In the other cases they lose their locks.`},
 
 		{ID: redisACL, What: "the user may run what pawl runs, on the keys that it uses", Text: `
-pawl keeps a lock in the key lock:NAME and what belongs to it in keys that begin with pawl. The user needs some thirty commands
-on both. Without one of them a lock may be refused, or not be renewed, or nobody may be able to wait for it.
+pawl stores a lock in the key lock:NAME, and related data in keys that start with pawl. The user needs permission for about thirty commands
+on both. If one is missing, acquiring, renewing or waiting for a lock may fail.
 
-The finding names what is missing, as ACL SETUSER takes it. docs/internals/protocol.md has the whole rule. After that run ACL SAVE, or CONFIG
-REWRITE if the users are in redis.conf. Nothing is tried for this check: the server is asked whether it would permit it.`},
+The finding lists the missing permissions in ACL SETUSER syntax, and docs/internals/protocol.md has the full rule. After granting them, run
+ACL SAVE, or CONFIG REWRITE if the users are in redis.conf. This check is a dry run: it asks the server whether it would permit each command.`},
 
 		{ID: redisScripting, What: "the server runs scripts", Text: `
-Each operation on a lock is one script, so that nothing comes between its steps. Without EVAL and EVALSHA there are no locks.
+Each lock operation is a single script, which makes it atomic. Locks don't work without EVAL and EVALSHA.
 
     ACL SETUSER locker +eval +evalsha
 
-Some hosted servers, and some proxies before a server, have no scripts, or none that may call TIME. Use another server there.`},
+Some managed servers and proxies don't support scripts, or don't let them call TIME. In that case, use another server.`},
 
 		{ID: redisScriptCache, What: "the server's cache of scripts stays small", Text: `
-pawl has a handful of scripts, which a server remembers until it restarts. Thousands come from a program that writes values into the text of
-its scripts, in place of passing them as arguments. They take memory that nothing frees, and in the end locks are refused for want of it. Newer servers
-keep the latest five hundred, and forget those of pawl as well: it sends them again, which costs each operation a round trip.
+pawl uses a handful of scripts, which the server caches until it restarts. Thousands of scripts mean that an application embeds values in its
+script text instead of passing them as arguments. That memory is never freed, and eventually the server runs out and rejects locks. Newer servers
+keep only the latest five hundred scripts and evict pawl's too. pawl then resends them, which adds a round trip to each operation.
 
-Find the program with MONITOR, and then:
+Find the application with MONITOR, and then run:
 
     SCRIPT FLUSH
     CONFIG RESETSTAT`},
 
 		{ID: redisPubSub, What: "the server can wake waiters", Text: `
-A release calls the next in the queue through a channel that begins with pawl:. Without the right to listen or to publish, waiting works by asking
-again and again: each hand-over takes up to half a second longer, and the server has more to do.
+A release notifies the next waiter on a channel that starts with pawl:. Without permission to subscribe or publish, waiters fall back to
+polling, which adds up to half a second of latency to each hand-over and increases the server's load.
 
     ACL SETUSER locker +subscribe +publish &pawl:*
 
 On a cluster the commands are ssubscribe, sunsubscribe and spublish.`},
 
 		{ID: redisEviction, What: "the server never drops a key to save memory", Text: `
-With any other maxmemory-policy than noeviction a full server deletes keys that it takes for a cache, a lock that somebody holds among
-them, or the period of a job that has run. So after the first eviction pawl grants no more locks there.
-Without the right +info it can't tell, and two can work at once.
+With any maxmemory-policy other than noeviction, a full server evicts keys, which can include a held lock or the period of a job that has
+already run. pawl therefore stops granting locks on a server after its first eviction. Without the +info permission pawl can't detect
+evictions, and two holders can work concurrently.
 
     CONFIG SET maxmemory-policy noeviction
     CONFIG REWRITE
 
-A server that has to be a cache should be another one than that of the locks. If you have no other, allow_eviction=true in the URL goes on
-locking after an eviction. Two can then hold a lock, and a job can run twice in its period. So the doctor warns, and --require exclusive refuses.
-Guards and Redlock stay strict.`},
+Use separate servers for caching and for locks. If you can't, allow_eviction=true in the URL keeps granting locks after an eviction. A lock can
+then have two holders, and a job can run twice in its period, so the doctor warns and --require exclusive fails.
+The parameter does not relax the check for guards or Redlock.`},
 
 		{ID: redisClients, What: "the server takes more clients", Text: `
-A server closes each new connection beyond maxclients, which is 10000 unless set. Each pawl run that waits for a lock has two connections, so that five
-thousand of them fill a server. The others can't get, renew or release a lock then, once they have to connect again.
+The server closes new connections beyond maxclients, which defaults to 10000. Each waiting pawl run uses two connections, so five thousand
+waiters reach that limit. Any client that has to reconnect then can't acquire, renew or release a lock.
 
     CONFIG SET maxclients 20000
 
-The server may need a higher limit of open files for that: its log says so.`},
+You may also need to raise the server's open file limit. Its log reports if so.`},
 
 		{ID: redisMemory, What: "there is memory left for new locks", Text: `
-A server that has reached maxmemory refuses new locks. Those that are held can still be renewed and released.
+A server that has reached maxmemory rejects new locks. Held locks can still be renewed and released.
 
     CONFIG SET maxmemory 2gb
 
-Or find out what fills it: redis-cli --bigkeys.`},
+Alternatively, find out what uses the memory with redis-cli --bigkeys.`},
 
 		{ID: redisAOF, What: "the server writes what it grants to disk", Text: `
-Without an append-only file a server that restarts has forgotten the locks that were held, or has those of its last snapshot. Another process gets
-a lock that is still held; the holder learns it with the next renewal. Either write everything to disk, which slows all writes to this server,
+Without an append-only file, a restarted server loses its locks or reverts to its last snapshot. Another process can then acquire a lock that is
+still held, and the holder only finds out at its next renewal. Either persist every write, which slows all writes to this server,
 
     CONFIG SET appendonly yes
     CONFIG SET appendfsync always
     CONFIG REWRITE
 
-or have a restarted server wait until all leases of before are over: quarantine=60s in the URL of all clients, see REDIS-QUARANTINE.
+or make a restarted server wait until all earlier leases have expired, with quarantine=60s in every client's URL. See REDIS-QUARANTINE.
 
 Redis 7 and Valkey 8 load the file with the default user's permissions, and skip the locks that this user may not write. To disable the user, write
 "user default off ~* +@all". The doctor checks this only if your user has +acl|dryrun.`},
 
 		{ID: redisFsync, What: "a grant is on disk before it is answered", Text: `
-With appendfsync everysec a crash of the machine loses up to two seconds of grants, with no up to half a minute. Only always writes first and answers
-then, and that only with no-appendfsync-on-rewrite no, or nothing is flushed while the file is rewritten.
+A machine crash loses up to two seconds of grants with "appendfsync everysec", and up to half a minute with "appendfsync no". Only "always"
+flushes to disk before responding. It also needs "no-appendfsync-on-rewrite no", or nothing is flushed while the file is being rewritten.
 
     CONFIG SET appendfsync always
     CONFIG SET no-appendfsync-on-rewrite no
     CONFIG REWRITE
 
-Each write then waits for the disk: some ten microseconds to some milliseconds. A quarantine does without, see REDIS-QUARANTINE. CONFIG is
-often closed on hosted servers; then their console says how they are set.`},
+Each write then waits for the disk, from tens of microseconds to a few milliseconds. A quarantine avoids that latency: see REDIS-QUARANTINE.
+Managed servers often disable CONFIG, so look up these settings in the provider's console.`},
 
 		{ID: redisRDB, What: "snapshots do not fail", Text: `
-When a snapshot can't be written, a server refuses all writes until one can, unless it is told otherwise: nobody gets a lock, and holders lose theirs.
-The log of the server has the reason. Mostly the disk is full, or vm.overcommit_memory is 0 and there is no memory for a fork.
+By default, a server that fails to save a snapshot rejects all writes until one succeeds. No lock can be acquired, and holders lose theirs.
+The server's log has the reason. Usually the disk is full, or vm.overcommit_memory is 0 and there is not enough memory to fork.
 
     BGSAVE
 
-A snapshot alone does not keep locks: it is minutes old when it is needed. See REDIS-AOF.`},
+Snapshots alone don't preserve locks, because they are minutes old by the time they are loaded. See REDIS-AOF.`},
 
 		{ID: redisQuarantine, What: "a server that lost its data grants nothing for a while", Text: `
-With quarantine=60s in the URL a server that was restarted, flushed or promoted grants nothing until all leases of before have ended. It costs
-an outage of that time for new locks, also on a new database. It is also the longest --ttl, --min-hold and --every, so give long jobs a
+With quarantine=60s in the URL, a server that was restarted, flushed or promoted grants no locks until all earlier leases have expired. New locks
+are unavailable for that long, even on a new database. The quarantine is also the maximum for --ttl, --min-hold and --every, so give long jobs a
 separate prefix without a quarantine. All clients of a prefix must use the same quarantine.
 
     pawl run --url 'redis://host?quarantine=60s' ...
 
 To change it, stop all clients, wait until their locks have expired, and delete the key pawl.node:PREFIX, by default pawl.node:lock:.
 
-It needs the right to INFO. A cluster has no quarantine.`},
+A quarantine needs permission to run INFO, and is not available on a cluster.`},
 
 		{ID: redisReplicas, What: "a master that was cut off from its replicas stops granting", Text: `
-Replicas get a write after it was answered. A master that has lost them goes on granting what its successor grants as well, until it
-learns that it has been replaced. With these settings it stops:
+Replication is asynchronous. A master that is cut off from its replicas keeps granting the same locks as its successor (split brain), until it
+learns that it has been replaced. These settings make it stop:
 
     CONFIG SET min-replicas-to-write 1
     CONFIG SET min-replicas-max-lag 10
     CONFIG REWRITE
 
-A replica that is promoted may still lack the last locks. Against that there is a quarantine, which has to cover the longest TTL and that lag.`},
+A promoted replica may still lack the latest locks. To protect against that, use a quarantine that covers the longest TTL plus that lag.`},
 
 		{ID: redisFailover, What: "a replica takes over when the master dies", Text: `
-Replicas don't replace a master by themselves. Sentinels do, of which a majority has to agree, so that there ought to be three on three machines; and
-so do the masters of a cluster. pawl finds the new master with redis+sentinel:// and redis+cluster:// only.
+Replicas don't fail over by themselves: Sentinel or the masters of a cluster promote them. A majority of sentinels must agree, so run three
+on three machines. pawl finds the new master only with redis+sentinel:// or redis+cluster://.
 
-A failover can lose locks: see REDIS-REPLICAS and REDIS-QUARANTINE. Where that must not be, choose a quorum, etcd or ZooKeeper (docs/stores/README.md).`},
+A failover can lose locks: see REDIS-REPLICAS and REDIS-QUARANTINE. If that is unacceptable, use a quorum, etcd or ZooKeeper (docs/stores/README.md).`},
 
 		{ID: redisClock, What: "the clocks of the servers and of this machine agree", Text: `
-A lock ends on the wall clock of its server. Clocks that differ are harmless until somebody sets them right: a step forward ends locks that are
-held, a step back lets those of the dead live on. The servers of a quorum have no vote if they are more than half a second from the others.
+A lock expires by its server's wall clock. Clock skew is harmless until it is corrected: a forward step expires held locks early, and a backward
+step extends the locks of dead holders. In a quorum, a server loses its vote if its clock is more than half a second from the others.
 
-Run chrony, or systemd-timesyncd, on all machines. They slew a clock that is nearly right and set one that is not, so let the server start after
-time-sync.target.`},
+Run chrony or systemd-timesyncd on all machines. They slew small offsets but step large ones, so start the server after time-sync.target.`},
 
 		{ID: redisStep, What: "no clock jumps during the check", Text: `
-The clocks of the servers are read at the beginning and at the end of the examination, and compared with the time that has passed. What they say
-beyond that is a clock that was set, or one that runs at another rate: locks end too early or too late by as much.
+The doctor reads the servers' clocks at the start and end of its run, and compares the difference with the elapsed time. A mismatch means that a
+clock was stepped or is drifting, and locks expire early or late by that amount.
 
-Look for two programs that both set the clock, for a virtual machine whose host does, and for chronyd with makestep at any time. A step
-between two examinations is not seen.`},
+Look for two programs that both set the clock, a virtual machine whose host sets it, or a chronyd that may use makestep at any time. The doctor
+can't detect a step between two of its runs.`},
 
 		{ID: redisKeys, What: "the number of locks is small, and each has a TTL", Text: `
-Every lock of pawl has a time limit. A key that begins with lock: and has none was made by another program, which has died, or forgot EXPIRE
-after SETNX. It is held for ever. Look at it with pawl show NAME, and end it with pawl force-release.
+Every pawl lock has a TTL. A key that starts with lock: and has no TTL was created by another program, which crashed or omitted EXPIRE after
+SETNX. It never expires. Inspect it with pawl show NAME, and remove it with pawl force-release.
 
-At most ten thousand keys of the server are looked at, with SCAN. In a store of millions of others pawl ls and completion are slow: give the locks
-a server, or a database number, of their own.`},
+The doctor examines at most ten thousand keys, with SCAN. Millions of unrelated keys slow down pawl ls and shell completion, so use a separate
+server or database number for locks.`},
 
 		{ID: redisRetention, What: "released keys leave the server's memory", Text: `
-The server keeps the last token of a released key for a day, if the key is among the first hundred that a process uses. Other tokens go after ten
-seconds, and one counter for each hash slot stands in for them. retention=day or retention=short in the URL chooses one time for all keys.
+The server keeps a released key's last token for a day if the key is among the first hundred that a process uses. Other tokens expire after ten
+seconds, and one counter per hash slot replaces them. retention=day or retention=short in the URL selects one duration for all keys.
 
-Clients before version 0.4.0 don't read those counters, and neither does a user whose ACL hides them. If the server's clock is set back, such a client
-can get a lower token than an earlier holder had. So give retention=day to all new clients while they share many keys with such clients.
+Clients before version 0.4.0 don't read those counters, and neither does a user whose ACL hides them. If the server's clock steps back, such a client
+can get a lower token than an earlier holder had. Set retention=day on all new clients while they share many keys with such clients.
 
-A user without the counters keeps each token for a day. To let it use them:
+A user without access to the counters keeps each token for a day. To grant access:
 
     ACL SETUSER locker ~pawl.*
 
-A proxy that shards keys in its own way may refuse the counters too. The servers of a quorum always keep the day.`},
+A proxy with its own sharding scheme may also reject the counters. Quorum servers always keep tokens for a day.`},
 
 		{ID: quorumSize, What: "there are three, five or seven servers", Text: `
-Each lock needs a majority. Of three servers one may be lost, of five two. An even number is no better than one server less, and two are worse than
-one: pawl refuses both.
+Each lock needs a majority, so three servers tolerate one failure, and five tolerate two. An even number is no better than one server fewer, and
+two servers are worse than one, so pawl rejects both.
 
-Add a server, or take one out of the URL of all clients. To change a quorum stop all clients, and wait for the longest TTL: docs/stores/redlock.md.`},
+Add a server, or remove one from every client's URL. To change a quorum, stop all clients and wait for the longest TTL: see docs/stores/redlock.md.`},
 
 		{ID: quorumNodes, What: "all servers of the quorum answer", Text: `
-Locks work while a majority answers. With a minority gone they still do, and the next loss may end that.
+Locks work as long as a majority of the servers responds. With a minority already down, the next failure may cause an outage.
 
-See why the server is silent: its machine, its log, a firewall. The checks of the others go on.`},
+Check the unresponsive server's machine, its log and any firewall. The doctor still checks the other servers.`},
 
 		{ID: quorumIndependence, What: "each vote comes from a server of its own", Text: `
-A server under two names votes twice, a replica votes as its master did, and a cluster may move a lock away from its vote. Then two clients can both
-have a majority, and hold the same lock. pawl refuses such servers when it sees them.
+A server listed under two names votes twice, a replica repeats its master's vote, and a cluster may move a lock away from the node that voted.
+Two clients can then both reach a majority and hold the same lock. pawl rejects such servers when it detects them.
 
-Give each vote a server that follows no other: REPLICAOF NO ONE on a replica, or another address in the URL.`},
+Use an independent server for each vote: run REPLICAOF NO ONE on a replica, or put another address in the URL.`},
 
 		{ID: quorumMachines, What: "the servers are on different machines", Text: `
-A quorum survives the loss of a minority of its servers. Those on one machine are lost together, and have the same clock: three on one are no better
-than a single server.
+A quorum survives the loss of a minority of its servers. Servers on one machine fail together and share a clock, so three on one machine are no
+better than a single server.
 
-Run each on a machine, and behind a power supply, of its own. Only the addresses are compared: two virtual machines on one host are not seen.`},
+Give each server its own machine and power supply. The doctor only compares addresses, so it can't detect two virtual machines on one host.`},
 
 		{ID: quorumSettings, What: "the servers are set up alike, and so are their clients", Text: `
-A quorum is as good as its weakest majority, so that one server that evicts or forgets takes the place of the one that may be lost.
+A quorum is only as safe as its weakest majority: a server that evicts keys or loses data uses up a failure that the quorum could tolerate.
 
-Clients that name different servers, write them in another way, or have another quarantine don't have the same majorities, and may hold the same
-lock. The servers keep a hash of what their clients say, pawl.quorum:lock:, and refuse others. After a change that is meant, stop all clients, wait for the
-longest TTL and delete that key on all servers. With a quarantine, delete pawl.node:lock: too.`},
+Clients that list different servers, spell them differently, or use a different quarantine don't share the same majorities, and may hold the same
+lock. The servers store a hash of the clients' configuration in pawl.quorum:lock:, and reject clients that don't match. After an intended change,
+stop all clients, wait for the longest TTL, and delete that key on all servers. With a quarantine, delete pawl.node:lock: too.`},
 
 		{ID: quorumClocks, What: "the clocks of the servers agree", Text: `
-A server whose clock is more than half a second from those of the others has no vote. After a loss of data, tokens rise only if the clocks are within a second
-of each other.
+A server loses its vote if its clock is more than half a second from the others. After data loss, tokens keep increasing only if the clocks are
+within a second of each other.
 
-Run chrony on all of them, with the same sources.`},
+Run chrony on all servers, with the same time sources.`},
 	}
 }

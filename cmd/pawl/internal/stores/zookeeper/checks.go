@@ -48,7 +48,7 @@ The user needs the rights cdrw. The doctor tries them in a transaction that is s
 
 		{ID: zooKeeperKeys, What: "released keys leave few nodes", Text: `
 A released key leaves an empty node in the memory of each server. By default the servers delete 10,000 of them a minute. A client that makes many keys deletes
-its own after 10 seconds, but short processes and releases before 0.4.0 don't. The doctor warns from 20,000 nodes on.
+its own after 10 seconds, but short-lived processes and older pawl versions don't. The doctor warns from 20,000 nodes on.
 
 To let the servers delete faster, start them with -Dznode.container.maxPerMinute=100000.`},
 	}
