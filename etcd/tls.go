@@ -2,12 +2,12 @@ package etcd
 
 import (
 	"context"
-	"errors"
 	"net"
 	"sync/atomic"
-	"syscall"
 
 	"google.golang.org/grpc/credentials"
+
+	"github.com/pawlock/pawl/internal/neterr"
 )
 
 // alertCredentials make connections that tell why the server has refused them.
@@ -51,7 +51,7 @@ func (c *alertConn) Read(p []byte) (int, error) {
 // Write implements net.Conn.
 func (c *alertConn) Write(p []byte) (int, error) {
 	n, err := c.Conn.Write(p)
-	if err != nil && !c.greeted.Load() && (errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)) {
+	if err != nil && !c.greeted.Load() && neterr.Dropped(err) {
 		return len(p), nil
 	}
 	return n, err

@@ -10,8 +10,9 @@ import (
 	"net"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
+
+	"github.com/pawlock/pawl/internal/neterr"
 )
 
 // A link dials, and reads along what the client keeps to itself: what session
@@ -166,7 +167,7 @@ func (w *wire) Read(p []byte) (int, error) {
 	if err != nil {
 		w.link.rejections.note(w.address, err)
 	}
-	if !w.greeted && (errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)) {
+	if !w.greeted && (errors.Is(err, io.EOF) || neterr.Reset(err)) {
 		w.link.hangUp.Store(&w.address)
 	}
 	w.follow(p[:n])

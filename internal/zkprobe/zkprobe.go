@@ -8,8 +8,9 @@ import (
 	"io"
 	"net"
 	"strings"
-	"syscall"
 	"time"
+
+	"github.com/pawlock/pawl/internal/neterr"
 )
 
 // A Server makes a new connection to one server.
@@ -58,7 +59,7 @@ func (s Server) Tick(ctx context.Context) time.Duration {
 // shortest may be over on a busy server before there is an answer: then it asks again.
 func (s Server) Agree(ctx context.Context, session time.Duration) (agreed time.Duration, err error) {
 	for range 10 {
-		if agreed, err = s.session(ctx, session); err == nil || !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET) && !errors.Is(err, errNoSession) {
+		if agreed, err = s.session(ctx, session); err == nil || !errors.Is(err, io.EOF) && !neterr.Reset(err) && !errors.Is(err, errNoSession) {
 			break
 		}
 	}

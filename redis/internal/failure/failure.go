@@ -11,9 +11,9 @@ import (
 	"net"
 	"slices"
 	"strings"
-	"syscall"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/neterr"
 	"github.com/pawlock/pawl/internal/retry"
 )
 
@@ -156,7 +156,7 @@ func Refused(err error) error {
 
 // AtFirst adds the likely cause if a server that has never answered closes the connection.
 func AtFirst(err error) error {
-	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) {
+	if errors.Is(err, io.EOF) || neterr.Dropped(err) {
 		return Advise("the connection was closed without an answer: if this is a balancer, it has no server that is up; if it is a proxy without HELLO, connect to Redis itself", err)
 	}
 	return err

@@ -8,9 +8,9 @@ import (
 	"net"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
+	"github.com/pawlock/pawl/internal/neterr"
 	"github.com/pawlock/pawl/storeurl"
 )
 
@@ -90,7 +90,7 @@ type secured struct {
 // Write implements net.Conn.
 func (c *secured) Write(p []byte) (int, error) {
 	n, err := c.Conn.Write(p)
-	if !c.wrote.Swap(true) && (errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)) {
+	if !c.wrote.Swap(true) && neterr.Dropped(err) {
 		return len(p), nil
 	}
 	return n, err
