@@ -95,6 +95,7 @@ func (p *program) fenceCheck(f *fenceFlags, argv []string) error {
 		if err != nil {
 			return notStarted(err)
 		}
+		p.warnOfStoreApp(path)
 		write = func(ctx context.Context) error { return writeWith(ctx, path, argv) }
 	}
 	guard, err := fencefile.New(f.state)

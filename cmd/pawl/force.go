@@ -149,9 +149,7 @@ func (p *program) holderByID(s *store, key, id string) (pawl.Holder, error) {
 
 // confirm asks on a terminal for the name of the lock.
 func (p *program) confirm(key string, h pawl.Holder) error {
-	info, err := os.Stdin.Stat()
-	null, _ := os.Stat(os.DevNull) // is a device, but nobody sits there
-	if err != nil || info.Mode()&os.ModeCharDevice == 0 || os.SameFile(info, null) {
+	if !isTerminal(os.Stdin) {
 		return usage("nothing was done: there is no terminal on which to confirm; add --yes")
 	}
 	alive := ""

@@ -119,17 +119,23 @@ func (i *invocation) prints(text string) {
 func (i *invocation) exits(code uint32, texts ...string) string {
 	t := i.account.t
 	t.Helper()
-	select {
-	case <-i.exited:
-	case <-time.After(2 * time.Minute):
-		t.Fatalf("%.200q has not exited:\n%s", i.cmd.Args[1:], i.output())
-	}
+	i.wait()
 	got, output := uint32(i.cmd.ProcessState.ExitCode()), i.output()
 	missing := slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(output, text) })
 	if got != code || missing {
 		t.Errorf("%.200q: got exit %d and\n%s\nwant exit %d and %q", i.cmd.Args[1:], got, output, code, texts)
 	}
 	return output
+}
+
+func (i *invocation) wait() {
+	t := i.account.t
+	t.Helper()
+	select {
+	case <-i.exited:
+	case <-time.After(2 * time.Minute):
+		t.Fatalf("%.200q has not exited:\n%s", i.cmd.Args[1:], i.output())
+	}
 }
 
 // descendants are processes of a command, by name. An open handle keeps a PID from being reused.

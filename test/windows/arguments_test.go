@@ -5,6 +5,7 @@ package windows
 import (
 	"encoding/json"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -34,6 +35,12 @@ func TestProgramGetsAnyArgument(t *testing.T) {
 	t.Parallel()
 	args := append(quotable(), `say "hi"`, `\"`, "%PATH%", "two\nlines")
 	newAccount(t).pawl("run job", childArgs("args", args...)...).printsArgs(args...)
+}
+
+func TestProgramGetsItsNameWithBackslashes(t *testing.T) {
+	t.Parallel()
+	self := childArgs("")[0]
+	newAccount(t).pawl("run job", filepath.ToSlash(self), childFlag, "name").exits(0, self)
 }
 
 func TestBatchArgumentsStayText(t *testing.T) {

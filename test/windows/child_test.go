@@ -44,6 +44,12 @@ func runChild(role string, args []string) int {
 		return int(code)
 	case "args":
 		panicIf(json.NewEncoder(os.Stdout).Encode(args))
+	case "name":
+		fmt.Print(os.Args[0])
+	case "window":
+		window, _, _ := syscall.NewLazyDLL("kernel32.dll").NewProc("GetConsoleWindow").Call()
+		fmt.Fprintln(os.Stderr, "has a window:", window != 0)
+		return 1
 	case "env":
 		fmt.Print(os.Getenv(args[0]))
 	case "copy":
@@ -92,7 +98,9 @@ func hostConsole(args []string) int {
 	call("SetConsoleCtrlHandler") // a CI runner may have turned Ctrl-C off for its descendants
 	signal.Notify(make(chan os.Signal, 1), os.Interrupt)
 	cmd := exec.Command(args[0], args[1:]...)
-	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+	keyboard, err := os.OpenFile("CONIN$", os.O_RDWR, 0)
+	panicIf(err)
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = keyboard, os.Stdout, os.Stderr
 	panicIf(cmd.Start())
 	awaitFile("ctrl-c")
 	call("GenerateConsoleCtrlEvent")

@@ -6,10 +6,12 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"fmt"
+	"net"
 	"net/http"
 	"os"
 	"regexp"
 	"strings"
+	"syscall"
 	"testing"
 )
 
@@ -148,6 +150,19 @@ func TestServeRunsUntilCtrlC(t *testing.T) {
 	server.exits(0)
 }
 
+func TestForceReleaseAsksOnlyAtAConsole(t *testing.T) {
+	t.Parallel()
+	a := newAccount(t)
+	a.pawl("acquire --ttl 1h job").exits(0)
+	force := "force-release job --id " + a.holderID("job")
+	a.pawl(force).exits(64, "add --yes")
+	prompt := a.pawlAtConsole(force)
+	prompt.prints("Type the lock name")
+	a.write("ctrl-c", "")
+	prompt.wait() // the exit code depends on whether Ctrl-C ends the read or the process first
+	a.pawl("acquire -n job").exits(75)
+}
+
 func TestOtherCommandsRun(t *testing.T) {
 	t.Parallel()
 	a := newAccount(t)
@@ -165,6 +180,19 @@ func TestPasswordCommandRunsInCmd(t *testing.T) {
 	t.Parallel()
 	a := newAccount(t)
 	a.pawl("show --url", redisURL(t), rand.Text(), "--password-command", `echo "a & b" 1>&2 && exit 3`).exits(78, `"a & b"`, "exit status 3")
+}
+
+// The window check can fail only on real Windows, because Wine without a display opens none.
+func TestPasswordCommandHasNoWindowAndSearchesOnlyPATH(t *testing.T) {
+	t.Parallel()
+	a := newAccount(t)
+	store, err := net.Listen("tcp", "127.0.0.1:0") // the command fails before pawl connects
+	a.check(err)
+	defer store.Close()
+	script := `set NoDefault>&2& "` + childArgs("")[0] + `" ` + childFlag + " window"
+	cmd := pawlCommand("show job --url", "redis://"+store.Addr().String(), "--password-command", script)
+	cmd.SysProcAttr = &syscall.SysProcAttr{CreationFlags: flagDetached}
+	a.start(cmd).exits(78, "has a window: false", "NoDefaultCurrentDirectoryInExePath=1")
 }
 
 func TestPasswordFileGetsNoAdviceToChmod(t *testing.T) {

@@ -114,6 +114,16 @@ func TestLeftoversAreKilled(t *testing.T) {
 	}
 }
 
+func TestStoreAppGetsAWarning(t *testing.T) {
+	t.Parallel()
+	a := newAccount(t)
+	a.write(`Microsoft\WindowsApps\tool.cmd`, "@exit /b 9\r\n")
+	a.env = append(a.env, "PATH="+a.path(`Microsoft\WindowsApps`))
+	for _, line := range []string{"run job", "once --every 1h job", fenceCheck} {
+		a.pawl(line, "tool").exits(9, "Microsoft Store app")
+	}
+}
+
 func TestConsoleHostIsNoLeftover(t *testing.T) {
 	t.Parallel()
 	cmd := pawlCommand("run job", childArgs("exit", "0")...)

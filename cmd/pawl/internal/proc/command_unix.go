@@ -35,6 +35,9 @@ func inPath(name string) bool {
 // CheckArgs returns nil, because Unix passes any argument unchanged.
 func CheckArgs(path string, args []string) error { return nil }
 
+// StoreApp returns false, because only Windows has Microsoft Store apps.
+func StoreApp(path string) bool { return false }
+
 // Shell returns the arguments that run script with sh.
 func Shell(script string) []string { return []string{"sh", "-c", script} }
 

@@ -44,6 +44,12 @@ func CheckArgs(path string, args []string) error {
 	return err
 }
 
+// StoreApp reports whether path is a Microsoft Store app, or its alias. Windows can start the
+// children of such an app outside the job object, where a [Tree] neither sees nor kills them.
+func StoreApp(path string) bool {
+	return strings.Contains(strings.ToLower(filepath.Clean(path)), `\windowsapps\`)
+}
+
 // Shell returns the arguments that run script with the system's cmd.exe. They override the
 // registry: no AutoRun commands, command extensions on, and no expansion of !variables!.
 func Shell(script string) []string {
@@ -54,9 +60,15 @@ func Shell(script string) []string {
 	return []string{filepath.Join(dir, "cmd.exe"), "/d", "/e:on", "/v:off", "/s", "/c", script}
 }
 
-// PrepareShell makes cmd, whose arguments are from [Shell], pass its script unchanged.
+// PrepareShell makes cmd, whose arguments are from [Shell], pass its script unchanged. Like
+// [Resolve], cmd.exe then does not search the working directory for programs.
 func PrepareShell(cmd *exec.Cmd) {
+	cmd.Env = append(cmd.Environ(), "NoDefaultCurrentDirectoryInExePath=1")
 	cmd.SysProcAttr = &syscall.SysProcAttr{CmdLine: shellLine(cmd.Args)}
+	// Without a console to share, as in Node's private server, cmd.exe would open a window.
+	if _, err := windows.GetConsoleCP(); err != nil {
+		cmd.SysProcAttr.CreationFlags = windows.CREATE_NO_WINDOW
+	}
 }
 
 // maxShellLine is the longest command line that cmd.exe accepts, in UTF-16 units.
@@ -72,7 +84,9 @@ func commandLine(path string, args []string) (program, line string, err error) {
 	switch ext := strings.ToLower(filepath.Ext(path)); {
 	case slices.Equal(args, Shell(script)):
 	case ext == ".exe", ext == ".com":
-		return path, windows.ComposeCommandLine(args), nil
+		// Some programs read a slash in their own name as an option: System32/cmd.exe runs "md .exe".
+		name := filepath.FromSlash(args[0])
+		return path, windows.ComposeCommandLine(append([]string{name}, args[1:]...)), nil
 	case ext == ".bat", ext == ".cmd":
 		if script, err = batchScript(path, args[1:]); err != nil {
 			return "", "", NotStarted(args[0], err)

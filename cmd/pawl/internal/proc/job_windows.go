@@ -9,6 +9,7 @@ import (
 )
 
 // A job is a Windows job object. The children of its processes belong to it too, and can't leave.
+// [StoreApp] describes an exception.
 type job windows.Handle
 
 // newJob returns a job whose processes Windows kills when this process exits for any reason.
@@ -56,7 +57,7 @@ func (j job) pids() ([]uintptr, error) {
 	return list.pids[:list.count], err
 }
 
-// terminate does not wait for the processes to exit, so the caller checks the result with pids.
+// terminate does not wait for the processes to exit.
 func (j job) terminate(code uint32) { _ = windows.TerminateJobObject(windows.Handle(j), code) }
 
 func (j job) close() { _ = windows.CloseHandle(windows.Handle(j)) }

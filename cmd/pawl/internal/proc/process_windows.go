@@ -17,7 +17,7 @@ type Process struct {
 // findProcess returns false if the process has exited. One that we may not open counts as running.
 func findProcess(pid uint32) (p Process, running bool) {
 	p.PID = int(pid)
-	handle, err := windows.OpenProcess(windows.PROCESS_QUERY_LIMITED_INFORMATION|windows.SYNCHRONIZE, false, pid)
+	handle, err := openProcess(pid)
 	if err != nil {
 		return p, !errors.Is(err, windows.ERROR_INVALID_PARAMETER)
 	}
@@ -28,6 +28,10 @@ func findProcess(pid uint32) (p Process, running bool) {
 	}
 	state, _ := windows.WaitForSingleObject(handle, 0)
 	return p, state != windows.WAIT_OBJECT_0
+}
+
+func openProcess(pid uint32) (windows.Handle, error) {
+	return windows.OpenProcess(windows.PROCESS_QUERY_LIMITED_INFORMATION|windows.SYNCHRONIZE, false, pid)
 }
 
 // resume runs a process that was created suspended. It has to search for the main thread, because
