@@ -24,6 +24,7 @@ func TestThePythonPackage(t *testing.T) {
 		t.Run(loop, func(t *testing.T) {
 			in.start(t, "async_crowd", loop, onRedis(t)).finish("served 300")
 			in.start(t, "async_await_loss", loop, onRedis(t)).forceRelease()
+			in.start(t, "async_close", loop).finish("deleted")
 		})
 	}
 	t.Run("Ctrl-C ends a wait", in.testCtrlCEndsAWait)
@@ -45,6 +46,7 @@ func (in installation) testSharedScenarios(t *testing.T) {
 	t.Run("a lock on Redis outlives its server", in.testServerRestart)
 	t.Run("a lock in memory is lost with its server", in.testLossWithServer)
 	t.Run("the server exits with its killed parent", in.testKilledParent)
+	t.Run("the last close frees the database", func(t *testing.T) { in.start(t, "close").finish("deleted") })
 	t.Run("Ctrl-C spares the server", in.testCtrlCSparesServer)
 	t.Run("the secret stays private", in.testSecretStaysPrivate)
 	t.Run("a wrong URL gets advice", func(t *testing.T) {

@@ -8,6 +8,8 @@ interface System {
   /** Returns what to spawn for a name or a path, unless it is known to be missing. */
   locate(program: string): string | undefined;
   leavesServerToInit(): boolean;
+  /** Returns what the close of the last client has to wait for, given the exit of its server. */
+  awaitExit(reaped: Promise<unknown>): Promise<unknown> | undefined;
   prepareLaunch(env: NodeJS.ProcessEnv): Launch;
 }
 

@@ -25,6 +25,11 @@ export function leavesServerToInit(): boolean {
   }
 }
 
+/** A worker thread must not end before it has reaped its child. */
+export function awaitExit(reaped: Promise<unknown>): Promise<unknown> | undefined {
+  return isMainThread ? undefined : reaped;
+}
+
 export function prepareLaunch(env: NodeJS.ProcessEnv): Launch {
   return { options: { env }, endpoint: socketEndpoint };
 }

@@ -5,8 +5,10 @@ import { existsSync } from "node:fs";
 import { basename, isAbsolute, resolve } from "node:path";
 
 import type { Launch } from "./endpoint.js";
+import { clearTimeout, setTimeout } from "./timers.js";
 
 export const PROGRAM_FILE = "pawl.exe";
+const EXIT_TIMEOUT = 5000;
 
 /** Unlike spawn, this does not search the working directory, which may belong to somebody else. */
 export function locate(program: string): string | undefined {
@@ -20,6 +22,17 @@ export function locate(program: string): string | undefined {
 /** Windows has no zombies to reap. */
 export function leavesServerToInit(): boolean {
   return false;
+}
+
+/** The store's files can't be deleted while the server has them open. The timer keeps this process alive. */
+export function awaitExit(reaped: Promise<unknown>): Promise<void> {
+  return new Promise((resolve) => {
+    const timer = setTimeout(resolve, EXIT_TIMEOUT);
+    void reaped.then(() => {
+      clearTimeout(timer);
+      resolve();
+    });
+  });
 }
 
 export function prepareLaunch(env: NodeJS.ProcessEnv): Launch {

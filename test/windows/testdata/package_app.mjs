@@ -2,7 +2,8 @@
 import assert from "node:assert/strict";
 import { execSync, spawn } from "node:child_process";
 import { once } from "node:events";
-import { readFileSync, writeSync } from "node:fs";
+import { mkdtempSync, readFileSync, unlinkSync, writeSync } from "node:fs";
+import { resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { inspect } from "node:util";
 import { Worker } from "node:worker_threads";
@@ -56,6 +57,17 @@ const scenarios = {
   },
 
   worker: () => once(new Worker(new URL(import.meta.url), { argv: ["crowd", key] }), "exit"),
+
+  async close() {
+    const file = resolve(mkdtempSync("store"), "locks.db");
+    for (let i = 0; i < 3; i++) {
+      const client = new Client(`sqlite://${file}`);
+      await client.mutex(key, { ttlMs: HOUR }).run(() => {});
+      await client.close();
+      unlinkSync(file);
+    }
+    say("deleted");
+  },
 
   async describe() {
     const client = new Client();

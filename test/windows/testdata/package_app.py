@@ -11,6 +11,7 @@ import time
 import traceback
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
+from tempfile import TemporaryDirectory
 
 from pawlock import Client, LockHeldError, LockLostError, PawlError, _windows
 
@@ -113,6 +114,31 @@ async def run_async_crowd() -> None:
     lease.release()
     await asyncio.gather(*(task() for _ in range(TASKS)))
     print("served", served)
+
+
+def run_close() -> None:
+    """The traceback of a refusal refers to the server. It must stop anyway, and restart for a new client."""
+    refusals = []
+    with TemporaryDirectory() as folder:
+        for _ in range(2):
+            with Client(f"sqlite://{folder}/locks.db") as client, client.mutex(KEY, ttl=HOUR):
+                try:
+                    client.mutex(KEY, wait=0).acquire()
+                except LockHeldError as error:
+                    refusals.append(error)
+            os.remove(f"{folder}/locks.db")
+    assert len(refusals) == 2
+    with Client() as client, client.mutex(KEY, ttl=HOUR):  # A lock in memory would be lost with its server.
+        Client().close()
+    print("deleted")
+
+
+async def run_async_close() -> None:
+    with TemporaryDirectory() as folder:
+        async with Client(f"sqlite://{folder}/locks.db") as client, client.mutex(KEY, ttl=HOUR):
+            pass
+        os.remove(f"{folder}/locks.db")
+    print("deleted")
 
 
 def run_describe() -> None:

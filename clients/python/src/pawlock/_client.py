@@ -186,6 +186,7 @@ class Client:
         """End all waits with PawlError, release all leases, and stop using the private server.
 
         A lease that was still held counts as lost. You need not call close before the process ends.
+        On Windows, the last client of a private server waits up to 5 seconds for it to exit.
         """
         keeper = self._own_keeper()
         keeper.closed = True

@@ -61,11 +61,15 @@ class Server:
         self.failing_since = math.inf  # when the first acquire was sent that has failed since the last answer
         self.warned_of_outage = False  # since the last answer
         self._callers, self._renewals = pool_of(place.route, native=False), pool_of(place.route, native=True)
+        if isinstance(place, PrivateServer):
+            place.add_user(self)
 
     def close(self) -> None:
-        self._place = None
+        place, self._place = self._place, None
         self._callers.clear()
         self._renewals.clear()
+        if isinstance(place, PrivateServer):
+            place.remove_user(self)
 
     def send(
         self,

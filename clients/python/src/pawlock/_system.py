@@ -3,8 +3,8 @@
 import sys
 
 if sys.platform == "win32":
-    from ._windows import MAX_IDLE, PROGRAM_FILE, Process, become, which
+    from ._windows import MAX_IDLE, PROGRAM_FILE, Process, Users, become, which
 else:
-    from ._unix import MAX_IDLE, PROGRAM_FILE, Process, become, which
+    from ._unix import MAX_IDLE, PROGRAM_FILE, Process, Users, become, which
 
-__all__ = ["MAX_IDLE", "PROGRAM_FILE", "Process", "become", "which"]
+__all__ = ["MAX_IDLE", "PROGRAM_FILE", "Process", "Users", "become", "which"]

@@ -87,6 +87,18 @@ class Process:
             raise PermissionError(f"{self.socket} belongs to another user")
 
 
+class Users:
+    """Clients are not tracked: a fork may still use the server, and its open files can be deleted."""
+
+    all_closed = False
+
+    def add(self, user: object) -> None:
+        pass
+
+    def remove(self, user: object, process: Process) -> None:
+        pass
+
+
 class PolledConnection(Connection):
     """The fast path for a native socket without TLS. It needs select.poll.
 

@@ -22,6 +22,7 @@ from ._startup import ARGUMENTS, START_TIMEOUT, read_start
 assert sys.platform == "win32"  # for type checkers
 
 PROGRAM_FILE = "pawl.exe"
+EXIT_TIMEOUT = 5.0
 MAX_IDLE = 128  # A pool keeps all connections of a crowd, because each closed one blocks a port for minutes.
 
 
@@ -103,7 +104,7 @@ class Process:
         self._port = int(address.rpartition(":")[2])
 
     def connect(self, sockets: ModuleType, timeout: float) -> Connection:
-        """Raise ConnectionRefusedError only if the server has exited."""
+        """Raise ConnectionRefusedError only if the server has exited, or was told to."""
         self._check_alive()
         try:
             connected = dial(sockets, socket.AF_INET, ("127.0.0.1", self._port), timeout)
@@ -121,10 +122,40 @@ class Process:
     def abandon(self) -> None:
         self._end()
 
+    def await_exit(self) -> None:
+        with suppress(subprocess.TimeoutExpired):
+            self._child.wait(EXIT_TIMEOUT)
+
     def _check_alive(self) -> None:
         """Once the server has exited, any user can listen on its port."""
-        if self._child.poll() is not None:
+        if not self._end.alive or self._child.poll() is not None:
             raise ConnectionRefusedError("it has exited")
+
+
+class Users:
+    """The open clients of a server. The last to close waits for its exit, as open files can't be deleted.
+
+    Dropping a reference is not enough to stop the server, because a traceback may have another.
+    """
+
+    def __init__(self) -> None:
+        self.all_closed = False
+        self._open: weakref.WeakSet[object] = weakref.WeakSet()
+        self._mutex = _native.original("RLock")()
+
+    def add(self, user: object) -> None:
+        with self._mutex:
+            self._open.add(user)
+            self.all_closed = False
+
+    def remove(self, user: object, process: Process) -> None:
+        with self._mutex:
+            self._open.discard(user)
+            if self._open:
+                return
+            self.all_closed = True
+            process.abandon()
+        process.await_exit()
 
 
 class _Child(subprocess.Popen[bytes]):
