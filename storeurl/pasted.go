@@ -41,6 +41,9 @@ func hasPassword(s string) bool {
 
 // notAURL says what to type for a text that no opener takes. It may begin with a known scheme.
 func notAURL(text string, known bool, openers []Opener) error {
+	if err := windowsPath(text, openers); err != nil {
+		return err
+	}
 	var names []string
 	for _, o := range openers {
 		for _, s := range o.Schemes {

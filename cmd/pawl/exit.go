@@ -91,7 +91,7 @@ func fail(code int, format string, args ...any) *failure {
 	if !strings.HasSuffix(text, "?") {
 		text += "."
 	}
-	return &failure{code: code, text: text + fmt.Sprintf(" exit %d", code)}
+	return &failure{code: code, text: trimSystemPeriods(text + fmt.Sprintf(" exit %d", code))}
 }
 
 func usage(format string, args ...any) *failure { return fail(exitUsage, format, args...) }

@@ -1,10 +1,11 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"os"
-	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -80,19 +81,13 @@ func (f *handleFlags) read(key string) (handles, error) {
 	return hs, nil
 }
 
-// writeHandles writes hs to the file name, for its owner alone. A reader sees the old file
-// or the new one.
-func writeHandles(name string, hs handles) error {
-	f, err := os.CreateTemp(filepath.Dir(name), ".pawl-handle-*") // 0600
-	if err != nil {
+// writeHandles writes hs to the file name, for its owner alone. It waits for a file that is in
+// use only until the lease expires.
+func writeHandles(name string, hs handles, expires time.Time) error {
+	ctx, cancel := context.WithDeadlineCause(context.Background(), expires, errors.New("the lease has expired"))
+	defer cancel()
+	return replaceFile(ctx, name, ".pawl-handle-*", func(f *os.File) error {
+		_, err := f.WriteString(hs.String() + "\n")
 		return err
-	}
-	_, err = f.WriteString(hs.String() + "\n")
-	if err = errors.Join(err, f.Close()); err == nil {
-		err = os.Rename(f.Name(), name)
-	}
-	if err != nil {
-		_ = os.Remove(f.Name())
-	}
-	return err
+	})
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -10,6 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/pawlock/pawl/internal/inuse"
 )
 
 func (p *program) manCommand() *cobra.Command {
@@ -34,7 +37,7 @@ func (p *program) manCommand() *cobra.Command {
 // writePages writes the page of cmd and those of the commands under it.
 func writePages(cmd *cobra.Command, dir string) error {
 	name := filepath.Join(dir, pageName(cmd)+".1")
-	_ = os.Remove(name) // it may be a link that somebody else has put there
+	_ = inuse.Retry(context.Background(), func() error { return os.Remove(name) }) // it may be a link that somebody else has put there
 	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o666)
 	if err != nil {
 		return err

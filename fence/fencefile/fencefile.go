@@ -22,6 +22,7 @@ import (
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/fence"
 	"github.com/pawlock/pawl/internal/flock"
+	"github.com/pawlock/pawl/internal/inuse"
 )
 
 // A Guard keeps its marks in a file. Any number of processes, and of goroutines,
@@ -89,7 +90,7 @@ func (g *Guard) Do(ctx context.Context, resource string, token pawl.Token, write
 		return context.Cause(ctx)
 	}
 	var before fence.Mark
-	err = g.change(resource, func(m fence.Mark) (fence.Mark, error) {
+	err = g.change(ctx, resource, func(m fence.Mark) (fence.Mark, error) {
 		before = m
 		return m.Raise(resource, token)
 	})
@@ -99,7 +100,7 @@ func (g *Guard) Do(ctx context.Context, resource string, token pawl.Token, write
 	inner = context.WithValue(inner, turnKey{g.path}, turn)
 	err = write(context.WithValue(inner, lockKey{}, turn))
 	if errors.Is(err, fence.ErrNotWritten) {
-		if back := g.change(resource, func(fence.Mark) (fence.Mark, error) { return before, nil }); back != nil {
+		if back := g.change(ctx, resource, func(fence.Mark) (fence.Mark, error) { return before, nil }); back != nil {
 			return errors.Join(err, back)
 		}
 	}
@@ -132,7 +133,7 @@ func openLock(path string) (*os.File, error) {
 }
 
 // change brings the mark to disk that next makes of the one of resource.
-func (g *Guard) change(resource string, next func(fence.Mark) (fence.Mark, error)) error {
+func (g *Guard) change(ctx context.Context, resource string, next func(fence.Mark) (fence.Mark, error)) error {
 	f, err := os.Open(g.path)
 	var marks table
 	switch {
@@ -159,12 +160,12 @@ func (g *Guard) change(resource string, next func(fence.Mark) (fence.Mark, error
 	if after == (fence.Mark{}) {
 		delete(marks, resource)
 	}
-	return g.replace(marks.encode())
+	return g.replace(ctx, marks.encode())
 }
 
 // replace makes text the content of the file: all of it or nothing, on disk
 // before it returns.
-func (g *Guard) replace(text []byte) error {
+func (g *Guard) replace(ctx context.Context, text []byte) error {
 	// A new name that nobody can guess: no link can lie there, and no file of others. If
 	// this process is killed here the file stays, and nobody reads it.
 	next := g.path + ".new." + rand.Text()
@@ -182,7 +183,7 @@ func (g *Guard) replace(text []byte) error {
 		err = f.Sync()
 	}
 	if err = errors.Join(err, f.Close()); err == nil {
-		err = os.Rename(next, g.path)
+		err = inuse.Retry(ctx, func() error { return os.Rename(next, g.path) })
 	}
 	if err != nil {
 		_ = os.Remove(next)

@@ -108,6 +108,8 @@ func pasted(text string, number int) string {
 			return ": replace its no-break space by a blank"
 		case strings.ContainsAny(line, "“”‘’"):
 			return ": replace its curly quotes by straight ones"
+		default:
+			return syntaxAdvice(line)
 		}
 	}
 	return ""

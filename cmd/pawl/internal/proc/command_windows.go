@@ -35,8 +35,15 @@ func Resolve(name string) (string, error) {
 	if _, err := exec.LookPath(`.\` + name); err == nil {
 		return "", &StartError{name, NotFound, `command not found in PATH: to run the file in the working directory, put .\ before its name`}
 	}
+	if slices.Contains(strings.Fields(builtins), strings.ToLower(name)) {
+		return "", &StartError{name, NotFound, `it is built into cmd.exe: use -c "` + name + ` ..." with pawl run or pawl once, or put cmd /c before it`}
+	}
 	return "", NotStarted(name, exec.ErrNotFound)
 }
+
+// builtins are the commands of cmd.exe that have no file.
+const builtins = `assoc break call cd chdir cls color copy date del dir echo endlocal erase exit for ftype goto if md mkdir
+mklink move path pause popd prompt pushd rd rem ren rename rmdir set setlocal shift start time title type ver verify vol`
 
 // CheckArgs returns a [*StartError] if [Start] could not pass args to the file at path as text.
 func CheckArgs(path string, args []string) error {

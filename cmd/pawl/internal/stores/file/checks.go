@@ -27,7 +27,11 @@ All who may write to the directory can take, break and damage every lock in it. 
 
 Several users can share locks in a directory that belongs to a group of theirs. Each lock gets the rights of the directory:
 
-    sudo install -d -m 2770 -g GROUP DIRECTORY`},
+    sudo install -d -m 2770 -g GROUP DIRECTORY
+
+On Windows, the directory inherits its parent's permissions, and pawl does not check them. Use a directory in your user profile, or check who can write to it:
+
+    icacls DIRECTORY`},
 
 		{ID: fileDamage, What: "no record is damaged", Text: `
 Nobody can tell who holds a lock whose record is damaged, so nobody gets it. Stop the programs that use the lock, or wait for the longest of their TTLs and periods.
