@@ -3,7 +3,7 @@ module github.com/pawlock/pawl/adapters/tusdlock
 go 1.26.0
 
 require (
-	github.com/pawlock/pawl v0.0.0-20261230104504-128641e922d0
+	github.com/pawlock/pawl v0.0.0-20261230112035-01d4549fdf7f
 	github.com/tus/tusd/v2 v2.9.1
 )
 
