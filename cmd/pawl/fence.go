@@ -88,14 +88,10 @@ func (p *program) fenceCheck(f *fenceFlags, argv []string) error {
 	}
 	write := func(context.Context) error { return nil }
 	if len(argv) > 0 {
-		path, err := proc.Resolve(argv[0])
-		if err == nil {
-			err = proc.CheckArgs(path, argv)
-		}
+		path, err := p.resolveCommand(argv)
 		if err != nil {
-			return notStarted(err)
+			return err
 		}
-		p.warnOfStoreApp(path)
 		write = func(ctx context.Context) error { return writeWith(ctx, path, argv) }
 	}
 	guard, err := fencefile.New(f.state)

@@ -31,6 +31,8 @@ func redisMutants() []mutant {
 		rented("a silent store ends the refusal of two", oneStore, "go s.survey(", "clear(s.hosts)\ngo s.survey(", survey),
 		rented("a sound client compares its hosts again", oneStore, "s.refusal != nil && ", "", survey),
 		rented("a narrow ACL hides a second master", "cmd/pawl/internal/stores/redis/address.go", "if forbidden(err) {", "if false {", suite{"cmd/pawl/internal/doctor", "TestTwoRedisMastersBehindOneAddress"}),
+		rented("a skipped replay counts as durable", "cmd/pawl/internal/stores/redis/settings.go", "!aof, s.skipsReplay", "!aof", suite{"cmd/pawl/internal/doctor", "TestTheDefaultUserMustBeAbleToReplayLocks"}),
+		rented("a fixed replay gets a warning", "cmd/pawl/internal/stores/redis/replay.go", "; fixed {", "; fixed && false {", suite{"cmd/pawl/internal/doctor", "TestTheDefaultUserMustBeAbleToReplayLocks"}),
 		rented("a failover counts as two masters", "redis/internal/redisurl/members.go", "append(replicas.items, master)", "[]reply{master}", suite{"redis/goredis", "TestRentedSentinels"}),
 		counter("the fast path ignores it", take, "high > now or ", "", rising),
 		counter("a candidate may be below it", take, " or token ~= now", "", scripts),

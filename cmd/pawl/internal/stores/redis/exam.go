@@ -58,7 +58,8 @@ func (e *exam) redis(ctx context.Context) error {
 // inspect examines one server by itself.
 func (e *exam) inspect(ctx context.Context, s *server) {
 	s.look(ctx)
-	s.skipsReplay = s.appendOnly() && s.replayMayFail(ctx, e.prefix())
+	aof, _ := s.appendOnly()
+	s.skipsReplay = aof && s.replayMayFail(ctx, e.prefix())
 	e.version(s)
 	e.settings(s)
 	if s.replica {

@@ -108,7 +108,7 @@ const fsyncCost = " (this slows all writes; if the server has other data too, se
 
 // disk judges whether a grant is on disk when it is answered.
 func (e *exam) disk(s *server) {
-	_, known := s.get("aof_enabled", "appendonly")
+	aof, known := s.appendOnly()
 	guarded := e.quarantined() > 0 && !e.sharded()
 	switch {
 	case !known:
@@ -117,7 +117,7 @@ func (e *exam) disk(s *server) {
 		e.Found(redisAOF, doctor.Warn, s.name, "if no client connects as the default user: ACL SETUSER default off ~* +@all",
 			"the default user may not write locks, so a restart may skip them when it loads the append-only file")
 		e.flushes(s, guarded)
-	case s.appendOnly():
+	case aof:
 		e.Found(redisAOF, doctor.Pass, s.name, "", "appendonly is yes now; a restart goes by what the server's configuration says, and needs a default user with write permissions")
 		e.flushes(s, guarded)
 	case guarded:
@@ -145,18 +145,18 @@ func (e *exam) flushes(s *server, guarded bool) {
 	}
 }
 
-func (s *server) appendOnly() bool {
-	aof, _ := s.get("aof_enabled", "appendonly")
-	return aof == "1" || aof == "yes"
+func (s *server) appendOnly() (enabled, known bool) {
+	aof, known := s.get("aof_enabled", "appendonly")
+	return aof == "1" || aof == "yes", known
 }
 
 // flushed reports whether the server has on disk what it has granted.
 func (s *server) flushed() doctor.Answer {
-	_, known := s.get("aof_enabled", "appendonly")
+	aof, known := s.appendOnly()
 	switch {
 	case !known:
 		return doctor.Unsure
-	case !s.appendOnly(), s.skipsReplay:
+	case !aof, s.skipsReplay:
 		return doctor.No
 	case s.config["appendfsync"] == "":
 		return doctor.Unsure
