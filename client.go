@@ -15,12 +15,23 @@ import (
 	"github.com/pawlock/pawl/internal/workers"
 )
 
-// A Client takes locks in one store. A process needs one client for each store, and any
-// number of goroutines may use it. After a request, a few of its goroutines stay for a
-// second, unless the client is closed.
+// A Client acquires locks in one store. A process needs one client per store, and the
+// client is safe for concurrent use.
 //
-// A client copies the keys, labels and reasons that it gets, because a request to the store
-// can outlast your call. So you may pass a string whose bytes are used again, as in Fiber.
+//	client, err := pawl.New(goredis.New(rdb), &pawl.Options{TTL: 10 * time.Second})
+//	if err != nil {
+//		return err
+//	}
+//	defer client.Close()
+//
+// Its [Options] set the TTL and the wait timeout of all its locks. The package
+// documentation describes the errors.
+//
+// A few of its goroutines linger for a second after a request, unless the client is closed.
+//
+// A client copies the keys, labels and reasons passed to it, because a store request can
+// outlive your call. It is therefore safe to pass a string whose bytes are reused, as in
+// Fiber.
 type Client struct {
 	*shared
 	opts Options // complete; without the Clock, so that they can be compared
@@ -48,9 +59,9 @@ type shared struct {
 	idle    chan struct{} // has a value once busy has been 0
 }
 
-// New returns a client that keeps its locks in b. Nil options are the defaults. If the
-// store can't honour an option, New returns a [*FieldError]. It does no I/O, so a store
-// that is down shows only when you acquire a lock.
+// New returns a client that stores its locks in b. A nil opts selects the defaults. New
+// returns a [*FieldError] if b is nil, or if an option is invalid or outside the store's
+// limits. It does no I/O, so an unreachable store is reported only when you use the client.
 func New(b driver.Backend, opts *Options) (*Client, error) {
 	if b == nil {
 		return nil, &FieldError{Field: "Backend", Why: "is nil: make one with memory.New, file.New or goredis.New"}
@@ -75,16 +86,16 @@ func New(b driver.Backend, opts *Options) (*Client, error) {
 	return c, nil
 }
 
-// With returns a client for locks that need other options. A field that is 0 keeps the
-// value that it has in c.
+// With returns a client for locks that need different options. A zero field keeps its value
+// from c.
 //
 //	err := client.With(pawl.Options{TTL: time.Minute, Label: "order 17"}).Mutex("k").Do(ctx, f)
 //
-// The two share everything else: connections, goroutines and Close. With costs little, so
-// call it as often as you like. But goroutines with different options don't hand a lock
-// over to each other ([Options].Handover).
+// The two clients share everything else, including connections and goroutines, and closing
+// one closes both. With is cheap enough to call for every lock. However, goroutines with
+// different options don't hand a lock over to each other ([Options].Handover).
 //
-// If an option can't be used, the first acquire returns [ErrInvalid]. Clock and
+// If an option is invalid, acquiring a lock returns [ErrInvalid]. Clock and
 // ConcurrentAttempts can't be changed.
 func (c *Client) With(opts Options) *Client {
 	changed := &Client{shared: c.shared, opts: opts.or(c.opts)}
@@ -104,36 +115,65 @@ func (c *Client) With(opts Options) *Client {
 // nextID returns an ID for a claim that was never used before. It begins with the label.
 func (c *Client) nextID() string { return c.opts.Label + c.identity.Next() }
 
-// Mutex returns the lock of key for one holder at a time.
+// Mutex returns an exclusive lock on key, which has one holder at a time.
+//
+//	err := client.Mutex("invoice/42").Do(ctx, func(ctx context.Context, lease *pawl.Lease) error {
+//		return send(ctx, lease.Token())
+//	})
+//
+// While the key is held, [Lock.Acquire] and [Lock.Do] wait, and [Lock.TryAcquire] returns
+// [ErrHeld]. See [Lock] for valid keys and the other errors.
 func (c *Client) Mutex(key string) *Lock {
 	return c.Weighted(key, 1, 1)
 }
 
-// Semaphore returns the lock of key for n holders at a time. Use the same n in all
-// clients: a client grants by its own n, and waits behind those that came before. A
-// semaphore of 1 is a [Client.Mutex].
+// Semaphore returns a lock on key that admits up to n concurrent holders. A semaphore of 1
+// is a [Client.Mutex].
+//
+//	err := client.Semaphore("exports", 3).Do(ctx, export)
+//
+// Use the same n in all clients. The store checks each request against the n in that
+// request, and queues it behind earlier waiters.
+//
+// Acquiring returns [ErrInvalid] unless n is between 1 and [driver.Unlimited], and
+// [ErrUnsupported] if n is above 1 and the store has only exclusive locks.
 func (c *Client) Semaphore(key string, n int) *Lock {
 	return c.Weighted(key, 1, n)
 }
 
-// ReadLock returns the lock of key for any number of readers, as long as nobody holds its
-// [Client.WriteLock]. A fair store serves everybody in order of arrival: a waiting writer
-// keeps out later readers, and waiting readers keep out later writers. So neither
-// starves.
+// ReadLock returns a shared lock on key. Any number of readers can hold it while nobody
+// holds the key's [Client.WriteLock].
+//
+//	err := client.ReadLock("catalog").Do(ctx, read)
+//
+// A fair store serves requests in FIFO order: a waiting writer blocks later readers, and
+// waiting readers block later writers, so neither starves.
+//
+// Acquiring returns [ErrUnsupported] if the store has only exclusive locks. See [Lock] for
+// the other errors.
 func (c *Client) ReadLock(key string) *Lock {
 	return c.Weighted(key, 1, driver.Unlimited)
 }
 
-// WriteLock returns the lock of key for one writer and no reader. It is the
-// same as the [Client.Mutex] of key.
+// WriteLock returns a lock on key that excludes readers and other writers. It is equivalent
+// to [Client.Mutex] on the same key, and has the same errors.
+//
+//	err := client.WriteLock("catalog").Do(ctx, rebuild)
 func (c *Client) WriteLock(key string) *Lock {
 	return c.Weighted(key, driver.Unlimited, driver.Unlimited)
 }
 
-// Weighted returns the lock of key for a holder that takes weight of its units. The key
-// has capacity units. Use it for a large job that counts as three small ones, or for the
-// gigabytes of a machine. Weight is 1 to capacity. A holder that takes all units is alone
-// on the key, as with [Client.Mutex]. Use the same capacity in all clients.
+// Weighted returns a lock that takes weight units of key, which has capacity units in
+// total. You choose the unit: a large job might count as three small ones, or a unit might
+// be a gigabyte of a machine's memory.
+//
+//	err := client.Weighted("host-7/memory", 16, 64).Do(ctx, train) // 16 of 64 GB
+//
+// A holder that takes all units holds the key exclusively, as with [Client.Mutex]. Use the
+// same capacity in all clients.
+//
+// Acquiring returns [ErrInvalid] unless 1 <= weight <= capacity <= [driver.Unlimited], and
+// [ErrUnsupported] if weight is below capacity and the store has only exclusive locks.
 func (c *Client) Weighted(key string, weight, capacity int) *Lock {
 	return &Lock{client: c, key: strings.Clone(key), weight: weight, capacity: capacity}
 }
@@ -141,14 +181,14 @@ func (c *Client) Weighted(key string, weight, capacity int) *Lock {
 // closeTimeout bounds how long Close waits for claims to be withdrawn.
 const closeTimeout = 5 * time.Second
 
-// Close ends the client. Calls that wait return [ErrClosed]. Each lease that is still
-// held ends with a [*LostError] of reason "closed", and is released. Close does not wait
-// for the work under a lease, so call it after that work has returned.
+// Close shuts the client down. Waiting calls return [ErrClosed]. Every lease that is still
+// held is cancelled with a [*LostError] whose reason is "closed", and is released. Close
+// does not wait for work running under a lease, so call it after that work has returned.
 //
-// Close waits up to 5 seconds until the store has confirmed the releases. The error names
-// the locks that could not be released: they end with their TTL. The backend and its
-// connections stay open, because they belong to the caller. Close the backend next, and
-// then its connections.
+// Close waits up to 5 seconds for the store to confirm the releases. Its error names the
+// locks that could not be released, which expire after their TTL. The backend and its
+// connections stay open, because the caller owns them. Close the backend next, and then its
+// connections.
 func (c *Client) Close() error {
 	if c.closing.Swap(true) {
 		return nil

@@ -8,8 +8,13 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// A Lock is the name of a key, and how much of it you want to hold. It has no state: any
-// number of goroutines may acquire it, and each gets a [Lease] of its own.
+// A Lock names a key and the share of it that you want to hold. It is stateless: any number
+// of goroutines may acquire it, and each gets its own [Lease].
+//
+// A key is a non-empty UTF-8 string of at most 64 KiB; some stores have a lower limit.
+// Creating a Lock does no I/O and never fails. Acquiring it returns [ErrInvalid] for an
+// invalid key, weight or capacity, [ErrUnsupported] if the store does not support this kind
+// of lock, and [ErrClosed] after [Client.Close].
 type Lock struct {
 	client           *Client
 	key              string
@@ -26,23 +31,32 @@ func (l *Lock) Key() string { return l.key }
 // exclusive reports whether l wants all of its key.
 func (l *Lock) exclusive() bool { return l.weight == l.capacity }
 
-// Acquire waits until l is granted or ctx is done, or for [Options].Wait. The context
-// limits only the wait: the lease goes on until it is released or lost.
+// Acquire waits until l is granted, ctx is done, or [Options].Wait has elapsed. The context
+// limits only the wait: the lease lasts until it is released or lost.
 //
-// If the wait ends first, Acquire returns the error of ctx, joined with the [*HeldError] or
-// the error of the store that it was waiting for. If the store fails, Acquire tries
-// again. After a whole TTL without an answer it returns the error of the store. It waits
-// longer for a store that answers that it needs time, as Redis does in quarantine. A missing
-// right ends the wait at once, unless the client has had it before. After any error nothing
-// is held: the client withdraws in the background what the store may have kept.
+//	lease, err := lock.Acquire(ctx)
+//	if err != nil {
+//		return err
+//	}
+//	defer lease.Release(ctx)
 //
-// If ctx belongs to a lease of the same key, Acquire never waits, because it would wait
-// for itself. If the lock is not granted at once, it returns [ErrDeadlock]. See
-// [Lock.Reentrant].
+// If the wait times out or is cancelled, Acquire returns the context's error, joined with
+// the [*HeldError] or the store error that kept it waiting. After any error the caller
+// holds nothing: the client withdraws, in the background, any request that the store may
+// have recorded.
 //
-// Goroutines of one client that want the same key exclusively are served in order of
-// arrival. If the store supports it, they share one claim for up to [Options.Handover]
-// leases.
+// Acquire retries when the store fails, and returns the store's error after a full TTL
+// without a response. It waits longer if the store responds that it needs more time, as
+// Redis does in quarantine. A permission error fails immediately, unless the client had
+// that permission earlier.
+//
+// If ctx derives from a lease on the same key, Acquire never waits, because the caller
+// would be waiting for itself. It returns [ErrDeadlock] unless the lock is granted
+// immediately. See [Lock.Reentrant].
+//
+// Goroutines of one client that want the same key exclusively are served in FIFO order. If
+// the store supports it, up to [Options.Handover] consecutive leases share one grant from
+// the store.
 func (l *Lock) Acquire(ctx context.Context) (*Lease, error) {
 	ctx, cancel := l.client.patience(ctx)
 	defer cancel()
@@ -57,23 +71,25 @@ func (c *Client) patience(ctx context.Context) (context.Context, context.CancelF
 	return context.WithTimeout(ctx, c.opts.Wait)
 }
 
-// TryAcquire makes one attempt. If there is no room, it returns a [*HeldError], and
-// leaves no trace in the store.
+// TryAcquire makes a single attempt to acquire l. If the lock is not available, it returns
+// a [*HeldError] and leaves nothing in the store.
 //
-// In a burst it first waits for its turn ([Options].ConcurrentAttempts), for one TTL at most.
-// It gives up sooner if the store answers no attempt for 5 seconds or a third of the TTL. In both
-// cases it fails with [driver.ErrRefused], and not with [ErrHeld].
+// If the client already has [Options].ConcurrentAttempts attempts in flight, TryAcquire
+// first waits for its turn, for at most one TTL. It gives up sooner if the store responds
+// to no attempt for 5 seconds or a third of the TTL. In both cases it fails with
+// [driver.ErrRefused], not [ErrHeld].
 func (l *Lock) TryAcquire(ctx context.Context) (*Lease, error) {
 	return l.acquire(ctx, false, nil)
 }
 
-// Do acquires l, calls f and releases l. If l can't be acquired, f is not called. The
-// context of f ends with ctx or with the lease, whichever is first, and [context.Cause]
-// says which.
+// Do acquires l, calls f and releases l. If l can't be acquired, Do returns the error from
+// [Lock.Acquire] without calling f. The context passed to f is cancelled when ctx is done
+// or the lease is lost, and [context.Cause] reports which came first.
 //
-// If the release succeeds, Do returns the very error of f. Otherwise it returns the error of
-// the release, joined with that of f if there is one. So Do can fail after f has succeeded.
-// It reports a lock that was lost on the way, with the two exceptions of [Lease.Release].
+// If the release succeeds, Do returns f's error unchanged. Otherwise it returns the release
+// error, joined with f's error if there is one, so Do can fail even though f succeeded. It
+// reports a lock that was lost while f ran, except in the two cases described at
+// [Lease.Release].
 func (l *Lock) Do(ctx context.Context, f func(ctx context.Context, lease *Lease) error) error {
 	lease, err := l.Acquire(ctx)
 	if err != nil {

@@ -10,41 +10,43 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// Options configure a [Client]. The zero value of each field means its default, so a nil
-// *Options is a good start. [Client.With] changes some of them for some locks.
+// Options configure a [Client]. A zero field selects its default, and a nil *Options
+// selects all defaults. Use [Client.With] to override options for individual locks.
 type Options struct {
-	TTL        time.Duration // how long a lock stays taken if its holder vanishes. Default [DefaultTTL]
-	RenewEvery time.Duration // time between renewals, at most half the TTL. If negative, only [Lease.Renew] renews: a worker that hangs loses its lock. Default TTL/3
-	Wait       time.Duration // how long Acquire and Do wait for the lock; the work may take longer. Default 0: as long as their context lasts
-	Drift      float64       // part of the TTL that is given away because clocks run at different rates, below 0.5. Default 0.01
-	Grace      time.Duration // how much longer than the holder the store keeps the key, if it was not released. Default 0
-	MaxHold    time.Duration // the lease ends this long after its grant, even if it is renewed. Default 0: no limit
-	MinHold    time.Duration // the key stays taken this long after its grant, even if it is released. Default 0
-	Handover   int           // how many goroutines of this client in a row may share one exclusive claim of the store, each with its own token. 1 turns it off. Default 16
-	Label      string        // name of this process that others see, at most 512 bytes. Default host:pid
-	Observer   *Observer     // functions that are called when something happens. Default none
+	TTL        time.Duration // how long a lock stays held after its holder crashes or disconnects. Default [DefaultTTL]
+	RenewEvery time.Duration // interval between renewals, from 1ms to half the TTL. If negative, only [Lease.Renew] renews, so a hung worker loses its lock. Default TTL/3
+	Wait       time.Duration // how long Acquire and Do wait for the lock; it does not limit the work. Default 0: until their context is done
+	Drift      float64       // fraction of the TTL that the holder deducts to allow for clock drift, below 0.5. Default 0.01
+	Grace      time.Duration // extra time for which the store keeps an unreleased lock after its lease has expired. Default 0
+	MaxHold    time.Duration // the lease expires this long after it was granted, even if it is renewed. Default 0: no limit
+	MinHold    time.Duration // the key stays locked this long after it was granted, even if it is released. Default 0
+	Handover   int           // how many of this client's goroutines may use one exclusive grant in succession, each with its own token. 1 disables handover. Default 16
+	Label      string        // the name under which other clients see this process, at most 512 bytes. Default host:pid
+	Observer   *Observer     // callbacks for lock events. Default none
 	Clock      Clock         // for simulations. Default the real clock
 
-	// ConcurrentAttempts is how many attempts to acquire the client has under way in the store.
-	// Further acquires wait for their turn, so that a burst does not overload the store. Raise it
-	// if a distant store has capacity left. Default: the number in the store's [driver.Traits].
+	// ConcurrentAttempts limits how many acquire attempts the client has in flight. Further
+	// attempts wait their turn, so that a burst does not overload the store. Raise it if a
+	// high-latency store has spare capacity. Default: the value in the store's [driver.Traits].
 	ConcurrentAttempts int
 }
 
-// A Clock tells a client the time. Replace it in simulations. Timers are still those of
-// package time. If a Clock runs at another rate, a timer fires early or late, and the
-// client then looks at the Clock to decide. The methods must be safe for concurrent use.
+// A Clock is a client's time source. Replace it in simulations. The client still uses
+// timers from package time: if the Clock runs at a different rate, a timer fires early or
+// late, and the client then reads the Clock to decide what is due. The methods must be safe
+// for concurrent use.
 type Clock interface {
 	// Now returns the time with a monotonic reading, as time.Now does.
 	Now() time.Time
 
-	// Slept returns how long the machine has been suspended since some fixed moment. The
-	// monotonic reading of Now does not count that time, but the store does. The result
-	// never decreases.
+	// Slept returns the total time for which the machine has been suspended since an arbitrary
+	// fixed point. Now's monotonic reading excludes that time, but the store counts it. The
+	// result never decreases.
 	Slept() time.Duration
 }
 
-// DefaultTTL is the TTL of a lock, unless the store keeps only longer or shorter ones.
+// DefaultTTL is the default for [Options].TTL. If it is outside the range that a store
+// supports, the default is the nearest supported TTL.
 const DefaultTTL = 30 * time.Second
 
 // These are the limits of a TTL for any store. With a TTL below minTTL nothing would be

@@ -14,29 +14,28 @@ import (
 // releaseTimeout bounds how long Release waits for the store.
 const releaseTimeout = 5 * time.Second
 
-// Release gives the key back. It stops the renewals, and ends the context of the lease
-// with [ErrReleased], before it sends anything.
+// Release releases the lock. Before it sends any request, it stops renewing and cancels the
+// lease's context with [ErrReleased].
 //
-// Release works even if ctx is cancelled, because a lease must also be released when the
-// work was called off: it uses only the values of ctx. It waits for the store for up to 5
-// seconds, but not beyond the end of the claim.
+// Release uses only the values of ctx and ignores its cancellation, because cancelled work
+// must release its lock too. It waits up to 5 seconds for the store, but not past the
+// lock's expiry.
 //
-// If the lease had ended before, or if the store no longer has the claim, the error wraps
-// a [*LostError]. Somebody may have deleted the claim, or taken the key by force, so your
-// work may have overlapped with that of another holder. Any other error means that the
-// store has not confirmed. Then the client repeats the release in the background until
-// the claim has ended by itself. You may call Release again. A second release of the same
-// lease is no error.
+// If the lease was already lost, or the store no longer has the lock, the error wraps a
+// [*LostError]. The lock may have been deleted or force-released, so your work may have
+// overlapped with another holder's. Any other error means that the store did not confirm
+// the release. The client then retries in the background until the lock expires, and you
+// may also call Release again. Releasing a lease twice is not an error.
 //
-// In two cases Release returns nil although the store lost the claim after the last
+// In two cases Release returns nil even though the store lost the lock after the last
 // renewal:
-//   - The claim was handed over to another goroutine that waits for the key
-//     ([Options.Handover]). No request is sent, and that goroutine hears of the loss.
-//     Set Handover to 1 if each release must ask the store.
-//   - The outcome was unknown, as when the answer was lost, and the release was repeated.
-//     Then the store can't tell who ended the claim.
+//   - The lock was handed over to another goroutine waiting for the key
+//     ([Options.Handover]). No request is sent, and the loss is reported to that goroutine.
+//     Set Handover to 1 if every release must reach the store.
+//   - The release was retried after an unknown outcome, such as a lost response. The store
+//     then can't tell who removed the lock.
 //
-// Release of a nil lease, which a failed acquire returns, is [ErrInvalid].
+// Calling Release on a nil lease, which a failed acquire returns, yields [ErrInvalid].
 func (l *Lease) Release(ctx context.Context) error {
 	if l == nil {
 		return errNothingHeld

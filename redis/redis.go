@@ -1,19 +1,19 @@
-// Package redis keeps locks on a Redis server, 6.2 or later, or Valkey, 7.2 or
-// later. It speaks the protocol of docs/internals/protocol.md through a [Node], which an
-// adapter makes of a client library: package goredis, a module of its own, for
-// go-redis. Users import the adapter.
+// Package redis stores locks in Redis 6.2 or later, or Valkey 7.2 or later. It implements
+// the protocol in docs/internals/protocol.md on top of a [Node], which an adapter builds
+// from a client library. Applications import the adapter: for go-redis that is package
+// goredis, a separate module.
 //
-// A mutex is the lock that everyone knows, SET key value NX PX ttl, so that it
-// excludes any other program that locks the same key that way.
+// A mutex is the conventional Redis lock, SET key value NX PX ttl, so it excludes any other
+// program that locks the same key that way.
 //
-// Redis answers before the write is on its disk and its replicas. So a lock can be lost
-// with a server. Even then tokens go on rising, unless the clock went back by more than
-// the length of the outage.
+// Redis replies before a write reaches its disk or its replicas, so a server failure can
+// lose a lock. Tokens keep increasing even then, unless the clock went backwards by more
+// than the length of the outage.
 //
-// These words are used here:
-//   - A script is Lua code that Redis runs as one step.
+// This package uses these terms:
+//   - A script is Lua code that Redis runs atomically.
 //   - The retention is how long Redis keeps the last token of a released key.
-//   - A slot counter is one number for each hash slot that stands in for those last tokens.
+//   - A slot counter is a single number per hash slot that replaces those last tokens.
 package redis
 
 import (
@@ -27,34 +27,33 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// Options are the settings of a backend. The zero value, and nil, are sound.
+// Options configure a backend. The zero value and nil select the defaults.
 type Options struct {
-	// Prefix begins the name of every key that holds a lock, so that key
-	// invoice/42 is lock:invoice/42 in the store. All programs that share
-	// locks have to agree on it. Default "lock:".
+	// Prefix is prepended to the Redis key of every lock: invoice/42 is stored as
+	// lock:invoice/42. All programs that share locks must use the same prefix. Default "lock:".
 	Prefix string
 
-	// Quarantine makes a server that may have forgotten what it granted wait
-	// until that has ended. Default none: after a restart without its data, or a
-	// failover, a server grants what somebody may still hold.
+	// Quarantine stops a server that may have lost its locks from granting new ones until the
+	// old ones have expired. Default none: after a failover, or a restart without its data, a
+	// server can grant a lock that is still held.
 	Quarantine *Quarantine
 
-	// Durability says where a grant or a renewal has to have arrived before it
-	// counts. Default: at the server, in memory.
+	// Durability specifies where a grant or renewal must be stored before it succeeds. Default:
+	// in the server's memory.
 	Durability Durability
 
-	// Retention says how long the server keeps the last token of a released key.
-	// Default RetainAuto, so that a key for each order does not fill the server.
+	// Retention sets how long the server keeps the last token of a released key. Default
+	// RetainAuto, so that high-cardinality keys don't fill the server's memory.
 	Retention Retention
 
-	// AllowEviction goes on locking on a server that has evicted keys, as a cache does.
-	// Then two can hold a lock: the server may evict it, and its holder hears of
-	// that only at its next renewal. It has no effect on guards, or on the nodes of a
-	// quorum. Default false: after the first eviction, new locks are refused.
+	// AllowEviction permits locking on a server that has evicted keys, such as a cache. A lock
+	// can then have two holders, because the server may evict it and the first holder finds out
+	// only at its next renewal. The option has no effect on guards or on the nodes of a quorum.
+	// Default false: new locks are rejected after the first eviction.
 	AllowEviction bool
 }
 
-// DefaultPrefix begins the names of locks unless Options say otherwise.
+// DefaultPrefix is the default for [Options].Prefix.
 const DefaultPrefix = "lock:"
 
 // A fence outlives the last renewal by fenceLife, or by ten times the TTL if
@@ -85,9 +84,9 @@ type backend struct {
 	forgot     atomic.Bool // the server has lacked a script since the last renewal
 }
 
-// New returns a backend on node. It does no I/O: a server that can't be
-// reached, or is too old, is an error of the first call. A nil o is the
-// defaults; an option that can't be used is a [*driver.FieldError].
+// New returns a backend that stores locks on node. A nil o selects the defaults, and an
+// invalid option returns a [*driver.FieldError]. New does no I/O: if the server is
+// unreachable or too old, the first request fails.
 func New(node Node, o *Options) (driver.Backend, error) {
 	b, err := newBackend(node, o)
 	if err != nil {

@@ -1,13 +1,13 @@
-// Package goredis keeps pawl's locks in Redis, through a client of go-redis v9:
+// Package goredis stores pawl's locks in Redis, using a go-redis v9 client:
 //
 //	client, err := pawl.New(goredis.New(rdb), nil)
 //
 // pawl uses your client with its pool, hooks and options, and never closes it.
 //
-// Use a *redis.Client for one server or for Sentinel, or a *redis.ClusterClient, or a
-// struct that embeds one of them. Other clients are refused with [driver.ErrUnsupported].
-// A redis.Ring or a redis.MultiDBClient chooses a server that it can reach, so two
-// clients could hold the same lock on two servers.
+// Pass a *redis.Client for a single server or Sentinel, a *redis.ClusterClient, or a struct
+// that embeds either. With any other client, requests fail with [driver.ErrUnsupported]. A
+// redis.Ring or redis.MultiDBClient picks whichever server it can reach, so two clients
+// could hold the same lock on different servers.
 package goredis
 
 import (
@@ -32,9 +32,8 @@ import (
 	"github.com/pawlock/pawl/redis/internal/overdue"
 )
 
-// New returns a backend on the server of rdb, with the default options. It does no I/O.
-// If the server can't be reached, or is too old, the first call returns an error. A nil
-// rdb panics.
+// New returns a backend that uses rdb, with the default options. It does no I/O: if the
+// server is unreachable or too old, the first request fails. New panics if rdb is nil.
 func New(rdb goredis.UniversalClient) driver.Backend {
 	b, err := redis.New(NewNode(rdb), nil)
 	if err != nil {
@@ -43,11 +42,11 @@ func New(rdb goredis.UniversalClient) driver.Backend {
 	return b
 }
 
-// NewNode returns the server of rdb for [redis.New], which takes options:
+// NewNode adapts rdb for [redis.New], which accepts options:
 //
 //	backend, err := redis.New(goredis.NewNode(rdb), &redis.Options{Prefix: "app:"})
 //
-// A nil rdb panics.
+// NewNode panics if rdb is nil.
 func NewNode(rdb goredis.UniversalClient) redis.Node {
 	if rdb == nil {
 		panic("goredis: the client is nil")
