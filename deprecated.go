@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Holder returns the ID of the claim behind this lease.
+// Holder returns the lease's holder ID.
 //
 // Deprecated: Use [Lease.ID].
 func (l *Lease) Holder() string { return l.ID() }
@@ -17,10 +17,10 @@ func TokenOf(lease *Lease) Token { return lease.Token() }
 
 // Leases returns the leases, sorted by key.
 //
-// Deprecated: A MultiLease is a slice of them.
+// Deprecated: A MultiLease is itself a slice of leases.
 func (m MultiLease) Leases() []*Lease { return slices.Clone(m) }
 
-// Token returns the number of the fencing token of key, or 0 if m has no such key.
+// Token returns the fencing token number for key, or 0 if m has no such key.
 //
 // Deprecated: Use [MultiLease.Lease] and [Lease.Token].
 func (m MultiLease) Token(key string) uint64 {
@@ -30,7 +30,7 @@ func (m MultiLease) Token(key string) uint64 {
 	return 0
 }
 
-// Deadline returns when the first of the leases ends unless it is renewed.
+// Deadline returns the earliest time at which one of the leases expires unless renewed.
 //
 // Deprecated: Use [MultiLease.Check] or [Lease.Deadline].
 func (m MultiLease) Deadline() time.Time {

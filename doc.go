@@ -1,45 +1,44 @@
-// Package pawl is a distributed lock. It tells you who holds a key, how long that is
-// certain, and with which fencing token.
+// Package pawl is a distributed lock. It tells you who holds a key, how long the hold is
+// guaranteed, and with which fencing token.
 //
 //	client, err := pawl.New(goredis.New(rdb), nil)
 //	...
 //	err = client.Mutex("invoice/42").Do(ctx, func(ctx context.Context, lease *pawl.Lease) error {
-//		return store.Write(ctx, lease.Token(), invoice) // ctx ends when the lease does
+//		return store.Write(ctx, lease.Token(), invoice) // ctx is cancelled if the lease is lost
 //	})
 //
 // A [Client] connects a program to a store through a backend: package memory for tests,
-// file for one machine, redis for many. A [Lock] is the name of a key, and how much of it
-// you want. It has no state, so any number of goroutines may share it. A [Lease] is one
-// hold of a lock. The client renews it in the background until you release it, or it is
+// file for one machine, redis for many. A [Lock] names a key and the share of it that you
+// want. It is stateless, so any number of goroutines may use it. A [Lease] represents one
+// acquisition of a lock. The client renews it in the background until it is released or
 // lost.
 //
-// # What a lease promises
+// # What a lease guarantees
 //
-// If a process vanishes, its lease ends within [Options].TTL.
+// If a process crashes or disconnects, its lease expires within [Options].TTL.
 //
-// If a lease can't be renewed, it ends for its holder first, and only then for the store.
-// A margin before anyone else can get the key, [Lease.Context] is cancelled, with the
-// reason as its cause. That needs no network.
+// A lease that can't be renewed expires for its holder before it expires in the store.
+// [Lease.Context] is cancelled, with the reason as its cause, a safety margin before anyone
+// else can acquire the key. This requires no network access.
 //
-// # What no lease can promise
+// # What no lease can guarantee
 //
-// A process can be paused between looking at its lease and writing to the resource. It
-// does not notice the pause, and no lock can stop such a write. But the resource can:
-// tokens on a key rise with every grant, so it refuses a token that is smaller than one
-// it has seen. Get the token from [Lease.Token].
+// A process can be paused between checking its lease and writing to the resource. It does
+// not notice the pause, and no lock can stop that write. The resource can: a key's tokens
+// increase with every grant, so the resource can reject a token lower than one it has
+// already seen. Get the token from [Lease.Token].
 //
-// Package fence has guards that check tokens. They find the token in the context, see
-// [TokenFromContext]. If you have no guard, call [Lease.Check] right before each side
-// effect. That makes the window small, but does not close it.
+// Package fence provides guards that check tokens. They read the token from the context;
+// see [TokenFromContext]. Without a guard, call [Lease.Check] immediately before each side
+// effect. That narrows the window, but does not close it.
 //
 // # Errors
 //
-// There are three kinds of errors, and each wants another reaction:
-//   - [ErrHeld]: somebody else holds the key.
-//   - [ErrLost]: the lease ended before you released it.
-//   - any other error of a store: the store is in trouble. Such an error is never
-//     reported as one of the first two.
+// There are three kinds of error, which need different handling:
+//   - [ErrHeld]: someone else holds the key.
+//   - [ErrLost]: the lease expired or was taken away before you released it.
+//   - Any other store error: the store is failing. Such an error is never reported as one
+//     of the first two.
 //
-// Each error is wrapped in one [*Error], which says which operation failed, on which key
-// and in which store.
+// Each error is wrapped in one [*Error], which names the operation, the key and the store.
 package pawl

@@ -9,22 +9,24 @@ import (
 	"github.com/pawlock/pawl/internal/workers"
 )
 
-// Downgrade turns the lease into a lease of to, which takes a smaller share of the same
-// key. A writer becomes a reader, for example, and nobody can write in between.
+// Downgrade converts the lease to the lock to, which must take a smaller share of the same
+// key. For example, a writer can become a reader without letting another writer in between.
 //
 //	lease, err := client.WriteLock("catalogue").Acquire(ctx)
 //	...
 //	err = lease.Downgrade(ctx, client.ReadLock("catalogue"))
 //
-// The lease keeps its options and the number of its token. Waiters get the free units at
-// once. There is no way back: two holders that both want more would wait for each other.
+// The lease keeps its options and its token number. The freed units are available to
+// waiters immediately. There is no upgrade, because two holders that both upgraded would
+// deadlock.
 //
-// Downgrade returns [ErrInvalid] if to has another key, is not smaller, or takes all of the
-// key. A [Client.Mutex] has only one unit, so use [Client.WriteLock]. On a store without the
-// trait Downgrade, such as a quorum, it returns [ErrUnsupported]. In both cases nothing changes.
+// Downgrade returns [ErrInvalid] if to has a different key, is not smaller, or is
+// exclusive. A [Client.Mutex] has only one unit, so start with a [Client.WriteLock]. On a
+// store without the Downgrade trait, such as a quorum, it returns [ErrUnsupported]. In both
+// cases the lease is unchanged.
 //
-// If the store fails, the lease goes on as the smaller one, because others may already
-// share the key. Call Downgrade again to be sure that they can.
+// If the store fails, the lease continues with the smaller share, because others may
+// already share the key. Call Downgrade again to make sure that they can.
 func (l *Lease) Downgrade(ctx context.Context, to *Lock) error {
 	if err := l.Check(0); err != nil {
 		return err

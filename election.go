@@ -9,38 +9,44 @@ import (
 	"github.com/pawlock/pawl/internal/retry"
 )
 
-// An Election decides which of many candidates leads. The leader is the holder of the
-// election's key, and has a [Lease] like every other holder. An Election has no state,
-// and any number of goroutines may use it.
+// An Election chooses one leader among many candidates. The leader is the holder of the
+// election's key, and has a [Lease] like any other holder. An Election is stateless and
+// safe for concurrent use.
 type Election struct{ lock *Lock }
 
-// Election returns the election of key. The others see a leader by the [Options].Label of
-// its client: use its address, for example.
+// Election returns the leader election on key. Other clients identify the leader by its
+// [Options].Label, which you might set to its address.
+//
+//	err := client.Election("scheduler").Run(ctx, func(ctx context.Context, lease *pawl.Lease) error {
+//		return schedule(ctx) // ctx is cancelled if leadership is lost
+//	})
+//
+// Valid keys and errors are the same as for a [Lock].
 func (c *Client) Election(key string) *Election {
 	l := c.Mutex(key)
 	l.alone = true // the others must see the token that the leader has
 	return &Election{l}
 }
 
-// Campaign waits until this candidate leads, like [Lock.Acquire]. The candidate leads
-// until it releases the lease, and then the next one wins at once.
+// Campaign waits, like [Lock.Acquire], until this candidate is the leader. It remains the
+// leader until it releases the lease, and the next candidate then wins immediately.
 //
-// The context of the lease ends before another candidate can win. Its token is greater
-// than that of every leader before: send it with each write, because a leader that was
-// paused does not know yet that it has lost.
+// The lease's context is cancelled before another candidate can win. Its token is greater
+// than every previous leader's. Send the token with each write, because a paused leader may
+// not yet know that it has been replaced.
 func (e *Election) Campaign(ctx context.Context) (*Lease, error) { return e.lock.Acquire(ctx) }
 
-// Run campaigns, and calls f when the candidate leads. The context of f ends with ctx, or
-// when the lease is lost. Then f must return at once, because another candidate is about
-// to win.
+// Run campaigns, and calls f when this candidate becomes the leader. The context passed to
+// f is cancelled when ctx is done or the lease is lost. f must then return immediately,
+// because another candidate is about to win.
 //
-// If the lease was lost, Run campaigns again as soon as f has returned. If f returns
-// while it still leads, the work is over: Run releases the lease, and returns the error
-// of f as [Lock.Do] does. Run also returns when ctx is done.
+// If the lease was lost, Run campaigns again as soon as f returns. If f returns while still
+// the leader, the work is complete: Run releases the lease and returns f's error, as
+// [Lock.Do] does. Run also returns when ctx is done.
 //
-// Run waits out an outage of the store, however long that takes, and tells the
-// [Observer]. If it can never win, it returns the error of [Election.Campaign]. That
-// includes a right that the store has denied for a whole TTL.
+// Run keeps retrying through a store outage of any length, and reports it to the
+// [Observer]. On a permanent failure it returns the error that [Election.Campaign] would.
+// That includes a permission that the store has denied for a full TTL.
 func (e *Election) Run(ctx context.Context, f func(ctx context.Context, lease *Lease) error) error {
 	for {
 		lease, err := e.lock.acquire(ctx, true, nil) // whatever Options.Wait is
@@ -62,8 +68,8 @@ func (e *Election) Run(ctx context.Context, f func(ctx context.Context, lease *L
 	}
 }
 
-// Leader returns the present leader, or the zero [Holder] if nobody leads. The leader may
-// have changed when you read the answer. If that matters, compare tokens: a later leader
+// Leader returns the current leader, or the zero [Holder] if there is none. The result may
+// be out of date by the time you use it. If that matters, compare tokens: a later leader
 // has a greater Grant.Token.
 func (e *Election) Leader(ctx context.Context) (Holder, error) {
 	s, err := e.lock.client.Inspect(ctx, e.lock.key)
@@ -77,14 +83,14 @@ func (e *Election) Leader(ctx context.Context) (Holder, error) {
 // counts. Observe polls because few stores report a change by themselves.
 const lookEvery = time.Second
 
-// Observe yields the present leader, and then each new one. While nobody leads it yields
-// the zero [Holder]. It asks the store once a second, or each third of the TTL if that is
-// less, so it can miss a leader that leads only for a moment.
+// Observe yields the current leader, and then each new one. It yields the zero [Holder]
+// when there is no leader. It polls the store every second, or every third of the TTL if
+// that is shorter, so it can miss a short-lived leader.
 //
-// The tokens only rise, unless the store forgets: a Redis replica that takes over may. If
-// the store can't be asked, Observe yields an error each time. Go on with the loop to
-// hear of the next leader when the store is back. The loop ends with ctx, or when the
-// client is closed, without an error.
+// Tokens increase monotonically unless the store loses data, as can happen when a Redis
+// replica is promoted. Observe yields an error for each failed poll. Continue the loop to
+// see the next leader once the store recovers. The iteration stops without an error when
+// ctx is done or the client is closed.
 func (e *Election) Observe(ctx context.Context) iter.Seq2[Holder, error] {
 	return func(yield func(Holder, error) bool) {
 		c := e.lock.client

@@ -7,62 +7,62 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// Compare with these errors by errors.Is.
+// Test for these errors with errors.Is.
 var (
-	// ErrHeld: somebody else holds the lock. The [*HeldError] in it says who.
+	// ErrHeld means that someone else holds the lock. A [*HeldError] identifies the holder.
 	ErrHeld = driver.ErrHeld
 
-	// ErrLost: the lease ended before it was released. The [*LostError] in it says why.
+	// ErrLost means that the lease expired or was taken away before it was released. A
+	// [*LostError] gives the reason.
 	ErrLost = driver.ErrLost
 
-	// ErrUnsupported: this store can't keep such a lock safely.
+	// ErrUnsupported means that the store can't safely provide this kind of lock.
 	ErrUnsupported = driver.ErrUnsupported
 
-	// ErrInvalid: the caller made a mistake. The [*FieldError] in it names the field.
+	// ErrInvalid means that an argument or option is invalid. A [*FieldError] names it.
 	ErrInvalid = driver.ErrInvalid
 
-	// ErrReleased is the cause of the context of a lease that was released.
+	// ErrReleased is the cause with which a released lease's context is cancelled.
 	ErrReleased = errors.New("pawl: the lease was released")
 
-	// ErrClosed: this client, or the client of the store below it, has been closed.
+	// ErrClosed means that this client, or the underlying store client, has been closed.
 	ErrClosed = driver.ErrClosed
 
-	// ErrDeadlock: the code that wants the lock already runs inside a lease of the same
-	// lock. It would wait for itself for ever.
+	// ErrDeadlock means that the caller is already running under a lease on the same lock, and
+	// would wait for itself forever.
 	ErrDeadlock = errors.New("deadlock: this code already runs under a lease of that key, and would wait for itself")
 )
 
-// A HeldError says who holds the lock. errors.Is(err, ErrHeld) is true for it.
+// A HeldError identifies the holder of a lock. It matches [ErrHeld] with errors.Is.
 //
-//	Holder Holder        // a claim in the way
-//	Place  int           // in the queue, 1 is the next; 0 without a place there
-//	Left   time.Duration // until that claim ends, unless it is renewed; negative if it never does
-//	Last   uint64        // the number of the last token on the key, 0 if unknown
-//	Now    time.Time     // the clock of the store
+//	Holder Holder        // a holder or waiter that blocks the request
+//	Place  int           // position in the queue: 1 is next, 0 is not queued
+//	Left   time.Duration // time until Holder expires unless renewed; negative if it never expires
+//	Last   uint64        // the key's last token number, 0 if unknown
+//	Now    time.Time     // the store's clock
 type HeldError = driver.HeldError
 
-// A LostError says why a lease ended. errors.Is(err, ErrLost) is true for it.
+// A LostError reports why a lease was lost. It matches [ErrLost] with errors.Is.
 //
 //	Reason string  // "expired", "stolen", "forced", "deleted", "max-hold", "suspended" or "closed"
-//	Notice *Notice // who forced it, and why; nil for every other reason
+//	Notice *Notice // who forced the release, and why; nil for every other reason
 type LostError = driver.LostError
 
-// A FieldError names the input that can't be used. errors.Is(err, ErrInvalid) is true for
-// it.
+// A FieldError names an invalid input. It matches [ErrInvalid] with errors.Is.
 //
-//	Field string // as it is written in Go: "TTL", "Key"
-//	Why   string // with the value, the bound, and what to do
+//	Field string // the Go name, such as "TTL" or "Key"
+//	Why   string // the value, the limit, and how to fix it
 type FieldError = driver.FieldError
 
 // errNothingHeld is the error of all methods of a nil lease. A failed acquire returns
 // nil, and some code defers the release before it looks at the error.
 var errNothingHeld = fmt.Errorf("pawl: %w", &FieldError{Field: "Lease", Why: "is nil: nothing was acquired, and the error of that call says why"})
 
-// An Error says which operation failed, on which key and in which store. Every
-// error of a store reaches the caller inside exactly one Error.
+// An Error records the operation, key and store of a failure. Every store error reaches the
+// caller wrapped in exactly one Error.
 type Error struct {
 	Op      string // "acquire", "hold", "check", "renew", "downgrade", "detach", "resume", "release", "inspect", "list", "revoke"
-	Key     string // empty for list of everything
+	Key     string // empty when listing all keys
 	Backend string // name of the store
 	Err     error
 }

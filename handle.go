@@ -15,17 +15,18 @@ import (
 // errDetached is the cause of the context of a lease that was detached.
 var errDetached = fmt.Errorf("%w here, and goes on with its handle", ErrReleased)
 
-// Detach ends the lease here, and leaves the key locked for another process. For example, a
-// web handler acquires the lock, and the worker that does the job releases it. Pass text to
-// [Client.Resume] there within the TTL, because nobody renews the lock in between.
+// Detach gives up the lease in this process, but leaves the key locked and returns a handle
+// for another process. For example, a web handler can acquire a lock that a worker releases
+// after doing the job. Pass text to [Client.Resume] within the TTL, because nothing renews
+// the lock in the meantime.
 //
-// Detach renews the lease first, so that all of the TTL is left. If that fails, the lease
-// goes on here as before, and you can try again or release it. If it was lost, the error
-// wraps a [*LostError].
+// Detach renews the lease first, so that the full TTL remains. If the renewal fails, the
+// lease stays in this process, and you can retry or release it. If the lease was lost, the
+// error wraps a [*LostError].
 //
-// After Detach the context of the lease has ended with [ErrReleased], and Release does
-// nothing. So you can detach a lease inside of [Lock.Do]. Goroutines of this client that
-// want the key wait for the next holder like any other process.
+// After Detach, the lease's context is cancelled with [ErrReleased] and Release does
+// nothing, so you can detach a lease inside [Lock.Do]. This client's other goroutines wait
+// for the new holder as any other process would.
 func (l *Lease) Detach(ctx context.Context) (text string, err error) {
 	if l == nil {
 		return "", errNothingHeld
@@ -67,23 +68,23 @@ func (l *Lease) Detach(ctx context.Context) (text string, err error) {
 	return h.String(), nil
 }
 
-// Resume goes on with a lease that [Lease.Detach] or the command pawl acquire has left
-// behind, in this process or another one. It renews the lock once. The lease has the token
-// and the TTL that it had before. All other options are those of c.
+// Resume takes over a lease, in this process or another, from a handle created by
+// [Lease.Detach] or the pawl acquire command. It renews the lock once. The lease keeps its
+// token and TTL, and takes all other options from c.
 //
-// You can resume a [Once] until its period is over. Its lease is then lost after one TTL without a renewal.
-// On etcd the time since Detach comes from the clocks of the two machines. If the second clock
-// is ahead, the period ends that much earlier.
+// If the lock has been lost, or was downgraded after the handle was created, the error
+// wraps a [*LostError]. If text is not a handle, or belongs to a different kind of store,
+// the error is [ErrInvalid]. After any other error the lock is unchanged, and you can retry
+// within its TTL.
 //
-// If the lock was lost meanwhile, the error wraps a [*LostError]. It also does if the lock
-// was downgraded after this handle was made. If text is no handle, or
-// one of another kind of store, it is [ErrInvalid]. After any other error the lock is as
-// it was, and you can try again within its TTL.
+// Resume a handle only once. If two processes resume it, both hold the lock with the same
+// token, and no store can tell them apart. Taking turns does not help, because a delayed
+// release from the first would release the second's lease. The example shows what to do if
+// your queue can deliver a job twice.
 //
-// Resume a handle only once. If two processes resume it, both hold the lock, with the same
-// token, and no store can tell them apart. Taking turns does not help, because a late release
-// of the first would end the lease of the second. The example shows what to do if your queue
-// may deliver a job twice.
+// A [Once] can be resumed until its period is over. Its lease is then lost after one TTL
+// without a renewal. On etcd, the time since Detach is computed from the two machines'
+// clocks, so if the second clock is ahead, the period expires that much earlier.
 func (c *Client) Resume(ctx context.Context, text string) (*Lease, error) {
 	h, err := handle.Parse(text)
 	if err == nil && h.Backend != "" && h.Backend != c.traits.Name {

@@ -14,39 +14,39 @@ import (
 	"github.com/pawlock/pawl/internal/workers"
 )
 
-// A Holder is a claim on a key, as other clients see it. It has these fields, and more
-// for backends:
+// A Holder describes a holder or waiter of a key, as other clients see it. It has these
+// fields, plus others for backends:
 //
-//	Key         string        // the name of the lock
-//	ID          string        // of the claim, for Client.ForceRelease
-//	Label       string        // Options.Label of its client
-//	Weight      int           // units that it takes of the Capacity
-//	Capacity    int           // units that the key has
-//	Grant.Token uint64        // the number of its fencing token, 0 while it waits
-//	Held        bool          // it holds; otherwise it waits
-//	Done        bool          // it was released, and stays for Left: the rest of a period, or of MinHold
-//	Foreign     bool          // another program holds the lock, and ID is the value in the store
-//	Left        time.Duration // until it ends, unless it is renewed; negative if it never does
-//	Age         time.Duration // since it was granted or, while it waits, came; negative if unknown
+//	Key         string        // the lock name
+//	ID          string        // the holder ID, for Client.ForceRelease
+//	Label       string        // its client's Options.Label
+//	Weight      int           // the units that it takes
+//	Capacity    int           // the key's total units
+//	Grant.Token uint64        // its fencing token number, 0 for a waiter
+//	Held        bool          // true for a holder, false for a waiter
+//	Done        bool          // released, but kept for Left: the rest of a period or of MinHold
+//	Foreign     bool          // a program other than pawl holds the lock, and ID is the stored value
+//	Left        time.Duration // time until it expires unless renewed; negative if it never expires
+//	Age         time.Duration // time since the grant, or since a waiter arrived; negative if unknown
 type Holder = driver.Holder
 
-// A State says who holds a key, and who waits:
+// A State lists the holders and waiters of a key:
 //
 //	Holders []Holder // the holders, then the waiters, in order of arrival
-//	Waiting int      // how many wait, also beyond the limit of Inspect
-//	Last    uint64   // the number of the last token on the key, 0 if none is known
-//	Notices []Notice // who forced the key or asked for it, newest last
+//	Waiting int      // the number of waiters, including those beyond Inspect's limit
+//	Last    uint64   // the key's last token number, 0 if unknown
+//	Notices []Notice // forced releases and release requests, newest last
 type State = driver.State
 
 // inspectLimit is how many claims Inspect returns at most.
 const inspectLimit = 100
 
-// Inspect returns the holders of key, and then its waiters, at most 100 together. If the
-// store can't be asked, it returns an [*Error].
+// Inspect returns the holders of key followed by its waiters, up to 100 in total. It
+// returns an [*Error] if the store request fails.
 //
-// Goroutines of one client that wait for all of a key have one claim in the store, and other
-// clients see only that. This client also counts the goroutines behind its own claim. They
-// come last, and have no ID.
+// Goroutines of one client that wait for a key exclusively share one entry in the store,
+// and other clients see only that entry. This client also includes its own goroutines
+// queued behind the entry. They are listed last, without an ID.
 func (c *Client) Inspect(ctx context.Context, key string) (State, error) {
 	key = strings.Clone(key)
 	if err := driver.ValidateKey(key); err != nil {
@@ -80,15 +80,15 @@ func (qs *queues) addWaiters(s *State, key string, now time.Duration) {
 	}
 }
 
-// Available returns how many more holders l has room for now: the free permits of a
-// semaphore, and 1 or 0 for a mutex. All holders count, however many there are, and also
-// those of other programs and of other kinds of lock. The lock of another program leaves
-// no room. While somebody waits in the queue of the store, the result is 0, because
-// nobody overtakes.
+// Available returns how many more holders l could admit now: a semaphore's free permits, or
+// 1 or 0 for a mutex. It counts every holder, however many there are, including those that
+// use a different kind of lock. The result is 0 if a program other than pawl holds the key.
+// It is also 0 while anyone is waiting in the store's queue, because new requests can't
+// overtake waiters.
 //
-// The answer may be old when you read it. To get a permit, call [Lock.TryAcquire]. If the
-// store can't keep such a lock, as a quorum can't keep a semaphore, the error is
-// [ErrUnsupported].
+// The result may be out of date by the time you use it. To take a permit, call
+// [Lock.TryAcquire]. Available returns [ErrUnsupported] if the store does not support this
+// kind of lock, such as a semaphore on a quorum.
 func (l *Lock) Available(ctx context.Context) (int, error) {
 	c := l.client
 	claim := l.claim(false)
@@ -119,10 +119,10 @@ func (c *Client) inspect(ctx context.Context, key string, limit int) (State, err
 	return r.Value, r.Err
 }
 
-// List yields the holders of all keys that begin with prefix, in no order. The store goes
-// on working meanwhile, so List may miss changes. If one key can't be read, List yields
-// an error with a Holder that has only the Key, and goes on. After any other error it
-// ends. If ctx ends before the list does, that is such an error.
+// List yields the holders of all keys that start with prefix, in no particular order. It is
+// not a snapshot, and may miss concurrent changes. If one key can't be read, List yields an
+// error with a Holder in which only Key is set, and continues. It stops after yielding any
+// other error, including the error for a ctx that is done before the list is complete.
 func (c *Client) List(ctx context.Context, prefix string) iter.Seq2[Holder, error] {
 	prefix = strings.Clone(prefix)
 	return func(yield func(Holder, error) bool) {
@@ -161,19 +161,19 @@ func (c *Client) List(ctx context.Context, prefix string) iter.Seq2[Holder, erro
 
 // A Notice is a message to the holder of a lock:
 //
-//	Force bool      // the lock was taken by force; otherwise the holder is asked for it
-//	By    string    // Options.Label of the client that sent it
-//	Why   string    // the reason, as it was given
-//	At    time.Time // when, on the clock of the store
+//	Force bool      // true for a forced release, false for a release request
+//	By    string    // the sender's Options.Label
+//	Why   string    // the reason that the sender gave
+//	At    time.Time // when it was sent, by the store's clock
 type Notice = driver.Notice
 
-// AskRelease asks the holders of key to release it. Each holder hears of it with its next
-// renewal, within [Options].RenewEvery: its [Lease.Revoked] is closed, and [Lease.Notice]
-// has the reason why and the label of this client. The holders decide when to release.
+// AskRelease asks the holders of key to release it. Each holder is notified at its next
+// renewal, within [Options].RenewEvery: its [Lease.Revoked] channel is closed, and
+// [Lease.Notice] returns why and this client's label. The holders decide when to release.
 //
-// If nobody holds the key, or a holder releases meanwhile, that is no error. A lock of
-// another program can't be asked for: that is [ErrUnsupported]. If the store fails, some
-// holders may have been asked. It does no harm to ask again.
+// It is not an error if the key is free, or if a holder releases it concurrently. If a
+// program other than pawl holds the key, AskRelease returns [ErrUnsupported]. After a store
+// error, some holders may already have been asked. Retrying is safe.
 func (c *Client) AskRelease(ctx context.Context, key, why string) error {
 	key, why = strings.Clone(key), strings.Clone(why)
 	if err := validateNotice(key, why); err != nil {
@@ -198,16 +198,17 @@ func (c *Client) AskRelease(ctx context.Context, key, why string) error {
 	return c.fail("revoke", key, errors.Join(failed...))
 }
 
-// ForceRelease takes key away from holder, an ID from [Client.Inspect]. The next in the
-// queue gets the key at once.
+// ForceRelease takes key away from holder, which is an ID from [Client.Inspect]. The next
+// waiter acquires the key immediately. If holder no longer holds key, ForceRelease returns
+// [ErrLost].
 //
-// The old holder hears of it with its next renewal, with the reason why and the label of
-// this client. Until then it may go on working, and only a fencing token stops its
-// writes. [State].Notices shows for an hour who forced what, and why. If holder no longer
-// holds key, ForceRelease returns [ErrLost].
+// The old holder is notified at its next renewal, and receives why and this client's label.
+// Until then it may keep working, and only a fencing token can stop its writes.
+// [State].Notices records the forced release, its sender and its reason for an hour.
 //
-// ForceRelease ends a claim. If the claim is handed over to another goroutine meanwhile
-// ([Options].Handover), that one hears of it.
+// A holder ID stays the same when a lock is handed over between goroutines
+// ([Options].Handover). If that has happened in the meantime, the goroutine that now has
+// the lock loses it.
 func (c *Client) ForceRelease(ctx context.Context, key, holder, why string) error {
 	key, holder, why = strings.Clone(key), strings.Clone(holder), strings.Clone(why)
 	if err := validateNotice(key, why); err != nil {
@@ -229,10 +230,10 @@ func validateNotice(key, why string) error {
 	return driver.ValidateKey(key)
 }
 
-// Revoked returns a channel that is closed when somebody has asked for the lease with
-// [Client.AskRelease]. The lease goes on: finish the work that must not stay half done,
-// and then release it. If the lease ends, even by force, the channel stays open: watch
-// [Lease.Context] for that.
+// Revoked returns a channel that is closed when someone requests a release with
+// [Client.AskRelease]. The lease remains valid: finish any work that must not be left
+// incomplete, and then release it. The channel is not closed when the lease is released or
+// lost, even by a forced release. Watch [Lease.Context] for that.
 func (l *Lease) Revoked() <-chan struct{} {
 	k := l.claim
 	k.mu.Lock()
@@ -249,8 +250,8 @@ func (l *Lease) Revoked() <-chan struct{} {
 	return k.asked
 }
 
-// Notice returns the last request for the lease: who asked, and why. It is nil while
-// [Lease.Revoked] is open.
+// Notice returns the latest release request, with its sender and reason. It returns nil
+// until [Lease.Revoked] is closed.
 func (l *Lease) Notice() *Notice {
 	k := l.claim
 	k.mu.Lock()

@@ -14,8 +14,8 @@ import (
 	"github.com/pawlock/pawl/internal/term"
 )
 
-// A Lease is one hold of a [Lock]. The client renews it in the background until it is
-// released or lost. Its methods are safe for concurrent use.
+// A Lease represents one acquisition of a [Lock]. The client renews it in the background
+// until it is released or lost. Its methods are safe for concurrent use.
 type Lease struct {
 	lock   *Lock
 	claim  *claim          // granted by the store; after this lease another one may have it
@@ -116,13 +116,14 @@ func (l *Lease) announce(w *waiter) {
 	}
 }
 
-// Context returns ctx for work that needs the lock. It ends when ctx or the lease ends,
-// whichever is first, and [context.Cause] says why. After a release that is [ErrReleased],
-// and after a loss an error that wraps a [*LostError].
+// Context derives a context from ctx for work that needs the lock. It is cancelled when ctx
+// is done, or when the lease is released or lost. [context.Cause] then returns
+// [ErrReleased] after a release, and an error that wraps a [*LostError] after a loss.
 //
-// It also carries the lease and its token, for [Lock.Reentrant] and [TokenFromContext].
-// You need not cancel it: it frees its resources when it ends. So for a long lease call
-// Context once, or give it a ctx that ends.
+// The context also carries the lease and its token, for [Lock.Reentrant] and
+// [TokenFromContext]. There is no cancel function to call: its resources are freed when it
+// is done. For a long-lived lease, therefore, call Context only once, or pass a ctx that
+// will be cancelled.
 func (l *Lease) Context(ctx context.Context) context.Context {
 	inner, cancel := context.WithCancelCause(carrier{ctx, l})
 	forget := context.AfterFunc(ctx, func() {
@@ -176,13 +177,13 @@ func (l *Lease) exclusive() bool { return l.size().exclusive() }
 // Key returns the name of the lock.
 func (l *Lease) Key() string { return l.lock.key }
 
-// ID returns the ID of the claim behind this lease, as [Client.Inspect] shows it. Leases
-// that were handed over from one goroutine to the next have the same ID: see
-// [Options.Handover].
+// ID returns the lease's holder ID, as shown by [Client.Inspect]. Leases that were handed
+// over from one goroutine to the next have the same ID; see [Options.Handover].
 func (l *Lease) ID() string { return l.claim.ID }
 
-// Deadline returns when the lease ends unless it is renewed. The store keeps the key for
-// [Lease.Margin] more. The deadline of a lease that has ended is in the past.
+// Deadline returns the time at which the lease expires unless it is renewed. The store
+// keeps the key for a further [Lease.Margin]. The deadline of a released or lost lease is
+// in the past.
 func (l *Lease) Deadline() time.Time {
 	k := l.claim
 	k.mu.Lock()
@@ -190,9 +191,9 @@ func (l *Lease) Deadline() time.Time {
 	return k.client.time(min(k.term.End(), l.over))
 }
 
-// Margin returns how much longer than [Lease.Deadline] the store keeps the key, unless the
-// lease is released or taken away. That is the time for work to stop: a tenth of the TTL up
-// to a second, and more if the store answers slowly.
+// Margin returns how long the store keeps the key after [Lease.Deadline], unless the lease
+// is released or taken away. This is the time that your work has to stop. It is a tenth of
+// the TTL, capped at one second, and longer if the store responds slowly.
 func (l *Lease) Margin() time.Duration {
 	k := l.claim
 	k.mu.Lock()
@@ -200,14 +201,14 @@ func (l *Lease) Margin() time.Duration {
 	return k.term.Deadline() - k.term.End()
 }
 
-// Valid reports whether the lease is still held. It reads the clock, so it is right even
-// if the timer that ends [Lease.Context] is late, for example after a pause of the
-// process. It says nothing about the time after it returns.
+// Valid reports whether the lease is still held. It reads the clock, so it is correct even
+// if the timer that cancels [Lease.Context] fires late, for example after a process pause.
+// The lease can still be lost immediately after Valid returns.
 func (l *Lease) Valid() bool { return l.Check(0) == nil }
 
-// Check returns nil if the lease lasts for at least d more, even without a renewal. Call
-// it right before a side effect that takes d. If the lease has ended, the error wraps a
-// [*LostError] or is [ErrReleased].
+// Check returns nil if the lease will last at least d longer, even without a renewal. Call
+// it immediately before a side effect that takes d. The error wraps a [*LostError] if the
+// lease was lost, and is [ErrReleased] if it was released.
 func (l *Lease) Check(d time.Duration) error {
 	if l == nil {
 		return errNothingHeld

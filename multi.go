@@ -10,31 +10,38 @@ import (
 	"time"
 )
 
-// A Multi is several locks, of which you hold all or none: the two accounts of a
-// transfer, or one table to read and one to write. Like a [Lock] it has no state.
+// A Multi is a set of locks that are acquired all or nothing, such as the two accounts in a
+// transfer, or one table to read and another to write. Like a [Lock], it is stateless.
 type Multi struct {
 	client *Client
 	locks  []*Lock // sorted by key, as in every process
 }
 
-// Multi returns the locks as one. They may be of any kind, but each needs its own key,
-// and all must belong to this client. Otherwise acquiring them returns [ErrInvalid].
+// Multi combines one or more locks.
+//
+//	both := client.Multi(client.Mutex("account/1"), client.Mutex("account/2"))
+//	err := both.Do(ctx, func(ctx context.Context, leases pawl.MultiLease) error {
+//		return transfer(ctx)
+//	})
+//
+// The locks may be of any kind, but must have distinct keys and belong to this client.
+// Otherwise acquiring them returns [ErrInvalid].
 func (c *Client) Multi(locks ...*Lock) *Multi {
 	sorted := slices.Clone(locks)
 	slices.SortStableFunc(sorted, func(a, b *Lock) int { return strings.Compare(a.key, b.key) })
 	return &Multi{client: c, locks: sorted}
 }
 
-// Acquire waits until all of the locks are granted, or ctx is done. The context, and
-// [Options].Wait, limit the wait for all of them together, and not the hold.
+// Acquire waits until all the locks are granted or ctx is done. The context and
+// [Options].Wait limit the total wait, not how long the locks are held.
 //
-// Acquire takes the locks one after the other in the order of their keys. Everybody does
-// that, so two processes never wait for each other. But if you acquire more locks inside
-// of a Multi, they can: so name all locks in one Multi. While Acquire waits for one lock,
-// it keeps those before it. If one of those is lost meanwhile, it begins again.
+// Acquire takes the locks one at a time in key order. Every client uses that order, so two
+// processes can't deadlock. They can if you acquire further locks while holding a Multi, so
+// put all the locks in one Multi. While Acquire waits for a lock, it holds the earlier
+// ones, and it starts over if one of those is lost.
 //
-// After an error nothing is held. The error names the key that could not be acquired, and
-// is otherwise that of [Lock.Acquire].
+// After an error no lock is held. The errors are those of [Lock.Acquire], and name the key
+// that could not be acquired.
 func (m *Multi) Acquire(ctx context.Context) (MultiLease, error) {
 	ctx, cancel := m.client.patience(ctx)
 	defer cancel()
@@ -46,8 +53,8 @@ func (m *Multi) Acquire(ctx context.Context) (MultiLease, error) {
 	}
 }
 
-// TryAcquire makes one attempt for each of the locks. If there is no room for one of
-// them, it returns its [*HeldError], and holds none.
+// TryAcquire makes a single attempt on each lock. If one is not available, it returns that
+// lock's [*HeldError] and holds none of them.
 func (m *Multi) TryAcquire(ctx context.Context) (MultiLease, error) {
 	return m.acquire(ctx, false)
 }
@@ -129,18 +136,18 @@ func (m *Multi) abandon(ctx context.Context, held MultiLease) {
 	}
 }
 
-// A MultiLease has the leases of a [Multi], sorted by key. Each is renewed until you
-// release them together. If you release one of them, the context of all ends.
+// A MultiLease holds the leases of a [Multi], sorted by key. Each is renewed until you
+// release them together. Releasing any one of them cancels their combined context.
 type MultiLease []*Lease
 
-// Context returns ctx for work that needs all of the locks, like [Lease.Context]. It ends
-// as soon as one of the leases ends. If that was lost, [context.Cause] names its key. The
-// other leases are held until [MultiLease.Release], so nobody else comes in before your
-// work has stopped.
+// Context derives a context from ctx for work that needs all the locks, like
+// [Lease.Context]. It is cancelled as soon as any lease is released or lost, and after a
+// loss [context.Cause] names the key. The other leases stay held until
+// [MultiLease.Release], so nobody else acquires them before your work has stopped.
 //
-// If there are several keys, the context carries no token (see [TokenFromContext]),
-// because a guard could take the token of the wrong lock. Choose one with
-// [ContextWithToken] and [Lease.Token].
+// With more than one key, the context carries no token (see [TokenFromContext]), because a
+// guard might use the wrong lock's token. Choose one with [ContextWithToken] and
+// [Lease.Token].
 func (m MultiLease) Context(ctx context.Context) context.Context {
 	for _, l := range m {
 		ctx = l.Context(ctx)
@@ -151,7 +158,7 @@ func (m MultiLease) Context(ctx context.Context) context.Context {
 	return ctx
 }
 
-// Lease returns the lease of key, or nil.
+// Lease returns the lease on key, or nil if there is none.
 func (m MultiLease) Lease(key string) *Lease {
 	for _, l := range m {
 		if l.Key() == key {
@@ -161,8 +168,8 @@ func (m MultiLease) Lease(key string) *Lease {
 	return nil
 }
 
-// Check returns nil if each lease lasts for at least d more. Otherwise it returns the
-// error of the first that does not. See [Lease.Check].
+// Check returns nil if every lease will last at least d longer. Otherwise it returns the
+// error for the first lease that won't. See [Lease.Check].
 func (m MultiLease) Check(d time.Duration) error {
 	if m == nil {
 		return errNothingHeld
@@ -175,9 +182,8 @@ func (m MultiLease) Check(d time.Duration) error {
 	return nil
 }
 
-// Release gives all keys back at the same time, each like [Lease.Release], and joins the
-// errors. If one lease was lost, the error wraps a [*LostError], and the others are
-// released anyway.
+// Release calls [Lease.Release] on all the leases concurrently, and joins the errors. If a
+// lease was lost, the error wraps a [*LostError], and the others are still released.
 func (m MultiLease) Release(ctx context.Context) error {
 	if m == nil {
 		return errNothingHeld

@@ -6,56 +6,55 @@ import (
 	"time"
 )
 
-// An Observer has functions that the client calls when something happens to its locks.
-// Any of them may be nil.
+// An Observer holds callbacks for a client's lock events. Any of them may be nil.
 //
-// The client calls them from the goroutine on which the event happens. While some of them
-// run, a lease waits for its renewal. So they must return soon, and must not call the
-// client. They may be called concurrently.
+// Callbacks run on the goroutine where the event occurs, and some delay a lease's renewal
+// while they run. They must return quickly, and must not call the client. They may be
+// called concurrently.
 type Observer struct {
-	// Acquiring is called when an Acquire, a TryAcquire or a [Client.Resume] begins. Acquired
-	// or NotAcquired follows, and has the same context or one made of it. A re-entrant lease
-	// within another one is not told.
+	// Acquiring is called at the start of Acquire, TryAcquire or [Client.Resume]. Acquired or
+	// NotAcquired follows, with the same context or one derived from it. Nested re-entrant
+	// leases are not reported.
 	Acquiring func(ctx context.Context, key string)
 
-	// Waiting is called once for each Acquire that finds the key held. The HeldError says
-	// who holds it.
+	// Waiting is called once for each Acquire that finds the key held. The HeldError identifies
+	// the holder.
 	Waiting func(key string, held *HeldError)
 
-	// Acquired is called after each grant. It gets how long the caller waited, and how
-	// many attempts the client made: 0 if another goroutine of the client handed the lock
-	// over. One call of Lost or Released follows.
+	// Acquired is called after each grant, with the time that the caller waited and the number
+	// of attempts. That number is 0 if another of the client's goroutines handed the lock over.
+	// One call to Lost or Released follows.
 	Acquired func(ctx context.Context, lease *Lease, waited time.Duration, attempts int)
 
-	// NotAcquired is called when an attempt ends without a lease. It gets how long the
-	// caller waited, and the error that the caller gets. That is ErrHeld if the key was
-	// busy, or an error of the store. If the caller had waited, it is also
-	// context.DeadlineExceeded or context.Canceled.
+	// NotAcquired is called when an acquire fails, with the time that the caller waited and the
+	// error that it receives. The error is ErrHeld if the key was held, or a store error. If
+	// the caller had been waiting, it also matches context.DeadlineExceeded or
+	// context.Canceled.
 	NotAcquired func(ctx context.Context, key string, waited time.Duration, err error)
 
-	// Renewed is called after each renewal. It gets how long the renewal took, and how
-	// much of the lease was left when it came. A small value is an early warning.
+	// Renewed is called after each renewal, with its latency and the time that was left on the
+	// lease when it completed. A small value of left is an early warning.
 	Renewed func(lease *Lease, took, left time.Duration)
 
-	// RenewFailed is called after each renewal that was refused, or whose outcome is
-	// unknown. Without another renewal the lease ends after left.
+	// RenewFailed is called after each renewal that was rejected or whose outcome is unknown.
+	// Unless another renewal succeeds, the lease expires after left.
 	RenewFailed func(lease *Lease, err error, left time.Duration)
 
-	// Asked is called when somebody has asked the holder to release. The Notice says who
-	// and why.
+	// Asked is called when someone asks the holder to release the lock. The Notice gives the
+	// sender and the reason.
 	Asked func(lease *Lease, n Notice)
 
-	// Lost is called when a lease ended before it was released.
+	// Lost is called when a lease is lost before it is released.
 	Lost func(lease *Lease, err *LostError)
 
-	// Released is called after the first release of a lease, and after a [Lease.Detach]. It
-	// gets how long the lease was held, and the error that the release returned. If that is
-	// ErrLost, the store had lost the claim, and Lost is not called.
+	// Released is called after the first release of a lease, and after [Lease.Detach], with the
+	// hold time and the error that the release returned. If that error is ErrLost, the store no
+	// longer had the lock, and Lost is not called.
 	Released func(lease *Lease, held time.Duration, err error)
 
-	// Trouble is called after a failure of the store, if an Acquire will try again, or if
-	// a claim must be withdrawn later. It is also called if an Acquire finds a holder
-	// with another capacity for the key.
+	// Trouble is called after a store failure, if an Acquire will retry or a lock request must
+	// be withdrawn later. It is also called if an Acquire finds a holder that uses a different
+	// capacity for the key.
 	Trouble func(op, key string, err error)
 }
 
@@ -71,8 +70,9 @@ func (o *Observer) trouble(op, key string, err error) {
 	}
 }
 
-// LogObserver returns an Observer that writes to log. Renewals and grants have level
-// debug, waiting and requests to release info, trouble warn, and loss error.
+// LogObserver returns an Observer that writes to log. It logs renewals and grants at debug
+// level, waits and release requests at info, store failures at warn, and lost leases at
+// error.
 func LogObserver(log *slog.Logger) *Observer {
 	return &Observer{
 		Waiting: func(key string, held *HeldError) {

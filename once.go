@@ -7,21 +7,27 @@ import (
 	"time"
 )
 
-// A Once runs something at most once in a period, on the first of many machines that
-// asks: the nightly report, the hourly bill. Like a [Lock] it has no state.
+// A Once runs a job, such as a nightly report or hourly billing, at most once per period,
+// on whichever machine asks first. Like a [Lock], it is stateless.
 //
-// It is a mutex that the store keeps for the whole period, counted from the grant.
-// Releasing it, or a crash, does not end the period. The store counts the time. On
-// Kubernetes and S3 the clocks of the machines matter too: a period can end three seconds
-// late, and a machine with a wrong clock can make it longer. After an election on etcd, the
-// clocks of the machines end the period of a run that is over.
+// It is a mutex that the store keeps for the whole period, measured from the grant. Neither
+// a release nor a crash shortens the period.
 //
-// The end of the period is not exact to the millisecond. So for an hourly job choose a
-// period that is a little shorter than an hour, or wait a little for the next period with
-// [Once.Lock].
+// A period does not expire at an exact millisecond. For an hourly job, choose a period
+// slightly shorter than an hour, or use [Once.Lock] to wait briefly for the next period.
+//
+// The store measures the period. On Kubernetes and S3 the machines' clocks matter too: a
+// period can expire three seconds late, and a machine with a wrong clock can extend it.
+// After an etcd leader election, the machines' clocks determine when the period of a
+// completed run expires.
 type Once struct{ lock *Lock }
 
-// Once returns the key for one run in each period of length every.
+// Once returns a [Once] on key, which allows one run in each period of length every.
+//
+//	ran, err := client.Once("report", 23*time.Hour).Do(ctx, sendReport)
+//
+// Using it returns [ErrInvalid] if every is not positive or exceeds the store's limit.
+// Valid keys and the other errors are the same as for a [Lock].
 func (c *Client) Once(key string, every time.Duration) *Once {
 	checked := *c
 	switch longest := c.traits.MaxTTL - c.opts.Grace; {
@@ -36,25 +42,24 @@ func (c *Client) Once(key string, every time.Duration) *Once {
 	return &Once{l}
 }
 
-// ErrRetry is for the function of [Once.Do]: if its error wraps ErrRetry, the period is
-// not used up.
+// ErrRetry marks a run that does not count. If the function passed to [Once.Do] returns an
+// error that wraps ErrRetry, the job can run again in the same period.
 var ErrRetry = errors.New("pawl: this run does not count")
 
-// Do calls f if nobody has done so in this period, and reports whether it did. It makes
-// one attempt, limited by ctx. If somebody else was first, that is no error. The context
-// of f ends with ctx, or when the lease is lost.
+// Do calls f unless the job has already run in this period, and reports whether it called
+// f. It makes a single attempt, limited by ctx. It is not an error if someone else was
+// first. The context passed to f is cancelled when ctx is done or the lease is lost.
 //
-// The period is used up as soon as f is called, even if f fails, or the process crashes
-// or closes the client. If you want another try, return an error that wraps [ErrRetry].
-// Then the key is free at once, even with a MinHold, and the next client that asks runs
-// its f.
+// The run counts as soon as f is called, even if f fails, the process crashes or the client
+// is closed. To allow a retry, return an error that wraps [ErrRetry]. The key is then freed
+// immediately, regardless of MinHold, and the next caller runs its f.
 //
-// If f takes longer than the period, the key is kept until f ends. Do returns the error
-// of f as [Lock.Do] does. ErrLost means that somebody else may have run it
-// too. To end a period early, call [Client.ForceRelease].
+// If f outlasts the period, the key stays locked until f returns. To cut a period short,
+// call [Client.ForceRelease].
 //
-// If the period is not positive, or longer than the store can keep, Do returns
-// ErrInvalid.
+// Do returns f's error as [Lock.Do] does. [ErrLost] means that someone else may have run
+// the job too. [ErrInvalid] is returned if the period is not positive or exceeds the
+// store's limit.
 func (o *Once) Do(ctx context.Context, f func(ctx context.Context, lease *Lease) error) (ran bool, err error) {
 	lease, err := o.lock.TryAcquire(ctx)
 	switch {
@@ -72,9 +77,9 @@ func (o *Once) Do(ctx context.Context, f func(ctx context.Context, lease *Lease)
 	})
 }
 
-// Lock returns the lock that is kept for the period. Use it to hold the lock yourself, or
-// to wait for the next period. Its [*HeldError] says who was first, and when the period
-// ends. Waiters have no order: any of them may be next.
+// Lock returns the underlying lock, which the store keeps for the period. Use it to manage
+// the lease yourself, or to wait for the next period. Its [*HeldError] reports who was
+// first and when the period expires. Waiters are not queued, so any of them may be next.
 func (o *Once) Lock() *Lock { return o.lock }
 
 // freeAtOnce lets the release of l free the key at once, even with a MinHold or in the

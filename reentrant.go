@@ -7,21 +7,25 @@ import (
 	"fmt"
 )
 
-// Reentrant returns l as a lock that code may acquire again while it already holds the
-// same key. Use it in a function that takes the lock it needs, if some callers hold that
-// lock already.
+// Reentrant returns a version of l that can be acquired by code that already holds the same
+// key. Use it in a function that takes a lock which some of its callers already hold.
 //
-// The context decides, not the goroutine: pass the context from [Lease.Context] or
-// [Lock.Do] of the outer lease.
+//	lock := client.Mutex("account").Reentrant()
+//	err := lock.Do(ctx, func(ctx context.Context, _ *pawl.Lease) error {
+//		return lock.Do(ctx, update) // does not wait
+//	})
 //
-// The inner lease has the same claim and the same token as the outer one, and sends
-// nothing. Releasing it ends only its own context. The key is given back when the
-// outermost lease is released, which ends all leases within it.
+// Ownership follows the context, not the goroutine: pass the context from the outer lease's
+// [Lease.Context] or [Lock.Do].
 //
-// The outer lease must belong to the same client, and must hold as much as the inner one
-// wants: a reader within a writer, or a mutex within a mutex. A writer within a reader is
-// still [ErrDeadlock]. If one context has 100 inner leases of the key, acquiring returns
-// [ErrInvalid], because it is probably an endless recursion.
+// The inner lease shares the outer lease's grant and token, and sends no request. Releasing
+// it cancels only its own context. Releasing the outermost lease frees the key and cancels
+// all nested leases.
+//
+// The outer lease must belong to the same client, and hold at least as much as the inner
+// one requests: a reader inside a writer, or a mutex inside a mutex. A writer inside a
+// reader still fails with [ErrDeadlock]. If a context already has 100 inner leases on the
+// key, acquiring returns [ErrInvalid], because the likely cause is infinite recursion.
 func (l *Lock) Reentrant() *Lock {
 	again := *l
 	again.reentrant = true

@@ -13,10 +13,11 @@ import (
 	"github.com/pawlock/pawl/internal/workers"
 )
 
-// Renew restarts the lease now, before the next renewal is due. If the store says that
-// the lease is lost, it ends. After any other error it goes on for as long as before.
+// Renew renews the lease immediately, without waiting for the next scheduled renewal. If
+// the store reports that the lock is gone, the lease is lost. After any other error the
+// lease keeps its previous deadline.
 //
-// Renew does not change when the renewals in the background are sent, even if it fails.
+// Renew does not affect the schedule of background renewals, even if it fails.
 func (l *Lease) Renew(ctx context.Context) error {
 	if err := l.Check(0); err != nil {
 		return err

@@ -10,22 +10,21 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// A Token names one hold of one lock. Send it to the resource that the lock protects, as
-// text or in a context. The guards of package fence refuse a token if they have seen a
-// later one.
+// A Token is a fencing token, which identifies one acquisition of one lock. Send it to the
+// resource that the lock protects, as text or in a context. The guards in package fence
+// reject a token if they have seen a later one.
 type Token struct {
-	Key    string // of the lock
-	Shared bool   // held by several at once: a reader, or one holder of a semaphore
-	Number uint64 // rises with each grant; 0 if the store has no tokens
+	Key    string // the lock name
+	Shared bool   // the holder is not exclusive: it is a reader, or one holder of a semaphore
+	Number uint64 // increases with each grant; 0 if the store has no tokens
 }
 
-// String returns t as text: the name of the lock, x if it is held exclusively or s if it
-// is shared, and the number.
+// String formats t as the lock name, x for exclusive or s for shared, and the number:
 //
 //	deploy:x:1795961589956265
 //
-// The name is not escaped. Don't compare two texts to see which token is later: use
-// [Token.Compare].
+// The name is not escaped. To find which of two tokens is later, use [Token.Compare]
+// instead of comparing strings.
 func (t Token) String() string {
 	mode := ":x:"
 	if t.Shared {
@@ -57,8 +56,8 @@ func ParseToken(text string) (Token, error) {
 	return t, t.Validate()
 }
 
-// Validate returns a [*FieldError] if a guard can't use t. A usable token has the name of
-// a lock, and a number that a store may have granted, from 1 to 2^53-1. Guards call it
+// Validate returns a [*FieldError] if a guard can't use t. A usable token has a valid lock
+// name and a number that a store could have granted, from 1 to 2^53-1. Guards call Validate
 // first.
 func (t Token) Validate() error {
 	if err := driver.ValidateKey(t.Key); err != nil {
@@ -73,9 +72,9 @@ func (t Token) Validate() error {
 	return nil
 }
 
-// Compare returns -1 if t was granted before u, 0 if they are of the same grant, and 1 if
-// t was granted after u. Tokens of different locks have no order: comparing them returns
-// a [*FieldError].
+// Compare returns -1 if t was granted before u, 0 if they come from the same grant, and 1
+// if t was granted after u. Tokens from different locks are unordered, and comparing them
+// returns a [*FieldError].
 func (t Token) Compare(u Token) (int, error) {
 	if t.Key != u.Key {
 		return 0, &FieldError{Field: "Key", Why: fmt.Sprintf("is %.80q and %.80q: tokens of different locks have no order", t.Key, u.Key)}
@@ -92,11 +91,10 @@ func ContextWithToken(ctx context.Context, t Token) context.Context {
 	return context.WithValue(ctx, tokenKey{}, t)
 }
 
-// TokenFromContext returns the token that ctx carries, from the innermost lease or the
-// innermost [ContextWithToken]. So code deep in a program can show its token to a guard.
-// It does not tell whether the lease still lasts: the guard checks that. Under a
-// [MultiLease] of several keys it reports false, because it can't know which token you
-// want.
+// TokenFromContext returns the token that ctx carries, from the innermost lease or
+// [ContextWithToken], so that code deep in a call chain can pass it to a guard. It does not
+// check whether the lease is still held: rejecting stale tokens is the guard's job. Under a
+// [MultiLease] with several keys it returns false, because the token would be ambiguous.
 func TokenFromContext(ctx context.Context) (Token, bool) {
 	t, ok := ctx.Value(tokenKey{}).(Token)
 	return t, ok

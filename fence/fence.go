@@ -1,24 +1,24 @@
-// Package fence protects a resource from those who have lost its lock and don't
-// know yet.
+// Package fence protects a resource from processes that have lost its lock without
+// noticing.
 //
-// A process can be paused at any point: between looking at its lease and
-// writing, say, for longer than the lease lasts. No lock can reach it then. The
-// resource can: each hold of a lock has a token, greater than those before, and
-// a resource that has seen a token refuses a smaller one. A [Guard] does that:
+// A process can be paused at any point, for example between checking its lease and writing,
+// and the pause can outlast the lease. No lock can stop that write, but the resource can.
+// Each acquisition of a lock has a token greater than all earlier ones, and the resource
+// rejects a token lower than one it has seen. A [Guard] performs this check:
 //
 //	err := client.Mutex("invoice/42").Do(ctx, func(ctx context.Context, lease *pawl.Lease) error {
 //		return fence.Do(ctx, guard, "invoice/42", func(ctx context.Context) error {
-//			return write(ctx) // not called if another has written under a later hold
+//			return write(ctx) // not called if a later holder has written
 //		})
 //	})
 //
-// The token is checked, and remembered, in one step with the write, as durably
-// as what is written. So a guard has to be where the data is: [Memory] for what
-// is in this process, and the packages beneath for what is elsewhere.
+// The token is checked and recorded atomically with the write, and as durably as the data.
+// A guard must therefore live with the data: use [Memory] for data in this process, and the
+// subpackages for data stored elsewhere.
 //
-// If you read, change and write back, call [Raise] before you read. From then on the
-// resource refuses older holders. Otherwise a late write of an older holder can still
-// come in between.
+// For a read-modify-write, call [Raise] before you read, so that the resource rejects
+// earlier holders from then on. Otherwise a delayed write from an earlier holder can still
+// land between your read and your write.
 package fence
 
 import (
@@ -29,40 +29,38 @@ import (
 	"github.com/pawlock/pawl"
 )
 
-// A Guard stands before resources. All guards keep the same promises, which
-// package fencetest tests:
+// A Guard checks the fencing token of each write to a resource. All guards give the same
+// guarantees, which package fencetest verifies:
 //
-//   - A token is accepted if its number is equal to the highest that the resource
-//     has seen, or greater. A holder may write as often as it likes.
-//   - A smaller one is refused with a [*StaleError], and nothing is written.
-//   - Those who share a lock do not fence each other, since they hold it at the
-//     same time and write in any order. They fence, and are fenced by, those who
-//     hold it exclusively.
-//   - Check, memory and write are one step. Between two writes of one resource
-//     there is an order, and the tokens rise in it.
-//   - A resource belongs to one lock, the one whose token it saw first: numbers of
-//     different locks have no order. The token of another is refused with an
+//   - A token is accepted if its number is at least the highest that the resource has seen.
+//     A holder may write any number of times.
+//   - A lower token is rejected with a [*StaleError], and nothing is written.
+//   - Shared holders do not fence each other, because they hold the lock concurrently and
+//     write in any order. They fence, and are fenced by, exclusive holders.
+//   - Checking the token, recording it and writing are one atomic operation. Writes to a
+//     resource are serialized, in token order except among shared holders.
+//   - A resource is bound to the lock whose token it saw first, because token numbers from
+//     different locks are not comparable. A token from any other lock is rejected with an
 //     [*OtherLockError].
-//   - Every other error leaves open whether something was written, unless the
-//     guard says more. It never means that the token is stale.
+//   - After any other error it is unknown whether anything was written, unless the guard
+//     documents otherwise. Such an error never means that the token is stale.
 type Guard interface {
-	// Do calls write unless token is stale for resource, and returns its error.
-	// The guard protects the changes that write makes under the context that it is given.
+	// Do calls write unless token is stale for resource, and returns write's error. The guard
+	// protects the changes that write makes using the context passed to it.
 	//
-	// With some guards write only says what is to be written. Such a guard may call write
-	// for a stale token too, and then drops the result.
+	// With some guards, write only prepares the changes. Such a guard may call write even for a
+	// stale token, and then discard the result.
 	//
-	// If Do fails, the token may have been remembered all the same. It certainly was if a
-	// part of the write may have stayed. If write has changed nothing, it can return
-	// [ErrNotWritten], and its token is forgotten.
+	// The token may be recorded even if Do fails, and it always is if part of the write may
+	// have persisted. If write changed nothing, it can return [ErrNotWritten] so that its token
+	// is not recorded.
 	//
-	// Two Do on one resource wait for each other, until ctx ends at most. A Do
-	// inside the write of another on the same resource would wait for itself, and
-	// is [ErrNested].
+	// Concurrent calls on one resource wait for each other, or until ctx is done. Calling Do
+	// from within a write to the same resource would deadlock, and returns [ErrNested].
 	Do(ctx context.Context, resource string, token pawl.Token, write func(ctx context.Context) error) error
 }
 
-// Do is g.Do with the token that ctx carries, see [pawl.TokenFromContext]. It is
+// Do calls g.Do with the token that ctx carries; see [pawl.TokenFromContext]. It returns
 // [ErrNoToken] if there is none.
 func Do(ctx context.Context, g Guard, resource string, write func(ctx context.Context) error) error {
 	token, ok := pawl.TokenFromContext(ctx)
@@ -72,9 +70,9 @@ func Do(ctx context.Context, g Guard, resource string, write func(ctx context.Co
 	return g.Do(ctx, resource, token, write)
 }
 
-// Raise has the resource see the token that ctx carries, and writes nothing. From then
-// on it refuses all earlier holds, so that what is read stays true until it is written
-// back, or the write is refused:
+// Raise records the token in ctx for resource, without writing any data. The resource then
+// rejects all earlier holders, so either the data that you read is still current when you
+// write it back, or your write is rejected:
 //
 //	err := client.Mutex("account").Do(ctx, func(ctx context.Context, lease *pawl.Lease) error {
 //		if err := fence.Raise(ctx, guard, "account"); err != nil {
@@ -89,43 +87,44 @@ func Do(ctx context.Context, g Guard, resource string, write func(ctx context.Co
 //		})
 //	})
 //
-// A write that reads for itself, after the check, needs no Raise: in a transaction of
-// fencesql, or under a [Memory]. Raise returns what [Do] does.
+// Raise is unnecessary if the write function does its own reading after the token check, as
+// in a fencesql transaction or under a [Memory] guard. Raise returns the same errors as
+// [Do].
 func Raise(ctx context.Context, g Guard, resource string) error {
 	return Do(ctx, g, resource, func(context.Context) error { return nil })
 }
 
-// Sentinels to decide on with errors.Is.
+// Test for these errors with errors.Is.
 var (
-	// ErrStale: the resource has seen a later hold of the lock. The lock was
-	// lost, whatever the lease says. errors.As to a [*StaleError] tells the rest.
+	// ErrStale means that the resource has seen a later token. The lock was lost, even if the
+	// lease still appears valid. A [*StaleError] has the details.
 	ErrStale = errors.New("fence: the token is stale")
 
-	// ErrOtherLock: the resource is protected by another lock. errors.As to an
-	// [*OtherLockError] names both.
+	// ErrOtherLock means that a different lock protects the resource. An [*OtherLockError]
+	// names both locks.
 	ErrOtherLock = errors.New("fence: the token is of another lock")
 
-	// ErrNoToken: the context carries no token, since it does not come from a
-	// lease, or comes from a [pawl.MultiLease] of several keys: choose one of their
-	// tokens with [pawl.ContextWithToken].
+	// ErrNoToken means that the context carries no token. Either it does not derive from a
+	// lease, or it derives from a [pawl.MultiLease] with several keys, in which case you must
+	// choose a token with [pawl.ContextWithToken].
 	ErrNoToken = errors.New("fence: the context carries no token, or is of several locks")
 
-	// ErrNotWritten: a write returns it, or an error that wraps it, if it has changed
-	// nothing. Its guard then remembers as much of the resource as before, and nothing
-	// of one that it did not know: so names that anybody may invent take no room.
+	// ErrNotWritten is returned, possibly wrapped, by a write function that changed nothing.
+	// The guard then leaves its record of the resource unchanged, and creates none for a new
+	// resource, so arbitrary resource names from callers use no storage.
 	ErrNotWritten = errors.New("fence: nothing was written")
 
-	// ErrNested: the write of one Do has called another Do on the same resource, or on
-	// one that its guard keeps in the same file or database. It would wait for itself.
+	// ErrNested means that a write function called Do on the same resource, or on one that its
+	// guard stores in the same file or database. The inner call would deadlock.
 	ErrNested = errors.New("fence: nested in another write, it would wait for itself")
 )
 
-// A StaleError tells which hold has written to the resource since.
-// errors.Is(err, ErrStale) holds.
+// A StaleError reports the later token that the resource has seen. It matches [ErrStale]
+// with errors.Is.
 type StaleError struct {
 	Resource string
-	Token    pawl.Token // that was refused
-	Highest  pawl.Token // that the resource has seen
+	Token    pawl.Token // the rejected token
+	Highest  pawl.Token // the highest token that the resource has seen
 }
 
 // Error implements the error interface.
@@ -133,15 +132,15 @@ func (e *StaleError) Error() string {
 	return fmt.Sprintf("%v: %q refuses %s, for it has seen %s: the lock was lost, nothing was written", ErrStale, e.Resource, e.Token, e.Highest)
 }
 
-// Unwrap makes errors.Is(err, ErrStale) hold.
+// Unwrap returns [ErrStale].
 func (e *StaleError) Unwrap() error { return ErrStale }
 
-// An OtherLockError tells which lock protects the resource.
-// errors.Is(err, ErrOtherLock) holds.
+// An OtherLockError reports which lock protects the resource. It matches [ErrOtherLock]
+// with errors.Is.
 type OtherLockError struct {
 	Resource string
-	Token    pawl.Token // that was refused
-	Key      string     // of the lock whose tokens the resource takes
+	Token    pawl.Token // the rejected token
+	Key      string     // the lock whose tokens the resource accepts
 }
 
 // Error implements the error interface.
@@ -149,5 +148,5 @@ func (e *OtherLockError) Error() string {
 	return fmt.Sprintf("%v: %q is protected by the lock %q, and refuses %s: nothing was written", ErrOtherLock, e.Resource, e.Key, e.Token)
 }
 
-// Unwrap makes errors.Is(err, ErrOtherLock) hold.
+// Unwrap returns [ErrOtherLock].
 func (e *OtherLockError) Unwrap() error { return ErrOtherLock }

@@ -9,22 +9,22 @@ import (
 	"github.com/pawlock/pawl"
 )
 
-// MaxResource is the longest name of a resource, in bytes: what fits into an
-// index of every database.
+// MaxResource is the maximum length of a resource name in bytes, chosen to fit in an index
+// in every database.
 const MaxResource = 512
 
-// A Mark is what a guard remembers of a resource: which lock protects it, and
-// the highest numbers that it has seen. It is for those who write a guard; the
-// zero Mark is that of a resource that has seen nothing.
+// A Mark is a guard's record of a resource: the lock that protects it, and the highest
+// token numbers seen. You need it only to implement a guard. The zero Mark describes a
+// resource that has seen no token.
 type Mark struct {
-	Key       string // of the lock
-	Exclusive uint64 // the highest number of one who held the lock exclusively
-	Shared    uint64 // the highest number of one who shared it
+	Key       string // the lock name
+	Exclusive uint64 // the highest token number from an exclusive holder
+	Shared    uint64 // the highest token number from a shared holder
 }
 
-// Raise returns m as it is when t has been seen. It returns a [*StaleError], or
-// an [*OtherLockError], that names resource, if t must be refused. The mark and
-// the errors have copies of the names, because a web framework may use their bytes again.
+// Raise returns m updated with t. If t must be rejected, it returns a [*StaleError] or
+// [*OtherLockError] that names resource. The mark and the errors hold copies of the names,
+// because a web framework may reuse their bytes.
 func (m Mark) Raise(resource string, t pawl.Token) (Mark, error) {
 	resource, t.Key = strings.Clone(resource), strings.Clone(t.Key)
 	switch {
@@ -46,9 +46,9 @@ func (m Mark) Raise(resource string, t pawl.Token) (Mark, error) {
 	return m, nil
 }
 
-// Enter begins a [Guard.Do] of g: it refuses input that can't be used with a
-// [*pawl.FieldError], a context that has ended with its cause, and a nested Do
-// with [ErrNested]. The context that it returns is the one for the write.
+// Enter performs the checks with which g's [Guard.Do] must start, and returns the context
+// to pass to the write function. It returns a [*pawl.FieldError] for invalid input, the
+// context's cause if ctx is done, and [ErrNested] for a nested Do.
 func Enter(ctx context.Context, g Guard, resource string, token pawl.Token) (context.Context, error) {
 	if err := Validate(resource, token); err != nil {
 		return nil, err
@@ -69,9 +69,9 @@ type inside struct {
 	resource string
 }
 
-// Validate returns a [*pawl.FieldError] unless every guard can keep resource as it
-// is, which is UTF-8 without NUL, not empty and at most [MaxResource] bytes, and
-// token can fence.
+// Validate returns a [*pawl.FieldError] if resource or token is invalid. So that every
+// guard can store it unchanged, a resource name must be 1 to [MaxResource] bytes of UTF-8
+// without NUL. For tokens, see [pawl.Token.Validate].
 func Validate(resource string, token pawl.Token) error {
 	switch {
 	case resource == "":

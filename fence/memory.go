@@ -9,14 +9,13 @@ import (
 	"github.com/pawlock/pawl"
 )
 
-// A Memory guards resources of this process: maps, files that it alone writes,
-// a device. Its zero value is ready for use. It forgets all when the process
-// ends, which is as durable as a map; for what outlives the process use a guard
-// that does.
+// A Memory guards resources owned by this process, such as maps, a device, or files that no
+// other process writes. The zero value is ready to use. Like a map, it loses its state when
+// the process exits, so use a persistent guard for data that outlives the process.
 //
-// A write that fails leaves its token remembered, unless it returns [ErrNotWritten]. A
-// resource takes some hundred bytes, and the name of its lock. They are never given back:
-// name as many resources as there are, not one per request.
+// A failed write still records its token, unless it returns [ErrNotWritten]. Each resource
+// uses a few hundred bytes plus its lock name, and that memory is never freed. Use one name
+// per actual resource, not one per request.
 type Memory struct {
 	mu        sync.Mutex
 	resources map[string]*guarded // guarded by mu
@@ -29,7 +28,7 @@ type guarded struct {
 	mark  Mark          // guarded by turn
 }
 
-// Do implements [Guard]. Writes to one resource take turns, in no order.
+// Do implements [Guard]. Writes to one resource run one at a time, in no particular order.
 func (m *Memory) Do(ctx context.Context, resource string, token pawl.Token, write func(ctx context.Context) error) error {
 	inner, err := Enter(ctx, m, resource, token)
 	if err != nil {

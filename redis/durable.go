@@ -11,41 +11,45 @@ import (
 	"github.com/pawlock/pawl/redis/internal/failure"
 )
 
-// A Durability says where a grant or a renewal has to have arrived before it
-// counts. The zero value asks for nothing.
+// A Durability specifies where a grant or renewal must be stored before it succeeds. The
+// zero value waits for neither replicas nor disk.
 //
-// It makes the loss of a lock by a failover or a crash less likely, but not impossible.
-// Another replica may be promoted, or the lock may have expired by the clock of the
-// replica. Nobody waits for the replicas after a release: if a release is lost, the lock
-// comes back until its TTL is over.
+// It makes losing a lock in a failover or crash less likely, but not impossible: a
+// different replica may be promoted, or the lock may have expired by the replica's clock.
+// Releases don't wait for replicas. If a release is lost, the lock reappears until its TTL
+// expires.
 //
-// If copies of one acquire can come through several clients, as with several servers of
-// package serve, give a Durability to all of them or to none. Otherwise one client may
-// take back a grant that another has reported.
+// If duplicates of one acquire request can arrive through several clients, as with several
+// instances of package serve, set a Durability on all of them or on none. Otherwise one
+// client may roll back a grant that another has already reported.
 type Durability struct {
-	// Replicas is how many replicas have to have acknowledged it. Default 0.
+	// Replicas is the number of replicas that must acknowledge the write. Default 0.
 	Replicas int
 
-	// Disk asks for it to be in the append-only file of the server, and of as
-	// many replicas. Redis 7.2 can do that, with appendonly yes. Default false.
+	// Disk requires the write to be in the append-only file of the server and of that many
+	// replicas. It needs Redis 7.2 or later, with appendonly yes. Default false.
 	Disk bool
 
-	// Timeout bounds the wait. It is cut to a third of the TTL, and to a part of
-	// the time that the caller has. Default a tenth of the TTL, at least 50ms and
-	// at most 1s.
+	// Timeout limits the wait. It is capped at a third of the TTL, and at two thirds of the
+	// time until the request's deadline. Default a tenth of the TTL, at least 50ms and at most
+	// 1s.
 	Timeout time.Duration
 }
 
-// A DurabilityError says that a grant or a renewal was not acknowledged where it
-// had to be, in time. A grant was taken back, and errors.Is(err,
-// driver.ErrRefused) holds. A renewal was not, and neither was a grant that another
-// request of the claim may have got too: the TTL may have been restarted, and the
-// caller must not count on it. Nor was a share, if the key has had a later grant.
+// A DurabilityError reports that a grant or renewal did not reach the required [Durability]
+// in time.
+//
+// A grant is normally rolled back, and the error then matches [driver.ErrRefused] with
+// errors.Is. In these cases nothing is rolled back, and the TTL may have been restarted,
+// but the caller must not rely on that:
+//   - a renewal
+//   - a grant that a duplicate of the same lock request may also have received
+//   - a shared grant, if the key has had a later grant
 type DurabilityError struct {
 	Asked    Durability
-	Replicas int  // that have acknowledged it
-	Disk     bool // whether the server has it on disk, if that was asked for
-	Undone   bool // nothing is left of it
+	Replicas int  // the number of replicas that acknowledged the write
+	Disk     bool // whether the write is on the server's disk, if that was required
+	Undone   bool // whether the write was rolled back
 }
 
 // Error implements the error interface.
@@ -56,7 +60,7 @@ func (e *DurabilityError) Error() string {
 	return fmt.Sprintf("not durable: acknowledged by %d of %d replicas", e.Replicas, e.Asked.Replicas)
 }
 
-// Is makes errors.Is(err, driver.ErrRefused) hold for what was undone.
+// Is matches [driver.ErrRefused] if the write was rolled back.
 func (e *DurabilityError) Is(target error) bool { return target == driver.ErrRefused && e.Undone }
 
 // validate returns a *driver.FieldError for what can't be waited for.

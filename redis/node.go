@@ -6,88 +6,89 @@ import (
 	"time"
 )
 
-// A Node is a Redis server, or whatever looks like one: what the backend needs
-// of a client library. All methods may be called concurrently.
+// A Node is the interface that the backend needs from a client library. It represents a
+// Redis server, or anything that behaves like one. All methods may be called concurrently.
 //
-// Errors that the server sent have a method RedisError(), as those of go-redis
-// do. Errors that prove that nothing was sent wrap [driver.ErrRefused], or are
-// those of a failed dial as package net makes them; all others mean that the
-// outcome is unknown. A node should not repeat a call, but a second copy that a library or a
-// proxy sends gets the answer of the first. After READONLY, which proves that nothing was
-// written, a node should send it again on a new connection.
+// Error replies from the server have a RedisError() method, as in go-redis. Errors that
+// prove that nothing was sent either wrap [driver.ErrRefused] or are dial errors from
+// package net. Any other error means that the outcome is unknown.
+//
+// A node should not retry a call, although a duplicate sent by a library or proxy gets the
+// same reply as the original. The exception is READONLY, which proves that nothing was
+// written: the node should then retry on a new connection.
 type Node interface {
 	Evaluator
 
-	// Pin returns one connection to the server that has key, for requests that
-	// have to come over the same one. It is ErrUnsupported for a library that
-	// has no such thing.
+	// Pin returns a dedicated connection to the server that owns key, for requests that must
+	// share a connection. It returns ErrUnsupported if the library can't provide one.
 	Pin(ctx context.Context, key string) (Conn, error)
 
-	// Sharded reports whether it is a cluster, which keeps a channel with the
-	// keys of the same hash tag. It always reports the same.
+	// Sharded reports whether the node is a cluster, where a channel lives on the same server
+	// as the keys with its hash tag. The result never changes.
 	Sharded() bool
 
-	// Home names the server of a cluster that has name, a key or a channel, as
-	// far as the library knows: it asks the cluster only if it knows nothing.
-	// It is "" without a cluster.
+	// Home returns the cluster server that owns name, which is a key or a channel. It uses the
+	// library's cached slot map, and queries the cluster only if there is none. It returns ""
+	// if the node is not a cluster.
 	Home(ctx context.Context, name string) (string, error)
 
-	// Subscribe opens a connection that listens to channel, in a cluster at
-	// home. It is an error if the channel has moved from there.
+	// Subscribe opens a connection that is subscribed to channel. In a cluster it connects to
+	// home, and fails if the channel has moved to another server.
 	Subscribe(ctx context.Context, home, channel string) (Subscription, error)
 
-	// Scan yields the names of all strings that match pattern, with the
-	// SCAN command. Names may come twice.
+	// Scan uses the SCAN command to yield the names of all string keys that match pattern. It
+	// may yield duplicates.
 	Scan(ctx context.Context, pattern string) iter.Seq2[string, error]
 }
 
-// An Evaluator runs scripts: a [Node], or one connection of it.
+// An Evaluator runs scripts. It is a [Node] or one of its connections.
 type Evaluator interface {
-	// EvalSHA runs the script with the SHA-1 sum sha. Args are strings,
-	// ints, int64s and uint64s. The answer is made of int64, string and
-	// []any. It returns at the deadline of ctx.
+	// EvalSHA runs the script whose SHA-1 digest is sha. Each argument is a string, int, int64
+	// or uint64. The reply consists of int64, string and []any values. EvalSHA returns no later
+	// than ctx's deadline.
 	EvalSHA(ctx context.Context, sha string, keys []string, args ...any) (any, error)
 
-	// Eval runs a script that the server does not know yet.
+	// Eval runs a script that the server has not cached yet.
 	Eval(ctx context.Context, script string, keys []string, args ...any) (any, error)
 }
 
-// A Conn is one connection of a [Node]. It is for one goroutine. After an error
-// that the server did not send it is of no more use.
+// A Conn is a single connection from a [Node]. It is not safe for concurrent use. After any
+// error other than an error reply from the server, it is unusable.
 type Conn interface {
 	Evaluator
 
-	// Wait waits, with the WAIT command, for up to d until so many replicas have
-	// acknowledged what this connection has written, and returns how many have.
+	// Wait uses the WAIT command to wait up to d for the given number of replicas to
+	// acknowledge this connection's writes. It returns how many did.
 	Wait(ctx context.Context, replicas int, d time.Duration) (int, error)
 
-	// WaitAOF waits, with WAITAOF, until it is in the append-only file of the
-	// server and of so many replicas, and returns where it is.
+	// WaitAOF uses WAITAOF to wait until this connection's writes are in the append-only files
+	// of the server and the given number of replicas. It reports whether the server has them,
+	// and how many replicas do.
 	WaitAOF(ctx context.Context, replicas int, d time.Duration) (server bool, have int, err error)
 
-	// Close gives the connection back.
+	// Close returns the connection to the node.
 	Close() error
 }
 
-// A Subscription is one connection that listens.
+// A Subscription is a Pub/Sub connection.
 type Subscription interface {
-	// Subscribe asks for one more channel. Receive brings the confirmation.
+	// Subscribe adds a channel. The confirmation arrives through Receive.
 	Subscribe(ctx context.Context, channel string) error
 
-	// Unsubscribe asks for one channel less. Receive brings the confirmation.
+	// Unsubscribe removes a channel. The confirmation arrives through Receive.
 	Unsubscribe(ctx context.Context, channel string) error
 
-	// Receive returns what the server sends next. It notices within seconds
-	// that the server is gone: an error ends the subscription, which never
-	// reconnects by itself. Close interrupts it.
+	// Receive returns the next message from the server, and detects a dead server within
+	// seconds. An error terminates the subscription, which never reconnects automatically.
+	// Close interrupts Receive.
 	Receive(ctx context.Context) (Message, error)
 
 	Close() error
 }
 
-// A Message is what a [Subscription] receives. It is a payload, or the confirmation that
-// the subscription now listens to Channel, or that it no longer does. The last one comes
-// after Unsubscribe, or if a cluster has moved the channel.
+// A Message is received from a [Subscription]. It carries a Payload, or reports that the
+// subscription to Channel has started (Confirmed) or stopped (Ended). A subscription stops
+// after Unsubscribe, or when a cluster moves the channel.
 type Message struct {
 	Channel, Payload string
 	Confirmed, Ended bool

@@ -13,46 +13,46 @@ import (
 	"github.com/pawlock/pawl/internal/retry"
 )
 
-// A Quarantine guards a store whose server may forget locks. That happens after a flush,
-// after a restart without data or with an old snapshot, or if a replica without the lock
-// is promoted.
+// A Quarantine protects against a server losing its locks, which happens after a flush, a
+// restart with no data or an old snapshot, or the promotion of a replica that lacks the
+// lock.
 //
-// The store has a marker with the run ID of the server. If a server has another run ID,
-// or no marker, it grants nothing until all earlier leases have ended. An Acquire gets a
-// [*QuarantineError] meanwhile. Claims that have survived can be renewed and released.
+// The store keeps a marker key with the server's run ID. If the run ID differs or the
+// marker is missing, the server grants no locks until all earlier leases have expired, and
+// acquire attempts get a [*QuarantineError]. Locks that survived can still be renewed and
+// released.
 //
-// Give all clients of a store the same Quarantine. A new store also begins with a
-// quarantine, unless [Bootstrap] says that nobody can hold anything.
+// Give all clients of a store the same Quarantine. A new store also starts in quarantine,
+// unless you call [Bootstrap] to declare that no locks are held.
 //
-// The clients need the right to run INFO, and each Acquire costs the server about ten
-// microseconds more. The quarantine ends on the server's wall clock, so a step forward
-// ends it early. Other programs that hold locks must keep to MaxTTL by themselves. If a
-// claim is released with a longer Keep, a restart may end it.
+// Clients need permission to run INFO, and each Acquire costs the server about ten extra
+// microseconds. The quarantine is timed by the server's wall clock, so a forward clock step
+// shortens it. Other programs that take locks must enforce MaxTTL themselves. A lock that
+// is released with a Keep longer than MaxTTL may be lost in a restart.
 //
-// A cluster has no marker, because each key would need its own. There a Quarantine
-// refuses nothing. It only makes the tokens of a key leap when its server has changed.
+// Redis Cluster is not protected, because each key would need its own marker. The option is
+// accepted there, but never delays a grant. It only limits the TTL to MaxTTL, and makes a
+// key's tokens jump ahead when its server changes.
 type Quarantine struct {
-	// MaxTTL is the longest TTL that anybody may ask for: longer ones are
-	// ErrInvalid. It is also how long a restarted server grants nothing.
+	// MaxTTL is the longest TTL that a client may request; a longer one fails with ErrInvalid.
+	// It is also how long a restarted server grants no locks.
 	MaxTTL time.Duration
 
-	// Slack is added to MaxTTL. After a failover it has to cover how long a
-	// master that was cut off goes on accepting writes: with
-	// min-replicas-to-write set, min-replicas-max-lag and a second more.
-	// Default 1s.
+	// Slack is added to MaxTTL. For a failover, it must cover the time for which a partitioned
+	// master keeps accepting writes. With min-replicas-to-write set, that is
+	// min-replicas-max-lag plus one second. Default 1s.
 	Slack time.Duration
 
-	// Reseeded makes the quarantine last until a client has copied to the server
-	// what the others remember, with [Reseed], instead of MaxTTL and Slack alone. It
-	// is for the node of a quorum whose tokens have to rise whatever the clocks of the
-	// servers do. A store that has never been used needs [Bootstrap] then, and if so
-	// many nodes forget at once that the others are no majority, they need it too.
-	// Default false.
+	// Reseeded extends the quarantine beyond MaxTTL and Slack, until a client has copied the
+	// other nodes' tokens to the server with [Reseed]. Use it on the nodes of a quorum whose
+	// tokens must increase regardless of the servers' clocks. A new store then requires
+	// [Bootstrap]. So do nodes that lose their data together, if the remaining nodes are not a
+	// majority. Default false.
 	Reseeded bool
 
-	// Config is what else the clients of the store have to agree on: for the
-	// node of a quorum, the names of all nodes in order, say. The store keeps
-	// it, and clients with another are refused. Default "".
+	// Config is any other configuration that the store's clients must agree on, such as the
+	// ordered names of all nodes in a quorum. The store records it, and rejects clients with a
+	// different value. Default "".
 	Config string
 }
 
@@ -70,11 +70,11 @@ const quarantineHint = "The quarantine sets this limit, and blocks all locks for
 	"Don't raise it beyond a few minutes. Give long jobs a separate prefix without a quarantine, as in redis://HOST?prefix=jobs/ " +
 	"(Redlock always limits the TTL, so use a single server for them)"
 
-// A QuarantineError says that the server may have forgotten what it has granted,
-// and grants nothing until that has ended. errors.Is(err, driver.ErrRefused)
-// holds: nothing was done.
+// A QuarantineError reports that the server may have lost locks, and grants no new ones
+// until those have expired. The request had no effect, so the error matches
+// [driver.ErrRefused] with errors.Is.
 type QuarantineError struct {
-	Left time.Duration // until the server grants again, or can be reseeded; 0 when it waits for that
+	Left time.Duration // time until the server grants locks again or can be reseeded; 0 if it is waiting to be reseeded
 }
 
 // Error implements the error interface.
@@ -85,18 +85,18 @@ func (e *QuarantineError) Error() string {
 	return fmt.Sprintf("in quarantine for %v more: the server is new, was restarted, failed over or flushed, and may have forgotten leases", e.Left)
 }
 
-// Unwrap makes errors.Is(err, driver.ErrRefused) hold.
+// Unwrap returns [driver.ErrRefused].
 func (e *QuarantineError) Unwrap() error { return driver.ErrRefused }
 
-// Is tells a client that the quarantine will end, so that Acquire waits for longer than a TTL.
+// Is marks the error as temporary, so that Acquire keeps waiting for longer than one TTL.
 func (e *QuarantineError) Is(target error) bool {
 	return target == retry.ErrPassing || target == retry.ErrEnding && e.Left > 0
 }
 
-// A DisagreementError says that other clients of the store have another
-// [Quarantine], so that neither can rely on it. errors.Is(err, driver.ErrInvalid)
-// holds. To change it, stop all clients, wait for the longer MaxTTL, and call
-// [Bootstrap] with the new one.
+// A DisagreementError reports that other clients of the store use a different [Quarantine],
+// so neither side can rely on it. It matches [driver.ErrInvalid] with errors.Is. To change
+// the Quarantine, stop all clients, wait for the longer MaxTTL, and call [Bootstrap] with
+// the new settings.
 type DisagreementError struct {
 	Theirs, Ours Quarantine
 	Marker       string // the Redis key that stores Theirs
@@ -124,15 +124,15 @@ func (e *DisagreementError) Error() string {
 	return text
 }
 
-// Unwrap makes errors.Is(err, driver.ErrInvalid) hold.
+// Unwrap returns [driver.ErrInvalid].
 func (e *DisagreementError) Unwrap() error { return driver.ErrInvalid }
 
-// Bootstrap tells the store of node that nobody can hold anything in it, so that
-// it grants at once: the caller has to know. It is for the first start of a
-// store, and for a change of the [Quarantine], which replaces the old one. On a
-// store in which somebody does hold something it lets another have it as well.
+// Bootstrap declares that no locks are held on node, so that it grants locks immediately.
+// Use it when a store is first started, or to replace its [Quarantine] settings. Bootstrap
+// can't verify the declaration: if a lock is in fact held, a second client may acquire it
+// too.
 //
-// A node that is a cluster is [driver.ErrUnsupported].
+// Bootstrap returns [driver.ErrUnsupported] if node is a cluster.
 func Bootstrap(ctx context.Context, node Node, o *Options) error {
 	b, err := newBackend(node, o)
 	switch {

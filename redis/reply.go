@@ -215,12 +215,12 @@ func ttl(left, fenceLeft time.Duration) time.Duration {
 	return 0
 }
 
-// A TypeError says that the name of a lock is taken by data of another program
-// that is not a lock: a list, say. errors.Is(err, driver.ErrInvalid) holds, since
-// trying again is of no use: choose another key or another prefix.
+// A TypeError reports that a lock's Redis key holds another program's data, such as a list.
+// It matches [driver.ErrInvalid] with errors.Is, because retrying won't help. Choose a
+// different key or prefix.
 type TypeError struct {
-	Name string // of the lock in the store
-	Err  error  // as the server put it
+	Name string // the lock's Redis key
+	Err  error  // the server's error reply
 }
 
 // Error implements the error interface.
@@ -228,7 +228,7 @@ func (e *TypeError) Error() string {
 	return fmt.Sprintf("%q is not a lock: it belongs to another program; choose another key or prefix (%v)", e.Name, e.Err)
 }
 
-// Unwrap makes errors.Is(err, driver.ErrInvalid) hold.
+// Unwrap returns [driver.ErrInvalid] and Err.
 func (e *TypeError) Unwrap() []error { return []error{driver.ErrInvalid, e.Err} }
 
 // explain says what an error of the node means for a request of s on k.

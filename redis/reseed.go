@@ -10,20 +10,20 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// Reseed ends the quarantine of a server that has forgotten what it had granted, by
-// copying to it the last token of each key that the others remember. It is for a
-// quorum whose nodes have a [Quarantine] with Reseeded, the same in o; others are
-// its other nodes. Any client may do it, several at once too, and whoever fails may
-// try again.
+// Reseed lifts the quarantine of a server that has lost its data, by copying each key's
+// last token to it from the quorum's other nodes, which you pass in others. The nodes must
+// use a [Quarantine] with Reseeded set, and o must contain the same Quarantine. Any client
+// may call Reseed, concurrent calls are safe, and a failed call can be retried.
 //
-// So many of the others have to remember that they are a majority of all: each
-// token that was ever granted is known to one of them. So tokens go on rising
-// whatever the clocks of the servers do. No lease is copied: the server is readmitted
-// when those of before have ended.
+// The nodes that still have their data must be a majority of the whole quorum. Every token
+// ever granted is then known to at least one of them, so tokens keep increasing regardless
+// of the servers' clocks. Leases are not copied: the server is readmitted once all earlier
+// leases have expired.
 //
-// It returns nil if the server grants, now or already. It returns a [*QuarantineError]
-// with the time that earlier leases may still last. It returns ErrRefused if too few of
-// the others could tell, or if the server has forgotten something meanwhile.
+// Reseed returns nil if the server now grants locks, or already did. While earlier leases
+// may still be valid, it returns a [*QuarantineError] with the time remaining. It returns
+// [driver.ErrRefused] if too few other nodes could supply their tokens, or if the server
+// lost data again during the call.
 func Reseed(ctx context.Context, node Node, others []Node, o *Options) error {
 	b, err := reseedable(node, o)
 	if err != nil {

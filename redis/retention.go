@@ -10,20 +10,22 @@ import (
 	"github.com/pawlock/pawl/internal/ctxvalue"
 )
 
-// A Retention says how long the server keeps the last token of a key after its release.
+// A Retention specifies how long the server keeps a key's last token after a release.
 //
-// After the short time, one counter for each hash slot stands in for the tokens, so they still
-// rise when the server's clock is set back. But clients before version 0.4.0 don't read that
-// counter, and an ACL can hide it. Choose [RetainDay] if such clients lock the same keys.
+// Once a short retention has elapsed, a counter per hash slot replaces the token, so tokens
+// still increase if the server's clock is set back. Choose [RetainDay] if the same keys are
+// locked by clients that don't read that counter, for example because an ACL hides it.
+// docs/internals/protocol.md lists the versions that don't.
 //
-// The nodes of a quorum always keep the day. So does a lock that has expired, or was forced.
+// Tokens are always kept for a day on the nodes of a quorum, and for locks that expired or
+// were force-released.
 type Retention int
 
-// The retentions.
+// The retention policies.
 const (
-	RetainAuto  Retention = iota // a day for the first hundred keys that the backend uses, and the short time for all others
+	RetainAuto  Retention = iota // a day for the first 100 keys that the backend uses, and RetainShort for all others
 	RetainDay                    // a day for all keys
-	RetainShort                  // ten seconds for all keys, or five minutes if a caller over HTTP may repeat its id
+	RetainShort                  // ten seconds for all keys, or five minutes if an HTTP caller may retry with the same id
 )
 
 func (r Retention) validate() error {

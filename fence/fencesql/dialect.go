@@ -5,17 +5,18 @@ import (
 	"strings"
 )
 
-// A Dialect is how a kind of database wants to be spoken to.
+// A Dialect selects the SQL syntax for a database.
 type Dialect string
 
-// The dialects.
+// The supported dialects.
 const (
 	PostgreSQL Dialect = "postgres" // 9.5 or later
 	MySQL      Dialect = "mysql"    // 5.7 or later, and MariaDB 10.3 or later
 	SQLite     Dialect = "sqlite"   // 3.35 or later
 )
 
-// ParseDialect returns the dialect of that name, or an error that names all.
+// ParseDialect returns the dialect with the given name, or an error that lists the valid
+// names.
 func ParseDialect(name string) (Dialect, error) {
 	var names []string
 	for _, d := range []Dialect{PostgreSQL, MySQL, SQLite} {
@@ -33,9 +34,9 @@ func (d Dialect) mustBeKnown() {
 	}
 }
 
-// Migration returns the statement that makes the table pawl_fence. It is empty
-// where the table exists already. Run it once, with whatever runs your migrations:
-// a guard never changes a schema.
+// Migration returns the statement that creates the pawl_fence table. The statement does
+// nothing if the table already exists. Run it once with your migration tool, because a
+// guard never changes the schema. Migration panics if d is not a known dialect.
 func Migration(d Dialect) string {
 	d.mustBeKnown()
 	return statements[d].table

@@ -1,5 +1,5 @@
-// Package fencesql guards what is in a database, inside the transaction that
-// writes it.
+// Package fencesql guards data in a SQL database by checking the fencing token in the
+// transaction that writes the data.
 //
 //	guard := fencesql.New(db, fencesql.PostgreSQL)
 //	...
@@ -9,9 +9,9 @@
 //		return err
 //	})
 //
-// If you already have a transaction, call [Check] in it. The marks are in the table
-// pawl_fence, which [Migration] creates in the same database. So marks and data are
-// committed together, or not at all.
+// If you already have a transaction, call [Check] in it. The highest tokens are stored in
+// the pawl_fence table, which [Migration] creates in the same database, so tokens and data
+// are committed atomically.
 package fencesql
 
 import (
@@ -28,16 +28,15 @@ import (
 	"github.com/pawlock/pawl/internal/sqltext"
 )
 
-// A Guard guards what is in one database. It may be used by any number of
-// goroutines, and beside others, of other processes and in other languages,
-// that do as docs/internals/protocol.md says.
+// A Guard protects the data in one database. It is safe for concurrent use, and works
+// alongside guards in other processes and languages that follow docs/internals/protocol.md.
 type Guard struct {
 	db      *sql.DB
 	dialect Dialect
 }
 
-// New returns a guard of what is in db. It does no I/O: a missing table is an
-// error of the first Do. A nil db, or a dialect that is none, panics.
+// New returns a guard for the data in db. It does no I/O: if the table is missing, the
+// first Do fails. New panics if db is nil or d is not a known dialect.
 func New(db *sql.DB, d Dialect) *Guard {
 	if db == nil {
 		panic("fencesql: the database is nil")
@@ -46,25 +45,25 @@ func New(db *sql.DB, d Dialect) *Guard {
 	return &Guard{db: db, dialect: d}
 }
 
-// Do implements [fence.Guard]. It begins a transaction at the isolation level that
-// is the database's default, checks token, calls write, and commits. Write finds
-// the transaction with [TxFromContext], and must neither commit it nor roll it
-// back. If write fails, or panics, all is rolled back, its token included.
+// Do implements [fence.Guard]. It begins a transaction at the database's default isolation
+// level, checks token, calls write, and commits. The write function gets the transaction
+// from [TxFromContext], and must not commit it or roll it back. If write fails or panics,
+// everything is rolled back, including the token.
 //
-// write must stop at the first error of a statement, and return it. MySQL rolls back the
-// whole transaction at a deadlock, and commits it before a statement that changes a
-// schema. Later statements are outside of the transaction, and not protected. Then Do
-// returns an error, but that is too late for those statements.
+// The write function must stop at the first statement that fails, and return its error.
+// MySQL rolls back the whole transaction on a deadlock, and commits it implicitly before a
+// schema change. Later statements then run outside the transaction, unprotected. Do returns
+// an error in that case, but can't undo them.
 //
-// A Do inside the write of another Do on the same database is [fence.ErrNested], whatever
-// the guard and the resource. It would be a second transaction, which might wait for ever
-// for the locks of the first. To write to several resources, call [Check] for the others
-// in the same transaction.
+// Calling Do from within another Do on the same database returns [fence.ErrNested], for any
+// guard and resource, because the second transaction could wait forever for the first one's
+// locks. To write to several resources, call [Check] for the others in the same
+// transaction.
 //
-// The row of the resource stays locked until the end, so two writes to one resource take
-// turns. If two writes conflict, the database may return an error that asks you to try
-// again: a deadlock, or a serialization failure. Do so, because nothing was written.
-// After an error of the commit itself it is unknown whether the data was written.
+// The resource's row stays locked until the transaction finishes, so writes to one resource
+// are serialized. If two writes conflict, the database may report a deadlock or a
+// serialization failure. Retry in that case, because nothing was written. If the commit
+// itself fails, it is unknown whether the data was written.
 func (g *Guard) Do(ctx context.Context, resource string, token pawl.Token, write func(ctx context.Context) error) (err error) {
 	inner, err := fence.Enter(ctx, g, resource, token)
 	if err != nil {
@@ -114,29 +113,28 @@ type within struct {
 	tx *sql.Tx
 }
 
-// TxFromContext returns the transaction of the innermost [Guard.Do] that ctx is
-// inside of.
+// TxFromContext returns the transaction of the innermost [Guard.Do] that ctx derives from,
+// and reports whether there is one.
 func TxFromContext(ctx context.Context) (*sql.Tx, bool) {
 	w, ok := ctx.Value(txKey{}).(within)
 	return w.tx, ok
 }
 
-// Check returns nil if token may write to resource, and remembers it, inside tx.
-// Else it returns a [*fence.StaleError] or a [*fence.OtherLockError], and tx must
-// be rolled back; so it must after any other error, none of which means that the
-// token is stale.
+// Check verifies that token may write to resource, and records it in tx. If the token is
+// rejected, Check returns a [*fence.StaleError] or a [*fence.OtherLockError]. No other
+// error means that the token is stale. Roll back tx after any error.
 //
-// Stop at the first error of a statement: a database that has rolled back by then, as
-// MySQL at a deadlock, makes what comes next without a transaction, and unguarded.
+// Call Check before the first write, once for each resource that tx writes to, so that a
+// stale holder never waits for other transactions' locks. Check locks the resource's row
+// until tx finishes.
 //
-// Call it before the first write, once for each resource that tx writes to. So a stale
-// holder never waits for the locks of others. Check locks the row of the resource until
-// tx ends.
+// Stop at the first statement that fails. If the database has already rolled back, as MySQL
+// does on a deadlock, later statements run outside the transaction, unprotected.
 //
-// After Check, tx sees all data that was committed under earlier tokens, at every
-// isolation level. Or it fails with an error of the database that asks you to try again.
-// But if the snapshot is taken at the first read, as with MySQL's REPEATABLE READ, call
-// Check before any read.
+// After Check, at every isolation level, tx either sees all data committed under earlier
+// tokens or fails with a retryable database error. However, if the database takes its
+// snapshot at the first read, as MySQL does at REPEATABLE READ, you must call Check before
+// any read.
 func Check(ctx context.Context, tx *sql.Tx, d Dialect, resource string, token pawl.Token) error {
 	d.mustBeKnown()
 	if err := fence.Validate(resource, token); err != nil {

@@ -2,7 +2,7 @@ package goredis
 
 import "github.com/pawlock/pawl/redis/internal/probe"
 
-// ConfigLife is how long a server keeps the configuration of a quorum after the last probe.
+// ConfigLife is how long a server keeps a quorum's configuration after the last probe.
 //
-// Deprecated: [Probe] keeps the configuration alive, so a program need not know this.
+// Deprecated: [Probe] refreshes the configuration, so applications don't need this value.
 const ConfigLife = probe.ConfigLife

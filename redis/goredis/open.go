@@ -20,8 +20,8 @@ import (
 
 const poolSize = 4 // requests share their round trips, so few connections are enough
 
-// Opener returns the opener of Redis and Valkey: a server, Sentinel, a cluster, or Redlock.
-// The nodes of Redlock get the checks of [Probe].
+// Opener returns the opener for Redis and Valkey URLs: a single server, Sentinel, Cluster
+// or Redlock. Redlock nodes are checked as described at [Probe].
 func Opener() storeurl.Opener {
 	o := redisurl.Library{
 		Check: func(u *storeurl.URL) error {

@@ -10,28 +10,29 @@ import (
 	"github.com/pawlock/pawl/redis/internal/probe"
 )
 
-// Probe returns the Probe of a quorum.Node. A quorum calls it to find out whether the
-// server of rdb may be one of its nodes:
+// Probe returns the Probe function for a quorum.Node. A quorum calls it to check whether
+// the server behind rdb can be one of its nodes:
 //
 //	quorum.Node{Name: addr, Backend: goredis.New(rdb), Probe: goredis.Probe(rdb)}
 //
-// The server reports its run ID, so the quorum finds the same server under two names. It
-// also reports whether it is a replica or a part of a cluster.
+// The server reports its run ID, so the quorum can detect one server listed under two
+// names. It also reports whether it is a replica or part of a cluster.
 //
-// Otherwise the server keeps the configuration of the first quorum that asked. It is the
-// string pawl.quorum:lock:, and lives for a day after the last probe by a client
-// with the same configuration. Clients with other nodes or another MaxTTL are refused. To
-// change either, stop all clients, wait for MaxTTL, and delete that key on all servers.
+// A server that is neither stores the configuration of the first quorum that probes it, in
+// the string key "pawl.quorum:lock:". The key expires a day after the last probe by a
+// client with the same configuration. Clients with different nodes or a different MaxTTL
+// are rejected. To change either, stop all clients, wait for MaxTTL, and delete that key on
+// all servers.
 //
-// If the server can't be asked, that is an error, and the quorum learns nothing about the
-// server.
+// If the request fails, the function returns an error, and the quorum learns nothing about
+// the server.
 func Probe(rdb goredis.UniversalClient) func(ctx context.Context, config string) (driver.Facts, error) {
 	return ProbePrefix(rdb, redis.DefaultPrefix)
 }
 
-// ProbePrefix is [Probe] for locks under another prefix than the default. Quorums with
-// different prefixes may share servers, because each configuration has its own key:
-// pawl.quorum: and the prefix.
+// ProbePrefix is [Probe] for locks with a non-default prefix. Quorums with different
+// prefixes can share servers, because each stores its configuration under its own key:
+// "pawl.quorum:" followed by the prefix.
 func ProbePrefix(rdb goredis.UniversalClient, prefix string) func(ctx context.Context, config string) (driver.Facts, error) {
 	n := NewNode(rdb).(*node)
 	return func(ctx context.Context, config string) (driver.Facts, error) {
