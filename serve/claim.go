@@ -61,7 +61,10 @@ const longest = 10 * 365 * 24 * time.Hour
 // claim returns the claim that in asks for.
 func (h *Handler) claim(in acquireIn) (driver.Claim, error) {
 	limits := h.traits
-	limits.MinTTL = max(limits.MinTTL, minTTL)
+	if ttl := in.ttl(); ttl > 0 && ttl < minTTL && limits.MinTTL < minTTL {
+		why := fmt.Sprintf("is %v: pawl serve, which the Python and Node packages also use, requires at least %v", ttl, minTTL)
+		return driver.Claim{}, &driver.FieldError{Field: "ttl_ms", Why: why}
+	}
 	if err := driver.ValidateTTL("ttl_ms", in.ttl(), limits); err != nil {
 		return driver.Claim{}, err
 	}

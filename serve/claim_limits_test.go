@@ -29,3 +29,11 @@ func TestOnlyATimeThatIsTooLongGetsTheHintOfTheStore(t *testing.T) {
 		}
 	}
 }
+
+func TestTheServersMinimumTTLIsNotBlamedOnTheStore(t *testing.T) {
+	h := newHandler(t, memory.New(nil), nil)
+	got := fmt.Sprint(want(t, 400, h, "POST", "/v1/acquire", object{"key": "k", "ttl_ms": 99}))
+	if !strings.Contains(got, "pawl serve") || !strings.Contains(got, "100ms") {
+		t.Errorf("got %s, want pawl serve's limit of 100ms", got)
+	}
+}
