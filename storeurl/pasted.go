@@ -1,6 +1,7 @@
 package storeurl
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
@@ -62,6 +63,9 @@ func notAURL(text string, known bool, openers []Opener) error {
 		return fmt.Errorf("its name=value pairs lack host=, or are in a form that pawl does not read: write SCHEME://user:password@host/database, with one of %s", schemes)
 	case known:
 		return fmt.Errorf("%w%s", errSlashes, suggest(text, openers))
+	case !strings.Contains(text, "://"):
+		advice := cmp.Or(suggest(text, openers), "; put your store's scheme before the address: one of "+schemes)
+		return errors.New("it does not start with SCHEME://" + advice)
 	}
 	return fmt.Errorf("its scheme is not one of %s%s", schemes, suggest(text, openers))
 }

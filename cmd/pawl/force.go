@@ -69,11 +69,11 @@ save the --json output.`,
 			err = s.explain(err)
 			switch code := classify(err); {
 			case err == nil:
-				then := "its work goes on until it notices"
+				then := "that process keeps working until it detects the loss"
 				if h.Done {
 					then = "the job had ended, and can now run a second time"
 				}
-				p.note("%s was taken from %s; %s", plain.Quote(key), view.Holder(h), then)
+				p.note("force-released %s, which had been held by %s; %s", plain.Quote(key), view.Holder(h), then)
 				blocked := s.blocker(key)
 				if asJSON {
 					old := view.HolderToJSON(h)
@@ -136,6 +136,7 @@ func (p *program) holderByID(s *store, key, id string) (pawl.Holder, error) {
 	switch len(found) {
 	case 0:
 		if !view.Held(state) {
+			p.noteStoredName(s, key)
 			if blocked := s.blocker(key); blocked != "" {
 				return pawl.Holder{}, fail(exitBusy, "nothing was done: there is no holder, and %s", view.Blocked(key, blocked))
 			}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/cmd/pawl/internal/survey"
 )
@@ -62,7 +63,10 @@ takes an extra request per lock.`,
 }
 
 func (p *program) survey(s *store) survey.Survey {
-	return survey.Survey{Backend: s.Backend, Name: s.name, Out: p.out, Style: p.style(), Say: p.say, Note: p.note}
+	return survey.Survey{
+		Backend: s.Backend, Name: s.name, Out: p.out, Style: p.style(), Say: p.say, Note: p.note,
+		LockName: func(stored string) string { return open.LockName(s.target, stored) },
+	}
 }
 
 // surveyed gives the error of a survey its exit code.

@@ -18,6 +18,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/config"
+	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/cmd/pawl/internal/relogin"
 	"github.com/pawlock/pawl/cmd/pawl/internal/systemd"
@@ -43,7 +44,7 @@ type program struct {
 	outputTime     time.Duration // limits the wait for a disk or a reader of events after everything has ended
 
 	commandPassword *relogin.Password        // what --password-command has printed
-	oddPassword     string                   // what looks wrong about the password, in case the store refuses it
+	passwordHint    string                   // what looks wrong about the password, in case the store refuses it
 	values          map[config.Setting]value // of all settings that have one
 
 	configWarnings []string // of the configuration files; a completion prints none
@@ -81,8 +82,9 @@ func (p *program) execute(args []string) (code int) {
 	}
 	fail := asFailure(err)
 	if fail.text != "" {
-		if fail.code == exitDenied && p.oddPassword != "" {
-			p.say("the password %s: correct it where you keep it, unless that is meant", p.oddPassword)
+		if fail.code == exitDenied && p.passwordHint != "" {
+			p.say("%s", p.passwordHint)
+			fail.text = fault.WithoutAdvice(fail.text)
 		}
 		p.say("%s", fail.text)
 	}

@@ -1,11 +1,13 @@
 package main
 
 import (
+	"os"
 	"strings"
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/internal/percent"
+	"github.com/pawlock/pawl/storeurl"
 )
 
 // suggest returns a command of pawl for the lock key, in the store of this command.
@@ -19,7 +21,7 @@ func (p *program) suggest(command, key string, flags ...string) string {
 func (p *program) storeFlags() (flags []string) {
 	if p.values == nil || p.values["url"].from == "--url" { // before the settings are read, all is typed
 		for _, raw := range p.urls {
-			flags = append(flags, "--url", withoutPassword(raw))
+			flags = append(flags, "--url", p.withoutPassword(raw))
 		}
 	}
 	passwordFile := ""
@@ -35,16 +37,28 @@ func (p *program) storeFlags() (flags []string) {
 }
 
 // withoutPassword returns the URL raw with its user, if it has one, and without secrets.
-func withoutPassword(raw string) string {
+func (p *program) withoutPassword(raw string) string {
 	u, err := open.Parse(raw)
 	if err != nil {
 		return "URL"
 	}
 	for _, s := range u.Servers() {
+		if p.mustHideUser(*s) {
+			if p.values == nil {
+				return "URL" // the configuration may still supply a password
+			}
+			continue // without a password, the Redis client ignores the user
+		}
 		isToken := (s.Scheme == "nats" || s.Scheme == "tls") && !s.HasPassword
 		if s.User != "" && !isToken {
 			return strings.Replace(u.String(), "://", "://"+percent.Encode(s.User, "%:/?#@")+"@", 1)
 		}
 	}
 	return u.String()
+}
+
+// mustHideUser reports whether the user name of server may be a password that lacks its colon.
+func (p *program) mustHideUser(server storeurl.URL) bool {
+	server.AddPasswords(os.LookupEnv)
+	return userMayBePassword(&server) && p.passwordFile == "" && p.passwordCommand == "" && credential() == ""
 }

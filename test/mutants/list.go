@@ -43,6 +43,7 @@ func mutants() []mutant {
 		handOverMutants(),
 		backoffMutants(),
 		fileMutants(),
+		hintMutants(),
 		deadlineMutants(),
 		admissionMutants(),
 		travelMutants(),

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -26,6 +27,14 @@ func readTOML(name string) (map[string]any, error) {
 	if err != nil {
 		return nil, err
 	}
+	doc, err := decodeTOML(text)
+	if err != nil {
+		return nil, cmp.Or(textfile.EncodingError(text), err)
+	}
+	return doc, nil
+}
+
+func decodeTOML(text string) (map[string]any, error) {
 	if err := checkLimits(text); err != nil {
 		return nil, err
 	}

@@ -107,6 +107,15 @@ func Reason(err error) string {
 	return text
 }
 
+// WithoutAdvice removes the general advice that [Reason] adds to a denial, for a caller that knows
+// the cause.
+func WithoutAdvice(text string) string {
+	if advice, _ := denial(text); advice != "" {
+		return strings.Replace(text, ": "+advice, "", 1)
+	}
+	return text
+}
+
 // Unanswered reports whether err comes from the connection, and not from the store.
 func Unanswered(err error) bool {
 	var network net.Error

@@ -184,3 +184,19 @@ func TestSQLiteOfAnApplicationKeepsItsJournal(t *testing.T) {
 		db.Close()
 	}
 }
+
+func TestAnAddressWithoutASchemeGetsItsAdviceFirst(t *testing.T) {
+	for raw, want := range map[string]string{
+		"localhost:6379":       "write redis://localhost:6379",
+		"[::1]:2379":           "write etcd://[::1]:2379",
+		"z1:2181,z2:2181":      "for that port write zk://",
+		"app:MARKER@db:5432/d": "for that port write postgres://",
+		"cache.example.com":    "put your store's scheme before the address",
+		"MARKER@cache:7000":    "put your store's scheme before the address",
+	} {
+		want = "it does not start with SCHEME://; " + want
+		if _, err := open.Parse(raw); err == nil || !strings.HasPrefix(err.Error(), want) || strings.Contains(err.Error(), "MARKER") {
+			t.Errorf("%q: got %v, want %s, and no password", raw, err, want)
+		}
+	}
+}

@@ -26,7 +26,10 @@ func (e *StartError) Error() string { return fmt.Sprintf("cannot run %q: %s", e.
 
 // NotStarted says why name was not started.
 func NotStarted(name string, err error) *StartError {
+	missing := errors.Is(err, exec.ErrNotFound) || errors.Is(err, fs.ErrNotExist)
 	switch {
+	case missing && isShellSyntax(name):
+		return &StartError{withoutValue(name), NotFound, "command not found; " + shellAdvice()}
 	case errors.Is(err, exec.ErrNotFound):
 		return &StartError{name, NotFound, "command not found"}
 	case errors.Is(err, fs.ErrNotExist):

@@ -132,13 +132,13 @@ func (l *listing) end() error {
 		return err
 	}
 	if l.printed == 0 && l.bad == 0 {
-		l.Note("%s", noMatch(l.Waiting, l.Prefix))
+		l.Note("%s", l.noMatch(l.Waiting, l.Prefix))
 	}
 	return nil
 }
 
 // noMatch says that no lock under prefixes is held, or has waiters. Other locks may be held.
-func noMatch(waiting bool, prefixes ...string) string {
+func (s Survey) noMatch(waiting bool, prefixes ...string) string {
 	text := "no lock is held"
 	if waiting {
 		text = "no lock has waiters"
@@ -148,6 +148,14 @@ func noMatch(waiting bool, prefixes ...string) string {
 	}
 	if strings.Contains(strings.Join(prefixes, ""), "*") {
 		text += "; a prefix has no wildcards, so leave out the *"
+	}
+	if s.LockName == nil {
+		return text
+	}
+	for _, prefix := range prefixes {
+		if name := s.LockName(prefix); name != prefix {
+			return text + "; pawl adds the store's prefix itself, so try " + plain.Quote(name) + " instead of " + plain.Quote(prefix)
+		}
 	}
 	return text
 }

@@ -20,6 +20,8 @@ type Survey struct {
 	Style   console.Style
 	Say     func(format string, args ...any) // a message
 	Note    func(format string, args ...any) // a message that may be left out
+
+	LockName func(stored string) string // removes the store's prefix from a name, for a hint; may be nil
 }
 
 // A StoreError comes from the store. Any other error of a Survey comes from Out.

@@ -43,6 +43,16 @@ func readLines(file string) ([]line, error) {
 	return lines, nil
 }
 
+// lineError returns the error for a rejected line. If that is part of appended UTF-16, it names
+// the line where the UTF-16 starts.
+func lineError(lines []line, at line, err error) error {
+	hasNUL := func(l line) bool { return strings.Contains(l.name+l.value, "\x00") }
+	if hasNUL(at) {
+		return textfile.UTF16Error(lines[slices.IndexFunc(lines, hasNUL)].number)
+	}
+	return fmt.Errorf("line %d %w", at.number, err)
+}
+
 // A secret is how a user logs in.
 type secret struct {
 	hash   []byte   // of a password, by bcrypt
@@ -67,7 +77,7 @@ func (l *Login) readUsers() error {
 			at.name = name
 		}
 		if err := l.addUser(at); err != nil {
-			return fmt.Errorf("line %d %w", at.number, err)
+			return lineError(lines, at, err)
 		}
 	}
 	return nil

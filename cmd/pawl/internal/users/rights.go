@@ -40,7 +40,7 @@ func (l *Login) readRights() error {
 			err = errors.New("names a user for the second time: put all prefixes into one line")
 		}
 		if err != nil {
-			return fmt.Errorf("line %d %w", at.number, err)
+			return lineError(lines, at, err)
 		}
 		r.line = at.number
 		l.rights[name] = r

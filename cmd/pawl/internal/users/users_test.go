@@ -76,3 +76,23 @@ func TestAllTextAfterTheColonIsAToken(t *testing.T) {
 		t.Errorf("got %q, want warnings for all but d", l.Warnings)
 	}
 }
+
+func TestAppendedUTF16IsNamedWithItsLine(t *testing.T) {
+	write := func(first, appended string) string {
+		file := filepath.Join(t.TempDir(), "file")
+		text := "# f\xfcr alle\n" + first + "\n" + strings.Join(strings.Split(appended+"\r\n", ""), "\x00") + "\x00"
+		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return file
+	}
+	for _, c := range []Config{
+		{File: write("ann:0123456789abcdef0123", "bob:fedcba9876543210fedc")},
+		{Rights: write("ann: viewer", "bob: locker")},
+	} {
+		const want = "line 3 has NUL bytes, and looks like UTF-16"
+		if _, err := Load(c); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %s", err, want)
+		}
+	}
+}

@@ -1,0 +1,57 @@
+package main
+
+import (
+	"cmp"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/pawlock/pawl/cmd/pawl/internal/input"
+	"github.com/pawlock/pawl/cmd/pawl/internal/open"
+	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	"github.com/pawlock/pawl/storeurl"
+)
+
+// diagnosePassword returns what to tell the user if server denies access, or "" if its password
+// looks fine. The hint never quotes the password or the user name.
+func (p *program) diagnosePassword(server *storeurl.URL) string {
+	if server.Password != "" {
+		if why := oddity(server.Password); why != "" {
+			return "the password " + why + ": if that is a mistake, correct it where it is stored"
+		}
+		return ""
+	}
+	switch {
+	case p.passwordFile == "" && p.passwordCommand != "":
+		return "--password-command printed nothing, or an empty first line: make it print the password on standard output"
+	case p.passwordFile != "", server.Refresh != nil: // the latter is a systemd credential
+		return "the password file " + plain.Quote(cmp.Or(p.passwordFile, credential())) +
+			" is empty, or starts with an empty line: put the password on its first line"
+	case userMayBePassword(server):
+		return "the URL has a user name but no password: if that name is the password, the colon before it is missing, " +
+			"as in redis://:PASSWORD@HOST; otherwise set PAWL_PASSWORD"
+	case server.HasPassword:
+		return "the password is empty: check the URL, and variables such as PAWL_PASSWORD"
+	}
+	return ""
+}
+
+// userMayBePassword reports whether server has the form redis://WORD@host. pawl reads the word
+// as a user name, but redis-cli reads it as the password.
+func userMayBePassword(server *storeurl.URL) bool {
+	return server.User != "" && server.Password == "" && open.StoreOf(server).Schemes[0].Name == "redis"
+}
+
+// oddity says what an editor or a file of variables may have done to a password. The password
+// stays as it is, because it may be right.
+func oddity(password string) string {
+	switch last := len(password) - 1; {
+	case strings.Contains(password, "\x00"):
+		return "has NUL bytes, and looks like UTF-16 instead of UTF-8"
+	case !utf8.ValidString(password):
+		return "is not UTF-8, and may be Windows-1252"
+	case last > 0 && password[0] == password[last] && strings.ContainsAny(password[:1], `"'`):
+		return "is enclosed in quotes"
+	}
+	_, why := input.Lookalike(password)
+	return why
+}
