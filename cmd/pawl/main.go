@@ -18,7 +18,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/config"
-	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/cmd/pawl/internal/relogin"
 	"github.com/pawlock/pawl/cmd/pawl/internal/systemd"
@@ -83,8 +82,7 @@ func (p *program) execute(args []string) (code int) {
 	fail := asFailure(err)
 	if fail.text != "" {
 		if fail.code == exitDenied && p.passwordHint != "" {
-			p.say("%s", p.passwordHint)
-			fail.text = fault.WithoutAdvice(fail.text)
+			fail.text = withHint(fail, p.passwordHint)
 		}
 		p.say("%s", fail.text)
 	}

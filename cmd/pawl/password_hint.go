@@ -2,9 +2,11 @@ package main
 
 import (
 	"cmp"
+	"fmt"
 	"strings"
 	"unicode/utf8"
 
+	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
 	"github.com/pawlock/pawl/cmd/pawl/internal/input"
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
@@ -33,6 +35,13 @@ func (p *program) diagnosePassword(server *storeurl.URL) string {
 		return "the password is empty: check the URL, and variables such as PAWL_PASSWORD"
 	}
 	return ""
+}
+
+// withHint returns the text of a denial with hint instead of the general advice. It stays one
+// line, because a log or an alert may show only the last.
+func withHint(denial *failure, hint string) string {
+	exit := fmt.Sprintf(" exit %d", denial.code)
+	return strings.TrimSuffix(fault.WithoutAdvice(denial.text), exit) + " Hint: " + hint + "." + exit
 }
 
 // userMayBePassword reports whether server has the form redis://WORD@host. pawl reads the word
