@@ -98,7 +98,7 @@ func TestTheGuaranteesNameEachFault(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, section, ok := strings.Cut(string(doc), "\n# Under faults\n")
+	_, section, ok := strings.Cut(string(doc), "\n## Under faults\n")
 	if !ok {
 		t.Fatal("docs/reference/guarantees.md has no section Under faults")
 	}
