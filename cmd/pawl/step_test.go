@@ -10,7 +10,9 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
+	"time"
 
 	"go.yaml.in/yaml/v3"
 
@@ -96,7 +98,7 @@ func TestAStepIsStoppedAtALoss(t *testing.T) {
 }
 
 // startKeeper acquires "k" as with --for-pid, but the test can wait for the process that keeps the lock.
-func startKeeper(t *testing.T, url, file string) (endScript, waitForKeeper func()) {
+func startKeeper(t *testing.T, url, file string) (process *os.Process, endScript, waitForKeeper func()) {
 	t.Helper()
 	ask(t, url, "acquire", "k", "--ttl", "1h", "--handle-file", file)
 	ctx, cancel := context.WithTimeout(t.Context(), hung)
@@ -116,7 +118,7 @@ func startKeeper(t *testing.T, url, file string) (endScript, waitForKeeper func(
 		script.Process.Kill()
 		script.Wait()
 	}
-	return endScript, func() {
+	return keeper.Process, endScript, func() {
 		if err := keeper.Wait(); err != nil {
 			t.Fatalf("the keeper: %v", err)
 		}
@@ -126,10 +128,36 @@ func startKeeper(t *testing.T, url, file string) (endScript, waitForKeeper func(
 func TestTheKeeperLeavesTheLockOfAKilledStepToItsTTL(t *testing.T) {
 	t.Parallel()
 	url, file := "file://"+t.TempDir(), filepath.Join(t.TempDir(), "handle")
-	endScript, waitForKeeper := startKeeper(t, url, file)
+	_, endScript, waitForKeeper := startKeeper(t, url, file)
 	startPawl(t, url, "run", "k", "--handle-file", file, "-c", `rm "$1"; kill -KILL $PPID`, file).wait()
 	endScript()
 	if waitForKeeper(); !isHeld(t, url, "k") {
 		t.Error("got a free lock, want that it stays")
 	}
+}
+
+func TestTheKeeperSurvivesStopSignalsAndReleases(t *testing.T) {
+	t.Parallel()
+	url, file := fileURL(t), filepath.Join(t.TempDir(), "handle")
+	keeper, endScript, waitForKeeper := startKeeper(t, url, file)
+	for _, s := range []os.Signal{syscall.SIGTERM, syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGALRM, syscall.SIGABRT, syscall.SIGUSR1} {
+		_ = keeper.Signal(s)
+	}
+	if time.Sleep(time.Second); !isHeld(t, url, "k") {
+		t.Error("got a free lock while the script runs")
+	}
+	endScript()
+	if waitForKeeper(); isHeld(t, url, "k") {
+		t.Error("got a held lock after the script has exited")
+	}
+}
+
+func TestASignalStopsTheKeeperOfAReleasedLock(t *testing.T) {
+	t.Parallel()
+	url, file := fileURL(t), filepath.Join(t.TempDir(), "handle")
+	keeper, endScript, waitForKeeper := startKeeper(t, url, file)
+	defer endScript()
+	ask(t, url, "release", "k", "--handle-file", file)
+	_ = keeper.Signal(syscall.SIGTERM)
+	waitForKeeper()
 }
