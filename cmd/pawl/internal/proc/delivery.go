@@ -34,9 +34,22 @@ func (t *Tree) newDelivery(s syscall.Signal, target int) delivery {
 
 // ambiguous reports whether d may mean something other than "stop". A daemon reloads at a HUP,
 // and an interactive program continues after Ctrl-C. Such a delivery counts only if it was the
-// last one before the command exited.
+// last one before the command exited, and is not stale.
 func (d delivery) ambiguous() bool {
 	return d.typed || d.signal != syscall.SIGTERM && d.signal != syscall.SIGINT
+}
+
+// exitsWithin is how soon a command must exit for an ambiguous signal to count as the cause.
+const exitsWithin = 5 * time.Second
+
+// stale reports whether the command ran on for so long after d that it exited for another reason,
+// such as a crash. Its workers are then not stopping. A TERM is never stale, so it is not repeated.
+func (d delivery) stale(exitedAt time.Time, stopTimeout time.Duration) bool {
+	survived := exitedAt.Sub(d.at)
+	if d.ambiguous() {
+		return survived >= exitsWithin
+	}
+	return d.signal == syscall.SIGINT && survived >= max(exitsWithin, stopTimeout)
 }
 
 func (d delivery) reached(p Process) bool {
@@ -72,13 +85,15 @@ func (t *Tree) recordTyped(s syscall.Signal) {
 // process exits too, just as if it were the command. signalOnce returns those descendants.
 func (t *Tree) signalOnce(s syscall.Signal, all []Process, due processSet) (postponed processSet) {
 	t.mu.Lock()
-	stops, exited := slices.Clone(t.stops), t.exited
+	stops, exited, exitedAt := slices.Clone(t.stops), t.exited, t.exitedAt
 	t.mu.Unlock()
 	switch {
 	case s == syscall.SIGKILL:
 		stops = nil
 	case !exited:
 		stops = slices.DeleteFunc(stops, func(d delivery) bool { return d.ambiguous() || time.Since(d.at) >= t.stopTimeout })
+	default:
+		stops = slices.DeleteFunc(stops, func(d delivery) bool { return d.stale(exitedAt, t.stopTimeout) })
 	}
 	postponed = processSet{}
 	stopping := map[int]bool{} // the process or an ancestor has had a stop signal

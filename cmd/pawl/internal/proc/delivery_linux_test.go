@@ -1,7 +1,9 @@
 package proc_test
 
 import (
+	"fmt"
 	"os"
+	"os/signal"
 	"path/filepath"
 	"slices"
 	"syscall"
@@ -66,4 +68,70 @@ func TestACommandThatDeclinedToStopGetsTerm(t *testing.T) {
 	awaitLines(t, log, 1)
 	tree.Signal(syscall.SIGINT)
 	wantTermFromStop(t, tree, log)
+}
+
+func startPatient(t *testing.T, script string, args ...string) *proc.Tree {
+	t.Helper()
+	tree, err := proc.Start(proc.Command{
+		Path: "/bin/sh", Args: append([]string{"sh", "-c", script}, args...), Env: os.Environ(), NewGroup: true, StopTimeout: time.Hour,
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { tree.Stop(syscall.SIGKILL, proc.Now()) })
+	return tree
+}
+
+// The command and its worker survive a signal, and then the command crashes. The worker logs the
+// signal of Stop, which is USR1 here, and exits after the CONT that follows it.
+func TestAnOldSignalDoesNotCountAfterACrash(t *testing.T) {
+	const survives = `ulimit -c 0; trap : HUP INT QUIT ALRM ABRT TERM; `
+	const worker = survives + `trap 'echo stop >>"$0"' USR1; trap 'last=1' CONT; echo $$ >>"$0"; until [ "$last" ]; do sleep 0.05; done; sleep 0.05`
+	for _, test := range []struct {
+		signal   syscall.Signal
+		survived time.Duration
+		stopped  bool
+	}{
+		{syscall.SIGHUP, 5*time.Second - 1, false},
+		{syscall.SIGHUP, 5 * time.Second, true},
+		{syscall.SIGQUIT, 5 * time.Second, true},
+		{syscall.SIGALRM, 5 * time.Second, true},
+		{syscall.SIGABRT, 5 * time.Second, true},
+		{syscall.SIGINT, time.Minute, false},
+		{syscall.SIGINT, time.Hour, true},
+		{syscall.SIGTERM, time.Hour, false},
+	} {
+		t.Run(fmt.Sprint(test.signal, " ", test.survived), func(t *testing.T) {
+			if signal.Ignored(test.signal) { // as under nohup, and the shells would inherit that
+				signal.Notify(make(chan os.Signal, 1), test.signal)
+			}
+			log := filepath.Join(t.TempDir(), "log")
+			tree := startPatient(t, survives+`sh -c "$0" "$1" 2>/dev/null; exit`, worker, log)
+			awaitLines(t, log, 1)
+			tree.Signal(test.signal)
+			_ = syscall.Kill(tree.PID(), syscall.SIGKILL)
+			tree.Exit()
+			tree.Backdate(test.survived)
+			tree.Stop(syscall.SIGUSR1, time.After(30*time.Second))
+			if got := slices.Contains(lines(t, log), "stop"); got != test.stopped {
+				t.Errorf("got a stop signal: %t, want %t", got, test.stopped)
+			}
+		})
+	}
+}
+
+func TestTheFirstKillReachesAProcessThatHadTerm(t *testing.T) {
+	log := filepath.Join(t.TempDir(), "log")
+	tree, err := proc.Start(proc.Command{ // without a process group, which Stop would kill as a whole
+		Path: "/bin/sh", Args: []string{"sh", "-c", `trap : TERM; echo $$ >"$0"; while :; do sleep 0.05; done`, log}, StopTimeout: time.Hour,
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	awaitLines(t, log, 1)
+	tree.Signal(syscall.SIGTERM)
+	secondKill := time.NewTimer(30 * time.Second)
+	if tree.Stop(syscall.SIGKILL, secondKill.C); !secondKill.Stop() {
+		t.Error("got a command that survived until the second KILL")
+	}
 }

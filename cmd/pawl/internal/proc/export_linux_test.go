@@ -1,6 +1,9 @@
 package proc
 
-import "syscall"
+import (
+	"syscall"
+	"time"
+)
 
 // SignalProcess signals one process, as Stop does.
 func (t *Tree) SignalProcess(p Process, s syscall.Signal) { t.signal(p, s) }
@@ -21,4 +24,13 @@ func (t *Tree) Seen(pid int) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.seen[processID{pid, identity(pid)}]
+}
+
+// Backdate makes it look as if the command had exited d after each of its stop signals.
+func (t *Tree) Backdate(d time.Duration) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for i := range t.stops {
+		t.stops[i].at = t.exitedAt.Add(-d)
+	}
 }

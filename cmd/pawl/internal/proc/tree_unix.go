@@ -27,6 +27,8 @@ type Tree struct {
 	stops  []delivery // guarded by mu: the stop signals that the command has received
 	exit   Exit       // written before done is closed
 
+	exitedAt time.Time // guarded by mu
+
 	// A signal is sent through a pidfd. If ownChildren saw that, it would leave the process out of the tree.
 	signalling sync.Mutex
 }
@@ -210,7 +212,7 @@ func (t *Tree) killGroup(seen []Process) {
 
 func (t *Tree) ended(status syscall.WaitStatus) {
 	t.exit = exitOf(status)
-	t.exited = true
+	t.exited, t.exitedAt = true, time.Now()
 	close(t.done)
 }
 
