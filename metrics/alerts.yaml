@@ -1,4 +1,4 @@
-# Alert rules for Prometheus, on the metrics of pawlprom. Add this file to rule_files.
+# Alert rules for Prometheus, on the metrics of pawlprom and --metrics-file. Add this file to rule_files.
 # The values are for a TTL of 30 seconds, which is the default.
 groups:
   - name: pawl
@@ -52,5 +52,18 @@ groups:
         for: 90s
         labels: {severity: critical}
         annotations:
-          summary: The lock store {{ $labels.store }} has not served {{ $labels.instance }} for a minute.
+          summary: The lock store {{ $labels.store }} has not served {{ $labels.instance }} for 90 seconds.
           description: Locks that can't be renewed are lost when their TTL is over. `pawl doctor` examines the store.
+
+      # The machines of pawl once share one job, so a later run on any of them replaces the result.
+      - alert: PawlJobFailed
+        expr: |
+          pawl_run_exit_code != 0
+            unless ignoring (command) (
+              pawl_run_exit_timestamp_seconds{command="once"}
+                < on (lock) group_left max by (lock) (pawl_run_exit_timestamp_seconds)
+            )
+        labels: {severity: warning}
+        annotations:
+          summary: The job {{ $labels.lock }} exited with {{ $value }} on {{ $labels.instance }}.
+          description: Read the job's log on that machine. `pawl help exit-codes` lists pawl's own codes.

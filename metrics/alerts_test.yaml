@@ -84,7 +84,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, store: redis, instance: a}
             exp_annotations:
-              summary: The lock store redis has not served a for a minute.
+              summary: The lock store redis has not served a for 90 seconds.
               description: Locks that can't be renewed are lost when their TTL is over. `pawl doctor` examines the store.
 
   - name: single events never fire
@@ -119,3 +119,31 @@ tests:
         exp_samples:
           - {labels: '{alertname="PawlWaitsLong"}', value: 80}
           - {labels: '{alertname="PawlStoreDown"}', value: 80}
+
+  - name: a failed job fires until it has succeeded
+    interval: 1m
+    input_series:
+      # a fails, and b succeeds ten minutes later.
+      - {series: 'pawl_run_exit_code{lock="shared",instance="a"}', values: '3x20'}
+      - {series: 'pawl_run_exit_timestamp_seconds{command="once",lock="shared",instance="a"}', values: '200x20'}
+      - {series: 'pawl_run_exit_code{lock="shared",instance="b"}', values: '0x20'}
+      - {series: 'pawl_run_exit_timestamp_seconds{command="once",lock="shared",instance="b"}', values: '100x9 300x10'}
+      # Each machine has its own job.
+      - {series: 'pawl_run_exit_code{lock="each",instance="a"}', values: '79x20'}
+      - {series: 'pawl_run_exit_timestamp_seconds{command="run",lock="each",instance="a"}', values: '200x20'}
+      - {series: 'pawl_run_exit_code{lock="each",instance="b"}', values: '0x20'}
+      - {series: 'pawl_run_exit_timestamp_seconds{command="run",lock="each",instance="b"}', values: '300x20'}
+    promql_expr_test:
+      - eval_time: 5m
+        expr: count by (lock, instance) (ALERTS{alertname="PawlJobFailed",alertstate="firing"})
+        exp_samples:
+          - {labels: '{lock="shared",instance="a"}', value: 1}
+          - {labels: '{lock="each",instance="a"}', value: 1}
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: PawlJobFailed
+        exp_alerts:
+          - exp_labels: {severity: warning, lock: each, instance: a}
+            exp_annotations:
+              summary: The job each exited with 79 on a.
+              description: Read the job's log on that machine. `pawl help exit-codes` lists pawl's own codes.

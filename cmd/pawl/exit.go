@@ -75,6 +75,8 @@ type failure struct {
 	code  int
 	text  string     // empty: everything has been said
 	death *proc.Exit // die of its signal, if the command or the waiting did
+
+	skipped bool // the lock was busy, whatever code -E has chosen
 }
 
 // Error implements the error interface.

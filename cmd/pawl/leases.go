@@ -52,13 +52,20 @@ func (p *program) acquire(s *store, r request, signals <-chan os.Signal) (*lease
 		return nil, stoppedBy(stop.Signal)
 	case errors.As(err, &why) && classify(why.Kind) != exitBusy:
 		return nil, fail(classify(why.Kind), "%v. %s", err, r.purpose)
-	case r.conflict == exitOK:
-		if why != nil && why.Overdue {
-			p.say("%v", why)
-		}
-		return nil, &failure{}
+	case r.conflict == exitOK && why != nil && why.Overdue:
+		p.say("%v", why)
 	}
-	return nil, fail(r.conflict, "%v", err)
+	return nil, r.skip("%v", err)
+}
+
+// skip returns the failure for a busy lock. With -E 0 it has no message.
+func (r request) skip(format string, args ...any) *failure {
+	f := &failure{}
+	if r.conflict != exitOK {
+		f = fail(r.conflict, format, args...)
+	}
+	f.skipped = true
+	return f
 }
 
 // stoppedBy ends this process as sig would have.

@@ -34,6 +34,7 @@ func TestNodeExporterTakesTheMetricsOfSeveralLocks(t *testing.T) {
 	for _, want := range []string{
 		`pawl_acquire_total{class="backup",lock="backup/a",result="acquired"} 1`,
 		`pawl_acquire_total{class="backup",lock="backup/b",result="acquired"} 1`,
+		`pawl_run_exit_code{lock="backup/a"} 0`,
 		`node_textfile_scrape_error 0`,
 		`node_textfile_mtime_seconds{file="` + dir + `/backup-a.prom"}`,
 	} {

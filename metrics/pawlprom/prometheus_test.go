@@ -83,6 +83,7 @@ func TestALostLockFiresTheAlert(t *testing.T) {
 	if err := server.Get("/api/v1/label/__name__/values", url.Values{"match[]": {`{__name__=~"pawl_.*"}`}}, &scraped); err != nil {
 		t.Fatal(err)
 	}
+	scraped = append(scraped, "pawl_run_exit_code", "pawl_run_exit_timestamp_seconds") // the CLI adds these to --metrics-file
 	if got, want := used(t), metrics(scraped); !slices.Equal(got, want) {
 		t.Errorf("the alerts and the dashboard use\n%q\nbut Prometheus has\n%q", got, want)
 	}

@@ -19,7 +19,7 @@ type Error struct {
 	Text string
 	Kind error // the error that decides the exit code
 
-	Overdue bool // a run is skipped although the period is over, or may be
+	Overdue bool // a run is skipped although the period is over, nearly over, or may be over
 }
 
 // Error implements the error interface.
@@ -85,7 +85,7 @@ func unreachable(s *store, seen seen, waited time.Duration) error {
 
 // busy says who has the lock instead of us.
 func busy(r Request, key string, held *pawl.HeldError, waited time.Duration) error {
-	name, by := plain.Quote(key), view.InTheWay(held.Holder)
+	name := plain.Quote(key)
 	if past := pastPeriod(r, held.Holder); r.Every > 0 && held.Holder.Done && past >= overdueAfter {
 		text := plain.Sprintf("%s is still taken %s after the end of its period, so this run is skipped. %s ran it %s ago. %s",
 			name, plain.Duration(past), view.Process(held.Holder), plain.Duration(held.Holder.Age), overdueAdvice)
@@ -95,6 +95,32 @@ func busy(r Request, key string, held *pawl.HeldError, waited time.Duration) err
 		text := plain.Sprintf("%s was busy for %s with no known holder, so this run is skipped. Look for a long transaction in the database", name, plain.Duration(waited))
 		return &Error{Text: text, Kind: held, Overdue: true}
 	}
+	err := heldBy(r, key, held, waited)
+	if nearMiss(r, held) {
+		return &Error{Text: err.Error() + nearMissAdvice, Kind: held, Overdue: true}
+	}
+	return err
+}
+
+// nearMiss reports whether a finished job's period was about to expire. That happens at random if
+// --every equals the schedule's interval. The age counts too, because some stores expire a key late.
+func nearMiss(r Request, held *pawl.HeldError) bool {
+	if r.Every == 0 || !held.Holder.Done {
+		return false
+	}
+	expiresSoon := held.Left >= 0 && held.Left < nearMissWithin
+	oldEnough := held.Holder.Age >= 0 && pastPeriod(r, held.Holder) > -nearMissWithin
+	return expiresSoon || oldEnough
+}
+
+const (
+	nearMissWithin = 2 * time.Second
+	nearMissAdvice = ". This run is skipped just before the period expires: choose an --every that is shorter than the schedule's interval"
+)
+
+// heldBy is the usual message of busy.
+func heldBy(r Request, key string, held *pawl.HeldError, waited time.Duration) error {
+	name, by := plain.Quote(key), view.InTheWay(held.Holder)
 	if r.Every > 0 && r.Wait == 0 && view.Holds(held.Holder) {
 		return hadItsRun(r, held)
 	}

@@ -164,3 +164,26 @@ func TestOnceWaitsForABusyStoreThatNamesNoHolder(t *testing.T) {
 		})
 	}
 }
+
+func TestASkipJustBeforeThePeriodExpiresIsNeverSilent(t *testing.T) {
+	const s = time.Second
+	for _, test := range []struct {
+		every, age, left time.Duration
+		done, want       bool
+	}{
+		{60 * s, 58 * s, 2 * s, true, false},
+		{60 * s, -1, 2*s - 1, true, true},
+		{60 * s, 59 * s, 4 * s, true, true}, // the store expires keys late
+		{60 * s, 59 * s, s, false, false},
+		{s, -1, -1, true, false},
+		{0, 59 * s, s, true, false},
+	} {
+		for _, wait := range []time.Duration{0, s} {
+			h := pawl.Holder{Claim: driver.Claim{ID: "a"}, Held: true, Done: test.done, Age: test.age}
+			got := busy(Request{Keys: []string{"k"}, Every: test.every, Wait: wait}, "k", &pawl.HeldError{Holder: h, Left: test.left}, wait).(*Error)
+			if got.Overdue != test.want || !errors.Is(got.Kind, pawl.ErrHeld) {
+				t.Errorf("%+v with --wait %v: got %+v", test, wait, *got)
+			}
+		}
+	}
+}

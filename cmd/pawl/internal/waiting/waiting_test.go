@@ -183,7 +183,7 @@ func TestARefusedOnceSaysWhatHappenedToTheJob(t *testing.T) {
 		{"", true, -1, -1, 0, `"k" was already run within --every 1m, by ann@a pid 7`},
 		{"", false, 20 * time.Second, 40 * time.Second, 0, `"k" was started by ann@a pid 7, 20s ago, and may still be running; the next run may begin in 40s`},
 		{"", false, time.Hour, 20 * time.Second, 0, `"k" was started by ann@a pid 7, 1h ago, and may still be running`},
-		{"", true, 69 * time.Second, time.Millisecond, 0, `"k" was already run by ann@a pid 7, 1m9s ago`},
+		{"", true, 69 * time.Second, time.Millisecond, 0, `"k" was already run by ann@a pid 7, 1m9s ago` + nearMissAdvice},
 		{" every=2h0m0s", true, time.Hour, time.Hour, 0, `"k" was already run by ann@a pid 7, 1h ago; the next run may begin in 1h`},
 		{" min-hold=2h0m0s", true, time.Hour, time.Hour, 0, `"k" was already run by ann@a pid 7, 1h ago; the next run may begin in 1h`},
 		{"", true, 71 * time.Second, time.Millisecond, 0, overdue},
@@ -191,7 +191,7 @@ func TestARefusedOnceSaysWhatHappenedToTheJob(t *testing.T) {
 	} {
 		h := pawl.Holder{Claim: driver.Claim{ID: "a", Label: "ann@a:7" + tt.label}, Held: true, Done: tt.done, Age: tt.age}
 		got := busy(Request{Keys: []string{"k"}, Every: time.Minute, Wait: tt.wait}, "k", &pawl.HeldError{Holder: h, Left: tt.left}, tt.wait).(*Error)
-		if got.Text != tt.want || got.Overdue != (tt.want == overdue) {
+		if got.Text != tt.want || got.Overdue != (tt.want == overdue || strings.HasSuffix(tt.want, nearMissAdvice)) {
 			t.Errorf("got %q, overdue: %t, want %q", got.Text, got.Overdue, tt.want)
 		}
 	}
