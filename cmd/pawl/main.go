@@ -84,7 +84,7 @@ func (p *program) execute(args []string) (code int) {
 		if fail.code == exitDenied && p.passwordHint != "" {
 			fail.text = withHint(fail, p.passwordHint)
 		}
-		p.say("%s", fail.text)
+		p.say("%s", p.withOrigins(fail))
 	}
 	if fail.death != nil {
 		fail.death.Die()

@@ -1,0 +1,56 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/pawlock/pawl/cmd/pawl/internal/config"
+	"github.com/pawlock/pawl/internal/testkit/testserver"
+)
+
+func TestAnErrorNamesTheOriginOfItsSetting(t *testing.T) {
+	t.Parallel()
+	_, open := startRedis(t)
+	locked := "redis://" + testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--requirepass", "secret"}}).Addr
+	wellFormed := map[config.Setting][]string{
+		"ttl": {"0", "1ms"}, "kill-after": {"1h"}, "on-lost": {"signal:NONE"},
+		"password-file": {"go.mod"}, "password-command": {"echo wrong"},
+	}
+	file := filepath.Join(t.TempDir(), "config.toml")
+	check := func(s config.Setting, value, origin string) {
+		t.Helper()
+		cmd := exec.Command("pawl", "run", "k", "true")
+		cmd.Env = append(os.Environ(), "PAWL_URL="+open)
+		switch s {
+		case "url":
+			cmd.Env = append(cmd.Env, "PAWL_URL=")
+		case "password-file", "password-command":
+			cmd.Env = append(cmd.Env, "PAWL_URL="+locked)
+		case "concurrent-attempts":
+			cmd.Args = []string{"pawl", "serve", "--private"}
+		}
+		if origin == file {
+			if err := os.WriteFile(file, fmt.Appendf(nil, "%s = %q", strings.ReplaceAll(string(s), "-", "_"), value), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			cmd.Env = append(cmd.Env, "PAWL_CONFIG="+file)
+		} else {
+			cmd.Env = append(cmd.Env, origin+"="+value)
+		}
+		if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), origin) {
+			t.Errorf("%s = %q: got %v and %q, want an error that names %s", s, value, err, out, origin)
+		}
+	}
+	for _, s := range config.Settings() {
+		for _, value := range append(wellFormed[s], "no-such-value") {
+			check(s, value, file)
+			check(s, value, s.Variable())
+		}
+	}
+	check("url", locked, file)
+	check("url", "file:///dev/null/locks", file)
+}
