@@ -71,6 +71,8 @@ func TestTheEndOfAPeriodAndARepeatedReleaseAreNoLosses(t *testing.T) {
 		h := newHandler(t, memory.New(nil), &serve.Options{Observer: serve.Observer{Lost: func(key, reason string) { t.Errorf("%s: %s", key, reason) }}})
 		want(t, 200, h, "POST", "/v1/acquire", object{"key": "http", "every_ms": 30_000})
 		want(t, 200, h, "POST", "/v1/acquire", object{"key": "program", "label": `eva@web:7 meta.a="b \" c" every=30s cmd=bill`})
+		want(t, 200, h, "POST", "/v1/acquire", object{"key": "unknown field", "label": "eva@web:7 zone=b every=30s"})
+		want(t, 200, h, "POST", "/v1/acquire", object{"key": "truncated", "label": `eva@web:7 every=30s reason="month`})
 		own := object{"handle": want(t, 200, h, "POST", "/v1/acquire", object{"key": "k"})["handle"]}
 		want(t, 200, h, "POST", "/v1/release", own)
 		want(t, 410, h, "POST", "/v1/release", own)

@@ -2,13 +2,13 @@ package serve
 
 import (
 	"cmp"
-	"regexp"
+	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/handle"
+	"github.com/pawlock/pawl/internal/labeltext"
 )
 
 // A claim is a holder or a waiter, as the API shows it.
@@ -78,11 +78,6 @@ const (
 	kindMinHold   = "min-hold"
 )
 
-// keptFor finds in a label of the program pawl for how long its lock is kept.
-var keptFor = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`^\S+:\d+(?: meta\.[\w-]+=(?:[^\s"]+|"(?:[^"\\]|\\.)*"))* (every|min-hold)=(\S+)`)
-})
-
 func kindOf(h driver.Holder) string {
 	switch {
 	case handle.Marked(h.ID, handle.TerraformMark), ownerless(h.Claim, terraformPrefix):
@@ -92,15 +87,16 @@ func kindOf(h driver.Holder) string {
 	case handle.Marked(h.ID, handle.OnceMark):
 		return kindOnce
 	}
-	found := keptFor().FindStringSubmatch(labelOf(h.Claim))
-	if found == nil {
+	label, _ := labeltext.Parse(labelOf(h.Claim)) // the fields before a malformed one still count
+	i := slices.IndexFunc(label.Fields, func(f labeltext.Field) bool { return f.Name == "every" || f.Name == "min-hold" })
+	if i < 0 {
 		return ""
 	}
-	kept, err := time.ParseDuration(found[2])
+	kept, err := time.ParseDuration(label.Fields[i].Value)
 	switch {
 	case err != nil, h.Age-time.Second > kept: // a store may round up to seconds
 		return ""
-	case found[1] == "every":
+	case label.Fields[i].Name == "every":
 		return kindOnce
 	}
 	return kindMinHold

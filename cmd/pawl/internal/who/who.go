@@ -25,6 +25,7 @@ import (
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/labeltext"
 )
 
 // A Label names a process that holds a lock, or waits for one.
@@ -119,6 +120,7 @@ func (l Label) String() string {
 	for _, m := range l.Meta {
 		s += metaField(m.Name, m.Value)
 	}
+	// Released servers find every and min-hold only in this position, so add new fields after them.
 	for _, limit := range []struct {
 		name string
 		d    time.Duration
@@ -177,29 +179,13 @@ func quote(s string) string {
 
 // Parse reads a label, and reports false if it is not one of ours.
 func Parse(s string) (Label, bool) {
-	var l Label
-	process, rest, _ := strings.Cut(s, " ")
-	if name, host, ok := strings.Cut(process, "@"); ok {
-		l.User, process = name, host
-	}
-	colon := strings.LastIndexByte(process, ':')
-	if colon <= 0 {
+	parsed, ok := labeltext.Parse(s)
+	if !ok {
 		return Label{}, false
 	}
-	pid, err := strconv.ParseUint(process[colon+1:], 10, 31)
-	if err != nil {
-		return Label{}, false
-	}
-	l.Host, l.PID = process[:colon], int(pid)
-	for rest != "" {
-		name, value, ok := strings.Cut(rest, "=")
-		if !ok {
-			return Label{}, false
-		}
-		if value, rest, ok = cutValue(value); !ok {
-			return Label{}, false
-		}
-		switch name {
+	l := Label{User: parsed.User, Host: parsed.Host, PID: parsed.PID}
+	for _, f := range parsed.Fields {
+		switch name, value := f.Name, f.Value; name {
 		case "cmd":
 			l.Command = value
 		case "reason":
@@ -232,27 +218,6 @@ func limit(s string) time.Duration {
 		return 0
 	}
 	return max(0, d)
-}
-
-func cutValue(s string) (value, rest string, ok bool) {
-	if !strings.HasPrefix(s, `"`) {
-		value, rest, _ = strings.Cut(s, " ")
-		return value, rest, value != ""
-	}
-	quoted, err := strconv.QuotedPrefix(s)
-	if err != nil {
-		return "", "", false
-	}
-	value, err = strconv.Unquote(quoted)
-	if err != nil {
-		return "", "", false
-	}
-	rest = s[len(quoted):]
-	if rest == "" {
-		return value, "", true
-	}
-	rest, ok = strings.CutPrefix(rest, " ")
-	return value, rest, ok && rest != ""
 }
 
 // Holder returns the process part of the label, as it is stored.
