@@ -193,6 +193,18 @@ func TestAnyKeyHasItsPage(t *testing.T) {
 	}
 }
 
+func TestALongKeyLeavesRoomForTheHolder(t *testing.T) {
+	s := start(t, memory.New(nil), serve.Operator)
+	s.hold(t, strings.Repeat("long-key", 64), "alice@web-3:4711", time.Hour)
+	p := s.open(t, "", 1)
+	p.see("alice")
+	for _, width := range []int64{1280, 1000} {
+		p.do(chromedp.EmulateViewport(width, 800))
+		p.until(fmt.Sprintf("innerWidth == %d && document.documentElement.scrollWidth <= innerWidth", width))
+		p.until("document.querySelector('td.client').offsetWidth >= 180")
+	}
+}
+
 func TestThousandsOfLocksAreDrawnInParts(t *testing.T) {
 	s := start(t, memory.New(nil), serve.Operator)
 	for i := range 3000 {
