@@ -36,3 +36,14 @@ func TestAPunctualStoreThatIsSilentCausesATimeout(t *testing.T) {
 		}
 	})
 }
+
+func TestALossAtTheDeadlineIsNotATimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHandler(t, punctual{&backendtest.Faulty{Backend: memory.New(nil), OnRelease: func(ctx context.Context, _ driver.Claim) error {
+			<-ctx.Done()
+			return &driver.LostError{Reason: driver.Stolen}
+		}}}, nil)
+		lease := want(t, 200, h, "POST", "/v1/acquire", object{"key": "k"})
+		want(t, 410, h, "POST", "/v1/release", object{"handle": lease["handle"]})
+	})
+}

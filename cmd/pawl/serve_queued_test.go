@@ -62,3 +62,18 @@ func TestAPrivateServerForgetsWaitersThatAreGone(t *testing.T) {
 		}
 	})
 }
+
+func TestAPrivateServerAcquiresNothingForExpiredWaiters(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, store := t.Context(), memory.New(nil)
+		queued := newQueuedClaims(store)
+		_, _ = store.Acquire(ctx, queueingClaim("holder"))
+		_, _ = queued.Acquire(ctx, queueingClaim("a"))
+		_, _ = queued.Acquire(ctx, queueingClaim("b"))
+		time.Sleep(2 * time.Hour)
+		queued.leaveQueues(ctx)
+		if _, err := store.Acquire(ctx, queueingClaim("rival")); err != nil {
+			t.Errorf("got %v, want a free key", err)
+		}
+	})
+}

@@ -44,6 +44,7 @@ func mutants() []mutant {
 		backoffMutants(),
 		fileMutants(),
 		hintMutants(),
+		jobMutants(),
 		deadlineMutants(),
 		admissionMutants(),
 		travelMutants(),

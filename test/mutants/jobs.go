@@ -1,0 +1,29 @@
+package main
+
+// jobMutants mishandle a job's signals, its exit, or the report of its result.
+func jobMutants() []mutant {
+	in := func(name, file, from, to string, s suite) mutant {
+		return mutant{"jobs: " + name, file, []change{{from, to}}, s}
+	}
+	const (
+		cli     = "cmd/pawl"
+		proc    = cli + "/internal/proc"
+		waiting = cli + "/internal/waiting"
+	)
+	return []mutant{
+		in("an exiting server acquires a free key", cli+"/serve_queued.go",
+			" || state.Waiting < 2", "", suite{cli, "TestAPrivateServerAcquiresNothingForExpiredWaiters"}),
+		in("a loss at the deadline is a timeout", "serve/lease.go",
+			" || errors.Is(r.Err, driver.ErrLost)", "", suite{"serve", "TestALossAtTheDeadlineIsNotATimeout"}),
+		in("a TERM replaces the first KILL", proc+"/delivery.go",
+			"case s == syscall.SIGKILL:", "case false:", suite{proc, "TestTheFirstKillReachesAProcessThatHadTerm"}),
+		in("an old reload counts as the stop signal", proc+"/delivery.go",
+			"return survived >= exitsWithin", "return false", suite{proc, "TestAnOldSignalDoesNotCountAfterACrash"}),
+		in("a TERM stops the renewals of --for-pid", cli+"/forpid.go",
+			"proc.Catch(syscall.SIGABRT)", "make(chan os.Signal, syscall.SIGABRT)", suite{cli, "TestTheKeeperSurvivesStopSignalsAndReleases"}),
+		in("a skip hides a failure", cli+"/leases.go",
+			"f.skipped = true", "", suite{cli, "TestScripts/metrics-exit-code"}),
+		in("a near miss is silent", waiting+"/errors.go",
+			"expiresSoon || oldEnough", "expiresSoon && oldEnough", suite{waiting, "TestASkipJustBeforeThePeriodExpiresIsNeverSilent"}),
+	}
+}
