@@ -13,6 +13,10 @@ description: |-
 umask: 0o022
 rpm:
   buildhost: pawl
+scripts:
+  postinstall: ../../packaging/postinstall.sh
+  preremove: ../../packaging/preremove.sh
+  postremove: ../../packaging/postremove.sh
 contents:
   - {src: pawl, dst: /usr/bin/pawl}
   - {src: man1/*.gz, dst: /usr/share/man/man1/}

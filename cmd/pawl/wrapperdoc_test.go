@@ -29,12 +29,13 @@ func fenced(t *testing.T, lang string) []string {
 }
 
 // dryRun checks that a command line of the document is one that pawl takes: with
-// a store and a command of ours in place of those.
+// a store and a command of ours in place of those. It must name no directory, because a package
+// installs pawl in /usr/bin, and a user copies it to /usr/local/bin.
 func dryRun(t *testing.T, args []string) {
 	t.Helper()
 	dashes := slices.Index(args, "--")
-	if len(args) < 3 || filepath.Base(args[0]) != "pawl" || !slices.Contains([]string{"run", "once"}, args[1]) || dashes < 0 {
-		t.Fatalf("got %q, want pawl run or pawl once, and -- COMMAND", args)
+	if len(args) < 3 || args[0] != "pawl" || !slices.Contains([]string{"run", "once"}, args[1]) || dashes < 0 {
+		t.Fatalf("got %q, want pawl without a directory, run or once, and -- COMMAND", args)
 	}
 	if code, _ := ask(t, fileURL(t), append(slices.Clone(args[1:dashes]), "--", "true")...); code != 0 {
 		t.Errorf("%q: got exit code %d, want 0", args, code)
@@ -119,7 +120,7 @@ func TestTheUnitsOfTheDocumentsAreValid(t *testing.T) {
 		if start := regexp.MustCompile(`(?m)^ExecStart=(.*)$`).FindStringSubmatch(text); start != nil {
 			dryRun(t, strings.Fields(start[1]))
 		}
-		text = strings.NewReplacer("/usr/local/bin/pawl", program, "/usr/local/bin/report", "/bin/true", "/usr/local/bin/worker", "/bin/true").Replace(text)
+		text = strings.NewReplacer("ExecStart=pawl ", "ExecStart="+program+" ", "/usr/local/bin/report", "/bin/true", "/usr/local/bin/worker", "/bin/true").Replace(text)
 		unit := filepath.Join(dir, m[1])
 		if err := os.WriteFile(unit, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
@@ -130,5 +131,27 @@ func TestTheUnitsOfTheDocumentsAreValid(t *testing.T) {
 	out, err := exec.Command("systemd-analyze", append([]string{"verify", "--man=no"}, units...)...).CombinedOutput()
 	if err != nil || strings.Contains(string(out), dir) {
 		t.Errorf("systemd-analyze verify: %v\n%s", err, out)
+	}
+}
+
+func TestTheUnitsStopBeforeALocalStore(t *testing.T) {
+	t.Parallel()
+	for _, unit := range []string{"examples/nightly/nightly", "examples/standby/worker", "packaging/pawl-serve"} {
+		text := read(t, "../../"+unit+".service")
+		for _, store := range strings.Fields("redis redis-server valkey valkey-server postgresql mysql mariadb etcd zookeeper nats-server") {
+			if !regexp.MustCompile(`(?m)^After=(.* )?` + store + `\.service`).MatchString(text) {
+				t.Errorf("%s: got no After=%s.service", unit, store)
+			}
+		}
+	}
+}
+
+func TestTheDeploymentsMakeOnlyTheGuidesUserAnOperator(t *testing.T) {
+	t.Parallel()
+	user := regexp.MustCompile(`echo "(\w+):.*>users`).FindStringSubmatch(read(t, "../../docs/guides/deploying.md"))[1]
+	for _, name := range []string{"compose.yaml", "manifests.yaml"} {
+		if !strings.Contains(read(t, "../../examples/serve/"+name), `"--operators", "`+user+`"`) {
+			t.Errorf("%s: got no --operators %s", name, user)
+		}
 	}
 }

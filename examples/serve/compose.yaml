@@ -7,7 +7,7 @@ services:
     restart: unless-stopped
   pawl:
     image: pawl
-    command: ["serve", "--listen", ":7295", "--users", "/run/secrets/users"]
+    command: ["serve", "--listen", ":7295", "--users", "/run/secrets/users", "--operators", "billing"]
     environment:
       PAWL_URL: redis://redis:6379
     secrets: [users]

@@ -18,7 +18,7 @@ spec:
       containers:
         - name: pawl
           image: registry.example.com/pawl:VERSION
-          args: ["serve", "--listen", ":7295", "--users", "/secret/users", "--password-file", "/secret/password"]
+          args: ["serve", "--listen", ":7295", "--users", "/secret/users", "--operators", "billing", "--password-file", "/secret/password"]
           securityContext:
             allowPrivilegeEscalation: false
             capabilities: {drop: [ALL]}
