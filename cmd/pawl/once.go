@@ -28,7 +28,7 @@ wrong clock can extend the period. A command that runs longer than the period ke
 ZooKeeper keeps LOCK for at most 30 s, and Redlock for a minute, so use another store for longer periods. On Redis
 a quarantine also limits the period, so give long jobs a separate ?prefix= without a quarantine.
 
-If the store is unavailable, pawl retries for a tenth of the period, but at most for --ttl and at least for 6 s.
+If the store is unavailable, pawl retries briefly, which delays the period; see docs/guides/cron.md.
 It waits for a holder only if you pass --wait.
 
 If the command exits with 75, the conventional code for "try again later", the run does not count, and the next
