@@ -3,9 +3,12 @@ package main
 import (
 	"io"
 	"net/http"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
@@ -41,5 +44,30 @@ func TestNodeExporterTakesTheMetricsOfSeveralLocks(t *testing.T) {
 		if !strings.Contains(string(got), "\n"+want) {
 			t.Errorf("got\n%s\nwithout %s", got, want)
 		}
+	}
+}
+
+// The test writes the result as the holder's pawl would, under the flock of the directory.
+func TestASkipKeepsAResultThatIsBeingWritten(t *testing.T) {
+	t.Parallel()
+	const result = `pawl_run_exit_code{lock="k"} 3` + "\n"
+	url, file := fileURL(t), filepath.Join(t.TempDir(), "k.prom")
+	dir, err := os.Open(filepath.Dir(file))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := lockFile(dir, 0); err != nil {
+		t.Fatal(err)
+	}
+	ask(t, url, "once", "--every", "1h", "k", "true")
+	skipped := startPawl(t, url, "once", "--every", "1h", "--metrics-file", file, "k", "true")
+	time.Sleep(time.Second)
+	if err := os.WriteFile(file, []byte("# TYPE pawl_run_exit_code gauge\n"+result), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	dir.Close()
+	skipped.wait()
+	if got := read(t, file); !strings.Contains(got, result) || !strings.Contains(got, `result="busy"} 1`) {
+		t.Errorf("got\n%s\nwant the skip, and %s", got, result)
 	}
 }

@@ -22,7 +22,7 @@ func jobMutants() []mutant {
 		in("a TERM stops the renewals of --for-pid", cli+"/forpid.go",
 			"proc.Catch(syscall.SIGABRT)", "make(chan os.Signal, syscall.SIGABRT)", suite{cli, "TestTheKeeperSurvivesStopSignalsAndReleases"}),
 		in("a skip hides a failure", cli+"/leases.go",
-			"f.skipped = true", "", suite{cli, "TestScripts/metrics-exit-code"}),
+			"f.skipped = true", "", suite{cli, "TestASkipKeepsAResultThatIsBeingWritten"}),
 		in("a near miss is silent", waiting+"/errors.go",
 			"expiresSoon || oldEnough", "expiresSoon && oldEnough", suite{waiting, "TestASkipJustBeforeThePeriodExpiresIsNeverSilent"}),
 	}
