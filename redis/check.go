@@ -207,7 +207,7 @@ func (c *check) denied(err error) bool {
 	case err == nil:
 		return false
 	case failure.Code(err) == "NOPERM":
-		c.find(Fault, "rights", "give the user the rights in docs/internals/protocol.md", "the user may not run the scripts (%v)", err)
+		c.find(Fault, "rights", "give the user the rights in docs/stores/redis.md", "the user may not run the scripts (%v)", err)
 	case errors.Is(err, driver.ErrUnsupported):
 		c.find(Fault, "version", "use Redis 6.2 or Valkey 7.2, or later", "%v", err)
 	case errors.Is(err, driver.ErrRefused) && failure.Code(err) != "":
@@ -234,10 +234,10 @@ func (c *check) commands(ctx context.Context, k keys) error {
 	for r.more() {
 		name, why := r.string(), r.string()
 		if name == strings.ToLower(publish) {
-			c.find(Risk, "wakeups", "give the user +"+name+" and the channels of docs/internals/protocol.md", "those who wait are not woken, and poll: %s fails (%s)", name, why)
+			c.find(Risk, "wakeups", "give the user +"+name+" and the channels of docs/stores/redis.md", "those who wait are not woken, and poll: %s fails (%s)", name, why)
 			continue
 		}
-		c.find(Fault, "rights", "give the user the rights in docs/internals/protocol.md", "%s fails (%s)", name, why)
+		c.find(Fault, "rights", "give the user the rights in docs/stores/redis.md", "%s fails (%s)", name, why)
 	}
 	return r.err
 }
@@ -260,7 +260,7 @@ func (c *check) subscribing(ctx context.Context, k keys) error {
 		return fmt.Errorf("subscribe: %w", err)
 	}
 	if err != nil {
-		c.find(Risk, "wakeups", "give the user +subscribe and the channels of docs/internals/protocol.md", "those who wait are not woken, and poll: subscribing fails (%v)", err)
+		c.find(Risk, "wakeups", "give the user +subscribe and the channels of docs/stores/redis.md", "those who wait are not woken, and poll: subscribing fails (%v)", err)
 	}
 	return nil
 }

@@ -141,6 +141,6 @@ func lacks(r *reply) error {
 			rights = append(rights, right)
 		}
 	}
-	return fmt.Errorf("%w: %w: the user may not run all that a lock takes: ACL SETUSER name %s (docs/internals/protocol.md has all rights, and the patterns of keys); if the user has them, look for rename-command",
+	return fmt.Errorf("%w: %w: the user may not run all that a lock takes: ACL SETUSER name %s (docs/stores/redis.md has all rights, and the patterns of keys); if the user has them, look for rename-command",
 		driver.ErrRefused, fs.ErrPermission, strings.Join(rights, " "))
 }

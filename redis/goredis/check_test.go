@@ -164,13 +164,15 @@ func TestCheckMissesEachRight(t *testing.T) {
 		}
 	}
 	if len(granted) < 20 {
-		t.Fatalf("rights in docs/internals/protocol.md: got %q", granted)
+		t.Fatalf("rights in docs/stores/redis.md: got %q", granted)
 	}
 	for _, name := range granted {
 		user("+info", "-"+name)
 		want := []string{"fault rights", "risk restart"}
 		switch name {
 		case "ping", "hello": // of the client library, and replaced by others
+			want = []string{"risk restart"}
+		case "select": // not sent for database 0
 			want = []string{"risk restart"}
 		case "info":
 			want = []string{"risk info"}
@@ -200,7 +202,7 @@ func TestCheckMissesEachRight(t *testing.T) {
 	} {
 		rest := slices.DeleteFunc(slices.Clone(rule), func(w string) bool { return w == test.take })
 		if len(rest) == len(rule) {
-			t.Fatalf("docs/internals/protocol.md does not grant %s", test.take)
+			t.Fatalf("docs/stores/redis.md does not grant %s", test.take)
 		}
 		var words []any
 		for _, w := range rest {

@@ -189,13 +189,13 @@ func TestTheRightsInTheProtocolAreEnough(t *testing.T) {
 	}
 }
 
-// aclRule returns the command of docs/internals/protocol.md that makes a user.
+// aclRule returns the command of docs/stores/redis.md that makes a user.
 func aclRule(t *testing.T) []string { return aclRules(t)[0] }
 
-// aclRules returns the commands of docs/internals/protocol.md that make the user of a lock, and
+// aclRules returns the commands of docs/stores/redis.md that make the user of a lock, and
 // give it what a cluster takes.
 func aclRules(t *testing.T) (rules [][]string) {
-	doc, err := os.ReadFile("../../docs/internals/protocol.md")
+	doc, err := os.ReadFile("../../docs/stores/redis.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -205,7 +205,7 @@ func aclRules(t *testing.T) (rules [][]string) {
 		}
 	}
 	if len(rules) != 2 {
-		t.Fatalf("docs/internals/protocol.md has %d ACL SETUSER locker, want one for a server and one more for a cluster", len(rules))
+		t.Fatalf("docs/stores/redis.md has %d ACL SETUSER locker, want one for a server and one more for a cluster", len(rules))
 	}
 	return rules
 }

@@ -296,9 +296,9 @@ func (h *twice) ProcessHook(next goredis.ProcessHook) goredis.ProcessHook {
 	}
 }
 
-// rights returns the command of docs/internals/protocol.md that makes a user.
+// rights returns the command of docs/stores/redis.md that makes a user.
 func rights(t *testing.T) (rule []any) {
-	doc, err := os.ReadFile("../../docs/internals/protocol.md")
+	doc, err := os.ReadFile("../../docs/stores/redis.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -310,6 +310,6 @@ func rights(t *testing.T) (rule []any) {
 			return rule
 		}
 	}
-	t.Fatal("docs/internals/protocol.md has no ACL SETUSER")
+	t.Fatal("docs/stores/redis.md has no ACL SETUSER")
 	return nil
 }

@@ -311,6 +311,10 @@ func (a *arena) tour(denied string, r *rand.Rand) (named bool) {
 	defer rdb.Close()
 	ctx, cancel := context.WithTimeout(a.t.Context(), time.Second)
 	defer cancel()
+	if denied == "select" { // clients of database 0 don't send it
+		rdb.Do(ctx, "select", 0)
+		return false
+	}
 	if denied == "ping" { // only a subscription that is silent for seconds sends it
 		rdb.Ping(ctx)
 		return false

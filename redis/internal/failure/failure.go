@@ -80,7 +80,9 @@ func answered(what string, err error) error {
 		return fmt.Errorf("%w: %w", driver.ErrUnsupported, err)
 	}
 	switch Code(err) {
-	case "NOPERM", "NOAUTH", "WRONGPASS":
+	case "NOPERM":
+		return fmt.Errorf("%w: %w: %w%s", driver.ErrRefused, fs.ErrPermission, err, aclAdvice(err))
+	case "NOAUTH", "WRONGPASS":
 		return fmt.Errorf("%w: %w: %w", driver.ErrRefused, fs.ErrPermission, err)
 	case "READONLY", "MASTERDOWN":
 		return fmt.Errorf("%w: the server is a replica: connect to its master (%w)", driver.ErrRefused, err)
@@ -122,6 +124,19 @@ func answered(what string, err error) error {
 		return Refused(err)
 	}
 	return fmt.Errorf("%s: %w", what, err)
+}
+
+// aclAdvice returns what to append to a NOPERM error, so that it says which permission to grant.
+func aclAdvice(err error) string {
+	_, rest, _ := strings.Cut(err.Error(), "to run the '")
+	command, _, _ := strings.Cut(rest, "'")
+	switch {
+	case command == "", command == "cluster": // a key, or a subcommand that Redis 6 does not name
+		return ": pawl doctor names the missing permission"
+	case strings.HasPrefix(command, "sentinel"):
+		return ": on each sentinel, run ACL SETUSER name +" + command
+	}
+	return ": run ACL SETUSER name +" + command
 }
 
 func unsupported(why string, err error) error {

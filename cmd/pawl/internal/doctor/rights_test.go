@@ -11,18 +11,45 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// aclRule returns the rule that docs/internals/protocol.md gives to a user of locks.
+// aclRule returns the rule that docs/stores/redis.md gives to a user of locks.
 func aclRule(t *testing.T) []string {
+	return documentedRule(t, "locker on")
+}
+
+// documentedRule returns the ACL SETUSER command of docs/stores/redis.md whose arguments begin with start.
+func documentedRule(t *testing.T, start string) []string {
 	t.Helper()
-	text, err := os.ReadFile("../../../../docs/internals/protocol.md")
+	text, err := os.ReadFile("../../../../docs/stores/redis.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	rule := regexp.MustCompile(`(?m)^    ACL SETUSER locker on .*$`).FindString(string(text))
+	rule := regexp.MustCompile(`(?m)^    ACL SETUSER ` + regexp.QuoteMeta(start) + `.*$`).FindString(string(text))
 	if rule == "" {
-		t.Fatal("docs/internals/protocol.md has no rule for the user locker")
+		t.Fatalf("docs/stores/redis.md has no ACL SETUSER %s", start)
 	}
 	return strings.Fields(rule)
+}
+
+// without returns rule as a command, without some permissions.
+func without(rule []string, permissions ...string) string {
+	return strings.Join(slices.DeleteFunc(slices.Clone(rule), func(w string) bool { return slices.Contains(permissions, w) }), " ")
+}
+
+// advises wants the findings to advise exactly these permissions of rule.
+func advises(t *testing.T, r *doctor.Report, rule []string, want ...string) {
+	t.Helper()
+	var got []string
+	for _, f := range r.Findings {
+		_, permissions, _ := strings.Cut(f.Do, "ACL SETUSER "+rule[2])
+		for p := range strings.FieldsSeq(permissions) {
+			if slices.Contains(rule, p) && !slices.Contains(got, p) {
+				got = append(got, p)
+			}
+		}
+	}
+	if slices.Sort(got); !slices.Equal(got, slices.Sorted(slices.Values(want))) {
+		t.Errorf("got the advice to grant %q, want %q: %+v", got, want, r.Findings)
+	}
 }
 
 // Each right that is missing is found, and what is to be done gives it, to a user who
@@ -30,10 +57,10 @@ func aclRule(t *testing.T) []string {
 func TestEachRightThatIsMissing(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
-	url := "redis://locker:secret@" + s.Addr
+	url := "redis://locker:secret@" + s.Addr + "/3"
 	rule := aclRule(t)
 	run(t, s, strings.Join(rule, " "))
-	expect(t, examine(t, url, probing), "REDIS-ACL", doctor.Pass)
+	expect(t, soon(t, url, "PROBE", doctor.Pass, probing), "REDIS-ACL", doctor.Pass)
 	for _, right := range rule {
 		want, id := doctor.Fail, "REDIS-ACL"
 		switch right {
@@ -49,14 +76,98 @@ func TestEachRightThatIsMissing(t *testing.T) {
 		if !strings.ContainsAny(right[:1], "+~&") {
 			continue
 		}
-		run(t, s, strings.Join(slices.DeleteFunc(slices.Clone(rule), func(w string) bool { return w == right }), " "))
-		do := expect(t, examine(t, url), id, want)
-		if !strings.HasPrefix(do, "ACL SETUSER locker ") || !strings.Contains(do, right) {
+		run(t, s, without(rule, right))
+		r := examine(t, url)
+		advises(t, r, rule, right)
+		do := expect(t, r, id, want)
+		if do != "ACL SETUSER locker "+right {
 			t.Errorf("without %s: got %q to be done, want a command that gives it", right, do)
 			continue
 		}
 		run(t, s, do)
 		expect(t, examine(t, url), id, doctor.Pass)
+	}
+}
+
+func TestOnlyMissingPermissionsAreAdvised(t *testing.T) {
+	t.Parallel()
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	url, rule := "redis://locker:secret@"+s.Addr+"/3", aclRule(t)
+	for _, missing := range [][]string{
+		{"~lock:*", "~pawl.*"}, {"~lock:*", "~pawl.*", "+del"}, {"+eval", "+evalsha"}, {"+subscribe", "&pawl:*"}, {"+subscribe", "+publish"},
+	} {
+		run(t, s, without(rule, missing...))
+		advises(t, examine(t, url), rule, missing...)
+	}
+	run(t, s, without(rule, "~lock:*")+" %R~lock:*")
+	advises(t, examine(t, url), rule, "~lock:*")
+
+	s = testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--rename-command", "ZRANK", "CLOSED"}})
+	if f := of(examine(t, "redis://"+s.Addr), "REDIS-ACL"); !strings.HasSuffix(f.What, ": ZRANK") || !strings.Contains(f.Do, "rename-command") {
+		t.Errorf("a renamed command: got %+v, want its name and the setting", f)
+	}
+}
+
+// needs checks that locks at url work with rule, and that both the doctor and a lock's error name
+// permission if it is missing.
+func needs(t *testing.T, url string, servers []*testserver.Redis, rule []string, permission string) {
+	t.Helper()
+	runOnAll(t, servers, without(rule, permission))
+	advises(t, soon(t, url, "REDIS-ACL", doctor.Fail), rule, permission)
+	probeFails(t, url, "ACL SETUSER name "+permission)
+	runOnAll(t, servers, without(rule))
+	advises(t, soon(t, url, "PROBE", doctor.Pass, probing), rule)
+}
+
+func runOnAll(t *testing.T, servers []*testserver.Redis, command string) {
+	t.Helper()
+	for _, s := range servers {
+		run(t, s, command)
+	}
+}
+
+func TestTheDocumentedRuleWithASeparateDatabase(t *testing.T) {
+	t.Parallel()
+	var servers []*testserver.Redis
+	var urls []string
+	for range 3 {
+		s := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--appendonly", "yes", "--appendfsync", "always"}})
+		servers, urls = append(servers, s), append(urls, "redis://locker:secret@"+s.Addr+"/3")
+	}
+	needs(t, urls[0], servers[:1], aclRule(t), "+select")
+	needs(t, strings.Join(urls, " "), servers, append(aclRule(t), "+info"), "+select")
+}
+
+func TestTheDocumentedRuleWithSentinel(t *testing.T) {
+	t.Parallel()
+	s := testserver.StartSentinel(t, testserver.SentinelOptions{Replicas: 1, Steady: true})
+	url := "redis+sentinel://locker:secret@" + strings.Join(s.Addrs(), ",") + "/" + s.Name + "/3?sentinel_username=finder&sentinel_password=secret"
+	finder := documentedRule(t, "finder")
+	runOnAll(t, s.Sentinels, without(finder))
+	needs(t, url, s.Servers, aclRule(t), "+select")
+	soon(t, url, "REDIS-FAILOVER", doctor.Pass)
+	for _, sentinel := range s.Sentinels {
+		if log := sentinel.Do("ACL", "LOG").([]any); len(log) > 0 {
+			t.Errorf("a sentinel denied something: %v", log)
+		}
+	}
+	for _, permission := range []string{"+sentinel|replicas", "+sentinel|ckquorum"} {
+		runOnAll(t, s.Sentinels, without(finder, permission))
+		advises(t, soon(t, url, "REDIS-FAILOVER", doctor.Unknown), finder, permission)
+	}
+}
+
+func TestTheDocumentedRuleOnACluster(t *testing.T) {
+	t.Parallel()
+	c := testserver.StartCluster(t, testserver.ClusterOptions{Steady: true})
+	url := "redis+cluster://locker:secret@" + strings.Join(c.Addrs(), ",")
+	rule := append(aclRule(t), documentedRule(t, "locker +")[3:]...)
+	needs(t, url, c.Nodes, rule, "+cluster|slots")
+	for permission, id := range map[string]string{
+		"+spublish": "REDIS-PUBSUB", "+ssubscribe": "REDIS-PUBSUB", "+sunsubscribe": "REDIS-PUBSUB", "&pawl:*": "REDIS-PUBSUB", "~pawl.*": "REDIS-RETENTION",
+	} {
+		runOnAll(t, c.Nodes, without(rule, permission))
+		advises(t, soon(t, url, id, doctor.Warn), rule, permission)
 	}
 }
 
@@ -116,7 +227,9 @@ func TestAServerWithoutConfig(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--appendonly", "yes", "--rename-command", "CONFIG", "CLOSED"}})
 	r := examine(t, "redis://"+s.Addr)
-	expect(t, r, "REDIS-AOF-FSYNC", doctor.Unknown)
+	if do := expect(t, r, "REDIS-AOF-FSYNC", doctor.Unknown); !strings.Contains(do, "provider") {
+		t.Errorf("got the advice %q, want to be sent to the provider's settings", do)
+	}
 	expect(t, r, "REDIS-EVICTION", doctor.Pass)
 	if r.Failed() > 0 || exclusion(r, doctor.Restart) != doctor.Unsure {
 		t.Errorf("got %+v, want nothing that fails", r)

@@ -80,10 +80,10 @@ In the other cases they lose their locks.`},
 
 		{ID: redisACL, What: "the user may run what pawl runs, on the keys that it uses", Text: `
 pawl stores a lock in the key lock:NAME, and related data in keys that start with pawl. The user needs permission for about thirty commands
-on both. If one is missing, acquiring, renewing or waiting for a lock may fail.
+on both. If one is missing, acquiring, renewing or waiting for a lock may fail. A database other than 0 also needs +select.
 
-The finding lists the missing permissions in ACL SETUSER syntax, and docs/internals/protocol.md has the full rule. After granting them, run
-ACL SAVE, or CONFIG REWRITE if the users are in redis.conf. This check is a dry run: it asks the server whether it would permit each command.`},
+The finding lists the missing permissions in ACL SETUSER syntax, and docs/stores/redis.md has the full rule. After granting them, run
+ACL SAVE, or CONFIG REWRITE if the users are in redis.conf. This check changes no data: it asks the server whether it would permit each command.`},
 
 		{ID: redisScripting, What: "the server runs scripts", Text: `
 Each lock operation is a single script, which makes it atomic. Locks don't work without EVAL and EVALSHA.

@@ -24,6 +24,8 @@ type server struct {
 	config  doctor.Fields // nil if that is denied
 	clock   doctor.Reading
 
+	infoErr, configErr error // why info or config is nil
+
 	keys     []string // for scripts: one that does not exist, or none if the server takes none
 	flagless bool     // it refuses script flags
 
@@ -33,6 +35,10 @@ type server struct {
 // redis examines a server, what Sentinel names, or a cluster.
 func (e *exam) redis(ctx context.Context) error {
 	client, servers, err := e.connect(ctx)
+	if e.setupDenied(e.URL, "", err) {
+		e.concludeDenied()
+		return nil
+	}
 	if err != nil {
 		return err
 	}
@@ -88,7 +94,8 @@ var settingNames = []string{
 // look asks the server for what it tells everybody who may ask.
 func (s *server) look(ctx context.Context) {
 	s.clock = read(ctx, s.rdb)
-	if text, err := s.rdb.Info(ctx).Result(); err == nil {
+	var text string
+	if text, s.infoErr = s.rdb.Info(ctx).Result(); s.infoErr == nil {
 		s.info = doctor.ParseFields(text)
 	} else if answer, err := s.rdb.Do(ctx, "hello").Result(); err == nil {
 		s.hello = pairs(answer)
@@ -96,6 +103,7 @@ func (s *server) look(ctx context.Context) {
 	for _, name := range settingNames {
 		pair, err := s.rdb.ConfigGet(ctx, name).Result()
 		if err != nil {
+			s.configErr = err
 			return
 		}
 		if s.config == nil {
@@ -110,7 +118,7 @@ func (s *server) look(ctx context.Context) {
 // forbidden reports whether the server answered that the user may not do this, or
 // that there is no such command, as hosted servers do where they have closed one.
 func forbidden(err error) bool {
-	return err != nil && (strings.HasPrefix(err.Error(), "NOPERM") || unknownCommand(err))
+	return aclDenied(err) || unknownCommand(err)
 }
 
 // unknownCommand reports whether the server lacks the command, whatever the user's rights are.
@@ -125,7 +133,7 @@ func answered(err error) bool { return errors.As(err, new(goredis.Error)) }
 // has let us in, and says of itself that it is not well.
 func letIn(err error) bool {
 	if err == nil || forbidden(err) {
-		return true
+		return setupPermission(err) == ""
 	}
 	code, _, _ := strings.Cut(err.Error(), " ")
 	return slices.Contains([]string{"MISCONF", "LOADING", "BUSY", "MASTERDOWN", "CLUSTERDOWN"}, code)
@@ -146,7 +154,7 @@ func (e *exam) version(s *server) {
 		version = s.hello["version"]
 	}
 	if version == "" {
-		e.Found(redisVersion, doctor.Unknown, s.name, e.grant("+info"), "the server does not tell its version")
+		e.Found(redisVersion, doctor.Unknown, s.name, e.grantIfDenied(s.infoErr, "+info"), "the server does not tell its version")
 		return
 	}
 	if e.Report.Kind == "" {
@@ -177,7 +185,7 @@ func (e *exam) role(ctx context.Context, s *server) {
 	case s.hello["role"] == "replica":
 		e.Found(redisRole, doctor.Fail, s.name, "use the URL of its master", "it is a replica")
 	case s.info["role"] == "" && s.hello["role"] == "":
-		e.Found(redisRole, doctor.Unknown, s.name, e.grant("+info"), "the server does not tell whether it is a master")
+		e.Found(redisRole, doctor.Unknown, s.name, e.grantIfDenied(s.infoErr, "+info"), "the server does not tell whether it is a master")
 	default:
 		e.Found(redisRole, doctor.Pass, s.name, "", "a master")
 	}
@@ -238,7 +246,7 @@ func (e *exam) grant(rights string) string {
 	if len(t.Nodes) > 0 {
 		t = t.Nodes[0]
 	}
-	return "ACL SETUSER " + cmp.Or(t.User, "default") + " " + rights
+	return grantTo(t.User, rights)
 }
 
 // sharded reports whether the store is a cluster.

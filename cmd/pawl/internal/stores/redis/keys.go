@@ -25,7 +25,7 @@ func (e *exam) keys(ctx context.Context, s *server) {
 	for cursor := uint64(0); scanned < maxScanned && !whole; {
 		page, next, err := s.rdb.Scan(ctx, cursor, e.prefix()+"*", perScan).Result()
 		if forbidden(err) {
-			e.Found(redisKeys, doctor.Unknown, s.name, e.grant("+scan"), "locks can't be counted: not permitted")
+			e.Found(redisKeys, doctor.Unknown, s.name, e.grantIfDenied(err, "+scan"), "locks can't be counted: not permitted")
 			return
 		}
 		if err != nil {
@@ -49,7 +49,7 @@ func (e *exam) keys(ctx context.Context, s *server) {
 	case !whole && totalErr == nil && total > 100*maxScanned:
 		e.Found(redisKeys, doctor.Warn, s.name, "give the locks a server, or a database, of their own", "%s: pawl ls has to look at all of them", text)
 	case err != nil:
-		e.Found(redisKeys, doctor.Unknown, s.name, e.grant("+pttl"), "%s; whether each ends is not told", text)
+		e.Found(redisKeys, doctor.Unknown, s.name, e.grant(missingPermission(err, "+pttl", "~"+e.prefix()+"*")), "%s; whether each ends is not told", text)
 	default:
 		e.Found(redisKeys, doctor.Pass, s.name, "", "%s", text)
 	}

@@ -47,7 +47,7 @@ func (e *exam) reachable(ctx context.Context, servers []*server) ([]*server, err
 		if !s.replica && (size == 0 || masters < size) {
 			status, cost = doctor.Fail, ", and neither can its locks"
 		}
-		if !letIn(errs[i]) {
+		if !letIn(errs[i]) && !e.setupDenied(e.URL, s.name, errs[i]) {
 			e.Found(redisNodes, status, "", "start it; if it is up, give "+setting+" an address that clients can reach",
 				"%s announces %s, which can't be used from here%s: %v", who, s.name, cost, innermost(errs[i]))
 		}
@@ -67,7 +67,7 @@ func innermost(err error) error {
 func (e *exam) slots(ctx context.Context, s *server) {
 	nodes, err := s.rdb.ClusterNodes(ctx).Result()
 	if err != nil {
-		e.Found(redisSlots, doctor.Unknown, s.name, e.grant("+cluster|nodes"), "whether a slot is half moved is not told")
+		e.Found(redisSlots, doctor.Unknown, s.name, e.grantIfDenied(err, "+cluster|nodes"), "whether a slot is half moved is not told")
 		return
 	}
 	var moving []string

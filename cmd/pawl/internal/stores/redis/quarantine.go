@@ -21,10 +21,7 @@ func (e *exam) quarantine(ctx context.Context, s *server) {
 	}
 	text, err := s.rdb.Get(ctx, ownPrefix+"node:"+e.prefix()).Result()
 	if err != nil && !errors.Is(err, goredis.Nil) {
-		do := ""
-		if forbidden(err) {
-			do = e.grant("+get ~pawl.*")
-		}
+		do := e.grant(missingPermission(err, "+get", "~pawl.*"))
 		e.Found(redisQuarantine, doctor.Unknown, s.name, do, "what other clients have is not told: %v", err)
 		return
 	}
@@ -40,7 +37,7 @@ func (e *exam) quarantine(ctx context.Context, s *server) {
 	case ours == 0:
 		e.Found(redisQuarantine, doctor.Warn, s.name, "add quarantine="+theirs.String()+" to the URL", "other clients have one of %v, which this URL breaks", theirs)
 	case s.info == nil:
-		e.Found(redisQuarantine, doctor.Fail, s.name, e.grant("+info"), "a quarantine takes the right to INFO: locks are refused")
+		e.Found(redisQuarantine, doctor.Fail, s.name, e.grantIfDenied(s.infoErr, "+info"), "a quarantine takes the right to INFO: locks are refused")
 	case s.info["run_id"] == "":
 		e.Found(redisQuarantine, doctor.Fail, s.name, "take quarantine out of the URL, or use Redis or Valkey", "a quarantine takes a run_id, and this server has none: locks are refused")
 	case e.TTL > ours:

@@ -33,6 +33,7 @@ func (e *exam) quorum(ctx context.Context) error {
 		e.Owned = append(e.Owned, client)
 		name := n.Hosts[0].Addr()
 		if err := client.Ping(ctx).Err(); !letIn(err) {
+			e.setupDenied(n, name, err)
 			told := explain(ctx, client, err)
 			if answered(err) {
 				name += " (" + err.Error() + ")"
@@ -47,6 +48,10 @@ func (e *exam) quorum(ctx context.Context) error {
 		}
 		up = append(up, &server{name: name, rdb: client.(*goredis.Client)})
 		urls = append(urls, n)
+	}
+	if len(up) == 0 && e.Failed(redisACL) {
+		e.concludeDenied()
+		return nil
 	}
 	if len(up) == 0 {
 		return first
@@ -209,7 +214,7 @@ func (e *exam) skew(up []*server) {
 		}
 	}
 	if low == nil {
-		e.Found(quorumClocks, doctor.Unknown, "", e.grant("+time"), "the clocks of the servers are not told")
+		e.Found(quorumClocks, doctor.Unknown, "", e.grantIfDenied(up[0].clock.Err, "+time"), "the clocks of the servers are not told")
 		return
 	}
 	if d := high.clock.Low - low.clock.Off; d > doctor.MaxOffset {

@@ -27,6 +27,8 @@ func (e *exam) retention(ctx context.Context, s *server) {
 	switch denied, err := s.denied(ctx, "get "+counter, "set "+counter+" x xx"); {
 	case err != nil:
 		e.Found(redisRetention, doctor.Unknown, s.name, "", "the server could not be asked without a script")
+	case len(denied) > 0 && !s.keyDenied(ctx, counter):
+		e.Found(redisRetention, doctor.Unknown, s.name, "", "this check needs GET and SET: see REDIS-ACL")
 	case len(denied) > 0:
 		e.Found(redisRetention, doctor.Warn, s.name, e.grant("~"+ownPrefix+"*"),
 			"the user may not use the slot counters: %s, and after a step back of the clock its tokens can fall, unless all clients have retention=day", day)

@@ -31,7 +31,7 @@ end
 return denied`
 
 // The commands that the scripts and the client run on keys, with what follows the
-// key. docs/internals/protocol.md has them, too. None creates its key.
+// key. docs/stores/redis.md has them, too. None creates its key.
 var keyCommands = []string{
 	"get", "set x xx", "del", "exists", "pexpire 1", "pexpireat 1", "pttl",
 	"hget x", "hset x x x", "hdel x", "zadd xx 1 x", "zrem x", "zrange 0 0", "zrevrange 0 0", "zrangebyscore 0 0", "zrank x", "zscore x", "zcard", "zcount 0 0",
@@ -55,19 +55,23 @@ func (e *exam) rights(ctx context.Context, s *server) {
 	}
 	answer, err := s.denied(ctx, ask...)
 	switch {
-	case forbidden(err):
-		e.Found(redisScripting, doctor.Fail, s.name, e.grant("+eval +evalsha"), "scripts may not be run (%v)", err)
-		e.Found(redisACL, doctor.Fail, s.name, e.grant("+eval +evalsha"), "the user may not run scripts, and so can't keep locks")
+	case aclDenied(err):
+		do := e.grant("+eval")
+		if aclDenied(s.rdb.EvalSha(ctx, "x", nil).Err()) {
+			do += " +evalsha"
+		}
+		e.Found(redisScripting, doctor.Fail, s.name, do, "scripts may not be run (%v)", err)
+		e.Found(redisACL, doctor.Fail, s.name, do, "the user may not run scripts, and so can't keep locks")
 		return
 	case err != nil:
 		e.Found(redisScripting, doctor.Fail, s.name, "see what the server says", "scripts don't run: %v", err)
 		e.Found(redisACL, doctor.Unknown, s.name, "", "the server could not be asked without a script")
 		return
 	}
-	missing, optional := e.lacks(answer, plain)
+	missing, optional, absent := e.lacks(ctx, s, answer, plain)
 	switch {
 	case unknownCommand(s.clock.Err): // no right would help
-		missing = slices.DeleteFunc(missing, func(right string) bool { return right == "+time" })
+		absent = slices.DeleteFunc(absent, func(command string) bool { return command == "TIME" })
 		e.Found(redisScripting, doctor.Fail, s.name, restoreTime, "the server has no command TIME, and locks need its clock")
 	case slices.Contains(missing, "+time"): // REDIS-ACL says so
 		e.Found(redisScripting, doctor.Pass, s.name, "", "scripts run")
@@ -80,10 +84,13 @@ func (e *exam) rights(ctx context.Context, s *server) {
 	if len(missing) > 0 {
 		e.Found(redisACL, doctor.Fail, s.name, e.grant(strings.Join(missing, " ")), "the user may not do what keeping locks takes: %s", strings.Join(missing, " "))
 	}
+	if len(absent) > 0 {
+		e.Found(redisACL, doctor.Fail, s.name, "remove rename-command from the server's configuration, or use another server", "the server lacks commands that locks need: %s", strings.Join(absent, ", "))
+	}
 	for _, right := range optional {
 		e.Found(redisACL, doctor.Warn, s.name, e.grant(right), "the user may not %s", withoutRight[right])
 	}
-	if len(missing)+len(optional) == 0 {
+	if len(missing)+len(optional)+len(absent) == 0 {
 		e.Found(redisACL, doctor.Pass, s.name, "", "the user has all rights that locks take")
 	}
 }
@@ -123,46 +130,49 @@ func (e *exam) plainCommands() []string {
 	return all
 }
 
-// lacks turns the numbers of commands that were denied into rights to give, those
-// that locks can do without apart. A pattern of keys is missing if a command that
-// may be run on other keys may not on these.
-func (e *exam) lacks(denied []int64, plain []string) (missing, optional []string) {
-	prefixes := []string{e.prefix(), ownPrefix}
+// lacks turns the numbers of the denied commands into the permissions that locks need, those that
+// they can do without, and the commands that the server does not have. A script can't tell why a
+// command is denied, so lacks sends the command itself and reads the error.
+func (e *exam) lacks(ctx context.Context, s *server, denied []int64, plain []string) (missing, optional, absent []string) {
 	is := func(i int) bool { return slices.Contains(denied, int64(i+1)) }
-	reached := make([]bool, len(prefixes))
-	for i := range keyCommands {
-		all := true
-		for p := range prefixes {
-			ok := !is(len(prefixes)*i + p)
-			reached[p] = reached[p] || ok
-			all = all && !ok
-		}
-		if all {
-			name, _, _ := strings.Cut(keyCommands[i], " ")
-			missing = append(missing, "+"+name)
-		}
-	}
-	if len(missing) == len(keyCommands) && len(keyCommands) > 1 { // no key can be reached, by any command
-		missing = append(missing, "~"+prefixes[0]+"*", "~"+prefixes[1]+"*")
-	} else {
-		for p, ok := range reached {
-			if !ok {
-				missing = append(missing, "~"+prefixes[p]+"*")
-			}
+	var commands []string
+	for i, c := range keyCommands {
+		if is(2*i) && is(2*i+1) { // on both prefixes
+			name, rest, _ := strings.Cut(c, " ")
+			commands = append(commands, name+" "+unused(ownPrefix)+" "+rest)
 		}
 	}
 	for i, c := range plain {
-		if !is(len(prefixes)*len(keyCommands) + i) {
-			continue
+		if is(2*len(keyCommands) + i) {
+			commands = append(commands, c)
 		}
+	}
+	for _, c := range commands {
 		name, _, _ := strings.Cut(c, " ")
-		if _, ok := withoutRight["+"+name]; ok {
+		switch err := s.send(ctx, c); {
+		case withoutRight["+"+name] != "":
 			optional = append(optional, "+"+name)
-		} else {
+		case unknownCommand(err):
+			absent = append(absent, strings.ToUpper(name))
+		case !patternDenied(err):
 			missing = append(missing, "+"+name)
 		}
 	}
-	return missing, optional
+	for _, prefix := range []string{e.prefix(), ownPrefix} {
+		if len(denied) > 0 && s.keyDenied(ctx, unused(prefix)) {
+			missing = append(missing, "~"+prefix+"*")
+		}
+	}
+	return missing, optional, absent
+}
+
+// send runs a command whose arguments are separated by spaces.
+func (s *server) send(ctx context.Context, command string) error {
+	var words []any
+	for word := range strings.FieldsSeq(command) {
+		words = append(words, word)
+	}
+	return s.rdb.Do(ctx, words...).Err()
 }
 
 // wakeups tries to listen to a channel as those who wait do, and asks whether one may
@@ -174,26 +184,38 @@ func (e *exam) wakeups(ctx context.Context, client goredis.UniversalClient, mast
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*doctor.Patience)
 	defer cancel()
-	subscribe, verbs, publish := client.Subscribe, "+subscribe +publish", "publish"
+	subscribe, permission := client.Subscribe, "+subscribe"
 	channel := "pawl:wake:doctor"
+	commands := []any{"publish " + channel + " x"}
 	if e.sharded() {
-		subscribe, verbs, publish = client.SSubscribe, "+ssubscribe +sunsubscribe +spublish", "spublish"
+		subscribe, permission = client.SSubscribe, "+ssubscribe"
 		channel = "pawl:wake:{doctor}:doctor"
+		commands = []any{"spublish " + channel + " x", "sunsubscribe " + channel}
 	}
-	do := e.grant(verbs + " &pawl:*")
 	s := subscribe(ctx, channel)
 	defer s.Close()
-	if _, err := s.Receive(ctx); err != nil {
-		e.Found(redisPubSub, doctor.Warn, "", do, "those who wait can't listen, and ask again and again instead: %v", err)
-		return
+	_, subscribeErr := s.Receive(ctx)
+	missing := []string{missingPermission(subscribeErr, permission, "&pawl:*")}
+	denied, err := master.denied(ctx, commands...)
+	var names []string
+	for _, n := range denied {
+		command := commands[n-1].(string)
+		name, _, _ := strings.Cut(command, " ")
+		names = append(names, name)
+		missing = append(missing, missingPermission(master.send(ctx, command), "+"+name, "&pawl:*"))
 	}
-	denied, err := master.denied(ctx, publish+" "+channel+" x")
+	slices.Sort(missing)
+	do := e.grant(strings.TrimSpace(strings.Join(slices.Compact(missing), " ")))
 	switch {
+	case subscribeErr != nil:
+		e.Found(redisPubSub, doctor.Warn, "", do, "waiters can't subscribe to notifications, so they poll: %v", subscribeErr)
 	case err != nil:
-		e.Found(redisPubSub, doctor.Unknown, "", do, "whether the next in the queue can be called is not told")
-	case len(denied) > 0:
-		e.Found(redisPubSub, doctor.Warn, "", do, "the next in the queue can't be called, and asks again and again instead: %s is not permitted", publish)
+		e.Found(redisPubSub, doctor.Unknown, "", "", "can't check whether a release notifies the next waiter: %v", err)
+	case slices.Equal(names, []string{"sunsubscribe"}):
+		e.Found(redisPubSub, doctor.Warn, "", do, "waiters can't unsubscribe from notifications: sunsubscribe is not permitted")
+	case len(names) > 0:
+		e.Found(redisPubSub, doctor.Warn, "", do, "a release can't notify the next waiter, so waiters poll: %s is not permitted", names[0])
 	default:
-		e.Found(redisPubSub, doctor.Pass, "", "", "those who wait are called")
+		e.Found(redisPubSub, doctor.Pass, "", "", "a release notifies the next waiter")
 	}
 }

@@ -35,6 +35,9 @@ func (e *exam) connect(ctx context.Context) (client goredis.UniversalClient, ser
 		servers = []*server{{rdb: client}}
 		err = client.Ping(ctx).Err()
 	}
+	if setupPermission(err) != "" {
+		return nil, nil, err
+	}
 	if !letIn(err) {
 		return nil, nil, explain(ctx, client, err)
 	}
@@ -103,21 +106,25 @@ func (e *exam) successors(ctx context.Context) ([]*server, error) {
 		return nil, err
 	}
 	var found []*server
-	var silent, doubts []string
+	var silent, doubts, missing []string
 	asked := false
 	for i, s := range clients {
 		defer s.Close()
 		name := e.URL.Hosts[i].Addr()
 		replicas, err := s.Replicas(ctx, e.URL.Path).Result()
-		if err != nil {
+		if aclDenied(err) {
+			missing = append(missing, "+sentinel|replicas")
+		} else if err != nil {
 			silent = append(silent, name+" ("+err.Error()+")")
 			continue
 		}
-		if !asked {
+		if !asked && err == nil {
 			asked = true
 			found = e.dialReplicas(replicas)
 		}
-		if err := s.CkQuorum(ctx, e.URL.Path).Err(); err != nil {
+		if err := s.CkQuorum(ctx, e.URL.Path).Err(); aclDenied(err) {
+			missing = append(missing, "+sentinel|ckquorum")
+		} else if err != nil {
 			doubts = append(doubts, err.Error())
 		}
 	}
@@ -131,6 +138,10 @@ func (e *exam) successors(ctx context.Context) ([]*server, error) {
 		e.Found(redisFailover, doctor.Warn, "", "start it, or take it out of the URL", "not every sentinel answers: %s", strings.Join(silent, ", "))
 	case n < 3:
 		e.Found(redisFailover, doctor.Warn, "", "name three sentinels or more, on as many machines", "the URL names %s: if they are down, nobody finds the master", plain.Count(n, "sentinel", "sentinels"))
+	case len(missing) > 0:
+		slices.Sort(missing)
+		do := grantTo(e.URL.Get("sentinel_username"), strings.Join(slices.Compact(missing), " "))
+		e.Found(redisFailover, doctor.Unknown, "", "on each sentinel: "+do, "can't check whether a failover is possible: permission denied")
 	default:
 		e.Found(redisFailover, doctor.Pass, "", "", "%d sentinels agree, and %s could take over", n, plain.Count(len(found), "replica", "replicas"))
 	}
@@ -184,7 +195,7 @@ func (e *exam) failover(ctx context.Context, servers []*server) {
 func (e *exam) clusterFailover(ctx context.Context, servers []*server) {
 	text, err := servers[0].rdb.ClusterInfo(ctx).Result()
 	if err != nil {
-		e.Found(redisFailover, doctor.Unknown, "", e.grant("+cluster|info"), "the state of the cluster is not told: %v", err)
+		e.Found(redisFailover, doctor.Unknown, "", e.grantIfDenied(err, "+cluster|info"), "the state of the cluster is not told: %v", err)
 		return
 	}
 	var alone []string

@@ -28,7 +28,7 @@ func (s *server) get(info, config string) (value string, known bool) {
 
 // hidden notes what can't be known for want of a right.
 func (e *exam) hidden(c string, s *server, what, right string) {
-	if right == "+info" && s.info != nil {
+	if err := map[string]error{"+info": s.infoErr, "+config|get": s.configErr, "+time": s.clock.Err}[right]; !aclDenied(err) {
 		e.Found(c, doctor.Unknown, s.name, "look it up in the settings of the server or its provider", "%s is not told by this server", what)
 		return
 	}
@@ -133,7 +133,7 @@ func (e *exam) flushes(s *server, guarded bool) {
 	case fsync == "" && guarded:
 		e.Found(redisFsync, doctor.Pass, s.name, "", "appendfsync is not told, and the quarantine makes up for it")
 	case fsync == "":
-		e.Found(redisFsync, doctor.Unknown, s.name, e.grant("+config|get"), "appendfsync is not told: not permitted")
+		e.hidden(redisFsync, s, "appendfsync", "+config|get")
 	case fsync == "always" && pauses != "yes":
 		e.Found(redisFsync, doctor.Pass, s.name, "", "appendfsync is always")
 	case guarded:
