@@ -130,14 +130,14 @@ func diagnosis(r *doctor.Report, require []string) error {
 		switch c := r.Promises.Of(promise); c.Answer {
 		case doctor.Yes:
 		case doctor.Unsure:
-			return fail(exitConfig, "%s does not tell whether it is %s: %s", r.Store, promise, plain.Text(c.Why))
+			return fail(exitConfig, "cannot confirm that %s meets --require %s: %s", r.Store, promise, plain.Text(c.Why))
 		default:
-			return fail(exitConfig, "%s does not keep what --require %s asks for: %s", r.Store, promise, plain.Text(c.Why))
+			return fail(exitConfig, "%s does not meet --require %s: %s", r.Store, promise, plain.Text(c.Why))
 		}
 	}
 	if n := r.Failed(); n > 0 {
 		first := r.Findings[slices.IndexFunc(r.Findings, func(f doctor.Finding) bool { return f.Status == doctor.Fail })]
-		return fail(exitNo, "%s failed: pawl doctor --explain %s tells more", plain.Count(n, "check", "checks"), first.ID)
+		return fail(exitNo, "%s failed: for details, run pawl doctor --explain %s", plain.Count(n, "check", "checks"), first.ID)
 	}
 	return nil
 }
@@ -164,7 +164,7 @@ func (p *program) printReport(r *doctor.Report) error {
 		}
 	}
 	if slices.ContainsFunc(r.Findings, func(f doctor.Finding) bool { return strings.HasPrefix(f.Do, "CONFIG SET ") }) {
-		b.WriteString("\nWhat CONFIG SET changes is forgotten in a restart, until CONFIG REWRITE or you have put it into the server's configuration.\n")
+		b.WriteString("\nCONFIG SET does not survive a restart. Run CONFIG REWRITE, or add the setting to the server's configuration.\n")
 	}
 	b.WriteString("\n")
 	var reasons []string
@@ -196,7 +196,7 @@ func (p *program) explain(id string) error {
 	c, ok := open.Explain(id)
 	if !ok {
 		ids := checkIDs()
-		return usage("--explain %s: no check has that ID%s. They are %s", plain.Quote(id), plain.Suggestion(strings.ToUpper(id), ids), strings.Join(ids, ", "))
+		return usage("--explain %s: no check has that ID%s. The IDs are %s", plain.Quote(id), plain.Suggestion(strings.ToUpper(id), ids), strings.Join(ids, ", "))
 	}
 	_, err := fmt.Fprintf(p.out, "%s: %s\n%s\n", c.ID, c.What, c.Text)
 	return unprinted(err)

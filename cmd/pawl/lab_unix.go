@@ -112,7 +112,7 @@ func (p *program) labRun(f *labFlags, name string) error {
 		scenarios = []lab.Scenario{s}
 	}
 	if f.keep && len(scenarios) > 1 {
-		return usage("--keep is for one scenario: its servers stay until Ctrl-C")
+		return usage("--keep works with a single scenario, whose servers keep running until Ctrl-C")
 	}
 	if err := f.page.check(); err != nil {
 		return err
@@ -143,7 +143,7 @@ func (p *program) labRun(f *labFlags, name string) error {
 			reports = append(reports, r)
 			if unshown = p.showScenario(f, reports); unshown == nil && f.keep {
 				unshown = p.showScenarios(f, reports)
-				p.note("the servers stay as they are until Ctrl-C: %s", strings.Join(r.Servers, ", "))
+				p.note("the servers keep running until Ctrl-C: %s", strings.Join(r.Servers, ", "))
 				<-ctx.Done()
 			}
 		}})

@@ -139,7 +139,7 @@ func TestTheDoctorsCommandsWorkWhenPasted(t *testing.T) {
 			t.Parallel()
 			url := store(t)
 			report := says(t, "doctor", "--url", url)
-			paste(t, report, `failed: (.*) tells more`)
+			paste(t, report, `failed: for details, run (.*)\. exit`)
 			paste(t, report, `^FAIL .*\n +-> (.*)$`)
 			if again := says(t, "doctor", "--url", url); strings.Contains(again, "FAIL") {
 				t.Errorf("got this report after the command of the first:\n%s\n%s", again, report)

@@ -68,7 +68,7 @@ failure may miss them all. Ctrl-C stops the test early and prints the results so
 			if _, err := p.inspect(context.Background(), s, verify.Prefix, 1); err != nil {
 				return err
 			}
-			p.note("%s compete for locks of %s for %s", plain.Count(clients, "client", "clients"), s.name, plain.Duration(duration))
+			p.note("%s contend for locks on %s for %s", plain.Count(clients, "client", "clients"), s.name, plain.Duration(duration))
 			ctx := untilStopped()
 			again := func(lay func() *verify.Wire) (driver.Backend, error) { return s.again(ctx, lay) }
 			r, err := verify.Run(ctx, verify.Config{
@@ -82,7 +82,7 @@ failure may miss them all. Ctrl-C stops the test early and prints the results so
 			case !r.Telling():
 				return unjudged(s, r)
 			case r.Silent != nil:
-				return fail(exitUnreachable, "cannot judge %s, which has stopped answering: %s. Nothing was wrong with %s before", s.name,
+				return fail(exitUnreachable, "cannot verify %s, which has stopped responding: %s. Until then, %s showed no violation", s.name,
 					plain.Text(fault.Reason(r.Silent)), plain.Count(r.Acquired, "lock", "locks"))
 			}
 			if page != "" {
@@ -156,7 +156,7 @@ func untilStopped() context.Context {
 
 // unjudged says why there is nothing to judge.
 func unjudged(s *store, r *verify.Result) *failure {
-	code, why := exitUnreachable, "let the clients compete for longer"
+	code, why := exitUnreachable, "use a longer --duration"
 	if r.Trouble != nil {
 		why = "the last error is: " + plain.Text(fault.Reason(r.Trouble))
 		if classify(r.Trouble) == exitDenied {
@@ -167,7 +167,7 @@ func unjudged(s *store, r *verify.Result) *failure {
 	if r.HandedOver > 0 {
 		lacks = "was renewed"
 	}
-	return fail(code, "cannot judge %s: %s in %s, and none %s; %s", s.name,
+	return fail(code, "cannot verify %s: %s in %s, and none %s; %s", s.name,
 		plain.Count(r.Acquired, "lock was granted", "locks were granted"), plain.Duration(r.Took), lacks, why)
 }
 
@@ -224,7 +224,7 @@ const toldViolations = 5
 func (p *program) printVerdict(name string, clients int, r *verify.Result, page htmlFile) error {
 	var b bytes.Buffer
 	if n := len(r.Violations); n > 0 {
-		fmt.Fprintf(&b, "%s: the locks of %s do not hold\n", p.paint(p.out, alarm, "BROKEN"), name)
+		fmt.Fprintf(&b, "%s: locks on %s are not safe\n", p.paint(p.out, alarm, "BROKEN"), name)
 		for _, v := range r.Violations[:min(n, toldViolations)] {
 			fmt.Fprintf(&b, "  %s: %s\n", verify.Title(v), plain.Text(v.What))
 		}
@@ -232,33 +232,33 @@ func (p *program) printVerdict(name string, clients int, r *verify.Result, page 
 			fmt.Fprintf(&b, "  and %d more\n", n-toldViolations)
 		}
 	} else {
-		fmt.Fprintf(&b, "%s: the locks of %s hold\n", p.paint(p.out, bold, "sound"), name)
+		fmt.Fprintf(&b, "%s: locks on %s passed all checks\n", p.paint(p.out, bold, "sound"), name)
 	}
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	row := func(what, format string, args ...any) {
 		fmt.Fprintf(w, "  %s\t"+format+"\n", append([]any{what}, args...)...)
 	}
-	row("grants", "%d to %d clients in %s, %d of them to another than before", r.Acquired, clients, plain.Duration(r.Took), r.HandedOver)
-	row("waits", "half up to %s, 99%% up to %s", plain.Duration(r.Wait(0.5)), plain.Duration(r.Wait(0.99)))
+	row("grants", "%d among %d clients in %s, including %d hand-overs between clients", r.Acquired, clients, plain.Duration(r.Took), r.HandedOver)
+	row("waits", "median %s, 99th percentile %s", plain.Duration(r.Wait(0.5)), plain.Duration(r.Wait(0.99)))
 	row("tokens", "%d to %d", r.First, r.Last)
 	var faults []string
 	for _, f := range []verify.Fault{verify.Pause, verify.Delay, verify.Loss, verify.Outage} {
 		faults = append(faults, fmt.Sprintf("%d %s", r.Faults[f], f))
 	}
 	row("faults", "%s", strings.Join(faults, ", "))
-	row("late writes", "%d refused for their token", r.Refused)
+	row("late writes", "%d rejected for a stale token", r.Refused)
 	if r.Early > 0 {
-		row("forgotten", "%s that the store took from their holders before their time", plain.Count(r.Early, "lock", "locks"))
+		row("forgotten", "%s that the store dropped before expiry", plain.Count(r.Early, "lock", "locks"))
 	}
 	if r.Left > 0 {
-		row("left", "%s below %s that could not be given back", plain.Count(r.Left, "claim", "claims"), verify.Prefix)
+		row("left", "%s under %s that could not be released", plain.Count(r.Left, "claim", "claims"), verify.Prefix)
 	}
 	_ = w.Flush() // to memory
 	switch {
 	case page != "":
-		fmt.Fprintf(&b, "%s shows who held what\n", plain.Text(string(page)))
+		fmt.Fprintf(&b, "%s has a timeline of the holders\n", plain.Text(string(page)))
 	case len(r.Violations) > 0:
-		fmt.Fprintf(&b, "--html FILE draws who held what\n")
+		fmt.Fprintf(&b, "add --html FILE for a timeline of the holders\n")
 	}
 	_, err := p.out.Write(b.Bytes())
 	return unprinted(err)

@@ -136,7 +136,7 @@ func TestTheProbeFailsAtAMemberThatRefusesButNotAtADeadOne(t *testing.T) {
 	t.Parallel()
 	one, other := natsWith(t, ""), testserver.StartProxy(t, natsWith(t, "authorization { user: app, password: p, timeout: 60 }"))
 	url, both := "nats://"+byName(one), resolving(one, other.Addr)
-	expectProbe(t, probeUntilCompared(t, url, both), doctor.Fail, other.Addr+") refuses")
+	expectProbe(t, probeUntilCompared(t, url, both), doctor.Fail, other.Addr+") rejects")
 	other.Refuse()
 	expectProbe(t, probeUntilCompared(t, url, both, other.Addr), doctor.Pass, "not compared", other.Addr)
 }

@@ -16,18 +16,19 @@ const (
 // Checks returns the checks that all stores have.
 func Checks() []Check {
 	return []Check{
-		{ID: Latency, What: "the store answers fast enough for the TTL", Text: `
-A lock is renewed every third of its TTL. If an answer takes nearly as long, one that is lost or late costs the lock, and with it the work.
+		{ID: Latency, What: "the store's latency is low enough for the TTL", Text: `
+A lock is renewed every third of its TTL. If the latency is close to that interval, a single lost or late response can make the holder lose its lock and
+abort its work.
 
-Use a longer --ttl, or a store that is nearer. Look also for commands that keep the store busy: SLOWLOG GET on Redis.`},
+Use a longer --ttl, or a closer store. Also look for slow commands that block the store, with SLOWLOG GET on Redis.`},
 
-		{ID: probe, What: "a lock can be taken, renewed and released", Text: `
-Only with --probe. It takes the lock pawl-doctor/ and a random name, which nobody else uses, renews it and releases it. If that fails while all else
-is in order, the message is that of the store. Twelve new clients also try to get the lock while it is held, unless the store is on this
-machine alone. That finds a balancer which leads to two stores.
+		{ID: probe, What: "a lock can be acquired, renewed and released", Text: `
+This check runs only with --probe. It acquires, renews and releases a lock with a random, unused name under pawl-doctor/. If that fails although the
+other checks pass, see the store's error in the finding. Unless the store is local to this machine, twelve new clients also try to acquire the lock
+while it is held. This detects a load balancer that routes to two stores.
 
-On Redis, etcd, ZooKeeper and NATS, it also tries one lock at each host of the URL, and at each address of a DNS name. It fails if two of them grant
-that lock at once. Then take the other store out of the URL, or out of DNS. An address that is down or has a replica can't be compared, and the
-message names it.`},
+On Redis, etcd, ZooKeeper and NATS, it also requests one lock from every host in the URL, and from every address of a DNS name. It fails if two of them
+grant that lock at the same time. In that case, remove the other store from the URL or from DNS. The finding lists any address that could not be
+compared because it is down or is a replica.`},
 	}
 }

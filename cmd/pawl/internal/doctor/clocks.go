@@ -70,9 +70,9 @@ const (
 func (e *Exam) Agrees(c string, server string, r Reading) {
 	switch d := r.Apart(); {
 	case d.Abs() > MaxOffset:
-		e.Found(c, Warn, server, "synchronise the clocks, with chrony, say", "the server's clock is %s %s of this machine's", plain.Duration(d.Abs()), Ahead(d))
+		e.Found(c, Warn, server, "synchronise the clocks, for example with chrony", "the server's clock is %s %s this machine's", plain.Duration(d.Abs()), Ahead(d))
 	default:
-		e.Found(c, Pass, server, "", "the server's clock agrees with this machine's, to %s", plain.Duration(max(r.Off.Abs(), r.Low.Abs())))
+		e.Found(c, Pass, server, "", "the server's clock agrees with this machine's to within %s", plain.Duration(max(r.Off.Abs(), r.Low.Abs())))
 	}
 }
 
@@ -82,7 +82,7 @@ func (e *Exam) Timed(ctx context.Context, ask func(context.Context) error) {
 	for range Questions {
 		sent := time.Now()
 		if err := ask(ctx); err != nil {
-			e.Found(Latency, Fail, "", "", "the store has stopped answering: %v", err)
+			e.Found(Latency, Fail, "", "", "the store has stopped responding: %v", err)
 			return
 		}
 		times = append(times, time.Since(sent))
@@ -95,21 +95,21 @@ func Ahead(d time.Duration) string {
 	if d < 0 {
 		return "behind"
 	}
-	return "ahead"
+	return "ahead of"
 }
 
 // Speed compares how long answers took with the TTL.
 func (e *Exam) Speed(server string, times []time.Duration) {
 	slices.Sort(times)
 	middle, worst := times[len(times)/2], times[len(times)-1]
-	text := "an answer takes %s, the slowest of %d took %s"
+	text := "the median latency is %s, and the slowest of %d requests took %s"
 	args := []any{Microseconds(middle), len(times), Microseconds(worst)}
-	const do = "use a longer --ttl, or a store that is nearer"
+	const do = "use a longer --ttl, or a closer store"
 	switch {
 	case worst > e.TTL/3:
-		e.Found(Latency, Fail, server, do, text+": longer than a third of the TTL, %s, in which a lock has to be renewed", append(args, plain.Duration(e.TTL))...)
+		e.Found(Latency, Fail, server, do, text+": longer than the renewal interval, which is a third of the %s TTL", append(args, plain.Duration(e.TTL))...)
 	case worst > e.TTL/10:
-		e.Found(Latency, Warn, server, do, text+", more than a tenth of the TTL, %s", append(args, plain.Duration(e.TTL))...)
+		e.Found(Latency, Warn, server, do, text+", more than a tenth of the %s TTL", append(args, plain.Duration(e.TTL))...)
 	default:
 		e.Found(Latency, Pass, server, "", text, args...)
 	}

@@ -56,13 +56,13 @@ func (f Fault) String() string {
 	case Pause:
 		return "a holder is paused past its lease"
 	case ClockJump:
-		return "the clock of a server is set"
+		return "a server's clock jumps"
 	case Restart:
 		return "a server restarts"
 	case Failover:
-		return "a server is lost for good"
+		return "a server fails permanently"
 	default:
-		return "the network is cut in two"
+		return "the network is partitioned"
 	}
 }
 
@@ -70,9 +70,9 @@ func (f Fault) String() string {
 func paused() Guarantee {
 	return Guarantee{
 		Pause,
-		Breaks("nobody can tell a paused holder that its lease is over: let the resource check tokens"),
+		Breaks("a paused holder can't notice that its lease has expired: make the resource check tokens"),
 		Holds("if the resource checks tokens"),
-		Holds("when the TTL is over"),
+		Holds("when the TTL expires"),
 	}
 }
 
@@ -99,7 +99,7 @@ func (p Promises) Of(name string) Cell {
 	case "quorum":
 		return p.Quorum
 	}
-	return Cell{Unsure, "nobody knows what that is"}
+	return Cell{Unsure, "unknown guarantee"}
 }
 
 // Conclude makes the table. Its first row is that of a pause. The store counts as

@@ -59,7 +59,7 @@ func TestNATSClusters(t *testing.T) {
 	expectProbe(t, probeUntilCompared(t, "nats://"+byName(servers[0].Addr), resolving(servers[0].Addr, servers[1].Addr, servers[2].Addr)), doctor.Pass)
 	servers[2].Kill()
 	awaitReplicas(t, js, "n2")
-	if f := of(soon(t, url, "NATS-REPLICAS", doctor.Warn), "NATS-REPLICAS"); !strings.HasSuffix(f.What, "behind: 1") {
+	if f := of(soon(t, url, "NATS-REPLICAS", doctor.Warn), "NATS-REPLICAS"); !strings.HasSuffix(f.What, "with 1 down or lagging") {
 		t.Errorf("got %+v, want one server that is behind", f)
 	}
 }

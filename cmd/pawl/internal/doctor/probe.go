@@ -24,14 +24,14 @@ func (e *Exam) probe(ctx context.Context, each HostKind) {
 	began := time.Now()
 	token, err := e.scratch(ctx)
 	if errors.Is(err, errTwoHolders) {
-		e.TwoStores(probe, "let the address lead to one master only", "%v", err)
+		e.TwoStores(probe, "point the address at a single master", "%v", err)
 		return
 	}
 	if err != nil {
-		e.Found(probe, Fail, "", "see what the store says", "%v", err)
+		e.Found(probe, Fail, "", "fix the error that the store reports", "%v", err)
 		return
 	}
-	e.Found(probe, Pass, "", "", "a lock was taken, with token %d, renewed and released, in %s%s", token, plain.Duration(time.Since(began)), remark)
+	e.Found(probe, Pass, "", "", "a lock was acquired with token %d, renewed and released in %s%s", token, plain.Duration(time.Since(began)), remark)
 }
 
 func (e *Exam) scratch(ctx context.Context) (token uint64, err error) {
@@ -45,7 +45,7 @@ func (e *Exam) scratch(ctx context.Context) (token uint64, err error) {
 	key := probeKey()
 	lease, err := client.Mutex(key).TryAcquire(ctx)
 	if err != nil {
-		return 0, fmt.Errorf("a lock can't be taken: %w", err)
+		return 0, fmt.Errorf("a lock can't be acquired: %w", err)
 	}
 	twice := !e.URL.Kind().Local && e.grantsAgain(ctx, key)
 	renewErr := lease.Renew(ctx)
@@ -53,7 +53,7 @@ func (e *Exam) scratch(ctx context.Context) (token uint64, err error) {
 		return 0, errTwoHolders
 	}
 	if err := lease.Release(ctx); err != nil {
-		return 0, fmt.Errorf("a lock can't be released, and ends in %s: %w", plain.Duration(e.TTL), err)
+		return 0, fmt.Errorf("a lock can't be released, and expires in %s: %w", plain.Duration(e.TTL), err)
 	}
 	if renewErr != nil {
 		return 0, fmt.Errorf("a lock can't be renewed: %w", renewErr)
@@ -61,7 +61,7 @@ func (e *Exam) scratch(ctx context.Context) (token uint64, err error) {
 	return lease.Token().Number, nil
 }
 
-var errTwoHolders = errors.New("two clients held the same lock at once: the address leads to two masters")
+var errTwoHolders = errors.New("two clients held the same lock concurrently: the address leads to two masters")
 
 // grantsAgain reports whether one of the rivals gets key.
 func (e *Exam) grantsAgain(ctx context.Context, key string) bool {

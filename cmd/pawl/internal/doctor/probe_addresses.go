@@ -45,13 +45,13 @@ func (e *Exam) probeAddresses(ctx context.Context, kind HostKind) (remark string
 	refuser := slices.IndexFunc(probes, (*addressProbe).refused)
 	switch {
 	case len(holders) > 1:
-		e.TwoStores(probe, "name only the servers of one store, in the URL and in DNS",
-			"two clients held the same lock at once: %s and %s lead to two stores", holders[0], holders[1])
+		e.TwoStores(probe, "list only the servers of one store, in the URL and in DNS",
+			"two clients held the same lock concurrently: %s and %s lead to two stores", holders[0], holders[1])
 	case len(holders) == 1 && refuser >= 0 && kind == Members:
-		e.Found(probe, Fail, "", "name only the servers of one store, and give them the same settings",
-			"%s grants a lock, but %s refuses it: %v", holders[0], probes[refuser].address, probes[refuser].err)
+		e.Found(probe, Fail, "", "list only the servers of one store, and give them the same settings",
+			"%s grants a lock, but %s rejects it: %v", holders[0], probes[refuser].address, probes[refuser].err)
 	case len(missed) > 0:
-		return "; not compared, because no lock can be taken there now: " + strings.Join(missed, ", ")
+		return "; not compared, because no lock can be acquired there now: " + strings.Join(missed, ", ")
 	}
 	return ""
 }

@@ -53,7 +53,7 @@ func TestTheDiskIsWorthWhatTheConfigurationSays(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	run(t, s, "CONFIG SET appendonly yes appendfsync always")
-	if f := of(examine(t, "redis://"+s.Addr), "REDIS-AOF"); !strings.Contains(f.What, "a restart goes by what the server's configuration says") {
+	if f := of(examine(t, "redis://"+s.Addr), "REDIS-AOF"); !strings.Contains(f.What, "survive a restart only if the server's configuration sets it too") {
 		t.Errorf("got %+v, want what it depends on", f)
 	}
 	s.Do("SET", "lock:held", "x", "PX", "60000")
@@ -101,7 +101,7 @@ func TestAllowedEvictionsAreAWarningAndNoPromise(t *testing.T) {
 		run(t, s, "CONFIG SET maxmemory-policy "+policy)
 		r := examine(t, "redis://"+s.Addr+"?quarantine=30s&allow_eviction=true")
 		expect(t, r, "REDIS-EVICTION", doctor.Warn)
-		if got := r.Promises.Exclusive; got.Answer != doctor.No || !strings.Contains(got.Why, "two can hold a lock") {
+		if got := r.Promises.Exclusive; got.Answer != doctor.No || !strings.Contains(got.Why, "a lock can have two holders") {
 			t.Errorf("%s: got the promise %+v, want that two can hold a lock", policy, got)
 		}
 	}
@@ -166,7 +166,7 @@ func TestKeysAndScriptsOfOthers(t *testing.T) {
 	s.Do("SET", "lock:mine", "x", "PX", "60000")
 	expect(t, examine(t, url), "REDIS-KEYS", doctor.Pass)
 	s.Do("SET", "lock:for ever", "x")
-	if f := of(examine(t, url), "REDIS-KEYS"); f.Status != doctor.Warn || !strings.Contains(f.What, `"for ever"`) || f.Do != "see who made it: pawl show 'for ever'" {
+	if f := of(examine(t, url), "REDIS-KEYS"); f.Status != doctor.Warn || !strings.Contains(f.What, `"for ever"`) || f.Do != "find out who created it: pawl show 'for ever'" {
 		t.Errorf("a lock that never ends: got %+v, want its name", f)
 	}
 	s.Do("DEL", "lock:for ever")

@@ -177,7 +177,7 @@ func TestQuarantine(t *testing.T) {
 	expect(t, examine(t, url), id, doctor.Pass)
 	expect(t, examine(t, url+half), id, doctor.Warn) // the server is new
 	expect(t, examine(t, url+half, probing), "PROBE", doctor.Fail)
-	if f := of(examine(t, url+half), id); f.Status != doctor.Warn || !strings.Contains(f.What, "grants nothing for") {
+	if f := of(examine(t, url+half), id); f.Status != doctor.Warn || !strings.Contains(f.What, "grants no locks for another") {
 		t.Errorf("in quarantine: got %+v, want how long it takes", f)
 	}
 	rdb := goredis.NewClient(&goredis.Options{Addr: s.Addr})

@@ -30,7 +30,7 @@ func TestZooKeeper(t *testing.T) {
 	session := strings.TrimSuffix(strings.TrimPrefix(do, "add "), " to the URL")
 	soon(t, url+tick+"&"+session, "PROBE", doctor.Pass, ttl(40*time.Second), probing)
 	expect(t, examine(t, url+tick+"&"+session, ttl(40*time.Second)), "ZOOKEEPER-SESSION", doctor.Pass)
-	if do := expect(t, examine(t, url+tick, ttl(time.Hour)), "ZOOKEEPER-SESSION", doctor.Fail); !strings.HasPrefix(do, "maxSessionTimeout=") {
+	if do := expect(t, examine(t, url+tick, ttl(time.Hour)), "ZOOKEEPER-SESSION", doctor.Fail); !strings.HasPrefix(do, "set maxSessionTimeout=") {
 		t.Errorf("a TTL beyond what servers permit: got %q to be done, want their setting", do)
 	}
 

@@ -23,7 +23,7 @@ import (
 // which [Play] has given it, until its standard input ends.
 func RunClient(args []string) error {
 	if len(args) != 3 {
-		return errors.New("this is for the scenarios of pawl lab alone")
+		return errors.New("this command is only for internal use by pawl lab")
 	}
 	remove := func(ctx context.Context, rdb *goredis.Client) error { return rdb.Del(ctx, key).Err() }
 	expire := func(ctx context.Context, rdb *goredis.Client) error { return rdb.Expire(ctx, key, long).Err() }
@@ -35,7 +35,7 @@ func RunClient(args []string) error {
 		"getset": asksByOverwriting,
 	}[args[0]]
 	if !ok {
-		return fmt.Errorf("no client does %q", args[0])
+		return fmt.Errorf("unknown client behaviour %q", args[0])
 	}
 	err := behave(&puppet{ctx: context.Background(), url: args[1], name: args[2], in: bufio.NewReader(os.Stdin)})
 	if errors.Is(err, io.EOF) {
@@ -93,10 +93,10 @@ func worksWithPawl(p *puppet) error {
 			_ = lease.Release(p.ctx) // it may be lost
 		}
 	}
-	if err := p.did(Note, 0, "looks at its lease: it is good for another %v at least", p.ttl()/4); err != nil {
+	if err := p.did(Note, 0, "checks its lease: it is valid for at least another %v", p.ttl()/4); err != nil {
 		return err
 	}
-	return p.did(Note, 0, "goes on where it was, and knows of nothing")
+	return p.did(Note, 0, "resumes, unaware that it was paused")
 }
 
 // acquire waits for the lock, and tells that it has it.
@@ -121,7 +121,7 @@ func locksInSteps(rest string, do func(context.Context, *goredis.Client) error) 
 		case err != nil:
 			return err
 		case !ok:
-			return p.did(Held, 0, "sends SETNX %s %s: 0, another has the lock", key, p.name)
+			return p.did(Held, 0, "sends SETNX %s %s: 0, another client has the lock", key, p.name)
 		}
 		if err := p.did(Granted, 0, "sends SETNX %s %s: 1, it has the lock, and will send %s", key, p.name, rest); err != nil {
 			return err
@@ -137,9 +137,9 @@ func asksByOverwriting(p *puppet) error {
 	old, err := rdb.Do(p.ctx, "GETSET", key, p.name).Text()
 	switch {
 	case errors.Is(err, goredis.Nil):
-		err = p.did(Granted, 0, "sends GETSET %s %s: nobody was there, it has the lock, and will send EXPIRE next", key, p.name)
+		err = p.did(Granted, 0, "sends GETSET %s %s: the key did not exist, so it has the lock, and will send EXPIRE next", key, p.name)
 	case err == nil:
-		err = p.did(Held, 0, "sends GETSET %s %s: %s has the lock, and had a TTL until now. It will send EXPIRE next", key, p.name, old)
+		err = p.did(Held, 0, "sends GETSET %s %s: %s has the lock, but GETSET has cleared the TTL. It will send EXPIRE next", key, p.name, old)
 	}
 	if err != nil {
 		return err
@@ -157,5 +157,5 @@ func asksByOverwriting(p *puppet) error {
 	if now == p.name {
 		return rdb.Del(p.ctx, key).Err()
 	}
-	return p.did(Released, 0, "is done, and finds that the lock has the name of %s: it must not delete that", now)
+	return p.did(Released, 0, "is done, but finds that the key now contains %s, so it must not delete it", now)
 }

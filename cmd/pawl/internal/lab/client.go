@@ -52,7 +52,7 @@ func (c *client) awaitLoss() *pawl.LostError {
 	<-held.Done()
 	var lost *pawl.LostError
 	if why := context.Cause(held); !errors.As(why, &lost) {
-		c.s.must(c.name+" is told of its loss", fmt.Errorf("got %v", why))
+		c.s.must(c.name+" is notified of its loss", fmt.Errorf("got %v", why))
 	}
 	return lost
 }
@@ -60,16 +60,16 @@ func (c *client) awaitLoss() *pawl.LostError {
 // attempt tries for the lock until it has it, or is told one of answers. All else that it
 // may be told comes of a busy machine, and is asked again.
 func (c *client) attempt(answers ...error) {
-	c.s.until(c.name+" has an answer", func() bool {
+	c.s.until(c.name+" gets a response", func() bool {
 		lease, err := c.pawl.Mutex(lockName).TryAcquire(c.s.ctx)
 		counts := slices.ContainsFunc(answers, func(answer error) bool { return errors.Is(err, answer) })
 		switch {
 		case err == nil:
 			c.has(lease)
 		case counts && errors.Is(err, pawl.ErrHeld):
-			c.s.tell(c.name, Held, "is told that another has the lock")
+			c.s.tell(c.name, Held, "is told that another client has the lock")
 		case counts:
-			c.s.tell(c.name, Refused, "is refused the lock: %s", plain.Text(because(err)))
+			c.s.tell(c.name, Refused, "fails to acquire the lock: %s", plain.Text(because(err)))
 		}
 		return err == nil || counts
 	})
@@ -89,7 +89,7 @@ func (c *client) learn() {
 		}
 		return errors.Is(err, pawl.ErrLost)
 	})
-	c.s.tell(c.name, Note, "renews its lease, and is told that it has lost the lock")
+	c.s.tell(c.name, Note, "tries to renew its lease, and learns that it has lost the lock")
 }
 
 // because returns the store's words in an error of pawl.

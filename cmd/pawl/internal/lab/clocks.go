@@ -24,7 +24,7 @@ import (
 func clockSteps() []Scenario {
 	return []Scenario{
 		{
-			Name: "redlock-clock", Title: "Redlock by hand: the clock of one of three servers is set forward", Store: "Redis",
+			Name: "redlock-clock", Title: "Do-it-yourself Redlock: the clock of one of three servers is set forward", Store: "Redis",
 			Guarantee: "Expiry", Predicted: []Anomaly{TwoHolders, LostUpdate}, play: jumps,
 		},
 		{
@@ -55,7 +55,7 @@ func jumpIsNoticed(s *stage) {
 	c := s.clocks()
 	nodes := s.servers(c)
 	if c.library == "" {
-		panic(skipped{"needs a C compiler and Linux, to set the clock of a server alone: " + c.why.Error()})
+		panic(skipped{"needs a C compiler and Linux, to set the clock of a single server: " + c.why.Error()})
 	}
 	a, wires := s.majority("A", nodes, nil)
 	b, _ := s.majority("B", nodes, nil)
@@ -121,7 +121,7 @@ func (c *clocks) try(r *server) {
 	}
 	c.put(r.name, ahead)
 	if c.lead(r) < ahead/2 {
-		c.library, c.why = "", errors.New("the server does not load what was built in "+os.TempDir())
+		c.library, c.why = "", errors.New("the server does not load the clock library that was built in "+os.TempDir())
 	}
 	c.put(r.name, 0)
 }
@@ -147,13 +147,13 @@ func (c *clocks) put(name string, lead time.Duration) {
 // which is what the clock would do.
 func (c *clocks) set(r *server) {
 	if c.library == "" {
-		c.s.must("end the lock on "+r.name, r.rdb.Expire(c.s.ctx, key, 0).Err())
-		c.s.tell(r.name, Note, "is made to end the lock, as if its clock had been set forward by %v, which can't be done here: %s", ahead, plain.Text(c.why.Error()))
+		c.s.must("expire the lock on "+r.name, r.rdb.Expire(c.s.ctx, key, 0).Err())
+		c.s.tell(r.name, Note, "is forced to expire the lock, to simulate a clock jump of %v. Its clock can't be set here: %s", ahead, plain.Text(c.why.Error()))
 		return
 	}
 	c.put(r.name, ahead)
 	if c.lead(r) < ahead/2 {
-		c.s.must("set the clock of "+r.name, errors.New("it goes on as before"))
+		c.s.must("set the clock of "+r.name, errors.New("the clock did not change"))
 	}
-	c.s.tell(r.name, Note, "has its clock set forward by %v: the TTL is over there", ahead)
+	c.s.tell(r.name, Note, "has its clock set forward by %v, so the lock expires on this server", ahead)
 }

@@ -7,18 +7,18 @@ func deaths() []Scenario {
 	return []Scenario{
 		{
 			Name: "no-ttl", Title: "The holder dies, and its lock has no TTL", Store: "Redis",
-			Guarantee: "Expiry", Predicted: []Anomaly{HeldForEver}, play: diesHolding("setnx", "at its work"),
+			Guarantee: "Expiry", Predicted: []Anomaly{HeldForEver}, play: diesHolding("setnx", "while it is working"),
 		},
 		{
 			Name: "setnx-expire", Title: "A client dies between SETNX and EXPIRE", Store: "Redis",
 			Guarantee: "Expiry", Predicted: []Anomaly{HeldForEver}, play: diesHolding("expire", "before it sends EXPIRE"),
 		},
 		{
-			Name: "getset", Title: "A client that asks with GETSET takes away the TTL of the holder, and dies before EXPIRE", Store: "Redis",
+			Name: "getset", Title: "A client's GETSET clears the holder's TTL, and the client dies before EXPIRE", Store: "Redis",
 			Guarantee: "Ownership", Predicted: []Anomaly{HeldForEver}, play: diesAsking,
 		},
 		{
-			Name: "crashed", Title: "The holder dies, and its lock is one of pawl", Store: "Redis or file",
+			Name: "crashed", Title: "The holder of a pawl lock dies", Store: "Redis or file",
 			Guarantee: "Expiry", play: diesWithPawl,
 		},
 	}
@@ -32,7 +32,7 @@ func diesHolding(behaviour, where string) func(*stage) {
 		a.next()
 		a.crash(where)
 		b.lock(long)
-		s.tell("redis", Note, "says that %s has no TTL: it stays until somebody deletes it by hand", key)
+		s.tell("redis", Note, "reports that %s has no TTL: it stays until somebody deletes it manually", key)
 	}
 }
 
@@ -46,13 +46,13 @@ func diesAsking(s *stage) {
 	b.crash("before it sends EXPIRE")
 	a.goOn()
 	a.next()
-	s.tell("redis", Note, "says that %s has no TTL: it stays until somebody deletes it by hand", key)
+	s.tell("redis", Note, "reports that %s has no TTL: it stays until somebody deletes it manually", key)
 }
 
 func diesWithPawl(s *stage) {
 	store := s.anyPlace()
 	a, b := s.process("A", "pawl", store.url()), s.client("B", store.backend(), long)
 	a.next()
-	a.crash("at its work")
+	a.crash("while it is working")
 	b.acquire()
 }

@@ -36,7 +36,7 @@ func (c *diy) lock(ttl time.Duration) {
 	ok, err := c.rdb.SetNX(c.s.ctx, key, c.name, ttl).Result()
 	c.s.must(c.name+" takes the lock", err)
 	if !ok {
-		c.s.tell(c.name, Held, "sends SET %s %s NX PX %d: no, another has the lock", key, c.name, ttl.Milliseconds())
+		c.s.tell(c.name, Held, "sends SET %s %s NX PX %d: rejected, another client has the lock", key, c.name, ttl.Milliseconds())
 		return
 	}
 	c.believes = true
@@ -62,9 +62,9 @@ func (c *diy) lockMost(nodes ...*server) {
 		}
 	}
 	if len(got) < 2 {
-		c.s.tell(c.name, Held, "sends SET %s %s NX PX %d to all that it reaches: OK from %d, which is no majority", key, c.name, long.Milliseconds(), len(got))
+		c.s.tell(c.name, Held, "sends SET %s %s NX PX %d to all reachable servers: OK from %d, which is not a majority", key, c.name, long.Milliseconds(), len(got))
 		return
 	}
 	c.believes = true
-	c.s.tell(c.name, Granted, "sends SET %s %s NX PX %d to all that it reaches: OK from %s, a majority of three", key, c.name, long.Milliseconds(), strings.Join(got, " and "))
+	c.s.tell(c.name, Granted, "sends SET %s %s NX PX %d to all reachable servers: OK from %s, a majority of the three", key, c.name, long.Milliseconds(), strings.Join(got, " and "))
 }

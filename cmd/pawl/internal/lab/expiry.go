@@ -16,11 +16,11 @@ const long = time.Minute
 func expiry() []Scenario {
 	return []Scenario{
 		{
-			Name: "expired", Title: "The TTL ends while the holder still works", Store: "Redis",
+			Name: "expired", Title: "The lock expires while the holder is still working", Store: "Redis",
 			Guarantee: "Expiry", Predicted: []Anomaly{TwoHolders, LostUpdate}, play: expired,
 		},
 		{
-			Name: "expired-fenced", Title: "The TTL ends while the holder still works, and the resource checks tokens", Store: "Redis or file",
+			Name: "expired-fenced", Title: "The lock expires while the holder is still working, and the resource checks tokens", Store: "Redis or file",
 			Guarantee: "Fencing", Predicted: []Anomaly{StaleRefused}, play: expiredFenced,
 		},
 	}
@@ -32,9 +32,9 @@ func expired(s *stage) {
 	account := s.account(nil)
 
 	a.lock(400 * time.Millisecond)
-	read := account.read("A", ", and has more to do than it thought")
+	read := account.read("A", ", and takes longer than expected")
 	s.until("the lock expires", store.free)
-	s.tell("redis", Note, "deletes the key: the TTL is over, and nobody tells A")
+	s.tell("redis", Note, "deletes the key because its TTL has expired. A is not notified")
 	b.lock(long)
 	account.write("B", pawl.Token{}, account.read("B", ""), 5)
 	account.write("A", pawl.Token{}, read, 10)
@@ -52,9 +52,9 @@ func expiredFenced(s *stage) {
 	a.trouble = CutOff
 	read := account.read("A", ", and is cut off from the store: it can't renew")
 	a.awaitLoss()
-	s.tell("A", Note, "is told by its own clock that the lease has ended, and goes on without looking")
+	s.tell("A", Note, "continues without checking its lease, which has expired by its own clock")
 	s.until("the lock expires", store.free)
-	s.tell(store.stand().Name, Note, "gives the lock up: the TTL is over")
+	s.tell(store.stand().Name, Note, "frees the lock because its TTL has expired")
 	b.acquire()
 	b.work(account, 5)
 	account.write("A", token, read, 10)

@@ -27,7 +27,7 @@ func failovers() []Scenario {
 			Guarantee: "Durability", Predicted: []Anomaly{TwoHolders, LostUpdate}, play: failoverWaitOther,
 		},
 		{
-			Name: "failover-quarantine", Title: "The master dies before its replica has the lock, which then grants nothing for a while (quarantine)", Store: "Redis",
+			Name: "failover-quarantine", Title: "The master dies before its replica has the lock, and the promoted replica waits before granting locks (quarantine)", Store: "Redis",
 			Guarantee: "Exclusion", Predicted: []Anomaly{Unavailable}, play: failoverQuarantine,
 		},
 	}
@@ -108,7 +108,7 @@ func failoverQuarantine(s *stage) {
 	master := s.redis("master")
 	replica := s.replica("replica", master)
 	options := &redis.Options{Quarantine: &redis.Quarantine{MaxTTL: 2 * time.Second, Slack: 500 * time.Millisecond}}
-	s.must("begin without a quarantine", redis.Bootstrap(s.ctx, adapter.NewNode(master.rdb), options))
+	s.must("skip the initial quarantine", redis.Bootstrap(s.ctx, adapter.NewNode(master.rdb), options))
 	forB := s.alias(master)
 	a, b := s.client("A", s.alias(master).backend(options), 2*time.Second), s.client("B", forB.backend(options), 2*time.Second)
 	account := s.account(nil)
@@ -121,7 +121,7 @@ func failoverQuarantine(s *stage) {
 	forB.Store(replica)
 	b.attempt(driver.ErrRefused)
 	a.awaitLoss()
-	s.tell("A", Note, "could not renew, is told by its own clock that the lease has ended, and stops")
+	s.tell("A", Note, "could not renew, sees by its own clock that the lease has expired, and stops")
 	b.attempt()
 	b.work(account, 5)
 }

@@ -21,7 +21,7 @@ import (
 func pausedHeld(s *stage) {
 	file := filepath.Join(s.directory(), "lab.db")
 	store := s.shelf("sqlite", "sqlite://"+file)
-	s.report.Servers = append(s.report.Servers, "sqlite: a file, which has the lock and the balance")
+	s.report.Servers = append(s.report.Servers, "sqlite: one file that stores both the lock and the balance")
 	db, err := openLedger(store.url())
 	s.must("open "+file, err)
 	s.atEnd(func() { db.Close() })
@@ -33,10 +33,10 @@ func pausedHeld(s *stage) {
 	for a.next().Kind == Granted { // again if it has lost it before it looks
 		a.goOn()
 	}
-	a.stop("by a long pause of its runtime, say, or of its machine")
+	a.stop("as in a long garbage collection, or on a suspended machine")
 	a.goOn() // as soon as it is awake
 	s.until("the lock expires", store.free)
-	s.tell("sqlite", Note, "gives the lock up: the TTL is over")
+	s.tell("sqlite", Note, "frees the lock because its TTL has expired")
 	b.acquire()
 	read, err := balance(s.ctx, db)
 	s.must("B reads the balance", err)
@@ -119,7 +119,7 @@ func writesWithHeld(p *puppet) error {
 		case !errors.Is(err, pawl.ErrLost):
 			return err
 		case looks.good:
-			return p.did(Fenced, 0, "goes on where it was, in sqlstore.Held: the database says that the lock is lost, and %d is not written", read+10)
+			return p.did(Fenced, 0, "resumes inside sqlstore.Held: the database reports that the lock is lost, so %d is not written", read+10)
 		}
 	}
 }
@@ -138,5 +138,5 @@ func (l *lookingLease) Check(time.Duration) error {
 		return err
 	}
 	l.good = true
-	return l.p.did(Note, 0, "reads %d, begins a transaction, and looks at its lease: it is good for another %v at least", l.read, l.p.ttl()/4)
+	return l.p.did(Note, 0, "reads %d, begins a transaction, and checks its lease: it is valid for at least another %v", l.read, l.p.ttl()/4)
 }

@@ -81,9 +81,9 @@ func lateWrite(kind Kind) func([]Event) Observation {
 			case e.Kind == Granted:
 				hold[e.Who] = i + 1
 			case e.Kind == kind && hold[e.Who] < newest && kind == Wrote:
-				return Observation{LostUpdate, i, fmt.Sprintf("the account took a write of %s, whose hold was over, and lost what %s had added", e.Who, by)}
+				return Observation{LostUpdate, i, fmt.Sprintf("the account accepted a write from %s, which no longer held the lock, and lost what %s had added", e.Who, by)}
 			case e.Kind == kind && hold[e.Who] < newest:
-				return Observation{StaleRefused, i, fmt.Sprintf("the account refused a write of %s, whose hold was over, and kept what %s had added", e.Who, by)}
+				return Observation{StaleRefused, i, fmt.Sprintf("the account rejected a write from %s, which no longer held the lock, and kept what %s had added", e.Who, by)}
 			case e.Kind == Wrote && hold[e.Who] > newest:
 				newest, by = hold[e.Who], e.Who
 			}
@@ -119,7 +119,7 @@ func heldForEver(events []Event) Observation {
 	for _, s := range all {
 		dead := func(c Stand) bool { return c.Name == s.Holder && c.Trouble == Dead }
 		if s.Forever && slices.ContainsFunc(all, dead) {
-			return Observation{HeldForEver, len(events) - 1, s.Holder + " is dead, and its lock has no TTL: nobody gets it any more"}
+			return Observation{HeldForEver, len(events) - 1, s.Holder + " is dead, and its lock has no TTL, so no other client can ever acquire it"}
 		}
 	}
 	return Observation{}
@@ -128,7 +128,7 @@ func heldForEver(events []Event) Observation {
 func unavailable(events []Event) Observation {
 	for i, e := range events {
 		if e.Kind == Refused {
-			return Observation{Unavailable, i, fmt.Sprintf("%s was refused the lock, which nobody was seen to hold", e.Who)}
+			return Observation{Unavailable, i, fmt.Sprintf("%s could not acquire the lock, although it appeared to be free", e.Who)}
 		}
 	}
 	return Observation{}

@@ -224,7 +224,7 @@ func TestAClockThatCannotBeSetIsNoFailure(t *testing.T) {
 
 func TestAScenarioThatEndsEarlyIsNotSaidToGoWell(t *testing.T) {
 	r := lab.Report{Failure: "the server has ended"}
-	if got := text(t, r); strings.Contains(got, "observed:  nothing goes wrong") || !strings.Contains(got, "NOT PLAYED TO ITS END: the server has ended") {
+	if got := text(t, r); strings.Contains(got, "observed:  nothing goes wrong") || !strings.Contains(got, "DID NOT FINISH: the server has ended") {
 		t.Errorf("got\n%s\nwant that nothing is said to be observed", got)
 	}
 }

@@ -21,7 +21,7 @@ func majorities() []Scenario {
 			play: func(s *stage) { forgets(s, nil) },
 		},
 		{
-			Name: "redlock-restart-quarantine", Title: "Redlock: one of three servers restarts without its data, and grants nothing for a while (quarantine)", Store: "Redis",
+			Name: "redlock-restart-quarantine", Title: "Redlock: one of three servers restarts without its data, and waits before granting locks (quarantine)", Store: "Redis",
 			Guarantee: "Exclusion",
 			play:      func(s *stage) { forgets(s, &redis.Quarantine{MaxTTL: long}) },
 		},
@@ -63,7 +63,7 @@ func forgets(s *stage, q *redis.Quarantine) {
 	nodes := s.servers(nil)
 	if q != nil {
 		for _, n := range nodes {
-			s.must("begin without a quarantine", redis.Bootstrap(s.ctx, adapter.NewNode(n.rdb), &redis.Options{Quarantine: q}))
+			s.must("skip the initial quarantine", redis.Bootstrap(s.ctx, adapter.NewNode(n.rdb), &redis.Options{Quarantine: q}))
 		}
 	}
 	a, wires := s.majority("A", nodes, q)
@@ -75,7 +75,7 @@ func forgets(s *stage, q *redis.Quarantine) {
 	read := account.read("A", ". It could not reach n3, and did not need to")
 	nodes[1].crash()
 	nodes[1].begin()
-	s.tell("n2", Note, "dies, and is started again without what it had")
+	s.tell("n2", Note, "dies, and restarts without its data")
 	if q != nil {
 		b.attempt(pawl.ErrHeld)
 		a.learn() // n1 alone is no majority

@@ -31,7 +31,7 @@ func Page(w io.Writer, reports []Report) error {
 <body>
 <main>
 <h1>What happens to a lock</h1>
-<p class="lead">Played by <code>pawl lab</code> on real servers.`)
+<p class="lead">Run by <code>pawl lab</code> on real servers.`)
 	if len(reports) > 1 {
 		good := 0
 		for _, r := range reports {
@@ -65,14 +65,14 @@ func Page(w io.Writer, reports []Report) error {
 }
 
 const legend = `
-A client can believe that it holds the lock when the store has long given it to another. What that does to the account tells whether it matters.</p>
+A client can believe that it holds the lock long after the store has granted it to another client. The account's balance shows whether that did any harm.</p>
 <ul class="legend">
-<li><svg width="34" height="16" class="by-A"><rect class="belief" width="34" height="16" rx="5"/></svg> a client believes that it holds</li>
-<li><svg width="36" height="18" class="by-A"><rect class="truth" x="1" y="1" width="34" height="16" rx="5"/></svg> who holds, says the store</li>
-<li><svg width="34" height="16"><rect width="34" height="16" class="danger"/></svg> two hold at once</li>
-<li><svg width="12" height="18"><g class="arrow wrote"><line x1="6" y1="1" x2="6" y2="15"/><path d="M2 11l4 5 4-5"/></g></svg> done, and right</li>
-<li><svg width="12" height="18"><g class="arrow lost-update"><line x1="6" y1="1" x2="6" y2="15"/><path d="M2 11l4 5 4-5"/></g></svg> done, and wrong</li>
-<li><svg width="12" height="18"><g class="arrow held"><line x1="6" y1="1" x2="6" y2="9"/><path d="M2 9l8 8M10 9l-8 8"/></g></svg> refused</li>
+<li><svg width="34" height="16" class="by-A"><rect class="belief" width="34" height="16" rx="5"/></svg> a client believes that it holds the lock</li>
+<li><svg width="36" height="18" class="by-A"><rect class="truth" x="1" y="1" width="34" height="16" rx="5"/></svg> the holder according to the store</li>
+<li><svg width="34" height="16"><rect width="34" height="16" class="danger"/></svg> two concurrent holders</li>
+<li><svg width="12" height="18"><g class="arrow wrote"><line x1="6" y1="1" x2="6" y2="15"/><path d="M2 11l4 5 4-5"/></g></svg> succeeded correctly</li>
+<li><svg width="12" height="18"><g class="arrow lost-update"><line x1="6" y1="1" x2="6" y2="15"/><path d="M2 11l4 5 4-5"/></g></svg> succeeded, but should not have</li>
+<li><svg width="12" height="18"><g class="arrow held"><line x1="6" y1="1" x2="6" y2="9"/><path d="M2 9l8 8M10 9l-8 8"/></g></svg> rejected</li>
 </ul>
 `
 
@@ -116,9 +116,9 @@ func (p *page) observed(r Report) {
 	}
 	p.WriteString("</dd>\n")
 	if r.Failure != "" {
-		p.Printf("<dt class=\"bad\">Not played to its end</dt><dd>%s</dd>\n", r.Failure)
+		p.Printf("<dt class=\"bad\">Did not finish</dt><dd>%s</dd>\n", r.Failure)
 	}
-	p.WriteString("<dt>Played on</dt><dd>")
+	p.WriteString("<dt>Servers</dt><dd>")
 	for _, s := range r.Servers {
 		p.Printf("<div>%s</div>", s)
 	}

@@ -11,22 +11,22 @@ import (
 func pauses() []Scenario {
 	return []Scenario{
 		{
-			Name: "paused", Title: "The holder is stopped between a look at its lease and its write", Store: "Redis or file",
+			Name: "paused", Title: "The holder is paused between checking its lease and writing", Store: "Redis or file",
 			Guarantee: "Fencing", Predicted: []Anomaly{TwoHolders, LostUpdate},
 			play: func(s *stage) { paused(s, s.anyPlace(), nil) },
 		},
 		{
-			Name: "paused-fenced", Title: "The holder is stopped between a look at its lease and its write, and the resource checks tokens", Store: "Redis or file",
+			Name: "paused-fenced", Title: "The holder is paused between checking its lease and writing, and the resource checks tokens", Store: "Redis or file",
 			Guarantee: "Fencing", Predicted: []Anomaly{TwoHolders, StaleRefused},
 			play: func(s *stage) { paused(s, s.anyPlace(), new(fence.Memory)) },
 		},
 		{
-			Name: "paused-held", Title: "The holder is stopped between a look at its lease and its write, and the lock is in the same database", Store: "SQLite",
+			Name: "paused-held", Title: "The holder is paused between checking its lease and writing, and the lock is in the same database", Store: "SQLite",
 			Guarantee: "Fencing", Predicted: []Anomaly{TwoHolders, StaleRefused},
 			play: pausedHeld,
 		},
 		{
-			Name: "paused-etcd", Title: "The holder of a lease of etcd is stopped between a look at it and its write", Store: "etcd",
+			Name: "paused-etcd", Title: "The holder is paused between checking its etcd lease and writing", Store: "etcd",
 			Guarantee: "Fencing", Predicted: []Anomaly{TwoHolders, LostUpdate},
 			play: func(s *stage) { paused(s, s.etcd(), nil) },
 		},
@@ -42,10 +42,10 @@ func paused(s *stage, store place, guard *fence.Memory) {
 		read = account.read("A", "")
 		a.goOn()
 	}
-	a.stop("by a long pause of its runtime, say, or of its machine")
+	a.stop("as in a long garbage collection, or on a suspended machine")
 	a.goOn() // as soon as it is awake
 	s.until("the lock expires", store.free)
-	s.tell(store.stand().Name, Note, "gives the lock up: the TTL is over")
+	s.tell(store.stand().Name, Note, "frees the lock because its TTL has expired")
 	b.acquire()
 	b.work(account, 5)
 	a.wake()

@@ -154,7 +154,7 @@ func look(s Stand) (class, text string) {
 	case s.Role == Resource:
 		return "value", s.Value
 	case s.Believes && s.Trouble == Frozen:
-		return "frozen by-" + s.Name, "stopped, knows nothing"
+		return "frozen by-" + s.Name, "paused, unaware"
 	case s.Believes && s.Trouble == CutOff:
 		return "belief by-" + s.Name, "“I hold it”"
 	case s.Believes:
@@ -189,7 +189,7 @@ func (p *picture) dangers() {
 		if to < len(p.Columns) {
 			end = p.Columns[to].X
 		}
-		p.Dangers = append(p.Dangers, bar{p.Columns[from].X, top, end - p.Columns[from].X, clients * rowHigh, "danger", "two hold at once"})
+		p.Dangers = append(p.Dangers, bar{p.Columns[from].X, top, end - p.Columns[from].X, clients * rowHigh, "danger", "two holders"})
 		from = to
 	}
 }

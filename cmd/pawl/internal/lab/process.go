@@ -35,7 +35,7 @@ type step struct {
 // store of url.
 func (s *stage) process(name, behaviour, url string) *process {
 	if len(s.options.Client) == 0 {
-		panic(skipped{"needs a process of its own for the client"})
+		panic(skipped{"needs a separate process for the client"})
 	}
 	args := append(s.options.Client[1:len(s.options.Client):len(s.options.Client)], behaviour, url, name)
 	c := &process{program: s.program(s.options.Client[0], args...), s: s, name: name}
@@ -71,7 +71,7 @@ func (c *process) next() step {
 	var done step
 	if err := c.from.Decode(&done); err != nil {
 		<-c.ended
-		c.s.must(c.name+" goes on", fmt.Errorf("%w: %w", err, c.gone()))
+		c.s.must(c.name+" continues", fmt.Errorf("%w: %w", err, c.gone()))
 	}
 	switch done.Kind {
 	case Granted:
@@ -86,7 +86,7 @@ func (c *process) next() step {
 // goOn tells it to go on.
 func (c *process) goOn() {
 	_, err := fmt.Fprintln(c.to)
-	c.s.must(c.name+" goes on", err)
+	c.s.must(c.name+" continues", err)
 }
 
 // crash kills the client, which believes nothing any more.
@@ -100,7 +100,7 @@ func (c *process) crash(where string) {
 func (c *process) stop(why string) {
 	c.s.must("stop "+c.name, c.freeze())
 	c.trouble = Frozen
-	c.s.tell(c.name, Note, "is stopped there: %s", why)
+	c.s.tell(c.name, Note, "is paused, %s", why)
 }
 
 // wake lets it go on after stop.

@@ -104,7 +104,7 @@ func (p *program) freeze() error {
 		case err != nil:
 			return err
 		case !status.Stopped():
-			return fmt.Errorf("%s has ended", filepath.Base(p.path))
+			return fmt.Errorf("%s has exited", filepath.Base(p.path))
 		default:
 			return nil
 		}
@@ -123,7 +123,7 @@ func (p *program) gone() error {
 	}
 	text, _ := os.ReadFile(p.log())
 	lines := strings.Split(strings.TrimSpace(string(text)), "\n")
-	return fmt.Errorf("%s has ended: %s", filepath.Base(p.path), lines[len(lines)-1])
+	return fmt.Errorf("%s has exited: %s", filepath.Base(p.path), lines[len(lines)-1])
 }
 
 func (p *program) log() string { return filepath.Join(p.dir, "log") }

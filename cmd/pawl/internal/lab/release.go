@@ -11,7 +11,7 @@ import (
 // releases is what comes of letting go of a lock that one does not have.
 func releases() []Scenario {
 	return []Scenario{{
-		Name: "wrong-release", Title: "A holder that was too slow deletes the lock, which is another's by now", Store: "Redis",
+		Name: "wrong-release", Title: "A slow holder deletes a lock that now belongs to another client", Store: "Redis",
 		Guarantee: "Ownership", Predicted: []Anomaly{TwoHolders, WrongRelease, LostUpdate}, play: deletesAnothers,
 	}}
 }
@@ -23,7 +23,7 @@ func deletesAnothers(s *stage) {
 
 	a.lock(400 * time.Millisecond)
 	s.until("the lock expires", store.free)
-	s.tell("redis", Note, "deletes the key: the TTL is over, and nobody tells A")
+	s.tell("redis", Note, "deletes the key because its TTL has expired. A is not notified")
 	b.lock(long)
 	read := account.read("B", "")
 	a.unlock()

@@ -25,7 +25,7 @@ func (s *stage) replica(name string, master *server) *server {
 
 // awaitLink waits until a replica gets what master writes.
 func (r *server) awaitLink(master *server) {
-	r.s.until(r.name+" follows the "+master.name, func() bool { return master.writesTo(r, ",state=online") })
+	r.s.until(r.name+" replicates from the "+master.name, func() bool { return master.writesTo(r, ",state=online") })
 }
 
 // writesTo reports whether r has a replica, in this state.
@@ -41,7 +41,7 @@ func (r *server) follow(master *server) {
 	host, port, _ := net.SplitHostPort(master.addr)
 	r.s.must("have "+r.name+" follow", r.rdb.ReplicaOf(r.s.ctx, host, port).Err())
 	r.awaitLink(master)
-	r.s.tell(r.name, Note, "follows %s now, and has dropped what that does not have", master.name)
+	r.s.tell(r.name, Note, "now replicates from %s, and has discarded the data that its new master lacks", master.name)
 }
 
 // fallBehind has a replica get nothing any more of what master writes.
@@ -58,7 +58,7 @@ func (r *server) catchUp(master *server) {
 	r.s.must("wake "+r.name, r.thaw())
 	r.trouble = Fine
 	r.awaitLink(master)
-	r.s.tell(r.name, Note, "is back, and has all that the %s has", master.name)
+	r.s.tell(r.name, Note, "has reconnected, and has caught up with the %s", master.name)
 }
 
 // promote makes a master of a replica, as Sentinel does.
@@ -68,7 +68,7 @@ func (r *server) promote() {
 		r.trouble = Fine
 	}
 	r.s.must("promote "+r.name, r.rdb.ReplicaOf(r.s.ctx, "NO", "ONE").Err())
-	r.s.tell(r.name, Note, "is promoted to be the master, as Sentinel does")
+	r.s.tell(r.name, Note, "is promoted to master, as in a Sentinel failover")
 }
 
 // An alias is the name of the master, for one client: it leads to another server after a

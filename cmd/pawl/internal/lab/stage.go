@@ -129,7 +129,7 @@ func (s *stage) until(what string, done func() bool) {
 	for !done() {
 		select {
 		case <-s.ctx.Done():
-			s.must("wait until "+what, errors.New("it never did"))
+			s.must("wait until "+what, errors.New("it never happened"))
 		case <-time.After(2 * time.Millisecond):
 		}
 	}

@@ -29,14 +29,14 @@ func (r Report) Text(w io.Writer, strong func(string) string) error {
 	switch {
 	case len(observed) > 0:
 	case r.Failure != "":
-		observed = []string{"nothing, up to where it ended"}
+		observed = []string{"nothing before the scenario stopped"}
 	default:
 		observed = []string{"nothing goes wrong"}
 	}
 	fmt.Fprintf(&b, "observed:  %s\n", strings.Join(observed, "\n           "))
 	switch {
 	case r.Failure != "":
-		fmt.Fprintf(&b, "%s %s\n", strong("NOT PLAYED TO ITS END:"), r.Failure)
+		fmt.Fprintf(&b, "%s %s\n", strong("DID NOT FINISH:"), r.Failure)
 	case !r.AsPredicted():
 		fmt.Fprintf(&b, "%s\n", strong("NOT AS PREDICTED"))
 	}
@@ -51,7 +51,7 @@ func (r Report) timeline(b *strings.Builder, strong func(string) string) {
 	if len(r.Events) == 0 {
 		return
 	}
-	head := []string{"TIME", "BELIEVES TO HOLD"}
+	head := []string{"TIME", "THINKS IT HOLDS"}
 	for _, s := range r.Events[0].All {
 		if s.Role == Store {
 			head = append(head, strings.ToUpper(s.Name)+" SAYS")
@@ -118,17 +118,17 @@ func predictions(list []Anomaly) string {
 func (a Anomaly) String() string {
 	switch a {
 	case TwoHolders:
-		return "two hold at once"
+		return "two concurrent holders"
 	case LostUpdate:
 		return "an update is lost"
 	case StaleRefused:
-		return "a late write is refused"
+		return "a late write is rejected"
 	case WrongRelease:
-		return "another's lock is freed"
+		return "another client's lock is released"
 	case HeldForEver:
-		return "the lock stays for ever"
+		return "the lock never expires"
 	case Unavailable:
-		return "a free lock is refused"
+		return "a free lock can't be acquired"
 	}
 	return string(a)
 }

@@ -73,21 +73,21 @@ func (p *page) html() []byte {
 	w.WriteString(style + "</style>\n")
 	w.Printf("<h1><span class=\"%s\">%s</span> %s</h1>\n<p class=\"soft\">", class, verdict, p.Store)
 	if p.Sound {
-		w.WriteString("Nobody met another who held the same lock, tokens rose with every grant, and no write was taken out of order.")
+		w.WriteString("No conflicting holders overlapped, tokens increased with every grant, and no write was accepted out of order.")
 	} else {
-		w.Printf("%d times clients saw what locks must prevent.", p.Violations)
+		w.Printf("Violations of the lock guarantees: %d.", p.Violations)
 	}
-	w.Printf("</p>\n<dl>\n<dt>grants</dt><dd>%d in %s, %d of them to another client than before</dd>\n", p.Acquired, p.Took, p.HandedOver)
-	w.Printf("<dt>waits</dt><dd>half up to %s, 99%% up to %s</dd>\n", p.P50, p.P99)
+	w.Printf("</p>\n<dl>\n<dt>grants</dt><dd>%d in %s, including %d hand-overs between clients</dd>\n", p.Acquired, p.Took, p.HandedOver)
+	w.Printf("<dt>waits</dt><dd>median %s, 99th percentile %s</dd>\n", p.P50, p.P99)
 	w.Printf("<dt>faults</dt><dd>%s</dd>\n", strings.Join(p.Faults, ", "))
-	w.Printf("<dt>late writes</dt><dd>%d refused for their token</dd>\n", p.Refused)
+	w.Printf("<dt>late writes</dt><dd>%d rejected for a stale token</dd>\n", p.Refused)
 	if p.Early > 0 {
-		w.Printf("<dt>forgotten</dt><dd>%d locks that the store took from their holders before their time</dd>\n", p.Early)
+		w.Printf("<dt>forgotten</dt><dd>%d locks that the store dropped before expiry</dd>\n", p.Early)
 	}
 	w.WriteString(`</dl>
-<p class="legend"><span class="key" style="background:var(--hold);margin-left:0"></span>relies on the lock, with the end of its token`)
+<p class="legend"><span class="key" style="background:var(--hold);margin-left:0"></span>relies on the lock (labelled with the token's last digits)`)
 	if !p.Sound {
-		w.WriteString(`<span class="key" style="background:var(--bad)"></span>those who must not, together`)
+		w.WriteString(`<span class="key" style="background:var(--bad)"></span>conflicting holders`)
 	}
 	w.WriteString(legend)
 	for _, pic := range p.Pictures {
@@ -98,9 +98,9 @@ func (p *page) html() []byte {
 }
 
 const legend = `
-<svg width="24" height="10" style="display:inline;margin-left:1em"><line class="asked" x2="24" y1="5" y2="5"/></svg> has asked for it
-<svg width="10" height="10" style="display:inline;margin-left:1em"><circle class="yes" cx="5" cy="5" r="4"/></svg> a write that was accepted
-<svg width="10" height="10" style="display:inline;margin-left:1em"><path class="no" d="M1 1l8 8M9 1l-8 8"/></svg> and one that was refused</p>
+<svg width="24" height="10" style="display:inline;margin-left:1em"><line class="asked" x2="24" y1="5" y2="5"/></svg> waiting for the lock
+<svg width="10" height="10" style="display:inline;margin-left:1em"><circle class="yes" cx="5" cy="5" r="4"/></svg> an accepted write
+<svg width="10" height="10" style="display:inline;margin-left:1em"><path class="no" d="M1 1l8 8M9 1l-8 8"/></svg> a rejected write</p>
 `
 
 // A picture is a stretch of time on one lock, with a lane for each client. Lengths
@@ -201,15 +201,15 @@ func Title(v history.Violation) string {
 	what := v.Property
 	switch what {
 	case history.NoOverlap:
-		what = "held by more than may hold it"
+		what = "too many concurrent holders"
 	case history.DistinctTokens:
 		what = "the same token twice"
 	case history.TokenOrder:
-		what = "a smaller token after a greater one"
+		what = "a lower token after a higher one"
 	case history.FencedWrites:
 		what = "a write out of order"
 	case Forgotten:
-		what = "taken from its holder before its time"
+		what = "dropped by the store before expiry"
 	}
 	return name(v.Key) + ": " + what
 }
@@ -307,7 +307,7 @@ func (a *artist) draw(key string, from, to time.Time, guilty []history.Hold) pic
 		if b.Width < 50 {
 			b.Label = ""
 		}
-		b.Tip = fmt.Sprintf("%s, token %s, %d of %s: asked at %v, relied on it from %v to %v", h.Claim.Label, token, h.Claim.Weight, unitsOf(h.Claim.Capacity),
+		b.Tip = fmt.Sprintf("%s, token %s, %d of %s: requested at %v, relied on from %v to %v", h.Claim.Label, token, h.Claim.Weight, unitsOf(h.Claim.Capacity),
 			a.since(h.Sent), a.since(h.Answered), a.since(h.Until))
 		p.Bars = append(p.Bars, b)
 	}
@@ -316,7 +316,7 @@ func (a *artist) draw(key string, from, to time.Time, guilty []history.Hold) pic
 		if w.Key != key || !ok || w.At.Before(from) || w.At.After(to) {
 			continue
 		}
-		verdict := "refused"
+		verdict := "rejected"
 		if w.Accepted {
 			verdict = "accepted"
 		}

@@ -209,7 +209,7 @@ func (r *run) result(t driver.Traits, forgets bool) *Result {
 		h := holds[l.hold]
 		out.Violations = append(out.Violations, history.Violation{
 			Property: Forgotten, Key: h.Claim.Key, Holds: []history.Hold{h},
-			What: fmt.Sprintf("%s (token %d) was told that it held no more %v before its time was over: from then on another could have had the lock",
+			What: fmt.Sprintf("%s (token %d) learned that it had lost the lock %v before its lease expired: another client could have acquired it from then on",
 				h.Claim.Label, h.Claim.Grant.Token, l.by),
 		})
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 func (e *exam) notCompared(address string, err error) {
-	e.Found(sqlRole, doctor.Warn, address, "repair it, or take it out of DNS", "an address was not compared with the others, and may lead to a second database: %v", err)
+	e.Found(sqlRole, doctor.Warn, address, "repair the server, or remove its address from DNS", "an address was not compared with the others, and may lead to a second database: %v", err)
 }
 
 // twoMySQLServers reports whether two addresses of the host lead to unrelated servers. Then the exam is over.
@@ -38,7 +38,7 @@ func (e *exam) twoMySQLServers(ctx context.Context) bool {
 				break
 			}
 			if err == nil {
-				e.twoServers("MySQL or MariaDB", a.name+" and "+b.name+" are of two databases, and each would grant the same lock: name only the servers of one database")
+				e.twoServers("MySQL or MariaDB", a.name+" and "+b.name+" belong to two databases, and each would grant the same lock: list only the servers of one database")
 				return true
 			}
 		}
@@ -56,7 +56,7 @@ type mysqlServer struct {
 	cluster string // see clusterOf
 }
 
-var errGrantsNothing = errors.New("pawl grants nothing on this server")
+var errGrantsNothing = errors.New("pawl grants no locks on this server")
 
 // reachMySQL connects to all addresses at once. The caller closes the servers.
 func (e *exam) reachMySQL(ctx context.Context, addresses []doctor.Address) (granting []mysqlServer) {

@@ -17,48 +17,48 @@ const (
 func checks() []doctor.Check {
 	return []doctor.Check{
 		{ID: etcdVersion, What: "this version keeps leases when the leader changes", Text: `
-Releases before 3.4.38, 3.5.23 and 3.6.5 may confirm a lease that has been revoked, or revoke one that has been renewed, when the leader changes. Then two can hold
-a lock of etcdctl or concurrency.Mutex. Holders of pawl rely on no renewed lease. 3.5.0 to 3.5.2 can also lose data, so pawl refuses them. Debian 12 has 3.4.23.
+When the leader changes, etcd before 3.4.38, 3.5.23 and 3.6.5 may confirm a revoked lease, or revoke a renewed one. An etcdctl or concurrency.Mutex lock
+can then have two holders. pawl's holders don't rely on renewed leases. 3.5.0 to 3.5.2 can also lose data, so pawl rejects them. Debian 12 ships 3.4.23.
 
-Upgrade the members one after the other, to the latest release of the same series first.`},
+Upgrade the members one at a time, starting with the latest release of the same series.`},
 
-		{ID: etcdMembers, What: "one member may fail, and the URL names all members", Text: `
-Locks need a majority of the members. Of three one may be lost, of five two; an even number is no better than one less.
+		{ID: etcdMembers, What: "the cluster tolerates a member failure, and the URL lists all members", Text: `
+Locks need a majority of the members, so three members tolerate one failure, and five tolerate two. An even number is no better than one member fewer.
 
     etcdctl member list
     etcdctl member add NAME --peer-urls=http://HOST:2380
 
-The URL should name all members, as pawl asks another one if one is silent: etcd://h1,h2,h3. The check fails if the hosts are of two clusters.`},
+List all members in the URL, so that pawl can try another if one does not respond: etcd://h1,h2,h3. The check fails if the hosts belong to two clusters.`},
 
-		{ID: etcdHealth, What: "each member that the URL names answers", Text: `
-Locks work while a majority of the members answers. A request that meets a silent one takes longer.
+		{ID: etcdHealth, What: "every member in the URL responds", Text: `
+Locks work as long as a majority of the members responds. A request takes longer if it goes to an unresponsive member first.
 
     etcdctl endpoint health --cluster`},
 
-		{ID: etcdACL, What: "the user may read and write the keys of locks", Text: `
-Locks are in the keys that begin with the path of the URL: etcd://user@host/locks/ keeps them in locks/. Without a path that is all keys, as etcdctl lock
-has it.
+		{ID: etcdACL, What: "the user can read and write the lock keys", Text: `
+The URL's path is the key prefix: etcd://user@host/locks/ stores locks under locks/. Without a path there is no prefix, as with etcdctl lock, so the user
+needs access to all keys.
 
     etcdctl role add locker
     etcdctl role grant-permission locker readwrite --prefix=true locks/
     etcdctl user grant-role USER locker
 
-Nothing is written for this check: the servers judge a transaction that can never be carried out.`},
+This check writes nothing: it has the servers authorise a transaction that can never be applied.`},
 
 		{ID: etcdLease, What: "the servers grant leases as short as the TTL", Text: `
-A lock hangs on a lease, which lasts whole seconds, and no less than one and a half election timeouts: 2 s by default. A shorter TTL is
-raised to that, so that others wait longer for a holder that has died. A new leader begins all leases anew.
+A lock is attached to an etcd lease, which lasts a whole number of seconds, and at least 1.5 election timeouts: 2 s by default. etcd raises a shorter TTL
+to that minimum, so waiters wait longer after a holder dies. A new leader restarts the TTL of every lease.
 
-Use a longer --ttl, or give the servers a shorter --election-timeout if their network is fast. Only --probe asks for a lease.`},
+Use a longer --ttl, or give the servers a shorter --election-timeout if their network is fast. The doctor requests a lease only with --probe.`},
 
-		{ID: etcdSpace, What: "there is room for new keys", Text: `
-Once its space is used up, etcd raises an alarm and takes no writes: locks can be neither taken nor renewed, so those that are held end.
+		{ID: etcdSpace, What: "there is space for new keys", Text: `
+When etcd exceeds its storage quota, it raises an alarm and rejects writes. Locks can't be acquired or renewed, so held locks expire.
 
     etcdctl endpoint status --write-out=table --cluster
     etcdctl compact REVISION
     etcdctl defrag --cluster
     etcdctl alarm disarm
 
-To keep it from coming back start the members with --auto-compaction-retention=1h.`},
+To prevent it from happening again, start the members with --auto-compaction-retention=1h.`},
 	}
 }

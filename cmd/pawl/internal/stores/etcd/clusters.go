@@ -25,7 +25,7 @@ func (e *exam) twoClusters(ctx context.Context, client *clientv3.Client) bool {
 	one, two, found := strangers(first, askMembers(ctx, client, first))
 	if found {
 		e.Report.Kind = "etcd"
-		e.TwoStores(etcdMembers, "name only the members of one cluster", "%s and %s are of two clusters, and each would grant the same lock",
+		e.TwoStores(etcdMembers, "list only the members of one cluster", "%s and %s belong to two clusters, and each would grant the same lock",
 			e.URL.Hosts[one].Addr(), e.URL.Hosts[two].Addr())
 	}
 	return found

@@ -62,11 +62,11 @@ func (e *exam) etcdRights(ctx context.Context, client *clientv3.Client, key stri
 	switch {
 	case errors.Is(err, rpctypes.ErrPermissionDenied):
 		e.Found(etcdACL, doctor.Fail, "", e.etcdctl("role", "grant-permission", "ROLE", "readwrite", "--prefix=true", e.URL.Path),
-			"the user may not read and write all keys that begin with %s", plain.Quote(e.URL.Path))
+			"the user lacks permission to read and write all keys with the prefix %s", plain.Quote(e.URL.Path))
 	case err != nil:
-		e.Found(etcdACL, doctor.Unknown, "", "", "the servers did not say whether the user may read and write: %v", err)
+		e.Found(etcdACL, doctor.Unknown, "", "", "can't check the user's permissions: %v", err)
 	default:
-		e.Found(etcdACL, doctor.Pass, "", "", "the user may read and write the keys of locks")
+		e.Found(etcdACL, doctor.Pass, "", "", "the user can read and write the lock keys")
 	}
 }
 
@@ -84,19 +84,19 @@ func (e *exam) etcdServers(ctx context.Context, client *clientv3.Client) (old do
 		status, err := client.Status(ctx, endpoint)
 		cancel()
 		if errors.Is(err, rpctypes.ErrPermissionDenied) {
-			e.Found(etcdVersion, doctor.Unknown, name, "", "the version is not told: not permitted")
-			e.Found(etcdSpace, doctor.Unknown, name, "", "the use of space is not told: not permitted")
+			e.Found(etcdVersion, doctor.Unknown, name, "", "can't check the version: permission denied")
+			e.Found(etcdSpace, doctor.Unknown, name, "", "can't check the database size: permission denied")
 			old = doctor.Unsure
 			continue
 		}
 		if err != nil {
-			e.Found(etcdHealth, doctor.Warn, name, "start it, or take it out of the URL", "a member does not answer")
+			e.Found(etcdHealth, doctor.Warn, name, "start the member, or remove it from the URL", "a member does not respond")
 			continue
 		}
 		if status.Leader == 0 {
-			e.Found(etcdHealth, doctor.Fail, name, "start the other members", "a member knows no leader: there is no majority")
+			e.Found(etcdHealth, doctor.Fail, name, "start the other members", "a member has no leader: there is no majority")
 		} else {
-			e.Found(etcdHealth, doctor.Pass, name, "", "it answers, and knows a leader")
+			e.Found(etcdHealth, doctor.Pass, name, "", "the member responds and has a leader")
 		}
 		e.Report.Kind = "etcd " + status.Version
 		if e.etcdVersion(name, status.Version) {
@@ -114,7 +114,7 @@ var soundEtcd = map[string]int{"3.4": 38, "3.5": 23, "3.6": 5}
 func (e *exam) etcdVersion(server, version string) (old bool) {
 	var major, minor, patch int
 	if _, err := fmt.Sscanf(version, "%d.%d.%d", &major, &minor, &patch); err != nil {
-		e.Found(etcdVersion, doctor.Unknown, server, "", "it calls its version %s", plain.Quote(version))
+		e.Found(etcdVersion, doctor.Unknown, server, "", "unrecognised version %s", plain.Quote(version))
 		return false
 	}
 	series := fmt.Sprintf("%d.%d", major, minor)
@@ -140,9 +140,9 @@ func (e *exam) etcdSpace(server string, s *clientv3.StatusResponse) {
 	switch quota := s.DbSizeQuota; {
 	case strings.Contains(alarms, "NOSPACE"):
 		do := e.etcdctl("compact", "--physical", fmt.Sprint(s.Header.GetRevision())) + "; " + e.etcdctl("defrag") + " && " + e.etcdctl("alarm", "disarm")
-		e.Found(etcdSpace, doctor.Fail, server, do, "its space is used up (%s): locks are refused", doctor.Size(s.DbSize))
+		e.Found(etcdSpace, doctor.Fail, server, do, "the storage quota is exhausted (%s): locks are rejected", doctor.Size(s.DbSize))
 	case alarms != "":
-		e.Found(etcdSpace, doctor.Fail, server, e.etcdctl("alarm", "list"), "it has raised an alarm: %s", alarms)
+		e.Found(etcdSpace, doctor.Fail, server, e.etcdctl("alarm", "list"), "the member has raised an alarm: %s", alarms)
 	case quota > 0 && s.DbSize > quota*8/10:
 		e.Found(etcdSpace, doctor.Warn, server, "raise --quota-backend-bytes, or run "+e.etcdctl("defrag"), "%s of %s are used", doctor.Size(s.DbSize), doctor.Size(quota))
 	case quota <= 0 && s.DbSize > defaultQuota*8/10:
@@ -159,7 +159,7 @@ func (e *exam) etcdMembers(ctx context.Context, client *clientv3.Client) (voters
 	defer cancel()
 	list, err := client.MemberList(ctx)
 	if err != nil {
-		e.Found(etcdMembers, doctor.Unknown, "", "", "the members are not told: %v", err)
+		e.Found(etcdMembers, doctor.Unknown, "", "", "can't list the members: %v", err)
 		return 0
 	}
 	for _, m := range list.Members {
@@ -169,13 +169,13 @@ func (e *exam) etcdMembers(ctx context.Context, client *clientv3.Client) (voters
 	}
 	switch named := len(e.URL.Hosts); {
 	case voters < 3:
-		e.Found(etcdMembers, doctor.Warn, "", "add members until there are three", "%s: without it locks can be neither taken nor renewed", plain.Count(voters, "member", "members"))
+		e.Found(etcdMembers, doctor.Warn, "", "add members until there are three", "only %s: a single failure stops clients from acquiring and renewing locks", plain.Count(voters, "member", "members"))
 	case voters%2 == 0:
-		e.Found(etcdMembers, doctor.Warn, "", "add a member, or remove one", "%d members survive the loss of no more than %d do", voters, voters-1)
+		e.Found(etcdMembers, doctor.Warn, "", "add a member, or remove one", "%d members tolerate no more failures than %d", voters, voters-1)
 	case named < voters:
-		e.Found(etcdMembers, doctor.Warn, "", "name all members in the URL", "the URL names %d of %d members: locks depend on those", named, voters)
+		e.Found(etcdMembers, doctor.Warn, "", "list all members in the URL", "the URL lists only %d of %d members, so locks depend on the listed ones", named, voters)
 	default:
-		e.Found(etcdMembers, doctor.Pass, "", "", "%d members, of which %d may be lost", voters, (voters-1)/2)
+		e.Found(etcdMembers, doctor.Pass, "", "", "%d members, of which %d can fail", voters, (voters-1)/2)
 	}
 	return voters
 }
@@ -186,23 +186,23 @@ const defaultLease = 2 * time.Second
 // leases compares the TTL with the shortest lease. The servers tell that only if we ask
 // for a lease.
 func (e *exam) leases(ctx context.Context, client *clientv3.Client) {
-	least, how := defaultLease, "unless its election timeout was changed; --probe asks it"
+	least, how := defaultLease, "unless the election timeout was changed; --probe checks it"
 	if e.Probe {
 		ctx, cancel := context.WithTimeout(ctx, 5*doctor.Patience)
 		defer cancel()
 		lease, err := client.Grant(ctx, 1)
 		if err != nil {
-			e.Found(etcdLease, doctor.Fail, "", "", "a lease can't be had: %v", err)
+			e.Found(etcdLease, doctor.Fail, "", "", "can't create a lease: %v", err)
 			return
 		}
 		_, _ = client.Revoke(ctx, lease.ID) // else it ends in seconds
-		least, how = time.Duration(lease.TTL)*time.Second, "as it says"
+		least, how = time.Duration(lease.TTL)*time.Second, "according to the server"
 	}
 	switch {
 	case e.TTL < defaultLease:
-		e.Found(etcdLease, doctor.Fail, "", "--ttl 2s, or more", "a TTL of %v is refused: leases last whole seconds, and 2s at least", e.TTL)
+		e.Found(etcdLease, doctor.Fail, "", "use --ttl 2s or longer", "a TTL of %v is rejected: leases last whole seconds, and at least 2s", e.TTL)
 	case e.TTL < least:
-		e.Found(etcdLease, doctor.Warn, "", "a shorter --election-timeout of the servers, or --ttl "+least.String(), "the servers raise a TTL of %v to %v, for which others wait if the holder dies", e.TTL, least)
+		e.Found(etcdLease, doctor.Warn, "", "give the servers a shorter --election-timeout, or use --ttl "+least.String(), "the servers raise a TTL of %v to %v, so waiters wait that long if the holder dies", e.TTL, least)
 	default:
 		e.Found(etcdLease, doctor.Pass, "", "", "the shortest lease is %v, %s", least, how)
 	}
@@ -210,24 +210,24 @@ func (e *exam) leases(ctx context.Context, client *clientv3.Client) {
 
 func (e *exam) etcdGuarantees(members int, old doctor.Answer) {
 	table := [4]doctor.Guarantee{
-		{Fault: doctor.ClockJump, Exclusion: doctor.Holds("leases last on a clock that nobody can set"), Fencing: doctor.Holds("a token is a revision"), Liveness: doctor.Holds("")},
-		{Fault: doctor.Restart, Exclusion: doctor.Holds("each grant is on the disks of a majority"), Fencing: doctor.Holds(""), Liveness: doctor.Holds("when a majority is back")},
+		{Fault: doctor.ClockJump, Exclusion: doctor.Holds("leases expire by a monotonic clock"), Fencing: doctor.Holds("a token is a revision"), Liveness: doctor.Holds("")},
+		{Fault: doctor.Restart, Exclusion: doctor.Holds("a majority has each grant on disk"), Fencing: doctor.Holds(""), Liveness: doctor.Holds("when a majority is back")},
 		{Fault: doctor.Failover, Exclusion: doctor.Holds("a majority has each grant"), Fencing: doctor.Holds(""), Liveness: doctor.Holds("after an election")},
-		{Fault: doctor.Partition, Exclusion: doctor.Holds("a minority grants nothing"), Fencing: doctor.Holds(""), Liveness: doctor.Holds("for those who reach the majority")},
+		{Fault: doctor.Partition, Exclusion: doctor.Holds("a minority can't grant locks"), Fencing: doctor.Holds(""), Liveness: doctor.Holds("for clients that reach the majority")},
 	}
 	majority := doctor.Holds("a majority of the members decides")
 	switch {
 	case members == 0:
-		majority = doctor.Cell{Answer: doctor.Unsure, Why: "the members are not told (ETCD-MEMBERS)"}
+		majority = doctor.Cell{Answer: doctor.Unsure, Why: "the member list is unavailable (ETCD-MEMBERS)"}
 		table[2].Liveness = majority
 	case members < 3:
-		majority = doctor.Breaks("it has no members to lose (ETCD-MEMBERS)")
+		majority = doctor.Breaks("the cluster can't tolerate a member failure (ETCD-MEMBERS)")
 		table[2] = doctor.Guarantee{Fault: doctor.Failover, Exclusion: doctor.Impossible("no member takes over"), Fencing: doctor.Impossible("no member takes over"), Liveness: majority}
 	}
 	if members != 1 && old != doctor.No {
-		why := doctor.Cell{Answer: doctor.No, Why: "a change of the leader may end a lease that is held (ETCD-VERSION)"}
+		why := doctor.Cell{Answer: doctor.No, Why: "a leader change may revoke a lease that is still held (ETCD-VERSION)"}
 		if old == doctor.Unsure {
-			why = doctor.Cell{Answer: doctor.Unsure, Why: "the version is not told (ETCD-VERSION)"}
+			why = doctor.Cell{Answer: doctor.Unsure, Why: "the version is unknown (ETCD-VERSION)"}
 		}
 		for _, i := range []int{1, 2, 3} {
 			if table[i].Exclusion.Answer == doctor.Yes {
@@ -235,5 +235,5 @@ func (e *exam) etcdGuarantees(members int, old doctor.Answer) {
 			}
 		}
 	}
-	e.Conclude(table, doctor.Holds("a grant is on the disks of a majority when it is answered"), doctor.Holds("in order of arrival"), majority)
+	e.Conclude(table, doctor.Holds("a majority has each grant on disk before the server responds"), doctor.Holds("in order of arrival"), majority)
 }

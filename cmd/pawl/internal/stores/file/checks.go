@@ -15,17 +15,17 @@ const (
 func checks() []doctor.Check {
 	return []doctor.Check{
 		{ID: fileSystem, What: "the directory is on a local disk", Text: `
-Locks of files on NFS, SMB and the like may reach further than this machine, or not as far as one thinks: whether two machines exclude each other can't be known. pawl
-refuses such a directory. One in memory (tmpfs) works until a reboot. Then it forgets periods, handles and the locks of pawl serve, and tokens go on from the clock.
+On network file systems such as NFS and SMB, pawl can't tell whether a file lock excludes other machines, so it rejects such a directory. A directory in
+memory (tmpfs) works, but a reboot loses periods, handles and the locks of pawl serve. Tokens then restart from the current time.
 
-Give another directory, --url file:///var/lib/pawl, say. For several machines take another store.`},
+Use a local directory, for example --url file:///var/lib/pawl. To lock across several machines, use another store.`},
 
-		{ID: fileRights, What: "you may write to the directory, and not everybody may", Text: `
-All who may write to the directory can take, break and damage every lock in it. pawl makes it for its owner alone.
+		{ID: fileRights, What: "you can write to the directory, and it is not world-writable", Text: `
+Anyone who can write to the directory can acquire, break or corrupt every lock in it. pawl creates it with access for its owner only.
 
     chmod 700 DIRECTORY
 
-Several users can share locks in a directory that belongs to a group of theirs. Each lock gets the rights of the directory:
+Several users can share locks in a directory that is owned by a common group. Lock files inherit the directory's permissions:
 
     sudo install -d -m 2770 -g GROUP DIRECTORY
 
@@ -34,14 +34,14 @@ On Windows, the directory inherits its parent's permissions, and pawl does not c
     icacls DIRECTORY`},
 
 		{ID: fileDamage, What: "no record is damaged", Text: `
-Nobody can tell who holds a lock whose record is damaged, so nobody gets it. Stop the programs that use the lock, or wait for the longest of their TTLs and periods.
-Then move the file away.
+If a lock's record is damaged, pawl can't tell who holds the lock, and does not grant it. Stop the programs that use the lock, or wait for their longest
+TTL or period. Then rename the file:
 
     mv DIRECTORY/FILE DIRECTORY/damaged-FILE`},
 
-		{ID: fileSpace, What: "there is room for new locks", Text: `
-Each lock takes a file of 4 KiB. On a full disk new locks are refused, and those that are held can't be renewed.
-The file stays for a day after its last use. The doctor warns at 250,000 files, or if the disk lacks the bytes or inodes for as many again.
+		{ID: fileSpace, What: "there is disk space for new locks", Text: `
+Each lock uses a 4 KiB file, which stays for a day after its last use. On a full disk, new locks are rejected and held locks can't be renewed.
+The doctor warns at 250,000 files, or if the disk lacks the space or inodes for the number of files to double.
 
     df -h DIRECTORY; df -i DIRECTORY`},
 	}

@@ -20,9 +20,9 @@ func afterReboot(dir string) doctor.Cell {
 	const tmpfs = 0x01021994 // of Linux
 	var st unix.Statfs_t
 	if unix.Statfs(dir, &st) == nil && st.Type == tmpfs {
-		return doctor.Holds("only for pawl run: tmpfs forgets periods, handles and the locks of pawl serve")
+		return doctor.Holds("only for pawl run: tmpfs loses periods, handles and the locks of pawl serve")
 	}
-	return doctor.Holds("periods, handles and the locks of pawl serve outlive a reboot")
+	return doctor.Holds("periods, handles and the locks of pawl serve survive a reboot")
 }
 
 func (e *exam) writable(dir string, info os.FileInfo, made bool) {
@@ -30,14 +30,14 @@ func (e *exam) writable(dir string, info os.FileInfo, made bool) {
 	where := plain.Shell(dir)
 	switch {
 	case unix.Access(dir, unix.W_OK|unix.X_OK) != nil:
-		e.Found(fileRights, doctor.Fail, "", "chown it, or give another directory with --url file:///DIRECTORY", "you may not write to %s (mode %04o)", where, mode)
+		e.Found(fileRights, doctor.Fail, "", "chown the directory, or choose another with --url file:///DIRECTORY", "you lack permission to write to %s (mode %04o)", where, mode)
 	case !made:
-		e.Found(fileRights, doctor.Pass, "", "", "it will be made in %s when it is first used, for you alone", where)
+		e.Found(fileRights, doctor.Pass, "", "", "the directory will be created in %s on first use, accessible only to you", where)
 	case mode&0o002 != 0:
-		e.Found(fileRights, doctor.Fail, "", "chmod o-w "+where, "everybody may write to it (mode %04o), and so take and break all locks", mode)
+		e.Found(fileRights, doctor.Fail, "", "chmod o-w "+where, "the directory is world-writable (mode %04o), so any user can acquire or break its locks", mode)
 	case e.recordsDiffer(dir, info):
 	default:
-		e.Found(fileRights, doctor.Pass, "", "", "you may write to it, and not everybody may (mode %04o)", mode)
+		e.Found(fileRights, doctor.Pass, "", "", "you can write to the directory, and it is not world-writable (mode %04o)", mode)
 	}
 }
 
@@ -64,7 +64,7 @@ func (e *exam) recordsDiffer(dir string, info os.FileInfo) bool {
 		do := fmt.Sprintf(`sudo find %s -type f \( -name floor -o -name 'lock-*' -o -name 'hash-*' \) -exec chown %d:%d {} + -exec chmod %04o {} +`,
 			plain.Shell(dir), owner.Uid, owner.Gid, want)
 		e.Found(fileRights, doctor.Fail, "", do,
-			"%s has other rights than its directory (mode %04o, user %d, group %d): it locks users of the directory out, or lets others block them",
+			"%s has different permissions from its directory (mode %04o, user %d, group %d): it locks out the directory's users, or lets other users block them",
 			plain.Shell(filepath.Join(dir, f.Name())), file.Mode().Perm(), has.Uid, has.Gid)
 		return true
 	}
@@ -74,7 +74,7 @@ func (e *exam) recordsDiffer(dir string, info os.FileInfo) bool {
 func (e *exam) space(dir string, records int64) {
 	var st unix.Statfs_t
 	if err := unix.Statfs(dir, &st); err != nil {
-		e.Found(fileSpace, doctor.Unknown, "", "", "the room on the disk is not told: %v", err)
+		e.Found(fileSpace, doctor.Unknown, "", "", "can't check the free disk space: %v", err)
 		return
 	}
 	e.judgeSpace(dir, &st, records)
@@ -82,16 +82,16 @@ func (e *exam) space(dir string, records int64) {
 
 func (e *exam) judgeSpace(dir string, st *unix.Statfs_t, records int64) {
 	free := int64(st.Bavail) * int64(st.Bsize)
-	do := "delete what is not needed: df -h " + plain.Shell(dir)
+	do := "free up disk space: df -h " + plain.Shell(dir)
 	switch {
 	case free < 64<<10 || st.Files > 0 && st.Ffree == 0:
-		e.Found(fileSpace, doctor.Fail, "", do, "the disk is full (%s, %d files): locks can be neither taken nor renewed", doctor.Size(free), st.Ffree)
+		e.Found(fileSpace, doctor.Fail, "", do, "the disk is full (%s and %d inodes free): locks can't be acquired or renewed", doctor.Size(free), st.Ffree)
 	case records >= manyRecords || records*recordSize > free || st.Files > 0 && records > int64(st.Ffree):
-		e.Found(fileSpace, doctor.Warn, "", "use fewer keys, or another store for a key for each order",
-			"the files of %d keys take %s, and each stays for a day after its last use; there is room for %s, and %d files",
+		e.Found(fileSpace, doctor.Warn, "", "use fewer keys, or another store for high-cardinality keys",
+			"the files of %d keys use %s, and each stays for a day after its last use; %s and %d inodes are free",
 			records, doctor.Size(records*recordSize), doctor.Size(free), st.Ffree)
 	case free < leastSpace || st.Files > 0 && st.Ffree < 1000:
-		e.Found(fileSpace, doctor.Warn, "", do, "there is little room left: %s, and %d files", doctor.Size(free), st.Ffree)
+		e.Found(fileSpace, doctor.Warn, "", do, "the disk is nearly full: %s and %d inodes are free", doctor.Size(free), st.Ffree)
 	default:
 		e.Found(fileSpace, doctor.Pass, "", "", "%s are free", doctor.Size(free))
 	}

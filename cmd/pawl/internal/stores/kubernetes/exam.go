@@ -97,7 +97,7 @@ func (e *exam) findNames(ctx context.Context) {
 	}
 	if e.names != nil && e.Probe {
 		e.Probe = false
-		e.Found("PROBE", doctor.Unknown, "", "", "the resourceNames of the Role allow no lock that nobody else uses")
+		e.Found("PROBE", doctor.Unknown, "", "", "the Role's resourceNames don't allow a separate test lock")
 	}
 }
 
@@ -143,14 +143,14 @@ func (e *exam) version(ctx context.Context) {
 	var major, minor int
 	switch _, err := fmt.Sscanf(version.GitVersion, "v%d.%d", &major, &minor); {
 	case err != nil:
-		e.Found(versionCheck, doctor.Unknown, "", "", "the server does not tell its version")
+		e.Found(versionCheck, doctor.Unknown, "", "", "the server does not report its version")
 	case major == 1 && minor < 25:
 		e.Found(versionCheck, doctor.Warn, "", "upgrade to 1.25 or later before pawl shares a Lease with client-go", "the server is %s", version.GitVersion)
 	default:
 		e.Found(versionCheck, doctor.Pass, "", "", "the server is %s", version.GitVersion)
 	}
 	if clock.Err != nil {
-		e.Found(clockCheck, doctor.Unknown, "", "", "the server does not tell its time: %v", clock.Err)
+		e.Found(clockCheck, doctor.Unknown, "", "", "the server does not report its time: %v", clock.Err)
 		return
 	}
 	clock.Off += time.Second // the date is rounded down
@@ -163,14 +163,14 @@ func (e *exam) rights(ctx context.Context) {
 	status := doctor.Pass
 	for _, verb := range []struct{ name, without string }{
 		{"get", ""}, {"create", ""}, {"patch", ""},
-		{"watch", "nobody wakes a waiter"}, {"list", "pawl ls fails"}, {"delete", "unused Leases stay"},
+		{"watch", "waiters are not notified"}, {"list", "pawl ls fails"}, {"delete", "unused Leases are not removed"},
 	} {
 		if e.names != nil && (verb.name == "list" || verb.name == "delete") {
 			continue // a few fixed Leases need no removal
 		}
 		switch allowed, err := e.allowed(ctx, verb.name); {
 		case err != nil:
-			e.Found(rightsCheck, doctor.Unknown, "", "try pawl doctor --probe", "the server does not tell the user's rights: %v", err)
+			e.Found(rightsCheck, doctor.Unknown, "", "try pawl doctor --probe", "can't check the user's permissions: %v", err)
 			return
 		case allowed:
 			continue
@@ -185,7 +185,7 @@ func (e *exam) rights(ctx context.Context) {
 		e.Found(rightsCheck, doctor.Pass, "", "", "the user may lock %q, and the resourceNames of the Role forbid all other keys", e.names)
 		return
 	}
-	do := "add that to the user's Role, for leases of the group coordination.k8s.io"
+	do := "add those verbs to the user's Role, for leases in the API group coordination.k8s.io"
 	if e.names != nil {
 		do += fmt.Sprintf(", with the resourceNames %q; create needs a rule without resourceNames", e.names)
 	}
@@ -211,12 +211,12 @@ func (e *exam) keys(ctx context.Context) {
 	case e.names != nil && errors.Is(err, fs.ErrPermission):
 		e.Found(keysCheck, doctor.Pass, "", "", "the Role allows only a fixed number of keys")
 	case err != nil:
-		e.Found(keysCheck, doctor.Unknown, "", "", "the server does not list the Leases: %v", err)
+		e.Found(keysCheck, doctor.Unknown, "", "", "can't list the Leases: %v", err)
 	case list.Metadata.Continue != "" && list.Metadata.RemainingItemCount == 0:
-		e.Found(keysCheck, doctor.Unknown, "", "", "the server does not count the Leases")
+		e.Found(keysCheck, doctor.Unknown, "", "", "the server does not report the number of Leases")
 	default:
 		e.Keys(keysCheck, int64(len(list.Items))+list.Metadata.RemainingItemCount, manyLeases, "Leases in the namespace",
-			"a released key stays for a day in the etcd that the whole cluster needs", doctor.FewerKeys+", or use another store")
+			"a released key stays for a day in etcd, which the whole cluster depends on", doctor.FewerKeys+", or use another store")
 	}
 }
 
@@ -239,12 +239,12 @@ func (e *exam) ask(ctx context.Context, method, path, body string, into any) (ti
 
 func (e *exam) guarantees() {
 	const fenced = "the last token is in the Lease"
-	durable := doctor.Holds("etcd has each grant on disk before the server answers")
+	durable := doctor.Holds("etcd has each grant on disk before the server responds")
 	e.Conclude([4]doctor.Guarantee{
 		{Fault: doctor.ClockJump, Exclusion: doctor.Holds("if the clients' clocks agree"), Fencing: doctor.Holds(fenced), Liveness: doctor.Holds("")},
 		{Fault: doctor.Restart, Exclusion: durable, Fencing: doctor.Holds(fenced), Liveness: doctor.Holds("when an API server is back")},
-		{Fault: doctor.Failover, Exclusion: doctor.Holds("a majority of etcd has each grant"), Fencing: doctor.Holds(fenced),
-			Liveness: doctor.Cell{Answer: doctor.Unsure, Why: "Kubernetes does not tell how many servers its control plane has"}},
-		{Fault: doctor.Partition, Exclusion: doctor.Holds("a minority of etcd grants nothing"), Fencing: doctor.Holds(""), Liveness: doctor.Holds("for clients that reach a working API server")},
-	}, durable, doctor.Holds("in order of arrival, among clients of pawl"), doctor.Holds("a majority of the cluster's etcd decides"))
+		{Fault: doctor.Failover, Exclusion: doctor.Holds("a majority of the etcd members has each grant"), Fencing: doctor.Holds(fenced),
+			Liveness: doctor.Cell{Answer: doctor.Unsure, Why: "Kubernetes does not report how many servers its control plane has"}},
+		{Fault: doctor.Partition, Exclusion: doctor.Holds("a minority of the etcd members can't grant locks"), Fencing: doctor.Holds(""), Liveness: doctor.Holds("for clients that reach a working API server")},
+	}, durable, doctor.Holds("in order of arrival, among pawl clients"), doctor.Holds("a majority of the cluster's etcd members decides"))
 }

@@ -11,9 +11,9 @@ const (
 
 func checks() []doctor.Check {
 	return []doctor.Check{
-		{ID: memoryReach, What: "locks in memory are seen by one process", Text: `
-mem:// is for trials. Another pawl has locks of its own, so that two commands never exclude each other.
+		{ID: memoryReach, What: "in-memory locks are visible to only one process", Text: `
+mem:// is for experiments. Each pawl process has its own locks, so two commands never exclude each other.
 
-Leave --url away for locks among all processes of this machine.`},
+Omit --url to share locks among all processes on this machine.`},
 	}
 }

@@ -14,24 +14,24 @@ const (
 
 func checks() []doctor.Check {
 	return []doctor.Check{
-		{ID: natsRights, What: "the user may use the subjects of locks", Text: `
-NATS does not answer a request to a subject that is forbidden. These permissions are enough:
+		{ID: natsRights, What: "the user has permission for the subjects that locks use", Text: `
+NATS does not respond to requests on a forbidden subject. These permissions are sufficient:
 
     subscribe: ["_INBOX.>", "pawl.wake.*"]
     publish: ["$KV.pawl.*", "pawl.wake.*", "$JS.API.STREAM.INFO.KV_pawl",
               "$JS.API.STREAM.CREATE.KV_pawl", "$JS.API.STREAM.MSG.*.KV_pawl"]`},
 
-		{ID: natsReplicas, What: "if one server fails, the others have the locks", Text: `
-The locks are in the bucket pawl. In a cluster one server has it, unless the first client asked for more. While that server is down, nobody gets or renews
-a lock. Of three servers one may be lost, of five two.
+		{ID: natsReplicas, What: "the locks survive a server failure", Text: `
+Locks are stored in the bucket pawl. Even in a cluster the bucket is on a single server, unless the first client requested more replicas. While that server
+is down, locks can't be acquired or renewed. Three replicas tolerate one failure, and five tolerate two.
 
     nats stream edit KV_pawl --replicas 3
 
-Before the first lock it is enough to write nats://h1,h2,h3?replicas=3. The check fails if two hosts of the URL share no JetStream.`},
+Before the first lock, you can use nats://h1,h2,h3?replicas=3 instead. The check fails if two hosts in the URL don't share the same JetStream.`},
 
-		{ID: natsFlush, What: "a grant is on disk before it is answered", Text: `
-A server that is killed keeps its locks. One whose machine loses power may forget the last two minutes, and then another process gets a lock that is still
-held. Let it write to the disk at once, in its configuration:
+		{ID: natsFlush, What: "grants are flushed to disk before the server responds", Text: `
+Locks survive if the server process is killed. A power failure, however, can lose the last two minutes of writes, and another process can then acquire a
+lock that is still held. Configure the server to flush every write:
 
     jetstream {
       sync_interval: always
@@ -39,9 +39,9 @@ held. Let it write to the disk at once, in its configuration:
 
 Clients can't see that setting. If the server has a monitoring port, curl http://HOST:8222/varz shows sync_always.`},
 
-		{ID: natsKeys, What: "released keys leave room in the bucket", Text: `
-A released key keeps its record for a day, and then the server removes it. The doctor warns from 500,000 records on, and if the bucket has used half of its
-max_bytes. From three quarters on, pawl refuses new locks, so that holders can still renew.
+		{ID: natsKeys, What: "released keys are not filling up the bucket", Text: `
+The server removes a released key's record after a day. The doctor warns at 500,000 records, or when the bucket has used half of its max_bytes.
+At three quarters, pawl starts to reject new locks, so that holders can still renew.
 
     nats stream info KV_pawl`},
 	}

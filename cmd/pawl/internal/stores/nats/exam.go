@@ -58,9 +58,9 @@ func (e *exam) nats(ctx context.Context) error {
 	}
 	e.natsReplicas(replicas, conn.ConnectedClusterName() != "", bucket)
 	e.keys(bucket)
-	durable := doctor.Cell{Answer: doctor.Unsure, Why: "a power failure may forget the latest locks (NATS-FLUSH)"}
-	e.Found(natsFlush, doctor.Unknown, "", "sync_interval: always, in the block jetstream of the server's configuration",
-		"the server does not tell its clients when it writes to the disk. By default that is every 2 minutes, and a power failure forgets the locks since then")
+	durable := doctor.Cell{Answer: doctor.Unsure, Why: "a power failure may lose the latest locks (NATS-FLUSH)"}
+	e.Found(natsFlush, doctor.Unknown, "", "set sync_interval: always in the jetstream block of the server's configuration",
+		"clients can't see how often the server flushes to disk. The default is every 2 minutes, and a power failure loses the locks granted since the last flush")
 	e.Timed(ctx, func(ctx context.Context) error {
 		_, err := look(ctx)
 		return err
@@ -82,34 +82,34 @@ func (e *exam) natsReplicas(replicas int, clustered bool, bucket *jetstream.Stre
 	stream := plain.Command("nats", "--server", e.URL.Scheme+"://"+e.URL.Hosts[0].String(), "stream")
 	more := stream + " edit KV_pawl --replicas 3"
 	if bucket == nil {
-		more = "replicas=3 in the URL, before the first lock"
+		more = "add replicas=3 to the URL before the first lock"
 	}
 	switch {
 	case !clustered && replicas > 1:
-		e.Found(natsReplicas, doctor.Fail, "", "take replicas out of the URL", "the URL asks for %d servers, and this one is in no cluster", replicas)
+		e.Found(natsReplicas, doctor.Fail, "", "remove replicas from the URL", "the URL requests %d replicas, but this server is not in a cluster", replicas)
 	case !clustered:
-		e.Found(natsReplicas, doctor.Pass, "", "", "one server has the locks, so none can take over without them")
+		e.Found(natsReplicas, doctor.Pass, "", "", "the locks are on a single server, so no failover can lose them")
 	case replicas < 3:
-		e.Found(natsReplicas, doctor.Warn, "", more, "the locks are on %s of the cluster: while one is down, nobody gets or renews a lock", plain.Count(replicas, "server", "servers"))
+		e.Found(natsReplicas, doctor.Warn, "", more, "the locks are on only %s of the cluster: a single failure stops clients from acquiring and renewing locks", plain.Count(replicas, "server", "servers"))
 	case behind > 0:
-		e.Found(natsReplicas, doctor.Warn, "", "start it, and look at "+stream+" info KV_pawl", "%d servers have the locks. Down or behind: %d", replicas, behind)
+		e.Found(natsReplicas, doctor.Warn, "", "start any server that is down, and check "+stream+" info KV_pawl", "the locks are replicated to %d servers, with %d down or lagging", replicas, behind)
 	default:
 		e.Found(natsReplicas, doctor.Pass, "", "", "%d servers have the locks, and a majority decides", replicas)
 	}
 }
 
 func (e *exam) natsGuarantees(replicas int, durable doctor.Cell) {
-	const fenced = "tokens start at the clock if the last one is lost"
-	majority := doctor.Holds("a majority of the servers with the bucket decides")
+	const fenced = "if the last token is lost, tokens restart from the current time"
+	majority := doctor.Holds("a majority of the bucket's replicas decides")
 	lost := doctor.Guarantee{Fault: doctor.Failover, Exclusion: doctor.Holds("a majority has each grant"), Fencing: doctor.Holds(fenced), Liveness: doctor.Holds("after an election")}
-	cut := doctor.Guarantee{Fault: doctor.Partition, Exclusion: doctor.Holds("a minority grants nothing"), Fencing: doctor.Holds(""), Liveness: doctor.Holds("for clients that reach the majority")}
+	cut := doctor.Guarantee{Fault: doctor.Partition, Exclusion: doctor.Holds("a minority can't grant locks"), Fencing: doctor.Holds(""), Liveness: doctor.Holds("for clients that reach the majority")}
 	if replicas < 3 {
-		majority = doctor.Breaks("it has no servers to lose (NATS-REPLICAS)")
+		majority = doctor.Breaks("the bucket can't tolerate a server failure (NATS-REPLICAS)")
 		lost = doctor.Guarantee{Fault: doctor.Failover, Exclusion: doctor.Impossible("no server takes over"), Fencing: doctor.Impossible("no server takes over"), Liveness: majority}
 		cut = doctor.Guarantee{Fault: doctor.Partition, Exclusion: doctor.Holds("one server decides"), Fencing: doctor.Holds(""), Liveness: doctor.Holds("for clients that reach the server")}
 	}
 	e.Conclude([4]doctor.Guarantee{
-		{Fault: doctor.ClockJump, Exclusion: doctor.Breaks("locks end early if the clock is set forward"), Fencing: doctor.Holds("the last token is in the bucket"), Liveness: doctor.Holds("")},
+		{Fault: doctor.ClockJump, Exclusion: doctor.Breaks("locks expire early if the clock steps forward"), Fencing: doctor.Holds("the last token is in the bucket"), Liveness: doctor.Holds("")},
 		{Fault: doctor.Restart, Exclusion: durable, Fencing: doctor.Holds(fenced), Liveness: doctor.Holds("when the server is back")},
 		lost, cut,
 	}, durable, doctor.Holds("in order of arrival"), majority)

@@ -37,7 +37,7 @@ func (e *exam) twoSystems(ctx context.Context) bool {
 	for i, c := range conns {
 		if i > 0 && apart(ctx, conns[0], c) {
 			e.Report.Kind = "NATS " + c.ConnectedServerVersion()
-			e.TwoStores(natsReplicas, "name only the servers of one cluster, or mend the route between them",
+			e.TwoStores(natsReplicas, "list only the servers of one cluster, or repair the route between them",
 				"%s and %s share no JetStream, so each could grant the same lock", conns[0].ConnectedAddr(), c.ConnectedAddr())
 			return true
 		}

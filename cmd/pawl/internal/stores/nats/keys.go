@@ -15,9 +15,9 @@ func (e *exam) keys(bucket *jetstream.StreamInfo) {
 	}
 	if used, most := int64(bucket.State.Bytes), bucket.Config.MaxBytes; most > 0 && used > most/2 {
 		e.Found(natsKeys, doctor.Warn, "", "raise max_bytes with nats stream edit KV_pawl, or "+doctor.FewerKeys,
-			"the bucket has used %s of %s: from three quarters on, new locks are refused", doctor.Size(used), doctor.Size(most))
+			"the bucket has used %s of %s: new locks are rejected once it is three quarters full", doctor.Size(used), doctor.Size(most))
 		return
 	}
-	e.Keys(natsKeys, int64(bucket.State.NumSubjects), manyRecords, "records of keys",
-		"a released key stays for a day, and the server has its subject in memory", "see that the server has room, or "+doctor.FewerKeys)
+	e.Keys(natsKeys, int64(bucket.State.NumSubjects), manyRecords, "lock records",
+		"a released key stays for a day, and its subject uses server memory", "make sure that the server has enough capacity, or "+doctor.FewerKeys)
 }

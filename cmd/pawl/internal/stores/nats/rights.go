@@ -51,13 +51,13 @@ func (e *exam) rights(ctx context.Context, js jetstream.JetStream, noBucket bool
 	case failed != nil:
 		return failed
 	case missing != "":
-		e.Found(natsRights, doctor.Fail, "", "allow that in the user's permissions", "the user may not publish to %s", missing)
+		e.Found(natsRights, doctor.Fail, "", "add that subject to the user's publish permissions", "the user may not publish to %s", missing)
 	case limit != "":
-		e.Found(natsRights, doctor.Fail, "", "raise "+limit+" of the account", "the account has no room for the bucket")
+		e.Found(natsRights, doctor.Fail, "", "raise "+limit+" of the account", "the account's limits don't allow creating the bucket")
 	case unwoken:
-		e.Found(natsRights, doctor.Warn, "", "allow the user to publish and subscribe to "+wakes, "nobody wakes a waiter, so it gets a lock about a second late")
+		e.Found(natsRights, doctor.Warn, "", "allow the user to publish and subscribe to "+wakes, "waiters are not notified, so they acquire a lock about a second late")
 	default:
-		e.Found(natsRights, doctor.Pass, "", "", "the user may use all subjects of locks")
+		e.Found(natsRights, doctor.Pass, "", "", "the user has permission for all subjects that locks use")
 	}
 	return nil
 }

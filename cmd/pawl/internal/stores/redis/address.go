@@ -82,7 +82,7 @@ func (e *exam) twoMasters(ctx context.Context, u *storeurl.URL, s *server) bool 
 		}
 		// After a restart or a failover, the first server is gone or a replica.
 		if again, _ := s.masterID(ctx, first); again == firstID {
-			e.TwoStores(redisRole, "let the balancer or the DNS name lead to one master only",
+			e.TwoStores(redisRole, "point the load balancer or DNS name at a single master",
 				"%s leads to two masters, %.8s and %.8s, and each would grant the same lock", s.rdb.Options().Addr, firstID, id)
 			return true
 		}

@@ -54,7 +54,7 @@ keys and rejects locks on the others, so a cluster needs redis+cluster://.
 A load balancer or DNS name must lead to a single master, because two masters would both grant the same lock. The doctor compares the servers
 behind twelve connections. It can't detect a load balancer that always routes this machine to the same server.`},
 
-		{ID: redisNodes, What: "each server that Sentinel or the cluster announces answers", Text: `
+		{ID: redisNodes, What: "every server that Sentinel or the cluster announces is reachable", Text: `
 The servers in the URL announce the other servers, and clients connect to the announced addresses. If the servers run in containers or behind
 NAT, an address may work between them but not from this machine. In that case, announce one that clients can reach:
 
@@ -65,20 +65,20 @@ Sentinel announces a master at the address in its "sentinel monitor" line. If th
 
 The check also fails if the hosts in the URL belong to two clusters, or monitor two unrelated masters. pawl rejects such a URL.`},
 
-		{ID: redisSlots, What: "no slot of the cluster is half moved", Text: `
+		{ID: redisSlots, What: "no cluster slot is stuck in migration", Text: `
 While a slot migrates to another master, its locks can't be acquired, renewed or released. This is normally brief, but if the resharding tool
 was interrupted, the slot stays half migrated while the cluster still reports its state as ok. Unless resharding is in progress, run:
 
     redis-cli --cluster fix HOST:PORT`},
 
-		{ID: redisWrites, What: "the server takes writes", Text: `
+		{ID: redisWrites, What: "the server accepts writes", Text: `
 A responsive server may still reject all writes, and therefore all locks, because its disk is full, a snapshot failed, replicas are missing, or it
 is out of memory. The finding quotes the server's error. This check writes nothing: it sends a script that is allowed to write, but doesn't.
 
 Fix the reported problem, and see the server's log for details. If the server is only out of memory, holders can still renew and release.
 In the other cases they lose their locks.`},
 
-		{ID: redisACL, What: "the user may run what pawl runs, on the keys that it uses", Text: `
+		{ID: redisACL, What: "the user has permission for pawl's commands and keys", Text: `
 pawl stores a lock in the key lock:NAME, and related data in keys that start with pawl. The user needs permission for about thirty commands
 on both. If one is missing, acquiring, renewing or waiting for a lock may fail. A database other than 0 also needs +select.
 
@@ -92,7 +92,7 @@ Each lock operation is a single script, which makes it atomic. Locks don't work 
 
 Some managed servers and proxies don't support scripts, or don't let them call TIME. In that case, use another server.`},
 
-		{ID: redisScriptCache, What: "the server's cache of scripts stays small", Text: `
+		{ID: redisScriptCache, What: "the server's script cache stays small", Text: `
 pawl uses a handful of scripts, which the server caches until it restarts. Thousands of scripts mean that an application embeds values in its
 script text instead of passing them as arguments. That memory is never freed, and eventually the server runs out and rejects locks. Newer servers
 keep only the latest five hundred scripts and evict pawl's too. pawl then resends them, which adds a round trip to each operation.
@@ -110,7 +110,7 @@ polling, which adds up to half a second of latency to each hand-over and increas
 
 On a cluster the commands are ssubscribe, sunsubscribe and spublish.`},
 
-		{ID: redisEviction, What: "the server never drops a key to save memory", Text: `
+		{ID: redisEviction, What: "the server never evicts keys", Text: `
 With any maxmemory-policy other than noeviction, a full server evicts keys, which can include a held lock or the period of a job that has
 already run. pawl therefore stops granting locks on a server after its first eviction. Without the +info permission pawl can't detect
 evictions, and two holders can work concurrently.
@@ -122,7 +122,7 @@ Use separate servers for caching and for locks. If you can't, allow_eviction=tru
 then have two holders, and a job can run twice in its period, so the doctor warns and --require exclusive fails.
 The parameter does not relax the check for guards or Redlock.`},
 
-		{ID: redisClients, What: "the server takes more clients", Text: `
+		{ID: redisClients, What: "the server can accept more connections", Text: `
 The server closes new connections beyond maxclients, which defaults to 10000. Each waiting pawl run uses two connections, so five thousand
 waiters reach that limit. Any client that has to reconnect then can't acquire, renew or release a lock.
 
@@ -137,7 +137,7 @@ A server that has reached maxmemory rejects new locks. Held locks can still be r
 
 Alternatively, find out what uses the memory with redis-cli --bigkeys.`},
 
-		{ID: redisAOF, What: "the server writes what it grants to disk", Text: `
+		{ID: redisAOF, What: "the server persists locks to disk", Text: `
 Without an append-only file, a restarted server loses its locks or reverts to its last snapshot. Another process can then acquire a lock that is
 still held, and the holder only finds out at its next renewal. Either persist every write, which slows all writes to this server,
 
@@ -150,7 +150,7 @@ or make a restarted server wait until all earlier leases have expired, with quar
 Redis 7 and Valkey 8 load the file with the default user's permissions, and skip the locks that this user may not write. To disable the user, write
 "user default off ~* +@all". The doctor checks this only if your user has +acl|dryrun.`},
 
-		{ID: redisFsync, What: "a grant is on disk before it is answered", Text: `
+		{ID: redisFsync, What: "grants are flushed to disk before the server responds", Text: `
 A machine crash loses up to two seconds of grants with "appendfsync everysec", and up to half a minute with "appendfsync no". Only "always"
 flushes to disk before responding. It also needs "no-appendfsync-on-rewrite no", or nothing is flushed while the file is being rewritten.
 
@@ -169,7 +169,7 @@ The server's log has the reason. Usually the disk is full, or vm.overcommit_memo
 
 Snapshots alone don't preserve locks, because they are minutes old by the time they are loaded. See REDIS-AOF.`},
 
-		{ID: redisQuarantine, What: "a server that lost its data grants nothing for a while", Text: `
+		{ID: redisQuarantine, What: "a server that lost its data waits before it grants locks", Text: `
 With quarantine=60s in the URL, a server that was restarted, flushed or promoted grants no locks until all earlier leases have expired. New locks
 are unavailable for that long, even on a new database. The quarantine is also the maximum for --ttl, --min-hold and --every, so give long jobs a
 separate prefix without a quarantine. All clients of a prefix must use the same quarantine.
@@ -216,12 +216,12 @@ SETNX. It never expires. Inspect it with pawl show NAME, and remove it with pawl
 The doctor examines at most ten thousand keys, with SCAN. Millions of unrelated keys slow down pawl ls and shell completion, so use a separate
 server or database number for locks.`},
 
-		{ID: redisRetention, What: "released keys leave the server's memory", Text: `
+		{ID: redisRetention, What: "released keys are removed from the server's memory", Text: `
 The server keeps a released key's last token for a day if the key is among the first hundred that a process uses. Other tokens expire after ten
 seconds, and one counter per hash slot replaces them. retention=day or retention=short in the URL selects one duration for all keys.
 
-Clients before version 0.4.0 don't read those counters, and neither does a user whose ACL hides them. If the server's clock steps back, such a client
-can get a lower token than an earlier holder had. Set retention=day on all new clients while they share many keys with such clients.
+A client can't read those counters if its ACL hides them, or if it is outdated (docs/guides/upgrading.md). If the server's clock steps back, such a client
+can get a lower token than an earlier holder had. Set retention=day on all other clients while they share many keys with such clients.
 
 A user without access to the counters keeps each token for a day. To grant access:
 
@@ -235,12 +235,12 @@ two servers are worse than one, so pawl rejects both.
 
 Add a server, or remove one from every client's URL. To change a quorum, stop all clients and wait for the longest TTL: see docs/stores/redlock.md.`},
 
-		{ID: quorumNodes, What: "all servers of the quorum answer", Text: `
+		{ID: quorumNodes, What: "all servers of the quorum respond", Text: `
 Locks work as long as a majority of the servers responds. With a minority already down, the next failure may cause an outage.
 
 Check the unresponsive server's machine, its log and any firewall. The doctor still checks the other servers.`},
 
-		{ID: quorumIndependence, What: "each vote comes from a server of its own", Text: `
+		{ID: quorumIndependence, What: "each vote comes from an independent server", Text: `
 A server listed under two names votes twice, a replica repeats its master's vote, and a cluster may move a lock away from the node that voted.
 Two clients can then both reach a majority and hold the same lock. pawl rejects such servers when it detects them.
 
@@ -252,7 +252,7 @@ better than a single server.
 
 Give each server its own machine and power supply. The doctor only compares addresses, so it can't detect two virtual machines on one host.`},
 
-		{ID: quorumSettings, What: "the servers are set up alike, and so are their clients", Text: `
+		{ID: quorumSettings, What: "the servers have the same settings, and so do their clients", Text: `
 A quorum is only as safe as its weakest majority: a server that evicts keys or loses data uses up a failure that the quorum could tolerate.
 
 Clients that list different servers, spell them differently, or use a different quarantine don't share the same majorities, and may hold the same

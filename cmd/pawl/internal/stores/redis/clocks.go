@@ -30,13 +30,13 @@ func (e *exam) answers(ctx context.Context, servers []*server) {
 			best = best.Closer(last)
 		}
 		if last.Err != nil && !forbidden(last.Err) {
-			e.Found(doctor.Latency, doctor.Fail, s.name, "", "the server has stopped answering: %v", last.Err)
+			e.Found(doctor.Latency, doctor.Fail, s.name, "", "the server has stopped responding: %v", last.Err)
 			continue
 		}
 		e.Speed(s.name, times)
 		if unknownCommand(last.Err) {
-			e.Found(redisClock, doctor.Unknown, s.name, restoreTime, "the server has no command TIME")
-			e.Found(redisStep, doctor.Unknown, s.name, restoreTime, "the server has no command TIME")
+			e.Found(redisClock, doctor.Unknown, s.name, restoreTime, "the server has no TIME command")
+			e.Found(redisStep, doctor.Unknown, s.name, restoreTime, "the server has no TIME command")
 			continue
 		}
 		if last.Err != nil {
@@ -47,9 +47,9 @@ func (e *exam) answers(ctx context.Context, servers []*server) {
 		e.Agrees(redisClock, s.name, best)
 		switch d := s.clock.Stepped(last); {
 		case d != 0:
-			e.Found(redisStep, doctor.Fail, s.name, "find out what sets it, and have it slewed", "the server's clock went %s %s of the time in %s", plain.Duration(d.Abs()), doctor.Ahead(d), plain.Duration(last.At.Sub(s.clock.At)))
+			e.Found(redisStep, doctor.Fail, s.name, "find the program that steps the clock, and configure it to slew instead", "the server's clock moved %s %s real time within %s", plain.Duration(d.Abs()), doctor.Ahead(d), plain.Duration(last.At.Sub(s.clock.At)))
 		default:
-			e.Found(redisStep, doctor.Pass, s.name, "", "the server's clock was not set meanwhile")
+			e.Found(redisStep, doctor.Pass, s.name, "", "the server's clock did not jump during the check")
 		}
 	}
 }

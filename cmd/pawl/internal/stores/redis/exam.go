@@ -143,7 +143,7 @@ func letIn(err error) bool {
 func (e *exam) version(s *server) {
 	if name := s.lookalike(); name != "" {
 		e.Report.Kind = cmp.Or(e.Report.Kind, name)
-		e.Found(redisVersion, doctor.Warn, s.name, plain.Command(append([]string{"pawl", "verify"}, e.StoreFlags...)...), "%s is not Redis, and the doctor does not know its own settings", name)
+		e.Found(redisVersion, doctor.Warn, s.name, plain.Command(append([]string{"pawl", "verify"}, e.StoreFlags...)...), "%s is not Redis, and the doctor can't check settings that are specific to it", name)
 		return
 	}
 	name, version := "Redis", s.info["redis_version"]
@@ -154,7 +154,7 @@ func (e *exam) version(s *server) {
 		version = s.hello["version"]
 	}
 	if version == "" {
-		e.Found(redisVersion, doctor.Unknown, s.name, e.grantIfDenied(s.infoErr, "+info"), "the server does not tell its version")
+		e.Found(redisVersion, doctor.Unknown, s.name, e.grantIfDenied(s.infoErr, "+info"), "the server does not report its version")
 		return
 	}
 	if e.Report.Kind == "" {
@@ -162,11 +162,11 @@ func (e *exam) version(s *server) {
 	}
 	major, _, _ := strings.Cut(version, ".")
 	if major == "6" {
-		e.Found(redisVersion, doctor.Warn, s.name, "upgrade to Redis 7.0 or Valkey 7.2, or later", "%s %s keeps locks, but its scripts ignore min-replicas-to-write", name, version)
+		e.Found(redisVersion, doctor.Warn, s.name, "upgrade to Redis 7.0 or Valkey 7.2, or later", "%s %s supports locks, but its scripts ignore min-replicas-to-write", name, version)
 		return
 	}
 	if n, err := strconv.Atoi(major); err != nil || n < 7 {
-		e.Found(redisVersion, doctor.Fail, s.name, "upgrade to Redis 7.0 or Valkey 7.2, or later", "%s %s does not know what the scripts need", name, version)
+		e.Found(redisVersion, doctor.Fail, s.name, "upgrade to Redis 7.0 or Valkey 7.2, or later", "%s %s is too old to run pawl's scripts", name, version)
 		return
 	}
 	e.Found(redisVersion, doctor.Pass, s.name, "", "%s %s", name, version)
@@ -177,17 +177,17 @@ func (e *exam) role(ctx context.Context, s *server) {
 	part := !e.sharded() && (s.info["cluster_enabled"] == "1" || s.hello["mode"] == "cluster")
 	switch {
 	case part && s.masters(ctx) == 1:
-		e.Found(redisRole, doctor.Warn, s.name, "use redis+cluster:// in place of redis://", "it is the only master of a cluster, and refuses locks once there is another")
+		e.Found(redisRole, doctor.Warn, s.name, "use redis+cluster:// in place of redis://", "the server is the only master of a cluster, and will reject locks once a second master is added")
 	case part:
-		e.Found(redisRole, doctor.Fail, s.name, "use redis+cluster:// in place of redis://", "it belongs to a cluster, and refuses the locks that others of it keep")
+		e.Found(redisRole, doctor.Fail, s.name, "use redis+cluster:// in place of redis://", "the server belongs to a cluster, and rejects locks on other masters' keys")
 	case s.info["role"] == "slave":
-		e.Found(redisRole, doctor.Fail, s.name, "use the URL of its master", "it is a replica, of %s:%s", s.info["master_host"], s.info["master_port"])
+		e.Found(redisRole, doctor.Fail, s.name, "use the URL of its master", "the server is a replica of %s:%s", s.info["master_host"], s.info["master_port"])
 	case s.hello["role"] == "replica":
-		e.Found(redisRole, doctor.Fail, s.name, "use the URL of its master", "it is a replica")
+		e.Found(redisRole, doctor.Fail, s.name, "use the URL of its master", "the server is a replica")
 	case s.info["role"] == "" && s.hello["role"] == "":
-		e.Found(redisRole, doctor.Unknown, s.name, e.grantIfDenied(s.infoErr, "+info"), "the server does not tell whether it is a master")
+		e.Found(redisRole, doctor.Unknown, s.name, e.grantIfDenied(s.infoErr, "+info"), "the server does not report whether it is a master")
 	default:
-		e.Found(redisRole, doctor.Pass, s.name, "", "a master")
+		e.Found(redisRole, doctor.Pass, s.name, "", "the server is a master")
 	}
 }
 
@@ -207,15 +207,15 @@ func (e *exam) writes(ctx context.Context, s *server) {
 	err := s.eval(ctx, script, unused(ownPrefix)).Err()
 	switch {
 	case err == nil:
-		e.Found(redisWrites, doctor.Pass, s.name, "", "writes are taken")
+		e.Found(redisWrites, doctor.Pass, s.name, "", "the server accepts writes")
 	case s.six() && (e.Failed(redisACL) || strings.Contains(err.Error(), "non local key")):
-		e.Found(redisWrites, doctor.Unknown, s.name, plain.Command(append([]string{"pawl", "doctor", "--probe"}, e.StoreFlags...)...), "Redis 6 does not tell whether it takes writes")
+		e.Found(redisWrites, doctor.Unknown, s.name, plain.Command(append([]string{"pawl", "doctor", "--probe"}, e.StoreFlags...)...), "Redis 6 does not report whether it accepts writes")
 	case strings.Contains(err.Error(), "non deterministic"):
 		e.Found(redisWrites, doctor.Fail, s.name, "CONFIG SET lua-replicate-commands yes", "a script may not write after it has read the time")
 	case e.Failed(redisScripting), !answered(err):
-		e.Found(redisWrites, doctor.Unknown, s.name, "", "the server could not be asked: %v", err)
+		e.Found(redisWrites, doctor.Unknown, s.name, "", "can't check whether the server accepts writes: %v", err)
 	default:
-		e.Found(redisWrites, doctor.Fail, s.name, "see what the server says, and its log", "the server refuses new locks: %v", err)
+		e.Found(redisWrites, doctor.Fail, s.name, "fix the reported error, and check the server's log", "the server rejects new locks: %v", err)
 	}
 }
 

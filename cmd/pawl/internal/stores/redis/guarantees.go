@@ -26,45 +26,45 @@ func worst(servers []*server, of func(*server) doctor.Answer, good, bad doctor.A
 func (e *exam) redisGuarantees(servers []*server) {
 	flushed := worst(servers, (*server).flushed, doctor.Yes, doctor.No)
 	evicts := worst(servers, (*server).evicts, doctor.No, doctor.Yes)
-	const fenced = "tokens start at the clock if the last one is lost"
+	const fenced = "if the last token is lost, tokens restart from the current time"
 	clock := doctor.Guarantee{
 		Fault:     doctor.ClockJump,
-		Exclusion: doctor.Breaks("locks end on the server's wall clock: a step forward ends them while they are held"),
+		Exclusion: doctor.Breaks("locks expire by the server's wall clock: a forward step expires held locks early"),
 		Fencing:   doctor.Holds(""),
-		Liveness:  doctor.Breaks("a step back lets the locks of dead holders live on for as long"),
+		Liveness:  doctor.Breaks("a backward step extends the locks of dead holders by the same amount"),
 	}
 	restart := doctor.Guarantee{Fault: doctor.Restart, Exclusion: e.afterRestart(flushed), Fencing: doctor.Holds(fenced), Liveness: doctor.Holds("when the server is back")}
 	failover, partition := e.afterFailover(servers)
 	table := [4]doctor.Guarantee{clock, restart, failover, partition}
 	for i := range table {
 		if e.allowsEviction() {
-			table[i].Exclusion = doctor.Breaks("with allow_eviction two can hold a lock (REDIS-EVICTION)")
+			table[i].Exclusion = doctor.Breaks("with allow_eviction a lock can have two holders (REDIS-EVICTION)")
 		} else if evicts == doctor.Yes {
-			table[i].Exclusion = doctor.Breaks("the server drops locks when memory is full (REDIS-EVICTION)")
+			table[i].Exclusion = doctor.Breaks("the server evicts locks when memory is full (REDIS-EVICTION)")
 		}
 	}
 	durable := doctor.Cell{Answer: flushed}
 	switch flushed {
 	case doctor.No:
-		durable.Why = "a grant is not on disk when it is answered (REDIS-AOF, REDIS-AOF-FSYNC)"
+		durable.Why = "the server responds before a grant is on disk (REDIS-AOF, REDIS-AOF-FSYNC)"
 	case doctor.Unsure:
-		durable.Why = "the server does not tell whether a grant is on disk when it is answered (REDIS-AOF-FSYNC)"
+		durable.Why = "the server does not report whether it flushes grants to disk before responding (REDIS-AOF-FSYNC)"
 	}
-	e.Conclude(table, durable, doctor.Holds("among clients of pawl"), doctor.Breaks("one server decides on each lock"))
+	e.Conclude(table, durable, doctor.Holds("among pawl clients"), doctor.Breaks("one server decides on each lock"))
 }
 
 func (e *exam) afterRestart(flushed doctor.Answer) doctor.Cell {
 	switch {
 	case e.quarantined() > 0 && !e.sharded():
-		return doctor.Holds("the server grants nothing until all leases of before are over")
+		return doctor.Holds("the server grants no locks until all earlier leases have expired")
 	case flushed == doctor.Yes:
-		return doctor.Holds("each grant is on disk, if the server is started with the settings that it has now")
+		return doctor.Holds("each grant is on disk, provided that the server restarts with its current settings")
 	case flushed == doctor.No && e.Has(redisAOF, doctor.Warn):
-		return doctor.Breaks("the server forgets the locks that are held (REDIS-AOF)")
+		return doctor.Breaks("the server loses held locks (REDIS-AOF)")
 	case flushed == doctor.No:
-		return doctor.Breaks("if its machine has crashed, the server forgets the latest locks (REDIS-AOF-FSYNC)")
+		return doctor.Breaks("a machine crash loses the latest locks (REDIS-AOF-FSYNC)")
 	}
-	return doctor.Cell{Answer: doctor.Unsure, Why: "the server does not tell whether grants are on disk (REDIS-AOF-FSYNC)"}
+	return doctor.Cell{Answer: doctor.Unsure, Why: "the server does not report whether grants are on disk (REDIS-AOF-FSYNC)"}
 }
 
 // afterFailover returns what is left when a replica has been promoted, and when
@@ -82,9 +82,9 @@ func (e *exam) afterFailover(servers []*server) (lost, cut doctor.Guarantee) {
 		lost.Exclusion, lost.Fencing = doctor.Impossible("no replica can be promoted"), doctor.Impossible("no replica can be promoted")
 		lost.Liveness = doctor.Breaks("no replica takes over (REDIS-REPLICAS)")
 		cut.Exclusion = doctor.Holds("one server decides")
-		cut.Liveness = doctor.Holds("for those who reach the server")
+		cut.Liveness = doctor.Holds("for clients that reach the server")
 		if !told {
-			unsure := doctor.Cell{Answer: doctor.Unsure, Why: "the server does not tell whether it has replicas (REDIS-REPLICAS)"}
+			unsure := doctor.Cell{Answer: doctor.Unsure, Why: "the server does not report whether it has replicas (REDIS-REPLICAS)"}
 			lost.Exclusion, lost.Liveness, cut.Exclusion = unsure, unsure, unsure
 		}
 		return lost, cut
@@ -92,13 +92,13 @@ func (e *exam) afterFailover(servers []*server) (lost, cut doctor.Guarantee) {
 	lost.Fencing = doctor.Holds("unless the new master's clock is behind by more than the failover took")
 	lost.Liveness = doctor.Holds("when a replica has been promoted")
 	if !automatic {
-		lost.Liveness = doctor.Cell{Answer: doctor.Unsure, Why: "who promotes a replica is not to be seen (REDIS-FAILOVER)"}
+		lost.Liveness = doctor.Cell{Answer: doctor.Unsure, Why: "the doctor can't tell whether anything promotes a replica (REDIS-FAILOVER)"}
 	}
-	cut.Liveness = doctor.Holds("for those who reach the new master")
+	cut.Liveness = doctor.Holds("for clients that reach the new master")
 	lost.Exclusion = doctor.Breaks("a promoted replica may lack the latest locks (REDIS-QUARANTINE)")
-	cut.Exclusion = doctor.Breaks("a master that is cut off goes on granting locks (REDIS-REPLICAS)")
+	cut.Exclusion = doctor.Breaks("a partitioned master continues to grant locks (REDIS-REPLICAS)")
 	if e.quarantined() > 0 && !e.sharded() {
-		lost.Exclusion = doctor.Holds("the new master grants nothing until all leases of before are over")
+		lost.Exclusion = doctor.Holds("the new master grants no locks until all earlier leases have expired")
 		cut.Exclusion = e.whenCut(servers)
 	}
 	return lost, cut
@@ -112,14 +112,14 @@ func (e *exam) whenCut(servers []*server) doctor.Cell {
 			continue
 		}
 		if _, guarded := s.info["min_slaves_good_slaves"]; !guarded {
-			return doctor.Breaks("a master that is cut off goes on granting locks (REDIS-REPLICAS)")
+			return doctor.Breaks("a partitioned master continues to grant locks (REDIS-REPLICAS)")
 		}
 		if s.config == nil {
-			return doctor.Cell{Answer: doctor.Unsure, Why: "min-replicas-max-lag is not told (REDIS-REPLICAS)"}
+			return doctor.Cell{Answer: doctor.Unsure, Why: "the server does not report min-replicas-max-lag (REDIS-REPLICAS)"}
 		}
 		lag := time.Duration(s.config.Number("min-replicas-max-lag")) * time.Second
 		if need := e.TTL + lag; e.quarantined() < need {
-			return doctor.Breaks(fmt.Sprintf("the old master grants for %v more: it takes quarantine=%v (REDIS-QUARANTINE)", lag, need))
+			return doctor.Breaks(fmt.Sprintf("the old master continues to grant locks for %v, so you need quarantine=%v (REDIS-QUARANTINE)", lag, need))
 		}
 	}
 	return doctor.Holds("the old master stops granting, and the new one waits for that")

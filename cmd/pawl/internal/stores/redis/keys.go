@@ -25,7 +25,7 @@ func (e *exam) keys(ctx context.Context, s *server) {
 	for cursor := uint64(0); scanned < maxScanned && !whole; {
 		page, next, err := s.rdb.Scan(ctx, cursor, e.prefix()+"*", perScan).Result()
 		if forbidden(err) {
-			e.Found(redisKeys, doctor.Unknown, s.name, e.grantIfDenied(err, "+scan"), "locks can't be counted: not permitted")
+			e.Found(redisKeys, doctor.Unknown, s.name, e.grantIfDenied(err, "+scan"), "can't count the locks: SCAN is not permitted")
 			return
 		}
 		if err != nil {
@@ -45,11 +45,11 @@ func (e *exam) keys(ctx context.Context, s *server) {
 	switch {
 	case len(eternal) > 0:
 		name := strings.TrimPrefix(eternal[0], e.prefix())
-		e.Found(redisKeys, doctor.Warn, s.name, "see who made it: "+plain.LockCommand("show", name, e.StoreFlags...), "%s, of which %d never end: %s, say", text, len(eternal), plain.Quote(name))
+		e.Found(redisKeys, doctor.Warn, s.name, "find out who created it: "+plain.LockCommand("show", name, e.StoreFlags...), "%s, including %d without a TTL, such as %s", text, len(eternal), plain.Quote(name))
 	case !whole && totalErr == nil && total > 100*maxScanned:
-		e.Found(redisKeys, doctor.Warn, s.name, "give the locks a server, or a database, of their own", "%s: pawl ls has to look at all of them", text)
+		e.Found(redisKeys, doctor.Warn, s.name, "use a separate server or database for locks", "%s: pawl ls has to scan all of them", text)
 	case err != nil:
-		e.Found(redisKeys, doctor.Unknown, s.name, e.grant(missingPermission(err, "+pttl", "~"+e.prefix()+"*")), "%s; whether each ends is not told", text)
+		e.Found(redisKeys, doctor.Unknown, s.name, e.grant(missingPermission(err, "+pttl", "~"+e.prefix()+"*")), "%s; can't check whether each lock has a TTL", text)
 	default:
 		e.Found(redisKeys, doctor.Pass, s.name, "", "%s", text)
 	}

@@ -34,7 +34,7 @@ func (e *exam) reachable(ctx context.Context, servers []*server) ([]*server, err
 		return nil, cmp.Or(append(errs, errors.New("the cluster has no master with slots"))...)
 	}
 	if len(up) == len(servers) {
-		e.Found(redisNodes, doctor.Pass, "", "", "each announced server answers")
+		e.Found(redisNodes, doctor.Pass, "", "", "every announced server responds")
 		return up, nil
 	}
 	who, setting := "Sentinel", "replica-announce-ip"
@@ -48,7 +48,7 @@ func (e *exam) reachable(ctx context.Context, servers []*server) ([]*server, err
 			status, cost = doctor.Fail, ", and neither can its locks"
 		}
 		if !letIn(errs[i]) && !e.setupDenied(e.URL, s.name, errs[i]) {
-			e.Found(redisNodes, status, "", "start it; if it is up, give "+setting+" an address that clients can reach",
+			e.Found(redisNodes, status, "", "start the server; if it is running, give "+setting+" an address that clients can reach",
 				"%s announces %s, which can't be used from here%s: %v", who, s.name, cost, innermost(errs[i]))
 		}
 	}
@@ -67,7 +67,7 @@ func innermost(err error) error {
 func (e *exam) slots(ctx context.Context, s *server) {
 	nodes, err := s.rdb.ClusterNodes(ctx).Result()
 	if err != nil {
-		e.Found(redisSlots, doctor.Unknown, s.name, e.grantIfDenied(err, "+cluster|nodes"), "whether a slot is half moved is not told")
+		e.Found(redisSlots, doctor.Unknown, s.name, e.grantIfDenied(err, "+cluster|nodes"), "can't check for migrating slots")
 		return
 	}
 	var moving []string
@@ -77,9 +77,9 @@ func (e *exam) slots(ctx context.Context, s *server) {
 		}
 	}
 	if len(moving) == 0 {
-		e.Found(redisSlots, doctor.Pass, s.name, "", "no slot is half moved")
+		e.Found(redisSlots, doctor.Pass, s.name, "", "no slot is migrating")
 		return
 	}
-	e.Found(redisSlots, doctor.Fail, s.name, "unless somebody is moving slots now: redis-cli --cluster fix "+s.name,
-		"%s half moved, and locks there are refused: %s", plain.Count(len(moving), "slot is", "slots are"), strings.Join(moving[:min(len(moving), 10)], ", "))
+	e.Found(redisSlots, doctor.Fail, s.name, "unless resharding is in progress: redis-cli --cluster fix "+s.name,
+		"%s half migrated, and locks there are rejected: %s", plain.Count(len(moving), "slot is", "slots are"), strings.Join(moving[:min(len(moving), 10)], ", "))
 }

@@ -22,7 +22,7 @@ func (e *exam) quarantine(ctx context.Context, s *server) {
 	text, err := s.rdb.Get(ctx, ownPrefix+"node:"+e.prefix()).Result()
 	if err != nil && !errors.Is(err, goredis.Nil) {
 		do := e.grant(missingPermission(err, "+get", "~pawl.*"))
-		e.Found(redisQuarantine, doctor.Unknown, s.name, do, "what other clients have is not told: %v", err)
+		e.Found(redisQuarantine, doctor.Unknown, s.name, do, "can't check whether other clients use a quarantine: %v", err)
 		return
 	}
 	words := strings.Fields(text) // run until floor written length, and the longest TTL
@@ -33,22 +33,22 @@ func (e *exam) quarantine(ctx context.Context, s *server) {
 	now := time.Duration(time.Now().UnixNano()) + s.clock.Off
 	switch {
 	case ours == 0 && theirs == 0:
-		e.Found(redisQuarantine, doctor.Pass, s.name, "", "there is none, and nobody else has one")
+		e.Found(redisQuarantine, doctor.Pass, s.name, "", "neither this URL nor other clients use a quarantine")
 	case ours == 0:
-		e.Found(redisQuarantine, doctor.Warn, s.name, "add quarantine="+theirs.String()+" to the URL", "other clients have one of %v, which this URL breaks", theirs)
+		e.Found(redisQuarantine, doctor.Warn, s.name, "add quarantine="+theirs.String()+" to the URL", "other clients use a quarantine of %v, which this URL bypasses", theirs)
 	case s.info == nil:
-		e.Found(redisQuarantine, doctor.Fail, s.name, e.grantIfDenied(s.infoErr, "+info"), "a quarantine takes the right to INFO: locks are refused")
+		e.Found(redisQuarantine, doctor.Fail, s.name, e.grantIfDenied(s.infoErr, "+info"), "a quarantine needs permission to run INFO: locks are rejected")
 	case s.info["run_id"] == "":
-		e.Found(redisQuarantine, doctor.Fail, s.name, "take quarantine out of the URL, or use Redis or Valkey", "a quarantine takes a run_id, and this server has none: locks are refused")
+		e.Found(redisQuarantine, doctor.Fail, s.name, "remove quarantine from the URL, or use Redis or Valkey", "a quarantine needs a run_id, and this server has none: locks are rejected")
 	case e.TTL > ours:
-		e.Found(redisQuarantine, doctor.Fail, s.name, "use a shorter --ttl, or a separate prefix without a quarantine for long jobs", "it is %v, so that a TTL of %v is refused", ours, e.TTL)
+		e.Found(redisQuarantine, doctor.Fail, s.name, "use a shorter --ttl, or a separate prefix without a quarantine for long jobs", "the quarantine is %v, so a TTL of %v is rejected", ours, e.TTL)
 	case theirs != 0 && theirs != ours:
-		e.Found(redisQuarantine, doctor.Fail, s.name, "use the same for all clients; to change it, see pawl doctor --explain REDIS-QUARANTINE", "it is %v, and %v for other clients: locks are refused", ours, theirs)
+		e.Found(redisQuarantine, doctor.Fail, s.name, "use the same quarantine for all clients; to change it, see pawl doctor --explain REDIS-QUARANTINE", "the quarantine is %v in this URL, but %v for other clients: locks are rejected", ours, theirs)
 	case theirs == 0 || words[0] != s.info["run_id"]:
-		e.Found(redisQuarantine, doctor.Warn, s.name, "wait", "the server is new, or was restarted: the first who asks for a lock begins a quarantine of %v", ours)
+		e.Found(redisQuarantine, doctor.Warn, s.name, "wait", "the server is new or was restarted: the first lock request starts a quarantine of %v", ours)
 	case until > now:
-		e.Found(redisQuarantine, doctor.Warn, s.name, "wait", "the server grants nothing for %s more", plain.Duration(until-now))
+		e.Found(redisQuarantine, doctor.Warn, s.name, "wait", "the server is in quarantine, and grants no locks for another %s", plain.Duration(until-now))
 	default:
-		e.Found(redisQuarantine, doctor.Pass, s.name, "", "%v, for all clients", ours)
+		e.Found(redisQuarantine, doctor.Pass, s.name, "", "the quarantine is %v for all clients", ours)
 	}
 }

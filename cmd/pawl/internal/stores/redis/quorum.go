@@ -80,27 +80,27 @@ func (e *exam) size(n int, silent []string) {
 	majority := n/2 + 1
 	switch {
 	case n < 3:
-		e.Found(quorumSize, doctor.Fail, "", "name three or five servers", "%s can't lose any: pawl refuses fewer than three", plain.Count(n, "server", "servers"))
+		e.Found(quorumSize, doctor.Fail, "", "list three or five servers", "%s can't tolerate a failure: pawl requires at least three", plain.Count(n, "server", "servers"))
 	case n%2 == 0:
-		e.Found(quorumSize, doctor.Fail, "", fmt.Sprintf("name %d or %d servers", n-1, n+1), "%d servers survive the loss of no more than %d do: pawl refuses an even number", n, n-1)
+		e.Found(quorumSize, doctor.Fail, "", fmt.Sprintf("list %d or %d servers", n-1, n+1), "%d servers tolerate no more failures than %d: pawl rejects an even number", n, n-1)
 	default:
-		e.Found(quorumSize, doctor.Pass, "", "", "%d servers, of which %d may be lost", n, n-majority)
+		e.Found(quorumSize, doctor.Pass, "", "", "%d servers, of which %d can fail", n, n-majority)
 	}
-	do := "start what is down, and have the others let this user in"
+	do := "start any server that is down, and check this user's credentials and permissions on the others"
 	switch up := n - len(silent); {
 	case up < majority:
-		e.Found(quorumNodes, doctor.Fail, "", do, "%d of %d servers can be used, and it takes %d: not %s", up, n, majority, strings.Join(silent, ", "))
+		e.Found(quorumNodes, doctor.Fail, "", do, "%d of %d servers can be used, but a majority is %d; unusable: %s", up, n, majority, strings.Join(silent, ", "))
 	case len(silent) > 0:
-		e.Found(quorumNodes, doctor.Warn, "", do, "%d of %d servers can be used: not %s", up, n, strings.Join(silent, ", "))
+		e.Found(quorumNodes, doctor.Warn, "", do, "%d of %d servers can be used; unusable: %s", up, n, strings.Join(silent, ", "))
 	default:
-		e.Found(quorumNodes, doctor.Pass, "", "", "all %d servers answer", n)
+		e.Found(quorumNodes, doctor.Pass, "", "", "all %d servers respond", n)
 	}
 }
 
 // independence finds servers that are the same, or that follow each other: their votes
 // count as one. Those on one machine go down together.
 func (e *exam) independence(ctx context.Context, up []*server) {
-	const do = "give each vote a server of its own, which follows no other"
+	const do = "use a separate standalone master for each vote"
 	runs, machines := map[string]string{}, map[string][]string{}
 	bad := false
 	told := true
@@ -117,7 +117,7 @@ func (e *exam) independence(ctx context.Context, up []*server) {
 			e.Found(quorumIndependence, doctor.Fail, "", do, "%s and %s are the same server: its vote counts twice", other, s.name)
 		case s.info["role"] == "slave":
 			bad = true
-			e.Found(quorumIndependence, doctor.Fail, "", do, "%s is a replica, of %s:%s", s.name, s.info["master_host"], s.info["master_port"])
+			e.Found(quorumIndependence, doctor.Fail, "", do, "%s is a replica of %s:%s", s.name, s.info["master_host"], s.info["master_port"])
 		case s.info["cluster_enabled"] == "1":
 			bad = true
 			e.Found(quorumIndependence, doctor.Fail, "", do, "%s belongs to a cluster, which moves keys to other servers", s.name)
@@ -129,19 +129,19 @@ func (e *exam) independence(ctx context.Context, up []*server) {
 	switch {
 	case bad:
 	case !told:
-		e.Found(quorumIndependence, doctor.Unknown, "", e.grant("+info"), "whether the servers are different ones is not told")
+		e.Found(quorumIndependence, doctor.Unknown, "", e.grant("+info"), "can't check whether the servers are distinct")
 	default:
-		e.Found(quorumIndependence, doctor.Pass, "", "", "each server is one of its own")
+		e.Found(quorumIndependence, doctor.Pass, "", "", "the servers are independent")
 	}
 	together := false
 	for _, names := range machines {
 		if len(names) > 1 {
 			together = true
-			e.Found(quorumMachines, doctor.Warn, "", "run each on a machine of its own", "%s are on one machine, and go down with it", strings.Join(names, " and "))
+			e.Found(quorumMachines, doctor.Warn, "", "run each server on a separate machine", "%s are on one machine, so they fail together", strings.Join(names, " and "))
 		}
 	}
 	if !together {
-		e.Found(quorumMachines, doctor.Pass, "", "", "each server has an address of its own")
+		e.Found(quorumMachines, doctor.Pass, "", "", "each server has a different address")
 	}
 }
 
@@ -172,7 +172,7 @@ func (e *exam) alike(ctx context.Context, up []*server) {
 		}
 		if len(values) > 1 {
 			differ = true
-			e.Found(quorumSettings, doctor.Warn, "", "CONFIG SET "+name+" to the same on all", "%s differs: %s", name, listed(values))
+			e.Found(quorumSettings, doctor.Warn, "", "CONFIG SET "+name+" to the same value on all servers", "%s differs: %s", name, listed(values))
 		}
 	}
 	configs := map[string][]string{}
@@ -183,9 +183,9 @@ func (e *exam) alike(ctx context.Context, up []*server) {
 	}
 	switch {
 	case len(configs) > 1:
-		e.Found(quorumSettings, doctor.Fail, "", "give all clients the same servers, written alike, and the same quarantine", "the clients of these servers name different ones as their quorum: %s", listed(configs))
+		e.Found(quorumSettings, doctor.Fail, "", "give all clients the same servers, spelled identically, and the same quarantine", "the clients of these servers are configured with different quorums: %s", listed(configs))
 	case !differ:
-		e.Found(quorumSettings, doctor.Pass, "", "", "they are set up alike")
+		e.Found(quorumSettings, doctor.Pass, "", "", "the servers have the same settings")
 	}
 }
 
@@ -214,11 +214,11 @@ func (e *exam) skew(up []*server) {
 		}
 	}
 	if low == nil {
-		e.Found(quorumClocks, doctor.Unknown, "", e.grantIfDenied(up[0].clock.Err, "+time"), "the clocks of the servers are not told")
+		e.Found(quorumClocks, doctor.Unknown, "", e.grantIfDenied(up[0].clock.Err, "+time"), "can't read the servers' clocks")
 		return
 	}
 	if d := high.clock.Low - low.clock.Off; d > doctor.MaxOffset {
-		e.Found(quorumClocks, doctor.Fail, "", "synchronise them, with chrony, say", "the clock of %s is %s ahead of that of %s: servers that are more than %v from the others have no vote", high.name, plain.Duration(d), low.name, doctor.MaxOffset)
+		e.Found(quorumClocks, doctor.Fail, "", "synchronise the clocks, for example with chrony", "the clock of %s is %s ahead of that of %s: servers that are more than %v from the others have no vote", high.name, plain.Duration(d), low.name, doctor.MaxOffset)
 		return
 	}
 	e.Found(quorumClocks, doctor.Pass, "", "", "the clocks of the servers are within %v of each other", doctor.MaxOffset)
@@ -229,34 +229,34 @@ func (e *exam) quorumGuarantees(up []*server) {
 	flushed := worst(up, (*server).flushed, doctor.Yes, doctor.No)
 	restart := e.afterRestart(flushed)
 	if restart.Answer == doctor.No {
-		restart.Why = "a server that has forgotten its vote gives it again, which may make a second majority (REDIS-AOF, REDIS-QUARANTINE)"
+		restart.Why = "a server that has lost its data votes again, which can create a second majority (REDIS-AOF, REDIS-QUARANTINE)"
 	}
-	majority := doctor.Holds("the others are a majority")
+	majority := doctor.Holds("the remaining servers form a majority")
 	table := [4]doctor.Guarantee{
-		{Fault: doctor.ClockJump, Exclusion: doctor.Breaks("a lock that a bare majority has ends early if one of their clocks is set forward"), Fencing: doctor.Holds("no clock is used"), Liveness: majority},
+		{Fault: doctor.ClockJump, Exclusion: doctor.Breaks("a lock held on a bare majority expires early if one of those servers' clocks steps forward"), Fencing: doctor.Holds("no clock is used"), Liveness: majority},
 		{Fault: doctor.Restart, Exclusion: restart, Fencing: doctor.Holds("while the clocks of the servers are within a second of each other"), Liveness: majority},
 		{Fault: doctor.Failover, Exclusion: majority, Fencing: majority, Liveness: majority},
-		{Fault: doctor.Partition, Exclusion: doctor.Holds("there is one majority at most"), Fencing: doctor.Holds(""), Liveness: doctor.Holds("for those who reach a majority")},
+		{Fault: doctor.Partition, Exclusion: doctor.Holds("at most one side has a majority"), Fencing: doctor.Holds(""), Liveness: doctor.Holds("for clients that reach a majority")},
 	}
 	for i := range table {
 		if e.Failed(quorumSize) || e.Failed(quorumNodes) {
-			table[i].Liveness = doctor.Breaks("there is no majority without all of them (QUORUM-SIZE, QUORUM-NODES)")
+			table[i].Liveness = doctor.Breaks("the quorum has no server to spare (QUORUM-SIZE, QUORUM-NODES)")
 		}
 		switch {
 		case e.Failed(quorumIndependence):
-			table[i].Exclusion = doctor.Breaks("votes that count twice make two majorities (QUORUM-INDEPENDENCE)")
+			table[i].Exclusion = doctor.Breaks("duplicate votes allow two majorities (QUORUM-INDEPENDENCE)")
 			table[i].Fencing = table[i].Exclusion
 		case worst(up, (*server).evicts, doctor.No, doctor.Yes) == doctor.Yes:
-			table[i].Exclusion = doctor.Breaks("the servers drop locks when memory is full (REDIS-EVICTION)")
+			table[i].Exclusion = doctor.Breaks("the servers evict locks when memory is full (REDIS-EVICTION)")
 		}
 	}
 	durable := doctor.Cell{Answer: flushed}
 	if flushed != doctor.Yes {
-		durable.Why = "the servers need not have a grant on disk when they answer (REDIS-AOF, REDIS-AOF-FSYNC)"
+		durable.Why = "the servers may respond before a grant is on disk (REDIS-AOF, REDIS-AOF-FSYNC)"
 	}
 	decides := doctor.Holds("a majority decides")
 	if e.Has(quorumIndependence, doctor.Unknown) {
-		unsure := doctor.Cell{Answer: doctor.Unsure, Why: "the servers do not tell whether they are different ones (QUORUM-INDEPENDENCE)"}
+		unsure := doctor.Cell{Answer: doctor.Unsure, Why: "the doctor can't check whether the servers are distinct (QUORUM-INDEPENDENCE)"}
 		decides = unsure
 		for i := range table {
 			if table[i].Exclusion.Answer == doctor.Yes {
@@ -266,7 +266,7 @@ func (e *exam) quorumGuarantees(up []*server) {
 		}
 	}
 	if e.Failed(quorumSize) || e.Failed(quorumIndependence) {
-		decides = doctor.Breaks("its servers can't be a quorum (QUORUM-SIZE, QUORUM-INDEPENDENCE)")
+		decides = doctor.Breaks("these servers can't form a quorum (QUORUM-SIZE, QUORUM-INDEPENDENCE)")
 	}
 	e.Conclude(table, durable, doctor.Breaks("waiters have no queue"), decides)
 }

@@ -26,17 +26,17 @@ func (e *exam) retention(ctx context.Context, s *server) {
 	}
 	switch denied, err := s.denied(ctx, "get "+counter, "set "+counter+" x xx"); {
 	case err != nil:
-		e.Found(redisRetention, doctor.Unknown, s.name, "", "the server could not be asked without a script")
+		e.Found(redisRetention, doctor.Unknown, s.name, "", "this check needs scripts, which don't run")
 	case len(denied) > 0 && !s.keyDenied(ctx, counter):
 		e.Found(redisRetention, doctor.Unknown, s.name, "", "this check needs GET and SET: see REDIS-ACL")
 	case len(denied) > 0:
 		e.Found(redisRetention, doctor.Warn, s.name, e.grant("~"+ownPrefix+"*"),
-			"the user may not use the slot counters: %s, and after a step back of the clock its tokens can fall, unless all clients have retention=day", day)
+			"the user can't access the slot counters: %s, and its tokens can go backwards if the clock steps back, unless all clients have retention=day", day)
 	case e.URL.Get("retention") == "day":
 		e.Found(redisRetention, doctor.Pass, s.name, "", day)
 	case e.losesCounters(ctx, s):
 		e.Found(redisRetention, doctor.Warn, s.name, "connect to Redis itself, or give all clients retention=day",
-			"a proxy refuses the slot counters: %s, and requests take more round trips", day)
+			"a proxy rejects the slot counters: %s, and requests take more round trips", day)
 	default:
 		e.Found(redisRetention, doctor.Pass, s.name, "", "released keys don't pile up; set retention=day if the clock may go back and another client can't read the slot counters")
 	}

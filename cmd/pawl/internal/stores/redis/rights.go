@@ -60,19 +60,19 @@ func (e *exam) rights(ctx context.Context, s *server) {
 		if aclDenied(s.rdb.EvalSha(ctx, "x", nil).Err()) {
 			do += " +evalsha"
 		}
-		e.Found(redisScripting, doctor.Fail, s.name, do, "scripts may not be run (%v)", err)
-		e.Found(redisACL, doctor.Fail, s.name, do, "the user may not run scripts, and so can't keep locks")
+		e.Found(redisScripting, doctor.Fail, s.name, do, "scripts are not permitted (%v)", err)
+		e.Found(redisACL, doctor.Fail, s.name, do, "the user lacks permission to run scripts, which locks need")
 		return
 	case err != nil:
-		e.Found(redisScripting, doctor.Fail, s.name, "see what the server says", "scripts don't run: %v", err)
-		e.Found(redisACL, doctor.Unknown, s.name, "", "the server could not be asked without a script")
+		e.Found(redisScripting, doctor.Fail, s.name, "fix the error that the server reports", "scripts don't run: %v", err)
+		e.Found(redisACL, doctor.Unknown, s.name, "", "this check needs scripts, which don't run")
 		return
 	}
 	missing, optional, absent := e.lacks(ctx, s, answer, plain)
 	switch {
 	case unknownCommand(s.clock.Err): // no right would help
 		absent = slices.DeleteFunc(absent, func(command string) bool { return command == "TIME" })
-		e.Found(redisScripting, doctor.Fail, s.name, restoreTime, "the server has no command TIME, and locks need its clock")
+		e.Found(redisScripting, doctor.Fail, s.name, restoreTime, "the server has no TIME command, and locks need its clock")
 	case slices.Contains(missing, "+time"): // REDIS-ACL says so
 		e.Found(redisScripting, doctor.Pass, s.name, "", "scripts run")
 	default:
@@ -82,7 +82,7 @@ func (e *exam) rights(ctx context.Context, s *server) {
 		missing = append(missing, "+evalsha")
 	}
 	if len(missing) > 0 {
-		e.Found(redisACL, doctor.Fail, s.name, e.grant(strings.Join(missing, " ")), "the user may not do what keeping locks takes: %s", strings.Join(missing, " "))
+		e.Found(redisACL, doctor.Fail, s.name, e.grant(strings.Join(missing, " ")), "the user lacks permissions that locks need: %s", strings.Join(missing, " "))
 	}
 	if len(absent) > 0 {
 		e.Found(redisACL, doctor.Fail, s.name, "remove rename-command from the server's configuration, or use another server", "the server lacks commands that locks need: %s", strings.Join(absent, ", "))
@@ -91,7 +91,7 @@ func (e *exam) rights(ctx context.Context, s *server) {
 		e.Found(redisACL, doctor.Warn, s.name, e.grant(right), "the user may not %s", withoutRight[right])
 	}
 	if len(missing)+len(optional)+len(absent) == 0 {
-		e.Found(redisACL, doctor.Pass, s.name, "", "the user has all rights that locks take")
+		e.Found(redisACL, doctor.Pass, s.name, "", "the user has all permissions that locks need")
 	}
 }
 
@@ -179,7 +179,7 @@ func (s *server) send(ctx context.Context, command string) error {
 // publish.
 func (e *exam) wakeups(ctx context.Context, client goredis.UniversalClient, master *server) {
 	if e.sharded() && master.six() {
-		e.Found(redisPubSub, doctor.Warn, "", "upgrade to Redis 7.0 or Valkey 7.2, or later", "a cluster of Redis 6 can't call waiters, so they poll")
+		e.Found(redisPubSub, doctor.Warn, "", "upgrade to Redis 7.0 or Valkey 7.2, or later", "a Redis 6 cluster can't notify waiters, so they poll")
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*doctor.Patience)

@@ -131,13 +131,13 @@ func (e *exam) successors(ctx context.Context) ([]*server, error) {
 	n := len(clients)
 	switch {
 	case len(doubts) > 0:
-		e.Found(redisFailover, doctor.Fail, "", "start the sentinels that are down, and at least three on three machines", "no failover is possible: %s", doubts[0])
+		e.Found(redisFailover, doctor.Fail, "", "start the sentinels that are down, and run at least three on separate machines", "no failover is possible: %s", doubts[0])
 	case asked && len(found) == 0:
 		e.Found(redisFailover, doctor.Fail, "", "REPLICAOF MASTER PORT on another server", "there is no replica that could take over")
 	case len(silent) > 0:
-		e.Found(redisFailover, doctor.Warn, "", "start it, or take it out of the URL", "not every sentinel answers: %s", strings.Join(silent, ", "))
+		e.Found(redisFailover, doctor.Warn, "", "start the sentinel, or remove it from the URL", "not every sentinel responds: %s", strings.Join(silent, ", "))
 	case n < 3:
-		e.Found(redisFailover, doctor.Warn, "", "name three sentinels or more, on as many machines", "the URL names %s: if they are down, nobody finds the master", plain.Count(n, "sentinel", "sentinels"))
+		e.Found(redisFailover, doctor.Warn, "", "list at least three sentinels, on separate machines", "the URL lists only %s: if none is reachable, clients can't find the master", plain.Count(n, "sentinel", "sentinels"))
 	case len(missing) > 0:
 		slices.Sort(missing)
 		do := grantTo(e.URL.Get("sentinel_username"), strings.Join(slices.Compact(missing), " "))
@@ -183,8 +183,8 @@ func (e *exam) failover(ctx context.Context, servers []*server) {
 	case s.info == nil:
 		e.hidden(redisFailover, s, "whether there are replicas", "+info")
 	case n > 0:
-		e.Found(redisFailover, doctor.Warn, s.name, "redis+sentinel://SENTINELS/MASTER, or an address that follows the master",
-			"%s could take over, and this URL names one server", plain.Count(int(n), "replica", "replicas"))
+		e.Found(redisFailover, doctor.Warn, s.name, "use redis+sentinel://SENTINELS/MASTER, or an address that always points to the current master",
+			"%s could take over, but this URL points to a single server", plain.Count(int(n), "replica", "replicas"))
 	default:
 		e.Found(redisFailover, doctor.Pass, s.name, "", "no failover is configured")
 	}
@@ -195,7 +195,7 @@ func (e *exam) failover(ctx context.Context, servers []*server) {
 func (e *exam) clusterFailover(ctx context.Context, servers []*server) {
 	text, err := servers[0].rdb.ClusterInfo(ctx).Result()
 	if err != nil {
-		e.Found(redisFailover, doctor.Unknown, "", e.grantIfDenied(err, "+cluster|info"), "the state of the cluster is not told: %v", err)
+		e.Found(redisFailover, doctor.Unknown, "", e.grantIfDenied(err, "+cluster|info"), "can't check the cluster's state: %v", err)
 		return
 	}
 	var alone []string
@@ -211,11 +211,11 @@ func (e *exam) clusterFailover(ctx context.Context, servers []*server) {
 	}
 	switch state := doctor.ParseFields(text)["cluster_state"]; {
 	case state != "ok":
-		e.Found(redisFailover, doctor.Fail, "", "start the nodes that are down, and see redis-cli --cluster check "+e.URL.Hosts[0].Addr(), "the cluster is not whole (cluster_state is %s): locks are refused", state)
+		e.Found(redisFailover, doctor.Fail, "", "start the nodes that are down, and see redis-cli --cluster check "+e.URL.Hosts[0].Addr(), "the cluster is unhealthy (cluster_state is %s): locks are rejected", state)
 	case masters < 3:
-		e.Found(redisFailover, doctor.Warn, "", "add masters until there are three, and move slots to them", "%s can't agree on a failover: it takes three", plain.Count(masters, "master", "masters"))
+		e.Found(redisFailover, doctor.Warn, "", "add masters until there are three, and move slots to them", "%s can't agree on a failover: at least three are needed", plain.Count(masters, "master", "masters"))
 	case len(alone) > 0:
-		e.Found(redisFailover, doctor.Warn, "", "give each master a replica", "nobody takes over for %s", strings.Join(alone, ", "))
+		e.Found(redisFailover, doctor.Warn, "", "give each master a replica", "no replica can take over for %s", strings.Join(alone, ", "))
 	default:
 		e.Found(redisFailover, doctor.Pass, "", "", "each of %d masters has a replica", masters)
 	}

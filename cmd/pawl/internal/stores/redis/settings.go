@@ -29,10 +29,10 @@ func (s *server) get(info, config string) (value string, known bool) {
 // hidden notes what can't be known for want of a right.
 func (e *exam) hidden(c string, s *server, what, right string) {
 	if err := map[string]error{"+info": s.infoErr, "+config|get": s.configErr, "+time": s.clock.Err}[right]; !aclDenied(err) {
-		e.Found(c, doctor.Unknown, s.name, "look it up in the settings of the server or its provider", "%s is not told by this server", what)
+		e.Found(c, doctor.Unknown, s.name, "look it up in the settings of the server or its provider", "the server does not report %s", what)
 		return
 	}
-	e.Found(c, doctor.Unknown, s.name, e.grant(right), "%s is not told: not permitted", what)
+	e.Found(c, doctor.Unknown, s.name, e.grant(right), "can't check %s: permission denied", what)
 }
 
 func (e *exam) eviction(s *server) {
@@ -41,17 +41,17 @@ func (e *exam) eviction(s *server) {
 	const set = "CONFIG SET maxmemory-policy noeviction"
 	switch {
 	case e.allowsEviction() && policy == "noeviction":
-		e.Found(redisEviction, doctor.Warn, s.name, "take allow_eviction out of the URL", "maxmemory-policy is noeviction, but the URL has allow_eviction: if the policy changes, two can hold a lock")
+		e.Found(redisEviction, doctor.Warn, s.name, "remove allow_eviction from the URL", "maxmemory-policy is noeviction, but the URL has allow_eviction: if the policy changes, a lock can have two holders")
 	case e.allowsEviction():
-		e.Found(redisEviction, doctor.Warn, s.name, "keep locks that must be exclusive on a server with noeviction", "the URL has allow_eviction: a full server drops locks that are held, and two can then hold a lock")
+		e.Found(redisEviction, doctor.Warn, s.name, "keep locks that must be exclusive on a server with noeviction", "the URL has allow_eviction: a full server evicts held locks, and a lock can then have two holders")
 	case !known:
 		e.hidden(redisEviction, s, "maxmemory-policy", "+info")
 	case policy == "noeviction":
 		e.Found(redisEviction, doctor.Pass, s.name, "", "maxmemory-policy is noeviction")
 	case limit == "0":
-		e.Found(redisEviction, doctor.Fail, s.name, set, "maxmemory-policy is %s: once maxmemory is set, which it is not now, a full server drops locks that are held", policy)
+		e.Found(redisEviction, doctor.Fail, s.name, set, "maxmemory-policy is %s: maxmemory is not set now, but once it is, a full server evicts held locks", policy)
 	default:
-		e.Found(redisEviction, doctor.Fail, s.name, set, "maxmemory-policy is %s: a full server drops locks that are held", policy)
+		e.Found(redisEviction, doctor.Fail, s.name, set, "maxmemory-policy is %s: a full server evicts held locks", policy)
 	}
 }
 
@@ -70,23 +70,23 @@ func (s *server) evicts() doctor.Answer {
 
 func (e *exam) memoryLeft(s *server) {
 	if s.info == nil {
-		e.hidden(redisMemory, s, "the use of memory", "+info")
+		e.hidden(redisMemory, s, "memory usage", "+info")
 		return
 	}
 	used, limit := s.info.Number("used_memory"), s.info.Number("maxmemory")
 	if limit == 0 {
-		e.Found(redisMemory, doctor.Pass, s.name, "", "no limit is set")
+		e.Found(redisMemory, doctor.Pass, s.name, "", "no memory limit is set")
 		return
 	}
 	percent := used * 100 / limit
 	do := fmt.Sprintf("CONFIG SET maxmemory %d", 2*max(used, limit))
 	switch {
 	case percent >= 100:
-		e.Found(redisMemory, doctor.Fail, s.name, do, "memory is full (%s of %s): new locks are refused", doctor.Size(used), doctor.Size(limit))
+		e.Found(redisMemory, doctor.Fail, s.name, do, "memory is full (%s of %s): new locks are rejected", doctor.Size(used), doctor.Size(limit))
 	case percent >= 80:
-		e.Found(redisMemory, doctor.Warn, s.name, do, "%d%% of maxmemory are used (%s of %s)", percent, doctor.Size(used), doctor.Size(limit))
+		e.Found(redisMemory, doctor.Warn, s.name, do, "%d%% of maxmemory is used (%s of %s)", percent, doctor.Size(used), doctor.Size(limit))
 	default:
-		e.Found(redisMemory, doctor.Pass, s.name, "", "%d%% of maxmemory are used", percent)
+		e.Found(redisMemory, doctor.Pass, s.name, "", "%d%% of maxmemory is used", percent)
 	}
 }
 
@@ -97,7 +97,7 @@ func (e *exam) clients(s *server) {
 	case s.info == nil || most == 0:
 		e.hidden(redisClients, s, "the number of clients", "+info")
 	case connected*10 >= most*8:
-		e.Found(redisClients, doctor.Warn, s.name, fmt.Sprintf("CONFIG SET maxclients %d", 2*most), "%d of %d clients are connected: beyond that nobody gets or renews a lock", connected, most)
+		e.Found(redisClients, doctor.Warn, s.name, fmt.Sprintf("CONFIG SET maxclients %d", 2*most), "%d of %d clients are connected: at the limit, clients that need to connect can't acquire or renew locks", connected, most)
 	default:
 		e.Found(redisClients, doctor.Pass, s.name, "", "%d of %d clients are connected", connected, most)
 	}
@@ -118,12 +118,12 @@ func (e *exam) disk(s *server) {
 			"the default user may not write locks, so a restart may skip them when it loads the append-only file")
 		e.flushes(s, guarded)
 	case aof:
-		e.Found(redisAOF, doctor.Pass, s.name, "", "appendonly is yes now; a restart goes by what the server's configuration says, and needs a default user with write permissions")
+		e.Found(redisAOF, doctor.Pass, s.name, "", "appendonly is yes; locks survive a restart only if the server's configuration sets it too, and the default user has write permissions")
 		e.flushes(s, guarded)
 	case guarded:
-		e.Found(redisAOF, doctor.Pass, s.name, "", "appendonly is no, and the quarantine makes up for it")
+		e.Found(redisAOF, doctor.Pass, s.name, "", "appendonly is no, but the quarantine compensates for that")
 	default:
-		e.Found(redisAOF, doctor.Warn, s.name, "CONFIG SET appendonly yes appendfsync always"+fsyncCost, "appendonly is no: a restart forgets the locks that are held")
+		e.Found(redisAOF, doctor.Warn, s.name, "CONFIG SET appendonly yes appendfsync always"+fsyncCost, "appendonly is no: a restart loses held locks")
 	}
 }
 
@@ -131,17 +131,17 @@ func (e *exam) flushes(s *server, guarded bool) {
 	fsync, pauses := s.config["appendfsync"], s.config["no-appendfsync-on-rewrite"]
 	switch {
 	case fsync == "" && guarded:
-		e.Found(redisFsync, doctor.Pass, s.name, "", "appendfsync is not told, and the quarantine makes up for it")
+		e.Found(redisFsync, doctor.Pass, s.name, "", "appendfsync is unknown, but the quarantine compensates for any value")
 	case fsync == "":
 		e.hidden(redisFsync, s, "appendfsync", "+config|get")
 	case fsync == "always" && pauses != "yes":
 		e.Found(redisFsync, doctor.Pass, s.name, "", "appendfsync is always")
 	case guarded:
-		e.Found(redisFsync, doctor.Pass, s.name, "", "appendfsync is %s, and the quarantine makes up for it", fsync)
+		e.Found(redisFsync, doctor.Pass, s.name, "", "appendfsync is %s, but the quarantine compensates for that", fsync)
 	case fsync == "always":
-		e.Found(redisFsync, doctor.Warn, s.name, "CONFIG SET no-appendfsync-on-rewrite no", "no-appendfsync-on-rewrite is yes: what is granted meanwhile is lost in a crash")
+		e.Found(redisFsync, doctor.Warn, s.name, "CONFIG SET no-appendfsync-on-rewrite no", "no-appendfsync-on-rewrite is yes: a crash loses the locks granted during a rewrite")
 	default:
-		e.Found(redisFsync, doctor.Warn, s.name, "CONFIG SET appendfsync always"+fsyncCost, "appendfsync is %s: a crash forgets the latest locks", fsync)
+		e.Found(redisFsync, doctor.Warn, s.name, "CONFIG SET appendfsync always"+fsyncCost, "appendfsync is %s: a crash loses the latest locks", fsync)
 	}
 }
 
@@ -175,7 +175,7 @@ func (e *exam) snapshots(s *server) {
 	case s.config["stop-writes-on-bgsave-error"] == "no" || s.config["save"] == "" && s.config != nil:
 		e.Found(redisRDB, doctor.Warn, s.name, "see the server's log, then BGSAVE", "the last snapshot failed")
 	default:
-		e.Found(redisRDB, doctor.Fail, s.name, "see the server's log, then BGSAVE", "the last snapshot failed: the server refuses writes, and so locks, until one succeeds")
+		e.Found(redisRDB, doctor.Fail, s.name, "see the server's log, then BGSAVE", "the last snapshot failed: the server rejects writes, including locks, until a snapshot succeeds")
 	}
 }
 
@@ -184,14 +184,14 @@ const tooManyScripts = 1000
 
 func (e *exam) scripts(s *server) {
 	kept, evicted := s.info.Number("number_of_cached_scripts"), s.info.Number("evicted_scripts")
-	const do = "have programs pass values as arguments, then SCRIPT FLUSH and CONFIG RESETSTAT"
+	const do = "make applications pass values as script arguments, then run SCRIPT FLUSH and CONFIG RESETSTAT"
 	switch {
 	case s.info == nil:
 		e.hidden(redisScriptCache, s, "the number of scripts", "+info")
 	case evicted > tooManyScripts/2:
-		e.Found(redisScriptCache, doctor.Warn, s.name, do, "programs have sent so many scripts that the server has forgotten %d, and may have to be sent ours again", evicted)
+		e.Found(redisScriptCache, doctor.Warn, s.name, do, "applications have sent so many scripts that the server has evicted %d, so pawl may have to resend its own", evicted)
 	case kept > tooManyScripts:
-		e.Found(redisScriptCache, doctor.Warn, s.name, do, "the server remembers %d scripts, which take %s", kept, doctor.Size(s.info.Number("used_memory_scripts")))
+		e.Found(redisScriptCache, doctor.Warn, s.name, do, "the server caches %d scripts, which use %s", kept, doctor.Size(s.info.Number("used_memory_scripts")))
 	default:
 		e.Found(redisScriptCache, doctor.Pass, s.name, "", "%s", plain.Count(int(kept), "script", "scripts"))
 	}
@@ -207,17 +207,17 @@ func (e *exam) replicas(s *server) {
 		e.hidden(redisReplicas, s, "the number of replicas", "+info")
 	case s.info["role"] == "slave":
 	case s.six() && (guarded || n > 0):
-		e.Found(redisReplicas, doctor.Warn, s.name, "upgrade to Redis 7.0 or Valkey 7.2, or later", "a master of Redis 6 that has lost its replicas goes on granting locks, whatever min-replicas-to-write says")
+		e.Found(redisReplicas, doctor.Warn, s.name, "upgrade to Redis 7.0 or Valkey 7.2, or later", "a Redis 6 master that has lost its replicas continues to grant locks, regardless of min-replicas-to-write")
 	case guarded && s.info.Number("min_slaves_good_slaves") < max(least, 1):
-		e.Found(redisReplicas, doctor.Fail, s.name, "start the replicas, or CONFIG SET min-replicas-to-write 0", "min-replicas-to-write asks for more replicas than there are: the server refuses all locks")
+		e.Found(redisReplicas, doctor.Fail, s.name, "start the replicas, or CONFIG SET min-replicas-to-write 0", "min-replicas-to-write requires more replicas than are available: the server rejects all locks")
 	case n == 0:
-		e.Found(redisReplicas, doctor.Pass, s.name, "", "no replicas, so that none can be promoted without the locks")
+		e.Found(redisReplicas, doctor.Pass, s.name, "", "no replicas, so no failover can lose locks")
 	case guarded && s.config != nil:
-		e.Found(redisReplicas, doctor.Pass, s.name, "", "%s; the master stops granting %ds after it has lost them", plain.Count(int(n), "replica", "replicas"), lag)
+		e.Found(redisReplicas, doctor.Pass, s.name, "", "%s; the master stops granting locks %ds after it loses its replicas", plain.Count(int(n), "replica", "replicas"), lag)
 	case guarded:
-		e.Found(redisReplicas, doctor.Pass, s.name, "", "%s; the master stops granting when it has lost them", plain.Count(int(n), "replica", "replicas"))
+		e.Found(redisReplicas, doctor.Pass, s.name, "", "%s; the master stops granting locks when it loses its replicas", plain.Count(int(n), "replica", "replicas"))
 	default:
-		e.Found(redisReplicas, doctor.Warn, s.name, "CONFIG SET min-replicas-to-write 1", "%s; a master that has lost them goes on granting locks that its successor grants, too",
+		e.Found(redisReplicas, doctor.Warn, s.name, "CONFIG SET min-replicas-to-write 1", "%s; a master that loses its replicas continues to grant the same locks as its successor",
 			plain.Count(int(n), "replica", "replicas"))
 	}
 }

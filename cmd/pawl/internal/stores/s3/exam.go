@@ -104,18 +104,18 @@ func (e *exam) conditions(ctx context.Context) bool {
 	case errors.Is(err, driver.ErrUnsupported):
 		e.Found(s3Conditions, doctor.Fail, "", "", "%s", strings.TrimPrefix(err.Error(), driver.ErrUnsupported.Error()+": "))
 	case lacksRight(err) && e.Failed(s3Rights):
-		e.Found(s3Conditions, doctor.Unknown, "", "", "the user lacks a right for the test")
+		e.Found(s3Conditions, doctor.Unknown, "", "", "the user lacks a permission that this test needs")
 	case lacksRight(err): // a policy for the folder of the locks alone
-		e.Found(s3Conditions, doctor.Fail, "", "", "no client can test the server, so none gets a lock: %v", err)
+		e.Found(s3Conditions, doctor.Fail, "", "", "clients can't test the server, so they can't acquire locks: %v", err)
 	default:
-		e.Found(s3Conditions, doctor.Unknown, "", "", "the test has no result: %v", err)
+		e.Found(s3Conditions, doctor.Unknown, "", "", "the test was inconclusive: %v", err)
 	}
 	return err == nil
 }
 
 // clock also measures how fast the server answers.
 func (e *exam) clock(ctx context.Context) {
-	closest := doctor.Reading{Err: errors.New("the server has not answered")}
+	closest := doctor.Reading{Err: errors.New("the server did not respond")}
 	e.Timed(ctx, func(ctx context.Context) (err error) {
 		closest = closest.Closer(doctor.ReadClock(func() (time.Time, error) {
 			var o s3api.Object
@@ -129,10 +129,10 @@ func (e *exam) clock(ctx context.Context) {
 	case closest.Err != nil:
 		e.Found(s3Clock, doctor.Unknown, "", "", "%v", closest.Err)
 	case d.Abs() > doctor.MaxOffset:
-		e.Found(s3Clock, doctor.Warn, "", "synchronise the clocks, with chrony, say", "the server's clock is at least %s %s this machine's",
+		e.Found(s3Clock, doctor.Warn, "", "synchronise the clocks, for example with chrony", "the server's clock is at least %s %s this machine's",
 			plain.Duration(d.Abs()), map[bool]string{true: "ahead of", false: "behind"}[d > 0])
 	default:
-		e.Found(s3Clock, doctor.Pass, "", "", "the server's clock agrees with this machine's, as far as whole seconds show")
+		e.Found(s3Clock, doctor.Pass, "", "", "the server's clock agrees with this machine's, at a resolution of one second")
 	}
 }
 
@@ -140,21 +140,21 @@ func (e *exam) guarantees() {
 	swap := func(why string) doctor.Cell {
 		switch {
 		case e.Failed(s3Conditions):
-			return doctor.Breaks("pawl refuses this server (S3-CONDITIONS)")
+			return doctor.Breaks("pawl rejects this server (S3-CONDITIONS)")
 		case e.Failed(s3Race):
-			return doctor.Breaks("two writers can win (S3-RACE)")
+			return doctor.Breaks("two concurrent writers can both succeed (S3-RACE)")
 		case e.Failed(s3Lifecycle):
-			return doctor.Breaks("a rule deletes locks that are held (S3-LIFECYCLE)")
+			return doctor.Breaks("a lifecycle rule deletes held locks (S3-LIFECYCLE)")
 		case !e.Has(s3Race, doctor.Pass):
-			return doctor.Cell{Answer: doctor.Unsure, Why: "the doctor could not race writers"}
+			return doctor.Cell{Answer: doctor.Unsure, Why: "the doctor could not test concurrent writes"}
 		}
 		return doctor.Holds(why)
 	}
-	const kept = "if the server keeps each write that it has answered"
+	const kept = "if the server never loses an acknowledged write"
 	e.Conclude([4]doctor.Guarantee{
 		{Fault: doctor.ClockJump, Exclusion: swap("unless the clients' clocks are wrong too"), Fencing: swap("the last token is in the object"), Liveness: doctor.Holds("")},
 		{Fault: doctor.Restart, Exclusion: swap(kept), Fencing: swap(kept), Liveness: doctor.Holds("when the server is back")},
-		{Fault: doctor.Failover, Exclusion: swap(kept + ", and no replica of the bucket takes over"), Fencing: swap(kept), Liveness: doctor.Cell{Answer: doctor.Unsure, Why: "S3 does not tell how many servers have the bucket"}},
+		{Fault: doctor.Failover, Exclusion: swap(kept + ", and no replica of the bucket takes over"), Fencing: swap(kept), Liveness: doctor.Cell{Answer: doctor.Unsure, Why: "S3 does not report how many servers store the bucket"}},
 		{Fault: doctor.Partition, Exclusion: swap("one bucket decides"), Fencing: swap(""), Liveness: doctor.Holds("for clients that reach the bucket")},
-	}, doctor.Holds(kept), doctor.Holds("in order of arrival"), doctor.Cell{Answer: doctor.Unsure, Why: "S3 does not tell how many servers decide"})
+	}, doctor.Holds(kept), doctor.Holds("in order of arrival"), doctor.Cell{Answer: doctor.Unsure, Why: "S3 does not report how many servers must agree on a write"})
 }

@@ -21,14 +21,14 @@ func (e *exam) keys(ctx context.Context) {
 	for range mostPages {
 		names, next, err := e.bucket.List(ctx, s3api.Locks, token)
 		if err != nil {
-			e.Found(s3Keys, doctor.Unknown, "", "", "the server does not list the locks: %v", err)
+			e.Found(s3Keys, doctor.Unknown, "", "", "can't list the locks: %v", err)
 			return
 		}
 		if n, token = n+int64(len(names)), next; token == "" || n >= manyObjects {
 			break
 		}
 	}
-	things := "objects of keys"
+	things := "lock objects"
 	if token != "" {
 		things += ", at least"
 	}
@@ -36,5 +36,5 @@ func (e *exam) keys(ctx context.Context) {
 	if e.countsFromLastWrite() {
 		do = "let a lifecycle rule expire them a day after your longest TTL or period, or " + do
 	}
-	e.Keys(s3Keys, n, manyObjects, things, "pawl deletes none, and pawl ls reads each", do)
+	e.Keys(s3Keys, n, manyObjects, things, "pawl never deletes them, and pawl ls reads every one", do)
 }

@@ -36,10 +36,10 @@ func (e *exam) race(ctx context.Context) {
 		winners := slices.DeleteFunc(tags, func(tag string) bool { return tag == "" })
 		switch err := cmp.Or(errs...); {
 		case len(winners) > 1:
-			e.Found(s3Race, doctor.Fail, "", "keep no locks on this server", "%d of %d writers with the same %s have won, so two clients can get one lock", len(winners), writers, header)
+			e.Found(s3Race, doctor.Fail, "", "don't store locks on this server", "%d of %d writers with the same %s succeeded, so two clients can acquire the same lock", len(winners), writers, header)
 			return
 		case err != nil:
-			e.Found(s3Race, doctor.Unknown, "", "", "a writer got no clear answer: %v", err)
+			e.Found(s3Race, doctor.Unknown, "", "", "the outcome of a write is unknown: %v", err)
 			return
 		}
 		o, err := e.bucket.Get(ctx, name)
@@ -48,15 +48,15 @@ func (e *exam) race(ctx context.Context) {
 			e.Found(s3Race, doctor.Unknown, "", "", "the result can't be read: %v", err)
 			return
 		case len(winners) == 0: // a proxy may have sent the write of the winner twice
-			e.Found(s3Race, doctor.Unknown, "", "", "none of %d writers was told that it has won", writers)
+			e.Found(s3Race, doctor.Unknown, "", "", "none of the %d writers got a success response", writers)
 			return
 		case o.ETag != winners[0]:
-			e.Found(s3Race, doctor.Fail, "", "keep no locks on this server", "after a race with %s, the object is not that of the winner", header)
+			e.Found(s3Race, doctor.Fail, "", "don't store locks on this server", "after a race with %s, the stored object is not the one that the winner wrote", header)
 			return
 		}
 		old, header = o.ETag, "If-Match"
 	}
-	e.Found(s3Race, doctor.Pass, "", "", "in each of %d races, one of %d writers has won", done, writers)
+	e.Found(s3Race, doctor.Pass, "", "", "in each of %d races, exactly one of %d writers succeeded", done, writers)
 }
 
 // atOnce calls f for each writer, and waits for all.

@@ -18,14 +18,14 @@ func (e *exam) setting(ctx context.Context, check, name, action, element string,
 	text, err := e.bucket.Setting(ctx, name, action)
 	if err == nil && len(text) > 0 {
 		if err = xml.Unmarshal(text, v); err == nil && !strings.Contains(string(text), element) {
-			err = fmt.Errorf("the answer has no %s", element)
+			err = fmt.Errorf("the response has no %s", element)
 		}
 	}
 	switch {
 	case lacksRight(err):
 		e.Found(check, doctor.Unknown, "", "allow "+action+" on the bucket, if you want this check", "the server denies %s", action)
 	case err != nil:
-		e.Found(check, doctor.Unknown, "", "", "the server does not tell: %v", err)
+		e.Found(check, doctor.Unknown, "", "", "can't read this bucket setting: %v", err)
 	}
 	return err == nil
 }
@@ -103,7 +103,7 @@ func (e *exam) lifecycle(ctx context.Context) {
 	if !e.Has(s3Lifecycle, doctor.Warn) && !e.Failed(s3Lifecycle) {
 		do := ""
 		if strings.HasPrefix(e.server, "SeaweedFS") {
-			do = "see that fs.configure in weed shell shows no ttl for the prefix: that deletes held locks too, and S3 may not tell of it"
+			do = "check that fs.configure in weed shell shows no ttl for the prefix: a ttl also deletes held locks, and the S3 API may not report it"
 		}
 		e.Found(s3Lifecycle, doctor.Pass, "", do, "no lifecycle rule deletes a lock that is in use")
 	}
@@ -121,20 +121,20 @@ func (e *exam) countsFromLastWrite() bool {
 
 // judge reports a rule that removes locks at d.
 func (e *exam) judge(r rule, does string, d deadline) {
-	const keepAway = "keep the rule away from the prefix"
+	const keepAway = "exclude the prefix from the rule"
 	if d.Date != "" {
-		e.Found(s3Lifecycle, doctor.Warn, "", keepAway, "from %.10s on, the rule %q %s each lock, even one that is held", d.Date, r.ID, does)
+		e.Found(s3Lifecycle, doctor.Warn, "", keepAway, "starting on %.10s, the rule %q %s every lock, even one that is held", d.Date, r.ID, does)
 		return
 	}
 	if d.Days == nil { // it only removes delete markers
 		return
 	}
 	safe, after := time.Duration(min(*d.Days, 10_000)-1)*day, plain.Count(*d.Days, "day", "days")
-	switch do := "let the rule wait a day longer than your longest TTL or period, or " + keepAway; {
+	switch do := "set the rule to a day more than your longest TTL or period, or " + keepAway; {
 	case does == "archives":
-		e.Found(s3Lifecycle, doctor.Warn, "", keepAway, "the rule %q archives a lock %s after its last write, unless the server spares small objects. Then nobody can read or take it", r.ID, after)
+		e.Found(s3Lifecycle, doctor.Warn, "", keepAway, "the rule %q archives a lock %s after its last write, unless the server exempts small objects. An archived lock can't be read or acquired", r.ID, after)
 	case strings.HasPrefix(e.server, "SeaweedFS"):
-		e.Found(s3Lifecycle, doctor.Fail, "", keepAway+", and delete the objects of locks while nobody holds one",
+		e.Found(s3Lifecycle, doctor.Fail, "", keepAway+", and delete the lock objects while no lock is held",
 			"SeaweedFS counts from an object's first write, so the rule %q deletes a lock after %s, even one that is held and renewed", r.ID, after)
 	case !e.countsFromLastWrite() && safe >= e.TTL:
 		e.Found(s3Lifecycle, doctor.Warn, "", keepAway+", unless your server counts from the last write, as AWS and MinIO do",
@@ -143,7 +143,7 @@ func (e *exam) judge(r rule, does string, d deadline) {
 	case safe < e.TTL:
 		e.Found(s3Lifecycle, doctor.Warn, "", do, "the rule %q deletes a lock %s after its last write, which could be a live lock with the TTL %s", r.ID, after, plain.Duration(e.TTL))
 	case safe < longestPeriod:
-		e.Found(s3Lifecycle, doctor.Warn, "", "nothing, if all your periods are shorter; else "+do,
+		e.Found(s3Lifecycle, doctor.Warn, "", "no action is needed if all your periods are shorter; otherwise "+do,
 			"the rule %q deletes a lock %s after its last write, which could be a live lock with a period of more than %s", r.ID, after, plain.Count(*d.Days-1, "day", "days"))
 	}
 }

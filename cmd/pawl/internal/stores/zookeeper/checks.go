@@ -17,39 +17,41 @@ const (
 func checks() []doctor.Check {
 	return []doctor.Check{
 		{ID: zooKeeperVersion, What: "the servers are 3.5 or later", Text: `
-Each lock is a container, a node that goes away by itself when it is empty. ZooKeeper has them since 3.5.
+Each lock is a container node, which the server deletes when it is empty. Container nodes require ZooKeeper 3.5.
 
-The version comes from the command srvr, which servers permit unless 4lw.commands.whitelist says otherwise.`},
+The doctor reads the version with the srvr command, which servers allow unless 4lw.commands.whitelist excludes it.`},
 
-		{ID: zooKeeperEnsemble, What: "one server may fail, and the URL names all servers", Text: `
-Locks need a majority of the servers. Of three one may be lost, of five two. The URL should name all of them, as pawl goes to another one if one is
-silent: zk://h1,h2,h3. The check fails if the hosts are of two ensembles.`},
+		{ID: zooKeeperEnsemble, What: "the ensemble tolerates a server failure, and the URL lists all servers", Text: `
+Locks need a majority of the servers, so three servers tolerate one failure, and five tolerate two. List all of them in the URL, so that pawl can try
+another if one does not respond: zk://h1,h2,h3. The check fails if the hosts belong to two ensembles.`},
 
 		{ID: zooKeeperTick, What: "pawl knows the servers' tickTime", Text: `
-A follower tells its leader only every half a tick which sessions live. A holder therefore counts a tick less than its session, and needs to know how long
-that is: 2 s, unless the URL says tick=. If the servers' is longer, pawl shortens its leases to fit. Older releases of pawl don't, and then two can hold one lock.
+A follower reports live sessions to its leader only every half tick. A holder therefore subtracts one tick from its session timeout, and needs to know the
+tickTime. pawl assumes 2 s, unless the URL sets tick=. If the servers' tickTime is longer, pawl shortens its leases to fit. Older pawl clients don't, so
+their locks can have two holders.
 
-The servers tell it with the command conf, if 4lw.commands.whitelist permits, and else by the shortest session that they agree to.`},
+The doctor reads tickTime with the conf command if 4lw.commands.whitelist allows it. Otherwise it infers it from the minimum session timeout.`},
 
 		{ID: zooKeeperSession, What: "sessions are long enough for the TTL", Text: `
-A lock is gone with the session of its holder. Its TTL can be no more than four fifths of a session less a tick. pawl asks for 40 s, or what session= in the URL
-says, and the servers agree to 2 to 20 ticks unless zoo.cfg has minSessionTimeout and maxSessionTimeout.
+A lock is lost when its holder's session expires. The maximum TTL is four fifths of the session timeout, minus one tick. pawl requests a 40 s timeout, unless
+the URL sets session=. The servers allow 2 to 20 ticks, unless zoo.cfg sets minSessionTimeout and maxSessionTimeout.
 
     zk://h1,h2,h3?session=80s
 
-The servers have to permit that: maxSessionTimeout=80000 in zoo.cfg.`},
+For this example, the servers need maxSessionTimeout=80000 in zoo.cfg.`},
 
-		{ID: zooKeeperACL, What: "you may make and delete nodes where the locks are", Text: `
-Locks are below /pawl, or the path of the URL. With a user in the URL, what pawl makes belongs to that user alone, and others can't use the same locks. ZooKeeper accepts any password, so a wrong one shows here, as missing rights.
+		{ID: zooKeeperACL, What: "you can create and delete nodes under the lock path", Text: `
+Locks are stored under /pawl, or under the URL's path. If the URL has a user, only that user can access the nodes that pawl creates, so other users can't
+share those locks. ZooKeeper accepts any password, so a wrong password shows up here as missing permissions.
 
-The user needs the rights cdrw. The doctor tries them in a transaction that is sure to fail at its end, so it changes nothing.
+The user needs the permissions cdrw. The doctor tests them in a transaction whose last step always fails, so it changes nothing.
 
     zkCli.sh -server HOST getAcl /pawl`},
 
-		{ID: zooKeeperKeys, What: "released keys leave few nodes", Text: `
-A released key leaves an empty node in the memory of each server. By default the servers delete 10,000 of them a minute. A client that makes many keys deletes
-its own after 10 seconds, but short-lived processes and older pawl versions don't. The doctor warns from 20,000 nodes on.
+		{ID: zooKeeperKeys, What: "nodes of released keys are not piling up", Text: `
+A released key leaves an empty node in each server's memory. By default the servers delete 10,000 of them a minute. A client that creates many keys deletes
+its own after 10 seconds, but short-lived processes and older pawl clients don't. The doctor warns at 20,000 nodes.
 
-To let the servers delete faster, start them with -Dznode.container.maxPerMinute=100000.`},
+To make the servers delete them faster, start them with -Dznode.container.maxPerMinute=100000.`},
 	}
 }

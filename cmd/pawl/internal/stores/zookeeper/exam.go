@@ -30,7 +30,7 @@ func (e *exam) zooKeeper(ctx context.Context) error {
 		}
 		if a.err != nil {
 			first = cmp.Or(first, a.err)
-			e.Found(zooKeeperEnsemble, doctor.Warn, name, "start it, or take it out of the URL", "a server does not answer")
+			e.Found(zooKeeperEnsemble, doctor.Warn, name, "start the server, or remove it from the URL", "a server does not respond")
 			continue
 		}
 		facts := doctor.ParseFields(a.text)
@@ -52,7 +52,7 @@ func (e *exam) zooKeeper(ctx context.Context) error {
 	}
 	for _, other := range answered[1:] {
 		if same, err := e.server(answered[0]).SameEnsemble(ctx, e.server(other), digest); err == nil && !same {
-			e.TwoStores(zooKeeperEnsemble, "name only the servers of one ensemble", "%s and %s are of two ensembles, and each would grant the same lock", answered[0], other)
+			e.TwoStores(zooKeeperEnsemble, "list only the servers of one ensemble", "%s and %s belong to two ensembles, and each would grant the same lock", answered[0], other)
 			return nil
 		}
 	}
@@ -100,9 +100,9 @@ func (e *exam) zooKeeperVersion(server, version string) {
 	_, err := fmt.Sscanf(version, "%d.%d", &major, &minor)
 	switch {
 	case err != nil:
-		e.Found(zooKeeperVersion, doctor.Unknown, server, "add srvr to 4lw.commands.whitelist", "the version is not told")
+		e.Found(zooKeeperVersion, doctor.Unknown, server, "add srvr to 4lw.commands.whitelist", "the server does not report its version")
 	case major < 3 || major == 3 && minor < 5:
-		e.Found(zooKeeperVersion, doctor.Fail, server, "upgrade to ZooKeeper 3.5 or later", "ZooKeeper %s has no container nodes, in which locks are kept", version)
+		e.Found(zooKeeperVersion, doctor.Fail, server, "upgrade to ZooKeeper 3.5 or later", "ZooKeeper %s has no container nodes, which locks need", version)
 	default:
 		e.Report.Kind = "ZooKeeper " + version
 		e.Found(zooKeeperVersion, doctor.Pass, server, "", "ZooKeeper %s", version)
@@ -113,13 +113,13 @@ func (e *exam) ensemble(servers int, modes map[string]int) {
 	serving := modes["standalone"] + modes["leader"] + modes["follower"] + modes["observer"]
 	switch {
 	case modes["standalone"] > 0:
-		e.Found(zooKeeperEnsemble, doctor.Warn, "", "run three servers", "there is one server: without it locks can be neither taken nor renewed")
+		e.Found(zooKeeperEnsemble, doctor.Warn, "", "run three servers", "there is only one server: while it is down, locks can't be acquired or renewed")
 	case serving == 0 && modes[""] == servers:
-		e.Found(zooKeeperEnsemble, doctor.Fail, "", "start the other servers", "no server serves: there is no majority")
+		e.Found(zooKeeperEnsemble, doctor.Fail, "", "start the other servers", "no server is serving requests: there is no majority")
 	case servers == 1 || len(e.URL.Hosts) < 3:
-		e.Found(zooKeeperEnsemble, doctor.Warn, "", "name all servers in the URL", "the URL names %s of an ensemble: locks depend on those", plain.Count(len(e.URL.Hosts), "server", "servers"))
+		e.Found(zooKeeperEnsemble, doctor.Warn, "", "list all servers in the URL", "the URL lists only %s of an ensemble, so locks depend on the listed ones", plain.Count(len(e.URL.Hosts), "server", "servers"))
 	default:
-		e.Found(zooKeeperEnsemble, doctor.Pass, "", "", "%d servers serve", serving)
+		e.Found(zooKeeperEnsemble, doctor.Pass, "", "", "%d servers are serving requests", serving)
 	}
 }
 
@@ -164,13 +164,13 @@ func (e *exam) keys(conn *zk.Conn) {
 	for _, parent := range []string{root, root + "/%kept"} {
 		switch there, stat, err := conn.Exists(parent); {
 		case err != nil:
-			e.Found(zooKeeperKeys, doctor.Unknown, "", "", "the number of nodes is not told: %v", err)
+			e.Found(zooKeeperKeys, doctor.Unknown, "", "", "can't count the nodes: %v", err)
 			return
 		case there:
 			n += int64(stat.NumChildren)
 		}
 	}
-	e.Keys(zooKeeperKeys, n, manyNodes, "nodes of keys", "each server has them all in memory", "raise znode.container.maxPerMinute, or "+doctor.FewerKeys)
+	e.Keys(zooKeeperKeys, n, manyNodes, "lock nodes", "each server has them all in memory", "raise znode.container.maxPerMinute, or "+doctor.FewerKeys)
 }
 
 // hostsByName gives the client the servers in order, and does not look them up, because a
@@ -198,17 +198,17 @@ func (*hostsByName) Connected() {}
 
 func (e *exam) zooKeeperGuarantees(alone bool) {
 	table := [4]doctor.Guarantee{
-		{Fault: doctor.ClockJump, Exclusion: doctor.Holds("sessions last on clocks that nobody can set"), Fencing: doctor.Holds("a token is a transaction's number"), Liveness: doctor.Holds("")},
-		{Fault: doctor.Restart, Exclusion: doctor.Holds("each grant is on the disks of a majority"), Fencing: doctor.Holds(""), Liveness: doctor.Holds("when a majority is back")},
+		{Fault: doctor.ClockJump, Exclusion: doctor.Holds("sessions expire by monotonic clocks"), Fencing: doctor.Holds("a token is a transaction ID"), Liveness: doctor.Holds("")},
+		{Fault: doctor.Restart, Exclusion: doctor.Holds("a majority has each grant on disk"), Fencing: doctor.Holds(""), Liveness: doctor.Holds("when a majority is back")},
 		{Fault: doctor.Failover, Exclusion: doctor.Holds("a majority has each grant"), Fencing: doctor.Holds(""), Liveness: doctor.Holds("after an election")},
-		{Fault: doctor.Partition, Exclusion: doctor.Holds("a minority grants nothing"), Fencing: doctor.Holds(""), Liveness: doctor.Holds("for those who reach the majority")},
+		{Fault: doctor.Partition, Exclusion: doctor.Holds("a minority can't grant locks"), Fencing: doctor.Holds(""), Liveness: doctor.Holds("for clients that reach the majority")},
 	}
 	majority := doctor.Holds("a majority of the servers decides")
 	if alone {
-		majority = doctor.Breaks("it has no servers to lose (ZOOKEEPER-ENSEMBLE)")
+		majority = doctor.Breaks("a standalone server can't tolerate a failure (ZOOKEEPER-ENSEMBLE)")
 		table[2] = doctor.Guarantee{Fault: doctor.Failover, Exclusion: doctor.Impossible("no server takes over"), Fencing: doctor.Impossible("no server takes over"), Liveness: majority}
 	}
-	e.Conclude(table, doctor.Holds("a grant is on the disks of a majority when it is answered"), doctor.Holds("in order of arrival"), majority)
+	e.Conclude(table, doctor.Holds("a majority has each grant on disk before the server responds"), doctor.Holds("in order of arrival"), majority)
 }
 
 type silence struct{}

@@ -18,12 +18,12 @@ const loginRequired = "unknown error: -124"
 // nodeRights tries the rights to the root of the locks, or to the node below which it would be made.
 func (e *exam) nodeRights(conn *zk.Conn) {
 	at := cmp.Or(e.URL.Path, "/pawl")
-	rights, err := "make and delete", tryRights(conn, at, true)
+	rights, err := "create and delete", tryRights(conn, at, true)
 	for errors.Is(err, zk.ErrNoNode) && at != "/" {
 		at = path.Dir(at)
-		rights, err = "make", tryRights(conn, at, false)
+		rights, err = "create", tryRights(conn, at, false)
 	}
-	do := "put a user who may into the URL, or choose another path"
+	do := "put a user with those permissions in the URL, or choose another path"
 	if e.URL.User != "" { // ZooKeeper accepts any password, and a wrong one only has no rights
 		do = "check the user and its password"
 	}
@@ -33,10 +33,10 @@ func (e *exam) nodeRights(conn *zk.Conn) {
 	case errors.Is(err, zk.ErrNoAuth):
 		e.Found(zooKeeperACL, doctor.Fail, "", do+"; see "+plain.Command("zkCli.sh", "-server", e.URL.Hosts[0].Addr(), "getAcl", at), "you may not %s nodes below %s", rights, at)
 	case err.Error() == loginRequired:
-		e.Found(zooKeeperACL, doctor.Fail, "", "put a user into the URL, and let the servers take the scheme digest",
-			"the servers demand a login (enforce.auth.enabled or sessionRequireClientSASLAuth)")
+		e.Found(zooKeeperACL, doctor.Fail, "", "put a user in the URL, and allow the digest scheme on the servers",
+			"the servers require authentication (enforce.auth.enabled or sessionRequireClientSASLAuth)")
 	default:
-		e.Found(zooKeeperACL, doctor.Unknown, "", "", "who may make nodes below %s is not told: %v", at, err)
+		e.Found(zooKeeperACL, doctor.Unknown, "", "", "can't check the permission to create nodes below %s: %v", at, err)
 	}
 }
 

@@ -23,7 +23,7 @@ const (
 func (e *exam) sessions(ctx context.Context, addrs []string) {
 	tick, session := cmp.Or(opening.Duration(e.URL, "tick"), defaultTick), cmp.Or(opening.Duration(e.URL, "session"), defaultSession)
 	var least, most time.Duration
-	err := errors.New("no server answers")
+	err := errors.New("no server responds")
 	for _, addr := range addrs {
 		if least, err = e.server(addr).Agree(ctx, time.Millisecond); err == nil {
 			most, err = e.server(addr).Agree(ctx, math.MaxInt32*time.Millisecond)
@@ -34,20 +34,20 @@ func (e *exam) sessions(ctx context.Context, addrs []string) {
 		}
 	}
 	if err != nil {
-		e.Found(zooKeeperTick, doctor.Unknown, "", "", "the servers do not tell their tickTime: %v", err)
-		e.Found(zooKeeperSession, doctor.Unknown, "", "", "the servers do not tell how long a session may be: %v", err)
+		e.Found(zooKeeperTick, doctor.Unknown, "", "", "can't determine the servers' tickTime: %v", err)
+		e.Found(zooKeeperSession, doctor.Unknown, "", "", "can't determine the allowed session timeouts: %v", err)
 		return
 	}
 	agreed := min(max(session, least), most)
 	need := ((e.TTL+tick)*5/4 + time.Second - 1).Truncate(time.Second)
 	switch longest := agreed*4/5 - tick; {
 	case e.TTL <= longest:
-		e.Found(zooKeeperSession, doctor.Pass, "", "", "a session lasts %v, which is enough for a TTL of %v", agreed, longest)
+		e.Found(zooKeeperSession, doctor.Pass, "", "", "the session timeout is %v, which is enough for a TTL of %v", agreed, longest)
 	case need <= most:
-		e.Found(zooKeeperSession, doctor.Fail, "", "add session="+need.String()+" to the URL", "a session lasts %v, so that a TTL is %v at most, and not %v", agreed, longest, e.TTL)
+		e.Found(zooKeeperSession, doctor.Fail, "", "add session="+need.String()+" to the URL", "the session timeout is %v, so the maximum TTL is %v, not %v", agreed, longest, e.TTL)
 	default:
-		e.Found(zooKeeperSession, doctor.Fail, "", fmt.Sprintf("maxSessionTimeout=%d in zoo.cfg of all servers, and session=%v in the URL", need.Milliseconds(), need),
-			"the servers end a session after %v, so that a TTL is %v at most, and not %v", most, most*4/5-tick, e.TTL)
+		e.Found(zooKeeperSession, doctor.Fail, "", fmt.Sprintf("set maxSessionTimeout=%d in zoo.cfg on all servers, and session=%v in the URL", need.Milliseconds(), need),
+			"the servers limit the session timeout to %v, so the maximum TTL is %v, not %v", most, most*4/5-tick, e.TTL)
 	}
 }
 
@@ -60,10 +60,10 @@ func (e *exam) ticks(ctx context.Context, addr string, ours, least, most time.Du
 	}
 	switch {
 	case theirs == 0:
-		e.Found(zooKeeperTick, doctor.Unknown, "", "add conf to 4lw.commands.whitelist, or compare tickTime in zoo.cfg", "tickTime is not told; pawl takes it to be %v", ours)
+		e.Found(zooKeeperTick, doctor.Unknown, "", "add conf to 4lw.commands.whitelist, or compare tickTime in zoo.cfg", "the servers do not report their tickTime; pawl assumes %v", ours)
 	case theirs > ours:
-		e.Found(zooKeeperTick, doctor.Fail, "", "add tick="+theirs.String()+" to the URL", "tickTime is %v, and the URL allows for %v: a lease may be shorter than its TTL", theirs, ours)
+		e.Found(zooKeeperTick, doctor.Fail, "", "add tick="+theirs.String()+" to the URL", "tickTime is %v, but this URL assumes %v: a lease may be shorter than its TTL", theirs, ours)
 	default:
-		e.Found(zooKeeperTick, doctor.Pass, "", "", "tickTime is %v, and pawl allows for %v", theirs, ours)
+		e.Found(zooKeeperTick, doctor.Pass, "", "", "tickTime is %v, and pawl assumes %v", theirs, ours)
 	}
 }
