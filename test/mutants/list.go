@@ -37,6 +37,7 @@ func mutants() []mutant {
 		kubernetesMutants(),
 		s3Mutants(),
 		redisMutants(),
+		permissionMutants(),
 		recordMutants(),
 		objectMutants(),
 		sqlMutants(),

@@ -162,7 +162,8 @@ func TestTheDocumentedRuleOnACluster(t *testing.T) {
 	c := testserver.StartCluster(t, testserver.ClusterOptions{Steady: true})
 	url := "redis+cluster://locker:secret@" + strings.Join(c.Addrs(), ",")
 	rule := append(aclRule(t), documentedRule(t, "locker +")[3:]...)
-	needs(t, url, c.Nodes, rule, "+cluster|slots")
+	// go-redis can find the masters with either command.
+	needs(t, url, c.Nodes, strings.Fields(without(rule, "+cluster|slots")), "+cluster|shards")
 	for permission, id := range map[string]string{
 		"+spublish": "REDIS-PUBSUB", "+ssubscribe": "REDIS-PUBSUB", "+sunsubscribe": "REDIS-PUBSUB", "&pawl:*": "REDIS-PUBSUB", "~pawl.*": "REDIS-RETENTION",
 	} {

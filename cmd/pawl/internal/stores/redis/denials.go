@@ -67,6 +67,8 @@ func setupPermission(err error) string {
 	switch deniedCommand(err) {
 	case "select":
 		return "+select"
+	case "cluster|shards":
+		return "+cluster|shards"
 	case "cluster|slots", "cluster": // Redis 6 does not name the subcommand
 		return "+cluster|slots"
 	}
