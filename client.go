@@ -52,6 +52,8 @@ type shared struct {
 	workers  *workers.Workers // make its requests
 	limit    *attempts.Limit  // nil without a limit
 
+	withdrawals attempts.Withdrawals
+
 	closing atomic.Bool     // Close was called
 	closed  context.Context // ends when Close is called
 	close   context.CancelFunc
@@ -83,6 +85,7 @@ func New(b driver.Backend, opts *Options) (*Client, error) {
 	s.workers = workers.New(s.closed.Done(), restTime)
 	s.workers.Punctual = s.traits.Punctual
 	s.limit = attempts.New(s.traits, c.opts.ConcurrentAttempts, s.closed.Done())
+	s.withdrawals = attempts.NewWithdrawals(s.traits, s.closed.Done())
 	return c, nil
 }
 

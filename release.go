@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/attempts"
 	"github.com/pawlock/pawl/internal/retry"
 	"github.com/pawlock/pawl/internal/term"
 	"github.com/pawlock/pawl/internal/workers"
@@ -188,8 +189,16 @@ func (c *Client) withdraw(claim driver.Claim, late time.Duration) {
 	if late > 0 && claim.Keep == 0 {
 		claim.Grant = driver.Grant{} // that attempt may get a grant with another token
 	}
-	for again := mayFollow(late, c.now().At); ; again = false {
-		err := c.release(context.Background(), claim, end)
+	var limit attempts.Withdrawals // none if the store has answered all attempts
+	if late > 0 {
+		limit = c.withdrawals
+	}
+	for first := true; ; first = false {
+		again, err := false, workers.ErrNoAnswer
+		limit.Do(end-c.now().At, func() {
+			again = first && mayFollow(late, c.now().At)
+			err = c.release(context.Background(), claim, end)
+		})
 		if err != nil && !errors.Is(err, driver.ErrLost) { // a claim that has ended needs no withdrawal
 			c.opts.Observer.trouble("withdraw", claim.Key, err)
 			return

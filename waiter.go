@@ -321,6 +321,7 @@ func (w *waiter) withdraw(later <-chan workers.Reply[driver.Grant], until time.D
 					return // it left no trace, and no attempt before it is in the queue
 				}
 			case <-timer.C:
+				late = max(late, until)
 			}
 		}
 		c.withdraw(claim, late)

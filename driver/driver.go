@@ -268,6 +268,11 @@ type Traits struct {
 	// MaxTTLHint names the setting that limits MaxTTL, and says what to do about it. Errors for a
 	// longer TTL or period include it. It may be empty.
 	MaxTTLHint string
+
+	// ConcurrentWithdrawals is how many attempts without a response one client should withdraw at a
+	// time. A stall leaves as many of those as were in flight, so set it if ConcurrentAttempts is
+	// high or unlimited. 0 means no limit.
+	ConcurrentWithdrawals int
 }
 
 // TooLong returns the error for a field whose value exceeds t.MaxTTL. It adds t.MaxTTLHint to why.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/redis/internal/failure"
+	"github.com/pawlock/pawl/redis/internal/inflight"
 )
 
 // A clock knows the server's clock from its answers, so that a request can say
@@ -22,10 +23,14 @@ type clock struct {
 
 	evicts  atomic.Bool               // the server's maxmemory-policy lets it evict keys
 	checked atomic.Pointer[time.Time] // when rights.lua last found the server and the user fit
+	check   inflight.Call             // of rights.lua
 }
 
 // checkLife is how long the answer of rights.lua counts. Settings change while clients run.
 const checkLife = time.Minute
+
+// maxCheckWait is how long an acquire waits for the rights.lua of another one.
+const maxCheckWait = 500 * time.Millisecond
 
 func (c *clock) fit() bool {
 	at := c.checked.Load()
@@ -102,7 +107,18 @@ func (c *clock) deadline(ctx context.Context) int64 {
 // server may evict keys.
 func (b *backend) learnClock(ctx context.Context, keys keys) (*clock, error) {
 	clock := b.clockOf(ctx, keys)
-	if _, ok := ctx.Deadline(); !ok || clock.fit() {
+	end, ok := ctx.Deadline()
+	if !ok || clock.fit() {
+		return clock, nil
+	}
+	// rights.lua costs more than a lock, so the acquires of a burst share one call. They wait only
+	// briefly, because its connection may be dead. They share no failure, which may concern one key.
+	if clock.check.Begin() {
+		defer clock.check.End()
+	} else {
+		clock.check.Wait(ctx, min(time.Until(end)/4, maxCheckWait))
+	}
+	if clock.fit() {
 		return clock, nil
 	}
 	if err := driver.Late(ctx); err != nil {

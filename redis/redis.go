@@ -137,6 +137,11 @@ func (b *backend) Traits() driver.Traits {
 		Punctual:  true,
 		MinTTL:    10 * time.Millisecond,
 		MaxTTL:    365 * 24 * time.Hour,
+
+		ConcurrentWithdrawals: 64,
+	}
+	if !b.sharded { // in a cluster, one frozen master would take all turns
+		t.ConcurrentAttempts = 1024
 	}
 	if b.quarantine != nil {
 		t.MaxTTL, t.MaxTTLHint = b.quarantine.MaxTTL, quarantineHint

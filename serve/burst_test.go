@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/testkit/backendtest"
 	"github.com/pawlock/pawl/internal/testkit/synctest"
 	"github.com/pawlock/pawl/memory"
@@ -129,4 +130,29 @@ func TestABurstOfCallersWithTimeoutsIsServed(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestWithdrawalsTakeTurnsAndDelayNoResponse(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := backendtest.NewSerial(memory.New(nil), 0)
+		b.Withdrawals = 2
+		b.Fail(context.DeadlineExceeded, backendtest.Acquire)
+		var running, sent atomic.Int64
+		b.OnRelease = func(context.Context, driver.Claim) error {
+			defer running.Add(-1)
+			if sent.Add(1); running.Add(1) > 2 {
+				t.Error("more than two withdrawals are in flight")
+			}
+			time.Sleep(time.Second)
+			return nil
+		}
+		began := time.Now()
+		burst(t.Context(), t, newHandler(t, b, nil), 20, 0)()
+		if took := time.Since(began); took > time.Second {
+			t.Errorf("the responses took %v, want the time of one withdrawal", took)
+		}
+		if time.Sleep(time.Minute); sent.Load() != 2*20 {
+			t.Errorf("got %d withdrawals, want two for each of 20 claims", sent.Load())
+		}
+	})
 }

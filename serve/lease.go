@@ -112,7 +112,7 @@ func (h *Handler) acquire(ctx context.Context, u user, in acquireIn) answer {
 		case last || rule.Hopeless(err, time.Since(received), h.inspectError):
 			done(grant, err)
 			if in.ID == "" {
-				h.withdraw(c)
+				h.withdraw(c, err)
 			}
 			return h.storeFailed("acquire", c.Key, err, "Send the request again, with the same id if it has one: you may have got the lock")
 		default:
@@ -121,7 +121,7 @@ func (h *Handler) acquire(ctx context.Context, u user, in acquireIn) answer {
 	}
 	done(driver.Grant{}, context.Canceled)
 	if in.ID == "" && kind == attempts.Begun {
-		h.withdraw(c)
+		h.withdraw(c, err)
 	}
 	return failure(http.StatusServiceUnavailable, fmt.Sprintf("acquire %q: this server is stopping. Send the request again", c.Key))
 }
@@ -150,17 +150,6 @@ func (h *Handler) inspectError(key string) error {
 		return h.backend.Inspect(ctx, key, 1)
 	})
 	return err
-}
-
-// withdraw releases a claim that nobody can use. An attempt without an answer may reach the
-// store until its timeout, so withdraw releases once more after that. If it fails, the claim
-// ends with its TTL.
-func (h *Handler) withdraw(c driver.Claim) {
-	_ = h.end(c)
-	go func() {
-		pause(h.closed, attemptTimeout)
-		_ = h.end(c)
-	}()
 }
 
 // end releases c in the store.

@@ -120,6 +120,8 @@ type Handler struct {
 	waiters  atomic.Int64
 	turns    chan struct{} // has an element for each long list that is being sent
 
+	withdrawals attempts.Withdrawals
+
 	closed context.Context // ends when Close is called
 	close  context.CancelFunc
 }
@@ -154,6 +156,7 @@ func New(b driver.Backend, o *Options) (*Handler, error) {
 	h.closed, h.close = context.WithCancel(context.Background())
 	h.changes.Punctual = h.traits.Punctual
 	h.limit = attempts.New(h.traits, o.ConcurrentAttempts, h.closed.Done())
+	h.withdrawals = attempts.NewWithdrawals(h.traits, h.closed.Done())
 	h.places.byID = map[string]*time.Timer{}
 	h.seen.since = time.Now()
 	h.turns = make(chan struct{}, maxTurns)

@@ -1,0 +1,32 @@
+// Package inflight lets concurrent callers wait for work that one of them has already begun.
+package inflight
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+)
+
+// A Call is work that one caller does for all. The zero value is ready.
+type Call struct {
+	done atomic.Pointer[chan struct{}] // nil while no call is in flight
+}
+
+// Begin reports whether the caller is to do the work. If so, it must call End afterwards.
+func (c *Call) Begin() bool { return c.done.CompareAndSwap(nil, new(make(chan struct{}))) }
+
+// End wakes the callers that wait.
+func (c *Call) End() { close(*c.done.Swap(nil)) }
+
+// Wait returns when the call in flight has ended, when ctx is done, or after limit.
+func (c *Call) Wait(ctx context.Context, limit time.Duration) {
+	done := c.done.Load()
+	if done == nil {
+		return
+	}
+	select {
+	case <-*done:
+	case <-ctx.Done():
+	case <-time.After(limit):
+	}
+}
