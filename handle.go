@@ -9,6 +9,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/handle"
+	"github.com/pawlock/pawl/internal/retry"
 	"github.com/pawlock/pawl/internal/workers"
 )
 
@@ -111,7 +112,7 @@ func (w *waiter) resume(h handle.Handle) (*Lease, error) {
 	mostAway := min(claim.TTL, c.longestAway(ctx, h))
 	sent := c.now()
 	r, _ := workers.Ask(ctx, c.workers, min(h.TTL/3, attemptTimeout), func(ctx context.Context) (driver.Grant, error) {
-		return handle.Whole(c.backend.Renew(ctx, claim))
+		return retry.IfDisconnected(ctx, func() (driver.Grant, error) { return handle.Whole(c.backend.Renew(ctx, claim)) })
 	})
 	switch {
 	case c.closed.Err() != nil:
@@ -143,7 +144,7 @@ func (c *Client) longestAway(ctx context.Context, h handle.Handle) time.Duration
 		return never
 	}
 	r, _ := workers.Ask(ctx, c.workers, min(h.TTL/3, attemptTimeout), func(ctx context.Context) (driver.State, error) {
-		return c.backend.Inspect(ctx, h.Key, max(1, h.Capacity-h.Weight+1))
+		return retry.IfDisconnected(ctx, func() (driver.State, error) { return c.backend.Inspect(ctx, h.Key, max(1, h.Capacity-h.Weight+1)) })
 	})
 	holders := slices.DeleteFunc(r.Value.Holders, func(other driver.Holder) bool { return other.ID != h.ID })
 	switch {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/ctxvalue"
+	"github.com/pawlock/pawl/internal/retry"
 	"github.com/pawlock/pawl/internal/workers"
 )
 
@@ -115,7 +116,9 @@ func (l *Lock) Available(ctx context.Context) (int, error) {
 const lookTimeout = time.Minute
 
 func (c *Client) inspect(ctx context.Context, key string, limit int) (State, error) {
-	r, _ := workers.Ask(ctx, c.workers, lookTimeout, func(ctx context.Context) (State, error) { return c.backend.Inspect(ctx, key, limit) })
+	r, _ := workers.Ask(ctx, c.workers, lookTimeout, func(ctx context.Context) (State, error) {
+		return retry.IfDisconnected(ctx, func() (State, error) { return c.backend.Inspect(ctx, key, limit) })
+	})
 	return r.Value, r.Err
 }
 
@@ -135,7 +138,7 @@ func (c *Client) List(ctx context.Context, prefix string) iter.Seq2[Holder, erro
 		items := make(chan item)
 		go func() {
 			defer close(items)
-			for h, err := range c.backend.List(listing, prefix) {
+			for h, err := range retry.ListIfDisconnected(listing, c.backend, prefix) {
 				select {
 				case items <- item{h, err}:
 				case <-listing.Done():
@@ -218,7 +221,9 @@ func (c *Client) ForceRelease(ctx context.Context, key, holder, why string) erro
 }
 
 func (c *Client) revoke(ctx context.Context, key, holder string, n Notice) error {
-	r, _ := workers.Ask(ctx, c.workers, lookTimeout, func(ctx context.Context) (struct{}, error) { return struct{}{}, c.backend.Revoke(ctx, key, holder, n) })
+	r, _ := workers.Ask(ctx, c.workers, lookTimeout, func(ctx context.Context) (struct{}, error) {
+		return retry.ChangeIfDisconnected(ctx, func() (struct{}, error) { return struct{}{}, c.backend.Revoke(ctx, key, holder, n) })
+	})
 	return r.Err
 }
 

@@ -29,6 +29,12 @@ func (w *waiter) skipPeriod() error {
 	if w.told { // it has waited
 		return w.giveUp(context.DeadlineExceeded)
 	}
+	return w.endHeld()
+}
+
+// endHeld returns the error of a call that does not wait for the holder. Its last attempt has left
+// no trace in the store.
+func (w *waiter) endHeld() error {
 	if w.late > 0 {
 		w.withdraw(nil, 0) // an earlier attempt may be in the store, or still arrive
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/dice"
 	"github.com/pawlock/pawl/internal/handle"
+	"github.com/pawlock/pawl/internal/retry"
 	"github.com/pawlock/pawl/internal/term"
 	"github.com/pawlock/pawl/internal/workers"
 )
@@ -39,7 +40,10 @@ func (l *Lease) restart(ctx context.Context, op string, send restarter) error {
 	now := k.client.now()
 	timeout := min(k.term.Patience(now), k.term.End()-now.At)
 	k.mu.Unlock()
-	r, later := workers.Ask(ctx, k.client.workers, timeout, func(ctx context.Context) (struct{}, error) { return struct{}{}, k.restart(ctx, op, send) })
+	resend := func(ctx context.Context, claim driver.Claim) (driver.Grant, error) {
+		return retry.IfDisconnected(ctx, func() (driver.Grant, error) { return send(ctx, claim) })
+	}
+	r, later := workers.Ask(ctx, k.client.workers, timeout, func(ctx context.Context) (struct{}, error) { return struct{}{}, k.restart(ctx, op, resend) })
 	if later != nil {
 		return k.client.fail(op, k.Key, r.Err)
 	}

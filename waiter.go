@@ -127,7 +127,7 @@ func (w *waiter) run() (*Lease, error) {
 			w.compareCapacities()
 			switch {
 			case !w.waits:
-				return nil, w.answer.held // this attempt left no trace
+				return nil, w.endHeld()
 			case w.leftForHolder() <= 0:
 				return nil, w.skipPeriod()
 			case w.inside:
@@ -137,6 +137,11 @@ func (w *waiter) run() (*Lease, error) {
 			if err := w.wait(c.now().At - sent.At); err != nil {
 				return nil, w.giveUp(err)
 			}
+		case !w.waits && w.attempts == 1 && retry.Disconnected(err):
+			// The next attempt has the same ID, so it finds a grant whose response was lost.
+		case !w.waits && w.late > 0:
+			w.withdraw(nil, 0)
+			return nil, retry.Unknown(err)
 		case !w.waits, rule.Hopeless(err, c.now().At, w.inspect):
 			if w.attempts > 1 || unknown(err) || errors.Is(err, driver.ErrLost) {
 				w.withdraw(nil, 0) // the claim may be in the store

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/retry"
 )
 
 // wrap gives an error of etcd its kind: whether etcd has certainly done nothing, and whether
@@ -42,8 +43,17 @@ func wrap(err error) error {
 		return fmt.Errorf("%w: %w", driver.ErrRefused, err)
 	case status.Code(err) == codes.DeadlineExceeded && !is(context.DeadlineExceeded): // the server saw the deadline first
 		return fmt.Errorf("%w: %w", context.DeadlineExceeded, err)
+	case connectionClosed(err):
+		return retry.Mark(err, retry.ErrDisconnected)
 	}
 	return err
+}
+
+// connectionClosed reports whether the connection ended during a request. gRPC keeps only the text
+// of the cause.
+func connectionClosed(err error) bool {
+	says := func(text string) bool { return strings.Contains(err.Error(), text) }
+	return status.Code(err) == codes.Unavailable && slices.ContainsFunc([]string{"error reading from server", "transport is closing", "desc = write "}, says)
 }
 
 // refused adds to err that nothing was done.

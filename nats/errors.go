@@ -15,6 +15,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/retry"
 )
 
 // Codes of JetStream for which its client has no name.
@@ -113,7 +114,7 @@ func fail(err error) error {
 	return fmt.Errorf("the bucket pawl of NATS: %w", err)
 }
 
-var errBroken = errors.New("the connection to NATS broke before the answer came")
+var errBroken = retry.Mark(errors.New("the connection to NATS broke before the answer came"), retry.ErrDisconnected)
 
 // guard returns a context that ends if the server forbids a subject with one of the prefixes,
 // or if the connection breaks. Call done at the end, to replace the error with that reason.

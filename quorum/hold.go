@@ -11,6 +11,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/ballot"
 	"github.com/pawlock/pawl/internal/ctxvalue"
+	"github.com/pawlock/pawl/internal/retry"
 )
 
 // An attempt is one try to get a claim granted, and later the hold that came of it. It has
@@ -113,8 +114,8 @@ func (h *attempt) feed(l call, event func(*ballot.Attempt, time.Duration) []ball
 // carryOut asks the node to do op on c.
 func (s *seat) carryOut(ctx context.Context, op ballot.Op, c driver.Claim) (ans ballot.Answer, g driver.Grant, err error) {
 	creates := op == ballot.Acquire || op == ballot.Rejoin
-	sent := false
-	ans, err = s.ask(op, func() (time.Time, error) {
+	sent, resent := false, false
+	request := func() (time.Time, error) {
 		if creates {
 			if err := s.fit(ctx); err != nil {
 				return time.Time{}, notAsked(err)
@@ -134,7 +135,15 @@ func (s *seat) carryOut(ctx context.Context, op ballot.Op, c driver.Claim) (ans 
 			err = s.Backend.Release(ctx, c)
 		}
 		return g.Now, err
+	}
+	ans, err = s.ask(op, func() (time.Time, error) {
+		wall, err := retry.ChangeIfDisconnected(ctx, request)
+		if second := retry.SecondError(err); op == ballot.Acquire && errors.Is(second, driver.ErrHeld) {
+			err, resent = second, true
+		}
+		return wall, err
 	})
+	ans.Resent = resent
 	if ans.Verdict == ballot.Yes && (op == ballot.Acquire || op == ballot.Renew) {
 		s.refresh()
 	}

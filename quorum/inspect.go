@@ -69,7 +69,7 @@ func (b *Backend) voters(m *merge, states []driver.State) (n int) {
 
 func (b *Backend) inspect(ctx context.Context, key string) (*sight[driver.State], error) {
 	return look(ctx, b, "inspect", lookTimeout, unowed, func(ctx context.Context, s *seat) (driver.State, error) {
-		return s.Backend.Inspect(ctx, key, 16)
+		return retry.IfDisconnected(ctx, func() (driver.State, error) { return s.Backend.Inspect(ctx, key, 16) })
 	}, func(s *sight[driver.State]) bool {
 		claims := merged(s, held)
 		counts := ctxvalue.ServerCountAsked(ctx) != nil && len(claims) > 0
@@ -176,7 +176,8 @@ func (b *Backend) Revoke(ctx context.Context, key, id string, n driver.Notice) e
 		// The last of the nodes are told too, also when a majority has been.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), max(lookTimeout, b.opts.Timeout))
 		defer cancel()
-		switch err := s.Backend.Revoke(ctx, key, nonce, n); {
+		revoke := func() (struct{}, error) { return struct{}{}, s.Backend.Revoke(ctx, key, nonce, n) }
+		switch _, err := retry.ChangeIfDisconnected(ctx, revoke); {
 		case errors.Is(err, driver.ErrLost):
 			return done{gone: true}, nil
 		default:

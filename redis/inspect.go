@@ -11,6 +11,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/ctxvalue"
+	"github.com/pawlock/pawl/internal/retry"
 	"github.com/pawlock/pawl/redis/internal/failure"
 )
 
@@ -125,7 +126,7 @@ func (b *backend) checkWhole(ctx context.Context, prefix string) error {
 		return nil
 	}
 	k := b.names.of(prefix + "x")
-	whole, err := b.evaluate(ctx, b.node, wholeScript, keys{fence: k.fence})
+	whole, err := retry.IfDisconnected(ctx, func() (any, error) { return b.evaluate(ctx, b.node, wholeScript, keys{fence: k.fence}) })
 	if _, _, tagged := hashTag(k.lock); err == nil && whole == int64(0) && !tagged {
 		return fmt.Errorf("%w: %s", driver.ErrUnsupported, partOfCluster)
 	}

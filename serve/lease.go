@@ -88,6 +88,10 @@ func (h *Handler) acquire(ctx context.Context, u user, in acquireIn) answer {
 			grant, err = h.attempt(turn, c)
 			kind = attempts.Begun
 		}
+		if second := retry.SecondError(err); last && in.ID == "" && errors.Is(second, driver.ErrHeld) {
+			h.withdraw(c, err) // the first copy may still arrive
+			err = second
+		}
 		rule.Note(err)
 		var held *driver.HeldError
 		switch {

@@ -143,7 +143,7 @@ func New(b driver.Backend, o *Options) (*Handler, error) {
 	if err != nil {
 		return nil, err
 	}
-	h := &Handler{backend: b, traits: b.Traits(), client: client, opts: *o, origins: http.NewCrossOriginProtection()}
+	h := &Handler{backend: resendingBackend{b}, traits: b.Traits(), client: client, opts: *o, origins: http.NewCrossOriginProtection()}
 	h.opts.Log = cmp.Or(o.Log, slog.Default())
 	for _, host := range o.Hosts {
 		// A proxy may have changed the Host that browsers compare their origin with.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/retry"
 	"github.com/pawlock/pawl/internal/workers"
 )
 
@@ -62,6 +63,12 @@ func (p *pool) use(ctx context.Context, e effect, do request) error {
 		case readOnly(err) || errors.Is(err, sqldriver.ErrBadConn):
 			if stale--; stale < 0 {
 				return err
+			}
+		case sent && connectionClosed(err):
+			// The other idle connections may be closed too. A write may have been carried out.
+			if stale--; stale < 0 || e != reads {
+				p.dropClosed(ctx)
+				return retry.Mark(err, retry.ErrDisconnected)
 			}
 		case !sent && try == 0 && workers.TimedOutEarly(ctx, err):
 			// The server or this machine may only have stood still while the driver connected.

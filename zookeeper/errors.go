@@ -12,6 +12,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/retry"
 )
 
 // The client has no values for these answers of a server, only texts.
@@ -29,6 +30,8 @@ func (b *backend) explain(err error) error {
 		return err
 	case (errors.Is(err, zk.ErrClosing) || errors.Is(err, zk.ErrConnectionClosed)) && b.sessionOver():
 		return fmt.Errorf("%w: %w", errClosed, err)
+	case errors.Is(err, zk.ErrConnectionClosed):
+		return retry.Mark(err, retry.ErrDisconnected)
 	case errors.Is(err, zk.ErrNoServer):
 		if cause := b.link.rejections.byMost(b.servers); cause != nil {
 			return denied(b.certificateAdvice(cause), cause)

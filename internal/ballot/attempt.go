@@ -140,6 +140,9 @@ func (a *Attempt) Acquired(node int, ans Answer, now time.Duration) []Request {
 		s.state = Doubt
 	default:
 		s.state = Never
+		if ans.Resent {
+			s.state = Doubt
+		}
 	}
 	switch {
 	case a.phase == Ended:

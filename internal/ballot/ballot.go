@@ -71,6 +71,7 @@ type Answer struct {
 	Value   uint64 // granted or found
 	Barred  bool   // the answer is valid, but is not a vote
 	Unsent  bool   // no copy of the request has left this process
+	Resent  bool   // an earlier copy of the acquire has no answer, and may still be granted
 }
 
 // A State is what is known of the attempt at a node.

@@ -88,6 +88,12 @@ func (w *Wire) admit(l *link, dir Direction) (wait func(), lost bool) {
 
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if dir == Requests && l.cutAtRequest.Load() {
+		w.struck.Cut++
+		l.client.Close()
+		l.server.Close()
+		return nil, true
+	}
 	if w.drop[dir] || l.silent.Load() {
 		w.struck.Lost[dir]++
 		return nil, true

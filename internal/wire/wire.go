@@ -29,6 +29,7 @@ type Wire struct {
 type link struct {
 	client, server net.Conn
 	silent         atomic.Bool
+	cutAtRequest   atomic.Bool
 }
 
 // Struck is how often something was the worse for a wire.
@@ -93,6 +94,16 @@ func (w *Wire) Cut() {
 		w.struck.Cut++
 		l.client.Close()
 		l.server.Close()
+	}
+}
+
+// CutAtNextRequest breaks each present connection when its client next sends something, which is
+// lost. That is how a closed idle connection looks to a client that does not watch its sockets.
+func (w *Wire) CutAtNextRequest() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for l := range w.links {
+		l.cutAtRequest.Store(true)
 	}
 }
 

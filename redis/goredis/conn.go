@@ -61,6 +61,7 @@ func (c *conn) eval(ctx context.Context, cmd *goredis.Cmd) (any, error) {
 	request := c.node.watch(ctx, c.key)
 	err := c.do(ctx, send)
 	request.End(err)
+	c.node.dropClosedFor(ctx, c.key, err)
 	if failure.ReadOnly(err) {
 		err = c.node.findMaster(err, func() error {
 			c.rdb.Close()

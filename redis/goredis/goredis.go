@@ -105,6 +105,7 @@ type node struct {
 	copies   [64]atomic.Pointer[copied]     // the last ones that timely has made, by the length of their timeouts in bits
 	gatherer *gather.Gatherer[*goredis.Cmd] // sends requests to one server in batches; nil for a cluster
 	checks   sync.Map                       // address of a server -> *overdue.Limiter
+	pings    sync.Map                       // address of a server -> *inflight.Call of dropClosed
 	check    overdue.Check                  // of the pool of single
 	watcher  overdue.Watcher
 }
@@ -194,6 +195,7 @@ func (n *node) eval(ctx context.Context, verb any, script string, keys []string,
 	request := n.watch(ctx, key)
 	v, err := n.await(ctx, evalCommand(ctx, verb, script, keys, args))
 	request.End(err)
+	n.dropClosedFor(ctx, key, err)
 	return v, n.nameSilent(key, err)
 }
 

@@ -3,10 +3,12 @@ package goredis
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	goredis "github.com/redis/go-redis/v9"
 
+	"github.com/pawlock/pawl/internal/retry"
 	"github.com/pawlock/pawl/redis/internal/overdue"
 )
 
@@ -95,14 +97,18 @@ func pingAnew(ctx context.Context, server single) error {
 // pingIdle pings as many connections at once as are idle. A dead connection keeps its ping
 // until the timeout, so the next ping takes another one. Then go-redis closes it. Pipelines
 // have a pool of their own.
-func pingIdle(server single, timeout time.Duration) {
+func pingIdle(server single, timeout time.Duration) (foundClosed bool) {
+	var closed atomic.Bool
 	client, stats := server.WithTimeout(timeout), server.PoolStats()
 	var pings sync.WaitGroup
 	ping := func(send func(context.Context, goredis.Cmder)) {
 		pings.Go(func() {
 			ctx, cancel := context.WithTimeout(context.Background(), timeout)
 			defer cancel()
-			send(ctx, once{goredis.NewCmd(ctx, "ping")})
+			cmd := once{goredis.NewCmd(ctx, "ping")}
+			if send(ctx, cmd); retry.Disconnected(cmd.Err()) {
+				closed.Store(true)
+			}
 		})
 	}
 	for range stats.IdleConns {
@@ -116,4 +122,5 @@ func pingIdle(server single, timeout time.Duration) {
 		}
 	}
 	pings.Wait()
+	return closed.Load()
 }

@@ -11,6 +11,7 @@ import (
 
 	goredis "github.com/redis/go-redis/v9"
 
+	"github.com/pawlock/pawl/internal/retry"
 	"github.com/pawlock/pawl/redis/internal/failure"
 )
 
@@ -24,9 +25,7 @@ func (n *node) Scan(ctx context.Context, pattern string) iter.Seq2[string, error
 		}
 		for _, server := range servers {
 			for cursor, first := uint64(0), true; first || cursor != 0; first = false {
-				request := n.watchServer(ctx, server)
-				names, next, err := server.ScanType(ctx, cursor, pattern, 256, "string").Result()
-				request.End(err)
+				names, next, err := n.scanPage(ctx, server, cursor, pattern)
 				if err != nil {
 					yield("", n.unlisted(server, n.sent(err)))
 					return
@@ -40,6 +39,19 @@ func (n *node) Scan(ctx context.Context, pattern string) iter.Seq2[string, error
 			}
 		}
 	}
+}
+
+// scanPage sends one SCAN to server.
+func (n *node) scanPage(ctx context.Context, server single, cursor uint64, pattern string) (names []string, next uint64, err error) {
+	page, err := retry.IfDisconnected(ctx, func() (*goredis.ScanCmd, error) {
+		request := n.watchServer(ctx, server)
+		page := server.ScanType(ctx, cursor, pattern, 256, "string")
+		request.End(page.Err())
+		n.dropClosed(ctx, server, page.Err())
+		return page, page.Err()
+	})
+	names, next = page.Val()
+	return names, next, err
 }
 
 // unlisted names the master of a cluster that has not answered a scan.

@@ -53,6 +53,7 @@ func (c *conn) eval(ctx context.Context, verb, script string, keys []string, arg
 		watched := c.node.watch(ctx, c.client)
 		answer := c.do(ctx, evalCommand(c.own, verb, script, keys, args, false).Build())
 		watched.End(answer.NonRedisError())
+		c.node.dropClosed(ctx, c.client, answer.NonRedisError())
 		v, err := evaluated(ctx, c.client, answer)
 		if stale == maxStale || !failure.ReadOnly(err) {
 			return v, err

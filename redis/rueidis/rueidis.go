@@ -26,6 +26,7 @@ import (
 	"github.com/pawlock/pawl/internal/gather"
 	"github.com/pawlock/pawl/redis"
 	"github.com/pawlock/pawl/redis/internal/failure"
+	"github.com/pawlock/pawl/redis/internal/inflight"
 	"github.com/pawlock/pawl/redis/internal/overdue"
 )
 
@@ -64,6 +65,9 @@ type node struct {
 	watcher    overdue.Watcher
 	checks     overdue.Limiter
 	avoidUntil atomic.Pointer[time.Time] // until when requests avoid the shared connections, see watch
+
+	pings       inflight.Call // of dropClosed
+	unreachable atomic.Bool   // those pings have failed, and so has each request since
 }
 
 // A request is a command and, later, its answer.
@@ -142,6 +146,7 @@ func (n *node) gather(ctx context.Context, c rueidis.Client, cmd command) rueidi
 		return rueidis.NewErrorResult(err)
 	}
 	watched.End(r.answer.NonRedisError())
+	n.dropClosed(ctx, c, r.answer.NonRedisError())
 	return r.answer
 }
 

@@ -35,6 +35,7 @@ type Server struct {
 func RunWire(t *testing.T, s Server) {
 	t.Run("Vanish", func(t *testing.T) { Vanish(t, s) })
 	t.Run("Down", func(t *testing.T) { Down(t, s) })
+	t.Run("Idle", func(t *testing.T) { Idle(t, s) })
 }
 
 func (s Server) connect(t *testing.T, addrs []string) driver.Backend {

@@ -30,3 +30,18 @@ func (c *Call) Wait(ctx context.Context, limit time.Duration) {
 	case <-time.After(limit):
 	}
 }
+
+// Share starts work in the background unless a call is in flight. It then waits like Wait, but leaves
+// the caller half of its time.
+func (c *Call) Share(ctx context.Context, limit time.Duration, work func()) {
+	if c.Begin() {
+		go func() {
+			defer c.End()
+			work()
+		}()
+	}
+	if end, ok := ctx.Deadline(); ok {
+		limit = min(limit, time.Until(end)/2)
+	}
+	c.Wait(ctx, limit)
+}

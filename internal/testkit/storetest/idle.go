@@ -1,0 +1,77 @@
+package storetest
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/testkit/polltest"
+	"github.com/pawlock/pawl/internal/testkit/testserver"
+)
+
+// Idle runs [AfterIdle] with a balancer in front of each server.
+func Idle(t *testing.T, s Server) {
+	var proxies []*testserver.Proxy
+	var addrs []string
+	for _, addr := range s.Addrs {
+		p := testserver.StartProxy(t, addr)
+		proxies, addrs = append(proxies, p), append(addrs, p.Addr)
+	}
+	AfterIdle(t, s.connect(t, addrs), s.connect(t, s.Addrs), func(*testing.T) {
+		for _, p := range proxies {
+			p.CutAtNextRequest()
+		}
+	})
+}
+
+// AfterIdle checks that calls which don't wait have their usual result after closeIdle has closed
+// the connections of b. The connections of other stay open.
+func AfterIdle(t *testing.T, b, other driver.Backend, closeIdle func(*testing.T)) {
+	const attemptTimeout = 4500 * time.Millisecond // requests get slightly less than 5 s
+	c, rival := client(t, b), client(t, other)
+	for _, call := range []struct {
+		name   string
+		holder *pawl.Client
+		want   error
+		do     func(ctx context.Context, key string, held *pawl.Lease) error
+	}{
+		{"TryAcquire of a free key", rival, nil, func(ctx context.Context, key string, _ *pawl.Lease) error {
+			lease, err := c.Mutex(key + "/free").TryAcquire(ctx)
+			if err != nil {
+				return err
+			}
+			return lease.Release(ctx)
+		}},
+		{"TryAcquire of a held key", rival, pawl.ErrHeld, func(ctx context.Context, key string, _ *pawl.Lease) error {
+			_, err := c.Mutex(key).TryAcquire(ctx)
+			return err
+		}},
+		{"Renew", c, nil, func(ctx context.Context, _ string, held *pawl.Lease) error { return held.Renew(ctx) }},
+		{"AskRelease", rival, nil, func(ctx context.Context, key string, _ *pawl.Lease) error { return c.AskRelease(ctx, key, "test") }},
+		{"List", rival, nil, func(ctx context.Context, key string, _ *pawl.Lease) error {
+			for _, err := range c.List(ctx, key) {
+				return err
+			}
+			return errors.New("the holder is not listed")
+		}},
+	} {
+		t.Run(call.name, func(t *testing.T) {
+			polltest.RetryIfSlow(t, call.name, attemptTimeout, func() error {
+				key := "idle/" + rand.Text()
+				lockAndUnlock(t, c, "idle/connect")
+				return call.holder.Mutex(key).Do(patient(t), func(ctx context.Context, held *pawl.Lease) error {
+					closeIdle(t)
+					if err := call.do(ctx, key, held); !errors.Is(err, call.want) {
+						return fmt.Errorf("got %v, want %v", err, call.want)
+					}
+					return nil
+				})
+			})
+		})
+	}
+}

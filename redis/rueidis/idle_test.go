@@ -1,0 +1,43 @@
+package rueidis_test
+
+import (
+	"context"
+	"crypto/tls"
+	"net"
+	"slices"
+	"testing"
+
+	"github.com/redis/rueidis"
+
+	"github.com/pawlock/pawl/internal/testkit/storetest"
+	"github.com/pawlock/pawl/internal/testkit/testserver"
+	"github.com/pawlock/pawl/redis/internal/redistest"
+	adapter "github.com/pawlock/pawl/redis/rueidis"
+)
+
+func TestIdleConnectionsWereClosed(t *testing.T) {
+	t.Parallel()
+	for name, o := range map[string]rueidis.ClientOption{
+		"shared":                {PipelineMultiplex: 3},
+		"DisableAutoPipelining": {DisableAutoPipelining: true},
+	} {
+		o.RingScaleEachConn = 6 // the default costs each of the many connections a thousand slots
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			redistest.ClosedPool(t, with(o))
+		})
+	}
+}
+
+func TestIdleConnectionsWereClosedWithSentinel(t *testing.T) {
+	t.Parallel()
+	s := testserver.StartSentinel(t, testserver.SentinelOptions{Replicas: 1, Steady: true})
+	balancer := redistest.NewBalancer(t, slices.Concat(s.Servers, s.Sentinels)...)
+	c := connect(t, s.Addrs()[0], func(o *rueidis.ClientOption) {
+		o.Sentinel.MasterSet = s.Name
+		o.DialCtxFn = func(ctx context.Context, addr string, _ *net.Dialer, _ *tls.Config) (net.Conn, error) {
+			return balancer.Dial(ctx, "tcp", addr)
+		}
+	})
+	storetest.AfterIdle(t, adapter.New(c), adapter.New(connect(t, s.Servers[0].Addr)), func(*testing.T) { balancer.CloseIdle() })
+}
