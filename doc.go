@@ -36,7 +36,7 @@
 //
 // There are three kinds of error, which need different handling:
 //   - [ErrHeld]: someone else holds the key.
-//   - [ErrLost]: the lease expired or was taken away before you released it.
+//   - [ErrLost]: the lease was lost before you released it, for example because it expired.
 //   - Any other store error: the store is failing. Such an error is never reported as one
 //     of the first two.
 //

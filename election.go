@@ -29,7 +29,8 @@ func (c *Client) Election(key string) *Election {
 }
 
 // Campaign waits, like [Lock.Acquire], until this candidate is the leader. It remains the
-// leader until it releases the lease, and the next candidate then wins immediately.
+// leader until it releases or loses the lease. After a release, the next candidate wins
+// immediately.
 //
 // The lease's context is cancelled before another candidate can win. Its token is greater
 // than every previous leader's. Send the token with each write, because a paused leader may

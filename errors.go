@@ -12,8 +12,8 @@ var (
 	// ErrHeld means that someone else holds the lock. A [*HeldError] identifies the holder.
 	ErrHeld = driver.ErrHeld
 
-	// ErrLost means that the lease expired or was taken away before it was released. A
-	// [*LostError] gives the reason.
+	// ErrLost means that the lease was lost before it was released: it expired, it was taken
+	// away, or its client was closed. A [*LostError] gives the reason.
 	ErrLost = driver.ErrLost
 
 	// ErrUnsupported means that the store can't safely provide this kind of lock.

@@ -172,7 +172,8 @@ type Notice = driver.Notice
 
 // AskRelease asks the holders of key to release it. Each holder is notified at its next
 // renewal, within [Options].RenewEvery: its [Lease.Revoked] channel is closed, and
-// [Lease.Notice] returns why and this client's label. The holders decide when to release.
+// [Lease.Notice] returns the reason that you pass in why, and this client's label. The
+// holders decide when to release.
 //
 // It is not an error if the key is free, or if a holder releases it concurrently. If a
 // program other than pawl holds the key, AskRelease returns [ErrUnsupported]. After a store
@@ -205,8 +206,9 @@ func (c *Client) AskRelease(ctx context.Context, key, why string) error {
 // waiter acquires the key immediately. If holder no longer holds key, ForceRelease returns
 // [ErrLost].
 //
-// The old holder is notified at its next renewal, and receives why and this client's label.
-// Until then it may keep working, and only a fencing token can stop its writes.
+// The old holder is notified at its next renewal, with the reason that you pass in why and
+// this client's label. Until then it may keep working, and only a fencing token can stop its
+// writes.
 // [State].Notices records the forced release, its sender and its reason for an hour.
 //
 // A holder ID stays the same when a lock is handed over between goroutines

@@ -46,9 +46,9 @@ func (c *Client) Once(key string, every time.Duration) *Once {
 // error that wraps ErrRetry, the job can run again in the same period.
 var ErrRetry = errors.New("pawl: this run does not count")
 
-// Do calls f unless the job has already run in this period, and reports whether it called
-// f. It makes a single attempt, limited by ctx. It is not an error if someone else was
-// first. The context passed to f is cancelled when ctx is done or the lease is lost.
+// Do calls f unless the job has already started in this period, and reports whether it
+// called f. It makes a single attempt, limited by ctx. It is not an error if someone else
+// was first. The context passed to f is cancelled when ctx is done or the lease is lost.
 //
 // The run counts as soon as f is called, even if f fails, the process crashes or the client
 // is closed. To allow a retry, return an error that wraps [ErrRetry]. The key is then freed

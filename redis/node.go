@@ -13,9 +13,9 @@ import (
 // prove that nothing was sent either wrap [driver.ErrRefused] or are dial errors from
 // package net. Any other error means that the outcome is unknown.
 //
-// A node should not retry a call, although a duplicate sent by a library or proxy gets the
-// same reply as the original. The exception is READONLY, which proves that nothing was
-// written: the node should then retry on a new connection.
+// A node should retry a call only after READONLY, which proves that nothing was written, and
+// then on a new connection. If a library or proxy sends a duplicate anyway, it gets the same
+// reply as the original.
 type Node interface {
 	Evaluator
 
