@@ -186,7 +186,7 @@ func (b *backend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, er
 			g, err = b.acquire(ctx, on, c, k, clock, b.channelField(id.Client))
 			return err
 		})
-		if _, held := err.(*driver.HeldError); !held {
+		if _, held := err.(*driver.HeldError); !held || !c.Queue {
 			b.wakeup.forget(c.ID)
 		}
 		return g, err

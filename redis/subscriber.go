@@ -397,8 +397,8 @@ func (s *subscriber) broken(n *session) {
 	}
 }
 
-// retire ends n unless somebody has waited lately. Where channels are as many as
-// keys, as in a cluster, it lets go of those that nobody needs.
+// retire ends n unless somebody has waited lately. It unsubscribes from the channels that nobody
+// needs: a cluster has one for each key, and package serve one for each claim.
 func (s *subscriber) retire(n *session) {
 	s.mu.Lock()
 	if s.sessions[n.home] != n {
@@ -425,7 +425,7 @@ func (s *subscriber) retire(n *session) {
 	conn := n.conn
 	var unused []string
 	for name, ready := range n.channels {
-		if (n.home != "" || isFreeChannel(name)) && conn != nil && !used[name] && confirmed(ready) {
+		if conn != nil && !used[name] && confirmed(ready) {
 			unused = append(unused, name)
 			n.ending[name] = true
 			s.remove(n, name)

@@ -103,3 +103,8 @@ func TestAClosedClientIsFinal(t *testing.T) {
 	rdb := goredis.NewClient(&goredis.Options{Addr: testserver.StartRedis(t, testserver.RedisOptions{}).Addr})
 	redistest.Closed(t, userOf(t, rdb), func() { rdb.Close() }, goredis.ErrClosed)
 }
+
+func TestEndedWaitsLeaveNoSubscription(t *testing.T) {
+	t.Parallel()
+	redistest.EndedWaits(t, with(goredis.Options{ReadTimeout: patience}))
+}

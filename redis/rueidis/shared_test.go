@@ -106,3 +106,8 @@ func TestAClosedClientIsFinal(t *testing.T) {
 	c := connect(t, testserver.StartRedis(t, testserver.RedisOptions{}).Addr)
 	redistest.Closed(t, userOf(c), c.Close, rueidis.ErrClosing)
 }
+
+func TestEndedWaitsLeaveNoSubscription(t *testing.T) {
+	t.Parallel()
+	redistest.EndedWaits(t, with(rueidis.ClientOption{}))
+}

@@ -21,13 +21,13 @@ const heartbeat = 3 * time.Second
 // it can't read the answer to a probe. So it puts messages on a heap, and Receive takes
 // them from there.
 type subscription struct {
-	own    rueidis.DedicatedClient
-	watch  func(context.Context) *overdue.Request
-	gone   <-chan error
-	ctx    context.Context // ends with Close
-	cancel context.CancelFunc
-	asks   chan rueidis.Completed
-	failed chan error // has room for one: a request that was refused, or a probe without an answer
+	own     rueidis.DedicatedClient
+	watch   func(context.Context) *overdue.Request
+	gone    <-chan error
+	ctx     context.Context // ends with Close
+	cancel  context.CancelFunc
+	changes channelChanges
+	failed  chan error // has room for one: a request that was refused, or a probe without an answer
 
 	mu     sync.Mutex
 	heap   []redis.Message // guarded by mu
@@ -37,7 +37,6 @@ type subscription struct {
 
 var (
 	errSilent    = errors.New("the server has gone silent")
-	errTooMany   = errors.New("too many channels are being asked for")
 	errListenEnd = errors.New("the subscription was closed")
 	errPushless  = &serverError{errors.New("rueidis can't read the messages of this server: use redis/goredis")}
 )
@@ -55,7 +54,8 @@ func (n *node) Subscribe(ctx context.Context, _, channel string) (redis.Subscrip
 	if err != nil {
 		return nil, err
 	}
-	s := &subscription{own: own, asks: make(chan rueidis.Completed, 4096), failed: make(chan error, 1), filled: make(chan struct{}, 1), heard: time.Now()}
+	s := &subscription{own: own, failed: make(chan error, 1), filled: make(chan struct{}, 1), heard: time.Now()}
+	s.changes.ready = make(chan struct{}, 1)
 	s.watch = func(ctx context.Context) *overdue.Request { return n.watch(ctx, c) } // own may have been idle in the pool
 	s.ctx, s.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	s.gone = own.SetPubSubHooks(rueidis.PubSubHooks{
@@ -79,21 +79,14 @@ func (n *node) Subscribe(ctx context.Context, _, channel string) (redis.Subscrip
 
 // Subscribe implements redis.Subscription.
 func (s *subscription) Subscribe(_ context.Context, channel string) error {
-	return s.ask(s.own.B().Subscribe().Channel(channel).Build())
+	s.changes.add(channel, true)
+	return nil
 }
 
 // Unsubscribe implements redis.Subscription.
 func (s *subscription) Unsubscribe(_ context.Context, channel string) error {
-	return s.ask(s.own.B().Unsubscribe().Channel(channel).Build())
-}
-
-func (s *subscription) ask(cmd rueidis.Completed) error {
-	select {
-	case s.asks <- cmd:
-		return nil
-	default:
-		return errTooMany
-	}
+	s.changes.add(channel, false)
+	return nil
 }
 
 // work sends the requests one after the other. If the server has been silent, it sends a
@@ -104,7 +97,8 @@ func (s *subscription) work() {
 	for {
 		var cmd rueidis.Completed
 		select {
-		case cmd = <-s.asks:
+		case <-s.changes.ready:
+			cmd = s.changes.next(s.own)
 		case <-ticker.C:
 			s.mu.Lock()
 			silent := time.Since(s.heard) >= heartbeat

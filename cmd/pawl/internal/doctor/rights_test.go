@@ -66,7 +66,7 @@ func TestEachRightThatIsMissing(t *testing.T) {
 		switch right {
 		case "+scan":
 			want = doctor.Warn
-		case "+subscribe", "+publish", "&pawl:*":
+		case "+subscribe", "+unsubscribe", "+publish", "&pawl:*":
 			want, id = doctor.Warn, "REDIS-PUBSUB"
 		case "+ping", "+hello":
 			continue // of the client library, which does without

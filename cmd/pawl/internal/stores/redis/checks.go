@@ -106,7 +106,7 @@ Find the application with MONITOR, and then run:
 A release notifies the next waiter on a channel that starts with pawl:. Without permission to subscribe or publish, waiters fall back to
 polling, which adds up to half a second of latency to each hand-over and increases the server's load.
 
-    ACL SETUSER locker +subscribe +publish &pawl:*
+    ACL SETUSER locker +subscribe +unsubscribe +publish &pawl:*
 
 On a cluster the commands are ssubscribe, sunsubscribe and spublish.`},
 

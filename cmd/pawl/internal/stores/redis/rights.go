@@ -186,7 +186,7 @@ func (e *exam) wakeups(ctx context.Context, client goredis.UniversalClient, mast
 	defer cancel()
 	subscribe, permission := client.Subscribe, "+subscribe"
 	channel := "pawl:wake:doctor"
-	commands := []any{"publish " + channel + " x"}
+	commands := []any{"publish " + channel + " x", "unsubscribe " + channel}
 	if e.sharded() {
 		subscribe, permission = client.SSubscribe, "+ssubscribe"
 		channel = "pawl:wake:{doctor}:doctor"
@@ -213,6 +213,8 @@ func (e *exam) wakeups(ctx context.Context, client goredis.UniversalClient, mast
 		e.Found(redisPubSub, doctor.Unknown, "", "", "can't check whether a release notifies the next waiter: %v", err)
 	case slices.Equal(names, []string{"sunsubscribe"}):
 		e.Found(redisPubSub, doctor.Warn, "", do, "waiters can't unsubscribe from notifications: sunsubscribe is not permitted")
+	case slices.Equal(names, []string{"unsubscribe"}):
+		e.Found(redisPubSub, doctor.Warn, "", do, "waiters must reconnect to end their subscriptions: unsubscribe is not permitted")
 	case len(names) > 0:
 		e.Found(redisPubSub, doctor.Warn, "", do, "a release can't notify the next waiter, so waiters poll: %s is not permitted", names[0])
 	default:
