@@ -72,7 +72,8 @@ func (c *Client) patience(ctx context.Context) (context.Context, context.CancelF
 }
 
 // TryAcquire makes a single attempt to acquire l. If the lock is not available, it returns
-// a [*HeldError] and leaves nothing in the store.
+// a [*HeldError] and leaves nothing in the store. If the connection turns out to be closed,
+// as after an idle timeout, TryAcquire repeats the attempt once.
 //
 // If the client already has [Options].ConcurrentAttempts attempts in flight, TryAcquire
 // first waits for its turn, for at most one TTL. It gives up sooner if the store responds

@@ -26,15 +26,12 @@ import (
 
 var burstSize = flag.Int("burst", 200, "goroutines of TestBurst and TestCeiling; pawl serve gets half as many callers")
 
-// limitedRedis has the limit on attempts that docs/stores/redis.md recommends.
-const limitedRedis = "Redis with 256 attempts"
-
 var burstStores = []store{
 	{name: "Redis", start: startRedis(1), pawl: "pawl"},
-	{name: limitedRedis, start: startRedis(1), pawl: "pawl"},
+	{name: "serve on Redis", start: startRedis(1), pawl: "pawl"},
 	{name: "Redlock", start: startRedis(3), pawl: "pawl on Redlock"},
 	{name: "etcd", start: startEtcd, pawl: "pawl on etcd"},
-	{name: "serve", start: startEtcd, pawl: "pawl on etcd"},
+	{name: "serve on etcd", start: startEtcd, pawl: "pawl on etcd"},
 	{name: "ZooKeeper", start: startZooKeeper, pawl: "pawl on ZooKeeper"},
 	{name: "NATS", start: startNATS, pawl: "pawl on NATS"},
 	{name: "PostgreSQL", start: startPostgres, pawl: "pawl on PostgreSQL"},
@@ -56,9 +53,9 @@ func TestBurst(t *testing.T) {
 		"store", "100 goroutines", "burst", "slow server", "burst with deadlines", "slow server with deadlines")
 	for _, s := range burstStores {
 		t.Run(s.name, func(t *testing.T) {
-			p, size := burstClient(t, s, s.start(t)), *burstSize
+			p, size := makers[s.pawl](t, s.start(t)), *burstSize
 			lead(t, p)
-			if s.name == "serve" {
+			if strings.HasPrefix(s.name, "serve") {
 				p, size = overHTTP(t, p), size/2
 			}
 			usual := steadyRate(p, 100)
@@ -82,27 +79,12 @@ func TestBurst(t *testing.T) {
 func TestCeiling(t *testing.T) {
 	table := newReport(t, "The ceiling").table(fmt.Sprint(*burstSize, " goroutines, ", *delay, " of delay"), "store", "locks a second")
 	for _, s := range burstStores {
-		if !s.local && s.name != "serve" {
+		if !s.local && !strings.HasPrefix(s.name, "serve") {
 			t.Run(s.name, func(t *testing.T) {
-				table.row(s.name, fmt.Sprintf("%.0f", steadyRate(burstClient(t, s, delayed(t, s.start(t))), *burstSize)))
+				table.row(s.name, fmt.Sprintf("%.0f", steadyRate(makers[s.pawl](t, delayed(t, s.start(t))), *burstSize)))
 			})
 		}
 	}
-}
-
-// burstClient returns pawl's client for the servers of s.
-func burstClient(t *testing.T, s store, addrs []string) *peer {
-	p := makers[s.pawl](t, addrs)
-	if s.name != limitedRedis {
-		return p
-	}
-	client, err := pawl.New(p.backend, &pawl.Options{TTL: *pawlTTL, ConcurrentAttempts: 256})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { client.Close() })
-	p.lock = lockWith(client)
-	return p
 }
 
 // lead holds a lock on the backend of p until the end of the test.

@@ -52,6 +52,8 @@ func mutants() []mutant {
 		rejoinMutants(),
 		serviceMutants(),
 		burstMutants(),
+		stallMutants(),
+		connectionMutants(),
 		outageMutants(),
 		randomMutants(),
 	)
