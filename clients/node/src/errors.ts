@@ -1,20 +1,20 @@
 import type { Holder } from "./types.js";
 
-/** The base of the other errors. By itself it is a refusal that no retry cures, such as a wrong login. */
+/** The base class of pawl's errors. It is thrown directly if a retry won't help, as with bad credentials. */
 export class PawlError extends Error {
   override name = "PawlError";
 }
 
-/** Somebody else held the lock until the wait was over. */
+/** Someone else still held the lock when the wait timed out, or a `once` job has already started. */
 export class LockHeldError extends PawlError {
   override name = "LockHeldError";
-  /** One of those who were in the way, unless the store does not tell. */
+  /** One of the clients that blocked the request, if the store reports it. */
   declare readonly holder?: Holder;
 }
 
 /**
- * A run that awaits the caller holds the lock, so the caller would wait for itself.
- * Its name is "LockHeldError", for programs that know the end of a wait by that name.
+ * An enclosing `run` holds the lock and awaits the caller, so the caller would wait for itself. Test for it with
+ * instanceof: its `name` is "LockHeldError", for code that detects a failed wait by that name.
  */
 export class DeadlockError extends LockHeldError {}
 
@@ -23,17 +23,17 @@ export function withHolder(error: LockHeldError, holder?: Holder): LockHeldError
   return Object.defineProperty(error, "holder", { value: holder });
 }
 
-/** The lease has ended, and somebody else may hold the lock. */
+/** The lease is no longer valid, and someone else may hold the lock. */
 export class LockLostError extends PawlError {
   override name = "LockLostError";
 }
 
-/** The database has seen the token of a later holder. Roll the transaction back. */
+/** The database has seen a later holder's fencing token. Roll back the transaction. */
 export class StaleTokenError extends LockLostError {
   override name = "StaleTokenError";
 }
 
-/** The server or its store did not answer in time. */
+/** The server or its store is unreachable, is failing, or did not respond in time. */
 export class UnavailableError extends PawlError {
   override name = "UnavailableError";
 }

@@ -35,7 +35,7 @@ function checkDialect(dialect: Dialect): void {
   if (!Object.hasOwn(DIALECTS, dialect)) throw new TypeError(`dialect is ${String(dialect)}: give postgres, mysql or sqlite`);
 }
 
-/** Returns the statement that creates the table of lease.fence. */
+/** Returns the SQL statement that creates the table for `lease.fence`. */
 export function fenceTable(dialect: Dialect): string {
   checkDialect(dialect);
   const [resource, key, number, options] = DIALECTS[dialect].columns;

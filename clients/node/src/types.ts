@@ -1,67 +1,89 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 
 export interface ClientOptions {
-  /** The login at a pawl serve. A name and a password go into the URL instead. */
+  /** The authentication token for a running `pawl serve`. A user name and password go in the URL instead. */
   token?: string;
-  /** The name that others see. Default host:pid. */
+  /** The name under which other clients see this one. Default host:pid. */
   label?: string;
-  /** The content of PEM files: your own authority, and a certificate of the client. */
+  /** For an https URL, the contents of PEM files: a private CA, and a client certificate with its key. */
   tls?: { ca?: string | Uint8Array; cert?: string | Uint8Array; key?: string | Uint8Array };
-  /** For the URL of a store: the path of the program pawl, or its name in PATH. Default: that of the package for this system, or else "pawl". */
+  /**
+   * For a store URL, the path of the pawl binary, or its name in PATH. Default: the binary from this platform's
+   * package if that is installed, otherwise "pawl".
+   */
   program?: string;
   /**
-   * How long an acquire whose wait is over, and a release, repeat a request that has failed: 0 sends it once.
-   * Default 5,000 for an acquire, and 15,000 for a release. Renewals ignore it.
+   * How many milliseconds to retry an acquire or a release while the server or store is failing. An acquire also
+   * retries for as long as its wait lasts. With 0, a non-blocking acquire and a release are sent once. Default
+   * 5,000 for an acquire and 15,000 for a release. Renewals ignore it.
    */
   retryMs?: number;
 }
 
 export interface LockOptions {
-  /** How long the lock outlives a holder that has crashed. Default 30,000. */
+  /** How many milliseconds the lock stays held without a renewal, as after a crash. Default 30,000. */
   ttlMs?: number;
-  /** How long to wait for the lock: 0 tries once. Default Infinity, and 0 for a once. */
+  /** How many milliseconds to wait for the lock. 0 tries once. Default Infinity, or 0 for `once`. */
   waitMs?: number;
-  /** How long after its grant the lock is lost, although it could be renewed. Default Infinity. */
+  /** The lease expires this many milliseconds after its grant, even if it is renewed. Default Infinity. */
   maxHoldMs?: number;
   /** If false, only lease.renew() restarts the TTL, so a holder that hangs loses its lock. Default true. */
   autoRenew?: boolean;
-  /** Ends the wait. It has no effect on a granted lock. */
+  /** Cancels the wait, which rejects with the signal's reason. It has no effect once the lock is granted. */
   signal?: AbortSignal;
 }
 
 /**
- * A lock has no state: each call gets a lease of its own. It is not reentrant.
- * The options of a call replace those of the lock, but either signal ends the wait.
+ * A lock is stateless, and each call gets its own lease. It is not reentrant. Options passed to a call override the
+ * lock's options, except that both signals can cancel the wait.
  */
 export interface Lock {
-  /** Calls work while it holds the lock. Rejects with LockLostError if the lock was lost meanwhile. */
+  /**
+   * Acquires the lock, calls `work`, releases the lock, and resolves to the result of `work`. Rejects with
+   * LockLostError if the lock was lost in the meantime, and otherwise with any error from `acquire` or `work`.
+   */
   run<T>(work: (lease: Lease) => T | PromiseLike<T>, options?: LockOptions): Promise<T>;
-  /** Rejects with LockHeldError after the wait. You release the lease, which keeps no process alive. */
+  /**
+   * Waits for the lock, and resolves to a lease that you must release. A lease does not keep the process alive.
+   *
+   * @throws LockHeldError if the wait times out.
+   * @throws DeadlockError if an enclosing `run` already holds the lock.
+   * @throws UnavailableError if the server or store is unavailable.
+   * @throws PawlError if the request can't succeed, for example because of bad credentials or a closed client.
+   */
   acquire(options?: LockOptions): Promise<Lease>;
-  /** Asks the store whether the holders of the key leave no room for this lock. The answer may be out of date. */
+  /**
+   * Queries the store, and reports whether the key's current holders would block this lock. The result may be out
+   * of date by the time you use it.
+   */
   locked(): Promise<boolean>;
 }
 
-/** These apply to all locks together. Each lock keeps its own options too. */
+/** Options for a Multi as a whole. Each lock's own options apply too. */
 export interface MultiOptions {
+  /** How many milliseconds to wait for all locks in total. 0 tries once. Default Infinity. */
   waitMs?: number;
+  /** Cancels the wait. It has no effect once all locks are granted. */
   signal?: AbortSignal;
   /** false turns off the automatic renewal of all locks. Otherwise each keeps its own setting. */
   autoRenew?: boolean;
 }
 
-/** Several locks as one. After an error of the wait, none is held. */
+/** A set of locks that are acquired all or nothing. If acquiring fails, no lock is held. */
 export interface Multi {
+  /** Like {@link Lock.run}, for all the locks. */
   run<T>(work: (leases: MultiLease) => T | PromiseLike<T>, options?: MultiOptions): Promise<T>;
+  /** Like {@link Lock.acquire}. Also rejects with LockLostError if it lost an earlier lock and has no time to start over. */
   acquire(options?: MultiOptions): Promise<MultiLease>;
 }
 
 /** The leases of a Multi. check, renew, allowRetry and release act on all of them. */
 export interface MultiLease extends AsyncDisposable {
-  /** In the order of their keys. */
+  /** All leases, sorted by key. */
   readonly leases: readonly Lease[];
+  /** Returns the lease on `key`. */
   readonly lease: (key: string) => Lease;
-  /** Is aborted when one lock is lost. The others are held until the release. */
+  /** Aborted when any lock is lost. The others stay held until you release them. */
   readonly signal: AbortSignal;
   readonly check: () => void;
   readonly renew: () => Promise<void>;
@@ -69,25 +91,27 @@ export interface MultiLease extends AsyncDisposable {
   readonly release: () => Promise<void>;
 }
 
-/** The leader is the holder of the mutex of a key. */
+/** A leader election, in which the leader holds the key's mutex. */
 export interface Election {
   /**
-   * Calls work whenever this candidate leads. work must end at once when the signal of its lease is aborted.
-   * If work ends while it still leads, run releases the lock, and ends as work did. It waits out an outage
-   * of the store. The signal in options ends the candidacy, but not the work.
+   * Campaigns, and calls `work` each time this candidate becomes the leader. `work` must return immediately when
+   * `lease.signal` is aborted, and `run` then campaigns again. If `work` finishes while still the leader, `run`
+   * releases the lock and settles with its result or error.
+   *
+   * `run` keeps retrying during a store outage. `options.signal` stops the campaign, but does not stop `work`.
    */
   run<T>(work: (lease: Lease) => T | PromiseLike<T>, options?: { signal?: AbortSignal }): Promise<T>;
-  /** Asks the store who leads. A later leader has a greater token. */
+  /** Queries the store for the leader, which is undefined if there is none. A later leader has a higher token. */
   leader(): Promise<Holder | undefined>;
 }
 
-/** Somebody who holds a lock. */
+/** A lock's holder, as the store reports it. */
 export interface Holder {
-  /** The name of its client, by default host:pid. It is empty for a lock of another library. */
+  /** Its client's label, by default host:pid. Empty if another library holds the lock. */
   readonly label: string;
-  /** Its fencing token, if it has one and the store tells it. */
+  /** Its fencing token, if it has one and the store reports it. */
   readonly token?: bigint;
-  /** The time until its lock ends unless it is renewed, if that is known. */
+  /** Milliseconds until its lock expires unless renewed, if known. */
   readonly leftMs?: number;
 }
 
@@ -102,46 +126,50 @@ export type Transaction =
 
 /** A request to release a lock. */
 export interface Notice {
-  /** Who asks. */
+  /** The sender of the request. */
   readonly by: string;
-  /** The reason, as it was given. */
+  /** The reason that the sender gave. */
   readonly why: string;
 }
 
-/** A held lock. It is renewed until it is released or lost, unless autoRenew is false. */
+/** One acquisition of a lock. It is renewed in the background until released or lost, unless autoRenew is false. */
 export interface Lease extends AsyncDisposable {
   readonly key: string;
   /** The fencing token. Send it with each write. */
   readonly token: bigint;
-  /** Is aborted with a LockLostError when the lock is lost. A release does not abort it. */
+  /** Aborted with a LockLostError when the lock is lost, but not when it is released. */
   readonly signal: AbortSignal;
-  /** The last request to release, which a renewal has brought. The lease goes on: you decide when to release. */
+  /** The latest release request, delivered by a renewal. The lease stays valid: you decide when to release. */
   readonly notice?: Notice;
-  /** Is aborted when the first request to release arrives. */
+  /** Aborted when the first release request arrives. */
   readonly noticeSignal: AbortSignal;
-  /** Throws LockLostError unless the lock is held now. It reads the clock, and sends no request. */
+  /** Throws LockLostError if the lease was lost or released. It reads the clock and sends no request. */
   readonly check: () => void;
   /**
-   * Restarts the TTL, counted from when the request is sent. Rejects with LockLostError if the lease has ended.
-   * It sends one request. After any other error the lease lasts as long as before, and you can try again.
+   * Restarts the TTL with a single request, counted from when that is sent. Rejects with LockLostError if the lease
+   * was lost or released. After any other error the lease keeps its previous expiry, and you can retry.
    */
   readonly renew: () => Promise<void>;
-  /** Lets this run of a once not count: the release frees the key for another try in the same period. */
+  /** Marks this run of a `once` job as not counting, so that after the release it can run again in this period. */
   readonly allowRetry: () => void;
   /**
-   * Ends the lease here, and returns a handle with which another process resumes it within the TTL.
-   * It renews the lock first. After an UnavailableError the lease goes on here.
+   * Gives up the lease in this process, leaves the key locked, and resolves to a handle for `client.resume`.
+   *
+   * It renews the lock first. Resume the handle within the TTL, because nothing renews the lock in the meantime.
+   * After an UnavailableError, this process still has the lease.
    */
   readonly detach: () => Promise<string>;
   /**
-   * Guards a transaction: fails with StaleTokenError if a later holder has written. Call it before the first
-   * read or write, and roll back after any error. resource names what the lock protects, by default the key.
-   * With a synchronous driver it throws at once, so it needs no await.
+   * Checks the fencing token in a SQL transaction, and fails with StaleTokenError if a later holder has written.
+   * Call it before the first read or write, and roll back after any error. It needs the table from `fenceTable`.
+   *
+   * `resource` names the data that the lock protects, and defaults to the key. With a synchronous driver, `fence`
+   * throws synchronously, so you don't need to await it.
    */
   readonly fence: (transaction: Transaction, dialect: Dialect, resource?: string) => Promise<void>;
   /**
-   * Releases the lock, and rejects with LockLostError if it was lost before. It may be called twice.
-   * If no server answers, it emits a warning, and the lock ends with its TTL.
+   * Releases the lock, and rejects with LockLostError if it had been lost. Releasing twice is safe. If the server
+   * does not confirm the release, this emits a warning, and the lock expires after its TTL.
    */
   readonly release: () => Promise<void>;
 }

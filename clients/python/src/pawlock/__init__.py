@@ -1,4 +1,4 @@
-"""Distributed locks with fencing tokens, for threads and asyncio, in any store of pawl."""
+"""Distributed locks with fencing tokens, for threads and asyncio, on any store that pawl supports."""
 
 from ._client import Client
 from ._decorator import current_lease

@@ -35,24 +35,32 @@ T = TypeVar("T")
 
 
 class Client:
-    """Makes locks in the store at url. Threads, event loops and forks may share it.
+    """Creates locks in one store. Threads, event loops and forked processes can share a client.
 
-    For the URL of a store, such as redis://localhost, it starts a private pawl serve: program is
-    the path of pawl, or its name in PATH. The default is the one in the wheel, if that has one.
-    A wrong URL raises ValueError, and a missing program
-    PawlError. An http or https URL names a pawl serve that runs already. Log in there with token,
-    or with user:password@ in the URL. The default is PAWL_URL, or else http://localhost:7295.
+    Create one client per process::
 
-    label is the name that others see, by default host:pid.
+        client = pawlock.Client("redis://localhost:6379")
+        with client.mutex("invoice/42", wait=60) as lease:
+            pay(lease.token)
 
-    retry is how long a try and a release are repeated while the server or the store fails. With 0 they
-    are sent once. The default is 5 seconds for a try, and 15 for a release. Renewals ignore it.
+    All durations are seconds or a timedelta. See mutex for the lock options.
 
-    Times are seconds or a timedelta. ttl is how long a lock outlives a holder that has crashed.
-    wait is how long to wait for a lock: 0 tries once, and None has no limit. max_hold is how long
-    after its grant a lock is lost, although it could be renewed.
+    Args:
+        url: A store URL, for which the client starts a private `pawl serve` child process, or the http or
+            https URL of a running `pawl serve`. Either may contain user:password@. Defaults to PAWL_URL, or
+            http://localhost:7295 if that is unset.
+        token: The authentication token for a running `pawl serve`.
+        ssl_context: The TLS settings for an https URL, such as a private CA.
+        label: The name under which other clients see this one. Defaults to host:pid.
+        program: For a store URL, the path of the pawl binary, or its name in PATH. Defaults to the binary
+            in the wheel, if it includes one.
+        retry: How long to retry an acquire or a release while the server or store is failing. An acquire
+            also retries for as long as its wait lasts. With 0, a non-blocking acquire and a release are
+            sent once. Defaults to 5 seconds for an acquire and 15 for a release. Renewals ignore it.
 
-    With auto_renew=False only lease.renew() restarts the TTL, so a holder that hangs loses its lock.
+    Raises:
+        ValueError: The URL or an option is invalid. The first lock checks the address and password.
+        PawlError: The pawl binary is missing or fails to start.
     """
 
     def __init__(
@@ -94,7 +102,26 @@ class Client:
         max_hold: Duration | None = None,
         auto_renew: bool = True,
     ) -> Lock:
-        """Return a lock for one holder."""
+        """Return an exclusive lock on key, which has one holder at a time.
+
+        Nothing is acquired until you use the lock::
+
+            with client.mutex("invoice/42", wait=60) as lease:
+                pay(lease.token)
+
+        Acquiring raises LockHeldError if the wait times out, or UnavailableError if the store is down.
+        Leaving the block raises LockLostError if the lock was lost. Durations are seconds or a timedelta.
+
+        Args:
+            key: The lock name.
+            ttl: How long the lock stays held without a renewal, for example after its holder crashes.
+            wait: How long to wait for the lock. 0 tries once, and None waits indefinitely.
+            max_hold: How long after its grant the lease expires, even if it is renewed. None is no limit.
+            auto_renew: If False, only lease.renew() restarts the TTL, so a hung holder loses its lock.
+
+        Raises:
+            ValueError: A duration is invalid.
+        """
         return self._lock(key, ttl, wait, max_hold, auto_renew)
 
     def semaphore(
@@ -107,7 +134,17 @@ class Client:
         max_hold: Duration | None = None,
         auto_renew: bool = True,
     ) -> Lock:
-        """Return a lock for up to slots holders. Use the same number everywhere."""
+        """Return a lock on key that admits up to `slots` concurrent holders.
+
+        Use the same number of slots in all clients::
+
+            with client.semaphore("exports", 3, wait=60):
+                export()
+
+        Durations are seconds or a timedelta. The options and errors are the same as for mutex. In addition,
+        it raises ValueError unless slots is a positive int, and acquiring raises PawlError if slots is
+        above 1 and the store has only exclusive locks.
+        """
         if type(slots) is not int or slots < 1:
             raise ValueError(f"slots of {key!r} is {slots!r}: give a whole number above 0")
         return self._lock(key, ttl, wait, max_hold, auto_renew, slots=slots)
@@ -121,7 +158,16 @@ class Client:
         max_hold: Duration | None = None,
         auto_renew: bool = True,
     ) -> Lock:
-        """Return a lock that readers share, and that excludes writers."""
+        """Return a shared lock on key, which any number of readers can hold while there is no writer.
+
+        For example::
+
+            with client.read_lock("catalog", wait=60):
+                read()
+
+        Durations are seconds or a timedelta. The options and errors are the same as for mutex. Acquiring
+        also raises PawlError if the store has only exclusive locks.
+        """
         return self._lock(key, ttl, wait, max_hold, auto_renew, shared=True)
 
     def write_lock(
@@ -133,7 +179,16 @@ class Client:
         max_hold: Duration | None = None,
         auto_renew: bool = True,
     ) -> Lock:
-        """Return a lock that excludes readers and writers. It is the mutex of key."""
+        """Return a lock on key that excludes readers and other writers.
+
+        For example::
+
+            with client.write_lock("catalog", wait=60):
+                rebuild()
+
+        It is equivalent to mutex on the same key, and has the same options and errors. Durations are
+        seconds or a timedelta.
+        """
         return self._lock(key, ttl, wait, max_hold, auto_renew)
 
     def once(
@@ -146,16 +201,43 @@ class Client:
         max_hold: Duration | None = None,
         auto_renew: bool = True,
     ) -> Lock:
-        """Return a lock that is granted once in a period. A run that fails uses up the period too."""
+        """Return a lock on key that is granted at most once per period.
+
+        The period starts at the grant, and lasts for `every`. Acquiring raises LockHeldError if the job has
+        already started in this period::
+
+            try:
+                with client.once("report", every=timedelta(hours=23)):
+                    send_report()
+            except pawlock.LockHeldError:
+                print("skipped")
+
+        A failed run also counts, unless you call lease.allow_retry(). Durations are seconds or a timedelta.
+        The other options and errors are the same as for mutex, except that wait defaults to 0.
+        """
         return self._lock(
             key, ttl, wait, max_hold, auto_renew, every_ms=math.ceil(_seconds("every", key, every) * 1000)
         )
 
     def multi(self, *locks: Lock, wait: Duration | None = None, auto_renew: bool = True) -> Multi:
-        """Return locks of this client as one: you hold all or none. wait limits the wait for all together.
+        """Combine locks, so that you acquire all of them or none.
 
-        Every client takes the keys in the same order, so two of them never wait for each other.
-        auto_renew=False applies to all the locks. Otherwise each keeps its own setting.
+        Every client acquires the keys in the same order, so two multis can't deadlock::
+
+            with client.multi(client.mutex("a"), client.mutex("b"), wait=60) as leases:
+                transfer(leases["a"].token, leases["b"].token)
+
+        Acquiring and releasing raise the same errors as for mutex.
+
+        Args:
+            locks: One or more locks of any kind, which this client created.
+            wait: The total time to wait for all locks, in seconds or as a timedelta. 0 tries once, and None
+                is no limit. Each lock's own wait applies too.
+            auto_renew: False disables automatic renewal for all locks. Otherwise each keeps its own
+                setting.
+
+        Raises:
+            ValueError: There are no locks, one belongs to another client, or two have the same key.
         """
         if not locks or not all(isinstance(one, Lock) and one._kind.server is self._server for one in locks):
             raise ValueError(
@@ -165,28 +247,47 @@ class Client:
         return Multi(locks, _patience(locks[0]._key, wait), auto_renew)
 
     def election(self, key: str, *, ttl: Duration = 30, auto_renew: bool = True) -> Election:
-        """Return the election of key. The others see a leader by the label of its client."""
+        """Return the leader election on key. Other clients identify the leader by its client's label.
+
+        For example::
+
+            def lead(lease):
+                while not lease.lost.wait(1):
+                    schedule()
+
+            client.election("scheduler").run(lead)
+
+        ttl is how long a crashed leader can block the next one, in seconds or as a timedelta. An invalid
+        ttl raises ValueError. With auto_renew=False, the leader must call lease.renew() to remain the
+        leader.
+        """
         return Election(self.mutex(key, ttl=ttl, auto_renew=auto_renew))
 
     def resume(self, handle: str, *, max_hold: Duration | None = None, auto_renew: bool = True) -> Lease:
-        """Go on with a lease that was detached, in any language, or raise LockLostError.
+        """Take over a detached lease from its handle, which may come from any language or the CLI.
 
-        Resume a handle only once: two processes that resume it both hold the lock, with one token.
+        Resume a handle only once: if two processes resume it, both hold the lock with the same token. A
+        handle does not carry max_hold or auto_renew, so pass them again. See mutex for their meaning.
+
+        Raises:
+            LockLostError: The lock is no longer held.
+            UnavailableError: The server or store is unavailable. You can retry.
+            ValueError: The text is not the handle of a single lock.
         """
         return self._renew_handle(handle, max_hold, auto_renew)()
 
     async def resume_async(
         self, handle: str, *, max_hold: Duration | None = None, auto_renew: bool = True
     ) -> Lease:
-        """Do what resume does, without blocking the event loop."""
+        """Like resume, but does not block the event loop."""
         begin = await _tasks.ask(lambda: self._renew_handle(handle, max_hold, auto_renew))
         return begin()
 
     def close(self) -> None:
-        """End all waits with PawlError, release all leases, and stop using the private server.
+        """Release all leases and stop using the private server. Waiting calls raise PawlError.
 
-        A lease that was still held counts as lost. You need not call close before the process ends.
-        On Windows, the last client of a private server waits up to 5 seconds for it to exit.
+        A lease that was still held counts as lost. You don't need to call close before the process exits.
+        On Windows, the last client of a private server waits up to 5 seconds for that server to exit.
         """
         keeper = self._own_keeper()
         keeper.closed = True
@@ -198,7 +299,7 @@ class Client:
         self._server.close()
 
     async def aclose(self) -> None:
-        """Do what close does, without blocking the event loop."""
+        """Like close, but does not block the event loop."""
         await _tasks.clean_up(self.close, hurry=False)
 
     def __enter__(self) -> "Self":

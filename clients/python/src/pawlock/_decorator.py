@@ -23,7 +23,10 @@ _leases: ContextVar[tuple[Lease, ...]] = ContextVar("pawlock", default=())
 
 
 def current_lease(key: str | None = None) -> Lease:
-    """Return the lease of the innermost decorated function that is running, or of the one that holds key."""
+    """Return the lease of the innermost running function that is decorated with a lock.
+
+    Pass key to select the function that holds that key. Raise PawlError if there is no such function.
+    """
     for lease in reversed(_leases.get()):
         if key in (None, lease.key):
             return lease

@@ -16,16 +16,17 @@ T = TypeVar("T")
 
 
 class Election:
-    """The leader is the holder of the mutex of a key. Only a Client makes an Election."""
+    """A leader election, in which the leader holds the key's mutex. Get one from Client.election."""
 
     def __init__(self, lock: Lock) -> None:
         self._lock = lock
 
     def run(self, work: Callable[[Lease], T]) -> T:
-        """Call work whenever this candidate leads. work must return at once when lease.lost is set.
+        """Campaign, and call work(lease) each time this candidate becomes the leader.
 
-        If work ends while it still leads, run releases the lock, and ends as work did.
-        It waits out an outage of the store.
+        work must return immediately when lease.lost is set, and run then campaigns again. If work finishes
+        while still the leader, run releases the lock, and returns work's result or raises its exception.
+        run keeps retrying during a store outage.
         """
         while True:
             with _term() as won, self._lock as lease:
@@ -39,7 +40,7 @@ class Election:
                 return result
 
     async def run_async(self, work: Callable[[Lease], Awaitable[T]]) -> T:
-        """Do what run does, in a task. A loss cancels work."""
+        """Like run, but for an async function. Losing the leadership cancels work."""
         while True:
             with _term() as won:
                 async with self._lock as lease:
@@ -47,11 +48,14 @@ class Election:
                     return await work(lease)
 
     def leader(self) -> Holder | None:
-        """Ask the store who leads. A later leader has a greater token."""
+        """Query the store for the leader, and return None if there is none.
+
+        A later leader has a higher token.
+        """
         return holder_of({"holders": self._lock._kind.holders(self._lock._key)})
 
     async def leader_async(self) -> Holder | None:
-        """Do what leader does, without blocking the event loop."""
+        """Like leader, but does not block the event loop."""
         return await _tasks.ask(self.leader)
 
 

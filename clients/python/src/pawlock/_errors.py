@@ -4,30 +4,30 @@ from ._values import Holder
 
 
 class PawlError(Exception):
-    """The base of the other errors. By itself it is a refusal that no retry cures, such as a wrong login."""
+    """The base class of pawl's errors. Raised directly if a retry won't help, as with bad credentials."""
 
 
 class LockHeldError(PawlError):
-    """Somebody else held the lock until the wait was over."""
+    """Someone else still held the lock when the wait timed out, or a once job has already started."""
 
     holder: Holder | None = None
-    """One of those who were in the way, unless the store does not tell."""
+    """One of the clients that blocked the request, or None if the store does not report it."""
 
 
 class DeadlockError(LockHeldError):
-    """A block around the caller holds the lock, so the caller would wait for itself."""
+    """An enclosing block already holds the lock, so the caller would wait for itself."""
 
 
 class LockLostError(PawlError):
-    """The lease has ended, and somebody else may hold the lock."""
+    """The lease is no longer valid, and someone else may hold the lock."""
 
 
 class StaleTokenError(LockLostError):
-    """The database has seen the token of a later holder. Roll the transaction back."""
+    """The database has seen a later holder's fencing token. Roll back the transaction."""
 
 
 class UnavailableError(PawlError):
-    """The server or its store did not answer in time."""
+    """The server or its store is unreachable, is failing, or did not respond in time."""
 
     _may_have_arrived = True  # False if the request has surely not reached the store
 

@@ -29,7 +29,7 @@ MARK = {
 
 
 def fence_table(dialect: str) -> str:
-    """Return the statement that creates the table of Lease.fence, for "postgres", "mysql" or "sqlite"."""
+    """Return the SQL that creates the table for Lease.fence. dialect is "postgres", "mysql" or "sqlite"."""
     resource, key, number, options = COLUMNS[_known(dialect)]
     return (
         f"CREATE TABLE IF NOT EXISTS pawl_fence (resource {resource} NOT NULL PRIMARY KEY, "

@@ -32,22 +32,23 @@ def usable(left_ms: int) -> float:
 
 
 class Lease(Held):
-    """A held lock, which a thread renews until it is released or lost. Only this package makes one.
+    """One acquisition of a lock. Get it from a Lock or Client.resume, and don't construct it yourself.
 
-    With auto_renew=False, only your calls of renew do that.
+    A background thread renews the lease until it is released or lost. With auto_renew=False, you must call
+    renew instead.
 
-    `with lease` and `async with lease` release it at their end, as the block of a Lock does.
+    `with lease` and `async with lease` release it when the block exits, as `with lock` does.
     """
 
     key: str
     token: int
     """The fencing token. Send it with each write."""
     lost: threading.Event
-    """Is set when the lock is lost. A release does not set it."""
+    """Set when the lock is lost, but not when it is released."""
     noticed: threading.Event
-    """Is set when a renewal brings a request to release. The lease goes on: you decide when to release."""
+    """Set when a renewal delivers a release request. The lease stays valid: you decide when to release."""
     notice: Notice | None
-    """The last request to release: who asks, and why."""
+    """The latest release request, with its sender and reason, or None."""
 
     def __init__(
         self,
@@ -87,16 +88,17 @@ class Lease(Held):
             keeper.leases.add(self)
 
     def check(self) -> None:
-        """Raise LockLostError unless the lock is held now. It reads the clock, and sends no request."""
+        """Raise LockLostError if the lease was lost or released. It reads the clock and sends no request."""
         if why := self._loss():
             raise LockLostError(why)
         if self._released:
             raise LockLostError(f"lock {self.key!r} was released: acquire it again")
 
     def renew(self) -> None:
-        """Restart the TTL, counted from this call. Raise LockLostError if the lease has ended.
+        """Restart the TTL, counted from this call. Raise LockLostError if the lease was lost or released.
 
-        It sends one request. After any other error the lease lasts as long as before, and you can try again.
+        It sends a single request. After any other error the lease keeps its previous expiry, and you can
+        retry.
         """
         self.check()
         failure = self._send_renewal(self._renew_timeout())
@@ -105,13 +107,13 @@ class Lease(Held):
             raise failure
 
     def allow_retry(self) -> None:
-        """Let this run of a once not count: the release frees the key for another try in the same period."""
+        """Don't count this run of a once job, so that after the release it can run again in this period."""
         self._retry = True
 
     def release(self) -> None:
-        """Release the lock, and raise LockLostError if it was lost before. It may be called twice.
+        """Release the lock, and raise LockLostError if it had been lost. Releasing twice is safe.
 
-        If no server answers, it logs a warning, and the lock ends with its TTL.
+        If the server does not confirm the release, this logs a warning, and the lock expires after its TTL.
         """
         if self._stop():
             body = {"handle": self._handle, "retry": self._retry}
@@ -124,28 +126,38 @@ class Lease(Held):
             raise LockLostError(why)
 
     def detach(self) -> str:
-        """End the lease here, and return a handle with which another process resumes it within the TTL.
+        """Give up the lease in this process, leave the key locked, and return a handle for Client.resume.
 
-        It renews the lock first. After an UnavailableError the lease goes on here.
+        It renews the lock first. Resume the handle within the TTL, because nothing renews the lock in the
+        meantime. After an UnavailableError, this process still has the lease.
         """
         self.check()
         return self._hand_over(self._renew_to_detach())
 
     async def detach_async(self) -> str:
-        """Do what detach does, without blocking the event loop. If it is cancelled, the lease goes on."""
+        """Like detach, but does not block the event loop. If it is cancelled, you still have the lease."""
         self.check()
         return self._hand_over(await _tasks.ask(self._renew_to_detach))
 
     def fence(self, cursor: Any, dialect: str, resource: str | None = None) -> None:
-        """Guard the transaction of a DB-API cursor: raise StaleTokenError if a later holder has written.
+        """Check the fencing token in a SQL transaction, so that a former holder can't write.
 
-        Call it before the first read or write, and roll back after any error. dialect is "postgres",
-        "mysql" or "sqlite". resource names what the lock protects, and is the key by default.
+        Call it before the transaction's first read or write, and roll back after any error. It needs the
+        table from fence_table.
+
+        Args:
+            cursor: A DB-API cursor in the transaction.
+            dialect: "postgres", "mysql" or "sqlite".
+            resource: The name of the data that the lock protects. Defaults to the key.
+
+        Raises:
+            StaleTokenError: A later holder has written to the resource.
+            PawlError: No transaction is open, or a different lock protects the resource.
         """
         Guard(dialect, resource, self.key, self.token, self._shared).run(cursor)
 
     async def fence_async(self, cursor: Any, dialect: str, resource: str | None = None) -> None:
-        """Do what fence does, on a cursor whose execute and fetchall are awaited."""
+        """Like fence, but for a cursor with async execute and fetchall methods."""
         await Guard(dialect, resource, self.key, self.token, self._shared).run_async(cursor)
 
     def _hand_over(self, failure: PawlError | None) -> str:

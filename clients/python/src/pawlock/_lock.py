@@ -23,10 +23,10 @@ class Kind(NamedTuple):
 
 
 class Lock(Blocks[Lease]):
-    """A lock for `with` and `async with`, and a decorator. Only a Client makes one.
+    """A lock that you can use in `with`, in `async with`, or as a decorator. Get one from a Client.
 
-    Threads and tasks may share it: each block gets a lease of its own. It is not reentrant.
-    With an ExitStack, leave a shared lock in the thread or task that entered it, innermost first.
+    Threads and tasks can share it, because each block gets its own lease. It is not reentrant. If they
+    share it through an ExitStack, exit each block in the thread or task that entered it, innermost first.
     """
 
     def __init__(self, key: str, kind: Kind, wait: float) -> None:
@@ -34,34 +34,45 @@ class Lock(Blocks[Lease]):
         self._key, self._kind, self._wait = key, kind, wait
 
     def acquire(self) -> Lease:
-        """Block until the lock is granted, or raise LockHeldError after the wait. You release the lease."""
+        """Block until the lock is granted, and return a lease that you must release.
+
+        Raises:
+            LockHeldError: The wait timed out.
+            DeadlockError: An enclosing block already holds the lock.
+            UnavailableError: The server or store is unavailable.
+            PawlError: The request can't succeed, for example because of bad credentials or a closed client.
+        """
         self._refuse_deadlock()
         return self._kind.claim(self._key, self._wait, Abort()).acquire()
 
     async def acquire_async(self) -> Lease:
-        """Do what acquire does, without blocking the event loop. Only `async with` cancels on a loss."""
+        """Like acquire, but does not block the event loop.
+
+        Losing the lock cancels your task only inside an `async with` block.
+        """
         self._refuse_deadlock()
         claim = self._kind.claim(self._key, self._wait, Abort())
         return await _tasks.acquire(claim, claim.acquire)
 
     def locked(self) -> bool:
-        """Ask the store whether the holders of the key leave no room for this lock, whoever they are.
+        """Return whether the key's current holders, including this process, would block this lock.
 
-        The answer may be out of date when you get it. To take the lock if it is free, use wait=0.
+        It queries the store, and the result may be out of date by the time you use it. To acquire the lock
+        only if it is free, use wait=0.
         """
         holders = self._kind.holders(self._key)
         taken: int = sum(h.get("weight", 1) for h in holders)
         return taken >= self._kind.shares or not all(h["shared"] for h in holders)
 
     async def locked_async(self) -> bool:
-        """Do what locked does, without blocking the event loop."""
+        """Like locked, but does not block the event loop."""
         return await _tasks.ask(self.locked)
 
     def __call__(self, function: F) -> F:
-        """Hold the lock during each call of a plain or async function.
+        """Decorate a regular or async function, so that each call holds the lock.
 
-        Here the key may name parameters of the function, as str.format does: "invoice/{order.id}".
-        The function gets its lease from current_lease().
+        The key can refer to the function's parameters in str.format syntax: "invoice/{order.id}". The
+        function gets its lease from current_lease().
         """
 
         def with_key(key: str) -> Lock:

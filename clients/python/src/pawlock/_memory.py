@@ -15,7 +15,7 @@ from ._turns import Abort
 
 
 class MemoryClient(Client):
-    """A Client with an empty store in memory, which no other client shares."""
+    """A Client for unit tests, with its own empty in-memory store."""
 
     def __init__(self, *, label: str | None = None, program: str | os.PathLike[str] = "pawl") -> None:
         _hosts.require_threads()
@@ -23,14 +23,17 @@ class MemoryClient(Client):
         self._label, self._keeper = label, Keeper()
 
     def occupy(self, key: str) -> Lease:
-        """Let "somebody else" hold key until you release the result."""
+        """Simulate another client, labelled "somebody else", that holds key until you release the result."""
         fields: dict[str, object] = {"label": "somebody else"}
         lease = Claim(self._server, self._own_keeper(), key, 3600, math.inf, fields, 0, Abort()).acquire()
         lease._stands_for_a_rival = True
         return lease
 
     def lose(self, key: str) -> None:
-        """Take key from its holders. Their leases know it when this returns."""
+        """Simulate a lost lock by force-releasing key. Raise PawlError if nobody holds it.
+
+        The holders' leases report the loss by the time this returns.
+        """
         leases = [lease for lease in self._own_keeper().leases.copy() if lease.key == key]
         if not (holders := self._holders(key)):
             raise PawlError(f"lose {key!r}: nobody holds it. Call lose while your code has the lock")

@@ -16,9 +16,9 @@ from ._turns import Abort
 
 
 class MultiLease(Held):
-    """The leases of a Multi. leases[key] is one of them, and a loop gets all in the order of their keys.
+    """The leases of a Multi. Get one with leases[key], or iterate over them in key order.
 
-    lost is set when one of them is lost. The others are held until the release.
+    The `lost` event is set when any lease is lost. The others stay held until you release them.
     """
 
     def __init__(self, leases: list[Lease]) -> None:
@@ -34,15 +34,15 @@ class MultiLease(Held):
         return iter(self._leases.values())
 
     def check(self) -> None:
-        """Raise LockLostError unless all locks are held now."""
+        """Raise LockLostError if any lease was lost or released."""
         for lease in self:
             lease.check()
 
     def renew(self) -> None:
-        """Restart the TTL of each lock. Raise LockLostError if one of the leases has ended.
+        """Restart each lock's TTL. Raise LockLostError if any lease was lost or released.
 
-        All requests share the timeout of the shortest lease, which leaves time to try again. After any other
-        error it renews the remaining locks within that timeout, and then raises the first error.
+        All requests share one timeout, which is based on the shortest lease and leaves time to retry. After
+        any other error, it renews the remaining locks within that timeout, and then raises the first error.
         """
         self.check()
         give_up = _clock.now() + min(lease._renew_timeout() for lease in self)
@@ -61,7 +61,7 @@ class MultiLease(Held):
             raise failure
 
     def allow_retry(self) -> None:
-        """Let this run not count for any once among the locks."""
+        """Call Lease.allow_retry on every lease, so that this run does not count for any once job."""
         for lease in self:
             lease.allow_retry()
 
@@ -84,7 +84,7 @@ class MultiLease(Held):
 
 
 class Multi(Blocks[MultiLease]):
-    """Several locks as one, for `with` and `async with`. Only a Client makes one."""
+    """A set of locks acquired all or nothing, for `with` and `async with`. Get one from Client.multi."""
 
     def __init__(self, locks: tuple[Lock, ...], wait: float, auto_renew: bool) -> None:
         super().__init__()
@@ -96,13 +96,16 @@ class Multi(Blocks[MultiLease]):
                 raise ValueError(f"multi names {first._key!r} twice, and would wait for itself: name it once")
 
     def acquire(self) -> MultiLease:
-        """Block until all locks are granted. After an error none is held."""
+        """Block until all locks are granted. It raises the errors of Lock.acquire, and then holds no lock.
+
+        It can also raise LockLostError, if it lost an earlier lock and has no time left to start over.
+        """
         self._refuse_deadlock()
         began = _clock.now()
         return self._acquire(self._claim(self._locks[0], began, Abort()), began)
 
     async def acquire_async(self) -> MultiLease:
-        """Do what acquire does, without blocking the event loop."""
+        """Like acquire, but does not block the event loop."""
         self._refuse_deadlock()
         began = _clock.now()
         first = self._claim(self._locks[0], began, Abort())

@@ -6,24 +6,24 @@ from typing import Any
 
 @dataclass(frozen=True)
 class Holder:
-    """Somebody who holds a lock. Only this package makes one."""
+    """A lock's holder, as the store reports it. Don't construct it yourself."""
 
     label: str
-    """The name of its client, by default host:pid. It is empty for a lock of another library."""
+    """Its client's label, by default host:pid. Empty if another library holds the lock."""
     token: int | None
-    """Its fencing token, if it has one and the store tells it."""
+    """Its fencing token, or None if it has none or the store does not report it."""
     left: float | None
-    """The seconds until its lock ends unless it is renewed, if that is known."""
+    """Seconds until its lock expires unless renewed, or None if there is no known expiry."""
 
 
 @dataclass(frozen=True)
 class Notice:
-    """A request to release a lock. Only this package makes one."""
+    """A request to release a lock. Don't construct it yourself."""
 
     by: str
-    """Who asks."""
+    """The sender of the request."""
     why: str
-    """The reason, as it was given."""
+    """The reason that the sender gave."""
 
 
 def holder_of(answer: dict[str, Any]) -> Holder | None:
