@@ -61,6 +61,15 @@ func grantTo(user, permissions string) string {
 	return "ACL SETUSER " + cmp.Or(user, "default") + " " + permissions
 }
 
+// loginName returns the user that the client logs in as, or "" for the default user. Without a
+// password the client ignores the name in u, which may be a password that lacks its colon.
+func loginName(u *storeurl.URL) string {
+	if u.Password == "" {
+		return ""
+	}
+	return u.User
+}
+
 // setupPermission returns the permission that the client lacks to set up its connections, or "".
 // The client then returns the same error for every command, whether the user may run it or not.
 func setupPermission(err error) string {
@@ -81,7 +90,7 @@ func (e *exam) setupDenied(u *storeurl.URL, server string, err error) bool {
 	if permission == "" {
 		return false
 	}
-	e.Found(redisACL, doctor.Fail, server, grantTo(u.User, permission), "the user needs %s to connect with this URL, so the other checks were skipped", permission)
+	e.Found(redisACL, doctor.Fail, server, grantTo(loginName(u), permission), "the user needs %s to connect with this URL, so the other checks were skipped", permission)
 	return true
 }
 

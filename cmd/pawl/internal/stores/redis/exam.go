@@ -246,7 +246,7 @@ func (e *exam) grant(rights string) string {
 	if len(t.Nodes) > 0 {
 		t = t.Nodes[0]
 	}
-	return grantTo(t.User, rights)
+	return grantTo(loginName(t), rights)
 }
 
 // sharded reports whether the store is a cluster.
