@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -13,14 +14,14 @@ import (
 	"github.com/pawlock/pawl/redis/internal/failure"
 )
 
-// A Severity says how bad a [Finding] is.
+// A Severity says how serious a [Finding] is.
 type Severity int
 
 // The severities.
 const (
-	Note  Severity = iota // worth knowing
-	Risk                  // it works, and may fail in a way that locks exist to prevent
-	Fault                 // it can't work
+	Note  Severity = iota // for information only
+	Risk                  // locks work, but may be lost or delayed
+	Fault                 // locks don't work
 )
 
 // String returns the severity in lower case.
@@ -35,16 +36,16 @@ func (s Severity) String() string {
 	}
 }
 
-// A Finding is something about a server that its users should know.
+// A Finding is one result of [Check].
 type Finding struct {
-	ID       string // stable, for programs: one of those that Check lists
+	ID       string // one of the stable IDs that Check lists
 	Severity Severity
-	What     string
-	Do       string // how to mend it
+	What     string // the problem
+	Do       string // how to fix it
 }
 
-// An UnfitError says that a server can't keep locks as it is set up.
-// errors.Is(err, driver.ErrUnsupported) holds.
+// An UnfitError reports that a server can't keep locks with its current configuration.
+// It wraps [driver.ErrUnsupported].
 type UnfitError struct {
 	Faults []Finding
 }
@@ -58,32 +59,36 @@ func (e *UnfitError) Error() string {
 	return "the server can't keep locks: " + strings.Join(s, "; ")
 }
 
-// Unwrap makes errors.Is(err, driver.ErrUnsupported) hold.
+// Unwrap returns [driver.ErrUnsupported].
 func (e *UnfitError) Unwrap() error { return driver.ErrUnsupported }
 
-// Check tests whether the server of node is fit for backends with the options o. It
-// returns its findings, worst first. If there are faults, it also returns an
-// [*UnfitError]. Any other error means that the server could not be asked.
+// Check tests whether the server behind node can keep locks with the options o. It returns
+// its findings, most severe first. If any is a [Fault], it also returns an [*UnfitError].
+// Any other error means that the server could not be queried.
 //
-// Check takes about six exchanges, and one connection for a subscription. It tries
-// commands on its own keys, and removes them. It needs only the rights of a client.
-// Without the right to INFO, the findings say what is unknown. Of a cluster it asks one
-// server.
+// Check takes about seven round trips, and one connection for a subscription. On a cluster
+// it does that for each master. It tries commands on its own keys and removes them, so it
+// needs only a client's permissions. Without +info, the findings say what is unknown.
+//
+// The command pawl doctor checks more, such as persistence and failover. It also fails
+// for an eviction policy that has evicted nothing yet, which is not a fault here.
 //
 // The findings are:
 //
-//	version     fault  older than Redis 6.2 and Valkey 7.2
-//	role        fault  a replica
-//	refuses     fault  the server takes no writes now
-//	rights      fault  a command that the scripts need is denied
-//	wakeups     risk   publishing or subscribing is denied, so that waiting is polling
-//	list        note   scanning is denied, so that List is
-//	info        risk   INFO is denied: a fault with a quarantine
-//	eviction    risk   locks may be evicted: a note without a limit of memory
-//	restart     risk   a restart or a failover may lose locks, without a quarantine
-//	quarantine  risk   nothing is granted for now; others have one: a fault if they disagree
-//	durability  fault  what Durability asks for can't be had
-//	clock       risk   the server's clock is more than half a second from ours
+//	version     fault  the server is older than Redis 6.2 or Valkey 7.2
+//	role        fault  the server is a replica
+//	refuses     fault  the server rejects writes, or needs a cluster client
+//	rights      fault  the user lacks a permission that locks need
+//	wakeups     risk   the user may not publish or subscribe, so waiters poll
+//	list        note   the user may not run SCAN, so List fails
+//	info        risk   the user may not run INFO; a fault with a quarantine
+//	eviction    risk   the server may evict locks; a note without maxmemory, and
+//	                   a fault once it has evicted keys, unless AllowEviction is set
+//	restart     risk   without a quarantine, a restart or a failover may lose locks
+//	quarantine  risk   the server is in quarantine, or only other clients set one;
+//	                   a fault if theirs differs, or the server can't support one
+//	durability  fault  the server can't provide Options.Durability
+//	clock       risk   the server's clock is more than half a second from the client's
 func Check(ctx context.Context, node Node, o *Options) ([]Finding, error) {
 	b, err := newBackend(node, o)
 	if err != nil {
@@ -103,7 +108,10 @@ type check struct {
 }
 
 func (c *check) find(s Severity, id, do, what string, args ...any) {
-	c.found[s] = append(c.found[s], Finding{ID: id, Severity: s, What: fmt.Sprintf(what, args...), Do: do})
+	f := Finding{ID: id, Severity: s, What: fmt.Sprintf(what, args...), Do: do}
+	if !slices.Contains(c.found[s], f) { // a cluster's masters are mostly alike
+		c.found[s] = append(c.found[s], f)
+	}
 }
 
 func (c *check) report() (all []Finding, err error) {
@@ -117,8 +125,36 @@ func (c *check) report() (all []Finding, err error) {
 }
 
 func (c *check) run(ctx context.Context) error {
-	// Nobody uses the key, and several can be checked at once.
-	keys := c.names.of("pawl.check." + rand.Text())
+	if !c.sharded {
+		return c.server(ctx, c.unusedKeys())
+	}
+	checked := map[string]bool{}
+	for range masterSamples {
+		keys := c.unusedKeys()
+		master, err := c.node.Home(ctx, keys.lock)
+		if checked[master] && err == nil {
+			continue
+		}
+		checked[master] = true
+		// If Home has failed, the first request fails too, and explains why.
+		if failed := c.server(ctx, keys); failed != nil || err != nil {
+			return failed
+		}
+	}
+	return nil
+}
+
+// Check uses random keys to find the masters that serve the prefix.
+const (
+	masterSamples   = 4096 // each is a lookup in the cluster client's slot map
+	redirectSamples = 32   // each is a round trip
+)
+
+// unusedKeys returns the keys of a random lock, so that checks can run concurrently.
+func (c *check) unusedKeys() keys { return c.names.of("pawl.check." + rand.Text()) }
+
+// server checks the server that has keys.
+func (c *check) server(ctx context.Context, keys keys) error {
 	f, err := c.facts(ctx, keys)
 	if err != nil || f == nil {
 		return err
@@ -126,6 +162,13 @@ func (c *check) run(ctx context.Context) error {
 	if f.get("role") == "slave" {
 		c.find(Fault, "role", "connect to its master", "it is a replica, of %s:%s", f.get("master_host"), f.get("master_port"))
 		return nil
+	}
+	if f.number("cluster_enabled") == 1 && !c.sharded {
+		if err := c.redirects(ctx); c.denied(err) {
+			return nil
+		} else if err != nil {
+			return err
+		}
 	}
 	if err := c.commands(ctx, keys); err != nil {
 		return err
@@ -139,6 +182,21 @@ func (c *check) run(ctx context.Context) error {
 	c.settings(f)
 	c.quarantining(f)
 	return c.waiting(ctx, keys, f)
+}
+
+// redirects returns the error of a cluster node that does not serve all keys to a plain client.
+// It tries keys, because locks do work on a cluster's only master, or behind a proxy.
+func (c *check) redirects(ctx context.Context) error {
+	for range redirectSamples {
+		at := keys{lock: c.unusedKeys().lock}
+		if c.quarantine != nil {
+			at.node = c.names.node()
+		}
+		if _, err := c.tell(ctx, at, ""); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Facts that a server reports about itself.
@@ -165,7 +223,7 @@ func (f *facts) number(name string) int64 {
 	return n
 }
 
-// tell asks the server what it says of itself, with these sections of INFO.
+// tell returns the server's facts, with these sections of INFO.
 func (b *backend) tell(ctx context.Context, at keys, sections string) (*facts, error) {
 	r, err := b.run(ctx, factsScript, at, sections)
 	if err != nil {
@@ -197,17 +255,25 @@ func (c *check) facts(ctx context.Context, k keys) (*facts, error) {
 	case f.now.Before(sent):
 		f.off = f.now.Sub(sent)
 	}
+	if f.number("maxmemory") > 0 { // a separate request, because miniredis has only this section
+		stats, err := c.tell(ctx, at, "stats")
+		if err != nil {
+			return nil, err
+		}
+		f.info += stats.info
+	}
 	return f, nil
 }
 
-// denied notes what the server says to a script if that is final, and reports
-// whether it was.
+// denied reports whether the server has rejected a script, and records that as a fault.
 func (c *check) denied(err error) bool {
 	switch {
 	case err == nil:
 		return false
 	case failure.Code(err) == "NOPERM":
 		c.find(Fault, "rights", "give the user the rights in docs/stores/redis.md", "the user may not run the scripts (%v)", err)
+	case !c.sharded && slices.Contains([]string{"MOVED", "CROSSSLOT"}, failure.Code(err)):
+		c.find(Fault, "refuses", "use a cluster client", "the server belongs to a cluster (%v)", err)
 	case errors.Is(err, driver.ErrUnsupported):
 		c.find(Fault, "version", "use Redis 6.2 or Valkey 7.2, or later", "%v", err)
 	case errors.Is(err, driver.ErrRefused) && failure.Code(err) != "":
@@ -235,6 +301,10 @@ func (c *check) commands(ctx context.Context, k keys) error {
 		name, why := r.string(), r.string()
 		if name == strings.ToLower(publish) {
 			c.find(Risk, "wakeups", "give the user +"+name+" and the channels of docs/stores/redis.md", "those who wait are not woken, and poll: %s fails (%s)", name, why)
+			continue
+		}
+		if strings.Contains(why, "OOM ") { // Redis 6 rejects the command, not the script
+			c.find(Fault, "refuses", "see what the server says", "it takes no writes now (%s)", why)
 			continue
 		}
 		c.find(Fault, "rights", "give the user the rights in docs/stores/redis.md", "%s fails (%s)", name, why)
@@ -265,8 +335,8 @@ func (c *check) subscribing(ctx context.Context, k keys) error {
 	return nil
 }
 
-// scanning tries what List does, until the first name comes or a second is over:
-// nobody wants to see all of a large store.
+// scanning tries what List does, but stops at the first key or after a second, because
+// the store may be large.
 func (c *check) scanning(ctx context.Context) error {
 	brief, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()

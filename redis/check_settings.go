@@ -29,6 +29,8 @@ func (c *check) settings(f *facts) {
 		c.find(Note, "eviction", "set maxmemory-policy noeviction", "locks would be evicted (%s) if memory were limited, which it is not", policy)
 	case c.evictable:
 		c.find(Risk, "eviction", "use a server for locks alone", "a full server evicts locks (%s), and with AllowEviction two can then hold a lock", policy)
+	case f.number("evicted_keys") > 0: // as in acquire.lua
+		c.find(Fault, "eviction", "stop the holders and set maxmemory-policy noeviction, or use another server", "the server has evicted keys (%s), so every lock is rejected", policy)
 	default:
 		c.find(Risk, "eviction", "set maxmemory-policy noeviction, or use a server for locks alone", "a full server evicts locks (%s) while they are held", policy)
 	}
@@ -61,6 +63,8 @@ func (c *check) quarantining(f *facts) {
 	case q == nil:
 	case f.info == "":
 		c.find(Fault, "info", "give the user +info", "a quarantine takes the right to INFO")
+	case f.get("run_id") == "":
+		c.find(Fault, "quarantine", "remove Options.Quarantine, or use Redis or Valkey", "a quarantine needs a run_id, and this server has none")
 	case c.sharded:
 		c.find(Note, "quarantine", "do not count on it", "a cluster has no quarantine: only tokens leap after a failover")
 	case !made || m.run != f.get("run_id"):

@@ -25,8 +25,11 @@ local function try(command, ...)
   end
 end
 
--- First try the commands that can end a key, so that no key stays.
+-- Redis 6 checks its memory limit only at a script's first write, and never for DEL.
 try('TIME')
+try('SET', lock, 'x', 'PX', '1000')
+
+-- First try the commands that can end a key, so that no key stays.
 try('DEL', lock)
 for _, key in ipairs({lock, fence}) do
   try('SET', key, 'x', 'PX', '1000')
