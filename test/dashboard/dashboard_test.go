@@ -31,7 +31,7 @@ func TestWithoutAConnectionTimeStandsStill(t *testing.T) {
 	p := s.open(t, "", 100, "Failed to load resource")
 	p.until("document.querySelector('.lease')")
 	s.stop()
-	p.see("No connection to the server. This is how it was at")
+	p.see("No connection to the server. Last updated at")
 	p.pass(5 * time.Second)
 	before := p.get("document.querySelector('.lease').innerText")
 	p.get("window.skipped = 3600000")
@@ -164,7 +164,7 @@ func TestTheKeyboardIsEnough(t *testing.T) {
 	p.keys(kb.Enter)
 	p.until("document.activeElement.id == 'reason'")
 	p.keys("a rollback" + kb.Enter)
-	p.see("Asked. The holder hears of it with its next renewal.")
+	p.see("Release requested. The holder is notified at its next renewal.")
 	if got := p.get("document.activeElement.innerText"); got != "Ask for release" {
 		t.Errorf("after the dialog the focus is on %q, want the button that opened it", got)
 	}

@@ -37,7 +37,7 @@ func TestHoldersThatNeverRenew(t *testing.T) {
 	s.hold(t, "report", "eva@web:7 every=1h0m0s cmd=report", time.Hour)
 	p := s.open(t, "", 1)
 	p.see("4 locks")
-	for key, text := range map[string]string{"terraform/a": "Terraform never renews", "fleetlock/g": "took the slot to reboot", "bill": "has not told of its end", "report": "has not told of its end"} {
+	for key, text := range map[string]string{"terraform/a": "Terraform never renews", "fleetlock/g": "took the slot to reboot", "bill": "has not reported finishing", "report": "has not reported finishing"} {
 		p.do(chromedp.Navigate(s.url + "?key=" + key))
 		p.see(text)
 		p.see("in memory") // the role comes with it
@@ -64,7 +64,7 @@ func TestAFinishedOnceIsShownAsEnded(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.do(chromedp.EmulateViewport(390, 800))
-	for _, page := range [][2]string{{"list", "can run again in 21 h"}, {"key", "The job of cron@batch-worker-1:47110 has ended."}} {
+	for _, page := range [][2]string{{"list", "can run again in 21 h"}, {"key", "The job run by cron@batch-worker-1:47110 has ended."}} {
 		if page[0] == "key" {
 			p.do(chromedp.Navigate(s.url + "?key=nightly"))
 		}

@@ -57,7 +57,7 @@ function App() {
 
 // Live says how old the page is.
 function Live({ paused, setPaused, problem, known }) {
-	const then = known ? ` This is how it was at ${new Date(Date.now() - performance.now() + known).toLocaleTimeString()}.` : "";
+	const then = known ? ` Last updated at ${new Date(Date.now() - performance.now() + known).toLocaleTimeString()}.` : "";
 	const [state, text] = paused ? ["paused", "Paused." + then]
 		: problem != null ? ["bad", (problem || "No connection to the server.") + then]
 		: known ? ["on", "Live"] : ["", "Connecting"];

@@ -39,9 +39,9 @@ export const hostOf = claim => (/^(?:[^@]*@)?([^@]+):\d+$/.exec(nameOf(claim)) |
 // Who names a client. Its host is a link to all that the host holds.
 export function Who({ claim }) {
 	const name = nameOf(claim), host = hostOf(claim), at = host ? name.lastIndexOf(host + ":") : 0;
-	const more = claim.foreign ? "not a lock of pawl" : claim.label.slice(name.length + 1);
+	const more = claim.foreign ? "not a pawl lock" : claim.label.slice(name.length + 1);
 	return html`<bdi class="who" title=${name}>${host
-		? html`${name.slice(0, at)}<a href=${link({ host })} title="All that ${host} holds">${host}</a>${name.slice(at + host.length)}`
+		? html`${name.slice(0, at)}<a href=${link({ host })} title="Locks held by ${host}">${host}</a>${name.slice(at + host.length)}`
 		: name}</bdi>${more && html`<bdi class="more" title=${more}>${more}</bdi>`}`;
 }
 
@@ -53,7 +53,7 @@ export function Age({ claim, ms }) {
 
 // Left draws what is left of a lease.
 export function Left({ claim, ms }) {
-	if (ms == null) return html`<span class="soft">never ends</span>`;
+	if (ms == null) return html`<span class="soft">no expiry</span>`;
 	if (ms <= 0 && (claim.kind || claim.done)) return html`<span class="soft">ended</span>`;
 	if (claim.done) return html`<span class="done">has ended<span class="more">can run again in ${span(ms)}</span></span>`;
 	if (ms <= 0) return html`<b class="bad">expired</b>`;

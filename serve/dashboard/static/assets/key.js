@@ -8,7 +8,7 @@ export function Key({ where, page, now, operator, say }) {
 	return html`
 		<p><a href=${link({ ...where, key: "" })}>← All locks</a></p>
 		<h2 id="title" tabindex="-1" class="key"><bdi>${visible(where.key)}</bdi></h2>
-		${!page ? html`<section class="card"><p class="empty">Asking the store…</p></section>` : html`
+		${!page ? html`<section class="card"><p class="empty">Loading…</p></section>` : html`
 			<div class="why">${why(page, now).map(text => html`<p>${text}</p>`)}
 				${operator && page.holders.some(c => !c.foreign && !deaf(c) && !c.done) && html`<button type="button" onClick=${() => open({})}>Ask for release</button>`}
 			</div>
@@ -22,40 +22,40 @@ const deaf = claim => claim.kind == "terraform" || claim.kind == "fleetlock";
 
 // kinds explains the claims that outlast their holders.
 const kinds = {
-	terraform: rest => `Terraform never renews its lock, so it may be at work or may have been killed. If it is gone, run terraform force-unlock. Otherwise the lock ends in ${rest} at the latest.`,
-	fleetlock: rest => `This machine took the slot to reboot, and gives it back when it is up again. It never renews. If it stays away, release the slot by force, or it ends in ${rest}.`,
-	once: rest => `This job runs once in a period, and has not told of its end: it still runs, or has crashed. The key stays taken for another ${rest}, or longer if the job still runs then.`,
-	"min-hold": rest => `The key is kept for a minimum time, and the command has not told of its end: it still runs, or has crashed. Unless it is renewed, the lock ends in ${rest}.`,
+	terraform: rest => `Terraform never renews its lock, so it may still be running or may have been killed. If it is no longer running, run terraform force-unlock. Otherwise the lock expires in ${rest} at the latest.`,
+	fleetlock: rest => `This machine took the slot to reboot, and releases it when it is back up. It never renews. If it does not come back, force-release the slot, which otherwise expires in ${rest}.`,
+	once: rest => `This job runs once per period, and has not reported finishing: it is still running, or has crashed. The key stays locked for another ${rest}, or longer if the job is still running then.`,
+	"min-hold": rest => `The lock has a minimum hold time, and the command has not reported finishing: it is still running, or has crashed. Unless it is renewed, the lock expires in ${rest}.`,
 };
 
 // why says in plain words who keeps the key from those who wait.
 function why(page, now) {
 	const { holders, waiters: [first], waiting } = page;
-	const queue = waiting > 1 ? `${waiting} clients wait` : "1 client waits";
+	const queue = waiting > 1 ? `${waiting} clients are waiting` : "1 client is waiting";
 	if (!holders.length) {
-		return waiting ? ["Nobody holds this key at the moment.", `${queue}. The first one is being called. If it has died, the next one follows when its claim has ended.`]
-			: ["Nobody holds this key, and nobody waits for it.", page.last_token > 0 && `Its last token was ${page.last_token}.`];
+		return waiting ? ["Nobody holds this key at the moment.", `${queue}. The first one is being notified. If it has died, the next one gets its turn when that request expires.`]
+			: ["Nobody holds this key, and nobody is waiting for it.", page.last_token > 0 && `Its last token was ${page.last_token}.`];
 	}
 	// Of several holders, one that is in trouble tells more.
 	const holder = holders.find(c => c.foreign || late(c, left(c, page, now))) || holders.find(c => !c.done) || holders[0];
 	const name = nameOf(holder), held = age(holder, page, now), rest = left(holder, page, now), many = holders.length > 1;
-	const said = [many ? `${holders.length} ${holder.slots ? "clients" : "readers"} share this key.` : holder.done ? `The job of ${name} has ended.` : `${name} ${held == null ? "holds this key" : `has held this key for ${span(held)}`}.`];
+	const said = [many ? `${holders.length} ${holder.slots ? "clients" : "readers"} share this key.` : holder.done ? `The job run by ${name} has ended.` : `${name} ${held == null ? "holds this key" : `has held this key for ${span(held)}`}.`];
 	if (holders[0].slots) said[0] += ` It is a semaphore, and ${modeOf(holders)} slots are taken.`;
 	if (holder.foreign) {
-		said.push("Another program than pawl wrote this lock, and can't be asked to release it." + (rest == null ? " The lock never ends by itself. If that program has died, release it by force." : ""));
+		said.push("A program other than pawl created this lock, and can't be asked to release it." + (rest == null ? " The lock never expires. If that program has died, force-release the lock." : ""));
 	} else if (holder.done) {
-		said.push(`pawl does not know whether it has succeeded. The key stays taken so that the job does not run twice. It can run again in ${span(rest)}.`);
+		said.push(`pawl does not know whether it succeeded. The key stays locked so that the job does not run twice. It can run again in ${span(rest)}.`);
 	} else if (holder.kind) {
 		said.push(kinds[holder.kind](span(rest)));
 	} else if (late(holder, rest)) {
-		said.push(`${many ? name : "It"} has not renewed its lease lately. It may be dead, paused or cut off. If it stays away, its lease ends in ${span(rest)}.`);
+		said.push(`${many ? name : "It"} has not renewed its lease recently. It may be dead, paused or disconnected. Without a renewal, its lease expires in ${span(rest)}.`);
 	} else {
-		said.push((many ? "Their leases are valid, which does not prove that they still run." : "Its lease is valid, which does not prove that it still runs.") + (waiting ? " If the work should be done by now, look there, or ask for release." : ""));
+		said.push((many ? "Their leases are valid, which does not prove that they are still running." : "Its lease is valid, which does not prove that it is still running.") + (waiting ? " If the work should be done by now, check on the holder, or ask for release." : ""));
 	}
-	if (!waiting) said.push("Nobody waits for it.");
+	if (!waiting) said.push("Nobody is waiting for it.");
 	else if (!first) said.push(queue + ".");
-	else if (holders[0].shared && !first.shared) said.push(`${queue}. ${nameOf(first)} is first and wants the key for itself, so it waits until all holders are gone. Nobody overtakes it.`);
-	else said.push(`${queue}, ${waiting > 1 ? "the first one " : ""}for ${span(age(first, page, now))}.`);
+	else if (holders[0].shared && !first.shared) said.push(`${queue}. ${nameOf(first)} is first and needs exclusive access, so it waits until no holders remain. Later requests can't overtake it.`);
+	else said.push(`${queue}. ${waiting > 1 ? "The first one" : "It"} has waited for ${span(age(first, page, now))}.`);
 	return said;
 }
 
@@ -89,7 +89,7 @@ function Queue({ page, now, force }) {
 		</tr></thead>
 		<tbody role="rowgroup">${holders.map(c => row(c))}${waiters.map((c, i) => row(c, i + 1))}</tbody>
 	</table>
-	${waiting > waiters.length && html`<p class="foot">and ${waiting - waiters.length} more who wait</p>`}`;
+	${waiting > waiters.length && html`<p class="foot">and ${waiting - waiters.length} more waiting</p>`}`;
 }
 
 // Bar draws a claim from its beginning to now, and what is left of its lease. Both are
@@ -104,7 +104,7 @@ function Bar({ past, rest }) {
 }
 
 function Notices({ notices }) {
-	return html`<h3>Requests of the last hour</h3><ul class="events">${notices.slice().reverse().map(n => html`<li>
+	return html`<h3>Release requests in the last hour</h3><ul class="events">${notices.slice().reverse().map(n => html`<li>
 		<span class="soft">${new Date(n.at).toLocaleTimeString()}</span>
 		<span><bdi>${n.by}</bdi> ${n.force ? html`<b class="bad">released it by force</b>` : "asked for release"}${n.why && html`: <bdi>${n.why}</bdi>`}</span>
 	</li>`)}</ul>`;
@@ -125,7 +125,7 @@ function Dialog({ name: key, holder, page, say, close }) {
 		try {
 			await (force ? ask("v1/force-release", { key, holder: force, why }) : ask("v1/ask", { key, why }));
 			box.current.close();
-			say(force ? `Released by force. ${nameOf(holder)} no longer has the key.` : "Asked. The holder hears of it with its next renewal.");
+			say(force ? `Released by force. ${nameOf(holder)} no longer has the key.` : "Release requested. The holder is notified at its next renewal.");
 			if (force) document.getElementById("title").focus(); // the button will go with the holder
 		} catch (error) {
 			fail(error.status == 409 ? "The holder has changed. Nothing was done." : error.message);
@@ -138,11 +138,11 @@ function Dialog({ name: key, holder, page, say, close }) {
 				<dt>Key</dt><dd class="key"><bdi>${visible(key)}</bdi></dd>
 				${force && html`<dt>Holder</dt><dd><bdi>${nameOf(holder)}</bdi></dd><dt>ID</dt><dd class="key">${force.slice(force.lastIndexOf("/") + 1)}</dd>`}
 			</dl>
-			<p>${holder.done ? "This job has ended. If you release its key, it can run a second time at once."
-				: deaf(holder) ? "The next client gets the key at once. This holder never hears of it, so make sure that it has stopped."
-				: force ? "The next client in the queue gets the key at once. This holder may go on working until its next renewal. Until then, only a fencing token stops its writes."
-				: "The holder hears of it with its next renewal, and decides when to release."}</p>
-			<label for="reason">Reason, for the holder to read</label>
+			<p>${holder.done ? "This job has ended. If you release its key, it can run a second time immediately."
+				: deaf(holder) ? "The next client gets the key immediately. This holder is never notified, so make sure that it has stopped."
+				: force ? "The next client in the queue gets the key immediately. This holder may keep working until its next renewal. Until then, only a fencing token stops its writes."
+				: "The holder is notified at its next renewal, and decides when to release."}</p>
+			<label for="reason">Reason (shown to the holder)</label>
 			<input id="reason" required maxlength="120" autocomplete="off" value=${why} onInput=${event => setWhy(event.target.value)}/>
 			<p role="alert" class="bad">${failed || gone && "The holder has changed. This one no longer has the key."}</p>
 			<div class="buttons">

@@ -15,17 +15,17 @@ export function List({ where, go, page, now, store }) {
 	const locks = page && locksOf(page.locks, prefix, host).sort(orders[order]);
 	return html`
 		${host ? html`<p><a href="?">← All locks</a></p><h2 id="title" tabindex="-1">Held by <bdi>${visible(host)}</bdi></h2>`
-			: html`<h2 id="title" tabindex="-1" class="unseen">Keys that are held</h2>`}
+			: html`<h2 id="title" tabindex="-1" class="unseen">Held locks</h2>`}
 		<${Search} where=${where} go=${go} found=${locks && locks.length}/>
 		<section class="card">
-			${!locks ? html`<p class="empty">Asking the store…</p>`
-				: !locks.length ? html`<p class="empty">${page.more ? "The part that was read has no such lock" : host ? `${visible(host)} holds nothing` : "Nobody holds a lock"}${prefix && ` whose key begins with “${visible(prefix)}”`}${store.prefixes && ", among the keys that you may see"}.</p>`
+			${!locks ? html`<p class="empty">Loading…</p>`
+				: !locks.length ? html`<p class="empty">${page.more ? "This partial list has no matching lock" : host ? `${visible(host)} holds no lock` : "Nobody holds a lock"}${prefix && ` whose key begins with “${visible(prefix)}”`}${store.prefixes && ", among the keys that you have access to"}.</p>`
 				: html`<${Table} locks=${locks.slice(0, most)} page=${page} now=${now} where=${where} order=${order} setOrder=${setOrder}/>`}
 			${locks && locks.length > most && html`<p class="foot">
-				The first ${most} <button type="button" onClick=${() => setMost(most + rows)}>Show ${rows} more</button>
+				Showing the first ${most} <button type="button" onClick=${() => setMost(most + rows)}>Show ${rows} more</button>
 			</p>`}
-			${page && page.more && html`<p class="foot">The store has more locks than the server reads at once. Not all are here.</p>`}
-			${locks && locks.length > 0 && !counted(page) && html`<p class="foot">These are too many to count who waits for each. The page of a key has its queue.</p>`}
+			${page && page.more && html`<p class="foot">This list is incomplete, because the store has more locks than the server reads in one scan.</p>`}
+			${locks && locks.length > 0 && !counted(page) && html`<p class="foot">There are too many locks to count their waiters. Open a key to see its queue.</p>`}
 		</section>
 		<${Ended} store=${store}/>`;
 }
@@ -121,9 +121,9 @@ function Search({ where, go, found }) {
 }
 
 const reasons = {
-	expired: "let its lease run out",
+	expired: "let its lease expire",
 	stolen: "lost it to another program",
-	deleted: "lost it, because the store has forgotten it",
+	deleted: "lost it, because the store no longer has it",
 };
 
 // Ended lists what ended otherwise than by a release, as far as this server has seen it.
@@ -131,7 +131,7 @@ function Ended({ store }) {
 	const all = [...(store.lost || []), ...(store.forced || [])].sort((a, b) => a.ago_ms - b.ago_ms);
 	const who = e => html`<bdi>${nameOf({ label: e.holder.slice(0, e.holder.lastIndexOf("/")), holder: e.holder })}</bdi>`;
 	return all.length > 0 && html`<section class="card">
-		<h3>Lost, or released by force</h3>
+		<h3>Lost or force-released locks</h3>
 		<ul class="events">${all.map(e => html`<li>
 			<span class="soft">${span(e.ago_ms)} ago</span>
 			<a class="key" href=${link({ key: e.key })}><bdi>${visible(e.key)}</bdi></a>

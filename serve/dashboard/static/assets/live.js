@@ -19,7 +19,7 @@ const parse = text => JSON.parse(text, (name, value) => words.has(name) ? visibl
 export async function ask(url, body) {
 	const answer = await fetch(url, body && { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify(body) });
 	const json = await answer.text().then(parse).catch(() => ({}));
-	if (!answer.ok) throw Object.assign(new Error(json.error || `the server answered ${answer.status}`), { status: answer.status });
+	if (!answer.ok) throw Object.assign(new Error(json.error || `the server responded with status ${answer.status}`), { status: answer.status });
 	return json;
 }
 
