@@ -168,8 +168,10 @@ func readersAndWriters(s scene) {
 func once(s scene) {
 	w := s.worker(s.target)
 	w.hold(s.key, "every", long).do("retry").want("left")
-	w.hold(s.key, "every", long).do("fail").want("SyntaxError")
-	w.ask(s.key, "every", long).want("LockHeldError")
+	running := w.hold(s.key, "every", long)
+	s.wantText(w.ask(s.key, "every", long).want("LockHeldError"), "has already started, and may still be running")
+	running.do("fail").want("SyntaxError")
+	s.wantText(w.ask(s.key, "every", long).want("LockHeldError"), "has already run, and can run again in 3")
 	wantBusy(s, "once", "--every=1h")
 	w.hold(s.key+"2", "every", 500, "ttl", long).leave()
 	w.hold(s.key+"2", "every", 500, "wait", long)

@@ -189,6 +189,16 @@ def _decode(op: str, what: str, status: int, text: bytes, private: bool) -> dict
 
 
 def _held(why: str, answer: dict[str, Any]) -> LockHeldError:
-    error = LockHeldError(why)
+    error = LockHeldError(why + _once_hint(answer))
     error.holder = holder_of(answer)
     return error
+
+
+def _once_hint(answer: dict[str, Any]) -> str:
+    """Explain a key that stays locked for a period, which would otherwise look like a stuck lock."""
+    match answer:
+        case {"holders": [{"done": True, "left_ms": int(ms)}, *_]}:
+            return f". The job has already run, and can run again in {math.ceil(ms / 1000)} s"
+        case {"holders": [{"kind": "once"}, *_]}:
+            return ". The job has already started, and may still be running"
+    return ""
