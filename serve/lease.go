@@ -69,6 +69,7 @@ func (h *Handler) acquire(ctx context.Context, u user, in acquireIn) answer {
 		kind = attempts.Try
 	}
 	var grant driver.Grant
+	mayContend := h.traits.Fair
 	for ctx.Err() == nil {
 		turn, noTurn := h.awaitAttempt(ctx, c, kind, received.Add(max(in.Wait.duration(), timeoutOf(c))))
 		if noTurn != nil && kind != attempts.Begun { // nothing was sent, so nothing is withdrawn
@@ -108,6 +109,10 @@ func (h *Handler) acquire(ctx context.Context, u user, in acquireIn) answer {
 				}
 				done(grant, err)
 				return h.busy(in, c, held)
+			}
+			if !mayContend {
+				defer h.awaitContention(ctx, c, end)()
+				mayContend = true
 			}
 			spins = h.wait(ctx, c, held, min(time.Until(end), in.ttl()/3, maxSilence), spins)
 		case errors.Is(err, driver.ErrLost) && in.ID != "":

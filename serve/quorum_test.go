@@ -3,9 +3,12 @@ package serve_test
 import (
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/testkit/backendtest"
 	"github.com/pawlock/pawl/internal/testkit/synctest"
 	"github.com/pawlock/pawl/memory"
 	"github.com/pawlock/pawl/quorum"
@@ -46,4 +49,30 @@ func TestTerraformHearsWhatTheStoreLacks(t *testing.T) {
 	if text := got["error"].(string); !strings.Contains(text, "the store quorum keeps no lock for longer than 1m0s") {
 		t.Errorf("got %q, want what the store lacks", text)
 	}
+}
+
+func TestWaitersDoNotAllCompeteOnAQuorum(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const waiters = 100
+		b := backendtest.NewLimited(majority(t, []*memory.Store{new(memory.Store), new(memory.Store), new(memory.Store)}), 0, time.Millisecond)
+		h := newHandler(t, b, nil)
+		held := want(t, 200, h, "POST", "/v1/acquire", object{"key": "k"})
+		var all sync.WaitGroup
+		for range waiters {
+			all.Go(func() {
+				got := want(t, 200, h, "POST", "/v1/acquire", object{"key": "k", "wait_ms": 60_000})
+				time.Sleep(50 * time.Millisecond)
+				want(t, 200, h, "POST", "/v1/release", object{"handle": got["handle"]})
+			})
+		}
+		time.Sleep(10 * time.Millisecond)
+		began := time.Now()
+		if want(t, 423, h, "POST", "/v1/acquire", object{"key": "k", "wait_ms": 100}); time.Since(began) > 110*time.Millisecond {
+			t.Errorf("a wait of 100 ms behind the others took %v", time.Since(began))
+		}
+		want(t, 200, h, "POST", "/v1/release", object{"handle": held["handle"]})
+		if all.Wait(); b.Sent() > 10*waiters {
+			t.Errorf("got %d attempts for %d locks, want at most 10 each", b.Sent(), waiters)
+		}
+	})
 }

@@ -60,6 +60,7 @@ import (
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/attempts"
+	"github.com/pawlock/pawl/internal/gate"
 	"github.com/pawlock/pawl/internal/retry"
 	"github.com/pawlock/pawl/internal/workers"
 )
@@ -121,6 +122,7 @@ type Handler struct {
 	turns    chan struct{} // has an element for each long list that is being sent
 
 	withdrawals attempts.Withdrawals
+	contenders  gate.Gate // see maxContenders
 
 	closed context.Context // ends when Close is called
 	close  context.CancelFunc

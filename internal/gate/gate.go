@@ -48,6 +48,15 @@ func (g *Gate) Enter(ctx context.Context, key string) (leave func(), err error) 
 	return leave, nil
 }
 
+// Wait is like [Gate.Enter], but lets n goroutines pass, and waits until ctx ends. The caller must
+// call leave in either case.
+func (g *Gate) Wait(ctx context.Context, key string, n int) (leave func()) {
+	if l, leave := g.enter(ctx, key, n); l != nil {
+		return leave
+	}
+	return func() {}
+}
+
 func (g *Gate) enter(ctx context.Context, key string, width int) (*lane, func()) {
 	l := g.count(key, 1, width)
 	select {
