@@ -26,8 +26,13 @@ const (
 	callTime = time.Second
 
 	// nearFront is how many waiters check that the first one takes a free key. Each asks about
-	// once a second at most. Behind more dead waiters than that, the default TTL ends their places sooner.
-	nearFront = 32
+	// once a second at most. The next ones, up to farFromFront, check half as often.
+	nearFront    = 32
+	farFromFront = 512
+
+	// frontPoll is for the waiters near the front that a release does not notify. If all those ahead
+	// of one are dead, the key stays idle until it asks, and for one more callTime.
+	frontPoll = 3500 * time.Millisecond
 )
 
 // channel returns the name of the channel on which the store calls a client about k. A
@@ -132,9 +137,14 @@ func pauseFor(c driver.Claim, h *driver.HeldError, listening bool, waiting int64
 	if h.Left >= 0 && h.Place <= 2 {
 		pause = min(pause, h.Left+time.Millisecond) // the store rounds down
 	}
-	// A process that dies can leave many waiters in a row, and only a request calls the next of them.
-	if keyIsFree := !h.Holder.Held && h.Holder.ID != ""; keyIsFree && h.Place <= nearFront {
+	// A process that dies can leave many waiters in a row, and only a request calls or removes them.
+	switch keyIsFree := !h.Holder.Held && h.Holder.ID != ""; {
+	case keyIsFree && h.Place <= nearFront:
 		pause = min(pause, max(callTime+time.Millisecond, sharedPause))
+	case keyIsFree && h.Place <= farFromFront:
+		pause = min(pause, max(2*callTime, sharedPause))
+	case 2 < h.Place && h.Place <= nearFront:
+		pause = min(pause, max(frontPoll, sharedPause))
 	}
 	if c.Queue {
 		pause = min(pause, c.TTL/3) // its place ends with the TTL

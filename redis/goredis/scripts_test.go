@@ -68,7 +68,7 @@ func TestScripts(t *testing.T) {
 
 func testScripts(t *testing.T, rdb *goredis.Client, reset func(), run string, mini bool) {
 	var tests []scriptTest
-	for _, some := range [][]scriptTest{takeTests(), leaveTests(), acquireTests(), sharesTests(), lineTests(), renewTests(), releaseTests(), revokeTests(), inspectTests(), counterTests(), rejoinTests()} {
+	for _, some := range [][]scriptTest{takeTests(), leaveTests(), acquireTests(), sharesTests(), lineTests(), missedCallTests(), renewTests(), releaseTests(), revokeTests(), inspectTests(), counterTests(), rejoinTests()} {
 		tests = append(tests, some...)
 	}
 	if !mini { // it has no INFO in scripts

@@ -311,7 +311,7 @@ if not crowded and not shared then
 end
 
 -- So do dead claims at the head of the line.
-local head, headrecord
+local head, headrecord, silent
 for i = 1, 129 do
   head = redis.call('ZRANGE', line, 0, 0)[1]
   headrecord = head and (waits and head == id and own or redis.call('HGET', claims, head))
@@ -321,8 +321,25 @@ for i = 1, 129 do
     crowded = true
     break
   end
+  silent = string.match(headrecord or '', '^c %d+ %d+ %d+ %d+ %d+ %d+ %S+ (.+)$') or silent
   redis.call('ZREM', line, head)
   redis.call('HDEL', claims, head)
+end
+
+-- A waiter with the label silent has missed its call, so its process may be dead. Call the waiters
+-- with that label together: those that answer keep their places, and the others cost one second
+-- in total. If the sender has that label too, the process was slow or has been restarted, and only
+-- the waiters ahead of the sender are in doubt.
+if silent then
+  for _, who in ipairs(redis.call('ZRANGE', line, 0, 255)) do
+    if who == id and silent == ARGV[10] then break end
+    local size, ends, rest, channel, label = string.match(redis.call('HGET', claims, who) or '',
+      '^w (%d+ %d+) (%d+) (%d+ %d+ %d+ (%S+) (.*))$')
+    if label == silent then
+      redis.call('HSET', claims, who, format('c %s %.0f %s', size, math.min(tonumber(ends), ms + 1000), rest))
+      publish(channel, 'go ' .. who)
+    end
+  end
 end
 
 if not crowded and (not head or head == id) and fits(weight, capacity) then

@@ -1,6 +1,8 @@
 package compat_test
 
 import (
+	"encoding/json"
+	"fmt"
 	"strings"
 	"sync"
 	"testing"
@@ -35,5 +37,41 @@ func TestTheFirstReleaseSharesAQueueOnRedisWithToday(t *testing.T) {
 		if out, err := holder.command(t, "renew", key, handle).CombinedOutput(); err == nil || !strings.Contains(string(out), "forced by") {
 			t.Errorf("%s renews after a force: got %q, %v, want a loss by force", holder.name, out, err)
 		}
+	}
+}
+
+// At a second each, the dead waiters would outlast the wait of the live ones.
+func TestLiveWaitersAreServedBehindDeadOnesWithTheirLabel(t *testing.T) {
+	const dead = 200
+	server := testserver.StartRedis(t, testserver.RedisOptions{Args: strings.Fields("--user polls on >p ~* +@all -subscribe")})
+	url, all := "PAWL_URL=redis://"+server.Addr, releases(t)
+	now := today(t).with(url)
+	handle, api := now.acquire(t, "--ttl=10m", "k"), now.serve(t)
+	ask := func(api string, id, waitMS int) (int, string) {
+		return request(t, "POST", api+"/v1/acquire", fmt.Sprintf(`{"key":"k","label":"worker","id":"0123456789abcdef%016x","ttl_ms":600000,"wait_ms":%d}`, id, waitMS))
+	}
+	for id := range dead + 1 { // the last one is between two requests
+		if status, body := ask(api, id, 1); status != 423 {
+			t.Fatalf("got %d %s, want a place in the queue", status, body)
+		}
+	}
+	var waiters sync.WaitGroup
+	t.Cleanup(waiters.Wait)
+	for i, p := range []program{all[len(all)-1].with(url), today(t).with("PAWL_URL=redis://polls:p@" + server.Addr), now} {
+		api := p.serve(t)
+		waiters.Go(func() {
+			var grant struct{ Handle string }
+			status, body := ask(api, dead+1+i, 60_000)
+			if err := json.Unmarshal([]byte(body), &grant); err != nil || status != 200 {
+				t.Errorf("waiter %d: got %d %s, want the lock", i, status, body)
+			}
+			request(t, "POST", api+"/v1/release", fmt.Sprintf(`{"handle":%q}`, grant.Handle))
+		})
+		polltest.Until(t, "the waiter has a place", func() bool { return server.Do("ZCARD", "pawl.line:{lock:k}") == int64(dead+i+2) })
+	}
+	now.exits(t, 0, "release", "k", handle)
+	waiters.Wait()
+	if status, body := ask(api, dead, 30_000); status != 200 {
+		t.Errorf("the HTTP caller that missed its call: got %d %s, want the lock", status, body)
 	}
 }

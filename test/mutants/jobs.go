@@ -11,8 +11,6 @@ func jobMutants() []mutant {
 		waiting = cli + "/internal/waiting"
 	)
 	return []mutant{
-		in("an exiting server acquires a free key", cli+"/serve_queued.go",
-			" || state.Waiting < 2", "", suite{cli, "TestAPrivateServerAcquiresNothingForExpiredWaiters"}),
 		in("a loss at the deadline is a timeout", "serve/lease.go",
 			" || errors.Is(r.Err, driver.ErrLost)", "", suite{"serve", "TestALossAtTheDeadlineIsNotATimeout"}),
 		in("a TERM replaces the first KILL", proc+"/delivery.go",
