@@ -62,7 +62,7 @@ export class Claim {
     try {
       // If the wait ends in the queue, one try follows, because only the store can refuse.
       if (turn && !turn.came) await this.#awaitTurn(turn, waitMs, signal);
-      return await this.#repeat(waitMs, turn?.queue ?? {}, signal);
+      return await this.#repeat(waitMs, turn?.queue.known ?? {}, signal);
     } catch (error) {
       if (this.#sent && (signal.aborted || error instanceof UnavailableError)) void this.#withdrawLater();
       if (this.#sent && signal.aborted) await this.#withdraw(1000);
@@ -81,7 +81,7 @@ export class Claim {
   }
 
   /** The waiters of a key share what they know of an outage. Otherwise each would take five seconds in turn. */
-  async #repeat(waitMs: number, known: Pick<Queue, "outage">, signal: Cancellation): Promise<RenewedLease> {
+  async #repeat(waitMs: number, known: Queue["known"], signal: Cancellation): Promise<RenewedLease> {
     if (known.outage && this.#wrongAddress(waitMs, known.outage)) throw new UnavailableError(known.outage.message);
     let warning = new OutageWarning(this.server);
     for (let failures = 0; ; ) {

@@ -34,14 +34,14 @@ for (const [limit, options] of Object.entries({ waitMs: { waitMs: 5000 }, signal
   }
 }
 
-test("timed and untimed waiters don't overtake each other", async (t) => {
+test("timed waiters overtake untimed ones, which keep their order", async (t) => {
   const s = stage(t);
   for (const label of ["u1", "u2", "t1", "t2", "u3", "t3"]) {
     new Client(s.url, { label }).mutex("k").acquire({ waitMs: label[0] === "t" ? 5000 : Infinity });
   }
   const rounds = [];
   for (await s.pass(); s.open.length; await s.answer(200)) rounds.push(s.open.map((r) => r.label).join());
-  assert.deepEqual(rounds, ["u1", "u2", "t1,t2", "u3", "t3"]);
+  assert.deepEqual(rounds, ["u1,t1,t2,t3", "u2", "u3"]);
 });
 
 test("the timed waiters of hot keys share the long waits equally", async (t) => {
@@ -85,19 +85,19 @@ test("clients share their connections until the last is closed, unless they have
 
 test("a wait that ends in the queue makes one try", async (t) => {
   const s = stage(t);
-  const calls = [Infinity, 300, Infinity].map((waitMs) => s.outcome(s.client.mutex("k", { waitMs }).acquire()));
+  const calls = [...times(16, () => 60_000), 300, 60_000].map((waitMs) => s.outcome(s.client.mutex("k", { waitMs }).acquire()));
   await s.pass(300);
-  await s.answer(200, [s.open[0]]);
+  await s.answer(200, s.open.slice(0, 16));
   assert.deepEqual(s.open.map((r) => r.wait_ms), [0, 10_000]);
   await s.answer(423);
-  assert.deepEqual(await calls[1], ["LockHeldError", 300]);
+  assert.deepEqual(await calls[16], ["LockHeldError", 300]);
 });
 
 test("of cancelled waiters only those that have asked withdraw, and then the next asks", async (t) => {
   const s = stage(t);
   const controllers = times(50, () => new AbortController());
   const calls = controllers.map(({ signal }) => s.outcome(s.client.mutex("k", { signal }).acquire()));
-  s.client.mutex("k").acquire();
+  s.client.mutex("k").acquire({ waitMs: 5000 });
   await s.pass();
   for (const controller of controllers) controller.abort();
   await s.pass();

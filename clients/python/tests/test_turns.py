@@ -79,21 +79,21 @@ class OneKey(Crowd):
         await self.finish(tasks)
 
     async def test_the_queue_moves_while_a_caller_behind_it_blocks_the_loop(self):
-        tasks = await self.start([self.client.read_lock("k")] * 5)
+        tasks = await self.start([self.client.read_lock("k", wait=2 * HUNG)] * 5)
         self.go.set()
         self.client.read_lock("k", wait=HUNG).acquire()
         eventually(lambda: len(self.sent["acquire"]) == 6)
         await self.finish(tasks)
 
     async def test_a_wait_that_ends_in_the_queue_makes_one_try(self):
-        tasks = await self.start([self.client.mutex("k")])
-        eventually(lambda: self.sent["acquire"])
+        tasks = await self.start([self.client.mutex("k", wait=HUNG)] * 2)
+        eventually(lambda: len(self.sent["acquire"]) == 2)
         self.answers["acquire"] = lambda body: self.grant_later(body) if body["wait_ms"] else (423, {})
         (late,) = await self.start([self.client.mutex("k", wait=0.01)])
         self.now = 1
         with self.assertRaises(LockHeldError):
             await asyncio.wait_for(late, HUNG)
-        self.assertEqual(self.asked("wait_ms"), [10_000, 0])
+        self.assertEqual(self.asked("wait_ms"), [10_000, 10_000, 0])
         await self.finish(tasks)
 
     async def test_a_cancelled_crowd_sends_nothing_and_the_next_asks_after_the_withdrawal(self):
@@ -207,21 +207,19 @@ class TimedWaiters(Crowd):
             self.assertEqual(self.queued(), 6 - 4)
             await self.finish(tasks)
 
-    async def test_timed_and_untimed_waiters_do_not_overtake_each_other(self):
-        untimed = self.client.mutex("k", ttl=60)
-        tasks = await self.start([untimed, self.timed("k"), self.timed("k")] * 2)
-        self.assertEqual(self.threads(), 1)
-        both = threading.Barrier(2)
-        eventually(lambda: self.sent["acquire"])
+    async def test_timed_waiters_overtake_untimed_ones_which_keep_their_order(self):
+        untimed = await self.start(self.client.mutex("k", ttl=ttl) for ttl in (60, 61, 62))
+        timed = await self.start([self.timed("k")] * 2)
+        self.assertEqual(self.queued(), 2)
+        eventually(lambda: len(self.sent["acquire"]) == 3)
+        await self.finish(untimed + timed)
+        self.assertCountEqual(self.asked("ttl_ms")[:3], [60_000, 30_000, 30_000])
+        self.assertEqual(self.asked("ttl_ms")[3:], [61_000, 62_000])
 
-        def grant_in_pairs(body):
-            if body["ttl_ms"] == 30_000:
-                both.wait(HUNG)
-            return 200, GRANT
-
-        self.answers["acquire"] = grant_in_pairs
+    async def test_an_untimed_waiter_does_not_queue_behind_timed_ones(self):
+        tasks = await self.start([self.timed("k")] * 6 + [self.client.mutex("k")])
+        self.assertEqual(len(self.asking("k")), 4 + 1)
         await self.finish(tasks)
-        self.assertEqual(self.asked("ttl_ms"), [60_000, 30_000, 30_000] * 2)
 
     async def test_hot_keys_share_the_long_waits(self):
         tasks = await self.start([self.timed(key) for key in "abcdefgh"] * 4)
