@@ -6,11 +6,13 @@ import { clamp, jitter, stopwatch } from "./clock.js";
 import { LockHeldError, UnavailableError } from "./errors.js";
 import { RenewedLease, type Terms, usable } from "./lease.js";
 import { OutageWarning } from "./outage.js";
+import { Rotation } from "./rotation.js";
 import { closedError, GoneError, type Grant, RETRY_FOR, type Server } from "./server.js";
 import { sleep } from "./timers.js";
 import type { Outage, Queue, Turn } from "./turns.js";
 
 const FIRST_TIMEOUT = 8000;
+const DENIAL_PAUSE = 250;
 const SHORT_WAIT = 50; // A wait of 0 would give up the place in the queue of the store.
 
 /** One call of acquire. Its requests share an id, so a retry gets the same grant or place in the queue. */
@@ -84,6 +86,7 @@ export class Claim {
   async #repeat(waitMs: number, known: Queue["known"], signal: Cancellation): Promise<RenewedLease> {
     if (known.outage && this.#wrongAddress(waitMs, known.outage)) throw new UnavailableError(known.outage.message);
     let warning = new OutageWarning(this.server);
+    const rotation = new Rotation(this.server, this.fields.ttl_ms);
     for (let failures = 0; ; ) {
       const began = this.#now();
       try {
@@ -94,7 +97,13 @@ export class Claim {
         if (error instanceof LockHeldError) {
           [failures, known.outage] = [0, undefined];
           warning = new OutageWarning(this.server);
+          rotation.notePermission();
           if (began < waitMs) continue;
+        }
+        const now = this.#now();
+        if (now < waitMs && rotation.mayExplain(error, began, this.#lastWait, now)) {
+          await sleep(Math.min(DENIAL_PAUSE, waitMs - now), { signal });
+          continue;
         }
         if (!(error instanceof UnavailableError) || signal.aborted) throw error;
         const outage = (known.outage ??= { message: "", failures: 0, lasted: () => this.#now() - began });

@@ -10,4 +10,5 @@ export const { stopwatch } = load("./clock.js");
 export const { Multiplexer } = load("./multiplex.js");
 export const { socketEndpoint } = load("./unix.js");
 export const { Cancellation } = load("./cancellation.js");
+export const { Rotation } = load("./rotation.js");
 export const { storeName } = load("./outage.js");

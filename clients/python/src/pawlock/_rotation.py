@@ -1,0 +1,35 @@
+"""Keeps a waiter waiting while the password of its store is rotated."""
+
+import math
+
+from . import _clock
+from ._errors import PawlError
+from ._server import DENIED, Server
+
+
+class Rotation:
+    """Judges the denials that one waiter gets from a private server.
+
+    The server returns a denial immediately if the permission was missing from the start. Otherwise it
+    retries, but only until the wait of that request is over. The waiter then retries for one TTL.
+    """
+
+    def __init__(self, server: Server, ttl: float) -> None:
+        self._server, self._ttl = server, ttl
+        self._permitted = False
+        self._give_up = math.inf
+
+    def note_permission(self) -> None:
+        """Note that the store has accepted a request of this waiter."""
+        self._permitted, self._give_up = True, math.inf
+
+    def may_explain(self, error: PawlError, sent: float, wait: float) -> bool:
+        """Report whether to retry a request that was allowed to wait in the server for wait seconds."""
+        if DENIED not in str(error) or not self._server.reached:
+            return False
+        if wait == 0:  # The server does not retry a try, so only the next request can tell.
+            return True
+        now = _clock.now()
+        self._permitted |= now - sent >= wait * 0.9  # The server's clock is not ours.
+        self._give_up = min(self._give_up, now + self._ttl)
+        return self._permitted and now < self._give_up
