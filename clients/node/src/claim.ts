@@ -44,17 +44,17 @@ export class Claim {
     const abort = (): void => ended.abort(signals.find(({ aborted }) => aborted)?.reason);
     const timed = waitMs < Infinity || signals.length > 0; // A signal may be a timeout.
     const lease = this.#acquire(waitMs, timed, ended);
-    const close = (): Promise<void> => {
+    const close = (): Promise<unknown> => {
       ended.abort(closedError("acquire", this.fields.key));
-      return lease.then(({ release }) => release());
+      return lease;
     };
     const undos = signals.map((signal) => onAbort(signal, abort));
-    this.server.onClose.add(close);
+    this.server.waits.add(close);
     try {
       return await lease;
     } finally {
       for (const undo of undos) undo();
-      this.server.onClose.delete(close);
+      this.server.waits.delete(close);
     }
   }
 

@@ -186,6 +186,8 @@ export class RenewedLease implements Lease {
     // Only the process that drew the id of a claim can promise never to send it again.
     const headers = this.#terms.resumed ? {} : undefined;
     if (this.#error) {
+      this.#server.onClose.add(this.#close); // The loss has removed it, but close must wait for this request.
+      if (this.#server.withdrawing) await this.#server.withdrawing;
       // A late renewal may have kept the claim.
       await this.#server.post("release", this.key, body, 1000, undefined, headers).catch(() => undefined);
       return;

@@ -14,20 +14,19 @@ from . import _clock, _handle, _hosts, _tasks
 from ._claim import RETRY_FOR, Claim
 from ._election import Election
 from ._errors import LockLostError, PawlError, UnavailableError
+from ._keeper import Keeper
 from ._lease import Lease, usable
 from ._lock import Kind, Lock
 from ._multi import Multi
 from ._private import private_server
 from ._server import GoneError, Server
 from ._shared import SharedServer, names_a_store
-from ._timers import Keeper
 from ._turns import Abort
 
 if TYPE_CHECKING:
     from typing_extensions import Self
 
 DEFAULT_URL = "http://localhost:7295"
-CLOSE_FOR = 5.0
 LOOK_TIMEOUT = 12.0  # The server gives its store ten seconds.
 
 Duration = float | timedelta
@@ -289,14 +288,7 @@ class Client:
         A lease that was still held counts as lost. You don't need to call close before the process exits.
         On Windows, the last client of a private server waits up to 5 seconds for that server to exit.
         """
-        keeper = self._own_keeper()
-        keeper.closed = True
-        give_up = _clock.now() + CLOSE_FOR
-        for end in keeper.on_close.copy():
-            if _clock.now() >= give_up:
-                self._server.close()  # The rest fail at once, and end with their TTL.
-            end()
-        self._server.close()
+        self._own_keeper().close(self._server.close)
 
     async def aclose(self) -> None:
         """Like close, but does not block the event loop."""

@@ -15,8 +15,8 @@ from . import _clock, _native, _nesting, _tasks
 from ._errors import LockLostError, PawlError, UnavailableError
 from ._fence import Guard
 from ._held import Held
+from ._keeper import Keeper
 from ._server import DETACH, SINGLE_USE, GoneError, Server
-from ._timers import Keeper
 from ._values import Holder, Notice, notice_of
 
 RELEASE_FOR = 15.0
@@ -80,11 +80,11 @@ class Lease(Held):
         self._trouble = ""  # of the last renewal
         self._why_lost = ""
         self._released = False
+        self._closed = False  # close sends a release, perhaps beside that of the holder
         self._on_loss: list[Callable[[], None]] = []
         self._forget_block: Callable[[], None] | None = None
         with self._mutex:
             self._schedule(since + self._span / 3 * random.uniform(0.8, 1))
-            keeper.on_close.add(self._close)
             keeper.leases.add(self)
 
     def check(self) -> None:
@@ -115,13 +115,15 @@ class Lease(Held):
 
         If the server does not confirm the release, this logs a warning, and the lock expires after its TTL.
         """
-        if self._stop():
-            body = {"handle": self._handle, "retry": self._retry}
-            if self._why_lost:
-                with suppress(PawlError):  # A late renewal may have kept the claim.
-                    self._server.send("release", self.key, body, 1, headers=self._release_headers)
-            else:
-                self._send_release(body)
+        if self._stop(to_release=True):
+            try:
+                if self._why_lost:
+                    with suppress(PawlError):  # A late renewal may have kept the claim.
+                        self._send_release(1)
+                else:
+                    self._release_with_retries()
+            finally:
+                self._keeper.releasing.discard(self)
         if why := self._loss():
             raise LockLostError(why)
 
@@ -179,38 +181,55 @@ class Lease(Held):
                 self._forget_block = _nesting.note(self._server.store, self.key, self._shared, holder, caller)
 
     def _close(self) -> None:
-        with self._mutex:
-            if not self._released:
-                self._lose(f"lock {self.key!r} is lost, because its client was closed", warn=False)
-        with suppress(LockLostError):
-            self.release()
+        """Send the release, even if the holder is about to: a closed client would refuse that request.
 
-    def _stop(self) -> bool:
+        Waiting for the holder is no option, because a signal handler calls close in the holder's thread.
+        """
+        with self._mutex:
+            self._closed = True
+            if not self._released:
+                self._keeper.releasing.add(self)
+                self._lose(f"lock {self.key!r} is lost, because its client was closed", warn=False)
+                self._stop()
+        if self in self._keeper.releasing:
+            with suppress(PawlError):
+                self._send_release(1)
+                self._keeper.releasing.discard(self)
+
+    def _stop(self, to_release: bool = False) -> bool:
         """End the renewals, and report whether the caller has to send the release."""
         if os.getpid() != self._keeper.pid:
             return False
         with self._mutex:
             self._loss()
             first, self._released = not self._released, True
+            if first and to_release:
+                self._keeper.releasing.add(self)
             self._unschedule()
             if first and self._forget_block:
                 self._forget_block()
                 self._forget_block = None
             return first
 
-    def _send_release(self, body: dict[str, object]) -> None:
+    def _send_release(self, timeout: float) -> None:
+        body = {"handle": self._handle, "retry": self._retry}
+        self._server.send("release", self.key, body, timeout, headers=self._release_headers)
+
+    def _release_with_retries(self) -> None:
         retry = self._server.retry
         give_up = min(self._end, _clock.now() + (RELEASE_FOR if retry is None else retry))
         may_have_arrived = False
         while True:
             try:
-                timeout = min(max(self._span / 3, 1), RELEASE_TIMEOUT)
-                self._server.send("release", self.key, body, timeout, headers=self._release_headers)
+                self._send_release(min(max(self._span / 3, 1), RELEASE_TIMEOUT))
             except GoneError as error:
                 # The work ended in time. An earlier try, or the TTL since then, may have ended the claim.
-                if error.forced or (not (may_have_arrived or error.repeated) and _clock.now() < self._end):
+                repeated = may_have_arrived or error.repeated or self._closed
+                if error.forced or (not repeated and _clock.now() < self._end):
                     self._lose(str(error), warn=False)
             except PawlError as error:
+                if self not in self._keeper.releasing:  # close has released it
+                    return
                 if isinstance(error, UnavailableError) and (left := give_up - _clock.now()) > 0:
                     may_have_arrived |= error._may_have_arrived
                     time.sleep(min(random.uniform(0.1, 0.5), left))
@@ -226,7 +245,6 @@ class Lease(Held):
                 self._keeper.renewals.set(self._renew_when_due, renewal)
 
     def _unschedule(self) -> None:
-        self._keeper.on_close.discard(self._close)
         self._keeper.leases.discard(self)
         self._keeper.deadlines.remove(self._loss)
         self._keeper.renewals.remove(self._renew_when_due)

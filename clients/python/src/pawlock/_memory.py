@@ -7,10 +7,10 @@ from . import _hosts
 from ._claim import Claim
 from ._client import LOOK_TIMEOUT, Client
 from ._errors import PawlError
+from ._keeper import Keeper
 from ._lease import Lease
 from ._private import private_server
 from ._server import Server
-from ._timers import Keeper
 from ._turns import Abort
 
 

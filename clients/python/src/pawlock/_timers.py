@@ -1,14 +1,11 @@
 """The timers of a client. A thread for each lease would spend its time competing for the GIL."""
 
 import math
-import os
 from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from typing import Protocol
 
 from . import _clock, _native
-from ._warnings import Warnings
 
 TICK = 0.5  # A sleep stands still while the machine is suspended, so none is longer.
 
@@ -86,20 +83,3 @@ class ParallelTimers(Timers):
             _native.start_thread(run, "pawl renewal")
         except RuntimeError:  # There is no thread left.
             call()
-
-
-class Renewable(Protocol):
-    key: str
-
-    def _renew(self) -> object: ...
-
-
-class Keeper:
-    """The timers of one process. Deadlines have their own, so that a crowd of renewals delays no loss."""
-
-    def __init__(self) -> None:
-        self.pid, self.deadlines, self.renewals = os.getpid(), Timers(), ParallelTimers()
-        self.closed = False
-        self.on_close: set[Callable[[], None]] = set()  # one function for each wait and each lease
-        self.leases: set[Renewable] = set()
-        self.warnings = Warnings(self.on_close.__len__)

@@ -1,0 +1,56 @@
+"""The waits and leases of a client in one process, and the order in which close ends them."""
+
+import os
+from collections.abc import Callable
+from typing import Protocol
+
+from . import _clock
+from ._timers import ParallelTimers, Timers
+from ._turns import Abort
+from ._warnings import Warnings
+
+CLOSE_FOR = 5.0
+WITHDRAW_FIRST_FOR = 1.0  # Slow withdrawals must leave time for the releases.
+
+
+class Waiting(Protocol):
+    abort: Abort
+
+    def _close(self) -> None: ...
+
+
+class Renewable(Protocol):
+    key: str
+
+    def _renew(self) -> object: ...
+    def _close(self) -> None: ...
+
+
+class Keeper:
+    """Deadlines have their own timers, so that a crowd of renewals delays no loss."""
+
+    def __init__(self) -> None:
+        self.pid, self.deadlines, self.renewals = os.getpid(), Timers(), ParallelTimers()
+        self.closed = False
+        # A lock moves through these sets in this order, and joins the next before it leaves the last.
+        # close reads them in the same order, so it misses none.
+        self.waits: set[Waiting] = set()
+        self.leases: set[Renewable] = set()
+        self.releasing: set[Renewable] = set()
+        waits, leases = self.waits, self.leases
+        self.warnings = Warnings(lambda: waits or leases)
+
+    def close(self, disconnect: Callable[[], None]) -> None:
+        """End the waits first. A release wakes a waiter, whose grant could follow its own withdrawal."""
+        self.closed = True
+        began, waits = _clock.now(), self.waits.copy()
+        for wait in waits:
+            wait.abort.set()
+        while waits and _clock.now() < began + WITHDRAW_FIRST_FOR:
+            waits.pop()._close()
+        rest: list[Renewable | Waiting] = [*self.leases.copy(), *self.releasing.copy(), *waits]
+        for one in rest:
+            if _clock.now() >= began + CLOSE_FOR:
+                disconnect()  # The rest fail at once, and end with their TTL.
+            one._close()
+        disconnect()

@@ -1,0 +1,98 @@
+"""What close has sent by the time it returns. The process may exit right after it."""
+
+import asyncio
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+from stage import HUNG, Stage, eventually
+
+from pawlock import Lease, LockLostError, PawlError
+from pawlock._server import Server
+
+
+class Close(Stage):
+    def setUp(self):
+        super().setUp()
+        self.patch("pawlock._claim.Claim._withdraw_later")
+        self.pool = ThreadPoolExecutor()
+        self.addCleanup(self.pool.shutdown)
+        self.paused, self.go = threading.Event(), threading.Event()
+        self.addCleanup(self.go.set)
+
+    def pause_other_threads_before(self, paused_op):
+        send = Server.send
+
+        def pause(server, op, *args, **kwargs):
+            if op == paused_op and threading.current_thread() is not threading.main_thread():
+                self.paused.set()
+                self.go.wait(HUNG)
+            return send(server, op, *args, **kwargs)
+
+        self.patch("pawlock._server.Server.send", pause)
+
+    def note_warning(self, text, *args):
+        if "ends with its TTL" in text:
+            self.warnings.append(text % args)
+
+    def test_a_release_that_another_thread_has_yet_to_send_is_not_cut_off(self):
+        self.pause_other_threads_before("release")
+        release = self.pool.submit(self.client.mutex("k").acquire().release)
+        self.paused.wait(HUNG)
+        self.client.close()
+        self.assertEqual(len(self.sent["release"]), 1)
+        self.go.set()
+        release.result()
+        self.assertEqual(self.warnings, [])
+
+    def test_a_holder_that_reacts_to_the_loss_first_does_not_keep_the_key(self):
+        self.pause_other_threads_before("release")
+        lease, stop, releases = self.client.mutex("k").acquire(), Lease._stop, []
+
+        def let_the_holder_go_first(*args, **kwargs):
+            if threading.current_thread() is threading.main_thread():
+                releases.append(self.pool.submit(lease.release))
+                self.paused.wait(0.2)  # It times out if close keeps the holder out.
+            return stop(*args, **kwargs)
+
+        self.patch("pawlock._lease.Lease._stop", let_the_holder_go_first)
+        self.client.close()
+        self.assertEqual(len(self.sent["release"]), 1)
+        self.go.set()
+        self.assertRaisesRegex(LockLostError, "closed", releases[0].result)
+
+    def test_a_release_that_close_overtakes_reports_no_loss(self):
+        self.answers["release"] = lambda _: (self.paused.set(), self.go.wait(HUNG)) and (410, {})
+        release = self.pool.submit(self.client.mutex("k").acquire().release)
+        self.paused.wait(HUNG)
+        self.answers["release"] = lambda _: (200, {})
+        self.client.close()
+        self.go.set()
+        release.result()
+
+    def test_a_finished_release_is_not_repeated(self):
+        self.client.mutex("k").acquire().release()
+        self.client.close()
+        self.assertEqual(len(self.sent["release"]), 1)
+
+    async def test_waiters_are_withdrawn_before_the_first_release(self):
+        self.assertEqual(await self.withdrawals_before_each_release(seconds_each=0), [8] * 8)
+
+    async def test_slow_withdrawals_leave_time_for_the_releases(self):
+        self.assertEqual(await self.withdrawals_before_each_release(seconds_each=1), [1] * 8)
+
+    async def withdrawals_before_each_release(self, seconds_each):
+        self.pause_other_threads_before("withdraw")
+        locks, seen = [self.client.mutex(key) for key in "abcdefgh"], []
+        for lock in locks:
+            lock.acquire()
+        self.answers["acquire"] = lambda _: self.go.wait(HUNG) and (423, {})
+        self.answers["release"] = lambda _: seen.append(len(self.sent["withdraw"])) or (200, {})
+        self.script("withdraw", *[(seconds_each, 200, {})] * 8)
+        waits = asyncio.gather(*[lock.acquire_async() for lock in locks * 2], return_exceptions=True)
+        await asyncio.sleep(0)
+        eventually(lambda: len(self.sent["acquire"]) == 16)
+        self.client.close()
+        self.go.set()
+        self.assertEqual({type(error) for error in await waits}, {PawlError})
+        self.assertEqual(len(self.sent["acquire"]), 16)
+        return seen
