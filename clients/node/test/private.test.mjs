@@ -1,7 +1,7 @@
 // The private server. The program pawl must be in PATH. test/clients has the scenarios with a real store.
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { mkdtempSync, readdirSync, readFileSync, rmdirSync, rmSync } from "node:fs";
+import { mkdtempSync, readdirSync, readFileSync, rmdirSync, rmSync, writeFileSync } from "node:fs";
 import { env, pid, platform } from "node:process";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -46,6 +46,13 @@ testServers("a loss at the release is told without doubt", async (servers) => {
 
 test("a missing program throws", () => {
   assert.throws(() => new Client("mem://", { program: "./missing" }), (e) => e instanceof PawlError && /Install it/.test(e.message));
+});
+
+test("a program without its execute permission throws advice", (t) => {
+  const dir = mkdtempSync("/tmp/pawlock-");
+  t.after(() => rmSync(dir, { recursive: true }));
+  writeFileSync(`${dir}/pawl`, "");
+  assert.throws(() => new Client("mem://", { program: `${dir}/pawl` }), (e) => e instanceof PawlError && e.message.includes("chmod +x"));
 });
 
 testServers("clients of PAWL_URL share a server that ends with the last", async (servers) => {

@@ -42,7 +42,10 @@ def dial(sockets: ModuleType, family: int, address: object, timeout: float) -> s
 def dial_host(sockets: ModuleType, host: str, port: int, timeout: float) -> socket.socket:
     """Return a socket that is connected to the first address of host that answers."""
     failure = OSError(f"{host} has no address")
-    for family, _, _, _, address in sockets.getaddrinfo(host, port, 0, socket.SOCK_STREAM):
+    found = sockets.getaddrinfo(host, port, 0, socket.SOCK_STREAM)
+    if host == "localhost":  # pawl serve listens on 127.0.0.1, and Windows is slow to refuse ::1.
+        found = sorted(found, key=lambda entry: entry[0] != socket.AF_INET)
+    for family, _, _, _, address in found:
         try:
             connected = dial(sockets, family, address, timeout)
         except OSError as error:

@@ -1,6 +1,7 @@
-"""Settings of servers and frameworks that defeat a lock."""
+"""Settings of servers and frameworks that defeat a lock or its private server."""
 
 import logging
+import os
 import sys
 
 from ._errors import PawlError
@@ -12,6 +13,15 @@ def require_threads() -> None:
     """Without threads, uWSGI keeps the GIL between two requests."""
     if "uwsgi" in sys.modules and not getattr(sys.modules["uwsgi"], "has_threads", True):
         raise PawlError("uWSGI runs no threads, so no lock would be renewed: start it with --enable-threads")
+
+
+def warn_of_zombies() -> None:
+    """RQ forks for each job, and as PID 1 it never reaps the private server that the fork leaves."""
+    if "RQ_JOB_ID" in os.environ and os.getppid() == 1:
+        logging.getLogger("pawlock").warning(
+            "this RQ worker is PID 1, so each job that creates a client leaves a zombie process. "
+            "Create the client before the worker forks: see docs/reference/python.md#rq"
+        )
 
 
 def warn_of_open_transaction(name: str) -> None:

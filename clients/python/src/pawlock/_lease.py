@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from types import FrameType
-from typing import Any
+from typing import Any, NoReturn
 
 from . import _clock, _native, _nesting, _tasks
 from ._errors import LockLostError, PawlError, UnavailableError
@@ -339,3 +339,9 @@ class LostEvent(_native.Event):
 
     def is_set(self) -> bool:
         return bool(self._loss()) or super().is_set()
+
+    def __reduce__(self) -> NoReturn:
+        raise TypeError(
+            "cannot pickle a pawlock lease: pass its token, or pass the handle from lease.detach() "
+            "and call client.resume(handle) in the other process"
+        )

@@ -9,7 +9,7 @@ import ssl
 from collections.abc import Callable
 from http import HTTPStatus
 from http.client import HTTPException
-from typing import Any
+from typing import Any, NoReturn
 from urllib.parse import quote
 
 from ._connection import Connection
@@ -63,6 +63,13 @@ class Server:
         self._callers, self._renewals = pool_of(place.route, native=False), pool_of(place.route, native=True)
         if isinstance(place, PrivateServer):
             place.add_user(self)
+
+    def __reduce__(self) -> NoReturn:
+        """Each client and lock refers to a server. On those classes, this method would break copy.copy."""
+        raise TypeError(
+            "cannot pickle a pawlock client or its locks, as multiprocessing does with arguments: "
+            "pass the URL and create a Client in the other process, or create it at module level"
+        )
 
     def close(self) -> None:
         place, self._place = self._place, None

@@ -26,16 +26,21 @@ assert sys.platform != "win32"  # for type checkers
 
 PROGRAM_FILE = "pawl"
 MAX_IDLE = 32  # connections in a pool
+MAKE_EXECUTABLE = "Make it executable with chmod +x: zip files and CI artifacts can drop that permission"
 
 
 def which(program: str) -> str | None:
-    return shutil.which(program)
+    """Fall back to a file that is not executable, so that the error can say how to repair it."""
+    return shutil.which(program) or shutil.which(program, os.F_OK)
 
 
 def become(command: list[str]) -> NoReturn:
     for ignored_by_python in (signal.SIGPIPE, signal.SIGXFSZ):
         signal.signal(ignored_by_python, signal.SIG_DFL)
-    os.execv(command[0], command)
+    try:
+        os.execv(command[0], command)
+    except PermissionError as error:
+        sys.exit(f"cannot start {command[0]}: {error.strerror}. {MAKE_EXECUTABLE}")
 
 
 class Process:
@@ -48,6 +53,11 @@ class Process:
                 theirs.close()
             ours.settimeout(START_TIMEOUT)
             self.socket, self.warnings = read_start(ours.recv)
+        except PermissionError as error:
+            raise PawlError(
+                f"cannot start {program}: {error.strerror}. {MAKE_EXECUTABLE}. "
+                "On a noexec mount, copy it elsewhere and name the copy: Client(url, program=...)"
+            ) from error
         except OSError as error:
             raise PawlError(f"cannot start {program}: {error}") from error
         finally:
