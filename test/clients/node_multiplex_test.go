@@ -14,7 +14,6 @@ import (
 
 func TestNodeMultiplexesItsRequests(t *testing.T) {
 	t.Parallel()
-	output(t, node(t, "multiplex.test.mjs"))
 	redis := testserver.SharedRedis(t)
 	store := "redis://" + redis.Addr
 	url := start(t, store).URL

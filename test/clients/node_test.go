@@ -34,7 +34,6 @@ func withFiles(t testing.TB, files int, cmd *exec.Cmd) *exec.Cmd {
 func TestNodeBearsACrowd(t *testing.T) {
 	t.Parallel()
 	testserver.Needs(t, testserver.Processor)
-	output(t, withFiles(t, 256, node(t, "turns.test.mjs")))
 	store := startOnRedis(t)
 	for kind, tasks := range map[string]string{
 		"one-key": "500", "tries": "2000", "clients": "300", "multis": "150",
@@ -44,14 +43,8 @@ func TestNodeBearsACrowd(t *testing.T) {
 	}
 }
 
-func TestNodeRenewsOnRequest(t *testing.T) {
-	t.Parallel()
-	output(t, withFiles(t, 256, node(t, "renew.test.mjs")))
-}
-
 func TestNodeWarnsOfAnOutageAndKeepsWaiting(t *testing.T) {
 	t.Parallel()
-	output(t, withFiles(t, 256, node(t, "outage.test.mjs")))
 	redis := testserver.StartRedis(t, testserver.RedisOptions{})
 	redis.Do("ACL", "SETUSER", "ann", "on", ">hunter2", "~*", "&*", "+@all")
 	waiter := startScript(t, nodeModule(t, fmt.Sprintf(`import { Client } from "pawlock";

@@ -126,9 +126,14 @@ func TestThePythonPackage(t *testing.T) {
 
 func TestTheNodePackage(t *testing.T) {
 	t.Parallel()
-	output(t, node(t, "client.test.mjs"))
-	output(t, node(t, "private.test.mjs"))
-	output(t, node(t, "memory.test.mjs"))
+	files, err := filepath.Glob("../../clients/node/test/*.test.mjs")
+	if len(files) == 0 {
+		t.Fatalf("got no test files, and the error %v", err)
+	}
+	for _, file := range files {
+		name := filepath.Base(file)
+		t.Run(name, func(t *testing.T) { output(t, withFiles(t, 256, node(t, name))) })
+	}
 	output(t, newest(t, node(t, "memory.test.mjs")))
 }
 

@@ -80,6 +80,16 @@ test("a renew without a response leaves time for another, and none outlasts the 
   assert.deepEqual([await first, await second], [["UnavailableError", 23_200], ["LockLostError", 29_000]]);
 });
 
+test("a lease lasts only as long as its last renewal says", async (t) => {
+  const [s, lease] = await hold(t);
+  await s.pass(20_000);
+  const renewed = lease.renew();
+  await s.pass();
+  s.open[0].answer(200, { left_ms: 15_000 });
+  await renewed;
+  await assertExpiresAt(s, lease, 20_000 + 14_000);
+});
+
 test("a late response revives nothing", async (t) => {
   const [s, lease] = await hold(t);
   await s.pass(20_000);

@@ -67,6 +67,13 @@ class ManualRenewal(Stage):
         lease.renew()
         self.assert_ends_at(lease, 20 + USABLE)
 
+    def test_the_lease_lasts_only_as_long_as_its_last_renewal_says(self):
+        lease = self.lock.acquire()
+        self.now = 20
+        self.script("renew", (0, 200, {**GRANT, "left_ms": 15_000}))
+        lease.renew()
+        self.assert_ends_at(lease, 20 + 14)
+
     async def test_a_holder_that_hangs_is_cancelled_before_the_ttl_is_over(self):
         with self.assertRaisesRegex(LockLostError, "auto_renew is off"):
             async with self.lock:
