@@ -16,7 +16,7 @@ import (
 	"github.com/pawlock/pawl/serve"
 )
 
-// The released packages for Python and Node match these five phrases, in _server.py and server.ts.
+// The released packages for Python and Node match these five phrases, in _server.py and protocol.ts.
 // If this test fails, restore the server's wording: a change to the packages reaches no installed copy.
 func TestThePhrasesThatReleasedPackagesMatchStay(t *testing.T) {
 	const (

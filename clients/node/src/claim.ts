@@ -6,8 +6,9 @@ import { clamp, jitter, stopwatch } from "./clock.js";
 import { LockHeldError, UnavailableError } from "./errors.js";
 import { RenewedLease, type Terms, usable } from "./lease.js";
 import { OutageWarning } from "./outage.js";
+import { GoneError, type Grant } from "./protocol.js";
 import { Rotation } from "./rotation.js";
-import { closedError, GoneError, type Grant, RETRY_FOR, type Server } from "./server.js";
+import { closedError, RETRY_FOR, type Server } from "./server.js";
 import { sleep } from "./timers.js";
 import type { Outage, Queue, Turn } from "./turns.js";
 

@@ -2,7 +2,8 @@ import { Cancellation } from "./cancellation.js";
 import { clamp, jitter, stopwatch, type Stopwatch } from "./clock.js";
 import { LockLostError, UnavailableError } from "./errors.js";
 import { Guard } from "./fence.js";
-import { GoneError, type Grant, LOOK_TIMEOUT, mayHaveArrived, type Server } from "./server.js";
+import { GoneError, type Grant, mayHaveArrived } from "./protocol.js";
+import { LOOK_TIMEOUT, type Server } from "./server.js";
 import { clearTimeout, nextTurn, setTimeout, sleep } from "./timers.js";
 import type { Dialect, Holder, Lease, Notice, Transaction } from "./types.js";
 

@@ -2,7 +2,8 @@ import { stopwatch } from "./clock.js";
 import { LockLostError, UnavailableError } from "./errors.js";
 import { parseHandle } from "./handle.js";
 import { RenewedLease, usable } from "./lease.js";
-import { closedError, GoneError, LOOK_TIMEOUT, retry, type Server } from "./server.js";
+import { GoneError } from "./protocol.js";
+import { closedError, LOOK_TIMEOUT, retry, type Server } from "./server.js";
 
 /** Renews the lock of a handle, and returns a lease of it. No failure releases the lock. */
 export function resume(server: Server, handle: string, maxHoldMs: number, autoRenew: boolean): Promise<RenewedLease> {

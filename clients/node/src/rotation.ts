@@ -1,5 +1,6 @@
 import { PawlError, UnavailableError } from "./errors.js";
-import { DENIED, type Server } from "./server.js";
+import { DENIED } from "./protocol.js";
+import type { Server } from "./server.js";
 
 /**
  * Keeps one waiter waiting while the password of its store is rotated.

@@ -7,8 +7,8 @@ const load = createRequire(createRequire(import.meta.url).resolve("pawlock"));
 export const packageTimers = load("./timers.js");
 
 export const { stopwatch } = load("./clock.js");
-export const { Multiplexer } = load("./multiplex.js");
-export const { socketEndpoint } = load("./unix.js");
+export const { Multiplexer } = load("./transport/multiplex.js");
+export const { socketEndpoint } = load("./transport/unix.js");
 export const { Cancellation } = load("./cancellation.js");
 export const { Rotation } = load("./rotation.js");
-export const { storeName } = load("./outage.js");
+export const { storeName } = load("./transport/private.js");

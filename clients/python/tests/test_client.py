@@ -17,8 +17,8 @@ from unittest import mock
 from stage import GRANT, HUNG, Stage, eventually
 
 from pawlock import Client, Holder, LockHeldError, LockLostError, Notice, PawlError, UnavailableError
-from pawlock._connection import Connection
-from pawlock._pool import Pool
+from pawlock._transport._connection import Connection
+from pawlock._transport._pool import Pool
 
 
 class Deadlines(Stage):

@@ -3,7 +3,7 @@
 from stage import GRANT, Stage
 
 from pawlock import Client, UnavailableError
-from pawlock._private import _store_name
+from pawlock._transport._private import _store_name
 
 DOWN = 503, {"error": "the store is down"}
 

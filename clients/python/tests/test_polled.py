@@ -7,7 +7,7 @@ from unittest import mock
 
 from stage import HUNG
 
-from pawlock._unix import PolledConnection, _has_native_poll
+from pawlock._transport._unix import PolledConnection, _has_native_poll
 
 
 def answer(body):

@@ -177,7 +177,7 @@ class ManualRenewal(Stage):
 
         self.script("acquire", (0, 200, GRANT | {"left_ms": 300_000}))
         leases = self.client.multi(*map(self.client.mutex, "abc"), auto_renew=False).acquire()
-        with mock.patch("pawlock._connection.Connection.exchange", hang):
+        with mock.patch("pawlock._transport._connection.Connection.exchange", hang):
             self.assertRaises(UnavailableError, leases.renew)
         self.assertEqual(self.now, USABLE * 4 / 5)
         leases.renew()

@@ -166,7 +166,7 @@ class OneKey(Crowd):
                     come.wait(HUNG)
             raise ConnectionRefusedError
 
-        self.patch("pawlock._shared.dial_host", refuse)
+        self.patch("pawlock._transport._shared.dial_host", refuse)
         self.patch("pawlock._claim.Claim._withdraw_later")
         lock = Client(self.url.replace("127.0.0.1", "localhost")).mutex("k")
         tasks = await self.start([lock] * 10)

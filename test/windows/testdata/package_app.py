@@ -13,7 +13,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 from tempfile import TemporaryDirectory
 
-from pawlock import Client, LockHeldError, LockLostError, PawlError, _windows
+from pawlock import Client, LockHeldError, LockLostError, PawlError
+from pawlock._transport import _windows
 
 SCENARIO, KEY = sys.argv[1:]
 TASKS = 300

@@ -18,9 +18,9 @@ from ._keeper import Keeper
 from ._lease import Lease, usable
 from ._lock import Kind, Lock
 from ._multi import Multi
-from ._private import private_server
 from ._server import GoneError, Server
-from ._shared import SharedServer, names_a_store
+from ._transport._private import private_server
+from ._transport._shared import SharedServer, names_a_store
 from ._turns import Abort
 
 if TYPE_CHECKING:

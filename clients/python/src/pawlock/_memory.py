@@ -9,8 +9,8 @@ from ._client import LOOK_TIMEOUT, Client
 from ._errors import PawlError
 from ._keeper import Keeper
 from ._lease import Lease
-from ._private import private_server
 from ._server import Server
+from ._transport._private import private_server
 from ._turns import Abort
 
 

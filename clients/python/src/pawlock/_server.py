@@ -12,11 +12,11 @@ from http.client import HTTPException
 from typing import Any, NoReturn
 from urllib.parse import quote
 
-from ._connection import Connection
 from ._errors import LockHeldError, PawlError, UnavailableError, nothing_done
-from ._pool import Pool, pool_of
-from ._private import PrivateServer
-from ._shared import SharedServer
+from ._transport._connection import Connection
+from ._transport._pool import Pool, pool_of
+from ._transport._private import PrivateServer
+from ._transport._shared import SharedServer
 from ._turns import Abort, Turn, at_once
 from ._values import holder_of
 

@@ -1,8 +1,8 @@
 import { existsSync } from "node:fs";
 import Module from "node:module";
 
-import { PawlError } from "./errors.js";
-import { callSites } from "./stack.js";
+import { PawlError } from "../errors.js";
+import { callSites } from "../stack.js";
 import { system } from "./system.js";
 
 const PACKAGE = `pawlock-${process.platform}-${process.arch}`;

@@ -12,9 +12,10 @@ from contextlib import suppress
 from types import ModuleType
 from typing import Any
 
-from . import _hosts, _native, _program
+from .. import _hosts, _native
+from .._errors import PawlError
+from . import _program
 from ._connection import Connection
-from ._errors import PawlError
 from ._system import Process, Users
 
 # A program may make a client for each task. Clients with the same settings share one server.

@@ -3,8 +3,10 @@ import https from "node:https";
 import { unescape } from "node:querystring";
 import { createSecureContext, type SecureContextOptions } from "node:tls";
 
-import { AT_ONCE, Queues } from "./turns.js";
-import type { ClientOptions } from "./types.js";
+import { AT_ONCE, Queues } from "../turns.js";
+import type { ClientOptions } from "../types.js";
+import { exchangeHTTP } from "./http.js";
+import type { Request, Transport } from "./transport.js";
 
 // A TLS handshake costs more than a renewal, so connections are used again. They idle so briefly that a
 // retry soon gets a new one if the old ones have died in silence.
@@ -25,8 +27,11 @@ export function namesAStore(url: string): boolean {
 }
 
 /** The address of a pawl serve that somebody else runs, and the login there. */
-export class SharedServer {
+export class SharedServer implements Transport {
+  readonly private = false;
   readonly name: string;
+  readonly store: string;
+  readonly storeName: string;
   readonly advice = "Check that pawl serve runs there";
   readonly agent: http.Agent;
   readonly queues: Queues;
@@ -42,7 +47,7 @@ export class SharedServer {
         "percent-encode a login",
       );
     }
-    this.name = url.origin + url.pathname.replace(/\/+$/, "");
+    this.name = this.store = this.storeName = url.origin + url.pathname.replace(/\/+$/, "");
     this.queues = queuesByServer.get(this.name) ?? new Queues();
     queuesByServer.set(this.name, this.queues);
     if (tls && url.protocol !== "https:") throw new TypeError("tls needs a URL that begins with https://");
@@ -59,6 +64,11 @@ export class SharedServer {
     if (!tls) poolsByServer.set(this.name, this.#pool);
     this.#pool.users++;
     this.agent = this.#pool.agent;
+  }
+
+  exchange(request: Request, connected: () => void): Promise<[number, string]> {
+    const send = (this.agent instanceof https.Agent ? https : http).request;
+    return exchangeHTTP(send, this.agent, { origin: this.name, headers: this.headers }, request, connected);
   }
 
   close(): void {

@@ -3,7 +3,7 @@
 import json
 from collections.abc import Callable
 
-from ._errors import PawlError
+from .._errors import PawlError
 
 START_TIMEOUT = 60.0
 ARGUMENTS = ["serve", "--private", "--color=never", "--log-format=text"]

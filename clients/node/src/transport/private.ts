@@ -3,15 +3,17 @@ import http from "node:http";
 import type { Socket } from "node:net";
 import { isMainThread } from "node:worker_threads";
 
+import { PawlError } from "../errors.js";
+import { clearTimeout, setTimeout } from "../timers.js";
+import { Queues } from "../turns.js";
 import type { Endpoint } from "./endpoint.js";
-import { PawlError } from "./errors.js";
+import { exchangeHTTP } from "./http.js";
 import { Multiplexer, PROTOCOL } from "./multiplex.js";
-import { storeName } from "./outage.js";
 import { findProgram, forbiddenProgram, missingProgram } from "./program.js";
 import { POOL } from "./shared.js";
 import { system } from "./system.js";
-import { clearTimeout, setTimeout } from "./timers.js";
-import { Queues } from "./turns.js";
+import type { Request, Transport } from "./transport.js";
+import { unmockedRequest } from "./unmocked.js";
 
 const ARGUMENTS = ["serve", "--private", "--color=never", "--log-format=text"];
 const START_TIMEOUT = 60_000;
@@ -53,7 +55,9 @@ function adviceIn(stderr: string): string {
 }
 
 /** A pawl serve that this package starts for the URL of a store. It starts another process if its process has died. */
-export class PrivateServer {
+export class PrivateServer implements Transport {
+  readonly private = true;
+  readonly store: unknown = this;
   readonly name = "the private pawl serve";
   readonly advice = "Check the store with pawl doctor";
   readonly agent = new http.Agent(POOL);
@@ -70,18 +74,20 @@ export class PrivateServer {
     this.storeName = storeName(env.PAWL_URL ?? "");
   }
 
+  /** POST requests share one connection, unless the server is too old to have one. */
+  async exchange(request: Request): Promise<[number, string]> {
+    const multiplexed = (): Promise<[number, string]> | undefined => request.body && this.#process?.multiplexer()?.exchange(request);
+    const afterStart = (endpoint: Endpoint): Promise<[number, string]> => multiplexed() ?? exchangeHTTP(unmockedRequest, this.agent, endpoint, request);
+    return await (multiplexed() ?? this.#endpoint().then(afterStart));
+  }
+
   /** Returns the endpoint, once a server listens there. */
-  endpoint(): Promise<Endpoint> {
+  #endpoint(): Promise<Endpoint> {
     if (!this.#process?.usable()) {
       this.#process?.end();
       this.#process = new ServerProcess(this.#program, this.#env, this.#process === undefined);
     }
     return this.#process.started;
-  }
-
-  /** Returns the connection for POST requests, unless the server has yet to start, or is too old to have one. */
-  multiplexer(): Multiplexer | undefined {
-    return this.#process?.multiplexer();
   }
 
   async close(): Promise<void> {
@@ -184,4 +190,12 @@ class ServerProcess {
       this.end();
     }
   }
+}
+
+/** Returns the scheme and the hosts of url. It leaves out hosts that could be a part of a password. */
+export function storeName(url: string): string {
+  const [, scheme, rest = ""] = /^([\w+-]+):\/\/(.*)/s.exec(url.trim()) ?? [];
+  if (!scheme) return "the store";
+  const hosts = /^(?:[^/?#,;]*@)?([\w.:,[\]-]+)(?:[/?#][^@]*)?$/.exec(rest)?.[1];
+  return hosts ? `${scheme}://${hosts}` : `the store ${scheme}`;
 }

@@ -1,9 +1,9 @@
 // The protocol is described in cmd/pawl/internal/multiplex.
 import { Socket } from "node:net";
 
+import { responseTimeout } from "../timers.js";
 import { type Endpoint, EXITED } from "./endpoint.js";
-import type { Request } from "./server.js";
-import { responseTimeout } from "./timers.js";
+import type { Request } from "./transport.js";
 
 export const PROTOCOL = "pawl-multiplex/1";
 

@@ -14,9 +14,9 @@ from contextlib import suppress
 from types import ModuleType
 from typing import NoReturn
 
-from . import _native
+from .. import _native
+from .._errors import PawlError
 from ._connection import Connection, dial
-from ._errors import PawlError
 from ._startup import ARGUMENTS, START_TIMEOUT, read_start
 
 assert sys.platform == "win32"  # for type checkers

@@ -4,8 +4,8 @@ import { randomBytes } from "node:crypto";
 import { existsSync } from "node:fs";
 import { basename, isAbsolute, resolve } from "node:path";
 
+import { clearTimeout, setTimeout } from "../timers.js";
 import type { Launch } from "./endpoint.js";
-import { clearTimeout, setTimeout } from "./timers.js";
 
 export const PROGRAM_FILE = "pawl.exe";
 const EXIT_TIMEOUT = 5000;

@@ -5,7 +5,7 @@ import sys
 
 from ._system import PROGRAM_FILE, become, which
 
-BUNDLED = os.path.join(os.path.dirname(__file__), "bin", PROGRAM_FILE)
+BUNDLED = os.path.join(os.path.dirname(os.path.dirname(__file__)), "bin", PROGRAM_FILE)
 
 
 def find(program: "str | os.PathLike[str]") -> str | None:

@@ -1,0 +1,108 @@
+// The responses of pawl serve, and the errors that they stand for. See serve/openapi.yaml.
+import { LockHeldError, PawlError, UnavailableError, withHolder } from "./errors.js";
+import type { Holder } from "./types.js";
+
+/** A holder as the server shows it. */
+export interface Shown {
+  holder: string;
+  label: string;
+  token: number;
+  left_ms: number;
+  shared: boolean;
+  weight?: number;
+  kind?: string;
+  done?: boolean;
+}
+
+export interface Grant {
+  token: bigint;
+  left_ms: number;
+  waited_ms: number;
+  handle: string;
+}
+
+export interface Answers {
+  acquire: Grant;
+  renew: { left_ms: number; notice?: { by: string; why: string } | null };
+  release: object;
+  withdraw: object;
+  "force-release": object;
+  lock: { holders: Shown[] };
+}
+
+const FIELDS: Record<keyof Answers, Record<string, string>> = {
+  acquire: { token: "bigint", left_ms: "number", waited_ms: "number", handle: "string" },
+  renew: { left_ms: "number" },
+  release: {},
+  withdraw: {},
+  "force-release": {},
+  lock: { holders: "object" },
+};
+const NOTHING_DONE = /^this server is stopping|^the request did not arrive completely$|nothing was done\. Try again$/;
+export const DENIED = "does not permit it to this server";
+// A lease counts its own tries, and reports no loss that an earlier try explains.
+const SECOND_TRY = "If this was your second try, the first has released the lock. If not, somebody";
+
+const notArrived = new WeakSet<UnavailableError>();
+
+/** Reports whether the request that failed with error may have reached the store. */
+export function mayHaveArrived(error: UnavailableError): boolean {
+  return !notArrived.has(error);
+}
+
+export function unavailable(message: string, arrived: boolean, options?: ErrorOptions): UnavailableError {
+  const error = new UnavailableError(message, options);
+  if (!arrived) notArrived.add(error);
+  return error;
+}
+
+/** The store does not have the claim. If repeated is set, the server got this release before. */
+export class GoneError extends PawlError {
+  constructor(message: string, readonly forced: boolean, readonly repeated: boolean) {
+    super(message);
+  }
+}
+
+export function firstHolder(holders?: Shown[]): Holder | undefined {
+  if (!holders?.[0]?.holder) return undefined;
+  const { label, token, left_ms } = holders[0];
+  return { label, token: token ? BigInt(token) : undefined, leftMs: left_ms >= 0 ? left_ms : undefined };
+}
+
+export function decode(op: keyof Answers, what: string, status: number, text: string, isPrivate: boolean): object {
+  let answer: Record<string, unknown> | undefined;
+  try {
+    const token = /"token"\s*:\s*(\d+)/.exec(text)?.[1];
+    answer = Object(JSON.parse(text)) as Record<string, unknown>;
+    answer.token = token && BigInt(token);
+  } catch {
+    if ([200, 410, 423].includes(status) && /^(\{|$)/.test(text)) {
+      throw new UnavailableError(`${what}: the answer was cut off`);
+    }
+  }
+  let why = "the answer is not from pawl serve. Check the URL and the proxy";
+  if (answer) {
+    const complete = Object.entries(FIELDS[op]).every(([name, type]) => typeof answer[name] === type);
+    if (status === 200 && complete) return answer;
+    if (typeof answer.error === "string") why = answer.error;
+    if (status === 423) throw heldError(why, answer.holders as Shown[] | undefined);
+    if (status === 410) {
+      throw new GoneError(why.replace(SECOND_TRY, "Somebody"), answer.reason === "forced", answer.repeated === true);
+    }
+  }
+  const message = isPrivate ? why : `${what}: status ${status}: ${why}`;
+  if (status === 408 || status === 429 || NOTHING_DONE.test(why)) throw unavailable(message, false);
+  // The login of a shared server may be repaired while we wait. That of a private one is our own.
+  const passing = (status === 500 || status >= 502) && !(isPrivate && why.includes(DENIED));
+  throw new (passing ? UnavailableError : PawlError)(message);
+}
+
+function heldError(why: string, holders?: Shown[]): LockHeldError {
+  return withHolder(new LockHeldError(why + onceHint(holders?.[0])), firstHolder(holders));
+}
+
+/** Explains a key that stays locked for a period, which would otherwise look like a stuck lock. */
+function onceHint(holder?: Shown): string {
+  if (holder?.done) return `. The job has already run, and can run again in ${Math.ceil(holder.left_ms / 1000)} s`;
+  return holder?.kind === "once" ? ". The job has already started, and may still be running" : "";
+}

@@ -1,0 +1,1 @@
+"""Carries requests to a pawl serve, shared or private. It knows nothing of leases."""
