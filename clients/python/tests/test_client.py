@@ -490,10 +490,10 @@ class Connections(unittest.TestCase):
                 self.assertIs(pool.take(), want)
 
 
-@unittest.skipUnless("PAWL_TEST_SERVER" in os.environ, "go test ./test/clients starts the server")
 class Forks(unittest.TestCase):
     def test_a_child_renews_its_own_locks_and_leaves_those_of_its_parent(self):
-        client = Client(os.environ["PAWL_TEST_SERVER"])
+        client = Client(os.environ.get("PAWL_TEST_SERVER", "mem://"))  # test/clients starts a shared server.
+        self.addCleanup(client.close)
         with client.mutex("parent") as inherited:
             if (pid := os.fork()) == 0:
                 try:
