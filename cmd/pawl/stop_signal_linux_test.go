@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/pawlock/pawl/internal/testkit/polltest"
 )
@@ -69,6 +70,29 @@ func TestAWorkerBehindAShellGetsOneStopSignal(t *testing.T) {
 			if ws := run.wait(); ws.ExitStatus() != 0 {
 				t.Errorf("got wait status %#x, want exit status 0", ws)
 			}
+		})
+	}
+}
+
+// After a HUP the command may have crashed in its reload, so the worker is not known to be stopping.
+func TestATermAfterTheCommandHasExited(t *testing.T) {
+	t.Parallel()
+	for first, want := range map[syscall.Signal]string{syscall.SIGTERM: "terminated", syscall.SIGINT: "interrupt", syscall.SIGHUP: "hangup terminated"} {
+		t.Run(first.String(), func(t *testing.T) {
+			t.Parallel()
+			url, log := fileURL(t), filepath.Join(t.TempDir(), "log")
+			run := startPawl(t, url, "run", "--stop-timeout", "forever", "k", "-c", behindShell("worker"), log)
+			awaitLogged(t, log, "ready")
+			_ = run.cmd.Process.Signal(first)
+			awaitLogged(t, log, "continued")
+			_ = run.cmd.Process.Signal(syscall.SIGTERM)
+			if first == syscall.SIGHUP {
+				awaitLogged(t, log, "terminated")
+			}
+			_ = run.cmd.Process.Signal(syscall.SIGTERM)
+			time.Sleep(time.Second) // for a signal that must not come
+			wantStopSignals(t, log, want)
+			run.wait()
 		})
 	}
 }

@@ -39,6 +39,10 @@ func (d delivery) ambiguous() bool {
 	return d.typed || d.signal != syscall.SIGTERM && d.signal != syscall.SIGINT
 }
 
+// mayBeReload reports whether d may have been a reload, even though the command exited soon
+// after it. A daemon can crash on its new configuration, while its workers run on.
+func (d delivery) mayBeReload() bool { return d.ambiguous() && !d.typed }
+
 // exitsWithin is how soon a command must exit for an ambiguous signal to count as the cause.
 const exitsWithin = 5 * time.Second
 
@@ -82,7 +86,8 @@ func (t *Tree) recordTyped(s syscall.Signal) {
 //
 // A supervisor behind a shell passes the signal on to its children in other process groups. So
 // once the command has exited, the descendants of a signalled process are postponed until that
-// process exits too, just as if it were the command. signalOnce returns those descendants.
+// process exits too, just as if it were the command. signalOnce returns those descendants, and the
+// processes that may only have reloaded.
 func (t *Tree) signalOnce(s syscall.Signal, all []Process, due processSet) (postponed processSet) {
 	t.mu.Lock()
 	stops, exited, exitedAt := slices.Clone(t.stops), t.exited, t.exitedAt
@@ -101,7 +106,10 @@ func (t *Tree) signalOnce(s syscall.Signal, all []Process, due processSet) (post
 		signalled := slices.ContainsFunc(stops, func(d delivery) bool { return d.reached(p) })
 		stopping[p.PID] = signalled || stopping[p.parent]
 		switch {
-		case signalled, !due[p.id()]:
+		case !due[p.id()]:
+		case slices.ContainsFunc(stops, func(d delivery) bool { return d.mayBeReload() && d.reached(p) }):
+			postponed[p.id()] = true
+		case signalled:
 		case exited && stopping[p.parent]:
 			postponed[p.id()] = true
 		default:

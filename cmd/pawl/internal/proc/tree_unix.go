@@ -118,13 +118,16 @@ func reserveThreads() {
 }
 
 // Signal sends s to the process group of the command if it has one of its
-// own, and to the command alone otherwise. It does nothing once the command has
-// ended.
+// own, and to the command alone otherwise. It sends nothing once the command has
+// ended, but after a TERM [Tree.Stop] no longer spares the processes that may only have reloaded.
 func (t *Tree) Signal(s syscall.Signal) {
 	d := t.newDelivery(s, t.target())
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.exited {
+		if s == syscall.SIGTERM {
+			t.stops = slices.DeleteFunc(t.stops, delivery.mayBeReload)
+		}
 		return
 	}
 	t.record(d)
