@@ -157,7 +157,7 @@ func TestASignalStopsTheKeeperOfAReleasedLock(t *testing.T) {
 	url, file := fileURL(t), filepath.Join(t.TempDir(), "handle")
 	keeper, endScript, waitForKeeper := startKeeper(t, url, file)
 	defer endScript()
-	ask(t, url, "release", "k", "--handle-file", file)
+	forceHolder(t, url) // pawl release would wake the keeper
 	_ = keeper.Signal(syscall.SIGTERM)
 	waitForKeeper()
 }

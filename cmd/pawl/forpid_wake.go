@@ -1,0 +1,60 @@
+package main
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"net"
+	"runtime"
+	"time"
+
+	"github.com/pawlock/pawl"
+)
+
+// Only Linux has abstract sockets, which leave no file behind. A keeper that can't be woken
+// notices a release at its next renewal.
+const canWakeKeeper = runtime.GOOS == "linux"
+
+// wakeKeepers tells the keepers of hs on this machine, if any, to check their locks.
+func wakeKeepers(hs handles) {
+	if !canWakeKeeper {
+		return
+	}
+	for _, h := range hs {
+		conn, err := net.DialUnix("unixgram", nil, keeperAddress(h.Key, h.ID))
+		if err != nil {
+			continue
+		}
+		_ = conn.SetDeadline(time.Now().Add(5 * time.Second)) // the queue of a stopped keeper may be full
+		_, _ = conn.Write([]byte{0})
+		_ = conn.Close()
+	}
+}
+
+// renewWhenWoken renews l in the background after each wakeKeepers, until this process exits.
+// Any local user can write to the socket, so only the store's response may end the lease, and
+// the renewals are paced.
+func renewWhenWoken(l *pawl.Lease) {
+	if !canWakeKeeper {
+		return
+	}
+	conn, err := net.ListenUnixgram("unixgram", keeperAddress(l.Key(), l.ID()))
+	if err != nil {
+		return
+	}
+	go func() {
+		defer conn.Close()
+		for {
+			if _, err := conn.Read(make([]byte, 1)); err != nil {
+				return
+			}
+			_ = l.Renew(context.Background()) // a loss cancels the lease's context
+			time.Sleep(time.Second)
+		}
+	}()
+}
+
+// keeperAddress uses a hash, because the names of sockets are short and public.
+func keeperAddress(key, id string) *net.UnixAddr {
+	return &net.UnixAddr{Net: "unixgram", Name: fmt.Sprintf("@pawl-keeper-%x", sha256.Sum256([]byte(id+" "+key)))}
+}

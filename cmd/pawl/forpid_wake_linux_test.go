@@ -1,0 +1,34 @@
+package main
+
+import (
+	"path/filepath"
+	"testing"
+	"time"
+)
+
+func TestReleaseStopsTheKeeper(t *testing.T) {
+	t.Parallel()
+	url, file := fileURL(t), filepath.Join(t.TempDir(), "handle")
+	_, endScript, waitForKeeper := startKeeper(t, url, file)
+	defer endScript()
+	ask(t, url, "release", "k", "--handle-file", file)
+	waitForKeeper()
+}
+
+func TestAWokenKeeperKeepsAHeldLock(t *testing.T) {
+	t.Parallel()
+	url, file := fileURL(t), filepath.Join(t.TempDir(), "handle")
+	_, endScript, waitForKeeper := startKeeper(t, url, file)
+	hs, err := (&handleFlags{file: file}).read("k")
+	if err != nil {
+		t.Fatal(err)
+	}
+	wakeKeepers(hs)
+	if time.Sleep(time.Second); !isHeld(t, url, "k") {
+		t.Error("got a free lock while the script runs")
+	}
+	endScript()
+	if waitForKeeper(); isHeld(t, url, "k") {
+		t.Error("got a held lock after the script has exited")
+	}
+}
