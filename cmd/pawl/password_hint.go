@@ -44,6 +44,18 @@ func withHint(denial *failure, hint string) string {
 	return strings.TrimSuffix(fault.WithoutAdvice(denial.text), exit) + " Hint: " + hint + "." + exit
 }
 
+// withPackageHint is [withHint] for users of the Python and Node packages. They can't pass flags,
+// so Redis's general advice to use --password-file is replaced even if hint is empty.
+func withPackageHint(denial, hint string) string {
+	if hint == "" && strings.Contains(denial, "NOAUTH") {
+		hint = "put the password in the URL that you pass to Client, as in redis://:PASSWORD@HOST, or set PAWL_PASSWORD or PAWL_PASSWORD_FILE"
+	}
+	if hint == "" {
+		return denial
+	}
+	return strings.TrimSuffix(fault.WithoutAdvice(denial), ".") + ". Hint: " + hint
+}
+
 // userMayBePassword reports whether server has the form redis://WORD@host. pawl reads the word
 // as a user name, but redis-cli reads it as the password.
 func userMayBePassword(server *storeurl.URL) bool {

@@ -157,6 +157,16 @@ func wrongStore(s scene) {
 	s.wantText(away.want("UnavailableError"), url)
 }
 
+func missingPassword(s scene) {
+	for login, hint := range map[string]string{"": "the URL that you pass to Client", "secret@": "the colon before it is missing"} {
+		denied := s.worker(strings.Replace(guardedStore(s.T), ":secret@", login, 1)).ask(s.key).want("PawlError")
+		s.wantText(denied, hint)
+		if strings.Contains(denied, "--password-file") || strings.Contains(denied, "secret") {
+			s.Errorf("got %q, want no flag and no password", denied)
+		}
+	}
+}
+
 // Some stores tie a lock to a session or to an open file, and these end with the server.
 func TestALockOutlivesItsPrivateServerOnEachStore(t *testing.T) {
 	t.Parallel()

@@ -65,6 +65,7 @@ func TestScenarios(t *testing.T) {
 			"killed server":      killedPrivateServer,
 			"starting store":     startingStore,
 			"wrong store":        wrongStore,
+			"missing password":   missingPassword,
 		}},
 	} {
 		maps.Copy(server.own, common)
