@@ -42,17 +42,44 @@ type logins struct {
 	url       *storeurl.URL
 	anonymous clientv3.Config
 	last      atomic.Pointer[string] // the password that serves while Refresh fails
+	rejected  atomic.Bool            // the server has rejected the client's ticket
+	shared    sharedLogins
 }
 
 func (l *logins) intercept(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, send grpc.UnaryInvoker, o ...grpc.CallOption) error {
 	if _, ok := req.(*pb.AuthenticateRequest); !ok {
-		return send(ctx, method, req, reply, cc, o...)
+		err := send(ctx, method, req, reply, cc, o...)
+		if why := rpctypes.Error(err); errors.Is(why, rpctypes.ErrInvalidAuthToken) || errors.Is(why, rpctypes.ErrAuthOldRevision) {
+			l.rejected.Store(true)
+		}
+		return err
 	}
 	password, err := l.password()
 	if err != nil {
 		return err
 	}
 	req = &pb.AuthenticateRequest{Name: l.url.User, Password: password}
+	if !l.rejected.Load() { // each renewal logs in, and its copy must not wait for a frozen member
+		return l.authenticate(ctx, method, req, reply, cc, send, o...)
+	}
+	// A shared login may outlive this call, so it must write neither to reply nor to the caller's peer.
+	o = slices.DeleteFunc(slices.Clone(o), func(o grpc.CallOption) bool {
+		_, ok := o.(grpc.PeerCallOption)
+		return ok
+	})
+	ticket, err := l.shared.ticket(ctx, password, func(ctx context.Context) (*pb.AuthenticateResponse, error) {
+		own := new(pb.AuthenticateResponse)
+		return own, l.authenticate(ctx, method, req, own, cc, send, o...)
+	})
+	if err == nil {
+		r := reply.(*pb.AuthenticateResponse)
+		r.Header, r.Token = ticket.Header, ticket.Token
+		l.rejected.Store(false)
+	}
+	return err
+}
+
+func (l *logins) authenticate(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, send grpc.UnaryInvoker, o ...grpc.CallOption) error {
 	if err := send(ctx, method, req, reply, cc, o...); !errors.Is(rpctypes.Error(err), rpctypes.ErrInvalidAuthToken) {
 		return err
 	}
