@@ -2,25 +2,30 @@ package etcd
 
 import (
 	"context"
+	"crypto/tls"
 	"net"
 	"sync/atomic"
 
 	"google.golang.org/grpc/credentials"
 
 	"github.com/pawlock/pawl/internal/neterr"
+	"github.com/pawlock/pawl/internal/opening"
 )
 
-// alertCredentials make connections that tell why the server has refused them.
+// alertCredentials make connections that use the current CA file, and that tell why
+// the server has refused them.
 //
 // With TLS 1.3 a server checks our certificate after the handshake. It sends an alert, and
 // closes. If a write fails for that, gRPC reports the write and not the alert.
 type alertCredentials struct {
 	credentials.TransportCredentials
+	config *tls.Config
+	ca     *opening.CAFile
 }
 
 // ClientHandshake implements credentials.TransportCredentials.
 func (c alertCredentials) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	conn, info, err := c.TransportCredentials.ClientHandshake(ctx, authority, raw)
+	conn, info, err := credentials.NewTLS(c.ca.Apply(c.config)).ClientHandshake(ctx, authority, raw)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -29,7 +34,7 @@ func (c alertCredentials) ClientHandshake(ctx context.Context, authority string,
 
 // Clone implements credentials.TransportCredentials.
 func (c alertCredentials) Clone() credentials.TransportCredentials {
-	return alertCredentials{c.TransportCredentials.Clone()}
+	return alertCredentials{c.TransportCredentials.Clone(), c.config, c.ca}
 }
 
 // An alertConn leaves it to Read to report a reset, until the server has sent data. gRPC sends

@@ -119,3 +119,18 @@ func TestALoginWorksWithOnlyFIPS(t *testing.T) {
 		return []string{"etcds://app:old@" + addr + "/app/" + files}
 	}, func(url string) driver.Backend { return openURL(t, url, nil) })
 }
+
+func TestANewConnectionUsesTheCurrentCA(t *testing.T) {
+	t.Parallel()
+	certs := testserver.NewCertificates(t)
+	files := "?ca=" + certs.CA + "&cert=" + certs.ClientCert + "&key=" + certs.ClientKey
+	o := testserver.EtcdOptions{Current: true, TLS: certs}
+	addr, _ := withUsers(t, o)
+	for _, store := range []string{testserver.StartEtcd(t, o)[0].Addr, "app:old@" + addr + "/app/"} {
+		u, err := storeurl.Parse("etcds://"+store+files, etcd.Opener())
+		if err != nil {
+			t.Fatal(err)
+		}
+		storetest.NewCA(t, &u.TLS.CA, &u.Dial, u.Open)
+	}
+}

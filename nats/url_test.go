@@ -69,3 +69,14 @@ func TestALoginWorksWithOnlyFIPS(t *testing.T) {
 		return []string{"tls://app:old@" + addr + files}
 	}, func(url string) driver.Backend { return openURL(t, url, nil) })
 }
+
+func TestANewConnectionUsesTheCurrentCA(t *testing.T) {
+	t.Parallel()
+	certs := testserver.NewCertificates(t)
+	addr := configured(t, fmt.Sprintf("tls { cert_file: %q, key_file: %q, timeout: 60 }", certs.ServerCert, certs.ServerKey))
+	u, err := storeurl.Parse("tls://"+addr+"?ca="+certs.CA, nats.Opener())
+	if err != nil {
+		t.Fatal(err)
+	}
+	storetest.NewCA(t, &u.TLS.CA, &u.Dial, u.Open)
+}

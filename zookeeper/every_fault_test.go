@@ -23,7 +23,7 @@ func TestEveryFaultAtEveryRequest(t *testing.T) {
 	observer := newRig(t, addr)
 	faulttest.Run(t, 32, func(t *testing.T, in *faulttest.Injector) driver.Backend {
 		o := &Options{Root: RootOf(t), SessionTimeout: SharedSession, TickTime: testserver.ZooKeeperTick, Dial: Dial}
-		b, err := newPool([]string{addr}, o, func(c client) client {
+		b, err := newPool([]string{addr}, o, nil, func(c client) client {
 			if in == nil {
 				return c
 			}

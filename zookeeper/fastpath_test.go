@@ -53,7 +53,7 @@ func newRig(t *testing.T, addr string, changes ...func(*Options)) *rig {
 	for _, change := range changes {
 		change(o)
 	}
-	b, err := newPool([]string{addr}, o, func(c client) client { return intercepted{c, r.hooks.send} })
+	b, err := newPool([]string{addr}, o, nil, func(c client) client { return intercepted{c, r.hooks.send} })
 	r.must(err)
 	r.backend = b.(*pool).first
 	r.records, r.recheck = 1, time.Hour

@@ -69,3 +69,14 @@ func TestALoginWorksWithOnlyFIPS(t *testing.T) {
 		storetest.Refused(t, openURL(t, "zk://app:wrong@"+server.Addr, nil), fs.ErrPermission, "password")
 	}
 }
+
+func TestANewConnectionUsesTheCurrentCA(t *testing.T) {
+	t.Parallel()
+	certs := testserver.NewCertificates(t)
+	files := "?ca=" + certs.CA + "&cert=" + certs.ClientCert + "&key=" + certs.ClientKey
+	u, err := storeurl.Parse("zks://"+testserver.StartSecureZooKeeper(t, certs).SecureAddr+files, zookeeper.Opener())
+	if err != nil {
+		t.Fatal(err)
+	}
+	storetest.NewCA(t, &u.TLS.CA, &u.Dial, u.Open)
+}

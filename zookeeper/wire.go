@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/internal/neterr"
+	"github.com/pawlock/pawl/internal/opening"
 )
 
 // A link dials, and reads along what the client keeps to itself: what session
@@ -22,6 +23,7 @@ import (
 // session that it had: one that is starting takes connections that it never answers.
 type link struct {
 	tls      *tls.Config
+	ca       *opening.CAFile
 	connect  func(ctx context.Context, network, address string) (net.Conn, error)
 	servers  int           // how many
 	session  time.Duration // that was asked for
@@ -90,13 +92,12 @@ func (l *link) open(ctx context.Context, network, address string, limit time.Dur
 const handshake = 5 * time.Second
 
 func (l *link) secure(c net.Conn, address string, limit time.Duration) (net.Conn, error) {
-	config := l.tls
+	config := l.ca.Apply(l.tls)
 	if config.ServerName == "" {
 		name, _, err := net.SplitHostPort(address)
 		if err != nil {
 			name = address
 		}
-		config = config.Clone()
 		config.ServerName = name
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), limit)

@@ -31,3 +31,8 @@ func TestRentedSentinels(t *testing.T) {
 	t.Parallel()
 	redistest.RentedSentinels(t, adapter.Opener())
 }
+
+func TestANewConnectionUsesTheCurrentCA(t *testing.T) {
+	t.Parallel()
+	redistest.NewCA(t, adapter.Opener(), "rediss", "rediss+sentinel", "rediss+cluster", "redlock+rediss")
+}

@@ -12,13 +12,22 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/stdlib"
 
+	"github.com/pawlock/pawl/internal/opening"
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// reloadPassword gives each new connection the password that is valid now. pgx reads .pgpass and
-// the service file only when it parses a DSN.
-func reloadPassword(u *storeurl.URL, dsn string) stdlib.OptionOpenDB {
+// reloadCredentials gives each new connection the current password and CA file. pgx reads
+// .pgpass and the service file only when it parses a DSN.
+func reloadCredentials(u *storeurl.URL, dsn string) stdlib.OptionOpenDB {
+	ca := opening.NewCAFile(u)
 	return stdlib.OptionBeforeConnect(func(_ context.Context, c *pgx.ConnConfig) (err error) {
+		if ca != nil {
+			c.Config = *c.Config.Copy() // connections share the fallbacks
+			c.TLSConfig = ca.Apply(c.TLSConfig)
+			for _, f := range c.Fallbacks {
+				f.TLSConfig = ca.Apply(f.TLSConfig)
+			}
+		}
 		if u.Refresh != nil {
 			c.Password, err = u.Refresh()
 		} else if !u.HasPassword && c.Password != "" {

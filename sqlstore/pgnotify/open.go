@@ -103,7 +103,7 @@ func dialURL(u *storeurl.URL) (*sql.DB, error) {
 	if c.RequireAuth, err = withoutMD5(c.RequireAuth); err != nil {
 		return nil, err
 	}
-	refresh := reloadPassword(u, dsn.String())
+	refresh := reloadCredentials(u, dsn.String())
 	return sql.OpenDB(opening.ExplainFIPS(connector(c, q.Get("target_session_attrs"), passOver, refresh))), nil
 }
 

@@ -33,6 +33,7 @@ func mutants() []mutant {
 		etcdMutants(),
 		zooKeeperMutants(),
 		natsMutants(),
+		reconnectMutants(),
 		clusterMutants(),
 		kubernetesMutants(),
 		s3Mutants(),

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/internal/neterr"
+	"github.com/pawlock/pawl/internal/opening"
 	"github.com/pawlock/pawl/storeurl"
 )
 
@@ -24,7 +25,7 @@ func Dialer(u *storeurl.URL, config *tls.Config, timeout time.Duration) func(ctx
 	if dial == nil {
 		dial = new(net.Dialer).DialContext
 	}
-	return (&tlsDialer{plain: dial, config: config, hosts: u.Hosts, timeout: timeout}).dial
+	return (&tlsDialer{plain: dial, config: config, ca: opening.NewCAFile(u), hosts: u.Hosts, timeout: timeout}).dial
 }
 
 // A tlsDialer accepts a certificate for the address that it dials, or for a host of the URL.
@@ -33,6 +34,7 @@ func Dialer(u *storeurl.URL, config *tls.Config, timeout time.Duration) func(ctx
 type tlsDialer struct {
 	plain   func(ctx context.Context, network, address string) (net.Conn, error)
 	config  *tls.Config
+	ca      *opening.CAFile
 	hosts   []storeurl.Host
 	timeout time.Duration
 	names   sync.Map // address -> the name that its certificate had last, to save a handshake
@@ -67,7 +69,7 @@ func (d *tlsDialer) handshake(ctx context.Context, network, address, name string
 	if err != nil {
 		return nil, err
 	}
-	named := d.config.Clone()
+	named := d.ca.Apply(d.config)
 	named.ServerName = name
 	secure := tls.Client(c, named)
 	if err := secure.HandshakeContext(ctx); err != nil {
