@@ -54,7 +54,8 @@ func TestSlowRedis(t *testing.T) {
 	onOwnRedis(t, func(t *testing.T, name string, p *peer) {
 		b := beginBurst(p, *burstSize, 2*time.Second)
 		defer b.end()
-		slowServers(4 * *period)
+		time.Sleep(2 * *period)
+		slowServers(*period)
 		rates[name] = b.rate(10**period, slowServers)
 		table.row(name, fmt.Sprintf("%.0f", rates[name]), fmt.Sprintf("%.2f", rates["pawl"]/rates[name]))
 	})
