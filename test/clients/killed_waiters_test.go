@@ -27,7 +27,9 @@ func TestTheWaitersOfAKilledProcessGetNoLockAndBlockNobody(t *testing.T) {
 			for range 8 {
 				w.ask(key, "ttl", hour, "wait", hour)
 			}
-			polltest.Until(t, "all wait", func() bool { return strings.Contains(pawl("show", key), "waiting: 8") && len(server.Do("PUBSUB", "CHANNELS").([]any)) > 0 })
+			polltest.Until(t, "all wait", func() bool {
+				return strings.Contains(pawl("show", key), "waiting: 8") && len(server.Do("PUBSUB", "CHANNELS").([]any)) > 0
+			})
 			if err := w.cmd.Process.Kill(); err != nil {
 				t.Fatal(err)
 			}
