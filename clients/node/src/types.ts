@@ -41,6 +41,7 @@ export interface Lock {
   /**
    * Acquires the lock, calls `work`, releases the lock, and resolves to the result of `work`. Rejects with
    * LockLostError if the lock was lost in the meantime, and otherwise with any error from `acquire` or `work`.
+   * A StaleTokenError from `work` is never replaced.
    */
   run<T>(work: (lease: Lease) => T | PromiseLike<T>, options?: LockOptions): Promise<T>;
   /**

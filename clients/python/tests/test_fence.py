@@ -1,0 +1,36 @@
+"""The errors of Lease.fence. The program pawl must be in PATH."""
+
+import sqlite3
+import unittest
+
+from pawlock import LockLostError, MemoryClient, StaleTokenError, fence_table
+
+
+class Fence(unittest.IsolatedAsyncioTestCase):
+    def setUp(self):
+        self.client, self.db = MemoryClient(), sqlite3.connect(":memory:")
+        self.addCleanup(self.client.close)
+        self.addCleanup(self.db.close)
+        self.db.execute(fence_table("sqlite"))
+        self.lock = self.client.mutex("k", wait=0)
+
+    def write(self, lease):
+        with self.db:
+            lease.fence(self.db.cursor(), "sqlite")
+
+    def write_after_a_loss(self, lease, overtaken):
+        self.client.lose("k")
+        if overtaken:
+            with self.lock.acquire() as later:
+                self.write(later)
+        self.write(lease)
+
+    async def test_a_block_tells_a_rejected_write_from_a_committed_one(self):
+        for overtaken, want in [(True, StaleTokenError), (False, LockLostError)]:
+            with self.assertRaises(LockLostError) as caught, self.lock as lease:
+                self.write_after_a_loss(lease, overtaken)
+            self.assertIs(type(caught.exception), want)
+            with self.assertRaises(LockLostError) as caught:
+                async with self.lock as lease:
+                    self.write_after_a_loss(lease, overtaken)
+            self.assertIs(type(caught.exception), want)
