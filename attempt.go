@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/internal/attempts"
+	"github.com/pawlock/pawl/internal/retry"
 )
 
 // A multiStep says which lock of a [Multi] a waiter acquires.
@@ -54,6 +55,9 @@ func (w *waiter) awaitAttempt(timeout time.Duration) (*attempts.Turn, error) {
 	}
 	if w.attempts > 0 {
 		w.withdraw(nil, 0)
+	}
+	if !w.waits && w.late > 0 { // the first copy of a repeated try has no answer
+		err = retry.Unknown(err)
 	}
 	return nil, err
 }

@@ -70,3 +70,26 @@ func TestARepeatedForceReleaseDoesNotDenyItsFirstCopy(t *testing.T) {
 		}
 	})
 }
+
+func TestARepeatedTryWithoutATurnDoesNotDenyItsFirstCopy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := &backendtest.Faulty{Backend: memory.New(nil)}
+		b.OnAcquire = func(ctx context.Context, claim driver.Claim) (driver.Grant, error) {
+			if claim.Key == "k" {
+				time.Sleep(time.Second)
+				return driver.Grant{}, io.EOF
+			}
+			<-ctx.Done()
+			return driver.Grant{}, ctx.Err()
+		}
+		client := newClient(t, b, &pawl.Options{TTL: time.Hour, ConcurrentAttempts: 1})
+		defer client.Close()
+		for _, key := range []string{"a", "b", "c"} {
+			time.AfterFunc(time.Millisecond, func() { _, _ = client.Mutex(key).TryAcquire(t.Context()) })
+		}
+		if _, err := client.Mutex("k").TryAcquire(t.Context()); err == nil || errors.Is(err, driver.ErrRefused) {
+			t.Errorf("got %v, want an unknown outcome", err)
+		}
+		time.Sleep(time.Minute)
+	})
+}
