@@ -46,7 +46,7 @@ func TestEachMasterHasOneConnection(t *testing.T) {
 		if got := s.wait(t, a2, h2); got > again {
 			t.Errorf("the second Wait over a broken connection: got %v, want %v at most", got, again)
 		}
-		if got, want := s.wait(t, b, hb), 3500*time.Millisecond; got != want {
+		if got, want := s.wait(t, b, hb), 5*time.Second; got != want {
 			t.Errorf("Wait over the other connection: got %v, want %v", got, want)
 		}
 		h := s.acquire(t, b)

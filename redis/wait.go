@@ -29,10 +29,6 @@ const (
 	// once a second at most. The next ones, up to farFromFront, check half as often.
 	nearFront    = 32
 	farFromFront = 512
-
-	// frontPoll is for the waiters near the front that a release does not notify. If all those ahead
-	// of one are dead, the key stays idle until it asks, and for one more callTime.
-	frontPoll = 3500 * time.Millisecond
 )
 
 // channel returns the name of the channel on which the store calls a client about k. A
@@ -143,8 +139,6 @@ func pauseFor(c driver.Claim, h *driver.HeldError, listening bool, waiting int64
 		pause = min(pause, max(callTime+time.Millisecond, sharedPause))
 	case keyIsFree && h.Place <= farFromFront:
 		pause = min(pause, max(2*callTime, sharedPause))
-	case 2 < h.Place && h.Place <= nearFront:
-		pause = min(pause, max(frontPoll, sharedPause))
 	}
 	if c.Queue {
 		pause = min(pause, c.TTL/3) // its place ends with the TTL

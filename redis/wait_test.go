@@ -27,7 +27,7 @@ func TestPauseIsShortForThoseWhomNobodyCalls(t *testing.T) {
 		{claim, driver.HeldError{Holder: holder, Place: 1, Left: 9 * ms}, false, 1, 10 * ms}, // it may have died
 		{claim, driver.HeldError{Holder: holder, Place: 2, Left: 9 * ms}, false, 1, 10 * ms}, // so may the first in the queue
 		{claim, driver.HeldError{Place: 2, Left: sec}, false, 1, 1001 * ms},                  // the first was called, and may have died
-		{claim, driver.HeldError{Place: 3, Left: sec}, false, 1, 3500 * ms},
+		{claim, driver.HeldError{Place: 3, Left: sec}, false, 1, 5 * sec},
 		{claim, driver.HeldError{Holder: holder, Place: 1}, false, 1, ms}, // the store has more to tidy up
 		{claim, driver.HeldError{Holder: foreign, Place: 1, Left: 9 * sec}, false, 1, 400 * ms},
 		{claim, driver.HeldError{Holder: foreign, Place: 1, Left: -1}, false, 200, 400 * ms},
@@ -136,7 +136,7 @@ func TestTheFirstWaitLastsUntilTheSubscriptionIsConfirmed(t *testing.T) {
 		if got := s.wait(t, c, s.acquire(t, c)); got != 30*time.Millisecond {
 			t.Errorf("first Wait: got %v, want 30ms", got)
 		}
-		if got, want := s.wait(t, c, s.acquire(t, c)), 3500*time.Millisecond; got != want {
+		if got, want := s.wait(t, c, s.acquire(t, c)), 5*time.Second; got != want {
 			t.Errorf("second Wait, at place 9: got %v, want %v", got, want)
 		}
 	})
@@ -212,7 +212,7 @@ func TestACallBeforeTheWaitIsNotLost(t *testing.T) {
 		}
 		h = s.acquire(t, c)
 		sub.say("go", s.ids.Next()) // somebody else
-		if got, want := s.wait(t, c, h), 3500*time.Millisecond; got != want {
+		if got, want := s.wait(t, c, h), 5*time.Second; got != want {
 			t.Errorf("Wait of a claim that was not called: got %v, want %v", got, want)
 		}
 	})
@@ -359,9 +359,7 @@ func TestWaitersNearTheFrontCheckAFreeKeyEachSecond(t *testing.T) {
 		{false, 32, 1000, 2 * time.Second},
 		{false, 33, 1, 2 * time.Second},
 		{false, 513, 1, 5 * time.Second},
-		{true, 3, 1, 3500 * time.Millisecond},
-		{true, 3, 10_000, 5 * time.Second},
-		{true, 33, 1, 5 * time.Second},
+		{true, 3, 1, 5 * time.Second},
 	} {
 		h := &driver.HeldError{Place: test.place, Left: time.Second, Holder: driver.Holder{Claim: driver.Claim{ID: "a"}, Held: test.held}}
 		if got := redis.PauseFor(driver.Claim{Queue: true, TTL: time.Minute}, h, true, test.waiting); got != test.want {

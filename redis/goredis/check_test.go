@@ -174,6 +174,8 @@ func TestCheckMissesEachRight(t *testing.T) {
 			want = []string{"risk restart"}
 		case "select": // not sent for database 0
 			want = []string{"risk restart"}
+		case "unsubscribe": // a client reconnects instead
+			want = []string{"risk restart"}
 		case "info":
 			want = []string{"risk info"}
 		case "publish", "subscribe":

@@ -77,24 +77,33 @@ local function publish(channel, message)
   return redis.pcall('SPUBLISH', before .. string.match(line, '{(.-)}') .. after, message)
 end
 
+-- alert tells the claim who, if there is one, to check soon whether the called claim has answered.
+local function alert(who)
+  local channel = who and string.match(redis.call('HGET', claims, who) or '', '^%a %d+ %d+ %d+ %d+ %d+ %d+ (%S+) ')
+  if channel then publish(channel, 'next ' .. who) end
+end
+
 -- wake drops dead claims from the head of the queue. If there is room for the claim that
 -- is at the head then, it calls that claim. The claim has a second to answer, so a dead
 -- waiter does not cost the others more. A claim that was called is called again only if
 -- the room is new.
 local function wake(room)
   for _ = 1, 128 do
-    local head = redis.call('ZRANGE', line, 0, 1)
+    local head = redis.call('ZRANGE', line, 0, room and 31 or 1)
     if not head[1] then return end
-    local state, w, c, expiry, rest, channel = string.match(redis.call('HGET', claims, head[1]) or '',
-      '^(%a) (%d+) (%d+) (%d+) (%d+ %d+ %d+ (%S+) .*)$')
+    local state, w, c, expiry, rest, channel, label = string.match(redis.call('HGET', claims, head[1]) or '',
+      '^(%a) (%d+) (%d+) (%d+) (%d+ %d+ %d+ (%S+) (.*))$')
     if state and tonumber(expiry) > ms then
       if fits(tonumber(w), tonumber(c)) and (room or state == 'w') then
         expiry = math.min(tonumber(expiry), ms + 1000)
         redis.call('HSET', claims, head[1], string.format('c %s %s %.0f %s', w, c, expiry, rest))
         publish(channel, 'go ' .. head[1])
-        local second = head[2] and redis.call('HGET', claims, head[2])
-        channel = second and string.match(second, '^%a %d+ %d+ %d+ %d+ %d+ %d+ (%S+) ')
-        if channel then publish(channel, 'next ' .. head[2]) end
+        alert(head[2])
+        -- The second may have died with the first, so also alert the first claim of another
+        -- process. An ID begins with its label.
+        local other, prefix = 2, label .. '/'
+        while head[other] and string.sub(head[other], 1, #prefix) == prefix do other = other + 1 end
+        if other > 2 then alert(head[other]) end
       end
       return
     end

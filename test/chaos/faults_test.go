@@ -245,7 +245,8 @@ var faults = []fault{
 	{name: "ACL denials", exclusion: always, layout: layout{acl: true}, strike: func(a *arena, r *rand.Rand) {
 		for _, w := range rights(a.t) {
 			c, ok := strings.CutPrefix(w.(string), "+")
-			if ok && c != "hello" { // that comes before the user is known
+			// HELLO comes before the user is known. Only pawl serve unsubscribes here: redistest.EndedWaits denies that.
+			if ok && c != "hello" && c != "unsubscribe" {
 				a.server.Do("ACL", "LOG", "RESET")
 				a.server.Do("ACL", "SETUSER", a.user, "-"+c)
 				began := time.Now()
