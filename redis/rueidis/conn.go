@@ -13,6 +13,7 @@ import (
 
 // Pin implements redis.Node.
 func (n *node) Pin(ctx context.Context, _ string) (redis.Conn, error) {
+	n.pinned.Store(true)
 	c, err := n.use(ctx)
 	if err != nil {
 		return nil, err

@@ -11,7 +11,9 @@ import (
 
 // dropClosed takes the network error of each request, or nil. If its connection was closed, the other
 // idle ones are probably closed too, and the caller repeats its request only once. Rueidis picks a
-// shared connection at random, so dropClosed cleans the pools, and sends later requests through them.
+// shared connection at random, except that a command without a key takes the first. So dropClosed
+// reopens that one for later requests, and cleans the pools. Requests must not move to a pool,
+// because subscriptions and the application's blocking commands can fill it.
 //
 // A balancer without a server also closes new connections. It gets these pings once per outage.
 func (n *node) dropClosed(ctx context.Context, c rueidis.Client, err error) {
@@ -27,14 +29,20 @@ func (n *node) dropClosed(ctx context.Context, c rueidis.Client, err error) {
 	n.pings.Share(ctx, time.Second, func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 4*time.Second)
 		defer cancel()
-		pooled := func() error { return send(ctx, c, c.B().Arbitrary("PING").Blocking()).NonRedisError() }
+		n.firstUntil.Store(new(time.Now().Add(avoidance)))
+		first := func() error { return send(ctx, c, c.B().Arbitrary("PING").Build()).NonRedisError() }
 		dedicated := func() error { return n.pingPinned(ctx) }
-		if pingUntilOpen(pooled) && pingUntilOpen(dedicated) {
-			n.avoidUntil.Store(new(time.Now().Add(avoidance)))
-		} else {
+		usesPool := n.pinned.Load() || n.avoidsShared() // the pings leave up to 64 connections there
+		if !pingUntilOpen(first) || usesPool && !pingUntilOpen(dedicated) {
 			n.unreachable.Store(true)
 		}
 	})
+}
+
+// usesFirst reports whether requests take only the first shared connection.
+func (n *node) usesFirst() bool {
+	until := n.firstUntil.Load()
+	return until != nil && time.Now().Before(*until)
 }
 
 // pingPinned pings a connection of the pool that Pin uses.

@@ -6,9 +6,11 @@ import (
 	"net"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/redis/rueidis"
 
+	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/internal/testkit/storetest"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 	"github.com/pawlock/pawl/redis/internal/redistest"
@@ -40,4 +42,31 @@ func TestIdleConnectionsWereClosedWithSentinel(t *testing.T) {
 		}
 	})
 	storetest.AfterIdle(t, adapter.New(c), adapter.New(connect(t, s.Servers[0].Addr)), func(*testing.T) { balancer.CloseIdle() })
+}
+
+func TestRenewalsNeedNoPoolAfterAClosedConnection(t *testing.T) {
+	t.Parallel()
+	p := testserver.StartProxy(t, testserver.StartRedis(t, testserver.RedisOptions{}).Addr)
+	c := connect(t, p.Addr, func(o *rueidis.ClientOption) {
+		o.BlockingPoolSize, o.PipelineMultiplex = 1, -1
+		o.Dialer.KeepAlive = time.Hour // or rueidis's own ping may find the closed connection first
+	})
+	client, err := pawl.New(adapter.New(c), &pawl.Options{TTL: time.Minute})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	lease, err := client.Mutex("k").Acquire(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	p.CutAtNextRequest()
+	if err := lease.Renew(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	_, giveBack := c.Dedicate() // as for a subscription, or the application's BLPOP
+	defer giveBack()
+	if err := lease.Renew(t.Context()); err != nil {
+		t.Errorf("with a busy pool: %v", err)
+	}
 }

@@ -23,7 +23,9 @@ func (n *node) watch(ctx context.Context, c rueidis.Client) *overdue.Request {
 			if !pingDedicated(ctx, c) || r.Answered() {
 				return
 			}
-			n.avoidUntil.Store(new(time.Now().Add(avoidance)))
+			if !r.Disconnected() { // see dropClosed
+				n.avoidUntil.Store(new(time.Now().Add(avoidance)))
+			}
 			pingPooled(ctx, c, time.Since(began)+time.Millisecond)
 		})
 	})

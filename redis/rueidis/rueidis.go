@@ -66,8 +66,10 @@ type node struct {
 	checks     overdue.Limiter
 	avoidUntil atomic.Pointer[time.Time] // until when requests avoid the shared connections, see watch
 
-	pings       inflight.Call // of dropClosed
-	unreachable atomic.Bool   // those pings have failed, and so has each request since
+	pings       inflight.Call             // of dropClosed
+	unreachable atomic.Bool               // those pings have failed, and so has each request since
+	firstUntil  atomic.Pointer[time.Time] // see usesFirst
+	pinned      atomic.Bool               // Pin was called
 }
 
 // A request is a command and, later, its answer.
@@ -125,7 +127,7 @@ func (n *node) eval(ctx context.Context, verb, script string, keys []string, arg
 	for repeated := false; ; repeated = true {
 		drops := n.drops.Load()
 		v, err := evaluated(ctx, c, repeatIfInterrupted(ctx, func() rueidis.RedisResult {
-			return n.gather(ctx, c, evalCommand(c, verb, script, keys, args, drops == 0))
+			return n.gather(ctx, c, evalCommand(c, verb, script, keys, args, drops == 0 && !n.usesFirst()))
 		}))
 		if !failure.ReadOnly(err) {
 			return v, err

@@ -16,6 +16,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pawlock/pawl/internal/retry"
 	"github.com/pawlock/pawl/redis/internal/failure"
 )
 
@@ -39,6 +40,7 @@ type Request struct {
 	timer    *time.Timer
 	answered atomic.Bool
 	ended    atomic.Bool
+	closed   atomic.Bool
 }
 
 // A Watcher watches the requests of one client. The zero value is ready.
@@ -71,6 +73,7 @@ func (r *Request) End(err error) {
 		r.watcher.idle.Put(r)
 		return
 	}
+	r.closed.Store(retry.Disconnected(err))
 	r.ended.Store(true)
 	if err == nil || failure.Code(err) != "" {
 		r.answered.Store(true)
@@ -84,6 +87,9 @@ func (r *Request) End(err error) {
 
 // Answered reports whether the server has answered r. Then it was only slow.
 func (r *Request) Answered() bool { return r.answered.Load() }
+
+// Disconnected reports whether r has failed on a closed connection, as opposed to a silent one.
+func (r *Request) Disconnected() bool { return r.closed.Load() }
 
 // Pending reports whether r has neither been answered nor failed.
 func (r *Request) Pending() bool { return !r.ended.Load() }
