@@ -2,7 +2,10 @@ package goredis
 
 import (
 	"context"
+	"errors"
 	"time"
+
+	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/pawlock/pawl/internal/retry"
 	"github.com/pawlock/pawl/redis/internal/inflight"
@@ -36,4 +39,16 @@ func (n *node) dropClosed(ctx context.Context, server single, err error) {
 			}
 		}
 	})
+}
+
+// isOpenFailoverClient reports whether n has a Sentinel client that its user has not closed. During an
+// outage go-redis closes its inner client for a sentinel, and a concurrent dial fails with that
+// client's ErrClosed. A pool checks whether it is closed before it looks at the context.
+func (n *node) isOpenFailoverClient() bool {
+	if n.single == nil || n.single.Options().Addr != "FailoverClient" {
+		return false
+	}
+	ended, cancel := context.WithCancel(context.Background())
+	cancel()
+	return !errors.Is(n.single.Process(ended, once{goredis.NewCmd(ended, "ping")}), goredis.ErrClosed)
 }

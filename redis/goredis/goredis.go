@@ -298,7 +298,7 @@ func (n *node) findMaster(err error, again func() error) error {
 // sent adds details to the error of a command.
 func (n *node) sent(err error) error {
 	n.doubt(err)
-	if errors.Is(err, goredis.ErrClosed) {
+	if errors.Is(err, goredis.ErrClosed) && !n.isOpenFailoverClient() {
 		return fmt.Errorf("%w: %w", driver.ErrClosed, err)
 	}
 	if errors.Is(err, goredis.ErrPoolTimeout) || errors.Is(err, goredis.ErrPoolExhausted) {

@@ -1,11 +1,15 @@
 package goredis_test
 
 import (
+	"context"
+	"errors"
+	"net"
 	"slices"
 	"testing"
 
 	goredis "github.com/redis/go-redis/v9"
 
+	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/testkit/storetest"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 	adapter "github.com/pawlock/pawl/redis/goredis"
@@ -44,4 +48,18 @@ func afterIdle(t *testing.T, servers []*testserver.Redis, connect func(*redistes
 		}
 		balancer.CloseIdle()
 	})
+}
+
+func TestOnlyItsUserClosesASentinelClient(t *testing.T) {
+	rdb := goredis.NewFailoverClient(&goredis.FailoverOptions{
+		MasterName: "m", SentinelAddrs: []string{"127.0.0.1:1"}, DialerRetries: 1,
+		Dialer: func(context.Context, string, string) (net.Conn, error) { return nil, goredis.ErrClosed },
+	})
+	b := adapter.New(rdb)
+	for _, closed := range []bool{false, true} {
+		if _, err := b.Inspect(t.Context(), "k", 1); !errors.Is(err, goredis.ErrClosed) || errors.Is(err, driver.ErrClosed) != closed {
+			t.Errorf("closed %v: got %v", closed, err)
+		}
+		rdb.Close()
+	}
 }
