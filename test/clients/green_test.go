@@ -32,6 +32,8 @@ func TestRenewalsGoOnBesideGreenThreads(t *testing.T) {
 			s.await("3 turns")
 			s.await("told: True True")
 			s.await(key + "/lost' is lost")
+			s.await("observed a renewal in a greenlet: True")
+			s.await("observed a loss in a greenlet: True")
 			s.succeeds()
 		})
 	}

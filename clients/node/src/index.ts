@@ -1,6 +1,7 @@
 export { Client, MemoryClient } from "./client.js";
 export { DeadlockError, LockHeldError, LockLostError, PawlError, StaleTokenError, UnavailableError } from "./errors.js";
 export { fenceTable } from "./fence.js";
+export { prometheusObserver, type PrometheusOptions } from "./prometheus.js";
 export type {
-  ClientOptions, Dialect, Election, Holder, Lease, Lock, LockOptions, Multi, MultiLease, MultiOptions, Notice, Transaction,
+  ClientOptions, Dialect, Election, Holder, Lease, Lock, LockOptions, Multi, MultiLease, MultiOptions, Notice, Observer, Transaction,
 } from "./types.js";

@@ -3,6 +3,7 @@ import { clamp, jitter, stopwatch, type Stopwatch } from "./clock.js";
 import { LockLostError, UnavailableError } from "./errors.js";
 import { Guard } from "./fence.js";
 import { GoneError, type Grant, mayHaveArrived } from "./protocol.js";
+import type { Reporter } from "./reporter.js";
 import { LOOK_TIMEOUT, type Server } from "./server.js";
 import { clearTimeout, nextTurn, setTimeout, sleep } from "./timers.js";
 import type { Dialect, Holder, Lease, Notice, Transaction } from "./types.js";
@@ -71,6 +72,9 @@ export class RenewedLease implements Lease {
   #error?: LockLostError;
   #released?: Promise<void>;
   #retry = false;
+  #lossReason = "";
+  #reporter?: Reporter;
+  #acquiredAt = 0;
 
   /** sinceSent was started before the request that brought grant. */
   constructor(server: Server, readonly key: string, grant: Grant, sinceSent: Stopwatch, terms: Terms) {
@@ -142,6 +146,7 @@ export class RenewedLease implements Lease {
     clearTimeout(this.#timer);
     this.#renewals.abort();
     this.#forget();
+    this.#reportRelease();
     return this.#handle;
   };
 
@@ -153,6 +158,29 @@ export class RenewedLease implements Lease {
     if (store !== this.#server.store || this.#loss() || this.#released) return undefined;
     const { shared, label } = this.#terms;
     return { shared, holder: { label, token: this.token, leftMs: Math.floor(this.#end - this.#now()) } };
+  }
+
+  /** Reports the grant and all later events. */
+  observe(reporter: Reporter, waitedMs: number): void {
+    this.#acquiredAt = this.#now();
+    reporter.report("acquired", this, waitedMs);
+    this.#reporter = reporter;
+    this.#reportLoss(); // The lease may have been lost on its way here.
+  }
+
+  #reportLoss(): void {
+    if (this.#error) this.#reporter?.report("lost", this, this.#lossReason, this.#error);
+  }
+
+  #reportRelease(failure?: Error): void {
+    if (!this.#error) this.#reporter?.report("released", this, this.#now() - this.#acquiredAt, failure);
+  }
+
+  #reportRenewal(sent: number, previousEnd: number, failure?: Error): void {
+    if (!this.#reporter || this.#error || this.#released) return;
+    const now = this.#now();
+    if (failure) this.#reporter.report("renewFailed", this, Math.max(this.#end - now, 0), failure);
+    else this.#reporter.report("renewed", this, now - sent, Math.max(previousEnd - now, 0));
   }
 
   #lossController(): AbortController {
@@ -176,7 +204,7 @@ export class RenewedLease implements Lease {
   }
 
   readonly #close = (): Promise<void> => {
-    if (!this.#released) this.#lose(`lock ${JSON.stringify(this.key)} is lost, because its client was closed`);
+    if (!this.#released) this.#lose("closed", `lock ${JSON.stringify(this.key)} is lost, because its client was closed`);
     return this.release();
   };
 
@@ -195,6 +223,7 @@ export class RenewedLease implements Lease {
     }
     const elapsed = stopwatch();
     await noticeClosedConnections(); // A release on one of them would look as if it may have arrived.
+    let failure: Error | undefined;
     for (let doubt = false; ; ) {
       try {
         await this.#server.post("release", this.key, body, clamp(this.#span / 3, 1000, RELEASE_TIMEOUT), undefined, headers);
@@ -208,11 +237,13 @@ export class RenewedLease implements Lease {
         }
         if (error instanceof GoneError) {
           // The work ended in time. An earlier try, or the TTL since then, may have ended the claim.
-          if (error.forced || (!doubt && !error.repeated && valid)) this.#lose(error.message);
+          if (error.reason === "forced" || (!doubt && !error.repeated && valid)) this.#lose(error.reason, error.message);
         } else {
-          process.emitWarning(`${(error as Error).message}. The lock ends with its TTL`, "PawlWarning");
+          failure = error as Error;
+          process.emitWarning(`${failure.message}. The lock ends with its TTL`, "PawlWarning");
         }
       }
+      this.#reportRelease(failure);
       return;
     }
   }
@@ -234,10 +265,12 @@ export class RenewedLease implements Lease {
   /** Renews once, and returns the error if that fails. */
   async tryRenew(timeout = Math.min(this.#span, RENEW_TIMEOUT), headers?: object): Promise<Error | undefined> {
     const [body, sent] = [{ handle: this.#handle }, this.#now()];
+    let previousEnd = this.#end;
     let failure: Error | undefined;
     try {
       const answer = await this.#server.post("renew", this.key, body, timeout, this.#renewals, headers);
       const span = usable(answer.left_ms);
+      previousEnd = this.#end; // Another renewal may have moved it.
       if (!this.#loss() && sent + span > this.#end) {
         this.#end = sent + span;
         this.#due = sent + jitter(span / 3);
@@ -248,12 +281,13 @@ export class RenewedLease implements Lease {
         this.#noticeController().abort();
       }
     } catch (error) {
-      if (error instanceof GoneError && !this.#released) this.#lose(error.message);
+      if (error instanceof GoneError && !this.#released) this.#lose(error.reason, error.message);
       failure = error as Error;
       this.#trouble = failure.message.replace(RETRY_ADVICE, "");
       this.#due = Math.min(this.#due, this.#now() + jitter(Math.min(this.#span / 20, 5000)));
     }
     this.#keep();
+    this.#reportRenewal(sent, previousEnd, failure);
     return failure;
   }
 
@@ -268,20 +302,22 @@ export class RenewedLease implements Lease {
       const usualCause = this.#terms.autoRenew
         ? "no answer came, or the event loop was blocked"
         : "autoRenew is off, and no renewal succeeded before the lease expired";
-      const why = this.#limit <= this.#end
-        ? `its maxHoldMs of ${this.#terms.maxHoldMs} is over`
-        : `it was not renewed in time: ${this.#trouble ?? usualCause}`;
-      this.#lose(`lock ${JSON.stringify(this.key)} is lost, because ${why}`);
+      const [reason, why] = this.#limit <= this.#end
+        ? ["max-hold", `its maxHoldMs of ${this.#terms.maxHoldMs} is over`]
+        : ["expired", `it was not renewed in time: ${this.#trouble ?? usualCause}`];
+      this.#lose(reason, `lock ${JSON.stringify(this.key)} is lost, because ${why}`);
     }
     return this.#error;
   }
 
-  #lose(why: string): void {
+  #lose(reason: string, why: string): void {
     if (this.#error) return;
     this.#error = new LockLostError(why);
+    this.#lossReason = reason;
     this.#forget();
     this.#renewals.abort();
     this.#lossController().abort(this.#error);
+    this.#reportLoss();
   }
 }
 

@@ -58,7 +58,7 @@ export function unavailable(message: string, arrived: boolean, options?: ErrorOp
 
 /** The store does not have the claim. If repeated is set, the server got this release before. */
 export class GoneError extends PawlError {
-  constructor(message: string, readonly forced: boolean, readonly repeated: boolean) {
+  constructor(message: string, readonly reason: string, readonly repeated: boolean) {
     super(message);
   }
 }
@@ -87,7 +87,8 @@ export function decode(op: keyof Answers, what: string, status: number, text: st
     if (typeof answer.error === "string") why = answer.error;
     if (status === 423) throw heldError(why, answer.holders as Shown[] | undefined);
     if (status === 410) {
-      throw new GoneError(why.replace(SECOND_TRY, "Somebody"), answer.reason === "forced", answer.repeated === true);
+      const reason = typeof answer.reason === "string" ? answer.reason : "expired";
+      throw new GoneError(why.replace(SECOND_TRY, "Somebody"), reason, answer.repeated === true);
     }
   }
   const message = isPrivate ? why : `${what}: status ${status}: ${why}`;

@@ -3,10 +3,11 @@ import { LockLostError, UnavailableError } from "./errors.js";
 import { parseHandle } from "./handle.js";
 import { RenewedLease, usable } from "./lease.js";
 import { GoneError } from "./protocol.js";
+import type { Reporter } from "./reporter.js";
 import { closedError, LOOK_TIMEOUT, retry, type Server } from "./server.js";
 
 /** Renews the lock of a handle, and returns a lease of it. No failure releases the lock. */
-export function resume(server: Server, handle: string, maxHoldMs: number, autoRenew: boolean): Promise<RenewedLease> {
+export function resume(server: Server, handle: string, maxHoldMs: number, autoRenew: boolean, reporter?: Reporter): Promise<RenewedLease> {
   const { key, token, shared } = parseHandle(handle);
   const renew = async (): Promise<RenewedLease> => {
     const sinceSent = stopwatch();
@@ -18,5 +19,6 @@ export function resume(server: Server, handle: string, maxHoldMs: number, autoRe
     const grant = { token, left_ms, waited_ms: 0, handle: handle.trim() };
     return new RenewedLease(server, key, grant, sinceSent, { maxHoldMs, autoRenew, shared, label: "", resumed: true });
   };
-  return retry(() => server.inTurn(server.queues.looks.join(), "resume", key, LOOK_TIMEOUT, renew));
+  const take = (): Promise<RenewedLease> => retry(() => server.inTurn(server.queues.looks.join(), "resume", key, LOOK_TIMEOUT, renew));
+  return reporter ? reporter.acquire(key, take) : take();
 }

@@ -18,6 +18,8 @@ export interface ClientOptions {
    * 5,000 for an acquire and 15,000 for a release. Renewals ignore it.
    */
   retryMs?: number;
+  /** Receives the lock events, for logs or metrics. See also `prometheusObserver`. */
+  observer?: Observer;
 }
 
 export interface LockOptions {
@@ -173,4 +175,34 @@ export interface Lease extends AsyncDisposable {
    * does not confirm the release, this emits a warning, and the lock expires after its TTL.
    */
   readonly release: () => Promise<void>;
+}
+
+/**
+ * Receives a client's lock events. Methods must return quickly, and must not call the client or the lease. The client
+ * does not await them. An exception or a rejection does not affect the lock, and the first from each method becomes
+ * a process warning.
+ *
+ * @example
+ * const client = new Client("redis://localhost:6379", {
+ *   observer: { lost: (lease, reason) => console.error("lost", lease.key, reason) },
+ * });
+ */
+export interface Observer {
+  /** An acquire or a resume has started. One call to `acquired` or `notAcquired` follows. */
+  acquiring?(key: string): void;
+  /** The lock was granted. One call to `lost` or `released` follows. */
+  acquired?(lease: Lease, waitedMs: number): void;
+  /** The acquire failed. `result` is "busy" (held, with `waitMs: 0`), "timeout", "canceled" or "error". */
+  notAcquired?(key: string, waitedMs: number, result: string, error: unknown): void;
+  /** A renewal succeeded `leftMs` before the lease would have expired. */
+  renewed?(lease: Lease, tookMs: number, leftMs: number): void;
+  /** A renewal failed. Unless another succeeds, the lease expires after `leftMs`. */
+  renewFailed?(lease: Lease, leftMs: number, error: Error): void;
+  /**
+   * The lease was lost, or its release found the lock gone. `lease.signal` is already aborted. `reason` is "expired",
+   * "stolen", "forced", "deleted", "max-hold" or "closed".
+   */
+  lost?(lease: Lease, reason: string, error: Error): void;
+  /** The lease was released or detached. With an error, the key may stay locked until its TTL ends. */
+  released?(lease: Lease, heldMs: number, error: Error | undefined): void;
 }

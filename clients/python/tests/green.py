@@ -19,11 +19,21 @@ def main():
     import ctypes
     import os
     import ssl
+    import threading
     import time
 
     import pawlock
 
-    private = pawlock.Client(store, program=program)
+    native_thread = threading.get_native_id()
+
+    class Observer(pawlock.Observer):
+        def renewed(self, lease, took, left):
+            print("observed a renewal in a greenlet:", threading.get_native_id() == native_thread, flush=True)
+
+        def lost(self, lease, reason, error):
+            print("observed a loss in a greenlet:", threading.get_native_id() == native_thread, flush=True)
+
+    private = pawlock.Client(store, program=program, observer=Observer())
     shared = pawlock.Client(url, ssl_context=ssl.create_default_context(cafile=ca))
     with private.mutex(key + "/private", ttl=9), shared.mutex(key + "/shared", ttl=9):
         print("in a call of C", flush=True)

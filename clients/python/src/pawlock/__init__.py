@@ -9,6 +9,7 @@ from ._lease import Lease
 from ._lock import Lock
 from ._memory import MemoryClient
 from ._multi import Multi, MultiLease
+from ._observer import Observer
 from ._values import Holder, Notice
 
 __all__ = [
@@ -24,6 +25,7 @@ __all__ = [
     "Multi",
     "MultiLease",
     "Notice",
+    "Observer",
     "PawlError",
     "StaleTokenError",
     "UnavailableError",

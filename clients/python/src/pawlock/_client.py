@@ -6,6 +6,7 @@ import socket
 import ssl
 import time
 from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
 from datetime import timedelta
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -14,10 +15,12 @@ from . import _clock, _handle, _hosts, _tasks
 from ._claim import RETRY_FOR, Claim
 from ._election import Election
 from ._errors import LockLostError, PawlError, UnavailableError
+from ._events import AcquireEvents
 from ._keeper import Keeper
 from ._lease import Lease, usable
 from ._lock import Kind, Lock
 from ._multi import Multi
+from ._observer import Observer, reporter_for
 from ._server import GoneError, Server
 from ._transport._private import private_server
 from ._transport._shared import SharedServer, names_a_store
@@ -56,6 +59,7 @@ class Client:
         retry: How long to retry an acquire or a release while the server or store is failing. An acquire
             also retries for as long as its wait lasts. With 0, a non-blocking acquire and a release are
             sent once. Defaults to 5 seconds for an acquire and 15 for a release. Renewals ignore it.
+        observer: Receives the lock events, for logs or metrics. See also pawlock.prometheus.
 
     Raises:
         ValueError: The URL or an option is invalid. The first lock checks the address and password.
@@ -71,8 +75,10 @@ class Client:
         label: str | None = None,
         program: str | os.PathLike[str] = "pawl",
         retry: Duration | None = None,
+        observer: Observer | None = None,
     ) -> None:
         _hosts.require_threads()
+        self._reporter = reporter_for(observer)
         if retry is not None:
             retry = 0 if retry in (0, timedelta()) else _seconds("retry", None, retry)
         has_login = token is not None or ssl_context is not None
@@ -273,14 +279,16 @@ class Client:
             UnavailableError: The server or store is unavailable. You can retry.
             ValueError: The text is not the handle of a single lock.
         """
-        return self._renew_handle(handle, max_hold, auto_renew)()
+        with self._resuming(handle) as events:
+            return self._renew_handle(handle, max_hold, auto_renew, events)()
 
     async def resume_async(
         self, handle: str, *, max_hold: Duration | None = None, auto_renew: bool = True
     ) -> Lease:
         """Like resume, but does not block the event loop."""
-        begin = await _tasks.ask(lambda: self._renew_handle(handle, max_hold, auto_renew))
-        return begin()
+        with self._resuming(handle) as events:
+            begin = await _tasks.ask(lambda: self._renew_handle(handle, max_hold, auto_renew, events))
+            return begin()
 
     def close(self) -> None:
         """Release all leases and stop using the private server. Waiting calls raise PawlError.
@@ -327,8 +335,18 @@ class Client:
 
         def claim(key: str, wait: float, abort: Abort) -> Claim:
             fields = {**kind, "label": self._label or f"{socket.gethostname()}:{os.getpid()}"}
+            events = AcquireEvents(self._reporter, key, wait) if self._reporter else None
             return Claim(
-                self._server, self._own_keeper(), key, ttl_seconds, longest, fields, wait, abort, auto_renew
+                self._server,
+                self._own_keeper(),
+                key,
+                ttl_seconds,
+                longest,
+                fields,
+                wait,
+                abort,
+                auto_renew,
+                events,
             )
 
         return Lock(key, Kind(self._server, shares, claim, self._holders), _patience(key, wait))
@@ -341,7 +359,14 @@ class Client:
     def _holders(self, key: str) -> list[dict[str, Any]]:
         return list(_retry(lambda: self._server.send("lock", key, None, LOOK_TIMEOUT))["holders"])
 
-    def _renew_handle(self, text: str, max_hold: Duration | None, auto_renew: bool) -> Callable[[], Lease]:
+    def _resuming(self, handle: str) -> AbstractContextManager[AcquireEvents | None]:
+        return (
+            AcquireEvents(self._reporter, _handle.parse(handle).key, 0) if self._reporter else nullcontext()
+        )
+
+    def _renew_handle(
+        self, text: str, max_hold: Duration | None, auto_renew: bool, events: AcquireEvents | None
+    ) -> Callable[[], Lease]:
         """Return the function that begins the lease. Without that call the lock stays for another try."""
         key, token, shared = _handle.parse(text)
         _check_auto_renew(key, auto_renew)
@@ -375,6 +400,8 @@ class Client:
                 lease._stop()
                 raise PawlError(f"resume {key!r}: the client is closed")
             keeper.warnings.expect()
+            if events:
+                lease._observe(events, undo=lambda: lease._hand_over(None))
             return lease
 
         return begin

@@ -13,6 +13,7 @@ from typing import Any, NoReturn
 
 from . import _clock, _native, _nesting, _tasks
 from ._errors import LockLostError, PawlError, UnavailableError
+from ._events import AcquireEvents, LeaseEvents
 from ._fence import Guard
 from ._held import Held
 from ._keeper import Keeper
@@ -78,7 +79,8 @@ class Lease(Held):
         self._mutex = _native.original("RLock")()  # guards the fields below; is taken before that of a timer
         self._end = since + self._span
         self._trouble = ""  # of the last renewal
-        self._why_lost = ""
+        self._why_lost = self._loss_reason = ""
+        self._events: LeaseEvents | None = None
         self._released = False
         self._closed = False  # close sends a release, perhaps beside that of the holder
         self._on_loss: list[Callable[[], None]] = []
@@ -116,14 +118,21 @@ class Lease(Held):
         If the server does not confirm the release, this logs a warning, and the lock expires after its TTL.
         """
         if self._stop(to_release=True):
+            failure: BaseException | None = None
             try:
                 if self._why_lost:
                     with suppress(PawlError):  # A late renewal may have kept the claim.
                         self._send_release(1)
                 else:
-                    self._release_with_retries()
+                    failure = self._release_with_retries()
+            except BaseException as interrupt:
+                failure = interrupt
+                raise
             finally:
                 self._keeper.releasing.discard(self)
+                self._report_release(failure)
+        elif self._events:
+            self._events.deliver()  # close may have queued a loss
         if why := self._loss():
             raise LockLostError(why)
 
@@ -170,7 +179,45 @@ class Lease(Held):
             self._stop()
             if self._why_lost:
                 raise LockLostError(self._why_lost)
+        self._report_release(None)
         return str(self._handle)
+
+    def _observe(self, acquire: AcquireEvents, undo: Callable[[], object]) -> None:
+        """Report the grant and later events. After an interrupt nobody gets the lease, so undo ends it."""
+        if (waited := acquire.finish()) is None:
+            return
+        try:
+            with self._mutex:
+                self._events = LeaseEvents(acquire.report, self._mutex)
+                self._events.add("acquired", self, waited)
+                if self._why_lost:
+                    self._queue_loss()
+            self._events.deliver()
+        except BaseException:
+            self.allow_retry()
+            with suppress(LockLostError):
+                undo()
+            raise
+
+    def _queue_loss(self) -> None:
+        """The delivery needs the mutex, so it starts only after _lose has notified the holder."""
+        if self._events:
+            self._events.add("lost", self, self._loss_reason, LockLostError(self._why_lost))
+
+    def _report_release(self, failure: BaseException | None) -> None:
+        if self._events:
+            self._events.add("released", self, _clock.now() - self._events.began, failure)
+            self._events.deliver()
+
+    def _report_renewal(self, native: bool, event: str, *args: object) -> None:
+        if not self._events:
+            return
+        if not (self._loss() or self._released):
+            self._events.add(event, self, *args)
+        if native and _native.green():  # The observer may take green locks.
+            self._keeper.warnings.add(self._events.deliver)
+        else:
+            self._events.deliver()
 
     def _note_block(self, caller: FrameType) -> None:
         def holder() -> Holder | None:
@@ -189,7 +236,7 @@ class Lease(Held):
             self._closed = True
             if not self._released:
                 self._keeper.releasing.add(self)
-                self._lose(f"lock {self.key!r} is lost, because its client was closed", warn=False)
+                self._lose("closed", f"lock {self.key!r} is lost, because its client was closed", warn=False)
                 self._stop()
         if self in self._keeper.releasing:
             with suppress(PawlError):
@@ -215,7 +262,8 @@ class Lease(Held):
         body = {"handle": self._handle, "retry": self._retry}
         self._server.send("release", self.key, body, timeout, headers=self._release_headers)
 
-    def _release_with_retries(self) -> None:
+    def _release_with_retries(self) -> PawlError | None:
+        """Return the last error if the server has not confirmed the release."""
         retry = self._server.retry
         give_up = min(self._end, _clock.now() + (RELEASE_FOR if retry is None else retry))
         may_have_arrived = False
@@ -225,17 +273,18 @@ class Lease(Held):
             except GoneError as error:
                 # The work ended in time. An earlier try, or the TTL since then, may have ended the claim.
                 repeated = may_have_arrived or error.repeated or self._closed
-                if error.forced or (not repeated and _clock.now() < self._end):
-                    self._lose(str(error), warn=False)
+                if error.reason == "forced" or (not repeated and _clock.now() < self._end):
+                    self._lose(error.reason, str(error), warn=False)
             except PawlError as error:
                 if self not in self._keeper.releasing:  # close has released it
-                    return
+                    return None
                 if isinstance(error, UnavailableError) and (left := give_up - _clock.now()) > 0:
                     may_have_arrived |= error._may_have_arrived
                     time.sleep(min(random.uniform(0.1, 0.5), left))
                     continue
                 logging.getLogger("pawlock").warning("%s. The lock ends with its TTL", error)
-            return
+                return error
+            return None
 
     def _schedule(self, renewal: float) -> None:
         self._due = renewal
@@ -277,19 +326,22 @@ class Lease(Held):
         except PawlError as error:
             with self._mutex:
                 if isinstance(error, GoneError) and not self._released:
-                    self._lose(str(error))
+                    self._lose(error.reason, str(error))
                 self._trouble = RETRY_ADVICE.sub("", str(error))
                 pause = min(self._span / 20, 5) * random.uniform(0.5, 1)
                 self._schedule(min(self._due, _clock.now() + pause))
+            self._report_renewal(native, "renew_failed", max(self._end - _clock.now(), 0), error)
             return error
         span = usable(answer["left_ms"])
         with self._mutex:
+            now, previous_end = _clock.now(), self._end
             if notice := notice_of(answer):
                 self.notice = notice
                 self.noticed.set()
             if not self._loss() and sent + span > self._end:
                 self._end, self._trouble = sent + span, ""
                 self._schedule(sent + span / 3 * random.uniform(0.8, 1))
+        self._report_renewal(native, "renewed", now - sent, previous_end - now)
         return None
 
     def _loss(self) -> str:
@@ -301,18 +353,21 @@ class Lease(Held):
                 usual = "no answer came, or this process was paused"
                 if not self._auto_renew:
                     usual = "auto_renew is off, and no renewal succeeded before the lease expired"
-                why = f"it was not renewed in time: {self._trouble or usual}"
+                reason, why = "expired", f"it was not renewed in time: {self._trouble or usual}"
                 if self._limit <= self._end:
-                    why = f"its max_hold of {self._max_hold:g} s is over"
-                self._lose(f"lock {self.key!r} is lost, because {why}")
+                    reason, why = "max-hold", f"its max_hold of {self._max_hold:g} s is over"
+                self._lose(reason, f"lock {self.key!r} is lost, because {why}")
             return self._why_lost
 
-    def _lose(self, why: str, warn: bool = True) -> None:
+    def _lose(self, reason: str, why: str, warn: bool = True) -> None:
         with self._mutex:
             if not self._why_lost:
-                self._why_lost = why
+                self._why_lost, self._loss_reason = why, reason
+                self._queue_loss()
                 if warn:
                     self._keeper.warnings.add(self._warn)
+                elif self._events:
+                    self._keeper.warnings.add(self._events.deliver)
                 self._unschedule()
                 self.lost.set()
                 for tell in self._on_loss:
@@ -322,6 +377,8 @@ class Lease(Held):
         """Nothing can stop a thread, or a generator at a yield, so the log shows when the lock ended."""
         if not self._released:
             logging.getLogger("pawlock").warning("%s", self._why_lost)
+        if self._events:
+            self._events.deliver()
 
     def _watch(self, on_loss: Callable[[], None]) -> None:
         with self._mutex:

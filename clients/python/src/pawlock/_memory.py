@@ -9,6 +9,7 @@ from ._client import LOOK_TIMEOUT, Client
 from ._errors import PawlError
 from ._keeper import Keeper
 from ._lease import Lease
+from ._observer import Observer, reporter_for
 from ._server import Server
 from ._transport._private import private_server
 from ._turns import Abort
@@ -17,8 +18,15 @@ from ._turns import Abort
 class MemoryClient(Client):
     """A Client for unit tests, with its own empty in-memory store."""
 
-    def __init__(self, *, label: str | None = None, program: str | os.PathLike[str] = "pawl") -> None:
+    def __init__(
+        self,
+        *,
+        label: str | None = None,
+        program: str | os.PathLike[str] = "pawl",
+        observer: Observer | None = None,
+    ) -> None:
         _hosts.require_threads()
+        self._reporter = reporter_for(observer)
         self._server = Server(private_server("mem://", program, own=True))
         self._label, self._keeper = label, Keeper()
 

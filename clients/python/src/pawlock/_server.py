@@ -41,9 +41,9 @@ SECOND_TRY = "If this was your second try, the first has released the lock. If n
 class GoneError(PawlError):
     """The store does not have the claim. If repeated is set, the server got this release before."""
 
-    def __init__(self, message: str, forced: bool, repeated: bool) -> None:
+    def __init__(self, message: str, reason: str, repeated: bool) -> None:
         super().__init__(message)
-        self.forced, self.repeated = forced, repeated
+        self.reason, self.repeated = reason, repeated
 
 
 class Server:
@@ -186,7 +186,7 @@ def _decode(op: str, what: str, status: int, text: bytes, private: bool) -> dict
             raise _held(why, answer)
         if status == HTTPStatus.GONE:
             why = why.replace(SECOND_TRY, "Somebody")
-            raise GoneError(why, answer.get("reason") == "forced", answer.get("repeated") is True)
+            raise GoneError(why, str(answer.get("reason", "expired")), answer.get("repeated") is True)
     message = why if private else f"{what}: status {status}: {why}"
     if status in (408, 429) or NOTHING_DONE.fullmatch(why):
         raise nothing_done(message)

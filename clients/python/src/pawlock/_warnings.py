@@ -9,7 +9,7 @@ from . import _native
 
 
 class Warnings:
-    """Calls each function that logs a loss in another thread.
+    """Calls each function that logs a loss, or reports to an observer, in another thread.
 
     Under gevent and eventlet the locks of the log are green. A native thread that takes one can hang a
     greenlet, or crash the process as it exits. So there a green thread collects the calls.

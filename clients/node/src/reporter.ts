@@ -1,0 +1,63 @@
+import { inspect, types } from "node:util";
+
+import { stopwatch } from "./clock.js";
+import { LockHeldError } from "./errors.js";
+import type { Observer } from "./types.js";
+
+const EVENTS = ["acquiring", "acquired", "notAcquired", "renewed", "renewFailed", "lost", "released"] as const;
+
+interface Observable {
+  observe(reporter: Reporter, waitedMs: number): void;
+}
+
+/** Calls a client's observer, and keeps its errors away from the locks. A client without an observer has none. */
+export class Reporter {
+  readonly #observer: Observer;
+  readonly #warned = new Set<string>();
+
+  constructor(observer: Observer) {
+    const valid = (event: keyof Observer): boolean => ["function", "undefined"].includes(typeof observer[event]);
+    if (typeof observer !== "object" || observer === null || !EVENTS.every(valid)) {
+      throw new TypeError(`observer is invalid: give an object with any of the methods ${EVENTS.join(", ")}`);
+    }
+    this.#observer = observer;
+  }
+
+  /** Reports the start and the outcome of take, and then the events of its lease. */
+  async acquire<L extends Observable>(key: string, take: () => Promise<L>, waitMs = 0, signals: AbortSignal[] = []): Promise<L> {
+    const waited = stopwatch();
+    this.report("acquiring", key);
+    try {
+      const lease = await take();
+      lease.observe(this, waited());
+      return lease;
+    } catch (error) {
+      this.report("notAcquired", key, waited(), resultOf(error, waitMs, signals), error);
+      throw error;
+    }
+  }
+
+  report<E extends keyof Observer>(event: E, ...args: Parameters<Required<Observer>[E]>): void {
+    try {
+      const method = this.#observer[event];
+      const result: unknown = method && Reflect.apply(method, this.#observer, args);
+      if (types.isPromise(result)) result.catch((error: unknown) => this.#warn(event, error));
+    } catch (error) {
+      this.#warn(event, error);
+    }
+  }
+
+  #warn(event: string, error: unknown): void {
+    if (this.#warned.has(event)) return;
+    this.#warned.add(event);
+    process.emitWarning(`observer.${event} failed. This is logged only once: ${inspect(error)}`, "PawlWarning");
+  }
+}
+
+function resultOf(error: unknown, waitMs: number, signals: AbortSignal[]): string {
+  if (signals.some((signal) => signal.aborted && signal.reason === error)) {
+    return (error as Error | null)?.name === "TimeoutError" ? "timeout" : "canceled"; // as from AbortSignal.timeout
+  }
+  if (error instanceof LockHeldError) return waitMs > 0 ? "timeout" : "busy";
+  return "error";
+}

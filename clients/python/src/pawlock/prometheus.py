@@ -1,0 +1,127 @@
+"""Lock metrics for Prometheus. This module needs prometheus_client, which pawlock does not install."""
+
+import re
+import threading
+from collections.abc import Callable
+
+from prometheus_client import REGISTRY, CollectorRegistry, Counter, Gauge, Histogram
+
+from ._errors import LockLostError, PawlError
+from ._lease import Lease
+from ._observer import Observer
+
+__all__ = ["PrometheusObserver"]
+
+# test/clients compares the metrics with those of metrics/pawlprom.
+_BUCKETS = (0.001, 0.005, 0.025, 0.1, 0.5, 1, 2.5, 5, 7.5, 10, 20, 30, 60, 300, 1800, 7200)
+_RESULTS = ("acquired", "busy", "timeout", "canceled", "error")
+_REASONS = ("expired", "stolen", "forced", "deleted", "max-hold", "suspended", "closed")
+_MAX_CLASSES = 200  # including "other"
+# Control characters would affect a reader's terminal, and a surrogate would fail every scrape.
+_UNPRINTABLE = re.compile(r"[\x00-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
+
+
+class PrometheusObserver(Observer):
+    """Records the metrics that pawl's alert rules and Grafana dashboard use.
+
+    Create one per registry, and share it between clients::
+
+        client = pawlock.Client("redis://localhost:6379", observer=PrometheusObserver())
+
+    Args:
+        registry: Where to register the metrics. Defaults to prometheus_client's global registry.
+        classify: Returns a key's `class` label, and must always return the same for a key. Defaults to the
+            part before the first "/" or ":". After 199 classes, new ones count as "other".
+
+    Raises:
+        ValueError: The registry already has these metrics.
+    """
+
+    def __init__(
+        self, *, registry: CollectorRegistry = REGISTRY, classify: Callable[[str], str] | None = None
+    ) -> None:
+        def counter(name: str, text: str, *labels: str) -> Counter:
+            return Counter(name, text, labels, registry=registry)
+
+        def gauge(name: str, text: str) -> Gauge:
+            return Gauge(name, text, ["class"], registry=registry, multiprocess_mode="livesum")
+
+        def histogram(name: str, text: str) -> Histogram:
+            return Histogram(name, text, ["class"], registry=registry, buckets=_BUCKETS)
+
+        self._classify = classify or _prefix
+        self._classes: set[str] = set()
+        self._adding_class = threading.Lock()
+        self._acquires = counter(
+            "pawl_acquire_total", "Attempts to acquire a lock that have ended.", "class", "result"
+        )
+        self._wait = histogram(
+            "pawl_acquire_wait_seconds", "How long callers waited for a lock, until they got it or gave up."
+        )
+        self._waiting = gauge("pawl_waiting", "Attempts to acquire a lock that are under way.")
+        self._held = gauge("pawl_held", "Locks that this process holds.")
+        self._hold = histogram("pawl_hold_seconds", "How long locks were held until they were released.")
+        self._losses = counter(
+            "pawl_lost_total", "Locks that ended before they were released.", "class", "reason"
+        )
+        self._renewals = counter("pawl_renew_total", "Renewals of locks.", "result")
+        self._margin = histogram("pawl_renew_margin_seconds", "How much of the lease was left at a renewal.")
+
+    def acquiring(self, key: str) -> None:
+        self._waiting.labels(self._class_of(key)).inc()
+
+    def acquired(self, lease: Lease, waited: float) -> None:
+        name = self._class_of(lease.key)
+        self._held.labels(name).inc()
+        self._count_acquire(name, waited, "acquired")
+
+    def not_acquired(self, key: str, waited: float, result: str, error: BaseException) -> None:
+        self._count_acquire(self._class_of(key), waited, result)
+
+    def renewed(self, lease: Lease, took: float, left: float) -> None:
+        self._renewals.labels("renewed").inc()
+        self._margin.labels(self._class_of(lease.key)).observe(left)
+
+    def renew_failed(self, lease: Lease, left: float, error: PawlError) -> None:
+        self._renewals.labels("error").inc()
+
+    def lost(self, lease: Lease, reason: str, error: LockLostError) -> None:
+        name = self._class_of(lease.key)
+        self._held.labels(name).dec()
+        self._losses.labels(name, reason).inc()
+
+    def released(self, lease: Lease, held: float, error: BaseException | None) -> None:
+        name = self._class_of(lease.key)
+        self._held.labels(name).dec()
+        self._hold.labels(name).observe(held)
+
+    def _count_acquire(self, name: str, waited: float, result: str) -> None:
+        self._waiting.labels(name).dec()
+        self._acquires.labels(name, result).inc()
+        if result != "busy":  # A non-blocking acquire has not waited.
+            self._wait.labels(name).observe(waited)
+
+    def _class_of(self, key: str) -> str:
+        name = _UNPRINTABLE.sub("\ufffd", self._classify(key) or "other")
+        if name in self._classes:
+            return name
+        with self._adding_class:
+            if name not in self._classes and len(self._classes) >= _MAX_CLASSES - 1:
+                name = "other"
+            if name not in self._classes:
+                self._add_class(name)
+        return name
+
+    def _add_class(self, name: str) -> None:
+        """Start each series at 0, because Prometheus sees no increase from nothing to 1."""
+        for result in _RESULTS:
+            self._acquires.labels(name, result)
+        for reason in _REASONS:
+            self._losses.labels(name, reason)
+        for metric in (self._waiting, self._held, self._wait, self._hold, self._margin):
+            metric.labels(name)
+        self._classes.add(name)
+
+
+def _prefix(key: str) -> str:
+    return key.partition("/")[0].partition(":")[0]
