@@ -293,7 +293,8 @@ class Client:
     def close(self) -> None:
         """Release all leases and stop using the private server. Waiting calls raise PawlError.
 
-        A lease that was still held counts as lost. Without close, a lock held at exit stays until its TTL expires.
+        A lease that was still held counts as lost. Without close, a lock held at exit stays until its TTL
+        expires.
         On Windows, the last client of a private server waits up to 5 seconds for that server to exit.
         """
         self._own_keeper().close(self._server.close)
