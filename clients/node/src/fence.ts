@@ -3,6 +3,7 @@
 // The statements have no parameters, because each driver writes those differently. Names travel in hex,
 // which no setting of a connection changes. Only SQLite, which has no such setting, gets quoted text.
 import { PawlError, StaleTokenError } from "./errors.js";
+import { executorOf, type Failure, failuresOf, valueOf } from "./transactions.js";
 import type { Dialect, Transaction } from "./types.js";
 
 /** Yields statements, and gets what the driver returns for each. */
@@ -62,11 +63,13 @@ export class Guard {
 
   /** With a synchronous driver it is done, or has thrown, when it returns: such a transaction can't await. */
   run(transaction: Transaction): Promise<void> {
-    const [execute, steps] = [executor(transaction), this.#steps()];
+    const { execute, isPool } = executorOf(transaction);
+    if (isPool) return Promise.reject(this.#unguarded());
+    const steps = this.#steps();
     const proceed = (step: IteratorResult<string, void>): Promise<void> => {
       if (step.done) return Promise.resolve();
       const next = (result: unknown): Promise<void> => proceed(steps.next(result));
-      const fail = (error: unknown): Promise<void> => proceed(steps.throw(error));
+      const fail = (error: unknown): Promise<void> => proceed(steps.throw(withHint(error, this.dialect)));
       let result: unknown;
       try {
         result = execute(step.value);
@@ -78,10 +81,12 @@ export class Guard {
     return proceed(steps.next());
   }
 
+  #unguarded(): PawlError {
+    return new PawlError(`${this.#what}: no transaction is open, so nothing is guarded. Begin one, and give its connection, not a pool`);
+  }
+
   *#steps(): Steps {
-    if (!(yield* this.#inTransaction())) {
-      throw new PawlError(`${this.#what}: no transaction is open, so nothing is guarded. Begin one, and give its connection, not a pool`);
-    }
+    if (!(yield* this.#inTransaction())) throw this.#unguarded();
     const resources = yield* this.#spell(this.resource);
     const keys = yield* this.#spell(this.lease.key.replaceAll("%", "%25").replaceAll("\0", "%00"));
     for (const resource of new Set(resources.sort())) yield* this.#raiseMark(resource, keys); // in Go's order, against deadlocks
@@ -95,8 +100,7 @@ export class Guard {
       yield sqlite ? "ROLLBACK" : "RELEASE SAVEPOINT pawl_open";
       return !sqlite;
     } catch (error) {
-      const { code, errno, message } = error as NodeJS.ErrnoException;
-      if (sqlite ? /within a transaction/.test(message) : code === "25P01" || errno === 1305) return sqlite;
+      if (failuresOf(error).some(sqlite ? isNestedBegin : isOutsideTransaction)) return sqlite;
       throw error;
     }
   }
@@ -111,7 +115,7 @@ export class Guard {
       try {
         found.push(valueOf(yield `SELECT encode(convert(decode('${toHex(name)}', 'hex'), ${source}, getdatabaseencoding()), 'hex')`));
       } catch (error) {
-        if (!String((error as NodeJS.ErrnoException).code).startsWith("22")) throw error;
+        if (!failuresOf(error).some(({ state }) => state.startsWith("22"))) throw error;
         yield "ROLLBACK TO pawl_text"; // The encoding lacks a character.
       }
       yield "RELEASE pawl_text";
@@ -146,21 +150,17 @@ export class Guard {
   }
 }
 
-const ADVICE = "give a connection of pg, mysql2, node:sqlite or better-sqlite3, or a function that runs a statement and returns its rows";
+const isNestedBegin = ({ message }: Failure): boolean => message.includes("within a transaction");
+const isOutsideTransaction = ({ state, errno }: Failure): boolean => state === "25P01" || errno === 1305;
+const isMissingTable = ({ state, errno, message }: Failure): boolean =>
+  state === "42P01" || errno === 1146 || message.includes("no such table: pawl_fence");
 
-function executor(db: Transaction): (sql: string) => unknown {
-  if (typeof db === "function") return db;
-  if ("promise" in db) return executor(db.promise());
-  if ("query" in db) return (sql) => db.query(sql);
-  if (!("prepare" in db) || "all" in db) throw new TypeError(`fence does not know this driver: ${ADVICE}`); // "all": sqlite3 has callbacks
-  return (sql) => (sql.startsWith("SELECT") ? db.prepare(sql).all() : db.exec(sql));
-}
-
-/** Returns the only value of a result: rows, pg's { rows }, or mysql2's [rows, fields]. */
-function valueOf(result: unknown): string {
-  let value = (result as { rows?: unknown } | undefined)?.rows ?? result;
-  while (Array.isArray(value)) value = value[0];
-  if (value && typeof value === "object" && !Buffer.isBuffer(value)) value = Object.values(value)[0];
-  if (typeof value !== "string" && !Buffer.isBuffer(value)) throw new TypeError(`fence got no row: ${ADVICE}`);
-  return value.toString();
+/** Adds advice if the table is missing. It changes error in place, because callers catch the driver's type. */
+function withHint(error: unknown, dialect: Dialect): unknown {
+  if (!failuresOf(error).some(isMissingTable)) return error;
+  const { message, stack } = error as Error;
+  const hinted = `${message}\nCreate the table pawl_fence with the statement from fenceTable("${dialect}")`;
+  Reflect.set(error as Error, "message", hinted); // An assignment would throw if it is read-only.
+  Reflect.set(error as Error, "stack", stack?.includes(message) ? stack.replace(message, () => hinted) : `${hinted}\n${stack}`);
+  return error;
 }

@@ -120,11 +120,17 @@ export interface Holder {
 
 export type Dialect = "postgres" | "mysql" | "sqlite";
 
-/** A connection with an open transaction, or a function that runs a statement in one and returns its rows. */
+/**
+ * A Knex, Kysely, Drizzle or TypeORM transaction, a connection with an open transaction, or a function that runs a
+ * statement in one and returns its rows.
+ */
 export type Transaction =
   | { query(sql: string): PromiseLike<unknown> }
   | { promise(): Transaction }
   | { exec(sql: string): unknown; prepare(sql: string): { all(): unknown } }
+  | { isTransaction: boolean; executeQuery(query: object): PromiseLike<unknown> }
+  | { $with: unknown; execute(sql: string): PromiseLike<unknown> }
+  | { $with: unknown; run(sql: string): unknown; all(sql: string): unknown }
   | ((sql: string) => unknown);
 
 /** A request to release a lock. */

@@ -1,6 +1,7 @@
 """The errors of Lease.fence. The program pawl must be in PATH."""
 
 import sqlite3
+import sys
 import unittest
 
 from pawlock import LockLostError, MemoryClient, StaleTokenError, fence_table
@@ -34,3 +35,20 @@ class Fence(unittest.IsolatedAsyncioTestCase):
                 async with self.lock as lease:
                     self.write_after_a_loss(lease, overtaken)
             self.assertIs(type(caught.exception), want)
+
+    def test_a_missing_table_gets_a_hint(self):
+        self.db.execute("DROP TABLE pawl_fence")
+
+        def fail():
+            with self.assertRaises(sqlite3.OperationalError) as caught, self.lock as lease:
+                self.write(lease)
+            self.assertEqual(caught.exception.args, ("no such table: pawl_fence",))
+            return caught.exception
+
+        if sys.version_info >= (3, 11):
+            (hint,) = fail().__notes__
+        else:
+            with self.assertLogs("pawlock") as logs:
+                fail()
+            (hint,) = logs.output
+        self.assertIn('fence_table("sqlite")', hint)

@@ -5,10 +5,13 @@ which no setting of a connection changes. Only SQLite, which has no such setting
 """
 
 import inspect
-from collections.abc import Generator, Mapping
+import logging
+import sys
+from collections.abc import Generator
 from contextlib import suppress
 from typing import Any, TypeVar
 
+from . import _cursors
 from ._errors import PawlError, StaleTokenError
 
 T = TypeVar("T")
@@ -56,7 +59,8 @@ class Guard:
         if token <= 0:
             raise PawlError(f"{self._what}: lock {key!r} has no token. Use a store that gives tokens")
 
-    def run(self, cursor: Any) -> None:
+    def run(self, db: Any) -> None:
+        cursor = _cursors.cursor_of(db)
         steps = self._steps(cursor)
         with suppress(StopIteration):
             sql = next(steps)
@@ -66,35 +70,43 @@ class Guard:
                     if inspect.isawaitable(done):
                         getattr(done, "close", lambda: None)()
                         raise TypeError("this cursor is async: write await lease.fence_async(...)")
-                    value = _value(cursor.fetchall()) if sql.startswith("SELECT") else ""
+                    value = _cursors.value_of(cursor.fetchall()) if sql.startswith("SELECT") else ""
                 except Exception as error:  # noqa: BLE001 - the steps raise it
-                    sql = steps.throw(error)
+                    sql = steps.throw(_with_hint(error, self._dialect))
                 else:
                     sql = steps.send(value)
 
-    async def run_async(self, cursor: Any) -> None:
+    async def run_async(self, db: Any) -> None:
+        if _cursors.is_async_sqlalchemy(db):
+            connection = await db.connection() if _cursors.is_session(db) else db
+            await connection.run_sync(self.run)
+            return
+        cursor = _cursors.async_cursor_of(db)
         steps = self._steps(cursor)
         with suppress(StopIteration):
             sql = next(steps)
             while True:
                 try:
                     await cursor.execute(sql)
-                    value = _value(await cursor.fetchall()) if sql.startswith("SELECT") else ""
+                    value = _cursors.value_of(await cursor.fetchall()) if sql.startswith("SELECT") else ""
                 except Exception as error:  # noqa: BLE001 - the steps raise it
-                    sql = steps.throw(error)
+                    sql = steps.throw(_with_hint(error, self._dialect))
                 else:
                     sql = steps.send(value)
 
     def _steps(self, cursor: Any) -> Steps[None]:
         if not hasattr(cursor, "fetchall"):
-            raise TypeError(f"{self._what}: got a {type(cursor).__name__}. Give connection.cursor()")
+            raise TypeError(
+                f"{self._what}: got a {type(cursor).__name__}. Give connection.cursor(), "
+                "a SQLAlchemy session or connection, or an asyncpg connection"
+            )
         unguarded = PawlError(f"{self._what}: no transaction is open, so nothing is guarded. Begin one first")
         if self._dialect != "sqlite":
             try:
                 yield "SAVEPOINT pawl_open"
                 yield "RELEASE SAVEPOINT pawl_open"
             except Exception as error:
-                if _state(error) == "25P01" or error.args[:1] == (1305,):
+                if _cursors.postgres_state(error) == "25P01" or _cursors.is_mysql_error(error, 1305):
                     raise unguarded from error
                 raise
         resources = yield from self._spell(self._resource)
@@ -102,7 +114,7 @@ class Guard:
         for resource in sorted(set(resources)):  # in Go's order, against deadlocks
             yield from self._raise_mark(self._text(resource), keys)
         # The module sqlite3 begins its transaction at the first write.
-        if self._dialect == "sqlite" and not cursor.connection.in_transaction:
+        if _cursors.has_autocommitted(cursor, self._dialect):
             raise unguarded
 
     def _spell(self, name: str) -> Steps[list[bytes]]:
@@ -117,7 +129,7 @@ class Guard:
             try:
                 found.append((yield f"SELECT encode(convert({raw}, {source}, getdatabaseencoding()), 'hex')"))
             except Exception as error:
-                if not _state(error).startswith("22"):  # The encoding lacks a character.
+                if not _cursors.postgres_state(error).startswith("22"):  # The encoding lacks a character.
                     raise
                 yield "ROLLBACK TO pawl_text"
             yield "RELEASE pawl_text"
@@ -162,13 +174,16 @@ class Guard:
         return "'" + name.decode().replace("'", "''").replace("\\", "' || char(92) || '") + "'"
 
 
-def _value(rows: Any) -> str:
-    (row,) = rows
-    (value,) = row.values() if isinstance(row, Mapping) else row
-    return value.decode() if isinstance(value, bytes | bytearray) else str(value)
-
-
-def _state(error: BaseException) -> str:
-    """Return the SQLSTATE of an error of psycopg, also if a framework has wrapped it."""
-    cause = error.__cause__ or error
-    return str(getattr(cause, "sqlstate", None) or getattr(cause, "pgcode", ""))
+def _with_hint(error: Exception, dialect: str) -> Exception:
+    """Add advice if the table is missing. The error keeps its type and its args, which callers test."""
+    if (
+        _cursors.postgres_state(error) == "42P01"
+        or _cursors.is_mysql_error(error, 1146)
+        or "no such table: pawl_fence" in str(error)
+    ):
+        hint = f'Create the table pawl_fence with the statement from pawlock.fence_table("{dialect}")'
+        if sys.version_info >= (3, 11):
+            error.add_note(hint)
+        else:
+            logging.getLogger("pawlock").warning(hint)
+    return error

@@ -157,7 +157,7 @@ class Lease(Held):
         table from fence_table.
 
         Args:
-            cursor: A DB-API cursor in the transaction.
+            cursor: A DB-API cursor in the transaction, or a SQLAlchemy Session or Connection.
             dialect: "postgres", "mysql" or "sqlite".
             resource: The name of the data that the lock protects. Defaults to the key.
 
@@ -168,7 +168,7 @@ class Lease(Held):
         Guard(dialect, resource, self.key, self.token, self._shared).run(cursor)
 
     async def fence_async(self, cursor: Any, dialect: str, resource: str | None = None) -> None:
-        """Like fence, but for a cursor with async execute and fetchall methods."""
+        """Like fence, but for an async cursor, an asyncpg connection, or SQLAlchemy's async classes."""
         await Guard(dialect, resource, self.key, self.token, self._shared).run_async(cursor)
 
     def _hand_over(self, failure: PawlError | None) -> str:

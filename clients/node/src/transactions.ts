@@ -1,0 +1,87 @@
+// How fence runs a statement with each driver and ORM, and reads its result or its error.
+// The package imports none of them, so it recognizes each by its public methods.
+import type { Transaction } from "./types.js";
+
+export interface Executor {
+  /** Returns a promise only if the library is asynchronous. */
+  readonly execute: (sql: string) => unknown;
+  /** The library says that this is not a transaction. Other callers may share its connections. */
+  readonly isPool?: boolean;
+}
+
+interface Knex {
+  readonly isTransaction?: boolean;
+  raw(sql: string): unknown;
+}
+
+const ADVICE = "give a transaction of Knex, Kysely, Drizzle or TypeORM, a connection of pg, mysql2, node:sqlite or better-sqlite3, " +
+  "or a function that runs a statement and returns its rows";
+
+export function executorOf(db: Transaction): Executor {
+  if (isKnex(db)) return { execute: (sql) => db.raw(sql), isPool: !db.isTransaction };
+  if (typeof db === "function") return { execute: db };
+  if ("promise" in db) return executorOf(db.promise());
+  if (hasQueryMethod(db)) return { execute: (sql) => db.query(sql) };
+  if ("prepare" in db && !("all" in db)) { // "all": sqlite3 has callbacks
+    return { execute: (sql) => (returnsRows(sql) ? db.prepare(sql).all() : db.exec(sql)) };
+  }
+  if ("executeQuery" in db) return { execute: (sql) => db.executeQuery(compiledQuery(sql)), isPool: !db.isTransaction };
+  if ("$with" in db) { // Drizzle
+    if ("execute" in db) return { execute: (sql) => db.execute(sql) };
+    return { execute: (sql) => (returnsRows(sql) ? db.all(sql) : db.run(sql)) };
+  }
+  throw new TypeError(`fence does not know this driver: ${adviceFor(db)}`);
+}
+
+const isKnex = (db: unknown): db is Knex => typeof db === "function" && "raw" in db && "queryBuilder" in db;
+const returnsRows = (sql: string): boolean => sql.startsWith("SELECT");
+
+/** Drizzle has a `query` too, which holds its tables. */
+function hasQueryMethod(db: object): db is { query(sql: string): PromiseLike<unknown> } {
+  return "query" in db && typeof db.query === "function";
+}
+
+/** Returns sql as a value of Kysely's interface CompiledQuery. */
+function compiledQuery(sql: string): object {
+  return { sql, parameters: [], query: { kind: "RawNode", sqlFragments: [sql], parameters: [] }, queryId: { queryId: "pawl_fence" } };
+}
+
+function adviceFor(db: object): string {
+  if ("afterCommit" in db) return "with Sequelize, give (sql) => sequelize.query(sql, { transaction })";
+  if ("$queryRawUnsafe" in db) return "with Prisma, give (sql) => tx.$queryRawUnsafe(sql)";
+  return ADVICE;
+}
+
+/** Returns the only value of a result: rows, pg's { rows }, or mysql2's [rows, fields]. */
+export function valueOf(result: unknown): string {
+  let value = (result as { rows?: unknown } | undefined)?.rows ?? result;
+  while (Array.isArray(value)) value = value[0];
+  if (value && typeof value === "object" && !Buffer.isBuffer(value)) value = Object.values(value)[0];
+  if (typeof value !== "string" && !Buffer.isBuffer(value)) throw new TypeError(`fence got no row: ${ADVICE}`);
+  return value.toString();
+}
+
+/** What a database says in an error: PostgreSQL's SQLSTATE, MySQL's number, or SQLite's message. */
+export interface Failure {
+  readonly state: string;
+  readonly errno?: number;
+  readonly message: string;
+}
+
+interface WrappedError extends NodeJS.ErrnoException {
+  cause?: WrappedError; // Drizzle
+  original?: WrappedError; // Sequelize
+  meta?: { driverAdapterError?: WrappedError }; // Prisma
+  originalCode?: string; // Prisma
+}
+
+/** Describes error and each error that it wraps. */
+export function failuresOf(error: unknown): Failure[] {
+  const chain: WrappedError[] = [];
+  let next = error as WrappedError | undefined;
+  while (next && !chain.includes(next)) {
+    chain.push(next);
+    next = next.original ?? next.meta?.driverAdapterError ?? next.cause;
+  }
+  return chain.map(({ code, originalCode, errno, message }) => ({ state: String(originalCode ?? code), errno, message: String(message) }));
+}

@@ -1,0 +1,96 @@
+"""How fence runs a statement with each driver and ORM, and reads its result or its error.
+
+The package imports none of them, so it recognizes each by its public methods.
+"""
+
+import inspect
+from collections.abc import Mapping
+from typing import Any
+
+
+class SQLAlchemyCursor:
+    """Sends statements through a Connection, which then begins its transaction and wraps the errors."""
+
+    def __init__(self, connection: Any) -> None:
+        self.connection = connection
+
+    def execute(self, sql: str) -> None:
+        self._result = self.connection.exec_driver_sql(sql)  # text() would look for :name
+
+    def fetchall(self) -> Any:
+        return self._result.fetchall()
+
+
+class AsyncpgCursor:
+    def __init__(self, connection: Any) -> None:
+        self._connection = connection
+
+    async def execute(self, sql: str) -> None:
+        if sql.startswith("SELECT"):
+            self._value = await self._connection.fetchval(sql)
+        else:  # A fetch would put a statement for each token into the connection's cache.
+            await self._connection.execute(sql)
+
+    async def fetchall(self) -> Any:
+        return [(self._value,)]
+
+
+def cursor_of(db: Any) -> Any:
+    """Return a cursor for db, or db itself if it is a cursor or unknown."""
+    if hasattr(db, "fetchall"):
+        return db
+    if is_async_sqlalchemy(db) or _is_asyncpg(db):
+        raise TypeError(f"this {type(db).__name__} is async: write await lease.fence_async(...)")
+    if _is_sqlalchemy(db):
+        return SQLAlchemyCursor(db.connection() if is_session(db) else db)
+    return db
+
+
+def async_cursor_of(db: Any) -> Any:
+    """Like cursor_of, for anything async but SQLAlchemy."""
+    if hasattr(db, "fetchall"):
+        return db
+    if _is_sqlalchemy(db):
+        raise TypeError(f"this {type(db).__name__} is not async: write lease.fence(...)")
+    return AsyncpgCursor(db) if _is_asyncpg(db) else db
+
+
+def is_async_sqlalchemy(db: Any) -> bool:
+    return _is_sqlalchemy(db) and inspect.iscoroutinefunction(db.execute)
+
+
+def _is_sqlalchemy(db: Any) -> bool:
+    return not hasattr(db, "fetchall") and (is_session(db) or hasattr(db, "exec_driver_sql"))
+
+
+def is_session(db: Any) -> bool:
+    return hasattr(db, "get_bind")
+
+
+def _is_asyncpg(db: Any) -> bool:
+    return hasattr(db, "fetchval")
+
+
+def has_autocommitted(cursor: Any, dialect: str) -> bool:
+    """Report whether a write has left no transaction open, in the cases that a savepoint can't detect."""
+    if not isinstance(cursor, SQLAlchemyCursor):
+        return dialect == "sqlite" and not cursor.connection.in_transaction
+    if not cursor.connection.in_transaction():  # Without begin(), SQLAlchemy 1.4 commits after each write.
+        return True
+    return dialect == "sqlite" and not cursor.connection.connection.driver_connection.in_transaction
+
+
+def value_of(rows: Any) -> str:
+    (row,) = rows
+    (value,) = row.values() if isinstance(row, Mapping) else row
+    return value.decode() if isinstance(value, bytes | bytearray) else str(value)
+
+
+def postgres_state(error: BaseException) -> str:
+    """Return the SQLSTATE of a driver's error, also if a framework has wrapped it."""
+    cause = error.__cause__ or error
+    return str(getattr(cause, "sqlstate", None) or getattr(cause, "pgcode", ""))
+
+
+def is_mysql_error(error: BaseException, number: int) -> bool:
+    return any(one.args[:1] == (number,) for one in (error, error.__cause__ or error))
