@@ -1,0 +1,129 @@
+package stores_test
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/stdlib"
+	gormpostgres "gorm.io/driver/postgres"
+	"gorm.io/gorm"
+
+	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/fence"
+	"github.com/pawlock/pawl/fence/fencesql"
+)
+
+// The functions in docs/guides/fencing.md share their marks with fencesql.
+func TestTheDocumentFencesGORMAndPgx(t *testing.T) {
+	const key = "a'b ? $1 %25 ü\x00"
+	errRollback := errors.New("roll back")
+	for name, transact := range map[string]transactor{"GORM": inGORM(false), "GORM with PrepareStmt": inGORM(true), "pgx": inPgx} {
+		t.Run(name, func(t *testing.T) {
+			db := emptyPostgres(t)
+			if _, err := db.ExecContext(t.Context(), fencesql.Migration(fencesql.PostgreSQL)); err != nil {
+				t.Fatal(err)
+			}
+			for i, step := range []struct {
+				transact  transactor
+				number    uint64
+				shared    bool
+				end, want error
+			}{
+				{transact, 9, false, errRollback, errRollback},
+				{transact, 2, false, nil, nil},
+				{inGuard, 1, false, nil, fence.ErrStale},
+				{inGuard, 3, false, nil, nil},
+				{transact, 2, false, nil, fence.ErrStale},
+				{transact, 5, true, nil, nil},
+				{transact, 4, true, nil, nil},
+				{transact, 4, false, nil, fence.ErrStale},
+			} {
+				token := pawl.Token{Key: key, Number: step.number, Shared: step.shared}
+				if err := step.transact(t.Context(), db, token, step.end); !errors.Is(err, step.want) {
+					t.Fatalf("step %d: got %v, want %v", i, err, step.want)
+				}
+			}
+			err := transact(t.Context(), db, pawl.Token{Key: "other", Number: 9}, nil)
+			if _, ok := errors.AsType[*fence.OtherLockError](err); !ok {
+				t.Errorf("with another lock: got %v, want an OtherLockError", err)
+			}
+		})
+	}
+	t.Run("GORM outside a transaction", func(t *testing.T) {
+		orm, err := gorm.Open(gormpostgres.New(gormpostgres.Config{Conn: emptyPostgres(t)}))
+		if err == nil {
+			err = fenceGORM(orm, "invoice/42", pawl.Token{Key: key, Number: 1})
+		}
+		if !errors.Is(err, gorm.ErrInvalidTransaction) {
+			t.Errorf("got %v, want ErrInvalidTransaction", err)
+		}
+	})
+}
+
+// A transactor checks token in a transaction, which it commits if end is nil.
+type transactor func(ctx context.Context, db *sql.DB, token pawl.Token, end error) error
+
+func inGuard(ctx context.Context, db *sql.DB, token pawl.Token, end error) error {
+	return fencesql.New(db, fencesql.PostgreSQL).Do(ctx, "invoice/42", token, func(context.Context) error { return end })
+}
+
+func inGORM(prepare bool) transactor {
+	return func(ctx context.Context, db *sql.DB, token pawl.Token, end error) error {
+		orm, err := gorm.Open(gormpostgres.New(gormpostgres.Config{Conn: db}), &gorm.Config{PrepareStmt: prepare})
+		if err != nil {
+			return err
+		}
+		return orm.WithContext(ctx).Transaction(func(tx *gorm.DB) error {
+			return cmp.Or(fenceGORM(tx, "invoice/42", token), end)
+		})
+	}
+}
+
+func inPgx(ctx context.Context, db *sql.DB, token pawl.Token, end error) error {
+	conn, err := db.Conn(ctx)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	return conn.Raw(func(raw any) error {
+		return pgx.BeginFunc(ctx, raw.(*stdlib.Conn).Conn(), func(tx pgx.Tx) error {
+			return cmp.Or(fencePgx(ctx, tx, "invoice/42", token), end)
+		})
+	})
+}
+
+func fenceGORM(tx *gorm.DB, resource string, token pawl.Token) error {
+	conn := tx.Statement.ConnPool
+	if prepared, ok := conn.(*gorm.PreparedStmtTX); ok {
+		conn = prepared.Tx
+	}
+	sqlTx, ok := conn.(*sql.Tx)
+	if !ok {
+		return gorm.ErrInvalidTransaction
+	}
+	return fencesql.Check(tx.Statement.Context, sqlTx, fencesql.PostgreSQL, resource, token)
+}
+
+func fencePgx(ctx context.Context, tx pgx.Tx, resource string, token pawl.Token) error {
+	if err := fence.Validate(resource, token); err != nil {
+		return err
+	}
+	token.Key = strings.NewReplacer("%", "%25", "\x00", "%00").Replace(token.Key) // as the table stores it
+	var mark fence.Mark
+	err := tx.QueryRow(ctx, `INSERT INTO pawl_fence AS f VALUES ($1, $2, 0, 0)
+		ON CONFLICT (resource) DO UPDATE SET shared = f.shared -- locks the row
+		RETURNING lock_name, exclusive, shared`, resource, token.Key).Scan(&mark.Key, &mark.Exclusive, &mark.Shared)
+	if err != nil {
+		return err
+	}
+	if mark, err = mark.Raise(resource, token); err != nil {
+		return err
+	}
+	_, err = tx.Exec(ctx, "UPDATE pawl_fence SET exclusive = $2, shared = $3 WHERE resource = $1", resource, mark.Exclusive, mark.Shared)
+	return err
+}
