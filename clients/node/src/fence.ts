@@ -97,7 +97,8 @@ export class Guard {
     if (sqlite) yield "SELECT sqlite_version()"; // In MySQL a BEGIN would commit.
     try {
       yield sqlite ? "BEGIN" : "SAVEPOINT pawl_open";
-      yield sqlite ? "ROLLBACK" : "RELEASE SAVEPOINT pawl_open";
+      if (sqlite) yield* endProbe();
+      else yield "RELEASE SAVEPOINT pawl_open";
       return !sqlite;
     } catch (error) {
       if (failuresOf(error).some(sqlite ? isNestedBegin : isOutsideTransaction)) return sqlite;
@@ -147,6 +148,16 @@ export class Guard {
     }
     const column = shared ? "shared" : "exclusive";
     if (token > seen[column]) yield `UPDATE pawl_fence SET ${column} = ${token} ${where}`;
+  }
+}
+
+/** Commits, because on a shared connection, such as TypeORM's, another caller may have written since our BEGIN. */
+function* endProbe(): Steps {
+  try {
+    yield "COMMIT";
+  } catch (error) {
+    yield "ROLLBACK"; // If the database is busy, a failed COMMIT leaves the transaction open.
+    throw error;
   }
 }
 

@@ -94,7 +94,7 @@ test("Drizzle on sqlite, whose transactions can't await", (t) => {
   });
 });
 
-// On SQLite, fence detects a transaction with BEGIN and ROLLBACK. In a pool, another caller's write could fall between them.
+// On SQLite, fence detects a transaction with BEGIN and COMMIT. In a pool, another caller's write could fall between them.
 test("a pool gets no statement", async (t) => {
   const [client, sent] = [new MemoryClient(), [] as unknown[]];
   const record = (query: unknown) => void sent.push(query);
@@ -106,4 +106,26 @@ test("a pool gets no statement", async (t) => {
   t.after(() => Promise.all([client.close(), ...pools.map((pool) => pool.destroy())]));
   for (const pool of pools) await assert.rejects(client.mutex("k").run((lease) => lease.fence(pool, "sqlite")), /no transaction is open/);
   assert.deepEqual(sent, []);
+});
+
+test("a refused fence keeps another caller's writes on TypeORM's only SQLite connection", async (t) => {
+  const [client, db] = [new MemoryClient(), await new DataSource({ type: "better-sqlite3", database: ":memory:" }).initialize()];
+  t.after(() => Promise.all([client.close(), db.destroy()]));
+  await db.query("CREATE TABLE audit (id)");
+  await client.mutex("k").run(async (lease) => {
+    const refused = assert.rejects(lease.fence(db, "sqlite"), /no transaction is open/);
+    for (let id = 0; id < 10; id++) await db.query("INSERT INTO audit VALUES (?)", [id]);
+    await refused;
+  });
+  assert.equal((await db.query("SELECT id FROM audit")).length, 10);
+});
+
+test("a refused fence leaves no transaction open on a busy SQLite database", async (t) => {
+  const client = new MemoryClient();
+  const [db, reader] = [0, 1].map(() => require("better-sqlite3")(sqlite, { timeout: 0 }));
+  t.after(() => Promise.all([client.close(), db.close(), reader.close()]));
+  reader.exec("PRAGMA journal_mode = DELETE; CREATE TABLE audit (id); BEGIN; SELECT id FROM audit");
+  const besideAWriter = (sql: string) => db.exec(sql === "BEGIN" ? "BEGIN; INSERT INTO audit VALUES (1)" : sql);
+  await assert.rejects(client.mutex("k").run((lease) => lease.fence(besideAWriter, "sqlite")), { code: "SQLITE_BUSY" });
+  assert.equal(db.inTransaction, false);
 });
