@@ -2,6 +2,7 @@ package main
 
 import (
 	"path/filepath"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -31,4 +32,14 @@ func TestAWokenKeeperKeepsAHeldLock(t *testing.T) {
 	if waitForKeeper(); isHeld(t, url, "k") {
 		t.Error("got a held lock after the script has exited")
 	}
+}
+
+func TestASignalStopsTheKeeperOfAReleasedLock(t *testing.T) {
+	t.Parallel()
+	url, file := fileURL(t), filepath.Join(t.TempDir(), "handle")
+	keeper, endScript, waitForKeeper := startKeeper(t, url, file)
+	defer endScript()
+	forceHolder(t, url) // pawl release would wake the keeper
+	_ = keeper.Signal(syscall.SIGTERM)
+	waitForKeeper()
 }

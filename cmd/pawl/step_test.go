@@ -151,13 +151,3 @@ func TestTheKeeperSurvivesStopSignalsAndReleases(t *testing.T) {
 		t.Error("got a held lock after the script has exited")
 	}
 }
-
-func TestASignalStopsTheKeeperOfAReleasedLock(t *testing.T) {
-	t.Parallel()
-	url, file := fileURL(t), filepath.Join(t.TempDir(), "handle")
-	keeper, endScript, waitForKeeper := startKeeper(t, url, file)
-	defer endScript()
-	forceHolder(t, url) // pawl release would wake the keeper
-	_ = keeper.Signal(syscall.SIGTERM)
-	waitForKeeper()
-}
