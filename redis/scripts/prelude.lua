@@ -77,10 +77,11 @@ local function publish(channel, message)
   return redis.pcall('SPUBLISH', before .. string.match(line, '{(.-)}') .. after, message)
 end
 
--- alert tells the claim who, if there is one, to check soon whether the called claim has answered.
-local function alert(who)
+-- alert sends verb to the waiting claim who, if there is one. After go it asks again, and after
+-- next it checks soon whether the called claim has answered.
+local function alert(verb, who)
   local channel = who and string.match(redis.call('HGET', claims, who) or '', '^%a %d+ %d+ %d+ %d+ %d+ %d+ (%S+) ')
-  if channel then publish(channel, 'next ' .. who) end
+  if channel then publish(channel, verb .. ' ' .. who) end
 end
 
 -- wake drops dead claims from the head of the queue. If there is room for the claim that
@@ -98,12 +99,12 @@ local function wake(room)
         expiry = math.min(tonumber(expiry), ms + 1000)
         redis.call('HSET', claims, head[1], string.format('c %s %s %.0f %s', w, c, expiry, rest))
         publish(channel, 'go ' .. head[1])
-        alert(head[2])
+        alert('next', head[2])
         -- The second may have died with the first, so also alert the first claim of another
         -- process. An ID begins with its label.
         local other, prefix = 2, label .. '/'
         while head[other] and string.sub(head[other], 1, #prefix) == prefix do other = other + 1 end
-        if other > 2 then alert(head[other]) end
+        if other > 2 then alert('next', head[other]) end
       end
       return
     end

@@ -82,9 +82,7 @@ units = tonumber(redis.call('HGET', claims, '#w') or 0)
 -- tell lets the first in the queue ask again. It learns when a claim ends that was released
 -- with a Keep: nobody calls it then.
 local function tell()
-  local head = redis.call('ZRANGE', line, 0, 0)[1]
-  local channel = head and string.match(redis.call('HGET', claims, head) or '', '^%a %d+ %d+ %d+ %d+ %d+ %d+ (%S+) ')
-  if channel then publish(channel, 'go ' .. head) end
+  alert('go', redis.call('ZRANGE', line, 0, 0)[1])
 end
 
 if freed then
