@@ -61,7 +61,7 @@ func exclusion() []check {
 				close(start)
 				all.Wait()
 				if n := wins.Load(); n != 1 {
-					s.Fatalf("%d clients at once: got %d grants, want 1", clients, n)
+					s.Fatalf("%d concurrent clients: got %d grants, want 1", clients, n)
 				}
 				s.b.drop((<-won).Claim)
 			}

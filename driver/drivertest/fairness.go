@@ -24,7 +24,7 @@ func fairness() []check {
 			for range 2 { // asking again changes nothing
 				for i, c := range line {
 					if held := s.b.refuse(c); held.Place != i+1 {
-						s.Errorf("place of number %d in the queue: got %d", i+1, held.Place)
+						s.Errorf("place of waiter %d in the queue: got %d", i+1, held.Place)
 					}
 				}
 			}
@@ -78,14 +78,14 @@ func (s *stage) inTurn(play func(s *stage, key string, makeRoom func(*process, g
 	case began.IsZero() || time.Since(began) < turn:
 		s.Error(err)
 	default:
-		s.Logf("the next in the queue took %v, so the store may pass it: %v", time.Since(began), err)
+		s.Logf("the first waiter took %v, so the store may skip it: %v", time.Since(began), err)
 	}
 }
 
 // overtakes reports c getting in ahead of others.
 func (p *process) overtakes(c driver.Claim) error {
 	if h, err := p.try(c); err == nil {
-		return fmt.Errorf("%d of %d of %q: got %+v ahead of a claim that came before, want ErrHeld", c.Weight, c.Capacity, c.Key, h.Grant)
+		return fmt.Errorf("%d of %d of %q: got %+v ahead of an earlier claim, want ErrHeld", c.Weight, c.Capacity, c.Key, h.Grant)
 	}
 	return nil
 }

@@ -167,7 +167,7 @@ func counting() []check {
 			// Nobody overtakes, so an attempt may give up behind one that is slow.
 			n := int(wins.Load())
 			if n > units || n < units && time.Since(began) <= time.Second {
-				s.Fatalf("%d clients at once for %d units: got %d grants", clients, units, n)
+				s.Fatalf("%d concurrent clients for %d units: got %d grants", clients, units, n)
 			}
 			for range units - n {
 				s.b.takeBy(s.soon(), s.b.claim(key, 1, units))

@@ -79,7 +79,7 @@ func (s *stage) key(name string) string { return s.corner + name }
 func (s *stage) needs(claimed bool, trait string) {
 	s.Helper()
 	if !claimed {
-		s.Skipf("%s does not claim %s", s.traits.Name, trait)
+		s.Skipf("%s does not declare %s", s.traits.Name, trait)
 	}
 }
 
@@ -128,7 +128,7 @@ func (p *process) taken(h granted, err error) granted {
 	s.Helper()
 	switch {
 	case errors.Is(err, driver.ErrUnsupported) && !c.Exclusive() && !s.traits.Counting:
-		s.Skipf("%s does not keep shares", s.traits.Name)
+		s.Skipf("%s does not support shares", s.traits.Name)
 	case err != nil:
 		s.Fatalf("Acquire of a free %q, %d of %d: got %v, want a grant", c.Key, c.Weight, c.Capacity, describe(err))
 	}
@@ -150,7 +150,7 @@ func (p *process) takeBy(deadline time.Time, c driver.Claim) granted {
 		case !errors.Is(err, driver.ErrHeld):
 			s.Fatalf("Acquire of %q: got %v, want a grant or ErrHeld", c.Key, err)
 		case h.sent.After(deadline):
-			s.Fatalf("Acquire of %q: still %v, %v after it had to be free", c.Key, describe(err), h.sent.Sub(deadline))
+			s.Fatalf("Acquire of %q: still %v, %v after the key should have been free", c.Key, describe(err), h.sent.Sub(deadline))
 		}
 		s.sleep(s.ttl / 20)
 	}
@@ -233,7 +233,7 @@ func (p *process) inspect(key string, limit int) driver.State {
 func (p *process) empty(key string) {
 	p.stage.Helper()
 	if st := p.inspect(key, 100); len(st.Holders) > 0 || st.Waiting > 0 {
-		p.stage.Errorf("Inspect(%q): got %d claims, %d waiting, want no trace of any: %+v", key, len(st.Holders), st.Waiting, st.Holders)
+		p.stage.Errorf("Inspect(%q): got %d claims, %d waiting, want none: %+v", key, len(st.Holders), st.Waiting, st.Holders)
 	}
 }
 
@@ -248,7 +248,7 @@ func (s *stage) by(deadline time.Time, what string, done func() bool) {
 	s.Helper()
 	for sent := time.Now(); !done(); sent = time.Now() {
 		if sent.After(deadline) {
-			s.Fatalf("%s: has not come, %v after it was due", what, sent.Sub(deadline))
+			s.Fatalf("%s: has not happened, %v after it was due", what, sent.Sub(deadline))
 		}
 		s.sleep(s.ttl / 20)
 	}
@@ -278,7 +278,7 @@ func (s *stage) gone(h granted) time.Time { return h.answered.Add(h.Grant.TTL + 
 func (s *stage) notBefore(got, want time.Time, span time.Duration, what string) {
 	s.Helper()
 	if early := want.Sub(got); early > drift(span) {
-		s.Errorf("%s: came %v early", what, early)
+		s.Errorf("%s: happened %v early", what, early)
 	}
 }
 

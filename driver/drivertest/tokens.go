@@ -65,7 +65,7 @@ func fencing() []check {
 			s.rises(&last, holder, "at first")
 			s.a.drop(holder.Claim)
 			h := waits.by(s.soon())
-			s.rises(&last, h, "to one who waited")
+			s.rises(&last, h, "to a waiter")
 			s.b.drop(h.Claim)
 			s.rises(&last, s.a.take(s.a.mutex(key)), "after that")
 		})},
@@ -178,7 +178,7 @@ func floors() []check {
 					s.rises(&last, b, "at the end of the counter")
 					s.b.drop(b.Claim)
 				case errors.Is(err, driver.ErrHeld) || errors.Is(err, driver.ErrLost):
-					s.Errorf("Acquire at the end of the counter: got %v, want a grant or an error that tells", err)
+					s.Errorf("Acquire at the end of the counter: got %v, want a grant or an error that explains it", err)
 				}
 			}
 		})},

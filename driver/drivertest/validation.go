@@ -93,7 +93,7 @@ func traits() []check {
 		}},
 		{"punctual", func(s *stage) {
 			if !s.traits.Punctual || s.store.Stall == nil {
-				s.Skip("it is not claimed, or the harness has no Stall")
+				s.Skip("the trait is not declared, or the harness has no Stall")
 			}
 			key, stall := s.key("k"), max(2*s.ttl, 2*time.Second, s.prompt/2) // the calls may pause while the test goes on
 			held := s.a.take(s.a.mutex(key)).Claim
@@ -129,7 +129,7 @@ func traits() []check {
 				s.Errorf("Name: got %q, want one word", t.Name)
 			}
 			if t.MinTTL < 0 || t.MaxTTL < 0 || t.MaxTTL > 0 && t.MaxTTL < t.MinTTL {
-				s.Errorf("MinTTL %v and MaxTTL %v leave no TTL", t.MinTTL, t.MaxTTL)
+				s.Errorf("MinTTL %v and MaxTTL %v allow no TTL", t.MinTTL, t.MaxTTL)
 			}
 			if s.ttl < t.MinTTL || t.MaxTTL > 0 && t.MaxTTL < 30*s.ttl {
 				s.Errorf("TTL of the harness: got %v, want one from MinTTL, %v, to a thirtieth of MaxTTL, %v", s.ttl, t.MinTTL, t.MaxTTL)

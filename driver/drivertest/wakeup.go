@@ -28,7 +28,7 @@ func wakeup() []check {
 				ctx, cancel := context.WithDeadline(context.Background(), s.soon())
 				s.b.Wait(ctx, c, held)
 				if ctx.Err() != nil {
-					s.Fatalf("Wait for %q: room came between Acquire and Wait, and it slept", key)
+					s.Fatalf("Wait for %q: the key became free between Acquire and Wait, but Wait blocked", key)
 				}
 				cancel()
 				s.b.drop(s.b.takeBy(s.soon(), c).Claim)
@@ -121,7 +121,7 @@ func wakeup() []check {
 				case <-served:
 					timer.Stop()
 				case <-timer.C:
-					s.Fatalf("a line of %d: %d were served, the next was not", waiters, i)
+					s.Fatalf("a queue of %d: %d were served, the next was not", waiters, i)
 				}
 			}
 			all.Wait()
@@ -151,7 +151,7 @@ func wakeup() []check {
 			}
 			deadline, _ := ctx.Deadline()
 			if late := time.Since(deadline); late > s.prompt {
-				s.Errorf("Wait returned %v after the end of its context, want %v at most", late, s.prompt)
+				s.Errorf("Wait returned %v after its context was done, want %v at most", late, s.prompt)
 			}
 		}},
 	}

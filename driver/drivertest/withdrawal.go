@@ -125,7 +125,7 @@ func lateRequest() []check {
 	// was granted nor anything about the key.
 	denied := func(s *stage, err error, what string) {
 		if err == nil || errors.Is(err, driver.ErrHeld) || errors.Is(err, driver.ErrLost) {
-			s.Errorf("%s: got %v, want ErrRefused, or an error that leaves the outcome open", what, describe(err))
+			s.Errorf("%s: got %v, want ErrRefused, or an error that means an unknown outcome", what, describe(err))
 		}
 	}
 	// slow sends an Acquire that arrives after its deadline. Before that the backend has had
@@ -147,7 +147,7 @@ func lateRequest() []check {
 				s.store.Stall(s.a.Backend, stall)
 				end := time.Now().Add(stall)
 				_, err := s.a.Acquire(ctx, queued(recipe(s.a, key)))
-				denied(s, err, "Acquire of which the store knew nothing until its deadline")
+				denied(s, err, "Acquire that did not reach the store before its deadline")
 				s.sleep(max(0, time.Until(end)) + s.ttl/4)
 				// When this is answered, the requests before it have arrived.
 				s.a.inspect(key, 1)

@@ -61,7 +61,7 @@ type Store struct {
 func Run(t *testing.T, h Harness) {
 	for name := range h.Skip {
 		if !slices.Contains(Promises(), name) {
-			t.Errorf("the harness skips %q: there is no such promise", name)
+			t.Errorf("the harness skips %q: there is no such guarantee", name)
 		}
 	}
 	if h.Wrap == nil {
@@ -130,7 +130,7 @@ type stage struct {
 }
 
 // errHangs is why the context of a stage ends.
-var errHangs = errors.New("the guard hangs: nobody is in its way")
+var errHangs = errors.New("the guard hangs, although no other write is in progress")
 
 // Context hides that of the test, which is in no hurry.
 func (s *stage) Context() context.Context { return s.ctx }
@@ -176,7 +176,7 @@ func (s *stage) refuse(g fence.Guard, resource string, token, highest pawl.Token
 		s.Errorf("got %+v, want %+v", *stale, want)
 	}
 	if after := s.Read(resource); !slices.Equal(before, after) {
-		s.Errorf("the refused write of %s has taken place: got %q, want %q", token, after, before)
+		s.Errorf("the rejected write of %s was applied: got %q, want %q", token, after, before)
 	}
 }
 

@@ -73,11 +73,11 @@ func readAndWriteBack(s *stage) {
 	log := s.Read(r)
 	for i, text := range log {
 		if text != strconv.Itoa(i) {
-			s.Fatalf("write %d says that there were %s: one was lost, in %q", i, text, log[:i+1])
+			s.Fatalf("write %d counted %s earlier writes, so one was lost, in %q", i, text, log[:i+1])
 		}
 	}
 	if len(log) == 0 {
-		s.Error("nobody has written")
+		s.Error("no write succeeded")
 	}
 }
 
@@ -128,10 +128,10 @@ func (s *stage) race(resource string, workers, turns int, next func(worker int) 
 	}
 	for t, stale := range refused {
 		if found[t] != 0 {
-			s.Errorf("%s was refused, and is written", t)
+			s.Errorf("%s was rejected, but was written", t)
 		}
 		if stale.Highest.Number <= t.Number {
-			s.Errorf("%s was refused because of %s, which is no later", t, stale.Highest)
+			s.Errorf("%s was rejected because of %s, which is not a later token", t, stale.Highest)
 		}
 	}
 	if !accepted[highest] {
