@@ -66,7 +66,7 @@ type shared struct {
 // limits. It does no I/O, so an unreachable store is reported only when you use the client.
 func New(b driver.Backend, opts *Options) (*Client, error) {
 	if b == nil {
-		return nil, &FieldError{Field: "Backend", Why: "is nil: make one with memory.New, file.New or goredis.New"}
+		return nil, &FieldError{Field: "Backend", Why: "is nil: create one with memory.New, file.New or goredis.New"}
 	}
 	if opts == nil {
 		opts = new(Options)
@@ -104,10 +104,10 @@ func (c *Client) With(opts Options) *Client {
 	changed := &Client{shared: c.shared, opts: opts.or(c.opts)}
 	changed.bad = changed.opts.validate(c.traits)
 	if opts.Clock != nil {
-		changed.bad = &FieldError{Field: "Clock", Why: "can't be changed: it is that of New"}
+		changed.bad = &FieldError{Field: "Clock", Why: "can't be changed by With: pass it to New"}
 	}
 	if changed.opts.ConcurrentAttempts != c.opts.ConcurrentAttempts {
-		changed.bad = &FieldError{Field: "ConcurrentAttempts", Why: "can't be changed: give it to New"}
+		changed.bad = &FieldError{Field: "ConcurrentAttempts", Why: "can't be changed by With: pass it to New"}
 	}
 	if changed.bad != nil {
 		changed.opts = c.opts
@@ -214,7 +214,7 @@ func (c *Client) Close() error {
 	case <-c.idle:
 		return errors.Join(failed...)
 	case <-timer.C:
-		return errors.New("pawl: close: the store did not confirm every release within 5s; what it still holds ends with its TTL")
+		return errors.New("pawl: close: the store did not confirm every release within 5s; the remaining locks will expire after their TTL")
 	}
 }
 

@@ -65,14 +65,14 @@ func (l *Lease) shrink(to *Lock) error {
 	case !k.client.traits.Downgrade:
 		return fmt.Errorf("%w: keep the lease, or release it and acquire the smaller lock", ErrUnsupported)
 	case l.root != nil || l.entered():
-		return &FieldError{Field: "Lease", Why: "shares its hold with a re-entrant lease: release the inner leases, and downgrade the outermost"}
+		return &FieldError{Field: "Lease", Why: "is shared with a re-entrant lease: release the inner leases, and downgrade the outermost one"}
 	case to == nil || to.client.shared != k.client.shared || to.key != k.Key:
-		return &FieldError{Field: "Lock", Why: "must have the key and the client of the lease"}
+		return &FieldError{Field: "Lock", Why: "must have the same key and client as the lease"}
 	case to.weight < 1 || to.weight >= to.capacity || to.capacity > driver.Unlimited:
-		return &FieldError{Field: "Lock", Why: fmt.Sprintf("takes %d of %d units: it must take some, and leave some to others", to.weight, to.capacity)}
+		return &FieldError{Field: "Lock", Why: fmt.Sprintf("takes %d of %d units: it must take at least one, and leave at least one for other holders", to.weight, to.capacity)}
 	case have != l.lock && to.weight == have.weight && to.capacity == have.capacity: // a repeat
 	case to.weight >= have.weight:
-		return &FieldError{Field: "Lock", Why: fmt.Sprintf("has a weight of %d: it must be below that of the lease, %d. To become a reader, begin with a WriteLock", to.weight, have.weight)}
+		return &FieldError{Field: "Lock", Why: fmt.Sprintf("has a weight of %d: it must be less than the lease's weight of %d. To downgrade to a read lock, start with a WriteLock", to.weight, have.weight)}
 	}
 	l.smaller.Store(to)
 	k.Weight, k.Capacity = to.weight, to.capacity

@@ -56,7 +56,7 @@ type FieldError = driver.FieldError
 
 // errNothingHeld is the error of all methods of a nil lease. A failed acquire returns
 // nil, and some code defers the release before it looks at the error.
-var errNothingHeld = fmt.Errorf("pawl: %w", &FieldError{Field: "Lease", Why: "is nil: nothing was acquired, and the error of that call says why"})
+var errNothingHeld = fmt.Errorf("pawl: %w", &FieldError{Field: "Lease", Why: "is nil because the acquire failed: check the error that it returned"})
 
 // An Error records the operation, key and store of a failure. Every store error reaches the
 // caller wrapped in exactly one Error.

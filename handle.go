@@ -14,7 +14,7 @@ import (
 )
 
 // errDetached is the cause of the context of a lease that was detached.
-var errDetached = fmt.Errorf("%w here, and goes on with its handle", ErrReleased)
+var errDetached = fmt.Errorf("%w in this process by Detach: the lock is still held, and can be resumed with its handle", ErrReleased)
 
 // Detach gives up the lease in this process, but leaves the key locked and returns a handle
 // for another process. For example, a web handler can acquire a lock that a worker releases
@@ -34,7 +34,7 @@ func (l *Lease) Detach(ctx context.Context) (text string, err error) {
 	}
 	k, c := l.claim, l.claim.client
 	if l.root != nil {
-		return "", c.fail("detach", k.Key, &FieldError{Field: "Lease", Why: "is within another lease of the same key: detach the outermost"})
+		return "", c.fail("detach", k.Key, &FieldError{Field: "Lease", Why: "is nested in another lease on the same key: detach the outermost one"})
 	}
 	k.mu.Lock()
 	late := k.late
@@ -89,7 +89,7 @@ func (l *Lease) Detach(ctx context.Context) (text string, err error) {
 func (c *Client) Resume(ctx context.Context, text string) (*Lease, error) {
 	h, err := handle.Parse(text)
 	if err == nil && h.Backend != "" && h.Backend != c.traits.Name {
-		err = &FieldError{Field: "Handle", Why: fmt.Sprintf("is of a lock in another kind of store: %s, and not %s", h.Backend, c.traits.Name)}
+		err = &FieldError{Field: "Handle", Why: fmt.Sprintf("belongs to a different kind of store: %s, not %s", h.Backend, c.traits.Name)}
 	}
 	if err = cmp.Or(c.bad, err); err != nil {
 		return nil, c.fail("resume", h.Key, err)

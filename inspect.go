@@ -98,7 +98,7 @@ func (l *Lock) Available(ctx context.Context) (int, error) {
 		return 0, c.fail("inspect", l.key, err)
 	}
 	if !claim.Exclusive() && !c.traits.Counting {
-		return 0, c.fail("inspect", l.key, fmt.Errorf("%w: it has one holder at a time", ErrUnsupported))
+		return 0, c.fail("inspect", l.key, fmt.Errorf("%w: it allows only one holder at a time", ErrUnsupported))
 	}
 	// Each holder takes a unit or more, so more holders than units make no difference.
 	s, err := c.inspect(ctx, l.key, l.capacity)
@@ -192,7 +192,7 @@ func (c *Client) AskRelease(ctx context.Context, key, why string) error {
 		switch {
 		case !h.Held:
 		case h.Foreign:
-			failed = append(failed, fmt.Errorf("%w: another program holds the key, and hears no notice", driver.ErrUnsupported))
+			failed = append(failed, fmt.Errorf("%w: another program holds the key, and can't be asked to release it", driver.ErrUnsupported))
 		default:
 			if err := c.revoke(ctx, key, h.ID, Notice{By: c.opts.Label, Why: why}); err != nil && !errors.Is(err, driver.ErrLost) {
 				failed = append(failed, err)

@@ -222,7 +222,7 @@ func (l *Lease) Check(d time.Duration) error {
 		return l.cause
 	}
 	if left := k.term.Left(now); left < d {
-		return k.client.fail("check", k.Key, fmt.Errorf("%v left of the lease, less than %v", left, d))
+		return k.client.fail("check", k.Key, fmt.Errorf("the lease has %v left, less than the required %v", left, d))
 	}
 	return nil
 }

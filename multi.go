@@ -71,21 +71,21 @@ func (m *Multi) Do(ctx context.Context, f func(ctx context.Context, leases Multi
 
 func (m *Multi) validate() error {
 	if len(m.locks) == 0 {
-		return m.client.fail("acquire", "", &FieldError{Field: "Multi", Why: "is of no locks: name one at least"})
+		return m.client.fail("acquire", "", &FieldError{Field: "Multi", Why: "has no locks: pass at least one"})
 	}
 	for i, l := range m.locks {
 		switch {
 		case l.client.shared != m.client.shared:
-			return m.client.fail("acquire", l.key, &FieldError{Field: "Multi", Why: fmt.Sprintf("has the lock of %q from another client: all or none takes one store", l.key)})
+			return m.client.fail("acquire", l.key, &FieldError{Field: "Multi", Why: fmt.Sprintf("includes a lock on %q from another client: all its locks must come from one client", l.key)})
 		case i > 0 && l.key == m.locks[i-1].key:
-			return m.client.fail("acquire", l.key, &FieldError{Field: "Multi", Why: fmt.Sprintf("names %q twice, and would wait for itself", l.key)})
+			return m.client.fail("acquire", l.key, &FieldError{Field: "Multi", Why: fmt.Sprintf("includes %q twice, and would deadlock", l.key)})
 		}
 	}
 	return nil
 }
 
 // errMemberLost means that one lock was lost while we waited for the others.
-var errMemberLost = errors.New("lost while waiting for the others")
+var errMemberLost = errors.New("lost while waiting for the other locks")
 
 // acquire tries to get each lock once. If it can't go on, it releases the locks that it
 // has.

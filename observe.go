@@ -91,7 +91,7 @@ func LogObserver(log *slog.Logger) *Observer {
 			log.Warn("pawl: not renewed", "key", l.Key(), "token", l.Token().Number, "err", err, "left", left)
 		},
 		Asked: func(l *Lease, n Notice) {
-			log.Info("pawl: asked for", "key", l.Key(), "token", l.Token().Number, "by", n.By, "why", n.Why)
+			log.Info("pawl: asked to release", "key", l.Key(), "token", l.Token().Number, "by", n.By, "why", n.Why)
 		},
 		Lost: func(l *Lease, err *LostError) {
 			log.Error("pawl: lost", "key", l.Key(), "token", l.Token().Number, "reason", err.Reason)

@@ -104,15 +104,15 @@ func (o *Options) validate(t driver.Traits) error {
 	case o.Handover < 1 || o.Handover > driver.MaxBlock:
 		return &FieldError{Field: "Handover", Why: fmt.Sprintf("is %d: it must be 1 to %d", o.Handover, driver.MaxBlock)}
 	case o.ConcurrentAttempts < 0:
-		return &FieldError{Field: "ConcurrentAttempts", Why: fmt.Sprintf("is %d: it must be positive, or 0 for the default of the store", o.ConcurrentAttempts)}
+		return &FieldError{Field: "ConcurrentAttempts", Why: fmt.Sprintf("is %d: it must be positive, or 0 for the store's default", o.ConcurrentAttempts)}
 	case o.Grace < 0:
 		return &FieldError{Field: "Grace", Why: fmt.Sprintf("is %v: it must not be negative", o.Grace)}
 	case o.Grace > t.MaxTTL-o.TTL:
-		return t.TooLong("Grace", fmt.Sprintf("is %v: with the TTL of %v it is more than can be kept, %v", o.Grace, o.TTL, t.MaxTTL))
+		return t.TooLong("Grace", fmt.Sprintf("is %v: together with the TTL of %v it exceeds the store's limit of %v", o.Grace, o.TTL, t.MaxTTL))
 	case o.MinHold < 0:
 		return &FieldError{Field: "MinHold", Why: fmt.Sprintf("is %v: it must not be negative", o.MinHold)}
 	case o.MinHold > t.MaxTTL:
-		return t.TooLong("MinHold", fmt.Sprintf("is %v: at most %v can be kept", o.MinHold, t.MaxTTL))
+		return t.TooLong("MinHold", fmt.Sprintf("is %v: the store allows at most %v", o.MinHold, t.MaxTTL))
 	case o.MaxHold < 0 || o.MaxHold > 0 && o.MaxHold < minTTL:
 		return &FieldError{Field: "MaxHold", Why: fmt.Sprintf("is %v: it must be 0, or at least %v", o.MaxHold, minTTL)}
 	case o.MaxHold > 0 && o.MinHold > o.MaxHold:

@@ -45,7 +45,7 @@ func (l *Lock) reenter(ctx context.Context) (*Lease, error) {
 		}
 	}
 	if depth > maxDepth {
-		return nil, &FieldError{Field: "Reentrant", Why: fmt.Sprintf("is nested more than %d deep: does it call itself without end?", maxDepth)}
+		return nil, &FieldError{Field: "Reentrant", Why: fmt.Sprintf("is nested more than %d deep: check for infinite recursion", maxDepth)}
 	}
 	for at := range l.around(ctx) {
 		if lease := at.enter(l); lease != nil {

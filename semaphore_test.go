@@ -34,7 +34,7 @@ func TestASemaphoreIsRaisedWhileOldClientsLive(t *testing.T) {
 		if _, err := three.TryAcquire(t.Context()); !errors.Is(err, pawl.ErrHeld) {
 			t.Errorf("a fourth permit: got %v, want ErrHeld", err)
 		}
-		if len(troubles) != 1 || !strings.Contains(troubles[0], "counts 3 units") || !strings.Contains(troubles[0], "old counts 2") {
+		if len(troubles) != 1 || !strings.Contains(troubles[0], "uses a capacity of 3") || !strings.Contains(troubles[0], "old uses 2") {
 			t.Errorf("the observer was told %q, want once that old counts 2", troubles)
 		}
 		waiting := make(chan *pawl.Lease, 1)

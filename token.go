@@ -37,7 +37,7 @@ func (t Token) String() string {
 // [*FieldError].
 func ParseToken(text string) (Token, error) {
 	bad := func(why string) (Token, error) {
-		return Token{}, &FieldError{Field: "Token", Why: fmt.Sprintf("%.80q %s: it is NAME:MODE:NUMBER, deploy:x:17 say", text, why)}
+		return Token{}, &FieldError{Field: "Token", Why: fmt.Sprintf("%.80q %s: the format is NAME:MODE:NUMBER, as in deploy:x:17", text, why)}
 	}
 	// Cut from the end, because the name may contain colons.
 	head, digits, found := cutLast(text)
@@ -46,7 +46,7 @@ func ParseToken(text string) (Token, error) {
 		return bad("has too few colons")
 	}
 	if mode != "x" && mode != "s" {
-		return bad("has neither x nor s as its mode")
+		return bad("has a mode other than x or s")
 	}
 	number, err := strconv.ParseUint(digits, 10, 64)
 	if err != nil || strconv.FormatUint(number, 10) != digits { // each token has only one text
@@ -77,7 +77,7 @@ func (t Token) Validate() error {
 // returns a [*FieldError].
 func (t Token) Compare(u Token) (int, error) {
 	if t.Key != u.Key {
-		return 0, &FieldError{Field: "Key", Why: fmt.Sprintf("is %.80q and %.80q: tokens of different locks have no order", t.Key, u.Key)}
+		return 0, &FieldError{Field: "Key", Why: fmt.Sprintf("differs (%.80q and %.80q): tokens of different locks can't be compared", t.Key, u.Key)}
 	}
 	return cmp.Compare(t.Number, u.Number), nil
 }

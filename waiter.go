@@ -76,7 +76,7 @@ func (w *waiter) obtain(op string, get func() (*Lease, error)) (*Lease, error) {
 const attemptTimeout = 5 * time.Second
 
 // errTooLate means that the grant came so late that the lease was over before it began.
-var errTooLate = errors.New("the store answered so late that nothing was left of the lease; a longer TTL may help")
+var errTooLate = errors.New("the store responded so late that the lease had already expired; a longer TTL may help")
 
 // run makes attempts until one is granted, or there is a reason to stop. If it returns
 // without a lease, the claim is being withdrawn from the store.
@@ -271,7 +271,7 @@ func (w *waiter) compareCapacities() {
 		return
 	}
 	w.lock.client.opts.Observer.trouble("acquire", w.claim.Key, fmt.Errorf(
-		"this client counts %d units of the key, and %s counts %d: give all clients the same number", w.claim.Capacity, h.Label, h.Capacity))
+		"this client uses a capacity of %d for the key, but %s uses %d: give all clients the same capacity", w.claim.Capacity, h.Label, h.Capacity))
 }
 
 // tell tells the observer, once, that w waits.
@@ -299,7 +299,7 @@ func (w *waiter) why(err error) error {
 	case held != nil:
 		return fmt.Errorf("%w while waiting: %w", err, held)
 	case w.answer.trouble != nil && !errors.Is(w.answer.trouble, workers.ErrNoAnswer):
-		return fmt.Errorf("%w while the store was in trouble: %w", err, w.answer.trouble)
+		return fmt.Errorf("%w while the store was failing: %w", err, w.answer.trouble)
 	case w.attempts > 0:
 		return fmt.Errorf("%w: %w", err, workers.ErrNoAnswer)
 	}

@@ -385,11 +385,11 @@ func (e *FieldError) Unwrap() error { return ErrInvalid }
 func (c Claim) Validate(t Traits) error {
 	switch {
 	case c.ID == "":
-		return &FieldError{"ID", "is empty: draw one from an Identity"}
+		return &FieldError{"ID", "is empty: generate one with an Identity"}
 	case c.Weight < 1 || c.Weight > Unlimited:
 		return &FieldError{"Weight", fmt.Sprintf("is %d: it must be 1 to %d", c.Weight, Unlimited)}
 	case c.Capacity < c.Weight || c.Capacity > Unlimited:
-		return &FieldError{"Capacity", fmt.Sprintf("is %d: it must be from the weight, %d, to %d", c.Capacity, c.Weight, Unlimited)}
+		return &FieldError{"Capacity", fmt.Sprintf("is %d: it must be at least the weight, %d, and at most %d", c.Capacity, c.Weight, Unlimited)}
 	case c.Block < 0 || c.Block > MaxBlock:
 		return &FieldError{"Block", fmt.Sprintf("is %d: it must be 0 to %d", c.Block, MaxBlock)}
 	}
@@ -406,7 +406,7 @@ func ValidateKey(key string) error {
 	case len(key) > MaxKey:
 		return &FieldError{"Key", fmt.Sprintf("has %d bytes: at most %d are allowed", len(key), MaxKey)}
 	case !utf8.ValidString(key):
-		return &FieldError{"Key", fmt.Sprintf("%.40q is not UTF-8", key)}
+		return &FieldError{"Key", fmt.Sprintf("%.40q is not valid UTF-8", key)}
 	}
 	return nil
 }
@@ -418,7 +418,7 @@ func ValidateLabel(label string) error {
 	case len(label) > MaxLabel:
 		return &FieldError{"Label", fmt.Sprintf("has %d bytes: at most %d are allowed", len(label), MaxLabel)}
 	case !utf8.ValidString(label):
-		return &FieldError{"Label", fmt.Sprintf("%.40q is not UTF-8", label)}
+		return &FieldError{"Label", fmt.Sprintf("%.40q is not valid UTF-8", label)}
 	case strings.ContainsFunc(label, func(r rune) bool { return r < ' ' || r == 0x7f }):
 		return &FieldError{"Label", fmt.Sprintf("%.40q has a control character", label)}
 	}
@@ -430,11 +430,11 @@ func ValidateLabel(label string) error {
 func ValidateTTL(field string, d time.Duration, t Traits) error {
 	switch {
 	case d <= 0:
-		return &FieldError{field, fmt.Sprintf("is %v: it must be positive; a lock that never expires is not offered", d)}
+		return &FieldError{field, fmt.Sprintf("is %v: it must be positive, because every lock must expire", d)}
 	case d < t.MinTTL:
-		return &FieldError{field, fmt.Sprintf("is %v: %s keeps no less than %v", d, t.Name, t.MinTTL)}
+		return &FieldError{field, fmt.Sprintf("is %v: %s requires at least %v", d, t.Name, t.MinTTL)}
 	case t.MaxTTL > 0 && d > t.MaxTTL:
-		return t.TooLong(field, fmt.Sprintf("is %v: %s keeps no more than %v", d, t.Name, t.MaxTTL))
+		return t.TooLong(field, fmt.Sprintf("is %v: %s allows at most %v", d, t.Name, t.MaxTTL))
 	}
 	return nil
 }
@@ -443,7 +443,7 @@ func ValidateTTL(field string, d time.Duration, t Traits) error {
 // passed. A backend calls it before it changes anything, so the error is [ErrRefused].
 func Late(ctx context.Context) error {
 	if d, ok := ctx.Deadline(); ok && !time.Now().Before(d) {
-		return fmt.Errorf("%w: its sender's deadline had passed", ErrRefused)
+		return fmt.Errorf("%w: the request's deadline had already passed", ErrRefused)
 	}
 	if ctx.Err() != nil {
 		return fmt.Errorf("%w: %w", ErrRefused, context.Cause(ctx))

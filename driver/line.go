@@ -70,7 +70,7 @@ func (l *Line) Acquire(c Claim, now Instant) (Grant, error) {
 	case c.Downgrade, i < 0 && l.ended(c.ID):
 		return Grant{}, l.lost(c.ID)
 	case l.Last > MaxToken-MaxBlock:
-		return Grant{}, fmt.Errorf("%w: the tokens of the key have run out", ErrRefused)
+		return Grant{}, fmt.Errorf("%w: the key has run out of fencing tokens", ErrRefused)
 	case i < 0:
 		l.Entries = append(l.Entries, Entry{Since: now.Clock})
 		i = len(l.Entries) - 1

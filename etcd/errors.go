@@ -27,7 +27,7 @@ func wrap(err error) error {
 	case err == nil:
 		return nil
 	case is(rpctypes.ErrPermissionDenied):
-		return fmt.Errorf("%w: %w: grant the user's role readwrite on the prefix of the locks: %w", driver.ErrRefused, fs.ErrPermission, err)
+		return fmt.Errorf("%w: %w: grant the user's role readwrite permission on the lock prefix: %w", driver.ErrRefused, fs.ErrPermission, err)
 	case is(rpctypes.ErrUserEmpty, rpctypes.ErrAuthFailed):
 		return fmt.Errorf("%w: %w: check the user and the password: %w", driver.ErrRefused, fs.ErrPermission, err)
 	case badCertificate(err):

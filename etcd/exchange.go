@@ -16,7 +16,7 @@ import (
 
 // errChanged: what a request was based on is not so any more, so the line has to be read
 // again. The request itself may have changed it, if it was carried out twice.
-var errChanged = errors.New("etcd: the line has changed")
+var errChanged = errors.New("etcd: the key's queue changed during the request")
 
 // ask makes one exchange. The request must do no harm if it is carried out twice.
 func ask[T any](ctx context.Context, b *backend, send func(context.Context, connection) (T, error)) (T, error) {

@@ -20,7 +20,7 @@ import (
 // connection until the time is over.
 func (b *backend) closed() error {
 	if err := b.client.Ctx().Err(); err != nil {
-		return fmt.Errorf("%w: the client of etcd: %w", driver.ErrClosed, err)
+		return fmt.Errorf("%w: etcd client: %w", driver.ErrClosed, err)
 	}
 	return nil
 }

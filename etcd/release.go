@@ -38,7 +38,7 @@ func (b *backend) Release(ctx context.Context, c driver.Claim) error {
 }
 
 // errCameAgain says that a release has ended its grant, and that the ID is in the line again.
-var errCameAgain = errors.New("etcd: the ID has come again")
+var errCameAgain = errors.New("etcd: the released ID is in the queue again")
 
 // release ends the claim c, whose key ends with id.
 func (b *backend) release(ctx context.Context, c driver.Claim, id clientv3.LeaseID) error {

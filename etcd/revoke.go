@@ -59,7 +59,7 @@ func (r *revocation) once(ctx context.Context) error {
 	case own == nil || !own.Held:
 		return l.lost(n.ID, driver.Expired)
 	case own.foreign && !n.Force:
-		return fmt.Errorf("%w: the holder is another program's, which can't be asked but only ended", driver.ErrUnsupported)
+		return fmt.Errorf("%w: the holder is another program, which can't be asked to release the lock; only a forced release works", driver.ErrUnsupported)
 	case own.foreign:
 		r.sent = true
 		_, err := b.write(ctx, []clientv3.Cmp{unmodified(own)}, clientv3.OpDelete(own.key)) // its lease may bear more

@@ -35,7 +35,7 @@ func (b *backend) vet(ctx context.Context) error {
 	case err != nil:
 		return refused(err)
 	case flaw(version) != "":
-		return fmt.Errorf("%w: etcd %s %s, so two could hold a lock: upgrade to 3.5.23, 3.6.5 or later", driver.ErrUnsupported, version, flaw(version))
+		return fmt.Errorf("%w: etcd %s %s, so two clients could hold the same lock: upgrade to 3.5.23, 3.6.5 or later", driver.ErrUnsupported, version, flaw(version))
 	}
 	b.vetted.Store(true)
 	return nil

@@ -114,7 +114,7 @@ func (b *backend) watchWith(ctx context.Context, w clientv3.Watcher, l *line, ow
 		case err != nil:
 			return wrap(err)
 		case !ok:
-			return fmt.Errorf("etcd: the watch of %q has ended: the client may be closed", l.lock)
+			return fmt.Errorf("etcd: the watch on %q stopped: the client may have been closed", l.lock)
 		}
 	}
 }

@@ -65,7 +65,7 @@ type Guard interface {
 func Do(ctx context.Context, g Guard, resource string, write func(ctx context.Context) error) error {
 	token, ok := pawl.TokenFromContext(ctx)
 	if !ok {
-		return fmt.Errorf("%w: the write to %q was not tried", ErrNoToken, resource)
+		return fmt.Errorf("%w: the write to %q was not attempted", ErrNoToken, resource)
 	}
 	return g.Do(ctx, resource, token, write)
 }
@@ -129,7 +129,7 @@ type StaleError struct {
 
 // Error implements the error interface.
 func (e *StaleError) Error() string {
-	return fmt.Sprintf("%v: %q refuses %s, for it has seen %s: the lock was lost, nothing was written", ErrStale, e.Resource, e.Token, e.Highest)
+	return fmt.Sprintf("%v: %q rejected %s because it has already seen %s: the lock was lost, nothing was written", ErrStale, e.Resource, e.Token, e.Highest)
 }
 
 // Unwrap returns [ErrStale].
@@ -145,7 +145,7 @@ type OtherLockError struct {
 
 // Error implements the error interface.
 func (e *OtherLockError) Error() string {
-	return fmt.Sprintf("%v: %q is protected by the lock %q, and refuses %s: nothing was written", ErrOtherLock, e.Resource, e.Key, e.Token)
+	return fmt.Sprintf("%v: %q is protected by the lock %q, and rejected %s: nothing was written", ErrOtherLock, e.Resource, e.Key, e.Token)
 }
 
 // Unwrap returns [ErrOtherLock].

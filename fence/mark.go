@@ -79,7 +79,7 @@ func Validate(resource string, token pawl.Token) error {
 	case len(resource) > MaxResource:
 		return &pawl.FieldError{Field: "Resource", Why: fmt.Sprintf("has %d bytes: at most %d are allowed", len(resource), MaxResource)}
 	case !utf8.ValidString(resource) || strings.Contains(resource, "\x00"):
-		return &pawl.FieldError{Field: "Resource", Why: fmt.Sprintf("%q is not UTF-8 without NUL", resource)}
+		return &pawl.FieldError{Field: "Resource", Why: fmt.Sprintf("%q is not valid UTF-8, or contains a NUL character", resource)}
 	}
 	return token.Validate()
 }

@@ -16,7 +16,7 @@ func newClock() (clock, error) {
 		return clock{}, fmt.Errorf("kern.bootsessionuuid: %w", err)
 	}
 	if len(boot) < 16 || len(boot) > 64 {
-		return clock{}, fmt.Errorf("kern.bootsessionuuid is odd: %q", boot)
+		return clock{}, fmt.Errorf("kern.bootsessionuuid has an unexpected value: %q", boot)
 	}
 	return clock{boot: boot, wall: time.Now, since: sinceBoot}, nil
 }
@@ -45,7 +45,7 @@ func bootTime() (time.Time, error) {
 	}
 	b := append([]byte(raw), 0, 0, 0, 0, 0, 0, 0, 0)
 	if len(raw) < 11 {
-		return time.Time{}, fmt.Errorf("kern.boottime has %d bytes", len(raw))
+		return time.Time{}, fmt.Errorf("kern.boottime has only %d bytes", len(raw))
 	}
 	sec, usec := binary.LittleEndian.Uint64(b), binary.LittleEndian.Uint32(b[8:])
 	return time.Unix(int64(sec), int64(usec)*1000), nil

@@ -14,11 +14,11 @@ import (
 func newClock() (clock, error) {
 	id, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
-		return clock{}, fmt.Errorf("the boot has no name: %w", err)
+		return clock{}, fmt.Errorf("cannot read the boot ID: %w", err)
 	}
 	boot := strings.TrimSpace(string(id))
 	if boot == "" || strings.ContainsAny(boot, " \n") || len(boot) > 64 {
-		return clock{}, fmt.Errorf("the boot has an odd name: %q", boot)
+		return clock{}, fmt.Errorf("the boot ID is not valid: %q", boot)
 	}
 	offset, err := timeOffset()
 	if err != nil {
@@ -70,5 +70,5 @@ func parseTimeOffset(text string) (time.Duration, error) {
 		}
 		return time.Duration(sec)*time.Second + time.Duration(nsec), nil
 	}
-	return 0, fmt.Errorf("the time namespace has no offset of its boot clock: %q", text)
+	return 0, fmt.Errorf("cannot find the time namespace's boottime offset in %q", text)
 }

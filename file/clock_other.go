@@ -10,5 +10,5 @@ import (
 )
 
 func newClock() (clock, error) {
-	return clock{}, fmt.Errorf("%w: no clock that outlives a process is known on %s", driver.ErrUnsupported, runtime.GOOS)
+	return clock{}, fmt.Errorf("%w: pawl knows no system-wide clock on %s", driver.ErrUnsupported, runtime.GOOS)
 }

@@ -20,7 +20,7 @@ import (
 // name, because a later chdir must not lead to other locks.
 func makeDir(dir string) (string, error) {
 	if dir == "" {
-		return "", &driver.FieldError{Field: "dir", Why: "is empty: name the directory of the locks"}
+		return "", &driver.FieldError{Field: "dir", Why: "is empty: name the directory that stores the locks"}
 	}
 	dir, err := filepath.Abs(dir)
 	if err != nil {
@@ -131,7 +131,7 @@ func openFile(path string, flag int) (*os.File, error) {
 	}
 	if unseen == nil && !info.Mode().IsRegular() {
 		f.Close() // it may be nil
-		return nil, &DamageError{Path: path, Why: "it is no regular file"}
+		return nil, &DamageError{Path: path, Why: "it is not a regular file"}
 	}
 	return f, err
 }

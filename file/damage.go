@@ -18,7 +18,7 @@ type DamageError struct {
 // Error implements the error interface.
 func (e *DamageError) Error() string {
 	aside := filepath.Join(filepath.Dir(e.Path), "damaged-"+filepath.Base(e.Path))
-	return fmt.Sprintf("the lock record %s is damaged (%s), so nobody can tell who holds the lock: "+
+	return fmt.Sprintf("the lock record %s is damaged (%s), so its holders are unknown: "+
 		"stop all programs that use it, or wait for the longest of their TTLs; then move the file away (mv '%s' '%s')",
 		e.Path, e.Why, e.Path, aside)
 }

@@ -88,7 +88,7 @@ func parseHeader(sector []byte) (header, error) {
 	case persistentFormat:
 		h.persistent, count = true, 12
 	default:
-		return header{}, fmt.Errorf("its format is %q: this program knows %s and %s", fields[1], plainFormat, persistentFormat)
+		return header{}, fmt.Errorf("its format is %q, but this version of pawl reads only %s and %s", fields[1], plainFormat, persistentFormat)
 	}
 	if len(fields) != count {
 		return header{}, errors.New("its header has missing or unknown fields")
@@ -113,7 +113,7 @@ func parseHeader(sector []byte) (header, error) {
 		return header{}, errors.New("its header does not match its checksum")
 	}
 	if h.size > maxBody {
-		return header{}, fmt.Errorf("its claims are larger than %d MiB", maxBody>>20)
+		return header{}, fmt.Errorf("its holders and waiters take more than %d MiB", maxBody>>20)
 	}
 	if h.at < headerSize || h.size < 0 || h.at > 4*maxBody {
 		return header{}, errors.New("its header points outside the file")

@@ -79,7 +79,7 @@ func (b *backend) apply(r *recordFile, key string, op func(*line, driver.Instant
 		return refused(err)
 	}
 	if len(text) > maxBody {
-		return refused(fmt.Errorf("the claims of %q need more than %d MiB: spread them over several keys", key, maxBody>>20))
+		return refused(fmt.Errorf("the holders and waiters of %q need more than %d MiB: spread them over several keys", key, maxBody>>20))
 	}
 	h := header{last: l.Last, boot: b.clock.boot, clock: now.Clock}
 	if l.persistent() {

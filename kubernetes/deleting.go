@@ -60,6 +60,6 @@ func (s *store) refuseGrant(ctx context.Context, key, old string, d *deletion) (
 	if o, err := s.Get(ctx, key); err == nil && o.Version != old {
 		return "", o.Date, nil
 	}
-	return "", time.Time{}, retry.Mark(fmt.Errorf("%w: the Lease %s/%s is being deleted, and a lock would go with it: wait until its finalizers %.100q have ended, or remove them with kubectl -n %[2]s edit lease %[3]s",
+	return "", time.Time{}, retry.Mark(fmt.Errorf("%w: the Lease %s/%s is being deleted, which would also delete a new lock: wait until its finalizers %.100q have finished, or remove them with kubectl -n %[2]s edit lease %[3]s",
 		driver.ErrRefused, s.api.namespace, leaseName(key), d.Finalizers), retry.ErrPassing)
 }

@@ -56,20 +56,20 @@ func (c *api) failure(a *storehttp.Answer, verb string) error {
 		return fmt.Errorf("%w: %w: the namespace %s does not exist: check its name and your cluster, or run kubectl create namespace %[3]s",
 			driver.ErrRefused, driver.ErrUnsupported, c.namespace)
 	case slices.Contains(s.Details.Causes, cause{"NamespaceTerminating"}):
-		return fmt.Errorf("%w: %w: the namespace %s is being deleted: use another", driver.ErrRefused, driver.ErrUnsupported, c.namespace)
+		return fmt.Errorf("%w: %w: the namespace %s is being deleted: use another namespace", driver.ErrRefused, driver.ErrUnsupported, c.namespace)
 	case a.Status == http.StatusUnauthorized:
-		return fmt.Errorf("%w: %w: the API server does not accept the credentials: see whether kubectl can log in", driver.ErrRefused, fs.ErrPermission)
+		return fmt.Errorf("%w: %w: the API server rejected the credentials: check whether kubectl can log in", driver.ErrRefused, fs.ErrPermission)
 	case a.Status == http.StatusForbidden && strings.Contains(message, " quota"):
-		return fmt.Errorf("%w: the server answers: %s: raise the ResourceQuota, or use fewer keys", driver.ErrRefused, message)
+		return fmt.Errorf("%w: the server responded: %s: raise the ResourceQuota, or use fewer keys", driver.ErrRefused, message)
 	case a.Status == http.StatusForbidden && strings.Contains(message, " cannot "+verb+" "):
 		return fmt.Errorf("%w: %w: the verb %s is missing: %s. Add the verb to the user's Role, and check that the namespace exists",
 			driver.ErrRefused, fs.ErrPermission, verb, message)
 	case a.Status/100 == 4 && (strings.Contains(message, "denied the request") || strings.Contains(message, "denied request")):
-		return fmt.Errorf("%w: %w: cannot %s a Lease: %s. Ask for an exception to that rule of the cluster", driver.ErrRefused, fs.ErrPermission, verb, message)
+		return fmt.Errorf("%w: %w: cannot %s a Lease: %s. Ask for an exception to that cluster policy", driver.ErrRefused, fs.ErrPermission, verb, message)
 	case message == "":
 		return fmt.Errorf("cannot %s a Lease: %w", verb, a)
 	}
-	return answerError{fmt.Sprintf("cannot %s a Lease: the server answers %d: %s", verb, a.Status, message), a}
+	return answerError{fmt.Sprintf("cannot %s a Lease: the server returned %d: %s", verb, a.Status, message), a}
 }
 
 // blameNames returns err, which explains the answer to verb, unless the Role has that verb for other
@@ -103,5 +103,5 @@ func (e answerError) Unwrap() error { return e.answer }
 // notKubernetes is the error for a success with another body than Kubernetes sends. It leaves the
 // outcome of a write unknown.
 func notKubernetes(a *storehttp.Answer) error {
-	return errors.New(a.Error() + ", which is no answer of Kubernetes: check the address of the API server")
+	return errors.New(a.Error() + ", which is not a Kubernetes response: check the address of the API server")
 }

@@ -47,7 +47,7 @@ func New(client *http.Client, server, namespace string) (driver.Backend, error) 
 	case err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Host == "" || strings.ContainsAny(server, "?#"):
 		return nil, &driver.FieldError{Field: "server", Why: "is not a URL such as https://host:6443"}
 	case !kubename.IsNamespace(namespace):
-		return nil, &driver.FieldError{Field: "namespace", Why: "is not a name of up to 63 small letters, digits and dashes"}
+		return nil, &driver.FieldError{Field: "namespace", Why: "is not valid: use up to 63 lower-case letters, digits and dashes"}
 	}
 	a := &api{locks: storehttp.New(client), lists: storehttp.New(client), server: strings.TrimRight(server, "/"), namespace: namespace}
 	endless := *client

@@ -119,7 +119,7 @@ func change(name, old string, c record.Change) (map[string]any, error) {
 	case old == "":
 		labels[madeLabel] = "true"
 	case json.Unmarshal([]byte(old), &v) != nil || v.Resource == "":
-		return nil, fmt.Errorf("%w: %q is not one of its versions", driver.ErrRefused, old)
+		return nil, fmt.Errorf("%w: %q is not a valid version of it", driver.ErrRefused, old)
 	default:
 		metadata["resourceVersion"] = v.Resource
 	}

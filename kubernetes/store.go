@@ -38,8 +38,8 @@ func (s *store) Get(ctx context.Context, key string) (record.Object, error) {
 		return record.Object{}, s.api.blameNames(ctx, a, "get", name, err)
 	}
 	if l.coordinated() {
-		return record.Object{}, fmt.Errorf("%w: the Lease %s belongs to a coordinated election, which ends a holder by the server's clock alone: "+
-			"use another key, or end that election and remove strategy and preferredHolder from the spec", driver.ErrUnsupported, name)
+		return record.Object{}, fmt.Errorf("%w: the Lease %s belongs to a coordinated leader election, which expires holders by the server's clock alone: "+
+			"use another key, or stop that election and remove strategy and preferredHolder from the spec", driver.ErrUnsupported, name)
 	}
 	return l.object(a.Date), nil
 }
@@ -76,7 +76,7 @@ func (s *store) Put(ctx context.Context, key, old string, c record.Change) (stri
 	}
 	if !l.shows(c) {
 		// Something was written, so the error must not say that nothing was done.
-		return "", a.Date, fmt.Errorf("%w: the server has stored another Lease %s than pawl has sent: let no admission webhook change its annotations or its spec", fs.ErrPermission, name)
+		return "", a.Date, fmt.Errorf("%w: the server stored the Lease %s differently from what pawl sent: make sure that no admission webhook changes its annotations or its spec", fs.ErrPermission, name)
 	}
 	s.sweeper.wrote(a.Date, old == "")
 	return l.version(), a.Date, nil

@@ -144,17 +144,17 @@ func TestAnswersThatAreNoLease(t *testing.T) {
 		words  string
 	}{
 		{"get", answering(404, "<html>no route</html>"), nil, "no route"},
-		{"get", answering(200, "<html>log in</html>"), nil, "no answer of Kubernetes"},
-		{"get", answering(200, `{"kind":"Lease"}`), nil, "no answer of Kubernetes"},
+		{"get", answering(200, "<html>log in</html>"), nil, "not a Kubernetes response"},
+		{"get", answering(200, `{"kind":"Lease"}`), nil, "not a Kubernetes response"},
 		{"get", answering(404, `{"details":{"kind":"leases"}}`, "Date", ""), driver.ErrUnsupported, "Date"},
 		{"get", answering(401, `{"message":"Unauthorized"}`), fs.ErrPermission, "credentials"},
 		{"get", answering(500, `{"message":"etcdserver: leader changed"}`), nil, "leader changed"},
 		{"create", answering(302, "", "Location", leases+"/k"), nil, "302"},
-		{"create", answering(200, "{}"), nil, "no answer of Kubernetes"},
+		{"create", answering(200, "{}"), nil, "not a Kubernetes response"},
 		{"create", answering(403, `{"message":"exceeded quota: leases"}`), nil, "ResourceQuota"},
 		{"create", answering(400, `{"message":"admission webhook \"w\" denied the request: no"}`), fs.ErrPermission, "webhook"},
 		{"create", answering(422, `{"message":"ValidatingAdmissionPolicy 'p' with binding 'b' denied request: no"}`), fs.ErrPermission, "Policy"},
-		{"create", answering(201, `{"kind":"Lease","metadata":{"resourceVersion":"1"}}`), fs.ErrPermission, "another Lease"},
+		{"create", answering(201, `{"kind":"Lease","metadata":{"resourceVersion":"1"}}`), fs.ErrPermission, "differently from what pawl sent"},
 		{"get", answering(200, `{"kind":"Lease","metadata":{"resourceVersion":"1"},"spec":{"strategy":"OldestEmulationVersion"}}`), driver.ErrUnsupported, "coordinated"},
 		{"create", answering(403, `{"message":"a webhook denied the request"}`), fs.ErrPermission, "cannot create a Lease"},
 	} {

@@ -56,7 +56,7 @@ func (s *store) look(ctx context.Context) (_ *view, err error) {
 		stream, err = s.create(ctx)
 	}
 	if s.last.Load() == nil && s.lacksJetStream(err) {
-		return nil, fmt.Errorf("%w: NATS runs without JetStream, or this user has none: start nats-server with -js: %w", driver.ErrUnsupported, err)
+		return nil, fmt.Errorf("%w: JetStream is not enabled on the server, or not for this user: start nats-server with -js: %w", driver.ErrUnsupported, err)
 	}
 	if driver.Final(err) {
 		return nil, err
@@ -92,7 +92,7 @@ func (s *store) create(ctx context.Context) (jetstream.Stream, error) {
 	}
 	stream, missing := s.js.Stream(ctx, bucket) // another client may have been faster
 	if cure != "" && errors.Is(missing, jetstream.ErrStreamNotFound) {
-		return nil, fmt.Errorf("%w: NATS does not make the bucket pawl: %w: %s", driver.ErrUnsupported, err, cure)
+		return nil, fmt.Errorf("%w: NATS can't create the bucket pawl: %w: %s", driver.ErrUnsupported, err, cure)
 	}
 	return stream, missing
 }
@@ -116,7 +116,7 @@ func (s *store) migrate(ctx context.Context, v *view) {
 func check(c jetstream.StreamConfig) error {
 	const (
 		edit   = "change that with nats stream edit " + bucket
-		remake = "stop all who use it, and delete it with nats kv del pawl"
+		remake = "stop all clients that use it, and delete it with nats kv del pawl"
 	)
 	evicts := c.Discard != jetstream.DiscardNew
 	for _, rule := range []struct {
@@ -127,7 +127,7 @@ func check(c jetstream.StreamConfig) error {
 		{c.Mirror != nil || len(c.Sources) > 0, "a mirror or sources", remake},
 		{c.AllowMsgCounter, "allow_msg_counter", remake},
 		{c.DenyPurge, "deny_purge", remake},
-		{!c.AllowMsgTTL, "no allow_msg_ttl (pawl has not made it, or NATS is older than 2.11)", remake},
+		{!c.AllowMsgTTL, "no allow_msg_ttl (pawl did not create it, or NATS is older than 2.11)", remake},
 		{c.AllowDirect, "allow_direct", edit},
 		{!c.AllowRollup, "no allow_rollup_hdrs", edit},
 		{c.MaxMsgsPerSubject != 2, "a max_msgs_per_subject other than 2", edit},
@@ -141,12 +141,12 @@ func check(c jetstream.StreamConfig) error {
 		{c.SubjectTransform != nil, "subject_transform", edit},
 		{c.SubjectDeleteMarkerTTL > 0, "subject_delete_marker_ttl", edit},
 		{c.Retention != jetstream.LimitsPolicy, "a retention other than limits", remake},
-		{c.Storage != jetstream.FileStorage, "storage in memory", remake},
+		{c.Storage != jetstream.FileStorage, "memory storage", remake},
 		{c.PersistMode == jetstream.AsyncPersistMode, "persist_mode async", remake},
 		{c.DenyDelete, "deny_delete", remake},
 	} {
 		if rule.broken {
-			return fmt.Errorf("%w: the bucket pawl of NATS can't keep locks safely, because it has %s: %s", driver.ErrUnsupported, rule.setting, rule.cure)
+			return fmt.Errorf("%w: the NATS bucket pawl can't store locks safely, because it has %s: %s", driver.ErrUnsupported, rule.setting, rule.cure)
 		}
 	}
 	return nil

@@ -44,15 +44,15 @@ func code(err error) jetstream.ErrorCode {
 func obstacle(err error) string {
 	switch code(err) {
 	case accountFull, noStorage:
-		return "raise max_file of the account, or max_file_store of the server"
+		return "raise the account's max_file, or the server's max_file_store"
 	case tooManyStreams:
-		return "raise max_streams of the account"
+		return "raise the account's max_streams"
 	case streamTooLarge:
-		return "raise disk_max_stream_bytes of the account"
+		return "raise the account's disk_max_stream_bytes"
 	case subjectsTaken:
-		return "take " + records + "> out of the subjects of the other stream"
+		return "remove " + records + "> from the other stream's subjects"
 	case noCluster, noTier:
-		return "ask for another number of replicas"
+		return "choose a different number of replicas"
 	}
 	return ""
 }
@@ -65,11 +65,11 @@ func unconnected(err error, lacksCertificate bool) error {
 	case errors.Is(err, nats.ErrAuthorization), errors.Is(err, nats.ErrAuthExpired), errors.Is(err, nats.ErrAuthRevoked):
 		return fmt.Errorf("%w: %w: check the user and the password, the token or the credentials", fs.ErrPermission, err)
 	case errors.As(err, new(*tls.CertificateVerificationError)):
-		return fmt.Errorf("%w: %w: name the server's authority with ?ca=FILE", fs.ErrPermission, err)
+		return fmt.Errorf("%w: %w: give the server's CA certificate with ?ca=FILE", fs.ErrPermission, err)
 	case lacksCertificate && errors.Is(err, nats.ErrTLS), strings.Contains(err.Error(), "remote error: tls") && strings.Contains(err.Error(), "certificate"):
-		return fmt.Errorf("%w: %w: add a certificate that the server trusts, with ?cert=FILE&key=FILE", fs.ErrPermission, err)
+		return fmt.Errorf("%w: %w: add a client certificate that the server trusts, with ?cert=FILE&key=FILE", fs.ErrPermission, err)
 	case errors.Is(err, nats.ErrSecureConnWanted):
-		return fmt.Errorf("%w: %w: turn TLS on in the server, or write nats:// without certificates", driver.ErrUnsupported, err)
+		return fmt.Errorf("%w: %w: enable TLS on the server, or write nats:// without certificates", driver.ErrUnsupported, err)
 	}
 	return err
 }
@@ -79,13 +79,13 @@ func unwritten(key string, err error) error {
 	const tooLarge = "%w: %q has more holders and waiters than fit into a message: raise %s: %w"
 	switch {
 	case errors.Is(err, nats.ErrMaxPayload):
-		return fmt.Errorf(tooLarge, driver.ErrRefused, key, "max_payload of NATS", err)
+		return fmt.Errorf(tooLarge, driver.ErrRefused, key, "the NATS server's max_payload", err)
 	case code(err) == messageTooLarge:
 		return fmt.Errorf(tooLarge, driver.ErrRefused, key, "max_msg_size with nats stream edit "+bucket, err)
 	case errors.Is(err, nats.ErrHeadersNotSupported):
-		return fmt.Errorf("%w: %w: take no_header_support out of the configuration of NATS", driver.ErrUnsupported, err)
+		return fmt.Errorf("%w: %w: remove no_header_support from the NATS configuration", driver.ErrUnsupported, err)
 	case code(err) == accountFull, code(err) == serverFull:
-		return fmt.Errorf("%w: raise max_file of the account, or max_file_store of the server", fail(err))
+		return fmt.Errorf("%w: raise the account's max_file, or the server's max_file_store", fail(err))
 	}
 	return fail(err)
 }
@@ -111,10 +111,10 @@ func fail(err error) error {
 	if errors.Is(err, nats.ErrConnectionClosed) {
 		return fmt.Errorf("%w: %w", driver.ErrClosed, err)
 	}
-	return fmt.Errorf("the bucket pawl of NATS: %w", err)
+	return fmt.Errorf("the NATS bucket pawl: %w", err)
 }
 
-var errBroken = retry.Mark(errors.New("the connection to NATS broke before the answer came"), retry.ErrDisconnected)
+var errBroken = retry.Mark(errors.New("the connection to NATS broke before the response arrived"), retry.ErrDisconnected)
 
 // guard returns a context that ends if the server forbids a subject with one of the prefixes,
 // or if the connection breaks. Call done at the end, to replace the error with that reason.

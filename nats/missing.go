@@ -8,7 +8,7 @@ import (
 )
 
 // errNoBucket is the answer to a request that may not make the bucket.
-var errNoBucket = errors.New("NATS has no bucket pawl")
+var errNoBucket = errors.New("NATS has no bucket named pawl")
 
 // mayCreate is the key of a context value: true if the request may make the bucket.
 type mayCreate struct{}

@@ -163,7 +163,7 @@ func (s *store) read(ctx context.Context, v *view, subject string) (_ record.Rec
 // A lateMessage is the sequence number of a message that does not count.
 type lateMessage uint64
 
-func (lateMessage) Error() string { return "the last message of the key came late" }
+func (lateMessage) Error() string { return "the key's last message was stored too late" }
 
 // peek is a reader that fails at a late message.
 func peek(ctx context.Context, v *view, subject string) (record.Record, error) {
@@ -202,7 +202,7 @@ func (s *store) SwapOrLoad(ctx context.Context, key, old string, w record.Write)
 			return "", none, err
 		}
 		if v.crowded() {
-			return "", none, fmt.Errorf("%w: the bucket pawl of NATS is nearly full: raise its max_bytes with nats stream edit %s", driver.ErrRefused, bucket)
+			return "", none, fmt.Errorf("%w: the NATS bucket pawl is nearly full: raise its max_bytes with nats stream edit %s", driver.ErrRefused, bucket)
 		}
 	}
 	version, _ := strconv.ParseUint(old, 10, 64) // 0 if old is empty
@@ -237,7 +237,7 @@ func (s *store) SwapOrLoad(ctx context.Context, key, old string, w record.Write)
 			// Too close to tell by the clock. The message has the time that all clients go by.
 			stored, err := v.GetMsg(ctx, ack.Sequence)
 			if err != nil {
-				return "", none, retry.Unknown(fail(fmt.Errorf("the server has the write so late that it may not count: %w", err)))
+				return "", none, retry.Unknown(fail(fmt.Errorf("the server stored the write so late that it may not be valid: %w", err)))
 			}
 			if late(stored.Header, stored.Time) {
 				return "", none, nil

@@ -29,7 +29,7 @@ func TestSettingsOfTLS(t *testing.T) {
 		return b
 	}
 	strict, trust := server("verify: true"), "?ca="+certs.CA
-	storetest.Refused(t, open("tls://"+configured(t, "debug: false")), driver.ErrUnsupported, "turn TLS on")
+	storetest.Refused(t, open("tls://"+configured(t, "debug: false")), driver.ErrUnsupported, "enable TLS on the server")
 	storetest.Refused(t, open("nats://"+strict), fs.ErrPermission, "ca=FILE")
 	storetest.Refused(t, open("nats://"+strict+trust), fs.ErrPermission, "cert=FILE")
 	tlsFirst := "tls://" + server(`handshake_first: "3s"`) + trust // longer than a dial waits for the greeting

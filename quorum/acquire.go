@@ -27,7 +27,7 @@ func (b *Backend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, er
 		return driver.Grant{}, err
 	}
 	if !c.Exclusive() {
-		return driver.Grant{}, fmt.Errorf("%w: a quorum keeps exclusive claims only, got %d of %d", driver.ErrUnsupported, c.Weight, c.Capacity)
+		return driver.Grant{}, fmt.Errorf("%w: a quorum supports only exclusive locks, but the request is for %d of %d units", driver.ErrUnsupported, c.Weight, c.Capacity)
 	}
 	if b.crew.closing.Load() {
 		return driver.Grant{}, errClosed
@@ -63,7 +63,7 @@ func (b *Backend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, er
 	}
 }
 
-var errClosed = fmt.Errorf("%w: Close of the quorum was called", driver.ErrClosed)
+var errClosed = fmt.Errorf("%w: Close was called on the quorum backend", driver.ErrClosed)
 
 // asLost is the answer for a claim that has ended.
 func (e ending) asLost() *driver.LostError {
@@ -103,7 +103,7 @@ func (b *Backend) try(ctx context.Context, e *entry, c driver.Claim) (g driver.G
 		refusals := h.refusals()
 		if b.inOurWay(c, refusals, votes) {
 			b.book.lose(e, h, nil, b.now()+b.lingers(c))
-			return g, true, h.noMajority("acquire", "an attempt of before is still being withdrawn", votes)
+			return g, true, h.noMajority("acquire", "an earlier attempt is still being released", votes)
 		}
 		b.book.lose(e, h, refusals, b.now()+b.lingers(c))
 		held := b.held(c, refusals, h.last())

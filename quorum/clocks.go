@@ -56,7 +56,7 @@ func (s *seat) skewed(c consensus) bool {
 }
 
 // apart is why an attempt is given up that trusted a wrong clock.
-const apart = "the clocks of the nodes are too far apart"
+const apart = "the nodes' clocks are too far apart"
 
 // trusted reports whether a majority stands for the token without the nodes whose
 // clocks are too far off. The first who answer a new client grant before anybody can

@@ -199,7 +199,7 @@ func (b *Backend) Revoke(ctx context.Context, key, id string, n driver.Notice) e
 	case gone > len(b.seats)-b.majority():
 		return &driver.LostError{Reason: driver.Expired}
 	default:
-		return fmt.Errorf("revoke: only %d of the %d nodes that are needed did it", did, b.majority())
+		return fmt.Errorf("revoke: only %d of the required %d nodes confirmed it", did, b.majority())
 	}
 }
 

@@ -29,8 +29,8 @@ func TestNoMajorityHasTheKindOfTheNodesThatWouldCompleteIt(t *testing.T) {
 }
 
 func TestAnOverdueNodeIsToldInWords(t *testing.T) {
-	err := &quorum.NoMajorityError{Op: "acquire", Need: 1, Why: "too few answered", Votes: []quorum.Vote{{Node: "a", Said: "unknown"}}}
-	if got, want := err.Error(), "acquire: no majority: too few answered, 1 of 1 nodes are needed; a: no answer in time"; got != want {
+	err := &quorum.NoMajorityError{Op: "acquire", Need: 1, Why: "too few nodes responded", Votes: []quorum.Vote{{Node: "a", Said: "unknown"}}}
+	if got, want := err.Error(), "acquire: no majority: too few nodes responded, 1 of 1 nodes are needed; a: no response in time"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

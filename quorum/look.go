@@ -73,7 +73,7 @@ func look[T any](ctx context.Context, b *Backend, op string, limit time.Duration
 		over = over || s.pending() == 0 || hurried && clear(s)
 	}
 	if s.answers() < b.majority() {
-		return nil, b.noMajority(op, "too few answered", verdicts, s.errs)
+		return nil, b.noMajority(op, "too few nodes responded", verdicts, s.errs)
 	}
 	return s, nil
 }

@@ -43,19 +43,19 @@ func TestNewRefusesWhatCanBeNoQuorum(t *testing.T) {
 		want  string // in the error; "" for none
 	}{
 		{"sound", 3, quorum.Options{}, nil, ""},
-		{"none", 0, quorum.Options{}, nil, "are none"},
+		{"none", 0, quorum.Options{}, nil, "are missing"},
 		{"one", 1, quorum.Options{}, nil, "fewer than 3"},
 		{"two", 2, quorum.Options{}, nil, "fewer than 3"},
 		{"even", 4, quorum.Options{}, nil, "use 3 or 5"},
-		{"no name", 3, quorum.Options{}, func(n []quorum.Node, _ []quorum.Facts) { n[1].Name = "" }, "no name"},
+		{"no name", 3, quorum.Options{}, func(n []quorum.Node, _ []quorum.Facts) { n[1].Name = "" }, "without a name"},
 		{"a name twice", 3, quorum.Options{}, func(n []quorum.Node, _ []quorum.Facts) { n[1].Name = n[0].Name }, "twice"},
 		{"no backend", 3, quorum.Options{}, func(n []quorum.Node, _ []quorum.Facts) { n[2].Backend = nil }, "no backend"},
 		{"a server twice", 3, quorum.Options{}, func(_ []quorum.Node, f []quorum.Facts) { f[1].Server = f[2].Server }, "same server"},
-		{"a replica", 3, quorum.Options{}, func(_ []quorum.Node, f []quorum.Facts) { f[1].Replica = true }, "include b, which is unfit to be a node: it is a replica"},
+		{"a replica", 3, quorum.Options{}, func(_ []quorum.Node, f []quorum.Facts) { f[1].Replica = true }, "include b, which is not usable as a quorum node: it is a replica"},
 		{"a cluster", 3, quorum.Options{}, func(_ []quorum.Node, f []quorum.Facts) { f[0].Cluster = true }, "cluster"},
-		{"another configuration", 3, quorum.Options{}, func(_ []quorum.Node, f []quorum.Facts) { f[0].Config = "0" }, "other nodes or another MaxTTL"},
-		{"a TTL too long for a node", 3, quorum.Options{MaxTTL: 1000 * 24 * time.Hour}, nil, "keeps no more"},
-		{"a TTL too short", 3, quorum.Options{MaxTTL: time.Microsecond}, nil, "keep no less"},
+		{"another configuration", 3, quorum.Options{}, func(_ []quorum.Node, f []quorum.Facts) { f[0].Config = "0" }, "different nodes or a different MaxTTL"},
+		{"a TTL too long for a node", 3, quorum.Options{MaxTTL: 1000 * 24 * time.Hour}, nil, "allows at most"},
+		{"a TTL too short", 3, quorum.Options{MaxTTL: time.Microsecond}, nil, "require at least"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { // New does not wait long for the last probe

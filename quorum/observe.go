@@ -68,9 +68,9 @@ func (e *NoMajorityError) Error() string {
 		case v.Err != nil:
 			fmt.Fprintf(&s, "; %s: %v", v.Node, v.Err)
 		case v.Said == said(ballot.Silent): // the others may have decided before its answer was due
-			fmt.Fprintf(&s, "; %s: no answer yet", v.Node)
+			fmt.Fprintf(&s, "; %s: no response yet", v.Node)
 		case v.Said == said(ballot.Unknown) && e.Op != "release": // its time was over before its request failed
-			fmt.Fprintf(&s, "; %s: no answer in time", v.Node)
+			fmt.Fprintf(&s, "; %s: no response in time", v.Node)
 		default:
 			fmt.Fprintf(&s, "; %s: %s", v.Node, v.Said)
 		}

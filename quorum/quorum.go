@@ -154,25 +154,25 @@ func (b *Backend) seat(nodes []Node) error {
 	}
 	switch n := len(nodes); {
 	case n == 0:
-		return invalid("are none")
+		return invalid("are missing")
 	case b.opts.AnySize:
 	case n < 3:
-		return invalid("are %d: with fewer than 3 the quorum fails as soon as one of them does", n)
+		return invalid("are too few (%d): with fewer than 3, the quorum fails as soon as one node fails", n)
 	case n%2 == 0:
-		return invalid("are %d: the last one adds a node that can fail and none that may, use %d or %d", n, n-1, n+1)
+		return invalid("are an even number (%d), which tolerates no more failures than one node fewer: use %d or %d", n, n-1, n+1)
 	}
 	for i, n := range nodes {
 		switch {
 		case n.Name == "":
-			return invalid("have no name for number %d", i)
+			return invalid("include a node without a name, at index %d", i)
 		case strings.ContainsAny(n.Name, ",\n"):
-			return invalid("have the name %q, with a comma or a new line", n.Name)
+			return invalid("include the name %q, which contains a comma or a newline", n.Name)
 		case n.Backend == nil:
-			return invalid("have no backend for %s", n.Name)
+			return invalid("include %s, which has no backend", n.Name)
 		case !n.Backend.Traits().Fencing:
-			return invalid("have one without fencing tokens, %s", n.Name)
+			return invalid("include %s, which has no fencing tokens", n.Name)
 		case slices.ContainsFunc(nodes[:i], func(o Node) bool { return o.Name == n.Name }):
-			return invalid("have the name %s twice: each vote has to come from a server of its own", n.Name)
+			return invalid("include %s twice: each vote must come from a different server", n.Name)
 		}
 		b.seats = append(b.seats, &seat{quorum: b, index: i, Node: n})
 	}
@@ -194,7 +194,7 @@ func (b *Backend) promise() error {
 		case b.opts.MaxTTL == 0:
 			t.MaxTTL = min(t.MaxTTL, n.MaxTTL)
 		case n.MaxTTL < t.MaxTTL:
-			return &driver.FieldError{Field: "MaxTTL", Why: fmt.Sprintf("is %v: node %s keeps no more than %v", t.MaxTTL, s.Name, n.MaxTTL)}
+			return &driver.FieldError{Field: "MaxTTL", Why: fmt.Sprintf("is %v: node %s allows at most %v", t.MaxTTL, s.Name, n.MaxTTL)}
 		}
 		if n.MaxTTL == t.MaxTTL {
 			t.MaxTTLHint = n.MaxTTLHint
@@ -204,7 +204,7 @@ func (b *Backend) promise() error {
 	b.traits = t
 	switch {
 	case t.MaxTTL < t.MinTTL:
-		return &driver.FieldError{Field: "MaxTTL", Why: fmt.Sprintf("is %v: the nodes keep no less than %v", t.MaxTTL, t.MinTTL)}
+		return &driver.FieldError{Field: "MaxTTL", Why: fmt.Sprintf("is %v: the nodes require at least %v", t.MaxTTL, t.MinTTL)}
 	case b.opts.Timeout < 0:
 		return &driver.FieldError{Field: "Timeout", Why: fmt.Sprintf("is %v: it must be positive", b.opts.Timeout)}
 	case b.opts.MaxSkew < 0:

@@ -58,10 +58,10 @@ func (b *Backend) resume(c driver.Claim) (*attempt, error) {
 	invalid := func(why string) error { return &driver.FieldError{Field: "Grant.Ref", Why: why} }
 	parts := strings.Split(c.Grant.Ref, " ")
 	if len(parts) != 4 || parts[0] != refFormat {
-		return nil, invalid(fmt.Sprintf("is %q, which no quorum has written", c.Grant.Ref))
+		return nil, invalid(fmt.Sprintf("is %q, which was not created by a quorum", c.Grant.Ref))
 	}
 	if parts[1] != b.config {
-		return nil, invalid("is of a quorum of other nodes, or with another MaxTTL")
+		return nil, invalid("belongs to a quorum with different nodes or a different MaxTTL")
 	}
 	number, ok := attemptNumber(c.Grant.Ref)
 	seats := strings.Split(parts[3], ",")

@@ -71,7 +71,7 @@ func (h *attempt) share(ctx context.Context) error {
 		return nil
 	}
 	if err := workers.Sleep(ctx, wait); err != nil {
-		return fmt.Errorf("wait for a server that takes back the lock: %w", err)
+		return fmt.Errorf("wait for the lock to be restored on a server: %w", err)
 	}
 	return nil
 }

@@ -107,9 +107,9 @@ func (b *Backend) release(ctx context.Context, h *attempt, c driver.Claim) error
 		b.book.end(c.ID, ending{lost, h.number})
 		return lost
 	case ctx.Err() != nil:
-		return errors.Join(context.Cause(ctx), h.noMajority("release", "too few answered in time", votes))
+		return errors.Join(context.Cause(ctx), h.noMajority("release", "too few nodes responded in time", votes))
 	}
-	return h.noMajority("release", "too few answered", votes)
+	return h.noMajority("release", "too few nodes responded", votes)
 }
 
 // sendRelease begins the release of h, and reports whether its TTL was over by then.

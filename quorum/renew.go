@@ -104,9 +104,9 @@ func (b *Backend) renew(ctx context.Context, op string, h *attempt, c driver.Cla
 		return driver.Grant{}, lost
 	}
 	if err != nil && ctx.Err() != nil {
-		return driver.Grant{}, errors.Join(err, h.noMajority(op, "too few answered in time", votes))
+		return driver.Grant{}, errors.Join(err, h.noMajority(op, "too few nodes responded in time", votes))
 	}
-	return driver.Grant{}, h.noMajority(op, "too few answered", votes)
+	return driver.Grant{}, h.noMajority(op, "too few nodes responded", votes)
 }
 
 func resultWords(r ballot.Result) string {

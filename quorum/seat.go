@@ -39,7 +39,7 @@ const (
 	patienceTime     = 250 * time.Millisecond
 )
 
-var errSilent = fmt.Errorf("%w: not asked, since it has not answered others", driver.ErrRefused)
+var errSilent = fmt.Errorf("%w: skipped, because it has not responded to other requests", driver.ErrRefused)
 
 // ask runs one exchange with the node and returns its answer as a vote. f
 // returns what the node's clock showed.
@@ -106,8 +106,8 @@ func (b *Backend) answering(now time.Duration) (n int) {
 }
 
 var (
-	errStepped = errors.New("its clock was set: it has no vote until every lease of before has ended")
-	errBarred  = errors.New("its clock was set not long ago, or is far from the others': it has no vote")
+	errStepped = errors.New("its clock was changed: it has no vote until all earlier leases have expired")
+	errBarred  = errors.New("its clock was changed recently, or is far from the other nodes' clocks: it has no vote")
 )
 
 // note counts a request. mu is held.
@@ -242,7 +242,7 @@ func (s *seat) remind() {
 }
 
 // errUnfit says that a server can't be a node of this quorum.
-var errUnfit = fmt.Errorf("%w: unfit to be a node", driver.ErrRefused)
+var errUnfit = fmt.Errorf("%w: not usable as a quorum node", driver.ErrRefused)
 
 // servers knows which node runs on which server.
 type servers struct {
@@ -254,11 +254,11 @@ type servers struct {
 func (v *servers) check(s *seat, f Facts) error {
 	switch {
 	case f.Replica:
-		return fmt.Errorf("%w: it is a replica, which may hold what its master has forgotten", errUnfit)
+		return fmt.Errorf("%w: it is a replica, which may still have locks that its master has lost", errUnfit)
 	case f.Cluster:
-		return fmt.Errorf("%w: it is a part of a cluster, which moves keys to other servers", errUnfit)
+		return fmt.Errorf("%w: it is part of a cluster, which moves keys to other servers", errUnfit)
 	case f.Config != "" && f.Config != s.quorum.config:
-		return fmt.Errorf("%w: it serves clients with other nodes or another MaxTTL (configuration %s, here %s): majorities of theirs and ours need not meet. "+
+		return fmt.Errorf("%w: other clients use it with different nodes or a different MaxTTL (their configuration is %s, this client's is %s), so their majority and this client's might not overlap. "+
 			"To change the nodes or the quarantine on Redis, stop all clients, wait until their locks have expired, "+
 			"and delete the keys pawl.quorum:PREFIX and pawl.node:PREFIX on all servers", errUnfit, f.Config, s.quorum.config)
 	case f.Server == "":

@@ -62,7 +62,7 @@ func parse(key string, r Record) (*line, error) {
 
 // damaged marks the error of a record as final: another attempt would read the same.
 func damaged(err error) error {
-	return fmt.Errorf("%w: %w: stop all who use that lock, and delete its record in the store", driver.ErrUnsupported, err)
+	return fmt.Errorf("%w: %w: stop all clients that use that lock, and delete its record from the store", driver.ErrUnsupported, err)
 }
 
 // at brings l to the time now of the store's clock, and returns it on both clocks.

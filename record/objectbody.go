@@ -79,9 +79,9 @@ type damagedObject struct {
 func (d *damagedObject) Error() string {
 	name := cmp.Or(d.name, "its object in the store")
 	if d.key == "" {
-		return fmt.Sprintf("%v: a record is damaged (%v): stop all who use that lock, and delete %s", driver.ErrUnsupported, d.why, name)
+		return fmt.Sprintf("%v: a record is damaged (%v): stop all clients that use that lock, and delete %s", driver.ErrUnsupported, d.why, name)
 	}
-	return fmt.Sprintf("%v: the record of %.100q is damaged (%v): stop all who use that lock, and delete %s", driver.ErrUnsupported, d.key, d.why, name)
+	return fmt.Sprintf("%v: the record of %.100q is damaged (%v): stop all clients that use that lock, and delete %s", driver.ErrUnsupported, d.key, d.why, name)
 }
 
 func (d *damagedObject) Unwrap() error { return driver.ErrUnsupported }
@@ -125,14 +125,14 @@ func (b *stampedBody) decode(key string, data []byte) error {
 	}
 	switch {
 	case b.Key == "" || b.write() == "":
-		return errors.New("pawl has not written it")
+		return errors.New("it was not written by pawl")
 	case key != "" && key != b.Key:
 		return fmt.Errorf("it belongs to the key %.100q", b.Key)
 	}
 	var line linejson.Line
 	for _, e := range b.Claims {
 		if s := e.Stamp; e.Foreign || s.Write == "" || s.Span <= 0 || s.Span > forever {
-			return fmt.Errorf("its claim %.100q has no valid stamp", e.ID)
+			return fmt.Errorf("its entry %.100q has no valid stamp", e.ID)
 		}
 		line.Entries = append(line.Entries, e.Entry)
 	}

@@ -24,7 +24,7 @@ type objectStore struct {
 	unanswered unansweredWrites
 }
 
-var errNoDate = fmt.Errorf("%w: the server's answer has no date: if there is a proxy, let it pass the header Date", driver.ErrUnsupported)
+var errNoDate = fmt.Errorf("%w: the server's response has no date: if there is a proxy, configure it to forward the Date header", driver.ErrUnsupported)
 
 // Load implements Store. If an Acquire of ours has got no answer, Load first writes the line as it
 // was before. That makes the condition of the Acquire fail if it is still under way, and takes it
@@ -41,7 +41,7 @@ func (s *objectStore) Load(ctx context.Context, key string) (Record, error) {
 			return s.record(key, o, b, now)
 		}
 		if tries == maxRewrites {
-			return Record{}, errors.New("the server rejects each write, although the object has not changed")
+			return Record{}, errors.New("the server rejects every write, although the object has not changed")
 		}
 		undo := u.before
 		undo.history = undo.history.add()
@@ -153,7 +153,7 @@ func (s *objectStore) redate(ctx context.Context, sent *stampedBody, w Write, da
 			return err
 		}
 	}
-	return errors.New("the server's clock has jumped, or this machine was paused, and the claim may have ended")
+	return errors.New("the server's clock jumped, or this machine was paused, so the lock may have expired")
 }
 
 // put writes b, without the foreign claim.

@@ -106,7 +106,7 @@ func (b *backend) checkRefusal(ctx context.Context, k *known, l *line, err error
 		}
 		if found, failed := parse(k.key, r); failed == nil && found.history.has(l.history) {
 			// It wraps nothing, because SQLite repeats a request that has found its file locked.
-			return fmt.Errorf("the store has carried out the request, and answered a second copy with %q", err.Error())
+			return fmt.Errorf("the store applied the request, but responded to a duplicate of it with %q", err.Error())
 		}
 		return err
 	}
@@ -133,7 +133,7 @@ func (s *swaps) find(h history) {
 // unsure reports whether a swap of r may have written. Then r must not be told as refused.
 func (r *request) unsure() bool { return len(r.swaps.failed) > 0 }
 
-var errUnsure = errors.New("the claim has ended, maybe by an earlier copy of this release")
+var errUnsure = errors.New("the lock is no longer held, possibly because an earlier attempt of this release succeeded")
 
 // released returns the answer to the release r, which has ended with err.
 func (r *request) released(err error) error {

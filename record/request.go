@@ -70,7 +70,7 @@ func (r *request) holderTTL() time.Duration {
 // A resting is the answer to a request that shall come again after so long.
 type resting time.Duration
 
-func (resting) Error() string { return "the key rests" }
+func (resting) Error() string { return "writes to the key are paused" }
 
 // rest waits for d, and returns the answer to r if its caller leaves before.
 func (r *request) rest(d time.Duration) error {

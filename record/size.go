@@ -44,7 +44,7 @@ func (l *line) fitsClaim(c driver.Claim, edit *backlog.Edit, now driver.Instant,
 	case l.size() <= room:
 		return nil
 	case len(l.Entries) == 0 && len(l.Notices) == 0:
-		return &driver.FieldError{Field: "Key", Why: fmt.Sprintf("takes %d bytes in its record, and this store keeps %d for a key with all its claims: use a shorter key", textBytes(l.key), limit)}
+		return &driver.FieldError{Field: "Key", Why: fmt.Sprintf("takes %d bytes in its record, but this store allows only %d for a key with all its holders and waiters: use a shorter key", textBytes(l.key), limit)}
 	}
 	return fmt.Errorf("%w: the record of %.100q is full with %d holders and waiters: try again when some have left, or use fewer waiters for one key", driver.ErrRefused, l.key, len(l.Entries))
 }

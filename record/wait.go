@@ -92,7 +92,7 @@ type look struct {
 	pace.Sight
 }
 
-var errSlowLook = errors.New("the store did not answer a waiter")
+var errSlowLook = errors.New("the store did not respond to a waiter's poll")
 
 // answerLooks is backend.commit for the lane looking.
 func (b *backend) answerLooks(ctx context.Context, k *known, batch []*request) (again []*request) {

@@ -56,7 +56,7 @@ func (e *UnfitError) Error() string {
 	for _, f := range e.Faults {
 		s = append(s, f.What+": "+f.Do)
 	}
-	return "the server can't keep locks: " + strings.Join(s, "; ")
+	return "the server is not usable for locks: " + strings.Join(s, "; ")
 }
 
 // Unwrap returns [driver.ErrUnsupported].
@@ -271,13 +271,13 @@ func (c *check) denied(err error) bool {
 	case err == nil:
 		return false
 	case failure.Code(err) == "NOPERM":
-		c.find(Fault, "rights", "give the user the rights in docs/stores/redis.md", "the user may not run the scripts (%v)", err)
+		c.find(Fault, "rights", "grant the user the permissions in docs/stores/redis.md", "the user may not run the scripts (%v)", err)
 	case !c.sharded && slices.Contains([]string{"MOVED", "CROSSSLOT"}, failure.Code(err)):
 		c.find(Fault, "refuses", "use a cluster client", "the server belongs to a cluster (%v)", err)
 	case errors.Is(err, driver.ErrUnsupported):
 		c.find(Fault, "version", "use Redis 6.2 or Valkey 7.2, or later", "%v", err)
 	case errors.Is(err, driver.ErrRefused) && failure.Code(err) != "":
-		c.find(Fault, "refuses", "see what the server says", "it takes no writes now (%v)", err)
+		c.find(Fault, "refuses", "fix the cause that the server reports", "it is currently rejecting writes (%v)", err)
 	default:
 		return false
 	}
@@ -300,14 +300,14 @@ func (c *check) commands(ctx context.Context, k keys) error {
 	for r.more() {
 		name, why := r.string(), r.string()
 		if name == strings.ToLower(publish) {
-			c.find(Risk, "wakeups", "give the user +"+name+" and the channels of docs/stores/redis.md", "those who wait are not woken, and poll: %s fails (%s)", name, why)
+			c.find(Risk, "wakeups", "grant the user +"+name+" and the channels listed in docs/stores/redis.md", "waiters are not notified, and must poll: %s failed (%s)", name, why)
 			continue
 		}
 		if strings.Contains(why, "OOM ") { // Redis 6 rejects the command, not the script
-			c.find(Fault, "refuses", "see what the server says", "it takes no writes now (%s)", why)
+			c.find(Fault, "refuses", "fix the cause that the server reports", "it is currently rejecting writes (%s)", why)
 			continue
 		}
-		c.find(Fault, "rights", "give the user the rights in docs/stores/redis.md", "%s fails (%s)", name, why)
+		c.find(Fault, "rights", "grant the user the permissions in docs/stores/redis.md", "%s failed (%s)", name, why)
 	}
 	return r.err
 }
@@ -330,7 +330,7 @@ func (c *check) subscribing(ctx context.Context, k keys) error {
 		return fmt.Errorf("subscribe: %w", err)
 	}
 	if err != nil {
-		c.find(Risk, "wakeups", "give the user +subscribe and the channels of docs/stores/redis.md", "those who wait are not woken, and poll: subscribing fails (%v)", err)
+		c.find(Risk, "wakeups", "grant the user +subscribe and the channels listed in docs/stores/redis.md", "waiters are not notified, and must poll: subscribing failed (%v)", err)
 	}
 	return nil
 }
@@ -346,7 +346,7 @@ func (c *check) scanning(ctx context.Context) error {
 		case failure.Code(err) == "":
 			return fmt.Errorf("scan: %w", err)
 		default:
-			c.find(Note, "list", "give the user +scan if somebody is to list locks", "locks can't be listed (%v)", err)
+			c.find(Note, "list", "grant the user +scan if you need to list locks", "locks can't be listed (%v)", err)
 		}
 		break
 	}

@@ -16,23 +16,23 @@ const maxOffset = 500 * time.Millisecond
 // settings judges how the server is set up.
 func (c *check) settings(f *facts) {
 	if f.off.Abs() > maxOffset {
-		c.find(Risk, "clock", "synchronise the clocks of both",
-			"the server's clock is %v from ours: ages are shown wrong, and tokens may not rise if it is corrected while the counter is lost", f.off.Round(time.Millisecond))
+		c.find(Risk, "clock", "synchronise the server's clock and this machine's",
+			"the server's clock differs from this machine's by %v: lock ages are shown incorrectly, and tokens may go backwards if the clock is corrected while the counter is lost", f.off.Round(time.Millisecond))
 	}
 	if f.info == "" {
-		c.find(Risk, "info", "give the user +info", "INFO is denied: eviction, replicas and persistence are unknown")
+		c.find(Risk, "info", "grant the user +info", "INFO is denied: eviction, replicas and persistence are unknown")
 		return
 	}
 	switch policy := f.get("maxmemory_policy"); {
 	case policy == "noeviction", policy == "":
 	case f.number("maxmemory") == 0:
-		c.find(Note, "eviction", "set maxmemory-policy noeviction", "locks would be evicted (%s) if memory were limited, which it is not", policy)
+		c.find(Note, "eviction", "set maxmemory-policy noeviction", "locks would be evicted (%s) if maxmemory were set, but it is not", policy)
 	case c.evictable:
-		c.find(Risk, "eviction", "use a server for locks alone", "a full server evicts locks (%s), and with AllowEviction two can then hold a lock", policy)
+		c.find(Risk, "eviction", "use a dedicated server for locks", "a full server evicts locks (%s), and with AllowEviction two clients can then hold the same lock", policy)
 	case f.number("evicted_keys") > 0: // as in acquire.lua
 		c.find(Fault, "eviction", "stop the holders and set maxmemory-policy noeviction, or use another server", "the server has evicted keys (%s), so every lock is rejected", policy)
 	default:
-		c.find(Risk, "eviction", "set maxmemory-policy noeviction, or use a server for locks alone", "a full server evicts locks (%s) while they are held", policy)
+		c.find(Risk, "eviction", "set maxmemory-policy noeviction, or use a dedicated server for locks", "a full server evicts locks (%s) while they are held", policy)
 	}
 	if c.quarantine != nil {
 		return
@@ -44,11 +44,11 @@ func (c *check) settings(f *facts) {
 	if n := f.number("connected_slaves"); n > 0 && c.durability == nil {
 		loses += fmt.Sprintf(", and so may a failover to one of %d replicas", n)
 	} else if n > 0 {
-		loses += ", and so may a failover, if fewer replicas have a lock than may be promoted"
+		loses += ", and so may a failover, if a replica that lacks a lock can be promoted"
 	}
 	do := "set Options.Quarantine"
 	if c.sharded {
-		do = "guard what must not be touched by two with fencing tokens"
+		do = "use fencing tokens to protect resources that must never have two writers"
 	}
 	c.find(Risk, "restart", do, "%s", loses)
 }
@@ -59,21 +59,21 @@ func (c *check) quarantining(f *facts) {
 	m, made := parseMarker(f.marker)
 	switch {
 	case q == nil && made:
-		c.find(Risk, "quarantine", "set Options.Quarantine as they do", "other clients have a Quarantine with MaxTTL %v, which this one breaks", m.settings.MaxTTL)
+		c.find(Risk, "quarantine", "set the same Options.Quarantine as the other clients", "other clients use a Quarantine with MaxTTL %v, which this client undermines by having none", m.settings.MaxTTL)
 	case q == nil:
 	case f.info == "":
-		c.find(Fault, "info", "give the user +info", "a quarantine takes the right to INFO")
+		c.find(Fault, "info", "grant the user +info", "a quarantine needs permission to run INFO")
 	case f.get("run_id") == "":
 		c.find(Fault, "quarantine", "remove Options.Quarantine, or use Redis or Valkey", "a quarantine needs a run_id, and this server has none")
 	case c.sharded:
-		c.find(Note, "quarantine", "do not count on it", "a cluster has no quarantine: only tokens leap after a failover")
+		c.find(Note, "quarantine", "do not rely on the quarantine", "a cluster has no quarantine: after a failover, tokens only jump ahead")
 	case !made || m.run != f.get("run_id"):
-		c.find(Risk, "quarantine", "wait, or call Bootstrap if nobody can hold anything", "the server is new, was restarted, failed over or flushed: it will grant nothing for %v once it is asked", max(q.MaxTTL+q.Slack, leastQuarantine))
+		c.find(Risk, "quarantine", "wait, or call Bootstrap if no client can be holding a lock", "the server is new, was restarted, failed over or flushed: it will grant no locks for %v after the first request", max(q.MaxTTL+q.Slack, leastQuarantine))
 	case m.settings != *q:
 		e := &DisagreementError{Theirs: m.settings, Ours: *q, Marker: c.marker()}
-		c.find(Fault, "quarantine", "use the same for all clients", "%v", e)
+		c.find(Fault, "quarantine", "use the same Quarantine for all clients", "%v", e)
 	case m.until.After(f.now):
-		c.find(Risk, "quarantine", "wait, or call Bootstrap if nobody can hold anything", "the server grants nothing for %v more", m.until.Sub(f.now).Round(time.Millisecond))
+		c.find(Risk, "quarantine", "wait, or call Bootstrap if no client can be holding a lock", "the server will grant no locks for another %v", m.until.Sub(f.now).Round(time.Millisecond))
 	}
 }
 
@@ -85,7 +85,7 @@ func (c *check) waiting(ctx context.Context, k keys, f *facts) error {
 	}
 	conn, err := c.node.Pin(ctx, k.lock)
 	if err != nil {
-		c.find(Fault, "durability", "use another client", "the client has no connection of its own (%v)", err)
+		c.find(Fault, "durability", "use another client", "the client can't provide a dedicated connection (%v)", err)
 		return nil
 	}
 	defer conn.Close()
@@ -93,11 +93,11 @@ func (c *check) waiting(ctx context.Context, k keys, f *facts) error {
 	case err != nil && failure.Code(err) == "":
 		return fmt.Errorf("wait: %w", err)
 	case err != nil && d.Disk:
-		c.find(Fault, "durability", "use Redis 7.2 with appendonly yes, and give the user +waitaof", "writes to disk can't be waited for (%v)", err)
+		c.find(Fault, "durability", "use Redis 7.2 with appendonly yes, and grant the user +waitaof", "cannot wait for writes to reach the disk (%v)", err)
 	case err != nil:
-		c.find(Fault, "durability", "give the user +wait", "replicas can't be waited for (%v)", err)
+		c.find(Fault, "durability", "grant the user +wait", "cannot wait for replicas (%v)", err)
 	case f.info != "" && f.number("connected_slaves") < int64(d.Replicas):
-		c.find(Fault, "durability", "add replicas, or ask for fewer", "%d replicas have to acknowledge a grant, and there are %d", d.Replicas, f.number("connected_slaves"))
+		c.find(Fault, "durability", "add replicas, or lower Durability.Replicas", "%d replicas must acknowledge each lock, but the server has %d", d.Replicas, f.number("connected_slaves"))
 	}
 	return nil
 }

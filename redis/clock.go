@@ -157,6 +157,6 @@ func lacks(r *reply) error {
 			rights = append(rights, right)
 		}
 	}
-	return fmt.Errorf("%w: %w: the user may not run all that a lock takes: ACL SETUSER name %s (docs/stores/redis.md has all rights, and the patterns of keys); if the user has them, look for rename-command",
+	return fmt.Errorf("%w: %w: the user lacks permissions that locks need: run ACL SETUSER name %s (docs/stores/redis.md lists all permissions, and the keys that they must cover); if the user already has them, look for rename-command",
 		driver.ErrRefused, fs.ErrPermission, strings.Join(rights, " "))
 }

@@ -55,7 +55,7 @@ type DurabilityError struct {
 // Error implements the error interface.
 func (e *DurabilityError) Error() string {
 	if e.Asked.Disk {
-		return fmt.Sprintf("not durable: on disk at the server (%v) and %d of %d replicas", e.Disk, e.Replicas, e.Asked.Replicas)
+		return fmt.Sprintf("not durable: written to disk by the server (%v) and by %d of %d replicas", e.Disk, e.Replicas, e.Asked.Replicas)
 	}
 	return fmt.Sprintf("not durable: acknowledged by %d of %d replicas", e.Replicas, e.Asked.Replicas)
 }
@@ -193,13 +193,13 @@ func (b *backend) undo(ctx context.Context, conn Conn, k keys, g driver.Grant) (
 func (d Durability) cannotWait(err error) error {
 	text := err.Error()
 	if failure.Code(err) == "NOPERM" {
-		return fmt.Errorf("%w: Durability needs the right +wait, or +waitaof for Disk (%w)", fs.ErrPermission, err)
+		return fmt.Errorf("%w: Durability needs the permission +wait, or +waitaof for Disk (%w)", fs.ErrPermission, err)
 	}
 	if !d.Disk && strings.Contains(text, "unknown command") {
 		return fmt.Errorf("%w: the server has no WAIT command: enable it, or leave out Durability.Replicas (%w)", driver.ErrUnsupported, err)
 	}
 	if strings.Contains(text, "unknown command") || strings.Contains(text, "WAITAOF cannot be used") {
-		return fmt.Errorf("%w: the server can't tell what is on disk: it takes Redis 7.2 and appendonly yes (%w)", driver.ErrUnsupported, err)
+		return fmt.Errorf("%w: the server can't confirm writes to disk: that needs Redis 7.2 and appendonly yes (%w)", driver.ErrUnsupported, err)
 	}
 	return err
 }

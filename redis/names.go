@@ -128,11 +128,11 @@ func validatePrefix(p string) error {
 	tag, after, closed := strings.Cut(rest, "}")
 	switch {
 	case !utf8.ValidString(p):
-		return invalid("is not UTF-8")
+		return invalid("is not valid UTF-8")
 	case strings.HasPrefix(derived, p) || strings.HasPrefix(p, derived):
 		return invalid("would mix locks with pawl's own keys, which begin with " + derived)
 	case strings.Contains(before, "}"), opened && (!closed || tag == "" || strings.ContainsAny(tag+after, "{}")):
-		return invalid("has braces that are not one hash tag, as in {tag}")
+		return invalid("has braces that do not form a single hash tag such as {tag}")
 	}
 	return nil
 }

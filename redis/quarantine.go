@@ -80,9 +80,9 @@ type QuarantineError struct {
 // Error implements the error interface.
 func (e *QuarantineError) Error() string {
 	if e.Left == 0 {
-		return "in quarantine until it is reseeded: the server is new, was restarted, failed over or flushed, and may have forgotten leases and tokens"
+		return "in quarantine until it is reseeded: the server is new, was restarted, failed over or flushed, and may have lost leases and tokens"
 	}
-	return fmt.Sprintf("in quarantine for %v more: the server is new, was restarted, failed over or flushed, and may have forgotten leases", e.Left)
+	return fmt.Sprintf("in quarantine for %v more: the server is new, was restarted, failed over or flushed, and may have lost leases", e.Left)
 }
 
 // Unwrap returns [driver.ErrRefused].
@@ -106,18 +106,18 @@ type DisagreementError struct {
 func (e *DisagreementError) Error() string {
 	var differ []string
 	if e.Theirs.MaxTTL != e.Ours.MaxTTL {
-		differ = append(differ, fmt.Sprintf("MaxTTL is %v, theirs %v", e.Ours.MaxTTL, e.Theirs.MaxTTL))
+		differ = append(differ, fmt.Sprintf("MaxTTL is %v, theirs is %v", e.Ours.MaxTTL, e.Theirs.MaxTTL))
 	}
 	if e.Theirs.Slack != e.Ours.Slack {
-		differ = append(differ, fmt.Sprintf("Slack is %v, theirs %v", e.Ours.Slack, e.Theirs.Slack))
+		differ = append(differ, fmt.Sprintf("Slack is %v, theirs is %v", e.Ours.Slack, e.Theirs.Slack))
 	}
 	if e.Theirs.Reseeded != e.Ours.Reseeded {
-		differ = append(differ, fmt.Sprintf("Reseeded is %v, theirs %v", e.Ours.Reseeded, e.Theirs.Reseeded))
+		differ = append(differ, fmt.Sprintf("Reseeded is %v, theirs is %v", e.Ours.Reseeded, e.Theirs.Reseeded))
 	}
 	if e.Theirs.Config != e.Ours.Config {
-		differ = append(differ, fmt.Sprintf("Config is %q, theirs %q", e.Ours.Config, e.Theirs.Config))
+		differ = append(differ, fmt.Sprintf("Config is %q, theirs is %q", e.Ours.Config, e.Theirs.Config))
 	}
-	text := "other clients of the store have another Quarantine: " + strings.Join(differ, ", ")
+	text := "other clients of the store use a different Quarantine: " + strings.Join(differ, ", ")
 	if e.Marker != "" {
 		text += fmt.Sprintf(". To change it, stop all clients, wait until their locks have expired, and delete the Redis key %q", e.Marker)
 	}
@@ -139,9 +139,9 @@ func Bootstrap(ctx context.Context, node Node, o *Options) error {
 	case err != nil:
 		return err
 	case b.quarantine == nil:
-		return &driver.FieldError{Field: "Quarantine", Why: "is nil: without one there is nothing to begin"}
+		return &driver.FieldError{Field: "Quarantine", Why: "is nil: Bootstrap is only needed with a quarantine"}
 	case b.sharded:
-		return fmt.Errorf("%w: a cluster has no quarantine to begin without", driver.ErrUnsupported)
+		return fmt.Errorf("%w: a cluster has no quarantine for Bootstrap to skip", driver.ErrUnsupported)
 	}
 	r, err := b.run(ctx, bootstrapScript, keys{node: b.names.node()}, b.quarantine.args()...)
 	if err != nil {
@@ -163,7 +163,7 @@ func (q *Quarantine) validate(t driver.Traits) (*Quarantine, error) {
 	case v.Slack < 0 || v.Slack > t.MaxTTL:
 		return nil, &driver.FieldError{Field: "Quarantine.Slack", Why: fmt.Sprintf("is %v: it must be 0 to %v", v.Slack, t.MaxTTL)}
 	case strings.ContainsAny(v.Config, "\n\r"):
-		return nil, &driver.FieldError{Field: "Quarantine.Config", Why: fmt.Sprintf("%q has a new line", v.Config)}
+		return nil, &driver.FieldError{Field: "Quarantine.Config", Why: fmt.Sprintf("%q contains a newline", v.Config)}
 	}
 	// The script knows milliseconds.
 	v.MaxTTL = v.MaxTTL.Truncate(time.Millisecond)

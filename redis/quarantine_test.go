@@ -142,7 +142,7 @@ func TestADisagreementNamesWhatDiffers(t *testing.T) {
 		Theirs: redis.Quarantine{MaxTTL: 30 * time.Second, Slack: time.Second, Config: "b"},
 		Ours:   redis.Quarantine{MaxTTL: time.Minute, Slack: time.Second, Config: "a"},
 	}
-	if got, want := err.Error(), `other clients of the store have another Quarantine: MaxTTL is 1m0s, theirs 30s, Config is "a", theirs "b"`; got != want {
+	if got, want := err.Error(), `other clients of the store use a different Quarantine: MaxTTL is 1m0s, theirs is 30s, Config is "a", theirs is "b"`; got != want {
 		t.Errorf("message: got %q, want %q", got, want)
 	}
 }

@@ -36,12 +36,12 @@ func next[T any](r *reply) T {
 		return zero
 	}
 	if len(r.values) == 0 {
-		r.err = fmt.Errorf("%s: the server's answer is too short", r.script.name)
+		r.err = fmt.Errorf("%s: the server's reply is too short", r.script.name)
 		return zero
 	}
 	v, ok := r.values[0].(T)
 	if !ok {
-		r.err = fmt.Errorf("%s: the server's answer has a %T where a %T belongs", r.script.name, r.values[0], zero)
+		r.err = fmt.Errorf("%s: the server's reply has a %T instead of a %T", r.script.name, r.values[0], zero)
 		return zero
 	}
 	r.values = r.values[1:]
@@ -109,7 +109,7 @@ func (r *reply) held(key string, now time.Time) *driver.HeldError {
 }
 
 func (r *reply) unknown(code int64) error {
-	return fmt.Errorf("%s: the server's answer begins with an unknown %d", r.script.name, code)
+	return fmt.Errorf("%s: the server's reply begins with the unknown code %d", r.script.name, code)
 }
 
 // sharesValue is what stands in a lock while shares of it are held.

@@ -114,7 +114,7 @@ func (b *backend) runOn(ctx context.Context, on Evaluator, s *script, k keys, ar
 			return &reply{script: s, values: []any{int64(codeDone), answer}, short: true}, nil
 		}
 	}
-	return nil, fmt.Errorf("%s: the server's answer is neither an array nor a time, but %v", s.name, answer)
+	return nil, fmt.Errorf("%s: the server's reply is neither an array nor a time, but %v", s.name, answer)
 }
 
 // evaluate runs s, sending its source if the server has forgotten it: after a
@@ -168,7 +168,7 @@ func failsOnFlags(ctx context.Context, on Evaluator, s *script, keys []string, e
 	return failure.Unexplained(err)
 }
 
-const partOfCluster = "the server is one of a cluster, and others have the keys that it lacks: connect to it as a cluster, redis+cluster://"
+const partOfCluster = "the server is a cluster node, and some keys are on other nodes: connect with redis+cluster://"
 
 // brief runs a script that answers 0 if it has done nothing.
 func (b *backend) brief(ctx context.Context, on Evaluator, s *script, k keys, args ...any) (int64, error) {
@@ -182,7 +182,7 @@ func (b *backend) brief(ctx context.Context, on Evaluator, s *script, k keys, ar
 		ok = err == nil
 	}
 	if !ok || n < 0 {
-		return 0, fmt.Errorf("%s: the server's answer is %v, which is no number from 0 up", s.name, answer)
+		return 0, fmt.Errorf("%s: the server's reply is %v, which is not a non-negative integer", s.name, answer)
 	}
 	if n == 0 {
 		b.fast.skip()

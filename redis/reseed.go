@@ -41,13 +41,13 @@ func Reseed(ctx context.Context, node Node, others []Node, o *Options) error {
 	remember := 0
 	for i, other := range others {
 		if err := remembered(ctx, other, o, last); err != nil {
-			failed = append(failed, fmt.Errorf("node %d of the others: %w", i, err))
+			failed = append(failed, fmt.Errorf("others[%d]: %w", i, err))
 			continue
 		}
 		remember++
 	}
 	if need := (len(others)+1)/2 + 1; remember < need {
-		return fmt.Errorf("%w: reseed: %d of the other nodes remember their tokens, and %d are needed: %w", driver.ErrRefused, remember, need, errors.Join(failed...))
+		return fmt.Errorf("%w: reseed: %d of the other nodes still have their tokens, but %d are needed: %w", driver.ErrRefused, remember, need, errors.Join(failed...))
 	}
 	life := max(24*time.Hour, 10*b.quarantine.MaxTTL)
 	for key, token := range last {
@@ -64,7 +64,7 @@ func Reseed(ctx context.Context, node Node, others []Node, o *Options) error {
 		return err
 	}
 	if done := r.int(); r.err == nil && done == 0 {
-		return fmt.Errorf("%w: reseed: the server was restarted or flushed meanwhile, or somebody else has done it", driver.ErrRefused)
+		return fmt.Errorf("%w: reseed: the server was restarted or flushed during the call, or another client has already reseeded it", driver.ErrRefused)
 	}
 	return r.err
 }
@@ -75,7 +75,7 @@ func reseedable(node Node, o *Options) (*backend, error) {
 	case err != nil:
 		return nil, err
 	case b.quarantine == nil || !b.quarantine.Reseeded:
-		return nil, &driver.FieldError{Field: "Quarantine", Why: "is not Reseeded: it ends by itself"}
+		return nil, &driver.FieldError{Field: "Quarantine", Why: "does not set Reseeded, so it expires by itself"}
 	case b.sharded:
 		return nil, fmt.Errorf("%w: a cluster has no quarantine to end", driver.ErrUnsupported)
 	}
@@ -103,7 +103,7 @@ func (b *backend) quarantineNow(ctx context.Context) (f *facts, m marker, grants
 			return f, m, true, b.Release(ctx, c)
 		}
 	}
-	return nil, m, false, fmt.Errorf("%w: reseed: the server forgets as soon as it is asked", driver.ErrRefused)
+	return nil, m, false, fmt.Errorf("%w: reseed: the server keeps losing its quarantine state", driver.ErrRefused)
 }
 
 // memory returns what the server says of itself, and the marker of its quarantine. It
@@ -130,7 +130,7 @@ func remembered(ctx context.Context, node Node, o *Options, last map[string]uint
 			return "", err
 		}
 		if !own || m.until.After(f.now) {
-			return "", fmt.Errorf("%w: it may have forgotten tokens itself", driver.ErrRefused)
+			return "", fmt.Errorf("%w: it may have lost tokens too", driver.ErrRefused)
 		}
 		return m.run + m.floor, nil
 	}
@@ -154,7 +154,7 @@ func remembered(ctx context.Context, node Node, o *Options, last map[string]uint
 	}
 	after, err := sound()
 	if err == nil && after != before {
-		err = fmt.Errorf("%w: it has forgotten tokens meanwhile", driver.ErrRefused)
+		err = fmt.Errorf("%w: it lost tokens during the reseed", driver.ErrRefused)
 	}
 	return err
 }

@@ -67,7 +67,7 @@ func TestBusyDownAndRefusedStayApart(t *testing.T) {
 		{"PUT", 504, "", "unknown", "504"},
 		{"PUT", 408, "", "unknown", "408"},
 		{"PUT", 503, "SlowDown", "unknown", "SlowDown"},
-		{"PUT", 409, "ConditionalRequestConflict", "unknown", "under way"},
+		{"PUT", 409, "ConditionalRequestConflict", "unknown", "concurrent write"},
 	} {
 		t.Run(fmt.Sprint(test.method, " ", test.status, " ", test.code), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

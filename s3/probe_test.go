@@ -120,7 +120,7 @@ func TestAServerThatCannotKeepLocksIsRefusedBeforeTheFirstGrant(t *testing.T) {
 				}
 				pass(w, a)
 			}
-		}, "has refused"},
+		}, "reported as rejected"},
 		"a proxy changes the ETag": {func() proxy {
 			return changing("GET", func(h http.Header) { h.Set("ETag", strings.TrimSuffix(h.Get("ETag"), `"`)+`-gzip"`) })
 		}, "ETag"},

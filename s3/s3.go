@@ -50,7 +50,7 @@ func New(client *http.Client, bucketURL string, o *Options) (driver.Backend, err
 	}
 	u, err := s3api.CleanURL(bucketURL)
 	if err != nil {
-		return nil, fmt.Errorf("%w: the URL of the bucket %w", driver.ErrInvalid, err)
+		return nil, fmt.Errorf("%w: the bucket URL %w", driver.ErrInvalid, err)
 	}
 	prefix, err := s3api.CleanPrefix(o.Prefix)
 	if err != nil {

@@ -44,7 +44,7 @@ func (in acquireIn) size() (weight, capacity int, err error) {
 	w, slots := in.Weight.or(1), in.Slots.or(1)
 	switch {
 	case in.Shared && in.Slots != nil, in.Every != nil && (in.Shared || in.Slots != nil):
-		return 0, 0, &driver.FieldError{Field: "slots, shared and every_ms", Why: "are different kinds of lock: send one of them"}
+		return 0, 0, &driver.FieldError{Field: "slots, shared and every_ms", Why: "select different kinds of lock: send only one of them"}
 	case slots < 1 || slots > driver.Unlimited:
 		return 0, 0, &driver.FieldError{Field: "slots", Why: fmt.Sprintf("is %d: it must be 1 to %d", slots, driver.Unlimited)}
 	case w < 1 || w > slots:
@@ -69,7 +69,7 @@ func (h *Handler) claim(in acquireIn) (driver.Claim, error) {
 		return driver.Claim{}, err
 	}
 	if most := min(cmp.Or(limits.MaxTTL, longest), longest); in.Every != nil && (in.every() <= 0 || in.every() > most) {
-		why := fmt.Sprintf("is %d: a period in the store %s must be 1 to %d", *in.Every, limits.Name, most.Milliseconds())
+		why := fmt.Sprintf("is %d: with the store %s, a period must be 1 to %d", *in.Every, limits.Name, most.Milliseconds())
 		if in.every() > most {
 			return driver.Claim{}, limits.TooLong("every_ms", why)
 		}
@@ -109,7 +109,7 @@ func claimID(in acquireIn, c driver.Claim) (string, error) {
 	}
 	id := in.Label + "/" + random + "." + tail
 	if parsed, ok := driver.ParseID(id); !ok || parsed.Label != in.Label {
-		return "", &driver.FieldError{Field: "id", Why: fmt.Sprintf("is %.40q: draw a new UUID for each lock that you acquire, and send the same one only to repeat the request. Two workers with one id would both get the lock", in.ID)}
+		return "", &driver.FieldError{Field: "id", Why: fmt.Sprintf("is %.40q: generate a new UUID for each lock that you acquire, and reuse it only to retry that request. Two workers with the same id would both get the lock", in.ID)}
 	}
 	return id, nil
 }
@@ -143,7 +143,7 @@ func ownID(u user, id string) string {
 // claimFor returns the claim of a request of u to /v1/acquire.
 func (h *Handler) claimFor(u user, in acquireIn) (driver.Claim, error) {
 	if in.Wait < 0 || in.Wait.duration() > maxWait {
-		return driver.Claim{}, &driver.FieldError{Field: "wait_ms", Why: "must be 0 to 60000. To wait longer, repeat the request with an id of yours: so you keep your place"}
+		return driver.Claim{}, &driver.FieldError{Field: "wait_ms", Why: "must be 0 to 60000. To wait longer, send your own id and repeat the request, which keeps your place in the queue"}
 	}
 	// The label is a part of the claim's ID. A request with an id may be repeated from another
 	// address and must find its claim, so there the address stays out of the ID.

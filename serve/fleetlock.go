@@ -86,7 +86,7 @@ func (h *Handler) preReboot(ctx context.Context, u user, key, machine string) an
 	var held *driver.HeldError
 	switch {
 	case errors.As(err, &held):
-		return answer{http.StatusConflict, fleetError{"failed_lock_semaphore_full", fmt.Sprintf("%s reboots now, and the group has one slot", claimOf(held.Holder).Label)}}
+		return answer{http.StatusConflict, fleetError{"failed_lock_semaphore_full", fmt.Sprintf("%s is rebooting, and the group has only one slot", claimOf(held.Holder).Label)}}
 	case errors.Is(err, driver.ErrLost):
 		return answer{http.StatusConflict, fleetError{"failed_lock", "the slot was released at the same moment: try again"}}
 	case err != nil:
@@ -104,7 +104,7 @@ func (h *Handler) steadyState(ctx context.Context, u user, key, machine string) 
 	case holder == nil || kindOf(*holder) != kindFleet || labelOf(holder.Claim) != machine:
 		return answer{http.StatusOK, struct{}{}}
 	case !isSlotOf(holder.Claim, u, machine):
-		return answer{http.StatusForbidden, fleetError{kindOfStatus(http.StatusForbidden), fmt.Sprintf("another user has taken %q for this machine: log in as that user, or force the release", key)}}
+		return answer{http.StatusForbidden, fleetError{kindOfStatus(http.StatusForbidden), fmt.Sprintf("another user has acquired %q for this machine: log in as that user, or force the release", key)}}
 	}
 	return h.drop(u, *holder)
 }

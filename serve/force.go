@@ -33,7 +33,7 @@ func (h *Handler) ask(ctx context.Context, u user, in askIn) answer {
 	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
 	defer cancel()
 	if err := h.as(u).AskRelease(ctx, in.Key, in.Why); err != nil {
-		return h.storeFailed("ask for", in.Key, err, "Ask again: that does no harm")
+		return h.storeFailed("ask for", in.Key, err, "It is safe to ask again")
 	}
 	return answer{http.StatusOK, struct{}{}}
 }
@@ -56,12 +56,12 @@ func (h *Handler) forceRelease(ctx context.Context, u user, in forceIn) answer {
 	}
 	switch {
 	case errors.Is(err, driver.ErrLost):
-		return failure(http.StatusConflict, fmt.Sprintf("force-release %q: the holder has changed, and nothing was done. Look who holds it now", in.Key))
+		return failure(http.StatusConflict, fmt.Sprintf("force-release %q: the holder has changed, and nothing was done. Check who holds the lock now", in.Key))
 	case err != nil:
 		if c.ID != "" && !driver.Final(err) {
-			h.opts.Log.Warn("lock perhaps released by force", "key", in.Key, "holder", nameOf(c), "by", u.name, "why", in.Why)
+			h.opts.Log.Warn("lock may have been released by force", "key", in.Key, "holder", nameOf(c), "by", u.name, "why", in.Why)
 		}
-		return h.storeFailed("force-release", in.Key, err, "Look whether the lock is still held")
+		return h.storeFailed("force-release", in.Key, err, "Check whether the lock is still held")
 	}
 	h.opts.Log.Info("lock released by force", "key", in.Key, "holder", nameOf(c), "by", u.name, "why", in.Why)
 	h.noteLoss(event{Key: in.Key, Holder: nameOf(c), Reason: driver.Forced, By: u.name, Why: in.Why})

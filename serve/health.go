@@ -19,7 +19,7 @@ type readiness struct {
 // probe answers /healthz and /readyz, for any host: load balancers ask by address.
 func (h *Handler) probe(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Path == "/readyz" && !h.storeAnswers() {
-		fail(w, http.StatusServiceUnavailable, "the store does not answer: see the log of this server")
+		fail(w, http.StatusServiceUnavailable, "the store does not respond: see this server's log")
 		return
 	}
 	send(w, answer{http.StatusOK, struct{}{}})

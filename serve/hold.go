@@ -43,11 +43,11 @@ func (h *Handler) open(u user, text string) (handle.Handle, error) {
 	why := ""
 	switch {
 	case err != nil, !ours, handle.Marked(parsed.ID, handle.TerraformMark): // Terraform shows its ID, and gets no handle
-		why = "is not one: send the text that you got with the lock"
+		why = "is not valid: send the handle that you received with the lock"
 	case parsed.Backend != "" && parsed.Backend != h.traits.Name:
-		why = fmt.Sprintf("is of a lock in another kind of store: %.40q, and not %s", parsed.Backend, h.traits.Name)
+		why = fmt.Sprintf("belongs to a different kind of store: %.40q, not %s", parsed.Backend, h.traits.Name)
 	case parsed.MinHold > 0:
-		why = "is of a lock that must be kept for a time: use the program pawl, or the library"
+		why = "belongs to a lock with a minimum hold time: use the pawl CLI or the Go library"
 	default:
 		return parsed, u.reach(parsed.Key)
 	}
@@ -97,9 +97,9 @@ func (h *Handler) renew(ctx context.Context, u user, in handleIn) answer {
 	case notForced(err) && h.releases.began(c): // the release has overtaken this renewal, and tells of a loss itself
 		return answer{http.StatusGone, goneOf("renew", c, err, "The lock was released")}
 	case errors.Is(err, driver.ErrLost):
-		return h.lost("renew", c, err, "Stop your work: somebody else may have the lock")
+		return h.lost("renew", c, err, "Stop your work: another client may hold the lock")
 	case err != nil:
-		return h.storeFailed("renew", c.Key, err, "The lock lasts as long as before: try again until then")
+		return h.storeFailed("renew", c.Key, err, "The lock's expiry is unchanged: try again until it expires")
 	}
 	return answer{http.StatusOK, renewed{lasts(leased(grant, of.TTL, of.Every), 0), noticeOf(grant.Notice)}}
 }
@@ -128,13 +128,13 @@ func (h *Handler) release(ctx context.Context, u user, in releaseIn) answer {
 	repeated, err := h.releases.do(c, func(c driver.Claim) error { return h.endWith(values, c) })
 	switch {
 	case repeated && notForced(err):
-		g := goneOf("release", c, err, "This server got the same release before, which has probably ended the lock")
+		g := goneOf("release", c, err, "This server received the same release before, which probably released the lock")
 		g.Repeated = true
 		return answer{http.StatusGone, g}
 	case errors.Is(err, driver.ErrLost):
 		return h.lost("release", c, err, "If this was your second try, the first has released the lock. If not, somebody else may have worked at the same time")
 	case err != nil:
-		return h.storeFailed("release", c.Key, err, "Release it again, or it ends with its TTL")
+		return h.storeFailed("release", c.Key, err, "Release it again, or it will expire after its TTL")
 	}
 	h.noteRelease(u, c)
 	return answer{http.StatusOK, struct{}{}}

@@ -58,7 +58,7 @@ func (h *Handler) acquire(ctx context.Context, u user, in acquireIn) answer {
 	if in.Wait > 0 {
 		defer h.waiters.Add(-1)
 		if h.waiters.Add(1) > maxWaiters {
-			return tooMany(maxWaiters, "requests that wait")
+			return tooMany(maxWaiters, "waiting requests")
 		}
 	}
 	done := h.acquiring(u, c.Key)
@@ -117,13 +117,13 @@ func (h *Handler) acquire(ctx context.Context, u user, in acquireIn) answer {
 			spins = h.wait(ctx, c, held, min(time.Until(end), in.ttl()/3, maxSilence), spins)
 		case errors.Is(err, driver.ErrLost) && in.ID != "":
 			done(grant, err)
-			return answer{http.StatusGone, goneOf("acquire", c, err, "This id was granted before, and its lock has ended. Draw a new id for each lock")}
+			return answer{http.StatusGone, goneOf("acquire", c, err, "This id was already granted, and its lock is no longer held. Generate a new id for each lock")}
 		case last || rule.Hopeless(err, time.Since(received), h.inspectError):
 			done(grant, err)
 			if in.ID == "" {
 				h.withdraw(c, err)
 			}
-			return h.storeFailed("acquire", c.Key, err, "Send the request again, with the same id if it has one: you may have got the lock")
+			return h.storeFailed("acquire", c.Key, err, "Send the request again, with the same id if it has one: the lock may have been granted")
 		default:
 			pause(ctx, min(time.Until(end), 250*time.Millisecond))
 		}
@@ -147,7 +147,7 @@ func (h *Handler) giveUp(_ context.Context, u user, in acquireIn) answer {
 		err = h.end(c)
 	}
 	if err != nil && !errors.Is(err, driver.ErrLost) {
-		return h.storeFailed("withdraw", in.Key, err, "Send it again, or the claim ends with its TTL")
+		return h.storeFailed("withdraw", in.Key, err, "Send it again, or the lock request will expire after its TTL")
 	}
 	h.noteRelease(u, c)
 	return answer{http.StatusOK, struct{}{}}

@@ -13,7 +13,7 @@ const (
 )
 
 func tooMany(limit int, what string) answer {
-	return failure(http.StatusServiceUnavailable, fmt.Sprintf("this server has %d %s, which is its limit: ask another one, or try again", limit, what))
+	return failure(http.StatusServiceUnavailable, fmt.Sprintf("this server has reached its limit of %d %s: use another server, or try again", limit, what))
 }
 
 // Long lists are sent in turns. If a thousand streams wrote at once, a renewal would wait for

@@ -22,7 +22,7 @@ func (h *Handler) asset(w http.ResponseWriter, r *http.Request, _ user) {
 func (h *Handler) file(w http.ResponseWriter, r *http.Request, name string) {
 	content, err := dashboard.Files.ReadFile("static/" + name)
 	if err != nil {
-		fail(w, http.StatusNotFound, "the page has no such file")
+		fail(w, http.StatusNotFound, "the dashboard has no such file")
 		return
 	}
 	http.ServeContent(w, r, name, time.Time{}, bytes.NewReader(content))
@@ -39,7 +39,7 @@ func (h *Handler) metrics(w http.ResponseWriter, r *http.Request, u user) {
 		return
 	}
 	if u.bounded {
-		fail(w, http.StatusForbidden, "the metrics are of all keys, and you see only some: log in as a user without prefixes")
+		fail(w, http.StatusForbidden, "the metrics cover all keys, but you may see only some: log in as a user without prefixes")
 		return
 	}
 	// The first scrape must say whether the store is up. Later ones don't ask: an answer to a

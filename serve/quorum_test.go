@@ -46,7 +46,7 @@ func TestOneIDForSeveralKeys(t *testing.T) {
 func TestTerraformHearsWhatTheStoreLacks(t *testing.T) {
 	h := newHandler(t, majority(t, []*memory.Store{new(memory.Store), new(memory.Store), new(memory.Store)}), nil)
 	got := want(t, 400, h, "LOCK", "/terraform/x", infoOf(uuid1, "eva"))
-	if text := got["error"].(string); !strings.Contains(text, "the store quorum keeps no lock for longer than 1m0s") {
+	if text := got["error"].(string); !strings.Contains(text, "the store quorum expires locks after at most 1m0s") {
 		t.Errorf("got %q, want what the store lacks", text)
 	}
 }

@@ -85,7 +85,7 @@ func decode(body []byte, in any) error {
 	d := json.NewDecoder(bytes.NewReader(body))
 	d.DisallowUnknownFields()
 	if err := d.Decode(in); err != nil {
-		return fmt.Errorf("the request is no JSON object that fits: %w", err)
+		return fmt.Errorf("the request body is not a valid JSON object for this endpoint: %w", err)
 	}
 	if _, err := d.Token(); err != io.EOF {
 		return errors.New("the request has more than one JSON object")

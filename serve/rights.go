@@ -86,14 +86,14 @@ func (u user) sees(key string) bool {
 	return !u.bounded || slices.ContainsFunc(u.prefixes, func(prefix string) bool { return strings.HasPrefix(key, prefix) })
 }
 
-var errNotYours = errors.New("this key is not yours")
+var errNotYours = errors.New("you have no permission for this key")
 
 // reach returns an error unless key is one of those of u.
 func (u user) reach(key string) error {
 	if u.sees(key) {
 		return nil
 	}
-	return fmt.Errorf("%w: use one that begins with one of %q, or ask for more rights", errNotYours, u.prefixes)
+	return fmt.Errorf("%w: use a key that begins with one of %q, or ask for more permissions", errNotYours, u.prefixes)
 }
 
 // within returns the prefixes of those keys of u that begin with prefix.
@@ -106,5 +106,5 @@ func (u user) within(prefix string) []string {
 
 // lacks says that u does not have the role needed.
 func (u user) lacks(needed Role) string {
-	return fmt.Sprintf("you have the role %v, and this takes the role %v: ask for more rights", u.role, needed)
+	return fmt.Sprintf("you have the role %v, but this requires the role %v: ask for more permissions", u.role, needed)
 }

@@ -107,7 +107,7 @@ func (h *Handler) snapshot(prefix string) *snapshot {
 			failed := h.storeFailed("list", "", err, unchanged)
 			return &snapshot{failed: &failed, at: s.at}
 		case err != nil && len(s.claims) == 0:
-			failed := h.storeFailed("list", "", context.DeadlineExceeded, "It may have very many keys of other programs. You can still look at a lock by its name")
+			failed := h.storeFailed("list", "", context.DeadlineExceeded, "The store may contain many keys of other programs. You can still look up a lock by its name")
 			return &snapshot{failed: &failed, at: s.at}
 		case err != nil, len(s.claims) == maxClaims, size > maxText:
 			s.more = true

@@ -151,7 +151,7 @@ func New(b driver.Backend, o *Options) (*Handler, error) {
 		// A proxy may have changed the Host that browsers compare their origin with.
 		for _, scheme := range []string{"http://", "https://"} {
 			if err := h.origins.AddTrustedOrigin(scheme + host); err != nil {
-				return nil, &driver.FieldError{Field: "Hosts", Why: "has an entry that is no name of a host: " + err.Error()}
+				return nil, &driver.FieldError{Field: "Hosts", Why: "has an entry that is not a host name: " + err.Error()}
 			}
 		}
 	}
@@ -200,16 +200,16 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(maxWait + patience))
 	switch {
 	case h.closed.Err() != nil:
-		refuse(w, r, http.StatusServiceUnavailable, "this server is stopping: ask another one, or try again")
+		refuse(w, r, http.StatusServiceUnavailable, "this server is stopping: use another server, or try again")
 		return
 	case r.URL.Path == "/healthz", r.URL.Path == "/readyz":
 		h.probe(w, r)
 		return
 	case !h.knows(r.Host):
-		refuse(w, r, http.StatusForbidden, "this server doesn't answer for the host that was asked for. Name it when you start the server: pawl serve --hosts")
+		refuse(w, r, http.StatusForbidden, "this server does not accept the requested host name. Allow it when you start the server: pawl serve --hosts")
 		return
 	case h.origins.Check(r) != nil:
-		refuse(w, r, http.StatusForbidden, "a page of another site sent this request. If a proxy stands in between, let it pass on the Host header")
+		refuse(w, r, http.StatusForbidden, "this is a cross-origin request from another site. If you use a proxy, configure it to forward the Host header")
 		return
 	}
 	u := h.userOf(r)
@@ -218,7 +218,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			h.opts.Log.Warn("login refused", "user", u.name, "from", r.RemoteAddr)
 		}
 		header.Set("WWW-Authenticate", `Basic realm="pawl", charset="UTF-8"`)
-		refuse(w, r, http.StatusUnauthorized, "name and password, or a token, are missing or wrong")
+		refuse(w, r, http.StatusUnauthorized, "the credentials are missing or wrong: send a user name and password, or a token")
 		return
 	}
 	to, ok := h.route(r.URL.Path)
@@ -227,7 +227,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		fail(w, http.StatusNotFound, "there is nothing at this path: see /openapi.yaml")
 	case to.method != "" && to.method != r.Method && !(to.method == http.MethodGet && r.Method == http.MethodHead):
 		header.Set("Allow", to.method)
-		refuse(w, r, http.StatusMethodNotAllowed, "this path takes "+to.method)
+		refuse(w, r, http.StatusMethodNotAllowed, "this path accepts only "+to.method)
 	case !u.role.includes(to.role):
 		refuse(w, r, http.StatusForbidden, u.lacks(to.role))
 	default:

@@ -73,7 +73,7 @@ func (h *Handler) terraform(w http.ResponseWriter, r *http.Request, u user) {
 	lock := r.Method == "LOCK" || r.Method == http.MethodPost || r.Method == http.MethodPut
 	if !lock && r.Method != "UNLOCK" && r.Method != http.MethodDelete {
 		w.Header().Set("Allow", "LOCK, UNLOCK, POST, PUT, DELETE")
-		fail(w, http.StatusMethodNotAllowed, "pawl keeps locks and no state. In the backend \"http\", set lock_address and unlock_address to this URL, and address to where your state is")
+		fail(w, http.StatusMethodNotAllowed, "pawl stores locks, not Terraform state. In the backend \"http\", set lock_address and unlock_address to this URL, and address to the location of your state")
 		return
 	}
 	key := strings.Clone(strings.TrimPrefix(r.URL.Path, "/")) // the claim outlasts r, whose bytes a framework may use again
@@ -129,7 +129,7 @@ func (h *Handler) lock(ctx context.Context, u user, key string, info lockInfo) a
 	case errors.As(err, &held):
 		return answer{http.StatusLocked, infoOf(held.Holder)}
 	case errors.Is(err, driver.ErrLost):
-		return failure(http.StatusGone, fmt.Sprintf("lock %q: the lock with the ID %s has ended", key, info.ID))
+		return failure(http.StatusGone, fmt.Sprintf("lock %q: the lock with the ID %s is no longer held", key, info.ID))
 	case err != nil:
 		return h.storeFailed("lock", key, err, "Try again")
 	}
@@ -154,7 +154,7 @@ func (h *Handler) unlock(ctx context.Context, u user, key string, info lockInfo)
 	case info.ID != "" && named != digitsOf(infoOf(*holder).ID) && named != id.Client:
 		return answer{http.StatusConflict, infoOf(*holder)}
 	case u.role != Operator && !handle.Marked(holder.ID, terraformOwner(u, key)):
-		return failure(http.StatusForbidden, fmt.Sprintf("unlock %q: the lock is of another user; %s", key, u.lacks(Operator)))
+		return failure(http.StatusForbidden, fmt.Sprintf("unlock %q: the lock belongs to another user; %s", key, u.lacks(Operator)))
 	}
 	return h.forceRelease(ctx, u, forceIn{key, nameOf(holder.Claim), "force-unlock"})
 }

@@ -19,7 +19,7 @@ const unrenewed = 7 * 24 * time.Hour
 // only for a short time is no place for it.
 func (h *Handler) unrenewedClaim(in acquireIn) (driver.Claim, error) {
 	if most := h.traits.MaxTTL; most > 0 && most < unrenewed {
-		return driver.Claim{}, h.traits.TooLong("the store "+h.traits.Name, fmt.Sprintf("keeps no lock for longer than %v without a renewal, and this protocol has none. Start the server with another store", most))
+		return driver.Claim{}, h.traits.TooLong("the store "+h.traits.Name, fmt.Sprintf("expires locks after at most %v without a renewal, and this protocol never renews. Start the server with another store", most))
 	}
 	in.TTL = integer(unrenewed.Milliseconds())
 	return h.claim(in)

@@ -89,9 +89,9 @@ func (h *Handler) storeFailed(op, key string, err error, unknown string) answer 
 	case errors.Is(err, errNotYours):
 		return failure(http.StatusForbidden, what+": "+err.Error())
 	case errors.Is(err, driver.ErrUnsupported):
-		return failure(http.StatusNotImplemented, fmt.Sprintf("%s: the store %s can't do that%s", what, h.traits.Name, h.cause(err)))
+		return failure(http.StatusNotImplemented, fmt.Sprintf("%s: the store %s does not support that%s", what, h.traits.Name, h.cause(err)))
 	case errors.Is(err, attempts.ErrNoTurn): // the attempts that were sent log their own failures
-		return failure(http.StatusServiceUnavailable, fmt.Sprintf("%s: this server has more acquires than the store %s answers in time, and nothing was done. Try again", what, h.traits.Name))
+		return failure(http.StatusServiceUnavailable, fmt.Sprintf("%s: this server has more acquires in flight than the store %s can handle in time, and nothing was done. Try again", what, h.traits.Name))
 	}
 	h.opts.Log.Warn("the store has failed", "op", op, "key", key, "store", h.traits.Name, "error", err)
 	cause := h.cause(err)

@@ -26,7 +26,7 @@ func (d Dialect) statements() statements {
 	case SQLite:
 		return sqlite()
 	}
-	panic(fmt.Sprintf("sqlstore: %q is no dialect", string(d)))
+	panic(fmt.Sprintf("sqlstore: %q is not a known dialect", string(d)))
 }
 
 // Each statement has its parameters in the same order in all dialects. Times are
@@ -112,7 +112,7 @@ FROM (SELECT EXISTS (SELECT FROM done) AS wrote) AS one LEFT JOIN pawl_lock ON N
 		held:  `SELECT ` + state + ` FROM pawl_lock WHERE name = ` + first + ` FOR KEY SHARE`,
 		probe: `SELECT 1 FROM pawl_lock WHERE name = ` + first + ` AND ctid = (SELECT ctid FROM pawl_lock WHERE name = ` + first + ` FOR NO KEY UPDATE) FOR UPDATE NOWAIT`,
 		unblock: "find it with `SELECT pid, client_addr, xact_start FROM pg_stat_activity JOIN pg_locks USING (pid) " +
-			"WHERE relation = 'pawl_lock'::regclass AND mode = 'RowShareLock'`, and end it with `SELECT pg_terminate_backend(PID)`",
+			"WHERE relation = 'pawl_lock'::regclass AND mode = 'RowShareLock'`, and terminate it with `SELECT pg_terminate_backend(PID)`",
 		listFrom:  list + `>= ` + first + ` ORDER BY name LIMIT $2`,
 		listAfter: list + `> ` + first + ` ORDER BY name LIMIT $2`,
 		sweep: `DELETE FROM pawl_lock WHERE name IN (SELECT name FROM pawl_lock WHERE day < floor(extract(epoch FROM now()) / 86400)::integer LIMIT 1000 FOR UPDATE SKIP LOCKED)
@@ -157,7 +157,7 @@ STRAIGHT_JOIN pawl_turn t ON t.name = free.name STRAIGHT_JOIN pawl_lock l ON l.n
 SET l.version = ?, l.day = ?, l.state = FROM_BASE64(?), t.state = FROM_BASE64(?) WHERE l.version = ? AND ` + allowed,
 		held:      `SELECT state FROM pawl_turn WHERE name = FROM_BASE64(?) LOCK IN SHARE MODE`,
 		probe:     `SELECT 1 FROM pawl_turn WHERE name = FROM_BASE64(?) FOR UPDATE NOWAIT`,
-		unblock:   "find it with `SELECT trx_mysql_thread_id, trx_started FROM information_schema.innodb_trx WHERE trx_rows_locked > 0`, and end it with `KILL ID`",
+		unblock:   "find it with `SELECT trx_mysql_thread_id, trx_started FROM information_schema.innodb_trx WHERE trx_rows_locked > 0`, and terminate it with `KILL ID`",
 		listFrom:  list + `>= FROM_BASE64(?) ORDER BY name LIMIT ?`,
 		listAfter: list + `> FROM_BASE64(?) ORDER BY name LIMIT ?`,
 		sweep: `DELETE l, t FROM (SELECT name FROM pawl_lock WHERE day < FLOOR(@@timestamp / 86400) LIMIT 1000) AS old
@@ -165,7 +165,7 @@ JOIN pawl_lock l ON l.name = old.name LEFT JOIN pawl_turn t ON t.name = l.name W
 	}
 }
 
-const sqliteUnblock = "find its process with `lsof FILE`, and end that"
+const sqliteUnblock = "find its process with `lsof FILE`, and stop that process"
 
 // One transaction writes at a time. So Held writes, and everybody else waits.
 func sqlite() statements {

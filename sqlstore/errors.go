@@ -13,7 +13,7 @@ import (
 	"github.com/pawlock/pawl/internal/sqlcheck"
 )
 
-const errReadOnly = replicaError("the server only reads (read_only): connect to the primary")
+const errReadOnly = replicaError("the server is read-only (read_only): connect to the primary")
 
 var (
 	errNoRows     = errors.New("the server returns no rows (sql_select_limit=0): run `SET GLOBAL sql_select_limit = DEFAULT`")
@@ -71,26 +71,26 @@ func classify(err, cause error) error {
 	pooler := hasCode(cause, "08P01") // PgBouncer has this code for all of its errors
 	switch {
 	case hasCode(cause, "42501", "1142", "1143") || says("permission denied for"):
-		return fmt.Errorf("%w: %w: grant the user SELECT, INSERT, UPDATE and DELETE on the tables of the locks: %w", driver.ErrRefused, fs.ErrPermission, err)
+		return fmt.Errorf("%w: %w: grant the user SELECT, INSERT, UPDATE and DELETE on the lock tables: %w", driver.ErrRefused, fs.ErrPermission, err)
 	case hasCode(cause, "28000", "28P01", "1130", "1820", "1862", "3159", "4151") || says("Access denied for user") || says("readonly database"),
 		pooler && (says("authentication failed") || says("no such user")):
 		return fmt.Errorf("%w: %w: %w", driver.ErrRefused, fs.ErrPermission, err)
 	case hasCode(cause, "3D000", "3F000", "1046", "1049") || says("file is not a database") || pooler && says("no such database"):
 		return fmt.Errorf("%w: create the database, or correct its name: %w", driver.ErrUnsupported, err)
 	case hasCode(cause, "42704", "22023", "1193", "1231", "1104") || pooler && says("unsupported startup parameter"):
-		return fmt.Errorf("%w: correct the settings of the connection: %w", driver.ErrUnsupported, err)
+		return fmt.Errorf("%w: correct the connection settings: %w", driver.ErrUnsupported, err)
 	case errors.Is(cause, errNoRows):
 		return fmt.Errorf("%w: %w", driver.ErrUnsupported, err)
 	case says("TLS requested but server does not support TLS") || says("server refused TLS connection") && !mixed(cause):
-		return fmt.Errorf("%w: turn TLS on in the server, or don't ask for it: %w", driver.ErrUnsupported, err)
+		return fmt.Errorf("%w: enable TLS on the server, or don't require it: %w", driver.ErrUnsupported, err)
 	case errors.As(cause, new(*tls.CertificateVerificationError)):
-		return fmt.Errorf("%w: no TLS with the server: %w", driver.ErrUnsupported, err)
+		return fmt.Errorf("%w: TLS handshake failed: %w", driver.ErrUnsupported, err)
 	case says("disk image is malformed"):
 		return fmt.Errorf("%w: repair the file with .recover in sqlite3: %w", driver.ErrUnsupported, err)
 	case hasCode(cause, "1665"):
 		return fmt.Errorf("%w: set binlog_format to ROW or MIXED: %w", driver.ErrUnsupported, err)
 	case hasCode(cause, "42703", "1054") || says("no such column"):
-		return fmt.Errorf("%w: the table is not the one that `pawl sql` prints: %w", driver.ErrUnsupported, err)
+		return fmt.Errorf("%w: the table does not match the schema that `pawl sql` prints: %w", driver.ErrUnsupported, err)
 	case readOnly(cause):
 		return fmt.Errorf("%w: %w", driver.ErrRefused, err)
 	case hasCode(cause, "57P03"): // the answer to a login while the server starts, recovers or shuts down

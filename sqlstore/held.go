@@ -46,7 +46,7 @@ func Transact(ctx context.Context, db *sql.DB, d Dialect, lease Lease, opts *sql
 	}
 	if watch {
 		if _, err := tx.ExecContext(ctx, `RELEASE SAVEPOINT pawl_held`); err != nil {
-			return fmt.Errorf("sqlstore: the transaction under the lock %q ended early, and a part may be written unprotected: %w", lease.Key(), err)
+			return fmt.Errorf("sqlstore: the transaction under the lock %q ended early, so some writes may have been unprotected: %w", lease.Key(), err)
 		}
 	}
 	return tx.Commit()

@@ -77,7 +77,7 @@ func mysqlTimeAfter(ctx context.Context, conn *sql.Conn, begin, took int64) (int
 	if err := conn.QueryRowContext(ctx, `SELECT TIMESTAMPDIFF(SECOND, NOW(6), SYSDATE(6))`).Scan(&behind); err != nil || behind == 0 {
 		return now, err
 	}
-	return 0, fmt.Errorf("%w: the variable timestamp has stopped the clock of the session: run `SET timestamp = DEFAULT`", driver.ErrUnsupported)
+	return 0, fmt.Errorf("%w: the timestamp variable has frozen the session's clock: run `SET timestamp = DEFAULT`", driver.ErrUnsupported)
 }
 
 // withAutocommit calls do so that each statement commits, and leaves the settings as they
@@ -114,7 +114,7 @@ const maxState = 1<<24 - 1
 // writeMySQL is write for the two tables of MySQL.
 func (s *store) writeMySQL(ctx context.Context, conn *sql.Conn, c change) (done bool, err error) {
 	if n := len(c.state); n > maxState || c.grants && n > maxState/2 { // the other half is for waiters and notices
-		return false, fmt.Errorf("%w: the claims of the key take %d MiB, and its row is full: wait for holders to release", driver.ErrRefused, n>>20)
+		return false, fmt.Errorf("%w: the key's holders and waiters take %d MiB, and its row is full: wait for holders to release", driver.ErrRefused, n>>20)
 	}
 	name, state := MySQL.text(c.name), MySQL.text(c.state)
 	if c.creates {

@@ -26,7 +26,7 @@ const (
 	acquires               // it is interrupted only if idle connections were dead, because a caller may not try again
 )
 
-var errSilent = errors.New("the connection gave no answer")
+var errSilent = errors.New("the connection stopped responding")
 
 // A call is one try of a request that has a place in the pool.
 type call struct {

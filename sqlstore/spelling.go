@@ -75,7 +75,7 @@ func (e *encoding) spellings(ctx context.Context, q sqltext.Session, name string
 		}
 	}
 	if names == nil {
-		return nil, fmt.Errorf("%w: the server_encoding %s can't store this key: use ASCII, or a database in UTF8", driver.ErrUnsupported, server)
+		return nil, fmt.Errorf("%w: the server_encoding %s can't store this key: use ASCII, or a UTF8 database", driver.ErrUnsupported, server)
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()

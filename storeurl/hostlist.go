@@ -48,7 +48,7 @@ func (u *URL) refuseLateHosts(hosts, path, query string) error {
 	if query != "" || u.User != "" || u.HasPassword {
 		right += " (with your user, password and parameters, each once)"
 	}
-	return fmt.Errorf("%w: write %s; if a comma or semicolon belongs to a name, write it as %%2C or %%3B", errLateHosts, right)
+	return fmt.Errorf("%w: write %s; if a comma or semicolon is part of a name, write it as %%2C or %%3B", errLateHosts, right)
 }
 
 // wrongPath returns why the store refuses path, if it takes u with the later hosts and no path.

@@ -25,7 +25,7 @@ import (
 func Open(url string, openers ...Opener) (driver.Backend, error) {
 	u, err := Parse(url, openers...)
 	if err != nil {
-		return nil, fmt.Errorf("%w: not the URL of a store: %w", driver.ErrInvalid, err)
+		return nil, fmt.Errorf("%w: not a valid store URL: %w", driver.ErrInvalid, err)
 	}
 	u.AddPasswords(func(variable string) (string, bool) {
 		password, ok := os.LookupEnv(variable)

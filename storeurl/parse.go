@@ -11,19 +11,19 @@ import (
 )
 
 var (
-	errSlashes = errors.New("a scheme is followed by ://")
+	errSlashes = errors.New("the scheme must be followed by ://")
 	errLateAt  = errors.New("it has an @ after the first /: write a / in a user name or password as %2F, and an @ in a path or a parameter as %40")
-	errHost    = errors.New("its host is neither a name nor an IP address (an IPv6 address stands in brackets)")
+	errHost    = errors.New("its host is neither a name nor an IP address (put an IPv6 address in brackets)")
 	errPort    = errors.New("its port is not a number from 1 to 65535 (write a / in a password as %2F)")
-	errKeyPair = errors.New("a client's certificate and its key go together: cert=FILE&key=FILE")
+	errKeyPair = errors.New("a client certificate and its key must be given together: cert=FILE&key=FILE")
 	errPath    = errors.New("it needs an absolute path after the ://")
-	errLines   = errors.New("it has several lines: give one")
-	errComment = errors.New("it ends with a comment: put that on a line of its own, or write the # as %23")
+	errLines   = errors.New("it has several lines: give only one")
+	errComment = errors.New("it ends with a comment: move the comment to its own line, or write the # as %23")
 	errNUL     = errors.New("it has a NUL character")
 	errStray   = errors.New("it has a password in its path or within another parameter: write ? before the first parameter, and & between them")
 )
 
-var errNoQuorum = errors.New("several URLs are the nodes of a quorum, which this store can't be part of: give one URL")
+var errNoQuorum = errors.New("several URLs form a quorum, which this store does not support: give one URL")
 
 // Parse takes url apart, with the first opener that knows its scheme. It drops blanks and
 // quotes around url, and jdbc: or NAME= before it. It refuses more than 64 KiB, and hosts
@@ -100,7 +100,7 @@ func (u *URL) parse(rest, scheme string) (err error) {
 	case (u.TLS.Cert == "") != (u.TLS.Key == ""):
 		return errKeyPair
 	case u.TLS != (TLS{}) && kind.TLSName != "" && !u.Secure():
-		return fmt.Errorf("it has a parameter for TLS, but its scheme has no TLS: write %s://", kind.TLSName)
+		return fmt.Errorf("it has a TLS parameter, but its scheme does not use TLS: write %s://", kind.TLSName)
 	case u.opener.Clean != nil:
 		return u.opener.Clean(u)
 	}
@@ -174,7 +174,7 @@ func (u *URL) parseServers(rest, scheme string) error {
 	case regexp.MustCompile(comment).MatchString(public):
 		return errComment
 	case strings.HasSuffix(hosts, ":") && strings.HasPrefix(path, "/"):
-		return errors.New("it has a second scheme: write one, and then the hosts with commas between them")
+		return errors.New("it has a second scheme: write the scheme once, followed by the hosts separated by commas")
 	}
 	if err := u.parseHosts(hosts); err != nil {
 		return err
@@ -213,7 +213,7 @@ func (u *URL) parseQuery(query string) error {
 		if !p.Secret && hasPassword(name+"="+value) {
 			return errStray
 		}
-		err := errors.New("stands twice: give it once")
+		err := errors.New("appears twice: give it once")
 		if had, again := seen[name]; !again {
 			err = u.parseParameter(name, value)
 		} else if had == value {
@@ -237,7 +237,7 @@ func (u *URL) parseParameter(name, value string) error {
 	p, _ := u.opener.parameter(name)
 	switch {
 	case name == "" || value == "" && p.Name != "password":
-		return errors.New("is not complete: write name=value")
+		return errors.New("is incomplete: write name=value")
 	case strings.ContainsRune(name+value, 0):
 		return errors.New("has a NUL character")
 	case p.Read != nil:
@@ -255,8 +255,8 @@ func (u *URL) parseParameter(name, value string) error {
 		}
 	}
 	if len(names) == 0 {
-		return fmt.Errorf("is not one that %s:// takes: leave it out, or see pawl help stores", u.Scheme)
+		return fmt.Errorf("is not supported by %s://: remove it, or see pawl help stores", u.Scheme)
 	}
 	// Without a misspelt parameter, the URL may name another store.
-	return fmt.Errorf("is not one that %s:// takes: pawl help stores explains %s", u.Scheme, strings.Join(names, ", "))
+	return fmt.Errorf("is not supported by %s://: pawl help stores explains %s", u.Scheme, strings.Join(names, ", "))
 }

@@ -56,7 +56,7 @@ func notAURL(text string, known bool, openers []Opener) error {
 	case text == "":
 		return fmt.Errorf("it is empty: give a URL with one of the schemes %s", schemes)
 	case strings.ContainsAny(text[:1], `"'`):
-		return errors.New("it begins with a quote and ends with something else: give only the URL")
+		return errors.New("it has an unmatched opening quote: give only the URL")
 	case regexp.MustCompile(command).MatchString(text):
 		return errors.New("it has words before the scheme: give only the URL")
 	case regexp.MustCompile(pairs).MatchString(text):
@@ -76,7 +76,7 @@ func suggest(text string, openers []Opener) string {
 	for _, o := range openers {
 		for _, s := range o.Schemes {
 			if s.Local && strings.Contains(s.Form, ":///") && (strings.ContainsAny(text[:1], "/.~") || strings.HasPrefix(text, s.Name+":")) {
-				return "; for a path write " + s.Form + ", with all directories from the root"
+				return "; for a path write " + s.Form + ", with the full absolute path"
 			}
 			if number == nil || s.Port == 0 || number[1] != strconv.Itoa(s.Port) {
 				continue
@@ -102,5 +102,5 @@ func unexpanded(text string) string {
 	if !regexp.MustCompile(variable).MatchString(text) {
 		return ""
 	}
-	return "; it seems to have a variable or a placeholder: write the value in its place"
+	return "; it seems to contain a variable or a placeholder: replace that with its value"
 }

@@ -16,7 +16,7 @@ func windowsPath(text string, openers []Opener) error {
 				continue
 			}
 			if isPath || strings.HasPrefix(text, s.Name+":") {
-				return fmt.Errorf("for a path write %s:///C:/%s, with the letter of a local drive and all directories", s.Name, name)
+				return fmt.Errorf("for a path write %s:///C:/%s, with the letter of a local drive and the full path", s.Name, name)
 			}
 		}
 	}

@@ -36,7 +36,7 @@ type URL struct {
 // Close of the backend also closes the connections.
 func (u *URL) Open() (driver.Backend, error) {
 	if u.opener.Open == nil {
-		return nil, fmt.Errorf("%w: the URL has no opener: make it with Parse", driver.ErrInvalid)
+		return nil, fmt.Errorf("%w: the URL has no opener: create it with Parse", driver.ErrInvalid)
 	}
 	return u.opener.Open(u)
 }

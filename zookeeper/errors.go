@@ -37,22 +37,22 @@ func (b *backend) explain(err error) error {
 			return denied(b.certificateAdvice(cause), cause)
 		}
 		if server := b.link.hangUp.Load(); server != nil && b.link.agreed() > 0 {
-			return fmt.Errorf("%w: no server can be reached: %s hangs up on this client. %s", driver.ErrRefused, *server, hangUpAdvice)
+			return fmt.Errorf("%w: no server can be reached: %s closes this client's connections. %s", driver.ErrRefused, *server, hangUpAdvice)
 		}
 		if cause := b.link.failure.Load(); cause != nil {
 			return fmt.Errorf("%w: no server can be reached: %w", driver.ErrRefused, *cause)
 		}
 		return fmt.Errorf("%w: no server can be reached: %w", driver.ErrRefused, err)
 	case errors.Is(err, zk.ErrNoAuth) && b.o.User == "":
-		return denied("the node belongs to a user, and none was given: "+giveUser, err)
+		return denied("the node requires a user, but none was given: "+giveUser, err)
 	case errors.Is(err, zk.ErrNoAuth):
 		return denied("the node belongs to another user, or the password is wrong", err)
 	case errors.Is(err, zk.ErrInvalidACL), errors.Is(err, zk.ErrAuthFailed):
-		return denied("the servers don't take that user or ACL", err)
+		return denied("the servers rejected that user or ACL", err)
 	case err.Error() == loginRequired:
-		return denied("the servers demand a login (enforce.auth.enabled or sessionRequireClientSASLAuth): let them take digest, and "+giveUser, err)
+		return denied("the servers require authentication (enforce.auth.enabled or sessionRequireClientSASLAuth): allow the digest scheme on them, and "+giveUser, err)
 	case err.Error() == localSession:
-		return fmt.Errorf("%w: the servers make no ephemeral nodes: set localSessionsUpgradingEnabled=true", driver.ErrUnsupported)
+		return fmt.Errorf("%w: the servers don't allow ephemeral nodes: set localSessionsUpgradingEnabled=true", driver.ErrUnsupported)
 	case err.Error() == overQuota:
 		return fmt.Errorf("%w: the hard quota of %s is used up (enforceQuota): raise it with setquota", driver.ErrRefused, b.o.Root)
 	}
@@ -62,7 +62,7 @@ func (b *backend) explain(err error) error {
 // A server hangs up on a client that has seen a later transaction than it has itself. A new session
 // would be served, but its tokens would fall. A server without a majority hangs up in the same way.
 const hangUpAdvice = "It may lack a majority, or it may have lost its data. " +
-	"If this lasts while new clients get locks, restart all clients, and make guards forget their tokens"
+	"If this continues while new clients get locks, restart all clients, and reset the tokens that guards have stored"
 
 const giveUser = "give a user, as in zk://USER:PASSWORD@HOST"
 
@@ -72,9 +72,9 @@ func (b *backend) certificateAdvice(rejection error) string {
 	case theirs, b.o.TLS == nil: // or Options.Dial speaks TLS
 		return "check the certificates"
 	case len(b.o.TLS.Certificates) == 0 && b.o.TLS.GetClientCertificate == nil:
-		return "the servers want a client certificate: add ?cert=FILE&key=FILE to the URL, or set it in Options.TLS"
+		return "the servers require a client certificate: add ?cert=FILE&key=FILE to the URL, or set it in Options.TLS"
 	}
-	return "the servers don't take the client certificate: give ?cert=FILE&key=FILE of an authority in their ssl.trustStore"
+	return "the servers rejected the client certificate: set ?cert=FILE&key=FILE to one that is signed by a CA in their ssl.trustStore"
 }
 
 // denied is a refusal that another attempt won't change.
@@ -86,9 +86,9 @@ func denied(why string, err error) error {
 func (b *backend) doubtful(err error) error {
 	switch why := b.explain(err); {
 	case errors.Is(why, fs.ErrPermission):
-		return fmt.Errorf("%w after a part of it was done: check the certificates, and the rights cdrw below %s: %v", fs.ErrPermission, b.o.Root, err)
+		return fmt.Errorf("%w after part of the request had taken effect: check the certificates, and the cdrw permissions under %s: %v", fs.ErrPermission, b.o.Root, err)
 	case errors.Is(why, driver.ErrRefused):
-		return fmt.Errorf("after a part of it was done: %v", why)
+		return fmt.Errorf("failed after part of the request had taken effect: %v", why)
 	default:
 		return why
 	}

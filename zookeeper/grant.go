@@ -24,7 +24,7 @@ func (b *backend) confirm(l *line, e *entry, c driver.Claim) (driver.Grant, erro
 	last := d.last()
 	if last > driver.MaxToken {
 		b.removeWaiter(e)
-		return driver.Grant{}, fmt.Errorf("%w: the tokens of the key have run out", driver.ErrRefused)
+		return driver.Grant{}, fmt.Errorf("%w: the key has run out of fencing tokens", driver.ErrRefused)
 	}
 	ops := []any{
 		&zk.SetDataRequest{Path: l.dir, Data: encode(meta{Last: last, LastID: c.ID}), Version: l.stat.Version},

@@ -37,7 +37,7 @@ func (b *backend) restart(ctx context.Context, c driver.Claim) (driver.Grant, er
 			return units.Tell(g, g.Units, c), b.explain(err)
 		}
 	}
-	return driver.Grant{}, fmt.Errorf("%d attempts to renew %.40q met other writers", maxTries, c.Key)
+	return driver.Grant{}, fmt.Errorf("%d attempts to renew %.40q conflicted with other writers", maxTries, c.Key)
 }
 
 // restarted returns d with the TTL of c. A downgrade makes it smaller.
@@ -96,7 +96,7 @@ func (b *backend) Revoke(ctx context.Context, key, id string, n driver.Notice) e
 			return b.explain(err)
 		}
 	}
-	return fmt.Errorf("%d attempts to revoke a claim on %.40q met other writers", maxTries, key)
+	return fmt.Errorf("%d attempts to revoke a lock on %.40q conflicted with other writers", maxTries, key)
 }
 
 func (b *backend) revoke(key, id string, n driver.Notice) error {
@@ -115,7 +115,7 @@ func (b *backend) revoke(key, id string, n driver.Notice) error {
 	n.At = l.now
 	if !n.Force {
 		if e.foreign {
-			return fmt.Errorf("%w: the holder is a foreign client, which can't be asked", driver.ErrUnsupported)
+			return fmt.Errorf("%w: the holder is a foreign client, which can't be asked to release the lock", driver.ErrUnsupported)
 		}
 		d := e.data
 		d.Notice = &n

@@ -50,7 +50,7 @@ func (b *backend) Release(ctx context.Context, c driver.Claim) error {
 			return b.explain(err)
 		}
 	}
-	return fmt.Errorf("%d attempts to release %.40q met other writers", maxTries, c.Key)
+	return fmt.Errorf("%d attempts to release %.40q conflicted with other writers", maxTries, c.Key)
 }
 
 // leaveQueue withdraws a waiter without reading the queue. It returns errAgain unless this

@@ -135,7 +135,7 @@ func TestAClientSaysThatItsServerMayHaveLostItsData(t *testing.T) {
 	server.Kill()
 	putBack(t, server, t.TempDir())
 	server.Start()
-	refusal("may have lost its data.*restart.*guards forget their tokens")
+	refusal("may have lost its data.*restart.*reset the tokens that guards have stored")
 	server.Kill()
 	refusal("connection refused$")
 }

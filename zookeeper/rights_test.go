@@ -62,9 +62,9 @@ func TestTLS(t *testing.T) {
 	}{
 		"an unknown authority":           {&tls.Config{MinVersion: tls.VersionTLS12}, "unknown authority"},
 		"a server of another name":       {stranger, "another.example"},
-		"a client without a certificate": {anonymous, "want a client certificate: add ?cert=FILE&key=FILE"},
-		"the same with TLS 1.2":          {older, "want a client certificate"},
-		"a client of another authority":  {foreign, "don't take the client certificate"},
+		"a client without a certificate": {anonymous, "require a client certificate: add ?cert=FILE&key=FILE"},
+		"the same with TLS 1.2":          {older, "require a client certificate"},
+		"a client of another authority":  {foreign, "rejected the client certificate"},
 	} {
 		for _, login := range []string{"", "alice"} {
 			u := with(t, server.SecureAddr, zookeeper.Options{TLS: test.config, User: login})

@@ -51,7 +51,7 @@ func (b *backend) ready(ctx context.Context) error {
 		case <-b.stop:
 			return errClosed
 		case <-ctx.Done():
-			return b.explain(fmt.Errorf("%w, and the caller's time is over", zk.ErrNoServer))
+			return b.explain(fmt.Errorf("%w before the request was cancelled or timed out", zk.ErrNoServer))
 		case <-time.After(100 * time.Millisecond):
 			if why := b.loginFailure.Load(); why != nil && errors.Is(*why, fs.ErrPermission) {
 				return *why
@@ -63,8 +63,8 @@ func (b *backend) ready(ctx context.Context) error {
 // checkSession returns an error if the session is too short to keep any claim.
 func (b *backend) checkSession() error {
 	if agreed := b.link.agreed(); agreed > 0 && agreed < 2*b.o.TickTime {
-		return fmt.Errorf("%w: the servers agreed to a session of %v, less than two ticks of %v each; "+
-			"say what their tickTime is, or raise their maxSessionTimeout", driver.ErrUnsupported, agreed, b.o.TickTime)
+		return fmt.Errorf("%w: the servers granted a session timeout of %v, less than two ticks of %v each; "+
+			"set ?tick= or Options.TickTime to their tickTime, or raise their maxSessionTimeout", driver.ErrUnsupported, agreed, b.o.TickTime)
 	}
 	return nil
 }
@@ -79,13 +79,13 @@ func (b *backend) mayDelete(key string) error {
 		return nil
 	}
 	if !slices.ContainsFunc(b.o.ACL, func(a zk.ACL) bool { return a.Perms&zk.PermDelete != 0 }) {
-		return denied("nobody could release a lock: add the right to delete to Options.ACL", zk.ErrInvalidACL)
+		return denied("no client could release a lock: add the delete permission to Options.ACL", zk.ErrInvalidACL)
 	}
 	switch err := b.conn.Delete(b.dir(key)+"/%none", -1); {
 	case errors.Is(err, zk.ErrNoAuth) && b.o.User == "":
-		return denied(fmt.Sprintf("a client without a user may not delete below %.100s: %s, or grant the rights cdrw with setAcl", b.dir(key), giveUser), err)
+		return denied(fmt.Sprintf("a client without a user may not delete nodes under %.100s: %s, or grant the cdrw permissions with setAcl", b.dir(key), giveUser), err)
 	case errors.Is(err, zk.ErrNoAuth):
-		return denied(fmt.Sprintf("the user may not delete below %.100s: check the password, and grant the rights cdrw with setAcl", b.dir(key)), err)
+		return denied(fmt.Sprintf("the user may not delete nodes under %.100s: check the password, and grant the cdrw permissions with setAcl", b.dir(key)), err)
 	case err != nil && !errors.Is(err, zk.ErrNoNode):
 		return err
 	}

@@ -105,7 +105,7 @@ func (l *link) secure(c net.Conn, address string, limit time.Duration) (net.Conn
 	s := tls.Client(c, config)
 	if err := s.HandshakeContext(ctx); err != nil {
 		c.Close()
-		return nil, fmt.Errorf("TLS with %s: %w", address, err)
+		return nil, fmt.Errorf("TLS handshake with %s: %w", address, err)
 	}
 	return s, nil
 }

@@ -88,7 +88,7 @@ func (l *Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 	// same context, it could take the lease of that one for its own.
 	r := &run{locker: l, job: ctx}
 	if _, busy := l.runs.LoadOrStore(ctx, r); busy {
-		return nil, fmt.Errorf("%w: the last run of %s has not ended on this machine", pawl.ErrHeld, job)
+		return nil, fmt.Errorf("%w: the previous run of %s is still in progress on this machine", pawl.ErrHeld, job)
 	}
 	lease, err := l.client.Mutex(job).TryAcquire(ctx)
 	if err != nil {
@@ -111,7 +111,7 @@ func (r *run) Unlock(ctx context.Context) error {
 func (l *Locker) Context(ctx context.Context) context.Context {
 	r, ok := l.runs.Load(ctx)
 	if !ok {
-		return ended(ctx, errors.New("gocronlock: this is not the context of a job that runs under this Locker"))
+		return ended(ctx, errors.New("gocronlock: this context does not belong to a job that runs under this Locker"))
 	}
 	return r.(*run).lease.Context(ctx)
 }

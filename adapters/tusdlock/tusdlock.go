@@ -58,7 +58,7 @@ func (l *lock) Lock(ctx context.Context, requestUnlock func()) error {
 	mutex := l.client.Mutex(l.key)
 	lease, err := mutex.TryAcquire(ctx)
 	for errors.Is(err, pawl.ErrHeld) && ctx.Err() == nil {
-		if err = l.client.AskRelease(ctx, l.key, "the upload goes on in another request"); err == nil {
+		if err = l.client.AskRelease(ctx, l.key, "another request wants to continue the upload"); err == nil {
 			lease, err = mutex.Acquire(ctx)
 		}
 	}

@@ -148,11 +148,11 @@ func TestALoginThatFIPSForbidsIsRefusedByName(t *testing.T) {
 		scram: "",
 		scram + "?require_auth=md5,scram-sha-256": "",
 		scram + "?require_auth=!md5":              "",
-		weak:                                      "a login with md5",
-		weak + "?require_auth=md5":                "a login with md5",
-		weak + "?require_auth=!none":              "a login with md5",
+		weak:                                      "md5 authentication",
+		weak + "?require_auth=md5":                "md5 authentication",
+		weak + "?require_auth=!none":              "md5 authentication",
 		maria.admin:                               "",
-		fmt.Sprintf(maria.url, "native:old"):      "the SHA-1 of mysql_native_password",
+		fmt.Sprintf(maria.url, "native:old"):      "mysql_native_password, which uses SHA-1",
 	} {
 		r := startCommand(t, url, exec.Command("sh", "-c", "GODEBUG=fips140=only exec pawl run k -- true"))
 		switch code := r.wait().ExitStatus(); {

@@ -45,5 +45,5 @@ func TestAFrozenMasterOfAClusterIsNamed(t *testing.T) {
 	}
 	master.Stop()
 	defer master.Continue()
-	expectOnRedis(t, "redis+cluster://"+other.Addr+"?dial_timeout=1m", "show k", exitUnreachable, master.Addr+" of the cluster does not answer")
+	expectOnRedis(t, "redis+cluster://"+other.Addr+"?dial_timeout=1m", "show k", exitUnreachable, "the cluster master "+master.Addr+" does not respond")
 }

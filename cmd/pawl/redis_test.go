@@ -110,6 +110,6 @@ func TestARefusedClientCertificateIsNamed(t *testing.T) {
 	url := "rediss://" + testserver.StartRedis(t, testserver.RedisOptions{TLS: certs}).Addr + "?dial_timeout=1m&ca=" + certs.CA
 	for _, args := range []string{"run -n k -- true", "ls", "doctor"} {
 		expectOnRedis(t, url, args, exitConfig, "add ?cert=FILE&key=FILE")
-		expectOnRedis(t, url+"&cert="+others.ClientCert+"&key="+others.ClientKey, args, exitConfig, "does not accept the client certificate")
+		expectOnRedis(t, url+"&cert="+others.ClientCert+"&key="+others.ClientKey, args, exitConfig, "rejected the client certificate")
 	}
 }

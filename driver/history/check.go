@@ -68,7 +68,7 @@ func distinct(holds []Hold, report reporter) {
 	for i := 1; i < len(holds); i++ {
 		x, y := holds[i-1].Claim, holds[i].Claim
 		if y.Grant.Token <= last(x.Grant) {
-			report(DistinctTokens, holds[i-1], holds[i], "%s has %d to %d and %s has %d to %d",
+			report(DistinctTokens, holds[i-1], holds[i], "%s has the tokens %d to %d, and %s has %d to %d",
 				x.ID, x.Grant.Token, last(x.Grant), y.ID, y.Grant.Token, last(y.Grant))
 		}
 	}
@@ -91,7 +91,7 @@ func ordered(holds []Hold, report reporter) {
 			next++
 		}
 		if h.Claim.Grant.Token <= last(top.Claim.Grant) {
-			report(TokenOrder, top, h, "%s was answered with %d before %s asked and got %d",
+			report(TokenOrder, top, h, "%s was granted token %d before %s sent its request and got token %d",
 				top.Claim.ID, last(top.Claim.Grant), h.Claim.ID, h.Claim.Grant.Token)
 		}
 	}
@@ -149,7 +149,7 @@ func disjoint(holds []Hold, report reporter) {
 			for _, other := range slices.Sorted(maps.Keys(live)) { // name the first that it met
 				if other != e.hold {
 					o := holds[other]
-					report(NoOverlap, o, holds[e.hold], "%s (%s, token %d) began %v before the end of %s (%s, token %d): %d exclusive and %d units at once",
+					report(NoOverlap, o, holds[e.hold], "%s (%s, token %d) began %v before the end of %s (%s, token %d): %d exclusive holders and %d units at the same time",
 						c.ID, share(c), c.Grant.Token, o.Until.Sub(e.at),
 						o.Claim.ID, share(o.Claim), o.Claim.Grant.Token, exclusive, units)
 					break
@@ -182,13 +182,13 @@ func fenced(writes []Write, holds map[string][]Hold, report func(w Write, format
 	for _, w := range writes {
 		switch {
 		case w.Accepted && w.Token < accepted[w.Key]:
-			report(w, "%d was accepted after %d", w.Token, accepted[w.Key])
+			report(w, "token %d was accepted after token %d", w.Token, accepted[w.Key])
 		case w.Accepted && w.Token > granted[w.Key]:
-			report(w, "%d was accepted, and %d is the greatest that was granted", w.Token, granted[w.Key])
+			report(w, "token %d was accepted, but the highest granted token is %d", w.Token, granted[w.Key])
 		case w.Accepted:
 			accepted[w.Key] = w.Token
 		case w.Token >= granted[w.Key]:
-			report(w, "%d was rejected, and none greater was granted", w.Token)
+			report(w, "token %d was rejected, but no higher token was granted", w.Token)
 		}
 	}
 }

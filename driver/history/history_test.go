@@ -189,7 +189,7 @@ func TestAnOverlapIsToldInWords(t *testing.T) {
 	s := newScript()
 	s.hold("reader", 1, driver.Unlimited, 10, 0, 1)
 	s.hold("writer", driver.Unlimited, driver.Unlimited, 11, 2, 3)
-	const want = "writer (exclusive, token 11) began 97ms before the end of reader (1 of any number, token 10): 1 exclusive and 1 units at once"
+	const want = "writer (exclusive, token 11) began 97ms before the end of reader (1 of any number, token 10): 1 exclusive holders and 1 units at the same time"
 	if found := s.Check(); len(found) != 1 || found[0].What != want {
 		t.Errorf("got %v, want %s", found, want)
 	}

@@ -41,7 +41,7 @@ func main() {
 		if lease := working.Load(); lease != nil && lease.Valid() {
 			fmt.Fprintln(w, lease.Token().Number)
 		} else {
-			http.Error(w, "this replica does not lead", http.StatusServiceUnavailable)
+			http.Error(w, "this replica is not the leader", http.StatusServiceUnavailable)
 		}
 	})
 	http.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
@@ -57,20 +57,20 @@ func main() {
 	err = election.Run(ctx, func(_ context.Context, lease *pawl.Lease) error {
 		// After a loss another replica leads, so there is no time to stop gracefully.
 		held := lease.Context(context.Background())
-		disarm := context.AfterFunc(held, func() { log.Fatal("the lead is lost: ", context.Cause(held)) })
+		disarm := context.AfterFunc(held, func() { log.Fatal("leadership lost: ", context.Cause(held)) })
 		defer disarm()
 		working.Store(lease)
 		defer working.Store(nil)
 		return work(ctx, lease.Token())
 	})
 	if ctx.Err() == nil {
-		log.Fatal("the election has ended: ", err)
+		log.Fatal("the election stopped: ", err)
 	}
 }
 
 // work may take its time after ctx has ended. Send the token with each write.
 func work(ctx context.Context, token pawl.Token) error {
-	log.Println("leading with the token", token)
+	log.Println("leading with token", token)
 	<-ctx.Done()
 	return nil
 }

@@ -50,7 +50,7 @@ func main() {
 			return carry(ctx, to, last.Token())
 		})
 		if err != nil {
-			log.Fatalf("%s is not moved, run this again: %v", key, err)
+			log.Fatalf("%s was not moved, run this program again: %v", key, err)
 		}
 	}
 }

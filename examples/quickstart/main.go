@@ -61,9 +61,9 @@ func run(ctx context.Context) error {
 	err = writeReport(ctx, dir, old)
 	stale, ok := errors.AsType[*fence.StaleError](err)
 	if !ok {
-		return cmp.Or(err, errors.New("the guard has accepted the late write"))
+		return cmp.Or(err, errors.New("the guard accepted the late write"))
 	}
-	fmt.Printf("The guard refuses that late write, because it has seen token %d.\n", stale.Highest.Number)
+	fmt.Printf("The guard rejects that late write, because it has seen token %d.\n", stale.Highest.Number)
 	return nil
 }
 

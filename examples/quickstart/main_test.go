@@ -77,7 +77,7 @@ func TestTokensRiseAndTheLateWriteIsRefused(t *testing.T) {
 		}
 		last = token
 	}
-	if want := "refuses that late write, because it has seen token " + turns[3][2] + ".\n"; !strings.HasSuffix(out, want) {
+	if want := "rejects that late write, because it has seen token " + turns[3][2] + ".\n"; !strings.HasSuffix(out, want) {
 		t.Errorf("got this output, want %q at its end:\n%s", want, out)
 	}
 }

@@ -53,7 +53,7 @@ func (g *Guard) key(resource string) string { return g.prefix + "%pawl/mark/" + 
 func (g *Guard) read(ctx context.Context, resource string, token pawl.Token) (Part, error) {
 	resp, err := g.kv.Get(ctx, g.key(resource))
 	if err != nil {
-		return Part{}, fmt.Errorf("fenceetcd: read the mark of %q: %w", resource, err)
+		return Part{}, fmt.Errorf("fenceetcd: read the stored tokens of %q: %w", resource, err)
 	}
 	return g.compare(resource, token, resp)
 }
@@ -66,7 +66,7 @@ func (g *Guard) compare(resource string, token pawl.Token, resp *clientv3.GetRes
 	if len(resp.Kvs) > 0 {
 		revision = resp.Kvs[0].ModRevision
 		if before, err = parse(string(resp.Kvs[0].Value)); err != nil {
-			return Part{}, fmt.Errorf("fenceetcd: the key %q is no mark, or is damaged: %w: restore it, or remove it when nobody can hold the lock", key, err)
+			return Part{}, fmt.Errorf("fenceetcd: the key %q is corrupt or was not written by a guard: %w: restore it, or delete it when no client can hold the lock", key, err)
 		}
 	}
 	after, err := before.Raise(resource, token)

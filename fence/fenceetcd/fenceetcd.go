@@ -107,12 +107,12 @@ func (g *Guard) Do(ctx context.Context, resource string, token pawl.Token, write
 func Queue(ctx context.Context, ops ...clientv3.Op) {
 	q, ok := ctx.Value(queueKey{}).(*queue)
 	if !ok {
-		panic("fenceetcd: Queue is called outside of a Do")
+		panic("fenceetcd: Queue was called outside of Do")
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.closed {
-		panic("fenceetcd: Queue is called after the write has ended")
+		panic("fenceetcd: Queue was called after the write function returned")
 	}
 	q.ops = append(q.ops, ops...)
 }

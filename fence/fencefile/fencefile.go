@@ -37,7 +37,7 @@ type Guard struct{ path string }
 // machines may not see the lock, which is [pawl.ErrUnsupported].
 func New(path string) (*Guard, error) {
 	if path == "" {
-		return nil, &pawl.FieldError{Field: "path", Why: "is empty: name the file of the marks"}
+		return nil, &pawl.FieldError{Field: "path", Why: "is empty: name the file in which the guard stores its tokens"}
 	}
 	path, err := filepath.Abs(path) // a later chdir must not lead elsewhere
 	if err != nil {
@@ -55,7 +55,7 @@ func New(path string) (*Guard, error) {
 	if info, err := os.Stat(dir); err != nil {
 		return nil, err
 	} else if !info.IsDir() {
-		return nil, &fs.PathError{Op: "open", Path: dir, Err: errors.New("is no directory")}
+		return nil, &fs.PathError{Op: "open", Path: dir, Err: errors.New("is not a directory")}
 	}
 	if name, local := flock.Local(dir); !local {
 		return nil, fmt.Errorf("%w: %s is on %s, where other machines may not see its lock: use a directory on a local disk",
@@ -76,7 +76,7 @@ func (g *Guard) Do(ctx context.Context, resource string, token pawl.Token, write
 		return err
 	}
 	if ctx.Value(turnKey{g.path}) != nil {
-		return fmt.Errorf("%w: the marks of %q are in %s too", fence.ErrNested, resource, g.path)
+		return fmt.Errorf("%w: the tokens of %q are also stored in %s", fence.ErrNested, resource, g.path)
 	}
 	turn, err := openLock(g.path + ".lock")
 	if err != nil {
@@ -129,7 +129,7 @@ func openLock(path string) (*os.File, error) {
 		}
 		f.Close()
 	}
-	return nil, &fs.PathError{Op: "open", Path: path, Err: errors.New("is no regular file: remove it")}
+	return nil, &fs.PathError{Op: "open", Path: path, Err: errors.New("is not a regular file: remove it")}
 }
 
 // change brings the mark to disk that next makes of the one of resource.
@@ -148,7 +148,7 @@ func (g *Guard) change(ctx context.Context, resource string, next func(fence.Mar
 			return err
 		}
 		if marks, err = parse(text); err != nil {
-			return fmt.Errorf("%s is no file of marks, or is damaged: %w: restore it, or remove it when nobody can hold the lock", g.path, err)
+			return fmt.Errorf("%s is corrupt or was not written by a guard: %w: restore it, or remove it when no client can hold the lock", g.path, err)
 		}
 	}
 	before := marks[resource]

@@ -22,7 +22,7 @@ func readFile(f *os.File) ([]byte, error) {
 	}
 	text, err := io.ReadAll(io.LimitReader(f, limit+1))
 	if int64(len(text)) > limit {
-		return nil, fmt.Errorf("%s is above the limit of %d MiB, and does not end as a file of marks does: check its name", f.Name(), maxSize>>20)
+		return nil, fmt.Errorf("%s exceeds the limit of %d MiB, and lacks the last line that a guard writes: check the file name", f.Name(), maxSize>>20)
 	}
 	return text, err
 }

@@ -48,11 +48,11 @@ func parse(text []byte) (table, error) {
 	for number := 2; ; number++ {
 		line, rest, whole := strings.Cut(body, "\n")
 		if !whole {
-			return nil, errors.New("its end is missing")
+			return nil, errors.New("it is truncated")
 		}
 		if count, ends := strings.CutPrefix(line, "end "); ends && rest == "" {
 			if count != strconv.Itoa(len(t)) {
-				return nil, fmt.Errorf("it has %d resources and says %q", len(t), line)
+				return nil, fmt.Errorf("it has %d resources, but its last line says %q", len(t), line)
 			}
 			return t, nil
 		}
@@ -83,7 +83,7 @@ func (t table) add(line string) error {
 		return err
 	}
 	if _, twice := t[resource]; twice || resource == "" || m.Key == "" {
-		return errors.New("names a resource twice, or none, or no lock")
+		return errors.New("repeats a resource, or has an empty resource or lock name")
 	}
 	t[resource] = m
 	return nil

@@ -29,7 +29,7 @@ func Set(h http.Header, resource string, token pawl.Token) {
 }
 
 // errMissing is that of a request without the field.
-var errMissing = errors.New("the request has no " + Header + " field")
+var errMissing = errors.New("the request has no " + Header + " header")
 
 // parse returns what the one field of h says.
 func parse(h http.Header) (resource string, token pawl.Token, err error) {
@@ -39,18 +39,18 @@ func parse(h http.Header) (resource string, token pawl.Token, err error) {
 		return "", token, errMissing
 	case 1:
 	default:
-		return "", token, fmt.Errorf("the request has %d %s fields: one is allowed", len(values), Header)
+		return "", token, fmt.Errorf("the request has %d %s headers: send only one", len(values), Header)
 	}
 	first, second, found := strings.Cut(strings.Trim(values[0], " \t"), " ")
 	if !found {
 		return "", token, fmt.Errorf("%s: %q has no space between the resource and the token", Header, values[0])
 	}
 	if resource, err = unescape(first); err != nil {
-		return "", token, fmt.Errorf("%s: the resource: %w", Header, err)
+		return "", token, fmt.Errorf("%s: invalid resource: %w", Header, err)
 	}
 	text, err := unescape(second)
 	if err != nil {
-		return "", token, fmt.Errorf("%s: the token: %w", Header, err)
+		return "", token, fmt.Errorf("%s: invalid token: %w", Header, err)
 	}
 	if token, err = pawl.ParseToken(text); err != nil {
 		return "", token, fmt.Errorf("%s: %w", Header, err)

@@ -43,7 +43,7 @@ func problemOf(err error) problem {
 		return problem{Type: staleType, Title: "The fencing token is stale", Status: http.StatusPreconditionFailed, Detail: err.Error(),
 			Resource: stale.Resource, Token: stale.Token.String(), Highest: stale.Highest.String()}
 	case errors.As(err, &other):
-		return problem{Type: otherLockType, Title: "The fencing token is of another lock", Status: http.StatusConflict, Detail: err.Error(),
+		return problem{Type: otherLockType, Title: "The fencing token belongs to another lock", Status: http.StatusConflict, Detail: err.Error(),
 			Resource: other.Resource, Token: other.Token.String(), Lock: other.Key}
 	case errors.Is(err, errMissing):
 		return problem{Type: missingType, Title: "A fencing token is required", Status: http.StatusPreconditionRequired, Detail: err.Error()}
@@ -51,7 +51,7 @@ func problemOf(err error) problem {
 		return malformed(err)
 	}
 	// Don't show the errors of a database to everybody.
-	return problem{Type: guardType, Title: "The fencing token could not be checked, or the write not be completed", Status: http.StatusServiceUnavailable}
+	return problem{Type: guardType, Title: "The fencing token could not be checked, or the write could not be completed", Status: http.StatusServiceUnavailable}
 }
 
 func malformed(err error) problem {
@@ -81,7 +81,7 @@ func Refusal(resp *http.Response) error {
 	body, err := io.ReadAll(io.LimitReader(resp.Body, most))
 	resp.Body = replay(body, resp.Body)
 	if err != nil || len(body) == most {
-		return fmt.Errorf("fencehttp: the request was refused with %s, and why can't be read: %w", resp.Status, cmp.Or(err, errTooLong))
+		return fmt.Errorf("fencehttp: the request was rejected with %s, and the reason can't be read: %w", resp.Status, cmp.Or(err, errTooLong))
 	}
 	var p problem
 	if json.Unmarshal(body, &p) != nil {

@@ -118,7 +118,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		problemOf(err).write(w)
 		return
 	case err == nil && named != resource:
-		err = fmt.Errorf("%s names %q, and the request is for %q", Header, named, resource)
+		err = fmt.Errorf("%s names %q, but the request is for %q", Header, named, resource)
 		fallthrough
 	case err != nil:
 		malformed(err).write(w)
@@ -193,7 +193,7 @@ func (a *answer) Write(p []byte) (int, error) {
 	a.WriteHeader(http.StatusOK)
 	if a.body.Len()+len(p) > a.most {
 		a.cut = true
-		return 0, fmt.Errorf("fencehttp: an answer of more than %d bytes: see Options.MaxBody", a.most)
+		return 0, fmt.Errorf("fencehttp: the response exceeds %d bytes: see Options.MaxBody", a.most)
 	}
 	return a.body.Write(p)
 }
@@ -203,7 +203,7 @@ func (a *answer) failure() error {
 	a.WriteHeader(http.StatusOK)
 	switch {
 	case a.cut:
-		return fmt.Errorf("fencehttp: the answer has more than %d bytes", a.most)
+		return fmt.Errorf("fencehttp: the response exceeds %d bytes", a.most)
 	case a.status >= 400 || a.untouched():
 		return statusError{a}
 	}
@@ -231,7 +231,7 @@ type statusError struct{ answer *answer }
 
 // Error implements the error interface.
 func (e statusError) Error() string {
-	return fmt.Sprintf("fencehttp: the handler has answered with status %d", e.answer.status)
+	return fmt.Sprintf("fencehttp: the handler responded with status %d", e.answer.status)
 }
 
 // Is makes errors.Is(e, fence.ErrNotWritten) hold if nothing was.

@@ -32,7 +32,7 @@ type Reply struct {
 func Queue(ctx context.Context, keys []string, words ...any) *Reply {
 	q, ok := ctx.Value(queueKey{}).(*queue)
 	if !ok {
-		panic("fenceredis: Queue is called outside of a Do")
+		panic("fenceredis: Queue was called outside of Do")
 	}
 	return q.add(keys, words)
 }
@@ -52,7 +52,7 @@ func (q *queue) add(keys []string, words []any) *Reply {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.closed {
-		panic("fenceredis: Queue is called after the write has ended")
+		panic("fenceredis: Queue was called after the write function returned")
 	}
 	r := new(Reply)
 	// The request may be sent after a cancelled Do has returned. By then a web framework
@@ -83,7 +83,7 @@ func (q *queue) close(resource string, token pawl.Token) (keys []string, args []
 	keys, args = append([]string{mark(resource)}, q.keys...), []any{token.Key, mode, token.Number}
 	for _, words := range q.commands {
 		if len(words) == 0 || len(words) > maxWords {
-			return nil, nil, &pawl.FieldError{Field: "words", Why: fmt.Sprintf("are %d: a command has 1 to %d", len(words), maxWords)}
+			return nil, nil, &pawl.FieldError{Field: "words", Why: fmt.Sprintf("has %d elements: a command must have 1 to %d", len(words), maxWords)}
 		}
 		args = append(append(args, len(words)), words...)
 	}
@@ -117,5 +117,5 @@ func (q *queue) answered(answer any, resource string, token pawl.Token) error {
 	case "other":
 		return &fence.OtherLockError{Resource: resource, Token: token, Key: word(1)}
 	}
-	return errors.New("fenceredis: the server's answer is not the script's")
+	return errors.New("fenceredis: unexpected reply to the guard's script")
 }

@@ -25,12 +25,12 @@ func ParseDialect(name string) (Dialect, error) {
 		}
 		names = append(names, string(d))
 	}
-	return "", fmt.Errorf("%q is no dialect: there are %s", name, strings.Join(names, ", "))
+	return "", fmt.Errorf("%q is not a known dialect: use one of %s", name, strings.Join(names, ", "))
 }
 
 func (d Dialect) mustBeKnown() {
 	if _, ok := statements[d]; !ok {
-		panic(fmt.Sprintf("fencesql: %q is no dialect", string(d)))
+		panic(fmt.Sprintf("fencesql: %q is not a known dialect", string(d)))
 	}
 }
 

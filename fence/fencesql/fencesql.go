@@ -70,7 +70,7 @@ func (g *Guard) Do(ctx context.Context, resource string, token pawl.Token, write
 		return err
 	}
 	if outer, ok := ctx.Value(txKey{}).(within); ok && outer.db == g.db {
-		return fmt.Errorf("%w: %q is in the database of a write that is under way: Check it in that transaction", fence.ErrNested, resource)
+		return fmt.Errorf("%w: %q is in the same database as the enclosing write: call Check in that write's transaction", fence.ErrNested, resource)
 	}
 	tx, err := g.db.BeginTx(ctx, nil)
 	if err != nil {
@@ -98,7 +98,7 @@ func (g *Guard) Do(ctx context.Context, resource string, token pawl.Token, write
 	}
 	if s.ends != "" {
 		if _, err := tx.ExecContext(ctx, s.ends); err != nil {
-			return fmt.Errorf("fencesql: the transaction of the write to %q did not last as long as the write, of which a part may have been made unguarded: %w", resource, err)
+			return fmt.Errorf("fencesql: the transaction ended before the write to %q had finished, so part of the write may have been unguarded: %w", resource, err)
 		}
 	}
 	committed = true // or in doubt, and then there is nothing to roll back either
@@ -168,7 +168,7 @@ func check(ctx context.Context, tx *sql.Tx, d Dialect, resource string, token pa
 			return err
 		}
 		if next != mark {
-			return failed(resource, fmt.Errorf("the mark is %+v, and should be %+v: the table is not as the migration makes it", mark, next))
+			return failed(resource, fmt.Errorf("the stored tokens are %+v, but should be %+v: the table differs from the one that the migration creates", mark, next))
 		}
 	}
 	return nil

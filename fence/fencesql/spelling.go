@@ -46,7 +46,7 @@ func spell(ctx context.Context, tx *sql.Tx, d Dialect, n names) (rows []names, k
 		}
 	}
 	if rows == nil {
-		return nil, nil, fmt.Errorf("%w: the server_encoding can't store its name, or that of the lock: use ASCII, or a database in UTF8", pawl.ErrUnsupported)
+		return nil, nil, fmt.Errorf("%w: the server_encoding can't store the name of the resource or of the lock: use ASCII, or a UTF8 database", pawl.ErrUnsupported)
 	}
 	slices.SortFunc(rows, func(a, b names) int { return cmp.Compare(a.resource, b.resource) }) // against deadlocks
 	return rows, keys, nil

@@ -144,7 +144,7 @@ func (l *Limit) await(ctx context.Context, t *Turn, r Request) error {
 		case <-l.closed:
 		}
 		if _, err := l.failing(called); err != nil {
-			return fmt.Errorf("%w (the last one failed: %v)", ErrNoTurn, err) // that error may be about another key
+			return fmt.Errorf("%w (the last attempt failed: %v)", ErrNoTurn, err) // that error may be about another key
 		}
 		return ErrNoTurn
 	}

@@ -148,7 +148,7 @@ func (s *Source[T]) await(ctx context.Context) error {
 	case <-running:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("%w: the credentials did not come in time: %w", driver.ErrRefused, ctx.Err())
+		return fmt.Errorf("%w: timed out waiting for credentials: %w", driver.ErrRefused, ctx.Err())
 	}
 }
 

@@ -19,7 +19,7 @@ func With(ctx context.Context, throw func() uint64) context.Context {
 // N returns a random number from 0 to n-1. It panics if n is not positive.
 func N[Int ~int64](ctx context.Context, n Int) Int {
 	if n <= 0 {
-		panic("dice: nothing to throw for")
+		panic("dice: n must be positive")
 	}
 	if throw, ok := ctx.Value(key{}).(func() uint64); ok {
 		return Int(throw() % uint64(n))

@@ -27,7 +27,7 @@ type lane struct {
 	last   renewal // of [Renewals]; only the goroutine inside uses it
 }
 
-var errCrowded = fmt.Errorf("%w: the store is too slow for so many requests for this key", driver.ErrRefused)
+var errCrowded = fmt.Errorf("%w: the store can't keep up with the requests for this key", driver.ErrRefused)
 
 // Enter waits for a turn, in order of arrival. Unless it returns an error, which is a
 // driver.ErrRefused, the caller must call leave.

@@ -41,7 +41,7 @@ func Whole(g driver.Grant, err error) (driver.Grant, error) {
 
 // Outdated returns the loss that a handle gets if its claim was downgraded after it was made.
 func Outdated() error {
-	return fmt.Errorf("%w: the lock was downgraded since this handle was made, so others may share it", &driver.LostError{Reason: driver.Stolen})
+	return fmt.Errorf("%w: the lock was downgraded after this handle was created, so other clients may share it", &driver.LostError{Reason: driver.Stolen})
 }
 
 // version begins the text of each handle.
@@ -61,7 +61,7 @@ func Parse(text string) (Handle, error) {
 		return Handle{}, err
 	}
 	if len(all) > 1 {
-		return Handle{}, &driver.FieldError{Field: "Handle", Why: "is of several locks: give one at a time if they have commas between them, or use pawl release"}
+		return Handle{}, &driver.FieldError{Field: "Handle", Why: "covers several locks: pass one at a time if they are separated by commas, or use pawl release"}
 	}
 	return all[0], nil
 }
@@ -72,7 +72,7 @@ func ParseAll(text string) ([]Handle, error) {
 	for part := range strings.SplitSeq(text, ",") {
 		some := decode(part)
 		if some == nil || slices.ContainsFunc(some, Handle.damaged) {
-			return nil, &driver.FieldError{Field: "Handle", Why: "is not one: give the text that pawl acquire printed, or that Lease.Detach returned in Go. Several have commas between them"}
+			return nil, &driver.FieldError{Field: "Handle", Why: "is not valid: pass the text that pawl acquire printed, or that Lease.Detach returned in Go. Separate several handles with commas"}
 		}
 		all = append(all, some...)
 	}

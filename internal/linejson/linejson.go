@@ -84,7 +84,7 @@ func (t Line) Restore(key string, last uint64) (driver.Line, error) {
 			c.Grant.Holder, c.Block = e.ID, e.Block
 		}
 		if e.ID == "" || e.Weight < 1 || e.Capacity < e.Weight || e.Capacity > driver.Unlimited || e.Held == (e.Token == 0 && !e.Foreign) {
-			return driver.Line{}, fmt.Errorf("its claim %q makes no sense", e.ID)
+			return driver.Line{}, fmt.Errorf("its entry %q is not valid", e.ID)
 		}
 		l.Entries = append(l.Entries, driver.Entry{Claim: c, Held: e.Held, Kept: e.Kept, Foreign: e.Foreign, Since: e.Since, Expires: e.Expires})
 	}
@@ -114,7 +114,7 @@ func Validate(c driver.Claim, t driver.Traits) error {
 		return err
 	}
 	if !utf8.ValidString(c.ID) {
-		return &driver.FieldError{Field: "ID", Why: fmt.Sprintf("%q is not UTF-8", c.ID)}
+		return &driver.FieldError{Field: "ID", Why: fmt.Sprintf("%q is not valid UTF-8", c.ID)}
 	}
 	return nil
 }

@@ -42,11 +42,11 @@ func (c fipsConnector) Connect(ctx context.Context) (sqldriver.Conn, error) {
 	var what string
 	switch says := func(text string) bool { return strings.Contains(err.Error(), text) }; {
 	case says("server requested md5"):
-		what = "a login with md5: set the password again with password_encryption = 'scram-sha-256'"
+		what = "md5 authentication: set the password again with password_encryption = 'scram-sha-256'"
 	case says("native password authentication"):
-		what = "the SHA-1 of mysql_native_password: use caching_sha2_password with TLS, or a client certificate and no password, or fips140=on"
+		what = "mysql_native_password, which uses SHA-1: use caching_sha2_password with TLS, or a client certificate and no password, or fips140=on"
 	case says("failed to encrypt password") && says("FIPS"):
-		what = "the way in which MySQL sends a password without TLS: use ssl-mode=required"
+		what = "the password encryption that MySQL uses without TLS: use ssl-mode=required"
 	default:
 		return nil, err
 	}

@@ -52,7 +52,7 @@ func once(to *string, value string) error {
 // Insecure reads whether any certificate will do.
 func Insecure(u *storeurl.URL, value string) (err error) {
 	if u.TLS.Insecure, err = strconv.ParseBool(value); err != nil {
-		return errors.New("is neither true nor false")
+		return errors.New("must be true or false")
 	}
 	return nil
 }
@@ -109,10 +109,10 @@ func Span(name, example, help string) storeurl.Parameter {
 	return storeurl.Parameter{Name: name, Form: name + "=" + example, Help: help, Read: func(u *storeurl.URL, value string) error {
 		d, err := time.ParseDuration(value)
 		if err != nil {
-			return fmt.Errorf("is not a length of time, as %s", example)
+			return fmt.Errorf("is not a duration such as %s", example)
 		}
 		if d <= 0 {
-			return fmt.Errorf("must be more than 0: write a time such as %s, or leave the parameter out", example)
+			return fmt.Errorf("must be greater than 0: write a duration such as %s, or omit the parameter", example)
 		}
 		u.Set(name, d.String())
 		return nil

@@ -20,7 +20,7 @@ func Unknown(err error) error {
 type unknown struct{ err error }
 
 func (u unknown) Error() string {
-	return "the request may have been carried out, and the next one failed: " + strings.ReplaceAll(u.err.Error(), driver.ErrRefused.Error()+": ", "")
+	return "the request may have taken effect, and its retry failed: " + strings.ReplaceAll(u.err.Error(), driver.ErrRefused.Error()+": ", "")
 }
 
 func (u unknown) Is(target error) bool {

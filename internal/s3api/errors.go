@@ -23,10 +23,10 @@ const (
 	ListBucket = "s3:ListBucket"
 )
 
-var errCache = fmt.Errorf("%w: a cache answers in place of the server, and could show an old lock: use the endpoint of the server itself", driver.ErrUnsupported)
+var errCache = fmt.Errorf("%w: a cache responded instead of the server, and could return a stale lock: use the server's own endpoint", driver.ErrUnsupported)
 
 // errNoETag is final only in a probe. Later it may be the page of a proxy that has lost its route.
-var errNoETag = errors.New("without a proper ETag: check the endpoint, and let the proxy pass that header")
+var errNoETag = errors.New("without a valid ETag: check the endpoint, and configure the proxy to forward that header")
 
 // A Failure is what the body of an answer says of an error. The other fields of that body are never
 // read, because they can quote the session token.
@@ -70,9 +70,9 @@ func (e *Error) Unwrap() []error { return e.kinds }
 // explain returns the error for an answer to a request that needs action, on the object name or on the bucket.
 func (b *Bucket) explain(a *storehttp.Answer, action, name string) error {
 	f := ParseFailure(a.Body)
-	says := fmt.Sprintf("the server answers %d %s", a.Status, http.StatusText(a.Status))
+	says := fmt.Sprintf("the server returned %d %s", a.Status, http.StatusText(a.Status))
 	if f.Code != "" {
-		says = strings.TrimRight(fmt.Sprintf("the server answers %d %.60s: %.400s", a.Status, f.Code, strings.Join(strings.Fields(f.Message), " ")), ".: ")
+		says = strings.TrimRight(fmt.Sprintf("the server returned %d %.60s: %.400s", a.Status, f.Code, strings.Join(strings.Fields(f.Message), " ")), ".: ")
 	}
 	on := "the bucket"
 	if name != "" {
@@ -90,9 +90,9 @@ func (b *Bucket) explain(a *storehttp.Answer, action, name string) error {
 	case f.BadCredentials():
 		return fail(fs.ErrPermission, "%s; check the access key, the secret key and the session token, or log in again", says)
 	case f.Code == "RequestTimeTooSkewed":
-		return fail(driver.ErrUnsupported, "%s; set the clock of this machine", says)
+		return fail(driver.ErrUnsupported, "%s; correct this machine's clock", says)
 	case f.Code == "InvalidBucketName":
-		return fail(driver.ErrUnsupported, "there is no bucket at %s (%s): correct its name, which has only lower-case letters, digits, dots and dashes", b.URL, f.Code)
+		return fail(driver.ErrUnsupported, "there is no bucket at %s (%s): correct its name, which may contain only lower-case letters, digits, dots and dashes", b.URL, f.Code)
 	case f.Code == "NoSuchBucket":
 		return fail(driver.ErrUnsupported, "there is no bucket at %s (%s): create it, or correct its name", b.URL, f.Code)
 	case f.Code == "TemporaryRedirect", f.Code == "RequestTimeout", f.Code == "IncompleteBody", f.Code == "BadDigest", strings.HasPrefix(f.Code, "KMS.Throttling"):
@@ -100,19 +100,19 @@ func (b *Bucket) explain(a *storehttp.Answer, action, name string) error {
 	case region != "" && (a.Status/100 == 3 || f.Code == "AuthorizationHeaderMalformed" || f.Code == "IllegalLocationConstraintException"):
 		return fail(driver.ErrUnsupported, "%s; the bucket is in the region %.40q: use that region, and its endpoint", says, region)
 	case a.Status/100 == 3:
-		return fail(driver.ErrUnsupported, "%s, and pawl follows no redirect: use the endpoint that has the bucket", says)
+		return fail(driver.ErrUnsupported, "%s, and pawl does not follow redirects: use the bucket's own endpoint", says)
 	case a.Status == http.StatusForbidden && strings.Contains(f.Message, "kms:"), f.Code == "KMS.AccessDeniedException":
-		return fail(fs.ErrPermission, "%s; allow kms:Decrypt and kms:GenerateDataKey on the key of the bucket", says)
+		return fail(fs.ErrPermission, "%s; allow kms:Decrypt and kms:GenerateDataKey on the bucket's KMS key", says)
 	case a.Status == http.StatusBadRequest && strings.HasPrefix(f.Code, "KMS."):
-		return fail(driver.ErrUnsupported, "%s; check the KMS key of the bucket", says)
+		return fail(driver.ErrUnsupported, "%s; check the bucket's KMS key", says)
 	case f.Code == "InvalidObjectState":
-		return fail(driver.ErrUnsupported, "%s; a lifecycle rule has archived %s: take the prefix out of the rule, and delete that object", says, on)
+		return fail(driver.ErrUnsupported, "%s; a lifecycle rule has archived %s: exclude the prefix from the rule, and delete that object", says, on)
 	case a.Status == http.StatusForbidden && action == GetObject:
-		return fail(fs.ErrPermission, "%s; allow %s on %s, and %s on the bucket, without which a missing object is denied too", says, action, on, ListBucket)
+		return fail(fs.ErrPermission, "%s; allow %s on %s, and %s on the bucket, which is needed to detect a missing object", says, action, on, ListBucket)
 	case a.Status == http.StatusForbidden, a.Status == http.StatusUnauthorized:
 		return fail(fs.ErrPermission, "%s; allow %s on %s", says, action, on)
 	case action == PutObject && (a.Status == http.StatusNotImplemented || f.Code == "NotImplemented"):
-		return fail(driver.ErrUnsupported, "%s; locks need conditional writes: use a server, or a version, that has them", says)
+		return fail(driver.ErrUnsupported, "%s; locks need conditional writes: use a server or version that supports them", says)
 	case a.Status/100 == 2 && f.Code != "": // S3 can fail after it has begun its answer
 		return fail(nil, "%s", says)
 	case a.Status >= 400 && !errors.Is(a, driver.ErrRefused): // the server, or a proxy, has given up on the way
@@ -120,7 +120,7 @@ func (b *Bucket) explain(a *storehttp.Answer, action, name string) error {
 	case a.Status/100 == 2 && name != "" && b.answered.Load():
 		return fmt.Errorf("%s for %s, %w", says, on, errNoETag)
 	case f.Code == "" && !b.answered.Load():
-		return fail(driver.ErrUnsupported, "%s, which is no answer of S3 to %s: check the scheme, the host and the port of the endpoint, and that a proxy passes the ETag", says, action)
+		return fail(driver.ErrUnsupported, "%s, which is not an S3 response to %s: check the endpoint's scheme, host and port, and that any proxy forwards the ETag", says, action)
 	case !b.answered.Load():
 		return fail(driver.ErrUnsupported, "%s (%s on %s): check the endpoint, the bucket and the prefix", says, action, on)
 	}
@@ -135,9 +135,9 @@ func unconnected(err error) error {
 	case !ok:
 		return err
 	case errors.As(err, new(*tls.CertificateVerificationError)):
-		return fmt.Errorf("%w: %w: name the server's authority with ?ca=FILE or AWS_CA_BUNDLE", driver.ErrUnsupported, request.Err)
+		return fmt.Errorf("%w: %w: give the server's CA certificate with ?ca=FILE or AWS_CA_BUNDLE", driver.ErrUnsupported, request.Err)
 	case errors.Is(err, http.ErrSchemeMismatch):
-		return fmt.Errorf("%w: the server speaks no TLS: write http:// in the endpoint, or give the port that does", driver.ErrUnsupported)
+		return fmt.Errorf("%w: the server does not use TLS on this port: write http:// in the endpoint, or give its TLS port", driver.ErrUnsupported)
 	case errors.Is(err, driver.ErrRefused): // the transport has sent nothing, and says why
 		return request.Err
 	}

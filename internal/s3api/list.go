@@ -43,7 +43,7 @@ func (b *Bucket) List(ctx context.Context, start, token string) (names []string,
 	case !page.More:
 		return names, "", nil
 	case page.Next == "" || page.Next == token:
-		return nil, "", errors.New("the server has cut a list short, and does not say where it goes on: it needs ListObjectsV2")
+		return nil, "", errors.New("the server truncated a listing without a new continuation token: it must support ListObjectsV2")
 	}
 	return names, page.Next, nil
 }

@@ -16,14 +16,14 @@ const maxPrefix = 700
 // "a/b", "/a/b/" and "a//b" name the same locks.
 func CleanPrefix(prefix string) (string, error) {
 	if !utf8.ValidString(prefix) || strings.ContainsFunc(prefix, unicode.IsControl) {
-		return "", errors.New("the prefix has a control character, or is not UTF-8: take that character out")
+		return "", errors.New("the prefix contains a control character or invalid UTF-8: remove that character")
 	}
 	var clean strings.Builder
 	for part := range strings.SplitSeq(prefix, "/") {
 		switch part {
 		case "", ".":
 		case "..": // some servers and proxies resolve it, and others don't
-			return "", errors.New(`the prefix has the part "..": write it from the top of the bucket`)
+			return "", errors.New(`the prefix contains the segment "..": write the full path from the root of the bucket`)
 		default:
 			clean.WriteString(part + "/")
 		}
@@ -42,9 +42,9 @@ func CleanURL(text string) (*url.URL, error) {
 	case err != nil, u.Scheme != "http" && u.Scheme != "https", u.Hostname() == "":
 		return nil, errors.New("is not of the form https://host[:port] or http://host[:port]")
 	case u.User != nil:
-		return nil, errors.New("has a user or a password: give the keys in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
+		return nil, errors.New("contains a user or a password: give the keys in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
 	case u.RawQuery != "" || u.Fragment != "":
-		return nil, errors.New("has a ? or a #: leave that part out")
+		return nil, errors.New("contains a ? or a #: remove that part")
 	}
 	host := strings.TrimSuffix(strings.ToLower(u.Host), map[string]string{"http": ":80", "https": ":443"}[u.Scheme])
 	return &url.URL{Scheme: u.Scheme, Host: host, Path: strings.TrimRight(u.Path, "/")}, nil

@@ -107,7 +107,7 @@ func (p *Probe) Run(ctx context.Context) error {
 // again. They follow each other at once, so they meet any limit on the writes to one object.
 func (p *Probe) FoundThrottle() bool { return p.throttled.Swap(false) }
 
-var errRival = errors.New("other clients keep changing the objects with which pawl tests the server")
+var errRival = errors.New("other clients keep changing the objects that pawl uses to test the server")
 
 var errForeign = errors.New("belongs to another program")
 
@@ -164,7 +164,7 @@ func (p *Probe) explainRefusal(ctx context.Context) (step, error) {
 		p.bucket.unquoted.Store(true)
 		return (*Probe).write, nil
 	}
-	return nil, fmt.Errorf("%w: the server refuses a write whose condition it has just told: if there is a proxy, let it neither cache objects nor change their ETag", driver.ErrUnsupported)
+	return nil, fmt.Errorf("%w: the server rejected a conditional write with the ETag that it had just returned: make sure that no proxy caches objects or changes their ETag", driver.ErrUnsupported)
 }
 
 func (p *Probe) createAgain(ctx context.Context) (step, error) {
@@ -178,7 +178,7 @@ func (p *Probe) writeOverOld(ctx context.Context) (step, error) {
 func (p *Probe) mustFail(ctx context.Context, old, header string) error {
 	tag, err := p.put(ctx, old)
 	if tag != "" {
-		return fmt.Errorf("%w: the server ignores %s on a write, so every client would get every lock: use a server, or a version, that has conditional writes", driver.ErrUnsupported, header)
+		return fmt.Errorf("%w: the server ignores %s on a write, so every client would get every lock: use a server or version that supports conditional writes", driver.ErrUnsupported, header)
 	}
 	return err
 }
@@ -193,7 +193,7 @@ func (p *Probe) readAgain(ctx context.Context) (step, error) {
 	case o.ETag == "":
 		return nil, errRival
 	case bytes.Equal(o.Data, p.sent):
-		return nil, fmt.Errorf("%w: the server carries out a write that it has refused: use another server, or another version", driver.ErrUnsupported)
+		return nil, fmt.Errorf("%w: the server applied a write that it reported as rejected: use another server or version", driver.ErrUnsupported)
 	}
 	return nil, nil
 }

@@ -53,13 +53,13 @@ func MySQL(ctx context.Context, conn *sql.Conn) (*Flaw, error) {
 	}
 	if open {
 		return &Flaw{
-			What: "init_connect leaves a transaction open, so no grant is committed",
+			What: "init_connect leaves a transaction open, so locks are never committed",
 			Fix:  "SET GLOBAL init_connect = 'SET autocommit = 0'",
 		}, nil
 	}
 	if width != 1 {
 		return &Flaw{
-			What: "character_set_connection has several bytes for an ASCII letter, which garbles the names of locks",
+			What: "character_set_connection uses several bytes per ASCII character, which corrupts lock names",
 			Fix:  "SET character_set_connection = utf8mb4",
 		}, nil
 	}
@@ -67,7 +67,7 @@ func MySQL(ctx context.Context, conn *sql.Conn) (*Flaw, error) {
 	for i, table := range []string{"pawl_lock", "pawl_turn"} {
 		if e := engines[i]; e.Valid && e.String != "InnoDB" {
 			return &Flaw{
-				What: table + " has ENGINE=" + e.String + ", and locks need the transactions of InnoDB",
+				What: table + " has ENGINE=" + e.String + ", but locks need InnoDB transactions",
 				Fix:  "ALTER TABLE " + table + " ENGINE=InnoDB",
 			}, nil
 		}
@@ -76,7 +76,7 @@ func MySQL(ctx context.Context, conn *sql.Conn) (*Flaw, error) {
 		return replica, nil
 	}
 	return &Flaw{
-		What:     "innodb_flush_log_at_trx_commit is 0, so a crash of the server forgets the latest locks",
+		What:     "innodb_flush_log_at_trx_commit is 0, so a server crash loses the latest locks",
 		Fix:      "SET GLOBAL innodb_flush_log_at_trx_commit = 1",
 		Accept:   accept(comment.String, notDurable),
 		Accepted: strings.Contains(comment.String, notDurable),
@@ -94,7 +94,7 @@ func MySQLReplica(ctx context.Context, q sqltext.Session) (*Flaw, error) {
 		return nil, err
 	}
 	return &Flaw{
-		What:   "the server is a replica with read_only=0, and its primary would not know the locks that it grants",
+		What:   "the server is a replica with read_only=0, so it could grant locks that its primary does not know about",
 		Fix:    "SET GLOBAL read_only = 1",
 		Accept: accept(comment.String, oneWriter),
 		Role:   true,

@@ -48,7 +48,7 @@ FROM parts JOIN pg_class c ON c.oid = id WHERE relpersistence = 'u' LIMIT 1`).Sc
 		return nil, err
 	}
 	return &Flaw{
-		What:     unlogged + " is UNLOGGED, so a crash of the server forgets its locks",
+		What:     unlogged + " is UNLOGGED, so a server crash loses its locks",
 		Fix:      "ALTER TABLE " + unlogged + " SET LOGGED",
 		Accept:   "COMMENT ON TABLE pawl_lock IS '" + notDurable + "'",
 		Accepted: accepted,

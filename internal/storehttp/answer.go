@@ -34,7 +34,7 @@ func (a *Answer) Doubt(err error) error {
 
 // Error implements the error interface.
 func (a *Answer) Error() string {
-	s := strings.TrimSpace(fmt.Sprintf("the server answers %d %s", a.Status, http.StatusText(a.Status)))
+	s := strings.TrimSpace(fmt.Sprintf("the server returned %d %s", a.Status, http.StatusText(a.Status)))
 	if d, named := a.retryAfter(); named && a.busy() {
 		s += fmt.Sprintf(" (Retry-After %v)", d.Round(time.Second))
 	}

@@ -193,10 +193,10 @@ func (c *Client) once(ctx context.Context, r Request) (*Answer, error) {
 		return nil, err
 	}
 	if len(a.Body) > maxBody {
-		return nil, fmt.Errorf("the answer of the server has more than %d MiB", maxBody>>20)
+		return nil, fmt.Errorf("the server's response exceeds %d MiB", maxBody>>20)
 	}
 	if age, _ := strconv.Atoi(a.Header.Get("Age")); age > 0 && !r.writes() {
-		return nil, fmt.Errorf("%w: a cache has answered in place of the server (Age: %d): use an address without a cache", driver.ErrUnsupported, age)
+		return nil, fmt.Errorf("%w: a cache responded instead of the server (Age: %d): use an address that bypasses the cache", driver.ErrUnsupported, age)
 	}
 	return a, nil
 }

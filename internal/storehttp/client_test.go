@@ -123,7 +123,7 @@ func TestOnlySomeAnswersSayThatNothingWasDone(t *testing.T) {
 func TestARedirectIsNotFollowed(t *testing.T) {
 	client, _ := play(step{301, []string{"Location", "/b"}}, ok)
 	a, err := client.Do(t.Context(), put)
-	if want := `the server answers 301 Moved Permanently: "a \x1b[2Jbody"`; err != nil || a.Error() != want {
+	if want := `the server returned 301 Moved Permanently: "a \x1b[2Jbody"`; err != nil || a.Error() != want {
 		t.Errorf("got %v, %v; want %s", a, err, want)
 	}
 }

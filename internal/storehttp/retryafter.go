@@ -60,7 +60,7 @@ func (r *retryAfter) await(ctx context.Context) error {
 	if busy == nil {
 		return nil
 	}
-	refusal := fmt.Errorf("%w: %w, and wants no request for %v", driver.ErrRefused, busy, d.Round(time.Second/10))
+	refusal := fmt.Errorf("%w: %w, and asked clients to wait for another %v", driver.ErrRefused, busy, d.Round(time.Second/10))
 	if timeLeft(ctx) <= d {
 		return refusal // at the deadline the caller would only hear of a timeout
 	}

@@ -131,7 +131,7 @@ func request(c net.Conn, op int32, body []byte) error {
 		return err
 	}
 	if reply.Code != 0 && reply.Code != codeNoNode && reply.Code != codeInvalidACL {
-		return fmt.Errorf("the server answers with the error %d", reply.Code)
+		return fmt.Errorf("the server returned error %d", reply.Code)
 	}
 	return nil
 }

@@ -66,7 +66,7 @@ func (s Server) Agree(ctx context.Context, session time.Duration) (agreed time.D
 	return agreed, err
 }
 
-var errNoSession = errors.New("the server refuses a session")
+var errNoSession = errors.New("the server rejected the session")
 
 // session begins a session, and ends it.
 func (s Server) session(ctx context.Context, session time.Duration) (time.Duration, error) {

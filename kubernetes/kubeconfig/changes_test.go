@@ -34,7 +34,7 @@ func TestAChangedCertificateIsReadAtOnce(t *testing.T) {
 	for _, user := range []string{fmt.Sprintf(`{"client-certificate":"%s/cert","client-key":"%[1]s/key"}`, dir), plugin("cat " + dir + "/answer")} {
 		use(foreign)
 		b := open(t, "kubernetes://default?kubeconfig="+k.KubeconfigOf(user))
-		for _, want := range []string{"does not accept the credentials", `User "locker"`} {
+		for _, want := range []string{"rejected the credentials", `User "locker"`} {
 			if _, err := b.Inspect(t.Context(), "k", 1); !errors.Is(err, fs.ErrPermission) || !strings.Contains(err.Error(), want) {
 				t.Errorf("%s: got %v, want %q", user, err, want)
 			}

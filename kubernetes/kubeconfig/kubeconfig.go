@@ -49,7 +49,7 @@ func cleanURL(u *storeurl.URL) error {
 	case strings.ContainsAny(u.Path, "./"):
 		return errors.New("it takes only a namespace, and no server or path: write kubernetes://namespace, and choose the cluster with ?context=name")
 	case !kubename.IsNamespace(u.Path):
-		return errors.New("its namespace is not valid: write up to 63 small letters, digits and dashes")
+		return errors.New("its namespace is not valid: use up to 63 lower-case letters, digits and dashes")
 	}
 	u.RawPath = u.Path
 	return nil

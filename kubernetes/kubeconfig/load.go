@@ -63,7 +63,7 @@ func load(file, context string) (settings, error) {
 	case clientcmd.IsEmptyConfig(err) && file != "":
 		return settings{}, fmt.Errorf("there is no cluster in %s: name another file with ?kubeconfig=file", files)
 	case clientcmd.IsEmptyConfig(err):
-		return settings{}, fmt.Errorf("there is no cluster in %s, and this is no pod with the token of a service account: set KUBECONFIG, or add ?kubeconfig=file", files)
+		return settings{}, fmt.Errorf("there is no cluster in %s, and pawl is not running in a pod with a service account token: set KUBECONFIG, or add ?kubeconfig=file", files)
 	case err != nil && strings.Contains(err.Error(), "proxy-url"): // the error quotes it, with its password
 		return settings{}, fmt.Errorf("a proxy-url in %s is not valid: write a URL with the scheme http, https or socks5", files)
 	case err != nil:
@@ -71,7 +71,7 @@ func load(file, context string) (settings, error) {
 	}
 	server, _, err := rest.DefaultServerUrlFor(config)
 	if err != nil {
-		return settings{}, fmt.Errorf("the server of the context %q in %s is no URL: write https://host:port", context, files)
+		return settings{}, fmt.Errorf("the server of the context %q in %s is not a valid URL: write https://host:port", context, files)
 	}
 	config.UserAgent, config.BearerToken = "pawl", strings.TrimSpace(config.BearerToken)
 	s := settings{config: config, server: strings.TrimRight(server.String(), "/")}
@@ -86,7 +86,7 @@ func checkFile(name string) error {
 	switch info, err := os.Stat(name); {
 	case err != nil, name == os.DevNull:
 	case info.Mode()&fs.ModeDevice != 0:
-		return fmt.Errorf("%s is a device: name a kubeconfig", name)
+		return fmt.Errorf("%s is a device: name a kubeconfig file", name)
 	case info.Size() > maxKubeconfig:
 		return textfile.TooLarge(name, maxKubeconfig)
 	}

@@ -190,7 +190,7 @@ func TestWhatIsWrongIsSaid(t *testing.T) {
 	}
 	for url, want := range map[string]string{
 		"kubernetes://":                                                 "names no namespace",
-		"kubernetes://Jobs":                                             "small letters",
+		"kubernetes://Jobs":                                             "lower-case letters",
 		"kubernetes://$NAMESPACE":                                       "a variable",
 		"kubernetes://jobs/a":                                           "only a namespace",
 		"kubernetes://api.example.com":                                  "?context=name",
@@ -204,8 +204,8 @@ func TestWhatIsWrongIsSaid(t *testing.T) {
 		file(`:1"`, `:1", proxy-url: "socks5h://u:MARKER@127.0.0.1:1"`): "proxy-url",
 		file("current-context: dev", ""):                                "no current context",
 		file("{token: MARKER}", "{token: MARKER"):                       "can't be read",
-		file("{token: MARKER}", plugin("exit 3")):                       "permission denied: the login plugin has failed",
-		file("{token: MARKER}", plugin("echo MARKER")):                  "the login plugin has failed",
+		file("{token: MARKER}", plugin("exit 3")):                       "permission denied: the login plugin failed",
+		file("{token: MARKER}", plugin("echo MARKER")):                  "the login plugin failed",
 		file("{token: MARKER}", "{tokenFile: /no/file}"):                "/no/file",
 		file("{token: MARKER}", strings.Replace(plugin(""), `"sh"`, `"/no/plugin"`, 1)): "install it",
 	} {

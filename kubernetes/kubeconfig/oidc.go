@@ -20,7 +20,7 @@ func withAuthProvider(ctx context.Context, config *rest.Config) (*rest.Config, t
 	address := fmt.Sprint(c.Host, c.AuthProvider.Config)
 	provider, err := rest.GetAuthProvider(address, c.AuthProvider, c.AuthConfigPersister)
 	if err != nil {
-		return nil, time.Time{}, fmt.Errorf("the user of the kubeconfig: %w", err)
+		return nil, time.Time{}, fmt.Errorf("cannot use the kubeconfig's user: %w", err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, pluginTime)
 	defer cancel()
@@ -31,7 +31,7 @@ func withAuthProvider(ctx context.Context, config *rest.Config) (*rest.Config, t
 	}()
 	select {
 	case <-ctx.Done():
-		return nil, time.Time{}, fmt.Errorf("the auth-provider got no token within %v: log in with kubectl first", pluginTime)
+		return nil, time.Time{}, fmt.Errorf("the auth-provider returned no token within %v: log in with kubectl first", pluginTime)
 	case err := <-done:
 		if err != nil {
 			return nil, time.Time{}, pluginFailed(err)

@@ -53,7 +53,7 @@ func withPlugin(ctx context.Context, config *rest.Config) (_ *rest.Config, expir
 func runPlugin(ctx context.Context, config *rest.Config) (*execv1.ExecCredentialStatus, error) {
 	p := config.ExecProvider
 	if _, err := exec.LookPath(p.Command); err != nil {
-		return nil, fmt.Errorf("the login plugin %s of the kubeconfig can't be run: install it, or add its directory to PATH", p.Command)
+		return nil, fmt.Errorf("the kubeconfig's login plugin %s can't be run: install it, or add its directory to PATH", p.Command)
 	}
 	attended := credential.First(ctx) && term.IsTerminal(int(os.Stdin.Fd()))
 	if !attended {
@@ -67,7 +67,7 @@ func runPlugin(ctx context.Context, config *rest.Config) (*execv1.ExecCredential
 	interactive := attended && p.InteractiveMode != api.NeverExecInteractiveMode
 	info, err := pluginInfo(config, interactive)
 	if err != nil {
-		return nil, fmt.Errorf("the user of the kubeconfig: %w", err)
+		return nil, fmt.Errorf("cannot use the kubeconfig's user: %w", err)
 	}
 	cmd := credential.Command(ctx, p.Command, p.Args...)
 	for _, v := range p.Env {
@@ -80,13 +80,13 @@ func runPlugin(ctx context.Context, config *rest.Config) (*execv1.ExecCredential
 		var answer execv1.ExecCredential
 		switch out, err := cmd.Output(); {
 		case err != nil && ctx.Err() != nil:
-			return nil, fmt.Errorf("the login plugin did not end within %v, which is the limit without a terminal: log in with kubectl first", pluginTime)
+			return nil, fmt.Errorf("the login plugin did not finish within %v, which is the limit without a terminal: log in with kubectl first", pluginTime)
 		case err != nil && !errors.Is(err, exec.ErrWaitDelay): // a browser that it has started may keep the pipe
 			return nil, pluginFailed(fmt.Errorf("%s: %w", p.Command, err))
 		case decodeAnswer(out, &answer) != nil, answer.APIVersion != p.APIVersion: // the error may quote a secret
-			return nil, pluginFailed(errors.New("its output is no ExecCredential of " + p.APIVersion))
+			return nil, pluginFailed(errors.New("its output is not an ExecCredential with apiVersion " + p.APIVersion))
 		case answer.Status == nil || answer.Status.Token == "" && (answer.Status.ClientCertificateData == "" || answer.Status.ClientKeyData == ""):
-			return nil, pluginFailed(errors.New("it has printed neither a token nor a certificate with its key"))
+			return nil, pluginFailed(errors.New("it printed neither a token nor a certificate with its key"))
 		}
 		return answer.Status, nil
 	})
@@ -107,7 +107,7 @@ func pluginInfo(config *rest.Config, interactive bool) ([]byte, error) {
 	var info execv1.ExecCredential
 	info.Kind, info.APIVersion, info.Spec.Interactive = "ExecCredential", config.ExecProvider.APIVersion, interactive
 	if v1 := execv1.SchemeGroupVersion.String(); info.APIVersion != v1 && info.APIVersion != v1+"beta1" {
-		return nil, fmt.Errorf("its login plugin has the apiVersion %q: write %s", info.APIVersion, v1)
+		return nil, fmt.Errorf("its login plugin has the unsupported apiVersion %q: write %s", info.APIVersion, v1)
 	}
 	if config.ExecProvider.ProvideClusterInfo {
 		cluster, err := rest.ConfigToExecCluster(config)
@@ -123,5 +123,5 @@ func pluginInfo(config *rest.Config, interactive bool) ([]byte, error) {
 }
 
 func pluginFailed(err error) error {
-	return fmt.Errorf("%w: the login plugin has failed (%v): see whether kubectl can log in", fs.ErrPermission, err)
+	return fmt.Errorf("%w: the login plugin failed (%v): check whether kubectl can log in", fs.ErrPermission, err)
 }

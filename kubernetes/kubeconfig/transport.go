@@ -66,7 +66,7 @@ func (t *transport) logIn(ctx context.Context) (*session, time.Time, error) {
 	}
 	next, err := t.newSession(config)
 	if err != nil {
-		return nil, expires, fmt.Errorf("the certificates or the user of the kubeconfig: %w", err)
+		return nil, expires, fmt.Errorf("cannot use the kubeconfig's certificates or user: %w", err)
 	}
 	t.CloseIdleConnections()
 	return next, expires, nil
@@ -98,7 +98,7 @@ func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
 	if req.Body != nil {
 		var err error
 		if body, err = io.ReadAll(req.Body); errors.Join(err, req.Body.Close()) != nil {
-			return nil, fmt.Errorf("the body of the request: %w", err)
+			return nil, fmt.Errorf("read the request body: %w", err)
 		}
 	}
 	ctx := req.Context()

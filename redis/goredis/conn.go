@@ -44,7 +44,7 @@ type conn struct {
 	deserted <-chan struct{} // closed when a command that nobody waits for has ended; nil if there is none
 }
 
-var errDeserted = errors.New("the connection waits for an answer that nobody wants")
+var errDeserted = errors.New("the connection is still waiting for the reply to an abandoned request")
 
 // EvalSHA implements redis.Conn.
 func (c *conn) EvalSHA(ctx context.Context, sha string, keys []string, args ...any) (any, error) {
@@ -100,7 +100,7 @@ func (c *conn) WaitAOF(ctx context.Context, replicas int, d time.Duration) (serv
 		return false, 0, err
 	}
 	if len(v) != 2 {
-		return false, 0, fmt.Errorf("WAITAOF: the server's answer has %d numbers, want 2", len(v))
+		return false, 0, fmt.Errorf("WAITAOF: the server's reply has %d numbers, want 2", len(v))
 	}
 	return v[0] >= 1, int(v[1]), nil
 }

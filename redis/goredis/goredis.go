@@ -93,7 +93,7 @@ type (
 
 // unsupported returns the error for a client of another kind.
 func unsupported(rdb goredis.UniversalClient) error {
-	return fmt.Errorf("%w: a %T may choose another server for a key than other clients do; give goredis.New a *redis.Client or a *redis.ClusterClient, or a struct that embeds one", driver.ErrUnsupported, rdb)
+	return fmt.Errorf("%w: a %T may route a key to a different server than other clients do; pass goredis.New a *redis.Client or a *redis.ClusterClient, or a struct that embeds one", driver.ErrUnsupported, rdb)
 }
 
 type node struct {
@@ -214,7 +214,7 @@ func (n *node) nameSilent(key string, err error) error {
 	if unknown != nil {
 		return err
 	}
-	return failure.Advise("the master "+master.Options().Addr+" of the cluster does not answer", err)
+	return failure.Advise("the cluster master "+master.Options().Addr+" does not respond", err)
 }
 
 // await sends cmd, and returns at the deadline of ctx.

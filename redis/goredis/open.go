@@ -62,7 +62,7 @@ func dial(u *storeurl.URL) (goredis.UniversalClient, error) {
 	quiet := &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}
 	switch u.Kind().Name {
 	case redisurl.Redlock:
-		return nil, fmt.Errorf("%w: a quorum has a client for each of its Nodes", driver.ErrInvalid)
+		return nil, fmt.Errorf("%w: a quorum URL has no single client: connect to each of its Nodes", driver.ErrInvalid)
 	case redisurl.Sentinel:
 		return goredis.NewFailoverClient(&goredis.FailoverOptions{
 			MasterName: u.Path, SentinelAddrs: addrs, SentinelUsername: u.Get("sentinel_username"), SentinelPassword: u.Get("sentinel_password"),
@@ -111,7 +111,7 @@ func tuning(u *storeurl.URL) (*goredis.Options, error) {
 	}
 	o, err := goredis.ParseURL("redis://?" + q.Encode())
 	if err != nil || o.DialTimeout < 0 || !slices.Contains([]int{0, 2, 3}, o.Protocol) {
-		return nil, errors.New("has a value that go-redis does not take: write it as in dial_timeout=3s, pool_size=10 or protocol=2")
+		return nil, errors.New("has a value that go-redis rejects: write it as in dial_timeout=3s, pool_size=10 or protocol=2")
 	}
 	if sizes := []int{o.PoolSize, o.MinIdleConns, o.MaxIdleConns, o.MaxActiveConns}; slices.Min(sizes) < 0 || slices.Max(sizes) > 65535 {
 		return nil, errors.New("is not a number from 0 to 65535")

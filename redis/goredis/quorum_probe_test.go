@@ -64,7 +64,7 @@ func TestServersThatCanBeNoNodesAreRefused(t *testing.T) {
 	refused("cluster", []string{cluster.Addr, addrs[1], addrs[2]}, nil)
 
 	timeout = time.Second // from here on, no majority is fit
-	refused("other nodes or another MaxTTL", addrs, &quorum.Options{MaxTTL: 7 * time.Second})
+	refused("different nodes or a different MaxTTL", addrs, &quorum.Options{MaxTTL: 7 * time.Second})
 	r.servers[1].Kill() // which by itself is no reason
 	refused("same server", []string{addrs[0], addrs[1], strings.Replace(addrs[0], "127.0.0.1", "localhost", 1)}, nil)
 	quorumOf(t, probed(t, addrs), nil)

@@ -57,9 +57,9 @@ func TestARentedCluster(t *testing.T) {
 	t.Run("two clusters", func(t *testing.T) {
 		other := testserver.StartCluster(t, testserver.ClusterOptions{Masters: 1, Steady: true, Node: node}).Nodes[0]
 		both := url(append(cluster.Addrs(), other.Addr)...)
-		redistest.TwoStores(t, adapter.Opener(), both, "are of two clusters")
+		redistest.TwoStores(t, adapter.Opener(), both, "belong to different clusters")
 		other.Do("ACL", "SETUSER", "default", "-cluster|shards") // as on Redis 6
-		redistest.TwoStores(t, adapter.Opener(), both, "are of two clusters")
+		redistest.TwoStores(t, adapter.Opener(), both, "belong to different clusters")
 	})
 	t.Run("a failover", func(t *testing.T) {
 		cluster.Promote(cluster.Nodes[1], "TAKEOVER")

@@ -85,7 +85,7 @@ func (c *conn) WaitAOF(ctx context.Context, replicas int, d time.Duration) (serv
 		return false, 0, sent(ctx, c.client, err)
 	}
 	if len(v) != 2 {
-		return false, 0, fmt.Errorf("WAITAOF: the server's answer has %d numbers, want 2", len(v))
+		return false, 0, fmt.Errorf("WAITAOF: the server's reply has %d numbers, want 2", len(v))
 	}
 	return v[0] >= 1, int(v[1]), nil
 }

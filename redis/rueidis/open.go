@@ -96,7 +96,7 @@ func tuning(u *storeurl.URL) (rueidis.ClientOption, error) {
 		ForceSingleClient: true, DisableCache: true, DisableRetry: true, ClientSetInfo: rueidis.DisableClientSetInfo,
 	}
 	if !slices.Contains([]string{"", "0", "2", "3"}, u.Get("protocol")) {
-		return o, errors.New("is neither 2 nor 3")
+		return o, errors.New("must be 2 or 3")
 	}
 	text := cmp.Or(u.Get("dial_timeout"), "0")
 	if _, err := strconv.Atoi(text); err == nil {
@@ -104,7 +104,7 @@ func tuning(u *storeurl.URL) (rueidis.ClientOption, error) {
 	}
 	timeout, err := time.ParseDuration(text)
 	if err != nil || timeout < 0 {
-		return o, errors.New("is not a length of time, as 3s")
+		return o, errors.New("is not a duration such as 3s")
 	}
 	o.Dialer.Timeout = cmp.Or(timeout, opening.DialTimeout)
 	return o, nil

@@ -98,7 +98,7 @@ func newNode(client func(context.Context) (rueidis.Client, error)) *node {
 	}}
 }
 
-var errCluster = fmt.Errorf("%w: a cluster through rueidis; use redis/goredis for it", driver.ErrUnsupported)
+var errCluster = fmt.Errorf("%w: the rueidis adapter can't use a cluster; use redis/goredis instead", driver.ErrUnsupported)
 
 // use returns the client if pawl can use this kind of client.
 func (n *node) use(ctx context.Context) (rueidis.Client, error) {

@@ -36,7 +36,7 @@ type subscription struct {
 }
 
 var (
-	errSilent    = errors.New("the server has gone silent")
+	errSilent    = errors.New("the server stopped responding")
 	errListenEnd = errors.New("the subscription was closed")
 	errPushless  = &serverError{errors.New("rueidis can't read the messages of this server: use redis/goredis")}
 )

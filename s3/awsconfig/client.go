@@ -129,7 +129,7 @@ func (t *signing) RoundTrip(r *http.Request) (*http.Response, error) {
 		}
 		resp.Body.Close()
 		if err := r.Context().Err(); err != nil {
-			return nil, fmt.Errorf("%w: the server has refused the signature, and new credentials did not come in time: %w", driver.ErrRefused, err)
+			return nil, fmt.Errorf("%w: the server rejected the signature, and the request for new credentials timed out: %w", driver.ErrRefused, err)
 		}
 	}
 }

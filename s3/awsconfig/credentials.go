@@ -47,7 +47,7 @@ func (c *credentials) get(ctx context.Context) (aws.Credentials, error) {
 	switch {
 	case err == nil:
 	case ctx.Err() != nil: // the provider goes on, and a later request gets its keys
-		return keys, fmt.Errorf("%w: the credentials did not come in time: %w", driver.ErrRefused, ctx.Err())
+		return keys, fmt.Errorf("%w: timed out waiting for credentials: %w", driver.ErrRefused, ctx.Err())
 	case !worked && isLastResort(provider) && !overloaded(err):
 		return keys, denied(noCredentials)
 	case worked, overloaded(err), errors.As(err, new(*net.OpError)), errors.As(err, new(*url.Error)):
@@ -114,7 +114,7 @@ func denied(text string) error {
 // withoutSecrets returns the text of err. The SDK quotes all output of a credential_process that it can't parse.
 func withoutSecrets(err error) string {
 	if strings.Contains(err.Error(), "process output:") {
-		return "the output of credential_process is not the JSON that AWS describes"
+		return "the output of credential_process is not in the JSON format that AWS specifies"
 	}
 	return strings.TrimPrefix(err.Error(), "failed to refresh cached credentials, ")
 }

@@ -34,13 +34,13 @@ func bucketURL(cfg aws.Config, bucket, endpoint, addressing string) (string, err
 	rest, inHost := strings.CutPrefix(u.Hostname(), bucket+".")
 	inHost = inHost && (strings.Contains(rest, ".") || rest == "localhost") && net.ParseIP(u.Hostname()) == nil
 	if addressing != "path" && (inHost || strings.HasSuffix(u.Path, "/"+bucket) || strings.HasPrefix(u.Path, "/"+bucket+"/")) {
-		return "", fmt.Errorf("the endpoint %s seems to name the bucket too: leave the bucket out of it, or add addressing=path if the endpoint is right", u)
+		return "", fmt.Errorf("the endpoint %s seems to include the bucket name: remove the bucket from it, or add addressing=path if the endpoint is correct", u)
 	}
 	if addressing != "virtual" {
 		return u.String() + "/" + bucket, nil
 	}
 	if net.ParseIP(u.Hostname()) != nil {
-		return "", fmt.Errorf("the endpoint %s is an address, which can't have the bucket before it: leave addressing=virtual out", u)
+		return "", fmt.Errorf("the endpoint %s is an IP address, so the bucket can't be part of the host name: remove addressing=virtual", u)
 	}
 	u.Host = bucket + "." + u.Host
 	return u.String(), nil

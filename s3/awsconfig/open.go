@@ -50,7 +50,7 @@ func readEndpoint(u *storeurl.URL, value string) error {
 
 func readRegion(u *storeurl.URL, value string) error {
 	if !isRegion(value) {
-		return errors.New("is not the name of a region, as eu-west-1")
+		return errors.New("is not a region name such as eu-west-1")
 	}
 	u.Set("region", value)
 	return nil
@@ -60,11 +60,11 @@ func cleanURL(u *storeurl.URL) error {
 	bucket, prefix, _ := strings.Cut(u.Path, "/")
 	switch {
 	case bucket == "":
-		return errors.New("it lacks the name of the bucket: write s3://bucket/prefix")
+		return errors.New("it has no bucket name: write s3://bucket/prefix")
 	case len(bucket) > 255 || strings.Trim(bucket, ".") == "" || strings.Trim(strings.ToLower(bucket), "abcdefghijklmnopqrstuvwxyz0123456789-._") != "":
-		return errors.New("the name of a bucket has only letters, digits, dots and dashes: write s3://bucket/prefix")
+		return errors.New("a bucket name may contain only letters, digits, dots and dashes: write s3://bucket/prefix")
 	case strings.HasSuffix(bucket, ".amazonaws.com"):
-		return errors.New("it has a host in place of the bucket: write s3://bucket/prefix")
+		return errors.New("it has a host name instead of the bucket: write s3://bucket/prefix")
 	case strings.HasSuffix(bucket, "--x-s3"), strings.HasSuffix(bucket, ".mrap"):
 		return errors.New("directory buckets and Multi-Region Access Points are not supported: name a general purpose bucket")
 	case strings.Contains(prefix, "://"), slices.ContainsFunc(Opener().Parameters, func(p storeurl.Parameter) bool { return strings.Contains(prefix, "&"+p.Name+"=") }):
@@ -97,16 +97,16 @@ func openURL(u *storeurl.URL) (driver.Backend, error) {
 func connect(u *storeurl.URL) (*s3api.Bucket, error) {
 	cfg, err := load(context.Background(), u)
 	if missing, ok := errors.AsType[config.SharedConfigProfileNotExistError](err); ok {
-		return nil, fmt.Errorf("the AWS tools have no profile %.60q: correct ?profile= or AWS_PROFILE; aws configure list-profiles shows the names", missing.Profile)
+		return nil, fmt.Errorf("the AWS configuration has no profile %.60q: correct ?profile= or AWS_PROFILE; aws configure list-profiles shows the names", missing.Profile)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("the settings of the AWS tools can't be used: %s", strings.Join(strings.Fields(err.Error()), " "))
+		return nil, fmt.Errorf("the AWS configuration can't be used: %s", strings.Join(strings.Fields(err.Error()), " "))
 	}
 	if cfg.Region = strings.TrimSpace(cfg.Region); cfg.Region == "" || cfg.Region == "aws-global" {
 		cfg.Region = defaultRegion
 	}
 	if !isRegion(cfg.Region) {
-		return nil, fmt.Errorf("%.40q is not the name of a region: correct AWS_REGION or the profile", cfg.Region)
+		return nil, fmt.Errorf("%.40q is not a region name: correct AWS_REGION or the profile", cfg.Region)
 	}
 	name, prefix, _ := strings.Cut(u.Path, "/")
 	if prefix, err = s3api.CleanPrefix(prefix); err != nil {

@@ -43,8 +43,8 @@ func TestSpellingsOfAURL(t *testing.T) {
 
 func TestWrongURLsAreRefusedWithAdvice(t *testing.T) {
 	for text, word := range map[string]string{
-		"s3://":                                    "lacks the name",
-		"s3:///prefix":                             "lacks the name",
+		"s3://":                                    "has no bucket name",
+		"s3:///prefix":                             "has no bucket name",
 		"s3://../other":                            "only letters",
 		"s3://my bucket":                           "only letters",
 		"s3://$BUCKET/a":                           "variable",
@@ -63,7 +63,7 @@ func TestWrongURLsAreRefusedWithAdvice(t *testing.T) {
 		"s3://b?endpoint=http://key:MARKER/x@h":    "http://",
 		"s3://b?region=example.com/":               "region",
 		"s3://b?addressing=auto":                   "path, virtual",
-		"s3://b?secret_access_key=MARKER":          "not one that",
+		"s3://b?secret_access_key=MARKER":          "not supported by",
 		"s3://b?endpoint=http://h&endpoint=ftp://": "twice",
 	} {
 		if _, err := storeurl.Parse(text, awsconfig.Opener()); err == nil || !strings.Contains(err.Error(), word) || strings.Contains(err.Error(), "MARKER") {
@@ -137,12 +137,12 @@ s3 =
 		{"b1?endpoint=http://url.test:9000&addressing=virtual", "", "http://b1.url.test:9000"},
 		{"b1?endpoint=http://b1.test", "", "http://b1.test/b1"},
 		{"b1?endpoint=http://b1.a.b.test&addressing=path", "", "http://b1.a.b.test/b1"},
-		{"b1?endpoint=http://url.test/b1", "", "error: name the bucket too"},
-		{"b1?endpoint=http://url.test/b1&addressing=virtual", "", "error: name the bucket too"},
-		{"b1?endpoint=http://b1.minio.test", "", "error: name the bucket too"},
-		{"b1", "AWS_ENDPOINT_URL=https://b1.s3.test", "error: name the bucket too"},
+		{"b1?endpoint=http://url.test/b1", "", "error: seems to include the bucket name"},
+		{"b1?endpoint=http://url.test/b1&addressing=virtual", "", "error: seems to include the bucket name"},
+		{"b1?endpoint=http://b1.minio.test", "", "error: seems to include the bucket name"},
+		{"b1", "AWS_ENDPOINT_URL=https://b1.s3.test", "error: seems to include the bucket name"},
 		{"b1", "AWS_ENDPOINT_URL=http://key:MARKER@env.test", "error: a password"},
-		{"b1", "AWS_REGION=example.test/", "error: not the name of a region"},
+		{"b1", "AWS_REGION=example.test/", "error: not a region name"},
 		{"b1?profile=missing", "", `error: no profile "missing": correct`},
 		{"b1", "AWS_CA_BUNDLE=/missing.pem", "error: /missing.pem"},
 	} {

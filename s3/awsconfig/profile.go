@@ -81,7 +81,7 @@ func (p *process) Retrieve(ctx context.Context) (aws.Credentials, error) {
 	return logins.Share(ctx, cmd, func() (aws.Credentials, error) {
 		switch out, err := cmd.Output(); {
 		case err != nil && ctx.Err() != nil:
-			return aws.Credentials{}, errors.New("credential_process did not end within a minute")
+			return aws.Credentials{}, errors.New("credential_process did not finish within a minute")
 		case err != nil && !errors.Is(err, exec.ErrWaitDelay): // a browser that it has started may keep the pipe
 			return aws.Credentials{}, fmt.Errorf("error in credential_process: %w", err)
 		default:
@@ -97,7 +97,7 @@ func printedKeys(out []byte) (aws.Credentials, error) {
 	}
 	var r processcreds.CredentialProcessResponse
 	if json.Unmarshal(out, &r) != nil || r.Version != 1 || r.AccessKeyID == "" || r.SecretAccessKey == "" {
-		return aws.Credentials{}, errors.New("the output of credential_process is not the JSON that AWS describes, with Version 1, AccessKeyId and SecretAccessKey")
+		return aws.Credentials{}, errors.New("the output of credential_process is not in the JSON format that AWS specifies, with Version 1, AccessKeyId and SecretAccessKey")
 	}
 	return aws.Credentials{
 		AccessKeyID: r.AccessKeyID, SecretAccessKey: r.SecretAccessKey, SessionToken: r.SessionToken, AccountID: r.AccountID,

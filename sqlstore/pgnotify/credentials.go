@@ -49,7 +49,7 @@ func withoutMD5(required string) (string, error) {
 		methods = append(methods, "!md5")
 	}
 	if len(methods) == 0 {
-		return "", errors.New("fips140=only forbids a login with md5: write require_auth=scram-sha-256")
+		return "", errors.New("fips140=only forbids md5 authentication: write require_auth=scram-sha-256")
 	}
 	return strings.Join(methods, ","), nil
 }

@@ -155,7 +155,7 @@ func TestTheServersBehindOneName(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	check("two servers that tell nothing", openNamed(t, "user=app", nil, zone{a: one, b: two}), refused+": name only one primary and its standbys; if they are one server")
+	check("two servers that tell nothing", openNamed(t, "user=app", nil, zone{a: one, b: two}), refused+": name only one primary and its standbys; if they are the same server")
 	db = openNamed(t, "user=app", nil, zone{"::1": one, "127.0.0.1": one})
 	if got := db.server(sqlcheck.WithEveryHost(t.Context(), new([]string))); got != one {
 		t.Errorf("localhost that tells nothing: got %s, want %s", got, one)

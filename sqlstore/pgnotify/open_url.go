@@ -83,7 +83,7 @@ func sslMode(u *storeurl.URL) string {
 func readSocket(u *storeurl.URL, value string) error {
 	dir, port, ok := strings.Cut(value, "/.s.PGSQL.")
 	if !ok {
-		return errors.New("is not the socket of a server: write host=DIRECTORY")
+		return errors.New("is not a PostgreSQL socket: write host=DIRECTORY")
 	}
 	return errors.Join(opening.As("host")(u, dir), opening.As("port")(u, port))
 }
@@ -100,16 +100,16 @@ func readSchema(u *storeurl.URL, value string) error {
 func readSetting(u *storeurl.URL, name, value string) error {
 	switch lower := strings.ToLower(name); {
 	case strings.HasSuffix(lower, "password") || lower == "pwd" || lower == "passwd" || lower == "pass":
-		return errors.New("would show in messages: use PAWL_PASSWORD, or PGSSLPASSWORD for a key")
+		return errors.New("would expose a password in messages: use PAWL_PASSWORD, or PGSSLPASSWORD for a key")
 	case name == "ssl":
 		return readSSL(u, value)
 	case name == "sslmode":
 		return readMode(u, value)
 	case lower == "hostaddr":
-		return errors.New("is not one that pgx takes: write the address as the host")
+		return errors.New("is not supported by pgx: write the address as the host")
 	case (strings.Contains(lower, "ssl") || strings.Contains(lower, "tls")) && !strings.Contains(name, ".") && !slices.Contains(strings.Fields(tlsSettings), name):
 		// The server would refuse it too, but only after the password has gone there unprotected.
-		return errors.New("is about TLS, and pgx can't follow it: use sslmode, sslrootcert, sslcert and sslkey")
+		return errors.New("is a TLS setting that pgx does not support: use sslmode, sslrootcert, sslcert and sslkey")
 	}
 	return opening.As(name)(u, value)
 }
@@ -117,10 +117,10 @@ func readSetting(u *storeurl.URL, name, value string) error {
 func cleanURL(u *storeurl.URL) error {
 	strict := func(mode string) bool { return mode == "require" || strings.HasPrefix(mode, "verify") }
 	if ssl, mode := sslMode(u), u.Get("sslmode"); ssl != "" && mode != "" && strict(ssl) != strict(mode) {
-		return errors.New("its parameters ssl and sslmode contradict each other: leave ssl out")
+		return errors.New("its parameters ssl and sslmode contradict each other: remove ssl")
 	}
 	if strings.Contains(u.Get("search_path"), ",+") { // the server would skip that schema, and find another table
-		return errors.New("its list of schemas has a plus after a comma: leave the plus out")
+		return errors.New("its list of schemas has a + after a comma: remove the +")
 	}
 	if u.Path == "" {
 		u.Path = u.Get("dbname")

@@ -198,7 +198,7 @@ func TestACommandIsNeverLostSilently(t *testing.T) {
 		}()
 		f()
 	}
-	panics("outside of a Do", func() { push(t.Context(), "r", "x") })
+	panics("outside of Do", func() { push(t.Context(), "r", "x") })
 	server := testserver.StartRedis(t, testserver.RedisOptions{})
 	var late context.Context
 	guard := redisGuard(t, server.Addr)

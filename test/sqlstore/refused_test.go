@@ -44,7 +44,7 @@ func TestRefusalsOfPostgreSQL(t *testing.T) {
 	}
 	lifeOfAKey(t, d.dialect, func() *sql.DB { return openPostgres(t, d.server, d.name, "user="+guest) }, "guest")
 
-	storetest.Refused(t, d.backend(connect(t, "pgx", "postgres://postgres@"+d.addr()+"/"+d.name+"?sslmode=require")), driver.ErrUnsupported, "turn TLS on")
+	storetest.Refused(t, d.backend(connect(t, "pgx", "postgres://postgres@"+d.addr()+"/"+d.name+"?sslmode=require")), driver.ErrUnsupported, "enable TLS on the server")
 
 	run(t, db, "ALTER TABLE pawl_lock SET UNLOGGED")
 	accepts(t, d, "pawl_lock is UNLOGGED")

@@ -105,7 +105,7 @@ func followLeaderRecipe(t *testing.T, program string) {
 	last.await(t, "/leader", http.StatusOK)
 	k.Kubectl("", "-n", ns, "delete", "rolebinding", "worker")
 	last.await(t, ready, http.StatusServiceUnavailable)
-	polltest.Until(t, "the loss", func() bool { return strings.Contains(last.out.String(), "the lead is lost") })
+	polltest.Until(t, "the loss", func() bool { return strings.Contains(last.out.String(), "leadership lost") })
 	if err := last.cmd.Wait(); last.cmd.ProcessState.ExitCode() != 1 {
 		t.Errorf("after the loss: got %v, want the exit code 1", err)
 	}

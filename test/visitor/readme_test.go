@@ -25,7 +25,7 @@ func TestTheCommandsOfTheDocumentsRun(t *testing.T) {
 	server := testserver.StartRedis(t, testserver.RedisOptions{})
 	env := publish(t, repo)
 	t.Run("README", func(t *testing.T) {
-		followPage(t, repo, "README.md", env, server, "The guard refuses that late write", "my fencing token is 1")
+		followPage(t, repo, "README.md", env, server, "The guard rejects that late write", "my fencing token is 1")
 	})
 	t.Run("go.md", func(t *testing.T) {
 		followPage(t, repo, "docs/start/go.md", env, server, "paying invoice 42, with fencing token 1", "PASS\n", "the late write is refused: true")

@@ -13,9 +13,9 @@ import (
 // Unanswered reports whether err says that the time of a request was over before the store
 // had decided.
 func Unanswered(err error) bool {
-	late := err != nil && strings.Contains(err.Error(), "its sender's deadline had passed") // a slow store had no time left to write
+	late := err != nil && strings.Contains(err.Error(), "the request's deadline had already passed") // a slow store had no time left to write
 	// An SQL store ends a request whose connection is silent while others answer, as after a pause of the server.
-	silent := err != nil && strings.Contains(err.Error(), "the connection gave no answer")
+	silent := err != nil && strings.Contains(err.Error(), "the connection stopped responding")
 	return (late || silent || errors.Is(err, workers.ErrNoAnswer) || errors.Is(err, context.DeadlineExceeded)) &&
 		!errors.Is(err, driver.ErrHeld) && !errors.Is(err, driver.ErrLost) && !driver.Final(err)
 }

@@ -13,7 +13,7 @@ import (
 func TestOnlySilenceIsAskedAgain(t *testing.T) {
 	silence, broken := workers.ErrNoAnswer, errors.New("broken")
 	lost := errors.Join(silence, driver.ErrLost)
-	interrupted := errors.New("sqlstore: write the row: the connection gave no answer")
+	interrupted := errors.New("sqlstore: write the row: the connection stopped responding")
 	for name, c := range map[string]struct {
 		replies       []error // the last one is repeated
 		answer, grant error

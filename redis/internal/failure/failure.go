@@ -27,9 +27,9 @@ func Explain(what string, err error) error {
 	case driver.Final(err):
 		return err
 	case errors.As(err, new(x509.UnknownAuthorityError)):
-		return unsupported("no TLS with the server: trust its authority with ?ca=FILE, or any server with ?insecure=true", err)
+		return unsupported("TLS handshake failed: trust the server's CA with ?ca=FILE, or any server with ?insecure=true", err)
 	case errors.As(err, new(*tls.CertificateVerificationError)), errors.As(err, new(tls.RecordHeaderError)):
-		return fmt.Errorf("%w: no TLS with the server: %w", driver.ErrUnsupported, err) // nothing was sent
+		return fmt.Errorf("%w: TLS handshake failed: %w", driver.ErrUnsupported, err) // nothing was sent
 	case op != nil && op.Op == "remote error" && strings.Contains(op.Error(), "certificate"):
 		return unsupported(clientCertificate(op), err)
 	case errors.Is(err, driver.ErrRefused):
@@ -60,10 +60,10 @@ func Unexplained(err error) bool {
 // clientCertificate explains the alert of a server that has refused the client's certificate.
 func clientCertificate(alert *net.OpError) string {
 	if strings.Contains(alert.Error(), "certificate required") {
-		return "no TLS with the server: tls-auth-clients asks for a client certificate that it trusts: add ?cert=FILE&key=FILE"
+		return "TLS handshake failed: the server's tls-auth-clients requires a trusted client certificate: add ?cert=FILE&key=FILE"
 	}
-	return "no TLS with the server: it does not accept the client certificate: give ?cert=FILE&key=FILE one that is valid, " +
-		"and signed by an authority in the server's tls-ca-cert-file"
+	return "TLS handshake failed: the server rejected the client certificate: set ?cert=FILE&key=FILE to one that is valid, " +
+		"and signed by a CA in the server's tls-ca-cert-file"
 }
 
 // answered explains an error that the server sent.
@@ -89,7 +89,7 @@ func answered(what string, err error) error {
 	case "NOREPLICAS":
 		return fmt.Errorf("%w: start the replicas, or lower min-replicas-to-write (%w)", driver.ErrRefused, err)
 	case "ASK", "TRYAGAIN":
-		return fmt.Errorf("%w: the slot of the key is moving to another master: if that does not end, run redis-cli --cluster fix HOST:PORT (%w)", driver.ErrRefused, err)
+		return fmt.Errorf("%w: the key's slot is migrating to another master: if the migration is stuck, run redis-cli --cluster fix HOST:PORT (%w)", driver.ErrRefused, err)
 	case "LOADING", "MISCONF", "OOM", "BUSY", "MOVED", "CLUSTERDOWN", "CROSSSLOT", "NOSCRIPT",
 		"FENCEOVERFLOW", "BADFENCE", "TTLTOOLONG": // of acquire.lua, before it grants
 		return Refused(err)
@@ -101,17 +101,17 @@ func answered(what string, err error) error {
 	}
 	switch {
 	case says("without any password configured"):
-		return unsupported("the server has no password: leave it out", err)
+		return unsupported("the server requires no password: remove the password", err)
 	case says("SELECT is not allowed in cluster mode"):
-		return unsupported("the server is one of a cluster, which has database 0 and no other: connect to it as a cluster, redis+cluster://", err)
+		return unsupported("the server is a cluster node, and a cluster has only database 0: connect with redis+cluster://", err)
 	case says("cluster support disabled"):
-		return unsupported("the server is not one of a cluster: write redis://", err)
+		return unsupported("the server is not a cluster node: write redis://", err)
 	case says("unknown command 'sentinel'"), says("unknown command 'SENTINEL'"):
-		return unsupported("the server is no sentinel: name the sentinels, or write redis://", err)
+		return unsupported("the server is not a sentinel: name the sentinels, or write redis://", err)
 	case says("sentinels") && says("redis: nil"), says("No such master"): // go-redis, rueidis
-		return unsupported("the sentinels know no master of that name: SENTINEL MASTERS lists them", err)
+		return unsupported("the sentinels know no master of that name: run SENTINEL MASTERS to list the names", err)
 	case says("DB index is out of range"):
-		return unsupported("the server has no database of that number: choose a lower one, or raise databases in its configuration", err)
+		return unsupported("the server has no database with that number: choose a lower one, or raise the databases setting in its configuration", err)
 	case RejectsFlags(err):
 		return unsupported("the server can't compile the scripts: use Redis 6.2 or Valkey 7.2, or later", err)
 	case says("after non deterministic commands"):
@@ -172,7 +172,7 @@ func Refused(err error) error {
 // AtFirst adds the likely cause if a server that has never answered closes the connection.
 func AtFirst(err error) error {
 	if errors.Is(err, io.EOF) || neterr.Dropped(err) {
-		return Advise("the connection was closed without an answer: if this is a balancer, it has no server that is up; if it is a proxy without HELLO, connect to Redis itself", err)
+		return Advise("the connection was closed without a response: if this is a load balancer, none of its servers is up; if it is a proxy that does not support HELLO, connect to Redis directly", err)
 	}
 	return err
 }

@@ -38,7 +38,7 @@ func Ask(ctx context.Context, on redis.Evaluator, info func(context.Context) (st
 		Cluster: infoField(text, "cluster_enabled") == "1",
 	}
 	if f.Server == "" {
-		return driver.Facts{}, fmt.Errorf("%w: probe: the server does not tell its run ID", driver.ErrUnsupported)
+		return driver.Facts{}, fmt.Errorf("%w: probe: the server does not report its run ID", driver.ErrUnsupported)
 	}
 	if f.Replica || f.Cluster {
 		return f, nil

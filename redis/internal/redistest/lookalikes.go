@@ -61,7 +61,7 @@ func Lookalikes(t *testing.T, o storeurl.Opener) {
 	})
 	t.Run("a balancer without a server", func(t *testing.T) {
 		_, err := open(t, o, "redis://"+testserver.StartRoundRobin(t)+slowly).Acquire(patient(t), mutex("k"))
-		if err == nil || driver.Final(err) || !strings.Contains(err.Error(), "a balancer, it has no server") {
+		if err == nil || driver.Final(err) || !strings.Contains(err.Error(), "a load balancer, none of its servers is up") {
 			t.Errorf("got %v, want an outage that names the balancer", err)
 		}
 	})

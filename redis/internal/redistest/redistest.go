@@ -89,7 +89,7 @@ func URLs(t *testing.T, o storeurl.Opener) {
 	storetest.Refused(t, open(t, o, "rediss://"+s.Addr+query), driver.ErrUnsupported, "insecure=true")
 	trusting, other := "rediss://"+s.Addr+query+"&ca="+certs.CA, testserver.NewCertificates(t)
 	storetest.Refused(t, open(t, o, trusting), driver.ErrUnsupported, "add ?cert=FILE&key=FILE")
-	storetest.Refused(t, open(t, o, trusting+"&cert="+other.ClientCert+"&key="+other.ClientKey), driver.ErrUnsupported, "does not accept the client certificate")
+	storetest.Refused(t, open(t, o, trusting+"&cert="+other.ClientCert+"&key="+other.ClientKey), driver.ErrUnsupported, "rejected the client certificate")
 
 	t.Run("Redlock", func(t *testing.T) {
 		servers := three(t, "6.2", "")
@@ -100,7 +100,7 @@ func URLs(t *testing.T, o storeurl.Opener) {
 			defer b.Close()
 			polltest.Until(t, "the nodes answer", func() bool {
 				_, err = b.Acquire(patient(t), mutex("k"))
-				return err == nil || strings.Contains(err.Error(), "unfit")
+				return err == nil || strings.Contains(err.Error(), "not usable as a quorum node")
 			})
 		}
 		if err == nil || !strings.Contains(err.Error(), "same server") {

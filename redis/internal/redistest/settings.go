@@ -47,7 +47,7 @@ func Settings(t *testing.T, o storeurl.Opener) {
 		"no TIME":                 {args: "--rename-command TIME a", refused: driver.ErrUnsupported, word: "rename-command"},
 		"no PEXPIRE":              {args: "--rename-command PEXPIRE a", refused: fs.ErrPermission, word: "rename-command"},
 		"no such database":        {args: "--databases 1", url: "redis://HOST/1", refused: driver.ErrUnsupported, word: "databases"},
-		"no sentinel":             {url: "redis+sentinel://HOST/m", refused: driver.ErrUnsupported, word: "no sentinel"},
+		"no sentinel":             {url: "redis+sentinel://HOST/m", refused: driver.ErrUnsupported, word: "not a sentinel"},
 		"no password":             {args: "--requirepass p", refused: fs.ErrPermission, word: "NOAUTH"},
 		"wrong password":          {args: "--requirepass p", url: "redis://:q@HOST", refused: fs.ErrPermission, word: "WRONGPASS"},
 		"no right to scripts":     {args: user + "~* -@scripting", url: "redis://u:p@HOST", refused: fs.ErrPermission, word: "evalsha"},

@@ -47,7 +47,7 @@ func ShortTroubles(t *testing.T, o storeurl.Opener) {
 }
 
 // unanswered matches text, because the error of a quorum wraps none of its nodes.
-var unanswered = regexp.MustCompile(`EOF|reset by peer|broken pipe|deadline|timeout|no answer|not answered|in time|no vote`)
+var unanswered = regexp.MustCompile(`EOF|reset by peer|broken pipe|deadline|timeout|no response|not responded|in time|no vote`)
 
 // untilAnswered repeats a request on a closed connection, or while a freeze uses up the timeouts of a quorum.
 func untilAnswered(t *testing.T, request func() (driver.Grant, error)) (g driver.Grant, err error) {

@@ -159,7 +159,7 @@ func (l *Listed) AwaitOther(ctx context.Context, address string) error {
 	case other := <-answered:
 		if sleep(ctx, time.Since(began)+headStart/10) {
 			l.giveUp(address)
-			return &net.OpError{Op: "dial", Net: "tcp", Err: fmt.Errorf("%s does not answer, though a new connection to %s does", address, other)}
+			return &net.OpError{Op: "dial", Net: "tcp", Err: fmt.Errorf("%s does not respond, although %s responds on a new connection", address, other)}
 		}
 	case <-ctx.Done():
 	}

@@ -17,7 +17,7 @@ import (
 // during a failover.
 type members []string
 
-var errLogin = errors.New("the host has refused the login")
+var errLogin = errors.New("the host rejected the credentials")
 
 // askMembers asks the host of u at conn.
 func askMembers(conn io.ReadWriter, u *storeurl.URL) (members, error) {

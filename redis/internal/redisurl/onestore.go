@@ -157,9 +157,9 @@ func (s *oneStore) judge() error {
 	if !found {
 		return nil
 	}
-	what, do := "are of two clusters", "nodes of one cluster"
+	what, do := "belong to different clusters", "nodes of one cluster"
 	if s.url.Kind().Name == Sentinel {
-		what, do = "watch two unrelated masters", "sentinels of one master"
+		what, do = "monitor two unrelated masters", "sentinels of one master"
 	}
 	return &opening.TwoStoresError{
 		What: fmt.Sprintf("%s and %s %s, and each would grant the same lock", s.url.Hosts[first].Addr(), s.url.Hosts[other].Addr(), what),

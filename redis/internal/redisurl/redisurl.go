@@ -27,9 +27,9 @@ const (
 
 var (
 	errDB        = errors.New("its database is not a number from 0 to 999999")
-	errClusterDB = errors.New("a cluster has one database, number 0, and no other path")
-	errMaster    = errors.New("it lacks the name of the master: redis+sentinel://s1,s2/NAME")
-	errSeveral   = errors.New("several URLs are the nodes of a quorum: all redis:// or all rediss://, and alike but for host, user and password")
+	errClusterDB = errors.New("a cluster has only database 0: remove any other database or path")
+	errMaster    = errors.New("it has no master name: write redis+sentinel://s1,s2/NAME")
+	errSeveral   = errors.New("several URLs form a quorum: they must be all redis:// or all rediss://, and may differ only in host, user and password")
 )
 
 // A Library is a client library of Redis.
@@ -140,7 +140,7 @@ func readTLS(u *storeurl.URL, value string) error {
 	on, err := strconv.ParseBool(value)
 	switch {
 	case err != nil:
-		return errors.New("is neither true nor false")
+		return errors.New("must be true or false")
 	case !on && u.Secure(), on && u.Scheme == Socket:
 		return opening.ErrConflict
 	case on:
@@ -152,7 +152,7 @@ func readTLS(u *storeurl.URL, value string) error {
 func readAllowEviction(u *storeurl.URL, value string) error {
 	on, err := strconv.ParseBool(value)
 	if err != nil {
-		return errors.New("is neither true nor false")
+		return errors.New("must be true or false")
 	}
 	return opening.As("allow_eviction")(u, strconv.FormatBool(on))
 }
@@ -161,9 +161,9 @@ func readAllowEviction(u *storeurl.URL, value string) error {
 func fitsRedlock(u *storeurl.URL) error {
 	switch {
 	case u.Get("allow_eviction") != "":
-		return errors.New("a quorum does not take the parameter allow_eviction: leave it out, and set maxmemory-policy noeviction")
+		return errors.New("a quorum does not support the parameter allow_eviction: remove it, and set maxmemory-policy noeviction")
 	case u.Get("retention") == "short":
-		return errors.New("a quorum keeps the last token of each key for a day: leave the parameter retention out")
+		return errors.New("a quorum keeps the last token of each key for a day: remove the parameter retention")
 	}
 	return nil
 }
@@ -182,17 +182,17 @@ func cleanURL(u *storeurl.URL) error {
 	aboutTLS := u.TLS != (storeurl.TLS{}) || u.Get(verifies)+u.Get("ssl_check_hostname") != ""
 	switch {
 	case kind != Sentinel && u.Get("sentinel_username")+u.Get("sentinel_password")+u.Get("sentinelMasterId") != "":
-		return errors.New("it has a parameter for Sentinel: write redis+sentinel://s1,s2/NAME")
+		return errors.New("it has a Sentinel parameter: write redis+sentinel://s1,s2/NAME")
 	case kind == Cluster && u.Get("quarantine") != "":
-		return errors.New("a cluster does not take the parameter quarantine: leave it out")
+		return errors.New("a cluster does not support the parameter quarantine: remove it")
 	case aboutTLS && kind == Socket:
-		return errors.New("it has a parameter for TLS, which a socket does not have: leave it out")
+		return errors.New("it has a TLS parameter, but a Unix socket does not use TLS: remove the parameter")
 	case aboutTLS && !u.Secure():
-		return fmt.Errorf("it has a parameter for TLS, but its scheme has no TLS: write %s://", u.Kind().TLSName)
+		return fmt.Errorf("it has a TLS parameter, but its scheme does not use TLS: write %s://", u.Kind().TLSName)
 	case u.Get("ssl_check_hostname") == "false" && !u.TLS.Insecure:
-		return errors.New("its parameter ssl_check_hostname turns off a part of the check of certificates: leave it out, or add insecure=true")
+		return errors.New("its parameter ssl_check_hostname turns off only part of the certificate verification: remove it, or add insecure=true")
 	case kind == Server && strings.HasSuffix(u.Path, ".sock"):
-		return errors.New("its path is no number of a database: for a socket write redis+unix:///path")
+		return errors.New("its path is not a database number: for a socket write redis+unix:///path")
 	}
 	u.Set("ssl_check_hostname", "")
 	u.Set(verifies, "")
@@ -238,7 +238,7 @@ func cleanDatabase(u *storeurl.URL, inPath string) error {
 	n, err := strconv.ParseUint(cmp.Or(inPath, inQuery, "0"), 10, 32)
 	switch kind := u.Kind().Name; {
 	case inPath != "" && inQuery != "" && inPath != inQuery:
-		return errors.New("its path and its parameter db name two databases: leave one out")
+		return errors.New("its path and its parameter db name different databases: remove one")
 	case kind == Cluster && (err != nil || n != 0):
 		return errClusterDB
 	case err != nil || n > 999999:

@@ -32,7 +32,7 @@ const (
 	maxReplyDepth = 8
 )
 
-var errNoRESP = errors.New("the answer is not RESP2")
+var errNoRESP = errors.New("the reply is not RESP2")
 
 // exchange sends commands in one write, and returns a reply for each.
 func exchange(conn io.ReadWriter, commands ...[]string) ([]reply, error) {

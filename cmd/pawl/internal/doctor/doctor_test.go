@@ -55,7 +55,7 @@ func examine(t *testing.T, url string, change ...func(*doctor.Options)) *doctor.
 // stalled reports whether text tells of a server that was silent, or of the election after that.
 // It is broad, so it never justifies a retry by itself: the exam must also have been slow.
 func stalled(text string) bool {
-	return regexp.MustCompile(`(?i)deadline|time(d )?out|in time|answer|respon|leader|unavailable|not serving|no servers|no suitable peers|connect|EOF|CLUSTERDOWN|refuses a session|no vote`).MatchString(text)
+	return regexp.MustCompile(`(?i)deadline|time(d )?out|in time|answer|respon|leader|unavailable|not serving|no servers|no suitable peers|connect|EOF|CLUSTERDOWN|rejected the session|no vote`).MatchString(text)
 }
 
 func probing(o *doctor.Options) { o.Probe = true }

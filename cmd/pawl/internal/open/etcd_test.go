@@ -32,8 +32,8 @@ func TestEtcdClusters(t *testing.T) {
 		"etcds://" + secure.Addr + "?ca=" + certs.CA:        "", // which of them tells differs
 		"etcds://" + plain.Addr + "?ca=" + certs.CA:         "handshake",
 		"etcd://locker:@" + plain.Addr:                      "PAWL_PASSWORD",
-		"etcd://:MARKER@" + plain.Addr:                      "with a user",
-		"etcds://" + secure.Addr + "?ca=" + certs.ServerKey: "has no certificate",
+		"etcd://:MARKER@" + plain.Addr:                      "requires a user name",
+		"etcds://" + secure.Addr + "?ca=" + certs.ServerKey: "contains no PEM certificate",
 	} {
 		if err := use(t, url); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "MARKER") {
 			t.Errorf("%s: got error %v, want %q, without the password", url, err, want)

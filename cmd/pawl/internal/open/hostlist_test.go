@@ -75,10 +75,10 @@ func TestARefusedURLSaysWhatToChange(t *testing.T) {
 		"etcd://a:1;b:2/app":       "write a comma",
 		"zk://a,b;c":               "write a comma",
 		"etcd://a:1;x=y/app":       "its port",
-		"nats://a/x,b/x":           "without the path: nothing but parameters",
-		"redis://a?quarantine=0s":  "must be more than 0",
-		"zk://a?session=-1s":       "must be more than 0",
-		"redis://a?quarantine=ten": "is not a length of time",
+		"nats://a/x,b/x":           "without the path: a nats:// URL takes no path",
+		"redis://a?quarantine=0s":  "must be greater than 0",
+		"zk://a?session=-1s":       "must be greater than 0",
+		"redis://a?quarantine=ten": "is not a duration",
 	} {
 		if _, err := open.Parse(raw); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("Parse(%q): got %v, want %q", raw, err, want)

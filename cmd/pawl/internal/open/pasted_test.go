@@ -57,13 +57,13 @@ func TestARefusalSaysWhatToType(t *testing.T) {
 		"redis://h?ssl_cert_reqs=none":            "write rediss://",
 		"rediss://h?ssl=false":                    "contradicts",
 		"redis://h?pool_size=-1":                  `"pool_size"`,
-		"redis://h/1?db=2":                        "two databases",
+		"redis://h/1?db=2":                        "different databases",
 		"redis://h?password=a@MARKER":             "%40",
 		"mysql://h/d?password=a&MARKER=b":         "%26",
 		"mysql://h/d?tls=custom":                  "verify_identity",
 		"mysql://h/d?tls=true&useSSL=false":       "contradicts",
 		"postgres://h/d?ssl=true&sslmode=disable": "contradict",
-		"sqlite:///a.db?mode=mem":                 "leave them out",
+		"sqlite:///a.db?mode=mem":                 "remove them",
 		"file:///" + strings.Repeat("a", 64<<10):  "64 KiB",
 	} {
 		if _, err := open.Parse(raw); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "MARKER") {

@@ -38,7 +38,7 @@ func TestTLSServers(t *testing.T) {
 		{"rediss://" + strict.Addr + ca, "certificate required"},
 		{"redis://" + lax.Addr, ""},
 		{"rediss://" + lax.Addr + "?ca=/nowhere.pem", "no such file"},
-		{"rediss://" + lax.Addr + "?ca=" + certs.ServerKey, "has no certificate"},
+		{"rediss://" + lax.Addr + "?ca=" + certs.ServerKey, "contains no PEM certificate"},
 		{"rediss://" + lax.Addr + "?cert=" + certs.ClientCert + "&key=" + certs.ServerKey, "private key does not match"},
 	} {
 		err := use(t, test.url)
