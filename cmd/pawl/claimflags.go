@@ -51,13 +51,13 @@ func (f *claimFlags) request(cmd *cobra.Command, key string, about who.Label) (r
 	case f.conflict < 0 || f.conflict > 255:
 		return request{}, usage("-E %d: choose an exit code from 0 to 255", f.conflict)
 	case f.slots < 1:
-		return request{}, usage("--slots %d: give 1 or more", f.slots)
+		return request{}, usage("--slots %d: must be 1 or more", f.slots)
 	case f.shared && changed("slots"):
 		return request{}, usage("use either --shared or --slots, not both")
 	case f.noWait && changed("wait"):
 		return request{}, usage("use either --no-wait or --wait, not both")
 	case f.ttl <= 0:
-		return request{}, usage("--ttl 0: every lock needs a time limit, such as 30s")
+		return request{}, usage("--ttl 0: every lock needs a positive TTL, such as 30s")
 	}
 	keys := []string{key}
 	for _, also := range f.also {
@@ -109,19 +109,19 @@ func (r request) kept(s *store) error {
 		case "exclusive":
 			ok, why = !s.target.Promises().Private, "only this process sees its locks"
 			if s.target.Promises().Evictable {
-				ok, why = false, "with allow_eviction two can hold a lock, so take that out of the URL"
+				ok, why = false, "with allow_eviction a lock can have two holders, so remove that parameter from the URL"
 			}
 		case "fencing":
-			ok, why = traits.Fencing, "its tokens may fall"
+			ok, why = traits.Fencing, "its tokens may go backwards"
 		case "durable":
-			ok, why = s.durable(), "it may forget a lock when it crashes"
+			ok, why = s.durable(), "it may lose a lock in a crash"
 		case "fair":
 			ok, why = traits.Fair, "waiters are not served in order of arrival"
 		case "quorum":
-			ok, why = s.majority(), "one server decides"
+			ok, why = s.majority(), "a single server grants each lock"
 		}
 		if !ok {
-			return fail(exitConfig, "%s does not keep what --require %s asks for: %s. %s", s.name, promise, why, r.purpose)
+			return fail(exitConfig, "%s does not meet --require %s: %s. %s", s.name, promise, why, r.purpose)
 		}
 	}
 	return nil

@@ -14,13 +14,13 @@ import (
 // returns no argv if help was asked for, and given.
 func (p *program) cutCommand(cmd *cobra.Command, args []string) (key string, argv []string, err error) {
 	if len(args) == 0 {
-		return "", nil, usage("name the lock (see pawl %s --help)", cmd.Name())
+		return "", nil, usage("the lock name is missing (see pawl %s --help)", cmd.Name())
 	}
 	key, argv = args[0], args[1:]
 	flags := cmd.Flags()
 	if !flags.Changed("shell") && p.beginsWithCommand(args) {
-		return "", nil, usage("the name of the lock is missing before --, so nothing was run: type pawl %s LOCK -- COMMAND. "+
-			"If the lock has the name of the program %s, put a second -- after that name", cmd.Name(), plain.Quote(key))
+		return "", nil, usage("the lock name is missing before --, so nothing was run: type pawl %s LOCK -- COMMAND. "+
+			"If the lock really is named after the program %s, put a second -- after that name", cmd.Name(), plain.Quote(key))
 	}
 	if flags.ArgsLenAtDash() < 0 { // no -- yet: it is still to come, and so may flags
 		if err := flags.Parse(argv); err != nil {
@@ -43,7 +43,7 @@ func (p *program) cutCommand(cmd *cobra.Command, args []string) (key string, arg
 		return key, append([]string{}, argv...), nil // not nil: there is a command
 	}
 	if len(argv) == 0 {
-		return "", nil, usage("name the command: %s -- COMMAND", p.suggest(cmd.Name(), key, period(cmd)...))
+		return "", nil, usage("the command is missing: type %s -- COMMAND", p.suggest(cmd.Name(), key, period(cmd)...))
 	}
 	return key, argv, nil
 }

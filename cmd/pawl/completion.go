@@ -54,7 +54,7 @@ The bash script needs bash 4.3 or later. macOS comes with bash 3.2, so use zsh t
 		RunE: func(cmd *cobra.Command, args []string) error {
 			generate, ok := shells[args[0]]
 			if !ok {
-				return usage("%s: the shells are %s", plain.Quote(args[0]), strings.Join(names, ", "))
+				return usage("unknown shell %s: choose one of %s", plain.Quote(args[0]), strings.Join(names, ", "))
 			}
 			return unprinted(generate(cmd.Root()))
 		},

@@ -113,7 +113,7 @@ func (p *program) warnOfLookalikes(cmd *cobra.Command, args []string) {
 	}
 	for _, name := range names {
 		if clean, why := input.Lookalike(name); why != "" {
-			p.note("warning: the name %+q %s, so it does not exclude those who use %+q; if you mean that one, type %s", name, why, clean, plain.Shell(clean))
+			p.note("warning: the name %+q %s, so it does not exclude clients that use %+q; if you mean that name, type %s", name, why, clean, plain.Shell(clean))
 		}
 	}
 }

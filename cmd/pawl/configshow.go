@@ -140,7 +140,7 @@ func redacted(raws []string) string {
 	for _, raw := range raws {
 		target, err := open.Parse(raw)
 		if err != nil {
-			shown = append(shown, "*** (not the URL of a store)")
+			shown = append(shown, "*** (not a store URL)")
 			continue
 		}
 		text := target.String()

@@ -102,7 +102,7 @@ func TestLossEndsTheTimeToStop(t *testing.T) {
 
 func TestRequestToReleaseReachesTheCommand(t *testing.T) {
 	t.Parallel()
-	for policy, said := range map[string]string{"ignore": "sh goes on (see --on-request)", "signal:TERM": "TERM sent to sh"} {
+	for policy, said := range map[string]string{"ignore": "sh keeps running (see --on-request)", "signal:TERM": "TERM sent to sh"} {
 		url, dir := fileURL(t), t.TempDir()
 		events := filepath.Join(dir, "events")
 		run := startPawl(t, url, append(append([]string{"run", "--on-request", policy, "--status-file", events, "--also", "other"}, often...),
@@ -273,7 +273,7 @@ func TestPasswordCommandHasNoLimitAtATerminal(t *testing.T) {
 	c.see("exit 1.") // the lock is free
 
 	run := startCommand(t, url, exec.Command("impatient-pawl", "ls", "--password-command", "exec sleep 600"))
-	const want = "--password-command did not end within 1ms, which is the limit without a terminal"
+	const want = "--password-command did not finish within 1ms, which is the limit without a terminal"
 	if ws := run.wait(); ws.ExitStatus() != exitConfig || !strings.Contains(run.stderr.String(), want) {
 		t.Errorf("got wait status %#x and %q, want exit status %d and %q", ws, run.stderr, exitConfig, want)
 	}

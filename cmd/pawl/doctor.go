@@ -58,7 +58,7 @@ ignores paused holders, which no store can prevent, and clock steps, which you c
 				}
 			}
 			if o.TTL <= 0 {
-				return usage("--ttl 0: every lock needs a time limit, such as 30s")
+				return usage("--ttl 0: every lock needs a positive TTL, such as 30s")
 			}
 			report, err := p.examine(o)
 			if err != nil {

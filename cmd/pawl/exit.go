@@ -34,20 +34,20 @@ type codeRow struct {
 
 func codeTable() []codeRow {
 	return []codeRow{
-		{"the command's", "the command ran and ended, and the lock was valid to the end"},
-		{"0", "done"},
-		{"1", "the answer is no: show -q found the lock free, verify found a fault, or a check of doctor failed"},
-		{"64", "wrong usage; also if the caller holds the lock already, or if --kill-after does not fit into the TTL"},
-		{"69", "the store can't be reached, or refuses for now; the command was not run"},
+		{"the command's", "the command ran, and the lock was held until it exited"},
+		{"0", "success"},
+		{"1", "negative result: show -q found the lock free, verify found a violation, or a doctor check failed"},
+		{"64", "usage error; also if the caller already holds the lock, or if --kill-after is too long for the TTL"},
+		{"69", "the store is unreachable, or is temporarily rejecting requests; the command was not run"},
 		{"70", "internal error"},
-		{"75", "busy: --no-wait, or --wait ran out (run and acquire: -E chooses another code); force-release: the holder has changed"},
-		{"77", "the store does not permit it: user, password or ACL"},
-		{"78", "bad configuration, or the store can't keep such a lock"},
+		{"75", "the lock is busy, with --no-wait or after --wait (run and acquire: -E sets another code); force-release: the holder has changed"},
+		{"77", "the store denied access: check the user, password and ACL"},
+		{"78", "invalid configuration, or the store does not support this kind of lock"},
 		{"79", "the lock was lost: while the command ran, or before renew, release or check; fence check: the token is stale"},
 		{"124", "the command ran longer than --max-runtime, and was stopped"},
 		{"126", "the command is not executable"},
 		{"127", "the command was not found"},
-		{"128+n", "signal n ended pawl while it waited, or ended the command: pawl then ends by the same signal"},
+		{"128+n", "signal n terminated the command, or pawl while it was waiting; pawl then terminates with the same signal"},
 	}
 }
 

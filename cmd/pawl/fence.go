@@ -76,11 +76,11 @@ func (p *program) fenceCheck(f *fenceFlags, argv []string) error {
 	}
 	switch {
 	case f.resource == "":
-		return usage("name the resource with --resource NAME (see pawl fence check --help)")
+		return usage("the resource is missing: pass --resource NAME (see pawl fence check --help)")
 	case f.state == "":
-		return usage("name the file that keeps the tokens with --state FILE (see pawl fence check --help)")
+		return usage("the file that stores the tokens is missing: pass --state FILE (see pawl fence check --help)")
 	case withinWrite(f.state):
-		return usage("this command already runs inside of a fence check with --state %s, so it would wait for itself: use one check around both, or two files", plain.Quote(f.state))
+		return usage("this command is already running inside a fence check with --state %s, so it would wait for itself: use one check around both, or two files", plain.Quote(f.state))
 	}
 	token, err := f.read()
 	if err != nil {
@@ -96,7 +96,7 @@ func (p *program) fenceCheck(f *fenceFlags, argv []string) error {
 	}
 	guard, err := fencefile.New(f.state)
 	if err != nil {
-		return fail(exitConfig, "cannot keep tokens in --state %s: %s", plain.Quote(f.state), plain.Text(err.Error()))
+		return fail(exitConfig, "cannot store tokens in --state %s: %s", plain.Quote(f.state), plain.Text(err.Error()))
 	}
 	wait := max(f.wait, 100*time.Millisecond) // even with 0 it must try once
 	ctx, cancel := context.WithTimeoutCause(context.Background(), wait, errBusyState)
@@ -157,13 +157,13 @@ func (p *program) fenced(f *fenceFlags, err error) error {
 	case errors.As(err, &ended): // of the command's own
 		return err
 	case errors.As(err, &stale):
-		return fail(exitLost, "stale token %s: %s has seen %s. The lock was lost, nothing was written",
+		return fail(exitLost, "stale token %s: %s has seen %s. The lock was lost, and nothing was written",
 			plain.Quote(stale.Token.String()), plain.Quote(stale.Resource), plain.Quote(stale.Highest.String()))
 	case errors.As(err, &other):
-		return fail(exitConfig, "%s is protected by the lock %s, and %s is of another: one resource, one lock. Nothing was written",
+		return fail(exitConfig, "%s is protected by the lock %s, but the token %s belongs to another lock: always use the same lock for a resource. Nothing was written",
 			plain.Quote(other.Resource), plain.Quote(other.Key), plain.Quote(other.Token.String()))
 	case errors.Is(err, errBusyState):
-		return fail(exitBusy, "another write under --state %s has not ended within %s. Nothing was written", plain.Quote(f.state), plain.Duration(f.wait))
+		return fail(exitBusy, "another write that uses --state %s did not finish within %s. Nothing was written", plain.Quote(f.state), plain.Duration(f.wait))
 	case errors.Is(err, pawl.ErrInvalid):
 		return usage("%s", plain.Text(fault.Reason(err)))
 	case errors.As(err, &start):
@@ -178,7 +178,7 @@ func (f *fenceFlags) read() (pawl.Token, error) {
 	if text == "" && f.lock != "" {
 		l, ok := innermost(f.lock)
 		if !ok || l.Fence == 0 {
-			return pawl.Token{}, usage("there is no token: this process does not run under the lock %s, or PAWL_LOCKS is not set", plain.Quote(f.lock))
+			return pawl.Token{}, usage("there is no token: this process is not running under the lock %s, or PAWL_LOCKS is not set", plain.Quote(f.lock))
 		}
 		text, from = strings.Join([]string{l.Lock, l.Mode, strconv.FormatUint(l.Fence, 10)}, ":"), "PAWL_LOCKS"
 	}
@@ -186,7 +186,7 @@ func (f *fenceFlags) read() (pawl.Token, error) {
 		from = "PAWL_LOCK, PAWL_MODE and PAWL_FENCE"
 		number := os.Getenv("PAWL_FENCE")
 		if number == "" {
-			return pawl.Token{}, usage("there is no token: PAWL_FENCE is not set, as it is under pawl run, and --token is not given")
+			return pawl.Token{}, usage("there is no token: PAWL_FENCE is not set; run this command under pawl run, or pass --token")
 		}
 		mode := os.Getenv("PAWL_MODE")
 		if mode == "" {

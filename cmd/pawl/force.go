@@ -43,7 +43,7 @@ save the --json output.`,
 		RunE: func(_ *cobra.Command, args []string) error {
 			key := args[0]
 			if id == "" {
-				return usage("name the holder with --id: %s prints it", p.suggest("show", key))
+				return usage("--id is missing: pass the holder ID that %s prints", p.suggest("show", key))
 			}
 			s, err := p.readStore()
 			if err != nil {
@@ -71,7 +71,7 @@ save the --json output.`,
 			case err == nil:
 				then := "that process keeps working until it detects the loss"
 				if h.Done {
-					then = "the job had ended, and can now run a second time"
+					then = "the job had finished, and can now run a second time"
 				}
 				p.note("force-released %s, which had been held by %s; %s", plain.Quote(key), view.Holder(h), then)
 				blocked := s.blocker(key)
@@ -87,7 +87,7 @@ save the --json output.`,
 			case errors.Is(err, pawl.ErrLost):
 				return p.changed(key, id)
 			default:
-				return fail(code, "cannot force the release of %s: %s", plain.Quote(key), plain.Text(fault.Reason(err)))
+				return fail(code, "cannot force-release %s: %s", plain.Quote(key), plain.Text(fault.Reason(err)))
 			}
 		},
 	}
@@ -145,7 +145,7 @@ func (p *program) holderByID(s *store, key, id string) (pawl.Holder, error) {
 	case 1:
 		return found[0], nil
 	}
-	return pawl.Holder{}, usage("%s names %d holders of %s: give the id in full, from %s", plain.Text(id), len(found), plain.Quote(key), p.suggest("show", key, "--json"))
+	return pawl.Holder{}, usage("%s matches %d holders of %s: pass the full ID, which %s prints", plain.Text(id), len(found), plain.Quote(key), p.suggest("show", key, "--json"))
 }
 
 // confirm asks on a terminal for the name of the lock.
@@ -159,18 +159,18 @@ func (p *program) confirm(key string, h pawl.Holder) error {
 	}
 	tokens := ""
 	if h.Grant.Token != 0 {
-		tokens = fmt.Sprintf(" (%d, the next is greater)", h.Grant.Token)
+		tokens = fmt.Sprintf(" (this holder has %d, and the next gets a higher one)", h.Grant.Token)
 	}
 	left := plain.Duration(max(h.Left, 0))
-	risk := "Forcing does not stop it. Until it notices (at most " + left + "), two processes may work at once;\n" +
+	risk := "A forced release does not stop the holder. Until it detects the loss (at most " + left + "), two processes may work concurrently;\n" +
 		"only writes that check the fencing token" + tokens + " are safe."
 	if h.Done {
-		risk = "The job has ended, and can run again in " + left + ". Forcing lets it run a second time now."
+		risk = "The job has ended, and can run again in " + left + ". A forced release lets it run a second time now."
 	}
-	fmt.Fprintf(p.err, "%s is held by %s%s.\n%s%s\nType the lock name to go on: ", plain.Quote(key), view.Holder(h), alive, indented(view.Details(h, 0)), risk)
+	fmt.Fprintf(p.err, "%s is held by %s%s.\n%s%s\nType the lock name to continue: ", plain.Quote(key), view.Holder(h), alive, indented(view.Details(h, 0)), risk)
 	line, _ := bufio.NewReader(os.Stdin).ReadString('\n') // at the end of input nothing was typed
 	if strings.TrimRight(line, "\r\n") != key {
-		return fail(exitUsage, "nothing was done: that is not the name of the lock")
+		return fail(exitUsage, "nothing was done: what you typed does not match the lock name")
 	}
 	return nil
 }

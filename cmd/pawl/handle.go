@@ -63,20 +63,20 @@ func (f *handleFlags) read(key string) (handles, error) {
 			return nil, fail(exitUsage, "cannot read --handle-file: %v", err)
 		}
 		if text = saved; input.Trim(text) == "" {
-			return nil, usage("--handle-file %s is empty: name the file that pawl acquire wrote for %s", plain.Text(f.file), plain.Quote(key))
+			return nil, usage("--handle-file %s is empty: pass the file that pawl acquire wrote for %s", plain.Text(f.file), plain.Quote(key))
 		}
 	case text == "":
 		text = os.Getenv("PAWL_HANDLE")
 	}
 	if text == "" {
-		return nil, usage("give the --handle of %s: a lock is never renewed or released by name alone", plain.Quote(key))
+		return nil, usage("the handle of %s is missing: pass --handle or --handle-file, because a lock can't be renewed or released by name alone", plain.Quote(key))
 	}
 	hs, err := parseHandles(text)
 	if err != nil {
 		return nil, usage("%v", err)
 	}
 	if hs[0].Key != key {
-		return nil, usage("the handle is for %s and not for %s", plain.Quote(hs[0].Key), plain.Quote(key))
+		return nil, usage("the handle is for the lock %s, not %s", plain.Quote(hs[0].Key), plain.Quote(key))
 	}
 	return hs, nil
 }

@@ -353,7 +353,7 @@ func TestWhoIsFirstInLineIsNoHolder(t *testing.T) {
 	second := startPawl(t, url, "run", "k", "--", "true")
 	polltest.Until(t, "a word about the waiting", func() bool { return strings.Contains(second.stderr.String(), "give up: ") })
 	got := second.stderr.String()
-	if !strings.Contains(got, "reserved for ") || !strings.Contains(got, "skipped in ") || strings.Contains(got, "held by") || strings.Contains(got, "force-release") {
+	if !strings.Contains(got, "reserved for ") || !strings.Contains(got, "that waiter loses its turn in ") || strings.Contains(got, "held by") || strings.Contains(got, "force-release") {
 		t.Errorf("got %q on standard error, want the lock reserved and not held", got)
 	}
 	_ = first.cmd.Process.Signal(syscall.SIGCONT)

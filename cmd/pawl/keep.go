@@ -160,7 +160,7 @@ func (p *program) storeOf(hs handles, openStore func() (*store, error)) (*store,
 	}
 	if kind := s.Traits().Name; kind != "" && hs[0].Backend != "" && hs[0].Backend != kind { // the first form of handles names no kind
 		_ = s.Close()
-		return nil, usage("the handle is of a lock in %s, and not in %s: name its store with --url or PAWL_URL", plain.Text(hs[0].Backend), s.name)
+		return nil, usage("the handle is for a lock in %s, not in %s: specify its store with --url or PAWL_URL", plain.Text(hs[0].Backend), s.name)
 	}
 	return s, nil
 }
@@ -284,19 +284,19 @@ func (p *program) nowHeld(s *store, h handle.Handle) string {
 	state, err := s.Inspect(ctx, h.Key, 1)
 	switch {
 	case err != nil:
-		return "who holds it now is not known"
+		return "its current holder is unknown"
 	case len(state.Holders) == 0 || !state.Holders[0].Held:
 		if h.URL != "" && h.URL != s.name {
-			return fmt.Sprintf("nobody holds it now in %s (the handle was made for %s)", s.name, plain.Text(h.URL))
+			return fmt.Sprintf("nobody holds it now in %s (the handle was issued for %s)", s.name, plain.Text(h.URL))
 		}
 		return "nobody holds it now"
 	}
 	holder := state.Holders[0]
 	switch ours := holder.ID == h.ID && holder.Grant.Token == h.Grant; {
 	case ours && holder.Done:
-		return "it was released, and stays taken for " + plain.Duration(holder.Left)
+		return "it was released, but stays locked for another " + plain.Duration(holder.Left)
 	case ours && holder.Units() < h.Claim().Units():
-		return "it was downgraded since this handle was made: use the newer handle"
+		return "it was downgraded after this handle was issued: use the newer handle"
 	}
 	text := "it now belongs to " + view.Process(holder)
 	if !holder.Foreign {

@@ -107,7 +107,7 @@ func (p *program) labRun(f *labFlags, name string) error {
 	if name != "all" {
 		s, ok := lab.Find(name)
 		if !ok {
-			return usage("there is no scenario %s: pawl lab list names them", plain.Quote(name))
+			return usage("there is no scenario %s: see pawl lab list", plain.Quote(name))
 		}
 		scenarios = []lab.Scenario{s}
 	}
@@ -179,7 +179,7 @@ func (p *program) showScenarios(f *labFlags, reports []lab.Report) error {
 	if f.page != "" {
 		var b bytes.Buffer
 		if err := lab.Page(&b, reports); err != nil {
-			return fail(exitInternal, "cannot draw the page: %v", err)
+			return fail(exitInternal, "cannot render the HTML page: %v", err)
 		}
 		if err := f.page.write(b.Bytes()); err != nil {
 			return err
@@ -211,7 +211,7 @@ func verdict(reports []lab.Report) error {
 	case len(differ) > 0:
 		return fail(exitNo, "not as predicted: %s", strings.Join(differ, ", "))
 	case len(skipped) > 0:
-		return fail(exitNo, "skipped, and so not shown: %s", strings.Join(skipped, ", "))
+		return fail(exitNo, "skipped, so there is no result for: %s", strings.Join(skipped, ", "))
 	}
 	return nil
 }

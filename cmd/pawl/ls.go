@@ -33,7 +33,7 @@ takes an extra request per lock.`,
 				return usage("--sort %s: choose name, age, ttl or waiters", plain.Quote(order))
 			}
 			if limit < 0 {
-				return usage("--limit %d: give 0 or more", limit)
+				return usage("--limit %d: must be 0 or more", limit)
 			}
 			prefix := ""
 			if len(args) > 0 {

@@ -207,7 +207,7 @@ func instead(args []string) string {
 	case "unlock":
 		next = "pawl release LOCK --handle HANDLE, or pawl show LOCK if the lock is not yours"
 	case "break", "steal", "kill":
-		next = "pawl show LOCK, which prints the ID of the holder, and then pawl force-release LOCK --id HOLDER"
+		next = "pawl show LOCK, which prints the holder ID, and then pawl force-release LOCK --id HOLDER"
 	}
 	if len(args) > 1 && !strings.HasPrefix(args[1], "-") {
 		next = strings.ReplaceAll(next, "LOCK", plain.Shell(args[1]))

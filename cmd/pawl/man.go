@@ -24,7 +24,7 @@ func (p *program) manCommand() *cobra.Command {
 		Args:    usageArgs(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := os.MkdirAll(args[0], 0o777); err != nil {
-				return fail(exitConfig, "cannot make the directory: %v", err)
+				return fail(exitConfig, "cannot create the directory: %v", err)
 			}
 			if err := writePages(cmd.Root(), args[0]); err != nil {
 				return fail(exitConfig, "cannot write the manual pages: %v", err)

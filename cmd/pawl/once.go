@@ -75,7 +75,7 @@ func (f *runFlags) period(cmd *cobra.Command) error {
 		}
 	}
 	if f.every <= 0 {
-		return usage("--every is missing: give the period in which the command runs once. Make it a little shorter than the time between two runs, such as 55m for an hourly job")
+		return usage("--every is missing: specify the period in which the command may run only once. Make it a little shorter than the time between two runs, such as 55m for an hourly job")
 	}
 	for _, name := range []string{"wait", "min-hold"} {
 		cmd.Flags().Lookup(name).Changed = true // so that it stays as it is
@@ -87,13 +87,13 @@ func (f *runFlags) period(cmd *cobra.Command) error {
 // by then, and the store keeps it for the period alone.
 func (p *program) retry(ls *leases) {
 	lease, by := ls.first(), who.Self("", "")
-	n := driver.Notice{Force: true, By: by.String(), Why: fmt.Sprintf("the command ended with %d: try again", exitBusy)}
+	n := driver.Notice{Force: true, By: by.String(), Why: fmt.Sprintf("the command exited with %d: try again", exitBusy)}
 	_, err := persist(func(ctx context.Context) (struct{}, error) {
 		return struct{}{}, ls.store.Revoke(ctx, lease.Key(), lease.ID(), n)
 	})
 	switch {
 	case err == nil, errors.Is(err, pawl.ErrLost): // the period was over
-		p.note("%s can be run again, because the command ended with %d", plain.Quote(lease.Key()), exitBusy)
+		p.note("%s can be run again, because the command exited with %d", plain.Quote(lease.Key()), exitBusy)
 	default:
 		p.say("%s can't be run again in this period: %s", plain.Quote(lease.Key()), plain.Text(fault.Reason(err)))
 	}

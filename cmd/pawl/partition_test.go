@@ -57,7 +57,7 @@ func TestPartitionedHoldersCommandIsDeadBeforeAnothersBegins(t *testing.T) {
 		t.Errorf("got exit status %d of the holder, want %d", ws.ExitStatus(), exitLost)
 	}
 	polite.wait()
-	for want, run := range map[string]*pawlRun{`could not renew "k"`: holder, `LOCK LOST "k"`: holder, "it was stopped before the lease ended": polite} {
+	for want, run := range map[string]*pawlRun{`could not renew "k"`: holder, `LOCK LOST "k"`: holder, "it was stopped before the lease expired": polite} {
 		if !strings.Contains(run.stderr.String(), want) {
 			t.Errorf("got %q on standard error, want %q in it", run.stderr, want)
 		}
@@ -120,7 +120,7 @@ func TestReleaseThatFailsKeepsTheExitCode(t *testing.T) {
 	if ws := run.wait(); ws.ExitStatus() != 3 {
 		t.Errorf("got exit status %d, want the command's 3", ws.ExitStatus())
 	}
-	if want := "; it ends by itself in "; !strings.Contains(run.stderr.String(), "could not release \"k\": ") || !strings.Contains(run.stderr.String(), want) {
+	if want := "; it expires in "; !strings.Contains(run.stderr.String(), "could not release \"k\": ") || !strings.Contains(run.stderr.String(), want) {
 		t.Errorf("got %q on standard error, want %q in it", run.stderr, want)
 	}
 }

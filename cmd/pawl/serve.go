@@ -61,22 +61,22 @@ Locks are kept in the store, so none are lost if the server stops. Several serve
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
 			case f.private && (f.hasUsers() || f.rights+f.cert+f.key != "" || f.hosts != nil || f.operators != nil || cmd.Flags().Changed("listen")):
-				return usage("--private serves only its caller, on a socket of its own: leave out the other flags of pawl serve")
+				return usage("--private serves only its caller, on its own socket: omit the other pawl serve flags")
 			case f.private:
 				return p.servePrivately(f.attempts)
 			case (f.cert == "") != (f.key == ""):
-				return usage("give both --tls-cert and --tls-key")
+				return usage("--tls-cert and --tls-key must be used together")
 			case f.rights != "" && f.operators != nil:
-				return usage("give --rights or --operators: in the file of --rights, write NAME: operator")
+				return usage("use either --rights or --operators, not both: to make a user an operator, write NAME: operator in the --rights file")
 			case f.rights == "" && cmd.Flags().Changed("rights"):
-				return usage("--rights is empty: name a file")
+				return usage("--rights is empty: pass a file name")
 			case f.hasUsers():
 			case f.rights != "":
-				return usage("--rights is for users: name them with --users")
+				return usage("--rights needs users: define them with --users")
 			case f.operators != nil:
-				return usage("--operators chooses among users: name them with --users")
+				return usage("--operators needs users: define them with --users")
 			case !loopback(f.listen):
-				return usage("with --listen %s everybody on the network could take and break your locks: name the users with --users FILE (see pawl serve --help)", plain.Quote(f.listen))
+				return usage("with --listen %s anyone on the network could acquire and force-release your locks: require authentication with --users FILE (see pawl serve --help)", plain.Quote(f.listen))
 			}
 			return p.serve(f)
 		},
@@ -179,12 +179,12 @@ func (p *program) serve(f serveFlags) error {
 	}
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(listener) }()
-	p.note("%s is at %s://%s (Ctrl-C ends this server; the locks stay)", s.name, scheme, listener.Addr())
+	p.note("%s is at %s://%s (Ctrl-C stops this server; the locks stay in the store)", s.name, scheme, listener.Addr())
 	for {
 		select {
 		case <-hangups:
 			if err := load(); err != nil {
-				options.Log.Error("reload failed: what has the error stays as it was, and users and rights change only together", "error", err)
+				options.Log.Error("reload failed: the part with the error keeps its previous settings; --users and --rights are only reloaded together", "error", err)
 			} else {
 				options.Log.Info("reloaded")
 			}
@@ -198,7 +198,7 @@ func (p *program) serve(f serveFlags) error {
 			_ = server.Shutdown(ctx) // clients that are slower than that are cut off
 			return nil
 		case err := <-served:
-			return fail(exitInternal, "the server has ended: %v", err)
+			return fail(exitInternal, "the server has stopped: %v", err)
 		}
 	}
 }

@@ -23,7 +23,7 @@ func TestTheFlagLimitsTheAttemptsOfAServer(t *testing.T) {
 		for i := range 8 {
 			tries.Go(func() {
 				status, answer := call(t, url+"/v1/acquire", fmt.Sprintf(`{"key":"k%d","ttl_ms":1000}`, i), nil)
-				if status == http.StatusServiceUnavailable && strings.Contains(answer, "more acquires than the store") {
+				if status == http.StatusServiceUnavailable && strings.Contains(answer, "more acquires in flight than the store") {
 					refused.Store(true)
 				}
 			})
@@ -36,7 +36,7 @@ func TestTheFlagLimitsTheAttemptsOfAServer(t *testing.T) {
 func TestANegativeLimitOfAttemptsIsRefused(t *testing.T) {
 	t.Parallel()
 	r := startPawl(t, fileURL(t), "serve", "--concurrent-attempts", "-1")
-	if got := r.wait().ExitStatus(); got != exitUsage || !strings.Contains(r.stderr.String(), "give a positive whole number") {
+	if got := r.wait().ExitStatus(); got != exitUsage || !strings.Contains(r.stderr.String(), "use a positive integer") {
 		t.Errorf("got exit code %d and %q, want %d and what to type", got, r.stderr.String(), exitUsage)
 	}
 }

@@ -34,7 +34,7 @@ func measured(b driver.Backend, o *serve.Options) driver.Backend {
 	ended := counter("pawl_acquire_total", "Attempts to acquire a lock that have ended.", "result", "acquired", "busy", "timeout", "canceled", "error")
 	lost := counter("pawl_lost_total", "Locks that ended before they were released.", "reason", driver.Expired, driver.Stolen, driver.Forced, driver.Deleted)
 	// Not pawl_waiting: without pawl_held beside it, that looks like an election without a leader.
-	waiting := add.NewGauge(prometheus.GaugeOpts{Name: "pawl_serve_waiting", Help: "Requests for a lock that are under way."})
+	waiting := add.NewGauge(prometheus.GaugeOpts{Name: "pawl_serve_waiting", Help: "Acquire requests in flight."})
 	wait := add.NewHistogram(prometheus.HistogramOpts{
 		Name: "pawl_acquire_wait_seconds", Help: "How long single requests waited for a lock.",
 		Buckets: []float64{.001, .005, .025, .1, .5, 1, 2.5, 5, 7.5, 10, 20, 30, 60, 300},

@@ -137,12 +137,12 @@ func TestTheServerKnowsItsUsers(t *testing.T) {
 func TestFilesWithUsersThatCannotBeUsed(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
-		"":                                   "names no user",
+		"":                                   "lists no users",
 		"anna\n":                             "line 1 is not NAME:HASH or NAME:TOKEN",
 		"# x\nanna:secret\n":                 "line 2 has a token that is easy to guess",
-		"anna:$apr1$8BQ8p2yA$uJ8r8wq0w0f0\n": "line 1 has no hash of bcrypt",
-		"anna:{SHA}W6ph5Mm5Pz8GgiULbPgzG3\n": "line 1 has no hash of bcrypt",
-		"a:0123456789abcdef0123\na:0123456789abcdef0123\n": "line 2 names a user for the second time",
+		"anna:$apr1$8BQ8p2yA$uJ8r8wq0w0f0\n": "line 1 has a hash that is not bcrypt",
+		"anna:{SHA}W6ph5Mm5Pz8GgiULbPgzG3\n": "line 1 has a hash that is not bcrypt",
+		"a:0123456789abcdef0123\na:0123456789abcdef0123\n": "line 2 repeats a user name",
 	} {
 		name := filepath.Join(t.TempDir(), "users")
 		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {

@@ -35,7 +35,7 @@ func (p *program) printSQL(cmd *cobra.Command, migration func(fencesql.Dialect) 
 	cmd.Args = usageArgs(cobra.NoArgs)
 	cmd.RunE = func(*cobra.Command, []string) error {
 		if dialect == "" {
-			return usage("name the database with --dialect postgres, mysql or sqlite")
+			return usage("the kind of database is missing: pass --dialect postgres, mysql or sqlite")
 		}
 		d, err := fencesql.ParseDialect(dialect)
 		if err != nil {

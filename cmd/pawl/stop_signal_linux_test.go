@@ -113,7 +113,7 @@ func TestCtrlCIsTheOneStopSignalOfALeftover(t *testing.T) {
 	log := filepath.Join(t.TempDir(), "log")
 	c := startTerminal(t, "pawl", "run", "--stop-timeout", "1h", "--leftovers", "wait", "k", "-c", `worker "$1" &`, log)
 	awaitLogged(t, log, "ready")
-	c.see("waiting for the end")
+	c.see("waiting until all have exited")
 	c.enter("\x03")
 	wantStopSignals(t, log, "interrupt")
 	c.wait()

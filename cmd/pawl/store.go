@@ -95,7 +95,7 @@ func (p *program) beginOpen(how func(*storeurl.URL) (driver.Backend, error)) (*s
 			code = exitDenied
 		}
 		if len(p.urls) == 0 {
-			return nil, fail(code, "cannot use %s: %v; name another directory with --url file:///dir", target, err)
+			return nil, fail(code, "cannot use %s: %v; choose another directory with --url file:///dir", target, err)
 		}
 		return nil, fail(code, "cannot use %s: %v", target, err)
 	}
@@ -112,7 +112,7 @@ func (p *program) beginOpen(how func(*storeurl.URL) (driver.Backend, error)) (*s
 func (p *program) target() (*storeurl.URL, error) {
 	raws, from := p.urls, p.values["url"].from
 	if from == "" {
-		from = "what the handle names"
+		from = "the URL in the handle"
 	}
 	target, err := p.parseStore(raws, from)
 	if err != nil {
@@ -129,8 +129,8 @@ func (p *program) warnOfOverriddenProfile(target *storeurl.URL, from string) {
 		return
 	}
 	if meant := storeName(p.profileURLs); meant != target.String() {
-		p.say("warning: PAWL_URL beats --profile %s, so pawl uses %s and not %s; to use the store of the profile, unset PAWL_URL",
-			plain.Shell(p.profile), target, cmp.Or(meant, "the url of the profile, which is not valid"))
+		p.say("warning: PAWL_URL overrides --profile %s, so pawl uses %s instead of %s; to use the profile's store, unset PAWL_URL",
+			plain.Shell(p.profile), target, cmp.Or(meant, "the profile's url, which is invalid"))
 	}
 }
 
@@ -167,14 +167,14 @@ func (p *program) parseStore(raws []string, from string) (*storeurl.URL, error) 
 	var targets []*storeurl.URL
 	for _, raw := range raws {
 		if raw == removed {
-			return nil, fail(exitConfig, "PAWL_URL of the pawl run around this one is not the URL of a store, so --scrub-env has hidden it: correct it there, or give --url")
+			return nil, fail(exitConfig, "PAWL_URL of the enclosing pawl run is not a store URL, so --scrub-env has hidden it: correct it there, or pass --url")
 		}
 		t, err := open.Parse(raw)
 		if err != nil {
 			return nil, fail(exitConfig, "%s is not the URL of a store: %v", from, err)
 		}
 		if misread(raw, t) {
-			p.note("warning: all of %s names the store: leave out a comment or parameters, or write the URL as it stands here", t)
+			p.note("warning: what looks like a comment or parameters is part of the store's name, %s: remove it, or write the URL as shown here if you mean it", t)
 		}
 		targets = append(targets, t)
 	}
@@ -183,10 +183,10 @@ func (p *program) parseStore(raws []string, from string) (*storeurl.URL, error) 
 		return nil, fail(exitConfig, "--url: %v", err)
 	}
 	if clean, why := input.Lookalike(percent.Decode(target.String())); why != "" {
-		p.note("warning: %s %s, so it may be another store than %s", target, why, plain.Text(clean))
+		p.note("warning: %s %s, so it may be a different store from %s", target, why, plain.Text(clean))
 	}
 	if target.TLS.Insecure {
-		p.note("insecure=true: anybody on the way to %s can pretend to be it", target)
+		p.note("insecure=true turns off certificate verification: anyone on the network path to %s can impersonate it", target)
 	}
 	return target, nil
 }

@@ -48,10 +48,10 @@ func TestSuggestionsForABusyLockWorkWhenPasted(t *testing.T) {
 		url := fileURL(t)
 		says(t, "acquire", "--url", url, "--ttl", "1h", "--", key)
 		waiter := startPawl(t, "mem://", "run", "--url", url, "--", key, "--", "true")
-		polltest.Until(t, "the advice", func() bool { return strings.Contains(waiter.stderr.String(), "break: ") })
+		polltest.Until(t, "the advice", func() bool { return strings.Contains(waiter.stderr.String(), "force: ") })
 		for message, pattern := range map[string]string{
-			waiter.stderr.String():                                         `look: (.*) · break`,
-			says(t, "force-release", "--url", url, "--", key):              `--id: (.*) prints it`,
+			waiter.stderr.String():                                         `inspect: (.*) · force`,
+			says(t, "force-release", "--url", url, "--", key):              `holder ID that (.*) prints\.`,
 			says(t, "force-release", "--url", url, "--id", "x", "--", key): `; see (.*)\. exit`,
 		} {
 			if got := paste(t, message, pattern); !strings.Contains(got, "is held by") {
@@ -102,7 +102,7 @@ func TestAForeignLockIsForcedByTheIDThatShowPrints(t *testing.T) {
 	for _, value := range []string{"plain-value", "a 'b'\x1b" + strings.Repeat("c", 200)} {
 		key := testserver.Unique()
 		r.Do("SET", "lock:"+key, value)
-		shown := paste(t, says(t, "force-release", key, "--url", url), `--id: (.*) prints it`)
+		shown := paste(t, says(t, "force-release", key, "--url", url), `holder ID that (.*) prints\.`)
 		paste(t, strings.Replace(shown, "id: ", "pawl force-release --yes "+key+" --url "+url+" --id ", 1), `^  (pawl force-release .*)$`)
 		if isHeld(t, url, key) {
 			t.Errorf("the lock with the value %q is still held", value)

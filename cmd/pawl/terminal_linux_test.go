@@ -205,7 +205,7 @@ func TestForcingAsksForTheName(t *testing.T) {
 		{"k\n", "code 0"},
 	} {
 		c := startTerminal(t, "bash", "-c", "cd "+t.TempDir()+"; "+script)
-		c.see("Type the lock name to go on: ")
+		c.see("Type the lock name to continue: ")
 		c.see("WAS RENEWED")
 		c.enter(test.typed)
 		c.see(test.want)

@@ -26,7 +26,7 @@ func (p *program) wrongFlag(cmd *cobra.Command, err error) *failure {
 	} else if e, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
 		text = "--" + e.GetFlag().Name + ": " + wrongValue(e) + p.oneDash(cmd)
 	} else if _, ok := errors.AsType[*pflag.InvalidSyntaxError](err); ok {
-		text = "a flag has a name after one or two dashes"
+		text = "invalid flag syntax: write one or two dashes, followed by the flag's name"
 	}
 	return usage("%s (see %s --help)", plain.Text(text), cmd.CommandPath())
 }
@@ -57,7 +57,7 @@ func (p *program) unknownFlag(cmd *cobra.Command, e *pflag.NotExistError) string
 		return text + "; " + advice
 	}
 	if others := commandsWithFlag(cmd.Root(), e.GetSpecifiedName()); len(others) > 0 {
-		return text + "; that is a flag of " + strings.Join(others, ", ")
+		return text + "; that flag belongs to " + strings.Join(others, ", ")
 	}
 	if strings.HasPrefix(typed, "--") {
 		if hint := plain.Suggestion(typed, flagNames(cmd, "")); hint != "" {
@@ -96,17 +96,17 @@ func (p *program) oneDash(cmd *cobra.Command) string {
 func insteadOfFlag(typed string) (meant, advice string) {
 	switch typed {
 	case "--timeout":
-		return "wait", "--wait limits the wait for the lock, and --max-runtime of pawl run limits the command"
+		return "wait", "--wait limits the wait for the lock, and pawl run --max-runtime limits the command"
 	case "-x", "-e", "--exclusive":
-		return "shared", "leave it out, because a lock is exclusive unless you say --shared or --slots"
+		return "shared", "omit it, because a lock is exclusive unless you pass --shared or --slots"
 	case "-o", "--close", "-F", "--no-fork":
-		return "shell", "leave it out, because pawl itself holds the lock while the command runs"
+		return "shell", "omit it, because pawl itself holds the lock while the command runs"
 	case "-u", "--unlock":
-		return "shell", "pawl releases the lock when the command ends; in a script use pawl acquire and pawl release"
+		return "shell", "pawl releases the lock when the command exits; in a script use pawl acquire and pawl release"
 	case "--password":
-		return "password-file", "give the password in PAWL_PASSWORD, or with --password-file"
+		return "password-file", "pass the password in PAWL_PASSWORD, or with --password-file"
 	case "--port", "-p", "--bind", "--addr", "--address":
-		return "listen", "give the address and the port with --listen, such as --listen 127.0.0.1:7295"
+		return "listen", "set the address and port with --listen, such as --listen 127.0.0.1:7295"
 	case "--nonblock", "--nonblocking", "--nb", "--try":
 		meant = "no-wait"
 	case "--command":
@@ -148,11 +148,11 @@ func usageArgs(check cobra.PositionalArgs) cobra.PositionalArgs {
 		case slices.ContainsFunc(args, func(arg string) bool { return strings.Contains(arg, "://") }): // it may have a password
 			return usage("%s takes the store after --url, or from PAWL_URL (see %s --help)", path, path)
 		case check(cmd, args[:1]) != nil:
-			return usage("%s takes only flags, and %s is none (see %s --help)", path, plain.Quote(args[0]), path)
+			return usage("%s takes only flags, but got the argument %s (see %s --help)", path, plain.Quote(args[0]), path)
 		case cmd.Flags().Lookup("also") != nil:
-			return usage("%s takes one %s, and %s is a second: put a name with blanks in quotes, or name more locks with --also (see %s --help)", path, wanted, plain.Quote(args[1]), path)
+			return usage("%s takes one %s, but got the extra argument %s: quote a name that contains spaces, or add more locks with --also (see %s --help)", path, wanted, plain.Quote(args[1]), path)
 		}
-		return usage("%s takes one %s, and %s is a second: put a name with blanks in quotes (see %s --help)", path, wanted, plain.Quote(args[1]), path)
+		return usage("%s takes one %s, but got the extra argument %s: quote a name that contains spaces (see %s --help)", path, wanted, plain.Quote(args[1]), path)
 	}
 }
 

@@ -53,9 +53,9 @@ failure may miss them all. Ctrl-C stops the test early and prints the results so
 		RunE: func(*cobra.Command, []string) error {
 			switch {
 			case clients < 2 || clients > 1000:
-				return usage("--clients %d: give 2 to 1000", clients)
+				return usage("--clients %d: must be from 2 to 1000", clients)
 			case duration < time.Second:
-				return usage("--duration %v: give 1s or more", duration)
+				return usage("--duration %v: must be 1s or more", duration)
 			}
 			if err := page.check(); err != nil {
 				return err
@@ -251,7 +251,7 @@ func (p *program) printVerdict(name string, clients int, r *verify.Result, page 
 		row("forgotten", "%s that the store dropped before expiry", plain.Count(r.Early, "lock", "locks"))
 	}
 	if r.Left > 0 {
-		row("left", "%s under %s that could not be released", plain.Count(r.Left, "claim", "claims"), verify.Prefix)
+		row("left", "%s under %s that could not be released", plain.Count(r.Left, "lock request", "lock requests"), verify.Prefix)
 	}
 	_ = w.Flush() // to memory
 	switch {

@@ -26,7 +26,7 @@ The events are:
 		ValidArgsFunction: p.completeLock,
 		RunE: func(_ *cobra.Command, args []string) error {
 			if interval < 50*time.Millisecond {
-				return usage("--interval %s: give 50ms or more", interval)
+				return usage("--interval %s: must be 50ms or more", interval)
 			}
 			s, err := p.readStore()
 			if err != nil {

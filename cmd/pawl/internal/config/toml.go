@@ -76,11 +76,11 @@ func checkLimits(text string) error {
 		var what string
 		switch {
 		case depth > maxNesting || dots >= maxNesting:
-			what = fmt.Sprintf("is nested deeper than the limit of %d levels, or has a text without quotes", maxNesting)
+			what = fmt.Sprintf("is nested deeper than the limit of %d levels, or has an unquoted string", maxNesting)
 		case long:
 			what = fmt.Sprintf("has a name longer than the limit of %d bytes", maxName)
 		case entries > maxEntries:
-			what = fmt.Sprintf("is beyond the limit of %d settings and tables", maxEntries)
+			what = fmt.Sprintf("exceeds the limit of %d settings and tables", maxEntries)
 		default:
 			continue
 		}
@@ -112,11 +112,11 @@ func pasted(text string, number int) string {
 		switch number--; {
 		case number != 0:
 		case strings.HasPrefix(line, "```"):
-			return ": remove the ``` of Markdown"
+			return ": remove the Markdown code fence (```)"
 		case strings.Contains(line, "\u00a0"):
-			return ": replace its no-break space by a blank"
+			return ": replace its no-break space with a normal space"
 		case strings.ContainsAny(line, "“”‘’"):
-			return ": replace its curly quotes by straight ones"
+			return ": replace its curly quotes with straight ones"
 		default:
 			return syntaxAdvice(line)
 		}

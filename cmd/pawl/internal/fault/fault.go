@@ -89,7 +89,7 @@ func Reason(err error) string {
 		busy, _ := errors.AsType[*storehttp.Answer](err)
 		return busy.Error()
 	case errors.Is(err, context.DeadlineExceeded):
-		return "no answer in time" + at
+		return "no response in time" + at
 	case errors.As(err, &network) && network.Timeout():
 		return "i/o timeout" + at
 	case errors.As(err, &operation) && errors.As(err, &number):

@@ -16,10 +16,10 @@ func Worded(err error) string {
 		return err.Error()
 	}
 	typed := map[string]string{
-		"Key": "the name of the lock", "Label": "the text", "Handle": "the handle", "Token": "the token", "Number": "the number",
+		"Key": "the lock name", "Label": "the text", "Handle": "the handle", "Token": "the token", "Number": "the number",
 		"Resource": "--resource", "TTL": "--ttl", "Every": "--every", "MinHold": "--min-hold", "Capacity": "--slots",
-		"RenewEvery": "the time between renewals, which follows from --ttl,", "Nodes": "the servers",
-		"Prefix": "the prefix", "Root": "the path", "SessionTimeout": "the parameter session", "User": "the user",
+		"RenewEvery": "the renewal interval, which is derived from --ttl,", "Nodes": "the servers",
+		"Prefix": "the prefix", "Root": "the path", "SessionTimeout": "the session parameter", "User": "the user",
 	}
 	return strings.Replace(err.Error(), invalid.Error(), cmp.Or(typed[invalid.Field], invalid.Field)+" "+invalid.Why, 1)
 }

@@ -40,7 +40,7 @@ func Lookalike(name string) (clean, why string) {
 	clean = norm.NFC.String(visible)
 	switch {
 	case trimmed != name:
-		why = "has a blank or an invisible character at an end"
+		why = "starts or ends with a space or an invisible character"
 	case visible != name:
 		why = "has an invisible character"
 	case clean != name:

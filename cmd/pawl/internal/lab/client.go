@@ -26,7 +26,7 @@ type client struct {
 // client adds a client of pawl that keeps its locks in b.
 func (s *stage) client(name string, b driver.Backend, ttl time.Duration) *client {
 	p, err := pawl.New(b, &pawl.Options{TTL: ttl, Label: name})
-	s.must("make the client "+name, err)
+	s.must("create the client "+name, err)
 	s.atEnd(func() { p.Close() })
 	c := &client{s: s, name: name, pawl: p}
 	s.join(c)

@@ -83,7 +83,7 @@ type clocks struct {
 // clocks builds the library, where that can be done.
 func (s *stage) clocks() *clocks {
 	dir, err := os.MkdirTemp("", "pawl-lab-")
-	s.must("make a directory", err)
+	s.must("create a directory", err)
 	s.atEnd(func() { os.RemoveAll(dir) })
 	c := &clocks{s: s, dir: dir}
 	if runtime.GOOS != "linux" {

@@ -54,7 +54,7 @@ func (s *stage) majority(name string, nodes []*server, q *redis.Quarantine) (*cl
 		seats = append(seats, quorum.Node{Name: n.name, Backend: w, Probe: adapter.Probe(rdb)})
 	}
 	b, err := quorum.New(seats, nil)
-	s.must("make a quorum", err)
+	s.must("create a quorum", err)
 	s.atEnd(func() { b.Close() })
 	return s.client(name, b, long), wires
 }

@@ -33,7 +33,7 @@ func (s *stage) anyPlace() place {
 // directory makes a directory that is removed at the end.
 func (s *stage) directory() string {
 	dir, err := os.MkdirTemp("", "pawl-lab-")
-	s.must("make a directory", err)
+	s.must("create a directory", err)
 	s.atEnd(func() { os.RemoveAll(dir) })
 	return dir
 }

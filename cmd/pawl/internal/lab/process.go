@@ -40,9 +40,9 @@ func (s *stage) process(name, behaviour, url string) *process {
 	args := append(s.options.Client[1:len(s.options.Client):len(s.options.Client)], behaviour, url, name)
 	c := &process{program: s.program(s.options.Client[0], args...), s: s, name: name}
 	in, to, err := os.Pipe()
-	s.must("make a pipe", err)
+	s.must("create a pipe", err)
 	from, out, err := os.Pipe()
-	s.must("make a pipe", err)
+	s.must("create a pipe", err)
 	s.atEnd(func() { to.Close(); from.Close() })
 	c.in, c.out, c.to, c.from = in, out, to, json.NewDecoder(bufio.NewReader(from))
 	s.join(c)

@@ -85,7 +85,7 @@ func (silence) Printf(context.Context, string, ...any) {}
 // begin starts the server, or starts it again, and waits until it answers.
 func (r *server) begin() {
 	r.s.must("start "+r.name, r.start())
-	r.s.until(r.name+" answers", func() bool {
+	r.s.until(r.name+" responds", func() bool {
 		r.s.must("start "+r.name, r.gone())
 		c, err := net.Dial("tcp", r.addr) // and not r.rdb, which pauses for a second after some refusals
 		return err == nil && c.Close() == nil && r.rdb.Ping(r.s.ctx).Err() == nil

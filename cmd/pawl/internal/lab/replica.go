@@ -39,7 +39,7 @@ func (r *server) writesTo(replica *server, state string) bool {
 // follow makes a replica of master of a server, which drops what it had.
 func (r *server) follow(master *server) {
 	host, port, _ := net.SplitHostPort(master.addr)
-	r.s.must("have "+r.name+" follow", r.rdb.ReplicaOf(r.s.ctx, host, port).Err())
+	r.s.must("make "+r.name+" a replica", r.rdb.ReplicaOf(r.s.ctx, host, port).Err())
 	r.awaitLink(master)
 	r.s.tell(r.name, Note, "now replicates from %s, and has discarded the data that its new master lacks", master.name)
 }

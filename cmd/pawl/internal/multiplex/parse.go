@@ -21,7 +21,7 @@ type refusal struct {
 func (r *refusal) Error() string { return r.text }
 
 var (
-	errID        = &refusal{http.StatusBadRequest, "a line must begin with a positive ID, which is greater for each new request"}
+	errID        = &refusal{http.StatusBadRequest, "a line must begin with a positive ID that increases with each new request"}
 	errMalformed = &refusal{http.StatusBadRequest, "the request is malformed: send ID PATH HEADER BODY in one line"}
 	errTooLong   = &refusal{http.StatusRequestEntityTooLarge, fmt.Sprintf("the request has more than %d bytes", maxLine)}
 	errStopping  = &refusal{http.StatusServiceUnavailable, "this server is stopping: try again"}

@@ -44,7 +44,7 @@ func (a *awaited) now() (_ driver.Backend, err error) {
 
 // Acquire implements driver.Backend.
 func (*awaited) Acquire(context.Context, driver.Claim) (driver.Grant, error) {
-	return driver.Grant{}, fmt.Errorf("%w: the store was opened to be read", driver.ErrUnsupported)
+	return driver.Grant{}, fmt.Errorf("%w: the store was opened read-only", driver.ErrUnsupported)
 }
 
 // Traits implements driver.Backend. A store that does not exist has no name and no promises.

@@ -58,7 +58,7 @@ func TestAnAmbiguousFormIsRefusedWithItsCause(t *testing.T) {
 		{`"file:///dir" # prod`, "quote"},
 		{"file:///${STATE}/locks", "variable"},
 		{"zk://${HOST}", "variable"},
-		{"sqlite:///no/a.db?cache=shared", "leave them out"}, // the release would make another file than a.db
+		{"sqlite:///no/a.db?cache=shared", "remove them"}, // the release would make another file than a.db
 		{"sqlite:///:memory:", "mem://"},
 		{"sqlite:///./no.db", "relative"},
 		{"postgres://h/d?requiressl=1", "TLS"},
@@ -68,7 +68,7 @@ func TestAnAmbiguousFormIsRefusedWithItsCause(t *testing.T) {
 		{"unix:///s?skip_verify=false", "socket"},
 		{"mysql+ssl://u:MARKER@h/d", "scheme"},
 		{"postgresql+tls://u:MARKER@h/d", "scheme"},
-		{"postgres://h/d?search_path=a,+b", "plus"},
+		{"postgres://h/d?search_path=a,+b", "a + after a comma"},
 		{"postgres://h/d?passwd=MARKER", "PAWL_PASSWORD"},
 		{"jdbc:mysql://h/d;user=u;password=MARKER", "& between"},
 		{"mysql://h/d?enabledTLSProtocols=TLSv1.3", "enabledTLSProtocols"},
@@ -173,7 +173,7 @@ func TestAURLOfTheReleaseMeansTheSameStore(t *testing.T) {
 	if err != nil || json.Unmarshal(out, &shown) != nil {
 		t.Fatalf("got %v: %s", err, out)
 	}
-	texts := strings.Fields(strings.NewReplacer(" (not the URL of a store)", "", " (password ***)", "").Replace(shown.Settings[0].Value))
+	texts := strings.Fields(strings.NewReplacer(" (not a store URL)", "", " (password ***)", "").Replace(shown.Settings[0].Value))
 	if len(texts) != len(urls) {
 		t.Fatalf("got %d answers for %d URLs", len(texts), len(urls))
 	}

@@ -56,10 +56,10 @@ func lookTLS(ctx context.Context, u *storeurl.URL, h storeurl.Host, config *tls.
 	var untrusted *tls.CertificateVerificationError
 	switch {
 	case err == nil && !u.Secure():
-		return misfit(u, "%s speaks TLS: write %s:// in place of %s://, and ?ca=FILE if no public authority has signed its certificate", h)
+		return misfit(u, "%s uses TLS: write %s:// in place of %s://, and add ?ca=FILE if no public authority has signed its certificate", h)
 	case !u.Secure():
 	case errors.As(err, &untrusted) && errors.As(err, new(x509.UnknownAuthorityError)):
-		return fmt.Errorf("%w: the certificate of %s is signed by an authority that is not known here: add ?ca=FILE with that authority's certificate", driver.ErrUnsupported, h)
+		return fmt.Errorf("%w: the certificate of %s is signed by an unknown authority: add ?ca=FILE with that authority's certificate", driver.ErrUnsupported, h)
 	case errors.As(err, &untrusted):
 		return fmt.Errorf("%w: the certificate of %s can't be trusted: %w", driver.ErrUnsupported, h, untrusted.Err)
 	case errors.As(err, &plain):
@@ -68,7 +68,7 @@ func lookTLS(ctx context.Context, u *storeurl.URL, h storeurl.Host, config *tls.
 	return nil
 }
 
-const noTLS = "%s speaks no TLS: write %s:// in place of %s:// without ?ca=, or give the port that does"
+const noTLS = "%s does not use TLS: write %s:// in place of %s:// and omit ?ca=, or use the server's TLS port"
 
 // misfit is the error for the wrong one of two schemes.
 func misfit(u *storeurl.URL, format string, h storeurl.Host) error {
@@ -100,7 +100,7 @@ func lookPlain(ctx context.Context, u *storeurl.URL, h storeurl.Host) error {
 	}
 	switch full := StoreOf(u).Full; {
 	case full.Words != "" && strings.Contains(answer, full.Words):
-		return fmt.Errorf("%w: %s has as many clients as it takes (%s): raise its %s", driver.ErrRefused, h, strings.TrimSpace(answer[1:]), full.Setting)
+		return fmt.Errorf("%w: %s has reached its client limit (%s): raise its %s", driver.ErrRefused, h, strings.TrimSpace(answer[1:]), full.Setting)
 	case u.Secure() && answer != "":
 		return misfit(u, noTLS, h)
 	}

@@ -31,7 +31,7 @@ func TestALookTellsWhatIsWrongWithTheURL(t *testing.T) {
 		"redis://" + plain.Addr:                                         "",
 		"redis://127.0.0.1:1":                                           "",
 		"rediss://" + secure.Addr + "?ca=" + certs.CA:                   "",
-		"redis://" + secure.Addr:                                        "write rediss:// in place of redis://, and ?ca=FILE",
+		"redis://" + secure.Addr:                                        "write rediss:// in place of redis://, and add ?ca=FILE",
 		"rediss://" + plain.Addr:                                        "write redis:// in place of rediss://",
 		"rediss://" + secure.Addr:                                       "add ?ca=FILE",
 		"rediss+sentinel://" + plain.Addr + "/m":                        "write redis+sentinel:// in place",

@@ -28,7 +28,7 @@ func (j *Job) noteRequest(l *pawl.Lease, n pawl.Notice) {
 
 // passRequest prints r, and sends the signal of --on-request.
 func (j *Job) passRequest(r releaseRequest) {
-	by, why, then := "somebody", "", j.name()+" goes on (see --on-request)"
+	by, why, then := "somebody", "", j.name()+" keeps running (see --on-request)"
 	if r.By != "" {
 		by = view.ByWhom(r.By)
 	}

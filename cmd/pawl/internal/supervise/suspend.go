@@ -78,14 +78,14 @@ func (j *Job) mayGoOn() bool {
 		j.tree.Signal(j.LostSignal)
 		warning = ": " + signalName(j.LostSignal) + " sent"
 		if lost == nil {
-			j.Say("%s was not renewed for %s, and ends in %s\n      %s goes on%s (--on-lost=signal)", plain.Quote(lease.Key()),
+			j.Say("%s was not renewed for %s, and expires in %s\n      %s keeps running%s (--on-lost=signal)", plain.Quote(lease.Key()),
 				plain.Duration(since), plain.Duration(time.Until(lease.Deadline())), j.name(), warning)
 		}
 	}
 	if lost != nil && !j.tolerant.told {
 		j.tolerant.told = true
 		j.stopping.Store(true)
-		j.Say("LOCK LOST %s (token %d): %s\n      %s goes on, unlocked%s (--on-lost=%s)%s", plain.Quote(lease.Key()), lease.Token().Number,
+		j.Say("LOCK LOST %s (token %d): %s\n      %s keeps running without the lock%s (--on-lost=%s)%s", plain.Quote(lease.Key()), lease.Token().Number,
 			j.lostWhy(lost, since), j.name(), warning, j.OnLost, j.successor(lease))
 		j.tellLoss(lease, lost)
 	}

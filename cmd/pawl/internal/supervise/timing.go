@@ -31,7 +31,7 @@ func Fit(ttl, killAfter time.Duration, chosen bool) (Timing, error) {
 	core := ttl/100 + t.Usual
 	room := ttl - core - t.Margin - t.KillAfter
 	if room <= 0 {
-		return t, fmt.Errorf("--kill-after %s and a margin of %s do not fit into a --ttl of %s: the command could not be stopped before its lock ends. "+
+		return t, fmt.Errorf("--kill-after %s and a margin of %s do not fit into a --ttl of %s: the command could not be stopped before its lock expires. "+
 			"To give it more time after a TERM, use --stop-timeout",
 			plain.Duration(t.KillAfter), plain.Duration(t.Margin+core), plain.Duration(ttl))
 	}

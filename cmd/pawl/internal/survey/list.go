@@ -147,7 +147,7 @@ func (s Survey) noMatch(waiting bool, prefixes ...string) string {
 		text += " under " + plain.QuoteAll(prefixes)
 	}
 	if strings.Contains(strings.Join(prefixes, ""), "*") {
-		text += "; a prefix has no wildcards, so leave out the *"
+		text += "; a prefix has no wildcards, so omit the *"
 	}
 	if s.LockName == nil {
 		return text

@@ -38,7 +38,7 @@ func readLines(file string) ([]line, error) {
 		}
 	}
 	if lines == nil {
-		return nil, errors.New("it names no user")
+		return nil, errors.New("it lists no users")
 	}
 	return lines, nil
 }
@@ -95,15 +95,15 @@ func (l *Login) addUser(at line) error {
 	case at.name == "" || clean == "":
 		return errors.New("is not NAME:HASH or NAME:TOKEN")
 	case l.has(at.name):
-		return errors.New("names a user for the second time")
+		return errors.New("repeats a user name")
 	case notHash == nil:
 		l.decoy = []byte(clean)
 		l.users[at.name] = secret{hash: l.decoy}
 		return nil
 	case otherHash(at.value):
-		return errors.New("has no hash of bcrypt: make it with htpasswd -B")
+		return errors.New("has a hash that is not bcrypt: create one with htpasswd -B")
 	case len(at.value) < minToken:
-		return errors.New("has a token that is easy to guess: make one with openssl rand -hex 20")
+		return errors.New("has a token that is easy to guess: generate one with openssl rand -hex 20")
 	}
 	exact := l.digest(at.value)
 	tokens := []string{exact}
@@ -112,15 +112,15 @@ func (l *Login) addUser(at line) error {
 		tokens = append(tokens, l.digest(clean))
 	}
 	if !usable && clean != at.value || strings.ContainsFunc(clean, unicode.IsSpace) {
-		l.warn(at, "has blanks or a comment that count as a part of its token: make one with openssl rand -hex 20, and put roles into --rights")
+		l.warn(at, "has spaces or a comment that count as part of its token: generate a token with openssl rand -hex 20, and put roles in --rights")
 	} else if input.Unquote(clean) != clean || strings.Contains(clean, ":") {
-		l.warn(at, "has quotes or a second colon that count as a part of its token: leave them out, and put roles into --rights")
+		l.warn(at, "has quotes or a second colon that count as part of its token: remove them, and put roles in --rights")
 	}
 	l.users[at.name] = secret{tokens: tokens}
 	for _, token := range tokens {
 		taken := l.bearer[token] != ""
 		if taken {
-			l.warn(at, "has the token of another user: give each user their own")
+			l.warn(at, "has the same token as another user: give each user their own")
 		}
 		if !taken || token == exact {
 			l.bearer[token] = at.name

@@ -37,7 +37,7 @@ func (l *Login) readRights() error {
 		case name == "":
 			err = errNoRights
 		case l.rights[name].line != 0:
-			err = errors.New("names a user for the second time: put all prefixes into one line")
+			err = errors.New("repeats a user name: put all of the user's prefixes on one line")
 		}
 		if err != nil {
 			return lineError(lines, at, err)
@@ -81,7 +81,7 @@ func split(text string) (words []string, err error) {
 			word, _ = strconv.Unquote(quoted)
 			size = len(quoted)
 		} else if strings.ContainsAny(word, `*,"'`) {
-			return nil, errors.New(`has a *, a comma or a stray quote: write prefixes as billing/ invoice/, and one with such signs in double quotes`)
+			return nil, errors.New(`has a *, a comma or a stray quote: write prefixes as billing/ invoice/, and double-quote a prefix that contains these characters`)
 		}
 		if word == "" {
 			return nil, errors.New("has an empty prefix: for all keys, write the role alone")
@@ -122,7 +122,7 @@ func (l *Login) Mismatch() error {
 	}
 	for _, name := range slices.Sorted(maps.Keys(l.users)) {
 		if l.rightsOf(name).role == serve.None {
-			return fmt.Errorf("the user %q has no rights: add a line to --rights %q, or remove the user", name, l.config.Rights)
+			return fmt.Errorf("the user %q has no role: add a line to --rights %q, or remove the user", name, l.config.Rights)
 		}
 	}
 	return nil

@@ -28,7 +28,7 @@ func TestRights(t *testing.T) {
 		`ci: viewer "a, b*" "#"`:             `viewer ["a, b*" "#"]`,
 		"*: viewer x/\nci: operator":         `operator [""]`,
 		"*: viewer x/":                       `viewer ["x/"]`,
-		"":                                   "names no user",
+		"":                                   "lists no users",
 		"ci locker":                          "line 1 is not",
 		"\nci: admin":                        "line 2 is not",
 		"ci: locker a/*":                     "line 1 has a *",
@@ -36,7 +36,7 @@ func TestRights(t *testing.T) {
 		`ci: locker "a`:                      "stray quote",
 		`ci: locker ""`:                      "empty prefix",
 		"ci: locker M\xfc":                   "not UTF-8",
-		"ci: viewer\nci: locker":             "line 2 names a user for the second time",
+		"ci: viewer\nci: locker":             "line 2 repeats a user name",
 		"*: operator\ncl: viewer":            "correct line 2",
 	} {
 		l, err := Load(Config{File: users, Rights: fileWith(t, text)})

@@ -89,19 +89,19 @@ func Details(h pawl.Holder, last uint64) string {
 // Lease returns what is known of the lease of h.
 func Lease(h pawl.Holder) string {
 	if h.Done {
-		return "ends in " + plain.Duration(h.Left) + "; the job has ended, and can run again then"
+		return "expires in " + plain.Duration(h.Left) + "; the job has ended, and can run again then"
 	}
 	if h.Left < 0 {
-		return "never ends by itself"
+		return "never expires"
 	}
-	s := "ends in " + plain.Duration(h.Left) + " unless renewed"
+	s := "expires in " + plain.Duration(h.Left) + " unless renewed"
 	if MayHaveEnded(h) {
 		return s + "; the command may have ended"
 	}
 	// A holder renews every third of its TTL. When two thirds are gone it may
 	// be in trouble, or dead.
 	if h.TTL > 0 && h.Left < h.TTL/3 && !h.Foreign {
-		s = fmt.Sprintf("not renewed for %s of %s; if the holder is gone the lock frees itself in %s, no need to force it",
+		s = fmt.Sprintf("not renewed for %s of its %s TTL; if the holder is gone, the lock expires in %s without a forced release",
 			plain.Duration(h.TTL-h.Left), plain.Duration(h.TTL), plain.Duration(h.Left))
 	}
 	return s

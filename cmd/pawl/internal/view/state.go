@@ -30,7 +30,7 @@ func State(key string, state pawl.State, blocked string, servers ctxvalue.Server
 		if h.Held {
 			add("%s is %s", plain.Quote(key), InTheWay(h))
 			if h.Foreign {
-				add("  it was written by another program than pawl")
+				add("  it was written by a program other than pawl")
 			}
 			if d := Details(h, state.Last); d != "" {
 				add("  %s", d)
@@ -62,9 +62,9 @@ func State(key string, state pawl.State, blocked string, servers ctxvalue.Server
 		add("  and %d more", state.Waiting-place)
 	}
 	for _, n := range state.Notices {
-		verb := "was asked back"
+		verb := "was asked to release the lock"
 		if n.Force {
-			verb = "was forced out"
+			verb = "was force-released"
 		}
 		holder := "a holder"
 		if l, _ := who.Parse(n.By); l.Forced.ID != "" {

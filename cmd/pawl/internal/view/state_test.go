@@ -13,7 +13,7 @@ import (
 func TestStateSaysOnlyWhatIsKnown(t *testing.T) {
 	for _, test := range []struct{ label, want, not string }{
 		{"u@h:1 cmd=x", "running x", "may have ended"},
-		{"u@h:1 every=1h cmd=x", "once in 1h", "running"},
+		{"u@h:1 every=1h cmd=x", "once per 1h", "running"},
 		{"u@h:1 every=1h cmd=x", "may have ended", "not renewed"},
 		{"u@h:1 min-hold=1h cmd=x", "may have ended", "running"},
 		{"u\u202e@h:1 cmd=\u202e", `u\u202e`, "\u202e"},

@@ -51,11 +51,11 @@ func notAcquired(s *store, r Request, err, cause error, waited time.Duration) er
 	var held *pawl.HeldError
 	switch {
 	case errors.Is(err, pawl.ErrUnsupported): // whatever else has ended the waiting
-		return fail(pawl.ErrUnsupported, "%s cannot keep the lock %s: %s", s.name, plain.Quote(key), plain.Text(fault.Reason(err)))
+		return fail(pawl.ErrUnsupported, "%s cannot grant the lock %s: %s", s.name, plain.Quote(key), plain.Text(fault.Reason(err)))
 	case errors.Is(cause, errUnreachable), errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, pawl.ErrHeld):
 		return unreachable(s, seen, waited)
 	case cause != nil && fault.Denied(cause):
-		return fail(fs.ErrPermission, "%s does not permit it: %s", s.name, plain.Text(fault.Reason(cause)))
+		return fail(fs.ErrPermission, "%s denied access: %s", s.name, plain.Text(fault.Reason(cause)))
 	case errors.As(err, &held):
 		if seen.held != nil && seen.claim.Key == key {
 			held = seen.held
@@ -64,14 +64,14 @@ func notAcquired(s *store, r Request, err, cause error, waited time.Duration) er
 	case fault.Outage(err):
 		return unreachable(s, seen, waited)
 	case fault.Denied(err):
-		return fail(err, "%s does not permit it: %s", s.name, plain.Text(fault.Reason(err)))
+		return fail(err, "%s denied access: %s", s.name, plain.Text(fault.Reason(err)))
 	default:
 		return fail(err, "%s: %s", plain.Quote(key), plain.Text(fault.Reason(err)))
 	}
 }
 
 func unreachable(s *store, seen seen, waited time.Duration) error {
-	why := "no answer"
+	why := "no response"
 	if seen.trouble != nil {
 		why = plain.Text(fault.Reason(seen.trouble))
 	}
@@ -87,7 +87,7 @@ func unreachable(s *store, seen seen, waited time.Duration) error {
 func busy(r Request, key string, held *pawl.HeldError, waited time.Duration) error {
 	name := plain.Quote(key)
 	if past := pastPeriod(r, held.Holder); r.Every > 0 && held.Holder.Done && past >= overdueAfter {
-		text := plain.Sprintf("%s is still taken %s after the end of its period, so this run is skipped. %s ran it %s ago. %s",
+		text := plain.Sprintf("%s is still locked %s after the end of its period, so this run is skipped. %s ran it %s ago. %s",
 			name, plain.Duration(past), view.Process(held.Holder), plain.Duration(held.Holder.Age), overdueAdvice)
 		return &Error{Text: text, Kind: held, Overdue: true}
 	}
@@ -167,4 +167,4 @@ func pastPeriod(r Request, h pawl.Holder) time.Duration {
 // overdueAfter is more than the few seconds by which a period ends late on Kubernetes and S3.
 const overdueAfter = 10 * time.Second
 
-const overdueAdvice = "To wait for the lock, give a longer --wait. On ZooKeeper a period lasts until its runner's session ends: try ?session=15s with --ttl 5s"
+const overdueAdvice = "To wait for the lock, use a longer --wait. On ZooKeeper a period lasts until the session of the process that ran the job expires: try ?session=15s with --ttl 5s"

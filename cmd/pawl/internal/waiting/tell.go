@@ -83,7 +83,7 @@ func circumstances(ctx context.Context, s *store, r Request, seen seen) string {
 	if view.Holds(h) {
 		text += "\n      lease: " + view.Lease(h)
 	} else {
-		text += "\n      skipped in " + plain.Duration(h.Left) + " unless it answers"
+		text += "\n      that waiter loses its turn in " + plain.Duration(h.Left) + " unless it responds"
 	}
 	if seen.held.Place > 0 {
 		text += " · you are " + plain.Ordinal(seen.held.Place)
@@ -98,9 +98,9 @@ func circumstances(ctx context.Context, s *store, r Request, seen seen) string {
 	if keys := r.before(key); len(keys) > 0 {
 		text += "\n      meanwhile you hold " + plain.QuoteAll(keys)
 	}
-	text += "\n      give up: Ctrl-C or --wait · look: " + r.Suggest("show", key)
+	text += "\n      give up: Ctrl-C or --wait · inspect: " + r.Suggest("show", key)
 	if h.Held && !h.Foreign {
-		text += " · break: " + r.Suggest("force-release", key, "--id", view.ShortID(h))
+		text += " · force: " + r.Suggest("force-release", key, "--id", view.ShortID(h))
 	}
 	return text
 }

@@ -65,7 +65,7 @@ func (r Request) storeWait() time.Duration {
 const Forever = time.Duration(math.MaxInt64)
 
 // errUnreachable ends the waiting for a store that never answered.
-var errUnreachable = errors.New("the store does not answer")
+var errUnreachable = errors.New("the store does not respond")
 
 // Stopped is the signal that has ended the waiting.
 type Stopped struct{ os.Signal }

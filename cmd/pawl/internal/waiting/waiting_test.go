@@ -160,7 +160,7 @@ func TestAServerThatAsksForPatienceIsWaitedOut(t *testing.T) {
 				_ = lease.Release(t.Context())
 
 				_, _, why := giveUp(t, overloaded{status, retryAfter, time.Now().Add(time.Hour)}.backend(), Forever)
-				if !fault.Outage(why.Kind) || !strings.Contains(why.Text, fmt.Sprint("cannot use mem://: the server answers ", status)) {
+				if !fault.Outage(why.Kind) || !strings.Contains(why.Text, fmt.Sprint("cannot use mem://: the server returned ", status)) {
 					t.Errorf("%d with Retry-After %q for good: got %q", status, retryAfter, why)
 				}
 				if _, took, _ := giveUp(t, overloaded{status, retryAfter, time.Now().Add(time.Hour)}.backend(), 8*time.Second); took > 9*time.Second {
@@ -172,7 +172,7 @@ func TestAServerThatAsksForPatienceIsWaitedOut(t *testing.T) {
 }
 
 func TestARefusedOnceSaysWhatHappenedToTheJob(t *testing.T) {
-	const overdue = `"k" is still taken 11s after the end of its period, so this run is skipped. ann@a pid 7 ran it 1m11s ago. ` + overdueAdvice
+	const overdue = `"k" is still locked 11s after the end of its period, so this run is skipped. ann@a pid 7 ran it 1m11s ago. ` + overdueAdvice
 	for _, tt := range []struct {
 		label           string
 		done            bool

@@ -64,17 +64,17 @@ const (
 func (l *Label) Add(name, value string) error {
 	const letters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-"
 	if name == "" || strings.Trim(name, letters) != "" {
-		return errors.New("a name is made of letters, digits, _ and -")
+		return errors.New("the name must consist of letters, digits, _ and -")
 	}
 	size := len(metaField(name, value))
 	for _, m := range l.Meta {
 		if m.Name == name {
-			return errors.New("there is one of that name already")
+			return errors.New("that name is already in use")
 		}
 		size += len(metaField(m.Name, m.Value))
 	}
 	if size > maxMeta || !utf8.ValidString(value) {
-		return fmt.Errorf("all of them together are text, and at most %d bytes", maxMeta)
+		return fmt.Errorf("values must be valid UTF-8, and all names and values together are limited to %d bytes", maxMeta)
 	}
 	l.Meta = append(l.Meta, Meta{name, value})
 	return nil
@@ -244,16 +244,16 @@ func (l Label) Details() string {
 		parts = append(parts, verb+plain.Text(l.Command))
 	}
 	if l.Every > 0 {
-		parts = append(parts, "once in "+plain.Duration(l.Every))
+		parts = append(parts, "once per "+plain.Duration(l.Every))
 	}
 	if l.Reason != "" {
 		parts = append(parts, "reason "+plain.Quote(l.Reason))
 	}
 	if l.MinHold > 0 {
-		parts = append(parts, "held for "+plain.Duration(l.MinHold)+" at least")
+		parts = append(parts, "minimum hold "+plain.Duration(l.MinHold))
 	}
 	if l.MaxRuntime > 0 {
-		parts = append(parts, "stopped after "+plain.Duration(l.MaxRuntime))
+		parts = append(parts, "maximum runtime "+plain.Duration(l.MaxRuntime))
 	}
 	for _, m := range l.Meta {
 		parts = append(parts, plain.Text(m.Name)+" "+plain.Quote(m.Value))

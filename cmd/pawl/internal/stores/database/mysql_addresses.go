@@ -149,7 +149,7 @@ func clusterOf(values map[string]string) (string, error) {
 	return "", nil
 }
 
-var errUnsure = errors.New("the server has not kept the named lock")
+var errUnsure = errors.New("the server lost the named lock (GET_LOCK) that the comparison uses")
 
 // sameDatabase reports whether a and b are nodes of one cluster, or one server. The IDs of servers don't
 // tell, because each server_id is 1 by default. So a takes a named lock, which needs no right, and b

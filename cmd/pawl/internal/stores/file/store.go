@@ -46,7 +46,7 @@ func Default() (*storeurl.URL, error) {
 	default:
 		home, err := os.UserHomeDir()
 		if err != nil {
-			return nil, fmt.Errorf("there is no directory for the locks: %w (give one with --url file:///dir)", err)
+			return nil, fmt.Errorf("there is no directory for the locks: %w (specify one with --url file:///dir)", err)
 		}
 		state = filepath.Join(home, ".local", "state")
 	}

@@ -28,7 +28,7 @@ func Store() doctor.Store {
 		Forgets: "quarantine",
 		Full:    struct{ Words, Setting string }{"max number of clients", "maxclients"},
 		Denials: map[string]string{
-			"NOAUTH":    "name a file with the password in --password-file or PAWL_PASSWORD_FILE",
+			"NOAUTH":    "put the password in a file, and pass that file with --password-file or PAWL_PASSWORD_FILE",
 			"WRONGPASS": "", "NOPERM": "", "ERR invalid password": "", "ERR AUTH": "", "unauthenticated": "",
 		},
 	}
