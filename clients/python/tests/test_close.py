@@ -31,7 +31,7 @@ class Close(Stage):
         self.patch("pawlock._server.Server.send", pause)
 
     def note_warning(self, text, *args):
-        if "ends with its TTL" in text:
+        if "will expire after its TTL" in text:
             self.warnings.append(text % args)
 
     def test_a_release_that_another_thread_has_yet_to_send_is_not_cut_off(self):

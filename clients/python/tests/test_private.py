@@ -52,7 +52,7 @@ class Private(unittest.TestCase):
             with self.assertRaisesRegex(ValueError, advice) as caught:
                 Client(url)
             self.assertNotIn("secret", str(caught.exception))
-        self.assertRaisesRegex(ValueError, "login of a store", Client, "mem://", token="t")
+        self.assertRaisesRegex(ValueError, "store's credentials", Client, "mem://", token="t")
 
     def test_a_wrong_url_is_named_by_its_source(self):
         os.environ["PAWL_URL"] = "reddis://localhost"

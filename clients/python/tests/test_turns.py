@@ -303,5 +303,5 @@ class Timeouts(Stage):
             turn.wait(0)
         timed_out = mock.Mock(wait=lambda _: ahead.pop(0).leave(outcomes.pop(0)))
         self.patch("pawlock._native.callers_event", lambda: timed_out)
-        self.assertRaisesRegex(UnavailableError, "got no answer", Turn(self, 1).wait_for_answers, "k", 5)
+        self.assertRaisesRegex(UnavailableError, "got no response", Turn(self, 1).wait_for_answers, "k", 5)
         self.assertEqual(outcomes, [])

@@ -62,7 +62,7 @@ def _leave(blocks: list[tuple[FrameType, object, T]], caller: FrameType) -> T:
     own = [block for block in entered if block[0] is caller]
     own = own or [block for block in entered if block[1] == owner]
     if not own and len(entered) != 1:
-        raise RuntimeError("leave a shared lock in the thread or task that entered it")
+        raise RuntimeError("several blocks use this lock: exit each in the thread or task that entered it")
     block = (own or entered)[-1]
     blocks.remove(block)
     return block[2]

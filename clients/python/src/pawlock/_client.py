@@ -87,13 +87,11 @@ class Client:
             if not url or (has_login and names_a_store(url)):  # Then PAWL_URL is meant for that server.
                 url = DEFAULT_URL
         if not isinstance(url, str):
-            raise TypeError(f"url is a {type(url).__name__}: give a str, such as redis://localhost")
+            raise TypeError(f"url is a {type(url).__name__}: pass a str, such as redis://localhost")
         if not names_a_store(url):
             self._server = Server(SharedServer(url, token, ssl_context), retry)
         elif has_login:
-            raise ValueError(
-                "token and ssl_context are for pawl serve: put the login of a store into its URL"
-            )
+            raise ValueError("token and ssl_context are for pawl serve: put a store's credentials in its URL")
         else:
             self._server = Server(private_server(url, program), retry)
         self._label, self._keeper = label, Keeper()
@@ -151,7 +149,7 @@ class Client:
         above 1 and the store has only exclusive locks.
         """
         if type(slots) is not int or slots < 1:
-            raise ValueError(f"slots of {key!r} is {slots!r}: give a whole number above 0")
+            raise ValueError(f"slots of {key!r} is {slots!r}: pass a positive integer")
         return self._lock(key, ttl, wait, max_hold, auto_renew, slots=slots)
 
     def read_lock(
@@ -246,7 +244,7 @@ class Client:
         """
         if not locks or not all(isinstance(one, Lock) and one._kind.server is self._server for one in locks):
             raise ValueError(
-                "multi needs locks of this client: write multi(client.mutex(a), client.mutex(b))"
+                "multi needs locks from this client: write multi(client.mutex(a), client.mutex(b))"
             )
         _check_auto_renew(locks[0]._key, auto_renew)
         return Multi(locks, _patience(locks[0]._key, wait), auto_renew)
@@ -329,7 +327,7 @@ class Client:
         **kind: int,
     ) -> Lock:
         if not isinstance(key, str):
-            raise TypeError(f"key is {key!r}: give a str")
+            raise TypeError(f"key is {key!r}: pass a str")
         _check_auto_renew(key, auto_renew)
         ttl_seconds, longest = _seconds("ttl", key, ttl), _limit("max_hold", key, max_hold)
         shares = math.inf if "shared" in kind else kind.get("slots", 1)
@@ -380,7 +378,7 @@ class Client:
             except GoneError as error:
                 raise LockLostError(str(error)) from None
             if _clock.now() >= sent + usable(answer["left_ms"]) * 2 / 3:
-                raise UnavailableError(f"resume {key!r}: the answer came too late. Try again")
+                raise UnavailableError(f"resume {key!r}: the response arrived too late. Try again")
             return sent, {**answer, "token": token, "handle": text.strip()}
 
         sent, grant = _retry(renew)
@@ -422,7 +420,7 @@ def _retry(request: Callable[[], T]) -> T:
 def _check_auto_renew(key: str, auto_renew: bool) -> None:
     """None means the default for other options, and must not turn the renewals off."""
     if not isinstance(auto_renew, bool):
-        raise TypeError(f"auto_renew of {key!r} is {auto_renew!r}: give True or False")
+        raise TypeError(f"auto_renew of {key!r} is {auto_renew!r}: pass True or False")
 
 
 def _patience(key: str, wait: Duration | None) -> float:
@@ -437,5 +435,5 @@ def _seconds(name: str, key: str | None, value: Duration) -> float:
     seconds = value.total_seconds() if isinstance(value, timedelta) else value
     if isinstance(seconds, bool) or not isinstance(seconds, int | float) or not 0 < seconds < math.inf:
         what = name if key is None else f"{name} of {key!r}"
-        raise ValueError(f"{what} is {value!r}: give a positive number of seconds, or a timedelta")
+        raise ValueError(f"{what} is {value!r}: pass a positive number of seconds, or a timedelta")
     return seconds

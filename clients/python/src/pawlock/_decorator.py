@@ -31,7 +31,7 @@ def current_lease(key: str | None = None) -> Lease:
         if key in (None, lease.key):
             return lease
     which = "a lock" if key is None else f"lock {key!r}"
-    raise PawlError(f"no function that {which} decorates is running. For a block, write: with lock as lease")
+    raise PawlError(f"not inside a function decorated with {which}. In a block, write: with lock as lease")
 
 
 @contextmanager
@@ -50,7 +50,7 @@ def decorate(function: Callable[..., Any], pattern: str, lock: Callable[[str], A
     if isinstance(function, staticmethod | classmethod):
         return type(function)(decorate(function.__func__, pattern, lock))
     if not callable(function) or inspect.isclass(function):
-        raise TypeError(f"lock {pattern!r} decorates a function, and {function!r} is none")
+        raise TypeError(f"lock {pattern!r} can only decorate a function, not {function!r}")
     if _yields(function):
         raise _runs_later(pattern, function)
     hides_generator = _yields(inspect.unwrap(function))  # That is fine if the wrapper reads it to its end.
@@ -117,8 +117,8 @@ class _KeyFormatter(string.Formatter):
         shows_set = any(one is value or repr(one) in format(converted) for one in _sets_in(value, set()))
         if addressed or shows_set:
             raise TypeError(
-                f"a {type(value).__name__} reads differently in each process, so it can't be in a key: "
-                "name an attribute, as in {order.id}"
+                f"a {type(value).__name__} is formatted differently in each process, so it can't be "
+                "in a key: use an attribute, as in {order.id}"
             )
         return converted
 

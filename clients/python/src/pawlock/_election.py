@@ -36,7 +36,7 @@ class Election:
                     result.close()
                     raise TypeError("an async function would run after the release: await run_async(work)")
                 if inspect.isgenerator(result) or inspect.isasyncgen(result):
-                    raise TypeError("a generator would run after the release: read it to its end in work")
+                    raise TypeError("a generator would run after the release: consume it inside work")
                 return result
 
     async def run_async(self, work: Callable[[Lease], Awaitable[T]]) -> T:
@@ -68,4 +68,4 @@ def _term() -> Iterator[list[Lease]]:
     except (LockLostError, UnavailableError) as error:
         if won and not won[0].lost.is_set():
             raise
-        logging.getLogger("pawlock").warning("%s. The candidate tries again", error)
+        logging.getLogger("pawlock").warning("%s. The candidate will retry", error)

@@ -43,7 +43,7 @@ def fence_table(dialect: str) -> str:
 def _known(dialect: str) -> str:
     dialect = "postgres" if dialect == "postgresql" else dialect  # as Django and SQLAlchemy call it
     if dialect not in COLUMNS:
-        raise ValueError(f"dialect is {dialect!r}: give one of {', '.join(COLUMNS)}")
+        raise ValueError(f"dialect is {dialect!r}: pass one of {', '.join(COLUMNS)}")
     return dialect
 
 
@@ -55,9 +55,9 @@ class Guard:
         self._dialect, self._key, self._token, self._shared = _known(dialect), key, token, shared
         self._what = f"fence {self._resource!r}"
         if not 0 < len(self._resource.encode()) <= MAX_RESOURCE or "\0" in self._resource:
-            raise ValueError(f"{self._what}: give a resource of 1 to {MAX_RESOURCE} bytes, without NUL")
+            raise ValueError(f"{self._what}: the resource must be 1 to {MAX_RESOURCE} bytes, without NUL")
         if token <= 0:
-            raise PawlError(f"{self._what}: lock {key!r} has no token. Use a store that gives tokens")
+            raise PawlError(f"{self._what}: lock {key!r} has no token. Use a store that issues tokens")
 
     def run(self, db: Any) -> None:
         cursor = _cursors.cursor_of(db)
@@ -97,7 +97,7 @@ class Guard:
     def _steps(self, cursor: Any) -> Steps[None]:
         if not hasattr(cursor, "fetchall"):
             raise TypeError(
-                f"{self._what}: got a {type(cursor).__name__}. Give connection.cursor(), "
+                f"{self._what}: got a {type(cursor).__name__}. Pass connection.cursor(), "
                 "a SQLAlchemy session or connection, or an asyncpg connection"
             )
         unguarded = PawlError(f"{self._what}: no transaction is open, so nothing is guarded. Begin one first")
@@ -134,7 +134,9 @@ class Guard:
                 yield "ROLLBACK TO pawl_text"
             yield "RELEASE pawl_text"
         if not found:
-            raise PawlError(f"{self._what}: the database can't store {name!r}. Use ASCII, or UTF8")
+            raise PawlError(
+                f"{self._what}: the database can't store {name!r}. Use an ASCII name, or a UTF8 database"
+            )
         return [bytes.fromhex(one) for one in found]
 
     def _raise_mark(self, resource: str, keys: list[bytes]) -> Steps[None]:
@@ -153,7 +155,7 @@ class Guard:
         if owner not in keys:
             raise PawlError(
                 f"{self._what}: it belongs to lock {owner.decode(errors='replace')!r}, "
-                f"and not to {self._key!r}. Roll back, and use one lock for it"
+                f"not to {self._key!r}. Roll back, and always use the same lock for this resource"
             )
         highest = int(exclusive) if self._shared else max(int(exclusive), int(shared))
         if self._token < highest:

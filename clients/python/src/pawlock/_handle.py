@@ -16,13 +16,13 @@ class Handle(NamedTuple):
 def parse(text: str) -> Handle:
     """No error shows text, which is enough to release the lock."""
     if not isinstance(text, str):
-        raise TypeError(f"handle is a {type(text).__name__}: give a str")
+        raise TypeError(f"handle is a {type(text).__name__}: pass a str")
     if found := re.fullmatch(r"pawl1\.([A-Za-z0-9_-]+)", text.strip()):
         with suppress(ValueError, RecursionError):
             match json.loads(base64.urlsafe_b64decode(found[1] + "==")):
                 case {"k": str(key), "f": int(token), "w": int(weight), "c": int(capacity)}:
                     return Handle(key, token, weight != capacity)
     raise ValueError(
-        "this is not the handle of one lock: give the text of detach() or of pawl acquire. "
+        "this is not the handle of a single lock: pass the handle from detach() or pawl acquire. "
         "If it has commas, resume each part"
     )

@@ -39,7 +39,8 @@ def warn_of_open_transaction(name: str) -> None:
             _warned = True
             logging.getLogger("pawlock").warning(
                 "lock %s was released before Django commits, so the next holder may read old data. "
-                "Put transaction.atomic inside the lock, and mind ATOMIC_REQUESTS: see docs/guides/django.md",
+                "Put transaction.atomic inside the lock, and check ATOMIC_REQUESTS: "
+                "see docs/guides/django.md",
                 name,
             )
             return

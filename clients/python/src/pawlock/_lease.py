@@ -282,7 +282,7 @@ class Lease(Held):
                     may_have_arrived |= error._may_have_arrived
                     time.sleep(min(random.uniform(0.1, 0.5), left))
                     continue
-                logging.getLogger("pawlock").warning("%s. The lock ends with its TTL", error)
+                logging.getLogger("pawlock").warning("%s. The lock will expire after its TTL", error)
                 return error
             return None
 
@@ -350,7 +350,7 @@ class Lease(Held):
             return f"lock {self.key!r} belongs to process {self._keeper.pid}: acquire a lock after the fork"
         with self._mutex:
             if not self._released and _clock.now() >= min(self._end, self._limit):
-                usual = "no answer came, or this process was paused"
+                usual = "no response arrived, or this process was paused"
                 if not self._auto_renew:
                     usual = "auto_renew is off, and no renewal succeeded before the lease expired"
                 reason, why = "expired", f"it was not renewed in time: {self._trouble or usual}"

@@ -95,8 +95,8 @@ def refuse_deadlock(store: object, key: str, shares: float) -> None:
         holder = around[0].holder()
         who = f" as {holder.label}" if holder and holder.label else ""
         error = DeadlockError(
-            f"acquire {key!r}: a block around this call holds the lock{who}, so it would wait for itself. "
-            "Pass the lease of that block on"
+            f"acquire {key!r}: an enclosing block holds the lock{who}, so this call would wait for itself. "
+            "Use that block's lease instead"
         )
         error.holder = holder
         raise error

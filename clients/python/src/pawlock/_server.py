@@ -175,9 +175,9 @@ def _decode(op: str, what: str, status: int, text: bytes, private: bool) -> dict
         answer = json.loads(text)
     except ValueError:
         if status in (HTTPStatus.OK, HTTPStatus.GONE, HTTPStatus.LOCKED) and text[:1] in (b"", b"{"):
-            raise UnavailableError(f"{what}: the answer was cut off") from None
+            raise UnavailableError(f"{what}: the response was truncated") from None
         answer = None
-    why = "the answer is not from pawl serve. Check the URL and the proxy"
+    why = "the response is not from pawl serve. Check the URL and the proxy"
     if isinstance(answer, dict):
         if status == HTTPStatus.OK and all(type(answer.get(k)) is kind for k, kind in FIELDS[op].items()):
             return answer

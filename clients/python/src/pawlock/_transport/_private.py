@@ -26,9 +26,9 @@ def private_server(url: str, program: "str | os.PathLike[str]", own: bool = Fals
     """Return a running server. Raise ValueError for a wrong URL, and PawlError if no server starts."""
     if (path := _program.find(program)) is None:
         raise PawlError(
-            f"the URL of a store needs the program pawl, and {os.fspath(program)!r} was not found. "
+            f"a store URL needs the pawl binary, but {os.fspath(program)!r} was not found. "
             "Install it with the wheel for this system (see docs/start/python.md), "
-            "put it in PATH, or name it: Client(url, program=...)"
+            "put it in PATH, or pass its path: Client(url, program=...)"
         )
     path, environment = os.path.abspath(path), {**os.environ, "PAWL_URL": url}
     environment.pop("_X_AMZN_TRACE_ID", None)  # AWS Lambda changes it for each call.
@@ -78,7 +78,7 @@ class PrivateServer:
                 try:
                     self._process = Process(self._program, self._environment)
                 except (PawlError, ValueError) as error:
-                    raise ConnectionError(f"it has ended, and no other starts: {error}") from None
+                    raise ConnectionError(f"it has exited, and could not be restarted: {error}") from None
                 process.abandon()
         return self._process.connect(sockets, timeout)
 

@@ -15,13 +15,13 @@ def names_a_store(url: str) -> bool:
 
 
 class SharedServer:
-    advice = "Check that pawl serve runs there"
+    advice = "Check that pawl serve is running there"
 
     def __init__(self, url: str, token: str | None, ssl_context: ssl.SSLContext | None) -> None:
         # The message leaves out the URL, which may have a password.
         wrong = ValueError(
-            "give the URL of a store, such as redis://localhost, or that of pawl serve, "
-            "such as http://localhost:7295; percent-encode a login"
+            "invalid URL: pass a store URL, such as redis://localhost, or a pawl serve URL, "
+            "such as http://localhost:7295; percent-encode any credentials"
         )
         try:
             parts = urlsplit(url.strip())
@@ -43,7 +43,9 @@ class SharedServer:
         self.headers = f"Host: {host}\r\n" if self._port == usual_port else f"Host: {host}:{self._port}\r\n"
         if token is not None:
             if parts.username is not None or not re.fullmatch("[ -~]+", token.strip()):
-                raise ValueError("token must be one line of ASCII, and the URL must have no login beside it")
+                raise ValueError(
+                    "token must be one line of ASCII, and the URL must not also have credentials"
+                )
             self.headers += f"Authorization: Bearer {token.strip()}\r\n"
         elif parts.username is not None:
             login = unquote_to_bytes(f"{parts.username}:{parts.password or ''}")

@@ -18,7 +18,7 @@ def read_start(read: Callable[[int], bytes]) -> tuple[str, list[str]]:
         for i, line in enumerate(lines):
             if line.startswith('{"socket":'):
                 return json.loads(line)["socket"], lines[:i]
-    advice = text.decode(errors="replace").strip() or "pawl serve has ended without a message"
+    advice = text.decode(errors="replace").strip() or "pawl serve exited without a message"
     if "unknown flag: --private" in advice:
-        raise PawlError("the URL of a store needs the program pawl in version 0.2.0 or later: upgrade it")
+        raise PawlError("a store URL needs version 0.2.0 or later of the pawl binary: upgrade it")
     raise (ValueError if advice.endswith("exit 78") else PawlError)(advice)

@@ -56,7 +56,7 @@ class Process:
         except PermissionError as error:
             raise PawlError(
                 f"cannot start {program}: {error.strerror}. {MAKE_EXECUTABLE}. "
-                "On a noexec mount, copy it elsewhere and name the copy: Client(url, program=...)"
+                "On a noexec mount, copy it elsewhere and pass the copy: Client(url, program=...)"
             ) from error
         except OSError as error:
             raise PawlError(f"cannot start {program}: {error}") from error
