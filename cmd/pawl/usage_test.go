@@ -44,7 +44,7 @@ func TestWrongUsageGetsAPlainHint(t *testing.T) {
 		"ls --config LONG":             "cannot use the configuration",
 		"ls --profile LONG":            "no configuration file has",
 		"force-release a --id LONG":    "no longer holds",
-		"release a --handle LONG":      "the handle is not one",
+		"release a --handle LONG":      "the handle is not valid",
 		"doctor --explain LONG":        "no check has that ID",
 		"fence check --token a:x:1 --state STATE --resource LONG": "--resource has 90000 bytes",
 	} {

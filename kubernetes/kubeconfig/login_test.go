@@ -195,7 +195,7 @@ func TestWhatIsWrongIsSaid(t *testing.T) {
 		"kubernetes://jobs/a":                                           "only a namespace",
 		"kubernetes://api.example.com":                                  "?context=name",
 		"kubernetes://u:MARKER@jobs":                                    "no user",
-		"kubernetes://jobs?token=MARKER":                                "not one that kubernetes:// takes",
+		"kubernetes://jobs?token=MARKER":                                "not supported by kubernetes://",
 		"kubernetes://jobs":                                             "set KUBECONFIG",
 		"kubernetes://jobs?kubeconfig=/no/file":                         "no such file",
 		"kubernetes://jobs?kubeconfig=/dev/zero":                        "is a device",
