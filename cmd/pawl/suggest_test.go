@@ -58,11 +58,11 @@ func TestSuggestionsForABusyLockWorkWhenPasted(t *testing.T) {
 				t.Errorf("the command in %q prints %q, want the holder", message, got)
 			}
 		}
-		paste(t, strings.Replace(waiter.stderr.String(), "force-release", "force-release --yes", 1), `break: (.*)$`)
+		paste(t, strings.Replace(waiter.stderr.String(), "force-release", "force-release --yes", 1), `· force: (.*)$`)
 		if ws := waiter.wait(); ws.ExitStatus() != 0 {
 			t.Errorf("got wait status %#x of the waiter, want 0", ws)
 		}
-		if got := paste(t, strings.Replace(says(t, "once", "--every", "1h", "--url", fileURL(t), "--", key), "COMMAND", "printenv PAWL_LOCK", 1), `command: (.*)\. exit`); got != key+"\n" {
+		if got := paste(t, strings.Replace(says(t, "once", "--every", "1h", "--url", fileURL(t), "--", key), "COMMAND", "printenv PAWL_LOCK", 1), `command is missing: type (.*)\. exit`); got != key+"\n" {
 			t.Errorf("got %q from the suggested command, want the lock %q", got, key)
 		}
 	}
