@@ -56,7 +56,7 @@ func (p *program) refuseDeadlock(s *store, keys []string) error {
 			h, err := find(ctx, s, key, outer.Holder)
 			cancel()
 			if err == nil && h != nil {
-				return usage("%s is already held by an enclosing pawl run (PAWL_LOCKS, holder %s), so waiting would deadlock: run the command directly",
+				return usage("%s is already held by an enclosing pawl run (PAWL_LOCKS, holder %s), so waiting would deadlock",
 					plain.Quote(key), plain.Text(view.ShortID(*h)))
 			}
 		}

@@ -109,7 +109,11 @@ class ManualRenewal(Stage):
                 self.assertEqual(self.sent["renew"], [])
 
     def test_a_loss_names_the_last_failure_without_its_advice_to_try_again(self):
-        for advice in ["The lock lasts as long as before: try again until then", "Try again"]:
+        for advice in [
+            "The lock's expiry is unchanged: try again until it expires",
+            "The lock lasts as long as before: try again until then",  # from older servers
+            "Try again",
+        ]:
             lease = self.lock.acquire()
             self.script("renew", (0, 503, {"error": f"the store has failed. {advice}"}))
             self.assertRaisesRegex(UnavailableError, advice, lease.renew)

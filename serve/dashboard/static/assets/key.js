@@ -104,7 +104,7 @@ function Bar({ past, rest }) {
 }
 
 function Notices({ notices }) {
-	return html`<h3>Release requests in the last hour</h3><ul class="events">${notices.slice().reverse().map(n => html`<li>
+	return html`<h3>Requested and forced releases in the last hour</h3><ul class="events">${notices.slice().reverse().map(n => html`<li>
 		<span class="soft">${new Date(n.at).toLocaleTimeString()}</span>
 		<span><bdi>${n.by}</bdi> ${n.force ? html`<b class="bad">released it by force</b>` : "asked for release"}${n.why && html`: <bdi>${n.why}</bdi>`}</span>
 	</li>`)}</ul>`;
