@@ -3,16 +3,16 @@ info:
   title: pawl
   version: "1"
   description: |
-    Locks for programs in any language. See the package `serve` of pawl for the server.
+    Locks for programs in any language. The server is pawl's `serve` package.
 
-    Acquire a lock, renew it while you work, and release it. Keep your own clock: you hold the lock until
-    `waited_ms + left_ms` after you have **sent** the request, or `left_ms` after you have sent the last renewal.
-    Then stop your work, because somebody else may get the lock.
+    Acquire a lock, renew it while you work, and release it. Track its expiry on your own clock: you hold the lock until
+    `waited_ms + left_ms` after you **sent** the request, or `left_ms` after you sent the last successful renewal.
+    Then stop your work, because another client may get the lock.
 
-    Every answer that is not 200 has a text in `error` (`value` for FleetLock). It says what happened and what to do.
-    The server also answers 401 without a valid user, 403 beyond the role or the key prefixes of the user, 503 above
-    its limits, and 5xx if the store fails. A key must be UTF-8, without lone surrogates.
-    After a 5xx you may have got the lock: send the same request again, with the same `id`.
+    Every response other than 200 has a message in `error` (`value` for FleetLock), which says what happened and what to do.
+    The server also returns 401 without valid credentials, 403 if the user's role or key prefixes don't allow the request,
+    503 if it has reached one of its limits, and 5xx if the store fails. A key must be UTF-8, without lone surrogates.
+    After a 5xx the lock may have been granted: retry the same request, with the same `id`.
 servers:
   - url: .
 security: [{}, {token: []}, {password: []}]
@@ -20,7 +20,7 @@ paths:
   /v1/acquire:
     post:
       summary: Acquire a lock
-      description: A mutex, unless you send one of slots, shared and every_ms.
+      description: The lock is a mutex, unless you send one of slots, shared and every_ms.
       requestBody: {$ref: "#/components/requestBodies/Acquire"}
       responses:
         "200":
@@ -33,13 +33,13 @@ paths:
                 required: [key, token, left_ms, waited_ms, handle]
                 properties:
                   key: {type: string}
-                  token: {type: integer, format: int64, description: "The fencing token. It is greater than that of each holder before you."}
-                  left_ms: {type: integer, format: int64, description: "How long you have the lock, without the time that you have waited."}
-                  waited_ms: {type: integer, format: int64, description: "How long you have waited."}
-                  handle: {type: string, description: "For renew and release. Keep it secret."}
+                  token: {type: integer, format: int64, description: "The fencing token. It is higher than the token of every earlier holder."}
+                  left_ms: {type: integer, format: int64, description: "How long you hold the lock, not counting the time that you waited."}
+                  waited_ms: {type: integer, format: int64, description: "How long you waited."}
+                  handle: {type: string, description: "Send it to renew or release the lock. Keep it secret."}
         "410": {$ref: "#/components/responses/Gone"}
         "423":
-          description: Somebody else has the lock.
+          description: Another client holds the lock.
           content:
             application/json:
               schema:
@@ -49,20 +49,20 @@ paths:
                 properties:
                   error: {type: string}
                   holders: {type: array, items: {$ref: "#/components/schemas/Claim"}}
-                  place: {type: integer, description: "Your place in the queue, 0 without one. You keep it for ttl_ms."}
+                  place: {type: integer, description: "Your position in the queue, or 0 if you are not queued. You keep it for ttl_ms."}
                   handle: {type: string, description: "Release it to leave the queue."}
         default: {$ref: "#/components/responses/Error"}
   /v1/withdraw:
     post:
-      summary: Undo an acquire whose answer you don't have
-      description: Send the fields and the id of that request. Its claim ends, whether it waits or holds. If there is none, that is no error.
+      summary: Undo an acquire whose response you did not receive
+      description: Send the fields and the id of that request. The server removes it from the queue, or releases its lock. It is not an error if the request is neither waiting nor holding.
       requestBody: {$ref: "#/components/requestBodies/Acquire"}
       responses:
         "200": {$ref: "#/components/responses/Done"}
         default: {$ref: "#/components/responses/Error"}
   /v1/renew:
     post:
-      summary: Keep a lock for another TTL
+      summary: Renew a lock for another TTL
       requestBody: {$ref: "#/components/requestBodies/Handle"}
       responses:
         "200":
@@ -75,22 +75,22 @@ paths:
                 required: [left_ms, notice]
                 properties:
                   left_ms: {type: integer, format: int64}
-                  notice: {type: object, nullable: true, description: "Somebody asks you to release the lock soon.", allOf: [{$ref: "#/components/schemas/Notice"}]}
+                  notice: {type: object, nullable: true, description: "A request that you release the lock soon.", allOf: [{$ref: "#/components/schemas/Notice"}]}
         "410": {$ref: "#/components/responses/Gone"}
         default: {$ref: "#/components/responses/Error"}
   /v1/release:
     post:
       summary: Release a lock, or leave the queue
       description: >-
-        If you repeat a release that may have arrived, take 410 for success, unless its reason is forced.
-        Also take it for success if it has `repeated`. A release has not arrived if you could not connect,
+        If you retry a release that may have arrived, treat 410 as success, unless its reason is forced.
+        Also treat it as success if it has `repeated`. A release did not arrive if you could not connect,
         or if its error says "nothing was done" or "this server is stopping".
       parameters:
         - name: Pawl-Single-Use
           in: header
           description: >-
             Send true if you never send the `id` of this lock again. Redis may then forget the `id`
-            after ten seconds, in place of five minutes.
+            after ten seconds, instead of five minutes.
           schema: { type: boolean }
       requestBody:
         required: true
@@ -102,7 +102,7 @@ paths:
               required: [handle]
               properties:
                 handle: {type: string}
-                retry: {type: boolean, description: "With every_ms: this run does not count, and the key is free at once."}
+                retry: {type: boolean, description: "With every_ms: this run does not count, and the key is freed immediately."}
       responses:
         "200": {$ref: "#/components/responses/Done"}
         "410": {$ref: "#/components/responses/Gone"}
@@ -110,7 +110,7 @@ paths:
   /v1/ask:
     post:
       summary: Ask the holders of a lock to release it
-      description: They hear of it with their next renewal.
+      description: Each holder is notified at its next renewal.
       requestBody:
         required: true
         content:
@@ -127,8 +127,8 @@ paths:
         default: {$ref: "#/components/responses/Error"}
   /v1/force-release:
     post:
-      summary: Take a lock away from its holder
-      description: The holder may go on working until its next renewal. Only the fencing token stops its writes.
+      summary: Force-release a lock
+      description: The holder may keep working until its next renewal. Only the fencing token stops its writes.
       requestBody:
         required: true
         content:
@@ -139,7 +139,7 @@ paths:
               required: [key, holder]
               properties:
                 key: {type: string}
-                holder: {type: string, description: "As in a Claim."}
+                holder: {type: string, description: "The holder field of a Claim."}
                 why: {type: string, maxLength: 512}
       responses:
         "200": {$ref: "#/components/responses/Done"}
@@ -148,7 +148,7 @@ paths:
   /v1/locks:
     get:
       summary: List the locks that are held
-      description: The list is at most a few seconds old, and has at most 5000 locks for each prefix of the user.
+      description: The list is at most a few seconds old, and has at most 5000 locks for each of the user's prefixes.
       parameters: [{$ref: "#/components/parameters/Prefix"}]
       responses:
         "200":
@@ -157,7 +157,7 @@ paths:
         default: {$ref: "#/components/responses/Error"}
   /v1/lock:
     get:
-      summary: Show who has a lock, and who waits for it
+      summary: Show a lock's holders and waiters
       parameters: [{name: key, in: query, required: true, schema: {type: string}}]
       responses:
         "200":
@@ -172,7 +172,7 @@ paths:
                   key: {type: string}
                   holders: {type: array, items: {$ref: "#/components/schemas/Claim"}}
                   waiters: {type: array, items: {$ref: "#/components/schemas/Claim"}}
-                  waiting: {type: integer, description: "How many wait, also those that are not in the list."}
+                  waiting: {type: integer, description: "The number of waiters, including those that are not listed."}
                   last_token: {type: integer, format: int64, description: "The last fencing token, 0 if unknown."}
                   notices: {type: array, items: {$ref: "#/components/schemas/Notice"}}
         default: {$ref: "#/components/responses/Error"}
@@ -180,17 +180,17 @@ paths:
     get:
       summary: Stream the list of locks
       description: >-
-        Server-sent events. An event `locks` has the answer of /v1/locks, and comes whenever that has changed. An event
-        `problem` has an Error, and comes if the store fails.
+        Server-sent events. A `locks` event contains the response of /v1/locks, and is sent whenever that changes. A
+        `problem` event contains an Error, and is sent if the store fails.
       parameters: [{$ref: "#/components/parameters/Prefix"}]
       responses:
         "200":
-          description: The stream. It ends if the rights of the user change.
+          description: The stream. The server closes it if the user's permissions change.
           content: {text/event-stream: {schema: {type: string}}}
         default: {$ref: "#/components/responses/Error"}
   /v1/store:
     get:
-      summary: Tell about the store, the user, and lost locks
+      summary: Describe the store, the user, and lost locks
       responses:
         "200":
           description: What this server knows. Other servers on the same store may have seen other losses.
@@ -202,13 +202,13 @@ paths:
                 required: [store, fencing, fair, durable, user, role, since_ms, lost, forced]
                 properties:
                   store: {type: string}
-                  url: {type: string, description: "Where the store is, without a password. Absent if the server was not told."}
-                  fencing: {type: boolean, description: "It has fencing tokens."}
-                  fair: {type: boolean, description: "It serves waiters in order of arrival."}
-                  durable: {type: boolean, description: "No lock is lost if it crashes."}
+                  url: {type: string, description: "The store's URL, without a password. Absent if the server was not given one."}
+                  fencing: {type: boolean, description: "The store issues fencing tokens."}
+                  fair: {type: boolean, description: "The store serves waiters in FIFO order."}
+                  durable: {type: boolean, description: "No lock is lost if the store crashes."}
                   user: {type: string}
                   role: {type: string, enum: [viewer, locker, operator]}
-                  prefixes: {type: array, items: {type: string}, description: "How the keys of the user begin. Absent if the user has all keys."}
+                  prefixes: {type: array, items: {type: string}, description: "The key prefixes that the user may access. Absent if the user may access all keys."}
                   since_ms: {type: integer, format: int64, description: "How long this server has been running."}
                   lost: {type: array, items: {$ref: "#/components/schemas/Event"}}
                   forced: {type: array, items: {$ref: "#/components/schemas/Event"}}
@@ -216,7 +216,7 @@ paths:
   /v1/pre-reboot:
     post:
       summary: "FleetLock: may this machine reboot?"
-      description: "One machine of each group at a time. See https://coreos.github.io/zincati/development/fleetlock/protocol/"
+      description: "Only one machine per group may reboot at a time. See https://coreos.github.io/zincati/development/fleetlock/protocol/"
       parameters: [{$ref: "#/components/parameters/FleetLock"}]
       requestBody: {$ref: "#/components/requestBodies/Machine"}
       responses:
@@ -232,32 +232,32 @@ paths:
         default: {$ref: "#/components/responses/FleetError"}
   /terraform/{name}:
     description: >-
-      For the backend "http" of Terraform and OpenTofu, which send LOCK and UNLOCK: set lock_address and unlock_address
-      to this URL. The name may have slashes. There is no state here, so address is another server.
+      For the "http" backend of Terraform and OpenTofu, which send LOCK and UNLOCK: set lock_address and unlock_address
+      to this URL. The name may contain slashes. pawl does not store the state, so set address to another server.
     parameters: [{name: name, in: path, required: true, schema: {type: string}}]
     post:
-      summary: Lock, where LOCK is not possible
+      summary: Lock, for clients that can't send LOCK
       requestBody: {$ref: "#/components/requestBodies/LockInfo"}
       responses:
         "200": {$ref: "#/components/responses/LockInfo"}
         "423": {$ref: "#/components/responses/LockInfo"}
         default: {$ref: "#/components/responses/Error"}
     delete:
-      summary: Unlock, where UNLOCK is not possible
+      summary: Unlock, for clients that can't send UNLOCK
       responses:
         "200": {$ref: "#/components/responses/Done"}
         "409": {$ref: "#/components/responses/LockInfo"}
         default: {$ref: "#/components/responses/Error"}
   /healthz:
     get:
-      summary: Tell whether the server runs
+      summary: Check whether the server is running
       security: []
       responses:
         "200": {$ref: "#/components/responses/Done"}
         "503": {$ref: "#/components/responses/Error"}
   /readyz:
     get:
-      summary: Tell whether the store answers
+      summary: Check whether the store responds
       security: []
       responses:
         "200": {$ref: "#/components/responses/Done"}
@@ -279,26 +279,26 @@ components:
             additionalProperties: false
             required: [key]
             properties:
-              key: {type: string, description: "The name of the lock: any text."}
-              ttl_ms: {type: integer, format: int64, minimum: 1, default: 30000, description: "How long you have the lock without a renewal."}
-              wait_ms: {type: integer, format: int64, minimum: 0, maximum: 60000, default: 0, description: "How long to wait if somebody else has the lock. To wait longer, repeat the request with its id."}
-              label: {type: string, maxLength: 512, description: "Who you are, for people. By default your IP address."}
-              slots: {type: integer, minimum: 1, maximum: 2147483647, description: "A semaphore: so many may hold the key at once."}
+              key: {type: string, description: "The lock name, which can be any text."}
+              ttl_ms: {type: integer, format: int64, minimum: 1, default: 30000, description: "How long the lock stays held without a renewal."}
+              wait_ms: {type: integer, format: int64, minimum: 0, maximum: 60000, default: 0, description: "How long to wait if another client holds the lock. To wait longer, repeat the request with the same id."}
+              label: {type: string, maxLength: 512, description: "A human-readable name for your client. Defaults to your IP address."}
+              slots: {type: integer, minimum: 1, maximum: 2147483647, description: "Requests a semaphore, which admits this many concurrent holders."}
               weight: {type: integer, minimum: 1, description: "How many of the slots you take, 1 if absent."}
-              shared: {type: boolean, description: "A reader: any number of them hold the key at once. A writer sends no such field."}
+              shared: {type: boolean, description: "Requests a read lock, which any number of readers can hold concurrently. A writer omits this field."}
               every_ms:
                 type: integer
                 format: int64
                 minimum: 1
                 description: >-
-                  Once in a period: the key stays taken for so long after the grant, even if you release it or crash.
-                  Renew and release as usual. Waiters have no queue.
+                  Grants the lock once per period: the key stays locked for this long after the grant, even if you
+                  release it or crash. Renew and release as usual. Waiters are not queued.
               id:
                 type: string
                 description: >-
-                  A new UUID for each lock that you acquire. If you get no answer, send the same request again: you
-                  get the same lock. While you wait, it also keeps your place in the queue. Without an id the
-                  server withdraws your claim if you hang up.
+                  A new UUID for each lock that you acquire. If you get no response, retry the same request, and you
+                  get the same lock. While you wait, the id also keeps your position in the queue. Without an id, the
+                  server withdraws your request if you disconnect.
     Handle:
       required: true
       content:
@@ -331,10 +331,10 @@ components:
       description: Done.
       content: {application/json: {schema: {type: object, additionalProperties: false}}}
     Error:
-      description: It did not work, and the text says why.
+      description: The request failed, and the message says why.
       content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}
     Gone:
-      description: You had the lock, and have it no more.
+      description: You no longer hold the lock.
       content:
         application/json:
           schema:
@@ -344,10 +344,10 @@ components:
             properties:
               error: {type: string}
               reason: {type: string, enum: [expired, stolen, forced, deleted]}
-              notice: {type: object, nullable: true, description: "Who forced it, and why.", allOf: [{$ref: "#/components/schemas/Notice"}]}
-              repeated: {type: boolean, description: "This server got the same release before, which has probably ended the lock. That is no loss."}
+              notice: {type: object, nullable: true, description: "Who force-released the lock, and why.", allOf: [{$ref: "#/components/schemas/Notice"}]}
+              repeated: {type: boolean, description: "This server received the same release before, which probably released the lock. It does not mean that the lock was lost."}
     FleetError:
-      description: "No. Ask again later."
+      description: "The request failed. Retry later."
       content:
         application/json:
           schema:
@@ -359,7 +359,7 @@ components:
               value: {type: string}
               error: {type: string, description: "If present, the same as value."}
     LockInfo:
-      description: The lock that there is.
+      description: The current lock.
       content: {application/json: {schema: {$ref: "#/components/schemas/LockInfo"}}}
   schemas:
     Error:
@@ -368,7 +368,7 @@ components:
       required: [error]
       properties:
         error: {type: string}
-        starting: {type: boolean, description: "Present with 503 if the store is in quarantine, or loads its data. That ends by itself."}
+        starting: {type: boolean, description: "Present with 503 if the store is in quarantine, or is loading its data. Both conditions are temporary."}
     Locks:
       type: object
       additionalProperties: false
@@ -376,7 +376,7 @@ components:
       properties:
         locks: {type: array, items: {$ref: "#/components/schemas/Claim"}}
         more: {type: boolean, description: "There are more locks, or the store was too slow to list all."}
-        age_ms: {type: integer, format: int64, description: "How old the list is. The times in it are as of then."}
+        age_ms: {type: integer, format: int64, description: "The age of the list. Its times are relative to when it was read."}
     Claim:
       type: object
       description: A holder or a waiter.
@@ -384,29 +384,29 @@ components:
       required: [key, holder, label, token, left_ms, age_ms, ttl_ms, shared, foreign, waiting, next]
       properties:
         key: {type: string}
-        holder: {type: string, description: "Names this claim, for force-release. It is not the ID in the store."}
-        label: {type: string, description: "Who it is, for people."}
-        token: {type: integer, format: int64, description: "The fencing token, 0 while it waits."}
-        left_ms: {type: integer, format: int64, description: "Until it ends unless it is renewed, -1 if it never does."}
-        age_ms: {type: integer, format: int64, description: "Since it began to hold or to wait, -1 if unknown."}
-        ttl_ms: {type: integer, format: int64, description: "left_ms after a renewal, 0 if unknown."}
-        shared: {type: boolean, description: "It leaves room for others, as a reader does."}
-        foreign: {type: boolean, description: "Another program holds the lock, without pawl."}
-        waiting: {type: integer, description: "In the list of locks: how many wait for the key. -1 if unknown."}
-        next: {type: string, description: "In the list of locks: the label of the first who waits."}
-        kind: {type: string, enum: [terraform, fleetlock, once, min-hold], description: "Present if the claim is known to outlast its holder."}
-        done: {type: boolean, description: "Present if the holder has released the claim, which stays for left_ms: the rest of a period, or of a minimum time."}
+        holder: {type: string, description: "Identifies this holder or waiter, for force-release. It is not the ID in the store."}
+        label: {type: string, description: "The client's human-readable name."}
+        token: {type: integer, format: int64, description: "The fencing token, or 0 for a waiter."}
+        left_ms: {type: integer, format: int64, description: "The time until it expires unless renewed, or -1 if it never expires."}
+        age_ms: {type: integer, format: int64, description: "How long it has been holding or waiting, or -1 if unknown."}
+        ttl_ms: {type: integer, format: int64, description: "The value of left_ms after a renewal, or 0 if unknown."}
+        shared: {type: boolean, description: "Other clients can hold the key concurrently, as with a read lock."}
+        foreign: {type: boolean, description: "A program that does not use pawl holds the lock."}
+        waiting: {type: integer, description: "In the list of locks: the number of waiters for the key, or -1 if unknown."}
+        next: {type: string, description: "In the list of locks: the label of the first waiter."}
+        kind: {type: string, enum: [terraform, fleetlock, once, min-hold], description: "Present if the lock is known to stay held after its holder has exited."}
+        done: {type: boolean, description: "Present if the holder has released the lock, but the key stays locked for left_ms: the rest of a period or of a minimum hold."}
         slots: {type: integer, description: "Present for a semaphore: how many slots it has."}
-        weight: {type: integer, description: "Present for a semaphore: how many slots this claim takes."}
+        weight: {type: integer, description: "Present for a semaphore: how many slots this holder or waiter takes."}
     Notice:
       type: object
       additionalProperties: false
       required: [force, by, why, at]
       properties:
-        force: {type: boolean, description: "The lock was taken away. Otherwise the holder is asked to release it."}
+        force: {type: boolean, description: "The lock was force-released. Otherwise the holder is asked to release it."}
         by: {type: string}
         why: {type: string}
-        at: {type: string, format: date-time, description: "On the clock of the store."}
+        at: {type: string, format: date-time, description: "The time on the store's clock."}
     Event:
       type: object
       additionalProperties: false

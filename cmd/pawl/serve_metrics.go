@@ -31,8 +31,8 @@ func measured(b driver.Backend, o *serve.Options) driver.Backend {
 		}
 		return c
 	}
-	ended := counter("pawl_acquire_total", "Attempts to acquire a lock that have ended.", "result", "acquired", "busy", "timeout", "canceled", "error")
-	lost := counter("pawl_lost_total", "Locks that ended before they were released.", "reason", driver.Expired, driver.Stolen, driver.Forced, driver.Deleted)
+	ended := counter("pawl_acquire_total", "Completed acquire attempts, by result.", "result", "acquired", "busy", "timeout", "canceled", "error")
+	lost := counter("pawl_lost_total", "Locks that were lost before they were released.", "reason", driver.Expired, driver.Stolen, driver.Forced, driver.Deleted)
 	// Not pawl_waiting: without pawl_held beside it, that looks like an election without a leader.
 	waiting := add.NewGauge(prometheus.GaugeOpts{Name: "pawl_serve_waiting", Help: "Acquire requests in flight."})
 	wait := add.NewHistogram(prometheus.HistogramOpts{

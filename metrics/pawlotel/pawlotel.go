@@ -90,7 +90,7 @@ func New(opts *Options) *Telemetry {
 		classes: measure.NewClasses(opts.Class),
 		tracer:  otel.Tracer(scope),
 		acquire: duration("pawl.lock.acquire.duration", "How long callers waited for a lock, until they got it or gave up."),
-		waiting: count("pawl.lock.waiting", "{attempt}", "Attempts to acquire a lock that are under way."),
+		waiting: count("pawl.lock.waiting", "{attempt}", "Acquire attempts in progress."),
 		held:    count("pawl.lock.held", "{lock}", "Locks that this process holds."),
 		hold:    duration("pawl.lock.hold.duration", "How long locks were held until they were released or lost."),
 		margin:  duration("pawl.lock.renew.margin", "How much of the lease was left at a renewal."),

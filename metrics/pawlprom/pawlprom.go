@@ -79,12 +79,12 @@ func New(opts *Options) *Metrics {
 			NativeHistogramBucketFactor: 1.1, NativeHistogramMaxBucketNumber: 100, NativeHistogramMinResetDuration: time.Hour,
 		}, labels))
 	}
-	m.acquired = counter("pawl_acquire_total", "Attempts to acquire a lock that have ended.", "class", "result")
+	m.acquired = counter("pawl_acquire_total", "Completed acquire attempts, by result.", "class", "result")
 	m.wait = histogram("pawl_acquire_wait_seconds", "How long callers waited for a lock, until they got it or gave up.", "class")
-	m.waiting = gauge("pawl_waiting", "Attempts to acquire a lock that are under way.", "class")
+	m.waiting = gauge("pawl_waiting", "Acquire attempts in progress.", "class")
 	m.held = gauge("pawl_held", "Locks that this process holds.", "class")
 	m.hold = histogram("pawl_hold_seconds", "How long locks were held until they were released.", "class")
-	m.lost = counter("pawl_lost_total", "Locks that ended before they were released.", "class", "reason")
+	m.lost = counter("pawl_lost_total", "Locks that were lost before they were released.", "class", "reason")
 	m.renewed = counter("pawl_renew_total", "Renewals of locks.", "result")
 	m.margin = histogram("pawl_renew_margin_seconds", "How much of the lease was left at a renewal.", "class")
 	m.up = gauge("pawl_store_up", "1 if the store served the last request, else 0.", "store")

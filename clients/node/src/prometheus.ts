@@ -60,12 +60,12 @@ export function prometheusObserver(promClient: PromClient, options: PrometheusOp
     ({ name, help, labelNames, registers: [registry as never] });
   const histogram = (name: string, help: string) => new Histogram({ ...metric(name, help), buckets: BUCKETS });
 
-  const acquires = new Counter(metric("pawl_acquire_total", "Attempts to acquire a lock that have ended.", ["class", "result"]));
+  const acquires = new Counter(metric("pawl_acquire_total", "Completed acquire attempts, by result.", ["class", "result"]));
   const wait = histogram("pawl_acquire_wait_seconds", "How long callers waited for a lock, until they got it or gave up.");
-  const waiting = new Gauge(metric("pawl_waiting", "Attempts to acquire a lock that are under way."));
+  const waiting = new Gauge(metric("pawl_waiting", "Acquire attempts in progress."));
   const held = new Gauge(metric("pawl_held", "Locks that this process holds."));
   const hold = histogram("pawl_hold_seconds", "How long locks were held until they were released.");
-  const losses = new Counter(metric("pawl_lost_total", "Locks that ended before they were released.", ["class", "reason"]));
+  const losses = new Counter(metric("pawl_lost_total", "Locks that were lost before they were released.", ["class", "reason"]));
   const renewals = new Counter(metric("pawl_renew_total", "Renewals of locks.", ["result"]));
   const margin = histogram("pawl_renew_margin_seconds", "How much of the lease was left at a renewal.");
 

@@ -53,16 +53,16 @@ class PrometheusObserver(Observer):
         self._classes: set[str] = set()
         self._adding_class = threading.Lock()
         self._acquires = counter(
-            "pawl_acquire_total", "Attempts to acquire a lock that have ended.", "class", "result"
+            "pawl_acquire_total", "Completed acquire attempts, by result.", "class", "result"
         )
         self._wait = histogram(
             "pawl_acquire_wait_seconds", "How long callers waited for a lock, until they got it or gave up."
         )
-        self._waiting = gauge("pawl_waiting", "Attempts to acquire a lock that are under way.")
+        self._waiting = gauge("pawl_waiting", "Acquire attempts in progress.")
         self._held = gauge("pawl_held", "Locks that this process holds.")
         self._hold = histogram("pawl_hold_seconds", "How long locks were held until they were released.")
         self._losses = counter(
-            "pawl_lost_total", "Locks that ended before they were released.", "class", "reason"
+            "pawl_lost_total", "Locks that were lost before they were released.", "class", "reason"
         )
         self._renewals = counter("pawl_renew_total", "Renewals of locks.", "result")
         self._margin = histogram("pawl_renew_margin_seconds", "How much of the lease was left at a renewal.")
