@@ -30,7 +30,8 @@ jobs:
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0 # the tests build the released commits
-      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      # The checkout belongs to the runner's user. --global would not reach the tests that have their own HOME.
+      - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - run: apt-get update && apt-get install -y bzip2 zstd
       - if: inputs.name == 'windows'
         run: apt-get install -y --no-install-recommends npm python3

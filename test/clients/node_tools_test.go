@@ -19,6 +19,9 @@ func TestNodeLocksBesideHTTPMocks(t *testing.T) {
 		for _, when := range importOrders {
 			t.Run(mock+"/"+when, func(t *testing.T) {
 				cmd := node(t, "tools/http-mocks.cjs", mock, when, url)
+				if strings.HasSuffix(mock, "msw") { // Debian's Node 18 can't load it
+					cmd = newest(t, cmd)
+				}
 				cmd.Env = append(cmd.Environ(), "NODE_PATH="+filepath.Dir(npmPackage(t, "clients-users", "nock")))
 				if got := output(t, cmd); !strings.HasSuffix(got, "done\n") {
 					t.Errorf("got %q, want that the script reaches its end", got)
