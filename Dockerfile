@@ -6,16 +6,20 @@
 # In the image of a command:
 #
 #   COPY --from=pawl /usr/local/bin/pawl /usr/local/bin/
+#   COPY --from=pawl /usr/share/doc/pawl /usr/share/doc/pawl
 #   ENTRYPOINT ["pawl", "run", "migrate", "--"]
 
 FROM golang:1.26 AS build
 WORKDIR /src
 COPY . .
 RUN CGO_ENABLED=0 go build -tags grpcnotrace -trimpath -buildvcs=false -ldflags "-s -w" -o /out/pawl ./cmd/pawl
+RUN .ci/notices >/out/THIRD-PARTY-NOTICES
 
 FROM scratch
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=build /out/pawl /usr/local/bin/pawl
+COPY --from=build /out/THIRD-PARTY-NOTICES /usr/share/doc/pawl/
+COPY LICENSE /usr/share/doc/pawl/
 ENV PATH=/usr/local/bin
 USER 65532:65532
 ENTRYPOINT ["/usr/local/bin/pawl"]

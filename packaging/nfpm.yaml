@@ -26,3 +26,4 @@ contents:
   - {src: completions/pawl.zsh, dst: /usr/share/zsh/site-functions/_pawl, packager: rpm}
   - {src: pawl-serve.service, dst: /usr/lib/systemd/system/pawl-serve.service}
   - {src: LICENSE, dst: /usr/share/doc/pawl/copyright}
+  - {src: THIRD-PARTY-NOTICES, dst: /usr/share/doc/pawl/THIRD-PARTY-NOTICES}

@@ -18,8 +18,10 @@ func dist(t *testing.T) string {
 		return dir
 	}
 	dir := t.TempDir()
-	output(t, exec.Command("bash", "-ec", `for name in pawl_test_{linux,darwin}_{amd64,arm64}; do
+	output(t, exec.Command("bash", "-ec", `notices=$(../../.ci/notices)
+		for name in pawl_test_{linux,darwin}_{amd64,arm64}; do
 			mkdir "$0/$name"
+			echo "$notices" >"$0/$name/THIRD-PARTY-NOTICES"
 			if [ $name = "pawl_test_$1" ]; then cp "$2" "$0/$name"; else echo $name >"$0/$name/pawl"; fi
 			tar -C "$0" -c $name | gzip -1 >"$0/$name.tar.gz"
 			rm -r "$0/$name"
@@ -44,7 +46,8 @@ func TestTheFirstPages(t *testing.T) {
 	t.Parallel()
 	testserver.Require(t, "node", "node", "npm", "python3")
 	built, tools := dist(t), t.TempDir()
-	for _, tool := range []string{"mkdir", "cp", "mv", "rm", "ln", "grep", "uname", "npm", testserver.Conda(t, "node-newest", "node")} {
+	// Debian's npm runs only on Debian's Node, and is too old to install for another system.
+	for _, tool := range []string{"mkdir", "cp", "mv", "rm", "ln", "grep", "uname", testserver.Conda(t, "node-newest", "npm"), testserver.Conda(t, "node-newest", "node")} {
 		path, err := exec.LookPath(tool)
 		must(t, err)
 		must(t, os.Symlink(path, filepath.Join(tools, filepath.Base(tool))))

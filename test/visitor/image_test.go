@@ -11,7 +11,7 @@ import (
 
 // TestTheDockerfileBuildsWhatIsHere checks the Dockerfile without running it. All
 // instructions must exist. All files that it copies must be here, or come from the stage
-// before. The go command must accept its build.
+// before. The go command must accept its build, and the image must have the notices.
 func TestTheDockerfileBuildsWhatIsHere(t *testing.T) {
 	repo := clone(t)
 	stages, made := map[string]bool{}, map[string]bool{"/etc/ssl/certs/ca-certificates.crt": true} // the base image's
@@ -43,6 +43,10 @@ func TestTheDockerfileBuildsWhatIsHere(t *testing.T) {
 				t.Errorf("Dockerfile: %s: %v", line, err)
 			}
 		case "RUN":
+			if command, file, ok := strings.Cut(rest, " >"); ok {
+				made[file] = run(t, repo, nil, "bash", "-c", command) != ""
+				continue
+			}
 			m := regexp.MustCompile(`go build .*-o (\S+) \S+$`).FindStringSubmatch(rest)
 			if m == nil {
 				t.Fatalf("Dockerfile: got %q, want a go build -o", line)
@@ -59,6 +63,9 @@ func TestTheDockerfileBuildsWhatIsHere(t *testing.T) {
 	}
 	if !placed[entry] {
 		t.Errorf("Dockerfile: got the entry point %q, want what the build has made", entry)
+	}
+	if notices := "/usr/share/doc/pawl/THIRD-PARTY-NOTICES"; !placed[notices] {
+		t.Errorf("Dockerfile: got an image without %s", notices)
 	}
 }
 
