@@ -13,7 +13,6 @@ func TestAllPartsHaveOneVersion(t *testing.T) {
 		"clients/node/package.json":      `"version": "(.*)"`,
 		"clients/node/package-lock.json": `"version": "(.*)"`,
 		"docs/reference/python.md":       `pawlock-([\d.]*\d)`,
-		"docs/reference/node.md":         `pawlock-([\d.]*\d)`,
 		"docs/start/node.md":             `pawlock-([\d.]*\d)`,
 	} {
 		if got := regexp.MustCompile("(?m)" + pattern).FindStringSubmatch(read(t, "../../"+name)); got == nil || got[1] != version {

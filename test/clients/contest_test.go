@@ -129,8 +129,12 @@ func (c *contest) play(t *testing.T, r rival) {
 func workerRival(t *testing.T, flavour string, g *gateway) rival {
 	host, path, _ := strings.Cut(strings.TrimPrefix(g.URL, "http://"), "/")
 	wire := testserver.StartProxy(t, host)
-	w := startWorker(t, flavour, object{"url": "http://" + wire.Addr + "/" + path})
-	return rival{flavour, wire, func() (turn, error) {
+	return startWorker(t, flavour, object{"url": "http://" + wire.Addr + "/" + path}).rival(flavour, wire)
+}
+
+// rival returns w as one that reaches the store through wire.
+func (w *worker) rival(name string, wire *testserver.Proxy) rival {
+	return rival{name, wire, func() (turn, error) {
 		b := w.ask(prize, "ttl", contestTTL.Milliseconds())
 		e := b.next()
 		token, err := strconv.ParseUint(e.Text, 10, 64)

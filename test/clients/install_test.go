@@ -52,15 +52,15 @@ func TestTheFirstPages(t *testing.T) {
 		must(t, err)
 		must(t, os.Symlink(path, filepath.Join(tools, filepath.Base(tool))))
 	}
-	for page, tt := range map[string]struct{ lang, comment, first, before, after, passed string }{
-		"python": {"python", "# ", "pay.py", `"$PYTHON" -m venv --without-pip --system-site-packages venv; python3() { venv/bin/python "$@"; }`, `
+	for page, tt := range map[string]struct{ lang, install, comment, first, before, after, passed string }{
+		"python": {"python", "python3", "# ", "pay.py", `"$PYTHON" -m venv --without-pip --system-site-packages venv; python3() { venv/bin/python "$@"; }`, `
 			python3 pay.py; python3 -m unittest; venv/bin/pawl version
 			python3 -m pip freeze | grep "^pawlock @ file:.*/vendor/"
 			for system in macosx_14_0_arm64 musllinux_1_1_x86_64; do
 				python3 -m pip download --no-index --find-links pawl/dist --no-deps --platform $system pawlock | grep "Saved.*${system%%_*}"
 			done`, "Ran 3 tests"},
 		// The lock file is made for macOS, and used in a copy of the application.
-		"node": {"js", "// ", "pay.mjs", "echo {} >package.json; export npm_config_os=darwin npm_config_cpu=arm64", `
+		"node": {"js", "mkdir", "// ", "pay.mjs", "echo {} >package.json; export npm_config_os=darwin npm_config_cpu=arm64", `
 			[ "$(echo node_modules/pawlock-*)" = node_modules/pawlock-darwin-arm64 ]
 			unset npm_config_os npm_config_cpu
 			mkdir ../copy; mv vendor package*.json *.mjs ../copy; cd ../copy; rm -r ../app ../.npm
@@ -70,11 +70,15 @@ func TestTheFirstPages(t *testing.T) {
 		t.Run(page, func(t *testing.T) {
 			t.Parallel()
 			page, home := "start/"+page+".md", t.TempDir()
-			cmd := exec.Command("bash", "-exc", `mkdir pawl; ln -s "$0" pawl/dist; `+tt.before+"\n"+blocks(t, page, "sh", "")[0]+tt.after, built)
+			cmd := exec.Command("bash", "-exc", `mkdir pawl; ln -s "$0" pawl/dist; `+tt.before+"\n"+blocks(t, page, "sh", tt.install)[0]+tt.after, built)
 			cmd.Dir = filepath.Join(home, "app")
 			cmd.Env = []string{"PATH=" + tools, "HOME=" + home, "PYTHON=" + testserver.Conda(t, "python", "python"),
 				"PIP_NO_INDEX=1", "npm_config_offline=true", "npm_config_audit=false", "npm_config_update_notifier=false"}
-			save(t, cmd.Dir, tt.comment+tt.first+"\n"+change(t, blocks(t, page, tt.lang, "import")[0], documented, startOnRedis(t)))
+			first := blocks(t, page, tt.lang, "import")[0]
+			if tt.lang == "js" { // This install is for a URL.
+				first = change(t, first, `import Redis from "ioredis";`, "", "new Redis(", "(", "redis.disconnect();", "")
+			}
+			save(t, cmd.Dir, tt.comment+tt.first+"\n"+change(t, first, documented, startOnRedis(t)))
 			for _, code := range blocks(t, page, tt.lang, tt.comment) {
 				save(t, cmd.Dir, code)
 			}

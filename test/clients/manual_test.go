@@ -84,14 +84,14 @@ func TestTheStepsFromAnotherLock(t *testing.T) {
 		"node-redlock": func(t *testing.T, store string) [2]worker {
 			const pay = `const pay = () => (console.log("paying"), new Promise((done) => process.stdin.once("data", () => done(process.stdin.destroy()))));`
 			before := pay + sample(t, "js", "import Redis", store, "30_000", "3_600_000", "retryCount: 25", "retryCount: 0")
-			after := pay + sample(t, "js", "import { Client", store, "30_000", "3_600_000", "waitMs: 5000", "waitMs: 100")
+			after := pay + sample(t, "js", "import Redis from \"ioredis\";\nimport { Client", store, "30_000", "3_600_000", "waitMs: 5000", "waitMs: 100")
 			return [2]worker{
 				{func() *exec.Cmd {
 					cmd := nodeModule(t, before)
 					cmd.Dir = filepath.Dir(npmPackage(t, "clients-users", ""))
 					return cmd
 				}, "ExecutionError"},
-				{func() *exec.Cmd { return nodeModule(t, after) }, "LockHeldError"},
+				{func() *exec.Cmd { return besideIORedis(t, after) }, "LockHeldError"},
 			}
 		},
 	} {

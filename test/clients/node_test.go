@@ -64,34 +64,56 @@ func TestNodeWarnsOfAnOutageAndKeepsWaiting(t *testing.T) {
 	}
 }
 
-func TestTheSampleOfTheNodeREADME(t *testing.T) {
+// These samples need only the plain package and ioredis.
+func TestTheFirstSamplesForNode(t *testing.T) {
 	t.Parallel()
-	code := change(t, blocks(t, "../clients/node/README.md", "js", "import")[0], documented, "mem://")
-	if got := output(t, nodeModule(t, code)); !strings.HasPrefix(got, "paying with token ") {
-		t.Errorf("got %q, want the payment", got)
+	store := startOnRedis(t)
+	for _, page := range []string{"start/node.md", "../clients/node/README.md"} {
+		code := change(t, blocks(t, page, "js", "import")[0], documented, store)
+		if got := output(t, besideIORedis(t, code)); !strings.HasPrefix(got, "paying with token ") {
+			t.Errorf("%s: got %q, want the payment", page, got)
+		}
 	}
+}
+
+// besideIORedis returns a command that runs code in a project with the plain package and ioredis, and without the binary.
+func besideIORedis(t *testing.T, code string) *exec.Cmd {
+	cmd, modules := onLibrary(t, "ioredis", nodeModule(t, code)), filepath.Join(t.TempDir(), "node_modules")
+	must(t, os.Mkdir(modules, 0o700))
+	must(t, os.Symlink(filepath.Join(cmd.Dir, "node_modules/pawlock"), filepath.Join(modules, "pawlock")))
+	must(t, os.Symlink(npmPackage(t, "clients-users", "ioredis"), filepath.Join(modules, "ioredis")))
+	cmd.Dir = filepath.Dir(modules)
+	return cmd
 }
 
 // BenchmarkCrowdsInNode measures the time and the peak memory of a process that may open 256 files.
 func BenchmarkCrowdsInNode(b *testing.B) {
 	store := "redis://" + testserver.StartRedis(b, testserver.RedisOptions{}).Addr
 	for _, name := range []string{"one-key/1000", "one-key/10000", "one-key-timed/10000", "hot-keys-timed/10000", "tries/1000", "tries/2000", "in-a-row/10000"} {
-		b.Run(name, func(b *testing.B) {
-			kind, tasks, _ := strings.Cut(name, "/")
-			var seconds, peak float64
-			for b.Loop() {
-				var s, mb float64
-				out := output(b, withFiles(b, 256, node(b, "crowd.mjs", store, kind, tasks)))
-				if _, err := fmt.Sscanf(out, "%f s %f MB", &s, &mb); err != nil {
-					b.Fatalf("got %s, want figures", out)
-				}
-				seconds, peak = seconds+s, max(peak, mb)
-			}
-			b.ReportMetric(0, "ns/op")
-			b.ReportMetric(seconds/float64(b.N), "s")
-			b.ReportMetric(peak, "MB")
+		kind, tasks, _ := strings.Cut(name, "/")
+		b.Run(name+"/url", func(b *testing.B) {
+			measureNode(b, func() *exec.Cmd { return node(b, "crowd.mjs", store, kind, tasks) })
+		})
+		b.Run(name+"/ioredis", func(b *testing.B) {
+			measureNode(b, func() *exec.Cmd { return onLibrary(b, "ioredis", node(b, "crowd.mjs", store, kind, tasks)) })
 		})
 	}
+}
+
+// measureNode reports the mean of the seconds that a script prints, and the most of its megabytes.
+func measureNode(b *testing.B, command func() *exec.Cmd) {
+	var seconds, peak float64
+	for b.Loop() {
+		var s, mb float64
+		out := output(b, withFiles(b, 256, command()))
+		if _, err := fmt.Sscanf(out, "%f s %f MB", &s, &mb); err != nil {
+			b.Fatalf("got %s, want figures", out)
+		}
+		seconds, peak = seconds+s, max(peak, mb)
+	}
+	b.ReportMetric(0, "ns/op")
+	b.ReportMetric(seconds/float64(b.N), "s")
+	b.ReportMetric(peak, "MB")
 }
 
 // bun lets Bun run cmd.

@@ -2,6 +2,7 @@ package clients
 
 import (
 	"fmt"
+	"log"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -29,6 +30,7 @@ func (p *project) install(t testing.TB, name, script string, env ...string) stri
 		cmd := exec.Command("bash", "-ec", `mkdir -p "$1/pawl"
 			tar -C ../.. -c --exclude={node_modules,dist,build} "clients/$0" | tar -C "$1/pawl" -x
 			cd "$1"
+			[[ $PAWL_TEST_MUTATED_NAME != clients/$0/* ]] || cp "$PAWL_TEST_MUTATED_FILE" "pawl/$PAWL_TEST_MUTATED_NAME"
 			`+script+`
 			mv pawl/clients/"$0"/test*/* .
 			rm -r pawl`, name, dir)
@@ -37,6 +39,9 @@ func (p *project) install(t testing.TB, name, script string, env ...string) stri
 			p.err = fmt.Errorf("install clients/%s: %w\n%s", name, err, out)
 		}
 	})
+	if p.err != nil && os.Getenv("PAWL_TEST_MUTATED_NAME") != "" {
+		log.Fatal(p.err) // A mutant that does not compile must not count as killed.
+	}
 	if p.err != nil {
 		t.Fatal(p.err)
 	}
@@ -74,7 +79,7 @@ func node(t testing.TB, args ...string) *exec.Cmd {
 	t.Helper()
 	testserver.Require(t, "node", "node", "npm")
 	cmd := exec.CommandContext(t.Context(), "node", args...)
-	cmd.Dir = nodeProject.install(t, "node", "echo {} >package.json; "+blocks(t, "reference/node.md", "sh", "(cd")[0],
+	cmd.Dir = nodeProject.install(t, "node", "echo {} >package.json; "+blocks(t, "start/node.md", "sh", "(cd")[0],
 		"npm_config_prefer_offline=true", "npm_config_audit=false", "npm_config_update_notifier=false")
 	return cmd
 }

@@ -78,6 +78,14 @@ func TestScenarios(t *testing.T) {
 			}
 		}
 	}
+	for name, play := range common {
+		for _, flavour := range []string{"ioredis", "node-redis"} {
+			t.Run(name+"/direct/"+flavour, func(t *testing.T) {
+				t.Parallel()
+				play(scene{t, flavour, redis, store, url, store, testserver.Unique() + `/Müller "🔒"`})
+			})
+		}
+	}
 }
 
 func tryAndWait(s scene) {
@@ -392,7 +400,7 @@ func blockedEventLoop(s scene) {
 	b := s.worker(s.target).hold(s.key, "ttl", short)
 	file := filepath.Join(s.TempDir(), "go on")
 	b.do("check", "until", file).want("blocked")
-	if s.flavour == "node" {
+	if _, python := pythonOf[s.flavour]; !python {
 		s.take(s.key)
 		write(s, file, "")
 		b.want("invalid")

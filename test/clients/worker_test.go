@@ -21,6 +21,7 @@ import (
 //	leave, retry, fail  ends the block: plainly, with a retry allowed, or with a SyntaxError
 //	detach              ends the block after "detached", with the handle
 //	cancel              ends the wait
+//	renew               only in Node with options: "renewed", with the milliseconds that the lease had left
 //
 // A hold resumes its "handle", takes the keys in "also" too, or with "elect" runs an election.
 //
@@ -49,7 +50,8 @@ var flavours = []string{"threads", "asyncio", "node"}
 // pythonOf lets the scenarios meet both ends of the versions that the package supports.
 var pythonOf = map[string]string{"threads": "python-oldest", "asyncio": "python-newest"}
 
-// startWorker starts a worker whose client has the settings url, token, ca and program.
+// startWorker starts a worker whose client has the settings url, token, ca and program. In Node, options
+// are passed on. If the flavour is one of redisLibraries, the client gets a Redis client for url.
 func startWorker(t *testing.T, flavour string, settings object) *worker {
 	t.Helper()
 	text, _ := json.Marshal(settings) // only strings
@@ -57,6 +59,8 @@ func startWorker(t *testing.T, flavour string, settings object) *worker {
 	switch flavour {
 	case "node":
 		w.cmd = node(t, "worker.mjs", string(text))
+	case "ioredis", "ioredis-6", "node-redis", "node-redis-4", "node-redis-6":
+		w.cmd = onLibrary(t, flavour, node(t, "worker.mjs", string(text)))
 	case "bun":
 		w.cmd = bun(t, node(t, "worker.mjs", string(text)))
 	default:

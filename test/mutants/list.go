@@ -1,6 +1,9 @@
 package main
 
-import "slices"
+import (
+	"slices"
+	"strings"
+)
 
 // A mutant is the code with a mistake that somebody might make, or leave in as
 // harmless, and the suite that has to find it.
@@ -14,8 +17,14 @@ type mutant struct {
 // A change replaces text that stands exactly once in a file.
 type change struct{ from, to string }
 
-// A suite is a test of a package, with all of its subtests.
+// A suite is a test of a package, with all of its subtests, or with those that follow a slash.
 type suite struct{ dir, test string }
+
+// function returns the name of the test without a subtest.
+func (s suite) function() string {
+	name, _, _ := strings.Cut(s.test, "/")
+	return name
+}
 
 const (
 	attempt = "internal/ballot/attempt.go"
@@ -57,6 +66,7 @@ func mutants() []mutant {
 		connectionMutants(),
 		outageMutants(),
 		randomMutants(),
+		nodeRedisMutants(),
 	)
 }
 

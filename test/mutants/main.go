@@ -119,8 +119,8 @@ func tryAll(in tree, all []mutant, report io.Writer, verbose bool) (dead int) {
 func soundChecks(in tree, all []mutant) map[string]func() (output string, failed error) {
 	tests := make(map[string][]string)
 	for _, m := range all {
-		if !slices.Contains(tests[m.suite.dir], m.suite.test) {
-			tests[m.suite.dir] = append(tests[m.suite.dir], m.suite.test)
+		if !slices.Contains(tests[m.suite.dir], m.suite.function()) {
+			tests[m.suite.dir] = append(tests[m.suite.dir], m.suite.function())
 		}
 	}
 	checks := make(map[string]func() (string, error))
@@ -158,7 +158,7 @@ func (m mutant) try(in tree) (v verdict, out string, err error) {
 	switch {
 	case failed == nil:
 		return alive, out, nil
-	case strings.Contains("\n"+out, "\n--- FAIL: "+m.suite.test+" "):
+	case strings.Contains("\n"+out, "\n--- FAIL: "+m.suite.function()+" "):
 		return killed, out, nil
 	case strings.Contains(out, "panic: test timed out"):
 		return hangs, out, nil
@@ -168,7 +168,8 @@ func (m mutant) try(in tree) (v verdict, out string, err error) {
 
 // writeOverlay writes the file with the mistake into scratch, and returns the environment in which
 // tests get it. The flag is in GOFLAGS, so that it also reaches a program that a test builds. A test
-// that reads the source from the disk finds the file in PAWL_TEST_MUTATED_FILE.
+// that reads the source from the disk finds the file in PAWL_TEST_MUTATED_FILE, and its path in the
+// project in PAWL_TEST_MUTATED_NAME.
 func (m mutant) writeOverlay(in tree, scratch string) (env []string, err error) {
 	name, err := filepath.Abs(filepath.Join(in.dir, m.file))
 	if err != nil {
@@ -187,7 +188,7 @@ func (m mutant) writeOverlay(in tree, scratch string) (env []string, err error) 
 		return nil, err
 	}
 	list, copies, err := overlay.Write(scratch, map[string]string{name: mutated})
-	return []string{"GOFLAGS=" + strings.TrimSpace(string(flags)) + " -overlay=" + list, "PAWL_TEST_MUTATED_FILE=" + copies[name]}, err
+	return []string{"GOFLAGS=" + strings.TrimSpace(string(flags)) + " -overlay=" + list, "PAWL_TEST_MUTATED_FILE=" + copies[name], "PAWL_TEST_MUTATED_NAME=" + m.file}, err
 }
 
 // apply returns source with the mistake. It fails if the code has moved on.

@@ -63,7 +63,7 @@ func TestEveryMistakeHasItsTest(t *testing.T) {
 		}
 		if !slices.ContainsFunc(files, func(name string) bool {
 			text, err := os.ReadFile(name)
-			return err == nil && strings.Contains(string(text), "\nfunc "+m.suite.test+"(")
+			return err == nil && strings.Contains(string(text), "\nfunc "+m.suite.function()+"(")
 		}) {
 			t.Errorf("%s: %s has no %s", m.name, m.suite.dir, m.suite.test)
 		}

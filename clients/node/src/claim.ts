@@ -6,9 +6,10 @@ import { clamp, jitter, stopwatch } from "./clock.js";
 import { LockHeldError, UnavailableError } from "./errors.js";
 import { RenewedLease, type Terms, usable } from "./lease.js";
 import { OutageWarning } from "./outage.js";
-import { GoneError, type Grant } from "./protocol.js";
+import { GoneError } from "./protocol.js";
 import { Rotation } from "./rotation.js";
 import { closedError, RETRY_FOR, type Server } from "./server.js";
+import type { ClaimFields, Grant } from "./store.js";
 import { sleep } from "./timers.js";
 import type { Outage, Queue, Turn } from "./turns.js";
 
@@ -28,7 +29,7 @@ export class Claim {
   /** The later keys of a multi are urgent. Behind the first keys of a burst, all would hold a part and none the whole. */
   constructor(
     private readonly server: Server,
-    private readonly fields: { key: string; ttl_ms: number; slots?: number; shared?: true },
+    private readonly fields: ClaimFields,
     private readonly terms: Terms,
     private readonly urgent = false,
   ) {
@@ -173,7 +174,7 @@ export class Claim {
       if (!(error instanceof GoneError)) throw error;
     }
     this.#id = randomUUID();
-    throw new UnavailableError(`acquire ${JSON.stringify(key)}: the grant came too late. Choose a longer ttlMs`);
+    throw new UnavailableError(`acquire ${JSON.stringify(key)}: the grant arrived too late. Use a longer ttlMs`);
   }
 
   async #withdraw(timeoutMs: number): Promise<void> {

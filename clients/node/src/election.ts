@@ -10,7 +10,7 @@ export async function lead<T>(lock: Lock, work: (lease: Lease) => T | PromiseLik
     } catch (error) {
       // The errors of another lock, which the work takes, pass.
       if (signal?.aborted || !(won ? won.signal.aborted : error instanceof UnavailableError)) throw error;
-      process.emitWarning(`${(error as Error).message}. The candidate tries again`, "PawlWarning");
+      process.emitWarning(`${(error as Error).message}. The candidate will retry`, "PawlWarning");
     }
   }
 }

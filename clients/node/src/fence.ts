@@ -33,7 +33,7 @@ const DIALECTS = {
 };
 
 function checkDialect(dialect: Dialect): void {
-  if (!Object.hasOwn(DIALECTS, dialect)) throw new TypeError(`dialect is ${String(dialect)}: give postgres, mysql or sqlite`);
+  if (!Object.hasOwn(DIALECTS, dialect)) throw new TypeError(`dialect is ${String(dialect)}: pass postgres, mysql or sqlite`);
 }
 
 /** Returns the SQL statement that creates the table for `lease.fence`. */
@@ -56,9 +56,9 @@ export class Guard {
     checkDialect(dialect);
     this.#what = `fence ${JSON.stringify(resource)}`;
     if (!resource || Buffer.byteLength(resource) > MAX_RESOURCE || resource.includes("\0") || fromHex(toHex(resource)) !== resource) {
-      throw new RangeError(`${this.#what}: give a resource of 1 to ${MAX_RESOURCE} bytes in UTF-8, without NUL`);
+      throw new RangeError(`${this.#what}: the resource must be 1 to ${MAX_RESOURCE} bytes in UTF-8, without NUL`);
     }
-    if (lease.token <= 0) throw new PawlError(`${this.#what}: its lock has no token. Use a store that gives tokens`);
+    if (lease.token <= 0) throw new PawlError(`${this.#what}: its lock has no token. Use a store that issues tokens`);
   }
 
   /** With a synchronous driver it is done, or has thrown, when it returns: such a transaction can't await. */
@@ -82,7 +82,7 @@ export class Guard {
   }
 
   #unguarded(): PawlError {
-    return new PawlError(`${this.#what}: no transaction is open, so nothing is guarded. Begin one, and give its connection, not a pool`);
+    return new PawlError(`${this.#what}: no transaction is open, so nothing is guarded. Begin one, and pass its connection, not a pool`);
   }
 
   *#steps(): Steps {
@@ -121,7 +121,7 @@ export class Guard {
       }
       yield "RELEASE pawl_text";
     }
-    if (found.length === 0) throw new PawlError(`${this.#what}: the database can't store ${JSON.stringify(name)}. Use ASCII, or UTF8`);
+    if (found.length === 0) throw new PawlError(`${this.#what}: the database can't store ${JSON.stringify(name)}. Use an ASCII name, or a UTF8 database`);
     return found;
   }
 
@@ -137,7 +137,7 @@ export class Guard {
     const owner = this.dialect === "sqlite" ? toHex(name.join(" ")) : name.join("");
     if (!keys.includes(owner)) {
       throw new PawlError(
-        `${this.#what}: it belongs to lock ${JSON.stringify(fromHex(owner))}, and not to ${JSON.stringify(key)}. Roll back, and use one lock for it`,
+        `${this.#what}: it belongs to lock ${JSON.stringify(fromHex(owner))}, not to ${JSON.stringify(key)}. Roll back, and always use the same lock for this resource`,
       );
     }
     const highest = shared || seen.exclusive > seen.shared ? seen.exclusive : seen.shared;

@@ -4,11 +4,16 @@
  */
 export function parseHandle(text: string): { key: string; token: bigint; shared: boolean } {
   try {
-    const json = Buffer.from(/^pawl1\.([\w-]+)$/.exec(text.trim())?.[1] ?? "", "base64url").toString();
-    const { k, f, w, c } = JSON.parse(json) as Record<string, unknown>;
+    const { k, f, w, c } = handleFields(text);
     if (typeof k === "string" && [f, w, c].every(Number.isSafeInteger)) return { key: k, token: BigInt(f as number), shared: w !== c };
   } catch {
     // The advice is the same.
   }
-  throw new TypeError("this is not the handle of one lock: give the text of detach() or of pawl acquire. If it has commas, resume each part");
+  throw new TypeError("this is not the handle of a single lock: pass the handle from detach() or pawl acquire. If it has commas, resume each part");
+}
+
+/** Returns the fields of internal/handle. It throws unless text has the form of a handle. */
+export function handleFields(text: string): Record<string, unknown> {
+  const json = Buffer.from(/^pawl1\.([\w-]+)$/.exec(text.trim())?.[1] ?? "", "base64url").toString();
+  return JSON.parse(json) as Record<string, unknown>;
 }

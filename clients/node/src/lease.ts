@@ -2,9 +2,10 @@ import { Cancellation } from "./cancellation.js";
 import { clamp, jitter, stopwatch, type Stopwatch } from "./clock.js";
 import { LockLostError, UnavailableError } from "./errors.js";
 import { Guard } from "./fence.js";
-import { GoneError, type Grant, mayHaveArrived } from "./protocol.js";
+import { GoneError, mayHaveArrived } from "./protocol.js";
 import type { Reporter } from "./reporter.js";
 import { LOOK_TIMEOUT, type Server } from "./server.js";
+import type { Grant, Handle } from "./store.js";
 import { clearTimeout, nextTurn, setTimeout, sleep } from "./timers.js";
 import type { Dialect, Holder, Lease, Notice, Transaction } from "./types.js";
 
@@ -57,7 +58,7 @@ export class RenewedLease implements Lease {
   declare readonly noticeSignal: AbortSignal;
   notice?: Notice;
   readonly #server: Server;
-  readonly #handle: string;
+  readonly #handle: Handle;
   readonly #span: number;
   readonly #terms: Terms;
   readonly #limit: number;
@@ -137,7 +138,7 @@ export class RenewedLease implements Lease {
     this.check();
     const timeout = Math.min(this.#span / 3, LOOK_TIMEOUT);
     await this.#server.inTurn(this.#server.queues.looks.join(), "detach", this.key, timeout, async () => {
-      const failure = await this.tryRenew(timeout, { "Pawl-Detach": "true" });
+      const failure = await this.tryRenew(timeout, true);
       this.check();
       if (failure) throw failure;
     });
@@ -147,7 +148,7 @@ export class RenewedLease implements Lease {
     this.#renewals.abort();
     this.#forget();
     this.#reportRelease();
-    return this.#handle;
+    return this.#handle.toString();
   };
 
   readonly fence = (transaction: Transaction, dialect: Dialect, resource = this.key): Promise<void> =>
@@ -211,14 +212,12 @@ export class RenewedLease implements Lease {
   async #sendRelease(): Promise<void> {
     clearTimeout(this.#timer);
     this.#renewals.abort();
-    const body = { handle: this.#handle, retry: this.#retry };
-    // Only the process that drew the id of a claim can promise never to send it again.
-    const headers = this.#terms.resumed ? {} : undefined;
+    const body = { handle: this.#handle, retry: this.#retry, resumed: this.#terms.resumed };
     if (this.#error) {
       this.#server.onClose.add(this.#close); // The loss has removed it, but close must wait for this request.
       if (this.#server.withdrawing) await this.#server.withdrawing;
       // A late renewal may have kept the claim.
-      await this.#server.post("release", this.key, body, 1000, undefined, headers).catch(() => undefined);
+      await this.#server.post("release", this.key, body, 1000).catch(() => undefined);
       return;
     }
     const elapsed = stopwatch();
@@ -226,7 +225,7 @@ export class RenewedLease implements Lease {
     let failure: Error | undefined;
     for (let doubt = false; ; ) {
       try {
-        await this.#server.post("release", this.key, body, clamp(this.#span / 3, 1000, RELEASE_TIMEOUT), undefined, headers);
+        await this.#server.post("release", this.key, body, clamp(this.#span / 3, 1000, RELEASE_TIMEOUT));
       } catch (error) {
         const valid = this.#now() < this.#end;
         const left = (this.#server.retryMs ?? RELEASE_FOR) - elapsed();
@@ -240,7 +239,7 @@ export class RenewedLease implements Lease {
           if (error.reason === "forced" || (!doubt && !error.repeated && valid)) this.#lose(error.reason, error.message);
         } else {
           failure = error as Error;
-          process.emitWarning(`${failure.message}. The lock ends with its TTL`, "PawlWarning");
+          process.emitWarning(`${failure.message}. The lock will expire after its TTL`, "PawlWarning");
         }
       }
       this.#reportRelease(failure);
@@ -263,12 +262,12 @@ export class RenewedLease implements Lease {
   }
 
   /** Renews once, and returns the error if that fails. */
-  async tryRenew(timeout = Math.min(this.#span, RENEW_TIMEOUT), headers?: object): Promise<Error | undefined> {
-    const [body, sent] = [{ handle: this.#handle }, this.#now()];
+  async tryRenew(timeout = Math.min(this.#span, RENEW_TIMEOUT), detach = false): Promise<Error | undefined> {
+    const [body, sent] = [{ handle: this.#handle, detach }, this.#now()];
     let previousEnd = this.#end;
     let failure: Error | undefined;
     try {
-      const answer = await this.#server.post("renew", this.key, body, timeout, this.#renewals, headers);
+      const answer = await this.#server.post("renew", this.key, body, timeout, this.#renewals);
       const span = usable(answer.left_ms);
       previousEnd = this.#end; // Another renewal may have moved it.
       if (!this.#loss() && sent + span > this.#end) {
@@ -300,7 +299,7 @@ export class RenewedLease implements Lease {
   #loss(): LockLostError | undefined {
     if (!this.#released && this.#now() >= Math.min(this.#end, this.#limit)) {
       const usualCause = this.#terms.autoRenew
-        ? "no answer came, or the event loop was blocked"
+        ? "no response arrived, or the event loop was blocked"
         : "autoRenew is off, and no renewal succeeded before the lease expired";
       const [reason, why] = this.#limit <= this.#end
         ? ["max-hold", `its maxHoldMs of ${this.#terms.maxHoldMs} is over`]

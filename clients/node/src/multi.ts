@@ -38,7 +38,7 @@ export class Leases implements MultiLease {
 
   readonly lease = (key: string): Lease => {
     const found = this.leases.find((lease) => lease.key === key);
-    if (!found) throw new RangeError(`this multi has no lock ${JSON.stringify(key)}: give one of its keys`);
+    if (!found) throw new RangeError(`this multi has no lock ${JSON.stringify(key)}: pass one of its keys`);
     return found;
   };
 

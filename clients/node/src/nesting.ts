@@ -35,7 +35,7 @@ export async function refuseDeadlock(store: unknown, key: string, shares: number
   const around = [...(open.get(key) ?? [])].filter(([, name]) => callers.includes(name)).flatMap(([lease]) => lease.holdIn(store) ?? []);
   if (around.length < shares && around.every(({ shared }) => shared)) return;
   for (const signal of signals) signal.throwIfAborted();
-  const why = "a run around this call holds the lock, so it would wait for itself. Pass the lease of that run on";
+  const why = "an enclosing run holds the lock, so this call would wait for itself. Use that run's lease instead";
   throw withHolder(new DeadlockError(`acquire ${JSON.stringify(key)}: ${why}`), around[0]?.holder);
 }
 

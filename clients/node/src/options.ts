@@ -1,9 +1,9 @@
 /** Refuses unknown names: with a misspelt waitMs the caller would wait for ever. */
-export function checkOptions(options: object, known: string[]): void {
-  const advice = `give an object with any of ${known.join(", ")}`;
+export function checkOptions(options: object, known: string[], more = ""): void {
+  const advice = `pass an object with any of ${known.join(", ")}`;
   if (typeof options !== "object") throw new TypeError(`the options are a ${typeof options}: ${advice}`);
   if (options === null) throw new TypeError(`the options are null: ${advice}`);
-  if (options instanceof AbortSignal) throw new TypeError("the options are a signal: give { signal }");
+  if (options instanceof AbortSignal) throw new TypeError("the options are a signal: pass { signal }");
   const unknown = Object.keys(options).find((name) => !known.includes(name));
-  if (unknown !== undefined) throw new TypeError(`unknown option ${unknown}: ${advice}`);
+  if (unknown !== undefined) throw new TypeError(`unknown option ${unknown}: ${advice}${more}`);
 }

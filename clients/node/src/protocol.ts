@@ -1,36 +1,13 @@
 // The responses of pawl serve, and the errors that they stand for. See serve/openapi.yaml.
 import { LockHeldError, PawlError, UnavailableError, withHolder } from "./errors.js";
+import type { Answers, Shown } from "./store.js";
 import type { Holder } from "./types.js";
 
-/** A holder as the server shows it. */
-export interface Shown {
-  holder: string;
-  label: string;
-  token: number;
-  left_ms: number;
-  shared: boolean;
-  weight?: number;
-  kind?: string;
-  done?: boolean;
-}
-
-export interface Grant {
-  token: bigint;
-  left_ms: number;
-  waited_ms: number;
-  handle: string;
-}
-
-export interface Answers {
-  acquire: Grant;
-  renew: { left_ms: number; notice?: { by: string; why: string } | null };
-  release: object;
-  withdraw: object;
+export interface Responses extends Answers {
   "force-release": object;
-  lock: { holders: Shown[] };
 }
 
-const FIELDS: Record<keyof Answers, Record<string, string>> = {
+const FIELDS: Record<keyof Responses, Record<string, string>> = {
   acquire: { token: "bigint", left_ms: "number", waited_ms: "number", handle: "string" },
   renew: { left_ms: "number" },
   release: {},
@@ -42,6 +19,8 @@ const NOTHING_DONE = /^this server is stopping|^the request did not arrive compl
 export const DENIED = "does not permit it to this server";
 // A lease counts its own tries, and reports no loss that an earlier try explains.
 const SECOND_TRY = "If this was your second try, the first has released the lock. If not, somebody";
+/** Matches the code of an error that a wrong certificate or scheme causes. */
+export const TLS_FAILURE = /CERT|SIGNATURE|^ERR_SSL|^EPROTO$/;
 
 const notArrived = new WeakSet<UnavailableError>();
 
@@ -63,13 +42,16 @@ export class GoneError extends PawlError {
   }
 }
 
+/** The store has rejected the user name or the password. */
+export class LoginError extends PawlError {}
+
 export function firstHolder(holders?: Shown[]): Holder | undefined {
   if (!holders?.[0]?.holder) return undefined;
   const { label, token, left_ms } = holders[0];
   return { label, token: token ? BigInt(token) : undefined, leftMs: left_ms >= 0 ? left_ms : undefined };
 }
 
-export function decode(op: keyof Answers, what: string, status: number, text: string, isPrivate: boolean): object {
+export function decode(op: keyof Responses, what: string, status: number, text: string, isPrivate: boolean): object {
   let answer: Record<string, unknown> | undefined;
   try {
     const token = /"token"\s*:\s*(\d+)/.exec(text)?.[1];
@@ -77,10 +59,10 @@ export function decode(op: keyof Answers, what: string, status: number, text: st
     answer.token = token && BigInt(token);
   } catch {
     if ([200, 410, 423].includes(status) && /^(\{|$)/.test(text)) {
-      throw new UnavailableError(`${what}: the answer was cut off`);
+      throw new UnavailableError(`${what}: the response was truncated`);
     }
   }
-  let why = "the answer is not from pawl serve. Check the URL and the proxy";
+  let why = "the response is not from pawl serve. Check the URL and the proxy";
   if (answer) {
     const complete = Object.entries(FIELDS[op]).every(([name, type]) => typeof answer[name] === type);
     if (status === 200 && complete) return answer;
@@ -98,7 +80,7 @@ export function decode(op: keyof Answers, what: string, status: number, text: st
   throw new (passing ? UnavailableError : PawlError)(message);
 }
 
-function heldError(why: string, holders?: Shown[]): LockHeldError {
+export function heldError(why: string, holders?: Shown[]): LockHeldError {
   return withHolder(new LockHeldError(why + onceHint(holders?.[0])), firstHolder(holders));
 }
 

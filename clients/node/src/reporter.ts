@@ -18,7 +18,7 @@ export class Reporter {
   constructor(observer: Observer) {
     const valid = (event: keyof Observer): boolean => ["function", "undefined"].includes(typeof observer[event]);
     if (typeof observer !== "object" || observer === null || !EVENTS.every(valid)) {
-      throw new TypeError(`observer is invalid: give an object with any of the methods ${EVENTS.join(", ")}`);
+      throw new TypeError(`observer is invalid: pass an object with any of the methods ${EVENTS.join(", ")}`);
     }
     this.#observer = observer;
   }

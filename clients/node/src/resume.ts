@@ -15,7 +15,7 @@ export function resume(server: Server, handle: string, maxHoldMs: number, autoRe
       throw error instanceof GoneError ? new LockLostError(error.message) : error;
     });
     if (server.closing) throw closedError("resume", key);
-    if (sinceSent() >= (usable(left_ms) * 2) / 3) throw new UnavailableError(`resume ${JSON.stringify(key)}: the answer came too late. Try again`);
+    if (sinceSent() >= (usable(left_ms) * 2) / 3) throw new UnavailableError(`resume ${JSON.stringify(key)}: the response arrived too late. Try again`);
     const grant = { token, left_ms, waited_ms: 0, handle: handle.trim() };
     return new RenewedLease(server, key, grant, sinceSent, { maxHoldMs, autoRenew, shared, label: "", resumed: true });
   };

@@ -1,5 +1,5 @@
 import { PawlError, UnavailableError } from "./errors.js";
-import { DENIED } from "./protocol.js";
+import { DENIED, LoginError } from "./protocol.js";
 import type { Server } from "./server.js";
 
 /**
@@ -22,7 +22,9 @@ export class Rotation {
   /** Reports whether to retry a request that has failed now, and was allowed to wait in the server for waitMs. */
   mayExplain(error: unknown, sent: number, waitMs: number, now: number): boolean {
     const final = error instanceof PawlError && !(error instanceof UnavailableError);
-    if (!final || !error.message.includes(DENIED) || !this.server.reached) return false;
+    const denied = error instanceof LoginError || (final && error.message.includes(DENIED));
+    if (!denied || !this.server.reached) return false;
+    this.#permitted ||= error instanceof LoginError; // The client has logged in before.
     if (waitMs === 0) return true; // The server does not retry a try, so only the next request can tell.
     this.#permitted ||= now - sent >= waitMs * 0.9; // The server's clock is not ours.
     this.#giveUp = Math.min(this.#giveUp, now + this.ttlMs);

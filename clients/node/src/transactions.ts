@@ -14,7 +14,7 @@ interface Knex {
   raw(sql: string): unknown;
 }
 
-const ADVICE = "give a transaction of Knex, Kysely, Drizzle or TypeORM, a connection of pg, mysql2, node:sqlite or better-sqlite3, " +
+const ADVICE = "pass a Knex, Kysely, Drizzle or TypeORM transaction, a pg, mysql2, node:sqlite or better-sqlite3 connection, " +
   "or a function that runs a statement and returns its rows";
 
 export function executorOf(db: Transaction): Executor {
@@ -47,8 +47,8 @@ function compiledQuery(sql: string): object {
 }
 
 function adviceFor(db: object): string {
-  if ("afterCommit" in db) return "with Sequelize, give (sql) => sequelize.query(sql, { transaction })";
-  if ("$queryRawUnsafe" in db) return "with Prisma, give (sql) => tx.$queryRawUnsafe(sql)";
+  if ("afterCommit" in db) return "with Sequelize, pass (sql) => sequelize.query(sql, { transaction })";
+  if ("$queryRawUnsafe" in db) return "with Prisma, pass (sql) => tx.$queryRawUnsafe(sql)";
   return ADVICE;
 }
 

@@ -22,6 +22,27 @@ export interface ClientOptions {
   observer?: Observer;
 }
 
+/** An ioredis `Redis` or `Cluster`, or the result of node-redis's `createClient`. */
+export interface RedisClient {
+  duplicate(...overrides: never[]): unknown;
+}
+
+/**
+ * The options of a client that uses a Redis client. All clients of the same locks must use the same `prefix`,
+ * `quarantineMs` and `allowEviction`. In a URL they are `prefix`, `quarantine` and `allow_eviction`.
+ */
+export interface RedisOptions extends Pick<ClientOptions, "label" | "retryMs" | "observer"> {
+  /** Prepended to the Redis key of every lock. It must begin with the Redis client's `keyPrefix`. Default "lock:". */
+  prefix?: string;
+  /**
+   * How many milliseconds a new, restarted or promoted server grants no locks, because it may have lost some. It is
+   * also the limit for `ttlMs` and `everyMs`. Not available on a cluster. Default none.
+   */
+  quarantineMs?: number;
+  /** Permits locks on a server that has evicted keys, where a lock can have two holders. Default false. */
+  allowEviction?: boolean;
+}
+
 export interface LockOptions {
   /** How many milliseconds the lock stays held without a renewal, as after a crash. Default 30,000. */
   ttlMs?: number;

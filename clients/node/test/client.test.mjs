@@ -216,7 +216,7 @@ test("a wrong option of a call is refused before any request", async (t) => {
   const s = await stage(t);
   const controller = new AbortController();
   for (const options of [{ wait: 0 }, { waitMs: -1 }, { maxHoldMs: 0 }, { signal: controller }, controller.signal, 5000, null]) {
-    const refused = (error) => (error instanceof TypeError || error instanceof RangeError) && /give/.test(error.message);
+    const refused = (error) => (error instanceof TypeError || error instanceof RangeError) && /: pass /.test(error.message);
     await assert.rejects(s.client.mutex("k").acquire(options), refused);
     await assert.rejects(s.client.mutex("k").run(assert.fail, options), refused);
   }

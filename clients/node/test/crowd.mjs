@@ -8,8 +8,11 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 
 import { Client } from "pawlock";
 
+import { target } from "./redis/target.mjs";
+
 const [url, kind, tasks] = argv.slice(2);
-const connect = () => new Client(url, { retryMs: 120_000 }); // The machine may be starved.
+const store = target(url);
+const connect = () => new Client(store, { retryMs: 120_000 }); // The machine may be starved.
 const [client, prefix, held] = [connect(), randomUUID(), new Set()];
 const mutex = (key, of = client) => of.mutex(prefix + key, { ttlMs: 3_600_000 });
 const all = (task) => Promise.all(Array.from({ length: Number(tasks) }, (_, i) => task(i)));

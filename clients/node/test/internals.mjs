@@ -11,4 +11,6 @@ export const { Multiplexer } = load("./transport/multiplex.js");
 export const { socketEndpoint } = load("./transport/unix.js");
 export const { Cancellation } = load("./cancellation.js");
 export const { Rotation } = load("./rotation.js");
+export const { RedisStore } = load("./redis/store.js");
+export const { ServerState } = load("./redis/server-state.js");
 export const { storeName } = load("./transport/private.js");

@@ -25,7 +25,7 @@ test("a wrong URL throws the advice of the program", () => {
   for (const [url, advice] of [["reddis://:secret@h", /scheme is not one of/], ["redis://:secret@h\0", /NUL/]]) {
     assert.throws(() => new Client(url), (e) => e instanceof TypeError && advice.test(e.message) && !inspect(e).includes("secret"));
   }
-  assert.throws(() => new Client("mem://", { token: "t" }), /login of a store/);
+  assert.throws(() => new Client("mem://", { token: "t" }), /store's credentials/);
 });
 
 test("a wrong URL is named by its source", () => {

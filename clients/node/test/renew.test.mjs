@@ -141,5 +141,5 @@ test("a burst of renews has a cap", async (t) => {
 
 test("autoRenew must be a boolean", (t) => {
   const { client } = stage(t);
-  for (const autoRenew of [0, null, "false"]) assert.throws(() => client.mutex("k", { autoRenew }), /give true or false/);
+  for (const autoRenew of [0, null, "false"]) assert.throws(() => client.mutex("k", { autoRenew }), /pass true or false/);
 });

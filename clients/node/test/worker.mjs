@@ -5,8 +5,13 @@ import { createInterface } from "node:readline";
 
 import { Client } from "pawlock";
 
-const { url, token, ca, program } = JSON.parse(process.argv[2]);
-const client = new Client(url, { token, program, tls: ca && { ca: readFileSync(ca) } });
+import { target } from "./redis/target.mjs";
+
+const { url, token, ca, program, options } = JSON.parse(process.argv[2]);
+let leftAtRenewal;
+const observer = { renewed: (lease, tookMs, leftMs) => (leftAtRenewal = leftMs) };
+const forURL = process.env.REDIS_LIBRARY ? {} : { token, program, tls: ca && { ca: readFileSync(ca) } };
+const client = new Client(target(url), { ...forURL, ...(options && { ...options, observer }) });
 const holds = new Map();
 
 function tell(name, event, text = "") {
@@ -59,11 +64,21 @@ function check({ name }) {
   }
 }
 
+async function renew({ name }) {
+  try {
+    await holds.get(name).lease.renew();
+    tell(name, "renewed", Math.floor(leftAtRenewal));
+  } catch (error) {
+    tell(name, error.name, error.message);
+  }
+}
+
 for await (const line of createInterface({ input: process.stdin })) {
   const order = JSON.parse(line);
   block(order);
   if (order.do === "hold") hold(order);
   else if (order.do === "check") check(order);
+  else if (order.do === "renew") renew(order);
   else if (order.do === "cancel") holds.get(order.name).cancel.abort();
   else holds.get(order.name).leave(order.do);
 }

@@ -21,7 +21,7 @@ export function exchangeHTTP(send: Send, agent: http.Agent, target: Target, r: R
       let text = "";
       answer.setEncoding("utf8").on("data", (part: string) => {
         text += part;
-        if (text.length > MAX_ANSWER) fail("the answer is too long");
+        if (text.length > MAX_ANSWER) fail("the response is too long");
       });
       answer.on("error", reject).on("end", () => resolve([answer.statusCode ?? 0, text]));
     });

@@ -43,7 +43,7 @@ function check(program: string, env: NodeJS.ProcessEnv): void {
   if (error && "code" in error && error.code === "EACCES") throw forbiddenProgram(program);
   if (error) throw new PawlError(`cannot start ${program}: ${error.message}`);
   if (stderr.includes("unknown flag: --private")) {
-    throw new PawlError("the URL of a store needs the program pawl in version 0.2.0 or later: upgrade it");
+    throw new PawlError("a store URL needs version 0.2.0 or later of the pawl binary: upgrade it");
   }
   if (status === 0) return;
   const source = env.PAWL_URL === process.env.PAWL_URL?.trim() ? "PAWL_URL" : "the argument of Client";
@@ -51,7 +51,7 @@ function check(program: string, env: NodeJS.ProcessEnv): void {
 }
 
 function adviceIn(stderr: string): string {
-  return stderr.trim() || "pawl serve has ended without a message";
+  return stderr.trim() || "pawl serve exited without a message";
 }
 
 /** A pawl serve that this package starts for the URL of a store. It starts another process if its process has died. */
@@ -130,7 +130,7 @@ class ServerProcess {
     if (!orphan && !isMainThread) children.add(this);
     this.started = new Promise<Endpoint>((resolve, reject) => {
       let [stdout, stderr] = ["", ""];
-      const timer = setTimeout(() => reject(new Error(`${program} does not start`)), START_TIMEOUT).unref();
+      const timer = setTimeout(() => reject(new Error(`${program} did not start in time`)), START_TIMEOUT).unref();
       child.on("error", reject).on("close", () => reject(new Error(adviceIn(stderr))));
       this.#input?.on("error", () => undefined);
       child.stderr.setEncoding("utf8").on("data", (part: string) => (stderr += part));

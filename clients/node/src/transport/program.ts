@@ -34,23 +34,23 @@ function installedFor(file?: string | null): string | undefined {
 }
 
 export function missingProgram(program: string): PawlError {
-  return new PawlError(`the URL of a store needs the program pawl, and ${JSON.stringify(program)} was not found. ${adviceForMissing(program)}`);
+  return new PawlError(`a store URL needs the pawl binary, but ${JSON.stringify(program)} was not found. ${adviceForMissing(program)}`);
 }
 
 export function forbiddenProgram(program: string): PawlError {
   return new PawlError(`cannot start ${program}: permission denied (EACCES). ` +
     "Make it executable with chmod +x: zip files and CI artifacts can drop that permission. " +
-    "On a noexec mount, copy it elsewhere and name the copy: new Client(url, { program })");
+    "On a noexec mount, copy it elsewhere and pass the copy: new Client(url, { program })");
 }
 
 /** Says how to get a program that was not found. */
 function adviceForMissing(program: string): string {
-  const otherwise = "put it in PATH, or name it: new Client(url, { program })";
+  const otherwise = "put it in PATH, or pass its path: new Client(url, { program })";
   if (program !== "pawl") return `Install it there, ${otherwise}`;
   if (process.env.NEXT_RUNTIME) {
     return `Next.js copies the package ${PACKAGE} into a build only if it is installed, and next.config.js has this line: ` +
       'outputFileTracingIncludes: { "/**": ["./node_modules/pawlock-*/*"] }';
   }
-  return `If this is a bundle, copy node_modules/${PACKAGE} into a node_modules beside it. ` +
+  return `If this is a bundle, copy node_modules/${PACKAGE} into a node_modules next to it. ` +
     `Otherwise install it with that package (see docs/start/node.md), ${otherwise}`;
 }

@@ -32,7 +32,7 @@ export class SharedServer implements Transport {
   readonly name: string;
   readonly store: string;
   readonly storeName: string;
-  readonly advice = "Check that pawl serve runs there";
+  readonly advice = "Check that pawl serve is running there";
   readonly agent: http.Agent;
   readonly queues: Queues;
   readonly headers: Record<string, string> = {};
@@ -43,8 +43,8 @@ export class SharedServer implements Transport {
     if (!url || !/^https?:$/.test(url.protocol) || url.search || url.hash || url.pathname.includes("@")) {
       // The message leaves out the URL, which may have a password.
       throw new TypeError(
-        "give the URL of a store, such as redis://localhost, or that of pawl serve, such as http://localhost:7295; " +
-        "percent-encode a login",
+        "invalid URL: pass a store URL, such as redis://localhost, or a pawl serve URL, such as http://localhost:7295; " +
+        "percent-encode any credentials",
       );
     }
     this.name = this.store = this.storeName = url.origin + url.pathname.replace(/\/+$/, "");
@@ -53,7 +53,7 @@ export class SharedServer implements Transport {
     if (tls && url.protocol !== "https:") throw new TypeError("tls needs a URL that begins with https://");
     if (token !== undefined) {
       if (url.username || url.password || !/^[ -~]+$/.test(token.trim())) {
-        throw new TypeError("token must be one line of ASCII, and the URL must have no login beside it");
+        throw new TypeError("token must be one line of ASCII, and the URL must not also have credentials");
       }
       this.headers.Authorization = `Bearer ${token.trim()}`;
     } else if (url.username || url.password) {

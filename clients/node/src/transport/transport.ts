@@ -1,19 +1,10 @@
 import type { Cancellation } from "../cancellation.js";
-import type { Queues } from "../turns.js";
+import type { StoreInfo } from "../store.js";
 
 /** Carries requests to a pawl serve, shared or private. It knows nothing of leases. */
-export interface Transport {
-  readonly private: boolean;
-  readonly name: string;
-  readonly advice: string;
-  /** It is equal for the clients of one server. */
-  readonly store: unknown;
-  /** It has no password. */
-  readonly storeName: string;
-  readonly queues: Queues;
+export interface Transport extends StoreInfo {
   /** Returns the status and the body. A shared server calls connected when it has taken a connection. */
   exchange(request: Request, connected: () => void): Promise<[number, string]>;
-  close(): void | Promise<void>;
 }
 
 export interface Request {

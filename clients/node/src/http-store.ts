@@ -1,0 +1,77 @@
+import { PawlError } from "./errors.js";
+import { decode, type Responses, TLS_FAILURE, unavailable } from "./protocol.js";
+import type { Answers, Call, Requests, Store } from "./store.js";
+import type { Request, Transport } from "./transport/transport.js";
+import type { Queues } from "./turns.js";
+
+const SINGLE_USE = { "Pawl-Single-Use": "true" };
+
+/** A store behind a pawl serve, shared or private. */
+export class HttpStore implements Store {
+  readonly private: boolean;
+  readonly name: string;
+  readonly advice: string;
+  readonly store: unknown;
+  readonly storeName: string;
+  readonly queues: Queues;
+  readonly #transport: Transport;
+
+  constructor(transport: Transport) {
+    this.#transport = transport;
+    this.private = transport.private;
+    this.name = transport.name;
+    this.advice = transport.advice;
+    this.store = transport.store;
+    this.storeName = transport.storeName;
+    this.queues = transport.queues;
+  }
+
+  acquire(request: Requests["acquire"], call: Call): Promise<Answers["acquire"]> {
+    return this.#send("acquire", request, call);
+  }
+
+  withdraw(request: Requests["withdraw"], call: Call): Promise<object> {
+    return this.#send("withdraw", request, call);
+  }
+
+  renew({ handle, detach }: Requests["renew"], call: Call): Promise<Answers["renew"]> {
+    return this.#send("renew", { handle }, call, detach ? { "Pawl-Detach": "true" } : SINGLE_USE);
+  }
+
+  /** Only the process that drew the id of a claim can promise never to send it again. */
+  release({ handle, retry, resumed }: Requests["release"], call: Call): Promise<object> {
+    return this.#send("release", { handle, retry }, call, resumed ? {} : SINGLE_USE);
+  }
+
+  lock(_: undefined, call: Call): Promise<Answers["lock"]> {
+    return this.#send("lock", undefined, call);
+  }
+
+  forceRelease(holder: string, why: string, call: Call): Promise<object> {
+    return this.#send("force-release", { key: call.key, holder, why }, call);
+  }
+
+  close(): void | Promise<void> {
+    return this.#transport.close();
+  }
+
+  async #send<Op extends keyof Responses>(op: Op, body: object | undefined, call: Call, headers: object = SINGLE_USE): Promise<Responses[Op]> {
+    const { key, timeoutMs, signal, contact } = call;
+    const path = body ? op : `${op}?key=${encodeURIComponent(key)}`;
+    const request: Request = { path, body, headers, timeoutMs, signal, sent: false };
+    const what = `${op} ${JSON.stringify(key)} at ${this.name}`;
+    const [status, text] = await this.#transport.exchange(request, () => (contact.reached = true)).catch((cause: unknown) => {
+      const { code = "", message } = cause as NodeJS.ErrnoException;
+      // Bun 1.3 has no event for a connection, so only the outcome tells whether there was one.
+      if (code === "ECONNREFUSED") request.sent = false;
+      if (code === "ECONNRESET") contact.reached ||= !this.private;
+      throw TLS_FAILURE.test(code)
+        ? new PawlError(`${what}: ${message}. Check the URL and the tls option`, { cause })
+        : unavailable(`${what}: ${message || code}. ${this.advice}`, request.sent, { cause });
+    });
+    const storeAnswered = [200, 410, 423].includes(status);
+    if (storeAnswered) contact.warnedOfOutage = false;
+    contact.reached ||= !this.private || storeAnswered || text.includes('"starting":true');
+    return decode(op, what, status, text, this.private) as Responses[Op];
+  }
+}

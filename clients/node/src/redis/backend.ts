@@ -1,0 +1,181 @@
+// Chooses the scripts for a claim, and their arguments. The scripts decide. See redis/redis.go.
+import { randomBytes } from "node:crypto";
+
+import { PawlError, UnavailableError } from "../errors.js";
+import { unavailable } from "../protocol.js";
+import { now } from "../timers.js";
+import type { Notice } from "../types.js";
+import { ignore } from "./library.js";
+import { type Names, scriptKeys } from "./names.js";
+import { CODE, count, downgraded, held, type Held, integer, list, lost, notice, unreadable } from "./replies.js";
+import { describe, inTime, type Request, SCRIPT_TIMEOUT } from "./request.js";
+import type { Runner } from "./runner.js";
+import type { ServerState } from "./server-state.js";
+import type { StoredClaim } from "./stored-claim.js";
+
+const DAY = 86_400_000;
+export const MAX_TTL = 365 * DAY;
+
+/** The parts of ARGV[6] of acquire.lua. */
+const MODE = { queue: 1, evicts: 4, raisesCounter: 16 };
+const QUARANTINE_SLACK = 1000;
+const FIRST_KEYS = 100;
+const SKIPS_AFTER_CONTENTION = 8;
+
+export interface Settings {
+  prefix: string;
+  quarantineMs: number;
+  allowEviction: boolean;
+}
+
+export class Backend {
+  readonly #runner: Runner;
+  readonly #settings: Settings;
+  readonly #channel: string;
+  readonly #firstKeys = new Set<string>();
+  readonly #freeReceipts: string[] = [];
+  #releases = 0;
+  #skips = 0; // So many requests leave out the fast path, which does nothing for a contended key.
+
+  constructor(runner: Runner, settings: Settings, channel: string) {
+    [this.#runner, this.#settings, this.#channel] = [runner, settings, channel];
+  }
+
+  /** Returns the server of a key, if it was checked recently. */
+  checkedServer({ slot }: Request): ServerState | undefined {
+    const server = this.#runner.openLink?.serverOf(slot);
+    return server?.checked ? server : undefined;
+  }
+
+  /** Checks the server of a key. The acquires of a burst share one check, but no failure, which may concern one key. */
+  async checkServer(request: Request, names: Names): Promise<ServerState> {
+    const server = (await this.#runner.connect(request)).serverOf(request.slot);
+    if (server.checking) await inTime(request, server.checking).catch(ignore);
+    if (server.checked) return server;
+    const check = this.#check(request, names, server);
+    server.checking ??= check.catch(ignore).finally(() => (server.checking = undefined));
+    await check;
+    return server;
+  }
+
+  /** Makes one attempt. It gives claim its token, or returns what is in the way. With queue, claim then stays in the queue. */
+  async acquire(request: Request, claim: StoredClaim, label: string, server: ServerState, queue: boolean): Promise<Held | undefined> {
+    const { quarantineMs, allowEviction, prefix } = this.#settings;
+    const { names, id } = claim;
+    const ttl = Math.max(claim.ttl, claim.every);
+    const mode = (server.evicts && !allowEviction ? MODE.evicts : 0) + (this.#shortensRetention(names) ? MODE.raisesCounter : 0);
+    const plain = claim.exclusive && ttl <= DAY / 10 && !quarantineMs;
+    if (plain && this.#skips-- <= 0) {
+      const sent = now();
+      const keys = [names.lock, names.claims, names.fence, names.counter];
+      const time = count(request, await this.#runner.run(request, "take", keys, [id, ttl, server.deadline(request.end), mode]));
+      if (time > 0) {
+        claim.token = claim.grantedAt = time;
+        server.learnTime(sent, time);
+        return undefined;
+      }
+      this.#skips = SKIPS_AFTER_CONTENTION;
+    }
+    const keys = quarantineMs ? scriptKeys(names, `pawl.node:${prefix}`, names.counter) : scriptKeys(names, names.counter);
+    const quarantine = quarantineMs ? [quarantineMs, QUARANTINE_SLACK, ""] : [];
+    // A late request means that our reading of the server's clock was wrong. Its reply corrects that.
+    for (let tries = 0; tries < 2; tries++) {
+      const sent = now();
+      const args = [id, ttl, claim.weight, claim.capacity, server.deadline(request.end), mode + (queue ? MODE.queue : 0), 1, 0, this.#channel, label];
+      const reply = list(request, await this.#runner.run(request, "acquire", keys, [...args, ...quarantine]));
+      server.learnTime(sent, integer(request, reply[1]), reply[0] === CODE.late);
+      if (reply[0] !== CODE.late) return this.#readAttempt(request, claim, reply);
+    }
+    throw unavailable(`${describe(request)}: the request reached Redis after its deadline`, true);
+  }
+
+  /** Returns the release request that the holder has got, if any. */
+  async renew(request: Request, claim: StoredClaim, ttl: number): Promise<Notice | undefined> {
+    const value = await this.#runner.run(request, "renew", scriptKeys(claim.names, claim.names.counter), [claim.id, claim.token, ttl, 0]);
+    const reply: unknown[] = Array.isArray(value) ? value : [CODE.done, value];
+    if (reply[0] === CODE.lost) throw lost(request, reply);
+    if (reply[0] !== CODE.done || integer(request, reply[1]) <= CODE.done) unreadable(request);
+    if (typeof reply[3] === "number" && claim.exceeds(reply[3])) throw downgraded(request);
+    return notice(reply.slice(3));
+  }
+
+  /** Ends a grant, which then keeps the key for keepMs. Without a token, it ends whatever the ID holds or waits for. */
+  async release(request: Request, claim: StoredClaim, keepMs: number): Promise<void> {
+    const { names, id, token } = claim;
+    const retention = this.#shortensRetention(names) ? [shortRetention(id)] : [];
+    // A proxy may send a request twice. Without a receipt, the reply to the copy would look like a loss.
+    const receiptName = this.#freeReceipts.pop() ?? randomBytes(8).toString("hex");
+    const [receipt, number] = [names.receipts + receiptName, ++this.#releases];
+    try {
+      if (keepMs === 0 && token > 0 && claim.exclusive && this.#skips-- <= 0) {
+        const keys = retention.length > 0 ? [names.lock, names.claims, names.fence, receipt, names.counter] : [names.lock, names.claims, receipt];
+        if (count(request, await this.#runner.run(request, "leave", keys, [`${id}:${token}`, number, ...retention])) === CODE.done) return;
+        this.#skips = SKIPS_AFTER_CONTENTION;
+      }
+      const reply = list(request, await this.#runner.run(request, "release", scriptKeys(names, receipt, names.counter), [id, token, keepMs, number, 0, ...retention]));
+      if (reply[0] === CODE.lost) throw lost(request, reply);
+      if (reply[0] !== CODE.done) unreadable(request);
+    } finally {
+      this.#freeReceipts.push(receiptName);
+    }
+  }
+
+  /** With onMaster, a replica rejects the request. */
+  inspect(request: Request, names: Names, limit: number, onMaster = false): Promise<unknown[]> {
+    return onMaster ? this.#read(request, "current", scriptKeys(names), [limit, "master"]) : this.#read(request, "inspect", scriptKeys(names), [limit]);
+  }
+
+  /** Learns the time, and whether the server may evict. A lock that can't be renewed or released must not be granted. */
+  async #check(request: Request, names: Names, server: ServerState): Promise<void> {
+    const sent = now();
+    const [time, ...facts] = await this.#read(request, "rights", scriptKeys(names, names.receipts, names.counter), []);
+    const missing = new Set(facts.filter((fact) => fact !== 1).map((command) => `+${String(command)}`));
+    if (missing.size > 0) {
+      throw new PawlError(`${describe(request)}: the Redis user lacks permissions that locks need: run ACL SETUSER name ${[...missing].join(" ")}`);
+    }
+    if (server !== this.#runner.openLink?.serverOf(request.slot)) throw unavailable(`${describe(request)}: the key has moved to another connection`, false);
+    server.learnTime(sent, integer(request, time));
+    server.evicts = facts.includes(1);
+    server.checkedAt = sent;
+  }
+
+  /** Runs a script that changes nothing, so no failure leaves a doubt. */
+  async #read(request: Request, script: "rights" | "inspect" | "current", keys: string[], args: (string | number)[]): Promise<unknown[]> {
+    try {
+      return list(request, await this.#runner.run(request, script, keys, args));
+    } catch (error) {
+      throw error instanceof UnavailableError ? unavailable(error.message, false) : error;
+    }
+  }
+
+  #readAttempt(request: Request, claim: StoredClaim, reply: unknown[]): Held | undefined {
+    switch (reply[0]) {
+      case CODE.done:
+        [claim.grantedAt, claim.token] = [integer(request, reply[1]), integer(request, reply[2])];
+        return undefined;
+      case CODE.held:
+        this.#skips = SKIPS_AFTER_CONTENTION;
+        return held(request, reply);
+      case CODE.lost:
+        throw lost(request, reply);
+      case CODE.quarantine:
+        request.call.contact.reached = true;
+        throw unavailable(`${describe(request)}: Redis is in quarantine for ${String(reply[2])} ms more, because it is new, or was restarted, promoted or flushed`, false);
+      case CODE.disagree:
+        throw new PawlError(`${describe(request)}: other clients use a different quarantine, of ${parseInt(String(reply[2]))} ms. Give all clients the same settings`);
+      default:
+        return unreadable(request);
+    }
+  }
+
+  /** The first keys keep their last token for a day. For all others, a slot counter soon replaces it. See redis/retention.go. */
+  #shortensRetention({ lock }: Names): boolean {
+    if (this.#firstKeys.size < FIRST_KEYS) this.#firstKeys.add(lock);
+    return !this.#firstKeys.has(lock);
+  }
+}
+
+/** For so long, Redis refuses late copies of the acquire. pawl serve gives each copy a new deadline, and its IDs a long tail. */
+function shortRetention(id: string): number {
+  return id.length - id.lastIndexOf(".") > 13 ? 300_000 : 2 * SCRIPT_TIMEOUT;
+}

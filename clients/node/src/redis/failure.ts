@@ -1,0 +1,40 @@
+// What the errors of Redis mean for a lock. See redis/internal/failure.
+import { PawlError } from "../errors.js";
+import { LoginError, TLS_FAILURE, unavailable } from "../protocol.js";
+
+/** A retry won't help. Each pattern comes with its advice. */
+const FINAL: [RegExp, string][] = [
+  [/^NOPERM .*key/, "Allow the user the keys ~pawl.* and those of the prefix. If the ACL can't change, pass a URL instead of the Redis client"],
+  [/^NOPERM |ACL failure in script|The user executing the script/, "docs/stores/redis.md lists the permissions that locks need"],
+  [/^(CROSSSLOT|MOVED) |not allowed in cluster mode/, "The server is part of a cluster, or a proxy for one. Use ioredis's Cluster, or pass a URL instead of the Redis client"],
+  [/^WRONGTYPE | WRONGTYPE Operation/, "The key belongs to another program: choose another key or prefix"],
+  [/^(EVICTS|NORUNID|NOTIME|DENIED) |replica-read-only/, "Check the server with pawl doctor"],
+  [/DB index is out of range|cluster support disabled|No such master/, "Check the settings of the Redis client"],
+  [/nknown (Redis )?command|not allowed (from|in) script|after non deterministic commands/, "Locks need scripts, on Redis 6.2 or Valkey 7.2 or later. Check the server with pawl doctor"],
+];
+const LOGIN = /(^|: )(NOAUTH|WRONGPASS) |^ERR invalid password|without any password configured/;
+/** The script has changed nothing. Redis 6 puts the code of a command's error into the middle. */
+const REFUSED = /(?:^| -|ReplyError: )(READONLY|MASTERDOWN|NOREPLICAS|LOADING|MISCONF|OOM|BUSY|CLUSTERDOWN|TRYAGAIN|BADFENCE|FENCEOVERFLOW) /;
+
+/** Redis 6 takes script flags for a syntax error, and Kvrocks and Dragonfly name the flag. The script has not run. */
+export function rejectsFlags({ message }: Error): boolean {
+  return /ompiling script.*'#'|symbol near '#'|allow-(oom|stale) is not supported|Invalid flag: /.test(message);
+}
+
+/** Returns the code of a reply that proves that nothing was done. */
+export function refusal({ message }: Error): string | undefined {
+  return REFUSED.exec(message)?.[1];
+}
+
+/** Returns the error for the caller. It has no cause, because ioredis attaches the command, with a password or a claim's ID. */
+export function explain(what: string, error: NodeJS.ErrnoException, mayHaveRun: boolean): PawlError {
+  const text = (error.message || String(error.code))
+    .replace(/,? with args beginning with.*/s, "") // They may include the password.
+    .replace("?allow_eviction=true or Options.AllowEviction", "{ allowEviction: true }")
+    .replace(/\.$/, "");
+  if (error instanceof PawlError) return new PawlError(`${what}: ${text}`);
+  if (LOGIN.test(text)) return new LoginError(`${what}: ${text}. Check the user name and password of the Redis client`);
+  if (TLS_FAILURE.test(error.code ?? "")) return new PawlError(`${what}: ${text}. Check the TLS settings of the Redis client`);
+  const advice = FINAL.find(([pattern]) => pattern.test(text))?.[1];
+  return advice ? new PawlError(`${what}: ${text}. ${advice}`) : unavailable(`${what}: ${text}`, mayHaveRun);
+}

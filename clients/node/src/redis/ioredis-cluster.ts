@@ -1,0 +1,78 @@
+import { storeName } from "../transport/private.js";
+import { type Commands, COMMON, type IORedis, never, SERVER, subscriberOf, unref } from "./ioredis.js";
+import { type Address, type Connection, formatAddress, ignore, type Library, NotSent, type OnEnd } from "./library.js";
+
+export interface IOCluster extends Commands {
+  options: { keyPrefix?: string | Buffer; redisOptions?: object };
+  slots: (string[] | undefined)[];
+  startupNodes: (string | number | Address)[];
+  duplicate(startupNodes: unknown[], overrides: object): IOCluster;
+  nodes(role?: "master"): IORedis[];
+  refreshSlotsCache(callback: (error?: RefreshError) => void): void;
+}
+
+type RefreshError = Error & { lastNodeError?: Error };
+
+/** The error of ioredis for a command whose connection has ended, or was refused. */
+export const CONNECTION_CLOSED = "Connection is closed.";
+
+const CLUSTER = {
+  ...COMMON, clusterRetryStrategy: never, clusterNodeRetryStrategy: null, retryDelayOnFailover: 0, retryDelayOnClusterDown: 0,
+  maxRedirections: 16, scaleReads: "master", slotsRefreshInterval: 0, shardedSubscribers: false,
+};
+
+export function ioredisCluster(client: IOCluster): Library {
+  let masters: IORedis[] = [];
+  // One startup name that does not resolve fails the whole dial. After a failure, try the masters that were last seen.
+  let useMasters = false;
+  const dial = (onEnd: OnEnd): Connection => {
+    const known = [...masters, ...client.nodes("master")].map(({ options: { host, port, username, password, tls } }) => ({ host, port, username, password, tls }));
+    const settings = { ...CLUSTER, redisOptions: { ...client.options.redisOptions, ...SERVER } };
+    const own = useMasters && known.length > 0 ? client.duplicate(known, { ...settings, useSRVRecords: false }) : client.duplicate([], settings);
+    own.on("refresh", () => (masters = own.nodes("master")));
+    useMasters = !useMasters;
+    own.once("ready", () => (useMasters = !useMasters));
+    return connectionOf(own, onEnd);
+  };
+  const [first = {}] = client.startupNodes;
+  return {
+    client,
+    address: `the cluster of ${typeof first === "object" ? formatAddress(first) : storeName(String(first).replace(/^(?!\w+:\/\/)/, "redis://"))}`,
+    keyPrefix: String(client.options.keyPrefix ?? ""),
+    sharded: true,
+    checkDatabase: ignore,
+    dial,
+    dialSubscriber(onEnd) {
+      const any = masters[Math.floor(Math.random() * masters.length)]; // A cluster sends a plain PUBLISH to all of its nodes.
+      return any && subscriberOf(any.duplicate(SERVER), onEnd);
+    },
+  };
+}
+
+function connectionOf(own: IOCluster, onEnd: OnEnd): Connection {
+  let closedSockets = 0;
+  const endIfFailed = (error?: RefreshError): void => error && onEnd(error.lastNodeError ?? error);
+  own.on("error", endIfFailed).on("end", () => onEnd()).on("+node", (node: IORedis) => {
+    unref(node).on("connect", () => node.stream?.prependOnceListener("close", () => closedSockets++));
+    const asking = node.asking.bind(node);
+    node.asking = () => asking().catch(ignore); // ioredis leaves its rejection unhandled, which would end the process.
+  });
+  const masterOf = (slot: number): string | undefined => own.slots[slot]?.[0];
+  return {
+    opened: own.connect(),
+    send(command, args) {
+      const closedBefore = closedSockets;
+      return own[command](args).catch((error: Error) => {
+        throw error.message === CONNECTION_CLOSED && closedSockets === closedBefore ? new NotSent("the key's node accepts no connection") : error;
+      });
+    },
+    close: () => own.disconnect(),
+    cluster: {
+      masterOf,
+      disconnect(slot) {
+        own.nodes().find(({ options }) => formatAddress(options) === masterOf(slot))?.disconnect();
+        own.refreshSlotsCache(endIfFailed); // If no known node responds, the next dial resolves the startup names again.
+      },
+    },
+  };
+}

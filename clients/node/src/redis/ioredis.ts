@@ -1,0 +1,139 @@
+// condition, prevCondition and connector are undocumented fields. test/clients checks them in each major version.
+import type { EventEmitter } from "node:events";
+import type { Socket } from "node:net";
+
+import { PawlError } from "../errors.js";
+import { type Address, type Connection, formatAddress, ignore, type Library, type OnEnd, type Subscriber, USE_A_URL } from "./library.js";
+
+export interface Commands extends EventEmitter, Record<"eval" | "evalsha", (args: string[]) => Promise<unknown>> {
+  connect(): Promise<unknown>;
+  disconnect(): void;
+}
+
+export interface IORedis extends Commands {
+  status: string;
+  options: Address & {
+    db?: number | null; keyPrefix?: string | Buffer; name?: string; sentinels?: Address[] | null; username?: string; password?: string; tls?: object;
+  };
+  stream?: Socket;
+  condition?: { select?: number | null } | null;
+  prevCondition?: { select?: number | null } | null;
+  connector: { sentinelIterator?: { sentinels?: Address[] }; failoverDetector?: { sentinels?: { address: Address; client: IORedis }[] } };
+  duplicate(overrides: object): IORedis;
+  select(db: number): Promise<unknown>;
+  subscribe(channel: string): Promise<unknown>;
+  ping(): Promise<unknown>;
+  asking(): Promise<unknown>;
+}
+
+export const never = (): null => null;
+// The ready check would hide that a server is loading its data, and needs a permission that locks don't.
+export const COMMON = {
+  lazyConnect: true, keyPrefix: "", enableAutoPipelining: false, enableOfflineQueue: true, enableReadyCheck: false, himportFieldsets: undefined,
+};
+export const SERVER = {
+  ...COMMON, retryStrategy: never, reconnectOnError: null, commandTimeout: undefined, socketTimeout: undefined, disconnectTimeout: 0,
+  stringNumbers: false, monitor: false, maintNotifications: "disabled",
+};
+const SENTINEL = { role: "master", sentinelCommandTimeout: 1000, sentinelRetryStrategy: never, sentinelReconnectStrategy: never, sentinelMaxConnections: 10 };
+const BATCH = 16; // With more commands in one write, Redis and this process would take turns at being idle.
+
+const unreadable = (field: string): string => `this version of ioredis hides ${field}, which locks depend on: ${USE_A_URL}`;
+const sentinelAddress = (sentinel: Address): string => formatAddress({ port: 26379, ...sentinel });
+
+export function ioredis(client: IORedis): Library {
+  return {
+    client,
+    address: formatAddress(client.options),
+    keyPrefix: String(client.options.keyPrefix ?? ""),
+    sharded: false,
+    checkDatabase: () => checkDatabase(client),
+    dial(onEnd) {
+      const own = client.duplicate(SERVER);
+      return { opened: open(own, onEnd), send: batchedSend(own), close: () => own.disconnect() };
+    },
+    dialSubscriber: (onEnd) => subscriberOf(client.duplicate(SERVER), onEnd),
+  };
+}
+
+/** Connects to the master that the sentinels name. */
+export function ioredisSentinel(client: IORedis): Library {
+  const configured = client.options.sentinels ?? [];
+  let discovered: Address[] = [];
+  const duplicate = (failoverDetector: boolean): IORedis => {
+    const known = [...configured, ...discovered, ...(client.connector.sentinelIterator?.sentinels ?? [])];
+    const sentinels = [...new Map(known.map((sentinel) => [sentinelAddress(sentinel), sentinel])).values()];
+    return client.duplicate({ ...SERVER, ...SENTINEL, sentinels, failoverDetector });
+  };
+  // Without the detector, we would keep locking on the old master after a planned failover, and Go on the new one.
+  // It ignores a refused subscription, and does not reconnect to a sentinel.
+  const watch = async (own: IORedis, onUnwatched: () => void): Promise<void> => {
+    const watched = own.connector.failoverDetector?.sentinels;
+    if (!watched?.length) throw new PawlError(unreadable("its failover detector"));
+    const responsive: Address[] = [];
+    await Promise.any(watched.map(async ({ address, client: sentinel }) => {
+      await unref(sentinel).on("error", ignore).subscribe("+switch-master");
+      sentinel.once("end", onUnwatched);
+      responsive.push(address);
+    })).catch(({ errors: [first] }: { errors: [Error] }) => {
+      if (!first.message.startsWith("NOPERM")) throw first;
+      throw new PawlError("the sentinels' user may not subscribe to +switch-master, so a failover would go unnoticed: grant it allchannels +subscribe");
+    });
+    discovered = responsive;
+  };
+  return {
+    ...ioredis(client),
+    address: `the master ${client.options.name} of the sentinels ${configured.map(sentinelAddress).join(",")}`,
+    dial(onEnd, onUnwatched) {
+      const own = duplicate(true);
+      const watching = new Promise((resolve) => own.once("connect", () => resolve(watch(own, onUnwatched))));
+      return { opened: Promise.all([open(own, onEnd), watching]), send: batchedSend(own), close: () => own.disconnect() };
+    },
+    dialSubscriber: (onEnd) => subscriberOf(duplicate(false), onEnd),
+  };
+}
+
+function checkDatabase({ status, options, condition, prevCondition }: IORedis): string | undefined {
+  if (!condition && ["wait", "close", "end"].includes(status)) return undefined; // It has never connected.
+  if (condition?.select === undefined) return unreadable("the selected database");
+  const db = Number(options.db);
+  if (Number(condition.select) === db && Number(prevCondition?.select ?? db) === db) return undefined;
+  return "the Redis client has called select(), and each database has its own locks: choose the database with its option db instead";
+}
+
+export function subscriberOf(own: IORedis, onEnd: OnEnd): Subscriber {
+  return {
+    opened: open(own, onEnd),
+    subscribe: (channel, onMessage) => own.on("message", (_, text: string) => onMessage(text)).subscribe(channel),
+    ping: () => own.ping(),
+    close: () => own.disconnect(),
+  };
+}
+
+/** ioredis 5 is ready before Redis has accepted its password and database, and would go on as the default user, in database 0. */
+async function open(own: IORedis, onEnd: OnEnd): Promise<void> {
+  await unref(own).on("error", onEnd).on("end", () => onEnd()).connect();
+  const db = Number(own.options.db);
+  await (db ? own.select(db) : own.ping().catch(ignore)); // Any reply to PING comes after that to AUTH.
+}
+
+export function unref(own: IORedis): IORedis {
+  return own.on("connect", () => own.stream?.unref());
+}
+
+/** ioredis makes a system call for each command. This lets the commands of one tick share a write. */
+function batchedSend(own: IORedis): Connection["send"] {
+  let sent = 0;
+  const flush = (): void => {
+    sent = 0;
+    own.stream?.uncork();
+  };
+  return (command, args) => {
+    if (sent === 0) process.nextTick(flush);
+    if (sent++ % BATCH === 0) {
+      own.stream?.uncork();
+      own.stream?.cork();
+    }
+    return own[command](args);
+  };
+}

@@ -1,0 +1,17 @@
+import { type IOCluster, ioredisCluster } from "./ioredis-cluster.js";
+import { type IORedis, ioredis, ioredisSentinel } from "./ioredis.js";
+import type { Library } from "./library.js";
+import { type NodeRedis, nodeRedis } from "./node-redis.js";
+
+/** Recognises a Redis client by the members that we use. It throws a TypeError for any other object. */
+export function libraryOf(client: object | null): Library {
+  const has = (...names: string[]): boolean => client !== null && names.every((name) => name in client);
+  if (has("duplicate", "options", "status", "slots", "startupNodes", "refreshSlotsCache")) return ioredisCluster(client as IOCluster);
+  if (has("duplicate", "options", "status", "connector")) return ((client as IORedis).options.sentinels ? ioredisSentinel : ioredis)(client as IORedis);
+  if (has("duplicate", "options", "isReady", "select", "unref")) return nodeRedis(client as NodeRedis);
+  // The message leaves out the object, which may have a password.
+  throw new TypeError(
+    "Client takes a URL, an ioredis Redis or Cluster, or the result of node-redis's createClient. " +
+    'For Redlock, or a node-redis cluster, sentinel or pool, use a URL, as in new Client("redis://localhost:6379")',
+  );
+}

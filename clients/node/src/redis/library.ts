@@ -1,0 +1,64 @@
+// What the store needs of a Redis client library. The package imports none, and sends nothing on the application's
+// client: that may be in a transaction, blocked, subscribed or closed.
+
+export const USE_A_URL = 'pass a URL instead, as in new Client("redis://localhost:6379")';
+
+/** Opens connections with the settings of the application's client. */
+export interface Library {
+  /** The application's client. */
+  readonly client: object;
+  /** It has no password. */
+  readonly address: string;
+  readonly keyPrefix: string;
+  readonly sharded: boolean;
+  /** Returns why new locks must be rejected, if the application's client may use another database than ours. */
+  checkDatabase(): string | undefined;
+  /**
+   * Any error ends a connection. It then calls onEnd, perhaps more than once. It calls onUnwatched if it might miss
+   * a failover from now on.
+   */
+  dial(onEnd: OnEnd, onUnwatched: () => void): Connection;
+  /** Returns undefined if no node of a cluster is known. */
+  dialSubscriber(onEnd: OnEnd): Subscriber | undefined;
+}
+
+export type OnEnd = (cause?: Error) => void;
+
+/** It never reconnects, so the library neither queues nor resends. It keeps no process alive. */
+export interface Socket {
+  /** Resolves once the connection is logged in, and in its database. */
+  readonly opened: Promise<unknown>;
+  close(): void;
+}
+
+export interface Connection extends Socket {
+  send(command: "eval" | "evalsha", args: string[]): Promise<unknown>;
+  readonly cluster?: {
+    /** Returns the master of a hash slot, if it is known. */
+    masterOf(slot: number): string | undefined;
+    /** Closes the connection to that master, and reloads the slots. */
+    disconnect(slot: number): void;
+  };
+}
+
+export interface Subscriber extends Socket {
+  subscribe(channel: string, onMessage: (text: string) => void): Promise<unknown>;
+  ping(): Promise<unknown>;
+}
+
+/** A command was not sent, because its cluster node accepted no connection. */
+export class NotSent extends Error {}
+
+export interface Address {
+  host?: string;
+  port?: number;
+  path?: string;
+}
+
+export function formatAddress({ path, host = "localhost", port = 6379 }: Address = {}): string {
+  return path ?? `${host}:${port}`;
+}
+
+export function ignore(): undefined {
+  return undefined;
+}

@@ -1,0 +1,43 @@
+import type { EventEmitter } from "node:events";
+
+import { type Address, type Connection, formatAddress, ignore, type Library, type OnEnd, type Subscriber } from "./library.js";
+
+export interface NodeRedis extends EventEmitter, Pick<Subscriber, "subscribe" | "ping"> {
+  options?: { socket?: Address; keyPrefix?: string | Buffer };
+  duplicate(overrides: object): NodeRedis;
+  sendCommand(args: string[]): Promise<unknown>;
+  connect(): Promise<unknown>;
+  disconnect(): Promise<unknown>;
+  unref(): void;
+}
+
+// These settings would change replies, drop requests, or move the connection to another server.
+const PLAIN = {
+  keyPrefix: undefined, legacyMode: false, commandOptions: { timeout: undefined }, commandsQueueMaxLength: undefined,
+  pingInterval: 0, clientSideCache: undefined, emitInvalidate: false, maintNotifications: "disabled",
+};
+const PLAIN_SOCKET = { reconnectStrategy: (): Error => new Error("the connection was closed"), socketTimeout: undefined, signal: undefined };
+
+export function nodeRedis(client: NodeRedis): Library {
+  const dial = (onEnd: OnEnd): Connection & Subscriber => {
+    const own = client.duplicate({ ...PLAIN, socket: { ...client.options?.socket, ...PLAIN_SOCKET } });
+    own.on("error", onEnd).unref();
+    const hasSocket = new Promise((resolve) => own.once("connect", resolve).once("error", resolve));
+    return {
+      opened: own.connect(),
+      send: (command, args) => own.sendCommand([command, ...args]),
+      subscribe: (channel, onMessage) => own.subscribe(channel, onMessage),
+      ping: () => own.ping(),
+      close: () => void hasSocket.then(() => own.disconnect()).catch(ignore), // An earlier disconnect would leave the socket open.
+    };
+  };
+  return {
+    client,
+    address: formatAddress(client.options?.socket),
+    keyPrefix: String(client.options?.keyPrefix ?? ""),
+    sharded: false,
+    checkDatabase: ignore, // node-redis hides what select() has chosen, so the database of its options counts.
+    dial,
+    dialSubscriber: dial,
+  };
+}

@@ -1,0 +1,40 @@
+import type { Call } from "../store.js";
+import { now, responseTimeout } from "../timers.js";
+
+/** No script may take longer. Redis refuses late copies of a released claim for twice as long. */
+export const SCRIPT_TIMEOUT = 5000;
+
+/** One operation on a key, which may take several scripts. */
+export interface Request {
+  op: string;
+  call: Call;
+  slot: number;
+  /** Nothing is sent or awaited after this time, on the clock of `now`. */
+  end: number;
+}
+
+export function describe({ op, call }: Pick<Request, "op" | "call">): string {
+  return `${op} ${JSON.stringify(call.key)}`;
+}
+
+export class Timeout extends Error {}
+
+/** Settles like promise, unless the request times out or is cancelled first. Its timer keeps the process alive. */
+export function inTime<T>({ end, call }: Request, promise: Promise<T>): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const stop = (): void => {
+      stopTimeout();
+      stopListening?.();
+    };
+    const fail = (error: Error): void => {
+      stop();
+      reject(error);
+    };
+    const stopTimeout = responseTimeout(() => fail(new Timeout("Redis did not respond in time")), Math.max(Math.ceil(end - now()), 1));
+    const stopListening = call.signal?.onAbort(() => fail(new Error("the request was cancelled")));
+    promise.then((value) => {
+      stop();
+      resolve(value);
+    }, fail);
+  });
+}

@@ -1,0 +1,124 @@
+// Runs scripts, and replaces connections that fail. See redis/request.go.
+import { UnavailableError } from "../errors.js";
+import { LoginError } from "../protocol.js";
+import { now } from "../timers.js";
+import { explain, refusal, rejectsFlags } from "./failure.js";
+import { CONNECTION_CLOSED } from "./ioredis-cluster.js";
+import { type Library, NotSent } from "./library.js";
+import { Link } from "./link.js";
+import { describe, inTime, type Request, Timeout } from "./request.js";
+import { SCRIPTS } from "./scripts.js";
+
+const REDIAL_PAUSE = 100; // Until then, requests get the error of the last dial.
+const REPLACE_PAUSE = 1000;
+const CLOSED = new Error("the client was closed");
+
+export type ScriptName = keyof typeof SCRIPTS;
+
+export class Runner {
+  readonly #library: Library;
+  #link?: Link;
+  /** It might miss a failover, so it grants nothing. Until another link opens, it keeps the leases alive. */
+  #unwatched?: Link;
+  #flagless = false;
+  #replacedAt = -Infinity;
+
+  constructor(library: Library) {
+    this.#library = library;
+  }
+
+  /** Returns the link if it is open, so that the usual request needs no await. */
+  get openLink(): Link | undefined {
+    return this.#link?.opened && !this.#link.ended ? this.#link : undefined;
+  }
+
+  async connect(request: Request, mayHaveRun = false): Promise<Link> {
+    try {
+      const last = this.#link;
+      if (last?.ended && (last.opened || now() - last.dialledAt > REDIAL_PAUSE)) this.#link = undefined;
+      const link = (this.#link ??= this.#dial());
+      if (request.op !== "acquire" && this.#unwatched && !this.#unwatched.ended) return this.#unwatched;
+      await inTime(request, link.settled);
+      if (link.ended) throw link.ended;
+      return link;
+    } catch (error) {
+      throw this.#explain(request, error as Error, mayHaveRun);
+    }
+  }
+
+  /** Redis may run a script twice, which each of them allows for. */
+  async run(request: Request, name: ScriptName, keys: string[], args: (string | number)[]): Promise<unknown> {
+    let [sendSource, repeated, mayHaveRun] = [false, false, false];
+    for (;;) {
+      const link = this.openLink ?? await this.connect(request, mayHaveRun);
+      if (request.call.signal?.aborted || now() >= request.end) throw this.#explain(request, new Timeout("no time was left to ask Redis"), mayHaveRun);
+      const flagless = this.#flagless;
+      const { sum, head } = SCRIPTS[name][flagless ? "flagless" : "flagged"];
+      const words = [sendSource ? `${head}\n${SCRIPTS[name].body}` : sum, String(keys.length), ...keys];
+      for (const arg of args) words.push(String(arg));
+      try {
+        return await inTime(request, link.send(sendSource ? "eval" : "evalsha", words));
+      } catch (thrown) {
+        const cause = thrown as Error;
+        if (!sendSource && cause.message.startsWith("NOSCRIPT")) {
+          sendSource = true;
+        } else if (!flagless && rejectsFlags(cause)) {
+          this.#flagless = true;
+        } else {
+          mayHaveRun ||= !refusal(cause) && !(cause instanceof NotSent);
+          const error = this.#explain(request, cause, mayHaveRun);
+          const connectionMayHelp = error instanceof UnavailableError || error instanceof LoginError || refusal(cause) === "READONLY";
+          if (!connectionMayHelp || request.call.signal?.aborted) throw error;
+          const worthRepeating = await this.#recover(request, link, cause);
+          if (repeated || !worthRepeating) throw error;
+          repeated = true;
+        }
+      }
+    }
+  }
+
+  close(): void {
+    this.#link?.end(CLOSED);
+    this.#unwatched?.end(CLOSED);
+    this.#link = undefined;
+  }
+
+  #dial(): Link {
+    const link = new Link(this.#library, (unwatched) => {
+      if (unwatched !== this.#link || unwatched.ended) return;
+      if (unwatched.opened) [this.#unwatched, this.#link] = [unwatched, undefined];
+      else unwatched.end();
+    });
+    void link.settled.then(() => link.opened && this.#unwatched && this.#retire(this.#unwatched));
+    return link;
+  }
+
+  /**
+   * Replaces a connection that may be dead, or lead to a former master. It reports whether a new one is likely to
+   * help: a balancer may close an idle connection and tell us only when we use it, or switch to another master.
+   */
+  async #recover({ slot }: Request, link: Link, cause: Error): Promise<boolean> {
+    await new Promise((resolve) => process.nextTick(resolve)); // ioredis fails the requests a tick before it reports the end.
+    const { cluster } = link.connection;
+    if (link === this.#unwatched) this.#retire(link);
+    if (link === this.openLink && now() - this.#replacedAt >= REPLACE_PAUSE) {
+      this.#replacedAt = now();
+      if (cluster) cluster.disconnect(slot);
+      else this.#retire(link);
+    }
+    if (cause instanceof Timeout || link.ended === CLOSED) return false;
+    return link.ended !== undefined || refusal(cause) === "READONLY" || cause.message === CONNECTION_CLOSED;
+  }
+
+  /** Other requests on the link may still get their replies. */
+  #retire(link: Link): void {
+    link.retire();
+    if (link === this.#link) this.#link = undefined;
+    if (link === this.#unwatched) this.#unwatched = undefined;
+  }
+
+  #explain(request: Request, cause: Error, mayHaveRun: boolean): Error {
+    if (refusal(cause) === "LOADING") request.call.contact.reached = true;
+    return explain(`${describe(request)} at ${this.#library.address}`, cause, mayHaveRun);
+  }
+}

@@ -1,0 +1,153 @@
+// Answers a client's requests as pawl serve would. See serve/lease.go and serve/hold.go.
+import { PawlError } from "../errors.js";
+import { heldError } from "../protocol.js";
+import type { Answers, Call, Grant, Requests, Store } from "../store.js";
+import { now } from "../timers.js";
+import { AT_ONCE_WITHOUT_SOCKETS, Queues } from "../turns.js";
+import { Backend, MAX_TTL, type Settings } from "./backend.js";
+import type { Library } from "./library.js";
+import { namer, type Namer, type Names } from "./names.js";
+import { downgraded, type Held, holders, integer } from "./replies.js";
+import { describe, type Request, SCRIPT_TIMEOUT } from "./request.js";
+import { Runner } from "./runner.js";
+import { checkKey, StoredClaim, UNLIMITED } from "./stored-claim.js";
+import { Alarm, Wakeups } from "./wakeups.js";
+
+const DRIFT = 0.01; // by which the rates of two clocks may differ
+const ROUNDING = 2; // milliseconds
+const SHOWN_HOLDERS = 1000;
+const FIRST_TIME_TOKEN = 1e15; // A lower token is a count, and not the time of its grant.
+
+/** A store that runs pawl's scripts on connections like that of the application's Redis client. */
+export class RedisStore implements Store {
+  readonly private = true;
+  readonly store: unknown = this;
+  readonly name: string;
+  readonly storeName: string;
+  readonly advice = "Check the server with pawl doctor";
+  readonly queues = new Queues(AT_ONCE_WITHOUT_SOCKETS);
+  users = 0;
+  readonly #library: Library; // has the password, so console.log must not show it
+  readonly #runner: Runner;
+  readonly #wakeups: Wakeups;
+  readonly #backend: Backend;
+  readonly #namer: Namer;
+  readonly #maxTtl: number;
+
+  constructor(library: Library, settings: Settings) {
+    this.name = library.address;
+    this.storeName = `Redis at ${library.address}`;
+    this.#library = library;
+    this.#namer = namer(settings.prefix);
+    this.#maxTtl = settings.quarantineMs || MAX_TTL;
+    this.#runner = new Runner(library);
+    this.#wakeups = new Wakeups(library);
+    this.#backend = new Backend(this.#runner, settings, this.#wakeups.channel);
+  }
+
+  async acquire(fields: Requests["acquire"], call: Call): Promise<Grant> {
+    const began = now();
+    const claim = StoredClaim.forRequest(fields, this.#namer, this.#maxTtl);
+    const request = newRequest("acquire", call, claim.names);
+    this.#checkDatabase(request);
+    const [waitEnd, callEnd] = [began + fields.wait_ms, began + call.timeoutMs];
+    const attemptTimeout = Math.min(Math.max(claim.ttl, claim.every) / 3, SCRIPT_TIMEOUT);
+    // A once takes no place in the queue. If its caller crashed there, the place would last a whole period.
+    const queue = fields.wait_ms > 0 && !claim.every;
+    const alarm = new Alarm();
+    if (queue) this.#wakeups.alarms.set(claim.id, alarm);
+    try {
+      for (;;) {
+        request.end = Math.min(now() + SCRIPT_TIMEOUT, callEnd);
+        const server = this.#backend.checkedServer(request) ?? await this.#backend.checkServer(request, claim.names);
+        const sent = now();
+        request.end = Math.min(sent + attemptTimeout, callEnd);
+        alarm.due = Infinity;
+        const held = await this.#backend.acquire(request, claim, fields.label, server, queue);
+        noteResponse(call);
+        // The lease counts from when the winning attempt was sent.
+        if (!held) return { token: BigInt(claim.token), left_ms: lasts(claim.ttl, sent - began), waited_ms: Math.floor(sent - began), handle: claim };
+        if (sent >= waitEnd) throw heldError(`${describe(request)}: ${describeHeld(held)}`, [held.holder]);
+        await this.#wakeups.wait(alarm, held, Math.min(waitEnd - now(), claim.ttl / 3), call.signal); // Its place ends with the TTL.
+      }
+    } finally {
+      this.#wakeups.alarms.delete(claim.id);
+    }
+  }
+
+  async withdraw(fields: Requests["withdraw"], call: Call): Promise<object> {
+    const claim = StoredClaim.forRequest(fields, this.#namer, this.#maxTtl);
+    await this.#backend.release(newRequest("withdraw", call, claim.names), claim, 0);
+    return noteResponse(call);
+  }
+
+  async renew({ handle }: Requests["renew"], call: Call): Promise<Answers["renew"]> {
+    const claim = StoredClaim.forHandle(handle, this.#namer);
+    // A renewal must find a dead connection while there is time for another.
+    const request = newRequest("renew", call, claim.names, claim.ttl / 3);
+    const ttl = Math.max(claim.ttl, claim.every && await this.#restOfPeriod(request, claim));
+    if (ttl > this.#maxTtl) throw new PawlError(`${describe(request)}: the lock's TTL or period is above the limit of ${this.#maxTtl} ms. Give all clients the same quarantine`);
+    const notice = await this.#backend.renew(request, claim, ttl);
+    noteResponse(call);
+    return { left_ms: lasts(claim.ttl, 0), notice };
+  }
+
+  async release({ handle, retry }: Requests["release"], call: Call): Promise<object> {
+    const claim = StoredClaim.forHandle(handle, this.#namer);
+    const request = newRequest("release", call, claim.names);
+    if (claim.weight > 1) {
+      // After a downgrade, another process holds the claim. A replica may not know that yet.
+      const current = holders(request, await this.#backend.inspect(request, claim.names, UNLIMITED, true));
+      if (current.some(({ holder, weight = UNLIMITED }) => holder === claim.id && claim.exceeds(weight))) throw downgraded(request);
+    }
+    await this.#backend.release(request, claim, claim.every && !retry ? await this.#restOfPeriod(request, claim) : 0);
+    return noteResponse(call);
+  }
+
+  async lock(_: undefined, call: Call): Promise<Answers["lock"]> {
+    const names = this.#namer(checkKey(call.key));
+    const request = newRequest("inspect", call, names);
+    this.#checkDatabase(request);
+    const reply = await this.#backend.inspect(request, names, SHOWN_HOLDERS);
+    noteResponse(call);
+    return { holders: holders(request, reply) };
+  }
+
+  close(): void {
+    if (--this.users > 0) return;
+    this.#wakeups.close();
+    this.#runner.close();
+  }
+
+  /** Locks that are already held stay in our database, and go on. */
+  #checkDatabase(request: Request): void {
+    const problem = this.#library.checkDatabase();
+    if (problem) throw new PawlError(`${describe(request)}: ${problem}`);
+  }
+
+  /** A handle never changes, so the server's clock must tell how much is left of a once's period. */
+  async #restOfPeriod(request: Request, claim: StoredClaim): Promise<number> {
+    const [time] = await this.#backend.inspect(request, claim.names, 1);
+    const age = claim.token < FIRST_TIME_TOKEN ? 0 : Math.max(integer(request, time) - claim.token, 0) / 1000;
+    return Math.max(Math.ceil(claim.every - age), 0);
+  }
+}
+
+function newRequest(op: string, call: Call, { slot }: Names, limitMs = Infinity): Request {
+  return { op, call, slot, end: now() + Math.min(call.timeoutMs, limitMs, SCRIPT_TIMEOUT) };
+}
+
+function noteResponse({ contact }: Call): object {
+  contact.reached = true;
+  contact.warnedOfOutage = false;
+  return {};
+}
+
+function describeHeld({ foreign, holder }: Held): string {
+  return `held by ${foreign ? "a foreign client" : holder.label || "somebody else"}`;
+}
+
+/** Returns what a holder has of a TTL after a wait, if its clock is slower than the server's. */
+function lasts(ttl: number, waited: number): number {
+  return Math.max(Math.floor(ttl - DRIFT * (ttl + waited) - ROUNDING), 0);
+}

@@ -1,0 +1,89 @@
+// A claim as Redis knows it, and its handle. See serve/claim.go and internal/handle.
+import { PawlError } from "../errors.js";
+import { handleFields } from "../handle.js";
+import type { Handle, Requests } from "../store.js";
+import { isUnicode, type Namer, type Names } from "./names.js";
+
+export const UNLIMITED = 2 ** 31 - 1;
+/** It has the label, and the number at its end. */
+export const CLAIM_ID = /^(.*)\/[0-9a-f]{32}\.([\d~]+)$/s;
+export const ONCE_MARK = "03";
+
+const SHARE_MARK = "04";
+const TERRAFORM_MARK = "01";
+const MIN_TTL = 100;
+const MAX_KEY = 65_536;
+const MAX_LABEL = 512;
+const MAX_BLOCK = 65_536;
+
+export class StoredClaim implements Handle {
+  token = 0;
+  /** In microseconds of the server's clock. */
+  grantedAt = 0;
+
+  /** every is the period of a once, and otherwise 0. */
+  constructor(
+    readonly key: string, readonly names: Names, readonly id: string,
+    readonly weight: number, readonly capacity: number, readonly ttl: number, readonly every: number,
+  ) {}
+
+  /** Throws a PawlError for a request that pawl serve would reject. */
+  static forRequest(request: Requests["withdraw"], name: Namer, maxTtl: number): StoredClaim {
+    const { id, key, label, ttl_ms, slots = 1, shared, every_ms = 0 } = request;
+    checkKey(key);
+    if (typeof label !== "string" || Buffer.byteLength(label) > MAX_LABEL || /[^ -~\x80-\u{10ffff}]|\p{Cs}/u.test(label)) {
+      throw new PawlError(`label must be text of at most ${MAX_LABEL} bytes, without control characters`);
+    }
+    const invalid = (why: string): PawlError => new PawlError(`acquire ${JSON.stringify(key)}: ${why}`);
+    if (ttl_ms < MIN_TTL) throw invalid(`ttlMs is ${ttl_ms}: it must be at least ${MIN_TTL}`);
+    if (Math.max(ttl_ms, every_ms) > maxTtl) throw invalid(`ttlMs and everyMs must be at most ${maxTtl}, which is quarantineMs, or else a year`);
+    if (slots > UNLIMITED) throw invalid(`slots is ${slots}: it must be at most ${UNLIMITED}`);
+    const capacity = shared ? UNLIMITED : slots;
+    const mark = every_ms ? ONCE_MARK : capacity > 1 ? SHARE_MARK : "";
+    return new StoredClaim(key, name(key), `${label}/${id.replaceAll("-", "")}.${mark}1`, 1, capacity, ttl_ms, every_ms);
+  }
+
+  /** No error shows the handle, which is enough to release the lock. */
+  static forHandle(handle: Handle, name: Namer): StoredClaim {
+    if (handle instanceof StoredClaim) return handle;
+    const fields = handleFields(handle.toString());
+    const { b, s, a, k, i } = fields;
+    // The first form of a handle names its store in s, has no g, counts t in milliseconds, and lists other locks in a.
+    const firstForm = typeof s === "string";
+    const { w, c, t, f, g = f, m = 0, e = 0 } = fields as Record<"w" | "c" | "t" | "f", number> & Partial<Record<"g" | "m" | "e", number>>;
+    if (b && b !== "redis") throw new PawlError("the handle is for a lock in a different kind of store: pass that store's URL to Client");
+    if (m > 0) throw new PawlError("the handle is for a lock with a minimum hold: resume it with the CLI or the Go library");
+    if (Array.isArray(a) && a.length > 0) throw new PawlError("the handle is for several locks: release them with pawl release");
+    const tail = CLAIM_ID.exec(String(i))?.[2];
+    const numbers = [t, g, e].every(Number.isInteger) && t > 0 && w >= 1 && c >= w && c <= UNLIMITED && f >= g && f - g < MAX_BLOCK;
+    if (!tail || tail.startsWith(TERRAFORM_MARK) || !numbers) throw new PawlError("the handle is damaged: pass the text that you got with the lock");
+    const key = checkKey(String(k));
+    const claim = new StoredClaim(key, name(key), String(i), w, c, firstForm ? t : Math.ceil(t / 1e6), Math.ceil(e / 1e6));
+    claim.token = g;
+    return claim;
+  }
+
+  get exclusive(): boolean {
+    return this.weight === this.capacity;
+  }
+
+  /** Reports whether the store has less of the key for this claim than it names, which follows a downgrade in Go. */
+  exceeds(storedWeight: number): boolean {
+    return storedWeight < (this.exclusive ? UNLIMITED : this.weight);
+  }
+
+  toString(): string {
+    const { key: k, id: i, weight: w, capacity: c, token } = this;
+    const n = new Date(Math.ceil(this.grantedAt / 1000));
+    const fields = { b: "redis", k, i, w, c, t: this.ttl * 1e6, g: token, f: token, e: this.every * 1e6, a: 0, n };
+    return `pawl1.${Buffer.from(JSON.stringify(fields)).toString("base64url")}`;
+  }
+}
+
+export function checkKey(key: string): string {
+  if (key === "") throw new PawlError("the key is empty: name the resource to lock");
+  if (Buffer.byteLength(key) > MAX_KEY || !isUnicode(key)) {
+    throw new PawlError(`the key ${JSON.stringify(key.slice(0, 40))} must be valid Unicode of at most ${MAX_KEY} bytes`);
+  }
+  return key;
+}

@@ -1,0 +1,115 @@
+// Wakes waiters. A message is only a hint, and each waiter also polls. See redis/subscriber.go and redis/wait.go.
+import { randomUUID } from "node:crypto";
+
+import type { Cancellation } from "../cancellation.js";
+import { clearInterval, clearTimeout, now, setInterval, setTimeout } from "../timers.js";
+import { ignore, type Library, type Subscriber } from "./library.js";
+import type { Held } from "./replies.js";
+
+const POLL = 400; // for a waiter that nobody will wake
+const MAX_POLL = 5000; // for all others, because a message can be lost
+const POLLS_PER_SECOND = 500; // of all waiters together
+const CALL_TIME = 1000; // A waiter that was woken keeps its place for so long.
+const NEAR_FRONT = 32;
+const FAR_FROM_FRONT = 512;
+const PING_INTERVAL = 2000;
+const IDLE_TIMEOUT = 10_000;
+const REDIAL_PAUSE = 1000;
+
+/** Says when one waiter asks again. It exists before the attempt is sent, so a message that overtakes the reply is not lost. */
+export class Alarm {
+  due = Infinity;
+  onChange?: () => void;
+
+  ringWithin(ms: number): void {
+    this.due = Math.min(this.due, now() + ms);
+    this.onChange?.();
+  }
+}
+
+export class Wakeups {
+  readonly channel = `pawl:wake:${randomUUID().replaceAll("-", "")}`;
+  /** By the ID of each claim that may be in a queue. */
+  readonly alarms = new Map<string, Alarm>();
+  readonly #library: Library;
+  #subscriber?: Subscriber;
+  #listening = false;
+  #dialledAt = -Infinity;
+  #usedAt = 0;
+  #pings?: NodeJS.Timeout;
+
+  constructor(library: Library) {
+    this.#library = library;
+  }
+
+  /** Resolves when another attempt may succeed, after limitMs at most, or when signal is aborted. */
+  wait(alarm: Alarm, held: Held, limitMs: number, signal?: Cancellation): Promise<void> {
+    if (held.place > 0) this.#listen();
+    return new Promise((resolve) => {
+      let timer: NodeJS.Timeout | undefined;
+      const stopListening = signal?.onAbort(() => alarm.ringWithin(0));
+      const wake = (): void => {
+        alarm.onChange = undefined;
+        stopListening?.();
+        resolve();
+      };
+      alarm.onChange = () => {
+        clearTimeout(timer);
+        if (alarm.due > now()) timer = setTimeout(wake, Math.ceil(alarm.due - now()));
+        else wake();
+      };
+      alarm.ringWithin(signal?.aborted ? 0 : Math.min(this.#pause(held), limitMs));
+    });
+  }
+
+  close(): void {
+    const subscriber = this.#subscriber;
+    if (this.#listening) this.#wakeAll();
+    this.#subscriber = undefined;
+    this.#listening = false;
+    clearInterval(this.#pings);
+    subscriber?.close();
+  }
+
+  #pause({ place, holder, foreign, keyIsFree }: Held): number {
+    const sharedPause = (this.alarms.size * 1000) / POLLS_PER_SECOND;
+    const unwoken = !this.#listening || place === 0 || (foreign && place === 1);
+    let pause = unwoken ? Math.min(Math.max(POLL, sharedPause), MAX_POLL) : MAX_POLL;
+    // A holder that has died wakes nobody, nor does the first waiter.
+    if (holder.left_ms >= 0 && place <= 2) pause = Math.min(pause, holder.left_ms + 1);
+    // A process that dies can leave many waiters in a row, and only a request removes them.
+    if (keyIsFree && place <= FAR_FROM_FRONT) pause = Math.min(pause, Math.max(place <= NEAR_FRONT ? CALL_TIME + 1 : 2 * CALL_TIME, sharedPause));
+    return pause;
+  }
+
+  #listen(): void {
+    this.#usedAt = now();
+    if (this.#subscriber || now() - this.#dialledAt < REDIAL_PAUSE) return;
+    this.#dialledAt = now();
+    const end = (): void => void (this.#subscriber === own && this.close());
+    const own = (this.#subscriber = this.#library.dialSubscriber(end));
+    if (!own) return;
+    // A connection can die without an error. Its waiters would then miss their turns for as long as any of them waits.
+    let unanswered = 0;
+    const answered = (): void => void (unanswered = 0);
+    this.#pings = setInterval(() => {
+      if (++unanswered > 2 || now() - this.#usedAt > IDLE_TIMEOUT) end();
+      else if (this.#listening) own.ping().catch(ignore).finally(answered);
+    }, PING_INTERVAL).unref();
+    own.opened.then(() => own.subscribe(this.channel, (text) => this.#receive(text))).then(() => {
+      answered();
+      this.#listening ||= this.#subscriber === own;
+      this.#wakeAll();
+    }, end);
+  }
+
+  /** After "go" there is room. After "next", the waiter ahead was woken, and may be dead. */
+  #receive(text: string): void {
+    this.alarms.get(text.slice(text.indexOf(" ") + 1))?.ringWithin(text.startsWith("go ") ? 0 : POLL);
+  }
+
+  /** Each waiter may have missed a message. */
+  #wakeAll(): void {
+    for (const alarm of this.alarms.values()) alarm.ringWithin(0);
+  }
+}

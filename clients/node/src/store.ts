@@ -1,0 +1,95 @@
+// What claims and leases need of a store. It has two implementations: pawl serve, and Redis itself.
+import type { Cancellation } from "./cancellation.js";
+import type { Queues } from "./turns.js";
+import type { Notice } from "./types.js";
+
+/** What a claim asks for. The names are those of serve/openapi.yaml. */
+export interface ClaimFields {
+  key: string;
+  label: string;
+  ttl_ms: number;
+  slots?: number;
+  shared?: true;
+  every_ms?: number;
+}
+
+/** Identifies a grant. Its text is what `detach` returns. A store accepts any such text, and its own objects. */
+export interface Handle {
+  toString(): string;
+}
+
+export interface Grant {
+  token: bigint;
+  /** How long the holder can count on the grant, from waited_ms after it sent the request. */
+  left_ms: number;
+  waited_ms: number;
+  handle: Handle;
+}
+
+/** A holder as the store shows it. */
+export interface Shown {
+  holder: string;
+  label: string;
+  token: number;
+  left_ms: number;
+  shared: boolean;
+  weight?: number;
+  kind?: string;
+  done?: boolean;
+}
+
+export interface Requests {
+  /** A retry has the same id, and gets the same grant or place in the queue. */
+  acquire: ClaimFields & { id: string; wait_ms: number };
+  withdraw: ClaimFields & { id: string };
+  renew: { handle: Handle; detach?: boolean };
+  /** With retry, the run of a once does not count. resumed says that another process drew the claim's id. */
+  release: { handle: Handle; retry: boolean; resumed?: boolean };
+  lock: undefined;
+}
+
+export interface Answers {
+  acquire: Grant;
+  withdraw: object;
+  renew: { left_ms: number; notice?: Notice | null };
+  release: object;
+  lock: { holders: Shown[] };
+}
+
+/** What one client has learnt from its requests. The store updates it. */
+export interface Contact {
+  /** The address is right. */
+  reached: boolean;
+  /** A waiter has warned of an outage since the last response of the store. */
+  warnedOfOutage: boolean;
+}
+
+export interface Call {
+  key: string;
+  timeoutMs: number;
+  signal?: Cancellation;
+  contact: Contact;
+}
+
+/** Each rejects with LockHeldError, GoneError, UnavailableError or, if a retry won't help, another PawlError. */
+export type Operations = { [Op in keyof Requests]: (request: Requests[Op], call: Call) => Promise<Answers[Op]> };
+
+/** How messages name a store, and what its clients share. */
+export interface StoreInfo {
+  /** This process has its own connections to the store, and its own credentials. */
+  readonly private: boolean;
+  readonly name: string;
+  readonly advice: string;
+  /** It is equal for the clients of one server. */
+  readonly store: unknown;
+  /** It has no password. */
+  readonly storeName: string;
+  readonly queues: Queues;
+  /** Each client calls it once. */
+  close(): void | Promise<void>;
+}
+
+export interface Store extends StoreInfo, Operations {
+  /** Only MemoryClient needs it. */
+  forceRelease?(holder: string, why: string, call: Call): Promise<object>;
+}

@@ -1,0 +1,187 @@
+package clients
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pawlock/pawl/internal/testkit/polltest"
+	"github.com/pawlock/pawl/internal/testkit/testserver"
+)
+
+var ioredisVersions = []string{"ioredis", "ioredis-6"}
+
+// A failover is a store whose master for the keys {a}... is about to be replaced.
+type failover struct {
+	url     string
+	master  *testserver.Redis
+	replace func() (next *testserver.Redis)
+}
+
+func TestIORedisFollowsASentinelFailover(t *testing.T) {
+	t.Parallel()
+	for _, how := range []string{"planned", "killed", "frozen"} {
+		t.Run(how, func(t *testing.T) {
+			t.Parallel()
+			servers := testserver.StartSentinel(t, testserver.SentinelOptions{Replicas: 1, Sentinels: 1, Steady: true})
+			old, sentinel := servers.Master(nil), servers.Sentinels[0]
+			failover{"redis+sentinel://" + sentinel.Addr + "/" + servers.Name, old, func() *testserver.Redis {
+				// The sentinel would demote the old master after ten seconds. Here only the client's own watch leads it away.
+				old.Do("ACL", "SETUSER", "default", "-slaveof", "-replicaof", "-client|kill")
+				stopServer(old, how)
+				polltest.UntilNil(t, "the failover", func() error {
+					_, err := sentinel.Try("SENTINEL", "FAILOVER", servers.Name)
+					return err
+				})
+				return servers.Master(old)
+			}}.play(t)
+		})
+	}
+}
+
+func TestIORedisFollowsAClusterFailover(t *testing.T) {
+	t.Parallel()
+	for _, how := range []string{"planned", "killed", "frozen"} {
+		t.Run(how, func(t *testing.T) {
+			t.Parallel()
+			cluster := testserver.StartCluster(t, testserver.ClusterOptions{Replicas: 1, Steady: true, Node: testserver.RedisOptions{
+				Args: []string{"--cluster-require-full-coverage", "no"},
+			}})
+			old := cluster.Master("{a}")
+			next := cluster.Replica(old)
+			failover{"redis+cluster://" + strings.Join(cluster.Addrs(), ","), old, func() *testserver.Redis {
+				stopServer(old, how)
+				if how == "planned" {
+					polltest.Until(t, "the failover", func() bool { // Redis gives up one that takes five seconds.
+						_, _ = next.Try("CLUSTER", "FAILOVER")
+						return strings.Contains(next.Do("INFO", "replication").(string), "role:master")
+					})
+				} else {
+					cluster.Promote(next, "TAKEOVER")
+				}
+				return next
+			}}.play(t)
+		})
+	}
+}
+
+func stopServer(r *testserver.Redis, how string) {
+	switch how {
+	case "killed":
+		r.Kill()
+	case "frozen":
+		r.Stop()
+	}
+}
+
+// play checks that holders and waiters outlast the failover, and that new locks are on the new master.
+func (f failover) play(t *testing.T) {
+	type party struct {
+		*worker
+		holder, waiter *block
+		token          uint64
+	}
+	parties := make(map[string]party)
+	for _, name := range ioredisVersions {
+		wantExit(t, onLibrary(t, name, node(t, "redis/ends.mjs", f.url, "{a}ends")))
+		w, key := startWorker(t, name, object{"url": f.url, "options": object{}}), "{a}"+name
+		for i := range 10 { // A cluster has these on all masters.
+			w.hold(fmt.Sprint(name, i), "ttl", long, "slots", 2).leave()
+		}
+		holder := w.ask(key, "ttl", long)
+		token := holder.token()
+		parties[key] = party{w, holder, w.ask(key, "ttl", long), token}
+	}
+	admin := f.master.Client()
+	polltest.Until(t, "the replica has the locks", func() bool {
+		_, _ = admin.Do(t.Context(), "SET", "{a}written", "last") // WAIT counts the writes of its own connection.
+		n, _ := admin.Do(t.Context(), "WAIT", 1, 100)
+		return n == int64(1)
+	})
+
+	next := f.replace()
+	for key, p := range parties {
+		polltest.Until(t, "a lock on the new master", func() bool {
+			fresh := "{a}" + testserver.Unique()
+			p.hold(fresh, "ttl", long)
+			return next.Do("EXISTS", "lock:"+fresh) == int64(1)
+		})
+		wantBusy(scene{T: t, store: f.url, key: key}, "run", "--wait=1s")
+		p.holder.renew()
+		p.holder.leave()
+		if token := p.waiter.token(); token <= p.token {
+			t.Errorf("got the token %d after %d, want a greater one", token, p.token)
+		}
+		wantBusy(scene{T: t, store: f.url, key: key}, "run", "--wait=1s")
+	}
+}
+
+// eachIORedis runs play for each major version, one after the other.
+func eachIORedis(t *testing.T, play func(t *testing.T, name string)) {
+	t.Parallel()
+	for _, name := range ioredisVersions {
+		t.Run(name, func(t *testing.T) { play(t, name) })
+	}
+}
+
+// Its duplicate would keep granting locks on a replaced master.
+func TestIORedisRejectsSentinelsThatItCannotWatch(t *testing.T) {
+	eachIORedis(t, func(t *testing.T, name string) {
+		servers := testserver.StartSentinel(t, testserver.SentinelOptions{Replicas: 1, Sentinels: 1, Steady: true})
+		servers.Sentinels[0].Do("ACL", "SETUSER", "default", "resetchannels")
+		w := startWorker(t, name, object{"url": "redis+sentinel://" + servers.Sentinels[0].Addr + "/" + servers.Name})
+		scene{T: t}.wantText(w.ask("k").want("PawlError"), "+switch-master")
+	})
+}
+
+func TestIORedisOutlastsItsSentinels(t *testing.T) {
+	eachIORedis(t, func(t *testing.T, name string) {
+		servers := testserver.StartSentinel(t, testserver.SentinelOptions{Replicas: 1, Sentinels: 2, Steady: true})
+		configured, discovered := servers.Sentinels[0], servers.Sentinels[1]
+		w := startWorker(t, name, object{"url": "redis+sentinel://" + configured.Addr + "/" + servers.Name, "options": object{}})
+		holder := w.hold("k", "ttl", long)
+		polltest.Until(t, "the watch of the other sentinel", func() bool {
+			return strings.Contains(discovered.Do("CLIENT", "LIST").(string), " sub=1 ")
+		})
+		holder.renew() // The worker has then read that its subscription is confirmed.
+		configured.Kill()
+		servers.Servers[0].Do("CLIENT", "KILL", "TYPE", "normal")
+		w.hold("after the first sentinel", "ttl", long).leave()
+
+		// Nobody could tell the client of a failover now, so it takes no new locks. It keeps the ones that it has.
+		discovered.Kill()
+		polltest.Until(t, "a rejected try", func() bool { return w.ask(testserver.Unique(), "wait", 0).next().Event == "UnavailableError" })
+		holder.renew()
+		holder.leave()
+		if servers.Servers[0].Do("EXISTS", "lock:k") != int64(0) {
+			t.Error("got the lock after its release, want none")
+		}
+	})
+}
+
+func TestIORedisBearsADeadClusterNode(t *testing.T) {
+	eachIORedis(t, func(t *testing.T, name string) {
+		cluster := testserver.StartCluster(t, testserver.ClusterOptions{Steady: true})
+		dead, key := cluster.Master("{a}"), "{b}k"
+		w := startWorker(t, name, object{"url": "redis+cluster://" + strings.Join(cluster.Addrs(), ",")})
+		holder := w.hold("{a}k", "ttl", long)
+		cluster.BeginMove(cluster.Slot(key), cluster.Master(key), dead)
+		dead.Kill()
+		// Redis sends the request on to the dead node, where ioredis would leave a rejection unhandled.
+		w.ask(key, "wait", 0).want("UnavailableError")
+
+		// No try of this release has reached the node, so none explains why the lock is gone.
+		polltest.RetryIfSlow(t, "a release", 10*time.Second, func() error {
+			holder.do("leave")
+			time.Sleep(time.Second)
+			dead.Start()
+			err := holder.expect("LockLostError")
+			if err != nil { // A slow run is repeated.
+				holder = w.hold("{a}"+testserver.Unique(), "ttl", long)
+				dead.Kill()
+			}
+			return err
+		})
+	})
+}
