@@ -32,7 +32,8 @@ var languages = []language{
 	{"Go", "redislock", func(t testing.TB, library, addr, callers string) *exec.Cmd {
 		return memberCommand(t, "TestNewKeysMember", library, []string{addr}, "-goroutines="+callers)
 	}},
-	{"Node", "node-redlock", loadScript("node", "throughput.mjs")},
+	{"ioredis", "node-redlock", loadScript("node", "throughput.mjs", "ioredis")},
+	{"Node", "node-redlock", loadScript("node", "throughput.mjs", "url")},
 	{"asyncio", "redis-py", loadScript("/usr/bin/python3", "throughput.py", "asyncio")},
 	{"threads", "redis-py", loadScript("/usr/bin/python3", "throughput.py", "threads")},
 }
@@ -77,6 +78,56 @@ func TestThroughput(t *testing.T) {
 	}
 }
 
+// TestContention lets four processes with two callers each compete for one key, which each holds for 1 ms.
+// Its subtests are LANGUAGE. The peers retry at their default intervals.
+func TestContention(t *testing.T) {
+	if *installed == "" {
+		t.Skip("make bench-throughput runs it")
+	}
+	const processes, length = 4, 3 * time.Second
+	table := newReport(t, "Contention on Redis").table("One key, with 1 ms of latency. Pairs are pawl / peer",
+		"client", "peer", "ratio (range)", "locks a second", "longest wait")
+	for _, l := range languages[1:] { // TestOneKey has Go.
+		t.Run(l.name, func(t *testing.T) {
+			redis := newServers(t, 1)
+			addr := delayed(t, redis.addrs())[0]
+			var groups [2][]*loadProcess
+			for i, library := range []string{"pawl", l.peer} {
+				for range processes {
+					groups[i] = append(groups[i], startLoad(t, redis, l.command(t, library, addr, "2")))
+				}
+			}
+			var rates, waits [2][]float64
+			var ratios []float64
+			for round := range 3 {
+				for i, group := range groups {
+					rate, wait := compete(group, length)
+					rates[i], waits[i] = append(rates[i], rate), append(waits[i], wait)
+				}
+				ratios = append(ratios, rates[0][round]/rates[1][round])
+			}
+			table.row(l.name, l.peer, spread(ratios), fmt.Sprintf("%.0f / %.0f", median(rates[0]), median(rates[1])),
+				fmt.Sprintf("%.0f ms / %.0f ms", median(waits[0]), median(waits[1])))
+		})
+	}
+}
+
+// compete returns the locks a second of all processes on one key, and the longest wait in milliseconds.
+func compete(group []*loadProcess, length time.Duration) (rate, longest float64) {
+	for _, p := range group {
+		fmt.Fprintln(p.in, length.Milliseconds(), "contested")
+	}
+	for _, p := range group {
+		var locks, wait float64
+		line, _ := p.out.ReadString('\n')
+		if _, err := fmt.Sscan(line, &locks, &wait); err != nil {
+			p.t.Fatalf("got %q, want the number of locks and the longest wait", line)
+		}
+		rate, longest = rate+locks/length.Seconds(), max(longest, wait)
+	}
+	return rate, longest
+}
+
 // alternate lets both take turns, and returns the median and the range of the ratios of their rates.
 func alternate(ours, theirs *loadProcess) string {
 	var ratios []float64
@@ -87,11 +138,16 @@ func alternate(ours, theirs *loadProcess) string {
 		first, second = second, first
 		ratios = append(ratios, ours.rates[round]/theirs.rates[round])
 	}
+	return spread(ratios)
+}
+
+func spread(ratios []float64) string {
 	return fmt.Sprintf("%.2f (%.2f to %.2f)", median(ratios), slices.Min(ratios), slices.Max(ratios))
 }
 
 // A loadProcess runs one library. For each line of its input, it locks and releases new keys for
-// that many milliseconds, and then prints the number of locks.
+// that many milliseconds, and then prints the number of locks. If the line also has a key, the packages
+// compete for that key instead, and print their longest wait too.
 type loadProcess struct {
 	t     testing.TB
 	redis *servers

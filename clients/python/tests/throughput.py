@@ -1,6 +1,7 @@
 """A load process of make bench-throughput: throughput.py asyncio|threads pawl|redis-py REDIS-URL CALLERS.
 
 For each line of its input, it locks new keys for that many milliseconds, and prints the number of locks.
+If the line also has a key, it holds that key for 1 ms each time, and prints the longest wait too.
 """
 
 import asyncio
@@ -23,33 +24,44 @@ def open_library():
     return functools.partial(redis.Redis.from_url(url).lock, timeout=30)
 
 
-def deadlines():
-    return (time.monotonic() + int(line) / 1000 for line in sys.stdin)
+def orders():
+    for line in sys.stdin:
+        ms, _, key = line.strip().partition(" ")
+        yield time.monotonic() + int(ms) / 1000, key
+
+
+def report(waits_by_caller):
+    waits = list(itertools.chain(*waits_by_caller))
+    print(len(waits), max(waits, default=0) * 1000, flush=True)
 
 
 def run_threads(lock):
-    def lock_until(end):
-        locks = 0
-        while time.monotonic() < end:
-            with lock(f"order/{next(keys)}"):
-                locks += 1
-        return locks
+    def lock_until(end, key):
+        waits = []
+        while (began := time.monotonic()) < end:
+            with lock(key or f"order/{next(keys)}"):
+                waits.append(time.monotonic() - began)
+                if key:
+                    time.sleep(0.001)
+        return waits
 
     with ThreadPoolExecutor(callers) as pool:
-        for end in deadlines():
-            print(sum(pool.map(lock_until, [end] * callers)), flush=True)
+        for end, key in orders():
+            report(pool.map(lock_until, [end] * callers, [key] * callers))
 
 
 async def run_tasks(lock):
-    async def lock_until(end):
-        locks = 0
-        while time.monotonic() < end:
-            async with lock(f"order/{next(keys)}"):
-                locks += 1
-        return locks
+    async def lock_until(end, key):
+        waits = []
+        while (began := time.monotonic()) < end:
+            async with lock(key or f"order/{next(keys)}"):
+                waits.append(time.monotonic() - began)
+                if key:
+                    await asyncio.sleep(0.001)
+        return waits
 
-    for end in deadlines():
-        print(sum(await asyncio.gather(*map(lock_until, [end] * callers))), flush=True)
+    for end, key in orders():
+        report(await asyncio.gather(*map(lock_until, [end] * callers, [key] * callers)))
 
 
 if mode == "asyncio":
