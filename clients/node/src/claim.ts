@@ -51,12 +51,11 @@ export class Claim {
       return lease;
     };
     const undos = signals.map((signal) => onAbort(signal, abort));
-    this.server.waits.add(close);
+    undos.push(this.server.waits.add(close));
     try {
       return await lease;
     } finally {
       for (const undo of undos) undo();
-      this.server.waits.delete(close);
     }
   }
 

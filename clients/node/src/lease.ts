@@ -2,6 +2,7 @@ import { Cancellation } from "./cancellation.js";
 import { clamp, jitter, stopwatch, type Stopwatch } from "./clock.js";
 import { LockLostError, UnavailableError } from "./errors.js";
 import { Guard } from "./fence.js";
+import type { Remove } from "./list.js";
 import { GoneError, mayHaveArrived } from "./protocol.js";
 import type { Reporter } from "./reporter.js";
 import { LOOK_TIMEOUT, type Server } from "./server.js";
@@ -64,6 +65,7 @@ export class RenewedLease implements Lease {
   readonly #limit: number;
   readonly #renewals = new Cancellation();
   readonly #now: Stopwatch;
+  readonly #removals: Remove[];
   #noticed?: AbortController;
   #lost?: AbortController;
   #end: number;
@@ -90,8 +92,7 @@ export class RenewedLease implements Lease {
     this.#due = grant.waited_ms + this.#span / 3;
     Object.defineProperty(this, "signal", LAZY_SIGNAL);
     Object.defineProperty(this, "noticeSignal", LAZY_NOTICE_SIGNAL);
-    server.onClose.add(this.#close);
-    server.leases.add(this);
+    this.#removals = [server.onClose.add(this.#close), server.leases.add(this)];
     this.#keep();
   }
 
@@ -200,8 +201,7 @@ export class RenewedLease implements Lease {
   }
 
   #forget(): void {
-    this.#server.onClose.delete(this.#close);
-    this.#server.leases.delete(this);
+    for (const remove of this.#removals) remove();
   }
 
   readonly #close = (): Promise<void> => {
@@ -214,7 +214,7 @@ export class RenewedLease implements Lease {
     this.#renewals.abort();
     const body = { handle: this.#handle, retry: this.#retry, resumed: this.#terms.resumed };
     if (this.#error) {
-      this.#server.onClose.add(this.#close); // The loss has removed it, but close must wait for this request.
+      this.#removals.push(this.#server.onClose.add(this.#close)); // The loss has removed it, but close must wait for this request.
       if (this.#server.withdrawing) await this.#server.withdrawing;
       // A late renewal may have kept the claim.
       await this.#server.post("release", this.key, body, 1000).catch(() => undefined);

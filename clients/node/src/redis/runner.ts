@@ -48,14 +48,15 @@ export class Runner {
 
   /** Redis may run a script twice, which each of them allows for. */
   async run(request: Request, name: ScriptName, keys: string[], args: (string | number)[]): Promise<unknown> {
-    let [sendSource, repeated, mayHaveRun] = [false, false, false];
+    let sendSource = false;
+    let repeated = false;
+    let mayHaveRun = false;
     for (;;) {
       const link = this.openLink ?? await this.connect(request, mayHaveRun);
       if (request.call.signal?.aborted || now() >= request.end) throw this.#explain(request, new Timeout("no time was left to ask Redis"), mayHaveRun);
       const flagless = this.#flagless;
       const { sum, head } = SCRIPTS[name][flagless ? "flagless" : "flagged"];
-      const words = [sendSource ? `${head}\n${SCRIPTS[name].body}` : sum, String(keys.length), ...keys];
-      for (const arg of args) words.push(String(arg));
+      const words = [sendSource ? `${head}\n${SCRIPTS[name].body}` : sum, String(keys.length)].concat(keys, args.map(String));
       try {
         return await inTime(request, link.send(sendSource ? "eval" : "evalsha", words));
       } catch (thrown) {
