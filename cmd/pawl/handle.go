@@ -68,6 +68,9 @@ func (f *handleFlags) read(key string) (handles, error) {
 	case text == "":
 		text = os.Getenv("PAWL_HANDLE")
 	}
+	if text == "" && strings.HasPrefix(key, "pawl1.") { // The message must not show the handle.
+		return nil, usage("the lock name looks like a handle: pass the name first, and the handle with --handle")
+	}
 	if text == "" {
 		return nil, usage("the handle of %s is missing: pass --handle or --handle-file, because a lock can't be renewed or released by name alone", plain.Quote(key))
 	}
