@@ -128,7 +128,7 @@ def pay(): print("paying", flush=True); input()
 				const redis = new (require("ioredis"))(%q), redlock = new (require("redlock").default)([redis]), name = %q;
 				const pay = () => (console.log("paying"), new Promise((done) => process.stdin.once("data", () => done(process.stdin.destroy()))));
 				%s redis.disconnect();`, npmPackage(t, "clients-users", ""), store, name,
-				change(t, blocks(t, page, "js", "const client")[0], documented, store, "30_000", "3_600_000", "5000", "600_000")))
+				change(t, blocks(t, page, "js", "const client")[0], "30_000", "3_600_000", "5000", "600_000")))
 		},
 	} {
 		t.Run(library, func(t *testing.T) {

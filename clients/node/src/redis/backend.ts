@@ -14,7 +14,6 @@ import type { ServerState } from "./server-state.js";
 import type { StoredClaim } from "./stored-claim.js";
 
 const DAY = 86_400_000;
-export const MAX_TTL = 365 * DAY;
 
 /** The parts of ARGV[6] of acquire.lua. */
 const MODE = { queue: 1, evicts: 4, raisesCounter: 16 };
@@ -58,30 +57,34 @@ export class Backend {
     return server;
   }
 
+  /** The fast path to a free key. It gives claim its token, or reports false if that takes more. */
+  async take(request: Request, claim: StoredClaim, server: ServerState): Promise<boolean> {
+    const { names, storedTtl } = claim;
+    const plain = claim.exclusive && storedTtl <= DAY / 10 && !this.#settings.quarantineMs;
+    if (!plain || this.#skips-- > 0) return false;
+    const sent = now();
+    const keys = [names.lock, names.claims, names.fence, names.counter];
+    const time = count(request, await this.#runner.run(request, "take", keys, [claim.id, storedTtl, server.deadline(request.end), this.#mode(names, server)]));
+    if (time === 0) {
+      this.#skips = SKIPS_AFTER_CONTENTION;
+      return false;
+    }
+    claim.token = claim.grantedAt = time;
+    server.learnTime(sent, time);
+    return true;
+  }
+
   /** Makes one attempt. It gives claim its token, or returns what is in the way. With queue, claim then stays in the queue. */
   async acquire(request: Request, claim: StoredClaim, label: string, server: ServerState, queue: boolean): Promise<Held | undefined> {
-    const { quarantineMs, allowEviction, prefix } = this.#settings;
-    const { names, id } = claim;
-    const ttl = Math.max(claim.ttl, claim.every);
-    const mode = (server.evicts && !allowEviction ? MODE.evicts : 0) + (this.#shortensRetention(names) ? MODE.raisesCounter : 0);
-    const plain = claim.exclusive && ttl <= DAY / 10 && !quarantineMs;
-    if (plain && this.#skips-- <= 0) {
-      const sent = now();
-      const keys = [names.lock, names.claims, names.fence, names.counter];
-      const time = count(request, await this.#runner.run(request, "take", keys, [id, ttl, server.deadline(request.end), mode]));
-      if (time > 0) {
-        claim.token = claim.grantedAt = time;
-        server.learnTime(sent, time);
-        return undefined;
-      }
-      this.#skips = SKIPS_AFTER_CONTENTION;
-    }
+    const { quarantineMs, prefix } = this.#settings;
+    const { names, id, storedTtl } = claim;
+    const mode = this.#mode(names, server) + (queue ? MODE.queue : 0);
     const keys = quarantineMs ? scriptKeys(names, `pawl.node:${prefix}`, names.counter) : scriptKeys(names, names.counter);
     const quarantine = quarantineMs ? [quarantineMs, QUARANTINE_SLACK, ""] : [];
     // A late request means that our reading of the server's clock was wrong. Its reply corrects that.
     for (let tries = 0; tries < 2; tries++) {
       const sent = now();
-      const args = [id, ttl, claim.weight, claim.capacity, server.deadline(request.end), mode + (queue ? MODE.queue : 0), 1, 0, this.#channel, label];
+      const args = [id, storedTtl, claim.weight, claim.capacity, server.deadline(request.end), mode, 1, 0, this.#channel, label];
       const reply = list(request, await this.#runner.run(request, "acquire", keys, [...args, ...quarantine]));
       server.learnTime(sent, integer(request, reply[1]), reply[0] === CODE.late);
       if (reply[0] !== CODE.late) return this.#readAttempt(request, claim, reply);
@@ -105,7 +108,8 @@ export class Backend {
     const retention = this.#shortensRetention(names) ? [shortRetention(id)] : [];
     // A proxy may send a request twice. Without a receipt, the reply to the copy would look like a loss.
     const receiptName = this.#freeReceipts.pop() ?? randomBytes(8).toString("hex");
-    const [receipt, number] = [names.receipts + receiptName, ++this.#releases];
+    const receipt = names.receipts + receiptName;
+    const number = ++this.#releases;
     try {
       if (keepMs === 0 && token > 0 && claim.exclusive && this.#skips-- <= 0) {
         const keys = retention.length > 0 ? [names.lock, names.claims, names.fence, receipt, names.counter] : [names.lock, names.claims, receipt];
@@ -166,6 +170,10 @@ export class Backend {
       default:
         return unreadable(request);
     }
+  }
+
+  #mode(names: Names, server: ServerState): number {
+    return (server.evicts && !this.#settings.allowEviction ? MODE.evicts : 0) + (this.#shortensRetention(names) ? MODE.raisesCounter : 0);
   }
 
   /** The first keys keep their last token for a day. For all others, a slot counter soon replaces it. See redis/retention.go. */

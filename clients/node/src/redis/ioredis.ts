@@ -47,6 +47,7 @@ export function ioredis(client: IORedis): Library {
     address: formatAddress(client.options),
     keyPrefix: String(client.options.keyPrefix ?? ""),
     sharded: false,
+    hasParameter: (name) => Reflect.get(client.options, name) !== undefined,
     checkDatabase: () => checkDatabase(client),
     dial(onEnd) {
       const own = client.duplicate(SERVER);

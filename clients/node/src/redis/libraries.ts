@@ -11,7 +11,13 @@ export function libraryOf(client: object | null): Library {
   if (has("duplicate", "options", "isReady", "select", "unref")) return nodeRedis(client as NodeRedis);
   // The message leaves out the object, which may have a password.
   throw new TypeError(
-    "Client takes a URL, an ioredis Redis or Cluster, or the result of node-redis's createClient. " +
-    'For Redlock, or a node-redis cluster, sentinel or pool, use a URL, as in new Client("redis://localhost:6379")',
+    `Client takes a URL, an ioredis Redis or Cluster, or the result of node-redis's createClient. ${adviceFor(client)}` +
+    'For Redlock, or a node-redis cluster, sentinel or pool, use a URL. The simplest form is new Client("redis://localhost:6379")',
   );
+}
+
+function adviceFor(client: object | null): string {
+  if (client instanceof Promise) return "Await this promise first. ";
+  if (typeof client === "function") return "Call this function or constructor first. ";
+  return Array.isArray(client) && client.length === 1 ? "Pass the one client without the brackets. " : "";
 }

@@ -11,6 +11,8 @@ export interface Library {
   readonly address: string;
   readonly keyPrefix: string;
   readonly sharded: boolean;
+  /** Reports whether the URL of the application's client had that query parameter. */
+  hasParameter(name: string): boolean;
   /** Returns why new locks must be rejected, if the application's client may use another database than ours. */
   checkDatabase(): string | undefined;
   /**
@@ -57,6 +59,10 @@ export interface Address {
 
 export function formatAddress({ path, host = "localhost", port = 6379 }: Address = {}): string {
   return path ?? `${host}:${port}`;
+}
+
+export function urlHasParameter(url: unknown, name: string): boolean {
+  return typeof url === "string" && new URLSearchParams(url.split("?")[1]).has(name);
 }
 
 export function ignore(): undefined {

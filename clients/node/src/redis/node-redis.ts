@@ -1,9 +1,9 @@
 import type { EventEmitter } from "node:events";
 
-import { type Address, type Connection, formatAddress, ignore, type Library, type OnEnd, type Subscriber } from "./library.js";
+import { type Address, type Connection, formatAddress, ignore, type Library, type OnEnd, type Subscriber, urlHasParameter } from "./library.js";
 
 export interface NodeRedis extends EventEmitter, Pick<Subscriber, "subscribe" | "ping"> {
-  options?: { socket?: Address; keyPrefix?: string | Buffer };
+  options?: { url?: string; socket?: Address; keyPrefix?: string | Buffer };
   duplicate(overrides: object): NodeRedis;
   sendCommand(args: string[]): Promise<unknown>;
   connect(): Promise<unknown>;
@@ -36,6 +36,7 @@ export function nodeRedis(client: NodeRedis): Library {
     address: formatAddress(client.options?.socket),
     keyPrefix: String(client.options?.keyPrefix ?? ""),
     sharded: false,
+    hasParameter: (name) => urlHasParameter(client.options?.url, name),
     checkDatabase: ignore, // node-redis hides what select() has chosen, so the database of its options counts.
     dial,
     dialSubscriber: dial,

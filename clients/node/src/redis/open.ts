@@ -1,15 +1,23 @@
 import { inspect } from "node:util";
 
 import type { RedisOptions } from "../types.js";
-import { MAX_TTL } from "./backend.js";
-import type { Library } from "./library.js";
+import { type Library, USE_A_URL } from "./library.js";
 import { RedisStore } from "./store.js";
+import { MAX_TTL } from "./stored-claim.js";
 
 // A program may make a client for each request. Those with the same Redis client and options share one store.
 const stores = new WeakMap<object, Map<string, RedisStore>>();
 
 /** Throws a TypeError or a RangeError if other clients could not share its locks. Call close on the result once. */
-export function openRedisStore(library: Library, { prefix = "lock:", quarantineMs = 0, allowEviction = false }: RedisOptions): RedisStore {
+export function openRedisStore(library: Library, options: RedisOptions): RedisStore {
+  // The URL of pawl's other clients may have been given to the Redis client, which ignores these parameters.
+  for (const [parameter, option] of [["prefix", "prefix"], ["quarantine", "quarantineMs"], ["allow_eviction", "allowEviction"]] as const) {
+    if (library.hasParameter(parameter) && options[option] === undefined) {
+      throw new TypeError(`the Redis client's URL or options have ${parameter}, which does not apply to locks: pass the option ${option} to Client`);
+    }
+  }
+  if (library.hasParameter("retention")) throw new TypeError(`a Redis client can't set the retention: ${USE_A_URL}`);
+  const { prefix = "lock:", quarantineMs = 0, allowEviction = false } = options;
   if (typeof prefix !== "string") throw new TypeError(`prefix is ${inspect(prefix)}: pass a string`);
   if (typeof allowEviction !== "boolean") throw new TypeError(`allowEviction is ${inspect(allowEviction)}: pass true or false`);
   if (!Number.isInteger(quarantineMs) || quarantineMs < 0 || quarantineMs > MAX_TTL) {

@@ -4,13 +4,13 @@ import { heldError } from "../protocol.js";
 import type { Answers, Call, Grant, Requests, Store } from "../store.js";
 import { now } from "../timers.js";
 import { AT_ONCE_WITHOUT_SOCKETS, Queues } from "../turns.js";
-import { Backend, MAX_TTL, type Settings } from "./backend.js";
+import { Backend, type Settings } from "./backend.js";
 import type { Library } from "./library.js";
 import { namer, type Namer, type Names } from "./names.js";
 import { downgraded, type Held, holders, integer } from "./replies.js";
 import { describe, type Request, SCRIPT_TIMEOUT } from "./request.js";
 import { Runner } from "./runner.js";
-import { checkKey, StoredClaim, UNLIMITED } from "./stored-claim.js";
+import { checkKey, MAX_TTL, StoredClaim, UNLIMITED } from "./stored-claim.js";
 import { Alarm, Wakeups } from "./wakeups.js";
 
 const DRIFT = 0.01; // by which the rates of two clocks may differ
@@ -50,20 +50,24 @@ export class RedisStore implements Store {
     const claim = StoredClaim.forRequest(fields, this.#namer, this.#maxTtl);
     const request = newRequest("acquire", call, claim.names);
     this.#checkDatabase(request);
-    const [waitEnd, callEnd] = [began + fields.wait_ms, began + call.timeoutMs];
-    const attemptTimeout = Math.min(Math.max(claim.ttl, claim.every) / 3, SCRIPT_TIMEOUT);
+    const waitEnd = began + fields.wait_ms;
+    const callEnd = began + call.timeoutMs;
+    const attemptTimeout = Math.min(claim.storedTtl / 3, SCRIPT_TIMEOUT);
     // A once takes no place in the queue. If its caller crashed there, the place would last a whole period.
     const queue = fields.wait_ms > 0 && !claim.every;
     const alarm = new Alarm();
-    if (queue) this.#wakeups.alarms.set(claim.id, alarm);
     try {
       for (;;) {
         request.end = Math.min(now() + SCRIPT_TIMEOUT, callEnd);
         const server = this.#backend.checkedServer(request) ?? await this.#backend.checkServer(request, claim.names);
         const sent = now();
         request.end = Math.min(sent + attemptTimeout, callEnd);
-        alarm.due = Infinity;
-        const held = await this.#backend.acquire(request, claim, fields.label, server, queue);
+        let held: Held | undefined;
+        if (!(await this.#backend.take(request, claim, server))) {
+          alarm.due = Infinity;
+          if (queue) this.#wakeups.alarms.set(claim.id, alarm);
+          held = await this.#backend.acquire(request, claim, fields.label, server, queue);
+        }
         noteResponse(call);
         // The lease counts from when the winning attempt was sent.
         if (!held) return { token: BigInt(claim.token), left_ms: lasts(claim.ttl, sent - began), waited_ms: Math.floor(sent - began), handle: claim };

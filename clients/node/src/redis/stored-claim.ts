@@ -4,6 +4,7 @@ import { handleFields } from "../handle.js";
 import type { Handle, Requests } from "../store.js";
 import { isUnicode, type Namer, type Names } from "./names.js";
 
+export const MAX_TTL = 365 * 86_400_000;
 export const UNLIMITED = 2 ** 31 - 1;
 /** It has the label, and the number at its end. */
 export const CLAIM_ID = /^(.*)\/[0-9a-f]{32}\.([\d~]+)$/s;
@@ -36,7 +37,10 @@ export class StoredClaim implements Handle {
     }
     const invalid = (why: string): PawlError => new PawlError(`acquire ${JSON.stringify(key)}: ${why}`);
     if (ttl_ms < MIN_TTL) throw invalid(`ttlMs is ${ttl_ms}: it must be at least ${MIN_TTL}`);
-    if (Math.max(ttl_ms, every_ms) > maxTtl) throw invalid(`ttlMs and everyMs must be at most ${maxTtl}, which is quarantineMs, or else a year`);
+    if (Math.max(ttl_ms, every_ms) > maxTtl) {
+      const limit = maxTtl < MAX_TTL ? `quarantineMs, which is ${maxTtl}` : "a year";
+      throw invalid(`${every_ms > ttl_ms ? `everyMs is ${every_ms}` : `ttlMs is ${ttl_ms}`}: it must not be longer than ${limit}`);
+    }
     if (slots > UNLIMITED) throw invalid(`slots is ${slots}: it must be at most ${UNLIMITED}`);
     const capacity = shared ? UNLIMITED : slots;
     const mark = every_ms ? ONCE_MARK : capacity > 1 ? SHARE_MARK : "";
@@ -61,6 +65,11 @@ export class StoredClaim implements Handle {
     const claim = new StoredClaim(key, name(key), String(i), w, c, firstForm ? t : Math.ceil(t / 1e6), Math.ceil(e / 1e6));
     claim.token = g;
     return claim;
+  }
+
+  /** Redis keeps a once for its whole period. Its holder still renews as any other, to hear of a forced release. */
+  get storedTtl(): number {
+    return Math.max(this.ttl, this.every);
   }
 
   get exclusive(): boolean {

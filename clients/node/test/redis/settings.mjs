@@ -78,6 +78,13 @@ test("the prefix must begin with keyPrefix", async (t) => {
   assert.ok(await exists(0, "app:lock:k"));
 });
 
+test("pawl's parameters in the Redis client's URL are not silently ignored", () => {
+  for (const query of ["prefix=a:", "quarantine=60s", "allow_eviction=true", "retention=day"]) {
+    assert.throws(() => new Client(target(`${url}/0?${query}`)), new RegExp(`^TypeError: .*${query.split("=")[0]}`));
+  }
+  assert.ok(new Client(target(`${url}/0?prefix=a:`), { prefix: "a:" }));
+});
+
 test("settings that change replies or queues don't reach the locks", async (t) => {
   const settings = isIORedis
     ? { stringNumbers: true, enableAutoPipelining: true, enableOfflineQueue: false, commandTimeout: 1, maxRetriesPerRequest: null }

@@ -38,7 +38,7 @@ func (e *exam) retention(ctx context.Context, s *server) {
 		e.Found(redisRetention, doctor.Warn, s.name, "connect to Redis itself, or give all clients retention=day",
 			"a proxy rejects the slot counters: %s, and requests take more round trips", day)
 	default:
-		e.Found(redisRetention, doctor.Pass, s.name, "", "released keys don't pile up; set retention=day if the clock may go back and another client can't read the slot counters")
+		e.Found(redisRetention, doctor.Pass, s.name, "", "released keys don't pile up; if an older client or one with a narrow ACL shares them, set retention=day, so that its tokens increase even if the server's clock is set back")
 	}
 }
 
