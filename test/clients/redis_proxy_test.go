@@ -189,3 +189,10 @@ func (p *scriptProxy) silence(subscribed bool) {
 		}
 	}
 }
+
+// hasSubscription reports whether a connection that was not silenced has subscribed.
+func (p *scriptProxy) hasSubscription() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.ContainsFunc(p.links, func(l *proxyLink) bool { return l.subscribed.Load() && !l.silent.Load() })
+}

@@ -458,6 +458,7 @@ func earlyWakeUp(s redisScene) {
 func silentSubscription(s redisScene) {
 	holder, waiter := s.queued()
 	s.proxy.silence(true)
+	polltest.Until(s, "a new subscription", s.proxy.hasSubscription)
 	s.wantWakeUps()
 	holder.leave()
 	waiter.want("held")

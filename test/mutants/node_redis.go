@@ -23,7 +23,7 @@ func nodeRedisMutants() []mutant {
 			"const [own, watching] = [duplicate(false), [watch, onUnwatched]];", suite{"test/clients", "TestIORedisFollowsASentinelFailover/planned"}),
 		in("a refused watch is ignored", "ioredis.ts", `subscribe("+switch-master");`, `subscribe("+switch-master").catch(ignore);`, suite{"test/clients", "TestIORedisRejectsSentinelsThatItCannotWatch/ioredis"}),
 		in("discovered sentinels are forgotten", "ioredis.ts", "discovered = responsive;", "discovered = [];", suite{"test/clients", "TestIORedisOutlastsItsSentinels/ioredis"}),
-		in("an unwatched master grants", "runner.ts", `request.op !== "acquire" && `, "", suite{"test/clients", "TestIORedisOutlastsItsSentinels/ioredis"}),
+		in("an unwatched master grants", "ioredis.ts", `sentinel.once("end", onUnwatched);`, "void onUnwatched;", suite{"test/clients", "TestIORedisOutlastsItsSentinels/ioredis"}),
 		in("a refused dial may have run", "runner.ts", " && !(cause instanceof NotSent)", "", suite{"test/clients", "TestIORedisBearsADeadClusterNode/ioredis"}),
 		in("ASKING ends the process", "ioredis-cluster.ts", "asking().catch(ignore)", "asking()", suite{"test/clients", "TestIORedisBearsADeadClusterNode/ioredis"}),
 		in("clocks have equal rates", "store.ts", "DRIFT = 0.01", "DRIFT = 0", rule("clock drift")),
