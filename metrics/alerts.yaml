@@ -16,7 +16,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: Locks of class {{ $labels.class }} are renewed only {{ $value | humanizeDuration }} before they end.
+          summary: Locks of class {{ $labels.class }} are renewed only {{ $value | humanizeDuration }} before they expire.
           description: If it gets worse, they are lost. The store is slow, or the processes get too little CPU time.
 
       # Set 60 to the seconds that your callers can wait. A standby that takes over has waited long
@@ -53,7 +53,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The lock store {{ $labels.store }} has not served {{ $labels.instance }} for 90 seconds.
-          description: Locks that can't be renewed are lost when their TTL is over. `pawl doctor` examines the store.
+          description: Locks that can't be renewed are lost when their TTL expires. `pawl doctor` examines the store.
 
       # The machines of pawl once share one job, so a later run on any of them replaces the result.
       - alert: PawlJobFailed

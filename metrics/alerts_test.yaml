@@ -61,7 +61,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, class: invoice}
             exp_annotations:
-              summary: Locks of class invoice are renewed only 5.05s before they end.
+              summary: Locks of class invoice are renewed only 5.05s before they expire.
               description: If it gets worse, they are lost. The store is slow, or the processes get too little CPU time.
       - eval_time: 15m
         alertname: PawlWaitsLong
@@ -85,7 +85,7 @@ tests:
           - exp_labels: {severity: critical, store: redis, instance: a}
             exp_annotations:
               summary: The lock store redis has not served a for 90 seconds.
-              description: Locks that can't be renewed are lost when their TTL is over. `pawl doctor` examines the store.
+              description: Locks that can't be renewed are lost when their TTL expires. `pawl doctor` examines the store.
 
   - name: single events never fire
     interval: 1m
