@@ -49,7 +49,7 @@ func RentedSentinels(t *testing.T, o storeurl.Opener) {
 	both := url(one.Addrs()[0], other.Addrs()[0])
 	t.Run("certificate", func(t *testing.T) { Cycle(t, open(t, o, url(one.Addrs()...)), mutex("k")) })
 	t.Run("password", func(t *testing.T) { ChangedPassword(t, o, url(one.Addrs()...), one.Servers[0]) })
-	t.Run("two masters", func(t *testing.T) { TwoStores(t, o, both, "watch two unrelated masters") })
+	t.Run("two masters", func(t *testing.T) { TwoStores(t, o, both, "monitor two unrelated masters") })
 	t.Run("a failover that one sentinel has missed", func(t *testing.T) {
 		promoted, sentinel := one.Servers[1], other.Sentinels[0]
 		promoted.Do("REPLICAOF", "NO", "ONE")
