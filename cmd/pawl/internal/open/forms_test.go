@@ -173,7 +173,7 @@ func TestAURLOfTheReleaseMeansTheSameStore(t *testing.T) {
 	if err != nil || json.Unmarshal(out, &shown) != nil {
 		t.Fatalf("got %v: %s", err, out)
 	}
-	texts := strings.Fields(strings.NewReplacer(" (not a store URL)", "", " (password ***)", "").Replace(shown.Settings[0].Value))
+	texts := strings.Fields(strings.NewReplacer(" (not the URL of a store)", "", " (password ***)", "").Replace(shown.Settings[0].Value))
 	if len(texts) != len(urls) {
 		t.Fatalf("got %d answers for %d URLs", len(texts), len(urls))
 	}
