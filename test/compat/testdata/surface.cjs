@@ -35,6 +35,6 @@ for (const exported of checker.getExportsOfModule(checker.getSymbolAtLocation(pr
     const calls = checker.getTypeOfSymbol(member).getCallSignatures();
     calls.forEach((signature) => describe(full, signature));
     const optional = member.flags & ts.SymbolFlags.Optional ? "?" : "";
-    if (calls.length === 0) console.log(`${full}${optional}: ${written(member.valueDeclaration.type)}`);
+    if (calls.length === 0) console.log(`${full}${optional}: ${written((member.valueDeclaration ?? member.declarations[0]).type)}`);
   }
 }
