@@ -141,7 +141,7 @@ func TestRedisLibrariesAndTheProgramCompete(t *testing.T) {
 // BenchmarkStallInNode freezes Redis under 1,000 callers a second. It measures the time until locks are quick
 // again, and the peak memory.
 func BenchmarkStallInNode(b *testing.B) {
-	for _, seconds := range []string{"8", "24"} {
+	for _, seconds := range []string{"8", "24", "60"} {
 		b.Run(seconds+"s", func(b *testing.B) {
 			redis := testserver.StartRedis(b, testserver.RedisOptions{})
 			pid := regexp.MustCompile(`process_id:(\d+)`).FindStringSubmatch(redis.Do("INFO", "server").(string))[1]
