@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/go-zookeeper/zk v1.0.4
-	github.com/pawlock/pawl v0.0.0-20261231024825-24a76cbd693e
+	github.com/pawlock/pawl v0.0.0-20261231042812-827406cecbf1
 )
 
 replace github.com/pawlock/pawl => ..

@@ -3,7 +3,7 @@ module github.com/pawlock/pawl/fence/fenceetcd
 go 1.26.0
 
 require (
-	github.com/pawlock/pawl v0.0.0-20261231024825-24a76cbd693e
+	github.com/pawlock/pawl v0.0.0-20261231042812-827406cecbf1
 	go.etcd.io/etcd/client/v3 v3.7.4
 	go.uber.org/zap v1.28.0
 )

@@ -3,7 +3,7 @@ module github.com/pawlock/pawl/redis/rueidis
 go 1.26.0
 
 require (
-	github.com/pawlock/pawl v0.0.0-20261231024825-24a76cbd693e
+	github.com/pawlock/pawl v0.0.0-20261231042812-827406cecbf1
 	github.com/redis/rueidis v1.0.80
 )
 
