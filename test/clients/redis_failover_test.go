@@ -185,3 +185,37 @@ func TestIORedisBearsADeadClusterNode(t *testing.T) {
 		})
 	})
 }
+
+// startClusterOfOne returns a node with all slots. Without a peer, it would not learn its own address.
+func startClusterOfOne(t *testing.T) *testserver.Redis {
+	t.Helper()
+	node := testserver.RedisOptions{Args: []string{"--cluster-announce-ip", "127.0.0.1"}}
+	return testserver.StartCluster(t, testserver.ClusterOptions{Masters: 1, Steady: true, Node: node}).Nodes[0]
+}
+
+// ioredis fails a whole dial if one startup name does not resolve, although the application's client still works.
+func TestIORedisLocksWithAnUnresolvableStartupName(t *testing.T) {
+	eachIORedis(t, func(t *testing.T, name string) {
+		_, port, _ := strings.Cut(startClusterOfOne(t).Addr, ":")
+		wantExit(t, onLibrary(t, name, node(t, "redis/startup-names.mjs", port)))
+	})
+}
+
+// Once it is connected, ioredis asks only the cluster's nodes for the slots, and never the startup nodes.
+func TestIORedisFindsAClusterWhoseAddressesAllChange(t *testing.T) {
+	eachIORedis(t, func(t *testing.T, name string) {
+		old, next := testserver.StartCluster(t, testserver.ClusterOptions{Steady: true}), startClusterOfOne(t)
+		next.Kill()
+		w := startWorker(t, name, object{"url": "redis+cluster://" + old.Nodes[0].Addr + "," + next.Addr})
+		w.hold("before", "ttl", long).leave()
+
+		for _, node := range old.Nodes {
+			node.Stop() // If they all refused connections, ioredis would end by itself.
+		}
+		next.Start()
+		w.hold("after", "ttl", long)
+		if next.Do("EXISTS", "lock:after") != int64(1) {
+			t.Error("got no lock on the new node, want one")
+		}
+	})
+}

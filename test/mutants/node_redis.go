@@ -26,6 +26,8 @@ func nodeRedisMutants() []mutant {
 		in("an unwatched master grants", "ioredis.ts", `sentinel.once("end", onUnwatched);`, "void onUnwatched;", suite{"test/clients", "TestIORedisOutlastsItsSentinels/ioredis"}),
 		in("a refused dial may have run", "runner.ts", " && !(cause instanceof NotSent)", "", suite{"test/clients", "TestIORedisBearsADeadClusterNode/ioredis"}),
 		in("ASKING ends the process", "ioredis-cluster.ts", "asking().catch(ignore)", "asking()", suite{"test/clients", "TestIORedisBearsADeadClusterNode/ioredis"}),
+		in("only the startup nodes are dialled", "ioredis-cluster.ts", "known.length > 0", "known.length < 0", suite{"test/clients", "TestIORedisLocksWithAnUnresolvableStartupName/ioredis"}),
+		in("a cluster without a responsive node is kept", "ioredis-cluster.ts", "refreshSlotsCache(endIfFailed)", "refreshSlotsCache(ignore)", suite{"test/clients", "TestIORedisFindsAClusterWhoseAddressesAllChange/ioredis"}),
 		in("clocks have equal rates", "store.ts", "DRIFT = 0.01", "DRIFT = 0", rule("clock drift")),
 		in("a lease counts from the reply", "store.ts", "waited_ms: Math.floor(sent - began)", "waited_ms: Math.floor(now() - began)", rule("slow grant")),
 		in("the fast path has no deadline", "backend.ts", "storedTtl, server.deadline(request.end),", "storedTtl, 0,", rule("late acquire")),
