@@ -104,6 +104,7 @@ func startKeeper(t *testing.T, url, file string) (process *os.Process, endScript
 	ctx, cancel := context.WithTimeout(t.Context(), hung)
 	t.Cleanup(cancel)
 	script, keeper := exec.CommandContext(ctx, "sleep", "600"), exec.CommandContext(ctx, "pawl", "keep-for")
+	script.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // or the processes of other tests look like its steps
 	if err := script.Start(); err != nil {
 		t.Fatal(err)
 	}
