@@ -5,8 +5,10 @@ import (
 	"crypto/x509"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync"
+	"syscall"
 
 	"github.com/pawlock/pawl/internal/textfile"
 	"github.com/pawlock/pawl/storeurl"
@@ -28,10 +30,20 @@ func NewCAFile(u *storeurl.URL) *CAFile {
 		return nil
 	}
 	path := u.TLS.CA
-	if absolute, err := filepath.Abs(path); err == nil && !filepath.IsAbs(path) {
+	if absolute, err := absolutePath(path); err == nil && !filepath.IsAbs(path) {
 		path = absolute // the program may change its directory
 	}
 	return &CAFile{path: path}
+}
+
+// absolutePath returns a name for the file that the system would open as relative. filepath.Abs
+// removes ".." from the text, as Windows does. Unix follows symlinks first.
+func absolutePath(relative string) (string, error) {
+	if runtime.GOOS == "windows" {
+		return filepath.Abs(relative)
+	}
+	dir, err := syscall.Getwd() // os.Getwd prefers $PWD, whose symlinks may later point elsewhere
+	return dir + "/" + relative, err
 }
 
 // Apply returns a copy of config, for one connection, that trusts the authorities now in the

@@ -5,6 +5,8 @@ func reconnectMutants() []mutant {
 	const caFile = "internal/opening/cafile.go"
 	lastGood := suite{"internal/opening", "TestCAFileKeepsTheLastGoodAuthorities"}
 	return []mutant{
+		{"reconnect: the CA path ignores symlinks", caFile, []change{{`runtime.GOOS == "windows"`, `runtime.GOOS != ""`}},
+			suite{"internal/opening", "TestARelativeCAFileIsTheOneThatTheSystemOpens"}},
 		{"reconnect: half a CA bundle is loaded", caFile, []change{{" || endsInsideBlock(text)", ""}}, lastGood},
 		{"reconnect: the system's authorities replace an empty CA file", caFile, []change{{"f.roots != nil", "true"}}, lastGood},
 		{"reconnect: gRPC's backoff grows", "etcd/redial.go", []change{{"params.Backoff.MaxDelay = redialInterval", ""}},
