@@ -15,23 +15,29 @@ import (
 	"github.com/pawlock/pawl/memory"
 )
 
-// servedAfterAStall lets callers arrive at half of the store's capacity, and freezes the store for
-// 8 s. It returns the percentage served in the 5 s that begin skip after the freeze.
+// servedAfterAStall freezes the store for 8 s, and measures from skip after the freeze.
 func servedAfterAStall(t *testing.T, attempts, withdrawals int, skip time.Duration) (percent int) {
-	const cost, interval, freeze, window = 2500 * time.Microsecond, 10 * time.Millisecond, 8 * time.Second, 5 * time.Second
+	const freeze = 8 * time.Second
+	return servedAfter(t, attempts, withdrawals, freeze+skip, func(b *backendtest.Serial) { b.Occupy(freeze) })
+}
+
+// servedAfter starts a fault, and lets callers arrive at half of the store's capacity. It returns the
+// percentage served in the 5 s that begin at from.
+func servedAfter(t *testing.T, attempts, withdrawals int, from time.Duration, fault func(*backendtest.Serial)) (percent int) {
+	const cost, interval, window = 2500 * time.Microsecond, 10 * time.Millisecond, 5 * time.Second
 	synctest.Test(t, func(t *testing.T) {
 		b := backendtest.NewSerial(memory.New(nil), cost)
 		b.Attempts, b.Withdrawals = attempts, withdrawals
 		c := newClient(t, b, &pawl.Options{TTL: pawl.DefaultTTL})
 		var all sync.WaitGroup
 		var served atomic.Int64
-		b.Occupy(freeze)
-		for at := time.Duration(0); at < freeze+skip+window; at += interval {
+		fault(b)
+		for at := time.Duration(0); at < from+window; at += interval {
 			all.Go(func() {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 				defer cancel()
 				if lease, err := c.Mutex(fmt.Sprint(at)).Acquire(ctx); err == nil {
-					if at >= freeze+skip {
+					if at >= from {
 						served.Add(1)
 					}
 					_ = lease.Release(ctx)
@@ -57,6 +63,32 @@ func TestAClientRecoversFromAStall(t *testing.T) {
 	if got := servedAfterAStall(t, 0, 0, 3*time.Second); got > 10 {
 		t.Errorf("without limits, %d %% were served: the simulated stall is too mild to show anything", got)
 	}
+}
+
+func TestAllCallersAreServedAfterARestart(t *testing.T) {
+	const outage = 20 * time.Second
+	got := servedAfter(t, 16, 2, outage, func(b *backendtest.Serial) {
+		b.Fail(driver.ErrRefused)
+		time.AfterFunc(outage, b.Heal)
+	})
+	if got != 100 {
+		t.Errorf("%d %% were served, want all", got)
+	}
+}
+
+func TestAWaiterThatIsRefusedLaterStillLeavesTheQueue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := &backendtest.Faulty{Backend: memory.New(nil)}
+		c := newClient(t, b, &pawl.Options{TTL: time.Minute, Wait: 30 * time.Second})
+		defer c.Close()
+		acquire(t, c.ReadLock("k"))
+		time.AfterFunc(time.Second, func() { b.Fail(driver.ErrRefused, backendtest.Acquire) })
+		_, err := c.WriteLock("k").Acquire(t.Context())
+		time.Sleep(time.Second)
+		if s, _ := c.Inspect(t.Context(), "k"); err == nil || s.Waiting != 0 {
+			t.Errorf("got %d waiters after %v, want none", s.Waiting, err)
+		}
+	})
 }
 
 // withdrawingClient returns a client that has 20 grants to withdraw whose responses were lost. It

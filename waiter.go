@@ -30,6 +30,7 @@ type waiter struct {
 	spins    int           // how many waits in a row ended at once
 	last     bool          // it has made its last try before the deadline
 	placed   bool          // the store has told its ID a place in the queue
+	stored   bool          // an attempt may have left the claim in the store
 	place                  // among the goroutines of this client
 }
 
@@ -109,6 +110,7 @@ func (w *waiter) run() (*Lease, error) {
 		if unknown(r.Err) {
 			w.late = max(w.late, c.at(r.Deadline))
 		}
+		w.stored = w.stored || !errors.Is(r.Err, driver.ErrRefused)
 		rule.Note(r.Err)
 		switch err := r.Err; {
 		case err == nil:
@@ -197,7 +199,7 @@ func (w *waiter) again(err error, sent time.Duration) error {
 	c.opts.Observer.trouble("acquire", w.claim.Key, err)
 	if errors.Is(err, driver.ErrLost) || errors.Is(err, errTooLate) {
 		w.withdraw(nil, 0)
-		w.claim.ID, w.claim.Grant, w.placed = c.nextID(), driver.Grant{}, false
+		w.claim.ID, w.claim.Grant, w.placed, w.stored = c.nextID(), driver.Grant{}, false, false
 	}
 	ctx, stop := c.whileOpen(w.ctx)
 	defer stop()
@@ -310,7 +312,10 @@ func (w *waiter) why(err error) error {
 // comes on later, and withdraw waits for that first. A release that overtook the acquire
 // would leave a lock that nobody holds. After until the store won't grant it any more.
 func (w *waiter) withdraw(later <-chan workers.Reply[driver.Grant], until time.Duration) {
-	c, claim, late, first := w.lock.client, w.claim, w.late, w.attempts == 1
+	c, claim, late, first := w.lock.client, w.claim, w.late, !w.stored
+	if later == nil && !w.stored {
+		return // a store that is down would get all these withdrawals when it returns
+	}
 	c.background(func() {
 		if later != nil {
 			timer := time.NewTimer(until + lateSlack - c.now().At)

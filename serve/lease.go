@@ -69,6 +69,7 @@ func (h *Handler) acquire(ctx context.Context, u user, in acquireIn) answer {
 		kind = attempts.Try
 	}
 	var grant driver.Grant
+	mayBeStored := false // an attempt may have left the claim in the store
 	mayContend := h.traits.Fair
 	for ctx.Err() == nil {
 		turn, noTurn := h.awaitAttempt(ctx, c, kind, received.Add(max(in.Wait.duration(), timeoutOf(c))))
@@ -88,6 +89,7 @@ func (h *Handler) acquire(ctx context.Context, u user, in acquireIn) answer {
 		if noTurn == nil { // otherwise the last answer of the store stands
 			grant, err = h.attempt(turn, c)
 			kind = attempts.Begun
+			mayBeStored = mayBeStored || !errors.Is(err, driver.ErrRefused)
 		}
 		if second := retry.SecondError(err); last && in.ID == "" && errors.Is(second, driver.ErrHeld) {
 			h.withdraw(c, err) // the first copy may still arrive
@@ -120,7 +122,7 @@ func (h *Handler) acquire(ctx context.Context, u user, in acquireIn) answer {
 			return answer{http.StatusGone, goneOf("acquire", c, err, "This id was already granted, and its lock is no longer held. Generate a new id for each lock")}
 		case last || rule.Hopeless(err, time.Since(received), h.inspectError):
 			done(grant, err)
-			if in.ID == "" {
+			if in.ID == "" && mayBeStored {
 				h.withdraw(c, err)
 			}
 			return h.storeFailed("acquire", c.Key, err, "Send the request again, with the same id if it has one: the lock may have been granted")
@@ -129,7 +131,7 @@ func (h *Handler) acquire(ctx context.Context, u user, in acquireIn) answer {
 		}
 	}
 	done(driver.Grant{}, context.Canceled)
-	if in.ID == "" && kind == attempts.Begun {
+	if in.ID == "" && mayBeStored {
 		h.withdraw(c, err)
 	}
 	return failure(http.StatusServiceUnavailable, fmt.Sprintf("acquire %q: this server is stopping. Send the request again", c.Key))
