@@ -214,6 +214,9 @@ func (c *Client) AskRelease(ctx context.Context, key, why string) error {
 // A holder ID stays the same when a lock is handed over between goroutines
 // ([Options].Handover). If that has happened in the meantime, the goroutine that now has
 // the lock loses it.
+//
+// A program other than pawl may use one ID for all its holders, so the request for such a
+// holder is sent only once. After a store error, inspect the key before you try again.
 func (c *Client) ForceRelease(ctx context.Context, key, holder, why string) error {
 	key, holder, why = strings.Clone(key), strings.Clone(holder), strings.Clone(why)
 	if err := validateNotice(key, why); err != nil {
@@ -224,7 +227,11 @@ func (c *Client) ForceRelease(ctx context.Context, key, holder, why string) erro
 
 func (c *Client) revoke(ctx context.Context, key, holder string, n Notice) error {
 	r, _ := workers.Ask(ctx, c.workers, lookTimeout, func(ctx context.Context) (struct{}, error) {
-		return retry.ChangeIfDisconnected(ctx, func() (struct{}, error) { return struct{}{}, c.backend.Revoke(ctx, key, holder, n) })
+		if _, ours := driver.ParseID(holder); !ours {
+			// This request is sent only once, so let a read replace a closed idle connection first.
+			_, _ = c.backend.Inspect(ctx, key, 1)
+		}
+		return struct{}{}, retry.RevokeIfDisconnected(ctx, c.backend, key, holder, n)
 	})
 	return r.Err
 }

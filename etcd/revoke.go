@@ -29,6 +29,7 @@ type revocation struct {
 	notice notice
 	doubt  []clientv3.LeaseID // of its notices that may have been left, though no answer said so
 	sent   bool               // the deletion of a foreign holder, which leaves no notice
+	create int64              // the revision that created that holder
 }
 
 func (r *revocation) run(ctx context.Context) error {
@@ -56,12 +57,14 @@ func (r *revocation) once(ctx context.Context) error {
 		return nil // nobody else's notice hangs on that, whatever it says
 	case own == nil && r.sent:
 		return nil
+	case r.sent && own.create != r.create:
+		return nil // a session of the concurrency package uses one ID for all its locks
 	case own == nil || !own.Held:
 		return l.lost(n.ID, driver.Expired)
 	case own.foreign && !n.Force:
 		return fmt.Errorf("%w: the holder is another program, which can't be asked to release the lock; only a forced release works", driver.ErrUnsupported)
 	case own.foreign:
-		r.sent = true
+		r.sent, r.create = true, own.create
 		_, err := b.write(ctx, []clientv3.Cmp{unmodified(own)}, clientv3.OpDelete(own.key)) // its lease may bear more
 		return err
 	}

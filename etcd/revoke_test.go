@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+
 	"github.com/pawlock/pawl/driver"
 )
 
@@ -53,5 +55,31 @@ func TestForcingWithoutAnAnswerIsNoLoss(t *testing.T) {
 	})
 	if err := r.Revoke(t.Context(), c.Key, c.ID, driver.Notice{Force: true, By: "ops"}); err != nil || !lost.Load() {
 		t.Errorf("Revoke: got %v, want nil; the answer was lost: %v", err, lost.Load())
+	}
+}
+
+func TestARepeatedForceSparesTheNextLockOfAForeignSession(t *testing.T) {
+	r := newRig(t)
+	o, ctx := r.other(), t.Context()
+	session, err := o.client.Grant(ctx, 600)
+	r.must(err)
+	key := r.names.line("k") + hex(session.ID)
+	lock := func() error {
+		_, err := o.client.Put(ctx, key, "", clientv3.WithLease(session.ID))
+		return err
+	}
+	r.must(lock())
+	var repeated atomic.Bool
+	r.intercept(func(_ context.Context, req, _ any, send func() error) error {
+		if writes(req) && !repeated.Swap(true) {
+			if err := errors.Join(send(), lock()); err != nil {
+				t.Error(err)
+			}
+		}
+		return send()
+	})
+	r.must(r.Revoke(ctx, "k", hex(session.ID), driver.Notice{Force: true}))
+	if got, err := o.client.Get(ctx, key); err != nil || got.Count != 1 || !repeated.Load() {
+		t.Errorf("got %v, %v, want the session's second lock", got, err)
 	}
 }

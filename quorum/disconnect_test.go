@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -42,6 +43,35 @@ func TestTheFirstCopyOfAResentAcquireIsWithdrawn(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		if s, err := b.Inspect(t.Context(), "k", 1); err != nil || len(s.Holders) > 0 {
 			t.Errorf("got %v, %v, want a free key", s.Holders, err)
+		}
+	})
+}
+
+func TestEachNodeForcesOutAForeignHolderOnlyOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var revokes atomic.Int32
+		loseResponse := func(_ context.Context, op backendtest.Op) error {
+			if op != backendtest.Revoke {
+				return nil
+			}
+			revokes.Add(1)
+			return io.EOF
+		}
+		n, _ := nodes(3)
+		for i := range n {
+			n[i].Backend = &backendtest.Faulty{Backend: n[i].Backend, After: loseResponse}
+			if _, err := n[i].Backend.Acquire(t.Context(), driver.Claim{Key: "k", ID: "1", Weight: 1, Capacity: 1, TTL: time.Minute}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		b, err := quorum.New(n, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer b.Close()
+		err = b.Revoke(t.Context(), "k", "1", driver.Notice{Force: true})
+		if time.Sleep(time.Second); err == nil || errors.Is(err, driver.ErrRefused) || revokes.Load() != 3 {
+			t.Errorf("got %v after %d requests, want an unknown outcome after 3", err, revokes.Load())
 		}
 	})
 }

@@ -176,8 +176,7 @@ func (b *Backend) Revoke(ctx context.Context, key, id string, n driver.Notice) e
 		// The last of the nodes are told too, also when a majority has been.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), max(lookTimeout, b.opts.Timeout))
 		defer cancel()
-		revoke := func() (struct{}, error) { return struct{}{}, s.Backend.Revoke(ctx, key, nonce, n) }
-		switch _, err := retry.ChangeIfDisconnected(ctx, revoke); {
+		switch err := retry.RevokeIfDisconnected(ctx, s.Backend, key, nonce, n); {
 		case errors.Is(err, driver.ErrLost):
 			return done{gone: true}, nil
 		default:

@@ -19,6 +19,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/ctxvalue"
 	"github.com/pawlock/pawl/internal/handle"
+	"github.com/pawlock/pawl/internal/retry"
 )
 
 func (p *program) forceReleaseCommand() *cobra.Command {
@@ -59,14 +60,19 @@ save the --json output.`,
 					return err
 				}
 			}
+			if h.Foreign && !yes {
+				// The request is sent only once, so let a read replace a connection that was closed during the prompt.
+				_, _ = persist(func(ctx context.Context) (driver.State, error) { return s.Inspect(ctx, key, 1) })
+			}
 			by := who.Self("", "")
 			by.Forced = who.Forced{From: labelled(h), ID: view.ShortID(h), Fence: h.Grant.Token}
 			n := driver.Notice{Force: true, By: by.String(), Why: why}
 			if err := driver.ValidateLabel(why); err != nil {
 				return usage("--reason: %v", err)
 			}
-			_, err = persist(func(ctx context.Context) (struct{}, error) { return struct{}{}, s.Revoke(ctx, key, h.ID, n) })
-			err = s.explain(err)
+			mayRepeat := func(err error) bool { return retry.MayRepeatRevoke(h.ID, err) }
+			_, revokeErr := persistIf(func(ctx context.Context) (struct{}, error) { return struct{}{}, s.Revoke(ctx, key, h.ID, n) }, mayRepeat)
+			err = s.explain(revokeErr)
 			switch code := classify(err); {
 			case err == nil:
 				then := "that process keeps working until it detects the loss"
@@ -86,6 +92,9 @@ save the --json output.`,
 				return unprinted(err)
 			case errors.Is(err, pawl.ErrLost):
 				return p.changed(key, id)
+			case code == exitUnreachable && !mayRepeat(revokeErr):
+				return fail(code, "%s may have been force-released, but the store did not confirm it: %s; the next holder may have the same ID, so check %s before you try again",
+					plain.Quote(key), plain.Text(fault.Reason(err)), p.suggest("show", key))
 			default:
 				return fail(code, "cannot force-release %s: %s", plain.Quote(key), plain.Text(fault.Reason(err)))
 			}

@@ -220,11 +220,16 @@ func check(ctx context.Context, s *store, h handle.Handle) (pawl.Holder, error) 
 // persist calls f until the store has answered, or patience is over. f must do no harm if
 // it is repeated.
 func persist[T any](f func(context.Context) (T, error)) (T, error) {
+	return persistIf(f, func(error) bool { return true })
+}
+
+// persistIf is persist for a request that is safe to repeat only after some errors.
+func persistIf[T any](f func(context.Context) (T, error), safe func(error) bool) (T, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), fault.Patience)
 	defer cancel()
 	for pause := 50 * time.Millisecond; ; pause = min(2*pause, time.Second) {
 		g, err := attempt(ctx, f)
-		if err == nil || classify(err) != exitUnreachable || ctx.Err() != nil {
+		if err == nil || classify(err) != exitUnreachable || !safe(err) || ctx.Err() != nil {
 			return g, err
 		}
 		select {

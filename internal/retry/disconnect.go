@@ -36,8 +36,12 @@ func IfDisconnected[T any](ctx context.Context, request func() (T, error)) (T, e
 // second copy does not succeed, the outcome stays unknown: the first copy may have ended the claim,
 // or may still arrive and get the key.
 func ChangeIfDisconnected[T any](ctx context.Context, request func() (T, error)) (T, error) {
+	return repeatIf(ctx, request, Disconnected)
+}
+
+func repeatIf[T any](ctx context.Context, request func() (T, error), repeatable func(error) bool) (T, error) {
 	v, first := request()
-	if !Disconnected(first) || ctx.Err() != nil {
+	if !repeatable(first) || ctx.Err() != nil {
 		return v, first
 	}
 	v, second := request()
@@ -63,7 +67,7 @@ func ListIfDisconnected(ctx context.Context, b driver.Backend, prefix string) it
 	}
 }
 
-// SecondError returns the error of the second copy, if err is that of the first one, or else nil.
+// SecondError returns the error of the second copy, if err is that of a repeated request, or else nil.
 func SecondError(err error) error {
 	if e, ok := errors.AsType[*repeatedError](err); ok {
 		return e.second
@@ -71,10 +75,25 @@ func SecondError(err error) error {
 	return nil
 }
 
-type repeatedError struct {
-	error  // of the first copy
-	second error
+// A repeatedError is the unknown outcome of a request whose two copies both returned an error.
+type repeatedError struct{ first, second error }
+
+func (e *repeatedError) Error() string {
+	if !e.failedTwice() {
+		return e.first.Error()
+	}
+	return e.first.Error() + ", and the retry failed: " + withoutRefusal(e.second)
 }
 
-// Unwrap returns the error of the first copy.
-func (e *repeatedError) Unwrap() error { return e.error }
+// Unwrap returns the causes, the latest first. None of them says what the store has done.
+func (e *repeatedError) Unwrap() []error {
+	if !e.failedTwice() {
+		return []error{e.first}
+	}
+	return []error{Unknown(e.second), e.first}
+}
+
+// failedTwice is false if the second copy got a regular response, which says nothing about the first.
+func (e *repeatedError) failedTwice() bool {
+	return !errors.Is(e.second, driver.ErrHeld) && !errors.Is(e.second, driver.ErrLost)
+}

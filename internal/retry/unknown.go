@@ -20,7 +20,7 @@ func Unknown(err error) error {
 type unknown struct{ err error }
 
 func (u unknown) Error() string {
-	return "the request may have taken effect, and its retry failed: " + strings.ReplaceAll(u.err.Error(), driver.ErrRefused.Error()+": ", "")
+	return "the request may have taken effect, and its retry failed: " + withoutRefusal(u.err)
 }
 
 func (u unknown) Is(target error) bool {
@@ -32,3 +32,9 @@ func (u unknown) Is(target error) bool {
 }
 
 func (u unknown) As(target any) bool { return errors.As(u.err, target) }
+
+// withoutRefusal returns the text of err without the statement that nothing was done.
+func withoutRefusal(err error) string {
+	refusal := driver.ErrRefused.Error()
+	return strings.NewReplacer(refusal+": ", "", refusal, "refused").Replace(err.Error())
+}

@@ -5,11 +5,28 @@ func connectionMutants() []mutant {
 		return mutant{"connections: " + name, file, []change{{old, new}}, s}
 	}
 	try := suite{".", "TestATryIsRepeatedOnceAfterAClosedConnection"}
+	once := suite{".", "TestAForeignHolderIsForcedOutOnlyOnce"}
+	twice := suite{".", "TestARequestThatFailsTwiceShowsBothCauses"}
+	refused := suite{"serve", "TestARefusedRepeatRemainsAnUnknownOutcome"}
+	const repeat = "internal/retry/disconnect.go"
 	return []mutant{
+		in("the server withdraws a claim that still waits", "serve/lease.go", `last && in.ID == "" && errors`, `in.ID == "" && errors`, suite{"serve", "TestAWaiterIsNotWithdrawnAfterAClosedConnection"}),
+		in("a refused repeat counts as refused", repeat, "errors.Is(first, driver.ErrRefused)", "errors.Is(second, driver.ErrRefused)", refused),
+		in("a denied repeat counts as denied", "serve/wire.go", "retry.SecondError(err) != nil", "false", refused),
+		in("a partly delivered list starts again", repeat, "first = false", "", suite{".", "TestAPartlyDeliveredListIsNotRepeated"}),
+		in("the second cause is hidden", repeat, "Unknown(e.second), ", "", twice),
+		in("the second cause says that nothing was done", repeat, "Unknown(e.second)", "e.second", twice),
+		in("a foreign holder is forced twice", "internal/retry/revoke.go", " && MayRepeatRevoke(holder, err)", "", once),
+		in("an unsent force is not repeated", "internal/retry/revoke.go", "unique || errors", "unique || false && errors", once),
+		in("a force takes a closed connection", "inspect.go", "_, _ = c.backend.Inspect(ctx, key, 1)", "", once),
+		in("the CLI forces a foreign holder twice", "cmd/pawl/keep.go", " || !safe(err)", "", suite{"cmd/pawl", "TestAForcedReleaseSparesTheNextForeignHolder"}),
+		in("a force after a prompt takes a closed connection", "cmd/pawl/force.go", "h.Foreign && !yes", "false", suite{"cmd/pawl", "TestAForcedReleaseSurvivesAConnectionClosedDuringThePrompt"}),
+		in("a new password forces a foreign holder twice", "cmd/pawl/internal/relogin/backend.go", "first := err == nil", "first := true", suite{"cmd/pawl/internal/relogin", "TestANewPasswordDoesNotForceOutTheNextForeignHolder"}),
+		in("etcd forces a foreign session twice", "etcd/revoke.go", "r.sent && own.create != r.create", "false", suite{"etcd", "TestARepeatedForceSparesTheNextLockOfAForeignSession"}),
 		in("a try is repeated without end", "waiter.go", "w.attempts == 1 && retry.Disconnected", "retry.Disconnected", try),
 		in("a repeated try leaves its first attempt behind", "waiter.go", "w.endHeld()", "w.answer.held", try),
 		in("a repeated try says that nothing was done", "waiter.go", "retry.Unknown(err)", "err", try),
-		in("the second copy decides", "internal/retry/disconnect.go", "&repeatedError{first, second}", "second", suite{".", "TestARepeatedForceReleaseDoesNotDenyItsFirstCopy"}),
+		in("the second copy decides", repeat, "&repeatedError{first, second}", "second", suite{".", "TestARepeatedForceReleaseDoesNotDenyItsFirstCopy"}),
 		in("Redlock forgets the first copy", "quorum/hold.go", "second, true", "second, false", suite{"quorum", "TestTheFirstCopyOfAResentAcquireIsWithdrawn"}),
 		in("go-redis keeps its closed connections", "redis/goredis/goredis.go", "n.dropClosedFor(ctx, key, err)", "", suite{"redis/goredis", "TestIdleConnectionsWereClosed"}),
 		in("rueidis keeps its closed connections", "redis/rueidis/rueidis.go", "n.dropClosed(ctx, c, r.answer.NonRedisError())", "", suite{"redis/rueidis", "TestIdleConnectionsWereClosed"}),

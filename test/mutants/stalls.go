@@ -4,7 +4,12 @@ func stallMutants() []mutant {
 	in := func(name, file, old, new string, s suite) mutant {
 		return mutant{"stall: " + name, file, []change{{old, new}}, s}
 	}
+	stored := suite{"serve", "TestOnlyAClaimThatMayBeStoredIsWithdrawn"}
 	return []mutant{
+		in("refused attempts are withdrawn", "waiter.go", "later == nil && !w.stored", "false", suite{".", "TestAllCallersAreServedAfterARestart"}),
+		in("a refusal hides an earlier attempt", "waiter.go", "= w.stored || ", "= ", suite{".", "TestAWaiterThatIsRefusedLaterStillLeavesTheQueue"}),
+		in("the server withdraws refused attempts", "serve/lease.go", "mayBeStored := false", "mayBeStored := true", stored),
+		in("a refusal hides the server's earlier attempt", "serve/lease.go", "= mayBeStored || ", "= ", stored),
 		in("withdrawals have no limit", "release.go", "limit = c.withdrawals", "", suite{".", "TestAClientRecoversFromAStall"}),
 		in("a cancelled waiter needs a turn", "release.go", "if late > 0 {", "{", suite{".", "TestACancelledWaiterLeavesTheQueueWithoutATurn"}),
 		in("Close keeps the limit", "internal/attempts/withdrawals.go", "case <-w.closed:", "", suite{".", "TestWithdrawalsTakeTurnsUntilClose"}),

@@ -6,6 +6,7 @@ import (
 	"iter"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/retry"
 )
 
 // Backend returns b with a second try for each request that is denied, if p has changed by then.
@@ -56,7 +57,13 @@ func (b *backend) Release(ctx context.Context, c driver.Claim) error {
 
 // Revoke implements driver.Backend.
 func (b *backend) Revoke(ctx context.Context, key, id string, n driver.Notice) error {
-	return b.do(ctx, func() error { return b.Backend.Revoke(ctx, key, id, n) })
+	var err error
+	return b.do(ctx, func() error {
+		if first := err == nil; first || retry.MayRepeatRevoke(id, err) {
+			err = b.Backend.Revoke(ctx, key, id, n)
+		}
+		return err
+	})
 }
 
 // Inspect implements driver.Backend.

@@ -145,3 +145,22 @@ func TestAReleaseThatHadBegunIsNoLoss(t *testing.T) {
 		}
 	})
 }
+
+// On Redlock, some nodes can apply a request that the others deny.
+func TestANewPasswordDoesNotForceOutTheNextForeignHolder(t *testing.T) {
+	withProvider(t, func(t *testing.T, p *provider) {
+		p.hold(t, "accepted")
+		revokes := 0
+		p.store.Before = func(_ context.Context, op backendtest.Op) error {
+			if op != backendtest.Revoke {
+				return nil
+			}
+			revokes++
+			return fs.ErrPermission
+		}
+		p.change()
+		if err := p.ForceRelease(t.Context(), "k", "1", "test"); !errors.Is(err, fs.ErrPermission) || revokes != 1 {
+			t.Errorf("got %v after %d requests, want a denial after one", err, revokes)
+		}
+	})
+}
