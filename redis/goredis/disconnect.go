@@ -32,7 +32,7 @@ func (n *node) dropClosed(ctx context.Context, server single, err error) {
 	}
 	const rounds = 3 // pings can miss closed connections while other requests add new ones
 	pings, _ := n.pings.LoadOrStore(server.Options().Addr, new(inflight.Call))
-	pings.(*inflight.Call).Share(ctx, time.Second, func() {
+	pings.(*inflight.Call).Share(ctx, inflight.PingWait, func() {
 		for range rounds {
 			if foundClosed := pingIdle(server, time.Second); !foundClosed {
 				return

@@ -13,6 +13,7 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/storetest"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 	adapter "github.com/pawlock/pawl/redis/goredis"
+	"github.com/pawlock/pawl/redis/internal/inflight"
 	"github.com/pawlock/pawl/redis/internal/redistest"
 )
 
@@ -42,7 +43,7 @@ func afterIdle(t *testing.T, servers []*testserver.Redis, connect func(*redistes
 	rdb, other := connect(balancer), connect(redistest.NewBalancer(t, servers...))
 	t.Cleanup(func() { other.Close() })
 	user := userOf(t, rdb)
-	storetest.AfterIdle(t, adapter.New(rdb), adapter.New(other), func(t *testing.T) {
+	storetest.AfterIdle(t, adapter.New(rdb), adapter.New(other), inflight.PingWait, func(t *testing.T) {
 		for _, key := range []string{"a", "b", "c"} { // one for each of three masters
 			user.OpenConnections(t, key)
 		}

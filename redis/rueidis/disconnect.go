@@ -7,6 +7,7 @@ import (
 	"github.com/redis/rueidis"
 
 	"github.com/pawlock/pawl/internal/retry"
+	"github.com/pawlock/pawl/redis/internal/inflight"
 )
 
 // dropClosed takes the network error of each request, or nil. If its connection was closed, the other
@@ -26,8 +27,8 @@ func (n *node) dropClosed(ctx context.Context, c rueidis.Client, err error) {
 	if !retry.Disconnected(err) {
 		return
 	}
-	n.pings.Share(ctx, time.Second, func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 4*time.Second)
+	n.pings.Share(ctx, inflight.PingWait, func() {
+		ctx, cancel := context.WithTimeout(context.Background(), inflight.PingWait)
 		defer cancel()
 		n.firstUntil.Store(new(time.Now().Add(avoidance)))
 		first := func() error { return send(ctx, c, c.B().Arbitrary("PING").Build()).NonRedisError() }

@@ -13,6 +13,7 @@ import (
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/internal/testkit/storetest"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
+	"github.com/pawlock/pawl/redis/internal/inflight"
 	"github.com/pawlock/pawl/redis/internal/redistest"
 	adapter "github.com/pawlock/pawl/redis/rueidis"
 )
@@ -41,7 +42,7 @@ func TestIdleConnectionsWereClosedWithSentinel(t *testing.T) {
 			return balancer.Dial(ctx, "tcp", addr)
 		}
 	})
-	storetest.AfterIdle(t, adapter.New(c), adapter.New(connect(t, s.Servers[0].Addr)), func(*testing.T) { balancer.CloseIdle() })
+	storetest.AfterIdle(t, adapter.New(c), adapter.New(connect(t, s.Servers[0].Addr)), inflight.PingWait, func(*testing.T) { balancer.CloseIdle() })
 }
 
 func TestRenewalsNeedNoPoolAfterAClosedConnection(t *testing.T) {

@@ -22,7 +22,7 @@ func Idle(t *testing.T, s Server) {
 		p := testserver.StartProxy(t, addr)
 		proxies, addrs = append(proxies, p), append(addrs, p.Addr)
 	}
-	AfterIdle(t, s.connect(t, addrs), s.connect(t, s.Addrs), func(*testing.T) {
+	AfterIdle(t, s.connect(t, addrs), s.connect(t, s.Addrs), 0, func(*testing.T) {
 		for _, p := range proxies {
 			p.CutAtNextRequest()
 		}
@@ -31,29 +31,37 @@ func Idle(t *testing.T, s Server) {
 
 // AfterIdle checks that calls which don't wait have their usual result after closeIdle has closed
 // the connections of b. The connections of other stay open.
-func AfterIdle(t *testing.T, b, other driver.Backend, closeIdle func(*testing.T)) {
+//
+// pingWait is 0, unless b pings its pool before it repeats a request. It then waits for half of the
+// request's time, up to pingWait.
+func AfterIdle(t *testing.T, b, other driver.Backend, pingWait time.Duration, closeIdle func(*testing.T)) {
 	const attemptTimeout = 4500 * time.Millisecond // requests get slightly less than 5 s
+	tryLimit, limit := attemptTimeout, attemptTimeout
+	if pingWait > 0 {
+		tryLimit, limit = min(attemptTimeout/2, pingWait), pingWait
+	}
 	c, rival := client(t, b), client(t, other)
 	for _, call := range []struct {
 		name   string
 		holder *pawl.Client
+		limit  time.Duration // the shortest timeout that can fail the call
 		want   error
 		do     func(ctx context.Context, key string, held *pawl.Lease) error
 	}{
-		{"TryAcquire of a free key", rival, nil, func(ctx context.Context, key string, _ *pawl.Lease) error {
+		{"TryAcquire of a free key", rival, tryLimit, nil, func(ctx context.Context, key string, _ *pawl.Lease) error {
 			lease, err := c.Mutex(key + "/free").TryAcquire(ctx)
 			if err != nil {
 				return err
 			}
 			return lease.Release(ctx)
 		}},
-		{"TryAcquire of a held key", rival, pawl.ErrHeld, func(ctx context.Context, key string, _ *pawl.Lease) error {
+		{"TryAcquire of a held key", rival, tryLimit, pawl.ErrHeld, func(ctx context.Context, key string, _ *pawl.Lease) error {
 			_, err := c.Mutex(key).TryAcquire(ctx)
 			return err
 		}},
-		{"Renew", c, nil, func(ctx context.Context, _ string, held *pawl.Lease) error { return held.Renew(ctx) }},
-		{"AskRelease", rival, nil, func(ctx context.Context, key string, _ *pawl.Lease) error { return c.AskRelease(ctx, key, "test") }},
-		{"List", rival, nil, func(ctx context.Context, key string, _ *pawl.Lease) error {
+		{"Renew", c, limit, nil, func(ctx context.Context, _ string, held *pawl.Lease) error { return held.Renew(ctx) }},
+		{"AskRelease", rival, limit, nil, func(ctx context.Context, key string, _ *pawl.Lease) error { return c.AskRelease(ctx, key, "test") }},
+		{"List", rival, limit, nil, func(ctx context.Context, key string, _ *pawl.Lease) error {
 			for _, err := range c.List(ctx, key) {
 				return err
 			}
@@ -61,7 +69,7 @@ func AfterIdle(t *testing.T, b, other driver.Backend, closeIdle func(*testing.T)
 		}},
 	} {
 		t.Run(call.name, func(t *testing.T) {
-			polltest.RetryIfSlow(t, call.name, attemptTimeout, func() error {
+			polltest.RetryIfSlow(t, call.name, call.limit, func() error {
 				key := "idle/" + rand.Text()
 				lockAndUnlock(t, c, "idle/connect")
 				return call.holder.Mutex(key).Do(patient(t), func(ctx context.Context, held *pawl.Lease) error {

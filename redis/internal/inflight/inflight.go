@@ -31,6 +31,9 @@ func (c *Call) Wait(ctx context.Context, limit time.Duration) {
 	}
 }
 
+// PingWait is the longest that a request waits for the pings that replace closed connections.
+const PingWait = 4 * time.Second
+
 // Share starts work in the background unless a call is in flight. It then waits like Wait, but leaves
 // the caller half of its time.
 func (c *Call) Share(ctx context.Context, limit time.Duration, work func()) {

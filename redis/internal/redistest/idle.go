@@ -11,6 +11,7 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/storetest"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 	"github.com/pawlock/pawl/redis"
+	"github.com/pawlock/pawl/redis/internal/inflight"
 )
 
 // A Balancer puts a proxy in front of each server that a client dials, also those that it discovers.
@@ -52,7 +53,7 @@ func ClosedPool(t *testing.T, connect Connect) {
 				}
 				p := testserver.StartProxy(t, s.Addr)
 				user := connect(t, p.Addr)
-				storetest.AfterIdle(t, user.backend(t, o), connect(t, s.Addr).backend(t, nil), func(t *testing.T) {
+				storetest.AfterIdle(t, user.backend(t, o), connect(t, s.Addr).backend(t, nil), inflight.PingWait, func(t *testing.T) {
 					user.OpenConnections(t, "list")
 					p.CutAtNextRequest()
 				})
