@@ -3,10 +3,13 @@ package zookeeper_test
 import (
 	"context"
 	"errors"
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/internal/testkit/polltest"
 	"github.com/pawlock/pawl/internal/testkit/storetest"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
@@ -75,7 +78,24 @@ func cutOffLeader(t *testing.T, servers ensemble) {
 			defer s.Continue()
 		}
 	}
+	// Followers that run give the leader its majority back, and then ErrHeld is right.
+	followerStates := func() (states string) {
+		for _, s := range servers {
+			if s != leader {
+				states += s.ThreadStates() + " "
+			}
+		}
+		return states
+	}
+	polltest.UntilNil(t, "the followers are stopped", func() error {
+		if states := followerStates(); strings.Trim(states, "Tt ") != "" {
+			return fmt.Errorf("their threads have the states %q", states)
+		}
+		return nil
+	})
 	if err := try(); err == nil || errors.Is(err, pawl.ErrHeld) {
-		t.Errorf("got %v, want an outage", err)
+		states := followerStates()
+		mode, modeErr := leader.Mode()
+		t.Errorf("got %v, want an outage. The followers' threads have the states %q (T is stopped), and the leader's mode is %q, %v", err, states, mode, modeErr)
 	}
 }
