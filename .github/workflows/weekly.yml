@@ -19,3 +19,10 @@ jobs:
       name: ${{ matrix.target }}
       command: make install ${{ matrix.target }}
       minutes: 360
+
+  all-releases:
+    uses: ./.github/workflows/linux.yml
+    with:
+      name: all-releases
+      command: PAWL_RELEASES=all .ci/run compat
+      minutes: 360

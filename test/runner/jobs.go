@@ -112,7 +112,11 @@ func (r *runner) compile(ctx context.Context, jobs []job) error {
 			args = append(args, b.Dir)
 			r.binaries[b] = dir + b.Binary
 		}
-		if out, err := exec.CommandContext(ctx, "go", args...).CombinedOutput(); err != nil {
+		cmd := exec.CommandContext(ctx, "go", args...)
+		if batch[0].race {
+			cmd.Env = append(cmd.Environ(), "CGO_ENABLED=1") // the race detector needs it, and .ci/run turns it off
+		}
+		if out, err := cmd.CombinedOutput(); err != nil {
 			return errors.Join(fmt.Errorf("the tests don't compile:\n%s", out), err)
 		}
 	}
