@@ -12,11 +12,12 @@ import (
 
 // A multiStep says which lock of a [Multi] a waiter acquires.
 type multiStep struct {
-	call         context.Context // without the leases of the Multi itself
+	call         context.Context // the caller's context, without the leases that the Multi has acquired so far
 	index, locks int
 }
 
-// awaitAttempt waits until w may make an attempt that lasts timeout. After an error w has given up.
+// awaitAttempt waits until the client's limit on concurrent attempts lets w send an attempt with
+// the given timeout. If it returns an error, w has given up.
 func (w *waiter) awaitAttempt(timeout time.Duration) (*attempts.Turn, error) {
 	c := w.lock.client
 	if c.limit == nil {
@@ -25,8 +26,8 @@ func (w *waiter) awaitAttempt(timeout time.Duration) (*attempts.Turn, error) {
 	r := attempts.Request{Key: w.claim.Key, Kind: attempts.First, Timeout: timeout, TTL: c.opts.TTL, Age: c.now().At - w.began}
 	call := w.ctx
 	if m := w.multi; m != nil && w.attempts == 0 {
-		// The later keys go before the first keys of other calls. Otherwise thousands would hold
-		// a part of their locks, and time out together.
+		// The remaining keys of a Multi have priority over the first keys of other calls. Otherwise
+		// thousands of calls could each hold some of their locks, and all time out.
 		if call, r.Front = m.call, m.index > 0; !r.Front {
 			r.Following = m.locks - 1
 		}
@@ -56,7 +57,7 @@ func (w *waiter) awaitAttempt(timeout time.Duration) (*attempts.Turn, error) {
 	if w.attempts > 0 {
 		w.withdraw(nil, 0)
 	}
-	if !w.waits && w.late > 0 { // the first copy of a repeated try has no answer
+	if !w.waits && w.late > 0 { // this is the retry of a TryAcquire whose first request got no response
 		err = retry.Unknown(err)
 	}
 	return nil, err

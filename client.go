@@ -34,11 +34,11 @@ import (
 // Fiber.
 type Client struct {
 	*shared
-	opts Options // complete; without the Clock, so that they can be compared
-	bad  error   // an option of With that can't be used; then opts are those of before
+	opts Options // with defaults filled in; Clock is nil, so that Options can be compared with ==
+	bad  error   // set if With was given an invalid option; opts are then those of the parent client
 }
 
-// shared is what all clients have that With has made of one.
+// shared is the state that a client shares with all clients derived from it by With.
 type shared struct {
 	backend  driver.Backend
 	traits   driver.Traits
@@ -49,7 +49,7 @@ type shared struct {
 	keeper   keeper
 	queues   queues
 	rights   retry.Rights
-	workers  *workers.Workers // make its requests
+	workers  *workers.Workers // goroutines that send the store requests
 	limit    *attempts.Limit  // nil without a limit
 
 	withdrawals attempts.Withdrawals
@@ -57,8 +57,8 @@ type shared struct {
 	closing atomic.Bool     // Close was called
 	closed  context.Context // ends when Close is called
 	close   context.CancelFunc
-	busy    atomic.Int64  // acquires under way, work in the background, and 1 until Close has released all
-	idle    chan struct{} // has a value once busy has been 0
+	busy    atomic.Int64  // counts running acquires and background tasks, plus 1 until Close has released all leases
+	idle    chan struct{} // signalled when busy reaches 0
 }
 
 // New returns a client that stores its locks in b. A nil opts selects the defaults. New
@@ -228,9 +228,8 @@ func (c *Client) whileOpen(ctx context.Context) (context.Context, context.Cancel
 	}
 }
 
-// restTime is how long a goroutine waits for its next request before it ends. In a
-// testing/synctest bubble, close the client before the test returns, or sleep for this
-// long.
+// restTime is how long an idle worker goroutine waits for another request before it exits. In a
+// testing/synctest bubble, close the client before the test returns, or sleep for this long.
 const restTime = time.Second
 
 // background runs f on a goroutine that Close waits for. It runs f even after Close, because

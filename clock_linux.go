@@ -14,30 +14,30 @@ import (
 // The clock reads both from the kernel, even in a synctest bubble. There the difference
 // stays the same while the time of the bubble jumps.
 //
-// Reading them takes system calls, and a lock reads the clock several times. But a
-// suspension also moves the wall clock against the monotonic clock, and time.Now reads
-// both anyway. As long as the distance between those two is the same, the clock uses its
-// last reading again.
+// Reading those clocks takes system calls, and acquiring a lock reads the time several times, so
+// the result is cached. A suspension also changes the offset between the wall clock and the
+// monotonic clock, both of which time.Now reads anyway. The cached result is used while that offset
+// is unchanged.
 type realClock struct {
 	start time.Time     // when the clock was made
-	base  time.Duration // the difference then
-	last  atomic.Int64  // the most that was ever read, in nanoseconds
-	wall  atomic.Int64  // how far the wall clock was ahead of the monotonic one when it was read
-	read  atomic.Int64  // when that was, in nanoseconds since start
+	base  time.Duration // CLOCK_BOOTTIME minus CLOCK_MONOTONIC at start
+	last  atomic.Int64  // the highest total suspend time measured so far, in nanoseconds
+	wall  atomic.Int64  // the wall clock's offset from the monotonic clock at the last measurement
+	read  atomic.Int64  // time of the last measurement, in nanoseconds since start
 }
 
 const (
 	clockMonotonic = 1
 	clockBoottime  = 7
 
-	// The two clocks can't be read at the same instant. A difference below readingGap is
-	// the time between the two readings, not a suspension. Every lease gives away more
-	// than that for coarse clocks.
+	// The two clocks can't be read at the same instant. A difference below readingGap is the time
+	// between the two readings, not a suspension. Ignoring it is safe, because every lease is
+	// shortened by more than that to allow for coarse clocks.
 	readingGap = time.Millisecond
 
-	// After this time awake the clock asks the kernel again, whatever the wall clock
-	// says. Somebody may have set the wall clock back by exactly the time that the
-	// machine slept.
+	// A cached measurement expires after readingLife of running time, even if the wall clock's
+	// offset is unchanged. Somebody may have set the wall clock back by exactly the time for which
+	// the machine was suspended.
 	readingLife = 10 * time.Millisecond
 )
 
@@ -61,14 +61,14 @@ func (c *realClock) Slept() time.Duration {
 	for last := c.last.Load(); slept >= last+int64(readingGap); last = c.last.Load() {
 		c.last.CompareAndSwap(last, slept)
 	}
-	c.wall.Store(wall) // after last: a goroutine that finds the wall clock unchanged also finds the new total
+	c.wall.Store(wall) // stored after c.last, so that a goroutine that sees the new offset also sees the new total
 	c.read.Store(int64(awake))
 	return time.Duration(c.last.Load())
 }
 
-// suspended returns the difference of the kernel's clocks. It reads the monotonic clock
-// first, so a pause between the two readings makes the difference greater, never smaller.
-// The smallest of several is the one that was interrupted least.
+// suspended returns CLOCK_BOOTTIME minus CLOCK_MONOTONIC. It reads the monotonic clock first, so a
+// pause between the two readings can only increase the difference. The smallest of several samples
+// is therefore the most accurate.
 func suspended() time.Duration {
 	least := never
 	for range 5 {

@@ -7,10 +7,9 @@ import (
 	"time"
 )
 
-// A realClock is the default [Clock]. This system has no clock that counts suspensions. So
-// if the wall clock gets more than a second ahead of the monotonic clock, that counts as a
-// suspension. A wall clock that somebody sets forward looks the same: then a lease may end
-// early, but never late.
+// A realClock is the default [Clock]. This system has no clock that counts suspensions, so it
+// assumes a suspension whenever the wall clock gains more than a second on the monotonic clock.
+// Setting the wall clock forward looks the same, and may expire a lease early, but never late.
 type realClock struct {
 	mu    sync.Mutex
 	last  time.Time     // guarded by mu

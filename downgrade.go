@@ -50,15 +50,15 @@ func (l *Lease) Downgrade(ctx context.Context, to *Lock) error {
 	})
 }
 
-// size returns the lock that says how much of its key l holds.
+// size returns the Lock whose weight and capacity l currently holds, allowing for downgrades.
 func (l *Lease) size() *Lock {
 	l = cmp.Or(l.root, l)
 	return cmp.Or(l.smaller.Load(), l.lock)
 }
 
-// shrink makes l a lease of to, before the store hears of it. So this client never counts
-// on more than the store may have left to it, even if the answer is lost. It is called with
-// claim.mu held.
+// shrink reduces l to the size of the lock to. It runs before the downgrade is sent, so that the
+// client never assumes a larger share than it has in the store, even if the response is lost. It is
+// called with claim.mu held.
 func (l *Lease) shrink(to *Lock) error {
 	k, have := l.claim, l.size()
 	switch {
@@ -70,7 +70,7 @@ func (l *Lease) shrink(to *Lock) error {
 		return &FieldError{Field: "Lock", Why: "must have the same key and client as the lease"}
 	case to.weight < 1 || to.weight >= to.capacity || to.capacity > driver.Unlimited:
 		return &FieldError{Field: "Lock", Why: fmt.Sprintf("takes %d of %d units: it must take at least one, and leave at least one for other holders", to.weight, to.capacity)}
-	case have != l.lock && to.weight == have.weight && to.capacity == have.capacity: // a repeat
+	case have != l.lock && to.weight == have.weight && to.capacity == have.capacity: // a retry of the previous downgrade
 	case to.weight >= have.weight:
 		return &FieldError{Field: "Lock", Why: fmt.Sprintf("has a weight of %d: it must be less than the lease's weight of %d. To downgrade to a read lock, start with a WriteLock", to.weight, have.weight)}
 	}

@@ -24,7 +24,7 @@ type Election struct{ lock *Lock }
 // Valid keys and errors are the same as for a [Lock].
 func (c *Client) Election(key string) *Election {
 	l := c.Mutex(key)
-	l.alone = true // the others must see the token that the leader has
+	l.alone = true // no hand-overs: other clients must see the leader's actual token in the store
 	return &Election{l}
 }
 
@@ -50,13 +50,13 @@ func (e *Election) Campaign(ctx context.Context) (*Lease, error) { return e.lock
 // That includes a permission that the store has denied for a full TTL.
 func (e *Election) Run(ctx context.Context, f func(ctx context.Context, lease *Lease) error) error {
 	for {
-		lease, err := e.lock.acquire(ctx, true, nil) // whatever Options.Wait is
+		lease, err := e.lock.acquire(ctx, true, nil) // ignores Options.Wait
 		switch {
 		case err == nil:
 		case ctx.Err() != nil, retry.Hopeless(err), errors.Is(err, ErrDeadlock):
 			return err
 		default:
-			continue // Acquire has tried for a TTL, with pauses
+			continue // no backoff needed: acquire has already retried for a TTL
 		}
 		var failed error
 		released := lease.do(ctx, func(ctx context.Context, lease *Lease) error {
@@ -80,8 +80,8 @@ func (e *Election) Leader(ctx context.Context) (Holder, error) {
 	return s.Holders[0], nil
 }
 
-// lookEvery is how often Observe asks who leads. If a third of the TTL is shorter, that
-// counts. Observe polls because few stores report a change by themselves.
+// lookEvery is the polling interval of Observe, unless a third of the TTL is shorter. Observe polls
+// because few stores send change notifications.
 const lookEvery = time.Second
 
 // Observe yields the current leader, and then each new one. It yields the zero [Holder]

@@ -13,7 +13,7 @@ import (
 	"github.com/pawlock/pawl/internal/workers"
 )
 
-// errDetached is the cause of the context of a lease that was detached.
+// errDetached is the cause with which Detach cancels the lease's context.
 var errDetached = fmt.Errorf("%w in this process by Detach: the lock is still held, and can be resumed with its handle", ErrReleased)
 
 // Detach gives up the lease in this process, but leaves the key locked and returns a handle
@@ -41,8 +41,8 @@ func (l *Lease) Detach(ctx context.Context) (text string, err error) {
 	k.Persist, k.Local = true, false // the renewal below tells the store
 	k.mu.Unlock()
 	if late > 0 {
-		// An acquire without an answer may still be on its way. If it reached the store after
-		// the new holder has released the key, it would lock the key again.
+		// An unanswered acquire request may still be in flight, so wait out its deadline. If it
+		// reached the store after the new holder has released the key, it would lock the key again.
 		_ = sleep(ctx, late+lateSlack-c.now().At)
 	}
 	if err := l.Renew(ctx); err != nil {
@@ -57,7 +57,7 @@ func (l *Lease) Detach(ctx context.Context) (text string, err error) {
 	}
 	k.term.Release(now)
 	k.end(errDetached)
-	k.gone = true // for this client
+	k.gone = true // the store still has the claim, but this client must not release it
 	k.queue.ended(l)
 	h := handle.Handle{
 		Backend: c.traits.Name, Key: k.Key, ID: k.ID, Weight: k.Weight, Capacity: k.Capacity, TTL: c.opts.TTL,
@@ -94,8 +94,8 @@ func (c *Client) Resume(ctx context.Context, text string) (*Lease, error) {
 	if err = cmp.Or(c.bad, err); err != nil {
 		return nil, c.fail("resume", h.Key, err)
 	}
-	// All holders of a claim keep the same TTL. A renewal of the last holder may still be on
-	// its way, and with a shorter TTL it would end our lease before its time.
+	// Every holder of a claim must use the same TTL. A renewal by the previous holder may still be
+	// in flight, and if its TTL were shorter than ours, the claim would expire before our lease.
 	same := *c
 	same.opts.TTL, same.opts.MinHold = h.TTL, max(h.MinHold, c.opts.MinHold)
 	lock := &Lock{client: &same, key: h.Key, weight: h.Weight, capacity: h.Capacity, every: h.Every, resumed: true}
@@ -116,7 +116,7 @@ func (w *waiter) resume(h handle.Handle) (*Lease, error) {
 	})
 	switch {
 	case c.closed.Err() != nil:
-		return nil, ErrClosed // and the lock stays for another client to resume
+		return nil, ErrClosed // the key stays locked, so another client can resume the handle
 	case r.Err != nil:
 		return nil, r.Err
 	}
@@ -127,18 +127,20 @@ func (w *waiter) resume(h handle.Handle) (*Lease, error) {
 	if l == nil {
 		return nil, errTooLate
 	}
-	var away time.Duration // from one renewal to the other, by the store's clock
+	var away time.Duration // time between the renewal in Detach and this one, on the store's clock
 	if !h.Now.IsZero() {
 		away = min(max(0, r.Value.Now.Sub(h.Now)), mostAway)
 	}
-	// The store may have read its clock just now. Counted from sent, a period would end too early.
+	// Count back from now, not from sent: the store may have read its clock just before it
+	// responded, and counting from sent would then expire a Once period too early.
 	l.token, l.began = h.Token, c.now().At-h.Age-away
 	return l, nil
 }
 
-// longestAway returns how much of a period or a MinHold can have passed since h was made. The times in grants
-// may be from a wall clock that was set forward, so the store must confirm the age of the claim.
-// Without an answer no time counts, and the period ends late.
+// longestAway returns an upper bound on how much of a Once period or MinHold has elapsed since h
+// was created. Grant timestamps may come from a wall clock that was set forward, so it asks the
+// store for the claim's age. If the store does not respond, it returns 0, and the period expires
+// late.
 func (c *Client) longestAway(ctx context.Context, h handle.Handle) time.Duration {
 	if h.Every <= 0 && c.opts.MinHold <= h.Age {
 		return never
@@ -150,7 +152,7 @@ func (c *Client) longestAway(ctx context.Context, h handle.Handle) time.Duration
 	switch {
 	case r.Err != nil, len(holders) == 0:
 		return 0
-	case holders[0].Age < 0: // this store tells no age
+	case holders[0].Age < 0: // this store does not report ages
 		return never
 	default:
 		return max(0, holders[0].Age-h.Age)

@@ -9,8 +9,9 @@ import (
 	"github.com/pawlock/pawl/internal/term"
 )
 
-// A queue has the goroutines of one client that want the same key exclusively. Only its head
-// has a claim in the store. It exists while one of them asks for the key or holds it.
+// A queue holds the goroutines of one client that want the same key exclusively. Only the first
+// waiter, the head, sends requests to the store. The queue exists while any of the goroutines waits
+// for the key or holds it.
 //
 // When the holder releases its lease, the next goroutine gets the same claim, without a
 // round trip. Its token is the next of a block that the store reserved with the grant.
@@ -19,15 +20,15 @@ import (
 //
 // A lock that can't be handed over has a nil queue.
 type queue struct {
-	*queues // their mutex guards all fields
+	*queues // queues.mu guards all fields
 	key     string
-	head    *waiter       // asks the store, or waits in the store's queue; nil if nobody does
+	head    *waiter       // the waiter that is requesting the key from the store, or nil
 	waiters []*waiter     // behind the head, in order of arrival
-	lease   *Lease        // the last lease of this key here; nil once it has ended
-	last    *Lease        // the same, but kept after the end
-	since   time.Duration // when its holder got it
-	watched bool          // a timer looks whether the lease lasts
-	answer  answer        // the last one that the head heard
+	lease   *Lease        // this client's current lease on the key, or nil
+	last    *Lease        // the most recent lease, even if it has ended
+	since   time.Duration // when the most recent lease was granted or handed over
+	watched bool          // a timer is set to call advance when the lease is askAfter old
+	answer  answer        // the store's last response to the head
 }
 
 // Queues are the queues of one client. Their mutex may be taken while the mutex of a
@@ -37,34 +38,37 @@ type queues struct {
 	byKey map[string]*queue // guarded by mu
 }
 
-// A place is the part of a waiter that belongs to its queue.
+// A place holds a waiter's state in its client's queue.
 type place struct {
 	queue  *queue
-	from   time.Duration // leases that began since then are in its way
+	from   time.Duration // leases that began at or after this time have blocked the waiter
 	behind *Lease        // the lease that it waited for before it became the head; nil if none
 	turn   chan struct{} // closed by the goroutine that takes the waiter out of the queue
-	handed *Lease        // after turn: the lease that was handed over
-	failed error         // after turn: why it has to give up. With neither, it is the head
+	handed *Lease        // valid once turn is closed: the lease that was handed over, if any
+	failed error         // valid once turn is closed: why the wait failed. If handed and failed are nil, the waiter is now the head
 }
 
-// handsOver reports whether l waits with the others of its client for the key. It does
-// not if it has a MinHold, because then a released key stays taken for this client too.
-// If the caller renews the lease, it needs all of the TTL, and not what another one has
-// left. If the store has no token blocks, each lease asks the store for its own token. But
-// only one goroutine at a time does, so they don't crowd the store's queue.
+// handsOver reports whether acquires of l wait in the client's queue, where one goroutine can hand
+// the lock over to the next. A lock with a MinHold does not, because its key stays locked after a
+// release, for this client too. Nor does a lock that is renewed manually, because its caller needs
+// a full TTL, not the remainder of the previous lease.
+//
+// If the store can't reserve blocks of tokens, each lease needs its own grant. The client's queue
+// is still used, so that only one goroutine at a time waits in the store's queue.
 func (l *Lock) handsOver() bool {
 	c := l.client
 	return l.exclusive() && c.opts.Handover > 1 && c.opts.RenewEvery >= 0 && l.minHold() == 0 && !l.alone
 }
 
-// awaitTurn waits until w is handed a lease, or may ask the store: then both results are
-// nil. If the caller gives up at the moment of a hand-over, it still gets the lease.
+// awaitTurn waits until a lease is handed over to w, or until w may send its own request to the
+// store, in which case it returns nil, nil. If the caller gives up at the moment of a hand-over, it
+// still gets the lease.
 func (w *waiter) awaitTurn() (*Lease, error) {
 	c := w.lock.client
 	if !w.waits || !w.lock.handsOver() || c.queues.join(w) {
 		return nil, nil
 	}
-	if c.opts.Observer.Waiting != nil { // only then, because this takes longer than being handed a lease
+	if c.opts.Observer.Waiting != nil { // skipped without an observer, because building the HeldError costs more than a hand-over
 		w.tell(w.queue.held(w))
 	}
 	select {
@@ -75,7 +79,7 @@ func (w *waiter) awaitTurn() (*Lease, error) {
 	}
 	err, held := w.stopped(), w.queue.held(w)
 	if !w.queue.leave(w) {
-		<-w.turn // somebody has taken w out of the queue, and will close it soon
+		<-w.turn // another goroutine has dequeued w, and is about to close w.turn
 		if w.handed != nil || w.failed != nil {
 			return w.handed, w.failed
 		}
@@ -106,8 +110,8 @@ func (qs *queues) join(w *waiter) bool {
 	return false
 }
 
-// leave takes w out of the queue, and tells it the last answer that the head heard. It
-// reports false if w was no longer in the queue.
+// leave removes w from the queue, and copies the store's last response to w.answer. It reports
+// false if w was no longer in the queue.
 func (q *queue) leave(w *waiter) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -129,9 +133,9 @@ func (q *queue) change(f func()) {
 	q.advance()
 }
 
-// After askAfter the first in the queue asks the store, instead of waiting any longer
-// for the holder. The store may know what the holder does not: somebody has taken the
-// lock by force, or the turn of this client is over.
+// askAfter is the age of a lease at which the first waiter stops waiting for a hand-over, and sends
+// its own request. The store may know something that the holder does not: the lock may have been
+// force-released, or it may be another client's turn.
 const askAfter = 100 * time.Millisecond
 
 // advance makes the first waiter the head, unless there is one, or the lease may be handed
@@ -144,8 +148,8 @@ func (q *queue) advance() {
 			delete(q.byKey, q.key)
 		}
 	case q.lease == nil || !q.watched && q.age() >= askAfter:
-		// If the store is in trouble, that counts from its beginning, but not from before
-		// the new head arrived.
+		// The new head inherits any ongoing store outage, but counts only the part of it since its
+		// own Acquire began.
 		w := q.waiters[0]
 		q.head, q.waiters = w, slices.Delete(q.waiters, 0, 1)
 		w.answer, w.behind = q.answer, q.inTheWay(w)
@@ -160,14 +164,14 @@ func (q *queue) advance() {
 // age returns how long the holder has had its lease.
 func (q *queue) age() time.Duration { return q.lease.lock.client.now().At - q.since }
 
-// hear notes the store's last answer to the head w, also for the waiters behind it.
+// hear records the store's latest response to the head w, both in w and for the waiters behind it.
 func (q *queue) hear(w *waiter, a answer) {
 	w.answer = a
 	q.change(func() { q.answer = a })
 }
 
-// block returns how many tokens the head w asks for: one, unless others in the queue
-// can use more. Don't waste tokens, because people read them.
+// block returns how many tokens the head w should reserve: one, unless the next waiter could take a
+// hand-over. People read tokens, so needless gaps are avoided.
 func (q *queue) block(w *waiter) int {
 	n, opts := 1, &w.lock.client.opts
 	q.change(func() {
@@ -178,7 +182,7 @@ func (q *queue) block(w *waiter) int {
 	return n
 }
 
-// granted notes that the head has got l.
+// granted records that the store has granted l to the head.
 func (q *queue) granted(l *Lease) {
 	q.change(func() { q.give(l, l.lock.client.now()) })
 }
@@ -188,9 +192,9 @@ func (q *queue) give(l *Lease, now term.Instant) {
 	q.head, q.lease, q.last, q.since, q.answer = nil, l, l, now.At, answer{}
 }
 
-// resign notes that head has given up, unless it has got a lease. Waiters that were here
-// during all of the trouble fail with the same error, so they don't all wait for it one after
-// the other.
+// resign records that head has given up. It does nothing if head got a lease. If the store has been
+// failing for a TTL, waiters that were queued during the whole outage fail with the same error, so
+// that they don't each wait out another TTL in turn.
 func (q *queue) resign(head *waiter) {
 	q.change(func() {
 		if q.head != head {
@@ -220,8 +224,8 @@ func (q *queue) ended(l *Lease) {
 	})
 }
 
-// taken reports whether a goroutine of this client holds the key, or the last head has heard that
-// it is held.
+// taken reports whether a goroutine of this client holds the key, or the store's last response said
+// that the key is held.
 func (q *queue) taken() (taken bool) {
 	q.change(func() { taken = q.lease != nil || q.answer.held != nil })
 	return taken
@@ -250,7 +254,7 @@ func (q *queue) held(w *waiter) *HeldError {
 	return l.held(place)
 }
 
-// held returns the error for a claim that l leaves no room for.
+// held returns the HeldError for a waiter that l blocks, at the given position in the queue.
 func (l *Lease) held(place int) *HeldError {
 	k := l.claim
 	k.mu.Lock()
@@ -267,10 +271,10 @@ func (l *Lease) held(place int) *HeldError {
 	}
 }
 
-// handOver ends the lease of k as released, and gives k to the first in the queue. It
-// returns nil if nobody waits, or if the claim must be released in the store. That is so
-// if the claim was asked for or downgraded, if its tokens are used up, or if an attempt without
-// an answer may still reach the store. It is called with k.mu held. Call wake after unlocking.
+// handOver releases the current lease of k, and passes k to the first waiter in the queue. It
+// returns nil if nobody waits, or if the claim must be released in the store: someone has requested
+// its release, it was downgraded, its tokens are used up, or an unanswered attempt may still reach
+// the store. It is called with k.mu held. Call wake after unlocking.
 func (q *queue) handOver(k *claim, now term.Instant) (wake func()) {
 	c, l := k.client, k.lease
 	left := k.Grant.Token + uint64(max(k.Grant.Block, 1)) - 1 - l.token // tokens left in the block
@@ -280,16 +284,16 @@ func (q *queue) handOver(k *claim, now term.Instant) (wake func()) {
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.lease != l || q.head != nil { // a head waits in the store's queue, ahead of all who wait here
+	if q.lease != l || q.head != nil { // a head is already waiting in the store's queue, and must not be overtaken
 		return nil
 	}
 	i := slices.IndexFunc(q.waiters, func(w *waiter) bool { return w.ctx.Err() == nil })
 	if i < 0 || q.waiters[i].lock.client.opts != c.opts {
-		return nil // nobody is there, or it wants another TTL, say
+		return nil // there is no waiter, or it has different options, such as another TTL
 	}
 	w := q.waiters[i]
 	q.waiters = slices.Delete(q.waiters, i, i+1)
-	useUp := uint64(len(q.waiters)) >= left-1 // without the caller of l
+	useUp := uint64(len(q.waiters)) >= left-1 // the queued waiters will use up the block, even if the releasing goroutine does not queue again
 	l.end(ErrReleased)
 	k.term = t
 	w.handed = k.lend(w, l.token+1, now.At)
@@ -298,7 +302,7 @@ func (q *queue) handOver(k *claim, now term.Instant) (wake func()) {
 	return func() {
 		close(w.turn)
 		if useUp {
-			runtime.Gosched() // let the others run, which all wait for the next lease
+			runtime.Gosched() // yield to the new holder, which all other waiters are waiting for
 		}
 	}
 }

@@ -10,20 +10,19 @@ import (
 	"github.com/pawlock/pawl/internal/term"
 )
 
-// A keeper looks after all claims of a client. It starts renewals when they are due, and
-// ends leases when their time is over. It has one heap and one timer. It never waits for
-// I/O, so a slow store can't delay the next claim.
+// A keeper schedules the renewal and expiry of all claims of a client, with one heap and one timer.
+// It never waits for I/O, so a slow request for one claim can't delay the others.
 //
-// A lease goes on renewing even if its caller keeps no reference to it, because that is a correct
-// way to hold a lock for the life of a process. A finalizer would end the lease whenever the
-// garbage collector runs, and nobody would hear of the loss.
+// A lease is renewed even if its caller keeps no reference to it, because that is a valid way to
+// hold a lock for the life of a process. A finalizer would silently drop the lock whenever the
+// garbage collector runs.
 type keeper struct {
 	shared  *shared
 	mu      sync.Mutex
 	claims  claimHeap          // guarded by mu
 	timer   *time.Timer        // guarded by mu
 	at      time.Duration      // guarded by mu: when the timer is due, or never
-	servers map[string]*server // guarded by mu: those to which a renewal waits or is under way
+	servers map[string]*server // guarded by mu: the servers that have renewals queued or in flight
 }
 
 // schedule sets the time at which the keeper looks at k next, unless k has ended. It is
@@ -35,7 +34,7 @@ func (kp *keeper) schedule(k *claim) {
 	kp.mu.Lock()
 	defer kp.mu.Unlock()
 	k.due = k.term.Next()
-	if k.renewBy != 0 { // one turn at a time
+	if k.renewBy != 0 { // a renewal is already queued or in flight, so don't schedule another
 		k.due = min(k.renewBy, k.term.End())
 	}
 	if k.index < 0 {
@@ -46,8 +45,8 @@ func (kp *keeper) schedule(k *claim) {
 	kp.arm()
 }
 
-// remove stops looking after k. It does not touch the timer: one useless wake-up costs less
-// than a new timer for every release.
+// remove takes k out of the heap. It does not touch the timer: one useless wake-up costs less than
+// a new timer for every release.
 func (kp *keeper) remove(k *claim) {
 	kp.mu.Lock()
 	defer kp.mu.Unlock()
@@ -73,7 +72,7 @@ func (kp *keeper) run() {
 		case due && k.renewBy == 0:
 			k.renewBy = never
 			kp.enqueue(k, k.Grant.Home)
-		case k.renewBy != 0 && now.At >= k.renewBy: // its own timer is late if the machine has slept
+		case k.renewBy != 0 && now.At >= k.renewBy: // the renewal has timed out; its context's timer fires late after a system suspend
 			k.renewBy = never
 			k.endTurn()
 		}
@@ -94,10 +93,9 @@ func (kp *keeper) first() *claim {
 	return nil
 }
 
-// glance is the longest time that the timer is set for while there are leases. If a
-// thirtieth of the TTL is longer, that counts. Timers stand still while the machine
-// sleeps. With this limit a lease that ended during the sleep is cancelled soon after
-// waking.
+// glance caps the timer's interval while there are leases; the cap is a thirtieth of the TTL if
+// that is longer. Timers stop during system suspend, so the cap ensures that a lease that expired
+// in the meantime is cancelled soon after the machine wakes.
 const glance = time.Second
 
 // arm sets the timer for the first claim. It is called with mu held.
@@ -107,7 +105,7 @@ func (kp *keeper) arm() {
 	}
 	first, now := kp.claims[0], kp.shared.now().At
 	wait := min(max(0, first.due-now), max(glance, first.client.opts.TTL/30))
-	kp.at = min(now+wait, first.due) // else each call would start another run while first is overdue
+	kp.at = min(now+wait, first.due) // at most first.due, or each call of arm would fire the timer again while first is overdue
 	if kp.timer == nil {
 		kp.timer = time.AfterFunc(wait, kp.run)
 		return
@@ -115,22 +113,21 @@ func (kp *keeper) arm() {
 	kp.timer.Reset(wait)
 }
 
-// Each renewal has a goroutine, because a backend may return late or never. Claims that
-// were granted together are due together. So a process with a hundred thousand leases
-// would start as many goroutines at once.
+// renewalsAtOnce limits the concurrent renewals per server (driver.Grant.Home). Each renewal has a
+// goroutine, because a backend may return late or never. Claims that were granted together are due
+// together, so without a limit a hundred thousand leases would start as many goroutines.
 //
-// Therefore only renewalsAtOnce renewals go to one server (driver.Grant.Home) at a time.
-// The others wait for a place. A dead server fills only its own places, so renewals to
-// the other servers go on.
+// Further renewals wait for a free slot. A dead server fills only its own slots, so renewals on the
+// other servers continue.
 const renewalsAtOnce = 1024
 
-// A server is a part of the store that can fail alone.
+// A server tracks the renewals for one part of the store that can fail independently.
 type server struct {
 	waiting  []*claim // guarded by keeper.mu: in the order in which their renewals were due
 	underway int      // guarded by keeper.mu
 }
 
-// enqueue starts the renewal of k, or lets it wait for a place at the server home.
+// enqueue starts the renewal of k, or queues it if the server named home has no free slot.
 func (kp *keeper) enqueue(k *claim, home string) {
 	kp.mu.Lock()
 	defer kp.mu.Unlock()
@@ -147,9 +144,9 @@ func (kp *keeper) enqueue(k *claim, home string) {
 	kp.shared.workers.Start(func() { kp.renew(k, home) })
 }
 
-// renew sends the renewal of k, if it is still due. Its turn is over when it has an
-// answer, when the next try is due, or when the lease ends. So a backend that never returns
-// can't keep the place. The request outlives its turn, because the store may only be slow.
+// renew sends the renewal of k, if it is still due. The renewal gives up its slot when the response
+// arrives, when a retry is due, or when the lease ends, so a backend that never returns can't
+// occupy the slot forever. A retry does not cancel the request, because the store may only be slow.
 func (kp *keeper) renew(k *claim, home string) {
 	k.mu.Lock()
 	now := kp.shared.now()
@@ -174,7 +171,7 @@ func (kp *keeper) renew(k *claim, home string) {
 	kp.schedule(k)
 	k.mu.Unlock()
 	stop := context.AfterFunc(turn, func() { kp.dequeue(k, home) })
-	_ = k.renew(ctx, overdue) // the observer already knows
+	_ = k.renew(ctx, overdue) // k.renew reports errors to the observer
 	k.mu.Lock()
 	k.renewals = slices.DeleteFunc(k.renewals, func(c *context.CancelFunc) bool { return c == &cancel })
 	k.mu.Unlock()
@@ -183,7 +180,7 @@ func (kp *keeper) renew(k *claim, home string) {
 	}
 }
 
-// dequeue ends the renewal of k, and gives its place to the next one.
+// dequeue reschedules k after a renewal, and passes its slot to the next queued renewal.
 func (kp *keeper) dequeue(k *claim, home string) {
 	k.mu.Lock()
 	k.renewBy, k.endTurn = 0, nil
@@ -201,7 +198,7 @@ func (kp *keeper) dequeue(k *claim, home string) {
 	}
 }
 
-// A claimHeap has the claim that is due first on top.
+// A claimHeap is a min-heap of claims, ordered by due time.
 type claimHeap []*claim
 
 func (h claimHeap) Len() int           { return len(h) }

@@ -18,42 +18,42 @@ import (
 // until it is released or lost. Its methods are safe for concurrent use.
 type Lease struct {
 	lock   *Lock
-	claim  *claim          // granted by the store; after this lease another one may have it
-	root   *Lease          // for a re-entrant lease, the lease around it; else nil
-	values context.Context // those that the requests for it have: of the acquire, but without an end
+	claim  *claim          // the store's grant, which may be handed over to another lease after this one
+	root   *Lease          // for a nested re-entrant lease, the outermost lease; otherwise nil
+	values context.Context // the context for renewals: the values of the acquire's context, without its cancellation
 	token  uint64
 	began  time.Duration  // when the request that was granted was sent, or when the claim was handed over
-	told   sync.WaitGroup // done when the observer has heard of the grant
+	told   sync.WaitGroup // done once Observer.Acquired has been called
 
 	smaller atomic.Pointer[Lock] // the lock that it was downgraded to, or nil; written with claim.mu held
 
-	used  bool                    // guarded by claim.mu: its caller has got it, and can use it
-	cause error                   // guarded by claim.mu: why it has ended, nil before
-	over  time.Duration           // guarded by claim.mu: when it has ended, never before
-	under map[any]func(why error) // guarded by claim.mu: ends each context and each lease that ends with this one
+	used  bool                    // guarded by claim.mu: the lease was returned to the caller, so MinHold or a Once period applies to its release
+	cause error                   // guarded by claim.mu: why the lease ended; nil while it is held
+	over  time.Duration           // guarded by claim.mu: when the lease ended; the constant never while it is held
+	under map[any]func(why error) // guarded by claim.mu: cancel functions of the contexts and nested leases that depend on this lease
 }
 
 // A claim is one grant of the store to this client, and the state that all requests about
 // it share. One lease has it at a time.
 type claim struct {
 	client *Client
-	queue  *queue // of the goroutines that may have it next; nil if it is not handed over
+	queue  *queue // the goroutines that the claim may be handed over to; nil if hand-over is disabled
 
 	mu           sync.Mutex            // never held across I/O; taken before the mutexes of the queues and the keeper
 	driver.Claim                       // only Grant, Persist, Local and the size change; guarded by mu
 	lease        *Lease                // guarded by mu: the lease that has it now, or had it last
 	term         term.Term             // guarded by mu
 	lost         *LostError            // guarded by mu: why it was lost, nil if it was not
-	gone         bool                  // guarded by mu: the store has no trace of it any more
+	gone         bool                  // guarded by mu: there is nothing left for this client to release in the store
 	releasing    chan struct{}         // guarded by mu: closed when the release under way has ended
 	doubt        bool                  // guarded by mu: a release was sent, and its outcome is unknown
 	released     error                 // guarded by mu: the result of the confirmed release
-	late         time.Duration         // guarded by mu: until when an attempt without an answer may reach the store
-	asked        chan struct{}         // guarded by mu: closed when somebody has asked for the lease; made by Revoked
-	notice       *Notice               // guarded by mu: the last request for the lease
-	renewBy      time.Duration         // guarded by mu: when the keeper gives up its renewal; never unless that is under way, 0 if there is none
+	late         time.Duration         // guarded by mu: the latest time at which an unanswered acquire attempt may reach the store
+	asked        chan struct{}         // guarded by mu: closed when someone requests a release; created by Revoked
+	notice       *Notice               // guarded by mu: the latest release request
+	renewBy      time.Duration         // guarded by mu: when the keeper stops waiting for the current renewal; never if that is queued or has timed out, 0 if there is none
 	renewals     []*context.CancelFunc // guarded by mu: cancel the renewals under way
-	endTurn      context.CancelFunc    // guarded by mu: lets the next renewal start beside them
+	endTurn      context.CancelFunc    // guarded by mu: frees the current renewal's slot without cancelling its request
 
 	due   time.Duration // guarded by keeper.mu
 	index int           // guarded by keeper.mu: its place in the heap, -1 if removed
@@ -81,8 +81,8 @@ func (c carrier) Value(key any) any {
 	return c.Context.Value(key)
 }
 
-// newLease starts a lease for w, whose request was sent at sent and was granted. It
-// returns nil if nothing useful is left of the grant.
+// newLease starts a lease from the grant in w.claim. sent is when the request was sent. It returns
+// nil if the grant arrived so late that the lease would already have expired.
 func newLease(w *waiter, sent term.Instant) *Lease {
 	c, o := w.lock.client, &w.lock.client.opts
 	config := term.Config{RenewEvery: o.renewEvery(), Grace: o.Grace, Drift: o.Drift, MaxHold: o.MaxHold}
@@ -100,11 +100,11 @@ func newLease(w *waiter, sent term.Instant) *Lease {
 // renewEvery returns the time between renewals, or a negative one if there are none.
 func (o *Options) renewEvery() time.Duration { return cmp.Or(o.RenewEvery, o.TTL/3) }
 
-// lend gives k to a new lease for w.
+// lend creates a lease for w, and makes it the current lease of k.
 func (k *claim) lend(w *waiter, token uint64, began time.Duration) *Lease {
 	l := &Lease{lock: w.lock, claim: k, values: context.WithoutCancel(w.ctx), token: token, began: began, over: never}
 	l.told.Add(1)
-	k.lease, k.asked = l, nil // nobody has asked for l
+	k.lease, k.asked = l, nil // the new lease has no release request yet
 	return l
 }
 
@@ -140,7 +140,8 @@ func (l *Lease) Context(ctx context.Context) context.Context {
 	return inner
 }
 
-// endWith lets x end with l. It is called with claim.mu held.
+// endWith registers end, under the map key x, to be called when l ends. If l has already ended, it
+// calls end immediately. It is called with claim.mu held.
 func (l *Lease) endWith(x any, end func(why error)) {
 	if l.cause != nil {
 		end(l.cause)
@@ -152,8 +153,8 @@ func (l *Lease) endWith(x any, end func(why error)) {
 	l.under[x] = end
 }
 
-// end ends l, and everything that ends with it, before it returns. Only the first call has
-// an effect. It is called with claim.mu held.
+// end marks l as ended, and synchronously cancels its contexts and nested leases. Only the first
+// call has an effect. It is called with claim.mu held.
 func (l *Lease) end(why error) {
 	if l.cause != nil {
 		return
@@ -269,7 +270,7 @@ func asLost(err error) *LostError {
 	return &LostError{Reason: driver.Expired}
 }
 
-// do calls f within l, and releases l.
+// do calls f with the context of l, and then releases l.
 func (l *Lease) do(ctx context.Context, f func(ctx context.Context, lease *Lease) error) (err error) {
 	defer func() { err = join(err, l.Release(ctx)) }() // also when f panics
 	return f(l.Context(ctx), l)

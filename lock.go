@@ -20,9 +20,9 @@ type Lock struct {
 	key              string
 	weight, capacity int
 	every            time.Duration // the period of a Once; otherwise 0
-	reentrant        bool          // it may be acquired again within itself
-	alone            bool          // leases never share a claim, so each has the token that Inspect shows
-	resumed          bool          // its claim comes from a handle
+	reentrant        bool          // code that already holds the key may acquire it again
+	alone            bool          // disables hand-over, so that each lease has the token that Inspect shows
+	resumed          bool          // created by Resume, from a handle
 }
 
 // Key returns the name of the lock.
@@ -63,7 +63,7 @@ func (l *Lock) Acquire(ctx context.Context) (*Lease, error) {
 	return l.acquire(ctx, true, nil)
 }
 
-// patience returns ctx with an end after [Options].Wait, if there is one.
+// patience returns ctx with [Options].Wait as its timeout, if that option is set.
 func (c *Client) patience(ctx context.Context) (context.Context, context.CancelFunc) {
 	if c.opts.Wait == 0 {
 		return ctx, func() {}
@@ -126,9 +126,9 @@ func (l *Lock) acquire(ctx context.Context, wait bool, multi *multiStep) (*Lease
 	})
 }
 
-// within reports whether ctx belongs to a live lease of l's key, and whether code under ctx
-// would be stuck if it waited for l: it would wait for itself. That is so if one of the two
-// wants all of the key, and l is not re-entrant there.
+// within reports whether ctx derives from a live lease on l's key (inside), and whether waiting for
+// l under that lease would deadlock (stuck). It would if either the lease or l is exclusive, unless
+// l is re-entrant and the lease is exclusive.
 func (l *Lock) within(ctx context.Context) (inside, stuck bool) {
 	for at := range l.around(ctx) {
 		if at.Valid() {
@@ -152,9 +152,8 @@ func (l *Lock) around(ctx context.Context) iter.Seq[*Lease] {
 	}
 }
 
-// claim returns a claim on l, without an ID. A Once takes no place in the store's queue:
-// if its machine crashed there, its place would last as long as its claim, a whole
-// period.
+// claim returns a claim on l, without an ID. A Once never joins the store's queue: its TTL is a
+// whole period, so a waiter that crashed would block the queue for that long.
 func (l *Lock) claim(wait bool) driver.Claim {
 	return driver.Claim{
 		Key:      l.key,
@@ -173,20 +172,23 @@ func (l *Lock) claim(wait bool) driver.Claim {
 // released.
 func (l *Lock) minHold() time.Duration { return max(l.client.opts.MinHold, l.every) }
 
-// ttl returns the TTL of a claim on l, passed after its grant. It is never shorter than
-// the rest of the period.
+// ttl returns the TTL to request for a claim on l, where passed is the time since the grant. For a
+// Once it is never shorter than the rest of the period.
 func (l *Lock) ttl(passed time.Duration) time.Duration {
 	o := &l.client.opts
 	return max(o.TTL, l.every-passed) + o.Grace
 }
 
-// reliable returns for how long the holder can count on a claim on l. It has asked for one TTL,
-// and the store has granted another.
+// reliable returns how long the holder can rely on a claim on l, given the TTL that it asked for
+// and the TTL that the store granted.
 //
-// In the period of a Once each renewal asks for less than the one before. So the next renewal
-// takes back what the store has added, for example by rounding. After a Resume we can only
-// estimate the end of the period, and a late renewal of the last holder may set an earlier one.
-// That renewal may also lack our Grace. No renewal asks for less than the TTL of the options.
+// During a Once period, each renewal requests a shorter TTL than the one before. Any extra time
+// that the store granted, for example by rounding up, is unreliable, because the next renewal
+// removes it.
+//
+// After Resume, the end of the period is only an estimate, and a delayed renewal by the previous
+// holder may set an earlier expiry. That renewal may also lack our Grace. However, no renewal
+// requests less than Options.TTL.
 func (l *Lock) reliable(asked, granted time.Duration) time.Duration {
 	o := &l.client.opts
 	switch {

@@ -14,7 +14,7 @@ import (
 // transfer, or one table to read and another to write. Like a [Lock], it is stateless.
 type Multi struct {
 	client *Client
-	locks  []*Lock // sorted by key, as in every process
+	locks  []*Lock // sorted by key, so that every process acquires them in the same order
 }
 
 // Multi combines one or more locks.
@@ -87,8 +87,8 @@ func (m *Multi) validate() error {
 // errMemberLost means that one lock was lost while we waited for the others.
 var errMemberLost = errors.New("lost while waiting for the other locks")
 
-// acquire tries to get each lock once. If it can't go on, it releases the locks that it
-// has.
+// acquire makes one pass over the locks, acquiring each in order. If it fails, it releases those
+// that it already holds.
 func (m *Multi) acquire(ctx context.Context, queue bool) (MultiLease, error) {
 	if err := m.validate(); err != nil {
 		return nil, err
@@ -113,7 +113,7 @@ func (m *Multi) acquire(ctx context.Context, queue bool) (MultiLease, error) {
 			m.abandon(ctx, held)
 			return nil, err
 		}
-		wait = lease.Context(wait) // the others are acquired while this one lasts
+		wait = lease.Context(wait) // stop waiting for the remaining locks if this lease is lost
 	}
 	return held, nil
 }
@@ -128,7 +128,7 @@ func (m *Multi) abandon(ctx context.Context, held MultiLease) {
 		for _, l := range held {
 			l.freeAtOnce()
 		}
-		_ = held.Release(ctx) // it goes on by itself until it is confirmed
+		_ = held.Release(ctx) // on failure, Release keeps retrying in the background
 	})
 	select {
 	case <-done:

@@ -7,17 +7,20 @@ import (
 	"github.com/pawlock/pawl/internal/ctxvalue"
 )
 
-// pawl once waits for a store that fails, but not for a holder. It can't simply repeat a try: each
-// try has a new claim ID, so a grant whose response was lost would look like another machine's
-// run. It calls Acquire instead, which keeps its ID, with the limits of a [ctxvalue.OnceWait].
+// The command "pawl once" waits out a store outage, but does not wait for a holder. It can't simply
+// retry TryAcquire: each call has a new claim ID, so a grant whose response was lost would look
+// like another machine's run. Instead it calls Acquire, which keeps its ID, with the limits of a
+// [ctxvalue.OnceWait].
 
-// leftForHolder returns how much longer w may wait for the holder in its way, apart from its context.
+// leftForHolder returns how much longer the OnceWait limits let w wait for the current holder. It
+// does not consider the context's deadline.
 func (w *waiter) leftForHolder() time.Duration {
 	limits, ok := ctxvalue.OnceWaitOf(w.ctx)
 	if !ok {
 		return never
 	}
-	// A busy SQLite file counts as held, but by nobody. That does not show that the job has run.
+	// A busy SQLite file is reported as held, with an empty holder. That does not prove that the
+	// job has run, so wait at least as long as for an outage.
 	if h := &w.answer.held.Holder; h.ID == "" && !h.Foreign {
 		limits.Holder = max(limits.Holder, limits.Outage)
 	}
@@ -26,7 +29,7 @@ func (w *waiter) leftForHolder() time.Duration {
 
 // skipPeriod returns the error of a Once that has no time left to wait for the holder.
 func (w *waiter) skipPeriod() error {
-	if w.told { // it has waited
+	if w.told { // w has already been reported as waiting
 		return w.giveUp(context.DeadlineExceeded)
 	}
 	return w.endHeld()

@@ -49,9 +49,9 @@ type Clock interface {
 // supports, the default is the nearest supported TTL.
 const DefaultTTL = 30 * time.Second
 
-// These are the limits of a TTL for any store. With a TTL below minTTL nothing would be
-// left after the margin and the allowance for clocks. A TTL up to maxTTL can be added to
-// a clock without overflow.
+// These are the TTL limits for every store. Below minTTL, no lease time would remain after
+// deducting the safety margin and the allowance for clock drift. A TTL up to maxTTL can be added to
+// a clock reading without overflow.
 const (
 	minTTL = 10 * time.Millisecond
 	maxTTL = 10 * 365 * 24 * time.Hour
@@ -69,7 +69,7 @@ func defaults(t driver.Traits) Options {
 	}
 }
 
-// or returns o with the fields of base for those that are zero.
+// or returns o with its zero fields filled in from base.
 func (o Options) or(base Options) Options {
 	return Options{
 		TTL:        cmp.Or(o.TTL, base.TTL),
@@ -121,7 +121,7 @@ func (o *Options) validate(t driver.Traits) error {
 	return driver.ValidateLabel(o.Label)
 }
 
-// limits returns the traits of a store with limits for the TTL that hold for any store.
+// limits returns t with its TTL range clamped to minTTL and maxTTL.
 func limits(t driver.Traits) driver.Traits {
 	t.MinTTL, t.MaxTTL = max(t.MinTTL, minTTL), min(cmp.Or(t.MaxTTL, maxTTL), maxTTL)
 	return t

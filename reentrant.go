@@ -35,7 +35,7 @@ func (l *Lock) Reentrant() *Lock {
 // maxDepth is how deep a re-entrant lock may be nested.
 const maxDepth = 100
 
-// reenter returns a lease within one that ctx belongs to, if that one holds what l wants.
+// reenter returns a nested lease if ctx derives from a lease that holds at least what l requests.
 // Otherwise it returns nil.
 func (l *Lock) reenter(ctx context.Context) (*Lease, error) {
 	depth := 1
@@ -55,8 +55,8 @@ func (l *Lock) reenter(ctx context.Context) (*Lease, error) {
 	return nil, nil
 }
 
-// enter returns a lease within the hold of l. It returns nil if l has ended, or holds less
-// than what is wanted.
+// enter returns a re-entrant lease nested in l. It returns nil if l has ended, or holds less than
+// want requests.
 func (l *Lease) enter(want *Lock) *Lease {
 	if !l.Valid() {
 		return nil
@@ -71,7 +71,7 @@ func (l *Lease) enter(want *Lock) *Lease {
 	return inner
 }
 
-// entered reports whether a lease is within l. It is called with claim.mu held.
+// entered reports whether l has a nested lease. It is called with claim.mu held.
 func (l *Lease) entered() bool {
 	for x := range l.under {
 		if _, ok := x.(*Lease); ok {
@@ -81,7 +81,7 @@ func (l *Lease) entered() bool {
 	return false
 }
 
-// leave releases l, which is within another lease.
+// leave releases l, which is a nested re-entrant lease.
 func (l *Lease) leave() error {
 	k := l.claim
 	k.mu.Lock()

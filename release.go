@@ -98,14 +98,14 @@ func (k *claim) endRelease(claim driver.Claim, sent time.Duration, err error) er
 	if decided {
 		c.releaseAgain(claim, sent, late, err)
 	} else {
-		claim := claim // goes to the heap only here
+		claim := claim // copied, so that claim escapes to the heap only on this path
 		c.background(func() {
 			err := err
 			if end > c.now().At {
 				err = c.release(context.Background(), claim, end) // the caller already knows that the outcome is unknown
 			}
 			for retry.Denied(err) && c.now().At+time.Second < end && sleep(c.closed, time.Second) == nil {
-				err = c.release(context.Background(), claim, end) // a denial may pass, but Close does not wait for that
+				err = c.release(context.Background(), claim, end) // a permission error may be temporary, so retry until the client is closed
 			}
 			c.releaseAgain(claim, sent, late, err)
 		})
@@ -116,21 +116,22 @@ func (k *claim) endRelease(claim driver.Claim, sent time.Duration, err error) er
 	return err
 }
 
-// releaseAgain withdraws a claim in the background, after a release that began at sent and ended
-// with err. An attempt without an answer may reach the store until late, and take the key again.
+// releaseAgain releases a claim once more in the background, if an unanswered acquire attempt could
+// arrive after the first release and lock the key again. Such an attempt can reach the store until
+// the time late. sent and err are the start time and the result of the first release.
 func (c *Client) releaseAgain(claim driver.Claim, sent, late time.Duration, err error) {
 	if err != nil && !errors.Is(err, driver.ErrLost) {
-		sent = c.now().At // a store that does not answer shall not keep Close waiting
+		sent = c.now().At // count from now, so that an unresponsive store does not keep Close waiting
 	}
 	if mayFollow(late, sent) && claim.Keep == 0 {
-		claim := claim // goes to the heap only here
+		claim := claim // copied, so that claim escapes to the heap only on this path
 		c.background(func() { c.withdraw(claim, late) })
 	}
 }
 
-// ended returns the result of releasing a lease that has ended. If the clock ended the
-// lease, the store may still have the claim. The caller has now stopped its work, so the
-// claim can be withdrawn. It is called with mu held.
+// ended returns the result of Release for a lease that has already ended. If the lease expired on
+// the client's clock, the store may still have the claim. The call to Release shows that the work
+// has stopped, so the claim can now be withdrawn. It is called with mu held.
 func (k *claim) ended() error {
 	if k.lost == nil {
 		return k.released
@@ -155,7 +156,7 @@ func (k *claim) endClosed() error {
 	}
 	k.gone = true
 	k.lose(&LostError{Reason: driver.Closed})
-	if k.lease.lock.resumed && !k.lease.used { // Resume fails, and leaves the lock to its handle
+	if k.lease.lock.resumed && !k.lease.used { // Resume is about to fail: keep the key locked, so that the handle stays usable
 		k.mu.Unlock()
 		return nil
 	}
@@ -169,8 +170,8 @@ func (k *claim) endClosed() error {
 	return c.fail("release", claim.Key, err)
 }
 
-// kept returns the claim as the release sends it. If the lease was used, the key stays
-// taken until MinHold, or the period of a Once, has passed since the grant. It is called
+// kept returns the claim to send in a release. If the lease was used, Keep is set so that the key
+// stays locked until MinHold, or the period of a Once, has elapsed since the grant. It is called
 // with mu held.
 func (k *claim) kept(now term.Instant) driver.Claim {
 	claim, l := k.Claim, k.lease
@@ -180,16 +181,15 @@ func (k *claim) kept(now term.Instant) driver.Claim {
 	return claim
 }
 
-// withdraw releases a claim that nobody wants: its acquire was cancelled, or the outcome
-// is unknown. It tries until the store confirms, or the claim has ended by itself. An
-// attempt may still reach the store until late, so withdraw releases once more after
-// that.
+// withdraw releases a claim that is no longer wanted, because its acquire was cancelled or had an
+// unknown outcome. It retries until the store confirms or the claim expires. An unanswered attempt
+// may still reach the store until the time late, so withdraw releases once more after that time.
 func (c *Client) withdraw(claim driver.Claim, late time.Duration) {
 	end := max(c.now().At, late) + claim.TTL
 	if late > 0 && claim.Keep == 0 {
-		claim.Grant = driver.Grant{} // that attempt may get a grant with another token
+		claim.Grant = driver.Grant{} // release by ID alone: a delayed attempt may be granted with a different token
 	}
-	var limit attempts.Withdrawals // none if the store has answered all attempts
+	var limit attempts.Withdrawals // no concurrency limit if the store has answered every attempt
 	if late > 0 {
 		limit = c.withdrawals
 	}
@@ -210,8 +210,9 @@ func (c *Client) withdraw(claim driver.Claim, late time.Duration) {
 	}
 }
 
-// mayFollow reports whether an attempt that is valid until late may reach the store behind a release
-// that began at sent. The time of the release's answer says nothing, because the answer may be slow.
+// mayFollow reports whether an acquire attempt with the deadline late may reach the store after a
+// release that was sent at the time sent. It uses the release's send time, because the response may
+// arrive long after the store executed the release.
 func mayFollow(late, sent time.Duration) bool { return late > 0 && sent < late+lateSlack }
 
 // lateSlack allows for the difference between our deadline and the store's view of it.
@@ -225,8 +226,8 @@ func (c *Client) release(ctx context.Context, claim driver.Claim, end time.Durat
 	ctx = context.WithoutCancel(ctx)
 	doubt, patience := false, min(c.opts.TTL/6, 2*time.Second)
 	for next := 10 * time.Millisecond; ; next = min(2*next, time.Second) {
-		// The timeout ends at end, but is long enough for one attempt. It does not grow
-		// with long TTLs, because a request may be lost with any TTL.
+		// Don't wait past end, except to give one attempt enough time. The timeout is capped even
+		// for long TTLs, because a lost request needs a prompt retry whatever the TTL is.
 		timeout := max(50*time.Millisecond, min(patience, end-c.now().At))
 		r, _ := workers.Ask(ctx, c.workers, timeout, func(ctx context.Context) (struct{}, error) { return struct{}{}, c.backend.Release(ctx, claim) })
 		err := r.Err
@@ -244,9 +245,9 @@ func (c *Client) release(ctx context.Context, claim driver.Claim, end time.Durat
 	}
 }
 
-// afterDoubt returns the error of a release that was sent before, with an unknown
-// outcome. If the claim is gone, our first release has probably ended it, so that is
-// success. Only if the store knows that somebody forced it, the error stays.
+// afterDoubt interprets the error of a release that was retried after an unknown outcome. If the
+// claim is gone, the first release probably removed it, so ErrLost counts as success, unless the
+// store reports a forced release.
 func afterDoubt(err error) error {
 	if errors.Is(err, driver.ErrLost) && asLost(err).Reason != driver.Forced {
 		return nil

@@ -33,7 +33,8 @@ func (l *Lease) Renew(ctx context.Context) error {
 // A restarter is a request that restarts the TTL of a granted claim: a renewal or a downgrade.
 type restarter func(context.Context, driver.Claim) (driver.Grant, error)
 
-// restart sends the request op for a caller, and waits for the answer.
+// restart sends the request for a call to Renew or Downgrade, and waits for the response. op names
+// the operation in errors.
 func (l *Lease) restart(ctx context.Context, op string, send restarter) error {
 	k := l.claim
 	k.mu.Lock()
@@ -50,11 +51,12 @@ func (l *Lease) restart(ctx context.Context, op string, send restarter) error {
 	return cmp.Or(l.Check(0), r.Err)
 }
 
-// errTold marks the failure of a renewal that the observer knows already.
+// errTold marks a renewal failure that has already been reported to the observer.
 var errTold = errors.New("overdue")
 
-// renew sends one renewal for the keeper. If overdue ends without an answer, the observer hears
-// of that at once: the request stays open for most of the lease, too long for a warning.
+// renew sends one background renewal. If the context overdue is done before the response arrives,
+// the observer is notified immediately. The request itself times out only after most of the lease,
+// which would be too late for a warning.
 func (k *claim) renew(ctx, overdue context.Context) error {
 	return k.restart(ctx, "renew", func(ctx context.Context, claim driver.Claim) (driver.Grant, error) {
 		stop := context.AfterFunc(overdue, k.overdue)
@@ -77,9 +79,10 @@ func (k *claim) overdue() {
 	}
 }
 
-// restart sends one request and applies the answer: renewed, lost, refused or unknown. The last
-// two change nothing. The lease ends in time even if send never returns. It calls the
-// observer without mu, because the observer may be slow or call the lease.
+// restart sends one renewal or downgrade, and applies the result: renewed, lost, rejected or
+// unknown. The last two leave the deadline unchanged. The lease expires on time even if send never
+// returns. The observer is called without mu held, because it may be slow or call the lease's
+// methods.
 func (k *claim) restart(ctx context.Context, op string, send restarter) error {
 	c := k.client
 	k.mu.Lock()
@@ -96,7 +99,7 @@ func (k *claim) restart(ctx context.Context, op string, send restarter) error {
 	l, now := k.lease, c.now()
 	left := k.term.Left(now)
 	if err == nil && grant.Units != 0 && grant.Units < k.Units() {
-		err = handle.Outdated() // the downgrade was not ours, because shrink changes k first
+		err = handle.Outdated() // another holder of the handle downgraded the claim: our own downgrade would have updated k first
 	}
 	switch {
 	case errors.Is(err, driver.ErrLost):
@@ -114,7 +117,7 @@ func (k *claim) restart(ctx context.Context, op string, send restarter) error {
 		}
 		grant.Token, grant.Block = k.Grant.Token, k.Grant.Block // a renewal never changes them
 		if sent.At < k.term.Sent().At {
-			grant.Now = k.Grant.Now // a handle needs the store's clock at the latest renewal
+			grant.Now = k.Grant.Now // out-of-order response: keep the latest renewal's store time, which Detach puts in the handle
 		}
 		k.Grant = grant
 		c.keeper.schedule(k)
@@ -141,10 +144,9 @@ func (k *claim) restart(ctx context.Context, op string, send restarter) error {
 	return l.cause
 }
 
-// tooLate handles a renewal that succeeded after the lease had ended. The lease is not
-// revived: the claim is withdrawn from the store. But the claim stays until the moment at
-// which it would have ended without this renewal, grace included. Close does not wait for
-// that moment. It is called with mu held.
+// tooLate handles a renewal that succeeded after the lease was lost. The lease is not revived. The
+// claim is withdrawn from the store, but only at the time when it would have expired without this
+// renewal, including Grace. Close does not wait for that time. It is called with mu held.
 func (k *claim) tooLate(now term.Instant) {
 	if k.lost != nil && !k.gone {
 		end, claim := k.term.Deadline()+k.client.opts.Grace, k.kept(now)

@@ -49,7 +49,7 @@ func ParseToken(text string) (Token, error) {
 		return bad("has a mode other than x or s")
 	}
 	number, err := strconv.ParseUint(digits, 10, 64)
-	if err != nil || strconv.FormatUint(number, 10) != digits { // each token has only one text
+	if err != nil || strconv.FormatUint(number, 10) != digits { // accept only the canonical form, without leading zeros
 		return bad("does not end with a number")
 	}
 	t := Token{Key: strings.Clone(key), Shared: mode == "s", Number: number}
@@ -66,7 +66,7 @@ func (t Token) Validate() error {
 	switch {
 	case t.Number == 0:
 		return &FieldError{Field: "Number", Why: fmt.Sprintf("of the token of %.80q is 0: its store has no fencing tokens", t.Key)}
-	case t.Number > driver.MaxToken: // once seen, it would shut out all holders for ever
+	case t.Number > driver.MaxToken: // a guard that recorded this number would reject every real token from then on
 		return &FieldError{Field: "Number", Why: fmt.Sprintf("of the token of %.80q is %d: no store grants more than %d", t.Key, t.Number, uint64(driver.MaxToken))}
 	}
 	return nil
