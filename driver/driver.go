@@ -4,9 +4,9 @@
 //
 // # The one rule
 //
-// A resource is a key with a number of units, its capacity. The claims on it stand in a
-// queue, in order of arrival. A claim takes some of the units, its weight. It holds if
-// the claims ahead of it leave room:
+// A resource is a key with a number of units, its capacity. A claim is a request for some of those
+// units, its weight. The claims on a key form a FIFO queue, and a claim holds the key if the claims
+// ahead of it leave room:
 //
 //	weight of all live claims ahead + its own weight <= capacity
 //
@@ -20,10 +20,10 @@
 //
 // # Identity before I/O
 //
-// The caller makes the ID of a claim before it sends anything. If the answer to an
-// Acquire is lost, the caller can repeat the Acquire, and gets the same grant, or it can
-// withdraw the claim. After any error except [ErrHeld], [ErrLost], [ErrRefused],
-// [ErrUnsupported], [ErrInvalid] and [ErrClosed] the outcome is unknown.
+// The caller generates the ID of a claim before it sends anything. If the response to an Acquire is
+// lost, the caller can either retry with that ID and get the same grant, or withdraw the claim by
+// releasing it. After any error except [ErrHeld], [ErrLost], [ErrRefused], [ErrUnsupported],
+// [ErrInvalid] and [ErrClosed] the outcome is unknown.
 //
 // The package drivertest has the conformance suite that every backend passes.
 package driver
@@ -46,15 +46,15 @@ import (
 
 // A Backend keeps claims in a store. All methods must be safe for concurrent use.
 //
-// A grant that was told ends only by its release, by force, or by its TTL. The holder may be
-// another process, and may send the requests of one ID through several backends. So no
-// clean-up, no Close and no other copy of a request may end a claim that any backend may have
-// told. The exceptions are a store's loss of data, the expiry of a ZooKeeper session, and the
-// reboot of a store's machine for a claim without [Claim].Persist.
+// Once a grant has been reported to a caller, only its release, a forced release or the expiry of
+// its TTL may end it. The holder may be another process, and may send the requests for one ID
+// through several backends. No clean-up, Close or duplicate request may therefore remove a claim
+// that any backend may have reported as granted. The exceptions are data loss in the store, the
+// expiry of a ZooKeeper session, and a reboot of the store's machine for a claim without
+// [Claim].Persist.
 //
-// A method need not return as soon as its context ends, because the core does not wait
-// for it any longer. If the backend has started work for a call, it must let that work
-// end by itself.
+// A method need not return as soon as its context is done, because the core stops waiting for it
+// then. Any work that the backend has started for the call must still terminate on its own.
 //
 // pawl puts private values into the context of a call. If your backend wraps another, pass on
 // that context, or one that is derived from it. A backend outside this repository can't read
@@ -68,7 +68,7 @@ import (
 //     A client of package serve may repeat its Acquire so late, and should get [ErrLost]. Only
 //     after a Release whose context is marked as "single use" are seconds enough for such an ID.
 //
-// The other values are hints, and demand nothing.
+// The other context values are hints, which a backend may ignore.
 type Backend interface {
 	// Acquire makes one attempt to get c granted. It never waits for room.
 	//
@@ -76,23 +76,26 @@ type Backend interface {
 	// its TTL. The claim keeps its Weight and Capacity until it ends. If the ID has
 	// ended, the error is [ErrLost].
 	//
-	// With c.Downgrade, Acquire only repeats a grant: if the ID does not hold, the error is
-	// [ErrLost], and c leaves no trace. If c has fewer [Claim.Units] than the granted claim,
-	// that takes the Weight and Capacity of c, and waiters hear of the room. The answer may be
-	// lost, so later requests may name either size, and change neither. If an Acquire or a
-	// Renew names the larger one, its grant has the smaller one in [Grant].Units.
+	// With c.Downgrade, Acquire never creates a new grant: if the ID does not hold the key, the
+	// error is [ErrLost], and nothing is stored. If c has fewer [Claim.Units] than the granted
+	// claim, the granted claim takes the Weight and Capacity of c, and waiters are notified of the
+	// freed units. Because the response may be lost, later requests may carry the old size or the
+	// new one, and neither changes the claim's size. If an Acquire or a Renew carries the old size,
+	// its grant reports the new one in [Grant].Units.
 	//
-	// If there is no room, Acquire returns a [*HeldError]. If c.Queue is set and the
-	// backend is fair, c keeps a place in the queue. Otherwise c leaves no trace.
-	// A backend may put off joining the queue so that a holder can renew, if the deadline of
-	// ctx is less than a quarter of c.TTL away. Then c has no place yet, and Place is 0.
-	// It may also do so if other clients keep it from writing before the deadline. If c has
-	// a place then, it keeps that only for the TTL of an earlier Acquire.
+	// If there is no room, Acquire returns a [*HeldError]. If c.Queue is set and the backend is
+	// fair, c keeps a place in the queue. Otherwise nothing is stored for c.
 	//
-	// A request that reaches the store after the deadline of ctx must give its caller no grant.
-	// A store that can check the deadline refuses it: that is [ErrRefused]. In another store,
-	// such as etcd, a late write can still take the key. Then nobody is told, the outcome is
-	// unknown, and the claim stays until it is withdrawn or its TTL ends.
+	// If the deadline of ctx is less than a quarter of c.TTL away, a backend may postpone queuing c
+	// so that a holder can renew. Then c is not queued yet, and Place is 0. A backend may also
+	// postpone its write if contention with other clients keeps it from writing before the
+	// deadline. If c was already queued, its place then lasts only for the TTL of an earlier
+	// Acquire.
+	//
+	// A request that reaches the store after the deadline of ctx must not return a grant. A store
+	// that can check the deadline rejects the request with [ErrRefused]. In other stores, such as
+	// etcd, a late write can still take the key. That grant is not reported to anyone, the outcome
+	// is unknown, and the claim stays until it is withdrawn or expires.
 	Acquire(ctx context.Context, c Claim) (Grant, error)
 
 	// Wait returns when another Acquire of c may succeed. It may return early, or with an
@@ -100,9 +103,9 @@ type Backend interface {
 	// Acquire that returned h was sent.
 	Wait(ctx context.Context, c Claim, h *HeldError) error
 
-	// Renew restarts the TTL of c.Grant, if the ID and the token are the same, and raises
-	// the counter of the key to c.Floor. The token stays the same. If c is not granted,
-	// or was released with a Keep, Renew returns [ErrLost]. It never grants again.
+	// Renew restarts the TTL of c.Grant if the ID and the token match the stored claim, and raises
+	// the key's token counter to c.Floor. The token stays the same. If c is not granted, or was
+	// released with a Keep, Renew returns [ErrLost]. It never recreates a lost grant.
 	Renew(ctx context.Context, c Claim) (Grant, error)
 
 	// Release withdraws c, whether it holds or waits. If c holds and c.Keep > 0, c can't
@@ -116,9 +119,9 @@ type Backend interface {
 	// ErrLost for success, unless the reason is [Forced].
 	Release(ctx context.Context, c Claim) error
 
-	// Revoke asks the holder id to release key: its next Renew brings n. If n.Force is
-	// set, Revoke ends the claim now, and the holder finds n in its ErrLost. If id does
-	// not hold key, the error is [ErrLost]: the holder has changed.
+	// Revoke asks the holder id to release key: the holder's next Renew returns n in its grant. If
+	// n.Force is set, Revoke removes the claim immediately, and the holder finds n in its ErrLost.
+	// If id does not hold key, the error is [ErrLost]: the holder has changed.
 	Revoke(ctx context.Context, key, id string, n Notice) error
 
 	// Inspect returns the holders of key, and then its waiters, each in order of arrival,
@@ -131,12 +134,11 @@ type Backend interface {
 	// ends.
 	List(ctx context.Context, prefix string) iter.Seq2[Holder, error]
 
-	// Traits returns the promises of the backend. It does no I/O, and always returns the
-	// same.
+	// Traits returns the backend's guarantees. It does no I/O, and its result never changes.
 	Traits() Traits
 
-	// Close frees the resources that the backend itself has made. It never closes a
-	// client that it was given. Claims end with their TTL.
+	// Close frees the resources that the backend created. It never closes a client that it was
+	// given, and releases no claims: they expire after their TTL.
 	Close() error
 }
 
@@ -148,22 +150,23 @@ type Claim struct {
 	Weight   int           // units taken, 1 to Capacity
 	Capacity int           // units that Key has, up to [Unlimited]; Weight == Capacity is exclusive
 	TTL      time.Duration // how long a grant, or a place in the queue, lasts after its last renewal
-	Keep     time.Duration // for Release: how long the claim goes on without its holder
+	Keep     time.Duration // for Release: how much longer the key stays locked after the release
 	Queue    bool          // wait in the queue if there is no room
-	Block    int           // tokens wanted; 0 counts as 1. The store keeps the first
-	Floor    uint64        // in Acquire a candidate token, ignored if beyond the store's clock + 1s; in Renew a floor
+	Block    int           // number of consecutive tokens to reserve; 0 counts as 1. The store keeps the first as the claim's token
+	Floor    uint64        // in Acquire a proposed token, ignored if beyond the store's clock + 1s; in Renew a minimum for the key's token counter
 	Grant    Grant         // the last grant, for Renew and Release
 
 	Downgrade bool // for Acquire, where [Traits].Downgrade is set: make the granted claim smaller
 
-	// Persist says that the claim must outlive a reboot of the machine that sends the request:
-	// its holder is another process, or it keeps a period. Only a store on that machine needs
-	// to know. After one Acquire or Renew with Persist, that holds until the claim ends.
+	// Persist means that the claim must survive a reboot of the machine that sends the request,
+	// because its holder is another process, or because it locks the period of a pawl.Once. This
+	// matters only to a store on that machine. Once an Acquire or Renew has set Persist, it stays
+	// set for the life of the claim.
 	Persist bool
 
-	// Local says that the holder of a claim with Persist ends with the machine that sends the
-	// request. After a reboot nobody works under the claim, so a store may end it by the wall
-	// clock. After one Acquire or Renew without Local, the claim is never local again.
+	// Local means that the holder of a claim with Persist runs on the machine that sends the
+	// request. After a reboot nobody is working under the claim, so a store may expire it by the
+	// wall clock. After one Acquire or Renew without Local, the claim is never local again.
 	Local bool
 }
 
@@ -186,8 +189,8 @@ const (
 // Exclusive reports whether c wants all of its key.
 func (c Claim) Exclusive() bool { return c.Weight == c.Capacity }
 
-// Units returns how many units c takes for the others: its weight if it is a share, and
-// Unlimited if it is exclusive.
+// Units returns how many units c makes unavailable to other claims: Unlimited if c is exclusive,
+// and otherwise its weight.
 func (c Claim) Units() int {
 	if c.Exclusive() {
 		return Unlimited
@@ -198,34 +201,34 @@ func (c Claim) Units() int {
 // A Grant is the answer of a store that has granted a claim.
 type Grant struct {
 	Token  uint64        // at most MaxToken, and greater than every token granted before on the key; Token to Token+Block-1 belong to this grant
-	Block  int           // tokens in the grant; 1 where the store has no blocks
-	TTL    time.Duration // as the store keeps it, counted from the moment the request was sent and not from the answer; a renewal for as long must not end the claim sooner
+	Block  int           // number of tokens reserved; 1 if the store can't reserve several
+	TTL    time.Duration // how long the store keeps the claim, counted from sending the request, not from the response; a renewal that requests this TTL must not make the claim expire sooner
 	Holder string        // the claim's ID as Inspect shows it
 	Ref    string        // opaque to the core: what the backend needs to find the grant again
 	Now    time.Time     // the store's clock when it granted
-	Home   string        // the server that has the claim, where a store has several that can fail alone; else empty
-	Notice *Notice       // message of a Revoke to the holder, nil if there is none
+	Home   string        // the server that has the claim, if the store has several that fail independently; otherwise empty
+	Notice *Notice       // the message that a Revoke left for the holder, or nil
 
-	// Units is what the claim takes in the store, if the request has named more [Claim.Units]
-	// than that, because it comes from before a downgrade. Otherwise it is 0.
+	// Units is the claim's current size in the store, if the request carried the larger
+	// [Claim.Units] from before a downgrade. Otherwise it is 0.
 	Units int
 }
 
 // A Notice is a message to the holder of a claim.
 type Notice struct {
-	Force bool      // the claim has been ended, not just asked back
+	Force bool      // the claim was force-released; if false, the holder is only asked to release it
 	By    string    // the sender
 	Why   string    // the reason, in the sender's words
 	At    time.Time // when, on the store's clock
 }
 
-// A Holder is a claim seen from outside.
+// A Holder describes a claim that holds a key or waits for it, as other clients see it.
 type Holder struct {
 	Claim                 // Grant.Token is 0 for a claim that waits; Label is empty where the store has none
-	Held    bool          // it holds; otherwise it waits
-	Foreign bool          // written by another program: ID is whatever stands in the store
-	Left    time.Duration // until it ends unless renewed; negative if it never does
-	Age     time.Duration // since it was granted or, while it waits, came; negative if unknown
+	Held    bool          // true for a holder, false for a waiter
+	Foreign bool          // written by a program other than pawl: ID is the raw stored value
+	Left    time.Duration // time until the claim expires unless renewed; negative if it never expires
+	Age     time.Duration // time since the grant or, for a waiter, since it joined the queue; negative if unknown
 
 	// Done says that the holder has released the claim with a Keep, as at the end of a job that
 	// runs once in a period. The claim still holds, and ends after Left.
@@ -234,8 +237,8 @@ type Holder struct {
 
 // State is what Inspect sees of a key.
 type State struct {
-	Holders []Holder // those who hold, then those who wait, in order of arrival
-	Waiting int      // how many wait, also beyond the limit of Inspect
+	Holders []Holder // holders, then waiters, each in order of arrival
+	Waiting int      // number of waiters, including those beyond Inspect's limit
 	Last    uint64   // the last token granted on the key, 0 if none is known
 	Notices []Notice // revocations that the store still remembers, newest last
 }
@@ -244,17 +247,17 @@ type State struct {
 // claimed, in its subtests Fencing, Durability, Fairness, Counting, Blocks,
 // Downgrade and Traits.
 type Traits struct {
-	Name     string        // of the store, for errors: "redis", "memory"
+	Name     string        // the store's name in errors: "redis", "memory"
 	Fencing  bool          // tokens rise with every grant on a key
 	Durable  bool          // grants survive a crash of the store
 	Fair     bool          // claims are granted in order of arrival
-	Counting bool          // shares are counted: capacities other than 1 are exact
-	Blocks   bool          // a grant has as many tokens as were wanted
+	Counting bool          // shared locks are supported: capacities other than 1 are enforced exactly
+	Blocks   bool          // a grant reserves as many tokens as [Claim].Block requests
 	Punctual bool          // Acquire, Renew and Release return by the deadline of their context, whatever the store does
-	MinTTL   time.Duration // shorter ones are [ErrInvalid]
-	MaxTTL   time.Duration // longer ones are [ErrInvalid]
+	MinTTL   time.Duration // a shorter TTL is [ErrInvalid]
+	MaxTTL   time.Duration // a longer TTL is [ErrInvalid]
 
-	Downgrade bool // a granted claim can become smaller, with nobody in between: see [Backend.Acquire]
+	Downgrade bool // a granted claim can shrink atomically, without being released: see [Backend.Acquire]
 
 	// ConcurrentAttempts is how many calls of Acquire one client should have under way. Further
 	// callers wait in the client, before their timeouts begin. Claims that have a place in the
@@ -269,9 +272,9 @@ type Traits struct {
 	// longer TTL or period include it. It may be empty.
 	MaxTTLHint string
 
-	// ConcurrentWithdrawals is how many attempts without a response one client should withdraw at a
-	// time. A stall leaves as many of those as were in flight, so set it if ConcurrentAttempts is
-	// high or unlimited. 0 means no limit.
+	// ConcurrentWithdrawals is how many unanswered Acquire attempts one client should withdraw
+	// concurrently. When the store stalls, every attempt in flight needs a withdrawal, so set this
+	// limit if ConcurrentAttempts is high or unlimited. 0 means no limit.
 	ConcurrentWithdrawals int
 }
 
@@ -287,36 +290,36 @@ func (t Traits) TooLong(field, why string) error {
 // servers. Unknown facts are empty.
 type Facts struct {
 	Server  string // identifies the running server; a restart may change it
-	Replica bool   // it follows another server
+	Replica bool   // the server is a replica of another one
 	Cluster bool   // it is a part of a cluster, which moves keys to other servers
-	Config  string // the configuration that it was first asked to keep, see quorum.Node
+	Config  string // the first quorum configuration that the server was asked to store, see quorum.Node
 }
 
-// Compare with these errors by errors.Is. After any other error of a backend the outcome
-// is unknown. An error that is also [fs.ErrPermission] says that the store does not
-// permit the request: a waiter tries again only if it was permitted before.
+// Test for these errors with errors.Is. After any other backend error the outcome is unknown. An
+// error that also matches [fs.ErrPermission] means that the store denied permission: a waiter then
+// retries only if the client had that permission earlier.
 var (
 	ErrHeld        = errors.New("held by another")             // no room now
 	ErrLost        = errors.New("lost")                        // the claim was granted and is not any more
-	ErrRefused     = errors.New("refused, nothing was done")   // read-only, loading, out of memory, quarantine, late
+	ErrRefused     = errors.New("refused, nothing was done")   // the store is read-only, loading, out of memory or in quarantine, or the request came too late
 	ErrUnsupported = errors.New("not supported by this store") // the store can't keep that claim safely
 	ErrInvalid     = errors.New("invalid")                     // the caller's mistake, see [FieldError]
-	ErrClosed      = errors.New("the client is closed")        // by its owner: no request reaches the store any more
+	ErrClosed      = errors.New("the client is closed")        // the application closed the client: no more requests reach the store
 )
 
-// Final reports whether err stays the same however often one tries: [ErrUnsupported],
-// [ErrInvalid] or [ErrClosed]. Nothing was done.
+// Final reports whether err is permanent, so that a retry can't help: [ErrUnsupported],
+// [ErrInvalid] or [ErrClosed]. The request had no effect.
 func Final(err error) bool {
 	return errors.Is(err, ErrUnsupported) || errors.Is(err, ErrInvalid) || errors.Is(err, ErrClosed)
 }
 
-// A HeldError says that there was no room. errors.Is(err, ErrHeld) is true for it.
+// A HeldError reports that other claims block the request. It matches [ErrHeld] with errors.Is.
 type HeldError struct {
-	Place  int           // place in the queue, 1 is the next; 0 for a claim that left no trace
-	Left   time.Duration // until the claim in the way ends unless renewed; negative if it never does
+	Place  int           // position in the queue: 1 is next, 0 is not queued
+	Left   time.Duration // time until Holder expires unless renewed; negative if it never expires
 	Last   uint64        // the last token granted on the key, 0 if unknown
 	Now    time.Time     // the store's clock
-	Holder Holder        // a claim in the way
+	Holder Holder        // a holder or waiter that blocks the request
 }
 
 // Error implements the error interface.
@@ -338,9 +341,9 @@ func (e *HeldError) Unwrap() error { return ErrHeld }
 const (
 	Expired   = "expired"   // it was not renewed in time
 	Stolen    = "stolen"    // someone else holds the key
-	Forced    = "forced"    // someone ended it: see the notice
+	Forced    = "forced"    // someone force-released it: see the notice
 	Deleted   = "deleted"   // the store has no trace of it: deleted, evicted, or gone with a failover
-	MaxHold   = "max-hold"  // the holder's own limit ended it
+	MaxHold   = "max-hold"  // the holder reached its own MaxHold limit
 	Suspended = "suspended" // the process slept past the end of the lease
 	Closed    = "closed"    // the holder closed its client
 )
@@ -371,7 +374,7 @@ func (e *LostError) Unwrap() error { return ErrLost }
 // errors.Is(err, ErrInvalid) is true for it.
 type FieldError struct {
 	Field string // as it is written in Go: "TTL", "Key"
-	Why   string // with the value, the bound, and what to do
+	Why   string // the value, the limit, and how to fix it
 }
 
 // Error implements the error interface.
@@ -451,23 +454,23 @@ func Late(ctx context.Context) error {
 	return nil
 }
 
-// An Identity draws the IDs of one client's claims. An ID reads
+// An Identity generates the IDs of one client's claims. An ID looks like this:
 //
 //	label/0123456789abcdef0123456789abcdef.7
 //
-// the client's label, 128 random bits that no two clients share, and a sequence
-// number that the client never uses twice. A label is what people read; two
-// clients with the same one are still two.
+// It consists of the client's label, 128 random bits that are unique to the client, and a sequence
+// number that the client never reuses. The label is only for display: two clients with the same
+// label still have different IDs.
 type Identity struct {
 	label string
 	nonce string
 	next  atomic.Uint64
 }
 
-// NewIdentity returns an Identity of its own for label.
+// NewIdentity returns a new, unique Identity with the given label.
 func NewIdentity(label string) *Identity {
 	var b [16]byte
-	rand.Read(b[:]) // never fails: crypto/rand ends the program first
+	rand.Read(b[:]) // never returns an error: crypto/rand crashes the program instead
 	return &Identity{label: label, nonce: hex.EncodeToString(b[:])}
 }
 
@@ -476,15 +479,15 @@ func (i *Identity) Next() string {
 	return i.label + "/" + i.nonce + "." + strconv.FormatUint(i.next.Add(1), 10)
 }
 
-// An ID is a claim's ID taken apart.
+// An ID is a parsed claim ID.
 type ID struct {
 	Label  string // as given to NewIdentity
 	Client string // 32 hex digits
 	Tail   string // the sequence number, and what a backend has appended to it (a quorum's "~n")
 }
 
-// ParseID takes s apart, and reports whether it is an ID of ours: everything
-// up to the last slash is the label, so that a label may contain anything.
+// ParseID parses s, and reports whether it is a pawl claim ID. Everything up to the last slash is
+// the label, so a label may contain any character.
 func ParseID(s string) (ID, bool) {
 	slash := strings.LastIndexByte(s, '/')
 	if slash < 0 {

@@ -8,43 +8,44 @@ import (
 	"time"
 )
 
-// A Line is the state of one key, and the one rule applied to it. It is a pure data
-// structure, without a clock, a lock or I/O. Packages memory, file and record keep one for
-// each key. The scripts of the Redis backend are tested against it.
+// A Line holds the holders and waiters of one key, and implements the granting rule from the
+// package comment. It is a pure data structure, without a clock, a lock or I/O. Packages memory,
+// file and record keep one for each key. The Redis backend's scripts are tested against it.
 //
 // Entries are in order of arrival. An entry that waits blocks those behind it, so nobody
 // overtakes: a reader does not overtake a waiting writer, nor a small share a large one.
 type Line struct {
 	Last    uint64       // the last token given out, 0 before the first
-	LastID  string       // to whom
+	LastID  string       // the ID of the claim that got Last
 	Entries []Entry      // live claims, in order of arrival
 	Notices []LeftNotice // oldest first
 }
 
 // An Entry is a claim in a [Line].
 type Entry struct {
-	Claim   Claim         // as last asked for; Grant is what was granted
-	Held    bool          // it holds; otherwise it waits
-	Kept    bool          // it was released with a Keep: it ends by itself
+	Claim   Claim         // the claim as last requested; its Grant field is set once it is granted
+	Held    bool          // true for a holder, false for a waiter
+	Kept    bool          // released with a Keep: the key stays locked until Expires
 	Expires time.Duration // on the clock of [Instant]
-	Since   time.Duration // when it was granted or, while it waits, came
-	Foreign bool          // it holds for another program, and has no token; without a TTL it names no end
+	Since   time.Duration // when the claim was granted or, for a waiter, when it joined the queue
+	Foreign bool          // a lock of a program other than pawl: it has no token, and is reported as never expiring if it has no TTL
 }
 
-// A LeftNotice is a [Notice] that waits for the claim ID to hear it.
+// A LeftNotice is a stored [Notice], to be delivered to the holder of the claim ID.
 type LeftNotice struct {
 	ID      string
 	Notice  Notice
 	Expires time.Duration
 }
 
-// An Instant is a moment on two clocks.
+// An Instant is a point in time, read from both a monotonic clock and the wall clock.
 type Instant struct {
-	Clock time.Duration // never set back; claims expire on it
-	Wall  time.Time     // for tokens, and for people
+	Clock time.Duration // monotonic; used to expire claims
+	Wall  time.Time     // used for tokens and for display
 }
 
-// A line remembers so many notices, each for so long.
+// A Line keeps at most MaxNotices notices, each for Linger, or for the claim's TTL if that is
+// longer.
 const (
 	MaxNotices = 16
 	Linger     = time.Hour
@@ -61,7 +62,7 @@ func (l *Line) Acquire(c Claim, now Instant) (Grant, error) {
 	switch {
 	case i >= 0 && (l.Entries[i].Kept || l.Entries[i].Foreign):
 		return Grant{}, l.lost(c.ID)
-	case i >= 0 && l.Entries[i].Held: // the answer was lost, say
+	case i >= 0 && l.Entries[i].Held: // already granted, as in a retry after a lost response
 		e := &l.Entries[i]
 		if c.Downgrade && c.Units() < e.Claim.Units() {
 			e.Claim.Weight, e.Claim.Capacity = c.Weight, c.Capacity
@@ -76,7 +77,7 @@ func (l *Line) Acquire(c Claim, now Instant) (Grant, error) {
 		i = len(l.Entries) - 1
 	}
 	e := &l.Entries[i]
-	c.Grant = Grant{} // whatever the caller has there, nothing was granted yet
+	c.Grant = Grant{} // ignore the caller's value: nothing has been granted yet
 	e.Claim, e.Expires = c, now.Clock+c.TTL
 	if !l.room(i) {
 		h := l.held(i, now)
@@ -90,7 +91,7 @@ func (l *Line) Acquire(c Claim, now Instant) (Grant, error) {
 	return e.Claim.Grant, nil
 }
 
-// Ready reports whether an Acquire of c would not be refused for want of room.
+// Ready reports whether c already holds the key, or no other claim would block an Acquire of c.
 func (l *Line) Ready(c Claim, now Instant) bool {
 	l.Expire(now)
 	if i := l.find(c.ID); i >= 0 {
@@ -121,7 +122,7 @@ func (l *Line) Release(c Claim, now Instant) error {
 		i = -1
 	}
 	if i >= 0 && c.Grant.Token != 0 && c.Grant.Token != l.Entries[i].Claim.Grant.Token {
-		i = -1 // the ID has come again after the end of c.Grant
+		i = -1 // c.Grant has ended, and this entry is a later request with the same ID
 	}
 	switch {
 	case i < 0 && c.Grant.Token == 0:
@@ -183,7 +184,7 @@ func (l *Line) Inspect(limit int, now Instant) State {
 	return s
 }
 
-// Expire drops what has ended by now. The other methods call it first.
+// Expire removes expired claims and notices. The other methods call it first.
 func (l *Line) Expire(now Instant) {
 	l.Entries = slices.DeleteFunc(l.Entries, func(e Entry) bool { return e.Expires <= now.Clock })
 	l.Notices = slices.DeleteFunc(l.Notices, func(n LeftNotice) bool { return n.Expires <= now.Clock })
@@ -198,8 +199,8 @@ func (l *Line) NextExpiry() (time.Duration, bool) {
 	return slices.MinFunc(l.Entries, func(a, b Entry) int { return cmp.Compare(a.Expires, b.Expires) }).Expires, true
 }
 
-// room is the one rule. Nothing is added up beyond what has to fit an int64:
-// there are fewer than 2^32 entries of less than 2^31 each.
+// room reports whether entry i can be granted, by the rule in the package comment. The sum can't
+// overflow an int64: there are fewer than 2^32 entries, each of less than 2^31 units.
 func (l *Line) room(i int) bool {
 	var units int64
 	for j := range l.Entries {
@@ -209,7 +210,7 @@ func (l *Line) room(i int) bool {
 		case e.Held:
 			units += int64(e.Claim.Units())
 		case j < i:
-			return false // it waits ahead: nobody overtakes
+			return false // an earlier waiter goes first
 		}
 	}
 	c := l.Entries[i].Claim
@@ -221,13 +222,12 @@ func (l *Line) room(i int) bool {
 
 // grant gives e its token. Tokens are made nowhere else.
 //
-// Normally the token is the next number, or the wall clock in microseconds if that is
-// higher. So tokens go on rising even if the counter is lost.
+// Normally the token is the next number, or the wall clock in microseconds if that is higher, so
+// that tokens keep increasing even if the counter is lost.
 //
-// A quorum proposes a candidate, so that its nodes agree on a value. Then the token is
-// the candidate, if it is higher than the counter. A candidate more than a second ahead
-// of the clock is ignored: a client with a wrong clock must not push the counter to its
-// end.
+// A quorum client proposes a token in Floor, so that all its nodes grant the same value. The
+// proposal is used if it is higher than the counter. It is ignored if it is more than a second
+// ahead of the clock, because a client with a wrong clock must not exhaust the key's tokens.
 func (l *Line) grant(e *Entry, now Instant) {
 	token := l.Last + 1
 	switch floor := e.Claim.Floor; {
@@ -248,11 +248,10 @@ func (l *Line) grant(e *Entry, now Instant) {
 	e.Claim.Grant = l.answer(e, now)
 }
 
-// micros counts the microseconds to t since 1970, none if the clock is so wrong
-// that it stands before.
+// micros returns t as Unix microseconds, or 0 if t is before 1970.
 func micros(t time.Time) uint64 { return uint64(max(0, t.UnixMicro())) }
 
-// restart restarts the TTL of e, which is that of c now, and returns its grant.
+// restart sets e to expire c.TTL from now, and returns its grant.
 func (l *Line) restart(e *Entry, c Claim, now Instant) Grant {
 	e.Claim.TTL, e.Expires = c.TTL, now.Clock+c.TTL
 	e.Claim.Persist = e.Claim.Persist || c.Persist
@@ -264,7 +263,7 @@ func (l *Line) restart(e *Entry, c Claim, now Instant) Grant {
 	return g
 }
 
-// answer is the grant of e as it is told now.
+// answer returns the grant of e with the current TTL, time and notice.
 func (l *Line) answer(e *Entry, now Instant) Grant {
 	g := e.Claim.Grant
 	g.TTL, g.Now, g.Notice = e.Claim.TTL, now.Wall, l.notice(e.Claim.ID)
@@ -273,7 +272,7 @@ func (l *Line) answer(e *Entry, now Instant) Grant {
 
 func (l *Line) held(i int, now Instant) *HeldError {
 	h := &HeldError{Last: l.Last, Now: now.Wall, Left: -1}
-	var in *Entry // the claim in the way that ends last: until then there may be no room
+	var in *Entry // the blocking claim that expires last: until then there may be no room
 	for j := range l.Entries {
 		e := &l.Entries[j]
 		if !e.Held && j <= i {
@@ -284,7 +283,7 @@ func (l *Line) held(i int, now Instant) *HeldError {
 		}
 	}
 	if in == nil {
-		in = &l.Entries[0] // nobody holds: the head of the line is in the way
+		in = &l.Entries[0] // there is no holder, so the first waiter is the blocking claim
 	}
 	h.Holder = in.holder(now)
 	h.Left = h.Holder.Left
