@@ -1,33 +1,36 @@
-// Package drivertest is the conformance suite: what every backend of pawl
-// promises, as tests. Each subtest of [Run] is a guarantee under the name that
-// it has in docs/reference/guarantees.md. The guarantees that only a backend must know are below.
+// Package drivertest is the conformance suite for pawl's backends. Each subtest of [Run] tests one
+// guarantee, under the name that it has in docs/reference/guarantees.md. The guarantees that
+// concern only backend authors are described below.
 //
-// The suite judges a store by its answers and by the clock of the test. No check is
-// repeated. If the test or the store pauses for longer than a TTL, a check accepts what the
-// contract allows then. So give the suite a virtual clock too, if your store can have one.
+// The suite uses only the store's responses and the test's clock, and never retries a check. If the
+// test or the store pauses for longer than a TTL, a check accepts any result that the contract
+// allows after such a pause. For the strictest results, also run the suite on a virtual clock, if
+// your store supports one.
 //
 // # On the real clock
 //
-// A real store's clock goes on while the test is paused. So a check reads the clock before each
-// request and after its answer. It draws only conclusions that are true even after a pause:
+// A real store's clock keeps running while the test is paused. A check therefore reads the clock
+// before each request and after its response, and draws only conclusions that are true even after a
+// pause:
 //
 //   - A holder's claim lasts at least one TTL from the moment when the holder sent its request. If
 //     another client gets the key before that, the store is wrong, however slow the machine was.
 //   - An answer counts as too late only after a generous time, Harness.Prompt.
 //   - If a check needs a claim to expire, it acquires the claim with a long TTL, and then shortens
-//     the TTL with Renew. So the claim gets its token, however slow the store is.
+//     the TTL with Renew. That way the acquire succeeds, however slow the store is.
 //   - If a check tests the TTL of the acquire itself, Acquire may fail once that TTL is over. In
 //     the same way, an error of Renew or Release is wrong only before the holder's own deadline.
-//   - A store may skip a waiter that does not answer in its turn. So it is wrong to overtake a
-//     waiter only while the key has no room for that waiter, and for 400 ms after that.
+//   - A store may skip a waiter that does not respond when its turn comes. Overtaking a waiter
+//     therefore fails a check only while the key has no room for that waiter, and for 400 ms after
+//     that.
 //
 // A few checks need a claim with a short TTL to be alive. If a pause outlasts that TTL, they check
 // less, and pass. In virtual time they always check everything.
 //
-// On the real clock a check begins only while fewer than four others are awake, and fewer than 23
-// run. A check is awake unless it waits for time to pass, or for a waiter. So a slow machine gets
-// fewer checks at once. A check that wakes up never waits for the others, because its short claims
-// would end meanwhile.
+// On the real clock, a check starts only while fewer than 23 others are running, and fewer than
+// four of them are active, that is, neither sleeping nor waiting for a waiter. A slow machine
+// therefore runs fewer checks concurrently. A check that wakes up never waits for the others,
+// because its short-lived claims would expire in the meantime.
 //
 // # The file of each guarantee
 //
@@ -53,7 +56,7 @@
 // ahead, so a wrong clock can't use up the numbers. The store does not check the number in a
 // renewal.
 //
-// Broken by: what breaks Fencing.
+// Broken by: anything that breaks Fencing.
 //
 // # Blocks
 //
@@ -61,7 +64,7 @@
 // goroutines. The next grant gets a token above that block. On ZooKeeper, a user who may not write
 // the node %kept gets only one token for each grant.
 //
-// Broken by: what breaks Fencing.
+// Broken by: anything that breaks Fencing.
 //
 // # Traits
 //
@@ -76,7 +79,7 @@
 // Exclusion, Counting and Fencing also hold while several processes acquire, renew, give up and
 // crash at random. A guard then accepts no write out of order, and never refuses the real holder.
 //
-// Broken by: what breaks Exclusion and Fencing.
+// Broken by: anything that breaks Exclusion or Fencing.
 package drivertest
 
 import (
@@ -87,40 +90,40 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// A Harness gives the suite what the driver interface can't.
+// A Harness tells the suite how to set up and control the store under test.
 type Harness struct {
-	// New prepares a store for t: a new one, or one that other tests use at the same
-	// time, because no two checks use the same keys. It registers with t.Cleanup how to
-	// stop what it has started. Without Wrap it is called concurrently.
+	// New prepares a store for t. The store may be shared with concurrent tests, because no two
+	// checks use the same keys. New must use t.Cleanup to stop anything that it starts. If Wrap is
+	// nil, New is called concurrently.
 	New func(t *testing.T) Store
 
-	// Wrap runs one check, in a bubble say: synctest.Test for a store in
-	// this process. Without it the checks run concurrently, on
-	// the real clock. Then a check begins only while fewer than four others are awake.
+	// Wrap runs one check. For an in-process store, set it to synctest.Test to use a virtual clock.
+	// If Wrap is nil, the checks run concurrently on the real clock, and a check starts only while
+	// fewer than four others are active.
 	Wrap func(t *testing.T, check func(*testing.T))
 
-	// TTL is that of claims which are left to end, and sets the pace of the
-	// suite. It must not be below the backend's MinTTL. Default 250ms.
+	// TTL is used for the claims that the suite lets expire, so it determines how long the suite
+	// takes. It must not be below the backend's MinTTL. Default 250ms.
 	TTL time.Duration
 
-	// Prompt is how late the store may be with what ought to come at once:
-	// to serve a waiter when there is room, to drop a claim that has ended.
-	// It only has to be far below a minute. Default 15s, and 5s with Wrap.
+	// Prompt is the longest delay allowed for something that should happen immediately, such as
+	// granting a free key to a waiter, or removing an expired claim. Any value well below a minute
+	// works. Default 15s, or 5s with Wrap.
 	Prompt time.Duration
 
 	// Skip names guarantees that the store can't give, each with the reason. The
 	// documentation of the backend must say the same.
 	Skip map[string]string
 
-	// Seed decides the random moves of the clients in History, which logs it. Default: a new
-	// one for each check.
+	// Seed seeds the clients' random operations in the History subtest, which logs it. Default: a
+	// new seed for each check.
 	Seed uint64
 }
 
-// A Store is what one check runs on.
+// A Store is the store under test, as one check uses it.
 type Store struct {
-	// Connect returns a backend on the store. Each call is another process,
-	// as far as that can be had. The suite closes what it gets.
+	// Connect returns a backend on the store. Each backend simulates a separate process, and should
+	// share as little as possible with the others. The suite closes the backends.
 	Connect func() driver.Backend
 
 	// Sleep lets d pass, for the test and the store. Default time.Sleep.
@@ -131,8 +134,8 @@ type Store struct {
 	// the checks that need it are skipped.
 	Stall func(b driver.Backend, d time.Duration)
 
-	// Crash stops the store with no chance to tidy up, and starts it again.
-	// Nil: the processes crash, and the store does not.
+	// Crash kills the store without a clean shutdown, and restarts it. If it is nil, only client
+	// crashes are tested.
 	Crash func()
 }
 
@@ -160,8 +163,8 @@ func Run(t *testing.T, h Harness) {
 			t.Run(g.name, func(t *testing.T) { g.run(t, h, admission) })
 			continue
 		}
-		// Not t.Parallel: most of the time is spent asleep, and the number
-		// of processors is no reason to sleep one after the other.
+		// t.Parallel would limit concurrency to the number of processors, although the checks spend
+		// most of their time sleeping.
 		running.Go(func() {
 			t.Run(g.name, func(t *testing.T) { g.run(t, h, admission) })
 		})
@@ -183,7 +186,7 @@ type guarantee struct {
 	checks []check
 }
 
-// A check tests one side of a guarantee, on keys of its own.
+// A check tests one aspect of a guarantee, on its own keys.
 type check struct {
 	name string
 	run  func(*stage)
@@ -226,7 +229,7 @@ func known(name string) bool {
 	return false
 }
 
-// run runs the checks of g. On the real clock each waits for its admission.
+// run runs the checks of g. On the real clock, admission limits how many run concurrently.
 func (g guarantee) run(t *testing.T, h Harness, admission *admission) {
 	if why, ok := h.Skip[g.name]; ok {
 		t.Skip(why)

@@ -2,8 +2,8 @@ package drivertest
 
 import "github.com/pawlock/pawl/driver/history"
 
-// Package history judges what clients saw, and programs can use it too. These are the
-// same types under their old names, for tests.
+// These are aliases for the types of package history, which checks what clients observed. Programs
+// other than tests should import that package directly.
 type (
 	History   = history.History
 	Hold      = history.Hold
