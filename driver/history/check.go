@@ -10,13 +10,13 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// A Violation is a property that a history breaks, and where.
+// A Violation describes where a history breaks a property.
 type Violation struct {
-	Property string // one of those that [History.Check] names
+	Property string // one of the property constants, such as [NoOverlap]
 	Key      string
 	What     string
-	Holds    []Hold  // those that break it
-	Writes   []Write // and the write, if it is one
+	Holds    []Hold  // the conflicting holds, if any
+	Writes   []Write // the offending write, for [FencedWrites]
 }
 
 // String implements fmt.Stringer.
@@ -25,13 +25,12 @@ func (v Violation) String() string { return fmt.Sprintf("%s on %q: %s", v.Proper
 // The properties that a history is checked for.
 const (
 	DistinctTokens = "distinct tokens" // no two grants share a token
-	TokenOrder     = "token order"     // a grant that was asked for after another was answered has the greater token
+	TokenOrder     = "token order"     // a grant that was requested after another was received has the greater token
 	NoOverlap      = "no overlap"      // at no instant do clients rely on more units than there are
-	FencedWrites   = "fenced writes"   // accepted tokens never decrease, and only a token that was passed is rejected
+	FencedWrites   = "fenced writes"   // accepted tokens never decrease, and a token is rejected only if a greater one was granted
 )
 
-// Check returns what the history violates, nothing if it is sound. It takes
-// O(n log n).
+// Check returns the violations in the history, or nil if there are none. It takes O(n log n).
 func (h *History) Check() []Violation {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -55,13 +54,13 @@ func (h *History) Check() []Violation {
 	return found
 }
 
-// A reporter is told of two holds that do not go together.
+// A reporter records a conflict between two holds.
 type reporter func(property string, x, y Hold, format string, args ...any)
 
 func last(g driver.Grant) uint64 { return g.Token + uint64(max(g.Block, 1)) - 1 }
 
-// distinct: in order of their first tokens, each block begins after the end of
-// the one before.
+// distinct checks that no two grants share a token. Sorted by first token, each grant's block of
+// tokens must begin after the previous block ends.
 func distinct(holds []Hold, report reporter) {
 	holds = slices.Clone(holds)
 	slices.SortFunc(holds, func(x, y Hold) int { return cmp.Compare(x.Claim.Grant.Token, y.Claim.Grant.Token) })
@@ -74,9 +73,9 @@ func distinct(holds []Hold, report reporter) {
 	}
 }
 
-// ordered: whoever was answered before a request was sent has a smaller token.
-// The requests are taken in the order they were sent, and with each the answers
-// that came before.
+// ordered checks that each grant has a greater token than every grant that was received before its
+// request was sent. It walks the requests in the order of sending, and tracks the highest token
+// received until then.
 func ordered(holds []Hold, report reporter) {
 	sent, answered := slices.Clone(holds), slices.Clone(holds)
 	slices.SortFunc(sent, func(x, y Hold) int { return x.Sent.Compare(y.Sent) })
@@ -97,10 +96,9 @@ func ordered(holds []Hold, report reporter) {
 	}
 }
 
-// disjoint: at no instant is an exclusive hold in use beside another hold, or
-// more units than the largest capacity that any client asked for. (Which of two
-// overlapping requests was granted first is not known, so that a smaller
-// capacity in one of them proves nothing.)
+// disjoint checks that an exclusive hold never overlaps another hold, and that the units in use
+// never exceed the largest capacity that any client specified. A smaller capacity can't be checked,
+// because it is unknown which of two concurrent requests was granted first.
 func disjoint(holds []Hold, report reporter) {
 	type event struct {
 		at    time.Time
@@ -113,7 +111,7 @@ func disjoint(holds []Hold, report reporter) {
 		if !h.Claim.Exclusive() {
 			capacity = max(capacity, h.Claim.Capacity)
 		}
-		if h.Answered.Before(h.Until) { // else it was over before the client had it
+		if h.Answered.Before(h.Until) { // skip a hold that expired before its response arrived
 			events = append(events, event{h.Answered, i, true}, event{h.Until, i, false})
 		}
 	}
@@ -146,7 +144,7 @@ func disjoint(holds []Hold, report reporter) {
 			units += sign * c.Weight
 		}
 		if e.begin && (exclusive > 1 || exclusive == 1 && units > 0 || units > capacity) {
-			for _, other := range slices.Sorted(maps.Keys(live)) { // name the first that it met
+			for _, other := range slices.Sorted(maps.Keys(live)) { // report only the first overlapping hold
 				if other != e.hold {
 					o := holds[other]
 					report(NoOverlap, o, holds[e.hold], "%s (%s, token %d) began %v before the end of %s (%s, token %d): %d exclusive holders and %d units at the same time",
@@ -170,8 +168,8 @@ func share(c driver.Claim) string {
 	return fmt.Sprintf("%d of %d", c.Weight, c.Capacity)
 }
 
-// fenced: the accepted writes of a key never decrease and have tokens that were
-// granted, and one is rejected only if a greater token was granted.
+// fenced checks the writes of each key. Accepted tokens must never decrease or exceed the highest
+// granted token, and a write may be rejected only if a greater token was granted.
 func fenced(writes []Write, holds map[string][]Hold, report func(w Write, format string, args ...any)) {
 	accepted, granted := make(map[string]uint64), make(map[string]uint64)
 	for key, hs := range holds {

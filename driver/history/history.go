@@ -1,12 +1,13 @@
-// Package history judges what the clients of a store saw. It knows nothing about the
-// store, so it can judge any store, even through wires that fail. The suite in drivertest
-// uses it, and so does pawl verify.
+// Package history records the grants and writes that a store's clients observed, and checks them
+// for safety violations. It knows nothing about the store, so it works with any store, even over a
+// faulty network. Package drivertest and the command pawl verify use it.
 //
 // It checks these promises:
 //   - No two grants on a key share a token.
-//   - A grant that was asked for after another was answered has the greater token.
+//   - A grant that was requested after another was received has the greater token.
 //   - Clients never rely on more units than there are.
-//   - A guard accepts no falling token, and refuses one only if a greater one was granted.
+//   - The tokens that a guard accepts never decrease, and it rejects a token only if a greater one
+//     was granted.
 package history
 
 import (
@@ -29,8 +30,8 @@ type History struct {
 type Hold struct {
 	Claim    driver.Claim // with the grant
 	Sent     time.Time    // when the Acquire that was granted was sent
-	Answered time.Time    // and answered: from here on the client relied on it
-	Until    time.Time    // when the client stopped to: its release was sent, or its validity was over
+	Answered time.Time    // when the response arrived, and the client began to rely on the grant
+	Until    time.Time    // when the client stopped relying on the grant: it sent the release, or the grant expired
 }
 
 // A Write is the use of a token at a resource that checks them. Writes are
@@ -39,7 +40,7 @@ type Write struct {
 	Key      string
 	Token    uint64
 	Accepted bool
-	At       time.Time // for those who read the history; it may be zero
+	At       time.Time // for display only; may be zero
 }
 
 // Granted records a claim c with its grant, when its request was sent, and when it was
@@ -52,15 +53,15 @@ func (h *History) Granted(c driver.Claim, sent, answered time.Time) int {
 	return len(h.holds) - 1
 }
 
-// Renewed records that the hold was renewed with a request sent then.
+// Renewed records a renewal of the hold, which now lasts until ttl after the time sent.
 func (h *History) Renewed(hold int, sent time.Time, ttl time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.holds[hold].Until = sent.Add(ttl)
 }
 
-// Ended records that from then on the client did not rely on the hold. A time
-// after the end of its validity changes nothing.
+// Ended records that the client stopped relying on the hold at the given time. It has no effect if
+// the hold had already expired by then.
 func (h *History) Ended(hold int, at time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -69,18 +70,18 @@ func (h *History) Ended(hold int, at time.Time) {
 	}
 }
 
-// Wrote records what a resource decided. Call it in the order in which the
-// resource did, under its lock say.
+// Wrote records that a resource accepted or rejected a write. Calls must be in the order of the
+// resource's decisions: for example, call Wrote while holding the resource's mutex.
 func (h *History) Wrote(w Write) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.writes = append(h.writes, w)
 }
 
-// A Resource checks tokens, as those do that users guard, and records what it
-// decides. Its methods may be called concurrently.
+// A Resource simulates a resource that is protected by fencing tokens, and records whether it
+// accepts each write. Its methods may be called concurrently.
 type Resource struct {
-	History *History // to record in
+	History *History // where the writes are recorded
 
 	mu  sync.Mutex
 	top map[string]uint64 // the greatest token seen, by key; guarded by mu
@@ -109,7 +110,7 @@ func (h *History) Holds() int {
 	return len(h.holds)
 }
 
-// Record returns what was recorded, in that order.
+// Record returns copies of the holds and the writes, in the order in which they were recorded.
 func (h *History) Record() ([]Hold, []Write) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
