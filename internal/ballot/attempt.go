@@ -2,42 +2,42 @@ package ballot
 
 import "time"
 
-// An Attempt is one nonce at all nodes. The times are on a clock that is never
-// set back. Not safe for concurrent use.
+// An Attempt is one try to acquire a key on all nodes, under a unique claim ID, its nonce. All
+// times are on a monotonic clock. It is not safe for concurrent use.
 type Attempt struct {
 	seats     []seat
-	sent      time.Duration // before the first request was
-	notAfter  time.Duration // no node grants later than that
+	sent      time.Duration // just before the first request was sent
+	notAfter  time.Duration // the deadline of the acquire: no node grants after it
 	ttl       time.Duration
 	phase     Phase
 	outcome   Outcome
 	token     uint64
 	impatient bool
-	resumed   bool   // and no renewal has shown yet that the values are right
+	resumed   bool   // created by Resume, and no renewal has verified the nodes' values yet
 	shared    bool   // see Share
-	release   *Round // of Release, nil before
+	release   *Round // the round that Release started, or nil
 
 	rejoins     bool   // see AllowRejoins
 	storedFloor uint64 // the highest floor for rejoins that a majority has confirmed
 }
 
-// A seat is a node of an attempt.
+// A seat is the attempt's state at one node.
 type seat struct {
 	state   State
-	value   uint64  // if state is Ours, or was
-	vote    Verdict // on the election
-	confirm Verdict // on the token
-	asked   bool    // to confirm
+	value   uint64  // the token that the node granted; valid if state is or was Ours
+	vote    Verdict // the node's response to Acquire
+	confirm Verdict // the node's response to Confirm
+	asked   bool    // a Confirm was sent
 	freeing bool    // a release was sent, or is due
-	pending bool    // and not answered once
-	freed   bool    // it had the hold, and has confirmed the release
-	renew   Request // to be sent once it has granted, if Round is set
+	pending bool    // the first try of that release has no outcome yet
+	freed   bool    // the node had the lock, and has confirmed its release
+	renew   Request // if its Round is set: a renewal to send once the node has granted
 
-	rejoinEnds time.Duration // the node carries out no rejoin from then on; 0 if none was sent
+	rejoinEnds time.Duration // the time from which no Rejoin sent so far can take effect; 0 if none was sent
 }
 
-// Begin starts an attempt on n nodes at the time sent, which nobody grants after
-// notAfter, and returns it with what to send.
+// Begin starts an attempt on n nodes, and returns it with the requests to send. sent is the current
+// time, and notAfter is the deadline after which no node may grant.
 func Begin(n int, sent, notAfter, ttl time.Duration) (*Attempt, []Request) {
 	a := &Attempt{seats: make([]seat, n), sent: sent, notAfter: notAfter, ttl: ttl}
 	requests := make([]Request, n)
@@ -47,9 +47,9 @@ func Begin(n int, sent, notAfter, ttl time.Duration) (*Attempt, []Request) {
 	return a, requests
 }
 
-// Resume returns an attempt that was elected before, in another process. The states and
-// values are those that [Attempt.Seat] returned there. A node that was Asked is in Doubt
-// by now.
+// Resume recreates an attempt that was elected in another process, from the states and values that
+// [Attempt.Seat] returned there. A node in the state Asked becomes Doubt, because this process will
+// never see its response.
 func Resume(token uint64, states []State, values []uint64) *Attempt {
 	a := &Attempt{seats: make([]seat, len(states)), phase: Elected, outcome: Won, token: token, resumed: true}
 	for i, s := range states {
@@ -64,20 +64,20 @@ func Resume(token uint64, states []State, values []uint64) *Attempt {
 // Phase returns how far the attempt has come.
 func (a *Attempt) Phase() Phase { return a.phase }
 
-// Outcome returns what became of the attempt. It changes once, and once more if
-// what was Won is Lost.
+// Outcome returns the attempt's result. It changes once from Open, and again when an attempt that
+// was Won ends.
 func (a *Attempt) Outcome() Outcome { return a.outcome }
 
 // Token returns the token of an attempt that was Won.
 func (a *Attempt) Token() uint64 { return a.token }
 
-// Seat returns what is known of the attempt at a node, and what it granted.
+// Seat returns the attempt's state at a node, and the token that the node granted.
 func (a *Attempt) Seat(node int) (State, uint64) { return a.seats[node].state, a.seats[node].value }
 
 // Vote returns what a node has said to the acquire.
 func (a *Attempt) Vote(node int) Verdict { return a.seats[node].vote }
 
-// Settled reports whether no node has, or will have, anything of the attempt.
+// Settled reports whether no node has the attempt's claim, or can still grant it.
 func (a *Attempt) Settled() bool {
 	for i := range a.seats {
 		if a.seats[i].state != Never {
@@ -87,8 +87,7 @@ func (a *Attempt) Settled() bool {
 	return true
 }
 
-// Owing reports whether something of the attempt is still to be released
-// somewhere.
+// Owing reports whether the attempt has ended, but still needs a release on some node.
 func (a *Attempt) Owing() bool {
 	for i := range a.seats {
 		if s := &a.seats[i]; a.phase == Ended && (s.state == Asked || s.freeing && s.state != Never) {
@@ -108,26 +107,26 @@ func (a *Attempt) Waiting() bool {
 	return false
 }
 
-// Answered reports whether a majority has said yes or no to the acquire: the
-// rest need not be waited for much longer.
+// Answered reports whether a majority has responded to the acquire with Yes or Held. The caller
+// then need not wait much longer for the other nodes.
 func (a *Attempt) Answered() bool {
 	n := a.count()
 	return n.granted+n.held >= Majority(len(a.seats))
 }
 
-// AllAnswered reports whether no node is silent on the acquire.
+// AllAnswered reports whether the acquire has a verdict from every node.
 func (a *Attempt) AllAnswered() bool { return a.count().silent == 0 }
 
-// Acquired takes a node's answer to the acquire.
+// Acquired records a node's response to the acquire, and returns the requests to send next.
 func (a *Attempt) Acquired(node int, ans Answer, now time.Duration) []Request {
 	s := &a.seats[node]
 	switch {
 	case s.state == Never && (ans.Verdict != Yes || a.phase != Ended):
-		return nil // an acquire never brings back a claim that is over at a node
+		return nil // a late response must not revive a claim that has ended at this node
 	case s.state != Never && s.rejoinMayFollow(a.sent):
 		return nil
 	case s.state == Ours && ans.Verdict != Yes:
-		return nil // a second answer tells nothing of the first
+		return nil // a failed duplicate does not undo the earlier grant
 	}
 	s.vote = ans.Verdict
 	if ans.Barred && ans.Verdict == Yes {
@@ -147,7 +146,7 @@ func (a *Attempt) Acquired(node int, ans Answer, now time.Duration) []Request {
 	switch {
 	case a.phase == Ended:
 		if ans.Verdict == Yes {
-			s.freeing = false // it may have overtaken the release
+			s.freeing = false // release again: the node may have granted after it executed our release
 		}
 		return a.withdraw(now)
 	case s.renew.Round != nil:
@@ -156,8 +155,7 @@ func (a *Attempt) Acquired(node int, ans Answer, now time.Duration) []Request {
 	return a.decide(now)
 }
 
-// joins lets a node that has answered the acquire take part in the renewal that
-// was sent meanwhile.
+// joins adds a node to the renewal round that started while the node's acquire was still in flight.
 func (a *Attempt) joins(node int, now time.Duration) []Request {
 	s := &a.seats[node]
 	r := s.renew
@@ -172,7 +170,7 @@ func (a *Attempt) joins(node int, now time.Duration) []Request {
 	return r.Round.Renewed(node, Answer{Verdict: Unknown}, now)
 }
 
-// Confirmed takes a node's answer to a confirmation.
+// Confirmed records a node's response to a Confirm, and returns the requests to send next.
 func (a *Attempt) Confirmed(node int, ans Answer, now time.Duration) []Request {
 	s := &a.seats[node]
 	if s.confirm == Yes || s.rejoinMayFollow(a.sent) {
@@ -188,8 +186,8 @@ func (a *Attempt) Confirmed(node int, ans Answer, now time.Duration) []Request {
 	return a.decide(now)
 }
 
-// Overdue tells the attempt that it is notAfter: who has not answered yet is
-// not waited for, but will be released.
+// Overdue records that the deadline notAfter has passed. The attempt stops waiting for nodes that
+// have not responded. They may have granted, so they get a release when the attempt ends.
 func (a *Attempt) Overdue(now time.Duration) []Request {
 	var next []Request
 	for i := range a.seats {
@@ -206,19 +204,20 @@ func (a *Attempt) Overdue(now time.Duration) []Request {
 	return append(next, a.decide(now)...)
 }
 
-// Impatient tells the attempt that those who have not answered yet are not worth
-// waiting for if the others can't agree.
+// Impatient makes the attempt stop waiting for slow nodes: if a majority has responded, but too few
+// of them have granted, the attempt ends as Contended.
 func (a *Attempt) Impatient(now time.Duration) []Request {
 	a.impatient = true
 	return a.decide(now)
 }
 
-// Share says that another process may release the hold and keep the key for a period. A node that
-// has that release denies a renewal. So a denied renewal must leave the other nodes alone.
+// Share records that another process may release the lock with a Keep, which leaves the key locked
+// for a period. Nodes that have received that release deny renewals. From now on, a denied renewal
+// therefore does not release the other nodes, which would cut the period short there.
 func (a *Attempt) Share() { a.shared = true }
 
-// Forced ends a hold that a node has lost by force. A force also ends a period, so it
-// releases the other nodes in spite of [Attempt.Share].
+// Forced ends the attempt because a node has reported a forced release. A forced release also
+// cancels a Keep period, so the other nodes are released even after [Attempt.Share].
 func (a *Attempt) Forced(now time.Duration) []Request {
 	a.shared = false
 	return a.end(Lost, now)
@@ -232,7 +231,7 @@ func (a *Attempt) Abandon(now time.Duration) []Request {
 	return a.end(Abandoned, now)
 }
 
-// tally is how the votes stand.
+// A tally counts the nodes' responses to the acquire.
 type tally struct{ granted, held, silent, failed int }
 
 func (a *Attempt) count() tally {
@@ -252,7 +251,7 @@ func (a *Attempt) count() tally {
 	return n
 }
 
-// decide goes on as soon as the votes leave no other way.
+// decide advances to the next phase as soon as the votes so far determine the result.
 func (a *Attempt) decide(now time.Duration) []Request {
 	quorum := Majority(len(a.seats))
 	switch a.phase {
@@ -316,9 +315,9 @@ func (a *Attempt) greatest() (token uint64) {
 	return token
 }
 
-// confirm asks the nodes that have granted, and were not asked yet. It leaves out nodes
-// that have granted a higher number than the token, because the token must be higher than
-// all earlier grants at each node that confirms it.
+// confirm returns a Confirm request for each node that has granted and has not been sent one. It
+// skips nodes that granted a value above the token, because the token must be higher than all
+// earlier grants at each node that confirms it.
 func (a *Attempt) confirm(now time.Duration) []Request {
 	var requests []Request
 	for i := range a.seats {
@@ -331,7 +330,7 @@ func (a *Attempt) confirm(now time.Duration) []Request {
 	return requests
 }
 
-// elect makes the attempt a hold, unless its time is as good as over.
+// elect marks the attempt as Won, or ends it as TooLate if its TTL has almost elapsed.
 func (a *Attempt) elect(token uint64, now time.Duration) []Request {
 	if now >= a.sent+a.ttl-Allowance(a.ttl) {
 		return a.end(TooLate, now)
@@ -370,7 +369,7 @@ func (a *Attempt) withdraw(now time.Duration) []Request {
 	return requests
 }
 
-// Left returns how many nodes have, or may have, something of the attempt.
+// Left returns how many nodes have, or may have, the attempt's claim.
 func (a *Attempt) Left() int {
 	left := 0
 	for i := range a.seats {
@@ -381,11 +380,11 @@ func (a *Attempt) Left() int {
 	return left
 }
 
-// Has reports whether a node has, or may have, something of the attempt.
+// Has reports whether a node has, or may have, the attempt's claim.
 func (a *Attempt) Has(node int) bool { return a.seats[node].state != Never }
 
-// Backs reports whether a node is one of the majority that stands for the token:
-// it granted that very value, or has acknowledged it.
+// Backs reports whether a node counts towards the token's majority: it granted exactly that value,
+// or has confirmed it.
 func (a *Attempt) Backs(node int) bool {
 	s := &a.seats[node]
 	return s.vote == Yes && s.value == a.token || s.confirm == Yes

@@ -1,22 +1,26 @@
-// Package ballot is one attempt to hold a key on a majority of nodes, from the first
-// request to the last release. It is a pure state machine: it reads no clock, starts no
-// timer and does no I/O. The caller sends the requests that it returns, and passes it the
-// answers, in any order and however late.
+// Package ballot models one attempt to lock a key on a majority of nodes, from the first request to
+// the last release. It is a pure state machine: it reads no clock, starts no timer and does no I/O.
+// The caller sends the requests that it returns, and feeds it the responses, in any order and
+// however late.
+//
+// Each node has its own token counter for the key. A node's value is the token that it granted, and
+// a floor is a number to which a request raises the counter. An attempt is elected when it has won
+// a majority and has a token. The lock that it then has is called its hold.
 //
 // The rules, with N nodes of which Q = N/2 + 1 are a majority:
 //
-//   - If Q nodes granted the same value, that is the token. If Q granted any
-//     values it is the greatest, once Q of the nodes that granted this attempt
-//     have acknowledged, still holding it, that their counter is not below.
+//   - If Q nodes granted the same value, that value is the token. If Q nodes granted differing
+//     values, the token is the greatest of them. Q of the granting nodes must then confirm that
+//     they still have the claim, and that their counter has reached the token.
 //   - An attempt is elected only if enough of its TTL is left after all rounds.
-//   - Requests are never called off: who grants after the election is kept with
-//     the others, who grants after the end is released.
+//   - Requests are never cancelled. A node that grants after the election joins the hold, and a
+//     node that grants after the attempt has ended gets a release.
 //   - A release is sent to a node only after its acquire was answered, or when
 //     the node can't grant it any more.
-//   - A node votes for a renewal by renewing the very hold that it granted. As
-//     soon as so many can't that no majority is left, the hold is lost.
-//   - A node gets back a hold only with a floor that a majority has stored, and
-//     only if its own counter is below that floor.
+//   - A node votes for a renewal only by renewing the same claim that it granted. The hold is lost
+//     as soon as too few nodes can do that to form a majority.
+//   - A hold is restored on a node (a rejoin) only with a floor that a majority has stored, and
+//     only if the node's own counter is below that floor.
 package ballot
 
 import "time"
@@ -30,9 +34,9 @@ type Op uint8
 const (
 	Acquire Op = iota // grant the attempt
 	Confirm           // raise the counter to Floor if the hold is still there
-	Renew             // the same, and restart the TTL
-	Find              // tell whether the attempt holds, and with which value
-	Release           // end whatever the attempt holds
+	Renew             // like Confirm, and restart the TTL
+	Find              // report whether the node has the attempt's claim, and with which value
+	Release           // remove the attempt's claim, if there is one
 	Rejoin            // write the hold with Value, if the key is free and the counter is below Floor
 )
 
@@ -46,9 +50,9 @@ type Request struct {
 	Node  int
 	Op    Op
 	Value uint64        // the token that the node granted; with the attempt's nonce it identifies the hold
-	Floor uint64        // the token or more, for Confirm, Renew and Rejoin
-	At    time.Duration // not before that time
-	Round *Round        // that it is a part of, nil if it is none's
+	Floor uint64        // for Confirm, Renew and Rejoin: the minimum for the node's counter, at least the token
+	At    time.Duration // the earliest time to send the request
+	Round *Round        // the round that the request belongs to, or nil
 
 	NotAfter time.Duration // the deadline of a Rejoin
 }
@@ -57,19 +61,19 @@ type Request struct {
 type Verdict uint8
 
 const (
-	Silent  Verdict = iota // nothing yet
+	Silent  Verdict = iota // no response yet
 	Yes                    // granted, confirmed, renewed, found, released
 	Held                   // to Acquire: another claim holds the key
 	Gone                   // the attempt does not hold the key there, and never will again without a Rejoin
-	Refused                // nothing was done, for a reason of the node's own
-	Unknown                // it may have been done, or not, or may be done later
+	Refused                // the node was unable or unwilling, and the request had no effect
+	Unknown                // the outcome is unknown, and the request may still take effect later
 )
 
 // An Answer is a node's answer to a request.
 type Answer struct {
 	Verdict Verdict
-	Value   uint64 // granted or found
-	Barred  bool   // the answer is valid, but is not a vote
+	Value   uint64 // the token that the node granted or found
+	Barred  bool   // the node's clock is not trusted, so the response does not count as a vote
 	Unsent  bool   // no copy of the request has left this process
 	Resent  bool   // an earlier copy of the acquire has no answer, and may still be granted
 }
@@ -79,9 +83,9 @@ type State uint8
 
 const (
 	Asked State = iota // an acquire is under way
-	Ours               // the node has granted it
-	Doubt              // it may have been granted, or may be yet
-	Never              // it holds nothing there, and never will without a Rejoin
+	Ours               // the node has granted the claim
+	Doubt              // the node may have granted the claim, or may still do so
+	Never              // the node does not have the claim, and never will without a Rejoin
 )
 
 // A Phase is how far an attempt has come.
@@ -94,18 +98,18 @@ const (
 	Ended // lost, failed or released: whatever is left at the nodes is being released
 )
 
-// An Outcome is what became of an attempt.
+// An Outcome is the result of an attempt.
 type Outcome uint8
 
 const (
 	Open        Outcome = iota
 	Won                 // it holds a majority, and has a token
 	Contended           // a majority answered, and other claims are in the way
-	Outage              // too many nodes did not answer, or could not
-	Unconfirmed         // it got the grants, and too few acknowledged the token
-	TooLate             // it got all it needed when too little of the TTL was left
+	Outage              // too many nodes failed or did not respond
+	Unconfirmed         // a majority granted, but too few nodes confirmed the token
+	TooLate             // it won a majority, but too little of the TTL was left
 	Abandoned           // the caller did not want it any more
-	Lost                // it was held, and too many nodes say that it is not any more
+	Lost                // it was Won, but too few nodes still have the claim
 )
 
 // String returns the outcome in words.
@@ -113,17 +117,16 @@ func (o Outcome) String() string {
 	return [...]string{"open", "won", "contended", "outage", "unconfirmed", "too late", "abandoned", "lost"}[o]
 }
 
-// Allowance is how much of a TTL is given away to clocks of unequal rate, and to
-// stores that count in whole milliseconds.
+// Allowance returns how much to deduct from a TTL for clock drift, and for stores that count in
+// whole milliseconds.
 func Allowance(ttl time.Duration) time.Duration { return ttl/100 + 2*time.Millisecond }
 
-// settling is how much later than asked for a node may still grant a request:
-// what its clock and ours are thought to differ by.
+// settling is how long after its deadline a node may still grant a request. It is the assumed error
+// between the node's clock and ours.
 const settling = 10 * time.Millisecond
 
-// Candidate returns the token that an attempt proposes, so that nodes with different
-// counters agree on a value. The last known token of the key is seen, and wall is the
-// time on the nodes.
+// Candidate returns the token that an attempt proposes, so that nodes with different counters agree
+// on a value. The argument seen is the key's last known token, and wall is the nodes' current time.
 func Candidate(seen uint64, wall time.Time) uint64 {
 	return max(seen+1, uint64(max(1, wall.UnixMicro())))
 }

@@ -2,26 +2,27 @@ package ballot
 
 import "time"
 
-// A Clock estimates how far a node's clock is ahead of ours. It has a lower and an upper
-// bound, because the node may have answered at any time between the request and the
-// arrival of the answer. The zero value knows nothing.
+// A Clock estimates how far a node's clock is ahead of ours. The estimate has a lower and an upper
+// bound, because the node may have read its clock at any time between the request and the response.
+// The zero value has no estimate.
 type Clock struct {
 	known  bool
-	lo, hi time.Duration // bounds of node - ours, at the time at
+	lo, hi time.Duration // bounds on the node's clock minus ours, as of the time in the field at
 	at     time.Duration
-	barred time.Duration // until then its votes don't count
+	barred time.Duration // the node's votes don't count until this time
 }
 
-// A clock has been set if it moved against ours by more than that.
+// A node's clock counts as stepped if its offset from ours changed by more than stepBound, plus the
+// drift that rateBound allows.
 const (
 	stepBound = 250 * time.Millisecond
-	rateBound = 100 // one part in so many
+	rateBound = 100 // the allowed drift is 1/rateBound of the elapsed time
 )
 
-// Observe takes the time now of a node, from the answer to a request that was sent at
-// sent and answered at came. It reports whether somebody has set the node's clock since
-// the last answer, and by how much, roughly. Then leases on the node may end too early,
-// so its votes don't count for the time bar, the longest TTL.
+// Observe records now, the time in a node's response. sent and came are our times of the request
+// and the response. It reports whether the node's clock was stepped since its last response, and
+// roughly by how much. After a step, leases on the node may expire early, so its votes don't count
+// for the duration bar, which is the longest TTL.
 func (c *Clock) Observe(now time.Time, sent, came, bar time.Duration) (by time.Duration, stepped bool) {
 	if now.IsZero() {
 		return 0, false
@@ -43,12 +44,13 @@ func (c *Clock) Observe(now time.Time, sent, came, bar time.Duration) (by time.D
 	return by, stepped
 }
 
-// Pardon lets the node's votes count again: it was our clock that stood still.
+// Pardon lets the node's votes count again. Call it if the apparent step was caused by our own
+// clock stopping, as in a system suspend.
 func (c *Clock) Pardon() { c.barred = 0 }
 
 // Barred reports whether the node's votes don't count at the time now.
 func (c *Clock) Barred(now time.Duration) bool { return now < c.barred }
 
-// Ahead returns how far the node's clock is ahead of ours, as the bounds of it,
-// and false if that is not known.
+// Ahead returns the lower and upper bounds on how far the node's clock is ahead of ours. It reports
+// false if there is no estimate yet.
 func (c *Clock) Ahead() (lo, hi time.Duration, known bool) { return c.lo, c.hi, c.known }

@@ -6,14 +6,15 @@ import (
 	"time"
 )
 
-// A rejoin gives the hold back to a node that has lost it, or has never had it.
-// docs/internals/quorum.md has the rule, and proves that it is safe.
+// A rejoin writes a held lock to a node that has lost it, or never granted it.
+// docs/internals/quorum.md states the rule, and proves that it is safe.
 
-// AllowRejoins says that the nodes know [Rejoin], and that only this process can release the
-// hold. A node can't tell a release from an expiry, so a rejoin would undo the release of another process.
+// AllowRejoins enables rejoins. Call it only if all nodes support [Rejoin], and only this process
+// can release the lock. A node can't tell a release from an expiry, so a rejoin would undo a
+// release by another process.
 func (a *Attempt) AllowRejoins() { a.rejoins = true }
 
-// MayRejoin reports whether a node that has nothing of the attempt may get the hold later.
+// MayRejoin reports whether a node that lacks the claim may still get it through a rejoin.
 func (a *Attempt) MayRejoin() bool { return a.rejoins && !a.shared && a.phase == Elected }
 
 // Incomplete reports whether [Attempt.RenewAndRejoin] may win the vote of another node.
@@ -23,23 +24,24 @@ func (a *Attempt) Incomplete() bool {
 	})
 }
 
-// highestVote returns the highest value with which a node votes for a renewal. The token of each
-// later winner is above it.
+// highestVote returns the highest value that a node may have granted and still vote for a renewal.
+// Every later holder of the key has a greater token.
 func (a *Attempt) highestVote() uint64 { return max(a.token, a.storedFloor) }
 
-// RenewAndRejoin is [Attempt.Renew], and also raises the counters to clock, the time of the
-// nodes in microseconds. After a majority has done that, the round asks each node without the
-// hold to take it within timeout.
+// RenewAndRejoin is like [Attempt.Renew], but also raises the nodes' counters to at least clock,
+// their current time in microseconds. Once a majority has done so, the round sends a Rejoin, with
+// the given timeout, to each node that lacks the claim.
 func (a *Attempt) RenewAndRejoin(floor, clock uint64, timeout, now time.Duration) (*Round, []Request) {
-	// The token may be ahead of the clock. Then the floor rises half as fast as a clock. So it
-	// outruns the attempts of waiters, and the clock still catches up.
+	// If the token is ahead of the clock, advance the floor from the token at half the clock's
+	// speed. That is faster than waiters' attempts raise the counters, but still lets the clock
+	// catch up.
 	fresh := max(clock, a.token+uint64((now-a.sent).Microseconds()/2))
 	r, requests := a.Renew(max(floor, fresh), now)
 	r.rejoinFloor, r.rejoinTimeout = fresh, timeout
 	return r, requests
 }
 
-// rejoin returns the rejoins of a round that a majority has carried.
+// rejoin returns the Rejoin requests to send once a majority has renewed in this round.
 func (r *Round) rejoin(now time.Duration) []Request {
 	a := r.attempt
 	a.storedFloor = max(a.storedFloor, r.rejoinFloor)
@@ -49,7 +51,7 @@ func (r *Round) rejoin(now time.Duration) []Request {
 	var requests []Request
 	for i := range a.seats {
 		s := &a.seats[i]
-		value := cmp.Or(s.value, a.token) // a handle may name the old value
+		value := cmp.Or(s.value, a.token) // reuse the node's earlier value, which a handle may still contain
 		if s.state != Never || value > r.rejoinFloor {
 			continue
 		}
@@ -60,13 +62,13 @@ func (r *Round) rejoin(now time.Duration) []Request {
 	return requests
 }
 
-// Rejoined takes a node's answer to the rejoin req. That is never a vote. After a success the counter
-// is at the floor, so the node refuses all further copies. After a refusal another copy may
-// still succeed, so the node stays in Doubt.
+// Rejoined records a node's response to the rejoin req, which never counts as a vote. After a
+// success the node's counter is at the floor, so it rejects any duplicate of the request. After a
+// rejection a duplicate may still succeed, so the node stays in Doubt.
 func (a *Attempt) Rejoined(req Request, ans Answer, now time.Duration) []Request {
 	s := &a.seats[req.Node]
 	switch {
-	case now > req.NotAfter: // a renewal may know more by now
+	case now > req.NotAfter: // ignore a late response: a renewal may have reported a newer state
 		return nil
 	case ans.Unsent:
 		s.state = Never
@@ -75,19 +77,19 @@ func (a *Attempt) Rejoined(req Request, ans Answer, now time.Duration) []Request
 	default:
 		return nil
 	}
-	s.rejoinEnds = now + 1 // a coarse clock may show now for an earlier request too
+	s.rejoinEnds = now + 1 // plus 1, because on a coarse clock an earlier request may also have the timestamp now
 	if !s.freeing {
 		return nil
 	}
-	s.freeing = false // its release need not wait any longer
+	s.freeing = false // the release was delayed until the rejoin's deadline, and can now be sent immediately
 	return a.withdraw(now)
 }
 
-// rejoinMayFollow reports whether the node may carry out a rejoin after a request that was sent
-// at that time. The answer to such a request does not tell what the node has now.
+// rejoinMayFollow reports whether the node may execute a rejoin after a request that was sent at
+// the given time. The response to such a request may not reflect the node's current state.
 func (s *seat) rejoinMayFollow(sent time.Duration) bool { return sent < s.rejoinEnds }
 
-// RejoinsEnd returns the time from which no node carries out a rejoin that was sent so far.
+// RejoinsEnd returns the time from which none of the rejoins sent so far can take effect.
 func (a *Attempt) RejoinsEnd() (end time.Duration) {
 	for i := range a.seats {
 		end = max(end, a.seats[i].rejoinEnds)

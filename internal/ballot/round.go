@@ -2,30 +2,29 @@ package ballot
 
 import "time"
 
-// A Round is a renewal or the release of an attempt that was elected: the votes
-// of its nodes.
+// A Round collects the nodes' votes on one renewal, or on the release, of an elected attempt.
 type Round struct {
 	attempt   *Attempt
-	votes     []Verdict // Yes, Gone, Unknown; Silent if it is to come
+	votes     []Verdict // by node: Yes, Gone or Unknown; Silent until the node responds
 	release   bool
 	impatient bool
-	began     time.Duration // of a renewal
+	began     time.Duration // when the round started; set only for a renewal
 
 	rejoinFloor   uint64 // 0 if the round sends no rejoins
 	rejoinTimeout time.Duration
 }
 
-// A Result is how the votes of a [Round] stand.
+// A Result is the outcome of a [Round], given the votes so far.
 type Result uint8
 
 const (
 	Pending Result = iota
-	Carried        // a majority did it
-	Denied         // so many don't have the hold that no majority is left
-	Failed         // neither, and nobody is left to answer
+	Carried        // the renewal or release succeeded
+	Denied         // too few nodes still have the claim to form a majority
+	Failed         // neither Carried nor Denied, and no outstanding response can change that
 )
 
-// Result returns how the votes stand. It is final unless Pending.
+// Result returns the round's outcome so far. It is final unless it is Pending.
 func (r *Round) Result() Result {
 	minority := len(r.votes) - Majority(len(r.votes))
 	var yes, gone, silent int
@@ -43,7 +42,7 @@ func (r *Round) Result() Result {
 	case gone > minority:
 		return Denied
 	case r.release && r.attempt.Left() <= minority && (gone+silent <= minority || r.impatient && yes > 0):
-		return Carried // a leftover claim keeps nobody from a majority
+		return Carried // the claim remains on too few nodes to block another client's majority
 	case r.release && silent == 0 && !r.attempt.undecided():
 		return Failed
 	case r.release:
@@ -56,8 +55,9 @@ func (r *Round) Result() Result {
 	return Pending
 }
 
-// Impatient tells a release that the silent nodes are not worth waiting for, if another one
-// still had the hold. If none had it, the silent ones decide whether it had been lost.
+// Impatient makes a release stop waiting for slow nodes, provided that at least one node has
+// confirmed that it still had the claim. Otherwise the slow nodes' responses are needed to tell
+// whether the lock had been lost.
 func (r *Round) Impatient() { r.impatient = true }
 
 // Open reports whether an answer is still to come.
@@ -73,10 +73,9 @@ func (r *Round) Open() bool {
 // Votes returns the votes, by node.
 func (r *Round) Votes() []Verdict { return r.votes }
 
-// Renew starts a renewal of the hold, and raises the counters to floor if that is above
-// the token. A node in Doubt is asked first what it has. A node that has not answered yet
-// is asked after its answer. A node that never granted counts as one that has lost the
-// hold.
+// Renew starts a renewal round, which raises the nodes' counters to the token, or to floor if that
+// is higher. A node in Doubt first gets a Find. A node whose acquire is still in flight gets the
+// renewal after it responds. A node that never granted counts as having lost the claim.
 func (a *Attempt) Renew(floor uint64, now time.Duration) (*Round, []Request) {
 	r := &Round{attempt: a, votes: make([]Verdict, len(a.seats)), began: now}
 	var requests []Request
@@ -98,17 +97,17 @@ func (a *Attempt) Renew(floor uint64, now time.Duration) (*Round, []Request) {
 	return r, requests
 }
 
-// Renewed takes a node's answer to a renewal of the round. If a node has granted a higher
-// number than highestVote, it keeps its claim, but has no vote. It may have granted late,
-// after another client had the lock and released it. So after another election no renewal
-// succeeds, whatever the clocks do.
+// Renewed records a node's response to the round's renewal. A node that granted a value above
+// highestVote keeps its claim, but has no vote: it may have granted late, after another client
+// acquired and released the lock. This rule ensures that no renewal succeeds once another attempt
+// has been elected, whatever the clocks do.
 func (r *Round) Renewed(node int, ans Answer, now time.Duration) []Request {
 	a := r.attempt
 	switch s := &a.seats[node]; {
 	case s.rejoinMayFollow(r.began):
 		r.votes[node] = Unknown
 	case ans.Verdict == Gone:
-		s.state = Never // also if the round is long over: only a rejoin brings the hold back
+		s.state = Never // true even if this round ended long ago, because only a rejoin can restore the claim
 		r.votes[node] = Gone
 	case ans.Verdict == Yes && (ans.Barred || max(s.value, ans.Value) > a.highestVote()):
 		r.votes[node] = Gone
@@ -122,7 +121,8 @@ func (r *Round) Renewed(node int, ans Answer, now time.Duration) []Request {
 		a.resumed = false
 		return r.rejoin(now)
 	case result == Denied && a.phase == Elected && a.resumed:
-		// A caller with wrong values must not end a hold that others still use.
+		// Send no releases: the values given to Resume may be wrong, and another process may still
+		// be using the lock.
 		a.phase, a.outcome = Ended, Lost
 	case result == Denied && a.phase == Elected:
 		return a.end(Lost, now)
@@ -130,7 +130,8 @@ func (r *Round) Renewed(node int, ans Answer, now time.Duration) []Request {
 	return nil
 }
 
-// Found takes the answer of a node that was asked what it has.
+// Found records a node's response to a Find. If the node has the claim, it returns a renewal for
+// it.
 func (r *Round) Found(node int, ans Answer, req Request, now time.Duration) []Request {
 	a := r.attempt
 	s := &a.seats[node]
@@ -141,16 +142,16 @@ func (r *Round) Found(node int, ans Answer, req Request, now time.Duration) []Re
 	case ans.Verdict == Yes && s.state != Never && !s.rejoinMayFollow(r.began):
 		s.state, s.value = Ours, ans.Value
 		return []Request{{Node: node, Op: Renew, Value: s.value, Floor: req.Floor, At: now, Round: r}}
-	case ans.Verdict == Gone && (a.notAfter == 0 || r.began > a.notAfter+settling): // 0 if it was resumed
-		return r.Renewed(node, ans, now) // and it can't come any more
+	case ans.Verdict == Gone && (a.notAfter == 0 || r.began > a.notAfter+settling): // notAfter is 0 in a resumed attempt
+		return r.Renewed(node, ans, now) // the acquire's deadline has passed, so the node can't grant it later
 	}
 	r.votes[node] = Unknown
 	return nil
 }
 
-// Release ends the attempt. The round is Carried once what the nodes may still
-// have of it can't keep others from a majority, and Denied if it had been lost
-// before. If Release is called again it asks those who have not confirmed.
+// Release ends the attempt. The round is Carried once the claim remains on too few nodes to block
+// another client's majority, and Denied if the lock had already been lost. Another call to Release
+// retries on the nodes that have not confirmed.
 func (a *Attempt) Release(now time.Duration) (*Round, []Request) {
 	if a.release == nil {
 		a.release = &Round{attempt: a, votes: make([]Verdict, len(a.seats)), release: true}
@@ -160,7 +161,7 @@ func (a *Attempt) Release(now time.Duration) (*Round, []Request) {
 				a.release.votes[i] = Gone
 			case Ours:
 			default:
-				a.release.votes[i] = Unknown // a release where nothing was granted proves nothing
+				a.release.votes[i] = Unknown // without a known grant, a successful release does not prove that the lock was held
 			}
 		}
 	}
@@ -175,8 +176,8 @@ func (a *Attempt) Release(now time.Duration) (*Round, []Request) {
 	return a.release, a.withdraw(now)
 }
 
-// undecided reports whether a node may still tell what it has without being
-// asked again.
+// undecided reports whether a node that may have the claim still has its acquire, or the first try
+// of its release, outstanding.
 func (a *Attempt) undecided() bool {
 	for i := range a.seats {
 		if s := &a.seats[i]; s.state == Asked || s.state != Never && s.pending {
@@ -186,8 +187,8 @@ func (a *Attempt) undecided() bool {
 	return false
 }
 
-// Released takes a node's answer to a release. If the node did not confirm, the caller
-// must ask again until it does, or until the hold has expired.
+// Released records a node's response to a release. If the node did not confirm, the caller must
+// retry until it does, or until the claim has expired.
 func (a *Attempt) Released(node int, ans Answer) {
 	s := &a.seats[node]
 	s.pending = false
@@ -208,7 +209,8 @@ func (a *Attempt) Released(node int, ans Answer) {
 	}
 }
 
-// Kept reports whether a majority has confirmed the release. Only then can it keep the key beyond its TTL.
+// Kept reports whether a majority has confirmed the release. Only then does a release with a Keep
+// lock the key beyond the claim's TTL.
 func (a *Attempt) Kept() bool {
 	freed := 0
 	for i := range a.seats {
@@ -219,5 +221,5 @@ func (a *Attempt) Kept() bool {
 	return freed >= Majority(len(a.seats))
 }
 
-// Expire tells the attempt that whatever it had at a node has ended by itself.
+// Expire records that any claim that the attempt had on the node has expired.
 func (a *Attempt) Expire(node int) { a.seats[node].state = Never }
