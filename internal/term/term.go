@@ -1,19 +1,17 @@
-// Package term is the life of a lease as a pure state machine: when it is
-// valid, when to renew it, when to call it lost. It reads no clock, starts no
-// timer and does no I/O, so that each of its rules can be tested to the
-// nanosecond.
+// Package term models the lifecycle of a lease as a pure state machine: when the lease is valid,
+// when to renew it, and when to declare it lost. It reads no clock, starts no timer and does no
+// I/O, so that each rule can be tested to the nanosecond.
 //
-// The rules, with S the moment before the last successful request was sent and
-// TTL what the store keeps:
+// In these rules, S is the moment before the last successful request was sent, and TTL is how long
+// the store keeps the claim:
 //
-//   - The store can't end the claim before S + TTL. The lease's deadline is
-//     that minus an allowance for clocks of unequal rate. It is never counted
-//     from the moment of the answer.
-//   - Loss is told a margin before the deadline, by the clock alone, whatever
-//     any request is doing.
+//   - The store can't expire the claim before S + TTL. The lease's deadline is that time minus an
+//     allowance for clock drift. It is never counted from the arrival of the response.
+//   - The lease is declared lost a safety margin before the deadline. That depends only on the
+//     clock, not on any request in flight.
 //   - A renewal that is refused or whose outcome is unknown changes nothing:
 //     it is tried again while the lease lasts.
-//   - A renewal that says "not yours" is loss at once.
+//   - If the store responds to a renewal that the claim is gone, the lease is lost immediately.
 //   - Loss is final. A renewal that succeeds afterwards revives nothing.
 package term
 
@@ -30,57 +28,57 @@ type Instant struct {
 	Slept time.Duration // how much of At the machine was suspended
 }
 
-// A Config says how a lease is to be kept.
+// A Config holds the timing settings of a lease.
 type Config struct {
-	RenewEvery time.Duration // between renewals; negative if only the holder asks for them
-	Grace      time.Duration // part of the store's TTL that is not the holder's
-	Drift      float64       // share of the TTL given away to clocks of unequal rate
-	MaxHold    time.Duration // the lease ends so long after its grant; 0 is never
-	Pace       time.Duration // if the store's TTL is longer, renewals are timed as with this one; 0 is no limit
+	RenewEvery time.Duration // interval between renewals; negative if the holder renews manually
+	Grace      time.Duration // part of the store's TTL that does not count towards the lease
+	Drift      float64       // fraction of the TTL that is deducted for clock drift
+	MaxHold    time.Duration // the lease expires this long after its grant; 0 means no limit
+	Pace       time.Duration // upper limit on the TTL from which renewal timing is derived; 0 means no limit
 }
 
-// Epsilon is given away in every lease beside the drift: stores end claims on
-// clocks that tick in milliseconds.
+// Epsilon is deducted from every lease in addition to the drift, because stores expire claims on
+// clocks with millisecond resolution.
 const Epsilon = 2 * time.Millisecond
 
-// A State is what a lease is in.
+// A State says whether a lease is live, lost or released.
 type State int32
 
-// The states of a lease. Live is the only one that is ever left.
+// The states of a lease. Lost and Released are final.
 const (
 	Live State = iota
 	Lost
 	Released
 )
 
-// A Term is one lease. The zero value is of no use; Start makes one.
+// A Term is the state machine of one lease. Create it with Start: the zero value is not usable.
 type Term struct {
 	cfg    Config
 	state  State
-	fails  int32  // renewals since the last that succeeded
+	fails  int32  // consecutive failed renewals
 	reason string // why it was lost
 
 	granted time.Duration // when the request that was granted was sent
 	sent    Instant       // when the last request that succeeded was sent
-	ttl     time.Duration // the holder's part of what the store gave then
-	until   time.Duration // the store can't end the claim earlier
-	end     time.Duration // a margin before until: when the loss is told
-	rtt     time.Duration // smoothed, of renewals
+	ttl     time.Duration // the TTL that the last successful request got, minus Grace
+	until   time.Duration // the deadline: the store can't expire the claim before this time
+	end     time.Duration // when the lease is declared lost: the deadline minus the safety margin
+	rtt     time.Duration // smoothed round-trip time of renewals
 	heard   time.Duration // when the last renewal was answered
 	next    time.Duration // when to renew
 }
 
-// Start returns the term of a grant with ttl whose request was sent at sent and
-// whose answer came at now. It reports false if nothing useful is left of it:
-// the claim is to be released.
+// Start returns the term of a grant with the given TTL. sent is when the request was sent, and now
+// is when the response arrived. It reports false if the lease has already expired, in which case
+// the caller must release the claim.
 func Start(cfg Config, ttl time.Duration, sent, now Instant) (Term, bool) {
 	t := Term{cfg: cfg, granted: sent.At, rtt: now.At - sent.At}
 	t.extend(ttl, sent, 0)
 	return t, now.At < t.End()
 }
 
-// Due reports whether a renewal is due at now: then call Try, send it, and report what
-// became of it. If the time of the lease is over, the term is lost from then on.
+// Due reports whether a renewal is due at now. If so, call Try, send the renewal, and record its
+// result with Renewed, Failed or Lose. If the lease has expired, Due marks it as lost.
 func (t *Term) Due(now Instant) bool {
 	if now.At >= t.End() {
 		t.Lose(t.cause(now))
@@ -96,10 +94,10 @@ func (t *Term) Next() time.Duration {
 	return min(t.next, t.End())
 }
 
-// Patience returns how long to wait for the answer to a renewal sent at now. A slow answer
-// is as good as a quick one, so that is most of the lease. The rest is for a last try, in
-// case a dead request blocks those behind it. It may reach beyond the end of the lease,
-// which an earlier renewal may still move.
+// Patience returns the timeout for a renewal sent at now. It is most of the remaining lease,
+// because a slow response still renews the lease. The remainder is reserved for a last retry, in
+// case a hung request blocks later ones. The timeout may extend past the lease's current expiry,
+// which an earlier renewal that is still in flight may postpone.
 func (t *Term) Patience(now Instant) time.Duration {
 	left := t.End() - now.At
 	if pace := t.pace(); pace < t.ttl {
@@ -108,31 +106,33 @@ func (t *Term) Patience(now Instant) time.Duration {
 	return max(t.pace()/6, 3*t.rtt, left-left/5)
 }
 
-// pace returns the TTL by which renewals are repeated and given up. The store keeps a period for
-// hours, but its holder must hear of a force as soon as any other.
+// pace returns the TTL from which renewal intervals and timeouts are derived. The claim of a
+// pawl.Once can have a TTL of hours, but its holder must notice a forced release as quickly as any
+// other holder.
 func (t *Term) pace() time.Duration { return min(t.ttl, cmp.Or(t.cfg.Pace, t.ttl)) }
 
-// Overdue returns after how long the answer to a renewal is later than this store's usual ones.
+// Overdue returns the latency above which a renewal is unusually slow for this store.
 func (t *Term) Overdue() time.Duration { return 2 * t.rtt }
 
-// Try notes that a renewal is about to be sent, and returns after how long the next
-// try is due if no answer comes.
+// Try records that a renewal is about to be sent, and returns how long to wait for its response
+// before sending another.
 func (t *Term) Try(now Instant) time.Duration {
 	timeout := min(t.pace()/6, t.End()-now.At)
 	t.next = now.At + timeout
 	return timeout
 }
 
-// Renewed reports a renewal, sent at sent, that was answered with ttl at now.
-// It returns false if it came too late to matter: the claim is to be released.
-// The next renewal is moved by jitter, so that leases of the same age spread.
+// Renewed records a successful renewal with the given TTL. sent is when the request was sent, and
+// now is when the response arrived. It returns false if the lease had already ended, in which case
+// the caller must release the claim. jitter shifts the next renewal, so that leases that were
+// granted together are not all renewed together.
 func (t *Term) Renewed(ttl time.Duration, sent, now Instant, jitter time.Duration) bool {
 	t.Due(now)
 	if t.state != Live {
 		return false
 	}
-	// A renewal that was sent before the last answer may have waited for it. Its round trip
-	// is known only within bounds.
+	// If this renewal was sent before the previous response arrived, it may have been queued behind
+	// that request. Only a lower and an upper bound on its round-trip time are then known.
 	least, most := now.At-max(sent.At, t.heard), now.At-sent.At
 	t.rtt += (min(max(t.rtt, least), most) - t.rtt) / 4
 	t.heard = now.At
@@ -140,13 +140,12 @@ func (t *Term) Renewed(ttl time.Duration, sent, now Instant, jitter time.Duratio
 	return true
 }
 
-// Failed reports a renewal that was refused, or whose outcome is unknown. The lease ends
-// when it would have ended before. Another renewal is due soon, but never later than
-// before: otherwise a caller that renews in vain again and again would delay the renewal
-// that succeeds.
+// Failed records a renewal that was rejected, or whose outcome is unknown. The lease's expiry is
+// unchanged. Failed schedules a retry, but never postpones the next renewal: otherwise a caller
+// whose manual renewals keep failing would delay a background renewal that could succeed.
 //
-// The pause is at most a twentieth of the TTL, or the lease could expire while the store is back.
-// Only a period with more than a TTL left backs off further.
+// The backoff is at most a twentieth of the TTL, so that the lease does not expire after the store
+// has recovered. Only the lease of a pawl.Once with more than Config.Pace left backs off further.
 func (t *Term) Failed(now Instant) {
 	t.fails++
 	longest := t.pace() / 20
@@ -156,7 +155,7 @@ func (t *Term) Failed(now Instant) {
 	t.next = min(t.next, now.At+min(longest, t.pace()/40<<min(t.fails-1, 3)))
 }
 
-// Lose ends a live term for reason, one of those of driver.LostError.
+// Lose marks a live lease as lost. reason is a value for driver.LostError.Reason.
 func (t *Term) Lose(reason string) {
 	if t.state == Live {
 		t.state, t.reason = Lost, reason
@@ -173,10 +172,9 @@ func (t *Term) Release(now Instant) bool {
 	return t.state == Released
 }
 
-// HandOver returns the term of a lease that takes over the rest of a live one. It ends
-// when the store's claim does, and has its own MaxHold. It reports false if less than a
-// third of the TTL is left. Then renewals are failing, so the next goroutine should ask
-// the store.
+// HandOver returns the term for the next lease on the same claim. The new term keeps the current
+// deadline, but its MaxHold counts from now. HandOver reports false if less than a third of the TTL
+// is left: renewals are then failing, so the next goroutine should request its own grant.
 func (t *Term) HandOver(now Instant) (Term, bool) {
 	if t.Left(now) < t.ttl/3 {
 		return Term{}, false
@@ -186,9 +184,8 @@ func (t *Term) HandOver(now Instant) (Term, bool) {
 	return heir, true
 }
 
-// Left returns for how long the lease is sure to last, 0 if it has ended. It
-// says so before anyone has called Due: the clock decides, not a timer that may
-// be late.
+// Left returns how much longer the lease is guaranteed to last, or 0 if it has ended. It returns 0
+// for an expired lease even before Due is called, so it does not depend on a timer firing on time.
 func (t *Term) Left(now Instant) time.Duration {
 	if t.state != Live {
 		return 0
@@ -196,8 +193,8 @@ func (t *Term) Left(now Instant) time.Duration {
 	return max(0, t.End()-now.At)
 }
 
-// End returns when the lease ends unless renewed, which is when its loss is
-// told: a margin before its deadline, or when it has been held for MaxHold.
+// End returns when the lease is declared lost unless it is renewed: a safety margin before its
+// deadline, or when it has been held for MaxHold if that is sooner.
 func (t *Term) End() time.Duration {
 	if t.outlived(t.end) {
 		return t.granted + t.cfg.MaxHold
@@ -205,8 +202,8 @@ func (t *Term) End() time.Duration {
 	return t.end
 }
 
-// outlived reports whether at is not before the end of MaxHold. Nothing is added
-// to MaxHold, which may be the longest duration there is.
+// outlived reports whether MaxHold has elapsed by the time at. It subtracts, because adding to a
+// very large MaxHold could overflow.
 func (t *Term) outlived(at time.Duration) bool {
 	return t.cfg.MaxHold > 0 && at-t.granted >= t.cfg.MaxHold
 }
@@ -218,17 +215,17 @@ func (t *Term) Deadline() time.Duration { return t.until }
 // Sent returns when the last request that succeeded was sent.
 func (t *Term) Sent() Instant { return t.sent }
 
-// State returns what the lease is in.
+// State returns the lease's current state.
 func (t *Term) State() State { return t.state }
 
 // Reason returns why the lease was lost, one of the reasons of
 // driver.LostError.
 func (t *Term) Reason() string { return t.reason }
 
-// extend counts from the moment of sending. A lease never gets shorter by a
-// renewal: answers may come in another order than they were sent, and one that
-// was slow makes the margin wider. The next renewal is due while a third of the
-// lease is left to repeat it in, whatever the drift, margin and RenewEvery are.
+// extend moves the deadline, counting ttl from when the request was sent. It never shortens the
+// lease, although responses may arrive out of order, and a slow one widens the margin. It schedules
+// the next renewal so that at least a third of the lease remains for retries, whatever the drift,
+// the margin and RenewEvery are.
 func (t *Term) extend(ttl time.Duration, sent Instant, jitter time.Duration) {
 	ttl -= t.cfg.Grace
 	until := sent.At + ttl - Drift(t.cfg.Drift, ttl)
@@ -238,28 +235,28 @@ func (t *Term) extend(ttl time.Duration, sent Instant, jitter time.Duration) {
 	t.until, t.ttl, t.sent, t.fails = until, ttl, sent, 0
 	t.end = max(t.end, until-t.margin())
 	t.next = sent.At + min(t.cfg.RenewEvery+jitter, min(t.end-sent.At, t.pace())*2/3)
-	t.next = min(t.next, max(sent.At+ttl/6, t.end-t.rtt*3/2)) // a slow answer must come before the end
+	t.next = min(t.next, max(sent.At+ttl/6, t.end-t.rtt*3/2)) // on a slow store, renew early enough for the response to arrive before expiry
 }
 
-// Drift returns what a lease of ttl gives away to clocks that may differ in
-// rate by the share rate.
+// Drift returns how much to deduct from ttl if the speeds of the client's and the store's clocks
+// may differ by the fraction rate.
 func Drift(rate float64, ttl time.Duration) time.Duration {
 	return time.Duration(rate*float64(ttl)) + Epsilon
 }
 
-// margin is between the telling of the loss and the deadline: a tenth of the
-// TTL but no more than a second, and two round trips where those are longer.
+// margin returns how long before its deadline a lease is declared lost: a tenth of the TTL, capped
+// at one second, or two round trips if that is longer. It never exceeds half the TTL.
 func (t *Term) margin() time.Duration {
 	return min(max(min(t.ttl/10, time.Second), 2*t.rtt), t.ttl/2)
 }
 
-// cause returns why the clock has ended the lease. It tells a machine that slept past the
-// end from a store that did not answer.
+// cause returns why the lease expired: it reached MaxHold, the machine was suspended past the
+// expiry, or no renewal succeeded in time.
 func (t *Term) cause(now Instant) string {
 	awake := now.At - (now.Slept - t.sent.Slept)
 	switch {
 	case t.outlived(t.end):
-		return driver.MaxHold // it would have lasted longer
+		return driver.MaxHold // without MaxHold the lease would have lasted longer
 	case awake < t.End():
 		return driver.Suspended
 	}
