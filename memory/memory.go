@@ -27,13 +27,13 @@ type Store struct {
 // A line is a driver.Line that can be waited on.
 type line struct {
 	driver.Line
-	changed chan struct{} // closed and replaced when room may have come
+	changed chan struct{} // closed and replaced whenever a waiter may have become unblocked
 	touched time.Duration // when it was last used
 }
 
-// A line without claims is kept for its last token. When the store has grown, lines that
-// nobody has used for longer than idle are removed. Later tokens still rise, because they
-// are never below the wall clock.
+// A line without claims is kept, to remember the key's last token. When the store has grown, lines
+// that have been unused for longer than idle are removed. Later tokens still increase, because a
+// token is never below the wall clock in microseconds.
 const (
 	idle     = time.Hour
 	minSweep = 1024
@@ -78,7 +78,7 @@ func (b backend) Acquire(ctx context.Context, c driver.Claim) (g driver.Grant, e
 		}
 		g, err = l.Acquire(c, now)
 		if !c.Exclusive() || err != nil && !c.Queue {
-			l.wake() // there may be room for the next one now
+			l.wake() // the next waiter may be unblocked now
 		}
 	})
 	return g, err
@@ -181,8 +181,8 @@ func (s *Store) at(key string, f func(*line, driver.Instant)) {
 	f(l, now)
 }
 
-// drop removes idle lines when there are twice as many lines as after the last time. So
-// each call costs the same on average.
+// drop removes idle lines once the number of lines has doubled since the last sweep, which keeps
+// the amortized cost of a call constant.
 func (s *Store) drop(now driver.Instant) {
 	if len(s.lines) < s.sweep {
 		return
