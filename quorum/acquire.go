@@ -12,16 +12,15 @@ import (
 	"github.com/pawlock/pawl/internal/workers"
 )
 
-// When the nodes are split between several that all came at once, none of them
-// has the key: each lets go and tries again after a random pause, which grows.
+// Concurrent clients can split the votes, so that none has a majority. Each then releases its
+// nodes, and retries up to maxSplits times, with a randomized exponential backoff.
 const (
 	maxSplits = 10
 	minPause  = 500 * time.Microsecond
 )
 
-// Acquire implements driver.Backend. If claims that came at the same time have split the
-// votes, it tries again by itself. So ErrHeld means that another claim has a majority, or
-// may have one.
+// Acquire implements driver.Backend. It retries internally if concurrent claims have split the
+// votes, so ErrHeld means that another claim has a majority, or may have one.
 func (b *Backend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 	if err := c.Validate(b.traits); err != nil {
 		return driver.Grant{}, err
@@ -44,7 +43,7 @@ func (b *Backend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, er
 		return driver.Grant{}, end.asLost()
 	}
 	if h := b.book.held(e); h != nil {
-		return b.renew(ctx, "acquire", h, c) // again: the same grant, its TTL restarted
+		return b.renew(ctx, "acquire", h, c) // already granted: return the same grant, with its TTL restarted
 	}
 	for splits := 0; ; splits++ {
 		stuck := b.outlast(ctx, e, c)
@@ -65,7 +64,7 @@ func (b *Backend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, er
 
 var errClosed = fmt.Errorf("%w: Close was called on the quorum backend", driver.ErrClosed)
 
-// asLost is the answer for a claim that has ended.
+// asLost returns the error for a request about a claim that has ended.
 func (e ending) asLost() *driver.LostError {
 	if e.lost != nil {
 		return e.lost
@@ -73,9 +72,10 @@ func (e ending) asLost() *driver.LostError {
 	return &driver.LostError{Reason: driver.Expired}
 }
 
-// try makes one attempt. It reports split if the claims in the way have no majority
-// either. It also reports split if it counted a node whose clock turned out to be wrong, or
-// left out one that it judged by too few clocks.
+// try makes one attempt. It sets split if a prompt retry may succeed: no competing claim has a
+// majority either, the claim's own earlier attempt is still being released, a node that voted
+// turned out to have a wrong clock, or a node was excluded for clock skew while too few clocks were
+// known.
 func (b *Backend) try(ctx context.Context, e *entry, c driver.Claim) (g driver.Grant, split bool, err error) {
 	began := b.now()
 	l := b.newCall(ctx, c.TTL)
@@ -88,7 +88,7 @@ func (b *Backend) try(ctx context.Context, e *entry, c driver.Claim) (g driver.G
 		h.feed(l, (*ballot.Attempt).Abandon)
 		h.tell("acquire", apart, votes, rounds, took)
 		b.book.lose(e, h, nil, b.now()+b.lingers(c))
-		return g, true, h.noMajority("acquire", apart, votes) // by the next time all clocks are known
+		return g, true, h.noMajority("acquire", apart, votes) // retry: the next attempt knows the nodes' clocks
 	}
 	h.tell("acquire", outcome.String(), votes, rounds, took)
 	b.learn(h)
@@ -97,8 +97,8 @@ func (b *Backend) try(ctx context.Context, e *entry, c driver.Claim) (g driver.G
 		b.book.win(c.ID, e, h, b.now()+c.TTL+b.traits.MaxTTL)
 		return h.grant(c), false, nil
 	case ballot.Contended:
-		// Release the granted votes before we sleep, and before the caller hears of the
-		// failure.
+		// Wait briefly until the nodes that granted are released, before backing off or returning
+		// the error.
 		_ = h.wait(ctx, max(took, minPause), func() bool { return !h.granted() })
 		refusals := h.refusals()
 		if b.inOurWay(c, refusals, votes) {
@@ -119,8 +119,8 @@ func (b *Backend) try(ctx context.Context, e *entry, c driver.Claim) (g driver.G
 	return g, h.misjudged(ctx, l), h.noMajority("acquire", outcome.String(), votes)
 }
 
-// lingers is how long it may take until somebody waits for a claim that was
-// refused, or asks again.
+// lingers returns how long to remember a claim that was not granted, in case its caller calls Wait
+// or retries.
 func (b *Backend) lingers(c driver.Claim) time.Duration {
 	if c.Queue {
 		return c.TTL
@@ -128,8 +128,8 @@ func (b *Backend) lingers(c driver.Claim) time.Duration {
 	return time.Second
 }
 
-// begin starts an attempt with a nonce of its own: what is late of one attempt
-// must never be taken for another's.
+// begin starts an attempt with a unique nonce, so that a delayed request or response of one attempt
+// is never mistaken for another's.
 func (b *Backend) begin(l call, c driver.Claim) (*attempt, []ballot.Request) {
 	clocks := b.clocks()
 	h := &attempt{quorum: b, known: clocks.known, claim: c, errs: make([]error, len(b.seats))}
@@ -155,15 +155,15 @@ func (b *Backend) begin(l call, c driver.Claim) (*attempt, []ballot.Request) {
 	return h, requests
 }
 
-// lateSlack allows for the difference between our deadline and a node's view of it: so
-// much later may a node still carry out a request.
+// lateSlack is how long after our deadline a node may still execute a request, because its view of
+// the deadline can differ from ours.
 const lateSlack = 50 * time.Millisecond
 
 // decide waits until the attempt is decided, and returns how many rounds it took.
 func (h *attempt) decide(ctx context.Context, l call, began time.Duration) (o ballot.Outcome, rounds int) {
 	var (
 		confirms bool // guarded by mu
-		hurried  bool // the rest have been given a time; guarded by mu
+		hurried  bool // the timer for the remaining nodes has been started; guarded by mu
 		patience <-chan time.Time
 	)
 	next := h.watch(func() bool {
@@ -171,7 +171,7 @@ func (h *attempt) decide(ctx context.Context, l call, began time.Duration) (o ba
 		return h.attempt.Outcome() != ballot.Open || !hurried && h.attempt.Phase() == ballot.Voting && h.attempt.Answered()
 	})
 	defer next.stop()
-	end := time.NewTimer(2*time.Until(l.deadline) + lateSlack) // no node is trusted to keep its deadline
+	end := time.NewTimer(2*time.Until(l.deadline) + lateSlack) // a backstop, in case a node's backend ignores its deadline
 	defer end.Stop()
 	for {
 		select {
@@ -189,8 +189,8 @@ func (h *attempt) decide(ctx context.Context, l call, began time.Duration) (o ba
 			rounds = 2
 		}
 		if o == ballot.Open && !hurried {
-			// A majority has spoken and it is not enough: the rest are given as
-			// long again, and not until they wake up.
+			// A majority has responded without deciding the attempt. The remaining nodes may be
+			// frozen, so wait for them only as long as the attempt has taken so far.
 			hurried = true
 			timer := time.NewTimer(max(h.quorum.now()-began, minPause))
 			defer timer.Stop()
@@ -224,7 +224,7 @@ func (h *attempt) granted() bool {
 	return false
 }
 
-// learn remembers the tokens that the nodes told.
+// learn records the highest token that the nodes reported, for the next attempt's proposal.
 func (b *Backend) learn(h *attempt) {
 	if last := h.last(); last > 0 {
 		b.seen.note(h.claim.Key, last, b.time(b.clocks()))
@@ -237,7 +237,7 @@ func (h *attempt) last() uint64 {
 	return h.lastSeen
 }
 
-// grant is what the caller gets for an attempt that was elected.
+// grant returns the Grant for an attempt that has won a majority.
 func (h *attempt) grant(c driver.Claim) driver.Grant {
 	h.mu.Lock()
 	defer h.mu.Unlock()

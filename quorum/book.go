@@ -10,30 +10,30 @@ import (
 	"github.com/pawlock/pawl/internal/recent"
 )
 
-// A book has the claims that this backend has a hand in, by ID.
+// A book tracks the claims that this backend is acquiring or holding, by ID.
 type book struct {
 	mu     sync.Mutex
 	claims map[string]*entry          // guarded by mu
-	swept  int                        // number of claims at which those of the past are dropped; guarded by mu
-	ended  recent.Map[string, ending] // claims that have ended, the last few; guarded by mu
+	swept  int                        // size of claims at which stale entries are next removed; guarded by mu
+	ended  recent.Map[string, ending] // the most recently ended claims; guarded by mu
 }
 
-// An entry is a claim: what it holds, or why not.
+// An entry is the state of one claim: its successful attempt, and its failed ones.
 type entry struct {
-	turn chan struct{} // holds a token while an Acquire is under way
+	turn chan struct{} // a semaphore of 1, held during an Acquire or a Release of the claim
 
 	// The rest is guarded by book.mu.
-	hold   *attempt            // that was elected, nil if none was
-	past   []*attempt          // attempts that failed and may have left something
-	refuse []*driver.HeldError // by node, of the last attempt; nil where it was not refused
+	hold   *attempt            // the attempt that won a majority, or nil
+	past   []*attempt          // failed attempts that may still have claims on some nodes
+	refuse []*driver.HeldError // by node: what blocked the last attempt, or nil if nothing did
 	losses int                 // attempts in a row that others won
-	until  time.Duration       // nobody asks for it after that
+	until  time.Duration       // when the entry becomes stale, and may be removed
 }
 
 // An ending is how a claim ended.
 type ending struct {
 	lost   *driver.LostError // nil: it was released
-	number uint64            // of the attempt that was granted
+	number uint64            // the number of the attempt that was granted
 }
 
 const minSwept = 1024
@@ -56,11 +56,11 @@ func (b *Backend) enter(ctx context.Context, id string) (*entry, error) {
 	}
 }
 
-// leave lets the next one enter.
+// leave lets the next Acquire or Release of the claim proceed.
 func (e *entry) leave() { <-e.turn }
 
-// add makes an entry, and drops those of the past once there are twice as many
-// as after the last time. mu is held.
+// add creates an entry. It first removes stale entries, if the map has doubled in size since that
+// was last done. mu is held.
 func (k *book) add(id string, now time.Duration) *entry {
 	if k.claims == nil {
 		k.claims = make(map[string]*entry)
@@ -85,11 +85,11 @@ func (k *book) find(id string) (*entry, ending, bool) {
 	defer k.mu.Unlock()
 	end, ended := k.ended.Get(id)
 	e := k.claims[id]
-	return e, end, ended && (e == nil || e.hold == nil) // else the ID has got a new grant
+	return e, end, ended && (e == nil || e.hold == nil) // a recorded ending does not apply if the ID has been granted again
 }
 
-// findGrant is like find, but leaves out what belongs to another grant than that of c. An ID that
-// has run out can get a new grant through another backend.
+// findGrant is like find, but ignores state that belongs to a different grant than that of c. After
+// its grant has expired, an ID can be granted again through another backend.
 func (k *book) findGrant(c driver.Claim) (*entry, ending, bool) {
 	e, end, ended := k.find(c.ID)
 	number, granted := attemptNumber(c.Grant.Ref)
@@ -104,7 +104,7 @@ func (k *book) findGrant(c driver.Claim) (*entry, ending, bool) {
 	return e, end, ended && end.number == number
 }
 
-// win notes that h is what the claim holds.
+// win records h as the claim's successful attempt.
 func (k *book) win(id string, e *entry, h *attempt, until time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -133,7 +133,7 @@ func (k *book) lose(e *entry, h *attempt, refuse []*driver.HeldError, until time
 	}
 }
 
-// held returns the hold of the entry, nil if it has none.
+// held returns the entry's successful attempt, or nil.
 func (k *book) held(e *entry) *attempt {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -8,10 +8,10 @@ import (
 	"time"
 )
 
-// A consensus is what the nodes' clocks say together.
+// A consensus is the median of the nodes' clocks.
 type consensus struct {
-	ahead time.Duration // of the clock that Backend.now reads: the middle of them
-	lower time.Duration // the other middle if their number is even, else the same
+	ahead time.Duration // the median offset from Backend.now; the upper median if the number of clocks is even
+	lower time.Duration // the lower median; equal to ahead if the number of clocks is odd
 	known int           // nodes whose clock is known
 }
 
@@ -33,8 +33,7 @@ func (b *Backend) clocks() consensus {
 	return consensus{known[len(known)/2], known[(len(known)-1)/2], len(known)}
 }
 
-// time returns the time as the nodes have it, which is ours until one has
-// answered.
+// time returns the nodes' median time, or the local time if no node has responded yet.
 func (b *Backend) time(c consensus) time.Time {
 	if c.known == 0 {
 		return time.Now()
@@ -42,12 +41,13 @@ func (b *Backend) time(c consensus) time.Time {
 	return time.Unix(0, int64(b.now()+c.ahead))
 }
 
-// maxSkew is how far the clock of a node may be from the middle of all clocks. A node that
-// is further away does not vote for new locks.
+// maxSkew is how far a node's clock may be from the median of all nodes' clocks. A node that is
+// further away does not vote for new locks.
 const maxSkew = 500 * time.Millisecond
 
-// skewed reports whether the node's clock is too far from the others'. It takes
-// a majority to tell who is wrong; if two halves disagree, either may be.
+// skewed reports whether the node's clock is too far from the median. It reports false until a
+// majority of the clocks is known. If the clocks form two equal groups that disagree, both count as
+// skewed, because either may be wrong.
 func (s *seat) skewed(c consensus) bool {
 	s.mu.Lock()
 	lo, hi, ok := s.clock.Ahead()
@@ -55,12 +55,13 @@ func (s *seat) skewed(c consensus) bool {
 	return ok && c.known >= s.quorum.majority() && max(lo-c.lower, c.ahead-hi) > cmp.Or(s.quorum.opts.MaxSkew, maxSkew)
 }
 
-// apart is why an attempt is given up that trusted a wrong clock.
+// apart is the failure reason of an attempt whose majority depended on a node with a skewed clock.
 const apart = "the nodes' clocks are too far apart"
 
-// trusted reports whether a majority stands for the token without the nodes whose
-// clocks are too far off. The first who answer a new client grant before anybody can
-// tell, and one whose clock was set ahead has ended the leases of others early.
+// trusted reports whether the token still has a majority without the nodes whose clocks are skewed.
+// This second check is needed because a new client counts its first votes before it knows enough
+// clocks to detect skew. A node whose clock was set forward may have expired another client's lease
+// early.
 func (h *attempt) trusted() bool {
 	b := h.quorum
 	c := b.clocks()
@@ -79,9 +80,9 @@ func (h *attempt) trusted() bool {
 	return sound >= b.majority()
 }
 
-// misjudged reports whether another attempt may count a node that had no vote for its clock.
-// Clocks that were unknown when h began may show that the node is right, so misjudged waits
-// for them until the deadline of l.
+// misjudged reports whether a node that was excluded because of its clock might be allowed to vote
+// in a retry. Clocks that were unknown when h began may show that the node is right, so misjudged
+// waits for the remaining responses until the deadline of l.
 func (h *attempt) misjudged(ctx context.Context, l call) bool {
 	b := h.quorum
 	h.mu.Lock()
@@ -94,7 +95,7 @@ func (h *attempt) misjudged(ctx context.Context, l call) bool {
 	return b.clocks().known > h.known
 }
 
-// steps are the clocks that were set not long ago.
+// steps records the recent jumps of the nodes' clocks.
 type steps struct {
 	mu     sync.Mutex
 	recent []step // guarded by mu
@@ -106,15 +107,16 @@ type step struct {
 	by   time.Duration
 }
 
-// Clocks of different machines are not set by the same time at the same moment.
+// Clock steps that occur within sameMoment, and differ by at most sameStep, are assumed to have a
+// common cause: independent machines don't step their clocks by the same amount at the same time.
 const (
 	sameMoment = 10 * time.Second
 	sameStep   = 250 * time.Millisecond
 )
 
-// note records that the clock of s was set. If the clocks of a majority were set by the
-// same amount, our own clock has stood still, because the machine was suspended. Then
-// leases of that time are lost, and the nodes are as good as before.
+// note records that the clock of s has jumped. If a majority of the clocks jumped by the same
+// amount, it was really our own clock that stopped, because this machine was suspended. Our leases
+// from that time are lost, but the nodes are healthy, so they may vote again.
 func (x *steps) note(b *Backend, s *seat, at, by time.Duration) {
 	x.mu.Lock()
 	defer x.mu.Unlock()

@@ -10,7 +10,7 @@ import (
 	"github.com/pawlock/pawl/internal/ballot"
 )
 
-// refusals returns, by node, who was in the way there; nil where nobody was.
+// refusals returns each node's HeldError, or nil for a node that did not report the key as held.
 func (h *attempt) refusals() []*driver.HeldError {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -23,13 +23,13 @@ func (h *attempt) refusals() []*driver.HeldError {
 	return refusals
 }
 
-// A rival is a claim in the way at some of the nodes.
+// A rival is a competing claim that holds the key on some of the nodes.
 type rival struct {
 	id    string
 	nodes []*driver.HeldError
 }
 
-// rivals returns the claims in the way, those at most nodes first.
+// rivals returns the competing claims, in descending order of how many nodes they hold.
 func rivals(refusals []*driver.HeldError) []rival {
 	var all []rival
 	for _, r := range refusals {
@@ -48,8 +48,8 @@ func rivals(refusals []*driver.HeldError) []rival {
 	return all
 }
 
-// inOurWay reports whether c would have a majority but for what its own earlier
-// attempts have left. That is no contention.
+// inOurWay reports whether c missed a majority only because its own earlier attempts are still on
+// some nodes. That must not be reported as contention.
 func (b *Backend) inOurWay(c driver.Claim, refusals []*driver.HeldError, votes []ballot.Verdict) bool {
 	granted, ours := 0, 0
 	for i, r := range refusals {
@@ -63,13 +63,13 @@ func (b *Backend) inOurWay(c driver.Claim, refusals []*driver.HeldError, votes [
 	return ours > 0 && granted+ours >= b.majority()
 }
 
-// held is the error for a claim that found no room: the claim that is in the way
-// at most nodes, and when there may be a majority again.
-// last is the greatest token that a node told.
+// held returns the HeldError for a blocked claim. It names the rival that holds the most nodes, and
+// the time until a majority of the nodes may be free. last is the greatest token that any node
+// reported.
 func (b *Backend) held(c driver.Claim, refusals []*driver.HeldError, last uint64) *driver.HeldError {
 	all := rivals(refusals)
 	if len(all) == 0 {
-		return &driver.HeldError{Last: last} // those in the way are gone already
+		return &driver.HeldError{Last: last} // the competing claims are already gone
 	}
 	var merged merge
 	for i, r := range all[0].nodes {
@@ -78,7 +78,7 @@ func (b *Backend) held(c driver.Claim, refusals []*driver.HeldError, last uint64
 	e := &driver.HeldError{Last: last, Now: all[0].nodes[0].Now, Holder: merged.holder(len(b.seats))}
 	e.Holder.Key = c.Key
 	if t := e.Holder.Grant.Token; t > 0 && len(merged.seen) >= b.majority() {
-		e.Last = t // later grants came from a minority, and are not tokens
+		e.Last = t // higher values were granted only by a minority, so they never became tokens
 	}
 	var left []time.Duration
 	for _, r := range refusals {
@@ -90,7 +90,8 @@ func (b *Backend) held(c driver.Claim, refusals []*driver.HeldError, last uint64
 	return e
 }
 
-// leftOf returns when the nth of the claims ends; negative is never.
+// leftOf returns the nth shortest of the remaining times in left, counting from 1. A negative time
+// means that the claim never expires, and sorts last.
 func leftOf(left []time.Duration, nth int) time.Duration {
 	slices.SortFunc(left, func(x, y time.Duration) int {
 		switch {
@@ -104,8 +105,8 @@ func leftOf(left []time.Duration, nth int) time.Duration {
 	return left[min(max(nth, 1), len(left))-1]
 }
 
-// split reports whether all that is in the way came as late as we did, and none
-// of it has a majority: then nobody may have the key.
+// split reports whether the votes look split between concurrent attempts, so that possibly nobody
+// holds the key: every competing claim is a recent pawl claim, and none has a majority.
 func (b *Backend) split(refusals []*driver.HeldError, ttl time.Duration) bool {
 	for _, r := range rivals(refusals) {
 		if len(r.nodes) >= b.majority() || r.nodes[0].Holder.Foreign {
@@ -130,7 +131,7 @@ func public(h driver.Holder) string {
 	return id
 }
 
-// attemptOf takes an attempt's nonce apart.
+// attemptOf splits an attempt's nonce into the claim ID and the attempt number.
 func attemptOf(nonce string) (id, number string) {
 	if _, ok := driver.ParseID(nonce); ok {
 		if i := strings.LastIndexByte(nonce, '~'); i >= 0 {
@@ -143,7 +144,7 @@ func attemptOf(nonce string) (id, number string) {
 // A merge is one claim as several nodes see it.
 type merge struct {
 	seen []driver.Holder
-	at   []int // the nodes
+	at   []int // the index of the node that reported each element of seen
 }
 
 func (m *merge) add(node int, h driver.Holder) {
@@ -151,8 +152,8 @@ func (m *merge) add(node int, h driver.Holder) {
 	m.at = append(m.at, node)
 }
 
-// holder returns the claim as the quorum of n nodes has it. It lasts as long as a
-// majority of them keeps it. Its token is the value that most nodes have.
+// holder combines the nodes' views of the claim, for a quorum of n nodes. The result lasts as long
+// as a majority keeps the claim, and its token is the value that most nodes have.
 func (m *merge) holder(n int) driver.Holder {
 	h := m.seen[0]
 	h.ID = public(h)

@@ -8,29 +8,28 @@ import (
 	"github.com/pawlock/pawl/internal/workers"
 )
 
-// A crew is the goroutines that talk to the nodes, and what they owe them:
-// releases of what nobody wants any more, and revocations. Close waits for these,
-// and not for answers that nobody needs.
+// A crew runs the goroutines that send requests to the nodes, and counts the outstanding releases
+// and revocations. Close waits for those, but not for other requests.
 type crew struct {
 	*workers.Workers
 
 	mu      sync.Mutex
-	owed    [atMany + 1]int // how many owe so much; guarded by mu
-	paid    chan struct{}   // holds one: somebody owes less than before
-	stopped chan struct{}   // closed when Close has waited long enough
+	owed    [atMany + 1]int // number of attempts and revocations at each level of debt; guarded by mu
+	paid    chan struct{}   // capacity 1: signalled when a debt decreases
+	stopped chan struct{}   // closed when Close stops waiting
 	closing atomic.Bool
 }
 
-// A debt is at how many nodes something is still to be released or revoked.
+// A debt classifies an outstanding release or revocation by how many nodes it has yet to reach.
 type debt int
 
 const (
 	nowhere debt = iota
-	atFew        // others get a majority without these nodes
+	atFew        // so few nodes that other clients can get a majority without them
 	atMany
 )
 
-// parting is how long Close waits for nodes that others can do without.
+// parting is how long Close waits for nodes that other clients don't need for a majority.
 const parting = 50 * time.Millisecond
 
 func newCrew() *crew {
@@ -38,8 +37,8 @@ func newCrew() *crew {
 	return &crew{Workers: workers.New(stopped, 0), paid: make(chan struct{}, 1), stopped: stopped}
 }
 
-// finish runs f, which revokes something at one node. The caller waits for a majority
-// by itself.
+// finish runs f, a revocation on one node, in the background. Close waits for it only briefly,
+// because the caller of Revoke already waits for a majority.
 func (c *crew) finish(f func()) {
 	c.owe(nowhere, atFew)
 	go func() {
@@ -48,7 +47,7 @@ func (c *crew) finish(f func()) {
 	}()
 }
 
-// owe takes note that somebody who owed old now owes new.
+// owe records that the debt of one attempt or revocation has changed from old to new.
 func (c *crew) owe(old, new debt) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -62,9 +61,9 @@ func (c *crew) owe(old, new debt) {
 	}
 }
 
-// close waits for up to d until others can get a majority, and then for a moment, until
-// nothing is owed at all. A node that is dead or frozen keeps nobody here: what it has
-// of a claim ends with the TTL.
+// close waits until the outstanding releases no longer block other clients' majorities, and then
+// for up to parting until they have reached all nodes. It waits at most d in total. A dead or
+// frozen node does not hold it up: claims on that node expire after their TTL.
 func (c *crew) close(d time.Duration) {
 	if c.closing.Swap(true) {
 		return

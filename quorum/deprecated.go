@@ -2,12 +2,12 @@ package quorum
 
 import "time"
 
-// NodeStats say what became of the requests to a node.
+// NodeStats are the request statistics of one node.
 //
 // Deprecated: Use an [Observer].
 type NodeStats struct {
 	Asked, Failed uint64
-	InARow        int   // failures since it answered last
+	InARow        int   // consecutive failed requests
 	LastError     error // nil if there was none
 	LastTook      time.Duration
 }

@@ -14,38 +14,38 @@ import (
 	"github.com/pawlock/pawl/internal/retry"
 )
 
-// An attempt is one try to get a claim granted, and later the hold that came of it. It has
-// the state machine, and sends its requests to the nodes.
+// An attempt is one try to acquire a claim and, if that succeeds, the resulting lock. It wraps the
+// state machine of package ballot, and sends that machine's requests to the nodes.
 type attempt struct {
 	quorum *Backend
-	nonce  string // the attempt's ID at the nodes: the claim's, ~, number
+	nonce  string // the claim ID sent to the nodes: the caller's ID, "~", and number
 	number uint64
 	known  int // how many clocks were known when it began
 
 	mu       sync.Mutex // never held across I/O
 	attempt  *ballot.Attempt
 	claim    driver.Claim   // as last asked for; guarded by mu
-	until    time.Duration  // when whatever the nodes have of it has ended by itself; guarded by mu
-	valid    time.Duration  // a majority has it until then, 0 if that is not known; guarded by mu
-	kept     time.Duration  // when what was released with a Keep ends; guarded by mu
+	until    time.Duration  // when the claim will have expired on every node; guarded by mu
+	valid    time.Duration  // a majority has the claim until this time, 0 if unknown; guarded by mu
+	kept     time.Duration  // when the Keep period of the release ends; guarded by mu
 	errs     []error        // the last error of each node, nil for success; guarded by mu
-	barred   bool           // a node had no vote for its clock; guarded by mu
+	barred   bool           // a node's vote was discarded because of its clock; guarded by mu
 	notice   *driver.Notice // guarded by mu
 	watches  []*watch       // guarded by mu
-	overdue  *time.Timer    // tells the attempt that it is overdue; guarded by mu
-	lastSeen uint64         // the last token that a node told; guarded by mu
-	nodeTime time.Time      // the time that a node told last; guarded by mu
-	owes     debt           // as the crew knows it; guarded by mu
+	overdue  *time.Timer    // calls ballot.Attempt.Overdue at the acquire's deadline; guarded by mu
+	lastSeen uint64         // the highest token that any node reported; guarded by mu
+	nodeTime time.Time      // the node's time in the latest response; guarded by mu
+	owes     debt           // the debt last reported to the crew; guarded by mu
 }
 
-// A call has the context and the times of all requests that are sent for one caller.
+// A call holds the context and the deadlines for the node requests of one backend call.
 type call struct {
 	ctx      context.Context // only the values of the caller's context
-	deadline time.Time       // of the requests that it begins with
-	limit    time.Time       // of all, zero for none: the caller's own
+	deadline time.Time       // deadline of the first round of requests
+	limit    time.Time       // the caller's own deadline, which also limits the confirmation round; zero if none
 }
 
-// newCall returns a call for ctx about a claim of this TTL.
+// newCall returns a call whose deadlines follow from ctx and the claim's TTL.
 func (b *Backend) newCall(ctx context.Context, ttl time.Duration) call {
 	l := call{ctx: context.WithoutCancel(ctx), deadline: time.Now().Add(b.timeout(ttl))}
 	if d, ok := ctx.Deadline(); ok {
@@ -62,14 +62,14 @@ func (b *Backend) newCall(ctx context.Context, ttl time.Duration) call {
 func (h *attempt) send(l call, requests []ballot.Request) {
 	for _, r := range requests {
 		if r.Op == ballot.Release && r.At > h.quorum.now() {
-			h.quorum.seats[r.Node].release(h, r.At) // the node may still grant it
+			h.quorum.seats[r.Node].release(h, r.At) // delay the release, because the node may still grant the acquire
 			continue
 		}
 		h.quorum.crew.Start(func() { h.exchange(l, r) })
 	}
 }
 
-// exchange carries out r and goes on with what follows from the answer.
+// exchange sends r, feeds the response to the state machine, and sends any follow-up requests.
 func (h *attempt) exchange(l call, r ballot.Request) {
 	if r.Op == ballot.Rejoin {
 		h.rejoin(l, r)
@@ -102,7 +102,7 @@ func (h *attempt) exchange(l call, r ballot.Request) {
 	h.send(l, next)
 }
 
-// feed tells the attempt something that is not an answer.
+// feed applies an event, such as a timeout, to the state machine, and sends the resulting requests.
 func (h *attempt) feed(l call, event func(*ballot.Attempt, time.Duration) []ballot.Request) {
 	h.mu.Lock()
 	next := event(h.attempt, h.quorum.now())
@@ -154,8 +154,8 @@ func (s *seat) carryOut(ctx context.Context, op ballot.Op, c driver.Claim) (ans 
 	return ans, g, err
 }
 
-// notAsked is the error of a probe: the node was not asked for a grant, and has nothing
-// that would have to be released.
+// notAsked marks a probe's error as ErrRefused: the acquire was never sent, so the node has nothing
+// to release.
 func notAsked(err error) error {
 	if errors.Is(err, driver.ErrRefused) {
 		return err
@@ -163,7 +163,7 @@ func notAsked(err error) error {
 	return fmt.Errorf("%w: %w", driver.ErrRefused, err)
 }
 
-// find looks whether the node has c, and with which value.
+// find checks whether c holds the key on the node, and returns its token there.
 func (s *seat) find(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 	st, err := s.Backend.Inspect(ctxvalue.RequireCurrent(ctx), c.Key, 1)
 	if err != nil {
@@ -171,13 +171,13 @@ func (s *seat) find(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 	}
 	for _, o := range st.Holders {
 		if o.Held && o.ID == c.ID {
-			return driver.Grant{Token: o.Grant.Token}, nil // its Now is when it was granted
+			return driver.Grant{Token: o.Grant.Token}, nil // omit Now, which is the time of the grant, not the node's current time
 		}
 	}
 	return driver.Grant{}, &driver.LostError{Reason: driver.Expired}
 }
 
-// nodeClaim is the claim as the node of r knows it. mu is held.
+// nodeClaim returns the claim to send to a node for the request r. mu is held.
 func (h *attempt) nodeClaim(r ballot.Request) driver.Claim {
 	c := h.claim
 	c.ID = h.nonce
@@ -188,14 +188,14 @@ func (h *attempt) nodeClaim(r ballot.Request) driver.Claim {
 		c.Floor = r.Floor
 	case ballot.Release:
 		if c.Keep > 0 {
-			// Retried later it ends when it should have: right away if that is over.
+			// Send only the rest of the Keep period, so that a retry does not extend it.
 			c.Keep = max(0, h.kept-h.quorum.now())
 		}
 	}
 	return c
 }
 
-// note remembers what the answer says beside yes and no. mu is held.
+// note records a response's details: its error, token, node time and notice. mu is held.
 func (h *attempt) note(r ballot.Request, ans ballot.Answer, g driver.Grant, err error) {
 	h.errs[r.Node] = err
 	if err == nil && ans.Barred {
@@ -235,8 +235,8 @@ func (h *attempt) step(r ballot.Request, ans ballot.Answer, now time.Duration) [
 	}
 }
 
-// wake tells those who wait for what has come about, and the crew whether a
-// release is owed. mu is held.
+// wake is called after a state change. It signals the watches whose conditions are now true, and
+// tells the crew whether a release is outstanding. mu is held.
 func (h *attempt) wake() {
 	if h.overdue != nil && !h.attempt.Waiting() {
 		h.overdue.Stop()
@@ -251,7 +251,7 @@ func (h *attempt) wake() {
 	}
 }
 
-// debt returns at how many nodes something of h is still to be released. mu is held.
+// debt classifies the outstanding releases of h by whether they block other clients. mu is held.
 func (h *attempt) debt() debt {
 	switch {
 	case !h.attempt.Owing():
@@ -262,15 +262,15 @@ func (h *attempt) debt() debt {
 	return atMany
 }
 
-// A watch tells when something has come about, once for each time that it was
-// looked at and was so. Nobody is woken for an answer that changes nothing.
+// A watch waits for a condition on an attempt. The condition is evaluated after each state change,
+// and met is signalled whenever it is true, so irrelevant responses wake nobody.
 type watch struct {
 	hold   *attempt
-	enough func() bool   // called with hold.mu held
-	met    chan struct{} // holds one
+	enough func() bool   // the condition; called with hold.mu held
+	met    chan struct{} // capacity 1
 }
 
-// watch returns a watch that is to be stopped.
+// watch starts watching for the condition enough. The caller must stop the watch.
 func (h *attempt) watch(enough func() bool) *watch {
 	w := &watch{h, enough, make(chan struct{}, 1)}
 	h.mu.Lock()
@@ -280,7 +280,7 @@ func (h *attempt) watch(enough func() bool) *watch {
 	return w
 }
 
-// look is called with mu held.
+// look signals met if the condition is true. It is called with hold.mu held.
 func (w *watch) look() {
 	if w.enough() {
 		select {
@@ -320,8 +320,8 @@ func (h *attempt) wait(ctx context.Context, d time.Duration, enough func() bool)
 	}
 }
 
-// clear reports whether what the nodes may still have of an ended hold can't
-// keep others from a majority. mu is held.
+// clear reports whether the attempt has ended, and remains on too few nodes to block another
+// attempt's majority. mu is held.
 func (h *attempt) clear() bool {
 	return h.attempt.Phase() == ballot.Ended && h.attempt.Left() <= len(h.quorum.seats)-h.quorum.majority()
 }
@@ -338,14 +338,14 @@ func (h *attempt) tell(op, outcome string, votes []ballot.Verdict, rounds int, t
 	o.Decided(d)
 }
 
-// noMajority is the error for votes that decide nothing.
+// noMajority returns the error for an operation that did not reach a majority.
 func (h *attempt) noMajority(op, why string, votes []ballot.Verdict) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.quorum.noMajority(op, why, votes, h.errs)
 }
 
-// settled reports whether no node has, or will have, anything of h.
+// settled reports whether no node has the claim of h, or can still grant it.
 func (h *attempt) settled() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()

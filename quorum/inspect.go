@@ -15,9 +15,9 @@ import (
 	"github.com/pawlock/pawl/internal/retry"
 )
 
-// Inspect implements driver.Backend. A claim holds if a majority of the nodes
-// has it, or may have: one that did not answer is counted for it. Nobody waits
-// in the queue.
+// Inspect implements driver.Backend. It reports a claim as a holder if a majority of the nodes may
+// have it: a node that did not respond is assumed to have the claim. It reports no waiters, because
+// a quorum has no queue.
 func (b *Backend) Inspect(ctx context.Context, key string, limit int) (driver.State, error) {
 	s, err := b.inspect(ctx, key)
 	if err != nil {
@@ -33,7 +33,7 @@ func (b *Backend) Inspect(ctx context.Context, key string, limit int) (driver.St
 	for _, m := range b.holders(s) {
 		h := m.holder(len(b.seats))
 		if h.Grant.Token > 0 && len(m.seen) >= b.majority() {
-			st.Last = h.Grant.Token // later grants came from a minority, and are not tokens
+			st.Last = h.Grant.Token // higher values were granted only by a minority, so they never became tokens
 		}
 		if len(st.Holders) < limit {
 			st.Holders = append(st.Holders, h)
@@ -48,9 +48,10 @@ func (b *Backend) Inspect(ctx context.Context, key string, limit int) (driver.St
 	return st, nil
 }
 
-// voters counts the nodes that can vote for the next renewal of m. A node that has just returned may
-// have only a moment left, so it needs half of the longest time. A node that has granted late may
-// have a value that the counters of a majority have not reached yet.
+// voters counts the nodes that can vote for the next renewal of m. It excludes a node where the
+// claim has less than half of its longest remaining time, because on a node that has just come back
+// the claim may be about to expire. It also excludes a node that granted late, with a token that
+// the counters of a majority have not reached yet.
 func (b *Backend) voters(m *merge, states []driver.State) (n int) {
 	longest := slices.MaxFunc(m.seen, func(x, y driver.Holder) int { return cmp.Compare(x.Left, y.Left) }).Left
 	var counters []uint64
@@ -93,7 +94,8 @@ func held(st driver.State) iter.Seq[driver.Holder] {
 	}
 }
 
-// merged returns the claims that any of the nodes has, each as all see it.
+// merged groups the nodes' responses by claim, and returns a merge for each claim that any node
+// has.
 func merged[T any](s *sight[T], claims func(T) iter.Seq[driver.Holder]) []*merge {
 	type name struct{ key, id string }
 	var all []*merge
@@ -115,16 +117,16 @@ func merged[T any](s *sight[T], claims func(T) iter.Seq[driver.Holder]) []*merge
 	return all
 }
 
-// majorities drops the claims of which no majority can have, whatever the nodes
-// have that did not answer.
+// majorities drops the claims that would lack a majority even if every node that did not respond
+// had them.
 func majorities[T any](b *Backend, s *sight[T], all []*merge) []*merge {
 	silent := len(b.seats) - s.answers()
 	return slices.DeleteFunc(all, func(m *merge) bool { return len(m.seen)+silent < b.majority() })
 }
 
-// certain reports whether the missing answers can't change the result. They could, if a
-// release has reached a majority, and the slowest nodes of that majority have not
-// answered yet.
+// certain reports whether the outstanding responses can't change which claims count as holders.
+// They can if, for example, a release has reached a majority, but some nodes of that majority have
+// not responded to this read yet.
 func certain[T any](b *Backend, s *sight[T], all []*merge) bool {
 	failures, pending := s.failures(), s.pending()
 	return !slices.ContainsFunc(all, func(m *merge) bool {
@@ -145,7 +147,7 @@ func mergeNotices(notices, more []driver.Notice) []driver.Notice {
 	return notices
 }
 
-// Revoke implements driver.Backend. It takes a majority.
+// Revoke implements driver.Backend. It succeeds only if a majority of the nodes confirms.
 func (b *Backend) Revoke(ctx context.Context, key, id string, n driver.Notice) error {
 	s, err := b.inspect(ctx, key)
 	if err != nil {
@@ -173,7 +175,8 @@ func (b *Backend) Revoke(ctx context.Context, key, id string, n driver.Notice) e
 		return did, gone
 	}
 	r, err := look(ctx, b, "revoke", lookTimeout, b.crew.finish, func(ctx context.Context, s *seat) (done, error) {
-		// The last of the nodes are told too, also when a majority has been.
+		// Ignore cancellation, so that slow nodes still get the request after a majority has
+		// confirmed.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), max(lookTimeout, b.opts.Timeout))
 		defer cancel()
 		switch err := retry.RevokeIfDisconnected(ctx, s.Backend, key, nonce, n); {
@@ -187,7 +190,7 @@ func (b *Backend) Revoke(ctx context.Context, key, id string, n driver.Notice) e
 		return did >= b.majority() || gone > len(b.seats)-b.majority()
 	})
 	if few, ok := errors.AsType[*NoMajorityError](err); ok && slices.ContainsFunc(few.Votes, func(v Vote) bool { return v.Said != said(ballot.Refused) }) {
-		return retry.Unknown(err) // one node may be all that the holder had to spare
+		return retry.Unknown(err) // a revocation on even one node may have cost the holder its majority
 	}
 	if err != nil {
 		return err
@@ -205,15 +208,14 @@ func (b *Backend) Revoke(ctx context.Context, key, id string, n driver.Notice) e
 // A nodeList is what a node has listed.
 type nodeList struct {
 	holders map[string]driver.Holder
-	bad     map[string]error // by the key that can't be read
+	bad     map[string]error // the error for each key that can't be read
 }
 
 func (l nodeList) each() iter.Seq[driver.Holder] { return maps.Values(l.holders) }
 
-// List implements driver.Backend. All nodes are listed at once and to their
-// ends before the first holder is yielded, since it takes a majority of them to
-// tell who holds. A key that one of the nodes can't read gets an error, also if
-// the others tell who holds it.
+// List implements driver.Backend. It lists all nodes concurrently, and collects their complete
+// lists before it yields anything, because a holder is determined by a majority. If any node can't
+// read a key, List yields an error for that key, even if the other nodes identify its holder.
 func (b *Backend) List(ctx context.Context, prefix string) iter.Seq2[driver.Holder, error] {
 	return func(yield func(driver.Holder, error) bool) {
 		s, err := look(ctx, b, "list", listTimeout, unowed, func(ctx context.Context, s *seat) (nodeList, error) {
@@ -245,7 +247,7 @@ func (b *Backend) List(ctx context.Context, prefix string) iter.Seq2[driver.Hold
 			}
 		}
 		bad := make(map[string]error)
-		for _, l := range s.seen { // of a node that has not answered it is empty
+		for _, l := range s.seen { // l is empty for a node that has not responded
 			maps.Copy(bad, l.bad)
 		}
 		for _, key := range slices.Sorted(maps.Keys(bad)) {

@@ -7,23 +7,24 @@ import (
 	"github.com/pawlock/pawl/internal/ballot"
 )
 
-// How long a majority of the nodes is waited for, unless the caller's context is
-// shorter, or Options.Timeout longer.
+// These limit the wait for a majority of the nodes. The caller's context can shorten the wait, and
+// Options.Timeout can lengthen it.
 const (
 	lookTimeout = time.Second
 	listTimeout = time.Minute
 )
 
-// A sight is what the nodes that answered see.
+// A sight holds each node's result of a call to look, indexed by node.
 type sight[T any] struct {
 	seen []T
 	ok   []bool
 	errs []error
 }
 
-// look asks all nodes, on goroutines that it starts with start, and returns what a
-// majority sees. The others are given as long again, and lookTimeout if clear
-// does not say that what they answer makes no difference.
+// look calls ask for all nodes concurrently, on goroutines started by start, and fails unless a
+// majority responds within limit. After a majority has responded, it waits for the other nodes for
+// as long as the majority took. It then waits up to lookTimeout more, until clear reports that
+// their responses can't change the result.
 func look[T any](ctx context.Context, b *Backend, op string, limit time.Duration, start func(func()), ask func(context.Context, *seat) (T, error), clear func(*sight[T]) bool) (*sight[T], error) {
 	type answer struct {
 		node int
@@ -56,7 +57,7 @@ func look[T any](ctx context.Context, b *Backend, op string, limit time.Duration
 			if verdicts[a.node] = verdict(ballot.Find, a.err); a.err == nil && s.answers() == b.majority() {
 				patience.Reset(max(b.now()-began, minPause))
 			}
-			if a.err != nil && s.failures() == len(b.seats)-b.majority()+1 { // the others may fail too, and the error should say so
+			if a.err != nil && s.failures() == len(b.seats)-b.majority()+1 { // a majority is now impossible: wait briefly, to include the other nodes' failures in the error
 				end.Reset(min(max(b.now()-began, lateProbe), began+limit-b.now()))
 			}
 		case <-patience.C:
@@ -103,5 +104,5 @@ func (s *sight[T]) failures() int {
 // pending returns how many nodes have said nothing yet.
 func (s *sight[T]) pending() int { return len(s.ok) - s.answers() - s.failures() }
 
-// unowed starts what Close need not wait for.
+// unowed runs f on a goroutine that Close does not wait for.
 func unowed(f func()) { go f() }

@@ -13,34 +13,34 @@ import (
 	"github.com/pawlock/pawl/internal/retry"
 )
 
-// An Observer is told what the nodes of a quorum do. A nil func is off. The
-// funcs are called from the goroutine that the event happens on: they must
-// return soon, may be called concurrently, and must not call the backend.
+// An Observer holds callbacks for events on a quorum's nodes. Any of them may be nil. Callbacks run
+// on the goroutine where the event occurs. They must return quickly, may be called concurrently,
+// and must not call the backend.
 type Observer struct {
-	// Decided is told the votes on every acquire, renewal and release as they
-	// were when it was decided, stragglers not included.
+	// Decided is called for every acquire, renewal and release, with the votes at the moment of the
+	// decision. Responses that arrive later are not included.
 	Decided func(Decision)
 
-	// Trouble is told each failure of a node.
+	// Trouble is called each time a node fails.
 	Trouble func(node, op string, err error)
 }
 
-// A Decision is what the nodes made of a request.
+// A Decision is the outcome of one quorum operation, with each node's vote.
 type Decision struct {
 	Op      string // acquire, renew, release
 	Key     string
 	Outcome string // won, contended, outage, …
-	Rounds  int    // exchanges that it took; an acquire takes 1 if a majority granted the same token
+	Rounds  int    // number of round trips; an acquire takes 1 if a majority granted the same token
 	Took    time.Duration
 	Votes   []Vote
 }
 
-// A Vote is what a node has said.
+// A Vote is one node's response.
 type Vote struct {
 	Node   string
 	Said   string // yes, held, gone, refused, unknown; silent if nothing yet
-	Err    error  // if it did not say yes
-	InARow int    // how many of the node's last requests have failed, one after the other
+	Err    error  // the node's error, if Said is not "yes"
+	InARow int    // the node's number of consecutive failed requests
 }
 
 func (o *Observer) trouble(node, op string, err error) {
@@ -49,9 +49,9 @@ func (o *Observer) trouble(node, op string, err error) {
 	}
 }
 
-// A NoMajorityError says that too few nodes could answer, and what each said.
-// It is never an ErrHeld. errors.Is(err, driver.ErrRefused) holds if so many nodes
-// are known to have done nothing that the others are no majority.
+// A NoMajorityError reports that too few nodes gave a usable response, and lists each node's vote.
+// It never matches [driver.ErrHeld]. It matches [driver.ErrRefused] with errors.Is if so many nodes
+// are known to have done nothing that the rest can't form a majority.
 type NoMajorityError struct {
 	Op    string
 	Need  int // nodes that make a majority
@@ -67,9 +67,9 @@ func (e *NoMajorityError) Error() string {
 		switch {
 		case v.Err != nil:
 			fmt.Fprintf(&s, "; %s: %v", v.Node, v.Err)
-		case v.Said == said(ballot.Silent): // the others may have decided before its answer was due
+		case v.Said == said(ballot.Silent): // not necessarily a timeout: the other nodes may have decided the outcome first
 			fmt.Fprintf(&s, "; %s: no response yet", v.Node)
-		case v.Said == said(ballot.Unknown) && e.Op != "release": // its time was over before its request failed
+		case v.Said == said(ballot.Unknown) && e.Op != "release": // the deadline passed before the node's request returned an error
 			fmt.Fprintf(&s, "; %s: no response in time", v.Node)
 		default:
 			fmt.Fprintf(&s, "; %s: %s", v.Node, v.Said)
@@ -81,8 +81,8 @@ func (e *NoMajorityError) Error() string {
 	return s.String()
 }
 
-// Is makes errors.Is(err, driver.ErrRefused) hold if nothing was done. It makes
-// errors.Is(err, fs.ErrPermission) hold if the nodes that deny the request would complete a majority.
+// Is matches [driver.ErrRefused] if too many nodes refused for the rest to form a majority. It
+// matches [fs.ErrPermission] if the nodes that denied permission would have completed a majority.
 func (e *NoMajorityError) Is(target error) bool {
 	switch target {
 	case fs.ErrPermission, retry.ErrEnding:
@@ -102,8 +102,9 @@ func (e *NoMajorityError) Is(target error) bool {
 	return refused > len(e.Votes)-e.Need
 }
 
-// hingesOn reports whether a majority is possible with the nodes whose errors have these kinds,
-// and not without them. The silent nodes may be about to answer, or frozen.
+// hingesOn reports whether a majority is possible with the nodes whose errors match one of kinds,
+// but not without them. Nodes that have not responded may be slow or frozen, so it checks both
+// cases.
 func (e *NoMajorityError) hingesOn(kinds ...error) bool {
 	sound, silent, troubled := 0, 0, 0
 	for _, v := range e.Votes {
@@ -124,7 +125,7 @@ func said(v ballot.Verdict) string {
 	return [...]string{"silent", "yes", "held", "gone", "refused", "unknown"}[v]
 }
 
-// votes returns the votes v, with what the nodes said last.
+// votes converts the verdicts v to Votes, with each node's name and last error.
 func (b *Backend) votes(v []ballot.Verdict, errs []error) []Vote {
 	votes := make([]Vote, len(v))
 	for i, s := range b.seats {
@@ -138,8 +139,9 @@ func (b *Backend) votes(v []ballot.Verdict, errs []error) []Vote {
 	return votes
 }
 
-// noMajority is the error for votes that decide nothing. If the nodes agree that
-// the request itself is at fault, or their clients are closed, that is it.
+// noMajority returns the error for an operation that did not reach a majority. If permanent errors
+// alone rule out a majority, such as an invalid request, a denied permission or a closed client, it
+// returns one of those errors instead of a NoMajorityError.
 func (b *Backend) noMajority(op, why string, verdicts []ballot.Verdict, errs []error) error {
 	var fault error
 	faults := 0

@@ -1,16 +1,16 @@
-// Package quorum keeps locks on a majority of independent stores, its nodes, so
-// that no one of them has to be up. Over Redis servers this is Redlock, with what
-// Redlock lacks: fencing tokens that rise, and an answer that no dead or frozen
-// node can delay.
+// Package quorum stores locks on a majority of independent stores, its nodes, so that no node is a
+// single point of failure. On Redis servers this is the Redlock algorithm, with two additions:
+// fencing tokens that increase monotonically, and operations that don't wait for a dead or frozen
+// node.
 //
-// All nodes are asked at once and the answer is given as soon as a majority
-// decides. Nothing is called off then: a node that grants late is kept with the
-// others, and one that grants when it is not wanted any more is released.
-// docs/stores/redlock.md says what a quorum needs, and docs/internals/quorum.md why it is sound.
+// Each request goes to all nodes concurrently, and returns as soon as a majority has decided it.
+// The remaining requests are not cancelled: a node that grants late joins the lock, or gets a
+// release if the lock is no longer wanted. docs/stores/redlock.md lists a quorum's requirements,
+// and docs/internals/quorum.md explains why it is safe.
 //
-// A quorum does not serve waiters in order, and it has no shares. If a claim is not
-// exclusive, the error is [driver.ErrUnsupported], because the majorities of two readers
-// need not overlap in a way that counts both.
+// A quorum does not serve waiters in FIFO order, and supports only exclusive locks. Other claims
+// fail with [driver.ErrUnsupported], because shared holders can win different majorities, so no
+// node is sure to count them all.
 package quorum
 
 import (
@@ -29,13 +29,13 @@ import (
 
 // A Node is one of the stores of a quorum.
 type Node struct {
-	// Name tells the node from the others, in errors and to all clients: those
-	// that share locks have to give all nodes the same names.
+	// Name identifies the node, for example in errors. All clients that share locks must use the
+	// same names for the nodes.
 	Name string
 
-	// Backend keeps the node's locks. It must be Fencing. The quorum does not
-	// close it. A server gets back the locks that it has lost only if all nodes have a
-	// backend of package redis, without a wrapper.
+	// Backend stores the node's locks, and must have the Fencing trait. The quorum does not close
+	// it. Locks that a server has lost are restored on it only if every node has an unwrapped
+	// backend from package redis.
 	Backend driver.Backend
 
 	// Probe asks the server whether it is fit to be a node. It gets the hash of the
@@ -45,55 +45,56 @@ type Node struct {
 	// use goredis.Probe.
 	Probe func(ctx context.Context, config string) (Facts, error)
 
-	// Reseed copies to the node what the others remember, if it has forgotten
-	// tokens and grants nothing until that is done. It is called in the background
-	// when the node refuses a claim, one call at a time and a second apart at least,
-	// and has half a minute. Nil: nothing is done. For Redis it calls redis.Reseed.
+	// Reseed copies the other nodes' tokens to this node, if it has lost its own and grants no
+	// locks until they are restored. It is called in the background when the node refuses a claim.
+	// Calls never overlap, are at least a second apart, and time out after 30 seconds. If it is
+	// nil, the node is never reseeded. For Redis, use a function that calls redis.Reseed.
 	Reseed func(ctx context.Context) error
 }
 
-// Facts are what a server says of itself.
+// Facts are what a server reports about itself to [Node].Probe.
 type Facts = driver.Facts
 
-// Options are the settings of a quorum. The zero value of a field, and nil, mean
-// the default that the field names.
+// Options configure a quorum. A zero field selects its default, and a nil *Options selects all
+// defaults.
 type Options struct {
-	// MaxTTL is the longest TTL that any client may ask for. It has to be the
-	// same for all clients, and no longer than the restart quarantine of the
-	// nodes: so long a restarted node must not grant. Default a minute, or the
-	// least MaxTTL of the nodes if that is less.
+	// MaxTTL is the longest TTL that any client may request. It must be the same for all clients.
+	// It must not exceed the nodes' restart quarantine, because a restarted node must grant no
+	// locks for this long. Default one minute, or the smallest MaxTTL of the nodes if that is less.
 	MaxTTL time.Duration
 
-	// Timeout bounds how long a node is waited for in one exchange. It is cut
-	// to a third of the TTL. Default a tenth of the TTL, at least 50ms and at
-	// most 1s; for a renewal with a deadline, a third of the TTL.
+	// Timeout limits each request to a node, and is capped at a third of the TTL. The default is a
+	// tenth of the TTL, at least 50ms and at most 1s. For a renewal whose context has a deadline,
+	// the default is a third of the TTL.
 	Timeout time.Duration
 
-	// Observer is told what the nodes do. Default none.
+	// Observer receives the nodes' votes and failures. Default none.
 	Observer *Observer
 
-	// MaxSkew is how far the clock of a node may be from the middle of all clocks. A node
-	// that is further away does not vote for new locks. Default 500ms.
+	// MaxSkew is how far a node's clock may be from the median of all nodes' clocks. A node that is
+	// further away does not vote for new locks. Default 500ms.
 	//
 	// Deprecated: Keep the default, and synchronize the clocks.
 	MaxSkew time.Duration
 
-	// Thrifty has no effect: a quorum asks all nodes at once, with the same promises.
+	// Thrifty has no effect: a quorum always sends to all nodes concurrently, with the same
+	// guarantees.
 	//
 	// Deprecated: Leave it out.
 	Thrifty bool
 
 	// AnySize allows fewer than three nodes, and an even number of them.
 	//
-	// Deprecated: Use three or five nodes. A fourth adds one that can fail, and none that may.
+	// Deprecated: Use three or five nodes. Four nodes tolerate no more failures than three, and
+	// have one more node that can fail.
 	AnySize bool
 }
 
-// defaultMaxTTL is also the outage after a restart of a majority: the longer the
-// TTL, the longer a node that has lost its memory has to be silent.
+// defaultMaxTTL is also how long locks are unavailable after a majority of the nodes restarts,
+// because a node that has lost its data must grant nothing for the longest TTL.
 const defaultMaxTTL = time.Minute
 
-// closeTimeout bounds how long Close waits for what is under way.
+// closeTimeout bounds how long Close waits for outstanding releases.
 const closeTimeout = 2 * time.Second
 
 // probeTimeout bounds how long New waits for the nodes.
@@ -104,8 +105,8 @@ type Backend struct {
 	seats  []*seat
 	opts   Options
 	traits driver.Traits
-	config string // hash of what all clients have to agree on
-	order  []int  // the nodes by name
+	config string // hash of the node names and MaxTTL, on which all clients must agree
+	order  []int  // node indexes, sorted by name
 	epoch  time.Time
 	nonces atomic.Uint64
 	book   book
@@ -115,14 +116,14 @@ type Backend struct {
 	steps  steps
 }
 
-// New returns a quorum of nodes. It calls the Probe of all nodes at once. When a majority
-// has answered, the others get as long again. Without a majority New waits for up to a
-// second.
+// New returns a quorum of nodes. It calls every node's Probe concurrently. After a majority has
+// responded, it waits for the other nodes for as long as the majority took. Without a majority, it
+// waits for up to a second.
 //
-// A node that can't be reached is no error while a majority can be reached, now or later.
-// An unfit node is an error. A node is unfit if it is the same server as another node, a
-// replica, or a part of a cluster, or if it keeps the configuration of other clients. If
-// such a node does not answer New in time, it has no vote later.
+// An unreachable node is not an error: the quorum works whenever a majority is reachable. An
+// unsuitable node is an error. A node is unsuitable if it is the same server as another node, is a
+// replica, is part of a cluster, or stores a different quorum configuration. If such a node
+// responds too late for New to reject it, it gets no vote.
 func New(nodes []Node, opts *Options) (*Backend, error) {
 	b := &Backend{epoch: time.Now(), crew: newCrew()}
 	if opts != nil {
@@ -143,11 +144,11 @@ func New(nodes []Node, opts *Options) (*Backend, error) {
 		b.order[i] = i
 	}
 	slices.SortFunc(b.order, func(i, j int) int { return strings.Compare(nodes[i].Name, nodes[j].Name) })
-	b.nonces.Store(rand.Uint64() >> 24) // so that no two backends number an ID's attempts alike
+	b.nonces.Store(rand.Uint64() >> 24) // a random start, so that two backends don't use the same attempt number for one claim ID
 	return b, b.probeAll()
 }
 
-// seat gives each node its seat.
+// seat validates nodes, and fills b.seats.
 func (b *Backend) seat(nodes []Node) error {
 	invalid := func(format string, args ...any) error {
 		return &driver.FieldError{Field: "Nodes", Why: fmt.Sprintf(format, args...)}
@@ -179,7 +180,7 @@ func (b *Backend) seat(nodes []Node) error {
 	return nil
 }
 
-// promise works out what the nodes can keep together.
+// promise derives the quorum's traits from those of its nodes, and validates the options.
 func (b *Backend) promise() error {
 	t := driver.Traits{Name: "quorum", Fencing: true, Durable: true, MaxTTL: b.opts.MaxTTL, ConcurrentAttempts: 128}
 	if t.MaxTTL == 0 {
@@ -213,7 +214,7 @@ func (b *Backend) promise() error {
 	return nil
 }
 
-// minTTL leaves the nodes a moment to answer in, which is never more than a third
+// minTTL leaves the nodes enough time to respond, given that a request's timeout is at most a third
 // of the TTL.
 const minTTL = 150 * time.Millisecond
 
@@ -232,23 +233,22 @@ func configuration(nodes []Node, maxTTL time.Duration) string {
 // Traits implements driver.Backend.
 func (b *Backend) Traits() driver.Traits { return b.traits }
 
-// Close implements driver.Backend. It waits for up to two seconds until the releases
-// under way have reached a majority, and 50 ms for the other nodes. If a node is dead or
-// frozen, its part of a released claim ends with the TTL. Claims that are held also end
-// with their TTL. The backends of the nodes stay open.
+// Close implements driver.Backend. It waits up to two seconds for releases in flight to reach a
+// majority, and then 50 ms for the other nodes. On a dead or frozen node, a released claim expires
+// after its TTL. Claims that are still held also expire after their TTL. The nodes' backends stay
+// open.
 func (b *Backend) Close() error {
 	b.crew.close(closeTimeout)
 	return nil
 }
 
-// now returns the time on the clock that is never set back.
+// now returns the monotonic time since b was created.
 func (b *Backend) now() time.Duration { return time.Since(b.epoch) }
 
-// majority returns how many nodes decide.
+// majority returns how many nodes form a majority.
 func (b *Backend) majority() int { return ballot.Majority(len(b.seats)) }
 
-// timeout returns how long a node is waited for that is asked about a claim of
-// this TTL.
+// timeout returns the timeout of one request to a node, for a claim with the given TTL.
 func (b *Backend) timeout(ttl time.Duration) time.Duration {
 	d := b.opts.Timeout
 	if d == 0 {

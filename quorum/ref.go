@@ -9,14 +9,14 @@ import (
 	"github.com/pawlock/pawl/internal/ballot"
 )
 
-// A grant's Ref is what another process needs to go on with the hold:
+// A grant's Ref holds what another process needs to renew or release the lock:
 //
 //	1 configuration attempt values
 //
-// A ref has these parts: the format, the hash of the configuration, the number of the
-// attempt, and one value for each node, in the order of their names. The value is how
-// much the node's token is below the token of the grant: mostly 0, and negative if it is
-// above. It is ? if the node may have the hold, now or after a rejoin, and else -.
+// The parts are the format version, the configuration hash, the attempt number, and a value for
+// each node, in order of name. The value is the grant's token minus the node's token, which is
+// usually 0 and may be negative. For a node without a known grant, it is "?" if the node may have
+// the lock, now or after a rejoin, and "-" otherwise.
 const refFormat = "1"
 
 // ref returns the Ref of h. mu is held.
@@ -49,8 +49,8 @@ func attemptNumber(ref string) (uint64, bool) {
 	return number, err == nil
 }
 
-// resume returns the hold that c's grant refers to. It is nil if the grant has no
-// Ref, so that nothing was ever granted.
+// resume recreates the attempt that c.Grant.Ref describes. It returns nil if there is no Ref, which
+// means that c was never granted.
 func (b *Backend) resume(c driver.Claim) (*attempt, error) {
 	if c.Grant.Ref == "" || c.Grant.Token == 0 {
 		return nil, nil

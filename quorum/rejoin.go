@@ -11,7 +11,8 @@ import (
 	"github.com/pawlock/pawl/internal/workers"
 )
 
-// A rejoiner is the backend of a node that can take back a hold.
+// A rejoiner is a node backend that can restore a lock that the node lacks, but a majority still
+// has.
 type rejoiner interface {
 	// Rejoin writes c with the token c.Grant.Token, and raises the counter to c.Floor. It does
 	// nothing if an Acquire would be refused, if the key is held, if c was ended by force, or if
@@ -19,7 +20,7 @@ type rejoiner interface {
 	Rejoin(ctx context.Context, c driver.Claim) (driver.Grant, error)
 }
 
-// canRejoin reports whether all nodes can take back a hold.
+// canRejoin reports whether the backends of all nodes implement rejoiner.
 func (b *Backend) canRejoin() bool {
 	return !slices.ContainsFunc(b.seats, func(s *seat) bool {
 		_, ok := s.Backend.(rejoiner)
@@ -33,8 +34,9 @@ func (h *attempt) beginRenewal(floor uint64, now time.Duration) (*ballot.Round, 
 	if !h.attempt.Incomplete() {
 		return h.attempt.Renew(floor, now)
 	}
-	// A waiter raises the counter of a free node with each attempt, so the floor must be fresh.
-	// Nodes take any floor, so a single clock that is far ahead must not choose it.
+	// A rejoin needs a floor above the node's token counter. Waiters raise a free node's counter
+	// with each attempt, so the floor is based on the current time. Nodes accept any floor, so use
+	// the lower median, which one clock that is far ahead can't distort.
 	var clock uint64
 	if c := b.clocks(); c.known >= b.majority() {
 		clock = uint64(max(0, (now + c.lower).Microseconds()))
@@ -54,7 +56,7 @@ func (h *attempt) rejoin(l call, r ballot.Request) {
 	ans, _, err := b.seats[r.Node].carryOut(ctx, r.Op, c)
 	h.feed(l, func(a *ballot.Attempt, now time.Duration) []ballot.Request {
 		if err == nil {
-			h.errs[r.Node] = nil // a release must not take the node for down
+			h.errs[r.Node] = nil // clear the old error, or a release would consider the node to be down
 		}
 		return a.Rejoined(r, ans, now)
 	})

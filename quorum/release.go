@@ -9,24 +9,24 @@ import (
 	"github.com/pawlock/pawl/internal/ballot"
 )
 
-// Release implements driver.Backend. It returns once a majority has confirmed;
-// the other nodes are told in the background, until they confirm or the TTL is
-// over. A node that has not answered the acquire is told after it has, or when
-// it can't grant it any more.
+// Release implements driver.Backend. It returns once a majority has confirmed. On the other nodes
+// the release is retried in the background, until they confirm or the TTL expires. A node that has
+// not responded to the acquire gets the release after it responds, or once it can no longer grant.
 func (b *Backend) Release(ctx context.Context, c driver.Claim) error {
 	e, end, ended := b.book.findGrant(c)
 	if ended {
 		if end.lost == nil || c.Grant.Token == 0 {
 			return nil
 		}
-		// A denied renewal leaves such a claim on the other nodes: see ballot.Attempt.Share.
+		// A denied renewal does not release a claim with Persist on the remaining nodes (see
+		// ballot.Attempt.Share), so release it now.
 		if h, _ := b.resume(c); h != nil && c.Persist {
 			b.sendRelease(ctx, h, c)
 		}
 		return end.lost
 	}
 	if e != nil {
-		// An Acquire that is under way is let end: what it may bring has to go too.
+		// Wait for any Acquire in flight, because its grant must be released too.
 		select {
 		case e.turn <- struct{}{}:
 			defer e.leave()
@@ -39,9 +39,9 @@ func (b *Backend) Release(ctx context.Context, c driver.Claim) error {
 			}
 			err := b.release(ctx, h, c)
 			if err == nil {
-				// Earlier attempts are being withdrawn. Wait for that, so that nobody
-				// sees their claims as a hold. If the time is too short, it goes on in
-				// the background.
+				// Wait until the claim's earlier, failed attempts are withdrawn, so that nobody
+				// mistakes them for a holder. After a timeout, the withdrawal continues in the
+				// background.
 				_ = b.outlast(ctx, e, c)
 			}
 			return err
@@ -63,12 +63,14 @@ func (b *Backend) release(ctx context.Context, h *attempt, c driver.Claim) error
 	round, expired := b.sendRelease(ctx, h, c)
 	settled := func() bool { return round.Result() != ballot.Pending }
 	enough := func() bool { return settled() || h.attempt.Left() <= len(b.seats)-b.majority() }
-	// Only a period is released with a Keep by a process that has not renewed it, and its TTL covers it.
+	// A Keep beyond the claim's TTL must be confirmed by a majority. If h.valid is 0, this process
+	// has never renewed the claim. Only a Once period is released with a Keep in that state, and
+	// its TTL already covers the period.
 	kept := func() bool { return h.valid == 0 || h.kept <= h.valid || h.attempt.Kept() }
 	if err := h.wait(ctx, b.timeout(h.ttl())+lateSlack, enough); err == nil {
 		took := b.now() - began
 		patience := max(took, minPause)
-		if expired { // it is probably lost, and a slow node may have the deciding vote
+		if expired { // the lock is probably lost, and a slow node may have the deciding vote
 			patience = b.timeout(h.ttl())
 		}
 		_ = h.wait(ctx, patience, settled)
@@ -76,12 +78,12 @@ func (b *Backend) release(ctx context.Context, h *attempt, c driver.Claim) error
 		round.Impatient()
 		h.mu.Unlock()
 		_ = h.wait(ctx, b.timeout(h.ttl()), settled)
-		// A majority may be nodes that never had it, because they are down; each
-		// of the others is then needed by whoever comes next.
+		// The majority without the claim may include nodes that never had it because they are down.
+		// The next client can't use those, so wait until enough live nodes are free.
 		_ = h.wait(ctx, b.timeout(h.ttl()), h.free)
 		_ = h.wait(ctx, b.timeout(h.ttl()), kept)
-		// The rest are given half as long again, so that whoever comes next finds
-		// the key free at all nodes, and none of them is waited for.
+		// Give the remaining nodes half of the time that the majority took. The next client then
+		// usually finds the key free on all nodes, and a frozen node costs little.
 		_ = h.wait(ctx, took/2, func() bool { return !round.Open() })
 	}
 
@@ -89,8 +91,9 @@ func (b *Backend) release(ctx context.Context, h *attempt, c driver.Claim) error
 	result, votes := round.Result(), append([]ballot.Verdict(nil), round.Votes()...)
 	unkept := !kept()
 	h.mu.Unlock()
-	// A force may have reached a majority, and not yet the node that has confirmed. If one node
-	// tells of a force, only a majority of confirmations proves that the hold has lasted.
+	// A forced release may have reached a majority, but not yet the node that confirmed our
+	// release. If any node reports a forced release, only a majority of confirmations proves that
+	// we held the lock until now.
 	if result == ballot.Carried && confirmed(votes) < b.majority() && h.lost().Reason == driver.Forced {
 		result = ballot.Denied
 	}
@@ -139,8 +142,8 @@ func confirmed(votes []ballot.Verdict) (n int) {
 	return n
 }
 
-// free reports whether enough nodes are up and have nothing of an ended hold for
-// others to get a majority. mu is held.
+// free reports whether a majority of the nodes is up and does not have this attempt's claim, so
+// that another client can acquire the key. mu is held.
 func (h *attempt) free() bool {
 	taken := 0
 	for i, err := range h.errs {
@@ -152,8 +155,8 @@ func (h *attempt) free() bool {
 	return taken <= len(h.errs)-h.quorum.majority()
 }
 
-// forget drops a claim of which nothing but failed attempts is known, once those
-// have left nothing that keeps others from a majority.
+// forget removes the entry of a claim that has only failed attempts. It first waits until those no
+// longer block another client's majority.
 func (b *Backend) forget(ctx context.Context, e *entry, c driver.Claim) error {
 	if err := b.outlast(ctx, e, c); err != nil {
 		return err
@@ -162,8 +165,8 @@ func (b *Backend) forget(ctx context.Context, e *entry, c driver.Claim) error {
 	return nil
 }
 
-// outlast waits until nothing that failed attempts have left keeps others from a
-// majority, the next attempt of the same claim included.
+// outlast waits until the claim's failed attempts are released on enough nodes that they can't
+// block a majority, either for other clients or for the claim's own next attempt.
 func (b *Backend) outlast(ctx context.Context, e *entry, c driver.Claim) error {
 	b.book.mu.Lock()
 	past := e.past

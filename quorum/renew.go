@@ -9,10 +9,10 @@ import (
 	"github.com/pawlock/pawl/internal/ballot"
 )
 
-// Renew implements driver.Backend. It takes a majority of the nodes that granted
-// the claim; on those that did it lifts the counter to the token, so that all
-// agree on the next one. Then it gives the claim back to Redis servers that lack it, unless
-// the claim has Persist or was granted to another backend.
+// Renew implements driver.Backend. It succeeds if a majority of the nodes still has the claim. It
+// raises the token counter on those nodes to the claim's token, so that they agree on the next
+// token. It then restores the claim on Redis servers that lack it, unless the claim has Persist or
+// was acquired through another backend.
 func (b *Backend) Renew(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 	if err := driver.ValidateTTL("TTL", c.TTL, b.traits); err != nil {
 		return driver.Grant{}, err
@@ -24,7 +24,7 @@ func (b *Backend) Renew(ctx context.Context, c driver.Claim) (driver.Grant, erro
 	return b.renew(ctx, "renew", h, c)
 }
 
-// holdOf returns the hold that c was granted, here or in another process.
+// holdOf returns the attempt that won the grant of c, in this process or another.
 func (b *Backend) holdOf(c driver.Claim) (*attempt, error) {
 	e, end, ended := b.book.findGrant(c)
 	if ended {
@@ -63,7 +63,7 @@ func (b *Backend) renew(ctx context.Context, op string, h *attempt, c driver.Cla
 	}
 	l := b.newCall(ctx, c.TTL)
 	if end, ok := ctx.Deadline(); ok && op == "renew" && b.opts.Timeout == 0 {
-		// To give up on slow nodes would cost the lease.
+		// Use a longer timeout, because giving up on slow nodes could lose the lease.
 		l.deadline = time.Now().Add(min(time.Until(end), c.TTL/3))
 	}
 	began := b.now()
@@ -97,7 +97,7 @@ func (b *Backend) renew(ctx context.Context, op string, h *attempt, c driver.Cla
 		b.book.end(c.ID, ending{lost, h.number})
 		switch {
 		case !c.Persist:
-			h.feed(l, (*ballot.Attempt).Abandon) // release the votes that a minority still has
+			h.feed(l, (*ballot.Attempt).Abandon) // release the minority of nodes that still has the claim
 		case lost.Reason == driver.Forced:
 			h.feed(l, (*ballot.Attempt).Forced)
 		}
@@ -113,8 +113,8 @@ func resultWords(r ballot.Result) string {
 	return [...]string{"undecided", "done", "lost", "outage"}[r]
 }
 
-// lost says why the nodes do not have h any more: the reason that most give,
-// unless it was forced.
+// lost returns why h was lost: a forced release if any node reports one, and otherwise the most
+// common reason.
 func (h *attempt) lost() *driver.LostError {
 	h.mu.Lock()
 	defer h.mu.Unlock()

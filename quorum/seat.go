@@ -13,7 +13,7 @@ import (
 	"github.com/pawlock/pawl/internal/ballot"
 )
 
-// A seat is a node in the quorum, and what is known of it.
+// A seat is one node of the quorum, with its clock estimate, health and pending releases.
 type seat struct {
 	Node
 	quorum *Backend
@@ -21,19 +21,20 @@ type seat struct {
 
 	mu       sync.Mutex // never held across I/O
 	clock    ballot.Clock
-	waiting  int           // requests without an answer
-	answered time.Duration // when the last answer came, or the first of those that wait was sent
+	waiting  int           // number of requests in flight
+	answered time.Duration // the time of the last response, or when waiting last rose from 0 if that is later
 	stats    NodeStats
-	probed   bool          // and found fit
-	unfit    error         // or why not
-	again    time.Duration // when it is probed again
-	probing  bool          // in the background
+	probed   bool          // the last probe succeeded, and the node has stayed reachable since
+	unfit    error         // why the last probe rejected the server, or nil
+	again    time.Duration // when the next probe is due
+	probing  bool          // a background probe is running
 	reseed   time.Duration // when it may be reseeded again
 	sweep    sweep
 }
 
-// A node that has let so many requests wait for so long is not sent any more for
-// now, if the others are enough: they would wait for its connections, and for nothing.
+// A node is skipped if it has patienceRequests requests in flight and has not responded for
+// patienceTime, provided that the healthy nodes form a majority. Further requests would only pile
+// up waiting for its connections.
 const (
 	patienceRequests = 8
 	patienceTime     = 250 * time.Millisecond
@@ -41,8 +42,8 @@ const (
 
 var errSilent = fmt.Errorf("%w: skipped, because it has not responded to other requests", driver.ErrRefused)
 
-// ask runs one exchange with the node and returns its answer as a vote. f
-// returns what the node's clock showed.
+// ask calls f, which sends one request to the node and returns the node's time. It updates the
+// node's health and clock estimate, and returns the result as a vote.
 func (s *seat) ask(op ballot.Op, f func() (time.Time, error)) (ans ballot.Answer, err error) {
 	b := s.quorum
 	sent := b.now()
@@ -87,15 +88,16 @@ func (s *seat) ask(op ballot.Op, f func() (time.Time, error)) (ans ballot.Answer
 	return ans, err
 }
 
-// health reports whether the node lets many requests wait, and whether its last one failed.
+// health reports whether the node is unresponsive, with many requests in flight, and whether its
+// last request failed.
 func (s *seat) health(now time.Duration) (silent, failing bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.waiting >= patienceRequests && now-s.answered > patienceTime, s.stats.InARow > 0
 }
 
-// answering counts the nodes in good health. On a slow network, or after a pause of this
-// process, all look silent. To skip them then would make an outage of a delay.
+// answering counts the healthy nodes. On a slow network, or after this process was paused, all
+// nodes look unresponsive, and skipping them would turn a delay into an outage.
 func (b *Backend) answering(now time.Duration) (n int) {
 	for _, s := range b.seats {
 		if silent, failing := s.health(now); !silent && !failing {
@@ -120,14 +122,14 @@ func (s *seat) note(v ballot.Verdict, err error, took time.Duration) {
 		s.stats.InARow++
 		s.stats.LastError = err
 		if _, unreachable := errors.AsType[*net.OpError](err); unreachable || v == ballot.Unknown {
-			s.probed = false // it may be another server when it comes back
+			s.probed = false // probe again, because a different server may come back at this address
 		}
 	default:
 		s.stats.InARow = 0
 	}
 }
 
-// verdict sorts what a node has said.
+// verdict classifies the result of a request to a node.
 func verdict(op ballot.Op, err error) ballot.Verdict {
 	switch {
 	case err == nil:
@@ -142,8 +144,8 @@ func verdict(op ballot.Op, err error) ballot.Verdict {
 	return ballot.Unknown
 }
 
-// fit reports whether the node may vote on new claims, probing it if it has not
-// answered since it was probed last.
+// fit returns nil if the node may vote on new claims. It probes the node first, unless the last
+// probe succeeded and the node has stayed reachable since, or a recent probe rejected it.
 func (s *seat) fit(ctx context.Context) error {
 	if s.Probe == nil {
 		return nil
@@ -160,14 +162,14 @@ func (s *seat) fit(ctx context.Context) error {
 	return s.probe(ctx)
 }
 
-// A node that is used is probed again now and then, so that it knows its
-// configuration for as long as a client lives that has leases there.
+// A node in use is probed every probeEvery, so that the configuration stored on it does not expire
+// while a client has leases there. A rejected node is probed again after probeUnfit.
 const (
 	probeEvery = time.Minute
 	probeUnfit = time.Second
 )
 
-// probe asks the node what it is.
+// probe fetches the server's facts, and records whether it is suitable as a node.
 func (s *seat) probe(ctx context.Context) error {
 	b := s.quorum
 	facts, err := s.Probe(ctx, b.config)
@@ -185,8 +187,7 @@ func (s *seat) probe(ctx context.Context) error {
 	return err
 }
 
-// refresh probes a node that was found fit, if that is a while ago. Nobody waits
-// for it.
+// refresh probes a suitable node again in the background, if its next probe is due.
 func (s *seat) refresh() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -207,14 +208,15 @@ func (s *seat) refresh() {
 	}()
 }
 
-// Half a minute is for tens of thousands of keys.
+// These limit how often and how long a node is reseeded. The timeout allows for tens of thousands
+// of keys.
 const (
 	reseedEvery   = time.Second
 	reseedTimeout = 30 * time.Second
 )
 
-// remind has a node reseeded that refuses claims, in case that is why. Nobody waits
-// for it.
+// remind calls Reseed in the background after the node has refused a claim, in case the node is
+// waiting to be reseeded.
 func (s *seat) remind() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -244,13 +246,13 @@ func (s *seat) remind() {
 // errUnfit says that a server can't be a node of this quorum.
 var errUnfit = fmt.Errorf("%w: not usable as a quorum node", driver.ErrRefused)
 
-// servers knows which node runs on which server.
+// servers maps server IDs to nodes, to detect one server that is listed under two names.
 type servers struct {
 	mu   sync.Mutex
 	name map[string]*seat // by Facts.Server; guarded by mu
 }
 
-// check finds what makes the server of s unfit.
+// check returns an error if the facts f show that the server of s can't be a node of this quorum.
 func (v *servers) check(s *seat, f Facts) error {
 	switch {
 	case f.Replica:
@@ -281,11 +283,13 @@ func (v *servers) check(s *seat, f Facts) error {
 	return nil
 }
 
-// lateProbe is how long New waits at least for the other nodes once a majority is fit.
+// lateProbe is the minimum time that New waits for the other nodes, once a majority has passed its
+// probe.
 const lateProbe = 20 * time.Millisecond
 
-// probeAll asks all nodes what they are, and returns why one is unfit. Once a majority is
-// fit the others are given as long again: a dead node must not hold up each start.
+// probeAll probes all nodes, and returns an error if one is unsuitable. After a majority has
+// passed, it waits for the others only as long as the majority took, so that a dead node does not
+// delay every start.
 func (b *Backend) probeAll() error {
 	ctx, cancel := context.WithTimeout(context.Background(), probeTimeout)
 	type result struct {
@@ -334,14 +338,14 @@ func (b *Backend) probeAll() error {
 	return nil
 }
 
-// lastSeen remembers the last token of keys whose counters run ahead of the
-// clock. Of all others the clock is the better candidate.
+// lastSeen remembers the last token of each key whose counter is ahead of the clock, so that the
+// next attempt can propose a higher one. For other keys, the current time is the better proposal.
 type lastSeen struct {
 	mu    sync.Mutex
 	token map[string]uint64 // guarded by mu
 }
 
-// maxSeen bounds what is remembered: a key forgotten costs a second round.
+// maxSeen limits the size of lastSeen. Forgetting a key costs at most a confirmation round.
 const maxSeen = 4096
 
 func (l *lastSeen) get(key string) uint64 {

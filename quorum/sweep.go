@@ -10,21 +10,20 @@ import (
 	"github.com/pawlock/pawl/internal/ballot"
 )
 
-// A sweep repeats releases at a node that could not be told at once. They belong to
-// grants that may still come, and to releases without a confirmation. It has one
-// goroutine while there is something to do. Claims that have expired by themselves are
-// dropped.
+// A sweep is one node's queue of background releases: those that are delayed because the node may
+// still grant the acquire, and retries of those that it has not confirmed. One goroutine runs while
+// the queue is not empty. Claims that have expired in the meantime are dropped.
 type sweep struct {
 	due     sweepQueue    // guarded by seat.mu
 	running bool          // guarded by seat.mu
-	pause   time.Duration // until the node is tried again, after a failure; guarded by seat.mu
+	pause   time.Duration // the backoff after the next failure; guarded by seat.mu
 	earlier chan struct{} // wakes the goroutine
 }
 
 // A sweepItem is a hold to be released at the node.
 type sweepItem struct {
 	hold *attempt
-	at   time.Duration // not before
+	at   time.Duration // the earliest time to send the release
 }
 
 const (
@@ -33,7 +32,7 @@ const (
 	maxSweepBatch = 32
 )
 
-// release has the node's part of h released, not before at.
+// release queues a background release of h on this node, to be sent no earlier than at.
 func (s *seat) release(h *attempt, at time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -53,7 +52,7 @@ func (s *seat) release(h *attempt, at time.Duration) {
 	}
 }
 
-// seen forgets that something has come: it cuts no later pause short. seat.mu is
+// seen discards a pending wake-up signal, so that it does not cut the next sleep short. seat.mu is
 // held.
 func (w *sweep) seen() {
 	select {
@@ -62,8 +61,8 @@ func (w *sweep) seen() {
 	}
 }
 
-// sweepUp releases what is due until nothing is left: one after the other while
-// the node does not answer, and more and more at once when it does.
+// sweepUp sends the queued releases until none is left. It sends one at a time while the node is
+// failing, and doubles the concurrency after each success.
 func (s *seat) sweepUp() {
 	batch := 1
 	for {
@@ -89,8 +88,8 @@ func (s *seat) sweepUp() {
 	}
 }
 
-// due takes up to n of what is due, or returns how long it is until something is.
-// If nothing is left it ends the sweep.
+// due dequeues up to n releases that are due. If none is, it returns the time until the next one.
+// If the queue is empty, it marks the sweep as stopped.
 func (s *seat) due(n int) (due []*attempt, wait time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -110,8 +109,8 @@ func (s *seat) due(n int) (due []*attempt, wait time.Duration) {
 	return due, wait
 }
 
-// sweepAll releases the holds at the node, all at once, and reports whether it
-// has confirmed one at least.
+// sweepAll releases the attempts on the node concurrently, and reports whether at least one of them
+// needs no retry.
 func (s *seat) sweepAll(due []*attempt) bool {
 	if len(due) == 1 {
 		return s.sweepOne(due[0])
@@ -129,7 +128,8 @@ func (s *seat) sweepAll(due []*attempt) bool {
 	return did.Load()
 }
 
-// sweepOne releases h at the node, and reports whether it need not come back.
+// sweepOne releases h on the node. It reports true if the claim is gone or has expired, and
+// otherwise queues a retry.
 func (s *seat) sweepOne(h *attempt) bool {
 	b := s.quorum
 	h.mu.Lock()
@@ -162,18 +162,18 @@ func (s *seat) sweepOne(h *attempt) bool {
 	return false
 }
 
-// backOff returns how long to leave the node in peace.
+// backOff returns the delay before the next retry, and doubles the following one.
 func (s *seat) backOff() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.sweep.seen() // releases that came meanwhile wait with the rest
+	s.sweep.seen() // releases queued during the failed request must not cut the backoff short
 	d := s.sweep.pause
 	s.sweep.pause = min(2*d, maxSweepPause)
 	return d
 }
 
-// rest sleeps for d, or until something is due that was not, and reports false
-// when the backend has been closed.
+// rest sleeps for d, or until a new release is queued. It reports false if the backend has been
+// closed.
 func (s *seat) rest(d time.Duration) bool {
 	stopped := s.quorum.crew.stopped
 	if d > 0 {
@@ -196,7 +196,7 @@ func (s *seat) rest(d time.Duration) bool {
 	}
 }
 
-// A sweepQueue is a heap, what is due first on top, and of that the oldest.
+// A sweepQueue is a min-heap, ordered by due time and then by attempt number.
 type sweepQueue []sweepItem
 
 func (q sweepQueue) Len() int { return len(q) }

@@ -9,20 +9,20 @@ import (
 	"github.com/pawlock/pawl/internal/workers"
 )
 
-// Wait polls so often when no node tells that there is room: for a while after
-// the last attempt, and then more and more seldom.
+// If no node signals a release, Wait polls. The interval starts at minPoll, and doubles with each
+// lost attempt, up to maxPoll.
 const (
 	minPoll = 100 * time.Millisecond
 	maxPoll = 800 * time.Millisecond
 )
 
-// maxGrowth is how often the pause after a wake-up doubles. Beyond, those who have
-// lost most would go on losing to those who came last.
+// maxGrowth limits how many times the random delay after a wake-up doubles. With longer delays, the
+// waiters that have lost most often would keep losing to newcomers.
 const maxGrowth = 5
 
-// Wait implements driver.Backend. It returns when so many nodes have room that there may
-// be a majority. All waiters of a key are woken at the same time, so Wait adds a random
-// pause. The pause grows with each attempt that another waiter won.
+// Wait implements driver.Backend. It returns when the key may be free on a majority of the nodes.
+// All waiters for a key are woken at the same time, so Wait adds a random delay, which grows with
+// each attempt that another waiter won.
 func (b *Backend) Wait(ctx context.Context, c driver.Claim, held *driver.HeldError) error {
 	refusals, losses := b.book.refusals(c.ID, len(b.seats))
 	nodes := 0
@@ -31,7 +31,8 @@ func (b *Backend) Wait(ctx context.Context, c driver.Claim, held *driver.HeldErr
 			nodes++
 		}
 	}
-	// The other nodes have room now, or don't answer.
+	// Count how many of the blocked nodes must become free. The others are free already, or are not
+	// responding.
 	need := max(1, nodes-(len(b.seats)-b.majority()))
 	inner, cancel := context.WithCancel(ctx)
 	defer cancel()
