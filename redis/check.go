@@ -109,7 +109,7 @@ type check struct {
 
 func (c *check) find(s Severity, id, do, what string, args ...any) {
 	f := Finding{ID: id, Severity: s, What: fmt.Sprintf(what, args...), Do: do}
-	if !slices.Contains(c.found[s], f) { // a cluster's masters are mostly alike
+	if !slices.Contains(c.found[s], f) { // the masters of a cluster usually have the same findings
 		c.found[s] = append(c.found[s], f)
 	}
 }
@@ -184,8 +184,9 @@ func (c *check) server(ctx context.Context, keys keys) error {
 	return c.waiting(ctx, keys, f)
 }
 
-// redirects returns the error of a cluster node that does not serve all keys to a plain client.
-// It tries keys, because locks do work on a cluster's only master, or behind a proxy.
+// redirects returns an error if the server is a cluster node that can't serve every key to a
+// non-cluster client. It tries random keys instead of rejecting cluster mode outright, because
+// locks do work on a cluster's only master, or behind a proxy.
 func (c *check) redirects(ctx context.Context) error {
 	for range redirectSamples {
 		at := keys{lock: c.unusedKeys().lock}
@@ -202,9 +203,9 @@ func (c *check) redirects(ctx context.Context) error {
 // Facts that a server reports about itself.
 type facts struct {
 	now    time.Time
-	off    time.Duration // how far its clock is from ours, at least; negative if behind
+	off    time.Duration // lower bound on the server clock's offset from ours; negative if the server is behind
 	marker string
-	info   string // "" if it does not say
+	info   string // the output of INFO, or "" if it is unavailable
 }
 
 // get returns a field of INFO, "" if it is not there.
@@ -223,7 +224,7 @@ func (f *facts) number(name string) int64 {
 	return n
 }
 
-// tell returns the server's facts, with these sections of INFO.
+// tell fetches the server's time, its quarantine marker and the given sections of INFO.
 func (b *backend) tell(ctx context.Context, at keys, sections string) (*facts, error) {
 	r, err := b.run(ctx, factsScript, at, sections)
 	if err != nil {
@@ -233,9 +234,10 @@ func (b *backend) tell(ctx context.Context, at keys, sections string) (*facts, e
 	return f, r.err
 }
 
-// facts asks the server. It returns nil if that was denied, which is a finding.
+// facts fetches the server's facts. If the server rejects the request, it records a finding and
+// returns nil.
 func (c *check) facts(ctx context.Context, k keys) (*facts, error) {
-	at := keys{node: k.lock} // has no marker
+	at := keys{node: k.lock} // a cluster has no quarantine marker, so pass an unused key
 	if !c.sharded {
 		at.node = c.names.node()
 	}
@@ -249,7 +251,7 @@ func (c *check) facts(ctx context.Context, k keys) (*facts, error) {
 		return nil, err
 	}
 	switch {
-	case f.now.UnixMicro() == 0: // it may not be known
+	case f.now.UnixMicro() == 0: // the server's time is unavailable
 	case f.now.After(answered):
 		f.off = f.now.Sub(answered)
 	case f.now.Before(sent):
@@ -284,7 +286,7 @@ func (c *check) denied(err error) bool {
 	return true
 }
 
-// commands tries what the scripts use.
+// commands checks that the user can run each Redis command that the scripts use.
 func (c *check) commands(ctx context.Context, k keys) error {
 	publish := "PUBLISH"
 	if c.sharded {
@@ -312,7 +314,7 @@ func (c *check) commands(ctx context.Context, k keys) error {
 	return r.err
 }
 
-// subscribing tries to listen to a wake channel.
+// subscribing checks that the user can subscribe to a channel for waking waiters.
 func (c *check) subscribing(ctx context.Context, k keys) error {
 	channel := c.channel("check", k)
 	home, err := c.node.Home(ctx, channel)
@@ -335,8 +337,8 @@ func (c *check) subscribing(ctx context.Context, k keys) error {
 	return nil
 }
 
-// scanning tries what List does, but stops at the first key or after a second, because
-// the store may be large.
+// scanning checks that the user can run SCAN, which List needs. It stops at the first key or after
+// a second, because the store may be large.
 func (c *check) scanning(ctx context.Context) error {
 	brief, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()

@@ -9,11 +9,11 @@ import (
 	"github.com/pawlock/pawl/redis/internal/failure"
 )
 
-// maxOffset is how far the clock of a server may be from ours without a word. A
-// quorum does not let a node vote that is further from the others.
+// maxOffset is the largest offset between the server's clock and ours that Check does not report. A
+// quorum does not let a node vote if its clock is further than this from the other nodes'.
 const maxOffset = 500 * time.Millisecond
 
-// settings judges how the server is set up.
+// settings checks the server's clock, eviction policy, persistence and replication.
 func (c *check) settings(f *facts) {
 	if f.off.Abs() > maxOffset {
 		c.find(Risk, "clock", "synchronise the server's clock and this machine's",
@@ -53,7 +53,7 @@ func (c *check) settings(f *facts) {
 	c.find(Risk, "restart", do, "%s", loses)
 }
 
-// quarantining judges the marker.
+// quarantining checks the server's quarantine marker against this client's options.
 func (c *check) quarantining(f *facts) {
 	q := c.quarantine
 	m, made := parseMarker(f.marker)
@@ -77,7 +77,7 @@ func (c *check) quarantining(f *facts) {
 	}
 }
 
-// waiting judges whether writes can be waited for.
+// waiting checks that the server supports the WAIT or WAITAOF that Options.Durability needs.
 func (c *check) waiting(ctx context.Context, k keys, f *facts) error {
 	d := c.durability
 	if d == nil {
@@ -102,13 +102,13 @@ func (c *check) waiting(ctx context.Context, k keys, f *facts) error {
 	return nil
 }
 
-// A marker is what the store has of the quarantine.
+// A marker is the parsed value of the Redis key that stores the server's quarantine state.
 type marker struct {
 	run      string
 	until    time.Time
 	settings Quarantine
-	began    time.Time // the quarantine, if it is not over
-	floor    string    // changes with each quarantine
+	began    time.Time // when the quarantine began; valid only while it lasts
+	floor    string    // the lower bound for new tokens, which changes with each quarantine
 }
 
 // parseMarker reads what acquire.lua wrote. It reports false for anything else.

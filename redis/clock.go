@@ -15,21 +15,22 @@ import (
 	"github.com/pawlock/pawl/redis/internal/inflight"
 )
 
-// A clock knows the server's clock from its answers, so that a request can say
-// until when its sender waits. The zero value knows nothing yet.
+// A clock estimates the server's time from its replies, so that a request can carry its deadline in
+// server time. The zero value has no estimate yet.
 type clock struct {
-	home string // the server of a cluster, empty without one
+	home string // the server's address in a cluster; otherwise empty
 	last atomic.Pointer[reading]
 
 	evicts  atomic.Bool               // the server's maxmemory-policy lets it evict keys
-	checked atomic.Pointer[time.Time] // when rights.lua last found the server and the user fit
-	check   inflight.Call             // of rights.lua
+	checked atomic.Pointer[time.Time] // when the server and the user's permissions last passed rights.lua
+	check   inflight.Call             // the call of rights.lua that is in flight
 }
 
-// checkLife is how long the answer of rights.lua counts. Settings change while clients run.
+// checkLife is how long the result of rights.lua, the permission check, is cached. Server settings
+// can change while clients run.
 const checkLife = time.Minute
 
-// maxCheckWait is how long an acquire waits for the rights.lua of another one.
+// maxCheckWait is how long an acquire waits for a call of rights.lua that another acquire started.
 const maxCheckWait = 500 * time.Millisecond
 
 func (c *clock) fit() bool {
@@ -37,15 +38,15 @@ func (c *clock) fit() bool {
 	return at != nil && time.Since(*at) < checkLife
 }
 
-// Clocks are those of all servers that the backend has heard of: one, unless it
-// is a cluster. The zero value is ready.
+// clocks holds a clock for each server that the backend has used. Only a cluster has more than one.
+// The zero value is ready to use.
 type clocks struct {
 	one  clock
 	many sync.Map // name of the server -> *clock
 }
 
-// clockOf returns the clock of the server that has k. Where that can't be told it
-// is one that knows nothing.
+// clockOf returns the clock of the server that owns k. If that server is unknown, it returns a new
+// clock without an estimate.
 func (b *backend) clockOf(ctx context.Context, k keys) *clock {
 	if !b.sharded {
 		return &b.clocks.one
@@ -61,36 +62,35 @@ func (b *backend) clockOf(ctx context.Context, k keys) *clock {
 	return c.(*clock)
 }
 
-// A reading is the server's time in one answer. The clock stood there at some
-// moment between the request and the answer.
+// A reading is the server's time as reported in one reply. The server read its clock at some moment
+// between the sending of the request and the arrival of the reply.
 type reading struct {
-	answered time.Time // monotonic
+	answered time.Time // local monotonic time at which the reply arrived
 	server   time.Time
-	took     time.Duration // the exchange
+	took     time.Duration // round-trip time of the request
 }
 
-// A reading is replaced by one that is more exact, or when it is old: clocks
-// drift, and are set.
+// A reading is replaced by one with a shorter round trip, which is more precise. After readingLife
+// any new reading replaces it, because clocks drift and can be reset.
 const readingLife = 10 * time.Second
 
-// known reports whether the clock can tell a deadline.
+// known reports whether c has a reading, and can therefore convert a deadline to server time.
 func (c *clock) known() bool { return c.last.Load() != nil }
 
-// learn takes note of the server's time in an answer, just received, to a
-// request sent at sent. If it must be believed, the reading before has proved
-// wrong.
+// learn records the server time from a reply that has just arrived. sent is when the request was
+// sent. must forces the update, for when the previous reading has proved wrong.
 func (c *clock) learn(sent, server time.Time, must bool) {
 	now := time.Now()
 	took, old := now.Sub(sent), c.last.Load()
 	if must || old == nil || took <= old.took || now.Sub(old.answered) > readingLife {
-		c.last.Store(&reading{answered: now, server: server, took: took}) // if two answers overtake each other, either is good enough
+		c.last.Store(&reading{answered: now, server: server, took: took}) // if two replies race here, either reading is good enough
 	}
 }
 
-// deadline returns the deadline of ctx on the server's clock, in microseconds,
-// and 0 if there is none or the server's clock is not known yet. It is never
-// late, and early by no more than the exchange of the reading took: a slow
-// answer must not let a later request be granted after its time.
+// deadline returns the deadline of ctx on the server's clock, in microseconds, or 0 if there is no
+// deadline or no reading yet. The result errs on the early side, by at most the reading's
+// round-trip time, so that a slow reply can't cause a later request to be granted after its
+// deadline.
 func (c *clock) deadline(ctx context.Context) int64 {
 	d, ok := ctx.Deadline()
 	r := c.last.Load()
@@ -100,10 +100,10 @@ func (c *clock) deadline(ctx context.Context) int64 {
 	return r.server.Add(d.Sub(r.answered)).UnixMicro()
 }
 
-// learnClock returns the clock of the server that has keys. Before the first request with
-// a deadline it asks for the time there: otherwise that request, delivered late, would be
-// granted after its sender gave up. The same answer tells whether the user has all rights
-// that a claim takes, so that no lock is granted that can't be renewed, and whether the
+// learnClock returns the clock of the server that owns keys. Before the first request with a
+// deadline, and again after checkLife, it runs rights.lua to read the server's time. Without that
+// time, a delayed request could be granted after its sender gave up. The script also checks the
+// user's permissions, so that no lock is granted that can't be renewed, and reports whether the
 // server may evict keys.
 func (b *backend) learnClock(ctx context.Context, keys keys) (*clock, error) {
 	clock := b.clockOf(ctx, keys)
@@ -111,8 +111,9 @@ func (b *backend) learnClock(ctx context.Context, keys keys) (*clock, error) {
 	if !ok || clock.fit() {
 		return clock, nil
 	}
-	// rights.lua costs more than a lock, so the acquires of a burst share one call. They wait only
-	// briefly, because its connection may be dead. They share no failure, which may concern one key.
+	// rights.lua costs more than acquiring a lock, so concurrent acquires share one call. They wait
+	// for it only briefly, because its connection may be dead. If it fails, each acquire runs its
+	// own, because the failure may be specific to one key.
 	if clock.check.Begin() {
 		defer clock.check.End()
 	} else {
@@ -127,7 +128,7 @@ func (b *backend) learnClock(ctx context.Context, keys keys) (*clock, error) {
 	sent := time.Now()
 	r, err := b.run(ctx, rightsScript, keys)
 	if err != nil {
-		return nil, failure.Refused(err) // to ask is to do nothing
+		return nil, failure.Refused(err) // only the check was sent, so the acquire had no effect
 	}
 	now := time.UnixMicro(r.int())
 	evicts := r.more() && r.values[0] == int64(1)
@@ -149,7 +150,7 @@ func (b *backend) learnClock(ctx context.Context, keys keys) (*clock, error) {
 	return clock, nil
 }
 
-// lacks is the error for a user who may not run the commands that r names.
+// lacks returns the permission error for the denied commands that r lists.
 func lacks(r *reply) error {
 	var rights []string
 	for r.more() {

@@ -63,7 +63,7 @@ func (e *DurabilityError) Error() string {
 // Is matches [driver.ErrRefused] if the write was rolled back.
 func (e *DurabilityError) Is(target error) bool { return target == driver.ErrRefused && e.Undone }
 
-// validate returns a *driver.FieldError for what can't be waited for.
+// validate returns a *driver.FieldError if a field of d is negative.
 func (d Durability) validate() error {
 	switch {
 	case d.Replicas < 0:
@@ -74,8 +74,9 @@ func (d Durability) validate() error {
 	return nil
 }
 
-// patience returns how long to wait for a write of this TTL. Some of the caller's
-// time is left to undo it. It is never 0, which would be for ever.
+// patience returns the timeout of WAIT or WAITAOF for a claim with the given TTL. It leaves time
+// before the caller's deadline to roll the write back. It is never 0, which Redis treats as no
+// timeout.
 func (d Durability) patience(ctx context.Context, ttl time.Duration) time.Duration {
 	p := d.Timeout
 	if p == 0 {
@@ -88,9 +89,9 @@ func (d Durability) patience(ctx context.Context, ttl time.Duration) time.Durati
 	return max(p, time.Millisecond)
 }
 
-// durably calls f, which asks for a grant of c, and has what it wrote
-// acknowledged. The server counts what came over one connection, so that f must
-// use the one that it gets: any other would be told that all is well.
+// durably calls f, which acquires or renews c, and then waits until the write is durable. f must
+// use the connection that it is given: WAIT and WAITAOF cover only the writes of their own
+// connection, and would report success without waiting for a write on another.
 func (b *backend) durably(ctx context.Context, c driver.Claim, k keys, f func(Evaluator) (driver.Grant, error)) (driver.Grant, error) {
 	conn, err := b.node.Pin(ctx, k.lock)
 	if err != nil {
@@ -112,8 +113,8 @@ func (b *backend) durably(ctx context.Context, c driver.Claim, k keys, f func(Ev
 	case err == nil && short == nil:
 		return g, nil
 	case err != nil && failure.Code(err) == "":
-		return driver.Grant{}, fmt.Errorf("waiting for replicas: %w", err) // it may or may not last
-	case c.Downgrade, c.Grant.Token == g.Token: // it is not ours to take back
+		return driver.Grant{}, fmt.Errorf("waiting for replicas: %w", err) // it is unknown whether the write is durable
+	case c.Downgrade, c.Grant.Token == g.Token: // the caller already holds this grant, so it must not be rolled back
 		if err == nil {
 			return driver.Grant{}, short
 		}
@@ -131,15 +132,16 @@ func (b *backend) durably(ctx context.Context, c driver.Claim, k keys, f func(Ev
 	case undone:
 		err = failure.Refused(err)
 	case driver.Final(err):
-		// A final error says that nothing was done, so the caller would not withdraw the grant
-		// that has stayed. Its next attempt gets the final error, before anything is written.
+		// The grant was not rolled back. A final error would mean that nothing was done, and the
+		// caller would not withdraw the grant, so report an unknown outcome instead. The next
+		// attempt gets the final error before anything is written.
 		b.waitless.Store(true)
 		err = fmt.Errorf("waiting for replicas: %v", err)
 	}
 	return driver.Grant{}, err
 }
 
-// tryWait sends the command that d needs, and waits for no replica.
+// tryWait checks that WAIT or WAITAOF works, by sending it with a replica count of 0.
 func (d Durability) tryWait(ctx context.Context, conn Conn) (err error) {
 	if d.Disk {
 		_, _, err = conn.WaitAOF(ctx, 0, time.Millisecond)
@@ -149,8 +151,8 @@ func (d Durability) tryWait(ctx context.Context, conn Conn) (err error) {
 	return err
 }
 
-// await waits until what conn wrote has arrived where it has to. It returns a
-// *DurabilityError if it has not, in time.
+// await waits until the writes on conn have reached the required replicas and disks. It returns a
+// *DurabilityError if that times out.
 func (b *backend) await(ctx context.Context, conn Conn, ttl time.Duration) (*DurabilityError, error) {
 	d := *b.durability
 	e := &DurabilityError{Asked: d}
@@ -166,8 +168,9 @@ func (b *backend) await(ctx context.Context, conn Conn, ttl time.Duration) (*Dur
 	return e, nil
 }
 
-// undo takes back a grant that nobody has been told of, and reports whether it is gone. The grant
-// stays if the key has had another grant since, or a repeat of this one. The holder may know of a repeat.
+// undo rolls back a grant that has not been reported to the caller, and reports whether it is gone.
+// The grant stays if the key has been granted again since, either to another claim or to a
+// duplicate of this request. A duplicate may have reported the grant to the holder.
 func (b *backend) undo(ctx context.Context, conn Conn, k keys, g driver.Grant) (bool, error) {
 	const keep, receipt = 0, ""
 	var r *reply
@@ -189,7 +192,7 @@ func (b *backend) undo(ctx context.Context, conn Conn, k keys, g driver.Grant) (
 	return code != codeHeld, r.err
 }
 
-// cannotWait is the error for a server that does not do what it takes to wait.
+// cannotWait adds advice to err if it shows that WAIT or WAITAOF is denied or unavailable.
 func (d Durability) cannotWait(err error) error {
 	text := err.Error()
 	if failure.Code(err) == "NOPERM" {

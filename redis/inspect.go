@@ -15,12 +15,12 @@ import (
 	"github.com/pawlock/pawl/redis/internal/failure"
 )
 
-// The line is read at most so far for List, and shares for Inspect are put in
-// order up to so many.
+// window is how many shared holders and waiters List reads per key. Inspect reads at least as many,
+// so that it can sort the shared holders before it applies its limit.
 const window = 1000
 
-// Inspect implements driver.Backend. Beyond 1000 shares, those that limit
-// leaves out need not be the newest.
+// Inspect implements driver.Backend. If a key has more than 1000 shared holders, those that limit
+// cuts off are not necessarily the newest.
 func (b *backend) Inspect(ctx context.Context, key string, limit int) (driver.State, error) {
 	if err := driver.ValidateKey(key); err != nil {
 		return driver.State{}, err
@@ -78,16 +78,16 @@ func (b *backend) inspect(ctx context.Context, key string, limit int) (driver.St
 	return state, cmp.Or(r.err, shares.err, waits.err, notices.err)
 }
 
-// List implements driver.Backend. It asks the store for one key after the other. For each
-// key it yields at most 1000 shares, those that end first. If one key can't be read, for
-// example because it has another type, List goes on.
+// List implements driver.Backend. It reads the keys one at a time. For each key it yields at most
+// 1000 shared holders, those that expire first. If one key can't be read, for example because it
+// has the wrong Redis type, List continues with the next.
 func (b *backend) List(ctx context.Context, prefix string) iter.Seq2[driver.Holder, error] {
 	return func(yield func(driver.Holder, error) bool) {
 		if err := b.checkWhole(ctx, prefix); err != nil {
 			yield(driver.Holder{}, err)
 			return
 		}
-		seen := make(map[string]bool) // SCAN may repeat itself
+		seen := make(map[string]bool) // SCAN may return duplicates
 		for name, err := range b.node.Scan(ctx, b.names.pattern(prefix)) {
 			if err != nil {
 				yield(driver.Holder{}, b.explain(err, inspectScript, keys{lock: b.names.prefix}))
@@ -118,9 +118,9 @@ func (b *backend) List(ctx context.Context, prefix string) iter.Seq2[driver.Hold
 	}
 }
 
-// checkWhole returns an error if the node is one master of a cluster, and is not used as a
-// cluster. A scan of it would pass off a part of the locks as all. If the names begin with a hash
-// tag, the master of that slot has them all, and any other node refuses the script.
+// checkWhole returns an error if a non-cluster client is connected to one of several cluster
+// masters, where SCAN would silently miss the other masters' locks. A prefix with a hash tag is the
+// exception: the master of that slot has all such locks, and any other node rejects the script.
 func (b *backend) checkWhole(ctx context.Context, prefix string) error {
 	if b.sharded {
 		return nil
@@ -130,7 +130,7 @@ func (b *backend) checkWhole(ctx context.Context, prefix string) error {
 	if _, _, tagged := hashTag(k.lock); err == nil && whole == int64(0) && !tagged {
 		return fmt.Errorf("%w: %s", driver.ErrUnsupported, partOfCluster)
 	}
-	if failure.Code(err) == "NOPERM" { // the user may have only some keys
+	if failure.Code(err) == "NOPERM" { // the user's ACL may cover only some keys
 		return nil
 	}
 	return err

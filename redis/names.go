@@ -8,10 +8,10 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// derived begins the names of the keys that go with a lock.
+// derived is the prefix of a lock's auxiliary Redis keys, such as its queue and its last token.
 const derived = "pawl."
 
-// names gives keys the names that they have in the store.
+// names maps lock keys to Redis key names.
 type names struct{ prefix string }
 
 // keys are the KEYS of the scripts, in order. If a script does not use a key, it is "".
@@ -27,14 +27,14 @@ func (k keys) slice() []string {
 	return all
 }
 
-// node returns the name of the marker of the restart quarantine.
+// node returns the name of the Redis key that holds the quarantine marker.
 func (n names) node() string { return derived + "node:" + n.prefix }
 
 // of returns the names for key. All of them are in one hash slot: that of the
 // hash tag in the name of the lock if it has one, else of the whole name.
 func (n names) of(key string) keys {
 	prefix, key := n.prefix, n.escape(key)
-	// They are cut from one string: every request makes them anew.
+	// Every request builds these names, so they are slices of one string, to save allocations.
 	const line, shares, claims, fence = derived + "line:", derived + "shares:", derived + "claims:", derived + "fence:"
 	var all strings.Builder
 	all.Grow(len(line+shares+claims+fence) + 5*(len(prefix)+len(key)+len("{}")))
@@ -52,7 +52,8 @@ func (n names) of(key string) keys {
 	return keys{lock: lock, line: next(line), shares: next(shares), claims: next(claims), fence: next(fence)}
 }
 
-// braces returns what makes a hash tag of the name of a lock, unless it has one.
+// braces returns the braces that turn a lock's name into a hash tag, or empty strings if the name
+// already contains a tag.
 func braces(lock string) (before, after string) {
 	if _, _, ok := hashTag(lock); ok {
 		return "", ""
@@ -75,14 +76,14 @@ func (n names) escape(key string) string {
 	if !ok {
 		return strings.ReplaceAll(key, "}", "%7D")
 	}
-	if end < len(n.prefix) { // the tag is the prefix's own
+	if end < len(n.prefix) { // the hash tag is part of the prefix
 		return strings.ReplaceAll(key, "}", "%7D")
 	}
 	end -= len(n.prefix)
 	return strings.ReplaceAll(key[:end], "}", "%7D") + "}" + strings.ReplaceAll(key[end+1:], "}", "%7D")
 }
 
-// key is the inverse of lock. It reports false for what lock never returns.
+// key is the inverse of lock. It reports false for a name that lock can't produce.
 func (n names) key(name string) (string, bool) {
 	escaped, ok := strings.CutPrefix(name, n.prefix)
 	if !ok || escaped == "" {
@@ -92,8 +93,8 @@ func (n names) key(name string) (string, bool) {
 	return key, n.lock(key) == name
 }
 
-// pattern matches the names of all keys that begin with prefix, and a few
-// more: what follows the first character that may be escaped is left open.
+// pattern returns a SCAN pattern for all keys that begin with prefix. It may match other keys too,
+// because it cuts prefix at the first character that escaping may affect.
 func (n names) pattern(prefix string) string {
 	if i := strings.IndexAny(prefix, "%{}"); i >= 0 {
 		prefix = prefix[:i]
@@ -118,8 +119,8 @@ func hashTag(name string) (start, end int, ok bool) {
 	return open + 1, open + 1 + n, true
 }
 
-// validatePrefix refuses what would part the keys of a lock, or mix locks up
-// with the keys that keep their lines.
+// validatePrefix rejects a prefix that would spread one lock's Redis keys over several hash slots,
+// or make lock names collide with pawl's auxiliary keys.
 func validatePrefix(p string) error {
 	invalid := func(why string) error {
 		return &driver.FieldError{Field: "Prefix", Why: fmt.Sprintf("%q %s", p, why)}

@@ -56,16 +56,17 @@ type Quarantine struct {
 	Config string
 }
 
-// untilReseeded is added to Slack, for the scripts, where time does not end the
-// quarantine.
+// untilReseeded is added to the Slack that the scripts get if Reseeded is set, so that the
+// quarantine effectively never expires on its own.
 const untilReseeded = 10 * 365 * 24 * time.Hour
 
 const (
 	defaultSlack    = time.Second
-	leastQuarantine = 2 * time.Second // acquire.lua and bootstrap.lua have it too
+	leastQuarantine = 2 * time.Second // must match acquire.lua and bootstrap.lua
 )
 
-// quarantineHint also serves a quorum, which limits the TTL even without a quarantine.
+// quarantineHint is the MaxTTLHint of a backend with a quarantine. Its text also covers Redlock,
+// which limits the TTL even without a quarantine.
 const quarantineHint = "The quarantine sets this limit, and blocks all locks for as long on a new or restarted server. " +
 	"Don't raise it beyond a few minutes. Give long jobs a separate prefix without a quarantine, as in redis://HOST?prefix=jobs/ " +
 	"(Redlock always limits the TTL, so use a single server for them)"
@@ -165,13 +166,13 @@ func (q *Quarantine) validate(t driver.Traits) (*Quarantine, error) {
 	case strings.ContainsAny(v.Config, "\n\r"):
 		return nil, &driver.FieldError{Field: "Quarantine.Config", Why: fmt.Sprintf("%q contains a newline", v.Config)}
 	}
-	// The script knows milliseconds.
+	// The scripts work in whole milliseconds.
 	v.MaxTTL = v.MaxTTL.Truncate(time.Millisecond)
 	v.Slack = wholeMilliseconds(v.Slack)
 	return &v, nil
 }
 
-// marker returns the name of the marker, "" on a cluster.
+// marker returns the name of the quarantine marker's Redis key, or "" on a cluster.
 func (b *backend) marker() string {
 	if b.sharded {
 		return ""
@@ -179,7 +180,7 @@ func (b *backend) marker() string {
 	return b.names.node()
 }
 
-// quarantined reads why there was no grant.
+// quarantined converts a reply with codeQuarantine or codeDisagree to an error.
 func (b *backend) quarantined(code int64, r *reply) error {
 	var err error
 	if code == codeDisagree {
@@ -194,7 +195,7 @@ func (b *backend) quarantined(code int64, r *reply) error {
 	return cmp.Or(r.err, err)
 }
 
-// args are the arguments of the scripts that say what q is.
+// args encodes q as script arguments.
 func (q *Quarantine) args() []any {
 	slack := q.Slack
 	if q.Reseeded {
@@ -203,7 +204,7 @@ func (q *Quarantine) args() []any {
 	return []any{q.MaxTTL.Milliseconds(), slack.Milliseconds(), q.Config}
 }
 
-// parseSettings reads what a marker says of the Quarantine of those who made it.
+// parseSettings parses the Quarantine settings that are stored in a marker.
 func parseSettings(s string) (q Quarantine) {
 	f := append(strings.SplitN(s, " ", 3), "", "")
 	q.MaxTTL, q.Slack, q.Config = wireDuration(f[0]), wireDuration(f[1]), f[2]

@@ -13,30 +13,30 @@ import (
 
 // A receipt lets a script recognise a request that it has carried out already.
 //
-// A proxy may send a request twice and pass on the second answer. So does rueidis when the
-// ConnLifetime of a connection ends. The second copy of a release or a force finds no claim,
-// which looks like a loss. So the script that ends a claim writes the number of the request
-// to a key, for ten seconds. No caller waits that long for an answer.
+// A proxy may send a request twice and return the second reply, and so does rueidis when a
+// connection's ConnLifetime expires. The duplicate of a release or a forced release finds no claim,
+// which looks like a lost lock. The script that removes a claim therefore stores the request's
+// number in a receipt key for ten seconds, which is longer than any caller waits for a reply.
 type receipt struct {
 	lock   string
 	slot   int
 	key    string // in the hash slot of the lock; "" for no receipt
-	number uint64 // of the request: no other request of the backend has it
+	number uint64 // the request's number, unique within this backend
 }
 
-// receipts gives each request under way on a lock its own key, because a whole batch of requests
-// can be repeated. A later request uses the key again, so a busy lock has only as many receipts as
-// it has requests at once.
+// receipts gives each in-flight request on a lock its own receipt key, because a whole batch of
+// requests can be duplicated. Later requests reuse the keys, so a busy lock has only as many
+// receipts as it has concurrent requests.
 type receipts struct {
-	backend string      // tells the keys from those of other backends
-	denied  atomic.Bool // the user may not write them
+	backend string      // random ID that keeps this backend's receipt keys apart from other backends'
+	denied  atomic.Bool // the user's ACL does not allow receipt keys
 
 	mu     sync.Mutex
 	last   uint64           // guarded by mu
 	byLock map[string]slots // guarded by mu: for the locks with a request under way
 }
 
-// slots number the receipts of one lock.
+// slots allocates the numeric suffixes of one lock's receipt keys.
 type slots struct {
 	made int
 	free []int
@@ -46,8 +46,8 @@ func newReceipts() *receipts {
 	return &receipts{backend: rand.Text()[:13], byLock: make(map[string]slots)}
 }
 
-// with sends a request on lock with a receipt. If the ACL of the user names only the other keys
-// of a lock, requests go without.
+// with calls send with a receipt for lock. If the user's ACL allows the lock's other keys but not
+// the receipt key, this and later requests are sent without a receipt.
 func (rs *receipts) with(lock string, send func(receipt) error) error {
 	r := rs.reserve(lock)
 	defer rs.free(r)
@@ -62,7 +62,7 @@ func (rs *receipts) with(lock string, send func(receipt) error) error {
 	return err
 }
 
-// deniedAtOnce reports whether the server has denied a script before it began.
+// deniedAtOnce reports whether the server's ACL rejected a script before it started to run.
 func deniedAtOnce(err error) bool {
 	return failure.Code(err) == "NOPERM" && errors.Is(err, driver.ErrRefused)
 }
@@ -85,7 +85,8 @@ func (rs *receipts) reserve(lock string) receipt {
 	return r
 }
 
-// free lets another request use the key of r. Nobody waits for the answer to r any more.
+// free makes the key of r available for reuse. Call it once nobody is waiting for the request's
+// reply.
 func (rs *receipts) free(r receipt) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()

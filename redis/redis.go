@@ -56,8 +56,9 @@ type Options struct {
 // DefaultPrefix is the default for [Options].Prefix.
 const DefaultPrefix = "lock:"
 
-// A fence outlives the last renewal by fenceLife, or by ten times the TTL if
-// that is longer. acquire.lua and renew.lua have the same numbers.
+// A lock's fence is the Redis key that stores its last token. It expires fenceLife after the last
+// renewal, or after fenceTTLs times the TTL if that is longer. These values must match acquire.lua
+// and renew.lua.
 const (
 	fenceLife = 24 * time.Hour
 	fenceTTLs = 10
@@ -70,18 +71,18 @@ type backend struct {
 	quarantine *Quarantine // nil for none
 	durability *Durability // nil for none
 	retention  Retention
-	evictable  bool // the user accepts evictions
+	evictable  bool // Options.AllowEviction
 	first      firstKeys
-	hidden     atomic.Pointer[time.Time] // when the server last took a request only without its slot counter
+	hidden     atomic.Pointer[time.Time] // when an ACL last rejected a request with the slot counter key, and accepted it without
 	clocks     clocks
 	wakeup     *subscriber
 	receipts   *receipts
 	waiting    atomic.Int64  // calls of Wait under way
-	waiters    atomic.Uint64 // that have waited in no queue
+	waiters    atomic.Uint64 // sequence number that gives each call of waitUntilFree a unique ID
 	fast       fastPath
-	flagless   atomic.Bool // the server refuses script flags, or one of ours
-	waitless   atomic.Bool // the server has lacked the command that durability needs
-	forgot     atomic.Bool // the server has lacked a script since the last renewal
+	flagless   atomic.Bool // the server rejects script flags, or one of those that we use
+	waitless   atomic.Bool // WAIT or WAITAOF was unavailable, so test it before the next acquire
+	forgot     atomic.Bool // the server has replied NOSCRIPT since the last renewal
 }
 
 // New returns a backend that stores locks on node. A nil o selects the defaults, and an
@@ -96,7 +97,7 @@ func New(node Node, o *Options) (driver.Backend, error) {
 	return b, nil
 }
 
-// newBackend returns a backend that nobody can wait with.
+// newBackend returns a backend without a subscriber, which therefore does not support Wait.
 func newBackend(node Node, o *Options) (*backend, error) {
 	if o == nil {
 		o = new(Options)
@@ -140,7 +141,7 @@ func (b *backend) Traits() driver.Traits {
 
 		ConcurrentWithdrawals: 64,
 	}
-	if !b.sharded { // in a cluster, one frozen master would take all turns
+	if !b.sharded { // no limit in a cluster, where requests to one frozen master would use it up
 		t.ConcurrentAttempts = 1024
 	}
 	if b.quarantine != nil {
@@ -165,7 +166,7 @@ func (b *backend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, er
 	if err != nil {
 		return driver.Grant{}, err
 	}
-	c.Floor = min(c.Floor, driver.MaxToken) // far beyond the clock: ignored
+	c.Floor = min(c.Floor, driver.MaxToken) // the script ignores a proposed token this far ahead of its clock anyway
 	all := b.names.of(c.Key)
 	ask := func(on Evaluator) (g driver.Grant, err error) {
 		clock, err := b.learnClock(ctx, all)
@@ -197,29 +198,29 @@ func (b *backend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, er
 	return b.durably(ctx, c, all, ask)
 }
 
-// A fastPath tells whether to send take.lua and leave.lua. Mostly nobody else wants a key,
-// and then they do: they keep the server busy half as long as acquire.lua and release.lua. If
-// there is more to do, they do nothing, and the whole script has to be sent after all. So
-// the next few requests leave them out after a key was contended. The zero value is open.
-type fastPath struct{ skips atomic.Int32 } // requests that still leave it out
+// A fastPath decides whether to try take.lua and leave.lua. Those scripts handle only the common
+// case of an uncontended key, in half the server time of acquire.lua and release.lua. In any other
+// case they do nothing, and the full script must be sent as well. After contention, the next few
+// requests therefore skip the fast path. The zero value has the fast path enabled.
+type fastPath struct{ skips atomic.Int32 } // how many more requests skip the fast path
 
 // open reports whether the next request takes the fast path.
 func (p *fastPath) open() bool { return p.skips.Load() <= 0 || p.skips.Add(-1) < 0 }
 
-// skip lets the next eight requests leave out the fast path.
+// skip disables the fast path for the next eight requests.
 func (p *fastPath) skip() { p.skips.Store(8) }
 
-// take is the fast path to a grant of c. It reports false if that takes more.
+// take tries to acquire c on the fast path. It reports false if acquire.lua is needed.
 func (b *backend) take(ctx context.Context, on Evaluator, c driver.Claim, k keys, clock *clock) (driver.Grant, bool, error) {
 	plain := clock.known() && !c.Downgrade &&
 		c.Exclusive() && (c.Block <= 1 || c.Floor == 0) && c.TTL <= fenceLife/fenceTTLs && b.quarantine == nil &&
-		(c.Floor == 0 || c.Floor >= 1e15) // of 16 digits, as the script wants it
-	if !plain || c.Queue && b.wakeup.knows(c.ID) || !b.fast.open() { // a claim in the queue is not alone
+		(c.Floor == 0 || c.Floor >= 1e15) // take.lua requires a proposed token to have 16 digits
+	if !plain || c.Queue && b.wakeup.knows(c.ID) || !b.fast.open() { // take.lua can't grant a claim that is already queued
 		return driver.Grant{}, false, nil
 	}
 	mode := b.mode(c, k, clock)
 	args := []any{c.ID, milliseconds(c.TTL), clock.deadline(ctx), mode, c.Floor, c.Block}
-	switch { // each takes time
+	switch { // omit trailing default arguments, because each costs server time
 	case c.Block > 1:
 	case c.Floor > 0:
 		args = args[:5]
@@ -242,7 +243,7 @@ func (b *backend) take(ctx context.Context, on Evaluator, c driver.Claim, k keys
 	return g, true, nil
 }
 
-// The parts of ARGV[6] of acquire.lua.
+// Flags that are summed to form the mode argument of acquire.lua, ARGV[6].
 const (
 	modeQueue     = 1
 	modeDowngrade = 2
@@ -252,7 +253,7 @@ const (
 	modeRaises    = 16
 )
 
-// mode returns the parts that take.lua knows too.
+// mode returns the mode flags that are common to take.lua and acquire.lua.
 func (b *backend) mode(c driver.Claim, k keys, clock *clock) (mode int) {
 	if clock.evicts.Load() && (!b.evictable || ofQuorum(c.ID)) {
 		mode += modeEvicts
@@ -263,7 +264,7 @@ func (b *backend) mode(c driver.Claim, k keys, clock *clock) (mode int) {
 	return mode
 }
 
-// acquire asks for a grant of c, whatever that takes.
+// acquire requests c with acquire.lua, which handles all the cases that the fast path does not.
 func (b *backend) acquire(ctx context.Context, on Evaluator, c driver.Claim, keys keys, clock *clock, channel string) (driver.Grant, error) {
 	mode := b.mode(c, keys, clock)
 	switch {
@@ -314,9 +315,10 @@ func (b *backend) runAcquire(ctx context.Context, on Evaluator, c driver.Claim, 
 		case codeLost:
 			return driver.Grant{}, r.lost()
 		case codeLate:
-			// The idea of the server's clock was wrong, or coarse: a promoted server
-			// with a faster clock would refuse everything. It has been learnt now,
-			// so the second answer is the true one.
+			// The server says that the deadline has passed, but our estimate of its clock may have
+			// been wrong or imprecise. For example, a promoted replica whose clock is ahead would
+			// reject every request. This reply has corrected the estimate, so retry once, and trust
+			// the second reply.
 			if attempt == 2 {
 				return driver.Grant{}, fmt.Errorf("%w: the request reached the server after its deadline", driver.ErrRefused)
 			}
@@ -385,7 +387,7 @@ func (b *backend) Release(ctx context.Context, c driver.Claim) error {
 	})
 }
 
-// release releases c. The request has that number in its receipt.
+// release releases c. number identifies the request in its receipt, to detect duplicates.
 func (b *backend) release(ctx context.Context, c driver.Claim, k keys, number uint64) error {
 	if done, err := b.leave(ctx, c, k, number); done || err != nil {
 		return err
@@ -403,7 +405,7 @@ func (b *backend) release(ctx context.Context, c driver.Claim, k keys, number ui
 	return b.settle(ctx, releaseScript, k, args...)
 }
 
-// leave is the fast path to a release of c. It reports false if that takes more.
+// leave tries to release c on the fast path. It reports false if release.lua is needed.
 func (b *backend) leave(ctx context.Context, c driver.Claim, k keys, number uint64) (bool, error) {
 	if c.Keep > 0 || c.Grant.Token == 0 || !c.Exclusive() || !b.fast.open() {
 		return false, nil
@@ -414,15 +416,15 @@ func (b *backend) leave(ctx context.Context, c driver.Claim, k keys, number uint
 	switch {
 	case b.shortens(k):
 		few.fence, few.counter, args = k.fence, k.counter, append(args, shortLife(ctx, c.ID))
-	case ofQuorum(c.ID): // its rivals wait in no queue
+	case ofQuorum(c.ID): // a quorum's waiters are not queued, so broadcast the release
 		args = append(args, freeChannel+k.lock)
 	}
 	done, err := b.brief(ctx, b.node, leaveScript, few, args...)
 	return done == 1, err
 }
 
-// Revoke implements driver.Backend. A foreign holder, whose id is what stands
-// in the store, can be forced out but not asked: that is ErrUnsupported.
+// Revoke implements driver.Backend. For a lock of a program other than pawl, id is the key's raw
+// value. Such a lock can be force-released, but a release request returns ErrUnsupported.
 func (b *backend) Revoke(ctx context.Context, key, id string, n driver.Notice) error {
 	kind := "a"
 	if n.Force {
@@ -435,7 +437,7 @@ func (b *backend) Revoke(ctx context.Context, key, id string, n driver.Notice) e
 	})
 }
 
-// settle runs a script that ends a claim.
+// settle runs release.lua or revoke.lua, and converts its reply to an error.
 func (b *backend) settle(ctx context.Context, s *script, keys keys, args ...any) error {
 	sent := time.Now()
 	r, err := b.run(ctx, s, keys, args...)

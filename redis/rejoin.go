@@ -8,9 +8,9 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// Rejoin gives this server back a hold that a majority of its quorum still has. Only package quorum
-// calls it, and states its rules. It waits for no replica and no disk, because the hold votes only
-// through a later renewal, which does.
+// Rejoin restores a lock on this server that a majority of the quorum still holds. Only package
+// quorum calls it, and documents when that is safe. It does not wait for replicas or the disk,
+// because the restored lock counts towards a majority only after a renewal, which does wait.
 func (b *backend) Rejoin(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 	if err := cmp.Or(c.Validate(b.Traits()), validateFloor(c.Floor)); err != nil {
 		return driver.Grant{}, err

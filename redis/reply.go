@@ -10,23 +10,23 @@ import (
 	"github.com/pawlock/pawl/redis/internal/failure"
 )
 
-// First values of the scripts' answers.
+// Status codes, which are the first element of a script's reply.
 const (
 	codeDone       = 1
 	codeHeld       = 0
 	codeLost       = -1
-	codeLate       = -2 // of acquire.lua
-	codeForeign    = -2 // of revoke.lua
-	codeQuarantine = -3 // of acquire.lua
-	codeDisagree   = -4 // of acquire.lua
+	codeLate       = -2 // only from acquire.lua
+	codeForeign    = -2 // only from revoke.lua
+	codeQuarantine = -3 // only from acquire.lua
+	codeDisagree   = -4 // only from acquire.lua
 )
 
-// A reply is the answer of a script, read from front to back. If a value is not as the
-// header of the script says, err is set, and all later values are zero.
+// A reply is a script's result, whose values are read in order. If a value does not match the
+// format in the script's header comment, err is set, and all later reads return zero.
 type reply struct {
 	script *script
 	values []any
-	short  bool // it was a number: what else there is to say is as always
+	short  bool // the script returned only its time, which means success with nothing else to report
 	err    error
 }
 
@@ -61,7 +61,8 @@ func (r *reply) list() *reply {
 // more reports whether there is something left to read.
 func (r *reply) more() bool { return r.err == nil && len(r.values) > 0 }
 
-// units reads the weight of a share that may follow. It returns 0 unless c names more.
+// units reads the optional stored weight of a shared claim. It returns that weight if it is less
+// than the units that c requests, as after a downgrade, and otherwise 0.
 func (r *reply) units(c driver.Claim) int {
 	if !r.more() {
 		return 0
@@ -93,7 +94,7 @@ func (r *reply) lost() error {
 	return lost
 }
 
-// held reads what stands in the way.
+// held reads the holder or waiter that blocks the request.
 func (r *reply) held(key string, now time.Time) *driver.HeldError {
 	h := &driver.HeldError{Now: now, Place: int(r.int())}
 	left := time.Duration(r.int()) * time.Millisecond
@@ -112,7 +113,7 @@ func (r *reply) unknown(code int64) error {
 	return fmt.Errorf("%s: the server's reply begins with the unknown code %d", r.script.name, code)
 }
 
-// sharesValue is what stands in a lock while shares of it are held.
+// sharesValue is the value of a lock's Redis key while it has shared holders.
 const sharesValue = "#shares"
 
 // exclusiveHolder reads the value of a lock that is held exclusively. If the value is not
@@ -167,7 +168,8 @@ func recordHolder(key, id, record string, now time.Time) driver.Holder {
 	return h
 }
 
-// fence is the last token given out on a key, and to whom.
+// A fence is the parsed value of a lock's fence key: the last token granted, and the claim that got
+// it.
 type fence struct {
 	last   uint64
 	lastID string
@@ -187,8 +189,8 @@ func parseToken(s string) (uint64, error) {
 	return strconv.ParseUint(s, 10, 53)
 }
 
-// oldest is the oldest moment that a token is taken for a time: counters that
-// only count stay far below.
+// oldest is the smallest token that is interpreted as a Unix time in microseconds. Tokens from a
+// plain counter stay far below it.
 const oldest = 1_000_000_000_000_000 // in 2001
 
 // age returns how long ago token was granted, -1 if the token is not a time.
@@ -199,9 +201,8 @@ func age(token uint64, now time.Time) time.Duration {
 	return max(0, now.Sub(time.UnixMicro(int64(token))))
 }
 
-// ttl derives the TTL of an exclusive claim from what is left of it and of the
-// fence, which the last renewal restarted together. It returns 0 if the fence
-// does not tell.
+// ttl derives the TTL of an exclusive claim from the remaining lifetimes of its lock key and its
+// fence key, which the last renewal set together. It returns 0 if they don't determine the TTL.
 func ttl(left, fenceLeft time.Duration) time.Duration {
 	if left < 0 || fenceLeft <= 0 {
 		return 0
@@ -231,7 +232,7 @@ func (e *TypeError) Error() string {
 // Unwrap returns [driver.ErrInvalid] and Err.
 func (e *TypeError) Unwrap() []error { return []error{driver.ErrInvalid, e.Err} }
 
-// explain says what an error of the node means for a request of s on k.
+// explain classifies the error from running the script s on k, and adds advice where it can.
 func (b *backend) explain(err error, s *script, k keys) error {
 	if failure.Code(err) == "WRONGTYPE" {
 		return &TypeError{Name: k.lock, Err: err}

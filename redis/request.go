@@ -13,14 +13,14 @@ import (
 	"github.com/pawlock/pawl/redis/internal/failure"
 )
 
-// A request to a server is a script, the names of the keys that it may touch, and a
-// deadline on the clock of that server. This file sends them; reply.go reads the answers.
+// This file sends requests, and reply.go parses the replies. A request consists of a script, the
+// names of the keys that it may access, and a deadline on the server's clock.
 
 //go:embed scripts/*.lua
 var scripts embed.FS
 
-// A script is one operation, as the server runs it. It is read when it is first run:
-// a program that can use Redis need not do so each time it starts.
+// A script is the Lua code of one operation. It is assembled and hashed on first use, so that a
+// program that links this package does not pay for that at every start.
 type script struct {
 	name   string
 	master bool // it only reads, but is declared to write, so that a replica refuses it
@@ -56,7 +56,7 @@ func (s *script) source() string {
 	return s.contents
 }
 
-// sha returns the name that the server has for the script.
+// sha returns the script's SHA-1 digest, for EVALSHA.
 func (s *script) sha() string {
 	s.once.Do(s.read)
 	return s.sum
@@ -71,9 +71,10 @@ func (s *script) read() {
 	if s.master {
 		s.contents = strings.Replace(s.contents, "flags=no-writes", "flags=allow-oom", 1)
 	}
-	// With flags, a replica or a full server refuses a script before it runs. Without them,
-	// the first write decides, and until then a replica would answer from its old data. So
-	// the scripts that change claims begin with a write that changes nothing.
+	// Build the variant for servers that don't support script flags. With flags, a replica or a
+	// server that is out of memory rejects a script before it runs. Without flags, it rejects only
+	// the first write, and a replica could reply from stale data before reaching one. Scripts that
+	// change claims therefore begin with a no-op write.
 	switch flags, body, _ := strings.Cut(s.contents, "\n"); {
 	case !strings.HasPrefix(flags, "#!"):
 		s.bare = s.contents
@@ -90,7 +91,7 @@ func (s *script) read() {
 func embedded(name string) string {
 	source, err := scripts.ReadFile("scripts/" + name)
 	if err != nil {
-		panic(err) // embedded: it is there or the package does not build
+		panic(err) // unreachable: the scripts are embedded at build time
 	}
 	return string(source)
 }
@@ -100,7 +101,7 @@ func (b *backend) run(ctx context.Context, s *script, k keys, args ...any) (*rep
 	return b.runOn(ctx, b.node, s, k, args...)
 }
 
-// runOn runs s and reads the beginning of its answer.
+// runOn runs s on the given node or connection, and returns its reply for parsing.
 func (b *backend) runOn(ctx context.Context, on Evaluator, s *script, k keys, args ...any) (*reply, error) {
 	answer, err := b.evaluate(ctx, on, s, k, args...)
 	if err != nil {
@@ -109,7 +110,7 @@ func (b *backend) runOn(ctx context.Context, on Evaluator, s *script, k keys, ar
 	switch answer := answer.(type) {
 	case []any:
 		return &reply{script: s, values: answer}, nil
-	case int64: // short for what there mostly is to say
+	case int64: // a bare timestamp is short for the most common reply, {codeDone, now}
 		if answer > codeDone {
 			return &reply{script: s, values: []any{int64(codeDone), answer}, short: true}, nil
 		}
@@ -117,9 +118,9 @@ func (b *backend) runOn(ctx context.Context, on Evaluator, s *script, k keys, ar
 	return nil, fmt.Errorf("%s: the server's reply is neither an array nor a time, but %v", s.name, answer)
 }
 
-// evaluate runs s, sending its source if the server has forgotten it: after a
-// restart, a failover, or SCRIPT FLUSH. After that the next renewal sends its source at
-// once, because a lease on a slow network has no time for two round trips.
+// evaluate runs s with EVALSHA, and falls back to EVAL if the server has not cached it, as after a
+// restart, a failover or SCRIPT FLUSH. After such a miss the next renewal uses EVAL directly,
+// because a lease on a slow network has no time for two round trips.
 func (b *backend) evaluate(ctx context.Context, on Evaluator, s *script, k keys, args ...any) (any, error) {
 	keys := k.slice()
 	sha, source := s.sha(), s.source()
@@ -153,8 +154,9 @@ func (b *backend) evaluate(ctx context.Context, on Evaluator, s *script, k keys,
 	return nil, b.explain(err, s, k)
 }
 
-// failsOnFlags reports whether the flags of s have caused err, whose words we don't know. A passing
-// fault must not cost the flags, so an empty script has to work without them, and then fail with them.
+// failsOnFlags reports whether the script flags of s caused err, an error reply that we don't
+// recognise. A transient failure must not disable the flags, so it checks that an empty script
+// succeeds without them, and then fails with them.
 func failsOnFlags(ctx context.Context, on Evaluator, s *script, keys []string, err error) bool {
 	if !failure.Unexplained(err) {
 		return false
@@ -170,7 +172,8 @@ func failsOnFlags(ctx context.Context, on Evaluator, s *script, keys []string, e
 
 const partOfCluster = "the server is a cluster node, and some keys are on other nodes: connect with redis+cluster://"
 
-// brief runs a script that answers 0 if it has done nothing.
+// brief runs a fast-path script. Its result is a single integer, which is 0 if the script did
+// nothing.
 func (b *backend) brief(ctx context.Context, on Evaluator, s *script, k keys, args ...any) (int64, error) {
 	answer, err := b.evaluate(ctx, on, s, k, args...)
 	if err != nil {

@@ -82,8 +82,8 @@ func reseedable(node Node, o *Options) (*backend, error) {
 	return b, nil
 }
 
-// quarantineNow reports whether the server grants. If it has forgotten and nobody has
-// noticed yet, its quarantine begins.
+// quarantineNow returns the server's quarantine state, and reports whether it grants locks. If the
+// server has lost its data and no client has noticed yet, this call starts the quarantine.
 func (b *backend) quarantineNow(ctx context.Context) (f *facts, m marker, grants bool, err error) {
 	for range 2 {
 		f, m, own, err := b.memory(ctx)
@@ -93,7 +93,7 @@ func (b *backend) quarantineNow(ctx context.Context) (f *facts, m marker, grants
 		if own {
 			return f, m, !m.until.After(f.now), nil
 		}
-		// Any request for a key begins it.
+		// Any acquire request starts the quarantine.
 		c := driver.Claim{Key: "pawl.reseed", ID: driver.NewIdentity("reseed").Next(), Weight: 1, Capacity: 1, TTL: b.quarantine.MaxTTL}
 		_, err = b.Acquire(ctx, c)
 		if quarantine := (*QuarantineError)(nil); err != nil && !errors.As(err, &quarantine) {
@@ -106,8 +106,8 @@ func (b *backend) quarantineNow(ctx context.Context) (f *facts, m marker, grants
 	return nil, m, false, fmt.Errorf("%w: reseed: the server keeps losing its quarantine state", driver.ErrRefused)
 }
 
-// memory returns what the server says of itself, and the marker of its quarantine. It
-// reports false if that is not its own: then it may have forgotten anything.
+// memory returns the server's facts and its quarantine marker. own is false if the marker is
+// missing or has a different run ID, in which case the server may have lost data.
 func (b *backend) memory(ctx context.Context) (f *facts, m marker, own bool, err error) {
 	f, err = b.tell(ctx, keys{node: b.names.node()}, "server")
 	if err != nil {
@@ -117,8 +117,8 @@ func (b *backend) memory(ctx context.Context) (f *facts, m marker, own bool, err
 	return f, m, made && m.run == f.get("run_id"), nil
 }
 
-// remembered adds to last the tokens that a server knows. It is an error if the
-// server may have forgotten some, before or meanwhile.
+// remembered merges the last token of each key on node into last. It returns an error if the server
+// may have lost tokens, before or during the scan.
 func remembered(ctx context.Context, node Node, o *Options, last map[string]uint64) error {
 	b, err := reseedable(node, o)
 	if err != nil {
@@ -144,7 +144,7 @@ func remembered(ctx context.Context, node Node, o *Options, last map[string]uint
 		}
 		key, ok := b.names.fenced(name)
 		if !ok {
-			continue // of another prefix
+			continue // the lock has a different prefix
 		}
 		state, err := b.inspect(ctx, key, 0)
 		if err != nil {
@@ -159,7 +159,7 @@ func remembered(ctx context.Context, node Node, o *Options, last map[string]uint
 	return err
 }
 
-// fenced returns the key whose last token is kept as name.
+// fenced returns the lock key whose last token is stored in the Redis key name.
 func (n names) fenced(name string) (key string, ok bool) {
 	lock, ok := strings.CutPrefix(name, derived+"fence:")
 	if !ok {

@@ -9,18 +9,20 @@ import (
 	"github.com/pawlock/pawl/redis/internal/failure"
 )
 
-// A slot counter stands in for the fences that releases have shortened. Each hash slot has one,
-// because a script of a cluster can't leave its slot. Three rules keep tokens rising:
+// A slot counter replaces the per-lock fence keys, which hold the last tokens, once a short
+// retention has let them expire. Each hash slot has its own, because a script in a cluster can
+// access only one slot. Three rules keep tokens increasing:
 //
-//   - The counter never falls, and ends a day after the server's clock has passed it.
-//   - A release shortens a fence only if the counter has reached its token.
-//   - A key without a fence gets a token above the counter.
+//   - The counter never decreases, and expires a day after the server's clock has passed its value.
+//   - A release shortens the TTL of a fence key only if the counter has reached that key's token.
+//   - A lock without a fence key gets a token above the counter.
 
-// withCounter sends a request of the claim id with the slot counter in its keys. If an ACL or
-// a proxy refuses that key, the request goes without it, and its fence keeps the day.
+// withCounter sends a request for the claim id, with the slot counter added to its keys. If an ACL
+// or a proxy rejects that key, the request is sent again without it, and the lock's last token is
+// kept for the full day.
 //
-// The refusal of an ACL counts for a minute. That of a proxy counts only for this request, because
-// it may take the counters of other keys, and their tokens may depend on them.
+// An ACL rejection is remembered for a minute. A proxy's rejection applies only to this request,
+// because the proxy may accept the counters of other locks, whose tokens may depend on them.
 func (b *backend) withCounter(ctx context.Context, on Evaluator, id string, k keys, send func(keys) error) error {
 	if at := b.hidden.Load(); ofQuorum(id) || at != nil && time.Since(*at) < checkLife {
 		return send(k)
@@ -38,7 +40,8 @@ func (b *backend) withCounter(ctx context.Context, on Evaluator, id string, k ke
 	return err
 }
 
-// refusesKeys reports whether err says that a script has not begun because of its keys k.
+// refusesKeys reports whether err means that a script was rejected before it ran, because of its
+// keys k.
 func (b *backend) refusesKeys(ctx context.Context, on Evaluator, k keys, err error) bool {
 	switch code := failure.Code(err); {
 	case code == "":
@@ -48,8 +51,9 @@ func (b *backend) refusesKeys(ctx context.Context, on Evaluator, k keys, err err
 	case errors.Is(err, driver.ErrRefused), driver.Final(err):
 		return false
 	}
-	// Each proxy has its own words for keys of different shards. A passing fault must not hide
-	// the counter, so a harmless script has to work without that key, and then fail with it.
+	// Proxies have no standard error for keys on different shards. A transient failure must not
+	// make us skip the counter, so check that a harmless script succeeds without the counter key,
+	// and then fails with it.
 	if _, err := b.evaluate(ctx, on, factsScript, keys{fence: k.fence}, ""); err != nil {
 		return false
 	}
@@ -57,16 +61,17 @@ func (b *backend) refusesKeys(ctx context.Context, on Evaluator, k keys, err err
 	return failure.Code(again) == failure.Code(err)
 }
 
-// counter returns the name of the slot counter for lock. It is the name of the fence of a lock
-// that can't exist, so an ACL for the prefix covers it. Four letters put it into the slot of lock.
+// counter returns the name of the slot counter for lock. The counter is named like the fence key of
+// an impossible lock name, so that an ACL for the prefix covers it. A four-letter suffix is chosen
+// to make the name hash to the same slot as lock.
 func (n names) counter(lock string) string {
 	if start, end, ok := hashTag(lock); ok && end < len(n.prefix) {
 		return derived + "fence:" + n.prefix + "%"
 	} else if ok {
 		lock = lock[start:end]
 	}
-	// The checksum is linear. So each bit of the slot has a fixed change of the letters, four
-	// bits in each, that flips this bit and no other.
+	// CRC16 is linear, so for each bit of the slot there is a fixed XOR mask on the suffix that
+	// flips only that bit. Each mask covers the low four bits of the four letters.
 	flips := [...]uint16{0x1afa, 0x06ed, 0x277b, 0x110c, 0x2a91, 0x39c0, 0x1f63, 0x277f, 0x1104, 0x2208, 0x1bea, 0x04cd, 0x233b, 0x198c}
 	wrong := crc16(0, lock) ^ crc16(crc16(0, n.prefix), "%@@@@")
 	var x uint16
@@ -77,7 +82,7 @@ func (n names) counter(lock string) string {
 	return derived + "fence:{" + n.prefix + "%" + string(letters[:]) + "}"
 }
 
-// crc16 continues the checksum of Redis Cluster. Its lowest 14 bits are the hash slot.
+// crc16 updates sum with s, using Redis Cluster's CRC16. The lowest 14 bits are the hash slot.
 func crc16(sum uint16, s string) uint16 {
 	for i := range len(s) {
 		x := sum>>8 ^ uint16(s[i])

@@ -13,57 +13,57 @@ import (
 	"github.com/pawlock/pawl/redis/internal/failure"
 )
 
-// A call is what the store has to say to a claim that waits.
+// A call is a Pub/Sub notification from the server to a waiting claim.
 type call int
 
 const (
-	callGo   call = iota + 1 // there is room: ask again
-	callNext                 // it comes after the one that was called
+	callGo   call = iota + 1 // the lock may be available: retry the acquire
+	callNext                 // a waiter ahead was notified: check soon whether it has responded
 )
 
 const (
-	rest       = 10 * time.Second // a session that nobody needs for so long ends
+	rest       = 10 * time.Second // idle timeout of a session
 	minBackoff = 100 * time.Millisecond
 	maxBackoff = 3 * time.Second
 )
 
-// A subscriber listens for calls, on one connection for all claims of the
-// backend; in a cluster on one to each server that has keys they wait for. It
-// connects when a claim waits.
+// A subscriber receives the notifications for all of a backend's waiters on one Pub/Sub connection.
+// In a cluster it has a connection to each server with a key that is being waited for. It connects
+// only when a claim waits.
 //
-// No call is lost. If the subscription was confirmed before the Acquire of a claim is
-// sent, the claim already has a latch. A call that comes before its Wait stays in the
-// latch. If the connection breaks, or a channel moves to another server, all latches are
-// set, because any call may have been missed.
+// No wake-up is missed. If the subscription was confirmed before a claim's Acquire is sent, the
+// claim already has a latch, which buffers any notification that arrives before Wait is called. If
+// the connection breaks, or a channel moves to another server, all affected waiters are woken,
+// because their notifications may have been lost.
 type subscriber struct {
 	node Node
 
 	mu       sync.Mutex          // never held across I/O
 	latches  map[string]*latch   // by claim ID; guarded by mu
-	sessions map[string]*session // by home, while somebody waits; guarded by mu
-	homes    map[string]*session // by channel: the session that has it; guarded by mu
-	freed    map[string]int64    // by channel of a key: when it was freed last, in µs of the store's clock; guarded by mu
+	sessions map[string]*session // by server address, while there are waiters; guarded by mu
+	homes    map[string]*session // by channel: the session that subscribes to it; guarded by mu
+	freed    map[string]int64    // by release channel: when its key was last released, in µs on the store's clock; guarded by mu
 	closed   bool                // guarded by mu
 	running  sync.WaitGroup      // the goroutines of all sessions
 }
 
-// A latch keeps the last call for a claim until it waits.
+// A latch buffers the latest notification for a claim until Wait reads it.
 type latch struct {
-	calls   chan call // holds one
-	expires time.Time // when its place in the queue is gone
+	calls   chan call // capacity 1
+	expires time.Time // when the claim's place in the queue expires
 	channel string
 	session *session
 }
 
-// A session is a goroutine that keeps one connection.
+// A session is one Pub/Sub connection, and the goroutine that reads it and reconnects.
 type session struct {
-	home     string          // the server of a cluster, else ""
+	home     string          // the server's address in a cluster; otherwise ""
 	client   context.Context // ends when the client that began the session is closed
 	ctx      context.Context
 	cancel   context.CancelFunc
 	conn     Subscription             // nil while down; guarded by subscriber.mu
 	channels map[string]chan struct{} // closed once confirmed; guarded by subscriber.mu
-	ending   map[string]bool          // channels whose end was asked for, not confirmed; guarded by subscriber.mu
+	ending   map[string]bool          // channels with an unconfirmed UNSUBSCRIBE; guarded by subscriber.mu
 	timer    *time.Timer              // ends the session when nobody waits any more
 }
 
@@ -74,8 +74,8 @@ func newSubscriber(node Node) *subscriber {
 	}
 }
 
-// expect readies the latch of a claim whose Acquire is about to be sent. Without
-// a confirmed subscription to channel there is none.
+// expect creates the latch for a claim whose Acquire is about to be sent. If the subscription to
+// channel is not confirmed, the claim gets no latch.
 func (s *subscriber) expect(claim, channel string, ttl time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -87,21 +87,21 @@ func (s *subscriber) expect(claim, channel string, ttl time.Duration) {
 	s.latches[claim] = &latch{calls: make(chan call, 1), expires: time.Now().Add(ttl), channel: channel, session: n}
 }
 
-// forget drops the latch of a claim that waits no more.
+// forget removes the latch of a claim that is no longer waiting.
 func (s *subscriber) forget(claim string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.latches, claim)
 }
 
-// knows reports whether a claim has a latch: its last Acquire found no room.
+// knows reports whether a claim has a latch, which means that its last Acquire queued it.
 func (s *subscriber) knows(claim string) bool {
 	_, ok := s.calls(claim)
 	return ok
 }
 
-// calls returns the calls for a claim since before its last Acquire was sent,
-// and false if they can't be known.
+// calls returns the Go channel with the claim's notifications since its last Acquire was sent. It
+// reports false if the claim has no latch, and so may have missed some.
 func (s *subscriber) calls(claim string) (<-chan call, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -112,8 +112,8 @@ func (s *subscriber) calls(claim string) (<-chan call, bool) {
 	return l.calls, true
 }
 
-// listen sees to it that channel is listened to, and reports whether that was
-// confirmed before limit had passed.
+// listen subscribes to channel if necessary, and reports whether the server confirmed the
+// subscription within limit.
 func (s *subscriber) listen(ctx context.Context, channel string, limit time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -132,14 +132,15 @@ func (s *subscriber) listen(ctx context.Context, channel string, limit time.Dura
 		case <-ctx.Done():
 			return false
 		case <-n.client.Done():
-			<-n.ctx.Done() // run ends n, so the next join begins a new session
+			<-n.ctx.Done() // wait for run to stop this session, so that the next join starts a new one
 		}
 	}
 	return false
 }
 
-// join adds name to the channels of the session with home, begins one if there is
-// none, and returns it with what is closed on confirmation: nil if s is closed.
+// join adds the channel name to the session for the server home, and starts that session if
+// necessary. It returns the session, and a Go channel that is closed when the subscription is
+// confirmed. Both are nil if s is closed.
 func (s *subscriber) join(client context.Context, name, home string) (*session, <-chan struct{}) {
 	s.mu.Lock()
 	if s.closed {
@@ -163,26 +164,26 @@ func (s *subscriber) join(client context.Context, name, home string) (*session, 
 		ready = make(chan struct{})
 		n.channels[name] = ready
 		s.homes[name] = n
-		if !n.ending[name] { // or the end would come after the beginning
+		if !n.ending[name] { // otherwise SUBSCRIBE could overtake the pending UNSUBSCRIBE; receive sends it afterwards
 			conn = n.conn
 		}
 	}
 	s.mu.Unlock()
 	if conn != nil {
-		conn.Subscribe(n.ctx, name) // an error comes from Receive too, and ends the connection
+		conn.Subscribe(n.ctx, name) // Receive reports any error too, which closes the connection
 	}
 	return n, ready
 }
 
-// remove takes name, for which there are no latches, from n. The caller holds s.mu.
+// remove deletes the channel name from n, without waking any waiters. The caller holds s.mu.
 func (s *subscriber) remove(n *session, name string) {
 	delete(n.channels, name)
 	delete(s.homes, name)
 	delete(s.freed, name)
 }
 
-// drop takes name from n, and sets the latches of those who wait for calls on it.
-// The caller holds s.mu.
+// drop deletes the channel name from n, and wakes the claims that wait on it. The caller holds
+// s.mu.
 func (s *subscriber) drop(n *session, name string) {
 	s.remove(n, name)
 	for claim, l := range s.latches {
@@ -193,9 +194,8 @@ func (s *subscriber) drop(n *session, name string) {
 	}
 }
 
-// run keeps the connection of n until n is cancelled, or until the client that began n is closed.
-// For the waiters of other clients that is a broken connection: they ask again, and begin a new
-// session.
+// run keeps n connected until n is cancelled, or until the client that started n is closed. Waiters
+// of other clients treat that like a broken connection: they retry, and start a new session.
 func (s *subscriber) run(n *session) {
 	defer context.AfterFunc(n.client, func() {
 		s.mu.Lock()
@@ -217,8 +217,8 @@ func (s *subscriber) run(n *session) {
 	}
 }
 
-// connect opens a connection and hands on what it receives until it breaks. It
-// reports whether anything came.
+// connect opens a connection, and dispatches its messages until it breaks. It reports whether any
+// message arrived.
 func (s *subscriber) connect(n *session) (worked bool) {
 	s.leaveMoved(n)
 	names := s.names(n)
@@ -258,8 +258,8 @@ func (s *subscriber) names(n *session) []string {
 	return slices.Collect(maps.Keys(n.channels))
 }
 
-// leaveMoved takes from n the channels that have another home now. Those who wait
-// find it when they listen again.
+// leaveMoved removes from n the channels that have moved to another cluster server. Their waiters
+// find the new server on their next call to listen.
 func (s *subscriber) leaveMoved(n *session) {
 	if n.home == "" {
 		return
@@ -277,8 +277,8 @@ func (s *subscriber) leaveMoved(n *session) {
 	s.endUnlessNeeded(n)
 }
 
-// leaveUnconfirmed takes from n the channels that the server may have said it has
-// not: it does not say which.
+// leaveUnconfirmed removes all unconfirmed channels from n. It is called after a MOVED error, which
+// does not name the channel that has moved.
 func (s *subscriber) leaveUnconfirmed(n *session) {
 	s.mu.Lock()
 	for name, ready := range n.channels {
@@ -299,7 +299,7 @@ func (s *subscriber) endUnlessNeeded(n *session) {
 	}
 }
 
-// end ends n. Its goroutine then sets the latches that are left. The caller holds s.mu.
+// end stops the session n, whose goroutine then wakes its remaining waiters. The caller holds s.mu.
 func (s *subscriber) end(n *session) {
 	if s.sessions[n.home] == n {
 		delete(s.sessions, n.home)
@@ -320,12 +320,12 @@ func (s *subscriber) receive(n *session, m Message) {
 		}
 	case m.Ended && n.ending[m.Channel]:
 		delete(n.ending, m.Channel)
-		if conn := n.conn; conn != nil && n.channels[m.Channel] != nil { // wanted again
+		if conn := n.conn; conn != nil && n.channels[m.Channel] != nil { // a waiter joined the channel while the UNSUBSCRIBE was pending
 			s.mu.Unlock()
 			conn.Subscribe(n.ctx, m.Channel)
 			return
 		}
-	case m.Ended: // the cluster has moved it
+	case m.Ended: // we did not unsubscribe: the cluster has moved the channel
 		if n.channels[m.Channel] != nil {
 			s.drop(n, m.Channel)
 		}
@@ -337,7 +337,7 @@ func (s *subscriber) receive(n *session, m Message) {
 	s.mu.Unlock()
 }
 
-// free calls all who wait for the key of channel. The caller holds s.mu.
+// free handles a release broadcast by waking all waiters on channel. The caller holds s.mu.
 func (s *subscriber) free(channel, payload string) {
 	at, err := strconv.ParseInt(payload, 10, 64)
 	if err != nil || s.homes[channel] == nil {
@@ -360,7 +360,7 @@ func (s *subscriber) freedAfter(channel string, t time.Time) bool {
 	return ok && at > t.UnixMicro()
 }
 
-// call hands a call on to whom it is for. The caller holds s.mu.
+// call delivers a notification to the claim that payload names. The caller holds s.mu.
 func (s *subscriber) call(payload string) {
 	verb, claim, _ := strings.Cut(payload, " ")
 	l := s.latches[claim]
@@ -378,7 +378,8 @@ func (s *subscriber) call(payload string) {
 	}
 }
 
-// broken takes note that the connection of n has ended.
+// broken handles the loss of n's connection: it marks the channels as unconfirmed, and wakes the
+// waiters.
 func (s *subscriber) broken(n *session) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -397,8 +398,8 @@ func (s *subscriber) broken(n *session) {
 	}
 }
 
-// retire ends n unless somebody has waited lately. It unsubscribes from the channels that nobody
-// needs: a cluster has one for each key, and package serve one for each claim.
+// retire stops n if it has no waiters. Otherwise it unsubscribes from unused channels, which would
+// accumulate: a cluster uses a channel per key, and package serve one per claim.
 func (s *subscriber) retire(n *session) {
 	s.mu.Lock()
 	if s.sessions[n.home] != n {
@@ -433,7 +434,7 @@ func (s *subscriber) retire(n *session) {
 	}
 	s.mu.Unlock()
 	for _, name := range unused {
-		conn.Unsubscribe(n.ctx, name) // an error comes from Receive too
+		conn.Unsubscribe(n.ctx, name) // Receive reports any error too
 	}
 }
 
@@ -451,8 +452,8 @@ func (s *subscriber) close() {
 	s.running.Wait()
 }
 
-// set calls the claim. Only the subscriber sends, under its mutex, so that there
-// is room once what was there has been taken.
+// set wakes the claim's waiter. The send can't block after the buffer is drained, because all
+// senders hold the subscriber's mutex.
 func (l *latch) set() {
 	select {
 	case <-l.calls:

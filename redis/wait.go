@@ -9,31 +9,33 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// A waiter is called when its turn comes. These limit how long it waits uncalled.
+// The server notifies a waiter when its turn comes. These constants control how often a waiter
+// polls if no notification arrives.
 const (
-	// poll is for a waiter that nobody will call: right behind a foreign holder, or
-	// while the subscription is down. It is also for a waiter whose predecessor was
-	// called, and has a second to answer.
+	// poll is the interval for a waiter that can't expect a notification, because it is directly
+	// behind a holder other than pawl, or the subscription is down. It also applies after the
+	// waiter ahead was notified, which then has a second to respond.
 	poll = 400 * time.Millisecond
 
-	// maxPolls is how often a second all waiters of a backend poll together.
+	// maxPolls is the budget of polls per second that all waiters of a backend share.
 	maxPolls = 500
 
-	// maxPoll is for all others, because a call can be lost.
+	// maxPoll is the longest interval. Every waiter polls, because a notification can be lost.
 	maxPoll = 5 * time.Second
 
-	// callTime is how long a waiter that was called keeps its place. prelude.lua has it too.
+	// callTime is how long a notified waiter has to respond before it loses its place. It must
+	// match prelude.lua.
 	callTime = time.Second
 
-	// nearFront is how many waiters check that the first one takes a free key. Each asks about
-	// once a second at most. The next ones, up to farFromFront, check half as often.
+	// While a key is free, the first nearFront waiters poll at most about once a second, in case
+	// the head of the queue has died. Those up to position farFromFront poll half as often.
 	nearFront    = 32
 	farFromFront = 512
 )
 
-// channel returns the name of the channel on which the store calls a client about k. A
-// server has one channel for all keys. A cluster has one for each hash tag, on the server
-// of the keys.
+// channel returns the Pub/Sub channel on which the server notifies client about k. On a single
+// server, a client has one channel for all keys. In a cluster it has one per hash tag, on the
+// server that owns the keys.
 func (b *backend) channel(client string, k keys) string {
 	if !b.sharded {
 		return wakeChannel + client
@@ -42,8 +44,9 @@ func (b *backend) channel(client string, k keys) string {
 	return wakeChannel + "{" + k.line[start:end] + "}:" + client
 }
 
-// channelField returns what a record has for the channel. It can't have a hash
-// tag, with spaces maybe: the scripts put that in.
+// channelField returns the channel name to store in a waiter's record. In a cluster it has the
+// placeholder {}, which the scripts replace with the hash tag: a tag may contain spaces, and
+// records are space-separated.
 func (b *backend) channelField(client string) string {
 	if !b.sharded {
 		return wakeChannel + client
@@ -53,9 +56,9 @@ func (b *backend) channelField(client string) string {
 
 const wakeChannel = "pawl:wake:"
 
-// Wait implements driver.Backend. It returns when the claim is called, or when the claim
-// in the way ends. It also returns after a while without a reason, to keep the place in
-// the queue.
+// Wait implements driver.Backend. It returns when the claim is notified, or when the blocking claim
+// expires. It also returns periodically, so that the next Acquire renews the claim's place in the
+// queue.
 func (b *backend) Wait(ctx context.Context, c driver.Claim, h *driver.HeldError) error {
 	began, waiting := time.Now(), b.waiting.Add(1)
 	defer b.waiting.Add(-1)
@@ -65,8 +68,8 @@ func (b *backend) Wait(ctx context.Context, c driver.Claim, h *driver.HeldError)
 	called, listening := b.wakeup.calls(c.ID)
 	pause := pauseFor(c, h, listening, waiting)
 	if !listening {
-		// The Acquire was not sent after the subscription was confirmed, so a
-		// call may have been missed: it is repeated as soon as there is one.
+		// The subscription was not confirmed when the Acquire was sent, so a notification may have
+		// been missed. Subscribe, and return on confirmation, so that the caller retries.
 		if c.Queue {
 			if id, ok := driver.ParseID(c.ID); ok && b.wakeup.listen(ctx, b.channel(id.Client, b.names.of(c.Key)), pause) {
 				return nil
@@ -90,9 +93,9 @@ func (b *backend) Wait(ctx context.Context, c driver.Claim, h *driver.HeldError)
 	}
 }
 
-// waitUntilFree waits like Wait, for an attempt of a quorum, which has no place in the
-// queue. The release of another attempt tells all that listen. Asking again finds a
-// release from before the subscription was confirmed.
+// waitUntilFree is Wait for a quorum's claims, which are not queued. Instead, each release is
+// broadcast to all subscribers. A release that happened before the subscription was confirmed is
+// found by the next poll.
 func (b *backend) waitUntilFree(ctx context.Context, c driver.Claim, h *driver.HeldError, pause time.Duration) error {
 	timer := time.NewTimer(pause)
 	defer timer.Stop()
@@ -122,18 +125,19 @@ const freeChannel = "pawl:free:"
 
 func isFreeChannel(name string) bool { return strings.HasPrefix(name, freeChannel) }
 
-// pauseFor returns how long c may wait uncalled, as one of so many waiters. It is listening
-// if a call would reach it.
+// pauseFor returns how long c waits for a notification before it polls. listening says whether a
+// notification would reach c, and waiting is the number of waiters on this backend.
 func pauseFor(c driver.Claim, h *driver.HeldError, listening bool, waiting int64) time.Duration {
 	pause, sharedPause := maxPoll, time.Duration(waiting)*time.Second/maxPolls
 	if !listening || h.Holder.Foreign && h.Place <= 1 {
 		pause = min(maxPoll, max(poll, sharedPause))
 	}
-	// A holder that has died calls nobody, nor does the first in the queue.
+	// No notification comes if the holder or the first waiter has crashed, so poll when it expires.
 	if h.Left >= 0 && h.Place <= 2 {
 		pause = min(pause, h.Left+time.Millisecond) // the store rounds down
 	}
-	// A process that dies can leave many waiters in a row, and only a request calls or removes them.
+	// A crashed process can leave many consecutive waiters in the queue. The server notifies or
+	// removes them only while it handles a request, so live waiters must poll.
 	switch keyIsFree := !h.Holder.Held && h.Holder.ID != ""; {
 	case keyIsFree && h.Place <= nearFront:
 		pause = min(pause, max(callTime+time.Millisecond, sharedPause))
@@ -141,7 +145,7 @@ func pauseFor(c driver.Claim, h *driver.HeldError, listening bool, waiting int64
 		pause = min(pause, max(2*callTime, sharedPause))
 	}
 	if c.Queue {
-		pause = min(pause, c.TTL/3) // its place ends with the TTL
+		pause = min(pause, c.TTL/3) // the place in the queue expires unless it is renewed within the TTL
 	}
 	return pause
 }
