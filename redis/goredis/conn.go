@@ -12,7 +12,7 @@ import (
 	"github.com/pawlock/pawl/redis/internal/failure"
 )
 
-// Pin implements redis.Node. It takes no connection yet.
+// Pin implements redis.Node. The connection is taken from the pool only by the first command.
 func (n *node) Pin(ctx context.Context, key string) (redis.Conn, error) {
 	switch {
 	case n.single != nil:
@@ -41,7 +41,7 @@ type conn struct {
 	node     *node
 	key      string
 	rdb      *goredis.Conn
-	deserted <-chan struct{} // closed when a command that nobody waits for has ended; nil if there is none
+	deserted <-chan struct{} // closed when an abandoned command has finished; nil if there is none
 }
 
 var errDeserted = errors.New("the connection is still waiting for the reply to an abandoned request")
@@ -84,7 +84,7 @@ func (c *conn) Wait(ctx context.Context, replicas int, d time.Duration) (int, er
 		return err
 	})
 	if err != nil {
-		return 0, err // the command may still write to have
+		return 0, err // don't read have: the abandoned command may still write to it
 	}
 	return int(have), nil
 }
@@ -105,8 +105,8 @@ func (c *conn) WaitAOF(ctx context.Context, replicas int, d time.Duration) (serv
 	return v[0] >= 1, int(v[1]), nil
 }
 
-// Close implements redis.Conn. The connection goes back to the pool when it has no answer
-// to wait for.
+// Close implements redis.Conn. If an abandoned command is still in flight, the connection returns
+// to the pool when that command finishes.
 func (c *conn) Close() error {
 	if c.deserted == nil {
 		return c.rdb.Close()

@@ -55,7 +55,7 @@ func NewNode(rdb goredis.UniversalClient) redis.Node {
 	switch rdb := rdb.(type) {
 	case single:
 		o := rdb.Options()
-		n.punctual = o.ReadTimeout >= 0 && o.WriteTimeout >= 0 // else its connections know no deadlines
+		n.punctual = o.ReadTimeout >= 0 && o.WriteTimeout >= 0 // a negative timeout disables socket deadlines
 		n.timeouts = n.punctual && !o.ContextTimeoutEnabled
 		n.single = rdb
 		n.check = func(ctx context.Context, r *overdue.Request) { n.checkPool(ctx, rdb, r) }
@@ -68,13 +68,13 @@ func NewNode(rdb goredis.UniversalClient) redis.Node {
 	return n
 }
 
-// These clients can keep a lock: a client of one server, and a client of a cluster, which
-// asks the cluster where a key is. We recognise them by their methods, so a struct that
-// embeds a client counts as that client.
+// These are the supported clients: a single-server client, and a cluster client, which asks the
+// cluster where a key is. They are recognised by their methods, so a struct that embeds a client
+// counts as that client.
 //
-// Other clients are refused. A Ring or a MultiDBClient chooses a server that it can
-// reach, so two clients with different views would hold the same lock on two servers. An
-// embedded interface may hide one of these.
+// Other clients are rejected. A Ring or a MultiDBClient chooses any server that it can reach, so
+// two clients could hold the same lock on different servers. A struct that embeds only an interface
+// is rejected too, because it may wrap such a client.
 type (
 	single interface {
 		goredis.UniversalClient
@@ -100,26 +100,28 @@ type node struct {
 	rdb      goredis.UniversalClient
 	single   single                         // rdb, if it is a client of one server
 	cluster  cluster                        // rdb, if it is a client of a cluster
-	punctual bool                           // its requests return at the deadline of their context,
-	timeouts bool                           // with a timeout of their own: see timely
-	copies   [64]atomic.Pointer[copied]     // the last ones that timely has made, by the length of their timeouts in bits
+	punctual bool                           // go-redis can be made to return by the context's deadline
+	timeouts bool                           // meeting the deadline needs a copy of the client with its own timeout: see timely
+	copies   [64]atomic.Pointer[copied]     // the copies that timely has cached, indexed by the bit length of the remaining time
 	gatherer *gather.Gatherer[*goredis.Cmd] // sends requests to one server in batches; nil for a cluster
 	checks   sync.Map                       // address of a server -> *overdue.Limiter
-	pings    sync.Map                       // address of a server -> *inflight.Call of dropClosed
-	check    overdue.Check                  // of the pool of single
+	pings    sync.Map                       // address of a server -> the *inflight.Call that dropClosed shares
+	check    overdue.Check                  // checks the connection pool of the single-server client
 	watcher  overdue.Watcher
 }
 
-// timely returns the client for a request that has to return at the deadline of ctx.
-// Unless ContextTimeoutEnabled is set, go-redis waits for its own timeouts. Then the
-// request goes through a copy of the client whose timeouts are the time that is left, or up
-// to an eighth less. The copy shares connections, hooks and limits with the client. To make
-// it takes a third of the memory of a lock and unlock, so requests share one for a second.
-// After that it may lack a hook that the user has added.
+// timely returns the client for a request that must return by the deadline of ctx. Unless
+// ContextTimeoutEnabled is set, go-redis obeys only its own timeouts. In that case timely returns a
+// copy of the client whose timeouts are the remaining time, or up to an eighth less. The copy
+// shares the original's connections, hooks and limits.
 //
-// go-redis calls the options of a client read-only, so a test checks that the copy works, and that
-// the user's options stay. A goroutine for each request would cost a quarter of the rate on
-// loopback.
+// Making a copy allocates a third as much memory as an acquire and release, so copies are cached.
+// They are reused for only a second, because an older copy may lack a hook that the user has added
+// since.
+//
+// go-redis documents a client's options as read-only, so a test checks that changing the copy's
+// options works, and leaves the user's unchanged. The alternative, a goroutine per request, would
+// reduce throughput on loopback by a quarter.
 func (n *node) timely(ctx context.Context) goredis.UniversalClient {
 	end, ok := ctx.Deadline()
 	if !n.timeouts || !ok {
@@ -132,23 +134,24 @@ func (n *node) timely(ctx context.Context) goredis.UniversalClient {
 	if c == nil || c.timeout > left || c.timeout < left-left/8 || now.Sub(c.made) > time.Second {
 		timeout := left - left/16
 		c = &copied{n.single.WithTimeout(timeout), timeout, now}
-		// A timeout alone begins anew after a wait for the pool, and with each step of a login.
-		// The copy has options of its own, and nobody reads them yet.
+		// The timeout alone is not enough, because it restarts after a wait for the pool, and at
+		// each step of the handshake. This write is safe: the copy has its own options, and no
+		// other goroutine can see them yet.
 		c.client.Options().ContextTimeoutEnabled = true
 		last.Store(c)
 	}
 	return c.client
 }
 
-// A copied client has its own timeout.
+// copied is a cached copy of the client with a different timeout.
 type copied struct {
 	client  *goredis.Client
 	timeout time.Duration
 	made    time.Time
 }
 
-// newGatherer returns a gatherer for the server of n. A request outside of a batch has its
-// own connection.
+// newGatherer returns the Gatherer that batches n's requests into pipelines. A request that is not
+// batched uses its own connection.
 func (n *node) newGatherer() *gather.Gatherer[*goredis.Cmd] {
 	return &gather.Gatherer[*goredis.Cmd]{
 		One: func(ctx context.Context, cmd *goredis.Cmd) { _ = n.timely(ctx).Process(ctx, once{cmd}) },
@@ -160,7 +163,7 @@ func (n *node) newGatherer() *gather.Gatherer[*goredis.Cmd] {
 			_, err := pipeline.Exec(ctx)
 			for _, cmd := range cmds {
 				if err != nil && cmd.Err() == nil && cmd.Val() == nil {
-					cmd.SetErr(err) // a hook or the handshake has refused all of them, and only Exec returned the error
+					cmd.SetErr(err) // a hook or the handshake failed the whole pipeline, and only Exec returned the error
 				}
 			}
 		},
@@ -199,17 +202,17 @@ func (n *node) eval(ctx context.Context, verb any, script string, keys []string,
 	return v, n.nameSilent(key, err)
 }
 
-// nameSilent adds the master of key to a timeout in a cluster, whose URL need not name it.
-// go-redis leaves the address out if the login times out.
+// nameSilent adds the address of key's master to a timeout error in a cluster. The URL may not list
+// that master, and go-redis omits the address if the handshake times out.
 func (n *node) nameSilent(key string, err error) error {
 	if n.cluster == nil || !errors.Is(err, os.ErrDeadlineExceeded) {
 		return err
 	}
 	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" {
-		return err // it has the address
+		return err // a dial error already includes the address
 	}
 	ended, cancel := context.WithCancel(context.Background())
-	cancel() // only a map that is loaded already shall answer
+	cancel() // use only the cached slot map, without any I/O
 	master, unknown := n.cluster.MasterForKey(ended, key)
 	if unknown != nil {
 		return err
@@ -228,7 +231,8 @@ func (n *node) await(ctx context.Context, cmd *goredis.Cmd) (any, error) {
 // keepsDeadline reports whether go-redis returns by itself when ctx ends.
 func (n *node) keepsDeadline(ctx context.Context) bool { return n.punctual || ctx.Done() == nil }
 
-// leaveAtDeadline returns when ctx ends. Then call ends later, and its answer is dropped.
+// leaveAtDeadline runs call, but returns early if ctx is done. The call then finishes in the
+// background, and its result is discarded.
 func leaveAtDeadline[T any](ctx context.Context, call func() (T, error)) (T, error) {
 	type answer struct {
 		v   T
@@ -249,7 +253,8 @@ func (n *node) master(ctx context.Context, key string) (*goredis.Client, error) 
 	return leaveAtDeadline(ctx, func() (*goredis.Client, error) { return n.cluster.MasterForKey(ctx, key) })
 }
 
-// evalCommand returns the command. A constant verb becomes an any without an allocation.
+// evalCommand builds an EVAL or EVALSHA command. verb has the type any because converting a
+// constant at the call site does not allocate.
 func evalCommand(ctx context.Context, verb any, script string, keys []string, args []any) *goredis.Cmd {
 	all := make([]any, 0, 3+len(keys)+len(args))
 	all = append(all, verb, script, len(keys))
@@ -266,7 +271,7 @@ func (n *node) process(ctx context.Context, cmd *goredis.Cmd) (any, error) {
 	} else {
 		_ = n.rdb.Process(ctx, once{cmd}) // cmd has the error
 	}
-	if err == nil { // else cmd may still change
+	if err == nil { // after an error cmd may still be in flight, and must not be read
 		err = cmd.Err()
 	}
 	if failure.ReadOnly(err) {
@@ -281,10 +286,11 @@ func (n *node) process(ctx context.Context, cmd *goredis.Cmd) (any, error) {
 	return cmd.Val(), nil
 }
 
-// findMaster repeats a request that a replica has refused with err. After a switchover the
-// address leads to the new master, but the pool's connections still lead to the old one.
-// go-redis drops one with each refusal, and a lease would end before its renewals had used
-// up a large pool. So we use it up at once. A cluster redirects its clients by itself.
+// findMaster retries a request that a replica has rejected with err. After a switchover, the
+// address points to the new master, but pooled connections still go to the old one. go-redis drops
+// one connection per READONLY error, so a lease would expire before its renewals had drained a
+// large pool. Retrying in a loop drains the pool immediately. A cluster needs none of this, because
+// it redirects its clients.
 func (n *node) findMaster(err error, again func() error) error {
 	if n.single == nil {
 		return err
@@ -295,7 +301,8 @@ func (n *node) findMaster(err error, again func() error) error {
 	return err
 }
 
-// sent adds details to the error of a command.
+// sent maps a command's go-redis error to the driver's errors, and reloads the slot map if
+// necessary.
 func (n *node) sent(err error) error {
 	n.doubt(err)
 	if errors.Is(err, goredis.ErrClosed) && !n.isOpenFailoverClient() {
@@ -322,10 +329,9 @@ func (n *node) Home(ctx context.Context, name string) (string, error) {
 	return master.Options().Addr, nil
 }
 
-// doubt reloads the map of the cluster after some errors: if the server may no longer
-// have the key, or if there is no server. go-redis reloads the map only after a
-// redirection, and only for commands that it repeats. Without doubt it would take a
-// minute to find the new master of a cluster.
+// doubt reloads the cluster's slot map if err suggests that the server is down, or no longer owns
+// the key. go-redis itself reloads the map only after a redirection, and only for commands that it
+// retries, so it would take a minute to find a new master.
 func (n *node) doubt(err error) {
 	if err == nil || n.cluster == nil || errors.Is(err, context.Canceled) {
 		return

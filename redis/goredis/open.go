@@ -18,7 +18,7 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-const poolSize = 4 // requests share their round trips, so few connections are enough
+const poolSize = 4 // requests are pipelined, so a few connections are enough
 
 // Opener returns the opener for Redis and Valkey URLs: a single server, Sentinel, Cluster
 // or Redlock. Redlock nodes are checked as described at [Probe].
@@ -41,8 +41,8 @@ func Opener() storeurl.Opener {
 	return o
 }
 
-// dial returns a client of a server of Redis, a Sentinel or a cluster: of a
-// quorum each of its Nodes has one. It does no I/O but to read certificates.
+// dial returns a client for a single server, Sentinel or a cluster. For Redlock, call it with each
+// of the URL's Nodes. Its only I/O is reading certificates.
 func dial(u *storeurl.URL) (goredis.UniversalClient, error) {
 	tuned, err := tuning(u)
 	if err != nil {
@@ -57,8 +57,9 @@ func dial(u *storeurl.URL) (goredis.UniversalClient, error) {
 	for _, h := range u.Hosts {
 		addrs = append(addrs, h.Addr())
 	}
-	// MaxRetries is -1, because the core handles lost answers. The identity and the
-	// maintenance notices are not needed, and each costs every start a round trip.
+	// MaxRetries is -1, because pawl handles lost replies itself. Client identification and
+	// maintenance notifications are disabled, because they are not needed, and each adds a round
+	// trip at startup.
 	quiet := &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}
 	switch u.Kind().Name {
 	case redisurl.Redlock:

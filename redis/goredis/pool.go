@@ -27,9 +27,10 @@ func (n *node) watch(ctx context.Context, key string) *overdue.Request {
 	})
 }
 
-// reloadWhilePending reloads the map of the cluster each second, until r or its check ends. The
-// master of r may be dead, and a replica may take over meanwhile. A reload at the timeout of r
-// comes too late: the retry is already on its way to the dead master, and hangs too.
+// reloadWhilePending reloads the cluster's slot map every second, until r completes or ctx is done.
+// The master that r was sent to may be dead, and a replica may take over in the meantime. Reloading
+// only when r times out would be too late: the retry would already be on its way to the dead
+// master, and would hang too.
 func (n *node) reloadWhilePending(ctx context.Context, r *overdue.Request) {
 	for r.Pending() {
 		select {
@@ -48,8 +49,8 @@ func (n *node) watchServer(ctx context.Context, server single) *overdue.Request 
 	return n.watcher.Watch(ctx, func(ctx context.Context, r *overdue.Request) { n.checkPool(ctx, server, r) })
 }
 
-// checkPool drops the dead connections of server, if a new connection gets an answer and r
-// still has none. So a server that is slow or frozen keeps its connections.
+// checkPool drops the dead connections of server. It does so only if a new connection gets a reply
+// while r still has none, so that a slow or frozen server keeps its connections.
 func (n *node) checkPool(ctx context.Context, server single, r *overdue.Request) {
 	limiter, _ := n.checks.LoadOrStore(server.Options().Addr, new(overdue.Limiter))
 	limiter.(*overdue.Limiter).Run(func() {
@@ -64,9 +65,9 @@ func (n *node) checkPool(ctx context.Context, server single, r *overdue.Request)
 	})
 }
 
-// askSentinel makes as many new connections at once as server has. For each, go-redis asks a
-// sentinel, over a pool that we can't reach otherwise. So it finds the dead connections of that
-// pool together.
+// askSentinel flushes dead connections from go-redis's internal pool of sentinel connections, which
+// we can't access directly. It concurrently opens as many new connections as server has. go-redis
+// queries a sentinel for each, and so finds that pool's dead connections in parallel.
 func askSentinel(server single) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
@@ -82,7 +83,7 @@ func askSentinel(server single) {
 	pings.Wait()
 }
 
-// pingAnew pings server on a new connection. go-redis makes one for each subscription.
+// pingAnew pings server on a new connection. It uses Subscribe, for which go-redis always dials.
 func pingAnew(ctx context.Context, server single) error {
 	end, _ := ctx.Deadline()
 	conn := server.WithTimeout(max(time.Until(end), time.Millisecond)).Subscribe(ctx)
@@ -94,9 +95,9 @@ func pingAnew(ctx context.Context, server single) error {
 	return err
 }
 
-// pingIdle pings as many connections at once as are idle. A dead connection keeps its ping
-// until the timeout, so the next ping takes another one. Then go-redis closes it. Pipelines
-// have a pool of their own.
+// pingIdle sends one concurrent ping per idle connection, including those in the separate pool for
+// pipelines. A ping on a dead connection occupies it until the timeout, so the other pings use
+// other connections. go-redis closes each connection whose ping fails.
 func pingIdle(server single, timeout time.Duration) (foundClosed bool) {
 	var closed atomic.Bool
 	client, stats := server.WithTimeout(timeout), server.PoolStats()

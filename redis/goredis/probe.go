@@ -39,7 +39,7 @@ func ProbePrefix(rdb goredis.UniversalClient, prefix string) func(ctx context.Co
 		switch rdb.(type) {
 		case single:
 		case cluster:
-			return driver.Facts{Cluster: true}, nil // the same for all of its servers
+			return driver.Facts{Cluster: true}, nil // no need to ask: this is true of every server in a cluster
 		default:
 			return driver.Facts{}, unsupported(rdb)
 		}

@@ -54,7 +54,7 @@ func (n *node) scanPage(ctx context.Context, server single, cursor uint64, patte
 	return names, next, err
 }
 
-// unlisted names the master of a cluster that has not answered a scan.
+// unlisted adds the master's address to err, if a cluster master did not respond to SCAN.
 func (n *node) unlisted(server single, err error) error {
 	if n.cluster == nil || failure.Code(err) != "" {
 		return err
@@ -62,7 +62,7 @@ func (n *node) unlisted(server single, err error) error {
 	return failure.Advise(fmt.Sprintf("the locks on the master %s can't be listed", server.Options().Addr), err)
 }
 
-// servers returns a client for each server that has keys of its own.
+// servers returns a client for each server to scan: the single server, or each cluster master.
 func (n *node) servers(ctx context.Context) ([]single, error) {
 	switch {
 	case n.single != nil:
@@ -81,8 +81,9 @@ func (n *node) servers(ctx context.Context) ([]single, error) {
 	if err != nil {
 		return nil, err
 	}
-	// A master that was replaced stays a master without slots until it comes back. A new
-	// master has no slots either, but may have keys of a slot that is moving to it.
+	// Skip masters without slots, but only if they don't respond. A failed master that was replaced
+	// is listed without slots until it comes back. A new master has no slots either, but may
+	// already hold keys of a slot that is migrating to it.
 	for addr, master := range n.withoutSlots(ctx, masters) {
 		short, cancel := context.WithTimeout(ctx, time.Second)
 		if err := master.WithTimeout(time.Second).Process(short, once{goredis.NewCmd(short, "ping")}); err != nil && failure.Code(err) == "" {
@@ -93,8 +94,8 @@ func (n *node) servers(ctx context.Context) ([]single, error) {
 	return slices.Collect(maps.Values(masters)), nil
 }
 
-// withoutSlots returns those of masters that have no slot. go-redis tells only the master of a
-// key, but the keys of two bytes reach every slot.
+// withoutSlots returns the masters that own no slot. go-redis exposes only the master of a given
+// key, so it looks up all two-byte keys, which together cover every slot.
 func (n *node) withoutSlots(ctx context.Context, masters map[string]single) map[string]single {
 	left := maps.Clone(masters)
 	for i := 0; i < 1<<16 && len(left) > 0; i++ {

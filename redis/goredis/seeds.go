@@ -8,9 +8,9 @@ import (
 	"github.com/pawlock/pawl/redis/internal/redisurl"
 )
 
-// skipFrozen is a hook on the client of one node of a cluster. go-redis asks one node after the
-// other for the map of the cluster, and waits for the whole timeout if a node is frozen. The
-// hook ends that wait as soon as a server of the URL answers.
+// skipFrozen is a hook on the client of one cluster node. go-redis asks the nodes for the slot map
+// one at a time, and waits for the full timeout if a node is frozen. The hook aborts that wait once
+// another server listed in the URL responds.
 type skipFrozen struct {
 	addr   string
 	listed *redisurl.Listed
@@ -25,7 +25,7 @@ func (h skipFrozen) ProcessHook(next goredis.ProcessHook) goredis.ProcessHook {
 		}
 		waiting, stop := context.WithCancel(ctx)
 		defer stop()
-		own := goredis.NewClusterShardsCmd(ctx, cmd.Args()...) // it may be answered after we have left
+		own := goredis.NewClusterShardsCmd(ctx, cmd.Args()...) // a copy, because the reply may arrive after this hook has returned
 		answer := make(chan error, 1)
 		go func() {
 			answer <- next(ctx, own)

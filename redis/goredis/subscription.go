@@ -19,12 +19,12 @@ type subscription struct {
 	node    *node
 	sharded bool
 	pubsub  *goredis.PubSub
-	probed  bool // nothing has come since the last ping
+	probed  bool // a ping was sent, and nothing has been received since
 }
 
 // Subscribe implements redis.Node.
 func (n *node) Subscribe(ctx context.Context, home, channel string) (redis.Subscription, error) {
-	// Receive returns errors of the connection and of the command.
+	// Connection and command errors are reported later, by Receive.
 	if n.cluster == nil {
 		return &subscription{node: n, pubsub: n.rdb.Subscribe(ctx, channel)}, nil
 	}
