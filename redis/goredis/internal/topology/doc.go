@@ -1,5 +1,7 @@
-// Package topology has no code but its tests. They check which clients of go-redis the adapter takes.
+// Package topology contains only tests, which check which go-redis client types the adapter
+// accepts.
 //
-// They stand apart because they embed those clients in structs. For each such struct Go compiles
-// about a thousand methods, which takes longer than all other tests of the adapter.
+// The tests have their own package because they embed those clients in structs. For each such
+// struct Go compiles about a thousand methods, which takes longer than all other tests of the
+// adapter.
 package topology
