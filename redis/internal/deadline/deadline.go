@@ -1,4 +1,4 @@
-// Package deadline lets a caller leave a call of a client library that ignores its context.
+// Package deadline lets a caller stop waiting for a client library call that ignores its context.
 package deadline
 
 import (
@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// Await runs call on a goroutine of its own, and returns its result. If ctx ends first, Await waits
-// for as long as grace says then, and returns the cause of ctx. Call goes on, and its result goes
-// to discard, unless that is nil.
+// Await runs call on a new goroutine, and returns its result. If ctx is done first, Await waits for
+// a further grace(ctx), and then returns the context's cause. The call continues in the background,
+// and its result is passed to discard, if that is not nil.
 func Await[T any](ctx context.Context, grace func(context.Context) time.Duration, call func() T, discard func(T)) (result T, err error) {
 	done := make(chan T, 1)
 	go func() { done <- call() }()
@@ -28,5 +28,5 @@ func Await[T any](ctx context.Context, grace func(context.Context) time.Duration
 	return result, context.Cause(ctx)
 }
 
-// NoGrace lets the caller of [Await] leave as soon as its context ends.
+// NoGrace makes [Await] return as soon as its context is done.
 func NoGrace(context.Context) time.Duration { return 0 }
