@@ -1,4 +1,4 @@
-// Package failure says what the errors of a Redis server mean for a lock.
+// Package failure maps Redis errors to the driver's errors, and adds advice for the user.
 package failure
 
 import (
@@ -17,9 +17,10 @@ import (
 	"github.com/pawlock/pawl/internal/retry"
 )
 
-// Explain gives the error of the request named what its kind: [driver.ErrRefused] if it proves
-// that nothing was done, [fs.ErrPermission] if the user lacks a right, and
-// [driver.ErrUnsupported] if a setting is in the way. After any other the outcome is unknown.
+// Explain classifies err, the error of a request whose name is what. The result matches
+// [driver.ErrRefused] if err proves that nothing was done, [fs.ErrPermission] if the user lacks a
+// permission, and [driver.ErrUnsupported] if the configuration prevents locking. After any other
+// error the outcome is unknown.
 func Explain(what string, err error) error {
 	var op *net.OpError
 	errors.As(err, &op)
@@ -48,7 +49,8 @@ func Explain(what string, err error) error {
 	return answered(what, err)
 }
 
-// Unexplained reports whether the server has sent err, in words that we don't know.
+// Unexplained reports whether err is an error reply from the server that this package does not
+// recognise.
 func Unexplained(err error) bool {
 	if code := Code(err); code == "" || code == "WRONGTYPE" {
 		return false
@@ -72,10 +74,10 @@ func answered(what string, err error) error {
 	switch {
 	case says("The user executing the script can't"), // up to Redis 7.0
 		says("ACL failure in script"):
-		if Code(err) == "NOTIME" { // of rights.lua; Redis 7.0 does not name the command
+		if Code(err) == "NOTIME" { // from rights.lua; Redis 7.0 does not name the denied command
 			err = Advise("the user may not run TIME, and locks need the server's clock: ACL SETUSER name +time", err)
 		}
-		return fmt.Errorf("%s: %w: %w", what, fs.ErrPermission, err) // it had begun
+		return fmt.Errorf("%s: %w: %w", what, fs.ErrPermission, err) // not ErrRefused, because the script had already started
 	case says("replica-read-only"):
 		return fmt.Errorf("%w: %w", driver.ErrUnsupported, err)
 	}
@@ -91,12 +93,12 @@ func answered(what string, err error) error {
 	case "ASK", "TRYAGAIN":
 		return fmt.Errorf("%w: the key's slot is migrating to another master: if the migration is stuck, run redis-cli --cluster fix HOST:PORT (%w)", driver.ErrRefused, err)
 	case "LOADING", "MISCONF", "OOM", "BUSY", "MOVED", "CLUSTERDOWN", "CROSSSLOT", "NOSCRIPT",
-		"FENCEOVERFLOW", "BADFENCE", "TTLTOOLONG": // of acquire.lua, before it grants
+		"FENCEOVERFLOW", "BADFENCE", "TTLTOOLONG": // acquire.lua returns these before it grants anything
 		return Refused(err)
-	case "NOTIME": // of rights.lua
+	case "NOTIME": // from rights.lua
 		return unsupported("scripts may not call TIME on this server, and locks need its clock: look for rename-command in its configuration, or use another server", err)
-	case "NORUNID", "EVICTS", // so are these
-		"DENIED": // protected-mode
+	case "NORUNID", "EVICTS", // from pawl's scripts
+		"DENIED": // the server is in protected mode
 		return fmt.Errorf("%w: %w", driver.ErrUnsupported, err)
 	}
 	switch {
@@ -143,8 +145,8 @@ func unsupported(why string, err error) error {
 	return fmt.Errorf("%w: %w", driver.ErrUnsupported, Advise(why, err))
 }
 
-// Advise puts advice before err. The program shortens an error of the network to its last words,
-// unless it has advice.
+// Advise prefixes err with advice for the user. The CLI prints such an error in full, whereas it
+// shortens other network errors to their last part.
 func Advise(advice string, err error) error { return &advised{advice, err} }
 
 type advised struct {
@@ -158,7 +160,7 @@ func (e *advised) Error() string { return e.advice + " (" + e.err.Error() + ")" 
 // Unwrap returns the cause.
 func (e *advised) Unwrap() error { return e.err }
 
-// Advised marks the error for the program.
+// Advised tells the CLI not to shorten the error.
 func (*advised) Advised() {}
 
 // Refused marks err as the error of a request that has done nothing.
