@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// A Call is work that one caller does for all. The zero value is ready.
+// A Call coordinates work that one goroutine does on behalf of concurrent callers. The zero value
+// is ready to use.
 type Call struct {
 	done atomic.Pointer[chan struct{}] // nil while no call is in flight
 }
@@ -34,8 +35,8 @@ func (c *Call) Wait(ctx context.Context, limit time.Duration) {
 // PingWait is the longest that a request waits for the pings that replace closed connections.
 const PingWait = 4 * time.Second
 
-// Share starts work in the background unless a call is in flight. It then waits like Wait, but leaves
-// the caller half of its time.
+// Share starts work in the background unless a call is in flight. It then waits like Wait, but for
+// at most half of the time until the deadline of ctx.
 func (c *Call) Share(ctx context.Context, limit time.Duration, work func()) {
 	if c.Begin() {
 		go func() {
