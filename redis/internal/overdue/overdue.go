@@ -1,7 +1,8 @@
 // Package overdue starts a check of the connections to a server when a request gets no answer.
 //
-// A balancer or a firewall can forget idle connections without a word. Each request on such a
-// connection waits for its timeout, so a lease would end long before a large pool is used up.
+// A load balancer or a firewall can silently drop idle connections. Each request on such a
+// connection waits for its full timeout, so a lease would expire long before its renewals had
+// cleared the dead connections from a large pool.
 //
 // A timeout alone can't tell a dead connection from a slow server, and new handshakes would make a
 // slow server slower. pawl does not send the request again through a Redis client of its own,
@@ -21,9 +22,9 @@ import (
 )
 
 const (
-	// maxCheck limits the time of a check. A request with less time left has a shorter one.
+	// maxCheck is the timeout of a check, unless the request's own timeout is shorter.
 	maxCheck = 4 * time.Second
-	// minCheck is the limit for a request with hardly any time left.
+	// minCheck is the shortest timeout of a check, even if the request has less time left.
 	minCheck = 200 * time.Millisecond
 	// pause is the time between a check and the next one of the same server.
 	pause = 100 * time.Millisecond
@@ -32,11 +33,11 @@ const (
 // A Check looks at the connections to the server of r, until ctx ends.
 type Check func(ctx context.Context, r *Request)
 
-// A Request is one that is watched.
+// A Request tracks one request to the server, from [Watcher.Watch] to [Request.End].
 type Request struct {
 	watcher  *Watcher
 	check    Check
-	limit    time.Duration // of the check
+	limit    time.Duration // the check's timeout
 	timer    *time.Timer
 	answered atomic.Bool
 	ended    atomic.Bool
@@ -45,11 +46,12 @@ type Request struct {
 
 // A Watcher watches the requests of one client. The zero value is ready.
 type Watcher struct {
-	idle sync.Pool // of *Request, whose check has never started
+	idle sync.Pool // reusable *Request values whose check never started
 }
 
-// Watch starts check if a request that is about to be sent has no answer after a quarter of its
-// time, or after a second. Call [Request.End] with the outcome, once.
+// Watch tracks a request that is about to be sent. It starts check if there is no reply within a
+// quarter of the request's timeout, or within a second if that is sooner. Call [Request.End] once
+// with the outcome.
 func (w *Watcher) Watch(ctx context.Context, check Check) *Request {
 	r, used := w.idle.Get().(*Request)
 	if !used {
@@ -85,7 +87,8 @@ func (r *Request) End(err error) {
 	go r.run()
 }
 
-// Answered reports whether the server has answered r. Then it was only slow.
+// Answered reports whether the server has replied to r, which shows that its connection was not
+// dead.
 func (r *Request) Answered() bool { return r.answered.Load() }
 
 // Disconnected reports whether r has failed on a closed connection, as opposed to a silent one.
