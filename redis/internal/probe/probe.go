@@ -17,16 +17,16 @@ import (
 // than a day.
 const ConfigLife = 24 * time.Hour
 
-// keepConfig writes the configuration ARGV[1] to KEYS[1] if there is none. If KEYS[1]
-// already has the same configuration, it lives for ARGV[2] ms more. The script returns
-// the configuration that is there. Another configuration ends by itself when its clients
-// have been gone long enough.
+// keepConfig stores the configuration ARGV[1] in KEYS[1] if that key is missing or has the same
+// value, with a TTL of ARGV[2] ms. It returns the stored configuration. A different configuration
+// is left alone, and expires once its clients have stopped refreshing it.
 const keepConfig = `local config = redis.call('GET', KEYS[1]) or ARGV[1]
 if config == ARGV[1] then redis.call('SET', KEYS[1], config, 'PX', ARGV[2]) end
 return config`
 
-// Ask returns the facts of a server, and leaves config there if it has none. The function
-// info sends INFO without an argument, because Redis 6 takes no list of sections.
+// Ask returns a server's facts, and stores config on it unless it already has a configuration. The
+// function info must send INFO without arguments, because Redis 6 does not accept a list of
+// sections.
 func Ask(ctx context.Context, on redis.Evaluator, info func(context.Context) (string, error), prefix, config string) (driver.Facts, error) {
 	text, err := info(ctx)
 	if err != nil {
