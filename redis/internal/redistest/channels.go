@@ -18,7 +18,7 @@ func EndedWaits(t *testing.T, connect Connect) {
 	if testing.Short() {
 		t.Skip("an unused channel stays for up to 10 s")
 	}
-	var all sync.WaitGroup // they mostly wait, so they share one of the parallel slots
+	var all sync.WaitGroup // the subtests mostly sleep, so they run concurrently without t.Parallel
 	defer all.Wait()
 	for _, permission := range []string{"+unsubscribe", "-unsubscribe"} {
 		all.Go(func() { t.Run(permission, func(t *testing.T) { endedWaits(t, connect, permission) }) })

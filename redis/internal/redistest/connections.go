@@ -17,13 +17,13 @@ import (
 	"github.com/pawlock/pawl/redis"
 )
 
-// A User is a client that a user has made.
+// A User is a Redis client as an application would create it.
 type User struct {
 	Node redis.Node
-	Send func(ctx context.Context, command, key string, args ...string) error // a command of the user's own
+	Send func(ctx context.Context, command, key string, args ...string) error // sends an application command, bypassing pawl
 }
 
-// A Connect makes a client of the server at addr, which ends with the test.
+// A Connect creates a client for the server at addr. The client is closed when the test ends.
 type Connect func(t *testing.T, addr string) User
 
 func (u User) backend(t *testing.T, o *redis.Options) driver.Backend {
@@ -36,7 +36,7 @@ func (u User) backend(t *testing.T, o *redis.Options) driver.Backend {
 	return b
 }
 
-// take returns c with its grant.
+// take acquires c, and returns it with its grant.
 func take(t *testing.T, b driver.Backend, c driver.Claim) driver.Claim {
 	t.Helper()
 	var err error
@@ -53,15 +53,15 @@ func release(t *testing.T, b driver.Backend, c driver.Claim) {
 	}
 }
 
-// Deadlines checks that calls return at their deadline while the wire lets nothing pass. The
-// timeouts of the client must be an hour or more.
+// Deadlines checks that calls return at their deadline while a proxy drops all traffic. The
+// client's own timeouts must be an hour or more.
 func Deadlines(t *testing.T, connect Connect) {
-	const timeout = 4 * time.Second // survives a freeze, because a call that times out in its dial is rightly refused
+	const timeout = 4 * time.Second // longer than a pause of the test process, because a timeout during the dial would correctly return ErrRefused
 	p := testserver.StartProxy(t, start(t, "", "").Addr)
 	b := connect(t, p.Addr).backend(t, nil)
 	held := take(t, b, mutex("held"))
 	p.Blackhole()
-	for _, crowd := range []int{1, 8} { // alone, and in a batch or on a shared connection
+	for _, crowd := range []int{1, 8} { // a single request, and enough to be batched or to share a connection
 		for name, call := range map[string]func(context.Context) error{
 			"Acquire": func(ctx context.Context) error { _, err := b.Acquire(ctx, mutex("k")); return err },
 			"Renew":   func(ctx context.Context) error { _, err := b.Renew(ctx, held); return err },
@@ -94,7 +94,7 @@ func SentOnce(t *testing.T, connect Connect) {
 	s := start(t, "", "")
 	p := testserver.StartProxy(t, s.Addr)
 	b := connect(t, p.Addr).backend(t, nil)
-	for range 2 { // then the server has all scripts
+	for range 2 { // warm up the server's script cache
 		release(t, b, take(t, b, mutex("before")))
 	}
 	before := Evaluations(s)
@@ -140,7 +140,7 @@ func BrokenSubscription(t *testing.T, connect Connect) {
 		t.Fatal(err)
 	}
 	defer waiter.Close()
-	newest := func() (id int) { // of the connections that listen
+	newest := func() (id int) { // returns the highest client ID among the Pub/Sub connections
 		for line := range strings.Lines(s.Do("CLIENT", "LIST", "TYPE", "pubsub").(string)) {
 			var n int
 			if _, err := fmt.Sscanf(line, "id=%d ", &n); err == nil {
@@ -178,8 +178,8 @@ func BrokenSubscription(t *testing.T, connect Connect) {
 // PoolSize is how many connections the pool of a client needs for [DeadPool].
 const PoolSize = 48
 
-// DeadPool lets a balancer forget all connections of a client, while new ones work. Each dead
-// connection must not cost a renewal.
+// DeadPool simulates a load balancer that silently drops all of a client's connections, while new
+// ones work. It checks that the client does not lose one renewal per dead connection.
 func DeadPool(t *testing.T, connect Connect) {
 	for name, o := range map[string]*redis.Options{"plain": nil, "durable": {Durability: redis.Durability{Replicas: 1, Timeout: time.Minute}}} {
 		t.Run(name, func(t *testing.T) {
@@ -229,8 +229,8 @@ func FillPool(t *testing.T, s *testserver.Redis, user User) {
 	}
 }
 
-// RenewsSoon checks that twenty renewals of held succeed before twelve have failed. A freeze
-// of a few seconds can spoil only two of them.
+// RenewsSoon checks that twenty renewals of held succeed before twelve have failed. Pausing the
+// test process for a few seconds can fail only two of them.
 func RenewsSoon(t *testing.T, b driver.Backend, held driver.Claim) {
 	t.Helper()
 	for renewed, failed := 0, 0; renewed < 20; {
@@ -245,8 +245,9 @@ func RenewsSoon(t *testing.T, b driver.Backend, held driver.Claim) {
 	}
 }
 
-// Closed checks that every call says so after the user has closed the client, and that none is
-// repeated. Until then, the client outlives a backend. The error of the library is want.
+// Closed checks that closing a backend leaves the user's Redis client open. It then checks that
+// after closeClient every call reports the closed client, without retrying. want is the library's
+// error for a closed client.
 func Closed(t *testing.T, user User, closeClient func(), want error) {
 	if err := user.backend(t, nil).Close(); err != nil {
 		t.Fatal(err)

@@ -20,13 +20,14 @@ func ByName(certs *testserver.Certificates, addrs ...string) (hosts, query strin
 		slowly + "&ca=" + certs.CA + "&cert=" + certs.ClientCert + "&key=" + certs.ClientKey
 }
 
-// TwoStores checks that url is refused with words, once all its hosts have answered.
+// TwoStores checks that requests to url fail with an error that contains words, once all its hosts
+// have responded.
 func TwoStores(t *testing.T, o storeurl.Opener, url, words string) {
 	t.Helper()
 	var b driver.Backend
 	const headStart = 250 * time.Millisecond // after that, a client goes on without a silent host
 	polltest.RetryIfSlow(t, "Inspect", headStart, func() error {
-		b = open(t, o, url) // a client does not ask a silent host again
+		b = open(t, o, url) // a new client for each try, because a client does not survey an unresponsive host again
 		if _, err := b.Inspect(patient(t), "k", 1); !errors.Is(err, driver.ErrUnsupported) {
 			return fmt.Errorf("got %v, want ErrUnsupported", err)
 		}
@@ -35,7 +36,8 @@ func TwoStores(t *testing.T, o storeurl.Opener, url, words string) {
 	storetest.Refused(t, b, driver.ErrUnsupported, words)
 }
 
-// RentedSentinels tries sentinels with their own login, whose certificate has no IP address.
+// RentedSentinels tests Sentinel as hosting providers set it up: the sentinels have their own
+// credentials, and their certificate lists no IP address.
 func RentedSentinels(t *testing.T, o storeurl.Opener) {
 	certs := testserver.NewCertificatesWithoutIP(t)
 	options := testserver.SentinelOptions{

@@ -42,7 +42,7 @@ func (b *Balancer) CloseIdle() {
 
 // ClosedPool lets a balancer close a full pool of idle connections before each call.
 func ClosedPool(t *testing.T, connect Connect) {
-	var all sync.WaitGroup // they mostly wait, so they share one of the parallel slots
+	var all sync.WaitGroup // the subtests mostly sleep, so they run concurrently without t.Parallel
 	defer all.Wait()
 	for name, o := range map[string]*redis.Options{"plain": nil, "durable": {Durability: redis.Durability{Replicas: 1, Timeout: time.Minute}}} {
 		all.Go(func() {

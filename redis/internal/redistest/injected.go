@@ -29,8 +29,8 @@ func sum(source string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// Unhurry returns a script that gives a waiter an hour to answer its call, in place of a second.
-// So a waiter keeps its place if it is slow, or if the call is lost.
+// Unhurry rewrites a script to give a notified waiter an hour to respond, instead of a second. A
+// waiter then keeps its place even if it is slow, or the notification is lost.
 func Unhurry(source string) string {
 	return strings.ReplaceAll(source, "expiry), ms + 1000)", "expiry), ms + 3600000)")
 }
@@ -55,9 +55,10 @@ func (n unhurried) Eval(ctx context.Context, source string, keys []string, args 
 	return n.Node.Eval(ctx, Unhurry(source), keys, args...)
 }
 
-// Injected returns node with each script and each message of a subscription passed through in.
-// No replica answers, because a replica refuses each script that decides something. The stories
-// rely on the order of the queue, so the scripts are those of [Unhurry].
+// Injected wraps node so that every script and Pub/Sub message passes through the fault injector
+// in. Stale replies from a replica are not simulated, because a replica rejects every script that
+// decides something. The test scenarios rely on the order of the queue, so the scripts are
+// rewritten by [Unhurry].
 func (s *Scripts) Injected(node redis.Node, in *faulttest.Injector) redis.Node {
 	return injected{node, in, s}
 }
@@ -71,20 +72,20 @@ type injected struct {
 // A serverError is an error that the server has sent.
 type serverError struct{ error }
 
-// RedisError marks it.
+// RedisError marks the error as an error reply from the server.
 func (serverError) RedisError() {}
 
 var scriptName = regexp.MustCompile(`(\w+)\.lua`)
 
-// Eval implements redis.Node. The first words of a script have its name.
+// Eval implements redis.Node. It takes the script's name from its header comment.
 func (n injected) Eval(ctx context.Context, source string, keys []string, args ...any) (any, error) {
 	sha, unhurried := sum(source), Unhurry(source)
 	n.scripts.bySum.LoadOrStore(sha, script{scriptName.FindStringSubmatch(source)[1], unhurried, sum(unhurried)})
 	return n.EvalSHA(ctx, sha, keys, args...)
 }
 
-// EvalSHA implements redis.Node. A script is one request, whether or not the server knows it,
-// so that the requests have the same numbers in each play.
+// EvalSHA implements redis.Node. A script counts as one request whether or not the server has
+// cached it, so that requests are numbered the same in every run of a scenario.
 func (n injected) EvalSHA(ctx context.Context, sha string, keys []string, args ...any) (any, error) {
 	known, ok := n.scripts.bySum.Load(sha)
 	if !ok {
@@ -104,16 +105,17 @@ func (n injected) EvalSHA(ctx context.Context, sha string, keys []string, args .
 	})
 }
 
-// Pin implements redis.Node. A late script arrives after its connection was given back, so the
-// scripts go through the pool. Then the server can't count the replicas that have them, and the
-// injector answers in its place.
+// Pin implements redis.Node. A delayed script may be sent after its connection has been returned,
+// so the scripts use the pool instead of a pinned connection. A real WAIT would not cover them, so
+// the injector simulates its reply.
 func (n injected) Pin(context.Context, string) (redis.Conn, error) { return injectedConn{n}, nil }
 
 type injectedConn struct{ injected }
 
 var errUnconfirmed = errors.New("no replica has confirmed in time")
 
-// Wait implements redis.Conn. All replicas confirm, or none if the play has a refusal here.
+// Wait implements redis.Conn. All replicas confirm, or none does if the injector rejects this
+// request.
 func (c injectedConn) Wait(ctx context.Context, replicas int, _ time.Duration) (int, error) {
 	have, err := faulttest.Send(ctx, c.in, faulttest.Request[int]{Name: "wait", ReadOnly: true, Refusal: errUnconfirmed,
 		Do: func(context.Context) (int, error) { return replicas, nil },
@@ -146,7 +148,7 @@ type injectedSubscription struct {
 	redis.Subscription
 	stream *faulttest.Stream
 	last   redis.Message
-	copies int // of last, still to deliver
+	copies int // how many more times to deliver last
 }
 
 // Receive implements redis.Subscription.

@@ -13,7 +13,7 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// Unhurried are the parameters of a URL whose timeouts end no wait for a frozen server.
+// Unhurried is a URL query with timeouts so long that they never end a wait for a frozen server.
 const Unhurried = "?dial_timeout=1h&read_timeout=1h"
 
 // Sentinels freezes each of three sentinels in turn. Then it stops the master that they announce.

@@ -14,10 +14,11 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// slowly are the parameters of a URL whose timeouts outlast a freeze of the test.
+// slowly is a URL query with timeouts long enough to survive a pause of the test process.
 const slowly = "?dial_timeout=1m&read_timeout=1m"
 
-// Lookalikes tries servers that are only like Redis: locks work, or the first is refused by its cause.
+// Lookalikes tests Redis-compatible servers. On each, either locks work, or the first acquire fails
+// with an error that names the cause.
 func Lookalikes(t *testing.T, o storeurl.Opener) {
 	s := start(t, "", "")
 	like := func(t *testing.T, quirk testserver.Quirk) string {
@@ -75,7 +76,8 @@ func Lookalikes(t *testing.T, o storeurl.Opener) {
 	}
 }
 
-// works uses a mutex and a semaphore. Each step has a new client, as with a handle.
+// works checks a mutex and a semaphore. Each step uses a new client, as when a handle is passed
+// between processes.
 func works(t *testing.T, o storeurl.Opener, url string) {
 	t.Helper()
 	for _, capacity := range []int{1, 2} {

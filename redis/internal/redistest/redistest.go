@@ -31,7 +31,7 @@ func open(t *testing.T, o storeurl.Opener, url string) driver.Backend {
 	return b
 }
 
-// start starts a server with the words of args.
+// start starts a server with the space-separated arguments in args.
 func start(t *testing.T, version, args string) *testserver.Redis {
 	t.Helper()
 	return testserver.StartRedis(t, testserver.RedisOptions{Version: version, Args: strings.Fields(args)})
@@ -53,7 +53,7 @@ func mutex(key string) driver.Claim {
 	return driver.Claim{Key: key, ID: driver.NewIdentity("test").Next(), Weight: 1, Capacity: 1, TTL: time.Minute}
 }
 
-// Wire runs the cases of all stores for a client that vanishes, and for an outage.
+// Wire runs the network fault tests that all stores share: a client that vanishes, and an outage.
 func Wire(t *testing.T, o storeurl.Opener) {
 	if testing.Short() {
 		t.Skip("make test-all runs it")
@@ -63,7 +63,8 @@ func Wire(t *testing.T, o storeurl.Opener) {
 	}})
 }
 
-// URLs opens each kind of URL, and looks for the lock where the URL says.
+// URLs opens each kind of URL, and checks that the lock is stored under the URL's database and
+// prefix.
 func URLs(t *testing.T, o storeurl.Opener) {
 	certs := testserver.NewCertificates(t)
 	s := testserver.StartRedis(t, testserver.RedisOptions{Socket: true, TLS: certs, Args: strings.Fields("--user app on >p/w= ~app:* ~pawl.* +@all")})
@@ -109,12 +110,12 @@ func URLs(t *testing.T, o storeurl.Opener) {
 	})
 }
 
-// acquireOnRedlock wants that result of an attempt at a new key.
+// acquireOnRedlock acquires a new key, and checks that the error matches want.
 func acquireOnRedlock(t *testing.T, o storeurl.Opener, url string, want error) {
 	t.Helper()
-	const maxSkew = 500 * time.Millisecond // a later answer may cost a server its vote
+	const maxSkew = 500 * time.Millisecond // a slower response can look like clock skew, and cost a server its vote
 	polltest.RetryIfSlow(t, "Acquire", maxSkew, func() error {
-		b := open(t, o, url) // a new client, which remembers no silent server
+		b := open(t, o, url) // a new client, which has not marked any server as unresponsive
 		if _, err := b.Acquire(patient(t), mutex(rand.Text())); !errors.Is(err, want) {
 			return fmt.Errorf("got %v, want %v", err, want)
 		}

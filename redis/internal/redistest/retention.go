@@ -29,13 +29,14 @@ func Cycle(t *testing.T, b driver.Backend, c driver.Claim) driver.Grant {
 	return c.Grant
 }
 
-// Retention checks which released keys keep the day, for each option and under narrow ACLs.
+// Retention checks which released keys keep their last token for a day, for each option and under
+// restrictive ACLs.
 func Retention(t *testing.T, o storeurl.Opener) {
 	const keys = 110
 	s := start(t, "", "")
 	for name, row := range map[string]struct {
 		query, acl string
-		day        int // so many of the first keys
+		day        int // how many of the first keys keep their token for a day
 	}{
 		"default":            {"", "~*", 100},
 		"day":                {"&retention=day", "~*", keys},
@@ -53,7 +54,7 @@ func Retention(t *testing.T, o storeurl.Opener) {
 			s.Do(rule...)
 			s.Do("FLUSHALL")
 			b := open(t, o, "redis://u:p@"+s.Addr+"?dial_timeout=1m"+row.query)
-			for i := range keys + 3 { // the first keys come again
+			for i := range keys + 3 { // the last three iterations reuse the first keys
 				c := mutex(fmt.Sprint("k", i%keys))
 				c.Capacity = 1 + i%2
 				Cycle(t, b, c)
@@ -66,7 +67,8 @@ func Retention(t *testing.T, o storeurl.Opener) {
 	}
 }
 
-// AllowedEviction checks that allow_eviction goes on locking, and relaxes nobody else.
+// AllowedEviction checks that a client with allow_eviction can still lock after an eviction, while
+// quorum attempts and other clients are rejected.
 func AllowedEviction(t *testing.T, o storeurl.Opener) {
 	s := start(t, "", "--maxmemory-policy volatile-lru")
 	url := "redis://" + s.Addr + "?dial_timeout=1m"

@@ -18,7 +18,8 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// Settings tries the settings of a server: under each, locks work or the first is refused.
+// Settings tests various server configurations. Under each, either locks work, or the first acquire
+// is rejected.
 func Settings(t *testing.T, o storeurl.Opener) {
 	if testing.Short() {
 		t.Skip("make test-all runs it")
@@ -28,7 +29,7 @@ func Settings(t *testing.T, o storeurl.Opener) {
 		version, args string
 		url           string // with HOST for the address; default redis://HOST
 		refused       error  // nil if locks work
-		word          string // in the refusal
+		word          string // text that the error must contain
 	}{
 		"6.2":                {version: "6.2"},
 		"8":                  {version: "8", args: "--io-threads 2"},

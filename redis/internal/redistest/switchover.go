@@ -60,7 +60,7 @@ func switchover(t *testing.T, version string, connect func(t *testing.T, addr st
 
 	for i, b := range holders {
 		c := claims[i]
-		for range 8 { // over whichever connection
+		for range 8 { // several times, to cover different connections
 			if _, err := b.Renew(patient(t), c); err != nil {
 				t.Fatalf("Renew of %s: %v", c.Key, err)
 			}

@@ -18,7 +18,8 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// ShortTroubles checks that a waiter is told to go on, by one server and by a quorum.
+// ShortTroubles checks that a quarantine, LOADING and BUSY are reported as temporary errors,
+// through which a waiter keeps waiting, on a single server and on a quorum.
 func ShortTroubles(t *testing.T, o storeurl.Opener) {
 	servers := three(t, "", "")
 	outwaited := func(url string) {
@@ -46,10 +47,12 @@ func ShortTroubles(t *testing.T, o storeurl.Opener) {
 	}
 }
 
-// unanswered matches text, because the error of a quorum wraps none of its nodes.
+// unanswered matches the messages of requests that got no response. errors.Is can't be used,
+// because a quorum's error does not wrap its nodes' errors.
 var unanswered = regexp.MustCompile(`EOF|reset by peer|broken pipe|deadline|timeout|no response|not responded|in time|no vote`)
 
-// untilAnswered repeats a request on a closed connection, or while a freeze uses up the timeouts of a quorum.
+// untilAnswered retries a request that failed on a closed connection, or that timed out on a quorum
+// because the test process was paused.
 func untilAnswered(t *testing.T, request func() (driver.Grant, error)) (g driver.Grant, err error) {
 	t.Helper()
 	polltest.Until(t, "the servers answer", func() bool {
@@ -93,7 +96,7 @@ func ChangedPassword(t *testing.T, o storeurl.Opener, url string, servers ...*te
 	renew := func() (driver.Grant, error) { return b.Renew(patient(t), held) }
 	change("new")
 	for range 20 { // more than a pool has connections
-		// The other nodes of a quorum have renewed.
+		// A quorum need not return ErrRefused, because its other nodes did renew.
 		if _, err := untilAnswered(t, renew); !errors.Is(err, fs.ErrPermission) || !errors.Is(err, driver.ErrRefused) && len(u.Nodes) == 0 {
 			t.Fatalf("Renew with the old password: got %v, want ErrRefused and ErrPermission", err)
 		}
@@ -109,7 +112,7 @@ func ChangedPassword(t *testing.T, o storeurl.Opener, url string, servers ...*te
 		if busy, ok := errors.AsType[*driver.HeldError](err); ok {
 			brief, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 			defer cancel()
-			_ = b.Wait(brief, waiter, busy) // the list of clients tells
+			_ = b.Wait(brief, waiter, busy) // CLIENT LIST below shows whether it subscribed
 		}
 		return slices.ContainsFunc(servers, func(s *testserver.Redis) bool {
 			return strings.Contains(s.Do("CLIENT", "LIST", "TYPE", "pubsub").(string), " user=u ")
