@@ -15,8 +15,8 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// Dialer returns how to connect to the servers of u with TLS, within timeout. If config is
-// nil it returns the Dial of u, which may be nil too.
+// Dialer returns a function that connects to the servers of u with TLS, within timeout. If config
+// is nil, it returns u.Dial, which may be nil too.
 func Dialer(u *storeurl.URL, config *tls.Config, timeout time.Duration) func(ctx context.Context, network, address string) (net.Conn, error) {
 	dial := u.Dial
 	if config == nil {
@@ -28,16 +28,17 @@ func Dialer(u *storeurl.URL, config *tls.Config, timeout time.Duration) func(ctx
 	return (&tlsDialer{plain: dial, config: config, ca: opening.NewCAFile(u), hosts: u.Hosts, timeout: timeout}).dial
 }
 
-// A tlsDialer accepts a certificate for the address that it dials, or for a host of the URL.
-// Clusters and sentinels announce IP addresses, which a provider's certificate seldom has. A server
-// with the certificate of a host of the URL could announce any address anyway.
+// A tlsDialer accepts a certificate that is valid for the dialled address, or for any host in the
+// URL. Clusters and sentinels announce IP addresses, which a provider's certificate rarely lists.
+// This is safe, because a server with a certificate for one of the URL's hosts could redirect the
+// client to any address anyway.
 type tlsDialer struct {
 	plain   func(ctx context.Context, network, address string) (net.Conn, error)
 	config  *tls.Config
 	ca      *opening.CAFile
 	hosts   []storeurl.Host
 	timeout time.Duration
-	names   sync.Map // address -> the name that its certificate had last, to save a handshake
+	names   sync.Map // address -> the host name that its certificate last matched, to save a handshake
 }
 
 func (d *tlsDialer) dial(ctx context.Context, network, address string) (net.Conn, error) {
@@ -79,11 +80,12 @@ func (d *tlsDialer) handshake(ctx context.Context, network, address, name string
 	return &secured{Conn: secure}, nil
 }
 
-// A secured connection tells why the server has refused it.
+// secured wraps a TLS connection so that the server's reason for rejecting it is not lost.
 //
-// In TLS 1.3 the server checks the client's certificate after the client's handshake has
-// ended. It sends an alert, and closes. If that comes before the first request, the write
-// fails and nobody reads the alert. So the first write leaves its failure to the next read.
+// In TLS 1.3 the server checks the client's certificate after the client's handshake has finished.
+// To reject it, the server sends an alert and closes the connection. If that happens before the
+// first request, the write fails, and the alert is never read. The first Write therefore ignores a
+// closed connection, so that the next Read reports the alert.
 type secured struct {
 	*tls.Conn
 	wrote atomic.Bool

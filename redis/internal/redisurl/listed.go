@@ -14,15 +14,15 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// Listed are the sentinels, or the nodes of a cluster, that a URL names. Any of them can tell
-// where the locks are, so a frozen one must not hold up a client.
+// Listed holds the sentinels or cluster nodes that a URL lists. Any of them can direct a client to
+// the right master, so a frozen one must not block the client.
 type Listed struct {
 	addrs     []string
 	sentinels bool
 	dial      func(ctx context.Context, network, address string) (net.Conn, error)
 
 	mu      sync.Mutex
-	givenUp map[string]time.Time // when each of addrs was given up last; guarded by mu
+	givenUp map[string]time.Time // when a request to each address was last abandoned; guarded by mu
 }
 
 // NewListed returns the servers of u. See [Dialer] for config and timeout.
@@ -59,9 +59,9 @@ func (l *Listed) announced(address string) string {
 		"give cluster-announce-ip and cluster-announce-port an address that clients can reach", address)
 }
 
-// dialSentinel returns a connection that is closed if it keeps a request waiting while a new
-// connection gets an answer. go-redis waits for the answers of all sentinels, and rueidis asks
-// one after the other.
+// dialSentinel connects to a sentinel. The connection is closed if a request on it hangs while some
+// sentinel responds on a new connection. Otherwise one frozen sentinel would block the client:
+// go-redis waits for all sentinels to reply, and rueidis asks them one at a time.
 func (l *Listed) dialSentinel(ctx context.Context, network, address string) (net.Conn, error) {
 	dialing, skip := context.WithCancelCause(ctx)
 	defer skip(nil)
@@ -87,7 +87,8 @@ func (l *Listed) watch(address string, skip func(error)) (stop func()) {
 	return stop
 }
 
-// A watchedConn is watched from each request to the next answer.
+// A watchedConn runs [Listed.AwaitOther] from each write until the next reply, and closes itself if
+// that returns an error.
 type watchedConn struct {
 	net.Conn
 	listed  *Listed
@@ -138,9 +139,10 @@ func (c *watchedConn) unwatch() {
 // headStart is how long a server may take before the others are asked.
 const headStart = 250 * time.Millisecond
 
-// AwaitOther returns an error if a request to address should be given up. That is when a listed
-// server has answered on a new connection, and as much time has passed again. End ctx when the
-// request is answered: then AwaitOther returns nil.
+// AwaitOther returns an error when a pending request to address should be abandoned. After
+// headStart, it pings the listed servers on new connections. Once one replies, the request gets
+// about as much extra time as that ping took. Cancel ctx when the request gets its reply, and
+// AwaitOther returns nil.
 func (l *Listed) AwaitOther(ctx context.Context, address string) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -166,13 +168,15 @@ func (l *Listed) AwaitOther(ctx context.Context, address string) error {
 	return nil
 }
 
-// givenUpTime is how long a node that was given up is no alternative to another one.
+// givenUpTime is how long alternatives omits a cluster node after a request to it was abandoned.
 const givenUpTime = 10 * time.Second
 
-// alternatives returns the servers whose answer is a reason to give up address.
+// alternatives returns the servers to ping in order to decide whether to abandon a request to
+// address.
 //
-// go-redis asks each node of a cluster once, and the wait includes the login. If logins are slow,
-// every node is slower than a ping. So the last node that is left keeps its whole timeout.
+// go-redis asks each cluster node only once, and that request includes authentication. If
+// authentication is slow, every node is slower than a ping, and all would be abandoned. Omitting
+// the nodes that were already abandoned gives the last node its full timeout.
 func (l *Listed) alternatives(address string) []string {
 	if l.sentinels {
 		return l.addrs
@@ -192,7 +196,7 @@ func (l *Listed) giveUp(address string) {
 	}
 }
 
-// answers reports whether the server at address says anything. A demand for a password counts.
+// answers reports whether the server at address replies to PING, even with an authentication error.
 func (l *Listed) answers(ctx context.Context, address string) bool {
 	c, err := l.dial(ctx, "tcp", address)
 	if err != nil {

@@ -9,9 +9,10 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// members are the IDs and addresses of the servers that one host of a URL counts to its store.
-// Replicas and dead servers are among them, so the members before and after a failover overlap.
-// They are empty if the host does not tell, or leads to no server that could grant a lock.
+// members are the IDs and addresses of the servers that one of a URL's hosts reports as part of its
+// deployment. They include replicas and dead servers, so the lists from before and after a failover
+// overlap. The list is empty if the host does not provide it, or knows no server that could grant a
+// lock.
 //
 // Nothing simpler identifies a store: a cluster has no ID, and sentinels name different masters
 // during a failover.
@@ -19,7 +20,7 @@ type members []string
 
 var errLogin = errors.New("the host rejected the credentials")
 
-// askMembers asks the host of u at conn.
+// askMembers requests the member list over conn, which is a connection to one of the hosts of u.
 func askMembers(conn io.ReadWriter, u *storeurl.URL) (members, error) {
 	if u.Kind().Name == Sentinel {
 		r, err := exchangeAs(conn, u.Get("sentinel_username"), u.Get("sentinel_password"),
@@ -47,7 +48,7 @@ func askMembers(conn io.ReadWriter, u *storeurl.URL) (members, error) {
 	return nodeMembers(r[0].text), nil
 }
 
-// exchangeAs is exchange after a login.
+// exchangeAs is like exchange, but sends AUTH first if there are credentials.
 func exchangeAs(conn io.ReadWriter, user, password string, commands ...[]string) ([]reply, error) {
 	if user == "" && password == "" {
 		return exchange(conn, commands...)
@@ -66,8 +67,9 @@ func exchangeAs(conn io.ReadWriter, user, password string, commands ...[]string)
 	return r[1:], nil
 }
 
-// watchedMembers reads the answers of a sentinel. A sentinel that has started with an old
-// configuration may watch a dead server, or a replica, and know nothing else.
+// watchedMembers parses the replies to SENTINEL MASTER and SENTINEL REPLICAS. It returns nil unless
+// the master is live: a sentinel that started with an outdated configuration may know only a dead
+// server or a replica.
 func watchedMembers(master, replicas reply) (m members) {
 	live := master.field("flags").text == "master" && master.field("role-reported").text == "master" && master.field("runid").text != ""
 	if !live || replicas.refused {
@@ -97,7 +99,7 @@ func shardMembers(shards reply) (m members) {
 
 // nodeMembers reads the answer to CLUSTER NODES.
 func nodeMembers(nodes string) (m members) {
-	const beforeSlots = 8 // words of a line
+	const beforeSlots = 8 // number of fields that precede a node's slots
 	slots := false
 	for line := range strings.Lines(nodes) {
 		if words := strings.Fields(line); len(words) >= beforeSlots {
@@ -110,7 +112,8 @@ func nodeMembers(nodes string) (m members) {
 	return m
 }
 
-// unrelated returns two hosts that no chain of common members connects.
+// unrelated returns the indexes of two hosts whose member lists don't overlap, either directly or
+// through other hosts.
 func unrelated(hosts []members) (first, other int, found bool) {
 	tells := func(m members) bool { return len(m) > 0 }
 	if first = slices.IndexFunc(hosts, tells); first < 0 {

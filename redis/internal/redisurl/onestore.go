@@ -12,9 +12,9 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// oneStore refuses a URL whose listed hosts lead to two clusters, or to two unrelated masters. A client
-// library believes the first host that answers, so two clients could hold the same lock.
-// A holder can still renew and release.
+// oneStore wraps a backend, and rejects requests if the URL's hosts belong to two clusters, or
+// monitor two unrelated masters. A client library trusts the first host that responds, so two
+// clients could hold the same lock. A holder can still renew and release.
 type oneStore struct {
 	driver.Backend
 	url    *storeurl.URL
@@ -23,19 +23,19 @@ type oneStore struct {
 	close  context.CancelFunc
 
 	mu      sync.Mutex
-	hosts   []members     // what each host has told; guarded by mu
-	refusal error         // follows from hosts; guarded by mu
+	hosts   []members     // the members that each host last reported; guarded by mu
+	refusal error         // non-nil if hosts shows two unrelated stores; guarded by mu
 	asking  bool          // a survey is under way; guarded by mu
-	next    time.Time     // of the next survey, zero until a host has answered; guarded by mu
+	next    time.Time     // earliest time for the next survey, zero until a host has responded; guarded by mu
 	ready   chan struct{} // closed when requests need not wait for the survey; guarded by mu
 }
 
 const (
 	surveyTimeout = 5 * time.Second
-	surveyAgain   = 5 * time.Second // while the client refuses
+	surveyAgain   = 5 * time.Second // interval between surveys while requests are being rejected
 )
 
-// withOneStore returns b with the check, if u has several hosts.
+// withOneStore wraps b in a oneStore if u has several hosts.
 func withOneStore(b driver.Backend, u *storeurl.URL) (driver.Backend, error) {
 	if len(u.Hosts) < 2 {
 		return b, nil
@@ -96,8 +96,9 @@ func (s *oneStore) Close() error {
 	return s.Backend.Close()
 }
 
-// check returns the refusal, if there is one. It waits only for the first survey that gets an
-// answer. Only a client that refuses makes later surveys, in the background.
+// check returns an error if the hosts belong to different stores. It waits for a survey only until
+// one has got a response. After that, the hosts are surveyed again only while requests are being
+// rejected, and in the background.
 func (s *oneStore) check(ctx context.Context) error {
 	s.mu.Lock()
 	if !s.asking && (s.next.IsZero() || s.refusal != nil && !time.Now().Before(s.next)) {
@@ -119,9 +120,9 @@ func (s *oneStore) check(ctx context.Context) error {
 	return s.refusal
 }
 
-// survey asks all hosts at once. A frozen host must not hold up a client. So after the first
-// answer the others get as long again, and a head start. Then survey calls ready. A later
-// answer still counts for later requests.
+// survey asks all hosts for their members concurrently, and calls ready when requests may proceed.
+// A frozen host must not block the client, so after the first reply the other hosts get only the
+// time that it took, plus headStart. Replies that arrive after that still affect later requests.
 func (s *oneStore) survey(ready func()) {
 	defer ready()
 	ctx, cancel := context.WithTimeout(s.closed, surveyTimeout)
@@ -132,7 +133,7 @@ func (s *oneStore) survey(ready func()) {
 		all.Go(func() {
 			m, err := s.ask(ctx, h.Addr())
 			if err != nil {
-				return // its last answer stays, because a refusal must outlast the silence of one store
+				return // keep the host's last reply, so that requests stay rejected while one of two stores is down
 			}
 			s.mu.Lock()
 			defer s.mu.Unlock()
@@ -151,7 +152,7 @@ func (s *oneStore) survey(ready func()) {
 	}
 }
 
-// judge returns the refusal for two stores, or nil. mu is held.
+// judge returns an error if s.hosts shows two unrelated stores. The caller holds s.mu.
 func (s *oneStore) judge() error {
 	first, other, found := unrelated(s.hosts)
 	if !found {

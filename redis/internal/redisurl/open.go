@@ -15,7 +15,7 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// A Client is what a [Library] makes of a URL.
+// A Client is the Redis client that a [Library] creates for a URL.
 type Client struct {
 	Node redis.Node
 	Info func(context.Context) (string, error) // sends INFO
@@ -38,7 +38,7 @@ func (l Library) open(u *storeurl.URL) (driver.Backend, error) {
 	return withOneStore(opening.Own(b, client), u)
 }
 
-// openQuorum returns the backend of independent servers.
+// openQuorum returns a Redlock backend on the independent servers in u.Nodes.
 func (l Library) openQuorum(u *storeurl.URL) (driver.Backend, error) {
 	var names []string
 	for _, n := range u.Nodes {

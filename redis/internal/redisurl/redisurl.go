@@ -1,4 +1,4 @@
-// Package redisurl reads the URLs of Redis and opens them, for every client library.
+// Package redisurl parses and opens Redis URLs. The adapters of all client libraries share it.
 package redisurl
 
 import (
@@ -32,11 +32,11 @@ var (
 	errSeveral   = errors.New("several URLs form a quorum: they must be all redis:// or all rediss://, and may differ only in host, user and password")
 )
 
-// A Library is a client library of Redis.
+// A Library holds the parts of opening a URL that depend on the Redis client library.
 type Library struct {
 	// Check checks the parameters in Tunable. Its error completes "the parameter …".
 	Check func(u *storeurl.URL) error
-	// Dial returns the client for a URL without Nodes. It does no I/O but to read certificates.
+	// Dial returns the client for a URL without Nodes. Its only I/O is reading certificates.
 	Dial func(u *storeurl.URL) (Client, error)
 }
 
@@ -100,7 +100,7 @@ func (l Library) parameters() []storeurl.Parameter {
 		opening.Names("addr redis_cluster redis_sentinel", func(*storeurl.URL, string) error {
 			return errors.New("is for several servers: write redis+cluster://h1,h2 or redis+sentinel://s1,s2/NAME")
 		}),
-		// The core retries and keeps deadlines by itself.
+		// These are accepted but ignored, because pawl handles retries and deadlines itself.
 		opening.Names("max_retries min_retry_backoff max_retry_backoff retry_on_timeout timeout socket_timeout socket_connect_timeout "+
 			"socket_keepalive health_check_interval max_connections decode_responses encoding family client_class client_cache", opening.Ignore))
 	for name := range strings.FieldsSeq(Tunable) {
@@ -116,7 +116,8 @@ func (l Library) parameters() []storeurl.Parameter {
 	return list
 }
 
-// Tunable are the parameters that the library reads, under the names of go-redis.
+// Tunable lists the URL parameters that are passed on to the client library, by their go-redis
+// names.
 const Tunable = "protocol client_name dial_timeout read_timeout write_timeout pool_size pool_timeout pool_fifo " +
 	"min_idle_conns max_idle_conns max_active_conns conn_max_idle_time conn_max_lifetime"
 
@@ -168,7 +169,8 @@ func fitsRedlock(u *storeurl.URL) error {
 	return nil
 }
 
-// verifies notes for cleanURL that a parameter has said how certificates are checked.
+// verifies is a temporary parameter, which tells cleanURL that the URL configures certificate
+// verification.
 const verifies = "verifyPeer"
 
 func readInsecure(u *storeurl.URL, value string) error {
@@ -176,7 +178,8 @@ func readInsecure(u *storeurl.URL, value string) error {
 	return opening.Insecure(u, value)
 }
 
-// cleanURL ends RawPath with the number of the database. For Sentinel, Path becomes the master.
+// cleanURL validates and normalizes u. RawPath then ends with the database number, except for a
+// socket or a cluster. For Sentinel, Path becomes the master's name.
 func cleanURL(u *storeurl.URL) error {
 	kind := u.Kind().Name
 	aboutTLS := u.TLS != (storeurl.TLS{}) || u.Get(verifies)+u.Get("ssl_check_hostname") != ""
@@ -226,7 +229,7 @@ func cleanURL(u *storeurl.URL) error {
 			n.Scheme, n.Hosts, n.Nodes = strings.TrimPrefix(u.Scheme, "redlock+"), []storeurl.Host{h}, nil
 			u.Nodes = append(u.Nodes, &n)
 		}
-		u.User, u.Password, u.HasPassword = "", "", false // the nodes have them
+		u.User, u.Password, u.HasPassword = "", "", false // each node has its own copy of the credentials
 		return fitsRedlock(u)
 	}
 	return nil

@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// A reply is an answer in RESP2. An error of the server has neither text nor items.
+// A reply is a parsed RESP2 value. For an error reply, only refused is set.
 type reply struct {
 	text    string
 	items   []reply

@@ -7,7 +7,8 @@ import (
 	"github.com/pawlock/pawl/internal/percent"
 )
 
-// rewriteURL turns what providers and frameworks print into a URL. It leaves other text alone.
+// rewriteURL converts the connection strings of hosting providers and other frameworks to a pawl
+// URL. It leaves other text alone.
 func rewriteURL(text string) string {
 	text = fromSettings(fromCommand(text))
 	scheme, rest, ok := strings.Cut(text, "://")
@@ -40,7 +41,7 @@ func with(url, name, value string) string {
 	return url + "&" + name + "=" + percent.Encode(value, "&")
 }
 
-// fromCommand reads redis-cli --tls -u URL.
+// fromCommand extracts the URL from a command line such as "redis-cli --tls -u URL".
 func fromCommand(text string) string {
 	words := strings.Fields(text)
 	secure := slices.Contains(words, "--tls")
@@ -58,8 +59,8 @@ func fromCommand(text string) string {
 	return url
 }
 
-// fromCelery reads what follows the first scheme of sentinel://s1/0;sentinel://s2/0. The
-// number is the database: Celery names the master elsewhere.
+// fromCelery converts Celery's form, sentinel://s1/0;sentinel://s2/0, given without its first
+// scheme. The path is the database number, because Celery configures the master's name separately.
 func fromCelery(rest string) string {
 	authority, _, _ := strings.Cut(rest, "/")
 	user := authority[:strings.LastIndexByte(authority, '@')+1]
@@ -79,7 +80,7 @@ func fromCelery(rest string) string {
 func fromSettings(text string) string {
 	items := strings.Split(text, ",")
 	first := slices.IndexFunc(items, func(item string) bool { return strings.Contains(item, "=") })
-	if first < 1 || strings.Contains(text, "@tcp(") { // MySQL
+	if first < 1 || strings.Contains(text, "@tcp(") { // "@tcp(" marks a MySQL DSN
 		return text
 	}
 	hosts := items[:first]
