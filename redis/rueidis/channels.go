@@ -6,13 +6,13 @@ import (
 	"github.com/redis/rueidis"
 )
 
-// maxChannels is how many channels one command names.
+// maxChannels limits the channels in one SUBSCRIBE or UNSUBSCRIBE command.
 const maxChannels = 500
 
 // channelChanges queues the commands of a subscription. Consecutive changes of one kind share a
 // command, because each command takes a round trip, and thousands of waits can end together.
 type channelChanges struct {
-	ready chan struct{} // has room for one; each value permits one call of next
+	ready chan struct{} // capacity 1; receive from it before each call of next
 
 	mu    sync.Mutex
 	queue []channelChange // guarded by mu

@@ -25,8 +25,8 @@ func (n *node) Pin(ctx context.Context, _ string) (redis.Conn, error) {
 	return &conn{node: n, client: c, own: own, giveBack: giveBack}, nil
 }
 
-// A conn is one connection, taken from the pool with the first command. If a command on
-// it was given up, it does not go back to the pool.
+// A conn is one connection, taken from the pool with the first command. If one of its commands got
+// no reply, it is closed instead of being returned to the pool.
 type conn struct {
 	node     *node
 	client   rueidis.Client // owns the connection
@@ -45,8 +45,9 @@ func (c *conn) Eval(ctx context.Context, script string, keys []string, args ...a
 	return c.eval(ctx, "EVAL", script, keys, args)
 }
 
-// maxStale is how many connections to a replica one request drops. After a switchover the
-// pool is full of them, and rueidis does not tell its size.
+// maxStale limits how many connections one request discards after READONLY errors. After a
+// switchover all pooled connections go to the old master, and rueidis does not expose the pool's
+// size.
 const maxStale = 32
 
 func (c *conn) eval(ctx context.Context, verb, script string, keys []string, args []any) (any, error) {
@@ -62,7 +63,7 @@ func (c *conn) eval(ctx context.Context, verb, script string, keys []string, arg
 		finish(ctx, c.own.Close)
 		own, giveBack, late := dedicate(ctx, c.client)
 		if late != nil {
-			c.giveBack = func() {} // closing has given it back
+			c.giveBack = func() {} // Close has already returned the old connection to the pool
 			return v, err
 		}
 		c.own, c.giveBack = own, giveBack
@@ -99,11 +100,11 @@ func (c *conn) do(ctx context.Context, cmd rueidis.Completed) rueidis.RedisResul
 // Close implements redis.Conn.
 func (c *conn) Close() error {
 	if c.failed {
-		go c.own.Close() // giveBack may send a command, and wait for its answer without a limit
+		go c.own.Close() // avoid giveBack, which may send a command and wait forever for the reply
 		return nil
 	}
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()
-	finish(ended, c.giveBack) // only for the grace: the server may have frozen since its last answer
+	finish(ended, c.giveBack) // waits only for the grace period, because the server may have frozen since its last reply
 	return nil
 }

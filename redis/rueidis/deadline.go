@@ -12,9 +12,9 @@ import (
 	"github.com/pawlock/pawl/redis/internal/deadline"
 )
 
-// Rueidis does not always return when its context ends. A request waits for the dial of another
-// goroutine, and for up to a second while a connection closes. Dedicate takes no context at all.
-// So such calls run on a goroutine of their own, and their callers can leave.
+// Rueidis does not always return when its context is done. A request can block on another
+// goroutine's dial, or for up to a second while a connection closes, and Dedicate takes no context
+// at all. Such calls therefore run on a separate goroutine, so that the caller can return on time.
 
 // grace returns how long a caller waits for rueidis after ctx has ended. At the deadline of a request
 // rueidis may close its shared connection, even if the request was cancelled before. The caller
@@ -36,13 +36,14 @@ func send(ctx context.Context, c rueidis.CoreClient, cmd rueidis.Completed) ruei
 	return answer
 }
 
-// repeatIfInterrupted calls request a second time if the context of another request has ended it.
-// Rueidis dials and reads for all users of a shared connection with the context of the first one.
-// When that ends, they all get its error.
+// repeatIfInterrupted retries request once if it failed because another request's context was done.
+// Rueidis dials and reads a shared connection with the context of its first user, and returns that
+// context's error to all users.
 //
-// The first copy may have reached the server. So if the second one fails, the first error stays,
-// which does not say that nothing was done. The exception is NOSCRIPT, for which the caller sends
-// the source: the first copy has got the same answer, unless the server lost its scripts just then.
+// The first request may have reached the server. If the retry fails too, the first error is
+// therefore returned, so that the outcome remains unknown. The exception is NOSCRIPT, which the
+// caller needs in order to send the script's source. The first request must have got NOSCRIPT too,
+// unless the server lost its scripts between the two.
 func repeatIfInterrupted(ctx context.Context, request func() rueidis.RedisResult) rueidis.RedisResult {
 	first := request()
 	err := first.NonRedisError()
@@ -76,7 +77,7 @@ func dedicate(ctx context.Context, c rueidis.Client) (own rueidis.DedicatedClien
 	return l.own, l.giveBack, err
 }
 
-// finish waits for call until ctx has ended and its grace is over.
+// finish runs call and waits for it, but no longer than the grace period after ctx is done.
 func finish(ctx context.Context, call func()) {
-	_, _ = deadline.Await(ctx, grace, func() struct{} { call(); return struct{}{} }, nil) // call goes on anyway
+	_, _ = deadline.Await(ctx, grace, func() struct{} { call(); return struct{}{} }, nil) // on a timeout, call continues in the background
 }

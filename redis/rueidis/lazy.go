@@ -13,18 +13,17 @@ import (
 	"github.com/pawlock/pawl/redis/internal/failure"
 )
 
-// Dial returns the server of option for [redis.New], and a function that closes the
-// connections to it:
+// Dial returns a node for [redis.New] that connects with option, and a function that closes its
+// connections:
 //
 //	node, hangUp := rueidis.Dial(rueidis.ClientOption{InitAddress: []string{"localhost:6379"}})
 //	defer hangUp()
 //	backend, err := redis.New(node, nil)
 //
-// Dial does not connect. The first request does, and if that fails, later ones try again.
-// So the server may be down when your program starts, which is an error with
-// rueidis.NewClient. Requests before the connection are refused with [driver.ErrRefused],
-// after Dialer.Timeout at the latest (default 5 s). Dial sets DisableCache, because locks
-// must not be read from a cache.
+// Dial does not connect. The first request does, and if that fails, later requests try again.
+// Unlike with rueidis.NewClient, the server may therefore be down when your program starts. A
+// request that can't connect fails with [driver.ErrRefused], after Dialer.Timeout at the latest
+// (default 5 s). Dial sets DisableCache, because locks must not be read from a cache.
 //
 // Close the backend before you call hangUp. After hangUp every request fails with
 // [driver.ErrClosed].
@@ -34,13 +33,13 @@ func Dial(option rueidis.ClientOption) (_ redis.Node, hangUp func()) {
 	return newNode(l.get), func() { l.Close() }
 }
 
-// A lazy client is made by one goroutine at a time, for all that want it.
+// lazy creates a rueidis client on first use. Concurrent callers share one connection attempt.
 type lazy struct {
 	option rueidis.ClientOption
 
 	mu     sync.Mutex
 	client rueidis.Client // nil until it is connected; guarded by mu
-	dial   *dial          // in progress, nil if none is; guarded by mu
+	dial   *dial          // the connection attempt in progress, or nil; guarded by mu
 	closed bool           // guarded by mu
 }
 
@@ -84,7 +83,7 @@ func (l *lazy) connect(d *dial) {
 	defer l.mu.Unlock()
 	switch {
 	case err != nil:
-		if c != nil { // with ForceSingleClient
+		if c != nil { // with ForceSingleClient, NewClient can return both a client and an error
 			c.Close()
 		}
 		if errors.As(err, new(*rueidis.RedisError)) {

@@ -18,10 +18,10 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// Opener returns the opener of Redis and Valkey: a server, Sentinel, or Redlock. It reads
-// the same URLs as that of package goredis, and checks the nodes of Redlock alike. A cluster
-// is [driver.ErrUnsupported]. The parameters for the pool of go-redis, and its read_timeout
-// and write_timeout, have no effect.
+// Opener returns the opener for Redis and Valkey URLs: a single server, Sentinel or Redlock. It
+// accepts the same URLs as the opener in package goredis, and checks Redlock nodes in the same way.
+// Opening a cluster URL returns [driver.ErrUnsupported]. The go-redis pool parameters, read_timeout
+// and write_timeout have no effect.
 func Opener() storeurl.Opener {
 	return redisurl.Library{
 		Check: func(u *storeurl.URL) error {
@@ -51,7 +51,7 @@ func dialURL(u *storeurl.URL) (redisurl.Client, error) {
 		user, password, err := redisurl.Credentials(u)
 		return rueidis.AuthCredentials{Username: user, Password: password}, err
 	}
-	toSentinel := new(tls.Config) // only tells DialCtxFn what it dials
+	toSentinel := new(tls.Config) // a marker, by which DialCtxFn recognises that it is dialling a sentinel
 	network, connect := "tcp", redisurl.Dialer(u, o.TLSConfig, o.Dialer.Timeout)
 	switch u.Kind().Name {
 	case redisurl.Cluster:
@@ -81,8 +81,9 @@ func dialURL(u *storeurl.URL) (redisurl.Client, error) {
 	return redisurl.Client{Node: n, Info: n.info, Closer: l}, nil
 }
 
-// A sentinelConn leads to a sentinel. Rueidis asks one function for the logins of sentinels and of
-// servers, and gives it only the remote address. So the type of that address tells them apart.
+// A sentinelConn is a connection to a sentinel. Rueidis calls the same credentials function for
+// sentinels and servers, and passes it only the remote address, so a sentinel's address is marked
+// with the type sentinelAddr.
 type sentinelConn struct{ net.Conn }
 
 type sentinelAddr struct{ net.Addr }
@@ -100,7 +101,7 @@ func tuning(u *storeurl.URL) (rueidis.ClientOption, error) {
 	}
 	text := cmp.Or(u.Get("dial_timeout"), "0")
 	if _, err := strconv.Atoi(text); err == nil {
-		text += "s" // as go-redis reads it
+		text += "s" // a bare number means seconds, as in go-redis
 	}
 	timeout, err := time.ParseDuration(text)
 	if err != nil || timeout < 0 {

@@ -10,8 +10,8 @@ import (
 	"github.com/pawlock/pawl/redis/internal/overdue"
 )
 
-// avoidance is how long requests avoid the shared connections after one of them was dead.
-// Nobody can close those but rueidis. By default it finds a dead one within eleven seconds.
+// avoidance is how long requests avoid rueidis's shared connections after one was found dead. Only
+// rueidis can close those connections, and by default it detects a dead one within eleven seconds.
 const avoidance = time.Minute
 
 // watch watches a request of c. If it gets no answer though another connection does, later
@@ -37,12 +37,12 @@ func (n *node) avoidsShared() bool {
 	return until != nil && time.Now().Before(*until)
 }
 
-// pingDedicated pings one connection of the pool after the other, and reports whether one has
-// answered.
+// pingDedicated pings successive connections from the pool of dedicated connections, and reports
+// whether any ping got a reply.
 //
-// It does not wait for the answers. So it takes all idle connections in a moment, and then
-// Dedicate makes a new one, which takes a round trip. A frozen server holds up the loop there,
-// and gets no flood of connections. The loop ends with the first ping that ends.
+// The loop does not wait for replies, so it quickly takes all idle connections. Dedicate then has
+// to open a new one, which takes a round trip. A frozen server blocks the loop at that point, and
+// is therefore not flooded with connections. The loop stops as soon as any ping succeeds or fails.
 func pingDedicated(ctx context.Context, c rueidis.Client) bool {
 	ended := make(chan bool, maxPool)
 	sent := 0
@@ -56,7 +56,7 @@ func pingDedicated(ctx context.Context, c rueidis.Client) bool {
 			giveBack()
 			ended <- answered
 		}()
-		runtime.Gosched() // if Dedicate fails at once, so does the ping
+		runtime.Gosched() // let the ping run: if Dedicate failed immediately, the ping fails too, and stops the loop
 	}
 	for range sent {
 		if <-ended {
@@ -69,9 +69,9 @@ func pingDedicated(ctx context.Context, c rueidis.Client) bool {
 	return ping(ctx, own, own.B().Ping().Build())
 }
 
-// pingPooled pings ever more connections at once, until one answers. With DisableAutoPipelining
-// the requests use a second pool, which Dedicate does not reach. A dead connection keeps its ping
-// until the timeout, so the next ping takes another one.
+// pingPooled sends concurrent pings, doubling their number until one gets a reply. It cleans the
+// second pool that requests use with DisableAutoPipelining, which Dedicate does not reach. A ping
+// on a dead connection occupies it until the timeout, so the other pings use other connections.
 func pingPooled(ctx context.Context, c rueidis.Client, pause time.Duration) {
 	answered := make(chan struct{}, 2*maxPool)
 	for n := 1; n <= maxPool; n *= 2 {
@@ -89,13 +89,13 @@ func pingPooled(ctx context.Context, c rueidis.Client, pause time.Duration) {
 			return
 		case <-time.After(pause):
 		}
-		if !pingDedicated(ctx, c) || len(answered) > 0 { // a server that has frozen meanwhile must get no flood
+		if !pingDedicated(ctx, c) || len(answered) > 0 { // don't flood a server that has frozen in the meantime
 			return
 		}
 	}
 }
 
-// maxPool is more connections than a pool has.
+// maxPool is an upper bound on the size of a connection pool.
 const maxPool = 1 << 14
 
 // ping reports whether the server answers cmd within half of the time that ctx has left.

@@ -1,11 +1,11 @@
-// Package rueidis keeps pawl's locks in Redis, through a client of rueidis:
+// Package rueidis stores pawl's locks in Redis, using a rueidis client:
 //
 //	client, err := pawl.New(rueidis.New(client), nil)
 //
-// Rueidis sends the requests of many goroutines together over few connections, so a
-// process that takes many locks at once spends less on each. pawl never closes your
-// client. But if the server answers READONLY, pawl makes it close one connection, to find
-// the new master. Your commands that are on that connection at that moment can fail.
+// Rueidis pipelines the requests of many goroutines over a few connections, which lowers the cost
+// per lock in a process that takes many locks concurrently. pawl never closes your client. However,
+// if the server replies READONLY, pawl has one connection closed in order to find the new master.
+// Your own commands that are in flight on that connection can then fail.
 //
 // The client must be for a single server or for Sentinel. A cluster is refused with
 // [driver.ErrUnsupported]: use redis/goredis for that.
@@ -30,8 +30,8 @@ import (
 	"github.com/pawlock/pawl/redis/internal/overdue"
 )
 
-// New returns a backend on the server of client, with the default options. It does
-// no I/O. A nil client panics.
+// New returns a backend that uses client, with the default options. It does no I/O. New panics if
+// client is nil.
 func New(client rueidis.Client) driver.Backend {
 	b, err := redis.New(NewNode(client), nil)
 	if err != nil {
@@ -40,11 +40,11 @@ func New(client rueidis.Client) driver.Backend {
 	return b
 }
 
-// NewNode returns the server of client for [redis.New], which takes options:
+// NewNode adapts client for [redis.New], which accepts options:
 //
 //	backend, err := redis.New(rueidis.NewNode(client), &redis.Options{Prefix: "app:"})
 //
-// A nil client panics.
+// NewNode panics if client is nil.
 func NewNode(client rueidis.Client) redis.Node {
 	if client == nil {
 		panic("rueidis: the client is nil")
@@ -52,13 +52,13 @@ func NewNode(client rueidis.Client) redis.Node {
 	return newNode(func(context.Context) (rueidis.Client, error) { return client, nil })
 }
 
-// A node is a server. With Dial, its client is made later.
+// A node implements redis.Node. If it comes from Dial, its client is created on first use.
 type node struct {
 	client   func(context.Context) (rueidis.Client, error)
 	gatherer gather.Gatherer[*request]
 
-	drops    atomic.Int64  // of the shared connection, see drop
-	dropping chan struct{} // has room for one: the caller that drops it
+	drops    atomic.Int64  // how often drop has replaced the shared connection
+	dropping chan struct{} // a semaphore of 1 that serializes calls of drop
 
 	pushless atomic.Bool // the server has failed checkPushes
 
@@ -66,23 +66,23 @@ type node struct {
 	checks     overdue.Limiter
 	avoidUntil atomic.Pointer[time.Time] // until when requests avoid the shared connections, see watch
 
-	pings       inflight.Call             // of dropClosed
-	unreachable atomic.Bool               // those pings have failed, and so has each request since
+	pings       inflight.Call             // the round of pings that dropClosed has in flight
+	unreachable atomic.Bool               // the pings of dropClosed failed, and so has every request since
 	firstUntil  atomic.Pointer[time.Time] // see usesFirst
 	pinned      atomic.Bool               // Pin was called
 }
 
 // A request is a command and, later, its answer.
 type request struct {
-	client rueidis.Client // the same for all
+	client rueidis.Client // the same for all requests in a batch
 	cmd    rueidis.Completed
 	answer rueidis.RedisResult
 }
 
-// newNode gathers requests into batches. Rueidis has batches too, but mostly writes each
-// request by itself. That takes more processor time than everything else that pawl does
-// for a lock. An own connection for each batch would be even faster, but
-// rueidis.Client.Dedicate may wait for one without end.
+// newNode returns a node that batches concurrent requests. Rueidis batches too, but usually writes
+// each request separately, which takes more CPU time than everything else that pawl does for a
+// lock. A dedicated connection per batch would be faster still, but rueidis.Client.Dedicate can
+// block indefinitely.
 func newNode(client func(context.Context) (rueidis.Client, error)) *node {
 	return &node{client: client, dropping: make(chan struct{}, 1), gatherer: gather.Gatherer[*request]{
 		One: func(ctx context.Context, r *request) { r.answer = send(ctx, r.client, r.cmd) },
@@ -132,7 +132,7 @@ func (n *node) eval(ctx context.Context, verb, script string, keys []string, arg
 		if !failure.ReadOnly(err) {
 			return v, err
 		}
-		n.avoidUntil.Store(nil) // the pool leads to the old master too, and drop mends only a shared connection
+		n.avoidUntil.Store(nil) // stop using the pool: it is connected to the old master too, and drop replaces only a shared connection
 		if repeated || !n.drop(ctx, c, drops) {
 			return v, err
 		}
@@ -152,7 +152,7 @@ func (n *node) gather(ctx context.Context, c rueidis.Client, cmd command) rueidi
 	return r.answer
 }
 
-// do sends a command that is no script.
+// do sends a command other than a script.
 func (n *node) do(ctx context.Context, c rueidis.Client, words ...string) rueidis.RedisResult {
 	return repeatIfInterrupted(ctx, func() rueidis.RedisResult {
 		watched := n.watch(ctx, c)
@@ -162,13 +162,14 @@ func (n *node) do(ctx context.Context, c rueidis.Client, words ...string) rueidi
 	})
 }
 
-// A command is one that is not built yet. Rueidis does not export its type.
+// A command is a rueidis command builder, whose concrete type is not exported.
 type command interface {
 	Build() rueidis.Completed
 	Blocking() rueidis.Completed
 }
 
-// build builds cmd. Rueidis sends a blocking command through its pool.
+// build builds cmd. While the shared connections are being avoided, it marks cmd as blocking, which
+// makes rueidis send it through the pool.
 func (n *node) build(cmd command) rueidis.Completed {
 	if n.avoidsShared() {
 		return cmd.Blocking()
@@ -176,13 +177,14 @@ func (n *node) build(cmd command) rueidis.Completed {
 	return cmd.Build()
 }
 
-// drop replaces the first connection of c, unless that was done since a caller counted
-// drops. It reports false if ctx ends before its turn.
+// drop replaces the first shared connection of c, unless another goroutine has done so since the
+// caller read drops from n.drops. It reports false if ctx is done while it waits for another call
+// of drop.
 //
-// After a switchover the address leads to the new master, but rueidis keeps its connections
-// to the old one, and has no way to close one. So we ask the server to close it. A command
-// with a key goes over any of the shared connections, and one without over the first. So
-// from now on we don't tell rueidis our keys.
+// After a switchover, the address points to the new master, but rueidis keeps its connections to
+// the old one. It has no API to close one, so drop sends QUIT. Rueidis sends a command with a key
+// over any shared connection, and a command without a key over the first. From now on, keys are
+// therefore passed as plain arguments, so that scripts use the replaced connection.
 func (n *node) drop(ctx context.Context, c rueidis.Client, drops int64) bool {
 	select {
 	case n.dropping <- struct{}{}:
@@ -267,20 +269,19 @@ func value(m rueidis.RedisMessage) (any, error) {
 // A serverError is an error that the server sent.
 type serverError struct{ error }
 
-// RedisError marks it.
+// RedisError marks the error as an error reply from the server, as [redis.Node] requires.
 func (*serverError) RedisError() {}
 
 // Unwrap lets errors.As find the error of rueidis.
 func (e *serverError) Unwrap() error { return e.error }
 
-// sent adds details to the error of a command that c has sent.
+// sent converts the error of a command on c to the form that [redis.Node] requires.
 func sent(ctx context.Context, c rueidis.CoreClient, err error) error {
 	if _, ok := rueidis.IsRedisErr(err); ok {
 		return &serverError{err}
 	}
-	// When a client of Sentinel moves to another server, it closes the old connection,
-	// and returns ErrClosing once. A client that was closed returns it each time. So ask
-	// again.
+	// A Sentinel client returns ErrClosing once when it switches servers and closes the old
+	// connection. A closed client returns it every time, so a ping tells the two cases apart.
 	if errors.Is(err, rueidis.ErrClosing) && errors.Is(send(ctx, c, c.B().Ping().Build()).Error(), rueidis.ErrClosing) {
 		return fmt.Errorf("%w: %w", driver.ErrClosed, err)
 	}

@@ -13,13 +13,13 @@ import (
 	"github.com/pawlock/pawl/redis/internal/overdue"
 )
 
-// heartbeat is how long a subscription may be silent before it is probed. The answer may
-// take as long again.
+// heartbeat is how long a subscription may be idle before it is pinged, and also the ping's
+// timeout.
 const heartbeat = 3 * time.Second
 
-// A subscription has its own connection. The goroutine that reads it must never wait, or
-// it can't read the answer to a probe. So it puts messages on a heap, and Receive takes
-// them from there.
+// A subscription has its own connection. The goroutine that reads the connection must never block,
+// or it would miss the reply to a ping. It therefore appends messages to an unbounded FIFO buffer,
+// the field heap, from which Receive takes them.
 type subscription struct {
 	own     rueidis.DedicatedClient
 	watch   func(context.Context) *overdue.Request
@@ -27,11 +27,11 @@ type subscription struct {
 	ctx     context.Context // ends with Close
 	cancel  context.CancelFunc
 	changes channelChanges
-	failed  chan error // has room for one: a request that was refused, or a probe without an answer
+	failed  chan error // capacity 1: the error of a rejected command or an unanswered ping
 
 	mu     sync.Mutex
 	heap   []redis.Message // guarded by mu
-	filled chan struct{}   // has room for one: the heap has messages
+	filled chan struct{}   // capacity 1: signals that heap has messages
 	heard  time.Time       // when the server last answered; guarded by mu
 }
 
@@ -56,7 +56,7 @@ func (n *node) Subscribe(ctx context.Context, _, channel string) (redis.Subscrip
 	}
 	s := &subscription{own: own, failed: make(chan error, 1), filled: make(chan struct{}, 1), heard: time.Now()}
 	s.changes.ready = make(chan struct{}, 1)
-	s.watch = func(ctx context.Context) *overdue.Request { return n.watch(ctx, c) } // own may have been idle in the pool
+	s.watch = func(ctx context.Context) *overdue.Request { return n.watch(ctx, c) } // own may have died while it was idle in the pool
 	s.ctx, s.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	s.gone = own.SetPubSubHooks(rueidis.PubSubHooks{
 		OnMessage: func(m rueidis.PubSubMessage) { s.put(redis.Message{Channel: m.Channel, Payload: m.Message}) },
@@ -71,7 +71,7 @@ func (n *node) Subscribe(ctx context.Context, _, channel string) (redis.Subscrip
 		} else {
 			s.work()
 		}
-		own.Close() // nobody else can use a connection that listens
+		own.Close() // a connection in subscribe mode can't be reused
 		giveBack()
 	}()
 	return s, s.Subscribe(ctx, channel)
@@ -122,7 +122,7 @@ func (s *subscription) work() {
 	}
 }
 
-// do sends cmd, and waits for a heartbeat at most.
+// do sends cmd, with heartbeat as its timeout.
 func (s *subscription) do(cmd rueidis.Completed) rueidis.RedisResult {
 	ctx, cancel := context.WithTimeout(s.ctx, heartbeat)
 	defer cancel()
@@ -132,8 +132,9 @@ func (s *subscription) do(cmd rueidis.Completed) rueidis.RedisResult {
 	return answer
 }
 
-// checkPushes refuses a server that knows HELLO but calls itself Redis 4, as Kvrocks does. In RESP3
-// it sends a message like the answer to a request, and then rueidis panics. Waiters poll there.
+// checkPushes rejects a server that supports HELLO but reports version 4, as Kvrocks does. In
+// RESP3, such a server sends Pub/Sub messages as ordinary replies, which makes rueidis panic.
+// Waiters poll instead.
 func (s *subscription) checkPushes() error {
 	answer := s.do(s.own.B().Arbitrary("HELLO").Build())
 	hello, _ := answer.AsMap() // a server may lack the command
