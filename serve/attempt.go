@@ -14,7 +14,8 @@ import (
 // timeoutOf returns how long an attempt for c may take.
 func timeoutOf(c driver.Claim) time.Duration { return min(c.TTL/3, attemptTimeout) }
 
-// awaitAttempt waits until an attempt for c may begin, the caller has gone, or end has come.
+// awaitAttempt waits until the limit on concurrent attempts admits one for c. It fails if ctx is
+// done or the time end is reached first.
 func (h *Handler) awaitAttempt(ctx context.Context, c driver.Claim, kind attempts.Kind, end time.Time) (*attempts.Turn, error) {
 	if h.limit == nil {
 		return nil, nil
@@ -25,8 +26,8 @@ func (h *Handler) awaitAttempt(ctx context.Context, c driver.Claim, kind attempt
 	return h.limit.Wait(ctx, attempts.Request{Key: c.Key, Kind: kind, Timeout: timeoutOf(c), MaxWait: max(time.Until(end), time.Nanosecond)})
 }
 
-// attempt asks the store for c once. It waits for the answer even if the caller has gone.
-// After the timeout the store tells no grant any more.
+// attempt sends one acquire for c. It waits for the response even if the HTTP client has
+// disconnected. Once the timeout has passed, the store no longer reports a grant.
 func (h *Handler) attempt(turn *attempts.Turn, c driver.Claim) (driver.Grant, error) {
 	grant, err := change(context.Background(), h, timeoutOf(c), func(ctx context.Context) (driver.Grant, error) {
 		return handle.Whole(turn.Acquire(ctx, h.backend, c))
@@ -46,8 +47,9 @@ func (h *Handler) try(ctx context.Context, c driver.Claim) (driver.Grant, error)
 	return h.attempt(turn, c)
 }
 
-// places remembers for one TTL which claims were told a place in the store's queue. A caller
-// keeps its place by repeating its request, and would lose it while it waits for a turn.
+// places remembers, for one TTL, which claims have a place in the store's queue. Those are exempt
+// from the limit on concurrent attempts: a caller keeps its place by repeating its request, and
+// could lose it while that request is held back.
 type places struct {
 	mu   sync.Mutex
 	byID map[string]*time.Timer // guarded by mu; each timer removes its entry
@@ -59,7 +61,8 @@ func (p *places) has(id string) bool {
 	return p.byID[id] != nil
 }
 
-// note takes the answer to an attempt. After a failure of the store, c may still have its place.
+// note updates p with the result of an attempt. A store failure changes nothing, because c may
+// still be queued.
 func (p *places) note(c driver.Claim, err error) {
 	switch held, ok := errors.AsType[*driver.HeldError](err); {
 	case ok && held.Place > 0:

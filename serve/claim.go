@@ -23,23 +23,22 @@ type acquireIn struct {
 	Label string  `json:"label"`
 	ID    string  `json:"id"`
 
-	// A 0 is a mistake, and must not give a mutex.
+	// These are pointers so that an explicit 0 is rejected, instead of defaulting to a mutex.
 	Slots  *integer `json:"slots"`
 	Weight *integer `json:"weight"`
 	Every  *integer `json:"every_ms"`
 	Shared bool     `json:"shared"`
 }
 
-// minTTL is the shortest TTL over HTTP. Nothing would be left of a shorter one when the answer
-// comes.
+// minTTL is the shortest TTL over HTTP. A shorter lease could expire before the response arrives.
 const minTTL = 100 * time.Millisecond
 
 func (in acquireIn) ttl() time.Duration { return cmp.Or(in.TTL.duration(), pawl.DefaultTTL) }
 
-// every returns the period of a once, else 0.
+// every returns the period of a once-per-period lock, or 0 for other locks.
 func (in acquireIn) every() time.Duration { return in.Every.or(0).duration() }
 
-// size returns how much of its key in asks for.
+// size returns the weight and capacity that the request asks for.
 func (in acquireIn) size() (weight, capacity int, err error) {
 	w, slots := in.Weight.or(1), in.Slots.or(1)
 	switch {
@@ -55,10 +54,11 @@ func (in acquireIn) size() (weight, capacity int, err error) {
 	return int(w), int(slots), nil
 }
 
-// longest limits a period in any store, as the library does. It can be added to a clock.
+// longest is the maximum period in any store, as in package pawl. It can be added to a clock
+// reading without overflow.
 const longest = 10 * 365 * 24 * time.Hour
 
-// claim returns the claim that in asks for.
+// claim validates the request, and converts it to a claim.
 func (h *Handler) claim(in acquireIn) (driver.Claim, error) {
 	limits := h.traits
 	if ttl := in.ttl(); ttl > 0 && ttl < minTTL && limits.MinTTL < minTTL {
@@ -86,13 +86,13 @@ func (h *Handler) claim(in acquireIn) (driver.Claim, error) {
 	return c, c.Validate(h.traits)
 }
 
-// claimID makes the ID of c from the id of the caller, the same on each server. The number
-// at the end stands for the key, the TTL and the kind of lock.
+// claimID derives the ID of c from the caller's id, so that every server computes the same one. The
+// ID ends with a digest of the key, the TTL and the kind of lock.
 //
-// Without the key in it, a caller that locks two keys with one id would have one claim. Some
-// stores would then answer a request for the second key with the hold of the first. Likewise
-// a writer would get the grant of a reader. Without the TTL, a late copy of a request with a
-// shorter one would shorten the lock of its caller.
+// Without the key in the digest, a caller that locks two keys with one id would have a single claim
+// ID, and some stores would return the first key's grant for the second. Without the kind, a writer
+// could get a reader's grant. Without the TTL, a delayed request with a shorter TTL would shorten
+// the caller's lock.
 func claimID(in acquireIn, c driver.Claim) (string, error) {
 	random := digitsOf(in.ID)
 	if in.ID == "" {
@@ -114,7 +114,8 @@ func claimID(in acquireIn, c driver.Claim) (string, error) {
 	return id, nil
 }
 
-// digitsOf returns the digits of a UUID in any of its spellings.
+// digitsOf returns the lower-case hex digits of a UUID, without hyphens, braces or a urn:uuid:
+// prefix.
 func digitsOf(uuid string) string {
 	return strings.ReplaceAll(strings.Trim(strings.TrimPrefix(strings.ToLower(uuid), "urn:uuid:"), "{}"), "-", "")
 }
@@ -124,7 +125,7 @@ func mutexTail(key string, ttl time.Duration) string {
 	return strconv.FormatUint(binary.BigEndian.Uint64(sum[:]), 10)
 }
 
-// digest returns 20 digits that stand for parts.
+// digest hashes parts to 20 decimal digits.
 func digest(parts ...string) string {
 	sum := sha256.New()
 	for _, part := range parts {
@@ -133,27 +134,29 @@ func digest(parts ...string) string {
 	return fmt.Sprintf("%020d", binary.BigEndian.Uint64(sum.Sum(nil)))
 }
 
-// ownID returns the id under which the store knows a claim of u. A caller that sends the id of
-// another user makes a claim of its own.
+// ownID hashes id with the name of u, so that a caller who sends another user's id gets a separate
+// claim, not that user's.
 func ownID(u user, id string) string {
 	sum := sha256.Sum256([]byte(strconv.Quote(u.name) + id))
 	return hex.EncodeToString(sum[:16])
 }
 
-// claimFor returns the claim of a request of u to /v1/acquire.
+// claimFor returns the claim for a request to /v1/acquire by the user u.
 func (h *Handler) claimFor(u user, in acquireIn) (driver.Claim, error) {
 	if in.Wait < 0 || in.Wait.duration() > maxWait {
 		return driver.Claim{}, &driver.FieldError{Field: "wait_ms", Why: "must be 0 to 60000. To wait longer, send your own id and repeat the request, which keeps your place in the queue"}
 	}
-	// The label is a part of the claim's ID. A request with an id may be repeated from another
-	// address and must find its claim, so there the address stays out of the ID.
+	// The label defaults to the caller's address, and is part of the claim ID. A request with an id
+	// may be retried from another address and must find the same claim, so for such a request the
+	// default is applied only after the ID is built.
 	if in.ID == "" {
 		in.Label = cmp.Or(in.Label, u.address)
 	}
 	c, err := h.claim(in)
 	if err == nil && in.ID == "" {
-		// Nobody can repeat this request, so its ID needs no digest: the mark and a digit will do.
-		// Redis forgets such an ID sooner.
+		// A request without an id can't be retried, so its claim ID needs no digest. Keep only the
+		// marker for the kind of lock, and one digit. With a short ID, Redis deletes the released
+		// key's last token sooner.
 		id, _ := driver.ParseID(c.ID)
 		c = withTail(c, id.Tail[:min(len(id.Tail), len(handle.OnceMark)+1)])
 	}
@@ -162,7 +165,7 @@ func (h *Handler) claimFor(u user, in acquireIn) (driver.Claim, error) {
 		c, err = h.claim(in)
 	}
 	if ownerless(c, fleetPrefix) || ownerless(c, terraformPrefix) {
-		c.ID += "0" // or it would pass for a lock of these protocols
+		c.ID += "0" // otherwise the ID would be mistaken for that of a FleetLock or Terraform lock
 	}
 	c.Label = cmp.Or(c.Label, u.address)
 	return c, cmp.Or(err, u.reach(in.Key))

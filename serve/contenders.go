@@ -12,9 +12,10 @@ import (
 // There each release wakes all of them, and on Redlock they split the votes.
 const maxContenders = 4
 
-// awaitContention returns when the waiter of c may compete for its key, or at end, when it makes its
-// last attempt. It must call leave when its request is done. Claims of another size wait apart,
-// because the store may have room for them only.
+// awaitContention waits until c is one of the maxContenders that may compete for its key, or until
+// end, when the waiter makes its last attempt. The caller must call leave when its request is done.
+// Each combination of weight and capacity has its own limit, because the store may have room for
+// one size of claim but not another.
 func (h *Handler) awaitContention(ctx context.Context, c driver.Claim, end time.Time) (leave func()) {
 	ctx, cancel := context.WithDeadline(ctx, end)
 	defer cancel()

@@ -19,8 +19,9 @@ import (
 // https://coreos.github.io/zincati/development/fleetlock/protocol/. Here each group has one
 // slot: the key fleetlock/GROUP, whose holder has the ID of the machine as its label.
 //
-// The ID of a machine never changes, so it can't be the ID of a claim. The server draws that
-// for each request, and knows a machine by its label and its user.
+// A machine's ID never changes, so it can't be used as a claim ID, which must not be reused. The
+// server generates a new claim ID for each request, and recognises a machine's lock by its label
+// and its user.
 
 const fleetPrefix = "fleetlock/"
 
@@ -31,7 +32,7 @@ type fleetIn struct {
 	} `json:"client_params"`
 }
 
-// A fleetError is an error in the words of the protocol.
+// A fleetError is an error response in FleetLock's format.
 type fleetError struct {
 	Kind  string `json:"kind"`
 	Value string `json:"value"`
@@ -43,8 +44,9 @@ func kindOfStatus(status int) string {
 
 var fleetGroup = regexp.MustCompile(`^[a-zA-Z0-9.-]+$`)
 
-// fleet returns a handler for requests of FleetLock. Its clients send no Content-Type. They
-// send a header of their own instead, which no page of another site can do.
+// fleet returns a handler for FleetLock requests. FleetLock clients send no Content-Type. Their
+// custom header protects against cross-site requests instead, because a page on another site can't
+// set it.
 func (h *Handler) fleet(f func(ctx context.Context, u user, key, machine string) answer) func(http.ResponseWriter, *http.Request, user) {
 	return func(w http.ResponseWriter, r *http.Request, u user) {
 		if !strings.EqualFold(r.Header.Get("fleet-lock-protocol"), "true") {
@@ -75,9 +77,9 @@ func (h *Handler) fleet(f func(ctx context.Context, u user, key, machine string)
 	}
 }
 
-// preReboot gives the slot of a group to a machine, or says that it has it. If the machine
-// seems to have gone, the server doesn't take the slot back. The machine may have repeated
-// its request, and have heard from another server that it has the slot.
+// preReboot gives a group's reboot slot to a machine, or confirms that the machine already has it.
+// The slot is not released if the machine disconnects, because it may have retried on another
+// server, and been told there that it has the slot.
 func (h *Handler) preReboot(ctx context.Context, u user, key, machine string) answer {
 	c, err := h.unrenewedClaim(acquireIn{Key: key, Label: machine})
 	if err == nil {
@@ -109,8 +111,8 @@ func (h *Handler) steadyState(ctx context.Context, u user, key, machine string) 
 	return h.drop(u, *holder)
 }
 
-// isSlotOf reports whether u has acquired c for machine. A slot without an owner was acquired by
-// an operator.
+// isSlotOf reports whether u acquired c for machine. A slot whose ID names no user counts as
+// belonging to any operator.
 func isSlotOf(c driver.Claim, u user, machine string) bool {
 	return labelOf(c) == machine && (handle.Marked(c.ID, handle.FleetMark+digest(u.name)) || u.role == Operator && ownerless(c, fleetPrefix))
 }

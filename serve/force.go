@@ -48,7 +48,7 @@ func (h *Handler) forceRelease(ctx context.Context, u user, in forceIn) answer {
 	if err := cmp.Or(driver.ValidateKey(in.Key), u.reach(in.Key)); err != nil {
 		return h.storeFailed("force-release", in.Key, err, "")
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lookTimeout) // the log must hear of it, even if u hangs up
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lookTimeout) // finish and log the forced release, even if the client disconnects
 	defer cancel()
 	c, err := h.unveil(ctx, in.Key, in.Holder)
 	if err == nil {
@@ -68,7 +68,7 @@ func (h *Handler) forceRelease(ctx context.Context, u user, in forceIn) answer {
 	return answer{http.StatusOK, struct{}{}}
 }
 
-// unveil returns the claim that the API has shown as name, or whose ID that is.
+// unveil returns the claim on key that has name as its public name (see nameOf) or as its ID.
 func (h *Handler) unveil(ctx context.Context, key, name string) (driver.Claim, error) {
 	s, err := request(ctx, h, lookTimeout, func(ctx context.Context) (driver.State, error) {
 		return h.backend.Inspect(ctxvalue.RequireCurrent(ctx), key, driver.Unlimited)

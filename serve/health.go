@@ -8,15 +8,16 @@ import (
 	"time"
 )
 
-// A readiness is whether the store answered when it was last asked. Probes need no login,
-// so all of one second share a request.
+// A readiness caches whether the store responded to the last check. Readiness probes are
+// unauthenticated, so the store is checked at most once a second.
 type readiness struct {
 	mu sync.Mutex
 	at time.Time
 	ok atomic.Bool
 }
 
-// probe answers /healthz and /readyz, for any host: load balancers ask by address.
+// probe serves /healthz and /readyz. It accepts any Host header, because load balancers connect by
+// IP address.
 func (h *Handler) probe(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Path == "/readyz" && !h.storeAnswers() {
 		fail(w, http.StatusServiceUnavailable, "the store does not respond: see this server's log")

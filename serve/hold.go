@@ -19,7 +19,7 @@ type handleIn struct {
 
 type releaseIn struct {
 	Handle string `json:"handle"`
-	Retry  bool   `json:"retry"` // the run of a once does not count
+	Retry  bool   `json:"retry"` // for a once-per-period lock: free the key, so that the job can run again in this period
 }
 
 type renewed struct {
@@ -35,14 +35,15 @@ type gone struct {
 	Repeated bool `json:"repeated,omitempty"` // an earlier release through this server may have ended the claim
 }
 
-// open reads a handle that u has sent. Its secret is the ID of the claim, which no answer
-// shows to others: see [nameOf]. So it needs no signature, and any server can read it.
+// open parses and authorizes a handle that u has sent. The handle's secret is the claim ID, which
+// no response reveals to other callers: see [nameOf]. A handle therefore needs no signature, and
+// works on any server.
 func (h *Handler) open(u user, text string) (handle.Handle, error) {
 	parsed, err := handle.Parse(text)
 	_, ours := driver.ParseID(parsed.ID)
 	why := ""
 	switch {
-	case err != nil, !ours, handle.Marked(parsed.ID, handle.TerraformMark): // Terraform shows its ID, and gets no handle
+	case err != nil, !ours, handle.Marked(parsed.ID, handle.TerraformMark): // a Terraform lock's UUID is public, and such a lock never has a handle
 		why = "is not valid: send the handle that you received with the lock"
 	case parsed.Backend != "" && parsed.Backend != h.traits.Name:
 		why = fmt.Sprintf("belongs to a different kind of store: %.40q, not %s", parsed.Backend, h.traits.Name)
@@ -54,8 +55,9 @@ func (h *Handler) open(u user, text string) (handle.Handle, error) {
 	return handle.Handle{}, &driver.FieldError{Field: "handle", Why: why}
 }
 
-// rest returns what is left of the period of a once, and 0 for other locks. A handle never
-// changes, so the store must say how old the claim is. If it can't, the whole period is left.
+// rest returns the remaining period of a once-per-period lock, and 0 for other locks. A handle is
+// never updated, so the claim's age has to come from the store. If the store can't provide it, rest
+// returns the whole period.
 func (h *Handler) rest(ctx context.Context, of handle.Handle) (time.Duration, error) {
 	if of.Every <= 0 {
 		return 0, nil
@@ -67,8 +69,9 @@ func (h *Handler) rest(ctx context.Context, of handle.Handle) (time.Duration, er
 	return max(0, of.Every-max(0, holder.Age)), nil
 }
 
-// leased returns for how long the holder may count on g. The store keeps a once for its whole
-// period, but the holder must renew as any other, or it would not hear of a forced release.
+// leased returns how long the holder may rely on g. The store keeps a once-per-period lock for its
+// whole period, but its lease is limited to ttl, so that the holder keeps renewing and notices a
+// forced release.
 func leased(g driver.Grant, ttl, every time.Duration) time.Duration {
 	if every > 0 {
 		return min(g.TTL, ttl)
@@ -94,7 +97,7 @@ func (h *Handler) renew(ctx context.Context, u user, in handleIn) answer {
 		return handle.Whole(h.backend.Renew(ctx, longer))
 	})
 	switch {
-	case notForced(err) && h.releases.began(c): // the release has overtaken this renewal, and tells of a loss itself
+	case notForced(err) && h.releases.began(c): // the holder's own release overtook this renewal; any real loss is reported by that release
 		return answer{http.StatusGone, goneOf("renew", c, err, "The lock was released")}
 	case errors.Is(err, driver.ErrLost):
 		return h.lost("renew", c, err, "Stop your work: another client may hold the lock")
@@ -104,7 +107,7 @@ func (h *Handler) renew(ctx context.Context, u user, in handleIn) answer {
 	return answer{http.StatusOK, renewed{lasts(leased(grant, of.TTL, of.Every), 0), noticeOf(grant.Notice)}}
 }
 
-// release withdraws a claim, also one that still waits.
+// release releases a claim, whether it holds the key or is still queued.
 func (h *Handler) release(ctx context.Context, u user, in releaseIn) answer {
 	of, err := h.open(u, in.Handle)
 	if err != nil {
@@ -142,7 +145,8 @@ func (h *Handler) release(ctx context.Context, u user, in releaseIn) answer {
 
 const notSent = "The release was not sent, so nothing was done. Try again"
 
-// outdated reports whether c is from before a downgrade. Then another process holds the claim.
+// outdated reports whether the claim was downgraded after its handle was created, which means that
+// another process now holds it.
 func (h *Handler) outdated(c driver.Claim) (bool, error) {
 	if c.Weight == 1 || !h.traits.Downgrade {
 		return false, nil
@@ -159,7 +163,7 @@ func notForced(err error) bool {
 	return errors.Is(err, driver.ErrLost) && (!ok || lost.Reason != driver.Forced)
 }
 
-// lost answers that the caller has lost its lock, and remembers it for the page.
+// lost returns the 410 response for a lost lock, and records the loss for the dashboard.
 func (h *Handler) lost(op string, c driver.Claim, err error, advice string) answer {
 	g := goneOf(op, c, err, advice)
 	e := event{Key: c.Key, Holder: nameOf(c), Reason: g.Reason}

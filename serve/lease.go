@@ -33,22 +33,21 @@ type busy struct {
 
 const (
 	maxWait        = time.Minute
-	attemptTimeout = 5 * time.Second  // for one request to the store, if a third of the TTL is longer
-	maxSilence     = 10 * time.Second // between two attempts of one who waits
-	maxSpins       = 5                // attempts in a row without a pause, if the store wakes a waiter at once
-	drift          = 0.01             // share of the TTL that is given away to clocks of unequal rate, as in pawl.Options
+	attemptTimeout = 5 * time.Second  // timeout of one store request, unless a third of the TTL is shorter
+	maxSilence     = 10 * time.Second // longest interval between a waiter's attempts
+	maxSpins       = 5                // how many consecutive immediate wake-ups a waiter accepts before it pauses
+	drift          = 0.01             // fraction of the TTL that is deducted for clock drift, as in pawl.Options
 )
 
-// acquire gets a lock for the caller, who is its holder. This server only passes the claim
-// on, and forgets it.
+// acquire acquires a lock on behalf of the HTTP caller, which becomes its holder. This server only
+// forwards the claim to the store, and neither keeps nor renews the lease.
 //
-// If the caller has sent an id, the server never withdraws the claim, not even when the
-// caller has gone. The caller may have lost the answer, repeated its request at another
-// server, and hold the lock by now. Nothing here can tell. A claim that nobody wants ends
-// with its TTL.
+// If the caller sent an id, the server never withdraws the claim, even if the caller disconnects.
+// The caller may have retried on another server and hold the lock by now, which this server can't
+// detect. An abandoned claim expires after its TTL.
 //
-// Without an id, only this call knows the ID of the claim. Nobody else can use it before the
-// answer is sent, so the server withdraws what it can't hand over.
+// Without an id, only this call knows the claim ID, and nobody can use the claim before the
+// response is sent. The server therefore withdraws the claim if it can't deliver the grant.
 func (h *Handler) acquire(ctx context.Context, u user, in acquireIn) answer {
 	received := time.Now()
 	c, err := h.claimFor(u, in)
@@ -82,27 +81,27 @@ func (h *Handler) acquire(ctx context.Context, u user, in acquireIn) answer {
 		}
 		sent := time.Now()
 		last := !sent.Before(end) || noTurn != nil
-		// With an id the caller can come back, so it keeps its place in the queue. Otherwise
-		// the last attempt leaves the queue, if it gets nothing. A once takes no place: if its
-		// caller crashed there, the place would last a whole period.
+		// A caller with an id can repeat its request, so it keeps its place in the queue. Without
+		// an id, the last attempt leaves the queue if it fails. A once-per-period lock never
+		// queues: if its caller crashed, the queue entry would last a whole period.
 		c.Queue = in.Wait > 0 && in.Every == nil && (!last || in.ID != "")
-		if noTurn == nil { // otherwise the last answer of the store stands
+		if noTurn == nil { // if the limiter gave no turn, reuse the previous attempt's result
 			grant, err = h.attempt(turn, c)
 			kind = attempts.Begun
 			mayBeStored = mayBeStored || !errors.Is(err, driver.ErrRefused)
 		}
 		if second := retry.SecondError(err); last && in.ID == "" && errors.Is(second, driver.ErrHeld) {
-			h.withdraw(c, err) // the first copy may still arrive
+			h.withdraw(c, err) // the original request, whose connection was closed, may still reach the store
 			err = second
 		}
 		rule.Note(err)
 		var held *driver.HeldError
 		switch {
-		case ctx.Err() != nil: // an answer would reach nobody
+		case ctx.Err() != nil: // the caller has disconnected, or the server is stopping
 		case err == nil:
 			c.Grant = grant
 			done(grant, nil)
-			waited := sent.Sub(received) // less than since the caller sent its request
+			waited := sent.Sub(received) // a lower bound on the wait as the caller measures it
 			return answer{http.StatusOK, acquired{c.Key, grant.Token, lasts(leased(grant, in.ttl(), in.every()), waited), waited.Milliseconds(), h.handleOf(in, c)}}
 		case errors.As(err, &held):
 			if last {
@@ -137,8 +136,8 @@ func (h *Handler) acquire(ctx context.Context, u user, in acquireIn) answer {
 	return failure(http.StatusServiceUnavailable, fmt.Sprintf("acquire %q: this server is stopping. Send the request again", c.Key))
 }
 
-// giveUp undoes an acquire for a caller that has got no handle. The claim may wait, hold, or
-// never have reached the store.
+// giveUp serves /v1/withdraw, which undoes an acquire whose caller received no handle. The claim
+// may be queued or granted, or may never have reached the store.
 func (h *Handler) giveUp(_ context.Context, u user, in acquireIn) answer {
 	if in.ID == "" {
 		return failure(http.StatusBadRequest, "id is missing: send the same fields as to /v1/acquire")
@@ -155,7 +154,7 @@ func (h *Handler) giveUp(_ context.Context, u user, in acquireIn) answer {
 	return answer{http.StatusOK, struct{}{}}
 }
 
-// inspectError returns the error with which the store answers a look at key.
+// inspectError reads key, and returns only the store's error.
 func (h *Handler) inspectError(key string) error {
 	_, err := request(h.closed, h, attemptTimeout, func(ctx context.Context) (driver.State, error) {
 		return h.backend.Inspect(ctx, key, 1)
@@ -166,7 +165,7 @@ func (h *Handler) inspectError(key string) error {
 // end releases c in the store.
 func (h *Handler) end(c driver.Claim) error { return h.endWith(context.Background(), c) }
 
-// endWith is end with the values of ctx.
+// endWith is like end, but passes the values of ctx to the backend.
 func (h *Handler) endWith(ctx context.Context, c driver.Claim) error {
 	h.places.remove(c.ID)
 	_, err := change(ctx, h, attemptTimeout, func(ctx context.Context) (struct{}, error) {
@@ -175,8 +174,9 @@ func (h *Handler) endWith(ctx context.Context, c driver.Claim) error {
 	return err
 }
 
-// lasts returns what a holder has of a TTL by its own clock, if it has waited before. Its
-// clock may be slower than ours and the store's, during the wait too.
+// lasts returns how many milliseconds of ttl the holder can rely on by its own clock. That clock
+// may run slower than ours and the store's, and the holder counts from when it sent its request, so
+// the drift allowance covers the wait as well as the TTL.
 func lasts(ttl, waited time.Duration) int64 {
 	return max(0, ttl-term.Drift(drift, ttl+waited)).Milliseconds()
 }
@@ -188,8 +188,9 @@ func (h *Handler) handleOf(in acquireIn, c driver.Claim) string {
 	}.String()
 }
 
-// busy answers that the key is held. If c waits in the queue, it keeps its place for its
-// TTL, and longer if the caller repeats the request. With the handle the caller gives it up.
+// busy returns the 423 response for a held key. If c is queued, it keeps its place for one TTL, and
+// longer if the caller repeats the request. The response then includes a handle, which the caller
+// can release to leave the queue.
 func (h *Handler) busy(in acquireIn, c driver.Claim, held *driver.HeldError) answer {
 	held.Holder.Key, held.Holder.Label = c.Key, veilLabel(c.Key, held.Holder.Label)
 	b := busy{Error: fmt.Sprintf("acquire %q: %v", c.Key, held), Holders: []claim{claimOf(held.Holder)}, Place: held.Place}
@@ -199,9 +200,9 @@ func (h *Handler) busy(in acquireIn, c driver.Claim, held *driver.HeldError) ans
 	return answer{http.StatusLocked, b}
 }
 
-// wait returns when another attempt may succeed, after limit at the latest, or when the
-// caller has gone. spins is how many waits in a row have ended at once, and the result is the
-// new count. A few are normal on a busy key, where a pause would hold up the whole queue.
+// wait returns when another attempt may succeed, limit has elapsed, or ctx is done. spins counts
+// the consecutive waits that returned immediately, and the result is the new count. A few of those
+// are normal on a busy key, where a pause would delay the whole queue.
 func (h *Handler) wait(ctx context.Context, c driver.Claim, held *driver.HeldError, limit time.Duration, spins int) int {
 	bounded, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -213,7 +214,7 @@ func (h *Handler) wait(ctx context.Context, c driver.Claim, held *driver.HeldErr
 		return 0
 	}
 	if err != nil || spins >= maxSpins {
-		pause(bounded, 50*time.Millisecond) // so that a store in trouble doesn't get requests without end
+		pause(bounded, 50*time.Millisecond) // avoid a busy loop against a failing store
 	}
 	return spins + 1
 }
@@ -228,8 +229,8 @@ func pause(ctx context.Context, d time.Duration) {
 	}
 }
 
-// request waits for the answer of f until timeout or the end of ctx. The request itself goes
-// on if ctx is cancelled: its outcome must not depend on the moment at which a caller left.
+// request calls f, and waits for its result until timeout or until ctx is done. Cancelling ctx does
+// not cancel f, so that the outcome does not depend on when the caller disconnected.
 func request[T any](ctx context.Context, h *Handler, timeout time.Duration, f func(context.Context) (T, error)) (T, error) {
 	r, later := workers.Ask(ctx, &h.workers, timeout, f)
 	if later != nil {
@@ -238,12 +239,12 @@ func request[T any](ctx context.Context, h *Handler, timeout time.Duration, f fu
 	return r.Value, r.Err
 }
 
-// change is like request for an acquire or a release. A punctual backend ends these by their
-// deadline, so they need no second goroutine. It promises no such thing for Inspect.
+// change is like request, for an acquire or a release. A backend with the Punctual trait returns
+// from those by their deadline, so they need no second goroutine. The trait does not cover Inspect.
 func change[T any](ctx context.Context, h *Handler, timeout time.Duration, f func(context.Context) (T, error)) (T, error) {
 	r, later := workers.Ask(ctx, &h.changes, timeout, f)
 	decided := r.Err == nil || errors.Is(r.Err, driver.ErrHeld) || errors.Is(r.Err, driver.ErrLost)
-	timedOut := !decided && !time.Now().Before(r.Deadline) // each client library has its own error for that
+	timedOut := !decided && !time.Now().Before(r.Deadline) // check the clock, because each client library has its own timeout error
 	if later != nil || timedOut {
 		return r.Value, context.DeadlineExceeded
 	}

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// How many requests that take long a server answers at once.
+// Limits on the number of concurrent long-running requests per server.
 const (
 	maxStreams = 2000
 	maxWaiters = 10000
@@ -16,12 +16,12 @@ func tooMany(limit int, what string) answer {
 	return failure(http.StatusServiceUnavailable, fmt.Sprintf("this server has reached its limit of %d %s: use another server, or try again", limit, what))
 }
 
-// Long lists are sent in turns. If a thousand streams wrote at once, a renewal would wait for
-// a processor behind all of them.
+// At most maxTurns long lock lists are written concurrently. If a thousand streams wrote at the
+// same time, renewals would have to wait behind them for a CPU.
 const (
 	longList = 64 << 10 // bytes
 	maxTurns = 4
-	turnTime = 20 * time.Millisecond // then the next begins, so a slow viewer holds up nobody
+	turnTime = 20 * time.Millisecond // a write gives up its turn after this long, so that a slow client blocks nobody
 )
 
 // turn waits until v may be sent. The caller calls done when it has sent it.

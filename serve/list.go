@@ -9,12 +9,12 @@ import (
 	"time"
 )
 
-// A view is what a user sees of the locks: a part of a snapshot for each prefix, by key. It
-// copies no claim.
+// A view is the locks that one user sees: a slice of a snapshot for each prefix, sorted by key. It
+// shares the snapshots' claims without copying them.
 type view []*snapshot
 
-// view returns the locks with these prefixes, or false if a scan has not ended yet. The channel
-// is closed when it is worth asking again.
+// view returns the locks with these prefixes. ready is false if a scan has no result yet. The
+// channel next is closed when a newer snapshot is available.
 func (h *Handler) view(prefixes []string) (v view, next <-chan struct{}, ready bool) {
 	ready = true
 	for _, prefix := range prefixes {
@@ -53,8 +53,8 @@ type listing struct {
 	Age   int64   `json:"age_ms"`
 }
 
-// json returns v as a [listing], in pieces. The claims are encoded once for all viewers, so
-// they go between the brackets of an empty list.
+// json encodes v as a [listing], in chunks to be written in order. The claims are already encoded,
+// once for all viewers, so they are spliced between the brackets of an empty listing.
 func (v view) json() [][]byte {
 	more := slices.ContainsFunc(v, func(s *snapshot) bool { return s.more })
 	empty, _ := json.Marshal(listing{Locks: []claim{}, More: more, Age: v.age()}) // can't fail
@@ -101,7 +101,7 @@ func (h *Handler) list(w http.ResponseWriter, r *http.Request, u user) {
 	write(w, v.json()...)
 }
 
-// write sends text now, and reports whether the client has taken it in time.
+// write writes and flushes text, and reports whether that succeeded before the write deadline.
 func write(w http.ResponseWriter, text ...[]byte) bool {
 	c := http.NewResponseController(w)
 	_ = c.SetWriteDeadline(time.Now().Add(patience))

@@ -9,7 +9,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// lookTimeout limits requests that only look, and those that ask or force a holder.
+// lookTimeout is the timeout for reads, release requests and forced releases.
 const lookTimeout = 10 * time.Second
 
 const unchanged = "Try again"

@@ -4,13 +4,13 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// An Observer hears what a [Handler] does for its clients. Any function may be nil. They are
+// An Observer holds callbacks for a [Handler]'s lock events. Any of them may be nil. They are
 // called concurrently, and must not block.
 type Observer struct {
-	// Acquiring is called for each valid request for a lock. The handler calls done, if it is
-	// not nil, when the request ends. err is nil for a grant, [driver.ErrHeld] if the key is
-	// taken, also [context.DeadlineExceeded] if a wait ran out, and [context.Canceled] if the
-	// client has gone. Any other error is of the store.
+	// Acquiring is called for each valid acquire request. If it returns a non-nil done, the handler
+	// calls that when the request finishes. err is nil for a grant, and [driver.ErrHeld] if the key
+	// is held. If a wait timed out, it also matches [context.DeadlineExceeded]. It is
+	// [context.Canceled] if the client disconnected. Any other error is a store error.
 	Acquiring func(key string) (done func(err error))
 
 	// Lost is called when the handler learns that a lock ended without a release. The
@@ -18,8 +18,8 @@ type Observer struct {
 	Lost func(key, reason string)
 }
 
-// acquiring tells the observer of a request of u, and returns the function that tells the
-// observer and the log of its end.
+// acquiring reports the start of an acquire by u to the observer. The returned function reports its
+// result to the observer and the log.
 func (h *Handler) acquiring(u user, key string) func(driver.Grant, error) {
 	var done func(error)
 	if f := h.opts.Observer.Acquiring; f != nil {
@@ -44,7 +44,8 @@ func (h *Handler) noteRelease(u user, c driver.Claim) {
 	h.opts.Log.Debug(what, "key", c.Key, "token", c.Grant.Token, "user", u.name)
 }
 
-// noteLoss tells the page and the observer of e, and reports whether it was news.
+// noteLoss reports the loss e to the dashboard and the observer. It does nothing, and returns
+// false, if the claim was already known to have ended.
 func (h *Handler) noteLoss(e event) bool {
 	if !h.seen.end(e.Holder) {
 		return false

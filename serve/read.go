@@ -35,8 +35,8 @@ func statusOf(err error) int {
 	return http.StatusBadRequest
 }
 
-// read returns the body of r. A page of another site can send a form without asking, but
-// no JSON.
+// read returns the body of r. It requires a JSON content type as a defence against CSRF: a page on
+// another site can post a form without a CORS preflight, but not JSON.
 func read(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 	if !isJSON(r.Header.Get("Content-Type")) {
 		return nil, errNotJSON
@@ -44,7 +44,7 @@ func read(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 	c := http.NewResponseController(w)
 	_ = c.SetReadDeadline(time.Now().Add(patience))
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody))
-	// Some clients name a charset as their encoding, and send plain JSON.
+	// Some clients put a charset in Content-Encoding, and send plain JSON.
 	if encoding := strings.ToLower(r.Header.Get("Content-Encoding")); err == nil && encoding != "" && !json.Valid(body) {
 		switch encoding {
 		case "gzip", "x-gzip":
@@ -61,7 +61,7 @@ func read(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 		}
 		return nil, errors.New("the request did not arrive completely")
 	}
-	_ = c.SetReadDeadline(time.Time{}) // or the client would seem to have gone during a long wait
+	_ = c.SetReadDeadline(time.Time{}) // otherwise the deadline would cancel the request during a long wait
 	return bytes.TrimPrefix(body, []byte("\ufeff")), nil
 }
 
@@ -79,8 +79,8 @@ func gunzip(w http.ResponseWriter, body []byte) ([]byte, error) {
 	return io.ReadAll(http.MaxBytesReader(w, plain, maxBody))
 }
 
-// decode reads one JSON object without unknown fields: with a misspelt ttl_ms the lock
-// would get another TTL.
+// decode parses exactly one JSON object. It rejects unknown fields, because a misspelt ttl_ms would
+// otherwise silently select the default TTL.
 func decode(body []byte, in any) error {
 	d := json.NewDecoder(bytes.NewReader(body))
 	d.DisallowUnknownFields()
@@ -93,18 +93,19 @@ func decode(body []byte, in any) error {
 	if checkText(body) == nil {
 		return nil
 	}
-	// Only the key must be exact. A label or a reason is for people, who can read it with U+FFFD.
+	// Reject invalid Unicode only in the key. Labels and reasons are for display, so replacement
+	// characters (U+FFFD) do no harm there.
 	return json.Unmarshal(body, &struct{ Key exactText }{})
 }
 
-// An exactText is a JSON value that is read only to pass [checkText].
+// An exactText validates a JSON value with [checkText], and discards it.
 type exactText struct{}
 
 // UnmarshalJSON implements [json.Unmarshaler].
 func (*exactText) UnmarshalJSON(text []byte) error { return checkText(text) }
 
-// checkText returns an error if the JSON in body has text that is not Unicode. The decoder
-// would replace it, and so name another key.
+// checkText returns an error if the JSON in body contains invalid Unicode. The decoder would
+// replace that with U+FFFD, so the request would refer to a different key.
 func checkText(body []byte) error {
 	if !utf8.Valid(body) {
 		return errors.New("the request is not UTF-8: convert its text before you send it")
@@ -119,7 +120,7 @@ func checkText(body []byte) error {
 			}
 			i += escapeLen
 		}
-		i++ // it may be a second backslash
+		i++ // skip the escaped character, which may be another backslash
 	}
 	return nil
 }
@@ -135,7 +136,7 @@ func escaped(b []byte) rune {
 	return rune(n)
 }
 
-// An integer is a whole number in any spelling of JSON: 30000, 30000.0 or 3e4.
+// An integer is a whole number in any JSON notation: 30000, 30000.0 or 3e4.
 type integer int64
 
 // UnmarshalJSON implements [json.Unmarshaler].
@@ -152,7 +153,7 @@ func (n *integer) UnmarshalJSON(text []byte) error {
 	return err
 }
 
-// or returns n, or absent if the request did not have it.
+// or returns *n, or the default value absent if the request omitted the field.
 func (n *integer) or(absent integer) integer {
 	if n == nil {
 		return absent
@@ -160,18 +161,18 @@ func (n *integer) or(absent integer) integer {
 	return *n
 }
 
-// duration returns n milliseconds, or the nearest duration that there is.
+// duration converts n milliseconds to a time.Duration, clamping it to avoid overflow.
 func (n integer) duration() time.Duration {
 	const most = math.MaxInt64 / time.Millisecond
 	return min(max(time.Duration(n), -most), most) * time.Millisecond
 }
 
-// parameter returns a value of the query of r. [url.URL.Query] would drop one with a semicolon
-// or a wrong escape, and then a search would show all locks.
+// parameter returns a query parameter of r. [url.URL.Query] would silently drop a value with a
+// semicolon or an invalid escape, and a search would then show all locks.
 func parameter(r *http.Request, name string) (string, error) {
 	values, err := url.ParseQuery(strings.ReplaceAll(r.URL.RawQuery, ";", "%3B"))
 	if err != nil || !utf8.ValidString(values.Get(name)) {
 		return "", &driver.FieldError{Field: name, Why: "can't be read from the query: send UTF-8 with percent-encoding, and % as %25"}
 	}
-	return strings.Clone(values.Get(name)), nil // a search outlasts r, whose bytes a framework may use again
+	return strings.Clone(values.Get(name)), nil // copied, because a search outlives r, whose buffers a framework may reuse
 }

@@ -10,8 +10,9 @@ import (
 	"github.com/pawlock/pawl/internal/recent"
 )
 
-// releases remembers which claims this server has released lately. A proxy may send a release
-// twice without telling its client. The store then answers the copy as it answers a loss.
+// releases remembers the claims that this server has recently released. A proxy may send a release
+// twice without telling its client, and the store's response to the duplicate is indistinguishable
+// from a lost lock.
 type releases struct {
 	mu      sync.Mutex
 	running map[releaseKey]chan struct{} // guarded by mu; each is closed when its release has an outcome
@@ -25,8 +26,9 @@ func releaseKeyOf(c driver.Claim) releaseKey {
 	return sha256.Sum256(fmt.Append(nil, c.Grant.Token, " ", c.ID))
 }
 
-// do calls release, and reports whether an earlier release may have ended c. Copies of one
-// release take turns, or both could take a real loss for the work of the other.
+// do calls release, and reports whether an earlier release may already have removed c. Duplicates
+// of one release are serialized. Otherwise, if the lock was really lost, each would assume that the
+// other had released it.
 func (r *releases) do(c driver.Claim, release func(driver.Claim) error) (repeated bool, err error) {
 	key, done := releaseKeyOf(c), make(chan struct{})
 	r.mu.Lock()

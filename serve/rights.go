@@ -9,14 +9,14 @@ import (
 	"strings"
 )
 
-// A Role is how much a user may do. The numbers of roles are no ranking.
+// A Role is a user's level of access. The numeric values are not ordered by privilege.
 type Role int
 
 // The roles.
 const (
 	None     Role = iota
 	Viewer        // sees locks
-	Operator      // sees and acquires locks, and asks for or breaks those of others
+	Operator      // like Locker, and can also request or force the release of other users' locks
 	Locker        // sees locks, and acquires, renews and releases its own
 )
 
@@ -33,20 +33,20 @@ func (r Role) String() string {
 	return "none"
 }
 
-// includes reports whether r may do all that needed may.
+// includes reports whether r has all the permissions of the role needed.
 func (r Role) includes(needed Role) bool {
 	return r == needed || r == Operator || r == Locker && needed == Viewer
 }
 
-// A user has sent a request.
+// A user is the identity and permissions of a request's sender.
 type user struct {
 	name     string
 	role     Role
-	address  string   // of the machine that has sent the request; empty if unknown
-	bounded  bool     // to the keys that begin with one of the prefixes
+	address  string   // the sender's IP address; empty if unknown
+	bounded  bool     // the user is restricted to keys that begin with one of prefixes
 	prefixes []string // sorted, and none begins with another
 
-	singleUse bool // it never sends the id of a lock again after its release
+	singleUse bool // the client promises never to send a lock's id again after releasing it
 }
 
 // userOf returns who has sent r.
@@ -54,7 +54,7 @@ func (h *Handler) userOf(r *http.Request) user {
 	u := user{role: Operator, address: addressOf(r), singleUse: r.Header.Get("Pawl-Single-Use") == "true"}
 	if h.opts.Authorize != nil {
 		u.name, u.role = h.opts.Authorize(r)
-		u.name = strings.Clone(u.name) // it may be a part of r, and labels and notices outlast r
+		u.name = strings.Clone(u.name) // the name may point into r's buffers, and labels and notices outlive r
 	}
 	if h.opts.Prefixes == nil || !u.role.includes(Viewer) {
 		return u
@@ -68,8 +68,8 @@ func (h *Handler) userOf(r *http.Request) user {
 	return u
 }
 
-// addressOf returns the IP address of the sender of r. That of IPv6 stands in brackets, or its
-// end would pass for a process ID.
+// addressOf returns the IP address of the sender of r. An IPv6 address is put in brackets, so that
+// its last group is not mistaken for the pid of a host:pid label.
 func addressOf(r *http.Request) string {
 	from, err := netip.ParseAddrPort(r.RemoteAddr)
 	if err != nil {
@@ -81,14 +81,14 @@ func addressOf(r *http.Request) string {
 	return "[" + from.Addr().String() + "]"
 }
 
-// sees reports whether key is one of those of u.
+// sees reports whether u may access key.
 func (u user) sees(key string) bool {
 	return !u.bounded || slices.ContainsFunc(u.prefixes, func(prefix string) bool { return strings.HasPrefix(key, prefix) })
 }
 
 var errNotYours = errors.New("you have no permission for this key")
 
-// reach returns an error unless key is one of those of u.
+// reach returns an error unless u may access key.
 func (u user) reach(key string) error {
 	if u.sees(key) {
 		return nil
@@ -96,7 +96,7 @@ func (u user) reach(key string) error {
 	return fmt.Errorf("%w: use a key that begins with one of %q, or ask for more permissions", errNotYours, u.prefixes)
 }
 
-// within returns the prefixes of those keys of u that begin with prefix.
+// within narrows prefix to the keys that u may access, and returns the prefixes that cover those.
 func (u user) within(prefix string) []string {
 	if u.sees(prefix) {
 		return []string{prefix}
@@ -104,7 +104,7 @@ func (u user) within(prefix string) []string {
 	return slices.DeleteFunc(slices.Clone(u.prefixes), func(own string) bool { return !strings.HasPrefix(own, prefix) })
 }
 
-// lacks says that u does not have the role needed.
+// lacks returns the error message for a user who does not have the required role.
 func (u user) lacks(needed Role) string {
 	return fmt.Sprintf("you have the role %v, but this requires the role %v: ask for more permissions", u.role, needed)
 }

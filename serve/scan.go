@@ -13,35 +13,35 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// A scan reads all locks of the store again and again, while somebody looks. All viewers
-// share it, so the store has the same work for one as for a thousand. It is bounded in
-// time and in claims, and it rests ten times as long as it has worked.
+// A scan periodically lists the store's locks while anyone is viewing them. All viewers share it,
+// so the load on the store is the same for one viewer as for a thousand. Each pass is limited in
+// duration and number of claims, and is followed by a pause ten times as long as the pass took.
 type scan struct {
 	handler *Handler
 	prefix  string // empty for all locks
 
 	mu      sync.Mutex
 	running bool          // guarded by mu
-	wanted  time.Time     // guarded by mu: when somebody has looked last
-	last    *snapshot     // guarded by mu: nil before the first
+	wanted  time.Time     // guarded by mu: when a viewer last requested a snapshot
+	last    *snapshot     // guarded by mu: the latest snapshot; nil until the first pass has finished
 	next    chan struct{} // guarded by mu: closed when there is a newer snapshot
 }
 
 const (
-	scanTimeout = 5 * time.Second // for one scan
-	maxClaims   = 5000            // in one scan
-	maxText     = 8 << 20         // bytes of keys and labels in one scan
-	maxInspect  = 100             // up to so many claims, the scan also counts who waits
-	scanRest    = time.Second     // between two scans, at least
-	scanLinger  = 3 * time.Second // the scan goes on for so long after the last look
+	scanTimeout = 5 * time.Second // timeout of one pass
+	maxClaims   = 5000            // maximum claims in one pass
+	maxText     = 8 << 20         // maximum bytes of keys and labels in one pass
+	maxInspect  = 100             // waiters are counted only if a pass finds at most this many claims
+	scanRest    = time.Second     // minimum pause between passes
+	scanLinger  = 3 * time.Second // how long scanning continues after the last viewer's request
 )
 
 // A snapshot is the result of a scan.
 type snapshot struct {
-	claims []claim // by key; their times are as of at
-	more   bool    // there are more claims, or the store was too slow
+	claims []claim // sorted by key; Left and Age are relative to the snapshot's time
+	more   bool    // the list is incomplete: it hit a size limit, or the store was too slow
 	at     time.Time
-	failed *answer // instead of all else
+	failed *answer // the error response if the scan failed; there are then no claims
 
 	text   []byte // the claims as JSON, each with a comma after it; all streams share it
 	starts []int  // where each claim begins in text, and where the last ends
@@ -49,8 +49,8 @@ type snapshot struct {
 
 func (s *scan) init(h *Handler) { s.handler, s.next = h, make(chan struct{}) }
 
-// look returns the last snapshot, nil if there is none of late, and a channel that is
-// closed when there is a newer one. It starts the scan if that rests.
+// look returns the latest snapshot, or nil if there is no recent one, and a channel that is closed
+// when there is a newer one. It starts the scan if it is not running.
 func (s *scan) look() (*snapshot, <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -69,7 +69,7 @@ func (s *scan) run() {
 		found.encode()
 		rest := max(scanRest, 10*time.Since(began))
 		s.mu.Lock()
-		if s.prefix == "" { // searches overlap, and would count a loss twice
+		if s.prefix == "" { // only the full scan reports losses: prefix scans overlap, and would count one twice
 			for _, c := range found.lost(s.last) {
 				s.handler.noteLoss(event{Key: c.Key, Holder: c.Holder, Reason: driver.Expired})
 			}
@@ -92,8 +92,8 @@ func (s *scan) run() {
 	}
 }
 
-// snapshot lists the claims that hold. It takes little more than scanTimeout, whatever the
-// store does, because the client doesn't wait for it any longer.
+// snapshot lists the current holders. It returns soon after scanTimeout even if the store hangs,
+// because the pawl client stops waiting then.
 func (h *Handler) snapshot(prefix string) *snapshot {
 	ctx, cancel := context.WithTimeout(h.closed, scanTimeout)
 	defer cancel()
@@ -132,9 +132,9 @@ func (h *Handler) snapshot(prefix string) *snapshot {
 	return s
 }
 
-// lost returns the claims of old that have ended since because nobody renewed them. A holder
-// renews after a third of the TTL, so it has missed that twice when less than a third is
-// left. A claim that had more left may have been renewed, and released.
+// lost returns the claims in old that have since expired for lack of renewal. A holder renews every
+// third of the TTL, so a claim with less than a third left had missed two renewals. A vanished
+// claim that had more left is not reported, because it may have been renewed and then released.
 func (s *snapshot) lost(old *snapshot) (lost []claim) {
 	if old == nil || s.failed != nil || s.more {
 		return nil
@@ -152,7 +152,7 @@ func (s *snapshot) lost(old *snapshot) (lost []claim) {
 	return lost
 }
 
-// date changes the times of c, which are as of now, to what they were at s.at.
+// date converts the Left and Age of c from the current time to the snapshot's time, s.at.
 func (s *snapshot) date(c claim) claim {
 	since := time.Since(s.at).Milliseconds()
 	if c.Left >= 0 {
@@ -188,13 +188,13 @@ func (s *snapshot) encode() {
 	}
 }
 
-// encoded returns the claims as the inside of a JSON array.
+// encoded returns the claims as comma-separated JSON objects, without the array's brackets.
 func (s *snapshot) encoded() []byte {
 	return bytes.TrimSuffix(s.text[s.starts[0]:s.starts[len(s.claims)]], []byte(","))
 }
 
-// changed reports whether a viewer who has seen old must see s. Time alone changes nothing,
-// because viewers count by themselves. A renewal does, because it moves the end.
+// changed reports whether s must be sent to a viewer that already has old. The mere passing of time
+// is not a change, because viewers count down locally. A renewal is, because it moves the expiry.
 func (s *snapshot) changed(old *snapshot) bool {
 	if s.more != old.more || (s.failed == nil) != (old.failed == nil) || len(s.claims) != len(old.claims) {
 		return true

@@ -6,16 +6,18 @@ import (
 	"sync"
 )
 
-// maxSearches bounds the work of the store. Further viewers get a list that says it is incomplete.
+// maxSearches limits the concurrent prefix scans, to bound the load on the store. Further viewers
+// get a list that is marked as incomplete.
 const maxSearches = 32
 
-// searches are the scans of single prefixes.
+// searches holds the running prefix scans, by prefix.
 type searches struct {
 	mu    sync.Mutex
 	scans map[string]*scan
 }
 
-// search is like [scan.look]. If the list of all locks is incomplete, it asks the store for prefix.
+// search is like [scan.look], but uses a separate scan of prefix if the list of all locks is
+// incomplete.
 func (h *Handler) search(prefix string) (*snapshot, <-chan struct{}) {
 	all, next := h.scan.look()
 	if prefix == "" || all == nil || !all.more {
@@ -30,7 +32,7 @@ func (h *Handler) search(prefix string) (*snapshot, <-chan struct{}) {
 		return !s.running
 	})
 	if scans[prefix] == nil {
-		for shorter, s := range scans { // while somebody types, each search is within the one before
+		for shorter, s := range scans { // reuse a scan of a shorter prefix, which is common while a user is typing
 			if strings.HasPrefix(prefix, shorter) && s.complete() {
 				return s.look()
 			}

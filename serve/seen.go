@@ -29,8 +29,9 @@ type event struct {
 	at     time.Time
 }
 
-// end reports whether the end of the claim with this name is news. The scan may see it before
-// its client hears of it, and a client may repeat its release.
+// end records that the named claim has ended, and reports whether this is the first such report.
+// There can be several: the scan may detect a loss before the holder does, and a client may retry
+// its release.
 func (s *seen) end(name string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -49,7 +50,8 @@ func (s *seen) add(e event) {
 	s.events = append(s.events, e)
 }
 
-// last returns the events of the keys of u, newest first: those that were forced, and all others.
+// last returns the events on the keys that u may access, newest first, split into forced releases
+// and other losses.
 func (s *seen) last(u user) (forced, lost []event) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -1,23 +1,22 @@
-// Package serve makes the locks of a store reachable by HTTP. Programs in any language can
-// acquire them, and so can Terraform, OpenTofu and machines that reboot one at a time. A
-// page shows people who holds what.
+// Package serve exposes a store's locks over HTTP. Programs in any language can acquire them, and
+// so can Terraform, OpenTofu and FleetLock clients, which reboot one machine at a time. A web
+// dashboard shows who holds each lock.
 //
 //	h, err := serve.New(goredis.New(rdb), nil)
 //	http.ListenAndServe("localhost:8080", h)
 //
-// A [Handler] keeps no locks of its own. Several servers on the same store answer alike,
-// and if one of them is killed, no lock is lost.
+// A [Handler] keeps all locks in the store. Servers on the same store are therefore
+// interchangeable, and killing one loses no lock.
 //
-// To mount it under a prefix, use [http.StripPrefix]. All links of the page are relative,
-// so it works behind a proxy too:
+// To mount the handler under a prefix, use [http.StripPrefix]. The dashboard uses only relative
+// links, so it also works behind a proxy:
 //
 //	mux.Handle("/locks/", http.StripPrefix("/locks", h))
 //
 // # The API
 //
-// Requests and answers are JSON, and no path has the name of a lock in it, so that nothing
-// needs escaping. The file openapi.yaml describes each field; the server has it at
-// /openapi.yaml.
+// Requests and responses are JSON. Lock names are never part of a /v1 path, so they need no path
+// escaping. The file openapi.yaml, which is served at /openapi.yaml, describes each field.
 //
 //	POST /v1/acquire        {"key","ttl_ms","wait_ms","label","id"}, and "slots" with "weight", or "shared", or "every_ms"
 //	                        200 {"key","token","left_ms","waited_ms","handle"}
@@ -31,9 +30,9 @@
 //	GET  /v1/locks?prefix=  {"locks":[CLAIM],"more","age_ms"}
 //	GET  /v1/lock?key=      {"key","holders":[CLAIM],"waiters":[CLAIM],"waiting","last_token","notices":[NOTICE]}
 //	GET  /v1/events?prefix= a stream of server-sent events: the answer of /v1/locks, again whenever it has changed.
-//	                        In between, events named same say that it has not
+//	                        In between, "same" events confirm that nothing has changed
 //	GET  /v1/store          {"store","url","fencing","fair","durable","user","role","prefixes","since_ms","lost":[EVENT],"forced":[EVENT]}
-//	GET  /healthz, /readyz  200 {} without a login; the second has 503 while the store is down
+//	GET  /healthz, /readyz  200 {} without authentication; /readyz returns 503 while the store is down
 //
 //	LOCK, UNLOCK /terraform/{name}        for the backend "http" of Terraform and OpenTofu
 //	POST /v1/pre-reboot, /v1/steady-state  FleetLock, for machines that reboot one at a time
@@ -42,8 +41,8 @@
 //	NOTICE  {"force","by","why","at"}
 //	EVENT   {"key","holder","reason","by","why","ago_ms"}
 //
-// Every error is {"error"}, a text that says what happened and what to do. A duration of -1
-// means that it never ends, or is unknown.
+// Every error response has the field "error", with a message that says what happened and what to
+// do. A duration of -1 means unlimited or unknown.
 package serve
 
 import (
@@ -67,48 +66,48 @@ import (
 
 // Options configure a [Handler]. The zero value of each field means its default.
 type Options struct {
-	// Authorize says who sent a request, and how much they may do. By default everybody is
-	// an Operator, and the server answers only requests for localhost and loopback addresses.
-	// It is asked again while a stream of events lasts.
+	// Authorize authenticates a request, and returns its user and role. It is called again
+	// repeatedly while an event stream is open. By default everybody is an Operator, and the server
+	// accepts only requests for localhost and loopback addresses.
 	Authorize func(*http.Request) (user string, role Role)
 
-	// Prefixes returns how the keys of a user begin. The user neither sees nor changes other
-	// keys. The prefix "" stands for all keys, and only users who have it get the Metrics. A user
-	// without prefixes has no keys. By default all users have all keys.
+	// Prefixes returns the key prefixes that a user may access. The user can neither see nor change
+	// other keys. The prefix "" matches all keys, and is required for reading the Metrics. An empty
+	// list allows no keys. By default all users may access all keys.
 	Prefixes func(user string) []string
 
-	// Hosts are the names under which browsers reach the server, without ports. Requests for
-	// other names are refused: a foreign page could have pointed its own name at this server.
-	// By default any name will do if Authorize is set. Names of this machine always do.
+	// Hosts lists the host names under which browsers reach the server, without ports. Requests for
+	// other names are rejected, to prevent DNS rebinding attacks. By default any name is accepted
+	// if Authorize is set. Localhost and loopback addresses are always accepted.
 	Hosts []string
 
-	// StoreURL names the store on the page, and in /v1/store. All users see it, so leave out
-	// the password. By default the page names only the kind of store.
+	// StoreURL identifies the store on the dashboard and in /v1/store. All users see it, so leave
+	// out the password. By default the dashboard shows only the kind of store.
 	StoreURL string
 
-	// Explain puts an error of the store into words for the caller. By default only the Log has
-	// the error, because it may name addresses and users of the store.
+	// Explain converts a store error to text that is included in the response. By default the error
+	// goes only to Log, because it may contain the store's addresses and user names.
 	Explain func(error) string
 
-	// ConcurrentAttempts is how many attempts to acquire the server has under way in the store,
-	// as in [pawl.Options].
+	// ConcurrentAttempts limits how many acquire attempts the server has in flight, as in
+	// [pawl.Options].
 	ConcurrentAttempts int
 
-	Metrics  http.Handler // served at /metrics. By default there is nothing
-	Log      *slog.Logger // hears of failures of the store, refused logins, losses and forced releases; at the level Debug also of grants and releases. Default [slog.Default]
+	Metrics  http.Handler // served at /metrics. Default none
+	Log      *slog.Logger // logs store failures, rejected credentials, losses and forced releases, and at debug level grants and releases. Default [slog.Default]
 	Observer Observer     // for metrics
 }
 
 // A Handler answers requests for the locks of one store.
 type Handler struct {
-	backend  driver.Backend // for requests of holders
+	backend  driver.Backend // used to acquire, renew and release on behalf of callers
 	allowed  retry.Rights
 	workers  workers.Workers // make the requests to the backend
 	changes  workers.Workers // likewise for acquires and releases: see change
 	limit    *attempts.Limit // nil without a limit
 	places   places
 	traits   driver.Traits
-	client   *pawl.Client // for all others
+	client   *pawl.Client // used to inspect, list and revoke
 	opts     Options
 	routes   map[string]route
 	origins  *http.CrossOriginProtection
@@ -119,7 +118,7 @@ type Handler struct {
 	searches searches
 	streams  atomic.Int64
 	waiters  atomic.Int64
-	turns    chan struct{} // has an element for each long list that is being sent
+	turns    chan struct{} // a semaphore that limits concurrent writes of long lists: see turn
 
 	withdrawals attempts.Withdrawals
 	contenders  gate.Gate // see maxContenders
@@ -128,15 +127,15 @@ type Handler struct {
 	close  context.CancelFunc
 }
 
-// A route is an exact path, or a folder.
+// A route describes how to serve one path, or all paths under a prefix.
 type route struct {
 	method string // empty for any
 	role   Role
 	serve  func(http.ResponseWriter, *http.Request, user)
 }
 
-// New returns a handler for the locks of b. It does no I/O, so a store that is down shows
-// only in the answers. The error names an option that can't be used.
+// New returns a handler for the locks in b, or an error that names an invalid option. It does no
+// I/O, so an unreachable store is reported only in responses.
 func New(b driver.Backend, o *Options) (*Handler, error) {
 	if o == nil {
 		o = new(Options)
@@ -148,7 +147,8 @@ func New(b driver.Backend, o *Options) (*Handler, error) {
 	h := &Handler{backend: resendingBackend{b}, traits: b.Traits(), client: client, opts: *o, origins: http.NewCrossOriginProtection()}
 	h.opts.Log = cmp.Or(o.Log, slog.Default())
 	for _, host := range o.Hosts {
-		// A proxy may have changed the Host that browsers compare their origin with.
+		// Trust these origins explicitly, because a proxy may rewrite the Host header with which
+		// the Origin header is compared.
 		for _, scheme := range []string{"http://", "https://"} {
 			if err := h.origins.AddTrustedOrigin(scheme + host); err != nil {
 				return nil, &driver.FieldError{Field: "Hosts", Why: "has an entry that is not a host name: " + err.Error()}
@@ -184,8 +184,8 @@ func New(b driver.Backend, o *Options) (*Handler, error) {
 	return h, nil
 }
 
-// Close ends the streams, the waits and the scan. Requests that come later get the status
-// 503. It does not close the backend, and releases no lock.
+// Close stops the event streams, the waiting acquires and the dashboard's scan. Later requests get
+// status 503. It does not close the backend, and releases no lock.
 func (h *Handler) Close() error {
 	h.close()
 	return h.client.Close()
@@ -214,7 +214,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	u := h.userOf(r)
 	if !u.role.includes(Viewer) {
-		if r.Header.Get("Authorization") != "" || u.name != "" { // browsers first ask without
+		if r.Header.Get("Authorization") != "" || u.name != "" { // don't log a request without credentials, which every browser sends first
 			h.opts.Log.Warn("login refused", "user", u.name, "from", r.RemoteAddr)
 		}
 		header.Set("WWW-Authenticate", `Basic realm="pawl", charset="UTF-8"`)
@@ -235,7 +235,8 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// refuse answers that r is not allowed. Clients of FleetLock read kind and value.
+// refuse sends an error response. On the FleetLock paths it adds the fields "kind" and "value",
+// which FleetLock clients read.
 func refuse(w http.ResponseWriter, r *http.Request, status int, text string) {
 	if r.URL.Path != "/v1/pre-reboot" && r.URL.Path != "/v1/steady-state" {
 		fail(w, status, text)
@@ -258,9 +259,10 @@ func (h *Handler) route(path string) (route, bool) {
 	return to, ok
 }
 
-// knows reports whether the server answers for host, which may have a port. If anybody may
-// do anything, only loopback names will do. A page from elsewhere can let its own name
-// resolve to this server, and then the browser takes both for the same site.
+// knows reports whether the server accepts the Host header host, which may have a port. Without
+// Options.Authorize or Options.Hosts, it accepts only loopback names. That prevents DNS rebinding,
+// in which another site resolves its own name to this server, so that the browser treats both as
+// one origin.
 func (h *Handler) knows(host string) bool {
 	if name, _, err := net.SplitHostPort(host); err == nil {
 		host = name

@@ -14,7 +14,7 @@ import (
 // A claim is a holder or a waiter, as the API shows it.
 type claim struct {
 	Key     string `json:"key"`
-	Holder  string `json:"holder"` // for force-release; never its ID, which is enough to release it
+	Holder  string `json:"holder"` // the public name, for force-release; never the claim ID, which would let anyone release the lock
 	Label   string `json:"label"`
 	Token   uint64 `json:"token"`
 	Left    int64  `json:"left_ms"`
@@ -22,16 +22,16 @@ type claim struct {
 	TTL     int64  `json:"ttl_ms"` // left_ms after a renewal, 0 if unknown
 	Shared  bool   `json:"shared"`
 	Foreign bool   `json:"foreign"`
-	Waiting int    `json:"waiting"`          // in the list: how many wait for the key, -1 if unknown
-	Next    string `json:"next"`             // in the list: the label of the first who waits
-	Kind    string `json:"kind,omitempty"`   // set if renewals say nothing about its holder
-	Done    bool   `json:"done,omitempty"`   // its holder has released it, and it stays for left_ms
-	Slots   int    `json:"slots,omitempty"`  // of a semaphore: how many it has
-	Weight  int    `json:"weight,omitempty"` // of a semaphore: how many this claim takes
+	Waiting int    `json:"waiting"`          // only in lists: the key's number of waiters, -1 if unknown
+	Next    string `json:"next"`             // only in lists: the label of the first waiter
+	Kind    string `json:"kind,omitempty"`   // set for the kinds of lock where missing renewals don't indicate a dead holder
+	Done    bool   `json:"done,omitempty"`   // the holder has released the lock, but the key stays locked for left_ms
+	Slots   int    `json:"slots,omitempty"`  // for a semaphore: its capacity
+	Weight  int    `json:"weight,omitempty"` // for a semaphore: how many slots this claim takes
 }
 
 func claimOf(h driver.Holder) claim {
-	name := "" // if the store does not know who is in the way
+	name := "" // stays empty if the store can't identify the holder
 	if h.ID != "" || h.Foreign {
 		name = nameOf(h.Claim)
 	}
@@ -46,20 +46,20 @@ func claimOf(h driver.Holder) claim {
 	return c
 }
 
-// labelOf returns the label of c. A store may keep it nowhere but in the ID.
+// labelOf returns the label of c. Some stores keep the label only as part of the ID.
 func labelOf(c driver.Claim) string {
 	id, _ := driver.ParseID(c.ID)
 	return cmp.Or(c.Label, id.Label)
 }
 
-// nameOf returns what answers and the log show in place of the ID of c.
+// nameOf returns the public name of c, which responses and logs show instead of its secret ID.
 func nameOf(c driver.Claim) string {
 	id, _ := driver.ParseID(c.ID)
 	return veilLabel(c.Key, id.Label) + handle.Veil(c.ID)[len(id.Label):]
 }
 
-// veilLabel shortens the ID of a machine, which is all that FleetLock wants for a release. A
-// name that people have chosen is no secret.
+// veilLabel truncates a FleetLock machine ID, because the full ID is enough to release that
+// machine's slot. Only IDs that look like UUIDs are truncated: a human-chosen name is not secret.
 func veilLabel(key, label string) string {
 	if !strings.HasPrefix(key, fleetPrefix) {
 		return label
@@ -70,7 +70,7 @@ func veilLabel(key, label string) string {
 	return label
 }
 
-// The kinds of claims that outlast their holders.
+// The kinds of lock that are meant to stay held after their holder has exited.
 const (
 	kindTerraform = "terraform"
 	kindFleet     = "fleetlock"
@@ -102,7 +102,8 @@ func kindOf(h driver.Holder) string {
 	return kindMinHold
 }
 
-// millis rounds down, so that nobody counts on more than there is.
+// millis converts d to milliseconds, or to -1 if it is negative. It rounds down, so that a
+// remaining time is never overstated.
 func millis(d time.Duration) int64 {
 	if d < 0 {
 		return -1

@@ -12,7 +12,7 @@ import (
 // connections that are silent for longer, often after a minute.
 const heartbeat = 15 * time.Second
 
-// event returns what tells a viewer of v. A failure is told only once.
+// event returns the server-sent event for v. A continuing failure is sent only once.
 func (v view) event(changed bool) [][]byte {
 	switch failed := v.failed(); {
 	case failed != nil && !changed:
@@ -23,12 +23,12 @@ func (v view) event(changed bool) [][]byte {
 	case changed:
 		return slices.Concat([][]byte{[]byte("event: locks\ndata: ")}, v.json(), [][]byte{[]byte("\n")})
 	}
-	// Without this a viewer who counts down could not tell a lease that nobody renews from a
-	// store that is slow to list.
+	// Confirm that nothing has changed. Viewers count leases down locally, and could otherwise not
+	// tell a lease that is not being renewed from a slow scan.
 	return [][]byte{fmt.Appendf(nil, "event: same\ndata: {\"age_ms\":%d}\n\n", v.age())}
 }
 
-// tell sends the event for v, and reports whether the viewer has taken it.
+// tell sends the event for v, and reports whether the write succeeded.
 func (h *Handler) tell(w http.ResponseWriter, v view, changed bool) bool {
 	if changed {
 		defer h.turn(v)()
@@ -36,8 +36,8 @@ func (h *Handler) tell(w http.ResponseWriter, v view, changed bool) bool {
 	return write(w, v.event(changed)...)
 }
 
-// events sends the list again whenever it has changed. If a viewer reads slowly, it misses
-// lists in between, and nobody waits for it. The stream ends if the rights of u change.
+// events streams the list of locks, and sends it again whenever it changes. A slow viewer skips
+// intermediate lists, and delays nobody else. The stream closes if the permissions of u change.
 func (h *Handler) events(w http.ResponseWriter, r *http.Request, u user) {
 	defer h.streams.Add(-1)
 	if h.streams.Add(1) > maxStreams {
@@ -50,13 +50,13 @@ func (h *Handler) events(w http.ResponseWriter, r *http.Request, u user) {
 		return
 	}
 	w.Header().Set("Content-Type", "text/event-stream")
-	w.Header().Set("X-Accel-Buffering", "no") // nginx would collect the events
+	w.Header().Set("X-Accel-Buffering", "no") // otherwise nginx would buffer the events
 	if r.Method == http.MethodHead || !write(w, []byte(": pawl\n\n")) {
 		return
 	}
 	beat := time.NewTicker(heartbeat)
 	defer beat.Stop()
-	look := time.NewTicker(scanRest) // tells the scan that somebody looks
+	look := time.NewTicker(scanRest) // calling h.view regularly keeps the scan running
 	defer look.Stop()
 	prefixes, first := u.within(prefix), true
 	var last view
@@ -67,7 +67,7 @@ func (h *Handler) events(w http.ResponseWriter, r *http.Request, u user) {
 				return
 			}
 			changed := first || !slices.EqualFunc(v, last, func(s, old *snapshot) bool { return !s.changed(old) })
-			last, first = v, false // also without a change, or each stream would keep another snapshot in memory
+			last, first = v, false // update even if nothing changed, or each stream would pin a different old snapshot in memory
 			if !h.tell(w, v, changed) {
 				return
 			}
@@ -87,7 +87,8 @@ func (h *Handler) events(w http.ResponseWriter, r *http.Request, u user) {
 	}
 }
 
-// stillSees reports whether the sender of r has the same keys within prefix as before.
+// stillSees authorizes r again, and reports whether its user may access the same keys under prefix
+// as before.
 func (h *Handler) stillSees(r *http.Request, prefix string, before []string) bool {
 	u := h.userOf(r)
 	return u.role.includes(Viewer) && slices.Equal(u.within(prefix), before)

@@ -14,19 +14,19 @@ import (
 	"github.com/pawlock/pawl/internal/handle"
 )
 
-// A lockInfo is how Terraform and OpenTofu describe a lock. Their names of the fields are
-// their API.
+// A lockInfo is the JSON with which Terraform and OpenTofu describe a lock. The field names are
+// part of their protocol.
 type lockInfo struct {
-	ID        string    // a UUID, drawn for each lock
-	Operation string    // OperationTypeApply
-	Info      string    // mostly empty
+	ID        string    // a UUID, generated for each lock
+	Operation string    // such as "OperationTypeApply"
+	Info      string    // usually empty
 	Who       string    // user@host
-	Version   string    // of Terraform
+	Version   string    // the Terraform version
 	Created   time.Time //
-	Path      string    // mostly empty
+	Path      string    // usually empty
 }
 
-// label returns the part of i that the store keeps for everybody to read.
+// label returns the claim label for i, which is visible to everyone who can see the lock.
 func (i lockInfo) label() string {
 	return brief(i.Who, 300) + " terraform " + brief(i.Operation, 100) + " " + brief(i.Version, 50)
 }
@@ -42,14 +42,14 @@ func brief(s string, n int) string {
 	return strings.ToValidUTF8(s[:min(n, len(s))], "")
 }
 
-// infoOf returns what the store knows of h. The lock may also be held by another program,
-// for example by pawl run.
+// infoOf describes the holder h in Terraform's format. The holder need not be Terraform: it may be
+// pawl run, for example.
 func infoOf(h driver.Holder) lockInfo {
 	c := claimOf(h)
 	i := lockInfo{ID: c.Holder, Who: c.Label, Created: time.Now().Add(-h.Age).UTC()}
 	name := c.Holder
 	if handle.Marked(h.ID, handle.TerraformMark) {
-		name = h.ID // its UUID is no secret
+		name = h.ID // show the real UUID, which is not secret for this kind of ID
 	}
 	if id, ok := driver.ParseID(name); ok {
 		x := id.Client
@@ -63,12 +63,13 @@ func infoOf(h driver.Holder) lockInfo {
 }
 
 const (
-	terraformPrefix = "terraform/" // of keys
+	terraformPrefix = "terraform/" // the prefix of Terraform's lock keys
 	terraformPath   = "/" + terraformPrefix
 )
 
-// terraform answers the backend "http" of Terraform and OpenTofu, whose methods for locks
-// can be configured. It keeps no state.
+// terraform serves the lock and unlock requests of the "http" backend of Terraform and OpenTofu. It
+// accepts several HTTP methods, because that backend lets users configure them. It does not store
+// Terraform state.
 func (h *Handler) terraform(w http.ResponseWriter, r *http.Request, u user) {
 	lock := r.Method == "LOCK" || r.Method == http.MethodPost || r.Method == http.MethodPut
 	if !lock && r.Method != "UNLOCK" && r.Method != http.MethodDelete {
@@ -76,12 +77,12 @@ func (h *Handler) terraform(w http.ResponseWriter, r *http.Request, u user) {
 		fail(w, http.StatusMethodNotAllowed, "pawl stores locks, not Terraform state. In the backend \"http\", set lock_address and unlock_address to this URL, and address to the location of your state")
 		return
 	}
-	key := strings.Clone(strings.TrimPrefix(r.URL.Path, "/")) // the claim outlasts r, whose bytes a framework may use again
+	key := strings.Clone(strings.TrimPrefix(r.URL.Path, "/")) // copied, because the claim outlives r, whose buffers a framework may reuse
 	if err := u.reach(key); err != nil {
 		send(w, h.storeFailed("lock", key, err, ""))
 		return
 	}
-	if !lock && r.ContentLength == 0 { // it needs no type: no form has this method
+	if !lock && r.ContentLength == 0 { // an empty unlock needs no Content-Type against CSRF: HTML forms can't send UNLOCK or DELETE
 		r.Header.Set("Content-Type", "application/json")
 	}
 	var info lockInfo
@@ -99,11 +100,13 @@ func (h *Handler) terraform(w http.ResponseWriter, r *http.Request, u user) {
 	}
 }
 
-// terraformClaims returns the claim of a request of u, and the same without an owner.
+// terraformClaims returns the claim for a request by u, in two forms: the ID of c is tied to the
+// user, and the ID of bare is not.
 //
-// Terraform shows the ID of a lock to all who want it, for force-unlock. So the claim also
-// depends on the user, and on the nanosecond in Created, which no answer shows. If there is
-// neither, the ID must stay secret, and the claim has no owner.
+// Terraform shows a lock's UUID to everyone who requests the lock, for force-unlock, so the UUID
+// can't prove ownership. The claim ID therefore also depends on the user, and on the nanosecond
+// timestamp in Created, which is never shown to others. If there is neither a user nor a timestamp,
+// c equals bare, and the UUID must stay secret.
 func (h *Handler) terraformClaims(u user, key string, info lockInfo) (c, bare driver.Claim, err error) {
 	bare, err = h.unrenewedClaim(acquireIn{Key: key, Label: info.label(), ID: info.ID})
 	if err != nil || h.opts.Authorize == nil && info.Created.IsZero() {
@@ -136,15 +139,16 @@ func (h *Handler) lock(ctx context.Context, u user, key string, info lockInfo) a
 	return answer{http.StatusOK, info}
 }
 
-// unlock releases the lock that was acquired with info. Any other request is a force-unlock.
-// It may have no ID, and then it is for whatever lock there is.
+// unlock releases the lock that was acquired with info. If info does not match the holder exactly,
+// the request is treated as a force-unlock. A force-unlock without an ID applies to whoever holds
+// the lock.
 func (h *Handler) unlock(ctx context.Context, u user, key string, info lockInfo) answer {
 	holder, err := h.holder(ctxvalue.RequireCurrent(ctx), key)
 	switch {
 	case err != nil:
 		return h.storeFailed("unlock", key, err, "Try again")
 	case holder == nil:
-		return answer{http.StatusOK, struct{}{}} // also for a repeated request
+		return answer{http.StatusOK, struct{}{}} // not an error, because this may be a retry
 	}
 	c, bare, err := h.terraformClaims(u, key, info)
 	id, _ := driver.ParseID(holder.ID)

@@ -11,12 +11,12 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// unrenewed is the TTL of locks whose holders don't renew them: those of Terraform and of
-// FleetLock. They end by release or by force. After a week nobody comes back for them.
+// unrenewed is the TTL of Terraform and FleetLock locks, whose holders never renew. They are
+// normally released or force-released, and are assumed to be abandoned after a week.
 const unrenewed = 7 * 24 * time.Hour
 
-// unrenewedClaim returns the claim of a holder that never renews. A store that keeps locks
-// only for a short time is no place for it.
+// unrenewedClaim returns the claim for a holder that never renews. It fails if the store's maximum
+// TTL is shorter than unrenewed.
 func (h *Handler) unrenewedClaim(in acquireIn) (driver.Claim, error) {
 	if most := h.traits.MaxTTL; most > 0 && most < unrenewed {
 		return driver.Claim{}, h.traits.TooLong("the store "+h.traits.Name, fmt.Sprintf("expires locks after at most %v without a renewal, and this protocol never renews. Start the server with another store", most))
@@ -25,20 +25,20 @@ func (h *Handler) unrenewedClaim(in acquireIn) (driver.Claim, error) {
 	return h.claim(in)
 }
 
-// withTail returns c with another tail in its ID.
+// withTail returns c with the part of its ID after the last dot replaced by tail.
 func withTail(c driver.Claim, tail string) driver.Claim {
 	c.ID = c.ID[:strings.LastIndexByte(c.ID, '.')+1] + tail
 	return c
 }
 
-// ownerless reports whether c is a lock of the protocol with this prefix that names no user,
-// as servers of release 7d17174 write them.
+// ownerless reports whether c is a Terraform or FleetLock lock, as selected by prefix, whose ID
+// names no user. Servers of release 7d17174 write such IDs.
 func ownerless(c driver.Claim, prefix string) bool {
 	return strings.HasPrefix(c.Key, prefix) && strings.HasSuffix(c.ID, "."+mutexTail(c.Key, unrenewed))
 }
 
-// attemptAgain asks for c. If the claim in the way is the caller's own, it gets that grant
-// again, with a new TTL.
+// attemptAgain tries to acquire c. If the function own recognises the current holder as the same
+// caller, it acquires again under that holder's ID, which restarts the TTL.
 func (h *Handler) attemptAgain(ctx context.Context, u user, c driver.Claim, own func(driver.Claim) bool) error {
 	done := h.acquiring(u, c.Key)
 	grant, err := h.try(ctx, c)
@@ -52,11 +52,11 @@ func (h *Handler) attemptAgain(ctx context.Context, u user, c driver.Claim, own 
 	return err
 }
 
-// drop releases the claim of holder. It ends that claim or none: if the holder has changed
-// meanwhile, its ID has too.
+// drop releases the claim of holder. It can't release a later holder's lock by mistake, because
+// that would have a different ID.
 func (h *Handler) drop(u user, holder driver.Holder) answer {
 	c := holder.Claim
-	c.Grant = driver.Grant{} // as after a lost answer, because Inspect doesn't tell all of it
+	c.Grant = driver.Grant{} // release by ID alone, because Inspect does not return the complete grant
 	if err := h.end(c); err != nil && !errors.Is(err, driver.ErrLost) {
 		return h.storeFailed("release", c.Key, err, "Try again")
 	}

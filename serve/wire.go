@@ -23,23 +23,23 @@ const (
 	maxBody  = 256 << 10
 )
 
-// An answer is a status and what is sent with it as JSON.
+// An answer is an HTTP response: a status code, and a body to encode as JSON.
 type answer struct {
 	status int
 	body   any
 }
 
-// A problem is the answer to a request that failed.
+// A problem is the body of an error response.
 type problem struct {
 	Error    string `json:"error"`
-	Starting bool   `json:"starting,omitempty"` // the store needs time, and nothing else
+	Starting bool   `json:"starting,omitempty"` // the store is starting up, and will recover without intervention
 }
 
 func failure(status int, text string) answer { return answer{status, problem{Error: text}} }
 
 func fail(w http.ResponseWriter, status int, text string) { send(w, failure(status, text)) }
 
-// send writes a. A client that doesn't read it is cut off after a while.
+// send writes the response a, with a write deadline in case the client does not read it.
 func send(w http.ResponseWriter, a answer) {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
@@ -49,13 +49,13 @@ func send(w http.ResponseWriter, a answer) {
 	if a.status == http.StatusServiceUnavailable {
 		w.Header().Set("Retry-After", "1")
 	}
-	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(patience)) // a recorder in a test has none
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(patience)) // some writers, such as a test recorder, don't support deadlines
 	w.WriteHeader(a.status)
 	_, _ = w.Write(b.Bytes())
 }
 
-// post returns a handler that reads a JSON object and answers with what f returns. The
-// context of f ends when the client has gone, or when the server stops.
+// post returns a handler that decodes a JSON object, calls f and sends its result. The context
+// passed to f is cancelled when the client disconnects or the server stops.
 func post[In any](h *Handler, f func(context.Context, user, In) answer) func(http.ResponseWriter, *http.Request, user) {
 	return func(w http.ResponseWriter, r *http.Request, u user) {
 		var in In
@@ -74,9 +74,9 @@ func post[In any](h *Handler, f func(context.Context, user, In) answer) func(htt
 	}
 }
 
-// storeFailed answers if the store has failed. The text says what is known of the request,
-// and nothing else: errors of clients may have addresses and names of users in them. They
-// go into the log, and to Options.Explain.
+// storeFailed converts err to an error response. unknown is the advice to add if the outcome is
+// unknown. The response omits the text of a store error, which may contain addresses and user
+// names. That text goes to the log, and to Options.Explain.
 func (h *Handler) storeFailed(op, key string, err error, unknown string) answer {
 	what := op
 	if key != "" {
@@ -90,7 +90,7 @@ func (h *Handler) storeFailed(op, key string, err error, unknown string) answer 
 		return failure(http.StatusForbidden, what+": "+err.Error())
 	case errors.Is(err, driver.ErrUnsupported):
 		return failure(http.StatusNotImplemented, fmt.Sprintf("%s: the store %s does not support that%s", what, h.traits.Name, h.cause(err)))
-	case errors.Is(err, attempts.ErrNoTurn): // the attempts that were sent log their own failures
+	case errors.Is(err, attempts.ErrNoTurn): // not logged: the attempts that did reach the store log their own failures
 		return failure(http.StatusServiceUnavailable, fmt.Sprintf("%s: this server has more acquires in flight than the store %s can handle in time, and nothing was done. Try again", what, h.traits.Name))
 	}
 	h.opts.Log.Warn("the store has failed", "op", op, "key", key, "store", h.traits.Name, "error", err)
@@ -110,7 +110,8 @@ func (h *Handler) storeFailed(op, key string, err error, unknown string) answer 
 	return failure(http.StatusBadGateway, fmt.Sprintf("%s: the store %s has failed%s. %s", what, h.traits.Name, cause, unknown))
 }
 
-// cause returns what the caller may know of err, as a part of a sentence.
+// cause returns the text of Options.Explain for err, in parentheses, or "" if that option is not
+// set.
 func (h *Handler) cause(err error) string {
 	if h.opts.Explain == nil {
 		return ""

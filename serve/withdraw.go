@@ -8,16 +8,17 @@ import (
 	"github.com/pawlock/pawl/internal/attempts"
 )
 
-// maxWithdrawalWait is how long a response waits for the turn of its withdrawal.
+// maxWithdrawalWait is how long the limit on concurrent withdrawals may delay a response. After
+// that, the withdrawal continues in the background.
 const maxWithdrawalWait = 100 * time.Millisecond
 
-// withdraw releases a claim that nobody can use, and whose last attempt ended with outcome. An
-// attempt without an answer may reach the store until its timeout, so withdraw releases once more
-// after that. If it fails, the claim ends with its TTL.
+// withdraw releases a claim that no caller can use. outcome is the result of its last attempt. An
+// unanswered attempt may still reach the store until its timeout, so withdraw releases once more
+// after that. If the releases fail, the claim expires after its TTL.
 func (h *Handler) withdraw(c driver.Claim, outcome error) {
 	limit := h.withdrawals
 	if outcome == nil || errors.Is(outcome, driver.ErrHeld) {
-		limit = attempts.Withdrawals{} // others may be waiting behind this claim
+		limit = attempts.Withdrawals{} // bypass the limit, because others may be waiting behind this claim
 	}
 	release := func() { _ = h.end(c) }
 	sent := limit.Do(maxWithdrawalWait, release)
