@@ -1,4 +1,4 @@
-// Package dashboard has the files of the page that package serve shows.
+// Package dashboard embeds the static files of the web dashboard in package serve.
 package dashboard
 
 import "embed"
