@@ -205,8 +205,8 @@ local exclusive = cur`}},
 			"if not before then return redis.call('PUBLISH', channel, message) end"}},
 			redis("TestAScriptThatStopsHalfWayLeavesNothingForEver")},
 		{"a renewal that succeeds after the loss brings the lease back", "internal/term/term.go", []change{{
-			"	t.Due(now)\n	if t.state != Live {\n		return false\n	}\n	// A renewal",
-			"	if t.state == Released {\n		return false\n	}\n	t.state = Live\n	// A renewal"}},
+			"	t.Due(now)\n	if t.state != Live {\n		return false\n	}\n	//",
+			"	if t.state == Released {\n		return false\n	}\n	t.state = Live\n	//"}},
 			suite{"internal/term", "TestNothingRevivesALease"}},
 		{"a node that did not answer in time is taken not to have granted", attempt, []change{{
 			"s.state, s.vote = Doubt, Unknown\n			if",
