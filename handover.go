@@ -215,7 +215,7 @@ func (q *queue) resign(head *waiter) {
 	})
 }
 
-// ended notes that l is over, and was not handed over.
+// ended records that l has ended without being handed over.
 func (q *queue) ended(l *Lease) {
 	q.change(func() {
 		if q.lease == l {

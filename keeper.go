@@ -72,7 +72,7 @@ func (kp *keeper) run() {
 		case due && k.renewBy == 0:
 			k.renewBy = never
 			kp.enqueue(k, k.Grant.Home)
-		case k.renewBy != 0 && now.At >= k.renewBy: // the renewal has timed out; its context's timer fires late after a system suspend
+		case k.renewBy != 0 && now.At >= k.renewBy: // a retry is due: free the slot here, because the slot's own timer fires late after a system suspend
 			k.renewBy = never
 			k.endTurn()
 		}

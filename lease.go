@@ -27,9 +27,9 @@ type Lease struct {
 
 	smaller atomic.Pointer[Lock] // the lock that it was downgraded to, or nil; written with claim.mu held
 
-	used  bool                    // guarded by claim.mu: the lease was returned to the caller, so MinHold or a Once period applies to its release
+	used  bool                    // guarded by claim.mu: the lease was returned to the caller, so MinHold or a Once period applies to its release; freeAtOnce clears it
 	cause error                   // guarded by claim.mu: why the lease ended; nil while it is held
-	over  time.Duration           // guarded by claim.mu: when the lease ended; the constant never while it is held
+	over  time.Duration           // guarded by claim.mu: when the lease ended; equal to never until then
 	under map[any]func(why error) // guarded by claim.mu: cancel functions of the contexts and nested leases that depend on this lease
 }
 
@@ -49,9 +49,9 @@ type claim struct {
 	doubt        bool                  // guarded by mu: a release was sent, and its outcome is unknown
 	released     error                 // guarded by mu: the result of the confirmed release
 	late         time.Duration         // guarded by mu: the latest time at which an unanswered acquire attempt may reach the store
-	asked        chan struct{}         // guarded by mu: closed when someone requests a release; created by Revoked
-	notice       *Notice               // guarded by mu: the latest release request
-	renewBy      time.Duration         // guarded by mu: when the keeper stops waiting for the current renewal; never if that is queued or has timed out, 0 if there is none
+	asked        chan struct{}         // guarded by mu: closed when someone asks the holder to release the lock; created by Revoked
+	notice       *Notice               // guarded by mu: the latest notice that asks the holder to release the lock
+	renewBy      time.Duration         // guarded by mu: when the current renewal must give up its slot in the keeper; 0 without a renewal; the constant never while it waits for a slot or is giving it up
 	renewals     []*context.CancelFunc // guarded by mu: cancel the renewals under way
 	endTurn      context.CancelFunc    // guarded by mu: frees the current renewal's slot without cancelling its request
 
@@ -104,11 +104,11 @@ func (o *Options) renewEvery() time.Duration { return cmp.Or(o.RenewEvery, o.TTL
 func (k *claim) lend(w *waiter, token uint64, began time.Duration) *Lease {
 	l := &Lease{lock: w.lock, claim: k, values: context.WithoutCancel(w.ctx), token: token, began: began, over: never}
 	l.told.Add(1)
-	k.lease, k.asked = l, nil // the new lease has no release request yet
+	k.lease, k.asked = l, nil // nobody has asked the new holder to release the lock yet
 	return l
 }
 
-// announce tells the observer that w has got l.
+// announce reports to the observer that w has acquired l.
 func (l *Lease) announce(w *waiter) {
 	defer l.told.Done()
 	if c := l.lock.client; c.opts.Observer.Acquired != nil {
@@ -192,9 +192,9 @@ func (l *Lease) Deadline() time.Time {
 	return k.client.time(min(k.term.End(), l.over))
 }
 
-// Margin returns how long the store keeps the key after [Lease.Deadline], unless the lease
-// is released or taken away. This is the time that your work has to stop. It is a tenth of
-// the TTL, capped at one second, and longer if the store responds slowly.
+// Margin returns how long the store keeps the key after [Lease.Deadline], unless the lease is
+// released or taken away. Your work must stop within this time. The margin is a tenth of the TTL,
+// capped at one second, and longer if the store responds slowly.
 func (l *Lease) Margin() time.Duration {
 	k := l.claim
 	k.mu.Lock()

@@ -105,7 +105,7 @@ func (k *claim) endRelease(claim driver.Claim, sent time.Duration, err error) er
 				err = c.release(context.Background(), claim, end) // the caller already knows that the outcome is unknown
 			}
 			for retry.Denied(err) && c.now().At+time.Second < end && sleep(c.closed, time.Second) == nil {
-				err = c.release(context.Background(), claim, end) // a permission error may be temporary, so retry until the client is closed
+				err = c.release(context.Background(), claim, end) // a permission error may be temporary, so retry until the claim expires, but don't make Close wait for that
 			}
 			c.releaseAgain(claim, sent, late, err)
 		})
@@ -118,7 +118,8 @@ func (k *claim) endRelease(claim driver.Claim, sent time.Duration, err error) er
 
 // releaseAgain releases a claim once more in the background, if an unanswered acquire attempt could
 // arrive after the first release and lock the key again. Such an attempt can reach the store until
-// the time late. sent and err are the start time and the result of the first release.
+// the time late. sent and err are the start time and the result of the first release. A release
+// with a Keep is not repeated.
 func (c *Client) releaseAgain(claim driver.Claim, sent, late time.Duration, err error) {
 	if err != nil && !errors.Is(err, driver.ErrLost) {
 		sent = c.now().At // count from now, so that an unresponsive store does not keep Close waiting

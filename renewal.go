@@ -18,7 +18,8 @@ import (
 // the store reports that the lock is gone, the lease is lost. After any other error the
 // lease keeps its previous deadline.
 //
-// Renew does not affect the schedule of background renewals, even if it fails.
+// Background renewals continue. A successful Renew restarts their interval, and a failed one never
+// postpones the next of them.
 func (l *Lease) Renew(ctx context.Context) error {
 	if err := l.Check(0); err != nil {
 		return err

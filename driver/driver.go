@@ -60,13 +60,14 @@ import (
 // that context, or one that is derived from it. A backend outside this repository can't read
 // the values, so it follows these rules in every call:
 //
-//   - Inspect returns the current state. If the answer may be from a replica or a cache, Inspect
-//     returns an error. Forced releases, nested runs, releases over HTTP and a quorum decide by
-//     that state. They mark their context as "current", and only without that mark may a backend
-//     show an older state.
-//   - A backend that deletes the record of an idle key after a time waits for at least five minutes.
-//     A client of package serve may repeat its Acquire so late, and should get [ErrLost]. Only
-//     after a Release whose context is marked as "single use" are seconds enough for such an ID.
+//   - Inspect returns the current state, or an error if the response may come from a replica or a
+//     cache. Forced releases, nested runs, releases over HTTP and quorums base decisions on that
+//     state. They mark their context as "current", and a backend may return stale state only if it
+//     can see that the mark is absent.
+//   - A backend that deletes the records of idle keys keeps each for at least five minutes. A
+//     client of package serve may retry an Acquire that long after its claim has ended, and should
+//     get [ErrLost]. A few seconds are enough for such a claim ID only if the context of its
+//     Release was marked as "single use".
 //
 // The other context values are hints, which a backend may ignore.
 type Backend interface {
@@ -98,9 +99,9 @@ type Backend interface {
 	// is unknown, and the claim stays until it is withdrawn or expires.
 	Acquire(ctx context.Context, c Claim) (Grant, error)
 
-	// Wait returns when another Acquire of c may succeed. It may return early, or with an
-	// error: that costs only one more attempt. It must not miss a change since the
-	// Acquire that returned h was sent.
+	// Wait returns when another Acquire of c may succeed. It may return early, or with an error:
+	// that costs only one more attempt. h is the error of the previous Acquire, and Wait must not
+	// miss any change that happened after that request was sent.
 	Wait(ctx context.Context, c Claim, h *HeldError) error
 
 	// Renew restarts the TTL of c.Grant if the ID and the token match the stored claim, and raises
@@ -114,9 +115,9 @@ type Backend interface {
 	// the error is [ErrLost]. Release never touches another claim. If c has a token, it also
 	// leaves alone a later grant to the same ID.
 	//
-	// A second Release of c returns nil or [ErrLost], because a store need not remember
-	// the first. If a caller repeats a Release because its answer was lost, it takes
-	// ErrLost for success, unless the reason is [Forced].
+	// A second Release of c returns nil or [ErrLost], because a store need not remember the first.
+	// If a caller repeats a Release because its answer was lost, it treats ErrLost as success,
+	// unless the reason is [Forced].
 	Release(ctx context.Context, c Claim) error
 
 	// Revoke asks the holder id to release key: the holder's next Renew returns n in its grant. If
@@ -159,9 +160,10 @@ type Claim struct {
 	Downgrade bool // for Acquire, where [Traits].Downgrade is set: make the granted claim smaller
 
 	// Persist means that the claim must survive a reboot of the machine that sends the request,
-	// because its holder is another process, or because it locks the period of a pawl.Once. This
-	// matters only to a store on that machine. Once an Acquire or Renew has set Persist, it stays
-	// set for the life of the claim.
+	// because its holder is another process, or because it locks the period of a pawl.Once. The
+	// reboot matters only to a store on that machine. A quorum also takes Persist to mean that
+	// another process may release the claim. Once an Acquire or Renew has set Persist, it stays set
+	// for the life of the claim.
 	Persist bool
 
 	// Local means that the holder of a claim with Persist runs on the machine that sends the
@@ -428,8 +430,8 @@ func ValidateLabel(label string) error {
 	return nil
 }
 
-// ValidateTTL returns a [*FieldError] that names field unless d is within what
-// a backend with the traits t can keep.
+// ValidateTTL returns a [*FieldError] that names field, unless d is positive and within the TTL
+// limits in t.
 func ValidateTTL(field string, d time.Duration, t Traits) error {
 	switch {
 	case d <= 0:

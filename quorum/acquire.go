@@ -214,7 +214,7 @@ func (h *attempt) votes() []ballot.Verdict {
 	return votes
 }
 
-// granted reports whether a node is known to have the attempt. mu is held.
+// granted reports whether any node is known to have the attempt's claim. mu is held.
 func (h *attempt) granted() bool {
 	for i := range h.errs {
 		if state, _ := h.attempt.Seat(i); state == ballot.Ours {

@@ -14,7 +14,7 @@ import (
 type book struct {
 	mu     sync.Mutex
 	claims map[string]*entry          // guarded by mu
-	swept  int                        // size of claims at which stale entries are next removed; guarded by mu
+	swept  int                        // add removes stale entries when len(claims) reaches this number; guarded by mu
 	ended  recent.Map[string, ending] // the most recently ended claims; guarded by mu
 }
 
@@ -122,7 +122,7 @@ func (k *book) win(id string, e *entry, h *attempt, until time.Duration) {
 	e.hold, e.refuse, e.losses, e.until = h, nil, 0, until
 }
 
-// lose notes that h failed, and who was in the way.
+// lose records that the attempt h failed. refuse holds, by node, the claims that blocked it.
 func (k *book) lose(e *entry, h *attempt, refuse []*driver.HeldError, until time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

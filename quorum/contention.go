@@ -121,8 +121,8 @@ func (b *Backend) split(refusals []*driver.HeldError, ttl time.Duration) bool {
 	return true
 }
 
-// public returns the ID of a claim at a node as the quorum shows it: without the
-// number of the attempt.
+// public returns the claim ID that the quorum reports for a node's holder h: the node's ID for it,
+// without the attempt number.
 func public(h driver.Holder) string {
 	if h.Foreign {
 		return h.ID

@@ -14,7 +14,7 @@ type crew struct {
 	*workers.Workers
 
 	mu      sync.Mutex
-	owed    [atMany + 1]int // number of attempts and revocations at each level of debt; guarded by mu
+	owed    [atMany + 1]int // counts the unfinished releases and revocations, indexed by their debt; guarded by mu
 	paid    chan struct{}   // capacity 1: signalled when a debt decreases
 	stopped chan struct{}   // closed when Close stops waiting
 	closing atomic.Bool

@@ -24,7 +24,7 @@ type attempt struct {
 
 	mu       sync.Mutex // never held across I/O
 	attempt  *ballot.Attempt
-	claim    driver.Claim   // as last asked for; guarded by mu
+	claim    driver.Claim   // the claim as last requested; guarded by mu
 	until    time.Duration  // when the claim will have expired on every node; guarded by mu
 	valid    time.Duration  // a majority has the claim until this time, 0 if unknown; guarded by mu
 	kept     time.Duration  // when the Keep period of the release ends; guarded by mu
@@ -188,7 +188,8 @@ func (h *attempt) nodeClaim(r ballot.Request) driver.Claim {
 		c.Floor = r.Floor
 	case ballot.Release:
 		if c.Keep > 0 {
-			// Send only the rest of the Keep period, so that a retry does not extend it.
+			// Send only the rest of the Keep period, so that a retry does not extend it. If the
+			// period is over, the node frees the key immediately.
 			c.Keep = max(0, h.kept-h.quorum.now())
 		}
 	}

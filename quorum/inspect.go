@@ -83,7 +83,7 @@ func (b *Backend) holders(s *sight[driver.State]) []*merge {
 	return majorities(b, s, merged(s, held))
 }
 
-// held yields the claims that hold at a node.
+// held yields the holders in one node's state, without the waiters.
 func held(st driver.State) iter.Seq[driver.Holder] {
 	return func(yield func(driver.Holder) bool) {
 		for _, h := range st.Holders {
@@ -135,7 +135,8 @@ func certain[T any](b *Backend, s *sight[T], all []*merge) bool {
 	})
 }
 
-// mergeNotices adds those of more that are not in notices yet.
+// mergeNotices appends the elements of more to notices, without duplicates, and sorts the result by
+// time.
 func mergeNotices(notices, more []driver.Notice) []driver.Notice {
 	for _, n := range more {
 		same := func(o driver.Notice) bool { return o.Force == n.Force && o.By == n.By && o.Why == n.Why }

@@ -9,17 +9,19 @@ import (
 	"github.com/pawlock/pawl/internal/ballot"
 )
 
-// Release implements driver.Backend. It returns once a majority has confirmed. On the other nodes
-// the release is retried in the background, until they confirm or the TTL expires. A node that has
-// not responded to the acquire gets the release after it responds, or once it can no longer grant.
+// Release implements driver.Backend. It returns once the claim is known to be gone from a majority
+// of the nodes. On the other nodes the release is retried in the background, until they confirm or
+// the TTL expires. A node that has not responded to the acquire gets the release after it responds,
+// or once it can no longer grant. A Keep beyond the claim's TTL succeeds only if a majority
+// confirms it.
 func (b *Backend) Release(ctx context.Context, c driver.Claim) error {
 	e, end, ended := b.book.findGrant(c)
 	if ended {
 		if end.lost == nil || c.Grant.Token == 0 {
 			return nil
 		}
-		// A denied renewal does not release a claim with Persist on the remaining nodes (see
-		// ballot.Attempt.Share), so release it now.
+		// If a claim has Persist, the renewal that detects its loss may leave it on the remaining
+		// nodes (see ballot.Attempt.Share). Release it there now.
 		if h, _ := b.resume(c); h != nil && c.Persist {
 			b.sendRelease(ctx, h, c)
 		}
@@ -39,9 +41,9 @@ func (b *Backend) Release(ctx context.Context, c driver.Claim) error {
 			}
 			err := b.release(ctx, h, c)
 			if err == nil {
-				// Wait until the claim's earlier, failed attempts are withdrawn, so that nobody
-				// mistakes them for a holder. After a timeout, the withdrawal continues in the
-				// background.
+				// Wait until the claim's earlier, failed attempts remain on at most a minority of
+				// the nodes, so that nobody mistakes them for a holder. After a timeout, the
+				// withdrawal continues in the background.
 				_ = b.outlast(ctx, e, c)
 			}
 			return err
@@ -57,15 +59,15 @@ func (b *Backend) Release(ctx context.Context, c driver.Claim) error {
 	return b.release(ctx, h, c)
 }
 
-// release ends h at the nodes.
+// release sends the release of h to the nodes, and waits for the outcome.
 func (b *Backend) release(ctx context.Context, h *attempt, c driver.Claim) error {
 	began := b.now()
 	round, expired := b.sendRelease(ctx, h, c)
 	settled := func() bool { return round.Result() != ballot.Pending }
 	enough := func() bool { return settled() || h.attempt.Left() <= len(b.seats)-b.majority() }
-	// A Keep beyond the claim's TTL must be confirmed by a majority. If h.valid is 0, this process
-	// has never renewed the claim. Only a Once period is released with a Keep in that state, and
-	// its TTL already covers the period.
+	// A Keep beyond the claim's TTL must be confirmed by a majority. If h.valid is 0, the expiry is
+	// unknown, because another process acquired the claim and this one has not renewed it. Only a
+	// Once period is released with a Keep in that state, and its TTL already covers the period.
 	kept := func() bool { return h.valid == 0 || h.kept <= h.valid || h.attempt.Kept() }
 	if err := h.wait(ctx, b.timeout(h.ttl())+lateSlack, enough); err == nil {
 		took := b.now() - began
@@ -78,8 +80,9 @@ func (b *Backend) release(ctx context.Context, h *attempt, c driver.Claim) error
 		round.Impatient()
 		h.mu.Unlock()
 		_ = h.wait(ctx, b.timeout(h.ttl()), settled)
-		// The majority without the claim may include nodes that never had it because they are down.
-		// The next client can't use those, so wait until enough live nodes are free.
+		// A node that is down can count towards the release's majority, because it never granted
+		// the claim. The next client can't get that node's vote, so wait until a majority of the
+		// nodes is both up and free.
 		_ = h.wait(ctx, b.timeout(h.ttl()), h.free)
 		_ = h.wait(ctx, b.timeout(h.ttl()), kept)
 		// Give the remaining nodes half of the time that the majority took. The next client then

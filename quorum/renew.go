@@ -9,7 +9,7 @@ import (
 	"github.com/pawlock/pawl/internal/ballot"
 )
 
-// Renew implements driver.Backend. It succeeds if a majority of the nodes still has the claim. It
+// Renew implements driver.Backend. It succeeds only if a majority of the nodes renews the claim. It
 // raises the token counter on those nodes to the claim's token, so that they agree on the next
 // token. It then restores the claim on Redis servers that lack it, unless the claim has Persist or
 // was acquired through another backend.

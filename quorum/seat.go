@@ -345,7 +345,8 @@ type lastSeen struct {
 	token map[string]uint64 // guarded by mu
 }
 
-// maxSeen limits the size of lastSeen. Forgetting a key costs at most a confirmation round.
+// maxSeen limits the size of lastSeen. Forgetting a key costs at most a second round trip, to
+// confirm the token.
 const maxSeen = 4096
 
 func (l *lastSeen) get(key string) uint64 {

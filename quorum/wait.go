@@ -74,8 +74,8 @@ func (b *Backend) Wait(ctx context.Context, c driver.Claim, held *driver.HeldErr
 	return nil
 }
 
-// refusals returns who was in the way of the last attempt, by node, and how many
-// attempts in a row others have won.
+// refusals returns the HeldError that each node gave the claim's last attempt, and how many
+// consecutive attempts the claim has lost to others.
 func (k *book) refusals(id string, nodes int) (refuse []*driver.HeldError, losses int) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

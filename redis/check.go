@@ -153,7 +153,7 @@ const (
 // unusedKeys returns the keys of a random lock, so that checks can run concurrently.
 func (c *check) unusedKeys() keys { return c.names.of("pawl.check." + rand.Text()) }
 
-// server checks the server that has keys.
+// server runs all checks against one server, the one that owns the given keys.
 func (c *check) server(ctx context.Context, keys keys) error {
 	f, err := c.facts(ctx, keys)
 	if err != nil || f == nil {

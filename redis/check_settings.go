@@ -111,7 +111,8 @@ type marker struct {
 	floor    string    // the lower bound for new tokens, which changes with each quarantine
 }
 
-// parseMarker reads what acquire.lua wrote. It reports false for anything else.
+// parseMarker parses a quarantine marker in the format that acquire.lua writes. It reports false
+// for any other value.
 func parseMarker(s string) (m marker, ok bool) {
 	w := strings.SplitN(s, " ", 6)
 	if len(w) != 6 {

@@ -243,7 +243,8 @@ func (b *backend) take(ctx context.Context, on Evaluator, c driver.Claim, k keys
 	return g, true, nil
 }
 
-// Flags that are summed to form the mode argument of acquire.lua, ARGV[6].
+// The mode argument of acquire.lua, ARGV[6], is a sum of these values: at most one of the first
+// three, plus any of the others.
 const (
 	modeQueue     = 1
 	modeDowngrade = 2
@@ -424,7 +425,8 @@ func (b *backend) leave(ctx context.Context, c driver.Claim, k keys, number uint
 }
 
 // Revoke implements driver.Backend. For a lock of a program other than pawl, id is the key's raw
-// value. Such a lock can be force-released, but a release request returns ErrUnsupported.
+// value. Such a lock can be force-released, but its holder can't be asked to release it: without
+// n.Force, Revoke returns ErrUnsupported.
 func (b *backend) Revoke(ctx context.Context, key, id string, n driver.Notice) error {
 	kind := "a"
 	if n.Force {

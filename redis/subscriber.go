@@ -47,7 +47,8 @@ type subscriber struct {
 	running  sync.WaitGroup      // the goroutines of all sessions
 }
 
-// A latch buffers the latest notification for a claim until Wait reads it.
+// A latch buffers one notification for a claim until Wait reads it. callGo takes precedence over
+// callNext.
 type latch struct {
 	calls   chan call // capacity 1
 	expires time.Time // when the claim's place in the queue expires

@@ -111,8 +111,8 @@ func (h *Handler) steadyState(ctx context.Context, u user, key, machine string) 
 	return h.drop(u, *holder)
 }
 
-// isSlotOf reports whether u acquired c for machine. A slot whose ID names no user counts as
-// belonging to any operator.
+// isSlotOf reports whether u acquired c for machine. A slot whose ID names no user was acquired by
+// an operator, and so counts as belonging to any operator.
 func isSlotOf(c driver.Claim, u user, machine string) bool {
 	return labelOf(c) == machine && (handle.Marked(c.ID, handle.FleetMark+digest(u.name)) || u.role == Operator && ownerless(c, fleetPrefix))
 }

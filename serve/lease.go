@@ -33,7 +33,7 @@ type busy struct {
 
 const (
 	maxWait        = time.Minute
-	attemptTimeout = 5 * time.Second  // timeout of one store request, unless a third of the TTL is shorter
+	attemptTimeout = 5 * time.Second  // timeout of one store request; acquires and renewals use a third of the TTL if that is shorter
 	maxSilence     = 10 * time.Second // longest interval between a waiter's attempts
 	maxSpins       = 5                // how many consecutive immediate wake-ups a waiter accepts before it pauses
 	drift          = 0.01             // fraction of the TTL that is deducted for clock drift, as in pawl.Options
@@ -43,8 +43,8 @@ const (
 // forwards the claim to the store, and neither keeps nor renews the lease.
 //
 // If the caller sent an id, the server never withdraws the claim, even if the caller disconnects.
-// The caller may have retried on another server and hold the lock by now, which this server can't
-// detect. An abandoned claim expires after its TTL.
+// The caller may have lost the response and retried on another server. It may hold the lock by now,
+// which this server can't detect. An abandoned claim expires after its TTL.
 //
 // Without an id, only this call knows the claim ID, and nobody can use the claim before the
 // response is sent. The server therefore withdraws the claim if it can't deliver the grant.

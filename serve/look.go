@@ -9,7 +9,8 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// lookTimeout is the timeout for reads, release requests and forced releases.
+// lookTimeout is the timeout for reads, for asking a holder to release a lock, and for forced
+// releases.
 const lookTimeout = 10 * time.Second
 
 const unchanged = "Try again"

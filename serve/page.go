@@ -42,8 +42,8 @@ func (h *Handler) metrics(w http.ResponseWriter, r *http.Request, u user) {
 		fail(w, http.StatusForbidden, "the metrics cover all keys, but you may see only some: log in as a user without prefixes")
 		return
 	}
-	// Check the store, so that the first scrape can report whether it is up. Once a check has
-	// succeeded, scrapes skip it: a successful read would hide that the store is rejecting writes.
+	// Check the store, so that the first scrape can report whether it is up. Scrapes skip the check
+	// if the last one succeeded: a successful read would hide that the store is rejecting writes.
 	if !h.ready.ok.Load() {
 		h.storeAnswers()
 	}

@@ -19,7 +19,8 @@ type releases struct {
 	sent    recent.Map[releaseKey, bool] // guarded by mu; the release may have ended the claim
 }
 
-// A releaseKey stands for one grant. It is a hash, because the caller chooses the size of an ID.
+// A releaseKey identifies one grant. It is a fixed-size hash, because the HTTP caller controls the
+// length of the claim ID.
 type releaseKey [sha256.Size]byte
 
 func releaseKeyOf(c driver.Claim) releaseKey {

@@ -42,7 +42,8 @@
 //	EVENT   {"key","holder","reason","by","why","ago_ms"}
 //
 // Every error response has the field "error", with a message that says what happened and what to
-// do. A duration of -1 means unlimited or unknown.
+// do, except where Terraform or FleetLock expects its own format. A duration of -1 means unlimited
+// or unknown.
 package serve
 
 import (

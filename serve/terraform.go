@@ -22,7 +22,7 @@ type lockInfo struct {
 	Info      string    // usually empty
 	Who       string    // user@host
 	Version   string    // the Terraform version
-	Created   time.Time //
+	Created   time.Time // when the lock was created
 	Path      string    // usually empty
 }
 

@@ -7,14 +7,14 @@ import (
 
 const (
 	maxRunning = 23 // limits the connections to the store
-	maxAwake   = 4  // limits the load, so that a slow machine makes the suite slow and not red
+	maxAwake   = 4  // limits the load, so that the suite slows down on a slow machine instead of failing
 )
 
-// An admission decides when the next check begins on the real clock. A check is awake unless it
-// waits for time to pass, or for a waiter.
+// An admission limits how many checks run concurrently on the real clock. A check is awake, or
+// active, unless it is sleeping or waiting for a waiter.
 //
-// A check that wakes up goes on at once, even if maxAwake others are awake. If it had to wait, its
-// short claims would end meanwhile, and it would check less.
+// A check that wakes up continues immediately, even if maxAwake others are awake. If it had to
+// wait, its short-lived claims would expire in the meantime, and it would check less.
 type admission struct {
 	mu              sync.Mutex
 	changed         *sync.Cond
@@ -38,7 +38,8 @@ func (a *admission) begin() (end func()) {
 	return func() { a.add(&a.running, -1) }
 }
 
-// fallAsleep makes room for another check. Only the goroutine of a check may call it.
+// fallAsleep marks a check as sleeping, so that another can start. Only the check's main goroutine
+// may call it.
 func (a *admission) fallAsleep() (wake func()) {
 	a.add(&a.asleep, 1)
 	return func() { a.add(&a.asleep, -1) }
@@ -51,7 +52,8 @@ func (a *admission) add(count *int, n int) {
 	a.changed.Signal()
 }
 
-// sleep lets d pass for the whole check. One of several goroutines calls Store.Sleep instead.
+// sleep sleeps for d, and lets another check start in the meantime. Goroutines that a check has
+// started must call Store.Sleep instead.
 func (s *stage) sleep(d time.Duration) {
 	defer s.admission.fallAsleep()()
 	s.store.Sleep(d)

@@ -6,7 +6,8 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// downgrade: an exclusive claim becomes a share, with no gap for anyone else.
+// downgrade checks that an exclusive claim can become a shared one without freeing the key in
+// between.
 func downgrade() []check {
 	smaller := func(s *stage, h granted, weight, capacity int) granted {
 		c := h.Claim
@@ -83,7 +84,7 @@ func downgrade() []check {
 
 			w = s.a.take(s.a.writer(key))
 			smaller(s, w, 1, driver.Unlimited)
-			s.a.stillHolds(&w) // as a renewal that the downgrade has overtaken
+			s.a.stillHolds(&w) // simulates a renewal that was sent before the downgrade, but arrives after it
 			s.b.drop(s.b.take(s.b.reader(key)).Claim)
 			s.a.drop(w.Claim)
 			s.b.take(s.b.writer(key))
@@ -104,13 +105,13 @@ func downgrade() []check {
 			r := s.a.take(s.a.reader(key))
 			c := r.Claim
 			c.Weight, c.Downgrade = driver.Unlimited, true
-			s.a.try(c) // the same grant, or an error: but no writer
+			s.a.try(c) // may return the same grant or an error, but must not upgrade the reader
 			s.b.take(s.b.reader(key))
 
 			if s.traits.Counting {
 				key := s.key("n")
 				c := s.a.take(s.a.claim(key, 2, 3)).Claim
-				c.Weight, c.Capacity, c.Downgrade = 1, 1, true // fewer, and all there are
+				c.Weight, c.Capacity, c.Downgrade = 1, 1, true // a lower weight, but 1 of 1 is exclusive, so this is not a downgrade
 				s.a.try(c)
 				s.b.take(s.b.claim(key, 1, 3))
 			}

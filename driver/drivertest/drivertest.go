@@ -107,8 +107,8 @@ type Harness struct {
 	TTL time.Duration
 
 	// Prompt is the longest delay allowed for something that should happen immediately, such as
-	// granting a free key to a waiter, or removing an expired claim. Any value well below a minute
-	// works. Default 15s, or 5s with Wrap.
+	// granting a free key to a waiter, or removing an expired claim. It can be generous, but must
+	// be well below a minute. Default 15s, or 5s with Wrap.
 	Prompt time.Duration
 
 	// Skip names guarantees that the store can't give, each with the reason. The

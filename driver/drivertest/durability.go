@@ -1,7 +1,7 @@
 package drivertest
 
-// durability: grants outlive a crash, of the processes that hold them and, if
-// that is claimed, of the store.
+// durability checks that grants survive a crash of their holder and, if the backend has the Durable
+// trait, a crash of the store.
 func durability() []check {
 	crash := func(s *stage) {
 		if s.traits.Durable && s.store.Crash != nil {
@@ -37,7 +37,7 @@ func durability() []check {
 			key := s.key("k")
 			a := s.a.take(s.a.mutex(key))
 			last := a.Grant.Token
-			a.Floor = last + 3_600_000_000 // an hour ahead of the clock, which alone would save nobody
+			a.Floor = last + 3_600_000_000 // an hour ahead, so that a store that lost its counter can't pass by using its clock
 			s.a.stillHolds(&a)
 			last = a.Floor
 			s.a.drop(a.Claim)

@@ -8,13 +8,13 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// exclusion: of two exclusive claims on a key at most one holds.
+// exclusion checks that at most one exclusive claim holds a key at a time.
 func exclusion() []check {
 	return []check{
 		{"one_at_a_time", func(s *stage) {
 			key := s.key("k")
 			a := s.a.take(s.a.mutex(key))
-			s.a.refuse(s.a.mutex(key)) // another claim of the same process is another claim
+			s.a.refuse(s.a.mutex(key)) // a second claim is blocked even if it comes from the same process
 			held := s.b.refuse(s.b.mutex(key))
 			if held.Holder.ID != a.Grant.Holder {
 				s.Errorf("Holder.ID in the HeldError: got %q, want that of the grant, %q", held.Holder.ID, a.Grant.Holder)
@@ -69,7 +69,7 @@ func exclusion() []check {
 	}
 }
 
-// ownership: nobody's claim is touched by a request about another.
+// ownership checks that a request for one claim never affects another claim.
 func ownership() []check {
 	return []check{
 		{"late_release", func(s *stage) {
@@ -81,7 +81,8 @@ func ownership() []check {
 			s.a.refuse(s.a.mutex(key))
 		}},
 		{"release_after_the_end", func(s *stage) {
-			// Nobody has held the key since, and yet the holder was not alone to the end.
+			// Releasing an expired claim must report the loss, even if nobody has acquired the key
+			// since: the holder was not protected until its release.
 			wants := []driver.Claim{s.a.mutex(s.key("mutex"))}
 			if s.traits.Counting {
 				wants = append(wants, s.a.claim(s.key("share"), 1, 2))
@@ -103,7 +104,7 @@ func ownership() []check {
 			stranger := s.b.mutex(key)
 			s.b.drop(stranger)
 			stranger.Grant = a.Grant
-			s.b.release(stranger) // an error or not: it must not touch a
+			s.b.release(stranger) // may fail or succeed, but must not affect the claim a
 			s.a.stillHolds(&a)
 			s.b.refuse(s.b.mutex(key))
 		}},
@@ -148,7 +149,7 @@ func ownership() []check {
 	}
 }
 
-// idempotence: an Acquire whose answer was lost may be repeated.
+// idempotence checks that an Acquire can be retried safely after a lost response.
 func idempotence() []check {
 	return []check{
 		{"same_grant", func(s *stage) {
@@ -165,8 +166,8 @@ func idempotence() []check {
 				s.b.empty(c.Key)
 			}
 		}},
-		// Servers of package serve repeat each other's requests. A quorum may fail there, because
-		// only the process that got the grant knows all of it.
+		// With package serve, a retry may arrive through a different server. A quorum may fail that
+		// retry, because only the process that got the grant has its full state.
 		{"from_another_process", func(s *stage) {
 			a := s.a.take(s.a.mutex(s.key("m")))
 			if again, err := s.b.try(a.Claim); err == nil && again.Grant.Token != a.Grant.Token {

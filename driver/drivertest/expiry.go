@@ -8,7 +8,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// expiry: a claim that is not renewed ends after its TTL, and not before.
+// expiry checks that a claim that is not renewed expires after its TTL, and not before.
 func expiry() []check {
 	return []check{
 		{"after_the_ttl", func(s *stage) {
@@ -36,8 +36,8 @@ func expiry() []check {
 	}
 }
 
-// renewal: a holder that renews in time keeps its claim, and one that comes
-// too late never gets it back that way.
+// renewal checks that a timely renewal keeps a claim, and that a late one never revives an expired
+// claim.
 func renewal() []check {
 	return []check{
 		{"keeps", func(s *stage) {
@@ -74,7 +74,8 @@ func renewal() []check {
 				s.notBefore(b.answered, a.until(), 3*s.ttl, "end of a claim that was renewed with a longer TTL")
 			}
 		}},
-		// A backend may let requests share a write. Each TTL must still begin after its own request was sent.
+		// A backend may batch several requests into one write. It must not count a claim's TTL from
+		// a time before that claim's own request was sent.
 		{"of_many_in_one_process", func(s *stage) {
 			const readers = 12
 			s.a.drop(s.a.take(s.a.reader(s.key("probe"))).Claim)
@@ -148,7 +149,7 @@ func (p *process) renewLate(c driver.Claim) {
 	}
 }
 
-// keep: a claim released with a Keep goes on without its holder, for so long.
+// keep checks that a release with a Keep leaves the key locked for that duration.
 func keep() []check {
 	goesOn := func(take func(*process, driver.Claim) granted, recipe func(*process, string) driver.Claim) func(*stage) {
 		return func(s *stage) {
@@ -164,7 +165,7 @@ func keep() []check {
 			s.lost(s.a.renew(&a), "Renew after a Release with Keep")
 			_, err := s.a.try(a.Claim)
 			s.lost(err, "Acquire after a Release with Keep")
-			s.a.release(a.Claim) // again: nil or ErrLost, and no effect
+			s.a.release(a.Claim) // a second release returns nil or ErrLost, and has no effect
 			b := s.b.takeBy(answered.Add(keep+s.prompt), s.b.writer(key))
 			s.notBefore(b.answered, sent.Add(keep), keep, "end of a claim released with a Keep")
 		}

@@ -7,7 +7,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// fairness: claims are granted in order of arrival.
+// fairness checks that claims are granted in FIFO order.
 func fairness() []check {
 	fair := func(f func(*stage)) func(*stage) {
 		return func(s *stage) {
@@ -40,7 +40,7 @@ func fairness() []check {
 		{"the_dead_are_passed", fair(func(s *stage) {
 			key := s.key("k")
 			a := s.a.take(s.a.mutex(key))
-			for range 20 { // all of them in the time of one, and some for the store to answer
+			for range 20 { // dead waiters must expire concurrently: all within one TTL, plus the store's latency
 				s.a.abandon(s.a.mutex(key))
 			}
 			came := time.Now()
@@ -60,15 +60,16 @@ func fairness() []check {
 	}
 }
 
-// turn is how long the next in the queue may take to answer when there is room. A
-// store may pass one that takes longer than a second.
+// turn is how long the first waiter is sure to keep its place after the key becomes available. A
+// store may skip a waiter that takes more than a second to respond.
 const turn = 400 * time.Millisecond
 
-// inTurn fails if play saw somebody overtake. play ends each hold with makeRoom. From then on
-// the next in the queue has its turn, and loses it if the test pauses.
+// inTurn runs play, and fails the check if play reports that a waiter was overtaken. play must
+// release each lock with makeRoom, which starts the next waiter's turn. Overtaking is tolerated
+// once that turn is over, as can happen if the test pauses.
 func (s *stage) inTurn(play func(s *stage, key string, makeRoom func(*process, granted)) error) {
 	s.Helper()
-	var began time.Time // of the present turn
+	var began time.Time // when the current turn began
 	err := play(s, s.key("k"), func(p *process, h granted) {
 		began = time.Now()
 		p.drop(h.Claim)
@@ -82,7 +83,8 @@ func (s *stage) inTurn(play func(s *stage, key string, makeRoom func(*process, g
 	}
 }
 
-// overtakes reports c getting in ahead of others.
+// overtakes tries to acquire c, which earlier claims should block, and returns an error if it is
+// granted.
 func (p *process) overtakes(c driver.Claim) error {
 	if h, err := p.try(c); err == nil {
 		return fmt.Errorf("%d of %d of %q: got %+v ahead of an earlier claim, want ErrHeld", c.Weight, c.Capacity, c.Key, h.Grant)
@@ -112,7 +114,7 @@ func inOrder(s *stage, key string, makeRoom func(*process, granted)) error {
 	return nil
 }
 
-// writerFirst: readers that come while a writer waits do not starve it.
+// writerFirst checks that later readers don't starve a waiting writer.
 func writerFirst(s *stage, key string, makeRoom func(*process, granted)) error {
 	r := s.a.take(s.a.reader(key))
 	w, late := queued(s.b.writer(key)), queued(s.a.reader(key))
@@ -138,8 +140,8 @@ func writerFirst(s *stage, key string, makeRoom func(*process, granted)) error {
 	return nil
 }
 
-// largeFirst: a small share does not get past a large one for which there is
-// not enough room.
+// largeFirst checks that a small claim does not overtake a larger one that is waiting for enough
+// free units.
 func largeFirst(s *stage, key string, makeRoom func(*process, granted)) error {
 	h := s.a.take(s.a.claim(key, 2, 3))
 	large := queued(s.b.claim(key, 2, 3))

@@ -12,7 +12,8 @@ import (
 	"github.com/pawlock/pawl/driver/history"
 )
 
-// histories: whatever concurrent clients do, what they saw is sound.
+// histories runs concurrent clients that act at random, and checks their observations for safety
+// violations.
 func histories() []check {
 	exclusive := func(p *process, key string, _ *rand.Rand) driver.Claim { return p.mutex(key) }
 	mixed := func(p *process, key string, r *rand.Rand) driver.Claim {
@@ -50,7 +51,8 @@ func (s *stage) play(recipe func(*process, string, *rand.Rand) driver.Claim) {
 		end   = time.Now().Add(min(8*s.ttl, 4*time.Second+s.ttl))
 	)
 	s.Logf("seed %d", seed)
-	// On a slow store most clients give up before their turn, so they need more moves.
+	// On a slow store most clients give up before their turn, so keep going until there are enough
+	// grants to check.
 	tooFew := func() bool { return seen.Holds() < clients && time.Since(end) < patience && !s.Failed() }
 	for i := range clients {
 		p := []*process{s.a, s.b}[i%2]
@@ -70,26 +72,26 @@ func (s *stage) play(recipe func(*process, string, *rand.Rand) driver.Claim) {
 	if n := seen.Holds(); n < clients {
 		s.Errorf("%d clients got %d grants in all", clients, n)
 	}
-	for _, key := range keys { // the crashed are gone by now, or will be soon
+	for _, key := range keys { // the claims of crashed clients have expired by now, or soon will
 		s.a.emptyBy(s.soon().Add(s.ttl), key)
 	}
 }
 
-// A client is one goroutine of a process, with its own dice.
+// A client is one goroutine of a process, with its own random number generator.
 type client struct {
 	*process
-	lag     time.Duration // before each attempt. On a virtual clock no two clients act at once, so the seed decides all
+	lag     time.Duration // delay before each attempt; it differs per client, so that on a virtual clock no two act simultaneously, and the seed determines the run
 	rand    *rand.Rand
 	history *history.History
 	guard   *history.Resource
 }
 
-// within returns a random duration below share of the TTL.
+// within returns a random duration of less than share times the TTL.
 func (c *client) within(share float64) time.Duration {
 	return time.Duration(c.rand.Float64() * share * float64(c.stage.ttl))
 }
 
-// once acquires, uses the lock, and ends the hold in one way or another.
+// once acquires and uses the lock, and then releases it or simulates a crash.
 func (c *client) once(claim driver.Claim) {
 	s := c.stage
 	claim.TTL = s.ttl
@@ -104,14 +106,14 @@ func (c *client) once(claim driver.Claim) {
 	for c.rand.IntN(2) == 0 {
 		s.store.Sleep(c.within(0.2))
 		if err := c.renew(&h); !s.inTime(h, err, "Renew") {
-			return // the end of its validity was its end
+			return // the history already treats the hold as ending at its expiry
 		}
 		c.history.Renewed(id, h.sent, h.Grant.TTL)
 		c.use(h)
 	}
 	s.store.Sleep(c.within(0.05))
 	switch c.rand.IntN(8) {
-	case 0: // it crashes: what it did goes on for as long as the claim is valid
+	case 0: // simulate a crash: the hold lasts until the claim expires
 		return
 	case 1:
 		h.Keep = c.within(0.3) + time.Millisecond
@@ -120,7 +122,7 @@ func (c *client) once(claim driver.Claim) {
 	s.inTime(h, c.release(h.Claim), "Release")
 }
 
-// await waits for a grant, and sometimes loses patience: then it withdraws.
+// await waits for a grant until a random timeout, after which it usually withdraws the claim.
 func (c *client) await(claim driver.Claim) (granted, bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), c.within(1.5))
 	defer cancel()
@@ -142,19 +144,19 @@ func (c *client) await(claim driver.Claim) (granted, bool) {
 		c.Wait(ctx, claim, held)
 		if ctx.Err() != nil {
 			if c.rand.IntN(8) == 0 {
-				return granted{}, false // it crashes, and its place in the queue is left to end
+				return granted{}, false // simulate a crash, which leaves the queue entry to expire
 			}
 			if err := c.release(claim); err != nil {
 				c.stage.Errorf("Release of a claim that waits: got %v, want nil", err)
 			}
 			return granted{}, false
 		}
-		c.stage.store.Sleep(time.Millisecond) // if Wait is always early
+		c.stage.store.Sleep(time.Millisecond) // avoid a busy loop if Wait always returns early
 	}
 }
 
-// use writes to the guarded resource. An exclusive holder whose validity goes
-// on is never rejected.
+// use writes to the guarded resource. An exclusive holder must never be rejected before its grant
+// expires.
 func (c *client) use(h granted) {
 	ok := c.guard.Write(h.Key, h.Grant.Token)
 	if !ok && h.Exclusive() && time.Now().Before(h.until()) && c.stage.traits.Fencing {

@@ -2,8 +2,9 @@ package drivertest
 
 import "github.com/pawlock/pawl/driver/history"
 
-// These are aliases for the types of package history, which checks what clients observed. Programs
-// other than tests should import that package directly.
+// These are aliases for the types of package history, which checks what clients observed. They keep
+// the types' old names working in tests. Programs other than tests should import that package
+// directly.
 type (
 	History   = history.History
 	Hold      = history.Hold

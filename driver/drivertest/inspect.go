@@ -10,7 +10,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// listing: whoever looks sees who holds, who waits, and nothing else.
+// listing checks that Inspect and List report the current claims, and nothing else.
 func listing() []check {
 	return []check{
 		{"nobody", func(s *stage) {
@@ -66,7 +66,7 @@ func listing() []check {
 				}
 			}
 			if len(got) == 4 && got[0] == want[1] && got[1] == want[0] {
-				got[0], got[1] = got[1], got[0] // readers that hold have no order that matters
+				got[0], got[1] = got[1], got[0] // the two readers may be listed in either order
 			}
 			if !slices.Equal(got, want) || st.Waiting != 2 {
 				s.Errorf("Inspect: got %q and %d waiting, want %q and 2", got, st.Waiting, want)
@@ -128,7 +128,8 @@ func listing() []check {
 	}
 }
 
-// each yields the only holder of key as three calls tell it.
+// each yields the only holder of key three times: as reported by Inspect, by List, and by the
+// HeldError of an Acquire.
 func (s *stage) each(p *process, key string) iter.Seq[driver.Holder] {
 	return func(yield func(driver.Holder) bool) {
 		if st := p.inspect(key, 10); len(st.Holders) != 1 {
@@ -144,12 +145,13 @@ func (s *stage) each(p *process, key string) iter.Seq[driver.Holder] {
 			}
 		}
 		held := p.refuse(p.mutex(key))
-		held.Holder.Key = key // known to whoever asked
+		held.Holder.Key = key // a HeldError may omit the key, which the caller already knows
 		yield(held.Holder)
 	}
 }
 
-// revocation: a holder can be asked to let go, or be made to, and learns of it.
+// revocation checks that a holder can be asked or forced to release a lock, and receives the
+// notice.
 func revocation() []check {
 	told := func(s *stage, n *driver.Notice, force bool, how string) {
 		s.Helper()
@@ -179,7 +181,7 @@ func revocation() []check {
 				if err := s.b.revoke(key, a.Grant.Holder, notice(false)); err != nil {
 					s.Fatalf("Revoke: %v", err)
 				}
-				s.b.refuse(s.b.mutex(key)) // it is up to the holder
+				s.b.refuse(s.b.mutex(key)) // asking does not free the key
 				s.a.stillHolds(&a)
 				told(s, a.Grant.Notice, false, "the grant of the next Renew")
 				s.a.drop(a.Claim)

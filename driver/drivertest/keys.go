@@ -10,8 +10,8 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// oddKeys returns what keys may contain, and some pairs that a store might
-// take for one.
+// oddKeys returns unusual but valid keys, including pairs that a store might wrongly treat as
+// equal.
 func oddKeys() []string {
 	return []string{
 		"a", "A", "a/b", "a/b/", "a//b", "a/", "a/.", "a/..", "a/../a", "a:b", "a::b", "a:b:c",
@@ -27,12 +27,13 @@ func oddKeys() []string {
 	}
 }
 
-// anyKey: any UTF-8 string names a lock, and two strings name two.
+// anyKey checks that any UTF-8 string can name a lock, and that distinct strings name distinct
+// locks.
 func anyKey() []check {
 	return []check{
 		{"distinct", func(s *stage) {
-			// The odd part comes last, so that a prefix finds all keys of
-			// this check, and first in the other half.
+			// Use each unusual string twice: at the end of a key, so that List finds the key by the
+			// check's prefix, and at the start of one.
 			var keys []string
 			for _, odd := range oddKeys() {
 				keys = append(keys, s.corner+odd, odd+s.corner)
@@ -78,7 +79,7 @@ func anyKey() []check {
 			if got := s.list(s.b, s.corner); !slices.Equal(got, want) {
 				s.Errorf("List(%q): got %q, want %q", s.corner, got, want)
 			}
-			// Every second one is released: the others don't notice.
+			// Release every second key, which must not affect the others.
 			for i, key := range keys {
 				if renew(); i%2 == 0 {
 					s.a.drop(held[key].Claim)
@@ -151,5 +152,5 @@ func (s *stage) list(p *process, prefix string) []string {
 		keys = append(keys, h.Key)
 	}
 	slices.Sort(keys)
-	return slices.Compact(keys) // a store may tell a key twice while it grows
+	return slices.Compact(keys) // List may yield duplicates while the store is growing
 }

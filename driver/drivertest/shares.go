@@ -9,7 +9,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// readerWriter: any number of readers, or one writer.
+// readerWriter checks that a key admits any number of readers, or one writer.
 func readerWriter() []check {
 	return []check{
 		{"readers_share", func(s *stage) {
@@ -25,14 +25,14 @@ func readerWriter() []check {
 			s.b.take(s.b.writer(key))
 		}},
 		{"writer_alone", func(s *stage) {
-			s.a.take(s.a.reader(s.key("probe"))) // is the store one that keeps shares?
+			s.a.take(s.a.reader(s.key("probe"))) // skips the check if the store has no shared locks
 			key := s.key("k")
 			w := s.a.take(s.a.writer(key))
 			s.a.refuse(s.a.reader(key))
 			s.b.refuse(s.b.reader(key))
 			s.b.refuse(s.b.claim(key, 1, 2))
 			for _, p := range []*process{s.a, s.b} {
-				p.release(p.reader(key)) // of what was never granted: an error or not
+				p.release(p.reader(key)) // this claim was never granted; the result does not matter
 			}
 			s.a.stillHolds(&w)
 			s.b.refuse(s.b.reader(key))
@@ -43,7 +43,7 @@ func readerWriter() []check {
 			key := s.key("k")
 			r := s.a.take(s.a.reader(key)).Claim
 			r.Weight = driver.Unlimited
-			s.a.try(r) // the same grant, or an error: but no writer
+			s.a.try(r) // may return the same grant or an error, but must not upgrade the reader
 			s.b.drop(s.b.take(s.b.reader(key)).Claim)
 			s.a.drop(r)
 			w := s.a.take(s.a.writer(key)).Claim
@@ -83,7 +83,7 @@ func readerWriter() []check {
 	}
 }
 
-// counting: of a capacity no more units are held than there are.
+// counting checks that the holders of a key never take more units than its capacity.
 func counting() []check {
 	return []check{
 		{"or_refused", func(s *stage) {
@@ -164,7 +164,8 @@ func counting() []check {
 				})
 			}
 			all.Wait()
-			// Nobody overtakes, so an attempt may give up behind one that is slow.
+			// Claims are granted in FIFO order, so an attempt behind a slow one may fail although
+			// units are free.
 			n := int(wins.Load())
 			if n > units || n < units && time.Since(began) <= time.Second {
 				s.Fatalf("%d concurrent clients for %d units: got %d grants", clients, units, n)

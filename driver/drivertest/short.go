@@ -11,8 +11,8 @@ import (
 // of the store may outlast such a TTL, even within one request. So each step fails only on an
 // answer that no pause can explain.
 
-// leave takes c for long, and shortens it to the TTL of the harness by a renewal. So c has a
-// token, however slow the machine is, and then is left to end.
+// leave acquires c with a long TTL, shortens that to Harness.TTL with a renewal, and leaves the
+// claim to expire. The long TTL lets the acquire succeed however slow the machine is.
 func (p *process) leave(c driver.Claim) granted {
 	s := p.stage
 	s.Helper()
@@ -28,8 +28,8 @@ func (p *process) leave(c driver.Claim) granted {
 	return h
 }
 
-// takeFor makes one attempt with ttl, for checks whose subject is the TTL of an Acquire. It must
-// succeed, unless the answer comes when ttl is over. Then the result has no token.
+// takeFor makes one attempt with ttl, for checks that test the TTL of an Acquire. The attempt may
+// fail only if ttl has elapsed when the response arrives. The result then has no token.
 func (p *process) takeFor(ttl time.Duration, c driver.Claim) granted {
 	s := p.stage
 	s.Helper()
@@ -42,7 +42,7 @@ func (p *process) takeFor(ttl time.Duration, c driver.Claim) granted {
 	return p.taken(h, err)
 }
 
-// abandon puts c in the queue with the TTL of the harness. There must be no room for it.
+// abandon queues c with Harness.TTL, and leaves it to expire. Another claim must be blocking c.
 func (p *process) abandon(c driver.Claim) {
 	s := p.stage
 	s.Helper()
@@ -52,7 +52,8 @@ func (p *process) abandon(c driver.Claim) {
 	}
 }
 
-// inTime reports whether a request about h has succeeded. It may fail only if h is over.
+// inTime reports whether err, the result of a request for h, is nil. An error fails the check,
+// unless h may have expired.
 func (s *stage) inTime(h granted, err error, what string) bool {
 	s.Helper()
 	if err != nil && !excused(err, h.sent, h.Grant.TTL) {
@@ -61,7 +62,8 @@ func (s *stage) inTime(h granted, err error, what string) bool {
 	return err == nil
 }
 
-// excused reports whether the end of a claim explains err. Its ttl counts from sent.
+// excused reports whether err can be explained by the expiry of a claim whose ttl began at the time
+// sent.
 func excused(err error, sent time.Time, ttl time.Duration) bool {
 	return err != nil && !driver.Final(err) && over(sent, ttl)
 }
@@ -73,7 +75,7 @@ func over(sent time.Time, ttl time.Duration) bool { return time.Since(sent) >= t
 func drift(span time.Duration) time.Duration { return span/100 + 2*time.Millisecond }
 
 // learnClock takes and releases key, and returns how long that took. A backend may learn the
-// store's clock from an answer. Its idea of that clock is then wrong by at most this time.
+// store's clock from an answer. Its estimate of that clock is then wrong by at most this time.
 func (p *process) learnClock(key string) time.Duration {
 	p.stage.Helper()
 	sent := time.Now()

@@ -11,21 +11,21 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// patience bounds one exchange with the store, so that a store which hangs
-// fails the suite instead of stopping it.
+// patience is the timeout of one store request, so that an unresponsive store fails the suite
+// instead of hanging it.
 const patience = 30 * time.Second
 
-// A stage is where one check plays: a store, or a corner of one, and two
-// processes that use it.
+// A stage is the fixture of one check: a store, a unique key prefix in it, and two simulated
+// processes.
 type stage struct {
 	*testing.T
 	store  Store
 	traits driver.Traits
-	ttl    time.Duration // of claims that are left to end
-	long   time.Duration // of claims that don't end while the check runs
+	ttl    time.Duration // TTL of claims that are meant to expire
+	long   time.Duration // TTL of claims that must outlast the check
 	prompt time.Duration // see Harness.Prompt
 	seed   uint64        // see Harness.Seed
-	corner string        // begins every key of the check
+	corner string        // the prefix of the check's keys
 	a, b   *process
 
 	admission *admission
@@ -37,14 +37,14 @@ type process struct {
 	stage *stage
 	label string
 	ids   *driver.Identity
-	close func() error // Close, the first time
+	close func() error // closes the backend, at most once
 }
 
-// A granted claim has the times of its last request and answer.
+// granted is a claim with its grant, and the times of its last request and response.
 type granted struct {
 	driver.Claim
-	sent     time.Time // the last request that restarted its TTL
-	answered time.Time // and the answer
+	sent     time.Time // when the last request that restarted the TTL was sent
+	answered time.Time // when its response arrived
 }
 
 func newStage(t *testing.T, h Harness, admission *admission) *stage {
@@ -72,7 +72,7 @@ func (s *stage) process(label string) *process {
 	return p
 }
 
-// key returns the key of the check that ends in name.
+// key returns name with the check's prefix.
 func (s *stage) key(name string) string { return s.corner + name }
 
 // needs skips the check unless the backend claims the trait.
@@ -115,8 +115,8 @@ func (p *process) try(c driver.Claim) (granted, error) {
 	return h, err
 }
 
-// take makes one attempt, which must succeed. A share that the backend does
-// not keep skips the check.
+// take makes one attempt, which must succeed. It skips the check if c is shared, and the backend
+// has no shared locks.
 func (p *process) take(c driver.Claim) granted {
 	p.stage.Helper()
 	return p.taken(p.try(c))
@@ -136,8 +136,8 @@ func (p *process) taken(h granted, err error) granted {
 	return h
 }
 
-// takeBy attempts again and again, without Wait, until c is granted, which has
-// to be by the deadline.
+// takeBy retries Acquire, without calling Wait, until c is granted. The check fails if that does
+// not happen by the deadline.
 func (p *process) takeBy(deadline time.Time, c driver.Claim) granted {
 	s := p.stage
 	s.Helper()
@@ -156,7 +156,7 @@ func (p *process) takeBy(deadline time.Time, c driver.Claim) granted {
 	}
 }
 
-// sound checks what every grant has to say.
+// sound checks the fields that every grant must have.
 func (s *stage) sound(h granted) {
 	s.Helper()
 	g := h.Grant
@@ -165,7 +165,7 @@ func (s *stage) sound(h granted) {
 	}
 }
 
-// refuse makes one attempt, which must find no room.
+// refuse makes one attempt, which must fail with a HeldError.
 func (p *process) refuse(c driver.Claim) *driver.HeldError {
 	s := p.stage
 	s.Helper()
@@ -189,7 +189,7 @@ func (p *process) renew(h *granted) error {
 	return err
 }
 
-// stillHolds checks by a renewal that h goes on.
+// stillHolds checks that h still holds its key, by renewing it.
 func (p *process) stillHolds(h *granted) {
 	p.stage.Helper()
 	if err := p.renew(h); err != nil {
@@ -254,7 +254,7 @@ func (s *stage) by(deadline time.Time, what string, done func() bool) {
 	}
 }
 
-// lost checks that err says so.
+// lost checks that err is a LostError, and returns it.
 func (s *stage) lost(err error, what string) *driver.LostError {
 	s.Helper()
 	var lost *driver.LostError
@@ -265,16 +265,15 @@ func (s *stage) lost(err error, what string) *driver.LostError {
 	return lost
 }
 
-// until is when h may end: its TTL after the request was sent.
+// until returns the earliest time at which h may expire: one TTL after its request was sent.
 func (h granted) until() time.Time { return h.sent.Add(h.Grant.TTL) }
 
-// gone is when h must have ended: its TTL after the answer, and what the store
-// may take to notice.
+// gone returns the time by which h must have expired: one TTL after its response, plus
+// Harness.Prompt for the store to notice.
 func (s *stage) gone(h granted) time.Time { return h.answered.Add(h.Grant.TTL + s.prompt) }
 
-// notBefore checks that an event, which the test learned at got, did not happen before
-// want. It allows for the difference that the clocks of the test and of the store may
-// have after such a short time.
+// notBefore checks that an event, which the test observed at the time got, did not happen before
+// want. It allows for the drift between the test's and the store's clocks over the duration span.
 func (s *stage) notBefore(got, want time.Time, span time.Duration, what string) {
 	s.Helper()
 	if early := want.Sub(got); early > drift(span) {
@@ -282,7 +281,7 @@ func (s *stage) notBefore(got, want time.Time, span time.Duration, what string) 
 	}
 }
 
-// soon is when something that ought to come at once must have come.
+// soon returns the deadline for something that should happen immediately: Harness.Prompt from now.
 func (s *stage) soon() time.Time { return time.Now().Add(s.prompt) }
 
 // describe prints an error that may be nil.

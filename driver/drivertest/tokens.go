@@ -9,7 +9,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// fencing: every token is greater than all that were granted before on the key.
+// fencing checks that every token is greater than all earlier tokens of its key.
 func fencing() []check {
 	fenced := func(f func(*stage)) func(*stage) {
 		return func(s *stage) {
@@ -110,7 +110,7 @@ func fencing() []check {
 	}
 }
 
-// rises checks that h's token is above *last, and raises that.
+// rises checks that h's token is above *last, and advances *last to the end of h's block of tokens.
 func (s *stage) rises(last *uint64, h granted, when string) {
 	s.Helper()
 	if h.Grant.Token <= *last {
@@ -119,7 +119,8 @@ func (s *stage) rises(last *uint64, h granted, when string) {
 	*last = max(*last, h.Grant.Token+uint64(h.Grant.Block)-1)
 }
 
-// floors: a caller can lift the counter, and not to its end.
+// floors checks that a caller can raise a key's token counter, but can't exhaust it with a proposed
+// token or make it wrap around.
 func floors() []check {
 	fenced := func(f func(*stage)) func(*stage) {
 		return func(s *stage) {
@@ -138,7 +139,7 @@ func floors() []check {
 				s.Errorf("token after a Renew with a floor: got %d, want %d as before", a.Grant.Token, token)
 			}
 			again := a
-			again.Floor = token + 1 // never back
+			again.Floor = token + 1 // a lower floor must not lower the counter
 			s.a.stillHolds(&again)
 			s.a.drop(a.Claim)
 			if b := s.b.take(s.b.mutex(key)); b.Grant.Token <= a.Floor {
@@ -150,14 +151,14 @@ func floors() []check {
 			first := s.a.take(s.a.mutex(key))
 			s.a.drop(first.Claim)
 			c := s.b.mutex(key)
-			c.Floor = first.Grant.Token + 500_000 // half a second, in the microseconds that tokens count
+			c.Floor = first.Grant.Token + 500_000 // half a second ahead, because tokens count microseconds
 			b := s.b.take(c)
 			if b.Grant.Token < c.Floor {
 				s.Errorf("token for the candidate %d: got %d, want no less", c.Floor, b.Grant.Token)
 			}
 			s.b.drop(b.Claim)
 			c = s.a.mutex(key)
-			c.Floor = 1 // long passed
+			c.Floor = 1 // far below the counter
 			if a := s.a.take(c); a.Grant.Token <= b.Grant.Token {
 				s.Errorf("token for a candidate that has been passed: got %d, want more than %d", a.Grant.Token, b.Grant.Token)
 			}
@@ -166,7 +167,7 @@ func floors() []check {
 			key := s.key("k")
 			a := s.a.take(s.a.mutex(key))
 			last := a.Grant.Token
-			a.Floor = 1<<53 - 2 // as far as tokens are exact everywhere
+			a.Floor = 1<<53 - 2 // just below driver.MaxToken, the limit of exact integers in Lua and JSON
 			if err := s.a.renew(&a); err == nil {
 				last = a.Floor
 			}
@@ -203,7 +204,7 @@ func floors() []check {
 	}
 }
 
-// blocks: the tokens of a block belong to one grant.
+// blocks checks that the tokens that one grant reserves are never given to another.
 func blocks() []check {
 	fenced := func(f func(*stage)) func(*stage) {
 		return func(s *stage) {

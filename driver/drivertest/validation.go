@@ -10,7 +10,8 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// validation: what can't be kept is refused before anything is done, by name.
+// validation checks that an invalid claim has no effect, and that the error names the invalid
+// field.
 func validation() []check {
 	var all []check
 	for _, bad := range []struct {
@@ -74,7 +75,8 @@ func validation() []check {
 	}})
 }
 
-// traits: what a backend says of itself never changes.
+// traits checks that a backend's traits never change, and that a Punctual backend meets its
+// deadlines.
 func traits() []check {
 	return []check{
 		{"constant", func(s *stage) {
@@ -95,14 +97,14 @@ func traits() []check {
 			if !s.traits.Punctual || s.store.Stall == nil {
 				s.Skip("the trait is not declared, or the harness has no Stall")
 			}
-			key, stall := s.key("k"), max(2*s.ttl, 2*time.Second, s.prompt/2) // the calls may pause while the test goes on
+			key, stall := s.key("k"), max(2*s.ttl, 2*time.Second, s.prompt/2) // a long stall, because the calls' goroutine may be delayed while the test keeps running
 			held := s.a.take(s.a.mutex(key)).Claim
 			s.store.Stall(s.a.Backend, stall)
 			end, returned := time.Now().Add(stall), make(chan struct{})
 			go func() {
 				defer close(returned)
 				for _, call := range []func(context.Context){
-					func(ctx context.Context) { _, _ = s.a.Acquire(ctx, s.a.mutex(key+"/another")) }, // nobody answers
+					func(ctx context.Context) { _, _ = s.a.Acquire(ctx, s.a.mutex(key+"/another")) }, // the store is stalled, so only the time of return matters
 					func(ctx context.Context) { _, _ = s.a.Renew(ctx, held) },
 					func(ctx context.Context) { _ = s.a.Release(ctx, held) },
 				} {
@@ -111,7 +113,7 @@ func traits() []check {
 					cancel()
 				}
 			}()
-			// The time is counted in steps, so a pause of the test counts as one step only.
+			// Sleep in short steps, so that a pause of the test process uses up only one of them.
 			for range 16 {
 				s.sleep(stall / 20)
 			}

@@ -30,8 +30,8 @@ func (p *process) start(c driver.Claim) *waiter {
 	return p.follow(c, p.refuse(c))
 }
 
-// waitBy returns the hold of c, which must come by the deadline. It waits if the first attempt
-// finds no room.
+// waitBy acquires c, waiting if the key is held. The check fails if c is not granted by the
+// deadline.
 func (p *process) waitBy(deadline time.Time, c driver.Claim) granted {
 	p.stage.Helper()
 	h, err := p.try(c)
@@ -41,7 +41,7 @@ func (p *process) waitBy(deadline time.Time, c driver.Claim) granted {
 	return p.taken(h, err)
 }
 
-// follow starts a waiter for c, which was refused with held.
+// follow starts a waiter for c, whose first attempt failed with the error held.
 func (p *process) follow(c driver.Claim, held *driver.HeldError) *waiter {
 	s := p.stage
 	w := &waiter{stage: s, claim: c, served: make(chan granted, 1)}
@@ -60,9 +60,9 @@ func (p *process) follow(c driver.Claim, held *driver.HeldError) *waiter {
 	return w
 }
 
-// waitAndTry is the loop of the core: wait, attempt, until there is a grant.
+// waitAndTry alternates between Wait and Acquire until c is granted, as package pawl does.
 func (p *process) waitAndTry(ctx context.Context, c driver.Claim, held *driver.HeldError) (granted, bool) {
-	const many = 2000 // attempts that got nothing: Wait does not wait
+	const many = 2000 // this many failed attempts mean that Wait is not blocking
 	for range many {
 		p.Wait(ctx, c, held)
 		if ctx.Err() != nil {
@@ -81,7 +81,7 @@ func (p *process) waitAndTry(ctx context.Context, c driver.Claim, held *driver.H
 	return granted{}, false
 }
 
-// by returns the waiter's hold, which must come by the deadline.
+// by returns the waiter's granted claim, and fails the check if there is none by the deadline.
 func (w *waiter) by(deadline time.Time) granted {
 	w.stage.Helper()
 	defer w.stage.admission.fallAsleep()()
@@ -90,7 +90,7 @@ func (w *waiter) by(deadline time.Time) granted {
 	select {
 	case h, ok := <-w.served:
 		if !ok {
-			w.stage.FailNow() // it has said why
+			w.stage.FailNow() // the waiter's goroutine has already reported the error
 		}
 		return h
 	case <-timer.C:
@@ -105,7 +105,7 @@ func (w *waiter) waits() {
 	select {
 	case h, ok := <-w.served:
 		if !ok {
-			w.stage.FailNow() // it has said why
+			w.stage.FailNow() // the waiter's goroutine has already reported the error
 		}
 		w.stage.Fatalf("a waiter for %q, %d of %d, got %+v where there was no room", w.claim.Key, w.claim.Weight, w.claim.Capacity, h.Grant)
 	default:

@@ -9,9 +9,9 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// wakeup: whoever waits learns of room at once, however it came.
+// wakeup checks that a waiter is woken promptly when the key becomes available, whatever the cause.
 func wakeup() []check {
-	// Both claims that stay in the queue and those that only wait are served.
+	// both runs a check twice: with a waiter that sets Claim.Queue, and with one that does not.
 	both := func(f func(s *stage, key string, want func(driver.Claim) driver.Claim)) func(*stage) {
 		return func(s *stage) {
 			f(s, s.key("queued"), queued)
@@ -82,7 +82,7 @@ func wakeup() []check {
 			writer := queued(s.a.writer(key))
 			s.a.refuse(writer)
 			if !s.traits.Fair {
-				s.b.take(s.b.reader(key)) // there is no line
+				s.b.take(s.b.reader(key)) // without a queue, a waiting writer does not block readers
 				return
 			}
 			reader := s.b.wait(queued(s.b.reader(key)))
@@ -146,7 +146,7 @@ func wakeup() []check {
 			for ctx.Err() == nil {
 				s.b.Wait(ctx, c, held)
 				if ctx.Err() == nil {
-					s.store.Sleep(time.Millisecond) // it was early
+					s.store.Sleep(time.Millisecond) // Wait returned early, so avoid a busy loop
 				}
 			}
 			deadline, _ := ctx.Deadline()

@@ -10,7 +10,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// withdrawal: a claim that was refused, cancelled or released leaves no trace.
+// withdrawal checks that a rejected, cancelled or released claim leaves nothing in the store.
 func withdrawal() []check {
 	return []check{
 		{"refused", func(s *stage) {
@@ -49,7 +49,7 @@ func withdrawal() []check {
 			c := queued(s.b.mutex(key))
 			s.b.refuse(c)
 			c.Queue = false
-			s.b.refuse(c) // asked for the last time, it leaves
+			s.b.refuse(c) // an attempt without Queue removes the claim from the queue
 			if st := s.a.inspect(key, 10); st.Waiting != 0 {
 				s.Errorf("a claim in the queue asks again without Queue: got %d waiting, want 0", st.Waiting)
 			}
@@ -79,12 +79,12 @@ func withdrawal() []check {
 			}
 		}},
 		{"cancelled", func(s *stage) {
-			span := min(s.ttl, 500*time.Millisecond) // no claim is left to end here
+			span := min(s.ttl, 500*time.Millisecond) // can be shorter than the TTL, because this check waits for no expiry
 			var (
 				keys    []string
 				unknown []driver.Claim
-				doubt   time.Duration // of the backend about the store's clock
-				settled time.Time     // no request can grant anything any more
+				doubt   time.Duration // upper bound on the error in the backend's estimate of the store's clock
+				settled time.Time     // after this time, no delayed request can be granted
 			)
 			for i := range 30 {
 				key := s.key(strconv.Itoa(i))
@@ -97,7 +97,8 @@ func withdrawal() []check {
 				g, err := s.a.Acquire(ctx, c)
 				timer.Stop()
 				cancel()
-				// As the core does it: at once, and again when the outcome is settled.
+				// Withdraw as package pawl does: immediately, and again once the acquire can no
+				// longer take effect.
 				c.Grant = g
 				s.a.drop(c)
 				doubt = max(doubt, time.Since(sent))
@@ -119,23 +120,23 @@ func withdrawal() []check {
 	}
 }
 
-// lateRequest: a request that arrives after its sender gave up does nothing.
+// lateRequest checks that a request that arrives after its sender gave up has no effect.
 func lateRequest() []check {
-	// denied checks that an Acquire which came too late says neither that it
-	// was granted nor anything about the key.
+	// denied checks that a late Acquire returns an error, and that the error is neither ErrHeld nor
+	// ErrLost.
 	denied := func(s *stage, err error, what string) {
 		if err == nil || errors.Is(err, driver.ErrHeld) || errors.Is(err, driver.ErrLost) {
 			s.Errorf("%s: got %v, want ErrRefused, or an error that means an unknown outcome", what, describe(err))
 		}
 	}
-	// slow sends an Acquire that arrives after its deadline. Before that the backend has had
-	// the key, or another one.
+	// slow sends an Acquire that arrives after its deadline. known says whether the backend has
+	// used the same key before, or only a different one.
 	slow := func(known bool) func(*stage) {
 		return func(s *stage) {
 			if s.store.Stall == nil {
 				s.Skip("the harness has no Stall")
 			}
-			var doubt time.Duration // of the backend about the store's clock
+			var doubt time.Duration // upper bound on the error in the backend's estimate of the store's clock
 			for i, recipe := range []func(*process, string) driver.Claim{(*process).mutex, (*process).reader} {
 				key := s.key(strconv.Itoa(i))
 				if known {

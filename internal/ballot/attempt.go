@@ -74,7 +74,7 @@ func (a *Attempt) Token() uint64 { return a.token }
 // Seat returns the attempt's state at a node, and the token that the node granted.
 func (a *Attempt) Seat(node int) (State, uint64) { return a.seats[node].state, a.seats[node].value }
 
-// Vote returns what a node has said to the acquire.
+// Vote returns a node's verdict on the acquire.
 func (a *Attempt) Vote(node int) Verdict { return a.seats[node].vote }
 
 // Settled reports whether no node has the attempt's claim, or can still grant it.
@@ -344,8 +344,8 @@ func (a *Attempt) end(o Outcome, now time.Duration) []Request {
 	return a.withdraw(now)
 }
 
-// withdraw sends a release to each node that may have the attempt, and was not sent one
-// yet. A node that is still Asked gets its release after its answer.
+// withdraw returns a Release request for each node that may have the claim, and has not been sent
+// one. A node whose acquire is still in flight gets its release after it responds.
 func (a *Attempt) withdraw(now time.Duration) []Request {
 	if a.shared && a.outcome == Lost && a.release == nil {
 		return nil

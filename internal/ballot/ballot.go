@@ -32,7 +32,7 @@ func Majority(n int) int { return n/2 + 1 }
 type Op uint8
 
 const (
-	Acquire Op = iota // grant the attempt
+	Acquire Op = iota // grant the attempt's claim
 	Confirm           // raise the counter to Floor if the hold is still there
 	Renew             // like Confirm, and restart the TTL
 	Find              // report whether the node has the attempt's claim, and with which value
@@ -104,12 +104,12 @@ type Outcome uint8
 const (
 	Open        Outcome = iota
 	Won                 // it holds a majority, and has a token
-	Contended           // a majority answered, and other claims are in the way
+	Contended           // a majority responded, but other claims hold the key on too many nodes
 	Outage              // too many nodes failed or did not respond
 	Unconfirmed         // a majority granted, but too few nodes confirmed the token
 	TooLate             // it won a majority, but too little of the TTL was left
 	Abandoned           // the caller did not want it any more
-	Lost                // it was Won, but too few nodes still have the claim
+	Lost                // it was Won, but was then force-released, or too few nodes could still vote for a renewal
 )
 
 // String returns the outcome in words.

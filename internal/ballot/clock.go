@@ -7,7 +7,7 @@ import "time"
 // The zero value has no estimate.
 type Clock struct {
 	known  bool
-	lo, hi time.Duration // bounds on the node's clock minus ours, as of the time in the field at
+	lo, hi time.Duration // bounds on the node's clock minus ours, as of the last observation
 	at     time.Duration
 	barred time.Duration // the node's votes don't count until this time
 }

@@ -17,7 +17,8 @@ func (a *Attempt) AllowRejoins() { a.rejoins = true }
 // MayRejoin reports whether a node that lacks the claim may still get it through a rejoin.
 func (a *Attempt) MayRejoin() bool { return a.rejoins && !a.shared && a.phase == Elected }
 
-// Incomplete reports whether [Attempt.RenewAndRejoin] may win the vote of another node.
+// Incomplete reports whether rejoins are allowed, and [Attempt.RenewAndRejoin] could gain a vote:
+// some node may lack the claim, or granted a value that is too high to vote.
 func (a *Attempt) Incomplete() bool {
 	return a.MayRejoin() && slices.ContainsFunc(a.seats, func(s seat) bool {
 		return s.state == Never || s.state == Doubt || s.value > a.highestVote()
@@ -77,7 +78,7 @@ func (a *Attempt) Rejoined(req Request, ans Answer, now time.Duration) []Request
 	default:
 		return nil
 	}
-	s.rejoinEnds = now + 1 // plus 1, because on a coarse clock an earlier request may also have the timestamp now
+	s.rejoinEnds = now + 1 // add 1ns, because a coarse clock may have given an earlier request the same timestamp
 	if !s.freeing {
 		return nil
 	}

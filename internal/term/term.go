@@ -144,8 +144,9 @@ func (t *Term) Renewed(ttl time.Duration, sent, now Instant, jitter time.Duratio
 // unchanged. Failed schedules a retry, but never postpones the next renewal: otherwise a caller
 // whose manual renewals keep failing would delay a background renewal that could succeed.
 //
-// The backoff is at most a twentieth of the TTL, so that the lease does not expire after the store
-// has recovered. Only the lease of a pawl.Once with more than Config.Pace left backs off further.
+// The backoff is at most a twentieth of the TTL, because with a longer one the lease could expire
+// between two retries, although the store has recovered. Only the lease of a pawl.Once with more
+// than Config.Pace left backs off further.
 func (t *Term) Failed(now Instant) {
 	t.fails++
 	longest := t.pace() / 20

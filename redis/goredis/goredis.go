@@ -55,7 +55,7 @@ func NewNode(rdb goredis.UniversalClient) redis.Node {
 	switch rdb := rdb.(type) {
 	case single:
 		o := rdb.Options()
-		n.punctual = o.ReadTimeout >= 0 && o.WriteTimeout >= 0 // a negative timeout disables socket deadlines
+		n.punctual = o.ReadTimeout >= 0 && o.WriteTimeout >= 0 // in the options as go-redis has normalized them, a negative timeout disables socket deadlines
 		n.timeouts = n.punctual && !o.ContextTimeoutEnabled
 		n.single = rdb
 		n.check = func(ctx context.Context, r *overdue.Request) { n.checkPool(ctx, rdb, r) }
@@ -245,7 +245,7 @@ func leaveAtDeadline[T any](ctx context.Context, call func() (T, error)) (T, err
 	return a.v, cmp.Or(late, a.err)
 }
 
-// master returns the master of key in a cluster. The first call loads the map of the cluster.
+// master returns the master of key in a cluster. The first call loads the cluster's slot map.
 func (n *node) master(ctx context.Context, key string) (*goredis.Client, error) {
 	if n.keepsDeadline(ctx) {
 		return n.cluster.MasterForKey(ctx, key)
@@ -345,7 +345,7 @@ func (n *node) doubt(err error) {
 	n.reload()
 }
 
-// reload reloads the map of the cluster soon, in the background.
+// reload schedules a background reload of the cluster's slot map.
 func (n *node) reload() {
 	if n.cluster != nil {
 		n.cluster.ReloadState(context.Background())

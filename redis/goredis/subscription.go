@@ -28,8 +28,8 @@ func (n *node) Subscribe(ctx context.Context, home, channel string) (redis.Subsc
 	if n.cluster == nil {
 		return &subscription{node: n, pubsub: n.rdb.Subscribe(ctx, channel)}, nil
 	}
-	// Use the client of the master: the client of the cluster would need one connection
-	// for each slot.
+	// Subscribe through the master's own client, because the cluster client would need a connection
+	// per slot.
 	master, err := n.cluster.MasterForKey(ctx, channel)
 	if err != nil {
 		return nil, err

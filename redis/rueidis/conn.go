@@ -63,7 +63,7 @@ func (c *conn) eval(ctx context.Context, verb, script string, keys []string, arg
 		finish(ctx, c.own.Close)
 		own, giveBack, late := dedicate(ctx, c.client)
 		if late != nil {
-			c.giveBack = func() {} // Close has already returned the old connection to the pool
+			c.giveBack = func() {} // c.own.Close has already freed the old connection's place in the pool
 			return v, err
 		}
 		c.own, c.giveBack = own, giveBack

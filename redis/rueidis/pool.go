@@ -14,8 +14,8 @@ import (
 // rueidis can close those connections, and by default it detects a dead one within eleven seconds.
 const avoidance = time.Minute
 
-// watch watches a request of c. If it gets no answer though another connection does, later
-// requests go through the pool of rueidis, and not over its shared connections.
+// watch tracks a request on c. If the request gets no reply while another connection works, later
+// requests use rueidis's connection pool instead of its shared, multiplexed connections.
 func (n *node) watch(ctx context.Context, c rueidis.Client) *overdue.Request {
 	return n.watcher.Watch(ctx, func(ctx context.Context, r *overdue.Request) {
 		n.checks.Run(func() {

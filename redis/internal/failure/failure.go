@@ -171,7 +171,8 @@ func Refused(err error) error {
 	return fmt.Errorf("%w: %w", driver.ErrRefused, err)
 }
 
-// AtFirst adds the likely cause if a server that has never answered closes the connection.
+// AtFirst adds the likely causes to err if the connection was closed. Use it for a server that has
+// never responded.
 func AtFirst(err error) error {
 	if errors.Is(err, io.EOF) || neterr.Dropped(err) {
 		return Advise("the connection was closed without a response: if this is a load balancer, none of its servers is up; if it is a proxy that does not support HELLO, connect to Redis directly", err)
@@ -203,8 +204,8 @@ func Code(err error) string {
 	return word
 }
 
-// ReadOnly reports whether a replica has answered. It has written nothing, so the request
-// may be sent again.
+// ReadOnly reports whether err is a replica's READONLY error. Nothing was written, so the request
+// may be retried.
 func ReadOnly(err error) bool { return Code(err) == "READONLY" }
 
 // RejectsFlags reports whether a server has refused the script flags. Redis 6 and miniredis take

@@ -54,7 +54,7 @@ func endedWaits(t *testing.T, connect Connect, permission string) {
 	all.Wait()
 	polltest.UntilNil(t, "only the waiting claim has a channel", func() error {
 		if n := len(s.Do("PUBSUB", "CHANNELS").([]any)); n != 1 {
-			time.Sleep(200 * time.Millisecond) // the list is long
+			time.Sleep(200 * time.Millisecond) // poll slowly, because the list of channels is long
 			return fmt.Errorf("got %d channels", n)
 		}
 		return nil

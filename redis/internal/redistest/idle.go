@@ -40,7 +40,8 @@ func (b *Balancer) CloseIdle() {
 	}
 }
 
-// ClosedPool lets a balancer close a full pool of idle connections before each call.
+// ClosedPool checks that calls succeed when a load balancer has just closed all the idle
+// connections in the client's pool.
 func ClosedPool(t *testing.T, connect Connect) {
 	var all sync.WaitGroup // the subtests mostly sleep, so they run concurrently without t.Parallel
 	defer all.Wait()

@@ -91,7 +91,7 @@ func works(t *testing.T, o storeurl.Opener, url string) {
 	}
 }
 
-// queues lets a writer wait for a reader.
+// queues checks that a writer waits for a reader.
 func queues(t *testing.T, b driver.Backend) {
 	t.Helper()
 	key := testserver.Unique()

@@ -77,7 +77,8 @@ func switchover(t *testing.T, version string, connect func(t *testing.T, addr st
 	}
 }
 
-// fill leaves more connections in the pool of node than a lease has renewals.
+// fill opens so many pooled connections that a lease would expire if each renewal discarded only
+// one.
 func fill(t *testing.T, node redis.Node) {
 	for range 16 {
 		conn, err := node.Pin(patient(t), "k")

@@ -96,7 +96,8 @@ func ChangedPassword(t *testing.T, o storeurl.Opener, url string, servers ...*te
 	renew := func() (driver.Grant, error) { return b.Renew(patient(t), held) }
 	change("new")
 	for range 20 { // more than a pool has connections
-		// A quorum need not return ErrRefused, because its other nodes did renew.
+		// A quorum need not return ErrRefused, because a node that still accepts the old password
+		// may have renewed the claim.
 		if _, err := untilAnswered(t, renew); !errors.Is(err, fs.ErrPermission) || !errors.Is(err, driver.ErrRefused) && len(u.Nodes) == 0 {
 			t.Fatalf("Renew with the old password: got %v, want ErrRefused and ErrPermission", err)
 		}
