@@ -6,9 +6,58 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/attempts"
 	"github.com/pawlock/pawl/internal/retry"
+	"github.com/pawlock/pawl/internal/term"
+	"github.com/pawlock/pawl/internal/workers"
 )
+
+// attemptTimeout is the timeout of an attempt, unless a third of the TTL is shorter.
+const attemptTimeout = 5 * time.Second
+
+// An attemptResult is the outcome of one acquire request.
+type attemptResult struct {
+	grant       driver.Grant
+	err         error         // the store's error, or a timeout
+	sent        term.Instant  // read before the request was sent; a lease counts from here
+	priorOutage time.Duration // how long the client's other attempts had been failing while this one was queued
+}
+
+// attempt sends one acquire request for w's claim. If it returns an error, w has given up without a
+// response, and must make no further attempt.
+func (w *waiter) attempt() (attemptResult, error) {
+	c := w.lock.client
+	if err := w.stopped(); err != nil {
+		return attemptResult{}, w.giveUp(err)
+	}
+	timeout := min(c.opts.TTL/3, attemptTimeout)
+	turn, err := w.awaitAttempt(timeout)
+	if err != nil {
+		return attemptResult{}, err
+	}
+	queued, outage := turn.Waited()
+	w.answer.since += queued - outage // time in which the store served other attempts is no outage
+	claim := w.claim
+	claim.Block = w.queue.block(w)
+	w.attempts++
+	sent := c.now()
+	r, pending := workers.AskUntil(w.ctx, c.closed.Done(), c.workers, timeout, func(ctx context.Context) (driver.Grant, error) {
+		return turn.Acquire(ctx, c.backend, claim)
+	})
+	if err := w.stopped(); pending != nil && err != nil {
+		w.withdrawInFlight(pending, c.at(r.Deadline))
+		return attemptResult{}, w.withWaitReason(err)
+	}
+	if unknown(r.Err) {
+		w.mayArriveUntil = max(w.mayArriveUntil, c.at(r.Deadline))
+	}
+	w.mayBeStored = w.mayBeStored || !errors.Is(r.Err, driver.ErrRefused)
+	return attemptResult{r.Value, r.Err, sent, outage}, nil
+}
+
+// hasUnansweredAttempt reports whether one of w's attempts had an unknown outcome.
+func (w *waiter) hasUnansweredAttempt() bool { return w.mayArriveUntil > 0 }
 
 // A multiStep says which lock of a [Multi] a waiter acquires.
 type multiStep struct {
@@ -35,7 +84,7 @@ func (w *waiter) awaitAttempt(timeout time.Duration) (*attempts.Turn, error) {
 	switch {
 	case !w.waits:
 		r.Kind, r.MaxWait = attempts.Try, timeout
-	case w.placed:
+	case w.queuedInStore:
 		r.Kind = attempts.Placed
 	case w.attempts > 0, call.Value(leaseKey{}) != nil:
 		r.Kind = attempts.Begun
@@ -54,10 +103,8 @@ func (w *waiter) awaitAttempt(timeout time.Duration) (*attempts.Turn, error) {
 	case !errors.Is(err, attempts.ErrNoTurn):
 		w.queue.hear(w, answer{trouble: err, since: c.now().At - c.opts.TTL})
 	}
-	if w.attempts > 0 {
-		w.withdraw(nil, 0)
-	}
-	if !w.waits && w.late > 0 { // this is the retry of a TryAcquire whose first request got no response
+	w.withdraw()
+	if !w.waits && w.hasUnansweredAttempt() { // this is the retry of a TryAcquire whose first request got no response
 		err = retry.Unknown(err)
 	}
 	return nil, err

@@ -69,7 +69,7 @@ func (w *waiter) awaitTurn() (*Lease, error) {
 		return nil, nil
 	}
 	if c.opts.Observer.Waiting != nil { // skipped without an observer, because building the HeldError costs more than a hand-over
-		w.tell(w.queue.held(w))
+		w.reportWaiting(w.queue.held(w))
 	}
 	select {
 	case <-w.turn:
@@ -88,7 +88,7 @@ func (w *waiter) awaitTurn() (*Lease, error) {
 	if w.answer.trouble == nil && held != nil {
 		w.answer.held = held
 	}
-	return nil, w.why(err)
+	return nil, w.withWaitReason(err)
 }
 
 // join puts w into the queue of its key, and reports whether it is the head.

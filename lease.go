@@ -93,7 +93,7 @@ func newLease(w *waiter, sent term.Instant) *Lease {
 	if !ok {
 		return nil
 	}
-	k := &claim{client: c, queue: w.queue, Claim: w.claim, term: t, late: w.late, index: -1}
+	k := &claim{client: c, queue: w.queue, Claim: w.claim, term: t, late: w.mayArriveUntil, index: -1}
 	return k.lend(w, k.Grant.Token, sent.At)
 }
 

@@ -110,7 +110,7 @@ func (l *Lock) acquire(ctx context.Context, wait bool, multi *multiStep) (*Lease
 		}
 	}
 	inside, stuck := l.within(ctx)
-	w := &waiter{ctx: ctx, lock: l, claim: l.claim(wait), waits: wait, inside: inside, multi: multi}
+	w := &waiter{ctx: ctx, lock: l, claim: l.claim(wait), waits: wait, nested: inside, multi: multi}
 	return w.obtain("acquire", func() (*Lease, error) {
 		switch {
 		case c.closed.Err() != nil:

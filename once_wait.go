@@ -29,7 +29,7 @@ func (w *waiter) leftForHolder() time.Duration {
 
 // skipPeriod returns the error of a Once that has no time left to wait for the holder.
 func (w *waiter) skipPeriod() error {
-	if w.told { // w has already been reported as waiting
+	if w.reportedWaiting {
 		return w.giveUp(context.DeadlineExceeded)
 	}
 	return w.endHeld()
@@ -38,8 +38,8 @@ func (w *waiter) skipPeriod() error {
 // endHeld returns the error of a call that does not wait for the holder. Its last attempt has left
 // no trace in the store.
 func (w *waiter) endHeld() error {
-	if w.late > 0 {
-		w.withdraw(nil, 0) // an earlier attempt may be in the store, or still arrive
+	if w.hasUnansweredAttempt() {
+		w.withdraw() // an earlier attempt may be in the store, or still arrive
 	}
 	return w.answer.held
 }

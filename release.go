@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/attempts"
 	"github.com/pawlock/pawl/internal/retry"
 	"github.com/pawlock/pawl/internal/term"
 	"github.com/pawlock/pawl/internal/workers"
@@ -181,43 +180,6 @@ func (k *claim) kept(now term.Instant) driver.Claim {
 	}
 	return claim
 }
-
-// withdraw releases a claim that is no longer wanted, because its acquire was cancelled or had an
-// unknown outcome. It retries until the store confirms or the claim expires. An unanswered attempt
-// may still reach the store until the time late, so withdraw releases once more after that time.
-func (c *Client) withdraw(claim driver.Claim, late time.Duration) {
-	end := max(c.now().At, late) + claim.TTL
-	if late > 0 && claim.Keep == 0 {
-		claim.Grant = driver.Grant{} // release by ID alone: a delayed attempt may be granted with a different token
-	}
-	var limit attempts.Withdrawals // no concurrency limit if the store has answered every attempt
-	if late > 0 {
-		limit = c.withdrawals
-	}
-	for first := true; ; first = false {
-		again, err := false, workers.ErrNoAnswer
-		limit.Do(end-c.now().At, func() {
-			again = first && mayFollow(late, c.now().At)
-			err = c.release(context.Background(), claim, end)
-		})
-		if err != nil && !errors.Is(err, driver.ErrLost) { // a claim that has ended needs no withdrawal
-			c.opts.Observer.trouble("withdraw", claim.Key, err)
-			return
-		}
-		if !again {
-			return
-		}
-		_ = sleep(context.Background(), late+lateSlack-c.now().At)
-	}
-}
-
-// mayFollow reports whether an acquire attempt with the deadline late may reach the store after a
-// release that was sent at the time sent. It uses the release's send time, because the response may
-// arrive long after the store executed the release.
-func mayFollow(late, sent time.Duration) bool { return late > 0 && sent < late+lateSlack }
-
-// lateSlack allows for the difference between our deadline and the store's view of it.
-const lateSlack = 10 * time.Millisecond
 
 // release sends the release of claim until the store confirms it, at least once, but not
 // beyond end on the client's clock. It returns nil or ErrLost if the store has decided,

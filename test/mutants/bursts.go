@@ -40,7 +40,7 @@ func burstMutants() []mutant {
 			suite{".", "TestABurstOfWaitersStarvesNoOtherKind"}),
 		in("a waiter with a place needs a turn", "attempt.go", "r.Kind = attempts.Placed", "r.Kind = attempts.Begun",
 			suite{".", "TestABurstHoldsUpNoHolderAndNoWaiterWithAPlace"}),
-		in("the queue counts as an outage", "waiter.go", "+= queued - outage", "+= 0 * queued",
+		in("the queue counts as an outage", "attempt.go", "+= queued - outage", "+= 0 * queued",
 			suite{".", "TestABurstIsNoOutage"}),
 		in("the server forgets places", "serve/attempt.go", "timer.Reset(ttl)", "timer.Reset(0)",
 			suite{"serve", "TestABurstLetsAnIDWithAPlacePassForOneTTL"}),

@@ -142,9 +142,9 @@ local exclusive = cur`}},
 			"if late > 0 {",
 			"if false {"}},
 			suite{".", "TestDetachWaitsForALateAcquire"}},
-		{"a slow answer to a withdrawal spares the second one", "release.go", []change{{
+		{"a slow answer to a withdrawal spares the second one", "withdraw.go", []change{{
 			"if !again {\n\t\t\treturn",
-			"if !again || !mayFollow(late, c.now().At) {\nreturn"}},
+			"if !again || !mayFollow(mayArriveUntil, c.now().At) {\nreturn"}},
 			suite{".", "TestAReleaseWithASlowAnswerIsRepeatedToo"}},
 		{"a slow answer to a release spares the second one", "release.go", []change{{
 			"if mayFollow(late, sent) &&",

@@ -6,12 +6,12 @@ func stallMutants() []mutant {
 	}
 	stored := suite{"serve", "TestOnlyAClaimThatMayBeStoredIsWithdrawn"}
 	return []mutant{
-		in("refused attempts are withdrawn", "waiter.go", "later == nil && !w.stored", "false", suite{".", "TestAllCallersAreServedAfterARestart"}),
-		in("a refusal hides an earlier attempt", "waiter.go", "= w.stored || ", "= ", suite{".", "TestAWaiterThatIsRefusedLaterStillLeavesTheQueue"}),
+		in("refused attempts are withdrawn", "withdraw.go", "!w.mayBeStored", "false", suite{".", "TestAllCallersAreServedAfterARestart"}),
+		in("a refusal hides an earlier attempt", "attempt.go", "= w.mayBeStored || ", "= ", suite{".", "TestAWaiterThatIsRefusedLaterStillLeavesTheQueue"}),
 		in("the server withdraws refused attempts", "serve/lease.go", "mayBeStored := false", "mayBeStored := true", stored),
 		in("a refusal hides the server's earlier attempt", "serve/lease.go", "= mayBeStored || ", "= ", stored),
-		in("withdrawals have no limit", "release.go", "limit = c.withdrawals", "", suite{".", "TestAClientRecoversFromAStall"}),
-		in("a cancelled waiter needs a turn", "release.go", "if late > 0 {", "{", suite{".", "TestACancelledWaiterLeavesTheQueueWithoutATurn"}),
+		in("withdrawals have no limit", "withdraw.go", "limit = c.withdrawals", "", suite{".", "TestAClientRecoversFromAStall"}),
+		in("a cancelled waiter needs a turn", "withdraw.go", "if unanswered {", "{", suite{".", "TestACancelledWaiterLeavesTheQueueWithoutATurn"}),
 		in("Close keeps the limit", "internal/attempts/withdrawals.go", "case <-w.closed:", "", suite{".", "TestWithdrawalsTakeTurnsUntilClose"}),
 		in("a response waits for its withdrawal", "serve/withdraw.go", "Do(maxWithdrawalWait,", "Do(c.TTL,", suite{"serve", "TestWithdrawalsTakeTurnsAndDelayNoResponse"}),
 		in("each acquire checks the permissions", "redis/clock.go", "/4, maxCheckWait)", "/4, 0)", suite{"redis", "TestConcurrentAcquiresShareOneCheck"}),

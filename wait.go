@@ -1,0 +1,76 @@
+package pawl
+
+import (
+	"context"
+	"time"
+
+	"github.com/pawlock/pawl/internal/ctxvalue"
+	"github.com/pawlock/pawl/internal/dice"
+	"github.com/pawlock/pawl/internal/workers"
+)
+
+// finalTryMargin, plus two round trips, is how long before its deadline a waiter makes its final attempt.
+const finalTryMargin = 20 * time.Millisecond
+
+// wait returns when another attempt may succeed. It returns after a third of the TTL at the latest,
+// because only attempts keep the claim's position in the store's queue. It also returns once shortly
+// before the caller's deadline, because no wake-up arrives if another program frees the key or a
+// notification is lost. roundTrip is how long the last attempt took.
+func (w *waiter) wait(roundTrip time.Duration) error {
+	c, claim, held := w.lock.client, w.claim, w.answer.held
+	w.reportWaiting(held)
+	ctx, stop := c.whileOpen(w.ctx)
+	defer stop()
+	limit, untilFinalTry := min(c.opts.TTL/3, w.leftForHolder()), false
+	if end, ok := ctx.Deadline(); ok && !w.madeFinalTry {
+		left := time.Until(end)
+		if early := left - min(left/2, finalTryMargin+2*roundTrip); early <= limit {
+			limit, untilFinalTry = early, true
+		}
+	}
+	bounded, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	sent := c.now()
+	r, pending := workers.Ask(bounded, c.workers, limit, func(context.Context) (struct{}, error) {
+		return struct{}{}, c.backend.Wait(ctxvalue.WithLifetime(bounded, c.closed), claim, held)
+	})
+	ended := workers.Why(bounded) != nil
+	if untilFinalTry && ended {
+		w.madeFinalTry = true
+	}
+	switch {
+	case pending != nil || ended:
+		return workers.Why(ctx)
+	case r.Err != nil:
+		// The backend can't wait. Pause, so that the attempts don't become a busy loop.
+		return sleep(ctx, 50*time.Millisecond+dice.N(ctx, 100*time.Millisecond))
+	case c.now().At-sent.At >= time.Millisecond:
+		w.instantWakeups = 0
+		return nil
+	}
+	// Also pause if the backend keeps returning immediately. A few times in a row are normal,
+	// because another client may have taken the key first.
+	if w.instantWakeups++; w.instantWakeups > 5 {
+		return sleep(ctx, 5*time.Millisecond+dice.N(ctx, 10*time.Millisecond))
+	}
+	return nil
+}
+
+// reportWaiting calls Observer.Waiting the first time that the key is known to be held.
+func (w *waiter) reportWaiting(held *HeldError) {
+	if w.reportedWaiting || held == nil {
+		return
+	}
+	w.reportedWaiting = true
+	if f := w.lock.client.opts.Observer.Waiting; f != nil {
+		f(w.claim.Key, held)
+	}
+}
+
+// sleep waits for d. If ctx is done first, it returns the cause.
+func sleep(ctx context.Context, d time.Duration) error {
+	if workers.Sleep(ctx, d) != nil {
+		return workers.Why(ctx)
+	}
+	return nil
+}
