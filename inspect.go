@@ -69,7 +69,7 @@ func (qs *queues) addWaiters(s *State, key string, now time.Duration) {
 		return
 	}
 	waiters := q.waiters
-	if q.head != nil && !q.head.lock.client.traits.Fair { // such a store keeps no queue
+	if q.head != nil && !q.head.lock.client.traits.Fair { // an unfair store has no queue, so it does not list the head either
 		waiters = append([]*waiter{q.head}, waiters...)
 	}
 	s.Waiting += len(waiters)
@@ -100,7 +100,7 @@ func (l *Lock) Available(ctx context.Context) (int, error) {
 	if !claim.Exclusive() && !c.traits.Counting {
 		return 0, c.fail("inspect", l.key, fmt.Errorf("%w: it allows only one holder at a time", ErrUnsupported))
 	}
-	// Each holder takes a unit or more, so more holders than units make no difference.
+	// Each holder takes at least one unit, so reading l.capacity holders is enough.
 	s, err := c.inspect(ctx, l.key, l.capacity)
 	if err != nil || s.Waiting > 0 {
 		return 0, c.fail("inspect", l.key, err)
@@ -112,7 +112,7 @@ func (l *Lock) Available(ctx context.Context) (int, error) {
 	return int(max(0, free)) / l.weight, nil
 }
 
-// lookTimeout limits requests that change no lock, if their context does not.
+// lookTimeout is the timeout of Inspect and Revoke requests, unless their context ends earlier.
 const lookTimeout = time.Minute
 
 func (c *Client) inspect(ctx context.Context, key string, limit int) (State, error) {
@@ -276,12 +276,12 @@ func (l *Lease) Notice() *Notice {
 	return k.notice
 }
 
-// has reports whether l, or the lease around it, still has k. It is called with k.mu
-// held.
+// has reports whether the claim k still belongs to l, or to the outermost lease that l has
+// re-entered. After a hand-over it does not. The caller must hold k.mu.
 func (l *Lease) has(k *claim) bool { return k.lease == l || k.lease == l.root }
 
-// hear takes the notice that came with a renewal, and reports whether it is new: the
-// store repeats a notice with each renewal. It is called with mu held.
+// hear records the release request in a renewal's response, and reports whether it is new. The
+// store includes the same request in every later response. The caller must hold k.mu.
 func (k *claim) hear(n *Notice) bool {
 	if n == nil || n.Force || k.notice != nil && *k.notice == *n {
 		return false

@@ -57,8 +57,8 @@ func (n *node) pingPinned(ctx context.Context) error {
 	return c.do(ctx, c.own.B().Ping().Build()).NonRedisError()
 }
 
-// pingUntilOpen sends ever more pings at once, until none of them finds a closed connection. It
-// reports whether that has happened. Rueidis does not tell the size of its pools.
+// pingUntilOpen sends growing batches of concurrent pings, because rueidis does not expose its pool
+// sizes. It reports whether it reached a batch in which no ping found a closed connection.
 func pingUntilOpen(ping func() error) bool {
 	for _, n := range []int{1, 4, 16, 32, 64, 64, 64} {
 		errs := make(chan error, n)
