@@ -44,7 +44,7 @@ type shared struct {
 	traits   driver.Traits
 	clock    Clock
 	identity *driver.Identity
-	start    time.Time     // zero of the client's clock
+	start    time.Time     // when the client was created; the times that now returns count from here
 	slept0   time.Duration // reading of clock.Slept at start
 	keeper   keeper
 	queues   queues
@@ -115,7 +115,7 @@ func (c *Client) With(opts Options) *Client {
 	return changed
 }
 
-// nextID returns an ID for a claim that was never used before. It begins with the label.
+// nextID returns a new, unique claim ID, which begins with Options.Label.
 func (c *Client) nextID() string { return c.opts.Label + c.identity.Next() }
 
 // Mutex returns an exclusive lock on key, which has one holder at a time.
@@ -242,15 +242,15 @@ func (c *Client) background(f func()) {
 	}()
 }
 
-// begin notes work that Close has to wait for: an acquire that Close interrupts may have
-// a claim to withdraw.
+// begin registers work that Close must wait for, until the matching call of end. That includes
+// acquires, because one that Close interrupts may still have to withdraw its claim.
 func (c *Client) begin() { c.busy.Add(1) }
 
 func (c *Client) end() {
 	if c.busy.Add(-1) == 0 {
 		select {
 		case c.idle <- struct{}{}:
-		default: // this work began after Close
+		default: // already signalled: work that began after Close brought busy to 0 a second time
 		}
 	}
 }
@@ -269,5 +269,6 @@ func (s *shared) time(at time.Duration) time.Time {
 	return now.Add(at - now.Sub(s.start) - slept)
 }
 
-// at is the inverse of time, for the deadline of a context.
+// at converts a context's deadline to a time on the client's clock. It is the inverse of
+// [shared.time].
 func (s *shared) at(deadline time.Time) time.Duration { return time.Until(deadline) + s.now().At }

@@ -11,8 +11,9 @@ import (
 // CLOCK_MONOTONIC, which Go's monotonic clock reads, does not. The difference grows by the
 // length of each suspension.
 //
-// The clock reads both from the kernel, even in a synctest bubble. There the difference
-// stays the same while the time of the bubble jumps.
+// A realClock reads both clocks from the kernel, even in a testing/synctest bubble. A jump of the
+// bubble's fake time therefore leaves their difference unchanged, and does not count as a
+// suspension.
 //
 // Reading those clocks takes system calls, and acquiring a lock reads the time several times, so
 // the result is cached. A suspension also changes the offset between the wall clock and the

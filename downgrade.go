@@ -9,8 +9,9 @@ import (
 	"github.com/pawlock/pawl/internal/workers"
 )
 
-// Downgrade converts the lease to the lock to, which must take a smaller share of the same
-// key. For example, a writer can become a reader without letting another writer in between.
+// Downgrade reduces the lease to a smaller share of its key. The argument to is a lock on the same
+// key that specifies the new share. For example, a writer can become a reader without letting
+// another writer in between.
 //
 //	lease, err := client.WriteLock("catalogue").Acquire(ctx)
 //	...
@@ -20,13 +21,14 @@ import (
 // waiters immediately. There is no upgrade, because two holders that both upgraded would
 // deadlock.
 //
-// Downgrade returns [ErrInvalid] if to has a different key, is not smaller, or is
-// exclusive. A [Client.Mutex] has only one unit, so start with a [Client.WriteLock]. On a
-// store without the Downgrade trait, such as a quorum, it returns [ErrUnsupported]. In both
-// cases the lease is unchanged.
+// Downgrade returns [ErrInvalid] if the new lock has a different key, is not smaller, or is
+// exclusive. A [Client.Mutex] has only one unit, so start with a [Client.WriteLock]. On a store
+// without the Downgrade trait, such as a quorum, it returns [ErrUnsupported]. In both cases the
+// lease is unchanged.
 //
-// If the store fails, the lease continues with the smaller share, because others may
-// already share the key. Call Downgrade again to make sure that they can.
+// If the store fails, the lease continues with the smaller share, because the store may have
+// applied the downgrade and admitted other holders. Call Downgrade again to make sure that the
+// units are freed.
 func (l *Lease) Downgrade(ctx context.Context, to *Lock) error {
 	if err := l.Check(0); err != nil {
 		return err
@@ -56,9 +58,9 @@ func (l *Lease) size() *Lock {
 	return cmp.Or(l.smaller.Load(), l.lock)
 }
 
-// shrink reduces l to the size of the lock to. It runs before the downgrade is sent, so that the
-// client never assumes a larger share than it has in the store, even if the response is lost. It is
-// called with claim.mu held.
+// shrink reduces the share of l to to.weight out of to.capacity units. It runs before the downgrade
+// is sent, so that the client never assumes a larger share than it has in the store, even if the
+// response is lost. It is called with claim.mu held.
 func (l *Lease) shrink(to *Lock) error {
 	k, have := l.claim, l.size()
 	switch {

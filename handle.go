@@ -16,10 +16,10 @@ import (
 // errDetached is the cause with which Detach cancels the lease's context.
 var errDetached = fmt.Errorf("%w in this process by Detach: the lock is still held, and can be resumed with its handle", ErrReleased)
 
-// Detach gives up the lease in this process, but leaves the key locked and returns a handle
-// for another process. For example, a web handler can acquire a lock that a worker releases
-// after doing the job. Pass text to [Client.Resume] within the TTL, because nothing renews
-// the lock in the meantime.
+// Detach gives up the lease in this process, but leaves the key locked and returns a handle for
+// another process. For example, a web handler can acquire a lock that a worker releases after doing
+// the job. Pass the returned handle to [Client.Resume] within the TTL, because nothing renews the
+// lock in the meantime.
 //
 // Detach renews the lease first, so that the full TTL remains. If the renewal fails, the
 // lease stays in this process, and you can retry or release it. If the lease was lost, the
@@ -38,7 +38,7 @@ func (l *Lease) Detach(ctx context.Context) (text string, err error) {
 	}
 	k.mu.Lock()
 	late := k.late
-	k.Persist, k.Local = true, false // the renewal below tells the store
+	k.Persist, k.Local = true, false // the renewal below sends these flags to the store
 	k.mu.Unlock()
 	if late > 0 {
 		// An unanswered acquire request may still be in flight, so wait out its deadline. If it
@@ -78,14 +78,14 @@ func (l *Lease) Detach(ctx context.Context) (text string, err error) {
 // the error is [ErrInvalid]. After any other error the lock is unchanged, and you can retry
 // within its TTL.
 //
-// Resume a handle only once. If two processes resume it, both hold the lock with the same
-// token, and no store can tell them apart. Taking turns does not help, because a delayed
-// release from the first would release the second's lease. The example shows what to do if
-// your queue can deliver a job twice.
+// Resume a handle only once. If two processes resume it, both hold the lock with the same token,
+// and no store can tell them apart. Resuming it in one process after the other is not safe either,
+// because a delayed release from the first process would release the second one's lease. The
+// example shows what to do if your queue can deliver a job twice.
 //
-// A [Once] can be resumed until its period is over. Its lease is then lost after one TTL
-// without a renewal. On etcd, the time since Detach is computed from the two machines'
-// clocks, so if the second clock is ahead, the period expires that much earlier.
+// A [Once] can be resumed until its period is over. Its lease is then lost after one TTL without a
+// renewal. On etcd, the time since Detach is computed from the two machines' clocks, so if the
+// resuming machine's clock is ahead, the period expires that much earlier.
 func (c *Client) Resume(ctx context.Context, text string) (*Lease, error) {
 	h, err := handle.Parse(text)
 	if err == nil && h.Backend != "" && h.Backend != c.traits.Name {
@@ -131,8 +131,9 @@ func (w *waiter) resume(h handle.Handle) (*Lease, error) {
 	if !h.Now.IsZero() {
 		away = min(max(0, r.Value.Now.Sub(h.Now)), mostAway)
 	}
-	// Count back from now, not from sent: the store may have read its clock just before it
-	// responded, and counting from sent would then expire a Once period too early.
+	// Derive the lease's start from the current time, not from when the renewal was sent. The store
+	// may have read its clock just before it responded. Subtracting the elapsed time from the sending
+	// time would then give too early a start, and a Once period would expire too early.
 	l.token, l.began = h.Token, c.now().At-h.Age-away
 	return l, nil
 }

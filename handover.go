@@ -41,7 +41,7 @@ type queues struct {
 // A place holds a waiter's state in its client's queue.
 type place struct {
 	queue  *queue
-	from   time.Duration // leases that began at or after this time have blocked the waiter
+	from   time.Duration // a lease of this client counts as having blocked the waiter if it began at or after this time
 	behind *Lease        // the lease that it waited for before it became the head; nil if none
 	turn   chan struct{} // closed by the goroutine that takes the waiter out of the queue
 	handed *Lease        // valid once turn is closed: the lease that was handed over, if any
@@ -171,7 +171,8 @@ func (q *queue) hear(w *waiter, a answer) {
 }
 
 // block returns how many tokens the head w should reserve: one, unless the next waiter could take a
-// hand-over. People read tokens, so needless gaps are avoided.
+// hand-over. People read tokens, and reserved tokens that go unused would leave needless gaps in
+// the sequence.
 func (q *queue) block(w *waiter) int {
 	n, opts := 1, &w.lock.client.opts
 	q.change(func() {
@@ -187,7 +188,8 @@ func (q *queue) granted(l *Lease) {
 	q.change(func() { q.give(l, l.lock.client.now()) })
 }
 
-// give makes l the lease of the queue. It is called with mu held.
+// give records l as this client's current lease on the key, and clears the head and the store's
+// last response. It is called with mu held.
 func (q *queue) give(l *Lease, now term.Instant) {
 	q.head, q.lease, q.last, q.since, q.answer = nil, l, l, now.At, answer{}
 }

@@ -25,8 +25,8 @@ type keeper struct {
 	servers map[string]*server // guarded by mu: the servers that have renewals queued or in flight
 }
 
-// schedule sets the time at which the keeper looks at k next, unless k has ended. It is
-// called with k.mu held.
+// schedule sets the time at which the keeper next checks k for renewal or expiry, unless k has
+// ended. It is called with k.mu held.
 func (kp *keeper) schedule(k *claim) {
 	if k.term.State() != term.Live {
 		return
@@ -72,7 +72,7 @@ func (kp *keeper) run() {
 		case due && k.renewBy == 0:
 			k.renewBy = never
 			kp.enqueue(k, k.Grant.Home)
-		case k.renewBy != 0 && now.At >= k.renewBy: // a retry is due: free the slot here, because the slot's own timer fires late after a system suspend
+		case k.renewBy != 0 && now.At >= k.renewBy: // a retry is due: free the renewal's slot (see renewalsAtOnce) here, because its own timeout fires late after a system suspend
 			k.renewBy = never
 			k.endTurn()
 		}
@@ -93,9 +93,9 @@ func (kp *keeper) first() *claim {
 	return nil
 }
 
-// glance caps the timer's interval while there are leases; the cap is a thirtieth of the TTL if
-// that is longer. Timers stop during system suspend, so the cap ensures that a lease that expired
-// in the meantime is cancelled soon after the machine wakes.
+// While there are leases, the keeper's timer is never set for longer than glance, or a thirtieth of
+// the TTL if that is longer. Timers stop during system suspend, so this limit ensures that a lease
+// that expired in the meantime is cancelled soon after the machine wakes.
 const glance = time.Second
 
 // arm sets the timer for the first claim. It is called with mu held.
@@ -127,7 +127,8 @@ type server struct {
 	underway int      // guarded by keeper.mu
 }
 
-// enqueue starts the renewal of k, or queues it if the server named home has no free slot.
+// enqueue starts the renewal of k, or queues it if all renewalsAtOnce slots of its server are in
+// use. The argument home names that server.
 func (kp *keeper) enqueue(k *claim, home string) {
 	kp.mu.Lock()
 	defer kp.mu.Unlock()

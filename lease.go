@@ -29,31 +29,36 @@ type Lease struct {
 
 	used  bool                    // guarded by claim.mu: the lease was returned to the caller, so MinHold or a Once period applies to its release; freeAtOnce clears it
 	cause error                   // guarded by claim.mu: why the lease ended; nil while it is held
-	over  time.Duration           // guarded by claim.mu: when the lease ended; equal to never until then
+	over  time.Duration           // guarded by claim.mu: when the lease ended; the maximum Duration (never) while it is held
 	under map[any]func(why error) // guarded by claim.mu: cancel functions of the contexts and nested leases that depend on this lease
 }
 
-// A claim is one grant of the store to this client, and the state that all requests about
-// it share. One lease has it at a time.
+// A claim is one grant of the store to this client, and the state that all requests about it share.
+// It belongs to one lease at a time, and a hand-over passes it to the next.
 type claim struct {
 	client *Client
 	queue  *queue // the goroutines that the claim may be handed over to; nil if hand-over is disabled
 
-	mu           sync.Mutex            // never held across I/O; taken before the mutexes of the queues and the keeper
-	driver.Claim                       // only Grant, Persist, Local and the size change; guarded by mu
-	lease        *Lease                // guarded by mu: the lease that has it now, or had it last
-	term         term.Term             // guarded by mu
-	lost         *LostError            // guarded by mu: why it was lost, nil if it was not
-	gone         bool                  // guarded by mu: there is nothing left for this client to release in the store
-	releasing    chan struct{}         // guarded by mu: closed when the release under way has ended
-	doubt        bool                  // guarded by mu: a release was sent, and its outcome is unknown
-	released     error                 // guarded by mu: the result of the confirmed release
-	late         time.Duration         // guarded by mu: the latest time at which an unanswered acquire attempt may reach the store
-	asked        chan struct{}         // guarded by mu: closed when someone asks the holder to release the lock; created by Revoked
-	notice       *Notice               // guarded by mu: the latest notice that asks the holder to release the lock
-	renewBy      time.Duration         // guarded by mu: when the current renewal must give up its slot in the keeper; 0 without a renewal; the constant never while it waits for a slot or is giving it up
-	renewals     []*context.CancelFunc // guarded by mu: cancel the renewals under way
-	endTurn      context.CancelFunc    // guarded by mu: frees the current renewal's slot without cancelling its request
+	mu           sync.Mutex    // never held across I/O; taken before the mutexes of the queues and the keeper
+	driver.Claim               // only Grant, Persist, Local and the size change; guarded by mu
+	lease        *Lease        // guarded by mu: the lease that has it now, or had it last
+	term         term.Term     // guarded by mu
+	lost         *LostError    // guarded by mu: why it was lost, nil if it was not
+	gone         bool          // guarded by mu: there is nothing left for this client to release in the store
+	releasing    chan struct{} // guarded by mu: closed when the release under way has ended
+	doubt        bool          // guarded by mu: a release was sent, and its outcome is unknown
+	released     error         // guarded by mu: the result of the confirmed release
+	late         time.Duration // guarded by mu: the latest time at which an unanswered acquire attempt may reach the store
+	asked        chan struct{} // guarded by mu: closed when someone asks the holder to release the lock; created by Revoked
+	notice       *Notice       // guarded by mu: the latest notice that asks the holder to release the lock
+
+	// renewBy is when the renewal in flight must give up its concurrency slot (see renewalsAtOnce). It
+	// is 0 if no renewal is queued or in flight. It is the maximum Duration (never) while the renewal
+	// is waiting for a slot, or is giving its slot up. Guarded by mu.
+	renewBy time.Duration
+
+	renewals []*context.CancelFunc // guarded by mu: cancel the renewals under way
+	endTurn  context.CancelFunc    // guarded by mu: frees the current renewal's slot without cancelling its request
 
 	due   time.Duration // guarded by keeper.mu
 	index int           // guarded by keeper.mu: its place in the heap, -1 if removed
@@ -140,8 +145,8 @@ func (l *Lease) Context(ctx context.Context) context.Context {
 	return inner
 }
 
-// endWith registers end, under the map key x, to be called when l ends. If l has already ended, it
-// calls end immediately. It is called with claim.mu held.
+// endWith registers the callback end, to be called when l ends. x is its key in l.under. If l has
+// already ended, the callback runs immediately. endWith is called with claim.mu held.
 func (l *Lease) endWith(x any, end func(why error)) {
 	if l.cause != nil {
 		end(l.cause)

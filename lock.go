@@ -139,7 +139,7 @@ func (l *Lock) within(ctx context.Context) (inside, stuck bool) {
 	return inside, stuck
 }
 
-// around yields the leases of l's key that ctx belongs to, the innermost first.
+// around yields this client's leases on l's key from which ctx was derived, innermost first.
 func (l *Lock) around(ctx context.Context) iter.Seq[*Lease] {
 	return func(yield func(*Lease) bool) {
 		for {
@@ -187,8 +187,8 @@ func (l *Lock) ttl(passed time.Duration) time.Duration {
 // removes it.
 //
 // After Resume, the end of the period is only an estimate, and a delayed renewal by the previous
-// holder may set an earlier expiry. That renewal may also lack our Grace. However, no renewal
-// requests less than Options.TTL.
+// holder may set an earlier expiry. That renewal may also omit this client's Options.Grace. No
+// renewal requests less than Options.TTL, however, so the lease relies on only that much.
 func (l *Lock) reliable(asked, granted time.Duration) time.Duration {
 	o := &l.client.opts
 	switch {

@@ -118,9 +118,9 @@ func (m *Multi) acquire(ctx context.Context, queue bool) (MultiLease, error) {
 	return held, nil
 }
 
-// abandon releases the leases of an attempt that failed. The caller waits for it, so that
-// its next attempt does not find its own locks in the way. If ctx has ended, the caller
-// does not wait. MinHold does not keep these locks, because nothing was done with them.
+// abandon releases the leases of an attempt that failed. Unless ctx is done, it waits for the
+// releases, so that the caller's next attempt is not blocked by its own locks. MinHold does not
+// apply to these locks, because no work was done under them.
 func (m *Multi) abandon(ctx context.Context, held MultiLease) {
 	done := make(chan struct{})
 	m.client.background(func() {

@@ -36,8 +36,8 @@ type Observer struct {
 	// lease when it completed. A small value of left is an early warning.
 	Renewed func(lease *Lease, took, left time.Duration)
 
-	// RenewFailed is called after each renewal that was rejected or whose outcome is unknown.
-	// Unless another renewal succeeds, the lease expires after left.
+	// RenewFailed is called after each renewal that was rejected or whose outcome is unknown. The
+	// argument left is the time until the lease expires, unless another renewal succeeds.
 	RenewFailed func(lease *Lease, err error, left time.Duration)
 
 	// Asked is called when someone asks the holder to release the lock. The Notice gives the

@@ -22,12 +22,13 @@ import (
 // completed run expires.
 type Once struct{ lock *Lock }
 
-// Once returns a [Once] on key, which allows one run in each period of length every.
+// Once returns a [Once] on key, which allows one run per period. The argument every is the length
+// of the period.
 //
 //	ran, err := client.Once("report", 23*time.Hour).Do(ctx, sendReport)
 //
-// Using it returns [ErrInvalid] if every is not positive or exceeds the store's limit.
-// Valid keys and the other errors are the same as for a [Lock].
+// Using it returns [ErrInvalid] if the period is not positive or exceeds the store's limit. Valid
+// keys and the other errors are the same as for a [Lock].
 func (c *Client) Once(key string, every time.Duration) *Once {
 	checked := *c
 	switch longest := c.traits.MaxTTL - c.opts.Grace; {

@@ -55,8 +55,8 @@ func (l *Lock) reenter(ctx context.Context) (*Lease, error) {
 	return nil, nil
 }
 
-// enter returns a re-entrant lease nested in l. It returns nil if l has ended, or holds less than
-// want requests.
+// enter returns a re-entrant lease nested in l. It returns nil if l has ended, or if the requested
+// lock, want, needs a larger share than l holds.
 func (l *Lease) enter(want *Lock) *Lease {
 	if !l.Valid() {
 		return nil

@@ -55,9 +55,10 @@ func (l *Lease) restart(ctx context.Context, op string, send restarter) error {
 // errTold marks a renewal failure that has already been reported to the observer.
 var errTold = errors.New("overdue")
 
-// renew sends one background renewal. If the context overdue is done before the response arrives,
-// the observer is notified immediately. The request itself times out only after most of the lease,
-// which would be too late for a warning.
+// renew sends one background renewal. The argument overdue is a context that expires when the
+// response counts as late. If it expires before the response arrives, the observer is notified
+// immediately. The request itself times out only after most of the lease, which would be too late
+// for a warning.
 func (k *claim) renew(ctx, overdue context.Context) error {
 	return k.restart(ctx, "renew", func(ctx context.Context, claim driver.Claim) (driver.Grant, error) {
 		stop := context.AfterFunc(overdue, k.overdue)

@@ -10,13 +10,12 @@
 //
 //	weight of all live claims ahead + its own weight <= capacity
 //
-// A mutex is 1 of 1, a semaphore 1 of n, a reader 1 of [Unlimited], and a writer
-// Unlimited of Unlimited. A backend implements the rule, and knows nothing about these
-// recipes.
+// A mutex is 1 of 1, a semaphore 1 of n, a reader 1 of [Unlimited], and a writer Unlimited of
+// Unlimited. A backend implements the rule, and knows nothing about these kinds of lock.
 //
-// A claim whose weight is its capacity is exclusive. It needs the key for itself, and
-// counts as Unlimited for all others, whatever their capacity. Any other claim is a
-// share. [Line] is the rule in Go.
+// A claim whose weight is its capacity is exclusive. It is granted only if nobody else holds the
+// key, and its weight counts as Unlimited when other claims are checked, whatever capacity they
+// name. Any other claim is a share. [Line] is the rule in Go.
 //
 // # Identity before I/O
 //
@@ -71,11 +70,11 @@ import (
 //
 // The other context values are hints, which a backend may ignore.
 type Backend interface {
-	// Acquire makes one attempt to get c granted. It never waits for room.
+	// Acquire makes one attempt to get c granted. It never waits for other claims to free the key.
 	//
-	// If the ID is already granted, Acquire returns the same grant again, and restarts
-	// its TTL. The claim keeps its Weight and Capacity until it ends. If the ID has
-	// ended, the error is [ErrLost].
+	// If the ID is already granted, Acquire returns the same grant again, and restarts its TTL. The
+	// claim keeps its Weight and Capacity until it ends. If the ID's grant has already been released
+	// or lost, the error is [ErrLost].
 	//
 	// With c.Downgrade, Acquire never creates a new grant: if the ID does not hold the key, the
 	// error is [ErrLost], and nothing is stored. If c has fewer [Claim.Units] than the granted
@@ -84,14 +83,14 @@ type Backend interface {
 	// new one, and neither changes the claim's size. If an Acquire or a Renew carries the old size,
 	// its grant reports the new one in [Grant].Units.
 	//
-	// If there is no room, Acquire returns a [*HeldError]. If c.Queue is set and the backend is
+	// If other claims block c, Acquire returns a [*HeldError]. If c.Queue is set and the backend is
 	// fair, c keeps a place in the queue. Otherwise nothing is stored for c.
 	//
-	// If the deadline of ctx is less than a quarter of c.TTL away, a backend may postpone queuing c
-	// so that a holder can renew. Then c is not queued yet, and Place is 0. A backend may also
-	// postpone its write if contention with other clients keeps it from writing before the
-	// deadline. If c was already queued, its place then lasts only for the TTL of an earlier
-	// Acquire.
+	// If the deadline of ctx is less than a quarter of c.TTL away, a backend may postpone the write
+	// that queues c, so that it does not compete with a holder's renewal. Then c is not queued yet,
+	// and [HeldError].Place is 0. A backend may also postpone its write if contention with other
+	// clients keeps it from writing before the deadline. If c was already queued, its place then lasts
+	// only for the TTL of an earlier Acquire.
 	//
 	// A request that reaches the store after the deadline of ctx must not return a grant. A store
 	// that can check the deadline rejects the request with [ErrRefused]. In other stores, such as
@@ -109,20 +108,20 @@ type Backend interface {
 	// released with a Keep, Renew returns [ErrLost]. It never recreates a lost grant.
 	Renew(ctx context.Context, c Claim) (Grant, error)
 
-	// Release withdraws c, whether it holds or waits. If c holds and c.Keep > 0, c can't
-	// be renewed any more, and ends after Keep. Releasing a claim that was never granted
-	// (c.Grant.Token 0) is no error. If c was granted, and the store no longer has it,
-	// the error is [ErrLost]. Release never touches another claim. If c has a token, it also
-	// leaves alone a later grant to the same ID.
+	// Release withdraws c, whether it holds or waits. If c holds and c.Keep > 0, c can't be renewed
+	// any more, but keeps the key locked until c.Keep has elapsed. Releasing a claim that was never
+	// granted (c.Grant.Token 0) is no error. If c was granted, and the store no longer has it, the
+	// error is [ErrLost]. Release never touches another claim. If c has a token, it also leaves alone
+	// a later grant to the same ID.
 	//
 	// A second Release of c returns nil or [ErrLost], because a store need not remember the first.
 	// If a caller repeats a Release because its answer was lost, it treats ErrLost as success,
 	// unless the reason is [Forced].
 	Release(ctx context.Context, c Claim) error
 
-	// Revoke asks the holder id to release key: the holder's next Renew returns n in its grant. If
-	// n.Force is set, Revoke removes the claim immediately, and the holder finds n in its ErrLost.
-	// If id does not hold key, the error is [ErrLost]: the holder has changed.
+	// Revoke asks the holder whose claim ID is id to release key: the holder's next Renew returns n in
+	// its grant. If n.Force is set, Revoke removes the claim immediately, and the holder finds n in
+	// its ErrLost. If id does not hold key, the error is [ErrLost]: the holder has changed.
 	Revoke(ctx context.Context, key, id string, n Notice) error
 
 	// Inspect returns the holders of key, and then its waiters, each in order of arrival,
@@ -154,7 +153,7 @@ type Claim struct {
 	Keep     time.Duration // for Release: how much longer the key stays locked after the release
 	Queue    bool          // wait in the queue if there is no room
 	Block    int           // number of consecutive tokens to reserve; 0 counts as 1. The store keeps the first as the claim's token
-	Floor    uint64        // in Acquire a proposed token, ignored if beyond the store's clock + 1s; in Renew a minimum for the key's token counter
+	Floor    uint64        // in Acquire, a proposed token, ignored if it is over 1s ahead of the store's clock in Unix microseconds; in Renew, a minimum for the key's token counter
 	Grant    Grant         // the last grant, for Renew and Release
 
 	Downgrade bool // for Acquire, where [Traits].Downgrade is set: make the granted claim smaller
@@ -232,8 +231,8 @@ type Holder struct {
 	Left    time.Duration // time until the claim expires unless renewed; negative if it never expires
 	Age     time.Duration // time since the grant or, for a waiter, since it joined the queue; negative if unknown
 
-	// Done says that the holder has released the claim with a Keep, as at the end of a job that
-	// runs once in a period. The claim still holds, and ends after Left.
+	// Done means that the holder has released the claim with [Claim].Keep set, as at the end of a job
+	// that runs once per period. The key stays locked for the time given in Left.
 	Done bool
 }
 
@@ -301,7 +300,7 @@ type Facts struct {
 // error that also matches [fs.ErrPermission] means that the store denied permission: a waiter then
 // retries only if the client had that permission earlier.
 var (
-	ErrHeld        = errors.New("held by another")             // no room now
+	ErrHeld        = errors.New("held by another")             // other claims currently block the request
 	ErrLost        = errors.New("lost")                        // the claim was granted and is not any more
 	ErrRefused     = errors.New("refused, nothing was done")   // the store is read-only, loading, out of memory or in quarantine, or the request came too late
 	ErrUnsupported = errors.New("not supported by this store") // the store can't keep that claim safely

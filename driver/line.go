@@ -51,8 +51,8 @@ const (
 	Linger     = time.Hour
 )
 
-// MaxToken is the greatest token that any store grants. Lua and JSON keep numbers as
-// floats, which count exactly up to there.
+// MaxToken is the greatest token that any store grants. Lua and JSON store numbers as 64-bit
+// floats, which represent all integers up to this value exactly.
 const MaxToken = 1<<53 - 1
 
 // Acquire grants c if the line leaves room for it. See [Backend.Acquire].
@@ -140,8 +140,8 @@ func (l *Line) Release(c Claim, now Instant) error {
 	return nil
 }
 
-// Revoke leaves a notice for the holder id, and ends its claim if n.Force is
-// set. See [Backend.Revoke].
+// Revoke leaves a notice for the holder whose claim ID is id, and ends its claim if n.Force is set.
+// See [Backend.Revoke].
 func (l *Line) Revoke(id string, n Notice, now Instant) error {
 	l.Expire(now)
 	i := l.find(id)
@@ -306,7 +306,7 @@ func (l *Line) ended(id string) bool {
 	return l.LastID == id || n != nil && n.Force
 }
 
-// lost says why id does not hold.
+// lost returns the error that explains why the claim with this ID does not hold the key.
 func (l *Line) lost(id string) *LostError {
 	if n := l.notice(id); n != nil && n.Force {
 		return &LostError{Reason: Forced, Notice: n}

@@ -24,7 +24,8 @@ type Store struct {
 	sweep int // number of lines at which the next sweep is due; guarded by mu
 }
 
-// A line is a driver.Line that can be waited on.
+// A line holds the holders and waiters of one key, with a channel on which Wait blocks until they
+// change.
 type line struct {
 	driver.Line
 	changed chan struct{} // closed and replaced whenever a waiter may have become unblocked
@@ -32,8 +33,8 @@ type line struct {
 }
 
 // A line without claims is kept, to remember the key's last token. When the store has grown, lines
-// that have been unused for longer than idle are removed. Later tokens still increase, because a
-// token is never below the wall clock in microseconds.
+// that have been unused for more than an hour (idle) are removed. Later tokens still increase,
+// because a token is never below the wall clock in microseconds.
 const (
 	idle     = time.Hour
 	minSweep = 1024
@@ -162,7 +163,8 @@ func (b backend) List(ctx context.Context, prefix string) iter.Seq2[driver.Holde
 	}
 }
 
-// at calls f with the line of key and the present instant.
+// at calls f with the line of key and the current time, while holding mu. It creates the line if
+// necessary.
 func (s *Store) at(key string, f func(*line, driver.Instant)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -206,7 +208,8 @@ func (s *Store) keys(prefix string) []string {
 	})
 }
 
-// wake tells all who wait on l to look again. It is called with the store's mutex held.
+// wake wakes all calls of Wait on l, so that they check again whether their claims can be granted.
+// It is called with the store's mutex held.
 func (l *line) wake() {
 	close(l.changed)
 	l.changed = make(chan struct{})

@@ -72,8 +72,8 @@ func (e ending) asLost() *driver.LostError {
 	return &driver.LostError{Reason: driver.Expired}
 }
 
-// try makes one attempt. It sets split if a prompt retry may succeed: no competing claim has a
-// majority either, the claim's own earlier attempt is still being released, a node that voted
+// try makes one attempt. The result split is true if a prompt retry may succeed: no competing claim
+// has a majority either, the claim's own earlier attempt is still being released, a node that voted
 // turned out to have a wrong clock, or a node was excluded for clock skew while too few clocks were
 // known.
 func (b *Backend) try(ctx context.Context, e *entry, c driver.Claim) (g driver.Grant, split bool, err error) {

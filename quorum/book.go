@@ -26,7 +26,7 @@ type entry struct {
 	hold   *attempt            // the attempt that won a majority, or nil
 	past   []*attempt          // failed attempts that may still have claims on some nodes
 	refuse []*driver.HeldError // by node: what blocked the last attempt, or nil if nothing did
-	losses int                 // attempts in a row that others won
+	losses int                 // number of consecutive attempts that competing claims have blocked
 	until  time.Duration       // when the entry becomes stale, and may be removed
 }
 
@@ -122,7 +122,8 @@ func (k *book) win(id string, e *entry, h *attempt, until time.Duration) {
 	e.hold, e.refuse, e.losses, e.until = h, nil, 0, until
 }
 
-// lose records that the attempt h failed. refuse holds, by node, the claims that blocked it.
+// lose records that the attempt h failed. The argument refuse has the HeldError of each node on
+// which another claim blocked h.
 func (k *book) lose(e *entry, h *attempt, refuse []*driver.HeldError, until time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -153,7 +154,7 @@ func (k *book) end(id string, how ending) {
 	}
 }
 
-// drop forgets a claim that holds nothing.
+// drop removes the entry of a claim that has no successful attempt.
 func (k *book) drop(id string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -10,8 +10,8 @@ import (
 
 // A consensus is the median of the nodes' clocks.
 type consensus struct {
-	ahead time.Duration // the median offset from Backend.now; the upper median if the number of clocks is even
-	lower time.Duration // the lower median; equal to ahead if the number of clocks is odd
+	ahead time.Duration // the median of the nodes' clock offsets from Backend.now; with an even number of clocks, the higher of the two middle values
+	lower time.Duration // the lower of the two middle values; the same as the field ahead with an odd number of clocks
 	known int           // nodes whose clock is known
 }
 

@@ -90,7 +90,7 @@ func (b *Backend) held(c driver.Claim, refusals []*driver.HeldError, last uint64
 	return e
 }
 
-// leftOf returns the nth shortest of the remaining times in left, counting from 1. A negative time
+// leftOf returns the nth shortest of the given times until expiry, counting from 1. A negative time
 // means that the claim never expires, and sorts last.
 func leftOf(left []time.Duration, nth int) time.Duration {
 	slices.SortFunc(left, func(x, y time.Duration) int {
@@ -141,7 +141,7 @@ func attemptOf(nonce string) (id, number string) {
 	return nonce, ""
 }
 
-// A merge is one claim as several nodes see it.
+// A merge collects what several nodes have reported about the same claim.
 type merge struct {
 	seen []driver.Holder
 	at   []int // the index of the node that reported each element of seen

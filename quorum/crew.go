@@ -15,7 +15,7 @@ type crew struct {
 
 	mu      sync.Mutex
 	owed    [atMany + 1]int // counts the unfinished releases and revocations, indexed by their debt; guarded by mu
-	paid    chan struct{}   // capacity 1: signalled when a debt decreases
+	paid    chan struct{}   // capacity 1: signalled when a release or revocation finishes, or moves from atMany to atFew
 	stopped chan struct{}   // closed when Close stops waiting
 	closing atomic.Bool
 }
@@ -47,7 +47,9 @@ func (c *crew) finish(f func()) {
 	}()
 }
 
-// owe records that the debt of one attempt or revocation has changed from old to new.
+// owe updates the counts in c.owed when one release or revocation moves between two classes of
+// debt. A move from the constant nowhere adds it to the outstanding work, and a move back removes
+// it.
 func (c *crew) owe(old, new debt) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -62,8 +64,8 @@ func (c *crew) owe(old, new debt) {
 }
 
 // close waits until the outstanding releases no longer block other clients' majorities, and then
-// for up to parting until they have reached all nodes. It waits at most d in total. A dead or
-// frozen node does not hold it up: claims on that node expire after their TTL.
+// briefly (see parting) for them to reach the remaining nodes. It waits at most d in total. A dead
+// or frozen node does not hold it up: claims on that node expire after their TTL.
 func (c *crew) close(d time.Duration) {
 	if c.closing.Swap(true) {
 		return

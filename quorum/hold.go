@@ -20,7 +20,7 @@ type attempt struct {
 	quorum *Backend
 	nonce  string // the claim ID sent to the nodes: the caller's ID, "~", and number
 	number uint64
-	known  int // how many clocks were known when it began
+	known  int // how many nodes had a clock estimate when the attempt began
 
 	mu       sync.Mutex // never held across I/O
 	attempt  *ballot.Attempt
@@ -35,7 +35,7 @@ type attempt struct {
 	overdue  *time.Timer    // calls ballot.Attempt.Overdue at the acquire's deadline; guarded by mu
 	lastSeen uint64         // the highest token that any node reported; guarded by mu
 	nodeTime time.Time      // the node's time in the latest response; guarded by mu
-	owes     debt           // the debt last reported to the crew; guarded by mu
+	owes     debt           // the class under which crew.owed currently counts this attempt's release; guarded by mu
 }
 
 // A call holds the context and the deadlines for the node requests of one backend call.
@@ -237,7 +237,7 @@ func (h *attempt) step(r ballot.Request, ans ballot.Answer, now time.Duration) [
 }
 
 // wake is called after a state change. It signals the watches whose conditions are now true, and
-// tells the crew whether a release is outstanding. mu is held.
+// updates the count of outstanding releases that Close waits for. mu is held.
 func (h *attempt) wake() {
 	if h.overdue != nil && !h.attempt.Waiting() {
 		h.overdue.Stop()
@@ -264,14 +264,15 @@ func (h *attempt) debt() debt {
 }
 
 // A watch waits for a condition on an attempt. The condition is evaluated after each state change,
-// and met is signalled whenever it is true, so irrelevant responses wake nobody.
+// and the channel met is signalled whenever it is true, so irrelevant responses wake nobody.
 type watch struct {
 	hold   *attempt
 	enough func() bool   // the condition; called with hold.mu held
 	met    chan struct{} // capacity 1
 }
 
-// watch starts watching for the condition enough. The caller must stop the watch.
+// watch returns a watch that is signalled whenever the given condition is true. The caller must
+// stop the watch.
 func (h *attempt) watch(enough func() bool) *watch {
 	w := &watch{h, enough, make(chan struct{}, 1)}
 	h.mu.Lock()
@@ -281,7 +282,7 @@ func (h *attempt) watch(enough func() bool) *watch {
 	return w
 }
 
-// look signals met if the condition is true. It is called with hold.mu held.
+// look signals w.met if the condition is true. It is called with hold.mu held.
 func (w *watch) look() {
 	if w.enough() {
 		select {
@@ -298,7 +299,7 @@ func (w *watch) stop() {
 	h.watches = slices.DeleteFunc(h.watches, func(o *watch) bool { return o == w })
 }
 
-// wait waits until enough reports true, for d at most. enough is called with mu
+// wait waits up to d for the given condition to become true. The condition is evaluated with mu
 // held.
 func (h *attempt) wait(ctx context.Context, d time.Duration, enough func() bool) error {
 	h.mu.Lock()

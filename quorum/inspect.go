@@ -48,10 +48,10 @@ func (b *Backend) Inspect(ctx context.Context, key string, limit int) (driver.St
 	return st, nil
 }
 
-// voters counts the nodes that can vote for the next renewal of m. It excludes a node where the
-// claim has less than half of its longest remaining time, because on a node that has just come back
-// the claim may be about to expire. It also excludes a node that granted late, with a token that
-// the counters of a majority have not reached yet.
+// voters counts the nodes that can vote for the next renewal of the claim m. It excludes a node
+// where the claim's remaining time is less than half of the longest on any node, because on a node
+// that has just come back the claim may be about to expire. It also excludes a node that granted
+// late, with a token that the counters of a majority have not reached yet.
 func (b *Backend) voters(m *merge, states []driver.State) (n int) {
 	longest := slices.MaxFunc(m.seen, func(x, y driver.Holder) int { return cmp.Compare(x.Left, y.Left) }).Left
 	var counters []uint64
@@ -228,7 +228,7 @@ func (b *Backend) List(ctx context.Context, prefix string) iter.Seq2[driver.Hold
 				case err != nil:
 					l.bad[h.Key] = fmt.Errorf("%s: %w", s.Name, err)
 				default:
-					l.holders[h.Key+"\x00"+h.ID] = h // a store may yield one twice
+					l.holders[h.Key+"\x00"+h.ID] = h // removes duplicates, because a store may yield a holder twice
 				}
 			}
 			return l, nil

@@ -14,17 +14,20 @@ const (
 	listTimeout = time.Minute
 )
 
-// A sight holds each node's result of a call to look, indexed by node.
+// A sight holds the results and errors that the function look has collected, indexed by node.
 type sight[T any] struct {
 	seen []T
 	ok   []bool
 	errs []error
 }
 
-// look calls ask for all nodes concurrently, on goroutines started by start, and fails unless a
-// majority responds within limit. After a majority has responded, it waits for the other nodes for
-// as long as the majority took. It then waits up to lookTimeout more, until clear reports that
-// their responses can't change the result.
+// look sends a request to all nodes concurrently, and collects the results. The callback ask sends
+// the request to one node, and the callback start runs each such call on a goroutine. look fails
+// unless a majority responds within limit.
+//
+// After a majority has responded, look waits for the other nodes for as long as the majority took.
+// It then waits up to lookTimeout more, until the callback clear reports that the missing responses
+// can't change the result.
 func look[T any](ctx context.Context, b *Backend, op string, limit time.Duration, start func(func()), ask func(context.Context, *seat) (T, error), clear func(*sight[T]) bool) (*sight[T], error) {
 	type answer struct {
 		node int

@@ -103,8 +103,8 @@ func (e *NoMajorityError) Is(target error) bool {
 }
 
 // hingesOn reports whether a majority is possible with the nodes whose errors match one of kinds,
-// but not without them. Nodes that have not responded may be slow or frozen, so it checks both
-// cases.
+// but not without them. Nodes that have not responded may be slow or frozen, so it checks once
+// counting them as votes, and once without them.
 func (e *NoMajorityError) hingesOn(kinds ...error) bool {
 	sound, silent, troubled := 0, 0, 0
 	for _, v := range e.Votes {

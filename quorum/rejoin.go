@@ -34,9 +34,10 @@ func (h *attempt) beginRenewal(floor uint64, now time.Duration) (*ballot.Round, 
 	if !h.attempt.Incomplete() {
 		return h.attempt.Renew(floor, now)
 	}
-	// A rejoin needs a floor above the node's token counter. Waiters raise a free node's counter
-	// with each attempt, so the floor is based on the current time. Nodes accept any floor, so use
-	// the lower median, which one clock that is far ahead can't distort.
+	// A rejoin needs a floor above the node's token counter. Waiters raise a free node's counter with
+	// each attempt, so the floor is based on the current time. Nodes don't validate the floor, so take
+	// that time from the median of their clocks (the lower median if their number is even), which a
+	// single clock that is far ahead can't distort.
 	var clock uint64
 	if c := b.clocks(); c.known >= b.majority() {
 		clock = uint64(max(0, (now + c.lower).Microseconds()))

@@ -12,8 +12,8 @@ import (
 // Release implements driver.Backend. It returns once the claim is known to be gone from a majority
 // of the nodes. On the other nodes the release is retried in the background, until they confirm or
 // the TTL expires. A node that has not responded to the acquire gets the release after it responds,
-// or once it can no longer grant. A Keep beyond the claim's TTL succeeds only if a majority
-// confirms it.
+// or once it can no longer grant. If c.Keep extends past the claim's current expiry, the release
+// succeeds only if a majority confirms it.
 func (b *Backend) Release(ctx context.Context, c driver.Claim) error {
 	e, end, ended := b.book.findGrant(c)
 	if ended {
@@ -65,9 +65,10 @@ func (b *Backend) release(ctx context.Context, h *attempt, c driver.Claim) error
 	round, expired := b.sendRelease(ctx, h, c)
 	settled := func() bool { return round.Result() != ballot.Pending }
 	enough := func() bool { return settled() || h.attempt.Left() <= len(b.seats)-b.majority() }
-	// A Keep beyond the claim's TTL must be confirmed by a majority. If h.valid is 0, the expiry is
-	// unknown, because another process acquired the claim and this one has not renewed it. Only a
-	// Once period is released with a Keep in that state, and its TTL already covers the period.
+	// If c.Keep extends past the claim's current expiry, a majority must confirm the release. If
+	// h.valid is 0, that expiry is unknown, because another process acquired the claim and this one
+	// has not renewed it. No confirmation is needed then: only the claim of a pawl.Once is released
+	// with Keep set in that state, and its TTL already covers the period.
 	kept := func() bool { return h.valid == 0 || h.kept <= h.valid || h.attempt.Kept() }
 	if err := h.wait(ctx, b.timeout(h.ttl())+lateSlack, enough); err == nil {
 		took := b.now() - began

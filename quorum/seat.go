@@ -22,7 +22,7 @@ type seat struct {
 	mu       sync.Mutex // never held across I/O
 	clock    ballot.Clock
 	waiting  int           // number of requests in flight
-	answered time.Duration // the time of the last response, or when waiting last rose from 0 if that is later
+	answered time.Duration // when the node last responded or, if later, when it was last sent a request while none was in flight
 	stats    NodeStats
 	probed   bool          // the last probe succeeded, and the node has stayed reachable since
 	unfit    error         // why the last probe rejected the server, or nil
@@ -32,9 +32,9 @@ type seat struct {
 	sweep    sweep
 }
 
-// A node is skipped if it has patienceRequests requests in flight and has not responded for
-// patienceTime, provided that the healthy nodes form a majority. Further requests would only pile
-// up waiting for its connections.
+// A node is skipped if it has many requests in flight (patienceRequests) and has not responded for
+// a while (patienceTime), provided that the healthy nodes form a majority. Further requests would
+// only pile up waiting for its connections.
 const (
 	patienceRequests = 8
 	patienceTime     = 250 * time.Millisecond
@@ -112,7 +112,7 @@ var (
 	errBarred  = errors.New("its clock was changed recently, or is far from the other nodes' clocks: it has no vote")
 )
 
-// note counts a request. mu is held.
+// note records a request's result in the node's statistics. mu is held.
 func (s *seat) note(v ballot.Verdict, err error, took time.Duration) {
 	s.stats.Asked++
 	s.stats.LastTook = took

@@ -20,7 +20,7 @@ type sweep struct {
 	earlier chan struct{} // wakes the goroutine
 }
 
-// A sweepItem is a hold to be released at the node.
+// A sweepItem is one queued release of an attempt's claim on the node.
 type sweepItem struct {
 	hold *attempt
 	at   time.Duration // the earliest time to send the release
@@ -32,7 +32,7 @@ const (
 	maxSweepBatch = 32
 )
 
-// release queues a background release of h on this node, to be sent no earlier than at.
+// release queues a background release of h on this node, to be sent no earlier than the given time.
 func (s *seat) release(h *attempt, at time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

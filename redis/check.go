@@ -257,7 +257,7 @@ func (c *check) facts(ctx context.Context, k keys) (*facts, error) {
 	case f.now.Before(sent):
 		f.off = f.now.Sub(sent)
 	}
-	if f.number("maxmemory") > 0 { // a separate request, because miniredis has only this section
+	if f.number("maxmemory") > 0 { // request the stats section separately, because it is the only one of these that miniredis supports
 		stats, err := c.tell(ctx, at, "stats")
 		if err != nil {
 			return nil, err

@@ -29,7 +29,7 @@ func (c *check) settings(f *facts) {
 		c.find(Note, "eviction", "set maxmemory-policy noeviction", "locks would be evicted (%s) if maxmemory were set, but it is not", policy)
 	case c.evictable:
 		c.find(Risk, "eviction", "use a dedicated server for locks", "a full server evicts locks (%s), and with AllowEviction two clients can then hold the same lock", policy)
-	case f.number("evicted_keys") > 0: // as in acquire.lua
+	case f.number("evicted_keys") > 0: // acquire.lua rejects new locks on the same condition
 		c.find(Fault, "eviction", "stop the holders and set maxmemory-policy noeviction, or use another server", "the server has evicted keys (%s), so every lock is rejected", policy)
 	default:
 		c.find(Risk, "eviction", "set maxmemory-policy noeviction, or use a dedicated server for locks", "a full server evicts locks (%s) while they are held", policy)

@@ -78,7 +78,8 @@ const readingLife = 10 * time.Second
 func (c *clock) known() bool { return c.last.Load() != nil }
 
 // learn records the server time from a reply that has just arrived. sent is when the request was
-// sent. must forces the update, for when the previous reading has proved wrong.
+// sent. If the argument must is true, the previous reading has proved wrong, and is replaced even
+// if it was more precise.
 func (c *clock) learn(sent, server time.Time, must bool) {
 	now := time.Now()
 	took, old := now.Sub(sent), c.last.Load()

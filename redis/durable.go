@@ -44,7 +44,7 @@ type Durability struct {
 // but the caller must not rely on that:
 //   - a renewal
 //   - a grant that a duplicate of the same lock request may also have received
-//   - a shared grant, if the key has had a later grant
+//   - a shared grant, if the key has been granted again since
 type DurabilityError struct {
 	Asked    Durability
 	Replicas int  // the number of replicas that acknowledged the write
@@ -132,9 +132,9 @@ func (b *backend) durably(ctx context.Context, c driver.Claim, k keys, f func(Ev
 	case undone:
 		err = failure.Refused(err)
 	case driver.Final(err):
-		// The grant was not rolled back. A final error would mean that nothing was done, and the
-		// caller would not withdraw the grant, so report an unknown outcome instead. The next
-		// attempt gets the final error before anything is written.
+		// The grant was not rolled back. A permanent error (see driver.Final) would mean that nothing was
+		// done, and the caller would not withdraw the grant, so report an unknown outcome instead. The
+		// next attempt gets the permanent error before anything is written.
 		b.waitless.Store(true)
 		err = fmt.Errorf("waiting for replicas: %v", err)
 	}

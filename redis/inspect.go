@@ -19,8 +19,8 @@ import (
 // so that it can sort the shared holders before it applies its limit.
 const window = 1000
 
-// Inspect implements driver.Backend. If a key has more than 1000 shared holders, those that limit
-// cuts off are not necessarily the newest.
+// Inspect implements driver.Backend. If a key has more than 1000 shared holders, the holders that
+// are omitted because of the limit are not necessarily the newest.
 func (b *backend) Inspect(ctx context.Context, key string, limit int) (driver.State, error) {
 	if err := driver.ValidateKey(key); err != nil {
 		return driver.State{}, err

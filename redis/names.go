@@ -30,8 +30,9 @@ func (k keys) slice() []string {
 // node returns the name of the Redis key that holds the quarantine marker.
 func (n names) node() string { return derived + "node:" + n.prefix }
 
-// of returns the names for key. All of them are in one hash slot: that of the
-// hash tag in the name of the lock if it has one, else of the whole name.
+// of returns the names of the Redis keys for the lock on key. They are all in the same hash slot.
+// The slot is determined by the hash tag in the lock's name if there is one, and otherwise by the
+// whole name.
 func (n names) of(key string) keys {
 	prefix, key := n.prefix, n.escape(key)
 	// Every request builds these names, so they are slices of one string, to save allocations.
@@ -61,11 +62,12 @@ func braces(lock string) (before, after string) {
 	return "{", "}"
 }
 
-// lock returns the name of the lock for key.
+// lock returns the name of the Redis key that stores the lock on key.
 func (n names) lock(key string) string { return n.prefix + n.escape(key) }
 
-// escape escapes key, so that the whole name in braces is one hash tag. A } would end the
-// tag early, unless it ends a hash tag of the key itself.
+// escape percent-encodes "%" and "}" in key, so that the lock's whole name can be put in braces and
+// used as a hash tag. An unescaped "}" would end that tag early. A "}" that closes the key's own
+// hash tag is left as it is.
 func (n names) escape(key string) string {
 	if !strings.ContainsAny(key, "%}") {
 		return key
@@ -83,7 +85,8 @@ func (n names) escape(key string) string {
 	return strings.ReplaceAll(key[:end], "}", "%7D") + "}" + strings.ReplaceAll(key[end+1:], "}", "%7D")
 }
 
-// key is the inverse of lock. It reports false for a name that lock can't produce.
+// key converts the name of a Redis key back to a lock key. It is the inverse of [names.lock], and
+// reports false for a name that the latter can't produce.
 func (n names) key(name string) (string, bool) {
 	escaped, ok := strings.CutPrefix(name, n.prefix)
 	if !ok || escaped == "" {

@@ -32,8 +32,8 @@ type Node interface {
 	// if the node is not a cluster.
 	Home(ctx context.Context, name string) (string, error)
 
-	// Subscribe opens a connection that is subscribed to channel. In a cluster it connects to
-	// home, and fails if the channel has moved to another server.
+	// Subscribe opens a connection that is subscribed to channel. In a cluster it connects to the
+	// server named by home, a result of Home, and fails if the channel has moved to another server.
 	Subscribe(ctx context.Context, home, channel string) (Subscription, error)
 
 	// Scan uses the SCAN command to yield the names of all string keys that match pattern. It

@@ -27,8 +27,9 @@ import (
 //
 // Clients need permission to run INFO, and each Acquire costs the server about ten extra
 // microseconds. The quarantine is timed by the server's wall clock, so a forward clock step
-// shortens it. Other programs that take locks must enforce MaxTTL themselves. A lock that
-// is released with a Keep longer than MaxTTL may be lost in a restart.
+// shortens it. Other programs that take locks must enforce MaxTTL themselves. A lock that is
+// released but stays locked for longer than MaxTTL (see [driver.Claim].Keep) may be lost in a
+// restart.
 //
 // Redis Cluster is not protected, because each key would need its own marker. The option is
 // accepted there, but never delays a grant. It only limits the TTL to MaxTTL, and makes a

@@ -46,8 +46,9 @@ func newReceipts() *receipts {
 	return &receipts{backend: rand.Text()[:13], byLock: make(map[string]slots)}
 }
 
-// with calls send with a receipt for lock. If the user's ACL allows the lock's other keys but not
-// the receipt key, this and later requests are sent without a receipt.
+// with reserves a receipt for a request on lock, and passes it to the callback send. If the user's
+// ACL allows the lock's other keys but not the receipt key, this and later requests are sent
+// without a receipt.
 func (rs *receipts) with(lock string, send func(receipt) error) error {
 	r := rs.reserve(lock)
 	defer rs.free(r)

@@ -85,7 +85,7 @@ func (r *reply) notice() *driver.Notice {
 	return &driver.Notice{Force: kind == "f", At: time.UnixMicro(at), By: r.string(), Why: r.string()}
 }
 
-// lost reads why a claim is gone.
+// lost parses the LostError in r: the reason for the loss, and any notice.
 func (r *reply) lost() error {
 	lost := &driver.LostError{Reason: r.string(), Notice: r.notice()}
 	if r.err != nil {
@@ -94,7 +94,7 @@ func (r *reply) lost() error {
 	return lost
 }
 
-// held reads the holder or waiter that blocks the request.
+// held parses the HeldError in r, which names the holder or waiter that blocks the request.
 func (r *reply) held(key string, now time.Time) *driver.HeldError {
 	h := &driver.HeldError{Now: now, Place: int(r.int())}
 	left := time.Duration(r.int()) * time.Millisecond

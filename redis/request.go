@@ -23,7 +23,7 @@ var scripts embed.FS
 // program that links this package does not pay for that at every start.
 type script struct {
 	name   string
-	master bool // it only reads, but is declared to write, so that a replica refuses it
+	master bool // the script only reads, but omits the no-writes flag, so that a replica rejects it
 
 	once     sync.Once
 	contents string // written by once, as are the fields below
@@ -32,7 +32,7 @@ type script struct {
 	bareSum  string
 }
 
-// The scripts. Each is read once, and then nothing changes it.
+// The backend's scripts. Each is loaded on first use, and is immutable after that.
 var (
 	takeScript      = &script{name: "take.lua"}
 	leaveScript     = &script{name: "leave.lua"}

@@ -106,8 +106,8 @@ func (b *backend) quarantineNow(ctx context.Context) (f *facts, m marker, grants
 	return nil, m, false, fmt.Errorf("%w: reseed: the server keeps losing its quarantine state", driver.ErrRefused)
 }
 
-// memory returns the server's facts and its quarantine marker. own is false if the marker is
-// missing or has a different run ID, in which case the server may have lost data.
+// memory returns the server's facts and its quarantine marker. The result own is false if the
+// marker is missing or has a different run ID, in which case the server may have lost data.
 func (b *backend) memory(ctx context.Context) (f *facts, m marker, own bool, err error) {
 	f, err = b.tell(ctx, keys{node: b.names.node()}, "server")
 	if err != nil {
@@ -117,8 +117,9 @@ func (b *backend) memory(ctx context.Context) (f *facts, m marker, own bool, err
 	return f, m, made && m.run == f.get("run_id"), nil
 }
 
-// remembered merges the last token of each key on node into last. It returns an error if the server
-// may have lost tokens, before or during the scan.
+// remembered reads the last token of each key on node, and stores it in the map last, unless the
+// map has a higher one. It returns an error if the server may have lost tokens, before or during
+// the scan.
 func remembered(ctx context.Context, node Node, o *Options, last map[string]uint64) error {
 	b, err := reseedable(node, o)
 	if err != nil {
@@ -159,7 +160,8 @@ func remembered(ctx context.Context, node Node, o *Options, last map[string]uint
 	return err
 }
 
-// fenced returns the lock key whose last token is stored in the Redis key name.
+// fenced returns the lock key that a fence key belongs to. name is the fence key, the Redis key
+// that stores a lock's last token.
 func (n names) fenced(name string) (key string, ok bool) {
 	lock, ok := strings.CutPrefix(name, derived+"fence:")
 	if !ok {

@@ -61,9 +61,10 @@ func (b *backend) refusesKeys(ctx context.Context, on Evaluator, k keys, err err
 	return failure.Code(again) == failure.Code(err)
 }
 
-// counter returns the name of the slot counter for lock. The counter is named like the fence key of
-// an impossible lock name, so that an ACL for the prefix covers it. A four-letter suffix is chosen
-// to make the name hash to the same slot as lock.
+// counter returns the name of the slot counter for lock. That name has the form of a fence key, so
+// that an ACL for the prefix covers it, but contains an unescaped "%", so that it can't collide
+// with the fence key of a real lock. A four-letter suffix is chosen to make the name hash to the
+// same slot as lock.
 func (n names) counter(lock string) string {
 	if start, end, ok := hashTag(lock); ok && end < len(n.prefix) {
 		return derived + "fence:" + n.prefix + "%"

@@ -139,9 +139,9 @@ func (s *subscriber) listen(ctx context.Context, channel string, limit time.Dura
 	return false
 }
 
-// join adds the channel name to the session for the server home, and starts that session if
-// necessary. It returns the session, and a Go channel that is closed when the subscription is
-// confirmed. Both are nil if s is closed.
+// join adds the named Pub/Sub channel to the session for the server whose address is home, and
+// starts that session if necessary. It returns the session, and a Go channel that is closed when
+// the subscription is confirmed. Both are nil if s is closed.
 func (s *subscriber) join(client context.Context, name, home string) (*session, <-chan struct{}) {
 	s.mu.Lock()
 	if s.closed {
@@ -165,7 +165,7 @@ func (s *subscriber) join(client context.Context, name, home string) (*session, 
 		ready = make(chan struct{})
 		n.channels[name] = ready
 		s.homes[name] = n
-		if !n.ending[name] { // otherwise SUBSCRIBE could overtake the pending UNSUBSCRIBE; receive sends it afterwards
+		if !n.ending[name] { // otherwise SUBSCRIBE could overtake the pending UNSUBSCRIBE; s.receive subscribes once that is confirmed
 			conn = n.conn
 		}
 	}
@@ -176,15 +176,16 @@ func (s *subscriber) join(client context.Context, name, home string) (*session, 
 	return n, ready
 }
 
-// remove deletes the channel name from n, without waking any waiters. The caller holds s.mu.
+// remove deletes the named channel from the session n, without waking any waiters. The caller holds
+// s.mu.
 func (s *subscriber) remove(n *session, name string) {
 	delete(n.channels, name)
 	delete(s.homes, name)
 	delete(s.freed, name)
 }
 
-// drop deletes the channel name from n, and wakes the claims that wait on it. The caller holds
-// s.mu.
+// drop deletes the named channel from the session n, and wakes the claims that wait on it. The
+// caller holds s.mu.
 func (s *subscriber) drop(n *session, name string) {
 	s.remove(n, name)
 	for claim, l := range s.latches {
@@ -270,7 +271,7 @@ func (s *subscriber) leaveMoved(n *session) {
 			continue
 		}
 		s.mu.Lock()
-		if s.homes[name] == n { // a newer session may have it by now
+		if s.homes[name] == n { // the channel may belong to a newer session by now
 			s.remove(n, name)
 		}
 		s.mu.Unlock()

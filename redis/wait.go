@@ -13,8 +13,9 @@ import (
 // polls if no notification arrives.
 const (
 	// poll is the interval for a waiter that can't expect a notification, because it is directly
-	// behind a holder other than pawl, or the subscription is down. It also applies after the
-	// waiter ahead was notified, which then has a second to respond.
+	// behind a holder other than pawl, or the subscription is down. A waiter also polls this soon
+	// after it learns that a waiter ahead of it was notified, because that waiter loses its place
+	// unless it responds within a second.
 	poll = 400 * time.Millisecond
 
 	// maxPolls is the budget of polls per second that all waiters of a backend share.
@@ -100,7 +101,7 @@ func (b *backend) waitUntilFree(ctx context.Context, c driver.Claim, h *driver.H
 	timer := time.NewTimer(pause)
 	defer timer.Stop()
 	channel := freeChannel + b.names.lock(c.Key)
-	waiter := fmt.Sprintf("%s#%d", channel, b.waiters.Add(1)) // several may wait with one ID
+	waiter := fmt.Sprintf("%s#%d", channel, b.waiters.Add(1)) // a unique name, because concurrent calls may have the same claim ID
 	defer b.wakeup.forget(waiter)
 	b.wakeup.expect(waiter, channel, pause)
 	called, listening := b.wakeup.calls(waiter)
@@ -132,7 +133,8 @@ func pauseFor(c driver.Claim, h *driver.HeldError, listening bool, waiting int64
 	if !listening || h.Holder.Foreign && h.Place <= 1 {
 		pause = min(maxPoll, max(poll, sharedPause))
 	}
-	// No notification comes if the holder or the first waiter has crashed, so poll when it expires.
+	// No notification comes if the holder or the first waiter has crashed, so poll when the blocking
+	// claim expires.
 	if h.Left >= 0 && h.Place <= 2 {
 		pause = min(pause, h.Left+time.Millisecond) // the store rounds down
 	}

@@ -14,8 +14,8 @@ import (
 // timeoutOf returns how long an attempt for c may take.
 func timeoutOf(c driver.Claim) time.Duration { return min(c.TTL/3, attemptTimeout) }
 
-// awaitAttempt waits until the limit on concurrent attempts admits one for c. It fails if ctx is
-// done or the time end is reached first.
+// awaitAttempt waits until the limit on concurrent attempts allows an attempt for c. It fails if
+// ctx is done or the given deadline passes first.
 func (h *Handler) awaitAttempt(ctx context.Context, c driver.Claim, kind attempts.Kind, end time.Time) (*attempts.Turn, error) {
 	if h.limit == nil {
 		return nil, nil

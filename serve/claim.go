@@ -154,9 +154,9 @@ func (h *Handler) claimFor(u user, in acquireIn) (driver.Claim, error) {
 	}
 	c, err := h.claim(in)
 	if err == nil && in.ID == "" {
-		// A request without an id can't be retried, so its claim ID needs no digest. Keep only the
-		// marker for the kind of lock, and one digit. With a short ID, Redis deletes the released
-		// key's last token sooner.
+		// A request without an id can't be retried, so its claim ID needs no digest. Keep only the marker
+		// for the kind of lock, and one digit. Redis takes a short ID to mean that no retry will come,
+		// and then deletes the released key's last token sooner (see shortLife in package redis).
 		id, _ := driver.ParseID(c.ID)
 		c = withTail(c, id.Tail[:min(len(id.Tail), len(handle.OnceMark)+1)])
 	}

@@ -12,7 +12,8 @@ import (
 	"github.com/pawlock/pawl/internal/ctxvalue"
 )
 
-// as returns a client that acts in the name of u.
+// as returns a client whose label is the name of u, so that its notices to holders name u as the
+// sender.
 func (h *Handler) as(u user) *pawl.Client {
 	name := u.name
 	if name == "" || driver.ValidateLabel(name) != nil {
@@ -68,7 +69,7 @@ func (h *Handler) forceRelease(ctx context.Context, u user, in forceIn) answer {
 	return answer{http.StatusOK, struct{}{}}
 }
 
-// unveil returns the claim on key that has name as its public name (see nameOf) or as its ID.
+// unveil finds a claim on key by its public name (see nameOf) or by its ID. name may be either.
 func (h *Handler) unveil(ctx context.Context, key, name string) (driver.Claim, error) {
 	s, err := request(ctx, h, lookTimeout, func(ctx context.Context) (driver.State, error) {
 		return h.backend.Inspect(ctxvalue.RequireCurrent(ctx), key, driver.Unlimited)

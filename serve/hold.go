@@ -79,7 +79,7 @@ func leased(g driver.Grant, ttl, every time.Duration) time.Duration {
 	return g.TTL
 }
 
-// renew restarts the TTL of a lock. A late copy of the request does no harm: it renews only
+// renew restarts the TTL of a lock. A delayed duplicate of the request does no harm: it renews only
 // the same grant, and never acquires again.
 func (h *Handler) renew(ctx context.Context, u user, in handleIn) answer {
 	of, err := h.open(u, in.Handle)

@@ -85,7 +85,7 @@ func (h *Handler) acquire(ctx context.Context, u user, in acquireIn) answer {
 		// an id, the last attempt leaves the queue if it fails. A once-per-period lock never
 		// queues: if its caller crashed, the queue entry would last a whole period.
 		c.Queue = in.Wait > 0 && in.Every == nil && (!last || in.ID != "")
-		if noTurn == nil { // if the limiter gave no turn, reuse the previous attempt's result
+		if noTurn == nil { // if the limit on concurrent attempts prevented this one, reuse the previous attempt's result
 			grant, err = h.attempt(turn, c)
 			kind = attempts.Begun
 			mayBeStored = mayBeStored || !errors.Is(err, driver.ErrRefused)

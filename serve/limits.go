@@ -24,7 +24,8 @@ const (
 	turnTime = 20 * time.Millisecond // a write gives up its turn after this long, so that a slow client blocks nobody
 )
 
-// turn waits until v may be sent. The caller calls done when it has sent it.
+// turn waits for one of the maxTurns write slots if v is a long list, and otherwise returns
+// immediately. The caller must call done after it has written v.
 func (h *Handler) turn(v view) (done func()) {
 	size := 0
 	for _, s := range v {

@@ -7,10 +7,11 @@ import (
 // An Observer holds callbacks for a [Handler]'s lock events. Any of them may be nil. They are
 // called concurrently, and must not block.
 type Observer struct {
-	// Acquiring is called for each valid acquire request. If it returns a non-nil done, the handler
-	// calls that when the request finishes. err is nil for a grant, and [driver.ErrHeld] if the key
-	// is held. If a wait timed out, it also matches [context.DeadlineExceeded]. It is
-	// [context.Canceled] if the client disconnected. Any other error is a store error.
+	// Acquiring is called for each valid acquire request. If it returns a non-nil function, the
+	// handler calls that function when the request finishes. err is nil for a grant, and
+	// [driver.ErrHeld] if the key is held. If a wait timed out, it also matches
+	// [context.DeadlineExceeded]. It is [context.Canceled] if the client disconnected. Any other error
+	// is a store error.
 	Acquiring func(key string) (done func(err error))
 
 	// Lost is called when the handler learns that a lock ended without a release. The

@@ -127,7 +127,8 @@ func checkText(body []byte) error {
 
 const escapeLen = len(`\uXXXX`)
 
-// escaped returns the number of the \uXXXX that b begins with, else 0.
+// escaped returns the UTF-16 code unit of the \uXXXX escape at the start of b, or 0 if there is
+// none.
 func escaped(b []byte) rune {
 	if len(b) < escapeLen || !bytes.HasPrefix(b, []byte(`\u`)) {
 		return 0
@@ -153,7 +154,7 @@ func (n *integer) UnmarshalJSON(text []byte) error {
 	return err
 }
 
-// or returns *n, or the default value absent if the request omitted the field.
+// or returns *n, or the given default if the request omitted the field.
 func (n *integer) or(absent integer) integer {
 	if n == nil {
 		return absent

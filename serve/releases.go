@@ -16,7 +16,7 @@ import (
 type releases struct {
 	mu      sync.Mutex
 	running map[releaseKey]chan struct{} // guarded by mu; each is closed when its release has an outcome
-	sent    recent.Map[releaseKey, bool] // guarded by mu; the release may have ended the claim
+	sent    recent.Map[releaseKey, bool] // guarded by mu; the grants whose release succeeded or had an unknown outcome
 }
 
 // A releaseKey identifies one grant. It is a fixed-size hash, because the HTTP caller controls the
@@ -57,7 +57,8 @@ func (r *releases) do(c driver.Claim, release func(driver.Claim) error) (repeate
 	return repeated, release(c)
 }
 
-// began reports whether a release of c is under way, or may have ended it.
+// began reports whether this server has a release of c in flight, or has recently sent one that may
+// have removed c.
 func (r *releases) began(c driver.Claim) bool {
 	key := releaseKeyOf(c)
 	r.mu.Lock()

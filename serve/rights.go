@@ -33,7 +33,7 @@ func (r Role) String() string {
 	return "none"
 }
 
-// includes reports whether r has all the permissions of the role needed.
+// includes reports whether r has all the permissions of the given role.
 func (r Role) includes(needed Role) bool {
 	return r == needed || r == Operator || r == Locker && needed == Viewer
 }

@@ -132,9 +132,10 @@ func (h *Handler) snapshot(prefix string) *snapshot {
 	return s
 }
 
-// lost returns the claims in old that have since expired for lack of renewal. A holder renews every
-// third of the TTL, so a claim with less than a third left had missed two renewals. A vanished
-// claim that had more left is not reported, because it may have been renewed and then released.
+// lost returns the claims of the previous snapshot, old, that have since expired for lack of
+// renewal. A holder renews every third of the TTL, so a claim with less than a third left had
+// missed two renewals. A vanished claim that had more left is not reported, because it may have
+// been renewed and then released.
 func (s *snapshot) lost(old *snapshot) (lost []claim) {
 	if old == nil || s.failed != nil || s.more {
 		return nil
@@ -193,8 +194,9 @@ func (s *snapshot) encoded() []byte {
 	return bytes.TrimSuffix(s.text[s.starts[0]:s.starts[len(s.claims)]], []byte(","))
 }
 
-// changed reports whether s must be sent to a viewer that already has old. The mere passing of time
-// is not a change, because viewers count down locally. A renewal is, because it moves the expiry.
+// changed reports whether s must be sent to a viewer that already has the previous snapshot, old.
+// The mere passing of time is not a change, because viewers count down locally. A renewal is a
+// change, because it moves the expiry.
 func (s *snapshot) changed(old *snapshot) bool {
 	if s.more != old.more || (s.failed == nil) != (old.failed == nil) || len(s.claims) != len(old.claims) {
 		return true

@@ -14,7 +14,7 @@ type seen struct {
 	since  time.Time
 	mu     sync.Mutex
 	events []event
-	ended  recent.Map[string, bool] // the names of claims whose end is known
+	ended  recent.Map[string, bool] // the public names (see nameOf) of the claims that are known to be released or lost
 }
 
 const maxSeen = 100

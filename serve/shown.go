@@ -87,7 +87,7 @@ func kindOf(h driver.Holder) string {
 	case handle.Marked(h.ID, handle.OnceMark):
 		return kindOnce
 	}
-	label, _ := labeltext.Parse(labelOf(h.Claim)) // the fields before a malformed one still count
+	label, _ := labeltext.Parse(labelOf(h.Claim)) // even if a field is malformed, Parse returns the fields before it, which are still usable
 	i := slices.IndexFunc(label.Fields, func(f labeltext.Field) bool { return f.Name == "every" || f.Name == "min-hold" })
 	if i < 0 {
 		return ""

@@ -100,13 +100,13 @@ func (h *Handler) terraform(w http.ResponseWriter, r *http.Request, u user) {
 	}
 }
 
-// terraformClaims returns the claim for a request by u, in two forms: the ID of c is tied to the
-// user, and the ID of bare is not.
+// terraformClaims returns the claim for a request by u, in two forms. The first result, c, has an
+// ID that is tied to the user. The second, bare, has one that is not.
 //
 // Terraform shows a lock's UUID to everyone who requests the lock, for force-unlock, so the UUID
 // can't prove ownership. The claim ID therefore also depends on the user, and on the nanosecond
 // timestamp in Created, which is never shown to others. If there is neither a user nor a timestamp,
-// c equals bare, and the UUID must stay secret.
+// the two results are equal, and the UUID must stay secret.
 func (h *Handler) terraformClaims(u user, key string, info lockInfo) (c, bare driver.Claim, err error) {
 	bare, err = h.unrenewedClaim(acquireIn{Key: key, Label: info.label(), ID: info.ID})
 	if err != nil || h.opts.Authorize == nil && info.Created.IsZero() {

@@ -16,7 +16,7 @@ import (
 const unrenewed = 7 * 24 * time.Hour
 
 // unrenewedClaim returns the claim for a holder that never renews. It fails if the store's maximum
-// TTL is shorter than unrenewed.
+// TTL is shorter than the week that such a claim needs (see unrenewed).
 func (h *Handler) unrenewedClaim(in acquireIn) (driver.Claim, error) {
 	if most := h.traits.MaxTTL; most > 0 && most < unrenewed {
 		return driver.Claim{}, h.traits.TooLong("the store "+h.traits.Name, fmt.Sprintf("expires locks after at most %v without a renewal, and this protocol never renews. Start the server with another store", most))
@@ -37,8 +37,9 @@ func ownerless(c driver.Claim, prefix string) bool {
 	return strings.HasPrefix(c.Key, prefix) && strings.HasSuffix(c.ID, "."+mutexTail(c.Key, unrenewed))
 }
 
-// attemptAgain tries to acquire c. If the function own recognises the current holder as the same
-// caller, it acquires again under that holder's ID, which restarts the TTL.
+// attemptAgain tries to acquire c. If the key is held, the callback own reports whether the holder
+// is this same caller. If so, attemptAgain repeats the acquire with the holder's ID, which restarts
+// the TTL.
 func (h *Handler) attemptAgain(ctx context.Context, u user, c driver.Claim, own func(driver.Claim) bool) error {
 	done := h.acquiring(u, c.Key)
 	grant, err := h.try(ctx, c)

@@ -74,9 +74,9 @@ func post[In any](h *Handler, f func(context.Context, user, In) answer) func(htt
 	}
 }
 
-// storeFailed converts err to an error response. unknown is the advice to add if the outcome is
-// unknown. The response omits the text of a store error, which may contain addresses and user
-// names. That text goes to the log, and to Options.Explain.
+// storeFailed converts err to an error response. The last argument is advice for the caller, which
+// is added if the operation's outcome is unknown. The response omits the text of a store error,
+// which may contain addresses and user names. That text goes to the log, and to Options.Explain.
 func (h *Handler) storeFailed(op, key string, err error, unknown string) answer {
 	what := op
 	if key != "" {

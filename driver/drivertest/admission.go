@@ -11,7 +11,7 @@ const (
 )
 
 // An admission limits how many checks run concurrently on the real clock. A check is awake, or
-// active, unless it is sleeping or waiting for a waiter.
+// active, unless it is sleeping or blocked until a background acquire is granted (see waiter.by).
 //
 // A check that wakes up continues immediately, even if maxAwake others are awake. If it had to
 // wait, its short-lived claims would expire in the meantime, and it would check less.

@@ -28,9 +28,9 @@
 // less, and pass. In virtual time they always check everything.
 //
 // On the real clock, a check starts only while fewer than 23 others are running, and fewer than
-// four of them are active, that is, neither sleeping nor waiting for a waiter. A slow machine
-// therefore runs fewer checks concurrently. A check that wakes up never waits for the others,
-// because its short-lived claims would expire in the meantime.
+// four of them are active, that is, neither sleeping nor blocked until a background acquire is
+// granted. A slow machine therefore runs fewer checks concurrently. A check that wakes up never
+// waits for the others, because its short-lived claims would expire in the meantime.
 //
 // # The file of each guarantee
 //

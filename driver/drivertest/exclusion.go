@@ -104,7 +104,7 @@ func ownership() []check {
 			stranger := s.b.mutex(key)
 			s.b.drop(stranger)
 			stranger.Grant = a.Grant
-			s.b.release(stranger) // may fail or succeed, but must not affect the claim a
+			s.b.release(stranger) // may fail or succeed, but must not affect the real holder's claim
 			s.a.stillHolds(&a)
 			s.b.refuse(s.b.mutex(key))
 		}},
@@ -133,7 +133,7 @@ func ownership() []check {
 			a := s.a.take(s.a.mutex(key))
 			s.a.drop(a.Claim)
 			b := s.b.take(s.b.mutex(key))
-			s.a.release(a.Claim) // ErrLost or nil: the store can't always tell
+			s.a.release(a.Claim) // ErrLost or nil: a store need not remember the first release
 			s.b.stillHolds(&b)
 			s.a.refuse(s.a.mutex(key))
 		}},

@@ -135,7 +135,7 @@ func (p *process) renewLate(c driver.Claim) {
 	s := p.stage
 	h, err := p.try(lasting(s.ttl, c))
 	if err != nil {
-		// A store may refuse a reader because an earlier one has not got its answer yet.
+		// A store may return ErrHeld to a reader while an earlier reader's Acquire is still in flight.
 		if !errors.Is(err, driver.ErrHeld) && !excused(err, h.sent, s.ttl) {
 			s.Errorf("Acquire of %q among readers: got %v, want a grant", c.Key, err)
 		}

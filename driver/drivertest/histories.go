@@ -86,7 +86,7 @@ type client struct {
 	guard   *history.Resource
 }
 
-// within returns a random duration of less than share times the TTL.
+// within returns a random duration below the given fraction of the TTL.
 func (c *client) within(share float64) time.Duration {
 	return time.Duration(c.rand.Float64() * share * float64(c.stage.ttl))
 }

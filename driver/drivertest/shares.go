@@ -88,7 +88,7 @@ func counting() []check {
 	return []check{
 		{"or_refused", func(s *stage) {
 			if s.traits.Counting {
-				return // the other checks test it
+				return // the remaining checks cover backends with the Counting trait
 			}
 			if _, err := s.a.try(s.a.claim(s.key("k"), 1, 2)); err == nil {
 				s.Errorf("Acquire of 1 of 2 where shares are not counted: got a grant, want ErrUnsupported")

@@ -62,8 +62,8 @@ func (s *stage) inTime(h granted, err error, what string) bool {
 	return err == nil
 }
 
-// excused reports whether err can be explained by the expiry of a claim whose ttl began at the time
-// sent.
+// excused reports whether err can be explained by the expiry of a claim. sent is when the request
+// that started the claim's TTL was sent.
 func excused(err error, sent time.Time, ttl time.Duration) bool {
 	return err != nil && !driver.Final(err) && over(sent, ttl)
 }
@@ -71,7 +71,7 @@ func excused(err error, sent time.Time, ttl time.Duration) bool {
 // over reports whether ttl may have passed since sent, on the clock of the store.
 func over(sent time.Time, ttl time.Duration) bool { return time.Since(sent) >= ttl-drift(ttl) }
 
-// drift is by how much the clocks of the test and of the store may differ after span.
+// drift returns how far the test's and the store's clocks may drift apart over the given duration.
 func drift(span time.Duration) time.Duration { return span/100 + 2*time.Millisecond }
 
 // learnClock takes and releases key, and returns how long that took. A backend may learn the

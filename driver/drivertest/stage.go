@@ -272,8 +272,9 @@ func (h granted) until() time.Time { return h.sent.Add(h.Grant.TTL) }
 // Harness.Prompt for the store to notice.
 func (s *stage) gone(h granted) time.Time { return h.answered.Add(h.Grant.TTL + s.prompt) }
 
-// notBefore checks that an event, which the test observed at the time got, did not happen before
-// want. It allows for the drift between the test's and the store's clocks over the duration span.
+// notBefore checks that an event did not happen too early. got is when the test observed it, and
+// want is the earliest time allowed. span is the interval over which the test's and the store's
+// clocks may have drifted apart, and that drift is tolerated.
 func (s *stage) notBefore(got, want time.Time, span time.Duration, what string) {
 	s.Helper()
 	if early := want.Sub(got); early > drift(span) {

@@ -9,14 +9,15 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// A waiter acquires in the background, waiting as the core does.
+// A waiter acquires a claim in the background, alternating between Wait and Acquire as package pawl
+// does.
 type waiter struct {
 	stage  *stage
 	claim  driver.Claim
 	served chan granted
 }
 
-// wait starts a waiter, and returns when it is likely to be asleep.
+// wait starts a waiter, and returns when it is probably blocked in Wait.
 func (p *process) wait(c driver.Claim) *waiter {
 	p.stage.Helper()
 	w := p.start(c)
@@ -41,7 +42,8 @@ func (p *process) waitBy(deadline time.Time, c driver.Claim) granted {
 	return p.taken(h, err)
 }
 
-// follow starts a waiter for c, whose first attempt failed with the error held.
+// follow starts a waiter for c after its first attempt has failed. held is the error of that
+// attempt.
 func (p *process) follow(c driver.Claim, held *driver.HeldError) *waiter {
 	s := p.stage
 	w := &waiter{stage: s, claim: c, served: make(chan granted, 1)}

@@ -150,7 +150,7 @@ func lateRequest() []check {
 				_, err := s.a.Acquire(ctx, queued(recipe(s.a, key)))
 				denied(s, err, "Acquire that did not reach the store before its deadline")
 				s.sleep(max(0, time.Until(end)) + s.ttl/4)
-				// When this is answered, the requests before it have arrived.
+				// Use Inspect as a barrier: once it returns, the earlier requests have reached the store.
 				s.a.inspect(key, 1)
 				s.sleep(s.ttl / 4)
 				s.b.empty(key)
@@ -179,8 +179,8 @@ func lateRequest() []check {
 			s.b.take(s.b.mutex(key))
 		}},
 		{"on_a_slow_way", slow(false)},
-		// A backend that has read the key before may send nothing but a write. So the
-		// write itself needs the deadline.
+		// A backend that has read the key before may skip the read, and send only a write. This checks
+		// that the deadline applies to that write too.
 		{"on_a_slow_way_to_a_known_key", slow(true)},
 	}
 }

@@ -26,7 +26,7 @@ func (v Violation) String() string { return fmt.Sprintf("%s on %q: %s", v.Proper
 const (
 	DistinctTokens = "distinct tokens" // no two grants share a token
 	TokenOrder     = "token order"     // a grant that was requested after another was received has the greater token
-	NoOverlap      = "no overlap"      // at no instant do clients rely on more units than there are
+	NoOverlap      = "no overlap"      // concurrent holders never take more units than the key's capacity
 	FencedWrites   = "fenced writes"   // accepted tokens never decrease, and a token is rejected only if a greater one was granted
 )
 

@@ -34,7 +34,7 @@ type Hold struct {
 	Until    time.Time    // when the client stopped relying on the grant: it sent the release, or the grant expired
 }
 
-// A Write is the use of a token at a resource that checks them. Writes are
+// A Write is one write, with its fencing token, to a resource that checks tokens. Writes are
 // recorded in the order in which the resource decided on them.
 type Write struct {
 	Key      string
@@ -53,7 +53,8 @@ func (h *History) Granted(c driver.Claim, sent, answered time.Time) int {
 	return len(h.holds) - 1
 }
 
-// Renewed records a renewal of the hold, which now lasts until ttl after the time sent.
+// Renewed records a renewal of the hold. sent is when its request was sent, and the hold now lasts
+// for ttl from that time.
 func (h *History) Renewed(hold int, sent time.Time, ttl time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -18,7 +18,7 @@ type Attempt struct {
 	release   *Round // the round that Release started, or nil
 
 	rejoins     bool   // see AllowRejoins
-	storedFloor uint64 // the highest floor for rejoins that a majority has confirmed
+	storedFloor uint64 // the highest floor to which RenewAndRejoin has raised the token counters of a majority
 }
 
 // A seat is the attempt's state at one node.
@@ -97,7 +97,7 @@ func (a *Attempt) Owing() bool {
 	return false
 }
 
-// Waiting reports whether an acquire is still under way somewhere.
+// Waiting reports whether an acquire request is still in flight to any node.
 func (a *Attempt) Waiting() bool {
 	for i := range a.seats {
 		if a.seats[i].state == Asked {
@@ -211,9 +211,10 @@ func (a *Attempt) Impatient(now time.Duration) []Request {
 	return a.decide(now)
 }
 
-// Share records that another process may release the lock with a Keep, which leaves the key locked
-// for a period. Nodes that have received that release deny renewals. From now on, a denied renewal
-// therefore does not release the other nodes, which would cut the period short there.
+// Share records that another process may release the lock with driver.Claim.Keep set, which leaves
+// the key locked for a period. Nodes that have received such a release deny renewals. After Share,
+// a denied renewal therefore sends no releases to the remaining nodes, because that would free the
+// key on them before the period is over.
 func (a *Attempt) Share() { a.shared = true }
 
 // Forced ends the attempt because a node has reported a forced release. A forced release also

@@ -64,7 +64,7 @@ const (
 	Silent  Verdict = iota // no response yet
 	Yes                    // granted, confirmed, renewed, found, released
 	Held                   // to Acquire: another claim holds the key
-	Gone                   // the attempt does not hold the key there, and never will again without a Rejoin
+	Gone                   // the node does not have the attempt's claim, and can get it only through a Rejoin
 	Refused                // the node was unable or unwilling, and the request had no effect
 	Unknown                // the outcome is unknown, and the request may still take effect later
 )
@@ -121,8 +121,8 @@ func (o Outcome) String() string {
 // whole milliseconds.
 func Allowance(ttl time.Duration) time.Duration { return ttl/100 + 2*time.Millisecond }
 
-// settling is how long after its deadline a node may still grant a request. It is the assumed error
-// between the node's clock and ours.
+// settling is how long after a request's deadline a node may still grant it. It is the assumed
+// error between the node's clock and ours.
 const settling = 10 * time.Millisecond
 
 // Candidate returns the token that an attempt proposes, so that nodes with different counters agree

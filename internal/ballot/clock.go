@@ -19,10 +19,11 @@ const (
 	rateBound = 100 // the allowed drift is 1/rateBound of the elapsed time
 )
 
-// Observe records now, the time in a node's response. sent and came are our times of the request
-// and the response. It reports whether the node's clock was stepped since its last response, and
-// roughly by how much. After a step, leases on the node may expire early, so its votes don't count
-// for the duration bar, which is the longest TTL.
+// Observe updates the estimate from one response. The argument now is the node's time in that
+// response, and sent and came are the local times at which the request was sent and the response
+// arrived. Observe reports whether the node's clock was stepped since its last response, and
+// roughly by how much. After a step, leases on the node may expire early, so its votes are ignored
+// for a while. The argument bar says for how long, and is the longest TTL.
 func (c *Clock) Observe(now time.Time, sent, came, bar time.Duration) (by time.Duration, stepped bool) {
 	if now.IsZero() {
 		return 0, false
@@ -48,7 +49,8 @@ func (c *Clock) Observe(now time.Time, sent, came, bar time.Duration) (by time.D
 // clock stopping, as in a system suspend.
 func (c *Clock) Pardon() { c.barred = 0 }
 
-// Barred reports whether the node's votes don't count at the time now.
+// Barred reports whether, at the given time, the node's votes are still ignored because its clock
+// was stepped.
 func (c *Clock) Barred(now time.Duration) bool { return now < c.barred }
 
 // Ahead returns the lower and upper bounds on how far the node's clock is ahead of ours. It reports

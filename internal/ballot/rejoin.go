@@ -18,7 +18,7 @@ func (a *Attempt) AllowRejoins() { a.rejoins = true }
 func (a *Attempt) MayRejoin() bool { return a.rejoins && !a.shared && a.phase == Elected }
 
 // Incomplete reports whether rejoins are allowed, and [Attempt.RenewAndRejoin] could gain a vote:
-// some node may lack the claim, or granted a value that is too high to vote.
+// some node may lack the claim, or has no vote because it granted a token above highestVote.
 func (a *Attempt) Incomplete() bool {
 	return a.MayRejoin() && slices.ContainsFunc(a.seats, func(s seat) bool {
 		return s.state == Never || s.state == Doubt || s.value > a.highestVote()
@@ -29,13 +29,14 @@ func (a *Attempt) Incomplete() bool {
 // Every later holder of the key has a greater token.
 func (a *Attempt) highestVote() uint64 { return max(a.token, a.storedFloor) }
 
-// RenewAndRejoin is like [Attempt.Renew], but also raises the nodes' counters to at least clock,
-// their current time in microseconds. Once a majority has done so, the round sends a Rejoin, with
-// the given timeout, to each node that lacks the claim.
+// RenewAndRejoin is like [Attempt.Renew], but also raises the nodes' token counters to at least
+// their current time, which the argument clock gives in microseconds. Once a majority has renewed,
+// the round sends a Rejoin, with the given timeout, to each node that lacks the claim.
 func (a *Attempt) RenewAndRejoin(floor, clock uint64, timeout, now time.Duration) (*Round, []Request) {
-	// If the token is ahead of the clock, advance the floor from the token at half the clock's
-	// speed. That is faster than waiters' attempts raise the counters, but still lets the clock
-	// catch up.
+	// A node accepts a rejoin only if the floor is above its counter. If the token is ahead of the
+	// clock, the floor is therefore the token plus half the microseconds since the attempt began. That
+	// grows faster than waiters' attempts raise the counters, but slowly enough for the clock to catch
+	// up.
 	fresh := max(clock, a.token+uint64((now-a.sent).Microseconds()/2))
 	r, requests := a.Renew(max(floor, fresh), now)
 	r.rejoinFloor, r.rejoinTimeout = fresh, timeout

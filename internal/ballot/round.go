@@ -60,7 +60,7 @@ func (r *Round) Result() Result {
 // whether the lock had been lost.
 func (r *Round) Impatient() { r.impatient = true }
 
-// Open reports whether an answer is still to come.
+// Open reports whether any node has yet to respond in this round.
 func (r *Round) Open() bool {
 	for _, v := range r.votes {
 		if v == Silent {
@@ -74,8 +74,9 @@ func (r *Round) Open() bool {
 func (r *Round) Votes() []Verdict { return r.votes }
 
 // Renew starts a renewal round, which raises the nodes' counters to the token, or to floor if that
-// is higher. A node in Doubt first gets a Find. A node whose acquire is still in flight gets the
-// renewal after it responds. A node that never granted counts as having lost the claim.
+// is higher. If it is unknown whether a node has the claim (Doubt), a Find request checks that
+// first. A node whose acquire is still in flight gets the renewal after it responds. A node that
+// never granted counts as having lost the claim.
 func (a *Attempt) Renew(floor uint64, now time.Duration) (*Round, []Request) {
 	r := &Round{attempt: a, votes: make([]Verdict, len(a.seats)), began: now}
 	var requests []Request

@@ -203,7 +203,7 @@ func (t *Term) End() time.Duration {
 	return t.end
 }
 
-// outlived reports whether MaxHold has elapsed by the time at. It subtracts, because adding to a
+// outlived reports whether MaxHold has elapsed by the given time. It subtracts, because adding to a
 // very large MaxHold could overflow.
 func (t *Term) outlived(at time.Duration) bool {
 	return t.cfg.MaxHold > 0 && at-t.granted >= t.cfg.MaxHold
@@ -239,8 +239,8 @@ func (t *Term) extend(ttl time.Duration, sent Instant, jitter time.Duration) {
 	t.next = min(t.next, max(sent.At+ttl/6, t.end-t.rtt*3/2)) // on a slow store, renew early enough for the response to arrive before expiry
 }
 
-// Drift returns how much to deduct from ttl if the speeds of the client's and the store's clocks
-// may differ by the fraction rate.
+// Drift returns how much to deduct from ttl for clock drift. rate is the fraction by which the
+// speeds of the client's and the store's clocks may differ.
 func Drift(rate float64, ttl time.Duration) time.Duration {
 	return time.Duration(rate*float64(ttl)) + Epsilon
 }

@@ -27,8 +27,9 @@ func (n *node) Pin(ctx context.Context, key string) (redis.Conn, error) {
 	return &conn{node: n, key: key, rdb: connOf(master)}, nil
 }
 
-// connOf is server.Conn with a copy of the options. A Conn of go-redis writes to its options when
-// it logs in, and does not share the mutex with which its client guards them.
+// connOf is like server.Conn, but gives the connection its own copy of the options, to avoid a data
+// race. A go-redis Conn writes to its options when it authenticates, without taking the mutex with
+// which the parent client guards them.
 func connOf(server single) *goredis.Conn {
 	o := server.Options()
 	client := server.WithTimeout(o.ReadTimeout)
@@ -84,7 +85,7 @@ func (c *conn) Wait(ctx context.Context, replicas int, d time.Duration) (int, er
 		return err
 	})
 	if err != nil {
-		return 0, err // don't read have: the abandoned command may still write to it
+		return 0, err // the abandoned command may still write to the variable have, so reading it would be a data race
 	}
 	return int(have), nil
 }
@@ -118,7 +119,7 @@ func (c *conn) Close() error {
 	return nil
 }
 
-// do runs a command and returns at the deadline of ctx.
+// do runs a command, and returns no later than the deadline of ctx.
 func (c *conn) do(ctx context.Context, command func() error) error {
 	if c.deserted != nil {
 		return errDeserted

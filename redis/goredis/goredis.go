@@ -91,7 +91,8 @@ type (
 	}
 )
 
-// unsupported returns the error for a client of another kind.
+// unsupported returns the error for a client that is neither a single-server client nor a cluster
+// client.
 func unsupported(rdb goredis.UniversalClient) error {
 	return fmt.Errorf("%w: a %T may route a key to a different server than other clients do; pass goredis.New a *redis.Client or a *redis.ClusterClient, or a struct that embeds one", driver.ErrUnsupported, rdb)
 }
@@ -102,10 +103,10 @@ type node struct {
 	cluster  cluster                        // rdb, if it is a client of a cluster
 	punctual bool                           // go-redis can be made to return by the context's deadline
 	timeouts bool                           // meeting the deadline needs a copy of the client with its own timeout: see timely
-	copies   [64]atomic.Pointer[copied]     // the copies that timely has cached, indexed by the bit length of the remaining time
+	copies   [64]atomic.Pointer[copied]     // the client copies that node.timely has cached, indexed by the bit length of the time until the deadline
 	gatherer *gather.Gatherer[*goredis.Cmd] // sends requests to one server in batches; nil for a cluster
 	checks   sync.Map                       // address of a server -> *overdue.Limiter
-	pings    sync.Map                       // address of a server -> the *inflight.Call that dropClosed shares
+	pings    sync.Map                       // address of a server -> *inflight.Call, with which concurrent calls of dropClosed share their pings
 	check    overdue.Check                  // checks the connection pool of the single-server client
 	watcher  overdue.Watcher
 }
@@ -220,7 +221,7 @@ func (n *node) nameSilent(key string, err error) error {
 	return failure.Advise("the cluster master "+master.Options().Addr+" does not respond", err)
 }
 
-// await sends cmd, and returns at the deadline of ctx.
+// await sends cmd and waits for its reply. It returns no later than the deadline of ctx.
 func (n *node) await(ctx context.Context, cmd *goredis.Cmd) (any, error) {
 	if n.keepsDeadline(ctx) {
 		return n.process(ctx, cmd)

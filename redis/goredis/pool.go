@@ -12,7 +12,8 @@ import (
 	"github.com/pawlock/pawl/redis/internal/overdue"
 )
 
-// watch watches a request for key. If it gets no answer, the pool of its server is checked.
+// watch tracks a request for key. If the request gets no reply, checkPool looks for dead
+// connections to the key's server.
 func (n *node) watch(ctx context.Context, key string) *overdue.Request {
 	if n.single != nil {
 		return n.watcher.Watch(ctx, n.check)
@@ -44,7 +45,8 @@ func (n *node) reloadWhilePending(ctx context.Context, r *overdue.Request) {
 	}
 }
 
-// watchServer is watch for a request without a key.
+// watchServer is like watch, for a request that goes to a given server and has no key, such as
+// SCAN.
 func (n *node) watchServer(ctx context.Context, server single) *overdue.Request {
 	return n.watcher.Watch(ctx, func(ctx context.Context, r *overdue.Request) { n.checkPool(ctx, server, r) })
 }
@@ -66,8 +68,9 @@ func (n *node) checkPool(ctx context.Context, server single, r *overdue.Request)
 }
 
 // askSentinel flushes dead connections from go-redis's internal pool of sentinel connections, which
-// we can't access directly. It concurrently opens as many new connections as server has. go-redis
-// queries a sentinel for each, and so finds that pool's dead connections in parallel.
+// we can't access directly. It concurrently opens as many new connections to the master as the
+// client already has. go-redis queries a sentinel for each, and so finds the sentinel pool's dead
+// connections in parallel.
 func askSentinel(server single) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()

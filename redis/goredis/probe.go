@@ -18,11 +18,10 @@ import (
 // The server reports its run ID, so the quorum can detect one server listed under two
 // names. It also reports whether it is a replica or part of a cluster.
 //
-// A server that is neither stores the configuration of the first quorum that probes it, in
-// the string key "pawl.quorum:lock:". The key expires a day after the last probe by a
-// client with the same configuration. Clients with different nodes or a different MaxTTL
-// are rejected. To change either, stop all clients, wait for MaxTTL, and delete that key on
-// all servers.
+// A standalone master stores the configuration of the first quorum that probes it, in the string
+// key "pawl.quorum:lock:". The key expires a day after the last probe by a client with the same
+// configuration. Clients with different nodes or a different MaxTTL are rejected. To change either,
+// stop all clients, wait for MaxTTL, and delete that key on all servers.
 //
 // If the request fails, the function returns an error, and the quorum learns nothing about
 // the server.

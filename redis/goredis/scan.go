@@ -101,7 +101,7 @@ func (n *node) withoutSlots(ctx context.Context, masters map[string]single) map[
 	for i := 0; i < 1<<16 && len(left) > 0; i++ {
 		master, err := n.cluster.MasterForKey(ctx, string([]byte{byte(i >> 8), byte(i)}))
 		if err != nil {
-			return nil // any of them may have that slot
+			return nil // the slot's owner is unknown, so no master is certain to have no slots
 		}
 		delete(left, master.Options().Addr)
 	}

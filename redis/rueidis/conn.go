@@ -105,6 +105,6 @@ func (c *conn) Close() error {
 	}
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()
-	finish(ended, c.giveBack) // waits only for the grace period, because the server may have frozen since its last reply
+	finish(ended, c.giveBack) // with a cancelled context, finish waits only briefly (see grace): the server may have frozen since its last reply
 	return nil
 }

@@ -77,7 +77,8 @@ func dedicate(ctx context.Context, c rueidis.Client) (own rueidis.DedicatedClien
 	return l.own, l.giveBack, err
 }
 
-// finish runs call and waits for it, but no longer than the grace period after ctx is done.
+// finish runs the given function and waits for it to return. Once ctx is done, it waits at most
+// grace(ctx) longer.
 func finish(ctx context.Context, call func()) {
 	_, _ = deadline.Await(ctx, grace, func() struct{} { call(); return struct{}{} }, nil) // on a timeout, call continues in the background
 }

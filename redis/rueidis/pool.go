@@ -23,7 +23,7 @@ func (n *node) watch(ctx context.Context, c rueidis.Client) *overdue.Request {
 			if !pingDedicated(ctx, c) || r.Answered() {
 				return
 			}
-			if !r.Disconnected() { // see dropClosed
+			if !r.Disconnected() { // avoid the shared connections only if one was silent: dropClosed handles those that were closed
 				n.avoidUntil.Store(new(time.Now().Add(avoidance)))
 			}
 			pingPooled(ctx, c, time.Since(began)+time.Millisecond)
@@ -31,7 +31,8 @@ func (n *node) watch(ctx context.Context, c rueidis.Client) *overdue.Request {
 	})
 }
 
-// avoidsShared reports whether requests go through the pool.
+// avoidsShared reports whether requests currently use rueidis's connection pool instead of its
+// shared connections.
 func (n *node) avoidsShared() bool {
 	until := n.avoidUntil.Load()
 	return until != nil && time.Now().Before(*until)

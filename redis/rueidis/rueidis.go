@@ -60,7 +60,7 @@ type node struct {
 	drops    atomic.Int64  // how often drop has replaced the shared connection
 	dropping chan struct{} // a semaphore of 1 that serializes calls of drop
 
-	pushless atomic.Bool // the server has failed checkPushes
+	pushless atomic.Bool // rueidis can't read this server's Pub/Sub messages: see checkPushes
 
 	watcher    overdue.Watcher
 	checks     overdue.Limiter
@@ -68,7 +68,7 @@ type node struct {
 
 	pings       inflight.Call             // the round of pings that dropClosed has in flight
 	unreachable atomic.Bool               // the pings of dropClosed failed, and so has every request since
-	firstUntil  atomic.Pointer[time.Time] // see usesFirst
+	firstUntil  atomic.Pointer[time.Time] // until when requests use only the first shared connection: see usesFirst
 	pinned      atomic.Bool               // Pin was called
 }
 
@@ -100,7 +100,8 @@ func newNode(client func(context.Context) (rueidis.Client, error)) *node {
 
 var errCluster = fmt.Errorf("%w: the rueidis adapter can't use a cluster; use redis/goredis instead", driver.ErrUnsupported)
 
-// use returns the client if pawl can use this kind of client.
+// use returns the node's rueidis client, connecting first if necessary. It fails for a cluster
+// client, which this adapter does not support.
 func (n *node) use(ctx context.Context) (rueidis.Client, error) {
 	c, err := n.client(ctx)
 	if err == nil && c.Mode() == rueidis.ClientModeCluster {
@@ -177,9 +178,10 @@ func (n *node) build(cmd command) rueidis.Completed {
 	return cmd.Build()
 }
 
-// drop replaces the first shared connection of c, unless another goroutine has done so since the
-// caller read drops from n.drops. It reports false if ctx is done while it waits for another call
-// of drop.
+// drop replaces the first shared connection of c. The argument drops is the value that n.drops had
+// before the caller's request. If that value has changed, another goroutine has already replaced
+// the connection, and drop leaves it alone. It reports false if ctx is done while it waits for
+// another call of drop.
 //
 // After a switchover, the address points to the new master, but rueidis keeps its connections to
 // the old one. It has no API to close one, so drop sends QUIT. Rueidis sends a command with a key
@@ -193,7 +195,8 @@ func (n *node) drop(ctx context.Context, c rueidis.Client, drops int64) bool {
 		return false
 	}
 	if n.drops.Load() == drops {
-		// The PING fails, and so rueidis learns that it needs a new connection.
+		// QUIT makes the server close the connection. The PING after it then fails, which makes rueidis
+		// reconnect.
 		finish(ctx, func() { c.DoMulti(ctx, c.B().Arbitrary("QUIT").Build(), c.B().Arbitrary("PING").Build()) })
 		n.drops.Add(1)
 	}
@@ -202,7 +205,8 @@ func (n *node) drop(ctx context.Context, c rueidis.Client, drops int64) bool {
 
 // evalCommand returns a command that is not marked as read-only, so rueidis does not repeat it
 // after an error. It does repeat it if the ConnLifetime of its connection ends before the answer
-// comes. With spread, it may go over any connection.
+// comes. If spread is true, rueidis may send the command over any of its shared connections, and
+// otherwise only over the first.
 func evalCommand(c rueidis.CoreClient, verb, script string, keys []string, args []any, spread bool) command {
 	cmd := c.B().Arbitrary(verb, script, strconv.Itoa(len(keys)))
 	if spread {

@@ -56,7 +56,7 @@ func (n *node) Subscribe(ctx context.Context, _, channel string) (redis.Subscrip
 	}
 	s := &subscription{own: own, failed: make(chan error, 1), filled: make(chan struct{}, 1), heard: time.Now()}
 	s.changes.ready = make(chan struct{}, 1)
-	s.watch = func(ctx context.Context) *overdue.Request { return n.watch(ctx, c) } // own may have died while it was idle in the pool
+	s.watch = func(ctx context.Context) *overdue.Request { return n.watch(ctx, c) } // the dedicated connection may have died while it was idle in the pool
 	s.ctx, s.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	s.gone = own.SetPubSubHooks(rueidis.PubSubHooks{
 		OnMessage: func(m rueidis.PubSubMessage) { s.put(redis.Message{Channel: m.Channel, Payload: m.Message}) },
@@ -89,8 +89,8 @@ func (s *subscription) Unsubscribe(_ context.Context, channel string) error {
 	return nil
 }
 
-// work sends the requests one after the other. If the server has been silent, it sends a
-// probe.
+// work sends the queued SUBSCRIBE and UNSUBSCRIBE commands, one at a time. It sends a PING if the
+// server has been silent for the heartbeat interval.
 func (s *subscription) work() {
 	ticker := time.NewTicker(heartbeat / 3)
 	defer ticker.Stop()

@@ -17,10 +17,10 @@ import (
 	"github.com/pawlock/pawl/internal/retry"
 )
 
-// Explain classifies err, the error of a request whose name is what. The result matches
-// [driver.ErrRefused] if err proves that nothing was done, [fs.ErrPermission] if the user lacks a
-// permission, and [driver.ErrUnsupported] if the configuration prevents locking. After any other
-// error the outcome is unknown.
+// Explain classifies err, the error of a request. The argument what names the request in the
+// message. The result matches [driver.ErrRefused] if err proves that nothing was done,
+// [fs.ErrPermission] if the user lacks a permission, and [driver.ErrUnsupported] if the
+// configuration prevents locking. After any other error the outcome is unknown.
 func Explain(what string, err error) error {
 	var op *net.OpError
 	errors.As(err, &op)
@@ -133,7 +133,7 @@ func aclAdvice(err error) string {
 	_, rest, _ := strings.Cut(err.Error(), "to run the '")
 	command, _, _ := strings.Cut(rest, "'")
 	switch {
-	case command == "", command == "cluster": // a key, or a subcommand that Redis 6 does not name
+	case command == "", command == "cluster": // the ACL denied a key, or a subcommand that Redis 6 does not name in the error
 		return ": pawl doctor names the missing permission"
 	case strings.HasPrefix(command, "sentinel"):
 		return ": on each sentinel, run ACL SETUSER name +" + command

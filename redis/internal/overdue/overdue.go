@@ -30,7 +30,8 @@ const (
 	pause = 100 * time.Millisecond
 )
 
-// A Check looks at the connections to the server of r, until ctx ends.
+// A Check looks for dead connections to the server that r was sent to. ctx carries the check's
+// timeout.
 type Check func(ctx context.Context, r *Request)
 
 // A Request tracks one request to the server, from [Watcher.Watch] to [Request.End].
@@ -82,7 +83,7 @@ func (r *Request) End(err error) {
 		return
 	}
 	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" || errors.Is(err, context.Canceled) {
-		return // that says nothing about the idle connections
+		return // a failed dial or a cancelled request does not suggest that the idle connections are dead
 	}
 	go r.run()
 }

@@ -37,7 +37,8 @@ func NewListed(u *storeurl.URL, config *tls.Config, timeout time.Duration) *List
 	return l
 }
 
-// Dial connects to a listed server, or to one that they have announced.
+// Dial connects to a server that the URL lists, or to one whose address a sentinel or a cluster
+// node has announced.
 func (l *Listed) Dial(ctx context.Context, network, address string) (net.Conn, error) {
 	listed := slices.Contains(l.addrs, address)
 	if listed && l.sentinels {
@@ -76,7 +77,8 @@ func (l *Listed) dialSentinel(ctx context.Context, network, address string) (net
 	return &watchedConn{Conn: c, listed: l, address: address}, nil
 }
 
-// watch calls skip with the error of [Listed.AwaitOther], unless stop is called first.
+// watch runs [Listed.AwaitOther] in the background, and passes its error to the callback skip if
+// the request to address should be abandoned. Call the returned function to stop watching.
 func (l *Listed) watch(address string, skip func(error)) (stop func()) {
 	ctx, stop := context.WithCancel(context.Background())
 	go func() {
@@ -168,7 +170,8 @@ func (l *Listed) AwaitOther(ctx context.Context, address string) error {
 	return nil
 }
 
-// givenUpTime is how long alternatives omits a cluster node after a request to it was abandoned.
+// givenUpTime is how long [Listed.alternatives] omits a cluster node after a request to that node
+// was abandoned.
 const givenUpTime = 10 * time.Second
 
 // alternatives returns the servers to ping in order to decide whether to abandon a request to
@@ -211,7 +214,7 @@ func (l *Listed) answers(ctx context.Context, address string) bool {
 	return n > 0
 }
 
-// sleep reports whether d has passed before ctx ended.
+// sleep waits for d, and reports false if ctx is done first.
 func sleep(ctx context.Context, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()

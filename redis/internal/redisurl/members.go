@@ -84,7 +84,8 @@ func watchedMembers(master, replicas reply) (m members) {
 	return m
 }
 
-// shardMembers reads the answer to CLUSTER SHARDS. A node that has not joined yet knows of no slots.
+// shardMembers reads the answer to CLUSTER SHARDS. It returns nil if no shard has slots, as on a
+// node that has not joined a cluster yet.
 func shardMembers(shards reply) (m members) {
 	if !slices.ContainsFunc(shards.items, func(shard reply) bool { return len(shard.field("slots").items) > 0 }) {
 		return nil

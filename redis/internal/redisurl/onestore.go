@@ -24,8 +24,8 @@ type oneStore struct {
 
 	mu      sync.Mutex
 	hosts   []members     // the members that each host last reported; guarded by mu
-	refusal error         // non-nil if hosts shows two unrelated stores; guarded by mu
-	asking  bool          // a survey is under way; guarded by mu
+	refusal error         // non-nil if the hosts' member lists show two unrelated stores; guarded by mu
+	asking  bool          // oneStore.survey is requesting the hosts' member lists; guarded by mu
 	next    time.Time     // earliest time for the next survey, zero until a host has responded; guarded by mu
 	ready   chan struct{} // closed when requests need not wait for the survey; guarded by mu
 }
@@ -96,9 +96,9 @@ func (s *oneStore) Close() error {
 	return s.Backend.Close()
 }
 
-// check returns an error if the hosts belong to different stores. It waits for a survey only until
-// one has got a response. After that, the hosts are surveyed again only while requests are being
-// rejected, and in the background.
+// check returns an error if the hosts belong to different stores. Until some host has reported its
+// members, check waits for [oneStore.survey] to query the hosts. After that it uses the cached
+// result, which is refreshed in the background, and only while requests are being rejected.
 func (s *oneStore) check(ctx context.Context) error {
 	s.mu.Lock()
 	if !s.asking && (s.next.IsZero() || s.refusal != nil && !time.Now().Before(s.next)) {

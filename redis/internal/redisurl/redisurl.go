@@ -34,9 +34,11 @@ var (
 
 // A Library holds the parts of opening a URL that depend on the Redis client library.
 type Library struct {
-	// Check checks the parameters in Tunable. Its error completes "the parameter …".
+	// Check validates the URL parameters that [Tunable] lists. Its error text must continue a sentence
+	// that begins with the parameter's name, as in "must be 2 or 3".
 	Check func(u *storeurl.URL) error
-	// Dial returns the client for a URL without Nodes. Its only I/O is reading certificates.
+	// Dial returns the client for a URL without Nodes, that is, any URL but a quorum's. Its only I/O
+	// is reading certificates.
 	Dial func(u *storeurl.URL) (Client, error)
 }
 
@@ -259,7 +261,7 @@ func Database(u *storeurl.URL) int {
 	if u.Scheme == Socket {
 		return opening.Number(u, "db")
 	}
-	n, _ := strconv.Atoi(path.Base(u.RawPath)) // cleanDatabase has written it
+	n, _ := strconv.Atoi(path.Base(u.RawPath)) // cleanDatabase has validated the number; a cluster URL has none, which gives 0
 	return n
 }
 

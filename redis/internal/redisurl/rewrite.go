@@ -22,9 +22,9 @@ func rewriteURL(text string) string {
 	at := strings.LastIndexByte(rest, '@') + 1
 	before, fragment, ok := strings.Cut(rest[at:], "#")
 	switch {
-	case ok && strings.HasSuffix(scheme, "-sentinel"): // Lettuce
+	case ok && strings.HasSuffix(scheme, "-sentinel"): // the Java client Lettuce puts the master's name in the fragment
 		rest = rest[:at] + with(before, "sentinelMasterId", fragment)
-	case scheme == "rediss" && fragment == "insecure" && !strings.Contains(before, "?"): // redis-rs
+	case scheme == "rediss" && fragment == "insecure" && !strings.Contains(before, "?"): // the Rust client redis-rs disables certificate verification with #insecure
 		rest = rest[:at] + with(before, "insecure", "true")
 	}
 	return scheme + "://" + rest
