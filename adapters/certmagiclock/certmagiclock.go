@@ -1,14 +1,14 @@
-// Package certmagiclock gives any storage of [github.com/caddyserver/certmagic] the locks
-// of pawl. Then one of your machines orders a certificate, and the others wait for it:
+// Package certmagiclock adds pawl's locks to any [github.com/caddyserver/certmagic] storage, so
+// that only one of your machines orders a certificate while the others wait for it:
 //
 //	certmagic.Default.Storage = certmagiclock.New(certmagic.Default.Storage, client)
 //
 // If a machine dies while it gets a certificate, its lock is free after the TTL, by
 // default after 30 seconds.
 //
-// certmagic can't be told of a lost lock until its next attempt. If a lock is lost in the
-// middle of one, two machines may order the same certificate. That does no damage, but it
-// counts for the limits of the certificate authority.
+// certmagic can't be notified of a lost lock until its next attempt to obtain the certificate. If
+// the lock is lost during an attempt, two machines may order the same certificate. That is
+// harmless, but counts against the certificate authority's rate limits.
 package certmagiclock
 
 import (
@@ -25,8 +25,8 @@ import (
 	"github.com/pawlock/pawl"
 )
 
-// Storage is a [certmagic.Storage] with locks of its own. Everything else is done by the
-// storage within it.
+// Storage is a [certmagic.Storage] that uses pawl for locking, and the embedded storage for
+// everything else.
 type Storage struct {
 	certmagic.Storage
 	client *pawl.Client
@@ -39,8 +39,8 @@ var (
 	_ certmagic.LockLeaseRenewer = (*Storage)(nil)
 )
 
-// New returns s with locks in the store of client. The key of a lock is certmagic/ and the
-// name that certmagic gives it.
+// New wraps s so that it takes its locks through client. A lock's key is "certmagic/" followed by
+// certmagic's name for the lock.
 func New(s certmagic.Storage, client *pawl.Client) *Storage {
 	return &Storage{Storage: s, client: client}
 }
@@ -112,9 +112,9 @@ func (s *Storage) Unlock(ctx context.Context, name string) error {
 // client renews the lock anyway, for as long as this process lives, so the duration
 // doesn't matter.
 //
-// Attempts go on for a month, with hours in between. If the lock was lost meanwhile,
-// RenewLockLease waits for it like Lock. Then certmagic looks whether another machine has
-// got the certificate.
+// certmagic retries for a month, with hours between attempts. If the lock was lost meanwhile,
+// RenewLockLease acquires it again, and waits like Lock. certmagic then checks whether another
+// machine has obtained the certificate.
 func (s *Storage) RenewLockLease(ctx context.Context, name string, _ time.Duration) error {
 	h, ok := s.held.Load(name)
 	switch {
@@ -136,6 +136,6 @@ func notHeld(name string) error {
 	return fmt.Errorf("certmagiclock: %s is not locked by this process", name)
 }
 
-// String returns the text of the storage within. certmagic logs its storage, and some
-// hide their passwords by this method.
+// String formats the embedded storage. certmagic logs its storage, and some storages rely on
+// their String method to hide passwords.
 func (s *Storage) String() string { return fmt.Sprint(s.Storage) }
