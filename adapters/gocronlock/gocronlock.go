@@ -1,5 +1,5 @@
-// Package gocronlock lets the schedulers of several machines share their jobs, with
-// [github.com/go-co-op/gocron/v2]. Each run of a job happens on one machine:
+// Package gocronlock coordinates [github.com/go-co-op/gocron/v2] schedulers on several machines,
+// so that each run of a job happens on only one of them:
 //
 //	locker := gocronlock.NewLocker(client, 5*time.Second)
 //	s, err := gocron.NewScheduler(gocron.WithDistributedLocker(locker))
@@ -12,15 +12,15 @@
 //		gocron.WithName("bills"),
 //	)
 //
-// The name of a job is the key of its lock. Without a name gocron takes that of the
-// function, such as main.main.func1, which another program may have too.
+// A job's name is its lock key. For an unnamed job gocron uses the function's name, such as
+// main.main.func1, which can collide with a job in another program.
 //
-// A [Locker] fits jobs that are due at a time of day, or at a full minute. A DurationJob
-// counts from the start of its scheduler, so it is due at another moment on each machine.
-// For such jobs run the scheduler on the leader, which needs no adapter:
+// A [Locker] suits jobs that are scheduled by the clock, such as cron jobs. A DurationJob counts
+// from the start of its scheduler, so it is due at a different time on each machine. For such
+// jobs, run the scheduler only on an elected leader, which needs no adapter:
 //
 //	err := client.Election("scheduler").Run(ctx, func(ctx context.Context, _ *pawl.Lease) error {
-//		s, err := gocron.NewScheduler(gocron.WithStopTimeout(time.Hour)) // above your longest job
+//		s, err := gocron.NewScheduler(gocron.WithStopTimeout(time.Hour)) // longer than your longest job
 //		if err != nil {
 //			return err
 //		}
@@ -28,7 +28,7 @@
 //		_, err = s.NewJob(
 //			gocron.DurationJob(time.Hour),
 //			gocron.NewTask(refresh),
-//			gocron.WithContext(ctx), // the task's context ends with the lead
+//			gocron.WithContext(ctx), // cancels the task when leadership is lost
 //			gocron.WithStartAt(gocron.WithStartImmediately()),
 //		)
 //		if err != nil {
@@ -62,10 +62,9 @@ type Locker struct {
 
 // NewLocker returns a Locker that keeps its locks in the store of client.
 //
-// The lock of a job stays taken for minHold after a run has begun, even if the run is
-// shorter. Otherwise a machine whose clock is a little late would run the job again.
-// So minHold must be longer than the clocks of your machines differ, and shorter than the
-// time between two runs.
+// A job's lock stays held for at least minHold from the start of a run, even if the run finishes
+// sooner. Otherwise a machine whose clock is slightly behind would run the job again. Choose a minHold
+// that is longer than the clock skew between your machines, and shorter than the interval between runs.
 func NewLocker(client *pawl.Client, minHold time.Duration) *Locker {
 	return &Locker{client: client.With(pawl.Options{MinHold: minHold})}
 }
@@ -78,7 +77,7 @@ type run struct {
 }
 
 // Lock is called by gocron before each run. It makes one attempt and doesn't wait, because
-// a run that waited would come after the other one.
+// waiting would run the job a second time after the other machine has finished.
 //
 // After any error gocron skips the run, and tells only the listener
 // [gocron.AfterLockError]. [pawl.ErrHeld] is normal: another machine runs the job. Any other
@@ -105,9 +104,9 @@ func (r *run) Unlock(ctx context.Context) error {
 	return r.lease.Release(ctx)
 }
 
-// Context returns the context for the work of a task. It ends when the lock is lost, and
-// when the scheduler shuts down. ctx must be the context that gocron gives to the task.
-// With any other the result has already ended, because no lock belongs to it.
+// Context returns a context for the task's work, which is cancelled when the lock is lost or the
+// scheduler shuts down. ctx must be the context that gocron passed to the task. Any other context
+// has no lock associated with it, so the result is already cancelled.
 func (l *Locker) Context(ctx context.Context) context.Context {
 	r, ok := l.runs.Load(ctx)
 	if !ok {
@@ -116,21 +115,22 @@ func (l *Locker) Context(ctx context.Context) context.Context {
 	return r.(*run).lease.Context(ctx)
 }
 
-// An Elector lets all jobs run on one machine, the leader. It implements [gocron.Elector].
-// Give its Lead to an election, and shut the scheduler down before you end that:
+// An Elector runs all jobs on one machine, the leader. It implements [gocron.Elector]. Pass its
+// Lead method to an election, and shut the scheduler down before you stop the election:
 //
 //	elector := new(gocronlock.Elector)
 //	go client.Election("scheduler").Run(ctx, elector.Lead)
 //	s, err := gocron.NewScheduler(gocron.WithDistributedElector(elector))
 //
 // Deprecated: Run the scheduler inside [pawl.Election.Run], as the package comment shows.
-// With an Elector, all machines skip a job that is due before the election is won. And each
-// call of [Elector.Context] keeps some memory until the lead ends.
+// With an Elector, all machines skip a job that is due before the election is won. In addition,
+// each call of [Elector.Context] retains some memory until the leadership ends.
 type Elector struct {
 	lease atomic.Pointer[pawl.Lease] // the last one
 }
 
-// Lead is for [pawl.Election.Run]. It leads until ctx ends.
+// Lead is the callback to pass to [pawl.Election.Run]. It marks this machine as the leader, and
+// blocks until ctx is done.
 func (e *Elector) Lead(ctx context.Context, lease *pawl.Lease) error {
 	e.lease.Store(lease)
 	<-ctx.Done()
@@ -139,8 +139,8 @@ func (e *Elector) Lead(ctx context.Context, lease *pawl.Lease) error {
 
 var errNeverLed = errors.New("gocronlock: this machine has not been the leader yet")
 
-// IsLeader is called by gocron before each run. It asks nobody, and returns nil if this
-// machine leads.
+// IsLeader is called by gocron before each run. It returns nil if this machine is the leader, and
+// does not contact the store.
 func (e *Elector) IsLeader(context.Context) error {
 	lease := e.lease.Load()
 	if lease == nil {
@@ -149,8 +149,8 @@ func (e *Elector) IsLeader(context.Context) error {
 	return lease.Check(0)
 }
 
-// Context returns the context for the work of a task. It ends when this machine no longer
-// leads, and when ctx ends.
+// Context returns a context for the task's work, which is cancelled when this machine stops being
+// the leader or ctx is done.
 func (e *Elector) Context(ctx context.Context) context.Context {
 	lease := e.lease.Load()
 	if lease == nil {
