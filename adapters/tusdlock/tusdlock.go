@@ -1,15 +1,15 @@
-// Package tusdlock lets several servers take part in the same uploads, with
-// [github.com/tus/tusd/v2]. One request at a time works on an upload:
+// Package tusdlock locks uploads across several [github.com/tus/tusd/v2] servers, so that only
+// one request at a time works on an upload:
 //
 //	composer := handler.NewStoreComposer()
 //	store.UseIn(composer)
 //	tusdlock.New(client).UseIn(composer)
 //	h, err := handler.NewHandler(handler.Config{BasePath: "/files/", StoreComposer: composer})
 //
-// A browser that loses its connection sends the rest of the upload in a new request,
-// perhaps to another server, while the first one still waits for data. So the new request
-// asks the first one for the lock. The first one hears of it with its next renewal, by
-// default within 10 seconds. For less, set [pawl.Options].RenewEvery.
+// A browser that loses its connection resumes the upload in a new request, perhaps on another
+// server, while the old request still waits for data. The new request then asks the old one to
+// release the lock. The old request learns of this at its next renewal, by default within 10
+// seconds. To shorten that delay, set [pawl.Options].RenewEvery.
 package tusdlock
 
 import (
@@ -29,8 +29,8 @@ type Locker struct{ client *pawl.Client }
 // the lock meanwhile, and nobody has asked that one yet.
 const askEvery = time.Second
 
-// New returns a Locker that keeps its locks in the store of client. The key of an upload
-// is tusd/ and its ID.
+// New returns a Locker that takes its locks through client. An upload's key is "tusd/" followed
+// by the upload ID.
 func New(client *pawl.Client) *Locker {
 	return &Locker{client.With(pawl.Options{Wait: askEvery})}
 }
@@ -38,7 +38,7 @@ func New(client *pawl.Client) *Locker {
 // UseIn makes tusd use l.
 func (l *Locker) UseIn(composer *handler.StoreComposer) { composer.UseLocker(l) }
 
-// NewLock returns the lock of an upload. It sends nothing.
+// NewLock returns the lock for an upload, without acquiring it or contacting the store.
 func (l *Locker) NewLock(id string) (handler.Lock, error) {
 	return &lock{client: l.client, key: "tusd/" + id}, nil
 }
