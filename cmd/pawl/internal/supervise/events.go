@@ -13,8 +13,8 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/view"
 )
 
-// An event is a line of --status-fd. Fields that do not belong to its kind are
-// left out.
+// An event is one JSON line written to --status-fd. Fields that do not apply to its type are
+// omitted. The comments on the fields from Holder on name the event types that set them.
 type event struct {
 	Schema string `json:"schema"`
 	Event  string `json:"event"` // waiting, acquired, started, renewed, renew_failed, suspended, resumed, release_requested, lost, child_exit, released
@@ -24,23 +24,23 @@ type event struct {
 
 	Fence    uint64           `json:"fence,omitempty"`
 	HolderID string           `json:"holder_id,omitempty"`
-	Holder   *view.HolderJSON `json:"held_by,omitempty"`          // waiting: who is in the way
-	Place    int              `json:"place,omitempty"`            // waiting: in the queue, 1 is the next
+	Holder   *view.HolderJSON `json:"held_by,omitempty"`          // waiting: the holder that blocks this run
+	Place    int              `json:"place,omitempty"`            // waiting: the position in the queue; 1 is next
 	Waited   *int64           `json:"waited_ms,omitempty"`        // acquired
 	EndsIn   *int64           `json:"lease_ends_in_ms,omitempty"` // acquired, renewed, renew_failed, suspended, resumed
-	PID      int              `json:"pid,omitempty"`              // started: of the command
+	PID      int              `json:"pid,omitempty"`              // started: the command's process ID
 	Reason   string           `json:"reason,omitempty"`           // lost, renew_failed, release_requested: why
-	By       string           `json:"by,omitempty"`               // release_requested: who asks
-	Code     *int             `json:"code,omitempty"`             // child_exit: as a shell has it
-	Signal   int              `json:"signal,omitempty"`           // child_exit: what the command died of
+	By       string           `json:"by,omitempty"`               // release_requested: who sent the request
+	Code     *int             `json:"code,omitempty"`             // child_exit: the exit status as a shell reports it
+	Signal   int              `json:"signal,omitempty"`           // child_exit: the signal that killed the command
 	Error    string           `json:"error,omitempty"`            // released: why the store has not confirmed it
 }
 
-// Events writes the events of a run for another program. A reader that does not read
-// delays nothing: the lines wait in memory, and for a moment at the end. A nil *Events
-// writes nothing.
+// Events writes the events of a run for another program. A slow reader never blocks the run:
+// lines are buffered in memory, and Close waits only briefly for them to be written. A nil
+// *Events writes nothing.
 type Events struct {
-	lock string // LOCK, where an event is of no other of several
+	lock string // the LOCK argument, used for events that don't name a specific lock
 
 	mu     sync.Mutex
 	seq    int           // guarded by mu
@@ -49,8 +49,8 @@ type Events struct {
 	failed error         // written before ended is closed
 }
 
-// eventsKept is how many lines wait for a reader. A run of days renews ten thousand
-// times. A reader that is so far behind gets no more lines.
+// eventsKept is how many lines are buffered for a slow reader. The buffer needs a limit because a
+// run that lasts days renews ten thousand times. While it is full, new events are dropped.
 const eventsKept = 4096
 
 // NewEvents begins to write the events of lock to f.
@@ -80,13 +80,13 @@ func (e *Events) tell(v event) {
 	}
 	b, _ := json.Marshal(v) // strings and numbers: it can't fail
 	select {
-	case e.lines <- append(plain.JSON(b), '\n'): // never, once it is nil
+	case e.lines <- append(plain.JSON(b), '\n'): // never ready after Close has set lines to nil
 	default:
 		e.seq--
 	}
 }
 
-// Close waits until what was told has been written, but no longer than patience.
+// Close waits until all buffered events have been written, but no longer than patience.
 func (e *Events) Close(patience time.Duration) {
 	if e == nil {
 		return
@@ -103,7 +103,8 @@ func (e *Events) Close(patience time.Duration) {
 	}
 }
 
-// observe has the events of the waiting and of renewals told beside what o does.
+// observe makes o emit events. It wraps the Waiting, Renewed and RenewFailed callbacks, and sets
+// Acquired and Released.
 func (e *Events) observe(o *pawl.Observer, describe func(error) string) {
 	if e == nil {
 		return

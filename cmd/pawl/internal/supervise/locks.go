@@ -12,15 +12,15 @@ import (
 
 // Locks are the locks of one command. If one of them is lost, all are lost.
 type Locks struct {
-	pawl.MultiLease // the first is the one that events name
+	pawl.MultiLease // events about the whole run carry the token of the first lease
 	Store           driver.Backend
-	StoreName       string // without password
+	StoreName       string // the store's name for messages, without its password
 	TTL             time.Duration
 }
 
 func (ls *Locks) first() *pawl.Lease { return ls.MultiLease[0] }
 
-// weakest returns the lease that was lost, or else that which ends first.
+// weakest returns a lost lease if there is one, and otherwise the lease that expires first.
 func (ls *Locks) weakest() *pawl.Lease {
 	weakest := ls.first()
 	for _, l := range ls.MultiLease {
@@ -37,8 +37,7 @@ func (ls *Locks) weakest() *pawl.Lease {
 // Deadline returns when the first of the leases ends, unless it is renewed.
 func (ls *Locks) Deadline() time.Time { return ls.weakest().Deadline() }
 
-// Renew restarts the TTL of each lock, at the same time. Its error wraps
-// pawl.ErrLost if one of them is lost.
+// Renew renews all locks concurrently. Its error wraps pawl.ErrLost if one of them is lost.
 func (ls *Locks) Renew(ctx context.Context) error {
 	failed := make([]error, len(ls.MultiLease))
 	var renewals sync.WaitGroup

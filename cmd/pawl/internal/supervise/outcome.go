@@ -7,16 +7,17 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/proc"
 )
 
-// These say why a command was stopped. The details have been printed.
+// These errors say why pawl stopped a command. The job has already printed the details.
 var (
 	ErrLost    = errors.New("the lock was lost")
 	ErrOverran = errors.New("the command ran too long")
 )
 
-// ErrNotKept means that too little was left of a lease to start the command.
+// ErrNotKept means that the command was not started because its lease had too little time left.
 var ErrNotKept = errors.New("could not keep it")
 
-// An ExitError is how a command failed, or the signal that came before its start.
+// An ExitError has the exit status of a failed command, or the signal that pawl received before
+// it could start the command.
 type ExitError struct{ proc.Exit }
 
 // Error implements the error interface.

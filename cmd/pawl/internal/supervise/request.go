@@ -8,16 +8,17 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/view"
 )
 
-// A releaseRequest is somebody's wish that the lock key be released.
+// A releaseRequest is another client's request that the job release the lock key.
 type releaseRequest struct {
 	key string
 	pawl.Notice
 }
 
-// requestsKept is how many requests wait for the job. More would tell the command nothing new.
+// requestsKept is how many release requests are buffered. Further ones are dropped, because they
+// would only repeat the same signal.
 const requestsKept = 16
 
-// noteRequest is called by the client, so it does not wait.
+// noteRequest queues a release request for the job. It is an observer callback, and must not block.
 func (j *Job) noteRequest(l *pawl.Lease, n pawl.Notice) {
 	j.Events.tell(event{Event: "release_requested", Lock: l.Key(), Fence: l.Token().Number, By: view.ByWhom(n.By), Reason: n.Why})
 	select {
@@ -26,7 +27,7 @@ func (j *Job) noteRequest(l *pawl.Lease, n pawl.Notice) {
 	}
 }
 
-// passRequest prints r, and sends the signal of --on-request.
+// passRequest prints r, and sends the command the --on-request signal, if one is set.
 func (j *Job) passRequest(r releaseRequest) {
 	by, why, then := "somebody", "", j.name()+" keeps running (see --on-request)"
 	if r.By != "" {
@@ -38,8 +39,8 @@ func (j *Job) passRequest(r releaseRequest) {
 	if j.RequestSignal != 0 {
 		then = signalName(j.RequestSignal) + " sent to " + j.name()
 	}
-	// The message comes first, because the signal may end everything. But a reader that does
-	// not read standard error must not keep the job from watching its lease.
+	// Print the message first, because the signal may end the whole run. Wait only briefly for it: a
+	// blocked write to standard error must not keep the job from watching its lease.
 	printed := make(chan struct{})
 	go func() {
 		defer close(printed)

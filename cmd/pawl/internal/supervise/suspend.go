@@ -9,22 +9,22 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/view"
 )
 
-// tidyUp is how long a command has to stop by itself at a Ctrl-Z.
+// tidyUp is how long a command gets to suspend itself after a Ctrl-Z, before pawl suspends it.
 const tidyUp = 300 * time.Millisecond
 
-// suspend stops the command, and then this process. It is called after a Ctrl-Z, or if
-// the command has stopped itself, like a shell at suspend. The user gets the terminal
-// back only if this process stops too.
+// suspend suspends the command, and then this process. It is called after a Ctrl-Z, or if the
+// command has suspended itself, as a shell's suspend builtin does. The user gets the terminal
+// back only if this process is suspended too.
 //
-// Nobody renews the lock meanwhile. suspend returns when this process goes on. If the
-// lock is lost by then, the command stays stopped.
+// The lock is not renewed meanwhile. suspend returns when this process is resumed. If the lock is
+// lost by then, and --on-lost is kill, the command stays suspended.
 func (j *Job) suspend(typed bool) {
 	if !proc.Resumable() {
 		return
 	}
 	lease := j.leases
 	ctx, cancel := context.WithTimeout(context.Background(), confirmTimeout)
-	_ = lease.Renew(ctx) // to have all of the TTL; a failure has been told
+	_ = lease.Renew(ctx) // start the suspension with a full TTL; the observer reports a failure
 	cancel()
 	grace := time.Duration(0)
 	if typed {
@@ -35,13 +35,13 @@ func (j *Job) suspend(typed bool) {
 	j.Note("suspended; %s until %s (%s)", yours(len(lease.MultiLease)), lease.Deadline().Format("15:04:05"), plain.Duration(left))
 	j.Events.tell(event{Event: "suspended", Fence: lease.first().Token().Number, EndsIn: view.Milliseconds(max(0, left))})
 	select {
-	case <-j.suspends: // of the same Ctrl-Z
+	case <-j.suspends: // discard a pending signal from the same Ctrl-Z
 	default:
 	}
 	j.alone = nil
 	proc.Suspend()
 	if lease.Check(j.notice()) != nil && j.OnLost == "kill" {
-		return // it is going to be killed, and need not run before
+		return // the command is about to be killed, so don't resume it
 	}
 	j.tree.Resume()
 	j.Events.tell(event{Event: "resumed", Fence: lease.first().Token().Number, EndsIn: view.Milliseconds(max(0, time.Until(lease.Deadline())))})
@@ -54,14 +54,16 @@ func yours(locks int) string {
 	return "the lock is yours"
 }
 
-// A toleration notes what we have done about a lost lock if the command may go on.
+// A toleration records what the job has done about a lost lock when --on-lost lets the command
+// keep running.
 type toleration struct {
-	warned bool // the command was sent its signal
-	told   bool // the loss was told
+	warned bool // LostSignal has been sent to the command
+	told   bool // the loss has been reported to the user
 }
 
-// mayGoOn reports whether the command may go on, as the lease or --on-lost have
-// it.
+// mayGoOn reports whether the command may keep running: either the leases have enough time left,
+// or --on-lost is not kill. In the second case it also sends the --on-lost signal, if any, and
+// reports a loss, each only once.
 func (j *Job) mayGoOn() bool {
 	if j.leases.Check(j.notice()) == nil {
 		return true

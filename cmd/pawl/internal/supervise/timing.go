@@ -8,17 +8,17 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 )
 
-// A Timing is when things happen before the end of a lease.
+// A Timing says how often a lease is renewed, and how long before its expiry the command is stopped.
 type Timing struct {
-	KillAfter  time.Duration // TERM is sent so long before the end
-	Margin     time.Duration // KILL is sent so long before the end
+	KillAfter  time.Duration // SIGTERM is sent this long before the lease expires
+	Margin     time.Duration // SIGKILL is sent this long before the lease expires
 	RenewEvery time.Duration
-	Usual      time.Duration // the margin of a lease if the store answers quickly
+	Usual      time.Duration // the value of [pawl.Lease.Margin] when the store responds quickly
 }
 
-// Fit fits --kill-after into the TTL. The core needs a hundredth of the TTL for clocks
-// that run at different rates. It ends a lease a tenth of the TTL before the store does,
-// but at most a second.
+// Fit computes the Timing for a TTL, and fails if --kill-after does not fit into it. If chosen is
+// false, a default replaces killAfter. Not all of the TTL is available: package pawl reserves 1% for
+// clock drift, and expires a lease before the store does, by 10% of the TTL but at most a second.
 //
 // Renewals come early enough that a healthy command is never stopped: there is time for
 // two before TERM would be sent.
@@ -41,14 +41,16 @@ func Fit(ttl, killAfter time.Duration, chosen bool) (Timing, error) {
 
 // notice returns how long before the end of the leases TERM is sent.
 //
-// If the store answers slowly, the core ends a lease earlier, to leave more time for the work
-// to stop. KillAfter is such a time too, so the two overlap: TERM and KILL come no closer to
-// the end in the store than with quick answers. Added up, they would leave no time to renew.
+// If the store responds slowly, package pawl expires a lease earlier, to give the work more time
+// to stop. KillAfter has the same purpose, so notice subtracts that extra time from it. TERM and
+// KILL still come at least as long before the expiry in the store as with fast responses. Adding
+// the two allowances would leave no time to renew.
 func (t Timing) notice(leases ...*pawl.Lease) time.Duration {
 	return max(t.KillAfter-t.early(leases...), t.Margin/10) // TERM comes while the lease is valid
 }
 
-// early returns how much earlier than usual all of the leases end.
+// early returns how much earlier than usual the leases expire because of a slow store. With
+// several leases, it returns the smallest such amount.
 func (t Timing) early(leases ...*pawl.Lease) time.Duration {
 	margin := leases[0].Margin()
 	for _, l := range leases[1:] {
