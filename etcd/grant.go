@@ -14,24 +14,24 @@ import (
 	"github.com/pawlock/pawl/internal/units"
 )
 
-// This file has each transaction that writes a holder. Its lines come from linearizable reads.
+// This file has every transaction that writes a holder. Each line (a lock's holders and waiters)
+// that it acts on comes from a linearizable read.
 //
-// The rule for a grant: a caller is told of it only on a lease that this call has made, and that no
-// other call has asked for. Any other lease may end early, because its revocation may be under way,
-// or because a frozen leader knows it. So arrive and take, which put the key on the claim's first
-// lease, check [attempt.alone] after their write. Every other path first moves the key to a new
-// lease: confirm, again, and a renewal.
+// A grant is returned to the caller only if its key is on an etcd lease that this call created and
+// that no other call has requested. Any other lease may end early: its revocation may be in flight,
+// or a frozen leader may revoke it on waking (see Renew). For that reason arrive and take, which put
+// the key on the claim's first lease, check [attempt.alone] after their write. The other paths
+// ([attempt.confirm], [attempt.again] and renewals) first move the key to a new lease.
 
-// arrive takes a free lock without reading the line first, which saves one of three round
-// trips. The claim holds if there is no other claim, no floor and no notice. Otherwise the
-// same transaction reads the line.
+// arrive acquires an uncontended lock without reading its queue first, which saves one of three round
+// trips. If the conditions of [attempt.free] fail, the same transaction reads the queue instead.
 func (a *attempt) arrive(ctx context.Context) (driver.Grant, error) {
 	lease, ttl, err := a.lease(ctx)
 	switch {
 	case err != nil:
 		return driver.Grant{}, err
 	case !a.alone(), a.over.has(a.id):
-		return driver.Grant{}, errChanged // read the line after all
+		return driver.Grant{}, errChanged // fall back to reading the queue
 	}
 	rec := recordOf(a.claim)
 	rec.Held = true
@@ -45,7 +45,7 @@ func (a *attempt) arrive(ctx context.Context) (driver.Grant, error) {
 	a.holder = err == nil
 	switch {
 	case resp != nil && !resp.Succeeded:
-		return a.next(ctx, a.lineOf(lock, id, resp)) // if an answer was lost, we may find ourselves there
+		return a.next(ctx, a.lineOf(lock, id, resp)) // the queue may already contain this claim, if a response was lost
 	case err != nil:
 		return driver.Grant{}, err
 	case !a.alone():
@@ -54,7 +54,8 @@ func (a *attempt) arrive(ctx context.Context) (driver.Grant, error) {
 	return grantOf(rec, uint64(resp.Header.Revision), lease, ttl, nil), nil
 }
 
-// free is true while the lock has no claim and no floor, and the claim has no notice.
+// free returns the conditions that the lock has no claims and no floor (a stored minimum for its
+// next token), and that there is no release notice for this claim.
 func (a *attempt) free() []clientv3.Cmp {
 	lock, id := a.claim.Key, a.claim.ID
 	return []clientv3.Cmp{
@@ -64,9 +65,9 @@ func (a *attempt) free() []clientv3.Cmp {
 	}
 }
 
-// take has a claim granted that is not in the queue, on the condition that nobody else
-// came since the line was read. Those who were there never become more, and a crowd of
-// them that renews keeps nobody out.
+// take grants a claim that is not in the queue, on the condition that no claim was created since
+// l was read. Claims that were already there never take more units, so the condition ignores
+// changes to them. Otherwise the renewals of many holders could starve a new claim.
 func (a *attempt) take(ctx context.Context, l *line) (driver.Grant, error) {
 	lease, ttl, err := a.lease(ctx)
 	if err != nil {
@@ -91,11 +92,11 @@ func (a *attempt) take(ctx context.Context, l *line) (driver.Grant, error) {
 	return a.granted(l, rec, resp.Header.Revision, lease, ttl), nil
 }
 
-// confirm has a claim granted that is in the queue and has room. Nobody can come in
-// ahead of it, and those ahead all hold and never become more: the only condition
-// is that it is still in the queue itself.
+// confirm grants a queued claim that now fits into the capacity. No claim can be inserted ahead
+// of it, and those ahead all hold and never take more units. The only condition on the queue is
+// therefore that the claim's own entry is unchanged.
 func (a *attempt) confirm(ctx context.Context, l *line, own *entry) (driver.Grant, error) {
-	lease, ttl, err := a.grant(ctx, clientv3.NoLease, seconds(a.claim.TTL)) // not the old one: see Renew
+	lease, ttl, err := a.grant(ctx, clientv3.NoLease, seconds(a.claim.TTL)) // a holder needs a new lease; Renew explains why
 	if err != nil {
 		return driver.Grant{}, err
 	}
@@ -114,8 +115,9 @@ func (a *attempt) confirm(ctx context.Context, l *line, own *entry) (driver.Gran
 }
 
 // granting returns the record of a new holder, and the transaction that writes it. The token is
-// the revision of that write, unless a greater one was asked for. Tokens rise because the store
-// orders the grants. A grant above its revision also raises the floor.
+// the revision of that write, unless the lock's or the claim's floor requires a greater one.
+// Tokens increase because etcd orders the grants. If the token comes from a floor, the
+// transaction also raises the lock's stored floor above it.
 func (a *attempt) granting(l *line, rec record, lease clientv3.LeaseID, room clientv3.Cmp) (record, []clientv3.Cmp, []clientv3.Op) {
 	least := l.floor
 	if f := a.claim.Floor; f <= uint64(time.Now().Add(time.Second).UnixMicro()) {
@@ -127,7 +129,7 @@ func (a *attempt) granting(l *line, rec record, lease clientv3.LeaseID, room cli
 		rec.Token = least
 		floor = append(floor, a.putFloor(l.lock, least+1))
 	case l.floorMod != 0:
-		floor = append(floor, clientv3.OpDelete(a.names.floor(l.lock))) // the revision has passed it
+		floor = append(floor, clientv3.OpDelete(a.names.floor(l.lock))) // etcd's revision has reached the floor, so it is obsolete
 	}
 	return rec,
 		[]clientv3.Cmp{room, a.unforced(l), clientv3.Compare(clientv3.ModRevision(a.names.floor(l.lock)), "=", l.floorMod)},
@@ -140,7 +142,8 @@ func (a *attempt) granted(l *line, rec record, revision int64, lease clientv3.Le
 	return grantOf(rec, cmp.Or(rec.Token, uint64(revision)), lease, ttl, nil)
 }
 
-// again repeats a grant, its TTL restarted.
+// again handles a repeated Acquire of a claim that already holds. It restarts the TTL, and
+// returns a grant with the same token.
 func (a *attempt) again(ctx context.Context, l *line, own *entry) (driver.Grant, error) {
 	rec, ask := own.record, seconds(a.claim.TTL)
 	lease, ttl, err := a.move(ctx, own, rec, ask)
@@ -151,7 +154,7 @@ func (a *attempt) again(ctx context.Context, l *line, own *entry) (driver.Grant,
 	return units.Tell(grantOf(rec, own.token(), lease, ttl, l.notice), rec.units(), a.claim), nil
 }
 
-// move hangs an entry on a new lease.
+// move creates a new etcd lease, and attaches the entry own to it.
 func (b *backend) move(ctx context.Context, own *entry, rec record, seconds int64) (clientv3.LeaseID, time.Duration, error) {
 	lease, ttl, err := b.grant(ctx, clientv3.NoLease, seconds)
 	if err != nil {
@@ -161,8 +164,8 @@ func (b *backend) move(ctx context.Context, own *entry, rec record, seconds int6
 	return lease, ttl, b.rewrite(ctx, own, rec, lease)
 }
 
-// rewrite changes the record of an entry, and what lease it hangs on. Its token
-// and its place in the queue stay.
+// rewrite stores rec in the entry own, and attaches it to lease. The entry keeps its token and
+// its position in the queue.
 func (b *backend) rewrite(ctx context.Context, own *entry, rec record, lease clientv3.LeaseID) (err error) {
 	rec.Token = own.token()
 	still, put := []clientv3.Cmp{unmodified(own)}, clientv3.OpPut(own.key, rec.encode(), clientv3.WithLease(lease))
@@ -174,8 +177,9 @@ func (b *backend) rewrite(ctx context.Context, own *entry, rec record, lease cli
 	return err
 }
 
-// replace makes a transaction that puts own on a new lease. Then it ends the lease that own does
-// not hang on. If the outcome is unknown it ends neither, and the one too many ends by itself.
+// replace runs a transaction that moves own to a new lease. It then revokes the unused lease: the
+// old one if the transaction succeeded, the new one if it failed. If the outcome is unknown, it
+// revokes neither, and the unused one expires by its TTL.
 func (b *backend) replace(ctx context.Context, own *entry, lease clientv3.LeaseID, still []clientv3.Cmp, then ...clientv3.Op) (revision int64, err error) {
 	revision, was, err := b.attach(ctx, own.key, lease, still, then...)
 	switch was {
@@ -187,12 +191,13 @@ func (b *backend) replace(ctx context.Context, own *entry, lease clientv3.LeaseI
 	return revision, err
 }
 
-// unmodified is true while e stands in the queue as it was read.
+// unmodified returns the condition that e has not been changed or deleted since it was read.
 func unmodified(e *entry) clientv3.Cmp {
 	return clientv3.Compare(clientv3.ModRevision(e.key), "=", e.mod)
 }
 
-// unforced is true while nobody has ended the claim by force.
+// unforced returns the condition that the claim's notice key is unchanged since l was read, which
+// rules out a forced release in between.
 func (a *attempt) unforced(l *line) clientv3.Cmp {
 	return clientv3.Compare(clientv3.ModRevision(a.names.notice(l.lock, a.claim.ID)), "=", l.noticeMod)
 }
@@ -208,8 +213,8 @@ func grantOf(rec record, token uint64, lease clientv3.LeaseID, ttl time.Duration
 	}
 }
 
-// A ref is what a grant remembers: the lease of the claim, and the TTL that it
-// was made for.
+// A ref is the content of [driver.Grant].Ref: the claim's etcd lease, and the TTL that was
+// requested for that lease.
 type ref struct {
 	lease   clientv3.LeaseID
 	seconds int64
@@ -217,7 +222,7 @@ type ref struct {
 
 func (r ref) String() string { return fmt.Sprintf("%x/%d", int64(r.lease), r.seconds) }
 
-// parseRef returns the zero value for what it can't read.
+// parseRef is the inverse of [ref.String]. It returns the zero ref if s is malformed.
 func parseRef(s string) ref {
 	lease, seconds, _ := strings.Cut(s, "/")
 	id, err := strconv.ParseInt(lease, 16, 64)

@@ -4,24 +4,23 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// Held returns a condition for a transaction on the same etcd. It is true while the hold
-// is in the store. So only the holder can write, however late the request arrives. Use
-// the key and the holder of the lease:
+// Held returns a transaction condition that is true while a lease holds its lock. Use it for data
+// in the same etcd cluster as the lock: then only the holder can write, however late its request
+// arrives. Pass the lease's key and ID, and the options that you passed to [New]:
 //
 //	resp, err := client.Txn(ctx).
 //		If(etcd.Held(lease.Key(), lease.ID(), nil)).
 //		Then(clientv3.OpPut("invoice/42", "paid")).
 //		Commit()
 //
-// Give the transaction an operation: without one, a member answers from its own state, which
-// may be old.
+// The transaction must contain at least one operation. Otherwise a member evaluates it against
+// its local state, which may be stale.
 //
-// The transaction has not been made if resp.Succeeded is false: the lease is
-// lost. There is no need to compare tokens then; a resource outside of etcd takes
-// those. The options are those that the backend was made with.
+// If resp.Succeeded is false, the lease is lost and the Then operations were not applied. With
+// this condition you need fencing tokens only for resources outside etcd.
 //
-// The condition is on a key that no other hold ever has. It stays true after a
-// release with a minimum hold (pawl.Options.MinHold) until that has ended.
+// The condition tests an etcd key that is unique to this lease. If pawl.Options.MinHold is set,
+// it stays true after the release until the minimum hold time has passed.
 func Held(key, holder string, o *Options) clientv3.Cmp {
 	if o == nil {
 		o = new(Options)

@@ -12,10 +12,11 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// A hint is the queue up to one waiter, as a mirror has it. A watch may lag, and may skip events
-// without a word. So a hint only says which question is worth asking, and the store answers it.
+// A hint is the queue up to one waiter, taken from a mirror (a local copy kept by a watch). A
+// watch may lag, and may silently skip events, so a hint is used only to choose which request to
+// send. The decision always comes from etcd.
 //
-// Only this file looks into a hint, and it calls nothing that grants.
+// Only this file reads the contents of a hint, and it calls nothing that grants a lock.
 type hint struct{ guess line }
 
 func (h *hint) hasRoom(c driver.Claim) bool { return h.guess.room(c) == nil }
@@ -28,14 +29,15 @@ func (h *hint) place() (key string, create int64) {
 	return own.key, own.create
 }
 
-// agrees reports whether h has e, with the same units.
+// agrees reports whether h contains e with the same weight and capacity.
 func (h *hint) agrees(e *entry) bool {
 	i, found := slices.BinarySearchFunc(h.guess.entries, e, byArrival)
 	return found && h.guess.entries[i].Weight == e.Weight && h.guess.entries[i].Capacity == e.Capacity
 }
 
-// refuse lets the store confirm that the claim has no room. It keeps the place of the claim,
-// unless that has just joined. The result is never nil.
+// refuse verifies with etcd that the claim must keep waiting, as h suggests, and returns the
+// error for Acquire, which is never nil. It also renews the claim's place in the queue, unless
+// the claim has only just joined.
 func (a *attempt) refuse(ctx context.Context, h *hint, joined bool) error {
 	l := &h.guess
 	if err := a.verify(ctx, l); err != nil {
@@ -51,14 +53,14 @@ func (a *attempt) refuse(ctx context.Context, h *hint, joined bool) error {
 	}
 }
 
-// verify returns errChanged unless the claim right ahead still waits, as l says. Then there is
-// no room, whatever else has happened.
+// verify checks with etcd that the claim directly ahead is still waiting, as l says. If it is,
+// this claim can't be granted, whatever else has changed. Otherwise verify returns errChanged.
 func (a *attempt) verify(ctx context.Context, l *line) error {
 	i := l.index(a.claim.ID)
 	if i < 1 || l.entries[i-1].Held {
 		return errChanged
 	}
-	// Without an operation, a member would compare with its own state, which may be old.
+	// Without an operation, a member would evaluate the conditions on its local, possibly stale state.
 	linearizable := clientv3.OpGet(a.key, clientv3.WithCountOnly())
 	_, err := a.write(ctx, []clientv3.Cmp{unmodified(&l.entries[i-1]), unmodified(&l.entries[i])}, linearizable)
 	return err

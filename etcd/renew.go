@@ -12,11 +12,10 @@ import (
 	"github.com/pawlock/pawl/internal/units"
 )
 
-// Renew implements driver.Backend. It hangs the claim on a new lease rather than
-// to begin the time of the old one anew. A leader that was frozen, and was
-// succeeded meanwhile, ends when it wakes the leases that it knows and takes for
-// expired, of which none may bear what is held. That also makes a renewal a
-// transaction: it is not made if somebody has deleted the key.
+// Renew implements driver.Backend. It moves the claim to a new etcd lease instead of sending a
+// keep-alive for the old one. If an etcd leader freezes and is replaced, then on waking it
+// revokes the leases that it knows and considers expired, so a held lock must not stay on such a
+// lease. The move is also a transaction, which fails if the key has been deleted.
 func (b *backend) Renew(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 	if err := driver.ValidateTTL("TTL", c.TTL, b.Traits()); err != nil {
 		return driver.Grant{}, err
