@@ -13,20 +13,21 @@ import (
 	"github.com/pawlock/pawl/fence"
 )
 
-// A Part is what a transaction needs to be fenced: conditions for its If, and
-// operations for its Then, of which there may be none.
+// A Part holds what you must add to your own transaction to fence it: conditions for its If, and
+// operations for its Then. Then may be empty.
 type Part struct {
 	If   []clientv3.Cmp
 	Then []clientv3.Op
 }
 
-// Check compares token with what etcd remembers of resource, and returns what makes a
-// transaction of the caller's write only if nothing greater has been seen by then:
+// Check compares token with the highest tokens recorded for resource. It returns a [Part] to add
+// to your own transaction, so that the transaction succeeds only if no later holder has written
+// in the meantime:
 //
 //	for {
 //		part, err := guard.Check(ctx, "invoice/42", token)
 //		if err != nil {
-//			return err // a *fence.StaleError, say
+//			return err // for example, a *fence.StaleError
 //		}
 //		resp, err := client.Txn(ctx).
 //			If(append(part.If, clientv3.Compare(clientv3.Value("invoice/42"), "=", "open"))...).
@@ -35,12 +36,12 @@ type Part struct {
 //		...
 //	}
 //
-// If the conditions are not met, either your own conditions failed, or another client has
-// raised the mark: call Check again to find out. Use each part in one transaction only.
-// If a transaction writes to several resources, it needs a part for each.
+// If the transaction does not succeed, either your own conditions failed, or another client has
+// recorded a higher token: call Check again to find out. Use each part in one transaction only. A
+// transaction that writes to several resources needs a part for each.
 //
-// It returns a [*fence.StaleError] or a [*fence.OtherLockError] if token must not
-// write; any other error says nothing about it.
+// Check returns a [*fence.StaleError] or a [*fence.OtherLockError] if token is rejected. No other
+// error means that the token is stale.
 func (g *Guard) Check(ctx context.Context, resource string, token pawl.Token) (Part, error) {
 	if err := fence.Validate(resource, token); err != nil {
 		return Part{}, err

@@ -1,5 +1,5 @@
-// Package fenceetcd guards what is in etcd: the check of the token, its memory and the
-// write are one transaction.
+// Package fenceetcd guards data in etcd. A single transaction checks the fencing token, records
+// it, and writes the data.
 //
 //	guard := fenceetcd.New(client, nil)
 //	...
@@ -8,9 +8,9 @@
 //		return nil
 //	})
 //
-// If you have a transaction with your own conditions, add the result of [Check] to it.
-// The locks may be in any store. If they are in the same etcd, there is a condition that
-// needs no mark: Held, of package etcd.
+// If you have a transaction with your own conditions, add the result of [Guard.Check] to it. The
+// locks may be in any store. If they are in the same etcd cluster as the data, you can use
+// etcd.Held instead, a condition that needs no stored tokens.
 package fenceetcd
 
 import (
@@ -25,22 +25,22 @@ import (
 	"github.com/pawlock/pawl/fence"
 )
 
-// Options say where the marks are. The zero value is sound.
+// Options configure a [Guard]. The zero value means the defaults.
 type Options struct {
-	// Prefix stands before the keys of all marks, which go on with %pawl/mark/ and
-	// the name of the resource. All who write to a resource have to agree on it.
+	// Prefix is prepended to the keys in which the guard records tokens. Such a key consists of Prefix,
+	// "%pawl/mark/" and the resource name. All writers of a resource must use the same prefix.
 	Prefix string
 }
 
-// A Guard guards what is in one etcd. Its marks are keys of the same etcd, on no lease,
-// and as durable as the data.
+// A Guard protects the data in one etcd cluster. It stores each resource's highest tokens (its
+// [fence.Mark]) in the same cluster, in a key without a lease, so they are as durable as the data.
 type Guard struct {
 	kv     clientv3.KV
 	prefix string
 }
 
-// New returns a guard of what is in the etcd of kv, which is a client, say. It does no
-// I/O. A nil kv panics; nil options mean the defaults.
+// New returns a guard for the data in kv, which is usually a *clientv3.Client. It does no I/O,
+// and panics if kv is nil. A nil o means the defaults.
 func New(kv clientv3.KV, o *Options) *Guard {
 	if kv == nil {
 		panic("fenceetcd: the client is nil")
@@ -52,19 +52,17 @@ func New(kv clientv3.KV, o *Options) *Guard {
 	return g
 }
 
-// Do implements [fence.Guard]. It reads the mark, and calls write, which queues its
-// changes with [Queue]. Then Do sends them in one transaction, on the condition that the
-// mark is still the same. If another token has been remembered meanwhile, Do compares
-// again. Either it sends the same changes once more, or it returns that the token is
-// stale.
+// Do implements [fence.Guard]. It checks token against the resource's recorded tokens, and calls
+// write, which queues its changes with [Queue]. Do then sends the changes in one transaction, on
+// the condition that the recorded tokens are unchanged. If they have changed, Do checks token
+// again, and either resends the same changes or rejects the token.
 //
-// If write fails, or panics, nothing is sent. An error of the transaction leaves open
-// whether it was made, unless the server says that it was not, of one with too many
-// operations say.
+// If write fails or panics, nothing is sent. If the transaction returns an error, it is unknown whether
+// it was applied, unless the server explicitly rejected it, for example for having too many operations.
 //
-// A proxy or the client of etcd may repeat the transaction. Then the changes may be made twice,
-// but never after those of a greater token. If such a token comes between the copies, Do returns
-// that the token is stale, although the first copy was made.
+// A proxy or the etcd client may resend the transaction. The changes may then be applied twice,
+// but never after a write with a higher token. If such a write lands between the two copies, Do
+// reports a stale token even though the first copy was applied.
 func (g *Guard) Do(ctx context.Context, resource string, token pawl.Token, write func(ctx context.Context) error) error {
 	inner, err := fence.Enter(ctx, g, resource, token)
 	if err != nil {
@@ -98,12 +96,12 @@ func (g *Guard) Do(ctx context.Context, resource string, token pawl.Token, write
 	}
 }
 
-// Queue adds operations to the write of the [Guard.Do] that ctx is inside of. It sends
-// nothing, and so a write that depends on what it has read, or on its answer, is made
-// with [Check] instead. It may be called concurrently.
+// Queue adds operations to the transaction of a [Guard.Do] call. Pass the context that Do gave to the
+// write function. Queue sends nothing itself, so use [Guard.Check] instead if your write is conditional
+// on data that it has read, or needs the transaction's response. Queue is safe for concurrent use.
 //
-// Outside of a Do, or when its write has ended, Queue panics: the operations would be
-// lost.
+// Queue panics if it is called outside Do, or after the write function has returned, because the
+// operations would be lost.
 func Queue(ctx context.Context, ops ...clientv3.Op) {
 	q, ok := ctx.Value(queueKey{}).(*queue)
 	if !ok {
