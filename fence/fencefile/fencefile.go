@@ -1,5 +1,5 @@
-// Package fencefile guards resources of one machine, among processes: what
-// scripts write, say. It keeps its marks in a file.
+// Package fencefile guards resources that processes on one machine share, such as files written
+// by scripts. It records the highest fencing tokens in a file.
 //
 //	guard, err := fencefile.New("/var/lib/invoices/fence")
 //	...
@@ -7,7 +7,7 @@
 //		return exec.CommandContext(ctx, "rsync", "-a", "new/", "/srv/invoices").Run()
 //	})
 //
-// pawl fence check does the same for a shell.
+// In a shell script, use the command "pawl fence check" instead.
 package fencefile
 
 import (
@@ -25,16 +25,18 @@ import (
 	"github.com/pawlock/pawl/internal/inuse"
 )
 
-// A Guard keeps its marks in a file. Any number of processes, and of goroutines,
-// may use the same one. A file above 32 MiB is read only if it ends as a file of marks does.
+// A Guard records each resource's highest tokens in a file, which any number of processes and
+// goroutines may share. It refuses to read a file larger than 32 MiB unless the end of that file
+// is in the guard's format.
 type Guard struct{ path string }
 
-// New returns a guard with its marks in the file path, which is made by the first
-// write; its directory must exist. The file must have one name: a symbolic link is
-// refused, and a hard link must not be made. Beside the file lies path.lock, which is
-// locked while a write is under way and must not be removed. Only those who may write
-// path.lock can lock it. The directory has to be on a local disk: elsewhere other
-// machines may not see the lock, which is [pawl.ErrUnsupported].
+// New returns a guard that records tokens in the file at path. The first write creates the file,
+// but its directory must exist. The file must have only one name: New rejects a symbolic link,
+// and you must not create hard links to it.
+//
+// During a write the guard locks a second file, path + ".lock", which you must not remove.
+// Locking it requires write permission. The directory must be on a local disk, because other
+// machines might not see the file lock. Otherwise New returns [pawl.ErrUnsupported].
 func New(path string) (*Guard, error) {
 	if path == "" {
 		return nil, &pawl.FieldError{Field: "path", Why: "is empty: name the file in which the guard stores its tokens"}
@@ -64,12 +66,13 @@ func New(path string) (*Guard, error) {
 	return &Guard{path}, nil
 }
 
-// Do implements [fence.Guard]. All writes under one file take turns, whatever the
-// resource; where that is too few give each resource a file of its own. The token
-// is on disk before write begins, and stays there if write fails.
+// Do implements [fence.Guard]. All writes that use the same token file are serialized, even for
+// different resources. For more concurrency, give each resource its own file. The token is
+// flushed to disk before write is called, and stays recorded if write fails with any error but
+// [fence.ErrNotWritten].
 //
-// If a process is killed, it gives its turn away at once, but its children may go on
-// writing. Pass them the file of [LockFromContext], and they keep the turn.
+// If a process is killed, its file lock is released immediately, although its child processes may
+// still be writing. To keep the lock until they exit, pass them the file from [LockFromContext].
 func (g *Guard) Do(ctx context.Context, resource string, token pawl.Token, write func(ctx context.Context) error) error {
 	inner, err := fence.Enter(ctx, g, resource, token)
 	if err != nil {
@@ -197,10 +200,10 @@ type (
 	lockKey struct{}
 )
 
-// LockFromContext returns the locked file of the innermost Do around ctx. The file stays
-// locked until all processes that have it open have ended or closed it. Pass it to a
-// command as one of exec.Cmd's ExtraFiles: then the command keeps the turn even if this
-// process is killed. Do not close the file. On Windows a command can't keep the turn.
+// LockFromContext returns the lock file of the innermost [Guard.Do] that ctx derives from. The
+// file stays locked until all processes that have it open have exited or closed it. If you pass
+// it to a command in exec.Cmd's ExtraFiles, the command keeps the lock even if this process is
+// killed. That does not work on Windows. Do not close the file.
 func LockFromContext(ctx context.Context) (*os.File, bool) {
 	f, ok := ctx.Value(lockKey{}).(*os.File)
 	return f, ok
