@@ -6,8 +6,8 @@ import (
 	"github.com/pawlock/pawl"
 )
 
-// A Transport gives each request the token that its context carries, which is that
-// of the lease under whose context it is sent:
+// A Transport adds the Fencing-Token header to each request. It takes the token from the
+// request's context, which carries one if it derives from a lease's context:
 //
 //	client := &http.Client{Transport: &fencehttp.Transport{}}
 //	...
@@ -21,17 +21,16 @@ import (
 //			return err // a *fence.StaleError if the lock was lost
 //		}
 //		if resp.StatusCode >= 300 {
-//			return errors.New(resp.Status) // nor is any of these a success
+//			return errors.New(resp.Status) // Refusal does not report other failures
 //		}
 //		return nil
 //	})
 //
-// A request whose context carries no token goes out as it is, and so does one that
-// has the field already: the server decides what it wants. The zero Transport is
-// ready for use.
+// A request is sent unchanged if its context carries no token, or if it already has the header.
+// The server decides whether to accept it. The zero Transport is ready for use.
 type Transport struct {
-	// Resource names what r writes to, as the server does. Default: the path of
-	// the URL.
+	// Resource returns the name of the resource that r writes to. It must agree with the server's
+	// [Options].Resource. Default: the URL's path.
 	Resource func(r *http.Request) string
 
 	// Base sends the requests. Default [http.DefaultTransport].

@@ -1,10 +1,10 @@
-// Package fencehttp carries fencing tokens over HTTP: a client whose requests bear
-// the token of their context, and a server that hands it to a guard.
+// Package fencehttp carries fencing tokens over HTTP. On the client, [Transport] puts the token
+// from a request's context into a header. On the server, the [Guard] middleware checks it.
 //
 //	POST /invoices/42 HTTP/1.1
 //	Fencing-Token: /invoices/42 invoices:x:1795961589956265
 //
-// A request whose token is stale is answered with 412, and not served.
+// A request with a stale token is rejected with status 412.
 package fencehttp
 
 import (
@@ -18,12 +18,12 @@ import (
 	"github.com/pawlock/pawl/fence"
 )
 
-// Header is the name of the field. Its value is the resource, a space, and the
-// token, each with the bytes escaped that are no visible ASCII, and % and the
-// comma, as %XX.
+// Header is the name of the HTTP header that carries the token. Its value is the resource name, a
+// space, and the token. In both parts, percent signs, commas and all bytes other than visible
+// ASCII are escaped as %XX.
 const Header = "Fencing-Token"
 
-// Set puts the field into the header of a request.
+// Set sets the Fencing-Token header in h for the given resource and token.
 func Set(h http.Header, resource string, token pawl.Token) {
 	h.Set(Header, escape(resource)+" "+escape(token.String()))
 }

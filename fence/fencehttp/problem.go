@@ -68,10 +68,10 @@ func (p problem) write(w http.ResponseWriter) {
 
 var errTooLong = errors.New("the body is too long")
 
-// Refusal returns the [*fence.StaleError] or [*fence.OtherLockError] in resp. If resp is
-// a refusal by its status and type, but its body can't be read, Refusal returns another
-// error. For every other response it returns nil, and does not read the body. That is not
-// success: check the status too.
+// Refusal returns a [*fence.StaleError] or a [*fence.OtherLockError] if resp says that the
+// server's guard rejected the token. It reads the body only if the status and content type match
+// such a rejection, and returns another error if that read fails. For every other response it
+// returns nil. That does not mean success: check the status too.
 func Refusal(resp *http.Response) error {
 	kind, _, err := mime.ParseMediaType(resp.Header.Get("Content-Type"))
 	if err != nil || kind != "application/problem+json" || resp.StatusCode != http.StatusPreconditionFailed && resp.StatusCode != http.StatusConflict {

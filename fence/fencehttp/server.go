@@ -13,74 +13,68 @@ import (
 	"github.com/pawlock/pawl/fence"
 )
 
-// Options say how a server is guarded. The zero value is sound.
+// Options configure [Guard]. The zero value means the defaults.
 type Options struct {
-	// Resource returns the name of the resource that r writes to. If the request names
-	// another resource in its field, it is malformed. If several URLs write to the same
-	// resource, return the same name for all of them, also with and without a slash at
-	// the end. Otherwise a stale request passes on the other URL. An empty name means
-	// that there is no such resource, and the request is malformed. Default: the path of
-	// the URL.
+	// Resource returns the name of the resource that r writes to, or "" if there is no such resource.
+	// The request is rejected as malformed if the name is empty, or differs from the one in its
+	// Fencing-Token header. If several URLs write to the same resource, for example with and without
+	// a trailing slash, return the same name for all of them. Otherwise a stale request can get
+	// through on another URL. Default: the URL's path.
 	Resource func(r *http.Request) string
 
-	// Lock names the lock that protects what r writes to. A token of any other lock is
-	// refused with 409, and the guard is not asked. Default: the lock whose token the
-	// resource saw first, so that whoever writes first chooses it.
+	// Lock returns the key of the lock that protects r's resource. A token from any other lock is rejected
+	// with 409, without calling the guard. By default the first write to a resource determines its lock.
 	Lock func(r *http.Request) string
 
-	// Reads has the resource see the token of a GET or HEAD before that is served, if it
-	// has the field, as those of a [Transport] do. From then on a late request of an
-	// earlier hold is refused, so that what was read stays true until it is written back:
-	// see [fence.Raise]. A read is refused then as a write is, also one under the lock of
-	// something else. Without a field it is served as ever.
+	// Reads makes the guard also record the token of a GET or HEAD request before serving it. Delayed
+	// requests from earlier holders are rejected from then on, which makes a read-modify-write safe:
+	// see [fence.Raise]. Such a read is rejected like a write if its token is stale or belongs to an
+	// unrelated lock. A [Transport] sends the Fencing-Token header with reads too. A read without
+	// that header is served unchecked.
 	Reads bool
 
-	// MaxBody bounds what the answer to a guarded request may hold, in bytes: it is
-	// kept until the write is completed. An answer that is longer fails the write.
-	// Default 16 MiB.
+	// MaxBody is the largest response body, in bytes, for a guarded request. The response is buffered
+	// until the write completes, and a larger one fails the write. Default 16 MiB.
 	MaxBody int
 }
 
-// Guard returns a handler that serves a request by next, inside the Do of guard,
-// if its token is not stale. Requests with a safe method (GET, HEAD, OPTIONS,
-// TRACE) write nothing, and go to next unguarded, but see [Options].Reads. The others are answered with a
-// problem, as application/problem+json, and not served by next,
+// Guard returns middleware that checks each request's fencing token, and calls next inside
+// guard.Do. Requests with a safe method (GET, HEAD, OPTIONS, TRACE) go to next unchecked, but see
+// [Options].Reads. A rejected request gets an application/problem+json response with one of these
+// statuses:
 //
 //   - 412 if the token is stale
 //   - 409 if the resource is protected by another lock
 //   - 428 if there is no token
-//   - 400 if the field is malformed, or names another resource than the request
+//   - 400 if the Fencing-Token header is malformed, or names the wrong resource
 //   - 503 if the guard has failed
 //
-// The field is a claim, not a credential. A client that makes up a large number shuts out
-// all real holders, so let in only clients that may write: authenticate requests before
-// they come here.
+// The token is not a credential, and can be forged. A client that sends a made-up large number locks
+// out all real holders, so authenticate and authorize requests before they reach this handler.
 //
-// The context of the request that next gets carries the token, see
-// [pawl.TokenFromContext], for what it guards elsewhere and for requests of its own.
+// The request context that next receives carries the token (see [pawl.TokenFromContext]), so next
+// can use it with other guards and in outgoing requests.
 //
-// The check and the write are one step if next writes under the context of its request,
-// as far as guard can do that. With a fencesql guard those are writes in the transaction
-// of the context. With a [fence.Memory] those are all writes, if all writes to the
-// resource use guards that share it. Writes elsewhere are not protected, nor writes in
-// the background after next has returned.
+// The token check is atomic with the writes that next makes using the request's context, as far
+// as the guard supports that. A fencesql guard covers writes in the context's transaction. A
+// [fence.Memory] covers all writes, provided that every writer of the resource uses the same
+// Memory. Other writes are not protected, nor are background writes after next has returned.
 //
-// The guards of fenceredis and fenceetcd must know the write before they compare tokens.
-// So they may call next for a stale token. Then nothing that next has queued is sent, and
-// its answer is dropped.
+// The fenceredis and fenceetcd guards collect the changes before their final token check, so they
+// may call next for a stale token. In that case nothing that next has queued is applied, and its
+// response is discarded.
 //
-// The answer of next is sent after the guard has completed the write. If next answers
-// with a status of 400 or more, the write has failed. Its changes in a transaction are
-// rolled back, and its answer is still sent. If the guard fails after next has answered,
-// for example at the commit, the answer is 503. Then it is unknown whether the data was
-// written.
+// The response from next is buffered, and sent after the guard has completed the write. A status
+// of 400 or more counts as a failed write: changes in a transaction are rolled back, and the
+// response is still sent. If the guard fails after next has returned, for example at the commit,
+// the client gets 503, and it is unknown whether the data was written.
 //
-// Some answers say that next has not carried the request out: 401, 403, 404, 405 and 410,
-// and the redirects 301, 307 and 308. Then changes in a transaction are rolled back, and
-// the guard forgets the token, see [fence.ErrNotWritten]. So URLs that lead nowhere take
-// no memory. With Reads they do: let Resource return "" for them.
+// The statuses 401, 403, 404, 405 and 410, and the redirects 301, 307 and 308, mean that next did
+// not execute the request. Changes in a transaction are then rolled back, and the token is not
+// recorded (see [fence.ErrNotWritten]), so requests for nonexistent URLs use no storage. With
+// [Options].Reads, reads of such URLs do use storage, unless Resource returns "" for them.
 //
-// Next can't stream, and can't hijack the connection.
+// The next handler can't stream its response or hijack the connection.
 //
 // A nil opts means the defaults. A nil guard or next panics.
 //
