@@ -1,5 +1,5 @@
-// Package fenceredis guards what is in Redis: one script checks the token, remembers
-// it, and runs the commands that write.
+// Package fenceredis guards data in Redis. A single Lua script checks the fencing token, records
+// it, and runs your write commands.
 //
 //	guard := fenceredis.New(goredis.NewNode(rdb))
 //	...
@@ -8,7 +8,7 @@
 //		return nil
 //	})
 //
-// The server may be that of the locks, or another.
+// The data and the locks need not be on the same server.
 package fenceredis
 
 import (
@@ -29,22 +29,21 @@ var script string
 // sha is that of the script. Nothing changes it.
 var sha = scriptsum.Of(script)
 
-// An Evaluator runs scripts on a Redis server: what goredis.NewNode returns, or
-// whatever else does as the interface of the same name in package redis says.
+// An Evaluator runs Lua scripts on a Redis server. Use the result of goredis.NewNode, or any
+// other implementation that follows the contract of Evaluator in pawl's redis package.
 type Evaluator interface {
 	EvalSHA(ctx context.Context, sha string, keys []string, args ...any) (any, error)
 	Eval(ctx context.Context, script string, keys []string, args ...any) (any, error)
 }
 
-// A Guard guards what is on one Redis server, or in one cluster. Its marks are
-// there too, without an expiry, and are as durable as the data: replicated with
-// it, lost with it. They must not be evicted: the server needs the policy
-// noeviction, or one that evicts keys with an expiry alone. If a mark is missing and the
-// server's INFO shows that it may have been evicted, Do returns [pawl.ErrUnsupported].
+// A Guard protects the data on one Redis server or cluster. It stores each resource's highest
+// tokens (its [fence.Mark]) there too, in a key without an expiry, which is replicated or lost
+// together with the data. These keys must not be evicted, so set maxmemory-policy to noeviction
+// or to a volatile-* policy. If such a key is missing, and the server's INFO shows that it may
+// have been evicted, Do returns [pawl.ErrUnsupported].
 type Guard struct{ on Evaluator }
 
-// New returns a guard of what is on the server of e. It does no I/O. A nil e
-// panics.
+// New returns a guard for the data on e's server. It does no I/O, and panics if e is nil.
 func New(e Evaluator) *Guard {
 	if e == nil {
 		panic("fenceredis: the evaluator is nil")
@@ -52,18 +51,17 @@ func New(e Evaluator) *Guard {
 	return &Guard{on: e}
 }
 
-// Do implements [fence.Guard]. It calls write, which says with [Queue] what is to be
-// written; nothing has been sent until then. If write returns nil the check and the
-// commands go to the server in one request, and no other request comes in between. So
-// write is called for a stale token, too; nothing that it queued is run then. If write fails, or panics, nothing is sent.
+// Do implements [fence.Guard]. It first calls write, which queues its commands with [Queue]. If
+// write returns nil, Do sends the token check and the commands in one request, which runs
+// atomically. This means that write is called even for a stale token, but its commands are then
+// not run. If write fails or panics, nothing is sent.
 //
-// As in a MULTI, a command that fails undoes none of those before it: the error is
-// that of the command, and its token is remembered. An error of the connection
-// leaves open whether the commands were run.
+// As in MULTI, a failing command does not undo the commands before it. Do returns that command's error,
+// and the token stays recorded. After a connection error it is unknown whether the commands ran.
 //
-// In a cluster the mark must be in the slot of the keys. Give the resource and the keys
-// the same hash tag. Or name the resource like the key that is written: then the key must
-// not contain a }, except at the end of a hash tag.
+// In Redis Cluster, the key that records the tokens must be in the same slot as the keys that you
+// write. Either give the resource name and the keys the same hash tag, or use the written key as the
+// resource name. In the second case the key must not contain a }, except at the end of a hash tag.
 func (g *Guard) Do(ctx context.Context, resource string, token pawl.Token, write func(ctx context.Context) error) error {
 	inner, err := fence.Enter(ctx, g, resource, token)
 	if err != nil {

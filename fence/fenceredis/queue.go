@@ -15,20 +15,20 @@ import (
 // maxWords is how many words a command may have: a script can't take many more.
 const maxWords = 4000
 
-// A Reply is the answer to a command.
+// A Reply receives the result of a command that was passed to [Queue].
 type Reply struct {
-	// Value is what the server said, once the Do has returned nil: an int64, a
-	// string, an []any of these, or nil.
+	// Value is the server's reply: an int64, a string, an []any of these, or nil. It is valid after
+	// [Guard.Do] has returned nil.
 	Value any
 }
 
-// Queue adds a command to the write of the [Guard.Do] that ctx is inside of: its
-// words, which are strings, ints, int64s and uint64s. Keys are all keys among them,
-// which a cluster has to know. Queue sends nothing, and so a command can't use what
-// another returns; it can be called concurrently.
+// Queue adds a command to a [Guard.Do] call. Pass the context that Do gave to the write function.
+// words are the command's name and arguments, each a string, int, int64 or uint64. keys must list
+// every key among them, because Redis Cluster needs to know them. Queue sends nothing itself, so
+// a command can't use the result of another. It is safe for concurrent use.
 //
-// Outside of a Do, or when its write has ended, Queue panics: the command would be
-// lost.
+// Queue panics if it is called outside Do, or after the write function has returned, because the
+// command would be lost.
 func Queue(ctx context.Context, keys []string, words ...any) *Reply {
 	q, ok := ctx.Value(queueKey{}).(*queue)
 	if !ok {
