@@ -1,5 +1,5 @@
-// Package fencetest is the conformance suite of guards: what every
-// [fence.Guard] promises, as tests. Each subtest of [Run] is a promise.
+// Package fencetest is the conformance suite for implementations of [fence.Guard]. Each subtest
+// of [Run] checks one guarantee.
 package fencetest
 
 import (
@@ -15,49 +15,46 @@ import (
 	"github.com/pawlock/pawl/fence"
 )
 
-// A Harness gives the suite what the interface of a guard can't.
+// A Harness tells the suite how to set up and test a guard implementation.
 type Harness struct {
-	// New readies a store for t: a new one, or one that other tests use at
-	// the same time, since no two tests use the same resources.
+	// New prepares a store for t. The store may be new, or shared with concurrent tests, because no
+	// two tests use the same resources.
 	New func(t *testing.T) Store
 
-	// Wrap runs one test, in a bubble say: synctest.Test for a store in this
-	// process. Default: it is just called.
+	// Wrap, if set, is called to run each test. For an in-process store, you can pass synctest.Test
+	// to use virtual time.
 	Wrap func(t *testing.T, test func(*testing.T))
 
-	// Patience is how long a guard may take for what nobody else holds up. Default
-	// a minute.
+	// Patience is the timeout for each test, after which the guard is considered hung. Default one minute.
 	Patience time.Duration
 
-	// Skip names promises that the guard can't keep, each with the reason. The
-	// documentation of the guard must say the same.
+	// Skip maps the names of guarantees that the guard does not provide (see [Promises]) to the
+	// reason. The guard's documentation must state the same limits.
 	Skip map[string]string
 }
 
-// A Store is what a guard guards.
+// A Store gives the suite access to the guard under test and to the data that it protects.
 type Store struct {
-	// Guard returns a guard of the store. Each call is another process, as far as
-	// that can be had.
+	// Guard returns a guard for the store. As far as possible, each call should return an independent
+	// instance, as a separate process would have.
 	Guard func() fence.Guard
 
-	// Append adds value to what resource holds. It is called in the write of a Do,
-	// under its context.
+	// Append appends value to the resource's data. It is called from the write function of a guard's
+	// Do, with that function's context.
 	Append func(ctx context.Context, resource, value string) error
 
-	// Read returns what was appended to resource, in order, by writes that have
-	// taken place.
+	// Read returns the values appended to resource, in order. It includes only writes that took effect.
 	Read func(resource string) []string
 
-	// Undo says that a write that fails leaves nothing.
+	// Undo is true if the changes of a failed write are rolled back or never applied.
 	Undo bool
 
-	// Transient reports whether err is how the store asks to try again, as
-	// databases do when they have let two transactions run into each other. It is
-	// nil for a store that never does.
+	// Transient reports whether err is retryable, such as a database deadlock or serialization
+	// failure. Leave it nil if the store has no such errors.
 	Transient func(err error) bool
 }
 
-// Run tests the guards of h, one subtest per promise.
+// Run tests the guard that h describes, with one subtest for each guarantee.
 func Run(t *testing.T, h Harness) {
 	for name := range h.Skip {
 		if !slices.Contains(Promises(), name) {
