@@ -12,29 +12,30 @@ import (
 	"github.com/pawlock/pawl/internal/backlog"
 )
 
-// maxBatch limits how long one write keeps the record locked.
+// maxBatch is the most requests in one write. It limits how long the record stays locked.
 const maxBatch = 256
 
-// A crowd is the goroutines of a backend that use one key. They take turns before they open its
-// record, so they need few descriptors. The one that writes also writes for the others.
+// A crowd is the state shared by a backend's goroutines that use the same key. They take turns to
+// open the key's record, so they need few file descriptors. The goroutine whose turn it is to
+// write also applies the pending requests of the others, as one batch.
 type crowd struct {
 	users            int           // guarded by crowds.mu
-	writing, looking chan struct{} // each has a value during a turn
+	writing, looking chan struct{} // semaphores of size 1, for writing and for reading the record
 	waiters          backlog.Waiters
 
 	mu      sync.Mutex
 	pending []*request // guarded by mu
 }
 
-// A request is a change of a line.
+// A request is one operation that changes a key's holders or waiters.
 type request struct {
 	acquires string // the ID of the claim, if this is an Acquire
 	op       func(*line, *backlog.Edit, driver.Instant) error
-	err      error // counts when done is closed
+	err      error // valid once done is closed
 	done     chan struct{}
 }
 
-// submit has r applied to the line of key, and returns its error.
+// submit applies r to the record of key, possibly in another goroutine's batch, and returns r's error.
 func (b *backend) submit(ctx context.Context, key string, r *request) error {
 	if err := driver.ValidateKey(key); err != nil {
 		return err
@@ -57,13 +58,14 @@ func (b *backend) submit(ctx context.Context, key string, r *request) error {
 	return r.err
 }
 
-// write applies first, and the requests of its kind that wait once the record is locked. Grants
-// are on disk before anybody hears of them.
+// write locks the record, and applies the request first together with the pending requests that
+// [crowd.fill] selects. Grants are flushed to disk before any request is marked as done.
 func (b *backend) write(ctx context.Context, key string, c *crowd, first *request) {
 	var edit *backlog.Edit
 	batch, acquires := []*request{first}, first.acquires != ""
-	// The batch is complete before the record and the clock are read. A holder counts its TTL from
-	// when it sent its request. If that request joined later, its claim would end too early.
+	// The batch must be complete before the record and the clock are read. A holder counts its TTL
+	// from when it sent its request. If a request could join after the clock was read, its claim
+	// would expire in the record earlier than the holder expects.
 	fill := func() { batch = c.fill(batch) }
 	found, failed := b.update(ctx, key, acquires, fill, func(l *line, now driver.Instant) (granted bool) {
 		edit = c.waiters.Edit(&l.Line, l.backlogs, now)
@@ -83,17 +85,18 @@ func (b *backend) write(ctx context.Context, key string, c *crowd, first *reques
 	}
 	for _, r := range batch {
 		if !found && errors.Is(r.err, driver.ErrLost) {
-			r.err = &driver.LostError{Reason: driver.Deleted} // the line itself can't know that
+			r.err = &driver.LostError{Reason: driver.Deleted} // op saw an empty line, and could not tell that the file is missing
 		}
 		r.err = cmp.Or(failed, r.err)
 		close(r.done)
 	}
 }
 
-// awaitTurn reports whether r has got the turn to write. If not, it is done, or ctx has ended.
+// awaitTurn waits for the caller's turn to write. It returns false if another goroutine's batch
+// completes r first, or if ctx is done.
 func (c *crowd) awaitTurn(ctx context.Context, r *request) bool {
 	select {
-	case c.writing <- struct{}{}: // a release that need not wait needs no time either
+	case c.writing <- struct{}{}: // tried first, so that an uncontended release succeeds even if ctx is done
 		return true
 	default:
 	}
@@ -106,8 +109,8 @@ func (c *crowd) awaitTurn(ctx context.Context, r *request) bool {
 	return false
 }
 
-// fill adds pending requests to batch. Acquires stay apart: on a full disk they fail, and a
-// renewal must not fail with them.
+// fill moves pending requests into batch. Acquires are never batched with other requests, because
+// they fail on a full disk, and a renewal must not fail with them.
 func (c *crowd) fill(batch []*request) []*request {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -132,7 +135,7 @@ func (c *crowd) withdraw(r *request) bool {
 	return i >= 0
 }
 
-// crowds has the crowd of each key that is in use. The zero value has none.
+// crowds maps each key that is in use to its [crowd]. The zero value is ready for use.
 type crowds struct {
 	mu   sync.Mutex
 	keys map[string]*crowd // guarded by mu

@@ -7,9 +7,8 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// A DamageError says that a record is damaged. Nothing is granted on its key until you
-// move the file away. errors.Is(err, driver.ErrRefused) is true for it, and so is
-// [driver.Final].
+// A DamageError reports a corrupt record file. Its key can't be locked until you move the file away.
+// The error matches driver.ErrRefused with errors.Is, and [driver.Final] returns true for it.
 type DamageError struct {
 	Path string // of the record file
 	Why  string
@@ -26,5 +25,5 @@ func (e *DamageError) Error() string {
 // Unwrap returns driver.ErrRefused, for errors.Is.
 func (e *DamageError) Unwrap() error { return driver.ErrRefused }
 
-// Is reports whether target is driver.ErrUnsupported: another attempt does not help.
+// Is reports whether target is driver.ErrUnsupported, which marks the error as not retryable.
 func (e *DamageError) Is(target error) bool { return target == driver.ErrUnsupported }

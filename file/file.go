@@ -1,56 +1,48 @@
 // Package file keeps locks in a directory of one machine. Processes that use
 // the same directory exclude each other, without a server.
 //
-// # What it promises
+// # Guarantees
 //
-//   - Among all processes under one kernel that use the directory, containers
-//     included: locks are exclusive, waiters are served in order of arrival, and
-//     fencing tokens rise.
-//   - If a process is killed with kill -9, the record is as it was before the
-//     operation, or as it should be after it. A token is on disk before the grant
-//     with it returns. So tokens go on rising after a crash of the machine, even if
-//     its wall clock is wrong afterwards.
-//   - Claims expire on the boot clock, which counts the time that the machine
-//     sleeps, and which nobody can set. A reboot ends the claims of the processes that it has
-//     ended.
-//   - Periods, detached leases and the claims of package serve are persistent, and outlive a
-//     reboot or a power cut: see [driver.Claim].Persist. After a reboot, a period goes on by
-//     the wall clock. A claim whose holder may still work counts only the time since the boot, so
-//     a wrong wall clock never gives two holders. Versions before 0.4.0 refuse a key that has a
-//     persistent claim.
-//   - If a waiting process is killed, it loses its place at once. If a holder is
-//     killed, its claim stays until the TTL ends, because processes that it started
-//     may still work.
+//   - Among all processes under one kernel that use the directory, containers included, locks are
+//     exclusive, waiters are served in FIFO order, and fencing tokens increase monotonically.
+//   - Each key's state is in one file, its record. Updates are atomic, even if a process is
+//     killed with kill -9. A token is flushed to disk before it is returned, so tokens keep
+//     increasing after a machine crash, even if the wall clock is wrong afterwards.
+//   - Claims expire on the boot clock, which keeps running while the machine sleeps, and can't be
+//     set. A reboot drops the claims of the processes that it killed.
+//   - Run-once periods, detached leases and locks taken through package serve are persistent:
+//     they survive a reboot or a power cut. See [driver.Claim].Persist. After a reboot, the rest
+//     of a period is measured on the wall clock. If a claim's holder may still be working, the
+//     downtime does not count towards its TTL, so a wrong wall clock never causes two holders.
+//     Versions before 0.4.0 reject a key that has a persistent claim.
+//   - A killed waiter loses its place in the queue immediately. A killed holder keeps the lock
+//     until its TTL expires, because its child processes may still be working.
 //   - A damaged record is an error that names the file, never a free lock.
 //
-// # What it does not promise
+// # Limits
 //
-//   - It is for local file systems only. On a shared file system nobody can know
-//     whether two machines, or a machine and its guest, exclude each other. New
-//     refuses those that it recognises: NFS, SMB, 9P, FUSE and others. The file
-//     system must have hard links.
+//   - Only local file systems are supported. On a shared file system there is no way to tell whether
+//     two machines, or a host and its guest, exclude each other. New rejects the shared file systems
+//     that it recognises: NFS, SMB, 9P, FUSE and others. The file system must support hard links.
 //   - If you delete the directory, or a record in it, you free locks that are in
 //     use. The holders learn that only when they renew. New tokens are above the old
 //     ones only if the wall clock is right.
-//   - If a process is stopped in the middle of an operation (SIGSTOP, a debugger),
-//     others can't use that key until it goes on or dies. They get an error, and
-//     nobody gets the lock.
+//   - If a process is suspended in the middle of an operation (SIGSTOP, a debugger), other processes
+//     can't use that key until it resumes or dies. They get an error, and nobody gets the lock.
 //   - The directory is created for its owner alone (0700). Several users can share
 //     locks in a directory of their group (2770). Everybody who may write to the
 //     directory can take, break and damage every lock in it.
 //   - A disk that lies about flushes can lose tokens. A disk that writes only half
 //     of a sector of 512 bytes damages the record.
 //
-// Each key has a record of 4 KiB or more, with at most 1 GiB of claims.
-// When new records are made, those that nobody
-// has used for a day are removed, some hundred at a time. Their tokens are remembered. On
-// Windows they stay.
+// Each key has a record of 4 KiB or more, with at most 1 GiB of claims. Creating records also
+// cleans up those that have been unused for a day, some hundred at a time. The tokens of such a
+// key still keep increasing. On Windows, records are never removed.
 //
 // # When a record is damaged
 //
-// Every operation on its key returns a [*DamageError] until you move the file away. Then
-// the claims in it are forgotten. So first stop the programs that use the key, or wait
-// for the longest of their TTLs.
+// Every operation on its key returns a [*DamageError] until you move the file away. That discards the
+// claims in it, so first stop the programs that use the key, or wait for the longest of their TTLs.
 package file
 
 import (

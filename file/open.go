@@ -6,7 +6,7 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// Opener returns the opener of file:///dir, and on Windows also of file:///C:/dir.
+// Opener returns the opener for file:///dir URLs. On Windows it also accepts file:///C:/dir.
 func Opener() storeurl.Opener {
 	return storeurl.Opener{
 		Schemes: []storeurl.Scheme{

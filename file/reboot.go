@@ -8,13 +8,14 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// persistent reports whether e must outlive a reboot. A place in the queue never does.
+// persistent reports whether e must survive a reboot. Only holders can; waiters never do.
 func persistent(e driver.Entry) bool { return e.Held && e.Claim.Persist }
 
 // persistent reports whether l has a claim that must outlive a reboot.
 func (l *line) persistent() bool { return slices.ContainsFunc(l.Entries, persistent) }
 
-// persistKept lets the claim id outlive a reboot, if it was released with a Keep.
+// persistKept marks the claim id as persistent if it stays in the record after its release, as
+// requested by [driver.Claim].Keep.
 func (l *line) persistKept(id string) {
 	for i := range l.Entries {
 		if e := &l.Entries[i]; e.Kept && e.Claim.ID == id {
@@ -23,10 +24,10 @@ func (l *line) persistKept(id string) {
 	}
 }
 
-// carryOver brings l from the earlier boot of h into this one. It drops the claims whose
-// processes have ended with that boot, and moves the others to the present clock.
+// carryOver adjusts l, which was written with header h before a reboot. It drops the claims whose
+// processes the reboot killed, and converts the times of the others to this boot's clock.
 func (l *line) carryOver(h header, now driver.Instant) {
-	// A period of an older client is kept, but not persistent.
+	// Older clients write a run-once period with Kept but without Persist. It must survive too.
 	l.Entries = slices.DeleteFunc(l.Entries, func(e driver.Entry) bool { return !persistent(e) && !e.Kept })
 	if len(l.Entries) == 0 {
 		l.Notices = nil
@@ -38,7 +39,7 @@ func (l *line) carryOver(h header, now driver.Instant) {
 	}
 	for i := range l.Entries {
 		e, passed := &l.Entries[i], certain
-		if e.Kept || e.Claim.Local { // nobody works under it, so a wrong clock can't give two holders
+		if e.Kept || e.Claim.Local { // no process still works under this claim, so a wrong clock can't cause two holders
 			passed = byWall
 		}
 		e.Since, e.Expires = move(e.Since, passed), move(e.Expires, passed)
@@ -48,18 +49,19 @@ func (l *line) carryOver(h header, now driver.Instant) {
 	}
 }
 
-// A wall clock that has gone back by more than resetWall was reset, and tells nothing.
+// If the wall clock has gone back by resetWall or more, it is assumed to have been reset, and is
+// ignored.
 const resetWall = 24 * time.Hour
 
 // passedSince returns the time that has certainly passed since h was written in an earlier boot,
 // and the time that has passed if the wall clock is right.
 //
-// Only the time since this boot is certain. The wall clock can make that smaller, because the
-// clock of a new boot may have begun before h was written. That happens if a disk moves to a
-// machine that runs already, or if a container gets a new name for the boot at each start.
+// At most the time since this boot is certain. If the wall clock shows less, the smaller value is
+// used, because this boot's clock may have started before h was written. That happens if a disk
+// is moved to a running machine, or if a container gets a new boot ID at each start.
 func passedSince(h header, now driver.Instant) (certain, byWall time.Duration) {
 	byWall = now.Wall.Sub(time.UnixMicro(h.wall))
-	if !h.persistent || byWall <= -resetWall { // only a persistent header has a date
+	if !h.persistent || byWall <= -resetWall { // only a persistent header has a wall-clock time
 		return now.Clock, now.Clock
 	}
 	byWall = min(max(0, byWall), math.MaxInt64/2) // the caller's sums must not overflow

@@ -25,11 +25,10 @@ type recordFile struct {
 	body   []byte
 }
 
-// update applies op to the line of key, and writes the result, while it holds the lock of
-// the record. If there is no record, it makes one if create is set. Otherwise op gets an
-// empty line, nothing is written, and found is false. If op returns true, the result is
-// on disk before update returns. Whenever update has got the lock, it calls locked before it
-// reads anything.
+// update locks the record of key, applies op to its holders and waiters, and writes the result. A
+// missing record is created if create is set. Otherwise op gets an empty line, nothing is
+// written, and found is false. If op returns true, the result is flushed to disk before update
+// returns. Each time update gets the file lock, it calls locked before it reads anything.
 //
 // If errors.Is(err, driver.ErrRefused) is false, we can't know whether the result was
 // written.
@@ -55,7 +54,7 @@ func (b *backend) update(ctx context.Context, key string, create bool, locked fu
 		}
 		locked()
 		err = b.apply(r, key, op)
-		gone := r.gone() // it was removed before we had the lock, or by somebody who needs no lock
+		gone := r.gone() // the file was deleted before we locked it, or by a process that ignores the lock
 		r.close()
 		if !gone {
 			return true, err
@@ -89,7 +88,8 @@ func (b *backend) apply(r *recordFile, key string, op func(*line, driver.Instant
 	return r.commit(h, text, sync || l.Last > r.header.last)
 }
 
-// line returns the state in r as it is now.
+// line parses the holders and waiters in r, and returns them with the current time. If r was
+// written before a reboot, only the claims that survive a reboot are kept.
 func (b *backend) line(r *recordFile, key string) (*line, driver.Instant, error) {
 	now, same, err := b.clock.at(r.header)
 	if err != nil {
@@ -100,7 +100,7 @@ func (b *backend) line(r *recordFile, key string) (*line, driver.Instant, error)
 	case err != nil && (same || r.header.persistent):
 		return nil, now, &DamageError{Path: r.path, Why: err.Error()}
 	case err != nil:
-		l = newLine() // the power failed, see commit
+		l = newLine() // a power failure left a header without its body; see commit
 		l.Last = r.header.last
 	case key != "" && stored != key:
 		return nil, now, &DamageError{Path: r.path, Why: fmt.Sprintf("it belongs to the key %q", stored)}
@@ -110,8 +110,8 @@ func (b *backend) line(r *recordFile, key string) (*line, driver.Instant, error)
 	return l, now, nil
 }
 
-// open returns the locked record at path. While it waits for the lock, another file may
-// get that name.
+// open opens and locks the record at path. The file may be deleted or replaced while open waits
+// for the lock, so the caller must check [recordFile.gone].
 func (b *backend) open(ctx context.Context, path string) (*recordFile, error) {
 	f, err := openFile(path, os.O_RDWR)
 	if err != nil {
@@ -124,7 +124,7 @@ func (b *backend) open(ctx context.Context, path string) (*recordFile, error) {
 	return &recordFile{f: f, path: path, flush: b.flush}, nil
 }
 
-// gone reports whether another file, or none, has r's name.
+// gone reports whether the file at r.path has been deleted or replaced since r was opened.
 func (r *recordFile) gone() bool {
 	mine, err := r.f.Stat()
 	if err != nil {
@@ -138,7 +138,7 @@ func (r *recordFile) gone() bool {
 }
 
 func (r *recordFile) close() {
-	flock.Unlock(r.f) // don't leave it to Close, because a child between fork and exec also has the file
+	flock.Unlock(r.f) // Close is not enough: a child process shares the descriptor between fork and exec
 	r.f.Close()
 }
 
@@ -172,21 +172,21 @@ func (r *recordFile) read() error {
 	return nil
 }
 
-// commit makes text the body of r. With sync it is on disk before commit returns.
+// commit writes text as the new body of r, and then the header h that points to it. If sync is
+// set, both are flushed to disk before commit returns.
 //
-// If a process is killed, the record has the old body or the new one, because the kernel
-// keeps the order of its writes. If the power fails, the disk may have the new header
-// without its body. Without persistent claims that does no harm. The others end with the boot,
-// and the header shows that it is from another boot. Only the counter must outlive the boot,
-// and the counter is in the header.
+// If a process is killed, the record has the old body or the new one, because the kernel keeps the
+// order of its writes. If the power fails, the disk may have the new header without its body. That
+// is harmless if no claim is persistent: a reboot drops the claims anyway, and the header shows that
+// it is from an earlier boot. Only the token counter must survive, and it is in the header.
 //
 // A body with a persistent claim goes to disk before its header. Each change of such a record
 // is flushed, even that of a waiter, and also the change that ends the last such claim. Otherwise
 // the next change would write over the body that the header on disk still points to.
 //
-// If boots have no names, every body goes to disk first. Other changes need no sync, because
-// each token was on disk in some header before it was returned, and later headers only
-// raise it.
+// If the system has no boot ID, every body is flushed before its header. A change that issues no
+// token and involves no persistent claim needs no final flush: each token was on disk in some
+// header before it was returned, and later headers only increase the counter.
 func (r *recordFile) commit(h header, text []byte, sync bool) error {
 	sync = sync || h.persistent || r.header.persistent
 	if bytes.Equal(text, r.body) && !h.replaces(r.header) {
@@ -228,13 +228,14 @@ func (r *recordFile) commit(h header, text []byte, sync bool) error {
 	return nil
 }
 
-// replaces reports whether h is worth a write although the body of old stays. After a reboot,
-// the clock in the header says how much of a persistent claim had passed.
+// replaces reports whether h must be written even though the body is unchanged. That is so if the
+// token counter has changed, or if a persistent record's clock reading is out of date: after a
+// reboot, that reading says how much of a claim's TTL had been used.
 func (h header) replaces(old header) bool {
 	return h.last != old.last || h.persistent && (h.boot != old.boot || h.clock-old.clock >= time.Minute)
 }
 
-// sync brings to disk what was written before.
+// sync flushes earlier writes to disk, and the file's directory entry if necessary.
 func (r *recordFile) sync() error {
 	if !r.header.rooted {
 		if err := flock.SyncDir(filepath.Dir(r.path)); err != nil {
@@ -251,8 +252,7 @@ func (r *recordFile) toDisk() error {
 	return nil
 }
 
-// room returns an offset where a body of that size fits, before or behind the body in
-// use.
+// room returns an offset for a new body of that size that does not overlap the current body.
 func (r *recordFile) room(size int64) int64 {
 	if headerSize+size <= r.header.at {
 		return headerSize
@@ -260,8 +260,8 @@ func (r *recordFile) room(size int64) int64 {
 	return r.header.at + r.header.size
 }
 
-// reserve makes room for the body after the one of h. A holder that renews or releases
-// must not fail because the disk is full.
+// reserve allocates disk space in advance for the body that will replace h's body, so that a
+// later renewal or release does not fail on a full disk.
 func (r *recordFile) reserve(h header) error {
 	size := h.size + 64 // numbers may get longer
 	if h.at-headerSize >= size {
@@ -280,8 +280,8 @@ func (r *recordFile) reserve(h header) error {
 	return err
 }
 
-// peek reads the record at path without its lock. So it disturbs nobody, and needs no
-// permission to write. If there is no record, it returns fs.ErrNotExist.
+// peek reads the record at path, and needs no write permission. To avoid blocking writers, it locks
+// the file only if repeated reads look damaged. If there is no record, it returns fs.ErrNotExist.
 func (b *backend) peek(ctx context.Context, path, key string) (*line, driver.Instant, error) {
 	f, err := openFile(path, os.O_RDONLY)
 	if err != nil {
