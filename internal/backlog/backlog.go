@@ -1,13 +1,15 @@
-// Package backlog keeps a long queue out of a record that is written whole at each change.
+// Package backlog keeps the tail of a long queue in memory, for stores that rewrite a key's whole
+// record at each change.
 //
-// Once a queue is long, a backend writes only its next few waiters into the record: they are
-// shown. Its later ones stay in its memory, each with its time of arrival: they are hidden. The
-// write that takes a shown waiter out of the queue puts the first hidden one in, at the place of
-// its arrival.
+// Once a queue is long, a backend writes only its next few waiters into the record. These are its
+// "shown" waiters. Its later, "hidden" waiters stay in its memory, each with its arrival time.
+// The write that removes a shown waiter from the queue also inserts the first hidden one, at the
+// position that matches its arrival time.
 //
-// So the order is that of a whole queue. A claim that came after a hidden waiter also came after
-// the shown ones, and can't overtake them. That binds clients that know nothing of backlogs, too.
-// Holders are always in the record, so exclusion does not depend on this package.
+// The order is the same as if the whole queue were stored: a claim that arrived after a hidden
+// waiter also arrived after the shown ones, and can't overtake them. This also holds for clients
+// that know nothing of backlogs. Holders are always in the record, so mutual exclusion does not
+// depend on this package.
 package backlog
 
 import (
@@ -20,15 +22,15 @@ import (
 )
 
 const (
-	long  = 100 // waiters, from which on a queue is long
-	shown = 16  // waiters that a backend adds to a long queue
+	long  = 100 // a queue with more waiters than this counts as long
+	shown = 16  // how many of its waiters a backend writes into a long queue
 )
 
 // A Note tells the readers of a record about the hidden waiters of one backend.
 type Note struct {
-	After string        `json:"after"` // the ID of its last shown waiter; the note ends with that wait
+	After string        `json:"after"` // the ID of the backend's last shown waiter; the note is valid while it waits
 	Count int           `json:"count"`
-	Last  time.Duration `json:"last"` // when the last one came, on the clock of the line
+	Last  time.Duration `json:"last"` // when the last hidden waiter arrived, on the store's clock
 }
 
 // Inspect is l.Inspect, and also counts the hidden waiters.
@@ -42,21 +44,21 @@ func Inspect(l *driver.Line, notes []Note, limit int, now driver.Instant) driver
 	return s
 }
 
-// Waiters are those of one backend for one key. The zero value has none.
+// Waiters tracks one backend's shown and hidden waiters for one key. The zero value is ready for use.
 type Waiters struct {
 	mu     sync.Mutex
 	shown  []string                 // guarded by mu
-	hidden []*waiter                // by Since, which no two share; guarded by mu
+	hidden []*waiter                // sorted by Since, which is unique; guarded by mu
 	byID   map[string]*waiter       // the hidden ones; guarded by mu
 	turns  map[string]chan struct{} // by ID; guarded by mu
 }
 
 type waiter struct {
-	driver.Entry               // belongs to the Edit that is under way
+	driver.Entry               // accessed only by the Edit in progress
 	left         chan struct{} // closed when it is not hidden any more
 }
 
-// Empty reports whether nobody loses a place if ws is forgotten.
+// Empty reports whether ws can be discarded without any waiter losing its place in the queue.
 func (ws *Waiters) Empty() bool {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
@@ -70,8 +72,8 @@ func (ws *Waiters) Hides(id string) bool {
 	return ws.byID[id] != nil
 }
 
-// AwaitShown waits while c is hidden, and reports whether that has ended. If not, ctx has ended,
-// or it is time for c to ask again.
+// AwaitShown waits until c is no longer hidden, and then returns true. It returns false if ctx is
+// done, or after half of c's TTL, when the caller must repeat its Acquire to keep its place.
 func (ws *Waiters) AwaitShown(ctx context.Context, c driver.Claim) bool {
 	ws.mu.Lock()
 	w := ws.byID[c.ID]
@@ -106,8 +108,9 @@ func (ws *Waiters) Turn(id string) (turn <-chan struct{}, leave func()) {
 	}
 }
 
-// Wake tells the waiters at the head of l for which there is room, up to the first that does not
-// wait for its Turn here. One write can grant them all. It is a hint: the rule decides.
+// Wake notifies the waiters at the head of l that fit into the free capacity, so that one write
+// can grant them all. It stops at the first waiter that has not registered with [Waiters.Turn]. A
+// notification is only a hint: [driver.Line] decides who gets the lock.
 func (ws *Waiters) Wake(l *driver.Line) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
@@ -134,8 +137,8 @@ func (ws *Waiters) Wake(l *driver.Line) {
 	}
 }
 
-// Sort puts requests into the order of their claims in l, and newcomers last. Then one write can
-// grant several, although none gets the lock before the one ahead of it.
+// Sort orders requests by the position of their claims in l, with new claims last. No claim is
+// granted before the one ahead of it, so this order lets one write grant several claims.
 func Sort[R any](l *driver.Line, requests []R, id func(R) string) {
 	if len(requests) < 2 {
 		return

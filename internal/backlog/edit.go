@@ -10,12 +10,12 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// An Edit changes a line together with the hidden waiters of a backend. Write the line and Notes,
-// and then call Commit. If the write fails, or may have failed, drop the Edit. Waiters have one
-// Edit at a time.
+// An Edit is a transaction on a key's stored queue and one backend's hidden waiters. Write the
+// line and Notes to the store, and then call Commit. If the write fails, or may have failed, drop
+// the Edit. Only one Edit of a [Waiters] may be in progress at a time.
 type Edit struct {
-	Notes []Note   // of all backends
-	Shown []string // the IDs behind which this backend hides waiters
+	Notes []Note   // the notes of all backends, to be stored with the line
+	Shown []string // the IDs of this backend's stored waiters, behind which its hidden ones queue
 
 	of     *Waiters
 	line   *driver.Line
@@ -26,7 +26,7 @@ type Edit struct {
 	left   []*waiter
 }
 
-// Edit begins a change of l, which was stored with the notes.
+// Edit begins a change of l. Pass the notes that were read from the same record as l.
 func (ws *Waiters) Edit(l *driver.Line, notes []Note, now driver.Instant) *Edit {
 	ws.mu.Lock()
 	e := &Edit{Notes: slices.Clone(notes), Shown: slices.Clone(ws.shown), of: ws, line: l, now: now, hidden: ws.hidden}
@@ -41,7 +41,8 @@ func (ws *Waiters) Edit(l *driver.Line, notes []Note, now driver.Instant) *Edit 
 	return e
 }
 
-// Acquire is that of the line.
+// Acquire is like [driver.Line.Acquire], but may hide a new waiter if the queue is long. The
+// queue position that it reports takes hidden waiters into account.
 func (e *Edit) Acquire(c driver.Claim) (driver.Grant, error) {
 	stored := find(e.line, c.ID) != nil
 	g, err := e.line.Acquire(c, e.now)
@@ -72,7 +73,7 @@ func (e *Edit) Acquire(c driver.Claim) (driver.Grant, error) {
 	return g, err
 }
 
-// Release is that of the line.
+// Release is like [driver.Line.Release], but also removes c if it is a hidden waiter.
 func (e *Edit) Release(c driver.Claim) error {
 	defer e.refill()
 	if i, hidden := e.index(c.ID); hidden {
@@ -81,7 +82,8 @@ func (e *Edit) Release(c driver.Claim) error {
 	return e.line.Release(c, e.now)
 }
 
-// Commit notes that the store has the line, and wakes those whose turn it is.
+// Commit applies the edit to the in-memory waiters, and wakes those that can now get the lock.
+// Call it after the store has confirmed the write.
 func (e *Edit) Commit() {
 	ws := e.of
 	ws.mu.Lock()
@@ -99,13 +101,13 @@ func (e *Edit) Commit() {
 		close(w.left)
 	}
 	if len(ws.hidden) == 0 {
-		ws.hidden, ws.byID = nil, nil // frees the memory of a crowd
+		ws.hidden, ws.byID = nil, nil // frees the memory that a long queue used
 	}
 	ws.mu.Unlock()
 	ws.Wake(e.line)
 }
 
-// pop takes back the entry that the line has just made.
+// pop removes and returns the entry that [driver.Line.Acquire] has just appended.
 func (e *Edit) pop() driver.Entry {
 	last := len(e.line.Entries) - 1
 	entry := e.line.Entries[last]
@@ -113,8 +115,8 @@ func (e *Edit) pop() driver.Entry {
 	return entry
 }
 
-// hide adds a newcomer. Clients know the store's clock only roughly, so its time of arrival is
-// moved behind that of every other waiter.
+// hide appends a new waiter to the hidden ones. Clients know the store's clock only roughly, so
+// hide makes sure that its arrival time is later than that of every other waiter.
 func (e *Edit) hide(entry driver.Entry) {
 	for i := range e.line.Entries {
 		if other := &e.line.Entries[i]; !other.Held {
@@ -128,19 +130,20 @@ func (e *Edit) hide(entry driver.Entry) {
 	e.hidden, e.came = append(e.hidden, w), append(e.came, w)
 }
 
-// refill shows hidden waiters in place of those that have left the queue.
+// refill replaces the shown waiters that have left the queue with hidden ones.
 func (e *Edit) refill() {
 	e.Shown = slices.DeleteFunc(e.Shown, func(id string) bool { return !waits(e.line, id) })
 	e.Notes = slices.DeleteFunc(e.Notes, func(n Note) bool { return !waits(e.line, n.After) })
 	e.show()
 }
 
-// show moves hidden waiters into the line until it has enough of them, and notes the rest.
+// show moves hidden waiters into the stored queue, up to the limit of shown waiters, and records
+// the number of remaining ones in this backend's [Note].
 func (e *Edit) show() {
 	for len(e.Shown) < shown && len(e.hidden) > 0 {
 		w := e.hidden[0]
 		e.hidden, e.left = e.hidden[1:], append(e.left, w)
-		if find(e.line, w.Claim.ID) == nil { // else a write whose answer was lost has shown it
+		if find(e.line, w.Claim.ID) == nil { // otherwise a write whose response was lost has already stored it
 			at, _ := e.slot(w.Since)
 			e.line.Entries = slices.Insert(e.line.Entries, at, w.Entry)
 		}
@@ -151,11 +154,12 @@ func (e *Edit) show() {
 	e.Notes = slices.DeleteFunc(e.Notes, func(n Note) bool { return slices.Contains(e.Shown, n.After) })
 	if n := len(e.hidden); n > 0 {
 		e.Notes = append(e.Notes, Note{After: e.Shown[len(e.Shown)-1], Count: n, Last: e.hidden[n-1].Since})
-		slices.SortFunc(e.Notes, func(a, b Note) int { return cmp.Compare(a.After, b.After) }) // the same notes need no write
+		slices.SortFunc(e.Notes, func(a, b Note) int { return cmp.Compare(a.After, b.After) }) // a fixed order, so unchanged notes cause no write
 	}
 }
 
-// slot returns where in the line a waiter belongs that came at since, and how many wait before that.
+// slot returns the index at which to insert a waiter with the arrival time since, and the number
+// of stored waiters ahead of it.
 func (e *Edit) slot(since time.Duration) (at, ahead int) {
 	for ; at < len(e.line.Entries); at++ {
 		if other := &e.line.Entries[at]; !other.Held {
@@ -168,7 +172,8 @@ func (e *Edit) slot(since time.Duration) (at, ahead int) {
 	return at, ahead
 }
 
-// hiddenBefore counts the waiters of the backlogs that were complete before since.
+// hiddenBefore counts the hidden waiters of those backends whose last hidden waiter arrived
+// before since.
 func (e *Edit) hiddenBefore(since time.Duration) (count int) {
 	for _, n := range e.Notes {
 		if n.Last < since {
