@@ -1,15 +1,17 @@
-// Package kubernetes keeps locks in the Leases of one namespace. It is for jobs and leaders, and
-// not for a lock per request. Package kubeconfig, below this one, finds the cluster as kubectl does.
+// Package kubernetes keeps locks in the Lease objects of one namespace. It suits jobs and leader
+// election, but not a lock per request. The subpackage kubeconfig finds the cluster as kubectl does.
 //
-// The user needs the verbs get, create and patch on Leases. With watch, waiters are woken at once.
-// With list, locks can be listed. With list and delete, unused Leases that pawl made are removed.
+// The user needs the RBAC verbs get, create and patch on Leases. The other verbs are optional:
+// watch wakes waiters immediately, list allows listing locks, and list with delete lets pawl
+// remove the unused Leases that it created.
 //
-// A key that is a valid name of a Lease is the name of its Lease. The queue and the last token are
-// in an annotation. The spec shows the holder, so pawl and the leaderelection of client-go 0.27 or
-// later exclude each other on one Lease. A Lease of a coordinated election is refused.
+// If a key is a valid Lease name, its Lease has that name. The queue and the last token are in an
+// annotation. The spec shows the holder, so pawl and client-go's leaderelection package (0.27 or
+// later) exclude each other on the same Lease. pawl rejects a Lease that is used for coordinated
+// leader election.
 //
-// The API server tells its time in whole seconds, and can't refuse a late write. So the guarantees
-// are those of [record.OnObjects].
+// The API server reports its time in whole seconds, and can't reject a write that arrives after
+// its deadline. [record.OnObjects] describes the resulting guarantees.
 package kubernetes
 
 import (
@@ -34,11 +36,12 @@ const (
 	poll = 500 * time.Millisecond
 )
 
-// New returns a backend on the API server at the URL server, such as https://10.0.0.1:443. The
-// client must add the credentials, as that of client-go's rest.HTTPClientFor does. New sends no
-// request. It fails with [driver.ErrInvalid] if server or namespace can't be right.
+// New returns a backend for the API server at the URL server, such as https://10.0.0.1:443. The client
+// must authenticate its requests, like one from client-go's rest.HTTPClientFor. New sends no request.
+// It fails with [driver.ErrInvalid] if client is nil, or if server or namespace is malformed.
 //
-// Close of the backend waits up to a second for a removal of unused Leases. It leaves client open.
+// Closing the backend waits up to a second for a running cleanup of unused Leases. It does not
+// close client.
 func New(client *http.Client, server, namespace string) (driver.Backend, error) {
 	u, err := url.Parse(server)
 	switch {

@@ -12,11 +12,11 @@ import (
 	"github.com/pawlock/pawl/record"
 )
 
-// What pawl puts on a Lease. docs/internals/protocol.md describes it.
+// The labels and annotations that pawl sets on a Lease. docs/internals/protocol.md describes them.
 const (
 	lockLabel  = "pawl/lock"
 	madeLabel  = "pawl/made"  // pawl has created the Lease
-	untilLabel = "pawl/until" // a label, so that the server can select the unused Leases
+	untilLabel = "pawl/until" // when the Lease may be deleted; a label, so that a selector can find unused Leases
 
 	recordNote      = "pawl/record"
 	wakesNote       = "pawl/wakes"
@@ -48,7 +48,7 @@ type lease struct {
 	}
 }
 
-// object returns l as the server has sent it at date.
+// object converts l to a record.Object. date is the server's time in the response.
 func (l *lease) object(date time.Time) record.Object {
 	o := record.Object{
 		Version: l.version(), Data: []byte(l.Metadata.Annotations[recordNote]), Date: date, Foreign: l.foreign(),
@@ -60,26 +60,29 @@ func (l *lease) object(date time.Time) record.Object {
 	return o
 }
 
-// coordinated reports whether the API server elects the holder. It compares renewTime with its own
-// clock, so it would replace a holder whose clock is behind.
+// coordinated reports whether l is used for coordinated leader election, in which the API server
+// picks the holder. The server compares renewTime with its own clock, so it would replace a
+// holder whose clock is behind.
 func (l *lease) coordinated() bool { return l.Spec.Strategy != "" || l.Spec.PreferredHolder != "" }
 
-// shows reports whether l has what c was to write. An admission webhook can change a write.
+// shows reports whether the stored Lease l matches the change c that pawl sent. An admission
+// webhook may have modified the write.
 func (l *lease) shows(c record.Change) bool {
 	notes, spec := l.Metadata.Annotations, &l.Spec
 	lasts := c.Holder == "" || int64(spec.LeaseDurationSeconds) >= min(int64(c.Left/time.Second), math.MaxInt32)
 	return notes[recordNote] == string(c.Data) && (c.Foreign || spec.HolderIdentity == c.Holder && notes[holderNote] == c.Holder && lasts)
 }
 
-// foreign returns the holder that another program has written, or nil if the record counts.
+// foreign returns the holder that another program has written to the spec, with an empty ID if that
+// program has released the Lease. It returns nil if the holders in pawl's record are still valid.
 func (l *lease) foreign() *record.Foreign {
 	ours, written := l.Metadata.Annotations[holderNote]
 	switch holder := l.Spec.HolderIdentity; {
 	case written && holder == ours:
 		return nil
 	case holder == "" && l.Metadata.Annotations[transitionsNote] == fmt.Sprint(l.Spec.LeaseTransitions):
-		// Nobody has taken the Lease since our write. A former leader has only cleared it: when
-		// client-go stops, it releases without looking who holds by now. Our holder goes on.
+		// Nobody has acquired the Lease since our write. A former leader has only cleared the holder: on
+		// shutdown, client-go releases without checking who holds the Lease. Our holder keeps the lock.
 		return nil
 	case holder == "":
 		return new(record.Foreign)
@@ -94,7 +97,8 @@ func (l *lease) foreign() *record.Foreign {
 	return f
 }
 
-// A version has the condition of the next write, and what that write needs to know of the spec.
+// A version is the content of record.Object.Version: the resourceVersion on which the next write
+// is conditional, and the other Lease fields that this write needs.
 type version struct {
 	Resource    string
 	Holder      string
@@ -108,7 +112,8 @@ func (l *lease) version() string {
 	return string(text)
 }
 
-// change returns the merge patch that makes c of the version old, or a new Lease if old is empty.
+// change returns the request body that writes c: a merge patch that is conditional on the version
+// old, or a new Lease if old is empty.
 func change(name, old string, c record.Change) (map[string]any, error) {
 	labels := map[string]string{lockLabel: "true", untilLabel: strconv.FormatInt(max(0, c.Until.Unix()+1), 10)}
 	notes := map[string]string{recordNote: string(c.Data), wakesNote: c.Wakes, holderNote: ""}
@@ -128,14 +133,14 @@ func change(name, old string, c record.Change) (map[string]any, error) {
 	}
 	spec := map[string]any{"holderIdentity": nil, "leaseDurationSeconds": nil, "acquireTime": nil, "renewTime": nil}
 	if c.Holder != "" {
-		holder, now := c.Holder, time.Now().UTC() // an ID begins with its label, so people can read it
+		holder, now := c.Holder, time.Now().UTC() // a claim ID starts with the client's label, so it is a readable holderIdentity
 		switch {
 		case holder != v.Holder:
 			spec["acquireTime"] = now.Format(microTime)
 			v.Transitions = (v.Transitions + 1) & math.MaxInt32
 		case now.Unix() <= v.Renewed:
-			// client-go takes a Lease whose spec it has seen unchanged for its duration, and it
-			// compares whole seconds. So each write for the same holder must have a later second.
+			// client-go takes over a Lease once it has seen the spec unchanged for the lease duration. It compares
+			// times in whole seconds, so each write for the same holder must advance renewTime to a later second.
 			now = time.Unix(v.Renewed+1, 0).UTC()
 			fallthrough
 		default:

@@ -44,9 +44,9 @@ func (s *store) Get(ctx context.Context, key string) (record.Object, error) {
 	return l.object(a.Date), nil
 }
 
-// Put implements record.Objects. A merge patch keeps what others have put on the Lease. Unlike a
-// PUT, it never makes a Lease that was deleted. A resourceVersion never comes back, not even in a
-// new Lease of the same name, because it counts the writes of the whole cluster.
+// Put implements record.Objects. It uses a merge patch, which preserves the fields that other
+// programs have set and, unlike a PUT, never recreates a deleted Lease. A resourceVersion is never
+// reused, even by a new Lease of the same name, because it counts the writes of the whole cluster.
 func (s *store) Put(ctx context.Context, key, old string, c record.Change) (string, time.Time, error) {
 	if d := forbidding(old, c); d != nil {
 		return s.refuseGrant(ctx, key, old, d)
