@@ -1,11 +1,11 @@
-// Package kubeconfig opens kubernetes://NAMESPACE. It finds the cluster and logs in as kubectl
-// does, with client-go:
+// Package kubeconfig opens kubernetes://NAMESPACE URLs. It uses client-go to find the cluster and
+// to authenticate, as kubectl does:
 //
 //	backend, err := storeurl.Open("kubernetes://jobs", kubeconfig.Opener())
 //
-// The cluster is that of the current context in the files of KUBECONFIG, or in ~/.kube/config.
-// Without those, it is the cluster of the pod. The parameters kubeconfig and context are like
-// the flags of kubectl. Login plugins work, and so do tokens that change.
+// It uses the current context from the files in KUBECONFIG, or from ~/.kube/config. Without
+// those, it uses the pod's in-cluster configuration. The URL parameters kubeconfig and context
+// work like kubectl's flags. Credential plugins and rotating tokens are supported.
 //
 // If you have a *rest.Config already, you need only rest.HTTPClientFor and [kubernetes.New].
 package kubeconfig
@@ -22,8 +22,8 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// Opener returns the opener of kubernetes://. Its Open and Connect run the login plugin, if there
-// is one, and send no request. Connect returns a [*Cluster].
+// Opener returns the opener for kubernetes:// URLs. Its Open and Connect functions run the credential
+// plugin, if there is one, but don't contact the API server. Connect returns a [*Cluster].
 func Opener() storeurl.Opener {
 	return storeurl.Opener{
 		Schemes: []storeurl.Scheme{{Name: "kubernetes", Named: true, Form: "kubernetes://namespace",
@@ -55,12 +55,13 @@ func cleanURL(u *storeurl.URL) error {
 	return nil
 }
 
-// A Cluster is what a URL means on this machine.
+// A Cluster is the API server and the HTTP client that a kubernetes:// URL resolves to with this
+// machine's configuration.
 type Cluster struct {
-	Client  *http.Client // logs in
+	Client  *http.Client // adds credentials to each request
 	Server  string       // the URL of the API server
-	Name    string       // in the kubeconfig; empty for the cluster of the pod
-	Context string       // in the kubeconfig; empty for the cluster of the pod
+	Name    string       // the cluster's name in the kubeconfig; empty with in-cluster configuration
+	Context string       // the kubeconfig context; empty with in-cluster configuration
 }
 
 // Close closes the idle connections of the client, and ends the renewal of its credentials. It never fails.
