@@ -1,12 +1,12 @@
-// Package pawlotel has metrics and spans of locks for OpenTelemetry:
+// Package pawlotel records OpenTelemetry metrics and spans for locks:
 //
 //	telemetry := pawlotel.New(nil)
 //	client, err := pawl.New(telemetry.Backend(backend), &pawl.Options{Observer: telemetry.Observer(nil)})
 //
 // They go to the global providers, see [otel.SetMeterProvider] and [otel.SetTracerProvider].
 //
-// The Observer gives these metrics, each with the attribute pawl.lock.class. It stands for
-// many keys, see [Options].
+// [Telemetry.Observer] records these metrics. Each has the attribute pawl.lock.class, which
+// groups keys to limit cardinality: see [Options].
 //
 //	pawl.lock.acquire.duration  s          how long attempts took. error.type: busy, timeout, canceled or error
 //	pawl.lock.waiting           {attempt}  attempts that are under way
@@ -15,14 +15,14 @@
 //	pawl.lock.renew.margin      s          how much of the lease was left at a renewal: a small value is an early warning
 //	pawl.lock.renew.errors      {renewal}  renewals that failed
 //
-// The Backend gives this one, with the attributes db.system.name and db.operation.name.
+// [Telemetry.Backend] records this metric, with the attributes db.system.name and db.operation.name.
 //
 //	pawl.lock.store.duration    s          how long requests took. error.type: error if the store did not serve it
 //
-// There are two spans, with the attribute pawl.lock.key. "lock acquire" is the time of an
-// attempt. "lock hold" is the time from there to the release or the loss, and has a link to
-// the first. Both have the parent that the context of the acquire has. Spans of the work
-// are beside them, and not below.
+// There are two spans, both with the attribute pawl.lock.key. "lock acquire" covers the attempt
+// to acquire. "lock hold" lasts from the grant to the release or loss, and links to "lock
+// acquire". Both are children of the span in the context passed to the acquire. Spans for the
+// work done under the lock are their siblings, not their children.
 package pawlotel
 
 import (
@@ -48,7 +48,7 @@ type Options struct {
 	// class is the part of the key before the first '/' or ':', so "invoice/42" is an
 	// "invoice".
 	//
-	// There are at most 200 classes: the keys of all others are counted as "other".
+	// There are at most 200 classes. Keys in any further class are counted as "other".
 	Class func(key string) string
 }
 
@@ -73,7 +73,8 @@ type openSpan struct {
 // scope is the name under which the metrics and spans are known.
 const scope = "github.com/pawlock/pawl/metrics/pawlotel"
 
-// New returns Telemetry for the global providers. You may set them later.
+// New returns a Telemetry that uses the global meter and tracer providers. You may set those
+// providers after calling New.
 func New(opts *Options) *Telemetry {
 	if opts == nil {
 		opts = new(Options)
@@ -109,7 +110,7 @@ func made[I any](instrument I, err error) I {
 	return instrument
 }
 
-// Backend returns b, and measures its requests. Pass the result to [pawl.New].
+// Backend wraps b to measure its requests. Pass the result to [pawl.New].
 func (t *Telemetry) Backend(b driver.Backend) driver.Backend {
 	store := attribute.String("db.system.name", b.Traits().Name)
 	return measure.Backend(b, func(op string, took time.Duration, served bool) {
@@ -128,8 +129,8 @@ func (t *Telemetry) class(key string) attribute.KeyValue {
 	return attribute.String("pawl.lock.class", class)
 }
 
-// Observer returns the Observer for [pawl.Options]. If next is not nil, it also hears each
-// event.
+// Observer returns the observer to set in [pawl.Options]. If next is not nil, every event is also
+// passed to next.
 func (t *Telemetry) Observer(next *pawl.Observer) *pawl.Observer {
 	return measure.Join(pawl.Observer{
 		Acquiring: func(ctx context.Context, key string) {
