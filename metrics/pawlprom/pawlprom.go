@@ -1,10 +1,10 @@
-// Package pawlprom has metrics of locks for Prometheus:
+// Package pawlprom exports Prometheus metrics for locks:
 //
 //	metrics := pawlprom.New(nil)
 //	prometheus.MustRegister(metrics)
 //	client, err := pawl.New(metrics.Backend(backend), &pawl.Options{Observer: metrics.Observer(nil)})
 //
-// The Observer gives these metrics:
+// [Metrics.Observer] records these metrics:
 //
 //	pawl_acquire_total{class,result}      attempts that have ended: acquired, busy, timeout, canceled or error
 //	pawl_acquire_wait_seconds{class}      how long callers waited, until they got the lock or gave up
@@ -15,13 +15,14 @@
 //	pawl_renew_total{result}              renewals: renewed or error
 //	pawl_renew_margin_seconds{class}      how much of the lease was left at a renewal: a small value is an early warning
 //
-// The Backend gives these. The label store has the name of the backend, such as redis.
+// [Metrics.Backend] records the following metrics. The store label is the backend's name, such as
+// redis.
 //
 //	pawl_store_up{store}                  1 if the store served the last request, else 0
 //	pawl_store_request_seconds{store,op}  how long requests took
 //
-// The class stands for many keys, see [Options]. Each histogram is a native and a classic
-// one.
+// The class label groups keys to limit cardinality: see [Options]. Each histogram is exported
+// both as a native and as a classic histogram.
 package pawlprom
 
 import (
@@ -41,13 +42,13 @@ type Options struct {
 	// return the same for a key, and may be called concurrently. By default the class is
 	// the part of the key before the first '/' or ':', so "invoice/42" is an "invoice".
 	//
-	// Prometheus keeps several time series for each class. So there are at most 200: the
-	// keys of all others are counted as "other".
+	// Prometheus keeps several time series for each class, so there are at most 200 classes. Keys in
+	// any further class are counted as "other".
 	Class func(key string) string
 }
 
-// Metrics has the metrics of the locks of one or several clients. It implements
-// [prometheus.Collector]. Its methods are safe for concurrent use.
+// Metrics collects lock metrics for one or more clients. It implements [prometheus.Collector].
+// Its methods are safe for concurrent use.
 type Metrics struct {
 	classes *measure.Classes
 
@@ -61,7 +62,7 @@ type Metrics struct {
 	up               *prometheus.GaugeVec
 }
 
-// New returns metrics to register with Prometheus, once in a program.
+// New returns a collector for you to register with Prometheus. Create only one per program.
 func New(opts *Options) *Metrics {
 	if opts == nil {
 		opts = new(Options)
@@ -104,7 +105,7 @@ func (m *Metrics) Describe(ch chan<- *prometheus.Desc) {
 	}
 }
 
-// Collect implements [prometheus.Collector]. It asks no store.
+// Collect implements [prometheus.Collector]. It does not contact the store.
 func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 	for _, c := range m.all {
 		c.Collect(ch)
@@ -133,7 +134,7 @@ func (m *Metrics) class(key string) string {
 	return class
 }
 
-// Backend returns b, and measures its requests. Pass the result to [pawl.New].
+// Backend wraps b to measure its requests. Pass the result to [pawl.New].
 func (m *Metrics) Backend(b driver.Backend) driver.Backend {
 	store := b.Traits().Name
 	return measure.Backend(b, func(op string, took time.Duration, served bool) {
@@ -146,8 +147,8 @@ func (m *Metrics) Backend(b driver.Backend) driver.Backend {
 	})
 }
 
-// Observer returns the Observer for [pawl.Options]. If next is not nil, it also hears each
-// event.
+// Observer returns the observer to set in [pawl.Options]. If next is not nil, every event is also
+// passed to next.
 func (m *Metrics) Observer(next *pawl.Observer) *pawl.Observer {
 	return measure.Join(pawl.Observer{
 		Acquiring: func(ctx context.Context, key string) {
