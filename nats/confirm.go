@@ -9,24 +9,27 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// A confirmation is a message on a subject of its own. To a list it is a key that nobody holds.
+// Confirm publishes emptyRecord on a dedicated subject. List sees that message as a key without
+// holders.
 const (
 	confirmations = records + "confirmation"
 	emptyRecord   = `{"key":"pawl-confirmation"}`
 )
 
-// anyRecords matches the same subjects of the bucket as records.
+// anyRecords is a wildcard form of the subject prefix records. Within the bucket, both match the
+// same subjects.
 const anyRecords = "*.pawl."
 
 // Confirm implements record.Confirmer.
 //
-// The leader of a bucket answers reads by itself. If it has lost the other servers, it goes on doing
-// so for seconds, while they elect another leader and change the record. Only a write needs a
-// majority. So Confirm writes to another subject, on the condition that the record has the version.
-// That leaves the record as it is, so the holder's next swap does not fail.
+// A bucket's leader serves reads locally. If it is cut off from the other servers, it keeps doing
+// so for seconds, while they elect a new leader and change the record. Only writes need a
+// majority, so Confirm writes to another subject, on the condition that the record has the given
+// version. The record itself is unchanged, so the holder's next swap does not fail.
 //
-// While a conditional write is under way, the leader rejects all others whose condition has the
-// same text as its subject. So this one has a wildcard, and does not get in the way of a swap.
+// While a conditional write is in flight, the leader rejects other writes whose condition names
+// the same subject, compared as a string. Confirm spells the subject with a wildcard, so that it
+// does not conflict with a concurrent swap.
 func (s *store) Confirm(ctx context.Context, key, version string) (_ bool, err error) {
 	if s.last.Load().CachedInfo().Config.Replicas < 2 {
 		return true, nil

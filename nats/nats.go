@@ -1,10 +1,10 @@
 // Package nats keeps locks in the key-value bucket "pawl" of NATS JetStream. It needs NATS
 // 2.11 or later. The first Acquire makes the bucket.
 //
-// Claims end by the clock of the server that leads the bucket. In a cluster another server can
-// take over, so keep the clocks of the servers within 100 ms of each other.
-// A server keeps its locks if it is killed. If its machine loses power, it may forget the last
-// two minutes, unless its configuration sets sync_interval to always in the block jetstream.
+// Locks expire on the clock of the bucket's leader. In a cluster another server can become the
+// leader, so keep the servers' clocks within 100 ms of each other. Locks survive if a server
+// process is killed. After a power failure a server may lose the last two minutes of writes,
+// unless you set "sync_interval: always" in the jetstream block of its configuration.
 package nats
 
 import (
@@ -26,14 +26,14 @@ import (
 
 // Options are settings of the bucket.
 type Options struct {
-	Replicas int // how many servers of a cluster keep the bucket, if it has to be made. Default 1
+	Replicas int // the replica count, used only if pawl creates the bucket. Default 1
 }
 
 const (
-	bucket, records, wakes = "KV_pawl", "$KV.pawl.", "pawl.wake." // the last two begin subjects
+	bucket, records, wakes = "KV_pawl", "$KV.pawl.", "pawl.wake." // a stream name and two subject prefixes
 	before                 = "Pawl-Before"                        // the header with the deadline of a write
 	api                    = jetstream.DefaultAPIPrefix
-	skew                   = 100 * time.Millisecond // by which the clocks of two servers may differ
+	skew                   = 100 * time.Millisecond // the most that two servers' clocks may differ
 )
 
 // New returns a backend on the connection nc. Its Close leaves nc open.
@@ -50,7 +50,7 @@ func newStore(nc *nats.Conn, o *Options) *store {
 
 func (s *store) backend() driver.Backend { return backend{record.New(s, Traits())} }
 
-// Traits returns the promises of the backend.
+// Traits returns the backend's guarantees and limits.
 func Traits() driver.Traits {
 	return driver.Traits{
 		Name: "nats", Fencing: true, Fair: true, Counting: true, Blocks: true, Downgrade: true,
@@ -58,37 +58,37 @@ func Traits() driver.Traits {
 	}
 }
 
-// A store implements record.Store. NATS can't refuse a write that comes too late. So a write
-// has its deadline with it, and the server adds the time when it came. A client that finds a
-// late write deletes it. Then the message before it, which the bucket keeps, is the record.
+// A store implements record.Store. NATS can't reject a write that arrives after its deadline, so a
+// write carries its deadline in a header, and the server timestamps it on arrival. A client that reads
+// a late write deletes it. The previous message, which the bucket retains, is then the record again.
 type store struct {
 	Options
 	nc   *nats.Conn
 	js   jetstream.JetStream
 	last atomic.Pointer[view]
 
-	logins  *logins // nil on a connection of the user
+	logins  *logins // nil if the caller supplied the connection
 	follows func(trip time.Duration) bool
 
 	loaded   atomic.Bool // a Load has succeeded
-	migrated atomic.Bool // migrate has tried
+	migrated atomic.Bool // migrate has already been attempted
 }
 
-// A view is the bucket as the server has described it last.
+// A view is the bucket's most recently fetched stream info, which includes the server's time.
 type view struct {
 	jetstream.Stream
-	sent time.Time     // our clock, before the server read its own
-	trip time.Duration // of that request
+	sent time.Time     // the local time at which the info was requested
+	trip time.Duration // the round-trip time of that request
 
-	follows bool // requests follow the next write
+	follows bool // pipeline a load behind the next write; see follow.go
 }
 
-// latest returns a time that the server's clock has not passed yet, even if our machine slept.
+// latest returns an upper bound on the server's current time. It holds even if this machine has slept.
 func (v *view) latest() time.Time {
 	return v.CachedInfo().TimeStamp.Add(max(time.Since(v.sent), time.Now().Round(0).Sub(v.sent)))
 }
 
-func name(text string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(text))) } // fits into a subject
+func name(text string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(text))) } // hashed, so that any text is valid in a subject
 
 // Load implements record.Store.
 func (s *store) Load(ctx context.Context, key string) (record.Record, error) {
@@ -102,7 +102,7 @@ func (s *store) Load(ctx context.Context, key string) (record.Record, error) {
 	return r, err
 }
 
-// load asks for the record and the clock side by side, so it takes one round trip.
+// load requests the record and the server's time concurrently, so it takes one round trip.
 func (s *store) load(ctx context.Context, key string, get reader) (r record.Record, err error) {
 	if err := s.logins.await(ctx, s.nc); err != nil {
 		return r, err
@@ -113,7 +113,7 @@ func (s *store) load(ctx context.Context, key string, get reader) (r record.Reco
 			return r, err
 		}
 	}
-	ctx, done := s.guard(ctx, api+"STREAM.INFO."+bucket, api+"STREAM.MSG.GET."+bucket) // one refusal may hide the other
+	ctx, done := s.guard(ctx, api+"STREAM.INFO."+bucket, api+"STREAM.MSG.GET."+bucket) // both subjects, because one permission error may hide the other
 	defer done(&err)
 	var (
 		found record.Record
@@ -135,16 +135,17 @@ func (s *store) load(ctx context.Context, key string, get reader) (r record.Reco
 	return found, nil
 }
 
-// late reports whether a message that came at the time at does not count.
+// late reports whether a message stored at the given time missed the deadline in its header,
+// which makes it invalid.
 func late(h nats.Header, at time.Time) bool {
 	deadline, err := time.Parse(time.RFC3339Nano, h.Get(before))
-	return err == nil && at.After(deadline) // an error: it has no deadline
+	return err == nil && at.After(deadline) // a parse error means that the message has no deadline
 }
 
 // A reader returns the record on a subject.
 type reader func(ctx context.Context, v *view, subject string) (record.Record, error)
 
-// read is a reader that deletes late messages.
+// read returns the record on subject, after deleting any newer messages that missed their deadline.
 func (s *store) read(ctx context.Context, v *view, subject string) (_ record.Record, err error) {
 	ctx, done := s.guard(ctx, api+"STREAM.MSG.GET."+bucket, api+"STREAM.MSG.DELETE."+bucket)
 	defer done(&err)
@@ -155,17 +156,18 @@ func (s *store) read(ctx context.Context, v *view, subject string) (_ record.Rec
 			return r, err
 		}
 		if err := v.DeleteMsg(ctx, uint64(sequence)); err != nil && !errors.Is(err, jetstream.ErrMsgDeleteUnsuccessful) {
-			return record.Record{}, fail(err) // it is no error if another client was faster
+			return record.Record{}, fail(err) // ErrMsgDeleteUnsuccessful is ignored: another client deleted the message first
 		}
 	}
 }
 
-// A lateMessage is the sequence number of a message that does not count.
+// A lateMessage is the error for a message that missed its deadline. Its value is the message's
+// sequence number.
 type lateMessage uint64
 
 func (lateMessage) Error() string { return "the key's last message was stored too late" }
 
-// peek is a reader that fails at a late message.
+// peek returns the record on subject, or a [lateMessage] error if the last message missed its deadline.
 func peek(ctx context.Context, v *view, subject string) (record.Record, error) {
 	m, err := v.GetLastMsgForSubject(ctx, subject)
 	switch {
@@ -179,7 +181,7 @@ func peek(ctx context.Context, v *view, subject string) (record.Record, error) {
 	return record.Record{Version: strconv.FormatUint(m.Sequence, 10), State: m.Data, Now: v.latest()}, nil
 }
 
-// Swap implements record.Store. Each swap comes after a Load.
+// Swap implements record.Store. It needs the bucket info that an earlier Load has cached.
 func (s *store) Swap(ctx context.Context, key, old string, w record.Write) (string, error) {
 	version, _, err := s.SwapOrLoad(ctx, key, old, w)
 	return version, err
@@ -196,7 +198,7 @@ func (s *store) SwapOrLoad(ctx context.Context, key, old string, w record.Write)
 	if w.Grants {
 		s.migrate(ctx, v)
 	}
-	// A bucket that is full takes no renewals either, so the last quarter is kept for them.
+	// A full bucket would reject renewals too, so grants stop when only a quarter of it is free.
 	if w.Grants && v.crowded() {
 		if v, err = s.look(ctx); err != nil {
 			return "", none, err
@@ -212,7 +214,7 @@ func (s *store) SwapOrLoad(ctx context.Context, key, old string, w record.Write)
 		m.Header.Set(jetstream.MsgRollup, jetstream.MsgRollupSubject) // deletes the messages before it
 	} else {
 		m.Header.Set(before, w.Before.Format(time.RFC3339Nano))
-		ttl = 2 * Traits().MaxTTL // longer than that of the message before it, which must not come back
+		ttl = 2 * Traits().MaxTTL // must outlive the previous message, which would otherwise become the record again
 	}
 	wasOpen := !s.nc.IsClosed()
 	followed := s.follow(ctx, v, key, w)
@@ -221,20 +223,20 @@ func (s *store) SwapOrLoad(ctx context.Context, key, old string, w record.Write)
 	switch {
 	case otherVersion(err):
 		return "", found, nil
-	case wasOpen && errors.Is(err, nats.ErrConnectionClosed): // it may have been closed behind the write
+	case wasOpen && errors.Is(err, nats.ErrConnectionClosed): // the connection may have closed after the write was sent
 		return "", none, retry.Unknown(fail(err))
 	case err != nil:
 		return "", none, unwritten(key, err)
 	}
 	written := strconv.FormatUint(ack.Sequence, 10)
-	if !w.Before.IsZero() && found.Version != written { // a load finds no late write
-		// Somebody may have set the server's clock forward since we read it. Then other clients
-		// take the write for a late one, so the clock is read again.
+	if !w.Before.IsZero() && found.Version != written { // if the pipelined load returned this write, it was on time
+		// Read the server's clock again. If it was set forward since our last reading, other clients may
+		// consider this write late.
 		if v, err = s.look(ctx); err != nil {
 			return "", none, retry.Unknown(err)
 		}
 		if v.CachedInfo().TimeStamp.Add(v.skew()).After(w.Before) {
-			// Too close to tell by the clock. The message has the time that all clients go by.
+			// The write may have been late. Check the stored message's timestamp, which all clients use.
 			stored, err := v.GetMsg(ctx, ack.Sequence)
 			if err != nil {
 				return "", none, retry.Unknown(fail(fmt.Errorf("the server stored the write so late that it may not be valid: %w", err)))
@@ -250,11 +252,12 @@ func (s *store) SwapOrLoad(ctx context.Context, key, old string, w record.Write)
 
 func (s *store) wake(id string) {
 	if id != "" {
-		_ = s.nc.Publish(wakes+name(id), nil) // if that gets lost, the waiter looks a second later
+		_ = s.nc.Publish(wakes+name(id), nil) // if the notification is lost, the waiter polls a second later
 	}
 }
 
-// Watch implements record.Watcher. It fails only if nc is closed, and then all else does too.
+// Watch implements record.Watcher. It ignores the error from Subscribe, which fails only if nc is
+// closed, in which case every other request fails too.
 func (s *store) Watch(_, id string) (<-chan struct{}, func()) {
 	woken := make(chan struct{}, 1)
 	sub, _ := s.nc.Subscribe(wakes+name(id), func(*nats.Msg) {
