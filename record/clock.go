@@ -5,38 +5,40 @@ import (
 	"time"
 )
 
-// A reading is one look at the store's clock.
+// A reading is one sample of the store's clock.
 type reading struct {
 	now      time.Time // the store's clock
-	sent, at time.Time // on our clock: before and after the store read its own
-	wall     time.Time // sent on the wall clock, which goes on while the machine sleeps
+	sent, at time.Time // local times at which the request was sent and the response arrived
+	wall     time.Time // the send time on the wall clock, which keeps running while the machine sleeps
 }
 
-// read loads the record of key, with a reading.
+// read loads the record of key, and also returns the sample of the store's clock that came with it.
 func read(ctx context.Context, s Store, key string) (Record, reading, error) {
 	sent := time.Now()
 	r, err := s.Load(ctx, key)
 	return r, readSince(sent, r), err
 }
 
-// readSince returns the reading of r, which has just come.
+// readSince returns the clock reading for a record r that was requested at sent and has just arrived.
 func readSince(sent time.Time, r Record) reading {
 	return reading{now: r.Now, sent: sent, at: time.Now(), wall: sent.Round(0)}
 }
 
-// trip returns how long the request of r took.
+// trip returns the round-trip time of the request that produced r.
 func (r reading) trip() time.Duration { return r.at.Sub(r.sent) }
 
-// catchUp moves r forward by behind, as far as the length of its request explains that. Only the
-// rest shows a clock that was set back.
+// catchUp advances a reading that lags a known store time by the duration behind. It adds at most
+// the round-trip time, which is as much as latency can explain. Any remaining lag means that the
+// store's clock was set back.
 func (r reading) catchUp(behind time.Duration) reading {
 	took := max(r.at.Sub(r.sent), r.at.Round(0).Sub(r.wall))
 	r.now = r.now.Add(max(0, min(behind, took)))
 	return r
 }
 
-// clock returns the time on the store's clock. That clock may be ahead by slack. We don't know
-// when exactly the store read it, and the clocks may have drifted apart since then.
+// clock extrapolates the store's current time from r. The real time may be later by the returned
+// slack, because the store read its clock at an unknown point of the round trip, and the clocks
+// may have drifted apart since.
 func (r reading) clock() storeTime {
 	since := time.Since(r.at)
 	return storeTime{r.now.Add(since), r.trip() + since/drift}
@@ -60,7 +62,8 @@ func (s *snapshot) readAhead(ctx context.Context, store Store, key string) {
 	}()
 }
 
-// adopt takes the result of readAhead, if it has come and is the latest reading.
+// adopt switches to the clock reading from readAhead, if it has arrived and is newer than the
+// current one.
 func (s *snapshot) adopt() {
 	select {
 	case r := <-s.next:

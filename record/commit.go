@@ -6,25 +6,25 @@ import (
 	"time"
 )
 
-// Two clients never both hold, for three reasons:
+// Two clients never hold conflicting locks, for three reasons:
 //
 //  1. decide grants a claim only if the record has room for it.
-//  2. commit tells a result only if the store confirms that this record was the latest. Of all
-//     clients that have decided on one version, the store lets only one write. It never uses a version
-//     twice, even after a deletion.
-//  3. A claim expires only if the store has told a time after its end. Its TTL counts from a
-//     time that the store's clock had not passed when the request came: see storeTime. Its holder,
-//     in package pawl, counts from before the request. So the holder stops first.
+//  2. commit returns a result only if the store confirms that it was based on the latest record.
+//     Of all clients that have read the same version, the store lets only one write. It never
+//     reuses a version, even after a deletion.
+//  3. A claim expires only after the store has reported a time past its expiry. In the record, its TTL
+//     starts no earlier than the store's time when the request reached this backend: see storeTime. The
+//     holder, in package pawl, counts from before it made the request, so the holder stops first.
 //
 // The exceptions are a forced release, and a store whose clock is set forward.
 //
-// A known is the snapshot of one key, and one goroutine at a time uses it. A batch has requests for
-// that key, which all came before commit was called. begin, adviseBefore and adviseAfter can take
-// requests out, let an acquire ask for less, or cause a load. They never grant. call, beforeSwap and
-// the methods that note something only serve the timing.
+// In this file, k is the cached state of one key, which one goroutine uses at a time. A batch contains
+// requests for that key that all arrived before commit was called. The helpers begin, adviseBefore and
+// adviseAfter never grant: they can only remove requests from the batch, keep an acquire from queueing,
+// or force a load. k.call, k.beforeSwap and the k.note... methods affect only timing.
 
-// commit makes one attempt for batch, with at most one swap. It answers the requests, or returns those
-// that have to begin again. No other function tells a caller of a grant or a renewal.
+// commit makes one attempt to apply batch, with at most one swap. It completes the requests, or
+// returns those that must be retried. No other function reports a grant or a renewal to a caller.
 func (b *backend) commit(ctx context.Context, k *known, batch []*request) (again []*request) {
 	now, usable := k.estimate()
 	if !usable {
@@ -70,8 +70,8 @@ func (b *backend) commit(ctx context.Context, k *known, batch []*request) (again
 	return nil
 }
 
-// swap reports whether the store has written d in place of the record that k has. If it has not,
-// k has the record that was in the way.
+// swap tries to replace the record cached in k with the result of d, and reports whether the
+// store wrote it. After a conflict, k contains the store's newer record.
 func (b *backend) swap(ctx context.Context, k *known, d decision, now storeTime, batch []*request) (written bool, err error) {
 	l, w := d.line, d.write
 	l.history = l.history.add()
@@ -99,7 +99,8 @@ func (b *backend) swap(ctx context.Context, k *known, d decision, now storeTime,
 	return b.wrote(ctx, k, found, sent, l, batch)
 }
 
-// firstDeadline returns the first deadline of an acquire in batch. The store must grant nothing later.
+// firstDeadline returns the earliest deadline of the acquires in batch, or zero if they have
+// none. The store must not grant after that time.
 func firstDeadline(batch []*request) (first time.Time) {
 	for _, r := range batch {
 		if d, ok := r.ctx.Deadline(); ok && r.op == acquireOp && (first.IsZero() || d.Before(first)) {
@@ -109,9 +110,10 @@ func firstDeadline(batch []*request) (first time.Time) {
 	return first
 }
 
-// confirm reports whether results that write nothing, such as a refusal or a loss, come from the latest
-// record. It must have been loaded after each request came, and a [Confirmer] must agree. A waiter that
-// only stays in the backlog gets no decision, so it needs no Confirmer.
+// confirm reports whether results that need no write, such as ErrHeld or ErrLost, are based on
+// the latest record. The record must have been loaded after every request arrived, and if the
+// store is a [Confirmer], it must confirm the version. That second check is skipped for waiters
+// that only renew their place in the in-memory backlog, because nothing is decided for them.
 func (b *backend) confirm(ctx context.Context, k *known, justLoaded bool, batch []*request) (latest bool, err error) {
 	latest = justLoaded || !slices.ContainsFunc(batch, func(r *request) bool { return r.loadedBy != k })
 	if c, ok := b.store.(Confirmer); ok && latest && batch[0].lane != staying {
@@ -126,7 +128,7 @@ func (b *backend) confirm(ctx context.Context, k *known, justLoaded bool, batch 
 	return latest, nil
 }
 
-// load gives k the record that the store has now.
+// load reads the current record from the store into k.
 func (b *backend) load(ctx context.Context, k *known) error {
 	k.forget()
 	k.call()

@@ -15,46 +15,46 @@ const (
 	revokeOp
 )
 
-// A change is one request to the rule of [driver.Line].
+// A change is one operation to apply to a key's [driver.Line].
 type change struct {
 	op     op
 	claim  driver.Claim  // a revocation has only Key and ID
-	notice driver.Notice // of a revocation
+	notice driver.Notice // set only for revokeOp
 
-	// With these an acquire asks for less. Neither matters if there is room.
-	onlyTries bool // it takes no place in the queue
-	onlyReads bool // it neither takes nor renews a place in the queue
+	// These flags restrict what an acquire does if it can't be granted.
+	onlyTries bool // don't wait in the queue
+	onlyReads bool // neither join the queue nor renew an existing place in it
 }
 
-// A result is the answer of the rule to a change.
+// A result is the outcome of one change.
 type result struct {
 	grant driver.Grant
 	err   error
-	fresh bool // the claim has got the lock, and did not have it
+	fresh bool // this change made the claim a holder
 }
 
-// A decision is what some changes make of one version of a record. It counts only if the store
-// confirms that this version was the latest.
+// A decision is the outcome of applying a batch of changes to one version of a record. It is
+// valid only if the store confirms that this version was the latest.
 type decision struct {
 	results []result
 	line    *line
-	changed bool          // so line has to be written
-	write   Write         // without State and Before
-	edit    *backlog.Edit // of the waiters that are not in the record
+	changed bool          // line differs from the stored record, and must be written
+	write   Write         // State and Before are filled in later, by swap
+	edit    *backlog.Edit // uncommitted changes to the waiters that are kept in memory
 }
 
-// A format is what a kind of store demands of its records.
+// A format describes the constraints that a kind of store puts on its records.
 type format struct {
 	maxSize       int  // zero if there is no limit
-	relativeTimes bool // on Objects: the times in a record count only with the clock of the same Load
+	relativeTimes bool // true on Objects: a record's times are relative to the Now of the Load that returned it
 }
 
-// decide applies changes to a copy of stored. It has no clock, and does no I/O. Its only other effect
-// is that a waiter in the backlog keeps its place for longer. No claim of stored may end within the
-// slack of now: see [snapshot.estimate].
+// decide applies changes to a copy of stored. It reads no clock and does no I/O. Its only side
+// effect is to extend the expiry of waiters in the backlog. The caller must ensure that no stored
+// claim expires between now.earliest and now.earliest+now.slack: see [snapshot.estimate].
 //
-// Only the methods of [driver.Line] grant a claim or end one. A [backlog.Edit] calls them, and besides
-// only moves waiters into a long queue.
+// Only the methods of [driver.Line] grant or end a claim. A [backlog.Edit] calls those methods,
+// and otherwise only moves waiters from memory into the stored queue.
 func decide(stored *line, waiters *backlog.Waiters, changes []*change, now storeTime, f format) decision {
 	l := stored.clone()
 	earliest := l.at(now.earliest)
@@ -62,7 +62,7 @@ func decide(stored *line, waiters *backlog.Waiters, changes []*change, now store
 	// A claim must last for its TTL even if the store's clock is ahead.
 	latest := driver.Instant{Clock: earliest.Clock + now.slack, Wall: earliest.Wall.Add(now.slack)}
 	if f.relativeTimes {
-		latest.Wall = earliest.Wall // a token from the future would outlast its record
+		latest.Wall = earliest.Wall // tokens derive from Wall; one ahead of the clock could exceed the tokens issued after the record is deleted
 	}
 	d := decision{results: make([]result, len(changes)), line: l, edit: waiters.Edit(&l.Line, l.backlogs, latest)}
 	for _, i := range inQueueOrder(l, changes) {
@@ -77,13 +77,14 @@ func decide(stored *line, waiters *backlog.Waiters, changes []*change, now store
 	return d
 }
 
-// inQueueOrder returns the indexes of changes, so that one write can grant several waiters.
+// inQueueOrder returns the indexes of changes, with acquires sorted by queue position so that one
+// write can grant several waiters.
 func inQueueOrder(l *line, changes []*change) []int {
 	order := make([]int, len(changes))
 	for i := range order {
 		order[i] = i
 	}
-	if c := changes[0]; c.op == acquireOp && !c.claim.Downgrade { // then all are
+	if c := changes[0]; c.op == acquireOp && !c.claim.Downgrade { // acquires are batched only with other acquires
 		backlog.Sort(&l.Line, order, func(i int) string { return changes[i].claim.ID })
 	}
 	return order
@@ -112,7 +113,7 @@ func (ch *change) apply(l *line, edit *backlog.Edit, now driver.Instant, maxSize
 	return edit.Acquire(c)
 }
 
-// refusal returns the answer to an Acquire of c for which l has no room, and leaves l as it is.
+// refusal returns the error for an Acquire of c that can't be granted, without modifying l.
 func (l *line) refusal(c driver.Claim, now driver.Instant) error {
 	_, c.Queue = l.place(c.ID)
 	_, err := l.clone().Acquire(c, now)

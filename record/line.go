@@ -12,15 +12,15 @@ import (
 	"github.com/pawlock/pawl/internal/linejson"
 )
 
-// A line is a driver.Line as a record has it.
+// A line is a decoded record: a key's holders and waiters, with the record's metadata.
 //
-// Claims expire on a clock of the line. It is the store's clock, but it never goes back: if
-// somebody sets the store's clock back, the line's clock goes on from where it was.
+// Claims expire on the line's own clock, which follows the store's clock but never goes
+// backwards. If the store's clock is set back, the line's clock continues from its last value.
 type line struct {
 	driver.Line
 	key   string
 	clock time.Duration // when the line was last changed
-	ahead time.Duration // by which the line's clock is ahead of the store's
+	ahead time.Duration // how far the line's clock is ahead of the store's
 
 	history  history
 	backlogs []backlog.Note
@@ -39,7 +39,7 @@ type body struct {
 	history
 }
 
-// parse returns the line in r. Key may be empty if only the record has it.
+// parse decodes r, and checks that it belongs to key. If key is empty, it takes the key from r.
 func parse(key string, r Record) (*line, error) {
 	l := &line{key: key, missing: r.Version == ""}
 	if l.missing {
@@ -60,12 +60,13 @@ func parse(key string, r Record) (*line, error) {
 	return l, nil
 }
 
-// damaged marks the error of a record as final: another attempt would read the same.
+// damaged marks err as not retryable, because a retry would read the same damaged record.
 func damaged(err error) error {
 	return fmt.Errorf("%w: %w: stop all clients that use that lock, and delete its record from the store", driver.ErrUnsupported, err)
 }
 
-// at brings l to the time now of the store's clock, and returns it on both clocks.
+// at advances l to the store's time now, and removes expired claims. It returns that moment on
+// both the line's clock and the store's.
 func (l *line) at(now time.Time) driver.Instant {
 	clock := time.Duration(now.UnixNano()) + l.ahead
 	if clock < l.clock {
@@ -79,8 +80,9 @@ func (l *line) at(now time.Time) driver.Instant {
 	return i
 }
 
-// Holds returns nil if the claim id of key held when state was written, and else a
-// [*driver.LostError]. It does not look at any clock: nobody has got the lock since.
+// Holds returns nil if state, the State of key's record, lists the claim id as a holder. It
+// returns a [*driver.LostError] if not, and another error if state is damaged. It ignores expiry
+// times: as long as state is current, no other client has taken over the lock.
 func Holds(state []byte, key, id string) error {
 	l, err := parse(key, Record{Version: "any", State: state})
 	if err != nil {
@@ -120,8 +122,8 @@ func (l *line) next(now driver.Instant) string {
 	return ""
 }
 
-// place returns the place of id in the queue, and 1 is the next. If id is not in the queue,
-// it returns the place behind all others.
+// place returns id's position among the waiters, starting at 1. If id is not in the queue, it
+// returns the position that a new waiter would get.
 func (l *line) place(id string) (place int, queued bool) {
 	place = 1
 	for i := range l.Entries {
@@ -135,8 +137,8 @@ func (l *line) place(id string) (place int, queued bool) {
 	return place, false
 }
 
-// why returns err, the answer of the line. Only a record that is missing shows that a claim
-// was deleted.
+// why returns err, but changes the reason for a lost claim to Deleted if the whole record is
+// missing. That is the only case in which a deletion can be recognized.
 func (l *line) why(err error) error {
 	if l.missing && errors.Is(err, driver.ErrLost) {
 		return &driver.LostError{Reason: driver.Deleted}
@@ -144,8 +146,9 @@ func (l *line) why(err error) error {
 	return err
 }
 
-// unused returns how long it takes until nobody needs the record any more, if nobody
-// changes it. Then the next token is above the last one by the clock alone.
+// unused returns how long the store must keep the record if it is not written again. By then all
+// claims have expired, and the clock has passed the last token, so a new token derived from the
+// clock is greater.
 func (l *line) unused(now driver.Instant) time.Duration {
 	d := time.UnixMicro(int64(l.Last)).Sub(now.Wall)
 	for i := range l.Entries {

@@ -12,8 +12,8 @@ import (
 	"github.com/pawlock/pawl/internal/linejson"
 )
 
-// A stampedBody is the data of an object: a body whose entries have stamps. The stamps decide when
-// the claims end. Their Expires is only the guess of the last writer.
+// A stampedBody is the JSON content of an object: a record body with a [stamp] on each entry. The
+// stamps decide when claims expire. An entry's Expires field is only the last writer's estimate.
 type stampedBody struct {
 	body
 	Claims []stampedEntry `json:"line,omitempty"` // in place of body.Entries
@@ -24,7 +24,7 @@ type stampedEntry struct {
 	Stamp stamp `json:"stamp"`
 }
 
-// write returns the ID of the write that has made b. It is empty if another program has.
+// write returns the ID of the write that produced b, or "" if another program created the object.
 func (b *stampedBody) write() string {
 	if len(b.Writes) == 0 {
 		return ""
@@ -41,7 +41,7 @@ func (b *stampedBody) longestSpan() (d time.Duration) {
 	return d
 }
 
-// stampedBy counts the claims whose stamps write has made.
+// stampedBy counts the claims that were stamped by the write with the given ID.
 func (b *stampedBody) stampedBy(write string) (n int) {
 	for _, e := range b.Claims {
 		if e.Stamp.Write == write {
@@ -51,7 +51,8 @@ func (b *stampedBody) stampedBy(write string) (n int) {
 	return n
 }
 
-// restamp gives fresh to each claim that is not as it was before. The others keep their stamps.
+// restamp puts the stamp fresh on each claim that is new or has changed compared with before. The
+// other claims keep their stamps.
 func (b *stampedBody) restamp(before *stampedBody, fresh stamp) {
 	stamps := make(map[linejson.Entry]stamp, len(before.Claims))
 	for _, e := range before.Claims {
@@ -70,7 +71,8 @@ func (b *stampedBody) restamp(before *stampedBody, fresh stamp) {
 	}
 }
 
-// A damagedObject is final: another attempt would read the same.
+// A damagedObject is the error for an object that can't be decoded. It is not retryable, because
+// a retry would read the same data.
 type damagedObject struct {
 	key, name string
 	why       error
@@ -86,7 +88,8 @@ func (d *damagedObject) Error() string {
 
 func (d *damagedObject) Unwrap() error { return driver.ErrUnsupported }
 
-// parseObject returns the claims of o, with the foreign one. Key is empty if only o has it.
+// parseObject decodes o. If another program has changed the holder, that holder, if any, replaces
+// pawl's holders. If key is empty, it is taken from o.
 func parseObject(key string, o Object) (stampedBody, error) {
 	var b stampedBody
 	if len(o.Data) == 0 && o.Foreign != nil {

@@ -10,58 +10,59 @@ import (
 	"github.com/pawlock/pawl/record/internal/pace"
 )
 
-// Objects are less than a [Store]. They can compare and swap, but tell the time only in whole
-// seconds, maybe by several clocks, and can't refuse a late write. The methods must be safe for
-// concurrent use. Objects may also be a [Watcher].
+// Objects is an object store with weaker guarantees than a [Store]. It can compare and swap, but
+// reports the time only in whole seconds, possibly from several servers' clocks, and can't reject
+// a write that arrives after its deadline. The methods must be safe for concurrent use. An
+// implementation may also be a [Watcher].
 type Objects interface {
-	// Get returns the object of key as it was committed last, and never from a cache. If there is
-	// none, it returns one that has only Date.
+	// Get returns the latest committed object of key, never a cached copy. If there is no object, it
+	// sets only Date.
 	Get(ctx context.Context, key string) (Object, error)
 
-	// Put writes c if the object of key still has the version old, and returns its new version.
-	// If old is empty, there must be no object. If there is another version, Put returns an empty
-	// one and writes nothing. It may do so even if an earlier copy of the same request has made
-	// that version. In both cases date is the second in which the server answered. After an error
-	// the outcome is unknown, unless it is [driver.ErrRefused].
+	// Put writes c if the object of key still has the version old, and returns the new version. An
+	// empty old requires that no object exists. On a version mismatch, Put writes nothing and returns
+	// an empty version. It may do so even if a duplicate of this same request caused the mismatch.
+	// Whether or not it wrote, date is the server's time of the response, in whole seconds. After any
+	// error but [driver.ErrRefused], the outcome is unknown.
 	Put(ctx context.Context, key, old string, c Change) (version string, date time.Time, err error)
 
-	// List yields the objects of all keys that begin with prefix, and maybe of others. After an
-	// error it ends.
+	// List yields the objects of all keys that begin with prefix, and may include other keys. The
+	// sequence stops after an error.
 	List(ctx context.Context, prefix string) iter.Seq2[Object, error]
 }
 
-// An Object is what [Objects] have of a key.
+// An Object is the stored state of one key, as [Objects] returns it.
 type Object struct {
 	Version string    // one line of text; empty if there is no object. A hash of Data will do
-	Data    []byte    // as it was written. If it is empty and Foreign is nil, the object is damaged
-	Date    time.Time // the second in which the server answered
-	Name    string    // for messages: what a user would have to delete, such as `the object "a/b"`
-	Key     string    // for List: the key, if the store can tell it without Data
+	Data    []byte    // the Data of the last Change. If it is empty and Foreign is nil, the object is damaged
+	Date    time.Time // the server's time of the response, in whole seconds
+	Name    string    // identifies a damaged object in error messages, such as `the object "a/b"`
+	Key     string    // for List: the lock's key, if it is known without parsing Data
 
-	// Foreign is set if another program has made the object, or has changed its holder. Then the
-	// holders in Data have ended.
+	// Foreign is set if a program other than pawl created the object or changed its holder. The
+	// holders listed in Data have then lost the lock.
 	Foreign *Foreign
 }
 
-// A Foreign holder belongs to another program, and has all of the key. Each of its renewals must
-// change Wall or Date.
+// Foreign describes a holder from a program other than pawl. It holds the key exclusively. Each
+// of its renewals must change Wall or Date.
 type Foreign struct {
 	ID   string        // empty if nobody holds
-	TTL  time.Duration // from its last renewal; zero if it names no end
-	Wall time.Time     // of that renewal, on its own clock; zero if unknown
-	Date time.Time     // the second of that renewal, on the server's clock; zero if unknown
+	TTL  time.Duration // counted from the last renewal; zero if the holder never expires
+	Wall time.Time     // the time of the last renewal, on the holder's clock; zero if unknown
+	Date time.Time     // the same on the server's clock, in whole seconds; zero if unknown
 }
 
-// A Change is what [Objects] shall keep.
+// A Change is the new content of an object, with its metadata, for [Objects].Put.
 type Change struct {
-	Data  []byte    // UTF-8 without a NUL. No two changes have the same
-	Until time.Time // on the server's clock: after that, the store may remove the object
+	Data  []byte    // UTF-8 without a NUL; unique to this change
+	Until time.Time // the store may delete the object after this time on the server's clock
 	Wakes string    // the ID of the first waiter, if it can have the lock now
 
 	// The rest is for stores that other programs use too.
 	Holder  string        // the ID of the first holder; empty if nobody holds
-	Left    time.Duration // from now, at least until the last holder ends
-	Foreign bool          // the holder is the foreign one, so its fields must stay as they are
+	Left    time.Duration // an upper bound on the time until the last holder expires
+	Foreign bool          // Holder belongs to another program, whose fields Put must not change
 }
 
 // ObjectOptions are the settings of [OnObjects].
@@ -70,17 +71,17 @@ type ObjectOptions struct {
 	// more often at first. The default is one second.
 	Poll time.Duration
 
-	// MaxSize is the most bytes of Data that the store can keep. If a key has so many claims that
-	// little room is left, new claims are refused, and the others go on. Zero means no limit.
+	// MaxSize is the largest Data, in bytes, that the store accepts. When a key's record gets close
+	// to that size, new claims are rejected, and existing ones keep working. Zero means no limit.
 	MaxSize int
 }
 
-// OnObjects returns a backend on o. It promises what t says, as [New] does.
+// OnObjects returns a backend that keeps its locks in o, and reports t as its traits, like [New].
 //
-// No clock of o can end a claim by itself. A claim ends if this backend has watched it unchanged
-// for its TTL, or if the servers' clocks and the clients' clocks both say that the TTL is over.
-// So one of the two kinds must be right within a second. A backend that has not watched a claim
-// sees its end up to three seconds late.
+// The servers' clocks alone are not trusted to expire a claim. A claim expires if this backend has
+// seen it unchanged for its TTL, or if the servers' clocks and the clients' clocks both say that the
+// TTL has passed. Either the servers' or the clients' clocks must therefore be accurate to within a
+// second. A backend that has not been observing a claim sees it expire up to three seconds late.
 //
 // A request that arrives after its deadline can still grant a lock. The backend takes that grant
 // back with its next request for the key.

@@ -15,9 +15,10 @@ import (
 	"github.com/pawlock/pawl/internal/retry"
 )
 
-// An objectStore makes a Store of Objects. Load turns the stamps into times on a clock of this
-// process, and Swap stamps the claims that have changed. To tell which have, the version of a
-// record is that of its object, a newline, and the record.
+// An objectStore adapts [Objects] to the [Store] interface. Load converts each claim's [stamp] to
+// an expiry time on this process's clock, and Swap gives new stamps to the claims that have
+// changed. Swap needs the old state to find those, so a record's version string consists of the
+// object's version, a newline, and the whole state.
 type objectStore struct {
 	objects    Objects
 	clocks     clocks
@@ -26,9 +27,9 @@ type objectStore struct {
 
 var errNoDate = fmt.Errorf("%w: the server's response has no date: if there is a proxy, configure it to forward the Date header", driver.ErrUnsupported)
 
-// Load implements Store. If an Acquire of ours has got no answer, Load first writes the line as it
-// was before. That makes the condition of the Acquire fail if it is still under way, and takes it
-// back if it may have come too late.
+// Load implements Store. If this backend's write for an Acquire got no response, Load first
+// writes back the state from before it. If the Acquire is still in flight, its version check then
+// fails. If it was applied, possibly after its deadline, it is undone.
 func (s *objectStore) Load(ctx context.Context, key string) (Record, error) {
 	u := s.unanswered.of(key)
 	for tries := 0; ; tries++ {
@@ -59,7 +60,7 @@ func (s *objectStore) Load(ctx context.Context, key string) (Record, error) {
 // maxRewrites is how often one request tries to undo or correct its write.
 const maxRewrites = 8
 
-// get returns the object of key, what it has, and a guess of the server's clock.
+// get returns the object of key, its decoded body, and an estimate of the server's time.
 func (s *objectStore) get(ctx context.Context, key string) (o Object, b stampedBody, now time.Time, err error) {
 	sent := time.Now()
 	if o, err = s.objects.Get(ctx, key); err != nil {
@@ -74,7 +75,7 @@ func (s *objectStore) get(ctx context.Context, key string) (o Object, b stampedB
 	return o, b, now, err
 }
 
-// record returns b, which o has, without the claims that have ended.
+// record converts o and its decoded body b to a [Record], and omits expired claims.
 func (s *objectStore) record(key string, o Object, b stampedBody, now time.Time) (Record, error) {
 	s.clocks.watch(key, b.Claims, o.Date)
 	if o.Version == "" {
@@ -84,7 +85,7 @@ func (s *objectStore) record(key string, o Object, b stampedBody, now time.Time)
 	all := b.Claims
 	b.Claims = nil
 	for _, e := range all {
-		// With a nanosecond less than its TTL left, a renewal always changes the claim, and is written.
+		// Subtract a nanosecond, so that a renewal always changes Expires and is therefore written.
 		if left := s.clocks.left(key, e.Stamp); left > 0 {
 			e.Expires = b.Clock + max(1, left-1)
 			b.Claims = append(b.Claims, e)
@@ -94,7 +95,8 @@ func (s *objectStore) record(key string, o Object, b stampedBody, now time.Time)
 	return Record{Version: o.Version + "\n" + string(state), State: state, Now: now}, err
 }
 
-// Swap implements Store, except that a late write counts until our next Load.
+// Swap implements Store, except that it can't enforce w.Before. A write that arrives late stays
+// in effect until this backend's next Load undoes it.
 func (s *objectStore) Swap(ctx context.Context, key, old string, w Write) (string, error) {
 	var before, b stampedBody
 	old, text, exists := strings.Cut(old, "\n")
@@ -114,13 +116,14 @@ func (s *objectStore) Swap(ctx context.Context, key, old string, w Write) (strin
 		version, err = "", retry.Unknown(s.redate(ctx, &b, w, date.Add(time.Second)))
 	}
 	if version == "" && !errors.Is(err, driver.ErrRefused) && (w.Grants || !w.Before.IsZero()) {
-		// Even if the condition has failed, another copy of the request may be under way. But then
-		// the caller will hear of the write if it has arrived, so it must not be taken back.
+		// Even after a version mismatch, a duplicate of the request may still be in flight, so remember
+		// the write. In that case u gets no deadline: if the write is applied, the caller will be told
+		// that it succeeded, so Load must not undo it.
 		u := &unanswered{write: b.write(), old: old, before: before}
 		if err != nil && !w.Before.IsZero() {
 			u.deadline = sent.Add(w.Before.Sub(time.Unix(0, int64(b.Clock-b.Ahead))))
 		}
-		u.before.Last = b.Last // somebody may have seen those tokens
+		u.before.Last = b.Last // an undo must not reuse the write's tokens, which others may have seen
 		s.unanswered.remember(key, u)
 	}
 	if err != nil || version == "" {
@@ -131,9 +134,10 @@ func (s *objectStore) Swap(ctx context.Context, key, old string, w Write) (strin
 	return version + "\n" + string(state), err
 }
 
-// redate corrects the stamps of the write that has sent b, if that has arrived. The answer has shown
-// that their date is too early. If this machine was paused with all its clocks, their wall time is
-// too, so another client could end the claims at once. After an error they may have ended.
+// redate corrects the stamps that were written with sent, if that write was applied. It is called
+// when the response shows that their Date is too early. If this machine was paused with all its
+// clocks, their Wall is too early as well, so another client could expire the claims immediately.
+// If redate fails, the claims may have expired.
 func (s *objectStore) redate(ctx context.Context, sent *stampedBody, w Write, date time.Time) error {
 	for range maxRewrites {
 		o, b, now, err := s.get(ctx, sent.Key)
@@ -156,7 +160,7 @@ func (s *objectStore) redate(ctx context.Context, sent *stampedBody, w Write, da
 	return errors.New("the server's clock jumped, or this machine was paused, so the lock may have expired")
 }
 
-// put writes b, without the foreign claim.
+// put writes b. A holder from another program is left out of the stored data.
 func (s *objectStore) put(ctx context.Context, old string, b stampedBody, w Write) (version string, date time.Time, err error) {
 	c := Change{Until: w.Until, Wakes: w.Wakes}
 	for _, e := range b.Claims {
@@ -174,7 +178,7 @@ func (s *objectStore) put(ctx context.Context, old string, b stampedBody, w Writ
 	return s.objects.Put(ctx, b.Key, old, c)
 }
 
-// List implements Store, except that it goes on after a damagedObject.
+// List implements Store, except that it continues after a [damagedObject] error.
 func (s *objectStore) List(ctx context.Context, prefix string) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		sent := time.Now()

@@ -1,29 +1,27 @@
-// Package record makes a lock store of anything that can read a record, and write it back
-// only if it is unchanged: a table, a bucket, a directory. You write a [Store] of three
-// methods, and [New] makes a backend of it. If the store has no exact clock, write [Objects]
-// instead, and call [OnObjects].
+// Package record builds a lock backend on any storage that can compare and swap a record, such as
+// a table, a bucket or a directory. Implement the three methods of [Store], and pass it to [New].
+// If the storage has no precise clock, implement [Objects] instead, and call [OnObjects].
 //
-// The record of a key has the holders and the queue. To change it, a client loads the
-// record, applies the rule of [driver.Line], and swaps the record. If another client was
-// faster, the swap does nothing, and the client begins again. The record names its latest writes,
-// so a client recognizes a swap of its own that a driver or a proxy has sent twice.
+// A key's record contains its holders and its queue. To change it, a client loads the record,
+// applies the locking rule of [driver.Line], and swaps the result in. If another client wrote
+// first, the swap does nothing, and the client retries. The record lists the IDs of its latest
+// writes, so a client recognizes its own swap if a driver or a proxy sent it twice.
 //
 // A client remembers the record that it has seen last. It needs two requests to lock and
 // unlock a free key: one swap each. If the record has changed meanwhile, the swap fails,
 // and the client loads the record.
 //
-// The goroutines of a client share their requests to a key: what comes while one swap is
-// under way goes into the next. Renewals and releases have swaps of their own, so a grant
-// that the store holds back does not hold them back. Nor does a call that hangs: then they
-// go to the store beside it.
+// A client batches its goroutines' requests for a key: those that arrive while one swap is in flight go
+// into the next. Renewals and releases are batched separately from acquires, so a grant that the store
+// blocks does not block them. If a call to the store hangs, they are sent concurrently with it.
 //
-// A key that several clients write without a pause rests for a moment in each second: acquires
-// wait then, so that a distant client gets to write too.
+// If several clients write a key continuously, they pause their acquires briefly once a second,
+// so that a client with higher latency also gets to write.
 //
 // Once 100 claims wait for a key, each client adds only its next 16 to the record. The others
 // keep their places in its memory, the backlog. Inspect counts them, but does not list them.
 //
-// On [Objects] each claim has a stamp: a note that says when its time last began.
+// On [Objects] each claim has a stamp, which records when its TTL was last restarted.
 package record
 
 import (
@@ -45,69 +43,70 @@ import (
 
 // A Store keeps one record for each key. Its methods must be safe for concurrent use.
 type Store interface {
-	// Load returns the record of key as it was committed last, with the store's clock. If
-	// there is no record, it returns one that has only Now. If the answer is from a replica
-	// or a cache, Load must set Stale, or return an error. If it can't tell, see [Confirmer].
+	// Load returns the latest committed record of key, with the store's current time. If there is no
+	// record, it sets only Now. If the response comes from a replica or a cache, Load must set Stale
+	// or return an error. A store that can't detect that must implement [Confirmer].
 	Load(ctx context.Context, key string) (Record, error)
 
-	// Swap writes w if the record of key still has the version old, and returns its new
-	// version. A version is never used again for the same key. If old is empty, there must be
-	// no record. If there is another version, Swap returns an empty one and writes nothing.
-	// It may do so even if an earlier copy of the same request has made that version.
+	// Swap writes w if the record of key still has the version old, and returns the new version. An
+	// empty old requires that no record exists. A version must never be reused for the same key. On a
+	// version mismatch, Swap writes nothing, and returns an empty version and no error. It may do so
+	// even if a duplicate of this same request caused the mismatch.
 	//
-	// However late the request arrives, the store must not write if its clock has passed
-	// w.Before. That is no error either. After an error the outcome is unknown.
+	// However late the request arrives, the store must not write if its clock has passed w.Before.
+	// Swap reports that like a version mismatch. After an error the outcome is unknown.
 	Swap(ctx context.Context, key, old string, w Write) (version string, err error)
 
-	// List yields the records of all keys that begin with prefix, and maybe of others. It may
-	// leave out records without claims. After an error it ends.
+	// List yields the records of all keys that begin with prefix. It may include other keys, and may
+	// omit records without claims. The sequence stops after an error.
 	List(ctx context.Context, prefix string) iter.Seq2[Record, error]
 }
 
-// A Watcher is a [Store] that can tell a waiter to look. Without it waiters look at growing
-// intervals.
+// A Watcher is a [Store] that can notify a waiter when its turn comes. Without one, waiters poll
+// at increasing intervals.
 type Watcher interface {
-	// Watch returns a channel that gets a value when a [Write] since the call has the ID in
-	// Wakes. Call stop to end that. If the store can't tell now, the channel is nil. If it
-	// can't tell any more, it closes the channel. In both cases the waiter looks at growing
-	// intervals, and calls Watch each time.
+	// Watch returns a channel that receives a value when a later [Write] has id in its Wakes field.
+	// Call stop to end the watch. The channel is nil if notifications are unavailable, and is closed
+	// if they become unavailable. In both cases the waiter polls at increasing intervals, and calls
+	// Watch again before each poll.
 	Watch(key, id string) (woken <-chan struct{}, stop func())
 }
 
-// A Confirmer is a [Store] whose Load may return an old record without knowing it, as a leader does
-// that was deposed a moment ago. A refusal or a loss needs no swap, so the backend asks Confirm first.
+// A Confirmer is a [Store] whose Load may return a stale record without knowing it, as a recently
+// deposed leader does. Results such as "held by another client" or "lost" involve no swap that
+// would detect this, so the backend calls Confirm before it returns them.
 type Confirmer interface {
-	// Confirm reports whether the record of key has the version, as surely as a Swap would find
-	// that out. It does not change the record. An empty version means that there is no record.
-	// After false, the backend loads the record again.
+	// Confirm reports whether version is the current version of key's record, with the same
+	// consistency as a Swap, but without changing the record. An empty version means that there is no
+	// record. If Confirm returns false, the backend loads the record again.
 	Confirm(ctx context.Context, key, version string) (bool, error)
 }
 
-// A SwapLoader is a [Store] that can tell which record was in the way of a swap. That spares a
-// round trip each time that two clients write at once.
+// A SwapLoader is a [Store] that can return the current record when a swap fails. That saves a
+// round trip on each write conflict.
 type SwapLoader interface {
-	// SwapOrLoad is Swap. If it writes nothing, it may also return the record, as a Load would that
-	// was sent with it. Otherwise found is the zero Record.
+	// SwapOrLoad is like Swap. If it writes nothing, it may also return in found what a Load sent at
+	// the same time would return. Otherwise found is the zero Record.
 	SwapOrLoad(ctx context.Context, key, old string, w Write) (version string, found Record, err error)
 }
 
-// A Record is what a store has of a key.
+// A Record is the stored state of one key, as a [Store] returns it.
 type Record struct {
 	Version string    // empty if there is no record
-	State   []byte    // as it was written
+	State   []byte    // the State of the last Write, unchanged
 	Now     time.Time // the store's clock, read after the request was sent
 
-	// Stale says why the store may have a later record: a replica has answered. Inspect shows
-	// such a record. Every other request is refused with this error.
+	// Stale is non-nil if the record may be out of date, for example because a replica returned it.
+	// Inspect still shows such a record. Every other request fails with this error.
 	Stale error
 }
 
-// A Write is what a store shall keep.
+// A Write is the new state of a record, with instructions for the [Store] that writes it.
 type Write struct {
 	State  []byte    // UTF-8 without a NUL
-	Before time.Time // on the store's clock: after that, write nothing; zero if it is never too late
-	Until  time.Time // on the store's clock: after that, the store may remove the record
-	Grants bool      // somebody gets the lock who did not have it
+	Before time.Time // the write's deadline, on the store's clock; zero for none
+	Until  time.Time // the store may delete the record after this time on its clock
+	Grants bool      // the write grants the lock to a new holder
 	Wakes  string    // the ID of the first waiter, if it can have the lock now
 }
 
@@ -124,9 +123,9 @@ type backend struct {
 	throttled atomic.Pointer[time.Time] // when the store last showed a limit on the writes of each key; may be nil
 }
 
-// New returns a backend on s. It promises what t says. The rule gives Fencing, Fair,
-// Counting, Blocks and Downgrade, and s decides about Durable. Without Blocks each
-// lease asks s for the lock, and no goroutine gets it from another.
+// New returns a backend that keeps its locks in s, and reports t as its traits. This package implements
+// Fencing, Fair, Counting, Blocks and Downgrade for any store, while Durable depends on s. If Blocks is
+// false, every acquire goes to s: a client's goroutines don't hand the lock directly to each other.
 func New(s Store, t driver.Traits) driver.Backend {
 	return newBackend(s, t, pace.OfStore())
 }

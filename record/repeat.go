@@ -13,9 +13,9 @@ import (
 	"github.com/pawlock/pawl/internal/retry"
 )
 
-// A driver or a proxy may send a swap twice. The first copy writes, and its answer is lost. The
-// second copy finds another version, and answers that it wrote nothing. So each write leaves a
-// random ID in the record, and a client whose swap has failed looks for its ID there.
+// A driver or a proxy may send a swap twice. The first copy succeeds, but its response is lost. The
+// second copy finds a different version, and reports that it wrote nothing. To detect this, each
+// write leaves a random ID in the record, and a client whose swap failed looks for its ID there.
 
 // A history has the latest writes of a record.
 type history struct {
@@ -25,10 +25,11 @@ type history struct {
 
 const (
 	maxWrites = 12
-	slowSwap  = 4 // times as long as the last load
+	slowSwap  = 4 // a swap is slow if it takes more than this many times as long as the last load
 
-	// The serial of a new record is random, and below 1<<52 for readers of JSON that have only
-	// floats. If two serials are further apart than this, the record was deleted in between.
+	// A new record starts with a random serial, below 1<<52 so that JSON parsers that use floats read
+	// it exactly. If two serials differ by more than maxSerialGap, the record was deleted and
+	// recreated in between.
 	maxSerialGap = 1 << 24
 )
 
@@ -41,7 +42,7 @@ func (h history) add() history {
 	return history{h.Serial + 1, append(slices.Clip(kept), strconv.FormatUint(rand.Uint64(), 36))}
 }
 
-// has reports whether h has the last write of sent.
+// has reports whether h contains the newest write ID in sent.
 func (h history) has(sent history) bool {
 	return slices.Contains(h.Writes, sent.Writes[len(sent.Writes)-1])
 }
@@ -51,17 +52,18 @@ func (h history) same(other history) bool {
 	return len(h.Writes) > 0 && h.Serial == other.Serial && slices.Equal(h.Writes, other.Writes)
 }
 
-// outran reports whether h has had so many writes that the last one of sent would have left it.
+// outran reports whether h is so many writes ahead of sent that it would no longer list sent's
+// newest write, even if that write succeeded.
 func (h history) outran(sent history) bool {
 	return h.Serial >= sent.Serial+maxWrites && h.Serial < sent.Serial+maxSerialGap
 }
 
-// wrote gets the record after a swap of l has failed, and reports whether the store has carried
-// out that swap all the same. After an error the outcome is unknown.
+// wrote refreshes k after the store has reported that the swap of l failed, and reports whether a
+// duplicate of that swap succeeded anyway. After an error the outcome is unknown.
 //
-// The swap was sent at sent, and has brought found. If that still has the old version, the store
-// has read it before the write that was in the way, so it is of no use. Nor is it after a
-// slow swap, because then it tells the store's clock too roughly.
+// sent is when the swap was sent, and found is the record that came with its response, if any. wrote
+// uses found instead of a load, except in two cases. If found still has the old version, it was read
+// before the conflicting write. If the swap was slow, its clock reading is too imprecise.
 func (b *backend) wrote(ctx context.Context, k *known, found Record, sent time.Time, l *line, batch []*request) (bool, error) {
 	var err error
 	if found.Now.IsZero() || found.Version == k.version || time.Since(sent) > slowSwap*k.trip() {
@@ -77,20 +79,21 @@ func (b *backend) wrote(ctx context.Context, k *known, found Record, sent time.T
 	}
 	for _, r := range batch {
 		r.loadedBy = k
-		if !errors.Is(r.result.err, driver.ErrLost) { // else the swap had no change of r
+		if !errors.Is(r.result.err, driver.ErrLost) { // a request that got ErrLost contributed nothing to the swap
 			r.swaps.failed = append(r.swaps.failed, l.history)
 		}
 	}
 	return false, nil
 }
 
-// checkRefusal returns the error of a swap of l. A store may become busy or read-only between two
-// copies, and refuse only the second. So a refusal is an unknown outcome if the record shows the
-// swap, even on a replica, or if the time is over before the record comes.
+// checkRefusal returns the error to report for a swap of l that failed with err. ErrRefused means
+// that nothing was written, but a store may apply a swap, become busy or read-only, and then reject
+// a duplicate of it. checkRefusal therefore loads the record. It reports an unknown outcome if the
+// record contains the swap, even on a replica, or if ctx expires before the record arrives.
 //
-// The same trouble may break a connection, so a failed load is repeated once. If the store stays
-// down, the refusal stands. To doubt it would hide a loss, because the caller takes ErrLost for
-// success after a release with an unknown outcome.
+// The same fault may have broken the connection, so a failed load is retried once. If the store
+// stays down, err is returned unchanged. Reporting an unknown outcome then could hide a lost
+// lock, because the caller treats ErrLost as success after a release with an unknown outcome.
 func (b *backend) checkRefusal(ctx context.Context, k *known, l *line, err error) error {
 	if !errors.Is(err, driver.ErrRefused) {
 		return err
@@ -105,7 +108,7 @@ func (b *backend) checkRefusal(ctx context.Context, k *known, l *line, err error
 			continue
 		}
 		if found, failed := parse(k.key, r); failed == nil && found.history.has(l.history) {
-			// It wraps nothing, because SQLite repeats a request that has found its file locked.
+			// Don't wrap err: the SQLite backend would recognize a locked-file error, and retry the request.
 			return fmt.Errorf("the store applied the request, but responded to a duplicate of it with %q", err.Error())
 		}
 		return err
@@ -116,12 +119,13 @@ func (b *backend) checkRefusal(ctx context.Context, k *known, l *line, err error
 	return err
 }
 
-// swaps are the failed ones of a request. The load after such a swap may come too early to show
-// it, because a cluster can reject the second copy while it still commits the first.
+// swaps tracks a request's swaps that were reported as failed. One of them may still have
+// succeeded without showing in the next load, because a cluster can reject a duplicate while it
+// is still committing the original.
 type swaps struct {
 	failed    []history
-	wrote     bool // a later record has shown that one of them did
-	forgotten bool // a later record was too new to show that
+	wrote     bool // a later record showed that one of them succeeded
+	forgotten bool // a later record's history no longer reached back far enough to tell
 }
 
 // find looks for the swaps in h.
@@ -130,12 +134,14 @@ func (s *swaps) find(h history) {
 	s.forgotten = s.forgotten || slices.ContainsFunc(s.failed, h.outran)
 }
 
-// unsure reports whether a swap of r may have written. Then r must not be told as refused.
+// unsure reports whether one of r's swaps may have been applied. If so, r must not fail with
+// ErrRefused, which means that nothing was written.
 func (r *request) unsure() bool { return len(r.swaps.failed) > 0 }
 
 var errUnsure = errors.New("the lock is no longer held, possibly because an earlier attempt of this release succeeded")
 
-// released returns the answer to the release r, which has ended with err.
+// released returns the final error of the release r. If err says that the claim is gone, one of
+// r's own swaps may have removed it, so the result can be success or errUnsure instead.
 func (r *request) released(err error) error {
 	switch lost, ok := errors.AsType[*driver.LostError](err); {
 	case ok && r.swaps.wrote:
@@ -146,7 +152,8 @@ func (r *request) released(err error) error {
 	return err
 }
 
-// revoked returns the answer to r, which has sent n and ended with err.
+// revoked returns the final error of the revocation r. A lost claim counts as success if one of r's
+// swaps was applied, or if the history can't tell but the claim was forced with the same notice as n.
 func (r *request) revoked(n driver.Notice, err error) error {
 	switch lost, ok := errors.AsType[*driver.LostError](err); {
 	case ok && r.swaps.wrote:
@@ -157,10 +164,10 @@ func (r *request) revoked(n driver.Notice, err error) error {
 	return err
 }
 
-// fail answers r with an error of the store, or of its context.
+// fail completes r with a store error or a context error.
 func (r *request) fail(err error) {
 	if r.ctx.Err() != nil && errors.Is(err, context.Canceled) && !errors.Is(err, r.ctx.Err()) {
-		err = fmt.Errorf("%w: %w", context.Cause(r.ctx), err) // why the shared context has ended
+		err = fmt.Errorf("%w: %w", context.Cause(r.ctx), err) // the batch's shared context reports only Canceled, so add r's own cause
 	}
 	if r.unsure() {
 		err = retry.Unknown(err)

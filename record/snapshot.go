@@ -8,43 +8,46 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// A snapshot is the record of a key as this client has seen it last, with the store's clock. Another
-// client may have written since, so only commit may act on it.
+// A snapshot is this client's cached copy of a key's record, with a reading of the store's clock.
+// Another client may have written since, so only commit, which checks with the store, may act on it.
 type snapshot struct {
 	line      *line // changes are made to a clone
 	state     []byte
 	version   string
-	confirmed time.Time      // when the store last had that record; zero if it must be loaded
-	reading                  // the last one
-	next      <-chan reading // from readAhead
+	confirmed time.Time      // when the record was last known to be current; zero if it must be loaded
+	reading                  // the latest reading of the store's clock
+	next      <-chan reading // delivers the result of a pending readAhead
 
 	rival      time.Time // when a load last found the write of another client
-	othersLast uint64    // other clients have got no token above this, as far as the record shows
+	othersLast uint64    // the highest token that another client may have received, according to the record
 }
 
 const (
-	maxAge = 5 * time.Second  // after that a record is loaded again: somebody may have set the store's clock
-	drift  = 100              // our clock and the store's differ by at most one part of this
-	slew   = 1000             // the same for the two clocks of this machine, while it is awake
-	nap    = time.Millisecond // two readings of the clocks may be so far apart
+	maxAge = 5 * time.Second  // an older snapshot is reloaded, in case the store's clock was changed
+	drift  = 100              // the rates of our clock and the store's differ by at most 1/drift
+	slew   = 1000             // the local wall and monotonic clocks differ in rate by at most 1/slew, except during sleep
+	nap    = time.Millisecond // tolerance for the delay between reading those two local clocks
 )
 
-// A storeTime says that the store's clock has reached earliest, apart from drift. When the requests
-// of an attempt came, it was at most slack past that. New TTLs count from the sum.
+// A storeTime is an estimate of the store's clock. Apart from drift, that clock has reached
+// earliest, and it was no later than earliest+slack when the batch's requests arrived. New TTLs
+// count from earliest+slack.
 type storeTime struct {
 	earliest time.Time
 	slack    time.Duration
 }
 
-// estimate returns the time of the store without a load. It is not usable if a claim would end by
-// it: only a time that the store has told may end a claim.
+// estimate extrapolates the store's time without a load. The result is not usable if the snapshot
+// is not fresh, or if the estimate would expire a claim: only a time that the store has actually
+// reported may do that.
 func (s *snapshot) estimate() (now storeTime, usable bool) {
 	s.adopt()
 	if now = s.clock(); !s.fresh() {
 		return now, false
 	}
-	var ended time.Duration // claims up to then had ended when the store confirmed the record
-	// A later reading, from readAhead, ends no claim: that may have been renewed in between.
+	var ended time.Duration // claims that expire by this time had already expired when the record was confirmed
+	// A clock reading that is newer than the record (from readAhead) must not expire a claim, because
+	// the claim may have been renewed in between.
 	if !s.sent.After(s.confirmed) {
 		ended = time.Duration(s.now.UnixNano()) + s.line.ahead
 	}
@@ -52,21 +55,23 @@ func (s *snapshot) estimate() (now storeTime, usable bool) {
 	return now, !slices.ContainsFunc(s.line.Entries, func(e driver.Entry) bool { return e.Expires > ended && e.Expires <= latest })
 }
 
-// fresh reports whether the line may still be as the store has it, and s.clock is right. It is
-// not if the machine has slept. Then our clock stood still, and what we write would end early.
+// fresh reports whether the cached record and clock reading are recent enough to use without a
+// load. It returns false if the machine has slept since the reading: the monotonic clock stops
+// during sleep, so claims written with the estimated time would expire early.
 func (s *snapshot) fresh() bool {
 	if s.confirmed.IsZero() {
 		return false
 	}
 	now := time.Now()
 	awake := now.Sub(s.sent)
-	slept := now.Round(0).Sub(s.wall) - awake // or somebody has set the wall clock
+	slept := now.Round(0).Sub(s.wall) - awake // also nonzero if the wall clock was set
 	return awake < maxAge && slept.Abs() <= nap+awake/slew
 }
 
 func (s *snapshot) forget() { s.confirmed = time.Time{} }
 
-// keep takes r, which the store has just sent, as the record.
+// keep caches r, which the store has just returned, and its clock reading. It fails if r is stale
+// or damaged.
 func (s *snapshot) keep(key string, r Record, clock reading) error {
 	if r.Stale != nil {
 		return r.Stale
@@ -78,18 +83,19 @@ func (s *snapshot) keep(key string, r Record, clock reading) error {
 		}
 		if s.line == nil {
 			s.othersLast = l.Last
-		} else if !s.line.history.same(l.history) { // on Objects each load has other times
+		} else if !s.line.history.same(l.history) { // compare histories, because on Objects State differs with every load
 			s.othersLast, s.rival = l.Last, clock.at
 		}
 		s.line, s.version, s.state = l, r.Version, r.State
 	}
-	// The store may read its clock first, and then a record that was written after that.
+	// The record's time can be later than r.Now, if the store read its clock just before the record
+	// was written.
 	behind := s.line.clock - s.line.ahead - time.Duration(r.Now.UnixNano())
 	s.reading, s.confirmed = clock.catchUp(behind), clock.sent
 	return nil
 }
 
-// keepOwn takes l as the record, after the store has written it.
+// keepOwn caches l as the current record, after this client has successfully written it.
 func (s *snapshot) keepOwn(l *line, version string, state []byte, sent time.Time) {
 	l.missing, l.setBack = false, false
 	s.line, s.version, s.state, s.confirmed = l, version, state, sent

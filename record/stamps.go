@@ -5,31 +5,32 @@ import (
 	"time"
 )
 
-// A stamp says when the time of a claim last began. Only a request of that claim changes it, so
-// a dead holder of a share ends while the others renew.
+// A stamp records when a claim's TTL was last restarted. Only that claim's own requests change
+// it, so a dead holder of a shared lock expires even while the other holders keep renewing.
 type stamp struct {
 	Write string        `json:"write"` // the ID of the write that made the stamp
-	Span  time.Duration `json:"span"`  // the TTL, or the Keep
-	Date  time.Time     `json:"date"`  // the server's clock had not passed this yet; zero if unknown
+	Span  time.Duration `json:"span"`  // how long the claim lasts: its TTL, or Claim.Keep after a release
+	Date  time.Time     `json:"date"`  // an upper bound on the server's time when the stamp was made; zero if unknown
 	Wall  time.Time     `json:"wall"`  // the writer's clock; zero if unknown
 }
 
 const (
-	// skew is by how much the clocks of the servers, or else those of the clients, may differ.
+	// skew is the tolerated clock difference. Either all servers or all clients must agree within it.
 	skew = time.Second
 
 	// forever is the longest span. A longer one would overflow the clock of a line.
 	forever = 100 * 365 * 24 * time.Hour
 
-	maxWatched = 16 * maxKnown // keys
+	maxWatched = 16 * maxKnown // the most keys whose stamps are tracked
 )
 
-// age returns how old s is at least, if one kind of clock is right. The server has answered at
-// date, and our wall clock shows wall.
+// age returns a lower bound on the age of s, provided that either the servers' or the clients'
+// clocks are right. date is the server's time in its response, and wall is the local time.
 //
-// We don't know which kind is right, so the kind counts that says less. But a stamp from our
-// future shows that the clients' clocks are wrong. Then the servers' clocks suffice a day later,
-// or one client in the year 2099 could stop a cron job for good.
+// We don't know which clocks are right, so the smaller of the two ages is used. The exception is
+// a stamp from our future, which proves that the clients' clocks are wrong. Then the age by the
+// servers' clocks is used, minus a day. Otherwise one client with its clock in 2099 could block a
+// cron job indefinitely.
 func (s stamp) age(date, wall time.Time) time.Duration {
 	if s.Date.IsZero() || s.Wall.IsZero() {
 		return 0
@@ -41,19 +42,20 @@ func (s stamp) age(date, wall time.Time) time.Duration {
 	return max(0, min(servers, clients)-skew)
 }
 
-// clocks have what one backend knows of the time, and of the ages of stamps.
+// clocks holds one backend's estimates of the server's time and of the age of each stamp.
 type clocks struct {
 	wall func() time.Time
 
 	mu     sync.Mutex
-	made   map[string]map[string]time.Time // by key and stamp.Write: no later than this; guarded by mu
-	date   time.Time                       // of the answer to the latest request; guarded by mu
-	sent   time.Time                       // of that request; guarded by mu
-	offset time.Duration                   // from our wall clock to the server's; guarded by mu
+	made   map[string]map[string]time.Time // by key and stamp.Write: the latest time at which the stamp can have been made; guarded by mu
+	date   time.Time                       // the server's time in the response to the latest request; guarded by mu
+	sent   time.Time                       // when that request was sent; guarded by mu
+	offset time.Duration                   // the server's estimated time minus our wall clock; guarded by mu
 }
 
-// answered notes that the server's clock showed date after sent. It returns a guess of that clock:
-// our own, moved as little as the date demands. The guess makes tokens, and ends no claim.
+// answered records date, the server's time in the response to a request that began at sent. It
+// returns an estimate of the server's current time: the local clock, adjusted just enough to be
+// consistent with date. The estimate is used to generate tokens, never to expire a claim.
 func (c *clocks) answered(date, sent time.Time) time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -66,8 +68,9 @@ func (c *clocks) answered(date, sent time.Time) time.Time {
 	return now.Add(c.offset)
 }
 
-// stamp returns a stamp for a write that is about to be sent. The backend has loaded the key in
-// the last seconds, and the machine has not slept since the requests came: see known.fresh.
+// stamp returns a stamp for a write that is about to be sent. It assumes that the key was loaded
+// in the last few seconds, and that the machine has not slept since the requests arrived.
+// [snapshot.fresh] ensures both.
 func (c *clocks) stamp(key, write string) stamp {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -79,10 +82,12 @@ func (c *clocks) stamp(key, write string) stamp {
 	return stamp{Write: write, Date: c.date.Add(time.Second + now.Sub(c.sent)).UTC(), Wall: c.wall().UTC()}
 }
 
-// watch notes that the claims are all that key has, and how old their stamps are at least. The
-// server has sent them at date, or else date is zero.
+// watch updates the minimum age of each stamp in claims, and forgets key's other stamps. date is
+// the server's time in the response that contained the claims, or zero if they were not read from
+// the server.
 //
-// A stamp is at least as old as we have known it. That needs only our monotonic clock.
+// A stamp is at least as old as the time since we first saw it. That bound depends only on the
+// local monotonic clock.
 func (c *clocks) watch(key string, claims []stampedEntry, date time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -98,7 +103,7 @@ func (c *clocks) watch(key string, claims []stampedEntry, date time.Time) {
 	c.keep(key, made)
 }
 
-// left returns how long the claim of key with the stamp s lasts at most.
+// left returns an upper bound on the remaining TTL of the claim with stamp s.
 func (c *clocks) left(key string, s stamp) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -108,7 +113,8 @@ func (c *clocks) left(key string, s stamp) time.Duration {
 	return s.Span
 }
 
-// keep is called with mu held. To forget is safe: claims only last longer.
+// keep stores the creation times of key's stamps, and evicts another key if too many are tracked.
+// Eviction is safe, because it only makes claims expire later. The caller must hold mu.
 func (c *clocks) keep(key string, made map[string]time.Time) {
 	if len(made) == 0 {
 		delete(c.made, key)
@@ -118,7 +124,7 @@ func (c *clocks) keep(key string, made map[string]time.Time) {
 		c.made = make(map[string]map[string]time.Time)
 	}
 	if c.made[key] == nil && len(c.made) >= maxWatched {
-		for other := range c.made { // any one, so that the rest can still end by watching
+		for other := range c.made { // evict just one key, so that the others can still be observed for a full TTL
 			delete(c.made, other)
 			break
 		}
