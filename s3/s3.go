@@ -1,13 +1,14 @@
-// Package s3 keeps locks in the objects of a bucket, on Amazon S3 or on a server that speaks its
-// protocol. The server must honour If-Match and If-None-Match on a PUT, each in one step with the
-// write. A backend tests that before its first write.
+// Package s3 keeps locks as objects in a bucket, on Amazon S3 or a compatible server. The server
+// must check If-Match and If-None-Match on a PUT atomically with the write. A backend tests that
+// before its first write.
 //
-// S3 tells the time only in whole seconds, and can't refuse a late write. So a claim ends when a client
-// has watched it unchanged for its TTL, or when the clocks of the server and of the clients both say so.
-// That can be some seconds late. See [record.OnObjects].
+// S3 reports the time only in whole seconds, and can't reject a write that arrives after its
+// deadline. A lock therefore expires when a client has seen it unchanged for its TTL, or when the
+// server's and the clients' clocks agree that the TTL has passed. That can be a few seconds late.
+// See [record.OnObjects].
 //
-// This package signs no request. The module github.com/pawlock/pawl/s3/awsconfig has a client that
-// does, and the opener of s3:// URLs.
+// This package does not sign requests. The module github.com/pawlock/pawl/s3/awsconfig provides a
+// signing HTTP client, and the opener for s3:// URLs.
 package s3
 
 import (
@@ -31,16 +32,16 @@ import (
 
 // Options are the settings of a backend. The zero value is the default.
 type Options struct {
-	// Prefix is the folder in the bucket, as "teams/billing". Slashes at its ends, and repeated ones,
-	// make no difference. Clients with different prefixes have different locks.
+	// Prefix is the folder in the bucket, such as "teams/billing". Leading, trailing and repeated
+	// slashes are ignored. Clients with different prefixes don't share locks.
 	Prefix string
 }
 
 // New returns a backend on a bucket. It sends nothing yet. The client must sign the requests, and the
 // backend does not close it. The options may be nil.
 //
-// The URL is that of the bucket, in either style: https://BUCKET.s3.eu-west-1.amazonaws.com or
-// http://localhost:9000/BUCKET. An error is [driver.ErrInvalid].
+// bucketURL may be virtual-hosted or path style: https://BUCKET.s3.eu-west-1.amazonaws.com or
+// http://localhost:9000/BUCKET. Every error from New wraps [driver.ErrInvalid].
 func New(client *http.Client, bucketURL string, o *Options) (driver.Backend, error) {
 	if o == nil {
 		o = new(Options)
@@ -70,7 +71,7 @@ type objects struct {
 	probe  *s3api.Probe
 }
 
-// The name of an object has the first bytes of its key, a dash and a hash.
+// readable is the most bytes of a key that appear in its object's name, before a dash and a hash.
 const readable = 100
 
 func objectName(key string) string { return s3api.Locks + storehttp.Name(key, readable) }
@@ -103,7 +104,7 @@ func (s *objects) Put(ctx context.Context, key, old string, c record.Change) (st
 // readsAtOnce is how many objects List reads at the same time.
 const readsAtOnce = 16
 
-// List implements record.Objects. A list of S3 has only names, so List reads each object.
+// List implements record.Objects. An S3 listing has no object contents, so List reads each object.
 func (s *objects) List(ctx context.Context, prefix string) iter.Seq2[record.Object, error] {
 	return func(yield func(record.Object, error) bool) {
 		for token, more := "", true; more; more = token != "" {
@@ -120,7 +121,7 @@ func (s *objects) List(ctx context.Context, prefix string) iter.Seq2[record.Obje
 					return
 				}
 				for _, o := range found {
-					if o.Version != "" && !yield(o, nil) { // else it was deleted after the list was made
+					if o.Version != "" && !yield(o, nil) { // an empty version means that the object was deleted after the listing
 						return
 					}
 				}
@@ -130,8 +131,8 @@ func (s *objects) List(ctx context.Context, prefix string) iter.Seq2[record.Obje
 	}
 }
 
-// isLock reports whether name ends with a hash, as those of objectName do. A console leaves an empty
-// object for each folder that it makes.
+// isLock reports whether name ends with a hash, like the names from objectName. That excludes the
+// empty objects that web consoles create for folders.
 func isLock(name string) bool {
 	_, hashed := storehttp.CutHash(name)
 	return hashed
@@ -144,7 +145,7 @@ func (s *objects) getAll(ctx context.Context, names []string) ([]record.Object, 
 		all.Go(func() {
 			found[i], errs[i] = s.get(ctx, name)
 			if key, _ := storehttp.CutHash(strings.TrimPrefix(name, s3api.Locks)); objectName(key) == name {
-				found[i].Key = key // so a damaged object of a plain key shows in the list, and does not end it
+				found[i].Key = key // the name contains the whole key, so List can report the key even if the object is damaged
 			}
 		})
 	}
