@@ -1,5 +1,5 @@
-// Package awsconfig connects package s3 with the settings of the AWS tools. Credentials, regions,
-// endpoints and signatures come from the AWS SDK for Go.
+// Package awsconfig configures package s3 from the standard AWS settings. It uses the AWS SDK for
+// Go for credentials, regions, endpoints and request signing.
 //
 // Use [Opener] for s3:// URLs, or [Client] with an [aws.Config] of your own.
 package awsconfig
@@ -34,8 +34,8 @@ const defaultRegion = "us-east-1"
 // Client returns a client for s3.New. It signs each request with the credentials and the region of cfg,
 // and uses the settings of cfg.HTTPClient. It follows no redirect.
 //
-// If the server refuses a signature, the client corrects what it can, and sends the request again: it
-// takes the region of the bucket, the server's time, or new credentials.
+// If the server rejects a signature, the client retries where it can fix the cause: it switches
+// to the bucket's region, adjusts to the server's clock, or refreshes the credentials.
 func Client(cfg aws.Config) *http.Client {
 	return newClient(cfg.Region, &credentials{provider: cfg.Credentials}, connections(cfg))
 }

@@ -18,9 +18,9 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// Opener returns the opener of s3://bucket/prefix. It takes credentials, region and endpoint as the
-// AWS tools do, unless the URL names them. Its Open waits up to a minute for the first credentials.
-// Its Connect serves pawl doctor alone.
+// Opener returns the opener for s3://bucket/prefix URLs. It finds the credentials, region and
+// endpoint as the AWS tools do, unless URL parameters override them. Its Open function waits up
+// to a minute for the initial credentials. Its Connect function is only for "pawl doctor".
 func Opener() storeurl.Opener {
 	return storeurl.Opener{
 		Schemes: []storeurl.Scheme{
