@@ -6,8 +6,7 @@ import (
 	"github.com/pawlock/pawl/internal/sqlcheck"
 )
 
-// A Dialect is how a kind of database wants to be spoken to. The names are those of package
-// fencesql.
+// A Dialect selects the SQL syntax for a database. The names are the same as in package fencesql.
 type Dialect string
 
 // The dialects.
@@ -29,52 +28,56 @@ func (d Dialect) statements() statements {
 	panic(fmt.Sprintf("sqlstore: %q is not a known dialect", string(d)))
 }
 
-// Each statement has its parameters in the same order in all dialects. Times are
-// microseconds since 1970, on the clock of the server.
+// statements holds the SQL for one dialect. The field comments give each statement's parameters
+// in parentheses. Their order is the same in all dialects, unless noted. Times are microseconds
+// since 1970, on the server's clock.
 type statements struct {
 	tables []string
-	exists []string // for each of tables: returns whether it has been run
-	load   string   // name: returns the time, whether the server takes writes, and the row's version and state or NULL; on MySQL also see mysqlTimeAfter, and the server_id
+	exists []string // one query for each entry of tables: returns whether that table or index exists
+	load   string   // (name) returns the time, whether the server is writable, and the row's version and state or NULL; MySQL adds a duration for mysqlTimeAfter, and the server_id
 
-	// These change one row or none. A swap that grants the lock must fail or wait as long as
-	// a transaction has called Held. On MySQL the last parameter is the server_id.
-	create string // version, day, state, name, before
-	swap   string // version, day, state, name, old version, before
-	grant  string // as swap; on MySQL: name, version, day, state, state, old version, before; SQLite has none
-	wake   string // ends a swap or grant that tells a waiter to look: its ID; PostgreSQL only
-	orLoad string // ends `WITH done AS (` and a swap or grant with RETURNING: returns whether it has written, and else as load; PostgreSQL only
-	await  string // name, old version: ends when no other client writes that row; PostgreSQL only
+	// These statements change at most one row. A write that grants the lock must fail or wait while a
+	// transaction that has called Held is open. On MySQL the server_id is an extra, last parameter.
+	create string // (version, day, state, name, deadline) inserts the row if it is missing
+	swap   string // (version, day, state, name, old version, deadline) updates the row if it has the old version
+	grant  string // like swap, for a write that grants; MySQL takes (name, version, day, state, state, old version, deadline); unused on SQLite
+	wake   string // (waiter ID) a suffix for swap or grant that notifies that waiter; PostgreSQL only
+	orLoad string // a suffix for `WITH done AS (` plus a swap or grant with RETURNING: returns whether it wrote, the time, and the row if it did not; PostgreSQL only
+	await  string // (name, old version) blocks while another client is writing that row; PostgreSQL only
 
-	// For a key with two spellings: as swap, then the waiter's ID, the second name and its old version.
+	// Variants of swap and grant for a key that has two rows because its name was stored in two encodings
+	// (see spelling.go). They take swap's parameters, then (waiter ID, second name, its old version).
 	swapTwo, grantTwo string
 
-	held      string // name: returns a state with those who held the lock after the last grant
-	probe     string // name: fails at once if a transaction has called Held
-	unblock   string // tells a person how to end that transaction
-	listFrom  string // name, number of rows: the rows from that name on, a released one without its state
-	listAfter string // name, number of rows: the rows after it
-	sweep     string // removes rows whose day is over
+	held      string // (name) locks the row for Held, and returns a state that includes the last grant
+	probe     string // (name) fails immediately while a transaction that has called Held is open
+	unblock   string // not SQL: advice for error messages on how to find and end that transaction
+	listFrom  string // (name, limit) returns the rows starting at name; state is NULL for a released lock
+	listAfter string // (name, limit) like listFrom, but starts after name
+	sweep     string // deletes rows whose retention, in the day column, has passed
 }
 
-// unlessReleased begins an expression that is NULL for a whole record without claims. Most rows
-// are such, and a list need not carry them. A record ends with a newline, and in a JSON
-// string the quotes would be escaped.
+// unlessReleased starts a CASE expression that yields NULL for an intact record without claims. Most
+// rows are like that, and List does not need their state. In the patterns, _ matches the newline that
+// ends a record, and "line": can't match inside a JSON string, where the quotes would be escaped.
 const unlessReleased = `CASE WHEN state NOT LIKE '{"key":%"]}_' OR state LIKE '%"line":%' THEN `
 
-// now() and its like stand still in a transaction, so clock_timestamp().
+// postgres returns the statements for PostgreSQL. They use clock_timestamp(), because now() and
+// similar functions don't advance during a transaction.
 //
-// If a plain UPDATE has waited for a row that another transaction had only locked,
-// PostgreSQL does not check the time in its WHERE again. So a grant locks the row first,
-// and does not wait for it. A ctid alone may match a row in each partition of the table.
+// If a plain UPDATE has waited for a row that another transaction had only locked, PostgreSQL
+// does not re-evaluate the deadline in its WHERE clause. A grant therefore locks the row first,
+// with SKIP LOCKED so that it never waits. It also compares the name, because a ctid alone may
+// match a row in each partition of the table.
 //
-// Texts travel as bytes, which the server stores as they are. So they don't depend on
-// client_encoding. They come back in hex, whatever bytea_output is.
+// Strings are sent as bytes, which the server stores unchanged, so they don't depend on
+// client_encoding. They are returned in hex, regardless of bytea_output.
 //
-// The lock of Held, FOR KEY SHARE, keeps out FOR UPDATE, and no plain UPDATE. So renewals
-// go on.
+// Held locks the row FOR KEY SHARE. That blocks a grant's FOR UPDATE but not a plain UPDATE, so
+// renewals continue.
 //
-// With synchronous_commit=off a crash would lose the latest grants and renewals. So each
-// write turns it on, for itself alone.
+// With synchronous_commit=off a crash would lose the latest grants and renewals, so each write
+// turns it on for its own transaction.
 func postgres() statements {
 	const now = `(date_part('epoch', clock_timestamp()) * 1000000)::bigint`
 	const durably = ` AND (current_setting('synchronous_commit') <> 'off' OR set_config('synchronous_commit', 'on', true) = 'on')`
@@ -120,13 +123,14 @@ AND day < floor(extract(epoch FROM now()) / 86400)::integer`,
 	}
 }
 
-// Every lock on a row keeps out renewals. So Held locks a row of another table, which only
-// grants and forced releases change. They don't wait for that row: MariaDB and MySQL 8 each
-// read one of the two comments that say so.
+// mysql returns the statements for MySQL and MariaDB. Any row lock in pawl_lock would block
+// renewals, so Held locks a row in pawl_turn, which only grants and forced releases change. They
+// fail instead of waiting for that row. The statement requests that in two executable comments,
+// one for MariaDB and one for MySQL 8.
 //
-// @@timestamp is the time at the start of the statement, and NOW(6) is the same time.
-// SYSDATE(6) goes on while the statement waits. The difference of the two does not depend
-// on the time zone.
+// @@timestamp and NOW(6) are both the statement's start time, while SYSDATE(6) keeps advancing as
+// the statement waits. Adding SYSDATE(6) - NOW(6) to @@timestamp gives the current time,
+// independent of the time zone.
 func mysql() statements {
 	const now = mysqlBegin + ` + TIMESTAMPDIFF(MICROSECOND, NOW(6), SYSDATE(6))`
 	const took = `IF(` + sqlcheck.MySQLCommits + `, TIMESTAMPDIFF(MICROSECOND, NOW(6), SYSDATE(6)), 0)`
@@ -167,7 +171,8 @@ JOIN pawl_lock l ON l.name = old.name LEFT JOIN pawl_turn t ON t.name = l.name W
 
 const sqliteUnblock = "find its process with `lsof FILE`, and stop that process"
 
-// One transaction writes at a time. So Held writes, and everybody else waits.
+// sqlite returns the statements for SQLite. Only one transaction can write at a time, so Held
+// runs a no-op UPDATE, which blocks all other writers.
 func sqlite() statements {
 	const now = `CAST(unixepoch('subsec') * 1000000 AS INTEGER)`
 	const list = `SELECT name, ` + now + `, version, ` + unlessReleased + `state END FROM pawl_lock WHERE name `

@@ -23,9 +23,9 @@ type Lease interface {
 // errors.Is(err, pawl.ErrLost) is true. If write fails or panics, all is rolled back. opts
 // may be nil.
 //
-// write must not end tx, and must return the first error of a statement. MySQL ends a
-// transaction at a deadlock and at a change of a schema. Then Transact returns an error, but
-// later statements were not protected.
+// write must not commit or roll back tx. It must stop at the first statement that fails, and
+// return that error. MySQL ends a transaction implicitly on a deadlock or a schema change.
+// Transact then returns an error, but any later statements have run unprotected.
 func Transact(ctx context.Context, db *sql.DB, d Dialect, lease Lease, opts *sql.TxOptions, write func(tx *sql.Tx) error) error {
 	tx, err := db.BeginTx(ctx, opts)
 	if err != nil {
@@ -62,13 +62,13 @@ func Transact(ctx context.Context, db *sql.DB, d Dialect, lease Lease, opts *sql
 // A rollback to a savepoint from before Held ends the protection. On Galera, and on Group
 // Replication with several primaries, Held returns pawl.ErrUnsupported.
 //
-// Call it before the first read if tx is at REPEATABLE READ or SERIALIZABLE. Otherwise a
-// late transaction may get an error of the database instead, which asks you to try again.
-// It may also miss a forced release, as long as nobody else has got the lock.
+// At REPEATABLE READ or SERIALIZABLE, call Held before the first read. Otherwise a transaction
+// whose lease was lost may get a retryable database error instead of pawl.ErrLost. It may also
+// miss a forced release, as long as no other client has acquired the lock.
 //
-// On PostgreSQL, MySQL and MariaDB the lease is renewed while tx is open, and others can
-// wait in the queue. In SQLite they wait for tx, as for every transaction that writes. As
-// long as tx is open, nobody gets a free permit of a semaphore either.
+// On PostgreSQL, MySQL and MariaDB the lease is renewed while tx is open, and other clients can
+// join the queue. In SQLite both wait for tx, as they do for any write transaction. If the lock
+// is a semaphore, even its free permits are not granted while tx is open.
 //
 // End tx before you call Release or Detach on the lease. In SQLite they wait for tx, and fail
 // if that takes too long.

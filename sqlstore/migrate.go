@@ -11,8 +11,8 @@ import (
 // migrations. They do nothing if the tables exist.
 func Migration(d Dialect) string { return strings.Join(d.statements().tables, "") }
 
-// Migrate runs the statements of [Migration]. Nothing else in this package changes a schema.
-// Many processes may call it at once. If the tables exist, it needs no right to create them.
+// Migrate runs the statements of [Migration]. Nothing else in this package changes the schema.
+// Several processes may call it concurrently. If the tables exist, it needs no CREATE permission.
 func Migrate(ctx context.Context, db *sql.DB, d Dialect) error {
 	s, p := d.statements(), newPool(db, d)
 	for i, create := range s.tables {

@@ -23,13 +23,13 @@ const maxConnections = 8
 type pool struct {
 	db     *sql.DB
 	d      Dialect
-	inUse  chan struct{}  // has a value for each request
-	next   chan *sql.Conn // passes a connection, with its value in inUse, to a request that waits
-	manual atomic.Bool    // a connection to MySQL did not commit by itself
+	inUse  chan struct{}  // a semaphore with one slot for each request in progress
+	next   chan *sql.Conn // hands a connection and its inUse slot directly to a waiting request
+	manual atomic.Bool    // a MySQL connection was found with autocommit off
 
 	calls     calls
-	pinging   chan struct{} // has a value while closeDead runs
-	keepsIdle atomic.Bool   // db has had an idle connection, so no other pool is behind it
+	pinging   chan struct{} // a semaphore that lets only one closeDead run at a time
+	keepsIdle atomic.Bool   // db has had an idle connection, so it does not wrap another pool; see borrows
 }
 
 func newPool(db *sql.DB, d Dialect) *pool {
@@ -39,14 +39,14 @@ func newPool(db *sql.DB, d Dialect) *pool {
 // A request sends statements on one connection.
 type request func(context.Context, *sql.Conn) error
 
-// use calls do with a connection. It calls it again if the connection was broken, and after an
-// error which shows that the statement did nothing, and that the next one may succeed.
+// use calls do with a connection. It retries if the connection was broken, or after a transient error
+// that shows that the statement had no effect. e says whether do writes, which limits the retries.
 func (p *pool) use(ctx context.Context, e effect, do request) error {
 	stats := p.db.Stats()
 	if stats.Idle > 0 {
 		p.keepsIdle.Store(true)
 	}
-	stale := stats.OpenConnections // each may lead to a former primary
+	stale := stats.OpenConnections // the retry budget: each open connection may be to a former primary
 	if borrows(stats) {
 		stale += 2 * maxConnections
 	}
@@ -59,19 +59,19 @@ func (p *pool) use(ctx context.Context, e effect, do request) error {
 			if sent && e != reads {
 				return err
 			}
-			now = max(e, writes) // a read that waits for a lock of the database is interrupted only once
+			now = max(e, writes) // treat the retry as a write, so a read blocked by a database lock is not interrupted repeatedly
 		case readOnly(err) || errors.Is(err, sqldriver.ErrBadConn):
 			if stale--; stale < 0 {
 				return err
 			}
 		case sent && connectionClosed(err):
-			// The other idle connections may be closed too. A write may have been carried out.
+			// The other idle connections may be closed too. Retry only reads: a write may have been applied.
 			if stale--; stale < 0 || e != reads {
 				p.dropClosed(ctx)
 				return retry.Mark(err, retry.ErrDisconnected)
 			}
 		case !sent && try == 0 && workers.TimedOutEarly(ctx, err):
-			// The server or this machine may only have stood still while the driver connected.
+			// Retry once: the connect may have timed out only because the server or this machine was paused.
 		case locked(err) && ctx.Value(hastyKey{}) != nil:
 			return fmt.Errorf("%w: %w", errFileLocked, err)
 		case conflict(err) || locked(err):
@@ -94,7 +94,7 @@ func backOff(ctx context.Context, try int) bool {
 	}
 }
 
-// once makes one try, and reports whether it got a connection.
+// once makes a single attempt to run do. sent is true if it got a connection, so do may have run.
 func (p *pool) once(ctx context.Context, e effect, do request) (sent bool, err error) {
 	came := time.Now()
 	starved := p.after(timeLeft(ctx)/2, func() { p.makeRoom(came) })
@@ -103,7 +103,8 @@ func (p *pool) once(ctx context.Context, e effect, do request) (sent bool, err e
 	if err != nil {
 		return false, err
 	}
-	// lib/pq may wait for an answer long after the context has ended. Its place is free by then.
+	// lib/pq may keep waiting for a response long after the context is done, so the inUse slot is
+	// freed as soon as the context is done.
 	c := p.calls.add(ctx, e)
 	defer c.interrupt(nil)
 	keepsPlace := context.AfterFunc(c.ctx, func() { <-p.inUse })
@@ -131,7 +132,8 @@ func (p *pool) once(ctx context.Context, e effect, do request) (sent bool, err e
 	return sent, err
 }
 
-// after calls f after d, unless stop is called before. The connections of SQLite are never dead.
+// after calls f after d, unless stop is called first. On SQLite it does nothing, because these
+// timers deal with dead network connections.
 func (p *pool) after(d time.Duration, f func()) (stop func() bool) {
 	if p.d == SQLite {
 		return func() bool { return false }
@@ -153,7 +155,7 @@ func (p *pool) send(ctx context.Context, conn *sql.Conn, do request) (err error)
 	}
 	if err != nil && readOnly(err) {
 		if p.d == PostgreSQL && (!errors.Is(err, errReadOnly) || borrows(p.db.Stats())) {
-			// A pgxpool, or PgBouncer, would keep the session on the former primary.
+			// Terminate the session, or pgxpool or PgBouncer would keep it open on the former primary.
 			_, _ = conn.ExecContext(ctx, `SELECT pg_terminate_backend(pg_backend_pid())`)
 		}
 		discard(conn)
@@ -161,11 +163,12 @@ func (p *pool) send(ctx context.Context, conn *sql.Conn, do request) (err error)
 	return err
 }
 
-// borrows reports whether an sql.DB may have another pool behind it, whose connections it
-// does not count. Then it keeps none itself.
+// borrows reports whether the sql.DB may be a wrapper around another pool, such as pgxpool, whose
+// connections are missing from its statistics. Such a DB keeps no idle connections of its own.
 func borrows(s sql.DBStats) bool { return s.Idle == 0 && s.MaxIdleClosed > 0 }
 
-// enter waits for a place in inUse. It may come with the connection of another request.
+// enter waits for a slot in inUse. It returns a connection if another request handed one over
+// with its slot, and otherwise nil.
 func (p *pool) enter(ctx context.Context) (*sql.Conn, error) {
 	select {
 	case conn := <-p.next:
@@ -177,8 +180,9 @@ func (p *pool) enter(ctx context.Context) (*sql.Conn, error) {
 	}
 }
 
-// give passes a sound connection on. An sql.DB keeps two idle ones by default, so a burst
-// would connect again and again. One in 16 goes back all the same, for those who wait in db.
+// give hands a healthy connection directly to a waiting request, or else returns it to db and frees its
+// slot. An sql.DB keeps only two idle connections by default, so without the hand-over a burst would
+// keep reconnecting. One connection in 16 is returned anyway, so that other users of db don't starve.
 func (p *pool) give(conn *sql.Conn, sound bool) {
 	if sound && rand.N(16) != 0 {
 		select {
@@ -187,14 +191,14 @@ func (p *pool) give(conn *sql.Conn, sound bool) {
 		default:
 		}
 	}
-	_ = conn.Close() // it may have been discarded
+	_ = conn.Close() // fails harmlessly if conn was already discarded
 	<-p.inUse
 }
 
 // discard closes conn, so that nobody gets it from the pool.
 func discard(conn *sql.Conn) { _ = conn.Raw(func(any) error { return sqldriver.ErrBadConn }) }
 
-// exec runs a statement that changes one row or none, and reports whether it has.
+// exec runs a statement that changes at most one row, and reports whether a row was changed.
 func exec(ctx context.Context, conn *sql.Conn, query string, args ...any) (bool, error) {
 	result, err := conn.ExecContext(ctx, query, args...)
 	if err != nil {
@@ -204,7 +208,7 @@ func exec(ctx context.Context, conn *sql.Conn, query string, args ...any) (bool,
 	return n > 0, err
 }
 
-// patience is for a statement without a deadline.
+// patience is the timeout for a statement whose context has no deadline.
 const patience = 30 * time.Second
 
 // untilDeadline returns a context that ends at the deadline of ctx, and not when ctx is

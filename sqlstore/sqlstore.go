@@ -10,24 +10,25 @@
 // If the data that a lock protects is in the same database, write it with [Transact].
 // Then nobody else gets the lock before the commit.
 //
-// # What it promises
+// # Guarantees
 //
-// A lock survives a crash of the database server. pawl makes its own writes durable where a
-// client can: under synchronous_commit=off, and under every setting of SQLite. It refuses an
-// UNLOGGED table and innodb_flush_log_at_trx_commit=0, and the error says how to accept the risk.
+// A lock survives a crash of the database server. Where a client can override the settings, pawl
+// makes its own writes durable: with PostgreSQL's synchronous_commit=off, and with any SQLite
+// setting. It rejects an UNLOGGED table and innodb_flush_log_at_trx_commit=0, and the error says
+// how to accept the risk.
 //
 // To survive a loss of power too, a lock needs fsync=on, or innodb_flush_log_at_trx_commit=1
 // and sync_binlog=1. `pawl doctor` checks them.
 //
-// After a failover to a replica that had not seen the lock, two clients may hold it. While
-// connections lead to a replica, requests are refused.
+// After a failover to a replica that had not received the lock, two clients may hold it. Requests
+// fail while the backend is connected to a replica.
 //
 // Claims expire on the clock of the database server. If that clock is set forward, they end
 // early.
 //
-// Waiters look at the table at intervals: the next in the queue after 1 ms at first, and
-// then up to 10 times a second. The others look less often. On PostgreSQL, the module
-// pgnotify wakes them.
+// Waiters poll the table. The first waiter in the queue starts after 1 ms, and slows down to at
+// most 10 polls a second. The others poll less often. On PostgreSQL, the pgnotify module wakes
+// waiters with NOTIFY.
 //
 // # Connections
 //
@@ -35,9 +36,9 @@
 // at a time. If your transactions can use up the pool of db, open another [sql.DB] for the
 // locks. Otherwise renewals wait for a connection, and leases are lost.
 //
-// In SQLite only one transaction writes at a time. So a renewal waits for every other
-// write, and a transaction that is longer than the TTL costs the lease. An acquire behind
-// such a transaction is told that the lock is held.
+// SQLite allows only one write transaction at a time, so a renewal waits for every other write,
+// and a transaction that lasts longer than the TTL causes the lease to be lost. An acquire that
+// is blocked by such a transaction reports that the lock is held.
 package sqlstore
 
 import (
@@ -79,8 +80,8 @@ func New(db *sql.DB, d Dialect) driver.Backend {
 	return b
 }
 
-// Records returns the parts of the backend that [New] makes, for a package that adds
-// something to them.
+// Records returns the record store and the traits from which [New] builds its backend. It is for
+// packages that extend the store, such as pgnotify.
 func Records(db *sql.DB, d Dialect) (record.Store, driver.Traits) {
 	if db == nil {
 		panic("sqlstore: the database is nil")
