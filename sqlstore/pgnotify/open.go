@@ -17,7 +17,7 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// Opener returns the opener of postgres://. The tables must exist: see sqlstore.Migrate.
+// Opener returns the opener for postgres:// URLs. The tables must exist: see sqlstore.Migrate.
 func Opener() storeurl.Opener {
 	return storeurl.Opener{
 		Schemes: []storeurl.Scheme{

@@ -1,5 +1,5 @@
-// Package pgnotify is package sqlstore on PostgreSQL, and wakes waiters with NOTIFY. They
-// get the lock sooner, and send about one query a second each in place of up to ten.
+// Package pgnotify extends sqlstore's PostgreSQL backend to wake waiters with LISTEN and NOTIFY.
+// Waiters get the lock sooner, and each sends about one query a second instead of up to ten.
 //
 //	db, err := sql.Open("pgx", "postgres://...") // with github.com/jackc/pgx/v5/stdlib
 //	...
@@ -7,21 +7,21 @@
 //	defer backend.Close() // after the client, and before db
 //	client, err := pawl.New(backend, nil)
 //
-// The table is that of package sqlstore, and so are the guarantees. Clients of both packages
-// can share locks.
+// It uses the same table and gives the same guarantees as package sqlstore. Clients of both
+// packages can share locks.
 //
 // # Connections
 //
-// While somebody waits, the backend keeps one connection of db to listen. If it can't
-// listen, or loses the connection, waiters look at the table at intervals, as in package
-// sqlstore. It tries again every 10 seconds.
+// While it has waiters, the backend reserves one of db's connections for LISTEN. If it can't
+// listen, or loses that connection, waiters poll the table, as in package sqlstore. The backend
+// tries to listen again every 10 seconds.
 //
-// Behind PgBouncer nobody can listen, but everything else works. In its transaction mode pgx
-// needs one setting, because prepared statements belong to a connection:
+// Behind PgBouncer, LISTEN is unavailable, but everything else works. In transaction pooling mode
+// pgx needs this setting, because prepared statements belong to one connection:
 //
 //	postgres://...?default_query_exec_mode=exec
 //
-// To have waiters woken there, give the locks a db that leads to PostgreSQL itself.
+// To get notifications in such a setup, give the backend a db that connects directly to PostgreSQL.
 package pgnotify
 
 import (
@@ -43,8 +43,8 @@ type backend struct {
 // New returns a backend that keeps its locks in db, in the table that [sqlstore.Migrate]
 // creates. It does no I/O. A nil db panics.
 //
-// If db is not of pgx, or may have one connection only, nobody is woken, and waiters look at
-// intervals.
+// If db does not use the pgx driver, or is limited to one connection, waiters get no
+// notifications and poll instead.
 func New(db *sql.DB) driver.Backend {
 	store, traits := sqlstore.Records(db, sqlstore.PostgreSQL)
 	_, traits.Punctual = db.Driver().(*stdlib.Driver) // other drivers may wait for an answer that never comes
@@ -57,7 +57,7 @@ func New(db *sql.DB) driver.Backend {
 	}{store, store.(record.SwapLoader), l}, traits), l}
 }
 
-// Close implements driver.Backend. It gives the connection back that listens.
+// Close implements driver.Backend. It releases the connection used for LISTEN.
 func (b *backend) Close() error {
 	b.listener.close()
 	return b.Backend.Close()
