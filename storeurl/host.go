@@ -11,16 +11,16 @@ import (
 	"github.com/pawlock/pawl/internal/percent"
 )
 
-// A Host is where a server listens.
+// A Host is a server's network address.
 type Host struct {
 	Name string // a name, or an IP address without brackets
 	Port int
 }
 
-// Addr returns host:port as it is dialled.
+// Addr returns host:port in the form that [net.Dial] accepts.
 func (h Host) Addr() string { return net.JoinHostPort(h.Name, strconv.Itoa(h.Port)) }
 
-// String returns host:port as it stands in a URL.
+// String returns host:port, escaped for use in a URL.
 func (h Host) String() string {
 	return net.JoinHostPort(strings.ReplaceAll(h.Name, "%", "%25"), strconv.Itoa(h.Port))
 }

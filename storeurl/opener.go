@@ -1,12 +1,13 @@
-// Package storeurl opens a store from its URL, as the pawl program does:
+// Package storeurl opens a store from its URL, as the pawl CLI does:
 //
 //	backend, err := storeurl.Open(os.Getenv("PAWL_URL"), goredis.Opener(), etcd.Opener())
 //
-// The package of each store has an [Opener]. A program links only the stores that it names.
+// Each store's package provides an [Opener]. Your program links only the stores whose openers it uses.
 //
-// The parser is not net/url, whose errors quote the password, and which cuts one at a raw #.
-// Here user and password end at the last @ before the path. A % that begins no escape stands
-// for itself. An error never shows a part of the URL that could belong to a password.
+// The package has its own parser, because net/url quotes the password in its errors, and
+// truncates a password at an unescaped #. Here the user and password end at the last @ before the
+// path, and a % that does not start an escape sequence is taken literally. An error never shows a
+// part of the URL that could belong to a password.
 package storeurl
 
 import (
@@ -17,11 +18,11 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// Open returns the backend that url names. If url has no password, Open takes it from the
-// opener's PasswordVariables, without a newline at its end. If the server's password does end
-// in one, call [Parse], [URL.AddPasswords] and [URL.Open] yourself.
+// Open parses url and returns its backend. If url has no password, Open reads one from the
+// environment variables in the opener's PasswordVariables, and strips trailing newlines. If your
+// password really ends in a newline, call [Parse], [URL.AddPasswords] and [URL.Open] yourself.
 //
-// An error in url wraps [driver.ErrInvalid].
+// If url is malformed, the error wraps [driver.ErrInvalid].
 func Open(url string, openers ...Opener) (driver.Backend, error) {
 	u, err := Parse(url, openers...)
 	if err != nil {
@@ -38,26 +39,30 @@ func Open(url string, openers ...Opener) (driver.Backend, error) {
 	return b, nil
 }
 
-// An Opener knows the URLs of one store. It needs Schemes and Open; the rest is optional.
-// The errors of its functions must not quote a URL that is still being parsed.
+// An Opener parses and opens the URLs of one kind of store. Schemes and Open are required, and
+// the other fields are optional. Errors from its functions must not quote a URL that is still
+// being parsed, because it may contain a password.
 type Opener struct {
 	Schemes    []Scheme
-	Aliases    map[string]string // from other names of schemes to those in Schemes
+	Aliases    map[string]string // maps alternative scheme names to names in Schemes
 	Parameters []Parameter
 
-	PasswordVariables []string // of the environment; the first that is set counts
-	PasswordNeedsUser bool     // the variables count only if the URL has a user
+	PasswordVariables []string // environment variables for the password; the first that is set is used
+	PasswordNeedsUser bool     // use PasswordVariables only if the URL has a user name
 
-	// Rewrite turns a form that other clients of the store use into a URL.
-	// It returns any other text as it is.
+	// Rewrite converts a connection string in another client's format, such as a DSN, to a URL. It
+	// returns any other text unchanged.
 	Rewrite func(text string) string
-	// Other reads a parameter that is not in Parameters. If it is nil, those are refused.
+	// Other handles a query parameter that is not in Parameters. If Other is nil, unknown parameters
+	// are rejected.
 	Other func(u *URL, name, value string) error
-	// Clean checks a parsed URL, and gives it its usual form.
+	// Clean validates and normalizes a parsed URL.
 	Clean func(u *URL) error
-	// Join makes one store of several. If it is nil, several URLs are refused.
+	// Join combines the URLs of independent servers into one quorum URL. If it is nil, the store
+	// accepts only a single URL.
 	Join func(nodes []*URL) (*URL, error)
-	// Promises tells what follows from the URL alone. The backend's Traits tell the rest.
+	// Promises returns the guarantees that can be derived from the URL alone. The backend's Traits
+	// method reports the others.
 	Promises func(u *URL) Promises
 	// Open returns a backend whose Close also closes its connections.
 	Open func(u *URL) (driver.Backend, error)
@@ -66,34 +71,34 @@ type Opener struct {
 	Connect func(u *URL) (any, error)
 }
 
-// A Scheme is one form of URL.
+// A Scheme describes a URL scheme and the syntax of its URLs.
 type Scheme struct {
 	Name       string
-	TLSName    string // the same over TLS; empty if the scheme does not decide that
-	Port       int    // the default. If it is 0, the URL has a path in place of hosts
-	Several    bool   // it takes several hosts
-	Local      bool   // there is no server: all after :// is the path
-	Named      bool   // a name, such as a bucket, stands in place of the hosts, and begins the path. There is no user
-	Form, Help string // for people
+	TLSName    string // the scheme's TLS variant, such as "etcds"; empty if it has none
+	Port       int    // the default port; 0 if the URL has a path instead of hosts
+	Several    bool   // the URL may list several hosts
+	Local      bool   // there is no server, and everything after :// is the path
+	Named      bool   // the URL has no user or hosts, and its path starts with a name, such as a bucket
+	Form, Help string // the URL's syntax and a description, for help texts
 }
 
-// A Parameter is a name that may follow the ? of a URL.
+// A Parameter describes a query parameter that a store's URLs accept.
 type Parameter struct {
 	Name       string
-	Form, Help string // for people; empty if help leaves it out
-	Secret     bool   // it is never shown
-	Variable   string // of the environment, for a secret that the URL lacks
+	Form, Help string // the syntax and a description, for help texts; empty to omit the parameter there
+	Secret     bool   // the value is never printed
+	Variable   string // the environment variable that supplies a secret value if the URL has none
 
 	// Read checks the value and puts it into u. If Read is nil, the value is kept as it is.
 	Read func(u *URL, value string) error
 }
 
-// Promises say who decides about a lock.
+// Promises are the properties of a store that can be derived from its URL, without connecting.
 type Promises struct {
 	Private bool // only this process sees the locks
-	Quorum  bool // a majority of the store's servers decides
+	Quorum  bool // a grant needs a majority of the store's servers
 
-	Evictable bool // the user accepts that the store drops a held lock, and grants it again
+	Evictable bool // the user accepts that the store may evict a held lock, and grant it to another client
 }
 
 func (o *Opener) scheme(name string) (Scheme, bool) {

@@ -25,9 +25,9 @@ var (
 
 var errNoQuorum = errors.New("several URLs form a quorum, which this store does not support: give one URL")
 
-// Parse takes url apart, with the first opener that knows its scheme. It drops blanks and
-// quotes around url, and jdbc: or NAME= before it. It refuses more than 64 KiB, and hosts
-// that stand after the path, as b does in etcd://a/app,b/app.
+// Parse parses url with the first opener that supports its scheme. It ignores surrounding spaces
+// and quotes, and a leading jdbc: or NAME=. It rejects a URL longer than 64 KiB, and one that
+// lists a host after the path, such as b in etcd://a/app,b/app.
 func Parse(url string, openers ...Opener) (*URL, error) {
 	if len(url) > 64<<10 {
 		return nil, errors.New("it is longer than the limit of 64 KiB")
@@ -61,7 +61,8 @@ func Parse(url string, openers ...Opener) (*URL, error) {
 	return nil, notAURL(url, known, openers)
 }
 
-// Join makes a quorum of the servers that urls name. Of one URL it returns that one.
+// Join combines the URLs of independent servers into one URL for a quorum of them. A single URL
+// is returned unchanged. Join fails if urls is empty, or if the store does not support quorums.
 func Join(urls []*URL) (*URL, error) {
 	if len(urls) == 1 {
 		return urls[0], nil

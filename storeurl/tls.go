@@ -10,15 +10,16 @@ import (
 	"github.com/pawlock/pawl/internal/textfile"
 )
 
-// TLS has the settings for certificates. The fields are paths of PEM files.
+// TLS holds a URL's certificate settings. CA, Cert and Key are paths to PEM files.
 type TLS struct {
-	CA        string // of authorities; the system's if empty
-	Cert, Key string // the client's
-	Insecure  bool   // any certificate will do
+	CA        string // the trusted CA certificates; empty for the system's
+	Cert, Key string // the client certificate and its private key
+	Insecure  bool   // skip verification of the server's certificate
 }
 
-// Config reads the files, each of at most 4 MiB. It leaves ServerName empty. Each handshake reads
-// the client's certificate again, because it may have been renewed.
+// Config builds a [tls.Config] from the files, which may be up to 4 MiB each. It leaves
+// ServerName empty. If Cert and Key are regular files, each handshake reads them again, in case
+// the certificate was renewed.
 func (o TLS) Config() (*tls.Config, error) {
 	c := &tls.Config{MinVersion: tls.VersionTLS12, InsecureSkipVerify: o.Insecure}
 	if o.CA != "" {

@@ -11,14 +11,14 @@ import (
 	"github.com/pawlock/pawl/internal/percent"
 )
 
-// A URL names a store. [Parse] makes one.
+// A URL is a parsed store URL. Create one with [Parse].
 type URL struct {
-	Scheme         string // aliases resolved
+	Scheme         string // the canonical scheme name, never an alias
 	Hosts          []Host
-	Path           string // decoded; after hosts, without the first slash unless the opener adds it
-	RawPath        string // as String prints it
+	Path           string // percent-decoded; if the URL has hosts, it has no leading slash unless the opener adds one
+	RawPath        string // the encoded path, as String prints it
 	User, Password string
-	HasPassword    bool // one was given, even if it is empty
+	HasPassword    bool // a password was given, even if it is empty
 	TLS            TLS
 	Query          [][2]string // names and values of the other parameters
 	Nodes          []*URL      // the independent servers of a quorum, each with its own password
@@ -31,9 +31,9 @@ type URL struct {
 	opener Opener
 }
 
-// Open returns the backend. It connects with the first request, so a server that is down
-// shows only then. The servers of a quorum are checked at once, for up to a second.
-// Close of the backend also closes the connections.
+// Open returns the backend for u. The backend connects lazily, so an unreachable server causes an
+// error only on the first request. A quorum is the exception: Open checks its servers, for up to
+// a second. Closing the backend also closes its connections.
 func (u *URL) Open() (driver.Backend, error) {
 	if u.opener.Open == nil {
 		return nil, fmt.Errorf("%w: the URL has no opener: create it with Parse", driver.ErrInvalid)
@@ -50,7 +50,7 @@ func (u *URL) Kind() Scheme {
 // Secure reports whether the scheme asks for TLS.
 func (u *URL) Secure() bool { return u.Scheme == u.Kind().TLSName }
 
-// Promises returns what follows from the URL alone.
+// Promises returns the store's guarantees that can be derived from the URL alone.
 func (u *URL) Promises() Promises {
 	if u.opener.Promises == nil {
 		return Promises{}
@@ -58,7 +58,8 @@ func (u *URL) Promises() Promises {
 	return u.opener.Promises(u)
 }
 
-// Servers returns what can have a password: u, the nodes of a quorum, or nothing.
+// Servers returns the URLs that can each have a password: u.Nodes for a quorum, nil if the
+// [Scheme] is Local or Named, and otherwise u itself.
 func (u *URL) Servers() []*URL {
 	switch {
 	case u.Kind().Local, u.Kind().Named:
@@ -69,7 +70,8 @@ func (u *URL) Servers() []*URL {
 	return []*URL{u}
 }
 
-// AddPasswords takes the passwords that u lacks from lookup, such as [os.LookupEnv].
+// AddPasswords fills in the passwords and secret parameters that u lacks. It calls lookup, such
+// as [os.LookupEnv], with the names of the opener's environment variables.
 func (u *URL) AddPasswords(lookup func(variable string) (string, bool)) {
 	for _, s := range u.Servers() {
 		for _, name := range u.opener.PasswordVariables {
@@ -105,7 +107,8 @@ func (u *URL) Set(name, value string) {
 	}
 }
 
-// String returns the URL without users and passwords. Two URLs of one store may still differ.
+// String returns the URL without user names and passwords. Two URLs for the same store may give
+// different strings.
 func (u URL) String() string {
 	var hosts, list []string
 	for _, h := range u.Hosts {
