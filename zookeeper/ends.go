@@ -10,26 +10,27 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// An own is a claim whose node the session of this process keeps, granted or in
-// line. It ends when its TTL has passed since the last answer that restarted it.
+// An own is the local state of a claim, holding or waiting, whose ephemeral node belongs to this
+// session. The claim expires one TTL after the last response that renewed it.
 type own struct {
 	path    string
-	data    data        // as it was written last
+	data    data        // the node's content as last written
 	version int32       // of the node
-	stat    *zk.Stat    // of that version, nil if no server has told it yet
-	reading *sync.Mutex // is held to ask for it, so that one goroutine does for all
-	written time.Time   // when that was answered
+	stat    *zk.Stat    // the Stat of that version; nil if it has to be read
+	reading *sync.Mutex // held while reading stat, so that concurrent readers share one request
+	written time.Time   // when the response to the last write arrived
 	ends    time.Time
 	timer   *time.Timer
 	over    bool // the node is being deleted
 }
 
-// longest bounds what is added to a time.
+// longest caps durations, so that adding one to a time can't overflow.
 const longest = 100 * 365 * 24 * time.Hour
 
-// keep restarts the TTL of a claim after an answer that its node has d now. If nothing
-// was written, st is nil. It returns false if it is too late. Then the node is being
-// deleted, or was deleted since the last renewal, and the write does not count.
+// keep records that the node at path now contains d, and restarts the claim's local expiry timer.
+// before is the claim's state before the write, or nil for a new node. st is nil if nothing was
+// written. If the node is being deleted, or was deleted since the last renewal, keep returns
+// false, and the caller must not report the write as a success.
 func (b *backend) keep(path string, before *own, d data, st *zk.Stat) bool {
 	now := time.Now()
 	b.mu.Lock()
@@ -48,10 +49,10 @@ func (b *backend) keep(path string, before *own, d data, st *zk.Stat) bool {
 		return false
 	}
 	if st != nil && st.Version < o.version {
-		return true // a later write has restarted it, and may have made it smaller
+		return true // a newer write has already restarted the TTL, and may have shortened it or downgraded the claim
 	}
 	if st == nil {
-		d = o.data // another copy of the request may have been granted since the caller read it
+		d = o.data // d may be stale: a duplicate request may have been granted since the caller read it
 	}
 	o.data = d
 	if d.Token != 0 {
@@ -72,24 +73,24 @@ func (b *backend) keep(path string, before *own, d data, st *zk.Stat) bool {
 	return true
 }
 
-// asks restarts the TTL of a place in the queue for which somebody asks just now, so that
-// it does not end between two requests. It returns false if it has.
+// asks restarts the TTL of a waiter for which an Acquire is in progress, so that it does not
+// expire between two requests. It returns false if the waiter has already expired.
 func (b *backend) asks(path string) bool {
 	o := b.kept(path)
 	return o == nil && !b.over(path) || o != nil && b.keep(path, o, o.data, nil)
 }
 
-// beforeWrite returns what to pass to keep after a write to the node at path. Unlike kept, it
-// also returns a claim that is over. Otherwise keep would take that claim for a new one, if its
-// node was deleted between the write and the call of keep.
+// beforeWrite returns the "before" argument for [backend.keep]. Call it before writing to the node
+// at path. Unlike [backend.kept], it also returns an expired claim. Otherwise keep would mistake
+// that claim for a new one if its node was deleted between the write and the call to keep.
 func (b *backend) beforeWrite(path string) *own {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.own[path]
 }
 
-// kept returns what this process knows of its claim at path, nil if it keeps none
-// there or is deleting it.
+// kept returns a copy of the local state of the claim at path. It returns nil if this session has
+// no claim there, or is deleting it.
 func (b *backend) kept(path string) *own {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -101,9 +102,9 @@ func (b *backend) kept(path string) *own {
 	return &known
 }
 
-// remind fills in e if its claim is one that this process keeps, and reports whether
-// it could. Nobody else grants such a claim, or changes its weight: so that those of
-// this process who want the same key need not read each other's nodes.
+// remind fills in e from the local cache if this session owns the claim, and reports whether it
+// did. No other client grants such a claim or changes its weight, so goroutines that want the
+// same key need not read each other's nodes.
 func (b *backend) remind(e *entry) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -115,8 +116,8 @@ func (b *backend) remind(e *entry) bool {
 	return true
 }
 
-// readOnce reads e. If its claim is one that this process keeps, it is read once for
-// all who look at the line.
+// readOnce reads e's node. If this session owns the claim, the result is cached, so that all
+// goroutines that examine the queue share one read.
 func (b *backend) readOnce(e *entry) error {
 	b.mu.Lock()
 	o := b.own[e.path]
@@ -141,7 +142,8 @@ func (b *backend) readOnce(e *entry) error {
 	return nil
 }
 
-// doubt has the node at path read again: somebody else has changed it, or a write had no answer.
+// doubt invalidates the cached Stat of the node at path, so that it is read again. Call it when
+// another client has changed the node, or a write got no response.
 func (b *backend) doubt(path string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -158,13 +160,13 @@ func (b *backend) over(path string) bool {
 	return o != nil && o.over
 }
 
-// end is called by o's timer.
+// end runs when o's timer fires. It expires the claim and deletes its node, unless it was renewed.
 func (b *backend) end(o *own) {
 	b.mu.Lock()
 	left := time.Until(o.ends)
 	switch {
 	case b.own[o.path] != o || o.over:
-	case left > 0: // it was restarted when the timer had gone off
+	case left > 0: // the claim was renewed just as the timer fired
 		o.timer.Reset(left)
 	default:
 		o.over = true
@@ -181,11 +183,13 @@ func (b *backend) end(o *own) {
 	b.mu.Unlock()
 }
 
-// recover finds the node of id, the making of which has failed with err, if that
-// leaves open whether it was made. Our session would keep such a node for as long
-// as this process lives, and nobody need ask for it again. It calls free once it knows.
+// recover handles a request to create the node for id that failed with err. If the outcome is
+// unknown, it searches for the node in the background and starts its expiry timer. Otherwise, if
+// the caller never retried, the session would keep the node for as long as this process lives. It
+// calls free once the outcome is known.
 //
-// A holder may count on the node for the time relied. A closed backend gives up only after that.
+// relied is how long a holder may still depend on the node. A closed backend keeps searching for
+// that long.
 func (b *backend) recover(key, id string, err error, relied time.Duration, free func()) {
 	if raced(err) || b.harmless(err) {
 		free()
@@ -194,7 +198,7 @@ func (b *backend) recover(key, id string, err error, relied time.Duration, free 
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.closed && relied == 0 {
-		return // the rest ends with the session
+		return // closing the session deletes the node, if it exists
 	}
 	began := time.Now()
 	b.running.Go(func() {
@@ -205,9 +209,9 @@ func (b *backend) recover(key, id string, err error, relied time.Duration, free 
 	})
 }
 
-// adopt looks for nodes of id that belong to our session, and that we don't keep yet.
-// It reports whether it knows the answer. Requests on an earlier connection have failed
-// by now, or their effect is visible.
+// adopt starts tracking any untracked nodes of id that belong to this session. It returns false
+// if the search failed. A successful search is conclusive, because requests on an earlier
+// connection have either failed or taken effect by now.
 func (b *backend) adopt(key, id string) bool {
 	l, err := b.lookFor(key, id)
 	if err != nil {
@@ -227,7 +231,7 @@ func (b *backend) adopt(key, id string) bool {
 	return true
 }
 
-// forget is called when there is no node at path any more.
+// forget drops the local state of the claim at path, after its node has been deleted.
 func (b *backend) forget(path string) {
 	b.mu.Lock()
 	if o := b.own[path]; o != nil {
@@ -237,7 +241,7 @@ func (b *backend) forget(path string) {
 		b.trails.endWait(o.data.ID)
 	}
 	at := strings.LastIndexByte(path, '/')
-	if c := b.trails.crowds[path[:at]]; c != nil && !b.closed { // a closed backend may give up on a node
+	if c := b.trails.crowds[path[:at]]; c != nil && !b.closed { // after Close the node may still exist; see expire
 		c.listing.Load().drop(path[at+1:])
 	}
 	last := b.done()
@@ -247,14 +251,15 @@ func (b *backend) forget(path string) {
 	}
 }
 
-// A sighting is a version that the node of another process had, and when we first
-// knew of it, which is after it was written.
+// A sighting records when this process first saw a given version of another session's node. That
+// time is always after the version was written.
 type sighting struct {
 	version int32
 	since   time.Time
 }
 
-// notice takes note of the claims in l that others keep.
+// notice updates the sightings of other sessions' claims in l, and drops those of nodes that are
+// gone. It also sets l.now.
 func (b *backend) notice(l *line) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -285,7 +290,7 @@ func (b *backend) notice(l *line) {
 		return
 	}
 	b.seen[l.key] = now
-	for key := range b.seen { // with so many keys at once, remember less of each
+	for key := range b.seen { // limit memory use by dropping the sightings of arbitrary other keys
 		if len(b.seen) <= maxSeen {
 			break
 		}
@@ -297,16 +302,16 @@ func (b *backend) notice(l *line) {
 
 const maxSeen = 4096
 
-// now is the store's clock, as its answers have told it. Until there was one it is
-// ours.
+// now estimates the server's clock from the timestamps in its responses. Before the first such
+// response it returns the local time.
 func (b *backend) now() time.Time {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return time.Now().Add(b.offset)
 }
 
-// see takes note of the claims in list that others keep, of which more is known
-// than when the line was read.
+// see updates the sightings of other sessions' claims in list. Unlike [backend.notice], it keeps
+// the key's other sightings, so list may be only a part of the queue.
 func (b *backend) see(key string, list []*entry) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

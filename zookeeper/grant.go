@@ -13,7 +13,8 @@ import (
 
 // This file has each write that makes a holder, or restarts its TTL.
 
-// confirm makes the claim of e a holder, unless another was faster. It brings l.stat up to date.
+// confirm makes the claim in e a holder, and updates l.stat. It fails if the key's node or the
+// claim's node has changed since it was read.
 func (b *backend) confirm(l *line, e *entry, c driver.Claim) (driver.Grant, error) {
 	d := e.asked(c)
 	d.Token = max(uint64(e.stat.Czxid), l.Last+1)
@@ -30,9 +31,10 @@ func (b *backend) confirm(l *line, e *entry, c driver.Claim) (driver.Grant, erro
 		&zk.SetDataRequest{Path: l.dir, Data: encode(meta{Last: last, LastID: c.ID}), Version: l.stat.Version},
 		&zk.SetDataRequest{Path: e.path, Data: encode(d), Version: e.stat.Version},
 	}
-	// When the store has dropped the key's node, tokens go on from the zxid. So a token that may
-	// be above the zxid of this transaction goes into the record too. The record has no say in
-	// that, because it may be older than the key's node. Then its version fails the transaction.
+	// After ZooKeeper deletes the key's empty container node, tokens continue from the zxid. A token
+	// that may exceed this transaction's zxid must therefore also be saved in the key's persistent
+	// [record]. The decision ignores l.record, which may have been read earlier than the key's node.
+	// If l.record is stale, its version check fails the transaction.
 	outruns := last > uint64(max(e.stat.Czxid, l.stat.Mzxid))+1
 	if outruns {
 		r := l.record
@@ -44,11 +46,11 @@ func (b *backend) confirm(l *line, e *entry, c driver.Claim) (driver.Grant, erro
 	err = failed(res, err)
 	creates := outruns && l.record.stat == nil
 	if creates && errors.Is(err, zk.ErrNoNode) {
-		err = cmp.Or(b.makeParents(b.memory(l.key)), err) // for the next step
+		err = cmp.Or(b.makeParents(b.memory(l.key)), err) // so that the retry can create the record
 	}
 	switch {
 	case errors.Is(err, zk.ErrNoAuth) && d.More > 0:
-		c.Block = 1 // the records belong to another user of this root, and one token needs none
+		c.Block = 1 // another user of this root owns the records, and a single token needs no record
 		return b.confirm(l, e, c)
 	case err != nil:
 		return driver.Grant{}, err
@@ -62,7 +64,8 @@ func (b *backend) confirm(l *line, e *entry, c driver.Claim) (driver.Grant, erro
 	return b.grant(e.path, d, res[1].Stat), nil
 }
 
-// again repeats the grant of e, its TTL restarted.
+// again handles a repeated Acquire of a claim that already holds. It restarts the TTL, and
+// returns a grant with the same token.
 func (b *backend) again(l *line, e *entry, c driver.Claim) (driver.Grant, error) {
 	if e.Kept {
 		return driver.Grant{}, l.lost(c.ID)
@@ -70,8 +73,8 @@ func (b *backend) again(l *line, e *entry, c driver.Claim) (driver.Grant, error)
 	return b.prolong(l, e, e.restarted(c))
 }
 
-// renewKnown renews a claim of this process in one request, if the node is as it
-// was left.
+// renewKnown renews a claim in a single request, using the cached version of its node. If the
+// cache can't be used, or the node has changed, done is false and the caller must read the node.
 func (b *backend) renewKnown(c driver.Claim) (g driver.Grant, done bool, err error) {
 	o := b.kept(c.Grant.Ref)
 	if o == nil || c.Floor != 0 || o.data.ID != c.ID || o.data.Token == 0 || o.data.Token != c.Grant.Token || o.data.Kept {
@@ -93,8 +96,8 @@ func (b *backend) renewKnown(c driver.Claim) (g driver.Grant, done bool, err err
 	return b.grant(o.path, d, st), true, nil
 }
 
-// prolong writes d to the node of e, which proves that it is there and restarts
-// its TTL.
+// prolong writes d to e's node, which proves that the node still exists and restarts its TTL. A
+// node that belongs to another session is moved to this one.
 func (b *backend) prolong(l *line, e *entry, d data) (driver.Grant, error) {
 	if e.stat.EphemeralOwner != b.conn.SessionID() {
 		return b.move(l, e, d)
@@ -111,12 +114,13 @@ func (b *backend) prolong(l *line, e *entry, d data) (driver.Grant, error) {
 	return b.grant(e.path, d, st), nil
 }
 
-// move takes over the claim of e from the session of another process. In one transaction
-// it makes a new node and deletes the old one. A client that reads the queue at that
-// moment may see neither node. But then the version of the key has changed.
+// move takes over e's claim from another process's session. One transaction creates a new node and
+// deletes the old one. A client that reads the queue at that moment may see neither node, but it
+// can't grant on that basis, because the transaction also changes the version of the key's node.
 //
-// From the moment of that transaction, the end of our session ends the claim. Its holder still
-// counts on its last grant, even if it gets no answer. So the session stays until we know the outcome.
+// Once the transaction commits, closing our session would delete the claim. The holder still
+// relies on its previous grant even if the response is lost, so the session is kept open until
+// the outcome is known.
 func (b *backend) move(l *line, e *entry, d data) (driver.Grant, error) {
 	defer b.use()()
 	if b.stopped() {
@@ -128,7 +132,7 @@ func (b *backend) move(l *line, e *entry, d data) (driver.Grant, error) {
 	if err != nil {
 		return driver.Grant{}, err
 	}
-	b.countNodes(d.ID, 2) // the other process may have left one more
+	b.countNodes(d.ID, 2) // the other process may have left a duplicate node
 	res, err := b.conn.Multi(
 		&zk.SetDataRequest{Path: l.dir, Data: encode(l.meta), Version: l.stat.Version},
 		deletion(e),
@@ -149,14 +153,14 @@ func (b *backend) move(l *line, e *entry, d data) (driver.Grant, error) {
 	return b.grant(path, d, res[0].Stat), nil
 }
 
-// grant is what is told of d.
+// grant builds the [driver.Grant] for the node at path, which contains d.
 func (b *backend) grant(path string, d data, st *zk.Stat) driver.Grant {
 	return driver.Grant{Token: d.Token, Block: 1 + d.More, TTL: d.TTL, Holder: d.ID, Ref: path, Now: time.UnixMilli(st.Mtime), Notice: d.Notice, Units: d.units()}
 }
 
-// inSession returns the grant of write, bounded by its session. If a session has expired meanwhile,
-// it returns errAgain. The node may have ended with that session, and the signs of life would be
-// those of the next one.
+// inSession calls write, and limits the TTL of its grant to the session's remaining lifetime. It
+// returns errAgain if a session expired meanwhile: the node may have been deleted with that
+// session, and the limit would be computed from the next session's heartbeats.
 func (b *backend) inSession(sent time.Time, write func() (driver.Grant, error)) (driver.Grant, error) {
 	expiries := b.link.expiries.Load()
 	g, err := write()
@@ -169,9 +173,9 @@ func (b *backend) inSession(sent time.Time, write func() (driver.Grant, error)) 
 	return g, nil
 }
 
-// bounded returns g with the rest of its TTL. The request was sent at sent. The session
-// may end the claim earlier than the TTL: it counts from the last sign of life that the
-// leader certainly has.
+// bounded shortens g.TTL if the session could expire first, which would delete the claim. The
+// session timeout counts from the last heartbeat that the leader has certainly received. The TTL
+// counts from sent, the time at which the request was sent.
 func (b *backend) bounded(g driver.Grant, sent time.Time) driver.Grant {
 	age := min(sent.Sub(b.link.signs.told(sent, b.tick())), longest)
 	g.TTL = min(g.TTL, b.link.agreed()-age-age/50)

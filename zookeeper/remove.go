@@ -14,9 +14,9 @@ import (
 	"github.com/pawlock/pawl/internal/retry"
 )
 
-// This file alone deletes the nodes of claims. A grant and a renewal each write the node. So each
-// deletion names the version on which it was decided, and then ends nothing that was told later.
-// Only removeOver needs no version.
+// Only this file deletes the nodes of claims. Every grant and renewal changes the node's version,
+// and every deletion is conditional on the version that it was based on. A deletion therefore
+// can't undo a later grant or renewal. Only removeOver deletes unconditionally.
 
 // Release implements driver.Backend.
 func (b *backend) Release(ctx context.Context, c driver.Claim) error {
@@ -24,8 +24,8 @@ func (b *backend) Release(ctx context.Context, c driver.Claim) error {
 	if err := b.ready(ctx); err != nil {
 		return err
 	}
-	// We mostly know the node as it is, and delete it without reading it first. If the claim
-	// may have left another node, release looks for that.
+	// Usually the node's version is cached, so it can be deleted without a read. If the claim may
+	// have a duplicate node, b.release below searches for it.
 	if o := b.kept(c.Grant.Ref); o != nil && c.Keep <= 0 && o.data.ID == c.ID && o.data.Token != 0 && o.data.Token == c.Grant.Token && !o.data.Kept {
 		switch err := b.conn.Delete(o.path, o.version); {
 		case err == nil:
@@ -45,7 +45,7 @@ func (b *backend) Release(ctx context.Context, c driver.Claim) error {
 		switch err := b.release(c); {
 		case raced(err):
 		case b.buried(c.ID) == released:
-			return retry.Unknown(b.explain(err)) // only the search for a second node can have failed
+			return retry.Unknown(b.explain(err)) // the claim is released; only the search for a duplicate node failed
 		default:
 			return b.explain(err)
 		}
@@ -53,8 +53,8 @@ func (b *backend) Release(ctx context.Context, c driver.Claim) error {
 	return fmt.Errorf("%d attempts to release %.40q conflicted with other writers", maxTries, c.Key)
 }
 
-// leaveQueue withdraws a waiter without reading the queue. It returns errAgain unless this
-// process knows its one node.
+// leaveQueue withdraws a waiter without reading the queue. It returns errAgain unless the waiter
+// has exactly one node, and this session has it cached.
 func (b *backend) leaveQueue(c driver.Claim) error {
 	t, _ := b.stand(c.ID, "", "")
 	o := b.kept(t.own)
@@ -83,7 +83,7 @@ func (b *backend) release(c driver.Claim) error {
 	e := l.entries[i]
 	switch outdated := c.Grant.Token != 0 && e.Token != c.Grant.Token; {
 	case outdated && b.buried(c.ID) != released:
-		return b.lostTo(c) // the ID has come again after the end of c.Grant
+		return b.lostTo(c) // c.Grant has ended, and the node belongs to a later Acquire with the same ID
 	case outdated && e.Token != 0, e.Kept:
 		return nil
 	case e.Token == 0 || c.Keep <= 0:
@@ -97,7 +97,7 @@ func (b *backend) release(c driver.Claim) error {
 		if e.Token != 0 {
 			b.bury(c.ID, released)
 		}
-		return errAgain // once more: a Create that was sent twice has left two
+		return errAgain // search again: a duplicated Create leaves two nodes
 	}
 	d := e.data
 	d.Kept, d.TTL = true, min(c.Keep, longest)
@@ -105,7 +105,7 @@ func (b *backend) release(c driver.Claim) error {
 	return err
 }
 
-// lostTo says why c does not hold, for which all others have to be read.
+// lostTo reads all claims on the key, and returns an error that says why c no longer holds it.
 func (b *backend) lostTo(c driver.Claim) error {
 	l, err := b.look(c.Key, true)
 	if err != nil {
@@ -114,7 +114,8 @@ func (b *backend) lostTo(c driver.Claim) error {
 	return l.lost(c.ID)
 }
 
-// takeBack deletes the node of arrive, unless another attempt has written it since.
+// takeBack deletes the node that the fast path, [attempt.arrive], has created, unless another
+// attempt has written to it since.
 func (a *attempt) takeBack() error {
 	path := a.blind
 	a.blind = ""
@@ -129,8 +130,8 @@ func (a *attempt) takeBack() error {
 	return err
 }
 
-// removeRepeats deletes the further nodes that the Create of e has made, if it was carried out
-// more than once. It reports whether there were any. They would block the claims behind them.
+// removeRepeats deletes the duplicate nodes that exist if e's Create was executed more than once,
+// because they would block the claims behind them. It reports whether there were any.
 func (b *backend) removeRepeats(l *line, e *entry) (some bool, err error) {
 	stem := e.name[:strings.LastIndex(e.name, "-lock-")+1]
 	names := slices.Clip(l.unread)
@@ -144,15 +145,15 @@ func (b *backend) removeRepeats(l *line, e *entry) (some bool, err error) {
 		switch err := b.remove(l.dir+"/"+name, 0); {
 		case err == nil:
 			some = true
-		case !raced(err): // somebody asks for a node that was written, so its TTL ends it
+		case !raced(err): // a node that was written to is in use, and is left to expire by its TTL
 			return some, err
 		}
 	}
 	return some, nil
 }
 
-// reap deletes those of entries that are due, and reports whether there were any. The version
-// spares a claim that was renewed since it was read.
+// reap deletes the expired claims among entries, and reports whether there were any. The version
+// check protects a claim that was renewed after it was read.
 func (b *backend) reap(l *line, entries []*entry) (bool, error) {
 	some := false
 	for _, e := range entries {
@@ -167,12 +168,12 @@ func (b *backend) reap(l *line, entries []*entry) (bool, error) {
 	return some, nil
 }
 
-// due returns when we may delete e. That is when nobody has renewed it for its whole TTL,
-// plus a little for clocks that run at different rates. It returns false for a claim that
-// is not ours to end.
+// due returns when this process may delete another session's claim e: once it has seen the node
+// unchanged for a whole TTL, plus 2% for clock drift. It returns false if it has no [sighting] of
+// this version, as for its own claims and those of other programs.
 //
-// Its holder counts from before it sent what made this version, and we from after
-// that was written. The node is deleted with this version, or not at all.
+// This is safe because the holder counts its TTL from before it sent the write, while we count
+// from after that write was applied. The deletion is conditional on the same version.
 func (b *backend) due(key string, e *entry) (time.Time, bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -183,9 +184,9 @@ func (b *backend) due(key string, e *entry) (time.Time, bool) {
 	return s.since.Add(e.TTL + e.TTL/50), true
 }
 
-// expire deletes the node at path, again and again. No time proves that the node is gone, because
-// a session outlasts any outage of the whole ensemble. Only a backend that was closed gives up,
-// and then it ends its session.
+// expire deletes the node at path, and retries until it succeeds. It can't assume after some
+// timeout that the node is gone, because a session survives any outage of the whole ensemble.
+// Only a closed backend gives up, and it then closes its session.
 func (b *backend) expire(path string) {
 	began := time.Now()
 	for b.removeOver(path) != nil {
@@ -202,8 +203,8 @@ func (b *backend) expire(path string) {
 	}
 }
 
-// removeOver deletes a node whose TTL has ended in this process. Any version will do, because keep
-// lets nobody be told of a later write.
+// removeOver deletes a node that this process has marked as expired. It needs no version check,
+// because [backend.keep] rejects any later write, which is then never reported as a grant.
 func (b *backend) removeOver(path string) error { return b.remove(path, -1) }
 
 // removeWaiter deletes the node of a claim that leaves the queue, unless it was granted since it was read.
@@ -218,12 +219,12 @@ func (b *backend) remove(path string, version int32) error {
 	return nil
 }
 
-// deletion is the part of a transaction that deletes e. A move makes a new node in the same
-// transaction, and a force leaves a notice.
+// deletion returns the operation that deletes e in a transaction. [backend.move] combines it with
+// creating a new node, and a forced release with writing a notice.
 func deletion(e *entry) any { return &zk.DeleteRequest{Path: e.path, Version: e.stat.Version} }
 
-// closeIfIdle ends the session of a backend that was closed once it keeps
-// nothing any more. It may take seconds if the servers are down.
+// closeIfIdle closes the session if the backend is closed and has no claims, releases or moves
+// left. It may take seconds if the servers are down.
 func (b *backend) closeIfIdle() {
 	b.mu.Lock()
 	idle := b.done()
