@@ -193,7 +193,7 @@ func TestAConsumerRepeatsNoWorkForAFailedRelease(t *testing.T) {
 
 func leadGocron(ctx context.Context, client *pawl.Client, refresh func(context.Context)) error {
 	err := client.Election("scheduler").Run(ctx, func(ctx context.Context, _ *pawl.Lease) error {
-		s, err := gocron.NewScheduler(gocron.WithStopTimeout(time.Hour)) // above your longest job
+		s, err := gocron.NewScheduler(gocron.WithStopTimeout(time.Hour)) // longer than your longest job
 		if err != nil {
 			return err
 		}
@@ -201,7 +201,7 @@ func leadGocron(ctx context.Context, client *pawl.Client, refresh func(context.C
 		_, err = s.NewJob(
 			gocron.DurationJob(time.Hour),
 			gocron.NewTask(refresh),
-			gocron.WithContext(ctx), // the task's context ends with the lead
+			gocron.WithContext(ctx), // cancels the task when leadership is lost
 			gocron.WithStartAt(gocron.WithStartImmediately()),
 		)
 		if err != nil {
