@@ -154,7 +154,7 @@ func (a *attempt) again(ctx context.Context, l *line, own *entry) (driver.Grant,
 	return units.Tell(grantOf(rec, own.token(), lease, ttl, l.notice), rec.units(), a.claim), nil
 }
 
-// move creates a new etcd lease, and attaches the entry own to it.
+// move creates a new etcd lease, and attaches the given entry to it.
 func (b *backend) move(ctx context.Context, own *entry, rec record, seconds int64) (clientv3.LeaseID, time.Duration, error) {
 	lease, ttl, err := b.grant(ctx, clientv3.NoLease, seconds)
 	if err != nil {
@@ -164,7 +164,7 @@ func (b *backend) move(ctx context.Context, own *entry, rec record, seconds int6
 	return lease, ttl, b.rewrite(ctx, own, rec, lease)
 }
 
-// rewrite stores rec in the entry own, and attaches it to lease. The entry keeps its token and
+// rewrite stores rec in the given entry, and attaches it to lease. The entry keeps its token and
 // its position in the queue.
 func (b *backend) rewrite(ctx context.Context, own *entry, rec record, lease clientv3.LeaseID) (err error) {
 	rec.Token = own.token()

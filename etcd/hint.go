@@ -23,7 +23,7 @@ func (h *hint) hasRoom(c driver.Claim) bool { return h.guess.room(c) == nil }
 
 func (h *hint) nextDate() <-chan time.Time { return h.guess.nextDate() }
 
-// place returns the key of the waiter, and the revision at which it has joined.
+// place returns the waiter's etcd key, and the revision at which it joined the queue.
 func (h *hint) place() (key string, create int64) {
 	own := h.guess.entries[len(h.guess.entries)-1]
 	return own.key, own.create

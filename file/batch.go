@@ -58,8 +58,9 @@ func (b *backend) submit(ctx context.Context, key string, r *request) error {
 	return r.err
 }
 
-// write locks the record, and applies the request first together with the pending requests that
-// [crowd.fill] selects. Grants are flushed to disk before any request is marked as done.
+// write locks the record, and applies the caller's request (first) together with the pending
+// requests that [crowd.fill] selects. Grants are flushed to disk before any request is marked as
+// done.
 func (b *backend) write(ctx context.Context, key string, c *crowd, first *request) {
 	var edit *backlog.Edit
 	batch, acquires := []*request{first}, first.acquires != ""

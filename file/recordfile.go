@@ -263,7 +263,7 @@ func (r *recordFile) room(size int64) int64 {
 // reserve allocates disk space in advance for the body that will replace h's body, so that a
 // later renewal or release does not fail on a full disk.
 func (r *recordFile) reserve(h header) error {
-	size := h.size + 64 // numbers may get longer
+	size := h.size + 64 // the numbers in the next body may have more digits
 	if h.at-headerSize >= size {
 		return nil
 	}

@@ -16,8 +16,8 @@ const (
 	emptyRecord   = `{"key":"pawl-confirmation"}`
 )
 
-// anyRecords is a wildcard form of the subject prefix records. Within the bucket, both match the
-// same subjects.
+// anyRecords is the records' subject prefix, with a wildcard in place of "$KV". Within the bucket,
+// both match the same subjects.
 const anyRecords = "*.pawl."
 
 // Confirm implements record.Confirmer.

@@ -80,7 +80,7 @@ type view struct {
 	sent time.Time     // the local time at which the info was requested
 	trip time.Duration // the round-trip time of that request
 
-	follows bool // pipeline a load behind the next write; see follow.go
+	follows bool // wake the next waiter and reload the record without awaiting a write's response; see follow.go
 }
 
 // latest returns an upper bound on the server's current time. It holds even if this machine has slept.

@@ -62,7 +62,9 @@ func decide(stored *line, waiters *backlog.Waiters, changes []*change, now store
 	// A claim must last for its TTL even if the store's clock is ahead.
 	latest := driver.Instant{Clock: earliest.Clock + now.slack, Wall: earliest.Wall.Add(now.slack)}
 	if f.relativeTimes {
-		latest.Wall = earliest.Wall // tokens derive from Wall; one ahead of the clock could exceed the tokens issued after the record is deleted
+		// Tokens derive from Wall, and must not run ahead of the clock. If the record is deleted,
+		// new tokens restart from the clock, and must still exceed the earlier ones.
+		latest.Wall = earliest.Wall // without the slack
 	}
 	d := decision{results: make([]result, len(changes)), line: l, edit: waiters.Edit(&l.Line, l.backlogs, latest)}
 	for _, i := range inQueueOrder(l, changes) {

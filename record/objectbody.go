@@ -51,8 +51,8 @@ func (b *stampedBody) stampedBy(write string) (n int) {
 	return n
 }
 
-// restamp puts the stamp fresh on each claim that is new or has changed compared with before. The
-// other claims keep their stamps.
+// restamp puts the given stamp on each claim that is new, or differs from its entry in the previous
+// body. The other claims keep their stamps.
 func (b *stampedBody) restamp(before *stampedBody, fresh stamp) {
 	stamps := make(map[linejson.Entry]stamp, len(before.Claims))
 	for _, e := range before.Claims {

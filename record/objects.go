@@ -84,7 +84,7 @@ type ObjectOptions struct {
 // second. A backend that has not been observing a claim sees it expire up to three seconds late.
 //
 // A request that arrives after its deadline can still grant a lock. The backend takes that grant
-// back with its next request for the key.
+// back with its next request for the key, unless another client has written the object since.
 func OnObjects(o Objects, t driver.Traits, opts ObjectOptions) driver.Backend {
 	s := &objectStore{objects: o, clocks: clocks{wall: time.Now}}
 	poll := cmp.Or(max(0, opts.Poll), time.Second)

@@ -29,7 +29,8 @@ var errNoDate = fmt.Errorf("%w: the server's response has no date: if there is a
 
 // Load implements Store. If this backend's write for an Acquire got no response, Load first
 // writes back the state from before it. If the Acquire is still in flight, its version check then
-// fails. If it was applied, possibly after its deadline, it is undone.
+// fails. An Acquire that was already applied is undone only if its deadline has passed, because it
+// may then have arrived late, and only if it is still the object's last write.
 func (s *objectStore) Load(ctx context.Context, key string) (Record, error) {
 	u := s.unanswered.of(key)
 	for tries := 0; ; tries++ {
@@ -57,7 +58,8 @@ func (s *objectStore) Load(ctx context.Context, key string) (Record, error) {
 	}
 }
 
-// maxRewrites is how often one request tries to undo or correct its write.
+// maxRewrites limits the attempts that Load makes to undo a write, and that redate makes to correct
+// its stamps.
 const maxRewrites = 8
 
 // get returns the object of key, its decoded body, and an estimate of the server's time.
@@ -95,8 +97,8 @@ func (s *objectStore) record(key string, o Object, b stampedBody, now time.Time)
 	return Record{Version: o.Version + "\n" + string(state), State: state, Now: now}, err
 }
 
-// Swap implements Store, except that it can't enforce w.Before. A write that arrives late stays
-// in effect until this backend's next Load undoes it.
+// Swap implements Store, except that it can't enforce w.Before. A write that arrives late takes
+// effect, and this backend's next Load tries to undo it.
 func (s *objectStore) Swap(ctx context.Context, key, old string, w Write) (string, error) {
 	var before, b stampedBody
 	old, text, exists := strings.Cut(old, "\n")
@@ -134,10 +136,10 @@ func (s *objectStore) Swap(ctx context.Context, key, old string, w Write) (strin
 	return version + "\n" + string(state), err
 }
 
-// redate corrects the stamps that were written with sent, if that write was applied. It is called
-// when the response shows that their Date is too early. If this machine was paused with all its
-// clocks, their Wall is too early as well, so another client could expire the claims immediately.
-// If redate fails, the claims may have expired.
+// redate corrects the new stamps in the body that Swap has sent, if that write was applied. It is
+// called when the response shows that their Date is too early. If this machine was paused with all
+// its clocks, their Wall is too early as well, so another client could expire the claims
+// immediately. If redate fails, the claims may have expired.
 func (s *objectStore) redate(ctx context.Context, sent *stampedBody, w Write, date time.Time) error {
 	for range maxRewrites {
 		o, b, now, err := s.get(ctx, sent.Key)

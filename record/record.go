@@ -120,7 +120,7 @@ type backend struct {
 	memory    memory
 	intervals pace.Intervals
 	format
-	throttled atomic.Pointer[time.Time] // when the store last showed a limit on the writes of each key; may be nil
+	throttled atomic.Pointer[time.Time] // when the store was last seen to rate-limit writes per key; nil if never
 }
 
 // New returns a backend that keeps its locks in s, and reports t as its traits. This package implements

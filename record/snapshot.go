@@ -45,7 +45,7 @@ func (s *snapshot) estimate() (now storeTime, usable bool) {
 	if now = s.clock(); !s.fresh() {
 		return now, false
 	}
-	var ended time.Duration // claims that expire by this time had already expired when the record was confirmed
+	var ended time.Duration // the time that the store has reported, on the line's clock; claims may be expired up to it
 	// A clock reading that is newer than the record (from readAhead) must not expire a claim, because
 	// the claim may have been renewed in between.
 	if !s.sent.After(s.confirmed) {

@@ -18,7 +18,7 @@ const (
 	// skew is the tolerated clock difference. Either all servers or all clients must agree within it.
 	skew = time.Second
 
-	// forever is the longest span. A longer one would overflow the clock of a line.
+	// forever caps stamp.Span, so that expiry times, in nanoseconds since 1970, can't overflow.
 	forever = 100 * 365 * 24 * time.Hour
 
 	maxWatched = 16 * maxKnown // the most keys whose stamps are tracked
@@ -124,7 +124,7 @@ func (c *clocks) keep(key string, made map[string]time.Time) {
 		c.made = make(map[string]map[string]time.Time)
 	}
 	if c.made[key] == nil && len(c.made) >= maxWatched {
-		for other := range c.made { // evict just one key, so that the others can still be observed for a full TTL
+		for other := range c.made { // evict one arbitrary key; clearing the map would lose every stamp's observed age
 			delete(c.made, other)
 			break
 		}

@@ -145,7 +145,7 @@ func (s *objects) getAll(ctx context.Context, names []string) ([]record.Object, 
 		all.Go(func() {
 			found[i], errs[i] = s.get(ctx, name)
 			if key, _ := storehttp.CutHash(strings.TrimPrefix(name, s3api.Locks)); objectName(key) == name {
-				found[i].Key = key // the name contains the whole key, so List can report the key even if the object is damaged
+				found[i].Key = key // the name has the whole key, so a listing can report a damaged object by key and continue
 			}
 		})
 	}

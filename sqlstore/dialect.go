@@ -54,7 +54,7 @@ type statements struct {
 	unblock   string // not SQL: advice for error messages on how to find and end that transaction
 	listFrom  string // (name, limit) returns the rows starting at name; state is NULL for a released lock
 	listAfter string // (name, limit) like listFrom, but starts after name
-	sweep     string // deletes rows whose retention, in the day column, has passed
+	sweep     string // deletes up to 1000 unused rows: those whose day column is before today
 }
 
 // unlessReleased starts a CASE expression that yields NULL for an intact record without claims. Most

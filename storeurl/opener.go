@@ -74,7 +74,7 @@ type Opener struct {
 // A Scheme describes a URL scheme and the syntax of its URLs.
 type Scheme struct {
 	Name       string
-	TLSName    string // the scheme's TLS variant, such as "etcds"; empty if it has none
+	TLSName    string // the scheme's TLS variant, such as "etcds"; empty if TLS does not depend on the scheme alone
 	Port       int    // the default port; 0 if the URL has a path instead of hosts
 	Several    bool   // the URL may list several hosts
 	Local      bool   // there is no server, and everything after :// is the path

@@ -32,8 +32,8 @@ type URL struct {
 }
 
 // Open returns the backend for u. The backend connects lazily, so an unreachable server causes an
-// error only on the first request. A quorum is the exception: Open checks its servers, for up to
-// a second. Closing the backend also closes its connections.
+// error only on the first request. A quorum of independent servers (see [Join]) is the exception:
+// Open checks its servers, for up to a second. Closing the backend also closes its connections.
 func (u *URL) Open() (driver.Backend, error) {
 	if u.opener.Open == nil {
 		return nil, fmt.Errorf("%w: the URL has no opener: create it with Parse", driver.ErrInvalid)

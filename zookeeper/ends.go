@@ -184,9 +184,9 @@ func (b *backend) end(o *own) {
 }
 
 // recover handles a request to create the node for id that failed with err. If the outcome is
-// unknown, it searches for the node in the background and starts its expiry timer. Otherwise, if
-// the caller never retried, the session would keep the node for as long as this process lives. It
-// calls free once the outcome is known.
+// unknown, it searches for the node in the background and starts its expiry timer. Without that
+// timer the session could keep the node for as long as this process lives, because the caller need
+// not retry. recover calls free once the outcome is known.
 //
 // relied is how long a holder may still depend on the node. A closed backend keeps searching for
 // that long.

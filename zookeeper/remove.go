@@ -45,7 +45,7 @@ func (b *backend) Release(ctx context.Context, c driver.Claim) error {
 		switch err := b.release(c); {
 		case raced(err):
 		case b.buried(c.ID) == released:
-			return retry.Unknown(b.explain(err)) // the claim is released; only the search for a duplicate node failed
+			return retry.Unknown(b.explain(err)) // the claim is released; any error is from the search for a duplicate node
 		default:
 			return b.explain(err)
 		}
@@ -145,7 +145,7 @@ func (b *backend) removeRepeats(l *line, e *entry) (some bool, err error) {
 		switch err := b.remove(l.dir+"/"+name, 0); {
 		case err == nil:
 			some = true
-		case !raced(err): // a node that was written to is in use, and is left to expire by its TTL
+		case !raced(err): // ignore a version conflict: that node is in use, and expires by its TTL
 			return some, err
 		}
 	}

@@ -40,8 +40,8 @@ type Part struct {
 // recorded a higher token: call Check again to find out. Use each part in one transaction only. A
 // transaction that writes to several resources needs a part for each.
 //
-// Check returns a [*fence.StaleError] or a [*fence.OtherLockError] if token is rejected. No other
-// error means that the token is stale.
+// Check returns a [*fence.StaleError] or a [*fence.OtherLockError] if token is rejected. After any
+// other error it is unknown whether the token is stale.
 func (g *Guard) Check(ctx context.Context, resource string, token pawl.Token) (Part, error) {
 	if err := fence.Validate(resource, token); err != nil {
 		return Part{}, err

@@ -40,8 +40,8 @@ type Options struct {
 
 // Guard returns middleware that checks each request's fencing token, and calls next inside
 // guard.Do. Requests with a safe method (GET, HEAD, OPTIONS, TRACE) go to next unchecked, but see
-// [Options].Reads. A rejected request gets an application/problem+json response with one of these
-// statuses:
+// [Options].Reads. A rejected request does not reach next, except as described below. It gets an
+// application/problem+json response with one of these statuses:
 //
 //   - 412 if the token is stale
 //   - 409 if the resource is protected by another lock

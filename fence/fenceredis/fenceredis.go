@@ -26,7 +26,7 @@ import (
 //go:embed write.lua
 var script string
 
-// sha is that of the script. Nothing changes it.
+// sha is the script's SHA-1 digest, for EVALSHA. It is never modified.
 var sha = scriptsum.Of(script)
 
 // An Evaluator runs Lua scripts on a Redis server. Use the result of goredis.NewNode, or any

@@ -12,7 +12,8 @@ import (
 	"github.com/pawlock/pawl/fence"
 )
 
-// maxWords is how many words a command may have: a script can't take many more.
+// maxWords limits the arguments of a command, including its name. A Lua script can't pass many more
+// in one call.
 const maxWords = 4000
 
 // A Reply receives the result of a command that was passed to [Queue].

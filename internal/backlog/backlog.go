@@ -49,8 +49,8 @@ type Waiters struct {
 	mu     sync.Mutex
 	shown  []string                 // guarded by mu
 	hidden []*waiter                // sorted by Since, which is unique; guarded by mu
-	byID   map[string]*waiter       // the hidden ones; guarded by mu
-	turns  map[string]chan struct{} // by ID; guarded by mu
+	byID   map[string]*waiter       // the hidden waiters, by claim ID; guarded by mu
+	turns  map[string]chan struct{} // the channels that Turn has returned, by claim ID; guarded by mu
 }
 
 type waiter struct {

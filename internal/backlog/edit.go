@@ -158,8 +158,8 @@ func (e *Edit) show() {
 	}
 }
 
-// slot returns the index at which to insert a waiter with the arrival time since, and the number
-// of stored waiters ahead of it.
+// slot returns the index at which to insert a waiter with the given arrival time, and the number of
+// stored waiters ahead of it.
 func (e *Edit) slot(since time.Duration) (at, ahead int) {
 	for ; at < len(e.line.Entries); at++ {
 		if other := &e.line.Entries[at]; !other.Held {
@@ -172,8 +172,8 @@ func (e *Edit) slot(since time.Duration) (at, ahead int) {
 	return at, ahead
 }
 
-// hiddenBefore counts the hidden waiters of those backends whose last hidden waiter arrived
-// before since.
+// hiddenBefore counts the hidden waiters of those backends whose last hidden waiter arrived before
+// the given time.
 func (e *Edit) hiddenBefore(since time.Duration) (count int) {
 	for _, n := range e.Notes {
 		if n.Last < since {

@@ -10,7 +10,7 @@ import (
 
 // A Timing says how often a lease is renewed, and how long before its expiry the command is stopped.
 type Timing struct {
-	KillAfter  time.Duration // SIGTERM is sent this long before the lease expires
+	KillAfter  time.Duration // Job.KillSignal, usually SIGTERM, is sent this long before the lease expires
 	Margin     time.Duration // SIGKILL is sent this long before the lease expires
 	RenewEvery time.Duration
 	Usual      time.Duration // the value of [pawl.Lease.Margin] when the store responds quickly
