@@ -14,14 +14,16 @@ import (
 	"github.com/pawlock/pawl/internal/units"
 )
 
-// This file has every transaction that writes a holder. Each line (a lock's holders and waiters)
-// that it acts on comes from a linearizable read.
+// This file has every transaction that writes a holder. Whenever it acts on a [line] (a lock's
+// holders and waiters), that line comes from a linearizable read.
 //
-// A grant is returned to the caller only if its key is on an etcd lease that this call created and
-// that no other call has requested. Any other lease may end early: its revocation may be in flight,
-// or a frozen leader may revoke it on waking (see Renew). For that reason arrive and take, which put
-// the key on the claim's first lease, check [attempt.alone] after their write. The other paths
-// ([attempt.confirm], [attempt.again] and renewals) first move the key to a new lease.
+// A grant is returned to the caller only if its key is attached to an etcd lease that this call
+// created and that no other call has requested. Any other lease may end early: its revocation may be
+// in flight, or an etcd leader that froze may revoke it on waking (see [backend.Renew]).
+//
+// [attempt.arrive] and [attempt.take] attach the key to the claim's [firstLease], which other calls
+// can share, so they check [attempt.alone] after their write. The other paths ([attempt.confirm],
+// [attempt.again] and renewals) move the key to a new lease.
 
 // arrive acquires an uncontended lock without reading its queue first, which saves one of three round
 // trips. If the conditions of [attempt.free] fail, the same transaction reads the queue instead.
@@ -65,9 +67,9 @@ func (a *attempt) free() []clientv3.Cmp {
 	}
 }
 
-// take grants a claim that is not in the queue, on the condition that no claim was created since
-// l was read. Claims that were already there never take more units, so the condition ignores
-// changes to them. Otherwise the renewals of many holders could starve a new claim.
+// take grants a claim that is not in the queue, on the condition that no claim was created since l
+// was read. An existing claim never increases its share of the capacity, so the condition ignores
+// changes to existing claims. Otherwise the renewals of many holders could starve a new claim.
 func (a *attempt) take(ctx context.Context, l *line) (driver.Grant, error) {
 	lease, ttl, err := a.lease(ctx)
 	if err != nil {
@@ -92,9 +94,10 @@ func (a *attempt) take(ctx context.Context, l *line) (driver.Grant, error) {
 	return a.granted(l, rec, resp.Header.Revision, lease, ttl), nil
 }
 
-// confirm grants a queued claim that now fits into the capacity. No claim can be inserted ahead
-// of it, and those ahead all hold and never take more units. The only condition on the queue is
-// therefore that the claim's own entry is unchanged.
+// confirm grants a queued claim that now fits into the capacity. It will still fit when the write
+// arrives: no claim can be inserted ahead of it, and the claims ahead are all holders, whose share
+// of the capacity never grows. The only condition on the queue is therefore that the claim's own
+// entry is unchanged.
 func (a *attempt) confirm(ctx context.Context, l *line, own *entry) (driver.Grant, error) {
 	lease, ttl, err := a.grant(ctx, clientv3.NoLease, seconds(a.claim.TTL)) // a holder needs a new lease; Renew explains why
 	if err != nil {
@@ -114,10 +117,13 @@ func (a *attempt) confirm(ctx context.Context, l *line, own *entry) (driver.Gran
 	return a.granted(l, rec, revision, lease, ttl), nil
 }
 
-// granting returns the record of a new holder, and the transaction that writes it. The token is
-// the revision of that write, unless the lock's or the claim's floor requires a greater one.
-// Tokens increase because etcd orders the grants. If the token comes from a floor, the
-// transaction also raises the lock's stored floor above it.
+// granting returns the record of a new holder, and the conditions and operations of the transaction
+// that writes it. The token is normally the revision of that write, so tokens increase in the order
+// in which etcd applies the grants.
+//
+// The lock's stored floor and the claim's Floor field can each set a minimum for the token. If that
+// minimum is ahead of etcd's revision, it becomes the token, and the transaction raises the stored
+// floor above it.
 func (a *attempt) granting(l *line, rec record, lease clientv3.LeaseID, room clientv3.Cmp) (record, []clientv3.Cmp, []clientv3.Op) {
 	least := l.floor
 	if f := a.claim.Floor; f <= uint64(time.Now().Add(time.Second).UnixMicro()) {
@@ -136,7 +142,8 @@ func (a *attempt) granting(l *line, rec record, lease clientv3.LeaseID, room cli
 		append(floor, clientv3.OpPut(a.key, rec.encode(), clientv3.WithLease(lease)))
 }
 
-// granted returns the grant that was written at revision, after the read of l.
+// granted builds the [driver.Grant] for a holder that was written at the given revision. l is the
+// queue as it was read before that write.
 func (a *attempt) granted(l *line, rec record, revision int64, lease clientv3.LeaseID, ttl time.Duration) driver.Grant {
 	a.mirror(l.lock).expect(revision, l)
 	return grantOf(rec, cmp.Or(rec.Token, uint64(revision)), lease, ttl, nil)
@@ -177,9 +184,9 @@ func (b *backend) rewrite(ctx context.Context, own *entry, rec record, lease cli
 	return err
 }
 
-// replace runs a transaction that moves own to a new lease. It then revokes the unused lease: the
-// old one if the transaction succeeded, the new one if it failed. If the outcome is unknown, it
-// revokes neither, and the unused one expires by its TTL.
+// replace runs a transaction that moves the given entry to a new lease. It then revokes the unused
+// lease: the old one if the transaction succeeded, the new one if it failed. If the outcome is
+// unknown, it revokes neither, and the unused one expires by its TTL.
 func (b *backend) replace(ctx context.Context, own *entry, lease clientv3.LeaseID, still []clientv3.Cmp, then ...clientv3.Op) (revision int64, err error) {
 	revision, was, err := b.attach(ctx, own.key, lease, still, then...)
 	switch was {

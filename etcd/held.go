@@ -4,8 +4,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// Held returns a transaction condition that is true while etcd has the claim of a pawl.Lease. Use
-// it for data in the same etcd cluster as the lock: then only the holder can write, however late
+// Held returns a transaction condition that is true while a pawl.Lease still holds its lock in etcd.
+// Use it for data in the same etcd cluster as the lock: then only the holder can write, however late
 // its request arrives. Pass the lease's key and ID, and the options that you passed to [New]:
 //
 //	resp, err := client.Txn(ctx).

@@ -50,8 +50,8 @@ func (b *backend) holder(ctx context.Context, l *line, e *entry, now time.Time) 
 // page is how many keys List reads at a time.
 const page = 256
 
-// List implements driver.Backend. It reads the keys in pages, and so sees each
-// lock at a moment of its own.
+// List implements driver.Backend. It reads the keys in pages, so the result is not a consistent
+// snapshot: different locks may be read at different times.
 func (b *backend) List(ctx context.Context, prefix string) iter.Seq2[driver.Holder, error] {
 	return func(yield func(driver.Holder, error) bool) {
 		from := b.names.prefix + escape(prefix)

@@ -11,13 +11,13 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// Release implements driver.Backend. It deletes the key of the claim, which no other
-// claim ever has, and then ends the lease. It ends the lease even if there is no key.
-// Then a late request of the claim fails, because the key that it writes needs that
-// lease.
+// Release implements driver.Backend. It deletes the claim's etcd key, which no other claim ever
+// uses, and then revokes the claim's etcd lease. It revokes the lease even if the key does not
+// exist, so that a delayed put for the claim, which needs that lease, fails.
 //
-// If c has a token, its ID may have come again since that grant has ended. So the ID counts as
-// released only when the store has shown that c was its newest grant.
+// If c has a token, that grant may have ended, and a later Acquire may have used the same claim ID.
+// The backend therefore marks the ID as released only after etcd has shown that c.Grant was the ID's
+// latest grant.
 func (b *backend) Release(ctx context.Context, c driver.Claim) error {
 	id := leaseID(c.Key, c.ID)
 	if c.Grant.Token == 0 {

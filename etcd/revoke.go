@@ -14,9 +14,9 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// Revoke implements driver.Backend. The notice has a key and a lease of its own,
-// so that it outlives the claim. A holder that another program wrote can only be
-// ended by force, and is told by nobody.
+// Revoke implements driver.Backend. It stores the notice in a separate key with its own etcd lease,
+// so that the notice outlives the claim. A holder from a program other than pawl can only be
+// released by force, and gets no notice.
 func (b *backend) Revoke(ctx context.Context, key, id string, n driver.Notice) error {
 	r := revocation{backend: b, key: key, notice: notice{ID: id, Force: n.Force, By: n.By, Why: n.Why, At: time.Now().UnixMicro()}}
 	return r.run(ctx)

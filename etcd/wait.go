@@ -14,17 +14,18 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// Wait implements driver.Backend. It reads the line afresh and watches from the
-// revision after that, so that nothing comes between.
+// Wait implements driver.Backend. It reads the queue again, and starts its watch at the next
+// revision, so that it misses no change.
 //
-// An exclusive claim in the queue watches the one directly ahead of it, until that is
-// gone. A share does so while the one ahead waits too, and then watches all who hold. So a
-// release wakes the next, not everyone. A claim also watches its own key, because its place
-// may end before its turn has come.
+// A queued exclusive claim watches the claim directly ahead of it until that claim is gone. A shared
+// claim watches the claim directly ahead while that one is waiting, and after that all holders. A
+// release therefore wakes only the next waiter. Each waiter also watches its own key, because it may
+// lose its place in the queue before its turn comes.
 //
-// An exclusive claim must not begin another watch when the one ahead is granted. If anything
-// was written since the read, etcd serves a new watch only after up to 100 ms. With short
-// sections 64 goroutines would take 10 turns a second, instead of a hundred or more.
+// An exclusive claim must keep its existing watch when the claim ahead is granted. If anything was
+// written since the read, etcd takes up to 100 ms to start serving a new watch. With short critical
+// sections, that would limit 64 goroutines to 10 acquisitions a second in total, instead of a
+// hundred or more.
 func (b *backend) Wait(ctx context.Context, c driver.Claim, _ *driver.HeldError) error {
 	defer b.attend(c.Key)()
 	for {

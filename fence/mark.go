@@ -23,8 +23,8 @@ type Mark struct {
 }
 
 // Raise returns m updated with t. If t must be rejected, it returns a [*StaleError] or
-// [*OtherLockError] that names resource. The mark and the errors hold copies of the names,
-// because a web framework may reuse their bytes.
+// [*OtherLockError] for the given resource. Raise copies the resource name and the token's key,
+// because a web framework may reuse the memory behind those strings.
 func (m Mark) Raise(resource string, t pawl.Token) (Mark, error) {
 	resource, t.Key = strings.Clone(resource), strings.Clone(t.Key)
 	switch {

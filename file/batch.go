@@ -86,7 +86,7 @@ func (b *backend) write(ctx context.Context, key string, c *crowd, first *reques
 	}
 	for _, r := range batch {
 		if !found && errors.Is(r.err, driver.ErrLost) {
-			r.err = &driver.LostError{Reason: driver.Deleted} // op saw an empty line, and could not tell that the file is missing
+			r.err = &driver.LostError{Reason: driver.Deleted} // r.op ran on an empty queue, and could not tell that the record file is missing
 		}
 		r.err = cmp.Or(failed, r.err)
 		close(r.done)

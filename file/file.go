@@ -35,9 +35,10 @@
 //   - A disk that lies about flushes can lose tokens. A disk that writes only half
 //     of a sector of 512 bytes damages the record.
 //
-// Each key has a record of 4 KiB or more, with at most 1 GiB of claims. Creating records also
-// cleans up those that have been unused for a day, some hundred at a time. The tokens of such a
-// key still keep increasing. On Windows, records are never removed.
+// Each key has a record file of 4 KiB or more, with at most 1 GiB of claims. When the backend
+// creates records, it also deletes records that have been unused for a day, up to a few hundred at a
+// time. A key's tokens keep increasing even after this cleanup has deleted its record. On Windows,
+// records are never removed.
 //
 // # When a record is damaged
 //

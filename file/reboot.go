@@ -27,7 +27,8 @@ func (l *line) persistKept(id string) {
 // carryOver adjusts l, which was written with header h before a reboot. It drops the claims whose
 // processes the reboot killed, and converts the times of the others to this boot's clock.
 func (l *line) carryOver(h header, now driver.Instant) {
-	// Older clients write a run-once period with Kept but without Persist. It must survive too.
+	// A claim with Kept stays after its release, for example until a run-once period ends. It must
+	// survive too, although older clients don't set Persist on it.
 	l.Entries = slices.DeleteFunc(l.Entries, func(e driver.Entry) bool { return !persistent(e) && !e.Kept })
 	if len(l.Entries) == 0 {
 		l.Notices = nil
@@ -53,12 +54,13 @@ func (l *line) carryOver(h header, now driver.Instant) {
 // ignored.
 const resetWall = 24 * time.Hour
 
-// passedSince returns the time that has certainly passed since h was written in an earlier boot,
-// and the time that has passed if the wall clock is right.
+// passedSince returns two estimates of the time since h was written in an earlier boot: a lower
+// bound, and the elapsed time according to the wall clock.
 //
-// At most the time since this boot is certain. If the wall clock shows less, the smaller value is
-// used, because this boot's clock may have started before h was written. That happens if a disk
-// is moved to a running machine, or if a container gets a new boot ID at each start.
+// The downtime is unknown, so the lower bound is normally the uptime of this boot. If the wall clock
+// shows less elapsed time, that smaller value is used, because this boot's clock may have started
+// before h was written. That happens if a disk is moved to a running machine, or if a container gets
+// a new boot ID at each start.
 func passedSince(h header, now driver.Instant) (certain, byWall time.Duration) {
 	byWall = now.Wall.Sub(time.UnixMicro(h.wall))
 	if !h.persistent || byWall <= -resetWall { // only a persistent header has a wall-clock time

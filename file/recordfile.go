@@ -16,7 +16,7 @@ import (
 	"github.com/pawlock/pawl/internal/linejson"
 )
 
-// A recordFile is an open record.
+// A recordFile is the open file that stores one key's holders, waiters and token counter.
 type recordFile struct {
 	f      *os.File
 	path   string
@@ -25,12 +25,14 @@ type recordFile struct {
 	body   []byte
 }
 
-// update locks the record of key, applies op to its holders and waiters, and writes the result. A
-// missing record is created if create is set. Otherwise op gets an empty line, nothing is
-// written, and found is false. If op returns true, the result is flushed to disk before update
-// returns. Each time update gets the file lock, it calls locked before it reads anything.
+// update locks the record file of key, applies op to its holders and waiters, and writes the result.
+// If op returns true, the result is flushed to disk before update returns. The callback locked runs
+// each time update gets the file lock, before anything is read.
 //
-// If errors.Is(err, driver.ErrRefused) is false, we can't know whether the result was
+// If the file is missing and create is true, update creates it. If it is missing and create is
+// false, op runs on an empty queue, nothing is written, and found is false.
+//
+// After any error that does not wrap driver.ErrRefused, it is unknown whether the result was
 // written.
 func (b *backend) update(ctx context.Context, key string, create bool, locked func(), op func(*line, driver.Instant) bool) (found bool, err error) {
 	path := filepath.Join(b.dir, recordName(key))
@@ -180,9 +182,10 @@ func (r *recordFile) read() error {
 // is harmless if no claim is persistent: a reboot drops the claims anyway, and the header shows that
 // it is from an earlier boot. Only the token counter must survive, and it is in the header.
 //
-// A body with a persistent claim goes to disk before its header. Each change of such a record
-// is flushed, even that of a waiter, and also the change that ends the last such claim. Otherwise
-// the next change would write over the body that the header on disk still points to.
+// A persistent claim must survive a reboot, so a body that contains one is flushed before its header
+// is written. Every change to such a record is flushed, even if it only affects a waiter, or removes
+// the last persistent claim. Otherwise the next change would overwrite the body that the header on
+// disk still points to.
 //
 // If the system has no boot ID, every body is flushed before its header. A change that issues no
 // token and involves no persistent claim needs no final flush: each token was on disk in some

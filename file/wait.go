@@ -30,9 +30,9 @@ const (
 // unwatched replaces watch if the kernel reports no changes.
 func unwatched(string) (changed <-chan struct{}, stop func()) { return nil, func() {} }
 
-// Wait implements driver.Backend. It starts to watch before it reads the record, so it
-// misses no change. Nobody overtakes, so of the waiters of one backend only the first reads
-// each change. The others follow the one ahead of them.
+// Wait implements driver.Backend. It starts to watch before it reads the record, so it misses no
+// change. The queue is FIFO, so only this backend's first waiter rereads the record after each
+// change. Each of its other waiters is woken when the Wait call of the one ahead returns.
 func (b *backend) Wait(ctx context.Context, c driver.Claim, _ *driver.HeldError) error {
 	crowd := b.crowds.enter(c.Key)
 	defer b.crowds.leave(c.Key, crowd)

@@ -97,7 +97,7 @@ type answerError struct {
 // Error implements the error interface.
 func (e answerError) Error() string { return e.text }
 
-// Unwrap returns the answer.
+// Unwrap returns the API server's response, which is itself an error.
 func (e answerError) Unwrap() error { return e.answer }
 
 // notKubernetes is the error for a success with another body than Kubernetes sends. It leaves the

@@ -68,7 +68,8 @@ type backend struct {
 	store *store
 }
 
-// Inspect implements driver.Backend. In a missing namespace all keys seem free, so it checks that.
+// Inspect implements driver.Backend. It also checks that the namespace exists, because every key in
+// a missing namespace would look unlocked.
 func (b *backend) Inspect(ctx context.Context, key string, limit int) (driver.State, error) {
 	s, err := b.Backend.Inspect(ctx, key, limit)
 	if err != nil {
@@ -77,7 +78,8 @@ func (b *backend) Inspect(ctx context.Context, key string, limit int) (driver.St
 	return s, b.store.api.checkNamespace(ctx)
 }
 
-// List implements driver.Backend. A missing namespace seems empty, so it checks that.
+// List implements driver.Backend. It first checks that the namespace exists, because a missing
+// namespace would look empty.
 func (b *backend) List(ctx context.Context, prefix string) iter.Seq2[driver.Holder, error] {
 	return func(yield func(driver.Holder, error) bool) {
 		if err := b.store.api.checkNamespace(ctx); err != nil {

@@ -112,8 +112,8 @@ func (l *lease) version() string {
 	return string(text)
 }
 
-// change returns the request body that writes c: a merge patch that is conditional on the version
-// old, or a new Lease if old is empty.
+// change returns the request body that writes c: a merge patch that applies only if the Lease still
+// has the given version, or a new Lease if that version is empty.
 func change(name, old string, c record.Change) (map[string]any, error) {
 	labels := map[string]string{lockLabel: "true", untilLabel: strconv.FormatInt(max(0, c.Until.Unix()+1), 10)}
 	notes := map[string]string{recordNote: string(c.Data), wakesNote: c.Wakes, holderNote: ""}

@@ -44,8 +44,8 @@ func newWatcher(a *api, client *storehttp.Client) *watcher {
 	return &watcher{api: a, http: client, watches: make(map[string]*watch)}
 }
 
-// Watch implements record.Watcher. The server begins with the Lease as it is, so a write that
-// comes before the watch is not missed.
+// Watch implements record.Watcher. The API server starts a watch by sending the Lease's current
+// state, so a write made before the watch began is not missed.
 func (w *watcher) Watch(key, id string) (<-chan struct{}, func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

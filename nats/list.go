@@ -20,7 +20,8 @@ const (
 	pageTimeout = 15 * time.Second
 )
 
-// List implements record.Store. Subjects are hashes, so it reads all records whatever the prefix.
+// List implements record.Store. A record's subject is a hash of its key, so List can't filter by
+// prefix, and reads all records.
 //
 // An index of the keys would miss the locks of older clients, which don't write to it.
 func (s *store) List(ctx context.Context, _ string) iter.Seq2[record.Record, error] {

@@ -113,7 +113,7 @@ func (s *store) load(ctx context.Context, key string, get reader) (r record.Reco
 			return r, err
 		}
 	}
-	ctx, done := s.guard(ctx, api+"STREAM.INFO."+bucket, api+"STREAM.MSG.GET."+bucket) // both subjects, because one permission error may hide the other
+	ctx, done := s.guard(ctx, api+"STREAM.INFO."+bucket, api+"STREAM.MSG.GET."+bucket) // watch for permission errors on both subjects, because one such error may hide the other
 	defer done(&err)
 	var (
 		found record.Record

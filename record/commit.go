@@ -32,7 +32,7 @@ func (b *backend) commit(ctx context.Context, k *known, batch []*request) (again
 			fail(batch, refused(err))
 			return nil
 		}
-		now = storeTime{earliest: k.now} // no slack: the store has read its clock after the requests came
+		now = storeTime{earliest: k.now} // no margin for error is needed: the store read its clock after all requests in the batch arrived
 	}
 	if batch = k.begin(k.adviseBefore(batch, now)); len(batch) == 0 {
 		return nil

@@ -46,7 +46,7 @@ type decision struct {
 // A format describes the constraints that a kind of store puts on its records.
 type format struct {
 	maxSize       int  // zero if there is no limit
-	relativeTimes bool // true on Objects: a record's times are relative to the Now of the Load that returned it
+	relativeTimes bool // true for an [Objects] store, where a record's times are valid only relative to Record.Now of the same Load
 }
 
 // decide applies changes to a copy of stored. It reads no clock and does no I/O. Its only side
@@ -59,11 +59,12 @@ func decide(stored *line, waiters *backlog.Waiters, changes []*change, now store
 	l := stored.clone()
 	earliest := l.at(now.earliest)
 	before := l.clone()
-	// A claim must last for its TTL even if the store's clock is ahead.
+	// Count TTLs from the latest possible store time, so that a claim lasts for its whole TTL even if
+	// the store's clock is ahead of now.earliest.
 	latest := driver.Instant{Clock: earliest.Clock + now.slack, Wall: earliest.Wall.Add(now.slack)}
 	if f.relativeTimes {
-		// Tokens derive from Wall, and must not run ahead of the clock. If the record is deleted,
-		// new tokens restart from the clock, and must still exceed the earlier ones.
+		// New tokens are derived from latest.Wall, and must not run ahead of the store's clock. If the
+		// record is deleted, tokens restart from that clock, and must still exceed the earlier ones.
 		latest.Wall = earliest.Wall // without the slack
 	}
 	d := decision{results: make([]result, len(changes)), line: l, edit: waiters.Edit(&l.Line, l.backlogs, latest)}

@@ -88,8 +88,9 @@ func (d *damagedObject) Error() string {
 
 func (d *damagedObject) Unwrap() error { return driver.ErrUnsupported }
 
-// parseObject decodes o. If another program has changed the holder, that holder, if any, replaces
-// pawl's holders. If key is empty, it is taken from o.
+// parseObject decodes o. If a program other than pawl has changed the holder, parseObject drops
+// pawl's holders, and adds that program's holder if there is one. If key is empty, it is taken from
+// o.
 func parseObject(key string, o Object) (stampedBody, error) {
 	var b stampedBody
 	if len(o.Data) == 0 && o.Foreign != nil {

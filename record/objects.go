@@ -19,11 +19,11 @@ type Objects interface {
 	// sets only Date.
 	Get(ctx context.Context, key string) (Object, error)
 
-	// Put writes c if the object of key still has the version old, and returns the new version. An
-	// empty old requires that no object exists. On a version mismatch, Put writes nothing and returns
-	// an empty version. It may do so even if a duplicate of this same request caused the mismatch.
-	// Whether or not it wrote, date is the server's time of the response, in whole seconds. After any
-	// error but [driver.ErrRefused], the outcome is unknown.
+	// Put writes c if the current version of key's object equals old, and returns the new version. If
+	// old is "", Put writes only if no object exists. On a version mismatch, Put writes nothing and
+	// returns an empty version. It may do so even if a duplicate of this same request caused the
+	// mismatch. Whether or not it wrote, it returns the server's time of the response, in whole seconds.
+	// After any error but [driver.ErrRefused], the outcome is unknown.
 	Put(ctx context.Context, key, old string, c Change) (version string, date time.Time, err error)
 
 	// List yields the objects of all keys that begin with prefix, and may include other keys. The

@@ -15,10 +15,11 @@ import (
 	"github.com/pawlock/pawl/internal/retry"
 )
 
-// An objectStore adapts [Objects] to the [Store] interface. Load converts each claim's [stamp] to
-// an expiry time on this process's clock, and Swap gives new stamps to the claims that have
-// changed. Swap needs the old state to find those, so a record's version string consists of the
-// object's version, a newline, and the whole state.
+// An objectStore adapts [Objects] to the [Store] interface. Load converts each claim's [stamp] to an
+// expiry time on this process's clock, and Swap gives new stamps to the claims that have changed. To
+// find the changed claims, Swap needs the old state, but it is passed only the old version. A
+// record's version string therefore consists of the object's version, a newline, and the whole
+// state.
 type objectStore struct {
 	objects    Objects
 	clocks     clocks
@@ -27,10 +28,11 @@ type objectStore struct {
 
 var errNoDate = fmt.Errorf("%w: the server's response has no date: if there is a proxy, configure it to forward the Date header", driver.ErrUnsupported)
 
-// Load implements Store. If this backend's write for an Acquire got no response, Load first
-// writes back the state from before it. If the Acquire is still in flight, its version check then
-// fails. An Acquire that was already applied is undone only if its deadline has passed, because it
-// may then have arrived late, and only if it is still the object's last write.
+// Load implements Store. If this backend's write for an Acquire got no response, Load first cancels
+// that write by storing the previous state again. This changes the object's version, so the write
+// fails if it is still in flight. If the write was already applied, Load undoes it only if it is
+// still the object's last write, and its deadline has passed, which means that it may have arrived
+// late.
 func (s *objectStore) Load(ctx context.Context, key string) (Record, error) {
 	u := s.unanswered.of(key)
 	for tries := 0; ; tries++ {
@@ -118,9 +120,10 @@ func (s *objectStore) Swap(ctx context.Context, key, old string, w Write) (strin
 		version, err = "", retry.Unknown(s.redate(ctx, &b, w, date.Add(time.Second)))
 	}
 	if version == "" && !errors.Is(err, driver.ErrRefused) && (w.Grants || !w.Before.IsZero()) {
-		// Even after a version mismatch, a duplicate of the request may still be in flight, so remember
-		// the write. In that case u gets no deadline: if the write is applied, the caller will be told
-		// that it succeeded, so Load must not undo it.
+		// Remember the write, so that the next Load can cancel it. That is needed even after a version
+		// mismatch, because a duplicate of the request may still be in flight. After a mismatch, u gets no
+		// deadline, which keeps Load from undoing the write if it was applied: the caller will then be told
+		// that it succeeded.
 		u := &unanswered{write: b.write(), old: old, before: before}
 		if err != nil && !w.Before.IsZero() {
 			u.deadline = sent.Add(w.Before.Sub(time.Unix(0, int64(b.Clock-b.Ahead))))
@@ -136,9 +139,9 @@ func (s *objectStore) Swap(ctx context.Context, key, old string, w Write) (strin
 	return version + "\n" + string(state), err
 }
 
-// redate corrects the new stamps in the body that Swap has sent, if that write was applied. It is
-// called when the response shows that their Date is too early. If this machine was paused with all
-// its clocks, their Wall is too early as well, so another client could expire the claims
+// redate corrects the stamps that Swap has just sent, if that write was applied. Swap calls it when
+// the server's response shows that stamp.Date was too early. If this machine was paused with all its
+// clocks stopped, stamp.Wall is too early as well, so another client could expire the claims
 // immediately. If redate fails, the claims may have expired.
 func (s *objectStore) redate(ctx context.Context, sent *stampedBody, w Write, date time.Time) error {
 	for range maxRewrites {

@@ -11,9 +11,10 @@
 // unlock a free key: one swap each. If the record has changed meanwhile, the swap fails,
 // and the client loads the record.
 //
-// A client batches its goroutines' requests for a key: those that arrive while one swap is in flight go
-// into the next. Renewals and releases are batched separately from acquires, so a grant that the store
-// blocks does not block them. If a call to the store hangs, they are sent concurrently with it.
+// A client batches its goroutines' requests for a key: those that arrive while one swap is in flight
+// go into the next. Renewals and releases are batched separately from acquires, so they can proceed
+// while the store blocks a grant. If a call to the store hangs, renewals and releases are sent
+// without waiting for that call to return.
 //
 // If several clients write a key continuously, they pause their acquires briefly once a second,
 // so that a client with higher latency also gets to write.
@@ -48,10 +49,10 @@ type Store interface {
 	// or return an error. A store that can't detect that must implement [Confirmer].
 	Load(ctx context.Context, key string) (Record, error)
 
-	// Swap writes w if the record of key still has the version old, and returns the new version. An
-	// empty old requires that no record exists. A version must never be reused for the same key. On a
-	// version mismatch, Swap writes nothing, and returns an empty version and no error. It may do so
-	// even if a duplicate of this same request caused the mismatch.
+	// Swap writes w if the current version of key's record equals old, and returns the new version. If
+	// old is "", Swap writes only if no record exists. A version must never be reused for the same key.
+	// On a version mismatch, Swap writes nothing, and returns an empty version and no error. It may do
+	// so even if a duplicate of this same request caused the mismatch.
 	//
 	// However late the request arrives, the store must not write if its clock has passed w.Before.
 	// Swap reports that like a version mismatch. After an error the outcome is unknown.
@@ -85,8 +86,8 @@ type Confirmer interface {
 // A SwapLoader is a [Store] that can return the current record when a swap fails. That saves a
 // round trip on each write conflict.
 type SwapLoader interface {
-	// SwapOrLoad is like Swap. If it writes nothing, it may also return in found what a Load sent at
-	// the same time would return. Otherwise found is the zero Record.
+	// SwapOrLoad is like Swap. If it writes nothing, it may also return the record that a Load sent at
+	// the same time would return. Otherwise it returns the zero Record.
 	SwapOrLoad(ctx context.Context, key, old string, w Write) (version string, found Record, err error)
 }
 
@@ -123,9 +124,10 @@ type backend struct {
 	throttled atomic.Pointer[time.Time] // when the store was last seen to rate-limit writes per key; nil if never
 }
 
-// New returns a backend that keeps its locks in s, and reports t as its traits. This package implements
-// Fencing, Fair, Counting, Blocks and Downgrade for any store, while Durable depends on s. If Blocks is
-// false, every acquire goes to s: a client's goroutines don't hand the lock directly to each other.
+// New returns a backend that keeps its locks in s, and reports t as its traits. You can set
+// t.Fencing, t.Fair, t.Counting, t.Blocks and t.Downgrade for any store, because this package
+// implements them. Whether t.Durable is true depends on s. If t.Blocks is false, every acquire goes
+// to s: a client's goroutines don't hand the lock directly to each other.
 func New(s Store, t driver.Traits) driver.Backend {
 	return newBackend(s, t, pace.OfStore())
 }

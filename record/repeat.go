@@ -42,7 +42,7 @@ func (h history) add() history {
 	return history{h.Serial + 1, append(slices.Clip(kept), strconv.FormatUint(rand.Uint64(), 36))}
 }
 
-// has reports whether h contains the newest write ID in sent.
+// has reports whether h includes the last write of the given history.
 func (h history) has(sent history) bool {
 	return slices.Contains(h.Writes, sent.Writes[len(sent.Writes)-1])
 }
@@ -52,8 +52,8 @@ func (h history) same(other history) bool {
 	return len(h.Writes) > 0 && h.Serial == other.Serial && slices.Equal(h.Writes, other.Writes)
 }
 
-// outran reports whether h is so many writes ahead of sent that it would no longer list sent's
-// newest write, even if that write succeeded.
+// outran reports whether h is too far ahead of the given history to tell if that history's last
+// write succeeded. A history keeps only the latest maxWrites IDs.
 func (h history) outran(sent history) bool {
 	return h.Serial >= sent.Serial+maxWrites && h.Serial < sent.Serial+maxSerialGap
 }
@@ -61,9 +61,10 @@ func (h history) outran(sent history) bool {
 // wrote refreshes k after the store has reported that the swap of l failed, and reports whether a
 // duplicate of that swap succeeded anyway. After an error the outcome is unknown.
 //
-// sent is when the swap was sent, and found is the record that came with its response, if any. wrote
-// uses found instead of a load, except in two cases. If found still has the old version, it was read
-// before the conflicting write. If the swap was slow, its clock reading is too imprecise.
+// The argument "sent" is the swap's send time, and "found" is the record that came with its
+// response, if any. That record saves a load, except in two cases. If it still has the old version,
+// it was read before the conflicting write. If the swap was slow, the record's clock reading is too
+// imprecise.
 func (b *backend) wrote(ctx context.Context, k *known, found Record, sent time.Time, l *line, batch []*request) (bool, error) {
 	var err error
 	if found.Now.IsZero() || found.Version == k.version || time.Since(sent) > slowSwap*k.trip() {
@@ -128,7 +129,8 @@ type swaps struct {
 	forgotten bool // a later record's history no longer reached back far enough to tell
 }
 
-// find looks for the swaps in h.
+// find checks whether h shows that one of the failed swaps was applied after all, or is too far
+// ahead to tell, and records the result in s.
 func (s *swaps) find(h history) {
 	s.wrote = s.wrote || slices.ContainsFunc(s.failed, h.has)
 	s.forgotten = s.forgotten || slices.ContainsFunc(s.failed, h.outran)
@@ -152,8 +154,10 @@ func (r *request) released(err error) error {
 	return err
 }
 
-// revoked returns the final error of the revocation r. A lost claim counts as success if one of r's
-// swaps was applied, or if the history can't tell but the claim was forced with the same notice as n.
+// revoked returns the final error of the revocation r. If err says that the claim is gone, r itself
+// may have removed it. The result is then nil if one of r's swaps is known to have been applied. It
+// is also nil if the write history is too short to tell, but r is a forced release and the stored
+// notice has the same sender and reason as n.
 func (r *request) revoked(n driver.Notice, err error) error {
 	switch lost, ok := errors.AsType[*driver.LostError](err); {
 	case ok && r.swaps.wrote:

@@ -29,9 +29,9 @@ const (
 	nap    = time.Millisecond // tolerance for the delay between reading those two local clocks
 )
 
-// A storeTime is an estimate of the store's clock. Apart from drift, that clock has reached
-// earliest, and it was no later than earliest+slack when the batch's requests arrived. New TTLs
-// count from earliest+slack.
+// A storeTime is an estimate of the store's clock, as the range [earliest, earliest+slack]. Apart
+// from drift, that clock has already reached the start of the range, and had not passed its end when
+// the batch's requests arrived. New TTLs count from the end of the range.
 type storeTime struct {
 	earliest time.Time
 	slack    time.Duration
@@ -45,7 +45,7 @@ func (s *snapshot) estimate() (now storeTime, usable bool) {
 	if now = s.clock(); !s.fresh() {
 		return now, false
 	}
-	var ended time.Duration // the time that the store has reported, on the line's clock; claims may be expired up to it
+	var ended time.Duration // the store's last reported time, converted to the clock of s.line; only claims due by then may expire
 	// A clock reading that is newer than the record (from readAhead) must not expire a claim, because
 	// the claim may have been renewed in between.
 	if !s.sent.After(s.confirmed) {
@@ -83,7 +83,7 @@ func (s *snapshot) keep(key string, r Record, clock reading) error {
 		}
 		if s.line == nil {
 			s.othersLast = l.Last
-		} else if !s.line.history.same(l.history) { // compare histories, because on Objects State differs with every load
+		} else if !s.line.history.same(l.history) { // another client wrote; r.State can't show that, because with [Objects] it differs on every load
 			s.othersLast, s.rival = l.Last, clock.at
 		}
 		s.line, s.version, s.state = l, r.Version, r.State

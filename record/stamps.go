@@ -27,10 +27,11 @@ const (
 // age returns a lower bound on the age of s, provided that either the servers' or the clients'
 // clocks are right. date is the server's time in its response, and wall is the local time.
 //
-// We don't know which clocks are right, so the smaller of the two ages is used. The exception is
-// a stamp from our future, which proves that the clients' clocks are wrong. Then the age by the
-// servers' clocks is used, minus a day. Otherwise one client with its clock in 2099 could block a
-// cron job indefinitely.
+// We don't know which clocks are right, so the age is computed from both, and the smaller result is
+// used. The exception is a stamp whose Wall time is ahead of the local clock by more than the
+// tolerated skew, which proves that some client's clock is wrong. Then the age by the servers'
+// clocks is used, minus a day. Otherwise one client with its clock in 2099 could block a cron job
+// indefinitely.
 func (s stamp) age(date, wall time.Time) time.Duration {
 	if s.Date.IsZero() || s.Wall.IsZero() {
 		return 0
@@ -53,9 +54,10 @@ type clocks struct {
 	offset time.Duration                   // the server's estimated time minus our wall clock; guarded by mu
 }
 
-// answered records date, the server's time in the response to a request that began at sent. It
-// returns an estimate of the server's current time: the local clock, adjusted just enough to be
-// consistent with date. The estimate is used to generate tokens, never to expire a claim.
+// answered records the server's time from a response (date), and the local time at which the request
+// began (sent). It returns an estimate of the server's current time: the local clock, adjusted just
+// enough to be consistent with the response. The estimate is used to generate tokens, never to
+// expire a claim.
 func (c *clocks) answered(date, sent time.Time) time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()

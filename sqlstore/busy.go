@@ -35,7 +35,8 @@ func (b oneWriter) Acquire(ctx context.Context, c driver.Claim) (g driver.Grant,
 	return g, err
 }
 
-// Wait implements driver.Backend. It returns early if it can't read the file.
+// Wait implements driver.Backend. If another connection keeps the SQLite file locked, Wait may
+// return before the claim's turn has come.
 func (b oneWriter) Wait(ctx context.Context, c driver.Claim, h *driver.HeldError) error {
 	busy, err := untilUnlocked(ctx, timeLeft(ctx), func(ctx context.Context) error { return b.Backend.Wait(ctx, c, h) })
 	if busy {
@@ -65,7 +66,8 @@ func (b oneWriter) Revoke(ctx context.Context, key, id string, n driver.Notice) 
 	return err
 }
 
-// Inspect implements driver.Backend. If it can't read the file, its error says why.
+// Inspect implements driver.Backend. If the SQLite file stays locked, Inspect gives up before the
+// deadline of ctx, so that its error reports the locked file instead of a timeout.
 func (b oneWriter) Inspect(ctx context.Context, key string, limit int) (s driver.State, err error) {
 	_, err = untilUnlocked(ctx, timeLeft(ctx)/3*2, func(ctx context.Context) (err error) {
 		s, err = b.Backend.Inspect(ctx, key, limit)

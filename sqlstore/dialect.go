@@ -34,7 +34,7 @@ func (d Dialect) statements() statements {
 type statements struct {
 	tables []string
 	exists []string // one query for each entry of tables: returns whether that table or index exists
-	load   string   // (name) returns the time, whether the server is writable, and the row's version and state or NULL; MySQL adds a duration for mysqlTimeAfter, and the server_id
+	load   string   // (name) returns the time, whether the server is writable, and the row's version and state or NULL; MySQL adds the statement's running time (see mysqlTimeAfter), and the server_id
 
 	// These statements change at most one row. A write that grants the lock must fail or wait while a
 	// transaction that has called Held is open. On MySQL the server_id is an extra, last parameter.
@@ -42,7 +42,7 @@ type statements struct {
 	swap   string // (version, day, state, name, old version, deadline) updates the row if it has the old version
 	grant  string // like swap, for a write that grants; MySQL takes (name, version, day, state, state, old version, deadline); unused on SQLite
 	wake   string // (waiter ID) a suffix for swap or grant that notifies that waiter; PostgreSQL only
-	orLoad string // a suffix for `WITH done AS (` plus a swap or grant with RETURNING: returns whether it wrote, the time, and the row if it did not; PostgreSQL only
+	orLoad string // completes the query `WITH done AS (<swap or grant> RETURNING ...`, which then returns whether it wrote, the time, and the current row if it did not write; PostgreSQL only
 	await  string // (name, old version) blocks while another client is writing that row; PostgreSQL only
 
 	// Variants of swap and grant for a key that has two rows because its name was stored in two encodings
@@ -124,9 +124,10 @@ AND day < floor(extract(epoch FROM now()) / 86400)::integer`,
 }
 
 // mysql returns the statements for MySQL and MariaDB. Any row lock in pawl_lock would block
-// renewals, so Held locks a row in pawl_turn, which only grants and forced releases change. They
-// fail instead of waiting for that row. The statement requests that in two executable comments,
-// one for MariaDB and one for MySQL 8.
+// renewals, so [Held] locks a row in a second table, pawl_turn, which only grants and forced
+// releases change. Those writes fail instead of waiting if the row is locked. The syntax for that
+// differs, so the grant statement has two executable comments: /*M! ... */ for MariaDB, and /*!80001
+// ... */ for MySQL 8.
 //
 // @@timestamp and NOW(6) are both the statement's start time, while SYSDATE(6) keeps advancing as
 // the statement waits. Adding SYSDATE(6) - NOW(6) to @@timestamp gives the current time,

@@ -18,10 +18,10 @@ type Lease interface {
 	Check(d time.Duration) error
 }
 
-// Transact begins a transaction, calls [Held] and then write, and commits. Nobody else gets
-// the lock before the transaction ends. If the lease was lost, write is not called, and
-// errors.Is(err, pawl.ErrLost) is true. If write fails or panics, all is rolled back. opts
-// may be nil.
+// Transact begins a transaction, calls [Held] and then the write function, and commits. No other
+// client gets the lock before the transaction ends. If the lease was lost, the function is not
+// called, and errors.Is(err, pawl.ErrLost) is true. If the function fails or panics, the transaction
+// is rolled back. opts may be nil.
 //
 // write must not commit or roll back tx. It must stop at the first statement that fails, and
 // return that error. MySQL ends a transaction implicitly on a deadlock or a schema change.
@@ -52,10 +52,10 @@ func Transact(ctx context.Context, db *sql.DB, d Dialect, lease Lease, opts *sql
 	return tx.Commit()
 }
 
-// Held is [Transact] for a transaction that you begin yourself. Call it first, in
-// the database that keeps the lock. If it returns nil, nobody else gets the lock before tx
-// ends, even if the lease ends earlier. If it returns an error, roll back. If the lease was
-// lost, errors.Is(err, pawl.ErrLost) is true.
+// Held gives the protection of [Transact] to a transaction that you begin yourself. Call it at the
+// start of tx, which must be in the database that stores the lock. If it returns nil, no other
+// client gets the lock before tx ends, even if the lease expires earlier. If it returns an error,
+// roll back. If the lease was lost, errors.Is(err, pawl.ErrLost) is true.
 //
 //	err = sqlstore.Held(ctx, tx, sqlstore.PostgreSQL, lease)
 //

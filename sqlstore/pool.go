@@ -39,8 +39,9 @@ func newPool(db *sql.DB, d Dialect) *pool {
 // A request sends statements on one connection.
 type request func(context.Context, *sql.Conn) error
 
-// use calls do with a connection. It retries if the connection was broken, or after a transient error
-// that shows that the statement had no effect. e says whether do writes, which limits the retries.
+// use runs the request on a connection from the pool. It retries if the connection was broken, or
+// after a transient error that shows that the statement had no effect. The effect e says whether the
+// request writes: writes are retried in fewer cases than reads.
 func (p *pool) use(ctx context.Context, e effect, do request) error {
 	stats := p.db.Stats()
 	if stats.Idle > 0 {
@@ -94,7 +95,8 @@ func backOff(ctx context.Context, try int) bool {
 	}
 }
 
-// once makes a single attempt to run do. sent is true if it got a connection, so do may have run.
+// once makes a single attempt to run the request. The result sent is true if the attempt got a
+// connection, in which case the request may have reached the server.
 func (p *pool) once(ctx context.Context, e effect, do request) (sent bool, err error) {
 	came := time.Now()
 	starved := p.after(timeLeft(ctx)/2, func() { p.makeRoom(came) })
@@ -132,8 +134,8 @@ func (p *pool) once(ctx context.Context, e effect, do request) (sent bool, err e
 	return sent, err
 }
 
-// after calls f after d, unless stop is called first. On SQLite it does nothing, because these
-// timers deal with dead network connections.
+// after schedules f like [time.AfterFunc], and returns a function that stops the timer. On SQLite it
+// does nothing, because the pool uses these timers only to deal with dead network connections.
 func (p *pool) after(d time.Duration, f func()) (stop func() bool) {
 	if p.d == SQLite {
 		return func() bool { return false }
@@ -141,7 +143,8 @@ func (p *pool) after(d time.Duration, f func()) (stop func() bool) {
 	return time.AfterFunc(d, f).Stop
 }
 
-// send calls do under the settings that the dialect needs. It discards a connection to a replica.
+// send runs the request on conn, with the session settings that the dialect needs. It discards conn
+// if the server turns out to be read-only, as a replica is.
 func (p *pool) send(ctx context.Context, conn *sql.Conn, do request) (err error) {
 	manual := p.manual.Load()
 	if p.d == SQLite {
@@ -211,9 +214,9 @@ func exec(ctx context.Context, conn *sql.Conn, query string, args ...any) (bool,
 // patience is the timeout for a statement whose context has no deadline.
 const patience = 30 * time.Second
 
-// untilDeadline returns a context that ends at the deadline of ctx, and not when ctx is
-// cancelled. If a statement is cancelled, database/sql closes its connection, and waiters
-// are cancelled all the time.
+// untilDeadline returns a context that keeps the deadline of ctx, but ignores its cancellation.
+// Cancelling a statement makes database/sql close the connection, and callers often cancel their
+// wait for a lock.
 func untilDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
 	deadline, ok := ctx.Deadline()
 	if !ok {

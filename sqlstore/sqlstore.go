@@ -12,10 +12,10 @@
 //
 // # Guarantees
 //
-// A lock survives a crash of the database server. Where a client can override the settings, pawl
-// makes its own writes durable: with PostgreSQL's synchronous_commit=off, and with any SQLite
-// setting. It rejects an UNLOGGED table and innodb_flush_log_at_trx_commit=0, and the error says
-// how to accept the risk.
+// A lock survives a crash of the database server. pawl makes its own writes durable even with
+// PostgreSQL's synchronous_commit=off, and with any SQLite setting, because a client can override
+// those settings. It rejects PostgreSQL's UNLOGGED tables and MySQL's
+// innodb_flush_log_at_trx_commit=0, and the error says how to accept the risk.
 //
 // To survive a loss of power too, a lock needs fsync=on, or innodb_flush_log_at_trx_commit=1
 // and sync_binlog=1. `pawl doctor` checks them.

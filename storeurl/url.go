@@ -58,8 +58,8 @@ func (u *URL) Promises() Promises {
 	return u.opener.Promises(u)
 }
 
-// Servers returns the URLs that can each have a password: u.Nodes for a quorum, nil if the
-// [Scheme] is Local or Named, and otherwise u itself.
+// Servers returns the URLs that can each have a password: u.Nodes for a quorum, nil for a scheme
+// without hosts ([Scheme].Local or [Scheme].Named), and otherwise u itself.
 func (u *URL) Servers() []*URL {
 	switch {
 	case u.Kind().Local, u.Kind().Named:

@@ -28,9 +28,11 @@ type own struct {
 const longest = 100 * 365 * 24 * time.Hour
 
 // keep records that the node at path now contains d, and restarts the claim's local expiry timer.
-// before is the claim's state before the write, or nil for a new node. st is nil if nothing was
-// written. If the node is being deleted, or was deleted since the last renewal, keep returns
-// false, and the caller must not report the write as a success.
+// The argument "before" is the claim's local state prior to the write, or nil for a new node. The
+// argument st is the node's Stat after the write, or nil if nothing was written.
+//
+// If the node is being deleted, or was deleted since the last renewal, keep returns false, and the
+// caller must not report the write as a success.
 func (b *backend) keep(path string, before *own, d data, st *zk.Stat) bool {
 	now := time.Now()
 	b.mu.Lock()
@@ -183,13 +185,13 @@ func (b *backend) end(o *own) {
 	b.mu.Unlock()
 }
 
-// recover handles a request to create the node for id that failed with err. If the outcome is
-// unknown, it searches for the node in the background and starts its expiry timer. Without that
-// timer the session could keep the node for as long as this process lives, because the caller need
-// not retry. recover calls free once the outcome is known.
+// recover handles a failed request to create the node of the claim id. If err leaves the outcome
+// unknown, recover searches for the node in the background and starts its expiry timer. The client
+// may never retry, so without that timer the node could stay for as long as this process lives. The
+// callback free runs once the outcome is known.
 //
-// relied is how long a holder may still depend on the node. A closed backend keeps searching for
-// that long.
+// The argument "relied" is how long a holder may still depend on the node. The search continues for
+// that long even if the backend is closed.
 func (b *backend) recover(key, id string, err error, relied time.Duration, free func()) {
 	if raced(err) || b.harmless(err) {
 		free()
@@ -258,8 +260,8 @@ type sighting struct {
 	since   time.Time
 }
 
-// notice updates the sightings of other sessions' claims in l, and drops those of nodes that are
-// gone. It also sets l.now.
+// notice records a [sighting] for each new or changed claim of another session in l, and drops the
+// sightings of nodes that are gone. It also sets l.now to the server's estimated time.
 func (b *backend) notice(l *line) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -13,8 +13,8 @@ import (
 
 // This file has each write that makes a holder, or restarts its TTL.
 
-// confirm makes the claim in e a holder, and updates l.stat. It fails if the key's node or the
-// claim's node has changed since it was read.
+// confirm makes the claim in e a holder, and updates l.stat. It fails if the claim's node or its
+// parent, the key's container node, has changed since it was read.
 func (b *backend) confirm(l *line, e *entry, c driver.Claim) (driver.Grant, error) {
 	d := e.asked(c)
 	d.Token = max(uint64(e.stat.Czxid), l.Last+1)
@@ -31,10 +31,11 @@ func (b *backend) confirm(l *line, e *entry, c driver.Claim) (driver.Grant, erro
 		&zk.SetDataRequest{Path: l.dir, Data: encode(meta{Last: last, LastID: c.ID}), Version: l.stat.Version},
 		&zk.SetDataRequest{Path: e.path, Data: encode(d), Version: e.stat.Version},
 	}
-	// After ZooKeeper deletes the key's empty container node, tokens continue from the zxid. A token
-	// that may exceed this transaction's zxid must therefore also be saved in the key's persistent
-	// [record]. The decision ignores l.record, which may have been read earlier than the key's node.
-	// If l.record is stale, its version check fails the transaction.
+	// The last token is stored in the key's container node, which ZooKeeper deletes once it is empty.
+	// Tokens then restart from the zxid, so a token that may exceed this transaction's zxid must also be
+	// saved in the key's [record], a persistent node. This test does not use l.record, which may have
+	// been read earlier than the container node. If l.record is stale, its version check fails the
+	// transaction.
 	outruns := last > uint64(max(e.stat.Czxid, l.stat.Mzxid))+1
 	if outruns {
 		r := l.record
@@ -50,7 +51,7 @@ func (b *backend) confirm(l *line, e *entry, c driver.Claim) (driver.Grant, erro
 	}
 	switch {
 	case errors.Is(err, zk.ErrNoAuth) && d.More > 0:
-		c.Block = 1 // another user of this root owns the records, and a single token needs no record
+		c.Block = 1 // the record nodes belong to another ZooKeeper user, so retry with a single token, which needs no record
 		return b.confirm(l, e, c)
 	case err != nil:
 		return driver.Grant{}, err
@@ -158,9 +159,9 @@ func (b *backend) grant(path string, d data, st *zk.Stat) driver.Grant {
 	return driver.Grant{Token: d.Token, Block: 1 + d.More, TTL: d.TTL, Holder: d.ID, Ref: path, Now: time.UnixMilli(st.Mtime), Notice: d.Notice, Units: d.units()}
 }
 
-// inSession calls write, and limits the TTL of its grant to the session's remaining lifetime. It
-// returns errAgain if a session expired meanwhile: the node may have been deleted with that
-// session, and the limit would be computed from the next session's heartbeats.
+// inSession calls write, and limits the TTL of the resulting grant to the session's remaining
+// lifetime. It returns errAgain if a session expired meanwhile: the node may have been deleted with
+// that session, and the limit would wrongly be computed from the next session's heartbeats.
 func (b *backend) inSession(sent time.Time, write func() (driver.Grant, error)) (driver.Grant, error) {
 	expiries := b.link.expiries.Load()
 	g, err := write()

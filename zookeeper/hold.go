@@ -11,8 +11,8 @@ import (
 	"github.com/pawlock/pawl/internal/units"
 )
 
-// Renew implements driver.Backend. A claim that the session of another process
-// keeps goes over to ours.
+// Renew implements driver.Backend. If the claim's node belongs to another process's session, Renew
+// moves the claim to this session.
 func (b *backend) Renew(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 	c.Downgrade = false
 	return b.renewals.Do(ctx, c, b.restart)
@@ -86,7 +86,8 @@ func (b *backend) lift(l *line, floor uint64) error {
 	return nil
 }
 
-// Revoke implements driver.Backend. A foreign holder can't be asked, only ended.
+// Revoke implements driver.Backend. A holder from a program other than pawl can't receive a release
+// request, and can only be released by force.
 func (b *backend) Revoke(ctx context.Context, key, id string, n driver.Notice) error {
 	if err := b.ready(ctx); err != nil {
 		return err

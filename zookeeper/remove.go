@@ -125,7 +125,7 @@ func (a *attempt) takeBack() error {
 		a.joined = false
 	}
 	if err == nil {
-		a.countNodes(a.c.ID, -1) // so that its release need not list the queue
+		a.countNodes(a.c.ID, -1) // with an exact node count, releasing the claim need not search the queue for duplicates
 	}
 	return err
 }
@@ -169,8 +169,9 @@ func (b *backend) reap(l *line, entries []*entry) (bool, error) {
 }
 
 // due returns when this process may delete another session's claim e: once it has seen the node
-// unchanged for a whole TTL, plus 2% for clock drift. It returns false if it has no [sighting] of
-// this version, as for its own claims and those of other programs.
+// unchanged for a whole TTL, plus 2% for clock drift. It returns false if no [sighting] is recorded
+// for this version of the node. None is ever recorded for this session's own claims, or for those of
+// programs other than pawl.
 //
 // This is safe because the holder counts its TTL from before it sent the write, while we count
 // from after that write was applied. The deletion is conditional on the same version.
@@ -223,8 +224,8 @@ func (b *backend) remove(path string, version int32) error {
 // creating a new node, and a forced release with writing a notice.
 func deletion(e *entry) any { return &zk.DeleteRequest{Path: e.path, Version: e.stat.Version} }
 
-// closeIfIdle closes the session if the backend is closed and has no claims, releases or moves
-// left. It may take seconds if the servers are down.
+// closeIfIdle closes the session if the backend is closed, has no claims left, and has no Release or
+// [backend.move] in progress. It may take seconds if the servers are down.
 func (b *backend) closeIfIdle() {
 	b.mu.Lock()
 	idle := b.done()

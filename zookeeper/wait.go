@@ -12,9 +12,9 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// Wait implements driver.Backend. It watches what is right ahead, so that a
-// release wakes one: all holders are watched only by the head of the line, and
-// only if it is a share.
+// Wait implements driver.Backend. A waiter watches the node directly ahead of it in the queue, so
+// that a release wakes only one waiter. The exception is a shared claim that is the first waiter: it
+// watches all holders, because any of them can free enough capacity.
 func (b *backend) Wait(ctx context.Context, c driver.Claim, _ *driver.HeldError) error {
 	b.urge(c.ID, -urgent)
 	err := b.wait(ctx, c)

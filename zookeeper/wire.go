@@ -133,9 +133,9 @@ type wire struct {
 
 // Write implements net.Conn. Each call is one request.
 //
-// After an error it closes the connection and reports success, so that the client learns of
-// it from Read. The client answers a request twice if its write has failed. The second answer
-// can block for good, and then the client neither connects again nor closes.
+// If the write fails, Write closes the connection but reports success, so that the zk library gets
+// the error from Read instead. After a write error, that library delivers the request's result
+// twice. The second delivery can block forever, and then the library neither reconnects nor closes.
 func (w *wire) Write(p []byte) (int, error) {
 	w.mu.Lock()
 	if len(w.unsure) == 0 {

@@ -13,8 +13,8 @@ import (
 	"github.com/pawlock/pawl/fence"
 )
 
-// A Part holds what you must add to your own transaction to fence it: conditions for its If, and
-// operations for its Then. Then may be empty.
+// A Part holds what you must add to your own etcd transaction to fence it: conditions to pass to
+// Txn.If, and operations to pass to Txn.Then. The list of operations may be empty.
 type Part struct {
 	If   []clientv3.Cmp
 	Then []clientv3.Op

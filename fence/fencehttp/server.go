@@ -38,10 +38,10 @@ type Options struct {
 	MaxBody int
 }
 
-// Guard returns middleware that checks each request's fencing token, and calls next inside
-// guard.Do. Requests with a safe method (GET, HEAD, OPTIONS, TRACE) go to next unchecked, but see
-// [Options].Reads. A rejected request does not reach next, except as described below. It gets an
-// application/problem+json response with one of these statuses:
+// Guard returns middleware that checks each request's fencing token, and calls the wrapped handler
+// (next) inside guard.Do. Requests with a safe method (GET, HEAD, OPTIONS, TRACE) go to the handler
+// unchecked, but see [Options].Reads. A rejected request does not reach the handler, except as
+// described below. It gets an application/problem+json response with one of these statuses:
 //
 //   - 412 if the token is stale
 //   - 409 if the resource is protected by another lock
@@ -50,33 +50,33 @@ type Options struct {
 //   - 503 if the guard has failed
 //
 // The token is not a credential, and can be forged. A client that sends a made-up large number locks
-// out all real holders, so authenticate and authorize requests before they reach this handler.
+// out all real holders, so authenticate and authorize requests before they reach this middleware.
 //
-// The request context that next receives carries the token (see [pawl.TokenFromContext]), so next
-// can use it with other guards and in outgoing requests.
+// The request's context carries the token (see [pawl.TokenFromContext]), so the handler can use it
+// with other guards and in outgoing requests.
 //
-// The token check is atomic with the writes that next makes using the request's context, as far
-// as the guard supports that. A fencesql guard covers writes in the context's transaction. A
-// [fence.Memory] covers all writes, provided that every writer of the resource uses the same
-// Memory. Other writes are not protected, nor are background writes after next has returned.
+// The token check is atomic with the writes that the handler makes using the request's context, as
+// far as the guard supports that. A fencesql guard covers writes in the context's transaction. A
+// [fence.Memory] covers all writes, provided that every writer of the resource uses the same Memory.
+// Other writes are not protected, nor are background writes after the handler has returned.
 //
 // The fenceredis and fenceetcd guards collect the changes before their final token check, so they
-// may call next for a stale token. In that case nothing that next has queued is applied, and its
-// response is discarded.
+// may call the handler for a stale token. In that case nothing that the handler has queued is
+// applied, and its response is discarded.
 //
-// The response from next is buffered, and sent after the guard has completed the write. A status
-// of 400 or more counts as a failed write: changes in a transaction are rolled back, and the
-// response is still sent. If the guard fails after next has returned, for example at the commit,
-// the client gets 503, and it is unknown whether the data was written.
+// The handler's response is buffered, and sent after the guard has completed the write. A status of
+// 400 or more counts as a failed write: changes in a transaction are rolled back, and the response
+// is still sent. If the guard fails after the handler has returned, for example at the commit, the
+// client gets 503, and it is unknown whether the data was written.
 //
-// The statuses 401, 403, 404, 405 and 410, and the redirects 301, 307 and 308, mean that next did
-// not execute the request. Changes in a transaction are then rolled back, and the token is not
+// The statuses 401, 403, 404, 405 and 410, and the redirects 301, 307 and 308, mean that the handler
+// did not execute the request. Changes in a transaction are then rolled back, and the token is not
 // recorded (see [fence.ErrNotWritten]), so requests for nonexistent URLs use no storage. With
 // [Options].Reads, reads of such URLs do use storage, unless Resource returns "" for them.
 //
-// The next handler can't stream its response or hijack the connection.
+// The handler can't stream its response or hijack the connection.
 //
-// A nil opts means the defaults. A nil guard or next panics.
+// A nil opts means the defaults. Guard panics if the guard or the handler is nil.
 //
 // A fence.Memory or a fencefile remembers every resource that was written to, with the name of its
 // lock. To limit that memory, set [Options].Lock, and let Resource return one name for many URLs.
@@ -228,7 +228,8 @@ func (e statusError) Error() string {
 	return fmt.Sprintf("fencehttp: the handler responded with status %d", e.answer.status)
 }
 
-// Is makes errors.Is(e, fence.ErrNotWritten) hold if nothing was.
+// Is makes e match fence.ErrNotWritten if the response status means that the handler did not execute
+// the request.
 func (e statusError) Is(target error) bool {
 	return target == fence.ErrNotWritten && e.answer.untouched()
 }

@@ -24,9 +24,10 @@ type Reply struct {
 }
 
 // Queue adds a command to a [Guard.Do] call. Pass the context that Do gave to the write function.
-// words are the command's name and arguments, each a string, int, int64 or uint64. keys must list
-// every key among them, because Redis Cluster needs to know them. Queue sends nothing itself, so
-// a command can't use the result of another. It is safe for concurrent use.
+// The variadic arguments are the command's name and arguments, each a string, int, int64 or uint64.
+// The keys slice must list every Redis key that the command uses, because Redis Cluster needs to
+// know them. Queue sends nothing itself, so a command can't use the result of another. It is safe
+// for concurrent use.
 //
 // Queue panics if it is called outside Do, or after the write function has returned, because the
 // command would be lost.

@@ -129,7 +129,8 @@ type stage struct {
 // errHangs is why the context of a stage ends.
 var errHangs = errors.New("the guard hangs, although no other write is in progress")
 
-// Context hides that of the test, which is in no hurry.
+// Context overrides [testing.T.Context], which has no timeout, with a context that expires after
+// [Harness].Patience.
 func (s *stage) Context() context.Context { return s.ctx }
 
 // drawn makes the names of resources differ, also from those of other tests that

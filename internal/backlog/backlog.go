@@ -28,12 +28,12 @@ const (
 
 // A Note tells the readers of a record about the hidden waiters of one backend.
 type Note struct {
-	After string        `json:"after"` // the ID of the backend's last shown waiter; the note is valid while it waits
+	After string        `json:"after"` // the ID of the backend's last shown waiter; the note is valid only while that claim is waiting
 	Count int           `json:"count"`
 	Last  time.Duration `json:"last"` // when the last hidden waiter arrived, on the store's clock
 }
 
-// Inspect is l.Inspect, and also counts the hidden waiters.
+// Inspect is like [driver.Line.Inspect], but includes the hidden waiters in the number of waiters.
 func Inspect(l *driver.Line, notes []Note, limit int, now driver.Instant) driver.State {
 	s := l.Inspect(limit, now)
 	for _, n := range notes {
@@ -90,7 +90,8 @@ func (ws *Waiters) AwaitShown(ctx context.Context, c driver.Claim) bool {
 	return false
 }
 
-// Turn returns a channel that gets a value when Wake sees that id can have the lock.
+// Turn returns a channel that receives a value when [Waiters.Wake] finds that the waiter with the
+// given ID can get the lock. The returned function unregisters the channel.
 func (ws *Waiters) Turn(id string) (turn <-chan struct{}, leave func()) {
 	c := make(chan struct{}, 1)
 	ws.mu.Lock()

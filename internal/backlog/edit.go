@@ -11,16 +11,16 @@ import (
 )
 
 // An Edit is a transaction on a key's stored queue and one backend's hidden waiters. Write the
-// line and Notes to the store, and then call Commit. If the write fails, or may have failed, drop
-// the Edit. Only one Edit of a [Waiters] may be in progress at a time.
+// modified [driver.Line] and the Notes field to the store, and then call Commit. If the write fails,
+// or may have failed, drop the Edit. Only one Edit of a [Waiters] may be in progress at a time.
 type Edit struct {
 	Notes []Note   // the notes of all backends, to be stored with the line
-	Shown []string // the IDs of this backend's stored waiters, behind which its hidden ones queue
+	Shown []string // the IDs of this backend's waiters in the stored queue; its hidden waiters come after them
 
 	of     *Waiters
 	line   *driver.Line
 	now    driver.Instant
-	hidden []*waiter // shares its array with of.hidden, unless copied
+	hidden []*waiter // copy-on-write: shares its backing array with Waiters.hidden until remove clones it
 	copied bool
 	came   []*waiter
 	left   []*waiter

@@ -139,7 +139,7 @@ func refusesCertificate(err error) bool {
 	return ok && alert.Op == "remote error" && strings.Contains(alert.Err.Error(), "certificate")
 }
 
-// CloseIdleConnections is for [http.Client.CloseIdleConnections].
+// CloseIdleConnections closes the idle connections. [http.Client.CloseIdleConnections] calls it.
 func (t *transport) CloseIdleConnections() {
 	if s := t.sessions.Latest(); s != nil {
 		s.connections.CloseIdleConnections()
@@ -170,7 +170,7 @@ func (e untrustedError) Error() string {
 	return fmt.Sprintf("the certificate of %s can't be trusted (%v): check the server and the certificate-authority in the kubeconfig", e.host, e.cause.Err)
 }
 
-// Unwrap returns the kinds of the error, and its cause.
+// Unwrap returns the driver errors that classify e for errors.Is, and the certificate error.
 func (e untrustedError) Unwrap() []error {
 	return []error{driver.ErrUnsupported, driver.ErrRefused, e.cause}
 }

@@ -134,7 +134,8 @@ func (t *signing) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 }
 
-// CloseIdleConnections serves [http.Client.CloseIdleConnections].
+// CloseIdleConnections closes the underlying transport's idle connections.
+// [http.Client.CloseIdleConnections] calls it.
 func (t *signing) CloseIdleConnections() {
 	(&http.Client{Transport: t.next}).CloseIdleConnections()
 }

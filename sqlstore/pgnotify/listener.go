@@ -31,8 +31,8 @@ const (
 	spare    = 250 * time.Millisecond // for a second connection
 )
 
-// Watch implements record.Watcher. While nothing listens, waiters call it each time they
-// look, so it also starts the goroutine again.
+// Watch implements record.Watcher. While there is no LISTEN connection, waiters call Watch before
+// each poll, so Watch is also where the listening goroutine is started and restarted.
 func (l *listener) Watch(_, id string) (<-chan struct{}, func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -14,7 +14,8 @@ import (
 )
 
 // An event is one JSON line written to --status-fd. Fields that do not apply to its type are
-// omitted. The comments on the fields from Holder on name the event types that set them.
+// omitted. For Holder and the fields below it, each comment starts with the event types that set the
+// field.
 type event struct {
 	Schema string `json:"schema"`
 	Event  string `json:"event"` // waiting, acquired, started, renewed, renew_failed, suspended, resumed, release_requested, lost, child_exit, released
@@ -86,7 +87,7 @@ func (e *Events) tell(v event) {
 	}
 }
 
-// Close waits until all buffered events have been written, but no longer than patience.
+// Close waits until all buffered events have been written, or until the given timeout has passed.
 func (e *Events) Close(patience time.Duration) {
 	if e == nil {
 		return

@@ -16,9 +16,10 @@ type Timing struct {
 	Usual      time.Duration // the value of [pawl.Lease.Margin] when the store responds quickly
 }
 
-// Fit computes the Timing for a TTL, and fails if --kill-after does not fit into it. If chosen is
-// false, a default replaces killAfter. Not all of the TTL is available: package pawl reserves 1% for
-// clock drift, and expires a lease before the store does, by 10% of the TTL but at most a second.
+// Fit computes the Timing for a TTL, and fails if --kill-after does not fit into the TTL. If the
+// user did not set that flag (chosen is false), a default replaces killAfter. Not all of the TTL is
+// available: package pawl reserves 1% for clock drift, and expires a lease before the store does, by
+// 10% of the TTL but at most a second.
 //
 // Renewals come early enough that a healthy command is never stopped: there is time for
 // two before TERM would be sent.
@@ -41,10 +42,10 @@ func Fit(ttl, killAfter time.Duration, chosen bool) (Timing, error) {
 
 // notice returns how long before the end of the leases TERM is sent.
 //
-// If the store responds slowly, package pawl expires a lease earlier, to give the work more time
-// to stop. KillAfter has the same purpose, so notice subtracts that extra time from it. TERM and
-// KILL still come at least as long before the expiry in the store as with fast responses. Adding
-// the two allowances would leave no time to renew.
+// If the store responds slowly, package pawl moves a lease's deadline earlier, to give the work more
+// time to stop. KillAfter has the same purpose, and applying both in full would leave no time to
+// renew. This function therefore subtracts the extra time from KillAfter. Measured from the lock's
+// expiry in the store, TERM and KILL are still sent at least as early as with a fast store.
 func (t Timing) notice(leases ...*pawl.Lease) time.Duration {
 	return max(t.KillAfter-t.early(leases...), t.Margin/10) // TERM comes while the lease is valid
 }
