@@ -75,3 +75,34 @@ func TestEachNodeForcesOutAForeignHolderOnlyOnce(t *testing.T) {
 		}
 	})
 }
+
+func TestAForceReachesASlowNodeWhoseConnectionWasClosed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, _ := nodes(3)
+		for _, node := range n {
+			if _, err := node.Backend.Acquire(t.Context(), driver.Claim{Key: "k", ID: "1", Weight: 1, Capacity: 1, TTL: time.Minute}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		slow := n[2].Backend
+		var reconnected atomic.Bool
+		n[2].Backend = &backendtest.Faulty{Backend: slow, Before: func(context.Context, backendtest.Op) error {
+			if reconnected.Load() {
+				return nil
+			}
+			time.Sleep(200 * time.Millisecond)
+			reconnected.Store(true)
+			return io.EOF
+		}}
+		b, err := quorum.New(n, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer b.Close()
+		err = b.Revoke(t.Context(), "k", "1", driver.Notice{Force: true})
+		time.Sleep(time.Second)
+		if s, _ := slow.Inspect(t.Context(), "k", 1); err != nil || len(s.Holders) > 0 {
+			t.Errorf("got %v, and %v on the slow node, want a free key", err, s.Holders)
+		}
+	})
+}

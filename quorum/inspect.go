@@ -8,6 +8,7 @@ import (
 	"iter"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/ballot"
@@ -150,6 +151,9 @@ func mergeNotices(notices, more []driver.Notice) []driver.Notice {
 
 // Revoke implements driver.Backend. It succeeds only if a majority of the nodes confirms.
 func (b *Backend) Revoke(ctx context.Context, key, id string, n driver.Notice) error {
+	if _, ours := driver.ParseID(id); !ours {
+		b.reconnect(ctx, key)
+	}
 	s, err := b.inspect(ctx, key)
 	if err != nil {
 		return err
@@ -204,6 +208,19 @@ func (b *Backend) Revoke(ctx context.Context, key, id string, n driver.Notice) e
 	default:
 		return fmt.Errorf("revoke: only %d of the required %d nodes confirmed it", did, b.majority())
 	}
+}
+
+// reconnect reads key on every node, which replaces closed idle connections. The request for a
+// foreign holder is sent only once, so a slow node would otherwise keep that holder. A frozen node
+// delays the caller by lookTimeout, or by a third of its time.
+func (b *Backend) reconnect(ctx context.Context, key string) {
+	if end, ok := ctx.Deadline(); ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, time.Until(end)/3)
+		defer cancel()
+	}
+	read := func(ctx context.Context, s *seat) (driver.State, error) { return s.Backend.Inspect(ctx, key, 1) }
+	_, _ = look(ctx, b, "inspect", lookTimeout, unowed, read, func(*sight[driver.State]) bool { return false })
 }
 
 // A nodeList is what a node has listed.

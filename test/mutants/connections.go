@@ -19,6 +19,7 @@ func connectionMutants() []mutant {
 		in("a foreign holder is forced twice", "internal/retry/revoke.go", " && MayRepeatRevoke(holder, err)", "", once),
 		in("an unsent force is not repeated", "internal/retry/revoke.go", "unique || errors", "unique || false && errors", once),
 		in("a force takes a closed connection", "inspect.go", "_, _ = c.backend.Inspect(ctx, key, 1)", "", once),
+		in("a force misses a slow node", "quorum/inspect.go", "b.reconnect(ctx, key)", "", suite{"quorum", "TestAForceReachesASlowNodeWhoseConnectionWasClosed"}),
 		in("the CLI forces a foreign holder twice", "cmd/pawl/keep.go", " || !safe(err)", "", suite{"cmd/pawl", "TestAForcedReleaseSparesTheNextForeignHolder"}),
 		in("a force after a prompt takes a closed connection", "cmd/pawl/force.go", "h.Foreign && !yes", "false", suite{"cmd/pawl", "TestAForcedReleaseSurvivesAConnectionClosedDuringThePrompt"}),
 		in("a new password forces a foreign holder twice", "cmd/pawl/internal/relogin/backend.go", "first := err == nil", "first := true", suite{"cmd/pawl/internal/relogin", "TestANewPasswordDoesNotForceOutTheNextForeignHolder"}),
