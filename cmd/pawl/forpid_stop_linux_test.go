@@ -141,3 +141,27 @@ func TestOtherProcessesDoNotKeepAScriptsLock(t *testing.T) {
 		s.awaitRelease()
 	})
 }
+
+// The entrypoint shell is init, so it is the parent of the orphaned step and of its own next command.
+func TestAStoppedScriptInAContainer(t *testing.T) {
+	t.Parallel()
+	if !hasNamespaces() {
+		t.Skip("needs PID namespaces")
+	}
+	const entrypoint = `trap : TERM; bash script; pawl run k -- test ! -e working; exit`
+	s := startLockedScript(t, "trap '' TERM; exec unshare --fork --pid --mount-proc --kill-child env --default-signal bash -c '"+entrypoint+"'", "", "1h", "bash build")
+	time.Sleep(100 * time.Millisecond) // start times have a resolution of 10 ms
+	_ = syscall.Kill(s.keeper, syscall.SIGTERM)
+	time.Sleep(4 * time.Second) // here the keeper does not wait for a late signal
+	s.signalGroup(syscall.SIGTERM)
+	polltest.Until(t, "the next command", func() bool {
+		return strings.Contains(shownBy(s.url, "k"), "waiting: 1") || !alive(strconv.Itoa(s.keeper))
+	})
+	if !alive(strconv.Itoa(s.keeper)) {
+		t.Fatal("got a release while the step cleans up")
+	}
+	_ = os.Remove(filepath.Join(s.dir, "working"))
+	if code := s.wait().ExitStatus(); code != 0 {
+		t.Errorf("got exit %d and %q, want that the next command runs after the step", code, s.stderr)
+	}
+}

@@ -65,8 +65,3 @@ func resumeThread(id uint32) bool {
 	suspensions, err := windows.ResumeThread(thread)
 	return err == nil && suspensions > 0
 }
-
-// Gone fails, because only Unix has --for-pid.
-func Gone(int) (<-chan struct{}, error) {
-	return nil, errors.New("it is not available on Windows: use pawl run, or pawl run --handle-file for each step")
-}

@@ -1,12 +1,20 @@
 package proc
 
-import "time"
+import (
+	"errors"
+	"time"
+)
 
-// A Script is only for --for-pid, which [Gone] rejects on Windows.
+// A Script is only for --for-pid, which needs Unix.
 type Script struct{}
 
-// FindScript returns a script without steps.
-func FindScript(int) Script { return Script{} }
+// FindScript always fails.
+func FindScript(int) (*Script, error) {
+	return nil, errors.New("it is not available on Windows: use pawl run, or pawl run --handle-file for each step")
+}
 
-// AwaitSteps returns immediately.
-func (Script) AwaitSteps(time.Duration) {}
+// NoteStopSignal does nothing.
+func (*Script) NoteStopSignal() {}
+
+// Wait returns immediately.
+func (*Script) Wait(time.Duration) {}

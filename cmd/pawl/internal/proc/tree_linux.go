@@ -126,7 +126,10 @@ func (t reaper) Processes() []Process {
 }
 
 // listProcesses returns the live processes of the system.
-func listProcesses() ([]Process, error) {
+func listProcesses() ([]Process, error) { return listProcessesIf(func(int) bool { return true }) }
+
+// listProcessesIf reads only the processes whose PID is wanted, which is much faster on a busy host.
+func listProcessesIf(wanted func(pid int) bool) ([]Process, error) {
 	entries, err := os.ReadDir("/proc")
 	if err != nil {
 		return nil, err
@@ -134,7 +137,7 @@ func listProcesses() ([]Process, error) {
 	var all []Process
 	for _, e := range entries {
 		pid, err := strconv.Atoi(e.Name())
-		if err != nil {
+		if err != nil || !wanted(pid) {
 			continue
 		}
 		if p, ok := readStat(pid); ok {
@@ -244,4 +247,11 @@ func identity(pid int) uint64 {
 		return 0
 	}
 	return p.started
+}
+
+// processClock returns the start time that a new process would get: hundredths of a second since boot.
+func processClock() uint64 {
+	var now unix.Timespec
+	_ = unix.ClockGettime(unix.CLOCK_BOOTTIME, &now) // every kernel that Go supports has this clock
+	return uint64(time.Duration(now.Nano()) / (10 * time.Millisecond))
 }

@@ -5,7 +5,9 @@ package proc
 import (
 	"os"
 	"os/signal"
+	"slices"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -37,3 +39,11 @@ func isStopped(int) bool { return false }
 // identity is not to be had cheaply here: a number that is used again soon is
 // taken for the same process.
 func identity(int) uint64 { return 0 }
+
+// processClock returns the start time that a new process would get.
+func processClock() uint64 { return uint64(time.Now().UnixNano()) }
+
+func listProcessesIf(wanted func(pid int) bool) ([]Process, error) {
+	all, err := listProcesses()
+	return slices.DeleteFunc(all, func(p Process) bool { return !wanted(p.PID) }), err
+}
