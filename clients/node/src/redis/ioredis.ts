@@ -36,6 +36,7 @@ export const SERVER = {
   stringNumbers: false, monitor: false, maintNotifications: "disabled",
 };
 const SENTINEL = { role: "master", sentinelCommandTimeout: 1000, sentinelRetryStrategy: never, sentinelReconnectStrategy: never, sentinelMaxConnections: 10 };
+const WATCH_KEEPALIVE = 5000; // A firewall silently drops an idle subscription, which ioredis 5 probes only after two hours.
 const BATCH = 16; // With more commands in one write, Redis and this process would take turns at being idle.
 
 const unreadable = (field: string): string => `this version of ioredis hides ${field}, which locks depend on: ${USE_A_URL}`;
@@ -74,6 +75,7 @@ export function ioredisSentinel(client: IORedis): Library {
     const responsive: Address[] = [];
     await Promise.any(watched.map(async ({ address, client: sentinel }) => {
       await unref(sentinel).on("error", ignore).subscribe("+switch-master");
+      sentinel.stream?.setKeepAlive(false).setKeepAlive(true, WATCH_KEEPALIVE); // Node 18 ignores a new delay while keep-alive is on.
       sentinel.once("end", onUnwatched);
       responsive.push(address);
     })).catch(({ errors: [first] }: { errors: [Error] }) => {
