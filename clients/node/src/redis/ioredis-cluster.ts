@@ -18,7 +18,8 @@ export const CONNECTION_CLOSED = "Connection is closed.";
 
 const CLUSTER = {
   ...COMMON, clusterRetryStrategy: never, clusterNodeRetryStrategy: null, retryDelayOnFailover: 0, retryDelayOnClusterDown: 0,
-  maxRedirections: 16, scaleReads: "master", slotsRefreshInterval: 0, shardedSubscribers: false,
+  maxRedirections: 16, scaleReads: "master", shardedSubscribers: false,
+  slotsRefreshInterval: undefined, // With 0, ioredis 4 would refresh without a pause.
 };
 
 export function ioredisCluster(client: IOCluster): Library {
