@@ -1,6 +1,6 @@
 import { storeName } from "../transport/private.js";
 import { type Commands, COMMON, type IORedis, never, SERVER, subscriberOf, unref } from "./ioredis.js";
-import { type Address, type Connection, formatAddress, ignore, type Library, NotSent, type OnEnd, urlHasParameter } from "./library.js";
+import { type Address, type Connection, formatAddress, ignore, type Library, NotSent, type OnEnd, urlParameter } from "./library.js";
 
 export interface IOCluster extends Commands {
   options: { keyPrefix?: string | Buffer; redisOptions?: object };
@@ -41,7 +41,7 @@ export function ioredisCluster(client: IOCluster): Library {
     address: `the cluster of ${typeof first === "object" ? formatAddress(first) : storeName(String(first).replace(/^(?!\w+:\/\/)/, "redis://"))}`,
     keyPrefix: String(client.options.keyPrefix ?? ""),
     sharded: true,
-    hasParameter: (name) => urlHasParameter(first, name),
+    parameter: (name) => urlParameter(first, name),
     checkDatabase: ignore,
     dial,
     dialSubscriber(onEnd) {

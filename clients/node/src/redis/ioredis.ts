@@ -48,7 +48,8 @@ export function ioredis(client: IORedis): Library {
     address: formatAddress(client.options),
     keyPrefix: String(client.options.keyPrefix ?? ""),
     sharded: false,
-    hasParameter: (name) => Reflect.get(client.options, name) !== undefined,
+    database: Number(client.options.db),
+    parameter: (name): unknown => Reflect.get(client.options, name),
     checkDatabase: () => checkDatabase(client),
     dial(onEnd) {
       const own = client.duplicate(SERVER);

@@ -11,8 +11,10 @@ export interface Library {
   readonly address: string;
   readonly keyPrefix: string;
   readonly sharded: boolean;
-  /** Reports whether the URL of the application's client had that query parameter. */
-  hasParameter(name: string): boolean;
+  /** The database of the locks. A cluster has none. */
+  readonly database?: number;
+  /** Returns a query parameter from the URL of the application's client, or undefined. */
+  parameter(name: string): unknown;
   /** Returns why new locks must be rejected, if the application's client may use another database than ours. */
   checkDatabase(): string | undefined;
   /**
@@ -61,8 +63,8 @@ export function formatAddress({ path, host = "localhost", port = 6379 }: Address
   return path ?? `${host}:${port}`;
 }
 
-export function urlHasParameter(url: unknown, name: string): boolean {
-  return typeof url === "string" && new URLSearchParams(url.split("?")[1]).has(name);
+export function urlParameter(url: unknown, name: string): string | undefined {
+  return typeof url === "string" ? new URLSearchParams(url.split("?")[1]).getAll(name)[0] : undefined;
 }
 
 export function ignore(): undefined {

@@ -1,9 +1,9 @@
 import type { EventEmitter } from "node:events";
 
-import { type Address, type Connection, formatAddress, ignore, type Library, type OnEnd, type Subscriber, urlHasParameter } from "./library.js";
+import { type Address, type Connection, formatAddress, ignore, type Library, type OnEnd, type Subscriber, urlParameter } from "./library.js";
 
 export interface NodeRedis extends EventEmitter, Pick<Subscriber, "subscribe" | "ping"> {
-  options?: { url?: string; socket?: Address; keyPrefix?: string | Buffer };
+  options?: { url?: string; database?: number; socket?: Address; keyPrefix?: string | Buffer };
   duplicate(overrides: object): NodeRedis;
   sendCommand(args: string[]): Promise<unknown>;
   connect(): Promise<unknown>;
@@ -36,7 +36,8 @@ export function nodeRedis(client: NodeRedis): Library {
     address: formatAddress(client.options?.socket),
     keyPrefix: String(client.options?.keyPrefix ?? ""),
     sharded: false,
-    hasParameter: (name) => urlHasParameter(client.options?.url, name),
+    database: Number(client.options?.database ?? 0),
+    parameter: (name) => urlParameter(client.options?.url, name),
     checkDatabase: ignore, // node-redis hides what select() has chosen, so the database of its options counts.
     dial,
     dialSubscriber: dial,

@@ -7,16 +7,17 @@ import { MAX_TTL } from "./stored-claim.js";
 
 // A program may make a client for each request. Those with the same Redis client and options share one store.
 const stores = new WeakMap<object, Map<string, RedisStore>>();
+const warnings = new Set<string>();
 
 /** Throws a TypeError or a RangeError if other clients could not share its locks. Call close on the result once. */
 export function openRedisStore(library: Library, options: RedisOptions): RedisStore {
   // The URL of pawl's other clients may have been given to the Redis client, which ignores these parameters.
   for (const [parameter, option] of [["prefix", "prefix"], ["quarantine", "quarantineMs"], ["allow_eviction", "allowEviction"]] as const) {
-    if (library.hasParameter(parameter) && options[option] === undefined) {
+    if (library.parameter(parameter) !== undefined && options[option] === undefined) {
       throw new TypeError(`the Redis client's URL or options have ${parameter}, which does not apply to locks: pass the option ${option} to Client`);
     }
   }
-  if (library.hasParameter("retention")) throw new TypeError(`a Redis client can't set the retention: ${USE_A_URL}`);
+  if (library.parameter("retention") !== undefined) throw new TypeError(`a Redis client can't set the retention: ${USE_A_URL}`);
   const { prefix = "lock:", quarantineMs = 0, allowEviction = false } = options;
   if (typeof prefix !== "string") throw new TypeError(`prefix is ${inspect(prefix)}: pass a string`);
   if (typeof allowEviction !== "boolean") throw new TypeError(`allowEviction is ${inspect(allowEviction)}: pass true or false`);
@@ -30,6 +31,7 @@ export function openRedisStore(library: Library, options: RedisOptions): RedisSt
   }
   const problem = library.checkDatabase();
   if (problem) throw new TypeError(problem);
+  warnOfIgnoredDatabase(library);
 
   const known = stores.get(library.client) ?? new Map<string, RedisStore>();
   const settings = `${quarantineMs} ${allowEviction} ${prefix}`;
@@ -37,4 +39,22 @@ export function openRedisStore(library: Library, options: RedisOptions): RedisSt
   stores.set(library.client, known.set(settings, store));
   store.users++;
   return store;
+}
+
+/**
+ * pawl's other clients read the database from these parameters: see redis/internal/redisurl. The locks must stay
+ * where they are, or they would not exclude those of an earlier version of the same program.
+ */
+function warnOfIgnoredDatabase(library: Library): void {
+  const { address, database } = library;
+  if (database === undefined) return;
+  for (const parameter of ["db", "database", "dbindex", "virtual_host"]) {
+    const named = parseInt(String(library.parameter(parameter)), 10);
+    if (Number.isNaN(named) || named === database) continue;
+    const warning = `the Redis client for ${address} ignores ${parameter}=${named}, so its locks are in database ${database}, ` +
+      `and don't exclude clients that lock in database ${named}. Name the same database in the path of every client's URL`;
+    if (!warnings.has(warning)) process.emitWarning(warning, "PawlWarning");
+    warnings.add(warning);
+    return;
+  }
 }
