@@ -10,6 +10,8 @@ export const clearInterval = original("clearInterval");
 const setImmediate = original("setImmediate");
 const uptime = process.uptime.bind(process);
 
+const SHORTEST_TURN = 10; // A short pause between two blocking steps must not use up all turns of a timeout.
+
 /** Returns monotonic milliseconds. It reads the same clock as performance.now, which fake timers replace. */
 export const now = (): number => uptime() * 1000;
 
@@ -64,10 +66,22 @@ function original<Name extends keyof Timers>(name: Name): Timers[Name] {
 /**
  * Calls expire after ms, unless the returned function is called first. After a blocked event loop, timers fire
  * before sockets are read. It therefore waits for one more poll, or it could drop a response that reports a loss.
+ *
+ * Each round trip takes a turn of the event loop, however long the application blocks that turn. To allow for
+ * several turns, ms is split among as many consecutive timers. In an idle process they still add up to ms.
  */
-export function responseTimeout(expire: () => void, ms: number): () => void {
+export function responseTimeout(expire: () => void, ms: number, { turns = 1, ref = true } = {}): () => void {
+  const end = now() + ms;
   let stopped = false;
-  const timer = setTimeout(() => void nextTurn().then(() => stopped || expire()), ms);
+  let timer: NodeJS.Timeout;
+  const wait = (delay: number): void => {
+    timer = setTimeout(() => {
+      if (--turns > 0) wait(Math.max((end - now()) / turns, SHORTEST_TURN));
+      else void nextTurn().then(() => stopped || expire());
+    }, Math.ceil(delay));
+    if (!ref) timer.unref();
+  };
+  wait(ms / turns);
   return () => {
     stopped = true;
     clearTimeout(timer);

@@ -1,9 +1,9 @@
 import { storeName } from "../transport/private.js";
-import { type Commands, COMMON, type IORedis, never, SERVER, subscriberOf, unref } from "./ioredis.js";
-import { type Address, type Connection, formatAddress, ignore, type Library, NotSent, type OnEnd, urlParameter } from "./library.js";
+import { type Commands, COMMON, type IORedis, never, SERVER, serverSettings, subscriberOf, unref } from "./ioredis.js";
+import { type Address, CONNECT_TURNS, type Connection, formatAddress, ignore, type Library, NotSent, type OnEnd, urlParameter } from "./library.js";
 
 export interface IOCluster extends Commands {
-  options: { keyPrefix?: string | Buffer; redisOptions?: object };
+  options: { keyPrefix?: string | Buffer; redisOptions?: object; slotsRefreshTimeout: number };
   slots: (string[] | undefined)[];
   startupNodes: (string | number | Address)[];
   duplicate(startupNodes: unknown[], overrides: object): IOCluster;
@@ -26,9 +26,10 @@ export function ioredisCluster(client: IOCluster): Library {
   let masters: IORedis[] = [];
   // One startup name that does not resolve fails the whole dial. After a failure, try the masters that were last seen.
   let useMasters = false;
-  const dial = (onEnd: OnEnd): Connection => {
+  const dial = (onEnd: OnEnd, _: unknown, graceMs: number): Connection => {
     const known = [...masters, ...client.nodes("master")].map(({ options: { host, port, username, password, tls } }) => ({ host, port, username, password, tls }));
-    const settings = { ...CLUSTER, redisOptions: { ...client.options.redisOptions, ...SERVER } };
+    const redisOptions = { ...client.options.redisOptions, ...serverSettings(client.options.redisOptions ?? {}, graceMs) };
+    const settings = { ...CLUSTER, redisOptions, slotsRefreshTimeout: Number(client.options.slotsRefreshTimeout) + graceMs };
     const own = useMasters && known.length > 0 ? client.duplicate(known, { ...settings, useSRVRecords: false }) : client.duplicate([], settings);
     own.on("refresh", () => (masters = own.nodes("master")));
     useMasters = !useMasters;
@@ -41,6 +42,7 @@ export function ioredisCluster(client: IOCluster): Library {
     address: `the cluster of ${typeof first === "object" ? formatAddress(first) : storeName(String(first).replace(/^(?!\w+:\/\/)/, "redis://"))}`,
     keyPrefix: String(client.options.keyPrefix ?? ""),
     sharded: true,
+    dialTurns: 3 * CONNECT_TURNS, // It may have to ask several nodes for the slots.
     parameter: (name) => urlParameter(first, name),
     checkDatabase: ignore,
     dial,

@@ -3,7 +3,8 @@ import type { EventEmitter } from "node:events";
 import type { Socket } from "node:net";
 
 import { PawlError } from "../errors.js";
-import { type Address, type Connection, formatAddress, ignore, type Library, type OnEnd, type Subscriber, USE_A_URL } from "./library.js";
+import { now } from "../timers.js";
+import { type Address, CONNECT_TURNS, type Connection, extended, formatAddress, ignore, type Library, type OnEnd, type Subscriber, USE_A_URL } from "./library.js";
 
 export interface Commands extends EventEmitter, Record<"eval" | "evalsha", (args: string[]) => Promise<unknown>> {
   connect(): Promise<unknown>;
@@ -14,11 +15,17 @@ export interface IORedis extends Commands {
   status: string;
   options: Address & {
     db?: number | null; keyPrefix?: string | Buffer; name?: string; sentinels?: Address[] | null; username?: string; password?: string; tls?: object;
+    connectTimeout?: number;
   };
   stream?: Socket;
   condition?: { select?: number | null } | null;
   prevCondition?: { select?: number | null } | null;
-  connector: { sentinelIterator?: { sentinels?: Address[] }; failoverDetector?: { sentinels?: { address: Address; client: IORedis }[] } };
+  connector: {
+    sentinelIterator?: { sentinels?: Address[] };
+    failoverDetector?: { sentinels?: { address: Address; client: IORedis }[] };
+    /** Asks a sentinel for the master, on a new connection. */
+    resolve?(sentinel: Address): Promise<unknown>;
+  };
   duplicate(overrides: object): IORedis;
   select(db: number): Promise<unknown>;
   subscribe(channel: string): Promise<unknown>;
@@ -35,7 +42,9 @@ export const SERVER = {
   ...COMMON, retryStrategy: never, reconnectOnError: null, commandTimeout: undefined, socketTimeout: undefined, disconnectTimeout: 0,
   stringNumbers: false, monitor: false, maintNotifications: "disabled",
 };
-const SENTINEL = { role: "master", sentinelCommandTimeout: 1000, sentinelRetryStrategy: never, sentinelReconnectStrategy: never, sentinelMaxConnections: 10 };
+const SENTINEL = { role: "master", sentinelRetryStrategy: never, sentinelReconnectStrategy: never, sentinelMaxConnections: 10 };
+const SENTINEL_TIMEOUT = 1000;
+const DEFAULT_CONNECT_TIMEOUT = 10_000;
 const WATCH_KEEPALIVE = 5000; // A firewall silently drops an idle subscription, which ioredis 5 probes only after two hours.
 const BATCH = 16; // With more commands in one write, Redis and this process would take turns at being idle.
 
@@ -48,11 +57,12 @@ export function ioredis(client: IORedis): Library {
     address: formatAddress(client.options),
     keyPrefix: String(client.options.keyPrefix ?? ""),
     sharded: false,
+    dialTurns: CONNECT_TURNS,
     database: Number(client.options.db),
     parameter: (name): unknown => Reflect.get(client.options, name),
     checkDatabase: () => checkDatabase(client),
-    dial(onEnd) {
-      const own = client.duplicate(SERVER);
+    dial(onEnd, _, graceMs) {
+      const own = client.duplicate(serverSettings(client.options, graceMs));
       return { opened: open(own, onEnd), send: batchedSend(own), close: () => own.disconnect() };
     },
     dialSubscriber: (onEnd) => subscriberOf(client.duplicate(SERVER), onEnd),
@@ -63,38 +73,68 @@ export function ioredis(client: IORedis): Library {
 export function ioredisSentinel(client: IORedis): Library {
   const configured = client.options.sentinels ?? [];
   let discovered: Address[] = [];
-  const duplicate = (failoverDetector: boolean): IORedis => {
+  const duplicate = (failoverDetector: boolean, graceMs = 0): IORedis => {
     const known = [...configured, ...discovered, ...(client.connector.sentinelIterator?.sentinels ?? [])];
     const sentinels = [...new Map(known.map((sentinel) => [sentinelAddress(sentinel), sentinel])).values()];
-    return client.duplicate({ ...SERVER, ...SENTINEL, sentinels, failoverDetector });
+    const sentinelCommandTimeout = SENTINEL_TIMEOUT + graceMs;
+    return client.duplicate({ ...serverSettings(client.options, graceMs), ...SENTINEL, sentinelCommandTimeout, sentinels, failoverDetector });
   };
   // Without the detector, we would keep locking on the old master after a planned failover, and Go on the new one.
   // It ignores a refused subscription, and does not reconnect to a sentinel.
-  const watch = async (own: IORedis, onUnwatched: () => void): Promise<void> => {
+  const watch = async (own: IORedis, onUnwatched: () => void): Promise<Address> => {
     const watched = own.connector.failoverDetector?.sentinels;
     if (!watched?.length) throw new PawlError(unreadable("its failover detector"));
     const responsive: Address[] = [];
-    await Promise.any(watched.map(async ({ address, client: sentinel }) => {
+    const fastest = await Promise.any(watched.map(async ({ address, client: sentinel }) => {
       await unref(sentinel).on("error", ignore).subscribe("+switch-master");
       sentinel.stream?.setKeepAlive(false).setKeepAlive(true, WATCH_KEEPALIVE); // Node 18 ignores a new delay while keep-alive is on.
       sentinel.once("end", onUnwatched);
       responsive.push(address);
+      return address;
     })).catch(({ errors: [first] }: { errors: [Error] }) => {
       if (!first.message.startsWith("NOPERM")) throw first;
       throw new PawlError("the sentinels' user may not subscribe to +switch-master, so a failover would go unnoticed: grant it allchannels +subscribe");
     });
     discovered = responsive;
+    return fastest;
   };
   return {
     ...ioredis(client),
     address: `the master ${client.options.name} of the sentinels ${configured.map(sentinelAddress).join(",")}`,
-    dial(onEnd, onUnwatched) {
-      const own = duplicate(true);
-      const watching = new Promise((resolve) => own.once("connect", () => resolve(watch(own, onUnwatched))));
+    dialTurns: 4 * CONNECT_TURNS, // It asks a sentinel, connects to the master, subscribes, and asks again.
+    dial(onEnd, onUnwatched, graceMs) {
+      const own = duplicate(true, graceMs);
+      const confirmMaster = masterCheck(own);
+      const watching = new Promise((resolve) => own.once("connect", () => resolve(watch(own, onUnwatched).then(confirmMaster))));
       return { opened: Promise.all([open(own, onEnd), watching]), send: batchedSend(own), close: () => own.disconnect() };
     },
     dialSubscriber: (onEnd) => subscriberOf(duplicate(false), onEnd),
   };
+}
+
+/**
+ * ioredis asks for the master first and subscribes later, so it misses a failover in between. In a busy process that
+ * gap lasts seconds. After such a slow dial, the returned function rejects if a sentinel now names another master.
+ */
+function masterCheck({ connector }: IORedis): (sentinel: Address) => Promise<void> {
+  const resolve = connector.resolve?.bind(connector);
+  if (!resolve) throw new PawlError(unreadable("the master's address"));
+  let askedAt: number;
+  let dialled: string;
+  connector.resolve = async (sentinel) => {
+    askedAt = now();
+    const master = await resolve(sentinel);
+    dialled = JSON.stringify(master);
+    return master;
+  };
+  return async (sentinel) => {
+    if (now() - askedAt < SENTINEL_TIMEOUT) return;
+    if (JSON.stringify(await resolve(sentinel)) !== dialled) throw new Error("the master has changed");
+  };
+}
+
+export function serverSettings({ connectTimeout = DEFAULT_CONNECT_TIMEOUT }: { connectTimeout?: number }, graceMs: number): object {
+  return { ...SERVER, connectTimeout: extended(connectTimeout, graceMs) };
 }
 
 function checkDatabase({ status, options, condition, prevCondition }: IORedis): string | undefined {

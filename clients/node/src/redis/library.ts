@@ -3,6 +3,11 @@
 
 export const USE_A_URL = 'pass a URL instead, as in new Client("redis://localhost:6379")';
 
+/** The turns of the event loop that one connection may need: for DNS, TCP, TLS, the login and a first command. */
+export const CONNECT_TURNS = 10;
+/** The turns that a command may need on an open connection. node-redis writes it only in the next one. */
+export const COMMAND_TURNS = 3;
+
 /** Opens connections with the settings of the application's client. */
 export interface Library {
   /** The application's client. */
@@ -11,6 +16,8 @@ export interface Library {
   readonly address: string;
   readonly keyPrefix: string;
   readonly sharded: boolean;
+  /** The turns of the event loop that a dial may need. */
+  readonly dialTurns: number;
   /** The database of the locks. A cluster has none. */
   readonly database?: number;
   /** Returns a query parameter from the URL of the application's client, or undefined. */
@@ -19,9 +26,9 @@ export interface Library {
   checkDatabase(): string | undefined;
   /**
    * Any error ends a connection. It then calls onEnd, perhaps more than once. It calls onUnwatched if it might miss
-   * a failover from now on.
+   * a failover from now on. graceMs is added to the library's own timeouts.
    */
-  dial(onEnd: OnEnd, onUnwatched: () => void): Connection;
+  dial(onEnd: OnEnd, onUnwatched: () => void, graceMs: number): Connection;
   /** Returns undefined if no node of a cluster is known. */
   dialSubscriber(onEnd: OnEnd): Subscriber | undefined;
 }
@@ -65,6 +72,11 @@ export function formatAddress({ path, host = "localhost", port = 6379 }: Address
 
 export function urlParameter(url: unknown, name: string): string | undefined {
   return typeof url === "string" ? new URLSearchParams(url.split("?")[1]).getAll(name)[0] : undefined;
+}
+
+/** Adds graceMs to a connect timeout, unless that is turned off. */
+export function extended(timeoutMs: number, graceMs: number): number {
+  return timeoutMs && timeoutMs + graceMs;
 }
 
 export function ignore(): undefined {

@@ -1,9 +1,10 @@
-import { clearTimeout, now, setTimeout } from "../timers.js";
-import type { Connection, Library } from "./library.js";
+import { clearInterval, now, responseTimeout, setInterval } from "../timers.js";
+import { CONNECT_TURNS, type Connection, type Library } from "./library.js";
 import { SCRIPT_TIMEOUT, Timeout } from "./request.js";
 import { ServerState } from "./server-state.js";
 
 const DIAL_TIMEOUT = 5000;
+const LAG_INTERVAL = 100;
 const IDLE_TIMEOUT = 30_000; // The application may never close its client.
 
 /** One connection for scripts, from its dial to its end. */
@@ -13,17 +14,20 @@ export class Link {
   /** Resolves when the link has opened or ended. */
   readonly settled: Promise<void>;
   opened = false;
+  /** How late timers fired during the dial, on average. That is about how long the application blocks each turn. */
+  lagMs = 0;
   /** Why the link has ended. */
   ended?: Error;
   /** The next connection may lead to another server, with another clock and other settings. */
   readonly #servers = new Map<string | undefined, ServerState>();
-  #timer: NodeJS.Timeout;
+  #stopTimeout?: () => void;
   #settle?: () => void;
 
-  constructor(library: Library, onUnwatched: (link: Link) => void) {
+  constructor(library: Library, onUnwatched: (link: Link) => void, graceMs: number) {
     this.settled = new Promise((resolve) => (this.#settle = resolve));
-    this.connection = library.dial(this.end, () => onUnwatched(this));
-    this.#timer = setTimeout(() => this.end(new Timeout("Redis did not accept a connection in time")), DIAL_TIMEOUT).unref();
+    this.connection = library.dial(this.end, () => onUnwatched(this), graceMs);
+    this.#endAfter(DIAL_TIMEOUT, library.dialTurns, new Timeout("Redis did not accept a connection in time"));
+    this.#measureLag();
     this.connection.opened.then(() => {
       if (this.ended) return;
       this.opened = true;
@@ -33,7 +37,7 @@ export class Link {
   }
 
   send(command: "eval" | "evalsha", args: string[]): Promise<unknown> {
-    this.#timer.refresh();
+    if (!this.ended) this.#endAfter(IDLE_TIMEOUT);
     return this.connection.send(command, args);
   }
 
@@ -52,13 +56,23 @@ export class Link {
   readonly end = (cause = new Error("the connection was closed")): void => {
     if (this.ended) return;
     this.ended = cause;
-    clearTimeout(this.#timer);
+    this.#stopTimeout?.();
     this.#settle?.();
     this.connection.close();
   };
 
-  #endAfter(ms: number): void {
-    clearTimeout(this.#timer);
-    this.#timer = setTimeout(this.end, ms).unref();
+  #endAfter(ms: number, turns = CONNECT_TURNS, cause?: Error): void {
+    this.#stopTimeout?.();
+    this.#stopTimeout = responseTimeout(() => this.end(cause), ms, { turns, ref: false });
+  }
+
+  #measureLag(): void {
+    let ticks = 0;
+    const timer = setInterval(() => ticks++, LAG_INTERVAL).unref();
+    void this.settled.then(() => {
+      clearInterval(timer);
+      const blockedMs = now() - this.dialledAt - (ticks + 1) * LAG_INTERVAL;
+      this.lagMs = Math.max(blockedMs, 0) / Math.max(ticks, 1);
+    });
   }
 }

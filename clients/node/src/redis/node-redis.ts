@@ -1,9 +1,9 @@
 import type { EventEmitter } from "node:events";
 
-import { type Address, type Connection, formatAddress, ignore, type Library, type OnEnd, type Subscriber, urlParameter } from "./library.js";
+import { type Address, CONNECT_TURNS, type Connection, extended, formatAddress, ignore, type Library, type OnEnd, type Subscriber, urlParameter } from "./library.js";
 
 export interface NodeRedis extends EventEmitter, Pick<Subscriber, "subscribe" | "ping"> {
-  options?: { url?: string; database?: number; socket?: Address; keyPrefix?: string | Buffer };
+  options?: { url?: string; database?: number; socket?: Address & { connectTimeout?: number }; keyPrefix?: string | Buffer };
   duplicate(overrides: object): NodeRedis;
   sendCommand(args: string[]): Promise<unknown>;
   connect(): Promise<unknown>;
@@ -17,10 +17,12 @@ const PLAIN = {
   pingInterval: 0, clientSideCache: undefined, emitInvalidate: false, maintNotifications: "disabled",
 };
 const PLAIN_SOCKET = { reconnectStrategy: (): Error => new Error("the connection was closed"), socketTimeout: undefined, signal: undefined };
+const DEFAULT_CONNECT_TIMEOUT = 5000;
 
 export function nodeRedis(client: NodeRedis): Library {
-  const dial = (onEnd: OnEnd): Connection & Subscriber => {
-    const own = client.duplicate({ ...PLAIN, socket: { ...client.options?.socket, ...PLAIN_SOCKET } });
+  const dial = (onEnd: OnEnd, graceMs = 0): Connection & Subscriber => {
+    const connectTimeout = extended(client.options?.socket?.connectTimeout ?? DEFAULT_CONNECT_TIMEOUT, graceMs);
+    const own = client.duplicate({ ...PLAIN, socket: { ...client.options?.socket, ...PLAIN_SOCKET, connectTimeout } });
     own.on("error", onEnd).unref();
     const hasSocket = new Promise((resolve) => own.once("connect", resolve).once("error", resolve));
     return {
@@ -36,10 +38,11 @@ export function nodeRedis(client: NodeRedis): Library {
     address: formatAddress(client.options?.socket),
     keyPrefix: String(client.options?.keyPrefix ?? ""),
     sharded: false,
+    dialTurns: CONNECT_TURNS,
     database: Number(client.options?.database ?? 0),
     parameter: (name) => urlParameter(client.options?.url, name),
     checkDatabase: ignore, // node-redis hides what select() has chosen, so the database of its options counts.
-    dial,
+    dial: (onEnd, _, graceMs) => dial(onEnd, graceMs),
     dialSubscriber: dial,
   };
 }

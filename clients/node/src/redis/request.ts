@@ -9,7 +9,7 @@ export interface Request {
   op: string;
   call: Call;
   slot: number;
-  /** Nothing is sent or awaited after this time, on the clock of `now`. */
+  /** When it times out, on the clock of `now`. No acquire is sent after that. */
   end: number;
 }
 
@@ -20,7 +20,7 @@ export function describe({ op, call }: Pick<Request, "op" | "call">): string {
 export class Timeout extends Error {}
 
 /** Settles like promise, unless the request times out or is cancelled first. Its timer keeps the process alive. */
-export function inTime<T>({ end, call }: Request, promise: Promise<T>): Promise<T> {
+export function inTime<T>({ end, call }: Request, promise: Promise<T>, turns = 1): Promise<T> {
   return new Promise((resolve, reject) => {
     const stop = (): void => {
       stopTimeout();
@@ -30,7 +30,7 @@ export function inTime<T>({ end, call }: Request, promise: Promise<T>): Promise<
       stop();
       reject(error);
     };
-    const stopTimeout = responseTimeout(() => fail(new Timeout("Redis did not respond in time")), Math.max(Math.ceil(end - now()), 1));
+    const stopTimeout = responseTimeout(() => fail(new Timeout("Redis did not respond in time")), Math.max(Math.ceil(end - now()), 1), { turns });
     const stopListening = call.signal?.onAbort(() => fail(new Error("the request was cancelled")));
     promise.then((value) => {
       stop();

@@ -4,7 +4,7 @@ import { LoginError } from "../protocol.js";
 import { now } from "../timers.js";
 import { explain, refusal, rejectsFlags } from "./failure.js";
 import { CONNECTION_CLOSED } from "./ioredis-cluster.js";
-import { type Library, NotSent } from "./library.js";
+import { COMMAND_TURNS, CONNECT_TURNS, type Library, NotSent } from "./library.js";
 import { Link } from "./link.js";
 import { describe, inTime, type Request, Timeout } from "./request.js";
 import { SCRIPTS } from "./scripts.js";
@@ -36,9 +36,9 @@ export class Runner {
     try {
       const last = this.#link;
       if (last?.ended && (last.opened || now() - last.dialledAt > REDIAL_PAUSE)) this.#link = undefined;
-      const link = (this.#link ??= this.#dial());
+      const link = (this.#link ??= this.#dial(last));
       if (request.op !== "acquire" && this.#unwatched && !this.#unwatched.ended) return this.#unwatched;
-      await inTime(request, link.settled);
+      await inTime(request, link.settled, request.op === "renew" ? this.#library.dialTurns : 1);
       if (link.ended) throw link.ended;
       return link;
     } catch (error) {
@@ -48,17 +48,20 @@ export class Runner {
 
   /** Redis may run a script twice, which each of them allows for. */
   async run(request: Request, name: ScriptName, keys: string[], args: (string | number)[]): Promise<unknown> {
+    const turns = this.#library.sharded ? CONNECT_TURNS : COMMAND_TURNS; // A cluster connects to a node for its first command.
     let sendSource = false;
     let repeated = false;
     let mayHaveRun = false;
     for (;;) {
       const link = this.openLink ?? await this.connect(request, mayHaveRun);
-      if (request.call.signal?.aborted || now() >= request.end) throw this.#explain(request, new Timeout("no time was left to ask Redis"), mayHaveRun);
+      // Only an acquire has a deadline. In a busy process, any other request would never get to its second script.
+      const tooLate = request.op === "acquire" && now() >= request.end;
+      if (request.call.signal?.aborted || tooLate) throw this.#explain(request, new Timeout("no time was left to ask Redis"), mayHaveRun);
       const flagless = this.#flagless;
       const { sum, head } = SCRIPTS[name][flagless ? "flagless" : "flagged"];
       const words = [sendSource ? `${head}\n${SCRIPTS[name].body}` : sum, String(keys.length)].concat(keys, args.map(String));
       try {
-        return await inTime(request, link.send(sendSource ? "eval" : "evalsha", words));
+        return await inTime(request, link.send(sendSource ? "eval" : "evalsha", words), turns);
       } catch (thrown) {
         const cause = thrown as Error;
         if (!sendSource && cause.message.startsWith("NOSCRIPT")) {
@@ -84,12 +87,14 @@ export class Runner {
     this.#link = undefined;
   }
 
-  #dial(): Link {
+  #dial(last?: Link): Link {
+    // The library's own timeouts skip a frozen sentinel or node, but can't count turns. They may have failed the last dial.
+    const graceMs = last && !last.opened ? Math.round(last.lagMs * CONNECT_TURNS) : 0;
     const link = new Link(this.#library, (unwatched) => {
       if (unwatched !== this.#link || unwatched.ended) return;
       if (unwatched.opened) [this.#unwatched, this.#link] = [unwatched, undefined];
       else unwatched.end();
-    });
+    }, graceMs);
     void link.settled.then(() => link.opened && this.#unwatched && this.#retire(this.#unwatched));
     return link;
   }
