@@ -10,6 +10,7 @@ export default defineConfig(
     extends: [ts.configs.recommendedTypeChecked],
     languageOptions: { parserOptions: { projectService: true } },
   },
+  { files: ["test/**/*.mts"], extends: [ts.configs.recommended] },
   { files: ["test/*.mjs"], languageOptions: { globals: { AbortController: "readonly" } } },
   { files: ["test/tools/*.cjs"], languageOptions: { globals: { process: "readonly" } } },
 );
