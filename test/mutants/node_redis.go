@@ -10,6 +10,9 @@ func nodeRedisMutants() []mutant {
 	rule := func(name string) suite {
 		return suite{"test/clients", "TestRedisRules/" + strings.ReplaceAll(name, " ", "_") + "/ioredis"}
 	}
+	busy := func(name string) suite {
+		return suite{"test/clients", "TestABusyProcessRenewsOnANewConnection/" + name}
+	}
 	requests, settings := rule("same requests as Go"), suite{"test/clients", "TestTheSettingsOfRedisLibraries/ioredis"}
 	return []mutant{
 		in("a key is not escaped", "names.ts", "/[%}]/.test(key)", "/[%]/.test(key)", requests),
@@ -19,8 +22,8 @@ func nodeRedisMutants() []mutant {
 		in("a prefix in the Redis client's URL is ignored", "open.ts", "options[option] === undefined", "options[option] === null", settings),
 		in("select is ignored", "store.ts", "if (problem) throw", "if (problem === \"\") throw", settings),
 		in("a refused database or login is ignored", "ioredis.ts", ".on(\"error\", onEnd).on(", ".on(\"error\", ignore).on(", settings),
-		in("a planned failover is not watched", "ioredis.ts", "const own = duplicate(true);\n      const watching = new Promise((resolve) => own.once(\"connect\", () => resolve(watch(own, onUnwatched))));",
-			"const [own, watching] = [duplicate(false), [watch, onUnwatched]];", suite{"test/clients", "TestIORedisFollowsASentinelFailover/planned"}),
+		in("a planned failover is not watched", "ioredis.ts", "const own = duplicate(true, graceMs);\n      const confirmMaster = masterCheck(own);\n      const watching = new Promise((resolve) => own.once(\"connect\", () => resolve(watch(own, onUnwatched).then(confirmMaster))));",
+			"const [own, watching] = [duplicate(false, graceMs), [watch, onUnwatched, masterCheck]];", suite{"test/clients", "TestIORedisFollowsASentinelFailover/planned"}),
 		in("a refused watch is ignored", "ioredis.ts", `subscribe("+switch-master");`, `subscribe("+switch-master").catch(ignore);`, suite{"test/clients", "TestIORedisRejectsSentinelsThatItCannotWatch/ioredis"}),
 		in("discovered sentinels are forgotten", "ioredis.ts", "discovered = responsive;", "discovered = [];", suite{"test/clients", "TestIORedisOutlastsItsSentinels/ioredis"}),
 		in("an unwatched master grants", "ioredis.ts", `sentinel.once("end", onUnwatched);`, "void onUnwatched;", suite{"test/clients", "TestIORedisOutlastsItsSentinels/ioredis"}),
@@ -28,6 +31,17 @@ func nodeRedisMutants() []mutant {
 		in("ASKING ends the process", "ioredis-cluster.ts", "asking().catch(ignore)", "asking()", suite{"test/clients", "TestIORedisBearsADeadClusterNode/ioredis"}),
 		in("only the startup nodes are dialled", "ioredis-cluster.ts", "known.length > 0", "known.length < 0", suite{"test/clients", "TestIORedisLocksWithAnUnresolvableStartupName/ioredis"}),
 		in("a cluster without a responsive node is kept", "ioredis-cluster.ts", "refreshSlotsCache(endIfFailed)", "refreshSlotsCache(ignore)", suite{"test/clients", "TestIORedisFindsAClusterWhoseAddressesAllChange/ioredis"}),
+		in("an idle watch is not kept alive", "ioredis.ts", "WATCH_KEEPALIVE = 5000", "WATCH_KEEPALIVE = 0", suite{"test/clients", "TestIORedisKeepsItsSentinelSubscriptionAlive/ioredis"}),
+		in("an idle cluster refreshes in a loop", "ioredis-cluster.ts", "slotsRefreshInterval: undefined", "slotsRefreshInterval: 0", suite{"test/clients", "TestAnIdleIORedis4ClusterRarelyConnects"}),
+		in("an ignored database gets no warning", "open.ts", `"db", "database", `, `"db", `, settings),
+		in("a busy dial misses a failover", "ioredis.ts", "!== dialled)", "=== dialled + dialled)", suite{"test/clients", "TestIORedisNoticesANewMasterDuringASlowDial/ioredis"}),
+		in("a busy dial gets one turn", "link.ts", "DIAL_TIMEOUT, library.dialTurns", "DIAL_TIMEOUT, 1", busy("ioredis")),
+		in("a busy link counts as idle", "link.ts", "turns = CONNECT_TURNS", "turns = Math.sign(CONNECT_TURNS)", busy("cluster")),
+		in("a busy renewal has a deadline", "runner.ts", `request.op === "acquire" && now()`, "now()", busy("ioredis")),
+		in("a busy cluster node gets one turn", "runner.ts", "? CONNECT_TURNS :", "? 1 :", busy("cluster")),
+		in("a busy connect gets no grace", "library.ts", "timeoutMs + graceMs", "timeoutMs + 0 * graceMs", busy("node-redis")),
+		in("a busy sentinel query gets no grace", "ioredis.ts", "SENTINEL_TIMEOUT + graceMs", "SENTINEL_TIMEOUT", busy("sentinel")),
+		in("a busy slot refresh gets no grace", "ioredis-cluster.ts", ") + graceMs", ")", busy("cluster")),
 		in("clocks have equal rates", "store.ts", "DRIFT = 0.01", "DRIFT = 0", rule("clock drift")),
 		in("a lease counts from the reply", "store.ts", "waited_ms: Math.floor(sent - began)", "waited_ms: Math.floor(now() - began)", rule("slow grant")),
 		in("the fast path has no deadline", "backend.ts", "storedTtl, server.deadline(request.end),", "storedTtl, 0,", rule("late acquire")),

@@ -50,3 +50,16 @@ test("a renewal waits for a third of the TTL, and for five seconds at most", asy
     assert.equal(timeouts.mock.calls.at(-1).arguments[1], want);
   }
 });
+
+test("a timeout lasts its time in an idle process, and its turns in a busy one", async (t) => {
+  const clock = virtualClock(t);
+  const pending = [];
+  t.mock.method(packageTimers, "setTimeout", (fire, ms) => pending.push({ fire, ms }));
+  for (const [step, want] of [[0, 5000], [400, 5000], [3000, 30_000]]) {
+    clock.now = 0;
+    const expired = new Promise((resolve) => packageTimers.responseTimeout(resolve, 5000, { turns: 10 }));
+    for (let timer; (timer = pending.pop()); timer.fire()) clock.now += Math.max(timer.ms, step);
+    await expired;
+    assert.equal(clock.now, want);
+  }
+});

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { readFileSync } from "node:fs";
-import { env } from "node:process";
+import process, { env } from "node:process";
 import { after, beforeEach, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { inspect } from "node:util";
@@ -48,6 +48,21 @@ test("it locks in the database of the client's settings", async (t) => {
   await clientOf(t, await connected(t, `${url}/3`)).mutex("three", LONG).acquire();
   await clientOf(t, target(url)).mutex("zero", LONG).acquire();
   assert.deepEqual(await Promise.all([exists(3, "lock:three"), exists(0, "lock:three"), exists(0, "lock:zero")]), [true, false, true]);
+});
+
+test("a database in the query that the library ignores gets one warning", async (t) => {
+  const warn = t.mock.method(process, "emitWarning", ignore).mock;
+  for (const [suffix, used, ignored] of [
+    ["?db=0", 0], ["?database=", 0], ["/3?db=3", 3], ["/3?database=3", 3], isIORedis ? ["?db=3", 3] : ["?db=3", 0, 3],
+    ["?database=3", 0, 3], ["/2?database=0", 2, 0], ["?dbindex=4", 0, 4], ["?virtual_host=5", 0, 5],
+  ]) {
+    warn.resetCalls();
+    const [client] = [1, 2].map(() => clientOf(t, target(url + suffix)));
+    const named = warn.calls.map((call) => call.arguments[0].match(/database \d/g));
+    assert.deepEqual(named, ignored === undefined ? [] : [[`database ${used}`, `database ${ignored}`]], suffix);
+    await client.mutex(suffix, LONG).acquire();
+    assert.ok(await exists(used, `lock:${suffix}`), suffix);
+  }
 });
 
 test("it does not fall back to database 0", async (t) => {
