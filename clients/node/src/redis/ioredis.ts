@@ -87,7 +87,7 @@ export function ioredisSentinel(client: IORedis): Library {
     const responsive: Address[] = [];
     const fastest = await Promise.any(watched.map(async ({ address, client: sentinel }) => {
       await unref(sentinel).on("error", ignore).subscribe("+switch-master");
-      sentinel.stream?.setKeepAlive(false).setKeepAlive(true, WATCH_KEEPALIVE); // Node 18 ignores a new delay while keep-alive is on.
+      sentinel.stream?.setKeepAlive(true, WATCH_KEEPALIVE);
       sentinel.once("end", onUnwatched);
       responsive.push(address);
       return address;
