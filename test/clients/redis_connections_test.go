@@ -3,6 +3,7 @@ package clients
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
@@ -77,10 +78,10 @@ func TestIORedisNoticesANewMasterDuringASlowDial(t *testing.T) {
 	eachIORedis(t, func(t *testing.T, name string) {
 		servers := testserver.StartSentinel(t, testserver.SentinelOptions{Replicas: 1, Sentinels: 1, Steady: true})
 		sentinel, next := servers.Sentinels[0], testserver.StartRedis(t, testserver.RedisOptions{})
-		cmd := onLibrary(t, name, node(t, "redis/slow-dial.mjs", "redis+sentinel://"+sentinel.Addr+"/"+servers.Name, servers.Servers[0].Addr))
+		resume := filepath.Join(t.TempDir(), "resume")
+		cmd := onLibrary(t, name, node(t, "redis/slow-dial.mjs", "redis+sentinel://"+sentinel.Addr+"/"+servers.Name, servers.Servers[0].Addr, resume))
 		log := new(testserver.Output)
 		cmd.Stdout, cmd.Stderr = log, log
-		stdin, _ := cmd.StdinPipe() // Start would fail too
 		must(t, cmd.Start())
 		polltest.Until(t, "the sentinel's response", func() bool { return strings.Contains(log.String(), "blocked") })
 
@@ -88,7 +89,7 @@ func TestIORedisNoticesANewMasterDuringASlowDial(t *testing.T) {
 		sentinel.Do("SENTINEL", "REMOVE", servers.Name)
 		sentinel.Do("SENTINEL", "MONITOR", servers.Name, host, port, 1)
 		time.Sleep(time.Second)
-		stdin.Close()
+		must(t, os.WriteFile(resume, nil, 0o600))
 		if err := cmd.Wait(); err != nil || next.Do("EXISTS", "lock:k") != int64(1) {
 			t.Errorf("got the error %v and the output %q, want a lock on the new master", err, log)
 		}

@@ -1,5 +1,5 @@
-// Blocks after a sentinel has named the master, until stdin ends. It then takes a lock: slow-dial.mjs URL MASTER.
-import { readFileSync, writeSync } from "node:fs";
+// Blocks after a sentinel has named the master, until FILE exists. It then takes a lock: slow-dial.mjs URL MASTER FILE.
+import { existsSync, writeSync } from "node:fs";
 import { argv } from "node:process";
 
 import { Client } from "pawlock";
@@ -9,7 +9,7 @@ import { target } from "./target.mjs";
 const natMap = {
   get [argv[3]]() {
     writeSync(1, "blocked\n");
-    readFileSync(0);
+    while (!existsSync(argv[4])) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 20);
     return undefined;
   },
 };
