@@ -16,8 +16,7 @@ import (
 // the program that it starts.
 func TestPackagesWorkWithTheServerOfAnotherVersion(t *testing.T) {
 	t.Parallel()
-	all := releases(t)
-	last, now := all[len(all)-1], today(t)
+	last, now := lastRelease(t), today(t)
 	for name, tt := range map[string]struct{ packages, server program }{
 		"released package": {last, now},
 		"released server":  {now, last},

@@ -12,8 +12,7 @@ import (
 )
 
 func TestTheSurfaceOfThePackagesStays(t *testing.T) {
-	all := releases(t)
-	last := all[len(all)-1]
+	last := lastRelease(t)
 	for language, tt := range map[string]struct {
 		command func(t *testing.T, source string) *exec.Cmd
 		facts   []string // of each release

@@ -48,17 +48,6 @@ func today(t *testing.T) program {
 	return program{name: "today", path: filepath.Join(scratch, "pawl"), source: "../.."}
 }
 
-// releases returns the released programs, oldest first.
-func releases(t *testing.T) []program {
-	t.Helper()
-	var all []program
-	for _, commit := range regexp.MustCompile(`(?m)^\w+`).FindAllString(read(t, "released.txt"), -1) {
-		path := testserver.Released(t, commit)
-		all = append(all, program{name: commit, path: path, source: filepath.Join(filepath.Dir(path), "src")})
-	}
-	return all
-}
-
 func (p program) with(env ...string) program {
 	p.env = slices.Concat(p.env, env)
 	return p

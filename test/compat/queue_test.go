@@ -13,7 +13,7 @@ import (
 
 // Each program brings its own scripts to Redis, so both must read and write one queue alike.
 func TestTheFirstReleaseSharesAQueueOnRedisWithToday(t *testing.T) {
-	old, now := releases(t)[0], today(t)
+	old, now := release(t, firstRelease), today(t)
 	server := testserver.StartRedis(t, testserver.RedisOptions{})
 	url := "PAWL_URL=redis://" + server.Addr
 	old, now = old.with(url), now.with(url)
@@ -44,7 +44,7 @@ func TestTheFirstReleaseSharesAQueueOnRedisWithToday(t *testing.T) {
 func TestLiveWaitersAreServedBehindDeadOnesWithTheirLabel(t *testing.T) {
 	const dead = 200
 	server := testserver.StartRedis(t, testserver.RedisOptions{Args: strings.Fields("--user polls on >p ~* +@all -subscribe")})
-	url, all := "PAWL_URL=redis://"+server.Addr, releases(t)
+	url, last := "PAWL_URL=redis://"+server.Addr, lastRelease(t)
 	now := today(t).with(url)
 	handle, api := now.acquire(t, "--ttl=10m", "k"), now.serve(t)
 	ask := func(api string, id, waitMS int) (int, string) {
@@ -57,7 +57,7 @@ func TestLiveWaitersAreServedBehindDeadOnesWithTheirLabel(t *testing.T) {
 	}
 	var waiters sync.WaitGroup
 	t.Cleanup(waiters.Wait)
-	for i, p := range []program{all[len(all)-1].with(url), today(t).with("PAWL_URL=redis://polls:p@" + server.Addr), now} {
+	for i, p := range []program{last.with(url), today(t).with("PAWL_URL=redis://polls:p@" + server.Addr), now} {
 		api := p.serve(t)
 		waiters.Go(func() {
 			var grant struct{ Handle string }

@@ -81,8 +81,8 @@ func excludesOnFiles(t *testing.T, now, old program, key string) {
 }
 
 func TestFilesKeepPersistentClaimsAcrossAReboot(t *testing.T) {
-	dir, all := t.TempDir(), releases(t)
-	now, old := today(t).with("PAWL_URL=file://"+dir), all[lastWithoutPersist].with("PAWL_URL=file://"+dir)
+	dir := t.TempDir()
+	old, now := release(t, lastWithoutPersist).with("PAWL_URL=file://"+dir), today(t).with("PAWL_URL=file://"+dir)
 	handle := now.acquire(t, "--ttl=1h", "detached", "--also", "also")
 	now.exits(t, 0, "renew", "renewed", old.acquire(t, "--ttl=1h", "renewed"))
 	now.exits(t, 0, "once", "--every=1h", "period", "--", "true")
@@ -131,7 +131,7 @@ func TestFilesKeepPersistentClaimsAcrossAReboot(t *testing.T) {
 }
 
 func TestReleasesShareTheirPersistentClaimsAcrossAReboot(t *testing.T) {
-	for _, old := range releases(t)[lastWithoutPersist+1:] {
+	for _, old := range releasesSince(t, firstWithPersist) {
 		dir := t.TempDir()
 		now, old := today(t).with("PAWL_URL=file://"+dir), old.with("PAWL_URL=file://"+dir)
 		for i, p := range []program{old, now} {
@@ -147,9 +147,6 @@ func TestReleasesShareTheirPersistentClaimsAcrossAReboot(t *testing.T) {
 		}
 	}
 }
-
-// lastWithoutPersist is the index of the last release that ends all claims in files at a reboot.
-const lastWithoutPersist = 5
 
 // force ends the claim that holds key.
 func (p program) force(t *testing.T, key string) {

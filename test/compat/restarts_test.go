@@ -90,8 +90,7 @@ func natsTrio(t *testing.T) trio {
 // term, and its period ends on time. An older release may lose its lock, but overlaps with nobody.
 func TestALeaderAndAPeriodOutlastARollingRestart(t *testing.T) {
 	t.Parallel()
-	all, now := releases(t), today(t)
-	old := all[slices.IndexFunc(all, func(p program) bool { return p.name == "6ffd73c" })]
+	old, now := release(t, "6ffd73c"), today(t)
 	for name, start := range map[string]func(*testing.T) trio{"Redlock": redlockTrio, "etcd": etcdTrio, "ZooKeeper": zooKeeperTrio, "NATS": natsTrio} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

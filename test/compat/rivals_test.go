@@ -9,7 +9,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
@@ -26,11 +25,9 @@ var (
 // those run the code of a release, in the same process, while today's client has the faults.
 func TestEveryFaultBesideAReleasedRival(t *testing.T) {
 	testserver.Needs(t, testserver.NoRaceDetector)
-	all := releases(t)
-	first := slices.IndexFunc(all, func(p program) bool { return p.name == "40a008e" }) // the last whose records have no history
-	for _, i := range slices.Compact([]int{first, len(all) - 1}) {
-		t.Run(all[i].name, func(t *testing.T) {
-			o := overlay{t: t, source: all[i].source, files: make(map[string]string)}
+	for _, rival := range []program{release(t, lastWithoutHistory), lastRelease(t)} {
+		t.Run(rival.name, func(t *testing.T) {
+			o := overlay{t: t, source: rival.source, files: make(map[string]string)}
 			o.add(filepath.Join(*rivalsIn, "released_rival_test.go"), read(t, "testdata/rivals/"+filepath.Base(*rivalsIn)+".go"))
 			args := append([]string{"test", "-C=../..", "-vet=off", "-count=1", "-v", "-overlay=" + o.save(), "./" + *rivalsIn}, strings.Fields(*rivalArgs)...)
 			out, err := exec.CommandContext(t.Context(), "go", args...).CombinedOutput()

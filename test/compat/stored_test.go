@@ -20,33 +20,33 @@ import (
 
 var stores = []struct {
 	name   string
-	since  int // the index of the first release that has it
+	since  string // the first release that has it
 	shares bool
 	start  func(t *testing.T, old program) (url string)
 }{
-	{"file", 0, true, func(t *testing.T, _ program) string { return "file://" + t.TempDir() }},
-	{"Redis", 0, true, func(t *testing.T, _ program) string { return "redis://" + redis(t) }},
-	{"Redlock", 0, false, func(t *testing.T, _ program) string {
+	{"file", firstRelease, true, func(t *testing.T, _ program) string { return "file://" + t.TempDir() }},
+	{"Redis", firstRelease, true, func(t *testing.T, _ program) string { return "redis://" + redis(t) }},
+	{"Redlock", firstRelease, false, func(t *testing.T, _ program) string {
 		return "redlock+redis://" + redis(t) + "," + redis(t) + "," + redis(t)
 	}},
-	{"etcd", 0, true, func(t *testing.T, _ program) string {
+	{"etcd", firstRelease, true, func(t *testing.T, _ program) string {
 		return "etcd://" + testserver.StartEtcd(t, testserver.EtcdOptions{Current: true})[0].Addr
 	}},
-	{"ZooKeeper", 0, true, func(t *testing.T, _ program) string { return "zk://" + testserver.StartZooKeeper(t, 1)[0].Addr }},
-	{"NATS", 1, true, func(t *testing.T, _ program) string { return "nats://" + testserver.StartNATS(t, 1)[0].Addr }},
-	{"SQLite", 1, true, func(t *testing.T, _ program) string { return "sqlite://" + t.TempDir() + "/locks.db" }},
-	{"PostgreSQL", 1, true, func(t *testing.T, old program) string {
+	{"ZooKeeper", firstRelease, true, func(t *testing.T, _ program) string { return "zk://" + testserver.StartZooKeeper(t, 1)[0].Addr }},
+	{"NATS", secondRelease, true, func(t *testing.T, _ program) string { return "nats://" + testserver.StartNATS(t, 1)[0].Addr }},
+	{"SQLite", secondRelease, true, func(t *testing.T, _ program) string { return "sqlite://" + t.TempDir() + "/locks.db" }},
+	{"PostgreSQL", secondRelease, true, func(t *testing.T, old program) string {
 		url := "postgres://postgres@" + testserver.StartPostgres(t).Addr + "/postgres?sslmode=disable"
 		execute(t, "pgx", url, old.exits(t, 0, "sql", "--dialect", "postgres"))
 		return url
 	}},
-	{"MariaDB", 1, true, func(t *testing.T, old program) string {
+	{"MariaDB", secondRelease, true, func(t *testing.T, old program) string {
 		addr := testserver.StartMariaDB(t).Addr
 		execute(t, "mysql", "root@tcp("+addr+")/test?multiStatements=true", old.exits(t, 0, "sql", "--dialect", "mysql"))
 		return "mysql://root@" + addr + "/test"
 	}},
-	{"Kubernetes", 4, true, func(t *testing.T, _ program) string { return testserver.SharedKubernetes(t).StoreURL() }},
-	{"S3", 4, true, func(t *testing.T, _ program) string {
+	{"Kubernetes", firstWithObjects, true, func(t *testing.T, _ program) string { return testserver.SharedKubernetes(t).StoreURL() }},
+	{"S3", firstWithObjects, true, func(t *testing.T, _ program) string {
 		return testserver.SharedMinIO(t).URL(testserver.MinIOBucket + "/locks")
 	}},
 }
@@ -67,12 +67,12 @@ func execute(t *testing.T, driver, source, statements string) {
 // The oldest release sets each store up, as it has done for a user who upgrades.
 func TestReleasesShareEveryStoreWithToday(t *testing.T) {
 	t.Parallel() // beside the rolling restart, which mostly sleeps
-	all, now := releases(t), today(t)
 	for _, store := range stores {
 		t.Run(store.name, func(t *testing.T) {
-			url := "PAWL_URL=" + store.start(t, all[store.since])
-			for i, old := range all[store.since:] {
-				refuses := store.name == "file" && i <= lastWithoutPersist // a key with a persistent claim
+			all, now := releasesSince(t, store.since), today(t)
+			url := "PAWL_URL=" + store.start(t, all[0])
+			for _, old := range all {
+				refuses := store.name == "file" && old.olderThan(t, firstWithPersist) // a key with a persistent claim
 				old, now, key := old.with(url), now.with(url), "büro 7/"+old.name
 				t.Run(old.name+"/handles", func(t *testing.T) { handlesCarryOver(t, old, now, key+"/h", refuses) })
 				t.Run(old.name+"/tokens", func(t *testing.T) { tokensRise(t, old, now, key) })
@@ -255,7 +255,7 @@ on_lost = "signal:HUP"
 func TestUsersAndTheirHandlesCarryOver(t *testing.T) {
 	const token = "0123456789abcdef0123456789"
 	users := write(t, "# the team\nbilling:"+token+"\n\nguest:"+token+"0\n")
-	for _, old := range releases(t)[1:] {
+	for _, old := range releasesSince(t, secondRelease) {
 		store := "PAWL_URL=file://" + t.TempDir()
 		before := old.with(store).serve(t, "--users", users, "--operators", "billing")
 		after := today(t).with(store).serve(t, "--users", users, "--operators", "billing")

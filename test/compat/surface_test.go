@@ -23,8 +23,7 @@ func (s surface) missing(later surface) []string {
 }
 
 func TestTheSurfaceOfTheLastReleaseStays(t *testing.T) {
-	all := releases(t)
-	last, now := all[len(all)-1], today(t)
+	last, now := lastRelease(t), today(t)
 	was, is := surface{}, surface{}
 	was.look(t, last, last)
 	is.look(t, now, last)
@@ -43,20 +42,20 @@ func TestTheSurfaceOfTheLastReleaseStays(t *testing.T) {
 
 // The first release has less than the second, and other Go names.
 func TestASurfaceThatHasShrunkIsFound(t *testing.T) {
-	all := releases(t)
+	older, newer := release(t, firstRelease), release(t, secondRelease)
 	first, second := surface{}, surface{}
-	first.commands(t, all[0])
-	second.commands(t, all[1])
+	first.commands(t, older)
+	second.commands(t, newer)
 	if got := second.missing(first); !slices.Contains(got, "command serve") || !slices.Contains(got, "flag run --metrics-file with a value") {
 		t.Errorf("got %q, want the command serve and a flag of run", got)
 	}
-	if got := strings.Join(missingFields(t, all[1].source, all[0].source), "\n"); !strings.Contains(got, "waited_ms") {
+	if got := strings.Join(missingFields(t, newer.source, older.source), "\n"); !strings.Contains(got, "waited_ms") {
 		t.Errorf("got %s, want the fields of the HTTP API", got)
 	}
 	if out, err := exec.Command("make", "-C", "../..", ".bin/apidiff").CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	out, err := exec.Command("../../.ci/api", all[0].source, all[1].source, ".").CombinedOutput()
+	out, err := exec.Command("../../.ci/api", older.source, newer.source, ".").CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "TokenOf: removed") {
 		t.Errorf("got %v, want a failure that names TokenOf:\n%s", err, out)
 	}
