@@ -34,8 +34,8 @@ func run(m *testing.M) int {
 	}
 	defer os.RemoveAll(dir)
 	pawl = filepath.Join(dir, "pawl")
-	if out, err := exec.Command("go", "build", "-ldflags=-s -w", "-o", pawl, "../../cmd/pawl").CombinedOutput(); err != nil {
-		fmt.Fprintf(os.Stderr, "can't build pawl: %v\n%s", err, out)
+	if err := testserver.BuildCLI(dir); err != nil {
+		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
 	os.Setenv("PATH", dir+string(os.PathListSeparator)+os.Getenv("PATH")) // for private servers

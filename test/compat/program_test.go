@@ -36,14 +36,12 @@ type program struct {
 	env                []string
 }
 
-var build = sync.OnceValues(func() ([]byte, error) {
-	return exec.Command("go", "build", "-ldflags=-s -w", "-o", scratch, "../../cmd/pawl").CombinedOutput()
-})
+var build = sync.OnceValue(func() error { return testserver.BuildCLI(scratch) })
 
 func today(t *testing.T) program {
 	t.Helper()
-	if out, err := build(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+	if err := build(); err != nil {
+		t.Fatal(err)
 	}
 	return program{name: "today", path: filepath.Join(scratch, "pawl"), source: "../.."}
 }

@@ -7,12 +7,14 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
 // TestWhatToWriteInsteadCompilesAndRuns takes everything of pawl in docs/guides/migrating.md: the
 // Go code has to compile, and the commands have to run.
 func TestWhatToWriteInsteadCompilesAndRuns(t *testing.T) {
-	const repo = "../.." // and no clone, because its files would be compiled again
+	const repo = "../.."
 	doc := read(t, repo, "docs/guides/migrating.md")
 	ours := regexp.MustCompile("`((?:client|lease|errors|pawl)\\.[^`]+|Options\\.[^`]+|pawl [^`]+)`")
 	program, script := instead, "set -e\nexec 2>&1\n"
@@ -51,7 +53,9 @@ func TestWhatToWriteInsteadCompilesAndRuns(t *testing.T) {
 	}
 	run(t, repo, nil, "go", "build", "-o", os.DevNull, main)
 
-	run(t, repo, nil, "go", "build", "-ldflags=-s -w", "-o", bin, "./cmd/pawl")
+	if err := testserver.BuildCLI(bin); err != nil {
+		t.Fatal(err)
+	}
 	for _, name := range []string{"nightly.sh", "deploy.sh", "a", "b"} {
 		if err := os.WriteFile(filepath.Join(bin, name), []byte("#!/bin/sh\n"), 0o755); err != nil {
 			t.Fatal(err)

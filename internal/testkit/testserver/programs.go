@@ -1,10 +1,22 @@
 package testserver
 
 import (
+	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"testing"
 )
+
+// BuildCLI puts the program pawl of this clone into dir. Unlike go build, go run keeps the linked
+// program in the build cache, so the tests of all packages share one link.
+func BuildCLI(dir string) error {
+	cmd := exec.Command("go", "run", "-exec=cp", filepath.Join(checkout(), "cmd/pawl"), dir) // runs cp PROGRAM dir
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("build pawl: %w\n%s", err, out)
+	}
+	return nil
+}
 
 // Conda returns the path of a program that .ci/conda has put into the environment env. It
 // skips the test where that is missing, and fails it if PAWL_REQUIRE names conda.
