@@ -1,6 +1,7 @@
 package compat_test
 
 import (
+	"crypto/sha256"
 	"database/sql"
 	"fmt"
 	"net/http"
@@ -209,17 +210,23 @@ func TestMarksInServersCarryOver(t *testing.T) {
 }
 
 // guardOf builds testdata/guard.go with the libraries of p. The source and the result lie beside
-// the program of p, so that Go links the guard of a release only once for all clones.
+// the program of p, so the guard of a release is built once for all clones, until its source changes.
 func guardOf(t *testing.T, p program) program {
 	dir, err := filepath.EvalSymlinks(filepath.Dir(p.path))
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.path = filepath.Join(dir, "guard")
-	if err := os.WriteFile(p.path+".go", []byte(read(t, "testdata/guard.go")), 0o644); err != nil {
+	source := []byte(read(t, "testdata/guard.go"))
+	p.path = filepath.Join(dir, fmt.Sprintf("guard-%.8x", sha256.Sum256(source)))
+	if _, err := os.Stat(p.path); err == nil {
+		return p // go build would first compile whatever the build cache lacks
+	}
+	if err := os.WriteFile(p.path+".go", source, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := exec.Command("go", "-C", p.source, "build", "-ldflags=-s -w", "-o", p.path, p.path+".go").CombinedOutput(); err != nil {
+	// Optimizing package main would nearly double the time.
+	cmd := exec.Command("go", "-C", p.source, "build", "-gcflags=-N -l -dwarf=false", "-ldflags=-s -w", "-o", p.path, p.path+".go")
+	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", p.name, err, out)
 	}
 	return p
