@@ -77,13 +77,17 @@ func run(t *testing.T, dir string, env []string, name string, args ...string) st
 	return stdout.String()
 }
 
+// With the flags of .ci/build the build cache has most packages, in whatever folder they are. Without
+// debug information a link takes much less time.
+const distFlags = "GOFLAGS=-modcacherw -trimpath -tags=grpcnotrace -ldflags=-s"
+
 // environ is the environment of a new user: without settings of pawl, and without a state
-// directory that was used before. It has the caches of the go command.
+// directory that was used before. It has the caches of the go command, and distFlags.
 func environ(t *testing.T) []string {
 	t.Helper()
 	var env []string
 	for _, kv := range os.Environ() {
-		if !strings.HasPrefix(kv, "PAWL_") && !strings.HasPrefix(kv, "AWS_") && !strings.HasPrefix(kv, "XDG_") && !strings.HasPrefix(kv, "GOFLAGS=") && !strings.HasPrefix(kv, "GOWORK=") {
+		if !strings.HasPrefix(kv, "PAWL_") && !strings.HasPrefix(kv, "AWS_") && !strings.HasPrefix(kv, "XDG_") && !strings.HasPrefix(kv, "GOWORK=") {
 			env = append(env, kv)
 		}
 	}
@@ -91,7 +95,7 @@ func environ(t *testing.T) []string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return slices.Concat(env, caches, testserver.AWSEnv(), []string{"HOME=" + t.TempDir()})
+	return slices.Concat(env, caches, testserver.AWSEnv(), []string{distFlags, "CGO_ENABLED=0", "HOME=" + t.TempDir()})
 }
 
 var goCaches = sync.OnceValues(func() (env []string, _ error) {

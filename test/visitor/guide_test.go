@@ -29,7 +29,7 @@ func runGuides(t *testing.T, repo string) {
 			if commands < 10 {
 				t.Fatalf("got %d blocks of commands, want one for each step", commands)
 			}
-			out := run(t, repo, likeDist, "bash", "-c", strings.ReplaceAll(script, "6399", testserver.FreePort(t)))
+			out := run(t, repo, nil, "bash", "-c", strings.ReplaceAll(script, "6399", testserver.FreePort(t)))
 			// redis-cli prints an empty line for a key that is taken, and 0 and 1 for the two EVAL.
 			for _, want := range append(guide.wants, "OK\n\n", "OK\n0\n1\n") {
 				if !strings.Contains(out, want) {

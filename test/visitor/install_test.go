@@ -10,12 +10,6 @@ import (
 
 const root = "github.com/pawlock/pawl"
 
-// With the flags of .ci/build the build cache has most packages, in whatever folder they are. Without
-// debug information a link takes much less time.
-const distFlags = "GOFLAGS=-modcacherw -trimpath -tags=grpcnotrace -ldflags=-s"
-
-var likeDist = []string{distFlags, "CGO_ENABLED=0"}
-
 // Go compiles pawl anew for each version that a test publishes. Optimizing it would double that time.
 const unoptimized = distFlags + " '-gcflags=" + root + "/...=-N -l -dwarf=false'"
 
@@ -30,8 +24,9 @@ func publish(t *testing.T, repo string) []string {
 		// The scratch versions must stay out of the real module cache, which serves as a proxy.
 		"GOMODCACHE=" + moduleCache(t, goenv("GOMODCACHE")), "GOPROXY=file://" + goenv("GOMODCACHE") + "/cache/download," + goenv("GOPROXY"), "GOSUMDB=off",
 	}
-	env = append(env, likeDist...)
-	run(t, repo, env, "sh", "-c", "git init -q -b main && git add -A && git commit -qm scratch && make pin")
+	// Go fetches the repository many times, and git would compress it for each fetch.
+	run(t, repo, env, "sh", "-ec", `git init -q -b main; git config core.compression 0; git config pack.window 0
+		git add -A; git commit -qm scratch; make pin`)
 	return env
 }
 

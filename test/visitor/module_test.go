@@ -36,9 +36,12 @@ func main() {
 }
 `
 
+// ownModule is the environment for a module outside the workspace, whose go.mod Go may complete.
+var ownModule = []string{"GOWORK=off", distFlags + " -mod=mod"}
+
 func TestAModuleOfTheirOwnBuildsAndRuns(t *testing.T) {
 	dir := module(t, clone(t), hello, "github.com/pawlock/pawl=.")
-	got := run(t, dir, []string{"GOWORK=off", "GOFLAGS=-mod=mod"}, "go", "run", ".")
+	got := run(t, dir, ownModule, "go", "run", ".")
 	if want := "alone: true\n"; got != want {
 		t.Errorf("the program printed %q, want %q", got, want)
 	}
@@ -56,7 +59,7 @@ func TestTheExampleStoreAndItsTestCompileInAnotherModule(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	got := run(t, dir, []string{"GOWORK=off", "GOFLAGS=-mod=mod"}, "go", "test", "-list=.", "./store")
+	got := run(t, dir, ownModule, "go", "test", "-list=.", "./store")
 	if want := "TestTheExampleConforms\nExample\n"; !strings.HasPrefix(got, want) {
 		t.Errorf("got the tests %q, want %q", got, want)
 	}
@@ -69,7 +72,7 @@ func TestRedisBringsItsClientAndNothingElse(t *testing.T) {
 	if err := copyFile(filepath.Join(dir, "go.sum"), filepath.Join(repo, "redis/goredis/go.sum")); err != nil {
 		t.Fatal(err)
 	}
-	list := run(t, dir, []string{"GOWORK=off", "GOFLAGS=-mod=mod"}, "go", "list", "-deps", "-f", "{{with .Module}}{{.Path}}{{end}}", ".")
+	list := run(t, dir, ownModule, "go", "list", "-deps", "-f", "{{with .Module}}{{.Path}}{{end}}", ".")
 	got := make(map[string]bool)
 	for mod := range strings.FieldsSeq(list) {
 		got[mod] = true
@@ -129,7 +132,7 @@ func TestOtherStoresAreInNobodysModules(t *testing.T) {
 	if err := copyFile(filepath.Join(dir, "go.sum"), filepath.Join(repo, "redis/goredis/go.sum")); err != nil {
 		t.Fatal(err)
 	}
-	list := run(t, dir, []string{"GOWORK=off", "GOFLAGS=-mod=mod"}, "go", "list", "-m", "all")
+	list := run(t, dir, ownModule, "go", "list", "-m", "all")
 	if !strings.Contains(list, "github.com/redis/go-redis/v9") {
 		t.Errorf("got modules without go-redis: this test does not look where it should:\n%s", list)
 	}

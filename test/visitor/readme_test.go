@@ -19,7 +19,7 @@ type block struct {
 	line int    // of its first line
 }
 
-// The documents share a clone, because the program is compiled anew in each.
+// The documents share a clone, because Go compiles each published version anew.
 func TestTheCommandsOfTheDocumentsRun(t *testing.T) {
 	repo := clone(t)
 	server := testserver.StartRedis(t, testserver.RedisOptions{})

@@ -16,7 +16,7 @@ func TestAModuleWithoutALicenceFailsTheBuild(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	env := append([]string{"VERSION=v1.0.0", "GOPROXY=off"}, likeDist...)
+	env := []string{"VERSION=v1.0.0", "GOPROXY=off"}
 	run(t, repo, env, "bash", "-ec", `mkdir -p cmd/pawl sys lib/{linked,unlinked}
 		go mod init example.com/program
 		for module in golang.org/x/sys example.com/lib; do
