@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"os"
 	"os/exec"
 	"strings"
 	"testing"
@@ -77,7 +76,7 @@ func TestGoAndThePackagesRefuseEachOthersLateWrites(t *testing.T) {
 			var cmd *exec.Cmd
 			if tt.language == "node" {
 				cmd = newest(t, node(t, "--no-warnings", "fencer.mjs"))
-				cmd.Env = append(os.Environ(), "NODE_PATH="+npmPackage(t, "clients-users", ""))
+				cmd.Env = append(cmd.Env, "NODE_PATH="+npmPackage(t, "clients-users", ""))
 			} else if cmd = python(t, debian, "fencer.py"); tt.dialect != fencesql.SQLite {
 				requireModule(t, tt.driver)
 			}

@@ -12,12 +12,19 @@ import (
 )
 
 // dist returns a folder as make dist leaves it: the one in TESTED_DIST, or else one in which a
-// word stands for the program of each other system.
+// word stands for the program of each other system. The tests share it, and must not change it.
 func dist(t *testing.T) string {
 	if dir := os.Getenv("TESTED_DIST"); dir != "" {
 		return dir
 	}
-	dir := t.TempDir()
+	return testserver.Shared(t, "dist", buildDist)
+}
+
+func buildDist(t testing.TB) string {
+	dir, err := os.MkdirTemp(filepath.Dir(pawl), "dist")
+	if err != nil {
+		t.Fatal(err)
+	}
 	output(t, exec.Command("bash", "-ec", `notices=$(../../.ci/notices)
 		for name in pawl_test_{linux,darwin}_{amd64,arm64}; do
 			mkdir "$0/$name"

@@ -81,6 +81,8 @@ func node(t testing.TB, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(t.Context(), "node", args...)
 	cmd.Dir = nodeProject.install(t, "node", "echo {} >package.json; "+blocks(t, "start/node.md", "sh", "(cd")[0],
 		"npm_config_prefer_offline=true", "npm_config_audit=false", "npm_config_update_notifier=false")
+	// Only npm needs the machine's extra certificates, and parsing them doubles the time that Node takes to start.
+	cmd.Env = append(os.Environ(), "NODE_EXTRA_CA_CERTS=")
 	return cmd
 }
 
