@@ -125,9 +125,10 @@ func TestOtherProcessesDoNotKeepAScriptsLock(t *testing.T) {
 			t.Errorf("got a release after %v, want one TTL", time.Since(began))
 		}
 	})
-	t.Run("the launcher's next command is no step", func(t *testing.T) {
+	t.Run("the launcher's other command is no step", func(t *testing.T) {
 		t.Parallel()
-		s := startLockedScript(t, "bash script; bash clean; true", "", "1h", "echo yes >working; exec sleep 600")
+		s := startLockedScript(t, "bash script & until [ -e working ]; do sleep .1; done; bash clean; true", "", "1h", "echo yes >working; exec sleep 600")
+		time.Sleep(time.Second) // so that the other command is older than the signal
 		_ = syscall.Kill(s.keeper, syscall.SIGTERM)
 		_ = syscall.Kill(s.pid, syscall.SIGTERM)
 		s.awaitRelease()

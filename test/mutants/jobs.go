@@ -25,7 +25,7 @@ func jobMutants() []mutant {
 			"for time.Now().Before(deadline) {", "{", suite{cli, "TestAStoppedScriptKeepsItsLockUntilItsStepExits"}),
 		in("--for-pid misses a late signal", proc+"/script.go",
 			"min(stopSignalDelay, limit)", "0", suite{cli, "TestOtherProcessesDoNotKeepAScriptsLock"}),
-		in("--for-pid waits for the next command", proc+"/script.go",
+		in("--for-pid waits for an unrelated command", proc+"/script.go",
 			"p.parent != os.Getppid() || ", "", suite{cli, "TestOtherProcessesDoNotKeepAScriptsLock"}),
 		in("--for-pid waits for the next command of init", proc+"/script.go",
 			"p.started >= s.stoppedAt.Load()", "false", suite{cli, "TestAStoppedScriptInAContainer"}),
