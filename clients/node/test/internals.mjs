@@ -14,3 +14,4 @@ export const { Rotation } = load("./rotation.js");
 export const { RedisStore } = load("./redis/store.js");
 export const { ServerState } = load("./redis/server-state.js");
 export const { storeName } = load("./transport/private.js");
+export const { ioredisSentinel } = load("./redis/ioredis.js");

@@ -1,9 +1,10 @@
 // The times of the Redis store, on a virtual clock. test/clients has the tests with a server.
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
+import { EventEmitter } from "node:events";
 import { test } from "node:test";
 
-import { packageTimers, RedisStore, ServerState } from "./internals.mjs";
+import { ioredisSentinel, packageTimers, RedisStore, ServerState } from "./internals.mjs";
 
 function virtualClock(t) {
   const clock = { now: 0 };
@@ -62,4 +63,22 @@ test("a timeout lasts its time in an idle process, and its turns in a busy one",
     await expired;
     assert.equal(clock.now, want);
   }
+});
+
+test("a Sentinel dial needs one watched sentinel that still names its master", async () => {
+  const fake = (fields) => Object.assign(new EventEmitter(), { async subscribe() {}, async ping() {} }, fields);
+  const dial = (dialled, watched) => {
+    const connector = { connectToSentinel: ({ master }) => fake({ sentinel: async () => [master, "6379"] }) };
+    const client = fake({
+      connector, options: {}, duplicate: () => client,
+      async connect() {
+        connector.connectToSentinel({ master: dialled });
+        connector.failoverDetector = { sentinels: watched.map((master) => ({ client: connector.connectToSentinel({ master }, {}) })) };
+        client.emit("connect");
+      },
+    });
+    return ioredisSentinel(client).dial(assert.fail, assert.fail, 0).opened;
+  };
+  await dial("redis-0", ["10.0.0.1", "redis-0"]);
+  await assert.rejects(dial("redis-0", ["10.0.0.2", "redis-1"]), /the master has changed/);
 });

@@ -3,7 +3,6 @@ import type { EventEmitter } from "node:events";
 import type { Socket } from "node:net";
 
 import { PawlError } from "../errors.js";
-import { now } from "../timers.js";
 import { type Address, CONNECT_TURNS, type Connection, extended, formatAddress, ignore, type Library, type OnEnd, type Subscriber, USE_A_URL } from "./library.js";
 
 export interface Commands extends EventEmitter, Record<"eval" | "evalsha", (args: string[]) => Promise<unknown>> {
@@ -23,11 +22,12 @@ export interface IORedis extends Commands {
   connector: {
     sentinelIterator?: { sentinels?: Address[] };
     failoverDetector?: { sentinels?: { address: Address; client: IORedis }[] };
-    /** Asks a sentinel for the master, on a new connection. */
-    resolve?(sentinel: Address): Promise<unknown>;
+    /** Only the failover detector passes options. */
+    connectToSentinel?(address: Address, options?: object): IORedis;
   };
   duplicate(overrides: object): IORedis;
   select(db: number): Promise<unknown>;
+  sentinel(subcommand: string, name?: string): Promise<unknown>;
   subscribe(channel: string): Promise<unknown>;
   ping(): Promise<unknown>;
   asking(): Promise<unknown>;
@@ -81,31 +81,30 @@ export function ioredisSentinel(client: IORedis): Library {
   };
   // Without the detector, we would keep locking on the old master after a planned failover, and Go on the new one.
   // It ignores a refused subscription, and does not reconnect to a sentinel.
-  const watch = async (own: IORedis, onUnwatched: () => void): Promise<Address> => {
+  const watch = async (own: IORedis, onUnwatched: () => void, confirmMaster: (sentinel: IORedis) => Promise<void>): Promise<void> => {
     const watched = own.connector.failoverDetector?.sentinels;
     if (!watched?.length) throw new PawlError(unreadable("its failover detector"));
     const responsive: Address[] = [];
-    const fastest = await Promise.any(watched.map(async ({ address, client: sentinel }) => {
+    await Promise.any(watched.map(async ({ address, client: sentinel }) => {
       await unref(sentinel).on("error", ignore).subscribe("+switch-master");
       sentinel.stream?.setKeepAlive(true, WATCH_KEEPALIVE);
       sentinel.once("end", onUnwatched);
       responsive.push(address);
-      return address;
+      await confirmMaster(sentinel);
     })).catch(({ errors: [first] }: { errors: [Error] }) => {
       if (!first.message.startsWith("NOPERM")) throw first;
       throw new PawlError("the sentinels' user may not subscribe to +switch-master, so a failover would go unnoticed: grant it allchannels +subscribe");
     });
     discovered = responsive;
-    return fastest;
   };
   return {
     ...ioredis(client),
     address: `the master ${client.options.name} of the sentinels ${configured.map(sentinelAddress).join(",")}`,
-    dialTurns: 4 * CONNECT_TURNS, // It asks a sentinel, connects to the master, subscribes, and asks again.
+    dialTurns: 4 * CONNECT_TURNS, // It asks one or more sentinels, connects to the master, and subscribes.
     dial(onEnd, onUnwatched, graceMs) {
       const own = duplicate(true, graceMs);
       const confirmMaster = masterCheck(own);
-      const watching = new Promise((resolve) => own.once("connect", () => resolve(watch(own, onUnwatched).then(confirmMaster))));
+      const watching = new Promise((resolve) => own.once("connect", () => resolve(watch(own, onUnwatched, confirmMaster))));
       return { opened: Promise.all([open(own, onEnd), watching]), send: batchedSend(own), close: () => own.disconnect() };
     },
     dialSubscriber: (onEnd) => subscriberOf(duplicate(false), onEnd),
@@ -114,22 +113,24 @@ export function ioredisSentinel(client: IORedis): Library {
 
 /**
  * ioredis asks for the master first and subscribes later, so it misses a failover in between. In a busy process that
- * gap lasts seconds. After such a slow dial, the returned function rejects if a sentinel now names another master.
+ * gap lasts seconds. Each connection to a sentinel therefore begins by asking for the master, which adds no round trip.
+ * The returned function rejects unless a watched sentinel still named the dialled master when it was subscribed to.
  */
-function masterCheck({ connector }: IORedis): (sentinel: Address) => Promise<void> {
-  const resolve = connector.resolve?.bind(connector);
-  if (!resolve) throw new PawlError(unreadable("the master's address"));
-  let askedAt: number;
-  let dialled: string;
-  connector.resolve = async (sentinel) => {
-    askedAt = now();
-    const master = await resolve(sentinel);
-    dialled = JSON.stringify(master);
-    return master;
+function masterCheck({ connector, options: { name } }: IORedis): (sentinel: IORedis) => Promise<void> {
+  const connect = connector.connectToSentinel?.bind(connector);
+  if (!connect) throw new PawlError(unreadable("its failover detector"));
+  const named = new Map<IORedis, Promise<unknown>>();
+  let dialled: Promise<unknown>;
+  connector.connectToSentinel = (address, options) => {
+    const sentinel = connect(address, options);
+    const master = sentinel.sentinel("get-master-addr-by-name", name).then(String);
+    master.catch(ignore);
+    if (options) named.set(sentinel, master);
+    else dialled = master;
+    return sentinel;
   };
   return async (sentinel) => {
-    if (now() - askedAt < SENTINEL_TIMEOUT) return;
-    if (JSON.stringify(await resolve(sentinel)) !== dialled) throw new Error("the master has changed");
+    if (await named.get(sentinel) !== await dialled) throw new Error("the master has changed");
   };
 }
 
