@@ -16,7 +16,7 @@ import (
 func TestWhatToWriteInsteadCompilesAndRuns(t *testing.T) {
 	const repo = "../.."
 	doc := read(t, repo, "docs/guides/migrating.md")
-	ours := regexp.MustCompile("`((?:client|lease|errors|pawl)\\.[^`]+|Options\\.[^`]+|pawl [^`]+)`")
+	ours := regexp.MustCompile("`((?:client|lease|errors|pawl)\\.[^`]+|Options\\.[^`]+|(?:pawl|trap) [^`]+)`")
 	program, script := instead, "set -e\nexec 2>&1\n"
 	names, commands := 0, 0
 	number := 0
@@ -24,7 +24,7 @@ func TestWhatToWriteInsteadCompilesAndRuns(t *testing.T) {
 		number++
 		for _, m := range ours.FindAllStringSubmatch(line, -1) {
 			code := strings.ReplaceAll(m[1], `\|`, "|") // as a table has it
-			if strings.HasPrefix(code, "pawl ") {
+			if strings.HasPrefix(code, "pawl ") || strings.HasPrefix(code, "trap ") {
 				commands++
 				// A shell for each, because a lock may end with its shell.
 				script += fmt.Sprintf("echo migrating.md:%d\nbash <<'END'\n%s\nEND\n", number, code)
