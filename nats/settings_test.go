@@ -88,6 +88,7 @@ func TestSettingsOfACluster(t *testing.T) {
 	servers := testserver.StartNATS(t, 3)
 	js, err := jetstream.New(dial(t, servers[0].Addr), jetstream.WithDefaultTimeout(noHurry))
 	must(t, err)
+	awaitRoutes(t, servers)
 	polltest.UntilNil(t, "the cluster has formed", func() error {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
@@ -102,6 +103,24 @@ func TestSettingsOfACluster(t *testing.T) {
 	t.Run("ARefusalDoesNotBlockASwap", func(t *testing.T) { swapDuringConfirmation(t, js) })
 	hurry(t, nats.New(js.Conn(), nil))
 	t.Run("ALeaderWithoutAMajorityDecidesNothing", func(t *testing.T) { isolateLeader(t, servers) })
+}
+
+// awaitRoutes waits until clients' messages pass between all servers. JetStream can place a stream
+// earlier, over the system account's routes. But a server forgets a peer's state when their first
+// route for clients opens, and then briefly rejects new streams with "peer offline".
+func awaitRoutes(t *testing.T, servers []*testserver.NATS) {
+	for i, to := range servers {
+		for _, from := range servers[:i] {
+			sender := dial(t, from.Addr)
+			inbox, err := dial(t, to.Addr).SubscribeSync(sender.NewInbox())
+			must(t, err)
+			polltest.UntilNil(t, "a route to "+to.Addr, func() error {
+				must(t, sender.Publish(inbox.Subject, nil))
+				_, err := inbox.NextMsg(100 * time.Millisecond)
+				return err
+			})
+		}
+	}
 }
 
 // isolateLeader freezes the followers of the bucket. The leader can't know whether they have
