@@ -30,8 +30,7 @@ var (
 
 // One process holds many leases, and one request in a hundred fails. No lease is lost,
 // and none is renewed later than after half of its slack. The goroutines
-// don't depend on the number of leases. The numbers in docs/reference/performance.md
-// were measured with
+// don't depend on the number of leases. To run it with 100,000 leases:
 //
 //	go test -C redis/rueidis -run ManyLeases -v -leases=100000 -renew=10s -hold=35s
 func TestManyLeasesAreKept(t *testing.T) {
