@@ -1,0 +1,99 @@
+"""A FastAPI service with a locked and fenced endpoint, and a scheduled job. See docs/guides/frameworks.md."""
+
+import asyncio
+import logging
+import os
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from typing import Annotated
+
+import pawlock
+import prometheus_client
+from apscheduler.schedulers.asyncio import AsyncIOScheduler  # type: ignore[import-untyped]
+from fastapi import FastAPI, Path, Request, Response
+from fastapi.responses import JSONResponse
+from pawlock.prometheus import PrometheusObserver
+from sqlalchemy import func, make_url, select, text
+from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
+from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
+
+REDIS_URL = os.environ.get("REDIS_URL", "redis://localhost:6379")
+WAIT_SECONDS = float(os.environ.get("WAIT_SECONDS", "20"))
+TTL_SECONDS = float(os.environ.get("TTL_SECONDS", "30"))
+REPORT_SECONDS = int(os.environ.get("REPORT_SECONDS", "10"))
+
+# One client per process. It is never closed, because your tests may run lifespan repeatedly.
+locks = pawlock.Client(REDIS_URL, observer=PrometheusObserver())
+engine = create_async_engine(make_url(os.environ["DATABASE_URL"]).set(drivername="postgresql+asyncpg"))
+sessions = async_sessionmaker(engine, expire_on_commit=False)
+reporting = asyncio.Lock()  # lets the shutdown wait for a report in progress
+
+
+class Base(DeclarativeBase):
+    pass
+
+
+class Counter(Base):
+    __tablename__ = "counter"
+    id: Mapped[int] = mapped_column(primary_key=True, autoincrement=False)
+    value: Mapped[int]
+
+
+class Report(Base):
+    __tablename__ = "report"
+    id: Mapped[int] = mapped_column(primary_key=True)
+    counters: Mapped[int]
+
+
+async def write_report() -> None:
+    # Every worker calls this. The period is shorter than the schedule's interval, or runs would be skipped.
+    once = locks.once("report", every=REPORT_SECONDS / 2)
+    with suppress(pawlock.LockHeldError):  # another worker was first
+        async with reporting, once, sessions.begin() as session:
+            session.add(Report(counters=await session.scalar(select(func.count(Counter.id)))))
+
+
+@asynccontextmanager
+async def lifespan(app: FastAPI) -> AsyncIterator[None]:
+    # Use migrations in a real service. The lock keeps workers from creating the tables concurrently.
+    async with locks.mutex("schema"), engine.begin() as connection:
+        await connection.run_sync(Base.metadata.create_all)
+        await connection.execute(text(pawlock.fence_table("postgres")))
+    scheduler = AsyncIOScheduler()
+    scheduler.add_job(write_report, "cron", second=f"*/{REPORT_SECONDS}", misfire_grace_time=None)
+    scheduler.start()
+    yield
+    # uvicorn has waited for the requests in flight, so they have released their locks.
+    scheduler.pause()
+    async with reporting:
+        scheduler.shutdown()  # would cancel a report in progress
+    await engine.dispose()
+
+
+app = FastAPI(lifespan=lifespan)
+CounterId = Annotated[int, Path(ge=0, lt=2**31)]
+
+
+@app.post("/counters/{id}/increment")
+async def increment(id: CounterId) -> dict[str, int]:
+    # Lock, begin, fence, read, write, commit, release. The session is new, so it has no cached objects.
+    lock = locks.mutex(f"counter/{id}", wait=WAIT_SECONDS, ttl=TTL_SECONDS)
+    async with lock as lease, sessions.begin() as session:
+        await lease.fence_async(session, "postgres")
+        counter = await session.get(Counter, id) or Counter(id=id, value=0)
+        counter.value += 1
+        session.add(counter)
+    return {"value": counter.value}
+
+
+@app.exception_handler(pawlock.PawlError)
+async def lock_failed(request: Request, error: pawlock.PawlError) -> Response:
+    status = 409 if isinstance(error, pawlock.LockHeldError) else 503
+    if status == 503:
+        logging.getLogger(__name__).error("%s", error)
+    return JSONResponse({"error": type(error).__name__}, status)
+
+
+@app.get("/metrics")
+async def metrics() -> Response:
+    return Response(prometheus_client.generate_latest(), media_type=prometheus_client.CONTENT_TYPE_LATEST)

@@ -1,0 +1,115 @@
+// A NestJS service with a locked and fenced endpoint, and a scheduled job. See docs/guides/frameworks.md.
+import { BadRequestException, Catch, Controller, Get, Header, HttpCode, Injectable, Logger, Module, Param, ParseIntPipe, Post } from "@nestjs/common";
+import type { ArgumentsHost, ExceptionFilter, OnApplicationShutdown, OnModuleInit } from "@nestjs/common";
+import { NestFactory } from "@nestjs/core";
+import { Cron, ScheduleModule } from "@nestjs/schedule";
+import { TypeOrmModule } from "@nestjs/typeorm";
+import type { Response } from "express";
+import { Redis } from "ioredis";
+import { Client, fenceTable, LockHeldError, PawlError, prometheusObserver } from "pawlock";
+import * as promClient from "prom-client";
+import { Column, DataSource, Entity, PrimaryColumn, PrimaryGeneratedColumn } from "typeorm";
+
+const REDIS_URL = process.env.REDIS_URL ?? "redis://localhost:6379";
+const WAIT_MS = Number(process.env.WAIT_SECONDS ?? 20) * 1000;
+const TTL_MS = Number(process.env.TTL_SECONDS ?? 30) * 1000;
+const REPORT_SECONDS = Number(process.env.REPORT_SECONDS ?? 10);
+
+@Entity()
+class Counter {
+  @PrimaryColumn("integer") id!: number;
+  @Column("integer") value!: number;
+}
+
+@Entity()
+class Report {
+  @PrimaryGeneratedColumn() id!: number;
+  @Column("integer") counters!: number;
+}
+
+@Controller()
+class AppController {
+  constructor(private readonly locks: Client, private readonly db: DataSource) {}
+
+  @Post("counters/:id/increment")
+  @HttpCode(200)
+  increment(@Param("id", ParseIntPipe) id: number): Promise<{ value: number }> {
+    if (id < 0 || id >= 2 ** 31) throw new BadRequestException("id must be from 0 to 2147483647");
+    // Lock, begin, fence, read, write, commit, release. Use only the transaction's manager.
+    const lock = this.locks.mutex(`counter/${id}`, { waitMs: WAIT_MS, ttlMs: TTL_MS });
+    return lock.run((lease) => this.db.transaction(async (manager) => {
+      await lease.fence(manager, "postgres");
+      const counter = await manager.findOneBy(Counter, { id });
+      const value = (counter?.value ?? 0) + 1;
+      await manager.upsert(Counter, { id, value }, ["id"]);
+      return { value };
+    }));
+  }
+
+  @Get("metrics")
+  @Header("Content-Type", promClient.register.contentType)
+  metrics(): Promise<string> {
+    return promClient.register.metrics();
+  }
+}
+
+@Injectable()
+class Reports {
+  /** Lets the shutdown wait for a report in progress. */
+  running: Promise<unknown> = Promise.resolve();
+
+  constructor(private readonly locks: Client, private readonly db: DataSource) {}
+
+  // Every worker calls this. The period is shorter than the schedule's interval, or runs would be skipped.
+  @Cron(`*/${REPORT_SECONDS} * * * * *`, { waitForCompletion: true })
+  async write(): Promise<void> {
+    const once = this.locks.once("report", REPORT_SECONDS * 1000 / 2);
+    this.running = once.run(async () => this.db.manager.insert(Report, { counters: await this.db.manager.count(Counter) }));
+    await this.running.catch((error: unknown) => {
+      if (!(error instanceof LockHeldError)) throw error; // LockHeldError means that another worker was first
+    });
+  }
+}
+
+@Catch(PawlError)
+class LockErrorFilter implements ExceptionFilter {
+  catch(error: PawlError, host: ArgumentsHost): void {
+    const status = error instanceof LockHeldError ? 409 : 503;
+    if (status === 503) Logger.error(error.message);
+    host.switchToHttp().getResponse<Response>().status(status).json({ error: error.name });
+  }
+}
+
+@Module({
+  imports: [
+    TypeOrmModule.forRoot({ type: "postgres", url: process.env.DATABASE_URL, entities: [Counter, Report] }),
+    ScheduleModule.forRoot(),
+  ],
+  controllers: [AppController],
+  providers: [
+    Reports,
+    { provide: Redis, useFactory: () => new Redis(REDIS_URL) },
+    { provide: Client, inject: [Redis], useFactory: (redis: Redis) => new Client(redis, { observer: prometheusObserver(promClient) }) },
+  ],
+})
+class AppModule implements OnModuleInit, OnApplicationShutdown {
+  constructor(private readonly locks: Client, private readonly redis: Redis, private readonly db: DataSource, private readonly reports: Reports) {}
+
+  // Use migrations in a real service. The lock keeps workers from creating the tables concurrently.
+  async onModuleInit(): Promise<void> {
+    await this.locks.mutex("schema").run(async () => {
+      await this.db.synchronize();
+      await this.db.query(fenceTable("postgres"));
+    });
+  }
+
+  // Nest calls this hook after the requests in flight have finished. In onModuleDestroy, close would take their locks away.
+  async onApplicationShutdown(): Promise<void> {
+    await Promise.allSettled([this.reports.running]);
+    await this.locks.close();
+    this.redis.disconnect();
+  }
+}
+
+const app = await NestFactory.create(AppModule);
+await app.useGlobalFilters(new LockErrorFilter()).enableShutdownHooks().listen(process.env.PORT ?? 3000, "127.0.0.1");
