@@ -3,8 +3,9 @@
 import asyncio
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
 
-from stage import HUNG, Stage, eventually
+from stage import GRANT, HUNG, Stage, eventually
 
 from pawlock import Lease, LockLostError, PawlError
 from pawlock._server import Server
@@ -96,3 +97,26 @@ class Close(Stage):
         self.assertEqual({type(error) for error in await waits}, {PawlError})
         self.assertEqual(len(self.sent["acquire"]), 16)
         return seen
+
+    def test_waking_many_waiters_leaves_time_for_withdrawals_and_releases(self):
+        self.close_beside_a_waiter(waking=60, withdrawing=0)
+
+    def test_one_slow_withdrawal_leaves_time_for_the_releases(self):
+        self.close_beside_a_waiter(waking=0, withdrawing=60)
+
+    def close_beside_a_waiter(self, waking, withdrawing):
+        def take(seconds):
+            self.now += seconds
+            self.assertEqual(self.sent["release"], [])
+
+        self.answers["acquire"] = lambda _: (200, {**GRANT, "left_ms": 3_600_000})
+        for key in "abc":
+            self.client.mutex(key, ttl=3600).acquire()
+        waiter = mock.Mock()
+        waiter.abort.set.side_effect = lambda: take(waking)
+        waiter._close.side_effect = lambda: take(withdrawing)
+        self.client._keeper.waits.add(waiter)
+        self.client.close()
+        self.client._keeper.waits.clear()
+        waiter._close.assert_called_once()
+        self.assertEqual(len(self.sent["release"]), 3)

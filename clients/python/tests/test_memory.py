@@ -2,6 +2,8 @@
 
 import asyncio
 import contextlib
+import os
+import socket
 import sqlite3
 import unittest
 from concurrent.futures import ThreadPoolExecutor
@@ -30,6 +32,22 @@ class Memory(unittest.IsolatedAsyncioTestCase):
     def test_each_client_has_its_own_store(self):
         with self.client.occupy("k"), MemoryClient() as other, other.mutex("k", wait=0):
             self.assert_waits()
+
+    async def test_holders_lists_who_holds_a_semaphore_but_not_who_waits(self):
+        pair = self.client.semaphore("k", 2, ttl=3600)
+        self.assertEqual(pair.holders(), [])
+        leases = [pair.acquire(), pair.acquire()]
+        waiter = asyncio.create_task(pair.acquire_async())
+        while not self.client._server.send("lock", "k", None, HUNG)["waiting"]:
+            await asyncio.sleep(0.01)
+        for holders in [pair.holders(), await pair.holders_async()]:
+            self.assertEqual([holder.token for holder in holders], [lease.token for lease in leases])
+            for holder in holders:
+                self.assertEqual(holder.label, f"{socket.gethostname()}:{os.getpid()}")
+                self.assertTrue(3600 - HUNG < holder.left <= 3600, holder)
+        leases[0].release()
+        tokens = [leases[1].token, (await waiter).token]
+        self.assertEqual([holder.token for holder in pair.holders()], tokens)
 
     def test_fence_asks_for_a_cursor(self):
         with contextlib.closing(sqlite3.connect(":memory:")) as db, self.lock as lease:

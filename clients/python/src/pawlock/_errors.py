@@ -15,7 +15,7 @@ class LockHeldError(PawlError):
 
 
 class DeadlockError(LockHeldError):
-    """An enclosing block already holds the lock, so the caller would wait for itself."""
+    """The wait could not end: an enclosing block holds the lock, or a task whose event loop it blocks."""
 
 
 class LockLostError(PawlError):

@@ -43,14 +43,18 @@ class Keeper:
     def close(self, disconnect: Callable[[], None]) -> None:
         """End the waits first. A release wakes a waiter, whose grant could follow its own withdrawal."""
         self.closed = True
-        began, waits = _clock.now(), self.waits.copy()
+        waits = self.waits.copy()
         for wait in waits:
             wait.abort.set()
+        # Waking many waiters takes time, and so can one withdrawal that queues behind theirs. Neither may
+        # use up the time for the releases.
+        began = _clock.now()
         while waits and _clock.now() < began + WITHDRAW_FIRST_FOR:
             waits.pop()._close()
+        give_up = max(began, _clock.now() - WITHDRAW_FIRST_FOR) + CLOSE_FOR
         rest: list[Renewable | Waiting] = [*self.leases.copy(), *self.releasing.copy(), *waits]
         for one in rest:
-            if _clock.now() >= began + CLOSE_FOR:
+            if _clock.now() >= give_up:
                 disconnect()  # The rest fail at once, and end with their TTL.
             one._close()
         disconnect()

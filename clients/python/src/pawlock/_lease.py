@@ -11,7 +11,7 @@ from contextlib import suppress
 from types import FrameType
 from typing import Any, NoReturn
 
-from . import _clock, _native, _nesting, _tasks
+from . import _clock, _native, _nesting, _task_leases, _tasks
 from ._errors import LockLostError, PawlError, UnavailableError
 from ._events import AcquireEvents, LeaseEvents
 from ._fence import Guard
@@ -153,8 +153,14 @@ class Lease(Held):
     def fence(self, cursor: Any, dialect: str, resource: str | None = None) -> None:
         """Check the fencing token in a SQL transaction, so that a former holder can't write.
 
-        Call it before the transaction's first read or write, and roll back after any error. It needs the
-        table from fence_table.
+        The order is: lock, begin, fence, read, write, commit, release. With an ORM, open a new session
+        inside the lock, because a used one returns objects that it loaded earlier::
+
+            with client.mutex("invoice/42") as lease, Session(engine) as session, session.begin():
+                lease.fence(session, "postgres")
+                session.get(Invoice, 42).paid = True
+
+        Roll back after any error. It needs the table from fence_table.
 
         Args:
             cursor: A DB-API cursor in the transaction, or a SQLAlchemy Session or Connection.
@@ -220,12 +226,25 @@ class Lease(Held):
             self._events.deliver()
 
     def _note_block(self, caller: FrameType) -> None:
-        def holder() -> Holder | None:
-            return None if self._loss() else Holder(self._label, self.token, self._end - _clock.now())
-
         with self._mutex:
-            if not (self._released or self._forget_block or self._stands_for_a_rival):
-                self._forget_block = _nesting.note(self._server.store, self.key, self._shared, holder, caller)
+            if self._released or self._forget_block or self._stands_for_a_rival:
+                return
+            self._forget_block = _nesting.note(
+                self._server.store, self.key, self._shared, self._holder, caller
+            )
+        self._set_owner(_task_leases.current_owner(None))
+
+    def _set_owner(self, owner: _task_leases.Owner | None) -> None:
+        name = self._server.store, self.key
+        _task_leases.set_owner(name, self, owner)
+        if owner and (self._released or self._why_lost):  # It may have ended before it was noted.
+            _task_leases.set_owner(name, self, None)
+
+    def _holder(self) -> Holder | None:
+        """Describe this holder, unless the lease has ended."""
+        if self._loss() or self._released:
+            return None
+        return Holder(self._label, self.token, self._end - _clock.now())
 
     def _close(self) -> None:
         """Send the release, even if the holder is about to: a closed client would refuse that request.
@@ -294,6 +313,7 @@ class Lease(Held):
                 self._keeper.renewals.set(self._renew_when_due, renewal)
 
     def _unschedule(self) -> None:
+        self._set_owner(None)
         self._keeper.leases.discard(self)
         self._keeper.deadlines.remove(self._loss)
         self._keeper.renewals.remove(self._renew_when_due)

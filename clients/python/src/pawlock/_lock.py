@@ -3,12 +3,13 @@
 from collections.abc import Callable
 from typing import Any, NamedTuple, TypeVar, cast
 
-from . import _decorator, _nesting, _tasks
+from . import _decorator, _nesting, _task_leases, _tasks
 from ._blocks import Blocks
 from ._claim import Claim
 from ._lease import Lease
 from ._server import Server
 from ._turns import Abort
+from ._values import Holder, read_holder
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -38,11 +39,12 @@ class Lock(Blocks[Lease]):
 
         Raises:
             LockHeldError: The wait timed out.
-            DeadlockError: An enclosing block already holds the lock.
+            DeadlockError: An enclosing block holds the lock, or a task of the event loop that this call
+                would block. In a coroutine, write async with.
             UnavailableError: The server or store is unavailable.
             PawlError: The request can't succeed, for example because of bad credentials or a closed client.
         """
-        self._refuse_deadlock()
+        self._refuse_deadlock(blocking=True)
         return self._kind.claim(self._key, self._wait, Abort()).acquire()
 
     async def acquire_async(self) -> Lease:
@@ -50,7 +52,7 @@ class Lock(Blocks[Lease]):
 
         Losing the lock cancels your task only inside an `async with` block.
         """
-        self._refuse_deadlock()
+        self._refuse_deadlock(blocking=False)
         claim = self._kind.claim(self._key, self._wait, Abort())
         return await _tasks.acquire(claim, claim.acquire)
 
@@ -68,6 +70,17 @@ class Lock(Blocks[Lease]):
         """Like locked, but does not block the event loop."""
         return await _tasks.ask(self.locked)
 
+    def holders(self) -> list[Holder]:
+        """Query the store for the key's current holders, including this process, but not its waiters.
+
+        The result may be out of date by the time you use it.
+        """
+        return [read_holder(fields) for fields in self._kind.holders(self._key)]
+
+    async def holders_async(self) -> list[Holder]:
+        """Like holders, but does not block the event loop."""
+        return await _tasks.ask(self.holders)
+
     def __call__(self, function: F) -> F:
         """Decorate a regular or async function, so that each call holds the lock.
 
@@ -80,6 +93,10 @@ class Lock(Blocks[Lease]):
 
         return cast(F, _decorator.decorate(function, self._key, with_key))
 
-    def _refuse_deadlock(self) -> None:
-        if self._wait:
-            _nesting.refuse_deadlock(self._kind.server.store, self._key, self._kind.shares)
+    def _refuse_deadlock(self, blocking: bool) -> None:
+        if not self._wait:
+            return
+        store, shares = self._kind.server.store, self._kind.shares
+        _nesting.refuse_deadlock(store, self._key, shares)
+        if blocking:
+            _task_leases.refuse_deadlock((store, self._key), shares)

@@ -12,6 +12,7 @@ from ._errors import LockLostError, PawlError, UnavailableError
 from ._held import Held
 from ._lease import Lease, LostEvent
 from ._lock import Lock
+from ._task_leases import Owner
 from ._turns import Abort
 
 
@@ -78,6 +79,10 @@ class MultiLease(Held):
         for lease in self:
             lease._watch(on_loss)
 
+    def _set_owner(self, owner: Owner | None) -> None:
+        for lease in self:
+            lease._set_owner(owner)
+
     def _note_block(self, caller: FrameType) -> None:
         for lease in self:
             lease._note_block(caller)
@@ -100,21 +105,21 @@ class Multi(Blocks[MultiLease]):
 
         It can also raise LockLostError, if it lost an earlier lock and has no time left to start over.
         """
-        self._refuse_deadlock()
+        self._refuse_deadlock(blocking=True)
         began = _clock.now()
         return self._acquire(self._claim(self._locks[0], began, Abort()), began)
 
     async def acquire_async(self) -> MultiLease:
         """Like acquire, but does not block the event loop."""
-        self._refuse_deadlock()
+        self._refuse_deadlock(blocking=False)
         began = _clock.now()
         first = self._claim(self._locks[0], began, Abort())
         return await _tasks.acquire(first, lambda: self._acquire(first, began))
 
-    def _refuse_deadlock(self) -> None:
+    def _refuse_deadlock(self, blocking: bool) -> None:
         if self._wait:
             for lock in self._locks:
-                lock._refuse_deadlock()
+                lock._refuse_deadlock(blocking)
 
     def _acquire(self, first: Claim, began: float) -> MultiLease:
         while True:
@@ -123,14 +128,14 @@ class Multi(Blocks[MultiLease]):
             except LockLostError:  # while it waited for a later lock
                 if _clock.now() >= began + self._wait:
                     raise
-                first = self._claim(self._locks[0], began, first.abort)
+                first = self._claim_after(first, self._locks[0], began)
 
     def _take_each(self, first: Claim, began: float) -> MultiLease:
         held: list[Lease] = []
         try:
             for lock in self._locks:
                 # Later keys are urgent. Otherwise all callers of a burst would hold their first keys at once.
-                claim = self._claim(lock, began, first.abort) if held else first
+                claim = self._claim_after(first, lock, began) if held else first
                 held.append(claim.acquire(urgent=bool(held)))
                 for lease in held:
                     lease.check()
@@ -141,6 +146,11 @@ class Multi(Blocks[MultiLease]):
             with suppress(LockLostError):
                 unused.release()
             raise
+
+    def _claim_after(self, first: Claim, lock: Lock, began: float) -> Claim:
+        claim = self._claim(lock, began, first.abort)
+        claim.owner = first.owner  # This may be the thread that works for a task.
+        return claim
 
     def _claim(self, lock: Lock, began: float, abort: Abort) -> Claim:
         claim = lock._kind.claim(lock._key, max(began + min(self._wait, lock._wait) - _clock.now(), 0), abort)

@@ -30,13 +30,16 @@ def holder_of(answer: dict[str, Any]) -> Holder | None:
     """Return the holder in a refusal, unless the store does not know it."""
     match answer:
         case {
-            "holders": [
-                {"holder": str(name), "label": str(label), "token": int(token), "left_ms": int(ms)},
-                *_,
-            ]
+            "holders": [{"holder": str(name), "label": str(), "token": int(), "left_ms": int()} as first, *_]
         }:
-            return Holder(label, token or None, ms / 1000 if ms >= 0 else None) if name else None
+            return read_holder(first) if name else None
     return None
+
+
+def read_holder(fields: dict[str, Any]) -> Holder:
+    """Return the holder that one entry of a response's "holders" describes."""
+    left_ms = fields["left_ms"]
+    return Holder(fields["label"], fields["token"] or None, left_ms / 1000 if left_ms >= 0 else None)
 
 
 def notice_of(answer: dict[str, Any]) -> Notice | None:
