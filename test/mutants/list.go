@@ -67,6 +67,7 @@ func mutants() []mutant {
 		outageMutants(),
 		randomMutants(),
 		nodeRedisMutants(),
+		pythonMutants(),
 	)
 }
 

@@ -26,15 +26,27 @@ class Call(Generic[T]):
         loop = asyncio.get_running_loop()
         self.future: asyncio.Future[T] = loop.create_future()
         self._mailbox = _mailboxes.get(id(loop)) or _mailboxes.setdefault(id(loop), _Mailbox(loop))
-        self._function = function
+        self.function = function
         self._outcome: T | Exception
         self._unfinished = threading.Lock()
         self._unfinished.acquire()
 
     def start(self) -> "asyncio.Future[T]":
         """Run the function in another thread, or raise RuntimeError. It does not need the event loop."""
-        _workers.start(self._run)
+        _workers.start(self.run)
         return self.future
+
+    def run(self) -> None:
+        """Run the function in this thread."""
+        try:
+            value = self.function()
+        except Exception as error:  # noqa: BLE001 - the future raises it
+            self.finish(error)
+        else:
+            self.finish(value)
+
+    def has_failed(self) -> bool:
+        return not self._unfinished.locked() and isinstance(self._outcome, Exception)
 
     def finish(self, outcome: T | Exception) -> None:
         self._outcome = outcome
@@ -47,14 +59,6 @@ class Call(Generic[T]):
             if isinstance(self._outcome, Exception):
                 raise self._outcome
             return self._outcome
-
-    def _run(self) -> None:
-        try:
-            value = self._function()
-        except Exception as error:  # noqa: BLE001 - the future raises it
-            self.finish(error)
-        else:
-            self.finish(value)
 
     def _resolve(self) -> None:
         if self.future.cancelled():

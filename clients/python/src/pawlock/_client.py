@@ -2,7 +2,6 @@
 
 import math
 import os
-import socket
 import ssl
 import time
 from collections.abc import Callable
@@ -31,6 +30,7 @@ if TYPE_CHECKING:
 
 DEFAULT_URL = "http://localhost:7295"
 LOOK_TIMEOUT = 12.0  # The server gives its store ten seconds.
+NO_TIME = (0, timedelta())
 
 Duration = float | timedelta
 T = TypeVar("T")
@@ -80,7 +80,7 @@ class Client:
         _hosts.require_threads()
         self._reporter = reporter_for(observer)
         if retry is not None:
-            retry = 0 if retry in (0, timedelta()) else _seconds("retry", None, retry)
+            retry = 0 if retry in NO_TIME else _seconds("retry", None, retry)
         has_login = token is not None or ssl_context is not None
         if url is None:
             url = os.environ.get("PAWL_URL", "").strip()
@@ -333,11 +333,12 @@ class Client:
         shares = math.inf if "shared" in kind else kind.get("slots", 1)
 
         def claim(key: str, wait: float, abort: Abort) -> Claim:
-            fields = {**kind, "label": self._label or f"{socket.gethostname()}:{os.getpid()}"}
+            keeper = self._own_keeper()
+            fields = {**kind, "label": self._label or keeper.default_label}
             events = AcquireEvents(self._reporter, key, wait) if self._reporter else None
             return Claim(
                 self._server,
-                self._own_keeper(),
+                keeper,
                 key,
                 ttl_seconds,
                 longest,
@@ -424,7 +425,7 @@ def _check_auto_renew(key: str, auto_renew: bool) -> None:
 
 
 def _patience(key: str, wait: Duration | None) -> float:
-    return 0 if wait in (0, timedelta()) else _limit("wait", key, wait)
+    return 0 if wait in NO_TIME else _limit("wait", key, wait)
 
 
 def _limit(name: str, key: str, value: Duration | None) -> float:

@@ -24,8 +24,8 @@ DELIVERY_TIMEOUT = 1.0  # how long a holder waits for an observer call in anothe
 class Reporter:
     """Calls a client's observer, and keeps its exceptions away from the locks."""
 
-    def __init__(self, observer: object) -> None:
-        self._observer = observer
+    def __init__(self, observer: object, may_block: bool) -> None:
+        self._observer, self.may_block = observer, may_block
         self._logged: set[str] = set()
 
     def report(self, context: contextvars.Context, event: str, *args: object) -> None:
@@ -50,7 +50,8 @@ class AcquireEvents:
     """Reports one start and one outcome of an acquire, even if both a task and its thread enter it."""
 
     def __init__(self, reporter: Reporter, key: str, wait: float) -> None:
-        self.report = partial(reporter.report, contextvars.copy_context())
+        self.report: Callable[..., None] = partial(reporter.report, contextvars.copy_context())
+        self.may_block = reporter.may_block
         self._key, self._wait, self._began = key, wait, _clock.now()
         self._started = False
         self._finished = threading.Lock()  # is taken by the first outcome
@@ -93,8 +94,9 @@ class LeaseEvents:
     An observer that ran under that mutex would block lease.check, and the thread that watches all deadlines.
     """
 
-    def __init__(self, report: Callable[..., None], lease_mutex: AbstractContextManager[object]) -> None:
-        self._report, self._pid, self.began = report, os.getpid(), _clock.now()
+    def __init__(self, acquire: AcquireEvents, lease_mutex: AbstractContextManager[object]) -> None:
+        self._report, self.may_block = acquire.report, acquire.may_block
+        self._pid, self.began = os.getpid(), _clock.now()
         self._delivering = threading.RLock()  # is taken before the lease's mutex
         self._lease_mutex = lease_mutex  # guards the fields below
         self._queue: deque[tuple[object, ...]] = deque()

@@ -1,6 +1,7 @@
 """The waits and leases of a client in one process, and the order in which close ends them."""
 
 import os
+import socket
 from collections.abc import Callable
 from typing import Protocol
 
@@ -31,6 +32,7 @@ class Keeper:
 
     def __init__(self) -> None:
         self.pid, self.deadlines, self.renewals = os.getpid(), Timers(), ParallelTimers()
+        self.default_label = f"{socket.gethostname()}:{self.pid}"
         self.closed = False
         # A lock moves through these sets in this order, and joins the next before it leaves the last.
         # close reads them in the same order, so it misses none.

@@ -8,6 +8,7 @@ import threading
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from types import FrameType
 from typing import Any, NoReturn
 
@@ -18,6 +19,7 @@ from ._fence import Guard
 from ._held import Held
 from ._keeper import Keeper
 from ._server import DETACH, SINGLE_USE, GoneError, Server
+from ._threadless import Finish, Operation, Outcome, Request, Steps
 from ._values import Holder, Notice, notice_of
 
 RELEASE_FOR = 15.0
@@ -40,6 +42,9 @@ class Lease(Held):
 
     `with lease` and `async with lease` release it when the block exits, as `with lock` does.
     """
+
+    # With 30 attributes in its dict, CPython would not share their keys, and a lease would take 1 KB more.
+    __slots__ = ("_due", "_end", "_events", "_limit", "_mutex", "_released", "_span", "_why_lost")
 
     key: str
     token: int
@@ -68,7 +73,7 @@ class Lease(Held):
         super().__init__(repr(key))
         self._shared, self._label, self._auto_renew = shared, label, auto_renew
         # Only the process that drew the id of a claim can promise never to send it again.
-        self._release_headers = "" if resumed else SINGLE_USE
+        self._release_header = "" if resumed else SINGLE_USE
         self.key, self.token, self.lost = key, grant["token"], LostEvent(self._loss)
         self.noticed, self.notice = _native.Event(), None
         self._server, self._handle, self._keeper = server, grant["handle"], keeper
@@ -118,21 +123,9 @@ class Lease(Held):
         If the server does not confirm the release, this logs a warning, and the lock expires after its TTL.
         """
         if self._stop(to_release=True):
-            failure: BaseException | None = None
-            try:
-                if self._why_lost:
-                    with suppress(PawlError):  # A late renewal may have kept the claim.
-                        self._send_release(1)
-                else:
-                    failure = self._release_with_retries()
-            except BaseException as interrupt:
-                failure = interrupt
-                raise
-            finally:
-                self._keeper.releasing.discard(self)
-                self._report_release(failure)
-        elif self._events:
-            self._events.deliver()  # close may have queued a loss
+            self._release(_clock.now(), None)
+        else:
+            self._deliver_events()  # close may have queued a loss
         if why := self._loss():
             raise LockLostError(why)
 
@@ -194,7 +187,7 @@ class Lease(Held):
             return
         try:
             with self._mutex:
-                self._events = LeaseEvents(acquire.report, self._mutex)
+                self._events = LeaseEvents(acquire, self._mutex)
                 self._events.add("acquired", self, waited)
                 if self._why_lost:
                     self._queue_loss()
@@ -209,6 +202,10 @@ class Lease(Held):
         """The delivery needs the mutex, so it starts only after _lose has notified the holder."""
         if self._events:
             self._events.add("lost", self, self._loss_reason, LockLostError(self._why_lost))
+
+    def _deliver_events(self) -> None:
+        if self._events:
+            self._events.deliver()
 
     def _report_release(self, failure: BaseException | None) -> None:
         if self._events:
@@ -277,18 +274,67 @@ class Lease(Held):
                 self._forget_block = None
             return first
 
-    def _send_release(self, timeout: float) -> None:
-        body = {"handle": self._handle, "retry": self._retry}
-        self._server.send("release", self.key, body, timeout, headers=self._release_headers)
+    def _release_operation(self) -> Operation[None]:
+        return Operation(self._server, self._release_steps())
 
-    def _release_with_retries(self) -> PawlError | None:
+    def _release_steps(self) -> Steps[None]:
+        """Do what release does, but raise no loss. Only the first try is sent here."""
+        observer_may_block = bool(self._events and self._events.may_block)
+        if not self._stop(to_release=True):
+            return Finish(self._deliver_events, observer_may_block)
+        began, outcome = _clock.now(), None
+        if not self._why_lost:
+            timeout, turn = self._release_timeout(), self._server.turn("release")
+            outcome = yield Request(
+                "release", self.key, self._release_body(), timeout, self._release_header, turn
+            )
+        return Finish(
+            partial(self._release, began, outcome), observer_may_block or not isinstance(outcome, dict)
+        )
+
+    def _release(self, began: float, first_try: Outcome) -> None:
+        """Release the stopped lease in the store, unless first_try has done that, and report it."""
+        failure: BaseException | None = None
+        try:
+            if self._why_lost:
+                with suppress(PawlError):  # A late renewal may have kept the claim.
+                    self._send_release(1)
+            elif not isinstance(first_try, dict):
+                failure = self._release_with_retries(began, first_try)
+        except BaseException as interrupt:
+            failure = interrupt
+            raise
+        finally:
+            self._keeper.releasing.discard(self)
+            if not self._why_lost:
+                self._break_cycles()
+            self._report_release(failure)
+
+    def _break_cycles(self) -> None:
+        """No loss can follow the release. Without its cycles, the lease needs no garbage collection."""
+        self._on_loss = []
+        if isinstance(self.lost, LostEvent):
+            self.lost.forget_lease()
+
+    def _release_body(self) -> dict[str, object]:
+        return {"handle": self._handle, "retry": self._retry}
+
+    def _release_timeout(self) -> float:
+        return min(max(self._span / 3, 1), RELEASE_TIMEOUT)
+
+    def _send_release(self, timeout: float) -> None:
+        self._server.send("release", self.key, self._release_body(), timeout, header=self._release_header)
+
+    def _release_with_retries(self, began: float, first_failure: PawlError | None) -> PawlError | None:
         """Return the last error if the server has not confirmed the release."""
         retry = self._server.retry
-        give_up = min(self._end, _clock.now() + (RELEASE_FOR if retry is None else retry))
-        may_have_arrived = False
+        give_up = min(self._end, began + (RELEASE_FOR if retry is None else retry))
+        may_have_arrived, unhandled = False, [first_failure] if first_failure else []
         while True:
             try:
-                self._send_release(min(max(self._span / 3, 1), RELEASE_TIMEOUT))
+                if unhandled:
+                    raise unhandled.pop()
+                self._send_release(self._release_timeout())
             except GoneError as error:
                 # The work ended in time. An earlier try, or the TTL since then, may have ended the claim.
                 repeated = may_have_arrived or error.repeated or self._closed
@@ -336,12 +382,12 @@ class Lease(Held):
         """A slow response is as good as a quick one. The rest of the lease is for another try."""
         return min(max((self._end - _clock.now()) * 4 / 5, self._span / 6), RENEW_TIMEOUT)
 
-    def _send_renewal(self, timeout: float, headers: str = "", native: bool = False) -> PawlError | None:
+    def _send_renewal(self, timeout: float, header: str = "", native: bool = False) -> PawlError | None:
         body: dict[str, object] = {"handle": self._handle}
         sent = _clock.now()
         try:
             answer = self._server.send(
-                "renew", self.key, body, timeout, headers=headers, native=native, check=self.check
+                "renew", self.key, body, timeout, header=header, native=native, check=self.check
             )
         except PawlError as error:
             with self._mutex:
@@ -397,8 +443,7 @@ class Lease(Held):
         """Nothing can stop a thread, or a generator at a yield, so the log shows when the lock ended."""
         if not self._released:
             logging.getLogger("pawlock").warning("%s", self._why_lost)
-        if self._events:
-            self._events.deliver()
+        self._deliver_events()
 
     def _watch(self, on_loss: Callable[[], None]) -> None:
         with self._mutex:
@@ -412,10 +457,14 @@ class LostEvent(_native.Event):
 
     def __init__(self, loss: Callable[[], str]) -> None:
         super().__init__()
-        self._loss = loss
+        self._loss: Callable[[], str] | None = loss
+
+    def forget_lease(self) -> None:
+        self._loss = None
 
     def is_set(self) -> bool:
-        return bool(self._loss()) or super().is_set()
+        loss = self._loss
+        return bool(loss and loss()) or super().is_set()
 
     def __reduce__(self) -> NoReturn:
         raise TypeError(

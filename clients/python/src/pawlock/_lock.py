@@ -54,7 +54,7 @@ class Lock(Blocks[Lease]):
         """
         self._refuse_deadlock(blocking=False)
         claim = self._kind.claim(self._key, self._wait, Abort())
-        return await _tasks.acquire(claim, claim.acquire)
+        return await _tasks.acquire(claim, claim.acquire, claim.operation)
 
     def locked(self) -> bool:
         """Return whether the key's current holders, including this process, would block this lock.

@@ -10,7 +10,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable
-from typing import Any
+from typing import Any, NoReturn
 
 from . import _ctrl_c
 
@@ -19,6 +19,8 @@ POLL = 0.05
 
 def green() -> bool:
     """Report whether gevent or eventlet has patched this process."""
+    if "gevent.monkey" not in sys.modules and "eventlet.patcher" not in sys.modules:
+        return False
     gevent, eventlet = sys.modules.get("gevent.monkey"), sys.modules.get("eventlet.patcher")
     if gevent and (gevent.is_module_patched("threading") or gevent.is_module_patched("socket")):
         return True
@@ -73,20 +75,21 @@ class Event(threading.Event):
     """An event that a native thread sets. Such a thread can't wake a greenlet, so a greenlet polls."""
 
     def __init__(self) -> None:
-        super().__init__()
-        self._green, self._happened = green(), False
+        self._green, self._flag = green(), False
+
+    @property
+    def _cond(self) -> threading.Condition:
+        """The base class uses this. It is costly, and few events are ever set or awaited."""
+        made: threading.Condition | None = vars(self).get("_condition")
+        return made or vars(self).setdefault("_condition", threading.Condition(threading.Lock()))
+
+    def __reduce__(self) -> NoReturn:
+        raise TypeError("cannot pickle an event of a pawlock lease: nothing would set the copy")
 
     def set(self) -> None:
-        self._happened = True
+        self._flag = True
         if not self._green:
             super().set()
-
-    def clear(self) -> None:
-        self._happened = False
-        super().clear()
-
-    def is_set(self) -> bool:
-        return self._happened
 
     def wait(self, timeout: float | None = None) -> bool:
         if not self._green:

@@ -10,7 +10,6 @@ import inspect
 import sys
 import threading
 from collections.abc import Callable
-from contextlib import suppress
 from dataclasses import dataclass
 from types import FrameType
 
@@ -34,9 +33,8 @@ _open: dict[tuple[object, str, object], list[_Block]] = {}  # by store, key and 
 
 def owner() -> object:
     """Return the current task, or else the thread."""
-    with suppress(RuntimeError):  # no event loop runs
-        return asyncio.current_task() or threading.get_ident()
-    return threading.get_ident()
+    loop = asyncio._get_running_loop()
+    return (asyncio.current_task(loop) if loop else None) or threading.get_ident()
 
 
 def note(

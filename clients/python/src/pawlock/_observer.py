@@ -23,6 +23,8 @@ class Observer:
     and the first from each method is logged. Durations are seconds.
     """
 
+    _never_blocks = False  # If it is true, the thread that reads all responses calls the methods.
+
     def acquiring(self, key: str) -> None:
         """An acquire or a resume has started. One call to acquired or not_acquired follows."""
 
@@ -56,4 +58,4 @@ def reporter_for(observer: Observer | None) -> Reporter | None:
     for name, _ in inspect.getmembers(Observer, inspect.isfunction):
         if inspect.iscoroutinefunction(getattr(observer, name)):
             raise TypeError(f"observer.{name} is async, and would never run: define it with def")
-    return Reporter(observer)
+    return Reporter(observer, may_block=observer._never_blocks is not True)  # A mock has any attribute.

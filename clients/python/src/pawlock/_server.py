@@ -7,13 +7,13 @@ import re
 import socket
 import ssl
 from collections.abc import Callable
-from http import HTTPStatus
 from http.client import HTTPException
 from typing import Any, NoReturn
 from urllib.parse import quote
 
 from ._errors import LockHeldError, PawlError, UnavailableError, nothing_done
 from ._transport._connection import Connection
+from ._transport._link import Link
 from ._transport._pool import Pool, pool_of
 from ._transport._private import PrivateServer
 from ._transport._shared import SharedServer
@@ -28,8 +28,10 @@ FIELDS: dict[str, dict[str, type]] = {
     "force-release": {},
     "lock": {"holders": list},
 }
-SINGLE_USE = "Pawl-Single-Use: true\r\n"
-DETACH = "Pawl-Detach: true\r\n"
+OK, GONE, LOCKED = FROM_THE_STORE = 200, 410, 423
+# The names of headers, whose value is true.
+SINGLE_USE = "Pawl-Single-Use"
+DETACH = "Pawl-Detach"
 NOTHING_DONE = re.compile(
     "this server is stopping.*|the request did not arrive completely|.*nothing was done. Try again"
 )
@@ -86,7 +88,7 @@ class Server:
         timeout: float,
         abort: Abort | None = None,
         *,
-        headers: str = SINGLE_USE,
+        header: str = SINGLE_USE,
         native: bool = False,
         check: Callable[[], None] | None = None,
     ) -> dict[str, Any]:
@@ -96,12 +98,35 @@ class Server:
         """
         # A claim has taken its own turn. A renewal takes none, or a few that hang would stop all others.
         if op == "acquire" or native:
-            return self._send(op, key, body, timeout, abort, headers, native)
-        with Turn((self.store, op), at_once()) as turn:
+            return self._send(op, key, body, timeout, abort, header, native)
+        with self.turn(op) as turn:
             turn.wait_for_answers(f"{op} {key!r}", timeout)
             if check:
                 check()
-            return self._send(op, key, body, timeout, abort, headers, native)
+            return self._send(op, key, body, timeout, abort, header, native)
+
+    def turn(self, op: str) -> Turn:
+        """Return a place in the queue that limits how many requests for op are in flight."""
+        return Turn((self.store, op), at_once())
+
+    def link(self) -> Link | None:
+        """Return the connection for requests that take no thread, if there is one."""
+        place = self._place
+        return place.link() if isinstance(place, PrivateServer) else None
+
+    def outcome_of(
+        self, op: str, key: str, response: tuple[int, bytes] | OSError
+    ) -> dict[str, Any] | PawlError:
+        """Return what send would return or raise, for a request on the link."""
+        what = f"{op} {key!r} at {PrivateServer.name}"
+        if isinstance(response, OSError):
+            failure = UnavailableError(f"{what}: {response}. {PrivateServer.advice}")
+            failure.__cause__ = response
+            return failure
+        try:
+            return self._read(op, what, *response)
+        except PawlError as error:
+            return error
 
     def _send(
         self,
@@ -110,12 +135,12 @@ class Server:
         body: dict[str, object] | None,
         timeout: float,
         abort: Abort | None,
-        headers: str,
+        header: str,
         native: bool,
     ) -> dict[str, Any]:
         if (place := self._place) is None:
             raise PawlError(f"{op} {key!r}: the client is closed")
-        what, request = f"{op} {key!r} at {place.name}", _encode(place, op, key, body, headers)
+        what, request = f"{op} {key!r} at {place.name}", _encode(place, op, key, body, header)
         # Renewals run in native threads. Callers may be greenlets, and the module socket is patched for them.
         pool, sockets = (self._renewals, _socket) if native else (self._callers, socket)
         connection = None
@@ -128,7 +153,10 @@ class Server:
                 raise PawlError(f"{what}: {error}. Check the URL and ssl_context") from error
             message = f"{what}: {error}. {place.advice}"
             raise (nothing_done if connection is None else UnavailableError)(message) from error
-        answered = status in (HTTPStatus.OK, HTTPStatus.GONE, HTTPStatus.LOCKED)
+        return self._read(op, what, status, text)
+
+    def _read(self, op: str, what: str, status: int, text: bytes) -> dict[str, Any]:
+        answered = status in FROM_THE_STORE
         if answered:
             self.warned_of_outage = False
         if answered or b'"starting":true' in text:
@@ -159,14 +187,15 @@ class Server:
 
 
 def _encode(
-    place: SharedServer | PrivateServer, op: str, key: str, body: dict[str, object] | None, headers: str
+    place: SharedServer | PrivateServer, op: str, key: str, body: dict[str, object] | None, header: str
 ) -> bytes:
     if body is None:
         return f"GET {place.path}/v1/{op}?key={quote(key, safe='')} HTTP/1.1\r\n{place.headers}\r\n".encode()
     text = json.dumps(body)  # only ASCII
+    extra = f"{header}: true\r\n" if header else ""
     return (
         f"POST {place.path}/v1/{op} HTTP/1.1\r\n{place.headers}Accept-Encoding: identity\r\n"
-        f"{headers}Content-Type: application/json\r\nContent-Length: {len(text)}\r\n\r\n{text}"
+        f"{extra}Content-Type: application/json\r\nContent-Length: {len(text)}\r\n\r\n{text}"
     ).encode()
 
 
@@ -174,17 +203,17 @@ def _decode(op: str, what: str, status: int, text: bytes, private: bool) -> dict
     try:
         answer = json.loads(text)
     except ValueError:
-        if status in (HTTPStatus.OK, HTTPStatus.GONE, HTTPStatus.LOCKED) and text[:1] in (b"", b"{"):
+        if status in FROM_THE_STORE and text[:1] in (b"", b"{"):
             raise UnavailableError(f"{what}: the response was truncated") from None
         answer = None
     why = "the response is not from pawl serve. Check the URL and the proxy"
     if isinstance(answer, dict):
-        if status == HTTPStatus.OK and all(type(answer.get(k)) is kind for k, kind in FIELDS[op].items()):
+        if status == OK and all(type(answer.get(k)) is kind for k, kind in FIELDS[op].items()):
             return answer
         why = str(answer.get("error", why))
-        if status == HTTPStatus.LOCKED:
+        if status == LOCKED:
             raise _held(why, answer)
-        if status == HTTPStatus.GONE:
+        if status == GONE:
             why = why.replace(SECOND_TRY, "Somebody")
             raise GoneError(why, str(answer.get("reason", "expired")), answer.get("repeated") is True)
     message = why if private else f"{what}: status {status}: {why}"

@@ -49,6 +49,7 @@ class PrometheusObserver(Observer):
         def histogram(name: str, text: str) -> Histogram:
             return Histogram(name, text, ["class"], registry=registry, buckets=_BUCKETS)
 
+        self._never_blocks = type(self) is PrometheusObserver and classify is None  # It runs no user's code.
         self._classify = classify or _prefix
         self._classes: set[str] = set()
         self._adding_class = threading.Lock()

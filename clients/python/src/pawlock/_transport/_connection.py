@@ -16,6 +16,7 @@ from http.client import HTTPResponse
 from types import ModuleType
 from typing import Any, TypeVar, cast
 
+IDLE_FOR = 2.0  # So short that a retry soon gets a new connection if the old ones have died in silence.
 MAX_ANSWER = 1 << 20
 PART = 1 << 13
 FINAL_STATUS = re.compile(rb"http/1\.1 ([2-5]\d\d) ")

@@ -6,10 +6,8 @@ import weakref
 from contextlib import suppress
 
 from .. import _native
-from ._connection import Connection
+from ._connection import IDLE_FOR, Connection
 from ._system import MAX_IDLE
-
-IDLE_FOR = 2.0  # So short that a retry soon gets a new connection if the old ones have died in silence.
 
 # A program may make a client for each task. With a pool of its own, each client would keep an idle socket.
 _pools: "weakref.WeakValueDictionary[object, Pool]" = weakref.WeakValueDictionary()

@@ -16,6 +16,7 @@ from .. import _hosts, _native
 from .._errors import PawlError
 from . import _program
 from ._connection import Connection
+from ._link import Link
 from ._system import Process, Users
 
 # A program may make a client for each task. Clients with the same settings share one server.
@@ -66,6 +67,9 @@ class PrivateServer:
     def remove_user(self, user: object) -> None:
         """It may block, so no finalizer may call it."""
         self._users.remove(user, self._process)
+
+    def link(self) -> Link | None:
+        return self._process.link()
 
     def connect(self, sockets: ModuleType, timeout: float) -> Connection:
         process = self._process

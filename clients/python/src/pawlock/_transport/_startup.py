@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Callable
+from typing import NamedTuple
 
 from .._errors import PawlError
 
@@ -9,15 +10,22 @@ START_TIMEOUT = 60.0
 ARGUMENTS = ["serve", "--private", "--color=never", "--log-format=text"]
 
 
-def read_start(read: Callable[[int], bytes]) -> tuple[str, list[str]]:
-    """Return the socket that the server names, and the lines before that. Raise its advice if it ends."""
+class Start(NamedTuple):
+    socket: str
+    upgrade: str  # the protocol for many requests on one connection. Empty from an older binary
+    warnings: list[str]
+
+
+def read_start(read: Callable[[int], bytes]) -> Start:
+    """Read what the server prints until it listens. Raise its advice if it exits."""
     text = b""
     while part := read(4096):
         text += part
         lines = text.decode(errors="replace").split("\n")[:-1]
         for i, line in enumerate(lines):
             if line.startswith('{"socket":'):
-                return json.loads(line)["socket"], lines[:i]
+                fields = json.loads(line)
+                return Start(fields["socket"], fields.get("upgrade", ""), lines[:i])
     advice = text.decode(errors="replace").strip() or "pawl serve exited without a message"
     if "unknown flag: --private" in advice:
         raise PawlError("a store URL needs version 0.2.0 or later of the pawl binary: upgrade it")

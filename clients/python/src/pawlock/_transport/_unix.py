@@ -20,6 +20,7 @@ from typing import Any, NoReturn
 from .. import _native
 from .._errors import PawlError
 from ._connection import Connection, dial
+from ._link import PROTOCOL, Link
 from ._startup import ARGUMENTS, START_TIMEOUT, read_start
 
 assert sys.platform != "win32"  # for type checkers
@@ -45,6 +46,7 @@ def become(command: list[str]) -> NoReturn:
 
 class Process:
     def __init__(self, program: str, environment: dict[str, str]) -> None:
+        self._link: Link | None = None
         ours, theirs = _socket.socketpair()
         try:
             try:
@@ -52,7 +54,7 @@ class Process:
             finally:
                 theirs.close()
             ours.settimeout(START_TIMEOUT)
-            self.socket, self.warnings = read_start(ours.recv)
+            self.socket, self._upgrade, self.warnings = read_start(ours.recv)
         except PermissionError as error:
             raise PawlError(
                 f"cannot start {program}: {error.strerror}. {MAKE_EXECUTABLE}. "
@@ -82,6 +84,18 @@ class Process:
         self._check_owner()
         connected = dial(sockets, socket.AF_UNIX, self.socket, timeout)
         return PolledConnection(connected) if _has_native_poll() else Connection(connected)
+
+    def link(self) -> Link | None:
+        """Return this process's link to the server, unless it can't have one now. It does not block."""
+        if self._upgrade != PROTOCOL or not _has_native_poll() or sys.is_finalizing():
+            return None
+        if (link := self._link) and link.is_usable():
+            return link
+        self._link = link = None
+        with suppress(OSError):  # The request then takes a thread, which restarts a dead server.
+            self._check_owner()
+            self._link = link = Link(dial(socket, socket.AF_UNIX, self.socket, 0))
+        return link
 
     def abandon(self) -> None:
         """Stop using a process that takes no connection, and remove what it may have left."""

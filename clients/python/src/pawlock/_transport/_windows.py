@@ -17,6 +17,7 @@ from typing import NoReturn
 from .. import _native
 from .._errors import PawlError
 from ._connection import Connection, dial
+from ._link import Link
 from ._startup import ARGUMENTS, START_TIMEOUT, read_start
 
 assert sys.platform == "win32"  # for type checkers
@@ -95,7 +96,7 @@ class Process:
     def _await_start(self, output: int) -> None:
         deadline = time.monotonic() + START_TIMEOUT
         try:
-            address, self.warnings = read_start(lambda size: _read_pipe(output, size, deadline))
+            address, _, self.warnings = read_start(lambda size: _read_pipe(output, size, deadline))
         except BaseException:
             with suppress(OSError):  # It is exiting already.
                 self._child.kill()
@@ -118,6 +119,10 @@ class Process:
             connected.close()
             raise
         return _AuthorizedConnection(connected, self._child, self._secret)
+
+    def link(self) -> Link | None:
+        """A link needs select.poll, so each request takes a thread."""
+        return None
 
     def abandon(self) -> None:
         self._end()

@@ -1,0 +1,121 @@
+"""Runs an acquire or a release for an asyncio task without a thread, for as long as nothing fails.
+
+An operation is a generator. It yields each request, gets its outcome, and returns the function that finishes
+it. That function is the code that threads use, so each rule for retries and withdrawals exists once. It
+takes a thread if it may block, and otherwise runs in the link's reader.
+"""
+
+from collections.abc import Callable, Generator
+from dataclasses import dataclass
+from typing import Any, Generic, TypeVar
+
+from ._calls import Call
+from ._errors import PawlError, UnavailableError
+from ._server import Server
+from ._transport._link import Exchange, Link, Response
+from ._turns import Abort, Turn
+
+T = TypeVar("T")
+
+Outcome = dict[str, Any] | PawlError | None  # what Server.send returns or raises, or None if nothing was sent
+
+
+@dataclass(slots=True)
+class Request:
+    """The arguments of Server.send. The request is sent only if its turn comes immediately."""
+
+    op: str
+    key: str
+    body: dict[str, object]
+    timeout: float
+    header: str
+    turn: Turn
+    abort: Abort | None = None
+
+
+@dataclass(slots=True)
+class Finish(Generic[T]):
+    """The rest of an operation.
+
+    If no thread can start, function runs in the reader although it may block. A function that could wait for
+    a key must not, so it comes with give_up, which runs instead. The caller then gets a RuntimeError.
+    """
+
+    function: Callable[[], T]
+    may_block: bool
+    give_up: Callable[[], None] | None = None
+
+
+# Steps must not clean up with finally or with: a fork inherits the generator, and would close it.
+Steps = Generator[Request, Outcome, Finish[T]]
+
+
+@dataclass(slots=True)
+class Operation(Generic[T]):
+    server: Server
+    steps: Steps[T]
+
+
+def start(call: Call[T], operation: Operation[T] | None) -> None:
+    """Finish call by operation if the server has a link. Otherwise start call, or raise RuntimeError."""
+    if operation and (link := operation.server.link()):
+        _Runner(operation, link, call).advance(None)
+    else:
+        call.start()
+
+
+class _Runner(Generic[T]):
+    """Only one thread works on it at a time: the one that starts it, or that has ended its last exchange."""
+
+    __slots__ = ("_call", "_link", "_request", "_server", "_steps")
+
+    def __init__(self, operation: Operation[T], link: Link, call: Call[T]) -> None:
+        self._server, self._steps, self._link, self._call = operation.server, operation.steps, link, call
+
+    def advance(self, outcome: Outcome) -> None:
+        try:
+            self._request = request = self._steps.send(outcome)
+            exchange = Exchange(request.op, request.header, request.body, request.timeout)
+        except StopIteration as stop:
+            finish = stop.value
+        except Exception as error:  # noqa: BLE001 - the task gets it
+            return self._call.finish(error)
+        else:
+            return self._send(request, exchange)
+        self._finish(finish)
+
+    def _send(self, request: Request, exchange: Exchange) -> None:
+        link, abort = self._link, request.abort
+        if abort:
+            abort.interrupt = lambda: link.cancel(exchange)
+        try:
+            if (abort and abort.is_set()) or not request.turn.wait(0):
+                return self._on_response(None)
+            link.send(exchange, self._on_response)
+        except BaseException:  # A signal handler has raised.
+            request.turn.leave()
+            raise
+        if abort and abort.is_set():  # Its interrupt may have come before the link had the exchange.
+            link.cancel(exchange)
+
+    def _on_response(self, response: Response) -> None:
+        request, outcome = self._request, None
+        if request.abort:
+            request.abort.interrupt = None
+        if response is not None:
+            outcome = self._server.outcome_of(request.op, request.key, response)
+        request.turn.leave(outcome if isinstance(outcome, UnavailableError) else None)
+        self.advance(outcome)
+
+    def _finish(self, finish: Finish[T]) -> None:
+        call = self._call
+        call.function = finish.function
+        if not finish.may_block:
+            return call.run()
+        try:
+            call.start()
+        except RuntimeError as error:  # There is no thread left.
+            if finish.give_up is None:
+                return call.run()
+            finish.give_up()
+            call.finish(error)

@@ -1,0 +1,256 @@
+"""A link is one connection that carries many requests to a private server.
+
+cmd/pawl/internal/multiplex describes the protocol. Callers write, and one thread reads for all of them, so
+no response waits for an event loop. No caller waits for a mutex here, because a signal handler or a
+finalizer may interrupt the thread that owns it.
+"""
+
+import asyncio
+import json
+import math
+import os
+import select
+import socket
+import sys
+import threading
+import weakref
+from collections import deque
+from collections.abc import Callable
+from contextlib import suppress
+
+from .. import _clock, _workers
+from ._connection import IDLE_FOR, Connection
+
+PROTOCOL = "pawl-multiplex/1"
+UPGRADE = f"GET /multiplex HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: {PROTOCOL}\r\n\r\n"
+FLUSH_EVERY = 0.02  # The reader writes the requests that a blocked event loop has queued.
+EXPIRE_EVERY = 0.1
+WAIT_FOR_WRITER = 0.1
+READ_SIZE = 1 << 16
+NO_SIGPIPE = getattr(socket, "MSG_NOSIGNAL", 0)
+
+# The status and the body; an error if the outcome is unknown; None if the server has not got the request.
+Response = tuple[int, bytes] | OSError | None
+OnResponse = Callable[[Response], None]
+
+_links: "weakref.WeakSet[Link]" = weakref.WeakSet()
+
+
+def _close_inherited_links() -> None:
+    """The server must notice when the parent dies, or it would grant locks to the parent's waiters."""
+    for link in _links:
+        link.close()
+
+
+if sys.platform != "win32":
+    os.register_at_fork(after_in_child=_close_inherited_links)
+
+
+class Exchange:
+    """One request. header is the name of a header whose value is true, or empty."""
+
+    __slots__ = ("deadline", "id", "line", "timeout")
+
+    def __init__(self, op: str, header: str, body: dict[str, object], timeout: float) -> None:
+        self.line = f"/v1/{op} {header or '-'} {json.dumps(body)}".encode()
+        self.timeout, self.deadline = timeout, _clock.now() + timeout
+        self.id = 0  # until a writer takes it
+
+
+class Link:
+    """The connection of one process. Its reader runs only while requests are open."""
+
+    def __init__(self, connected: socket.socket) -> None:
+        self._socket, self._pid = connected, os.getpid()
+        self.close = weakref.finalize(self, Connection(connected).close)  # No thread can be using it then.
+        self.close.atexit = False  # type: ignore[misc]  # An exit handler may still release a lock.
+        _links.add(self)
+        connected.send(UPGRADE.encode(), NO_SIGPIPE)
+        self._upgraded = self._broken = False
+
+        self._open: dict[Exchange, OnResponse] = {}  # Whoever pops an exchange calls its function.
+        self._by_id: dict[int, Exchange] = {}
+        self._queue: deque[Exchange | bytes] = deque()  # requests and cancellations
+        self._flushing_loop = 0  # the id of the event loop that is about to write the queue
+
+        self._reading = threading.Lock()  # belongs to the reader, and guards the fields below
+        self._unread = b""
+        self._idle_since = math.inf
+
+        self._writing = threading.Lock()  # guards the fields below
+        self._unsent = b""
+        self._last_id = 0
+
+    def is_usable(self) -> bool:
+        """An idle link expires like a pooled connection, because only a new one finds a deleted socket."""
+        if self._broken or os.getpid() != self._pid:
+            return False
+        return self._reading.locked() or _clock.now() < self._idle_since + IDLE_FOR
+
+    def send(self, exchange: Exchange, on_response: OnResponse) -> None:
+        """Call on_response once, in any thread. It must not block."""
+        try:
+            self._open[exchange] = on_response
+            if not self._broken and self._reading.acquire(blocking=False):
+                self._start_reader()
+            if self._broken:
+                self._settle(exchange, None)
+            else:
+                self._queue.append(exchange)
+                self._flush_soon()
+        except BaseException:  # A signal handler has raised, and there may be no reader.
+            self._break(OSError("a request was interrupted"))
+            raise
+
+    def cancel(self, exchange: Exchange) -> None:
+        """End exchange without its response. A fork can't, or it would withdraw its parent's lock."""
+        if os.getpid() == self._pid and (on_response := self._abandon(exchange)):
+            on_response(OSError("aborted") if exchange.id else None)
+
+    def _abandon(self, exchange: Exchange) -> OnResponse | None:
+        on_response = self._open.pop(exchange, None)
+        if on_response and exchange.id:
+            self._queue.append(b"%d\n" % exchange.id)
+            self._flush()
+        return on_response
+
+    def _settle(self, exchange: Exchange, response: Response) -> None:
+        if on_response := self._open.pop(exchange, None):
+            on_response(response if exchange.id else None)
+
+    def _break(self, error: OSError) -> None:
+        """End all exchanges.
+
+        A writer may be about to learn that the server was already dead. If its release counted as sent, the
+        retry would mistake a lost lock for one that the first try has released.
+        """
+        self._broken = True
+        self._writing.acquire(timeout=WAIT_FOR_WRITER)
+        with suppress(OSError):
+            self._socket.shutdown(socket.SHUT_RDWR)
+        for exchange in self._open.copy():
+            self._settle(exchange, error)
+
+    def _return_requests_after(self, last_id: int) -> None:
+        """The server takes no more requests, but may still respond to those up to last_id."""
+        self._broken = True
+        for exchange in self._open.copy():
+            if not 0 < exchange.id <= last_id:
+                self._settle(exchange, None)
+
+    def _flush_soon(self) -> None:
+        """Tasks that run in the same iteration of an event loop share a write."""
+        loop = asyncio._get_running_loop()
+        if loop is None or len(self._open) == 1:
+            self._flush()
+        elif self._flushing_loop != id(loop):
+            self._flushing_loop = id(loop)
+            loop.call_soon(self._flush)
+
+    def _flush(self) -> None:
+        self._flushing_loop = 0
+        if not self._upgraded or os.getpid() != self._pid:
+            return
+        try:
+            # A caller that finds the mutex taken leaves its request to the owner, who therefore looks again.
+            while self._has_output() and self._writing.acquire(blocking=False):
+                self._write()
+                self._writing.release()
+                if self._unsent:  # The socket is full. The reader tries again.
+                    return
+        except BaseException:  # A signal handler has raised, and nobody knows what was written.
+            self._break(OSError("a write was interrupted"))
+            raise
+
+    def _has_output(self) -> bool:
+        return bool(self._queue or self._unsent) and not self._broken
+
+    def _write(self) -> None:
+        lines, earlier_id, now = [self._unsent], self._last_id, _clock.now()
+        while self._queue:
+            entry = self._queue.popleft()
+            lines.append(entry if isinstance(entry, bytes) else self._number(entry, now))
+        data = b"".join(lines)
+        try:
+            self._unsent = data[self._socket.send(data, NO_SIGPIPE) :]
+        except BlockingIOError:
+            self._unsent = data
+        except OSError:
+            self._return_requests_after(earlier_id)
+
+    def _number(self, exchange: Exchange, now: float) -> bytes:
+        """Give exchange its id, and return its line unless it has ended.
+
+        This sets the id and then looks in _open, and _abandon does the opposite. A cancelled request is
+        therefore either left out here, or followed by its cancellation.
+        """
+        self._last_id += 1
+        exchange.id, exchange.deadline = self._last_id, now + exchange.timeout
+        if exchange not in self._open:
+            return b""
+        self._by_id[exchange.id] = exchange
+        return b"%d %b\n" % (exchange.id, exchange.line)
+
+    def _start_reader(self) -> None:
+        try:
+            _workers.start(self._read)
+        except RuntimeError as error:  # There is no thread left.
+            self._break(OSError(str(error)))
+
+    def _read(self) -> None:
+        assert sys.platform != "win32"  # for type checkers
+        next_flush = next_expiry = 0.0
+        try:
+            readable = select.poll()
+            readable.register(self._socket, select.POLLIN)
+            while True:
+                now = _clock.now()  # After a pause of this process, responses go before timeouts.
+                received = self._receive() if readable.poll(FLUSH_EVERY * 1000) else 0
+                if not received and self._stop_if_idle():
+                    return
+                if not received or now >= next_flush:
+                    next_flush = now + FLUSH_EVERY
+                    self._flush()
+                if now >= next_expiry and received < READ_SIZE:
+                    next_expiry = now + EXPIRE_EVERY
+                    self._expire(now)
+        except Exception as error:  # noqa: BLE001 - each open exchange gets it
+            self._break(OSError(str(error)))
+
+    def _stop_if_idle(self) -> bool:
+        """send adds to _open and then tries the mutex, so this looks at _open again after releasing it."""
+        if self._open or self._has_output():
+            return False
+        self._idle_since = _clock.now()
+        self._reading.release()
+        return not (self._open and self._reading.acquire(blocking=False))
+
+    def _expire(self, now: float) -> None:
+        for exchange in self._open.copy():
+            if exchange.deadline <= now and (on_response := self._abandon(exchange)):
+                on_response(TimeoutError("timed out"))
+
+    def _receive(self) -> int:
+        if not (data := self._socket.recv(READ_SIZE)):
+            raise ConnectionError("the server has closed the connection")
+        *lines, self._unread = (self._unread + data).split(b"\n")
+        for line in lines:
+            if self._upgraded:
+                self._read_response(line)
+            else:
+                self._read_upgrade(line)
+        return len(data)
+
+    def _read_upgrade(self, line: bytes) -> None:
+        if line.startswith(b"HTTP/") and not line.startswith(b"HTTP/1.1 101 "):
+            raise ConnectionError("the server has refused the connection")
+        if line == b"\r":
+            self._upgraded = True
+            self._flush()
+
+    def _read_response(self, line: bytes) -> None:
+        number, status, body = line.split(b" ", 2)
+        if number == b"0":
+            self._return_requests_after(json.loads(body)["last"])
+        else:
+            self._settle(self._by_id.pop(int(number)), (int(status), body))
