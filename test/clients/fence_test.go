@@ -50,9 +50,9 @@ func emptyDatabase(t *testing.T, dialect fencesql.Dialect, encoding string) (*sq
 }
 
 // A fencer, fencer.py or fencer.mjs, reads one order a line. It resumes "handle", and guards
-// "resource" in a transaction, or with "autocommit" in none. It prints the number of the order,
-// and "accepted" or the error. With "snapshot" it first reads in the transaction, prints "has read",
-// and waits for a line.
+// "resource" in a transaction, or with "autocommit" in none. It commits even after an error, and
+// prints the number of the order, and "accepted" or the error. With "snapshot" it first reads in the
+// transaction, prints "has read", and waits for a line.
 func TestGoAndThePackagesRefuseEachOthersLateWrites(t *testing.T) {
 	t.Parallel()
 	server := start(t, "mem://").URL
@@ -73,21 +73,124 @@ func TestGoAndThePackagesRefuseEachOthersLateWrites(t *testing.T) {
 		t.Run(tt.driver+tt.encoding, func(t *testing.T) {
 			t.Parallel()
 			db, source := emptyDatabase(t, tt.dialect, tt.encoding)
-			var cmd *exec.Cmd
-			if tt.language == "node" {
-				cmd = newest(t, node(t, "--no-warnings", "fencer.mjs"))
-				cmd.Env = append(cmd.Env, "NODE_PATH="+npmPackage(t, "clients-users", ""))
-			} else if cmd = python(t, debian, "fencer.py"); tt.dialect != fencesql.SQLite {
-				requireModule(t, tt.driver)
-			}
-			cmd.Args = append(cmd.Args, server, tt.driver, string(tt.dialect), source)
-			fencer, guard := startScript(t, cmd), fencesql.New(db, tt.dialect)
+			fencer, guard := startFencer(t, server, tt.language, tt.driver, tt.dialect, source), fencesql.New(db, tt.dialect)
 			fenceInTurns(t, server, fencer, guard)
 			if tt.dialect == fencesql.MySQL {
 				fenceAfterARead(t, server, fencer, guard)
 			}
 		})
 	}
+}
+
+func startFencer(t *testing.T, server, language, driver string, dialect fencesql.Dialect, source string) *script {
+	var cmd *exec.Cmd
+	if language == "node" {
+		cmd = newest(t, node(t, "--no-warnings", "fencer.mjs"))
+		cmd.Env = append(cmd.Env, "NODE_PATH="+npmPackage(t, "clients-users", ""))
+	} else if cmd = python(t, debian, "fencer.py"); dialect != fencesql.SQLite {
+		requireModule(t, driver)
+	}
+	cmd.Args = append(cmd.Args, server, driver, string(dialect), source)
+	return startScript(t, cmd)
+}
+
+// One upsert decides in SQL what to record. Whatever the row has, the result is that of fence.Mark.
+func TestThePackagesRecordOnlyTheHighestToken(t *testing.T) {
+	t.Parallel()
+	server := start(t, "mem://").URL
+	empty := func(dialect fencesql.Dialect) func(*testing.T) (*sql.DB, string) {
+		return func(t *testing.T) (*sql.DB, string) { return emptyDatabase(t, dialect, "UTF8") }
+	}
+	for name, tt := range map[string]struct {
+		dialect      fencesql.Dialect
+		open         func(*testing.T) (*sql.DB, string)
+		python, node string
+	}{
+		"PostgreSQL": {fencesql.PostgreSQL, empty(fencesql.PostgreSQL), "psycopg2", "pg"},
+		"PgBouncer":  {fencesql.PostgreSQL, behindPgBouncer, "psycopg", "pg"},
+		"MariaDB":    {fencesql.MySQL, empty(fencesql.MySQL), "pymysql", "mysql2"},
+		"MySQL":      {fencesql.MySQL, onMySQL, "pymysql", "mysql2"},
+		"SQLite":     {fencesql.SQLite, empty(fencesql.SQLite), "sqlite3", "node:sqlite"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			db, source := tt.open(t)
+			_, err := db.Exec(fencesql.Migration(tt.dialect))
+			must(t, err)
+			for language, driver := range map[string]string{"python": tt.python, "node": tt.node} {
+				t.Run(language, func(t *testing.T) {
+					fenceEachMark(t, server, startFencer(t, server, language, driver, tt.dialect, source), db)
+				})
+			}
+		})
+	}
+}
+
+func behindPgBouncer(t *testing.T) (*sql.DB, string) {
+	db, source := emptyDatabase(t, fencesql.PostgreSQL, "UTF8")
+	server := testserver.SharedPostgres(t)
+	return db, strings.Replace(source, server.Addr, testserver.StartPgBouncer(t, server).Addr, 1)
+}
+
+// onMySQL returns a database of Oracle's MySQL. The other tests use MariaDB.
+func onMySQL(t *testing.T) (*sql.DB, string) {
+	addr := testserver.StartMySQL(t).Addr
+	db, err := sql.Open("mysql", "root@tcp("+addr+")/test")
+	must(t, err)
+	t.Cleanup(func() { db.Close() })
+	return db, "mysql://root@" + addr + "/test"
+}
+
+// fenceEachMark fences a writer's and a reader's token against marks below, at and above it.
+func fenceEachMark(t *testing.T, server string, fencer *script, db *sql.DB) {
+	orders := 0
+	for _, shared := range []bool{false, true} {
+		key := testserver.Unique()
+		g, err := send(http.DefaultClient, server, "acquire", object{"key": key, "shared": shared, "ttl_ms": long})
+		must(t, err)
+		marks := []fence.Mark{{}, {Key: "other"}, {Key: key + " "}} // The first has no row.
+		for i := range uint64(9) {
+			marks = append(marks, fence.Mark{Key: key, Exclusive: g.Token - 1 + i/3, Shared: g.Token - 1 + i%3})
+		}
+		for _, before := range marks {
+			resource := testserver.Unique()
+			if before.Key != "" {
+				_, err := db.Exec(fmt.Sprintf("INSERT INTO pawl_fence VALUES ('%s', '%s', %d, %d)", resource, before.Key, before.Exclusive, before.Shared))
+				must(t, err)
+			}
+			must(t, json.NewEncoder(fencer.input).Encode(object{"handle": g.Handle, "resource": resource, "autocommit": false}))
+			number := fmt.Sprintf("<%d> ", orders)
+			orders++
+			fencer.await(number)
+			_, said, _ := strings.Cut(fencer.out.String(), number)
+
+			want, rejection := before.Raise(resource, library.Token{Key: key, Number: g.Token, Shared: shared})
+			if rejection != nil {
+				want = before
+			}
+			var got fence.Mark
+			must(t, db.QueryRow("SELECT lock_name, exclusive, shared FROM pawl_fence WHERE resource = '"+resource+"'").Scan(&got.Key, &got.Exclusive, &got.Shared))
+			if got != want || strings.HasPrefix(said, "accepted") != (rejection == nil) {
+				t.Errorf("token %d, shared %t, on %+v: got %+v and %q, want %+v and the error %v", g.Token, shared, before, got, said, want, rejection)
+			}
+		}
+	}
+}
+
+// A user's cursor or function may fetch rows only if a statement begins with SELECT.
+func TestThePackagesFallBackToSelect(t *testing.T) {
+	t.Parallel()
+	t.Run("python", func(t *testing.T) {
+		requireModule(t, "psycopg")
+		_, source := emptyDatabase(t, fencesql.PostgreSQL, "UTF8")
+		output(t, python(t, debian, "select_only.py", source))
+	})
+	t.Run("node", func(t *testing.T) {
+		_, source := emptyDatabase(t, fencesql.PostgreSQL, "UTF8")
+		cmd := node(t, "select-only.mjs", source)
+		cmd.Env = append(cmd.Env, "NODE_PATH="+npmPackage(t, "clients-users", ""))
+		output(t, cmd)
+	})
 }
 
 func fenceInTurns(t *testing.T, server string, fencer *script, guard fence.Guard) {

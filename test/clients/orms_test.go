@@ -4,7 +4,9 @@ import (
 	"flag"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/pawlock/pawl/fence/fencesql"
@@ -15,19 +17,18 @@ var prismaVersion = flag.String("prisma", "", "install this `version` of Prisma,
 
 func TestPythonFencesTheTransactionsOfORMs(t *testing.T) {
 	t.Parallel()
-	t.Run("newest", func(t *testing.T) {
-		cmd := python(t, "python-orms", "orms.py")
-		cmd.Args = append(cmd.Args, emptyDatabases(t)...)
+	run := func(t *testing.T, which string, tests ...string) {
+		cmd := python(t, which, "orms.py")
+		cmd.Args = slices.Concat(cmd.Args, emptyDatabases(t), tests)
 		output(t, cmd)
-	})
-	t.Run("Debian", func(t *testing.T) { // Debian 12 has SQLAlchemy 1.4
+	}
+	t.Run("newest", func(t *testing.T) { run(t, "python-orms", "ORMs") })
+	t.Run("SQLModel", func(t *testing.T) { run(t, "python-sqlmodel") }) // with SQLAlchemy 2.0 and asyncpg 0.27
+	t.Run("Debian", func(t *testing.T) {                                // Debian 12 has SQLAlchemy 1.4
 		for _, module := range []string{"sqlalchemy", "psycopg2", "pymysql"} {
 			requireModule(t, module)
 		}
-		cmd := python(t, debian, "orms.py")
-		cmd.Args = append(cmd.Args, emptyDatabases(t)...)
-		cmd.Args = append(cmd.Args, "ORMs.test_sqlalchemy", "ORMs.test_a_connection_without_begin")
-		output(t, cmd)
+		run(t, debian, "ORMs.test_sqlalchemy", "ORMs.test_a_connection_without_begin")
 	})
 }
 
@@ -50,18 +51,23 @@ func TestNodeFencesAPrismaTransaction(t *testing.T) {
 	// No telemetry, and no download of the engine for migrations, which generate does not use.
 	install.Dir, install.Env = dir, append(os.Environ(), "CHECKPOINT_DISABLE=1", "PRISMA_SCHEMA_ENGINE_BINARY=/usr/bin/true")
 	output(t, install)
-	_, source := emptyDatabase(t, fencesql.PostgreSQL, "LATIN1")
-	runAndCheckTypes(t, filepath.Join(dir, "prisma.mts"), source)
+	runAndCheckTypes(t, filepath.Join(dir, "prisma.mts"), serializableDatabase(t))
 }
 
-// emptyDatabases returns the addresses of a PostgreSQL, a MySQL and a SQLite database. LATIN1
-// lacks a character of one key, so fence must recognize that error behind the ORM's own.
-func emptyDatabases(t *testing.T) (sources []string) {
-	for _, dialect := range []fencesql.Dialect{fencesql.PostgreSQL, fencesql.MySQL, fencesql.SQLite} {
-		_, source := emptyDatabase(t, dialect, "LATIN1")
-		sources = append(sources, source)
-	}
-	return sources
+// emptyDatabases returns the addresses of a PostgreSQL, a MySQL and a SQLite database.
+func emptyDatabases(t *testing.T) []string {
+	_, mysql := emptyDatabase(t, fencesql.MySQL, "")
+	_, sqlite := emptyDatabase(t, fencesql.SQLite, "")
+	return []string{serializableDatabase(t), mysql, sqlite}
+}
+
+// serializableDatabase returns the address of a PostgreSQL database that defaults to SERIALIZABLE.
+// LATIN1 lacks a character of one key, so fence must recognize that error behind the ORM's own.
+func serializableDatabase(t *testing.T) string {
+	db, source := emptyDatabase(t, fencesql.PostgreSQL, "LATIN1")
+	_, err := db.Exec("ALTER DATABASE " + path.Base(source) + " SET default_transaction_isolation = serializable")
+	must(t, err)
+	return source
 }
 
 // ormProject returns a copy of clients/node/test/orms, whose parent folder has the installed package.

@@ -55,6 +55,7 @@ func mutants() []mutant {
 		backoffMutants(),
 		fileMutants(),
 		hintMutants(),
+		packageFenceMutants(),
 		jobMutants(),
 		deadlineMutants(),
 		admissionMutants(),

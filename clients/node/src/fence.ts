@@ -3,13 +3,15 @@
 // The statements have no parameters, because each driver writes those differently. Names travel in hex,
 // which no setting of a connection changes. Only SQLite, which has no such setting, gets quoted text.
 import { PawlError, StaleTokenError } from "./errors.js";
-import { executorOf, type Failure, failuresOf, valueOf } from "./transactions.js";
+import { executorOf, type Failure, failuresOf, findValue, isUnexpectedRow, valueOf } from "./transactions.js";
 import type { Dialect, Transaction } from "./types.js";
 
 /** Yields statements, and gets what the driver returns for each. */
 type Steps<T = void> = Generator<string, T, unknown>;
 
 const MAX_RESOURCE = 512;
+/** Begins the value that the upsert returns, and no value of a SELECT. */
+const UPSERTED = "upserted ";
 const toHex = (text: string): string => Buffer.from(text).toString("hex");
 const fromHex = (hex: string): string => Buffer.from(hex, "hex").toString();
 
@@ -36,7 +38,12 @@ function checkDialect(dialect: Dialect): void {
   if (!Object.hasOwn(DIALECTS, dialect)) throw new TypeError(`dialect is ${String(dialect)}: pass postgres, mysql or sqlite`);
 }
 
-/** Returns the SQL statement that creates the table for `lease.fence`. */
+/**
+ * Returns the SQL statement that creates the table for `lease.fence`.
+ *
+ * Run it once, in a migration. Then write each change in this order, and load your ORM's entities after the fence:
+ * lock, begin, fence, read, write, commit, release.
+ */
 export function fenceTable(dialect: Dialect): string {
   checkDialect(dialect);
   const [resource, key, number, options] = DIALECTS[dialect].columns;
@@ -89,7 +96,9 @@ export class Guard {
     if (!(yield* this.#inTransaction())) throw this.#unguarded();
     const resources = yield* this.#spell(this.resource);
     const keys = yield* this.#spell(this.lease.key.replaceAll("%", "%25").replaceAll("\0", "%00"));
-    for (const resource of new Set(resources.sort())) yield* this.#raiseMark(resource, keys); // in Go's order, against deadlocks
+    for (const resource of new Set(resources.sort())) { // in Go's order, against deadlocks
+      this.#check(yield* this.#raiseMark(resource, keys), keys);
+    }
   }
 
   *#inTransaction(): Steps<boolean> {
@@ -125,14 +134,38 @@ export class Guard {
     return found;
   }
 
-  /** The first statement creates or locks the row, so nobody changes it before the transaction ends. */
-  *#raiseMark(resource: string, keys: string[]): Steps {
-    const [{ text, mark }, { key, token, shared }, mysql] = [DIALECTS[this.dialect], this.lease, this.dialect === "mysql"];
-    yield `INSERT INTO pawl_fence (resource, lock_name, exclusive, shared) VALUES (${text(resource)}, ${text(keys[0] ?? "")}, 0, 0) ` +
-      `${mysql ? "ON DUPLICATE KEY UPDATE" : "ON CONFLICT (resource) DO UPDATE SET"} shared = pawl_fence.shared`;
-    const where = `WHERE resource = ${text(resource)}`;
-    const newest = mysql ? " FOR UPDATE" : ""; // A plain read might see an old snapshot.
-    const [first = "", second = "", ...name] = valueOf(yield `SELECT ${mark} AS mark FROM pawl_fence ${where}${newest}`).split(" ");
+  /** Records the token, and returns the mark. Its row stays locked until the transaction finishes. */
+  *#raiseMark(resource: string, keys: string[]): Steps<string> {
+    const { text, mark } = DIALECTS[this.dialect];
+    const upsert = this.#upsert(resource, keys);
+    if (this.dialect === "postgres") {
+      // At SERIALIZABLE, a SELECT would conflict with the transactions of other resources.
+      const value = yield* optionalValueOf(`${upsert} RETURNING '${UPSERTED}' || ${mark} AS mark`);
+      if (value?.startsWith(UPSERTED)) return value.slice(UPSERTED.length);
+      // This function fetches only for SELECT. It has no row, or still that of an earlier SELECT.
+    } else {
+      yield upsert; // MySQL has no RETURNING, and neither has SQLite before 3.35.
+    }
+    const newest = this.dialect === "mysql" ? " FOR UPDATE" : ""; // A plain read might see an old snapshot.
+    return valueOf(yield `SELECT ${mark} AS mark FROM pawl_fence WHERE resource = ${text(resource)}${newest}`);
+  }
+
+  /** Returns the statement that locks the row. A stale token, or another lock's, changes nothing. */
+  #upsert(resource: string, keys: string[]): string {
+    const { text } = DIALECTS[this.dialect];
+    const { token, shared } = this.lease;
+    const names = keys.map(text);
+    const [column, other] = shared ? ["shared", "exclusive"] : ["exclusive", "shared"];
+    const conflict = this.dialect === "mysql" ? "ON DUPLICATE KEY UPDATE" : "ON CONFLICT (resource) DO UPDATE SET";
+    const sameLock = `pawl_fence.lock_name IN (${names.join(", ")})`;
+    const isHighest = `pawl_fence.exclusive <= ${token} AND pawl_fence.shared <= ${token}`;
+    return `INSERT INTO pawl_fence (resource, lock_name, ${column}, ${other}) VALUES (${text(resource)}, ${names[0]}, ${token}, 0) ` +
+      `${conflict} ${column} = CASE WHEN ${sameLock} AND ${isHighest} THEN ${token} ELSE pawl_fence.${column} END`;
+  }
+
+  #check(mark: string, keys: string[]): void {
+    const { key, token, shared } = this.lease;
+    const [first = "", second = "", ...name] = mark.split(" ");
     const seen = { exclusive: BigInt(first), shared: BigInt(second) };
     const owner = this.dialect === "sqlite" ? toHex(name.join(" ")) : name.join("");
     if (!keys.includes(owner)) {
@@ -146,8 +179,16 @@ export class Guard {
         `${this.#what}: token ${token} is stale, because the database has seen ${highest}. Roll back, and acquire ${JSON.stringify(key)} again`,
       );
     }
-    const column = shared ? "shared" : "exclusive";
-    if (token > seen[column]) yield `UPDATE pawl_fence SET ${column} = ${token} ${where}`;
+  }
+}
+
+/** Runs sql, and returns its value, or undefined if the caller's function does not fetch it. */
+function* optionalValueOf(sql: string): Steps<string | undefined> {
+  try {
+    return findValue(yield sql);
+  } catch (error) {
+    if (isUnexpectedRow(error)) return undefined;
+    throw error;
   }
 }
 

@@ -52,13 +52,24 @@ function adviceFor(db: object): string {
   return ADVICE;
 }
 
-/** Returns the only value of a result: rows, pg's { rows }, or mysql2's [rows, fields]. */
+/** Like findValue, but throws if the result has no value. */
 export function valueOf(result: unknown): string {
+  const value = findValue(result);
+  if (value === undefined) throw new TypeError(`fence got no row: ${ADVICE}`);
+  return value;
+}
+
+/** Returns the only value of a result: rows, pg's { rows }, or mysql2's [rows, fields]. */
+export function findValue(result: unknown): string | undefined {
   let value = (result as { rows?: unknown } | undefined)?.rows ?? result;
   while (Array.isArray(value)) value = value[0];
   if (value && typeof value === "object" && !Buffer.isBuffer(value)) value = Object.values(value)[0];
-  if (typeof value !== "string" && !Buffer.isBuffer(value)) throw new TypeError(`fence got no row: ${ADVICE}`);
-  return value.toString();
+  return typeof value === "string" || Buffer.isBuffer(value) ? value.toString() : undefined;
+}
+
+/** Reports whether pg-promise's `none` has run a statement, and then rejected its rows. */
+export function isUnexpectedRow(error: unknown): boolean {
+  return (error as Error | undefined)?.name === "QueryResultError";
 }
 
 /** What a database says in an error: PostgreSQL's SQLSTATE, MySQL's number, or SQLite's message. */

@@ -27,6 +27,6 @@ for await (const line of lines) {
     await lines.next();
   }
   const error = await client.resume(handle).then((lease) => lease.fence(connection, dialect, resource)).catch((error) => error);
-  if (!autocommit) await execute(error ? "ROLLBACK" : "COMMIT");
+  if (!autocommit) await execute("COMMIT");
   stdout.write(`<${number++}> ${error ?? "accepted"}\n`);
 }

@@ -27,7 +27,10 @@ async def fence(lease, resource, autocommit, snapshot):
     if driver == "psycopg":
         async with await module.AsyncConnection.connect(source, autocommit=autocommit) as db:
             await db.execute(pawlock.fence_table(dialect))
-            return await lease.fence_async(db.cursor(), dialect, resource)
+            try:
+                return await lease.fence_async(db.cursor(), dialect, resource)
+            finally:
+                await db.commit()
     db = connect(autocommit)
     try:
         db.cursor().execute(pawlock.fence_table(dialect))
@@ -36,8 +39,8 @@ async def fence(lease, resource, autocommit, snapshot):
             print("has read", flush=True)
             next(sys.stdin)
         lease.fence(db.cursor(), dialect, resource)
-        db.commit()
     finally:
+        db.commit()
         db.close()
 
 

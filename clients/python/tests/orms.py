@@ -1,16 +1,17 @@
-"""Fences the transactions of SQLAlchemy and asyncpg. test/clients runs it.
+"""Fences the transactions of SQLAlchemy, SQLModel and asyncpg. test/clients runs it.
 
-orms.py POSTGRES MYSQL SQLITE [TEST...], with three empty databases.
+orms.py POSTGRES MYSQL SQLITE [TEST...], with three empty databases. POSTGRES defaults to SERIALIZABLE.
 """
 
 import importlib
 import inspect
 import sys
 import unittest
+import warnings
 from contextlib import asynccontextmanager, suppress
 
 import sqlalchemy
-from sqlalchemy.orm import Session, scoped_session, sessionmaker
+from sqlalchemy.orm import Session, declarative_base, scoped_session, sessionmaker
 
 from pawlock import MemoryClient, PawlError, StaleTokenError, fence_table
 
@@ -27,11 +28,17 @@ class Rollback(Exception):
     pass
 
 
+class Account(declarative_base()):
+    __tablename__ = "account"
+    id = sqlalchemy.Column(sqlalchemy.Integer, primary_key=True)
+    balance = sqlalchemy.Column(sqlalchemy.Integer)
+
+
 async def settled(result):
     return await result if inspect.isawaitable(result) else result
 
 
-class ORMs(unittest.IsolatedAsyncioTestCase):
+class Checks(unittest.IsolatedAsyncioTestCase):
     def setUp(self):
         self.client = self.enterContext(MemoryClient())
 
@@ -72,6 +79,13 @@ class ORMs(unittest.IsolatedAsyncioTestCase):
             with self.assertRaises(StaleTokenError), self.engine(dialect).begin() as connection:
                 earlier.fence(connection.connection.cursor(), dialect)  # The driver finds the same row.
 
+        if dialect == "postgres":  # Transactions on unrelated keys both commit.
+            self.execute(dialect, "ANALYZE pawl_fence")  # From now on, a SELECT scans all of the small table.
+            async with transaction() as db:
+                await settled(getattr(self.lease(KEYS[0]), method)(db, dialect))
+                await fence(self.lease(KEYS[1]))
+            later = self.lease(KEYS[1])
+
         with self.assertRaisesRegex(PawlError, "no transaction is open"):
             await fence(later, autocommit)
         with self.assertRaisesRegex(TypeError, rf"write .*lease\.{method}\("):
@@ -90,6 +104,25 @@ class ORMs(unittest.IsolatedAsyncioTestCase):
         autocommit = engine.execution_options(isolation_level="AUTOCOMMIT")
         await self.check(dialect, method, block, lambda: block(autocommit), sqlalchemy.exc.DBAPIError)
 
+    async def check_async_sqlalchemy(self, connects):
+        aio = importlib.import_module("sqlalchemy.ext.asyncio")
+        for dialect, driver in {"postgres": "postgresql+asyncpg", "sqlite": "sqlite+aiosqlite"}.items():
+            url = sqlalchemy.make_url(URLS[dialect]).set(drivername=driver)
+            engine = aio.create_async_engine(url, poolclass=sqlalchemy.pool.NullPool)
+            for name, connect in connects.items():
+                with self.subTest(name, dialect=dialect):
+                    await self.check_sqlalchemy(dialect, "fence_async", engine, connect)
+
+
+class SQLModel(Checks):
+    async def test_sqlmodel(self):
+        session = importlib.import_module("sqlmodel").Session
+        await self.check_sqlalchemy("postgres", "fence", self.engine("postgres"), session)
+        async_session = importlib.import_module("sqlmodel.ext.asyncio.session").AsyncSession
+        await self.check_async_sqlalchemy({"AsyncSession": async_session})
+
+
+class ORMs(Checks):
     async def test_sqlalchemy(self):
         for dialect in URLS:
             for name, connect in {
@@ -104,16 +137,13 @@ class ORMs(unittest.IsolatedAsyncioTestCase):
 
     async def test_async_sqlalchemy(self):
         aio = importlib.import_module("sqlalchemy.ext.asyncio")
-        for dialect, driver in {"postgres": "postgresql+asyncpg", "sqlite": "sqlite+aiosqlite"}.items():
-            url = sqlalchemy.make_url(URLS[dialect]).set(drivername=driver)
-            engine = aio.create_async_engine(url, poolclass=sqlalchemy.pool.NullPool)
-            for name, connect in {
+        await self.check_async_sqlalchemy(
+            {
                 "AsyncConnection": lambda engine: engine.connect(),
                 "AsyncSession": aio.AsyncSession,
                 "scoped": lambda engine: aio.async_scoped_session(aio.async_sessionmaker(engine), lambda: 0),
-            }.items():
-                with self.subTest(name, dialect=dialect):
-                    await self.check_sqlalchemy(dialect, "fence_async", engine, connect)
+            }
+        )
 
     async def test_asyncpg(self):
         asyncpg = importlib.import_module("asyncpg")
@@ -129,6 +159,34 @@ class ORMs(unittest.IsolatedAsyncioTestCase):
             )
             with self.assertRaisesRegex(PawlError, "no transaction is open"):
                 await self.lease("k").fence_async(pool, "postgres")
+
+    async def test_the_statement_cache_of_asyncpg_does_not_grow(self):
+        self.execute("postgres", fence_table("postgres"))
+        db = await importlib.import_module("asyncpg").connect(POSTGRES)
+        self.addAsyncCleanup(db.close)
+        for number in range(20):
+            async with db.transaction():
+                await self.lease(f"cached/{number % 10}").fence_async(db, "postgres")
+        cached = await db.fetch("SELECT statement FROM pg_prepared_statements")
+        self.assertEqual(len([sql for (sql,) in cached if "pawl_fence" in sql]), 1, cached)
+
+    def test_a_loaded_object_is_stale_and_causes_no_warning(self):
+        """The manual describes this trap. A warning for it would also fire in correct programs."""
+        for dialect in "postgres", "mysql":
+            engine = self.engine(dialect, isolation_level="READ COMMITTED" if dialect == "postgres" else None)
+            Account.metadata.drop_all(engine)
+            Account.metadata.create_all(engine)
+            self.execute(dialect, fence_table(dialect))
+            self.execute(dialect, "INSERT INTO account VALUES (1, 0)")
+            with Session(engine) as session, self.assertNoLogs("pawlock"), warnings.catch_warnings():
+                warnings.simplefilter("error")
+                lease = self.lease("account/1")
+                lease.fence(session, dialect, "first")
+                account = session.get(Account, 1)
+                self.execute(dialect, "UPDATE account SET balance = 10")
+                lease.fence(session, dialect, "second")
+                self.assertIs(session.query(Account).one(), account)
+                self.assertEqual(account.balance, 0)
 
     def test_a_connection_without_begin(self):
         self.execute("postgres", fence_table("postgres"))

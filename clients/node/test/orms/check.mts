@@ -38,6 +38,12 @@ export async function check(dialect: Dialect, orm: ORM): Promise<void> {
       await assert.rejects(fence(earlier, () => assert.fail("the transaction continued")), StaleTokenError);
       await assert.rejects(async () => later.fence(orm.pool, dialect), { name: "PawlError", message: /no transaction is open/ });
     }
+
+    if (dialect === "postgres") { // The database defaults to SERIALIZABLE. Transactions on unrelated keys both commit.
+      await execute("ANALYZE pawl_fence"); // From now on, a SELECT scans all of the small table.
+      const [outer, inner] = [await lease(KEYS[0]), await lease(KEYS[1])];
+      await orm.transact((tx) => outer.fence(tx, dialect).then(() => fence(inner)).then(() => {}), () => {});
+    }
   } finally {
     await client.close();
   }

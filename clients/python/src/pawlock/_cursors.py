@@ -4,6 +4,7 @@ The package imports none of them, so it recognizes each by its public methods.
 """
 
 import inspect
+import re
 from collections.abc import Mapping
 from typing import Any
 
@@ -26,13 +27,28 @@ class AsyncpgCursor:
         self._connection = connection
 
     async def execute(self, sql: str) -> None:
-        if sql.startswith("SELECT"):
-            self._value = await self._connection.fetchval(sql)
-        else:  # A fetch would put a statement for each token into the connection's cache.
+        if returns_row(sql):
+            self._value = await self._connection.fetchval(*_with_parameters(sql))
+        else:
             await self._connection.execute(sql)
 
     async def fetchall(self) -> Any:
         return [(self._value,)]
+
+
+def _with_parameters(sql: str) -> list[str]:
+    """Return sql with parameters for its names and numbers, followed by their values.
+
+    asyncpg caches each statement that it fetches, so one for each token would evict the application's.
+    """
+    values: list[str] = []
+
+    def replace(literal: re.Match[str]) -> str:
+        name, number = literal.groups()
+        values.append(name or number)
+        return f"${len(values)}::text" if name else f"${len(values)}::text::bigint"
+
+    return [re.sub(r"'([0-9a-f]+)'|\b([0-9]+)\b", replace, sql), *values]
 
 
 def cursor_of(db: Any) -> Any:
@@ -56,7 +72,10 @@ def async_cursor_of(db: Any) -> Any:
 
 
 def is_async_sqlalchemy(db: Any) -> bool:
-    return _is_sqlalchemy(db) and inspect.iscoroutinefunction(db.execute)
+    # A decorator can hide that a method is async. Before Python 3.12, SQLModel's does so for execute.
+    return _is_sqlalchemy(db) and any(
+        inspect.iscoroutinefunction(getattr(db, method, None)) for method in ("execute", "commit")
+    )
 
 
 def _is_sqlalchemy(db: Any) -> bool:
@@ -80,6 +99,10 @@ def has_autocommitted(cursor: Any, dialect: str) -> bool:
     return dialect == "sqlite" and not cursor.connection.connection.driver_connection.in_transaction
 
 
+def returns_row(sql: str) -> bool:
+    return sql.startswith("SELECT") or sql.endswith(" AS mark")
+
+
 def value_of(rows: Any) -> str:
     (row,) = rows
     (value,) = row.values() if isinstance(row, Mapping) else row
@@ -89,7 +112,7 @@ def value_of(rows: Any) -> str:
 def postgres_state(error: BaseException) -> str:
     """Return the SQLSTATE of a driver's error, also if a framework has wrapped it."""
     cause = error.__cause__ or error
-    return str(getattr(cause, "sqlstate", None) or getattr(cause, "pgcode", ""))
+    return str(getattr(cause, "sqlstate", None) or getattr(cause, "pgcode", None) or "")
 
 
 def is_mysql_error(error: BaseException, number: int) -> bool:

@@ -7,17 +7,18 @@ which no setting of a connection changes. Only SQLite, which has no such setting
 import inspect
 import logging
 import sys
-from collections.abc import Generator
-from contextlib import suppress
+from collections.abc import Generator, Iterator
+from contextlib import contextmanager, suppress
 from typing import Any, TypeVar
 
 from . import _cursors
 from ._errors import PawlError, StaleTokenError
 
 T = TypeVar("T")
-Steps = Generator[str, str, T]  # yields statements, and gets the one value of each SELECT
+Steps = Generator[str, str, T]  # yields statements, and gets the one value of each, or ""
 
 MAX_RESOURCE = 512
+UPSERTED = "upserted "  # begins the value that the upsert returns, and no value of a SELECT
 COLUMNS = {
     "postgres": ('text COLLATE "C"', 'text COLLATE "C"', "bigint", ""),
     "mysql": ("varbinary(512)", "mediumblob", "bigint", " ENGINE=InnoDB"),
@@ -32,7 +33,11 @@ MARK = {
 
 
 def fence_table(dialect: str) -> str:
-    """Return the SQL that creates the table for Lease.fence. dialect is "postgres", "mysql" or "sqlite"."""
+    """Return the SQL that creates the table for Lease.fence. dialect is "postgres", "mysql" or "sqlite".
+
+    Run it once, in a migration. Then write each change in this order, with a new ORM session inside the
+    lock: lock, begin, fence, read, write, commit, release.
+    """
     resource, key, number, options = COLUMNS[_known(dialect)]
     return (
         f"CREATE TABLE IF NOT EXISTS pawl_fence (resource {resource} NOT NULL PRIMARY KEY, "
@@ -70,7 +75,10 @@ class Guard:
                     if inspect.isawaitable(done):
                         getattr(done, "close", lambda: None)()
                         raise TypeError("this cursor is async: write await lease.fence_async(...)")
-                    value = _cursors.value_of(cursor.fetchall()) if sql.startswith("SELECT") else ""
+                    value = ""
+                    if _cursors.returns_row(sql):
+                        with _upsert_may_lack_row(sql):
+                            value = _cursors.value_of(cursor.fetchall())
                 except Exception as error:  # noqa: BLE001 - the steps raise it
                     sql = steps.throw(_with_hint(error, self._dialect))
                 else:
@@ -88,7 +96,10 @@ class Guard:
             while True:
                 try:
                     await cursor.execute(sql)
-                    value = _cursors.value_of(await cursor.fetchall()) if sql.startswith("SELECT") else ""
+                    value = ""
+                    if _cursors.returns_row(sql):
+                        with _upsert_may_lack_row(sql):
+                            value = _cursors.value_of(await cursor.fetchall())
                 except Exception as error:  # noqa: BLE001 - the steps raise it
                     sql = steps.throw(_with_hint(error, self._dialect))
                 else:
@@ -112,7 +123,8 @@ class Guard:
         resources = yield from self._spell(self._resource)
         keys = yield from self._spell(self._key.replace("%", "%25").replace("\0", "%00"))
         for resource in sorted(set(resources)):  # in Go's order, against deadlocks
-            yield from self._raise_mark(self._text(resource), keys)
+            mark = yield from self._raise_mark(self._text(resource), keys)
+            self._check(mark, keys)
         # The module sqlite3 begins its transaction at the first write.
         if _cursors.has_autocommitted(cursor, self._dialect):
             raise unguarded
@@ -139,17 +151,35 @@ class Guard:
             )
         return [bytes.fromhex(one) for one in found]
 
-    def _raise_mark(self, resource: str, keys: list[bytes]) -> Steps[None]:
-        """The first statement creates or locks the row, so nobody changes it before the transaction ends."""
+    def _raise_mark(self, resource: str, keys: list[bytes]) -> Steps[str]:
+        """Record the token, and return the mark. Its row stays locked until the transaction finishes."""
+        upsert, mark = self._upsert(resource, keys), MARK[self._dialect]
+        if self._dialect == "postgres":
+            # At SERIALIZABLE, a SELECT would conflict with the transactions of other resources.
+            value = yield f"{upsert} RETURNING '{UPSERTED}' || {mark} AS mark"
+            if value.startswith(UPSERTED):
+                return value.removeprefix(UPSERTED)
+            # This cursor fetches only for SELECT. It has no row, or still that of an earlier SELECT.
+        else:
+            yield upsert  # MySQL has no RETURNING, and neither has SQLite before 3.35.
+        newest = " FOR UPDATE" if self._dialect == "mysql" else ""  # A plain read might see an old snapshot.
+        return (yield f"SELECT {mark} AS mark FROM pawl_fence WHERE resource = {resource}{newest}")
+
+    def _upsert(self, resource: str, keys: list[bytes]) -> str:
+        """Return the statement that locks the row. A stale token, or another lock's, changes nothing."""
+        token, names = f"{self._token:d}", [self._text(key) for key in keys]
+        column, other = ("shared", "exclusive") if self._shared else ("exclusive", "shared")
         mysql = self._dialect == "mysql"
         conflict = "ON DUPLICATE KEY UPDATE" if mysql else "ON CONFLICT (resource) DO UPDATE SET"
-        yield (
-            "INSERT INTO pawl_fence (resource, lock_name, exclusive, shared) "
-            f"VALUES ({resource}, {self._text(keys[0])}, 0, 0) {conflict} shared = pawl_fence.shared"
+        same_lock = f"pawl_fence.lock_name IN ({', '.join(names)})"
+        is_highest = f"pawl_fence.exclusive <= {token} AND pawl_fence.shared <= {token}"
+        return (
+            f"INSERT INTO pawl_fence (resource, lock_name, {column}, {other}) "
+            f"VALUES ({resource}, {names[0]}, {token}, 0) {conflict} {column} = "
+            f"CASE WHEN {same_lock} AND {is_highest} THEN {token} ELSE pawl_fence.{column} END"
         )
-        newest = " FOR UPDATE" if mysql else ""  # A plain read might see an old snapshot.
-        where = f"WHERE resource = {resource}"
-        mark = yield f"SELECT {MARK[self._dialect]} AS mark FROM pawl_fence {where}{newest}"
+
+    def _check(self, mark: str, keys: list[bytes]) -> None:
         exclusive, shared, name = mark.split(" ", 2)
         owner = name.encode() if self._dialect == "sqlite" else bytes.fromhex(name)
         if owner not in keys:
@@ -163,9 +193,6 @@ class Guard:
                 f"{self._what}: token {self._token} is stale, because the database has seen {highest}. "
                 f"Roll back, and acquire {self._key!r} again"
             )
-        column, seen = ("shared", shared) if self._shared else ("exclusive", exclusive)
-        if self._token > int(seen):
-            yield f"UPDATE pawl_fence SET {column} = {self._token:d} {where}"
 
     def _text(self, name: bytes) -> str:
         if self._dialect == "postgres":
@@ -174,6 +201,16 @@ class Guard:
             return f"UNHEX('{name.hex()}')"
         # With a wrong dialect another database reads this, and there a backslash may escape a quote.
         return "'" + name.decode().replace("'", "''").replace("\\", "' || char(92) || '") + "'"
+
+
+@contextmanager
+def _upsert_may_lack_row(sql: str) -> Iterator[None]:
+    """Ignore a failure to fetch the upsert's row, unless the database reports it, as in a pipeline."""
+    try:
+        yield
+    except Exception as error:
+        if sql.startswith("SELECT") or _cursors.postgres_state(error):
+            raise
 
 
 def _with_hint(error: Exception, dialect: str) -> Exception:
