@@ -3,8 +3,22 @@
 groups:
   - name: pawl
     rules:
+      # increase needs two samples in its window. The second part finds a counter that has changed
+      # during a gap in its samples, and the third finds a counter that is above 0 at its first scrape.
+      # That loss may be old if Prometheus is new to the job, or if the target was down or had other
+      # labels, so the third part ignores those. 7m leaves time to scrape each of a job's targets once.
       - alert: PawlLockLost
-        expr: sum by (class, reason) (increase(pawl_lost_total{reason!="closed"}[5m])) > 0
+        expr: |
+          sum by (class, reason) (
+            increase(pawl_lost_total{reason!="closed"}[5m]) > 0
+            or (pawl_lost_total{reason!="closed"} > 0) != last_over_time(pawl_lost_total[1h] offset 5m)
+            or (
+              pawl_lost_total{reason!="closed"} > 0
+                unless last_over_time(pawl_lost_total[1h] offset 5m)
+                and on (job) up offset 7m == 1
+                unless on (job, instance) (up offset 5m == 0 or (up offset 5m unless up))
+            )
+          )
         labels: {severity: critical}
         annotations:
           summary: A lock of class {{ $labels.class }} was lost ({{ $labels.reason }}).

@@ -87,6 +87,79 @@ tests:
               summary: The lock store redis has not served a for 90 seconds.
               description: Locks that can't be renewed are lost when their TTL expires. `pawl doctor` examines the store.
 
+  - name: a loss fires although increase can't see it
+    interval: 1m
+    input_series:
+      - {series: 'up{job="j",instance="a"}', values: '1x40'}
+      # The first lock of a class is lost before the next scrape.
+      - {series: 'pawl_lost_total{class="first",reason="expired",job="j",instance="a"}', values: '_x10 1x30'}
+      - {series: 'pawl_lost_total{class="first",reason="closed",job="j",instance="a"}', values: '_x10 1x30'}
+      - {series: 'pawl_lost_total{class="first",reason="forced",job="j",instance="a"}', values: '_x10 0x30'}
+      # The same happens in a new process.
+      - {series: 'up{job="j",instance="b"}', values: '_x10 1x30'}
+      - {series: 'pawl_lost_total{class="pod",reason="expired",job="j",instance="b"}', values: '_x10 1x30'}
+      # A process restarts, and uses the class again some minutes later.
+      - {series: 'pawl_lost_total{class="restart",reason="expired",job="j",instance="a"}', values: '0 0 stale _x7 1x30'}
+      - {series: 'pawl_lost_total{class="restart",reason="closed",job="j",instance="a"}', values: '0 0 stale _x7 1x30'}
+      - {series: 'pawl_lost_total{class="restart",reason="forced",job="j",instance="a"}', values: '2 2 stale _x7 0x30'}
+      # The loss happens while scrapes fail.
+      - {series: 'up{job="j",instance="c"}', values: '1 1 0x7 1x30'}
+      - {series: 'pawl_lost_total{class="outage",reason="expired",job="j",instance="c"}', values: '3 3 stale _x7 4x30'}
+    promql_expr_test:
+      - eval_time: 12m
+        expr: count by (class, reason) (ALERTS{alertname="PawlLockLost",alertstate="firing"})
+        exp_samples:
+          - {labels: '{class="first",reason="expired"}', value: 1}
+          - {labels: '{class="pod",reason="expired"}', value: 1}
+          - {labels: '{class="restart",reason="expired"}', value: 1}
+          - {labels: '{class="outage",reason="expired"}', value: 1}
+    alert_rule_test:
+      - {eval_time: 16m, alertname: PawlLockLost}
+
+  - name: old losses never fire
+    interval: 1m
+    input_series:
+      # Prometheus is new, and reaches the second target a minute after the first.
+      - {series: 'up{job="new",instance="a"}', values: '1x110'}
+      - {series: 'pawl_lost_total{class="new",reason="expired",job="new",instance="a"}', values: '3x110'}
+      - {series: 'up{job="new",instance="b"}', values: '_ 1x109'}
+      - {series: 'pawl_lost_total{class="new",reason="expired",job="new",instance="b"}', values: '_ 3x109'}
+      # The scrapes of a job fail for 70 minutes.
+      - {series: 'up{job="down",instance="a"}', values: '1x20 0x69 1x20'}
+      - {series: 'pawl_lost_total{class="down",reason="expired",job="down",instance="a"}', values: '3x20 _x70 3x20'}
+      # Those of one target fail, for 70 minutes or for 10.
+      - {series: 'up{job="j",instance="a"}', values: '1x110'}
+      - {series: 'up{job="j",instance="b"}', values: '1x20 0x69 1x20'}
+      - {series: 'pawl_lost_total{class="long",reason="expired",job="j",instance="b"}', values: '3x20 stale _x69 3x20'}
+      - {series: 'up{job="j",instance="c"}', values: '1x20 0x9 1x80'}
+      - {series: 'pawl_lost_total{class="short",reason="expired",job="j",instance="c"}', values: '3x20 stale _x9 3x80'}
+      # A target gets another label.
+      - {series: 'up{job="j",instance="d"}', values: '1x20 stale'}
+      - {series: 'pawl_lost_total{class="label",reason="expired",job="j",instance="d"}', values: '3x20 stale'}
+      - {series: 'up{job="j",instance="d",zone="z"}', values: '_x21 1x89'}
+      - {series: 'pawl_lost_total{class="label",reason="expired",job="j",instance="d",zone="z"}', values: '_x21 3x89'}
+    promql_expr_test:
+      - {eval_time: 110m, expr: 'count_over_time(ALERTS[2h])'}
+
+  - name: lasting trouble fires if it began before the first scrape
+    interval: 1m
+    input_series:
+      - {series: 'pawl_renew_margin_seconds_bucket{class="invoice",le="5",instance="a"}', values: '_x5 1+6x20'}
+      - {series: 'pawl_renew_margin_seconds_bucket{class="invoice",le="+Inf",instance="a"}', values: '_x5 1+6x20'}
+      - {series: 'pawl_acquire_wait_seconds_bucket{class="invoice",le="60",instance="a"}', values: '_x5 0x20'}
+      - {series: 'pawl_acquire_wait_seconds_bucket{class="invoice",le="300",instance="a"}', values: '_x5 1+1x20'}
+      - {series: 'pawl_acquire_wait_seconds_bucket{class="invoice",le="+Inf",instance="a"}', values: '_x5 1+1x20'}
+      - {series: 'pawl_waiting{class="leader",instance="a"}', values: '_x5 1x20'}
+      - {series: 'pawl_held{class="leader",instance="a"}', values: '_x5 0x20'}
+      - {series: 'pawl_acquire_total{class="leader",result="acquired",instance="a"}', values: '_x5 0x20'}
+      - {series: 'pawl_store_up{store="redis",instance="a"}', values: '_x5 0x20'}
+      - {series: 'pawl_store_request_seconds_count{store="redis",op="acquire",instance="a"}', values: '_x5 1+20x20'}
+      - {series: 'pawl_run_exit_code{lock="nightly",instance="a"}', values: '_x5 3x20'}
+    promql_expr_test:
+      - eval_time: 20m
+        expr: count(count by (alertname) (ALERTS{alertstate="firing"}))
+        exp_samples: [{value: 5}]
+
   - name: single events never fire
     interval: 1m
     input_series:
