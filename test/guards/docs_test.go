@@ -67,7 +67,7 @@ func TestTheCodeInTheDocument(t *testing.T) {
 	})
 	t.Run("several locks", func(t *testing.T) {
 		db := emptyPostgres(t)
-		for _, query := range []string{fencesql.Migration(fencesql.PostgreSQL), "CREATE TABLE account (id int, balance int)", "INSERT INTO account VALUES (1, 100), (2, 100)"} {
+		for _, query := range []string{fencesql.Migration(fencesql.PostgreSQL), "CREATE TABLE account (id int, balance int)", "INSERT INTO account VALUES (1, 100), (2, 100), (3, 100)"} {
 			if _, err := db.ExecContext(t.Context(), query); err != nil {
 				t.Fatal(err)
 			}
@@ -80,6 +80,10 @@ func TestTheCodeInTheDocument(t *testing.T) {
 		}
 		if err := transfer(t.Context(), client(t), db); err != nil || first() != 90 {
 			t.Errorf("got %v, and a balance of %d, want 90", err, first())
+		}
+		var unlocked int
+		if err := db.QueryRowContext(t.Context(), "SELECT balance FROM account WHERE id = 3").Scan(&unlocked); err != nil || unlocked != 100 {
+			t.Errorf("an account outside the locks: got %v, and a balance of %d, want 100", err, unlocked)
 		}
 		for _, key := range []string{"account/1", "account/2"} { // either is enough
 			later := pawl.ContextWithToken(t.Context(), pawl.Token{Key: key, Number: 1 << 52})
@@ -200,7 +204,7 @@ func transfer(ctx context.Context, client *pawl.Client, db *sql.DB) error {
 				return err
 			}
 		}
-		if _, err := tx.ExecContext(ctx, "UPDATE account SET balance = balance + CASE id WHEN 1 THEN -10 ELSE 10 END"); err != nil {
+		if _, err := tx.ExecContext(ctx, "UPDATE account SET balance = balance + CASE id WHEN 1 THEN -10 ELSE 10 END WHERE id IN (1, 2)"); err != nil {
 			return err
 		}
 		return tx.Commit()

@@ -65,6 +65,29 @@ func TestTheDocumentFencesGORMAndPgx(t *testing.T) {
 	})
 }
 
+func TestPgxFencesUnrelatedKeysAtSerializable(t *testing.T) {
+	db, ctx := emptyPostgres(t), t.Context()
+	// After ANALYZE, a query scans all of the small table.
+	if _, err := db.ExecContext(ctx, fencesql.Migration(fencesql.PostgreSQL)+"INSERT INTO pawl_fence VALUES ('c', 'c', 1, 0); ANALYZE pawl_fence"); err != nil {
+		t.Fatal(err)
+	}
+	transact := func(key string, beforeCommit func() error) error {
+		conn, err := db.Conn(ctx)
+		if err != nil {
+			return err
+		}
+		defer conn.Close()
+		return conn.Raw(func(raw any) error {
+			return pgx.BeginTxFunc(ctx, raw.(*stdlib.Conn).Conn(), pgx.TxOptions{IsoLevel: pgx.Serializable}, func(tx pgx.Tx) error {
+				return cmp.Or(fencePgx(ctx, tx, key, pawl.Token{Key: key, Number: 1}), beforeCommit())
+			})
+		})
+	}
+	if err := transact("a", func() error { return transact("b", func() error { return nil }) }); err != nil {
+		t.Errorf("got %v, want both transactions to commit", err)
+	}
+}
+
 // A transactor checks token in a transaction, which it commits if end is nil.
 type transactor func(ctx context.Context, db *sql.DB, token pawl.Token, end error) error
 
@@ -124,6 +147,8 @@ func fencePgx(ctx context.Context, tx pgx.Tx, resource string, token pawl.Token)
 	if mark, err = mark.Raise(resource, token); err != nil {
 		return err
 	}
-	_, err = tx.Exec(ctx, "UPDATE pawl_fence SET exclusive = $2, shared = $3 WHERE resource = $1", resource, mark.Exclusive, mark.Shared)
+	// At SERIALIZABLE, an UPDATE would conflict with the transactions of other resources.
+	_, err = tx.Exec(ctx, `INSERT INTO pawl_fence VALUES ($1, $2, $3, $4)
+		ON CONFLICT (resource) DO UPDATE SET exclusive = $3, shared = $4`, resource, token.Key, mark.Exclusive, mark.Shared)
 	return err
 }
