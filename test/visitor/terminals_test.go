@@ -80,10 +80,10 @@ func followPage(t *testing.T, repo, name string, env []string, redis *testserver
 	}
 }
 
-// sample returns a pattern for an output in the README. Numbers, durations and the user may
-// differ, and three dots stand for any lines.
+// sample returns a pattern for an output in the README. Numbers, durations, the user and the
+// directory may differ, and three dots stand for any lines.
 func sample(text string) string {
-	text = regexp.MustCompile(`[0-9][0-9.]*s?|user@laptop`).ReplaceAllString(text, "ANY")
+	text = regexp.MustCompile(`[0-9][0-9.]*s?|user@laptop|/home/user/[^,]*`).ReplaceAllString(text, "ANY")
 	text = regexp.MustCompile(`(?m)^ *\.\.\.\n`).ReplaceAllString(text, "LINES")
 	return strings.NewReplacer("ANY", `.+`, "LINES", `(?s:.*)`).Replace(regexp.QuoteMeta(text))
 }
