@@ -6,7 +6,6 @@ import (
 	"io"
 	"os"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
@@ -117,10 +116,6 @@ func document(b *strings.Builder, cmd *cobra.Command, explained map[string]bool)
 		text := fresh.FlagUsages()
 		if use := cmd.CommandPath() + " " + c.Use; use != c.CommandPath() {
 			text = use + "\n" + text
-		}
-		// No other page explains these.
-		if slices.Contains([]string{"pawl watch", "pawl force-release", "pawl verify"}, c.CommandPath()) {
-			text += "\n" + c.Long + "\n"
 		}
 		if text != "" {
 			fmt.Fprintf(b, "\n```\n%s```\n", text)

@@ -13,10 +13,10 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/lab"
 )
 
-// To write the output in docs/guides/lab.md, and the scenarios in guarantees.md, anew:
+// To rewrite the lists of scenarios in guarantees.md:
 //
 //	go test ./cmd/pawl/internal/lab -run Docs -update
-var update = flag.Bool("update", false, "write docs/guides/lab.md anew")
+var update = flag.Bool("update", false, "rewrite the lists of scenarios in docs/reference/guarantees.md")
 
 func write(t *testing.T, name, text string) {
 	t.Helper()

@@ -81,33 +81,20 @@ func text(t *testing.T, r lab.Report) string {
 	return b.String()
 }
 
-// docs/guides/lab.md shows the real output, except for numbers.
-func TestDocsShowWhatIsPrinted(t *testing.T) {
+func TestTheTimelineComparesTheClientsWithTheStore(t *testing.T) {
 	s, _ := lab.Find("expired")
-	shown := regexp.MustCompile("(?s)```\nexpired: .*?```\n")
-	doc := read(t, "guides/lab.md")
-	numbers := regexp.MustCompile(`(valkey|redis)-server [0-9.]+|[0-9]+`)
-	var got, want string
-	// On a slow machine the TTL ends before A reads, or the times need a wider column.
-	slow := regexp.MustCompile(`(?m)- +A reads the balance|^[0-9]{2}\.[0-9]+s`)
-	for range 5 {
-		r := play(t, s)
-		if !r.AsPredicted() {
-			t.Fatalf("not as predicted:\n%s", text(t, r))
-		}
-		got, want = shown.FindString(doc), "```\n"+text(t, r)+"```\n"
-		if *update {
-			write(t, "guides/lab.md", shown.ReplaceAllLiteralString(doc, want))
-			return
-		}
-		if numbers.ReplaceAllString(got, "N") == numbers.ReplaceAllString(want, "N") {
-			return
-		}
-		if !slow.MatchString(want) {
-			break
+	got := text(t, play(t, s))
+	for _, want := range []string{
+		`^TIME +THINKS IT HOLDS +REDIS SAYS +WHAT HAPPENS$`,
+		`^[0-9.]+s +A and B +B +B reads the balance, 100$`,
+		`^predicted: two concurrent holders; an update is lost$`,
+		`^observed:  A and B believed at the same time that they held the lock$`,
+		`^see: +docs/reference/guarantees.md#expiry$`,
+	} {
+		if !regexp.MustCompile("(?m)" + want).MatchString(got) {
+			t.Errorf("got\n%s\nwant a line that matches %s", got, want)
 		}
 	}
-	t.Errorf("docs/guides/lab.md shows\n%s\nand pawl lab run expired prints\n%s", got, want)
 }
 
 func TestWithoutServersTheEmbeddedStoreIsUsed(t *testing.T) {
