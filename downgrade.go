@@ -71,7 +71,7 @@ func (l *Lease) shrink(to *Lock) error {
 	case to == nil || to.client.shared != k.client.shared || to.key != k.Key:
 		return &FieldError{Field: "Lock", Why: "must have the same key and client as the lease"}
 	case to.weight < 1 || to.weight >= to.capacity || to.capacity > driver.Unlimited:
-		return &FieldError{Field: "Lock", Why: fmt.Sprintf("takes %d of %d units: it must take at least one, and leave at least one for other holders", to.weight, to.capacity)}
+		return &FieldError{Field: "Lock", Why: fmt.Sprintf("has weight %d and capacity %d: the weight must be at least 1, and less than the capacity", to.weight, to.capacity)}
 	case have != l.lock && to.weight == have.weight && to.capacity == have.capacity: // a retry of the previous downgrade
 	case to.weight >= have.weight:
 		return &FieldError{Field: "Lock", Why: fmt.Sprintf("has a weight of %d: it must be less than the lease's weight of %d. To downgrade to a read lock, start with a WriteLock", to.weight, have.weight)}

@@ -26,7 +26,7 @@ func (b *Backend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, er
 		return driver.Grant{}, err
 	}
 	if !c.Exclusive() {
-		return driver.Grant{}, fmt.Errorf("%w: a quorum supports only exclusive locks, but the request is for %d of %d units", driver.ErrUnsupported, c.Weight, c.Capacity)
+		return driver.Grant{}, fmt.Errorf("%w: a quorum supports only exclusive locks, not semaphores or read locks (the request has weight %d and capacity %d)", driver.ErrUnsupported, c.Weight, c.Capacity)
 	}
 	if b.crew.closing.Load() {
 		return driver.Grant{}, errClosed

@@ -64,10 +64,22 @@ func notAURL(text string, known bool, openers []Opener) error {
 	case known:
 		return fmt.Errorf("%w%s", errSlashes, suggest(text, openers))
 	case !strings.Contains(text, "://"):
-		advice := cmp.Or(suggest(text, openers), "; put your store's scheme before the address: one of "+schemes)
+		advice := cmp.Or(suggest(text, openers), "; put your store's scheme before the address"+schemeExample(openers)+". The schemes are "+schemes)
 		return errors.New("it does not start with SCHEME://" + advice)
 	}
 	return fmt.Errorf("its scheme is not one of %s%s", schemes, suggest(text, openers))
+}
+
+// schemeExample shows where a scheme goes, with the first store that listens on a port.
+func schemeExample(openers []Opener) string {
+	for _, o := range openers {
+		for _, s := range o.Schemes {
+			if s.Port != 0 {
+				return ", as in " + s.Name + "://HOST:PORT"
+			}
+		}
+	}
+	return ""
 }
 
 // suggest returns advice for an address with the usual port of a store, or for a path.

@@ -2,7 +2,9 @@ package main
 
 import (
 	"cmp"
+	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -43,9 +45,52 @@ func (p *program) cutCommand(cmd *cobra.Command, args []string) (key string, arg
 		return key, append([]string{}, argv...), nil // not nil: there is a command
 	}
 	if len(argv) == 0 {
-		return "", nil, usage("the command is missing: type %s -- COMMAND", p.suggest(cmd.Name(), key, period(cmd)...))
+		return "", nil, p.missingWord(cmd, key)
 	}
 	return key, argv, nil
+}
+
+// missingWord returns the failure for a command line that has one word instead of a lock name and a command.
+func (p *program) missingWord(cmd *cobra.Command, word string) *failure {
+	asLock := p.suggest(cmd.Name(), word, period(cmd)...) + " -- COMMAND"
+	if script, ok := scriptPath(word); ok {
+		return usage("the lock name is missing: type %s", p.suggestLockFor(cmd, script))
+	}
+	if _, err := proc.Resolve(word); err == nil {
+		return usage("the lock name or the command is missing: type %s, or %s", p.suggestLockFor(cmd, word), asLock)
+	}
+	return usage("the command is missing: type %s", asLock)
+}
+
+// withLockNameHint adds a hint to err, which says that the command can't be started, if the lock name
+// is a script. The user has then probably left out the lock name, as in pawl run ./job.sh ARG.
+func (p *program) withLockNameHint(err error, cmd *cobra.Command, key string) error {
+	script, ok := scriptPath(key)
+	if !ok {
+		return err
+	}
+	f := asFailure(err)
+	f.text = withHint(f, plain.Quote(key)+" was read as the lock name; to run it, type "+p.suggestLockFor(cmd, script)+", followed by its arguments")
+	return f
+}
+
+// suggestLockFor returns the command line that runs program under a lock named LOCK.
+func (p *program) suggestLockFor(cmd *cobra.Command, program string) string {
+	return p.suggest(cmd.Name(), "LOCK", period(cmd)...) + " -- " + plain.Shell(program)
+}
+
+// scriptPath reports whether word names a program file by its path, or in the current directory. It
+// returns the path that runs the file. A word that starts with ./ or ../ counts even if it can't be run.
+func scriptPath(word string) (path string, ok bool) {
+	if slashed := filepath.ToSlash(word); strings.HasPrefix(slashed, "./") || strings.HasPrefix(slashed, "../") {
+		return word, true
+	}
+	path = word
+	if filepath.Base(word) == word {
+		path = "." + string(filepath.Separator) + word
+	}
+	_, err := proc.Resolve(path)
+	return path, err == nil
 }
 
 // period returns the flag without which pawl once does not run.

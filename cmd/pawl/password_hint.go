@@ -24,7 +24,7 @@ func (p *program) diagnosePassword(server *storeurl.URL) string {
 	}
 	switch {
 	case p.passwordFile == "" && p.passwordCommand != "":
-		return "--password-command printed nothing, or an empty first line: make it print the password on standard output"
+		return "the password command printed nothing, or an empty first line: make it print the password on standard output"
 	case p.passwordFile != "", server.Refresh != nil: // the latter is a systemd credential
 		return "the password file " + plain.Quote(cmp.Or(p.passwordFile, credential())) +
 			" is empty, or starts with an empty line: put the password on its first line"
@@ -37,23 +37,28 @@ func (p *program) diagnosePassword(server *storeurl.URL) string {
 	return ""
 }
 
-// withHint returns the text of a denial with hint instead of the general advice. It stays one
-// line, because a log or an alert may show only the last.
-func withHint(denial *failure, hint string) string {
-	exit := fmt.Sprintf(" exit %d", denial.code)
-	return strings.TrimSuffix(fault.WithoutAdvice(denial.text), exit) + " Hint: " + hint + "." + exit
+// withHint returns the text of f with hint, which replaces the general advice of a denial. It stays
+// one line, because a log or an alert may show only the last.
+func withHint(f *failure, hint string) string {
+	exit := fmt.Sprintf(" exit %d", f.code)
+	return strings.TrimSuffix(fault.WithoutAdvice(f.text), exit) + " Hint: " + hint + "." + exit
 }
 
 // withPackageHint is [withHint] for users of the Python and Node packages. They can't pass flags,
-// so Redis's general advice to use --password-file is replaced even if hint is empty.
+// so Redis's general advice, which names flags, is replaced even if hint is empty.
 func withPackageHint(denial, hint string) string {
-	if hint == "" && strings.Contains(denial, "NOAUTH") {
+	bare := fault.WithoutAdvice(denial)
+	switch {
+	case hint != "":
+	case strings.Contains(denial, "NOAUTH"):
 		hint = "put the password in the URL that you pass to Client, as in redis://:PASSWORD@HOST, or set PAWL_PASSWORD or PAWL_PASSWORD_FILE"
-	}
-	if hint == "" {
+	case bare != denial:
+		hint = "check the user name in the URL that you pass to Client, and the password, which comes from the first of " +
+			"PAWL_PASSWORD_FILE, PAWL_PASSWORD_COMMAND, the URL and PAWL_PASSWORD"
+	default:
 		return denial
 	}
-	return strings.TrimSuffix(fault.WithoutAdvice(denial), ".") + ". Hint: " + hint
+	return strings.TrimSuffix(bare, ".") + ". Hint: " + hint
 }
 
 // userMayBePassword reports whether server has the form redis://WORD@host. pawl reads the word

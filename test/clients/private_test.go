@@ -154,6 +154,10 @@ func wrongStore(s scene) {
 	if !strings.Contains(denied, "WRONGPASS") || strings.Contains(denied, "mistake") {
 		s.Errorf("got %q, want the refusal of Redis and no password", denied)
 	}
+	s.wantText(denied, "check the user name in the URL that you pass to Client")
+	if strings.Contains(denied, " --") {
+		s.Errorf("got %q, want no flag of the CLI", denied)
+	}
 	s.wantText(away.want("UnavailableError"), url)
 }
 

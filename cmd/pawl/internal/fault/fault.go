@@ -122,6 +122,14 @@ func Unanswered(err error) bool {
 	return errors.As(err, &network) || errors.Is(err, io.EOF)
 }
 
+// TimedOut reports whether err says that a request missed its deadline, in the client or in the store.
+func TimedOut(err error) bool {
+	if network, ok := errors.AsType[net.Error](err); ok && network.Timeout() {
+		return true
+	}
+	return errors.Is(err, driver.ErrRefused) && strings.Contains(err.Error(), "deadline")
+}
+
 // Cannot returns the verb for a message about err: "reach", or "use" if the store
 // answers.
 func Cannot(err error) string {

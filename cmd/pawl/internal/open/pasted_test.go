@@ -192,7 +192,7 @@ func TestAnAddressWithoutASchemeGetsItsAdviceFirst(t *testing.T) {
 		"z1:2181,z2:2181":      "for that port write zk://",
 		"app:MARKER@db:5432/d": "for that port write postgres://",
 		"cache.example.com":    "put your store's scheme before the address",
-		"MARKER@cache:7000":    "put your store's scheme before the address",
+		"MARKER@cache:7000":    "put your store's scheme before the address, as in redis://HOST:PORT. The schemes are ",
 	} {
 		want = "it does not start with SCHEME://; " + want
 		if _, err := open.Parse(raw); err == nil || !strings.HasPrefix(err.Error(), want) || strings.Contains(err.Error(), "MARKER") {

@@ -219,4 +219,4 @@ func (t *Tree) ended(status syscall.WaitStatus) {
 	close(t.done)
 }
 
-var errNoReaper = errors.New("cannot become the subreaper of the command's processes")
+var errNoReaper = errors.New("cannot track the command's child processes, because the system rejects prctl(PR_SET_CHILD_SUBREAPER)")

@@ -75,12 +75,24 @@ func unreachable(s *store, seen seen, waited time.Duration) error {
 	if seen.trouble != nil {
 		why = plain.Text(fault.Reason(seen.trouble))
 	}
+	why += shortTTLAdvice(seen.claim.TTL, seen.trouble)
 	verb := "reach"
 	if seen.answered {
 		verb = "use"
 	}
 	return fail(errUnreachable, "cannot %s %s: %s (tried %s in %s)", verb, s.name, why,
 		plain.Count(max(1, seen.tries), "time", "times"), plain.Duration(waited))
+}
+
+// shortTTLAdvice returns a hint if the attempts may have failed only because a short TTL gave them
+// too little time. trouble is the last error, or nil if no attempt has returned one.
+func shortTTLAdvice(ttl time.Duration, trouble error) string {
+	isShort := ttl > 0 && ttl < time.Second
+	wasSlow := trouble == nil || fault.TimedOut(trouble)
+	if !isShort || !wasSlow {
+		return ""
+	}
+	return "; an attempt gets only a third of --ttl " + plain.Duration(ttl) + ", so try a longer --ttl"
 }
 
 // busy says who has the lock instead of us.

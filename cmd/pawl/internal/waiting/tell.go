@@ -22,7 +22,8 @@ func tellWaiting(ctx context.Context, s *store, r Request, began time.Time) (tol
 	next := thenAt
 	key := "" // of which the circumstances were told
 	tellTrouble := func(err error) {
-		r.Note("cannot %s %s: %s; still trying", fault.Cannot(err), s.name, plain.Text(fault.Reason(err)))
+		why := plain.Text(fault.Reason(err)) + shortTTLAdvice(r.Options.TTL, err)
+		r.Note("cannot %s %s: %s; still trying", fault.Cannot(err), s.name, why)
 	}
 	for outage := false; ; {
 		select {

@@ -114,6 +114,31 @@ func TestAStoreThatNeverAnswersEndsTheWaiting(t *testing.T) {
 	}
 }
 
+func TestATimeoutUnderAShortTTLAdvisesALongerOne(t *testing.T) {
+	const advice = "an attempt gets only a third of --ttl 10ms, so try a longer --ttl"
+	late := fmt.Errorf("%w: the request reached the server after its deadline", driver.ErrRefused)
+	for _, test := range []struct {
+		ttl     time.Duration
+		trouble error // nil: requests hang
+		advised bool
+	}{
+		{10 * time.Millisecond, nil, true},
+		{10 * time.Millisecond, late, true},
+		{10 * time.Millisecond, io.EOF, false},
+		{10 * time.Millisecond, driver.ErrRefused, false},
+		{time.Second, nil, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			defer time.Sleep(time.Minute)
+			b := &backendtest.Faulty{Backend: memory.New(nil), Before: failsFor(time.Hour, test.trouble)}
+			_, _, err := Acquire(b, &storeurl.URL{Scheme: "mem"}, Request{Keys: []string{"k"}, Wait: Forever, Options: pawl.Options{TTL: test.ttl}}, nil)
+			if err == nil || strings.Contains(err.Error(), "--ttl") != test.advised || test.advised && !strings.Contains(err.Error(), advice) {
+				t.Errorf("%v with a TTL of %v: got %v, want advice: %t", test.trouble, test.ttl, err, test.advised)
+			}
+		})
+	}
+}
+
 // An overloaded server answers with status until a time.
 type overloaded struct {
 	status     int

@@ -31,12 +31,12 @@ func (e *exam) retention(ctx context.Context, s *server) {
 		e.Found(redisRetention, doctor.Unknown, s.name, "", "this check needs GET and SET: see REDIS-ACL")
 	case len(denied) > 0:
 		e.Found(redisRetention, doctor.Warn, s.name, e.grant("~"+ownPrefix+"*"),
-			"the user can't access the slot counters: %s, and its tokens can go backwards if the clock steps back, unless all clients have retention=day", day)
+			"the user can't access pawl's shared token counters: %s, and its tokens can go backwards if the clock steps back, unless all clients have retention=day", day)
 	case e.URL.Get("retention") == "day":
 		e.Found(redisRetention, doctor.Pass, s.name, "", day)
 	case e.losesCounters(ctx, s):
 		e.Found(redisRetention, doctor.Warn, s.name, "connect to Redis itself, or give all clients retention=day",
-			"a proxy rejects the slot counters: %s, and requests take more round trips", day)
+			"a proxy rejects pawl's shared token counters: %s, and requests take more round trips", day)
 	default:
 		e.Found(redisRetention, doctor.Pass, s.name, "", "released keys don't pile up; if an older client or one with a narrow ACL shares them, set retention=day, so that its tokens increase even if the server's clock is set back")
 	}

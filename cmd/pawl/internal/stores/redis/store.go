@@ -29,10 +29,14 @@ func Store() doctor.Store {
 		Full:    struct{ Words, Setting string }{"max number of clients", "maxclients"},
 		Denials: map[string]string{
 			"NOAUTH":    "put the password in a file, and pass that file with --password-file or PAWL_PASSWORD_FILE",
-			"WRONGPASS": "", "NOPERM": "", "ERR invalid password": "", "ERR AUTH": "", "unauthenticated": "",
+			"WRONGPASS": wrongPasswordAdvice, "ERR invalid password": wrongPasswordAdvice,
+			"NOPERM": "", "ERR AUTH": "", "unauthenticated": "",
 		},
 	}
 }
+
+const wrongPasswordAdvice = "check the user name in the URL, and the password, which comes from the first of " +
+	"--password-file, --password-command, the URL and PAWL_PASSWORD"
 
 type exam struct{ *doctor.Exam }
 
