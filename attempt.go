@@ -37,7 +37,9 @@ func (w *waiter) attempt() (attemptResult, error) {
 		return attemptResult{}, err
 	}
 	queued, outage := turn.Waited()
-	w.answer.since += queued - outage // time in which the store served other attempts is no outage
+	// The waiter gives up after an outage of a certain length. Don't count the time that it spent
+	// waiting for its turn while the store was responding to other attempts.
+	w.answer.since += queued - outage
 	claim := w.claim
 	claim.Block = w.queue.block(w)
 	w.attempts++

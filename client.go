@@ -57,7 +57,7 @@ type shared struct {
 	closing atomic.Bool     // Close was called
 	closed  context.Context // ends when Close is called
 	close   context.CancelFunc
-	busy    atomic.Int64  // counts running acquires and background tasks, plus 1 until Close has released all leases
+	busy    atomic.Int64  // number of running acquires and background tasks. It starts at 1, which Close subtracts after it has released all leases
 	idle    chan struct{} // signalled when busy reaches 0
 }
 
@@ -250,7 +250,7 @@ func (c *Client) end() {
 	if c.busy.Add(-1) == 0 {
 		select {
 		case c.idle <- struct{}{}:
-		default: // already signalled: work that began after Close brought busy to 0 a second time
+		default: // idle already holds a signal: busy has reached 0 before, and more work ran after Close
 		}
 	}
 }

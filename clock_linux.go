@@ -15,10 +15,10 @@ import (
 // bubble's fake time therefore leaves their difference unchanged, and does not count as a
 // suspension.
 //
-// Reading those clocks takes system calls, and acquiring a lock reads the time several times, so
-// the result is cached. A suspension also changes the offset between the wall clock and the
-// monotonic clock, both of which time.Now reads anyway. The cached result is used while that offset
-// is unchanged.
+// The result is cached, because reading those clocks takes system calls, and an acquire reads the
+// time several times. To notice a suspension cheaply, Slept watches the offset between the wall
+// clock and the monotonic clock, which time.Now reads anyway. A suspension changes that offset, so
+// the cached result is valid while the offset stays the same.
 type realClock struct {
 	start time.Time     // when the clock was made
 	base  time.Duration // CLOCK_BOOTTIME minus CLOCK_MONOTONIC at start

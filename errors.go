@@ -83,8 +83,8 @@ func (c *Client) fail(op, key string, err error) error {
 	return &Error{Op: op, Key: key, Backend: c.traits.Name, Err: err}
 }
 
-// join is [errors.Join], but returns a single error as it is. Callers compare their own
-// errors with ==, or look at their types.
+// join is like [errors.Join], but does not wrap the error if only one is non-nil. That error often
+// comes from the caller's own function, and callers may compare it with == or use a type assertion.
 func join(errs ...error) error {
 	var only error
 	for _, err := range errs {

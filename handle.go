@@ -131,17 +131,17 @@ func (w *waiter) resume(h handle.Handle) (*Lease, error) {
 	if !h.Now.IsZero() {
 		away = min(max(0, r.Value.Now.Sub(h.Now)), mostAway)
 	}
-	// Derive the lease's start from the current time, not from when the renewal was sent. The store
-	// may have read its clock just before it responded. Subtracting the elapsed time from the sending
-	// time would then give too early a start, and a Once period would expire too early.
+	// The lease began h.Age + away before the store executed this renewal. The store may have done so
+	// just before it responded, so count back from now. Counting back from when the renewal was sent
+	// would give too early a start, and the period of a Once would expire too early.
 	l.token, l.began = h.Token, c.now().At-h.Age-away
 	return l, nil
 }
 
-// longestAway returns an upper bound on how much of a Once period or MinHold has elapsed since h
-// was created. Grant timestamps may come from a wall clock that was set forward, so it asks the
-// store for the claim's age. If the store does not respond, it returns 0, and the period expires
-// late.
+// longestAway returns an upper bound on the time since h was created. resume measures that time
+// with the store's timestamps, which overstate it if the store's wall clock was set forward. A Once
+// period or MinHold would then expire early, so longestAway asks the store for the claim's age as a
+// cross-check. If the store does not respond, it returns 0, and the period expires late.
 func (c *Client) longestAway(ctx context.Context, h handle.Handle) time.Duration {
 	if h.Every <= 0 && c.opts.MinHold <= h.Age {
 		return never

@@ -41,17 +41,18 @@ type queues struct {
 // A place holds a waiter's state in its client's queue.
 type place struct {
 	queue  *queue
-	from   time.Duration // a lease of this client counts as having blocked the waiter if it began at or after this time
-	behind *Lease        // the lease that it waited for before it became the head; nil if none
+	from   time.Duration // only a lease that began at or after this time counts as having blocked the waiter: see inTheWay
+	behind *Lease        // this client's lease that blocked the waiter before it became the head, or nil
 	turn   chan struct{} // closed by the goroutine that takes the waiter out of the queue
 	handed *Lease        // valid once turn is closed: the lease that was handed over, if any
 	failed error         // valid once turn is closed: why the wait failed. If handed and failed are nil, the waiter is now the head
 }
 
 // handsOver reports whether acquires of l wait in the client's queue, where one goroutine can hand
-// the lock over to the next. A lock with a MinHold does not, because its key stays locked after a
-// release, for this client too. Nor does a lock that is renewed manually, because its caller needs
-// a full TTL, not the remainder of the previous lease.
+// the lock over to the next. Two kinds of exclusive lock can't be handed over:
+//   - With a MinHold, the key must stay locked after a release, even for this client.
+//   - With manual renewal, the next holder needs a full TTL, but would inherit only the rest of the
+//     previous lease.
 //
 // If the store can't reserve blocks of tokens, each lease needs its own grant. The client's queue
 // is still used, so that only one goroutine at a time waits in the store's queue.
@@ -133,13 +134,15 @@ func (q *queue) change(f func()) {
 	q.advance()
 }
 
-// askAfter is the age of a lease at which the first waiter stops waiting for a hand-over, and sends
-// its own request. The store may know something that the holder does not: the lock may have been
-// force-released, or it may be another client's turn.
+// askAfter is the age of a lease up to which the first waiter waits for a hand-over. After that it
+// sends its own request, because only the store knows whether the lock was force-released, or
+// whether another client is waiting for its turn.
 const askAfter = 100 * time.Millisecond
 
-// advance makes the first waiter the head, unless there is one, or the lease may be handed
-// over soon. It is called with mu held.
+// advance makes the first waiter the head, so that it contacts the store, unless the queue already
+// has a head. If this client's lease is younger than askAfter, advance sets a timer instead,
+// because a hand-over may come first. It also deletes a queue that is no longer used. It is called
+// with mu held.
 func (q *queue) advance() {
 	switch {
 	case q.head != nil:
@@ -148,8 +151,8 @@ func (q *queue) advance() {
 			delete(q.byKey, q.key)
 		}
 	case q.lease == nil || !q.watched && q.age() >= askAfter:
-		// The new head inherits any ongoing store outage, but counts only the part of it since its
-		// own Acquire began.
+		// If the store is failing, the new head takes over the last error. Its own outage timeout
+		// counts from the start of its Acquire at the earliest.
 		w := q.waiters[0]
 		q.head, q.waiters = w, slices.Delete(q.waiters, 0, 1)
 		w.answer, w.behind = q.answer, q.inTheWay(w)
@@ -194,9 +197,10 @@ func (q *queue) give(l *Lease, now term.Instant) {
 	q.head, q.lease, q.last, q.since, q.answer = nil, l, l, now.At, answer{}
 }
 
-// resign records that head has given up. It does nothing if head got a lease. If the store has been
-// failing for a TTL, waiters that were queued during the whole outage fail with the same error, so
-// that they don't each wait out another TTL in turn.
+// resign records that head has given up. It does nothing if head got a lease.
+//
+// If the store has been failing for a TTL, resign also fails every waiter that has been queued
+// since the outage began. Otherwise each would become the head in turn, and retry for another TTL.
 func (q *queue) resign(head *waiter) {
 	q.change(func() {
 		if q.head != head {
@@ -233,8 +237,8 @@ func (q *queue) taken() (taken bool) {
 	return taken
 }
 
-// inTheWay returns the lease of this client that w waits for, or has waited for, or nil.
-// It is called with mu held.
+// inTheWay returns this client's most recent lease on the key, if that lease blocks w or has
+// blocked it. Otherwise it returns nil. It is called with mu held.
 func (q *queue) inTheWay(w *waiter) *Lease {
 	if q.last == nil || q.last.began < w.from {
 		return nil
@@ -273,10 +277,17 @@ func (l *Lease) held(place int) *HeldError {
 	}
 }
 
-// handOver releases the current lease of k, and passes k to the first waiter in the queue. It
-// returns nil if nobody waits, or if the claim must be released in the store: someone has requested
-// its release, it was downgraded, its tokens are used up, or an unanswered attempt may still reach
-// the store. It is called with k.mu held. Call wake after unlocking.
+// handOver ends the current lease of k, and gives the claim to the first waiter in the queue,
+// without a request to the store. It is called with k.mu held. The caller must call wake after
+// unlocking, which wakes that waiter.
+//
+// handOver returns nil, and changes nothing, if no waiter can take the claim, or if the claim must
+// be released in the store instead. That is the case if:
+//   - the lease has too little time left, or the client is closed;
+//   - someone has asked the holder to release the lock;
+//   - the claim was downgraded, and is no longer exclusive;
+//   - all tokens that were reserved with the grant have been used;
+//   - an acquire request that got no response may still reach the store.
 func (q *queue) handOver(k *claim, now term.Instant) (wake func()) {
 	c, l := k.client, k.lease
 	left := k.Grant.Token + uint64(max(k.Grant.Block, 1)) - 1 - l.token // tokens left in the block
@@ -295,7 +306,9 @@ func (q *queue) handOver(k *claim, now term.Instant) (wake func()) {
 	}
 	w := q.waiters[i]
 	q.waiters = slices.Delete(q.waiters, i, i+1)
-	useUp := uint64(len(q.waiters)) >= left-1 // the queued waiters will use up the block, even if the releasing goroutine does not queue again
+	// useUp is true if the queued waiters will use all remaining tokens, even if the releasing
+	// goroutine does not queue again. That goroutine then yields to the new holder.
+	useUp := uint64(len(q.waiters)) >= left-1
 	l.end(ErrReleased)
 	k.term = t
 	w.handed = k.lend(w, l.token+1, now.At)

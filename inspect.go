@@ -228,7 +228,9 @@ func (c *Client) ForceRelease(ctx context.Context, key, holder, why string) erro
 func (c *Client) revoke(ctx context.Context, key, holder string, n Notice) error {
 	r, _ := workers.Ask(ctx, c.workers, lookTimeout, func(ctx context.Context) (struct{}, error) {
 		if _, ours := driver.ParseID(holder); !ours {
-			// This request is sent only once, so let a read replace a closed idle connection first.
+			// A request about another program's holder is never retried, so it would fail on a connection
+			// that was closed while idle. Send a harmless read first, which makes the pool replace such a
+			// connection.
 			_, _ = c.backend.Inspect(ctx, key, 1)
 		}
 		return struct{}{}, retry.RevokeIfDisconnected(ctx, c.backend, key, holder, n)

@@ -72,8 +72,10 @@ func (kp *keeper) run() {
 		case due && k.renewBy == 0:
 			k.renewBy = never
 			kp.enqueue(k, k.Grant.Home)
-		case k.renewBy != 0 && now.At >= k.renewBy: // a retry is due: free the renewal's slot (see renewalsAtOnce) here, because its own timeout fires late after a system suspend
+		case k.renewBy != 0 && now.At >= k.renewBy:
 			k.renewBy = never
+			// The renewal in flight is overdue, and must free its slot for a retry (see renewalsAtOnce).
+			// It has its own timer for that, but timers fire late after a system suspend.
 			k.endTurn()
 		}
 		kp.schedule(k)
@@ -105,7 +107,9 @@ func (kp *keeper) arm() {
 	}
 	first, now := kp.claims[0], kp.shared.now().At
 	wait := min(max(0, first.due-now), max(glance, first.client.opts.TTL/30))
-	kp.at = min(now+wait, first.due) // at most first.due, or each call of arm would fire the timer again while first is overdue
+	// If first is overdue, record its due time instead of now. The check above then stops later calls
+	// from resetting the timer again and again.
+	kp.at = min(now+wait, first.due)
 	if kp.timer == nil {
 		kp.timer = time.AfterFunc(wait, kp.run)
 		return
@@ -145,9 +149,10 @@ func (kp *keeper) enqueue(k *claim, home string) {
 	kp.shared.workers.Start(func() { kp.renew(k, home) })
 }
 
-// renew sends the renewal of k, if it is still due. The renewal gives up its slot when the response
-// arrives, when a retry is due, or when the lease ends, so a backend that never returns can't
-// occupy the slot forever. A retry does not cancel the request, because the store may only be slow.
+// renew sends the renewal of k, if it is still due. The renewal frees its slot (see renewalsAtOnce)
+// when the response arrives, when a retry is due, or when the lease ends. A backend that never
+// returns therefore can't occupy the slot forever. When a retry is sent, the first request stays in
+// flight, because a slow response would still renew the lease.
 func (kp *keeper) renew(k *claim, home string) {
 	k.mu.Lock()
 	now := kp.shared.now()

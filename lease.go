@@ -27,7 +27,7 @@ type Lease struct {
 
 	smaller atomic.Pointer[Lock] // the lock that it was downgraded to, or nil; written with claim.mu held
 
-	used  bool                    // guarded by claim.mu: the lease was returned to the caller, so MinHold or a Once period applies to its release; freeAtOnce clears it
+	used  bool                    // guarded by claim.mu: the caller has received the lease. Only then does MinHold or a Once period keep the key locked after a release. See freeAtOnce
 	cause error                   // guarded by claim.mu: why the lease ended; nil while it is held
 	over  time.Duration           // guarded by claim.mu: when the lease ended; the maximum Duration (never) while it is held
 	under map[any]func(why error) // guarded by claim.mu: cancel functions of the contexts and nested leases that depend on this lease
@@ -52,9 +52,11 @@ type claim struct {
 	asked        chan struct{} // guarded by mu: closed when someone asks the holder to release the lock; created by Revoked
 	notice       *Notice       // guarded by mu: the latest notice that asks the holder to release the lock
 
-	// renewBy is when the renewal in flight must give up its concurrency slot (see renewalsAtOnce). It
-	// is 0 if no renewal is queued or in flight. It is the maximum Duration (never) while the renewal
-	// is waiting for a slot, or is giving its slot up. Guarded by mu.
+	// renewBy tracks the background renewal, which needs one of the keeper's slots (see
+	// renewalsAtOnce). It is guarded by mu, and its value is:
+	//   - 0 if no renewal is queued or in flight;
+	//   - the maximum Duration (never) while the renewal waits for a slot, or is giving its slot up;
+	//   - otherwise the time at which the renewal in flight must give its slot up.
 	renewBy time.Duration
 
 	renewals []*context.CancelFunc // guarded by mu: cancel the renewals under way
@@ -145,8 +147,9 @@ func (l *Lease) Context(ctx context.Context) context.Context {
 	return inner
 }
 
-// endWith registers the callback end, to be called when l ends. x is its key in l.under. If l has
-// already ended, the callback runs immediately. endWith is called with claim.mu held.
+// endWith registers the callback end, to be called when l ends. The callback is stored in l.under
+// with the map key x, so that it can be removed again. If l has already ended, the callback runs
+// immediately. endWith is called with claim.mu held.
 func (l *Lease) endWith(x any, end func(why error)) {
 	if l.cause != nil {
 		end(l.cause)
@@ -233,7 +236,7 @@ func (l *Lease) Check(d time.Duration) error {
 	return nil
 }
 
-// look ends the lease if its time is over, and reports whether a renewal is due. It is
+// look marks the lease as lost if it has expired, and reports whether a renewal is due. It is
 // called with mu held.
 func (k *claim) look(now term.Instant) (renew bool) {
 	renew = k.term.Due(now)

@@ -126,9 +126,10 @@ func (l *Lock) acquire(ctx context.Context, wait bool, multi *multiStep) (*Lease
 	})
 }
 
-// within reports whether ctx derives from a live lease on l's key (inside), and whether waiting for
-// l under that lease would deadlock (stuck). It would if either the lease or l is exclusive, unless
-// l is re-entrant and the lease is exclusive.
+// within checks whether the caller already holds l's key. inside is true if ctx derives from a live
+// lease on that key. stuck is true if waiting for l would then deadlock, which is the case if that
+// lease or l is exclusive. The exception is a re-entrant l under an exclusive lease, which need not
+// wait.
 func (l *Lock) within(ctx context.Context) (inside, stuck bool) {
 	for at := range l.around(ctx) {
 		if at.Valid() {
@@ -172,8 +173,8 @@ func (l *Lock) claim(wait bool) driver.Claim {
 // released.
 func (l *Lock) minHold() time.Duration { return max(l.client.opts.MinHold, l.every) }
 
-// ttl returns the TTL to request for a claim on l, where passed is the time since the grant. For a
-// Once it is never shorter than the rest of the period.
+// ttl returns the TTL to request for a claim on l. The argument passed is the time since the grant.
+// For a Once, the TTL covers at least the rest of the period.
 func (l *Lock) ttl(passed time.Duration) time.Duration {
 	o := &l.client.opts
 	return max(o.TTL, l.every-passed) + o.Grace
@@ -182,13 +183,14 @@ func (l *Lock) ttl(passed time.Duration) time.Duration {
 // reliable returns how long the holder can rely on a claim on l, given the TTL that it asked for
 // and the TTL that the store granted.
 //
-// During a Once period, each renewal requests a shorter TTL than the one before. Any extra time
-// that the store granted, for example by rounding up, is unreliable, because the next renewal
-// removes it.
+// That is normally the granted TTL. A Once is different, because each of its renewals requests only
+// the rest of the period. If the store granted more than was asked, for example by rounding up, the
+// next renewal takes that extra time away, so the holder relies only on what it asked for.
 //
-// After Resume, the end of the period is only an estimate, and a delayed renewal by the previous
-// holder may set an earlier expiry. That renewal may also omit this client's Options.Grace. No
-// renewal requests less than Options.TTL, however, so the lease relies on only that much.
+// A resumed lease relies on even less. A delayed renewal from the previous holder may still reach
+// the store, and set an earlier expiry: that holder has its own estimate of when the period ends,
+// and may not use this client's Options.Grace. But no renewal requests less than Options.TTL, so
+// the lease can rely on that much.
 func (l *Lock) reliable(asked, granted time.Duration) time.Duration {
 	o := &l.client.opts
 	switch {

@@ -83,8 +83,8 @@ func (o *Once) Do(ctx context.Context, f func(ctx context.Context, lease *Lease)
 // first and when the period expires. Waiters are not queued, so any of them may be next.
 func (o *Once) Lock() *Lock { return o.lock }
 
-// freeAtOnce lets the release of l free the key at once, even with a MinHold or in the
-// period of a Once.
+// freeAtOnce makes the release of l free the key immediately, ignoring MinHold and the period of a
+// Once.
 func (l *Lease) freeAtOnce() {
 	l.claim.mu.Lock()
 	defer l.claim.mu.Unlock()

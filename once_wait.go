@@ -12,8 +12,8 @@ import (
 // like another machine's run. Instead it calls Acquire, which keeps its ID, with the limits of a
 // [ctxvalue.OnceWait].
 
-// leftForHolder returns how much longer the OnceWait limits let w wait for the current holder. It
-// does not consider the context's deadline.
+// leftForHolder returns how much longer w may wait for the current holder under "pawl once". For
+// any other caller there is no limit. The context's deadline is checked separately.
 func (w *waiter) leftForHolder() time.Duration {
 	limits, ok := ctxvalue.OnceWaitOf(w.ctx)
 	if !ok {
@@ -35,8 +35,8 @@ func (w *waiter) skipPeriod() error {
 	return w.endHeld()
 }
 
-// endHeld returns the error of a call that does not wait for the holder. Its last attempt has left
-// no trace in the store.
+// endHeld ends a call that found the key held and does not wait, and returns its [*HeldError]. The
+// last attempt stored nothing, so it needs no withdrawal.
 func (w *waiter) endHeld() error {
 	if w.hasUnansweredAttempt() {
 		w.withdraw() // an earlier attempt may be in the store, or still arrive

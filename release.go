@@ -74,7 +74,9 @@ func (l *Lease) Release(ctx context.Context) error {
 	return k.endRelease(claim, now.At, c.release(ctx, claim, end))
 }
 
-// endRelease notes the outcome of a release that began at sent.
+// endRelease records err, the result of a release that began at the time sent, and returns the
+// error for the caller. If the store has not confirmed the release, endRelease retries it in the
+// background.
 func (k *claim) endRelease(claim driver.Claim, sent time.Duration, err error) error {
 	c := k.client
 	now := c.now().At
@@ -103,8 +105,10 @@ func (k *claim) endRelease(claim driver.Claim, sent time.Duration, err error) er
 			if end > c.now().At {
 				err = c.release(context.Background(), claim, end) // the caller already knows that the outcome is unknown
 			}
+			// A permission error may be temporary, so retry every second until the claim expires. Close
+			// interrupts the sleep, and so does not wait for these retries.
 			for retry.Denied(err) && c.now().At+time.Second < end && sleep(c.closed, time.Second) == nil {
-				err = c.release(context.Background(), claim, end) // a permission error may be temporary, so retry until the claim expires, but don't make Close wait for that
+				err = c.release(context.Background(), claim, end)
 			}
 			c.releaseAgain(claim, sent, late, err)
 		})
@@ -115,10 +119,12 @@ func (k *claim) endRelease(claim driver.Claim, sent time.Duration, err error) er
 	return err
 }
 
-// releaseAgain releases a claim once more in the background, if an unanswered acquire attempt could
-// arrive after the first release and lock the key again. Such an attempt can reach the store until
-// the time late. sent and err are the start time and the result of the first release. A release
-// with a Keep is not repeated.
+// releaseAgain guards against an acquire request that got no response, and is still on its way. If
+// that request reaches the store after the release, it locks the key again. It can arrive until the
+// time late, so releaseAgain releases the claim once more after that, in the background.
+//
+// The arguments sent and err are the start time and the result of the first release. A release with
+// a Keep is not repeated.
 func (c *Client) releaseAgain(claim driver.Claim, sent, late time.Duration, err error) {
 	if err != nil && !errors.Is(err, driver.ErrLost) {
 		sent = c.now().At // count from now, so that an unresponsive store does not keep Close waiting
@@ -170,9 +176,9 @@ func (k *claim) endClosed() error {
 	return c.fail("release", claim.Key, err)
 }
 
-// kept returns the claim to send in a release. If the lease was used, Keep is set so that the key
-// stays locked until MinHold, or the period of a Once, has elapsed since the grant. It is called
-// with mu held.
+// kept returns the claim to send in a release. Its Keep is the rest of MinHold, or of the period of
+// a Once, so that the key stays locked for that long. If no work was done under the lease (see
+// Lease.used), Keep stays 0. It is called with mu held.
 func (k *claim) kept(now term.Instant) driver.Claim {
 	claim, l := k.Claim, k.lease
 	if l.used {
@@ -181,16 +187,17 @@ func (k *claim) kept(now term.Instant) driver.Claim {
 	return claim
 }
 
-// release sends the release of claim until the store confirms it, at least once, but not
-// beyond end on the client's clock. It returns nil or ErrLost if the store has decided,
-// and otherwise the last failure. If the client of the store is closed, or the store does
-// not permit it, release gives up at once.
+// release sends a release request for claim, and retries until the store confirms it, or reports
+// that the claim is lost. It then returns nil or ErrLost. If the client's clock reaches end first,
+// release returns the last error, but it always makes at least one attempt. It does not retry if
+// the store's client is closed, or if the store denies permission.
 func (c *Client) release(ctx context.Context, claim driver.Claim, end time.Duration) error {
 	ctx = context.WithoutCancel(ctx)
 	doubt, patience := false, min(c.opts.TTL/6, 2*time.Second)
 	for next := 10 * time.Millisecond; ; next = min(2*next, time.Second) {
-		// Don't wait past end, except to give one attempt enough time. The timeout is capped even
-		// for long TTLs, because a lost request needs a prompt retry whatever the TTL is.
+		// An attempt normally times out at end or sooner, but always gets at least 50ms. The other
+		// limit, patience, is a few seconds at most even for a long TTL, so that a lost request is
+		// retried promptly.
 		timeout := max(50*time.Millisecond, min(patience, end-c.now().At))
 		r, _ := workers.Ask(ctx, c.workers, timeout, func(ctx context.Context) (struct{}, error) { return struct{}{}, c.backend.Release(ctx, claim) })
 		err := r.Err
@@ -201,7 +208,7 @@ func (c *Client) release(ctx context.Context, claim driver.Claim, end time.Durat
 			return err
 		}
 		doubt = doubt || unknown(err)
-		if c.now().At >= c.at(r.Deadline) { // the store may be slow
+		if c.now().At >= c.at(r.Deadline) { // the attempt timed out: give the next one longer, in case the store is only slow
 			patience = min(2*timeout, releaseTimeout)
 		}
 		_ = sleep(context.Background(), next)

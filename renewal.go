@@ -55,10 +55,9 @@ func (l *Lease) restart(ctx context.Context, op string, send restarter) error {
 // errTold marks a renewal failure that has already been reported to the observer.
 var errTold = errors.New("overdue")
 
-// renew sends one background renewal. The argument overdue is a context that expires when the
-// response counts as late. If it expires before the response arrives, the observer is notified
-// immediately. The request itself times out only after most of the lease, which would be too late
-// for a warning.
+// renew sends one background renewal. If the context overdue expires before the response arrives,
+// renew warns the observer, and keeps waiting. The request's own timeout, in ctx, lasts for most of
+// the lease, and a warning at that point would come too late.
 func (k *claim) renew(ctx, overdue context.Context) error {
 	return k.restart(ctx, "renew", func(ctx context.Context, claim driver.Claim) (driver.Grant, error) {
 		stop := context.AfterFunc(overdue, k.overdue)
@@ -101,7 +100,9 @@ func (k *claim) restart(ctx context.Context, op string, send restarter) error {
 	l, now := k.lease, c.now()
 	left := k.term.Left(now)
 	if err == nil && grant.Units != 0 && grant.Units < k.Units() {
-		err = handle.Outdated() // another holder of the handle downgraded the claim: our own downgrade would have updated k first
+		// The store has a smaller claim than we do. Our own Downgrade shrinks k before it sends
+		// anything, so another process with the same handle must have downgraded it.
+		err = handle.Outdated()
 	}
 	switch {
 	case errors.Is(err, driver.ErrLost):
@@ -119,7 +120,9 @@ func (k *claim) restart(ctx context.Context, op string, send restarter) error {
 		}
 		grant.Token, grant.Block = k.Grant.Token, k.Grant.Block // a renewal never changes them
 		if sent.At < k.term.Sent().At {
-			grant.Now = k.Grant.Now // out-of-order response: keep the latest renewal's store time, which Detach puts in the handle
+			// A later renewal has already been answered. Keep the store time from that one, because
+			// Detach copies it into the handle.
+			grant.Now = k.Grant.Now
 		}
 		k.Grant = grant
 		c.keeper.schedule(k)
@@ -146,9 +149,10 @@ func (k *claim) restart(ctx context.Context, op string, send restarter) error {
 	return l.cause
 }
 
-// tooLate handles a renewal that succeeded after the lease was lost. The lease is not revived. The
-// claim is withdrawn from the store, but only at the time when it would have expired without this
-// renewal, including Grace. Close does not wait for that time. It is called with mu held.
+// tooLate handles a renewal that succeeded after the lease was lost. The lease is not revived, but
+// the renewal has extended the claim in the store, so tooLate withdraws the claim. The holder's
+// work may still be stopping, so it first waits until the claim would have expired without this
+// renewal, including Grace. Close does not wait for that withdrawal. It is called with mu held.
 func (k *claim) tooLate(now term.Instant) {
 	if k.lost != nil && !k.gone {
 		end, claim := k.term.Deadline()+k.client.opts.Grace, k.kept(now)

@@ -12,10 +12,12 @@ import (
 // finalTryMargin, plus two round trips, is how long before its deadline a waiter makes its final attempt.
 const finalTryMargin = 20 * time.Millisecond
 
-// wait returns when another attempt may succeed. It returns after a third of the TTL at the latest,
-// because only attempts keep the claim's position in the store's queue. It also returns once shortly
-// before the caller's deadline, because no wake-up arrives if another program frees the key or a
-// notification is lost. roundTrip is how long the last attempt took.
+// wait sleeps until the backend signals that another attempt may succeed. roundTrip is how long the
+// last attempt took. wait also returns without a signal in two cases:
+//   - After a third of the TTL, because the claim loses its position in the store's queue unless
+//     the waiter keeps sending attempts.
+//   - Once, shortly before the caller's deadline, for a final attempt. The key may be free although
+//     no signal came, because another program released it or the notification was lost.
 func (w *waiter) wait(roundTrip time.Duration) error {
 	c, claim, held := w.lock.client, w.claim, w.answer.held
 	w.reportWaiting(held)

@@ -198,7 +198,7 @@ func (w *waiter) recordFailure(err error, failingSince time.Duration) time.Durat
 		since = failingSince
 	}
 	if retry.Outwait(w.ctx, err) {
-		since = w.lock.client.now().At // the store has responded that it needs more time, which is no outage
+		since = w.lock.client.now().At // restart the outage timeout: the store is up, and has asked for more time
 	}
 	w.queue.hear(w, answer{trouble: err, since: since, denied: w.answer.denied || firstDenial})
 	w.failures++

@@ -76,8 +76,9 @@ func (c *Client) withdraw(claim driver.Claim, mayArriveUntil time.Duration) {
 	}
 }
 
-// mayFollow reports whether an unanswered acquire attempt may reach the store after a release. It
-// uses the release's send time, because the response may arrive long after the store executed it.
+// mayFollow reports whether an acquire attempt that got no response may reach the store after a
+// release that was sent at releaseSent. The store may have executed the release right away, and
+// responded much later, so the time of the response proves nothing.
 func mayFollow(mayArriveUntil, releaseSent time.Duration) bool {
 	return mayArriveUntil > 0 && releaseSent < mayArriveUntil+lateSlack
 }

@@ -143,6 +143,12 @@ type Backend interface {
 }
 
 // A Claim is a request for a share of a key, or for all of it.
+//
+// Floor has two uses. A quorum needs both, to make its nodes agree on one token:
+//   - In Acquire, Floor is the token that the caller proposes. The store compares it with its own
+//     clock, in Unix microseconds, and ignores a proposal that is more than 1s ahead.
+//   - In Renew, the store raises the key's token counter to Floor, so that later grants get higher
+//     tokens.
 type Claim struct {
 	Key      string        // any non-empty UTF-8 string up to [MaxKey] bytes; distinct keys are distinct locks
 	ID       string        // made by an [Identity] before any I/O, for this key alone; never used again once its release was sent
@@ -153,21 +159,21 @@ type Claim struct {
 	Keep     time.Duration // for Release: how much longer the key stays locked after the release
 	Queue    bool          // wait in the queue if there is no room
 	Block    int           // number of consecutive tokens to reserve; 0 counts as 1. The store keeps the first as the claim's token
-	Floor    uint64        // in Acquire, a proposed token, ignored if it is over 1s ahead of the store's clock in Unix microseconds; in Renew, a minimum for the key's token counter
+	Floor    uint64        // a lower bound for tokens, or 0: see the comment on Claim
 	Grant    Grant         // the last grant, for Renew and Release
 
-	Downgrade bool // for Acquire, where [Traits].Downgrade is set: make the granted claim smaller
+	Downgrade bool // asks Acquire to shrink a claim that is already granted; needs [Traits].Downgrade
 
-	// Persist means that the claim must survive a reboot of the machine that sends the request,
-	// because its holder is another process, or because it locks the period of a pawl.Once. The
-	// reboot matters only to a store on that machine. A quorum also takes Persist to mean that
-	// another process may release the claim. Once an Acquire or Renew has set Persist, it stays set
-	// for the life of the claim.
+	// Persist means that the claim must survive a reboot of the machine that sends the request. It is
+	// set if the holder is another process, and for the period of a pawl.Once. Only a store on that
+	// same machine is affected by the reboot. A quorum reads the flag differently: another process
+	// may release the claim. Once an Acquire or Renew has set Persist, it stays set for the life of
+	// the claim.
 	Persist bool
 
-	// Local means that the holder of a claim with Persist runs on the machine that sends the
-	// request. After a reboot nobody is working under the claim, so a store may expire it by the
-	// wall clock. After one Acquire or Renew without Local, the claim is never local again.
+	// Local qualifies Persist: it says that the holder runs on the machine that sends the request. A
+	// reboot kills that holder, so afterwards a store may safely expire the claim by the wall clock.
+	// A single Acquire or Renew without Local clears the flag for the rest of the claim's life.
 	Local bool
 }
 
@@ -203,15 +209,15 @@ func (c Claim) Units() int {
 type Grant struct {
 	Token  uint64        // at most MaxToken, and greater than every token granted before on the key; Token to Token+Block-1 belong to this grant
 	Block  int           // number of tokens reserved; 1 if the store can't reserve several
-	TTL    time.Duration // how long the store keeps the claim, counted from sending the request, not from the response; a renewal that requests this TTL must not make the claim expire sooner
+	TTL    time.Duration // how long the store keeps the claim, counted from when the request was sent. Renewing with this TTL must never shorten the claim
 	Holder string        // the claim's ID as Inspect shows it
 	Ref    string        // opaque to the core: what the backend needs to find the grant again
 	Now    time.Time     // the store's clock when it granted
-	Home   string        // the server that has the claim, if the store has several that fail independently; otherwise empty
+	Home   string        // which server has the claim, in a store whose servers fail independently; otherwise empty
 	Notice *Notice       // the message that a Revoke left for the holder, or nil
 
-	// Units is the claim's current size in the store, if the request carried the larger
-	// [Claim.Units] from before a downgrade. Otherwise it is 0.
+	// Units is normally 0. If the claim was downgraded, but the request still carried its old, larger
+	// size, Units is the claim's current size in the store (see [Claim.Units]).
 	Units int
 }
 
@@ -244,8 +250,8 @@ type State struct {
 	Notices []Notice // revocations that the store still remembers, newest last
 }
 
-// Traits are what a backend promises. The conformance suite tests each that is
-// claimed, in its subtests Fencing, Durability, Fairness, Counting, Blocks,
+// Traits describe a backend's guarantees and limits. The conformance suite tests each guarantee
+// that a backend declares, in its subtests Fencing, Durability, Fairness, Counting, Blocks,
 // Downgrade and Traits.
 type Traits struct {
 	Name     string        // the store's name in errors: "redis", "memory"
@@ -260,13 +266,13 @@ type Traits struct {
 
 	Downgrade bool // a granted claim can shrink atomically, without being released: see [Backend.Acquire]
 
-	// ConcurrentAttempts is how many calls of Acquire one client should have under way. Further
-	// callers wait in the client, before their timeouts begin. Claims that have a place in the
-	// queue don't count. 0 means no limit.
+	// ConcurrentAttempts is how many Acquire calls one client should have in flight. Further calls
+	// wait in the client, and their request timeouts start only when they are sent. Calls for a claim
+	// that is already in the store's queue are exempt. 0 means no limit.
 	ConcurrentAttempts int
 
-	// BatchesByKey says that concurrent calls of Acquire for one key share their requests to the
-	// store. Then they count as one of the ConcurrentAttempts.
+	// BatchesByKey says that the backend merges concurrent Acquire calls for one key into shared
+	// requests. All those calls together count as one towards ConcurrentAttempts.
 	BatchesByKey bool
 
 	// MaxTTLHint names the setting that limits MaxTTL, and says what to do about it. Errors for a
@@ -287,13 +293,13 @@ func (t Traits) TooLong(field, why string) error {
 	return &FieldError{field, why}
 }
 
-// Facts are what a server says about itself. They show whether it is independent of other
-// servers. Unknown facts are empty.
+// Facts are what a server reports about itself. A quorum uses them to check that its nodes are
+// independent servers. A field is empty if the server does not report it.
 type Facts struct {
 	Server  string // identifies the running server; a restart may change it
 	Replica bool   // the server is a replica of another one
 	Cluster bool   // it is a part of a cluster, which moves keys to other servers
-	Config  string // the first quorum configuration that the server was asked to store, see quorum.Node
+	Config  string // the quorum configuration stored on the server; the first one written stays, see quorum.Node
 }
 
 // Test for these errors with errors.Is. After any other backend error the outcome is unknown. An
@@ -443,8 +449,9 @@ func ValidateTTL(field string, d time.Duration, t Traits) error {
 	return nil
 }
 
-// Late returns an error if the caller has given up: ctx has ended, or its deadline has
-// passed. A backend calls it before it changes anything, so the error is [ErrRefused].
+// Late returns an error if the caller has given up, because ctx is cancelled or its deadline has
+// passed. The error matches [ErrRefused], which means that nothing was done, so a backend must call
+// Late before it changes anything.
 func Late(ctx context.Context) error {
 	if d, ok := ctx.Deadline(); ok && !time.Now().Before(d) {
 		return fmt.Errorf("%w: the request's deadline had already passed", ErrRefused)

@@ -28,7 +28,7 @@ type Entry struct {
 	Kept    bool          // released with a Keep: the key stays locked until Expires
 	Expires time.Duration // on the clock of [Instant]
 	Since   time.Duration // when the claim was granted or, for a waiter, when it joined the queue
-	Foreign bool          // a lock of a program other than pawl: it has no token, and is reported as never expiring if it has no TTL
+	Foreign bool          // another program's lock. It has no token, and if it has no TTL, Inspect shows it as never expiring
 }
 
 // A LeftNotice is a stored [Notice], to be delivered to the holder of the claim ID.
@@ -160,7 +160,7 @@ func (l *Line) Revoke(id string, n Notice, now Instant) error {
 	return nil
 }
 
-// Inspect tells who holds and who waits. See [Backend.Inspect].
+// Inspect returns the holders and the waiters. See [Backend.Inspect].
 func (l *Line) Inspect(limit int, now Instant) State {
 	l.Expire(now)
 	s := State{Last: l.Last}
@@ -220,7 +220,7 @@ func (l *Line) room(i int) bool {
 	return units+int64(c.Weight) <= int64(c.Capacity)
 }
 
-// grant gives e its token. Tokens are made nowhere else.
+// grant marks e as held, and gives it its token. No other method creates tokens.
 //
 // Normally the token is the next number, or the wall clock in microseconds if that is higher, so
 // that tokens keep increasing even if the counter is lost.
@@ -300,7 +300,8 @@ func (e *Entry) holder(now Instant) Holder {
 	return h
 }
 
-// ended reports whether the line knows that id was granted and is not any more.
+// ended reports whether the claim id, which is not in the line, is known to have held the key
+// earlier. The line remembers only the latest grant, and forced releases.
 func (l *Line) ended(id string) bool {
 	n := l.notice(id)
 	return l.LastID == id || n != nil && n.Force

@@ -18,8 +18,9 @@ import (
 // holders and waiters), that line comes from a linearizable read.
 //
 // A grant is returned to the caller only if its key is attached to an etcd lease that this call
-// created and that no other call has requested. Any other lease may end early: its revocation may be
-// in flight, or an etcd leader that froze may revoke it on waking (see [backend.Renew]).
+// created, and that no other call has requested. Any other lease may end early, for two reasons.
+// Another call's revocation of it may be in flight. Or an etcd leader that was frozen may wake up,
+// consider the lease expired, and revoke it (see [backend.Renew]).
 //
 // [attempt.arrive] and [attempt.take] attach the key to the claim's [firstLease], which other calls
 // can share, so they check [attempt.alone] after their write. The other paths ([attempt.confirm],
@@ -47,7 +48,7 @@ func (a *attempt) arrive(ctx context.Context) (driver.Grant, error) {
 	a.holder = err == nil
 	switch {
 	case resp != nil && !resp.Succeeded:
-		return a.next(ctx, a.lineOf(lock, id, resp)) // the queue may already contain this claim, if a response was lost
+		return a.next(ctx, a.lineOf(lock, id, resp)) // continue with the queue that was read; it may contain this claim, if an earlier response was lost
 	case err != nil:
 		return driver.Grant{}, err
 	case !a.alone():
@@ -68,8 +69,9 @@ func (a *attempt) free() []clientv3.Cmp {
 }
 
 // take grants a claim that is not in the queue, on the condition that no claim was created since l
-// was read. An existing claim never increases its share of the capacity, so the condition ignores
-// changes to existing claims. Otherwise the renewals of many holders could starve a new claim.
+// was read. Changes to existing claims don't fail that condition. That is safe, because an existing
+// claim never increases its share of the capacity. It is also necessary: the renewals of many
+// holders would otherwise keep failing the write, and starve the new claim.
 func (a *attempt) take(ctx context.Context, l *line) (driver.Grant, error) {
 	lease, ttl, err := a.lease(ctx)
 	if err != nil {

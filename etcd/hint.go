@@ -12,9 +12,9 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// A hint is the queue up to one waiter, taken from a mirror (a local copy kept by a watch). A
-// watch may lag, and may silently skip events, so a hint is used only to choose which request to
-// send. The decision always comes from etcd.
+// A hint is a guess at the queue, from its front up to one waiter. It comes from a mirror, a local
+// copy that a watch keeps up to date. A watch may lag, and may silently skip events, so a hint is
+// used only to choose which request to send. The decision always comes from etcd.
 //
 // Only this file reads the contents of a hint, and it calls nothing that grants a lock.
 type hint struct{ guess line }
@@ -60,7 +60,8 @@ func (a *attempt) verify(ctx context.Context, l *line) error {
 	if i < 1 || l.entries[i-1].Held {
 		return errChanged
 	}
-	// Without an operation, a member would evaluate the conditions on its local, possibly stale state.
+	// Include a read, to make the transaction linearizable. With conditions alone, an etcd member
+	// would evaluate them on its local state, which may be stale.
 	linearizable := clientv3.OpGet(a.key, clientv3.WithCountOnly())
 	_, err := a.write(ctx, []clientv3.Cmp{unmodified(&l.entries[i-1]), unmodified(&l.entries[i])}, linearizable)
 	return err

@@ -46,8 +46,8 @@ func (m Mark) Raise(resource string, t pawl.Token) (Mark, error) {
 	return m, nil
 }
 
-// Enter performs the checks with which g's [Guard.Do] must start, and returns the context
-// to pass to the write function. It returns a [*pawl.FieldError] for invalid input, the
+// Enter is for guard implementations: call it at the start of g's [Guard.Do], and pass the context
+// that it returns to the write function. It returns a [*pawl.FieldError] for invalid input, the
 // context's cause if ctx is done, and [ErrNested] for a nested Do.
 func Enter(ctx context.Context, g Guard, resource string, token pawl.Token) (context.Context, error) {
 	if err := Validate(resource, token); err != nil {

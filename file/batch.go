@@ -97,7 +97,7 @@ func (b *backend) write(ctx context.Context, key string, c *crowd, first *reques
 // completes r first, or if ctx is done.
 func (c *crowd) awaitTurn(ctx context.Context, r *request) bool {
 	select {
-	case c.writing <- struct{}{}: // tried first, so that an uncontended release succeeds even if ctx is done
+	case c.writing <- struct{}{}: // check this before ctx, so that an uncontended release succeeds even if ctx is already done
 		return true
 	default:
 	}

@@ -187,9 +187,12 @@ func (r *recordFile) read() error {
 // the last persistent claim. Otherwise the next change would overwrite the body that the header on
 // disk still points to.
 //
-// If the system has no boot ID, every body is flushed before its header. A change that issues no
-// token and involves no persistent claim needs no final flush: each token was on disk in some
-// header before it was returned, and later headers only increase the counter.
+// If the system has no boot ID, a reboot can't be recognized from the header, so every body is
+// flushed before its header.
+//
+// A change that issues no token and involves no persistent claim needs no final flush. Losing it
+// can't make tokens go backwards: each token was on disk in some header before it was returned, and
+// later headers only increase the counter.
 func (r *recordFile) commit(h header, text []byte, sync bool) error {
 	sync = sync || h.persistent || r.header.persistent
 	if bytes.Equal(text, r.body) && !h.replaces(r.header) {
@@ -232,8 +235,9 @@ func (r *recordFile) commit(h header, text []byte, sync bool) error {
 }
 
 // replaces reports whether h must be written even though the body is unchanged. That is so if the
-// token counter has changed, or if a persistent record's clock reading is out of date: after a
-// reboot, that reading says how much of a claim's TTL had been used.
+// token counter has changed. For a persistent record, it is also so if the stored clock reading is
+// from another boot, or over a minute old. After a reboot, that reading shows how much of each
+// claim's TTL had been used.
 func (h header) replaces(old header) bool {
 	return h.last != old.last || h.persistent && (h.boot != old.boot || h.clock-old.clock >= time.Minute)
 }

@@ -19,8 +19,8 @@ type store struct {
 	sweeper *sweeper
 }
 
-// Get implements record.Objects. The request names no resourceVersion, so etcd answers it, and
-// not the cache of the API server.
+// Get implements record.Objects. The request names no resourceVersion, so the API server reads from
+// etcd, and not from its cache.
 func (s *store) Get(ctx context.Context, key string) (record.Object, error) {
 	name := leaseName(key)
 	a, err := send(ctx, s.api.locks, http.MethodGet, s.api.leases()+"/"+name, nil)

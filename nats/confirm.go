@@ -27,9 +27,9 @@ const anyRecords = "*.pawl."
 // majority, so Confirm writes to another subject, on the condition that the record has the given
 // version. The record itself is unchanged, so the holder's next swap does not fail.
 //
-// While a conditional write is in flight, the leader rejects other writes whose condition names
-// the same subject, compared as a string. Confirm spells the subject with a wildcard, so that it
-// does not conflict with a concurrent swap.
+// While a conditional write is in flight, the leader rejects any other write whose condition names
+// the same subject. It compares the subjects as strings. Confirm therefore names the record's
+// subject with a wildcard (see anyRecords), so that it does not make a concurrent swap fail.
 func (s *store) Confirm(ctx context.Context, key, version string) (_ bool, err error) {
 	if s.last.Load().CachedInfo().Config.Replicas < 2 {
 		return true, nil

@@ -58,9 +58,11 @@ func Traits() driver.Traits {
 	}
 }
 
-// A store implements record.Store. NATS can't reject a write that arrives after its deadline, so a
-// write carries its deadline in a header, and the server timestamps it on arrival. A client that reads
-// a late write deletes it. The previous message, which the bucket retains, is then the record again.
+// A store implements record.Store.
+//
+// NATS can't reject a write that arrives after its deadline, so readers do that. Each write carries
+// its deadline in a header, and the server timestamps it on arrival. A client that reads a late
+// write deletes it. The bucket still has the previous message, which then becomes the record again.
 type store struct {
 	Options
 	nc   *nats.Conn
@@ -113,7 +115,8 @@ func (s *store) load(ctx context.Context, key string, get reader) (r record.Reco
 			return r, err
 		}
 	}
-	ctx, done := s.guard(ctx, api+"STREAM.INFO."+bucket, api+"STREAM.MSG.GET."+bucket) // watch for permission errors on both subjects, because one such error may hide the other
+	// Watch for permission errors on both subjects, because one such error may hide the other.
+	ctx, done := s.guard(ctx, api+"STREAM.INFO."+bucket, api+"STREAM.MSG.GET."+bucket)
 	defer done(&err)
 	var (
 		found record.Record
@@ -214,7 +217,7 @@ func (s *store) SwapOrLoad(ctx context.Context, key, old string, w record.Write)
 		m.Header.Set(jetstream.MsgRollup, jetstream.MsgRollupSubject) // deletes the messages before it
 	} else {
 		m.Header.Set(before, w.Before.Format(time.RFC3339Nano))
-		ttl = 2 * Traits().MaxTTL // must outlive the previous message, which would otherwise become the record again
+		ttl = 2 * Traits().MaxTTL // this message must not expire before the previous one, or that one would become the record again
 	}
 	wasOpen := !s.nc.IsClosed()
 	followed := s.follow(ctx, v, key, w)

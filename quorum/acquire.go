@@ -72,10 +72,12 @@ func (e ending) asLost() *driver.LostError {
 	return &driver.LostError{Reason: driver.Expired}
 }
 
-// try makes one attempt. The result split is true if a prompt retry may succeed: no competing claim
-// has a majority either, the claim's own earlier attempt is still being released, a node that voted
-// turned out to have a wrong clock, or a node was excluded for clock skew while too few clocks were
-// known.
+// try makes one attempt. The result split is true if the attempt failed for a reason that a prompt
+// retry may overcome:
+//   - The votes were split, and no competing claim has a majority either.
+//   - The claim's own earlier attempt is still being released.
+//   - A node that voted turned out to have a wrong clock.
+//   - A node was excluded for clock skew while too few clocks were known.
 func (b *Backend) try(ctx context.Context, e *entry, c driver.Claim) (g driver.Grant, split bool, err error) {
 	began := b.now()
 	l := b.newCall(ctx, c.TTL)
@@ -88,7 +90,7 @@ func (b *Backend) try(ctx context.Context, e *entry, c driver.Claim) (g driver.G
 		h.feed(l, (*ballot.Attempt).Abandon)
 		h.tell("acquire", apart, votes, rounds, took)
 		b.book.lose(e, h, nil, b.now()+b.lingers(c))
-		return g, true, h.noMajority("acquire", apart, votes) // retry: the next attempt knows the nodes' clocks
+		return g, true, h.noMajority("acquire", apart, votes) // ask for a retry, which will know the nodes' clocks from the start
 	}
 	h.tell("acquire", outcome.String(), votes, rounds, took)
 	b.learn(h)
@@ -97,8 +99,8 @@ func (b *Backend) try(ctx context.Context, e *entry, c driver.Claim) (g driver.G
 		b.book.win(c.ID, e, h, b.now()+c.TTL+b.traits.MaxTTL)
 		return h.grant(c), false, nil
 	case ballot.Contended:
-		// Wait briefly until the nodes that granted are released, before backing off or returning
-		// the error.
+		// The nodes that did grant the claim are being released. Wait briefly for that, before the
+		// caller backs off or gets the error.
 		_ = h.wait(ctx, max(took, minPause), func() bool { return !h.granted() })
 		refusals := h.refusals()
 		if b.inOurWay(c, refusals, votes) {
@@ -128,8 +130,8 @@ func (b *Backend) lingers(c driver.Claim) time.Duration {
 	return time.Second
 }
 
-// begin starts an attempt with a unique nonce, so that a delayed request or response of one attempt
-// is never mistaken for another's.
+// begin starts an attempt. Each attempt uses its own claim ID on the nodes, its nonce, so that a
+// delayed request or response is never mistaken for one of another attempt.
 func (b *Backend) begin(l call, c driver.Claim) (*attempt, []ballot.Request) {
 	clocks := b.clocks()
 	h := &attempt{quorum: b, known: clocks.known, claim: c, errs: make([]error, len(b.seats))}

@@ -14,7 +14,7 @@ import (
 type book struct {
 	mu     sync.Mutex
 	claims map[string]*entry          // guarded by mu
-	swept  int                        // add removes stale entries when len(claims) reaches this number; guarded by mu
+	swept  int                        // the size of claims at which add next removes stale entries; guarded by mu
 	ended  recent.Map[string, ending] // the most recently ended claims; guarded by mu
 }
 
@@ -38,8 +38,8 @@ type ending struct {
 
 const minSwept = 1024
 
-// enter waits until no other Acquire of the ID is under way, and returns its
-// entry.
+// enter waits until no other Acquire or Release of the claim id is running, and returns the claim's
+// entry. The caller must call leave on it.
 func (b *Backend) enter(ctx context.Context, id string) (*entry, error) {
 	k := &b.book
 	k.mu.Lock()
@@ -88,8 +88,9 @@ func (k *book) find(id string) (*entry, ending, bool) {
 	return e, end, ended && (e == nil || e.hold == nil) // a recorded ending does not apply if the ID has been granted again
 }
 
-// findGrant is like find, but ignores state that belongs to a different grant than that of c. After
-// its grant has expired, an ID can be granted again through another backend.
+// findGrant is like find, but only for the grant that c carries. One claim ID can have several
+// grants: after the first has expired, the ID can be granted again through another backend.
+// findGrant ignores an entry or an ending that belongs to such another grant.
 func (k *book) findGrant(c driver.Claim) (*entry, ending, bool) {
 	e, end, ended := k.find(c.ID)
 	number, granted := attemptNumber(c.Grant.Ref)

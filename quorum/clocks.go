@@ -8,10 +8,11 @@ import (
 	"time"
 )
 
-// A consensus is the median of the nodes' clocks.
+// A consensus is the median of the nodes' clocks, as an offset from Backend.now. An even number of
+// clocks has two middle values, and a consensus keeps both. For an odd number they are equal.
 type consensus struct {
-	ahead time.Duration // the median of the nodes' clock offsets from Backend.now; with an even number of clocks, the higher of the two middle values
-	lower time.Duration // the lower of the two middle values; the same as the field ahead with an odd number of clocks
+	ahead time.Duration // the higher middle value
+	lower time.Duration // the lower middle value
 	known int           // nodes whose clock is known
 }
 
@@ -58,10 +59,12 @@ func (s *seat) skewed(c consensus) bool {
 // apart is the failure reason of an attempt whose majority depended on a node with a skewed clock.
 const apart = "the nodes' clocks are too far apart"
 
-// trusted reports whether the token still has a majority without the nodes whose clocks are skewed.
-// This second check is needed because a new client counts its first votes before it knows enough
-// clocks to detect skew. A node whose clock was set forward may have expired another client's lease
-// early.
+// trusted reports whether the attempt still has a majority without the nodes whose clocks are
+// skewed. Their votes are unsafe, because a node whose clock was set forward may have expired
+// another client's lease early.
+//
+// Each vote is checked for skew when it arrives, but a new client does not yet know enough clocks
+// for that. trusted therefore repeats the check after the attempt has won.
 func (h *attempt) trusted() bool {
 	b := h.quorum
 	c := b.clocks()
@@ -80,9 +83,10 @@ func (h *attempt) trusted() bool {
 	return sound >= b.majority()
 }
 
-// misjudged reports whether a node that was excluded because of its clock might be allowed to vote
-// in a retry. Clocks that were unknown when h began may show that the node is right, so misjudged
-// waits for the remaining responses until the deadline of l.
+// misjudged reports whether a retry might accept a vote that h discarded because of the node's
+// clock. The median may have been wrong, if some clocks were unknown when h began. misjudged waits
+// for the remaining responses, until the deadline of l, and reports whether more clocks are known
+// now.
 func (h *attempt) misjudged(ctx context.Context, l call) bool {
 	b := h.quorum
 	h.mu.Lock()

@@ -78,7 +78,7 @@ func (b *Backend) held(c driver.Claim, refusals []*driver.HeldError, last uint64
 	e := &driver.HeldError{Last: last, Now: all[0].nodes[0].Now, Holder: merged.holder(len(b.seats))}
 	e.Holder.Key = c.Key
 	if t := e.Holder.Grant.Token; t > 0 && len(merged.seen) >= b.majority() {
-		e.Last = t // higher values were granted only by a minority, so they never became tokens
+		e.Last = t // a node may report a higher value, but no majority granted it, so no holder got it as a token
 	}
 	var left []time.Duration
 	for _, r := range refusals {
@@ -121,8 +121,8 @@ func (b *Backend) split(refusals []*driver.HeldError, ttl time.Duration) bool {
 	return true
 }
 
-// public returns the claim ID that the quorum reports for a node's holder h: the node's ID for it,
-// without the attempt number.
+// public returns the caller's claim ID for h, a holder on one node. The node stores that ID with
+// "~" and the attempt number appended, and public removes that suffix.
 func public(h driver.Holder) string {
 	if h.Foreign {
 		return h.ID
@@ -152,8 +152,9 @@ func (m *merge) add(node int, h driver.Holder) {
 	m.at = append(m.at, node)
 }
 
-// holder combines the nodes' views of the claim, for a quorum of n nodes. The result lasts as long
-// as a majority keeps the claim, and its token is the value that most nodes have.
+// holder combines the nodes' views of the claim into one Holder, for a quorum of n nodes. Its Left
+// is the time for which a majority still keeps the claim, and its token is the value that most
+// nodes have.
 func (m *merge) holder(n int) driver.Holder {
 	h := m.seen[0]
 	h.ID = public(h)
@@ -174,6 +175,6 @@ func (m *merge) holder(n int) driver.Holder {
 		}
 	}
 	h.Grant.Holder = h.ID
-	h.Done = slices.ContainsFunc(m.seen, func(o driver.Holder) bool { return o.Done }) // the release may still be on its way to some nodes
+	h.Done = slices.ContainsFunc(m.seen, func(o driver.Holder) bool { return o.Done }) // one node is enough, because the release may not have reached the others yet
 	return h
 }

@@ -14,22 +14,24 @@ type crew struct {
 	*workers.Workers
 
 	mu      sync.Mutex
-	owed    [atMany + 1]int // counts the unfinished releases and revocations, indexed by their debt; guarded by mu
+	owed    [atMany + 1]int // the number of unfinished releases and revocations in each class of debt; guarded by mu
 	paid    chan struct{}   // capacity 1: signalled when a release or revocation finishes, or moves from atMany to atFew
 	stopped chan struct{}   // closed when Close stops waiting
 	closing atomic.Bool
 }
 
-// A debt classifies an outstanding release or revocation by how many nodes it has yet to reach.
+// A debt says on how many nodes a release or revocation is still outstanding. It determines how
+// long Close waits.
 type debt int
 
 const (
 	nowhere debt = iota
-	atFew        // so few nodes that other clients can get a majority without them
+	atFew        // on so few nodes that other clients can get a majority without them
 	atMany
 )
 
-// parting is how long Close waits for nodes that other clients don't need for a majority.
+// parting is how long Close waits for releases that are outstanding on only a few nodes (atFew).
+// Those block no other client.
 const parting = 50 * time.Millisecond
 
 func newCrew() *crew {
@@ -37,8 +39,8 @@ func newCrew() *crew {
 	return &crew{Workers: workers.New(stopped, 0), paid: make(chan struct{}, 1), stopped: stopped}
 }
 
-// finish runs f, a revocation on one node, in the background. Close waits for it only briefly,
-// because the caller of Revoke already waits for a majority.
+// finish runs f, which sends a revocation to one node, in the background. Revoke itself waits for a
+// majority of the nodes, so Close needs to wait for f only briefly.
 func (c *crew) finish(f func()) {
 	c.owe(nowhere, atFew)
 	go func() {
@@ -47,9 +49,8 @@ func (c *crew) finish(f func()) {
 	}()
 }
 
-// owe updates the counts in c.owed when one release or revocation moves between two classes of
-// debt. A move from the constant nowhere adds it to the outstanding work, and a move back removes
-// it.
+// owe moves one release or revocation from the class old to the class new, in the counts that Close
+// watches. New work starts in the class named nowhere, and returns to it when it is finished.
 func (c *crew) owe(old, new debt) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -35,7 +35,7 @@ type attempt struct {
 	overdue  *time.Timer    // calls ballot.Attempt.Overdue at the acquire's deadline; guarded by mu
 	lastSeen uint64         // the highest token that any node reported; guarded by mu
 	nodeTime time.Time      // the node's time in the latest response; guarded by mu
-	owes     debt           // the class under which crew.owed currently counts this attempt's release; guarded by mu
+	owes     debt           // where this attempt's release is still outstanding, as last reported to crew.owe; guarded by mu
 }
 
 // A call holds the context and the deadlines for the node requests of one backend call.
@@ -62,7 +62,7 @@ func (b *Backend) newCall(ctx context.Context, ttl time.Duration) call {
 func (h *attempt) send(l call, requests []ballot.Request) {
 	for _, r := range requests {
 		if r.Op == ballot.Release && r.At > h.quorum.now() {
-			h.quorum.seats[r.Node].release(h, r.At) // delay the release, because the node may still grant the acquire
+			h.quorum.seats[r.Node].release(h, r.At) // the acquire may still reach this node, so queue the release until r.At, or it could arrive first
 			continue
 		}
 		h.quorum.crew.Start(func() { h.exchange(l, r) })
@@ -322,8 +322,8 @@ func (h *attempt) wait(ctx context.Context, d time.Duration, enough func() bool)
 	}
 }
 
-// clear reports whether the attempt has ended, and remains on too few nodes to block another
-// attempt's majority. mu is held.
+// clear reports whether the attempt has ended, and has been released on enough nodes that another
+// attempt can win a majority. mu is held.
 func (h *attempt) clear() bool {
 	return h.attempt.Phase() == ballot.Ended && h.attempt.Left() <= len(h.quorum.seats)-h.quorum.majority()
 }

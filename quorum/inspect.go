@@ -34,7 +34,7 @@ func (b *Backend) Inspect(ctx context.Context, key string, limit int) (driver.St
 	for _, m := range b.holders(s) {
 		h := m.holder(len(b.seats))
 		if h.Grant.Token > 0 && len(m.seen) >= b.majority() {
-			st.Last = h.Grant.Token // higher values were granted only by a minority, so they never became tokens
+			st.Last = h.Grant.Token // a node may report a higher value, but no majority granted it, so no holder got it as a token
 		}
 		if len(st.Holders) < limit {
 			st.Holders = append(st.Holders, h)
@@ -49,10 +49,12 @@ func (b *Backend) Inspect(ctx context.Context, key string, limit int) (driver.St
 	return st, nil
 }
 
-// voters counts the nodes that can vote for the next renewal of the claim m. It excludes a node
-// where the claim's remaining time is less than half of the longest on any node, because on a node
-// that has just come back the claim may be about to expire. It also excludes a node that granted
-// late, with a token that the counters of a majority have not reached yet.
+// voters counts the nodes that can vote for the next renewal of the claim m. Two kinds of node have
+// the claim, but don't count:
+//   - A node where the claim has less than half as much time left as on the best node. That node
+//     has probably just come back, and the claim may expire there before the renewal.
+//   - A node that granted the claim late, with a higher token than a majority of the nodes has
+//     reached.
 func (b *Backend) voters(m *merge, states []driver.State) (n int) {
 	longest := slices.MaxFunc(m.seen, func(x, y driver.Holder) int { return cmp.Compare(x.Left, y.Left) }).Left
 	var counters []uint64
@@ -125,9 +127,10 @@ func majorities[T any](b *Backend, s *sight[T], all []*merge) []*merge {
 	return slices.DeleteFunc(all, func(m *merge) bool { return len(m.seen)+silent < b.majority() })
 }
 
-// certain reports whether the outstanding responses can't change which claims count as holders.
-// They can if, for example, a release has reached a majority, but some nodes of that majority have
-// not responded to this read yet.
+// certain reports whether it is safe to stop waiting for the remaining nodes, because their
+// responses can't change which claims count as holders. For example, a released claim may still be
+// on two of five nodes. If only those two and one other have responded, the claim may have a
+// majority, and certain returns false.
 func certain[T any](b *Backend, s *sight[T], all []*merge) bool {
 	failures, pending := s.failures(), s.pending()
 	return !slices.ContainsFunc(all, func(m *merge) bool {
@@ -210,9 +213,12 @@ func (b *Backend) Revoke(ctx context.Context, key, id string, n driver.Notice) e
 	}
 }
 
-// reconnect reads key on every node, which replaces closed idle connections. The request for a
-// foreign holder is sent only once, so a slow node would otherwise keep that holder. A frozen node
-// delays the caller by lookTimeout, or by a third of its time.
+// reconnect reads key on every node, so that the client libraries replace connections that were
+// closed while idle. Revoke calls it before it revokes another program's lock. That request is
+// never retried, so a node with a closed connection would keep the lock.
+//
+// reconnect waits for all nodes. A frozen one delays it by lookTimeout, or by a third of the time
+// until the deadline of ctx if that is shorter.
 func (b *Backend) reconnect(ctx context.Context, key string) {
 	if end, ok := ctx.Deadline(); ok {
 		var cancel context.CancelFunc

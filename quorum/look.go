@@ -14,7 +14,7 @@ const (
 	listTimeout = time.Minute
 )
 
-// A sight holds the results and errors that the function look has collected, indexed by node.
+// A sight holds the nodes' responses to one request, indexed by node. The function look fills it.
 type sight[T any] struct {
 	seen []T
 	ok   []bool
@@ -25,9 +25,9 @@ type sight[T any] struct {
 // the request to one node, and the callback start runs each such call on a goroutine. look fails
 // unless a majority responds within limit.
 //
-// After a majority has responded, look waits for the other nodes for as long as the majority took.
-// It then waits up to lookTimeout more, until the callback clear reports that the missing responses
-// can't change the result.
+// After a majority has responded, look gives the other nodes as much time again as the majority
+// took. From then on it returns as soon as the callback clear reports that the missing responses
+// can't change the result, or after another lookTimeout at most.
 func look[T any](ctx context.Context, b *Backend, op string, limit time.Duration, start func(func()), ask func(context.Context, *seat) (T, error), clear func(*sight[T]) bool) (*sight[T], error) {
 	type answer struct {
 		node int
@@ -60,7 +60,9 @@ func look[T any](ctx context.Context, b *Backend, op string, limit time.Duration
 			if verdicts[a.node] = verdict(ballot.Find, a.err); a.err == nil && s.answers() == b.majority() {
 				patience.Reset(max(b.now()-began, minPause))
 			}
-			if a.err != nil && s.failures() == len(b.seats)-b.majority()+1 { // a majority is now impossible: wait briefly, to include the other nodes' failures in the error
+			if a.err != nil && s.failures() == len(b.seats)-b.majority()+1 {
+				// A majority is now impossible. Wait briefly, so that the error can include the other
+				// nodes' failures.
 				end.Reset(min(max(b.now()-began, lateProbe), began+limit-b.now()))
 			}
 		case <-patience.C:

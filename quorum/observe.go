@@ -102,9 +102,9 @@ func (e *NoMajorityError) Is(target error) bool {
 	return refused > len(e.Votes)-e.Need
 }
 
-// hingesOn reports whether a majority is possible with the nodes whose errors match one of kinds,
-// but not without them. Nodes that have not responded may be slow or frozen, so it checks once
-// counting them as votes, and once without them.
+// hingesOn reports whether errors of the given kinds are what prevented a majority: the nodes with
+// those errors would have completed one. A node that has not responded may be only slow, or may be
+// frozen. hingesOn tries both assumptions, and returns true if either fits.
 func (e *NoMajorityError) hingesOn(kinds ...error) bool {
 	sound, silent, troubled := 0, 0, 0
 	for _, v := range e.Votes {

@@ -33,16 +33,16 @@ type Node struct {
 	// same names for the nodes.
 	Name string
 
-	// Backend stores the node's locks, and must have the Fencing trait. The quorum does not close
-	// it. Locks that a server has lost are restored on it only if every node has an unwrapped
-	// backend from package redis.
+	// Backend stores the node's locks, and must have the Fencing trait. The quorum does not close it.
+	// If a server loses a lock that a majority still has, the quorum can write the lock back. It does
+	// so only if every node's Backend comes directly from package redis, without a wrapper.
 	Backend driver.Backend
 
-	// Probe asks the server whether it is fit to be a node. It gets the hash of the
-	// quorum's configuration, and the server should keep that hash if it has none yet.
-	// Probe is called before the node's first vote, after the node did not answer, and
-	// every minute while the node is used. If it is nil, nothing is checked. For Redis
-	// use goredis.Probe.
+	// Probe returns the server's facts, from which the quorum decides whether the server can be a
+	// node. The argument config is a hash of the quorum's configuration, which the server should
+	// store if it has none yet. Probe is called before the node's first vote, after the node has
+	// failed to respond, and every minute while the node is in use. If it is nil, nothing is checked.
+	// For Redis, use goredis.Probe.
 	Probe func(ctx context.Context, config string) (Facts, error)
 
 	// Reseed copies the other nodes' tokens to this node, if it has lost its own and grants no
@@ -90,8 +90,9 @@ type Options struct {
 	AnySize bool
 }
 
-// defaultMaxTTL is also how long locks are unavailable after a majority of the nodes restarts,
-// because a node that has lost its data must grant nothing for the longest TTL.
+// defaultMaxTTL is the default for Options.MaxTTL. It is short, because a node that has lost its
+// data must grant nothing for the longest TTL. If a majority of the nodes restarts, all locks are
+// unavailable for that long.
 const defaultMaxTTL = time.Minute
 
 // closeTimeout bounds how long Close waits for outstanding releases.

@@ -13,10 +13,12 @@ import (
 //
 //	1 configuration attempt values
 //
-// The parts are the format version, the configuration hash, the attempt number, and a value for
-// each node, in order of name. The value is the grant's token minus the node's token, which is
-// usually 0 and may be negative. For a node without a known grant, it is "?" if the node may have
-// the lock, now or after a rejoin, and "-" otherwise.
+// The parts are the format version, the configuration hash, the attempt number, and one value for
+// each node, in order of name. A node's value is one of these:
+//   - A number, if the node has granted the lock: the grant's token minus the node's own token. It
+//     is usually 0, and may be negative.
+//   - "?" if the node may have the lock, now or after a rejoin.
+//   - "-" if the node never had the lock, and won't get it.
 const refFormat = "1"
 
 // ref returns the Ref of h. mu is held.

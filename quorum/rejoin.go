@@ -34,10 +34,11 @@ func (h *attempt) beginRenewal(floor uint64, now time.Duration) (*ballot.Round, 
 	if !h.attempt.Incomplete() {
 		return h.attempt.Renew(floor, now)
 	}
-	// A rejoin needs a floor above the node's token counter. Waiters raise a free node's counter with
-	// each attempt, so the floor is based on the current time. Nodes don't validate the floor, so take
-	// that time from the median of their clocks (the lower median if their number is even), which a
-	// single clock that is far ahead can't distort.
+	// A rejoin succeeds only if its floor is above the node's token counter. On a node that lacks the
+	// lock, every waiter's attempt raises that counter to about the current time, so the floor must
+	// come from a clock too. Nodes accept any floor, and one that is far in the future would waste
+	// the key's tokens. Use the median of the nodes' clocks (the lower one if their number is even),
+	// which a single wrong clock can't push ahead.
 	var clock uint64
 	if c := b.clocks(); c.known >= b.majority() {
 		clock = uint64(max(0, (now + c.lower).Microseconds()))
@@ -57,14 +58,15 @@ func (h *attempt) rejoin(l call, r ballot.Request) {
 	ans, _, err := b.seats[r.Node].carryOut(ctx, r.Op, c)
 	h.feed(l, func(a *ballot.Attempt, now time.Duration) []ballot.Request {
 		if err == nil {
-			h.errs[r.Node] = nil // clear the old error, or a release would consider the node to be down
+			h.errs[r.Node] = nil // the node is up again; with its old error, h.free would count it as down
 		}
 		return a.Rejoined(r, ans, now)
 	})
 }
 
-// share prepares h for a release by another process. That process does not know of our
-// rejoins, so share waits until none of them can arrive after its release.
+// share prepares h for a release by another process, and stops further rejoins. That process does
+// not know about the rejoins that we have already sent, and one that arrived after its release
+// would lock the key again. share therefore waits until their deadlines have passed.
 func (h *attempt) share(ctx context.Context) error {
 	h.mu.Lock()
 	h.attempt.Share()

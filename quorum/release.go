@@ -20,8 +20,9 @@ func (b *Backend) Release(ctx context.Context, c driver.Claim) error {
 		if end.lost == nil || c.Grant.Token == 0 {
 			return nil
 		}
-		// If a claim has Persist, the renewal that detects its loss may leave it on the remaining
-		// nodes (see ballot.Attempt.Share). Release it there now.
+		// The claim has lost its majority, but may still be on some nodes: for a claim with Persist,
+		// the renewal that detects the loss does not clean up (see ballot.Attempt.Share). Release it on
+		// those nodes now.
 		if h, _ := b.resume(c); h != nil && c.Persist {
 			b.sendRelease(ctx, h, c)
 		}
@@ -65,15 +66,17 @@ func (b *Backend) release(ctx context.Context, h *attempt, c driver.Claim) error
 	round, expired := b.sendRelease(ctx, h, c)
 	settled := func() bool { return round.Result() != ballot.Pending }
 	enough := func() bool { return settled() || h.attempt.Left() <= len(b.seats)-b.majority() }
-	// If c.Keep extends past the claim's current expiry, a majority must confirm the release. If
-	// h.valid is 0, that expiry is unknown, because another process acquired the claim and this one
-	// has not renewed it. No confirmation is needed then: only the claim of a pawl.Once is released
-	// with Keep set in that state, and its TTL already covers the period.
+	// kept reports whether the key is sure to stay locked for c.Keep. That is so if the claim's TTL
+	// already lasts that long, or if a majority has confirmed the release.
+	//
+	// h.valid is 0 if another process acquired the claim, and this one has not renewed it. The expiry
+	// is then unknown, but no confirmation is needed. In that state only a pawl.Once is released with
+	// a Keep, and its TTL covers the whole period.
 	kept := func() bool { return h.valid == 0 || h.kept <= h.valid || h.attempt.Kept() }
 	if err := h.wait(ctx, b.timeout(h.ttl())+lateSlack, enough); err == nil {
 		took := b.now() - began
 		patience := max(took, minPause)
-		if expired { // the lock is probably lost, and a slow node may have the deciding vote
+		if expired { // the TTL has passed, so wait longer: a slow node may decide whether the lock was lost
 			patience = b.timeout(h.ttl())
 		}
 		_ = h.wait(ctx, patience, settled)
@@ -81,9 +84,9 @@ func (b *Backend) release(ctx context.Context, h *attempt, c driver.Claim) error
 		round.Impatient()
 		h.mu.Unlock()
 		_ = h.wait(ctx, b.timeout(h.ttl()), settled)
-		// A node that is down can count towards the release's majority, because it never granted
-		// the claim. The next client can't get that node's vote, so wait until a majority of the
-		// nodes is both up and free.
+		// The release may have succeeded with the help of a node that is down, because a node that
+		// never granted the claim counts as released. But the next client can't get that node's vote.
+		// Wait until a majority of the nodes is both up and free, so that its acquire succeeds.
 		_ = h.wait(ctx, b.timeout(h.ttl()), h.free)
 		_ = h.wait(ctx, b.timeout(h.ttl()), kept)
 		// Give the remaining nodes half of the time that the majority took. The next client then
@@ -95,9 +98,9 @@ func (b *Backend) release(ctx context.Context, h *attempt, c driver.Claim) error
 	result, votes := round.Result(), append([]ballot.Verdict(nil), round.Votes()...)
 	unkept := !kept()
 	h.mu.Unlock()
-	// A forced release may have reached a majority, but not yet the node that confirmed our
-	// release. If any node reports a forced release, only a majority of confirmations proves that
-	// we held the lock until now.
+	// One node's confirmation does not prove that we still held the lock: a forced release may have
+	// reached a majority, and not yet that node. If any node reports a forced release, report the
+	// lock as lost, unless a majority has confirmed our release.
 	if result == ballot.Carried && confirmed(votes) < b.majority() && h.lost().Reason == driver.Forced {
 		result = ballot.Denied
 	}
@@ -119,7 +122,8 @@ func (b *Backend) release(ctx context.Context, h *attempt, c driver.Claim) error
 	return h.noMajority("release", "too few nodes responded", votes)
 }
 
-// sendRelease begins the release of h, and reports whether its TTL was over by then.
+// sendRelease sends the release of h to the nodes, without waiting for them. expired reports
+// whether the claim's TTL had already passed.
 func (b *Backend) sendRelease(ctx context.Context, h *attempt, c driver.Claim) (round *ballot.Round, expired bool) {
 	l := b.newCall(ctx, h.ttl())
 	began := b.now()

@@ -22,7 +22,7 @@ type seat struct {
 	mu       sync.Mutex // never held across I/O
 	clock    ballot.Clock
 	waiting  int           // number of requests in flight
-	answered time.Duration // when the node last responded or, if later, when it was last sent a request while none was in flight
+	answered time.Duration // since when the node has kept us waiting: its last response, or the first request after an idle period
 	stats    NodeStats
 	probed   bool          // the last probe succeeded, and the node has stayed reachable since
 	unfit    error         // why the last probe rejected the server, or nil
@@ -96,8 +96,9 @@ func (s *seat) health(now time.Duration) (silent, failing bool) {
 	return s.waiting >= patienceRequests && now-s.answered > patienceTime, s.stats.InARow > 0
 }
 
-// answering counts the healthy nodes. On a slow network, or after this process was paused, all
-// nodes look unresponsive, and skipping them would turn a delay into an outage.
+// answering counts the healthy nodes. An unresponsive node is skipped only if those form a
+// majority. On a slow network, or after this process was paused, all nodes look unresponsive, and
+// skipping them all would turn a delay into an outage.
 func (b *Backend) answering(now time.Duration) (n int) {
 	for _, s := range b.seats {
 		if silent, failing := s.health(now); !silent && !failing {
@@ -338,8 +339,9 @@ func (b *Backend) probeAll() error {
 	return nil
 }
 
-// lastSeen remembers the last token of each key whose counter is ahead of the clock, so that the
-// next attempt can propose a higher one. For other keys, the current time is the better proposal.
+// lastSeen helps an attempt to propose a token that all nodes accept. The proposal is normally the
+// current time. If a key's token counter is ahead of the clock, that would be too low, so lastSeen
+// remembers the last token of such keys.
 type lastSeen struct {
 	mu    sync.Mutex
 	token map[string]uint64 // guarded by mu

@@ -31,8 +31,8 @@ func (b *Backend) Wait(ctx context.Context, c driver.Claim, held *driver.HeldErr
 			nodes++
 		}
 	}
-	// Count how many of the blocked nodes must become free. The others are free already, or are not
-	// responding.
+	// need is how many of the nodes that blocked the last attempt must become free for a majority.
+	// The remaining nodes were free, or did not respond.
 	need := max(1, nodes-(len(b.seats)-b.majority()))
 	inner, cancel := context.WithCancel(ctx)
 	defer cancel()

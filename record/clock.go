@@ -27,9 +27,10 @@ func readSince(sent time.Time, r Record) reading {
 // trip returns the round-trip time of the request that produced r.
 func (r reading) trip() time.Duration { return r.at.Sub(r.sent) }
 
-// catchUp advances a reading that is earlier than a time that the store's clock is known to have
-// reached. The argument is the size of that gap. catchUp adds at most the round-trip time, which is
-// as much as latency can explain. Any remaining gap means that the store's clock was set back.
+// catchUp corrects a reading that shows an earlier time than the store's clock is known to have
+// reached. The argument behind is the size of that gap. The reading may just have been delayed on
+// its way here, so catchUp advances it, but by at most the round-trip time. Any remaining gap means
+// that the store's clock was set back.
 func (r reading) catchUp(behind time.Duration) reading {
 	took := max(r.at.Sub(r.sent), r.at.Round(0).Sub(r.wall))
 	r.now = r.now.Add(max(0, min(behind, took)))

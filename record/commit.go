@@ -18,10 +18,12 @@ import (
 //
 // The exceptions are a forced release, and a store whose clock is set forward.
 //
-// In this file, k is the cached state of one key, which one goroutine uses at a time. A batch contains
-// requests for that key that all arrived before commit was called. The helpers begin, adviseBefore and
-// adviseAfter never grant: they can only remove requests from the batch, keep an acquire from queueing,
-// or force a load. k.call, k.beforeSwap and the k.note... methods affect only timing.
+// In this file, k is the cached state of one key, which one goroutine uses at a time. A batch
+// contains requests for that key that all arrived before commit was called.
+//
+// When you audit this file, you can skip some helpers. begin, adviseBefore and adviseAfter never
+// grant: they can only remove requests from the batch, keep an acquire from queueing, or force a
+// load. k.call, k.beforeSwap and the k.note... methods affect only timing.
 
 // commit makes one attempt to apply batch, with at most one swap. It completes the requests, or
 // returns those that must be retried. No other function reports a grant or a renewal to a caller.
@@ -110,10 +112,12 @@ func firstDeadline(batch []*request) (first time.Time) {
 	return first
 }
 
-// confirm reports whether results that need no write, such as ErrHeld or ErrLost, are based on
-// the latest record. The record must have been loaded after every request arrived, and if the
-// store is a [Confirmer], it must confirm the version. That second check is skipped for waiters
-// that only renew their place in the in-memory backlog, because nothing is decided for them.
+// confirm reports whether the cached record is the latest. It is called for results that need no
+// write, such as ErrHeld or ErrLost, where no swap would reveal a stale record. Two things must
+// hold:
+//   - The record was loaded after every request in batch arrived.
+//   - If the store is a [Confirmer], it confirms the version. This is skipped for waiters that only
+//     renew their place in the in-memory backlog, because nothing is decided for them.
 func (b *backend) confirm(ctx context.Context, k *known, justLoaded bool, batch []*request) (latest bool, err error) {
 	latest = justLoaded || !slices.ContainsFunc(batch, func(r *request) bool { return r.loadedBy != k })
 	if c, ok := b.store.(Confirmer); ok && latest && batch[0].lane != staying {

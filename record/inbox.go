@@ -6,9 +6,10 @@ import (
 	"time"
 )
 
-// An inbox has the requests that wait for the owner of a key.
+// An inbox holds the requests that wait for a key's owner, the goroutine that sends them to the
+// store.
 type inbox struct {
-	poke chan struct{} // tells an owner that pauses of a new request
+	poke chan struct{} // wakes a sleeping owner when a request arrives or leaves
 
 	mu      sync.Mutex
 	owned   bool              // guarded by mu
@@ -19,7 +20,7 @@ type inbox struct {
 // maxBatch limits how long one lane keeps the others waiting.
 const maxBatch = 256
 
-// call notes that the owner calls the store, and returns the time.
+// call records that the owner is about to call the store, and returns the current time.
 func (in *inbox) call() time.Time {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -27,7 +28,8 @@ func (in *inbox) call() time.Time {
 	return in.called
 }
 
-// flees takes r out if it waits for an owner that is stuck.
+// flees removes r from the inbox if it is still pending and the owner is stuck (see stuckPart). It
+// reports whether it did, in which case the caller passes r to a spare owner.
 func (in *inbox) flees(r *request) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -39,7 +41,8 @@ func (in *inbox) flees(r *request) bool {
 	return true
 }
 
-// due returns when the first lane with requests resumes. If there is none, the key loses its owner.
+// due returns the earliest time in resume among the lanes that have pending requests. If no request
+// is pending, it marks the key as unowned, and the owner must exit.
 func (in *inbox) due(resume [lanes]time.Time) (next time.Time, owned bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -64,7 +67,8 @@ func (in *inbox) take(n lane) []*request {
 	return batch
 }
 
-// begin returns the requests of batch whose callers still wait. They can't be refused any more.
+// begin fails the requests of batch whose callers have given up, and returns the others. Those may
+// now be written, so they can no longer fail with ErrRefused.
 func (in *inbox) begin(batch []*request) []*request {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -75,7 +79,7 @@ func (in *inbox) begin(batch []*request) []*request {
 	return batch
 }
 
-// putBack returns requests that have to begin again to the head of their lane.
+// putBack puts requests that must be retried at the front of their lane.
 func (in *inbox) putBack(n lane, batch []*request) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -85,12 +89,12 @@ func (in *inbox) putBack(n lane, batch []*request) {
 	in.pending[n] = append(dropLate(batch), in.pending[n]...)
 }
 
-// putOff tells r to come again after d.
+// putOff tells the caller of r to submit it again after d.
 func (in *inbox) putOff(r *request, d time.Duration) {
 	in.mu.Lock()
 	r.alone, r.applied = false, r.unsure()
 	in.mu.Unlock()
-	r.stall = stall{} // the store has not held it back meanwhile
+	r.stall = stall{} // our own pause must not count as a stall of the store
 	r.done <- resting(d)
 }
 

@@ -137,8 +137,8 @@ func (l *line) place(id string) (place int, queued bool) {
 	return place, false
 }
 
-// why returns err, but changes the reason for a lost claim to Deleted if the whole record is
-// missing. That is the only case in which a deletion can be recognized.
+// why returns err, but if the whole record is missing, it gives a lost claim the reason Deleted. If
+// the record exists, a deleted claim can't be told from an expired one.
 func (l *line) why(err error) error {
 	if l.missing && errors.Is(err, driver.ErrLost) {
 		return &driver.LostError{Reason: driver.Deleted}
@@ -146,9 +146,10 @@ func (l *line) why(err error) error {
 	return err
 }
 
-// unused returns how long the store must keep the record if it is not written again. By then all
-// claims have expired, and the clock has passed the last token, so a new token derived from the
-// clock is greater.
+// unused returns how long the store must keep the record if it is not written again. Deleting it
+// earlier would be unsafe in two ways: a claim might still be live, or the clock might not have
+// passed the last token. Without a record, the next token comes from the clock, and must be greater
+// than the last.
 func (l *line) unused(now driver.Instant) time.Duration {
 	d := time.UnixMicro(int64(l.Last)).Sub(now.Wall)
 	for i := range l.Entries {

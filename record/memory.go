@@ -8,34 +8,36 @@ import (
 	"github.com/pawlock/pawl/record/internal/pace"
 )
 
-// A memory has what this process has seen last of each key.
+// A memory caches the state of each key that this backend has used.
 type memory struct {
 	newPolicy func() pace.Policy
 
 	mu   sync.Mutex
 	keys map[seat]*known // guarded by mu
-	busy int             // keys that were in use when the others were forgotten; guarded by mu
+	busy int             // how many keys the last eviction had to keep; guarded by mu
 }
 
-// A seat names an owner of a key. Only requests that flee from a stuck owner use a spare one.
+// A seat identifies one owner of a key. spare is normally 0. It is higher for the extra owners that
+// take over a holder's request when the first is stuck: see backend.await.
 type seat struct {
 	key   string
 	spare int
 }
 
-// A known key has an owner while it has requests: the goroutine that runs backend.own.
+// A known holds the cached state and the pending requests of one key. While there are requests, one
+// goroutine, the key's owner, runs backend.own to serve them.
 type known struct {
 	seat
 	inbox
-	snapshot // the owner's
+	snapshot // used only by the owner
 	timing
 	waiters backlog.Waiters
 	users   int // goroutines between enter and leave; guarded by memory.mu
 }
 
-const maxKnown = 4096 // keys; then those are forgotten that nobody uses
+const maxKnown = 4096 // after this many new keys, the unused ones are evicted
 
-// enter returns what is known of key, and keeps it until leave.
+// enter returns the cached state of key, and protects it from eviction until leave is called.
 func (m *memory) enter(key seat) *known {
 	m.mu.Lock()
 	defer m.mu.Unlock()

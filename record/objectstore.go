@@ -15,11 +15,13 @@ import (
 	"github.com/pawlock/pawl/internal/retry"
 )
 
-// An objectStore adapts [Objects] to the [Store] interface. Load converts each claim's [stamp] to an
-// expiry time on this process's clock, and Swap gives new stamps to the claims that have changed. To
-// find the changed claims, Swap needs the old state, but it is passed only the old version. A
-// record's version string therefore consists of the object's version, a newline, and the whole
-// state.
+// An objectStore adapts [Objects] to the [Store] interface. Load converts each claim's [stamp] to
+// an expiry time on this process's clock, and Swap gives new stamps to the claims that have
+// changed.
+//
+// To find the changed claims, Swap needs the old state, but the Store interface passes it only the
+// old version. Load therefore packs the state into the version string: the object's version, a
+// newline, and the whole state.
 type objectStore struct {
 	objects    Objects
 	clocks     clocks
@@ -28,11 +30,12 @@ type objectStore struct {
 
 var errNoDate = fmt.Errorf("%w: the server's response has no date: if there is a proxy, configure it to forward the Date header", driver.ErrUnsupported)
 
-// Load implements Store. If this backend's write for an Acquire got no response, Load first cancels
-// that write by storing the previous state again. This changes the object's version, so the write
-// fails if it is still in flight. If the write was already applied, Load undoes it only if it is
-// still the object's last write, and its deadline has passed, which means that it may have arrived
-// late.
+// Load implements Store. An object store can't reject a write that arrives after its deadline, so
+// Load first deals with any Acquire write of this backend that got no response:
+//   - If the write has not been applied, it may still be in flight. Load stores the previous state
+//     again, which changes the object's version and makes that write fail.
+//   - If the write has been applied, and its deadline has passed, it may have arrived late. Load
+//     undoes it, unless there has been another write since.
 func (s *objectStore) Load(ctx context.Context, key string) (Record, error) {
 	u := s.unanswered.of(key)
 	for tries := 0; ; tries++ {
@@ -120,10 +123,12 @@ func (s *objectStore) Swap(ctx context.Context, key, old string, w Write) (strin
 		version, err = "", retry.Unknown(s.redate(ctx, &b, w, date.Add(time.Second)))
 	}
 	if version == "" && !errors.Is(err, driver.ErrRefused) && (w.Grants || !w.Before.IsZero()) {
-		// Remember the write, so that the next Load can cancel it. That is needed even after a version
-		// mismatch, because a duplicate of the request may still be in flight. After a mismatch, u gets no
-		// deadline, which keeps Load from undoing the write if it was applied: the caller will then be told
-		// that it succeeded.
+		// Remember the write, so that the next Load can cancel it. Do so even after a version mismatch,
+		// because a duplicate of the request may still be in flight.
+		//
+		// After a mismatch, u gets no deadline, so Load never undoes the write if it was applied. In
+		// that case the caller will find the write in the record's history, and report it as
+		// successful.
 		u := &unanswered{write: b.write(), old: old, before: before}
 		if err != nil && !w.Before.IsZero() {
 			u.deadline = sent.Add(w.Before.Sub(time.Unix(0, int64(b.Clock-b.Ahead))))
@@ -140,8 +145,10 @@ func (s *objectStore) Swap(ctx context.Context, key, old string, w Write) (strin
 }
 
 // redate corrects the stamps that Swap has just sent, if that write was applied. Swap calls it when
-// the server's response shows that stamp.Date was too early. If this machine was paused with all its
-// clocks stopped, stamp.Wall is too early as well, so another client could expire the claims
+// the server's response shows that stamp.Date was too early.
+//
+// That happens if this machine was paused with all its clocks stopped. stamp.Wall is then too early
+// as well, so the new claims look old by both clocks, and another client could expire them
 // immediately. If redate fails, the claims may have expired.
 func (s *objectStore) redate(ctx context.Context, sent *stampedBody, w Write, date time.Time) error {
 	for range maxRewrites {

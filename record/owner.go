@@ -11,8 +11,9 @@ import (
 	"github.com/pawlock/pawl/record/internal/pace"
 )
 
-// An owner is stuck for a holder if one call of the store takes a quarter of its TTL. A store
-// that is just so slow has hardly the time for the load and the swap of a renewal.
+// For a holder's request, an owner counts as stuck once a single store call has taken a quarter of
+// the holder's TTL. A healthy store is rarely that slow, because it would leave little time for a
+// renewal's load and swap. maxSpares limits the extra owners of one key.
 const (
 	stuckPart = 4
 	maxSpares = 3
@@ -38,11 +39,12 @@ func (b *backend) submit(ctx context.Context, r *request) (driver.Grant, error) 
 	}
 }
 
-// await gives r to an owner, and waits for the answer.
+// await passes r to the owner that at names, and waits for the result.
 //
-// The owner's call of the store may hang on a dead connection, while a new call would get
-// through. It may also just be slow, so it goes on. A holder's request then moves to a spare
-// owner, which is to the first like another client: of two swaps of one record, one fails.
+// The owner's store call may hang on a dead connection, while a new call would succeed. It may also
+// just be slow, so it is not cancelled. Instead, a holder's request moves to a spare owner. That is
+// safe, because the two owners behave like separate clients: if both swap the same record, one
+// fails.
 func (b *backend) await(at seat, r *request) error {
 	ctx, k := r.ctx, b.memory.enter(at)
 	defer b.memory.leave(k)
@@ -97,8 +99,9 @@ func (b *backend) await(at seat, r *request) error {
 	return refused(context.Cause(ctx))
 }
 
-// tryAlone lets the caller own k for one attempt if nobody else uses it, and reports whether r
-// has its answer. That spares a goroutine, and two changes of threads, for a free key.
+// tryAlone runs one attempt for r on the calling goroutine, if nobody else is using k. It reports
+// whether that completed r. For an uncontended key, this saves starting a goroutine, and two
+// context switches.
 func (b *backend) tryAlone(at seat, k *known, r *request) bool {
 	b.memory.mu.Lock()
 	users := k.users
@@ -119,7 +122,8 @@ func (b *backend) tryAlone(at seat, k *known, r *request) bool {
 	return len(again) == 0
 }
 
-// own serves the requests of k until there are none. A lane whose swaps fail pauses alone.
+// own serves the requests of k until none is left. If a lane's swaps fail, only that lane backs
+// off.
 func (b *backend) own(k *known) {
 	defer b.memory.leave(k)
 	var (
@@ -142,7 +146,7 @@ func (b *backend) own(k *known) {
 			again := b.attempt(k, batch)
 			if len(again) == 0 {
 				failures[n] = 0
-				runtime.Gosched() // waiters that were woken together shall ask together
+				runtime.Gosched() // yield, so that waiters that were woken together can join the same batch
 				continue
 			}
 			failures[n]++
@@ -152,7 +156,7 @@ func (b *backend) own(k *known) {
 			if d := k.policy.Retry(time.Now(), f); d > 0 {
 				resume[n] = time.Now().Add(d)
 				if f.Rival {
-					k.forget() // after the pause a swap of this record would fail again
+					k.forget() // the cached record will be stale after the pause, so load it again
 				}
 			}
 		}
@@ -169,7 +173,8 @@ func (b *backend) own(k *known) {
 	}
 }
 
-// attempt serves requests of one lane. It answers them, or returns those that have to begin again.
+// attempt serves a batch of requests from one lane. It completes them, or returns those that must
+// be retried.
 func (b *backend) attempt(k *known, batch []*request) (again []*request) {
 	ctx, free := shared(batch)
 	defer free()

@@ -7,9 +7,9 @@
 // first, the swap does nothing, and the client retries. The record lists the IDs of its latest
 // writes, so a client recognizes its own swap if a driver or a proxy sent it twice.
 //
-// A client remembers the record that it has seen last. It needs two requests to lock and
-// unlock a free key: one swap each. If the record has changed meanwhile, the swap fails,
-// and the client loads the record.
+// A client caches the last record that it has seen, so locking and unlocking an uncontended key
+// takes one swap each. If the record has changed meanwhile, the swap fails, and the client loads
+// the record.
 //
 // A client batches its goroutines' requests for a key: those that arrive while one swap is in flight
 // go into the next. Renewals and releases are batched separately from acquires, so they can proceed
@@ -111,8 +111,8 @@ type Write struct {
 	Wakes  string    // the ID of the first waiter, if it can have the lock now
 }
 
-// keepUnused is how long a record stays when nobody uses it. It repeats answers that were
-// lost, and keeps tokens rising if the clock is set back.
+// keepUnused is how long a record is kept after its last claim has ended. It lets the store
+// recognize a retry after a lost response, and keeps tokens increasing if the clock is set back.
 const keepUnused = 24 * time.Hour
 
 type backend struct {
@@ -199,7 +199,8 @@ func (b *backend) Inspect(ctx context.Context, key string, limit int) (driver.St
 	return backlog.Inspect(&l.Line, l.backlogs, limit, l.at(r.Now)), nil
 }
 
-// loadCurrent returns a record that is not from a replica, and to which a [Confirmer] has agreed.
+// loadCurrent loads the record of key, and fails if it comes from a replica. If the store is a
+// [Confirmer], loadCurrent reloads until the store confirms the version.
 func (b *backend) loadCurrent(ctx context.Context, key string) (Record, error) {
 	for ctx.Err() == nil {
 		r, err := b.store.Load(ctx, key)
@@ -247,7 +248,7 @@ func (b *backend) List(ctx context.Context, prefix string) iter.Seq2[driver.Hold
 	}
 }
 
-// refused marks err as one that came before anything was changed.
+// refused wraps err in ErrRefused, for a failure that happened before anything was written.
 func refused(err error) error {
 	if errors.Is(err, driver.ErrRefused) {
 		return err

@@ -17,7 +17,7 @@ import (
 // second copy finds a different version, and reports that it wrote nothing. To detect this, each
 // write leaves a random ID in the record, and a client whose swap failed looks for its ID there.
 
-// A history has the latest writes of a record.
+// A history identifies the latest writes to a record.
 type history struct {
 	Serial uint64   `json:"serial,omitempty"` // rises by one with each write
 	Writes []string `json:"writes,omitempty"` // their IDs, oldest first
@@ -52,19 +52,22 @@ func (h history) same(other history) bool {
 	return len(h.Writes) > 0 && h.Serial == other.Serial && slices.Equal(h.Writes, other.Writes)
 }
 
-// outran reports whether h is too far ahead of the given history to tell if that history's last
-// write succeeded. A history keeps only the latest maxWrites IDs.
+// outran reports whether h can no longer show if the last write of sent succeeded. A history keeps
+// only the latest maxWrites IDs, so after that many further writes the ID would have been dropped.
+// A much larger gap between the serials means something else: the record was recreated (see
+// maxSerialGap).
 func (h history) outran(sent history) bool {
 	return h.Serial >= sent.Serial+maxWrites && h.Serial < sent.Serial+maxSerialGap
 }
 
-// wrote refreshes k after the store has reported that the swap of l failed, and reports whether a
-// duplicate of that swap succeeded anyway. After an error the outcome is unknown.
+// wrote is called after the store has reported that the swap of l failed. It refreshes k, and
+// reports whether the record contains that write anyway, because the swap was sent twice. After an
+// error the outcome is unknown.
 //
-// The argument "sent" is the swap's send time, and "found" is the record that came with its
-// response, if any. That record saves a load, except in two cases. If it still has the old version,
-// it was read before the conflicting write. If the swap was slow, the record's clock reading is too
-// imprecise.
+// sent is when the swap was sent. found is the record that came with the response, if any. wrote
+// uses found instead of loading the record, except in two cases:
+//   - found still has the old version, so it was read before the conflicting write.
+//   - The swap was slow, so the clock reading in found is too imprecise.
 func (b *backend) wrote(ctx context.Context, k *known, found Record, sent time.Time, l *line, batch []*request) (bool, error) {
 	var err error
 	if found.Now.IsZero() || found.Version == k.version || time.Since(sent) > slowSwap*k.trip() {
@@ -93,8 +96,8 @@ func (b *backend) wrote(ctx context.Context, k *known, found Record, sent time.T
 // record contains the swap, even on a replica, or if ctx expires before the record arrives.
 //
 // The same fault may have broken the connection, so a failed load is retried once. If the store
-// stays down, err is returned unchanged. Reporting an unknown outcome then could hide a lost
-// lock, because the caller treats ErrLost as success after a release with an unknown outcome.
+// stays down, checkRefusal returns err unchanged, and not an unknown outcome. After a release with
+// an unknown outcome, the caller treats a later ErrLost as success, and would miss a real loss.
 func (b *backend) checkRefusal(ctx context.Context, k *known, l *line, err error) error {
 	if !errors.Is(err, driver.ErrRefused) {
 		return err
@@ -142,8 +145,9 @@ func (r *request) unsure() bool { return len(r.swaps.failed) > 0 }
 
 var errUnsure = errors.New("the lock is no longer held, possibly because an earlier attempt of this release succeeded")
 
-// released returns the final error of the release r. If err says that the claim is gone, one of
-// r's own swaps may have removed it, so the result can be success or errUnsure instead.
+// released returns the final error of the release r. If err says that the claim is gone, one of r's
+// own swaps may have removed it. The result is nil if the history shows that it did, and errUnsure
+// if the history no longer reaches back far enough.
 func (r *request) released(err error) error {
 	switch lost, ok := errors.AsType[*driver.LostError](err); {
 	case ok && r.swaps.wrote:
@@ -155,9 +159,10 @@ func (r *request) released(err error) error {
 }
 
 // revoked returns the final error of the revocation r. If err says that the claim is gone, r itself
-// may have removed it. The result is then nil if one of r's swaps is known to have been applied. It
-// is also nil if the write history is too short to tell, but r is a forced release and the stored
-// notice has the same sender and reason as n.
+// may have removed it. revoked returns nil if there is evidence for that:
+//   - The history shows that one of r's swaps was applied.
+//   - The history is too short to tell, but r is a forced release, and the stored notice has the
+//     same sender and reason as n.
 func (r *request) revoked(n driver.Notice, err error) error {
 	switch lost, ok := errors.AsType[*driver.LostError](err); {
 	case ok && r.swaps.wrote:

@@ -11,36 +11,37 @@ import (
 	"github.com/pawlock/pawl/record/internal/pace"
 )
 
-// A lane has requests that can share a request to the store. The lanes of a key take turns.
+// A lane is a class of requests that can be batched into one store request. A key's lanes are
+// served in turn.
 type lane int
 
 const (
-	holding lane = iota // changes that give nobody the lock
+	holding lane = iota // renewals, releases, revocations and downgrades, which grant nothing
 	asking              // acquires
-	staying             // acquires of hidden waiters: apart from the others they need no swap, so they lose none
-	looking             // waiters, which change nothing
+	staying             // acquires of waiters in the in-memory backlog; batched separately, they need no swap that could fail
+	looking             // polls from Wait, which write nothing
 	lanes
 )
 
-// A request is a call that waits for the owner of its key.
+// A request is one backend call that is waiting for its key's owner to serve it.
 type request struct {
 	change
-	look *look // in place of an op, in the lane looking
+	look *look // set instead of an op, for a request in the lane named looking
 	lane lane
 	came time.Time
 	ctx  context.Context
 	done chan error
 
-	alone   bool // the store works with ctx, so the answer comes when that ends; guarded by inbox.mu
-	applied bool // it may be in a swap; guarded by inbox.mu
+	alone   bool // it is the only request in its batch, so the store call ends with ctx; guarded by inbox.mu
+	applied bool // a swap may have written it; guarded by inbox.mu
 
-	attempts // the owner's
+	attempts // used only by the owner
 }
 
-// attempts are what has happened to a request so far.
+// attempts holds the results of a request's attempts so far.
 type attempts struct {
-	result   result // of the last one; it counts when the store has confirmed the record
-	loadedBy *known // which has loaded its record since the request came
+	result   result // the last attempt's result, which is valid only once the store has confirmed the record
+	loadedBy *known // set if this cache has loaded the record since the request arrived
 	swaps    swaps
 	stall    stall
 	backoffs int
@@ -58,8 +59,9 @@ func (r *request) kind() pace.Kind {
 	return pace.OfHolder
 }
 
-// holderTTL returns the TTL of the claim if a holder has sent r, and else 0. Only such a request
-// flees from a stuck owner, because a waiter may be in the backlog of the first owner.
+// holderTTL returns the claim's TTL if r comes from a holder, and otherwise 0. Only a holder's
+// request may move from a stuck owner to a spare one. A waiter's must not, because its place may
+// exist only in the first owner's backlog.
 func (r *request) holderTTL() time.Duration {
 	if r.lane != holding || r.kind() != pace.OfHolder {
 		return 0
@@ -67,15 +69,15 @@ func (r *request) holderTTL() time.Duration {
 	return r.claim.TTL
 }
 
-// A resting is the answer to a request that shall come again after so long.
+// A resting is an internal error that tells submit to retry the request after this duration.
 type resting time.Duration
 
 func (resting) Error() string { return "writes to the key are paused" }
 
-// rest waits for d, and returns the answer to r if its caller leaves before.
+// rest sleeps for d. If the caller gives up first, it returns the error for r.
 func (r *request) rest(d time.Duration) error {
 	err := workers.Sleep(r.ctx, d)
-	if err == nil || r.unsure() { // then the outcome is unknown
+	if err == nil || r.unsure() { // after a swap that may have been applied, the error must not be ErrRefused
 		return err
 	}
 	return refused(err)
@@ -98,7 +100,8 @@ func dropLate(batch []*request) []*request {
 	})
 }
 
-// shared returns a context that ends when those of all requests have ended.
+// shared returns a context for the batch's store calls. It is cancelled when the contexts of all
+// requests are done.
 func shared(batch []*request) (context.Context, func()) {
 	if len(batch) == 1 {
 		return batch[0].ctx, func() {}

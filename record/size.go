@@ -9,9 +9,9 @@ import (
 	"github.com/pawlock/pawl/internal/backlog"
 )
 
-// If a store limits the size of a record, there must always be room for renewals and releases, and
-// for the grant to the next waiter. So each part is counted with the most bytes that it can ever
-// take, and a request that would add a part is refused in time:
+// If a store limits the size of a record, there must always be room for renewals, releases, and the
+// grant to the next waiter. Each part of a record is therefore counted at the largest size that it
+// can reach, and a request that adds a part is rejected well before the limit:
 //
 //   - New claims may fill three quarters.
 //   - Notices, and grants beside other holders, may fill seven eighths. Such a grant moves a
@@ -57,12 +57,13 @@ func (l *line) fitsNotice(id string, n driver.Notice, limit int) error {
 	}
 	more := noticeBytes + textBytes(id) + textBytes(n.By) + textBytes(n.Why)
 	if n.Force && more <= entryBytes+textBytes(id) || l.size()+more <= limit/8*7 {
-		return nil // a short notice takes the room of the claim that it ends
+		return nil // it fits, or is a forced release whose notice is smaller than the claim that it removes
 	}
 	return fmt.Errorf("%w: the record of %.100q has no room for a notice of %d bytes: give a shorter reason", driver.ErrRefused, l.key, len(n.By)+len(n.Why))
 }
 
-// size returns the most bytes that the record of l can take without a new part.
+// size returns the largest size in bytes that the record of l can reach without a new claim, notice
+// or backlog.
 func (l *line) size() int {
 	size := recordBytes + textBytes(l.key) + textBytes(l.LastID)
 	for i := range l.Entries {

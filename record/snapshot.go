@@ -29,9 +29,9 @@ const (
 	nap    = time.Millisecond // tolerance for the delay between reading those two local clocks
 )
 
-// A storeTime is an estimate of the store's clock, as the range [earliest, earliest+slack]. Apart
-// from drift, that clock has already reached the start of the range, and had not passed its end when
-// the batch's requests arrived. New TTLs count from the end of the range.
+// A storeTime is an estimate of the store's clock, as the range from earliest to earliest+slack.
+// Apart from drift, both ends are safe bounds. The store's clock has already reached earliest. When
+// the batch's requests arrived, it had not yet passed earliest+slack, so new TTLs count from there.
 type storeTime struct {
 	earliest time.Time
 	slack    time.Duration
@@ -45,12 +45,16 @@ func (s *snapshot) estimate() (now storeTime, usable bool) {
 	if now = s.clock(); !s.fresh() {
 		return now, false
 	}
-	var ended time.Duration // the store's last reported time, converted to the clock of s.line; only claims due by then may expire
-	// A clock reading that is newer than the record (from readAhead) must not expire a claim, because
-	// the claim may have been renewed in between.
+	// A claim may be treated as expired only if the store itself has reported a time past its expiry.
+	// ended is the latest such time, on the clock of s.line.
+	//
+	// ended stays 0 if the clock was read after the record, as by readAhead. The claim may have been
+	// renewed between the two reads, so that time proves nothing about it.
+	var ended time.Duration
 	if !s.sent.After(s.confirmed) {
 		ended = time.Duration(s.now.UnixNano()) + s.line.ahead
 	}
+	// The estimate is unusable if a claim expires between ended and the latest possible current time.
 	latest := max(s.line.clock, time.Duration(now.earliest.UnixNano())+s.line.ahead) + now.slack
 	return now, !slices.ContainsFunc(s.line.Entries, func(e driver.Entry) bool { return e.Expires > ended && e.Expires <= latest })
 }
@@ -83,7 +87,9 @@ func (s *snapshot) keep(key string, r Record, clock reading) error {
 		}
 		if s.line == nil {
 			s.othersLast = l.Last
-		} else if !s.line.history.same(l.history) { // another client wrote; r.State can't show that, because with [Objects] it differs on every load
+		} else if !s.line.history.same(l.history) {
+			// Another client has written. Only the history shows that reliably: on an [Objects] store,
+			// r.State differs on every load.
 			s.othersLast, s.rival = l.Last, clock.at
 		}
 		s.line, s.version, s.state = l, r.Version, r.State

@@ -8,7 +8,8 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// A stall is a time in which the store has refused to grant, and nobody else got the lock.
+// A stall tracks a period in which the store has rejected every swap that would grant a request,
+// although nobody else got the lock.
 type stall struct {
 	since   time.Time
 	last    uint64    // the last token
@@ -16,12 +17,13 @@ type stall struct {
 	repeats int       // swaps that failed although no other client had written
 }
 
-// slowCommit is how long a stall may be the write of another client that is not committed yet.
+// slowCommit is how long a stall can be explained by another client's write that is not committed
+// yet.
 const slowCommit = 500 * time.Millisecond
 
-// dropStalled tells those requests that the key is held whose grants have stalled for
-// slowCommit, or for half of their time. Then the last holder has a transaction under way,
-// see sqlstore.Held. It returns the others.
+// dropStalled fails a request with ErrHeld if it has stalled for slowCommit, or for half of its
+// timeout. Such a stall means that the previous holder still has a transaction open, which blocks
+// the key (see sqlstore.Held). dropStalled returns the other requests.
 func (s *snapshot) dropStalled(batch []*request, clock time.Time) (others []*request) {
 	for _, r := range batch {
 		if r.stall.note(r.ctx, s) && (r.result.fresh || errors.Is(r.result.err, driver.ErrHeld)) {
@@ -33,7 +35,8 @@ func (s *snapshot) dropStalled(batch []*request, clock time.Time) (others []*req
 	return others
 }
 
-// note takes the record after a failed swap, and reports whether the stall has lasted too long.
+// note updates s with found, the record that was loaded after a failed swap. It reports whether the
+// stall has lasted too long.
 func (s *stall) note(ctx context.Context, found *snapshot) bool {
 	if s.since.IsZero() || s.last != found.line.Last {
 		*s = stall{since: time.Now(), last: found.line.Last}

@@ -27,11 +27,12 @@ const (
 // age returns a lower bound on the age of s, provided that either the servers' or the clients'
 // clocks are right. date is the server's time in its response, and wall is the local time.
 //
-// We don't know which clocks are right, so the age is computed from both, and the smaller result is
-// used. The exception is a stamp whose Wall time is ahead of the local clock by more than the
-// tolerated skew, which proves that some client's clock is wrong. Then the age by the servers'
-// clocks is used, minus a day. Otherwise one client with its clock in 2099 could block a cron job
-// indefinitely.
+// We don't know which clocks are right, so age computes the result from both, and uses the smaller.
+//
+// There is one exception. If the stamp's Wall time is ahead of the local clock by more than the
+// tolerated skew, some client's clock is certainly wrong. age then uses the servers' clocks alone,
+// and subtracts a day for safety. Otherwise a client with its clock in 2099 could leave a claim
+// that never expires.
 func (s stamp) age(date, wall time.Time) time.Duration {
 	if s.Date.IsZero() || s.Wall.IsZero() {
 		return 0

@@ -5,22 +5,24 @@ import (
 	"time"
 )
 
-// An unanswered write of an Acquire may still arrive, or may have arrived too late.
+// An unanswered describes an Acquire write that got no response. The write may still arrive, or may
+// have arrived after its deadline.
 type unanswered struct {
 	write    string      // its ID
 	old      string      // the version that it replaces
-	before   stampedBody // of that version
-	deadline time.Time   // on our clock; zero if the write is never taken back
+	before   stampedBody // the content of that version
+	deadline time.Time   // on our clock; zero if the write must not be undone once it is applied
 }
 
-// needsUndo reports whether u can still arrive at o, or is its last write and may have been late.
-// If anybody has written since, u can't arrive and can't be taken back.
+// needsUndo reports whether Load must cancel u. That is the case if o still has the version that u
+// replaces, so that u may yet be applied. It is also the case if u is the last write to o, and may
+// have been late. Once anybody else has written, u can neither be applied nor undone.
 func (u *unanswered) needsUndo(o Object, b *stampedBody) bool {
 	late := !u.deadline.IsZero() && !time.Now().Before(u.deadline)
 	return o.Version == u.old || late && b.write() == u.write && o.Foreign == nil
 }
 
-// unansweredWrites have the latest of each key.
+// unansweredWrites holds the latest unanswered write of each key.
 type unansweredWrites struct {
 	mu    sync.Mutex
 	byKey map[string]*unanswered // guarded by mu
@@ -43,7 +45,7 @@ func (s *unansweredWrites) settle(key string, u *unanswered) {
 func (s *unansweredWrites) remember(key string, u *unanswered) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.byKey == nil || len(s.byKey) >= maxKnown { // then a late grant ends with its TTL
+	if s.byKey == nil || len(s.byKey) >= maxKnown { // forget all when full; a late grant then stays until its TTL expires
 		s.byKey = make(map[string]*unanswered)
 	}
 	s.byKey[key] = u

@@ -17,9 +17,9 @@ func (b *backend) Wait(ctx context.Context, c driver.Claim, h *driver.HeldError)
 	k := b.memory.enter(seat{key: c.Key})
 	defer b.memory.leave(k)
 	if d := k.pauses.left(c.ID); d > 0 {
-		return workers.Sleep(ctx, d) // then it tries again to join the queue
+		return workers.Sleep(ctx, d) // the claim is backing off; its next Acquire tries to join the queue again
 	}
-	if c.Queue && h != nil && h.Place == 0 { // the pause may be over already
+	if c.Queue && h != nil && h.Place == 0 { // not queued yet, and its backoff may already be over, so retry soon
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, pace.MaxBackoff)
 		defer cancel()
@@ -63,7 +63,7 @@ func (b *backend) Wait(ctx context.Context, c driver.Claim, h *driver.HeldError)
 			unwatch()
 		}
 		d := intervals.Next(s.Sight, far, woken != nil)
-		recent = d / 2 // what others have seen meanwhile spares a load
+		recent = d / 2 // skip the next load if another waiter has loaded the record this recently
 		timer := time.NewTimer(d)
 		select {
 		case <-turn:
@@ -85,16 +85,17 @@ func (b *backend) Wait(ctx context.Context, c driver.Claim, h *driver.HeldError)
 	}
 }
 
-// A look tells a waiter how it stands. It changes nothing, and is only a hint.
+// A look is a waiter's poll of its position in the queue. It writes nothing, and its result is only
+// a hint.
 type look struct {
-	recent time.Duration // it needs no load if the record was confirmed less than that ago
+	recent time.Duration // use the cached record if it was confirmed this recently
 	ready  bool
 	pace.Sight
 }
 
 var errSlowLook = errors.New("the store did not respond to a waiter's poll")
 
-// answerLooks is backend.commit for the lane looking.
+// answerLooks serves a batch of waiters' polls, as backend.commit serves other requests.
 func (b *backend) answerLooks(ctx context.Context, k *known, batch []*request) (again []*request) {
 	age := time.Since(k.confirmed)
 	now, usable := k.estimate()
@@ -116,12 +117,13 @@ func (b *backend) answerLooks(ctx context.Context, k *known, batch []*request) (
 	}
 	l := k.line.clone()
 	at := l.at(now.earliest)
-	end, _ := l.NextExpiry() // without a claim each waiter is ready
+	end, _ := l.NextExpiry() // if the record has no claims, every waiter is ready, and end is unused
 	sight := pace.Sight{Grants: l.Last, Expiry: end - at.Clock, Trip: k.trip(), At: time.Now(), Busy: k.policy.Busy(k.trip())}
 	k.waiters.Wake(&l.Line)
 	for _, r := range batch {
 		sight.Place, sight.Queued = l.place(r.claim.ID)
-		// An Acquire writes down that the clock was set back. Until then it stands still.
+		// If the store's clock was set back, the line's clock stands still until a write records the
+		// step. Report the waiter as ready, so that its Acquire makes that write.
 		r.look.ready, r.look.Sight = l.setBack || l.Ready(r.claim, at), sight
 		r.done <- nil
 	}

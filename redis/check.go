@@ -184,9 +184,9 @@ func (c *check) server(ctx context.Context, keys keys) error {
 	return c.waiting(ctx, keys, f)
 }
 
-// redirects returns an error if the server is a cluster node that can't serve every key to a
-// non-cluster client. It tries random keys instead of rejecting cluster mode outright, because
-// locks do work on a cluster's only master, or behind a proxy.
+// redirects checks whether a client without cluster support can use this server, which is in
+// cluster mode. That works if the server is the cluster's only master, or is behind a proxy.
+// redirects therefore tries random keys, and returns an error if the server rejects any of them.
 func (c *check) redirects(ctx context.Context) error {
 	for range redirectSamples {
 		at := keys{lock: c.unusedKeys().lock}
@@ -237,7 +237,7 @@ func (b *backend) tell(ctx context.Context, at keys, sections string) (*facts, e
 // facts fetches the server's facts. If the server rejects the request, it records a finding and
 // returns nil.
 func (c *check) facts(ctx context.Context, k keys) (*facts, error) {
-	at := keys{node: k.lock} // a cluster has no quarantine marker, so pass an unused key
+	at := keys{node: k.lock} // the script needs a marker key; a cluster has no marker, so pass a key that does not exist
 	if !c.sharded {
 		at.node = c.names.node()
 	}
@@ -257,7 +257,9 @@ func (c *check) facts(ctx context.Context, k keys) (*facts, error) {
 	case f.now.Before(sent):
 		f.off = f.now.Sub(sent)
 	}
-	if f.number("maxmemory") > 0 { // request the stats section separately, because it is the only one of these that miniredis supports
+	if f.number("maxmemory") > 0 {
+		// Request the stats section separately. It is the only one of these sections that miniredis
+		// supports, and f.info must stay empty on a server that lacks the others.
 		stats, err := c.tell(ctx, at, "stats")
 		if err != nil {
 			return nil, err
@@ -305,7 +307,7 @@ func (c *check) commands(ctx context.Context, k keys) error {
 			c.find(Risk, "wakeups", "grant the user +"+name+" and the channels listed in docs/stores/redis.md", "waiters are not notified, and must poll: %s failed (%s)", name, why)
 			continue
 		}
-		if strings.Contains(why, "OOM ") { // Redis 6 rejects the command, not the script
+		if strings.Contains(why, "OOM ") { // out of memory: Redis 6 reports this for the command inside the script, not for the script itself
 			c.find(Fault, "refuses", "fix the cause that the server reports", "it is currently rejecting writes (%s)", why)
 			continue
 		}

@@ -89,9 +89,9 @@ func (c *clock) learn(sent, server time.Time, must bool) {
 }
 
 // deadline returns the deadline of ctx on the server's clock, in microseconds, or 0 if there is no
-// deadline or no reading yet. The result errs on the early side, by at most the reading's
-// round-trip time, so that a slow reply can't cause a later request to be granted after its
-// deadline.
+// deadline or no reading yet. It assumes that the server read its clock when the reply arrived,
+// although it did so earlier. The result is therefore early, by at most the reading's round-trip
+// time, and the server never grants a request after the real deadline.
 func (c *clock) deadline(ctx context.Context) int64 {
 	d, ok := ctx.Deadline()
 	r := c.last.Load()
@@ -101,11 +101,12 @@ func (c *clock) deadline(ctx context.Context) int64 {
 	return r.server.Add(d.Sub(r.answered)).UnixMicro()
 }
 
-// learnClock returns the clock of the server that owns keys. Before the first request with a
-// deadline, and again after checkLife, it runs rights.lua to read the server's time. Without that
-// time, a delayed request could be granted after its sender gave up. The script also checks the
-// user's permissions, so that no lock is granted that can't be renewed, and reports whether the
-// server may evict keys.
+// learnClock returns the clock of the server that owns keys. It runs rights.lua before the first
+// request with a deadline, and again after checkLife. That script does three things:
+//   - It reads the server's time. Without it, a request can't carry a deadline, and could be
+//     granted after its sender gave up.
+//   - It checks the user's permissions, so that the user gets no lock that it can't renew.
+//   - It reports whether the server may evict keys.
 func (b *backend) learnClock(ctx context.Context, keys keys) (*clock, error) {
 	clock := b.clockOf(ctx, keys)
 	end, ok := ctx.Deadline()

@@ -39,9 +39,9 @@ type Durability struct {
 // A DurabilityError reports that a grant or renewal did not reach the required [Durability]
 // in time.
 //
-// A grant is normally rolled back, and the error then matches [driver.ErrRefused] with
-// errors.Is. In these cases nothing is rolled back, and the TTL may have been restarted,
-// but the caller must not rely on that:
+// A grant is normally rolled back, and the error then matches [driver.ErrRefused] with errors.Is.
+// The following writes are not rolled back. They may have restarted the TTL, but the caller must
+// not rely on that:
 //   - a renewal
 //   - a grant that a duplicate of the same lock request may also have received
 //   - a shared grant, if the key has been granted again since
@@ -132,9 +132,10 @@ func (b *backend) durably(ctx context.Context, c driver.Claim, k keys, f func(Ev
 	case undone:
 		err = failure.Refused(err)
 	case driver.Final(err):
-		// The grant was not rolled back. A permanent error (see driver.Final) would mean that nothing was
-		// done, and the caller would not withdraw the grant, so report an unknown outcome instead. The
-		// next attempt gets the permanent error before anything is written.
+		// The grant is still in the store, so the caller must withdraw it. It would not do that after a
+		// permanent error (see driver.Final), which means that nothing was done. Hide the error's type,
+		// so that the outcome counts as unknown. The next attempt tests WAIT before it writes anything,
+		// and returns the permanent error then.
 		b.waitless.Store(true)
 		err = fmt.Errorf("waiting for replicas: %v", err)
 	}

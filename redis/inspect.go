@@ -118,9 +118,10 @@ func (b *backend) List(ctx context.Context, prefix string) iter.Seq2[driver.Hold
 	}
 }
 
-// checkWhole returns an error if a non-cluster client is connected to one of several cluster
-// masters, where SCAN would silently miss the other masters' locks. A prefix with a hash tag is the
-// exception: the master of that slot has all such locks, and any other node rejects the script.
+// checkWhole returns an error if List would see only some of the locks with this prefix. That
+// happens if a non-cluster client is connected to one of several cluster masters, because SCAN
+// covers only that master. A prefix with a hash tag is fine: all its locks are on one master, and
+// any other master rejects the script that checkWhole sends.
 func (b *backend) checkWhole(ctx context.Context, prefix string) error {
 	if b.sharded {
 		return nil

@@ -44,11 +44,11 @@ type Quarantine struct {
 	// min-replicas-max-lag plus one second. Default 1s.
 	Slack time.Duration
 
-	// Reseeded extends the quarantine beyond MaxTTL and Slack, until a client has copied the
-	// other nodes' tokens to the server with [Reseed]. Use it on the nodes of a quorum whose
-	// tokens must increase regardless of the servers' clocks. A new store then requires
-	// [Bootstrap]. So do nodes that lose their data together, if the remaining nodes are not a
-	// majority. Default false.
+	// Reseeded extends the quarantine beyond MaxTTL and Slack, until a client has copied the other
+	// nodes' tokens to the server with [Reseed]. Use it on the nodes of a quorum whose tokens must
+	// increase regardless of the servers' clocks. Reseed needs a majority of nodes that still have
+	// their data, so you must call [Bootstrap] for a new store, and after too many nodes have lost
+	// their data together. Default false.
 	Reseeded bool
 
 	// Config is any other configuration that the store's clients must agree on, such as the
@@ -57,8 +57,8 @@ type Quarantine struct {
 	Config string
 }
 
-// untilReseeded is added to the Slack that the scripts get if Reseeded is set, so that the
-// quarantine effectively never expires on its own.
+// untilReseeded implements Quarantine.Reseeded, which the scripts don't know. It is added to the
+// Slack that they receive, so that the quarantine in effect lasts until Reseed ends it.
 const untilReseeded = 10 * 365 * 24 * time.Hour
 
 const (
@@ -66,8 +66,9 @@ const (
 	leastQuarantine = 2 * time.Second // must match acquire.lua and bootstrap.lua
 )
 
-// quarantineHint is the MaxTTLHint of a backend with a quarantine. Its text also covers Redlock,
-// which limits the TTL even without a quarantine.
+// quarantineHint is the advice in the error for a TTL that exceeds Quarantine.MaxTTL (see
+// driver.Traits.MaxTTLHint). Users of Redlock see it too. For them its last part adds that removing
+// the quarantine does not help, because Redlock has its own limit on the TTL.
 const quarantineHint = "The quarantine sets this limit, and blocks all locks for as long on a new or restarted server. " +
 	"Don't raise it beyond a few minutes. Give long jobs a separate prefix without a quarantine, as in redis://HOST?prefix=jobs/ " +
 	"(Redlock always limits the TTL, so use a single server for them)"

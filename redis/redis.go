@@ -73,14 +73,14 @@ type backend struct {
 	retention  Retention
 	evictable  bool // Options.AllowEviction
 	first      firstKeys
-	hidden     atomic.Pointer[time.Time] // when an ACL last rejected a request with the slot counter key, and accepted it without
+	hidden     atomic.Pointer[time.Time] // when the user's ACL was last found to hide the slot counters: see withCounter
 	clocks     clocks
 	wakeup     *subscriber
 	receipts   *receipts
 	waiting    atomic.Int64  // calls of Wait under way
 	waiters    atomic.Uint64 // sequence number that gives each call of waitUntilFree a unique ID
 	fast       fastPath
-	flagless   atomic.Bool // the server rejects script flags, or one of those that we use
+	flagless   atomic.Bool // send scripts without their flags, because the server does not support them
 	waitless   atomic.Bool // WAIT or WAITAOF was unavailable, so test it before the next acquire
 	forgot     atomic.Bool // the server has replied NOSCRIPT since the last renewal
 }
@@ -141,7 +141,7 @@ func (b *backend) Traits() driver.Traits {
 
 		ConcurrentWithdrawals: 64,
 	}
-	if !b.sharded { // no limit in a cluster, where requests to one frozen master would use it up
+	if !b.sharded { // a cluster gets no limit: requests to one frozen master would fill it, and block those to the others
 		t.ConcurrentAttempts = 1024
 	}
 	if b.quarantine != nil {
@@ -166,7 +166,7 @@ func (b *backend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, er
 	if err != nil {
 		return driver.Grant{}, err
 	}
-	c.Floor = min(c.Floor, driver.MaxToken) // the script ignores a proposed token this far ahead of its clock anyway
+	c.Floor = min(c.Floor, driver.MaxToken) // this changes no result: the script ignores any proposed token that is so far ahead of its clock
 	all := b.names.of(c.Key)
 	ask := func(on Evaluator) (g driver.Grant, err error) {
 		clock, err := b.learnClock(ctx, all)

@@ -8,9 +8,11 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// Rejoin restores a lock on this server that a majority of the quorum still holds. Only package
-// quorum calls it, and documents when that is safe. It does not wait for replicas or the disk,
-// because the restored lock counts towards a majority only after a renewal, which does wait.
+// Rejoin writes a lock back to this server, which lacks it although a majority of the quorum still
+// holds it. Only package quorum calls Rejoin, and quorum/rejoin.go explains when that is safe.
+//
+// Unlike Acquire, Rejoin ignores Options.Durability. The quorum does not count the restored lock
+// until it has renewed it on this server, and that renewal waits for the replicas and the disk.
 func (b *backend) Rejoin(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 	if err := cmp.Or(c.Validate(b.Traits()), validateFloor(c.Floor)); err != nil {
 		return driver.Grant{}, err

@@ -201,8 +201,9 @@ func age(token uint64, now time.Time) time.Duration {
 	return max(0, now.Sub(time.UnixMicro(int64(token))))
 }
 
-// ttl derives the TTL of an exclusive claim from the remaining lifetimes of its lock key and its
-// fence key, which the last renewal set together. It returns 0 if they don't determine the TTL.
+// ttl works out the TTL of an exclusive claim, which Redis does not store. The last renewal set the
+// expiry of both the lock key and the fence key from that TTL (see fenceLife), so it follows from
+// the time that each has left. ttl returns 0 if the two times fit no TTL.
 func ttl(left, fenceLeft time.Duration) time.Duration {
 	if left < 0 || fenceLeft <= 0 {
 		return 0

@@ -23,7 +23,7 @@ var scripts embed.FS
 // program that links this package does not pay for that at every start.
 type script struct {
 	name   string
-	master bool // the script only reads, but omits the no-writes flag, so that a replica rejects it
+	master bool // a read-only script that must run on the master; it omits the no-writes flag, so that a replica rejects it
 
 	once     sync.Once
 	contents string // written by once, as are the fields below
@@ -71,10 +71,11 @@ func (s *script) read() {
 	if s.master {
 		s.contents = strings.Replace(s.contents, "flags=no-writes", "flags=allow-oom", 1)
 	}
-	// Build the variant for servers that don't support script flags. With flags, a replica or a
-	// server that is out of memory rejects a script before it runs. Without flags, it rejects only
-	// the first write, and a replica could reply from stale data before reaching one. Scripts that
-	// change claims therefore begin with a no-op write.
+	// Build the variant for servers that don't support script flags. With flags, a replica rejects a
+	// writing script before it runs, and so does a server that is out of memory. Without flags, the
+	// script runs until its first write. On a replica it could return a result from stale data before
+	// it gets that far. To prevent that, scripts that change claims begin with a write that has no
+	// effect.
 	switch flags, body, _ := strings.Cut(s.contents, "\n"); {
 	case !strings.HasPrefix(flags, "#!"):
 		s.bare = s.contents
@@ -119,8 +120,9 @@ func (b *backend) runOn(ctx context.Context, on Evaluator, s *script, k keys, ar
 }
 
 // evaluate runs s with EVALSHA, and falls back to EVAL if the server has not cached it, as after a
-// restart, a failover or SCRIPT FLUSH. After such a miss the next renewal uses EVAL directly,
-// because a lease on a slow network has no time for two round trips.
+// restart, a failover or SCRIPT FLUSH. If one script was missing, the renewal script probably is
+// too. The next renewal therefore uses EVAL directly, because a lease on a slow network has no time
+// for two round trips.
 func (b *backend) evaluate(ctx context.Context, on Evaluator, s *script, k keys, args ...any) (any, error) {
 	keys := k.slice()
 	sha, source := s.sha(), s.source()
@@ -154,9 +156,9 @@ func (b *backend) evaluate(ctx context.Context, on Evaluator, s *script, k keys,
 	return nil, b.explain(err, s, k)
 }
 
-// failsOnFlags reports whether the script flags of s caused err, an error reply that we don't
-// recognise. A transient failure must not disable the flags, so it checks that an empty script
-// succeeds without them, and then fails with them.
+// failsOnFlags reports whether err, an error reply that we don't recognise, means that the server
+// does not support the script flags of s. The error might also be transient, so failsOnFlags runs
+// an experiment: an empty script must succeed without the flags, and then fail with them.
 func failsOnFlags(ctx context.Context, on Evaluator, s *script, keys []string, err error) bool {
 	if !failure.Unexplained(err) {
 		return false

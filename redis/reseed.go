@@ -160,8 +160,9 @@ func remembered(ctx context.Context, node Node, o *Options, last map[string]uint
 	return err
 }
 
-// fenced returns the lock key that a fence key belongs to. name is the fence key, the Redis key
-// that stores a lock's last token.
+// fenced converts name, the name of a fence key, to the key of its lock. A fence key is the Redis
+// key that stores a lock's last token. fenced reports false if name is not a fence key with this
+// prefix.
 func (n names) fenced(name string) (key string, ok bool) {
 	lock, ok := strings.CutPrefix(name, derived+"fence:")
 	if !ok {

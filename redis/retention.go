@@ -12,10 +12,10 @@ import (
 
 // A Retention specifies how long the server keeps a key's last token after a release.
 //
-// Once a short retention has elapsed, a counter per hash slot replaces the token, so tokens
-// still increase if the server's clock is set back. Choose [RetainDay] if the same keys are
-// locked by clients that don't read that counter, for example because an ACL hides it.
-// docs/internals/protocol.md lists the versions that don't.
+// With a short retention, the server soon deletes the token. It then uses a counter that all keys
+// in the hash slot share, so that tokens still increase if the server's clock is set back. Choose
+// [RetainDay] if the same keys are locked by clients that don't read that counter, for example
+// because an ACL hides it. docs/internals/protocol.md lists the versions that don't.
 //
 // Tokens are always kept for a day on the nodes of a quorum, and for locks that expired or
 // were force-released.
@@ -67,9 +67,10 @@ func (f *firstKeys) admit(lock string) bool {
 // shortLife returns the short retention for the claim id, in milliseconds, as a script argument.
 // While the fence key exists, the server rejects delayed duplicates of the claim's acquire.
 //
-// A request's deadline is at most five seconds away, so ten seconds are normally enough. Package
-// serve needs longer, because it gives each retry of an HTTP request a new deadline. The claim IDs
-// for such requests can be recognised by the long digest at their end.
+// A duplicate can arrive until the request's deadline, which is at most five seconds away, so ten
+// seconds are normally enough. An HTTP caller of package serve may retry much later, and each retry
+// gets a new deadline, so its claims need five minutes. Their IDs end with a long digest instead of
+// a sequence number.
 func shortLife(ctx context.Context, id string) any {
 	const longestSequence = 12 // digits
 	if len(tail(id)) > longestSequence && !ctxvalue.SingleUsePromised(ctx) {

@@ -21,8 +21,9 @@ import (
 // or a proxy rejects that key, the request is sent again without it, and the lock's last token is
 // kept for the full day.
 //
-// An ACL rejection is remembered for a minute. A proxy's rejection applies only to this request,
-// because the proxy may accept the counters of other locks, whose tokens may depend on them.
+// After an ACL rejection, all requests leave the counter out for a minute. After a proxy's
+// rejection, only this request does. The proxy may accept the counters of other locks, and those
+// locks may need them to keep their tokens increasing.
 func (b *backend) withCounter(ctx context.Context, on Evaluator, id string, k keys, send func(keys) error) error {
 	if at := b.hidden.Load(); ofQuorum(id) || at != nil && time.Since(*at) < checkLife {
 		return send(k)
@@ -61,10 +62,10 @@ func (b *backend) refusesKeys(ctx context.Context, on Evaluator, k keys, err err
 	return failure.Code(again) == failure.Code(err)
 }
 
-// counter returns the name of the slot counter for lock. That name has the form of a fence key, so
-// that an ACL for the prefix covers it, but contains an unescaped "%", so that it can't collide
-// with the fence key of a real lock. A four-letter suffix is chosen to make the name hash to the
-// same slot as lock.
+// counter returns the name of the slot counter for lock. The name has three properties:
+//   - It has the form of a fence key, so that an ACL for the prefix covers it.
+//   - It contains an unescaped "%", so that it can't collide with the fence key of a real lock.
+//   - It hashes to the same slot as lock, through a four-letter suffix that is computed here.
 func (n names) counter(lock string) string {
 	if start, end, ok := hashTag(lock); ok && end < len(n.prefix) {
 		return derived + "fence:" + n.prefix + "%"

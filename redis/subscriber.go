@@ -31,10 +31,11 @@ const (
 // In a cluster it has a connection to each server with a key that is being waited for. It connects
 // only when a claim waits.
 //
-// No wake-up is missed. If the subscription was confirmed before a claim's Acquire is sent, the
-// claim already has a latch, which buffers any notification that arrives before Wait is called. If
-// the connection breaks, or a channel moves to another server, all affected waiters are woken,
-// because their notifications may have been lost.
+// No wake-up is missed. Before a claim's Acquire is sent, the claim gets a latch, which buffers any
+// notification that arrives before Wait is called. It gets one only if the subscription is already
+// confirmed; otherwise Wait subscribes, and makes the caller retry. If the connection breaks, or a
+// channel moves to another server, all affected waiters are woken, because their notifications may
+// have been lost.
 type subscriber struct {
 	node Node
 
@@ -165,7 +166,9 @@ func (s *subscriber) join(client context.Context, name, home string) (*session, 
 		ready = make(chan struct{})
 		n.channels[name] = ready
 		s.homes[name] = n
-		if !n.ending[name] { // otherwise SUBSCRIBE could overtake the pending UNSUBSCRIBE; s.receive subscribes once that is confirmed
+		// If an UNSUBSCRIBE for this channel is pending, a SUBSCRIBE sent now could overtake it. In
+		// that case s.receive subscribes later, when the UNSUBSCRIBE is confirmed.
+		if !n.ending[name] {
 			conn = n.conn
 		}
 	}
@@ -196,8 +199,9 @@ func (s *subscriber) drop(n *session, name string) {
 	}
 }
 
-// run keeps n connected until n is cancelled, or until the client that started n is closed. Waiters
-// of other clients treat that like a broken connection: they retry, and start a new session.
+// run keeps n connected until n is cancelled, or until the pawl client that started n is closed.
+// Other clients may share this backend, and have waiters on n. For them that looks like a broken
+// connection: they retry, and start a new session.
 func (s *subscriber) run(n *session) {
 	defer context.AfterFunc(n.client, func() {
 		s.mu.Lock()
@@ -400,8 +404,9 @@ func (s *subscriber) broken(n *session) {
 	}
 }
 
-// retire stops n if it has no waiters. Otherwise it unsubscribes from unused channels, which would
-// accumulate: a cluster uses a channel per key, and package serve one per claim.
+// retire runs periodically, and stops n if it has no waiters. Otherwise it unsubscribes from the
+// channels that no waiter uses. Those would pile up, because there is one channel per key on a
+// cluster, and one per claim under package serve.
 func (s *subscriber) retire(n *session) {
 	s.mu.Lock()
 	if s.sessions[n.home] != n {

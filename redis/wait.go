@@ -12,10 +12,10 @@ import (
 // The server notifies a waiter when its turn comes. These constants control how often a waiter
 // polls if no notification arrives.
 const (
-	// poll is the interval for a waiter that can't expect a notification, because it is directly
-	// behind a holder other than pawl, or the subscription is down. A waiter also polls this soon
-	// after it learns that a waiter ahead of it was notified, because that waiter loses its place
-	// unless it responds within a second.
+	// poll is the interval for a waiter that can't expect a notification: either the subscription is
+	// down, or the waiter is next after another program's lock. It is also how soon a waiter checks
+	// again after callNext, to take over quickly if the notified waiter ahead of it is dead (see
+	// callTime).
 	poll = 400 * time.Millisecond
 
 	// maxPolls is the budget of polls per second that all waiters of a backend share.

@@ -90,7 +90,7 @@ func (s *objects) get(ctx context.Context, name string) (record.Object, error) {
 func (s *objects) Put(ctx context.Context, key, old string, c record.Change) (string, time.Time, error) {
 	if err := s.probe.Run(ctx); err != nil {
 		if !errors.Is(err, driver.ErrRefused) {
-			err = fmt.Errorf("%w: %w", driver.ErrRefused, err) // whatever became of the probe, no lock was written
+			err = fmt.Errorf("%w: %w", driver.ErrRefused, err) // only the probe was sent, so no lock was written
 		}
 		return "", time.Time{}, err
 	}
@@ -145,7 +145,7 @@ func (s *objects) getAll(ctx context.Context, names []string) ([]record.Object, 
 		all.Go(func() {
 			found[i], errs[i] = s.get(ctx, name)
 			if key, _ := storehttp.CutHash(strings.TrimPrefix(name, s3api.Locks)); objectName(key) == name {
-				found[i].Key = key // the name has the whole key, so a listing can report a damaged object by key and continue
+				found[i].Key = key // the key is short enough to be read from the name; if the object is damaged, List can still name its key
 			}
 		})
 	}

@@ -26,8 +26,9 @@ func (h *Handler) awaitAttempt(ctx context.Context, c driver.Claim, kind attempt
 	return h.limit.Wait(ctx, attempts.Request{Key: c.Key, Kind: kind, Timeout: timeoutOf(c), MaxWait: max(time.Until(end), time.Nanosecond)})
 }
 
-// attempt sends one acquire for c. It waits for the response even if the HTTP client has
-// disconnected. Once the timeout has passed, the store no longer reports a grant.
+// attempt sends one acquire request for c to the store. It waits for the response even if the HTTP
+// client has disconnected, but no longer than the attempt's timeout. That is long enough, because
+// the store does not report a grant for a request that reaches it later.
 func (h *Handler) attempt(turn *attempts.Turn, c driver.Claim) (driver.Grant, error) {
 	grant, err := change(context.Background(), h, timeoutOf(c), func(ctx context.Context) (driver.Grant, error) {
 		return handle.Whole(turn.Acquire(ctx, h.backend, c))
@@ -47,9 +48,9 @@ func (h *Handler) try(ctx context.Context, c driver.Claim) (driver.Grant, error)
 	return h.attempt(turn, c)
 }
 
-// places remembers, for one TTL, which claims have a place in the store's queue. Those are exempt
-// from the limit on concurrent attempts: a caller keeps its place by repeating its request, and
-// could lose it while that request is held back.
+// places remembers, for one TTL, which claims are waiting in the store's queue. Their attempts are
+// exempt from the limit on concurrent attempts. A caller must keep repeating its request to stay in
+// the queue, and would lose its position if the limit delayed that request for too long.
 type places struct {
 	mu   sync.Mutex
 	byID map[string]*time.Timer // guarded by mu; each timer removes its entry

@@ -146,17 +146,18 @@ func (h *Handler) claimFor(u user, in acquireIn) (driver.Claim, error) {
 	if in.Wait < 0 || in.Wait.duration() > maxWait {
 		return driver.Claim{}, &driver.FieldError{Field: "wait_ms", Why: "must be 0 to 60000. To wait longer, send your own id and repeat the request, which keeps your place in the queue"}
 	}
-	// The label defaults to the caller's address, and is part of the claim ID. A request with an id
-	// may be retried from another address and must find the same claim, so for such a request the
-	// default is applied only after the ID is built.
+	// The label is part of the claim ID, and defaults to the caller's address. A request with an id
+	// may be retried from another address, and must then get the same claim ID. For such a request,
+	// the default label is therefore set only at the end, after the claim ID is built.
 	if in.ID == "" {
 		in.Label = cmp.Or(in.Label, u.address)
 	}
 	c, err := h.claim(in)
 	if err == nil && in.ID == "" {
-		// A request without an id can't be retried, so its claim ID needs no digest. Keep only the marker
-		// for the kind of lock, and one digit. Redis takes a short ID to mean that no retry will come,
-		// and then deletes the released key's last token sooner (see shortLife in package redis).
+		// A request without an id can't be retried, so its claim ID needs no digest. Cut the digest
+		// down to the marker for the kind of lock, plus one digit. The short form tells the Redis
+		// backend that no retry will come, so that it can delete the key's last token soon after the
+		// release (see shortLife in package redis).
 		id, _ := driver.ParseID(c.ID)
 		c = withTail(c, id.Tail[:min(len(id.Tail), len(handle.OnceMark)+1)])
 	}

@@ -8,9 +8,9 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// maxContenders is how many waiters of this server compete for one key in a store without a queue.
-// In such a store each release wakes all of them, and on Redlock their concurrent attempts can each
-// win a few nodes, so that none has a majority.
+// maxContenders limits how many of this server's waiters compete for one key, if the store has no
+// queue. In such a store every release wakes all waiters. On Redlock, too many concurrent attempts
+// split the nodes among themselves, and none wins a majority.
 const maxContenders = 4
 
 // awaitContention waits until fewer than maxContenders other waiters are competing for the key of

@@ -78,8 +78,8 @@ func (h *Handler) fleet(f func(ctx context.Context, u user, key, machine string)
 }
 
 // preReboot gives a group's reboot slot to a machine, or confirms that the machine already has it.
-// The slot is not released if the machine disconnects, because it may have retried on another
-// server, and been told there that it has the slot.
+// If the machine disconnects before the response, the slot is not released. The machine may have
+// retried on another server, received the slot there, and begun to reboot.
 func (h *Handler) preReboot(ctx context.Context, u user, key, machine string) answer {
 	c, err := h.unrenewedClaim(acquireIn{Key: key, Label: machine})
 	if err == nil {
@@ -111,8 +111,9 @@ func (h *Handler) steadyState(ctx context.Context, u user, key, machine string) 
 	return h.drop(u, *holder)
 }
 
-// isSlotOf reports whether u acquired c for machine. A slot whose ID names no user was acquired by
-// an operator, and so counts as belonging to any operator.
+// isSlotOf reports whether u acquired the reboot slot c for machine. Older servers wrote IDs that
+// name no user (see ownerless). Only operators could acquire those slots, so any operator counts as
+// their owner.
 func isSlotOf(c driver.Claim, u user, machine string) bool {
 	return labelOf(c) == machine && (handle.Marked(c.ID, handle.FleetMark+digest(u.name)) || u.role == Operator && ownerless(c, fleetPrefix))
 }

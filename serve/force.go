@@ -69,7 +69,8 @@ func (h *Handler) forceRelease(ctx context.Context, u user, in forceIn) answer {
 	return answer{http.StatusOK, struct{}{}}
 }
 
-// unveil finds a claim on key by its public name (see nameOf) or by its ID. name may be either.
+// unveil returns the claim on key that name refers to. name is either the claim's public name (see
+// nameOf) or its ID.
 func (h *Handler) unveil(ctx context.Context, key, name string) (driver.Claim, error) {
 	s, err := request(ctx, h, lookTimeout, func(ctx context.Context) (driver.State, error) {
 		return h.backend.Inspect(ctxvalue.RequireCurrent(ctx), key, driver.Unlimited)

@@ -43,7 +43,7 @@ func (h *Handler) open(u user, text string) (handle.Handle, error) {
 	_, ours := driver.ParseID(parsed.ID)
 	why := ""
 	switch {
-	case err != nil, !ours, handle.Marked(parsed.ID, handle.TerraformMark): // a Terraform lock's UUID is public, and such a lock never has a handle
+	case err != nil, !ours, handle.Marked(parsed.ID, handle.TerraformMark): // Terraform locks have no handles; accepting one would let anyone forge it from the public UUID
 		why = "is not valid: send the handle that you received with the lock"
 	case parsed.Backend != "" && parsed.Backend != h.traits.Name:
 		why = fmt.Sprintf("belongs to a different kind of store: %.40q, not %s", parsed.Backend, h.traits.Name)
@@ -55,9 +55,9 @@ func (h *Handler) open(u user, text string) (handle.Handle, error) {
 	return handle.Handle{}, &driver.FieldError{Field: "handle", Why: why}
 }
 
-// rest returns the remaining period of a once-per-period lock, and 0 for other locks. A handle is
-// never updated, so the claim's age has to come from the store. If the store can't provide it, rest
-// returns the whole period.
+// rest returns the remaining period of a once-per-period lock, and 0 for other locks. The handle
+// does not say how much of the period has passed by now, so rest asks the store for the claim's
+// age. If the store can't provide it, rest returns the whole period.
 func (h *Handler) rest(ctx context.Context, of handle.Handle) (time.Duration, error) {
 	if of.Every <= 0 {
 		return 0, nil
@@ -97,7 +97,9 @@ func (h *Handler) renew(ctx context.Context, u user, in handleIn) answer {
 		return handle.Whole(h.backend.Renew(ctx, longer))
 	})
 	switch {
-	case notForced(err) && h.releases.began(c): // the holder's own release overtook this renewal; any real loss is reported by that release
+	case notForced(err) && h.releases.began(c):
+		// The holder's own release reached the store before this renewal, so don't record a loss. If
+		// the lock really was lost earlier, the release reports that.
 		return answer{http.StatusGone, goneOf("renew", c, err, "The lock was released")}
 	case errors.Is(err, driver.ErrLost):
 		return h.lost("renew", c, err, "Stop your work: another client may hold the lock")
@@ -157,7 +159,7 @@ func (h *Handler) outdated(c driver.Claim) (bool, error) {
 	return slices.ContainsFunc(state.Holders, func(o driver.Holder) bool { return o.ID == c.ID && o.Units() < c.Units() }), err
 }
 
-// notForced reports whether err says that a claim has ended, and that nobody forced it.
+// notForced reports whether err is ErrLost for any reason other than a forced release.
 func notForced(err error) bool {
 	lost, ok := errors.AsType[*driver.LostError](err)
 	return errors.Is(err, driver.ErrLost) && (!ok || lost.Reason != driver.Forced)

@@ -85,7 +85,7 @@ func (h *Handler) acquire(ctx context.Context, u user, in acquireIn) answer {
 		// an id, the last attempt leaves the queue if it fails. A once-per-period lock never
 		// queues: if its caller crashed, the queue entry would last a whole period.
 		c.Queue = in.Wait > 0 && in.Every == nil && (!last || in.ID != "")
-		if noTurn == nil { // if the limit on concurrent attempts prevented this one, reuse the previous attempt's result
+		if noTurn == nil { // otherwise the concurrency limit allowed no attempt in time, and grant and err keep their previous values
 			grant, err = h.attempt(turn, c)
 			kind = attempts.Begun
 			mayBeStored = mayBeStored || !errors.Is(err, driver.ErrRefused)
@@ -101,7 +101,7 @@ func (h *Handler) acquire(ctx context.Context, u user, in acquireIn) answer {
 		case err == nil:
 			c.Grant = grant
 			done(grant, nil)
-			waited := sent.Sub(received) // a lower bound on the wait as the caller measures it
+			waited := sent.Sub(received) // the caller has waited at least this long, because its own clock started earlier
 			return answer{http.StatusOK, acquired{c.Key, grant.Token, lasts(leased(grant, in.ttl(), in.every()), waited), waited.Milliseconds(), h.handleOf(in, c)}}
 		case errors.As(err, &held):
 			if last {
@@ -174,9 +174,10 @@ func (h *Handler) endWith(ctx context.Context, c driver.Claim) error {
 	return err
 }
 
-// lasts returns how many milliseconds of ttl the holder can rely on by its own clock. That clock
-// may run slower than ours and the store's, and the holder counts from when it sent its request, so
-// the drift allowance covers the wait as well as the TTL.
+// lasts returns for how many milliseconds the holder can rely on a grant with the given ttl. It
+// deducts an allowance for drift, because the holder's clock may run slower than ours and the
+// store's. The holder measures from when it sent its request, so its clock also drifts during the
+// wait, and the allowance is computed from ttl + waited.
 func lasts(ttl, waited time.Duration) int64 {
 	return max(0, ttl-term.Drift(drift, ttl+waited)).Milliseconds()
 }
@@ -239,12 +240,14 @@ func request[T any](ctx context.Context, h *Handler, timeout time.Duration, f fu
 	return r.Value, r.Err
 }
 
-// change is like request, for an acquire or a release. A backend with the Punctual trait returns
-// from those by their deadline, so they need no second goroutine. The trait does not cover Inspect.
+// change is like request, but is used only for acquires and releases. If the backend has the
+// Punctual trait, it guarantees that those calls return by their deadline, so change calls f
+// directly instead of on a worker goroutine. Inspect has no such guarantee, and must go through
+// request.
 func change[T any](ctx context.Context, h *Handler, timeout time.Duration, f func(context.Context) (T, error)) (T, error) {
 	r, later := workers.Ask(ctx, &h.changes, timeout, f)
 	decided := r.Err == nil || errors.Is(r.Err, driver.ErrHeld) || errors.Is(r.Err, driver.ErrLost)
-	timedOut := !decided && !time.Now().Before(r.Deadline) // check the clock, because each client library has its own timeout error
+	timedOut := !decided && !time.Now().Before(r.Deadline) // a timeout is detected by the clock, because every client library reports it with a different error
 	if later != nil || timedOut {
 		return r.Value, context.DeadlineExceeded
 	}

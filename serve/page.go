@@ -42,8 +42,9 @@ func (h *Handler) metrics(w http.ResponseWriter, r *http.Request, u user) {
 		fail(w, http.StatusForbidden, "the metrics cover all keys, but you may see only some: log in as a user without prefixes")
 		return
 	}
-	// Check the store, so that the first scrape can report whether it is up. Scrapes skip the check
-	// if the last one succeeded: a successful read would hide that the store is rejecting writes.
+	// Send a read to the store, so that even the first scrape can report whether the store is up.
+	// Once a check has succeeded, stop checking: if the store later rejected only writes, these reads
+	// would keep reporting it as up.
 	if !h.ready.ok.Load() {
 		h.storeAnswers()
 	}

@@ -44,7 +44,8 @@ func read(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 	c := http.NewResponseController(w)
 	_ = c.SetReadDeadline(time.Now().Add(patience))
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody))
-	// Some clients put a charset in Content-Encoding, and send plain JSON.
+	// Ignore Content-Encoding if the body is already valid JSON: some clients wrongly put a charset
+	// in that header.
 	if encoding := strings.ToLower(r.Header.Get("Content-Encoding")); err == nil && encoding != "" && !json.Valid(body) {
 		switch encoding {
 		case "gzip", "x-gzip":
@@ -93,8 +94,9 @@ func decode(body []byte, in any) error {
 	if checkText(body) == nil {
 		return nil
 	}
-	// Reject invalid Unicode only in the key. Labels and reasons are for display, so replacement
-	// characters (U+FFFD) do no harm there.
+	// The body has invalid Unicode somewhere. That is an error only in the key, so decode the key
+	// again, strictly. Labels and reasons are only displayed, and may contain replacement characters
+	// (U+FFFD).
 	return json.Unmarshal(body, &struct{ Key exactText }{})
 }
 
@@ -175,5 +177,7 @@ func parameter(r *http.Request, name string) (string, error) {
 	if err != nil || !utf8.ValidString(values.Get(name)) {
 		return "", &driver.FieldError{Field: name, Why: "can't be read from the query: send UTF-8 with percent-encoding, and % as %25"}
 	}
-	return strings.Clone(values.Get(name)), nil // copied, because a search outlives r, whose buffers a framework may reuse
+	// Copy the value. A prefix scan keeps it after this request has finished, and some web frameworks
+	// then reuse the request's memory.
+	return strings.Clone(values.Get(name)), nil
 }

@@ -11,8 +11,8 @@ import (
 )
 
 // releases remembers the claims that this server has recently released. A proxy may send a release
-// twice without telling its client, and the store's response to the duplicate is indistinguishable
-// from a lost lock.
+// twice without telling its client. The store answers the duplicate with ErrLost, exactly as if the
+// lock had been lost, so only this record can tell the two cases apart.
 type releases struct {
 	mu      sync.Mutex
 	running map[releaseKey]chan struct{} // guarded by mu; each is closed when its release has an outcome
@@ -28,8 +28,8 @@ func releaseKeyOf(c driver.Claim) releaseKey {
 }
 
 // do calls release, and reports whether an earlier release may already have removed c. Duplicates
-// of one release are serialized. Otherwise, if the lock was really lost, each would assume that the
-// other had released it.
+// of one release run one after the other. If they ran concurrently on a lock that was really lost,
+// each would assume that the other had released it, and neither would report the loss.
 func (r *releases) do(c driver.Claim, release func(driver.Claim) error) (repeated bool, err error) {
 	key, done := releaseKeyOf(c), make(chan struct{})
 	r.mu.Lock()

@@ -54,7 +54,7 @@ func (h *Handler) userOf(r *http.Request) user {
 	u := user{role: Operator, address: addressOf(r), singleUse: r.Header.Get("Pawl-Single-Use") == "true"}
 	if h.opts.Authorize != nil {
 		u.name, u.role = h.opts.Authorize(r)
-		u.name = strings.Clone(u.name) // the name may point into r's buffers, and labels and notices outlive r
+		u.name = strings.Clone(u.name) // copied, because labels and notices keep the name after the request, whose memory a web framework may reuse
 	}
 	if h.opts.Prefixes == nil || !u.role.includes(Viewer) {
 		return u
@@ -96,7 +96,8 @@ func (u user) reach(key string) error {
 	return fmt.Errorf("%w: use a key that begins with one of %q, or ask for more permissions", errNotYours, u.prefixes)
 }
 
-// within narrows prefix to the keys that u may access, and returns the prefixes that cover those.
+// within returns the prefixes that cover exactly those keys that begin with prefix and that u may
+// access.
 func (u user) within(prefix string) []string {
 	if u.sees(prefix) {
 		return []string{prefix}

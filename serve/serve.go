@@ -104,7 +104,7 @@ type Handler struct {
 	backend  driver.Backend // used to acquire, renew and release on behalf of callers
 	allowed  retry.Rights
 	workers  workers.Workers // make the requests to the backend
-	changes  workers.Workers // likewise for acquires and releases: see change
+	changes  workers.Workers // make the acquire and release requests: see the function change
 	limit    *attempts.Limit // nil without a limit
 	places   places
 	traits   driver.Traits

@@ -24,7 +24,7 @@ type claim struct {
 	Foreign bool   `json:"foreign"`
 	Waiting int    `json:"waiting"`          // only in lists: the key's number of waiters, -1 if unknown
 	Next    string `json:"next"`             // only in lists: the label of the first waiter
-	Kind    string `json:"kind,omitempty"`   // set for the kinds of lock where missing renewals don't indicate a dead holder
+	Kind    string `json:"kind,omitempty"`   // set only for locks that are meant to stay held without renewals: see kindOf
 	Done    bool   `json:"done,omitempty"`   // the holder has released the lock, but the key stays locked for left_ms
 	Slots   int    `json:"slots,omitempty"`  // for a semaphore: its capacity
 	Weight  int    `json:"weight,omitempty"` // for a semaphore: how many slots this claim takes

@@ -23,8 +23,9 @@ func (v view) event(changed bool) [][]byte {
 	case changed:
 		return slices.Concat([][]byte{[]byte("event: locks\ndata: ")}, v.json(), [][]byte{[]byte("\n")})
 	}
-	// Confirm that nothing has changed. Viewers count leases down locally, and could otherwise not
-	// tell a lease that is not being renewed from a slow scan.
+	// Confirm that nothing has changed. The dashboard counts each lease down by itself. Without this
+	// event, it could not tell whether a lease is really running out, or the scan is only slow to
+	// report the renewal.
 	return [][]byte{fmt.Appendf(nil, "event: same\ndata: {\"age_ms\":%d}\n\n", v.age())}
 }
 
@@ -67,7 +68,7 @@ func (h *Handler) events(w http.ResponseWriter, r *http.Request, u user) {
 				return
 			}
 			changed := first || !slices.EqualFunc(v, last, func(s, old *snapshot) bool { return !s.changed(old) })
-			last, first = v, false // update even if nothing changed, or each stream would pin a different old snapshot in memory
+			last, first = v, false // always keep the newest view, so that old snapshots can be garbage collected
 			if !h.tell(w, v, changed) {
 				return
 			}

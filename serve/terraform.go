@@ -77,12 +77,14 @@ func (h *Handler) terraform(w http.ResponseWriter, r *http.Request, u user) {
 		fail(w, http.StatusMethodNotAllowed, "pawl stores locks, not Terraform state. In the backend \"http\", set lock_address and unlock_address to this URL, and address to the location of your state")
 		return
 	}
-	key := strings.Clone(strings.TrimPrefix(r.URL.Path, "/")) // copied, because the claim outlives r, whose buffers a framework may reuse
+	key := strings.Clone(strings.TrimPrefix(r.URL.Path, "/")) // copied, because the claim keeps the key after the request, whose memory a web framework may reuse
 	if err := u.reach(key); err != nil {
 		send(w, h.storeFailed("lock", key, err, ""))
 		return
 	}
-	if !lock && r.ContentLength == 0 { // an empty unlock needs no Content-Type against CSRF: HTML forms can't send UNLOCK or DELETE
+	// read requires a JSON Content-Type, as a defence against CSRF. An unlock without a body is
+	// exempt, because an HTML form can't send UNLOCK or DELETE.
+	if !lock && r.ContentLength == 0 {
 		r.Header.Set("Content-Type", "application/json")
 	}
 	var info lockInfo

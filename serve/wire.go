@@ -96,7 +96,7 @@ func (h *Handler) storeFailed(op, key string, err error, unknown string) answer 
 	h.opts.Log.Warn("the store has failed", "op", op, "key", key, "store", h.traits.Name, "error", err)
 	cause := h.cause(err)
 	switch {
-	case errors.Is(err, fs.ErrPermission) && retry.SecondError(err) != nil: // the first copy may have taken effect
+	case errors.Is(err, fs.ErrPermission) && retry.SecondError(err) != nil: // the retry was denied, but the original request may have taken effect
 		return failure(http.StatusBadGateway, fmt.Sprintf("%s: the store %s closed the connection, and denied the retry%s. %s", what, h.traits.Name, cause, unknown))
 	case errors.Is(err, fs.ErrPermission):
 		return failure(http.StatusBadGateway, fmt.Sprintf("%s: the store %s does not permit it to this server%s", what, h.traits.Name, cmp.Or(cause, ", whose log says more")))

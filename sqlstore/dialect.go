@@ -34,7 +34,10 @@ func (d Dialect) statements() statements {
 type statements struct {
 	tables []string
 	exists []string // one query for each entry of tables: returns whether that table or index exists
-	load   string   // (name) returns the time, whether the server is writable, and the row's version and state or NULL; MySQL adds the statement's running time (see mysqlTimeAfter), and the server_id
+	// load takes (name). It returns the time, whether the server is writable, and the row's version
+	// and state, which are NULL if there is no row. MySQL also returns the statement's running time
+	// (see mysqlTimeAfter) and the server_id.
+	load string
 
 	// These statements change at most one row. A write that grants the lock must fail or wait while a
 	// transaction that has called Held is open. On MySQL the server_id is an extra, last parameter.
@@ -42,7 +45,10 @@ type statements struct {
 	swap   string // (version, day, state, name, old version, deadline) updates the row if it has the old version
 	grant  string // like swap, for a write that grants; MySQL takes (name, version, day, state, state, old version, deadline); unused on SQLite
 	wake   string // (waiter ID) a suffix for swap or grant that notifies that waiter; PostgreSQL only
-	orLoad string // completes the query `WITH done AS (<swap or grant> RETURNING ...`, which then returns whether it wrote, the time, and the current row if it did not write; PostgreSQL only
+	// orLoad is the end of a query that starts with `WITH done AS (<swap or grant> RETURNING ...`.
+	// That query returns whether it wrote, the time, and the current row if it did not write.
+	// PostgreSQL only.
+	orLoad string
 	await  string // (name, old version) blocks while another client is writing that row; PostgreSQL only
 
 	// Variants of swap and grant for a key that has two rows because its name was stored in two encodings
@@ -57,18 +63,21 @@ type statements struct {
 	sweep     string // deletes up to 1000 unused rows: those whose day column is before today
 }
 
-// unlessReleased starts a CASE expression that yields NULL for an intact record without claims. Most
-// rows are like that, and List does not need their state. In the patterns, _ matches the newline that
-// ends a record, and "line": can't match inside a JSON string, where the quotes would be escaped.
+// unlessReleased starts a CASE expression that yields NULL for an intact record without claims.
+// Most rows are like that, and List does not need their state.
+//
+// The first pattern matches an intact record: its final _ stands for the newline at the end. The
+// second finds claims by their field name, "line". That text can't occur inside a JSON string,
+// where the quotes would be escaped.
 const unlessReleased = `CASE WHEN state NOT LIKE '{"key":%"]}_' OR state LIKE '%"line":%' THEN `
 
 // postgres returns the statements for PostgreSQL. They use clock_timestamp(), because now() and
 // similar functions don't advance during a transaction.
 //
-// If a plain UPDATE has waited for a row that another transaction had only locked, PostgreSQL
-// does not re-evaluate the deadline in its WHERE clause. A grant therefore locks the row first,
-// with SKIP LOCKED so that it never waits. It also compares the name, because a ctid alone may
-// match a row in each partition of the table.
+// A grant must not wait for a row lock. If an UPDATE waits for a row that another transaction has
+// locked but not changed, PostgreSQL does not check the WHERE clause again, and would grant after
+// the deadline. A grant therefore locks the row first, with SKIP LOCKED. It selects the row by name
+// as well as by ctid, because in a partitioned table each partition may have a row with that ctid.
 //
 // Strings are sent as bytes, which the server stores unchanged, so they don't depend on
 // client_encoding. They are returned in hex, regardless of bytea_output.

@@ -11,7 +11,7 @@ import (
 	"github.com/pawlock/pawl/record"
 )
 
-// A Lease is what [Held] needs to know of a *pawl.Lease.
+// A Lease has the methods of a *pawl.Lease that [Held] and [Transact] use.
 type Lease interface {
 	Key() string
 	ID() string

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// Migration returns the statements that create the tables, for whatever runs your
-// migrations. They do nothing if the tables exist.
+// Migration returns the statements that create the tables, to run with your migration tool. They do
+// nothing if the tables exist.
 func Migration(d Dialect) string { return strings.Join(d.statements().tables, "") }
 
 // Migrate runs the statements of [Migration]. Nothing else in this package changes the schema.

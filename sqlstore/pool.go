@@ -15,8 +15,8 @@ import (
 	"github.com/pawlock/pawl/internal/workers"
 )
 
-// maxConnections is how many connections one backend uses at a time. An sql.DB has no
-// limit by default, and the server has one.
+// maxConnections is how many connections one backend uses at a time. By default an sql.DB opens any
+// number, and would run into the server's connection limit.
 const maxConnections = 8
 
 // A pool lends the connections of a database to requests.
@@ -47,7 +47,7 @@ func (p *pool) use(ctx context.Context, e effect, do request) error {
 	if stats.Idle > 0 {
 		p.keepsIdle.Store(true)
 	}
-	stale := stats.OpenConnections // the retry budget: each open connection may be to a former primary
+	stale := stats.OpenConnections // allow one retry per open connection, because each may still lead to a former primary
 	if borrows(stats) {
 		stale += 2 * maxConnections
 	}
@@ -60,7 +60,9 @@ func (p *pool) use(ctx context.Context, e effect, do request) error {
 			if sent && e != reads {
 				return err
 			}
-			now = max(e, writes) // treat the retry as a write, so a read blocked by a database lock is not interrupted repeatedly
+			// Treat the retry as a write, which is interrupted in fewer cases than a read. The read may
+			// only be waiting for a database lock, and would otherwise be interrupted again and again.
+			now = max(e, writes)
 		case readOnly(err) || errors.Is(err, sqldriver.ErrBadConn):
 			if stale--; stale < 0 {
 				return err

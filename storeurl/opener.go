@@ -89,7 +89,7 @@ type Parameter struct {
 	Secret     bool   // the value is never printed
 	Variable   string // the environment variable that supplies a secret value if the URL has none
 
-	// Read checks the value and puts it into u. If Read is nil, the value is kept as it is.
+	// Read validates the value, and stores it in u. If Read is nil, the value is stored unchanged.
 	Read func(u *URL, value string) error
 }
 

@@ -99,7 +99,7 @@ func (u *URL) Get(name string) string {
 	return ""
 }
 
-// Set gives a parameter a value. The empty value removes it. Copies of u stay as they are.
+// Set sets a query parameter, or removes it if value is empty. It does not affect copies of u.
 func (u *URL) Set(name, value string) {
 	u.Query = slices.DeleteFunc(slices.Clone(u.Query), func(q [2]string) bool { return q[0] == name })
 	if value != "" {

@@ -83,8 +83,11 @@ func (b *backend) asks(path string) bool {
 }
 
 // beforeWrite returns the "before" argument for [backend.keep]. Call it before writing to the node
-// at path. Unlike [backend.kept], it also returns an expired claim. Otherwise keep would mistake
-// that claim for a new one if its node was deleted between the write and the call to keep.
+// at path.
+//
+// Unlike [backend.kept], it also returns a claim that has expired. That claim's node may be deleted
+// between the write and the call to keep. With a nil "before", keep would take the claim for a new
+// one, and report the write as a success.
 func (b *backend) beforeWrite(path string) *own {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -211,9 +214,10 @@ func (b *backend) recover(key, id string, err error, relied time.Duration, free 
 	})
 }
 
-// adopt starts tracking any untracked nodes of id that belong to this session. It returns false
-// if the search failed. A successful search is conclusive, because requests on an earlier
-// connection have either failed or taken effect by now.
+// adopt searches for nodes of the claim id that belong to this session, and starts the expiry timer
+// of those that have none. It returns false if the search failed. After a successful search no
+// further node can appear, because requests on an earlier connection have either failed or taken
+// effect by then.
 func (b *backend) adopt(key, id string) bool {
 	l, err := b.lookFor(key, id)
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// This file has each write that makes a holder, or restarts its TTL.
+// This file contains every write that grants a claim, or restarts a holder's TTL.
 
 // confirm makes the claim in e a holder, and updates l.stat. It fails if the claim's node or its
 // parent, the key's container node, has changed since it was read.
@@ -32,9 +32,11 @@ func (b *backend) confirm(l *line, e *entry, c driver.Claim) (driver.Grant, erro
 		&zk.SetDataRequest{Path: e.path, Data: encode(d), Version: e.stat.Version},
 	}
 	// The last token is stored in the key's container node, which ZooKeeper deletes once it is empty.
-	// Tokens then restart from the zxid, so a token that may exceed this transaction's zxid must also be
-	// saved in the key's [record], a persistent node. This test does not use l.record, which may have
-	// been read earlier than the container node. If l.record is stale, its version check fails the
+	// Tokens then restart from the zxid, ZooKeeper's transaction counter. A token that may be above
+	// this transaction's zxid must therefore also be saved in the key's [record], a persistent node.
+	//
+	// outruns is computed without l.record, which may be older than our read of the container node.
+	// It is still safe to update l.record below: if it is stale, its version check fails the
 	// transaction.
 	outruns := last > uint64(max(e.stat.Czxid, l.stat.Mzxid))+1
 	if outruns {
@@ -116,12 +118,13 @@ func (b *backend) prolong(l *line, e *entry, d data) (driver.Grant, error) {
 }
 
 // move takes over e's claim from another process's session. One transaction creates a new node and
-// deletes the old one. A client that reads the queue at that moment may see neither node, but it
-// can't grant on that basis, because the transaction also changes the version of the key's node.
+// deletes the old one. A client that reads the queue at that moment may see neither node, and think
+// that the key is free. Its grant then fails, because the transaction also changes the version of
+// the key's container node.
 //
-// Once the transaction commits, closing our session would delete the claim. The holder still
-// relies on its previous grant even if the response is lost, so the session is kept open until
-// the outcome is known.
+// Once the transaction commits, the claim belongs to our session, and closing the session would
+// delete it. If the response is lost, the holder goes on relying on its previous grant. The session
+// is therefore kept open until the outcome is known.
 func (b *backend) move(l *line, e *entry, d data) (driver.Grant, error) {
 	defer b.use()()
 	if b.stopped() {
@@ -160,8 +163,8 @@ func (b *backend) grant(path string, d data, st *zk.Stat) driver.Grant {
 }
 
 // inSession calls write, and limits the TTL of the resulting grant to the session's remaining
-// lifetime. It returns errAgain if a session expired meanwhile: the node may have been deleted with
-// that session, and the limit would wrongly be computed from the next session's heartbeats.
+// lifetime. If a session expired in the meantime, it returns errAgain. The node may have been
+// deleted with the old session, and the heartbeats of the new one say nothing about it.
 func (b *backend) inSession(sent time.Time, write func() (driver.Grant, error)) (driver.Grant, error) {
 	expiries := b.link.expiries.Load()
 	g, err := write()

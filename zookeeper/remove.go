@@ -14,9 +14,9 @@ import (
 	"github.com/pawlock/pawl/internal/retry"
 )
 
-// Only this file deletes the nodes of claims. Every grant and renewal changes the node's version,
-// and every deletion is conditional on the version that it was based on. A deletion therefore
-// can't undo a later grant or renewal. Only removeOver deletes unconditionally.
+// Only this file deletes the nodes of claims. Each deletion is conditional on the version of the
+// node that the deleting code has seen, and every grant and renewal changes that version. A
+// deletion therefore can't undo a later grant or renewal. Only removeOver deletes unconditionally.
 
 // Release implements driver.Backend.
 func (b *backend) Release(ctx context.Context, c driver.Claim) error {
@@ -168,10 +168,10 @@ func (b *backend) reap(l *line, entries []*entry) (bool, error) {
 	return some, nil
 }
 
-// due returns when this process may delete another session's claim e: once it has seen the node
-// unchanged for a whole TTL, plus 2% for clock drift. It returns false if no [sighting] is recorded
-// for this version of the node. None is ever recorded for this session's own claims, or for those of
-// programs other than pawl.
+// due returns when this process may delete e, a claim of another session. That is once it has seen
+// the node unchanged for a whole TTL, plus 2% for clock drift. due returns false if this version of
+// the node has no [sighting]. That is always so for this session's own claims, and for other
+// programs' locks.
 //
 // This is safe because the holder counts its TTL from before it sent the write, while we count
 // from after that write was applied. The deletion is conditional on the same version.

@@ -95,7 +95,7 @@ func (s *Storage) begin(name string, h *entry, lease *pawl.Lease, err error) err
 	return nil
 }
 
-// Unlock releases the lock. A lock that was lost needs no release, so that is no error.
+// Unlock releases the lock. It returns nil if the lock was already lost.
 func (s *Storage) Unlock(ctx context.Context, name string) error {
 	h, ok := s.held.LoadAndDelete(name)
 	if !ok {

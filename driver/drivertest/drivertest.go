@@ -24,13 +24,14 @@
 //     therefore fails a check only while the key has no room for that waiter, and for 400 ms after
 //     that.
 //
-// A few checks need a claim with a short TTL to be alive. If a pause outlasts that TTL, they check
-// less, and pass. In virtual time they always check everything.
+// A few checks need a claim with a short TTL to be alive. If a pause outlasts that TTL, they skip
+// the assertions that depend on it, and pass. In virtual time they always check everything.
 //
-// On the real clock, a check starts only while fewer than 23 others are running, and fewer than
-// four of them are active, that is, neither sleeping nor blocked until a background acquire is
-// granted. A slow machine therefore runs fewer checks concurrently. A check that wakes up never
-// waits for the others, because its short-lived claims would expire in the meantime.
+// On the real clock, the suite limits how many checks run concurrently. A new check starts only
+// while fewer than 23 are running, and fewer than four are active. A check is not active while it
+// sleeps, or waits for a background acquire. A slow machine therefore runs fewer checks at a time.
+// The limit applies only to starting: a check that wakes up continues immediately, because its
+// short-lived claims would otherwise expire.
 //
 // # The file of each guarantee
 //
@@ -129,9 +130,9 @@ type Store struct {
 	// Sleep lets d pass, for the test and the store. Default time.Sleep.
 	Sleep func(d time.Duration)
 
-	// Stall makes the store hold the requests of b for d, and carry them out late, as
-	// after a pause of the server or on a slow network. It returns at once. If it is nil,
-	// the checks that need it are skipped.
+	// Stall makes the store delay the requests of b for d, and then execute them, as after a pause of
+	// the server or on a slow network. Stall itself returns immediately. If it is nil, the checks
+	// that need it are skipped.
 	Stall func(b driver.Backend, d time.Duration)
 
 	// Crash kills the store without a clean shutdown, and restarts it. If it is nil, only client

@@ -26,7 +26,7 @@ type History struct {
 	writes []Write // guarded by mu
 }
 
-// A Hold is a claim as its client saw it.
+// A Hold is the period during which a client relied on one grant, as that client saw it.
 type Hold struct {
 	Claim    driver.Claim // with the grant
 	Sent     time.Time    // when the Acquire that was granted was sent
@@ -43,9 +43,9 @@ type Write struct {
 	At       time.Time // for display only; may be zero
 }
 
-// Granted records a claim c with its grant, when its request was sent, and when it was
-// answered. The client relies on it for the grant's TTL after the request was sent,
-// unless Renewed or Ended says otherwise. The result identifies the hold.
+// Granted records that the claim c was granted. sent is when the request was sent, and answered is
+// when the response arrived. The hold lasts for the grant's TTL from sent, unless a call to Renewed
+// or Ended changes that. The result identifies the hold in those calls.
 func (h *History) Granted(c driver.Claim, sent, answered time.Time) int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -88,8 +88,8 @@ type Resource struct {
 	top map[string]uint64 // the greatest token seen, by key; guarded by mu
 }
 
-// Write reports whether the resource accepts a write with the token of a hold on
-// key.
+// Write attempts a write with token, a fencing token of the lock on key. It records the attempt,
+// and reports whether the resource accepted it.
 func (r *Resource) Write(key string, token uint64) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -60,8 +60,9 @@ func New(e Evaluator) *Guard {
 // and the token stays recorded. After a connection error it is unknown whether the commands ran.
 //
 // In Redis Cluster, the key that records the tokens must be in the same slot as the keys that you
-// write. Either give the resource name and the keys the same hash tag, or use the written key as the
-// resource name. In the second case the key must not contain a }, except at the end of a hash tag.
+// write. Its slot follows from the resource name, so either give that name and your keys the same
+// hash tag, or use the written key as the resource name. In the second case the key must not
+// contain a }, except at the end of a hash tag.
 func (g *Guard) Do(ctx context.Context, resource string, token pawl.Token, write func(ctx context.Context) error) error {
 	inner, err := fence.Enter(ctx, g, resource, token)
 	if err != nil {

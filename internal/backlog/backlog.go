@@ -6,10 +6,10 @@
 // The write that removes a shown waiter from the queue also inserts the first hidden one, at the
 // position that matches its arrival time.
 //
-// The order is the same as if the whole queue were stored: a claim that arrived after a hidden
-// waiter also arrived after the shown ones, and can't overtake them. This also holds for clients
-// that know nothing of backlogs. Holders are always in the record, so mutual exclusion does not
-// depend on this package.
+// Waiters are served in the same order as if the whole queue were stored. A claim that arrives
+// after a hidden waiter is queued behind that backend's shown waiters, and the hidden one is
+// inserted ahead of it before its turn comes. This also holds for clients that know nothing of
+// backlogs. Holders are always in the record, so mutual exclusion does not depend on this package.
 package backlog
 
 import (

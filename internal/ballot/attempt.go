@@ -18,7 +18,7 @@ type Attempt struct {
 	release   *Round // the round that Release started, or nil
 
 	rejoins     bool   // see AllowRejoins
-	storedFloor uint64 // the highest floor to which RenewAndRejoin has raised the token counters of a majority
+	storedFloor uint64 // the highest floor that a majority of the nodes has stored, through RenewAndRejoin
 }
 
 // A seat is the attempt's state at one node.
@@ -31,9 +31,9 @@ type seat struct {
 	freeing bool    // a release was sent, or is due
 	pending bool    // the first try of that release has no outcome yet
 	freed   bool    // the node had the lock, and has confirmed its release
-	renew   Request // if its Round is set: a renewal to send once the node has granted
+	renew   Request // a renewal to send once the node has granted; there is none if its Round is nil
 
-	rejoinEnds time.Duration // the time from which no Rejoin sent so far can take effect; 0 if none was sent
+	rejoinEnds time.Duration // after this time, none of the Rejoins sent so far can take effect; 0 if none was sent
 }
 
 // Begin starts an attempt on n nodes, and returns it with the requests to send. sent is the current

@@ -22,8 +22,10 @@ const (
 // Observe updates the estimate from one response. The argument now is the node's time in that
 // response, and sent and came are the local times at which the request was sent and the response
 // arrived. Observe reports whether the node's clock was stepped since its last response, and
-// roughly by how much. After a step, leases on the node may expire early, so its votes are ignored
-// for a while. The argument bar says for how long, and is the longest TTL.
+// roughly by how much.
+//
+// After a step, leases on the node may expire early. Its votes are therefore ignored for the
+// duration bar, which should be the longest TTL.
 func (c *Clock) Observe(now time.Time, sent, came, bar time.Duration) (by time.Duration, stepped bool) {
 	if now.IsZero() {
 		return 0, false

@@ -17,26 +17,28 @@ func (a *Attempt) AllowRejoins() { a.rejoins = true }
 // MayRejoin reports whether a node that lacks the claim may still get it through a rejoin.
 func (a *Attempt) MayRejoin() bool { return a.rejoins && !a.shared && a.phase == Elected }
 
-// Incomplete reports whether rejoins are allowed, and [Attempt.RenewAndRejoin] could gain a vote:
-// some node may lack the claim, or has no vote because it granted a token above highestVote.
+// Incomplete reports whether the next renewal should use [Attempt.RenewAndRejoin] to gain another
+// vote. That needs rejoins to be allowed, and a node that can't vote now. Such a node may lack the
+// claim, or may have granted a token above highestVote.
 func (a *Attempt) Incomplete() bool {
 	return a.MayRejoin() && slices.ContainsFunc(a.seats, func(s seat) bool {
 		return s.state == Never || s.state == Doubt || s.value > a.highestVote()
 	})
 }
 
-// highestVote returns the highest value that a node may have granted and still vote for a renewal.
-// Every later holder of the key has a greater token.
+// highestVote returns the limit above which a node's granted value costs it its vote in renewals.
+// Every later holder of the key gets a token above this limit. A node with a value up to the limit
+// therefore granted our claim before any later holder's.
 func (a *Attempt) highestVote() uint64 { return max(a.token, a.storedFloor) }
 
 // RenewAndRejoin is like [Attempt.Renew], but also raises the nodes' token counters to at least
 // their current time, which the argument clock gives in microseconds. Once a majority has renewed,
 // the round sends a Rejoin, with the given timeout, to each node that lacks the claim.
 func (a *Attempt) RenewAndRejoin(floor, clock uint64, timeout, now time.Duration) (*Round, []Request) {
-	// A node accepts a rejoin only if the floor is above its counter. If the token is ahead of the
-	// clock, the floor is therefore the token plus half the microseconds since the attempt began. That
-	// grows faster than waiters' attempts raise the counters, but slowly enough for the clock to catch
-	// up.
+	// A node accepts a rejoin only if the floor is above its counter. The current time normally is,
+	// but not if the key's tokens are ahead of the clock. The floor is then the token, plus one for
+	// every two microseconds since the attempt began. That rate is faster than waiters' attempts
+	// raise the counters, and slower than the clock, which therefore catches up in the end.
 	fresh := max(clock, a.token+uint64((now-a.sent).Microseconds()/2))
 	r, requests := a.Renew(max(floor, fresh), now)
 	r.rejoinFloor, r.rejoinTimeout = fresh, timeout
@@ -64,9 +66,11 @@ func (r *Round) rejoin(now time.Duration) []Request {
 	return requests
 }
 
-// Rejoined records a node's response to the rejoin req, which never counts as a vote. After a
-// success the node's counter is at the floor, so it rejects any duplicate of the request. After a
-// rejection a duplicate may still succeed, so the node stays in Doubt.
+// Rejoined records a node's response to the rejoin req. That response never counts as a vote.
+//
+// The request may have been sent twice. After a success, the node's counter is at the floor, so it
+// rejects the duplicate, and its state is known. After a rejection, the duplicate may still
+// succeed, so the node stays in Doubt.
 func (a *Attempt) Rejoined(req Request, ans Answer, now time.Duration) []Request {
 	s := &a.seats[req.Node]
 	switch {
@@ -79,7 +83,7 @@ func (a *Attempt) Rejoined(req Request, ans Answer, now time.Duration) []Request
 	default:
 		return nil
 	}
-	s.rejoinEnds = now + 1 // add 1ns, because a coarse clock may have given an earlier request the same timestamp
+	s.rejoinEnds = now + 1 // ignore the responses to all earlier requests; the extra 1ns includes those with this same timestamp
 	if !s.freeing {
 		return nil
 	}

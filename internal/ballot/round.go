@@ -98,10 +98,12 @@ func (a *Attempt) Renew(floor uint64, now time.Duration) (*Round, []Request) {
 	return r, requests
 }
 
-// Renewed records a node's response to the round's renewal. A node that granted a value above
-// highestVote keeps its claim, but has no vote: it may have granted late, after another client
-// acquired and released the lock. This rule ensures that no renewal succeeds once another attempt
-// has been elected, whatever the clocks do.
+// Renewed records a node's response to the round's renewal.
+//
+// A node that granted a value above highestVote keeps its claim, but has no vote. Our acquire may
+// have reached that node late, after another client had acquired and released the lock, so its
+// claim does not prove that we held the lock throughout. With this rule, no renewal succeeds once
+// another attempt has been elected, whatever the clocks do.
 func (r *Round) Renewed(node int, ans Answer, now time.Duration) []Request {
 	a := r.attempt
 	switch s := &a.seats[node]; {
@@ -177,8 +179,9 @@ func (a *Attempt) Release(now time.Duration) (*Round, []Request) {
 	return a.release, a.withdraw(now)
 }
 
-// undecided reports whether a node that may have the claim still has its acquire, or the first try
-// of its release, outstanding.
+// undecided reports whether a response that could change the release's result is still outstanding.
+// That is the response to an acquire, or to the first release sent to a node that may have the
+// claim.
 func (a *Attempt) undecided() bool {
 	for i := range a.seats {
 		if s := &a.seats[i]; s.state == Asked || s.state != Never && s.pending {

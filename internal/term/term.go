@@ -95,9 +95,11 @@ func (t *Term) Next() time.Duration {
 }
 
 // Patience returns the timeout for a renewal sent at now. It is most of the remaining lease,
-// because a slow response still renews the lease. The remainder is reserved for a last retry, in
-// case a hung request blocks later ones. The timeout may extend past the lease's current expiry,
-// which an earlier renewal that is still in flight may postpone.
+// because a slow response still renews the lease. The rest is left for a last retry, in case a hung
+// request blocks the ones behind it.
+//
+// Near the end of the lease, the timeout may reach past the expiry. That is still useful: an
+// earlier renewal may be in flight, and extend the lease in time.
 func (t *Term) Patience(now Instant) time.Duration {
 	left := t.End() - now.At
 	if pace := t.pace(); pace < t.ttl {
@@ -131,8 +133,9 @@ func (t *Term) Renewed(ttl time.Duration, sent, now Instant, jitter time.Duratio
 	if t.state != Live {
 		return false
 	}
-	// If this renewal was sent before the previous response arrived, it may have been queued behind
-	// that request. Only a lower and an upper bound on its round-trip time are then known.
+	// Update the smoothed round-trip time. If this renewal was sent before the previous response
+	// arrived, it may have waited behind that request, so its own round trip is only known to lie
+	// between least and most. Use the value in that range that is closest to the current estimate.
 	least, most := now.At-max(sent.At, t.heard), now.At-sent.At
 	t.rtt += (min(max(t.rtt, least), most) - t.rtt) / 4
 	t.heard = now.At
@@ -203,8 +206,8 @@ func (t *Term) End() time.Duration {
 	return t.end
 }
 
-// outlived reports whether MaxHold has elapsed by the given time. It subtracts, because adding to a
-// very large MaxHold could overflow.
+// outlived reports whether MaxHold has elapsed by the given time. It compares the elapsed time with
+// MaxHold, because t.granted + MaxHold could overflow.
 func (t *Term) outlived(at time.Duration) bool {
 	return t.cfg.MaxHold > 0 && at-t.granted >= t.cfg.MaxHold
 }
@@ -223,10 +226,11 @@ func (t *Term) State() State { return t.state }
 // driver.LostError.
 func (t *Term) Reason() string { return t.reason }
 
-// extend moves the deadline, counting ttl from when the request was sent. It never shortens the
-// lease, although responses may arrive out of order, and a slow one widens the margin. It schedules
-// the next renewal so that at least a third of the lease remains for retries, whatever the drift,
-// the margin and RenewEvery are.
+// extend moves the deadline to ttl after the request was sent, and schedules the next renewal.
+//
+// It never shortens the lease. That could otherwise happen if responses arrive out of order, or if
+// a slow response increases the safety margin. The next renewal is always early enough to leave a
+// third of the lease for retries, whatever the drift, the margin and RenewEvery are.
 func (t *Term) extend(ttl time.Duration, sent Instant, jitter time.Duration) {
 	ttl -= t.cfg.Grace
 	until := sent.At + ttl - Drift(t.cfg.Drift, ttl)

@@ -64,7 +64,7 @@ type Cluster struct {
 	Context string       // the kubeconfig context; empty with in-cluster configuration
 }
 
-// Close closes the idle connections of the client, and ends the renewal of its credentials. It never fails.
+// Close closes the client's idle connections, and stops refreshing its credentials. It never fails.
 func (c *Cluster) Close() error {
 	if t, ok := c.Client.Transport.(*transport); ok {
 		t.sessions.Close()

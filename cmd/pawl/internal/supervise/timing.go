@@ -16,13 +16,14 @@ type Timing struct {
 	Usual      time.Duration // the value of [pawl.Lease.Margin] when the store responds quickly
 }
 
-// Fit computes the Timing for a TTL, and fails if --kill-after does not fit into the TTL. If the
-// user did not set that flag (chosen is false), a default replaces killAfter. Not all of the TTL is
-// available: package pawl reserves 1% for clock drift, and expires a lease before the store does, by
-// 10% of the TTL but at most a second.
+// Fit computes the Timing for a TTL. killAfter is the value of --kill-after, and chosen says
+// whether the user set that flag. If not, Fit uses a default.
 //
-// Renewals come early enough that a healthy command is never stopped: there is time for
-// two before TERM would be sent.
+// Fit fails if killAfter does not fit into the usable part of the TTL. That part excludes what
+// package pawl reserves: 1% for clock drift, and a safety margin of 10%, but at most a second.
+//
+// RenewEvery leaves time for two renewals before SIGTERM would be sent, so that a healthy command
+// is never stopped.
 func Fit(ttl, killAfter time.Duration, chosen bool) (Timing, error) {
 	t := Timing{KillAfter: killAfter, Margin: min(500*time.Millisecond, ttl/10), Usual: min(time.Second, ttl/10)}
 	if !chosen {
@@ -47,7 +48,7 @@ func Fit(ttl, killAfter time.Duration, chosen bool) (Timing, error) {
 // renew. This function therefore subtracts the extra time from KillAfter. Measured from the lock's
 // expiry in the store, TERM and KILL are still sent at least as early as with a fast store.
 func (t Timing) notice(leases ...*pawl.Lease) time.Duration {
-	return max(t.KillAfter-t.early(leases...), t.Margin/10) // TERM comes while the lease is valid
+	return max(t.KillAfter-t.early(leases...), t.Margin/10) // never 0, so that SIGTERM is sent while the lease is still valid
 }
 
 // early returns how much earlier than usual the leases expire because of a slow store. With
