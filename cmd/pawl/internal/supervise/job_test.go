@@ -3,6 +3,7 @@ package supervise
 import (
 	"errors"
 	"os"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -19,6 +20,28 @@ import (
 func slowBackend(acquire, renew time.Duration) driver.Backend {
 	b := &backendtest.Faulty{Backend: memory.New(nil), After: backendtest.Sleep(acquire, backendtest.Acquire)}
 	return &backendtest.Faulty{Backend: b, After: backendtest.Sleep(renew, backendtest.Renew)}
+}
+
+func TestALeaseThatExpiresBeforeTheCommandStartsAdvisesALongerTTL(t *testing.T) {
+	for ttl, advised := range map[time.Duration]bool{10 * time.Millisecond: true, time.Second: false} {
+		synctest.Test(t, func(t *testing.T) {
+			store := memory.New(nil)
+			client, err := pawl.New(store, &pawl.Options{TTL: ttl, RenewEvery: -1})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer client.Close()
+			l, err := client.Mutex("k").Acquire(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(ttl)
+			j := Job{Printer: printer(t), leases: &Locks{pawl.MultiLease{l}, store, "mem://", ttl}}
+			if err := j.refresh(); !errors.Is(err, ErrNotKept) || strings.Contains(err.Error(), "try a longer --ttl than "+ttl.String()) != advised {
+				t.Errorf("TTL %v: got %v, want ErrNotKept, with advice: %t", ttl, err, advised)
+			}
+		})
+	}
 }
 
 // A grant that comes so late that the command would be stopped at once is
