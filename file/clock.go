@@ -6,9 +6,9 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// unknownBoot is the name of every boot on systems that don't name their boots. There a
-// clock that went back shows a reboot. If a reboot does not show that way, old claims end
-// with their TTL.
+// unknownBoot stands in for the boot ID on systems that have none. There, a reboot is detected only
+// if the uptime is lower than the one in the record. Otherwise the claims from before the reboot
+// stay until their TTL expires.
 const unknownBoot = "-"
 
 // A clock measures the time since the machine started, sleep included. Nobody can set it.

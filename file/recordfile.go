@@ -187,7 +187,7 @@ func (r *recordFile) read() error {
 // the last persistent claim. Otherwise the next change would overwrite the body that the header on
 // disk still points to.
 //
-// If the system has no boot ID, a reboot can't be recognized from the header, so every body is
+// If the system has no boot ID, the header may not show that there was a reboot, so every body is
 // flushed before its header.
 //
 // A change that issues no token and involves no persistent claim needs no final flush. Losing it

@@ -43,7 +43,7 @@ func (h *Handler) metrics(w http.ResponseWriter, r *http.Request, u user) {
 		return
 	}
 	// Send a read to the store, so that even the first scrape can report whether the store is up.
-	// Once a check has succeeded, stop checking: if the store later rejected only writes, these reads
+	// Skip that if the last check succeeded: if the store later rejected only writes, these reads
 	// would keep reporting it as up.
 	if !h.ready.ok.Load() {
 		h.storeAnswers()

@@ -1,4 +1,4 @@
-// Package gather has the requests of many goroutines share round trips.
+// Package gather batches the requests of many goroutines, so that they share round trips.
 package gather
 
 import (
@@ -8,54 +8,52 @@ import (
 	"time"
 )
 
-// A Gatherer sends the requests of many goroutines together, in batches. The first few
-// requests go out at once, which is fastest for a caller that is alone. Later ones wait
-// for the next batch, because a system call costs the server and the client more than a
-// script.
+// A Gatherer sends the requests of many goroutines in batches. Up to maxAlone requests are sent
+// individually and immediately, which is fastest under a light load. Further ones wait for the next
+// batch, because a system call costs the server and the client more than running a script.
 //
-// Requests also go alone while batches are in flight, so that a hanging batch or a backlog
+// Individual requests are also sent while batches are in flight, so that a hung batch or a backlog
 // does not delay a renewal.
 //
 // Its methods are safe for concurrent use. The fields must not change.
 type Gatherer[R any] struct {
-	// One makes a request by itself, and returns at the end of ctx.
+	// One sends a single request. It must return when ctx is done.
 	One func(ctx context.Context, r R)
 
-	// Many makes requests together. It returns when all have their answers or errors,
-	// or at the end of ctx.
+	// Many sends a batch of requests. It must return when all have their responses or errors, or when
+	// ctx is done.
 	Many func(ctx context.Context, rs []R)
 
 	yielder yielder
 
 	mu      sync.Mutex
-	alone   int           // guarded by mu: requests under way by themselves
-	sending int           // guarded by mu: places of goroutines that send batches
+	alone   int           // guarded by mu: the number of individual requests in flight
+	sending int           // guarded by mu: the number of sender slots in use
 	waiting []*request[R] // guarded by mu: for the next batch
 }
 
-// Measured with 64 goroutines on two processors: fewer batches let the server wait for the
-// client and the client for the server, and more are small.
+// These limits were measured with 64 goroutines on two processors. With fewer concurrent batches,
+// the server and the client spend time waiting for each other. With more, the batches become small.
 const (
-	maxAlone   = 4   // requests under way by themselves
-	maxSenders = 3   // batches under way, but for those that take long
-	maxBatch   = 500 // requests in one: the last of them waits for all
+	maxAlone   = 4   // individual requests in flight
+	maxSenders = 3   // batches in flight, not counting those that have exceeded patience
+	maxBatch   = 500 // requests per batch; each waits for the whole batch
 )
 
-// patience is how long a sender may take for a batch before another sender starts. The
-// connection of the first one may be dead, and then it waits until the last request times
-// out.
+// patience is how long a batch may take before a new sender takes over its slot. The first sender's
+// connection may be dead, and would block the slot until the batch's last request times out.
 const patience = 50 * time.Millisecond
 
 // A request waits for a batch, or for the answers to one.
 type request[R any] struct {
 	ctx  context.Context
-	r    R             // must not be used by a caller that has left
+	r    R             // its caller must not use it after Do has returned an error
 	left error         // once done is closed: why it was not sent
 	done chan struct{} // closed when r is answered
 }
 
-// Do makes r. An error says why ctx has ended: then r stays with the gatherer, and may or
-// may not be made.
+// Do sends r, and waits for its response. If ctx is done first, Do returns the cause. The gatherer
+// then still owns r, and may or may not send it.
 func (g *Gatherer[R]) Do(ctx context.Context, r R) error {
 	g.mu.Lock()
 	if g.alone < maxAlone {
@@ -102,12 +100,13 @@ func (g *Gatherer[R]) send() {
 			close(q.done)
 		}
 		if !relief.Stop() {
-			return // another has the place
+			return // the batch was slow, and a new sender has taken over this slot
 		}
 	}
 }
 
-// next takes the next batch. If there is none the sender is to end.
+// next takes the next batch. If it is empty, next has freed the sender's slot, and the sender must
+// exit.
 func (g *Gatherer[R]) next() []*request[R] {
 	g.yielder.yield(runtime.Gosched)
 	g.mu.Lock()
@@ -120,8 +119,8 @@ func (g *Gatherer[R]) next() []*request[R] {
 	return batch
 }
 
-// exchange makes what is still wanted of batch, and waits for the answers for as long as
-// anybody does.
+// exchange sends those requests of batch whose callers are still waiting. It waits for the
+// responses until the latest of their deadlines.
 func (g *Gatherer[R]) exchange(batch []*request[R]) {
 	var last time.Time
 	wanted := make([]R, 0, len(batch))

@@ -20,15 +20,15 @@ var ErrNoAnswer = errors.New("the store did not answer in time")
 type Reply[T any] struct {
 	Value    T
 	Err      error
-	Deadline time.Time // of the request: the store does nothing after that
+	Deadline time.Time // the request's deadline, after which the store grants nothing
 }
 
-// Ask lets a worker make a request, because a backend may answer late or never. If nobody can
-// cancel the caller and the backend keeps deadlines, the caller makes it itself. That spares
-// two changes of goroutines.
+// Ask runs request on a worker goroutine, so that the caller can return even if the backend
+// responds late or never. If ctx can't be cancelled and the backend is Punctual, that is
+// unnecessary, and Ask calls request directly. This saves two goroutine switches.
 //
-// Ask waits until timeout, and not longer than ctx allows. Then the error of the reply wraps
-// [ErrNoAnswer], the request goes on without its caller, and the answer comes on later.
+// Ask stops waiting after timeout, or when ctx is done. The reply's error then wraps [ErrNoAnswer].
+// The request continues, and its real reply is sent on the channel later, which is otherwise nil.
 func Ask[T any](ctx context.Context, w *Workers, timeout time.Duration, request func(context.Context) (T, error)) (r Reply[T], later <-chan Reply[T]) {
 	return AskUntil(ctx, nil, w, timeout, request)
 }
@@ -76,9 +76,9 @@ func (w *Workers) bound(ctx context.Context, timeout time.Duration) (context.Con
 	return timed{w.after(timeout), ctx}, func() {}
 }
 
-// after returns a context that ends after timeout, or up to a 256th earlier. So calls that
-// come soon after each other share a timer, which is a large part of what a request
-// costs the client.
+// after returns a context that expires after timeout, or up to 1/256 of it earlier. That tolerance
+// lets calls in quick succession share one timer. Creating a timer is a large part of a request's
+// cost in the client.
 func (w *Workers) after(timeout time.Duration) context.Context {
 	deadline := time.Now().Add(timeout)
 	last := &w.timers[bits.Len64(uint64(timeout))]
@@ -104,7 +104,8 @@ type timed struct {
 	values context.Context
 }
 
-// Value implements context.Context. The timer has only the values of package context itself.
+// Value implements context.Context. It asks the timer first, which has only the internal values
+// that package context uses for cancellation.
 func (t timed) Value(key any) any {
 	if v := t.Context.Value(key); v != nil {
 		return v
@@ -112,11 +113,11 @@ func (t timed) Value(key any) any {
 	return t.values.Value(key)
 }
 
-// Why returns why ctx has ended, or nil if it has not: its error, which callers test for,
-// and its cause if that differs.
+// Why returns nil if ctx is not done. Otherwise it returns an error that wraps both ctx.Err, which
+// callers test for, and the context's cause.
 func Why(ctx context.Context) error {
 	if end, ok := ctx.Deadline(); ok && ctx.Done() != nil && time.Until(end) <= 0 {
-		<-ctx.Done() // its timer is a little late
+		<-ctx.Done() // the deadline has passed, but the context's timer has not fired yet
 	}
 	err, cause := ctx.Err(), context.Cause(ctx)
 	if err == nil || errors.Is(cause, err) || errors.Is(cause, driver.ErrClosed) {
@@ -143,30 +144,29 @@ func Sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// Workers run each function on a goroutine of its own, which then waits for the next one. A
-// new goroutine has to grow its stack for each request.
-// The zero value keeps no goroutines.
+// Workers runs each function on its own goroutine, and reuses idle goroutines, because a new one
+// would have to grow its stack for each request. The zero value works, but keeps no idle
+// goroutines.
 type Workers struct {
-	Punctual bool // the trait of the backend
+	Punctual bool // the backend returns by each request's deadline: see driver.Traits
 
-	jobs    chan func()               // taken by whoever is resting
-	timers  [65]atomic.Pointer[timer] // the last ones, by the length of their timeouts in bits
+	jobs    chan func()               // idle workers receive from this channel
+	timers  [65]atomic.Pointer[timer] // the latest timers, indexed by the bit length of their timeout
 	resting atomic.Int32
 	rest    time.Duration
 	stopped <-chan struct{}
 }
 
-// maxResting is how many wait for the next function.
+// maxResting limits the number of idle workers.
 const maxResting = 64
 
-// New returns workers that wait for the next function until stopped is closed. If rest is
-// not 0, a worker ends after it has waited that long. So the workers don't outlive an
-// owner that never stops them.
+// New returns workers whose idle goroutines exit when stopped is closed. If rest is not 0, they
+// also exit after being idle for that long, so that they don't leak if stopped is never closed.
 func New(stopped <-chan struct{}, rest time.Duration) *Workers {
 	return &Workers{jobs: make(chan func()), rest: rest, stopped: stopped}
 }
 
-// Start runs f. Nobody waits for it to end, and workers that are stopped run it too.
+// Start runs f in the background. It does so even after the workers were stopped.
 func (w *Workers) Start(f func()) {
 	select {
 	case w.jobs <- f:
@@ -188,7 +188,7 @@ func (w *Workers) next() func() {
 	if w.resting.Add(1) > maxResting || w.jobs == nil {
 		return nil
 	}
-	var over <-chan struct{} // never, without a bound
+	var over <-chan struct{} // stays nil, and never fires, if there is no idle timeout
 	if w.rest > 0 {
 		over = w.after(w.rest).Done()
 	}
