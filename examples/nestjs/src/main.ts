@@ -55,17 +55,15 @@ class AppController {
 
 @Injectable()
 class Reports {
-  /** Lets the shutdown wait for a report in progress. */
-  running: Promise<unknown> = Promise.resolve();
-
   constructor(private readonly locks: Client, private readonly db: DataSource) {}
 
   // Every worker calls this. The period is shorter than the schedule's interval, or runs would be skipped.
+  // With waitForCompletion, the shutdown waits for a report in progress.
   @Cron(`*/${REPORT_SECONDS} * * * * *`, { waitForCompletion: true })
   async write(): Promise<void> {
-    const once = this.locks.once("report", REPORT_SECONDS * 1000 / 2);
-    this.running = once.run(async () => this.db.manager.insert(Report, { counters: await this.db.manager.count(Counter) }));
-    await this.running.catch((error: unknown) => {
+    await this.locks.once("report", REPORT_SECONDS * 1000 / 2).run(async () => {
+      await this.db.manager.insert(Report, { counters: await this.db.manager.count(Counter) });
+    }).catch((error: unknown) => {
       if (!(error instanceof LockHeldError)) throw error; // LockHeldError means that another worker was first
     });
   }
@@ -93,7 +91,7 @@ class LockErrorFilter implements ExceptionFilter {
   ],
 })
 class AppModule implements OnModuleInit, OnApplicationShutdown {
-  constructor(private readonly locks: Client, private readonly redis: Redis, private readonly db: DataSource, private readonly reports: Reports) {}
+  constructor(private readonly locks: Client, private readonly redis: Redis, private readonly db: DataSource) {}
 
   // Use migrations in a real service. The lock keeps workers from creating the tables concurrently.
   async onModuleInit(): Promise<void> {
@@ -103,9 +101,8 @@ class AppModule implements OnModuleInit, OnApplicationShutdown {
     });
   }
 
-  // Nest calls this hook after the requests in flight have finished. In onModuleDestroy, close would take their locks away.
+  // Requests in flight have finished by now. In onModuleDestroy, close would take their locks away.
   async onApplicationShutdown(): Promise<void> {
-    await Promise.allSettled([this.reports.running]);
     await this.locks.close();
     this.redis.disconnect();
   }

@@ -1,0 +1,284 @@
+package clients
+
+import (
+	"fmt"
+	"os/exec"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/pawlock/pawl/internal/testkit/polltest"
+	"github.com/pawlock/pawl/internal/testkit/testserver"
+)
+
+// requests is the number of concurrent requests for one counter.
+const requests = 100
+
+func TestTheFastAPIExample(t *testing.T) {
+	t.Parallel()
+	e := fastAPIExample(t)
+	testExample(t, e)
+
+	const (
+		last  = `@app.get("/metrics")`
+		begin = "async with lock as lease, sessions.begin() as session:\n        await lease.fence_async(session, \"postgres\")\n"
+	)
+	// The guide's trap: the lock is a decorator, and a dependency commits.
+	const decorated = `
+async def committing_session():
+    async with sessions.begin() as session:
+        yield session
+
+@app.post("/counters/{id}/decorated")
+@locks.mutex("counter/{id}")
+async def decorated(id: int, session: Annotated[AsyncSession, Depends(committing_session, scope="function")]):
+    counter = await session.get_one(Counter, id)
+    counter.value += 1
+`
+	testMistakes(t, e.edited(t,
+		last, blocks(t, "guides/frameworks.md", "python", "from fastapi")[0]+decorated+`
+@app.post("/counters/{id}/unlocked")
+`+change(t, e.excerpt(t, "async def increment", "\n\n\n"), begin, "async with sessions.begin() as session:\n", "def increment", "def unlocked")+`
+@app.post("/counters/{id}/unfenced")
+`+change(t, e.excerpt(t, "async def increment", "\n\n\n"), `await lease.fence_async(session, "postgres")`, "", "def increment", "def unfenced")+"\n"+last,
+		"REPORT_SECONDS / 2", "REPORT_SECONDS",
+	), "add", "decorated")
+}
+
+func TestTheNestJSExample(t *testing.T) {
+	t.Parallel()
+	e := nestJSExample(t)
+	testExample(t, e)
+
+	const last, fence = `  @Get("metrics")`, `await lease.fence(manager, "postgres");`
+	interceptor := blocks(t, "guides/frameworks.md", "ts", "import type")[0]
+	// The guide's trap: run gets the Observable, and does not wait for it.
+	hasty := change(t, interceptor[strings.Index(interceptor, "@Injectable"):], "LockInterceptor", "HastyInterceptor",
+		"return from(", "return (", "lastValueFrom(next.handle())", "next.handle()")
+	unfenced := change(t, e.excerpt(t, "  @Post(", "\n\n"), fence, "")
+	unlocked := change(t, unfenced, "lock.run((lease) => ", "(")
+	route := func(name, code string) string { return change(t, code, "increment", name) + "\n" }
+	testMistakes(t, e.edited(t,
+		"@Controller()", `import { UseInterceptors } from "@nestjs/common";`+"\n"+interceptor+hasty+"@Controller()",
+		last, route("unlocked", unlocked)+route("unfenced", unfenced)+
+			"@UseInterceptors(LockInterceptor)"+route("intercepted", unlocked)+"@UseInterceptors(HastyInterceptor)"+route("hasty", unlocked)+last,
+		"REPORT_SECONDS * 1000 / 2", "REPORT_SECONDS * 1000",
+	), "intercepted", "hasty")
+}
+
+// testExample tests two processes of the unchanged service. The first one installs it.
+func testExample(t *testing.T, e example) {
+	d := e.deploy(t)
+	late := startLateWriter(d)
+	a, b := late.service, d.start()
+
+	if got := incrementConcurrently(d, "increment", 1, a, b); got != requests {
+		t.Errorf("got %d of %d updates", got, requests)
+	}
+	for _, s := range []*service{a, b} {
+		if got := s.metric(`pawl_acquire_total{class="counter",result="acquired"}`); got != requests/2 {
+			t.Errorf("got %d acquires in the metrics, want %d", got, requests/2)
+		}
+	}
+	if response := <-a.increment(1 << 31); !strings.HasPrefix(response, "4") {
+		t.Errorf("got the response %q for an ID that the column can't store, want 4xx", response)
+	}
+	for _, runs := range countScheduledRuns(d, a, b) {
+		if runs != 1 {
+			t.Errorf("got %d runs for one scheduled time, want 1", runs)
+		}
+	}
+
+	// A forced release frees the key before the holder's clock does, so only the fence can reject the write.
+	if response, value := late.write("increment", 2, b, d.forceRelease); response != "503 StaleTokenError" || value != 2 {
+		t.Errorf("after a forced release: got the response %q and the value %d, want 503 StaleTokenError and 2", response, value)
+	}
+	testShutdownDuringARequest(d, a, 3)
+
+	// The client may notice an expiry before the fence does.
+	late = startLateWriter(d, "TTL_SECONDS=5", "WAIT_SECONDS=0")
+	if response, value := late.write("increment", 4, b, func(int) {}); !strings.HasPrefix(response, "503 ") || value != 2 {
+		t.Errorf("after an expiry: got the response %q and the value %d, want 503 and 2", response, value)
+	}
+
+	unblock := d.blockWrites("counter")
+	holder := b.increment(5)
+	polltest.Until(t, "the holder writes", func() bool { return d.blockedWrites("counter") == 1 })
+	wantResponse(t, late.increment(5), "409 LockHeldError")
+	unblock()
+	wantResponse(t, holder, "200")
+
+	late.terminate(func() {})
+	testShutdownDuringTheJob(d, b)
+}
+
+// testMistakes shows that the checks of testExample can fail. e has a period equal to the interval,
+// the routes "unlocked" and "unfenced", and a route each for the guide's advice and for its trap.
+func testMistakes(t *testing.T, e example, advice, trap string) {
+	d := e.deploy(t)
+	late := startLateWriter(d)
+	a, b := late.service, d.start()
+
+	if got := incrementConcurrently(d, advice, 1, a, b); got != requests {
+		t.Errorf("%s: got %d of %d updates", advice, got, requests)
+	}
+	for i, route := range []string{"unlocked", trap} {
+		if got := incrementConcurrently(d, route, 2+i, a, b); got >= requests {
+			t.Errorf("%s: got %d of %d updates, want fewer", route, got, requests)
+		}
+	}
+	if runs := countScheduledRuns(d, a, b); !slices.Contains(runs, 0) {
+		t.Errorf("with a period equal to the interval: got the runs %v, want a skipped one", runs)
+	}
+	if _, value := late.write("unfenced", 4, b, d.forceRelease); value != 3 {
+		t.Errorf("without a fence: got the value %d, want 3, which includes the late write", value)
+	}
+}
+
+// incrementConcurrently spreads concurrent requests for a new counter over a and b, and returns its value.
+// It blocks writes until all requests but one wait for the lock, or two have read the same value.
+func incrementConcurrently(d *deployment, route string, id int, a, b *service) int {
+	t := d.t
+	t.Helper()
+	_, err := d.db.Exec("INSERT INTO counter (id, value) VALUES ($1, 0)", id)
+	must(t, err)
+	unblock := d.blockWrites("counter")
+	var responses []<-chan string
+	for range requests / 2 {
+		path := fmt.Sprintf("/counters/%d/%s", id, route)
+		responses = append(responses, a.post(path), b.post(path))
+	}
+	polltest.Until(t, "the requests wait", func() bool {
+		const held, waiting = `pawl_held{class="counter"}`, `pawl_waiting{class="counter"}`
+		writers := d.blockedWrites("counter")
+		if writers == 1 {
+			return a.metric(held)+b.metric(held) == 1 && a.metric(waiting)+b.metric(waiting) == requests-1
+		}
+		return writers > 1
+	})
+	unblock()
+	for _, response := range responses {
+		wantResponse(t, response, "200")
+	}
+	return d.counter(id)
+}
+
+// countScheduledRuns returns how often the job ran at each of four scheduled times. It delays the
+// grant at every other time, because the run after a late grant is the one that can be skipped.
+// It repeats a pair of times if a worker was measurably slow, as in a freeze.
+func countScheduledRuns(d *deployment, workers ...*service) (runs []int) {
+	d.t.Helper()
+	polltest.Until(d.t, "two pairs of punctual attempts", func() bool {
+		// The first time only shows that no earlier, slow attempt affects the pair.
+		first := time.Now().Add(500 * time.Millisecond).Truncate(reportInterval).Add(reportInterval)
+		var counts []int
+		for i, delay := range []time.Duration{0, 300 * time.Millisecond, 0} {
+			count, punctual := countRuns(d, workers, first.Add(time.Duration(i)*reportInterval), delay)
+			if !punctual {
+				return false
+			}
+			counts = append(counts, count)
+		}
+		runs = append(runs, counts[1:]...)
+		return len(runs) == 4
+	})
+	return runs
+}
+
+// countRuns returns how often the job ran at the scheduled time, with Redis paused for delay.
+// punctual means that all workers had finished within the service's period.
+func countRuns(d *deployment, workers []*service, at time.Time, delay time.Duration) (runs int, punctual bool) {
+	d.t.Helper()
+	const attempts, reports = `pawl_acquire_total{class="report"`, "SELECT count(*) FROM report"
+	time.Sleep(time.Until(at.Add(-500 * time.Millisecond)))
+	before := make(map[*service]int)
+	for _, s := range workers {
+		before[s] = s.metric(attempts)
+	}
+	runs = -d.number(reports)
+	if delay > 0 {
+		d.redis.Do("CLIENT", "PAUSE", max(0, time.Until(at.Add(delay)).Milliseconds()))
+	}
+	if time.Now().After(at) {
+		return 0, false
+	}
+	time.Sleep(time.Until(at.Add(delay)))
+	for _, s := range workers {
+		polltest.Until(d.t, "the worker has finished its attempt", func() bool {
+			return s.metric(attempts) > before[s] && s.metric(`pawl_held{class="report"}`) == 0
+		})
+	}
+	runs += d.number(reports)
+	return runs, time.Since(at) < reportInterval*45/100
+}
+
+// testShutdownDuringARequest checks that the request succeeds, and releases its lock.
+func testShutdownDuringARequest(d *deployment, s *service, id int) {
+	t := d.t
+	t.Helper()
+	unblock := d.blockWrites("counter")
+	response := s.increment(id)
+	polltest.Until(t, "the request writes", func() bool { return d.blockedWrites("counter") == 1 })
+	s.terminate(func() {
+		polltest.Until(t, "the service stops listening", func() bool { return !s.listens() })
+		unblock()
+	})
+	wantResponse(t, response, "200")
+	output(t, exec.Command(pawl, "run", "-n", "--url", "redis://"+d.redis.Addr, fmt.Sprint("counter/", id), "--", "true"))
+}
+
+// testShutdownDuringTheJob checks that the job finishes. s must be the only worker.
+func testShutdownDuringTheJob(d *deployment, s *service) {
+	t := d.t
+	t.Helper()
+	const reports = "SELECT count(*) FROM report"
+	unblock := d.blockWrites("report")
+	before := d.number(reports)
+	polltest.Until(t, "the job writes", func() bool { return d.blockedWrites("report") == 1 })
+	s.terminate(func() {
+		time.Sleep(time.Second)
+		if s.ended.Load() {
+			t.Error("the service has exited during its job")
+		}
+		unblock()
+	})
+	if got := d.number(reports); got <= before {
+		t.Errorf("got %d reports, want more than the %d before the job", got, before)
+	}
+}
+
+// A lateWriter is a service whose connections to the database pass through a proxy.
+type lateWriter struct {
+	*service
+	deployment *deployment
+	proxy      *testserver.Proxy
+}
+
+func startLateWriter(d *deployment, env ...string) lateWriter {
+	d.t.Helper()
+	postgres := testserver.SharedPostgres(d.t).Addr
+	proxy := testserver.StartProxy(d.t, postgres)
+	env = append(env, "DATABASE_URL="+change(d.t, d.databaseURL, postgres, proxy.Addr))
+	return lateWriter{d.start(env...), d, proxy}
+}
+
+// write pauses w after it has acquired a counter's lock, and before its transaction begins. After takeLock,
+// next increments the counter twice, and w continues. write returns w's response and the counter's value.
+func (w lateWriter) write(route string, id int, next *service, takeLock func(id int)) (response string, value int) {
+	t := w.t
+	t.Helper()
+	const acquired = `pawl_acquire_total{class="counter",result="acquired"}`
+	before := w.metric(acquired)
+	w.proxy.Blackhole()
+	late := w.post(fmt.Sprintf("/counters/%d/%s", id, route))
+	polltest.Until(t, "the late writer has the lock", func() bool { return w.metric(acquired) > before })
+	w.signal(syscall.SIGSTOP)
+	takeLock(id)
+	wantResponse(t, next.increment(id), "200")
+	wantResponse(t, next.increment(id), "200")
+	w.proxy.Heal()
+	w.signal(syscall.SIGCONT)
+	return <-late, w.deployment.counter(id)
+}
