@@ -284,13 +284,10 @@ class Lease(Held):
             return Finish(self._deliver_events, observer_may_block)
         began, outcome = _clock.now(), None
         if not self._why_lost:
-            timeout, turn = self._release_timeout(), self._server.turn("release")
-            outcome = yield Request(
-                "release", self.key, self._release_body(), timeout, self._release_header, turn
-            )
-        return Finish(
-            partial(self._release, began, outcome), observer_may_block or not isinstance(outcome, dict)
-        )
+            body, timeout, turn = self._release_body(), self._release_timeout(), self._server.turn("release")
+            outcome = yield Request("release", self.key, body, timeout, self._release_header, turn)
+        is_confirmed = isinstance(outcome, dict)
+        return Finish(partial(self._release, began, outcome), observer_may_block or not is_confirmed)
 
     def _release(self, began: float, first_try: Outcome) -> None:
         """Release the stopped lease in the store, unless first_try has done that, and report it."""
