@@ -3,6 +3,6 @@ export { DeadlockError, LockHeldError, LockLostError, PawlError, StaleTokenError
 export { fenceTable } from "./fence.js";
 export { prometheusObserver, type PrometheusOptions } from "./prometheus.js";
 export type {
-  ClientOptions, Dialect, Election, Holder, Lease, Lock, LockOptions, Multi, MultiLease, MultiOptions, Notice, Observer, RedisClient,
-  RedisOptions, Transaction,
+  ClientOptions, Dialect, Election, Holder, InspectableLock, Lease, Lock, LockOptions, Multi, MultiLease, MultiOptions, Notice, Observer,
+  RedisClient, RedisOptions, Transaction,
 } from "./types.js";

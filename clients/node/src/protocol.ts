@@ -46,8 +46,10 @@ export class GoneError extends PawlError {
 export class LoginError extends PawlError {}
 
 export function firstHolder(holders?: Shown[]): Holder | undefined {
-  if (!holders?.[0]?.holder) return undefined;
-  const { label, token, left_ms } = holders[0];
+  return holders?.[0]?.holder ? holderOf(holders[0]) : undefined;
+}
+
+export function holderOf({ label, token, left_ms }: Shown): Holder {
   return { label, token: token ? BigInt(token) : undefined, leftMs: left_ms >= 0 ? left_ms : undefined };
 }
 

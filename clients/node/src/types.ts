@@ -83,6 +83,15 @@ export interface Lock {
   locked(): Promise<boolean>;
 }
 
+/** The lock that a Client returns. It extends Lock, so that a test double of Lock needs no `holders`. */
+export interface InspectableLock extends Lock {
+  /**
+   * Queries the store for the key's holders, without its waiters. The array is empty if the key is free, and may be
+   * out of date by the time you use it. pawl serve lists at most 100 holders, and a Redis client 1,000.
+   */
+  holders(): Promise<Holder[]>;
+}
+
 /** Options for a Multi as a whole. Each lock's own options apply too. */
 export interface MultiOptions {
   /** How many milliseconds to wait for all locks in total. 0 tries once. Default Infinity. */
@@ -191,10 +200,22 @@ export interface Lease extends AsyncDisposable {
   readonly detach: () => Promise<string>;
   /**
    * Checks the fencing token in a SQL transaction, and fails with StaleTokenError if a later holder has written.
-   * Call it before the first read or write, and roll back after any error. It needs the table from `fenceTable`.
+   * Roll back after any error. It needs the table from `fenceTable`.
+   *
+   * Keep this order: lock, begin, fence, read, write, commit, release. Open the transaction and load your entities
+   * inside the lock. An entity that you loaded earlier may be out of date, and saving it overwrites the previous
+   * holder's update, which `fence` can't detect.
    *
    * `resource` names the data that the lock protects, and defaults to the key. With a synchronous driver, `fence`
-   * throws synchronously, so you don't need to await it.
+   * throws synchronously, so don't await it: other calls could use the connection in the meantime.
+   *
+   * @example
+   * await client.mutex("account/1").run((lease) => dataSource.transaction(async (manager) => {
+   *   await lease.fence(manager, "postgres");
+   *   const account = await manager.findOneByOrFail(Account, { id: 1 });
+   *   account.balance += 10;
+   *   await manager.save(account);
+   * }));
    */
   readonly fence: (transaction: Transaction, dialect: Dialect, resource?: string) => Promise<void>;
   /**
