@@ -26,8 +26,13 @@ func TestTheProgramsOfTheDocument(t *testing.T) {
 	pages := map[string][]string{"python": {"clients.md", "python.md", "../../clients/python/README.md"}, "js": {"clients.md"}, "ts": {"node.md"}}
 	for lang, command := range map[string]func(*testing.T, string) *exec.Cmd{
 		"python": func(t *testing.T, code string) *exec.Cmd { return python(t, "python-oldest", "-c", code) },
-		"js":     nodeModule,
-		"ts":     oldestTypeScript,
+		"js": func(t *testing.T, code string) *exec.Cmd {
+			if !strings.Contains(code, "new Redis(") {
+				return nodeModule(t, code)
+			}
+			return besideIORedis(t, code)
+		},
+		"ts": oldestTypeScript,
 	} {
 		var samples []string
 		for _, page := range pages[lang] {
@@ -40,6 +45,9 @@ func TestTheProgramsOfTheDocument(t *testing.T) {
 					t.Errorf("got %d lines, want at most 12", lines)
 				}
 				store := "redis://" + testserver.SharedRedis(t).Addr + "?prefix=" + testserver.Unique() + ":"
+				if strings.Contains(code, "new Redis(") { // It takes no prefix in its URL.
+					store = startOnRedis(t)
+				}
 				out := output(t, command(t, change(t, code, documented, store)))
 				if !regexp.MustCompile(`^(paying with token [1-9][0-9]*|paying 42|{"token":"[1-9][0-9]*"})\n$`).MatchString(out) {
 					t.Errorf("got %q, want only the payment", out)
@@ -53,11 +61,11 @@ func TestTheProgramsOfTheDocument(t *testing.T) {
 func oldestTypeScript(t *testing.T, code string) *exec.Cmd {
 	tsc := node(t, npmPackage(t, "clients-users", "typescript/bin/tsc"), "--strict", "--target", "es2022", "--lib", "es2022", "--module", "node16",
 		"--typeRoots", npmPackage(t, "clients", "@types"), "--types", "node", "--skipDefaultLibCheck", "pay.mts")
-	if err := os.WriteFile(filepath.Join(tsc.Dir, "pay.mts"), []byte(code), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	run := besideIORedis(t, "")
+	run.Args, tsc.Dir = []string{"node", "pay.mjs"}, run.Dir
+	save(t, tsc.Dir, "// pay.mts\n"+code)
 	output(t, tsc)
-	return node(t, "pay.mjs")
+	return run
 }
 
 // An old worker and a new one take turns, whichever comes first.

@@ -2,6 +2,9 @@ package clients
 
 import (
 	"fmt"
+	"path/filepath"
+	"regexp"
+	"strings"
 	"testing"
 )
 
@@ -32,4 +35,45 @@ func TestTheFencingSampleForNodeBearsTwentyCallers(t *testing.T) {
 	t.Parallel()
 	sample := blocks(t, "start/node.md", "js", "// billing.mjs")[0]
 	output(t, newest(t, besideIORedis(t, sample+fmt.Sprintf(twentyPayers, startOnRedis(t)))))
+}
+
+// Each caller is a copy of the sample, with its own client. Its payment reads a balance, yields, and writes it back.
+const twentyCopies = `%s
+import assert from "node:assert/strict";
+import { setTimeout as sleep } from "node:timers/promises";
+
+process.setMaxListeners(0);
+for (const keys of [20, 1]) {
+  const balances = Array(keys).fill(0);
+  await Promise.all(Array.from({ length: 20 }, async (_, i) => {
+    const n = i %% keys;
+    const pay = async () => {
+      const balance = balances[n];
+      await sleep(2);
+      balances[n] = balance + 1;
+    };
+    %s
+  }));
+  assert.deepEqual(balances, Array(keys).fill(20 / keys));
+}`
+
+func TestTheOtherSamplesForNodeBearTwentyCallers(t *testing.T) {
+	t.Parallel()
+	imports, key := regexp.MustCompile(`(?m)^import .*\n`), regexp.MustCompile(`"(invoice/42|invoices|account/\d)"`)
+	payment := regexp.MustCompile(`console\.log\(.paying.*\);`)
+	for page, begin := range map[string]string{
+		"start/node.md": "import", "reference/clients.md": "import", "guides/clients-migrating.md": "import Redis from \"ioredis\";\nimport { Client",
+	} {
+		for i, code := range blocks(t, page, "js", begin) {
+			t.Run(fmt.Sprint(page, "/", i), func(t *testing.T) {
+				body := key.ReplaceAllString(imports.ReplaceAllString(change(t, code, documented, startOnRedis(t)), ""), "$0 + n")
+				body = strings.NewReplacer(".run(({", ".run(async ({", "waitMs: 5000", "waitMs: 60_000").Replace(payment.ReplaceAllString(body, "await pay();"))
+				cmd := besideIORedis(t, fmt.Sprintf(twentyCopies, strings.Join(imports.FindAllString(code, -1), ""), body))
+				if !strings.Contains(code, "new Redis(") {
+					cmd.Env = append(cmd.Env, "PATH="+filepath.Dir(pawl))
+				}
+				output(t, cmd)
+			})
+		}
+	}
 }

@@ -76,6 +76,18 @@ func TestTheFirstSamplesForNode(t *testing.T) {
 	}
 }
 
+func TestTheUnitTestsOfTheStartPageNeedNoBinary(t *testing.T) {
+	t.Parallel()
+	cmd := newest(t, besideIORedis(t, ""))
+	cmd.Args = []string{"node", "--test", "billing.test.mjs"}
+	for _, code := range blocks(t, "start/node.md", "js", "// ") {
+		save(t, cmd.Dir, code)
+	}
+	if out := output(t, cmd); !strings.Contains(out, "pass 3") {
+		t.Errorf("got %s, want that three tests pass", out)
+	}
+}
+
 // besideIORedis returns a command that runs code in a project with the plain package and ioredis, and without the binary.
 func besideIORedis(t *testing.T, code string) *exec.Cmd {
 	cmd, modules := onLibrary(t, "ioredis", nodeModule(t, code)), filepath.Join(t.TempDir(), "node_modules")
@@ -127,7 +139,7 @@ func bun(t testing.TB, cmd *exec.Cmd) *exec.Cmd {
 func TestBun(t *testing.T) {
 	t.Parallel()
 	const code = `import { Client, MemoryClient } from "pawlock";
-		const client = new MemoryClient(), lock = (key) => client.mutex(String(key), { ttlMs: 3_600_000 });
+		const client = new MemoryClient({ program: "pawl" }), lock = (key) => client.mutex(String(key), { ttlMs: 3_600_000 });
 		const held = await lock("k").acquire({ autoRenew: false });
 		await held.renew();
 		await client.lose("k");

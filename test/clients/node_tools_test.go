@@ -1,8 +1,10 @@
 package clients
 
 import (
+	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -31,24 +33,67 @@ func TestNodeLocksBesideHTTPMocks(t *testing.T) {
 	}
 }
 
+// testRunners return the command that runs a file of clients/node/test/tools.
+var testRunners = map[string]func(t *testing.T, file string) *exec.Cmd{
+	"jest": func(t *testing.T, file string) *exec.Cmd {
+		return newest(t, node(t, npmPackage(t, "clients-users", "jest/bin/jest.js"), "--no-watchman", "--transform={}", "--cacheDirectory="+t.TempDir(), file))
+	},
+	"vitest": func(t *testing.T, file string) *exec.Cmd {
+		return newest(t, node(t, npmPackage(t, "clients-users", "vitest/vitest.mjs"), "run", "--globals", "--no-cache", file))
+	},
+	"node:test": func(t *testing.T, file string) *exec.Cmd { return newest(t, node(t, file)) },
+	"bun":       func(t *testing.T, file string) *exec.Cmd { return bun(t, node(t, "test", "./"+file)) },
+}
+
 func TestNodeLocksUnderFakeTimers(t *testing.T) {
 	t.Parallel()
 	testserver.Needs(t, testserver.Processor)
-	for runner, command := range map[string]func(*testing.T) *exec.Cmd{
-		"jest": func(t *testing.T) *exec.Cmd {
-			return node(t, npmPackage(t, "clients-users", "jest/bin/jest.js"), "--no-watchman", "--transform={}", "--cacheDirectory="+t.TempDir(), "tools/jest.test.cjs")
-		},
-		"vitest": func(t *testing.T) *exec.Cmd {
-			return node(t, npmPackage(t, "clients-users", "vitest/vitest.mjs"), "run", "--globals", "--no-cache", "tools/vitest.test.mjs")
-		},
-		"node:test": func(t *testing.T) *exec.Cmd { return node(t, "tools/node.test.cjs") },
-	} {
-		for _, when := range importOrders {
-			t.Run(runner+"/"+when, func(t *testing.T) {
-				cmd := newest(t, command(t))
-				cmd.Env = append(cmd.Environ(), "FAKE="+when)
-				output(t, withFiles(t, 1024, cmd))
-			})
+	page, err := os.ReadFile("../../docs/reference/node.md")
+	must(t, err)
+	doNotFake := regexp.MustCompile(`jest\.useFakeTimers\({ doNotFake: (\[.*?\]) }\)`).FindSubmatch(page)
+	if doNotFake == nil {
+		t.Fatal("docs/reference/node.md has no doNotFake")
+	}
+	for runner, file := range map[string]string{"jest": "tools/jest.test.cjs", "vitest": "tools/vitest.test.mjs", "node:test": "tools/node.test.cjs"} {
+		for _, store := range []string{"memory", "url", "ioredis", "node-redis"} {
+			for _, when := range importOrders {
+				t.Run(runner+"/"+store+"/"+when, func(t *testing.T) {
+					cmd := testRunners[runner](t, file)
+					cmd.Env = append(cmd.Env, "FAKE="+when)
+					switch store {
+					case "memory":
+						withoutBinary(cmd)
+					case "url":
+						cmd.Env = append(cmd.Env, "STORE=mem://")
+					default:
+						cmd.Env = append(onLibrary(t, store, cmd).Env, "STORE="+startOnRedis(t), "DO_NOT_FAKE="+string(doNotFake[1]))
+					}
+					output(t, withFiles(t, 1024, cmd))
+				})
+			}
 		}
 	}
+}
+
+// The same unit tests must pass with the store in the process, and on the binary's mem:// store.
+func TestUnitTestsWithAMemoryClient(t *testing.T) {
+	t.Parallel()
+	testserver.Needs(t, testserver.Processor)
+	for _, runner := range []string{"jest", "vitest", "bun"} {
+		t.Run(runner, func(t *testing.T) {
+			const file = "tools/unit.test.cjs"
+			output(t, withFiles(t, 1024, withoutBinary(testRunners[runner](t, file))))
+			cmd := testRunners[runner](t, file)
+			cmd.Env = append(cmd.Env, "PROGRAM="+pawl)
+			output(t, withFiles(t, 1024, cmd))
+		})
+	}
+}
+
+func TestTheErrorForIORedisMockNamesMemoryClient(t *testing.T) {
+	t.Parallel()
+	output(t, node(t, "-e", `const Mock = require(process.argv[1]), { Client } = require("pawlock");
+		for (const redis of [new Mock(), new Mock.Cluster([])]) {
+			require("node:assert").throws(() => new Client(redis), /^TypeError: ioredis-mock .*32 bits.*MemoryClient/);
+		}`, npmPackage(t, "clients-users", "ioredis-mock")))
 }

@@ -92,6 +92,12 @@ func newest(t testing.TB, cmd *exec.Cmd) *exec.Cmd {
 	return cmd
 }
 
+// withoutBinary gives cmd a PATH that has no pawl.
+func withoutBinary(cmd *exec.Cmd) *exec.Cmd {
+	cmd.Env = append(cmd.Environ(), "PATH=/usr/bin:/bin")
+	return cmd
+}
+
 // npmPackage returns the path of a package that .ci/clients has put into .bin/folder.
 func npmPackage(t testing.TB, folder, name string) string {
 	t.Helper()
@@ -141,7 +147,7 @@ func TestTheNodePackage(t *testing.T) {
 		name := filepath.Base(file)
 		t.Run(name, func(t *testing.T) { output(t, withFiles(t, 256, node(t, name))) })
 	}
-	output(t, newest(t, node(t, "memory.test.mjs")))
+	output(t, withoutBinary(newest(t, node(t, "memory.test.mjs"))))
 }
 
 // A bundle in ESM has no require. The program must also end by itself, beside its private server.

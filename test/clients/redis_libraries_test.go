@@ -27,8 +27,8 @@ func onLibrary(t testing.TB, name string, cmd *exec.Cmd) *exec.Cmd {
 	if strings.HasSuffix(name, "-6") { // They need Node 20.
 		cmd = newest(t, cmd)
 	}
-	cmd.Env = append(cmd.Environ(), "REDIS_LIBRARY="+npmPackage(t, "clients-users", redisLibraries[name]), "PATH=/usr/bin:/bin")
-	return cmd
+	cmd.Env = append(cmd.Environ(), "REDIS_LIBRARY="+npmPackage(t, "clients-users", redisLibraries[name]))
+	return withoutBinary(cmd)
 }
 
 // wantExit runs a script that takes a lock at url, and leaves all connections open.

@@ -325,7 +325,7 @@ func narrowACL(s redisScene) {
 		b.want("held")
 		b.leave()
 	} else {
-		s.wantText(b.want("PawlError"), "pass a URL")
+		s.wantText(b.want("PawlError"), "pass a URL instead of the Redis client. A URL needs the pawl binary")
 	}
 	s.wantNoLock()
 }

@@ -2,6 +2,7 @@ import { inspect, types } from "node:util";
 
 import { stopwatch } from "./clock.js";
 import { LockHeldError } from "./errors.js";
+import { warnOfUnknownMethods } from "./mistakes.js";
 import type { Observer } from "./types.js";
 
 const EVENTS = ["acquiring", "acquired", "notAcquired", "renewed", "renewFailed", "lost", "released"] as const;
@@ -20,6 +21,7 @@ export class Reporter {
     if (typeof observer !== "object" || observer === null || !EVENTS.every(valid)) {
       throw new TypeError(`observer is invalid: pass an object with any of the methods ${EVENTS.join(", ")}`);
     }
+    warnOfUnknownMethods(observer, EVENTS);
     this.#observer = observer;
   }
 

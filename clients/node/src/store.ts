@@ -1,4 +1,4 @@
-// What claims and leases need of a store. It has two implementations: pawl serve, and Redis itself.
+// What claims and leases need of a store. It has three implementations: pawl serve, Redis itself, and a MemoryClient's.
 import type { Cancellation } from "./cancellation.js";
 import type { Queues } from "./turns.js";
 import type { Notice } from "./types.js";

@@ -231,7 +231,7 @@ export interface Lease extends AsyncDisposable {
  * a process warning.
  *
  * @example
- * const client = new Client("redis://localhost:6379", {
+ * const client = new Client(redis, {
  *   observer: { lost: (lease, reason) => console.error("lost", lease.key, reason) },
  * });
  */

@@ -164,7 +164,7 @@ test("a wrong URL is refused without its password", () => {
 
 test("the connection of another library is refused in one line", () => {
   const redis = { options: { password: "secret" } };
-  for (const url of [redis, [redis]]) assert.throws(() => new Client(url, { retryCount: 3 }), /^TypeError: Client takes a URL.*6379"\)$/);
+  for (const url of [redis, [redis]]) assert.throws(() => new Client(url, { retryCount: 3 }), /^TypeError: Client takes a URL.*6379"\)\)$/);
   assert.ok(new Client(new globalThis.URL("http://127.0.0.1:1")));
 });
 

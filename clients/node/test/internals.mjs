@@ -7,6 +7,7 @@ const load = createRequire(createRequire(import.meta.url).resolve("pawlock"));
 export const packageTimers = load("./timers.js");
 
 export const { stopwatch } = load("./clock.js");
+export const { HttpStore } = load("./http-store.js");
 export const { Multiplexer } = load("./transport/multiplex.js");
 export const { socketEndpoint } = load("./transport/unix.js");
 export const { Cancellation } = load("./cancellation.js");

@@ -1,4 +1,4 @@
-// What a MemoryClient can show. The program pawl must be in PATH.
+// What a MemoryClient can show. It needs no binary.
 import assert from "node:assert/strict";
 import { getEventListeners } from "node:events";
 import { test } from "node:test";

@@ -1,12 +1,14 @@
 // What the errors of Redis mean for a lock. See redis/internal/failure.
 import { PawlError } from "../errors.js";
 import { LoginError, TLS_FAILURE, unavailable } from "../protocol.js";
+import { USE_A_URL } from "./library.js";
+import { Timeout } from "./request.js";
 
 /** A retry won't help. Each pattern comes with its advice. */
 const FINAL: [RegExp, string][] = [
-  [/^NOPERM .*key/, "Allow the user the keys ~pawl.* and those of the prefix. If the ACL can't change, pass a URL instead of the Redis client"],
+  [/^NOPERM .*key/, `Allow the user the keys ~pawl.* and those of the prefix. If the ACL can't change, ${USE_A_URL}`],
   [/^NOPERM |ACL failure in script|The user executing the script/, "docs/stores/redis.md lists the permissions that locks need"],
-  [/^(CROSSSLOT|MOVED) |not allowed in cluster mode/, "The server is part of a cluster, or a proxy for one. Use ioredis's Cluster, or pass a URL instead of the Redis client"],
+  [/^(CROSSSLOT|MOVED) |not allowed in cluster mode/, `The server is part of a cluster, or a proxy for one. Use ioredis's Cluster, or ${USE_A_URL}`],
   [/^WRONGTYPE | WRONGTYPE Operation/, "The key belongs to another program: choose another key or prefix"],
   [/^(EVICTS|NORUNID|NOTIME|DENIED) |replica-read-only/, "Check the server with pawl doctor"],
   [/DB index is out of range|cluster support disabled|No such master/, "Check the settings of the Redis client"],
@@ -26,8 +28,15 @@ export function refusal({ message }: Error): string | undefined {
   return REFUSED.exec(message)?.[1];
 }
 
+/** Returns the likely cause if error ends a first connection. A plain port ignores a TLS handshake, and a TLS port resets a plain client. */
+export function tlsHint(error: NodeJS.ErrnoException, tls: boolean): string {
+  if (!tls) return error.code === "ECONNRESET" ? ". If the server requires TLS, give the Redis client a rediss:// URL or its tls option" : "";
+  const timedOut = error instanceof Timeout || /ETIMEDOUT|^Connection timeout/.test(error.message);
+  return timedOut ? ". The Redis client uses TLS: if this port has none, use redis:// and remove the tls option" : "";
+}
+
 /** Returns the error for the caller. It has no cause, because ioredis attaches the command, with a password or a claim's ID. */
-export function explain(what: string, error: NodeJS.ErrnoException, mayHaveRun: boolean): PawlError {
+export function explain(what: string, error: NodeJS.ErrnoException, mayHaveRun: boolean, hint = ""): PawlError {
   const text = (error.message || String(error.code))
     .replace(/,? with args beginning with.*/s, "") // They may include the password.
     .replace("?allow_eviction=true or Options.AllowEviction", "{ allowEviction: true }")
@@ -36,5 +45,5 @@ export function explain(what: string, error: NodeJS.ErrnoException, mayHaveRun: 
   if (LOGIN.test(text)) return new LoginError(`${what}: ${text}. Check the user name and password of the Redis client`);
   if (TLS_FAILURE.test(error.code ?? "")) return new PawlError(`${what}: ${text}. Check the TLS settings of the Redis client`);
   const advice = FINAL.find(([pattern]) => pattern.test(text))?.[1];
-  return advice ? new PawlError(`${what}: ${text}. ${advice}`) : unavailable(`${what}: ${text}`, mayHaveRun);
+  return advice ? new PawlError(`${what}: ${text}. ${advice}`) : unavailable(`${what}: ${text}${hint}`, mayHaveRun);
 }

@@ -3,7 +3,7 @@ import { type Commands, COMMON, type IORedis, never, SERVER, serverSettings, sub
 import { type Address, CONNECT_TURNS, type Connection, formatAddress, ignore, type Library, NotSent, type OnEnd, urlParameter } from "./library.js";
 
 export interface IOCluster extends Commands {
-  options: { keyPrefix?: string | Buffer; redisOptions?: object; slotsRefreshTimeout: number };
+  options: { keyPrefix?: string | Buffer; redisOptions?: { tls?: object; connectTimeout?: number }; slotsRefreshTimeout: number };
   slots: (string[] | undefined)[];
   startupNodes: (string | number | Address)[];
   duplicate(startupNodes: unknown[], overrides: object): IOCluster;
@@ -42,6 +42,7 @@ export function ioredisCluster(client: IOCluster): Library {
     address: `the cluster of ${typeof first === "object" ? formatAddress(first) : storeName(String(first).replace(/^(?!\w+:\/\/)/, "redis://"))}`,
     keyPrefix: String(client.options.keyPrefix ?? ""),
     sharded: true,
+    tls: Boolean(client.options.redisOptions?.tls),
     dialTurns: 3 * CONNECT_TURNS, // It may have to ask several nodes for the slots.
     parameter: (name) => urlParameter(first, name),
     checkDatabase: ignore,

@@ -57,6 +57,7 @@ export function ioredis(client: IORedis): Library {
     address: formatAddress(client.options),
     keyPrefix: String(client.options.keyPrefix ?? ""),
     sharded: false,
+    tls: Boolean(client.options.tls),
     dialTurns: CONNECT_TURNS,
     database: Number(client.options.db),
     parameter: (name): unknown => Reflect.get(client.options, name),

@@ -9,10 +9,14 @@ export function libraryOf(client: object | null): Library {
   if (has("duplicate", "options", "status", "slots", "startupNodes", "refreshSlotsCache")) return ioredisCluster(client as IOCluster);
   if (has("duplicate", "options", "status", "connector")) return ((client as IORedis).options.sentinels ? ioredisSentinel : ioredis)(client as IORedis);
   if (has("duplicate", "options", "isReady", "select", "unref")) return nodeRedis(client as NodeRedis);
+  if (has("duplicate", "shaScripts", "keyData")) {
+    throw new TypeError("ioredis-mock can't run pawl's scripts, because its Lua overflows at 32 bits: test with new MemoryClient(), or a real Redis");
+  }
   // The message leaves out the object, which may have a password.
   throw new TypeError(
     `Client takes a URL, an ioredis Redis or Cluster, or the result of node-redis's createClient. ${adviceFor(client)}` +
-    'For Redlock, or a node-redis cluster, sentinel or pool, use a URL. The simplest form is new Client("redis://localhost:6379")',
+    'For Redlock, or a node-redis cluster, sentinel or pool, use a URL, which needs the pawl binary. ' +
+    'The simplest form is new Client(new Redis("redis://localhost:6379"))',
   );
 }
 

@@ -1,7 +1,7 @@
 // What the store needs of a Redis client library. The package imports none, and sends nothing on the application's
 // client: that may be in a transaction, blocked, subscribed or closed.
 
-export const USE_A_URL = 'pass a URL instead, as in new Client("redis://localhost:6379")';
+export const USE_A_URL = "pass a URL instead of the Redis client. A URL needs the pawl binary: see docs/start/node.md";
 
 /** The turns of the event loop that one connection may need: for DNS, TCP, TLS, the login and a first command. */
 export const CONNECT_TURNS = 10;
@@ -16,6 +16,7 @@ export interface Library {
   readonly address: string;
   readonly keyPrefix: string;
   readonly sharded: boolean;
+  readonly tls: boolean;
   /** The turns of the event loop that a dial may need. */
   readonly dialTurns: number;
   /** The database of the locks. A cluster has none. */

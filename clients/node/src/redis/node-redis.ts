@@ -3,7 +3,7 @@ import type { EventEmitter } from "node:events";
 import { type Address, CONNECT_TURNS, type Connection, extended, formatAddress, ignore, type Library, type OnEnd, type Subscriber, urlParameter } from "./library.js";
 
 export interface NodeRedis extends EventEmitter, Pick<Subscriber, "subscribe" | "ping"> {
-  options?: { url?: string; database?: number; socket?: Address & { connectTimeout?: number }; keyPrefix?: string | Buffer };
+  options?: { url?: string; database?: number; socket?: Address & { connectTimeout?: number; tls?: boolean }; keyPrefix?: string | Buffer };
   duplicate(overrides: object): NodeRedis;
   sendCommand(args: string[]): Promise<unknown>;
   connect(): Promise<unknown>;
@@ -38,6 +38,7 @@ export function nodeRedis(client: NodeRedis): Library {
     address: formatAddress(client.options?.socket),
     keyPrefix: String(client.options?.keyPrefix ?? ""),
     sharded: false,
+    tls: Boolean(client.options?.socket?.tls),
     dialTurns: CONNECT_TURNS,
     database: Number(client.options?.database ?? 0),
     parameter: (name) => urlParameter(client.options?.url, name),

@@ -2,7 +2,7 @@
 import { UnavailableError } from "../errors.js";
 import { LoginError } from "../protocol.js";
 import { now } from "../timers.js";
-import { explain, refusal, rejectsFlags } from "./failure.js";
+import { explain, refusal, rejectsFlags, tlsHint } from "./failure.js";
 import { CONNECTION_CLOSED } from "./ioredis-cluster.js";
 import { COMMAND_TURNS, CONNECT_TURNS, type Library, NotSent } from "./library.js";
 import { Link } from "./link.js";
@@ -21,6 +21,7 @@ export class Runner {
   /** It might miss a failover, so it grants nothing. Until another link opens, it keeps the leases alive. */
   #unwatched?: Link;
   #flagless = false;
+  #hasOpened = false;
   #replacedAt = -Infinity;
 
   constructor(library: Library) {
@@ -95,6 +96,7 @@ export class Runner {
       if (unwatched.opened) [this.#unwatched, this.#link] = [unwatched, undefined];
       else unwatched.end();
     }, graceMs);
+    void link.settled.then(() => (this.#hasOpened ||= link.opened));
     void link.settled.then(() => link.opened && this.#unwatched && this.#retire(this.#unwatched));
     return link;
   }
@@ -125,6 +127,7 @@ export class Runner {
 
   #explain(request: Request, cause: Error, mayHaveRun: boolean): Error {
     if (refusal(cause) === "LOADING") request.call.contact.reached = true;
-    return explain(`${describe(request)} at ${this.#library.address}`, cause, mayHaveRun);
+    const hint = this.#hasOpened ? "" : tlsHint(cause, this.#library.tls);
+    return explain(`${describe(request)} at ${this.#library.address}`, cause, mayHaveRun, hint);
   }
 }

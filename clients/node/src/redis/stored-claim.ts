@@ -55,7 +55,7 @@ export class StoredClaim implements Handle {
     // The first form of a handle names its store in s, has no g, counts t in milliseconds, and lists other locks in a.
     const firstForm = typeof s === "string";
     const { w, c, t, f, g = f, m = 0, e = 0 } = fields as Record<"w" | "c" | "t" | "f", number> & Partial<Record<"g" | "m" | "e", number>>;
-    if (b && b !== "redis") throw new PawlError("the handle is for a lock in a different kind of store: pass that store's URL to Client");
+    if (b && b !== "redis") throw new PawlError("the handle is for a lock in a different kind of store: pass that store's URL to Client, which then needs the pawl binary");
     if (m > 0) throw new PawlError("the handle is for a lock with a minimum hold: resume it with the CLI or the Go library");
     if (Array.isArray(a) && a.length > 0) throw new PawlError("the handle is for several locks: release them with pawl release");
     const tail = CLAIM_ID.exec(String(i))?.[2];

@@ -34,7 +34,7 @@ function installedFor(file?: string | null): string | undefined {
 }
 
 export function missingProgram(program: string): PawlError {
-  return new PawlError(`a store URL or a MemoryClient needs the pawl binary, but ${JSON.stringify(program)} was not found. ${adviceForMissing(program)}. ` +
+  return new PawlError(`a store URL needs the pawl binary, but ${JSON.stringify(program)} was not found. ${adviceForMissing(program)}. ` +
     "An ioredis or node-redis client needs no binary: new Client(redis)");
 }
 

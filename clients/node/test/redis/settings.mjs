@@ -191,6 +191,14 @@ test("TLS settings carry over", async (t) => {
   await assert.rejects(cycle(clientOf(t, target(at))), /^PawlError: .*certificate/);
 });
 
+test("a port of the wrong kind gets a hint about TLS", async (t) => {
+  const fail = (at) => cycle(clientOf(t, target(at))).catch(String);
+  const errors = await Promise.all([`rediss://${env.REDIS}`, `redis://${env.REDIS_TLS}`, `rediss://${env.CLOSED}`].map(fail));
+  assert.match(errors[0], /The Redis client uses TLS: if this port has none|Check the TLS settings/);
+  assert.match(errors[1], /If the server requires TLS/);
+  assert.doesNotMatch(errors[2], /TLS/);
+});
+
 test("what is not supported says to use a URL", () => {
   const redis = target(url);
   const root = { host: "127.0.0.1", port: Number(env.CLOSED.split(":")[1]) };
@@ -199,8 +207,8 @@ test("what is not supported says to use a URL", () => {
     library.createSentinel?.({ name: "m", sentinelRootNodes: [root] }),
     library.createClientPool?.({ url }),
   ];
-  for (const other of [[redis], ...others.filter(Boolean)]) assert.throws(() => new Client(other), /^TypeError: .*use a URL/);
-  for (const option of ["durability", "retention", "program", "token"]) assert.throws(() => new Client(redis, { [option]: 1 }), /^TypeError: unknown option.*pass a URL/);
+  for (const other of [[redis], ...others.filter(Boolean)]) assert.throws(() => new Client(other), /^TypeError: .*use a URL, which needs the pawl binary/);
+  for (const option of ["durability", "retention", "program", "token"]) assert.throws(() => new Client(redis, { [option]: 1 }), /^TypeError: unknown option.*pass a URL.*needs the pawl binary/);
   for (const prefix of ["", "pawl.", "pa", "a{b", "{}", "a}", "{a}{b}", "\ud800", 5]) assert.throws(() => new Client(redis, { prefix }), /^TypeError: prefix/);
   for (const quarantineMs of [-1, 0.5, "60s", Infinity]) assert.throws(() => new Client(redis, { quarantineMs }), RangeError);
   assert.throws(() => new Client(redis, { allowEviction: "false" }), TypeError);
@@ -209,7 +217,7 @@ test("what is not supported says to use a URL", () => {
 if (isIORedis) {
   test("a client whose database can't be read is rejected", async (t) => {
     const hidden = new Proxy(await connected(t), { get: (redis, name) => (name === "condition" ? undefined : redis[name]) });
-    assert.throws(() => new Client(hidden), /^TypeError: this version of ioredis hides.*URL/);
+    assert.throws(() => new Client(hidden), /^TypeError: this version of ioredis hides.*URL needs the pawl binary/);
   });
 
   test("a cluster takes no quarantine, and shows no password", async (t) => {

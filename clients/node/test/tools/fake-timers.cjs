@@ -1,15 +1,24 @@
-// What must work under the fake timers of any test runner. The program pawl must be in PATH.
+// What must work under the fake timers of any test runner. STORE selects the client.
 const assert = require("node:assert/strict");
 const { setTimeout: realSleep } = require("node:timers/promises");
 
 const HOUR = 3_600_000;
 
+function openClient() {
+  const { Client, MemoryClient } = require("pawlock");
+  const { STORE: url, REDIS_LIBRARY: path } = process.env;
+  if (!url) return new MemoryClient();
+  if (!path) return new Client(url);
+  const library = require(path);
+  return new Client(library.Cluster ? new library.Redis(url, { lazyConnect: true }) : library.createClient({ url }));
+}
+
 /** Loads the package before or after it calls fake, as FAKE says. advance moves the fake clock. */
 module.exports = async function lockUnderFakeTimers(fake, advance) {
   if (process.env.FAKE === "after-import") require("pawlock");
   fake();
-  const { DeadlockError, LockHeldError, MemoryClient } = require("pawlock");
-  const client = new MemoryClient();
+  const { DeadlockError, LockHeldError } = require("pawlock");
+  const client = openClient();
   const lock = client.mutex("k");
 
   // Fake time expires no lease, and times out no request.
@@ -28,7 +37,7 @@ module.exports = async function lockUnderFakeTimers(fake, advance) {
   assert.equal(await waiter, "served");
 
   // Real time still ends a queued wait and a lease, while the fake clock stands still.
-  const rival = await client.occupy("k");
+  const rival = await lock.acquire();
   const first = lock.acquire({ maxHoldMs: 200 });
   await assert.rejects(lock.acquire({ waitMs: 50 }), LockHeldError);
   await rival.release();

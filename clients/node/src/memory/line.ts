@@ -1,0 +1,97 @@
+// The granting rule of driver/line.go, for one key.
+import type { Cancellation } from "../cancellation.js";
+import { clearTimeout, setTimeout } from "../timers.js";
+import { storeTime } from "./clock.js";
+
+/** A holder or a waiter. Its times are on the clock of `storeTime`. */
+export interface Entry {
+  readonly id: string;
+  readonly label: string;
+  /** How many holders it allows, including itself. */
+  readonly capacity: number;
+  readonly ttl: number;
+  /** The period of a once, and otherwise 0. */
+  readonly every: number;
+  expiry: number;
+  /** A waiter has the token 0. */
+  token: number;
+  periodEnd: number;
+  /** A released once keeps the key until its period ends. */
+  done: boolean;
+}
+
+/** Keeps a key's holders and waiters in order of arrival. Nobody overtakes, so the holders come first. */
+export class Line {
+  readonly #entries = new Map<string, Entry>();
+  readonly #sleepers = new Map<string, () => void>();
+
+  get holders(): Entry[] {
+    return [...this.#entries.values()].filter(({ token }) => token > 0);
+  }
+
+  get firstWaiter(): Entry | undefined {
+    return [...this.#entries.values()].find(({ token }) => token === 0);
+  }
+
+  /** Returns the entry to name in an error: the holder that expires last, or else the first waiter. */
+  get blocker(): Entry | undefined {
+    return this.holders.sort((a, b) => b.expiry - a.expiry)[0] ?? this.firstWaiter;
+  }
+
+  find(id: string): Entry | undefined {
+    return this.#entries.get(id);
+  }
+
+  /** An entry that is already in the line keeps its place. */
+  add(entry: Entry): void {
+    this.#entries.set(entry.id, entry);
+  }
+
+  remove(id: string): void {
+    if (this.#entries.delete(id)) this.wake();
+  }
+
+  /** Ends the lease of a once, whose entry then blocks the key for the rest of its period. */
+  keepForPeriod(entry: Entry): void {
+    entry.done = true;
+    entry.expiry = entry.periodEnd;
+    this.wake(); // The waiters have set their timers for the TTL, which may end later.
+  }
+
+  expire(): void {
+    const time = storeTime();
+    for (const { id, expiry } of this.#entries.values()) {
+      if (expiry <= time) this.remove(id);
+    }
+  }
+
+  hasRoom({ id, capacity }: Entry): boolean {
+    const { firstWaiter, holders } = this;
+    if (firstWaiter && firstWaiter.id !== id) return false;
+    return holders.length < capacity && holders.every((holder) => holder.capacity > 1);
+  }
+
+  /** Resolves when the line may have room for the caller, when signal is aborted, or after timeoutMs. */
+  sleep(id: string, timeoutMs: number, signal?: Cancellation): Promise<void> {
+    const untilExpiry = [...this.#entries.values()].reduce((first, { expiry }) => Math.min(first, expiry), Infinity) - storeTime();
+    return new Promise((resolve) => {
+      const wake = (): void => {
+        clearTimeout(timer);
+        stopListening?.();
+        this.#sleepers.delete(id);
+        resolve();
+      };
+      const timer = setTimeout(wake, Math.max(Math.ceil(Math.min(timeoutMs, untilExpiry)), 1));
+      const stopListening = signal?.onAbort(wake);
+      this.#sleepers.set(id, wake);
+    });
+  }
+
+  /** Wakes those who can be next: the first waiter, and the callers that wait without a place in the line. */
+  wake(): void {
+    const first = this.firstWaiter?.id;
+    for (const [id, wake] of this.#sleepers) {
+      if (id === first || !this.#entries.has(id)) wake();
+    }
+  }
+}

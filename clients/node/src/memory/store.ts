@@ -1,0 +1,163 @@
+// Responds as pawl serve does on mem://, in the same words, which users' tests may match. See serve/lease.go and
+// serve/hold.go. test/memory-parity.test.mjs compares the two.
+import { PawlError } from "../errors.js";
+import { handleFields } from "../handle.js";
+import { GoneError, heldError } from "../protocol.js";
+import type { Answers, Call, Grant, Handle, Requests, Shown, Store } from "../store.js";
+import { nextTurn, now } from "../timers.js";
+import { AT_ONCE_WITHOUT_SOCKETS, Queues } from "../turns.js";
+import { checkClaim, checkKey, UNLIMITED } from "./checks.js";
+import { storeTime } from "./clock.js";
+import { type Entry, Line } from "./line.js";
+
+const BACKEND = "memory";
+const STOP_WORK = "Stop your work: another client may hold the lock";
+const OVERLAP = "Somebody else may have worked at the same time";
+
+// Tests may share a fence table, so tokens increase from one store to the next.
+let lastToken = 0;
+
+/** The store of a MemoryClient, in this process. */
+export class MemoryStore implements Store {
+  readonly private = true;
+  readonly store: unknown = this;
+  readonly name = "the MemoryClient";
+  readonly storeName = this.name;
+  readonly advice = "Check whether the test blocks the event loop";
+  readonly queues = new Queues(AT_ONCE_WITHOUT_SOCKETS);
+  readonly #lines = new Map<string, Line>();
+  /** The reason for each forced release, by claim ID. */
+  readonly #forced = new Map<string, string>();
+  /** The IDs of the resumed claims that were released. Another lease may have the same handle. */
+  readonly #released = new Set<string>();
+
+  async acquire(fields: Requests["acquire"], call: Call): Promise<Grant> {
+    const began = now();
+    const line = await this.#lineOf(call);
+    checkClaim(fields);
+    const entry = newEntry(fields);
+    const queues = fields.wait_ms > 0 && !entry.every; // A once takes no place in the queue, as in the other stores.
+    for (;;) {
+      call.signal?.throwIfAborted();
+      line.expire();
+      const waited = now() - began;
+      entry.expiry = storeTime() + Math.max(entry.ttl, entry.every);
+      if (line.hasRoom(entry)) return admit(line, entry, call.key, waited);
+      if (queues) line.add(entry);
+      else line.remove(entry.id); // The last try of a waiter gives up its place.
+      if (waited >= fields.wait_ms) throw held(line, call.key);
+      await line.sleep(entry.id, Math.min(fields.wait_ms - waited, entry.ttl / 3), call.signal); // Its place ends with the TTL.
+      await nextTurn(); // The release that woke us resolves first.
+    }
+  }
+
+  async withdraw({ id }: Requests["withdraw"], call: Call): Promise<object> {
+    (await this.#lineOf(call)).remove(claimId(id));
+    return {};
+  }
+
+  async renew({ handle }: Requests["renew"], call: Call): Promise<Answers["renew"]> {
+    const line = await this.#lineOf(call);
+    const id = claimIdIn(handle);
+    const entry = line.find(id);
+    if (!entry || entry.done) throw this.#lost("renew", call.key, line, id);
+    entry.expiry = Math.max(storeTime() + entry.ttl, entry.periodEnd);
+    return { left_ms: lasts(entry.ttl, 0) };
+  }
+
+  async release({ handle, retry, resumed }: Requests["release"], call: Call): Promise<object> {
+    const line = await this.#lineOf(call);
+    const id = claimIdIn(handle);
+    const entry = line.find(id);
+    if (!entry) throw this.#lost("release", call.key, line, id);
+    if (resumed) this.#released.add(id);
+    if (entry.done) return {};
+    if (entry.every && !retry) line.keepForPeriod(entry);
+    else line.remove(id);
+    return {};
+  }
+
+  async lock(_: undefined, call: Call): Promise<Answers["lock"]> {
+    const line = await this.#lineOf(call);
+    checkKey(call.key);
+    return { holders: line.holders.map(show) };
+  }
+
+  async forceRelease(holder: string, why: string, call: Call): Promise<object> {
+    const line = await this.#lineOf(call);
+    if (!line.find(holder)) {
+      throw new PawlError(`force-release ${JSON.stringify(call.key)}: the holder has changed, and nothing was done. Check who holds the lock now`);
+    }
+    this.#forced.set(holder, why);
+    line.remove(holder);
+    return {};
+  }
+
+  close(): void {
+    this.#lines.clear();
+  }
+
+  /** Each request begins here, and yields to the event loop. Otherwise a loop of tries would starve the holder. */
+  async #lineOf({ key, contact }: Call): Promise<Line> {
+    await nextTurn();
+    contact.reached = true;
+    const line = this.#lines.get(key) ?? new Line();
+    this.#lines.set(key, line);
+    line.expire();
+    return line;
+  }
+
+  #lost(op: "renew" | "release", key: string, line: Line, id: string): GoneError {
+    const what = `${op} ${JSON.stringify(key)}: lost`;
+    const advice = op === "renew" ? STOP_WORK : OVERLAP;
+    const why = this.#forced.get(id);
+    if (why !== undefined) return new GoneError(`${what}: forced by a user of pawl serve (${why}). ${advice}`, "forced", false);
+    const reason = line.holders.some((holder) => holder.id !== id && holder.capacity === 1) ? "stolen" : "expired";
+    const released = this.#released.has(id);
+    return new GoneError(`${what}: ${reason}. ${released ? "The lock was released" : advice}`, reason, released);
+  }
+}
+
+function newEntry({ id, label, ttl_ms: ttl, slots = 1, shared, every_ms: every = 0 }: Requests["acquire"]): Entry {
+  return { id: claimId(id), label, capacity: shared ? UNLIMITED : slots, ttl, every, expiry: 0, token: 0, periodEnd: 0, done: false };
+}
+
+/** Has the form of driver.ID, without a label. */
+function claimId(uuid: string): string {
+  return `/${uuid.replaceAll("-", "")}.1`;
+}
+
+/** Makes entry a holder. As in the other stores, its token is at least the wall clock in microseconds. */
+function admit(line: Line, entry: Entry, key: string, waited: number): Grant {
+  entry.token = lastToken = Math.max(lastToken + 1, Math.floor(storeTime() * 1000));
+  entry.periodEnd = storeTime() + entry.every;
+  line.add(entry);
+  line.wake(); // The next waiter may fit too.
+  return { token: BigInt(entry.token), left_ms: lasts(entry.ttl, waited), waited_ms: Math.floor(waited), handle: handleOf(key, entry) };
+}
+
+function held(line: Line, key: string): PawlError {
+  const { blocker } = line;
+  return heldError(`acquire ${JSON.stringify(key)}: held by ${blocker?.label || "somebody else"}`, blocker && [show(blocker)]);
+}
+
+function show({ id, label, token, expiry, capacity, every, done }: Entry): Shown {
+  return { holder: id, label, token, left_ms: Math.max(Math.floor(expiry - storeTime()), 0), shared: capacity > 1, kind: every ? "once" : undefined, done };
+}
+
+/** See internal/handle. */
+function handleOf(key: string, { id, capacity, ttl, token }: Entry): Handle {
+  const fields = { b: BACKEND, k: key, i: id, w: 1, c: capacity, t: ttl * 1e6, g: token, f: token };
+  return `pawl1.${Buffer.from(JSON.stringify(fields)).toString("base64url")}`;
+}
+
+function claimIdIn(handle: Handle): string {
+  const { b, i } = handleFields(handle.toString());
+  if (b && b !== BACKEND) throw new PawlError(`handle belongs to a different kind of store: ${JSON.stringify(b)}, not ${BACKEND}`);
+  return String(i);
+}
+
+/** Deducts what pawl serve allows for clock drift, so that a holder learns of an expiry as early as there. */
+function lasts(ttl: number, waited: number): number {
+  return Math.max(Math.floor(ttl - (ttl + waited) / 100 - 2), 0);
+}

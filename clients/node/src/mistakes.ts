@@ -1,0 +1,31 @@
+// Warns of mistakes that would otherwise be silent. They are not errors, because programs that make them still run.
+
+const warned = new Set<"work" | "observer">();
+
+/** Other libraries take the work as the last argument. extra is the argument after the options of method. */
+export function warnOfIgnoredWork(method: string, extra: unknown): void {
+  if (typeof extra !== "function") return;
+  warnOnce("work", `client.${method}() takes no function, so it has locked nothing and run nothing: write await client.${method}(...).run(work)`);
+}
+
+/** An observer may have its own helper methods, or none at all, so only one without any known method is suspect. */
+export function warnOfUnknownMethods(observer: object, known: readonly string[]): void {
+  if (known.some((name) => Reflect.get(observer, name) !== undefined)) return;
+  const [method] = methodsOf(observer);
+  if (method === undefined) return;
+  warnOnce("observer", `the observer gets no events, because pawl calls none of its methods, such as ${method}: name them ${known.join(", ")}`);
+}
+
+/** Includes the methods of its classes, but not those of Object. It calls no getter. */
+function methodsOf(object: object): string[] {
+  const own = Object.entries(Object.getOwnPropertyDescriptors(object))
+    .filter(([name, { value }]) => name !== "constructor" && typeof value === "function")
+    .map(([name]) => name);
+  const parent = Reflect.getPrototypeOf(object);
+  return parent && Reflect.getPrototypeOf(parent) ? [...own, ...methodsOf(parent)] : own;
+}
+
+function warnOnce(mistake: "work" | "observer", message: string): void {
+  if (!warned.has(mistake)) process.emitWarning(`${message}. This is logged only once`, "PawlWarning");
+  warned.add(mistake);
+}

@@ -1,0 +1,45 @@
+// Each mistake warns once in a process, so each case has its own.
+import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { execPath } from "node:process";
+import { test } from "node:test";
+import { promisify } from "node:util";
+
+async function warningsOf(code) {
+  const program = `import { MemoryClient } from "pawlock"; const client = new MemoryClient(), work = () => console.log("ran"); ${code}`;
+  const { stdout, stderr } = await promisify(execFile)(execPath, ["--input-type=module", "-e", program]);
+  assert.equal(stdout, "");
+  return stderr.match(/PawlWarning: .*/g) ?? [];
+}
+
+for (const [method, args] of Object.entries({
+  mutex: '"k"', semaphore: '"k", 2', readLock: '"k"', writeLock: '"k"', once: '"k", 1000', multi: '[client.mutex("k")]', election: '"k"',
+})) {
+  test(`a function after the options of ${method} gets one warning, and the lock works`, async () => {
+    const warnings = await warningsOf(`client.${method}(${args}, {}, work); await client.${method}(${args}, undefined, work).run(() => {});`);
+    assert.equal(warnings.length, 1);
+    assert.ok(warnings[0].includes(`client.${method}(...).run(work)`), warnings[0]);
+  });
+}
+
+for (const observer of ["{ onLost() {} }", "new (class extends (class { onLost() {} }) {})()", "Object.assign(Object.create(null), { onLost: work })"]) {
+  test(`the observer ${observer} gets one warning`, async () => {
+    const warnings = await warningsOf(`for (const _ of [1, 2]) await new MemoryClient({ observer: ${observer} }).mutex("k").run(() => {});`);
+    assert.equal(warnings.length, 1);
+    assert.match(warnings[0], /such as onLost: name them .*lost/);
+  });
+}
+
+test("one mistake does not hide the other", async () => {
+  assert.equal((await warningsOf('new MemoryClient({ observer: { onLost() {} } }).mutex("k", {}, work);')).length, 2);
+});
+
+test("correct programs get no warning", async () => {
+  assert.deepEqual(await warningsOf(`
+    client.mutex("k", {}, undefined);
+    client.mutex(...["k", {}, "a comment"]);
+    for (const observer of [
+      {}, { lost: undefined }, { count: 0 }, new (class {})(), { lost() {}, log() {} }, new (class { lost() {} log() {} })(),
+      { get broken() { throw new Error(); } }, new Proxy({ log() {} }, { get: () => () => {} }),
+    ]) new MemoryClient({ observer });`), []);
+});
