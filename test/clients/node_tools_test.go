@@ -1,6 +1,7 @@
 package clients
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -48,12 +49,6 @@ var testRunners = map[string]func(t *testing.T, file string) *exec.Cmd{
 func TestNodeLocksUnderFakeTimers(t *testing.T) {
 	t.Parallel()
 	testserver.Needs(t, testserver.Processor)
-	page, err := os.ReadFile("../../docs/reference/node.md")
-	must(t, err)
-	doNotFake := regexp.MustCompile(`jest\.useFakeTimers\({ doNotFake: (\[.*?\]) }\)`).FindSubmatch(page)
-	if doNotFake == nil {
-		t.Fatal("docs/reference/node.md has no doNotFake")
-	}
 	for runner, file := range map[string]string{"jest": "tools/jest.test.cjs", "vitest": "tools/vitest.test.mjs", "node:test": "tools/node.test.cjs"} {
 		for _, store := range []string{"memory", "url", "ioredis", "node-redis"} {
 			for _, when := range importOrders {
@@ -66,13 +61,24 @@ func TestNodeLocksUnderFakeTimers(t *testing.T) {
 					case "url":
 						cmd.Env = append(cmd.Env, "STORE=mem://")
 					default:
-						cmd.Env = append(onLibrary(t, store, cmd).Env, "STORE="+startOnRedis(t), "DO_NOT_FAKE="+string(doNotFake[1]))
+						cmd.Env = append(onLibrary(t, store, cmd).Env, "STORE="+startOnRedis(t), "FAKE_OPTIONS="+documentedFakes(t, runner))
 					}
 					output(t, withFiles(t, 1024, cmd))
 				})
 			}
 		}
 	}
+}
+
+// documentedFakes returns, as JSON, the options for a runner's fake timers that the manual gives for a Redis client.
+func documentedFakes(t *testing.T, runner string) string {
+	page, err := os.ReadFile("../../docs/reference/node.md")
+	must(t, err)
+	m := regexp.MustCompile(`(?im)^\| .?` + runner + `.? \| .*\({ (\w+): (\[.*\]) }\)`).FindSubmatch(page)
+	if m == nil {
+		t.Fatalf("docs/reference/node.md has no fake timers for %s", runner)
+	}
+	return fmt.Sprintf("{%q: %s}", m[1], m[2])
 }
 
 // The same unit tests must pass with the store in the process, and on the binary's mem:// store.

@@ -13,10 +13,10 @@ function openClient() {
   return new Client(library.Cluster ? new library.Redis(url, { lazyConnect: true }) : library.createClient({ url }));
 }
 
-/** Loads the package before or after it calls fake, as FAKE says. advance moves the fake clock. */
+/** Loads the package before or after it calls fake with FAKE_OPTIONS, as FAKE says. advance moves the fake clock. */
 module.exports = async function lockUnderFakeTimers(fake, advance) {
   if (process.env.FAKE === "after-import") require("pawlock");
-  fake();
+  fake(process.env.FAKE_OPTIONS && JSON.parse(process.env.FAKE_OPTIONS));
   const { DeadlockError, LockHeldError } = require("pawlock");
   const client = openClient();
   const lock = client.mutex("k");
