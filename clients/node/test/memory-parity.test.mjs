@@ -44,7 +44,7 @@ const CASES = {
   async "a once runs again in the next period, before its TTL ends"(client) {
     const began = Date.now();
     await client.once("k", 300, LONG).run(nothing);
-    return [[await outcome(client.once("k", 300, { waitMs: Infinity }).acquire()), Date.now() - began >= 299], /^ok,true$/];
+    return [[await outcome(client.once("k", 300, { waitMs: 30_000 }).acquire()), Date.now() - began >= 299], /^ok,true$/];
   },
   async "a once keeps the key beyond its period while it runs"(client) {
     await client.once("k", 10, LONG).acquire();
@@ -54,6 +54,15 @@ const CASES = {
   async "a renewal does not shorten the period of a once"(client) {
     await (await client.once("k", HOUR).acquire()).renew();
     return [(await client.mutex("k").holders())[0].leftMs > HOUR / 2, /true/];
+  },
+  async "a once that was released can't be resumed"(client) {
+    const handle = await (await client.once("k", HOUR).acquire()).detach();
+    await (await client.resume(handle)).release();
+    return [await outcome(client.resume(handle)), /^LockLostError.*was released$/];
+  },
+  async "a once that allows a retry can run again"(client) {
+    await client.once("k", HOUR).run((lease) => lease.allowRetry());
+    return [await outcome(client.once("k", HOUR).acquire()), /^ok$/];
   },
   async "a failed once counts"(client) {
     await outcome(client.once("k", HOUR).run(() => assert.fail()));
@@ -210,15 +219,17 @@ test("random calls have the same results", { timeout: 600_000 }, async (t) => {
   for (let seed = 1; seed <= 25; seed++) {
     let state = seed * 7919;
     const random = (n) => (state = (state * 48_271) % 2_147_483_647) % n;
+    const kinds = [random(6), random(6), random(6)]; // With few kinds, rare sequences of one kind come up.
     const [ours, binary] = (await openBoth(t)).map((client) => new Player(client));
     for (let step = 0; step < 60; step++) {
-      const move = { call: CALLS[random(CALLS.length)], key: KEYS[random(KEYS.length)], kind: random(6), pick: random(840) };
+      const move = { call: CALLS[random(CALLS.length)], key: KEYS[random(KEYS.length)], kind: kinds[random(3)], pick: random(840) };
       await Promise.all([ours.play(step, move), binary.play(step, move)]);
       for (let turn = 0; turn < 4 * MOST_WAITERS; turn++) await nextTurn();
-      const hasSettled = async () => isDeepStrictEqual(ours.state.waiters, binary.state.waiters) && (await countQueued(binary.client)) === ours.waiters.size;
+      const { waiters } = ours.state; // Read only now, or a later poll would hide a missed wake-up.
+      const hasSettled = async () => isDeepStrictEqual(waiters, binary.state.waiters) && (await countQueued(binary.client)) === waiters.length;
       const where = `seed ${seed}, step ${step}: ${JSON.stringify(move)}`;
       for (const end = Date.now() + 30_000; !(await hasSettled()); await sleep(1)) {
-        assert.ok(Date.now() < end, `${where}: got the waiters [${ours.state.waiters}], want [${binary.state.waiters}]`);
+        assert.ok(Date.now() < end, `${where}: got the waiters [${waiters}], want [${binary.state.waiters}]`);
       }
       assert.deepEqual({ where, ...ours.state }, { where, ...binary.state });
     }
