@@ -53,6 +53,7 @@ func TestThroughput(t *testing.T) {
 	if *installed == "" {
 		t.Skip("make bench-throughput runs it")
 	}
+	const warmUp = 4 // Node's compiler needs a few seconds.
 	table := newReport(t, "Throughput on Redis").table("A new key for each lock. Pairs are pawl / peer, and sums are client + private server",
 		"client", "peer", "callers", "network", "ratio (range)", "locks a second", "CPU µs per lock", "Redis CPU µs per lock", "peak MiB")
 	for _, l := range languages {
@@ -64,8 +65,8 @@ func TestThroughput(t *testing.T) {
 					if network != "loopback" {
 						addrs = delayed(t, addrs)
 					}
-					ours := startLoad(t, redis, l.command(t, "pawl", addrs[0], callers))
-					theirs := startLoad(t, redis, l.command(t, l.peer, addrs[0], callers))
+					ours := startLoad(t, redis, l.command(t, "pawl", addrs[0], callers), warmUp)
+					theirs := startLoad(t, redis, l.command(t, l.peer, addrs[0], callers), warmUp)
 					row := []any{l.name, l.peer, callers, network, alternate(ours, theirs)}
 					peers := theirs.cells()
 					for i, cell := range ours.cells() {
@@ -79,7 +80,7 @@ func TestThroughput(t *testing.T) {
 }
 
 // TestContention lets four processes with two callers each compete for one key, which each holds for 1 ms.
-// Its subtests are LANGUAGE. The peers retry at their default intervals.
+// Its subtests are LANGUAGE. The peers retry at their default intervals, and redislock, which has none, after 5 ms.
 func TestContention(t *testing.T) {
 	if *installed == "" {
 		t.Skip("make bench-throughput runs it")
@@ -87,14 +88,14 @@ func TestContention(t *testing.T) {
 	const processes, length = 4, 3 * time.Second
 	table := newReport(t, "Contention on Redis").table("One key, with 1 ms of latency. Pairs are pawl / peer",
 		"client", "peer", "ratio (range)", "locks a second", "longest wait")
-	for _, l := range languages[1:] { // TestOneKey has Go.
+	for _, l := range languages {
 		t.Run(l.name, func(t *testing.T) {
 			redis := newServers(t, 1)
 			addr := delayed(t, redis.addrs())[0]
 			var groups [2][]*loadProcess
 			for i, library := range []string{"pawl", l.peer} {
 				for range processes {
-					groups[i] = append(groups[i], startLoad(t, redis, l.command(t, library, addr, "2")))
+					groups[i] = append(groups[i], startLoad(t, redis, l.command(t, library, addr, "2"), 1))
 				}
 			}
 			var rates, waits [2][]float64
@@ -146,8 +147,8 @@ func spread(ratios []float64) string {
 }
 
 // A loadProcess runs one library. For each line of its input, it locks and releases new keys for
-// that many milliseconds, and then prints the number of locks. If the line also has a key, the packages
-// compete for that key instead, and print their longest wait too.
+// that many milliseconds, and then prints the number of locks and the longest wait. If the line also has
+// a key, its callers compete for that key instead.
 type loadProcess struct {
 	t     testing.TB
 	redis *servers
@@ -160,8 +161,8 @@ type loadProcess struct {
 	cpu             map[int][]float64 // by pid
 }
 
-// startLoad starts cmd, and warms it up with one turn.
-func startLoad(t testing.TB, redis *servers, cmd *exec.Cmd) *loadProcess {
+// startLoad starts cmd, and warms it up for a number of turns.
+func startLoad(t testing.TB, redis *servers, cmd *exec.Cmd, warmUp int) *loadProcess {
 	in, _ := cmd.StdinPipe() // Start would fail too
 	out, _ := cmd.StdoutPipe()
 	if err := cmd.Start(); err != nil {
@@ -169,7 +170,9 @@ func startLoad(t testing.TB, redis *servers, cmd *exec.Cmd) *loadProcess {
 	}
 	t.Cleanup(func() { _ = cmd.Wait() }) // the test's context has killed it
 	p := &loadProcess{t: t, redis: redis, in: in, out: bufio.NewReader(out), cpu: map[int][]float64{}}
-	p.turn()
+	for range warmUp {
+		p.turn()
+	}
 	p.pids = withChildren(cmd.Process.Pid)
 	return p
 }
@@ -239,35 +242,46 @@ func cpuTime(t testing.TB, pid int) time.Duration {
 // TestNewKeysMember is the loadProcess for Go.
 func TestNewKeysMember(t *testing.T) {
 	p := memberPeer(t)
-	var keys atomic.Int64
+	var locks atomic.Int64
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
-		length, err := time.ParseDuration(lines.Text() + "ms")
+		ms, contested, _ := strings.Cut(lines.Text(), " ")
+		length, err := time.ParseDuration(ms + "ms")
 		if err != nil {
 			t.Fatal(err)
 		}
-		before, end := keys.Load(), time.Now().Add(length)
+		before, end := locks.Load(), time.Now().Add(length)
+		longest := make([]time.Duration, *each)
 		var callers sync.WaitGroup
-		for range *each {
+		for i := range longest {
 			callers.Go(func() {
 				for time.Now().Before(end) {
-					if err := p.lockAndRelease(fmt.Sprint("order/", keys.Add(1))); err != nil {
-						panic(err) // its message reaches stderr, and the parent reads only a number from stdout
+					key, hold := fmt.Sprint("order/", locks.Add(1)), time.Duration(0)
+					if contested != "" {
+						key, hold = contested, time.Millisecond
 					}
+					waited, err := p.lockAndRelease(key, hold)
+					if err != nil {
+						panic(err) // its message reaches stderr, and the parent reads only numbers from stdout
+					}
+					longest[i] = max(longest[i], waited)
 				}
 			})
 		}
 		callers.Wait()
-		fmt.Println(keys.Load() - before)
+		fmt.Println(locks.Load()-before, slices.Max(longest).Milliseconds())
 	}
 }
 
 // lockAndRelease has no guard, whose memory would grow with each new key.
-func (p *peer) lockAndRelease(key string) error {
+func (p *peer) lockAndRelease(key string, hold time.Duration) (waited time.Duration, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
+	began := time.Now()
 	unlock, _, err := p.lock(ctx, key)
 	if err != nil {
-		return err
+		return 0, err
 	}
-	return unlock(ctx)
+	waited = time.Since(began)
+	time.Sleep(hold)
+	return waited, unlock(ctx)
 }
