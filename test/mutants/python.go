@@ -11,9 +11,9 @@ func pythonMutants() []mutant {
 	fork := task("a_fork_that_cancels_inherited_tasks_withdraws_nothing")
 	return []mutant{
 		in("a fork cancels its parent's request", link, "os.getpid() == self._pid and (on_response", "(on_response", protocol),
-		in("a fork writes", link, "if not self._upgraded or os.getpid() != self._pid:", "if not self._upgraded:", protocol),
+		in("a fork writes", link, "        if os.getpid() != self._pid:\n            return\n", "", protocol),
 		in("a fork keeps the link open", link, "        link.close()\n", "        pass\n", task("a_fork_closes_its_parents_link")),
-		in("a request goes before the upgrade", link, "if not self._upgraded or os.getpid()", "if os.getpid()", protocol),
+		in("a request after a refused upgrade counts as sent", link, "            self._return_requests_after(0)\n", "", protocol),
 		in("a cancelled request is written", link, "if exchange not in self._open:", "if False:", protocol),
 		in("a cancellation is not written", link, "if on_response and exchange.id:", "if False:", protocol),
 		in("a written request counts as not sent", link, "response if exchange.id else None", "response if type(response) is tuple else None", protocol),
@@ -23,7 +23,7 @@ func pythonMutants() []mutant {
 		in("a timeout counts from the queue", link, "self._last_id, now + exchange.timeout", "self._last_id, exchange.deadline", protocol),
 		in("the reader does not write", link, "if not received or now >= next_flush:", "if False:", task("a_release_is_written_while_its_loop_is_blocked")),
 		in("an observer runs in the reader", "_observer.py", "observer._never_blocks is not True", "False", task("a_slow_observer_delays_no_other_task")),
-		in("a waiter without a thread stays queued", "_threadless.py", "            finish.give_up()\n", "", task("a_waiter_that_gets_no_thread_withdraws")),
+		in("a waiter without a thread stays queued", "_claim.py", "self._withdraw(1)\n        raise AbortedError if", "raise AbortedError if", task("a_waiter_that_gets_no_thread_withdraws")),
 		in("a turn is kept", "_threadless.py", "        request.turn.leave(outcome if isinstance(outcome, UnavailableError) else None)\n", "", task("waiters_take_no_thread")),
 		in("a fork withdraws its parent's claim", "_claim.py", "is not None and not self._is_inherited():", "is not None:", fork),
 		in("a fork starts its parent's next waiter", "_claim.py", "if not self._is_inherited():  #", "if True:  #", fork),

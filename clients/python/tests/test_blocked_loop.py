@@ -165,6 +165,19 @@ class BlockedLoop(unittest.IsolatedAsyncioTestCase):
             await asyncio.create_task(wait())
             lease.release()
 
+    async def test_a_lease_that_is_left_to_expire_is_waited_for(self):
+        await self.hold(self.client.mutex("k", ttl=3600, auto_renew=False), after_acquire)
+        self.assert_waits()
+
+    async def test_a_multi_that_still_waits_is_waited_for(self):
+        rival = self.client.occupy("z")
+        task = asyncio.create_task(self.client.multi(self.lock, self.client.mutex("z")).acquire_async())
+        while not self.client._server.send("lock", "z", None, HUNG)["waiting"]:
+            await asyncio.sleep(0.01)
+        self.assert_waits()
+        rival.release()
+        (await task).release()
+
     async def test_a_rival_of_a_test_is_waited_for(self):
         self.client.occupy("k")
 

@@ -53,19 +53,20 @@ class Protocol(unittest.TestCase):
         self.server.sendall(b"00 {}\n")
         self.assertEqual(first(), (200, b"{}"))
 
-    def test_nothing_is_sent_before_the_upgrade(self):
+    def test_a_request_does_not_wait_for_the_upgrade_and_is_returned_after_a_refusal(self):
         _, response = self.send()
+        self.assertEqual(self.lines.readline(), b"1 /v1/op - {}\n")
         self.server.sendall(b"HTTP/1.1 503 Service Unavailable\r\n\r\n")
         self.assertIsNone(response())
         self.assertEqual(self.lines.read(), b"")
         self.assertFalse(self.link.is_usable())
 
     def test_a_request_that_is_cancelled_in_the_queue_is_left_out(self):
-        exchange, response = self.send()
-        self.link.cancel(exchange)
+        with self.link._writing:
+            exchange, response = self.send()
+            self.link.cancel(exchange)
         self.assertIsNone(response())
         self.send()
-        self.server.sendall(UPGRADED)
         self.assertEqual(self.lines.readline(), b"2 /v1/op - {}\n")
 
     def test_a_written_request_is_cancelled_in_the_server(self):
@@ -77,8 +78,9 @@ class Protocol(unittest.TestCase):
         self.assertEqual(self.lines.readline(), b"2\n")
 
     def test_a_timeout_counts_from_the_write(self):
-        exchange, response = self.send()
-        self.now = 4
+        with self.link._writing:
+            exchange, response = self.send()
+            self.now = 4
         self.server.sendall(UPGRADED)
         self.lines.readline()
         self.assertEqual(exchange.deadline, 9)

@@ -77,9 +77,10 @@ def child():
     return int(subprocess.check_output(["pgrep", "-n", "-x", "-P", str(os.getpid()), "pawl"]))
 
 
-def kill_child():
-    os.kill(pid := child(), signal.SIGKILL)
-    os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)
+def kill_child(number=signal.SIGKILL):
+    os.kill(pid := child(), number)
+    os.waitid(os.P_PID, pid, os.WEXITED | os.WSTOPPED | os.WNOWAIT)
+    return pid
 
 
 def exit_code(pid):
@@ -293,6 +294,33 @@ async def a_waiter_that_gets_no_thread_withdraws():
     await use("k", wait=30)
 
 
+async def a_waiter_without_a_thread_is_cancelled_or_closed_as_usual():
+    rival = pawlock.Client(url)
+    rival.mutex("k", ttl=TTL).acquire()
+    for end, want in [
+        (asyncio.Task.cancel, asyncio.CancelledError),
+        (lambda _: client.close(), pawlock.PawlError),
+    ]:
+        task = asyncio.create_task(use("k"))
+        await until(lambda: link() and in_flight())
+        with mock.patch("pawlock._workers.start", side_effect=RuntimeError), raises(want):
+            end(task)
+            await task
+
+
+async def a_release_reaches_a_frozen_child_after_its_timeout():
+    impatient = pawlock.Client(url, retry=0)
+    lease = await impatient.mutex("k", ttl=TTL).acquire_async()
+    eventually(lambda: not link().is_usable())
+    pid = kill_child(signal.SIGSTOP)
+    with mock.patch("pawlock._lease.RELEASE_TIMEOUT", 0.1):
+        await lease.release_async()
+    eventually(lambda: not link()._reading.locked())
+    link().close()  # as when the process exits
+    os.kill(pid, signal.SIGCONT)
+    all_free()
+
+
 async def a_release_that_gets_no_thread_blocks():
     lease = await mutex("k").acquire_async()
     await until(lambda: not link()._reading.locked())
@@ -336,7 +364,7 @@ async def a_stopped_child_fails_no_task():
 
 async def a_frozen_child_fails_no_task():
     def freeze():
-        os.kill(pid := child(), signal.SIGSTOP)
+        pid = kill_child(signal.SIGSTOP)
         with spy(_link.Link, "_abandon") as timed_out:
             eventually(lambda: timed_out.called)
         os.kill(pid, signal.SIGCONT)

@@ -232,6 +232,8 @@ class Lease(Held):
         self._set_owner(_task_leases.current_owner(None))
 
     def _set_owner(self, owner: _task_leases.Owner | None) -> None:
+        if owner and owner.acquire and not self._auto_renew:  # Its task may have left it to expire.
+            return
         name = self._server.store, self.key
         _task_leases.set_owner(name, self, owner)
         if owner and (self._released or self._why_lost):  # It may have ended before it was noted.

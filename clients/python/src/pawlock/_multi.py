@@ -12,7 +12,7 @@ from ._errors import LockLostError, PawlError, UnavailableError
 from ._held import Held
 from ._lease import Lease, LostEvent
 from ._lock import Lock
-from ._task_leases import Owner
+from ._task_leases import Owner, current_owner
 from ._turns import Abort
 
 
@@ -107,39 +107,43 @@ class Multi(Blocks[MultiLease]):
         """
         self._refuse_deadlock(blocking=True)
         began = _clock.now()
-        return self._acquire(self._claim(self._locks[0], began, Abort()), began)
+        first = self._claim(self._locks[0], began, Abort())
+        return self._acquire(first, began, current_owner(first.abort))
 
     async def acquire_async(self) -> MultiLease:
         """Like acquire, but does not block the event loop."""
         self._refuse_deadlock(blocking=False)
         began = _clock.now()
         first = self._claim(self._locks[0], began, Abort())
-        return await _tasks.acquire(first, lambda: self._acquire(first, began))
+        owner = current_owner(first.abort)
+        return await _tasks.acquire(first, lambda: self._acquire(first, began, owner))
 
     def _refuse_deadlock(self, blocking: bool) -> None:
         if self._wait:
             for lock in self._locks:
                 lock._refuse_deadlock(blocking)
 
-    def _acquire(self, first: Claim, began: float) -> MultiLease:
+    def _acquire(self, first: Claim, began: float, owner: Owner | None) -> MultiLease:
         while True:
             try:
-                return self._take_each(first, began)
+                return self._take_each(first, began, owner)
             except LockLostError:  # while it waited for a later lock
                 if _clock.now() >= began + self._wait:
                     raise
-                first = self._claim_after(first, self._locks[0], began)
+                first = self._claim(self._locks[0], began, first.abort)
 
-    def _take_each(self, first: Claim, began: float) -> MultiLease:
+    def _take_each(self, first: Claim, began: float, owner: Owner | None) -> MultiLease:
         held: list[Lease] = []
         try:
             for lock in self._locks:
                 # Later keys are urgent. Otherwise all callers of a burst would hold their first keys at once.
-                claim = self._claim_after(first, lock, began) if held else first
+                claim = self._claim(lock, began, first.abort) if held else first
                 held.append(claim.acquire(urgent=bool(held)))
                 for lease in held:
                     lease.check()
-            return MultiLease(held)
+            leases = MultiLease(held)
+            leases._set_owner(owner)
+            return leases
         except BaseException:
             unused = MultiLease(held)
             unused.allow_retry()
@@ -147,12 +151,8 @@ class Multi(Blocks[MultiLease]):
                 unused.release()
             raise
 
-    def _claim_after(self, first: Claim, lock: Lock, began: float) -> Claim:
-        claim = self._claim(lock, began, first.abort)
-        claim.owner = first.owner  # This may be the thread that works for a task.
-        return claim
-
     def _claim(self, lock: Lock, began: float, abort: Abort) -> Claim:
         claim = lock._kind.claim(lock._key, max(began + min(self._wait, lock._wait) - _clock.now(), 0), abort)
         claim.auto_renew &= self._auto_renew
+        claim.owner = None  # Until it has all keys, a multi can time out and release without its task.
         return claim

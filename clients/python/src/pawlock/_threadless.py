@@ -7,7 +7,8 @@ takes a thread if it may block, and otherwise runs in the link's reader.
 
 from collections.abc import Callable, Generator
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
+from functools import partial
+from typing import Any, Generic, NoReturn, TypeVar
 
 from ._calls import Call
 from ._errors import PawlError, UnavailableError
@@ -38,12 +39,12 @@ class Finish(Generic[T]):
     """The rest of an operation.
 
     If no thread can start, function runs in the reader although it may block. A function that could wait for
-    a key must not, so it comes with give_up, which runs instead. The caller then gets a RuntimeError.
+    a key must not, so it comes with give_up, which runs instead and raises the caller's error.
     """
 
     function: Callable[[], T]
     may_block: bool
-    give_up: Callable[[], None] | None = None
+    give_up: Callable[[RuntimeError], NoReturn] | None = None
 
 
 # Steps must not clean up with finally or with: a fork inherits the generator, and would close it.
@@ -115,7 +116,6 @@ class _Runner(Generic[T]):
         try:
             call.start()
         except RuntimeError as error:  # There is no thread left.
-            if finish.give_up is None:
-                return call.run()
-            finish.give_up()
-            call.finish(error)
+            if finish.give_up:
+                call.function = partial(finish.give_up, error)
+            call.run()

@@ -12,7 +12,8 @@
 //	Connection: Upgrade
 //	Upgrade: pawl-multiplex/1
 //
-// After the response, which has the status 101, both sides send lines that end with "\n":
+// The response has the status 101, and the client need not wait for it. Both sides then send lines
+// that end with "\n":
 //
 //	client: ID PATH HEADER BODY    7 /v1/release Pawl-Single-Use {"handle":"..."}
 //	client: ID                     7
@@ -88,9 +89,8 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer conn.Close()
-	if _, err := io.WriteString(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: "+Protocol+"\r\n\r\n"); err != nil {
-		return
-	}
+	// If this fails, the client has exited, but it may have sent a release after its upgrade request.
+	_, _ = io.WriteString(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: "+Protocol+"\r\n\r\n")
 	out := newWriter(conn)
 	defer context.AfterFunc(s.stopping, func() {
 		_ = conn.SetReadDeadline(time.Now().Add(drainTime))

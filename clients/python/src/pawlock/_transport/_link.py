@@ -62,11 +62,13 @@ class Link:
 
     def __init__(self, connected: socket.socket) -> None:
         self._socket, self._pid = connected, os.getpid()
-        self.close = weakref.finalize(self, Connection(connected).close)  # No thread can be using it then.
+        # Only the end of this object or a fork closes the socket, so no thread can be using it.
+        self.close = weakref.finalize(self, Connection(connected).close)
         self.close.atexit = False  # type: ignore[misc]  # An exit handler may still release a lock.
         _links.add(self)
+        # Requests don't wait for the response, so a stalled server still gets a release that has timed out.
         connected.send(UPGRADE.encode(), NO_SIGPIPE)
-        self._upgraded = self._broken = False
+        self._broken = False
 
         self._open: dict[Exchange, OnResponse] = {}  # Whoever pops an exchange calls its function.
         self._by_id: dict[int, Exchange] = {}
@@ -74,7 +76,7 @@ class Link:
         self._flushing_loop = 0  # the id of the event loop that is about to write the queue
 
         self._reading = threading.Lock()  # belongs to the reader, and guards the fields below
-        self._unread = b""
+        self._upgraded, self._unread = False, b""
         self._idle_since = math.inf
 
         self._writing = threading.Lock()  # guards the fields below
@@ -149,7 +151,7 @@ class Link:
 
     def _flush(self) -> None:
         self._flushing_loop = 0
-        if not self._upgraded or os.getpid() != self._pid:
+        if os.getpid() != self._pid:
             return
         try:
             # A caller that finds the mutex taken leaves its request to the owner, who therefore looks again.
@@ -243,10 +245,9 @@ class Link:
 
     def _read_upgrade(self, line: bytes) -> None:
         if line.startswith(b"HTTP/") and not line.startswith(b"HTTP/1.1 101 "):
+            self._return_requests_after(0)
             raise ConnectionError("the server has refused the connection")
-        if line == b"\r":
-            self._upgraded = True
-            self._flush()
+        self._upgraded = line == b"\r"
 
     def _read_response(self, line: bytes) -> None:
         number, status, body = line.split(b" ", 2)
