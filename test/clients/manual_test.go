@@ -26,13 +26,8 @@ func TestTheProgramsOfTheDocument(t *testing.T) {
 	pages := map[string][]string{"python": {"clients.md", "python.md", "../../clients/python/README.md"}, "js": {"clients.md"}, "ts": {"node.md"}}
 	for lang, command := range map[string]func(*testing.T, string) *exec.Cmd{
 		"python": func(t *testing.T, code string) *exec.Cmd { return python(t, "python-oldest", "-c", code) },
-		"js": func(t *testing.T, code string) *exec.Cmd {
-			if !strings.Contains(code, "new Redis(") {
-				return nodeModule(t, code)
-			}
-			return besideIORedis(t, code)
-		},
-		"ts": oldestTypeScript,
+		"js":     besideIORedis,
+		"ts":     oldestTypeScript,
 	} {
 		var samples []string
 		for _, page := range pages[lang] {

@@ -152,7 +152,7 @@ func TestMetricsAddUpAcrossGunicornWorkers(t *testing.T) {
 }
 
 func metricsSample(t *testing.T, lang string) string {
-	return change(t, blocks(t, "guides/metrics.md", lang, "import")[0], documented, "mem://")
+	return change(t, blocks(t, "guides/metrics.md", lang, "import")[0], documented, startOnRedis(t))
 }
 
 // besidePromClient compiles TypeScript in a project that has prom-client, and returns the command that runs it.
@@ -161,13 +161,13 @@ func besidePromClient(t *testing.T, code string) *exec.Cmd {
 		"--typeRoots", npmPackage(t, "clients", "@types"), "--types", "node", "--skipLibCheck", "service.mts")
 	dir := t.TempDir()
 	must(t, os.Mkdir(filepath.Join(dir, "node_modules"), 0o700))
-	for _, from := range []string{filepath.Join(tsc.Dir, "node_modules/pawlock"), npmPackage(t, "clients-users", "prom-client")} {
+	for _, from := range []string{filepath.Join(tsc.Dir, "node_modules/pawlock"), npmPackage(t, "clients-users", "prom-client"), npmPackage(t, "clients-users", "ioredis")} {
 		must(t, os.Symlink(from, filepath.Join(dir, "node_modules", filepath.Base(from))))
 	}
 	save(t, dir, "// service.mts\n"+code)
 	tsc.Dir = dir
 	output(t, tsc)
-	return node(t, filepath.Join(dir, "service.mjs"))
+	return withoutBinary(node(t, filepath.Join(dir, "service.mjs")))
 }
 
 // wantSeriesOfGo compares the series of the class "invoice" with those that pawlprom writes for the CLI.

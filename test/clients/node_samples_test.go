@@ -2,7 +2,6 @@ package clients
 
 import (
 	"fmt"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -68,11 +67,7 @@ func TestTheOtherSamplesForNodeBearTwentyCallers(t *testing.T) {
 			t.Run(fmt.Sprint(page, "/", i), func(t *testing.T) {
 				body := key.ReplaceAllString(imports.ReplaceAllString(change(t, code, documented, startOnRedis(t)), ""), "$0 + n")
 				body = strings.NewReplacer(".run(({", ".run(async ({", "waitMs: 5000", "waitMs: 60_000").Replace(payment.ReplaceAllString(body, "await pay();"))
-				cmd := besideIORedis(t, fmt.Sprintf(twentyCopies, strings.Join(imports.FindAllString(code, -1), ""), body))
-				if !strings.Contains(code, "new Redis(") {
-					cmd.Env = append(cmd.Env, "PATH="+filepath.Dir(pawl))
-				}
-				output(t, cmd)
+				output(t, besideIORedis(t, fmt.Sprintf(twentyCopies, strings.Join(imports.FindAllString(code, -1), ""), body)))
 			})
 		}
 	}

@@ -23,12 +23,12 @@ func TestTheShutdownSamplesFreeTheKeyOnSIGTERM(t *testing.T) {
 			return python(t, "python-oldest", "-uc", sample(t, "python", documented, store)+"    import time\n    while True: time.sleep(0.01)")
 		},
 		"node": func(t *testing.T, store string) *exec.Cmd {
-			return nodeModule(t, sample(t, "js", documented, store, "// return early", "await new Promise((done) => (stop.signal.onabort = done)); //"))
+			return besideIORedis(t, sample(t, "js", documented, store, "// return early", "await new Promise((done) => (stop.signal.onabort = done)); //"))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			store := "file://" + t.TempDir()
+			store := startOnRedis(t)
 			cmd := command(t, store)
 			s := startScript(t, cmd)
 			s.await("paying")
