@@ -206,8 +206,8 @@ class Client:
     ) -> Lock:
         """Return a lock on key that is granted at most once per period.
 
-        The period starts at the grant, and lasts for `every`. Acquiring raises LockHeldError if the job has
-        already started in this period::
+        The period starts at the grant, and lasts for `every`. Make it shorter than your schedule's interval,
+        or runs are skipped. Acquiring raises LockHeldError if the job has already started in this period::
 
             try:
                 with client.once("report", every=timedelta(hours=23)):
