@@ -166,9 +166,9 @@ type Claim struct {
 
 	// Persist means that the claim must survive a reboot of the machine that sends the request. It is
 	// set if the holder is another process, and for the period of a pawl.Once. Only a store on that
-	// same machine is affected by the reboot. A quorum reads the flag differently: another process
-	// may release the claim. Once an Acquire or Renew has set Persist, it stays set for the life of
-	// the claim.
+	// same machine is affected by the reboot. A quorum also takes the flag to mean that another
+	// process may release the claim. Once an Acquire or Renew has set Persist, it stays set for the
+	// life of the claim.
 	Persist bool
 
 	// Local qualifies Persist: it says that the holder runs on the machine that sends the request. A

@@ -40,7 +40,9 @@ func (l *line) carryOver(h header, now driver.Instant) {
 	}
 	for i := range l.Entries {
 		e, passed := &l.Entries[i], certain
-		if e.Kept || e.Claim.Local { // no process still works under this claim, so a wrong clock can't cause two holders
+		// The wall clock may be wrong, and expire the claim early. That is safe only if nobody is working
+		// under the claim: its holder has released it (Kept), or was killed by the reboot (Local).
+		if e.Kept || e.Claim.Local {
 			passed = byWall
 		}
 		e.Since, e.Expires = move(e.Since, passed), move(e.Expires, passed)

@@ -44,7 +44,7 @@ func newStore(nc *nats.Conn, o *Options) *store {
 	if o != nil {
 		s.Options = *o
 	}
-	s.js, _ = jetstream.New(nc) // fails only because of an option
+	s.js, _ = jetstream.New(nc) // New fails only for an invalid option, and none is passed
 	return s
 }
 

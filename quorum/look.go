@@ -27,7 +27,7 @@ type sight[T any] struct {
 //
 // After a majority has responded, look gives the other nodes as much time again as the majority
 // took. From then on it returns as soon as the callback clear reports that the missing responses
-// can't change the result, or after another lookTimeout at most.
+// can't change the result, or after another lookTimeout (or Options.Timeout, if that is longer).
 func look[T any](ctx context.Context, b *Backend, op string, limit time.Duration, start func(func()), ask func(context.Context, *seat) (T, error), clear func(*sight[T]) bool) (*sight[T], error) {
 	type answer struct {
 		node int

@@ -15,10 +15,10 @@ import (
 //
 // The parts are the format version, the configuration hash, the attempt number, and one value for
 // each node, in order of name. A node's value is one of these:
-//   - A number, if the node has granted the lock: the grant's token minus the node's own token. It
-//     is usually 0, and may be negative.
+//   - A number, if the node is known to have the lock: the grant's token minus the node's own token.
+//     It is usually 0, and may be negative.
 //   - "?" if the node may have the lock, now or after a rejoin.
-//   - "-" if the node never had the lock, and won't get it.
+//   - "-" if the node does not have the lock, and won't get it.
 const refFormat = "1"
 
 // ref returns the Ref of h. mu is held.

@@ -46,7 +46,7 @@ type decision struct {
 // A format describes the constraints that a kind of store puts on its records.
 type format struct {
 	maxSize       int  // zero if there is no limit
-	relativeTimes bool // true for an [Objects] store, where each Load computes the expiry times anew from Record.Now
+	relativeTimes bool // true for an [Objects] store, where a record's times are valid only relative to Record.Now of the same Load
 }
 
 // decide applies changes to a copy of stored. It reads no clock and does no I/O. Its only side

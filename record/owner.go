@@ -12,8 +12,8 @@ import (
 )
 
 // For a holder's request, an owner counts as stuck once a single store call has taken a quarter of
-// the holder's TTL. A healthy store is rarely that slow, because it would leave little time for a
-// renewal's load and swap. maxSpares limits the extra owners of one key.
+// the holder's TTL. A store that is merely that slow would hardly have time for a renewal's load
+// and swap anyway. maxSpares limits the extra owners of one key.
 const (
 	stuckPart = 4
 	maxSpares = 3

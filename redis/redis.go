@@ -73,11 +73,11 @@ type backend struct {
 	retention  Retention
 	evictable  bool // Options.AllowEviction
 	first      firstKeys
-	hidden     atomic.Pointer[time.Time] // when the user's ACL was last found to hide the slot counters: see withCounter
+	hidden     atomic.Pointer[time.Time] // when the user's ACL last denied access to a hash slot's token counter: see slotcounter.go
 	clocks     clocks
 	wakeup     *subscriber
 	receipts   *receipts
-	waiting    atomic.Int64  // calls of Wait under way
+	waiting    atomic.Int64  // the number of Wait calls in progress
 	waiters    atomic.Uint64 // sequence number that gives each call of waitUntilFree a unique ID
 	fast       fastPath
 	flagless   atomic.Bool // send scripts without their flags, because the server does not support them

@@ -44,7 +44,9 @@ func (b *backend) shortens(k keys) bool {
 // maxFirstKeys is the number of keys whose last token RetainAuto keeps for a day.
 const maxFirstKeys = 100
 
-// firstKeys are the first locks that a backend has used. The zero value is empty.
+// firstKeys is the set of the first maxFirstKeys locks that a backend has used. RetainAuto keeps
+// their last tokens for a day, and gives all other locks the short retention. The zero value is
+// empty.
 type firstKeys struct {
 	mu    sync.Mutex
 	locks map[string]bool // guarded by mu

@@ -241,9 +241,8 @@ func request[T any](ctx context.Context, h *Handler, timeout time.Duration, f fu
 }
 
 // change is like request, but is used only for acquires and releases. If the backend has the
-// Punctual trait, it guarantees that those calls return by their deadline, so change calls f
-// directly instead of on a worker goroutine. Inspect has no such guarantee, and must go through
-// request.
+// Punctual trait, it guarantees that those calls return by their deadline, so f needs no worker
+// goroutine unless ctx can be cancelled. Inspect has no such guarantee, and must go through request.
 func change[T any](ctx context.Context, h *Handler, timeout time.Duration, f func(context.Context) (T, error)) (T, error) {
 	r, later := workers.Ask(ctx, &h.changes, timeout, f)
 	decided := r.Err == nil || errors.Is(r.Err, driver.ErrHeld) || errors.Is(r.Err, driver.ErrLost)

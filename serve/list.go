@@ -9,8 +9,9 @@ import (
 	"time"
 )
 
-// A view is the locks that one user sees: a slice of a snapshot for each prefix, sorted by key. It
-// shares the snapshots' claims without copying them.
+// A view holds the locks that one user sees, sorted by key. It has one element for each key prefix:
+// the part of a snapshot whose keys have that prefix. The elements share their claims with the
+// original snapshots, without copying them.
 type view []*snapshot
 
 // view returns the locks with these prefixes. ready is false if a scan has no result yet. The

@@ -82,12 +82,14 @@ func (b *backend) asks(path string) bool {
 	return o == nil && !b.over(path) || o != nil && b.keep(path, o, o.data, nil)
 }
 
-// beforeWrite returns the "before" argument for [backend.keep]. Call it before writing to the node
-// at path.
+// beforeWrite returns the local state of the claim at path, or nil if there is none. Call it before
+// writing to the claim's node, and pass the result to [backend.keep] after the write.
 //
-// Unlike [backend.kept], it also returns a claim that has expired. That claim's node may be deleted
-// between the write and the call to keep. With a nil "before", keep would take the claim for a new
-// one, and report the write as a success.
+// Unlike [backend.kept], it also returns a claim that has expired, because of this race:
+//  1. The write succeeds, although the claim's local timer has already fired.
+//  2. The expiry deletes the node, and its local state.
+//  3. keep finds no local state. If it were passed nil, it would take the claim for a new one, and
+//     report the write as a success.
 func (b *backend) beforeWrite(path string) *own {
 	b.mu.Lock()
 	defer b.mu.Unlock()

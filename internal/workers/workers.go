@@ -114,7 +114,7 @@ func (t timed) Value(key any) any {
 }
 
 // Why returns nil if ctx is not done. Otherwise it returns an error that wraps both ctx.Err, which
-// callers test for, and the context's cause.
+// callers test for, and the context's cause. A cause that matches driver.ErrClosed is returned alone.
 func Why(ctx context.Context) error {
 	if end, ok := ctx.Deadline(); ok && ctx.Done() != nil && time.Until(end) <= 0 {
 		<-ctx.Done() // the deadline has passed, but the context's timer has not fired yet
