@@ -17,10 +17,11 @@ import (
 // This file has every transaction that writes a holder. Whenever it acts on a [line] (a lock's
 // holders and waiters), that line comes from a linearizable read.
 //
-// A grant is returned to the caller only if its key is attached to an etcd lease that this call
-// created, and that no other call has requested. Any other lease may end early, for two reasons.
-// Another call's revocation of it may be in flight. Or an etcd leader that was frozen may wake up,
-// consider the lease expired, and revoke it (see [backend.Renew]).
+// A grant is returned to the caller only if the claim's key is attached to an etcd lease that this
+// call created, and that no other call has tried to create or refresh. Any other lease may end
+// early, for two reasons. Another call may have sent a revocation of it that is still in flight. Or
+// an etcd leader that was frozen may wake up, consider the lease expired, and revoke it (see
+// [backend.Renew]).
 //
 // [attempt.arrive] and [attempt.take] attach the key to the claim's [firstLease], which other calls
 // can share, so they check [attempt.alone] after their write. The other paths ([attempt.confirm],
@@ -34,7 +35,9 @@ func (a *attempt) arrive(ctx context.Context) (driver.Grant, error) {
 	case err != nil:
 		return driver.Grant{}, err
 	case !a.alone(), a.over.has(a.id):
-		return driver.Grant{}, errChanged // fall back to reading the queue
+		// Another attempt shares the lease, or the claim was released meanwhile. Fall back to
+		// reading the queue.
+		return driver.Grant{}, errChanged
 	}
 	rec := recordOf(a.claim)
 	rec.Held = true
@@ -48,7 +51,9 @@ func (a *attempt) arrive(ctx context.Context) (driver.Grant, error) {
 	a.holder = err == nil
 	switch {
 	case resp != nil && !resp.Succeeded:
-		return a.next(ctx, a.lineOf(lock, id, resp)) // continue with the queue that was read; it may contain this claim, if an earlier response was lost
+		// The conditions failed, so continue with the queue that the transaction read. That queue
+		// may already contain this claim, if the response to an earlier request was lost.
+		return a.next(ctx, a.lineOf(lock, id, resp))
 	case err != nil:
 		return driver.Grant{}, err
 	case !a.alone():
@@ -101,7 +106,9 @@ func (a *attempt) take(ctx context.Context, l *line) (driver.Grant, error) {
 // of the capacity never grows. The only condition on the queue is therefore that the claim's own
 // entry is unchanged.
 func (a *attempt) confirm(ctx context.Context, l *line, own *entry) (driver.Grant, error) {
-	lease, ttl, err := a.grant(ctx, clientv3.NoLease, seconds(a.claim.TTL)) // a holder needs a new lease; Renew explains why
+	// Give the holder a new etcd lease, because the one that it had as a waiter may end early: see
+	// the top of this file.
+	lease, ttl, err := a.grant(ctx, clientv3.NoLease, seconds(a.claim.TTL))
 	if err != nil {
 		return driver.Grant{}, err
 	}
@@ -123,9 +130,9 @@ func (a *attempt) confirm(ctx context.Context, l *line, own *entry) (driver.Gran
 // that writes it. The token is normally the revision of that write, so tokens increase in the order
 // in which etcd applies the grants.
 //
-// The lock's stored floor and the claim's Floor field can each set a minimum for the token. If that
-// minimum is ahead of etcd's revision, it becomes the token, and the transaction raises the stored
-// floor above it.
+// Two things can set a minimum for the token: the claim's Floor field, and the lock's floor key in
+// etcd. If that minimum is ahead of etcd's revision, it becomes the token. The transaction then
+// raises the floor key above it, so that the next token is greater still.
 func (a *attempt) granting(l *line, rec record, lease clientv3.LeaseID, room clientv3.Cmp) (record, []clientv3.Cmp, []clientv3.Op) {
 	least := l.floor
 	if f := a.claim.Floor; f <= uint64(time.Now().Add(time.Second).UnixMicro()) {
@@ -137,7 +144,9 @@ func (a *attempt) granting(l *line, rec record, lease clientv3.LeaseID, room cli
 		rec.Token = least
 		floor = append(floor, a.putFloor(l.lock, least+1))
 	case l.floorMod != 0:
-		floor = append(floor, clientv3.OpDelete(a.names.floor(l.lock))) // etcd's revision has reached the floor, so it is obsolete
+		// etcd's revision has caught up with the stored minimum token, so the floor key is no
+		// longer needed.
+		floor = append(floor, clientv3.OpDelete(a.names.floor(l.lock)))
 	}
 	return rec,
 		[]clientv3.Cmp{room, a.unforced(l), clientv3.Compare(clientv3.ModRevision(a.names.floor(l.lock)), "=", l.floorMod)},
@@ -205,8 +214,8 @@ func unmodified(e *entry) clientv3.Cmp {
 	return clientv3.Compare(clientv3.ModRevision(e.key), "=", e.mod)
 }
 
-// unforced returns the condition that the claim's notice key is unchanged since l was read, which
-// rules out a forced release in between.
+// unforced returns a condition that fails if the claim was force-released after l was read. A
+// forced release writes the claim's notice key, so the condition is that this key is unchanged.
 func (a *attempt) unforced(l *line) clientv3.Cmp {
 	return clientv3.Compare(clientv3.ModRevision(a.names.notice(l.lock, a.claim.ID)), "=", l.noticeMod)
 }

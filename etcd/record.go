@@ -28,9 +28,10 @@ type record struct {
 	Token    uint64 `json:"token,omitempty"` // of a holder; 0: the revision that last changed the key
 	At       int64  `json:"at"`              // since when it is held or waits, in µs since 1970, on the clock of its client
 
-	// Of a kept claim: see kept.go. Older clients write neither.
-	Until    int64  `json:"until,omitempty"` // its date: when it ends, in µs since 1970, on the clock of its client
-	RaftTerm uint64 `json:"term,omitempty"`  // of the read before its release
+	// These are set only for a claim that still blocks the key after its release (Kept): see
+	// kept.go. Older clients write neither field.
+	Until    int64  `json:"until,omitempty"` // when the claim expires, in µs since 1970, on its client's clock
+	RaftTerm uint64 `json:"term,omitempty"`  // etcd's Raft term at the last read before the release
 }
 
 // An entry is a claim that stands in the queue.

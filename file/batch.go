@@ -97,7 +97,9 @@ func (b *backend) write(ctx context.Context, key string, c *crowd, first *reques
 // completes r first, or if ctx is done.
 func (c *crowd) awaitTurn(ctx context.Context, r *request) bool {
 	select {
-	case c.writing <- struct{}{}: // check this before ctx, so that an uncontended release succeeds even if ctx is already done
+	case c.writing <- struct{}{}:
+		// Try this first, without looking at ctx. If nobody else is writing, a release then
+		// succeeds even if its ctx is already done.
 		return true
 	default:
 	}
@@ -110,8 +112,8 @@ func (c *crowd) awaitTurn(ctx context.Context, r *request) bool {
 	return false
 }
 
-// fill moves pending requests into batch. Acquires are never batched with other requests, because
-// they fail on a full disk, and a renewal must not fail with them.
+// fill moves pending requests into batch. Acquires are never batched with other requests. On a full
+// disk, a write that adds a claim can fail, and a renewal in the same batch would fail with it.
 func (c *crowd) fill(batch []*request) []*request {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -14,8 +14,8 @@ func persistent(e driver.Entry) bool { return e.Held && e.Claim.Persist }
 // persistent reports whether l has a claim that must outlive a reboot.
 func (l *line) persistent() bool { return slices.ContainsFunc(l.Entries, persistent) }
 
-// persistKept marks the claim id as persistent if it stays in the record after its release, as
-// requested by [driver.Claim].Keep.
+// persistKept makes the claim id survive a reboot, if it was released with [driver.Claim].Keep and
+// therefore still blocks the key for a time.
 func (l *line) persistKept(id string) {
 	for i := range l.Entries {
 		if e := &l.Entries[i]; e.Kept && e.Claim.ID == id {
@@ -27,8 +27,9 @@ func (l *line) persistKept(id string) {
 // carryOver adjusts l, which was written with header h before a reboot. It drops the claims whose
 // processes the reboot killed, and converts the times of the others to this boot's clock.
 func (l *line) carryOver(h header, now driver.Instant) {
-	// A claim with Kept stays after its release, for example until a run-once period ends. It must
-	// survive too, although older clients don't set Persist on it.
+	// Kept marks a claim that still blocks the key after its release, for example until a run-once
+	// period ends. Such a claim must survive too. Test Kept as well as Persist, because older
+	// clients don't set Persist on it.
 	l.Entries = slices.DeleteFunc(l.Entries, func(e driver.Entry) bool { return !persistent(e) && !e.Kept })
 	if len(l.Entries) == 0 {
 		l.Notices = nil

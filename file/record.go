@@ -131,7 +131,8 @@ type body struct {
 	Backlogs []backlog.Note `json:"backlogs,omitempty"`
 	Swept    int64          `json:"swept,omitempty"` // of the floor: how far the directory was looked through
 
-	// Boots is reserved. Versions 0.4.0 and 0.5.0 keep it in the file "uptime", which this package leaves alone.
+	// Boots is a reserved field. Versions 0.4.0 and 0.5.0 of pawl write it in the file "uptime",
+	// which this version does not touch.
 	Boots []struct {
 		Boot  string        `json:"boot"`
 		Clock time.Duration `json:"clock"`

@@ -86,7 +86,9 @@ func (b *backend) apply(r *recordFile, key string, op func(*line, driver.Instant
 	if l.persistent() {
 		h.persistent, h.wall = true, now.Wall.UnixMicro()
 	}
-	b.parser.remember(next, text) // before the commit, which wakes the waiters
+	// Give the parser's cache the new body before the commit, which wakes waiters that will read
+	// it.
+	b.parser.remember(next, text)
 	return r.commit(h, text, sync || l.Last > r.header.last)
 }
 
@@ -102,7 +104,9 @@ func (b *backend) line(r *recordFile, key string) (*line, driver.Instant, error)
 	case err != nil && (same || r.header.persistent):
 		return nil, now, &DamageError{Path: r.path, Why: err.Error()}
 	case err != nil:
-		l = newLine() // a power failure left a header without its body; see commit
+		// A power failure during a write left a header without its body. The reboot has ended all
+		// claims anyway, so keep only the token counter: see commit.
+		l = newLine()
 		l.Last = r.header.last
 	case key != "" && stored != key:
 		return nil, now, &DamageError{Path: r.path, Why: fmt.Sprintf("it belongs to the key %q", stored)}
@@ -140,7 +144,9 @@ func (r *recordFile) gone() bool {
 }
 
 func (r *recordFile) close() {
-	flock.Unlock(r.f) // Close is not enough: a child process shares the descriptor between fork and exec
+	// Unlock explicitly. Close would not release the lock while a child process shares the
+	// descriptor, as it does between fork and exec.
+	flock.Unlock(r.f)
 	r.f.Close()
 }
 
@@ -196,7 +202,9 @@ func (r *recordFile) read() error {
 func (r *recordFile) commit(h header, text []byte, sync bool) error {
 	sync = sync || h.persistent || r.header.persistent
 	if bytes.Equal(text, r.body) && !h.replaces(r.header) {
-		if sync { // the process that wrote the body may have been killed before it was on disk
+		// There is nothing to write, but flush anyway: the process that wrote this body may have
+		// been killed before it flushed.
+		if sync {
 			return r.sync()
 		}
 		return nil
@@ -270,7 +278,7 @@ func (r *recordFile) room(size int64) int64 {
 // reserve allocates disk space in advance for the body that will replace h's body, so that a
 // later renewal or release does not fail on a full disk.
 func (r *recordFile) reserve(h header) error {
-	size := h.size + 64 // the numbers in the next body may have more digits
+	size := h.size + 64 // add some room, because the numbers in the next body may have more digits
 	if h.at-headerSize >= size {
 		return nil
 	}

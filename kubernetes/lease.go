@@ -20,8 +20,8 @@ const (
 
 	recordNote      = "pawl/record"
 	wakesNote       = "pawl/wakes"
-	holderNote      = "pawl/holder"      // holderIdentity as pawl wrote it
-	transitionsNote = "pawl/transitions" // leaseTransitions as pawl wrote it
+	holderNote      = "pawl/holder"      // the spec's holderIdentity at pawl's last write, to detect a change by another program
+	transitionsNote = "pawl/transitions" // the same for the spec's leaseTransitions
 
 	microTime = "2006-01-02T15:04:05.000000Z"
 )
@@ -81,14 +81,17 @@ func (l *lease) foreign() *record.Foreign {
 	case written && holder == ours:
 		return nil
 	case holder == "" && l.Metadata.Annotations[transitionsNote] == fmt.Sprint(l.Spec.LeaseTransitions):
-		// Nobody has acquired the Lease since our write. A former leader has only cleared the holder: on
-		// shutdown, client-go releases without checking who holds the Lease. Our holder keeps the lock.
+		// The holder was cleared, but leaseTransitions shows that nobody has acquired the Lease
+		// since pawl's last write. A former leader has done that: on shutdown, client-go clears the
+		// holder without checking who it is. pawl's holder therefore keeps the lock.
 		return nil
 	case holder == "":
 		return new(record.Foreign)
 	}
 	f := &record.Foreign{ID: l.Spec.HolderIdentity, TTL: time.Duration(max(0, l.Spec.LeaseDurationSeconds)) * time.Second, Wall: l.Spec.RenewTime}
-	for _, m := range l.Metadata.ManagedFields { // the server notes when each program last changed its fields
+	// Find the time of the holder's last renewal on the server's clock. In managedFields, the
+	// server records when each program last changed its fields.
+	for _, m := range l.Metadata.ManagedFields {
 		renews := bytes.Contains(m.FieldsV1, []byte(`"f:renewTime"`)) || bytes.Contains(m.FieldsV1, []byte(`"f:holderIdentity"`))
 		if renews && m.Time.After(f.Date) {
 			f.Date = m.Time
@@ -102,7 +105,7 @@ func (l *lease) foreign() *record.Foreign {
 type version struct {
 	Resource    string
 	Holder      string
-	Renewed     int64 // Unix time
+	Renewed     int64 // the spec's renewTime, in Unix seconds
 	Transitions int32
 	Deletion    *deletion `json:",omitempty"`
 }

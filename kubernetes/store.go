@@ -75,7 +75,8 @@ func (s *store) Put(ctx context.Context, key, old string, c record.Change) (stri
 		return "", a.Date, a.Doubt(s.api.blameNames(ctx, a, verb, name, err))
 	}
 	if !l.shows(c) {
-		// Something was written, so the error must not say that nothing was done.
+		// The server did write something, so this error must not wrap driver.ErrRefused, which
+		// means that nothing was written.
 		return "", a.Date, fmt.Errorf("%w: the server stored the Lease %s differently from what pawl sent: make sure that no admission webhook changes its annotations or its spec", fs.ErrPermission, name)
 	}
 	s.sweeper.wrote(a.Date, old == "")

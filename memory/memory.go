@@ -21,7 +21,7 @@ type Store struct {
 	mu    sync.Mutex // never held while waiting
 	epoch time.Time  // zero of the clock on which claims expire; guarded by mu
 	lines map[string]*line
-	sweep int // number of lines at which the next sweep is due; guarded by mu
+	sweep int // when lines reaches this size, drop removes the idle ones; guarded by mu
 }
 
 // A line holds the holders and waiters of one key, with a channel on which Wait blocks until they
@@ -32,9 +32,10 @@ type line struct {
 	touched time.Duration // when it was last used
 }
 
-// A line without claims is kept, to remember the key's last token. When the store has grown, lines
-// that have been unused for more than an hour (idle) are removed. Later tokens still increase,
-// because a token is never below the wall clock in microseconds.
+// A key's line is kept after its last claim has ended, to remember its last token. Once the store
+// has at least minSweep lines, those that have been unused for longer than idle are removed. The
+// key's tokens still increase after that, because a token is never below the wall clock in
+// microseconds.
 const (
 	idle     = time.Hour
 	minSweep = 1024
@@ -79,7 +80,9 @@ func (b backend) Acquire(ctx context.Context, c driver.Claim) (g driver.Grant, e
 		}
 		g, err = l.Acquire(c, now)
 		if !c.Exclusive() || err != nil && !c.Queue {
-			l.wake() // the next waiter may be unblocked now
+			// A shared claim may have left room for the next waiter, or a waiter may have left the
+			// queue.
+			l.wake()
 		}
 	})
 	return g, err

@@ -9,8 +9,8 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// Confirm publishes emptyRecord on a dedicated subject. List sees that message as a key without
-// holders.
+// [store.Confirm] publishes the message emptyRecord on the subject confirmations, which no lock
+// uses. List reads that message too, and takes it for a key without holders.
 const (
 	confirmations = records + "confirmation"
 	emptyRecord   = `{"key":"pawl-confirmation"}`

@@ -30,7 +30,7 @@ type Options struct {
 }
 
 const (
-	bucket, records, wakes = "KV_pawl", "$KV.pawl.", "pawl.wake." // a stream name and two subject prefixes
+	bucket, records, wakes = "KV_pawl", "$KV.pawl.", "pawl.wake." // the bucket's stream, and the subject prefixes for records and for waking waiters
 	before                 = "Pawl-Before"                        // the header with the deadline of a write
 	api                    = jetstream.DefaultAPIPrefix
 	skew                   = 100 * time.Millisecond // the most that two servers' clocks may differ
@@ -69,7 +69,7 @@ type store struct {
 	js   jetstream.JetStream
 	last atomic.Pointer[view]
 
-	logins  *logins // nil if the caller supplied the connection
+	logins  *logins // counts the rejected logins of a connection that pawl opened; nil if the caller supplied the connection
 	follows func(trip time.Duration) bool
 
 	loaded   atomic.Bool // a Load has succeeded
@@ -82,7 +82,9 @@ type view struct {
 	sent time.Time     // the local time at which the info was requested
 	trip time.Duration // the round-trip time of that request
 
-	follows bool // wake the next waiter and reload the record without awaiting a write's response; see follow.go
+	// follows is set if the server is far away. A write then wakes the next waiter and reloads the
+	// record without waiting for its own response, which saves round trips: see follow.go.
+	follows bool
 }
 
 // latest returns an upper bound on the server's current time. It holds even if this machine has slept.
@@ -214,10 +216,12 @@ func (s *store) SwapOrLoad(ctx context.Context, key, old string, w record.Write)
 	m := &nats.Msg{Subject: records + name(key), Data: w.State, Header: make(nats.Header)}
 	ttl := w.Until.Sub(v.CachedInfo().TimeStamp)
 	if w.Before.IsZero() {
-		m.Header.Set(jetstream.MsgRollup, jetstream.MsgRollupSubject) // deletes the messages before it
+		m.Header.Set(jetstream.MsgRollup, jetstream.MsgRollupSubject) // a write without a deadline can't be late, so it may delete the key's earlier messages
 	} else {
 		m.Header.Set(before, w.Before.Format(time.RFC3339Nano))
-		ttl = 2 * Traits().MaxTTL // this message must not expire before the previous one, or that one would become the record again
+		// This write may turn out to be late, so the key's previous message is kept. This message
+		// must not expire before that one, or the old message would become the record again.
+		ttl = 2 * Traits().MaxTTL
 	}
 	wasOpen := !s.nc.IsClosed()
 	followed := s.follow(ctx, v, key, w)
@@ -232,7 +236,9 @@ func (s *store) SwapOrLoad(ctx context.Context, key, old string, w record.Write)
 		return "", none, unwritten(key, err)
 	}
 	written := strconv.FormatUint(ack.Sequence, 10)
-	if !w.Before.IsZero() && found.Version != written { // if the pipelined load returned this write, it was on time
+	// Check that the write met its deadline. That is unnecessary if the load that s.follow sent has
+	// already returned this write, because a load never returns a late one.
+	if !w.Before.IsZero() && found.Version != written {
 		// Read the server's clock again. If it was set forward since our last reading, other clients may
 		// consider this write late.
 		if v, err = s.look(ctx); err != nil {

@@ -45,8 +45,8 @@ func (r reading) clock() storeTime {
 	return storeTime{r.now.Add(since), r.trip() + since/drift}
 }
 
-// readAhead reads the clock in the background before the last reading is too old, so that the
-// next renewal needs no load.
+// readAhead reads the store's clock in the background, before the cached reading becomes too old to
+// use (see maxAge). The next renewal can then be written without loading the record first.
 func (s *snapshot) readAhead(ctx context.Context, store Store, key string) {
 	if s.next != nil || time.Since(s.sent) < maxAge/3 {
 		return

@@ -34,7 +34,9 @@ func (b *backend) commit(ctx context.Context, k *known, batch []*request) (again
 			fail(batch, refused(err))
 			return nil
 		}
-		now = storeTime{earliest: k.now} // no margin for error is needed: the store read its clock after all requests in the batch arrived
+		// The store read its clock after every request in the batch had arrived, so TTLs can safely
+		// count from that reading, with no slack added.
+		now = storeTime{earliest: k.now}
 	}
 	if batch = k.begin(k.adviseBefore(batch, now)); len(batch) == 0 {
 		return nil
@@ -116,8 +118,9 @@ func firstDeadline(batch []*request) (first time.Time) {
 // write, such as ErrHeld or ErrLost, where no swap would reveal a stale record. Two things must
 // hold:
 //   - The record was loaded after every request in batch arrived.
-//   - If the store is a [Confirmer], it confirms the version. This is skipped for waiters that only
-//     renew their place in the in-memory backlog, because nothing is decided for them.
+//   - If the store is a [Confirmer], it confirms the version. This is skipped if the batch has only
+//     waiters that are kept in memory (see package backlog) and are renewing their places, because
+//     they get no result that depends on the record.
 func (b *backend) confirm(ctx context.Context, k *known, justLoaded bool, batch []*request) (latest bool, err error) {
 	latest = justLoaded || !slices.ContainsFunc(batch, func(r *request) bool { return r.loadedBy != k })
 	if c, ok := b.store.(Confirmer); ok && latest && batch[0].lane != staying {

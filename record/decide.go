@@ -18,7 +18,7 @@ const (
 // A change is one operation to apply to a key's [driver.Line].
 type change struct {
 	op     op
-	claim  driver.Claim  // a revocation has only Key and ID
+	claim  driver.Claim  // for revokeOp, only Key and ID are set
 	notice driver.Notice // set only for revokeOp
 
 	// These flags restrict what an acquire does if it can't be granted.
@@ -45,8 +45,10 @@ type decision struct {
 
 // A format describes the constraints that a kind of store puts on its records.
 type format struct {
-	maxSize       int  // zero if there is no limit
-	relativeTimes bool // true for an [Objects] store, where a record's times are valid only relative to Record.Now of the same Load
+	maxSize int // zero if there is no limit
+	// relativeTimes is true for an [Objects] store. Each Load there recomputes the record's times,
+	// so they can be compared only with the Record.Now of the same Load.
+	relativeTimes bool
 }
 
 // decide applies changes to a copy of stored. It reads no clock and does no I/O. Its only side

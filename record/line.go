@@ -19,8 +19,8 @@ import (
 type line struct {
 	driver.Line
 	key   string
-	clock time.Duration // when the line was last changed
-	ahead time.Duration // how far the line's clock is ahead of the store's
+	clock time.Duration // the time of the last change, on the line's clock
+	ahead time.Duration // the line's clock minus the store's; it grows each time the store's clock is set back
 
 	history  history
 	backlogs []backlog.Note
@@ -137,8 +137,9 @@ func (l *line) place(id string) (place int, queued bool) {
 	return place, false
 }
 
-// why returns err, but if the whole record is missing, it gives a lost claim the reason Deleted. If
-// the record exists, a deleted claim can't be told from an expired one.
+// why adds a reason to an ErrLost: if the key's whole record is missing, the claim was deleted.
+// Otherwise it returns err unchanged, because in an existing record a deleted claim can't be told
+// from an expired one.
 func (l *line) why(err error) error {
 	if l.missing && errors.Is(err, driver.ErrLost) {
 		return &driver.LostError{Reason: driver.Deleted}

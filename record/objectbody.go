@@ -16,7 +16,7 @@ import (
 // stamps decide when claims expire. An entry's Expires field is only the last writer's estimate.
 type stampedBody struct {
 	body
-	Claims []stampedEntry `json:"line,omitempty"` // in place of body.Entries
+	Claims []stampedEntry `json:"line,omitempty"` // hides body.Entries, which has the same JSON name, to add a stamp to each entry
 }
 
 type stampedEntry struct {

@@ -92,7 +92,8 @@ func (s *objectStore) record(key string, o Object, b stampedBody, now time.Time)
 	all := b.Claims
 	b.Claims = nil
 	for _, e := range all {
-		// Subtract a nanosecond, so that a renewal always changes Expires and is therefore written.
+		// Report a nanosecond less than is left. Otherwise a renewal could compute the same
+		// Expires, look like no change, and not be written.
 		if left := s.clocks.left(key, e.Stamp); left > 0 {
 			e.Expires = b.Clock + max(1, left-1)
 			b.Claims = append(b.Claims, e)
@@ -123,8 +124,9 @@ func (s *objectStore) Swap(ctx context.Context, key, old string, w Write) (strin
 		version, err = "", retry.Unknown(s.redate(ctx, &b, w, date.Add(time.Second)))
 	}
 	if version == "" && !errors.Is(err, driver.ErrRefused) && (w.Grants || !w.Before.IsZero()) {
-		// Remember the write, so that the next Load can cancel it. Do so even after a version mismatch,
-		// because a duplicate of the request may still be in flight.
+		// This write was for an acquire, and may still be applied later. Remember it, so that the
+		// next Load can make it fail or undo it. Do so even after a version mismatch, because a
+		// duplicate of the request may still be in flight.
 		//
 		// After a mismatch, u gets no deadline, so Load never undoes the write if it was applied. In
 		// that case the caller will find the write in the record's history, and report it as
@@ -133,7 +135,9 @@ func (s *objectStore) Swap(ctx context.Context, key, old string, w Write) (strin
 		if err != nil && !w.Before.IsZero() {
 			u.deadline = sent.Add(w.Before.Sub(time.Unix(0, int64(b.Clock-b.Ahead))))
 		}
-		u.before.Last = b.Last // an undo must not reuse the write's tokens, which others may have seen
+		// If Load undoes the write, it must keep the write's last token. Other clients may have
+		// seen that token, so it must not be issued again.
+		u.before.Last = b.Last
 		s.unanswered.remember(key, u)
 	}
 	if err != nil || version == "" {
@@ -172,7 +176,8 @@ func (s *objectStore) redate(ctx context.Context, sent *stampedBody, w Write, da
 	return errors.New("the server's clock jumped, or this machine was paused, so the lock may have expired")
 }
 
-// put writes b. A holder from another program is left out of the stored data.
+// put writes b if the object still has the version old. If a program other than pawl holds the key
+// (see [Foreign]), put reports that holder in the [Change], but leaves it out of the JSON data.
 func (s *objectStore) put(ctx context.Context, old string, b stampedBody, w Write) (version string, date time.Time, err error) {
 	c := Change{Until: w.Until, Wakes: w.Wakes}
 	for _, e := range b.Claims {

@@ -83,7 +83,9 @@ func (b *backend) wrote(ctx context.Context, k *known, found Record, sent time.T
 	}
 	for _, r := range batch {
 		r.loadedBy = k
-		if !errors.Is(r.result.err, driver.ErrLost) { // a request that got ErrLost contributed nothing to the swap
+		// Remember the swap, in case it turns out to have been applied after all. Skip a request
+		// whose result was ErrLost, because the swap contained no change for it.
+		if !errors.Is(r.result.err, driver.ErrLost) {
 			r.swaps.failed = append(r.swaps.failed, l.history)
 		}
 	}
@@ -95,9 +97,10 @@ func (b *backend) wrote(ctx context.Context, k *known, found Record, sent time.T
 // a duplicate of it. checkRefusal therefore loads the record. It reports an unknown outcome if the
 // record contains the swap, even on a replica, or if ctx expires before the record arrives.
 //
-// The same fault may have broken the connection, so a failed load is retried once. If the store
-// stays down, checkRefusal returns err unchanged, and not an unknown outcome. After a release with
-// an unknown outcome, the caller treats a later ErrLost as success, and would miss a real loss.
+// The fault that caused the rejection may also have broken the connection, so a failed load is
+// retried once. If the store stays down, checkRefusal returns err unchanged. Reporting an unknown
+// outcome there could hide a real loss: the caller would retry its release, get ErrLost, and assume
+// that its first try had released the lock.
 func (b *backend) checkRefusal(ctx context.Context, k *known, l *line, err error) error {
 	if !errors.Is(err, driver.ErrRefused) {
 		return err
@@ -112,7 +115,8 @@ func (b *backend) checkRefusal(ctx context.Context, k *known, l *line, err error
 			continue
 		}
 		if found, failed := parse(k.key, r); failed == nil && found.history.has(l.history) {
-			// Don't wrap err: the SQLite backend would recognize a locked-file error, and retry the request.
+			// Include only the text of err. If it were wrapped, the SQLite backend could recognize
+			// it as a locked-file error, and retry a request that has already been applied.
 			return fmt.Errorf("the store applied the request, but responded to a duplicate of it with %q", err.Error())
 		}
 		return err
@@ -123,17 +127,17 @@ func (b *backend) checkRefusal(ctx context.Context, k *known, l *line, err error
 	return err
 }
 
-// swaps tracks a request's swaps that were reported as failed. One of them may still have
-// succeeded without showing in the next load, because a cluster can reject a duplicate while it
-// is still committing the original.
+// swaps tracks a request's swaps that the store reported as failed. One of them may have succeeded
+// anyway, even if the next load does not show it: if the swap was sent twice, a cluster can reject
+// the second copy while it is still committing the first.
 type swaps struct {
 	failed    []history
 	wrote     bool // a later record showed that one of them succeeded
-	forgotten bool // a later record's history no longer reached back far enough to tell
+	forgotten bool // so many writes followed that a record's history could no longer show whether one succeeded
 }
 
-// find checks whether h shows that one of the failed swaps was applied after all, or is too far
-// ahead to tell, and records the result in s.
+// find looks for the failed swaps in h, the history of a later record. It sets s.wrote if h
+// contains one of them, and s.forgotten if h no longer reaches back to one of them.
 func (s *swaps) find(h history) {
 	s.wrote = s.wrote || slices.ContainsFunc(s.failed, h.has)
 	s.forgotten = s.forgotten || slices.ContainsFunc(s.failed, h.outran)
@@ -176,7 +180,9 @@ func (r *request) revoked(n driver.Notice, err error) error {
 // fail completes r with a store error or a context error.
 func (r *request) fail(err error) {
 	if r.ctx.Err() != nil && errors.Is(err, context.Canceled) && !errors.Is(err, r.ctx.Err()) {
-		err = fmt.Errorf("%w: %w", context.Cause(r.ctx), err) // the batch's shared context reports only Canceled, so add r's own cause
+		// A batch runs under one shared context, which reports only Canceled. Add the reason why
+		// this request's own context ended.
+		err = fmt.Errorf("%w: %w", context.Cause(r.ctx), err)
 	}
 	if r.unsure() {
 		err = retry.Unknown(err)

@@ -16,22 +16,23 @@ type snapshot struct {
 	version   string
 	confirmed time.Time      // when the record was last known to be current; zero if it must be loaded
 	reading                  // the latest reading of the store's clock
-	next      <-chan reading // delivers the result of a pending readAhead
+	next      <-chan reading // delivers the clock reading that readAhead is fetching in the background; nil if there is none
 
-	rival      time.Time // when a load last found the write of another client
+	rival      time.Time // when a load last showed that another client had written the record
 	othersLast uint64    // the highest token that another client may have received, according to the record
 }
 
 const (
 	maxAge = 5 * time.Second  // an older snapshot is reloaded, in case the store's clock was changed
 	drift  = 100              // the rates of our clock and the store's differ by at most 1/drift
-	slew   = 1000             // the local wall and monotonic clocks differ in rate by at most 1/slew, except during sleep
-	nap    = time.Millisecond // tolerance for the delay between reading those two local clocks
+	slew   = 1000             // the local wall and monotonic clocks differ in rate by at most 1/slew; a larger gap means that the machine slept
+	nap    = time.Millisecond // an extra gap that is tolerated, because the two local clocks are not read at the same instant
 )
 
 // A storeTime is an estimate of the store's clock, as the range from earliest to earliest+slack.
-// Apart from drift, both ends are safe bounds. The store's clock has already reached earliest. When
-// the batch's requests arrived, it had not yet passed earliest+slack, so new TTLs count from there.
+// Apart from clock drift, two things are certain. The store's clock has reached earliest by now.
+// And it had not passed earliest+slack when the batch's requests arrived, so a TTL that counts from
+// there is never too short.
 type storeTime struct {
 	earliest time.Time
 	slack    time.Duration
@@ -45,8 +46,9 @@ func (s *snapshot) estimate() (now storeTime, usable bool) {
 	if now = s.clock(); !s.fresh() {
 		return now, false
 	}
-	// A claim may be treated as expired only if the store itself has reported a time past its expiry.
-	// ended is the latest such time, on the clock of s.line.
+	// A claim may be treated as expired only if the store itself has reported a time past its
+	// expiry. ended is the latest time that the store has reported, converted to the clock on which
+	// the claims in s.line expire.
 	//
 	// ended stays 0 if the clock was read after the record, as by readAhead. The claim may have been
 	// renewed between the two reads, so that time proves nothing about it.
@@ -68,7 +70,9 @@ func (s *snapshot) fresh() bool {
 	}
 	now := time.Now()
 	awake := now.Sub(s.sent)
-	slept := now.Round(0).Sub(s.wall) - awake // also nonzero if the wall clock was set
+	// The monotonic clock stops while the machine sleeps, and the wall clock does not, so their
+	// difference is the time slept. It is also nonzero if the wall clock was set.
+	slept := now.Round(0).Sub(s.wall) - awake
 	return awake < maxAge && slept.Abs() <= nap+awake/slew
 }
 
@@ -88,8 +92,8 @@ func (s *snapshot) keep(key string, r Record, clock reading) error {
 		if s.line == nil {
 			s.othersLast = l.Last
 		} else if !s.line.history.same(l.history) {
-			// Another client has written. Only the history shows that reliably: on an [Objects] store,
-			// r.State differs on every load.
+			// Another client has written the record. Compare the IDs of the latest writes to detect
+			// that, and not the bytes: on an [Objects] store, r.State differs on every load.
 			s.othersLast, s.rival = l.Last, clock.at
 		}
 		s.line, s.version, s.state = l, r.Version, r.State

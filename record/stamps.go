@@ -15,7 +15,8 @@ type stamp struct {
 }
 
 const (
-	// skew is the tolerated clock difference. Either all servers or all clients must agree within it.
+	// skew is the tolerated clock difference. Expiry is safe if either the servers' clocks or the
+	// clients' clocks agree with each other to within skew.
 	skew = time.Second
 
 	// forever caps stamp.Span, so that expiry times, in nanoseconds since 1970, can't overflow.
@@ -48,11 +49,13 @@ func (s stamp) age(date, wall time.Time) time.Duration {
 type clocks struct {
 	wall func() time.Time
 
-	mu     sync.Mutex
-	made   map[string]map[string]time.Time // by key and stamp.Write: the latest time at which the stamp can have been made; guarded by mu
-	date   time.Time                       // the server's time in the response to the latest request; guarded by mu
-	sent   time.Time                       // when that request was sent; guarded by mu
-	offset time.Duration                   // the server's estimated time minus our wall clock; guarded by mu
+	mu sync.Mutex
+	// made has, for each key and each stamp.Write, the latest local time at which that stamp can
+	// have been created. It is guarded by mu.
+	made   map[string]map[string]time.Time
+	date   time.Time     // the server's time in the response to the latest request; guarded by mu
+	sent   time.Time     // when that request was sent; guarded by mu
+	offset time.Duration // the server's estimated time minus our wall clock; guarded by mu
 }
 
 // answered records the server's time from a response (date), and the local time at which the request
@@ -71,9 +74,9 @@ func (c *clocks) answered(date, sent time.Time) time.Time {
 	return now.Add(c.offset)
 }
 
-// stamp returns a stamp for a write that is about to be sent. It assumes that the key was loaded
-// in the last few seconds, and that the machine has not slept since the requests arrived.
-// [snapshot.fresh] ensures both.
+// stamp returns a stamp for a write that is about to be sent. Its Date is extrapolated from the
+// server's last response. That is valid only if the key was loaded in the last few seconds, and the
+// machine has not slept since the requests in this write arrived. [snapshot.fresh] ensures both.
 func (c *clocks) stamp(key, write string) stamp {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -127,7 +130,9 @@ func (c *clocks) keep(key string, made map[string]time.Time) {
 		c.made = make(map[string]map[string]time.Time)
 	}
 	if c.made[key] == nil && len(c.made) >= maxWatched {
-		for other := range c.made { // evict one arbitrary key; clearing the map would lose every stamp's observed age
+		// Evict one arbitrary key. Clearing the whole map would forget how long every stamp has
+		// been observed, and delay the expiry of all claims.
+		for other := range c.made {
 			delete(c.made, other)
 			break
 		}

@@ -90,7 +90,9 @@ func (s *objects) get(ctx context.Context, name string) (record.Object, error) {
 func (s *objects) Put(ctx context.Context, key, old string, c record.Change) (string, time.Time, error) {
 	if err := s.probe.Run(ctx); err != nil {
 		if !errors.Is(err, driver.ErrRefused) {
-			err = fmt.Errorf("%w: %w", driver.ErrRefused, err) // only the probe was sent, so no lock was written
+			// Only the test of the server's conditional writes was sent. No lock was written, which
+			// is what ErrRefused tells the caller.
+			err = fmt.Errorf("%w: %w", driver.ErrRefused, err)
 		}
 		return "", time.Time{}, err
 	}
@@ -145,7 +147,9 @@ func (s *objects) getAll(ctx context.Context, names []string) ([]record.Object, 
 		all.Go(func() {
 			found[i], errs[i] = s.get(ctx, name)
 			if key, _ := storehttp.CutHash(strings.TrimPrefix(name, s3api.Locks)); objectName(key) == name {
-				found[i].Key = key // the key is short enough to be read from the name; if the object is damaged, List can still name its key
+				// The object's name contains the whole key. Report it, so that List can name the
+				// key even if the object's data is damaged.
+				found[i].Key = key
 			}
 		})
 	}

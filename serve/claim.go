@@ -154,10 +154,11 @@ func (h *Handler) claimFor(u user, in acquireIn) (driver.Claim, error) {
 	}
 	c, err := h.claim(in)
 	if err == nil && in.ID == "" {
-		// A request without an id can't be retried, so its claim ID needs no digest. Cut the digest
-		// down to the marker for the kind of lock, plus one digit. The short form tells the Redis
-		// backend that no retry will come, so that it can delete the key's last token soon after the
-		// release (see shortLife in package redis).
+		// A request without an id can't be retried, so its claim ID needs no digest. Shorten the
+		// ID's tail, the part after the dot, to the marker for the kind of lock plus one digit. The
+		// Redis backend takes a short tail to mean that no retry will come. It can then delete the
+		// key's last token soon after the release, instead of keeping it to reject late retries
+		// (see shortLife in package redis).
 		id, _ := driver.ParseID(c.ID)
 		c = withTail(c, id.Tail[:min(len(id.Tail), len(handle.OnceMark)+1)])
 	}
@@ -166,7 +167,9 @@ func (h *Handler) claimFor(u user, in acquireIn) (driver.Claim, error) {
 		c, err = h.claim(in)
 	}
 	if ownerless(c, fleetPrefix) || ownerless(c, terraformPrefix) {
-		c.ID += "0" // otherwise the ID would be mistaken for that of a FleetLock or Terraform lock
+		// The ID happens to match the old format of FleetLock and Terraform IDs. Change it, so that
+		// this claim is not mistaken for one of their locks.
+		c.ID += "0"
 	}
 	c.Label = cmp.Or(c.Label, u.address)
 	return c, cmp.Or(err, u.reach(in.Key))

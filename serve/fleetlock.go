@@ -111,9 +111,10 @@ func (h *Handler) steadyState(ctx context.Context, u user, key, machine string) 
 	return h.drop(u, *holder)
 }
 
-// isSlotOf reports whether u acquired the reboot slot c for machine. Older servers wrote IDs that
-// name no user (see ownerless). Only operators could acquire those slots, so any operator counts as
-// their owner.
+// isSlotOf reports whether u acquired the reboot slot c for machine. A slot's claim ID normally
+// contains a hash of its user's name, but IDs written by older servers don't (see ownerless). Those
+// servers let only users with the Operator role acquire a slot, so any Operator counts as the owner
+// of such a slot.
 func isSlotOf(c driver.Claim, u user, machine string) bool {
 	return labelOf(c) == machine && (handle.Marked(c.ID, handle.FleetMark+digest(u.name)) || u.role == Operator && ownerless(c, fleetPrefix))
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/pawlock/pawl/internal/ctxvalue"
 )
 
-// as returns a client whose label is the name of u, so that its notices to holders name u as the
-// sender.
+// as returns a pawl client that is labelled with the name of u. When that client requests or forces
+// a release, the lock's holder sees u as the sender.
 func (h *Handler) as(u user) *pawl.Client {
 	name := u.name
 	if name == "" || driver.ValidateLabel(name) != nil {

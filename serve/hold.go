@@ -32,18 +32,20 @@ type gone struct {
 	Reason string  `json:"reason"`
 	Notice *notice `json:"notice"`
 
-	Repeated bool `json:"repeated,omitempty"` // an earlier release through this server may have ended the claim
+	Repeated bool `json:"repeated,omitempty"` // this server received the same release before, and that earlier request may have released the lock
 }
 
-// open parses and authorizes a handle that u has sent. The handle's secret is the claim ID, which
-// no response reveals to other callers: see [nameOf]. A handle therefore needs no signature, and
-// works on any server.
+// open parses a handle that u has sent, and checks that u may access its key. A handle needs no
+// signature, and works on any server, because it contains the claim ID. Only the holder knows that
+// ID: other callers see a public name instead (see [nameOf]).
 func (h *Handler) open(u user, text string) (handle.Handle, error) {
 	parsed, err := handle.Parse(text)
 	_, ours := driver.ParseID(parsed.ID)
 	why := ""
 	switch {
-	case err != nil, !ours, handle.Marked(parsed.ID, handle.TerraformMark): // Terraform locks have no handles; accepting one would let anyone forge it from the public UUID
+	case err != nil, !ours, handle.Marked(parsed.ID, handle.TerraformMark):
+		// Reject a handle that names a Terraform lock. The server never issues one, so it could
+		// only have been forged from the lock's UUID, which is public.
 		why = "is not valid: send the handle that you received with the lock"
 	case parsed.Backend != "" && parsed.Backend != h.traits.Name:
 		why = fmt.Sprintf("belongs to a different kind of store: %.40q, not %s", parsed.Backend, h.traits.Name)
@@ -147,8 +149,9 @@ func (h *Handler) release(ctx context.Context, u user, in releaseIn) answer {
 
 const notSent = "The release was not sent, so nothing was done. Try again"
 
-// outdated reports whether the claim was downgraded after its handle was created, which means that
-// another process now holds it.
+// outdated reports whether c, a claim taken from a handle, has since been downgraded from a write
+// lock to a read lock. The handle is then out of date: another process has taken over the lock and
+// downgraded it, and this handle must not release it.
 func (h *Handler) outdated(c driver.Claim) (bool, error) {
 	if c.Weight == 1 || !h.traits.Downgrade {
 		return false, nil

@@ -35,7 +35,7 @@ const (
 	maxWait        = time.Minute
 	attemptTimeout = 5 * time.Second  // timeout of one store request; acquires and renewals use a third of the TTL if that is shorter
 	maxSilence     = 10 * time.Second // longest interval between a waiter's attempts
-	maxSpins       = 5                // how many consecutive immediate wake-ups a waiter accepts before it pauses
+	maxSpins       = 5                // a waiter pauses after this many consecutive waits that returned immediately, to avoid a busy loop
 	drift          = 0.01             // fraction of the TTL that is deducted for clock drift, as in pawl.Options
 )
 
@@ -72,7 +72,9 @@ func (h *Handler) acquire(ctx context.Context, u user, in acquireIn) answer {
 	mayContend := h.traits.Fair
 	for ctx.Err() == nil {
 		turn, noTurn := h.awaitAttempt(ctx, c, kind, received.Add(max(in.Wait.duration(), timeoutOf(c))))
-		if noTurn != nil && kind != attempts.Begun { // nothing was sent, so nothing is withdrawn
+		// The limit on concurrent attempts blocked the first attempt. Nothing has reached the
+		// store, so there is no claim to withdraw.
+		if noTurn != nil && kind != attempts.Begun {
 			if ctx.Err() != nil || h.closed.Err() != nil {
 				break
 			}
@@ -81,17 +83,24 @@ func (h *Handler) acquire(ctx context.Context, u user, in acquireIn) answer {
 		}
 		sent := time.Now()
 		last := !sent.Before(end) || noTurn != nil
-		// A caller with an id can repeat its request, so it keeps its place in the queue. Without
-		// an id, the last attempt leaves the queue if it fails. A once-per-period lock never
-		// queues: if its caller crashed, the queue entry would last a whole period.
+		// Decide whether the claim waits in the store's queue if the key is held. A caller with an
+		// id can repeat its request, so its claim stays queued even after the last attempt. Without
+		// an id, the last attempt leaves the queue. A once-per-period lock never queues, because
+		// its TTL is the whole period: if its caller crashed, the entry would stay in the queue for
+		// that long.
 		c.Queue = in.Wait > 0 && in.Every == nil && (!last || in.ID != "")
-		if noTurn == nil { // otherwise the concurrency limit allowed no attempt in time, and grant and err keep their previous values
+		// If the limit on concurrent attempts did not allow this attempt in time, skip it. grant
+		// and err then still have the result of the previous attempt.
+		if noTurn == nil {
 			grant, err = h.attempt(turn, c)
 			kind = attempts.Begun
 			mayBeStored = mayBeStored || !errors.Is(err, driver.ErrRefused)
 		}
 		if second := retry.SecondError(err); last && in.ID == "" && errors.Is(second, driver.ErrHeld) {
-			h.withdraw(c, err) // the original request, whose connection was closed, may still reach the store
+			// The connection closed during this attempt, and the automatic retry found the key
+			// held. The original request may still reach the store and be granted, so withdraw the
+			// claim.
+			h.withdraw(c, err)
 			err = second
 		}
 		rule.Note(err)
@@ -101,7 +110,10 @@ func (h *Handler) acquire(ctx context.Context, u user, in acquireIn) answer {
 		case err == nil:
 			c.Grant = grant
 			done(grant, nil)
-			waited := sent.Sub(received) // the caller has waited at least this long, because its own clock started earlier
+			// The caller holds the lock for waited_ms + left_ms from when it sent its request, so
+			// the wait must not be overstated. It can't be, because the caller sent the request
+			// before we received it.
+			waited := sent.Sub(received)
 			return answer{http.StatusOK, acquired{c.Key, grant.Token, lasts(leased(grant, in.ttl(), in.every()), waited), waited.Milliseconds(), h.handleOf(in, c)}}
 		case errors.As(err, &held):
 			if last {
@@ -174,10 +186,10 @@ func (h *Handler) endWith(ctx context.Context, c driver.Claim) error {
 	return err
 }
 
-// lasts returns for how many milliseconds the holder can rely on a grant with the given ttl. It
-// deducts an allowance for drift, because the holder's clock may run slower than ours and the
-// store's. The holder measures from when it sent its request, so its clock also drifts during the
-// wait, and the allowance is computed from ttl + waited.
+// lasts returns for how many milliseconds the holder can rely on a grant with the given ttl, after
+// it has waited for the given time. It deducts an allowance for drift, because the holder's clock
+// may run slower than ours and the store's. The holder starts counting when it sends its request,
+// before the wait, so the allowance covers ttl + waited.
 func lasts(ttl, waited time.Duration) int64 {
 	return max(0, ttl-term.Drift(drift, ttl+waited)).Milliseconds()
 }
@@ -240,13 +252,16 @@ func request[T any](ctx context.Context, h *Handler, timeout time.Duration, f fu
 	return r.Value, r.Err
 }
 
-// change is like request, but is used only for acquires and releases. If the backend has the
-// Punctual trait, it guarantees that those calls return by their deadline, so f needs no worker
-// goroutine unless ctx can be cancelled. Inspect has no such guarantee, and must go through request.
+// change is like request, but is used only for acquires and releases. request runs f on another
+// goroutine, so that it can return even if f hangs. change saves that goroutine if ctx can't be
+// cancelled and the backend guarantees to return by the deadline (driver.Traits.Punctual). That
+// guarantee does not cover Inspect, which must go through request.
 func change[T any](ctx context.Context, h *Handler, timeout time.Duration, f func(context.Context) (T, error)) (T, error) {
 	r, later := workers.Ask(ctx, &h.changes, timeout, f)
 	decided := r.Err == nil || errors.Is(r.Err, driver.ErrHeld) || errors.Is(r.Err, driver.ErrLost)
-	timedOut := !decided && !time.Now().Before(r.Deadline) // a timeout is detected by the clock, because every client library reports it with a different error
+	// Detect a timeout by the clock, and not by the error, because every client library reports a
+	// timeout with a different error.
+	timedOut := !decided && !time.Now().Before(r.Deadline)
 	if later != nil || timedOut {
 		return r.Value, context.DeadlineExceeded
 	}

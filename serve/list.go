@@ -14,8 +14,9 @@ import (
 // original snapshots, without copying them.
 type view []*snapshot
 
-// view returns the locks with these prefixes. ready is false if a scan has no result yet. The
-// channel next is closed when a newer snapshot is available.
+// view returns the locks whose keys begin with one of the prefixes. ready is false if the
+// background [scan] for one of them has not finished its first pass. The channel next is closed
+// when a newer snapshot is available.
 func (h *Handler) view(prefixes []string) (v view, next <-chan struct{}, ready bool) {
 	ready = true
 	for _, prefix := range prefixes {

@@ -177,7 +177,7 @@ func parameter(r *http.Request, name string) (string, error) {
 	if err != nil || !utf8.ValidString(values.Get(name)) {
 		return "", &driver.FieldError{Field: name, Why: "can't be read from the query: send UTF-8 with percent-encoding, and % as %25"}
 	}
-	// Copy the value. A prefix scan keeps it after this request has finished, and some web frameworks
-	// then reuse the request's memory.
+	// Copy the value, because some web frameworks reuse a request's memory once it has finished.
+	// The value may be used after that, as the prefix of a background [scan].
 	return strings.Clone(values.Get(name)), nil
 }

@@ -12,7 +12,7 @@ import (
 
 // releases remembers the claims that this server has recently released. A proxy may send a release
 // twice without telling its client. The store answers the duplicate with ErrLost, exactly as if the
-// lock had been lost, so only this record can tell the two cases apart.
+// lock had been lost, so the server needs this memory to tell the two cases apart.
 type releases struct {
 	mu      sync.Mutex
 	running map[releaseKey]chan struct{} // guarded by mu; each is closed when its release has an outcome

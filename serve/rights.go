@@ -46,7 +46,7 @@ type user struct {
 	bounded  bool     // the user is restricted to keys that begin with one of prefixes
 	prefixes []string // sorted, and none begins with another
 
-	singleUse bool // the client promises never to send a lock's id again after releasing it
+	singleUse bool // the request has the Pawl-Single-Use header: the client never sends an acquire's id again after releasing that lock
 }
 
 // userOf returns who has sent r.
@@ -54,7 +54,9 @@ func (h *Handler) userOf(r *http.Request) user {
 	u := user{role: Operator, address: addressOf(r), singleUse: r.Header.Get("Pawl-Single-Use") == "true"}
 	if h.opts.Authorize != nil {
 		u.name, u.role = h.opts.Authorize(r)
-		u.name = strings.Clone(u.name) // copied, because labels and notices keep the name after the request, whose memory a web framework may reuse
+		// Copy the name, because some web frameworks reuse a request's memory once it has finished.
+		// The name is kept for longer, in labels and in notices to holders.
+		u.name = strings.Clone(u.name)
 	}
 	if h.opts.Prefixes == nil || !u.role.includes(Viewer) {
 		return u

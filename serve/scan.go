@@ -31,7 +31,7 @@ const (
 	scanTimeout = 5 * time.Second // timeout of one pass
 	maxClaims   = 5000            // maximum claims in one pass
 	maxText     = 8 << 20         // maximum bytes of keys and labels in one pass
-	maxInspect  = 100             // waiters are counted only if a pass finds at most this many claims
+	maxInspect  = 100             // a pass also counts each key's waiters, but only if it finds at most this many claims
 	scanRest    = time.Second     // minimum pause between passes
 	scanLinger  = 3 * time.Second // how long scanning continues after the last viewer's request
 )
@@ -69,7 +69,9 @@ func (s *scan) run() {
 		found.encode()
 		rest := max(scanRest, 10*time.Since(began))
 		s.mu.Lock()
-		if s.prefix == "" { // only the full scan reports losses: prefix scans overlap, and would count one twice
+		// Only the scan of all keys reports lost locks. Scans of a prefix overlap with it and with
+		// each other, so they would count the same loss twice.
+		if s.prefix == "" {
 			for _, c := range found.lost(s.last) {
 				s.handler.noteLoss(event{Key: c.Key, Holder: c.Holder, Reason: driver.Expired})
 			}
@@ -102,8 +104,11 @@ func (h *Handler) snapshot(prefix string) *snapshot {
 	for holder, err := range h.client.List(ctx, prefix) {
 		switch {
 		case err != nil && holder.Key != "":
-			continue // one key that can't be read
-		case err != nil && ctx.Err() == nil && time.Since(s.at) < scanTimeout*7/8: // a client library may time out before ctx
+			continue // skip a key that can't be read, and list the others
+		case err != nil && ctx.Err() == nil && time.Since(s.at) < scanTimeout*7/8:
+			// The store has failed, and not merely run out of time. An error in the last eighth of
+			// the timeout counts as a timeout, because a client library may time out before ctx
+			// does.
 			failed := h.storeFailed("list", "", err, unchanged)
 			return &snapshot{failed: &failed, at: s.at}
 		case err != nil && len(s.claims) == 0:
@@ -153,7 +158,8 @@ func (s *snapshot) lost(old *snapshot) (lost []claim) {
 	return lost
 }
 
-// date converts the Left and Age of c from the current time to the snapshot's time, s.at.
+// date adjusts the Left and Age of c, which has just been read, to what they were when the pass
+// began (s.at). All claims in a snapshot then refer to the same moment.
 func (s *snapshot) date(c claim) claim {
 	since := time.Since(s.at).Milliseconds()
 	if c.Left >= 0 {

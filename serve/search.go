@@ -6,8 +6,9 @@ import (
 	"sync"
 )
 
-// maxSearches limits the concurrent prefix scans, to bound the load on the store. Further viewers
-// get a list that is marked as incomplete.
+// maxSearches limits how many scans of a key prefix run concurrently, to bound the load on the
+// store. Beyond the limit, a viewer gets the matching part of the list of all locks, which is
+// marked as incomplete.
 const maxSearches = 32
 
 // searches holds the running prefix scans, by prefix.
@@ -16,8 +17,9 @@ type searches struct {
 	scans map[string]*scan
 }
 
-// search is like [scan.look], but uses a separate scan of prefix if the list of all locks is
-// incomplete.
+// search returns a snapshot that covers the keys with the given prefix, and a channel as
+// [scan.look] does. It normally uses the shared scan of all locks. If that scan's list is
+// incomplete, it may lack some of those keys, so search uses a separate scan of the prefix.
 func (h *Handler) search(prefix string) (*snapshot, <-chan struct{}) {
 	all, next := h.scan.look()
 	if prefix == "" || all == nil || !all.more {

@@ -29,9 +29,9 @@ type event struct {
 	at     time.Time
 }
 
-// end records that the named claim has ended, and reports whether this is the first such report.
-// There can be several: the scan may detect a loss before the holder does, and a client may retry
-// its release.
+// end records that the claim with the given public name was released or lost, and reports whether
+// that was not known before. The same claim can be reported several times: the background [scan]
+// may detect a loss before the holder does, and a client may retry its release.
 func (s *seen) end(name string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -103,9 +103,9 @@ type Options struct {
 type Handler struct {
 	backend  driver.Backend // used to acquire, renew and release on behalf of callers
 	allowed  retry.Rights
-	workers  workers.Workers // make the requests to the backend
-	changes  workers.Workers // make the acquire and release requests: see the function change
-	limit    *attempts.Limit // nil without a limit
+	workers  workers.Workers // runs backend calls on other goroutines, so that a request can time out even if the backend hangs
+	changes  workers.Workers // the same for acquires and releases: see the function change
+	limit    *attempts.Limit // limits the concurrent acquire attempts; nil if there is no limit
 	places   places
 	traits   driver.Traits
 	client   *pawl.Client // used to inspect, list and revoke
@@ -122,7 +122,7 @@ type Handler struct {
 	turns    chan struct{} // a semaphore that limits concurrent writes of long lists: see turn
 
 	withdrawals attempts.Withdrawals
-	contenders  gate.Gate // see maxContenders
+	contenders  gate.Gate // limits how many waiters compete for one key: see maxContenders
 
 	closed context.Context // ends when Close is called
 	close  context.CancelFunc

@@ -19,13 +19,13 @@ type claim struct {
 	Token   uint64 `json:"token"`
 	Left    int64  `json:"left_ms"`
 	Age     int64  `json:"age_ms"`
-	TTL     int64  `json:"ttl_ms"` // left_ms after a renewal, 0 if unknown
+	TTL     int64  `json:"ttl_ms"` // the value to which a renewal resets left_ms; 0 if unknown
 	Shared  bool   `json:"shared"`
 	Foreign bool   `json:"foreign"`
 	Waiting int    `json:"waiting"`          // only in lists: the key's number of waiters, -1 if unknown
 	Next    string `json:"next"`             // only in lists: the label of the first waiter
 	Kind    string `json:"kind,omitempty"`   // set only for locks that are meant to stay held without renewals: see kindOf
-	Done    bool   `json:"done,omitempty"`   // the holder has released the lock, but the key stays locked for left_ms
+	Done    bool   `json:"done,omitempty"`   // the holder has released the lock, but its period or minimum hold time keeps the key locked for left_ms
 	Slots   int    `json:"slots,omitempty"`  // for a semaphore: its capacity
 	Weight  int    `json:"weight,omitempty"` // for a semaphore: how many slots this claim takes
 }
@@ -58,8 +58,9 @@ func nameOf(c driver.Claim) string {
 	return veilLabel(c.Key, id.Label) + handle.Veil(c.ID)[len(id.Label):]
 }
 
-// veilLabel truncates a FleetLock machine ID, because the full ID is enough to release that
-// machine's slot. Only IDs that look like UUIDs are truncated: a human-chosen name is not secret.
+// veilLabel returns a holder's label in the form that other users may see. The label of a FleetLock
+// lock is the machine's ID, and anyone who knows that ID can release the machine's reboot slot, so
+// it is truncated. Only IDs that look like UUIDs are truncated: a human-chosen name is not secret.
 func veilLabel(key, label string) string {
 	if !strings.HasPrefix(key, fleetPrefix) {
 		return label
@@ -87,14 +88,19 @@ func kindOf(h driver.Holder) string {
 	case handle.Marked(h.ID, handle.OnceMark):
 		return kindOnce
 	}
-	label, _ := labeltext.Parse(labelOf(h.Claim)) // even if a field is malformed, Parse returns the fields before it, which are still usable
+	// Ignore the error: even if a field is malformed, Parse returns the fields before it, which are
+	// still usable.
+	label, _ := labeltext.Parse(labelOf(h.Claim))
 	i := slices.IndexFunc(label.Fields, func(f labeltext.Field) bool { return f.Name == "every" || f.Name == "min-hold" })
 	if i < 0 {
 		return ""
 	}
 	kept, err := time.ParseDuration(label.Fields[i].Value)
 	switch {
-	case err != nil, h.Age-time.Second > kept: // a store may round up to seconds
+	case err != nil, h.Age-time.Second > kept:
+		// An invalid duration, or a claim that is older than its period or minimum hold time,
+		// counts as an ordinary lock. Allow one extra second, because a store may round up to
+		// seconds.
 		return ""
 	case label.Fields[i].Name == "every":
 		return kindOnce

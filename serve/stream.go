@@ -12,7 +12,8 @@ import (
 // connections that are silent for longer, often after a minute.
 const heartbeat = 15 * time.Second
 
-// event returns the server-sent event for v. A continuing failure is sent only once.
+// event returns the server-sent event for v. The argument says whether v differs from the view that
+// the client already has. If the store keeps failing, the error is sent only once.
 func (v view) event(changed bool) [][]byte {
 	switch failed := v.failed(); {
 	case failed != nil && !changed:

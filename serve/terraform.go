@@ -49,7 +49,9 @@ func infoOf(h driver.Holder) lockInfo {
 	i := lockInfo{ID: c.Holder, Who: c.Label, Created: time.Now().Add(-h.Age).UTC()}
 	name := c.Holder
 	if handle.Marked(h.ID, handle.TerraformMark) {
-		name = h.ID // show the real UUID, which is not secret for this kind of ID
+		// Show the UUID that Terraform chose. That is safe for this kind of claim ID, which can't
+		// be derived from the UUID alone: see terraformClaims.
+		name = h.ID
 	}
 	if id, ok := driver.ParseID(name); ok {
 		x := id.Client

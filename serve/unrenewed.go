@@ -31,9 +31,9 @@ func withTail(c driver.Claim, tail string) driver.Claim {
 	return c
 }
 
-// ownerless reports whether c has the old ID format for Terraform and FleetLock locks, which names
-// no user. Servers of release 7d17174 write such IDs. prefix selects the kind of lock: it is
-// terraformPrefix or fleetPrefix.
+// ownerless reports whether c is a Terraform or FleetLock lock with an ID in the old format, which
+// does not say which user acquired it. Older pawl servers (release 7d17174) write such IDs. prefix
+// selects the kind of lock: it is terraformPrefix or fleetPrefix.
 func ownerless(c driver.Claim, prefix string) bool {
 	return strings.HasPrefix(c.Key, prefix) && strings.HasSuffix(c.ID, "."+mutexTail(c.Key, unrenewed))
 }

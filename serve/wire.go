@@ -90,7 +90,9 @@ func (h *Handler) storeFailed(op, key string, err error, unknown string) answer 
 		return failure(http.StatusForbidden, what+": "+err.Error())
 	case errors.Is(err, driver.ErrUnsupported):
 		return failure(http.StatusNotImplemented, fmt.Sprintf("%s: the store %s does not support that%s", what, h.traits.Name, h.cause(err)))
-	case errors.Is(err, attempts.ErrNoTurn): // not logged: the attempts that did reach the store log their own failures
+	case errors.Is(err, attempts.ErrNoTurn):
+		// The limit on concurrent attempts rejected the request before it reached the store. Don't
+		// log that: if the store is failing, the attempts that did reach it are logged.
 		return failure(http.StatusServiceUnavailable, fmt.Sprintf("%s: this server has more acquires in flight than the store %s can handle in time, and nothing was done. Try again", what, h.traits.Name))
 	}
 	h.opts.Log.Warn("the store has failed", "op", op, "key", key, "store", h.traits.Name, "error", err)

@@ -18,7 +18,9 @@ const maxWithdrawalWait = 100 * time.Millisecond
 func (h *Handler) withdraw(c driver.Claim, outcome error) {
 	limit := h.withdrawals
 	if outcome == nil || errors.Is(outcome, driver.ErrHeld) {
-		limit = attempts.Withdrawals{} // bypass the limit, because others may be waiting behind this claim
+		// The store has granted or queued the claim, so other clients may be waiting behind it.
+		// Release it immediately, without the limit on concurrent withdrawals.
+		limit = attempts.Withdrawals{}
 	}
 	release := func() { _ = h.end(c) }
 	sent := limit.Do(maxWithdrawalWait, release)

@@ -39,8 +39,9 @@ type statements struct {
 	// (see mysqlTimeAfter) and the server_id.
 	load string
 
-	// These statements change at most one row. A write that grants the lock must fail or wait while a
-	// transaction that has called Held is open. On MySQL the server_id is an extra, last parameter.
+	// The next three statements change at most one row. While a transaction that has called [Held]
+	// is open, a write that grants the lock must fail or wait. On MySQL each takes the server_id as
+	// an extra, last parameter.
 	create string // (version, day, state, name, deadline) inserts the row if it is missing
 	swap   string // (version, day, state, name, old version, deadline) updates the row if it has the old version
 	grant  string // like swap, for a write that grants; MySQL takes (name, version, day, state, state, old version, deadline); unused on SQLite
@@ -55,12 +56,12 @@ type statements struct {
 	// (see spelling.go). They take swap's parameters, then (waiter ID, second name, its old version).
 	swapTwo, grantTwo string
 
-	held      string // (name) locks the row for Held, and returns a state that includes the last grant
+	held      string // (name) locks the row for [Held], and returns a record that is at least as new as the key's last grant
 	probe     string // (name) fails immediately while a transaction that has called Held is open
-	unblock   string // not SQL: advice for error messages on how to find and end that transaction
+	unblock   string // not SQL: advice for error messages on how to find and end a transaction that has called Held
 	listFrom  string // (name, limit) returns the rows starting at name; state is NULL for a released lock
 	listAfter string // (name, limit) like listFrom, but starts after name
-	sweep     string // deletes up to 1000 unused rows: those whose day column is before today
+	sweep     string // deletes up to 1000 unused rows: those whose expiry date, in the column "day", is before today
 }
 
 // unlessReleased starts a CASE expression that yields NULL for an intact record without claims.

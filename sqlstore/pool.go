@@ -25,11 +25,11 @@ type pool struct {
 	d      Dialect
 	inUse  chan struct{}  // a semaphore with one slot for each request in progress
 	next   chan *sql.Conn // hands a connection and its inUse slot directly to a waiting request
-	manual atomic.Bool    // a MySQL connection was found with autocommit off
+	manual atomic.Bool    // set once a MySQL connection is found with autocommit off; all later requests then use withAutocommit
 
 	calls     calls
-	pinging   chan struct{} // a semaphore that lets only one closeDead run at a time
-	keepsIdle atomic.Bool   // db has had an idle connection, so it does not wrap another pool; see borrows
+	pinging   chan struct{} // a semaphore of size 1, so that only one closeDead at a time pings the idle connections
+	keepsIdle atomic.Bool   // db has had an idle connection, which shows that it is not a wrapper around another pool such as pgxpool; see borrows
 }
 
 func newPool(db *sql.DB, d Dialect) *pool {
@@ -47,7 +47,9 @@ func (p *pool) use(ctx context.Context, e effect, do request) error {
 	if stats.Idle > 0 {
 		p.keepsIdle.Store(true)
 	}
-	stale := stats.OpenConnections // allow one retry per open connection, because each may still lead to a former primary
+	// After a failover, every open connection may be dead or still lead to the former primary, so
+	// allow one retry for each.
+	stale := stats.OpenConnections
 	if borrows(stats) {
 		stale += 2 * maxConnections
 	}
@@ -60,15 +62,18 @@ func (p *pool) use(ctx context.Context, e effect, do request) error {
 			if sent && e != reads {
 				return err
 			}
-			// Treat the retry as a write, which is interrupted in fewer cases than a read. The read may
-			// only be waiting for a database lock, and would otherwise be interrupted again and again.
+			// The pool interrupted the request because its connection seemed dead (see silent.go).
+			// But a read may only have been waiting for a database lock, and each retry would then
+			// be interrupted too. Retry it under the rules for a write, which is interrupted in
+			// fewer cases.
 			now = max(e, writes)
 		case readOnly(err) || errors.Is(err, sqldriver.ErrBadConn):
 			if stale--; stale < 0 {
 				return err
 			}
 		case sent && connectionClosed(err):
-			// The other idle connections may be closed too. Retry only reads: a write may have been applied.
+			// The server has closed this connection, and may have closed the other idle ones too.
+			// Retry only a read, because a write may already have been applied.
 			if stale--; stale < 0 || e != reads {
 				p.dropClosed(ctx)
 				return retry.Mark(err, retry.ErrDisconnected)
@@ -160,7 +165,9 @@ func (p *pool) send(ctx context.Context, conn *sql.Conn, do request) (err error)
 	}
 	if err != nil && readOnly(err) {
 		if p.d == PostgreSQL && (!errors.Is(err, errReadOnly) || borrows(p.db.Stats())) {
-			// Terminate the session, or pgxpool or PgBouncer would keep it open on the former primary.
+			// The server is read-only, probably after a failover. Terminate the session on the
+			// server: if we only discarded conn, a pooler such as pgxpool or PgBouncer would keep
+			// its own connection to that server open.
 			_, _ = conn.ExecContext(ctx, `SELECT pg_terminate_backend(pg_backend_pid())`)
 		}
 		discard(conn)

@@ -15,7 +15,7 @@ import (
 type own struct {
 	path    string
 	data    data        // the node's content as last written
-	version int32       // of the node
+	version int32       // the node's ZooKeeper version
 	stat    *zk.Stat    // the Stat of that version; nil if it has to be read
 	reading *sync.Mutex // held while reading stat, so that concurrent readers share one request
 	written time.Time   // when the response to the last write arrived
@@ -51,10 +51,14 @@ func (b *backend) keep(path string, before *own, d data, st *zk.Stat) bool {
 		return false
 	}
 	if st != nil && st.Version < o.version {
-		return true // a newer write has already restarted the TTL, and may have shortened it or downgraded the claim
+		// This response is out of date. A newer write has already restarted the timer, and may have
+		// shortened the TTL or downgraded the claim, so don't overwrite its state.
+		return true
 	}
 	if st == nil {
-		d = o.data // d may be stale: a duplicate request may have been granted since the caller read it
+		// Nothing was written, so keep the cached data. The caller's copy may be stale: a duplicate
+		// request may have been granted since the caller read it.
+		d = o.data
 	}
 	o.data = d
 	if d.Token != 0 {
@@ -75,8 +79,9 @@ func (b *backend) keep(path string, before *own, d data, st *zk.Stat) bool {
 	return true
 }
 
-// asks restarts the TTL of a waiter for which an Acquire is in progress, so that it does not
-// expire between two requests. It returns false if the waiter has already expired.
+// asks restarts the local expiry timer of the waiter at path, without a write. Acquire calls it, so
+// that the waiter does not expire between two of its requests to ZooKeeper. It returns false if the
+// waiter has already expired.
 func (b *backend) asks(path string) bool {
 	o := b.kept(path)
 	return o == nil && !b.over(path) || o != nil && b.keep(path, o, o.data, nil)
@@ -110,8 +115,8 @@ func (b *backend) kept(path string) *own {
 }
 
 // remind fills in e from the local cache if this session owns the claim, and reports whether it
-// did. No other client grants such a claim or changes its weight, so goroutines that want the
-// same key need not read each other's nodes.
+// did. The cache is reliable, because no other client grants such a claim or changes its weight.
+// Goroutines that wait for the same key therefore need not read each other's nodes from ZooKeeper.
 func (b *backend) remind(e *entry) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -249,7 +254,9 @@ func (b *backend) forget(path string) {
 		b.trails.endWait(o.data.ID)
 	}
 	at := strings.LastIndexByte(path, '/')
-	if c := b.trails.crowds[path[:at]]; c != nil && !b.closed { // after Close the node may still exist; see expire
+	// Remove the node from the cached list of the key's nodes, which this session's waiters share.
+	// Skip that after Close, when the node may still exist because expire gave up on deleting it.
+	if c := b.trails.crowds[path[:at]]; c != nil && !b.closed {
 		c.listing.Load().drop(path[at+1:])
 	}
 	last := b.done()

@@ -35,9 +35,10 @@ func (b *backend) confirm(l *line, e *entry, c driver.Claim) (driver.Grant, erro
 	// Tokens then restart from the zxid, ZooKeeper's transaction counter. A token that may be above
 	// this transaction's zxid must therefore also be saved in the key's [record], a persistent node.
 	//
-	// outruns is computed without l.record, which may be older than our read of the container node.
-	// It is still safe to update l.record below: if it is stale, its version check fails the
-	// transaction.
+	// outruns says whether that is the case. It deliberately ignores l.record, which may have been
+	// read before the container node, and be out of date. Writing the record below is still safe:
+	// the write is conditional on the version in l.record, so it fails the transaction if the
+	// record has changed.
 	outruns := last > uint64(max(e.stat.Czxid, l.stat.Mzxid))+1
 	if outruns {
 		r := l.record
@@ -53,7 +54,9 @@ func (b *backend) confirm(l *line, e *entry, c driver.Claim) (driver.Grant, erro
 	}
 	switch {
 	case errors.Is(err, zk.ErrNoAuth) && d.More > 0:
-		c.Block = 1 // the record nodes belong to another ZooKeeper user, so retry with a single token, which needs no record
+		// Reserving a block of several tokens needs a write to the key's record, but the record
+		// nodes belong to another ZooKeeper user. Retry with a single token, which needs no record.
+		c.Block = 1
 		return b.confirm(l, e, c)
 	case err != nil:
 		return driver.Grant{}, err
@@ -136,7 +139,9 @@ func (b *backend) move(l *line, e *entry, d data) (driver.Grant, error) {
 	if err != nil {
 		return driver.Grant{}, err
 	}
-	b.countNodes(d.ID, 2) // the other process may have left a duplicate node
+	// Assume that the claim has two nodes, so that its release searches for duplicates. The other
+	// process may have left one.
+	b.countNodes(d.ID, 2)
 	res, err := b.conn.Multi(
 		&zk.SetDataRequest{Path: l.dir, Data: encode(l.meta), Version: l.stat.Version},
 		deletion(e),

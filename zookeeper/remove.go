@@ -45,7 +45,9 @@ func (b *backend) Release(ctx context.Context, c driver.Claim) error {
 		switch err := b.release(c); {
 		case raced(err):
 		case b.buried(c.ID) == released:
-			return retry.Unknown(b.explain(err)) // the claim is released; any error is from the search for a duplicate node
+			// The claim's node has been deleted, so any error comes from the later search for a
+			// duplicate node. It must not say that nothing was done.
+			return retry.Unknown(b.explain(err))
 		default:
 			return b.explain(err)
 		}
@@ -97,7 +99,8 @@ func (b *backend) release(c driver.Claim) error {
 		if e.Token != 0 {
 			b.bury(c.ID, released)
 		}
-		return errAgain // search again: a duplicated Create leaves two nodes
+		// Search again, because the claim has a second node if its Create was executed twice.
+		return errAgain
 	}
 	d := e.data
 	d.Kept, d.TTL = true, min(c.Keep, longest)
@@ -114,8 +117,8 @@ func (b *backend) lostTo(c driver.Claim) error {
 	return l.lost(c.ID)
 }
 
-// takeBack deletes the node that the fast path, [attempt.arrive], has created, unless another
-// attempt has written to it since.
+// takeBack deletes the node that this attempt created without reading the queue first (see
+// [attempt.arrive]). The deletion fails if another attempt has written to the node since.
 func (a *attempt) takeBack() error {
 	path := a.blind
 	a.blind = ""
@@ -125,7 +128,9 @@ func (a *attempt) takeBack() error {
 		a.joined = false
 	}
 	if err == nil {
-		a.countNodes(a.c.ID, -1) // with an exact node count, releasing the claim need not search the queue for duplicates
+		// Keep the count of the claim's nodes exact. If it is 1 at the release, there is no need to
+		// search the queue for duplicates.
+		a.countNodes(a.c.ID, -1)
 	}
 	return err
 }
@@ -145,7 +150,9 @@ func (b *backend) removeRepeats(l *line, e *entry) (some bool, err error) {
 		switch err := b.remove(l.dir+"/"+name, 0); {
 		case err == nil:
 			some = true
-		case !raced(err): // ignore a version conflict: that node is in use, and expires by its TTL
+		case !raced(err):
+			// Ignore a version conflict. It means that somebody has written to that node, so it is
+			// in use, and will expire by its TTL.
 			return some, err
 		}
 	}
@@ -185,9 +192,10 @@ func (b *backend) due(key string, e *entry) (time.Time, bool) {
 	return s.since.Add(e.TTL + e.TTL/50), true
 }
 
-// expire deletes the node at path, and retries until it succeeds. It can't assume after some
-// timeout that the node is gone, because a session survives any outage of the whole ensemble.
-// Only a closed backend gives up, and it then closes its session.
+// expire deletes the node at path, and retries until it succeeds. It can't give up after a timeout
+// and assume that the node is gone: while the whole ensemble is down, sessions don't expire, so
+// their ephemeral nodes survive any outage. Only a closed backend gives up, because it then closes
+// its session, which deletes the node.
 func (b *backend) expire(path string) {
 	began := time.Now()
 	for b.removeOver(path) != nil {
@@ -204,8 +212,9 @@ func (b *backend) expire(path string) {
 	}
 }
 
-// removeOver deletes a node that this process has marked as expired. It needs no version check,
-// because [backend.keep] rejects any later write, which is then never reported as a grant.
+// removeOver deletes the node of a claim that this process has marked as expired. It needs no
+// version check. A concurrent write to the node may succeed, but [backend.keep] sees the mark and
+// returns false, so that write is never reported as a grant or a renewal.
 func (b *backend) removeOver(path string) error { return b.remove(path, -1) }
 
 // removeWaiter deletes the node of a claim that leaves the queue, unless it was granted since it was read.

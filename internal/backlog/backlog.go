@@ -26,7 +26,8 @@ const (
 	shown = 16  // how many of its waiters a backend writes into a long queue
 )
 
-// A Note tells the readers of a record about the hidden waiters of one backend.
+// A Note is stored in a key's record. It tells other clients how many hidden waiters one backend
+// has.
 type Note struct {
 	After string        `json:"after"` // the ID of the backend's last shown waiter; the note is valid only while that claim is waiting
 	Count int           `json:"count"`
@@ -47,15 +48,15 @@ func Inspect(l *driver.Line, notes []Note, limit int, now driver.Instant) driver
 // Waiters tracks one backend's shown and hidden waiters for one key. The zero value is ready for use.
 type Waiters struct {
 	mu     sync.Mutex
-	shown  []string                 // guarded by mu
-	hidden []*waiter                // sorted by Since, which is unique; guarded by mu
+	shown  []string                 // the claim IDs of this backend's waiters in the stored queue; guarded by mu
+	hidden []*waiter                // sorted by arrival time (Since), which is unique; guarded by mu
 	byID   map[string]*waiter       // the hidden waiters, by claim ID; guarded by mu
 	turns  map[string]chan struct{} // the channels that Turn has returned, by claim ID; guarded by mu
 }
 
 type waiter struct {
-	driver.Entry               // accessed only by the Edit in progress
-	left         chan struct{} // closed when it is not hidden any more
+	driver.Entry               // the waiter's queue entry; mu does not guard it, because only the one Edit in progress accesses it
+	left         chan struct{} // closed when the waiter is moved into the stored queue, or removed
 }
 
 // Empty reports whether ws can be discarded without any waiter losing its place in the queue.

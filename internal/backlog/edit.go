@@ -143,7 +143,9 @@ func (e *Edit) show() {
 	for len(e.Shown) < shown && len(e.hidden) > 0 {
 		w := e.hidden[0]
 		e.hidden, e.left = e.hidden[1:], append(e.left, w)
-		if find(e.line, w.Claim.ID) == nil { // otherwise a write whose response was lost has already stored it
+		// The waiter may be in the stored queue already, if an earlier write succeeded but its
+		// response was lost.
+		if find(e.line, w.Claim.ID) == nil {
 			at, _ := e.slot(w.Since)
 			e.line.Entries = slices.Insert(e.line.Entries, at, w.Entry)
 		}
@@ -154,7 +156,9 @@ func (e *Edit) show() {
 	e.Notes = slices.DeleteFunc(e.Notes, func(n Note) bool { return slices.Contains(e.Shown, n.After) })
 	if n := len(e.hidden); n > 0 {
 		e.Notes = append(e.Notes, Note{After: e.Shown[len(e.Shown)-1], Count: n, Last: e.hidden[n-1].Since})
-		slices.SortFunc(e.Notes, func(a, b Note) int { return cmp.Compare(a.After, b.After) }) // a fixed order, so unchanged notes cause no write
+		// Keep the notes in a fixed order. Otherwise the same notes could look like a change, and
+		// cause a needless write.
+		slices.SortFunc(e.Notes, func(a, b Note) int { return cmp.Compare(a.After, b.After) })
 	}
 }
 

@@ -47,7 +47,7 @@ type Events struct {
 	seq    int           // guarded by mu
 	lines  chan []byte   // guarded by mu: nil when closed
 	ended  chan struct{} // closed when all has been written
-	failed error         // written before ended is closed
+	failed error         // the first write error; read it only after ended is closed
 }
 
 // eventsKept is how many lines are buffered for a slow reader. The buffer needs a limit because a
@@ -80,8 +80,9 @@ func (e *Events) tell(v event) {
 		v.Lock = e.lock
 	}
 	b, _ := json.Marshal(v) // strings and numbers: it can't fail
+	// Drop the event if the buffer is full, or if Close has set lines to nil.
 	select {
-	case e.lines <- append(plain.JSON(b), '\n'): // never ready after Close has set lines to nil
+	case e.lines <- append(plain.JSON(b), '\n'):
 	default:
 		e.seq--
 	}

@@ -12,7 +12,7 @@ import (
 
 // Locks are the locks of one command. If one of them is lost, all are lost.
 type Locks struct {
-	pawl.MultiLease // events about the whole run carry the token of the first lease
+	pawl.MultiLease // one lease for each lock; an event about the whole run, such as "started", has the first lease's token
 	Store           driver.Backend
 	StoreName       string // the store's name for messages, without its password
 	TTL             time.Duration

@@ -35,7 +35,9 @@ func (j *Job) suspend(typed bool) {
 	j.Note("suspended; %s until %s (%s)", yours(len(lease.MultiLease)), lease.Deadline().Format("15:04:05"), plain.Duration(left))
 	j.Events.tell(event{Event: "suspended", Fence: lease.first().Token().Number, EndsIn: view.Milliseconds(max(0, left))})
 	select {
-	case <-j.suspends: // discard a pending signal from the same Ctrl-Z
+	case <-j.suspends:
+		// If another suspend signal from the same Ctrl-Z is pending, discard it. It would suspend
+		// the job again after it is resumed.
 	default:
 	}
 	j.alone = nil

@@ -13,7 +13,7 @@ type Timing struct {
 	KillAfter  time.Duration // Job.KillSignal, usually SIGTERM, is sent this long before the lease expires
 	Margin     time.Duration // SIGKILL is sent this long before the lease expires
 	RenewEvery time.Duration
-	Usual      time.Duration // the value of [pawl.Lease.Margin] when the store responds quickly
+	Usual      time.Duration // the lease's safety margin, [pawl.Lease.Margin], when the store responds quickly; a slow store increases that margin
 }
 
 // Fit computes the Timing for a TTL. killAfter is the value of --kill-after, and chosen says
