@@ -36,7 +36,7 @@ func (m Mark) Raise(resource string, t pawl.Token) (Mark, error) {
 	switch {
 	case t.Number < m.Exclusive:
 		return m, &StaleError{Resource: resource, Token: t, Highest: pawl.Token{Key: m.Key, Number: m.Exclusive}}
-	case t.Shared: // whatever other shares have written
+	case t.Shared: // shared holders don't fence each other, so t is not compared with m.Shared
 		m.Shared = max(m.Shared, t.Number)
 	case t.Number < m.Shared:
 		return m, &StaleError{Resource: resource, Token: t, Highest: pawl.Token{Key: m.Key, Shared: true, Number: m.Shared}}
@@ -63,7 +63,8 @@ func Enter(ctx context.Context, g Guard, resource string, token pawl.Token) (con
 	return context.WithValue(ctx, in, true), nil
 }
 
-// inside is the key of contexts inside a write to resource by guard.
+// inside is a context key. It marks the context of a write to resource through guard, so that Enter
+// can detect a nested Do.
 type inside struct {
 	guard    Guard
 	resource string

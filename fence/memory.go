@@ -21,10 +21,10 @@ type Memory struct {
 	resources map[string]*guarded // guarded by mu
 }
 
-// guarded is one resource.
+// guarded is the state of one resource in a Memory.
 type guarded struct {
-	users int           // that write or wait to; guarded by Memory.mu
-	turn  chan struct{} // holds one value while a write is under way
+	users int           // the number of Do calls that are writing or waiting to write; guarded by Memory.mu
+	turn  chan struct{} // a semaphore of 1, held during a write
 	mark  Mark          // guarded by turn
 }
 
@@ -42,7 +42,7 @@ func (m *Memory) Do(ctx context.Context, resource string, token pawl.Token, writ
 		return context.Cause(ctx)
 	}
 	defer func() { <-r.turn }() // also if write panics
-	if ctx.Err() != nil {       // the lease, maybe, while we waited
+	if ctx.Err() != nil {       // the lease may have been lost while we waited for another write
 		return context.Cause(ctx)
 	}
 	before := r.mark
@@ -58,7 +58,8 @@ func (m *Memory) Do(ctx context.Context, resource string, token pawl.Token, writ
 	return err
 }
 
-// enter returns the resource name, and keeps it there until leave is called.
+// enter returns the state of the named resource, and creates it if necessary. The state stays in
+// m.resources at least until the caller calls leave.
 func (m *Memory) enter(name string) *guarded {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -74,7 +75,8 @@ func (m *Memory) enter(name string) *guarded {
 	return r
 }
 
-// leave forgets the resource if it has seen no token and nobody else is there.
+// leave undoes enter. It deletes the resource's state if no token is recorded, and no other call is
+// using it.
 func (m *Memory) leave(name string, r *guarded) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -25,7 +25,7 @@ func (h Host) String() string {
 	return net.JoinHostPort(strings.ReplaceAll(h.Name, "%", "%25"), strconv.Itoa(h.Port))
 }
 
-// parseHosts takes apart a list of hosts with commas.
+// parseHosts parses a comma-separated list of hosts.
 func (u *URL) parseHosts(s string) error {
 	list := strings.Split(s, ",")
 	if strings.Contains(s, ";") && u.Kind().Several && u.parseHosts(strings.ReplaceAll(s, ";", ",")) == nil {

@@ -12,18 +12,19 @@ import (
 	"github.com/pawlock/pawl/internal/percent"
 )
 
-// A list of hosts ends at the first slash or question mark. In etcd://a/app,b/app the host b
-// would become a part of the prefix, and a client with etcd://b/app,a/app would get another
-// prefix. Both would hold the same lock. This file refuses such a URL, and leaves alone a
-// name that merely has a comma.
+// This file rejects a URL with "late hosts": hosts that are listed after its path or parameters.
+// The list of hosts ends at the first slash or question mark. In etcd://a/app,b/app the host b
+// would therefore become part of the key prefix, and a client with etcd://b/app,a/app would get a
+// different prefix. Both could then hold the same lock. A name that merely contains a comma is
+// still accepted.
 
 var errLateHosts = errors.New("it has hosts after its path or its parameters")
 
-// separators stand between the hosts of a list, as people write it.
+// separators are the characters that people put between the hosts of a list.
 const separators = ",; \t"
 
-// refuseLateHosts returns an error with the right spelling if the path or a parameter goes on
-// with more hosts. All texts are as they were written.
+// refuseLateHosts returns an error if the path or a parameter is followed by more hosts. The error
+// shows the corrected URL. The arguments are the URL's parts as the user wrote them, not decoded.
 func (u *URL) refuseLateHosts(hosts, path, query string) error {
 	own, later := u.lateHosts(path, "")
 	for item := range strings.SplitSeq(query, "&") {
@@ -37,7 +38,7 @@ func (u *URL) refuseLateHosts(hosts, path, query string) error {
 	}
 	hosts += "," + strings.Join(later, ",")
 	if !u.Kind().Several {
-		return u.parseHosts(hosts) // it names the schemes that take a list
+		return u.parseHosts(hosts) // fails, with an error that names the schemes that do accept several hosts
 	}
 	right := u.Scheme + "://" + percent.Encode(strings.ReplaceAll(hosts, " ", ""), "")
 	if why := u.wrongPath(own, later); why != nil {
@@ -51,7 +52,8 @@ func (u *URL) refuseLateHosts(hosts, path, query string) error {
 	return fmt.Errorf("%w: write %s; if a comma or semicolon is part of a name, write it as %%2C or %%3B", errLateHosts, right)
 }
 
-// wrongPath returns why the store refuses path, if it takes u with the later hosts and no path.
+// wrongPath checks whether the corrected URL that an error suggests can keep path. It returns the
+// store's error if the store accepts u with the hosts in later added, but only without that path.
 func (u *URL) wrongPath(path string, later []string) error {
 	if path == "" || u.opener.Clean == nil {
 		return nil
@@ -75,10 +77,11 @@ func (u *URL) isName(parameter string) bool {
 	return p.Name != "" && p.Read == nil && !p.Secret
 }
 
-// lateHosts splits text into its own part and the hosts after it. It returns no hosts unless
-// one of them is certainly a host. If text is the value of a parameter, path is the URL's path.
+// lateHosts splits text, which is a path or a parameter's value, into the value itself (own) and
+// any hosts that follow it. It returns no hosts unless one of them is certainly a host. If text is
+// the value of a parameter, path is the URL's path.
 func (u *URL) lateHosts(text, path string) (own string, hosts []string) {
-	const most = 16 // separators that own may have. Each costs a pass over the text
+	const most = 16 // how many separators are tried as the end of own; each try costs a pass over the text
 	for end, tries := 0, 0; tries < most; end, tries = end+1, tries+1 {
 		i := strings.IndexAny(text[end:], separators)
 		if i < 0 {
@@ -88,16 +91,17 @@ func (u *URL) lateHosts(text, path string) (own string, hosts []string) {
 		later, certain := u.readHosts(text[end:], strings.Trim(cmp.Or(path, text[:end]), "/"))
 		repeats := strings.Contains(text[end:], "/"+text[:end])
 		if later != nil && (certain || end == 0 && text[0] == ',') && (hosts == nil || repeats) {
-			own, hosts = text[:end], later // of a/x,y,b/x,y the path is x,y and not x
+			own, hosts = text[:end], later // a later split wins if the path is repeated after it: in a/x,y,b/x,y the path is "x,y", not "x"
 		}
 	}
 	return own, hosts
 }
 
-// readHosts returns the hosts in list, or nil if list has anything else. A host is certain if it
-// has a scheme, repeats path, has parameters, or looks like one of u.Hosts.
+// readHosts returns the hosts in list, or nil if list contains anything else. The result certain is
+// true if at least one is surely a host: it has a scheme, is followed by path or by parameters, or
+// looks like one of u.Hosts.
 func (u *URL) readHosts(list, path string) (hosts []string, certain bool) {
-	const repeated = "\x00" // stands for path, which may have separators. No URL has a NUL
+	const repeated = "\x00" // a placeholder for path, which may itself contain separators. No URL contains a NUL
 	bare := regexp.MustCompile(`([`+separators+`])[\w+-]+://`).ReplaceAllString(list, "$1")
 	certain = bare != list
 	if path != "" {
@@ -116,8 +120,8 @@ func (u *URL) readHosts(list, path string) (hosts []string, certain bool) {
 	return hosts, certain
 }
 
-// looksLikeHost reports whether h is an address, or a sibling of one of u.Hosts: etcd2 of
-// etcd1, or b.example.com of a.example.com.
+// looksLikeHost reports whether h is an address, or resembles one of u.Hosts, as etcd2 resembles
+// etcd1, and b.example.com resembles a.example.com.
 func (u *URL) looksLikeHost(h Host) bool {
 	if h.Port >= 1024 || h.Name == "localhost" || net.ParseIP(h.Name) != nil {
 		return true
@@ -135,7 +139,8 @@ func (u *URL) looksLikeHost(h Host) bool {
 	})
 }
 
-// escapeLateHosts escapes the separators of a name that Parse would take for a list of hosts.
+// escapeLateHosts percent-encodes the separators in text, a path or a parameter's value, if Parse
+// would otherwise mistake it for a list of hosts.
 func (u *URL) escapeLateHosts(text, path string) string {
 	if _, later := u.lateHosts(text, path); later == nil || len(u.Hosts) == 0 {
 		return text
@@ -143,7 +148,8 @@ func (u *URL) escapeLateHosts(text, path string) string {
 	return percent.Encode(text, separators)
 }
 
-// oneList returns the spelling of urls as one URL, or "" if they differ in more than their hosts.
+// oneList returns a single URL that lists the hosts of all urls, or "" if they differ in more than
+// their hosts.
 func oneList(urls []*URL) string {
 	all := *urls[0]
 	all.Hosts = nil

@@ -110,7 +110,8 @@ func (o *Opener) scheme(name string) (Scheme, bool) {
 	return Scheme{}, false
 }
 
-// parameter returns the parameter with that name, and its place. Unknown ones come last.
+// parameter returns the named parameter and its index in o.Parameters. For an unknown name the
+// index is len(o.Parameters), so that it sorts last.
 func (o *Opener) parameter(name string) (Parameter, int) {
 	for i, p := range o.Parameters {
 		if p.Name == name {

@@ -50,7 +50,7 @@ func Parse(url string, openers ...Opener) (*URL, error) {
 		rest, ok = strings.CutPrefix(rest, "//")
 		if !ok && !(kind.Local && strings.HasPrefix(rest, "/")) {
 			known = true
-			continue // it may be the name of a user, in a form of another opener
+			continue // what looks like a scheme may be a user name, in a connection string that another opener accepts
 		}
 		u := &URL{Scheme: name, opener: o}
 		if err := u.parse(rest, written); err != nil {
@@ -76,7 +76,8 @@ func Join(urls []*URL) (*URL, error) {
 	return urls[0].opener.Join(urls)
 }
 
-// parse takes apart what follows the slashes. The scheme is as it was written.
+// parse parses rest, the part of the URL after "://". The argument scheme is the scheme as the user
+// wrote it.
 func (u *URL) parse(rest, scheme string) (err error) {
 	kind := u.Kind()
 	switch {
@@ -133,10 +134,10 @@ func (u *URL) parseNamed(rest string) error {
 func (u *URL) parseSocket(rest string) error {
 	slash := strings.IndexByte(rest, '/')
 	if slash < 0 || u.cutUser(rest[:slash]) != "" {
-		return errPath // either a host, which a socket has not, or a password cut by its /
+		return errPath // the URL has a host, which a socket can't have, or a password with an unescaped /
 	}
 	if slash > 0 && strings.ContainsRune(rest[slash:], '@') {
-		return errLateAt // the @ before the path may be one of the password's
+		return errLateAt // the password may contain an unescaped @ and /, so it is unclear where it ends
 	}
 	path, query, _ := strings.Cut(rest[slash:], "?")
 	u.Path = percent.Decode(path)
@@ -156,12 +157,12 @@ func (u *URL) parseServers(rest, scheme string) error {
 	authority, path, _ := strings.Cut(rest, "/")
 	if strings.ContainsRune(path, '@') {
 		once := strings.NewReplacer(","+user, ","+scheme+"://", ","+scheme+"://"+user, ","+scheme+"://").Replace(path)
-		if user != "" && !strings.ContainsRune(once, '@') { // each host may repeat the user and the path
+		if user != "" && !strings.ContainsRune(once, '@') { // the only @ signs in the path come from further hosts that repeat the user, so report those hosts instead
 			if err := u.parseServers(authority+"/"+once, scheme); errors.Is(err, errLateHosts) {
 				return err
 			}
 		}
-		return errLateAt // a raw / in a password: what looks like the host is a part of it
+		return errLateAt // the password probably has an unescaped /, so what looks like the host is a part of it
 	}
 	if _, query, _ := strings.Cut(user, "?"); strings.Contains(query, "password=") {
 		return errors.New("it has an @ in a parameter: write it as %40")
@@ -189,7 +190,7 @@ func (u *URL) parseServers(rest, scheme string) error {
 	return u.parseQuery(query)
 }
 
-// cutUser takes the user information off authority and returns the rest.
+// cutUser stores the user and password from authority in u, and returns the rest of authority.
 func (u *URL) cutUser(authority string) string {
 	at := strings.LastIndexByte(authority, '@')
 	if at < 0 {
@@ -200,15 +201,15 @@ func (u *URL) cutUser(authority string) string {
 	return authority[at+1:]
 }
 
-// parseQuery takes the parameters apart. Each has one value.
+// parseQuery parses the query parameters. A parameter may not have two different values.
 func (u *URL) parseQuery(query string) error {
 	seen := make(map[string]string)
-	secret := false // the text after a password may be the rest of it, after a raw &
+	secret := false // true after a secret parameter. What follows may be the rest of a password with an unescaped &, so errors must not quote it
 	for item := range strings.SplitSeq(query, "&") {
 		if item == "" {
 			continue
 		}
-		name, value, ok := strings.Cut(strings.TrimPrefix(item, "amp;"), "=") // as XML has it
+		name, value, ok := strings.Cut(strings.TrimPrefix(item, "amp;"), "=") // a URL that was copied from XML has &amp; for &
 		name, value = percent.Decode(name), percent.Decode(value)
 		p, _ := u.opener.parameter(name)
 		if !p.Secret && hasPassword(name+"="+value) {
@@ -258,6 +259,7 @@ func (u *URL) parseParameter(name, value string) error {
 	if len(names) == 0 {
 		return fmt.Errorf("is not supported by %s://: remove it, or see pawl help stores", u.Scheme)
 	}
-	// Without a misspelt parameter, the URL may name another store.
+	// List the valid names, and don't advise removing the parameter. If it is only misspelt, the URL
+	// without it could refer to a different store.
 	return fmt.Errorf("is not supported by %s://: pawl help stores explains %s", u.Scheme, strings.Join(names, ", "))
 }

@@ -10,8 +10,8 @@ import (
 	"unicode"
 )
 
-// These match what people paste with a URL, or in its place. They are compiled where they
-// are used, so that no program pays for them at its start.
+// These regular expressions match text that people paste along with a URL, or instead of one. They
+// are compiled only when they are used, so that they don't slow down every program's startup.
 const (
 	assignment = `^(?:export +)?[A-Z_]*UR[LI][A-Z_]* *= *(["']?[\w+:-]+://)`
 	comment    = `\s#\s`
@@ -22,7 +22,8 @@ const (
 	stray      = `(?i)[;,&?\s]\w*(password|passwd|pwd)\s*=`
 )
 
-// trim drops what an editor or a file of variables leaves around a URL.
+// trim removes the whitespace, invisible characters and quotes that an editor or an environment
+// file leaves around a URL.
 func trim(s string) string {
 	blank := func(r rune) bool { return unicode.IsSpace(r) || unicode.Is(unicode.Cf, r) }
 	s = strings.TrimFunc(s, blank)
@@ -34,13 +35,15 @@ func trim(s string) string {
 	return s
 }
 
-// hasPassword reports whether a path or a value goes on with a password, after the separator
-// of another client: /db;user=app;password=secret. Messages would show that.
+// hasPassword reports whether a path or a parameter's value contains a password in another client's
+// syntax, as in /db;user=app;password=secret. Error messages show paths and values, so they would
+// reveal it.
 func hasPassword(s string) bool {
 	return strings.Contains(s, "=") && regexp.MustCompile(stray).MatchString(s)
 }
 
-// notAURL says what to type for a text that no opener takes. It may begin with a known scheme.
+// notAURL returns an error with advice for text that no opener accepts. The argument known is true
+// if the text begins with a known scheme, but lacks the slashes after it.
 func notAURL(text string, known bool, openers []Opener) error {
 	if err := windowsPath(text, openers); err != nil {
 		return err
@@ -70,7 +73,8 @@ func notAURL(text string, known bool, openers []Opener) error {
 	return fmt.Errorf("its scheme is not one of %s%s", schemes, suggest(text, openers))
 }
 
-// schemeExample shows where a scheme goes, with the first store that listens on a port.
+// schemeExample returns an example URL for an error message. It uses the first scheme that has a
+// default port.
 func schemeExample(openers []Opener) string {
 	for _, o := range openers {
 		for _, s := range o.Schemes {
@@ -82,7 +86,8 @@ func schemeExample(openers []Opener) string {
 	return ""
 }
 
-// suggest returns advice for an address with the usual port of a store, or for a path.
+// suggest returns advice on what to write if text is a file path, or an address with the default
+// port of a known store.
 func suggest(text string, openers []Opener) string {
 	number := regexp.MustCompile(port).FindStringSubmatch(text[strings.LastIndexByte(text, '@')+1:])
 	for _, o := range openers {
@@ -109,7 +114,8 @@ func suggest(text string, openers []Opener) string {
 	return unexpanded(text)
 }
 
-// unexpanded returns advice for a text with ${NAME} or its like.
+// unexpanded returns advice if text contains an unexpanded variable or a placeholder, such as
+// ${NAME}.
 func unexpanded(text string) string {
 	if !regexp.MustCompile(variable).MatchString(text) {
 		return ""

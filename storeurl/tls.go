@@ -38,15 +38,16 @@ func (o TLS) Config() (*tls.Config, error) {
 			return nil, err
 		}
 		c.Certificates = []tls.Certificate{pair}
-		if isRegular(o.Cert) && isRegular(o.Key) { // a pipe is read once
+		if isRegular(o.Cert) && isRegular(o.Key) { // a pipe can be read only once, so it is not reloaded
 			c.GetClientCertificate = o.reload(pair)
 		}
 	}
 	return c, nil
 }
 
-// reload returns a GetClientCertificate that reads the files for each handshake. If that
-// fails, the last certificate counts: its two files may just be being replaced.
+// reload returns a GetClientCertificate function that reads the certificate and key files for each
+// handshake. If that fails, it uses the last good certificate, because the two files may be in the
+// middle of being replaced.
 func (o TLS) reload(first tls.Certificate) func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 	var last atomic.Pointer[tls.Certificate]
 	last.Store(&first)
@@ -57,7 +58,7 @@ func (o TLS) reload(first tls.Certificate) func(*tls.CertificateRequestInfo) (*t
 		if c := last.Load(); request.SupportsCertificate(c) == nil {
 			return c, nil
 		}
-		return new(tls.Certificate), nil // as crypto/tls does if none fits
+		return new(tls.Certificate), nil // send no certificate, as crypto/tls does if the server supports none of ours
 	}
 }
 

@@ -33,7 +33,7 @@ type Storage struct {
 	held   sync.Map // name of a lock → *entry
 }
 
-// certmagic asks for these by a type assertion.
+// certmagic detects these optional interfaces with a type assertion.
 var (
 	_ certmagic.TryLocker        = (*Storage)(nil)
 	_ certmagic.LockLeaseRenewer = (*Storage)(nil)
@@ -45,9 +45,9 @@ func New(s certmagic.Storage, client *pawl.Client) *Storage {
 	return &Storage{Storage: s, client: client}
 }
 
-// An entry lasts from Lock to Unlock, even if the lock is lost in between. certmagic unlocks
-// by name. So until then no other goroutine here gets a lock of this name: the Unlock of
-// the first would release it.
+// An entry reserves a lock name within this process from Lock to Unlock, even if the lease is lost
+// in between. certmagic unlocks by name only. If a second goroutine could acquire the name after
+// such a loss, the first goroutine's Unlock would release the second one's lock.
 type entry struct {
 	lease atomic.Pointer[pawl.Lease]
 	over  chan struct{} // closed by Unlock
@@ -84,7 +84,8 @@ func (s *Storage) TryLock(ctx context.Context, name string) (bool, error) {
 	return err == nil, err
 }
 
-// begin notes that h has lease, or that it could not be acquired.
+// begin records the result of an acquire in h. After an error it removes the entry, and wakes the
+// goroutines that wait for the same name.
 func (s *Storage) begin(name string, h *entry, lease *pawl.Lease, err error) error {
 	if err != nil {
 		s.held.Delete(name)

@@ -72,7 +72,7 @@ func NewLocker(client *pawl.Client, minHold time.Duration) *Locker {
 // A run is one run of a job on this machine.
 type run struct {
 	locker *Locker
-	job    context.Context // gocron gives the same one to all runs of a job
+	job    context.Context // identifies the job: gocron passes the same context to all runs of a job
 	lease  *pawl.Lease
 }
 
@@ -83,8 +83,9 @@ type run struct {
 // [gocron.AfterLockError]. [pawl.ErrHeld] is normal: another machine runs the job. Any other
 // error comes from the store, and then perhaps no machine runs it.
 func (l *Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
-	// A run that has lost its lock may still be at work here. Beside another run with the
-	// same context, it could take the lease of that one for its own.
+	// Reject this run if the job's previous run is still in progress on this machine, even if that
+	// run has lost its lock. Both runs have the same context, by which Locker.Context finds the
+	// lease, so the old run could otherwise get the new run's lease.
 	r := &run{locker: l, job: ctx}
 	if _, busy := l.runs.LoadOrStore(ctx, r); busy {
 		return nil, fmt.Errorf("%w: the previous run of %s is still in progress on this machine", pawl.ErrHeld, job)
@@ -126,7 +127,7 @@ func (l *Locker) Context(ctx context.Context) context.Context {
 // With an Elector, all machines skip a job that is due before the election is won. In addition,
 // each call of [Elector.Context] retains some memory until the leadership ends.
 type Elector struct {
-	lease atomic.Pointer[pawl.Lease] // the last one
+	lease atomic.Pointer[pawl.Lease] // the lease of the latest leadership, which may have ended; nil before the first
 }
 
 // Lead is the callback to pass to [pawl.Election.Run]. It marks this machine as the leader, and

@@ -25,8 +25,8 @@ import (
 // A Locker locks uploads. It implements [handler.Locker].
 type Locker struct{ client *pawl.Client }
 
-// askEvery is how long a request waits before it asks again. Another request may have got
-// the lock meanwhile, and nobody has asked that one yet.
+// askEvery is how long a request waits for the lock before it asks the holder again to release it.
+// The lock may have passed to a third request in the meantime, which has not been asked yet.
 const askEvery = time.Second
 
 // New returns a Locker that takes its locks through client. An upload's key is "tusd/" followed

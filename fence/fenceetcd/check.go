@@ -59,11 +59,12 @@ func (g *Guard) read(ctx context.Context, resource string, token pawl.Token) (Pa
 	return g.compare(resource, token, resp)
 }
 
-// compare is Check with a mark that was read.
+// compare does the work of Check, given resp, the result of reading the key with the resource's
+// highest tokens.
 func (g *Guard) compare(resource string, token pawl.Token, resp *clientv3.GetResponse) (_ Part, err error) {
 	key := g.key(resource)
 	var before fence.Mark
-	var revision int64 // 0 as long as there is none
+	var revision int64 // stays 0 if the key does not exist, which is how etcd compares a missing key
 	if len(resp.Kvs) > 0 {
 		revision = resp.Kvs[0].ModRevision
 		if before, err = parse(string(resp.Kvs[0].Value)); err != nil {
@@ -78,16 +79,16 @@ func (g *Guard) compare(resource string, token pawl.Token, resp *clientv3.GetRes
 	if after != before {
 		part.Then = []clientv3.Op{clientv3.OpPut(key, format(after))}
 	}
-	part.If, part.Then = slices.Clip(part.If), slices.Clip(part.Then) // a caller appends to them
+	part.If, part.Then = slices.Clip(part.If), slices.Clip(part.Then) // so that a caller's append makes a copy
 	return part, nil
 }
 
-// format returns m as the value of a key. The value has the highest number of an exclusive
-// holder, that of a shared holder, and the name of the lock, which may have any characters.
+// format encodes m as the value of an etcd key: the highest exclusive token number, the highest
+// shared one, and the lock name. The name comes last, and may contain any character.
 func format(m fence.Mark) string { return fmt.Sprintf("%d %d %s", m.Exclusive, m.Shared, m.Key) }
 
-// parse is the inverse of format. It takes nothing else: to guess would be to let a
-// stale token pass.
+// parse is the inverse of format. It rejects any other text, because guessing at a corrupt value
+// could let a stale token pass.
 func parse(text string) (m fence.Mark, err error) {
 	fields := strings.SplitN(text, " ", 3)
 	if len(fields) < 3 || fields[2] == "" {

@@ -78,10 +78,11 @@ func (g *Guard) Do(ctx context.Context, resource string, token pawl.Token, write
 	}
 	ops := q.close()
 	for {
-		if ctx.Err() != nil { // the lease, maybe, during write
+		if ctx.Err() != nil { // the lease may have been lost while write ran
 			return context.Cause(ctx)
 		}
-		// The read makes the transaction linearizable, even if it has nothing to write.
+		// The read in the Else branch also makes the transaction linearizable, even if it has nothing
+		// to write.
 		resp, err := g.kv.Txn(ctx).If(c.If...).Then(append(c.Then, ops...)...).Else(clientv3.OpGet(g.key(resource))).Commit()
 		switch {
 		case err != nil:
@@ -89,7 +90,9 @@ func (g *Guard) Do(ctx context.Context, resource string, token pawl.Token, write
 		case resp.Succeeded:
 			return nil
 		}
-		// Another writer has raised the mark, so that one makes progress.
+		// Another writer has changed the recorded tokens since we read them. Check our token against
+		// the new ones, and retry. Each retry means that another writer has succeeded, so this is no
+		// livelock.
 		if c, err = g.compare(resource, token, (*clientv3.GetResponse)(resp.Responses[0].GetResponseRange())); err != nil {
 			return err
 		}
@@ -117,7 +120,7 @@ func Queue(ctx context.Context, ops ...clientv3.Op) {
 
 type queueKey struct{}
 
-// A queue has the operations of one write.
+// A queue collects the operations that one write function passes to [Queue].
 type queue struct {
 	mu     sync.Mutex
 	closed bool          // guarded by mu

@@ -41,12 +41,13 @@ func New(path string) (*Guard, error) {
 	if path == "" {
 		return nil, &pawl.FieldError{Field: "path", Why: "is empty: name the file in which the guard stores its tokens"}
 	}
-	path, err := filepath.Abs(path) // a later chdir must not lead elsewhere
+	path, err := filepath.Abs(path) // so that a later chdir does not change which file is used
 	if err != nil {
 		return nil, err
 	}
 	if info, err := os.Lstat(path); err == nil && info.Mode()&fs.ModeSymlink != 0 {
-		// The lock file is beside the file, so each link would have a lock of its own.
+		// The lock file's name is derived from path. Processes that reached one token file through
+		// different links would lock different files, and not exclude each other.
 		return nil, &fs.PathError{Op: "open", Path: path, Err: errors.New("is a symbolic link: name the file itself")}
 	}
 	dir, err := filepath.EvalSymlinks(filepath.Dir(path))
@@ -85,11 +86,11 @@ func (g *Guard) Do(ctx context.Context, resource string, token pawl.Token, write
 	if err != nil {
 		return err
 	}
-	defer turn.Close() // gives it back, unless a child has it
+	defer turn.Close() // releases the file lock, unless a child process has inherited the file
 	if err := flock.Lock(ctx, turn, true); err != nil {
 		return err
 	}
-	if ctx.Err() != nil { // the lease, maybe, while we waited
+	if ctx.Err() != nil { // the lease may have been lost while we waited for the file lock
 		return context.Cause(ctx)
 	}
 	var before fence.Mark
@@ -110,15 +111,17 @@ func (g *Guard) Do(ctx context.Context, resource string, token pawl.Token, write
 	return err
 }
 
-// openLock opens the file that is locked while a write is under way, and makes it if it
-// isn't there. To lock a file it is enough to have it open, for reading too. So nobody may
-// read this one: it can be locked by those who may write it, and by no others.
+// openLock opens the file that is locked during a write, and creates it if necessary. Anyone who
+// can open a file can lock it, even with read permission alone. The file is therefore created
+// write-only, so that only users with write permission can lock it.
 func openLock(path string) (*os.File, error) {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o222)
 	if !errors.Is(err, fs.ErrExist) {
 		return f, err
 	}
-	// Somebody else may have put a link there. To open what it leads to changes nothing.
+	// The file exists, but another user may have put a symbolic link there. Accept only a regular
+	// file, and check that the file we opened is that same one. If it was swapped for a link in
+	// between, opening the link's target has changed nothing.
 	there, err := os.Lstat(path)
 	if err != nil {
 		return nil, err
@@ -135,7 +138,8 @@ func openLock(path string) (*os.File, error) {
 	return nil, &fs.PathError{Op: "open", Path: path, Err: errors.New("is not a regular file: remove it")}
 }
 
-// change brings the mark to disk that next makes of the one of resource.
+// change reads the mark of resource from the token file, passes it to the function next, and writes
+// the result back to disk if it differs.
 func (g *Guard) change(ctx context.Context, resource string, next func(fence.Mark) (fence.Mark, error)) error {
 	f, err := os.Open(g.path)
 	var marks table
@@ -166,18 +170,18 @@ func (g *Guard) change(ctx context.Context, resource string, next func(fence.Mar
 	return g.replace(ctx, marks.encode())
 }
 
-// replace makes text the content of the file: all of it or nothing, on disk
-// before it returns.
+// replace atomically replaces the contents of the token file with text, and flushes it to disk.
 func (g *Guard) replace(ctx context.Context, text []byte) error {
-	// A new name that nobody can guess: no link can lie there, and no file of others. If
-	// this process is killed here the file stays, and nobody reads it.
+	// Write to a temporary file with a random name, so that nobody can put a link or a file there
+	// beforehand. If this process is killed before the rename, that file is left behind, and never
+	// read.
 	next := g.path + ".new." + rand.Text()
 	f, err := os.OpenFile(next, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o666)
 	if err != nil {
 		return err
 	}
 	if old, statErr := os.Lstat(g.path); statErr == nil && old.Mode().IsRegular() {
-		err = f.Chmod(old.Mode().Perm()) // others may have to read it, whatever the umask is here
+		err = f.Chmod(old.Mode().Perm()) // keep the old permissions regardless of our umask, because other users may need to read the file
 	}
 	if err == nil {
 		_, err = f.Write(text)

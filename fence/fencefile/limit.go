@@ -7,11 +7,12 @@ import (
 	"os"
 )
 
-// maxSize limits how much is read of a file that may have been named by mistake.
+// maxSize limits how much is read from a file that is not a token file, in case the user gave the
+// wrong path.
 const maxSize = 32 << 20
 
-// readFile returns the text of f. A file of marks must open at any size, so the limit is
-// only for a file without the last line of a [table].
+// readFile returns the contents of f. A real token file must be readable at any size, so maxSize
+// applies only if the file does not end with the "end" line of a [table].
 func readFile(f *os.File) ([]byte, error) {
 	limit := int64(maxSize)
 	if info, err := f.Stat(); err == nil && info.Size() > limit {

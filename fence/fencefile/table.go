@@ -13,9 +13,9 @@ import (
 	"github.com/pawlock/pawl/fence"
 )
 
-// A table has the mark of each resource. As text it has a first line that names the
-// format, a line for each resource, and a last line with their number. So a file that was
-// cut is recognised:
+// A table holds the mark of each resource. In the file, the first line names the format, and each
+// resource has one line. The last line gives the number of resources, so that a truncated file is
+// detected:
 //
 //	pawl fence 1
 //	RESOURCE LOCK HIGHEST-EXCLUSIVE HIGHEST-SHARED
@@ -37,8 +37,8 @@ func (t table) encode() []byte {
 	return b.Bytes()
 }
 
-// parse is the inverse of encode. It takes nothing else: to guess would be to let
-// a stale token pass.
+// parse is the inverse of encode. It rejects any other text, because guessing at a corrupt file
+// could let a stale token pass.
 func parse(text []byte) (table, error) {
 	body, found := strings.CutPrefix(string(text), heading)
 	if !found {

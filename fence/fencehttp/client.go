@@ -47,7 +47,7 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if !ok || r.Header.Get(Header) != "" {
 		return base.RoundTrip(r)
 	}
-	own := r.Clone(r.Context()) // a RoundTripper does not change what it is given
+	own := r.Clone(r.Context()) // a RoundTripper must not modify the caller's request
 	if own.Header == nil {
 		own.Header = make(http.Header)
 	}
@@ -55,7 +55,8 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return base.RoundTrip(own)
 }
 
-// resourceOf returns the name of what r writes to.
+// resourceOf returns the name of the resource that r writes to: the result of the function name, or
+// the URL's path if name is nil.
 func resourceOf(name func(*http.Request) string, r *http.Request) string {
 	if name == nil {
 		return r.URL.Path

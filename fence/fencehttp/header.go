@@ -28,10 +28,11 @@ func Set(h http.Header, resource string, token pawl.Token) {
 	h.Set(Header, escape(resource)+" "+escape(token.String()))
 }
 
-// errMissing is that of a request without the field.
+// errMissing is the error for a request without a Fencing-Token header.
 var errMissing = errors.New("the request has no " + Header + " header")
 
-// parse returns what the one field of h says.
+// parse returns the resource and the token from the Fencing-Token header in h, which must appear
+// exactly once.
 func parse(h http.Header) (resource string, token pawl.Token, err error) {
 	values := h.Values(Header)
 	switch len(values) {
@@ -70,8 +71,8 @@ func escape(s string) string {
 	return b.String()
 }
 
-// unescape is the inverse of escape, and takes nothing that is not as escape
-// makes it but for what it need not have escaped.
+// unescape is the inverse of escape. It rejects a byte that escape would have escaped, but accepts
+// one that was escaped unnecessarily.
 func unescape(s string) (string, error) {
 	for i := range len(s) {
 		if c := s[i]; c <= ' ' || c >= 0x7f || c == ',' {

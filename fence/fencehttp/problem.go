@@ -13,7 +13,7 @@ import (
 	"github.com/pawlock/pawl/fence"
 )
 
-// A problem is the body of a refusal, as in RFC 9457.
+// A problem is the JSON body of a response that rejects a request, in the format of RFC 9457.
 type problem struct {
 	Type     string `json:"type"`
 	Title    string `json:"title"`
@@ -21,11 +21,11 @@ type problem struct {
 	Detail   string `json:"detail,omitempty"`
 	Resource string `json:"resource,omitempty"`
 	Token    string `json:"token,omitempty"`
-	Highest  string `json:"highest,omitempty"` // that the resource has seen
-	Lock     string `json:"lock,omitempty"`    // whose tokens it takes
+	Highest  string `json:"highest,omitempty"` // for a stale token: the highest token that the resource has seen
+	Lock     string `json:"lock,omitempty"`    // for a token of another lock: the lock that protects the resource
 }
 
-// The types of problems.
+// The values of problem.Type.
 const (
 	staleType     = "urn:pawl:problem:stale-token"
 	otherLockType = "urn:pawl:problem:other-lock"
@@ -34,7 +34,7 @@ const (
 	guardType     = "urn:pawl:problem:guard-failed"
 )
 
-// problemOf returns what to answer when err kept a request from being served.
+// problemOf returns the response body for a request that failed with err.
 func problemOf(err error) problem {
 	var stale *fence.StaleError
 	var other *fence.OtherLockError
@@ -50,7 +50,7 @@ func problemOf(err error) problem {
 	case errors.Is(err, pawl.ErrInvalid):
 		return malformed(err)
 	}
-	// Don't show the errors of a database to everybody.
+	// Omit the error's text, which may come from a database, and is not meant for clients.
 	return problem{Type: guardType, Title: "The fencing token could not be checked, or the write could not be completed", Status: http.StatusServiceUnavailable}
 }
 
@@ -63,7 +63,7 @@ func (p problem) write(w http.ResponseWriter) {
 	h.Set("Content-Type", "application/problem+json")
 	h.Set("Cache-Control", "no-store")
 	w.WriteHeader(p.Status)
-	_ = json.NewEncoder(w).Encode(p) // a client that has gone needs no answer
+	_ = json.NewEncoder(w).Encode(p) // an error means that the client has disconnected
 }
 
 var errTooLong = errors.New("the body is too long")
@@ -77,7 +77,7 @@ func Refusal(resp *http.Response) error {
 	if err != nil || kind != "application/problem+json" || resp.StatusCode != http.StatusPreconditionFailed && resp.StatusCode != http.StatusConflict {
 		return nil
 	}
-	const most = 16 << 20 // tokens have the name of their lock, escaped
+	const most = 16 << 20 // a generous limit, because the tokens in the body contain the escaped lock name, which can be long
 	body, err := io.ReadAll(io.LimitReader(resp.Body, most))
 	resp.Body = replay(body, resp.Body)
 	if err != nil || len(body) == most {

@@ -135,7 +135,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	var reply *answer
 	err = h.guard.Do(r.Context(), named, token, func(ctx context.Context) error {
-		reply = &answer{header: make(http.Header), most: h.MaxBody} // anew, if the guard should call twice
+		reply = &answer{header: make(http.Header), most: h.MaxBody} // a new buffer each time, in case the guard calls this function twice
 		h.next.ServeHTTP(reply, r.WithContext(ctx))
 		return reply.failure()
 	})
@@ -148,7 +148,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// guarded reports whether r has to show a token that is not stale.
+// guarded reports whether the fencing token of r must be checked.
 func (h *handler) guarded(r *http.Request) bool {
 	switch {
 	case reads(r):
@@ -161,10 +161,10 @@ func (h *handler) guarded(r *http.Request) bool {
 
 func reads(r *http.Request) bool { return r.Method == http.MethodGet || r.Method == http.MethodHead }
 
-// An answer is what a handler has answered, until it is sent.
+// An answer buffers the handler's response until the guard has completed the write.
 type answer struct {
 	header http.Header
-	status int // 0 until it is known
+	status int // 0 until the handler writes the status or the body
 	sent   http.Header
 	body   bytes.Buffer
 	most   int
@@ -176,10 +176,10 @@ func (a *answer) Header() http.Header { return a.header }
 
 // WriteHeader implements [http.ResponseWriter].
 func (a *answer) WriteHeader(status int) {
-	if a.status != 0 || status < 200 { // no news before the end
+	if a.status != 0 || status < 200 { // ignore a second status, and 1xx responses, which can't be sent ahead of a buffered response
 		return
 	}
-	a.status, a.sent = status, a.header.Clone() // later changes are too late, as always
+	a.status, a.sent = status, a.header.Clone() // later changes to the header have no effect, as in net/http
 }
 
 // Write implements [http.ResponseWriter].
@@ -192,7 +192,8 @@ func (a *answer) Write(p []byte) (int, error) {
 	return a.body.Write(p)
 }
 
-// failure returns the error that the write of a guard has to return.
+// failure returns the error that the guard's write function must return for this response, or nil
+// if the response counts as a successful write.
 func (a *answer) failure() error {
 	a.WriteHeader(http.StatusOK)
 	switch {
@@ -217,10 +218,11 @@ func (a *answer) untouched() bool {
 func (a *answer) send(w http.ResponseWriter) {
 	maps.Copy(w.Header(), a.sent)
 	w.WriteHeader(a.status)
-	_, _ = w.Write(a.body.Bytes()) // a client that has gone needs no answer
+	_, _ = w.Write(a.body.Bytes()) // an error means that the client has disconnected
 }
 
-// A statusError fails the write of a handler that has answered with an error.
+// A statusError tells the guard that the write has failed, because of the status that the handler
+// responded with.
 type statusError struct{ answer *answer }
 
 // Error implements the error interface.
@@ -234,7 +236,7 @@ func (e statusError) Is(target error) bool {
 	return target == fence.ErrNotWritten && e.answer.untouched()
 }
 
-// replay returns a body that reads read, and then what is left of body.
+// replay returns a body that yields the bytes that were already read, followed by the rest of body.
 func replay(read []byte, body io.ReadCloser) io.ReadCloser {
 	return struct {
 		io.Reader

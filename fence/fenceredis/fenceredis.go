@@ -68,7 +68,7 @@ func (g *Guard) Do(ctx context.Context, resource string, token pawl.Token, write
 	if err != nil {
 		return err
 	}
-	resource, token.Key = strings.Clone(resource), strings.Clone(token.Key) // the request and the error can outlast Do
+	resource, token.Key = strings.Clone(resource), strings.Clone(token.Key) // copied, because the request and the error can outlive Do, and a web framework may reuse these bytes
 	q := new(queue)
 	if err := write(context.WithValue(inner, queueKey{}, q)); err != nil {
 		return err
@@ -77,7 +77,7 @@ func (g *Guard) Do(ctx context.Context, resource string, token pawl.Token, write
 	if err != nil {
 		return err
 	}
-	if ctx.Err() != nil { // the lease, maybe, during write
+	if ctx.Err() != nil { // the lease may have been lost while write ran
 		return context.Cause(ctx)
 	}
 	answer, err := g.on.EvalSHA(ctx, sha, keys, args...)
@@ -90,7 +90,7 @@ func (g *Guard) Do(ctx context.Context, resource string, token pawl.Token, write
 	return q.answered(answer, resource, token)
 }
 
-// unknown reports whether the server said that it does not know the script: after a
+// unknown reports whether err is NOSCRIPT: the server has not cached the script, as after a
 // restart, a failover, or SCRIPT FLUSH.
 func unknown(err error) bool {
 	var sent interface {
@@ -100,8 +100,9 @@ func unknown(err error) bool {
 	return errors.As(err, &sent) && strings.HasPrefix(sent.Error(), "NOSCRIPT")
 }
 
-// mark returns the name of the key that has the mark of resource. It is in the slot
-// of the key that has the name of the resource, unless that has a } and no hash tag.
+// mark returns the name of the Redis key that stores the highest tokens of resource. In a cluster,
+// that key is in the same hash slot as a key named resource. The exception is a resource name that
+// contains a } but no hash tag.
 func mark(resource string) string {
 	switch {
 	case hasTag(resource):

@@ -41,7 +41,7 @@ func Queue(ctx context.Context, keys []string, words ...any) *Reply {
 
 type queueKey struct{}
 
-// A queue has the commands of one write.
+// A queue collects the commands that one write function passes to [Queue].
 type queue struct {
 	mu       sync.Mutex
 	closed   bool // guarded by mu
@@ -57,8 +57,8 @@ func (q *queue) add(keys []string, words []any) *Reply {
 		panic("fenceredis: Queue was called after the write function returned")
 	}
 	r := new(Reply)
-	// The request may be sent after a cancelled Do has returned. By then a web framework
-	// may have put its next request into the bytes of these strings.
+	// Copy the strings. The request may be sent after a cancelled Do has returned, and by then a web
+	// framework may have reused their bytes for its next request.
 	for _, key := range keys {
 		q.keys = append(q.keys, strings.Clone(key))
 	}
@@ -73,7 +73,7 @@ func (q *queue) add(keys []string, words []any) *Reply {
 	return r
 }
 
-// close ends the queue, and returns what the script is to be given.
+// close stops the queue from accepting commands, and returns the keys and arguments for the script.
 func (q *queue) close(resource string, token pawl.Token) (keys []string, args []any, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -92,7 +92,8 @@ func (q *queue) close(resource string, token pawl.Token) (keys []string, args []
 	return keys, args, nil
 }
 
-// answered takes the script's answer.
+// answered parses the script's reply. It fills in the Reply of each command, or returns why the
+// write was rejected.
 func (q *queue) answered(answer any, resource string, token pawl.Token) error {
 	values, _ := answer.([]any)
 	word := func(i int) string {

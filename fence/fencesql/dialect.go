@@ -42,22 +42,23 @@ func Migration(d Dialect) string {
 	return statements[d].table
 }
 
-// These are the statements of each dialect. Their parameters are the resource, the name
-// of the lock, the number of an exclusive holder and the number of a shared holder. One
-// of the two numbers is 0. Names travel as bytes, which no setting of the connection changes.
+// statements holds the SQL of each dialect. The parameters of raise are the resource, the lock
+// name, an exclusive token number and a shared token number. One of the two numbers is 0. Names are
+// sent as bytes, so that no setting of the connection can alter them.
 var statements = map[Dialect]struct {
 	table string
-	raise string // and returns the mark, unless there is a read
+	raise string // records the token unless it must be rejected. It also returns the row, unless the dialect needs read for that
 	read  string
 
-	// begun, right after the check, makes ends fail right before the commit unless
-	// the transaction is still the one that has the check in it. Empty where the
-	// commit fails by itself, or where no transaction ends unasked.
+	// begun and ends detect a transaction that the database has ended on its own. begun runs right
+	// after the token check, and ends right before the commit. ends fails if it is no longer in the
+	// same transaction. Both are empty if the commit would fail in that case anyway, or if the
+	// database never ends a transaction on its own.
 	begun, ends string
 }{
-	// At READ COMMITTED, the default, ON CONFLICT locks the row as it was committed
-	// last, and its expressions see that. Two that insert at the same time wait for
-	// each other in the primary key.
+	// At READ COMMITTED, the default, ON CONFLICT locks the latest committed version of the row, and
+	// evaluates its expressions on that version. If two transactions insert the same row
+	// concurrently, the primary key makes one wait for the other.
 	PostgreSQL: {
 		table: `CREATE TABLE IF NOT EXISTS pawl_fence (
 	resource  text COLLATE "C" NOT NULL PRIMARY KEY, -- what is protected
@@ -104,7 +105,7 @@ ON DUPLICATE KEY UPDATE
 		ends:  `RELEASE SAVEPOINT pawl_fence`,
 	},
 
-	// Writing transactions are one after the other.
+	// SQLite runs only one writing transaction at a time.
 	SQLite: {
 		table: `CREATE TABLE IF NOT EXISTS pawl_fence (
 	resource  TEXT NOT NULL PRIMARY KEY, -- what is protected

@@ -101,13 +101,13 @@ func (g *Guard) Do(ctx context.Context, resource string, token pawl.Token, write
 			return fmt.Errorf("fencesql: the transaction ended before the write to %q had finished, so part of the write may have been unguarded: %w", resource, err)
 		}
 	}
-	committed = true // or in doubt, and then there is nothing to roll back either
+	committed = true // even if Commit fails, the transaction is over, and there is nothing to roll back
 	return tx.Commit()
 }
 
 type txKey struct{}
 
-// within is what the context of a write has at txKey.
+// within is the value that the write function's context holds under txKey.
 type within struct {
 	db *sql.DB
 	tx *sql.Tx
@@ -143,7 +143,8 @@ func Check(ctx context.Context, tx *sql.Tx, d Dialect, resource string, token pa
 	return check(ctx, tx, d, resource, token)
 }
 
-// check accepts token if the mark under each spelling of resource does.
+// check records token for resource, or returns why it is rejected. A name that is not ASCII can
+// have several rows, one for each encoding (see spell), and all of them must accept the token.
 func check(ctx context.Context, tx *sql.Tx, d Dialect, resource string, token pawl.Token) error {
 	rows, keys, err := spell(ctx, tx, d, names{resource, escape(token.Key)})
 	if err != nil {
@@ -159,7 +160,7 @@ func check(ctx context.Context, tx *sql.Tx, d Dialect, resource string, token pa
 			return failed(resource, err)
 		}
 		if mark.Key == row.key {
-			mark.Key = strings.Clone(token.Key) // an error may keep it
+			mark.Key = strings.Clone(token.Key) // copied, because an error may retain the string
 		} else {
 			mark.Key = unescape(mark.Key)
 		}
@@ -174,8 +175,9 @@ func check(ctx context.Context, tx *sql.Tx, d Dialect, resource string, token pa
 	return nil
 }
 
-// raise raises a mark in one statement, which creates or locks its row. It returns the row,
-// with the key as it is stored. If the mark was not raised, the token is stale.
+// raise records token in the row for n, with one statement that creates or locks the row. It
+// returns the row's mark, with the lock name as it is stored. If the token must be rejected, the
+// row is unchanged.
 func raise(ctx context.Context, tx *sql.Tx, d Dialect, n names, token pawl.Token) (fence.Mark, error) {
 	var (
 		exclusive, shared int64
@@ -205,7 +207,7 @@ func failed(resource string, err error) error {
 	return fmt.Errorf("fencesql: check the token of %q in the table pawl_fence: %w", resource, err)
 }
 
-// The name of a lock may have a NUL, which PostgreSQL has in no text.
+// These escape lock names. A name may contain a NUL, which PostgreSQL can't store in a text column.
 var (
 	escaper   = strings.NewReplacer("%", "%25", "\x00", "%00")
 	unescaper = strings.NewReplacer("%25", "%", "%00", "\x00")

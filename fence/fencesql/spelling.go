@@ -11,19 +11,21 @@ import (
 	"github.com/pawlock/pawl/internal/sqltext"
 )
 
-// The names of a resource and of its lock, as a row has them. One is empty if the database
-// can't store it in that spelling.
+// names holds a resource name and its lock name, as they are stored in a row. A name that is not
+// ASCII can be stored as different bytes, depending on the encoding of the connection that sent it.
+// Each such form is called a spelling. A field is empty if the database can't store that spelling.
 type names struct{ resource, key string }
 
-// spell returns the rows that can have the mark of n, and all spellings of its key.
+// spell returns the names of all rows that may hold the tokens of n's resource, and all spellings
+// of its lock name.
 //
-// A guard that sends a name as text gets the row that the encoding of its connection leads
-// to. This package raises the mark in each such row, so that all guards see the token.
+// Other guards may send names as text, so the row that they use depends on the encoding of their
+// connection. This package records the token in each of those rows, so that all guards see it.
 func spell(ctx context.Context, tx *sql.Tx, d Dialect, n names) (rows []names, keys []string, err error) {
 	if d == SQLite || sqltext.ASCII(n.resource) && sqltext.ASCII(n.key) {
 		return []names{n}, nil, nil
 	}
-	all := []names{{}, n} // the connection's own spelling is the first
+	all := []names{{}, n} // all[0] will hold the names as this connection's encoding spells them
 	if d == MySQL {
 		err = tx.QueryRowContext(ctx, `SELECT CAST(? AS BINARY), CAST(? AS BINARY)`, n.resource, n.key).Scan(&all[0].resource, &all[0].key)
 	} else {
@@ -35,7 +37,8 @@ func spell(ctx context.Context, tx *sql.Tx, d Dialect, n names) (rows []names, k
 	for _, s := range all {
 		keys = append(keys, s.key)
 	}
-	// A new row gets a spelling of the key that every connection knows.
+	// Give a new row a spelling of the lock name that all connections recognize. keys[0] may not be
+	// one, because it depends on this connection's encoding.
 	common := keys[1:]
 	for _, s := range all {
 		if s.key == "" || !slices.Contains(common, s.key) && s.resource == n.resource {
@@ -48,7 +51,7 @@ func spell(ctx context.Context, tx *sql.Tx, d Dialect, n names) (rows []names, k
 	if rows == nil {
 		return nil, nil, fmt.Errorf("%w: the server_encoding can't store the name of the resource or of the lock: use ASCII, or a UTF8 database", pawl.ErrUnsupported)
 	}
-	slices.SortFunc(rows, func(a, b names) int { return cmp.Compare(a.resource, b.resource) }) // against deadlocks
+	slices.SortFunc(rows, func(a, b names) int { return cmp.Compare(a.resource, b.resource) }) // all transactions lock the rows in the same order, to avoid deadlocks
 	return rows, keys, nil
 }
 

@@ -119,22 +119,21 @@ func promises() []promise {
 	}
 }
 
-// A stage is where one test runs.
+// A stage is the fixture of one test: the store under test, and a context with a timeout.
 type stage struct {
 	*testing.T
 	Store
-	ctx context.Context // ends when the patience does
+	ctx context.Context // expires after Harness.Patience
 }
 
-// errHangs is why the context of a stage ends.
+// errHangs is the cause of a stage's context when it times out.
 var errHangs = errors.New("the guard hangs, although no other write is in progress")
 
 // Context overrides [testing.T.Context], which has no timeout, with a context that expires after
 // [Harness].Patience.
 func (s *stage) Context() context.Context { return s.ctx }
 
-// drawn makes the names of resources differ, also from those of other tests that
-// use the same store.
+// drawn is a counter that makes resource names unique, even among tests that share a store.
 var drawn atomic.Int64
 
 // resource returns the name of a resource that nobody else uses.
@@ -144,7 +143,7 @@ func (s *stage) resource() string { return fmt.Sprintf("%s#%d", s.Name(), drawn.
 func exclusive(number uint64) pawl.Token { return pawl.Token{Key: "lock", Number: number} }
 func shared(number uint64) pawl.Token    { return pawl.Token{Key: "lock", Shared: true, Number: number} }
 
-// do appends the text of token to resource.
+// do makes a guarded write with token, which appends the token's text to resource.
 func (s *stage) do(ctx context.Context, g fence.Guard, resource string, token pawl.Token) error {
 	return g.Do(ctx, resource, token, func(ctx context.Context) error { return s.Append(ctx, resource, token.String()) })
 }
@@ -159,7 +158,8 @@ func (s *stage) accept(g fence.Guard, resource string, tokens ...pawl.Token) {
 	}
 }
 
-// refuse fails the test unless token is stale, by highest.
+// refuse fails the test unless a write with token is rejected as stale, and the error names highest
+// as the highest token seen.
 func (s *stage) refuse(g fence.Guard, resource string, token, highest pawl.Token) {
 	s.Helper()
 	before := s.Read(resource)
@@ -178,7 +178,7 @@ func (s *stage) refuse(g fence.Guard, resource string, token, highest pawl.Token
 	}
 }
 
-// holds fails the test unless resource holds the texts of tokens.
+// holds fails the test unless resource contains exactly the writes of these tokens, in order.
 func (s *stage) holds(resource string, tokens ...pawl.Token) {
 	s.Helper()
 	var want []string

@@ -13,15 +13,15 @@ import (
 	"github.com/pawlock/pawl/fence"
 )
 
-// firstWrites has several processes meet at a resource that nobody has written
-// to yet.
+// firstWrites checks concurrent writes to a resource that nobody has written to yet.
 func firstWrites(s *stage) {
 	for range 20 {
 		s.race(s.resource(), 4, 1, func(worker int) pawl.Token { return exclusive(uint64(worker + 1)) })
 	}
 }
 
-// history has several processes take tokens from one counter, dawdle, and write.
+// history checks concurrent writers that each take a token from one counter, pause at random, and
+// write.
 func history(s *stage) {
 	for _, shares := range []bool{false, true} {
 		var last atomic.Uint64
@@ -36,8 +36,9 @@ func history(s *stage) {
 	}
 }
 
-// readAndWriteBack has several processes look how much there is, dawdle, and append that
-// number. As each has itself seen before it looks, none has missed what another wrote.
+// readAndWriteBack checks that a concurrent read-modify-write loses no update. Each worker counts
+// the resource's entries, pauses at random, and appends that count. It calls fence.Raise before it
+// reads, so if its write is accepted, it can't have missed another worker's write.
 func readAndWriteBack(s *stage) {
 	guards, r := []fence.Guard{s.Guard(), s.Guard()}, s.resource()
 	var last atomic.Uint64
@@ -81,8 +82,8 @@ func readAndWriteBack(s *stage) {
 	}
 }
 
-// race has so many workers write so often each, and checks what they have
-// written and what they were told.
+// race starts the given number of workers, which each make turns writes with tokens from next. It
+// then checks the resource's contents against the results that the workers got.
 func (s *stage) race(resource string, workers, turns int, next func(worker int) pawl.Token) {
 	s.Helper()
 	guards := []fence.Guard{s.Guard(), s.Guard()}

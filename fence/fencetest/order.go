@@ -9,7 +9,7 @@ import (
 	"github.com/pawlock/pawl/fence"
 )
 
-// A holder writes as often as it likes.
+// acceptsEqualAndGreater checks that a holder can write any number of times with the same token.
 func acceptsEqualAndGreater(s *stage) {
 	g, r := s.Guard(), s.resource()
 	s.accept(g, r, exclusive(5), exclusive(5), exclusive(6), exclusive(900), exclusive(900))
@@ -21,13 +21,14 @@ func refusesSmaller(s *stage) {
 	s.accept(g, r, exclusive(7))
 	s.refuse(g, r, exclusive(6), exclusive(7))
 	s.accept(g, r, exclusive(10))
-	s.refuse(g, r, exclusive(9), exclusive(10)) // and not as text
+	s.refuse(g, r, exclusive(9), exclusive(10)) // compared as text, "9" would be greater than "10"
 	s.refuse(g, r, exclusive(7), exclusive(10))
 	s.accept(g, r, exclusive(10))
 	s.holds(r, exclusive(7), exclusive(10), exclusive(10))
 }
 
-// Those who share hold at the same time, and write in any order.
+// sharesDoNotFenceEachOther checks that shared holders, who hold the lock concurrently, can write
+// in any order.
 func sharesDoNotFenceEachOther(s *stage) {
 	g, r := s.Guard(), s.resource()
 	s.accept(g, r, shared(5), shared(4), shared(8), shared(1))
@@ -47,7 +48,7 @@ func sharesAndExclusivesFenceEachOther(s *stage) {
 	s.accept(g, r, shared(7))
 	s.refuse(g, r, exclusive(6), shared(7))
 
-	// A refusal leaves no trace, of either kind.
+	// A rejected token must not be recorded, whether it is shared or exclusive.
 	r = s.resource()
 	s.accept(g, r, exclusive(6))
 	s.refuse(g, r, shared(5), exclusive(6))
@@ -58,7 +59,8 @@ func sharesAndExclusivesFenceEachOther(s *stage) {
 	s.accept(g, r, shared(1))
 }
 
-// Numbers of different locks have no order, so a resource takes those of one.
+// oneLockEach checks that a resource accepts the tokens of only one lock, because token numbers
+// from different locks are not comparable.
 func oneLockEach(s *stage) {
 	g, r := s.Guard(), s.resource()
 	s.accept(g, r, exclusive(5))
@@ -88,7 +90,7 @@ func resourcesAreApart(s *stage) {
 	s.holds(b, exclusive(3), exclusive(4))
 }
 
-// anyName has names that a store might fold into each other, or stumble over.
+// anyName checks unusual names, which a store might fail to store, or wrongly treat as equal.
 func anyName(s *stage) {
 	g, base := s.Guard(), s.resource()
 	names := []string{
@@ -111,8 +113,8 @@ func anyName(s *stage) {
 	s.refuse(g, r, long, pawl.Token{Key: long.Key, Number: 7})
 }
 
-// exactNumbers has numbers that a float of 32 bits, or one printed with few digits, takes for
-// the same.
+// exactNumbers checks large token numbers, which would equal their neighbours if they were stored
+// as 32-bit floats, or printed with too few digits.
 func exactNumbers(s *stage) {
 	g := s.Guard()
 	for _, n := range []uint64{1 << 32, 99999999999, 1795961589956265, 1<<53 - 1} {
@@ -126,7 +128,8 @@ func exactNumbers(s *stage) {
 	}
 }
 
-// What one process has seen binds the others.
+// seenByAll checks that a token that one guard has recorded also fences writes through other guards
+// on the same store.
 func seenByAll(s *stage) {
 	a, b, r := s.Guard(), s.Guard(), s.resource()
 	s.accept(a, r, exclusive(5))
@@ -137,8 +140,8 @@ func seenByAll(s *stage) {
 	s.refuse(b, r, exclusive(7), exclusive(8))
 }
 
-// A holder that is about to read shows its token first, with a write that changes
-// nothing. From then on late writes are refused.
+// seenWithoutAWrite checks fence.Raise, with which a holder records its token before it reads.
+// Writes with earlier tokens must be rejected from then on.
 func seenWithoutAWrite(s *stage) {
 	g, r := s.Guard(), s.resource()
 	s.accept(g, r, exclusive(5))
@@ -154,7 +157,7 @@ func seenWithoutAWrite(s *stage) {
 	}
 	s.accept(g, r, exclusive(9))
 	s.holds(r, exclusive(5), exclusive(9))
-	r = s.resource() // that nobody has written to
+	r = s.resource() // a new resource, which nobody has written to
 	if err := fence.Raise(pawl.ContextWithToken(s.Context(), exclusive(3)), g, r); err != nil {
 		s.Fatalf("Raise of a new resource: %v", err)
 	}
@@ -173,7 +176,7 @@ func validation(s *stage) {
 		{strings.Repeat("r", fence.MaxResource+1), exclusive(1), "Resource"},
 		{"\xff", exclusive(1), "Resource"},
 		{"a\x00b", exclusive(1), "Resource"},
-		{r, exclusive(0), "Number"}, // a store without tokens
+		{r, exclusive(0), "Number"}, // the token that a store without fencing grants
 		{r, pawl.Token{Number: 1}, "Key"},
 		{r, pawl.Token{Key: "\xff", Number: 1}, "Key"},
 	} {

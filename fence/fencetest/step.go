@@ -26,7 +26,7 @@ func failedWrite(s *stage) {
 	if s.Undo {
 		s.holds(r, exclusive(7))
 	}
-	// We can't know whether 9 was seen, but the tokens before it were.
+	// The failed write may or may not have recorded token 9, but token 7 must still be recorded.
 	if err := s.do(s.Context(), g, r, exclusive(6)); !errors.Is(err, fence.ErrStale) {
 		s.Errorf("a smaller token after a failed write: got %v, want ErrStale", err)
 	}
@@ -58,7 +58,7 @@ func endedContext(s *stage) {
 	if !errors.Is(err, lost) {
 		s.Errorf("got %v, want %v", err, lost)
 	}
-	s.accept(g, r, exclusive(5)) // 9 was not seen
+	s.accept(g, r, exclusive(5)) // the cancelled call must not have recorded token 9
 }
 
 func nested(s *stage) {
@@ -94,8 +94,8 @@ func oneStep(s *stage) {
 			s.Fatalf("Do with %s: got %v before its write", exclusive(5), err)
 		}
 		go func() { second <- s.do(s.Context(), late, r, exclusive(6)) }()
-		// The later one may wait for the earlier, or overtake it and make it stale.
-		// It gets the time to do whatever it does.
+		// The later holder may wait for the earlier one, or write first and make it stale. Both are
+		// correct, so give it time to do either.
 		var overtaken bool
 		var err6 error
 		select {
@@ -126,8 +126,8 @@ func oneStep(s *stage) {
 
 func (s *stage) transient(err error) bool { return s.Transient != nil && s.Transient(err) }
 
-// replay fails the test unless a mark accepts everything that resource holds, in
-// the order in which it was written, and tells which tokens are in it.
+// replay fails the test unless the tokens in resource were written in an order that a guard may
+// accept. It returns how often each token occurs.
 func (s *stage) replay(resource string) map[pawl.Token]int {
 	s.Helper()
 	var mark fence.Mark

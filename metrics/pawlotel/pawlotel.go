@@ -56,7 +56,7 @@ type Options struct {
 // for concurrent use.
 type Telemetry struct {
 	classes *measure.Classes
-	holds   sync.Map // *pawl.Lease → openSpan: those that have not ended
+	holds   sync.Map // *pawl.Lease → openSpan, for the leases that are still held
 	tracer  trace.Tracer
 
 	acquire, hold, margin, store metric.Float64Histogram
@@ -70,7 +70,7 @@ type openSpan struct {
 	began time.Time
 }
 
-// scope is the name under which the metrics and spans are known.
+// scope is the OpenTelemetry instrumentation scope of the metrics and spans.
 const scope = "github.com/pawlock/pawl/metrics/pawlotel"
 
 // New returns a Telemetry that uses the global meter and tracer providers. You may set those
@@ -101,8 +101,8 @@ func New(opts *Options) *Telemetry {
 	}
 }
 
-// made returns an instrument. The provider reports an error with it only if the name is
-// not valid.
+// made returns the new instrument, and passes any error from its creation to OpenTelemetry's error
+// handler. A provider reports an error only for an invalid name.
 func made[I any](instrument I, err error) I {
 	if err != nil {
 		otel.Handle(err)
@@ -166,7 +166,7 @@ func (t *Telemetry) attempted(ctx context.Context, key string, waited time.Durat
 		result := measure.Result(err)
 		attributes = append(attributes, errorType(result))
 		span.SetAttributes(errorType(result))
-		if result != "busy" { // that is an answer
+		if result != "busy" { // finding the lock held is a normal result, so the span is not marked as failed
 			span.SetStatus(codes.Error, err.Error())
 		}
 	}
@@ -176,7 +176,7 @@ func (t *Telemetry) attempted(ctx context.Context, key string, waited time.Durat
 	return span.SpanContext()
 }
 
-// acquired begins the hold of lease.
+// acquired records a successful acquire, and starts the "lock hold" span of lease.
 func (t *Telemetry) acquired(ctx context.Context, lease *pawl.Lease, waited time.Duration) {
 	acquire := t.attempted(ctx, lease.Key(), waited, nil)
 	_, span := t.tracer.Start(ctx, "lock hold", trace.WithLinks(trace.Link{SpanContext: acquire}), trace.WithAttributes(
@@ -185,8 +185,8 @@ func (t *Telemetry) acquired(ctx context.Context, lease *pawl.Lease, waited time
 	t.held.Add(ctx, 1, metric.WithAttributes(t.class(lease.Key())))
 }
 
-// ended ends the hold of lease. With an ErrLost it ended too early. With any other error
-// the store has not confirmed the release.
+// ended ends the "lock hold" span of lease, and records the hold time. If err matches ErrLost, the
+// lease was lost. Any other error means that the store did not confirm the release.
 func (t *Telemetry) ended(lease *pawl.Lease, err error) {
 	v, ok := t.holds.LoadAndDelete(lease)
 	if !ok {

@@ -52,7 +52,7 @@ type Options struct {
 type Metrics struct {
 	classes *measure.Classes
 
-	all              []prometheus.Collector // the following
+	all              []prometheus.Collector // all of the collectors below
 	acquired         *prometheus.CounterVec
 	wait             *prometheus.HistogramVec
 	waiting, held    *prometheus.GaugeVec
@@ -112,8 +112,8 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-// class returns the class of key. The metrics of a new class begin at 0, because
-// Prometheus sees no increase from nothing to 1.
+// class returns the class of key. For a new class it creates all time series at 0, because
+// Prometheus does not count it as an increase if a series first appears with the value 1.
 func (m *Metrics) class(key string) string {
 	class, added := m.classes.Of(key)
 	if !added {
@@ -183,12 +183,13 @@ func (m *Metrics) attempted(key string, waited time.Duration, err error) {
 	class, result := m.class(key), measure.Result(err)
 	m.waiting.WithLabelValues(class).Dec()
 	m.acquired.WithLabelValues(class, result).Inc()
-	if result != "busy" { // a TryAcquire does not wait
+	if result != "busy" { // "busy" comes from a TryAcquire, which does not wait, so it has no wait time to record
 		m.wait.WithLabelValues(class).Observe(waited.Seconds())
 	}
 }
 
-// ended counts a lock that is not held any more. With an ErrLost it ended too early.
+// ended records that a lock is no longer held. If err matches ErrLost, it also counts the lock as
+// lost.
 func (m *Metrics) ended(key string, err error) {
 	class := m.class(key)
 	m.held.WithLabelValues(class).Dec()

@@ -1,4 +1,4 @@
-// Package measure has what the metrics for Prometheus and for OpenTelemetry share.
+// Package measure holds the code that the Prometheus and OpenTelemetry packages share.
 package measure
 
 import (
@@ -13,21 +13,23 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// maxClasses is how many classes there are at most, with other. Each costs time series.
+// maxClasses limits the number of key classes, including the class "other", because each class adds
+// time series.
 const (
 	maxClasses = 200
 	other      = "other"
 )
 
-// Classes sorts keys into few classes, because a metric for each key would cost too much.
+// Classes groups keys into a limited number of classes, because a time series for each key would
+// cost too much.
 type Classes struct {
 	of    func(key string) string
 	mu    sync.Mutex
-	known map[string]string // our own copy of each class, which metrics may keep; guarded by mu
+	known map[string]string // maps each class to a copy of its name, which metrics can safely retain; guarded by mu
 }
 
-// NewClasses returns Classes that call of for the class of a key. If of is nil, the class
-// is the part of the key before the first '/' or ':'.
+// NewClasses returns a Classes that uses the function of to get a key's class. If that function is
+// nil, the class is the part of the key before the first '/' or ':'.
 func NewClasses(of func(key string) string) *Classes {
 	if of == nil {
 		of = func(key string) string {
@@ -43,7 +45,7 @@ func NewClasses(of func(key string) string) *Classes {
 // Of returns the class of key, and whether it is new. It is "other" for a key without a
 // class, and if there are too many classes already.
 func (c *Classes) Of(key string) (class string, added bool) {
-	class = strings.ToValidUTF8(c.of(key), "\uFFFD") // Prometheus panics over anything else
+	class = strings.ToValidUTF8(c.of(key), "\uFFFD") // Prometheus panics on a label that is not valid UTF-8
 	class = strings.Map(harmless, class)
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -58,8 +60,8 @@ func (c *Classes) Of(key string) (class string, added bool) {
 	return class, true
 }
 
-// harmless replaces a character that would steer the terminal of somebody who reads the
-// metrics, or turn the text around it.
+// harmless replaces control characters, which could control the terminal of someone who reads the
+// metrics, or reverse the direction of the surrounding text.
 func harmless(r rune) rune {
 	if unicode.In(r, unicode.Cc, unicode.Bidi_Control, unicode.Zl, unicode.Zp) {
 		return unicode.ReplacementChar
@@ -67,8 +69,8 @@ func harmless(r rune) rune {
 	return r
 }
 
-// Buckets returns the upper bounds of the buckets of histograms, in seconds. They reach
-// from the answer of a fast store to a job that takes hours.
+// Buckets returns the upper bounds of the histogram buckets, in seconds. They range from the
+// latency of a fast store to the duration of a job that takes hours.
 func Buckets() []float64 {
 	return []float64{.001, .005, .025, .1, .5, 1, 2.5, 5, 7.5, 10, 20, 30, 60, 300, 1800, 7200}
 }
@@ -103,8 +105,8 @@ func LostReason(err error) string {
 	return ""
 }
 
-// Join returns an Observer that tells first and then next, which may be nil. first has
-// functions for the seven events that are measured, and no others.
+// Join returns an Observer that passes each event to first, and then to next, which may be nil.
+// first must set the callbacks of the seven events that are measured, and no others.
 func Join(first pawl.Observer, next *pawl.Observer) *pawl.Observer {
 	if next == nil {
 		return &first
@@ -155,9 +157,9 @@ func Join(first pawl.Observer, next *pawl.Observer) *pawl.Observer {
 	return &o
 }
 
-// Backend returns b, and calls done after each request. served says whether the store did
-// what it was asked for, or had a reason not to, such as a lock that is held. done is not
-// called for a request that its caller has cancelled, because that says nothing about the
+// Backend wraps b, and calls done after each request. The argument served is true if the store
+// executed the request, or rejected it for a normal reason, such as a lock that is held. done is
+// not called for a request that its caller has cancelled, because that says nothing about the
 // store.
 //
 // Wait and List are not measured. The first takes as long as a lock is held, and the
@@ -167,7 +169,7 @@ func Backend(b driver.Backend, done func(op string, took time.Duration, served b
 }
 
 type backend struct {
-	driver.Backend // also has the methods that are not measured
+	driver.Backend // the methods that are not measured go directly to this backend
 	done           func(op string, took time.Duration, served bool)
 }
 
