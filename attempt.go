@@ -21,7 +21,7 @@ type attemptResult struct {
 	grant       driver.Grant
 	err         error         // the store's error, or a timeout
 	sent        term.Instant  // read before the request was sent; a lease counts from here
-	priorOutage time.Duration // how long the client's other attempts had been failing while this one was queued
+	priorOutage time.Duration // how long the store had been failing while this attempt waited to be sent: see awaitAttempt
 }
 
 // attempt sends one acquire request for w's claim. If it returns an error, w has given up without a
@@ -37,8 +37,9 @@ func (w *waiter) attempt() (attemptResult, error) {
 		return attemptResult{}, err
 	}
 	queued, outage := turn.Waited()
-	// The waiter gives up after an outage of a certain length. Don't count the time that it spent
-	// waiting for its turn while the store was responding to other attempts.
+	// The waiter gives up once an outage has lasted too long, counted from w.answer.since. Time spent
+	// waiting for the client's concurrency limit is no outage if the store was responding to other
+	// attempts, so move that start forward by as much.
 	w.answer.since += queued - outage
 	claim := w.claim
 	claim.Block = w.queue.block(w)
@@ -61,7 +62,8 @@ func (w *waiter) attempt() (attemptResult, error) {
 // hasUnansweredAttempt reports whether one of w's attempts had an unknown outcome.
 func (w *waiter) hasUnansweredAttempt() bool { return w.mayArriveUntil > 0 }
 
-// A multiStep says which lock of a [Multi] a waiter acquires.
+// A multiStep is set on a waiter that acquires one of the locks of a [Multi]. It gives that lock's
+// index, and the number of locks in the Multi.
 type multiStep struct {
 	call         context.Context // the caller's context, without the leases that the Multi has acquired so far
 	index, locks int
@@ -77,8 +79,9 @@ func (w *waiter) awaitAttempt(timeout time.Duration) (*attempts.Turn, error) {
 	r := attempts.Request{Key: w.claim.Key, Kind: attempts.First, Timeout: timeout, TTL: c.opts.TTL, Age: c.now().At - w.began}
 	call := w.ctx
 	if m := w.multi; m != nil && w.attempts == 0 {
-		// The remaining keys of a Multi have priority over the first keys of other calls. Otherwise
-		// thousands of calls could each hold some of their locks, and all time out.
+		// When attempts have to wait for the concurrency limit, a Multi that already holds its first
+		// lock goes ahead of calls that hold none. Otherwise thousands of calls could each hold some of
+		// their locks while they wait to request the rest, and all time out.
 		if call, r.Front = m.call, m.index > 0; !r.Front {
 			r.Following = m.locks - 1
 		}

@@ -50,7 +50,7 @@ type shared struct {
 	queues   queues
 	rights   retry.Rights
 	workers  *workers.Workers // goroutines that send the store requests
-	limit    *attempts.Limit  // nil without a limit
+	limit    *attempts.Limit  // limits the concurrent acquire attempts; nil if there is no limit
 
 	withdrawals attempts.Withdrawals
 
@@ -250,7 +250,7 @@ func (c *Client) end() {
 	if c.busy.Add(-1) == 0 {
 		select {
 		case c.idle <- struct{}{}:
-		default: // idle already holds a signal: busy has reached 0 before, and more work ran after Close
+		default: // the channel already has an unread signal. That happens if more work ran after Close, and busy reached 0 again
 		}
 	}
 }
@@ -261,8 +261,8 @@ func (s *shared) now() term.Instant {
 	return term.Instant{At: s.clock.Now().Sub(s.start) + slept, Slept: slept}
 }
 
-// time turns an instant of the client's clock into a time.Time with a monotonic reading.
-// The result is right as long as the machine is not suspended.
+// time converts at, a time on the client's clock (see [shared.now]), to a time.Time with a
+// monotonic reading. The result is correct until the machine is next suspended.
 func (s *shared) time(at time.Duration) time.Time {
 	now := s.clock.Now()
 	slept := s.clock.Slept() - s.slept0

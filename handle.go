@@ -38,7 +38,7 @@ func (l *Lease) Detach(ctx context.Context) (text string, err error) {
 	}
 	k.mu.Lock()
 	late := k.late
-	k.Persist, k.Local = true, false // the renewal below sends these flags to the store
+	k.Persist, k.Local = true, false // the holder will be another process, perhaps on another machine; the renewal below tells the store
 	k.mu.Unlock()
 	if late > 0 {
 		// An unanswered acquire request may still be in flight, so wait out its deadline. If it
@@ -57,7 +57,7 @@ func (l *Lease) Detach(ctx context.Context) (text string, err error) {
 	}
 	k.term.Release(now)
 	k.end(errDetached)
-	k.gone = true // the store still has the claim, but this client must not release it
+	k.gone = true // the claim stays in the store for the process that resumes the handle, so this client must not release it
 	k.queue.ended(l)
 	h := handle.Handle{
 		Backend: c.traits.Name, Key: k.Key, ID: k.ID, Weight: k.Weight, Capacity: k.Capacity, TTL: c.opts.TTL,
@@ -103,7 +103,7 @@ func (c *Client) Resume(ctx context.Context, text string) (*Lease, error) {
 	return w.obtain("resume", func() (*Lease, error) { return w.resume(h) })
 }
 
-// resume renews the claim of h, and returns a lease of it.
+// resume renews the claim that the handle h describes, and returns a lease on it.
 func (w *waiter) resume(h handle.Handle) (*Lease, error) {
 	c, claim := w.lock.client, h.Claim()
 	ctx, cancel := c.whileOpen(w.ctx)
@@ -120,7 +120,7 @@ func (w *waiter) resume(h handle.Handle) (*Lease, error) {
 	case r.Err != nil:
 		return nil, r.Err
 	}
-	r.Value.Token, r.Value.Block = claim.Grant.Token, claim.Grant.Block // a renewal never changes them
+	r.Value.Token, r.Value.Block = claim.Grant.Token, claim.Grant.Block // keep the claim's tokens: a renewal never changes them
 	w.claim = claim
 	w.claim.Grant = r.Value
 	l := newLease(w, sent)
@@ -131,9 +131,10 @@ func (w *waiter) resume(h handle.Handle) (*Lease, error) {
 	if !h.Now.IsZero() {
 		away = min(max(0, r.Value.Now.Sub(h.Now)), mostAway)
 	}
-	// The lease began h.Age + away before the store executed this renewal. The store may have done so
-	// just before it responded, so count back from now. Counting back from when the renewal was sent
-	// would give too early a start, and the period of a Once would expire too early.
+	// Work out when the lease began, because the period of a Once counts from then. It began h.Age +
+	// away before the store executed this renewal. We don't know exactly when that was, so assume the
+	// latest possible time, which is now. An earlier guess, such as when the renewal was sent, could
+	// make the period expire too early.
 	l.token, l.began = h.Token, c.now().At-h.Age-away
 	return l, nil
 }

@@ -31,8 +31,8 @@ type queue struct {
 	answer  answer        // the store's last response to the head
 }
 
-// Queues are the queues of one client. Their mutex may be taken while the mutex of a
-// claim is held, never the other way round.
+// queues holds all queues of one client, by key. Lock order: a claim's mutex is taken before mu,
+// never after it.
 type queues struct {
 	mu    sync.Mutex
 	byKey map[string]*queue // guarded by mu
@@ -41,7 +41,7 @@ type queues struct {
 // A place holds a waiter's state in its client's queue.
 type place struct {
 	queue  *queue
-	from   time.Duration // only a lease that began at or after this time counts as having blocked the waiter: see inTheWay
+	from   time.Duration // the start of the lease that was held when the waiter joined, or else of its own call. Earlier leases never blocked it
 	behind *Lease        // this client's lease that blocked the waiter before it became the head, or nil
 	turn   chan struct{} // closed by the goroutine that takes the waiter out of the queue
 	handed *Lease        // valid once turn is closed: the lease that was handed over, if any
@@ -134,9 +134,9 @@ func (q *queue) change(f func()) {
 	q.advance()
 }
 
-// askAfter is the age of a lease up to which the first waiter waits for a hand-over. After that it
-// sends its own request, because only the store knows whether the lock was force-released, or
-// whether another client is waiting for its turn.
+// askAfter limits how long the first waiter relies on a hand-over. Once the current lease is this
+// old, the waiter sends its own request to the store, because only the store knows whether the lock
+// was force-released, or whether another client is waiting for it.
 const askAfter = 100 * time.Millisecond
 
 // advance makes the first waiter the head, so that it contacts the store, unless the queue already
@@ -151,8 +151,9 @@ func (q *queue) advance() {
 			delete(q.byKey, q.key)
 		}
 	case q.lease == nil || !q.watched && q.age() >= askAfter:
-		// If the store is failing, the new head takes over the last error. Its own outage timeout
-		// counts from the start of its Acquire at the earliest.
+		// Make the first waiter the head. It inherits the store's last response to the previous head,
+		// which may be an error. An outage that began before this waiter's Acquire counts only from the
+		// start of that call, so that the waiter does not give up too early.
 		w := q.waiters[0]
 		q.head, q.waiters = w, slices.Delete(q.waiters, 0, 1)
 		w.answer, w.behind = q.answer, q.inTheWay(w)
@@ -173,9 +174,9 @@ func (q *queue) hear(w *waiter, a answer) {
 	q.change(func() { q.answer = a })
 }
 
-// block returns how many tokens the head w should reserve: one, unless the next waiter could take a
-// hand-over. People read tokens, and reserved tokens that go unused would leave needless gaps in
-// the sequence.
+// block returns how many tokens the head w should reserve with its grant. Each hand-over needs one,
+// so it is Options.Handover if the next waiter could take a hand-over, and otherwise 1. Tokens that
+// are reserved but not used leave gaps in the sequence, which people see.
 func (q *queue) block(w *waiter) int {
 	n, opts := 1, &w.lock.client.opts
 	q.change(func() {
@@ -297,7 +298,9 @@ func (q *queue) handOver(k *claim, now term.Instant) (wake func()) {
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.lease != l || q.head != nil { // a head is already waiting in the store's queue, and must not be overtaken
+	// Don't hand over if another goroutine of this client has become the head. It is already waiting
+	// in the store's queue, and must not be overtaken.
+	if q.lease != l || q.head != nil {
 		return nil
 	}
 	i := slices.IndexFunc(q.waiters, func(w *waiter) bool { return w.ctx.Err() == nil })
@@ -306,8 +309,9 @@ func (q *queue) handOver(k *claim, now term.Instant) (wake func()) {
 	}
 	w := q.waiters[i]
 	q.waiters = slices.Delete(q.waiters, i, i+1)
-	// useUp is true if the queued waiters will use all remaining tokens, even if the releasing
-	// goroutine does not queue again. That goroutine then yields to the new holder.
+	// Each hand-over uses one of the tokens that were reserved with the grant. useUp is true if the
+	// goroutines still in the queue are enough to use all the rest. The releasing goroutine is then
+	// not needed back in the queue, so it lets the new holder run first.
 	useUp := uint64(len(q.waiters)) >= left-1
 	l.end(ErrReleased)
 	k.term = t

@@ -150,7 +150,7 @@ func (c *Client) List(ctx context.Context, prefix string) iter.Seq2[Holder, erro
 			select {
 			case it, more := <-items:
 				if ctx.Err() != nil {
-					continue // the end of ctx may have cut the list short
+					continue // don't report this as the end of the list, which may be incomplete: leave the loop to yield ctx's error
 				}
 				if !more || !yield(it.holder, c.fail("list", cmp.Or(it.holder.Key, prefix), it.err)) {
 					return
@@ -278,12 +278,14 @@ func (l *Lease) Notice() *Notice {
 	return k.notice
 }
 
-// has reports whether the claim k still belongs to l, or to the outermost lease that l has
-// re-entered. After a hand-over it does not. The caller must hold k.mu.
+// has reports whether l is still the lease that holds the claim k, or is a re-entrant lease nested
+// in that one. That is no longer so once k has been handed over to another goroutine. The caller
+// must hold k.mu.
 func (l *Lease) has(k *claim) bool { return k.lease == l || k.lease == l.root }
 
-// hear records the release request in a renewal's response, and reports whether it is new. The
-// store includes the same request in every later response. The caller must hold k.mu.
+// hear records n, a notice from a renewal's response, if it asks the holder to release the lock. It
+// reports whether the notice is new, because the store repeats it in every later response. The
+// caller must hold k.mu.
 func (k *claim) hear(n *Notice) bool {
 	if n == nil || n.Force || k.notice != nil && *k.notice == *n {
 		return false

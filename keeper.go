@@ -74,8 +74,9 @@ func (kp *keeper) run() {
 			kp.enqueue(k, k.Grant.Home)
 		case k.renewBy != 0 && now.At >= k.renewBy:
 			k.renewBy = never
-			// The renewal in flight is overdue, and must free its slot for a retry (see renewalsAtOnce).
-			// It has its own timer for that, but timers fire late after a system suspend.
+			// The renewal in flight has had no response in time. Only a limited number of renewals run
+			// concurrently (renewalsAtOnce), so stop counting this one, and let a retry start. The
+			// renewal's own timer does the same, but timers fire late after a system suspend.
 			k.endTurn()
 		}
 		kp.schedule(k)
@@ -107,8 +108,9 @@ func (kp *keeper) arm() {
 	}
 	first, now := kp.claims[0], kp.shared.now().At
 	wait := min(max(0, first.due-now), max(glance, first.client.opts.TTL/30))
-	// If first is overdue, record its due time instead of now. The check above then stops later calls
-	// from resetting the timer again and again.
+	// kp.at tells later calls that the timer is already set early enough (see the check at the top).
+	// If the first claim is overdue, record its due time instead of the current time. Otherwise each
+	// of those calls would reset the timer again.
 	kp.at = min(now+wait, first.due)
 	if kp.timer == nil {
 		kp.timer = time.AfterFunc(wait, kp.run)
@@ -186,7 +188,8 @@ func (kp *keeper) renew(k *claim, home string) {
 	}
 }
 
-// dequeue reschedules k after a renewal, and passes its slot to the next queued renewal.
+// dequeue is called when the renewal of k no longer counts towards the limit renewalsAtOnce. It
+// reschedules k, and starts the next renewal that is queued for the server named by home.
 func (kp *keeper) dequeue(k *claim, home string) {
 	k.mu.Lock()
 	k.renewBy, k.endTurn = 0, nil

@@ -27,7 +27,10 @@ type Lease struct {
 
 	smaller atomic.Pointer[Lock] // the lock that it was downgraded to, or nil; written with claim.mu held
 
-	used  bool                    // guarded by claim.mu: the caller has received the lease. Only then does MinHold or a Once period keep the key locked after a release. See freeAtOnce
+	// used is true if the lease was returned to the caller, who may have done work under it. Only
+	// then does MinHold, or the period of a Once, keep the key locked after a release. freeAtOnce
+	// clears it. It is guarded by claim.mu.
+	used  bool
 	cause error                   // guarded by claim.mu: why the lease ended; nil while it is held
 	over  time.Duration           // guarded by claim.mu: when the lease ended; the maximum Duration (never) while it is held
 	under map[any]func(why error) // guarded by claim.mu: cancel functions of the contexts and nested leases that depend on this lease
@@ -40,7 +43,7 @@ type claim struct {
 	queue  *queue // the goroutines that the claim may be handed over to; nil if hand-over is disabled
 
 	mu           sync.Mutex    // never held across I/O; taken before the mutexes of the queues and the keeper
-	driver.Claim               // only Grant, Persist, Local and the size change; guarded by mu
+	driver.Claim               // guarded by mu; only Grant, Persist, Local, Weight and Capacity ever change
 	lease        *Lease        // guarded by mu: the lease that has it now, or had it last
 	term         term.Term     // guarded by mu
 	lost         *LostError    // guarded by mu: why it was lost, nil if it was not
@@ -60,9 +63,9 @@ type claim struct {
 	renewBy time.Duration
 
 	renewals []*context.CancelFunc // guarded by mu: cancel the renewals under way
-	endTurn  context.CancelFunc    // guarded by mu: frees the current renewal's slot without cancelling its request
+	endTurn  context.CancelFunc    // guarded by mu: stops counting the current renewal towards renewalsAtOnce, without cancelling its request
 
-	due   time.Duration // guarded by keeper.mu
+	due   time.Duration // guarded by keeper.mu: when the keeper next checks the claim for renewal or expiry
 	index int           // guarded by keeper.mu: its place in the heap, -1 if removed
 }
 
@@ -255,7 +258,9 @@ func (k *claim) lose(err *LostError) {
 	k.queue.ended(l)
 	if f := k.client.opts.Observer.Lost; f != nil {
 		k.client.background(func() {
-			l.told.Wait() // a lease that was handed over can be lost before its goroutine runs
+			// Report the loss only after Observer.Acquired has been called. A lease that was handed over
+			// can be lost before the goroutine that receives it has woken up to make that call.
+			l.told.Wait()
 			f(l, err)
 		})
 	}

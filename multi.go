@@ -97,7 +97,7 @@ func (m *Multi) acquire(ctx context.Context, queue bool) (MultiLease, error) {
 	defer cancel()
 	for _, l := range m.locks {
 		if _, stuck := l.within(ctx); stuck && queue {
-			return nil, m.client.fail("acquire", l.key, ErrDeadlock) // before anything is held
+			return nil, m.client.fail("acquire", l.key, ErrDeadlock) // checked up front, so that no lock has to be released again
 		}
 	}
 	held := make(MultiLease, 0, len(m.locks))

@@ -27,7 +27,8 @@ func (w *waiter) leftForHolder() time.Duration {
 	return limits.Holder - (w.lock.client.now().At - w.began)
 }
 
-// skipPeriod returns the error of a Once that has no time left to wait for the holder.
+// skipPeriod ends a "pawl once" call that may not wait any longer for the key's holder. The error
+// is a timeout if the call has already waited, and otherwise the [*HeldError].
 func (w *waiter) skipPeriod() error {
 	if w.reportedWaiting {
 		return w.giveUp(context.DeadlineExceeded)

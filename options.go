@@ -57,11 +57,11 @@ const (
 	maxTTL = 10 * 365 * 24 * time.Hour
 )
 
-// minRenewEvery keeps renewals from loading the store.
+// minRenewEvery is the shortest interval between renewals, so that they don't overload the store.
 const minRenewEvery = time.Millisecond
 
-// defaults returns the options of a client in a store with the traits t. RenewEvery stays
-// 0, so that it follows the TTL.
+// defaults returns the default options for a store with the traits t. RenewEvery stays 0, which
+// stands for a third of whatever TTL is in use.
 func defaults(t driver.Traits) Options {
 	return Options{
 		TTL: min(max(DefaultTTL, t.MinTTL), t.MaxTTL), Drift: 0.01, Handover: 16, Label: defaultLabel(),

@@ -86,7 +86,7 @@ func (l *Lease) leave() error {
 	k := l.claim
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.look(k.client.now()) // it may have been lost
+	k.look(k.client.now()) // notice an expiry first, so that a lost lease is not reported as released
 	l.end(ErrReleased)
 	delete(l.root.under, l)
 	if lost, ok := errors.AsType[*LostError](l.cause); ok {

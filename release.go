@@ -48,10 +48,10 @@ func (l *Lease) Release(ctx context.Context) error {
 	for k.lease == l && k.releasing != nil {
 		other := k.releasing
 		k.mu.Unlock()
-		<-other // bounded by releaseTimeout
+		<-other // wait for the concurrent Release of this lease, which takes at most releaseTimeout
 		k.mu.Lock()
 	}
-	if k.lease != l { // it was released before, and handed over
+	if k.lease != l { // l has already been released, and its claim was handed over to another goroutine
 		k.mu.Unlock()
 		return nil
 	}
@@ -103,7 +103,7 @@ func (k *claim) endRelease(claim driver.Claim, sent time.Duration, err error) er
 		c.background(func() {
 			err := err
 			if end > c.now().At {
-				err = c.release(context.Background(), claim, end) // the caller already knows that the outcome is unknown
+				err = c.release(context.Background(), claim, end) // the result is not reported: Release has already returned an error to its caller
 			}
 			// A permission error may be temporary, so retry every second until the claim expires. Close
 			// interrupts the sleep, and so does not wait for these retries.
@@ -127,7 +127,9 @@ func (k *claim) endRelease(claim driver.Claim, sent time.Duration, err error) er
 // a Keep is not repeated.
 func (c *Client) releaseAgain(claim driver.Claim, sent, late time.Duration, err error) {
 	if err != nil && !errors.Is(err, driver.ErrLost) {
-		sent = c.now().At // count from now, so that an unresponsive store does not keep Close waiting
+		// The store has not confirmed the first release. Repeat it only if the acquire can still arrive
+		// from now on, so that an unresponsive store does not keep Close waiting.
+		sent = c.now().At
 	}
 	if mayFollow(late, sent) && claim.Keep == 0 {
 		claim := claim // copied, so that claim escapes to the heap only on this path
@@ -176,9 +178,9 @@ func (k *claim) endClosed() error {
 	return c.fail("release", claim.Key, err)
 }
 
-// kept returns the claim to send in a release. Its Keep is the rest of MinHold, or of the period of
-// a Once, so that the key stays locked for that long. If no work was done under the lease (see
-// Lease.used), Keep stays 0. It is called with mu held.
+// kept returns the claim to send in a release request. It sets Keep, the time for which the store
+// keeps the key locked after the release, to what remains of MinHold or of the period of a Once. If
+// no work was done under the lease (see Lease.used), Keep stays 0. It is called with mu held.
 func (k *claim) kept(now term.Instant) driver.Claim {
 	claim, l := k.Claim, k.lease
 	if l.used {

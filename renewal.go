@@ -55,9 +55,9 @@ func (l *Lease) restart(ctx context.Context, op string, send restarter) error {
 // errTold marks a renewal failure that has already been reported to the observer.
 var errTold = errors.New("overdue")
 
-// renew sends one background renewal. If the context overdue expires before the response arrives,
-// renew warns the observer, and keeps waiting. The request's own timeout, in ctx, lasts for most of
-// the lease, and a warning at that point would come too late.
+// renew sends one background renewal. ctx limits the request, and lasts for most of the lease, so
+// its timeout would come too late as a warning. The context overdue expires sooner. If there is no
+// response by then, renew warns the observer, and keeps waiting.
 func (k *claim) renew(ctx, overdue context.Context) error {
 	return k.restart(ctx, "renew", func(ctx context.Context, claim driver.Claim) (driver.Grant, error) {
 		stop := context.AfterFunc(overdue, k.overdue)
@@ -90,7 +90,7 @@ func (k *claim) restart(ctx context.Context, op string, send restarter) error {
 	claim, l, ended := k.Claim, k.lease, k.lease.cause
 	k.mu.Unlock()
 	if ended != nil {
-		return ended // released since the renewal was due
+		return ended // the lease was released or lost before the request could be sent
 	}
 	sent := c.now()
 	claim.TTL = l.lock.ttl(sent.At - l.began)
@@ -100,8 +100,9 @@ func (k *claim) restart(ctx context.Context, op string, send restarter) error {
 	l, now := k.lease, c.now()
 	left := k.term.Left(now)
 	if err == nil && grant.Units != 0 && grant.Units < k.Units() {
-		// The store has a smaller claim than we do. Our own Downgrade shrinks k before it sends
-		// anything, so another process with the same handle must have downgraded it.
+		// The store says that the claim has fewer units than we think, so it was downgraded. Our own
+		// Downgrade updates k before it sends anything, so this was done by another process that
+		// resumed the same handle.
 		err = handle.Outdated()
 	}
 	switch {
@@ -118,10 +119,11 @@ func (k *claim) restart(ctx context.Context, op string, send restarter) error {
 			k.tooLate(now)
 			break
 		}
-		grant.Token, grant.Block = k.Grant.Token, k.Grant.Block // a renewal never changes them
+		grant.Token, grant.Block = k.Grant.Token, k.Grant.Block // keep the claim's tokens: a renewal never changes them
 		if sent.At < k.term.Sent().At {
-			// A later renewal has already been answered. Keep the store time from that one, because
-			// Detach copies it into the handle.
+			// The responses arrived out of order: a renewal that was sent after this one has already
+			// succeeded. Keep the store's timestamp from that newer renewal, because Detach copies it
+			// into the handle.
 			grant.Now = k.Grant.Now
 		}
 		k.Grant = grant

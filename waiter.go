@@ -48,7 +48,8 @@ type answer struct {
 	denied  bool          // at least one of these errors was a permission error
 }
 
-// obtain calls get for a lease, notifies the observer, and lets the keeper renew the lease.
+// obtain is the common part of an acquire and a resume. It calls the function get to get the lease,
+// reports the result to the observer, and schedules the lease's renewals with the keeper.
 func (w *waiter) obtain(op string, get func() (*Lease, error)) (*Lease, error) {
 	c, key := w.lock.client, w.lock.key
 	c.begin()
@@ -70,7 +71,9 @@ func (w *waiter) obtain(op string, get func() (*Lease, error)) (*Lease, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	c.keeper.schedule(k)
-	if c.closed.Err() != nil { // a concurrent Close may have collected the keeper's claims before k was added
+	// Close ends the leases that the keeper knows. If it ran concurrently, it may have missed k,
+	// which was added only now, so end this lease here.
+	if c.closed.Err() != nil {
 		c.background(func() { _ = k.endClosed() })
 		return nil, c.fail(op, key, ErrClosed)
 	}
@@ -128,7 +131,9 @@ func (w *waiter) handleHeld(held *HeldError, sentAt time.Duration) error {
 		return w.endHeld()
 	case w.leftForHolder() <= 0:
 		return w.skipPeriod()
-	case w.nested: // a waiter ahead of this one may be waiting for the caller's own lease
+	// The caller already holds a lease on this key, so waiting could deadlock: an earlier waiter may
+	// be waiting for that lease, and this claim can't overtake it.
+	case w.nested:
 		w.withdraw()
 		return fmt.Errorf("%w: %w", ErrDeadlock, held)
 	}
@@ -167,7 +172,9 @@ func (w *waiter) backOff(err error, failingSince time.Duration) error {
 	c := w.lock.client
 	keyWasHeld := w.answer.held != nil || w.behind != nil
 	if cause := w.stopped(); cause != nil && keyWasHeld {
-		return w.giveUp(cause) // the request failed because the caller's time was up, so report the holder
+		// The request failed only because the caller gave up or the client was closed. Report the
+		// holder that the caller was waiting for, instead of a store error.
+		return w.giveUp(cause)
 	}
 	outageBegan := w.recordFailure(err, failingSince)
 	if !w.waits || c.now().At-outageBegan >= w.longestOutage() {
@@ -193,12 +200,14 @@ func (w *waiter) backOff(err error, failingSince time.Duration) error {
 // time from which the outage counts.
 func (w *waiter) recordFailure(err error, failingSince time.Duration) time.Duration {
 	since := w.answer.since
-	firstDenial := retry.Denied(err) && !w.answer.denied // a server that was down may deny requests while it starts
+	// The first permission error restarts the outage timeout, because a server that was down may deny
+	// requests for a while as it starts.
+	firstDenial := retry.Denied(err) && !w.answer.denied
 	if w.answer.trouble == nil || firstDenial {
 		since = failingSince
 	}
 	if retry.Outwait(w.ctx, err) {
-		since = w.lock.client.now().At // restart the outage timeout: the store is up, and has asked for more time
+		since = w.lock.client.now().At // restart the outage timeout: the store has replied that it is only temporarily unavailable
 	}
 	w.queue.hear(w, answer{trouble: err, since: since, denied: w.answer.denied || firstDenial})
 	w.failures++
@@ -264,7 +273,8 @@ func asHeld(err error) *HeldError {
 	return &HeldError{Left: -1}
 }
 
-// unknown reports whether err leaves open if the store has executed the request.
+// unknown reports whether err means that the outcome is unknown: the store may or may not have
+// executed the request.
 func unknown(err error) bool {
 	return err != nil &&
 		!errors.Is(err, driver.ErrHeld) && !errors.Is(err, driver.ErrLost) && !errors.Is(err, driver.ErrRefused) && !driver.Final(err)

@@ -55,7 +55,7 @@ func (c *Client) withdraw(claim driver.Claim, mayArriveUntil time.Duration) {
 	if unanswered && claim.Keep == 0 {
 		claim.Grant = driver.Grant{} // release by ID alone: a delayed attempt may be granted with a different token
 	}
-	var limit attempts.Withdrawals // no concurrency limit if the store has answered every attempt
+	var limit attempts.Withdrawals // the zero value sets no limit; only claims with an unanswered attempt count towards Traits.ConcurrentWithdrawals
 	if unanswered {
 		limit = c.withdrawals
 	}
@@ -83,5 +83,6 @@ func mayFollow(mayArriveUntil, releaseSent time.Duration) bool {
 	return mayArriveUntil > 0 && releaseSent < mayArriveUntil+lateSlack
 }
 
-// lateSlack allows for the difference between our deadline and the store's view of it.
+// lateSlack is how long after a request's deadline the store may still execute it, because the
+// store's view of that deadline can differ from ours.
 const lateSlack = 10 * time.Millisecond

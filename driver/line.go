@@ -122,7 +122,7 @@ func (l *Line) Release(c Claim, now Instant) error {
 		i = -1
 	}
 	if i >= 0 && c.Grant.Token != 0 && c.Grant.Token != l.Entries[i].Claim.Grant.Token {
-		i = -1 // c.Grant has ended, and this entry is a later request with the same ID
+		i = -1 // the tokens differ: c's grant has ended, and the entry belongs to a later request with the same ID, so leave it
 	}
 	switch {
 	case i < 0 && c.Grant.Token == 0:

@@ -90,7 +90,7 @@ func (b *Backend) try(ctx context.Context, e *entry, c driver.Claim) (g driver.G
 		h.feed(l, (*ballot.Attempt).Abandon)
 		h.tell("acquire", apart, votes, rounds, took)
 		b.book.lose(e, h, nil, b.now()+b.lingers(c))
-		return g, true, h.noMajority("acquire", apart, votes) // ask for a retry, which will know the nodes' clocks from the start
+		return g, true, h.noMajority("acquire", apart, votes) // Acquire retries, and the next attempt knows the nodes' clocks, so it can discard skewed votes as they arrive
 	}
 	h.tell("acquire", outcome.String(), votes, rounds, took)
 	b.learn(h)
@@ -164,8 +164,8 @@ const lateSlack = 50 * time.Millisecond
 // decide waits until the attempt is decided, and returns how many rounds it took.
 func (h *attempt) decide(ctx context.Context, l call, began time.Duration) (o ballot.Outcome, rounds int) {
 	var (
-		confirms bool // guarded by mu
-		hurried  bool // the timer for the remaining nodes has been started; guarded by mu
+		confirms bool // the attempt has needed a second round, to confirm its token; guarded by mu
+		hurried  bool // a majority has responded, and the timer that limits the wait for the other nodes is running; guarded by mu
 		patience <-chan time.Time
 	)
 	next := h.watch(func() bool {

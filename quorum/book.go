@@ -32,7 +32,7 @@ type entry struct {
 
 // An ending is how a claim ended.
 type ending struct {
-	lost   *driver.LostError // nil: it was released
+	lost   *driver.LostError // why the claim was lost, or nil if it was released
 	number uint64            // the number of the attempt that was granted
 }
 
@@ -110,7 +110,7 @@ func (k *book) win(id string, e *entry, h *attempt, until time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if end, ended := k.ended.Get(id); ended && end.number == h.number {
-		return // released while it was being renewed
+		return // a concurrent release has already ended this grant, so don't record it as held again
 	}
 	switch {
 	case k.claims[id] != nil:

@@ -78,7 +78,9 @@ func (b *Backend) held(c driver.Claim, refusals []*driver.HeldError, last uint64
 	e := &driver.HeldError{Last: last, Now: all[0].nodes[0].Now, Holder: merged.holder(len(b.seats))}
 	e.Holder.Key = c.Key
 	if t := e.Holder.Grant.Token; t > 0 && len(merged.seen) >= b.majority() {
-		e.Last = t // a node may report a higher value, but no majority granted it, so no holder got it as a token
+		// Report the holder's token as the key's last one. A single node may have a higher counter, but
+		// no majority granted that value, so no holder ever got it as a token.
+		e.Last = t
 	}
 	var left []time.Duration
 	for _, r := range refusals {

@@ -14,8 +14,8 @@ type crew struct {
 	*workers.Workers
 
 	mu      sync.Mutex
-	owed    [atMany + 1]int // the number of unfinished releases and revocations in each class of debt; guarded by mu
-	paid    chan struct{}   // capacity 1: signalled when a release or revocation finishes, or moves from atMany to atFew
+	owed    [atMany + 1]int // for each value of debt, the number of unfinished releases and revocations; guarded by mu
+	paid    chan struct{}   // wakes Close when a release or revocation finishes, or no longer blocks a majority; capacity 1
 	stopped chan struct{}   // closed when Close stops waiting
 	closing atomic.Bool
 }
@@ -49,8 +49,9 @@ func (c *crew) finish(f func()) {
 	}()
 }
 
-// owe moves one release or revocation from the class old to the class new, in the counts that Close
-// watches. New work starts in the class named nowhere, and returns to it when it is finished.
+// owe updates the counts of unfinished releases and revocations that Close waits for: the debt of
+// one of them has changed from old to new. The debt named nowhere stands for work that has not
+// started yet, or has finished.
 func (c *crew) owe(old, new debt) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -27,7 +27,7 @@ type attempt struct {
 	claim    driver.Claim   // the claim as last requested; guarded by mu
 	until    time.Duration  // when the claim will have expired on every node; guarded by mu
 	valid    time.Duration  // a majority has the claim until this time, 0 if unknown; guarded by mu
-	kept     time.Duration  // when the Keep period of the release ends; guarded by mu
+	kept     time.Duration  // until when the key must stay locked after a release with driver.Claim.Keep; guarded by mu
 	errs     []error        // the last error of each node, nil for success; guarded by mu
 	barred   bool           // a node's vote was discarded because of its clock; guarded by mu
 	notice   *driver.Notice // guarded by mu
@@ -35,12 +35,12 @@ type attempt struct {
 	overdue  *time.Timer    // calls ballot.Attempt.Overdue at the acquire's deadline; guarded by mu
 	lastSeen uint64         // the highest token that any node reported; guarded by mu
 	nodeTime time.Time      // the node's time in the latest response; guarded by mu
-	owes     debt           // where this attempt's release is still outstanding, as last reported to crew.owe; guarded by mu
+	owes     debt           // whether the release is still outstanding on no, few or many nodes, as last counted for Close; guarded by mu
 }
 
 // A call holds the context and the deadlines for the node requests of one backend call.
 type call struct {
-	ctx      context.Context // only the values of the caller's context
+	ctx      context.Context // the caller's context, without its cancellation and deadline
 	deadline time.Time       // deadline of the first round of requests
 	limit    time.Time       // the caller's own deadline, which also limits the confirmation round; zero if none
 }
@@ -62,7 +62,9 @@ func (b *Backend) newCall(ctx context.Context, ttl time.Duration) call {
 func (h *attempt) send(l call, requests []ballot.Request) {
 	for _, r := range requests {
 		if r.Op == ballot.Release && r.At > h.quorum.now() {
-			h.quorum.seats[r.Node].release(h, r.At) // the acquire may still reach this node, so queue the release until r.At, or it could arrive first
+			// The acquire may still reach this node until r.At. A release that arrived before it would
+			// have no effect, so queue the release until then.
+			h.quorum.seats[r.Node].release(h, r.At)
 			continue
 		}
 		h.quorum.crew.Start(func() { h.exchange(l, r) })
@@ -154,8 +156,8 @@ func (s *seat) carryOut(ctx context.Context, op ballot.Op, c driver.Claim) (ans 
 	return ans, g, err
 }
 
-// notAsked marks a probe's error as ErrRefused: the acquire was never sent, so the node has nothing
-// to release.
+// notAsked wraps the error of the probe that precedes an acquire, so that it matches ErrRefused.
+// The acquire itself was never sent, so the node has nothing to release.
 func notAsked(err error) error {
 	if errors.Is(err, driver.ErrRefused) {
 		return err

@@ -34,7 +34,9 @@ func (b *Backend) Inspect(ctx context.Context, key string, limit int) (driver.St
 	for _, m := range b.holders(s) {
 		h := m.holder(len(b.seats))
 		if h.Grant.Token > 0 && len(m.seen) >= b.majority() {
-			st.Last = h.Grant.Token // a node may report a higher value, but no majority granted it, so no holder got it as a token
+			// Report the holder's token as the key's last one. A single node may have a higher counter,
+			// but no majority granted that value, so no holder ever got it as a token.
+			st.Last = h.Grant.Token
 		}
 		if len(st.Holders) < limit {
 			st.Holders = append(st.Holders, h)
@@ -198,7 +200,7 @@ func (b *Backend) Revoke(ctx context.Context, key, id string, n driver.Notice) e
 		return did >= b.majority() || gone > len(b.seats)-b.majority()
 	})
 	if few, ok := errors.AsType[*NoMajorityError](err); ok && slices.ContainsFunc(few.Votes, func(v Vote) bool { return v.Said != said(ballot.Refused) }) {
-		return retry.Unknown(err) // a revocation on even one node may have cost the holder its majority
+		return retry.Unknown(err) // the outcome is unknown: revoking the claim on even one node may have cost the holder its majority
 	}
 	if err != nil {
 		return err

@@ -215,8 +215,8 @@ func (b *Backend) promise() error {
 	return nil
 }
 
-// minTTL leaves the nodes enough time to respond, given that a request's timeout is at most a third
-// of the TTL.
+// minTTL is the shortest TTL that a quorum accepts. A request's timeout is at most a third of the
+// TTL, and this leaves the nodes enough time to respond.
 const minTTL = 150 * time.Millisecond
 
 // configuration is a hash of what all clients of a quorum have to agree on.

@@ -58,7 +58,7 @@ func (h *attempt) rejoin(l call, r ballot.Request) {
 	ans, _, err := b.seats[r.Node].carryOut(ctx, r.Op, c)
 	h.feed(l, func(a *ballot.Attempt, now time.Duration) []ballot.Request {
 		if err == nil {
-			h.errs[r.Node] = nil // the node is up again; with its old error, h.free would count it as down
+			h.errs[r.Node] = nil // the node is up again, so clear its last error, or the next release would count the node as down
 		}
 		return a.Rejoined(r, ans, now)
 	})

@@ -20,9 +20,9 @@ func (b *Backend) Release(ctx context.Context, c driver.Claim) error {
 		if end.lost == nil || c.Grant.Token == 0 {
 			return nil
 		}
-		// The claim has lost its majority, but may still be on some nodes: for a claim with Persist,
-		// the renewal that detects the loss does not clean up (see ballot.Attempt.Share). Release it on
-		// those nodes now.
+		// The claim has lost its majority, but may still be on some nodes. If another process may
+		// release it (Persist), the renewal that detected the loss has sent no releases: see
+		// ballot.Attempt.Share. Release it on those nodes now.
 		if h, _ := b.resume(c); h != nil && c.Persist {
 			b.sendRelease(ctx, h, c)
 		}
@@ -66,12 +66,12 @@ func (b *Backend) release(ctx context.Context, h *attempt, c driver.Claim) error
 	round, expired := b.sendRelease(ctx, h, c)
 	settled := func() bool { return round.Result() != ballot.Pending }
 	enough := func() bool { return settled() || h.attempt.Left() <= len(b.seats)-b.majority() }
-	// kept reports whether the key is sure to stay locked for c.Keep. That is so if the claim's TTL
-	// already lasts that long, or if a majority has confirmed the release.
+	// kept reports whether the key is sure to stay locked for c.Keep after the release. That is so if
+	// the claim's TTL already lasts that long, or if a majority has confirmed the release.
 	//
-	// h.valid is 0 if another process acquired the claim, and this one has not renewed it. The expiry
-	// is then unknown, but no confirmation is needed. In that state only a pawl.Once is released with
-	// a Keep, and its TTL covers the whole period.
+	// If another process acquired the claim, and this one has not renewed it, its expiry is unknown
+	// (h.valid is 0). That needs no confirmation either: such a claim is released with a Keep only by
+	// a pawl.Once, whose TTL already covers the whole period.
 	kept := func() bool { return h.valid == 0 || h.kept <= h.valid || h.attempt.Kept() }
 	if err := h.wait(ctx, b.timeout(h.ttl())+lateSlack, enough); err == nil {
 		took := b.now() - began
@@ -84,9 +84,9 @@ func (b *Backend) release(ctx context.Context, h *attempt, c driver.Claim) error
 		round.Impatient()
 		h.mu.Unlock()
 		_ = h.wait(ctx, b.timeout(h.ttl()), settled)
-		// The release may have succeeded with the help of a node that is down, because a node that
-		// never granted the claim counts as released. But the next client can't get that node's vote.
-		// Wait until a majority of the nodes is both up and free, so that its acquire succeeds.
+		// A node that never granted the claim counts as released, even if it is down. The release can
+		// therefore succeed while too few live nodes are free for the next client to get a majority.
+		// Wait until a majority of the nodes is both up and free, so that the next acquire succeeds.
 		_ = h.wait(ctx, b.timeout(h.ttl()), h.free)
 		_ = h.wait(ctx, b.timeout(h.ttl()), kept)
 		// Give the remaining nodes half of the time that the majority took. The next client then

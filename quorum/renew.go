@@ -63,7 +63,8 @@ func (b *Backend) renew(ctx context.Context, op string, h *attempt, c driver.Cla
 	}
 	l := b.newCall(ctx, c.TTL)
 	if end, ok := ctx.Deadline(); ok && op == "renew" && b.opts.Timeout == 0 {
-		// Use a longer timeout, because giving up on slow nodes could lose the lease.
+		// Give a renewal more time than other requests get, because giving up on slow nodes could lose
+		// the lease.
 		l.deadline = time.Now().Add(min(time.Until(end), c.TTL/3))
 	}
 	began := b.now()

@@ -22,13 +22,13 @@ type seat struct {
 	mu       sync.Mutex // never held across I/O
 	clock    ballot.Clock
 	waiting  int           // number of requests in flight
-	answered time.Duration // since when the node has kept us waiting: its last response, or the first request after an idle period
+	answered time.Duration // when the node last responded, or when it was first sent a request after being idle; its silence counts from here
 	stats    NodeStats
 	probed   bool          // the last probe succeeded, and the node has stayed reachable since
 	unfit    error         // why the last probe rejected the server, or nil
 	again    time.Duration // when the next probe is due
 	probing  bool          // a background probe is running
-	reseed   time.Duration // when it may be reseeded again
+	reseed   time.Duration // the earliest time for the next call of Node.Reseed
 	sweep    sweep
 }
 
@@ -216,8 +216,8 @@ const (
 	reseedTimeout = 30 * time.Second
 )
 
-// remind calls Reseed in the background after the node has refused a claim, in case the node is
-// waiting to be reseeded.
+// remind is called after the node has refused a claim. A node that has lost its data may refuse all
+// claims until it gets the other nodes' tokens, so remind calls Node.Reseed in the background.
 func (s *seat) remind() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -333,7 +333,7 @@ func (b *Backend) probeAll() error {
 				timer.Reset(max(b.now()-began, lateProbe))
 			}
 		case <-timer.C:
-			return nil // a late node is probed before its first vote
+			return nil // stop waiting: a node that has not responded yet is probed before its first vote
 		}
 	}
 	return nil

@@ -17,7 +17,7 @@ type sweep struct {
 	due     sweepQueue    // guarded by seat.mu
 	running bool          // guarded by seat.mu
 	pause   time.Duration // the backoff after the next failure; guarded by seat.mu
-	earlier chan struct{} // wakes the goroutine
+	earlier chan struct{} // wakes the goroutine when a release is queued, which may be due before its sleep ends
 }
 
 // A sweepItem is one queued release of an attempt's claim on the node.

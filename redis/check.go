@@ -136,7 +136,8 @@ func (c *check) run(ctx context.Context) error {
 			continue
 		}
 		checked[master] = true
-		// If Home has failed, the first request fails too, and explains why.
+		// Stop after this check if Home has failed. Its error is not returned, because the check's
+		// first request then fails too, with an error that explains the cause.
 		if failed := c.server(ctx, keys); failed != nil || err != nil {
 			return failed
 		}
@@ -144,7 +145,8 @@ func (c *check) run(ctx context.Context) error {
 	return nil
 }
 
-// Check uses random keys to find the masters that serve the prefix.
+// These are the numbers of random keys that Check tries. It uses them to find all masters of a
+// cluster, and to test whether a server redirects some keys to another server.
 const (
 	masterSamples   = 4096 // each is a lookup in the cluster client's slot map
 	redirectSamples = 32   // each is a round trip
@@ -258,8 +260,9 @@ func (c *check) facts(ctx context.Context, k keys) (*facts, error) {
 		f.off = f.now.Sub(sent)
 	}
 	if f.number("maxmemory") > 0 {
-		// Request the stats section separately. It is the only one of these sections that miniredis
-		// supports, and f.info must stay empty on a server that lacks the others.
+		// Request the stats section of INFO separately. The test server miniredis supports that
+		// section, but none of those above. Requested together, they could leave f.info partly filled
+		// on such a server, and it must stay empty to show that INFO is unavailable.
 		stats, err := c.tell(ctx, at, "stats")
 		if err != nil {
 			return nil, err

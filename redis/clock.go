@@ -22,15 +22,16 @@ type clock struct {
 	last atomic.Pointer[reading]
 
 	evicts  atomic.Bool               // the server's maxmemory-policy lets it evict keys
-	checked atomic.Pointer[time.Time] // when the server and the user's permissions last passed rights.lua
-	check   inflight.Call             // the call of rights.lua that is in flight
+	checked atomic.Pointer[time.Time] // when the script rights.lua last found that the server and the user's permissions allow locking
+	check   inflight.Call             // lets concurrent acquires share one call of rights.lua
 }
 
 // checkLife is how long the result of rights.lua, the permission check, is cached. Server settings
 // can change while clients run.
 const checkLife = time.Minute
 
-// maxCheckWait is how long an acquire waits for a call of rights.lua that another acquire started.
+// maxCheckWait is how long an acquire waits for the permission check (rights.lua) that a concurrent
+// acquire has started, before it runs its own.
 const maxCheckWait = 500 * time.Millisecond
 
 func (c *clock) fit() bool {

@@ -131,7 +131,7 @@ func (b *backend) checkWhole(ctx context.Context, prefix string) error {
 	if _, _, tagged := hashTag(k.lock); err == nil && whole == int64(0) && !tagged {
 		return fmt.Errorf("%w: %s", driver.ErrUnsupported, partOfCluster)
 	}
-	if failure.Code(err) == "NOPERM" { // the user's ACL may cover only some keys
+	if failure.Code(err) == "NOPERM" { // an ACL may deny the key that this check made up, and still allow listing the user's own keys
 		return nil
 	}
 	return err

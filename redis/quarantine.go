@@ -57,8 +57,9 @@ type Quarantine struct {
 	Config string
 }
 
-// untilReseeded implements Quarantine.Reseeded, which the scripts don't know. It is added to the
-// Slack that they receive, so that the quarantine in effect lasts until Reseed ends it.
+// untilReseeded implements Quarantine.Reseeded. The scripts have no such option, so the backend
+// adds this very long time to the Slack that it sends them. The quarantine then in effect lasts
+// until Reseed ends it.
 const untilReseeded = 10 * 365 * 24 * time.Hour
 
 const (
@@ -67,8 +68,8 @@ const (
 )
 
 // quarantineHint is the advice in the error for a TTL that exceeds Quarantine.MaxTTL (see
-// driver.Traits.MaxTTLHint). Users of Redlock see it too. For them its last part adds that removing
-// the quarantine does not help, because Redlock has its own limit on the TTL.
+// driver.Traits.MaxTTLHint). Its last part is for users of Redlock, who get the same advice.
+// Removing the quarantine would not help them, because Redlock has its own limit on the TTL.
 const quarantineHint = "The quarantine sets this limit, and blocks all locks for as long on a new or restarted server. " +
 	"Don't raise it beyond a few minutes. Give long jobs a separate prefix without a quarantine, as in redis://HOST?prefix=jobs/ " +
 	"(Redlock always limits the TTL, so use a single server for them)"

@@ -32,8 +32,8 @@ type receipts struct {
 	denied  atomic.Bool // the user's ACL does not allow receipt keys
 
 	mu     sync.Mutex
-	last   uint64           // guarded by mu
-	byLock map[string]slots // guarded by mu: for the locks with a request under way
+	last   uint64           // the number of the latest request; guarded by mu
+	byLock map[string]slots // by lock name, only for locks with a request in flight; guarded by mu
 }
 
 // slots allocates the numeric suffixes of one lock's receipt keys.

@@ -80,9 +80,9 @@ type backend struct {
 	waiting    atomic.Int64  // the number of Wait calls in progress
 	waiters    atomic.Uint64 // sequence number that gives each call of waitUntilFree a unique ID
 	fast       fastPath
-	flagless   atomic.Bool // send scripts without their flags, because the server does not support them
-	waitless   atomic.Bool // WAIT or WAITAOF was unavailable, so test it before the next acquire
-	forgot     atomic.Bool // the server has replied NOSCRIPT since the last renewal
+	flagless   atomic.Bool // the server does not support Redis 7's script flags, so scripts are sent without their "#!lua" line
+	waitless   atomic.Bool // WAIT or WAITAOF, which Options.Durability needs, was unavailable, so test it before the next acquire
+	forgot     atomic.Bool // the server has lost its cached scripts (NOSCRIPT) since the last renewal, so the next one sends its source
 }
 
 // New returns a backend that stores locks on node. A nil o selects the defaults, and an
@@ -141,7 +141,9 @@ func (b *backend) Traits() driver.Traits {
 
 		ConcurrentWithdrawals: 64,
 	}
-	if !b.sharded { // a cluster gets no limit: requests to one frozen master would fill it, and block those to the others
+	// A cluster gets no limit on concurrent attempts. Requests to one frozen master would use up the
+	// limit, and block the requests to the other masters.
+	if !b.sharded {
 		t.ConcurrentAttempts = 1024
 	}
 	if b.quarantine != nil {
@@ -166,7 +168,9 @@ func (b *backend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, er
 	if err != nil {
 		return driver.Grant{}, err
 	}
-	c.Floor = min(c.Floor, driver.MaxToken) // this changes no result: the script ignores any proposed token that is so far ahead of its clock
+	// Floor is the token that the caller proposes. Capping it changes no result, because the script
+	// ignores a proposal that is so far ahead of the server's clock.
+	c.Floor = min(c.Floor, driver.MaxToken)
 	all := b.names.of(c.Key)
 	ask := func(on Evaluator) (g driver.Grant, err error) {
 		clock, err := b.learnClock(ctx, all)
@@ -388,7 +392,8 @@ func (b *backend) Release(ctx context.Context, c driver.Claim) error {
 	})
 }
 
-// release releases c. number identifies the request in its receipt, to detect duplicates.
+// release releases c. The script stores number, the request's unique number, in a receipt key, so
+// that it can recognise a duplicate of this request: see receipt.go.
 func (b *backend) release(ctx context.Context, c driver.Claim, k keys, number uint64) error {
 	if done, err := b.leave(ctx, c, k, number); done || err != nil {
 		return err
@@ -417,7 +422,7 @@ func (b *backend) leave(ctx context.Context, c driver.Claim, k keys, number uint
 	switch {
 	case b.shortens(k):
 		few.fence, few.counter, args = k.fence, k.counter, append(args, shortLife(ctx, c.ID))
-	case ofQuorum(c.ID): // a quorum's waiters are not queued, so broadcast the release
+	case ofQuorum(c.ID): // a quorum's waiters are not in the server's queue, so have the script announce the release on the key's channel
 		args = append(args, freeChannel+k.lock)
 	}
 	done, err := b.brief(ctx, b.node, leaveScript, few, args...)

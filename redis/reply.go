@@ -15,10 +15,10 @@ const (
 	codeDone       = 1
 	codeHeld       = 0
 	codeLost       = -1
-	codeLate       = -2 // only from acquire.lua
-	codeForeign    = -2 // only from revoke.lua
-	codeQuarantine = -3 // only from acquire.lua
-	codeDisagree   = -4 // only from acquire.lua
+	codeLate       = -2 // acquire.lua: the request arrived after its deadline
+	codeForeign    = -2 // revoke.lua: the holder is another program, which can't be asked to release
+	codeQuarantine = -3 // acquire.lua: the server is in quarantine
+	codeDisagree   = -4 // acquire.lua: other clients use different Quarantine settings
 )
 
 // A reply is a script's result, whose values are read in order. If a value does not match the
@@ -76,7 +76,8 @@ func (r *reply) units(c driver.Claim) int {
 	return 0
 }
 
-// notice reads the notice that may follow.
+// notice reads a message for the holder, such as a release request, if the reply has one next.
+// Otherwise it returns nil.
 func (r *reply) notice() *driver.Notice {
 	if !r.more() {
 		return nil

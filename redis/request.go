@@ -23,12 +23,12 @@ var scripts embed.FS
 // program that links this package does not pay for that at every start.
 type script struct {
 	name   string
-	master bool // a read-only script that must run on the master; it omits the no-writes flag, so that a replica rejects it
+	master bool // the script only reads, but must run on the master. It is sent without Redis's no-writes flag, so that a replica rejects it
 
 	once     sync.Once
-	contents string // written by once, as are the fields below
+	contents string // the Lua source; once.Do sets this field and those below
 	sum      string
-	bare     string // contents without the script flags
+	bare     string // the source for servers that don't support script flags (the "#!lua" line)
 	bareSum  string
 }
 

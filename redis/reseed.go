@@ -93,7 +93,8 @@ func (b *backend) quarantineNow(ctx context.Context) (f *facts, m marker, grants
 		if own {
 			return f, m, !m.until.After(f.now), nil
 		}
-		// Any acquire request starts the quarantine.
+		// The server has no valid quarantine marker. Any acquire request makes it write one, which
+		// starts the quarantine, so send a dummy request.
 		c := driver.Claim{Key: "pawl.reseed", ID: driver.NewIdentity("reseed").Next(), Weight: 1, Capacity: 1, TTL: b.quarantine.MaxTTL}
 		_, err = b.Acquire(ctx, c)
 		if quarantine := (*QuarantineError)(nil); err != nil && !errors.As(err, &quarantine) {

@@ -35,8 +35,8 @@ func (r Retention) validate() error {
 	return nil
 }
 
-// shortens reports whether the short retention applies to k, so that a release shortens the TTL of
-// its fence key.
+// shortens reports whether the short retention applies to the lock k. A release then shortens the
+// TTL of the Redis key that stores the lock's last token.
 func (b *backend) shortens(k keys) bool {
 	return k.counter != "" && (b.retention == RetainShort || b.retention == RetainAuto && !b.first.admit(k.lock))
 }
@@ -74,7 +74,7 @@ func (f *firstKeys) admit(lock string) bool {
 // gets a new deadline, so its claims need five minutes. Their IDs end with a long digest instead of
 // a sequence number.
 func shortLife(ctx context.Context, id string) any {
-	const longestSequence = 12 // digits
+	const longestSequence = 12 // the most digits in a sequence number; an ID with a longer ending comes from an HTTP caller
 	if len(tail(id)) > longestSequence && !ctxvalue.SingleUsePromised(ctx) {
 		return "300000"
 	}

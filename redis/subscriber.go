@@ -18,7 +18,7 @@ type call int
 
 const (
 	callGo   call = iota + 1 // the lock may be available: retry the acquire
-	callNext                 // a waiter ahead was notified: check soon whether it has responded
+	callNext                 // it is the turn of a waiter ahead of this one: poll soon, in case that waiter has died
 )
 
 const (
@@ -43,7 +43,7 @@ type subscriber struct {
 	latches  map[string]*latch   // by claim ID; guarded by mu
 	sessions map[string]*session // by server address, while there are waiters; guarded by mu
 	homes    map[string]*session // by channel: the session that subscribes to it; guarded by mu
-	freed    map[string]int64    // by release channel: when its key was last released, in µs on the store's clock; guarded by mu
+	freed    map[string]int64    // by channel of release broadcasts (see waitUntilFree): when the key was last released, in µs on the store's clock; guarded by mu
 	closed   bool                // guarded by mu
 	running  sync.WaitGroup      // the goroutines of all sessions
 }
@@ -64,7 +64,7 @@ type session struct {
 	ctx      context.Context
 	cancel   context.CancelFunc
 	conn     Subscription             // nil while down; guarded by subscriber.mu
-	channels map[string]chan struct{} // closed once confirmed; guarded by subscriber.mu
+	channels map[string]chan struct{} // the Pub/Sub channels by name; each value is closed once the server confirms the subscription; guarded by subscriber.mu
 	ending   map[string]bool          // channels with an unconfirmed UNSUBSCRIBE; guarded by subscriber.mu
 	timer    *time.Timer              // ends the session when nobody waits any more
 }
@@ -96,7 +96,8 @@ func (s *subscriber) forget(claim string) {
 	delete(s.latches, claim)
 }
 
-// knows reports whether a claim has a latch, which means that its last Acquire queued it.
+// knows reports whether the claim is waiting for a notification (it has a latch), which means that
+// its last Acquire put it into the server's queue.
 func (s *subscriber) knows(claim string) bool {
 	_, ok := s.calls(claim)
 	return ok
@@ -134,7 +135,9 @@ func (s *subscriber) listen(ctx context.Context, channel string, limit time.Dura
 		case <-ctx.Done():
 			return false
 		case <-n.client.Done():
-			<-n.ctx.Done() // wait for run to stop this session, so that the next join starts a new one
+			// The pawl client that started this session was closed, so the session is about to stop. Wait
+			// for that, so that the next join starts a new one.
+			<-n.ctx.Done()
 		}
 	}
 	return false
@@ -397,7 +400,7 @@ func (s *subscriber) broken(n *session) {
 		}
 	}
 	for claim, l := range s.latches {
-		if l.session == n { // a newer session has latches of its own
+		if l.session == n { // wake only this session's waiters: the others don't depend on the broken connection
 			l.set()
 			delete(s.latches, claim)
 		}

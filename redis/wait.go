@@ -13,9 +13,9 @@ import (
 // polls if no notification arrives.
 const (
 	// poll is the interval for a waiter that can't expect a notification: either the subscription is
-	// down, or the waiter is next after another program's lock. It is also how soon a waiter checks
-	// again after callNext, to take over quickly if the notified waiter ahead of it is dead (see
-	// callTime).
+	// down, or the waiter is next after another program's lock. A waiter also polls this soon after
+	// it learns that a waiter ahead of it was notified (callNext), so that it takes over quickly if
+	// that waiter is dead.
 	poll = 400 * time.Millisecond
 
 	// maxPolls is the budget of polls per second that all waiters of a backend share.
@@ -136,7 +136,7 @@ func pauseFor(c driver.Claim, h *driver.HeldError, listening bool, waiting int64
 	// No notification comes if the holder or the first waiter has crashed, so poll when the blocking
 	// claim expires.
 	if h.Left >= 0 && h.Place <= 2 {
-		pause = min(pause, h.Left+time.Millisecond) // the store rounds down
+		pause = min(pause, h.Left+time.Millisecond) // add a millisecond, because the server rounds the remaining time down
 	}
 	// A crashed process can leave many consecutive waiters in the queue. The server notifies or
 	// removes them only while it handles a request, so live waiters must poll.

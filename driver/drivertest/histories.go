@@ -126,7 +126,7 @@ func (c *client) once(claim driver.Claim) {
 func (c *client) await(claim driver.Claim) (granted, bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), c.within(1.5))
 	defer cancel()
-	for placed := time.Now(); ; { // when the TTL of the claim began
+	for placed := time.Now(); ; { // placed is when the last attempt was sent, from which the TTL of its place in the queue counts
 		c.stage.store.Sleep(c.lag)
 		h, err := c.try(claim)
 		if err == nil {

@@ -14,11 +14,11 @@ type Attempt struct {
 	token     uint64
 	impatient bool
 	resumed   bool   // created by Resume, and no renewal has verified the nodes' values yet
-	shared    bool   // see Share
+	shared    bool   // another process may release the lock: see Share
 	release   *Round // the round that Release started, or nil
 
-	rejoins     bool   // see AllowRejoins
-	storedFloor uint64 // the highest floor that a majority of the nodes has stored, through RenewAndRejoin
+	rejoins     bool   // the lock may be written back to nodes that lack it: see AllowRejoins
+	storedFloor uint64 // the highest value to which RenewAndRejoin has raised the token counters of a majority
 }
 
 // A seat is the attempt's state at one node.
@@ -155,7 +155,9 @@ func (a *Attempt) Acquired(node int, ans Answer, now time.Duration) []Request {
 	return a.decide(now)
 }
 
-// joins adds a node to the renewal round that started while the node's acquire was still in flight.
+// joins is called when a node responds to the acquire after a renewal round has already started. If
+// the node has granted the claim, joins returns the renewal for it. Otherwise it records in the
+// round that the node did not renew.
 func (a *Attempt) joins(node int, now time.Duration) []Request {
 	s := &a.seats[node]
 	r := s.renew

@@ -33,11 +33,11 @@ type Op uint8
 
 const (
 	Acquire Op = iota // grant the attempt's claim
-	Confirm           // raise the counter to Floor if the hold is still there
+	Confirm           // raise the token counter to Floor, if the node still has the attempt's claim
 	Renew             // like Confirm, and restart the TTL
 	Find              // report whether the node has the attempt's claim, and with which value
 	Release           // remove the attempt's claim, if there is one
-	Rejoin            // write the hold with Value, if the key is free and the counter is below Floor
+	Rejoin            // write the lock back with the token Value, if the key is free and the token counter is below Floor
 )
 
 // String returns the name of the operation.

@@ -26,19 +26,22 @@ func (a *Attempt) Incomplete() bool {
 	})
 }
 
-// highestVote returns the limit above which a node's granted value costs it its vote in renewals.
-// Every later holder of the key gets a token above this limit. A node with a value up to the limit
-// therefore granted our claim before any later holder's.
+// highestVote returns the highest token that a node may have granted to this attempt, and still
+// vote in its renewals. Every later holder of the key gets a token above this limit. A node that
+// granted us a token up to the limit therefore did so before any later holder had the key. A node
+// that granted a higher one may have done so afterwards, so it can't vouch that we held the lock
+// throughout.
 func (a *Attempt) highestVote() uint64 { return max(a.token, a.storedFloor) }
 
 // RenewAndRejoin is like [Attempt.Renew], but also raises the nodes' token counters to at least
 // their current time, which the argument clock gives in microseconds. Once a majority has renewed,
 // the round sends a Rejoin, with the given timeout, to each node that lacks the claim.
 func (a *Attempt) RenewAndRejoin(floor, clock uint64, timeout, now time.Duration) (*Round, []Request) {
-	// A node accepts a rejoin only if the floor is above its counter. The current time normally is,
-	// but not if the key's tokens are ahead of the clock. The floor is then the token, plus one for
-	// every two microseconds since the attempt began. That rate is faster than waiters' attempts
-	// raise the counters, and slower than the clock, which therefore catches up in the end.
+	// Choose the floor, the value to which the nodes raise their token counters. A node accepts a
+	// rejoin only if the floor is above its counter. The current time is normally high enough, but
+	// not if the key's tokens are ahead of the clock. In that case use our token, plus one for every
+	// two microseconds since the attempt began. This grows faster than waiters' attempts raise the
+	// counters, but slower than the clock, so the clock eventually catches up.
 	fresh := max(clock, a.token+uint64((now-a.sent).Microseconds()/2))
 	r, requests := a.Renew(max(floor, fresh), now)
 	r.rejoinFloor, r.rejoinTimeout = fresh, timeout
@@ -55,7 +58,7 @@ func (r *Round) rejoin(now time.Duration) []Request {
 	var requests []Request
 	for i := range a.seats {
 		s := &a.seats[i]
-		value := cmp.Or(s.value, a.token) // reuse the node's earlier value, which a handle may still contain
+		value := cmp.Or(s.value, a.token) // if the node granted us a token before, restore that one, because a handle may still refer to it
 		if s.state != Never || value > r.rejoinFloor {
 			continue
 		}
@@ -83,11 +86,15 @@ func (a *Attempt) Rejoined(req Request, ans Answer, now time.Duration) []Request
 	default:
 		return nil
 	}
-	s.rejoinEnds = now + 1 // ignore the responses to all earlier requests; the extra 1ns includes those with this same timestamp
+	// The node's state is now known, so responses to requests that were sent before this moment are
+	// outdated (see rejoinMayFollow). The extra nanosecond covers requests with this same timestamp.
+	s.rejoinEnds = now + 1
 	if !s.freeing {
 		return nil
 	}
-	s.freeing = false // the release was delayed until the rejoin's deadline, and can now be sent immediately
+	// The node's release was postponed until the rejoin's deadline, so that the rejoin could not undo
+	// it. The rejoin is now finished, so let withdraw send the release immediately.
+	s.freeing = false
 	return a.withdraw(now)
 }
 

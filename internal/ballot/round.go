@@ -10,7 +10,7 @@ type Round struct {
 	impatient bool
 	began     time.Duration // when the round started; set only for a renewal
 
-	rejoinFloor   uint64 // 0 if the round sends no rejoins
+	rejoinFloor   uint64 // the Floor of the Rejoin requests that follow this renewal; 0 if none follow
 	rejoinTimeout time.Duration
 }
 
@@ -110,7 +110,7 @@ func (r *Round) Renewed(node int, ans Answer, now time.Duration) []Request {
 	case s.rejoinMayFollow(r.began):
 		r.votes[node] = Unknown
 	case ans.Verdict == Gone:
-		s.state = Never // true even if this round ended long ago, because only a rejoin can restore the claim
+		s.state = Never // record this even if the response is very late: a node that has lost the claim gets it back only through a rejoin
 		r.votes[node] = Gone
 	case ans.Verdict == Yes && (ans.Barred || max(s.value, ans.Value) > a.highestVote()):
 		r.votes[node] = Gone
@@ -124,8 +124,8 @@ func (r *Round) Renewed(node int, ans Answer, now time.Duration) []Request {
 		a.resumed = false
 		return r.rejoin(now)
 	case result == Denied && a.phase == Elected && a.resumed:
-		// Send no releases: the values given to Resume may be wrong, and another process may still
-		// be using the lock.
+		// The first renewal of a resumed attempt has failed. Send no releases: the cause may be wrong
+		// values given to Resume, in which case another process may still be using the lock.
 		a.phase, a.outcome = Ended, Lost
 	case result == Denied && a.phase == Elected:
 		return a.end(Lost, now)
@@ -141,7 +141,7 @@ func (r *Round) Found(node int, ans Answer, req Request, now time.Duration) []Re
 	switch {
 	case ans.Verdict == Yes && a.phase == Ended:
 		r.votes[node] = Unknown
-		return nil // it is being released
+		return nil // the attempt has ended and is being released, so don't renew it
 	case ans.Verdict == Yes && s.state != Never && !s.rejoinMayFollow(r.began):
 		s.state, s.value = Ours, ans.Value
 		return []Request{{Node: node, Op: Renew, Value: s.value, Floor: req.Floor, At: now, Round: r}}
@@ -164,7 +164,7 @@ func (a *Attempt) Release(now time.Duration) (*Round, []Request) {
 				a.release.votes[i] = Gone
 			case Ours:
 			default:
-				a.release.votes[i] = Unknown // without a known grant, a successful release does not prove that the lock was held
+				a.release.votes[i] = Unknown // the node is not known to have granted the claim, so its response can't prove that we still held the lock
 			}
 		}
 	}

@@ -41,9 +41,12 @@ func (n *node) dropClosed(ctx context.Context, server single, err error) {
 	})
 }
 
-// isOpenFailoverClient reports whether n has a Sentinel client that its user has not closed. During an
-// outage go-redis closes its inner client for a sentinel, and a concurrent dial fails with that
-// client's ErrClosed. A pool checks whether it is closed before it looks at the context.
+// isOpenFailoverClient reports whether n has a Sentinel client that its user has not closed.
+// ErrClosed alone does not prove that: during an outage go-redis closes its inner client for a
+// sentinel, and a concurrent dial then fails with that client's ErrClosed.
+//
+// The test is a ping with a cancelled context. A pool checks whether it is closed before it looks
+// at the context, so only a closed client returns ErrClosed.
 func (n *node) isOpenFailoverClient() bool {
 	if n.single == nil || n.single.Options().Addr != "FailoverClient" {
 		return false

@@ -69,7 +69,7 @@ func (s *subscription) Receive(ctx context.Context) (redis.Message, error) {
 			}
 		}
 		if err != nil {
-			if ctx.Err() == nil { // else we have closed the connection ourselves
+			if ctx.Err() == nil { // if ctx is done, we closed the connection ourselves, and the error says nothing about the server
 				s.node.doubt(err)
 			}
 			return redis.Message{}, err

@@ -55,7 +55,7 @@ func repeatIfInterrupted(ctx context.Context, request func() rueidis.RedisResult
 	}
 	second := request()
 	if dialed {
-		return second // the first copy was not sent
+		return second // the first request failed while dialling, so it never reached the server
 	}
 	err = second.Error()
 	if refusal, ok := rueidis.IsRedisErr(err); err == nil || rueidis.IsRedisNil(err) || ok && refusal.IsNoScript() {

@@ -10,13 +10,17 @@ import (
 	"github.com/pawlock/pawl/redis/internal/inflight"
 )
 
-// dropClosed takes the network error of each request, or nil. If its connection was closed, the other
-// idle ones are probably closed too, and the caller repeats its request only once. Rueidis picks a
-// shared connection at random, except that a command without a key takes the first. So dropClosed
-// reopens that one for later requests, and cleans the pools. Requests must not move to a pool,
-// because subscriptions and the application's blocking commands can fill it.
+// dropClosed is called after each request, with its network error or nil. If the request's
+// connection was closed, the other idle ones are probably closed too, and the caller retries only
+// once. That retry needs a connection that works.
 //
-// A balancer without a server also closes new connections. It gets these pings once per outage.
+// Rueidis picks a shared connection at random, but always uses the first for a command without a
+// key. dropClosed therefore reopens the first one with pings, directs later requests to it, and
+// removes the closed connections from the pools. It does not move requests to a pool, because
+// subscriptions and the application's blocking commands can fill that.
+//
+// A load balancer without a live server closes new connections too. If the pings fail, they are
+// therefore not repeated until a request has succeeded.
 func (n *node) dropClosed(ctx context.Context, c rueidis.Client, err error) {
 	if n.unreachable.Load() {
 		if err == nil {
@@ -33,7 +37,7 @@ func (n *node) dropClosed(ctx context.Context, c rueidis.Client, err error) {
 		n.firstUntil.Store(new(time.Now().Add(avoidance)))
 		first := func() error { return send(ctx, c, c.B().Arbitrary("PING").Build()).NonRedisError() }
 		dedicated := func() error { return n.pingPinned(ctx) }
-		usesPool := n.pinned.Load() || n.avoidsShared() // the pings leave up to 64 connections there
+		usesPool := n.pinned.Load() || n.avoidsShared() // ping the pool only if we use it, because the pings leave up to 64 connections in it
 		if !pingUntilOpen(first) || usesPool && !pingUntilOpen(dedicated) {
 			n.unreachable.Store(true)
 		}

@@ -110,7 +110,7 @@ func answered(what string, err error) error {
 		return unsupported("the server is not a cluster node: write redis://", err)
 	case says("unknown command 'sentinel'"), says("unknown command 'SENTINEL'"):
 		return unsupported("the server is not a sentinel: name the sentinels, or write redis://", err)
-	case says("sentinels") && says("redis: nil"), says("No such master"): // go-redis, rueidis
+	case says("sentinels") && says("redis: nil"), says("No such master"): // the messages of go-redis and of rueidis, respectively
 		return unsupported("the sentinels know no master of that name: run SENTINEL MASTERS to list the names", err)
 	case says("DB index is out of range"):
 		return unsupported("the server has no database with that number: choose a lower one, or raise the databases setting in its configuration", err)

@@ -82,7 +82,8 @@ func waitOnce(t *testing.T, b driver.Backend, c driver.Claim) error {
 	return cmp.Or(err, errGranted)
 }
 
-// waitAndLeave ends a wait with a release, or else with an attempt that takes no place in the queue.
+// waitAndLeave waits for c, and then leaves the store's queue. It does so with a release if
+// releases is true, and otherwise with an Acquire that does not set Queue.
 func waitAndLeave(t *testing.T, b driver.Backend, c driver.Claim, releases bool) error {
 	if err := waitOnce(t, b, c); err != nil {
 		return err

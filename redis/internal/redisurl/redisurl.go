@@ -160,7 +160,7 @@ func readAllowEviction(u *storeurl.URL, value string) error {
 	return opening.As("allow_eviction")(u, strconv.FormatBool(on))
 }
 
-// fitsRedlock refuses the parameters that the nodes of a quorum can't honour.
+// fitsRedlock returns an error if u has a parameter that a quorum does not support.
 func fitsRedlock(u *storeurl.URL) error {
 	switch {
 	case u.Get("allow_eviction") != "":
