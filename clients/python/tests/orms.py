@@ -9,6 +9,7 @@ import sys
 import unittest
 import warnings
 from contextlib import asynccontextmanager, suppress
+from types import SimpleNamespace
 
 import sqlalchemy
 from sqlalchemy.orm import Session, declarative_base, scoped_session, sessionmaker
@@ -159,6 +160,17 @@ class ORMs(Checks):
             )
             with self.assertRaisesRegex(PawlError, "no transaction is open"):
                 await self.lease("k").fence_async(pool, "postgres")
+
+    async def test_a_wrapper_of_asyncpg_needs_no_parameters(self):
+        self.execute("postgres", fence_table("postgres"))
+        db = await importlib.import_module("asyncpg").connect(POSTGRES)
+        self.addAsyncCleanup(db.close)
+        wrapper = SimpleNamespace(execute=db.execute, fetchval=lambda sql: db.fetchval(sql))
+        earlier, later = self.lease("wrapped"), self.lease("wrapped")
+        async with db.transaction():
+            await later.fence_async(wrapper, "postgres")
+            with self.assertRaises(StaleTokenError):
+                await earlier.fence_async(wrapper, "postgres")
 
     async def test_the_statement_cache_of_asyncpg_does_not_grow(self):
         self.execute("postgres", fence_table("postgres"))

@@ -25,10 +25,17 @@ class SQLAlchemyCursor:
 class AsyncpgCursor:
     def __init__(self, connection: Any) -> None:
         self._connection = connection
+        self._value: object = None
+        # A user's wrapper may take no parameters, so it fetches only for SELECT.
+        self._takes_parameters = any(
+            kind.__module__.startswith("asyncpg.") for kind in type(connection).__mro__
+        )
 
     async def execute(self, sql: str) -> None:
-        if returns_row(sql):
+        if self._takes_parameters and returns_row(sql):
             self._value = await self._connection.fetchval(*_with_parameters(sql))
+        elif sql.startswith("SELECT"):
+            self._value = await self._connection.fetchval(sql)
         else:
             await self._connection.execute(sql)
 

@@ -200,7 +200,8 @@ class Link:
             self._break(OSError(str(error)))
 
     def _read(self) -> None:
-        assert sys.platform != "win32"  # for type checkers
+        if sys.platform == "win32":  # for type checkers
+            raise NotImplementedError
         next_flush = next_expiry = 0.0
         try:
             readable = select.poll()
