@@ -36,8 +36,9 @@ type Lease struct {
 	under map[any]func(why error) // guarded by claim.mu: cancel functions of the contexts and nested leases that depend on this lease
 }
 
-// A claim is one grant of the store to this client, and the state that all requests about it share.
-// It belongs to one lease at a time, and a hand-over passes it to the next.
+// A claim is a lock that the store has granted to this client, with the state that its renewals and
+// its release share. It belongs to one [Lease] at a time. A hand-over passes it to the lease of the
+// next goroutine, without releasing it in the store.
 type claim struct {
 	client *Client
 	queue  *queue // the goroutines that the claim may be handed over to; nil if hand-over is disabled
@@ -62,7 +63,7 @@ type claim struct {
 	//   - otherwise the time at which the renewal in flight must give its slot up.
 	renewBy time.Duration
 
-	renewals []*context.CancelFunc // guarded by mu: cancel the renewals under way
+	renewals []*context.CancelFunc // guarded by mu: the cancel function of each renewal request in flight
 	endTurn  context.CancelFunc    // guarded by mu: stops counting the current renewal towards renewalsAtOnce, without cancelling its request
 
 	due   time.Duration // guarded by keeper.mu: when the keeper next checks the claim for renewal or expiry

@@ -8,8 +8,9 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// A Lock names a key and the share of it that you want to hold. It is stateless: any number
-// of goroutines may acquire it, and each gets its own [Lease].
+// A Lock describes what you want to acquire: a key, and whether you hold it exclusively or share
+// it, as with a read lock or a semaphore. It is stateless: any number of goroutines may acquire it,
+// and each gets its own [Lease].
 //
 // A key is a non-empty UTF-8 string of at most 64 KiB; some stores have a lower limit.
 // Creating a Lock does no I/O and never fails. Acquiring it returns [ErrInvalid] for an

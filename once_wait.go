@@ -36,8 +36,9 @@ func (w *waiter) skipPeriod() error {
 	return w.endHeld()
 }
 
-// endHeld ends a call that found the key held and does not wait, and returns its [*HeldError]. The
-// last attempt stored nothing, so it needs no withdrawal.
+// endHeld returns the [*HeldError] for a call that has found the key held, and will not wait for
+// it. The last attempt left nothing in the store, so the claim is withdrawn only if an earlier
+// attempt got no response.
 func (w *waiter) endHeld() error {
 	if w.hasUnansweredAttempt() {
 		w.withdraw() // an earlier attempt may be in the store, or still arrive

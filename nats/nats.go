@@ -239,8 +239,9 @@ func (s *store) SwapOrLoad(ctx context.Context, key, old string, w record.Write)
 	// Check that the write met its deadline. That is unnecessary if the load that s.follow sent has
 	// already returned this write, because a load never returns a late one.
 	if !w.Before.IsZero() && found.Version != written {
-		// Read the server's clock again. If it was set forward since our last reading, other clients may
-		// consider this write late.
+		// Read the server's clock again. If it was set forward since our last reading, the message's
+		// timestamp may be past the deadline even though the response came quickly. Other clients would
+		// then discard the write.
 		if v, err = s.look(ctx); err != nil {
 			return "", none, retry.Unknown(err)
 		}

@@ -83,10 +83,10 @@ func (h *attempt) trusted() bool {
 	return sound >= b.majority()
 }
 
-// misjudged reports whether a retry might accept a vote that h discarded because of the node's
-// clock. The median may have been wrong, if some clocks were unknown when h began. misjudged waits
-// for the remaining responses, until the deadline of l, and reports whether more clocks are known
-// now.
+// misjudged reports whether h may have discarded a vote wrongly, so that a retry might succeed. A
+// node's vote is discarded if its clock is too far from the median of the known clocks. If some
+// clocks were unknown when h began, that median may have been wrong. misjudged waits for the
+// remaining responses, until the deadline of l, and returns true if more clocks are known now.
 func (h *attempt) misjudged(ctx context.Context, l call) bool {
 	b := h.quorum
 	h.mu.Lock()

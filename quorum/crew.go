@@ -14,7 +14,7 @@ type crew struct {
 	*workers.Workers
 
 	mu      sync.Mutex
-	owed    [atMany + 1]int // for each value of debt, the number of unfinished releases and revocations; guarded by mu
+	owed    [atMany + 1]int // counts the unfinished releases and revocations, indexed by whether they are outstanding on few or many nodes (see debt); guarded by mu
 	paid    chan struct{}   // wakes Close when a release or revocation finishes, or no longer blocks a majority; capacity 1
 	stopped chan struct{}   // closed when Close stops waiting
 	closing atomic.Bool

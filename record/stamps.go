@@ -74,9 +74,10 @@ func (c *clocks) answered(date, sent time.Time) time.Time {
 	return now.Add(c.offset)
 }
 
-// stamp returns a stamp for a write that is about to be sent. Its Date is extrapolated from the
-// server's last response. That is valid only if the key was loaded in the last few seconds, and the
-// machine has not slept since the requests in this write arrived. [snapshot.fresh] ensures both.
+// stamp returns a stamp for a write that is about to be sent. It estimates the server's time (Date)
+// from the server's last response, plus the local time that has passed since. That estimate
+// requires that the key was loaded in the last few seconds, and that the machine has not slept
+// since the backend received the requests that this write serves. [snapshot.fresh] ensures both.
 func (c *clocks) stamp(key, write string) stamp {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -28,7 +28,8 @@ func (h *Handler) awaitAttempt(ctx context.Context, c driver.Claim, kind attempt
 
 // attempt sends one acquire request for c to the store. It waits for the response even if the HTTP
 // client has disconnected, but no longer than the attempt's timeout. That is long enough, because
-// the store does not report a grant for a request that reaches it later.
+// of the contract of driver.Backend: a request that reaches the store after its deadline never
+// returns a grant.
 func (h *Handler) attempt(turn *attempts.Turn, c driver.Claim) (driver.Grant, error) {
 	grant, err := change(context.Background(), h, timeoutOf(c), func(ctx context.Context) (driver.Grant, error) {
 		return handle.Whole(turn.Acquire(ctx, h.backend, c))

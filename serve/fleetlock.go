@@ -97,7 +97,8 @@ func (h *Handler) preReboot(ctx context.Context, u user, key, machine string) an
 	return answer{http.StatusOK, struct{}{}}
 }
 
-// steadyState releases the slot of a group if machine has it.
+// steadyState serves FleetLock's steady-state request, which a machine sends once it has booted. It
+// releases the group's reboot slot, the lock on key, if that machine holds it.
 func (h *Handler) steadyState(ctx context.Context, u user, key, machine string) answer {
 	holder, err := h.holder(ctxvalue.RequireCurrent(ctx), key)
 	switch {

@@ -52,8 +52,10 @@ type statements struct {
 	orLoad string
 	await  string // (name, old version) blocks while another client is writing that row; PostgreSQL only
 
-	// Variants of swap and grant for a key that has two rows because its name was stored in two encodings
-	// (see spelling.go). They take swap's parameters, then (waiter ID, second name, its old version).
+	// swapTwo and grantTwo are like swap and grant, but update two rows in one statement. They are
+	// for a key that has a row for each of two encodings of its name (see spelling.go). They take the
+	// parameters of swap for the first row, then the ID of the waiter to notify, and then the name
+	// and the old version of the second row.
 	swapTwo, grantTwo string
 
 	held      string // (name) locks the row for [Held], and returns a record that is at least as new as the key's last grant
