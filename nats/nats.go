@@ -82,8 +82,9 @@ type view struct {
 	sent time.Time     // the local time at which the info was requested
 	trip time.Duration // the round-trip time of that request
 
-	// follows is set if the server is far away. A write then wakes the next waiter and reloads the
-	// record without waiting for its own response, which saves round trips: see follow.go.
+	// follows is set if the server is far away. A write then wakes the next waiter without waiting
+	// for its own response, and also reloads the record if the write has a deadline. That saves round
+	// trips: see follow.go.
 	follows bool
 }
 

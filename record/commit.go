@@ -120,7 +120,7 @@ func firstDeadline(batch []*request) (first time.Time) {
 //   - The record was loaded after every request in batch arrived.
 //   - If the store is a [Confirmer], it confirms the version. This is skipped if the batch has only
 //     waiters that are kept in memory (see package backlog) and are renewing their places, because
-//     they get no result that depends on the record.
+//     nothing is decided for them: they only keep waiting.
 func (b *backend) confirm(ctx context.Context, k *known, justLoaded bool, batch []*request) (latest bool, err error) {
 	latest = justLoaded || !slices.ContainsFunc(batch, func(r *request) bool { return r.loadedBy != k })
 	if c, ok := b.store.(Confirmer); ok && latest && batch[0].lane != staying {

@@ -15,7 +15,7 @@ const (
 	// poll is the interval for a waiter that can't expect a notification: either the subscription is
 	// down, or the waiter is next after another program's lock. A waiter also polls this soon after
 	// it learns that a waiter ahead of it was notified (callNext), so that it takes over quickly if
-	// that waiter is dead.
+	// that waiter is dead (see callTime).
 	poll = 400 * time.Millisecond
 
 	// maxPolls is the budget of polls per second that all waiters of a backend share.

@@ -149,9 +149,9 @@ func (h *Handler) release(ctx context.Context, u user, in releaseIn) answer {
 
 const notSent = "The release was not sent, so nothing was done. Try again"
 
-// outdated reports whether c, a claim taken from a handle, has since been downgraded from a write
-// lock to a read lock. The handle is then out of date: another process has taken over the lock and
-// downgraded it, and this handle must not release it.
+// outdated reports whether c, a claim taken from a handle, has since been downgraded to fewer
+// units, for example from a write lock to a read lock. The handle is then out of date: another
+// process has taken over the lock and downgraded it, and this handle must not release it.
 func (h *Handler) outdated(c driver.Claim) (bool, error) {
 	if c.Weight == 1 || !h.traits.Downgrade {
 		return false, nil

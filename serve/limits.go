@@ -16,9 +16,9 @@ func tooMany(limit int, what string) answer {
 	return failure(http.StatusServiceUnavailable, fmt.Sprintf("this server has reached its limit of %d %s: use another server, or try again", limit, what))
 }
 
-// These limit how many long lock lists are written to HTTP clients concurrently. If a thousand
-// event streams each wrote a long list at the same time, renewals would have to wait behind them
-// for a CPU.
+// At most maxTurns long lock lists are written to HTTP clients concurrently. If a thousand event
+// streams each wrote a long list at the same time, renewals would have to wait behind them for a
+// CPU.
 const (
 	longList = 64 << 10 // a list of at least this many bytes counts as long
 	maxTurns = 4

@@ -42,9 +42,10 @@ func (h *Handler) metrics(w http.ResponseWriter, r *http.Request, u user) {
 		fail(w, http.StatusForbidden, "the metrics cover all keys, but you may see only some: log in as a user without prefixes")
 		return
 	}
-	// The metrics infer whether the store is up from this server's requests to it. Send a read, so
-	// that even the first scrape has a result to report. Stop doing so once a read has succeeded:
-	// if the store later rejected only writes, successful reads would keep reporting it as up.
+	// The metrics infer whether the store is up from this server's requests to it. Send the readiness
+	// check's read, so that even the first scrape has a result to report. Skip it if the last check
+	// succeeded: if the store later rejected only writes, successful reads would keep reporting it as
+	// up.
 	if !h.ready.ok.Load() {
 		h.storeAnswers()
 	}

@@ -72,8 +72,8 @@ func (p *pool) use(ctx context.Context, e effect, do request) error {
 				return err
 			}
 		case sent && connectionClosed(err):
-			// The server has closed this connection, and may have closed the other idle ones too.
-			// Retry only a read, because a write may already have been applied.
+			// This connection was closed, and the other idle ones may be closed too. Retry only a read,
+			// because a write may already have been applied.
 			if stale--; stale < 0 || e != reads {
 				p.dropClosed(ctx)
 				return retry.Mark(err, retry.ErrDisconnected)
