@@ -1,9 +1,10 @@
-// Package attempts limits how many attempts to acquire one client has under way. The core and
-// package serve share it.
+// Package attempts limits how many acquire attempts one client has in flight. Package pawl and
+// package serve both use it.
 //
-// A store that gets thousands of attempts at once answers each after its deadline. Their callers
-// repeat them, so nobody gets a lock, and renewals time out behind them. So an attempt first
-// waits for a turn. A turn decides only when to ask, and never who holds.
+// A store that gets thousands of concurrent attempts responds to each only after its deadline. The
+// callers retry, so nobody gets a lock, and renewals time out behind the retries. To prevent that,
+// an attempt first waits for a turn: one of a limited number of slots. A turn decides only when a
+// request is sent, and never who gets the lock.
 package attempts
 
 import (
@@ -20,46 +21,48 @@ import (
 	"github.com/pawlock/pawl/internal/workers"
 )
 
-// ErrNoTurn says that an attempt was not sent, because its time ended in the queue.
+// ErrNoTurn means that an attempt was never sent, because its wait for a turn timed out or was
+// cancelled.
 var ErrNoTurn = fmt.Errorf("%w: more acquires are under way in this process than the store answers in time", driver.ErrRefused)
 
-// A Kind is a class of attempts. The kinds get free turns in rotation, so a crowd of one kind
-// does not hold up the others.
+// A Kind is a class of attempts. Free turns go to the kinds in round-robin order, so that many
+// attempts of one kind don't starve the others.
 type Kind int
 
 // The kinds of attempts.
 const (
 	Try    Kind = iota // the caller does not wait for the key
-	First              // the caller begins to wait
-	Begun              // the caller has asked before, or holds another lock meanwhile
-	Placed             // the claim has a place in the store's queue. Others wait behind it, so it needs no turn
+	First              // the first attempt of a caller that waits for the key
+	Begun              // a later attempt, or one whose caller already holds another lock
+	Placed             // the claim is already in the store's queue. It bypasses the limit, because others are waiting behind it
 )
 
-// A Request asks for a turn.
+// A Request describes an attempt that needs a turn.
 type Request struct {
 	Key     string
 	Kind    Kind
-	Timeout time.Duration // of the attempt
-	MaxWait time.Duration // for the turn; 0 is no limit. Each response of the store restarts it, for TTL in total
-	TTL     time.Duration // if not 0, the wait ends when all attempts have failed for this long
-	Age     time.Duration // of the call; an outage does not count from before it
+	Timeout time.Duration // the attempt's timeout, once it is sent
+	MaxWait time.Duration // the longest wait for a turn; 0 for no limit. Each response from the store restarts it, up to a total wait of TTL
+	TTL     time.Duration // if not 0, Wait fails once all of the client's attempts have been failing for this long
+	Age     time.Duration // how long ago the caller's acquire began; any outage before then does not count towards TTL
 
-	Following int  // attempts for other keys that the caller needs before the same deadline
-	Front     bool // it is one of those, and goes before the others of its kind
+	Following int  // how many more keys the caller must acquire before the same deadline, as in a pawl.Multi
+	Front     bool // the attempt is for one of those further keys, and goes ahead of the others of its kind
 }
 
-// A Limit gives out turns. A nil Limit lets every attempt begin at once.
+// A Limit hands out turns. A nil Limit lets every attempt start immediately.
 type Limit struct {
 	closed <-chan struct{}
 
 	mu      sync.Mutex
 	queue   queue     // guarded by mu, like the fields below
-	failure error     // of the last attempt; nil if the store has answered it
-	since   time.Time // with a failure, when the failures began; otherwise when the last answer came
+	failure error     // the error of the last attempt; nil if the store responded to it
+	since   time.Time // when the failures began, or if failure is nil, when the store last responded
 }
 
-// New returns the limit for a store with the traits t, or nil if it has none. If n is not 0, it
-// replaces the number of the store. All waits end with closed.
+// New returns a Limit of n concurrent attempts. If n is 0, it uses the store's default,
+// t.ConcurrentAttempts. It returns nil if there is no limit. Closing the channel closed cancels all
+// waits.
 func New(t driver.Traits, n int, closed <-chan struct{}) *Limit {
 	n = cmp.Or(n, t.ConcurrentAttempts)
 	if n <= 0 {
@@ -74,19 +77,20 @@ type Turn struct {
 	kind     Kind
 	timeout  time.Duration
 	front    bool
-	needed   int       // attempts that must end before the deadline
-	deadline time.Time // of the caller; zero if it has none
+	needed   int       // how many attempts the caller must complete before its deadline, including this one
+	deadline time.Time // the caller's deadline; zero if it has none
 	arrived  time.Time
 	began    time.Time
 	outage   time.Duration
 
 	key     *key          // nil for the kind Placed
 	ready   chan struct{} // closed when the turn begins; nil if it never waited
-	element *list.Element // while it waits; guarded by Limit.mu
+	element *list.Element // its list entry while it waits; guarded by Limit.mu
 }
 
-// Wait returns when the attempt may begin. If ctx ends, the client is closed or r.MaxWait is over,
-// the error is [ErrNoTurn]. After an outage of r.TTL it is the last error of the store.
+// Wait blocks until the attempt may start. It returns [ErrNoTurn] if ctx is done, the client is
+// closed, or r.MaxWait has passed. If the store has been failing for r.TTL, it returns the store's
+// last error.
 func (l *Limit) Wait(ctx context.Context, r Request) (*Turn, error) {
 	if l == nil {
 		return nil, nil
@@ -125,7 +129,8 @@ func (l *Limit) await(ctx context.Context, t *Turn, r Request) error {
 			if outage >= r.TTL {
 				return err
 			}
-			// An attempt that times out shows only then that it has been failing.
+			// Check at least once per attempt timeout. When an attempt times out, the outage counts from
+			// the start of that attempt, so it may suddenly be much longer.
 			check = time.After(min(r.TTL-outage, r.Timeout))
 		}
 		select {
@@ -144,13 +149,13 @@ func (l *Limit) await(ctx context.Context, t *Turn, r Request) error {
 		case <-l.closed:
 		}
 		if _, err := l.failing(called); err != nil {
-			return fmt.Errorf("%w (the last attempt failed: %v)", ErrNoTurn, err) // that error may be about another key
+			return fmt.Errorf("%w (the last attempt failed: %v)", ErrNoTurn, err) // not wrapped, because that error may be about another key
 		}
 		return ErrNoTurn
 	}
 }
 
-// silence returns for how long the store has answered no attempt.
+// silence returns how long the store has gone without responding to an attempt.
 func (l *Limit) silence() time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -166,7 +171,8 @@ func (l *Limit) isClosed() bool {
 	}
 }
 
-// failing returns for how long after from all attempts have failed, and the last error.
+// failing returns how long all attempts have been failing, counted no earlier than from, and the
+// last error. It returns 0 and nil if the store responded to the last attempt.
 func (l *Limit) failing(from time.Time) (time.Duration, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -176,8 +182,8 @@ func (l *Limit) failing(from time.Time) (time.Duration, error) {
 	return min(time.Since(l.since), time.Since(from)), l.failure
 }
 
-// Waited returns how long t was in the queue, and for how long all attempts had failed at the
-// end of that time.
+// Waited returns how long t waited for its turn, and for how much of that time the store had been
+// failing when the wait finished.
 func (t *Turn) Waited() (all, outage time.Duration) {
 	if t == nil {
 		return 0, 0
@@ -185,9 +191,9 @@ func (t *Turn) Waited() (all, outage time.Duration) {
 	return t.began.Sub(t.arrived), t.outage
 }
 
-// Acquire makes the attempt. The context must end at the attempt's deadline, and not when the
-// caller leaves, because the request still loads the store. The turn ends when b returns, or at
-// that deadline.
+// Acquire sends the attempt, and frees the turn when b returns or ctx expires. ctx must expire at
+// the attempt's deadline. It must not be cancelled when the caller gives up, because the store is
+// then still working on the request.
 func (t *Turn) Acquire(ctx context.Context, b driver.Backend, c driver.Claim) (g driver.Grant, err error) {
 	if t != nil {
 		stop := context.AfterFunc(ctx, func() { t.end(workers.ErrNoAnswer) })
@@ -205,7 +211,7 @@ func (t *Turn) end(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
-	case driver.Final(err): // that says nothing about the store
+	case driver.Final(err): // a permanent error does not show whether the store is up
 	case err == nil, errors.Is(err, driver.ErrHeld), errors.Is(err, driver.ErrLost), retry.Denied(err),
 		errors.Is(err, retry.ErrEnding), errors.Is(err, retry.ErrPassing):
 		l.failure, l.since = nil, time.Now()

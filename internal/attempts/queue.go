@@ -9,36 +9,37 @@ import (
 // within a kind among the keys. It is not safe for concurrent use.
 type queue struct {
 	size, running int
-	batches       bool // the attempts for one key share a turn
+	batches       bool // the backend batches the attempts for one key, so they count as one turn
 	keys          map[string]*key
 	kinds         [Placed]kindQueue
-	kind          Kind          // of the last turn
-	took          time.Duration // the mean time of recent attempts
-	probe         *Turn         // under way, although it had too little time left
+	kind          Kind          // the kind that got the last turn
+	took          time.Duration // the moving average of the attempts' latency
+	probe         *Turn         // the attempt in flight that was sent despite having too little time left, if any: see next
 }
 
-// A kindQueue has the waiting attempts of one kind.
+// A kindQueue holds the waiting attempts of one kind.
 type kindQueue struct {
-	due  list.List // the keys that have a waiter, and may have another turn
-	late list.List // the turns that had too little time left when they were next
+	due  list.List // the keys that have a waiting attempt, and are below the limit for one key (see full)
+	late list.List // the turns that were skipped, because they had too little time left
 
-	leftAt    time.Time     // when a caller without a deadline last left the queue
+	leftAt    time.Time     // when a caller without a deadline last gave up waiting
 	leftAfter time.Duration // how long it had waited
 }
 
-// A key has the attempts for one key of the store.
+// A key holds the waiting and running attempts for one lock key.
 type key struct {
 	name             string
 	members, running int
-	waiting          [Placed]list.List     // of turns, in order of arrival
-	due              [Placed]*list.Element // in kindQueue.due, or nil
+	waiting          [Placed]list.List     // by kind: the waiting turns, in order of arrival
+	due              [Placed]*list.Element // by kind: the key's entry in kindQueue.due, or nil
 }
 
-// full reports whether k has three quarters of all turns. Readers and semaphores wait for each
-// other inside a backend, so their key would gather all turns.
+// full reports whether k has reached the limit for one key, which is three quarters of all turns.
+// Attempts on a read lock or a semaphore wait for each other inside a backend, so without this
+// limit their key would end up with every turn.
 func (q *queue) full(k *key) bool { return !q.batches && k.running >= q.size-q.size/4 }
 
-// count adds n, which is 1 or -1, to the attempts for k that are under way.
+// count adds n, which is 1 or -1, to the number of attempts in flight for k.
 func (q *queue) count(k *key, n int) {
 	if !q.batches || k.running == 0 || k.running+n == 0 {
 		q.running += n
@@ -46,7 +47,8 @@ func (q *queue) count(k *key, n int) {
 	k.running += n
 }
 
-// add begins t, or lets it wait for t.ready, at the front of its kind or at the back.
+// add starts t immediately if a turn is free. Otherwise it queues t, and creates t.ready for the
+// caller to wait on. t goes to the back of its kind's queue, or to the front if t.front is set.
 func (q *queue) add(t *Turn, name string) {
 	k := q.keys[name]
 	if k == nil {
@@ -69,7 +71,7 @@ func (q *queue) add(t *Turn, name string) {
 	}
 }
 
-// remove ends t, whether it has begun or waits, and gives out the free turns.
+// remove removes t, whether it is running or waiting, and hands any free turns to waiting attempts.
 func (q *queue) remove(t *Turn) {
 	k, kind := t.key, &q.kinds[t.kind]
 	if t.element == nil {
@@ -101,7 +103,7 @@ func (q *queue) remove(t *Turn) {
 	}
 }
 
-// begin wakes t.
+// begin counts t as running, and wakes its caller.
 func (q *queue) begin(t *Turn) {
 	q.count(t.key, 1)
 	q.kinds[t.kind].late.Remove(t.element)
@@ -109,7 +111,8 @@ func (q *queue) begin(t *Turn) {
 	close(t.ready)
 }
 
-// update adds k to the keys that are due, or takes it out.
+// update adds k to the due list of each kind in which it can start an attempt, and removes it from
+// the others.
 func (q *queue) update(k *key) {
 	for kind, element := range k.due {
 		switch due := k.waiting[kind].Len() > 0 && !q.full(k); {
@@ -122,11 +125,12 @@ func (q *queue) update(k *key) {
 	}
 }
 
-// next returns the turn that is to begin, or nil.
+// next returns the waiting turn that should start now, or nil.
 //
-// In a long queue each caller is next just before its deadline, and then all attempts time out.
-// So next passes over such callers. But the store may be quick again, as after a short stall. So
-// if nobody else waits, one of them at a time finds that out.
+// In a long queue, each caller would reach the front just before its deadline, and every attempt
+// would time out. next therefore skips callers with too little time left. But the latency estimate
+// may be out of date, as after a short stall. If nobody else is waiting, next starts the skipped
+// attempts one at a time, to find out whether the store is fast again.
 func (q *queue) next() *Turn {
 	for range q.kinds {
 		q.kind = (q.kind + 1) % Placed
@@ -158,13 +162,14 @@ func (q *queue) next() *Turn {
 	return nil
 }
 
-// frontWaits reports whether the next turn of the current kind has asked for the front.
+// frontWaits reports whether the next waiting turn of the current kind has priority
+// (Request.Front).
 func (q *queue) frontWaits() bool {
 	e := q.kinds[q.kind].due.Front()
 	return e != nil && e.Value.(*key).waiting[q.kind].Front().Value.(*Turn).front
 }
 
-// eligible returns the turn in e, if there is one and its key may have another.
+// eligible returns the turn in e, or nil if e is nil or the turn's key has reached its limit.
 func (q *queue) eligible(e *list.Element) *Turn {
 	if e == nil || q.full(e.Value.(*Turn).key) {
 		return nil
@@ -172,22 +177,24 @@ func (q *queue) eligible(e *list.Element) *Turn {
 	return e.Value.(*Turn)
 }
 
-// hasTime reports whether t can expect its answer. That takes twice the mean time, because half
-// of all attempts take longer than the mean.
+// hasTime reports whether t is likely to get its responses before its deadline. It allows twice the
+// mean latency for each attempt, because about half of all attempts take longer than the mean.
 func (q *queue) hasTime(t *Turn) bool {
 	return t.deadline.IsZero() || time.Until(t.deadline) >= time.Duration(t.needed)*min(2*q.took, t.timeout)
 }
 
-// mayLeave reports whether callers like that of t are leaving the queue just now, after about as
-// long as t has waited. The timeout of an HTTP client shows only like this, and not as a deadline.
+// mayLeave reports whether the caller of t is probably about to give up, although it has no
+// deadline. It assumes so if another caller of the same kind has just given up after waiting about
+// as long. This is the only way to detect an HTTP client's timeout, which the server does not see
+// as a deadline.
 func (q *queue) mayLeave(t *Turn) bool {
 	kind, waited := &q.kinds[t.kind], time.Since(t.arrived)
 	return t.deadline.IsZero() && time.Since(kind.leftAt) < 2*q.took &&
 		waited+2*q.took > kind.leftAfter*3/4 && waited < kind.leftAfter*5/4
 }
 
-// measure notes how long an attempt took. One without an answer would have taken longer, so it
-// never lowers the mean.
+// measure adds an attempt's latency to the moving average. An attempt that got no response would
+// have taken longer than d, so it never lowers the average.
 func (q *queue) measure(d time.Duration, answered bool) {
 	if !answered {
 		d = max(d, q.took)

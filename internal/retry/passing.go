@@ -5,20 +5,23 @@ import (
 	"errors"
 )
 
-// A store that answers "not now" gives its refusal one of these kinds.
+// A backend attaches one of these to an error, with [Mark], if the store has responded that it is
+// temporarily unavailable.
 var (
-	ErrEnding  = errors.New("the trouble ends by itself")         // a quarantine, or a server that loads its data
-	ErrPassing = errors.New("the trouble usually ends by itself") // a failover, or a long script
+	ErrEnding  = errors.New("the trouble ends by itself")         // always temporary: a quarantine, or a server that is loading its data
+	ErrPassing = errors.New("the trouble usually ends by itself") // usually temporary: a failover, or a long-running script
 )
 
-// Outwait reports whether a waiter with ctx bears err for longer than a TTL. A trouble that may
-// need an operator must not keep a waiter for ever, so that takes a deadline.
+// Outwait reports whether a waiter should keep retrying after err, even if the store has been
+// failing for longer than a TTL. That is always so for ErrEnding. ErrPassing may need an operator
+// to fix it, so it is retried that long only if ctx has a deadline. Otherwise the waiter could wait
+// forever.
 func Outwait(ctx context.Context, err error) bool {
 	_, bounded := ctx.Deadline()
 	return errors.Is(err, ErrEnding) || bounded && errors.Is(err, ErrPassing)
 }
 
-// Mark gives err a kind, and leaves its text alone.
+// Mark wraps err so that errors.Is also matches kind. The error's message is unchanged.
 func Mark(err, kind error) error { return &marked{err, kind} }
 
 type marked struct {
@@ -29,5 +32,5 @@ type marked struct {
 // Unwrap returns the cause.
 func (e *marked) Unwrap() error { return e.error }
 
-// Is makes errors.Is find the kind.
+// Is reports whether target is the kind that was passed to [Mark].
 func (e *marked) Is(target error) bool { return target == e.kind }

@@ -1,5 +1,5 @@
-// Package retry decides which errors of a store are worth another request. It also marks
-// errors with what that decision needs.
+// Package retry decides which store errors are worth a retry. It also lets backends mark their
+// errors with the information that this decision needs.
 package retry
 
 import (
@@ -11,30 +11,33 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// Hopeless reports whether a request that failed with err would fail again now.
+// Hopeless reports whether an immediate retry is pointless, because err is permanent or a
+// permission error.
 func Hopeless(err error) bool { return driver.Final(err) || Denied(err) }
 
-// Denied reports whether the store has not permitted a request.
+// Denied reports whether err is a permission error from the store.
 func Denied(err error) bool { return errors.Is(err, fs.ErrPermission) }
 
-// Rights remember one key on which the store has permitted an acquire. A client has one for all
-// its waiters.
+// Rights remembers one key on which the store has permitted an acquire, as evidence that the
+// client's credentials have worked. All waiters of a client share one Rights.
 type Rights struct{ key atomic.Pointer[string] }
 
-// A Wait judges the answers to one waiter.
+// A Wait tracks the store's responses to one waiter, and decides whether the waiter must give up.
 //
-// A server that is starting may deny everything, and so does one whose password has just
-// changed. So a waiter bears denials for one TTL, if the store denies what it has permitted before.
+// A permission error can be temporary: a server may deny all requests while it starts, or just
+// after its password has changed. If the store denies something that it permitted before, the
+// waiter therefore retries for one TTL. Otherwise it gives up immediately.
 type Wait struct {
 	Rights *Rights
 	Key    string
 	TTL    time.Duration
 
-	permitted bool          // the right was not missing from the start
-	until     time.Duration // when the denials have lasted for a TTL; 0 before the first
+	permitted bool          // there is evidence that the client once had permission, so a denial may be temporary
+	until     time.Duration // when to give up: one TTL after the first of the current denials; 0 if there was none
 }
 
-// Note takes each answer to an acquire.
+// Note must be called with the result of each acquire attempt. A grant or ErrHeld shows that the
+// client has permission for the key.
 func (w *Wait) Note(err error) {
 	if err != nil && !errors.Is(err, driver.ErrHeld) {
 		return
@@ -45,8 +48,11 @@ func (w *Wait) Note(err error) {
 	}
 }
 
-// Hopeless reports whether the waiter has to give up after err. A user may lack the right to some
-// keys only, so Hopeless may call inspect for another key that was permitted.
+// Hopeless reports whether the waiter must give up after err.
+//
+// If only another key was permitted before, the user may simply lack permission for this one. To
+// find out, Hopeless calls inspect on that other key. If that succeeds, the denial is specific to
+// this key, and the waiter gives up. If it fails too, the denial may be temporary.
 func (w *Wait) Hopeless(err error, now time.Duration, inspect func(key string) error) bool {
 	if driver.Final(err) || !Denied(err) {
 		return driver.Final(err)

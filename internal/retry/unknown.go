@@ -7,9 +7,9 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// Unknown returns err as an unknown outcome, because an earlier copy of the request may have been
-// carried out. For errors.Is the result is all that err is, except the errors of package driver
-// which say that nothing was done.
+// Unknown turns err into an unknown outcome, because an earlier copy of the request may have been
+// executed. With errors.Is, the result matches everything that err matches, except the errors of
+// package driver that mean that nothing was done.
 func Unknown(err error) error {
 	if !errors.Is(err, driver.ErrRefused) && !driver.Final(err) {
 		return err
