@@ -30,6 +30,13 @@ func TestATestDoubleOfALockNeedsNoHolders(t *testing.T) {
 		const returnValueOfAMock: ReturnType<Client[Kind]> = double;
 		const make = () => double;
 		const standIn: Pick<Client, Kind> = { mutex: make, semaphore: make, readLock: make, writeLock: make, once: make };
+		const withInferredParameters: Pick<Client, Kind> = {
+			mutex: (key, options) => double, semaphore: (key, slots) => double, readLock: (key) => double, writeLock: (key) => double,
+			once(key, everyMs) { return client.once(key.trim(), everyMs + 1); },
+		};
+		client.mutex = (key, options) => client.writeLock(key, options);
+		let declared: Lock = client.mutex("k");
+		declared = double;
 		class Prefixed extends Client {
 			override mutex(key: string, options?: LockOptions): Lock { return super.mutex("app/" + key, options); }
 		}

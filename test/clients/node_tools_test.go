@@ -96,6 +96,11 @@ func TestUnitTestsWithAMemoryClient(t *testing.T) {
 	}
 }
 
+func TestAMemoryClientThatIsImportedUnderFakeTimers(t *testing.T) {
+	t.Parallel()
+	output(t, withoutBinary(testRunners["node:test"](t, "tools/node-unit.test.cjs")))
+}
+
 func TestTheErrorForIORedisMockNamesMemoryClient(t *testing.T) {
 	t.Parallel()
 	output(t, node(t, "-e", `const Mock = require(process.argv[1]), { Client } = require("pawlock");

@@ -26,6 +26,8 @@ func nodeMemoryMutants() []mutant {
 		in("a request does not yield", "store.ts", "await nextTurn();\n    contact", "contact"),
 		in("tokens are a count", "store.ts", "Math.floor(storeTime() * 1000)", "0"),
 		in("a short TTL is accepted", "checks.ts", "MIN_TTL = 100", "MIN_TTL = 1"),
-		by("TestUnitTestsWithAMemoryClient/bun", "fake time ends a period", "clock.ts", "step <= coarseStep + UPTIME_RESOLUTION", "step < Infinity"),
+		by("TestUnitTestsWithAMemoryClient/bun", "fake time ends a period", "clock.ts", `new buffer.File([], "").lastModified`, "Date.now()"),
+		by("TestUnitTestsWithAMemoryClient/bun", "an edited token resumes", "store.ts", " && token === granted", ""),
+		by("TestAMemoryClientThatIsImportedUnderFakeTimers", "a waiter sets a fake timer", "store.ts", "if (!timeoutsAreFake()) await", "await"),
 	}
 }

@@ -15,13 +15,13 @@ interface Observable {
 export class Reporter {
   readonly #observer: Observer;
   readonly #warned = new Set<string>();
+  #checked = false;
 
   constructor(observer: Observer) {
     const valid = (event: keyof Observer): boolean => ["function", "undefined"].includes(typeof observer[event]);
     if (typeof observer !== "object" || observer === null || !EVENTS.every(valid)) {
       throw new TypeError(`observer is invalid: pass an object with any of the methods ${EVENTS.join(", ")}`);
     }
-    warnOfUnknownMethods(observer, EVENTS);
     this.#observer = observer;
   }
 
@@ -41,12 +41,19 @@ export class Reporter {
 
   report<E extends keyof Observer>(event: E, ...args: Parameters<Required<Observer>[E]>): void {
     try {
+      if (!this.#checked) this.#checkMethods();
       const method = this.#observer[event];
       const result: unknown = method && Reflect.apply(method, this.#observer, args);
       if (types.isPromise(result)) result.catch((error: unknown) => this.#warn(event, error));
     } catch (error) {
       this.#warn(event, error);
     }
+  }
+
+  /** Runs at the first event, because an observer may get its methods after the client was created. */
+  #checkMethods(): void {
+    this.#checked = true;
+    warnOfUnknownMethods(this.#observer, EVENTS);
   }
 
   #warn(event: string, error: unknown): void {

@@ -39,12 +39,33 @@ let awaitingTurn: (() => void)[] = [];
  */
 export function nextTurn(): Promise<void> {
   const callers = awaitingTurn;
-  setImmediate(() => {
+  const schedule = isFake(setImmediate, "setImmediate") ? afterMessage : setImmediate;
+  schedule(() => {
     if (callers !== awaitingTurn) return;
     awaitingTurn = [];
     for (const resume of callers) resume();
   });
   return new Promise((resolve) => callers.push(resolve));
+}
+
+/** Stands in for setImmediate. Each call has its own channel, because one port delivers many messages in a turn. */
+function afterMessage(callback: () => void): void {
+  const { port1, port2 } = new MessageChannel();
+  port1.once("message", () => {
+    port1.close();
+    callback();
+  });
+  port2.postMessage(undefined);
+}
+
+/** Reports whether setTimeout is a fake after all. Bun fakes it below JavaScript, and then stops the clock too. */
+export function timeoutsAreFake(): boolean {
+  return process.versions.bun ? now() === now() : isFake(setTimeout, "setTimeout");
+}
+
+/** Reports whether timer, a result of `original`, would now call a fake. */
+function isFake<Name extends keyof Timers>(timer: Timers[Name], name: Name): boolean {
+  return timer.name !== name && timers[name].name !== name;
 }
 
 type Timers = Pick<typeof timers, "setTimeout" | "clearTimeout" | "setInterval" | "clearInterval" | "setImmediate">;

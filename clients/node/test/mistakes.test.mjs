@@ -31,7 +31,14 @@ for (const observer of ["{ onLost() {} }", "new (class extends (class { onLost()
 }
 
 test("one mistake does not hide the other", async () => {
-  assert.equal((await warningsOf('new MemoryClient({ observer: { onLost() {} } }).mutex("k", {}, work);')).length, 2);
+  assert.equal((await warningsOf('new MemoryClient({ observer: { onLost() {} } }).mutex("k", {}, work).run(() => {});')).length, 2);
+});
+
+test("an observer may get its methods after the client was created", async () => {
+  assert.deepEqual(await warningsOf(`
+    const observer = { listen() { this.acquired = () => {}; } }, late = new MemoryClient({ observer });
+    observer.listen();
+    await late.mutex("k").run(() => {});`), []);
 });
 
 test("correct programs get no warning", async () => {
@@ -41,5 +48,5 @@ test("correct programs get no warning", async () => {
     for (const observer of [
       {}, { lost: undefined }, { count: 0 }, new (class {})(), { lost() {}, log() {} }, new (class { lost() {} log() {} })(),
       { get broken() { throw new Error(); } }, new Proxy({ log() {} }, { get: () => () => {} }),
-    ]) new MemoryClient({ observer });`), []);
+    ]) await new MemoryClient({ observer }).mutex("k").run(() => {});`), []);
 });

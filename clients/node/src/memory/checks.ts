@@ -1,4 +1,6 @@
 // Rejects the requests that pawl serve rejects on mem://, in the same words. See serve/claim.go.
+import { inspect } from "node:util";
+
 import { PawlError } from "../errors.js";
 import type { ClaimFields } from "../store.js";
 
@@ -25,7 +27,8 @@ export function checkClaim({ key, label, ttl_ms, slots = 1, every_ms = 0 }: Clai
 }
 
 export function checkKey(key: string): void {
-  if (key === "") throw new PawlError("Key is empty: name the resource to lock");
+  if ((key ?? "") === "") throw new PawlError("Key is empty: name the resource to lock");
+  if (typeof key !== "string") throw new PawlError(`key is ${inspect(key)}: pass a string`);
   checkSize("Key", key, MAX_KEY);
 }
 

@@ -1,28 +1,25 @@
 // The clock of the memory store. Like that of a server, it ignores the fake timers of a test.
-import os from "node:os";
+import buffer from "node:buffer";
 import { performance } from "node:perf_hooks";
 
 import { now } from "../timers.js";
 
-const UPTIME_RESOLUTION = 1000;
-
 /** Returns the Unix time in milliseconds. It never goes backwards. */
-export const storeTime: () => number = process.versions.bun ? clockWithoutJumps() : plainClock();
+export const storeTime: () => number = process.versions.bun ? fileClock() : plainClock();
 
 function plainClock(): () => number {
   const origin = performance.timeOrigin + performance.now() - now();
   return () => origin + now();
 }
 
-/** Bun's fake timers move every clock but the system's coarse uptime. A step that the uptime contradicts is fake. */
-function clockWithoutJumps(): () => number {
-  let time = performance.timeOrigin + performance.now();
-  let last = { reading: now(), uptime: os.uptime() * 1000 };
+/** Bun's fake timers replace every precise monotonic clock, but not the wall clock that dates a new File. */
+function fileClock(): () => number {
+  const read = (): number => new buffer.File([], "").lastModified;
+  let last = read();
+  let time = last;
   return () => {
-    const current = { reading: now(), uptime: os.uptime() * 1000 };
-    const step = current.reading - last.reading;
-    const coarseStep = current.uptime - last.uptime;
-    time += step >= 0 && step <= coarseStep + UPTIME_RESOLUTION ? step : coarseStep;
+    const current = read();
+    time += Math.max(current - last, 0); // The wall clock may be set back.
     last = current;
     return time;
   };

@@ -4,7 +4,7 @@ import { PawlError } from "../errors.js";
 import { handleFields } from "../handle.js";
 import { GoneError, heldError } from "../protocol.js";
 import type { Answers, Call, Grant, Handle, Requests, Shown, Store } from "../store.js";
-import { nextTurn, now } from "../timers.js";
+import { nextTurn, timeoutsAreFake } from "../timers.js";
 import { AT_ONCE_WITHOUT_SOCKETS, Queues } from "../turns.js";
 import { checkClaim, checkKey, UNLIMITED } from "./checks.js";
 import { storeTime } from "./clock.js";
@@ -32,7 +32,7 @@ export class MemoryStore implements Store {
   readonly #released = new Set<string>();
 
   async acquire(fields: Requests["acquire"], call: Call): Promise<Grant> {
-    const began = now();
+    const began = storeTime();
     const line = await this.#lineOf(call);
     checkClaim(fields);
     const entry = newEntry(fields);
@@ -40,13 +40,14 @@ export class MemoryStore implements Store {
     for (;;) {
       call.signal?.throwIfAborted();
       line.expire();
-      const waited = now() - began;
+      const waited = storeTime() - began;
       entry.expiry = storeTime() + Math.max(entry.ttl, entry.every);
       if (line.hasRoom(entry)) return admit(line, entry, call.key, waited);
       if (queues) line.add(entry);
       else line.remove(entry.id); // The last try of a waiter gives up its place.
       if (waited >= fields.wait_ms) throw held(line, call.key);
-      await line.sleep(entry.id, Math.min(fields.wait_ms - waited, entry.ttl / 3), call.signal); // Its place ends with the TTL.
+      const pause = Math.min(fields.wait_ms - waited, entry.ttl / 3); // Its place ends with the TTL.
+      if (!timeoutsAreFake()) await line.sleep(entry.id, pause, call.signal); // Without a real timer, it tries in each turn.
       await nextTurn(); // The release that woke us resolves first.
     }
   }
@@ -58,8 +59,7 @@ export class MemoryStore implements Store {
 
   async renew({ handle }: Requests["renew"], call: Call): Promise<Answers["renew"]> {
     const line = await this.#lineOf(call);
-    const id = claimIdIn(handle);
-    const entry = line.find(id);
+    const { id, entry } = claimOf(handle, line);
     if (!entry || entry.done) throw this.#lost("renew", call.key, line, id);
     entry.expiry = Math.max(storeTime() + entry.ttl, entry.periodEnd);
     return { left_ms: lasts(entry.ttl, 0) };
@@ -67,8 +67,7 @@ export class MemoryStore implements Store {
 
   async release({ handle, retry, resumed }: Requests["release"], call: Call): Promise<object> {
     const line = await this.#lineOf(call);
-    const id = claimIdIn(handle);
-    const entry = line.find(id);
+    const { id, entry } = claimOf(handle, line);
     if (!entry) throw this.#lost("release", call.key, line, id);
     if (resumed) this.#released.add(id);
     if (entry.done) return {};
@@ -79,7 +78,7 @@ export class MemoryStore implements Store {
 
   async lock(_: undefined, call: Call): Promise<Answers["lock"]> {
     const line = await this.#lineOf(call);
-    checkKey(call.key);
+    checkKey(String(call.key));
     return { holders: line.holders.map(show) };
   }
 
@@ -138,7 +137,7 @@ function admit(line: Line, entry: Entry, key: string, waited: number): Grant {
 
 function held(line: Line, key: string): PawlError {
   const { blocker } = line;
-  return heldError(`acquire ${JSON.stringify(key)}: held by ${blocker?.label || "somebody else"}`, blocker && [show(blocker)]);
+  return heldError(`acquire ${JSON.stringify(key)}: held by ${blocker?.label || "another"}`, blocker && [show(blocker)]);
 }
 
 function show({ id, label, token, expiry, capacity, every, done }: Entry): Shown {
@@ -151,10 +150,14 @@ function handleOf(key: string, { id, capacity, ttl, token }: Entry): Handle {
   return `pawl1.${Buffer.from(JSON.stringify(fields)).toString("base64url")}`;
 }
 
-function claimIdIn(handle: Handle): string {
-  const { b, i } = handleFields(handle.toString());
+/** Returns the claim ID in handle, and its entry if that holds the lock with the handle's token. */
+function claimOf(handle: Handle, line: Line): { id: string; entry?: Entry } {
+  const { b, k, i: id, g: granted, f: token } = handleFields(handle.toString());
   if (b && b !== BACKEND) throw new PawlError(`handle belongs to a different kind of store: ${JSON.stringify(b)}, not ${BACKEND}`);
-  return String(i);
+  const valid = k !== "" && typeof id === "string" && id.includes("/") && token === granted;
+  if (!valid) throw new PawlError("handle is not valid: send the handle that you received with the lock");
+  const entry = line.find(id);
+  return { id, entry: entry?.token === token ? entry : undefined };
 }
 
 /** Deducts what pawl serve allows for clock drift, so that a holder learns of an expiry as early as there. */

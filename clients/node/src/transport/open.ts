@@ -7,14 +7,22 @@ const DEFAULT_URL = "http://localhost:7295";
 
 /** Returns the server for url. With own, no other client shares a private one. */
 export function openTransport(url: string | URL | undefined, options: ClientOptions, own: boolean): Transport {
-  const hasLogin = options.token !== undefined || Boolean(options.tls);
   if (url === undefined) {
     url = process.env.PAWL_URL?.trim();
-    if (!url || (hasLogin && namesAStore(url))) url = DEFAULT_URL; // Then PAWL_URL is meant for that server.
+    if (!url || (hasLogin(options) && namesAStore(url))) url = DEFAULT_URL; // Then PAWL_URL is meant for that server.
   }
   const address = String(url);
   if (!namesAStore(address)) return new SharedServer(address, options);
-  if (hasLogin) throw new TypeError("token and tls are for pawl serve: put a store's credentials in its URL");
+  refuseLogin(options);
   if (address.includes("\0")) throw new TypeError("the URL has a NUL character"); // The message of spawn would show the password.
   return privateServer(address, options.program ?? "pawl", own);
+}
+
+/** Only a shared server takes a token or TLS settings. */
+export function refuseLogin(options: ClientOptions): void {
+  if (hasLogin(options)) throw new TypeError("token and tls are for pawl serve: put a store's credentials in its URL");
+}
+
+function hasLogin({ token, tls }: ClientOptions): boolean {
+  return token !== undefined || Boolean(tls);
 }

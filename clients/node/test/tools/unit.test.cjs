@@ -1,12 +1,13 @@
 // Unit tests as users write them, for Jest, Vitest and Bun. With PROGRAM, the MemoryClient runs that binary.
 /* global afterEach, beforeEach, expect, jest, test, vi */
+const { Buffer } = require("node:buffer");
 const { setTimeout: realSleep } = require("node:timers/promises");
 
 const { LockHeldError, LockLostError, MemoryClient } = require("pawlock");
 
 const TIMEOUT = 120_000;
 const mocks = typeof jest === "undefined" ? vi : jest;
-const open = () => new MemoryClient({ program: process.env.PROGRAM });
+const open = (options) => new MemoryClient({ program: process.env.PROGRAM, ...options });
 const failureOf = (promise) => promise.then(() => undefined, (error) => error);
 
 let locks;
@@ -58,6 +59,46 @@ test("a fake date lowers no token of a later client", async () => {
 test("fake time ends no period", async () => {
   mocks.useFakeTimers();
   await locks.once("k", 60_000).run(() => {});
-  mocks.advanceTimersByTime(61_000);
-  expect(await failureOf(locks.once("k", 60_000).acquire())).toBeInstanceOf(LockHeldError);
+  for (const step of [...Array(130).fill(500), 61_000]) {
+    mocks.advanceTimersByTime(step);
+    expect(await failureOf(locks.once("k", 60_000).acquire())).toBeInstanceOf(LockHeldError);
+  }
+}, TIMEOUT);
+
+test("real time ends a period, while the fake clock stands still", async () => {
+  mocks.useFakeTimers();
+  const first = await locks.once("k", 300).run(({ token }) => token);
+  const second = await locks.once("k", 300, { waitMs: TIMEOUT }).run(({ token }) => token);
+  expect(second > first).toBe(true);
+}, TIMEOUT);
+
+test("fake time ends no TTL of a detached lock", async () => {
+  mocks.useFakeTimers();
+  await locks.mutex("k").run((lease) => lease.detach());
+  for (let seconds = 0; seconds < 45; seconds++) {
+    mocks.advanceTimersByTime(1000);
+    expect(await locks.mutex("k").locked()).toBe(true);
+  }
+}, TIMEOUT);
+
+test("a holder without a label", async () => {
+  await locks.close();
+  locks = open({ label: "" });
+  await locks.mutex("k").acquire();
+  expect((await failureOf(locks.occupy("k"))).message).toBe('acquire "k": held by another');
+}, TIMEOUT);
+
+test("bad arguments", async () => {
+  for (const login of [{ token: "t" }, { tls: {} }]) expect(() => open(login)).toThrow("token and tls are for pawl serve");
+  expect((await failureOf(locks.occupy(42))).name).toBe("PawlError");
+  expect((await failureOf(locks.occupy())).message).toContain("Key is empty");
+  for (const key of [42, undefined]) expect((await failureOf(locks.lose(key))).message).toContain(`lose ${key}: nobody holds it`);
+}, TIMEOUT);
+
+test("an edited handle does not resume", async () => {
+  const handle = await locks.mutex("k").run((lease) => lease.detach());
+  const fields = JSON.parse(Buffer.from(handle.split(".")[1], "base64url"));
+  const resume = (edit) => failureOf(locks.resume(`pawl1.${Buffer.from(JSON.stringify({ ...fields, ...edit })).toString("base64url")}`));
+  for (const edit of [{ f: 5 }, { k: "" }, { i: "x" }, { i: undefined }]) expect((await resume(edit)).message).toContain("handle is not valid");
+  expect(await resume({ f: 5, g: 5 })).toBeInstanceOf(LockLostError);
 }, TIMEOUT);
