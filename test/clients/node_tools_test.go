@@ -43,7 +43,7 @@ var testRunners = map[string]func(t *testing.T, file string) *exec.Cmd{
 		return newest(t, node(t, npmPackage(t, "clients-users", "vitest/vitest.mjs"), "run", "--globals", "--no-cache", file))
 	},
 	"node:test": func(t *testing.T, file string) *exec.Cmd { return newest(t, node(t, file)) },
-	"bun":       func(t *testing.T, file string) *exec.Cmd { return bun(t, node(t, "test", "./"+file)) },
+	"bun":       func(t *testing.T, file string) *exec.Cmd { return bun(t, node(t, "test", "--bail", "./"+file)) }, // Its fake timers stop a test's timeout.
 }
 
 func TestNodeLocksUnderFakeTimers(t *testing.T) {

@@ -6,18 +6,18 @@ const { setImmediate: realImmediate } = require("node:timers");
 mock.timers.enable();
 const { LockHeldError, LockLostError, MemoryClient } = require("pawlock");
 
-test("a held lock", async () => {
+test("a held lock", { timeout: 30_000 }, async () => {
   const locks = new MemoryClient();
   await locks.occupy("k");
   for (const waitMs of [0, 50]) await assert.rejects(locks.mutex("k").acquire({ waitMs }), LockHeldError);
 });
 
-test("a lost lock", async () => {
+test("a lost lock", { timeout: 30_000 }, async () => {
   const locks = new MemoryClient();
   await assert.rejects(locks.mutex("k").run(() => locks.lose("k")), LockLostError);
 });
 
-test("requests yield to the event loop", async () => {
+test("requests yield to the event loop", { timeout: 30_000 }, async () => {
   const lock = new MemoryClient().mutex("k");
   let yielded = false;
   realImmediate(() => (yielded = true));
