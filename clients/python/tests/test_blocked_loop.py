@@ -145,6 +145,18 @@ class BlockedLoop(unittest.IsolatedAsyncioTestCase):
             self.lock.acquire().release()
             await task
 
+    async def test_a_release_that_has_yet_to_start_in_its_thread_is_waited_for(self):
+        leases = await self.client.multi(self.lock).acquire_async()
+        go, release = threading.Event(), leases.release
+        self.addCleanup(go.set)
+        leases.release = lambda: go.wait(HUNG) and release()
+        task = asyncio.create_task(in_async_block(leases, lambda: asyncio.sleep(0)))
+        for _ in range(2):  # It enters the block, and then leaves it.
+            await asyncio.sleep(0)
+        self.assert_waits()
+        go.set()
+        await task
+
     async def test_a_lease_that_was_passed_on_is_waited_for(self):
         with self.subTest("by the caller"):
             lease = self.lock.acquire()
