@@ -3,6 +3,7 @@
 import re
 import threading
 from collections.abc import Callable
+from typing import NamedTuple
 
 from prometheus_client import REGISTRY, CollectorRegistry, Counter, Gauge, Histogram
 
@@ -19,6 +20,18 @@ _REASONS = ("expired", "stolen", "forced", "deleted", "max-hold", "suspended", "
 _MAX_CLASSES = 200  # including "other"
 # Control characters would affect a reader's terminal, and a surrogate would fail every scrape.
 _UNPRINTABLE = re.compile(r"[\x00-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
+
+
+class _Series(NamedTuple):
+    """The series of one class. Looking one up by its labels takes longer than updating it."""
+
+    name: str
+    acquires: dict[str, Counter]
+    waiting: Gauge
+    held: Gauge
+    wait: Histogram
+    hold: Histogram
+    margin: Histogram
 
 
 class PrometheusObserver(Observer):
@@ -51,7 +64,7 @@ class PrometheusObserver(Observer):
 
         self._never_blocks = type(self) is PrometheusObserver and classify is None  # It runs no user's code.
         self._classify = classify or _prefix
-        self._classes: set[str] = set()
+        self._classes: dict[str, _Series] = {}
         self._adding_class = threading.Lock()
         self._acquires = counter(
             "pawl_acquire_total", "Completed acquire attempts, by result.", "class", "result"
@@ -69,59 +82,64 @@ class PrometheusObserver(Observer):
         self._margin = histogram("pawl_renew_margin_seconds", "How much of the lease was left at a renewal.")
 
     def acquiring(self, key: str) -> None:
-        self._waiting.labels(self._class_of(key)).inc()
+        self._class_of(key).waiting.inc()
 
     def acquired(self, lease: Lease, waited: float) -> None:
-        name = self._class_of(lease.key)
-        self._held.labels(name).inc()
-        self._count_acquire(name, waited, "acquired")
+        series = self._class_of(lease.key)
+        series.held.inc()
+        _count_acquire(series, waited, "acquired")
 
     def not_acquired(self, key: str, waited: float, result: str, error: BaseException) -> None:
-        self._count_acquire(self._class_of(key), waited, result)
+        _count_acquire(self._class_of(key), waited, result)
 
     def renewed(self, lease: Lease, took: float, left: float) -> None:
         self._renewals.labels("renewed").inc()
-        self._margin.labels(self._class_of(lease.key)).observe(left)
+        self._class_of(lease.key).margin.observe(left)
 
     def renew_failed(self, lease: Lease, left: float, error: PawlError) -> None:
         self._renewals.labels("error").inc()
 
     def lost(self, lease: Lease, reason: str, error: LockLostError) -> None:
-        name = self._class_of(lease.key)
-        self._held.labels(name).dec()
-        self._losses.labels(name, reason).inc()
+        series = self._class_of(lease.key)
+        series.held.dec()
+        self._losses.labels(series.name, reason).inc()
 
     def released(self, lease: Lease, held: float, error: BaseException | None) -> None:
-        name = self._class_of(lease.key)
-        self._held.labels(name).dec()
-        self._hold.labels(name).observe(held)
+        series = self._class_of(lease.key)
+        series.held.dec()
+        series.hold.observe(held)
 
-    def _count_acquire(self, name: str, waited: float, result: str) -> None:
-        self._waiting.labels(name).dec()
-        self._acquires.labels(name, result).inc()
-        if result != "busy":  # A non-blocking acquire has not waited.
-            self._wait.labels(name).observe(waited)
-
-    def _class_of(self, key: str) -> str:
+    def _class_of(self, key: str) -> _Series:
         name = _UNPRINTABLE.sub("\ufffd", self._classify(key) or "other")
-        if name in self._classes:
-            return name
+        if series := self._classes.get(name):
+            return series
         with self._adding_class:
             if name not in self._classes and len(self._classes) >= _MAX_CLASSES - 1:
                 name = "other"
             if name not in self._classes:
-                self._add_class(name)
-        return name
+                self._classes[name] = self._new_series(name)
+            return self._classes[name]
 
-    def _add_class(self, name: str) -> None:
+    def _new_series(self, name: str) -> _Series:
         """Start each series at 0, because Prometheus sees no increase from nothing to 1."""
-        for result in _RESULTS:
-            self._acquires.labels(name, result)
         for reason in _REASONS:
             self._losses.labels(name, reason)
-        for metric in (self._waiting, self._held, self._wait, self._hold, self._margin):
-            metric.labels(name)
-        self._classes.add(name)
+        return _Series(
+            name,
+            acquires={result: self._acquires.labels(name, result) for result in _RESULTS},
+            waiting=self._waiting.labels(name),
+            held=self._held.labels(name),
+            wait=self._wait.labels(name),
+            hold=self._hold.labels(name),
+            margin=self._margin.labels(name),
+        )
+
+
+def _count_acquire(series: _Series, waited: float, result: str) -> None:
+    series.waiting.dec()
+    series.acquires[result].inc()
+    if result != "busy":  # A non-blocking acquire has not waited.
+        series.wait.observe(waited)
 
 
 def _prefix(key: str) -> str:
