@@ -98,6 +98,20 @@ class Close(Stage):
         self.assertEqual(len(self.sent["acquire"]), 16)
         return seen
 
+    async def test_tasks_in_the_queue_take_no_thread(self):
+        self.pause_other_threads_before("acquire")
+        self.patch("pawlock._claim.Claim._withdraw")
+        waits = asyncio.gather(
+            *[self.client.mutex("k").acquire_async() for _ in range(50)], return_exceptions=True
+        )
+        await asyncio.sleep(0)
+        self.paused.wait(HUNG)
+        with mock.patch("pawlock._workers.start") as start:
+            self.client.close()
+        self.go.set()
+        start.assert_not_called()
+        self.assertEqual({type(error) for error in await waits}, {PawlError})
+
     def test_waking_many_waiters_leaves_time_for_withdrawals_and_releases(self):
         self.close_beside_a_waiter(waking=60, withdrawing=0)
 
