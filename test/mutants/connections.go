@@ -4,16 +4,16 @@ func connectionMutants() []mutant {
 	in := func(name, file, old, new string, s suite) mutant {
 		return mutant{"connections: " + name, file, []change{{old, new}}, s}
 	}
-	try := suite{".", "TestATryIsRepeatedOnceAfterAClosedConnection"}
-	once := suite{".", "TestAForeignHolderIsForcedOutOnlyOnce"}
-	twice := suite{".", "TestARequestThatFailsTwiceShowsBothCauses"}
+	try := suite{"internal/coretest", "TestATryIsRepeatedOnceAfterAClosedConnection"}
+	once := suite{"internal/coretest", "TestAForeignHolderIsForcedOutOnlyOnce"}
+	twice := suite{"internal/coretest", "TestARequestThatFailsTwiceShowsBothCauses"}
 	refused := suite{"serve", "TestARefusedRepeatRemainsAnUnknownOutcome"}
 	const repeat = "internal/retry/disconnect.go"
 	return []mutant{
 		in("the server withdraws a claim that still waits", "serve/lease.go", `last && in.ID == "" && errors`, `in.ID == "" && errors`, suite{"serve", "TestAWaiterIsNotWithdrawnAfterAClosedConnection"}),
 		in("a refused repeat counts as refused", repeat, "errors.Is(first, driver.ErrRefused)", "errors.Is(second, driver.ErrRefused)", refused),
 		in("a denied repeat counts as denied", "serve/wire.go", "retry.SecondError(err) != nil", "false", refused),
-		in("a partly delivered list starts again", repeat, "first = false", "", suite{".", "TestAPartlyDeliveredListIsNotRepeated"}),
+		in("a partly delivered list starts again", repeat, "first = false", "", suite{"internal/coretest", "TestAPartlyDeliveredListIsNotRepeated"}),
 		in("the second cause is hidden", repeat, "Unknown(e.second), ", "", twice),
 		in("the second cause says that nothing was done", repeat, "Unknown(e.second)", "e.second", twice),
 		in("a foreign holder is forced twice", "internal/retry/revoke.go", " && MayRepeatRevoke(holder, err)", "", once),
@@ -27,7 +27,7 @@ func connectionMutants() []mutant {
 		in("a try is repeated without end", "waiter.go", "w.attempts == 1 && retry.Disconnected", "retry.Disconnected", try),
 		in("a repeated try leaves its first attempt behind", "waiter.go", "w.endHeld()", "w.answer.held", try),
 		in("a repeated try says that nothing was done", "waiter.go", "retry.Unknown(err)", "err", try),
-		in("the second copy decides", repeat, "&repeatedError{first, second}", "second", suite{".", "TestARepeatedForceReleaseDoesNotDenyItsFirstCopy"}),
+		in("the second copy decides", repeat, "&repeatedError{first, second}", "second", suite{"internal/coretest", "TestARepeatedForceReleaseDoesNotDenyItsFirstCopy"}),
 		in("Redlock forgets the first copy", "quorum/hold.go", "second, true", "second, false", suite{"quorum", "TestTheFirstCopyOfAResentAcquireIsWithdrawn"}),
 		in("go-redis keeps its closed connections", "redis/goredis/goredis.go", "n.dropClosedFor(ctx, key, err)", "", suite{"redis/goredis", "TestIdleConnectionsWereClosed"}),
 		in("rueidis keeps its closed connections", "redis/rueidis/rueidis.go", "n.dropClosed(ctx, c, r.answer.NonRedisError())", "", suite{"redis/rueidis", "TestIdleConnectionsWereClosed"}),

@@ -3,7 +3,7 @@ package main
 // deadlineMutants let a holder count on time that a later renewal takes back.
 func deadlineMutants() []mutant {
 	in := func(file, name, from, to, test string) mutant {
-		return mutant{"deadline: " + name, file, []change{{from, to}}, suite{".", test}}
+		return mutant{"deadline: " + name, file, []change{{from, to}}, suite{"internal/coretest", test}}
 	}
 	return []mutant{
 		in("lease.go", "a rounded grant counts", "w.lock.reliable(w.claim.TTL, w.claim.Grant.TTL)", "w.claim.Grant.TTL", "TestAOnceCountsOnNoRoundedTTL"),

@@ -128,31 +128,31 @@ local exclusive = cur`}},
 		{"a renewal counts from its answer", "renewal.go", []change{{
 			`grant.TTL), sent, now, jitter)`,
 			`grant.TTL), now, now, jitter)`}},
-			suite{".", "TestARenewalCountsFromItsRequest"}},
+			suite{"internal/coretest", "TestARenewalCountsFromItsRequest"}},
 		{"a lease is valid until a timer says that it is not", "lease.go", []change{{
 			"now := k.client.now()\n	k.look(now)",
 			"now := k.term.Sent()\n	k.look(now)"}},
-			suite{".", "TestALeaseDoesNotSurviveASuspension"}},
+			suite{"internal/coretest", "TestALeaseDoesNotSurviveASuspension"}},
 		{"renewals for all servers wait in one queue", "keeper.go", []change{{
 			"kp.enqueue(k, k.Grant.Home)",
 			`kp.enqueue(k, "")`}},
-			suite{".", "TestADeadServerKeepsNoOtherWaiting"}},
+			suite{"internal/coretest", "TestADeadServerKeepsNoOtherWaiting"}},
 		{"a resumed lease has the TTL of its new client", "handle.go", []change{{
 			"same.opts.TTL, same.opts.MinHold = h.TTL,",
 			"same.opts.TTL, same.opts.MinHold = c.opts.TTL,"}},
-			suite{".", "TestALateRenewalDoesNotShortenAResumedLease"}},
+			suite{"internal/coretest", "TestALateRenewalDoesNotShortenAResumedLease"}},
 		{"a lease is detached while its acquire may still reach the store", "handle.go", []change{{
 			"if late > 0 {",
 			"if false {"}},
-			suite{".", "TestDetachWaitsForALateAcquire"}},
+			suite{"internal/coretest", "TestDetachWaitsForALateAcquire"}},
 		{"a slow answer to a withdrawal spares the second one", "withdraw.go", []change{{
 			"if !again {\n\t\t\treturn",
 			"if !again || !mayFollow(mayArriveUntil, c.now().At) {\nreturn"}},
-			suite{".", "TestAReleaseWithASlowAnswerIsRepeatedToo"}},
+			suite{"internal/coretest", "TestAReleaseWithASlowAnswerIsRepeatedToo"}},
 		{"a slow answer to a release spares the second one", "release.go", []change{{
 			"if mayFollow(late, sent) &&",
 			"if mayFollow(late, c.now().At) &&"}},
-			suite{".", "TestAReleaseWithASlowAnswerIsRepeatedToo"}},
+			suite{"internal/coretest", "TestAReleaseWithASlowAnswerIsRepeatedToo"}},
 		{"a force that one node has made is refused", "quorum/inspect.go", []change{{
 			"; ok && slices.ContainsFunc(few.Votes",
 			"; ok && false && slices.ContainsFunc(few.Votes"}},

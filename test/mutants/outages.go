@@ -11,7 +11,7 @@ func outageMutants() []mutant {
 	}
 	behindShell := suite{"cmd/pawl", "TestAWorkerBehindAShellGetsOneStopSignal"}
 	holder := suite{waiting, "TestOnceWaitsForAHolderOnlyAsAsked"}
-	tries := suite{".", "TestABurstOfTriesWaitsWhileTheStoreResponds"}
+	tries := suite{"internal/coretest", "TestABurstOfTriesWaitsWhileTheStoreResponds"}
 	return []mutant{
 		in("a group gets a second stop signal", delivery, " || d.target == -p.group", "", behindShell),
 		in("the child of a supervisor gets a second stop signal", delivery, "exited && stopping[p.parent]", "false", behindShell),

@@ -7,7 +7,7 @@ func randomMutants() []mutant {
 		return mutant{"periods and handles: " + name, file, []change{{from, to}}, s}
 	}
 	random := suite{"test/random", "TestRandom"}
-	core := func(test string) suite { return suite{".", test} }
+	core := func(test string) suite { return suite{"internal/coretest", test} }
 	return []mutant{
 		in(random, "a Once repeats renewals by its period", "lease.go", "config.Pace = o.TTL", "config.Pace = 0"),
 		in(random, "a handle from before a downgrade holds", "internal/handle/handle.go", "g.Units != 0", "false"),

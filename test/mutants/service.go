@@ -8,11 +8,11 @@ func serviceMutants() []mutant {
 	const multiplex = "cmd/pawl/internal/multiplex"
 	return []mutant{
 		in("a lock keeps a borrowed key", "client.go",
-			"strings.Clone(key)", `strings.TrimPrefix(key, "")`, suite{".", "TestBorrowedKeysAreReleased"}),
+			"strings.Clone(key)", `strings.TrimPrefix(key, "")`, suite{"internal/coretest", "TestBorrowedKeysAreReleased"}),
 		in("a late write has borrowed words", "fence/fenceredis/queue.go",
 			"strings.Clone(text)", "text", suite{"fence/fenceredis", "TestBorrowedStringsStayInALateWrite"}),
 		in("a single error is joined", "errors.go",
-			"return only", "return errors.Join(only)", suite{".", "TestASingleErrorIsNotWrapped"}),
+			"return only", "return errors.Join(only)", suite{"internal/coretest", "TestASingleErrorIsNotWrapped"}),
 		in("a waiter waits for a subscription that has ended", "redis/subscriber.go",
 			"<-n.client.Done()", "<-context.Background().Done()", suite{"redis", "TestASubscriptionEndsWithItsClient"}),
 		in("a subscription outlasts its client", "redis/subscriber.go",

@@ -6,13 +6,13 @@ func stallMutants() []mutant {
 	}
 	stored := suite{"serve", "TestOnlyAClaimThatMayBeStoredIsWithdrawn"}
 	return []mutant{
-		in("refused attempts are withdrawn", "withdraw.go", "!w.mayBeStored", "false", suite{".", "TestAllCallersAreServedAfterARestart"}),
-		in("a refusal hides an earlier attempt", "attempt.go", "= w.mayBeStored || ", "= ", suite{".", "TestAWaiterThatIsRefusedLaterStillLeavesTheQueue"}),
+		in("refused attempts are withdrawn", "withdraw.go", "!w.mayBeStored", "false", suite{"internal/coretest", "TestAllCallersAreServedAfterARestart"}),
+		in("a refusal hides an earlier attempt", "attempt.go", "= w.mayBeStored || ", "= ", suite{"internal/coretest", "TestAWaiterThatIsRefusedLaterStillLeavesTheQueue"}),
 		in("the server withdraws refused attempts", "serve/lease.go", "mayBeStored := false", "mayBeStored := true", stored),
 		in("a refusal hides the server's earlier attempt", "serve/lease.go", "= mayBeStored || ", "= ", stored),
-		in("withdrawals have no limit", "withdraw.go", "limit = c.withdrawals", "", suite{".", "TestAClientRecoversFromAStall"}),
-		in("a cancelled waiter needs a turn", "withdraw.go", "if unanswered {", "{", suite{".", "TestACancelledWaiterLeavesTheQueueWithoutATurn"}),
-		in("Close keeps the limit", "internal/attempts/withdrawals.go", "case <-w.closed:", "", suite{".", "TestWithdrawalsTakeTurnsUntilClose"}),
+		in("withdrawals have no limit", "withdraw.go", "limit = c.withdrawals", "", suite{"internal/coretest", "TestAClientRecoversFromAStall"}),
+		in("a cancelled waiter needs a turn", "withdraw.go", "if unanswered {", "{", suite{"internal/coretest", "TestACancelledWaiterLeavesTheQueueWithoutATurn"}),
+		in("Close keeps the limit", "internal/attempts/withdrawals.go", "case <-w.closed:", "", suite{"internal/coretest", "TestWithdrawalsTakeTurnsUntilClose"}),
 		in("a response waits for its withdrawal", "serve/withdraw.go", "Do(maxWithdrawalWait,", "Do(c.TTL,", suite{"serve", "TestWithdrawalsTakeTurnsAndDelayNoResponse"}),
 		in("each acquire checks the permissions", "redis/clock.go", "/4, maxCheckWait)", "/4, 0)", suite{"redis", "TestConcurrentAcquiresShareOneCheck"}),
 		in("acquires wait for a dead check", "redis/clock.go", "min(time.Until(end)/4, maxCheckWait)", "time.Until(end)", suite{"redis", "TestConcurrentAcquiresShareOneCheck"}),

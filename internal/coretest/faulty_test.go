@@ -1,0 +1,83 @@
+package coretest_test
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/testkit/backendtest"
+	"github.com/pawlock/pawl/memory"
+)
+
+var errDown = errors.New("connection reset")
+
+// down is a store that is reached by nothing.
+func down() *backendtest.Faulty {
+	return &backendtest.Faulty{
+		Backend:   memory.New(nil),
+		OnAcquire: func(context.Context, driver.Claim) (driver.Grant, error) { return driver.Grant{}, errDown },
+		OnRenew:   func(context.Context, driver.Claim) (driver.Grant, error) { return driver.Grant{}, errDown },
+		OnRelease: func(context.Context, driver.Claim) error { return errDown },
+	}
+}
+
+// newClient returns a client on b. The tests count in TTLs of 10 s unless opts say otherwise.
+func newClient(t *testing.T, b driver.Backend, opts *pawl.Options) *pawl.Client {
+	t.Helper()
+	if opts == nil {
+		opts = new(pawl.Options)
+	}
+	with := *opts
+	with.TTL = cmp.Or(with.TTL, 10*time.Second)
+	c, err := pawl.New(b, &with)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
+
+func acquire(t *testing.T, l *pawl.Lock) *pawl.Lease {
+	t.Helper()
+	lease, err := l.Acquire(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return lease
+}
+
+// wantFree checks that store has nothing on key: neither held nor waited for.
+func wantFree(t *testing.T, store *memory.Store, key string) {
+	t.Helper()
+	st, err := memory.New(store).Inspect(t.Context(), key, 10)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(st.Holders) > 0 {
+		t.Errorf("%q: got %d claims left in the store, want none: first %+v", key, len(st.Holders), st.Holders[0])
+	}
+}
+
+// wantOneError checks that err is wrapped by exactly one *pawl.Error, of op.
+func wantOneError(t *testing.T, err error, op string) {
+	t.Helper()
+	var e *pawl.Error
+	if !errors.As(err, &e) || e.Op != op {
+		t.Errorf("got %v, want a *pawl.Error of %s", err, op)
+		return
+	}
+	if inner := new(pawl.Error); errors.As(e.Err, &inner) {
+		t.Errorf("got %v, which is wrapped twice", err)
+	}
+}
+
+// after returns a context that is cancelled d from now.
+func after(t *testing.T, d time.Duration) context.Context {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), d)
+	t.Cleanup(cancel)
+	return ctx
+}

@@ -1,0 +1,298 @@
+package coretest_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/testkit/backendtest"
+	"github.com/pawlock/pawl/internal/testkit/synctest"
+	"github.com/pawlock/pawl/memory"
+)
+
+// A wrong clock is off by so much, and otherwise as good as any.
+type wrong time.Duration
+
+func (w wrong) Now() time.Time     { return time.Now().Add(time.Duration(w)) }
+func (wrong) Slept() time.Duration { return 0 }
+
+// Of many machines, whose clocks differ by hours, one runs the job, and none again
+// before the period is over; the first to try after that does.
+func TestOnceRunsOnceInAPeriod(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := new(memory.Store)
+		began := time.Now()
+		var mu sync.Mutex
+		var starts []time.Duration
+		var all sync.WaitGroup
+		for i := range 5 {
+			c := newClient(t, memory.New(store), &pawl.Options{Clock: wrong(time.Duration(i-2) * 9 * time.Hour)})
+			all.Go(func() {
+				defer c.Close()
+				time.Sleep(time.Duration(i) * time.Second)
+				for time.Since(began) < 12*time.Hour {
+					_, err := c.Once("k", time.Hour).Do(t.Context(), func(context.Context, *pawl.Lease) error {
+						mu.Lock()
+						starts = append(starts, time.Since(began))
+						mu.Unlock()
+						time.Sleep(time.Minute)
+						return nil
+					})
+					if err != nil {
+						t.Error(err)
+					}
+					time.Sleep(10 * time.Second)
+				}
+			})
+		}
+		all.Wait()
+		for i, at := range starts[1:] {
+			if d := at - starts[i]; d < time.Hour || d > time.Hour+10*time.Second {
+				t.Errorf("run %d: %v after the one before, want 1h, and up to 10s until somebody tries", i+1, d)
+			}
+		}
+		if len(starts) != 12 {
+			t.Errorf("got %d runs in 12h, want 12", len(starts))
+		}
+	})
+}
+
+// A run that was begun uses the period up, however it ends. Only ErrRetry leaves the
+// period to the next run, as soon as the store hears of it.
+func TestARunUsesThePeriodUp(t *testing.T) {
+	const work, period = 20 * time.Minute, time.Hour
+	again := fmt.Errorf("%w: %w", pawl.ErrRetry, errWork)
+	type run struct {
+		client *pawl.Client
+		lease  *pawl.Lease
+		cut    atomic.Bool // no renewal or release reaches the store
+		mute   atomic.Bool // a release is carried out, and its answer is lost
+	}
+	for name, test := range map[string]struct {
+		end  func(*run) error
+		next time.Duration // when the next run begins
+	}{
+		"succeeds": {func(*run) error { return nil }, period},
+		"fails":    {func(*run) error { return errWork }, period},
+		"closes":   {func(r *run) error { return r.client.Close() }, period},
+		"crashes":  {func(r *run) error { r.cut.Store(true); return errWork }, period},
+
+		"retry":             {func(*run) error { return again }, work},
+		"retry_closes":      {func(r *run) error { return errors.Join(again, r.client.Close()) }, period},
+		"retry_crashes":     {func(r *run) error { r.cut.Store(true); return again }, period},
+		"retry_lost_answer": {func(r *run) error { r.mute.Store(true); return again }, work},
+		"retry_lost_lease": {func(r *run) error {
+			return errors.Join(again, r.client.ForceRelease(context.Background(), "k", r.lease.ID(), "it hangs"))
+		}, work},
+		"retry_outage": {func(r *run) error {
+			r.cut.Store(true)
+			time.AfterFunc(10*time.Minute, func() { r.cut.Store(false) })
+			return again
+		}, work + 10*time.Minute},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				store := new(memory.Store)
+				b := &backendtest.Faulty{Backend: memory.New(store)}
+				r := &run{client: newClient(t, b, &pawl.Options{MinHold: time.Minute})}
+				b.OnRenew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+					if r.cut.Load() {
+						return driver.Grant{}, errDown
+					}
+					return b.Backend.Renew(ctx, c)
+				}
+				b.OnRelease = func(ctx context.Context, c driver.Claim) error {
+					if r.cut.Load() {
+						return errDown
+					}
+					err := b.Backend.Release(ctx, c)
+					if r.mute.Swap(false) {
+						return errDown
+					}
+					return err
+				}
+				other := newClient(t, memory.New(store), nil)
+				defer other.Close()
+				began := time.Now()
+				var want error
+				did, err := r.client.Once("k", period).Do(t.Context(), func(_ context.Context, lease *pawl.Lease) error {
+					time.Sleep(work) // it is renewed, and not for longer than the period
+					r.lease = lease
+					want = test.end(r)
+					return want
+				})
+				if !did || want != nil && !errors.Is(err, want) {
+					t.Errorf("got %v, %v, want a run, and its error %v", did, err, want)
+				}
+				lease, err := other.Once("k", period).Lock().Acquire(t.Context())
+				if err != nil {
+					t.Fatal(err)
+				}
+				if took := time.Since(began); took < test.next || took > test.next+time.Second {
+					t.Errorf("the next run began after %v, want %v", took, test.next)
+				}
+				lease.Release(t.Context())
+				r.client.Close()
+			})
+		})
+	}
+}
+
+// A run that takes longer than the period keeps the key until it ends.
+func TestALongRunKeepsTheNextAway(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := new(memory.Store)
+		a, z := newClient(t, memory.New(store), nil), newClient(t, memory.New(store), nil)
+		defer a.Close()
+		defer z.Close()
+		did, err := a.Once("k", time.Minute).Do(t.Context(), func(ctx context.Context, lease *pawl.Lease) error {
+			for range 60 {
+				time.Sleep(time.Minute)
+				if err := lease.Check(0); err != nil {
+					t.Errorf("the lease: %v", err)
+				}
+				if did, err := z.Once("k", time.Minute).Do(t.Context(), func(context.Context, *pawl.Lease) error { return nil }); did || err != nil {
+					t.Errorf("beside it: got %v, %v, want no run", did, err)
+				}
+			}
+			return nil
+		})
+		if !did || err != nil {
+			t.Errorf("got %v, %v, want a run", did, err)
+		}
+		if did, err := z.Once("k", time.Minute).Do(t.Context(), func(context.Context, *pawl.Lease) error { return nil }); !did || err != nil {
+			t.Errorf("after it: got %v, %v, want a run", did, err)
+		}
+	})
+}
+
+// Without an answer there is no run, and the period is not used up.
+func TestAnOutageRunsNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := new(memory.Store)
+		b := &backendtest.Faulty{Backend: memory.New(store)}
+		c := newClient(t, b, nil)
+		b.OnAcquire = func(ctx context.Context, claim driver.Claim) (driver.Grant, error) {
+			b.Backend.Acquire(ctx, claim)
+			return driver.Grant{}, errDown // it was granted, and nobody knows
+		}
+		did, err := c.Once("k", time.Hour).Do(t.Context(), func(context.Context, *pawl.Lease) error {
+			t.Error("it was run")
+			return nil
+		})
+		if did || !errors.Is(err, errDown) {
+			t.Errorf("got %v, %v, want no run and the store's error", did, err)
+		}
+		c.Close()
+		wantFree(t, store, "k")
+	})
+}
+
+// A process that crashes while it waits for the next period delays nobody. The job runs
+// as soon as the period is over.
+func TestADeadWaiterCostsNoPeriod(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := new(memory.Store)
+		c := newClient(t, memory.New(store), nil)
+		defer c.Close()
+		began := time.Now()
+		run := func() (bool, error) {
+			return c.Once("k", time.Hour).Do(t.Context(), func(context.Context, *pawl.Lease) error { return nil })
+		}
+		if did, err := run(); !did || err != nil {
+			t.Fatalf("got %v, %v, want a run", did, err)
+		}
+		var dead atomic.Bool
+		b := &backendtest.Faulty{Backend: memory.New(store)}
+		b.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+			if dead.Load() {
+				return driver.Grant{}, errDown
+			}
+			return b.Backend.Acquire(ctx, c)
+		}
+		b.OnRelease = func(ctx context.Context, c driver.Claim) error {
+			if dead.Load() {
+				return errDown
+			}
+			return b.Backend.Release(ctx, c)
+		}
+		waiter := newClient(t, b, nil)
+		var waits sync.WaitGroup
+		waits.Go(func() {
+			if _, err := waiter.Once("k", time.Hour).Lock().Acquire(t.Context()); !errors.Is(err, errDown) {
+				t.Errorf("the waiter that was cut off: got %v, want its trouble", err)
+			}
+		})
+		time.Sleep(59 * time.Minute)
+		dead.Store(true)
+		waits.Wait()
+		time.Sleep(time.Hour - time.Since(began))
+		if did, err := run(); !did || err != nil {
+			t.Errorf("when the period is over: got %v, %v, want a run", did, err)
+		}
+		waiter.Close() // its claim can't be withdrawn
+		time.Sleep(2 * time.Hour)
+	})
+}
+
+// An operator may end a period early; a run that is under way then is told.
+func TestAPeriodMayBeEndedByForce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := new(memory.Store)
+		c := newClient(t, memory.New(store), nil)
+		defer c.Close()
+		once := c.Once("k", 24*time.Hour)
+		did, err := once.Do(t.Context(), func(ctx context.Context, lease *pawl.Lease) error {
+			if err := c.ForceRelease(ctx, "k", lease.ID(), "wrong data"); err != nil {
+				t.Error(err)
+			}
+			<-ctx.Done()
+			return nil
+		})
+		if !did || !errors.Is(err, pawl.ErrLost) {
+			t.Errorf("got %v, %v, want a run that was lost", did, err)
+		}
+		if did, err = once.Do(t.Context(), func(context.Context, *pawl.Lease) error { return nil }); !did || err != nil {
+			t.Errorf("again: got %v, %v, want a run", did, err)
+		}
+		st, err := c.Inspect(t.Context(), "k")
+		if err != nil || len(st.Holders) != 1 || !st.Holders[0].Held || st.Holders[0].Left != 24*time.Hour {
+			t.Fatalf("got %+v, %v, want the rest of the period", st, err)
+		}
+		if err := c.ForceRelease(t.Context(), "k", st.Holders[0].ID, "once more"); err != nil {
+			t.Error(err)
+		}
+		if did, err = once.Do(t.Context(), func(context.Context, *pawl.Lease) error { return nil }); !did || err != nil {
+			t.Errorf("after the rest was ended: got %v, %v, want a run", did, err)
+		}
+	})
+}
+
+func TestPeriodsThatCanNotBeKept(t *testing.T) {
+	b := &backendtest.Faulty{Backend: memory.New(nil)}
+	b.OnAcquire = func(context.Context, driver.Claim) (driver.Grant, error) {
+		t.Error("an attempt was made")
+		return driver.Grant{}, errDown
+	}
+	c := newClient(t, b, &pawl.Options{Grace: time.Hour})
+	defer c.Close()
+	for _, every := range []time.Duration{0, -time.Second, 365 * 24 * time.Hour, math.MaxInt64} {
+		did, err := c.Once("k", every).Do(t.Context(), func(context.Context, *pawl.Lease) error { return nil })
+		var field *pawl.FieldError
+		if did || !errors.As(err, &field) || field.Field != "Every" {
+			t.Errorf("%v: got %v, %v, want a *FieldError of Every", every, did, err)
+		}
+		if longest := b.Traits().MaxTTL - time.Hour; every > 0 && !strings.Contains(err.Error(), "the longest period in this store is "+longest.String()) {
+			t.Errorf("%v: got %q, want the longest period, %v, in it", every, err, longest)
+		}
+		wantOneError(t, err, "acquire")
+	}
+}

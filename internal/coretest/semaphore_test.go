@@ -1,0 +1,90 @@
+package coretest_test
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/internal/testkit/synctest"
+	"github.com/pawlock/pawl/memory"
+)
+
+// A rolling deployment raises the number of a semaphore: there are never more holders
+// than the new number, and an old client that waits keeps the new ones behind it.
+func TestASemaphoreIsRaisedWhileOldClientsLive(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var troubles []string
+		store := new(memory.Store)
+		old := newClient(t, memory.New(store), &pawl.Options{Label: "old"})
+		defer old.Close()
+		young := newClient(t, memory.New(store), &pawl.Options{Label: "young", Observer: &pawl.Observer{
+			Trouble: func(_, _ string, err error) { troubles = append(troubles, err.Error()) },
+		}})
+		defer young.Close()
+		two, three := old.Semaphore("k", 2), young.Semaphore("k", 3)
+
+		release := func(l *pawl.Lease) {
+			if err := l.Release(t.Context()); err != nil {
+				t.Error(err)
+			}
+		}
+		a, b := acquire(t, two), acquire(t, two)
+		c := acquire(t, three) // the third permit
+		if _, err := three.TryAcquire(t.Context()); !errors.Is(err, pawl.ErrHeld) {
+			t.Errorf("a fourth permit: got %v, want ErrHeld", err)
+		}
+		if len(troubles) != 1 || !strings.Contains(troubles[0], "uses a capacity of 3") || !strings.Contains(troubles[0], "old uses 2") {
+			t.Errorf("the observer was told %q, want once that old counts 2", troubles)
+		}
+		waiting := make(chan *pawl.Lease, 1)
+		go func() {
+			lease, err := two.Acquire(t.Context())
+			if err != nil {
+				t.Error(err)
+			}
+			waiting <- lease
+		}()
+		synctest.Wait()
+		release(a) // two hold: too many for the one that waits
+		if _, err := three.TryAcquire(t.Context()); !errors.Is(err, pawl.ErrHeld) {
+			t.Errorf("a permit behind an old client that waits: got %v, want ErrHeld", err)
+		}
+		release(b)
+		d := <-waiting
+		e := acquire(t, three)
+		for _, lease := range []*pawl.Lease{c, d, e} {
+			release(lease)
+		}
+
+		one := acquire(t, old.Semaphore("k", 1))
+		if _, err := three.TryAcquire(t.Context()); !errors.Is(err, pawl.ErrHeld) {
+			t.Errorf("a permit beside the only one of 1: got %v, want ErrHeld", err)
+		}
+		release(one)
+	})
+}
+
+// Code that comes from other libraries defers its release before it looks at the error
+// of the acquire.
+func TestANilHandleHasNothingToRelease(t *testing.T) {
+	ctx := t.Context()
+	var (
+		lease *pawl.Lease
+		all   pawl.MultiLease
+	)
+	for name, err := range map[string]error{
+		"Lease.Release":      lease.Release(ctx),
+		"Lease.Renew":        lease.Renew(ctx),
+		"Lease.Check":        lease.Check(0),
+		"MultiLease.Release": all.Release(ctx),
+		"MultiLease.Check":   all.Check(0),
+	} {
+		if !errors.Is(err, pawl.ErrInvalid) {
+			t.Errorf("%s: got %v, want ErrInvalid", name, err)
+		}
+	}
+	if lease.Valid() {
+		t.Error("a nil lease is valid")
+	}
+}
