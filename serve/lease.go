@@ -8,10 +8,8 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/attempts"
 	"github.com/pawlock/pawl/internal/ctxvalue"
 	"github.com/pawlock/pawl/internal/handle"
-	"github.com/pawlock/pawl/internal/retry"
 	"github.com/pawlock/pawl/internal/term"
 	"github.com/pawlock/pawl/internal/workers"
 )
@@ -60,92 +58,17 @@ func (h *Handler) acquire(ctx context.Context, u user, in acquireIn) answer {
 			return tooMany(maxWaiters, "waiting requests")
 		}
 	}
-	done := h.acquiring(u, c.Key)
-	end := received.Add(in.Wait.duration())
-	spins, rule := 0, retry.Wait{Rights: &h.allowed, Key: c.Key, TTL: in.ttl()}
-	kind := attempts.First
-	if in.Wait == 0 {
-		kind = attempts.Try
-	}
-	var grant driver.Grant
-	mayBeStored := false // an attempt may have left the claim in the store
-	mayContend := h.traits.Fair
-	for ctx.Err() == nil {
-		turn, noTurn := h.awaitAttempt(ctx, c, kind, received.Add(max(in.Wait.duration(), timeoutOf(c))))
-		// The limit on concurrent attempts blocked the first attempt. Nothing has reached the
-		// store, so there is no claim to withdraw.
-		if noTurn != nil && kind != attempts.Begun {
-			if ctx.Err() != nil || h.closed.Err() != nil {
-				break
-			}
-			done(grant, noTurn)
-			return h.storeFailed("acquire", c.Key, noTurn, "")
-		}
-		sent := time.Now()
-		last := !sent.Before(end) || noTurn != nil
-		// Decide whether the claim waits in the store's queue if the key is held. A caller with an
-		// id can repeat its request, so its claim stays queued even after the last attempt. Without
-		// an id, the last attempt leaves the queue. A once-per-period lock never queues, because
-		// its TTL is the whole period: if its caller crashed, the entry would stay in the queue for
-		// that long.
-		c.Queue = in.Wait > 0 && in.Every == nil && (!last || in.ID != "")
-		// If the limit on concurrent attempts did not allow this attempt in time, skip it. grant
-		// and err then still have the result of the previous attempt.
-		if noTurn == nil {
-			grant, err = h.attempt(turn, c)
-			kind = attempts.Begun
-			mayBeStored = mayBeStored || !errors.Is(err, driver.ErrRefused)
-		}
-		if second := retry.SecondError(err); last && in.ID == "" && errors.Is(second, driver.ErrHeld) {
-			// The connection closed during this attempt, and the automatic retry found the key
-			// held. The original request may still reach the store and be granted, so withdraw the
-			// claim.
-			h.withdraw(c, err)
-			err = second
-		}
-		rule.Note(err)
-		var held *driver.HeldError
-		switch {
-		case ctx.Err() != nil: // the caller has disconnected, or the server is stopping
-		case err == nil:
-			c.Grant = grant
-			done(grant, nil)
-			// The caller holds the lock for waited_ms + left_ms from when it sent its request, so
-			// the wait must not be overstated. It can't be, because the caller sent the request
-			// before we received it.
-			waited := sent.Sub(received)
-			return answer{http.StatusOK, acquired{c.Key, grant.Token, lasts(leased(grant, in.ttl(), in.every()), waited), waited.Milliseconds(), h.handleOf(in, c)}}
-		case errors.As(err, &held):
-			if last {
-				if in.Wait > 0 {
-					err = errors.Join(err, context.DeadlineExceeded)
-				}
-				done(grant, err)
-				return h.busy(in, c, held)
-			}
-			if !mayContend {
-				defer h.awaitContention(ctx, c, end)()
-				mayContend = true
-			}
-			spins = h.wait(ctx, c, held, min(time.Until(end), in.ttl()/3, maxSilence), spins)
-		case errors.Is(err, driver.ErrLost) && in.ID != "":
-			done(grant, err)
-			return answer{http.StatusGone, goneOf("acquire", c, err, "This id was already granted, and its lock is no longer held. Generate a new id for each lock")}
-		case last || rule.Hopeless(err, time.Since(received), h.inspectError):
-			done(grant, err)
-			if in.ID == "" && mayBeStored {
-				h.withdraw(c, err)
-			}
-			return h.storeFailed("acquire", c.Key, err, "Send the request again, with the same id if it has one: the lock may have been granted")
-		default:
-			pause(ctx, min(time.Until(end), 250*time.Millisecond))
-		}
-	}
-	done(driver.Grant{}, context.Canceled)
-	if in.ID == "" && mayBeStored {
-		h.withdraw(c, err)
-	}
-	return failure(http.StatusServiceUnavailable, fmt.Sprintf("acquire %q: this server is stopping. Send the request again", c.Key))
+	w := &waiter{h: h, in: in, claim: c, received: received, report: h.acquiring(u, c.Key)}
+	return w.run(ctx)
+}
+
+// granted returns the 200 response for c, whose winning attempt was sent after the given wait.
+//
+// The caller holds the lock for waited_ms + left_ms from when it sent its request, so the wait must
+// not be overstated. It can't be, because the caller sent the request before we received it.
+func (h *Handler) granted(in acquireIn, c driver.Claim, waited time.Duration) answer {
+	left := lasts(leased(c.Grant, in.ttl(), in.every()), waited)
+	return answer{http.StatusOK, acquired{c.Key, c.Grant.Token, left, waited.Milliseconds(), h.handleOf(in, c)}}
 }
 
 // giveUp serves /v1/withdraw, which undoes an acquire whose caller received no handle. The claim

@@ -10,7 +10,7 @@ func connectionMutants() []mutant {
 	refused := suite{"serve", "TestARefusedRepeatRemainsAnUnknownOutcome"}
 	const repeat = "internal/retry/disconnect.go"
 	return []mutant{
-		in("the server withdraws a claim that still waits", "serve/lease.go", `last && in.ID == "" && errors`, `in.ID == "" && errors`, suite{"serve", "TestAWaiterIsNotWithdrawnAfterAClosedConnection"}),
+		in("the server withdraws a claim that still waits", "serve/waiter.go", "last && w.ownsClaim() {", "w.ownsClaim() {", suite{"serve", "TestAWaiterIsNotWithdrawnAfterAClosedConnection"}),
 		in("a refused repeat counts as refused", repeat, "errors.Is(first, driver.ErrRefused)", "errors.Is(second, driver.ErrRefused)", refused),
 		in("a denied repeat counts as denied", "serve/wire.go", "retry.SecondError(err) != nil", "false", refused),
 		in("a partly delivered list starts again", repeat, "first = false", "", suite{"internal/coretest", "TestAPartlyDeliveredListIsNotRepeated"}),

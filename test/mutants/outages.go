@@ -37,7 +37,7 @@ func outageMutants() []mutant {
 		in("a retry goes to the dead master", "redis/goredis/pool.go", "n.reload()", "", suite{"redis/goredis", "TestAHangingRequestReloadsTheMapOfTheCluster"}),
 		in("each dead waiter is called alone", "redis/scripts/acquire.lua", "if silent then", "if false then", suite{"redis/goredis", "TestScripts"}),
 		in("a dead waiter shortens the places of all labels", "redis/scripts/acquire.lua", "if label == silent then", "if label then", suite{"redis/goredis", "TestScripts"}),
-		in("all waiters compete on Redlock", "serve/lease.go", "mayContend := h.traits.Fair", "mayContend := true", suite{"serve", "TestWaitersDoNotAllCompeteOnAQuorum"}),
+		in("all waiters compete on Redlock", "serve/waiter.go", ":= h.traits.Fair,", ":= true,", suite{"serve", "TestWaitersDoNotAllCompeteOnAQuorum"}),
 		in("each dead waiter costs five seconds", "redis/wait.go", "keyIsFree && h.Place <= nearFront", "false", suite{"redis", "TestWaitersNearTheFrontCheckAFreeKeyEachSecond"}),
 		in("renewals back off until the lease expires", "internal/term/term.go", "t.Left(now) > t.pace()", "true",
 			suite{supervise, "TestHoldersSurviveTheOutagesOfTheManual"}),

@@ -8,8 +8,8 @@ func stallMutants() []mutant {
 	return []mutant{
 		in("refused attempts are withdrawn", "withdraw.go", "!w.mayBeStored", "false", suite{"internal/coretest", "TestAllCallersAreServedAfterARestart"}),
 		in("a refusal hides an earlier attempt", "attempt.go", "= w.mayBeStored || ", "= ", suite{"internal/coretest", "TestAWaiterThatIsRefusedLaterStillLeavesTheQueue"}),
-		in("the server withdraws refused attempts", "serve/lease.go", "mayBeStored := false", "mayBeStored := true", stored),
-		in("a refusal hides the server's earlier attempt", "serve/lease.go", "= mayBeStored || ", "= ", stored),
+		in("the server withdraws refused attempts", "serve/waiter.go", " && w.mayBeStored", "", stored),
+		in("a refusal hides the server's earlier attempt", "serve/waiter.go", "= w.mayBeStored || ", "= ", stored),
 		in("withdrawals have no limit", "withdraw.go", "limit = c.withdrawals", "", suite{"internal/coretest", "TestAClientRecoversFromAStall"}),
 		in("a cancelled waiter needs a turn", "withdraw.go", "if unanswered {", "{", suite{"internal/coretest", "TestACancelledWaiterLeavesTheQueueWithoutATurn"}),
 		in("Close keeps the limit", "internal/attempts/withdrawals.go", "case <-w.closed:", "", suite{"internal/coretest", "TestWithdrawalsTakeTurnsUntilClose"}),

@@ -1,0 +1,170 @@
+package serve
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/attempts"
+	"github.com/pawlock/pawl/internal/retry"
+)
+
+// A waiter is one request to /v1/acquire: a claim, and the attempts to get it granted. Unlike the
+// waiter of package pawl, it may share its claim with earlier and later requests that have the same
+// id, also on other servers.
+type waiter struct {
+	h        *Handler
+	in       acquireIn
+	claim    driver.Claim
+	received time.Time                 // when the request arrived
+	report   func(driver.Grant, error) // tells the observer how the request has ended
+
+	attempted   bool         // at least one attempt was sent
+	grant       driver.Grant // the result of the last attempt
+	err         error        // the error of the last attempt
+	mayBeStored bool         // an attempt may have left the claim in the store
+}
+
+// run makes attempts until one is granted, or there is a reason to stop.
+func (w *waiter) run(ctx context.Context) answer {
+	h := w.h
+	policy := retry.Wait{Rights: &h.allowed, Key: w.claim.Key, TTL: w.in.ttl()}
+	mayContend, spins := h.traits.Fair, 0
+	for ctx.Err() == nil {
+		turn, noTurn := w.awaitAttempt(ctx)
+		if noTurn != nil && !w.attempted {
+			return w.endWithoutAttempt(ctx, noTurn)
+		}
+		sent := time.Now()
+		last := !sent.Before(w.deadline()) || noTurn != nil
+		w.claim.Queue = w.staysQueued(last)
+		// If the limit on concurrent attempts did not allow this attempt in time, skip it. w.grant
+		// and w.err then still have the result of the previous attempt.
+		if noTurn == nil {
+			w.attempt(turn)
+		}
+		if last && w.ownsClaim() {
+			w.withdrawIfRetryFoundHeld()
+		}
+		policy.Note(w.err)
+		held, isHeld := errors.AsType[*driver.HeldError](w.err)
+		switch {
+		case ctx.Err() != nil: // the caller has disconnected, or the server is stopping
+		case w.err == nil:
+			w.claim.Grant = w.grant
+			w.report(w.grant, nil)
+			return h.granted(w.in, w.claim, sent.Sub(w.received))
+		case isHeld && last:
+			return w.endHeld(held)
+		case isHeld:
+			if !mayContend {
+				defer h.awaitContention(ctx, w.claim, w.deadline())()
+				mayContend = true
+			}
+			spins = h.wait(ctx, w.claim, held, min(time.Until(w.deadline()), w.in.ttl()/3, maxSilence), spins)
+		case errors.Is(w.err, driver.ErrLost) && !w.ownsClaim():
+			return w.endGone()
+		case last || policy.Hopeless(w.err, time.Since(w.received), h.inspectError):
+			return w.endFailed()
+		default:
+			pause(ctx, min(time.Until(w.deadline()), 250*time.Millisecond))
+		}
+	}
+	return w.endCancelled()
+}
+
+// deadline returns when the caller's wait ends.
+func (w *waiter) deadline() time.Time { return w.received.Add(w.in.Wait.duration()) }
+
+// ownsClaim reports whether only this request knows the claim ID, so that it may withdraw the claim.
+func (w *waiter) ownsClaim() bool { return w.in.ID == "" }
+
+// staysQueued reports whether the claim waits in the store's queue if the key is held. A caller with
+// an id can repeat its request, so its claim stays queued even after the last attempt. Without an
+// id, the last attempt leaves the queue. A once-per-period lock never queues, because its TTL is the
+// whole period: if its caller crashed, the entry would stay in the queue for that long.
+func (w *waiter) staysQueued(lastAttempt bool) bool {
+	if w.in.Wait == 0 || w.in.Every != nil {
+		return false
+	}
+	return !lastAttempt || !w.ownsClaim()
+}
+
+// awaitAttempt waits until the limit on concurrent attempts allows the next attempt.
+func (w *waiter) awaitAttempt(ctx context.Context) (*attempts.Turn, error) {
+	kind := attempts.First
+	switch {
+	case w.attempted:
+		kind = attempts.Begun
+	case w.in.Wait == 0:
+		kind = attempts.Try
+	}
+	return w.h.awaitAttempt(ctx, w.claim, kind, w.received.Add(max(w.in.Wait.duration(), timeoutOf(w.claim))))
+}
+
+// attempt sends one acquire request to the store, and records its result.
+func (w *waiter) attempt(turn *attempts.Turn) {
+	w.grant, w.err = w.h.attempt(turn, w.claim)
+	w.attempted = true
+	w.mayBeStored = w.mayBeStored || !errors.Is(w.err, driver.ErrRefused)
+}
+
+// withdrawIfRetryFoundHeld handles an attempt whose connection closed, and whose automatic retry found
+// the key held. The original request may still reach the store and be granted, so it withdraws the
+// claim, and keeps the result of the retry.
+func (w *waiter) withdrawIfRetryFoundHeld() {
+	if second := retry.SecondError(w.err); errors.Is(second, driver.ErrHeld) {
+		w.h.withdraw(w.claim, w.err)
+		w.err = second
+	}
+}
+
+// withdraw removes the claim from the store, unless the caller may still use it.
+func (w *waiter) withdraw() {
+	if w.ownsClaim() && w.mayBeStored {
+		w.h.withdraw(w.claim, w.err)
+	}
+}
+
+// endWithoutAttempt ends a request whose first attempt was blocked by the limit on concurrent
+// attempts. Nothing has reached the store, so there is no claim to withdraw.
+func (w *waiter) endWithoutAttempt(ctx context.Context, err error) answer {
+	if ctx.Err() != nil || w.h.closed.Err() != nil {
+		return w.endCancelled()
+	}
+	w.report(w.grant, err)
+	return w.h.storeFailed("acquire", w.claim.Key, err, "")
+}
+
+// endHeld ends a request whose last attempt found the key held.
+func (w *waiter) endHeld(held *driver.HeldError) answer {
+	err := w.err
+	if w.in.Wait > 0 {
+		err = errors.Join(err, context.DeadlineExceeded)
+	}
+	w.report(w.grant, err)
+	return w.h.busy(w.in, w.claim, held)
+}
+
+// endGone ends a request whose id belongs to a lock that has already ended.
+func (w *waiter) endGone() answer {
+	w.report(w.grant, w.err)
+	return answer{http.StatusGone, goneOf("acquire", w.claim, w.err, "This id was already granted, and its lock is no longer held. Generate a new id for each lock")}
+}
+
+// endFailed ends a request with a store error that is not retried.
+func (w *waiter) endFailed() answer {
+	w.report(w.grant, w.err)
+	w.withdraw()
+	return w.h.storeFailed("acquire", w.claim.Key, w.err, "Send the request again, with the same id if it has one: the lock may have been granted")
+}
+
+// endCancelled ends a request because its caller has disconnected, or the server is stopping.
+func (w *waiter) endCancelled() answer {
+	w.report(driver.Grant{}, context.Canceled)
+	w.withdraw()
+	return failure(http.StatusServiceUnavailable, fmt.Sprintf("acquire %q: this server is stopping. Send the request again", w.claim.Key))
+}
