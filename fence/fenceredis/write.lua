@@ -1,26 +1,27 @@
--- write.lua checks a fencing token, remembers it, and runs the commands of a
--- write: all in one step.
+-- write.lua decides whether a fencing token is stale. If it is not, the script records the token
+-- and runs the caller's commands. A script is atomic, so no newer holder can write between the
+-- check and the commands.
 --
--- KEYS[1]  mark      a hash with three fields. lock is the name of the lock. exclusive is
---                    the highest number of an exclusive holder, and shared that of a
---                    shared holder.
+-- KEYS[1]  mark      a hash with three fields: lock is the lock's name, and exclusive and shared
+--                    are the highest tokens accepted from each kind of holder
 -- KEYS[2]  ...       the keys of the commands
 --
--- ARGV[1]  name of the lock
--- ARGV[2]  x, or s for a share
--- ARGV[3]  number of the token, in decimal
--- ARGV[4]  ...       the commands, each as the number of its words and the words
+-- ARGV[1]  the lock's name
+-- ARGV[2]  the token's mode: x for an exclusive holder, or s for a share
+-- ARGV[3]  the token's number, in decimal
+-- ARGV[4]  ...       the commands, each as its word count followed by its words
 --
--- Returns "done" and the reply of each command; or, having changed nothing, "stale"
--- with the mode and number of the highest token; or "other" with the name of the
--- lock; or "evicts" with the maxmemory-policy that may have dropped the mark.
--- If a command fails its error is returned: the token is remembered, those
--- before it have been run, and those after it have not.
+-- Returns "done" and the reply of each command. These replies mean that nothing was changed:
+--   - "stale", with the mode and number of the higher token
+--   - "other", with the name of another lock that guards this resource
+--   - "evicts", with the maxmemory-policy that may have evicted the mark
+-- If a command fails, the script returns its error. The token stays recorded, the earlier commands
+-- are not rolled back, and the later ones don't run.
 
 local mark = KEYS[1]
 local lock, mode, number = ARGV[1], ARGV[2], ARGV[3]
 
--- less compares numbers below 2^53, which a double keeps exactly.
+-- less compares two tokens. They are below 2^53, so Lua represents them exactly.
 local function less(a, b)
   return tonumber(a) < tonumber(b)
 end
@@ -28,7 +29,8 @@ end
 local seen = redis.call('HMGET', mark, 'lock', 'exclusive', 'shared')
 local exclusive, shared = seen[2] or '0', seen[3] or '0'
 
--- Without a mark any token passes. So the mark must not be missing because it was evicted.
+-- A missing mark accepts any token, so reject the write if the server may have evicted the mark.
+-- info returns "" if the user may not run INFO, which skips this check.
 local function info(section)
   local known, allowed = pcall(redis.acl_check_cmd or function() return true end, 'INFO', section)
   local text = known and allowed and redis.pcall('INFO', section)
@@ -42,6 +44,8 @@ end
 if seen[1] and seen[1] ~= lock then
   return {'other', seen[1]}
 end
+-- A later exclusive holder makes every earlier token stale. A later share makes only exclusive
+-- tokens stale, because shares can hold concurrently.
 if less(number, exclusive) then
   return {'stale', 'x', exclusive}
 end

@@ -1,58 +1,70 @@
 #!lua
--- acquire.lua makes one attempt to have a claim granted.
+-- acquire.lua decides whether a claim is granted, and with which token. A new claim is granted if
+-- the holders leave room for it and no live waiter is ahead. Otherwise it may join the queue. The
+-- script also downgrades a holder, and restores a Redlock hold on a node that lacks it (a rejoin).
 --
--- KEYS[1]  lock    string: "claimID:token" of the exclusive holder, then ":kept"
---                  if it was released with a Keep; "#shares" while shares are held
--- KEYS[2]  line    sorted set: claims that wait, by arrival in microseconds
--- KEYS[3]  shares  sorted set: claims that hold a share, by expiry in milliseconds
--- KEYS[4]  claims  hash: claim ID -> record, for claims in the two sets;
---                  "#w" -> the weight of all shares; "!claimID" -> a notice, and
---                  "#n" -> the IDs that have one (see revoke.lua); "#f", see release.lua
--- KEYS[5]  fence   string: "token:incarnation:claimID", the last token given out
--- KEYS[6]  marker  string: "run until floor written length settings", the server that may
---                  grant, and when; only with a quarantine, and not on a cluster
+-- take.lua is the fast path for an uncontended key. Both scripts implement these rules, so change
+-- them together: the deadline, the eviction check, the choice of token, the slot counter, never
+-- granting the last holder's ID again, and the formats and TTLs of lock and fence.
 --
--- The slot counter may follow as the last key. It is a string, "high:incarnation:born", and
--- stands in for the fences that releases have shortened. High has 16 digits, and never falls.
--- Born is the time of its first grant, in microseconds.
+-- KEYS[1]  lock    string: "claimID:token" of the exclusive holder, followed by ":kept" if it was
+--                  released with a minimum hold; or "#shares" while shares are held
+-- KEYS[2]  line    sorted set: the queue of waiters, by arrival time in microseconds
+-- KEYS[3]  shares  sorted set: the claims that hold a share, by expiry in milliseconds
+-- KEYS[4]  claims  hash: claim ID -> record, for the claims in both sets; "#w" -> the total weight
+--                  of all shares; "!claimID" and "#n" -> notices, see revoke.lua; "#f", see
+--                  release.lua
+-- KEYS[5]  fence   string: "token:incarnation:claimID", the last token issued and its claim. With a
+--                  quarantine, the incarnation is the start of the server's run ID
+-- KEYS[6]  marker  string: which server may grant, and from when (see below). It is passed only
+--                  with a quarantine, and never on a cluster
 --
--- A record is "state weight capacity expiry ttl token block channel label", with
--- times in milliseconds. States: w waits, c was called and waits, h holds a share,
--- k holds a share that was released with a Keep.
+-- The slot counter may follow as the last key. All locks in a hash slot share it, and it keeps a
+-- lock's tokens increasing after a release has let its fence expire early. Its value is
+-- "high:incarnation:born". high is a token of 16 digits that never decreases, and born is the time
+-- of the counter's first grant, in microseconds.
+--
+-- A record is "state weight capacity expiry ttl token block channel label", with times in
+-- milliseconds. The state is w for a waiter, c for a waiter that was woken ("called"), h for a held
+-- share, and k for a share that was released with a minimum hold.
 --
 -- ARGV[1]  claim ID
 -- ARGV[2]  TTL in milliseconds
 -- ARGV[3]  weight
 -- ARGV[4]  capacity; equal to the weight for an exclusive claim
--- ARGV[5]  the sender's deadline in microseconds of this server's clock, 0 for none
--- ARGV[6]  1 to stay in the queue when there is no room, 2 to downgrade a granted claim,
---          3 to rejoin a hold of a quorum, else 0; plus 4 if the server may evict keys;
---          plus 8 if senders may undo a grant; plus 16 to raise the slot counter
--- ARGV[7]  number of tokens wanted
--- ARGV[8]  candidate token, 0 for none; to rejoin, the floor that a majority has stored
--- ARGV[9]  wake channel; {} in it stands for the hash tag of the keys, and is for
---          Redis Cluster. To rejoin, the token that the hold has on this server
--- ARGV[10] label
--- ARGV[11] with a quarantine, the longest TTL in milliseconds
--- ARGV[12] with a quarantine, what is added to it, in milliseconds
--- ARGV[13] with a quarantine, what else its clients have to agree on
+-- ARGV[5]  the client's deadline in microseconds on this server's clock, or 0 for none
+-- ARGV[6]  the mode: 0 to try, 1 to queue if there is no room, 2 to downgrade, 3 to rejoin; plus 4
+--          if the server may evict keys; plus 8 if clients may undo a grant; plus 16 to raise the
+--          slot counter
+-- ARGV[7]  the number of tokens to reserve (the block)
+-- ARGV[8]  the candidate, a token that the client proposes, or 0 for none. For a rejoin: the token
+--          floor that a majority of the nodes has stored
+-- ARGV[9]  the channel on which to wake this claim. On Redis Cluster it contains {}, which stands
+--          for the hash tag of the keys. For a rejoin: the hold's token on this node
+-- ARGV[10] the client's label
+-- ARGV[11] with a quarantine: the longest allowed TTL, in milliseconds
+-- ARGV[12] with a quarantine: the slack that is added to that TTL, in milliseconds
+-- ARGV[13] with a quarantine: any other settings that must be the same in all clients
 --
 -- Returns one of
 --   {1, now, token, block, notice...}               granted
---   {1, now, token, block, weight, notice...}       a share of that weight is granted again
---   {0, now, place, left, last, kind, id, record}   no room; what is in the way is of
---       kind 1 (id is the value of lock), 2 (a share) or 3 (a claim that waits)
---   {-1, now, reason, notice...}                    was granted, and is not any more
---   {-2, now}                                       came after the sender's deadline
---   {-3, now, left}                                 in quarantine for so long
---   {-4, now, settings}                             others have another quarantine
--- with now in microseconds, left in milliseconds (-1: never ends) and a notice of
--- kind (a asked, f forced), time in microseconds, by, why.
+--   {1, now, token, block, weight, notice...}       the claim already holds a share of that weight
+--   {0, now, place, left, last, kind, id, record}   not granted; kind says what blocks it: 1 an
+--       exclusive holder (id is the value of lock), 2 a share, or 3 a waiter
+--   {-1, now, reason, notice...}                    the claim was granted, but no longer holds
+--   {-2, now}                                       the request arrived after its deadline
+--   {-3, now, left}                                 the server is in quarantine
+--   {-4, now, settings}                             other clients have other quarantine settings
+-- now is the server's time in microseconds, place the position in the queue, and last the last
+-- token. left is the remaining time in milliseconds, or -1 for no expiry. A notice has four values:
+-- its kind (a for a release request, f for a forced release), its time in microseconds, its sender
+-- and its reason.
 --
--- The marker has the run ID of the server that wrote it. Then come four numbers in
--- microseconds: the end of the quarantine, a floor for tokens, the time of writing, and
--- the length of the quarantine. ARGV[11] to ARGV[13] follow. The marker lives for 90 days.
--- Without it a server begins a quarantine, because it may have lost everything.
+-- The marker is "run until floor written length settings". run is the run ID of the server that
+-- wrote it. The next four are in microseconds: the end of the quarantine, a lower bound for tokens,
+-- the time of writing, and the length of the quarantine. settings are the last three arguments. The
+-- marker expires after 90 days. A server without one begins a quarantine, because it may have lost
+-- all its data.
 
 local lock, line, shares, claims, fence = KEYS[1], KEYS[2], KEYS[3], KEYS[4], KEYS[5]
 local counter = KEYS[6] and string.find(KEYS[#KEYS], '^pawl%.fence:') and table.remove(KEYS)
@@ -64,14 +76,16 @@ local call, format = redis.call, string.format
 
 local time = call('TIME')
 local now = time[1] * 1000000 + time[2]
+-- A delayed request can arrive after its client has given up and withdrawn the claim. Granting it
+-- would block the key for a TTL, with no holder.
 if ARGV[5] ~= '0' and now > tonumber(ARGV[5]) then
   return {-2, now}
 end
 
--- A server that is not the one of the marker may have forgotten what it granted, or
--- have old counters. INFO tells whether it is: a marker alone comes back with an old
--- snapshot, and is on a replica too. The marker is written and kept whatever becomes of
--- the claim.
+-- After a restart or failover, the server may have lost locks whose holders still work, and its
+-- fences may be stale. The marker's presence does not rule that out, because old snapshots and
+-- replicas have it too, so compare its run ID with the server's. The marker is updated whether or
+-- not this claim is granted.
 local inc, least = '', 0
 if ARGV[11] then
   local info = redis.pcall('INFO', 'server')
@@ -92,7 +106,7 @@ if ARGV[11] then
     least, ends = tonumber(floor or 0), tonumber(ends or 0)
     local changed = true
     if ran ~= run then
-      length = math.max(length, tonumber(long or 0)) -- theirs may have been longer
+      length = math.max(length, tonumber(long or 0)) -- earlier clients may have had longer TTLs
       ends, least = now + length, math.max(least, now + 2000000)
     elseif settings ~= ours then
       return {-4, now, settings}
@@ -134,11 +148,11 @@ if f then
   end
 end
 
--- The new token. Without a candidate it is the clock if that is ahead, so that
--- tokens go on rising when the counter is lost. A candidate far beyond the clock is
--- ignored, so that no client with a wrong clock can push the counter to its end.
--- A counter of another incarnation may be older than tokens that were given out
--- since: the token leaps over a second's worth of them.
+-- Choose the token for a new grant. Without a candidate, it is the last token plus one, or the
+-- server's time if that is greater, so tokens keep increasing even if the fence is lost. A
+-- candidate more than a second ahead of the server's time is ignored, so that a client with a wrong
+-- clock can't exhaust the tokens. A fence from another incarnation may lack the latest grants, so
+-- the token then skips 2^20 values, about one second's worth.
 local token, block = last + 1, tonumber(ARGV[7])
 if f and inc ~= '' and lastinc ~= inc then token = last + 1048576 end
 if ARGV[8] == '0' then
@@ -153,8 +167,9 @@ else
   if candidate > token and candidate <= now + 1000000 then token = candidate end
 end
 
--- The slot counter rises with the clock, or by the block. It takes no candidate, floor or large
--- block, because then one key could push the tokens of all others ahead.
+-- Without a fence, the token must exceed the slot counter. The counter advances only with the
+-- server's time, and by blocks of up to 16 tokens. It ignores candidates, floors and larger blocks,
+-- because one key could otherwise push the tokens of its whole slot far ahead.
 local raises, newcounter, counterttl = ARGV[6] % 32 >= 16, nil, nil
 if counter and (raises or not f) then
   local high, highinc, born = string.match(call('GET', counter) or '0::', '^(%d+):(%x*):(%d*)$')
@@ -170,13 +185,13 @@ if counter and (raises or not f) then
     counterttl = format('%.0f', 86400000 + (high - now) / 1000)
   end
 end
-local spent = token > 9007199254740992 - 65536 -- beyond, Lua can't count exactly
+local spent = token > 9007199254740992 - 65536 -- Lua's numbers are exact only up to 2^53
 local text = format('%.0f', token)
 local newfence = (block == 1 and text or format('%.0f', token + block - 1)) .. ':' .. inc .. ':' .. id
 local fencettl = '86400000'
 if ttl * 10 > 86400000 then fencettl = format('%.0f', ttl * 10) end
 
--- Nobody holds the key, nobody waits for it and nobody has had a notice.
+-- The uncontended case: the key has no holder, waiter or notice.
 if exclusive and not rejoin and not downgrade and not cur and lastid ~= id and not spent and call('EXISTS', claims) == 0 then
   if newcounter then call('SET', counter, newcounter, 'PX', counterttl) end
   call('SET', fence, newfence, 'PX', fencettl)
@@ -189,9 +204,10 @@ local weight, capacity = tonumber(ARGV[3]), tonumber(ARGV[4])
 
 -- prelude.lua is put in here.
 
--- A later winner has raised the counter above the floor, so its servers refuse a rejoin. The
--- marker's floor stands in for a counter that was lost. The fence keeps its incarnation, so the
--- next token still leaps over those that an old snapshot lacks.
+-- A rejoin must not restore a hold after another client has won the quorum. The winner has raised
+-- the fence above our floor on a majority of the nodes, so those nodes reject the rejoin. If a node
+-- has lost its fence, the marker's floor takes its place. The fence keeps its old incarnation, so
+-- that the next grant still skips the tokens that an old snapshot may lack.
 if rejoin then
   local floor, n = tonumber(ARGV[8]), notice(id)
   if cur or last >= floor or least >= floor or n and n[1] == 'f' then return lost() end
@@ -204,7 +220,7 @@ local function record(state, w, c, token, block)
   return string.format('%s %.0f %.0f %.0f %.0f %.0f %.0f %s %s', state, w, c, up + ttl, ttl, token, block, ARGV[9], ARGV[10])
 end
 
--- share writes the record of a share of ours, and lets the keys live as long as it.
+-- share stores this claim as a held share, and makes the keys last at least until it expires.
 local function share(w, c, token, block)
   lasting(ttl + 1000, 'HSET', claims, id, record('h', w, c, token, block))
   lasting(ttl + 1000, 'ZADD', shares, int(up + ttl), id)
@@ -215,9 +231,12 @@ local function share(w, c, token, block)
   if units > 0 then redis.call('HSET', claims, '#w', int(units)) end
 end
 
--- repeated keeps the fence for a claim that gets its grant again. Another copy of the request
--- may be about to undo the grant, while this copy tells the holder of it. So the fence skips a
--- token, and then release.lua undoes nothing.
+-- repeated refreshes the fence when a claim that already holds is requested again. If clients may
+-- undo grants, it also prevents this race:
+--   1. One copy of a request is granted, but too few replicas acknowledge the grant.
+--   2. A second copy finds that grant, and its caller begins to work.
+--   3. The sender of the first copy undoes the grant, which would free the key.
+-- Step 2 therefore increments the fence, and release.lua undoes nothing if the fence has changed.
 local function repeated()
   if ARGV[6] % 16 >= 8 and lastid == id then
     redis.call('SET', fence, int(last + 1) .. ':' .. lastinc .. ':' .. id, 'PX', fencettl)
@@ -226,7 +245,8 @@ local function repeated()
   end
 end
 
--- The claim holds all of the key: the same grant again, or a share of it.
+-- The claim is already the exclusive holder. A retry gets the same grant with a new TTL, and a
+-- downgrade turns the grant into a share.
 if mine then
   if kept ~= '' then return lost() end
   local granted = tonumber(mine)
@@ -247,7 +267,8 @@ end
 local weighed = redis.call('HGET', claims, '#w')
 units = tonumber(weighed or 0)
 
--- The claim holds a share, or waits.
+-- Check whether the claim is already waiting, or holds a share. A share is returned again or
+-- downgraded, as above. A waiter that has expired loses its place.
 local own = redis.call('HGET', claims, id)
 local state, w, c, expiry, _, held, tokens = string.match(own or '',
   '^(%a) (%d+) (%d+) (%d+) (%d+) (%d+) (%d+) (%S+) (.*)$')
@@ -273,13 +294,17 @@ elseif state == 'w' or state == 'c' then
   redis.call('HDEL', claims, id)
 end
 if downgrade then return lost() end
+-- If this ID was granted before, its lock has expired, or was released or force-released. A late
+-- duplicate of its request must not revive that lock.
 if not waits then
   local n = notice(id)
   if lastid == id or n and n[1] == 'f' then return lost() end
 end
 if spent then return redis.error_reply('FENCEOVERFLOW the tokens of the key have run out') end
 
--- Shares that have ended go, at most 128 of them; all have if lock is not theirs.
+-- Remove expired shares. If lock is not "#shares", all of them count as expired. One call removes
+-- at most 128, so that it does not block the server. crowded means that more may remain: the script
+-- then grants nothing, and tells the client to retry immediately.
 local crowded, shared = false, redis.call('EXISTS', shares) == 1
 if shared then
   local dead
@@ -310,7 +335,7 @@ if not crowded and not shared then
   end
 end
 
--- So do dead claims at the head of the line.
+-- Remove expired waiters from the head of the queue, with the same limit.
 local head, headrecord, silent
 for i = 1, 129 do
   head = redis.call('ZRANGE', line, 0, 0)[1]
@@ -326,10 +351,10 @@ for i = 1, 129 do
   redis.call('HDEL', claims, head)
 end
 
--- A waiter with the label silent has missed its call, so its process may be dead. Call the waiters
--- with that label together: those that answer keep their places, and the others cost one second
--- in total. If the sender has that label too, the process was slow or has been restarted, and only
--- the waiters ahead of the sender are in doubt.
+-- silent is the label of a waiter that was woken but did not retry, so its process may be dead.
+-- Wake the other waiters with that label together. Live ones keep their places, and dead ones delay
+-- the queue by one second in total, instead of one second each. If this request has the same label,
+-- the process was only slow or has restarted, so wake only the waiters ahead of this claim.
 if silent then
   for _, who in ipairs(redis.call('ZRANGE', line, 0, 255)) do
     if who == id and silent == ARGV[10] then break end
@@ -342,6 +367,7 @@ if silent then
   end
 end
 
+-- Grant the claim if no waiter is ahead of it, and the holders leave room.
 if not crowded and (not head or head == id) and fits(weight, capacity) then
   if waits then
     redis.call('ZREM', line, id)
@@ -359,6 +385,7 @@ if not crowded and (not head or head == id) and fits(weight, capacity) then
   return {1, now, token, block}
 end
 
+-- The claim is not granted. It joins the queue or refreshes its place, or leaves if it only tries.
 local place = 0
 if queue then
   lasting(ttl + 1000, 'HSET', claims, id, record('w', weight, capacity, 0, 0))
@@ -374,11 +401,12 @@ elseif waits then
   redis.call('HDEL', claims, id)
 end
 
--- Nobody has room beside one who holds all of the key, and the head of the line lives.
+-- An expiry may have made room for the head of the queue, so wake it. That is unnecessary if the
+-- key has an exclusive holder and all expired waiters at the head were removed above.
 if crowded or not cur or cur == '#shares' then wake(false) end
 local reply
 if cur == '#shares' then
-  -- The first to end, if nobody renews it: a share, or the claim at the head of the queue.
+  -- Report the time until the next expiry, either of a share or of the waiter at the head.
   local who, ends = unpack(redis.call('ZRANGE', shares, 0, 0, 'WITHSCORES'))
   local other = head ~= id and string.match(headrecord or '', '^%a %d+ %d+ (%d+) ')
   if other then ends = math.min(ends or ms, tonumber(other)) end

@@ -1,12 +1,12 @@
 #!lua
--- bootstrap.lua lets a server grant at once that would begin with a quarantine, since
--- nobody can hold anything.
+-- bootstrap.lua lets a server grant immediately, by writing a marker whose quarantine has already
+-- ended. That is safe only if the caller knows that nobody holds a lock.
 --
 -- KEYS[1]  marker  see acquire.lua
 --
--- ARGV[1]  the longest TTL in milliseconds
--- ARGV[2]  what is added to it, in milliseconds
--- ARGV[3]  what else the clients have to agree on
+-- ARGV[1]  the longest allowed TTL, in milliseconds
+-- ARGV[2]  the slack that is added to that TTL, in milliseconds
+-- ARGV[3]  any other settings that must be the same in all clients
 --
 -- Returns {1, now}.
 

@@ -1,6 +1,6 @@
 #!lua
--- check.lua tries all commands that the other scripts use, on keys that nothing else
--- uses, and leaves nothing.
+-- check.lua finds out which of the other scripts' commands fail for this user on this server. It
+-- runs each command on scratch keys, and leaves no key behind.
 --
 -- KEYS[1]  lock    see acquire.lua
 -- KEYS[2]  line    see acquire.lua
@@ -8,10 +8,10 @@
 -- KEYS[4]  claims  see acquire.lua
 -- KEYS[5]  fence   see acquire.lua
 --
--- ARGV[1]  wake channel, see acquire.lua
--- ARGV[2]  the command that publishes on it
+-- ARGV[1]  the wake channel, see acquire.lua
+-- ARGV[2]  the command that publishes on it: PUBLISH or SPUBLISH
 --
--- Returns {command, error, ...} for those that failed.
+-- Returns {command, error, ...} for the commands that failed.
 
 local lock, line, shares, claims, fence = KEYS[1], KEYS[2], KEYS[3], KEYS[4], KEYS[5]
 local failed, named = {}, {}
@@ -25,11 +25,13 @@ local function try(command, ...)
   end
 end
 
--- Redis 6 checks its memory limit only at a script's first write, and never for DEL.
+-- The first write is a SET, so that a full server is detected. Redis 6 checks its memory limit only
+-- at a script's first write, and never for DEL.
 try('TIME')
 try('SET', lock, 'x', 'PX', '1000')
 
--- First try the commands that can end a key, so that no key stays.
+-- Try each removing command before its adding command. If ZREM or HDEL is denied, skip ZADD or
+-- HSET, whose key would stay forever.
 try('DEL', lock)
 for _, key in ipairs({lock, fence}) do
   try('SET', key, 'x', 'PX', '1000')

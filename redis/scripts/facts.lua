@@ -1,11 +1,12 @@
 #!lua flags=no-writes,allow-stale
--- facts.lua tells what a server says of itself. It runs on a replica too.
+-- facts.lua reads the server's time, quarantine marker and INFO. It also runs on a replica.
 --
--- KEYS[1]  marker  see acquire.lua; may be left out
+-- KEYS[1]  marker  optional, see acquire.lua
 --
--- ARGV[1]  sections of INFO, with a space between
+-- ARGV[1]  the INFO sections to read, separated by spaces
 --
--- Returns {now, marker or "", INFO or ""}, with 0 and "" for what the user may not know.
+-- Returns {now, marker, INFO text}. A value that is missing, or that the user may not read, is 0 or
+-- "".
 
 local time = redis.pcall('TIME')
 local marker = KEYS[1] and redis.pcall('GET', KEYS[1])

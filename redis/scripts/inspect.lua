@@ -1,5 +1,5 @@
 #!lua flags=no-writes
--- inspect.lua tells who holds a key and who waits, and changes nothing.
+-- inspect.lua reports the holders, waiters and notices of a key. It changes nothing.
 --
 -- KEYS[1]  lock    see acquire.lua
 -- KEYS[2]  line    see acquire.lua
@@ -7,18 +7,19 @@
 -- KEYS[4]  claims  see acquire.lua
 -- KEYS[5]  fence   see acquire.lua
 --
--- ARGV[1]  how many holders to tell of, and how many who wait
--- ARGV[2]  optional: refuse on a replica that takes writes, if the user may read INFO
+-- ARGV[1]  the maximum number of shares to list, and also of waiters
+-- ARGV[2]  optional: if present, fail on a replica, even a writable one. This check needs
+--          permission to run INFO
 --
 -- Returns {now,
---   value of lock or "", its time left in milliseconds,
---   value of fence or "", its time left as if a release with a Keep had not shortened it,
---   number of live shares, {share, record, ...},
---   number that wait, {claim, record, since, ...},
---   {kind, at, by, why, ...}}
--- Here now, since and at are in microseconds. Shares are sorted by expiry. The queue and
--- the notices (see revoke.lua) begin with the oldest. If more than 1000 claims wait, or
--- more than are asked for, those that have ended are counted too.
+--   the value of lock or "", its TTL in milliseconds,
+--   the value of fence or "", its TTL before a release with a minimum hold shortened it,
+--   the number of live shares, {claim ID, record, ...},
+--   the number of waiters, {claim ID, record, since, ...},
+--   the notices as {kind, at, by, why, ...}}
+-- now, since and at are in microseconds. Shares are sorted by expiry. Waiters and notices (see
+-- revoke.lua) are listed oldest first. The script examines only the first 1000 waiters, or the
+-- maximum to list if that is greater. It counts the remaining ones even if they have expired.
 
 local lock, line, shares, claims, fence = KEYS[1], KEYS[2], KEYS[3], KEYS[4], KEYS[5]
 local limit = tonumber(ARGV[1])

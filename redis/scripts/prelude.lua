@@ -1,18 +1,18 @@
--- prelude.lua is what acquire.lua, release.lua, renew.lua and revoke.lua have in common.
--- It is put into each where a comment says so. That is behind the fast path, because a
--- server takes time to make a function.
+-- prelude.lua has the code that acquire.lua, release.lua, renew.lua and revoke.lua share. The
+-- client inserts it at a marker comment in each. The marker comes after the script's uncontended
+-- case, because defining these functions takes server time on every call.
 --
--- The script declares these before: lock, line, shares, claims and fence, the keys; id,
--- the claim; now, in microseconds; cur, the value of lock.
+-- The script must first declare the key names lock, line, shares, claims and fence; id, the claim
+-- ID; now, the server's time in microseconds; and cur, the current value of lock.
 
--- Shares end on the millisecond. They begin on the next one, so that none is kept
--- shorter than was asked: its holder counts from before.
+-- Expiries are whole milliseconds. A new expiry counts from up, the next millisecond, because
+-- rounding down could expire a share while its holder still relies on it.
 local ms = math.floor(now / 1000)
 local up = ms + 1
-local units = 0 -- that the shares weigh
+local units = 0 -- the total weight of all shares
 
--- The token of the claim if it holds all of the key, and ":kept" if it was released
--- with a Keep.
+-- If this claim is the exclusive holder, mine is its token. kept is then ":kept" if the claim was
+-- released with a minimum hold, or else "".
 local mine, kept
 if cur and string.sub(cur, 1, #id + 1) == id .. ':' then
   mine, kept = string.match(string.sub(cur, #id + 2), '^(%d+)(.*)$')
@@ -23,23 +23,23 @@ local function int(n)
   return string.format('%.0f', n)
 end
 
--- outlive keeps key for ms more at least, without shortening its life.
+-- outlive raises the TTL of key to at least ms, and returns its previous PTTL.
 local function outlive(key, ms)
   local left = redis.call('PTTL', key)
   if left < ms then redis.call('PEXPIRE', key, int(ms)) end
   return left
 end
 
--- lasting runs a command that may make key, and keeps the key for at least ms more. It
--- first tries the command that can end a key. So if the user lacks that right, the script
--- stops before it leaves a key for ever.
+-- lasting runs a command that may create key, and gives the key a TTL of at least ms. It calls
+-- PEXPIRE before the command too: if the ACL denies PEXPIRE, the script then fails before it has
+-- created a key that would never expire.
 local function lasting(ms, command, key, ...)
   local left = outlive(key, ms)
   redis.call(command, key, ...)
   if left < 0 then redis.call('PEXPIRE', key, int(ms)) end
 end
 
--- notice returns the notice that who has had, if it is still remembered (see revoke.lua).
+-- notice returns the unexpired notice of the claim who, if it has one. revoke.lua writes notices.
 local function notice(who)
   local n = redis.call('HGET', claims, '!' .. who)
   if not n then return nil end
@@ -53,8 +53,9 @@ local function with(reply, n)
   return reply
 end
 
--- lost returns the answer that the claim is not granted any more, and why. If the slot counter
--- has been there since the grant of token, a missing fence is no sign of lost data.
+-- lost returns the reply for a claim that no longer holds, with the reason. A missing fence usually
+-- means that the data was deleted. But a release can also shorten the fence's TTL, so the reason is
+-- "expired" if the slot counter has survived since token was granted.
 local function lost(counter, token)
   local n = notice(id)
   if n and n[1] == 'f' then return with({-1, now, 'forced'}, n) end
@@ -64,30 +65,31 @@ local function lost(counter, token)
   return {-1, now, redis.call('EXISTS', fence) == 1 and 'expired' or 'deleted'}
 end
 
+-- fits reports whether the holders leave room for a claim with weight w and capacity c.
 local function fits(w, c)
   if not cur then return true end
   return cur == '#shares' and w < c and units + w <= c
 end
 
--- publish says something on a channel. One with {} in its name is in the slot of the
--- keys, whose hash tag goes there: that is how it is on Redis Cluster.
+-- publish sends a message, and ignores errors. On Redis Cluster the channel name contains {}, which
+-- gets the hash tag of the keys, so that the sharded channel is in their slot.
 local function publish(channel, message)
   local before, after = string.match(channel, '^(.-{)(}.*)$')
   if not before then return redis.pcall('PUBLISH', channel, message) end
   return redis.pcall('SPUBLISH', before .. string.match(line, '{(.-)}') .. after, message)
 end
 
--- alert sends verb to the waiting claim who, if there is one. After go it asks again, and after
--- next it checks soon whether the called claim has answered.
+-- alert sends a message to the waiter who, if it exists. After "go" the waiter retries immediately.
+-- After "next" it retries soon, in case the waiter that got "go" is dead.
 local function alert(verb, who)
   local channel = who and string.match(redis.call('HGET', claims, who) or '', '^%a %d+ %d+ %d+ %d+ %d+ %d+ (%S+) ')
   if channel then publish(channel, verb .. ' ' .. who) end
 end
 
--- wake drops dead claims from the head of the queue. If there is room for the claim that
--- is at the head then, it calls that claim. The claim has a second to answer, so a dead
--- waiter does not cost the others more. A claim that was called is called again only if
--- the room is new.
+-- wake removes expired waiters from the head of the queue, and wakes the first live one if it fits.
+-- That waiter loses its place unless it retries within a second, so a dead waiter delays the queue
+-- by a second instead of its TTL. room means that this request may have made room for the head.
+-- Without it, a waiter that was already woken is not woken again.
 local function wake(room)
   for _ = 1, 128 do
     local head = redis.call('ZRANGE', line, 0, room and 31 or 1)
@@ -100,8 +102,8 @@ local function wake(room)
         redis.call('HSET', claims, head[1], string.format('c %s %s %.0f %s', w, c, expiry, rest))
         publish(channel, 'go ' .. head[1])
         alert('next', head[2])
-        -- The second may have died with the first, so also alert the first claim of another
-        -- process. An ID begins with its label.
+        -- If the first two waiters belong to one process, both may be dead, so also alert the first
+        -- waiter of another process. A claim ID begins with the label of its process.
         local other, prefix = 2, label .. '/'
         while head[other] and string.sub(head[other], 1, #prefix) == prefix do other = other + 1 end
         if other > 2 then alert('next', head[other]) end
@@ -113,7 +115,8 @@ local function wake(room)
   end
 end
 
--- settle lets lock last as long as the longest share, and no longer.
+-- settle sets lock to expire with its last share, and saves the total weight. If no live share
+-- remains, it deletes lock.
 local function settle()
   local longest = redis.call('ZREVRANGE', shares, 0, 0, 'WITHSCORES')[2]
   if longest and tonumber(longest) > ms then

@@ -1,12 +1,13 @@
 #!lua
--- readmit.lua ends the quarantine of a server that has been reminded of all tokens,
--- unless it has forgotten something since.
+-- readmit.lua ends the quarantine of a Redlock node, after recall.lua has restored its last tokens.
+-- If the node has restarted or lost data meanwhile, some of those tokens may be gone again. Its
+-- marker or run ID has then changed, and the quarantine continues.
 --
 -- KEYS[1]  marker  see acquire.lua
 --
--- ARGV[1]  the marker as it was before the server was reminded of the first
+-- ARGV[1]  the marker's value from before the first token was restored
 --
--- Returns {1, now}, or {0, now} if the marker has changed.
+-- Returns {1, now}, or {0, now} if the marker or the run ID has changed.
 
 local time = redis.call('TIME')
 local now = time[1] * 1000000 + time[2]

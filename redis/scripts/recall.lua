@@ -1,6 +1,6 @@
 #!lua
--- recall.lua reminds a server of the last token of a key, which others remember. It
--- never lowers one.
+-- recall.lua restores a key's last token on a Redlock node that has lost data. The client has read
+-- that token from the other nodes. The script never lowers the fence.
 --
 -- KEYS[1]  lock    see acquire.lua
 -- KEYS[2]  line    see acquire.lua
@@ -9,7 +9,7 @@
 -- KEYS[5]  fence   see acquire.lua
 --
 -- ARGV[1]  token
--- ARGV[2]  how long to remember it at least, in milliseconds
+-- ARGV[2]  the fence's TTL in milliseconds, if the script raises the fence
 --
 -- Returns {1, now}.
 

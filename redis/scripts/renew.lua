@@ -1,5 +1,6 @@
 #!lua flags=allow-oom
--- renew.lua restarts the TTL of a granted claim. It never grants, and creates no key.
+-- renew.lua decides whether a claim still holds, and if so restarts its TTL. It never grants and
+-- creates no key, so a renewal that arrives after an expiry or a release can't revive the lock.
 --
 -- KEYS[1]  lock    see acquire.lua
 -- KEYS[2]  line    see acquire.lua
@@ -11,12 +12,12 @@
 -- ARGV[1]  claim ID
 -- ARGV[2]  token
 -- ARGV[3]  TTL in milliseconds
--- ARGV[4]  floor: the counter is raised to it; 0 for none. With a floor a claim whose
---          fence has gone is lost, since nothing can keep the promise of the raise
+-- ARGV[4]  a floor, or 0 for none. The fence is raised to it, so that all later tokens are greater.
+--          If the fence is gone, the script can't guarantee that, and reports the claim as lost
 --
--- Returns {1, now, token, notice...}, now alone for the same without a notice, or
--- {-1, now, reason, notice...} if the claim is not granted; see acquire.lua.
--- For a share, its weight follows the token.
+-- Returns {1, now, token, notice...} if the claim is renewed; a share's weight follows the token.
+-- In the uncontended case it returns only now. If the claim no longer holds, it returns {-1, now,
+-- reason, notice...}, as acquire.lua does.
 
 local lock, line, shares, claims, fence = KEYS[1], KEYS[2], KEYS[3], KEYS[4], KEYS[5]
 local id, ttl, floor = ARGV[1], tonumber(ARGV[3]), tonumber(ARGV[4])
@@ -24,7 +25,7 @@ local time = redis.call('TIME')
 local now = time[1] * 1000000 + time[2]
 local cur = redis.call('GET', lock)
 
--- Mostly it holds all of the key, nobody waits for it and nobody has had a notice.
+-- The uncontended case: the claim is the exclusive holder, and the key has no waiter or notice.
 if cur == id .. ':' .. ARGV[2] and floor == 0 and redis.call('EXISTS', claims) == 0 then
   redis.call('PEXPIRE', lock, ARGV[3])
   redis.call('PEXPIRE', fence, ttl > 8640000 and string.format('%.0f', 10 * ttl) or '86400000')

@@ -1,5 +1,7 @@
 #!lua flags=allow-oom
--- revoke.lua asks the holder of a key to let go, or ends its claim and calls the next.
+-- revoke.lua asks a holder to release, or force-releases its lock and wakes the next waiter. It
+-- acts only if the named claim still holds, and leaves a notice that the holder gets with its next
+-- request.
 --
 -- KEYS[1]  lock    see acquire.lua
 -- KEYS[2]  line    see acquire.lua
@@ -8,24 +10,26 @@
 -- KEYS[5]  fence   see acquire.lua
 -- KEYS[6]  receipt optional, see release.lua
 --
--- ARGV[1]  claim ID; for a foreign holder the whole value of lock
--- ARGV[2]  a to ask, f to force
--- ARGV[3]  who asks
--- ARGV[4]  why
--- ARGV[5]  with a receipt, the number of the request
+-- ARGV[1]  claim ID. For a foreign holder, which is not a pawl client: the whole value of lock
+-- ARGV[2]  a to ask for a release, or f to force it
+-- ARGV[3]  the sender of the notice
+-- ARGV[4]  the reason
+-- ARGV[5]  with a receipt: the request number
 --
--- Returns {1, now} if the claim held the key, or {-1, now, reason, notice...}; see
--- acquire.lua.
+-- Returns {1, now} if the claim held the key, or else {-1, now, reason, notice...}, as acquire.lua
+-- does. A foreign holder reads no notices, so asking it to release returns {-2, now}.
 --
--- A notice is "kind at expiry length by why": at in microseconds, expiry in
--- milliseconds, and the length of by in bytes. "#n" has the IDs of those who have one,
--- oldest first, each as "length:claimID".
+-- A notice is stored in claims under "!claimID", as "kind at expiry length by why". at is in
+-- microseconds, and expiry in milliseconds. by is the sender, length is its size in bytes, and why
+-- follows it without a space. "#n" lists the claims that have a notice, oldest first, each as
+-- "length:claimID".
 
 local lock, line, shares, claims, fence = KEYS[1], KEYS[2], KEYS[3], KEYS[4], KEYS[5]
 local id, kind = ARGV[1], ARGV[2]
 local time = redis.call('TIME')
 local now = time[1] * 1000000 + time[2]
 local cur = redis.call('GET', lock)
+-- A duplicate of a forced release would find the holder gone, so the receipt answers for it.
 if KEYS[6] and redis.call('GET', KEYS[6]) == ARGV[5] then return {1, now} end
 
 -- prelude.lua is put in here.
@@ -56,7 +60,7 @@ if foreign then
 end
 if not holds then return lost() end
 
--- The notice, the newest of at most 16.
+-- Store the notice. Remove expired notices, and then the oldest, so that at most 16 remain.
 local ids, index = {}, redis.call('HGET', claims, '#n') or ''
 while index ~= '' do
   local n, rest = string.match(index, '^(%d+):(.*)$')

@@ -1,8 +1,9 @@
 #!lua flags=no-writes,allow-oom
--- rights.lua tells the time, and which commands the user may not run though a claim takes
--- them sooner or later. It changes nothing. A client asks before its first claim, and again
--- before a claim if a minute has passed: a lock that can't be renewed must not be granted.
--- It has the flag of renew.lua, so that a server which refuses that flag does so now.
+-- rights.lua decides whether this user can safely lock on this server: a lock that could not be
+-- renewed must not be granted. It reports the server's time and the denied commands, and changes
+-- nothing. A client runs it before its first claim, and again before a claim if a minute has
+-- passed. It has the same allow-oom flag as renew.lua, so that the client finds out before any
+-- grant if the server rejects that flag.
 --
 -- KEYS[1]  lock    see acquire.lua
 -- KEYS[2]  line    see acquire.lua
@@ -10,8 +11,8 @@
 -- KEYS[4]  claims  see acquire.lua
 -- KEYS[5]  fence   see acquire.lua
 --
--- Returns {now, command, ...}, with 1 after now if the server may evict keys. A replica
--- that takes writes is an error.
+-- Returns {now, denied command, ...}, with a 1 after now if the server may evict keys. On a
+-- writable replica it returns an error.
 
 local lock, line, shares, claims, fence = KEYS[1], KEYS[2], KEYS[3], KEYS[4], KEYS[5]
 local time = redis.pcall('TIME')
@@ -20,10 +21,13 @@ if not (time and time[1]) then
 end
 local reply = {time[1] * 1000000 + time[2]}
 
--- Redis 6 can't be asked, so there the command is tried. Each write below has an argument
--- that is invalid, or names something that never exists. The key for DEL is not in KEYS, because
--- a narrow ACL would refuse the script. Kvrocks with lua-strict-key-accessing raises an error for
--- that key, even in redis.pcall. So only the words of an error tell that a right is missing.
+-- may reports whether the user may run a command. Redis 6 has no acl_check_cmd, so there it runs
+-- the command. That is harmless, because each write below has an invalid argument, or names
+-- something that never exists.
+--
+-- The key for DEL is not declared in KEYS, because a narrow ACL would then reject the whole script.
+-- Kvrocks with lua-strict-key-accessing raises an error for an undeclared key, even in redis.pcall.
+-- Since these errors are expected, only an error's text shows that a permission is missing.
 local may = redis.acl_check_cmd or function(...)
   local returned, answer = pcall(redis.pcall, ...)
   local err = type(answer) == 'table' and answer.err or returned and '' or tostring(answer)

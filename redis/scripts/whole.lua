@@ -1,11 +1,12 @@
--- whole.lua tells whether a server has all keys, or is one of several masters of a cluster. It
--- changes nothing, and needs no right that a lock does not need. A cluster refuses a script a
--- key that another master has, so it tries keys in many slots. It has no flags, because with
--- flags all keys must be in one slot.
+-- whole.lua decides whether this server has all keys, or is one of several masters in a cluster. A
+-- cluster node rejects a script's access to another master's key, so the script reads keys in many
+-- hash slots. It changes nothing, and needs only the permissions of a lock. It has no flags,
+-- because a script with flags may access only one slot.
 --
--- KEYS[1]  fence  see acquire.lua. The other keys have its name, with a number in the hash tag
+-- KEYS[1]  fence  see acquire.lua. The script reads this name with different numbers in its hash
+--                 tag
 --
--- Returns 1 if the server has all keys, else 0.
+-- Returns 1 if the server has all keys, or else 0.
 
 local before, after = string.match(KEYS[1], '^(.-{)(.*)$')
 for i = 1, 256 do
