@@ -13,7 +13,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [race, mutants]
+        target: [race, mutants, partitions]
     uses: ./.github/workflows/linux.yml
     with:
       name: ${{ matrix.target }}

@@ -1,0 +1,107 @@
+//go:build linux
+
+package main
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pawlock/pawl/test/partitions/journal"
+)
+
+// maxLag is how long a master under Sentinel accepts writes after it has lost its replicas.
+const maxLag = 3 * time.Second
+
+func singleRedis() store {
+	return store{
+		name: "redis", servers: 1, clients: []string{"rueidis", "ioredis"},
+		url:   func(servers []host) string { return "redis://" + addrs(servers, clientPort) },
+		start: func(h host, _ []host) error { return startRedis(h, "") },
+	}
+}
+
+func redlock() store {
+	s := singleRedis()
+	s.name, s.servers, s.clients = "redlock", 3, []string{"rueidis"}
+	s.url = func(servers []host) string {
+		return fmt.Sprintf("redlock+redis://%s?quarantine=%v", addrs(servers, clientPort), ttl)
+	}
+	return s
+}
+
+func sentinel() store {
+	return sentinelWith(fmt.Sprint("?quarantine=", ttl+maxLag), fmt.Sprintf("min-replicas-to-write 1\nmin-replicas-max-lag %d\n", maxLag/time.Second))
+}
+
+// sentinelControl has neither a quarantine nor the settings that a quarantine relies on.
+func sentinelControl() store {
+	s := sentinelWith("", "")
+	s.name, s.control = "sentinel-control", true
+	return s
+}
+
+// sentinelWith has a Redis server and a sentinel on each of three hosts.
+func sentinelWith(query, settings string) store {
+	return store{
+		name: "sentinel", servers: 3, clients: []string{"rueidis", "ioredis"},
+		url: func(servers []host) string {
+			return "redis+sentinel://" + addrs(servers, extraPort) + "/locks" + query
+		},
+		start: func(h host, servers []host) error {
+			master, role := fmt.Sprint(servers[0].ip(), " ", clientPort), ""
+			if h != servers[0] {
+				role = "replicaof " + master + "\n"
+			}
+			conf := fmt.Sprintf("port %d\nprotected-mode no\nsentinel monitor locks %s 2\nsentinel down-after-milliseconds locks %d\nsentinel failover-timeout locks %d\n",
+				extraPort, master, ttl.Milliseconds()/3, ttl.Milliseconds())
+			return errors.Join(startRedis(h, settings+role), h.createFile("sentinel.conf", conf), h.start("redis-server", "sentinel.conf", "--sentinel"))
+		},
+		prepare: func(servers []host) error {
+			return awaitRedis(servers, extraPort, "INFO sentinel", "slaves=2,sentinels=3")
+		},
+		leads: func(h host) bool { // once the previous master is a replica again
+			return strings.Count(askRedis(h, clientPort, "INFO replication"), "state=online") == 2
+		},
+	}
+}
+
+// cluster has three masters, each with a replica. Its leader is the master of the contended key.
+func cluster() store {
+	return store{
+		name: "cluster", servers: 6, clients: []string{"ioredis"}, failoverLosesLocks: true,
+		url: func(servers []host) string { return "redis+cluster://" + addrs(servers[:3], clientPort) },
+		start: func(h host, _ []host) error {
+			return startRedis(h, fmt.Sprintf("cluster-enabled yes\ncluster-port %d\ncluster-node-timeout %d\n", peerPort, ttl.Milliseconds()/4))
+		},
+		prepare: func(servers []host) error {
+			if err := awaitRedis(servers, clientPort, "PING", "PONG"); err != nil {
+				return err
+			}
+			nodes := strings.Split(addrs(servers, clientPort), ",")
+			return servers[0].run(slices.Concat([]string{"redis-cli", "--cluster", "create"}, nodes, []string{"--cluster-replicas", "1", "--cluster-yes"})...)
+		},
+		leads: func(h host) bool {
+			hasSlot := strings.HasPrefix(askRedis(h, clientPort, "EXISTS lock:"+journal.Contended), ":")
+			return hasSlot && strings.Contains(askRedis(h, clientPort, "INFO replication"), "state=online")
+		},
+	}
+}
+
+func startRedis(h host, settings string) error {
+	conf := fmt.Sprintf("port %d\nprotected-mode no\nsave \"\"\nappendonly yes\nappendfsync always\nrepl-diskless-sync-delay 0\n", clientPort)
+	return errors.Join(h.createFile("redis.conf", conf+settings), h.start("redis-server", "redis.conf"))
+}
+
+// awaitRedis waits until every server's response to command contains want.
+func awaitRedis(servers []host, port int, command, want string) error {
+	return await(fmt.Sprintf("%q from %s", want, command), startLimit, func() bool {
+		return !slices.ContainsFunc(servers, func(h host) bool { return !strings.Contains(askRedis(h, port, command), want) })
+	})
+}
+
+func askRedis(h host, port int, command string) string {
+	return ask(h.addr(port), command+"\r\nQUIT\r\n")
+}
