@@ -35,6 +35,7 @@ type EtcdOptions struct {
 	Current bool          // the current release, which .ci/etcd builds, in place of the one installed
 	TLS     *Certificates // for clients, who need a certificate
 	Args    []string      // added to the command lines, one word each
+	Peers   *Peers        // if not nil, it carries the Raft messages
 }
 
 // EtcdProgram returns the path of etcd, or of etcdctl. It skips the test where it is
@@ -65,9 +66,10 @@ func StartEtcd(t testing.TB, o EtcdOptions) []*Etcd {
 	if o.TLS != nil {
 		scheme, transport.TLSClientConfig = "https://", o.TLS.Client()
 	}
+	advertised := o.Peers.etcdFronts(t, addrs[n:])
 	var cluster []string
 	for i := range n {
-		cluster = append(cluster, fmt.Sprintf("m%d=http://%s", i, addrs[n+i]))
+		cluster = append(cluster, fmt.Sprintf("m%d=http://%s", i, advertised[i]))
 	}
 	var members []*Etcd
 	for i := range n {
@@ -76,11 +78,10 @@ func StartEtcd(t testing.TB, o EtcdOptions) []*Etcd {
 			Addr: addrs[i], Name: fmt.Sprintf("m%d", i), process: newProcess(t, "etcd on "+addrs[i]), program: program, url: scheme + addrs[i],
 			http: &http.Client{Timeout: 2 * time.Second, Transport: transport},
 		}
-		peer := "http://" + addrs[n+i]
 		e.args = []string{
 			"--name", e.Name, "--data-dir", filepath.Join(dir, "data"),
 			"--listen-client-urls", e.url, "--advertise-client-urls", e.url,
-			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
+			"--listen-peer-urls", "http://" + addrs[n+i], "--initial-advertise-peer-urls", "http://" + advertised[i],
 			"--initial-cluster", strings.Join(cluster, ","), "--initial-cluster-state", "new",
 			"--log-level", "warn", "--logger", "zap",
 		}

@@ -27,6 +27,12 @@ type NATS struct {
 // names nats.
 func StartNATS(t testing.TB, n int, args ...string) []*NATS {
 	t.Helper()
+	return StartNATSOn(t, nil, n, args...)
+}
+
+// StartNATSOn is StartNATS for servers that reach each other through peers, unless that is nil.
+func StartNATSOn(t testing.TB, peers *Peers, n int, args ...string) []*NATS {
+	t.Helper()
 	skipIfShort(t)
 	program := filepath.Join(checkout(), ".bin/nats/nats-server")
 	if _, err := os.Stat(program); err != nil {
@@ -41,7 +47,10 @@ func StartNATS(t testing.TB, n int, args ...string) []*NATS {
 		host, port, _ := net.SplitHostPort(addr)
 		s.args = []string{program, "-a", host, "-p", port, "-js", "-sd", dir, "-name", fmt.Sprint("n", i)}
 		if n > 1 {
-			s.args = append(s.args, "-cluster_name", "test", "-cluster", "nats://"+addrs[n+i], "-routes", "nats://"+strings.Join(addrs[n:], ",nats://"))
+			s.args = append(s.args, "-cluster_name", "test", "-cluster", "nats://"+addrs[n+i], "-routes", "nats://"+strings.Join(peers.routes(t, i, addrs[n:]), ",nats://"))
+		}
+		if peers != nil { // nothing listens there, so no server finds a route around the proxies
+			s.args = append(s.args, "-cluster_advertise", freeAddrs(t, 1)[0])
 		}
 		s.args = append(s.args, args...)
 		s.launch()

@@ -15,7 +15,8 @@ type Proxy struct {
 	Addr string // host:port on the loopback interface
 
 	mu     sync.Mutex
-	target string // guarded by mu
+	target string                  // guarded by mu
+	wrap   func(net.Conn) net.Conn // if not nil, it is applied to each client; guarded by mu
 }
 
 // A Direction is what a Proxy does something to.
@@ -68,6 +69,9 @@ func (p *Proxy) accept(l net.Listener) {
 		}
 		p.mu.Lock()
 		target := p.target
+		if p.wrap != nil {
+			client = p.wrap(client)
+		}
 		p.mu.Unlock()
 		server, err := net.Dial("tcp", target)
 		if err != nil {

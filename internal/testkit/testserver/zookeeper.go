@@ -38,20 +38,30 @@ type ZooKeeper struct {
 // names zookeeper. Each setting is a line for zoo.cfg.
 func StartZooKeeper(t testing.TB, n int, settings ...string) []*ZooKeeper {
 	t.Helper()
+	return StartZooKeeperOn(t, nil, n, settings...)
+}
+
+// StartZooKeeperOn is StartZooKeeper for servers that reach each other through peers, unless that is nil.
+func StartZooKeeperOn(t testing.TB, peers *Peers, n int, settings ...string) []*ZooKeeper {
+	t.Helper()
 	Require(t, "zookeeper", "java")
 	if _, err := os.Stat(zooKeeperJar); err != nil {
 		Miss(t, "zookeeper", err.Error())
 	}
 	addrs := freeAddrs(t, 3*n)
-	var ensemble strings.Builder
-	if n > 1 {
-		fmt.Fprintf(&ensemble, "initLimit=100\nsyncLimit=20\n")
-		for i := range n {
-			_, electionPort, _ := net.SplitHostPort(addrs[2*n+i])
-			fmt.Fprintf(&ensemble, "server.%d=%s:%s\n", i+1, addrs[n+i], electionPort)
+	var configs []string
+	for from, elections := range peers.electionRoutes(t, addrs[2*n:]) {
+		var ensemble strings.Builder
+		if n > 1 {
+			fmt.Fprintf(&ensemble, "initLimit=100\nsyncLimit=20\n")
+			for i, route := range peers.routes(t, from, addrs[n:2*n]) {
+				_, electionPort, _ := net.SplitHostPort(elections[i])
+				fmt.Fprintf(&ensemble, "server.%d=%s:%s\n", i+1, route, electionPort)
+			}
 		}
+		configs = append(configs, ensemble.String()+strings.Join(settings, "\n"))
 	}
-	return start(t, addrs, n, ensemble.String()+strings.Join(settings, "\n"))
+	return start(t, addrs, configs...)
 }
 
 // StartSecureZooKeeper starts a server that takes clients over TLS as well, if
@@ -79,20 +89,20 @@ func StartSecureZooKeeper(t testing.TB, certs *Certificates) *ZooKeeper {
 	}
 	addrs := freeAddrs(t, 2)
 	_, port, _ := net.SplitHostPort(addrs[1])
-	z := start(t, addrs[:1], 1, fmt.Sprintf("secureClientPort=%s\nsecureClientPortAddress=127.0.0.1\nserverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory\n"+
+	z := start(t, addrs[:1], fmt.Sprintf("secureClientPort=%s\nsecureClientPortAddress=127.0.0.1\nserverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory\n"+
 		"ssl.keyStore.type=PEM\nssl.keyStore.location=%s\nssl.trustStore.type=PEM\nssl.trustStore.location=%s\nssl.clientAuth=need\n",
 		port, pem("server.pem", certs.ServerCert, certs.ServerKey), pem("ca.pem", certs.CA)))[0]
 	z.SecureAddr = addrs[1]
 	return z
 }
 
-// start starts n servers that clients find at the first n of addrs.
-func start(t testing.TB, addrs []string, n int, with string) (servers []*ZooKeeper) {
+// start starts a server for each of configs. Clients find them at the first addresses of addrs.
+func start(t testing.TB, addrs []string, configs ...string) (servers []*ZooKeeper) {
 	t.Helper()
 	defer starting.take(t)()
-	for i := range n {
+	for i, with := range configs {
 		z := &ZooKeeper{Addr: addrs[i], Data: tempDir(t), process: newProcess(t, "ZooKeeper on "+addrs[i]), main: "ZooKeeperServerMain"}
-		if n > 1 {
+		if len(configs) > 1 {
 			z.main = "quorum.QuorumPeerMain"
 		}
 		z.configure(i+1, with)
