@@ -2,13 +2,14 @@ package etcd
 
 import "time"
 
-// A new leader of etcd restarts all leases, and so it would begin each period anew. So a release
-// with a Keep also writes a date, and the Raft term. The date counts once the term has changed.
-// It falls if the cluster is restored from a snapshot.
+// A new etcd leader resets the TTL of every lease, which would restart every period. A release with
+// a Keep therefore also stores the period's wall-clock expiry (its date) and the current Raft term.
+// The date applies once the term differs: an election raises the term, and restoring a snapshot can
+// lower it.
 //
-// The date is from a client's clock, which may be wrong. That gives no second holder, because the
-// holder of a kept claim has stopped, and nobody can renew it. No date may end any other claim: a
-// runner that is cut off counts on its whole period.
+// The date comes from a client's clock, which may be wrong. That can't cause a second holder, because
+// a kept claim's holder has finished, and nobody can renew the claim. A date must never expire any
+// other claim, because a running job that can't reach etcd relies on its full period.
 
 // kept returns the record of own after a release that keeps the key for keep.
 func (l *line) kept(own *entry, keep time.Duration) record {

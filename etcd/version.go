@@ -14,8 +14,8 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// vet asks a member for its release, before the first grant. A member that refuses to tell
-// passes: some releases tell only an administrator.
+// vet reads a member's version before the first grant, and rejects an unsafe one. It accepts a
+// member that denies the request, because some versions of etcd allow it only for administrators.
 func (b *backend) vet(ctx context.Context) error {
 	if b.vetted.Load() {
 		return nil
@@ -23,7 +23,7 @@ func (b *backend) vet(ctx context.Context) error {
 	version, err := ask(ctx, b, func(ctx context.Context, c connection) (string, error) {
 		resp, err := pb.NewMaintenanceClient(c.grpc).Status(ctx, new(pb.StatusRequest), grpc.WaitForReady(true))
 		if errors.Is(err, rpctypes.ErrAuthFailed) {
-			return "", err // it may tell once the password is right
+			return "", err // the request may succeed once the password is right
 		}
 		switch status.Code(err) {
 		case codes.PermissionDenied, codes.Unauthenticated, codes.InvalidArgument, codes.Unimplemented, codes.Unknown:
@@ -41,7 +41,7 @@ func (b *backend) vet(ctx context.Context) error {
 	return nil
 }
 
-// flaw returns why a release can't keep locks, or "". Mistakes in the renewal of leases don't
+// flaw returns why an etcd version is unsafe for locks, or "". Bugs in lease renewal don't
 // count, because no holder relies on a renewed lease: see Renew.
 func flaw(version string) string {
 	var major, minor, patch int

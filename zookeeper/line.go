@@ -239,7 +239,9 @@ func (b *backend) read(l *line) (whole bool, err error) {
 	return whole, err
 }
 
-// readQueue reads those of the nodes that l asks for. names and f are the results of list.
+// readQueue reads a key's child nodes into l.entries. names and f are the results of list. If f is
+// not nil, it reads only the front of the queue. Otherwise it reads the nodes of the claim l.only, or
+// all nodes if that is empty. whole is false if a required node was deleted before it was read.
 func (b *backend) readQueue(l *line, names []string, f *front) (whole bool, err error) {
 	if f != nil {
 		l.someGone = l.shared && f.surplus(&l.stat) > 0

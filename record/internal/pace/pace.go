@@ -22,11 +22,12 @@ type Policy interface {
 	// Throttle takes how often the server was too busy for a swap, although it served reads.
 	Throttle(now time.Time, answers int, won bool)
 
-	// Before advises each request of batch before its attempt. Nil lets all go on.
+	// Before is called before an attempt, and returns one Advice for each request of batch. It
+	// returns nil if all requests may proceed unchanged.
 	Before(now time.Time, k Key, batch func() []Request) []Advice
-	// After does the same after the swap s was lost.
+	// After is like Before, but is called after the swap s has failed with a write conflict.
 	After(now time.Time, k Key, s Swap, batch func() []Request) []Advice
-	// Retry returns how long requests pause that After has let go on.
+	// Retry returns the delay before retrying the requests that After did not delay.
 	Retry(now time.Time, f Failure) time.Duration
 	// NextAcquire returns until when acquires leave the record to other clients.
 	NextAcquire() time.Time

@@ -115,8 +115,8 @@ const (
 
 // Before implements Policy.
 //
-// A waiter whose caller gives up before then would write twice, to join and to leave, and the queue
-// does not move in between. So in a rest for a holder it only tries, and takes no place.
+// An acquire that would time out during a rest is not delayed. If the rest is for a holder, such an
+// acquire does not join the queue, because joining and leaving would cost two useless writes.
 func (p *policy) Before(now time.Time, k Key, batch func() []Request) []Advice {
 	if p.Throttled(now) || p.throttle.endangers(now, k) {
 		return p.throttle.advise(now, k, batch())
@@ -131,7 +131,9 @@ func (p *policy) Before(now time.Time, k Key, batch func() []Request) []Advice {
 		switch {
 		case r.Kind == OfHolder, r.Kind == Staying, r.isRefusal():
 		case !r.Deadline.IsZero() && r.Deadline.Sub(now) < left+spareTime+spareTrips*k.Trip:
-			givesUp := r.Deadline.Sub(r.Came) < min(r.TTL/4, 4*time.Second) // else it is the limit of one attempt of the client
+			// A deadline this short is the caller's own. A longer one is probably the client's timeout for
+			// one attempt, after which the caller keeps waiting.
+			givesUp := r.Deadline.Sub(r.Came) < min(r.TTL/4, 4*time.Second)
 			a.OnlyTries = forHolder && !r.Stored && givesUp
 		default:
 			a.Wait = left
