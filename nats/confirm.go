@@ -40,8 +40,8 @@ func (s *store) Confirm(ctx context.Context, key, version string) (_ bool, err e
 	ctx, done := s.guard(ctx, records)
 	defer done(&err)
 	sequence, _ := strconv.ParseUint(version, 10, 64) // 0 if there is no record
-	m := &nats.Msg{Subject: confirmations, Data: []byte(emptyRecord), Header: nats.Header{jetstream.MsgRollup: {jetstream.MsgRollupSubject}}}
-	_, err = s.js.PublishMsg(ctx, m, jetstream.WithExpectLastSequenceForSubject(sequence, anyRecords+name(key)), jetstream.WithMsgTTL(time.Hour))
+	err = writeConfirmation(ctx, s.js, jetstream.WithExpectLastSequenceForSubject(sequence, anyRecords+name(key)))
+	s.failover.noteWrite(err)
 	switch {
 	case otherVersion(err):
 		return false, nil
@@ -49,4 +49,11 @@ func (s *store) Confirm(ctx context.Context, key, version string) (_ bool, err e
 		return false, unwritten(key, err)
 	}
 	return true, nil
+}
+
+// writeConfirmation makes a conditional write that changes no lock.
+func writeConfirmation(ctx context.Context, js jetstream.JetStream, condition jetstream.PublishOpt) error {
+	m := &nats.Msg{Subject: confirmations, Data: []byte(emptyRecord), Header: nats.Header{jetstream.MsgRollup: {jetstream.MsgRollupSubject}}}
+	_, err := js.PublishMsg(ctx, m, condition, jetstream.WithMsgTTL(time.Hour))
+	return err
 }

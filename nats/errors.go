@@ -20,16 +20,18 @@ import (
 
 // Codes of JetStream for which its client has no name.
 const (
-	accountFull      jetstream.ErrorCode = 10002
-	serverFull       jetstream.ErrorCode = 10023
-	tooManyStreams   jetstream.ErrorCode = 10027
-	noStorage        jetstream.ErrorCode = 10047
-	messageTooLarge  jetstream.ErrorCode = 10054
-	subjectsTaken    jetstream.ErrorCode = 10065
-	noCluster        jetstream.ErrorCode = 10074
-	maxBytesRequired jetstream.ErrorCode = 10113
-	noTier           jetstream.ErrorCode = 10120
-	streamTooLarge   jetstream.ErrorCode = 10122
+	accountFull        jetstream.ErrorCode = 10002
+	clusterUnavailable jetstream.ErrorCode = 10008
+	serverFull         jetstream.ErrorCode = 10023
+	tooManyStreams     jetstream.ErrorCode = 10027
+	noStorage          jetstream.ErrorCode = 10047
+	messageTooLarge    jetstream.ErrorCode = 10054
+	subjectsTaken      jetstream.ErrorCode = 10065
+	noCluster          jetstream.ErrorCode = 10074
+	maxBytesRequired   jetstream.ErrorCode = 10113
+	streamOffline      jetstream.ErrorCode = 10118
+	noTier             jetstream.ErrorCode = 10120
+	streamTooLarge     jetstream.ErrorCode = 10122
 )
 
 // code returns the code of JetStream's answer in err, or 0.
@@ -117,7 +119,8 @@ func fail(err error) error {
 var errBroken = retry.Mark(errors.New("the connection to NATS broke before the response arrived"), retry.ErrDisconnected)
 
 // guard returns a context that ends if the server forbids a subject with one of the prefixes,
-// or if the connection breaks. Call done at the end, to replace the error with that reason.
+// or if the connection breaks. Call done at the end, to replace the error with that reason. A request
+// that is slow or finds no leader is reported to the [failover].
 //
 // NATS does not answer a forbidden request. It tells the connection, whose handler of errors
 // is the application's, so a request that takes long looks at the connection's last error.
@@ -126,7 +129,7 @@ func (s *store) guard(ctx context.Context, prefixes ...string) (_ context.Contex
 	old, reconnects, connected := s.nc.LastError(), s.nc.Stats().Reconnects, s.nc.IsConnected()
 	ctx, cancel := context.WithCancelCause(ctx)
 	timer := time.AfterFunc(every, func() {
-		for ctx.Err() == nil {
+		for waited := every; ctx.Err() == nil; waited += every {
 			err := s.nc.LastError()
 			names := func(prefix string) bool { return strings.Contains(err.Error(), `"`+prefix) }
 			if s.deaf(err) {
@@ -138,10 +141,10 @@ func (s *store) guard(ctx context.Context, prefixes ...string) (_ context.Contex
 			if connected && s.nc.Stats().Reconnects != reconnects {
 				cancel(errBroken)
 			}
-			select {
-			case <-ctx.Done():
-			case <-time.After(every):
+			if waited >= overdue {
+				s.failover.suspect() // a renewal's timeout comes too late to save the lease
 			}
+			sleep(ctx, every)
 		}
 	})
 	return ctx, func(err *error) {
@@ -149,6 +152,12 @@ func (s *store) guard(ctx context.Context, prefixes ...string) (_ context.Contex
 		cancel(nil)
 		if why := context.Cause(ctx); *err != nil && (errors.Is(why, fs.ErrPermission) || errors.Is(why, errBroken)) {
 			*err = why
+		}
+		switch {
+		case errors.Is(*err, nats.ErrDisconnected): // a forced reconnect ends the pending requests itself
+			*err = errBroken
+		case leaderUnreachable(*err):
+			s.failover.suspect()
 		}
 	}
 }

@@ -3,6 +3,7 @@ package nats
 import (
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/pawlock/pawl/driver"
@@ -37,4 +38,24 @@ func Follows(trips ...time.Duration) (follows bool) {
 		follows = d.pays(trip)
 	}
 	return follows
+}
+
+// An Owned is a backend with its own connection, as from a URL, and the methods of its failover.
+type Owned struct {
+	driver.Backend
+	Conn        *nats.Conn
+	Check       func()
+	NoteWrite   func(error)
+	CancelCheck func() error
+}
+
+// Own connects to servers. Its pings are as rare as by default, so a freeze causes no reconnect.
+func Own(servers string, options ...nats.Option) (*Owned, error) {
+	s, err := connect(func(more ...nats.Option) (*nats.Conn, error) {
+		return nats.Connect(servers, append(more, options...)...)
+	}, nil)
+	if err != nil {
+		return nil, err
+	}
+	return &Owned{s.backend(), s.nc, s.failover.check, s.failover.noteWrite, s.failover.Close}, nil
 }

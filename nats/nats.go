@@ -36,7 +36,8 @@ const (
 	skew                   = 100 * time.Millisecond // the most that two servers' clocks may differ
 )
 
-// New returns a backend on the connection nc. Its Close leaves nc open.
+// New returns a backend on the connection nc. Its Close leaves nc open. Unlike a backend from
+// [Opener], it never moves nc away from a server that is cut off from its cluster.
 func New(nc *nats.Conn, o *Options) driver.Backend { return newStore(nc, o).backend() }
 
 func newStore(nc *nats.Conn, o *Options) *store {
@@ -69,8 +70,9 @@ type store struct {
 	js   jetstream.JetStream
 	last atomic.Pointer[view]
 
-	logins  *logins // counts the rejected logins of a connection that pawl opened; nil if the caller supplied the connection
-	follows func(trip time.Duration) bool
+	logins   *logins   // counts the rejected logins of a connection that pawl opened; nil if the caller supplied the connection
+	failover *failover // nil if the caller supplied the connection
+	follows  func(trip time.Duration) bool
 
 	loaded   atomic.Bool // a Load has succeeded
 	migrated atomic.Bool // migrate has already been attempted
@@ -227,6 +229,7 @@ func (s *store) SwapOrLoad(ctx context.Context, key, old string, w record.Write)
 	wasOpen := !s.nc.IsClosed()
 	followed := s.follow(ctx, v, key, w)
 	ack, err := s.js.PublishMsg(ctx, m, jetstream.WithExpectLastSequencePerSubject(version), jetstream.WithMsgTTL(ttl))
+	s.failover.noteWrite(err)
 	found := followed(err == nil || otherVersion(err))
 	switch {
 	case otherVersion(err):

@@ -2,7 +2,23 @@ package main
 
 func natsMutants() []mutant {
 	everyFault := suite{"nats", "TestEveryFaultAtEveryRequest"}
+	const (
+		leaves     = "TestAClientLeavesAServerThatIsCutOffFromItsPeers"
+		stays      = "TestAClientStaysAlthoughAnotherServerCanWrite"
+		noMajority = "TestWithoutAMajorityNoKeyIsHeldAndNoClientMoves"
+	)
+	partition := func(name, file, from, to, test string) mutant {
+		return mutant{"NATS partition: " + name, file, []change{{from, to}}, suite{"nats", test}}
+	}
 	return []mutant{
+		partition("a free key is held", "record/advice.go", "s.grants && !replicated", "s.grants || replicated", noMajority),
+		partition("a client moves without a write", "nats/probe.go", "return canWrite(ctx, other)", "return ctx != nil", noMajority),
+		partition("a client moves in a stall", "nats/failover.go", "!f.prober.canWriteThrough(ctx, server)", "false", "TestAClientBehindOneAddressStaysWhileTheLeaderStalls"),
+		partition("a client moves to another cluster", "nats/probe.go", " || other.ConnectedClusterName() != p.nc.ConnectedClusterName()", "", stays),
+		partition("a client moves in a burst", "nats/failover.go", "f.acknowledged.Add(1)", "", stays),
+		partition("a client leaves a frozen server early", "nats/failover.go", "f.answersOnlyPings(ctx) && ", "", stays),
+		partition("a client moves to an untested server", "nats/failover.go", "f.target.Store(&server)", "", leaves),
+		partition("a probe verifies an advertised address", "nats/probe.go", `p.tlsName != "" &&`, "false &&", leaves),
 		{"a deposed leader of NATS decides", "nats/confirm.go", []change{{
 			"Config.Replicas < 2 {",
 			"Config.Replicas < 9 {"}},

@@ -1,0 +1,148 @@
+package nats
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+// overdue is how long a request may take before its server is suspected of being cut off.
+const overdue = time.Second
+
+// A failover moves a connection away from a server that is cut off from the rest of its cluster.
+// Such a server still answers pings, so the NATS client would never leave it.
+//
+// Timeouts alone don't justify a move, because an election or a slow leader causes them on every
+// server, and a reconnect fails all pending requests. The connection moves only if a write succeeds
+// through another server, and a later one through its own server does not.
+//
+// A connection that the caller supplied has a nil *failover, which does nothing.
+type failover struct {
+	nc     *nats.Conn
+	prober prober
+	ctx    context.Context // cancelled by Close
+	cancel context.CancelFunc
+
+	checking       atomic.Bool               // a check is running, or has just ended
+	acknowledged   atomic.Uint64             // counts the successful writes on nc
+	conflictsSince atomic.Pointer[time.Time] // the first write conflict since the last successful write
+	target         atomic.Pointer[string]    // the URL for the next reconnect
+}
+
+// attach sets the connection, which must have f.nextServer as its ReconnectToServer handler.
+func (f *failover) attach(nc *nats.Conn) {
+	f.nc, f.prober = nc, newProber(nc)
+	f.ctx, f.cancel = context.WithCancel(context.Background())
+}
+
+// Close cancels a running check.
+func (f *failover) Close() error {
+	f.cancel()
+	return nil
+}
+
+// noteWrite takes the result of a write. A leader without a majority never completes the first
+// write to a key, and promptly rejects all later ones as conflicts.
+func (f *failover) noteWrite(err error) {
+	switch {
+	case f == nil:
+	case err == nil:
+		f.acknowledged.Add(1)
+		f.conflictsSince.Store(nil)
+	case otherVersion(err):
+		if since := f.conflictsSince.Load(); since == nil {
+			f.conflictsSince.Store(new(time.Now()))
+		} else if time.Since(*since) >= overdue {
+			f.suspect()
+		}
+	}
+}
+
+// leaderUnreachable reports whether err may mean that the request did not reach the bucket's leader.
+func leaderUnreachable(err error) bool {
+	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, nats.ErrNoResponders) ||
+		errors.Is(err, jetstream.ErrNoStreamResponse) || code(err) == clusterUnavailable || code(err) == streamOffline
+}
+
+// suspect starts a check in the background, unless one is running or has just ended.
+func (f *failover) suspect() {
+	if f == nil || f.checking.Swap(true) {
+		return
+	}
+	go func() {
+		defer f.checking.Store(false)
+		f.check()
+		sleep(f.ctx, overdue)
+	}()
+}
+
+// check looks for a server that can write, and moves the connection there if its own server can't.
+// It tries one server at a time, so that an election does not cause a flood of logins.
+func (f *failover) check() {
+	if f.nc.ConnectedClusterName() == "" {
+		return // the server has no peers, or the client is already reconnecting
+	}
+	ctx, cancel := context.WithCancel(f.ctx)
+	defer cancel()
+	go func() {
+		if canWrite(ctx, f.nc) {
+			cancel()
+		}
+	}()
+	// In a burst, that write may wait behind many others, so any successful write ends the check.
+	acknowledged, reconnects := f.acknowledged.Load(), f.nc.Stats().Reconnects
+	stuck := func() bool {
+		return ctx.Err() == nil && f.acknowledged.Load() == acknowledged && f.nc.IsConnected() && f.nc.Stats().Reconnects == reconnects
+	}
+	sleep(ctx, overdue)
+	for _, server := range f.prober.candidates() {
+		if !stuck() {
+			return
+		}
+		if !f.prober.canWriteThrough(ctx, server) {
+			continue
+		}
+		// An election may have ended just now, so the connection's own server gets another chance.
+		if f.answersOnlyPings(ctx) && stuck() {
+			f.target.Store(&server)
+			_ = f.nc.ForceReconnect() // fails only if the connection is closed
+		}
+		return
+	}
+}
+
+// answersOnlyPings reports whether the connection's server answers a ping, and then fails to write.
+// A server that is frozen or unreachable is left to the NATS client's own ping timeout.
+func (f *failover) answersOnlyPings(ctx context.Context) bool {
+	roundTrip, err := f.nc.RTT()
+	if err != nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, overdue+2*roundTrip)
+	defer cancel()
+	return !canWrite(ctx, f.nc)
+}
+
+// nextServer sends the first reconnect after a check to the server that could write. The NATS
+// client would take the next in its list, which may be unreachable or cut off too.
+func (f *failover) nextServer(pool []nats.Server, _ nats.ServerInfo) (*nats.Server, time.Duration) {
+	target := cmp.Or(f.target.Swap(nil), new(""))
+	if i := slices.IndexFunc(pool, func(s nats.Server) bool { return s.URL.String() == *target }); i >= 0 {
+		return &pool[i], 0
+	}
+	return nil, 0 // the NATS client chooses the server and the delay
+}
+
+// sleep returns after d, or when ctx is done.
+func sleep(ctx context.Context, d time.Duration) {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+}
