@@ -19,8 +19,8 @@ import (
 var errChanged = errors.New("etcd: the key's queue changed during the request")
 
 // ask makes one exchange. The request must do no harm if it is carried out twice.
-func ask[T any](ctx context.Context, b *backend, send func(context.Context, connection) (T, error)) (T, error) {
-	v, _, err := exchange(ctx, b, 0, send)
+func ask[T any](ctx context.Context, b *backend, send sender[T]) (T, error) {
+	v, _, err := exchange(ctx, b, 0, skipLeaderless(b, true, send))
 	return v, wrap(err)
 }
 
@@ -30,7 +30,7 @@ func ask[T any](ctx context.Context, b *backend, send func(context.Context, conn
 // stay open, because all members may be slow.
 //
 // Copies make a slow store slower. So the pauses between them never shrink, and a [calm] puts off the first.
-func exchange[T any](ctx context.Context, b *backend, n int, send func(context.Context, connection) (T, error)) (v T, repeated bool, err error) {
+func exchange[T any](ctx context.Context, b *backend, n int, send sender[T]) (v T, repeated bool, err error) {
 	if err := b.closed(); err != nil {
 		return v, false, err
 	}
@@ -114,9 +114,9 @@ func (b *backend) write(ctx context.Context, still []clientv3.Cmp, then ...clien
 // writeOrRead is write with other operations for the case that the conditions are false.
 // Then it returns their response with the error. Without a response the outcome is unknown.
 func (b *backend) writeOrRead(ctx context.Context, still []clientv3.Cmp, then, otherwise []clientv3.Op) (*clientv3.TxnResponse, error) {
-	resp, repeated, err := exchange(ctx, b, 1, func(ctx context.Context, c connection) (*clientv3.TxnResponse, error) {
+	resp, repeated, err := exchange(ctx, b, 1, skipLeaderless(b, false, func(ctx context.Context, c connection) (*clientv3.TxnResponse, error) {
 		return c.Txn(ctx).If(still...).Then(then...).Else(otherwise...).Commit()
-	})
+	}))
 	switch {
 	case err != nil && repeated && ctx.Err() == nil, errors.Is(err, rpctypes.ErrLeaseNotFound):
 		return nil, errChanged

@@ -10,6 +10,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 
@@ -179,7 +180,8 @@ func (b *backend) left(ctx context.Context, e *entry) time.Duration {
 		return -1
 	}
 	resp, err := ask(ctx, b, func(ctx context.Context, c connection) (*pb.LeaseTimeToLiveResponse, error) {
-		return c.leases.LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: int64(e.lease)}, grpc.WaitForReady(true))
+		resp, err := c.leases.LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: int64(e.lease)}, grpc.WaitForReady(true))
+		return resp, rpctypes.Error(err)
 	})
 	if err != nil {
 		return -1

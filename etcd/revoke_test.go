@@ -83,3 +83,22 @@ func TestARepeatedForceSparesTheNextLockOfAForeignSession(t *testing.T) {
 		t.Errorf("got %v, %v, want the session's second lock", got, err)
 	}
 }
+
+// The holder rewrites its key just before the deletion, as concurrency.Election's Proclaim does.
+func TestForceDeletesAForeignHolderThatRewritesItsKey(t *testing.T) {
+	r := newRig(t)
+	o, ctx := r.other(), t.Context()
+	session, err := o.client.Grant(ctx, 600)
+	r.must(err)
+	key := r.names.line("k") + hex(session.ID)
+	put := func() {
+		_, err := o.client.Put(ctx, key, "", clientv3.WithLease(session.ID))
+		r.must(err)
+	}
+	put()
+	r.beforeWrite(0, put)
+	r.must(r.Revoke(ctx, "k", hex(session.ID), driver.Notice{Force: true}))
+	if got, err := o.client.Get(ctx, key); err != nil || got.Count != 0 {
+		t.Errorf("got %v, %v, want no holder", got, err)
+	}
+}

@@ -25,6 +25,12 @@ func etcdMutants() []mutant {
 		in("revoke", "a refused copy refuses the force",
 			"return len(kvs) > 0 &&", "return false &&", everyFault),
 
+		in("revoke", "a force forgets which foreign holder it saw", "r.sent, r.create = true, own.create", "r.sent = true", "TestForceDeletesAForeignHolderThatRewritesItsKey"),
+
+		in("leaderless", "leaderless: a cut-off member keeps requests", "members < 2", "members < 9", "TestALeaderIsCutOffFromItsPeers"),
+		in("leaderless", "leaderless: a write is repeated unnoticed", "repeatable && ", "", "TestWhichRequestsRequireALeader"),
+		in("leaderless", "leaderless: an election multiplies all requests", "b.electing.Store(true)", "", "TestWhichRequestsRequireALeader"),
+
 		// A date ends only a kept claim, and only after an election.
 		in("kept", "a date ends a running job", "e.Kept && ", "", "TestADateEndsNoOtherClaim"),
 		in("kept", "a date ends the period of an older client", "e.RaftTerm != 0 && ", "", "TestADateEndsNoOtherClaim"),
