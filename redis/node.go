@@ -13,9 +13,9 @@ import (
 // prove that nothing was sent either wrap [driver.ErrRefused] or are dial errors from
 // package net. Any other error means that the outcome is unknown.
 //
-// A node should retry a call only after READONLY, which proves that nothing was written, and
-// then on a new connection. If a library or proxy sends a duplicate anyway, it gets the same
-// reply as the original.
+// A node should retry a call only after READONLY or NOREPLICAS, which prove that nothing was
+// written, and then on a new connection. If a library or proxy sends a duplicate anyway, it gets
+// the same reply as the original.
 type Node interface {
 	Evaluator
 

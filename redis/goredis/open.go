@@ -29,29 +29,32 @@ func Opener() storeurl.Opener {
 			return err
 		},
 		Dial: func(u *storeurl.URL) (redisurl.Client, error) {
-			rdb, err := dial(u)
+			rdb, follower, err := dial(u)
 			if err != nil {
 				return redisurl.Client{}, err
 			}
 			n := NewNode(rdb).(*node)
-			return redisurl.Client{Node: n, Info: n.info, Closer: rdb}, nil
+			return follower.Wrap(redisurl.Client{Node: n, Info: n.info, Closer: rdb}), nil
 		},
 	}.Opener()
-	o.Connect = opening.Connect(dial)
+	o.Connect = opening.Connect(func(u *storeurl.URL) (goredis.UniversalClient, error) {
+		rdb, _, err := dial(u)
+		return rdb, err
+	})
 	return o
 }
 
 // dial returns a client for a single server, Sentinel or a cluster. For Redlock, call it with each
-// of the URL's Nodes. Its only I/O is reading certificates.
-func dial(u *storeurl.URL) (goredis.UniversalClient, error) {
+// of the URL's Nodes. Its only I/O is reading certificates. Only Sentinel has a Follower.
+func dial(u *storeurl.URL) (goredis.UniversalClient, *redisurl.Follower, error) {
 	tuned, err := tuning(u)
 	if err != nil {
-		return nil, fmt.Errorf("a parameter %w", err)
+		return nil, nil, fmt.Errorf("a parameter %w", err)
 	}
 	credentials := func(context.Context) (user, password string, err error) { return redisurl.Credentials(u) }
 	config, err := opening.TLSConfig(u)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	var addrs []string
 	for _, h := range u.Hosts {
@@ -63,8 +66,9 @@ func dial(u *storeurl.URL) (goredis.UniversalClient, error) {
 	quiet := &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}
 	switch u.Kind().Name {
 	case redisurl.Redlock:
-		return nil, fmt.Errorf("%w: a quorum URL has no single client: connect to each of its Nodes", driver.ErrInvalid)
+		return nil, nil, fmt.Errorf("%w: a quorum URL has no single client: connect to each of its Nodes", driver.ErrInvalid)
 	case redisurl.Sentinel:
+		follower := redisurl.NewFollower(u, redisurl.NewListed(u, config, tuned.DialTimeout))
 		return goredis.NewFailoverClient(&goredis.FailoverOptions{
 			MasterName: u.Path, SentinelAddrs: addrs, SentinelUsername: u.Get("sentinel_username"), SentinelPassword: u.Get("sentinel_password"),
 			DB: redisurl.Database(u), CredentialsProviderContext: credentials, TLSConfig: config,
@@ -72,8 +76,8 @@ func dial(u *storeurl.URL) (goredis.UniversalClient, error) {
 			Protocol: tuned.Protocol, ClientName: tuned.ClientName, ReadTimeout: tuned.ReadTimeout, WriteTimeout: tuned.WriteTimeout,
 			PoolTimeout: tuned.PoolTimeout, PoolFIFO: tuned.PoolFIFO, MinIdleConns: tuned.MinIdleConns, MaxIdleConns: tuned.MaxIdleConns,
 			MaxActiveConns: tuned.MaxActiveConns, ConnMaxIdleTime: tuned.ConnMaxIdleTime, ConnMaxLifetime: tuned.ConnMaxLifetime,
-			DisableIdentity: true, Dialer: redisurl.NewListed(u, config, tuned.DialTimeout).Dial,
-		}), nil
+			DisableIdentity: true, Dialer: follower.Dial,
+		}), follower, nil
 	case redisurl.Cluster:
 		listed := redisurl.NewListed(u, config, tuned.DialTimeout)
 		rdb := goredis.NewClusterClient(&goredis.ClusterOptions{
@@ -85,7 +89,7 @@ func dial(u *storeurl.URL) (goredis.UniversalClient, error) {
 			DisableIdentity: true, MaintNotificationsConfig: quiet, Dialer: listed.Dial,
 		})
 		rdb.OnNewNode(func(c *goredis.Client) { c.AddHook(skipFrozen{c.Options().Addr, listed}) })
-		return rdb, nil
+		return rdb, nil, nil
 	}
 	o := &goredis.Options{
 		Network: "tcp", DB: redisurl.Database(u), CredentialsProviderContext: credentials, TLSConfig: config,
@@ -100,7 +104,7 @@ func dial(u *storeurl.URL) (goredis.UniversalClient, error) {
 	} else {
 		o.Addr = addrs[0]
 	}
-	return goredis.NewClient(o), nil
+	return goredis.NewClient(o), nil, nil
 }
 
 func tuning(u *storeurl.URL) (*goredis.Options, error) {

@@ -53,6 +53,7 @@ func dialURL(u *storeurl.URL) (redisurl.Client, error) {
 	}
 	toSentinel := new(tls.Config) // a marker, by which DialCtxFn recognises that it is dialling a sentinel
 	network, connect := "tcp", redisurl.Dialer(u, o.TLSConfig, o.Dialer.Timeout)
+	var follower *redisurl.Follower
 	switch u.Kind().Name {
 	case redisurl.Cluster:
 		return redisurl.Client{}, errCluster
@@ -62,7 +63,8 @@ func dialURL(u *storeurl.URL) (redisurl.Client, error) {
 			connect = o.Dialer.DialContext
 		}
 	case redisurl.Sentinel:
-		connect = redisurl.NewListed(u, o.TLSConfig, o.Dialer.Timeout).Dial
+		follower = redisurl.NewFollower(u, redisurl.NewListed(u, o.TLSConfig, o.Dialer.Timeout))
+		connect = follower.Dial
 		o.Sentinel = rueidis.SentinelOption{MasterSet: u.Path, Dialer: o.Dialer, TLSConfig: toSentinel}
 	}
 	if connect != nil {
@@ -78,7 +80,7 @@ func dialURL(u *storeurl.URL) (redisurl.Client, error) {
 	}
 	l := &lazy{option: o}
 	n := newNode(l.get)
-	return redisurl.Client{Node: n, Info: n.info, Closer: l}, nil
+	return follower.Wrap(redisurl.Client{Node: n, Info: n.info, Closer: l}), nil
 }
 
 // A sentinelConn is a connection to a sentinel. Rueidis calls the same credentials function for

@@ -93,12 +93,7 @@ func (f failover) play(t *testing.T) {
 		token := holder.token()
 		parties[key] = party{w, holder, w.ask(key, "ttl", long), token}
 	}
-	admin := f.master.Client()
-	polltest.Until(t, "the replica has the locks", func() bool {
-		_, _ = admin.Do(t.Context(), "SET", "{a}written", "last") // WAIT counts the writes of its own connection.
-		n, _ := admin.Do(t.Context(), "WAIT", 1, 100)
-		return n == int64(1)
-	})
+	f.master.AwaitReplicas(1)
 
 	next := f.replace()
 	for key, p := range parties {

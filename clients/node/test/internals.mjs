@@ -16,3 +16,4 @@ export const { RedisStore } = load("./redis/store.js");
 export const { ServerState } = load("./redis/server-state.js");
 export const { storeName } = load("./transport/private.js");
 export const { ioredisSentinel } = load("./redis/ioredis.js");
+export const { outvotedLast } = load("./redis/sentinel-votes.js");

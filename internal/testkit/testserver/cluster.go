@@ -7,6 +7,7 @@ import (
 	"net"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/pawlock/pawl/internal/testkit/polltest"
@@ -16,7 +17,8 @@ import (
 type Cluster struct {
 	Nodes []*Redis // the masters, then the replicas of each
 
-	t testing.TB
+	t   testing.TB
+	cut atomic.Pointer[cutNode]
 }
 
 // ClusterOptions say how a cluster is started.
@@ -25,6 +27,7 @@ type ClusterOptions struct {
 	Replicas int // of each master
 	Node     RedisOptions
 	Steady   bool // a node counts as dead after a minute, not a second: for tests without a failover
+	Cuttable bool // the bus goes through proxies, for CutOff
 }
 
 // slots is how many a cluster has.
@@ -52,12 +55,17 @@ func StartCluster(t testing.TB, o ClusterOptions) *Cluster {
 		}
 	}
 	bus := func(i int) string { _, port, _ := net.SplitHostPort(addrs[n+i]); return port }
+	announced := make([]string, n) // the bus ports that peers use
 	for i := range c.Nodes {
 		node := o.Node
 		node.Args = append([]string{"--cluster-enabled", "yes", "--cluster-node-timeout", timeout,
 			"--cluster-config-file", "nodes.conf", "--repl-diskless-sync-delay", "0"}, node.Args...)
 		if node.Version != "6.2" {
 			node.Args = append(node.Args, "--cluster-port", bus(i))
+		}
+		if announced[i] = bus(i); o.Cuttable {
+			announced[i] = c.proxyBus(addrs[i], addrs[n+i])
+			node.Args = append(node.Args, "--cluster-announce-bus-port", announced[i])
 		}
 		c.Nodes[i] = newRedis(t, addrs[i], node)
 		c.Nodes[i].launch()
@@ -76,7 +84,7 @@ func StartCluster(t testing.TB, o ClusterOptions) *Cluster {
 		}
 		host, port, _ := net.SplitHostPort(r.Addr)
 		for _, other := range c.Nodes[:i] { // gossip is slow in a steady cluster
-			other.Do("CLUSTER", "MEET", host, port, bus(i))
+			other.Do("CLUSTER", "MEET", host, port, announced[i])
 		}
 	}
 	for _, r := range c.Nodes {

@@ -165,9 +165,14 @@ func (s *Sentinel) Addrs() []string {
 // nil, and it knows that it is one.
 func (s *Sentinel) Master(old *Redis) *Redis {
 	s.t.Helper()
+	return s.masterOf(s.Sentinels[0], old)
+}
+
+func (s *Sentinel) masterOf(sentinel, old *Redis) *Redis {
+	s.t.Helper()
 	var master *Redis
 	polltest.UntilNil(s.t, "another master", func() error {
-		v, err := s.Sentinels[0].Try("SENTINEL", "GET-MASTER-ADDR-BY-NAME", masterName)
+		v, err := sentinel.Try("SENTINEL", "GET-MASTER-ADDR-BY-NAME", masterName)
 		if err != nil {
 			return err
 		}

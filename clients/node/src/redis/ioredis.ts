@@ -4,6 +4,7 @@ import type { Socket } from "node:net";
 
 import { PawlError } from "../errors.js";
 import { type Address, CONNECT_TURNS, type Connection, extended, formatAddress, ignore, type Library, type OnEnd, type Subscriber, USE_A_URL } from "./library.js";
+import { outvotedLast, successor, type Vote } from "./sentinel-votes.js";
 
 export interface Commands extends EventEmitter, Record<"eval" | "evalsha", (args: string[]) => Promise<unknown>> {
   connect(): Promise<unknown>;
@@ -74,29 +75,37 @@ export function ioredis(client: IORedis): Library {
 export function ioredisSentinel(client: IORedis): Library {
   const configured = client.options.sentinels ?? [];
   let discovered: Address[] = [];
+  const votes = new Map<string, Vote>();
+  let lastMaster: string | undefined;
+  let endSubscriber: OnEnd | undefined;
   const duplicate = (failoverDetector: boolean, graceMs = 0): IORedis => {
     const known = [...configured, ...discovered, ...(client.connector.sentinelIterator?.sentinels ?? [])];
-    const sentinels = [...new Map(known.map((sentinel) => [sentinelAddress(sentinel), sentinel])).values()];
+    const distinct = new Map(known.map((sentinel) => [sentinelAddress(sentinel), sentinel]));
+    for (const address of votes.keys()) if (!distinct.has(address)) votes.delete(address);
+    const sentinels = outvotedLast([...distinct.values()], (sentinel) => votes.get(sentinelAddress(sentinel)));
     const sentinelCommandTimeout = SENTINEL_TIMEOUT + graceMs;
     return client.duplicate({ ...serverSettings(client.options, graceMs), ...SENTINEL, sentinelCommandTimeout, sentinels, failoverDetector });
   };
   // Without the detector, we would keep locking on the old master after a planned failover, and Go on the new one.
   // It ignores a refused subscription, and does not reconnect to a sentinel.
-  const watch = async (own: IORedis, onUnwatched: () => void, confirmMaster: (sentinel: IORedis) => Promise<void>): Promise<void> => {
+  const watch = async (own: IORedis, onUnwatched: () => void, confirmMaster: (sentinel: IORedis) => Promise<string>): Promise<string> => {
     const watched = own.connector.failoverDetector?.sentinels;
     if (!watched?.length) throw new PawlError(unreadable("its failover detector"));
     const responsive: Address[] = [];
-    await Promise.any(watched.map(async ({ address, client: sentinel }) => {
+    const master = await Promise.any(watched.map(async ({ address, client: sentinel }) => {
       await unref(sentinel).on("error", ignore).subscribe("+switch-master");
       sentinel.stream?.setKeepAlive(true, WATCH_KEEPALIVE);
       sentinel.once("end", onUnwatched);
       responsive.push(address);
-      await confirmMaster(sentinel);
+      return confirmMaster(sentinel);
     })).catch(({ errors: [first] }: { errors: [Error] }) => {
       if (!first.message.startsWith("NOPERM")) throw first;
       throw new PawlError("the sentinels' user may not subscribe to +switch-master, so a failover would go unnoticed: grant it allchannels +subscribe");
     });
     discovered = responsive;
+    if (master !== lastMaster) endSubscriber?.(); // A replaced master may keep the subscription open, but wakes nobody.
+    lastMaster = master;
+    return master;
   };
   return {
     ...ioredis(client),
@@ -104,35 +113,61 @@ export function ioredisSentinel(client: IORedis): Library {
     dialTurns: 4 * CONNECT_TURNS, // It asks one or more sentinels, connects to the master, and subscribes.
     dial(onEnd, onUnwatched, graceMs) {
       const own = duplicate(true, graceMs);
-      const confirmMaster = masterCheck(own);
-      const watching = new Promise((resolve) => own.once("connect", () => resolve(watch(own, onUnwatched, confirmMaster))));
-      return { opened: Promise.all([open(own, onEnd), watching]), send: batchedSend(own), close: () => own.disconnect() };
+      const confirmMaster = masterCheck(own, votes);
+      const watching = new Promise<string>((resolve) => own.once("connect", () => resolve(watch(own, onUnwatched, confirmMaster))));
+      const send = batchedSend(own);
+      // Once the connection has ended, the request is repeated on a new one.
+      const endIfReplaced = async (error: Error): Promise<never> => {
+        if (error.message.startsWith("NOREPLICAS ") && successor(await watching, [...votes.values()])) onEnd(error);
+        throw error;
+      };
+      return {
+        opened: Promise.all([open(own, onEnd), watching]),
+        send: (command, args) => send(command, args).catch(endIfReplaced),
+        close: () => own.disconnect(),
+      };
     },
-    dialSubscriber: (onEnd) => subscriberOf(duplicate(false), onEnd),
+    dialSubscriber(onEnd) {
+      endSubscriber = onEnd;
+      return subscriberOf(duplicate(false), onEnd);
+    },
   };
 }
 
 /**
  * ioredis asks for the master first and subscribes later, so it misses a failover in between. In a busy process that
  * gap lasts seconds. Each connection to a sentinel therefore begins by asking for the master, which adds no round trip.
- * The returned function rejects unless a watched sentinel still named the dialled master when it was subscribed to.
+ * The returned function resolves to the dialled master if a watched sentinel still named it when it was subscribed to,
+ * and otherwise rejects. Each sentinel's response also goes into votes.
  */
-function masterCheck({ connector, options: { name } }: IORedis): (sentinel: IORedis) => Promise<void> {
+function masterCheck({ connector, options: { name } }: IORedis, votes: Map<string, Vote>): (sentinel: IORedis) => Promise<string> {
   const connect = connector.connectToSentinel?.bind(connector);
   if (!connect) throw new PawlError(unreadable("its failover detector"));
   const named = new Map<IORedis, Promise<unknown>>();
-  let dialled: Promise<unknown>;
+  let dialled: Promise<string>;
   connector.connectToSentinel = (address, options) => {
     const sentinel = connect(address, options);
+    const state = sentinel.sentinel("master", name); // It comes first, so that an old master never gets a new epoch.
     const master = sentinel.sentinel("get-master-addr-by-name", name).then(String);
-    master.catch(ignore);
+    const key = sentinelAddress(address);
+    readVote(sentinel, state, master).then((vote) => votes.set(key, vote), () => votes.delete(key));
     if (options) named.set(sentinel, master);
     else dialled = master;
     return sentinel;
   };
   return async (sentinel) => {
     if (await named.get(sentinel) !== await dialled) throw new Error("the master has changed");
+    return dialled;
   };
+}
+
+/** state is the reply to SENTINEL MASTER. Its address is outdated during a failover, so only its epoch is used. */
+async function readVote(sentinel: IORedis, state: Promise<unknown>, named: Promise<string>): Promise<Vote> {
+  const [fields, master] = await Promise.all([state, named]);
+  const epoch = /"config-epoch"[,:]"(\d+)"/.exec(JSON.stringify(fields))?.[1]; // RESP2 has a list, and RESP3 a map.
+  const { remoteAddress: host, remotePort: port } = sentinel.stream ?? {};
+  if (!epoch || !host) throw new Error("the sentinel gave no config-epoch");
+  return { voter: `${host}:${port}`, master, epoch: Number(epoch) };
 }
 
 export function serverSettings({ connectTimeout = DEFAULT_CONNECT_TIMEOUT }: { connectTimeout?: number }, graceMs: number): object {

@@ -1,0 +1,36 @@
+// A sentinel that is cut off together with its master keeps naming it. See redis/internal/redisurl/votes.go.
+
+/** What a sentinel said when it was last dialled. */
+export interface Vote {
+  /** The sentinel's IP address and port. One sentinel can be known both by name and by address, and counts once. */
+  voter: string;
+  master: string;
+  epoch: number;
+}
+
+/**
+ * Returns the master that has replaced the given one. It needs both a higher config-epoch and more sentinels: a sentinel
+ * that is set up again restarts at epoch 0, and most sentinels still name the old master just after a failover.
+ */
+export function successor(master: string | undefined, votes: Vote[]): string | undefined {
+  const own = support(master, votes);
+  if (own.sentinels === 0) return undefined;
+  return votes.find((vote) => vote.epoch > own.epoch && support(vote.master, votes).sentinels > own.sentinels)?.master;
+}
+
+/** Moves the outvoted sentinels to the end, and otherwise keeps the order. ioredis uses the first that responds. */
+export function outvotedLast<T>(sentinels: T[], voteOf: (sentinel: T) => Vote | undefined): T[] {
+  const votes = sentinels.flatMap((sentinel) => voteOf(sentinel) ?? []);
+  const next = successor(votes[0]?.master, votes);
+  const outvoted = (sentinel: T): boolean => {
+    const master = voteOf(sentinel)?.master;
+    // If the first sentinel gives way, one that names a third master must not take its place.
+    return next === undefined ? successor(master, votes) !== undefined : master !== next;
+  };
+  return [...sentinels.filter((sentinel) => !outvoted(sentinel)), ...sentinels.filter(outvoted)];
+}
+
+function support(master: string | undefined, votes: Vote[]): { sentinels: number; epoch: number } {
+  const own = votes.filter((vote) => vote.master === master);
+  return { sentinels: new Set(own.map(({ voter }) => voter)).size, epoch: Math.max(...own.map(({ epoch }) => epoch)) };
+}

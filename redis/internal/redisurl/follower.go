@@ -1,0 +1,153 @@
+package redisurl
+
+import (
+	"context"
+	"io"
+	"net"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/pawlock/pawl/redis"
+	"github.com/pawlock/pawl/redis/internal/failure"
+	"github.com/pawlock/pawl/redis/internal/inflight"
+	"github.com/pawlock/pawl/storeurl"
+)
+
+// A Follower moves a Sentinel client to the new master if the client's sentinel has missed a
+// failover.
+//
+// A client library listens to one sentinel. If that one is cut off together with the master, it
+// keeps naming the master, which answers NOREPLICAS. After that error the Follower asks all listed
+// sentinels. If they name a successor, it closes the connections to the old master, and sends the
+// library's next dials to the successor.
+type Follower struct {
+	url      *storeurl.URL
+	listed   *Listed
+	conns    sync.Map // the open *masterConn values, as keys
+	replaced sync.Map // the addresses of masters that had a successor at the last vote, as keys
+}
+
+// NewFollower returns a Follower for listed, the sentinels of u. Give the client library
+// [Follower.Dial], and pass the result to [Follower.Wrap].
+func NewFollower(u *storeurl.URL, listed *Listed) *Follower {
+	return &Follower{url: u, listed: listed}
+}
+
+// Dial is like [Listed.Dial], but connects to the successor of a master that has been replaced.
+func (f *Follower) Dial(ctx context.Context, network, address string) (net.Conn, error) {
+	epoch := unknownEpoch
+	if _, replaced := f.replaced.Load(address); replaced {
+		v := f.askVotes(ctx) // an earlier vote won't do, because the server may be the master again
+		if next, found := v.successor(address, unknownEpoch); found {
+			address, epoch = next, v[next].epoch
+		} else if ctx.Err() == nil {
+			f.replaced.Delete(address)
+		}
+	}
+	c, err := f.listed.Dial(ctx, network, address)
+	if err != nil || slices.Contains(f.listed.addrs, address) {
+		return c, err
+	}
+	m := &masterConn{Conn: c, follower: f, address: address, epoch: epoch}
+	f.conns.Store(m, nil)
+	if socket, ok := c.(syscall.Conn); ok { // go-redis uses it to check an idle connection
+		return struct {
+			*masterConn
+			syscall.Conn
+		}{m, socket}, nil
+	}
+	return m, nil
+}
+
+// leaveReplaced closes the connections to masters that have a successor, and reports whether there
+// were any. Calls must not overlap.
+func (f *Follower) leaveReplaced(ctx context.Context) (left bool) {
+	v := f.askVotes(ctx)
+	for key := range f.conns.Range {
+		c := key.(*masterConn)
+		if s, named := v[c.address]; named {
+			c.epoch = s.epoch
+		}
+		if _, found := v.successor(c.address, c.epoch); found {
+			f.replaced.Store(c.address, nil)
+			c.left.Store(true)
+			c.Close()
+			left = true
+		}
+	}
+	return left
+}
+
+// Wrap returns a client that looks for a new master after NOREPLICAS. It returns c itself if f is
+// nil, or if there is no second sentinel to ask.
+func (f *Follower) Wrap(c Client) Client {
+	if f == nil || len(f.listed.addrs) < 2 {
+		return c
+	}
+	n := &followingNode{Node: c.Node, client: c.Closer, follower: f}
+	n.closed, n.close = context.WithCancel(context.Background())
+	return Client{Node: n, Info: c.Info, Closer: n}
+}
+
+type followingNode struct {
+	redis.Node
+	client   io.Closer
+	follower *Follower
+	voting   inflight.Call // a vote, and the pause after it
+	closed   context.Context
+	close    context.CancelFunc
+}
+
+const votePause = time.Second
+
+// EvalSHA implements redis.Node.
+func (n *followingNode) EvalSHA(ctx context.Context, sha string, keys []string, args ...any) (any, error) {
+	v, err := n.Node.EvalSHA(ctx, sha, keys, args...)
+	if n.movedAfter(ctx, err) {
+		return n.Node.EvalSHA(ctx, sha, keys, args...)
+	}
+	return v, err
+}
+
+// Eval implements redis.Node.
+func (n *followingNode) Eval(ctx context.Context, script string, keys []string, args ...any) (any, error) {
+	v, err := n.Node.Eval(ctx, script, keys, args...)
+	if n.movedAfter(ctx, err) {
+		return n.Node.Eval(ctx, script, keys, args...)
+	}
+	return v, err
+}
+
+// movedAfter starts a vote if err is NOREPLICAS, which proves that nothing was written. It reports
+// whether the client has left its master. It waits briefly for the vote, so that a process with
+// only one attempt succeeds too, but leaves a renewal most of its time.
+func (n *followingNode) movedAfter(ctx context.Context, err error) bool {
+	if failure.Code(err) != "NOREPLICAS" || !n.voting.Begin() {
+		return false
+	}
+	left := make(chan bool, 1)
+	go func() {
+		defer n.voting.End()
+		left <- n.follower.leaveReplaced(n.closed)
+		sleep(n.closed, votePause)
+	}()
+	wait := headStart
+	if end, ok := ctx.Deadline(); ok {
+		wait = min(wait, time.Until(end)/8)
+	}
+	select {
+	case moved := <-left:
+		return moved
+	case <-time.After(wait):
+	case <-ctx.Done():
+	}
+	return false
+}
+
+// Close implements io.Closer.
+func (n *followingNode) Close() error {
+	n.close()
+	return n.client.Close()
+}

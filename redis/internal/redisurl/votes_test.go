@@ -1,0 +1,28 @@
+package redisurl
+
+import "testing"
+
+func TestASuccessorNeedsAHigherEpochAndMoreSentinels(t *testing.T) {
+	for _, c := range []struct {
+		name  string
+		votes votes
+		epoch int // in which the client last saw its master, a
+		want  string
+	}{
+		{"all agree", votes{"a": {3, 1}}, 1, ""},
+		{"cut off", votes{"a": {1, 0}, "b": {2, 1}}, unknownEpoch, "b"},
+		{"cut off, and two of five are down", votes{"a": {1, 0}, "b": {2, 1}, silent: {2, 0}}, unknownEpoch, "b"},
+		{"cut off, beside a leftover", votes{"a": {1, 0}, "b": {2, 1}, "c": {1, 9}}, 0, "b"},
+		{"a leftover", votes{"a": {2, 0}, "b": {1, 1}}, 0, ""},
+		{"a tie", votes{"a": {1, 0}, "b": {1, 1}, silent: {1, 0}}, 0, ""},
+		{"just promoted", votes{"a": {1, 2}, "b": {2, 1}}, 0, ""},
+		{"the same epoch", votes{"a": {1, 1}, "b": {2, 1}}, 1, ""},
+		{"its sentinel has died", votes{"b": {2, 1}, silent: {1, 0}}, 0, "b"},
+		{"its epoch is unknown", votes{"b": {2, 1}, silent: {1, 0}}, unknownEpoch, ""},
+		{"only a leftover responds", votes{"b": {1, 1}, silent: {2, 0}}, 0, ""},
+	} {
+		if got, found := c.votes.successor("a", c.epoch); got != c.want || found != (c.want != "") {
+			t.Errorf("%s: got %q, %v, want %q", c.name, got, found, c.want)
+		}
+	}
+}

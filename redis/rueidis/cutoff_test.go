@@ -1,0 +1,18 @@
+package rueidis_test
+
+import (
+	"testing"
+
+	"github.com/pawlock/pawl/redis/internal/redistest"
+	adapter "github.com/pawlock/pawl/redis/rueidis"
+)
+
+func TestAClientLeavesASentinelMasterThatIsCutOffFromItsPeers(t *testing.T) {
+	t.Parallel()
+	redistest.CutOffSentinel(t, adapter.Opener())
+}
+
+func TestAClientStaysOnASoundSentinelMaster(t *testing.T) {
+	t.Parallel()
+	redistest.SoundMaster(t, adapter.Opener())
+}
