@@ -40,8 +40,8 @@ type Quarantine struct {
 	MaxTTL time.Duration
 
 	// Slack is added to MaxTTL. For a failover, it must cover the time for which a partitioned
-	// master keeps accepting writes. With min-replicas-to-write set, that is
-	// min-replicas-max-lag plus one second. Default 1s.
+	// master keeps accepting writes. If each server's min-replicas-to-write is at least half of
+	// the replicas, that is min-replicas-max-lag plus one second. Default 1s.
 	Slack time.Duration
 
 	// Reseeded extends the quarantine beyond MaxTTL and Slack, until a client has copied the other

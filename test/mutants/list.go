@@ -68,6 +68,7 @@ func mutants() []mutant {
 		outageMutants(),
 		randomMutants(),
 		nodeRedisMutants(),
+		sentinelMutants(),
 		nodeMemoryMutants(),
 		pythonMutants(),
 	)

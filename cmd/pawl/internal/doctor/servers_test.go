@@ -21,14 +21,17 @@ import (
 // master, and the sentinels, who decide on that.
 func TestSentinel(t *testing.T) {
 	t.Parallel()
-	s := testserver.StartSentinel(t, testserver.SentinelOptions{Replicas: 1, Steady: true})
+	s := testserver.StartSentinel(t, testserver.SentinelOptions{Steady: true})
 	url := "redis+sentinel://" + strings.Join(s.Addrs(), ",") + "/" + s.Name
 	r := examine(t, url)
 	expect(t, r, "REDIS-FAILOVER", doctor.Pass)
 	if got := exclusion(r, doctor.Failover); got != doctor.No {
 		t.Errorf("exclusion after a failover: got %s, want no", got)
 	}
-	run(t, s.Servers[0], expect(t, r, "REDIS-REPLICAS", doctor.Warn))
+	_, do, _ := strings.Cut(expect(t, r, "REDIS-REPLICAS", doctor.Warn), "each replica: ")
+	for _, server := range s.Servers {
+		run(t, server, do)
+	}
 	r = examine(t, url+"?quarantine=60s")
 	expect(t, r, "REDIS-REPLICAS", doctor.Pass)
 	if failover, partition := exclusion(r, doctor.Failover), exclusion(r, doctor.Partition); failover != doctor.Yes || partition != doctor.Yes {
@@ -81,7 +84,7 @@ func TestCluster(t *testing.T) {
 	url := "redis+cluster://" + c.Nodes[0].Addr
 	r := soon(t, url, "PROBE", doctor.Pass, probing)
 	for _, f := range r.Findings {
-		if f.Status != doctor.Pass && f.ID != "REDIS-AOF" && f.ID != "REDIS-REPLICAS" && f.ID != "LATENCY" {
+		if f.Status != doctor.Pass && f.ID != "REDIS-AOF" && f.ID != "LATENCY" {
 			t.Errorf("a cluster in order: got %+v, want it to pass", f)
 		}
 	}

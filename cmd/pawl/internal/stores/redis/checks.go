@@ -182,11 +182,19 @@ A quarantine needs permission to run INFO, and is not available on a cluster.`},
 
 		{ID: redisReplicas, What: "a master that was cut off from its replicas stops granting", Text: `
 Replication is asynchronous. A master that is cut off from its replicas keeps granting the same locks as its successor (split brain), until it
-learns that it has been replaced. These settings make it stop:
+learns that it has been replaced. With two replicas, these settings make it stop. Run them on the master and on each replica:
 
     CONFIG SET min-replicas-to-write 1
     CONFIG SET min-replicas-max-lag 10
     CONFIG REWRITE
+
+With more replicas, require half of them, rounded up. Include those with replica-priority 0, and attach all directly to the master. The doctor
+can't count replicas that are down, so run it while all are up.
+
+With one replica you must choose. Without the setting, a partition can give a lock two holders, even with a quarantine, so protect the resource
+with a guard (docs/guides/fencing.md). With it, the loss of either server can stop all writes.
+
+A cluster does not need the setting: a master that is cut off from most masters stops after cluster-node-timeout.
 
 A promoted replica may still lack the latest locks. To protect against that, use a quarantine that covers the longest TTL plus that lag.`},
 

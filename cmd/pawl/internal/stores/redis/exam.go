@@ -55,6 +55,7 @@ func (e *exam) redis(ctx context.Context) error {
 	if len(masters) > 0 {
 		e.wakeups(ctx, client, masters[0])
 	}
+	e.promotions(servers)
 	e.failover(ctx, masters)
 	e.answers(ctx, servers)
 	e.redisGuarantees(servers)

@@ -2,6 +2,7 @@ package redis
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
@@ -95,9 +96,15 @@ func (e *exam) afterFailover(servers []*server) (lost, cut doctor.Guarantee) {
 		lost.Liveness = doctor.Cell{Answer: doctor.Unsure, Why: "the doctor can't tell whether anything promotes a replica (REDIS-FAILOVER)"}
 	}
 	cut.Liveness = doctor.Holds("for clients that reach the new master")
+	if automatic && slices.ContainsFunc(e.possiblePromotions(servers), promotion.rejectsLocks) {
+		lost.Liveness = doctor.Breaks("a promoted replica has fewer replicas than its min-replicas-to-write, and rejects all locks (REDIS-REPLICAS)")
+		cut.Liveness = lost.Liveness
+	}
 	lost.Exclusion = doctor.Breaks("a promoted replica may lack the latest locks (REDIS-QUARANTINE)")
 	cut.Exclusion = doctor.Breaks("a partitioned master continues to grant locks (REDIS-REPLICAS)")
-	if e.quarantined() > 0 && !e.sharded() {
+	if e.sharded() {
+		cut.Exclusion = doctor.Breaks("a partitioned master grants locks until cluster-node-timeout, and its successor lacks them")
+	} else if e.quarantined() > 0 {
 		lost.Exclusion = doctor.Holds("the new master grants no locks until all earlier leases have expired")
 		cut.Exclusion = e.whenCut(servers)
 	}
@@ -111,7 +118,7 @@ func (e *exam) whenCut(servers []*server) doctor.Cell {
 		if s.replica {
 			continue
 		}
-		if _, guarded := s.info["min_slaves_good_slaves"]; !guarded {
+		if s.enforced() == 0 {
 			return doctor.Breaks("a partitioned master continues to grant locks (REDIS-REPLICAS)")
 		}
 		if s.config == nil {
@@ -122,5 +129,21 @@ func (e *exam) whenCut(servers []*server) doctor.Cell {
 			return doctor.Breaks(fmt.Sprintf("the old master continues to grant locks for %v, so you need quarantine=%v (REDIS-QUARANTINE)", lag, need))
 		}
 	}
-	return doctor.Holds("the old master stops granting, and the new one waits for that")
+	return oneMasterGrants(e.possiblePromotions(servers))
+}
+
+// oneMasterGrants judges whether a partition always leaves the old or the new master with too few replicas.
+func oneMasterGrants(promotions []promotion) doctor.Cell {
+	cell := doctor.Holds("the old master stops granting, and the new one waits for that")
+	for _, p := range promotions {
+		switch {
+		case p.splits() && p.lowerBound:
+			cell = doctor.Cell{Answer: doctor.Unsure, Why: "a replica does not report min-replicas-to-write (REDIS-REPLICAS)"}
+		case p.splits():
+			return doctor.Breaks("the old and the new master can each keep enough replicas to grant locks (REDIS-REPLICAS)")
+		case p.replica == nil && cell.Answer == doctor.Yes:
+			cell.Why = "if each replica has the master's min-replicas-to-write, which the doctor can't check from here"
+		}
+	}
+	return cell
 }

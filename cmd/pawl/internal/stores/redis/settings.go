@@ -196,28 +196,3 @@ func (e *exam) scripts(s *server) {
 		e.Found(redisScriptCache, doctor.Pass, s.name, "", "%s", plain.Count(int(kept), "script", "scripts"))
 	}
 }
-
-// replicas judges what a master does that has lost its replicas.
-func (e *exam) replicas(s *server) {
-	n := s.info.Number("connected_slaves")
-	least, lag := s.config.Number("min-replicas-to-write"), s.config.Number("min-replicas-max-lag")
-	_, guarded := s.info["min_slaves_good_slaves"] // is there if both are set
-	switch {
-	case s.info == nil:
-		e.hidden(redisReplicas, s, "the number of replicas", "+info")
-	case s.info["role"] == "slave":
-	case s.six() && (guarded || n > 0):
-		e.Found(redisReplicas, doctor.Warn, s.name, "upgrade to Redis 7.0 or Valkey 7.2, or later", "a Redis 6 master that has lost its replicas continues to grant locks, regardless of min-replicas-to-write")
-	case guarded && s.info.Number("min_slaves_good_slaves") < max(least, 1):
-		e.Found(redisReplicas, doctor.Fail, s.name, "start the replicas, or CONFIG SET min-replicas-to-write 0", "min-replicas-to-write requires more replicas than are available: the server rejects all locks")
-	case n == 0:
-		e.Found(redisReplicas, doctor.Pass, s.name, "", "no replicas, so no failover can lose locks")
-	case guarded && s.config != nil:
-		e.Found(redisReplicas, doctor.Pass, s.name, "", "%s; the master stops granting locks %ds after it loses its replicas", plain.Count(int(n), "replica", "replicas"), lag)
-	case guarded:
-		e.Found(redisReplicas, doctor.Pass, s.name, "", "%s; the master stops granting locks when it loses its replicas", plain.Count(int(n), "replica", "replicas"))
-	default:
-		e.Found(redisReplicas, doctor.Warn, s.name, "CONFIG SET min-replicas-to-write 1", "%s; a master that loses its replicas continues to grant the same locks as its successor",
-			plain.Count(int(n), "replica", "replicas"))
-	}
-}

@@ -1,0 +1,32 @@
+package main
+
+// sentinelMutants break the rules for a Redis master that is cut off from its peers.
+func sentinelMutants() []mutant {
+	in := func(name, file, old, new string, s suite) mutant {
+		return mutant{"sentinel: " + name, file, []change{{old, new}}, s}
+	}
+	const (
+		votes, follower    = "redis/internal/redisurl/votes.go", "redis/internal/redisurl/follower.go"
+		nodeVotes, ioredis = "clients/node/src/redis/sentinel-votes.ts", "clients/node/src/redis/ioredis.ts"
+		replicas           = "cmd/pawl/internal/stores/redis/replicas.go"
+	)
+	rule := suite{"redis/internal/redisurl", "TestASuccessorNeedsAHigherEpochAndMoreSentinels"}
+	leaves := suite{"redis/goredis", "TestAClientLeavesASentinelMasterThatIsCutOffFromItsPeers"}
+	stays := suite{"redis/goredis", "TestAClientStaysOnASoundSentinelMaster"}
+	nodeRule := suite{"test/clients", "TestTheNodePackage/sentinel-votes.test.mjs"}
+	doctor := suite{"cmd/pawl/internal/doctor", "TestMinReplicasToWrite"}
+	return []mutant{
+		in("the epoch alone decides", votes, " && s.sentinels > own.sentinels", "", stays),
+		in("the count alone decides", votes, " && s.epoch > own.epoch", "", rule),
+		in("silent sentinels count for nothing", votes, "v[silent].sentinels, epoch}", "0, epoch}", rule),
+		in("an unknown epoch is the lowest", votes, "own.epoch == unknownEpoch", "false", rule),
+		in("the old master is dialled again", follower, "f.replaced.Store(c.address, nil)", "", leaves),
+		in("votes have no pause", follower, "sleep(n.closed, votePause)", "", stays),
+		in("Node goes by the epoch alone", nodeVotes, " && support(vote.master, votes).sentinels > own.sentinels", "", suite{"test/clients", "TestIORedisStaysOnASoundSentinelMaster"}),
+		in("Node goes by the count alone", nodeVotes, "vote.epoch > own.epoch && ", "", nodeRule),
+		in("Node keeps a silent sentinel's vote", ioredis, "() => votes.delete(key)", "ignore", nodeRule),
+		in("Node's waiters listen to the old master", ioredis, "master !== lastMaster", `lastMaster === ""`, suite{"test/clients", "TestIORedisLeavesASentinelMasterThatIsCutOffFromItsPeers"}),
+		in("the doctor misses an exact split", replicas, "p.required <= p.available()", "p.required < p.available()", doctor),
+		in("the doctor ignores chained replicas", replicas, " - 1 + p.chained", " - 1", doctor),
+	}
+}
