@@ -93,6 +93,9 @@ func TestTheCrontabOfTheDocumentsIsValid(t *testing.T) {
 				t.Fatalf("got %q, want five times and a command", line)
 			}
 			dryRun(t, fields[5:])
+			if !slices.Contains(fields, "--max-runtime") {
+				t.Errorf("got %q, want --max-runtime: a hung job would block all later runs", line)
+			}
 		}
 	}
 }
