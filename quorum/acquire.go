@@ -96,7 +96,7 @@ func (b *Backend) try(ctx context.Context, e *entry, c driver.Claim) (g driver.G
 	b.learn(h)
 	switch outcome {
 	case ballot.Won:
-		b.book.win(c.ID, e, h, b.now()+c.TTL+b.traits.MaxTTL)
+		b.book.win(c.ID, e, h, b.now(), c.TTL+b.traits.MaxTTL)
 		return h.grant(c), false, nil
 	case ballot.Contended:
 		// The nodes that did grant the claim are being released. Wait briefly for that, before the

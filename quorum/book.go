@@ -105,8 +105,8 @@ func (k *book) findGrant(c driver.Claim) (*entry, ending, bool) {
 	return e, end, ended && end.number == number
 }
 
-// win records h as the claim's successful attempt.
-func (k *book) win(id string, e *entry, h *attempt, until time.Duration) {
+// win records h as the claim's successful attempt. The entry becomes stale after keepFor.
+func (k *book) win(id string, e *entry, h *attempt, now, keepFor time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if end, ended := k.ended.Get(id); ended && end.number == h.number {
@@ -118,9 +118,9 @@ func (k *book) win(id string, e *entry, h *attempt, until time.Duration) {
 	case e != nil:
 		k.claims[id] = e
 	default:
-		e = k.add(id, until)
+		e = k.add(id, now)
 	}
-	e.hold, e.refuse, e.losses, e.until = h, nil, 0, until
+	e.hold, e.refuse, e.losses, e.until = h, nil, 0, now+keepFor
 }
 
 // lose records that the attempt h failed. The argument refuse has the HeldError of each node on

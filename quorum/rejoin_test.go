@@ -3,6 +3,7 @@ package quorum_test
 import (
 	"context"
 	"errors"
+	"strconv"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -187,5 +188,38 @@ func TestInspectCountsTheServersThatNeedNoRejoin(t *testing.T) {
 		claim.Floor = uint64(time.Now().UnixMicro())
 		p.renew(claim)
 		counts("after a majority has reached that value", 3)
+	})
+}
+
+// Only the backend's own entry for a lock can rejoin. A resume adds an entry, which may remove the
+// stale ones, and the resumes here are enough to cause that.
+func TestALockStillRejoinsAfterManyResumes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		connect := func(name string) *process {
+			n, _ := nodes(3)
+			for i, s := range c.servers {
+				n[i].Backend = repeatsRejoins{&line{Backend: memory.New(s.store), server: s}}
+			}
+			b, err := quorum.New(n, nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { b.Close() })
+			return &process{b, t, driver.NewIdentity(name), nil}
+		}
+		p, other := connect("p"), connect("other")
+		c.servers[0].set(away)
+		claim := p.take(p.mutex("k"))
+		time.Sleep(ttl / 3)
+		c.servers[0].set(alive)
+		for i := range 1100 {
+			p.renew(other.take(other.mutex(strconv.Itoa(i))))
+		}
+		c.holds(t, "k", 1, 2)
+
+		p.renew(claim)
+		time.Sleep(ttl / 3)
+		c.holds(t, "k", 0, 1, 2)
 	})
 }

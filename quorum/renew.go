@@ -90,7 +90,7 @@ func (b *Backend) renew(ctx context.Context, op string, h *attempt, c driver.Cla
 	h.tell(op, resultWords(result), votes, 1, b.now()-began)
 	switch result {
 	case ballot.Carried:
-		b.book.win(c.ID, nil, h, b.now()+c.TTL+b.traits.MaxTTL)
+		b.book.win(c.ID, nil, h, b.now(), c.TTL+b.traits.MaxTTL)
 		b.learn(h)
 		return h.grant(c), nil
 	case ballot.Denied:
