@@ -89,9 +89,9 @@ const lookEvery = time.Second
 // that is shorter, so it can miss a short-lived leader.
 //
 // Tokens increase monotonically unless the store loses data, as can happen when a Redis
-// replica is promoted. Observe yields an error for each failed poll. Continue the loop to
-// see the next leader once the store recovers. The iteration stops without an error when
-// ctx is done or the client is closed.
+// replica is promoted. Observe yields an error for each failed poll. If you continue the
+// loop, it yields the current leader once the store recovers, even if that has not changed.
+// The iteration stops without an error when ctx is done or the client is closed.
 func (e *Election) Observe(ctx context.Context) iter.Seq2[Holder, error] {
 	return func(yield func(Holder, error) bool) {
 		c := e.lock.client
@@ -108,9 +108,7 @@ func (e *Election) Observe(ctx context.Context) iter.Seq2[Holder, error] {
 					return
 				}
 			}
-			if err == nil {
-				known, last = true, now
-			}
+			known, last = err == nil, now
 			_ = sleep(ctx, min(lookEvery, c.opts.TTL/3))
 		}
 	}

@@ -299,6 +299,27 @@ func TestObserveSeesEachLeader(t *testing.T) {
 }
 
 // Observe ends with its context, with its client, or when the caller stops.
+func TestObserveRepeatsTheLeaderAfterAnError(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := &backendtest.Faulty{Backend: memory.New(nil)}
+		c := newClient(t, b, &pawl.Options{Label: "a"})
+		defer c.Close()
+		campaign(t, c.Election("k"))
+		time.AfterFunc(1500*time.Millisecond, func() { b.Fail(errDown, backendtest.Inspect) })
+		time.AfterFunc(3500*time.Millisecond, b.Heal)
+		got := ""
+		for leader, err := range c.Election("k").Observe(after(t, time.Minute)) {
+			if err != nil {
+				got += "error"
+			}
+			got += leader.Label + ";"
+		}
+		if want := "a;error;error;a;"; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	})
+}
+
 func TestObserveEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newClient(t, memory.New(nil), nil)
