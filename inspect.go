@@ -158,7 +158,7 @@ func (c *Client) List(ctx context.Context, prefix string) iter.Seq2[Holder, erro
 			case <-ctx.Done():
 			}
 		}
-		yield(Holder{}, c.fail("list", prefix, fmt.Errorf("%w: %w", workers.Why(ctx), workers.ErrNoAnswer)))
+		yield(Holder{}, c.fail("list", prefix, workers.Unanswered(workers.Why(ctx))))
 	}
 }
 

@@ -259,8 +259,10 @@ func (w *waiter) withWaitReason(err error) error {
 		return fmt.Errorf("%w while waiting: %w", err, held)
 	case w.answer.trouble != nil && !errors.Is(w.answer.trouble, workers.ErrNoAnswer):
 		return fmt.Errorf("%w while the store was failing: %w", err, w.answer.trouble)
-	case w.attempts > 0:
+	case w.attempts > 0 && w.answer.trouble != nil: // an earlier attempt has timed out
 		return fmt.Errorf("%w: %w", err, workers.ErrNoAnswer)
+	case w.attempts > 0:
+		return workers.Unanswered(err)
 	}
 	return err
 }

@@ -16,6 +16,24 @@ import (
 // ErrNoAnswer means that the outcome of a request is unknown.
 var ErrNoAnswer = errors.New("the store did not answer in time")
 
+// Unanswered returns the error of a request whose caller stopped waiting because of why. It wraps
+// why and [ErrNoAnswer], but blames the store only if a deadline has passed.
+func Unanswered(why error) error {
+	if errors.Is(why, context.DeadlineExceeded) {
+		return fmt.Errorf("%w: %w", why, ErrNoAnswer)
+	}
+	return fmt.Errorf("%w: %w", why, interruptedError{})
+}
+
+// An interruptedError is ErrNoAnswer for a call that was cancelled, or whose client was closed.
+type interruptedError struct{}
+
+// Error implements the error interface.
+func (interruptedError) Error() string { return "the call ended before the store's response arrived" }
+
+// Unwrap returns ErrNoAnswer.
+func (interruptedError) Unwrap() error { return ErrNoAnswer }
+
 // A Reply is the store's answer to a request.
 type Reply[T any] struct {
 	Value    T
@@ -62,7 +80,7 @@ func AskUntil[T any](ctx context.Context, stop <-chan struct{}, w *Workers, time
 	}
 	r.Err, r.Deadline = ErrNoAnswer, deadline
 	if why := Why(ctx); why != nil {
-		r.Err = fmt.Errorf("%w: %w", why, ErrNoAnswer)
+		r.Err = Unanswered(why)
 	}
 	return r, answers
 }
