@@ -151,6 +151,18 @@ func (l *Lease) Context(ctx context.Context) context.Context {
 	return inner
 }
 
+// cancelOnEnd calls cancel, which belongs to ctx, as soon as l ends, unless stop is called first.
+func (l *Lease) cancelOnEnd(ctx context.Context, cancel context.CancelCauseFunc) (stop func()) {
+	l.claim.mu.Lock()
+	defer l.claim.mu.Unlock()
+	l.endWith(ctx, cancel)
+	return func() {
+		l.claim.mu.Lock()
+		defer l.claim.mu.Unlock()
+		delete(l.under, ctx)
+	}
+}
+
 // endWith registers the callback end, to be called when l ends. The callback is stored in l.under
 // with the map key x, so that it can be removed again. If l has already ended, the callback runs
 // immediately. endWith is called with claim.mu held.

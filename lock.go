@@ -105,12 +105,16 @@ func (l *Lock) acquire(ctx context.Context, wait bool, multi *multiStep) (*Lease
 	if c.bad != nil {
 		return nil, c.fail("acquire", l.key, c.bad)
 	}
+	call := ctx
+	if multi != nil {
+		call = multi.call // the Multi's own leases are on other keys, so don't search them
+	}
 	if l.reentrant {
-		if lease, err := l.reenter(ctx); lease != nil || err != nil {
+		if lease, err := l.reenter(call); lease != nil || err != nil {
 			return lease, c.fail("acquire", l.key, err)
 		}
 	}
-	inside, stuck := l.within(ctx)
+	inside, stuck := l.within(call)
 	w := &waiter{ctx: ctx, lock: l, claim: l.claim(wait), waits: wait, nested: inside, multi: multi}
 	return w.obtain("acquire", func() (*Lease, error) {
 		switch {

@@ -93,18 +93,24 @@ func (m *Multi) acquire(ctx context.Context, queue bool) (MultiLease, error) {
 	if err := m.validate(); err != nil {
 		return nil, err
 	}
-	wait, cancel := context.WithCancel(ctx)
-	defer cancel()
+	wait, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
 	for _, l := range m.locks {
 		if _, stuck := l.within(ctx); stuck && queue {
 			return nil, m.client.fail("acquire", l.key, ErrDeadlock) // checked up front, so that no lock has to be released again
 		}
 	}
 	held := make(MultiLease, 0, len(m.locks))
+	step := multiContext{Context: wait, leases: ctx}
 	for i, l := range m.locks {
-		lease, err := l.acquire(wait, queue, &multiStep{call: ctx, index: i, locks: len(m.locks)})
-		if lost := held.Check(0); lost != nil && (err == nil || ctx.Err() == nil) {
-			err = fmt.Errorf("%w: %w", errMemberLost, lost)
+		lease, err := l.acquire(step, queue, &multiStep{call: ctx, index: i, locks: len(m.locks)})
+		// Checking all leases after each key would take quadratic time. A loss cancels wait, and the
+		// oldest lease reveals a pause that no timer has reported yet.
+		mayBeLost := i > 0 && (wait.Err() != nil || !held[0].Valid())
+		if mayBeLost || err != nil || i == len(m.locks)-1 {
+			if lost := held.Check(0); lost != nil && (err == nil || ctx.Err() == nil) {
+				err = fmt.Errorf("%w: %w", errMemberLost, lost)
+			}
 		}
 		if lease != nil {
 			held = append(held, lease)
@@ -113,9 +119,28 @@ func (m *Multi) acquire(ctx context.Context, queue bool) (MultiLease, error) {
 			m.abandon(ctx, held)
 			return nil, err
 		}
-		wait = lease.Context(wait) // stop waiting for the remaining locks if this lease is lost
+		stop := lease.cancelOnEnd(wait, cancel) // don't wait for the remaining locks if this lease is lost
+		defer stop()
+		step.leases = carrier{step.leases, lease}
 	}
 	return held, nil
+}
+
+// A multiContext is the context in which a Multi acquires its next lock. It carries the earlier
+// leases as nested calls of [Lease.Context] would, but finds its deadline and its other values
+// without visiting each of them.
+type multiContext struct {
+	context.Context
+	leases context.Context
+}
+
+// Value implements context.Context.
+func (c multiContext) Value(key any) any {
+	switch key.(type) {
+	case leaseKey, tokenKey:
+		return c.leases.Value(key)
+	}
+	return c.Context.Value(key)
 }
 
 // abandon releases the leases of an attempt that failed. Unless ctx is done, it waits for the
@@ -160,7 +185,11 @@ func (m MultiLease) Context(ctx context.Context) context.Context {
 
 // Lease returns the lease on key, or nil if there is none.
 func (m MultiLease) Lease(key string) *Lease {
-	for _, l := range m {
+	byKey := func(l *Lease, key string) int { return strings.Compare(l.Key(), key) }
+	if i, found := slices.BinarySearchFunc(m, key, byKey); found {
+		return m[i]
+	}
+	for _, l := range m { // the caller may have built or reordered m
 		if l.Key() == key {
 			return l
 		}

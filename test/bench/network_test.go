@@ -12,7 +12,7 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-var delay = flag.Duration("delay", time.Millisecond, "how late each request of TestEveryStore reaches a distant server")
+var delay = flag.Duration("delay", time.Millisecond, "how late each request of TestEveryStore and TestMulti reaches a distant server")
 
 // contenders is how many goroutines a process has, if it has many.
 const contenders = 64
