@@ -98,6 +98,7 @@ func (p *program) fenceCheck(f *fenceFlags, argv []string) error {
 	if err != nil {
 		return fail(exitConfig, "cannot store tokens in --state %s: %s", plain.Quote(f.state), plain.Text(err.Error()))
 	}
+	p.warnIfAmbiguous(f.state)
 	wait := max(f.wait, 100*time.Millisecond) // even with 0 it must try once
 	ctx, cancel := context.WithTimeoutCause(context.Background(), wait, errBusyState)
 	defer cancel()
