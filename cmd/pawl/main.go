@@ -43,6 +43,7 @@ type program struct {
 	outputTime     time.Duration // limits the wait for a disk or a reader of events after everything has ended
 
 	commandPassword *relogin.Password        // what --password-command has printed
+	passwordOrigin  string                   // where the password is from, if the user may not expect pawl to read it there
 	passwordHint    string                   // what looks wrong about the password, in case the store refuses it
 	values          map[config.Setting]value // of all settings that have one
 

@@ -29,6 +29,9 @@ func (p *program) withOrigins(f *failure) string {
 			text += fmt.Sprintf(" --%s comes from %s in %s.", s, strings.ReplaceAll(string(s), "-", "_"), v.from)
 		}
 	}
+	if f.code == exitDenied && p.passwordOrigin != "" {
+		text += " The password comes from " + p.passwordOrigin + "."
+	}
 	return text + exit
 }
 

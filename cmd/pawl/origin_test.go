@@ -54,3 +54,27 @@ func TestAnErrorNamesTheOriginOfItsSetting(t *testing.T) {
 	check("url", locked, file)
 	check("url", "file:///dev/null/locks", file)
 }
+
+func TestADenialNamesAnImplicitPassword(t *testing.T) {
+	t.Parallel()
+	url := "redis://" + testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--requirepass", "secret"}}).Addr
+	credentials := t.TempDir()
+	if err := os.WriteFile(filepath.Join(credentials, "pawl.password"), []byte("MARKER"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for variable, want := range map[string]string{
+		"REDISCLI_AUTH=MARKER":                                    "REDISCLI_AUTH. exit 77\n",
+		"REDISCLI_AUTH='MARKER'":                                  "REDISCLI_AUTH. exit 77\n",
+		"CREDENTIALS_DIRECTORY=" + credentials:                    "the systemd credential pawl.password. exit 77\n",
+		"PAWL_PASSWORD=MARKER":                                    "",
+		"PAWL_URL=" + strings.Replace(url, "//", "//:MARKER@", 1): "",
+	} {
+		cmd := exec.Command("pawl", "run", "k", "true")
+		cmd.Env = append(os.Environ(), "PAWL_URL="+url, "REDISCLI_AUTH=secret", variable)
+		out, err := cmd.CombinedOutput()
+		_, got, _ := strings.Cut(string(out), " The password comes from ")
+		if err == nil || got != want || strings.Contains(string(out), "MARKER") {
+			t.Errorf("%s: got %v and %q, want a denial with the origin %q, and without the password", variable, err, out, want)
+		}
+	}
+}

@@ -54,7 +54,7 @@ func withPackageHint(denial, hint string) string {
 		hint = "put the password in the URL that you pass to Client, as in redis://:PASSWORD@HOST, or set PAWL_PASSWORD or PAWL_PASSWORD_FILE"
 	case bare != denial:
 		hint = "check the user name in the URL that you pass to Client, and the password, which comes from the first of " +
-			"PAWL_PASSWORD_FILE, PAWL_PASSWORD_COMMAND, the URL and PAWL_PASSWORD"
+			"PAWL_PASSWORD_FILE, PAWL_PASSWORD_COMMAND, the URL, PAWL_PASSWORD and REDISCLI_AUTH"
 	default:
 		return denial
 	}
