@@ -52,3 +52,14 @@ func TestGreenletsQueueWhileThreadsAreNotPatched(t *testing.T) {
 		})
 	}
 }
+
+func TestEveryMemberOfALeaseWorksBesideGreenThreads(t *testing.T) {
+	t.Parallel()
+	for _, library := range []string{"gevent", "eventlet"} {
+		t.Run(library, func(t *testing.T) {
+			t.Parallel()
+			requireModule(t, library)
+			output(t, python(t, debian, "green_lease.py", library, start(t, "mem://").URL))
+		})
+	}
+}

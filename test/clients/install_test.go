@@ -60,11 +60,11 @@ func TestTheFirstPages(t *testing.T) {
 		must(t, os.Symlink(path, filepath.Join(tools, filepath.Base(tool))))
 	}
 	for page, tt := range map[string]struct{ lang, install, comment, first, before, after, passed string }{
-		"python": {"python", "python3", "# ", "pay.py", `"$PYTHON" -m venv --without-pip --system-site-packages venv; python3() { venv/bin/python "$@"; }`, `
+		"python": {"python", "python3", "# ", "pay.py", `ln -s ../pawl .; "$PYTHON" -m venv --without-pip --system-site-packages venv; python3() { venv/bin/python "$@"; }`, `
 			python3 pay.py; python3 -m unittest; venv/bin/pawl version
 			python3 -m pip freeze | grep "^pawlock @ file:.*/vendor/"
 			for system in macosx_14_0_arm64 musllinux_1_1_x86_64; do
-				python3 -m pip download --no-index --find-links pawl/dist --no-deps --platform $system pawlock | grep "Saved.*${system%%_*}"
+				python3 -m pip download --no-index --find-links ../pawl/dist --no-deps --platform $system pawlock | grep "Saved.*${system%%_*}"
 			done`, "Ran 3 tests"},
 		// The lock file is made for macOS, and used in a copy of the application.
 		"node": {"js", "mkdir", "// ", "pay.mjs", "echo {} >package.json; export npm_config_os=darwin npm_config_cpu=arm64", `
@@ -77,7 +77,7 @@ func TestTheFirstPages(t *testing.T) {
 		t.Run(page, func(t *testing.T) {
 			t.Parallel()
 			page, home := "start/"+page+".md", t.TempDir()
-			cmd := exec.Command("bash", "-exc", `mkdir pawl; ln -s "$0" pawl/dist; `+tt.before+"\n"+blocks(t, page, "sh", tt.install)[0]+tt.after, built)
+			cmd := exec.Command("bash", "-exc", `mkdir ../pawl; ln -s "$0" ../pawl/dist; `+tt.before+"\n"+blocks(t, page, "sh", tt.install)[0]+tt.after, built)
 			cmd.Dir = filepath.Join(home, "app")
 			cmd.Env = []string{"PATH=" + tools, "HOME=" + home, "PYTHON=" + testserver.Conda(t, "python", "python"),
 				"PIP_NO_INDEX=1", "npm_config_offline=true", "npm_config_audit=false", "npm_config_update_notifier=false"}

@@ -22,18 +22,19 @@ type project struct {
 
 var pythonProject, nodeProject project
 
-// install runs script once beside a copy of clients/NAME, removes the copy, and returns the folder.
+// install runs script once in a folder whose sibling ../pawl has a copy of clients/NAME. It removes the
+// copy, and returns the folder.
 func (p *project) install(t testing.TB, name, script string, env ...string) string {
 	t.Helper()
-	dir := filepath.Join(filepath.Dir(pawl), name)
+	dir := filepath.Join(filepath.Dir(pawl), name, "app")
 	p.once.Do(func() {
-		cmd := exec.Command("bash", "-ec", `mkdir -p "$1/pawl"
-			tar -C ../.. -c --exclude={node_modules,dist,build} "clients/$0" | tar -C "$1/pawl" -x
+		cmd := exec.Command("bash", "-ec", `mkdir -p "$1/../pawl"
+			tar -C ../.. -c --exclude={node_modules,dist,build} "clients/$0" | tar -C "$1/../pawl" -x
 			cd "$1"
-			[[ $PAWL_TEST_MUTATED_NAME != clients/$0/* ]] || cp "$PAWL_TEST_MUTATED_FILE" "pawl/$PAWL_TEST_MUTATED_NAME"
+			[[ $PAWL_TEST_MUTATED_NAME != clients/$0/* ]] || cp "$PAWL_TEST_MUTATED_FILE" "../pawl/$PAWL_TEST_MUTATED_NAME"
 			`+script+`
-			mv pawl/clients/"$0"/test*/* .
-			rm -r pawl`, name, dir)
+			mv ../pawl/clients/"$0"/test*/* .
+			rm -r ../pawl`, name, dir)
 		cmd.Env = append(os.Environ(), env...)
 		if out, err := cmd.CombinedOutput(); err != nil {
 			p.err = fmt.Errorf("install clients/%s: %w\n%s", name, err, out)

@@ -70,6 +70,7 @@ func mutants() []mutant {
 		nodeRedisMutants(),
 		sentinelMutants(),
 		nodeMemoryMutants(),
+		multiMutants(),
 		pythonMutants(),
 	)
 }

@@ -47,6 +47,7 @@ func nodeRedisMutants() []mutant {
 		in("the fast path has no deadline", "backend.ts", "storedTtl, server.deadline(request.end),", "storedTtl, 0,", rule("late acquire")),
 		in("acquire.lua has no deadline", "backend.ts", "claim.capacity, server.deadline(request.end),", "claim.capacity, 0,", rule("late acquire")),
 		in("a late request is not repeated", "backend.ts", "tries < 2", "tries < 1", rule("wrong clock reading")),
+		in("a busy connection counts as idle", "link.ts", "if (!this.ended) this.#endAfter(IDLE_TIMEOUT);", "", suite{"test/clients", "TestTheNodePackage/redis-link.test.mjs"}),
 		in("a check counts for ever", "server-state.ts", "CHECK_LIFE = 60_000", "CHECK_LIFE = 6e9", suite{"test/clients", "TestTheNodePackage/redis.test.mjs"}),
 		in("a missing permission is ignored", "backend.ts", "missing.size > 0", "missing.size < 0", rule("missing permission")),
 		in("the check leaves out the receipts", "backend.ts", "scriptKeys(names, names.receipts, names.counter)", "scriptKeys(names)", rule("narrow ACL")),

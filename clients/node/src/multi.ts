@@ -10,11 +10,16 @@ type Take = (elapsedMs: number) => Promise<RenewedLease>;
 export async function acquireAll(takes: Take[], waitMs: number): Promise<Leases> {
   for (const elapsed = stopwatch(); ; ) {
     const held: RenewedLease[] = [];
+    let lost: RenewedLease | undefined;
     try {
       for (const take of takes) {
-        held.push(await take(elapsed()));
-        for (const lease of held) lease.check();
+        const lease = await take(elapsed());
+        held.push(lease);
+        // Checking all leases after each key would take quadratic time. The oldest reveals a pause.
+        lease.signal.addEventListener("abort", () => (lost ??= lease));
+        for (const suspect of [held[0], lost, lease]) suspect?.check();
       }
+      for (const lease of held) lease.check();
       return new Leases(held);
     } catch (error) {
       for (const lease of held) lease.allowRetry();
@@ -26,8 +31,10 @@ export async function acquireAll(takes: Take[], waitMs: number): Promise<Leases>
 
 export class Leases implements MultiLease {
   readonly signal: AbortSignal;
+  readonly #byKey: Map<string, Lease>;
 
   constructor(readonly leases: readonly RenewedLease[]) {
+    this.#byKey = new Map(leases.map((lease) => [lease.key, lease]));
     const lost = new AbortController();
     for (const { signal } of leases) signal.addEventListener("abort", () => lost.abort(signal.reason));
     this.signal = Object.defineProperties(lost.signal, { // As the signal of a lease, it reads the clock.
@@ -37,7 +44,7 @@ export class Leases implements MultiLease {
   }
 
   readonly lease = (key: string): Lease => {
-    const found = this.leases.find((lease) => lease.key === key);
+    const found = this.#byKey.get(key);
     if (!found) throw new RangeError(`this multi has no lock ${JSON.stringify(key)}: pass one of its keys`);
     return found;
   };

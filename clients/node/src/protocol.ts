@@ -19,6 +19,8 @@ const NOTHING_DONE = /^this server is stopping|^the request did not arrive compl
 export const DENIED = "does not permit it to this server";
 // A lease counts its own tries, and reports no loss that an earlier try explains.
 const SECOND_TRY = "If this was your second try, the first has released the lock. If not, somebody";
+// Advice for HTTP clients. The package retries by itself, and its caller can't repeat a request.
+const HTTP_ADVICE = /\. (Send the request|Send it|Release it) again[^.:"]*(?=[^."]*$)/;
 /** Matches the code of an error that a wrong certificate or scheme causes. */
 export const TLS_FAILURE = /CERT|SIGNATURE|^ERR_SSL|^EPROTO$/;
 
@@ -68,7 +70,7 @@ export function decode(op: keyof Responses, what: string, status: number, text: 
   if (answer) {
     const complete = Object.entries(FIELDS[op]).every(([name, type]) => typeof answer[name] === type);
     if (status === 200 && complete) return answer;
-    if (typeof answer.error === "string") why = answer.error;
+    if (typeof answer.error === "string") why = answer.error.replace(HTTP_ADVICE, "");
     if (status === 423) throw heldError(why, answer.holders as Shown[] | undefined);
     if (status === 410) {
       const reason = typeof answer.reason === "string" ? answer.reason : "expired";

@@ -17,3 +17,6 @@ export const { ServerState } = load("./redis/server-state.js");
 export const { storeName } = load("./transport/private.js");
 export const { ioredisSentinel } = load("./redis/ioredis.js");
 export const { outvotedLast } = load("./redis/sentinel-votes.js");
+export const { Link } = load("./redis/link.js");
+export const { acquireAll } = load("./multi.js");
+export const { decode } = load("./protocol.js");

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { storeName } from "./internals.mjs";
+import { decode, storeName } from "./internals.mjs";
 import { stage, times } from "./stage.mjs";
 
 test("a crowd warns once in each outage, after five seconds, and keeps waiting", async (t) => {
@@ -65,4 +65,15 @@ test("the name of a store has no part of a password", () => {
     ["postgres://db/app?password=se@cret", "the store postgres"],
     ["host=db password=secret", "the store"],
   ]) assert.equal(storeName(url), want);
+});
+
+test("an error has no advice for HTTP clients", () => {
+  const failed = 'op "k. Send it again": the store has failed';
+  for (const [advice, want] of [
+    [". Send the request again, with the same id if it has one: the lock may have been granted", ": the lock may have been granted"],
+    [". Send the request again", ""],
+    [". Send it again, or the lock request will expire after its TTL", ""],
+    [". Release it again, or it will expire after its TTL", ""],
+    [". Try again", ". Try again"],
+  ]) assert.throws(() => decode("acquire", "", 502, JSON.stringify({ error: failed + advice }), true), { name: "UnavailableError", message: failed + want });
 });

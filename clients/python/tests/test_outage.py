@@ -54,6 +54,20 @@ class Outage(Stage):
         self.wait_through(*[(1, *DOWN)] * 20)
         self.assertEqual(self.times, [1 + 5])
 
+    def test_an_error_has_no_advice_for_http_clients(self):
+        failed, unknown = 'op "k. Send it again": the store has failed', ": the lock may have been granted"
+        for advice, want in {
+            ". Send the request again, with the same id if it has one" + unknown: unknown,
+            ". Send the request again": "",
+            ". Send it again, or the lock request will expire after its TTL": "",
+            ". Release it again, or it will expire after its TTL": "",
+            ". Try again": ". Try again",
+        }.items():
+            self.script("acquire", *[(60, 502, {"error": failed + advice})] * 2)
+            with self.assertRaises(UnavailableError) as caught:
+                self.client.mutex("k", wait=0).acquire()
+            self.assertEqual(str(caught.exception).partition("502: ")[2], failed + want)
+
     def test_a_shared_server_is_named_without_its_login(self):
         self.client = Client(self.url.replace("//", "//ann:secret@"))
         self.wait_through((10, *DOWN))

@@ -8,7 +8,9 @@ import { now } from "../timers.js";
 export const storeTime: () => number = process.versions.bun ? fileClock() : plainClock();
 
 function plainClock(): () => number {
-  const origin = performance.timeOrigin + performance.now() - now();
+  // A test may mock perf_hooks. The mock can lack any member, and a call would use up one of its results.
+  const started = (performance as { timeOrigin?: unknown } | undefined)?.timeOrigin;
+  const origin = typeof started === "number" ? started : Date.now() - now();
   return () => origin + now();
 }
 

@@ -3,6 +3,7 @@
 import itertools
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, suppress
+from functools import partial
 from types import FrameType
 
 from . import _clock, _tasks
@@ -134,14 +135,18 @@ class Multi(Blocks[MultiLease]):
 
     def _take_each(self, first: Claim, began: float, owner: Owner | None) -> MultiLease:
         held: list[Lease] = []
+        lost: list[Lease] = []
         try:
             for lock in self._locks:
                 # Later keys are urgent. Otherwise all callers of a burst would hold their first keys at once.
                 claim = self._claim(lock, began, first.abort) if held else first
                 held.append(claim.acquire(urgent=bool(held)))
-                for lease in held:
+                # Checking all leases after each key would take quadratic time. The oldest reveals a pause.
+                held[-1]._watch(partial(lost.append, held[-1]))
+                for lease in (held[0], *lost):
                     lease.check()
             leases = MultiLease(held)
+            leases.check()
             leases._set_owner(owner)
             return leases
         except BaseException:

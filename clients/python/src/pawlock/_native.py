@@ -72,24 +72,35 @@ def callers_event() -> Any:
 
 
 class Event(threading.Event):
-    """An event that a native thread sets. Such a thread can't wake a greenlet, so a greenlet polls."""
+    """An event that a native thread sets. Such a thread can't wake a greenlet, so a greenlet polls.
+
+    It keeps its own flag, because gevent replaces the base class.
+    """
 
     def __init__(self) -> None:
-        self._green, self._flag = green(), False
+        super().__init__()
+        self._green, self._happened = green(), False
 
-    @property
-    def _cond(self) -> threading.Condition:
-        """The base class uses this. It is costly, and few events are ever set or awaited."""
-        made: threading.Condition | None = vars(self).get("_condition")
-        return made or vars(self).setdefault("_condition", threading.Condition(threading.Lock()))
+    def __repr__(self) -> str:
+        kind, state = type(self), "set" if self._happened else "unset"
+        return f"<{kind.__module__}.{kind.__qualname__} at {id(self):#x}: {state}>"
+
+    __str__ = __repr__
 
     def __reduce__(self) -> NoReturn:
         raise TypeError("cannot pickle an event of a pawlock lease: nothing would set the copy")
 
     def set(self) -> None:
-        self._flag = True
+        self._happened = True
         if not self._green:
             super().set()
+
+    def clear(self) -> None:
+        self._happened = False
+        super().clear()
+
+    def is_set(self) -> bool:
+        return self._happened
 
     def wait(self, timeout: float | None = None) -> bool:
         if not self._green:

@@ -38,6 +38,8 @@ NOTHING_DONE = re.compile(
 DENIED = "does not permit it to this server"
 # A lease counts its own tries, and reports no loss that an earlier try explains.
 SECOND_TRY = "If this was your second try, the first has released the lock. If not, somebody"
+# Advice for HTTP clients. The package retries by itself, and its caller can't repeat a request.
+HTTP_ADVICE = re.compile(r'\. (Send the request|Send it|Release it) again[^.:"]*(?=[^."]*$)')
 
 
 class GoneError(PawlError):
@@ -210,7 +212,7 @@ def _decode(op: str, what: str, status: int, text: bytes, private: bool) -> dict
     if isinstance(answer, dict):
         if status == OK and all(type(answer.get(k)) is kind for k, kind in FIELDS[op].items()):
             return answer
-        why = str(answer.get("error", why))
+        why = HTTP_ADVICE.sub("", str(answer.get("error", why)))
         if status == LOCKED:
             raise _held(why, answer)
         if status == GONE:

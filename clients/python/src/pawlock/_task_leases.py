@@ -28,12 +28,13 @@ class TaskLease(Protocol):
 class Owner(NamedTuple):
     """The task that is expected to release a lease."""
 
-    loop: asyncio.AbstractEventLoop
-    task: "weakref.ref[asyncio.Task[Any]]"  # The garbage collector must be free to close its coroutine.
+    # The garbage collector must be free to close the task's coroutine, and a loop refers to its tasks.
+    loop: "weakref.ref[asyncio.AbstractEventLoop]"
+    task: "weakref.ref[asyncio.Task[Any]]"
     acquire: Abort | None  # of the call that got the lease, or None if the lease is in a with block
 
     def is_stopped_by(self, caller: "_BlockedCaller") -> bool:
-        if self.loop is not caller.loop:
+        if self.loop() is not caller.loop:
             return False
         if self.acquire is None:
             return True
@@ -58,7 +59,7 @@ _blocked: dict[_BlockedCaller, Abort] = {}
 def current_owner(acquire: Abort | None) -> Owner | None:
     """Return the calling task, if there is one."""
     if (loop := _running_loop()) and (task := asyncio.current_task(loop)):
-        return Owner(loop, weakref.ref(task), acquire)
+        return Owner(weakref.ref(loop), weakref.ref(task), acquire)
     return None
 
 

@@ -1,0 +1,34 @@
+"""How a multi checks its earlier leases while it acquires the later ones."""
+
+from unittest import mock
+
+from stage import GRANT, Stage
+
+from pawlock import Lease, LockLostError, MemoryClient, Observer
+
+
+class EarlierLeases(Stage):
+    def test_the_checks_per_key_do_not_grow_with_the_keys(self):
+        def checks_per_key(keys):
+            with mock.patch.object(Lease, "check") as check:
+                self.client.multi(*(self.client.mutex(f"k{i}") for i in range(keys))).acquire().release()
+            return check.call_count / keys
+
+        self.assertEqual(checks_per_key(4), checks_per_key(40))
+
+    def test_no_key_is_tried_after_a_loss(self):
+        observer = mock.Mock(spec=Observer)
+        observer.acquired.side_effect = lambda lease, _: lease.key == "c" and client.lose("b")
+        client = MemoryClient(observer=observer)
+        self.addCleanup(client.close)
+        self.assertRaisesRegex(LockLostError, '"b"', client.multi(*map(client.mutex, "abcd"), wait=0).acquire)
+        self.assertEqual(observer.acquired.call_count, 3)
+
+    def test_an_expiry_that_no_timer_has_reported_is_found(self):
+        self.patch("pawlock._lease.Lease._schedule")
+        for short, tried in [("a", 3), ("b", 4)]:
+            self.sent["acquire"].clear()
+            self.script("acquire", (0, 200, GRANT), (0, 200, GRANT), (2, 200, GRANT))
+            locks = [self.client.mutex(key, max_hold=1 if key == short else 3600) for key in "abcd"]
+            self.assertRaisesRegex(LockLostError, f"'{short}'", self.client.multi(*locks, wait=0).acquire)
+            self.assertEqual(len(self.sent["acquire"]), tried)
