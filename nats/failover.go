@@ -82,6 +82,21 @@ func (f *failover) suspect() {
 	}()
 }
 
+// awaitMove gives a running check time to move the connection, and reports whether it has moved.
+func (f *failover) awaitMove(ctx context.Context) bool {
+	if f == nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*overdue)
+	defer cancel()
+	for before := f.nc.Stats().Reconnects; ctx.Err() == nil; sleep(ctx, 20*time.Millisecond) {
+		if f.nc.Stats().Reconnects != before {
+			return true
+		}
+	}
+	return false
+}
+
 // check looks for a server that can write, and moves the connection there if its own server can't.
 // It tries one server at a time, so that an election does not cause a flood of logins.
 func (f *failover) check() {

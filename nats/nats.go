@@ -103,6 +103,10 @@ func (s *store) Load(ctx context.Context, key string) (record.Record, error) {
 		return s.load(ctx, key, s.read)
 	}
 	r, err := s.first(ctx, key)
+	// A new client may have picked a cut-off server, and a short-lived process has no later attempt.
+	if code(err) == clusterUnavailable && s.failover.awaitMove(ctx) {
+		r, err = s.first(ctx, key)
+	}
 	if err == nil {
 		s.loaded.Store(true)
 	}

@@ -175,6 +175,23 @@ func TestAClientLeavesAServerThatIsCutOffFromItsPeers(t *testing.T) {
 		t.Logf("renewed %v after the cut", time.Since(cut))
 		must(t, storetest.Release(t.Context(), lease))
 	})
+	t.Run("the first try of a new client", func(t *testing.T) {
+		t.Parallel()
+		awaitGrant(t, nats.New(dial(t, c.addr(2)), nil))
+		stranded := nats.New(dial(t, c.addr(1)), nil)
+		polltest.Until(t, "the minority reports that it has no leader", func() bool {
+			_, err := stranded.Inspect(t.Context(), "free", 0)
+			return errors.As(err, new(*jetstream.APIError))
+		})
+		polltest.UntilNil(t, "a try that no freeze delays", func() error {
+			b, began := own(t, nil, c.addr(1), c.addr(2)), time.Now()
+			err := try(t, b, testserver.Unique(), noHurry)
+			if err != nil && !retry.Disconnected(err) && time.Since(began) < 3*time.Second {
+				t.Fatalf("got %v, want a grant through another server", err)
+			}
+			return err
+		})
+	})
 	t.Run("but not the caller's connection", func(t *testing.T) {
 		t.Parallel()
 		awaitGrant(t, nats.New(dial(t, c.addr(2)), nil))

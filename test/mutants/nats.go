@@ -18,6 +18,7 @@ func natsMutants() []mutant {
 		partition("a client moves in a burst", "nats/failover.go", "f.acknowledged.Add(1)", "", stays),
 		partition("a client leaves a frozen server early", "nats/failover.go", "f.answersOnlyPings(ctx) && ", "", stays),
 		partition("a client moves to an untested server", "nats/failover.go", "f.target.Store(&server)", "", leaves),
+		partition("a new client gives up before it moves", "nats/nats.go", "s.failover.awaitMove(ctx)", "false", leaves),
 		partition("a probe verifies an advertised address", "nats/probe.go", `p.tlsName != "" &&`, "false &&", leaves),
 		{"a deposed leader of NATS decides", "nats/confirm.go", []change{{
 			"Config.Replicas < 2 {",
