@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/pawlock/pawl/driver"
@@ -25,7 +26,8 @@ type Lease interface {
 //
 // write must not commit or roll back tx. It must stop at the first statement that fails, and
 // return that error. MySQL ends a transaction implicitly on a deadlock or a schema change.
-// Transact then returns an error, but any later statements have run unprotected.
+// Transact then returns an error, but any later statements have run unprotected. If ctx is
+// cancelled before Transact can check for this, it returns ctx's error.
 func Transact(ctx context.Context, db *sql.DB, d Dialect, lease Lease, opts *sql.TxOptions, write func(tx *sql.Tx) error) error {
 	tx, err := db.BeginTx(ctx, opts)
 	if err != nil {
@@ -46,6 +48,10 @@ func Transact(ctx context.Context, db *sql.DB, d Dialect, lease Lease, opts *sql
 	}
 	if watch {
 		if _, err := tx.ExecContext(ctx, `RELEASE SAVEPOINT pawl_held`); err != nil {
+			savepointGone := strings.Contains(err.Error(), "pawl_held") // the database's own response
+			if ctx.Err() != nil && !savepointGone {
+				return ctx.Err() // database/sql rolls back, and rejects further statements
+			}
 			return fmt.Errorf("sqlstore: the transaction under the lock %q ended early, so some writes may have been unprotected: %w", lease.Key(), err)
 		}
 	}

@@ -40,7 +40,7 @@ const maxSpellings = 4096 // names that are remembered
 // converts reports whether a text can have two spellings.
 func (e *encoding) converts(ctx context.Context, q sqltext.Session) (bool, error) {
 	if e.server.Load() == nil {
-		server, _, err := sqltext.Encodings(ctx, q)
+		server, _, err := sqltext.Encodings(ctx, sqltext.ConnOf(q))
 		if err != nil {
 			return false, err
 		}
@@ -65,7 +65,7 @@ func (e *encoding) spellings(ctx context.Context, q sqltext.Session, name string
 	}
 	server := *e.server.Load()
 	for _, from := range []string{server, "UTF8"} {
-		spelled, err := sqltext.Convert(ctx, q, name, from, server)
+		spelled, err := sqltext.Convert(ctx, sqltext.ConnOf(q), name, from, server)
 		if err != nil {
 			return nil, err
 		}
@@ -94,7 +94,7 @@ func (e *encoding) decode(ctx context.Context, q sqltext.Session, state []byte, 
 	if converts, err := e.converts(ctx, q); err != nil || !converts {
 		return state, err
 	}
-	text, err := sqltext.Convert(ctx, q, string(state), *e.server.Load(), "UTF8")
+	text, err := sqltext.Convert(ctx, sqltext.ConnOf(q), string(state), *e.server.Load(), "UTF8")
 	return []byte(text), err
 }
 

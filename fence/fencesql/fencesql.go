@@ -9,9 +9,9 @@
 //		return err
 //	})
 //
-// If you already have a transaction, call [Check] in it. The highest tokens are stored in
-// the pawl_fence table, which [Migration] creates in the same database, so tokens and data
-// are committed atomically.
+// If you already have a transaction, call [Check] in it, or [CheckPgx] with native pgx. The
+// highest tokens are stored in the pawl_fence table, which [Migration] creates in the same
+// database, so tokens and data are committed atomically.
 package fencesql
 
 import (
@@ -53,7 +53,8 @@ func New(db *sql.DB, d Dialect) *Guard {
 // The write function must stop at the first statement that fails, and return its error.
 // MySQL rolls back the whole transaction on a deadlock, and commits it implicitly before a
 // schema change. Later statements then run outside the transaction, unprotected. Do returns
-// an error in that case, but can't undo them.
+// an error in that case, but can't undo them. If ctx is cancelled before Do can check for
+// this, Do returns ctx's error.
 //
 // Calling Do from within another Do on the same database returns [fence.ErrNested], for any
 // guard and resource, because the second transaction could wait forever for the first one's
@@ -84,7 +85,7 @@ func (g *Guard) Do(ctx context.Context, resource string, token pawl.Token, write
 			}
 		}
 	}()
-	if err := check(ctx, tx, g.dialect, resource, token); err != nil {
+	if err := check(ctx, sqltext.ConnOf(tx), g.dialect, resource, token); err != nil {
 		return err
 	}
 	s := statements[g.dialect]
@@ -98,6 +99,10 @@ func (g *Guard) Do(ctx context.Context, resource string, token pawl.Token, write
 	}
 	if s.ends != "" {
 		if _, err := tx.ExecContext(ctx, s.ends); err != nil {
+			savepointGone := strings.Contains(err.Error(), "pawl_fence") // the database's own response
+			if ctx.Err() != nil && !savepointGone {
+				return ctx.Err() // database/sql rolls back, and rejects further statements
+			}
 			return fmt.Errorf("fencesql: the transaction ended before the write to %q had finished, so part of the write may have been unguarded: %w", resource, err)
 		}
 	}
@@ -140,12 +145,12 @@ func Check(ctx context.Context, tx *sql.Tx, d Dialect, resource string, token pa
 	if err := fence.Validate(resource, token); err != nil {
 		return err
 	}
-	return check(ctx, tx, d, resource, token)
+	return check(ctx, sqltext.ConnOf(tx), d, resource, token)
 }
 
 // check records token for resource, or returns why it is rejected. A name that is not ASCII can
 // have several rows, one for each encoding (see spell), and all of them must accept the token.
-func check(ctx context.Context, tx *sql.Tx, d Dialect, resource string, token pawl.Token) error {
+func check(ctx context.Context, tx sqltext.Conn, d Dialect, resource string, token pawl.Token) error {
 	rows, keys, err := spell(ctx, tx, d, names{resource, escape(token.Key)})
 	if err != nil {
 		return failed(resource, err)
@@ -178,7 +183,7 @@ func check(ctx context.Context, tx *sql.Tx, d Dialect, resource string, token pa
 // raise records token in the row for n, with one statement that creates or locks the row. It
 // returns the row's mark, with the lock name as it is stored. If the token must be rejected, the
 // row is unchanged.
-func raise(ctx context.Context, tx *sql.Tx, d Dialect, n names, token pawl.Token) (fence.Mark, error) {
+func raise(ctx context.Context, tx sqltext.Conn, d Dialect, n names, token pawl.Token) (fence.Mark, error) {
 	var (
 		exclusive, shared int64
 		key               []byte
@@ -191,14 +196,14 @@ func raise(ctx context.Context, tx *sql.Tx, d Dialect, n names, token pawl.Token
 	}
 	switch s := statements[d]; d {
 	case PostgreSQL:
-		err = tx.QueryRowContext(ctx, s.raise, []byte(n.resource), []byte(n.key), exclusive, shared).Scan((*sqltext.Hex)(&key), &exclusive, &shared)
+		err = tx.QueryRow(ctx, s.raise, []byte(n.resource), []byte(n.key), exclusive, shared).Scan((*sqltext.Hex)(&key), &exclusive, &shared)
 	case MySQL:
 		resource := hex.EncodeToString([]byte(n.resource))
-		if _, err = tx.ExecContext(ctx, s.raise, resource, hex.EncodeToString([]byte(n.key)), exclusive, shared); err == nil {
-			err = tx.QueryRowContext(ctx, s.read, resource).Scan(&key, &exclusive, &shared)
+		if err = tx.Exec(ctx, s.raise, resource, hex.EncodeToString([]byte(n.key)), exclusive, shared); err == nil {
+			err = tx.QueryRow(ctx, s.read, resource).Scan(&key, &exclusive, &shared)
 		}
 	default:
-		err = tx.QueryRowContext(ctx, s.raise, n.resource, n.key, exclusive, shared).Scan(&key, &exclusive, &shared)
+		err = tx.QueryRow(ctx, s.raise, n.resource, n.key, exclusive, shared).Scan(&key, &exclusive, &shared)
 	}
 	return fence.Mark{Key: string(key), Exclusive: uint64(exclusive), Shared: uint64(shared)}, err
 }

@@ -3,7 +3,6 @@ package fencesql
 import (
 	"cmp"
 	"context"
-	"database/sql"
 	"fmt"
 	"slices"
 
@@ -21,13 +20,13 @@ type names struct{ resource, key string }
 //
 // Other guards may send names as text, so the row that they use depends on the encoding of their
 // connection. This package records the token in each of those rows, so that all guards see it.
-func spell(ctx context.Context, tx *sql.Tx, d Dialect, n names) (rows []names, keys []string, err error) {
+func spell(ctx context.Context, tx sqltext.Conn, d Dialect, n names) (rows []names, keys []string, err error) {
 	if d == SQLite || sqltext.ASCII(n.resource) && sqltext.ASCII(n.key) {
 		return []names{n}, nil, nil
 	}
 	all := []names{{}, n} // all[0] will hold the names as this connection's encoding spells them
 	if d == MySQL {
-		err = tx.QueryRowContext(ctx, `SELECT CAST(? AS BINARY), CAST(? AS BINARY)`, n.resource, n.key).Scan(&all[0].resource, &all[0].key)
+		err = tx.QueryRow(ctx, `SELECT CAST(? AS BINARY), CAST(? AS BINARY)`, n.resource, n.key).Scan(&all[0].resource, &all[0].key)
 	} else {
 		all, err = spellPostgres(ctx, tx, n)
 	}
@@ -55,7 +54,7 @@ func spell(ctx context.Context, tx *sql.Tx, d Dialect, n names) (rows []names, k
 	return rows, keys, nil
 }
 
-func spellPostgres(ctx context.Context, tx *sql.Tx, n names) ([]names, error) {
+func spellPostgres(ctx context.Context, tx sqltext.Conn, n names) ([]names, error) {
 	server, client, err := sqltext.Encodings(ctx, tx)
 	if err != nil {
 		return nil, err

@@ -11,12 +11,6 @@ import (
 	"unicode/utf8"
 )
 
-// A Session is an *sql.Conn or an *sql.Tx.
-type Session interface {
-	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
-	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
-}
-
 // ASCII reports whether s has the same bytes in every encoding.
 func ASCII(s string) bool { return len(ASCIIPrefix(s)) == len(s) }
 
@@ -31,8 +25,8 @@ func ASCIIPrefix(s string) string {
 }
 
 // Encodings returns those of the database and of the session.
-func Encodings(ctx context.Context, q Session) (server, client string, err error) {
-	err = q.QueryRowContext(ctx, `SELECT getdatabaseencoding(), pg_client_encoding()`).Scan(&server, &client)
+func Encodings(ctx context.Context, q Conn) (server, client string, err error) {
+	err = q.QueryRow(ctx, `SELECT getdatabaseencoding(), pg_client_encoding()`).Scan(&server, &client)
 	return server, client, err
 }
 
@@ -41,25 +35,25 @@ func Verbatim(server string) bool { return server == "UTF8" || server == "SQL_AS
 
 // Convert reads the bytes of s in one encoding, and returns them in another. It returns "" if
 // they are no text of the first, or if the second lacks a character.
-func Convert(ctx context.Context, q Session, s, from, to string) (string, error) {
+func Convert(ctx context.Context, q Conn, s, from, to string) (string, error) {
 	if ASCII(s) || to == "SQL_ASCII" || from == "UTF8" && to == "UTF8" {
 		return s, nil
 	}
-	_, inTx := q.(*sql.Tx) // which an error would end
+	inTx := q.InTransaction() // which an error would end
 	if inTx {
-		if _, err := q.ExecContext(ctx, `SAVEPOINT pawl_text`); err != nil {
+		if err := q.Exec(ctx, `SAVEPOINT pawl_text`); err != nil {
 			return "", err
 		}
 	}
 	var converted Hex
-	err := q.QueryRowContext(ctx, `SELECT encode(convert($1, $2, $3), 'hex')`, []byte(s), from, to).Scan(&converted)
+	err := q.QueryRow(ctx, `SELECT encode(convert($1, $2, $3), 'hex')`, []byte(s), from, to).Scan(&converted)
 	var coded interface{ SQLState() string }
 	if err != nil && (!errors.As(err, &coded) || !strings.HasPrefix(coded.SQLState(), "22")) {
 		return "", err
 	}
 	if inTx {
 		for _, end := range []string{`ROLLBACK TO pawl_text`, `RELEASE pawl_text`} {
-			if _, err := q.ExecContext(ctx, end); err != nil {
+			if err := q.Exec(ctx, end); err != nil {
 				return "", err
 			}
 		}

@@ -152,3 +152,20 @@ func (d *database) awaitWaiter(t *testing.T) {
 		return n > 0
 	})
 }
+
+// execute runs a statement, and returns the number of affected rows.
+func execute(t *testing.T, db *sql.DB, statement string) int64 {
+	t.Helper()
+	result, err := db.ExecContext(t.Context(), statement)
+	must(t, err)
+	rows, err := result.RowsAffected()
+	must(t, err)
+	return rows
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}

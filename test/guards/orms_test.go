@@ -5,7 +5,6 @@ import (
 	"context"
 	"database/sql"
 	"errors"
-	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -18,7 +17,7 @@ import (
 	"github.com/pawlock/pawl/fence/fencesql"
 )
 
-// The functions in docs/guides/fencing.md share their marks with fencesql.
+// CheckPgx and the GORM function in docs/guides/fencing.md share their marks with a Guard.
 func TestTheDocumentFencesGORMAndPgx(t *testing.T) {
 	const key = "a'b ? $1 %25 ü\x00"
 	errRollback := errors.New("roll back")
@@ -79,7 +78,7 @@ func TestPgxFencesUnrelatedKeysAtSerializable(t *testing.T) {
 		defer conn.Close()
 		return conn.Raw(func(raw any) error {
 			return pgx.BeginTxFunc(ctx, raw.(*stdlib.Conn).Conn(), pgx.TxOptions{IsoLevel: pgx.Serializable}, func(tx pgx.Tx) error {
-				return cmp.Or(fencePgx(ctx, tx, key, pawl.Token{Key: key, Number: 1}), beforeCommit())
+				return cmp.Or(fencesql.CheckPgx(ctx, tx, key, pawl.Token{Key: key, Number: 1}), beforeCommit())
 			})
 		})
 	}
@@ -115,7 +114,7 @@ func inPgx(ctx context.Context, db *sql.DB, token pawl.Token, end error) error {
 	defer conn.Close()
 	return conn.Raw(func(raw any) error {
 		return pgx.BeginFunc(ctx, raw.(*stdlib.Conn).Conn(), func(tx pgx.Tx) error {
-			return cmp.Or(fencePgx(ctx, tx, "invoice/42", token), end)
+			return cmp.Or(fencesql.CheckPgx(ctx, tx, "invoice/42", token), end)
 		})
 	})
 }
@@ -130,25 +129,4 @@ func fenceGORM(tx *gorm.DB, resource string, token pawl.Token) error {
 		return gorm.ErrInvalidTransaction
 	}
 	return fencesql.Check(tx.Statement.Context, sqlTx, fencesql.PostgreSQL, resource, token)
-}
-
-func fencePgx(ctx context.Context, tx pgx.Tx, resource string, token pawl.Token) error {
-	if err := fence.Validate(resource, token); err != nil {
-		return err
-	}
-	token.Key = strings.NewReplacer("%", "%25", "\x00", "%00").Replace(token.Key) // as the table stores it
-	var mark fence.Mark
-	err := tx.QueryRow(ctx, `INSERT INTO pawl_fence AS f VALUES ($1, $2, 0, 0)
-		ON CONFLICT (resource) DO UPDATE SET shared = f.shared -- locks the row
-		RETURNING lock_name, exclusive, shared`, resource, token.Key).Scan(&mark.Key, &mark.Exclusive, &mark.Shared)
-	if err != nil {
-		return err
-	}
-	if mark, err = mark.Raise(resource, token); err != nil {
-		return err
-	}
-	// At SERIALIZABLE, an UPDATE would conflict with the transactions of other resources.
-	_, err = tx.Exec(ctx, `INSERT INTO pawl_fence VALUES ($1, $2, $3, $4)
-		ON CONFLICT (resource) DO UPDATE SET exclusive = $3, shared = $4`, resource, token.Key, mark.Exclusive, mark.Shared)
-	return err
 }
