@@ -13,14 +13,21 @@ from apscheduler.schedulers.asyncio import AsyncIOScheduler  # type: ignore[impo
 from fastapi import FastAPI, Path, Request, Response
 from fastapi.responses import JSONResponse
 from pawlock.prometheus import PrometheusObserver
+from prometheus_client.multiprocess import MultiProcessCollector
 from sqlalchemy import func, make_url, select, text
-from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
+from sqlalchemy.ext.asyncio import AsyncSession, async_sessionmaker, create_async_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
 REDIS_URL = os.environ.get("REDIS_URL", "redis://localhost:6379")
 WAIT_SECONDS = float(os.environ.get("WAIT_SECONDS", "20"))
 TTL_SECONDS = float(os.environ.get("TTL_SECONDS", "30"))
 REPORT_SECONDS = int(os.environ.get("REPORT_SECONDS", "10"))
+
+# Without these timeouts, a worker that freezes in its transaction blocks the next holder's fence.
+SET_TIMEOUTS = text(f"""SELECT set_config(name, '{TTL_SECONDS * 1000 / 2:.0f}ms', true)
+    FROM unnest(ARRAY['idle_in_transaction_session_timeout', 'transaction_timeout',
+        'tcp_user_timeout', 'lock_timeout']) name
+    WHERE current_setting(name, true) IS NOT NULL""")
 
 # One client per process. It is never closed, because your tests may run lifespan repeatedly.
 locks = pawlock.Client(REDIS_URL, observer=PrometheusObserver())
@@ -76,14 +83,34 @@ CounterId = Annotated[int, Path(ge=0, lt=2**31)]
 
 @app.post("/counters/{id}/increment")
 async def increment(id: CounterId) -> dict[str, int]:
-    # Lock, begin, fence, read, write, commit, release. The session is new, so it has no cached objects.
-    lock = locks.mutex(f"counter/{id}", wait=WAIT_SECONDS, ttl=TTL_SECONDS)
-    async with lock as lease, sessions.begin() as session:
-        await lease.fence_async(session, "postgres")
+    async with fenced(f"counter/{id}") as session:
         counter = await session.get(Counter, id) or Counter(id=id, value=0)
         counter.value += 1
         session.add(counter)
     return {"value": counter.value}
+
+
+@asynccontextmanager
+async def fenced(key: str) -> AsyncIterator[AsyncSession]:
+    # Lock, begin, fence, read, write, commit, release. The session is new, so it has no cached objects.
+    lock = locks.mutex(key, wait=WAIT_SECONDS, ttl=TTL_SECONDS)
+    committed = False
+    try:
+        async with lock as lease, sessions() as session:
+            await session.execute(SET_TIMEOUTS)
+            await lease.fence_async(session, "postgres")
+            yield session
+            await session.flush()
+            # A lost lock cancels this block. An interrupted commit can still succeed, so wait for its result.
+            commit = asyncio.create_task(session.commit())
+            try:
+                await asyncio.shield(commit)
+            finally:
+                await commit
+                committed = True
+    except pawlock.LockLostError:
+        if not committed:  # a fenced commit is valid even if the lock was lost
+            raise
 
 
 @app.exception_handler(pawlock.PawlError)
@@ -96,4 +123,9 @@ async def lock_failed(request: Request, error: pawlock.PawlError) -> Response:
 
 @app.get("/metrics")
 async def metrics() -> Response:
-    return Response(prometheus_client.generate_latest(), media_type=prometheus_client.CONTENT_TYPE_LATEST)
+    registry = prometheus_client.REGISTRY
+    if "PROMETHEUS_MULTIPROC_DIR" in os.environ:  # set it with --workers, or a scrape shows only one worker
+        registry = prometheus_client.CollectorRegistry()
+        MultiProcessCollector(registry)  # type: ignore[no-untyped-call]
+    body = prometheus_client.generate_latest(registry)
+    return Response(body, media_type=prometheus_client.CONTENT_TYPE_LATEST)

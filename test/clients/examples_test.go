@@ -16,14 +16,27 @@ import (
 // requests is the number of concurrent requests for one counter.
 const requests = 100
 
+func TestTheGoExample(t *testing.T) {
+	t.Parallel()
+	e := goExample(t)
+	t.Run("features", func(t *testing.T) { testExample(t, e) })
+	testFaults(t, e)
+	t.Run("cancellation", func(t *testing.T) { testLossCancelsTheStatement(t, e) })
+	t.Run("start page", func(t *testing.T) { testGoStartPage(t, e) })
+}
+
 func TestTheFastAPIExample(t *testing.T) {
 	t.Parallel()
 	e := fastAPIExample(t)
-	testExample(t, e)
+	t.Run("features", func(t *testing.T) { testExample(t, e) })
+	testFaults(t, e)
+	t.Run("mistakes", func(t *testing.T) { testFastAPIMistakes(t, e) })
+}
 
+func testFastAPIMistakes(t *testing.T, e example) {
 	const (
 		last  = `@app.get("/metrics")`
-		begin = "async with lock as lease, sessions.begin() as session:\n        await lease.fence_async(session, \"postgres\")\n"
+		begin = `fenced(f"counter/{id}")`
 	)
 	// The guide's trap: the lock is a decorator, and a dependency commits.
 	const decorated = `
@@ -40,9 +53,10 @@ async def decorated(id: int, session: Annotated[AsyncSession, Depends(committing
 	testMistakes(t, e.edited(t,
 		last, blocks(t, "guides/frameworks.md", "python", "from fastapi")[0]+decorated+`
 @app.post("/counters/{id}/unlocked")
-`+change(t, e.excerpt(t, "async def increment", "\n\n\n"), begin, "async with sessions.begin() as session:\n", "def increment", "def unlocked")+`
+`+change(t, e.excerpt(t, "async def increment", "\n\n\n"), begin, "sessions.begin()", "def increment", "def unlocked")+`
 @app.post("/counters/{id}/unfenced")
-`+change(t, e.excerpt(t, "async def increment", "\n\n\n"), `await lease.fence_async(session, "postgres")`, "", "def increment", "def unfenced")+"\n"+last,
+`+change(t, e.excerpt(t, "async def increment", "@app.exception_handler"), `await lease.fence_async(session, "postgres")`, "",
+			"fenced(", "locked(", "def increment", "def unfenced")+"\n"+last,
 		"REPORT_SECONDS / 2", "REPORT_SECONDS",
 	), "add", "decorated")
 }
@@ -50,15 +64,19 @@ async def decorated(id: int, session: Annotated[AsyncSession, Depends(committing
 func TestTheNestJSExample(t *testing.T) {
 	t.Parallel()
 	e := nestJSExample(t)
-	testExample(t, e)
+	t.Run("features", func(t *testing.T) { testExample(t, e) })
+	testFaults(t, e)
+	t.Run("mistakes", func(t *testing.T) { testNestJSMistakes(t, e) })
+}
 
+func testNestJSMistakes(t *testing.T, e example) {
 	const last, fence = `  @Get("metrics")`, `await lease.fence(manager, "postgres");`
 	interceptor := blocks(t, "guides/frameworks.md", "ts", "import type")[0]
 	// The guide's trap: run gets the Observable, and does not wait for it.
 	hasty := change(t, interceptor[strings.Index(interceptor, "@Injectable"):], "LockInterceptor", "HastyInterceptor",
 		"return from(", "return (", "lastValueFrom(next.handle())", "next.handle()")
-	unfenced := change(t, e.excerpt(t, "  @Post(", "\n\n"), fence, "")
-	unlocked := change(t, unfenced, "lock.run((lease) => ", "(")
+	unfenced := change(t, e.excerpt(t, "  @Post(", last), fence, "", "fenced", "locked")
+	unlocked := change(t, e.excerpt(t, "  @Post(", "\n\n"), "this.fenced(`counter/${id}`, ", "this.db.transaction(")
 	route := func(name, code string) string { return change(t, code, "increment", name) + "\n" }
 	testMistakes(t, e.edited(t,
 		"@Controller()", `import { UseInterceptors } from "@nestjs/common";`+"\n"+interceptor+hasty+"@Controller()",
@@ -92,8 +110,8 @@ func testExample(t *testing.T, e example) {
 	}
 
 	// A forced release frees the key before the holder's clock does, so only the fence can reject the write.
-	if response, value := late.write("increment", 2, b, d.forceRelease); response != "503 StaleTokenError" || value != 2 {
-		t.Errorf("after a forced release: got the response %q and the value %d, want 503 StaleTokenError and 2", response, value)
+	if response, value := late.write("increment", 2, b, d.forceRelease); response != e.stale || value != 2 {
+		t.Errorf("after a forced release: got the response %q and the value %d, want %s and 2", response, value, e.stale)
 	}
 	testShutdownDuringARequest(d, a, 3)
 
@@ -106,7 +124,7 @@ func testExample(t *testing.T, e example) {
 	unblock := d.blockWrites("counter")
 	holder := b.increment(5)
 	polltest.Until(t, "the holder writes", func() bool { return d.blockedWrites("counter") == 1 })
-	wantResponse(t, late.increment(5), "409 LockHeldError")
+	wantResponse(t, late.increment(5), e.held)
 	unblock()
 	wantResponse(t, holder, "200")
 

@@ -1,6 +1,7 @@
 package clients
 
 import (
+	"context"
 	"database/sql"
 	"encoding/json"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -23,10 +25,27 @@ import (
 
 // An example is a service of the folder examples, in a temporary copy of the clone.
 type example struct {
-	name   string   // fastapi or nestjs
+	name   string   // gohttp, fastapi or nestjs
 	source string   // the path of its code in its folder
 	clone  string   // the root of the copy
 	env    []string // lets it install without a registry
+
+	held, stale string // its responses to a held lock and to a stale token
+	exit        string // the result of its process after SIGTERM
+}
+
+func goExample(t *testing.T) example {
+	testserver.Require(t, "postgres", "psql")
+	e := copyExample(t, "gohttp", "main.go", "", "GOWORK=off", "GOFLAGS="+os.Getenv("GOFLAGS")+" -ldflags=-w") // links faster
+	e.held, e.stale, e.exit = "409 lock held", "503 lock lost or unavailable", "<nil>"
+	// Point the copy at the clone, as its go.mod tells users to.
+	clone, err := filepath.Abs("../..")
+	must(t, err)
+	path := filepath.Join(e.clone, "examples/gohttp/go.mod")
+	text, err := os.ReadFile(path)
+	must(t, err)
+	must(t, os.WriteFile(path, []byte(change(t, string(text), "../..", clone)), 0o644))
+	return e
 }
 
 func fastAPIExample(t *testing.T) example {
@@ -47,9 +66,11 @@ func nestJSExample(t *testing.T) example {
 
 // copyExample copies the parts of the clone that a service's start command uses.
 func copyExample(t *testing.T, name, source, client string, env ...string) example {
-	e := example{name: name, source: source, clone: t.TempDir(), env: env}
+	e := example{name: name, source: source, clone: t.TempDir(), env: env, held: "409 LockHeldError", stale: "503 StaleTokenError"}
+	e.exit = "signal: terminated" // uvicorn and Nest raise the signal again after their shutdown
 	output(t, exec.Command("bash", "-ec", `cd ../..
-		tar -c --exclude={node_modules,dist,build,.venv} "examples/$1" "clients/$2" | tar -C "$0" -x
+		tar -c --exclude={node_modules,dist,build,.venv} "examples/$1" ${2:+"clients/$2"} | tar -C "$0" -x
+		[[ $PAWL_TEST_MUTATED_NAME != examples/$1/* ]] || cp "$PAWL_TEST_MUTATED_FILE" "$0/$PAWL_TEST_MUTATED_NAME"
 		ln -s "$PWD/cmd" "$0"`, e.clone, name, client))
 	return e
 }
@@ -139,8 +160,9 @@ const reportInterval = 2 * time.Second
 // A service is one running process of an example.
 type service struct {
 	*script
-	pid int
-	url string
+	pid  int
+	url  string
+	exit string // see example
 }
 
 // start runs the guide's command, and waits until the service responds. The lock's TTL and
@@ -156,7 +178,7 @@ func (d *deployment) start(env ...string) *service {
 	cmd.Env = append(append(os.Environ(), d.example.env...), "PORT="+port, "DATABASE_URL="+d.databaseURL,
 		"REDIS_URL=redis://"+d.redis.Addr, "NO_COLOR=1", "WAIT_SECONDS=600", "TTL_SECONDS=3600", fmt.Sprint("REPORT_SECONDS=", reportInterval.Seconds()))
 	cmd.Env = append(cmd.Env, env...)
-	s := &service{script: startScript(t, cmd), pid: cmd.Process.Pid, url: "http://127.0.0.1:" + port}
+	s := &service{script: startScript(t, cmd), pid: cmd.Process.Pid, url: "http://127.0.0.1:" + port, exit: d.example.exit}
 	// Each step of an installation gets its own timeout.
 	for printed, listens := "", false; !listens; printed = s.out.String() {
 		polltest.Until(t, "the service prints or listens", func() bool {
@@ -179,6 +201,31 @@ func (s *service) signal(sig syscall.Signal) {
 	}
 }
 
+// freeze stops the service and its private server, if it has one, as a paused container or VM does.
+func (s *service) freeze() (thaw func()) {
+	s.t.Helper()
+	pids := []int{s.pid}
+	for line := range strings.Lines(output(s.t, exec.Command("ps", "-A", "-o", "pid=", "-o", "ppid="))) {
+		var pid, parent int
+		_, err := fmt.Sscan(line, &pid, &parent)
+		must(s.t, err)
+		if parent == s.pid {
+			pids = append(pids, pid)
+		}
+	}
+	thaw = sync.OnceFunc(func() {
+		for _, pid := range pids {
+			_ = syscall.Kill(pid, syscall.SIGCONT) // a failed test has killed the service
+		}
+	})
+	s.t.Cleanup(thaw)
+	for _, pid := range pids {
+		must(s.t, syscall.Kill(pid, syscall.SIGSTOP))
+	}
+	testserver.AwaitStop(s.t, s.pid)
+	return thaw
+}
+
 // terminate sends SIGTERM, calls meanwhile, and waits for an exit without errors.
 func (s *service) terminate(meanwhile func()) {
 	s.t.Helper()
@@ -186,9 +233,8 @@ func (s *service) terminate(meanwhile func()) {
 	s.signal(syscall.SIGTERM)
 	meanwhile()
 	polltest.Until(s.t, "the service exits", s.ended.Load)
-	// uvicorn and Nest raise the signal again after their shutdown.
-	if fmt.Sprint(s.err) != "signal: terminated" {
-		s.t.Errorf("got the exit %v, want SIGTERM", s.err)
+	if fmt.Sprint(s.err) != s.exit {
+		s.t.Errorf("got the exit %v, want %s", s.err, s.exit)
 	}
 	if out := s.out.String()[printed:]; strings.Contains(out, "ERROR") || strings.Contains(out, "Traceback") {
 		s.t.Errorf("got an error during the shutdown:\n%s", out)
@@ -208,10 +254,15 @@ func (s *service) listens() bool {
 
 // post sends a request in the background. The result is the status, followed by the name of the
 // error if the response has one. Without a response it is the client's error.
-func (s *service) post(path string) <-chan string {
+func (s *service) post(path string) <-chan string { return s.postUntil(s.t.Context(), path) }
+
+// postUntil is like post, but hangs up when ctx is done.
+func (s *service) postUntil(ctx context.Context, path string) <-chan string {
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, s.url+path, nil)
+	must(s.t, err)
 	result := make(chan string, 1)
 	go func() {
-		resp, err := oneShot.Post(s.url+path, "", nil)
+		resp, err := oneShot.Do(req)
 		if err != nil {
 			result <- err.Error()
 			return

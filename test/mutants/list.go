@@ -56,6 +56,7 @@ func mutants() []mutant {
 		fileMutants(),
 		hintMutants(),
 		packageFenceMutants(),
+		transactionMutants(),
 		jobMutants(),
 		deadlineMutants(),
 		admissionMutants(),

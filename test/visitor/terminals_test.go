@@ -38,6 +38,7 @@ func followPage(t *testing.T, repo, name string, env []string, redis *testserver
 			if !strings.Contains(read(t, repo, ".ci/run"), "\n"+text) {
 				t.Errorf("line %d: .ci/run does not run %q", b.line, text)
 			}
+		case marked(`run by test/clients`): // see testGoStartPage
 		case marked(`terminal (\d)`):
 			in(m[1]).run(text)
 		case marked(`(\S+) of terminal (\d)`):

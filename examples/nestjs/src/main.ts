@@ -9,11 +9,17 @@ import { Redis } from "ioredis";
 import { Client, fenceTable, LockHeldError, PawlError, prometheusObserver } from "pawlock";
 import * as promClient from "prom-client";
 import { Column, DataSource, Entity, PrimaryColumn, PrimaryGeneratedColumn } from "typeorm";
+import type { EntityManager } from "typeorm";
 
 const REDIS_URL = process.env.REDIS_URL ?? "redis://localhost:6379";
 const WAIT_MS = Number(process.env.WAIT_SECONDS ?? 20) * 1000;
 const TTL_MS = Number(process.env.TTL_SECONDS ?? 30) * 1000;
 const REPORT_SECONDS = Number(process.env.REPORT_SECONDS ?? 10);
+
+// Without these timeouts, a worker that freezes in its transaction blocks the next holder's fence.
+const SET_TIMEOUTS = `SELECT set_config(name, '${Math.round(TTL_MS / 2)}ms', true)
+  FROM unnest(ARRAY['idle_in_transaction_session_timeout', 'transaction_timeout', 'tcp_user_timeout', 'lock_timeout']) name
+  WHERE current_setting(name, true) IS NOT NULL`;
 
 @Entity()
 class Counter {
@@ -35,15 +41,29 @@ class AppController {
   @HttpCode(200)
   increment(@Param("id", ParseIntPipe) id: number): Promise<{ value: number }> {
     if (id < 0 || id >= 2 ** 31) throw new BadRequestException("id must be from 0 to 2147483647");
-    // Lock, begin, fence, read, write, commit, release. Use only the transaction's manager.
-    const lock = this.locks.mutex(`counter/${id}`, { waitMs: WAIT_MS, ttlMs: TTL_MS });
-    return lock.run((lease) => this.db.transaction(async (manager) => {
-      await lease.fence(manager, "postgres");
+    return this.fenced(`counter/${id}`, async (manager) => {
       const counter = await manager.findOneBy(Counter, { id });
       const value = (counter?.value ?? 0) + 1;
       await manager.upsert(Counter, { id, value }, ["id"]);
       return { value };
-    }));
+    });
+  }
+
+  // Lock, begin, fence, read, write, commit, release. work must use only the transaction's manager.
+  private fenced<T>(key: string, work: (manager: EntityManager) => Promise<T>): Promise<T> {
+    let committed: { result: T } | undefined;
+    return this.locks.mutex(key, { waitMs: WAIT_MS, ttlMs: TTL_MS }).run(async (lease) => {
+      const result = await this.db.transaction(async (manager) => {
+        await manager.query(SET_TIMEOUTS);
+        await lease.fence(manager, "postgres");
+        return work(manager);
+      });
+      committed = { result };
+      return result;
+    }).catch((error: unknown) => {
+      if (committed) return committed.result; // a fenced commit is valid even if the lock was lost
+      throw error;
+    });
   }
 
   @Get("metrics")

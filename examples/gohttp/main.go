@@ -1,0 +1,179 @@
+// Gohttp is a net/http service with a locked and fenced endpoint, and a scheduled job. See docs/guides/frameworks.md.
+package main
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log"
+	"net/http"
+	"os"
+	"os/signal"
+	"strconv"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+	"github.com/redis/go-redis/v9"
+
+	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/fence"
+	"github.com/pawlock/pawl/fence/fencesql"
+	"github.com/pawlock/pawl/metrics/pawlprom"
+	"github.com/pawlock/pawl/redis/goredis"
+)
+
+var wait, ttl, reportInterval = seconds("WAIT_SECONDS", "20"), seconds("TTL_SECONDS", "30"), seconds("REPORT_SECONDS", "10")
+
+// Without these timeouts, a process that freezes in its transaction blocks the next holder's fence.
+var setTimeouts = fmt.Sprintf(`SELECT set_config(name, '%dms', true)
+	FROM unnest(ARRAY['idle_in_transaction_session_timeout', 'transaction_timeout', 'tcp_user_timeout', 'lock_timeout']) name
+	WHERE current_setting(name, true) IS NOT NULL`, ttl.Milliseconds()/2)
+
+type service struct {
+	locks *pawl.Client
+	db    *pgxpool.Pool
+}
+
+func main() {
+	stopping, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	db := must(pgxpool.New(stopping, os.Getenv("DATABASE_URL")))
+	defer db.Close()
+	rdb := redis.NewClient(must(redis.ParseURL(cmp.Or(os.Getenv("REDIS_URL"), "redis://localhost:6379"))))
+	defer rdb.Close()
+	metrics := pawlprom.New(nil)
+	prometheus.MustRegister(metrics)
+	locks := must(pawl.New(metrics.Backend(goredis.New(rdb)), &pawl.Options{Wait: time.Minute, Observer: metrics.Observer(nil)}))
+	defer locks.Close() // releases all locks, so it must come after Shutdown
+	s := service{locks, db}
+
+	// Use migrations in a real service. The lock keeps processes from creating the tables concurrently.
+	if err := locks.Mutex("schema").Do(stopping, func(ctx context.Context, _ *pawl.Lease) error {
+		_, err := db.Exec(ctx, fencesql.Migration(fencesql.PostgreSQL)+`
+			CREATE TABLE IF NOT EXISTS counter (id int PRIMARY KEY, value int NOT NULL);
+			CREATE TABLE IF NOT EXISTS report (id serial PRIMARY KEY, counters int NOT NULL)`)
+		return err
+	}); err != nil {
+		log.Fatal(err)
+	}
+
+	http.HandleFunc("POST /counters/{id}/increment", s.increment)
+	http.Handle("GET /metrics", promhttp.Handler())
+	server := &http.Server{Addr: "127.0.0.1:" + cmp.Or(os.Getenv("PORT"), "8000"), ReadHeaderTimeout: time.Minute}
+	var running sync.WaitGroup
+	running.Go(func() { s.writeReports(stopping) })
+	running.Go(func() {
+		<-stopping.Done()
+		stop() // a second signal kills the process
+		server.Shutdown(context.Background())
+	})
+	log.Print("starting on http://", server.Addr)
+	if err := server.ListenAndServe(); !errors.Is(err, http.ErrServerClosed) {
+		log.Fatal(err)
+	}
+	running.Wait() // for the requests and the report in progress
+}
+
+func (s service) increment(w http.ResponseWriter, r *http.Request) {
+	id, err := strconv.ParseUint(r.PathValue("id"), 10, 31)
+	if err != nil {
+		respond(w, http.StatusBadRequest, "error", "id must be from 0 to 2147483647")
+		return
+	}
+	var value int
+	err = s.fenced(r.Context(), fmt.Sprint("counter/", id), func(ctx context.Context, tx pgx.Tx) error {
+		err := tx.QueryRow(ctx, "SELECT value FROM counter WHERE id = $1", id).Scan(&value)
+		if err != nil && !errors.Is(err, pgx.ErrNoRows) {
+			return err
+		}
+		value++
+		_, err = tx.Exec(ctx, "INSERT INTO counter (id, value) VALUES ($1, $2) ON CONFLICT (id) DO UPDATE SET value = $2", id, value)
+		return err
+	})
+	switch {
+	case err == nil:
+		respond(w, http.StatusOK, "value", value)
+	case errors.Is(err, pawl.ErrHeld):
+		respond(w, http.StatusConflict, "error", "lock held")
+	case errors.Is(err, fence.ErrStale), errors.As(err, new(*pawl.Error)):
+		log.Print("ERROR ", err)
+		respond(w, http.StatusServiceUnavailable, "error", "lock lost or unavailable")
+	default:
+		log.Print("ERROR ", err)
+		respond(w, http.StatusInternalServerError, "error", "database error")
+	}
+}
+
+// fenced keeps the order: lock, begin, fence, read, write, commit, release. It returns nil if the commit succeeded.
+func (s service) fenced(ctx context.Context, key string, work func(context.Context, pgx.Tx) error) (err error) {
+	lock := s.locks.With(pawl.Options{Wait: wait, TTL: ttl, MaxHold: 2 * ttl}).Mutex(key) // MaxHold limits hung work
+	acquire := lock.Acquire
+	if wait == 0 {
+		acquire = lock.TryAcquire
+	}
+	lease, err := acquire(ctx) // a caller that hangs up stops waiting
+	if err != nil {
+		return err
+	}
+	defer func() {
+		releaseErr := lease.Release(ctx)
+		if err != nil { // a fenced commit is valid even if the lock was lost
+			err = errors.Join(err, releaseErr)
+		}
+	}()
+
+	ctx = lease.Context(context.WithoutCancel(ctx)) // cancelled if the lock is lost, but not if the caller hangs up
+	tx, err := s.db.BeginTx(ctx, pgx.TxOptions{BeginQuery: "BEGIN; " + setTimeouts})
+	if err != nil {
+		return err
+	}
+	defer tx.Rollback(ctx)
+	if err := fencesql.CheckPgx(ctx, tx, key, lease.Token()); err != nil {
+		return err
+	}
+	if err := work(ctx, tx); err != nil {
+		return err
+	}
+	return tx.Commit(context.WithoutCancel(ctx)) // an interrupted commit can still succeed, so wait for its result
+}
+
+// writeReports runs in every process. The period is shorter than the schedule's interval, or runs would be skipped.
+func (s service) writeReports(stopping context.Context) {
+	for {
+		select {
+		case <-stopping.Done():
+			return
+		case <-time.After(time.Until(time.Now().Truncate(reportInterval).Add(reportInterval))):
+		}
+		once := s.locks.With(pawl.Options{MaxHold: time.Minute}).Once("report", reportInterval/2)
+		if _, err := once.Do(context.Background(), func(ctx context.Context, _ *pawl.Lease) error {
+			_, err := s.db.Exec(ctx, "INSERT INTO report (counters) SELECT count(*) FROM counter")
+			return err
+		}); err != nil {
+			log.Print("ERROR ", err)
+		}
+	}
+}
+
+func respond(w http.ResponseWriter, status int, field string, value any) {
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(status)
+	json.NewEncoder(w).Encode(map[string]any{field: value})
+}
+
+func seconds(variable, fallback string) time.Duration {
+	return must(time.ParseDuration(cmp.Or(os.Getenv(variable), fallback) + "s"))
+}
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		log.Fatal(err)
+	}
+	return value
+}
