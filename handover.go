@@ -309,9 +309,10 @@ func (q *queue) handOver(k *claim, now term.Instant) (wake func()) {
 	}
 	w := q.waiters[i]
 	q.waiters = slices.Delete(q.waiters, i, i+1)
-	// Each hand-over uses one of the tokens that were reserved with the grant. useUp is true if the
-	// goroutines still in the queue are enough to use all the rest. The releasing goroutine is then
-	// not needed back in the queue, so it lets the new holder run first.
+	// Each hand-over uses one of the tokens that were reserved with the grant. useUp is true if enough
+	// goroutines are queued to use all the remaining ones, and the releasing goroutine then yields to
+	// the new holder. Otherwise it keeps running, so that it can queue again before the queue empties
+	// and the claim returns to the store.
 	useUp := uint64(len(q.waiters)) >= left-1
 	l.end(ErrReleased)
 	k.term = t

@@ -213,8 +213,9 @@ func (a *Attempt) Released(node int, ans Answer) {
 	}
 }
 
-// Kept reports whether a majority has confirmed the release. Only then does a release with a Keep
-// lock the key beyond the claim's TTL.
+// Kept reports whether a majority of the nodes has confirmed the release. A release with a minimum
+// hold needs that if the hold is longer than the claim's remaining TTL, because the other nodes
+// free the key when that TTL expires.
 func (a *Attempt) Kept() bool {
 	freed := 0
 	for i := range a.seats {

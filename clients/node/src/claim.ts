@@ -26,19 +26,23 @@ export class Claim {
   #sent = false;
   #lastWait = 0; // how long the last request was allowed to wait in the server
 
-  /** The later keys of a multi are urgent. Behind the first keys of a burst, all would hold a part and none the whole. */
+  /**
+   * urgent gives this claim's tries priority, and is set for a multi's keys after the first. In a burst they would otherwise
+   * queue behind all first keys, so every multi would hold some of its keys, and none could finish.
+   */
   constructor(
     private readonly server: Server,
     private readonly fields: ClaimFields,
     private readonly terms: Terms,
     private readonly urgent = false,
   ) {
-    // A lost answer shows after the sum of these two, while the store still has the claim.
+    // A request times out after #poll + #timeout. They follow the TTL, so that a lost response is retried while the store
+    // still has the claim.
     this.#poll = clamp(fields.ttl_ms / 3, 1000, 20_000);
     this.#timeout = clamp(fields.ttl_ms / 3, 2000, 5000);
   }
 
-  /** Any of signals ends the wait, and so does the end of the client. */
+  /** Waits for the lease. It rejects if any of the signals aborts, or the client is closed. */
   async acquire(waitMs: number, signals: AbortSignal[]): Promise<RenewedLease> {
     for (const signal of signals) signal.throwIfAborted();
     if (this.server.closing) throw closedError("acquire", this.fields.key);
@@ -63,7 +67,7 @@ export class Claim {
     const { key, slots = 1, shared } = this.fields;
     const turn = waitMs > 0 ? this.server.queues.joinKey(key, shared ? Infinity : slots, timed) : undefined;
     try {
-      // If the wait ends in the queue, one try follows, because only the store can refuse.
+      // If the wait expires in the local queue, try once anyway: only the store knows whether the key is held.
       if (turn && !turn.came) await this.#awaitTurn(turn, waitMs, signal);
       return await this.#repeat(waitMs, turn?.queue.known ?? {}, signal);
     } catch (error) {
@@ -76,14 +80,17 @@ export class Claim {
     }
   }
 
-  /** Reports whether turn has come before this claim is untilMs old. If not, the claim has left that queue. */
+  /** Waits for turn until untilMs after this acquire began. On a timeout, it leaves the queue and returns false. */
   async #awaitTurn(turn: Turn, untilMs: number, signal: Cancellation): Promise<boolean> {
     for (let left; !turn.came && (left = untilMs - this.#now()) > 0; ) await turn.wait(left, signal);
     if (!turn.came) turn.leave();
     return turn.came;
   }
 
-  /** The waiters of a key share what they know of an outage. Otherwise each would take five seconds in turn. */
+  /**
+   * Retries until the claim is granted or the wait is over. A key's waiters share the state of an outage in known, because
+   * otherwise each would retry for five seconds in turn before it fails.
+   */
   async #repeat(waitMs: number, known: Queue["known"], signal: Cancellation): Promise<RenewedLease> {
     if (known.outage && this.#wrongAddress(waitMs, known.outage)) throw new UnavailableError(known.outage.message);
     let warning = new OutageWarning(this.server);
@@ -113,7 +120,7 @@ export class Claim {
         outage.reached ||= this.server.reached;
         const { retryMs } = this.server;
         const left = Math.max(waitMs - this.#now(), (retryMs ?? RETRY_FOR) - this.#endured(outage), 0);
-        // By default a request is repeated once, even if its timeout has used up the time.
+        // Without retryMs, retry at least once, even if the first request used up the time.
         if ((left === 0 && (outage.failures > 1 || retryMs !== undefined)) || this.#wrongAddress(waitMs, outage)) throw error;
         if (left > 0) warning.noteFailure(error, began, this.#lastWait, this.#now());
         await sleep(Math.min(jitter(Math.min(++failures * 100, 1000)), left), { signal });
@@ -121,22 +128,28 @@ export class Claim {
     }
   }
 
-  /** Nobody should wait for ever at a wrong address. */
+  /** Reports whether to stop retrying because the address has never responded, and is probably wrong. */
   #wrongAddress(waitMs: number, outage: Outage): boolean {
     if (this.server.reached || outage.reached || !(this.server.private || waitMs === Infinity)) return false;
     return outage.failures > 1 && this.#endured(outage) >= Math.max(this.server.retryMs ?? 0, RETRY_FOR);
   }
 
-  /** The time before this claim does not count. Otherwise two candidates would pass an error back and forth at once. */
+  /**
+   * Returns how long this claim has seen the outage. If earlier time counted, a new waiter would fail immediately, and two
+   * election candidates would fail each other in a busy loop.
+   */
   #endured(outage: Outage): number {
     return Math.min(outage.lasted(), this.#now());
   }
 
-  /** It keeps a turn for one request only, so no key waits for the holder of another. */
+  /**
+   * Sends one request, within the limits on concurrent requests. A turn is a slot in such a limit. It is held for one
+   * request only, so waiters for a busy key can't block other keys.
+   */
   async #attemptInTurn(began: number, waitMs: number, signal: Cancellation): Promise<RenewedLease> {
     const { longWaits, shortWaits, tries } = this.server.queues;
-    // A server keeps the errors of its store to itself until the wait is over. So the first request to our
-    // own store does not wait, and leaves the server time to look for the cause of a failure.
+    // A server retries store errors until the request's wait is over. Until a private server's store has responded, requests
+    // therefore don't wait, and FIRST_TIMEOUT leaves the server time to diagnose a failure.
     const unproven = this.server.private && !this.server.reached;
     const [waits, timeoutMs] = unproven ? [false, FIRST_TIMEOUT] : [began < waitMs, this.#timeout];
     let turn: Turn | undefined;
@@ -145,7 +158,8 @@ export class Claim {
         turn = longWaits.join();
         return await this.#attempt(Math.ceil(Math.min(waitMs - began, this.#poll)), timeoutMs, signal);
       }
-      // The first request is a try, so that a free key does not queue behind all busy ones.
+      // All long waits are in use. The first request then does not wait, so that a free key does not queue behind the busy
+      // ones. Later requests wait briefly.
       if (waits && this.#sent) {
         turn = shortWaits.join();
         if (await this.#awaitTurn(turn, waitMs, signal)) return await this.#attempt(SHORT_WAIT, timeoutMs, signal);
@@ -159,7 +173,7 @@ export class Claim {
 
   async #attempt(wait: number, timeoutMs: number, signal: Cancellation): Promise<RenewedLease> {
     const { key } = this.fields;
-    const sinceSent = stopwatch(); // only now, or the wait for a turn would shorten the lease
+    const sinceSent = stopwatch(); // It starts after the wait for a turn, which must not shorten the lease.
     this.#sent = true;
     this.#lastWait = wait;
     try {
@@ -181,7 +195,10 @@ export class Claim {
     await this.server.post("withdraw", body.key, body, timeoutMs).catch(() => undefined);
   }
 
-  /** Behind a proxy the last request may go on until its wait is over, and queue or be granted. */
+  /**
+   * Withdraws the claim twice, the second time after the last request's wait is over. A proxy can hide our disconnect from
+   * the server, which may then still queue or grant the claim.
+   */
   async #withdrawLater(): Promise<void> {
     for (const pause of [1000, this.#poll + this.#timeout]) {
       await sleep(pause, { ref: false });
@@ -189,7 +206,10 @@ export class Claim {
     }
   }
 
-  /** A release without an answer may still arrive, so the id must not be granted again. */
+  /**
+   * Releases a grant that arrived too late. The caller must then use a new id, because this release may be delayed, and end
+   * a later grant.
+   */
   async #giveBack({ handle }: Grant): Promise<void> {
     await this.server.post("release", this.fields.key, { handle, retry: true }, this.#timeout).catch(() => undefined);
   }

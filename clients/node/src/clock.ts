@@ -5,7 +5,7 @@ import { now } from "./timers.js";
 /** Returns the milliseconds since it was started. */
 export type Stopwatch = () => number;
 
-/** Starts a stopwatch that goes on while the machine is suspended, as the TTL in the store does. */
+/** Starts a stopwatch that keeps running during system suspend, as the TTL in the store does. */
 export function stopwatch(): Stopwatch {
   const started = now();
   const up = uptime(started);
@@ -17,9 +17,9 @@ export function stopwatch(): Stopwatch {
 
 let lastReading = { awake: NaN, date: NaN, up: 0 };
 
-// On Linux, the monotonic clock leaves out a suspension. The uptime has it, but is coarse.
-// It comes from a file, so a reading is used again for up to a millisecond. A suspension moves the date,
-// which ends that at once. The monotonic clock ends it if the date is faked or was set back.
+// On Linux, the monotonic clock stops during system suspend. The uptime keeps running, but is coarse. Reading it opens a
+// file, so it is cached while Date.now() is unchanged, which a suspend always changes. The cache also expires after one
+// monotonic millisecond, in case the date is faked or was set back.
 function uptime(awake: number): number {
   if (process.platform !== "linux") return 0;
   const date = Date.now();
@@ -28,7 +28,7 @@ function uptime(awake: number): number {
   return lastReading.up;
 }
 
-/** Returns up to a quarter less than ms, so that clients don't keep step. */
+/** Shortens ms by a random amount of up to a quarter, so that clients don't send their requests simultaneously. */
 export function jitter(ms: number): number {
   return ms * (1 - Math.random() / 4);
 }

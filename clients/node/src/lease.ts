@@ -10,14 +10,17 @@ import type { Grant, Handle } from "./store.js";
 import { clearTimeout, nextTurn, setTimeout, sleep } from "./timers.js";
 import type { Dialect, Holder, Lease, Notice, Transaction } from "./types.js";
 
-const TICK = 500; // Timers stand still while the machine is suspended, so none is longer.
+const TICK = 500; // Timers stop during system suspend, so a lease checks the clock at least this often.
 const RELEASE_FOR = 15_000;
 const RELEASE_TIMEOUT = 5000;
 const RENEW_TIMEOUT = 60_000;
-// The last sentence of some errors of the server. It is wrong once the lock is lost.
+// Some server errors end with advice to try again. A lost lease quotes the error without that advice.
 const RETRY_ADVICE = /\. [^.]*[Tt]ry again[^.]*$/;
 
-/** Returns the time until a loss is told. The rest of leftMs is for the work to stop. */
+/**
+ * Returns the time until the lease counts as lost. That is a little less than leftMs, so that the work can stop before the
+ * lock expires in the store.
+ */
 export function usable(leftMs: number): number {
   return leftMs - Math.min(leftMs / 10, 1000);
 }
@@ -30,8 +33,9 @@ export interface Terms {
   resumed?: boolean;
 }
 
-// An AbortSignal is slow to make, and most work reads none, so a lease makes its signals on first use.
-// The getters are own properties, which a spread copies. They use no private field, which a Proxy would hide.
+// An AbortSignal is slow to create, and most callers never read one, so a lease creates its signals on first use. The
+// getters are own properties, so that { ...lease } copies the signals. They go through a symbol, because private fields are
+// inaccessible if the lease is wrapped in a Proxy.
 const signalOf = Symbol("signalOf");
 const LAZY_SIGNAL = lazySignal("signal");
 const LAZY_NOTICE_SIGNAL = lazySignal("noticeSignal");
@@ -71,7 +75,7 @@ export class RenewedLease implements Lease {
   #end: number;
   #due: number;
   #timer?: NodeJS.Timeout;
-  #trouble?: string; // of the last renewal
+  #trouble?: string; // the error of the last renewal, if it failed
   #error?: LockLostError;
   #released?: Promise<void>;
   #retry = false;
@@ -79,7 +83,7 @@ export class RenewedLease implements Lease {
   #reporter?: Reporter;
   #acquiredAt = 0;
 
-  /** sinceSent was started before the request that brought grant. */
+  /** sinceSent must have been started before the granted request was sent. All times of the lease count from then. */
   constructor(server: Server, readonly key: string, grant: Grant, sinceSent: Stopwatch, terms: Terms) {
     this.token = grant.token;
     this.#server = server;
@@ -107,7 +111,7 @@ export class RenewedLease implements Lease {
   readonly renew = async (): Promise<void> => {
     this.check();
     await noticeClosedConnections();
-    // A slow response is as good as a quick one. The rest of the lease is for another try.
+    // A slow response still renews the lease, so wait for most of the remaining time, but leave some for a retry.
     const timeout = clamp(((this.#end - this.#now()) * 4) / 5, this.#span / 6, RENEW_TIMEOUT);
     const send = async (): Promise<void> => {
       this.check(); // The lease may have ended during the wait for a turn.
@@ -117,7 +121,7 @@ export class RenewedLease implements Lease {
     try {
       await this.#server.inTurn(this.#server.queues.manualRenewals.join(), "renew", this.key, timeout, send);
     } finally {
-      this.check(); // The end of the lease counts before the outcome of the request.
+      this.check(); // If the lease was lost or released, throw that instead of the request's error.
     }
   };
 
@@ -167,7 +171,7 @@ export class RenewedLease implements Lease {
     this.#acquiredAt = this.#now();
     reporter.report("acquired", this, waitedMs);
     this.#reporter = reporter;
-    this.#reportLoss(); // The lease may have been lost on its way here.
+    this.#reportLoss(); // The lease may have been lost before the observer was attached.
   }
 
   #reportLoss(): void {
@@ -214,14 +218,16 @@ export class RenewedLease implements Lease {
     this.#renewals.abort();
     const body = { handle: this.#handle, retry: this.#retry, resumed: this.#terms.resumed };
     if (this.#error) {
-      this.#removals.push(this.#server.onClose.add(this.#close)); // The loss has removed it, but close must wait for this request.
+      // The loss has unregistered this lease. Register it again, so that the client's close waits for this request.
+      this.#removals.push(this.#server.onClose.add(this.#close));
       if (this.#server.withdrawing) await this.#server.withdrawing;
-      // A late renewal may have kept the claim.
+      // The store may still hold a lost lease's lock, if a renewal succeeded too late for us.
       await this.#server.post("release", this.key, body, 1000).catch(() => undefined);
       return;
     }
     const elapsed = stopwatch();
-    await noticeClosedConnections(); // A release on one of them would look as if it may have arrived.
+    // A release that fails on a closed connection has an unknown outcome, and its retry could then hide a loss.
+    await noticeClosedConnections();
     let failure: Error | undefined;
     for (let doubt = false; ; ) {
       try {
@@ -235,7 +241,8 @@ export class RenewedLease implements Lease {
           continue;
         }
         if (error instanceof GoneError) {
-          // The work ended in time. An earlier try, or the TTL since then, may have ended the claim.
+          // The lease was valid when the release began. If the claim is gone now, an earlier request may have released it,
+          // or it may have expired since. Neither counts as a loss.
           if (error.reason === "forced" || (!doubt && !error.repeated && valid)) this.#lose(error.reason, error.message);
         } else {
           failure = error as Error;
@@ -247,7 +254,7 @@ export class RenewedLease implements Lease {
     }
   }
 
-  /** Watches the deadline. It waits for no renewal, so one that hangs delays nothing. */
+  /** Expires the lease, and starts renewals when they are due. It never awaits one, so a hung renewal can't delay the expiry. */
   #keep(): void {
     clearTimeout(this.#timer);
     if (this.#loss() || this.#released) return;
@@ -269,7 +276,7 @@ export class RenewedLease implements Lease {
     try {
       const answer = await this.#server.post("renew", this.key, body, timeout, this.#renewals);
       const span = usable(answer.left_ms);
-      previousEnd = this.#end; // Another renewal may have moved it.
+      previousEnd = this.#end; // A concurrent renewal may have extended the lease meanwhile.
       if (!this.#loss() && sent + span > this.#end) {
         this.#end = sent + span;
         this.#due = sent + jitter(span / 3);
@@ -295,7 +302,7 @@ export class RenewedLease implements Lease {
     if (error) throw error;
   }
 
-  /** Returns why the lock is lost, if it is. The clock decides, because a timer may fire late. */
+  /** Returns why the lock is lost, if it is. It reads the clock, because the expiry timer may fire late. */
   #loss(): LockLostError | undefined {
     if (!this.#released && this.#now() >= Math.min(this.#end, this.#limit)) {
       const usualCause = this.#terms.autoRenew
@@ -321,8 +328,8 @@ export class RenewedLease implements Lease {
 }
 
 /**
- * The work may have blocked the event loop while the server closed our idle connections.
- * Two turns include a whole look at the sockets.
+ * Lets Node notice idle connections that the server closed while the caller's work blocked the event loop. It takes two
+ * event loop iterations to be sure that Node has polled the sockets.
  */
 async function noticeClosedConnections(): Promise<void> {
   await nextTurn();

@@ -43,7 +43,7 @@ export interface Requests {
   acquire: ClaimFields & { id: string; wait_ms: number };
   withdraw: ClaimFields & { id: string };
   renew: { handle: Handle; detach?: boolean };
-  /** With retry, the run of a once does not count. resumed says that another process drew the claim's id. */
+  /** retry frees a once lock's period, so the job can run again. resumed means that another process acquired the lock. */
   release: { handle: Handle; retry: boolean; resumed?: boolean };
   lock: undefined;
 }
@@ -58,7 +58,7 @@ export interface Answers {
 
 /** What one client has learnt from its requests. The store updates it. */
 export interface Contact {
-  /** The address is right. */
+  /** The address has responded at least once, so it is not mistyped. */
   reached: boolean;
   /** A waiter has warned of an outage since the last response of the store. */
   warnedOfOutage: boolean;
@@ -80,9 +80,9 @@ export interface StoreInfo {
   readonly private: boolean;
   readonly name: string;
   readonly advice: string;
-  /** It is equal for the clients of one server. */
+  /** Identifies the store: clients of the same server have the same value. */
   readonly store: unknown;
-  /** It has no password. */
+  /** The store's name for messages, without its password. */
   readonly storeName: string;
   readonly queues: Queues;
   /** Each client calls it once. */

@@ -1,4 +1,5 @@
-// Chooses the scripts for a claim, and their arguments. The scripts decide. See redis/redis.go.
+// Chooses the Lua script for each request, and its arguments. Only the scripts decide who holds a lock. redis/redis.go is
+// the same in Go.
 import { randomBytes } from "node:crypto";
 
 import { PawlError, UnavailableError } from "../errors.js";
@@ -15,7 +16,7 @@ import type { StoredClaim } from "./stored-claim.js";
 
 const DAY = 86_400_000;
 
-/** The parts of ARGV[6] of acquire.lua. */
+/** The flags that add up to the mode argument of acquire.lua, ARGV[6]. */
 const MODE = { queue: 1, evicts: 4, raisesCounter: 16 };
 const QUARANTINE_SLACK = 1000;
 const FIRST_KEYS = 100;
@@ -34,7 +35,7 @@ export class Backend {
   readonly #firstKeys = new Set<string>();
   readonly #freeReceipts: string[] = [];
   #releases = 0;
-  #skips = 0; // So many requests leave out the fast path, which does nothing for a contended key.
+  #skips = 0; // how many more requests skip the fast path, which only wastes a round trip under contention
 
   constructor(runner: Runner, settings: Settings, channel: string) {
     [this.#runner, this.#settings, this.#channel] = [runner, settings, channel];
@@ -46,7 +47,10 @@ export class Backend {
     return server?.checked ? server : undefined;
   }
 
-  /** Checks the server of a key. The acquires of a burst share one check, but no failure, which may concern one key. */
+  /**
+   * Checks the permissions and settings of a key's server. Concurrent acquires share one check. If it fails, each runs its
+   * own, because the failure may be specific to one key.
+   */
   async checkServer(request: Request, names: Names): Promise<ServerState> {
     const server = (await this.#runner.connect(request)).serverOf(request.slot);
     if (server.checking) await inTime(request, server.checking).catch(ignore);
@@ -57,7 +61,7 @@ export class Backend {
     return server;
   }
 
-  /** The fast path to a free key. It gives claim its token, or reports false if that takes more. */
+  /** Tries the fast path for an uncontended key. It sets claim.token and returns true, or returns false if acquire is needed. */
   async take(request: Request, claim: StoredClaim, server: ServerState): Promise<boolean> {
     const { names, storedTtl } = claim;
     const plain = claim.exclusive && storedTtl <= DAY / 10 && !this.#settings.quarantineMs;
@@ -74,14 +78,18 @@ export class Backend {
     return true;
   }
 
-  /** Makes one attempt. It gives claim its token, or returns what is in the way. With queue, claim then stays in the queue. */
+  /**
+   * Makes one attempt. It sets claim.token, or returns what blocks the claim. With queue, a blocked claim waits in Redis's
+   * queue.
+   */
   async acquire(request: Request, claim: StoredClaim, label: string, server: ServerState, queue: boolean): Promise<Held | undefined> {
     const { quarantineMs, prefix } = this.#settings;
     const { names, id, storedTtl } = claim;
     const mode = this.#mode(names, server) + (queue ? MODE.queue : 0);
     const keys = quarantineMs ? scriptKeys(names, `pawl.node:${prefix}`, names.counter) : scriptKeys(names, names.counter);
     const quarantine = quarantineMs ? [quarantineMs, QUARANTINE_SLACK, ""] : [];
-    // A late request means that our reading of the server's clock was wrong. Its reply corrects that.
+    // If Redis rejects the request as late while we still wait for it, our estimate of its clock was wrong. The reply has
+    // the right time, so retry once.
     for (let tries = 0; tries < 2; tries++) {
       const sent = now();
       const args = [id, storedTtl, claim.weight, claim.capacity, server.deadline(request.end), mode, 1, 0, this.#channel, label];
@@ -92,7 +100,7 @@ export class Backend {
     throw unavailable(`${describe(request)}: the request reached Redis after its deadline`, true);
   }
 
-  /** Returns the release request that the holder has got, if any. */
+  /** Renews the claim, and returns the notice if somebody has asked the holder to release. */
   async renew(request: Request, claim: StoredClaim, ttl: number): Promise<Notice | undefined> {
     const value = await this.#runner.run(request, "renew", scriptKeys(claim.names, claim.names.counter), [claim.id, claim.token, ttl, 0]);
     const reply: unknown[] = Array.isArray(value) ? value : [CODE.done, value];
@@ -102,11 +110,12 @@ export class Backend {
     return notice(reply.slice(3));
   }
 
-  /** Ends a grant, which then keeps the key for keepMs. Without a token, it ends whatever the ID holds or waits for. */
+  /** Releases a grant, and leaves the key held for keepMs. A claim without a token is removed whether it holds or waits. */
   async release(request: Request, claim: StoredClaim, keepMs: number): Promise<void> {
     const { names, id, token } = claim;
     const retention = this.#shortensRetention(names) ? [shortRetention(id)] : [];
-    // A proxy may send a request twice. Without a receipt, the reply to the copy would look like a loss.
+    // A proxy may send a request twice. The duplicate finds the lock gone, and would report a loss without the receipt that
+    // the first copy leaves in Redis.
     const receiptName = this.#freeReceipts.pop() ?? randomBytes(8).toString("hex");
     const receipt = names.receipts + receiptName;
     const number = ++this.#releases;
@@ -129,7 +138,10 @@ export class Backend {
     return onMaster ? this.#read(request, "current", scriptKeys(names), [limit, "master"]) : this.#read(request, "inspect", scriptKeys(names), [limit]);
   }
 
-  /** Learns the time, and whether the server may evict. A lock that can't be renewed or released must not be granted. */
+  /**
+   * Reads the server's time, and whether it may evict keys. It throws if the user lacks permissions, because a lock that
+   * can't be renewed or released must not be granted.
+   */
   async #check(request: Request, names: Names, server: ServerState): Promise<void> {
     const sent = now();
     const [time, ...facts] = await this.#read(request, "rights", scriptKeys(names, names.receipts, names.counter), []);
@@ -143,7 +155,7 @@ export class Backend {
     server.checkedAt = sent;
   }
 
-  /** Runs a script that changes nothing, so no failure leaves a doubt. */
+  /** Runs a read-only script. Its errors are marked as having changed nothing, even if the response was lost. */
   async #read(request: Request, script: "rights" | "inspect" | "current", keys: string[], args: (string | number)[]): Promise<unknown[]> {
     try {
       return list(request, await this.#runner.run(request, script, keys, args));
@@ -176,14 +188,20 @@ export class Backend {
     return (server.evicts && !this.#settings.allowEviction ? MODE.evicts : 0) + (this.#shortensRetention(names) ? MODE.raisesCounter : 0);
   }
 
-  /** The first keys keep their last token for a day. For all others, a slot counter soon replaces it. See redis/retention.go. */
+  /**
+   * Reports whether a release lets the key's last token expire early, and leaves a slot counter to keep tokens increasing.
+   * Only the first FIRST_KEYS keys keep their last token for a day. See redis/retention.go.
+   */
   #shortensRetention({ lock }: Names): boolean {
     if (this.#firstKeys.size < FIRST_KEYS) this.#firstKeys.add(lock);
     return !this.#firstKeys.has(lock);
   }
 }
 
-/** For so long, Redis refuses late copies of the acquire. pawl serve gives each copy a new deadline, and its IDs a long tail. */
+/**
+ * Returns how long Redis remembers a released claim, so that it can reject a late duplicate of the acquire. An ID with a
+ * long suffix comes from an HTTP caller of pawl serve. It needs longer, because each retry there gets a new deadline.
+ */
 function shortRetention(id: string): number {
   return id.length - id.lastIndexOf(".") > 13 ? 300_000 : 2 * SCRIPT_TIMEOUT;
 }

@@ -13,12 +13,13 @@ import { Runner } from "./runner.js";
 import { checkKey, MAX_TTL, StoredClaim, UNLIMITED } from "./stored-claim.js";
 import { Alarm, Wakeups } from "./wakeups.js";
 
-const DRIFT = 0.01; // by which the rates of two clocks may differ
+const DRIFT = 0.01; // the fraction by which the client's and the server's clock rates may differ
 const ROUNDING = 2; // milliseconds
 const SHOWN_HOLDERS = 1000;
-const FIRST_TIME_TOKEN = 1e15; // A lower token is a count, and not the time of its grant.
+// A token from here on is the time of its grant in microseconds. A lower one is a plain counter.
+const FIRST_TIME_TOKEN = 1e15;
 
-/** A store that runs pawl's scripts on connections like that of the application's Redis client. */
+/** A store that runs pawl's scripts on its own connections, with the settings of the application's Redis client. */
 export class RedisStore implements Store {
   readonly private = true;
   readonly store: unknown = this;
@@ -53,7 +54,7 @@ export class RedisStore implements Store {
     const waitEnd = began + fields.wait_ms;
     const callEnd = began + call.timeoutMs;
     const attemptTimeout = Math.min(claim.storedTtl / 3, SCRIPT_TIMEOUT);
-    // A once takes no place in the queue. If its caller crashed there, the place would last a whole period.
+    // A once lock never joins the queue. Its TTL is the whole period, so a crashed waiter would stay queued that long.
     const queue = fields.wait_ms > 0 && !claim.every;
     const alarm = new Alarm();
     try {
@@ -72,7 +73,8 @@ export class RedisStore implements Store {
         // The lease counts from when the winning attempt was sent.
         if (!held) return { token: BigInt(claim.token), left_ms: lasts(claim.ttl, sent - began), waited_ms: Math.floor(sent - began), handle: claim };
         if (sent >= waitEnd) throw heldError(`${describe(request)}: ${describeHeld(held)}`, [held.holder]);
-        await this.#wakeups.wait(alarm, held, Math.min(waitEnd - now(), claim.ttl / 3), call.signal); // Its place ends with the TTL.
+        // Retry within a third of the TTL, because the place in the queue expires unless it is refreshed.
+        await this.#wakeups.wait(alarm, held, Math.min(waitEnd - now(), claim.ttl / 3), call.signal);
       }
     } finally {
       this.#wakeups.alarms.delete(claim.id);
@@ -87,7 +89,7 @@ export class RedisStore implements Store {
 
   async renew({ handle }: Requests["renew"], call: Call): Promise<Answers["renew"]> {
     const claim = StoredClaim.forHandle(handle, this.#namer);
-    // A renewal must find a dead connection while there is time for another.
+    // Time out after a third of the TTL, so that a renewal on a dead connection leaves time for a retry.
     const request = newRequest("renew", call, claim.names, claim.ttl / 3);
     const ttl = Math.max(claim.ttl, claim.every && await this.#restOfPeriod(request, claim));
     if (ttl > this.#maxTtl) throw new PawlError(`${describe(request)}: the lock's TTL or period is above the limit of ${this.#maxTtl} ms. Give all clients the same quarantine`);
@@ -100,7 +102,8 @@ export class RedisStore implements Store {
     const claim = StoredClaim.forHandle(handle, this.#namer);
     const request = newRequest("release", call, claim.names);
     if (claim.weight > 1) {
-      // After a downgrade, another process holds the claim. A replica may not know that yet.
+      // If the claim was downgraded since this handle was made, another process now holds it, and we must not release it.
+      // Read from the master, because a replica may not have the downgrade yet.
       const current = holders(request, await this.#backend.inspect(request, claim.names, UNLIMITED, true));
       if (current.some(({ holder, weight = UNLIMITED }) => holder === claim.id && claim.exceeds(weight))) throw downgraded(request);
     }
@@ -123,13 +126,16 @@ export class RedisStore implements Store {
     this.#runner.close();
   }
 
-  /** Locks that are already held stay in our database, and go on. */
+  /** Rejects a new request if the application has selected another database. Held locks stay in ours, and are still renewed. */
   #checkDatabase(request: Request): void {
     const problem = this.#library.checkDatabase();
     if (problem) throw new PawlError(`${describe(request)}: ${problem}`);
   }
 
-  /** A handle never changes, so the server's clock must tell how much is left of a once's period. */
+  /**
+   * Returns the rest of a once lock's period. A handle has no remaining time, so this compares its token with the server's
+   * clock.
+   */
   async #restOfPeriod(request: Request, claim: StoredClaim): Promise<number> {
     const [time] = await this.#backend.inspect(request, claim.names, 1);
     const age = claim.token < FIRST_TIME_TOKEN ? 0 : Math.max(integer(request, time) - claim.token, 0) / 1000;
@@ -151,7 +157,7 @@ function describeHeld({ foreign, holder }: Held): string {
   return `held by ${foreign ? "a foreign client" : holder.label || "somebody else"}`;
 }
 
-/** Returns what a holder has of a TTL after a wait, if its clock is slower than the server's. */
+/** Returns how much of ttl the holder can rely on, allowing for clock drift during both the wait and the TTL. */
 function lasts(ttl: number, waited: number): number {
   return Math.max(Math.floor(ttl - DRIFT * (ttl + waited) - ROUNDING), 0);
 }

@@ -5,7 +5,7 @@ import time
 
 
 def now() -> float:
-    """Return seconds that go on while the machine is suspended, as the TTL in the store does."""
+    """Return a monotonic time in seconds. It includes system suspend, as the TTL in the store does."""
     if sys.platform == "linux":
         return time.clock_gettime(time.CLOCK_BOOTTIME)
     if sys.platform == "darwin":

@@ -13,9 +13,10 @@ from typing import Any
 
 
 def frame_around(caller: FrameType) -> FrameType | None:
-    """Return the frame of the async generator that has the block which caller enters, if one has it.
+    """If caller is entering an `async with` block inside an async generator, return that generator's frame.
 
-    A context manager enters a block for its own caller, also one that is written as a generator.
+    Context managers that wrap the lock are skipped, including those written as generators, because the block
+    belongs to the code that uses them.
     """
     frame: FrameType | None = caller
     while frame:

@@ -25,12 +25,15 @@ from ._values import Holder, Notice, notice_of
 RELEASE_FOR = 15.0
 RELEASE_TIMEOUT = 5.0
 RENEW_TIMEOUT = 60.0
-# The last sentence of some errors of the server. It is wrong once the lock is lost.
+# Some server errors end with advice to try again. A lost lease quotes the error without that advice.
 RETRY_ADVICE = re.compile(r"\. [^.]*[Tt]ry again[^.]*$")
 
 
 def usable(left_ms: int) -> float:
-    """Return the seconds until a loss is told. The rest of left_ms is for the work to stop."""
+    """Return the seconds until the lease counts as lost.
+
+    That is a little less than left_ms, so that the work can stop before the lock expires in the store.
+    """
     return (left_ms - min(left_ms / 10, 1000)) / 1000
 
 
@@ -43,7 +46,8 @@ class Lease(Held):
     `with lease` and `async with lease` release it when the block exits, as `with lock` does.
     """
 
-    # With 30 attributes in its dict, CPython would not share their keys, and a lease would take 1 KB more.
+    # CPython shares the keys of instance dicts only below 30 attributes. These slots keep the dict below that
+    # limit, which saves 1 KB per lease.
     __slots__ = ("_due", "_end", "_events", "_limit", "_mutex", "_released", "_span", "_why_lost")
 
     key: str
@@ -72,7 +76,8 @@ class Lease(Held):
     ) -> None:
         super().__init__(repr(key))
         self._shared, self._label, self._auto_renew = shared, label, auto_renew
-        # Only the process that drew the id of a claim can promise never to send it again.
+        # SINGLE_USE tells the server that the claim's id will not be used again. A resumed lease can't
+        # guarantee that, because another process generated the id.
         self._release_header = "" if resumed else SINGLE_USE
         self.key, self.token, self.lost = key, grant["token"], LostEvent(self._loss)
         self.noticed, self.notice = _native.Event(), None
@@ -81,13 +86,14 @@ class Lease(Held):
         self._max_hold, self._limit = max_hold, since + max_hold
         self._retry = False
         self._stands_for_a_rival = False
-        self._mutex = _native.original("RLock")()  # guards the fields below; is taken before that of a timer
+        # Guards the fields below. Acquire it before the mutex of any of the keeper's timers.
+        self._mutex = _native.original("RLock")()
         self._end = since + self._span
-        self._trouble = ""  # of the last renewal
+        self._trouble = ""  # the error of the last renewal, if it failed
         self._why_lost = self._loss_reason = ""
         self._events: LeaseEvents | None = None
         self._released = False
-        self._closed = False  # close sends a release, perhaps beside that of the holder
+        self._closed = False  # Client.close sends a release, possibly in addition to the holder's.
         self._on_loss: list[Callable[[], None]] = []
         self._forget_block: Callable[[], None] | None = None
         with self._mutex:
@@ -125,7 +131,7 @@ class Lease(Held):
         if self._stop(to_release=True):
             self._release(_clock.now(), None)
         else:
-            self._deliver_events()  # close may have queued a loss
+            self._deliver_events()  # Client.close may have queued a "lost" event.
         if why := self._loss():
             raise LockLostError(why)
 
@@ -182,7 +188,11 @@ class Lease(Held):
         return str(self._handle)
 
     def _observe(self, acquire: AcquireEvents, undo: Callable[[], object]) -> None:
-        """Report the grant and later events. After an interrupt nobody gets the lease, so undo ends it."""
+        """Report the grant to the observer, and enable the lease's later events.
+
+        If an exception such as KeyboardInterrupt interrupts this, the caller never gets the lease, so undo is
+        called to end it.
+        """
         if (waited := acquire.finish()) is None:
             return
         try:
@@ -199,7 +209,10 @@ class Lease(Held):
             raise
 
     def _queue_loss(self) -> None:
-        """The delivery needs the mutex, so it starts only after _lose has notified the holder."""
+        """Queue the observer's "lost" event.
+
+        Delivering it needs the mutex, so a slow observer can't run before _lose has notified the holder.
+        """
         if self._events:
             self._events.add("lost", self, self._loss_reason, LockLostError(self._why_lost))
 
@@ -217,7 +230,8 @@ class Lease(Held):
             return
         if not (self._loss() or self._released):
             self._events.add(event, self, *args)
-        if native and _native.green():  # The observer may take green locks.
+        # Under gevent or eventlet, the observer may use their locks, which are unsafe in a native thread.
+        if native and _native.green():
             self._keeper.warnings.add(self._events.deliver)
         else:
             self._events.deliver()
@@ -232,11 +246,13 @@ class Lease(Held):
         self._set_owner(_task_leases.current_owner(None))
 
     def _set_owner(self, owner: _task_leases.Owner | None) -> None:
-        if owner and owner.acquire and not self._auto_renew:  # Its task may have left it to expire.
+        # Without auto_renew, a task may let a lease expire on purpose, so waiting for it is no deadlock.
+        if owner and owner.acquire and not self._auto_renew:
             return
         name = self._server.store, self.key
         _task_leases.set_owner(name, self, owner)
-        if owner and (self._released or self._why_lost):  # It may have ended before it was noted.
+        # The lease may have ended in another thread before its owner was recorded.
+        if owner and (self._released or self._why_lost):
             _task_leases.set_owner(name, self, None)
 
     def _holder(self) -> Holder | None:
@@ -246,9 +262,10 @@ class Lease(Held):
         return Holder(self._label, self.token, self._end - _clock.now())
 
     def _close(self) -> None:
-        """Send the release, even if the holder is about to: a closed client would refuse that request.
+        """Release the lease because its client is closing.
 
-        Waiting for the holder is no option, because a signal handler calls close in the holder's thread.
+        This sends a release even if the holder is about to send one, which the closed client would reject. It
+        can't wait for the holder, because a signal handler may have called close in the holder's thread.
         """
         with self._mutex:
             self._closed = True
@@ -280,7 +297,10 @@ class Lease(Held):
         return Operation(self._server, self._release_steps())
 
     def _release_steps(self) -> Steps[None]:
-        """Do what release does, but raise no loss. Only the first try is sent here."""
+        """Release for an asyncio task, without raising LockLostError.
+
+        Only the first request is yielded here. If it fails, _release retries it in a thread.
+        """
         observer_may_block = bool(self._events and self._events.may_block)
         if not self._stop(to_release=True):
             return Finish(self._deliver_events, observer_may_block)
@@ -292,11 +312,12 @@ class Lease(Held):
         return Finish(partial(self._release, began, outcome), observer_may_block or not is_confirmed)
 
     def _release(self, began: float, first_try: Outcome) -> None:
-        """Release the stopped lease in the store, unless first_try has done that, and report it."""
+        """Release the lock in the store, unless first_try has succeeded. Then tell the observer."""
         failure: BaseException | None = None
         try:
             if self._why_lost:
-                with suppress(PawlError):  # A late renewal may have kept the claim.
+                # The store may still hold a lost lease's lock, if a renewal succeeded too late for us.
+                with suppress(PawlError):
                     self._send_release(1)
             elif not isinstance(first_try, dict):
                 failure = self._release_with_retries(began, first_try)
@@ -310,7 +331,7 @@ class Lease(Held):
             self._report_release(failure)
 
     def _break_cycles(self) -> None:
-        """No loss can follow the release. Without its cycles, the lease needs no garbage collection."""
+        """Drop the loss callbacks of a released lease, so that reference counting can free it."""
         self._on_loss = []
         if isinstance(self.lost, LostEvent):
             self.lost.forget_lease()
@@ -335,12 +356,13 @@ class Lease(Held):
                     raise unhandled.pop()
                 self._send_release(self._release_timeout())
             except GoneError as error:
-                # The work ended in time. An earlier try, or the TTL since then, may have ended the claim.
+                # The lease was valid when the release began. If the claim is gone now, an earlier request may
+                # have released it, or it may have expired since. Neither counts as a loss.
                 repeated = may_have_arrived or error.repeated or self._closed
                 if error.reason == "forced" or (not repeated and _clock.now() < self._end):
                     self._lose(error.reason, str(error), warn=False)
             except PawlError as error:
-                if self not in self._keeper.releasing:  # close has released it
+                if self not in self._keeper.releasing:  # Client.close has released the lock.
                     return None
                 if isinstance(error, UnavailableError) and (left := give_up - _clock.now()) > 0:
                     may_have_arrived |= error._may_have_arrived
@@ -364,7 +386,7 @@ class Lease(Held):
         self._keeper.renewals.remove(self._renew_when_due)
 
     def _renew_when_due(self) -> None:
-        """Schedule the next try first, because this one may hang."""
+        """Send a scheduled renewal. Its retry is scheduled first, because this request may hang."""
         with self._mutex:
             if self._loss() or self._released:
                 return
@@ -378,7 +400,11 @@ class Lease(Held):
         return self._send_renewal(min(self._span / 3, 12), DETACH)
 
     def _renew_timeout(self) -> float:
-        """A slow response is as good as a quick one. The rest of the lease is for another try."""
+        """Return the timeout of a manual renewal.
+
+        A slow response still renews the lease, so wait for most of the remaining time, but leave some for a
+        retry.
+        """
         return min(max((self._end - _clock.now()) * 4 / 5, self._span / 6), RENEW_TIMEOUT)
 
     def _send_renewal(self, timeout: float, header: str = "", native: bool = False) -> PawlError | None:
@@ -410,8 +436,9 @@ class Lease(Held):
         return None
 
     def _loss(self) -> str:
-        """Return why the lock is lost, if it is. The clock decides, because a thread may wake late."""
-        if os.getpid() != self._keeper.pid:  # A thread that the fork has left behind may own _mutex.
+        """Return why the lock is lost, or "". It reads the clock, because the expiry timer may fire late."""
+        # A forked child must not take _mutex: one of the parent's threads may have held it at the fork.
+        if os.getpid() != self._keeper.pid:
             return f"lock {self.key!r} belongs to process {self._keeper.pid}: acquire a lock after the fork"
         with self._mutex:
             if not self._released and _clock.now() >= min(self._end, self._limit):
@@ -439,7 +466,7 @@ class Lease(Held):
                     tell()
 
     def _warn(self) -> None:
-        """Nothing can stop a thread, or a generator at a yield, so the log shows when the lock ended."""
+        """Log the loss, because a thread or a suspended generator can't be interrupted, and may miss it."""
         if not self._released:
             logging.getLogger("pawlock").warning("%s", self._why_lost)
         self._deliver_events()
@@ -452,7 +479,7 @@ class Lease(Held):
 
 
 class LostEvent(_native.Event):
-    """An event that asks its lease first, so it is right even just after a pause or a fork."""
+    """The event Lease.lost. is_set checks the lease, so it is accurate right after a pause or a fork."""
 
     def __init__(self, loss: Callable[[], str]) -> None:
         super().__init__()

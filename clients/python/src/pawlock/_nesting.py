@@ -23,7 +23,9 @@ GENERATOR = inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
 @dataclass(eq=False)
 class _Block:
     frame_id: int
-    frame: FrameType | None  # keeps the id unique. The garbage collector must be free to close a generator
+    # Holding the frame stops another from reusing frame_id. It is None for a generator, because the reference
+    # would keep the garbage collector from closing an abandoned one.
+    frame: FrameType | None
     shared: bool
     holder: Callable[[], Holder | None]  # None after a loss
 

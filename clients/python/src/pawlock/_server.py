@@ -69,7 +69,10 @@ class Server:
             place.add_user(self)
 
     def __reduce__(self) -> NoReturn:
-        """Each client and lock refers to a server. On those classes, this method would break copy.copy."""
+        """Reject pickling, also of each client and lock, which all refer to a Server.
+
+        Defining this method on those classes instead would break copy.copy for them.
+        """
         raise TypeError(
             "cannot pickle a pawlock client or its locks, as multiprocessing does with arguments: "
             "pass the URL and create a Client in the other process, or create it at module level"

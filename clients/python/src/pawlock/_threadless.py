@@ -1,8 +1,8 @@
 """Runs an acquire or a release for an asyncio task without a thread, for as long as nothing fails.
 
-An operation is a generator. It yields each request, gets its outcome, and returns the function that finishes
-it. That function is the code that threads use, so each rule for retries and withdrawals exists once. It
-takes a thread if it may block, and otherwise runs in the link's reader.
+An operation is a generator that yields each request, and receives its outcome. It returns a function that
+finishes the operation with the same code as the blocking API, so retries and withdrawals are implemented only
+once. That function runs in a worker thread if it may block, and otherwise in the link's reader thread.
 """
 
 from collections.abc import Callable, Generator
@@ -23,7 +23,7 @@ Outcome = dict[str, Any] | PawlError | None  # what Server.send returns or raise
 
 @dataclass(slots=True)
 class Request:
-    """The arguments of Server.send. The request is sent only if its turn comes immediately."""
+    """The arguments of Server.send. If turn, a slot in a request limit, is not free, nothing is sent."""
 
     op: str
     key: str
@@ -36,10 +36,11 @@ class Request:
 
 @dataclass(slots=True)
 class Finish(Generic[T]):
-    """The rest of an operation.
+    """The function that finishes an operation.
 
-    If no thread can start, function runs in the reader although it may block. A function that could wait for
-    a key must not, so it comes with give_up, which runs instead and raises the caller's error.
+    If no thread can be started, function runs in the link's reader, even if it may block. Waiting for a lock
+    there would stall all other requests, so an acquire also sets give_up, which runs instead and raises the
+    caller's error.
     """
 
     function: Callable[[], T]
@@ -47,7 +48,8 @@ class Finish(Generic[T]):
     give_up: Callable[[RuntimeError], NoReturn] | None = None
 
 
-# Steps must not clean up with finally or with: a fork inherits the generator, and would close it.
+# Steps must not clean up in `finally` or `with`. A forked child inherits the generator, and would run the
+# parent's clean-up when it closes it.
 Steps = Generator[Request, Outcome, Finish[T]]
 
 
@@ -58,7 +60,10 @@ class Operation(Generic[T]):
 
 
 def start(call: Call[T], operation: Operation[T] | None) -> None:
-    """Finish call by operation if the server has a link. Otherwise start call, or raise RuntimeError."""
+    """Run operation on the server's link, and give its result to call.
+
+    Without an operation or a link, run call in a thread. Raise RuntimeError if none can be started.
+    """
     if operation and (link := operation.server.link()):
         _Runner(operation, link, call).advance(None)
     else:
@@ -66,7 +71,11 @@ def start(call: Call[T], operation: Operation[T] | None) -> None:
 
 
 class _Runner(Generic[T]):
-    """Only one thread works on it at a time: the one that starts it, or that has ended its last exchange."""
+    """Sends the requests of one operation.
+
+    It needs no mutex, because only one thread uses it at a time: first the caller's, and then whichever
+    thread completed its latest request.
+    """
 
     __slots__ = ("_call", "_link", "_request", "_server", "_steps")
 
@@ -79,7 +88,7 @@ class _Runner(Generic[T]):
             exchange = Exchange(request.op, request.header, request.body, request.timeout)
         except StopIteration as stop:
             finish = stop.value
-        except Exception as error:  # noqa: BLE001 - the task gets it
+        except Exception as error:  # noqa: BLE001 - it is raised in the awaiting task
             return self._call.finish(error)
         else:
             return self._send(request, exchange)
@@ -96,7 +105,8 @@ class _Runner(Generic[T]):
         except BaseException:  # A signal handler has raised.
             request.turn.leave()
             raise
-        if abort and abort.is_set():  # Its interrupt may have come before the link had the exchange.
+        # An abort just before link.send found no request to cancel, so check again.
+        if abort and abort.is_set():
             link.cancel(exchange)
 
     def _on_response(self, response: Response) -> None:
@@ -115,7 +125,7 @@ class _Runner(Generic[T]):
             return call.run()
         try:
             call.start()
-        except RuntimeError as error:  # There is no thread left.
+        except RuntimeError as error:  # No thread could be started.
             if finish.give_up:
                 call.function = partial(finish.give_up, error)
             call.run()

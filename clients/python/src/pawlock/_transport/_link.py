@@ -23,13 +23,14 @@ from ._connection import IDLE_FOR, Connection
 
 PROTOCOL = "pawl-multiplex/1"
 UPGRADE = f"GET /multiplex HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: {PROTOCOL}\r\n\r\n"
-FLUSH_EVERY = 0.02  # The reader writes the requests that a blocked event loop has queued.
+FLUSH_EVERY = 0.02  # how often the reader sends queued requests, in case their event loop is blocked
 EXPIRE_EVERY = 0.1
 WAIT_FOR_WRITER = 0.1
 READ_SIZE = 1 << 16
 NO_SIGPIPE = getattr(socket, "MSG_NOSIGNAL", 0)
 
-# The status and the body; an error if the outcome is unknown; None if the server has not got the request.
+# A response is the status and the body. It is an OSError if the request's outcome is unknown, and None if the
+# server certainly did not execute the request.
 Response = tuple[int, bytes] | OSError | None
 OnResponse = Callable[[Response], None]
 
@@ -37,7 +38,10 @@ _links: "weakref.WeakSet[Link]" = weakref.WeakSet()
 
 
 def _close_inherited_links() -> None:
-    """The server must notice when the parent dies, or it would grant locks to the parent's waiters."""
+    """Close the parent's sockets in a forked child.
+
+    Otherwise the server would not notice the parent's death, and would grant locks to its waiters.
+    """
     for link in _links:
         link.close()
 
@@ -47,35 +51,38 @@ if sys.platform != "win32":
 
 
 class Exchange:
-    """One request. header is the name of a header whose value is true, or empty."""
+    """One request. header names an HTTP header to send with the value "true", or is empty for none."""
 
     __slots__ = ("deadline", "id", "line", "timeout")
 
     def __init__(self, op: str, header: str, body: dict[str, object], timeout: float) -> None:
         self.line = f"/v1/{op} {header or '-'} {json.dumps(body)}".encode()
         self.timeout, self.deadline = timeout, _clock.now() + timeout
-        self.id = 0  # until a writer takes it
+        self.id = 0  # 0 means that the request has not been written to the socket
 
 
 class Link:
-    """The connection of one process. Its reader runs only while requests are open."""
+    """One process's connection to its server. The reader thread runs only while requests are in flight."""
 
     def __init__(self, connected: socket.socket) -> None:
         self._socket, self._pid = connected, os.getpid()
-        # Only the end of this object or a fork closes the socket, so no thread can be using it.
+        # The socket is closed only when this object is collected, or in a forked child. In both cases no
+        # other thread can be using it.
         self.close = weakref.finalize(self, Connection(connected).close)
         self.close.atexit = False  # type: ignore[misc]  # An exit handler may still release a lock.
         _links.add(self)
-        # Requests don't wait for the response, so a stalled server still gets a release that has timed out.
+        # Requests are sent without waiting for the response to the upgrade. If the server is stalled, a
+        # release is then already in its socket, and is executed even after the caller has timed out.
         connected.send(UPGRADE.encode(), NO_SIGPIPE)
         self._broken = False
 
-        self._open: dict[Exchange, OnResponse] = {}  # Whoever pops an exchange calls its function.
+        # The requests in flight. The thread that pops one calls its callback, which therefore runs once.
+        self._open: dict[Exchange, OnResponse] = {}
         self._by_id: dict[int, Exchange] = {}
         self._queue: deque[Exchange | bytes] = deque()  # requests and cancellations
         self._flushing_loop = 0  # the id of the event loop that is about to write the queue
 
-        self._reading = threading.Lock()  # belongs to the reader, and guards the fields below
+        self._reading = threading.Lock()  # held by the reader thread; guards the fields below
         self._upgraded, self._unread = False, b""
         self._idle_since = math.inf
 
@@ -84,13 +91,17 @@ class Link:
         self._last_id = 0
 
     def is_usable(self) -> bool:
-        """An idle link expires like a pooled connection, because only a new one finds a deleted socket."""
+        """Report whether new requests may use this link.
+
+        An idle link expires like a pooled connection, because only connecting again reveals that the server's
+        socket file was deleted.
+        """
         if self._broken or os.getpid() != self._pid:
             return False
         return self._reading.locked() or _clock.now() < self._idle_since + IDLE_FOR
 
     def send(self, exchange: Exchange, on_response: OnResponse) -> None:
-        """Call on_response once, in any thread. It must not block."""
+        """Send exchange. on_response is called exactly once, from any thread, and must not block."""
         try:
             self._open[exchange] = on_response
             if not self._broken and self._reading.acquire(blocking=False):
@@ -100,12 +111,15 @@ class Link:
             else:
                 self._queue.append(exchange)
                 self._flush_soon()
-        except BaseException:  # A signal handler has raised, and there may be no reader.
+        except BaseException:  # A signal handler has raised, possibly before the reader was started.
             self._break(OSError("a request was interrupted"))
             raise
 
     def cancel(self, exchange: Exchange) -> None:
-        """End exchange without its response. A fork can't, or it would withdraw its parent's lock."""
+        """Stop waiting for the response to exchange.
+
+        It does nothing in a forked child, where the callback would withdraw the parent's lock.
+        """
         if os.getpid() == self._pid and (on_response := self._abandon(exchange)):
             on_response(OSError("aborted") if exchange.id else None)
 
@@ -121,10 +135,11 @@ class Link:
             on_response(response if exchange.id else None)
 
     def _break(self, error: OSError) -> None:
-        """End all exchanges.
+        """Fail all requests in flight, after waiting briefly for a write in progress.
 
-        A writer may be about to learn that the server was already dead. If its release counted as sent, the
-        retry would mistake a lost lock for one that the first try has released.
+        That write may be about to fail, which proves that its requests were never sent. If we reported an
+        unknown outcome for such a release instead, its retry could find the lock lost, and wrongly assume
+        that the first request had released it.
         """
         self._broken = True
         self._writing.acquire(timeout=WAIT_FOR_WRITER)
@@ -134,14 +149,14 @@ class Link:
             self._settle(exchange, error)
 
     def _return_requests_after(self, last_id: int) -> None:
-        """The server takes no more requests, but may still respond to those up to last_id."""
+        """Report the requests after last_id as not sent. The server may still respond to earlier ones."""
         self._broken = True
         for exchange in self._open.copy():
             if not 0 < exchange.id <= last_id:
                 self._settle(exchange, None)
 
     def _flush_soon(self) -> None:
-        """Tasks that run in the same iteration of an event loop share a write."""
+        """Write the queue now, or after this event loop iteration, so that its tasks share one write."""
         loop = asyncio._get_running_loop()
         if loop is None or len(self._open) == 1:
             self._flush()
@@ -154,13 +169,14 @@ class Link:
         if os.getpid() != self._pid:
             return
         try:
-            # A caller that finds the mutex taken leaves its request to the owner, who therefore looks again.
+            # If another thread is writing, leave our request to it. Each writer therefore checks the queue
+            # again after it releases the mutex.
             while self._has_output() and self._writing.acquire(blocking=False):
                 self._write()
                 self._writing.release()
                 if self._unsent:  # The socket is full. The reader tries again.
                     return
-        except BaseException:  # A signal handler has raised, and nobody knows what was written.
+        except BaseException:  # A signal handler has raised, so it is unknown how much was written.
             self._break(OSError("a write was interrupted"))
             raise
 
@@ -181,10 +197,10 @@ class Link:
             self._return_requests_after(earlier_id)
 
     def _number(self, exchange: Exchange, now: float) -> bytes:
-        """Give exchange its id, and return its line unless it has ended.
+        """Give exchange its id, and return the bytes to send, or none if it was cancelled.
 
-        This sets the id and then looks in _open, and _abandon does the opposite. A cancelled request is
-        therefore either left out here, or followed by its cancellation.
+        This sets the id and then checks _open, while _abandon removes from _open and then checks the id. A
+        concurrently cancelled request is therefore either skipped here, or followed by its cancellation.
         """
         self._last_id += 1
         exchange.id, exchange.deadline = self._last_id, now + exchange.timeout
@@ -196,7 +212,7 @@ class Link:
     def _start_reader(self) -> None:
         try:
             _workers.start(self._read)
-        except RuntimeError as error:  # There is no thread left.
+        except RuntimeError as error:  # No thread could be started.
             self._break(OSError(str(error)))
 
     def _read(self) -> None:
@@ -207,7 +223,9 @@ class Link:
             readable = select.poll()
             readable.register(self._socket, select.POLLIN)
             while True:
-                now = _clock.now()  # After a pause of this process, responses go before timeouts.
+                # Read the clock before the socket. If this process is paused, the responses that arrived
+                # meanwhile are then handled before their requests can time out.
+                now = _clock.now()
                 received = self._receive() if readable.poll(FLUSH_EVERY * 1000) else 0
                 if not received and self._stop_if_idle():
                     return
@@ -217,11 +235,15 @@ class Link:
                 if now >= next_expiry and received < READ_SIZE:
                     next_expiry = now + EXPIRE_EVERY
                     self._expire(now)
-        except Exception as error:  # noqa: BLE001 - each open exchange gets it
+        except Exception as error:  # noqa: BLE001 - all requests in flight fail with it
             self._break(OSError(str(error)))
 
     def _stop_if_idle(self) -> bool:
-        """send adds to _open and then tries the mutex, so this looks at _open again after releasing it."""
+        """Report whether the reader should exit because no request is in flight.
+
+        A concurrent send may add a request, find _reading still held, and start no reader. This therefore
+        checks _open again after releasing _reading.
+        """
         if self._open or self._has_output():
             return False
         self._idle_since = _clock.now()

@@ -38,7 +38,9 @@ class SharedServer:
         self._tls = (ssl_context or ssl.create_default_context()) if parts.scheme == "https" else None
         self.path = quote(parts.path.rstrip("/"), safe="/%:+,;=")
         self.name = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}{self.path}"
-        self.route = self.name, ssl_context  # A login goes with each request, and a certificate does not.
+        # Clients with the same route share connections. A TLS certificate belongs to the connection, so it is
+        # part of the route. Credentials are not, because each request carries its own.
+        self.route = self.name, ssl_context
         host = f"[{self._host.partition('%')[0]}]" if ":" in self._host else self._host
         self.headers = f"Host: {host}\r\n" if self._port == usual_port else f"Host: {host}:{self._port}\r\n"
         if token is not None:

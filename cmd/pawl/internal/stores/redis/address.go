@@ -12,7 +12,8 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// newConnections is how many connections look for a second server behind an address.
+// newConnections is how many connections the doctor opens to one address, to find out whether a
+// load balancer or DNS name spreads them over several servers.
 const newConnections = 12
 
 // twoStores reports whether the URL leads to two stores. If so, it has concluded the exam.
