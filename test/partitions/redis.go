@@ -5,6 +5,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -62,8 +63,9 @@ func sentinelWith(query, settings string) store {
 		prepare: func(servers []host) error {
 			return awaitRedis(servers, extraPort, "INFO sentinel", "slaves=2,sentinels=3")
 		},
-		leads: func(h host) bool { // once the previous master is a replica again
-			return strings.Count(askRedis(h, clientPort, "INFO replication"), "state=online") == 2
+		leads: func(h host) bool { return currentReplicas(h) == 2 },
+		healthy: func(h host) bool {
+			return replicates(h) && strings.Contains(askRedis(h, extraPort, "SENTINEL CKQUORUM locks"), "OK 3 usable")
 		},
 	}
 }
@@ -84,8 +86,10 @@ func cluster() store {
 			return servers[0].run(slices.Concat([]string{"redis-cli", "--cluster", "create"}, nodes, []string{"--cluster-replicas", "1", "--cluster-yes"})...)
 		},
 		leads: func(h host) bool {
-			hasSlot := strings.HasPrefix(askRedis(h, clientPort, "EXISTS lock:"+journal.Contended), ":")
-			return hasSlot && strings.Contains(askRedis(h, clientPort, "INFO replication"), "state=online")
+			return strings.HasPrefix(askRedis(h, clientPort, "EXISTS lock:"+journal.Contended), ":")
+		},
+		healthy: func(h host) bool {
+			return replicates(h) && !strings.Contains(askRedis(h, clientPort, "CLUSTER NODES"), "fail")
 		},
 	}
 }
@@ -93,6 +97,17 @@ func cluster() store {
 func startRedis(h host, settings string) error {
 	conf := fmt.Sprintf("port %d\nprotected-mode no\nsave \"\"\nappendonly yes\nappendfsync always\nrepl-diskless-sync-delay 0\n", clientPort)
 	return errors.Join(h.createFile("redis.conf", conf+settings), h.start("redis-server", "redis.conf"))
+}
+
+// replicates reports whether h is a master with a replica, or a replica with a master.
+func replicates(h host) bool {
+	return currentReplicas(h) > 0 || strings.Contains(askRedis(h, clientPort, "INFO replication"), "master_link_status:up")
+}
+
+// currentReplicas counts the replicas that have just acknowledged. A replaced master lists its former
+// replicas as online for another minute.
+func currentReplicas(h host) int {
+	return len(regexp.MustCompile(`state=online,offset=\d+,lag=[01]\b`).FindAllString(askRedis(h, clientPort, "INFO replication"), -1))
 }
 
 // awaitRedis waits until every server's response to command contains want.

@@ -165,14 +165,16 @@ func (r *run) inject(f fault) (episode, error) {
 	return e, nil
 }
 
+// chooseVictims first waits until the servers have recovered from the previous fault. Otherwise two
+// of them could be out of service, and the rest would be no majority.
 func (r *run) chooseVictims() (victims, error) {
 	v := victims{servers: r.servers, clients: r.clientHosts, lossPercent: 10 + r.random.IntN(21)}
 	v.client = r.clientHosts[r.random.IntN(len(r.clientHosts))]
 	leader := r.random.IntN(len(r.servers))
 	if r.store.leads != nil {
-		err := await("a leader", startLimit, func() bool {
+		err := await("a leader and healthy servers", startLimit, func() bool {
 			leader = slices.IndexFunc(r.servers, r.store.leads)
-			return leader >= 0
+			return leader >= 0 && !slices.ContainsFunc(r.servers, func(h host) bool { return !r.store.healthy(h) })
 		})
 		if err != nil {
 			return v, err

@@ -31,6 +31,7 @@ type store struct {
 	start   func(h host, servers []host) error // also after a reboot
 	prepare func(servers []host) error         // optional; runs once, after all have started
 	leads   func(h host) bool                  // nil if the servers don't talk to each other
+	healthy func(h host) bool                  // set with leads; h has rejoined its peers, and has caught up
 
 	failoverLosesLocks bool // the manual allows an overlap when the servers lose each other
 	control            bool // the set-up is unsafe, and the run must find that
@@ -58,6 +59,7 @@ func etcd() store {
 		leads: func(h host) bool {
 			return strings.Contains(get(h.addr(clientPort), "/metrics"), "\netcd_server_is_leader 1")
 		},
+		healthy: func(h host) bool { return strings.Contains(get(h.addr(clientPort), "/health"), `"health":"true"`) },
 	}
 }
 
@@ -76,7 +78,8 @@ func zooKeeper() store {
 				h.start("java", "-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData",
 					"-cp", "/usr/share/java/zookeeper.jar:/usr/share/java/slf4j-simple.jar", "org.apache.zookeeper.server.quorum.QuorumPeerMain", "./zoo.cfg"))
 		},
-		leads: func(h host) bool { return strings.Contains(ask(h.addr(clientPort), "srvr"), "Mode: leader") },
+		leads:   func(h host) bool { return strings.Contains(ask(h.addr(clientPort), "srvr"), "Mode: leader") },
+		healthy: func(h host) bool { return strings.Contains(ask(h.addr(clientPort), "srvr"), "Mode: ") },
 	}
 }
 
@@ -106,6 +109,7 @@ func nats() store {
 			}
 			return false
 		},
+		healthy: func(h host) bool { return strings.Contains(get(h.addr(extraPort), "/healthz"), `"status":"ok"`) },
 	}
 }
 
