@@ -55,6 +55,8 @@ type latch struct {
 	expires time.Time // when the claim's place in the queue expires
 	channel string
 	session *session
+
+	position position // at the claim's last Wait; guarded by subscriber.mu
 }
 
 // A session is one Pub/Sub connection, and the goroutine that reads it and reconnects.
@@ -67,6 +69,9 @@ type session struct {
 	channels map[string]chan struct{} // the Pub/Sub channels by name; each value is closed once the server confirms the subscription; guarded by subscriber.mu
 	ending   map[string]bool          // channels with an unconfirmed UNSUBSCRIBE; guarded by subscriber.mu
 	timer    *time.Timer              // ends the session when nobody waits any more
+
+	messages     uint64    // counts the notifications received; guarded by subscriber.mu
+	resubscribed time.Time // when notePosition last closed conn; guarded by subscriber.mu
 }
 
 func newSubscriber(node Node) *subscriber {
@@ -86,7 +91,11 @@ func (s *subscriber) expect(claim, channel string, ttl time.Duration) {
 		delete(s.latches, claim)
 		return
 	}
-	s.latches[claim] = &latch{calls: make(chan call, 1), expires: time.Now().Add(ttl), channel: channel, session: n}
+	l := &latch{calls: make(chan call, 1), expires: time.Now().Add(ttl), channel: channel, session: n}
+	if previous := s.latches[claim]; previous != nil && previous.session == n {
+		l.position = previous.position
+	}
+	s.latches[claim] = l
 }
 
 // forget removes the latch of a claim that is no longer waiting.
@@ -341,6 +350,7 @@ func (s *subscriber) receive(n *session, m Message) {
 	case isFreeChannel(m.Channel):
 		s.free(m.Channel, m.Payload)
 	default:
+		n.messages++
 		s.call(m.Payload)
 	}
 	s.mu.Unlock()

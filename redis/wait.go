@@ -66,6 +66,7 @@ func (b *backend) Wait(ctx context.Context, c driver.Claim, h *driver.HeldError)
 	if !c.Queue && strings.Contains(c.ID, "~") && !b.sharded {
 		return b.waitUntilFree(ctx, c, h, pauseFor(c, h, false, waiting))
 	}
+	b.wakeup.notePosition(c.ID, h)
 	called, listening := b.wakeup.calls(c.ID)
 	pause := pauseFor(c, h, listening, waiting)
 	if !listening {

@@ -21,3 +21,8 @@ func TestAClientLeavesAClusterMasterThatIsCutOffFromItsPeers(t *testing.T) {
 	t.Parallel()
 	redistest.CutOffCluster(t, adapter.Opener())
 }
+
+func TestAClientLeavesASentinelThatFallsSilentWithItsMaster(t *testing.T) {
+	t.Parallel()
+	redistest.SilentSentinel(t, adapter.Opener())
+}

@@ -16,3 +16,8 @@ func TestAClientStaysOnASoundSentinelMaster(t *testing.T) {
 	t.Parallel()
 	redistest.SoundMaster(t, adapter.Opener())
 }
+
+func TestAClientLeavesASentinelThatFallsSilentWithItsMaster(t *testing.T) {
+	t.Parallel()
+	redistest.SilentSentinel(t, adapter.Opener())
+}

@@ -47,9 +47,10 @@ export function ioredisCluster(client: IOCluster): Library {
     parameter: (name) => urlParameter(first, name),
     checkDatabase: ignore,
     dial,
-    dialSubscriber(onEnd) {
+    dialSubscriber(onEnd, master) {
       const any = masters[Math.floor(Math.random() * masters.length)]; // A cluster sends a plain PUBLISH to all of its nodes.
-      return any && subscriberOf(any.duplicate(SERVER), onEnd);
+      const chosen = masters.find(({ options }) => formatAddress(options) === master) ?? any;
+      return chosen && { ...subscriberOf(chosen.duplicate(SERVER), onEnd), node: formatAddress(chosen.options) };
     },
   };
 }

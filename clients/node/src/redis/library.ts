@@ -30,8 +30,8 @@ export interface Library {
    * a failover from now on. graceMs is added to the library's own timeouts.
    */
   dial(onEnd: OnEnd, onUnwatched: () => void, graceMs: number): Connection;
-  /** Returns undefined if no node of a cluster is known. */
-  dialSubscriber(onEnd: OnEnd): Subscriber | undefined;
+  /** In a cluster it connects to master, or else to any known master. It returns undefined if it knows none. */
+  dialSubscriber(onEnd: OnEnd, master?: string): Subscriber | undefined;
 }
 
 export type OnEnd = (cause?: Error) => void;
@@ -54,6 +54,8 @@ export interface Connection extends Socket {
 }
 
 export interface Subscriber extends Socket {
+  /** The address of its node, in a cluster. */
+  readonly node?: string;
   subscribe(channel: string, onMessage: (text: string) => void): Promise<unknown>;
   ping(): Promise<unknown>;
 }

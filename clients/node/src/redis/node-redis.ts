@@ -44,6 +44,6 @@ export function nodeRedis(client: NodeRedis): Library {
     parameter: (name) => urlParameter(client.options?.url, name),
     checkDatabase: ignore, // node-redis hides what select() has chosen, so the database of its options counts.
     dial: (onEnd, _, graceMs) => dial(onEnd, graceMs),
-    dialSubscriber: dial,
+    dialSubscriber: (onEnd) => dial(onEnd),
   };
 }

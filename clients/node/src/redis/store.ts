@@ -73,8 +73,9 @@ export class RedisStore implements Store {
         // The lease counts from when the winning attempt was sent.
         if (!held) return { token: BigInt(claim.token), left_ms: lasts(claim.ttl, sent - began), waited_ms: Math.floor(sent - began), handle: claim };
         if (sent >= waitEnd) throw heldError(`${describe(request)}: ${describeHeld(held)}`, [held.holder]);
+        const master = this.#runner.openLink?.connection.cluster?.masterOf(request.slot);
         // Retry within a third of the TTL, because the place in the queue expires unless it is refreshed.
-        await this.#wakeups.wait(alarm, held, Math.min(waitEnd - now(), claim.ttl / 3), call.signal);
+        await this.#wakeups.wait(alarm, held, Math.min(waitEnd - now(), claim.ttl / 3), call.signal, master);
       }
     } finally {
       this.#wakeups.alarms.delete(claim.id);

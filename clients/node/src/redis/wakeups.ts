@@ -15,6 +15,7 @@ const FAR_FROM_FRONT = 512;
 const PING_INTERVAL = 2000;
 const IDLE_TIMEOUT = 10_000;
 const REDIAL_PAUSE = 1000;
+const MAX_NODE_SILENCE = MAX_POLL + 1000; // A node that has one of our waiters responds to a poll within this time.
 
 /** Says when one waiter asks again. It exists before the attempt is sent, so a message that overtakes the reply is not lost. */
 export class Alarm {
@@ -36,15 +37,19 @@ export class Wakeups {
   #listening = false;
   #dialledAt = -Infinity;
   #usedAt = 0;
+  #nodeWorkedAt = 0; // when the subscriber's node last delivered a message, or responded to a waiter
   #pings?: NodeJS.Timeout;
 
   constructor(library: Library) {
     this.#library = library;
   }
 
-  /** Resolves when another attempt may succeed, after limitMs at most, or when signal is aborted. */
-  wait(alarm: Alarm, held: Held, limitMs: number, signal?: Cancellation): Promise<void> {
-    if (held.place > 0) this.#listen();
+  /**
+   * Resolves when another attempt may succeed, after limitMs at most, or when signal is aborted.
+   * In a cluster, master is the node that has just responded with held.
+   */
+  wait(alarm: Alarm, held: Held, limitMs: number, signal?: Cancellation, master?: string): Promise<void> {
+    if (held.place > 0) this.#listen(master);
     return new Promise((resolve) => {
       let timer: NodeJS.Timeout | undefined;
       const stopListening = signal?.onAbort(() => alarm.ringWithin(0));
@@ -82,12 +87,13 @@ export class Wakeups {
     return pause;
   }
 
-  #listen(): void {
+  #listen(master?: string): void {
     this.#usedAt = now();
+    if (master) this.#leaveSilentNode(master);
     if (this.#subscriber || now() - this.#dialledAt < REDIAL_PAUSE) return;
-    this.#dialledAt = now();
+    this.#dialledAt = this.#nodeWorkedAt = now();
     const end = (): void => void (this.#subscriber === own && this.close());
-    const own = (this.#subscriber = this.#library.dialSubscriber(end));
+    const own = (this.#subscriber = this.#library.dialSubscriber(end, master));
     if (!own) return;
     // A connection can die without an error. Its waiters would then miss their turns for as long as any of them waits.
     let unanswered = 0;
@@ -103,8 +109,18 @@ export class Wakeups {
     }, end);
   }
 
+  /**
+   * A cluster node that is cut off from its peers still answers pings, but gets none of their messages. If nothing
+   * shows that the subscriber's node works, close the subscription, so that it moves to master.
+   */
+  #leaveSilentNode(master: string): void {
+    if (this.#subscriber?.node === master) this.#nodeWorkedAt = now();
+    else if (this.#listening && now() - this.#nodeWorkedAt > MAX_NODE_SILENCE) this.close();
+  }
+
   /** After "go" there is room. After "next", the waiter ahead was woken, and may be dead. */
   #receive(text: string): void {
+    this.#nodeWorkedAt = now();
     this.alarms.get(text.slice(text.indexOf(" ") + 1))?.ringWithin(text.startsWith("go ") ? 0 : POLL);
   }
 
