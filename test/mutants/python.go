@@ -26,7 +26,7 @@ func pythonMutants() []mutant {
 		in("a waiter without a thread stays queued", "_claim.py", "self._withdraw(1)\n        raise AbortedError if", "raise AbortedError if", task("a_waiter_that_gets_no_thread_withdraws")),
 		in("a turn is kept", "_threadless.py", "        request.turn.leave(outcome if isinstance(outcome, UnavailableError) else None)\n", "", task("waiters_take_no_thread")),
 		in("a fork withdraws its parent's claim", "_claim.py", "is not None and not self._is_inherited():", "is not None:", fork),
-		in("a fork starts its parent's next waiter", "_claim.py", "if not self._is_inherited():  #", "if True:  #", fork),
+		in("a fork starts its parent's next waiter", "_claim.py", "if not self._is_inherited():", "if True:", fork),
 		in("a late grant is used", "_claim.py", `if _clock.now() >= since + usable(grant["left_ms"]) * 2 / 3:`, "if False:", task("a_late_grant_is_given_back")),
 		in("a rejection on the link is forgotten", "_claim.py", "self._was_rejected = True", "pass", task("a_waiter_outlasts_a_denial_after_a_rejection")),
 		in("a sent request is not withdrawn", "_claim.py", "self._last_wait, timeout = wait, ", "_, timeout = wait, ", task("a_waiter_that_gets_no_thread_withdraws")),
