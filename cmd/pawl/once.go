@@ -41,7 +41,7 @@ In cron, choose a period slightly shorter than the interval between runs, becaus
 Alternatively, use a --wait that is longer than the clock skew.
 
 pawl once runs the command as pawl run does, and stops it when the lock is lost.`,
-		Example: `  pawl once --every 55m -E 0 hourly-bill -- ./bill.sh    # in every machine's crontab: 0 * * * *
+		Example: `  pawl once --every 55m --max-runtime 6h -E 0 bill -- ./bill.sh  # in every machine's crontab: 0 * * * *
   pawl once --every 22h --wait 1m report -- ./report.sh
   pawl run -n report -- ./report.sh                      # a test run or rerun: does not start a period`,
 		ValidArgsFunction: p.completeRun,

@@ -49,7 +49,7 @@ func TestGuaranteesAreTheSubtestsOfTheSuite(t *testing.T) {
 	files := read(t, "drivertest.go")
 	// The package comment ends with the guarantees that only a backend must know.
 	_, ofBackends, _ := strings.Cut(files, "# The file of each guarantee")
-	ofUsers, _, _ := strings.Cut(guaranteesByTestName(t), "\n## Kubernetes and S3") // the sections from there on are not guarantees
+	ofUsers, _, _ := strings.Cut(guaranteesByTestName(t), "\n## Network partitions") // the sections from there on are not guarantees
 	text := ofUsers + strings.ReplaceAll(ofBackends, "\n// # ", "\n## ")
 	got, want := find(text, `(?m)^## (.*)$`), drivertest.Guarantees()
 	slices.Sort(got)

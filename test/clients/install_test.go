@@ -60,7 +60,7 @@ func TestTheFirstPages(t *testing.T) {
 		must(t, os.Symlink(path, filepath.Join(tools, filepath.Base(tool))))
 	}
 	for page, tt := range map[string]struct{ lang, install, comment, first, before, after, passed string }{
-		"python": {"python", "python3", "# ", "pay.py", `ln -s ../pawl .; "$PYTHON" -m venv --without-pip --system-site-packages venv; python3() { venv/bin/python "$@"; }`, `
+		"python": {"python", "python3", "# ", "pay.py", `"$PYTHON" -m venv --without-pip --system-site-packages venv; python3() { venv/bin/python "$@"; }`, `
 			python3 pay.py; python3 -m unittest; venv/bin/pawl version
 			python3 -m pip freeze | grep "^pawlock @ file:.*/vendor/"
 			for system in macosx_14_0_arm64 musllinux_1_1_x86_64; do

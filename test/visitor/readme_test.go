@@ -109,7 +109,7 @@ func TestTheSourceNamesPagesThatExist(t *testing.T) {
 
 // The messages and help texts of released programs name these pages, whatever today's source does.
 func TestThePagesThatReleasesNameCanBeFound(t *testing.T) {
-	for page := range strings.FieldsSeq(`guides/django.md guides/fencing.md guides/http.md internals/protocol.md
+	for page := range strings.FieldsSeq(`guides/django.md guides/fencing.md guides/http.md guides/upgrading.md internals/protocol.md
 		reference/configuration.md start/node.md start/python.md stores/README.md stores/redlock.md`) {
 		if _, err := os.Stat("../../docs/" + page); err != nil {
 			t.Error(err)
@@ -121,11 +121,11 @@ func TestThePagesThatReleasesNameCanBeFound(t *testing.T) {
 			t.Errorf("guarantees.md has no heading for #%s", heading)
 		}
 	}
-	// Releases before 0.5.0 name pages without a folder. upgrading.md has a link for each.
-	index := read(t, "../../docs", "guides/upgrading.md")
+	// Releases before 0.5.0 name pages without a folder. upgrading-old.md has a link for each.
+	index := read(t, "../../docs", "guides/upgrading-old.md")
 	for page := range strings.FieldsSeq("choosing.md configuration.md fencing.md guarantees.md http.md install.md protocol.md redlock.md") {
 		if !strings.Contains(index, "["+page+"](") {
-			t.Errorf("upgrading.md does not say where %s is", page)
+			t.Errorf("upgrading-old.md does not say where %s is", page)
 		}
 	}
 }

@@ -36,7 +36,7 @@ func Store() doctor.Store {
 }
 
 const wrongPasswordAdvice = "check the user name in the URL, and the password, which comes from the first of " +
-	"--password-file, --password-command, the URL and PAWL_PASSWORD"
+	"--password-file, --password-command, the URL, PAWL_PASSWORD and REDISCLI_AUTH"
 
 type exam struct{ *doctor.Exam }
 
