@@ -37,7 +37,7 @@ func (s *store) Confirm(ctx context.Context, key, version string) (_ bool, err e
 	if err := s.logins.await(ctx, s.nc); err != nil {
 		return false, err
 	}
-	ctx, done := s.guard(ctx, records)
+	ctx, done := s.guard(ctx, records, confirmations)
 	defer done(&err)
 	sequence, _ := strconv.ParseUint(version, 10, 64) // 0 if there is no record
 	err = writeConfirmation(ctx, s.js, jetstream.WithExpectLastSequenceForSubject(sequence, anyRecords+name(key)))

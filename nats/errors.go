@@ -125,6 +125,11 @@ var errBroken = retry.Mark(errors.New("the connection to NATS broke before the r
 // NATS does not answer a forbidden request. It tells the connection, whose handler of errors
 // is the application's, so a request that takes long looks at the connection's last error.
 func (s *store) guard(ctx context.Context, prefixes ...string) (_ context.Context, done func(*error)) {
+	return s.guardWith(ctx, s.failover, prefixes...)
+}
+
+// guardWith is like guard, but reports to f, which may be nil.
+func (s *store) guardWith(ctx context.Context, f *failover, prefixes ...string) (_ context.Context, done func(*error)) {
 	const every = 50 * time.Millisecond
 	old, reconnects, connected := s.nc.LastError(), s.nc.Stats().Reconnects, s.nc.IsConnected()
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -135,6 +140,9 @@ func (s *store) guard(ctx context.Context, prefixes ...string) (_ context.Contex
 			if s.deaf(err) {
 				cancel(fmt.Errorf("%w: %w: allow the user to subscribe to %s.>", fs.ErrPermission, err, cmp.Or(s.nc.Opts.InboxPrefix, "_INBOX")))
 			}
+			if f.probeDenied(err) && !slices.Contains(prefixes, confirmations) {
+				old = err // a user who is limited to certain keys may still make this request
+			}
 			if errors.Is(err, nats.ErrPermissionViolation) && !errors.Is(err, old) && slices.ContainsFunc(prefixes, names) {
 				cancel(fmt.Errorf("%w: %w: allow that subject in the user's permissions", fs.ErrPermission, err))
 			}
@@ -142,7 +150,7 @@ func (s *store) guard(ctx context.Context, prefixes ...string) (_ context.Contex
 				cancel(errBroken)
 			}
 			if waited >= overdue {
-				s.failover.suspect() // a renewal's timeout comes too late to save the lease
+				f.suspect() // a renewal's timeout comes too late to save the lease
 			}
 			sleep(ctx, every)
 		}
@@ -157,7 +165,7 @@ func (s *store) guard(ctx context.Context, prefixes ...string) (_ context.Contex
 		case errors.Is(*err, nats.ErrDisconnected): // a forced reconnect ends the pending requests itself
 			*err = errBroken
 		case leaderUnreachable(*err):
-			s.failover.suspect()
+			f.suspect()
 		}
 	}
 }

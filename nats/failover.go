@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -80,6 +81,11 @@ func (f *failover) suspect() {
 		f.check()
 		sleep(f.ctx, overdue)
 	}()
+}
+
+// probeDenied reports whether err, the connection's last error, forbids a running check's write.
+func (f *failover) probeDenied(err error) bool {
+	return f != nil && f.checking.Load() && errors.Is(err, nats.ErrPermissionViolation) && strings.Contains(err.Error(), confirmations)
 }
 
 // awaitMove gives a running check time to move the connection, and reports whether it has moved.

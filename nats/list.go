@@ -77,7 +77,8 @@ func (s *store) subjects(ctx context.Context) (_ *view, _ map[string]uint64, err
 // at any error, as when the user may have no consumer. List reads the rest one by one.
 func (s *store) consume(ctx context.Context, v *view) iter.Seq2[string, record.Record] {
 	return func(yield func(string, record.Record) bool) {
-		ctx, done := s.guard(ctx, api+"CONSUMER.CREATE."+bucket, api+"CONSUMER.MSG.NEXT."+bucket)
+		// The failover is not told, because a long list or a slow caller says nothing about the server.
+		ctx, done := s.guardWith(ctx, nil, api+"CONSUMER.CREATE."+bucket, api+"CONSUMER.MSG.NEXT."+bucket)
 		c, err := v.CreateConsumer(ctx, jetstream.ConsumerConfig{
 			DeliverPolicy: jetstream.DeliverLastPerSubjectPolicy, FilterSubject: records + ">",
 			AckPolicy: jetstream.AckNonePolicy, MemoryStorage: true,
