@@ -15,14 +15,14 @@
 --                  of all shares; "!claimID" and "#n" -> notices, see revoke.lua; "#f", see
 --                  release.lua
 -- KEYS[5]  fence   string: "token:incarnation:claimID", the last token issued and its claim. With a
---                  quarantine, the incarnation is the start of the server's run ID
+--                  quarantine, the incarnation is the first 8 characters of the server's run ID
 -- KEYS[6]  marker  string: which server may grant, and from when (see below). It is passed only
 --                  with a quarantine, and never on a cluster
 --
--- The slot counter may follow as the last key. All locks in a hash slot share it, and it keeps a
--- lock's tokens increasing after a release has let its fence expire early. Its value is
--- "high:incarnation:born". high is a token of 16 digits that never decreases, and born is the time
--- of the counter's first grant, in microseconds.
+-- The slot counter may follow as the last key. All locks with the same prefix and hash slot share
+-- it, and it keeps a lock's tokens increasing after a release has let its fence expire early. Its
+-- value is "high:incarnation:born". high is a token of 16 digits that never decreases, and born is
+-- the time of the counter's first grant, in microseconds.
 --
 -- A record is "state weight capacity expiry ttl token block channel label", with times in
 -- milliseconds. The state is w for a waiter, c for a waiter that was woken ("called"), h for a held
@@ -41,7 +41,7 @@
 --          floor that a majority of the nodes has stored
 -- ARGV[9]  the channel on which to wake this claim. On Redis Cluster it contains {}, which stands
 --          for the hash tag of the keys. For a rejoin: the hold's token on this node
--- ARGV[10] the client's label
+-- ARGV[10] the client's label, which names its process
 -- ARGV[11] with a quarantine: the longest allowed TTL, in milliseconds
 -- ARGV[12] with a quarantine: the slack that is added to that TTL, in milliseconds
 -- ARGV[13] with a quarantine: any other settings that must be the same in all clients

@@ -5,8 +5,9 @@
 -- The script must first declare the key names lock, line, shares, claims and fence; id, the claim
 -- ID; now, the server's time in microseconds; and cur, the current value of lock.
 
--- Expiries are whole milliseconds. A new expiry counts from up, the next millisecond, because
--- rounding down could expire a share while its holder still relies on it.
+-- Expiries are whole milliseconds. ms is the current time rounded down, and up is the next
+-- millisecond. A new TTL is added to up, because rounding down could expire a share while its
+-- holder still relies on it.
 local ms = math.floor(now / 1000)
 local up = ms + 1
 local units = 0 -- the total weight of all shares
@@ -39,7 +40,8 @@ local function lasting(ms, command, key, ...)
   if left < 0 then redis.call('PEXPIRE', key, int(ms)) end
 end
 
--- notice returns the unexpired notice of the claim who, if it has one. revoke.lua writes notices.
+-- notice returns the unexpired notice for a claim ID, if it has one. A notice records a release
+-- request or a forced release: see revoke.lua.
 local function notice(who)
   local n = redis.call('HGET', claims, '!' .. who)
   if not n then return nil end
@@ -53,9 +55,10 @@ local function with(reply, n)
   return reply
 end
 
--- lost returns the reply for a claim that no longer holds, with the reason. A missing fence usually
--- means that the data was deleted. But a release can also shorten the fence's TTL, so the reason is
--- "expired" if the slot counter has survived since token was granted.
+-- lost returns the reply for a claim that no longer holds, with the reason. If the fence is
+-- missing, the reason is normally "deleted", because a fence outlives its lock. But a later
+-- holder's release may have let the fence expire early. If the slot counter has existed since this
+-- token was granted, the server was not wiped, so the reason is "expired".
 local function lost(counter, token)
   local n = notice(id)
   if n and n[1] == 'f' then return with({-1, now, 'forced'}, n) end
@@ -71,15 +74,15 @@ local function fits(w, c)
   return cur == '#shares' and w < c and units + w <= c
 end
 
--- publish sends a message, and ignores errors. On Redis Cluster the channel name contains {}, which
--- gets the hash tag of the keys, so that the sharded channel is in their slot.
+-- publish sends a message, and ignores errors. On Redis Cluster the channel name contains {}. The
+-- hash tag of the keys is inserted there, so that the sharded channel is in their slot.
 local function publish(channel, message)
   local before, after = string.match(channel, '^(.-{)(}.*)$')
   if not before then return redis.pcall('PUBLISH', channel, message) end
   return redis.pcall('SPUBLISH', before .. string.match(line, '{(.-)}') .. after, message)
 end
 
--- alert sends a message to the waiter who, if it exists. After "go" the waiter retries immediately.
+-- alert sends a message to a waiter, if that ID exists. After "go" the waiter retries immediately.
 -- After "next" it retries soon, in case the waiter that got "go" is dead.
 local function alert(verb, who)
   local channel = who and string.match(redis.call('HGET', claims, who) or '', '^%a %d+ %d+ %d+ %d+ %d+ %d+ (%S+) ')
@@ -88,8 +91,8 @@ end
 
 -- wake removes expired waiters from the head of the queue, and wakes the first live one if it fits.
 -- That waiter loses its place unless it retries within a second, so a dead waiter delays the queue
--- by a second instead of its TTL. room means that this request may have made room for the head.
--- Without it, a waiter that was already woken is not woken again.
+-- by a second instead of its TTL. Pass room as true if this request may have unblocked the head. If
+-- room is false, a waiter that was already woken is not woken again.
 local function wake(room)
   for _ = 1, 128 do
     local head = redis.call('ZRANGE', line, 0, room and 31 or 1)

@@ -79,7 +79,8 @@ if after == '' then
   end
   ended()
 end
-if freed and string.find(id, '~', 1, true) then -- a Redlock claim, whose rivals subscribe instead of queueing
+-- An ID with "~" is a Redlock claim. Redlock has no queue, so its waiters listen on this channel.
+if freed and string.find(id, '~', 1, true) then
   redis.pcall('PUBLISH', 'pawl:free:' .. lock, string.format('%.0f', now))
 end
 local had = (freed or stays) and shorten()

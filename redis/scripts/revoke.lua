@@ -29,7 +29,8 @@ local id, kind = ARGV[1], ARGV[2]
 local time = redis.call('TIME')
 local now = time[1] * 1000000 + time[2]
 local cur = redis.call('GET', lock)
--- A duplicate of a forced release would find the holder gone, so the receipt answers for it.
+-- A duplicate of a forced release would find the holder gone, and report a failure. The receipt
+-- shows that the first copy succeeded.
 if KEYS[6] and redis.call('GET', KEYS[6]) == ARGV[5] then return {1, now} end
 
 -- prelude.lua is put in here.

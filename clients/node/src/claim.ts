@@ -15,7 +15,9 @@ import type { Outage, Queue, Turn } from "./turns.js";
 
 const FIRST_TIMEOUT = 8000;
 const DENIAL_PAUSE = 250;
-const SHORT_WAIT = 50; // A wait of 0 would give up the place in the queue of the store.
+// How long a request waits in the server once the limit on long polls is reached. With 0, the claim would lose its place in
+// the store's queue.
+const SHORT_WAIT = 50;
 
 /** One call of acquire. Its requests share an id, so a retry gets the same grant or place in the queue. */
 export class Claim {
@@ -27,8 +29,9 @@ export class Claim {
   #lastWait = 0; // how long the last request was allowed to wait in the server
 
   /**
-   * urgent gives this claim's tries priority, and is set for a multi's keys after the first. In a burst they would otherwise
-   * queue behind all first keys, so every multi would hold some of its keys, and none could finish.
+   * urgent lets this claim's non-waiting requests go ahead of others in this process. A multi-key lock sets it for all keys
+   * but the first. In a burst, those keys would otherwise queue behind every other caller's first key, so all callers would
+   * hold some of their keys, and none could finish.
    */
   constructor(
     private readonly server: Server,
@@ -36,8 +39,8 @@ export class Claim {
     private readonly terms: Terms,
     private readonly urgent = false,
   ) {
-    // A request times out after #poll + #timeout. They follow the TTL, so that a lost response is retried while the store
-    // still has the claim.
+    // A request times out after #poll + #timeout. Both scale with the TTL, so that after a lost response the retry arrives
+    // while the store still has the claim.
     this.#poll = clamp(fields.ttl_ms / 3, 1000, 20_000);
     this.#timeout = clamp(fields.ttl_ms / 3, 2000, 5000);
   }
@@ -80,7 +83,7 @@ export class Claim {
     }
   }
 
-  /** Waits for turn until untilMs after this acquire began. On a timeout, it leaves the queue and returns false. */
+  /** Waits in a local queue. If this acquire has lasted untilMs before its turn comes, it leaves the queue and returns false. */
   async #awaitTurn(turn: Turn, untilMs: number, signal: Cancellation): Promise<boolean> {
     for (let left; !turn.came && (left = untilMs - this.#now()) > 0; ) await turn.wait(left, signal);
     if (!turn.came) turn.leave();
@@ -135,8 +138,9 @@ export class Claim {
   }
 
   /**
-   * Returns how long this claim has seen the outage. If earlier time counted, a new waiter would fail immediately, and two
-   * election candidates would fail each other in a busy loop.
+   * Returns how long the outage has lasted since this acquire began. If earlier time counted, a new waiter would fail
+   * immediately. Two election candidates, which queue again after each failure, would then pass one error back and forth in
+   * a busy loop.
    */
   #endured(outage: Outage): number {
     return Math.min(outage.lasted(), this.#now());
@@ -158,8 +162,8 @@ export class Claim {
         turn = longWaits.join();
         return await this.#attempt(Math.ceil(Math.min(waitMs - began, this.#poll)), timeoutMs, signal);
       }
-      // All long waits are in use. The first request then does not wait, so that a free key does not queue behind the busy
-      // ones. Later requests wait briefly.
+      // If the limit on long polls is reached, the claim's first request does not wait, so that a free key does not queue
+      // behind the busy ones. Later requests wait briefly.
       if (waits && this.#sent) {
         turn = shortWaits.join();
         if (await this.#awaitTurn(turn, waitMs, signal)) return await this.#attempt(SHORT_WAIT, timeoutMs, signal);
@@ -173,7 +177,7 @@ export class Claim {
 
   async #attempt(wait: number, timeoutMs: number, signal: Cancellation): Promise<RenewedLease> {
     const { key } = this.fields;
-    const sinceSent = stopwatch(); // It starts after the wait for a turn, which must not shorten the lease.
+    const sinceSent = stopwatch(); // Started only now, so that time in a local queue does not shorten the lease.
     this.#sent = true;
     this.#lastWait = wait;
     try {

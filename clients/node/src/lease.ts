@@ -114,7 +114,7 @@ export class RenewedLease implements Lease {
     // A slow response still renews the lease, so wait for most of the remaining time, but leave some for a retry.
     const timeout = clamp(((this.#end - this.#now()) * 4) / 5, this.#span / 6, RENEW_TIMEOUT);
     const send = async (): Promise<void> => {
-      this.check(); // The lease may have ended during the wait for a turn.
+      this.check(); // The lease may have ended while this renewal was queued behind others.
       const failure = await this.tryRenew(timeout);
       if (failure) throw failure;
     };
@@ -159,7 +159,7 @@ export class RenewedLease implements Lease {
   readonly fence = (transaction: Transaction, dialect: Dialect, resource = this.key): Promise<void> =>
     new Guard(dialect, resource, { key: this.key, token: this.token, shared: this.#terms.shared }).run(transaction);
 
-  /** Describes this lease if it holds its key in store now. */
+  /** Describes this holder, or returns undefined if the lease has ended or belongs to another store. */
   holdIn(store: unknown): { shared: boolean; holder: Holder } | undefined {
     if (store !== this.#server.store || this.#loss() || this.#released) return undefined;
     const { shared, label } = this.#terms;
@@ -226,7 +226,8 @@ export class RenewedLease implements Lease {
       return;
     }
     const elapsed = stopwatch();
-    // A release that fails on a closed connection has an unknown outcome, and its retry could then hide a loss.
+    // Avoid sending on a connection that the server has closed. That request's outcome would be unknown, so if its retry
+    // found the lock gone, we would assume that we had released it, and miss a real loss.
     await noticeClosedConnections();
     let failure: Error | undefined;
     for (let doubt = false; ; ) {

@@ -155,7 +155,7 @@ export class Backend {
     server.checkedAt = sent;
   }
 
-  /** Runs a read-only script. Its errors are marked as having changed nothing, even if the response was lost. */
+  /** Runs a read-only script. It can't have changed a lock, so its failure is never reported as an unknown outcome. */
   async #read(request: Request, script: "rights" | "inspect" | "current", keys: string[], args: (string | number)[]): Promise<unknown[]> {
     try {
       return list(request, await this.#runner.run(request, script, keys, args));
@@ -189,8 +189,9 @@ export class Backend {
   }
 
   /**
-   * Reports whether a release lets the key's last token expire early, and leaves a slot counter to keep tokens increasing.
-   * Only the first FIRST_KEYS keys keep their last token for a day. See redis/retention.go.
+   * Reports whether the key's last token should expire soon after a release, to save memory. A counter that the hash slot's
+   * keys share then keeps tokens increasing. The first FIRST_KEYS keys that this backend uses keep their last token for a
+   * day instead. See redis/retention.go.
    */
   #shortensRetention({ lock }: Names): boolean {
     if (this.#firstKeys.size < FIRST_KEYS) this.#firstKeys.add(lock);

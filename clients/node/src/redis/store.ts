@@ -1,4 +1,4 @@
-// Answers a client's requests as pawl serve would. See serve/lease.go and serve/hold.go.
+// Answers a client's requests as pawl serve would. See serve/waiter.go, serve/lease.go and serve/hold.go.
 import { PawlError } from "../errors.js";
 import { heldError } from "../protocol.js";
 import type { Answers, Call, Grant, Requests, Store } from "../store.js";
@@ -14,9 +14,9 @@ import { checkKey, MAX_TTL, StoredClaim, UNLIMITED } from "./stored-claim.js";
 import { Alarm, Wakeups } from "./wakeups.js";
 
 const DRIFT = 0.01; // the fraction by which the client's and the server's clock rates may differ
-const ROUNDING = 2; // milliseconds
+const ROUNDING = 2; // a safety margin for rounded times, in milliseconds
 const SHOWN_HOLDERS = 1000;
-// A token from here on is the time of its grant in microseconds. A lower one is a plain counter.
+// A token of at least this value is the time of its grant in microseconds. A lower one is a plain counter.
 const FIRST_TIME_TOKEN = 1e15;
 
 /** A store that runs pawl's scripts on its own connections, with the settings of the application's Redis client. */
@@ -134,8 +134,8 @@ export class RedisStore implements Store {
   }
 
   /**
-   * Returns the rest of a once lock's period. A handle has no remaining time, so this compares its token with the server's
-   * clock.
+   * Returns the rest of a once lock's period. A handle does not store that, but its token is the time of the grant, so this
+   * compares the token with the server's clock.
    */
   async #restOfPeriod(request: Request, claim: StoredClaim): Promise<number> {
     const [time] = await this.#backend.inspect(request, claim.names, 1);

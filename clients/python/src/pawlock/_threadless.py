@@ -23,7 +23,10 @@ Outcome = dict[str, Any] | PawlError | None  # what Server.send returns or raise
 
 @dataclass(slots=True)
 class Request:
-    """The arguments of Server.send. If turn, a slot in a request limit, is not free, nothing is sent."""
+    """The arguments of Server.send.
+
+    turn is a slot in the limit on concurrent requests. If no slot is free, the request is not sent.
+    """
 
     op: str
     key: str
