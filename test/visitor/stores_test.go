@@ -65,6 +65,8 @@ func TestTheProgramsOfTheStorePagesRun(t *testing.T) {
 	if err != nil || len(pages) == 0 {
 		t.Fatalf("got no pages: %v", err)
 	}
+	// records.md has the limits that several stores share, and no program.
+	pages = slices.DeleteFunc(pages, func(page string) bool { return pageName(page) == "records" })
 	program := buildPages(t, append(pages, "../../docs/stores/README.md", "../../examples/move", "../../examples/leader"))
 	t.Run("leader", func(t *testing.T) { followLeaderRecipe(t, program) })
 	for _, page := range pages {
