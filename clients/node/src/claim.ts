@@ -19,9 +19,17 @@ const DENIAL_PAUSE = 250;
 // the store's queue.
 const SHORT_WAIT = 50;
 
+let mockedIds = 0;
+
+/** Returns a claim's id. Under a test's automatic mock of crypto, randomUUID returns nothing. */
+function newId(): string {
+  const uuid = randomUUID() as string | undefined;
+  return uuid ?? [process.pid, Date.now(), Math.random() * 2 ** 32, ++mockedIds].map((n) => (n >>> 0).toString(16).padStart(8, "0")).join("");
+}
+
 /** One call of acquire. Its requests share an id, so a retry gets the same grant or place in the queue. */
 export class Claim {
-  #id = randomUUID();
+  #id = newId();
   readonly #poll: number;
   readonly #timeout: number;
   readonly #now = stopwatch();
@@ -190,7 +198,7 @@ export class Claim {
     } catch (error) {
       if (!(error instanceof GoneError)) throw error;
     }
-    this.#id = randomUUID();
+    this.#id = newId();
     throw new UnavailableError(`acquire ${JSON.stringify(key)}: the grant arrived too late. Use a longer ttlMs`);
   }
 

@@ -24,7 +24,7 @@ function uptime(awake: number): number {
   if (process.platform !== "linux") return 0;
   const date = Date.now();
   const fresh = date === lastReading.date && Math.abs(awake - lastReading.awake) < 1;
-  if (!fresh) lastReading = { awake, date, up: os.uptime() * 1000 };
+  if (!fresh) lastReading = { awake, date, up: os.uptime() * 1000 || 0 }; // A mock of os gives NaN, which would end no wait.
   return lastReading.up;
 }
 

@@ -1,7 +1,7 @@
 // Jest's mock of a built-in module also applies to the packages that a test loads.
 /* global afterEach, expect, jest, test */
 const mocks = [
-  ...["perf_hooks", "fs", "os", "child_process", "https", "net", "tls", "path", "worker_threads"].map((name) => [name, undefined]),
+  ...["perf_hooks", "crypto", "fs", "os", "child_process", "https", "net", "tls", "path", "worker_threads"].map((name) => [name, undefined]),
   ["perf_hooks", () => ({})],
   ["perf_hooks", () => ({ performance: {} })],
   ["perf_hooks", () => ({ performance: { now: () => 5 } })],
