@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/sqltx"
 	"github.com/pawlock/pawl/record"
 )
 
@@ -55,7 +56,7 @@ func Transact(ctx context.Context, db *sql.DB, d Dialect, lease Lease, opts *sql
 			return fmt.Errorf("sqlstore: the transaction under the lock %q ended early, so some writes may have been unprotected: %w", lease.Key(), err)
 		}
 	}
-	return tx.Commit()
+	return sqltx.Commit(ctx, tx)
 }
 
 // Held gives the protection of [Transact] to a transaction that you begin yourself. Call it at the

@@ -26,6 +26,7 @@ import (
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/fence"
 	"github.com/pawlock/pawl/internal/sqltext"
+	"github.com/pawlock/pawl/internal/sqltx"
 )
 
 // A Guard protects the data in one database. It is safe for concurrent use, and works
@@ -107,7 +108,7 @@ func (g *Guard) Do(ctx context.Context, resource string, token pawl.Token, write
 		}
 	}
 	committed = true // even if Commit fails, the transaction is over, and there is nothing to roll back
-	return tx.Commit()
+	return sqltx.Commit(ctx, tx)
 }
 
 type txKey struct{}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/fence/fencesql"
+	"github.com/pawlock/pawl/internal/testkit/polltest"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 	"github.com/pawlock/pawl/sqlstore"
 )
@@ -69,6 +70,23 @@ func TestOnlyATransactionThatEndedEarlyWarnsOfUnguardedWrites(t *testing.T) {
 				t.Errorf("after an implicit commit and a cancellation (%v): got %v, want the warning", ctx.Err(), err)
 			}
 		})
+	}
+}
+
+// On PostgreSQL no savepoint is checked, so the commit is the first to see the cancellation.
+func TestACommitAfterACancellationReturnsTheContextsError(t *testing.T) {
+	db := connect(t, "pgx", "postgres://postgres@"+testserver.StartPostgres(t).Addr+"/postgres?sslmode=disable")
+	_, err := db.Exec(fencesql.Migration(fencesql.PostgreSQL))
+	must(t, err)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	err = fencesql.New(db, fencesql.PostgreSQL).Do(ctx, "r", pawl.Token{Key: "k", Number: 1}, func(context.Context) error {
+		cancel()
+		polltest.Until(t, "database/sql has rolled back", func() bool { return db.Stats().InUse == 0 })
+		return nil
+	})
+	if !errors.Is(err, context.Canceled) || !errors.Is(err, sql.ErrTxDone) {
+		t.Errorf("got %v, want the context's error and ErrTxDone", err)
 	}
 }
 
