@@ -89,7 +89,7 @@ func answered(what string, err error) error {
 	case "READONLY", "MASTERDOWN":
 		return fmt.Errorf("%w: the server is a replica: connect to its master (%w)", driver.ErrRefused, err)
 	case "NOREPLICAS":
-		return fmt.Errorf("%w: start the replicas, or lower min-replicas-to-write (%w)", driver.ErrRefused, err)
+		return fmt.Errorf("%w: start the replicas, or lower min-replicas-to-write unless one of them has been promoted (%w)", driver.ErrRefused, err)
 	case "ASK", "TRYAGAIN":
 		return fmt.Errorf("%w: the key's slot is migrating to another master: if the migration is stuck, run redis-cli --cluster fix HOST:PORT (%w)", driver.ErrRefused, err)
 	case "LOADING", "MISCONF", "OOM", "BUSY", "MOVED", "CLUSTERDOWN", "CROSSSLOT", "NOSCRIPT",
