@@ -29,8 +29,9 @@ end
 local seen = redis.call('HMGET', mark, 'lock', 'exclusive', 'shared')
 local exclusive, shared = seen[2] or '0', seen[3] or '0'
 
--- A missing mark accepts any token, so reject the write if the server may have evicted the mark.
--- info returns "" if the user may not run INFO, which skips this check.
+-- If the mark key is missing, there is no earlier token to compare with, and even a stale token
+-- would pass. The write is therefore rejected if the server may have evicted that key. If the user
+-- may not run INFO, info returns "", and this check is skipped.
 local function info(section)
   local known, allowed = pcall(redis.acl_check_cmd or function() return true end, 'INFO', section)
   local text = known and allowed and redis.pcall('INFO', section)
@@ -44,8 +45,8 @@ end
 if seen[1] and seen[1] ~= lock then
   return {'other', seen[1]}
 end
--- A later exclusive holder makes every earlier token stale. A later share makes only exclusive
--- tokens stale, because shares can hold concurrently.
+-- Any token is stale once a later exclusive holder has written. A write by a later shared holder
+-- makes only exclusive tokens stale, because several shared holders can hold the lock together.
 if less(number, exclusive) then
   return {'stale', 'x', exclusive}
 end

@@ -1,28 +1,40 @@
 #!lua
--- acquire.lua decides whether a claim is granted, and with which token. A new claim is granted if
--- the holders leave room for it and no live waiter is ahead. Otherwise it may join the queue. The
--- script also downgrades a holder, and restores a Redlock hold on a node that lacks it (a rejoin).
+-- acquire.lua decides whether a claim (a lock request) is granted, and with which fencing token. A
+-- new claim is granted if the holders leave room for it and no live waiter is ahead. Otherwise it
+-- may join the queue. The script has two more modes: a downgrade reduces a holder's weight, and a
+-- rejoin restores a held Redlock lock on a node that lacks it.
 --
 -- take.lua is the fast path for an uncontended key. Both scripts implement these rules, so change
--- them together: the deadline, the eviction check, the choice of token, the slot counter, never
--- granting the last holder's ID again, and the formats and TTLs of lock and fence.
+-- them together:
+--   - rejecting a request that arrives after its deadline
+--   - granting nothing if the server may have evicted a lock
+--   - choosing the token, and updating the slot counter
+--   - never granting the last holder's claim ID again
+--   - the formats and TTLs of the lock and fence keys
+--
+-- Clients may configure a quarantine: a server that may have lost data, for example in a restart,
+-- then grants nothing until all the locks that it may have lost have expired.
 --
 -- KEYS[1]  lock    string: "claimID:token" of the exclusive holder, followed by ":kept" if it was
 --                  released with a minimum hold; or "#shares" while shares are held
 -- KEYS[2]  line    sorted set: the queue of waiters, by arrival time in microseconds
 -- KEYS[3]  shares  sorted set: the claims that hold a share, by expiry in milliseconds
--- KEYS[4]  claims  hash: claim ID -> record, for the claims in both sets; "#w" -> the total weight
---                  of all shares; "!claimID" and "#n" -> notices, see revoke.lua; "#f", see
---                  release.lua
--- KEYS[5]  fence   string: "token:incarnation:claimID", the last token issued and its claim. With a
---                  quarantine, the incarnation is the first 8 characters of the server's run ID
--- KEYS[6]  marker  string: which server may grant, and from when (see below). It is passed only
---                  with a quarantine, and never on a cluster
+-- KEYS[4]  claims  hash, with these fields:
+--                    claimID           the record of a waiter or share (see below)
+--                    "#w"              the total weight of all shares
+--                    "!claimID", "#n"  notices to holders, and their index: see revoke.lua
+--                    "#f"              data for computing a holder's TTL: see release.lua
+-- KEYS[5]  fence   string: "token:incarnation:claimID", the last token issued and its claim. The
+--                  incarnation identifies the server process that issued the token: it is the first
+--                  8 characters of the server's run ID, or empty if no quarantine is configured
+-- KEYS[6]  marker  string: the state of the quarantine (see below). It is passed only if a
+--                  quarantine is configured, and never on a cluster
 --
--- The slot counter may follow as the last key. All locks with the same prefix and hash slot share
--- it, and it keeps a lock's tokens increasing after a release has let its fence expire early. Its
--- value is "high:incarnation:born". high is a token of 16 digits that never decreases, and born is
--- the time of the counter's first grant, in microseconds.
+-- One more key may follow: the slot counter, which all locks with the same prefix and hash slot
+-- share. A release may let a lock's fence key expire early, to save memory. The lock's next token
+-- must then exceed the counter, so its tokens still increase. The counter's value is
+-- "high:incarnation:born". high is a token of 16 digits that never decreases, and born is the time
+-- of the grant that created the counter, in microseconds.
 --
 -- A record is "state weight capacity expiry ttl token block channel label", with times in
 -- milliseconds. The state is w for a waiter, c for a waiter that was woken ("called"), h for a held
@@ -37,13 +49,13 @@
 --          if the server may evict keys; plus 8 if clients may undo a grant; plus 16 to raise the
 --          slot counter
 -- ARGV[7]  the number of tokens to reserve (the block)
--- ARGV[8]  the candidate, a token that the client proposes, or 0 for none. For a rejoin: the token
---          floor that a majority of the nodes has stored
+-- ARGV[8]  the candidate, a token that the client proposes, or 0 for none. For a rejoin: the floor,
+--          a lower bound for later tokens that the holder has stored on a majority of the nodes
 -- ARGV[9]  the channel on which to wake this claim. On Redis Cluster it contains {}, which stands
---          for the hash tag of the keys. For a rejoin: the hold's token on this node
+--          for the hash tag of the keys. For a rejoin: the token to restore in the lock key
 -- ARGV[10] the client's label, which names its process
 -- ARGV[11] with a quarantine: the longest allowed TTL, in milliseconds
--- ARGV[12] with a quarantine: the slack that is added to that TTL, in milliseconds
+-- ARGV[12] with a quarantine: how much longer than that TTL the quarantine lasts, in milliseconds
 -- ARGV[13] with a quarantine: any other settings that must be the same in all clients
 --
 -- Returns one of
@@ -60,11 +72,15 @@
 -- its kind (a for a release request, f for a forced release), its time in microseconds, its sender
 -- and its reason.
 --
--- The marker is "run until floor written length settings". run is the run ID of the server that
--- wrote it. The next four are in microseconds: the end of the quarantine, a lower bound for tokens,
--- the time of writing, and the length of the quarantine. settings are the last three arguments. The
--- marker expires after 90 days. A server without one begins a quarantine, because it may have lost
--- all its data.
+-- The marker's value is "run until floor written length settings", with times in microseconds:
+--   run       the run ID of the server that wrote the marker
+--   until     when the quarantine ends
+--   floor     a lower bound for tokens
+--   written   when the marker was written
+--   length    how long the quarantine lasts
+--   settings  the last three arguments of this script
+-- The marker expires after 90 days. A server without a marker begins a quarantine, because it may
+-- have lost all its data.
 
 local lock, line, shares, claims, fence = KEYS[1], KEYS[2], KEYS[3], KEYS[4], KEYS[5]
 local counter = KEYS[6] and string.find(KEYS[#KEYS], '^pawl%.fence:') and table.remove(KEYS)
@@ -82,10 +98,10 @@ if ARGV[5] ~= '0' and now > tonumber(ARGV[5]) then
   return {-2, now}
 end
 
--- After a restart or failover, the server may have lost locks whose holders still work, and its
--- fences may be stale. The marker's presence does not rule that out, because old snapshots and
--- replicas have it too, so compare its run ID with the server's. The marker is updated whether or
--- not this claim is granted.
+-- Check the quarantine. After a restart or failover, the server may have lost locks that are still
+-- in use, and its fence keys may have old tokens. The marker key can survive such a loss, because
+-- snapshots and replicas contain it too. A quarantine therefore begins whenever the marker does not
+-- have this server's run ID. The marker is updated whether or not this claim is granted.
 local inc, least = '', 0
 if ARGV[11] then
   local info = redis.pcall('INFO', 'server')
@@ -148,11 +164,13 @@ if f then
   end
 end
 
--- Choose the token for a new grant. Without a candidate, it is the last token plus one, or the
--- server's time if that is greater, so tokens keep increasing even if the fence is lost. A
--- candidate more than a second ahead of the server's time is ignored, so that a client with a wrong
--- clock can't exhaust the tokens. A fence from another incarnation may lack the latest grants, so
--- the token then skips 2^20 values, about one second's worth.
+-- Choose the token for a new grant:
+--   - By default it is the last token plus one, or the server's time if that is greater, so tokens
+--     keep increasing even if the fence key is lost.
+--   - The client may propose a token, the candidate. A candidate more than a second ahead of the
+--     server's time is ignored, so that a client with a wrong clock can't exhaust the tokens.
+--   - A fence key from before a restart or failover (another incarnation) may lack the latest
+--     grants. The token then skips 2^20 values, about a second in microseconds.
 local token, block = last + 1, tonumber(ARGV[7])
 if f and inc ~= '' and lastinc ~= inc then token = last + 1048576 end
 if ARGV[8] == '0' then
@@ -167,9 +185,11 @@ else
   if candidate > token and candidate <= now + 1000000 then token = candidate end
 end
 
--- Without a fence, the token must exceed the slot counter. The counter advances only with the
--- server's time, and by blocks of up to 16 tokens. It ignores candidates, floors and larger blocks,
--- because one key could otherwise push the tokens of its whole slot far ahead.
+-- If the fence key is gone, the slot counter stands in for the last token, and the new token must
+-- exceed it. A grant that raises the counter advances it to the server's time, or else by one, and
+-- then over the reserved tokens if there are at most 16. The counter does not follow candidates,
+-- token floors or larger reservations, because one lock could then push the tokens of all locks in
+-- its hash slot far ahead.
 local raises, newcounter, counterttl = ARGV[6] % 32 >= 16, nil, nil
 if counter and (raises or not f) then
   local high, highinc, born = string.match(call('GET', counter) or '0::', '^(%d+):(%x*):(%d*)$')
@@ -204,10 +224,15 @@ local weight, capacity = tonumber(ARGV[3]), tonumber(ARGV[4])
 
 -- prelude.lua is put in here.
 
--- A rejoin must not restore a hold after another client has won the quorum. The winner has raised
--- the fence above our floor on a majority of the nodes, so those nodes reject the rejoin. If a node
--- has lost its fence, the marker's floor takes its place. The fence keeps its old incarnation, so
--- that the next grant still skips the tokens that an old snapshot may lack.
+-- A rejoin restores a Redlock holder's lock on this node. It must fail if another client has since
+-- acquired the lock. That client has raised the last token above the old holder's floor (ARGV[8])
+-- on a majority of the nodes, so a node rejects the rejoin if its last token has reached the floor.
+-- In case the node has lost its fence key, the quarantine marker's lower bound for tokens (least)
+-- is checked in the same way.
+--
+-- A rejoin leaves the fence key's incarnation unchanged. If the node has restarted from an old
+-- snapshot, the next grant then still notices that, and skips the tokens that the snapshot may
+-- lack.
 if rejoin then
   local floor, n = tonumber(ARGV[8]), notice(id)
   if cur or last >= floor or least >= floor or n and n[1] == 'f' then return lost() end
@@ -231,12 +256,13 @@ local function share(w, c, token, block)
   if units > 0 then redis.call('HSET', claims, '#w', int(units)) end
 end
 
--- repeated refreshes the fence when a claim that already holds is requested again. If clients may
--- undo grants, it also prevents this race:
+-- repeated restarts the fence key's TTL when a holder sends its acquire again. If clients may undo
+-- grants, it also prevents this race:
 --   1. One copy of a request is granted, but too few replicas acknowledge the grant.
 --   2. A second copy finds that grant, and its caller begins to work.
---   3. The sender of the first copy undoes the grant, which would free the key.
--- Step 2 therefore increments the fence, and release.lua undoes nothing if the fence has changed.
+--   3. The sender of the first copy undoes the grant, which would free a lock that is in use.
+-- In step 2, repeated therefore increments the token in the fence key. In step 3, release.lua sees
+-- that the token has changed, and undoes nothing.
 local function repeated()
   if ARGV[6] % 16 >= 8 and lastid == id then
     redis.call('SET', fence, int(last + 1) .. ':' .. lastinc .. ':' .. id, 'PX', fencettl)
@@ -267,8 +293,9 @@ end
 local weighed = redis.call('HGET', claims, '#w')
 units = tonumber(weighed or 0)
 
--- Check whether the claim is already waiting, or holds a share. A share is returned again or
--- downgraded, as above. A waiter that has expired loses its place.
+-- Check whether the claim is already waiting, or holds a share. If it holds a share, a retry gets
+-- the same grant with a new TTL, and a downgrade reduces the share's weight. If it was waiting but
+-- has expired, it loses its place in the queue.
 local own = redis.call('HGET', claims, id)
 local state, w, c, expiry, _, held, tokens = string.match(own or '',
   '^(%a) (%d+) (%d+) (%d+) (%d+) (%d+) (%d+) (%S+) (.*)$')
@@ -302,9 +329,9 @@ if not waits then
 end
 if spent then return redis.error_reply('FENCEOVERFLOW the tokens of the key have run out') end
 
--- Remove expired shares. If lock is not "#shares", all of them count as expired. One call removes
--- at most 128, so that it does not block the server. crowded means that more may remain: the script
--- then grants nothing, and tells the client to retry immediately.
+-- Remove expired shares. If the lock key's value is not "#shares", all shares count as expired. One
+-- call removes at most 128, so that it does not block the server. crowded is true if more expired
+-- entries may remain: the script then grants nothing, and tells the client to retry immediately.
 local crowded, shared = false, redis.call('EXISTS', shares) == 1
 if shared then
   local dead
@@ -335,7 +362,7 @@ if not crowded and not shared then
   end
 end
 
--- Remove expired waiters from the head of the queue, with the same limit.
+-- Remove expired waiters from the head of the queue, again at most 128 in one call.
 local head, headrecord, silent
 for i = 1, 129 do
   head = redis.call('ZRANGE', line, 0, 0)[1]
@@ -351,10 +378,13 @@ for i = 1, 129 do
   redis.call('HDEL', claims, head)
 end
 
--- silent is the label of a waiter that was woken but did not retry, so its process may be dead.
--- Wake the other waiters with that label together. Live ones keep their places, and dead ones delay
--- the queue by one second in total, instead of one second each. If this request has the same label,
--- the process was only slow or has restarted, so wake only the waiters ahead of this claim.
+-- If the loop above removed a waiter that was woken but never retried, silent is the label of that
+-- waiter's process, which may have crashed. Wake the process's other waiters now, which gives them
+-- all the same second to retry. Live waiters keep their places, and dead ones delay the queue by
+-- one second in total, instead of one second each.
+--
+-- If this request comes from that same process, the process was only slow or has restarted. In that
+-- case, wake only its waiters that are ahead of this claim.
 if silent then
   for _, who in ipairs(redis.call('ZRANGE', line, 0, 255)) do
     if who == id and silent == ARGV[10] then break end
@@ -385,7 +415,8 @@ if not crowded and (not head or head == id) and fits(weight, capacity) then
   return {1, now, token, block}
 end
 
--- The claim is not granted. It joins the queue or refreshes its place, or leaves if it only tries.
+-- The claim is not granted. In queue mode it joins the queue, or restarts its TTL if it is already
+-- queued. In try mode it is removed from the queue, if an earlier request put it there.
 local place = 0
 if queue then
   lasting(ttl + 1000, 'HSET', claims, id, record('w', weight, capacity, 0, 0))
@@ -401,8 +432,8 @@ elseif waits then
   redis.call('HDEL', claims, id)
 end
 
--- An expiry may have made room for the head of the queue, so wake it. That is unnecessary if the
--- key has an exclusive holder and all expired waiters at the head were removed above.
+-- If a holder or waiter has expired, the first waiter may now be able to acquire, so wake it. Skip
+-- this if an exclusive holder blocks all waiters anyway, unless expired entries may remain.
 if crowded or not cur or cur == '#shares' then wake(false) end
 local reply
 if cur == '#shares' then

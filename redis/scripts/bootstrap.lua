@@ -1,11 +1,12 @@
 #!lua
--- bootstrap.lua lets a server grant immediately, by writing a marker whose quarantine has already
--- ended. That is safe only if the caller knows that nobody holds a lock.
+-- bootstrap.lua skips a server's quarantine, the time in which a new or restarted server grants no
+-- locks. It writes a marker key that says that the quarantine has ended. That is safe only if the
+-- caller knows that nobody holds a lock.
 --
--- KEYS[1]  marker  see acquire.lua
+-- KEYS[1]  marker  the state of the quarantine, see acquire.lua
 --
 -- ARGV[1]  the longest allowed TTL, in milliseconds
--- ARGV[2]  the slack that is added to that TTL, in milliseconds
+-- ARGV[2]  how much longer than that TTL a quarantine lasts, in milliseconds
 -- ARGV[3]  any other settings that must be the same in all clients
 --
 -- Returns {1, now}.

@@ -2,11 +2,11 @@
 -- check.lua finds out which of the other scripts' commands fail for this user on this server. It
 -- runs each command on scratch keys, and leaves no key behind.
 --
--- KEYS[1]  lock    see acquire.lua
--- KEYS[2]  line    see acquire.lua
--- KEYS[3]  shares  see acquire.lua
--- KEYS[4]  claims  see acquire.lua
--- KEYS[5]  fence   see acquire.lua
+-- KEYS[1]  lock    the lock itself, see acquire.lua
+-- KEYS[2]  line    the queue of waiters, see acquire.lua
+-- KEYS[3]  shares  the shared holders, see acquire.lua
+-- KEYS[4]  claims  the records of waiters and shares, and the notices, see acquire.lua
+-- KEYS[5]  fence   the last fencing token, see acquire.lua
 --
 -- ARGV[1]  the wake channel, see acquire.lua
 -- ARGV[2]  the command that publishes on it: PUBLISH or SPUBLISH
@@ -25,13 +25,13 @@ local function try(command, ...)
   end
 end
 
--- The first write is a SET, so that a full server is detected. Redis 6 checks its memory limit only
--- at a script's first write, and never for DEL.
+-- The first write is a SET, so that a server that is out of memory is detected. Redis 6 checks its
+-- memory limit only at a script's first write, and never for DEL.
 try('TIME')
 try('SET', lock, 'x', 'PX', '1000')
 
--- Try each removing command before its adding command. If ZREM or HDEL is denied, skip ZADD or
--- HSET, whose key would stay forever.
+-- Try ZREM before ZADD, and HDEL before HSET. If the command that removes an entry is denied, don't
+-- add the entry, because its scratch key has no TTL and would stay forever.
 try('DEL', lock)
 for _, key in ipairs({lock, fence}) do
   try('SET', key, 'x', 'PX', '1000')

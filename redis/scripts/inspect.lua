@@ -1,11 +1,11 @@
 #!lua flags=no-writes
 -- inspect.lua reports the holders, waiters and notices of a key. It changes nothing.
 --
--- KEYS[1]  lock    see acquire.lua
--- KEYS[2]  line    see acquire.lua
--- KEYS[3]  shares  see acquire.lua
--- KEYS[4]  claims  see acquire.lua
--- KEYS[5]  fence   see acquire.lua
+-- KEYS[1]  lock    the lock itself, see acquire.lua
+-- KEYS[2]  line    the queue of waiters, see acquire.lua
+-- KEYS[3]  shares  the shared holders, see acquire.lua
+-- KEYS[4]  claims  the records of waiters and shares, and the notices, see acquire.lua
+-- KEYS[5]  fence   the last fencing token, see acquire.lua
 --
 -- ARGV[1]  the maximum number of shares to list, and also of waiters
 -- ARGV[2]  optional: if present, fail on a replica, even a writable one. This check needs
@@ -13,13 +13,14 @@
 --
 -- Returns {now,
 --   the value of lock or "", its TTL in milliseconds,
---   the value of fence or "", its TTL before a release with a minimum hold shortened it,
+--   the value of fence or "", its TTL (during a minimum hold, as if the release had not cut it),
 --   the number of live shares, {claim ID, record, ...},
 --   the number of waiters, {claim ID, record, since, ...},
 --   the notices as {kind, at, by, why, ...}}
--- now, since and at are in microseconds. Shares are sorted by expiry. Waiters and notices (see
--- revoke.lua) are listed oldest first. The script examines only the first 1000 waiters, or the
--- maximum to list if that is greater. It counts the remaining ones even if they have expired.
+-- since is when a waiter joined the queue. now, since and at are in microseconds. Shares are sorted
+-- by expiry. Waiters and notices (see revoke.lua) are listed oldest first. The number of waiters
+-- may be too high in a long queue, because only the first max(1000, ARGV[1]) waiters are checked
+-- for expiry.
 
 local lock, line, shares, claims, fence = KEYS[1], KEYS[2], KEYS[3], KEYS[4], KEYS[5]
 local limit = tonumber(ARGV[1])

@@ -1,22 +1,24 @@
 -- leave.lua releases an exclusive lock if the key has no waiter or notice. This is the fast path.
 -- In any other case it changes nothing, and the client then runs release.lua.
 --
--- Both scripts implement these rules, so change them together: releasing only the grant that the
--- request names, the receipt and its ten seconds, shortening the fence only if the slot counter has
--- reached its token, and notifying Redlock's waiters.
+-- leave.lua and release.lua both implement these rules, so change the two scripts together:
+--   - releasing only the grant whose claim ID and token are in the request
+--   - writing a receipt key that lasts ten seconds, to detect a duplicate request
+--   - shortening the fence key's TTL only if the slot counter is at least the lock's last token
+--   - telling Redlock's waiters that the lock is free
 --
--- KEYS[1]  lock    see acquire.lua
--- KEYS[2]  claims  see acquire.lua
+-- KEYS[1]  lock    the lock itself, see acquire.lua
+-- KEYS[2]  claims  the records of waiters and shares, and the notices, see acquire.lua
 -- KEYS[3]  fence   optional: passed only to shorten its TTL, see release.lua
--- KEYS[4]  receipt optional, see release.lua
+-- KEYS[4]  receipt optional: detects a duplicate request, see release.lua
 -- KEYS[5]  counter passed together with the fence: the slot counter, see acquire.lua
 --
--- If a key is omitted, the later keys move up.
+-- An omitted key leaves no gap in KEYS, so the number of keys shows which ones were passed.
 --
 -- ARGV[1]  the expected value of lock: "claimID:token"
 -- ARGV[2]  the request number, see release.lua
--- ARGV[3]  with the fence: its new TTL in milliseconds. Without it, optional: the channel on which
---          to tell Redlock's waiters that the key is free
+-- ARGV[3]  if the fence key is passed: its new TTL in milliseconds. Otherwise, optionally: the
+--          channel on which to tell Redlock's waiters that the lock is free
 --
 -- Returns 1 if this request, or an earlier copy of it, has released the lock. Otherwise it returns
 -- 0.
@@ -29,7 +31,7 @@ elseif KEYS[4] then
   receipt, counter = nil, KEYS[4]
 end
 if call('GET', lock) ~= ARGV[1] or call('EXISTS', KEYS[2]) > 0 then
-  -- A duplicate request finds its lock gone. The receipt shows that its first copy released it.
+  -- If the receipt has this request's number, an earlier copy of the request released the lock.
   return receipt and call('GET', receipt) == ARGV[2] and 1 or 0
 end
 call('DEL', lock)

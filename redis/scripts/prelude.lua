@@ -1,9 +1,12 @@
 -- prelude.lua has the code that acquire.lua, release.lua, renew.lua and revoke.lua share. The
--- client inserts it at a marker comment in each. The marker comes after the script's uncontended
--- case, because defining these functions takes server time on every call.
+-- client inserts it in place of a placeholder comment in each script. The placeholder comes after
+-- the script's uncontended case, because defining these functions takes server time on every call.
 --
--- The script must first declare the key names lock, line, shares, claims and fence; id, the claim
--- ID; now, the server's time in microseconds; and cur, the current value of lock.
+-- The including script must first declare these variables:
+--   - lock, line, shares, claims and fence: the Redis key names, see acquire.lua
+--   - id: the claim ID
+--   - now: the server's time in microseconds
+--   - cur: the current value of the lock key
 
 -- Expiries are whole milliseconds. ms is the current time rounded down, and up is the next
 -- millisecond. A new TTL is added to up, because rounding down could expire a share while its
@@ -12,8 +15,9 @@ local ms = math.floor(now / 1000)
 local up = ms + 1
 local units = 0 -- the total weight of all shares
 
--- If this claim is the exclusive holder, mine is its token. kept is then ":kept" if the claim was
--- released with a minimum hold, or else "".
+-- If this claim is the exclusive holder, mine is its token. In that case, kept is ":kept" if the
+-- claim was released but keeps the key locked until its minimum hold time is over, and "" if the
+-- claim was not released.
 local mine, kept
 if cur and string.sub(cur, 1, #id + 1) == id .. ':' then
   mine, kept = string.match(string.sub(cur, #id + 2), '^(%d+)(.*)$')
@@ -40,8 +44,9 @@ local function lasting(ms, command, key, ...)
   if left < 0 then redis.call('PEXPIRE', key, int(ms)) end
 end
 
--- notice returns the unexpired notice for a claim ID, if it has one. A notice records a release
--- request or a forced release: see revoke.lua.
+-- notice returns {kind, time, sender, reason} if somebody has asked the claim with the ID who to
+-- release, or has force-released it. It returns nil if there is no such notice, or the notice has
+-- expired. revoke.lua writes the notices.
 local function notice(who)
   local n = redis.call('HGET', claims, '!' .. who)
   if not n then return nil end
@@ -55,10 +60,14 @@ local function with(reply, n)
   return reply
 end
 
--- lost returns the reply for a claim that no longer holds, with the reason. If the fence is
--- missing, the reason is normally "deleted", because a fence outlives its lock. But a later
--- holder's release may have let the fence expire early. If the slot counter has existed since this
--- token was granted, the server was not wiped, so the reason is "expired".
+-- lost returns the reply for a claim that no longer holds the lock, with one of these reasons:
+--   - "forced": somebody force-released the claim.
+--   - "stolen": the lock has another exclusive holder.
+--   - "expired": the claim is gone, but the server has kept its other data.
+--   - "deleted": the fence key, which normally outlives the lock, is gone too.
+-- The fence key can also be gone because a later holder's release shortened its TTL. The optional
+-- counter and token detect that case: if the slot counter has existed since the token was granted,
+-- the server was not wiped, so the reason is "expired".
 local function lost(counter, token)
   local n = notice(id)
   if n and n[1] == 'f' then return with({-1, now, 'forced'}, n) end
@@ -74,25 +83,29 @@ local function fits(w, c)
   return cur == '#shares' and w < c and units + w <= c
 end
 
--- publish sends a message, and ignores errors. On Redis Cluster the channel name contains {}. The
--- hash tag of the keys is inserted there, so that the sharded channel is in their slot.
+-- publish sends a message, and ignores errors. On Redis Cluster the channel name contains {}.
+-- publish inserts the lock's hash tag there, so that the sharded channel is in the same hash slot
+-- as the lock's keys.
 local function publish(channel, message)
   local before, after = string.match(channel, '^(.-{)(}.*)$')
   if not before then return redis.pcall('PUBLISH', channel, message) end
   return redis.pcall('SPUBLISH', before .. string.match(line, '{(.-)}') .. after, message)
 end
 
--- alert sends a message to a waiter, if that ID exists. After "go" the waiter retries immediately.
--- After "next" it retries soon, in case the waiter that got "go" is dead.
+-- alert publishes "go" or "next" to the waiter with the claim ID who, if that waiter exists. "go"
+-- tells it to retry its acquire immediately. "next" tells it to retry soon, in case the waiter
+-- ahead of it, which got "go", has crashed.
 local function alert(verb, who)
   local channel = who and string.match(redis.call('HGET', claims, who) or '', '^%a %d+ %d+ %d+ %d+ %d+ %d+ (%S+) ')
   if channel then publish(channel, verb .. ' ' .. who) end
 end
 
--- wake removes expired waiters from the head of the queue, and wakes the first live one if it fits.
--- That waiter loses its place unless it retries within a second, so a dead waiter delays the queue
--- by a second instead of its TTL. Pass room as true if this request may have unblocked the head. If
--- room is false, a waiter that was already woken is not woken again.
+-- wake removes expired waiters from the head of the queue, and wakes the first live waiter if the
+-- holders leave room for it. That waiter loses its place unless it retries within a second, so a
+-- dead waiter delays the queue by a second instead of its TTL.
+--
+-- Set room to true if this request may have unblocked the first waiter, as a release does. If room
+-- is false, a waiter that was already woken is not woken again.
 local function wake(room)
   for _ = 1, 128 do
     local head = redis.call('ZRANGE', line, 0, room and 31 or 1)
@@ -118,8 +131,9 @@ local function wake(room)
   end
 end
 
--- settle sets lock to expire with its last share, and saves the total weight. If no live share
--- remains, it deletes lock.
+-- settle updates the lock key after a share was released. It makes the key expire when the longest
+-- remaining share does, and saves the shares' total weight. If no unexpired share remains, it
+-- deletes the lock key.
 local function settle()
   local longest = redis.call('ZREVRANGE', shares, 0, 0, 'WITHSCORES')[2]
   if longest and tonumber(longest) > ms then

@@ -2,11 +2,11 @@
 -- recall.lua restores a key's last token on a Redlock node that has lost data. The client has read
 -- that token from the other nodes. The script never lowers the fence.
 --
--- KEYS[1]  lock    see acquire.lua
--- KEYS[2]  line    see acquire.lua
--- KEYS[3]  shares  see acquire.lua
--- KEYS[4]  claims  see acquire.lua
--- KEYS[5]  fence   see acquire.lua
+-- KEYS[1]  lock    the lock itself, see acquire.lua
+-- KEYS[2]  line    the queue of waiters, see acquire.lua
+-- KEYS[3]  shares  the shared holders, see acquire.lua
+-- KEYS[4]  claims  the records of waiters and shares, and the notices, see acquire.lua
+-- KEYS[5]  fence   the last fencing token, see acquire.lua
 --
 -- ARGV[1]  token
 -- ARGV[2]  the fence's TTL in milliseconds, if the script raises the fence

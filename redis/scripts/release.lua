@@ -3,17 +3,20 @@
 -- already gone, it decides whether the lock was lost, or this request is a duplicate.
 --
 -- leave.lua is the fast path for an uncontended key. Both scripts implement these rules, so change
--- them together: releasing only the grant that the request names, the receipt and its ten seconds,
--- shortening the fence only if the slot counter has reached its token, and notifying Redlock's
--- waiters.
+-- them together:
+--   - releasing only the grant whose claim ID and token are in the request
+--   - writing a receipt key that lasts ten seconds, to detect a duplicate request
+--   - shortening the fence key's TTL only if the slot counter is at least the lock's last token
+--   - telling Redlock's waiters that the lock is free
 --
--- KEYS[1]  lock    see acquire.lua
--- KEYS[2]  line    see acquire.lua
--- KEYS[3]  shares  see acquire.lua
--- KEYS[4]  claims  see acquire.lua
--- KEYS[5]  fence   see acquire.lua
--- KEYS[6]  receipt string, optional: the number of the last request that used this key to release a
---                  holder. It expires after ten seconds. Concurrent requests never share a receipt
+-- KEYS[1]  lock    the lock itself, see acquire.lua
+-- KEYS[2]  line    the queue of waiters, see acquire.lua
+-- KEYS[3]  shares  the shared holders, see acquire.lua
+-- KEYS[4]  claims  the records of waiters and shares, and the notices, see acquire.lua
+-- KEYS[5]  fence   the last fencing token, see acquire.lua
+-- KEYS[6]  receipt string, optional: detects duplicate requests. A request that releases a holder
+--                  stores its number (ARGV[4]) here for ten seconds, where a duplicate finds it.
+--                  Concurrent requests never use the same receipt key
 --
 -- The slot counter may follow as the last key: see acquire.lua.
 --
@@ -21,9 +24,10 @@
 -- ARGV[2]  the token of the grant to release, or 0 to remove the claim whether it holds or waits
 -- ARGV[3]  the remaining minimum hold: for how many milliseconds the key stays held, or 0
 -- ARGV[4]  with a receipt: the request number, which is the same in a duplicate
--- ARGV[5]  optional: to undo a grant that too few replicas have acknowledged, the last token of its
---          block; otherwise 0
--- ARGV[6]  optional, with the slot counter: for how many milliseconds the fence outlives the lock
+-- ARGV[5]  optional: 0 for a normal release. To undo a grant that too few replicas have
+--          acknowledged, pass the highest token that the grant reserved
+-- ARGV[6]  optional: shortens the fence key's TTL, so that it expires this many milliseconds after
+--          the lock. It requires the slot counter
 --
 -- Returns one of
 --   {1, now}                       the claim is released, or was never granted
@@ -37,20 +41,24 @@ local cur = redis.call('GET', lock)
 local time = redis.call('TIME')
 local now = time[1] * 1000000 + time[2]
 
--- A duplicate acquire may have reported the grant to its caller, who now relies on it. That
--- duplicate has incremented the fence (see repeated in acquire.lua), so the grant is not undone.
+-- A client undoes a grant that too few replicas have acknowledged. But a duplicate of the acquire
+-- request may have returned the same grant to a caller, who is now using the lock. Such a duplicate
+-- increments the token in the fence key (see the function repeated in acquire.lua), so undo the
+-- grant only if that token is unchanged.
 local undoes = ARGV[5] and ARGV[5] ~= '0'
 if undoes and string.match(redis.call('GET', fence) or '', '^%d+') ~= ARGV[5] then return {0, now} end
 
--- ended writes the receipt for this request. For an undo it also removes the claim ID from the
--- fence: the caller never learned of that grant, so it may retry with the same ID.
+-- ended records a successful release in the receipt key. When undoing a grant, it also removes the
+-- claim ID from the fence key. The caller never learned of that grant and may retry with the same
+-- ID, which acquire.lua would otherwise reject as a late duplicate.
 local function ended()
   if undoes then redis.call('SET', fence, string.match(redis.call('GET', fence), '^%d+:%x*:'), 'KEEPTTL') end
   if KEYS[6] then redis.call('SET', KEYS[6], ARGV[4], 'PX', '10000') end
 end
 
--- shorten makes the fence expire soon after the lock, to save memory. That is safe only if the slot
--- counter has reached the fence's token. It returns the fence's previous TTL, or nil if it changed
+-- shorten makes the fence key expire soon after the lock, to save memory. Once that key is gone,
+-- the slot counter keeps the lock's tokens increasing, so shorten acts only if the counter is at
+-- least the lock's last token. It returns the fence key's previous TTL, or nil if it changed
 -- nothing.
 local function shorten()
   if not ARGV[6] then return nil end
@@ -92,8 +100,9 @@ end
 
 units = tonumber(redis.call('HGET', claims, '#w') or 0)
 
--- tell makes the first waiter retry after a release with a minimum hold. Nobody wakes it when that
--- hold expires, so it needs the remaining time from the reply to its retry.
+-- tell wakes the first waiter after a release that keeps the key locked for a minimum hold. No
+-- script runs when that hold expires, so nothing would wake the waiter then. By retrying now, the
+-- waiter learns how long the hold lasts, and can time its next attempt.
 local function tell()
   alert('go', redis.call('ZRANGE', line, 0, 0)[1])
 end
@@ -103,8 +112,9 @@ if freed then
   return {1, now}
 end
 if stays then
-  -- Inspect derives a holder's TTL from how much later the fence expires than the lock. shorten has
-  -- changed that difference, so "#f" saves the original one for inspect.lua, with the token.
+  -- An exclusive holder's full TTL is not stored. The client's Inspect derives it from the time
+  -- between the expiries of the lock key and the fence key. shorten has just changed that time, so
+  -- save its previous value for inspect.lua in the field "#f", together with the holder's token.
   if had then lasting(keep, 'HSET', claims, '#f', int(had - keep) .. ' ' .. mine) end
   tell()
   return {1, now}
@@ -141,7 +151,8 @@ if state and tonumber(expiry) > ms and cur == '#shares' and redis.call('ZSCORE',
   return {1, now}
 end
 
--- The claim is gone. That is a loss, unless the request names no grant, or the receipt shows that
--- an earlier copy of this request released it.
+-- The claim neither holds nor waits. Report success if the request has no token, and so only wants
+-- the claim removed, or if the receipt shows that an earlier copy of this request released the
+-- claim. Otherwise the holder had lost the lock before this release.
 if ARGV[2] == '0' or KEYS[6] and redis.call('GET', KEYS[6]) == ARGV[4] then return {1, now} end
 return lost(counter, ARGV[2])

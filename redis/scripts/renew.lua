@@ -2,22 +2,25 @@
 -- renew.lua decides whether a claim still holds, and if so restarts its TTL. It never grants and
 -- creates no key, so a renewal that arrives after an expiry or a release can't revive the lock.
 --
--- KEYS[1]  lock    see acquire.lua
--- KEYS[2]  line    see acquire.lua
--- KEYS[3]  shares  see acquire.lua
--- KEYS[4]  claims  see acquire.lua
--- KEYS[5]  fence   see acquire.lua
+-- KEYS[1]  lock    the lock itself, see acquire.lua
+-- KEYS[2]  line    the queue of waiters, see acquire.lua
+-- KEYS[3]  shares  the shared holders, see acquire.lua
+-- KEYS[4]  claims  the records of waiters and shares, and the notices, see acquire.lua
+-- KEYS[5]  fence   the last fencing token, see acquire.lua
 -- KEYS[6]  counter optional: the slot counter, see acquire.lua
 --
 -- ARGV[1]  claim ID
 -- ARGV[2]  token
 -- ARGV[3]  TTL in milliseconds
--- ARGV[4]  a floor, or 0 for none. The fence is raised to it, so that all later tokens are greater.
---          If the fence is gone, the script can't guarantee that, and reports the claim as lost
+-- ARGV[4]  a floor that all later tokens must exceed, or 0 for none. The script raises the token in
+--          the fence key to the floor. If that key is gone, it can't, and reports the claim as lost
 --
--- Returns {1, now, token, notice...} if the claim is renewed; a share's weight follows the token.
--- In the uncontended case it returns only now. If the claim no longer holds, it returns {-1, now,
--- reason, notice...}, as acquire.lua does.
+-- Returns one of
+--   now                                  renewed, in the uncontended case
+--   {1, now, token, notice...}           an exclusive lock was renewed
+--   {1, now, token, weight, notice...}   a share was renewed
+--   {-1, now, reason, notice...}         the claim no longer holds
+-- now is the server's time in microseconds. acquire.lua describes the values of a notice.
 
 local lock, line, shares, claims, fence = KEYS[1], KEYS[2], KEYS[3], KEYS[4], KEYS[5]
 local id, ttl, floor = ARGV[1], tonumber(ARGV[3]), tonumber(ARGV[4])

@@ -3,15 +3,15 @@
 -- acts only if the named claim still holds, and leaves a notice that the holder gets with its next
 -- request.
 --
--- KEYS[1]  lock    see acquire.lua
--- KEYS[2]  line    see acquire.lua
--- KEYS[3]  shares  see acquire.lua
--- KEYS[4]  claims  see acquire.lua
--- KEYS[5]  fence   see acquire.lua
--- KEYS[6]  receipt optional, see release.lua
+-- KEYS[1]  lock    the lock itself, see acquire.lua
+-- KEYS[2]  line    the queue of waiters, see acquire.lua
+-- KEYS[3]  shares  the shared holders, see acquire.lua
+-- KEYS[4]  claims  the records of waiters and shares, and the notices, see acquire.lua
+-- KEYS[5]  fence   the last fencing token, see acquire.lua
+-- KEYS[6]  receipt optional: detects a duplicate request, see release.lua
 --
 -- ARGV[1]  claim ID. For a foreign holder, which is not a pawl client: the whole value of lock
--- ARGV[2]  a to ask for a release, or f to force it
+-- ARGV[2]  the kind of notice: "a" to ask for a release, or "f" to force it
 -- ARGV[3]  the sender of the notice
 -- ARGV[4]  the reason
 -- ARGV[5]  with a receipt: the request number
@@ -19,10 +19,13 @@
 -- Returns {1, now} if the claim held the key, or else {-1, now, reason, notice...}, as acquire.lua
 -- does. A foreign holder reads no notices, so asking it to release returns {-2, now}.
 --
--- A notice is stored in claims under "!claimID", as "kind at expiry length by why". at is in
--- microseconds, and expiry in milliseconds. by is the sender, length is its size in bytes, and why
--- follows it without a space. "#n" lists the claims that have a notice, oldest first, each as
--- "length:claimID".
+-- The claims hash stores a notice in the field "!claimID", as "kind at expiry length by why":
+--   kind    "a" or "f", as above
+--   at      when the notice was written, in microseconds
+--   expiry  when it expires, in milliseconds
+--   length  the size of the sender's name in bytes
+--   by why  the sender's name and the reason, with no space between them
+-- The field "#n" lists the claims that have a notice, oldest first, each as "length:claimID".
 
 local lock, line, shares, claims, fence = KEYS[1], KEYS[2], KEYS[3], KEYS[4], KEYS[5]
 local id, kind = ARGV[1], ARGV[2]

@@ -5,11 +5,11 @@
 -- passed. It has the same allow-oom flag as renew.lua, so that the client finds out before any
 -- grant if the server rejects that flag.
 --
--- KEYS[1]  lock    see acquire.lua
--- KEYS[2]  line    see acquire.lua
--- KEYS[3]  shares  see acquire.lua
--- KEYS[4]  claims  see acquire.lua
--- KEYS[5]  fence   see acquire.lua
+-- KEYS[1]  lock    the lock itself, see acquire.lua
+-- KEYS[2]  line    the queue of waiters, see acquire.lua
+-- KEYS[3]  shares  the shared holders, see acquire.lua
+-- KEYS[4]  claims  the records of waiters and shares, and the notices, see acquire.lua
+-- KEYS[5]  fence   the last fencing token, see acquire.lua
 --
 -- Returns {now, denied command, ...}, with a 1 after now if the server may evict keys. On a
 -- writable replica it returns an error.
@@ -25,9 +25,11 @@ local reply = {time[1] * 1000000 + time[2]}
 -- the command. That is harmless, because each write below has an invalid argument, or names
 -- something that never exists.
 --
--- The key for DEL is not declared in KEYS, because a narrow ACL would then reject the whole script.
--- Kvrocks with lua-strict-key-accessing raises an error for an undeclared key, even in redis.pcall.
--- Since these errors are expected, only an error's text shows that a permission is missing.
+-- On Redis 6, DEL is tried on a key that never exists. That key is not declared in KEYS, because an
+-- ACL that does not cover it would make the server reject the whole script. The outer pcall is for
+-- Kvrocks with lua-strict-key-accessing, where even redis.pcall raises an error for an undeclared
+-- key. Since a permitted command can fail too, a command counts as denied only if the error's text
+-- says so.
 local may = redis.acl_check_cmd or function(...)
   local returned, answer = pcall(redis.pcall, ...)
   local err = type(answer) == 'table' and answer.err or returned and '' or tostring(answer)

@@ -1,27 +1,31 @@
 -- take.lua grants an exclusive claim if the key has no holder, waiter or notice. This is the fast
 -- path. In any other case it changes nothing, and the client then runs acquire.lua.
 --
--- Both scripts implement these rules, so change them together: the deadline, the eviction check,
--- the choice of token, the slot counter, never granting the last holder's ID again, and the formats
--- and TTLs of lock and fence.
+-- take.lua and acquire.lua both implement these rules, so change the two scripts together:
+--   - rejecting a request that arrives after its deadline
+--   - granting nothing if the server may have evicted a lock
+--   - choosing the token, and updating the slot counter
+--   - never granting the last holder's claim ID again
+--   - the formats and TTLs of the lock and fence keys
 --
--- This script has few arguments and no flags, because an argument costs the server half as much as
--- a command, and flags as much as a whole one.
+-- For speed, this script takes few arguments, and has no shebang line with script flags. Each
+-- argument costs the server half as much time as a Redis command, and parsing the flags costs as
+-- much as a whole command.
 --
--- KEYS[1]  lock    see acquire.lua
--- KEYS[2]  claims  see acquire.lua
--- KEYS[3]  fence   see acquire.lua
+-- KEYS[1]  lock    the lock itself, see acquire.lua
+-- KEYS[2]  claims  the records of waiters and shares, and the notices, see acquire.lua
+-- KEYS[3]  fence   the last fencing token, see acquire.lua
 -- KEYS[4]  counter optional: the slot counter, see acquire.lua
 --
 -- ARGV[1]  claim ID
--- ARGV[2]  TTL in milliseconds, at most a tenth of a day
+-- ARGV[2]  TTL in milliseconds, at most 144 minutes (a tenth of the fence key's TTL)
 -- ARGV[3]  the client's deadline in microseconds on this server's clock, or 0 for none
--- ARGV[4]  optional: 4 if the server may evict keys, plus 16 to raise the slot counter
--- ARGV[5]  optional: the candidate token, which must have 16 digits, or 0 for none
+-- ARGV[4]  optional: a sum of flags: 4 if the server may evict keys, 16 to raise the slot counter
+-- ARGV[5]  optional: the candidate, a 16-digit token that the client proposes, or 0 for none
 -- ARGV[6]  optional: the number of tokens to reserve, by default 1. Not allowed with a candidate
 --
--- Returns the server's time in microseconds, as a string, if the claim is granted. The token is the
--- candidate, or else that time. Otherwise it returns 0.
+-- Returns 0 if the claim is not granted. Otherwise it returns the server's time in microseconds, as
+-- a string. That time is also the grant's token, unless the client has proposed a candidate.
 
 local call, lock, fence, id = redis.call, KEYS[1], KEYS[3], ARGV[1]
 if call('EXISTS', lock, KEYS[2]) > 0 then return 0 end
@@ -30,9 +34,10 @@ local evicts, raises = mode == '4' or mode == '20', mode == '16' or mode == '20'
 if evicts and not string.find(call('INFO', 'stats'), '\nevicted_keys:0\r', 1, true) then return 0 end
 local time, f = call('TIME'), call('GET', fence)
 
--- Times and tokens are compared as strings, because each conversion costs half a command. That is
--- exact if both have 16 digits, as every time since 2001 has. No token is longer. A shorter stored
--- token is always the lower one, so a wrong comparison only causes a fallback.
+-- Times and tokens are compared as strings, because converting one to a number costs half as much
+-- as a Redis command. The comparison is exact if both have 16 digits, as every time since 2001 has,
+-- and no token has more. A stored token with fewer digits may wrongly compare as greater, but that
+-- only makes the client fall back to acquire.lua.
 local micro = time[2] .. '' -- Dragonfly gives a number
 local now = time[1] .. (#micro == 6 and micro or string.sub('00000' .. micro, -6))
 if #now ~= 16 or ARGV[3] ~= '0' and now > ARGV[3] then return 0 end
@@ -42,8 +47,9 @@ if ARGV[5] and ARGV[5] ~= '0' then
   local ahead = token - now
   if ahead > 1000000 or not f and ahead <= -1000000 then return 0 end
 end
--- The fence begins with the last token, which the new one must exceed. If the fence has our ID,
--- this may be a late duplicate of a request whose lock has since been released.
+-- The fence key's value begins with the last token, which the new token must exceed. If the value
+-- contains this claim's ID, the claim was granted before. This request may then be a late duplicate
+-- that arrives after the release, and must not take the lock again.
 if f and (f > token or string.find(f, id, 1, true)) then return 0 end
 local last = ARGV[6] and string.format('%.0f', now + ARGV[6] - 1) or token
 if KEYS[4] and (raises or not f) then

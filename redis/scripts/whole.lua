@@ -1,10 +1,10 @@
--- whole.lua decides whether this server has all keys, or is one of several masters in a cluster. A
--- cluster node rejects a script's access to another master's key, so the script reads keys in many
--- hash slots. It changes nothing, and needs only the permissions of a lock. It has no flags,
--- because a script with flags may access only one slot.
+-- whole.lua decides whether this server has the whole keyspace, or is one of several masters in a
+-- cluster. It reads keys in many hash slots: a cluster node returns an error for a key that belongs
+-- to another master. The script changes nothing, and needs no permissions beyond those for locking.
+-- It has no shebang line with script flags, because a script with flags may access only one slot.
 --
--- KEYS[1]  fence  see acquire.lua. The script reads this name with different numbers in its hash
---                 tag
+-- KEYS[1]  fence  the name of a lock's fence key, see acquire.lua. The script inserts numbers into
+--                 the name's hash tag, to get keys in different slots
 --
 -- Returns 1 if the server has all keys, or else 0.
 

@@ -21,7 +21,10 @@ const SHORT_WAIT = 50;
 
 let mockedIds = 0;
 
-/** Returns a claim's id. Under a test's automatic mock of crypto, randomUUID returns nothing. */
+/**
+ * Returns a new claim id. The fallback is for applications whose tests mock node:crypto, so that randomUUID returns
+ * undefined.
+ */
 function newId(): string {
   const uuid = randomUUID() as string | undefined;
   return uuid ?? [process.pid, Date.now(), Math.random() * 2 ** 32, ++mockedIds].map((n) => (n >>> 0).toString(16).padStart(8, "0")).join("");
@@ -37,9 +40,11 @@ export class Claim {
   #lastWait = 0; // how long the last request was allowed to wait in the server
 
   /**
-   * urgent lets this claim's non-waiting requests go ahead of others in this process. A multi-key lock sets it for all keys
-   * but the first. In a burst, those keys would otherwise queue behind every other caller's first key, so all callers would
-   * hold some of their keys, and none could finish.
+   * This process limits its concurrent try-lock requests (those that don't wait in the server). With urgent, this claim's
+   * requests go ahead of others that are queued for that limit.
+   *
+   * A multi-key lock sets urgent for all keys but its first. In a burst, the request for a second key would otherwise queue
+   * behind every other caller's first request, so all callers would hold some of their keys, and none could finish.
    */
   constructor(
     private readonly server: Server,
@@ -47,8 +52,8 @@ export class Claim {
     private readonly terms: Terms,
     private readonly urgent = false,
   ) {
-    // A request times out after #poll + #timeout. Both scale with the TTL, so that after a lost response the retry arrives
-    // while the store still has the claim.
+    // A request waits up to #poll for the lock in the server (a long poll), and times out #timeout later. Both scale with
+    // the TTL, so that if a response is lost, the retry arrives before the claim expires in the store.
     this.#poll = clamp(fields.ttl_ms / 3, 1000, 20_000);
     this.#timeout = clamp(fields.ttl_ms / 3, 2000, 5000);
   }
@@ -91,7 +96,10 @@ export class Claim {
     }
   }
 
-  /** Waits in a local queue. If this acquire has lasted untilMs before its turn comes, it leaves the queue and returns false. */
+  /**
+   * Waits in one of this process's queues, and returns true when this claim may send. If it is still queued untilMs after
+   * the acquire began, it leaves the queue and returns false.
+   */
   async #awaitTurn(turn: Turn, untilMs: number, signal: Cancellation): Promise<boolean> {
     for (let left; !turn.came && (left = untilMs - this.#now()) > 0; ) await turn.wait(left, signal);
     if (!turn.came) turn.leave();
@@ -99,8 +107,8 @@ export class Claim {
   }
 
   /**
-   * Retries until the claim is granted or the wait is over. A key's waiters share the state of an outage in known, because
-   * otherwise each would retry for five seconds in turn before it fails.
+   * Retries until the claim is granted or the wait is over. The waiters in a key's local queue share known.outage, which
+   * records how long the server has been failing. Without it, they would each retry for five seconds, one after another.
    */
   async #repeat(waitMs: number, known: Queue["known"], signal: Cancellation): Promise<RenewedLease> {
     if (known.outage && this.#wrongAddress(waitMs, known.outage)) throw new UnavailableError(known.outage.message);
@@ -131,7 +139,7 @@ export class Claim {
         outage.reached ||= this.server.reached;
         const { retryMs } = this.server;
         const left = Math.max(waitMs - this.#now(), (retryMs ?? RETRY_FOR) - this.#endured(outage), 0);
-        // Without retryMs, retry at least once, even if the first request used up the time.
+        // Unless retryMs is set, retry at least once, even if the first request alone took all the time allowed for retries.
         if ((left === 0 && (outage.failures > 1 || retryMs !== undefined)) || this.#wrongAddress(waitMs, outage)) throw error;
         if (left > 0) warning.noteFailure(error, began, this.#lastWait, this.#now());
         await sleep(Math.min(jitter(Math.min(++failures * 100, 1000)), left), { signal });
@@ -146,22 +154,24 @@ export class Claim {
   }
 
   /**
-   * Returns how long the outage has lasted since this acquire began. If earlier time counted, a new waiter would fail
-   * immediately. Two election candidates, which queue again after each failure, would then pass one error back and forth in
-   * a busy loop.
+   * Returns how long the outage has lasted, not counting the time before this acquire began. If that time counted, a new
+   * acquire would fail immediately with the previous waiter's error. Two callers that acquire again after each failure, such
+   * as election candidates, would then pass that error back and forth in a busy loop.
    */
   #endured(outage: Outage): number {
     return Math.min(outage.lasted(), this.#now());
   }
 
   /**
-   * Sends one request, within the limits on concurrent requests. A turn is a slot in such a limit. It is held for one
-   * request only, so waiters for a busy key can't block other keys.
+   * Sends one request, within this process's limits on concurrent requests. Each limit works like a semaphore, and a Turn is
+   * one permit. The claim holds the permit for one request, not for its whole wait, so that waiters for a contended key
+   * can't starve other keys.
    */
   async #attemptInTurn(began: number, waitMs: number, signal: Cancellation): Promise<RenewedLease> {
     const { longWaits, shortWaits, tries } = this.server.queues;
-    // A server retries store errors until the request's wait is over. Until a private server's store has responded, requests
-    // therefore don't wait, and FIRST_TIMEOUT leaves the server time to diagnose a failure.
+    // Until this process's private server has reached its store, send requests with a wait of 0, so that a wrong store
+    // address fails quickly: the server retries store errors for as long as a request may wait. These requests use the
+    // longer FIRST_TIMEOUT, which gives the server time to diagnose the failure.
     const unproven = this.server.private && !this.server.reached;
     const [waits, timeoutMs] = unproven ? [false, FIRST_TIMEOUT] : [began < waitMs, this.#timeout];
     let turn: Turn | undefined;
@@ -170,8 +180,8 @@ export class Claim {
         turn = longWaits.join();
         return await this.#attempt(Math.ceil(Math.min(waitMs - began, this.#poll)), timeoutMs, signal);
       }
-      // If the limit on long polls is reached, the claim's first request does not wait, so that a free key does not queue
-      // behind the busy ones. Later requests wait briefly.
+      // Once the limit on long polls is reached, a claim polls with SHORT_WAIT. Its first request skips this queue and is
+      // sent below with a wait of 0, so that acquiring a free key is not delayed by the waiters for contended keys.
       if (waits && this.#sent) {
         turn = shortWaits.join();
         if (await this.#awaitTurn(turn, waitMs, signal)) return await this.#attempt(SHORT_WAIT, timeoutMs, signal);
@@ -208,8 +218,9 @@ export class Claim {
   }
 
   /**
-   * Withdraws the claim twice, the second time after the last request's wait is over. A proxy can hide our disconnect from
-   * the server, which may then still queue or grant the claim.
+   * Withdraws the claim after a second, and again once its last request has expired. A proxy can hide the client's
+   * disconnect from the server. The server then keeps running the abandoned request, and may queue or grant the claim after
+   * the first withdrawal.
    */
   async #withdrawLater(): Promise<void> {
     for (const pause of [1000, this.#poll + this.#timeout]) {
@@ -219,8 +230,8 @@ export class Claim {
   }
 
   /**
-   * Releases a grant that arrived too late. The caller must then use a new id, because this release may be delayed, and end
-   * a later grant.
+   * Releases a grant that arrived too late. The next attempt must use a new claim id. If this release is delayed in the
+   * network, it could otherwise release the lock that the next attempt gets.
    */
   async #giveBack({ handle }: Grant): Promise<void> {
     await this.server.post("release", this.fields.key, { handle, retry: true }, this.#timeout).catch(() => undefined);

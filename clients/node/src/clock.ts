@@ -17,14 +17,16 @@ export function stopwatch(): Stopwatch {
 
 let lastReading = { awake: NaN, date: NaN, up: 0 };
 
-// On Linux, the monotonic clock stops during system suspend. The uptime keeps running, but is coarse. Reading it opens a
-// file, so it is cached while Date.now() is unchanged, which a suspend always changes. The cache also expires after one
-// monotonic millisecond, in case the date is faked or was set back.
+// Returns the system uptime in milliseconds on Linux, where the monotonic clock stops during system suspend. The uptime
+// keeps running, but has a low resolution. os.uptime() opens a file, so its result is cached until Date.now() changes, as it
+// does across any suspend. In case Date is mocked or was set back, the cache also expires after one millisecond on the
+// monotonic clock.
 function uptime(awake: number): number {
   if (process.platform !== "linux") return 0;
   const date = Date.now();
   const fresh = date === lastReading.date && Math.abs(awake - lastReading.awake) < 1;
-  if (!fresh) lastReading = { awake, date, up: os.uptime() * 1000 || 0 }; // A mock of os gives NaN, which would end no wait.
+  // If a test mocks node:os, the uptime may be NaN. Use 0, because a stopwatch that returns NaN never reaches a deadline.
+  if (!fresh) lastReading = { awake, date, up: os.uptime() * 1000 || 0 };
   return lastReading.up;
 }
 

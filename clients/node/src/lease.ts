@@ -33,9 +33,9 @@ export interface Terms {
   resumed?: boolean;
 }
 
-// An AbortSignal is slow to create, and most callers never read one, so a lease creates its signals on first use. The
-// getters are own properties, so that { ...lease } copies the signals. They go through a symbol, because private fields are
-// inaccessible if the lease is wrapped in a Proxy.
+// An AbortSignal is slow to create, and most callers never read one, so a lease creates its signals in getters, on first
+// use. The getters are own properties, so that { ...lease } copies the signals. They call the method [signalOf] instead of
+// reading private fields, which would throw if the application has wrapped the lease in a Proxy.
 const signalOf = Symbol("signalOf");
 const LAZY_SIGNAL = lazySignal("signal");
 const LAZY_NOTICE_SIGNAL = lazySignal("noticeSignal");
@@ -49,7 +49,7 @@ function lazySignal(name: SignalName): PropertyDescriptor {
     get(this: RenewedLease): AbortSignal {
       return this[signalOf](name);
     },
-    // Plain JavaScript may replace a signal, for example with one that also has a timeout.
+    // JavaScript callers are not bound by readonly, and may assign their own signal, such as one that adds a timeout.
     set(this: RenewedLease, value: AbortSignal): void {
       Object.defineProperty(this, name, { value, writable: true, enumerable: true, configurable: true });
     },
@@ -83,7 +83,10 @@ export class RenewedLease implements Lease {
   #reporter?: Reporter;
   #acquiredAt = 0;
 
-  /** sinceSent must have been started before the granted request was sent. All times of the lease count from then. */
+  /**
+   * sinceSent is the clock for all of this lease's deadlines. It must have been started before sending the acquire request
+   * that was granted.
+   */
   constructor(server: Server, readonly key: string, grant: Grant, sinceSent: Stopwatch, terms: Terms) {
     this.token = grant.token;
     this.#server = server;
@@ -111,7 +114,7 @@ export class RenewedLease implements Lease {
   readonly renew = async (): Promise<void> => {
     this.check();
     await noticeClosedConnections();
-    // A slow response still renews the lease, so wait for most of the remaining time, but leave some for a retry.
+    // Allow most of the lease's remaining time, because even a slow response extends the lease. Leave the rest for a retry.
     const timeout = clamp(((this.#end - this.#now()) * 4) / 5, this.#span / 6, RENEW_TIMEOUT);
     const send = async (): Promise<void> => {
       this.check(); // The lease may have ended while this renewal was queued behind others.
@@ -192,7 +195,8 @@ export class RenewedLease implements Lease {
   #lossController(): AbortController {
     if (this.#lost) return this.#lost;
     this.#lost = new AbortController();
-    // No timer fires while the work blocks the event loop, so the signal reads the clock when it is asked.
+    // The expiry timer can't fire while the caller's code blocks the event loop, so aborted and throwIfAborted check the
+    // lease's deadline themselves.
     Object.defineProperties(this.#lost.signal, {
       aborted: { get: () => this.#loss() !== undefined },
       throwIfAborted: { value: () => this.#throwIfLost() },
@@ -218,16 +222,18 @@ export class RenewedLease implements Lease {
     this.#renewals.abort();
     const body = { handle: this.#handle, retry: this.#retry, resumed: this.#terms.resumed };
     if (this.#error) {
-      // The loss has unregistered this lease. Register it again, so that the client's close waits for this request.
+      // #lose has removed this lease's onClose callback. Add it again, so that closing the client waits for this release.
       this.#removals.push(this.#server.onClose.add(this.#close));
       if (this.#server.withdrawing) await this.#server.withdrawing;
-      // The store may still hold a lost lease's lock, if a renewal succeeded too late for us.
+      // Release even a lost lease. The store may have applied a renewal whose response did not arrive in time, and would
+      // then keep the key locked.
       await this.#server.post("release", this.key, body, 1000).catch(() => undefined);
       return;
     }
     const elapsed = stopwatch();
-    // Avoid sending on a connection that the server has closed. That request's outcome would be unknown, so if its retry
-    // found the lock gone, we would assume that we had released it, and miss a real loss.
+    // Avoid sending the release on a connection that the server has closed, where it would fail with an unknown outcome. If
+    // the retry then found the lock gone, the client would assume that the first request had released it, and would not
+    // report a lock that was really lost.
     await noticeClosedConnections();
     let failure: Error | undefined;
     for (let doubt = false; ; ) {
@@ -242,8 +248,9 @@ export class RenewedLease implements Lease {
           continue;
         }
         if (error instanceof GoneError) {
-          // The lease was valid when the release began. If the claim is gone now, an earlier request may have released it,
-          // or it may have expired since. Neither counts as a loss.
+          // The store no longer has the claim, although the lease was valid when the release began. Report a loss, unless an
+          // earlier release request may have removed the claim, or the lease has expired during the release. Always report a
+          // forced release as a loss.
           if (error.reason === "forced" || (!doubt && !error.repeated && valid)) this.#lose(error.reason, error.message);
         } else {
           failure = error as Error;
@@ -255,7 +262,10 @@ export class RenewedLease implements Lease {
     }
   }
 
-  /** Expires the lease, and starts renewals when they are due. It never awaits one, so a hung renewal can't delay the expiry. */
+  /**
+   * Marks the lease as lost if its deadline has passed. Otherwise starts a renewal if one is due, and sets a timer to run
+   * again. It does not await the renewal, so a hung request can't delay the expiry.
+   */
   #keep(): void {
     clearTimeout(this.#timer);
     if (this.#loss() || this.#released) return;

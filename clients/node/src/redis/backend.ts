@@ -1,5 +1,5 @@
-// Chooses the Lua script for each request, and its arguments. Only the scripts decide who holds a lock. redis/redis.go is
-// the same in Go.
+// Chooses the Lua script for each request, and its arguments. Only the scripts decide who holds a lock. The Go counterpart
+// of this file is redis/redis.go.
 import { randomBytes } from "node:crypto";
 
 import { PawlError, UnavailableError } from "../errors.js";
@@ -41,7 +41,7 @@ export class Backend {
     [this.#runner, this.#settings, this.#channel] = [runner, settings, channel];
   }
 
-  /** Returns the server of a key, if it was checked recently. */
+  /** Returns the state of the Redis server that has the request's key, or undefined if checkServer must run first. */
   checkedServer({ slot }: Request): ServerState | undefined {
     const server = this.#runner.openLink?.serverOf(slot);
     return server?.checked ? server : undefined;
@@ -61,7 +61,10 @@ export class Backend {
     return server;
   }
 
-  /** Tries the fast path for an uncontended key. It sets claim.token and returns true, or returns false if acquire is needed. */
+  /**
+   * Tries take.lua, the fast path for an uncontended key. If the lock is granted, it sets claim.token and returns true.
+   * Otherwise it returns false, and the caller must fall back to acquire().
+   */
   async take(request: Request, claim: StoredClaim, server: ServerState): Promise<boolean> {
     const { names, storedTtl } = claim;
     const plain = claim.exclusive && storedTtl <= DAY / 10 && !this.#settings.quarantineMs;
@@ -79,8 +82,8 @@ export class Backend {
   }
 
   /**
-   * Makes one attempt. It sets claim.token, or returns what blocks the claim. With queue, a blocked claim waits in Redis's
-   * queue.
+   * Runs acquire.lua. If the lock is granted, it sets claim.token and returns undefined. Otherwise it returns the holder or
+   * waiter that blocks the claim, and if queue is true, the claim stays in the queue in Redis.
    */
   async acquire(request: Request, claim: StoredClaim, label: string, server: ServerState, queue: boolean): Promise<Held | undefined> {
     const { quarantineMs, prefix } = this.#settings;
@@ -88,8 +91,8 @@ export class Backend {
     const mode = this.#mode(names, server) + (queue ? MODE.queue : 0);
     const keys = quarantineMs ? scriptKeys(names, `pawl.node:${prefix}`, names.counter) : scriptKeys(names, names.counter);
     const quarantine = quarantineMs ? [quarantineMs, QUARANTINE_SLACK, ""] : [];
-    // If Redis rejects the request as late while we still wait for it, our estimate of its clock was wrong. The reply has
-    // the right time, so retry once.
+    // The request carries a deadline on Redis's clock, which the client estimates. If Redis replies that the deadline has
+    // passed although the request has not timed out here, the estimate was wrong. Correct it from the reply, and retry once.
     for (let tries = 0; tries < 2; tries++) {
       const sent = now();
       const args = [id, storedTtl, claim.weight, claim.capacity, server.deadline(request.end), mode, 1, 0, this.#channel, label];
@@ -114,8 +117,8 @@ export class Backend {
   async release(request: Request, claim: StoredClaim, keepMs: number): Promise<void> {
     const { names, id, token } = claim;
     const retention = this.#shortensRetention(names) ? [shortRetention(id)] : [];
-    // A proxy may send a request twice. The duplicate finds the lock gone, and would report a loss without the receipt that
-    // the first copy leaves in Redis.
+    // A proxy may send a request twice, and the duplicate would find the lock gone and report it as lost. The script
+    // therefore stores this request's number in a short-lived receipt key, by which it recognizes a duplicate.
     const receiptName = this.#freeReceipts.pop() ?? randomBytes(8).toString("hex");
     const receipt = names.receipts + receiptName;
     const number = ++this.#releases;
@@ -133,7 +136,7 @@ export class Backend {
     }
   }
 
-  /** With onMaster, a replica rejects the request. */
+  /** Reads a key's holders and waiters. If onMaster is true, the request fails on a replica, whose data may be stale. */
   inspect(request: Request, names: Names, limit: number, onMaster = false): Promise<unknown[]> {
     return onMaster ? this.#read(request, "current", scriptKeys(names), [limit, "master"]) : this.#read(request, "inspect", scriptKeys(names), [limit]);
   }
@@ -189,9 +192,9 @@ export class Backend {
   }
 
   /**
-   * Reports whether the key's last token should expire soon after a release, to save memory. A counter that the hash slot's
-   * keys share then keeps tokens increasing. The first FIRST_KEYS keys that this backend uses keep their last token for a
-   * day instead. See redis/retention.go.
+   * Reports whether Redis should delete this lock's last fencing token soon after a release, to save memory. Tokens still
+   * increase, because the next one must exceed a counter that all locks in the hash slot share. The result is false for the
+   * first FIRST_KEYS locks that this backend uses, whose last tokens are kept for a day. See redis/retention.go.
    */
   #shortensRetention({ lock }: Names): boolean {
     if (this.#firstKeys.size < FIRST_KEYS) this.#firstKeys.add(lock);
@@ -200,8 +203,10 @@ export class Backend {
 }
 
 /**
- * Returns how long Redis remembers a released claim, so that it can reject a late duplicate of the acquire. An ID with a
- * long suffix comes from an HTTP caller of pawl serve. It needs longer, because each retry there gets a new deadline.
+ * Returns for how many milliseconds Redis remembers a released claim, so that it can reject a late duplicate of the acquire.
+ * Normally a duplicate is rejected anyway once its deadline has passed. But an HTTP caller of pawl serve may retry much
+ * later, and each retry gets a new deadline, so its claims need five minutes. Their IDs have more than 12 characters after
+ * the last dot.
  */
 function shortRetention(id: string): number {
   return id.length - id.lastIndexOf(".") > 13 ? 300_000 : 2 * SCRIPT_TIMEOUT;

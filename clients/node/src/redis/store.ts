@@ -1,4 +1,5 @@
-// Answers a client's requests as pawl serve would. See serve/waiter.go, serve/lease.go and serve/hold.go.
+// Implements the requests of the pawl serve HTTP API inside this process, directly on Redis. It must behave like the Go
+// server: see serve/waiter.go, serve/lease.go and serve/hold.go.
 import { PawlError } from "../errors.js";
 import { heldError } from "../protocol.js";
 import type { Answers, Call, Grant, Requests, Store } from "../store.js";
@@ -28,7 +29,7 @@ export class RedisStore implements Store {
   readonly advice = "Check the server with pawl doctor";
   readonly queues = new Queues(AT_ONCE_WITHOUT_SOCKETS);
   users = 0;
-  readonly #library: Library; // has the password, so console.log must not show it
+  readonly #library: Library; // a private field, so that console.log does not print the Redis password in it
   readonly #runner: Runner;
   readonly #wakeups: Wakeups;
   readonly #backend: Backend;
@@ -54,7 +55,8 @@ export class RedisStore implements Store {
     const waitEnd = began + fields.wait_ms;
     const callEnd = began + call.timeoutMs;
     const attemptTimeout = Math.min(claim.storedTtl / 3, SCRIPT_TIMEOUT);
-    // A once lock never joins the queue. Its TTL is the whole period, so a crashed waiter would stay queued that long.
+    // A lock from once(), which runs a job once per period (claim.every), never joins the queue in Redis. Its TTL is the
+    // whole period, so a crashed waiter would stay queued that long.
     const queue = fields.wait_ms > 0 && !claim.every;
     const alarm = new Alarm();
     try {
@@ -103,8 +105,9 @@ export class RedisStore implements Store {
     const claim = StoredClaim.forHandle(handle, this.#namer);
     const request = newRequest("release", call, claim.names);
     if (claim.weight > 1) {
-      // If the claim was downgraded since this handle was made, another process now holds it, and we must not release it.
-      // Read from the master, because a replica may not have the downgrade yet.
+      // Another process may have resumed this lock from its handle, and downgraded it to a lower weight. The lock then
+      // belongs to that process, and the old handle must not release it. Read the current weight from the master, because a
+      // replica may not have the downgrade yet.
       const current = holders(request, await this.#backend.inspect(request, claim.names, UNLIMITED, true));
       if (current.some(({ holder, weight = UNLIMITED }) => holder === claim.id && claim.exceeds(weight))) throw downgraded(request);
     }
@@ -127,15 +130,18 @@ export class RedisStore implements Store {
     this.#runner.close();
   }
 
-  /** Rejects a new request if the application has selected another database. Held locks stay in ours, and are still renewed. */
+  /**
+   * Throws if the application has switched its Redis client to another database since this store was created. Only acquire
+   * and inspect check this: locks that are already held stay in the original database, and are still renewed there.
+   */
   #checkDatabase(request: Request): void {
     const problem = this.#library.checkDatabase();
     if (problem) throw new PawlError(`${describe(request)}: ${problem}`);
   }
 
   /**
-   * Returns the rest of a once lock's period. A handle does not store that, but its token is the time of the grant, so this
-   * compares the token with the server's clock.
+   * Returns the milliseconds left in the period of a lock from once(). The lock's handle does not say when the period began,
+   * but the token is the time of the grant, so this compares the token with the server's clock.
    */
   async #restOfPeriod(request: Request, claim: StoredClaim): Promise<number> {
     const [time] = await this.#backend.inspect(request, claim.names, 1);

@@ -46,8 +46,9 @@ class Lease(Held):
     `with lease` and `async with lease` release it when the block exits, as `with lock` does.
     """
 
-    # CPython shares the keys of instance dicts only below 30 attributes. These slots keep the dict below that
-    # limit, which saves 1 KB per lease.
+    # CPython saves memory by sharing dict keys between instances, but only if they have fewer than 30
+    # attributes. Moving these attributes into slots keeps __dict__ below that limit, and saves 1 KB per
+    # lease.
     __slots__ = ("_due", "_end", "_events", "_limit", "_mutex", "_released", "_span", "_why_lost")
 
     key: str
@@ -86,14 +87,15 @@ class Lease(Held):
         self._max_hold, self._limit = max_hold, since + max_hold
         self._retry = False
         self._stands_for_a_rival = False
-        # Guards the fields below. Acquire it before the mutex of any of the keeper's timers.
+        # Guards the fields below. Lock order: this mutex first, then that of keeper.deadlines or
+        # keeper.renewals.
         self._mutex = _native.original("RLock")()
         self._end = since + self._span
         self._trouble = ""  # the error of the last renewal, if it failed
         self._why_lost = self._loss_reason = ""
         self._events: LeaseEvents | None = None
         self._released = False
-        self._closed = False  # Client.close sends a release, possibly in addition to the holder's.
+        self._closed = False  # whether Client.close has run, and so may have sent its own release request
         self._on_loss: list[Callable[[], None]] = []
         self._forget_block: Callable[[], None] | None = None
         with self._mutex:
@@ -120,7 +122,7 @@ class Lease(Held):
             raise failure
 
     def allow_retry(self) -> None:
-        """Don't count this run of a once job, so that after the release it can run again in this period."""
+        """For a lock from Client.once: let the job run again in the same period, after this release."""
         self._retry = True
 
     def release(self) -> None:
@@ -177,7 +179,7 @@ class Lease(Held):
         await Guard(dialect, resource, self.key, self.token, self._shared).run_async(cursor)
 
     def _hand_over(self, failure: PawlError | None) -> str:
-        with self._mutex:  # Either a release or this call ends the lease, and never both.
+        with self._mutex:  # Keeps another thread from releasing the lease while this one detaches it.
             self.check()
             if failure:
                 raise failure
@@ -190,8 +192,8 @@ class Lease(Held):
     def _observe(self, acquire: AcquireEvents, undo: Callable[[], object]) -> None:
         """Report the grant to the observer, and enable the lease's later events.
 
-        If an exception such as KeyboardInterrupt interrupts this, the caller never gets the lease, so undo is
-        called to end it.
+        If an exception such as KeyboardInterrupt interrupts this method, the caller never gets the lease and
+        can't release it. The method then calls undo to give up the lease.
         """
         if (waited := acquire.finish()) is None:
             return
@@ -211,7 +213,8 @@ class Lease(Held):
     def _queue_loss(self) -> None:
         """Queue the observer's "lost" event.
 
-        Delivering it needs the mutex, so a slow observer can't run before _lose has notified the holder.
+        _lose calls this before it notifies the holder, but a slow observer can't delay that notification:
+        delivering the event needs _mutex, which _lose holds until it is done.
         """
         if self._events:
             self._events.add("lost", self, self._loss_reason, LockLostError(self._why_lost))
@@ -230,7 +233,8 @@ class Lease(Held):
             return
         if not (self._loss() or self._released):
             self._events.add(event, self, *args)
-        # Under gevent or eventlet, the observer may use their locks, which are unsafe in a native thread.
+        # Under gevent or eventlet, the observer may use monkey-patched locks, which are unsafe in a native OS
+        # thread. Leave the delivery to the green thread that logs the client's warnings.
         if native and _native.green():
             self._keeper.warnings.add(self._events.deliver)
         else:
@@ -246,7 +250,9 @@ class Lease(Held):
         self._set_owner(_task_leases.current_owner(None))
 
     def _set_owner(self, owner: _task_leases.Owner | None) -> None:
-        # Without auto_renew, a task may let a lease expire on purpose, so waiting for it is no deadlock.
+        # The owner is the asyncio task that must release this lease, and is recorded to detect deadlocks.
+        # Don't record it for a lease without auto_renew outside a with block: the task may let that lease
+        # expire on purpose, so a caller that waits for the lock is not deadlocked.
         if owner and owner.acquire and not self._auto_renew:
             return
         name = self._server.store, self.key
@@ -264,8 +270,9 @@ class Lease(Held):
     def _close(self) -> None:
         """Release the lease because its client is closing.
 
-        This sends a release even if the holder is about to send one, which the closed client would reject. It
-        can't wait for the holder, because a signal handler may have called close in the holder's thread.
+        This sends a release request even if the holder has begun its own release, because the client may be
+        closed before the holder's request is sent, and would reject it. Waiting for the holder could
+        deadlock, because a signal handler may have called Client.close in the holder's own thread.
         """
         with self._mutex:
             self._closed = True
@@ -316,7 +323,8 @@ class Lease(Held):
         failure: BaseException | None = None
         try:
             if self._why_lost:
-                # The store may still hold a lost lease's lock, if a renewal succeeded too late for us.
+                # Release even a lost lease. The store may have applied a renewal whose response did not
+                # arrive in time, and would then keep the key locked.
                 with suppress(PawlError):
                     self._send_release(1)
             elif not isinstance(first_try, dict):
@@ -346,7 +354,7 @@ class Lease(Held):
         self._server.send("release", self.key, self._release_body(), timeout, header=self._release_header)
 
     def _release_with_retries(self, began: float, first_failure: PawlError | None) -> PawlError | None:
-        """Return the last error if the server has not confirmed the release."""
+        """Send the release, with retries. Return the last error if the server never confirmed it."""
         retry = self._server.retry
         give_up = min(self._end, began + (RELEASE_FOR if retry is None else retry))
         may_have_arrived, unhandled = False, [first_failure] if first_failure else []
@@ -356,8 +364,9 @@ class Lease(Held):
                     raise unhandled.pop()
                 self._send_release(self._release_timeout())
             except GoneError as error:
-                # The lease was valid when the release began. If the claim is gone now, an earlier request may
-                # have released it, or it may have expired since. Neither counts as a loss.
+                # The store no longer has the claim, although the lease was valid when the release began.
+                # Report a loss, unless an earlier release request may have removed the claim, or the lease
+                # has expired during the release. Always report a forced release as a loss.
                 repeated = may_have_arrived or error.repeated or self._closed
                 if error.reason == "forced" or (not repeated and _clock.now() < self._end):
                     self._lose(error.reason, str(error), warn=False)
@@ -386,7 +395,7 @@ class Lease(Held):
         self._keeper.renewals.remove(self._renew_when_due)
 
     def _renew_when_due(self) -> None:
-        """Send a scheduled renewal. Its retry is scheduled first, because this request may hang."""
+        """Send a scheduled renewal. Schedule the next attempt first, in case this request hangs."""
         with self._mutex:
             if self._loss() or self._released:
                 return
@@ -402,8 +411,8 @@ class Lease(Held):
     def _renew_timeout(self) -> float:
         """Return the timeout of a manual renewal.
 
-        A slow response still renews the lease, so wait for most of the remaining time, but leave some for a
-        retry.
+        The timeout is most of the lease's remaining time, because even a slow response extends the lease. The
+        rest of the time is left for the caller to retry.
         """
         return min(max((self._end - _clock.now()) * 4 / 5, self._span / 6), RENEW_TIMEOUT)
 
@@ -466,7 +475,7 @@ class Lease(Held):
                     tell()
 
     def _warn(self) -> None:
-        """Log the loss, because a thread or a suspended generator can't be interrupted, and may miss it."""
+        """Log the loss, which the holder may not notice: pawl can't interrupt a thread or a generator."""
         if not self._released:
             logging.getLogger("pawlock").warning("%s", self._why_lost)
         self._deliver_events()
@@ -479,7 +488,11 @@ class Lease(Held):
 
 
 class LostEvent(_native.Event):
-    """The event Lease.lost. is_set checks the lease, so it is accurate right after a pause or a fork."""
+    """The type of Lease.lost.
+
+    is_set checks the lease's deadline and process ID itself, instead of relying on the expiry timer. Its
+    result is therefore correct immediately after the process was paused or forked.
+    """
 
     def __init__(self, loss: Callable[[], str]) -> None:
         super().__init__()

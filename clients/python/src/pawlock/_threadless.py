@@ -1,8 +1,11 @@
-"""Runs an acquire or a release for an asyncio task without a thread, for as long as nothing fails.
+"""Runs an acquire or a release for an asyncio task, and uses no worker thread unless something fails.
 
-An operation is a generator that yields each request, and receives its outcome. It returns a function that
-finishes the operation with the same code as the blocking API, so retries and withdrawals are implemented only
-once. That function runs in a worker thread if it may block, and otherwise in the link's reader thread.
+An operation is a generator that yields each request, and receives its outcome. The requests are sent on the
+link, this process's multiplexed connection to its server.
+
+The generator returns a Finish, whose function completes the operation with the code of the blocking API, so
+retries and withdrawals are implemented only once. That function runs in a worker thread if it may block.
+Otherwise it is called directly, usually by the thread that reads the link's responses.
 """
 
 from collections.abc import Callable, Generator
@@ -41,9 +44,10 @@ class Request:
 class Finish(Generic[T]):
     """The function that finishes an operation.
 
-    If no thread can be started, function runs in the link's reader, even if it may block. Waiting for a lock
-    there would stall all other requests, so an acquire also sets give_up, which runs instead and raises the
-    caller's error.
+    A function that may block needs a worker thread. If none can be started, the function runs in the current
+    thread, usually the one that reads all responses. Waiting for a lock there would stall every other
+    request. An acquire therefore sets give_up, which runs instead of function in that case, and fails the
+    acquire.
     """
 
     function: Callable[[], T]
@@ -51,8 +55,8 @@ class Finish(Generic[T]):
     give_up: Callable[[RuntimeError], NoReturn] | None = None
 
 
-# Steps must not clean up in `finally` or `with`. A forked child inherits the generator, and would run the
-# parent's clean-up when it closes it.
+# A Steps generator must not clean up in `finally` or `with`. A forked child inherits the suspended generator,
+# and closing it there would run the clean-up for an operation that belongs to the parent.
 Steps = Generator[Request, Outcome, Finish[T]]
 
 

@@ -1,8 +1,10 @@
-"""A link is one connection that carries many requests to a private server.
+"""A link is one connection that carries concurrent requests to this process's private pawl server.
 
-cmd/pawl/internal/multiplex describes the protocol. Callers write, and one thread reads for all of them, so
-no response waits for an event loop. No caller waits for a mutex here, because a signal handler or a
-finalizer may interrupt the thread that owns it.
+cmd/pawl/internal/multiplex describes the protocol. Callers write their requests to the socket. One reader
+thread receives all responses, so a blocked event loop can't delay them.
+
+No code here waits indefinitely for a mutex. A signal handler or a finalizer may send a request in the very
+thread that holds the mutex, and would deadlock.
 """
 
 import asyncio
@@ -40,7 +42,8 @@ _links: "weakref.WeakSet[Link]" = weakref.WeakSet()
 def _close_inherited_links() -> None:
     """Close the parent's sockets in a forked child.
 
-    Otherwise the server would not notice the parent's death, and would grant locks to its waiters.
+    Otherwise the child would keep the connections open after the parent dies, and the server would still
+    grant locks to the dead parent's waiting requests.
     """
     for link in _links:
         link.close()
@@ -71,12 +74,14 @@ class Link:
         self.close = weakref.finalize(self, Connection(connected).close)
         self.close.atexit = False  # type: ignore[misc]  # An exit handler may still release a lock.
         _links.add(self)
-        # Requests are sent without waiting for the response to the upgrade. If the server is stalled, a
-        # release is then already in its socket, and is executed even after the caller has timed out.
+        # Don't wait for the response to the HTTP upgrade before sending requests. If the server is stalled, a
+        # release request then still reaches the socket buffer, and the server executes it when it resumes,
+        # even if the caller has timed out.
         connected.send(UPGRADE.encode(), NO_SIGPIPE)
         self._broken = False
 
-        # The requests in flight. The thread that pops one calls its callback, which therefore runs once.
+        # The requests in flight, with their callbacks. Only the thread that pops an entry calls the callback,
+        # so each callback runs once.
         self._open: dict[Exchange, OnResponse] = {}
         self._by_id: dict[int, Exchange] = {}
         self._queue: deque[Exchange | bytes] = deque()  # requests and cancellations
@@ -93,8 +98,8 @@ class Link:
     def is_usable(self) -> bool:
         """Report whether new requests may use this link.
 
-        An idle link expires like a pooled connection, because only connecting again reveals that the server's
-        socket file was deleted.
+        A link is not reused after IDLE_FOR idle seconds, like a pooled connection. An open connection keeps
+        working if the server's socket file is deleted, so the client notices that only when it reconnects.
         """
         if self._broken or os.getpid() != self._pid:
             return False
@@ -137,9 +142,9 @@ class Link:
     def _break(self, error: OSError) -> None:
         """Fail all requests in flight, after waiting briefly for a write in progress.
 
-        That write may be about to fail, which proves that its requests were never sent. If we reported an
-        unknown outcome for such a release instead, its retry could find the lock lost, and wrongly assume
-        that the first request had released it.
+        If that write fails, its requests are reported as not sent, instead of as having an unknown outcome.
+        The difference matters for a release whose retry finds the lock gone. After an unknown outcome, the
+        client assumes that its first request released the lock, and so would miss that the lock was lost.
         """
         self._broken = True
         self._writing.acquire(timeout=WAIT_FOR_WRITER)
@@ -156,7 +161,7 @@ class Link:
                 self._settle(exchange, None)
 
     def _flush_soon(self) -> None:
-        """Write the queue now, or after this event loop iteration, so that its tasks share one write."""
+        """Write the queued requests now, or after this event loop iteration to batch them in one write."""
         loop = asyncio._get_running_loop()
         if loop is None or len(self._open) == 1:
             self._flush()
@@ -169,8 +174,8 @@ class Link:
         if os.getpid() != self._pid:
             return
         try:
-            # If another thread is writing, leave our request to it. Each writer therefore checks the queue
-            # again after it releases the mutex.
+            # If another thread holds _writing, return without waiting. That thread checks the queue again
+            # after it releases _writing, so it will send what this thread has queued.
             while self._has_output() and self._writing.acquire(blocking=False):
                 self._write()
                 self._writing.release()
@@ -197,10 +202,11 @@ class Link:
             self._return_requests_after(earlier_id)
 
     def _number(self, exchange: Exchange, now: float) -> bytes:
-        """Give exchange its id, and return the bytes to send, or none if it was cancelled.
+        """Give exchange its id, and return the bytes to send, which are empty if it was cancelled.
 
-        This sets the id and then checks _open, while _abandon removes from _open and then checks the id. A
-        concurrently cancelled request is therefore either skipped here, or followed by its cancellation.
+        Another thread may cancel the request concurrently. This method sets the id and then checks _open,
+        while _abandon removes the request from _open and then checks the id. At least one of them sees the
+        other's change: either this method skips the request, or _abandon sends a cancellation after it.
         """
         self._last_id += 1
         exchange.id, exchange.deadline = self._last_id, now + exchange.timeout
