@@ -2,6 +2,8 @@ package rueidis_test
 
 import (
 	"context"
+	"crypto/tls"
+	"net"
 	"os"
 	"testing"
 	"time"
@@ -66,7 +68,13 @@ func with(o rueidis.ClientOption) redistest.Connect {
 
 func TestCallsReturnAtTheDeadline(t *testing.T) {
 	t.Parallel()
-	redistest.Deadlines(t, with(rueidis.ClientOption{ConnWriteTimeout: time.Hour, PipelineMultiplex: -1}))
+	// The test needs every dial to succeed. When the first caller's deadline ends a shared handshake,
+	// the next caller dials again just before its own deadline. If that dial timed out, rueidis would
+	// give its error to the other callers, whose unsent requests would correctly count as refused.
+	dial := func(ctx context.Context, addr string, _ *net.Dialer, _ *tls.Config) (net.Conn, error) {
+		return new(net.Dialer).DialContext(context.WithoutCancel(ctx), "tcp", addr)
+	}
+	redistest.Deadlines(t, with(rueidis.ClientOption{ConnWriteTimeout: time.Hour, PipelineMultiplex: -1, DialCtxFn: dial}))
 }
 
 func TestARequestIsSentOnce(t *testing.T) {
