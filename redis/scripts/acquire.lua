@@ -13,7 +13,8 @@
 --   - the formats and TTLs of the lock and fence keys
 --
 -- Clients may configure a quarantine: a server that may have lost data, for example in a restart,
--- then grants nothing until all the locks that it may have lost have expired.
+-- then grants nothing until all the locks that it may have lost have expired. On a cluster, the
+-- setting only makes tokens jump ahead.
 --
 -- KEYS[1]  lock    string: "claimID:token" of the exclusive holder, followed by ":kept" if it was
 --                  released with a minimum hold; or "#shares" while shares are held
@@ -26,7 +27,8 @@
 --                    "#f"              data for computing a holder's TTL: see release.lua
 -- KEYS[5]  fence   string: "token:incarnation:claimID", the last token issued and its claim. The
 --                  incarnation identifies the server process that issued the token: it is the first
---                  8 characters of the server's run ID, or empty if no quarantine is configured
+--                  8 characters of the server's run ID. It is empty if no quarantine is configured,
+--                  or if recall.lua restored the token
 -- KEYS[6]  marker  string: the state of the quarantine (see below). It is passed only if a
 --                  quarantine is configured, and never on a cluster
 --
@@ -186,10 +188,12 @@ else
 end
 
 -- If the fence key is gone, the slot counter stands in for the last token, and the new token must
--- exceed it. A grant that raises the counter advances it to the server's time, or else by one, and
--- then over the reserved tokens if there are at most 16. The counter does not follow candidates,
--- token floors or larger reservations, because one lock could then push the tokens of all locks in
--- its hash slot far ahead.
+-- exceed it.
+--
+-- If the request asks to raise the counter, its new value is the server's time or its old value plus
+-- one, whichever is greater. If the grant reserves a block of at most 16 tokens, the counter also
+-- skips the rest of that block. It ignores candidates, token floors and larger blocks, because one
+-- lock could otherwise push the tokens of all locks in its hash slot far ahead.
 local raises, newcounter, counterttl = ARGV[6] % 32 >= 16, nil, nil
 if counter and (raises or not f) then
   local high, highinc, born = string.match(call('GET', counter) or '0::', '^(%d+):(%x*):(%d*)$')
@@ -225,10 +229,10 @@ local weight, capacity = tonumber(ARGV[3]), tonumber(ARGV[4])
 -- prelude.lua is put in here.
 
 -- A rejoin restores a Redlock holder's lock on this node. It must fail if another client has since
--- acquired the lock. That client has raised the last token above the old holder's floor (ARGV[8])
--- on a majority of the nodes, so a node rejects the rejoin if its last token has reached the floor.
--- In case the node has lost its fence key, the quarantine marker's lower bound for tokens (least)
--- is checked in the same way.
+-- acquired the lock. The holder has stored a lower bound for later tokens (floor) on a majority of
+-- the nodes, so any later holder has left a greater token on a majority. Reject the rejoin if this
+-- node's last token has reached floor. The node may have lost that token, so also reject it if the
+-- quarantine marker's lower bound for tokens (least) has reached floor.
 --
 -- A rejoin leaves the fence key's incarnation unchanged. If the node has restarted from an old
 -- snapshot, the next grant then still notices that, and skips the tokens that the snapshot may
@@ -250,7 +254,8 @@ local function share(w, c, token, block)
   lasting(ttl + 1000, 'HSET', claims, id, record('h', w, c, token, block))
   lasting(ttl + 1000, 'ZADD', shares, int(up + ttl), id)
   local longest = redis.call('ZREVRANGE', shares, 0, 0, 'WITHSCORES')[2]
-  redis.call('SET', lock, '#shares', 'PX', int(longest - ms)) -- PXAT needs Redis 6.2
+  -- PEXPIREAT sets the exact expiry, because SET has no PXAT option before Redis 6.2.
+  redis.call('SET', lock, '#shares', 'PX', int(longest - ms))
   redis.call('PEXPIREAT', lock, int(tonumber(longest)))
   cur = '#shares'
   if units > 0 then redis.call('HSET', claims, '#w', int(units)) end
@@ -441,7 +446,7 @@ if cur == '#shares' then
   local who, ends = unpack(redis.call('ZRANGE', shares, 0, 0, 'WITHSCORES'))
   local other = head ~= id and string.match(headrecord or '', '^%a %d+ %d+ (%d+) ')
   if other then ends = math.min(ends or ms, tonumber(other)) end
-  local left = math.floor((ends or ms) - ms) -- on Dragonfly a score is a float, and would be sent as one
+  local left = math.floor((ends or ms) - ms) -- without math.floor, Dragonfly would reply with a float
   reply = {0, now, place, math.max(0, left), last, 2, who or '', redis.call('HGET', claims, who or '') or ''}
 elseif cur then
   reply = {0, now, place, redis.call('PTTL', lock), last, 1, cur, ''}

@@ -58,7 +58,7 @@ for i = 1, #queue, 2 do
   elseif #waits < 3 * limit then
     waits[#waits + 1] = queue[i]
     waits[#waits + 1] = record
-    waits[#waits + 1] = math.floor(tonumber(queue[i + 1])) -- on Dragonfly a score is a float, and would be sent as one
+    waits[#waits + 1] = math.floor(tonumber(queue[i + 1])) -- without math.floor, Dragonfly would reply with a float
   end
 end
 

@@ -63,7 +63,7 @@ end
 -- lost returns the reply for a claim that no longer holds the lock, with one of these reasons:
 --   - "forced": somebody force-released the claim.
 --   - "stolen": the lock has another exclusive holder.
---   - "expired": the claim is gone, but the server has kept its other data.
+--   - "expired": the claim is gone, but the fence key still exists.
 --   - "deleted": the fence key, which normally outlives the lock, is gone too.
 -- The fence key can also be gone because a later holder's release shortened its TTL. The optional
 -- counter and token detect that case: if the slot counter has existed since the token was granted,

@@ -9,8 +9,8 @@
 --   - the formats and TTLs of the lock and fence keys
 --
 -- For speed, this script takes few arguments, and has no shebang line with script flags. Each
--- argument costs the server half as much time as a Redis command, and parsing the flags costs as
--- much as a whole command.
+-- argument costs the server half as much time as a Redis command, and the flags cost as much as a
+-- whole command.
 --
 -- KEYS[1]  lock    the lock itself, see acquire.lua
 -- KEYS[2]  claims  the records of waiters and shares, and the notices, see acquire.lua
@@ -48,8 +48,8 @@ if ARGV[5] and ARGV[5] ~= '0' then
   if ahead > 1000000 or not f and ahead <= -1000000 then return 0 end
 end
 -- The fence key's value begins with the last token, which the new token must exceed. If the value
--- contains this claim's ID, the claim was granted before. This request may then be a late duplicate
--- that arrives after the release, and must not take the lock again.
+-- contains this claim's ID, this request may be a late duplicate that arrives after the release,
+-- so let acquire.lua decide.
 if f and (f > token or string.find(f, id, 1, true)) then return 0 end
 local last = ARGV[6] and string.format('%.0f', now + ARGV[6] - 1) or token
 if KEYS[4] and (raises or not f) then

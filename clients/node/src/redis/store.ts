@@ -131,7 +131,7 @@ export class RedisStore implements Store {
   }
 
   /**
-   * Throws if the application has switched its Redis client to another database since this store was created. Only acquire
+   * Throws if the application has switched its ioredis client to a database other than that of its db option. Only acquire
    * and inspect check this: locks that are already held stay in the original database, and are still renewed there.
    */
   #checkDatabase(request: Request): void {

@@ -122,7 +122,7 @@ class Lease(Held):
             raise failure
 
     def allow_retry(self) -> None:
-        """For a lock from Client.once: let the job run again in the same period, after this release."""
+        """Don't count this run of a Client.once job: after the release, it can run again in this period."""
         self._retry = True
 
     def release(self) -> None:
@@ -475,7 +475,7 @@ class Lease(Held):
                     tell()
 
     def _warn(self) -> None:
-        """Log the loss, which the holder may not notice: pawl can't interrupt a thread or a generator."""
+        """Log the loss, because pawl can't interrupt a holder that is a thread or a suspended generator."""
         if not self._released:
             logging.getLogger("pawlock").warning("%s", self._why_lost)
         self._deliver_events()

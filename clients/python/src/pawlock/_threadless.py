@@ -1,4 +1,4 @@
-"""Runs an acquire or a release for an asyncio task, and uses no worker thread unless something fails.
+"""Runs an acquire or a release for an asyncio task, normally without a worker thread.
 
 An operation is a generator that yields each request, and receives its outcome. The requests are sent on the
 link, this process's multiplexed connection to its server.

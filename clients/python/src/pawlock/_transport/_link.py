@@ -222,7 +222,7 @@ class Link:
             self._break(OSError(str(error)))
 
     def _read(self) -> None:
-        if sys.platform == "win32":  # for type checkers
+        if sys.platform == "win32":  # Tells type checkers that select.poll is never called on Windows.
             raise NotImplementedError
         next_flush = next_expiry = 0.0
         try:
