@@ -54,6 +54,8 @@ def main():
 
     def check_event(event, want):
         test.assertEqual([event.wait(hung if want else 0.01), event.is_set()], [want, want])
+        if hasattr(event, "ready"):  # gevent's aliases
+            test.assertEqual([event.ready(), event.isSet()], [want, want])
         for text in str(event), repr(event):
             test.assertIn(": set" if want else ": unset", text)
         test.assertRaises(TypeError, pickle.dumps, event)

@@ -102,6 +102,13 @@ class Event(threading.Event):
     def is_set(self) -> bool:
         return self._happened
 
+    if hasattr(threading.Event, "ready"):  # gevent's two aliases of is_set would read its own flag.
+
+        def ready(self) -> bool:
+            return self.is_set()
+
+        isSet = ready
+
     def wait(self, timeout: float | None = None) -> bool:
         if not self._green:
             return self.is_set() or _ctrl_c.wait(super().wait, timeout) or self.is_set()
