@@ -48,6 +48,20 @@ func postgresWithPasswords(t *testing.T) (server *testserver.Database, admin str
 	return server, admin
 }
 
+func TestADenialNamesPGPASSWORDOnlyIfItWasUsed(t *testing.T) {
+	t.Parallel()
+	server, _ := postgresWithPasswords(t)
+	for variable, want := range map[string]bool{"PGPASSWORD=MARKER": true, "PAWL_PASSWORD=MARKER": false, "PGPASSWORD=": false} {
+		cmd := exec.Command("pawl", "run", "k", "true")
+		cmd.Env = append(os.Environ(), "PAWL_URL=postgres://nobody@"+server.Addr+"/postgres", "PGPASSWORD=MARKER", variable)
+		out, _ := cmd.CombinedOutput()
+		named := strings.Contains(string(out), " The password comes from PGPASSWORD.")
+		if cmd.ProcessState.ExitCode() != 77 || named != want || strings.Contains(string(out), "MARKER") {
+			t.Errorf("%s: got %q, want a denial without the password; that it names PGPASSWORD: %t", variable, out, want)
+		}
+	}
+}
+
 func rentedPostgres(t *testing.T) rented {
 	server, admin := postgresWithPasswords(t)
 	return rented{admin, "postgres://%s@" + server.Addr + "/postgres", func(t *testing.T, user, password string) {
