@@ -20,6 +20,8 @@ func natsMutants() []mutant {
 		partition("a client moves to an untested server", "nats/failover.go", "f.target.Store(&server)", "", leaves),
 		partition("a new client gives up before it moves", "nats/nats.go", "s.failover.awaitMove(ctx)", "false", leaves),
 		partition("a probe verifies an advertised address", "nats/probe.go", `p.tlsName != "" &&`, "false &&", leaves),
+		partition("a long list starts a probe", "nats/list.go", "guardWith(ctx, nil,", "guard(ctx,", "TestALongListOnAHealthyClusterStartsNoProbe"),
+		partition("a denied probe fails a write", "nats/errors.go", "f.probeDenied(err) &&", "false &&", "TestADeniedProbeDoesNotFailAPermittedWrite"),
 		{"a deposed leader of NATS decides", "nats/confirm.go", []change{{
 			"Config.Replicas < 2 {",
 			"Config.Replicas < 9 {"}},
