@@ -21,3 +21,8 @@ func TestAClientLeavesASentinelThatFallsSilentWithItsMaster(t *testing.T) {
 	t.Parallel()
 	redistest.SilentSentinel(t, adapter.Opener())
 }
+
+func TestAClientStaysOnItsMasterWhileItsSentinelStalls(t *testing.T) {
+	t.Parallel()
+	redistest.StalledSentinel(t, adapter.Opener())
+}

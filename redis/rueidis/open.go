@@ -32,10 +32,6 @@ func Opener() storeurl.Opener {
 	}.Opener()
 }
 
-// sentinelPingInterval is how often rueidis pings the one sentinel that it listens to, as go-redis
-// does. By default it never does, and would miss a failover if that sentinel became unreachable.
-const sentinelPingInterval = 3 * time.Second
-
 func dialURL(u *storeurl.URL) (redisurl.Client, error) {
 	o, err := tuning(u)
 	if err != nil {
@@ -70,15 +66,17 @@ func dialURL(u *storeurl.URL) (redisurl.Client, error) {
 		follower = redisurl.NewFollower(u, redisurl.NewListed(u, o.TLSConfig, o.Dialer.Timeout))
 		connect = follower.Dial
 		o.Sentinel = rueidis.SentinelOption{MasterSet: u.Path, Dialer: o.Dialer, TLSConfig: toSentinel}
-		o.Sentinel.Dialer.KeepAlive = sentinelPingInterval
 	}
 	if connect != nil {
 		o.DialCtxFn = func(ctx context.Context, address string, d *net.Dialer, config *tls.Config) (net.Conn, error) {
 			ctx, cancel := context.WithTimeout(ctx, d.Timeout)
 			defer cancel()
+			if follower != nil && config != toSentinel {
+				follower.Listening.NoteMaster(address)
+			}
 			c, err := connect(ctx, network, address)
 			if err == nil && config == toSentinel {
-				c = sentinelConn{c}
+				c = sentinelConn{follower.Listening.NoteSentinel(c)}
 			}
 			return c, err
 		}

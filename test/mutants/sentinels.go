@@ -13,6 +13,8 @@ func sentinelMutants() []mutant {
 	rule := suite{"redis/internal/redisurl", "TestASuccessorNeedsAHigherEpochAndMoreSentinels"}
 	leaves := suite{"redis/goredis", "TestAClientLeavesASentinelMasterThatIsCutOffFromItsPeers"}
 	stays := suite{"redis/goredis", "TestAClientStaysOnASoundSentinelMaster"}
+	stalls := suite{"redis/rueidis", "TestAClientStaysOnItsMasterWhileItsSentinelStalls"}
+	majority := suite{"redis/internal/redisurl", "TestAMasterIsAbandonedOnlyIfAMajorityNamesAnother"}
 	nodeRule := suite{"test/clients", "TestTheNodePackage/sentinel-votes.test.mjs"}
 	doctor := suite{"cmd/pawl/internal/doctor", "TestMinReplicasToWrite"}
 	return []mutant{
@@ -22,6 +24,12 @@ func sentinelMutants() []mutant {
 		in("an unknown epoch is the lowest", votes, "own.epoch == unknownEpoch", "false", rule),
 		in("the old master is dialled again", follower, "f.replaced.Store(c.address, nil)", "", leaves),
 		in("votes have no pause", follower, "sleep(n.closed, votePause)", "", stays),
+		in("rueidis keeps a silent sentinel", follower, "n.follower.Listening.leaveAbandoned(v)", "",
+			suite{"redis/rueidis", "TestAClientLeavesASentinelThatFallsSilentWithItsMaster"}),
+		in("rueidis leaves a stalled sentinel", "redis/internal/redisurl/listening.go", " || !v.abandoned(*master)", "", stalls),
+		in("rueidis pings its sentinel", "redis/rueidis/open.go", "Dialer: o.Dialer,", "Dialer: net.Dialer{Timeout: o.Dialer.Timeout, KeepAlive: 3 * time.Second},", stalls),
+		in("rueidis leaves a master that is still named", votes, "v[address].sentinels == 0 && ", "", majority),
+		in("rueidis follows half of the sentinels", votes, "most > all/2", "most >= all/2", majority),
 		in("Node goes by the epoch alone", nodeVotes, " && support(vote.master, votes).sentinels > own.sentinels", "", suite{"test/clients", "TestIORedisStaysOnASoundSentinelMaster"}),
 		in("Node goes by the count alone", nodeVotes, "vote.epoch > own.epoch && ", "", nodeRule),
 		in("Node keeps a silent sentinel's vote", ioredis, "() => votes.delete(key)", "ignore", nodeRule),

@@ -13,8 +13,6 @@ func subscriptionMutants() []mutant {
 		in("a moving queue reconnects", overtaken, " && p.place >= earlier.place", "", rule),
 		in("a working connection is replaced", overtaken, " && p.messages == earlier.messages", "", rule),
 		in("each missed turn reconnects", overtaken, ">= resubscribePause", ">= 0", rule),
-		in("rueidis never pings its sentinel", "redis/rueidis/open.go", "= sentinelPingInterval", "= 0",
-			suite{"redis/rueidis", "TestAClientLeavesASentinelThatFallsSilentWithItsMaster"}),
 		in("Node stays on a cut-off cluster node", "clients/node/src/redis/wakeups.ts", "> MAX_NODE_SILENCE", "> 1000 * MAX_NODE_SILENCE",
 			suite{"test/clients", "TestAClusterSubscriptionLeavesANodeThatIsCutOff"}),
 	}

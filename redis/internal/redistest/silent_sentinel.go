@@ -3,7 +3,9 @@
 package redistest
 
 import (
+	"context"
 	"testing"
+	"time"
 
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 	"github.com/pawlock/pawl/storeurl"
@@ -24,4 +26,31 @@ func SilentSentinel(t *testing.T, o storeurl.Opener) {
 		return next
 	})
 	wantLockOn(t, next, resp2, mutex("resp2"))
+}
+
+// StalledSentinel freezes the client's sentinel, and later its master too. The next sentinel in the
+// URL names an unrelated server, and the client must not go there.
+func StalledSentinel(t *testing.T, o storeurl.Opener) {
+	s, master := testserver.StartLeftoverSentinel(t)
+	s.Sentinels[1], s.Sentinels[2] = s.Sentinels[2], s.Sentinels[1]
+	s.Sentinels[1].Do("ACL", "SETUSER", "default", "-sentinel|replicas") // or the URL is rejected for its two masters
+	b, held := open(t, o, s.URL()), mutex("held")
+	connectThroughFirst(t, s, b)
+	held.TTL = time.Hour
+	held = take(t, b, held)
+	for _, stalled := range []*testserver.Redis{s.Sentinels[0], master} {
+		stalled.Stop()
+		for range 6 {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			_, _ = b.Renew(ctx, held) // it times out while the master is frozen
+			<-ctx.Done()
+			cancel()
+		}
+	}
+	master.Continue()
+	s.Sentinels[0].Continue()
+	wantLockOn(t, master, b, mutex("after"))
+	if n := Evaluations(s.Servers[1]); n > 0 {
+		t.Errorf("got %d scripts on the unrelated server, want none", n)
+	}
 }

@@ -23,6 +23,8 @@ import (
 // sentinels. If they name a successor, it closes the connections to the old master, and sends the
 // library's next dials to the successor.
 type Follower struct {
+	Listening Listening
+
 	url      *storeurl.URL
 	listed   *Listed
 	conns    sync.Map // the open *masterConn values, as keys
@@ -63,8 +65,7 @@ func (f *Follower) Dial(ctx context.Context, network, address string) (net.Conn,
 
 // leaveReplaced closes the connections to masters that have a successor, and reports whether there
 // were any. Calls must not overlap.
-func (f *Follower) leaveReplaced(ctx context.Context) (left bool) {
-	v := f.askVotes(ctx)
+func (f *Follower) leaveReplaced(v votes) (left bool) {
 	for key := range f.conns.Range {
 		c := key.(*masterConn)
 		if s, named := v[c.address]; named {
@@ -80,7 +81,7 @@ func (f *Follower) leaveReplaced(ctx context.Context) (left bool) {
 	return left
 }
 
-// Wrap returns a client that looks for a new master after NOREPLICAS. It returns c itself if f is
+// Wrap returns a client that looks for a new master when requests fail. It returns c itself if f is
 // nil, or if there is no second sentinel to ask.
 func (f *Follower) Wrap(c Client) Client {
 	if f == nil || len(f.listed.addrs) < 2 {
@@ -123,16 +124,26 @@ func (n *followingNode) Eval(ctx context.Context, script string, keys []string, 
 // movedAfter starts a vote if err is NOREPLICAS, which proves that nothing was written. It reports
 // whether the client has left its master. It waits briefly for the vote, so that a process with
 // only one attempt succeeds too, but leaves a renewal most of its time.
+//
+// It also starts a vote if [Listening] wants one. It then returns false at once, because the
+// request's outcome may be unknown.
 func (n *followingNode) movedAfter(ctx context.Context, err error) bool {
-	if failure.Code(err) != "NOREPLICAS" || !n.voting.Begin() {
+	rejected := failure.Code(err) == "NOREPLICAS"
+	suspect := rejected || n.follower.Listening.wantsVote(ctx, err)
+	if !suspect || !n.voting.Begin() {
 		return false
 	}
 	left := make(chan bool, 1)
 	go func() {
 		defer n.voting.End()
-		left <- n.follower.leaveReplaced(n.closed)
+		v := n.follower.askVotes(n.closed)
+		left <- rejected && n.follower.leaveReplaced(v)
+		n.follower.Listening.leaveAbandoned(v)
 		sleep(n.closed, votePause)
 	}()
+	if !rejected {
+		return false
+	}
 	wait := headStart
 	if end, ok := ctx.Deadline(); ok {
 		wait = min(wait, time.Until(end)/8)

@@ -41,6 +41,19 @@ func (v votes) successor(address string, epoch int) (next string, found bool) {
 	return next, found
 }
 
+// abandoned reports whether no sentinel names the master at address, and most of them name one other
+// master.
+func (v votes) abandoned(address string) bool {
+	all, most := 0, 0
+	for master, s := range v {
+		all += s.sentinels
+		if master != silent {
+			most = max(most, s.sentinels)
+		}
+	}
+	return v[address].sentinels == 0 && most > all/2
+}
+
 // askVotes asks all listed sentinels for their master. It waits for at most half of the time that
 // ctx has left, so that a frozen sentinel can't use up the time of a dial.
 func (f *Follower) askVotes(ctx context.Context) votes {

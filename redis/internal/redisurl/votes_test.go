@@ -26,3 +26,24 @@ func TestASuccessorNeedsAHigherEpochAndMoreSentinels(t *testing.T) {
 		}
 	}
 }
+
+func TestAMasterIsAbandonedOnlyIfAMajorityNamesAnother(t *testing.T) {
+	for _, c := range []struct {
+		name  string
+		votes votes
+		want  bool
+	}{
+		{"its sentinel is silent", votes{"b": {2, 1}, silent: {1, 0}}, true},
+		{"all name another", votes{"b": {3, 1}}, true},
+		{"no failover yet", votes{"a": {2, 0}, silent: {1, 0}}, false},
+		{"just promoted", votes{"a": {1, 2}, "b": {2, 1}}, false},
+		{"only a leftover responds", votes{"b": {1, 9}, silent: {2, 0}}, false},
+		{"half name another", votes{"b": {2, 1}, silent: {2, 0}}, false},
+		{"the others disagree", votes{"b": {1, 1}, "c": {1, 2}, silent: {1, 0}}, false},
+		{"all are silent", votes{silent: {3, 0}}, false},
+	} {
+		if got := c.votes.abandoned("a"); got != c.want {
+			t.Errorf("%s: got %v, want %v", c.name, got, c.want)
+		}
+	}
+}

@@ -1,0 +1,65 @@
+package redisurl
+
+import (
+	"context"
+	"errors"
+	"net"
+	"sync"
+	"sync/atomic"
+
+	"github.com/pawlock/pawl/redis/internal/failure"
+)
+
+// Listening tracks a client library that learns of a failover only by listening to one sentinel, as
+// rueidis does. If that sentinel becomes unreachable, the library keeps dialling the old master.
+// Closing its sentinel connections makes it ask the others.
+//
+// A silent sentinel alone does not justify that. The library trusts the next sentinel that responds,
+// so a stale one could take it away from a healthy master. The connections are closed only after a
+// request has failed, and only if the sentinels have abandoned the master.
+//
+// The zero value tracks nothing, and never asks for a vote.
+type Listening struct {
+	master    atomic.Pointer[string] // the address of the server that the library dialled last
+	sentinels sync.Map               // the open *listeningConn values, as keys
+}
+
+// NoteMaster records that the library is about to dial its master at address.
+func (l *Listening) NoteMaster(address string) { l.master.Store(&address) }
+
+// NoteSentinel records a connection to a sentinel. The library must use the result instead of c.
+func (l *Listening) NoteSentinel(c net.Conn) net.Conn {
+	tracked := &listeningConn{c, l}
+	l.sentinels.Store(tracked, nil)
+	return tracked
+}
+
+// wantsVote reports whether err, the result of a request, may mean that the library has missed a
+// failover.
+func (l *Listening) wantsVote(ctx context.Context, err error) bool {
+	if err == nil || l.master.Load() == nil || errors.Is(ctx.Err(), context.Canceled) {
+		return false
+	}
+	return failure.Code(err) == "" || failure.ReadOnly(err)
+}
+
+// leaveAbandoned closes the sentinel connections if v shows that the library has missed a failover.
+func (l *Listening) leaveAbandoned(v votes) {
+	if master := l.master.Load(); master == nil || !v.abandoned(*master) {
+		return
+	}
+	for c := range l.sentinels.Range {
+		c.(net.Conn).Close()
+	}
+}
+
+type listeningConn struct {
+	net.Conn
+	listening *Listening
+}
+
+// Close implements net.Conn.
+func (c *listeningConn) Close() error {
+	c.listening.sentinels.Delete(c)
+	return c.Conn.Close()
+}
