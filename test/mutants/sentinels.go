@@ -29,6 +29,8 @@ func sentinelMutants() []mutant {
 		in("rueidis leaves a stalled sentinel", "redis/internal/redisurl/listening.go", " || !v.abandoned(*master)", "", stalls),
 		in("rueidis pings its sentinel", "redis/rueidis/open.go", "Dialer: o.Dialer,", "Dialer: net.Dialer{Timeout: o.Dialer.Timeout, KeepAlive: 3 * time.Second},", stalls),
 		in("rueidis leaves a master that is still named", votes, "v[address].sentinels == 0 && ", "", majority),
+		in("rueidis is interrupted in a lookup", "redis/internal/redisurl/listening.go", "< minSentinelSilence", "< 0",
+			suite{"redis/internal/redisurl", "TestOnlyASilentSentinelConnectionIsClosed"}),
 		in("rueidis follows half of the sentinels", votes, "most > all/2", "most >= all/2", majority),
 		in("Node goes by the epoch alone", nodeVotes, " && support(vote.master, votes).sentinels > own.sentinels", "", suite{"test/clients", "TestIORedisStaysOnASoundSentinelMaster"}),
 		in("Node goes by the count alone", nodeVotes, "vote.epoch > own.epoch && ", "", nodeRule),

@@ -6,6 +6,7 @@ import (
 	"net"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/pawlock/pawl/redis/internal/failure"
 )
@@ -20,9 +21,15 @@ import (
 //
 // The zero value tracks nothing, and never asks for a vote.
 type Listening struct {
-	master    atomic.Pointer[string] // the address of the server that the library dialled last
-	sentinels sync.Map               // the open *listeningConn values, as keys
+	master    atomic.Pointer[string]    // the address of the server that the library dialled last
+	sentinels sync.Map                  // the open *listeningConn values, as keys
+	heard     atomic.Pointer[time.Time] // when a sentinel last accepted one of them, or sent data on it
 }
+
+// minSentinelSilence protects a lookup of the master that is in progress. rueidis first subscribes
+// to a sentinel, and then connects to the master. If its subscription is closed between the two
+// steps, it never subscribes again, and misses all later failovers.
+const minSentinelSilence = 10 * time.Second
 
 // NoteMaster records that the library is about to dial its master at address.
 func (l *Listening) NoteMaster(address string) { l.master.Store(&address) }
@@ -30,6 +37,7 @@ func (l *Listening) NoteMaster(address string) { l.master.Store(&address) }
 // NoteSentinel records a connection to a sentinel. The library must use the result instead of c.
 func (l *Listening) NoteSentinel(c net.Conn) net.Conn {
 	tracked := &listeningConn{c, l}
+	l.heard.Store(new(time.Now()))
 	l.sentinels.Store(tracked, nil)
 	return tracked
 }
@@ -48,14 +56,30 @@ func (l *Listening) leaveAbandoned(v votes) {
 	if master := l.master.Load(); master == nil || !v.abandoned(*master) {
 		return
 	}
+	var open []net.Conn // collected first, because the library dials again after the first Close
 	for c := range l.sentinels.Range {
-		c.(net.Conn).Close()
+		open = append(open, c.(net.Conn))
+	}
+	if len(open) == 0 || time.Since(*l.heard.Load()) < minSentinelSilence {
+		return
+	}
+	for _, c := range open {
+		c.Close()
 	}
 }
 
 type listeningConn struct {
 	net.Conn
 	listening *Listening
+}
+
+// Read implements net.Conn.
+func (c *listeningConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if n > 0 {
+		c.listening.heard.Store(new(time.Now()))
+	}
+	return n, err
 }
 
 // Close implements net.Conn.
