@@ -1,20 +1,27 @@
-"""package_app.py SCENARIO KEY uses the installed package, and prints what happens."""
+"""package_app.py SCENARIO KEY uses the installed package, and prints what happens.
+
+No scenario may kill a process while that starts another. The new process would stay suspended, and its
+console would keep the project's directory in use.
+"""
 
 import asyncio
 import inspect
 import os
+import select
 import socket
 import subprocess
 import sys
 import threading
 import time
 import traceback
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 from tempfile import TemporaryDirectory
+from unittest.mock import patch
 
 from pawlock import Client, LockHeldError, LockLostError, PawlError
-from pawlock._transport import _windows
+from pawlock._transport import _startup, _windows
 
 SCENARIO, KEY = sys.argv[1:]
 TASKS = 300
@@ -36,8 +43,11 @@ def run_hold() -> None:
 
 def run_hold_with_child() -> None:
     with Client().mutex(KEY, ttl=HOUR):
-        child = subprocess.Popen([sys.executable, "-c", "import time; time.sleep(600)"], close_fds=False)
-        print(f"child {child.pid}\nheld")
+        # child.pid is the virtual environment's launcher, which may still be starting the interpreter.
+        code = "import os, time; print(os.getpid(), flush=True); time.sleep(600)"
+        child = subprocess.Popen([sys.executable, "-c", code], stdout=subprocess.PIPE, close_fds=False)
+        assert child.stdout
+        print(f"child {int(child.stdout.readline())}\nheld")
         run_sleep()
 
 
@@ -160,8 +170,14 @@ def run_hung_start() -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:
         wait = f"import socket; socket.create_connection({silent.getsockname()}).recv(1)"
         os.environ["PAWL_PASSWORD_COMMAND"] = f'"{sys.executable}" -c "{wait}"'
+
+        def read_after_command_started(read: Callable[[int], bytes]) -> object:
+            assert select.select([silent], [], [], 100)[0], "the password command did not connect"
+            return _startup.read_start(read)
+
         try:
-            Client()
+            with patch.object(_windows, "read_start", read_after_command_started):
+                Client()
         except PawlError as error:
             print(str(error).rpartition("pawl.exe: ")[2])
 
