@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"syscall"
 	"testing"
 
 	"github.com/pawlock/pawl/internal/testkit/testserver"
@@ -19,6 +20,7 @@ func TestMain(m *testing.M) {
 	if len(os.Args) > 2 && os.Args[1] == childFlag {
 		os.Exit(runChild(os.Args[2], os.Args[3:]))
 	}
+	startDesktop()
 	if pawlExe != "" {
 		os.Exit(m.Run())
 	}
@@ -28,6 +30,10 @@ func TestMain(m *testing.M) {
 	}
 	os.Exit(code)
 }
+
+// startDesktop gives Wine the desktop that Windows always has. Otherwise the first console host that
+// needs a window starts explorer.exe, which then belongs to the job of a tested command.
+func startDesktop() { _, _, _ = syscall.NewLazyDLL("user32.dll").NewProc("GetDesktopWindow").Call() }
 
 func buildAndRun(m *testing.M) (int, error) {
 	dir, err := os.MkdirTemp("", "pawl")
