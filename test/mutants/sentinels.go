@@ -8,6 +8,7 @@ func sentinelMutants() []mutant {
 	const (
 		votes, follower    = "redis/internal/redisurl/votes.go", "redis/internal/redisurl/follower.go"
 		nodeVotes, ioredis = "clients/node/src/redis/sentinel-votes.ts", "clients/node/src/redis/ioredis.ts"
+		listening          = "redis/internal/redisurl/listening.go"
 		replicas           = "cmd/pawl/internal/stores/redis/replicas.go"
 	)
 	rule := suite{"redis/internal/redisurl", "TestASuccessorNeedsAHigherEpochAndMoreSentinels"}
@@ -15,6 +16,7 @@ func sentinelMutants() []mutant {
 	stays := suite{"redis/goredis", "TestAClientStaysOnASoundSentinelMaster"}
 	stalls := suite{"redis/rueidis", "TestAClientStaysOnItsMasterWhileItsSentinelStalls"}
 	majority := suite{"redis/internal/redisurl", "TestAMasterIsAbandonedOnlyIfAMajorityNamesAnother"}
+	signs := suite{"redis/internal/redisurl", "TestOnlyASignOfAFailoverStartsAVote"}
 	nodeRule := suite{"test/clients", "TestTheNodePackage/sentinel-votes.test.mjs"}
 	doctor := suite{"cmd/pawl/internal/doctor", "TestMinReplicasToWrite"}
 	return []mutant{
@@ -26,11 +28,15 @@ func sentinelMutants() []mutant {
 		in("votes have no pause", follower, "sleep(n.closed, votePause)", "", stays),
 		in("rueidis keeps a silent sentinel", follower, "n.follower.Listening.leaveAbandoned(v)", "",
 			suite{"redis/rueidis", "TestAClientLeavesASentinelThatFallsSilentWithItsMaster"}),
-		in("rueidis leaves a stalled sentinel", "redis/internal/redisurl/listening.go", " || !v.abandoned(*master)", "", stalls),
+		in("rueidis leaves a stalled sentinel", listening, " || !v.abandoned(*master)", "", stalls),
 		in("rueidis pings its sentinel", "redis/rueidis/open.go", "Dialer: o.Dialer,", "Dialer: net.Dialer{Timeout: o.Dialer.Timeout, KeepAlive: 3 * time.Second},", stalls),
 		in("rueidis leaves a master that is still named", votes, "v[address].sentinels == 0 && ", "", majority),
-		in("rueidis is interrupted in a lookup", "redis/internal/redisurl/listening.go", "< minSentinelSilence", "< 0",
+		in("rueidis is interrupted in a lookup", listening, "< minSentinelSilence", "< 0",
 			suite{"redis/internal/redisurl", "TestOnlyASilentSentinelConnectionIsClosed"}),
+		in("a cancellation starts a vote", listening, "context.Canceled", "net.ErrClosed", signs),
+		in("any error starts a vote", listening, `failure.Code(err) == ""`, "true", signs),
+		in("READONLY starts no vote", listening, " || failure.ReadOnly(err)", "", signs),
+		in("an untracked client starts a vote", listening, " || l.master.Load() == nil", "", signs),
 		in("rueidis follows half of the sentinels", votes, "most > all/2", "most >= all/2", majority),
 		in("Node goes by the epoch alone", nodeVotes, " && support(vote.master, votes).sentinels > own.sentinels", "", suite{"test/clients", "TestIORedisStaysOnASoundSentinelMaster"}),
 		in("Node goes by the count alone", nodeVotes, "vote.epoch > own.epoch && ", "", nodeRule),
