@@ -25,7 +25,7 @@ func (p *program) warnIfAmbiguous(state string) {
 	}
 	used, other := filepath.Join(logical, state), filepath.Join(physical, state)
 	if distinctDirectories(filepath.Dir(used), filepath.Dir(other)) {
-		p.note("--state %s is %s here, but %s without the symlink in $PWD, as under systemd. "+
+		p.say("--state %s is %s here, but %s without the symlink in $PWD, as under systemd. "+
 			"Checks that use different files can accept a stale token: pass the absolute path of the file with the highest tokens",
 			plain.Quote(state), plain.Quote(used), plain.Quote(other))
 	}
