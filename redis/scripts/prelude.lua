@@ -101,7 +101,7 @@ local function alert(verb, who)
 end
 
 -- wake removes expired waiters from the head of the queue, and wakes the first live waiter if the
--- holders leave room for it. That waiter loses its place unless it retries within a second, so a
+-- holders do not block it. That waiter loses its place unless it retries within a second, so a
 -- dead waiter delays the queue by a second instead of its TTL.
 --
 -- Set room to true if this request may have unblocked the first waiter, as a release does. If room

@@ -64,7 +64,8 @@ export class Claim {
     if (this.server.closing) throw closedError("acquire", this.fields.key);
     const ended = new Cancellation();
     const abort = (): void => ended.abort(signals.find(({ aborted }) => aborted)?.reason);
-    const timed = waitMs < Infinity || signals.length > 0; // A signal may be a timeout.
+    // Timed waiters have their own local queue. Any signal counts, because it may be AbortSignal.timeout.
+    const timed = waitMs < Infinity || signals.length > 0;
     const lease = this.#acquire(waitMs, timed, ended);
     const close = (): Promise<unknown> => {
       ended.abort(closedError("acquire", this.fields.key));
