@@ -40,6 +40,8 @@ func (s *Sentinel) CutOff() (next *Redis) {
 	deaf.Do("SENTINEL", "SET", s.Name, "auth-user", "deaf", "auth-pass", "deaf")
 	old.Do("ACL", "SETUSER", "default", "-slaveof", "-replicaof")
 	old.Do("CONFIG", "SET", "min-replicas-to-write", len(s.Servers)) // so that it acknowledges no write during the failover
+	// After a stall the leader would pause for 30 s, and another sentinel would undo the promotion.
+	leader.Do("SENTINEL", "DEBUG", "tilt-period", 1)
 	leader.Do("SENTINEL", "SET", s.Name, "failover-timeout", 600_000)
 	polltest.UntilNil(s.t, "the failover begins", func() error { _, err := leader.Try("SENTINEL", "FAILOVER", s.Name); return err })
 	for _, r := range s.Sentinels[1:] {
