@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"slices"
 	"testing"
+	"time"
 )
 
 // Peers is the network between the servers of a cluster, with a proxy from each server to each other
@@ -84,6 +85,25 @@ func (p *Peers) etcdFronts(t testing.TB, addrs []string) []string {
 		t.Cleanup(func() { server.Close() })
 	}
 	return fronts
+}
+
+// quorumRoutes is routes for ZooKeeper's quorum addresses. A follower often dials a new leader before
+// it listens. It would repeat a refused dial for 4 s, but a connection that is accepted and closed
+// sends it back to the election. The proxies therefore repeat the dial for it.
+func (p *Peers) quorumRoutes(t testing.TB, from int, addrs []string) []string {
+	t.Helper()
+	routes := p.routes(t, from, addrs)
+	if p == nil {
+		return routes
+	}
+	for _, l := range p.links {
+		if l.Addr == routes[l.to] {
+			l.mu.Lock()
+			l.redial = 4 * time.Second
+			l.mu.Unlock()
+		}
+	}
+	return routes
 }
 
 // electionRoutes returns each ZooKeeper server's routes to the election addresses addrs. A server

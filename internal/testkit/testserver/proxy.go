@@ -1,9 +1,11 @@
 package testserver
 
 import (
+	"context"
 	"net"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/pawlock/pawl/internal/wire"
 )
@@ -17,6 +19,7 @@ type Proxy struct {
 	mu     sync.Mutex
 	target string                  // guarded by mu
 	wrap   func(net.Conn) net.Conn // if not nil, it is applied to each client; guarded by mu
+	redial time.Duration           // how long a client waits for the target to listen; guarded by mu
 }
 
 // A Direction is what a Proxy does something to.
@@ -41,7 +44,7 @@ func StartProxy(t testing.TB, target string) *Proxy {
 func startProxyOn(t testing.TB, l net.Listener, target string) *Proxy {
 	p := &Proxy{Addr: l.Addr().String(), target: target}
 	var accepting sync.WaitGroup
-	accepting.Go(func() { p.accept(l) })
+	accepting.Go(func() { p.accept(t.Context(), l) })
 	t.Cleanup(func() {
 		l.Close()
 		accepting.Wait()
@@ -57,7 +60,7 @@ func (p *Proxy) Retarget(target string) {
 	p.target = target
 }
 
-func (p *Proxy) accept(l net.Listener) {
+func (p *Proxy) accept(ctx context.Context, l net.Listener) {
 	for {
 		client, err := l.Accept()
 		if err != nil {
@@ -68,12 +71,16 @@ func (p *Proxy) accept(l net.Listener) {
 			continue
 		}
 		p.mu.Lock()
-		target := p.target
+		target, giveUp := p.target, time.Now().Add(p.redial)
 		if p.wrap != nil {
 			client = p.wrap(client)
 		}
 		p.mu.Unlock()
 		server, err := net.Dial("tcp", target)
+		for err != nil && ctx.Err() == nil && time.Now().Before(giveUp) {
+			time.Sleep(20 * time.Millisecond)
+			server, err = net.Dial("tcp", target)
+		}
 		if err != nil {
 			client.Close()
 			continue

@@ -54,7 +54,7 @@ func StartZooKeeperOn(t testing.TB, peers *Peers, n int, settings ...string) []*
 		var ensemble strings.Builder
 		if n > 1 {
 			fmt.Fprintf(&ensemble, "initLimit=100\nsyncLimit=20\n")
-			for i, route := range peers.routes(t, from, addrs[n:2*n]) {
+			for i, route := range peers.quorumRoutes(t, from, addrs[n:2*n]) {
 				_, electionPort, _ := net.SplitHostPort(elections[i])
 				fmt.Fprintf(&ensemble, "server.%d=%s:%s\n", i+1, route, electionPort)
 			}
