@@ -16,7 +16,7 @@ func sentinelMutants() []mutant {
 	stays := suite{"redis/goredis", "TestAClientStaysOnASoundSentinelMaster"}
 	stalls := suite{"redis/rueidis", "TestAClientStaysOnItsMasterWhileItsSentinelStalls"}
 	majority := suite{"redis/internal/redisurl", "TestAMasterIsAbandonedOnlyIfAMajorityNamesAnother"}
-	signs := suite{"redis/internal/redisurl", "TestOnlyASignOfAFailoverStartsAVote"}
+	signs := suite{"redis/internal/redisurl", "TestOnlyAnOutageStartsAVote"}
 	nodeRule := suite{"test/clients", "TestTheNodePackage/sentinel-votes.test.mjs"}
 	doctor := suite{"cmd/pawl/internal/doctor", "TestMinReplicasToWrite"}
 	return []mutant{
@@ -30,14 +30,20 @@ func sentinelMutants() []mutant {
 			suite{"redis/rueidis", "TestAClientLeavesASentinelThatFallsSilentWithItsMaster"}),
 		in("rueidis leaves a stalled sentinel", listening, " || !v.abandoned(*master)", "", stalls),
 		in("rueidis pings its sentinel", "redis/rueidis/open.go", "Dialer: o.Dialer,", "Dialer: net.Dialer{Timeout: o.Dialer.Timeout, KeepAlive: 3 * time.Second},", stalls),
-		in("rueidis leaves a master that is still named", votes, "v[address].sentinels == 0 && ", "", majority),
+		in("rueidis leaves a master that is still named", votes, " && master != address", "", majority),
 		in("rueidis is interrupted in a lookup", listening, "< minSentinelSilence", "< 0",
 			suite{"redis/internal/redisurl", "TestOnlyASilentSentinelConnectionIsClosed"}),
 		in("a cancellation starts a vote", listening, "context.Canceled", "net.ErrClosed", signs),
-		in("any error starts a vote", listening, `failure.Code(err) == ""`, "true", signs),
-		in("READONLY starts no vote", listening, " || failure.ReadOnly(err)", "", signs),
-		in("an untracked client starts a vote", listening, " || l.master.Load() == nil", "", signs),
-		in("rueidis follows half of the sentinels", votes, "most > all/2", "most >= all/2", majority),
+		in("any error starts a vote", listening, `failure.Code(err) != ""`, "false", signs),
+		in("a short timeout starts a vote", listening, ">= minOutage", ">= 0", signs),
+		in("a past outage starts a vote", listening, "l.failing.Store(nil)", "", signs),
+		in("READONLY starts no vote", listening, " && !failure.ReadOnly(err)", "", signs),
+		in("an untracked client starts a vote", listening, "l.master.Load() == nil || ", "", signs),
+		in("rueidis follows half of the sentinels", votes, "s.sentinels > quiet", "s.sentinels >= quiet", majority),
+		in("rueidis leaves a healthy sentinel", votes, "quiet > 0 && len(v) == 2", "len(v) <= 2", majority),
+		in("rueidis may reach a leftover sentinel", votes, " && len(v) == 2", "", majority),
+		in("rueidis leaves after the outage", listening, " || !l.inOutage()", "",
+			suite{"redis/internal/redisurl", "TestAResponseDuringTheVoteKeepsTheSentinel"}),
 		in("Node goes by the epoch alone", nodeVotes, " && support(vote.master, votes).sentinels > own.sentinels", "", suite{"test/clients", "TestIORedisStaysOnASoundSentinelMaster"}),
 		in("Node goes by the count alone", nodeVotes, "vote.epoch > own.epoch && ", "", nodeRule),
 		in("Node keeps a silent sentinel's vote", ioredis, "() => votes.delete(key)", "ignore", nodeRule),

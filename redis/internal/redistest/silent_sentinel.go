@@ -40,7 +40,7 @@ func StalledSentinel(t *testing.T, o storeurl.Opener) {
 	held = take(t, b, held)
 	for _, stalled := range []*testserver.Redis{s.Sentinels[0], master} {
 		stalled.Stop()
-		for range 8 {
+		for range 12 { // longer than an outage and the vote after it
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			_, _ = b.Renew(ctx, held) // it times out while the master is frozen
 			<-ctx.Done()

@@ -129,7 +129,7 @@ func (n *followingNode) Eval(ctx context.Context, script string, keys []string, 
 // request's outcome may be unknown.
 func (n *followingNode) movedAfter(ctx context.Context, err error) bool {
 	rejected := failure.Code(err) == "NOREPLICAS"
-	suspect := rejected || n.follower.Listening.wantsVote(ctx, err)
+	suspect := n.follower.Listening.noteResult(ctx, err) || rejected
 	if !suspect || !n.voting.Begin() {
 		return false
 	}

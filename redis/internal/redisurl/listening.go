@@ -16,15 +16,20 @@ import (
 // Closing its sentinel connections makes it ask the others.
 //
 // A silent sentinel alone does not justify that. The library trusts the next sentinel that responds,
-// so a stale one could take it away from a healthy master. The connections are closed only after a
-// request has failed, and only if the sentinels have abandoned the master.
+// so a stale one could take it away from a healthy master. The connections are closed only after
+// requests have failed for a while, and only if the sentinels have abandoned the master.
 //
 // The zero value tracks nothing, and never asks for a vote.
 type Listening struct {
 	master    atomic.Pointer[string]    // the address of the server that the library dialled last
 	sentinels sync.Map                  // the open *listeningConn values, as keys
 	heard     atomic.Pointer[time.Time] // when a sentinel last accepted one of them, or sent data on it
+	failing   atomic.Pointer[time.Time] // when a request first failed since the master's last response, or nil
 }
+
+// minOutage is how long requests must fail before a vote. A caller's short timeout is no outage, and
+// a healthy sentinel announces a planned failover about a second after the others know of it.
+const minOutage = 5 * time.Second
 
 // minSentinelSilence protects a lookup of the master that is in progress. rueidis first subscribes
 // to a sentinel, and then connects to the master. If its subscription is closed between the two
@@ -42,18 +47,28 @@ func (l *Listening) NoteSentinel(c net.Conn) net.Conn {
 	return tracked
 }
 
-// wantsVote reports whether err, the result of a request, may mean that the library has missed a
+// noteResult records err, the result of a request, and reports whether the library may have missed a
 // failover.
-func (l *Listening) wantsVote(ctx context.Context, err error) bool {
-	if err == nil || l.master.Load() == nil || errors.Is(ctx.Err(), context.Canceled) {
+func (l *Listening) noteResult(ctx context.Context, err error) (wantsVote bool) {
+	if l.master.Load() == nil || errors.Is(ctx.Err(), context.Canceled) {
 		return false
 	}
-	return failure.Code(err) == "" || failure.ReadOnly(err)
+	if err == nil || failure.Code(err) != "" && !failure.ReadOnly(err) {
+		l.failing.Store(nil)
+		return false
+	}
+	l.failing.CompareAndSwap(nil, new(time.Now()))
+	return l.inOutage()
+}
+
+func (l *Listening) inOutage() bool {
+	since := l.failing.Load()
+	return since != nil && time.Since(*since) >= minOutage
 }
 
 // leaveAbandoned closes the sentinel connections if v shows that the library has missed a failover.
 func (l *Listening) leaveAbandoned(v votes) {
-	if master := l.master.Load(); master == nil || !v.abandoned(*master) {
+	if master := l.master.Load(); master == nil || !l.inOutage() || !v.abandoned(*master) {
 		return
 	}
 	var open []net.Conn // collected first, because the library dials again after the first Close

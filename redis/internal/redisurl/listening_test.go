@@ -15,32 +15,40 @@ type errorReply string
 func (e errorReply) Error() string { return string(e) }
 func (errorReply) RedisError()     {}
 
-func TestOnlyASignOfAFailoverStartsAVote(t *testing.T) {
-	var l Listening
-	if l.wantsVote(t.Context(), io.EOF) {
-		t.Error("without a tracked master: got a vote, want none")
-	}
-	l.NoteMaster("a")
-	cancelled, cancel := context.WithCancel(t.Context())
-	cancel()
-	expired, cancel := context.WithTimeout(t.Context(), 0)
-	defer cancel()
-	for _, c := range []struct {
-		ctx  context.Context
-		err  error
-		want bool
-	}{
-		{t.Context(), io.EOF, true},
-		{expired, expired.Err(), true},
-		{t.Context(), errorReply("READONLY You can't write against a read only replica."), true},
-		{t.Context(), nil, false},
-		{cancelled, cancelled.Err(), false},
-		{t.Context(), errorReply("NOSCRIPT No matching script."), false},
-	} {
-		if got := l.wantsVote(c.ctx, c.err); got != c.want {
-			t.Errorf("wantsVote(%v): got %t, want %t", c.err, got, c.want)
+func TestOnlyAnOutageStartsAVote(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cancelled, cancel := context.WithCancel(t.Context())
+		cancel()
+		expired, cancel := context.WithTimeout(t.Context(), 0)
+		defer cancel()
+		var l, untracked Listening
+		l.NoteMaster("a")
+		for i, step := range []struct {
+			after time.Duration
+			ctx   context.Context
+			err   error
+			want  bool
+		}{
+			{0, t.Context(), io.EOF, false},
+			{4 * time.Second, t.Context(), io.EOF, false},
+			{time.Second, t.Context(), io.EOF, true},
+			{0, cancelled, cancelled.Err(), false},
+			{0, expired, expired.Err(), true},
+			{0, t.Context(), errorReply("READONLY this is a replica"), true},
+			{0, t.Context(), nil, false},
+			{time.Minute, expired, expired.Err(), false},
+			{time.Minute, t.Context(), errorReply("NOSCRIPT no such script"), false},
+			{0, t.Context(), io.EOF, false},
+		} {
+			time.Sleep(step.after)
+			if got := l.noteResult(step.ctx, step.err); got != step.want {
+				t.Errorf("step %d, %v: got %t, want %t", i, step.err, got, step.want)
+			}
+			if untracked.noteResult(step.ctx, step.err) {
+				t.Errorf("step %d without a tracked master: got a vote, want none", i)
+			}
 		}
-	}
+	})
 }
 
 func TestOnlyASilentSentinelConnectionIsClosed(t *testing.T) {
@@ -50,6 +58,7 @@ func TestOnlyASilentSentinelConnectionIsClosed(t *testing.T) {
 		defer sentinel.Close()
 		c := l.NoteSentinel(client)
 		l.NoteMaster("a")
+		l.noteResult(t.Context(), io.EOF)
 		closedAfter := func(d time.Duration) bool {
 			time.Sleep(d)
 			l.leaveAbandoned(votes{"b": {2, 1}, silent: {1, 0}})
@@ -67,6 +76,23 @@ func TestOnlyASilentSentinelConnectionIsClosed(t *testing.T) {
 		}
 		if !closedAfter(time.Second) {
 			t.Error("10 s after a reply: got an open connection, want it closed")
+		}
+	})
+}
+
+func TestAResponseDuringTheVoteKeepsTheSentinel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var l Listening
+		client, sentinel := net.Pipe()
+		defer sentinel.Close()
+		l.NoteSentinel(client)
+		l.NoteMaster("a")
+		l.noteResult(t.Context(), io.EOF)
+		time.Sleep(time.Minute)
+		l.noteResult(t.Context(), nil)
+		l.leaveAbandoned(votes{"b": {2, 1}, silent: {1, 0}})
+		if err := client.SetDeadline(time.Time{}); err != nil {
+			t.Errorf("got %v, want an open connection", err)
 		}
 	})
 }

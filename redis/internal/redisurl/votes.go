@@ -41,17 +41,17 @@ func (v votes) successor(address string, epoch int) (next string, found bool) {
 	return next, found
 }
 
-// abandoned reports whether no sentinel names the master at address, and most of them name one other
-// master.
+// abandoned reports whether a minority of the sentinels is silent, and all others name the same
+// master, which is not at address. If none is silent, the client's own sentinel will announce the
+// failover. If they disagree, a new lookup could reach the one that is wrong.
 func (v votes) abandoned(address string) bool {
-	all, most := 0, 0
+	quiet := v[silent].sentinels
 	for master, s := range v {
-		all += s.sentinels
-		if master != silent {
-			most = max(most, s.sentinels)
+		if master != silent && master != address {
+			return quiet > 0 && len(v) == 2 && s.sentinels > quiet
 		}
 	}
-	return v[address].sentinels == 0 && most > all/2
+	return false
 }
 
 // askVotes asks all listed sentinels for their master. It waits for at most half of the time that

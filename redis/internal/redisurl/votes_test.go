@@ -34,7 +34,9 @@ func TestAMasterIsAbandonedOnlyIfAMajorityNamesAnother(t *testing.T) {
 		want  bool
 	}{
 		{"its sentinel is silent", votes{"b": {2, 1}, silent: {1, 0}}, true},
-		{"all name another", votes{"b": {3, 1}}, true},
+		{"two of five are silent", votes{"b": {3, 1}, silent: {2, 0}}, true},
+		{"its sentinel will announce the failover", votes{"b": {3, 1}}, false},
+		{"a leftover beside the majority", votes{"b": {4, 1}, "c": {2, 0}, silent: {1, 0}}, false},
 		{"no failover yet", votes{"a": {2, 0}, silent: {1, 0}}, false},
 		{"just promoted", votes{"a": {1, 2}, "b": {2, 1}}, false},
 		{"only a leftover responds", votes{"b": {1, 9}, silent: {2, 0}}, false},
