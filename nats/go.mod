@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/nats-io/nats.go v1.56.0
-	github.com/pawlock/pawl v0.0.0-20270101031800-dd256c49f3a5
+	github.com/pawlock/pawl v0.0.0-20270101060951-192f7ae9ced2
 )
 
 require (

@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/go-co-op/gocron/v2 v2.23.2
-	github.com/pawlock/pawl v0.0.0-20270101031800-dd256c49f3a5
+	github.com/pawlock/pawl v0.0.0-20270101060951-192f7ae9ced2
 )
 
 require (

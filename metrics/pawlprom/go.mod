@@ -3,7 +3,7 @@ module github.com/pawlock/pawl/metrics/pawlprom
 go 1.26.0
 
 require (
-	github.com/pawlock/pawl v0.0.0-20270101031800-dd256c49f3a5
+	github.com/pawlock/pawl v0.0.0-20270101060951-192f7ae9ced2
 	github.com/prometheus/client_golang v1.25.0
 )
 
