@@ -8,12 +8,8 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/internal/testkit/synctest"
+	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
-
-type errorReply string
-
-func (e errorReply) Error() string { return string(e) }
-func (errorReply) RedisError()     {}
 
 func TestOnlyAnOutageStartsAVote(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -34,10 +30,10 @@ func TestOnlyAnOutageStartsAVote(t *testing.T) {
 			{time.Second, t.Context(), io.EOF, true},
 			{0, cancelled, cancelled.Err(), false},
 			{0, expired, expired.Err(), true},
-			{0, t.Context(), errorReply("READONLY this is a replica"), true},
+			{0, t.Context(), testserver.Error("READONLY this is a replica"), true},
 			{0, t.Context(), nil, false},
 			{time.Minute, expired, expired.Err(), false},
-			{time.Minute, t.Context(), errorReply("NOSCRIPT no such script"), false},
+			{time.Minute, t.Context(), testserver.Error("NOSCRIPT no such script"), false},
 			{0, t.Context(), io.EOF, false},
 		} {
 			time.Sleep(step.after)
