@@ -72,7 +72,9 @@ func dialURL(u *storeurl.URL) (redisurl.Client, error) {
 			ctx, cancel := context.WithTimeout(ctx, d.Timeout)
 			defer cancel()
 			if follower != nil && config != toSentinel {
-				follower.Listening.NoteMaster(address)
+				if err := follower.Listening.NoteMaster(address); err != nil {
+					return nil, err
+				}
 			}
 			c, err := connect(ctx, network, address)
 			if err == nil && config == toSentinel {

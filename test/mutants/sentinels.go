@@ -17,6 +17,7 @@ func sentinelMutants() []mutant {
 	stalls := suite{"redis/rueidis", "TestAClientStaysOnItsMasterWhileItsSentinelStalls"}
 	majority := suite{"redis/internal/redisurl", "TestAMasterIsAbandonedOnlyIfAMajorityNamesAnother"}
 	signs := suite{"redis/internal/redisurl", "TestOnlyAnOutageStartsAVote"}
+	lookup := suite{"redis/internal/redisurl", "TestALookupCannotReachAMasterWithoutVotes"}
 	nodeRule := suite{"test/clients", "TestTheNodePackage/sentinel-votes.test.mjs"}
 	doctor := suite{"cmd/pawl/internal/doctor", "TestMinReplicasToWrite"}
 	return []mutant{
@@ -39,6 +40,10 @@ func sentinelMutants() []mutant {
 		in("a past outage starts a vote", listening, "l.failing.Store(nil)", "", signs),
 		in("READONLY starts no vote", listening, " && !failure.ReadOnly(err)", "", signs),
 		in("an untracked client starts a vote", listening, "l.master.Load() == nil || ", "", signs),
+		in("a lookup reaches any master", listening, "last.votes[address].sentinels == 0", "false", lookup),
+		in("a lookup reaches no new master", listening, " && last.votes[address].sentinels == 0", "", lookup),
+		in("a lookup blocks the old master", listening, "address != last.oldMaster && ", "", lookup),
+		in("a lookup never ends", listening, " && time.Since(last.began) < lookupTime", "", lookup),
 		in("rueidis follows half of the sentinels", votes, "s.sentinels > quiet", "s.sentinels >= quiet", majority),
 		in("rueidis leaves a healthy sentinel", votes, "quiet > 0 && len(v) == 2", "len(v) <= 2", majority),
 		in("rueidis may reach a leftover sentinel", votes, " && len(v) == 2", "", majority),

@@ -3,6 +3,7 @@ package redisurl
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -25,7 +26,19 @@ type Listening struct {
 	sentinels sync.Map                  // the open *listeningConn values, as keys
 	heard     atomic.Pointer[time.Time] // when a sentinel last accepted one of them, or sent data on it
 	failing   atomic.Pointer[time.Time] // when a request first failed since the master's last response, or nil
+	lookup    atomic.Pointer[lookup]    // the last one, or nil
 }
+
+// A lookup is the library's search for the master after its sentinel connections were closed.
+type lookup struct {
+	began     time.Time
+	oldMaster string
+	votes     votes
+}
+
+// lookupTime is how long a vote limits the servers that the library may dial. It is short because
+// the limit also delays a second failover.
+const lookupTime = 10 * time.Second
 
 // minOutage is how long requests must fail before a vote. A caller's short timeout is no outage, and
 // a healthy sentinel announces a planned failover about a second after the others know of it.
@@ -36,8 +49,18 @@ const minOutage = 5 * time.Second
 // steps, it never subscribes again, and misses all later failovers.
 const minSentinelSilence = 10 * time.Second
 
-// NoteMaster records that the library is about to dial its master at address.
-func (l *Listening) NoteMaster(address string) { l.master.Store(&address) }
+// NoteMaster records that the library is about to dial its master at address. After an error,
+// the dial must fail, so that the library asks its next sentinel: a lookup has reached a sentinel
+// that had no vote, and that may be stale.
+func (l *Listening) NoteMaster(address string) error {
+	if last := l.lookup.Load(); last != nil && time.Since(last.began) < lookupTime {
+		if address != last.oldMaster && last.votes[address].sentinels == 0 {
+			return &net.OpError{Op: "dial", Net: "tcp", Err: fmt.Errorf("a sentinel names the master %s, but most name another", address)}
+		}
+	}
+	l.master.Store(&address)
+	return nil
+}
 
 // NoteSentinel records a connection to a sentinel. The library must use the result instead of c.
 func (l *Listening) NoteSentinel(c net.Conn) net.Conn {
@@ -68,7 +91,8 @@ func (l *Listening) inOutage() bool {
 
 // leaveAbandoned closes the sentinel connections if v shows that the library has missed a failover.
 func (l *Listening) leaveAbandoned(v votes) {
-	if master := l.master.Load(); master == nil || !l.inOutage() || !v.abandoned(*master) {
+	master := l.master.Load()
+	if master == nil || !l.inOutage() || !v.abandoned(*master) {
 		return
 	}
 	var open []net.Conn // collected first, because the library dials again after the first Close
@@ -78,6 +102,7 @@ func (l *Listening) leaveAbandoned(v votes) {
 	if len(open) == 0 || time.Since(*l.heard.Load()) < minSentinelSilence {
 		return
 	}
+	l.lookup.Store(&lookup{time.Now(), *master, v})
 	for _, c := range open {
 		c.Close()
 	}

@@ -92,3 +92,26 @@ func TestAResponseDuringTheVoteKeepsTheSentinel(t *testing.T) {
 		}
 	})
 }
+
+func TestALookupCannotReachAMasterWithoutVotes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var l Listening
+		client, sentinel := net.Pipe()
+		defer sentinel.Close()
+		l.NoteSentinel(client)
+		l.NoteMaster("old")
+		l.noteResult(t.Context(), io.EOF)
+		time.Sleep(time.Minute)
+		l.leaveAbandoned(votes{"new": {2, 1}, silent: {1, 0}})
+		time.Sleep(9 * time.Second)
+		for address, allowed := range map[string]bool{"old": true, "new": true, "other": false} {
+			if err := l.NoteMaster(address); (err == nil) != allowed {
+				t.Errorf("a dial of %s: got %v, want allowed = %t", address, err, allowed)
+			}
+		}
+		time.Sleep(time.Second)
+		if err := l.NoteMaster("other"); err != nil {
+			t.Errorf("a later failover: got %v, want no error", err)
+		}
+	})
+}
