@@ -16,8 +16,12 @@ jobs:
       lanes: ${{ steps.list.outputs.lanes }}
     steps:
       - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0
       - id: list
-        run: echo "lanes=$(.ci/lanes -json)" >>"$GITHUB_OUTPUT"
+        run: echo "lanes=$(.ci/lanes -json "$BASE")" >>"$GITHUB_OUTPUT"
+        env: # a tag has no base, so a version always gets the tier release
+          BASE: ${{ github.ref_type != 'tag' && (github.event.pull_request.base.sha || github.event.before) || '' }}
 
   lane:
     needs: list

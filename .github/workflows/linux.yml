@@ -36,16 +36,16 @@ jobs:
       - if: inputs.name == 'windows'
         run: apt-get install -y --no-install-recommends npm python3
       - uses: mamba-org/setup-micromamba@v2
-      - name: Cache what make install downloads and builds
-        if: inputs.name != 'quick' && inputs.name != 'windows' # they skip make install, and would save an incomplete cache first
+      - name: Cache what make test-deps downloads and builds
+        if: inputs.name != 'quick' && inputs.name != 'windows' # they skip make test-deps, and would save an incomplete cache first
         uses: actions/cache@v4
         with:
           path: |
             /go/pkg/mod
             ~/.cache/pawl-released
+            ~/.cache/pawl-tools
             ~/.npm
-            .bin/conda
-          key: tools-${{ hashFiles('.ci/conda', 'test/compat/released.txt', 'test/go.sum', 'tools/**/go.sum', 'clients/node/package-lock.json') }}
+          key: tools-${{ contains(inputs.name, 'release') }}-${{ hashFiles('.ci/conda', 'test/compat/released.txt', 'test/go.sum', 'tools/**/go.sum', 'clients/node/package-lock.json') }}
           restore-keys: tools-
       - name: Cache compiled packages
         uses: actions/cache@v4

@@ -17,12 +17,12 @@ jobs:
     uses: ./.github/workflows/linux.yml
     with:
       name: ${{ matrix.target }}
-      command: make install ${{ matrix.target }}
+      command: make test-deps ${{ matrix.target }}
       minutes: 360
 
   all-releases:
     uses: ./.github/workflows/linux.yml
     with:
       name: all-releases
-      command: PAWL_RELEASES=all .ci/run compat
+      command: PAWL_RELEASES=all .ci/run release
       minutes: 360

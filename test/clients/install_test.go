@@ -53,6 +53,10 @@ func TestTheFirstPages(t *testing.T) {
 	t.Parallel()
 	testserver.Require(t, "node", "node", "npm", "python3")
 	built, tools := dist(t), t.TempDir()
+	otherWheel, otherOS, otherCPU := "macosx_14_0_arm64", "darwin", "arm64"
+	if testserver.InGate(t) && os.Getenv("TESTED_DIST") != "" { // the gate builds nothing for macOS
+		otherWheel, otherOS, otherCPU = "win_amd64", "win32", "x64"
+	}
 	// Debian's npm runs only on Debian's Node, and is too old to install for another system.
 	for _, tool := range []string{"mkdir", "cp", "mv", "rm", "ln", "grep", "uname", testserver.Conda(t, "node-newest", "npm"), testserver.Conda(t, "node-newest", "node")} {
 		path, err := exec.LookPath(tool)
@@ -63,12 +67,12 @@ func TestTheFirstPages(t *testing.T) {
 		"python": {"python", "python3", "# ", "pay.py", `"$PYTHON" -m venv --without-pip --system-site-packages venv; python3() { venv/bin/python "$@"; }`, `
 			python3 pay.py; python3 -m unittest; venv/bin/pawl version
 			python3 -m pip freeze | grep "^pawlock @ file:.*/vendor/"
-			for system in macosx_14_0_arm64 musllinux_1_1_x86_64; do
+			for system in ` + otherWheel + ` musllinux_1_1_x86_64; do
 				python3 -m pip download --no-index --find-links ../pawl/dist --no-deps --platform $system pawlock | grep "Saved.*${system%%_*}"
 			done`, "Ran 3 tests"},
-		// The lock file is made for macOS, and used in a copy of the application.
-		"node": {"js", "mkdir", "// ", "pay.mjs", "echo {} >package.json; export npm_config_os=darwin npm_config_cpu=arm64", `
-			[ "$(echo node_modules/pawlock-*)" = node_modules/pawlock-darwin-arm64 ]
+		// The lock file is made for another system, and used in a copy of the application.
+		"node": {"js", "mkdir", "// ", "pay.mjs", "echo {} >package.json; export npm_config_os=" + otherOS + " npm_config_cpu=" + otherCPU, `
+			[ "$(echo node_modules/pawlock-*)" = node_modules/pawlock-` + otherOS + "-" + otherCPU + ` ]
 			unset npm_config_os npm_config_cpu
 			mkdir ../copy; mv vendor package*.json *.mjs ../copy; cd ../copy; rm -r ../app ../.npm
 			npm ci --ignore-scripts

@@ -23,43 +23,52 @@ const (
 
 func lastRelease(t *testing.T) program {
 	t.Helper()
-	all := releases(t)
-	return all[len(all)-1]
+	commits := selectedSince(t, firstRelease)
+	return release(t, commits[len(commits)-1])
 }
 
 func release(t *testing.T, commit string) program {
 	t.Helper()
-	return releasesSince(t, commit)[0]
+	path := testserver.Released(t, selectedSince(t, commit)[0])
+	return program{name: commit, path: path, source: filepath.Join(filepath.Dir(path), "src")}
 }
 
 func (p program) olderThan(t *testing.T, commit string) bool {
 	t.Helper()
-	return len(releasesSince(t, p.name)) > len(releasesSince(t, commit))
+	return !slices.Contains(selectedSince(t, commit), p.name)
 }
 
-// releasesSince returns the release of commit and the later ones. The test fails if released.txt
-// does not select commit.
-func releasesSince(t *testing.T, commit string) []program {
+func releases(t *testing.T) []program {
 	t.Helper()
-	all := releases(t)
-	i := slices.IndexFunc(all, func(p program) bool { return p.name == commit })
-	if i < 0 {
-		t.Fatalf("this test needs the release %s: give it a reason in released.txt", commit)
-	}
-	return all[i:]
+	return releasesSince(t, firstRelease)
 }
 
-// releases returns the programs that released.txt selects, oldest first. .ci/released builds the same ones.
-func releases(t *testing.T) (selected []program) {
+// releasesSince returns the release of commit and the later ones, or in the gate only the last.
+func releasesSince(t *testing.T, commit string) (all []program) {
+	t.Helper()
+	if testserver.InGate(t) {
+		return []program{lastRelease(t)}
+	}
+	for _, selected := range selectedSince(t, commit) {
+		all = append(all, release(t, selected))
+	}
+	return all
+}
+
+// selectedSince returns commit and the later commits that released.txt selects, oldest first.
+// .ci/released builds the same ones. The test fails if commit is not selected.
+func selectedSince(t *testing.T, commit string) (selected []string) {
 	t.Helper()
 	lines := regexp.MustCompile(`(?m)^\w.*`).FindAllString(read(t, "released.txt"), -1)
 	for i, line := range lines {
 		fields := strings.Fields(line)
-		commit, hasReason := fields[0], len(fields) > 2
-		if hasReason || i == len(lines)-1 || os.Getenv("PAWL_RELEASES") == "all" {
-			path := testserver.Released(t, commit)
-			selected = append(selected, program{name: commit, path: path, source: filepath.Join(filepath.Dir(path), "src")})
+		if hasReason := len(fields) > 2; hasReason || i == len(lines)-1 || os.Getenv("PAWL_RELEASES") == "all" {
+			selected = append(selected, fields[0])
 		}
 	}
-	return selected
+	i := slices.Index(selected, commit)
+	if i < 0 {
+		t.Fatalf("this test needs the release %s: give it a reason in released.txt", commit)
+	}
+	return selected[i:]
 }

@@ -25,9 +25,9 @@ var (
 // those run the code of a release, in the same process, while today's client has the faults.
 func TestEveryFaultBesideAReleasedRival(t *testing.T) {
 	testserver.Needs(t, testserver.NoRaceDetector)
-	for _, rival := range []program{release(t, lastWithoutHistory), lastRelease(t)} {
-		t.Run(rival.name, func(t *testing.T) {
-			o := overlay{t: t, source: rival.source, files: make(map[string]string)}
+	for _, commit := range []string{lastWithoutHistory, lastRelease(t).name} {
+		t.Run(commit, func(t *testing.T) {
+			o := overlay{t: t, source: release(t, commit).source, files: make(map[string]string)}
 			o.add(filepath.Join(*rivalsIn, "released_rival_test.go"), read(t, "testdata/rivals/"+filepath.Base(*rivalsIn)+".go"))
 			args := append([]string{"test", "-C=../..", "-vet=off", "-count=1", "-v", "-overlay=" + o.save(), "./" + *rivalsIn}, strings.Fields(*rivalArgs)...)
 			out, err := exec.CommandContext(t.Context(), "go", args...).CombinedOutput()

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
 // A signature can keep its text and still break a program, for example if it gains an overload.
@@ -25,6 +27,7 @@ func TestTheSurfaceStillCompilesUsersTypeScript(t *testing.T) {
 
 // 0.13.0 narrowed the type of a client's locks to InspectableLock.
 func TestANarrowedTypeScriptResultIsFound(t *testing.T) {
+	testserver.SkipInGate(t)
 	lastRelease(t) // skips the test if the releases are not installed
 	const before, after = "a946159", "4c4a58df"
 	if out, err := exec.Command("../../.ci/released", "-source", before, after).CombinedOutput(); err != nil {

@@ -128,7 +128,7 @@ func postgres() store {
 func startPostgres(h host, _ []host) error {
 	installed, _ := filepath.Glob("/usr/lib/postgresql/*/bin/postgres")
 	if len(installed) == 0 {
-		return errors.New("PostgreSQL is not installed: run make install")
+		return errors.New("PostgreSQL is not installed: run make test-deps")
 	}
 	unprivileged := func(program string, args ...string) []string {
 		return append([]string{"setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups", filepath.Join(filepath.Dir(installed[0]), program)}, args...)

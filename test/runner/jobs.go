@@ -27,6 +27,9 @@ type job struct {
 
 // firstJobs returns one job for each build that has a test left to run.
 func (o options) firstJobs(ctx context.Context, patterns []string) (jobs []job, err error) {
+	if o.list != "" {
+		return o.listedJobs(ctx)
+	}
 	all, err := golist.WithTests(ctx, patterns)
 	if err != nil {
 		return nil, err

@@ -50,6 +50,7 @@ type options struct {
 	count        int
 	timeout      time.Duration
 	passed       string // see readPassed
+	list         string // see listedJobs
 	out          io.Writer
 }
 
@@ -64,6 +65,7 @@ func main() {
 	flag.IntVar(&o.count, "count", 1, "as for go test")
 	flag.DurationVar(&o.timeout, "timeout", time.Hour, "as for go test")
 	flag.StringVar(&o.passed, "passed", "", "with -short, note in this `file` the tests that pass whole; without, leave those out")
+	flag.StringVar(&o.list, "list", "", "run only the tests in this `file`, whose lines name a package and a test")
 	flag.Parse()
 	o.watch, o.twice = strings.Fields(*watch), strings.Fields(*twice)
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)

@@ -48,7 +48,7 @@ func (r *runner) run(ctx context.Context, j job) result {
 	res.stdout, res.stderr, res.log = stdout.String(), stderr.String(), testlog.Parse(stdout.String())
 	for _, test := range j.only {
 		if res.err == nil && res.log.Verdicts[test] == "" {
-			res.err = fmt.Errorf("%s has asked to run later, and did not run: its name must be the same in each run", test)
+			res.err = fmt.Errorf("%s is listed or has asked to run later, and did not run: its name must be the same in each run", test)
 		}
 	}
 	if later != "" {

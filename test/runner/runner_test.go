@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -51,6 +52,20 @@ func TestOnlyWhatPassedWholeIsLeftOut(t *testing.T) {
 	}
 	if got, want := ran(out), []string{"slow", "watched", "alone"}; err != nil || !slices.Equal(got, want) {
 		t.Errorf("got %q, %v, want %q\n%s", got, err, want, out)
+	}
+}
+
+func TestAListedTestMustExist(t *testing.T) {
+	list := filepath.Join(t.TempDir(), "list")
+	if err := os.WriteFile(list, []byte("# a comment\n\n./testdata/sample TestParts\n./testdata/sample TestRenamed\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	out, err := runSamples(t, options{verbose: true, list: list})
+	if got := ran(out); !slices.Contains(got, "watched") || slices.Contains(got, "quick") {
+		t.Errorf("got %q, want only the parts of TestParts", got)
+	}
+	if err == nil || !strings.Contains(out, "TestRenamed is listed") {
+		t.Errorf("got %v, want a failure that names TestRenamed:\n%s", err, out)
 	}
 }
 

@@ -36,11 +36,7 @@ func TestTheCommandsOfTheDocumentsRun(t *testing.T) {
 		path := strings.TrimSpace(installed.await(`PATH=.*\n`))
 		followPage(t, repo, "docs/start/shell.md", append(slices.Clip(env), path), server, "deploying with token 1", "passed\n", "refused with 79\nthe site is new")
 	})
-	env = append(env, unoptimized)
-	if t.Run("install.md", func(t *testing.T) { followInstall(t, repo, env) }) {
-		t.Run("libraries", func(t *testing.T) { getEveryLibrary(t, repo, env) })
-		t.Run("release", func(t *testing.T) { installARelease(t, repo, env) })
-	}
+	t.Run("install.md", func(t *testing.T) { followInstall(t, repo, append(env, unoptimized)) })
 	t.Run("clean", func(t *testing.T) { staysClean(t, repo) })
 	if err := os.RemoveAll(filepath.Join(repo, "bin")); err != nil { // a guide has to build it too
 		t.Fatal(err)

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
 func TestAModuleWithoutALicenceFailsTheBuild(t *testing.T) {
@@ -48,7 +50,18 @@ func TestAModuleWithoutALicenceFailsTheBuild(t *testing.T) {
 	}
 }
 
+func TestPublishedModulesInstall(t *testing.T) {
+	testserver.SkipInGate(t)
+	repo := clone(t)
+	env := append(publish(t, repo), unoptimized)
+	followInstall(t, repo, env)
+	t.Run("libraries", func(t *testing.T) { getEveryLibrary(t, repo, env) })
+	t.Run("release", func(t *testing.T) { installARelease(t, repo, env) })
+	t.Run("clean", func(t *testing.T) { staysClean(t, repo) })
+}
+
 func TestRenameLeavesNothingOfTheOldOwner(t *testing.T) {
+	testserver.SkipInGate(t)
 	repo := clone(t)
 	env := publish(t, repo)
 	sh := func(script string, args ...string) string {

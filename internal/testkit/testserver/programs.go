@@ -26,9 +26,13 @@ func Conda(t testing.TB, env, program string) string {
 }
 
 // Released returns the path of the program pawl of a released commit. It skips the test
-// where that is missing, and fails it if PAWL_REQUIRE names released.
+// where that is missing, and fails it if PAWL_REQUIRE names released. For an older release it
+// calls [SkipInGate].
 func Released(t testing.TB, commit string) string {
 	t.Helper()
+	if !gateBuilds(t, commit) {
+		SkipInGate(t)
+	}
 	return unpacked(t, "released", commit, "pawl")
 }
 

@@ -1,0 +1,52 @@
+package testserver
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// InGate reports whether the test runs in the first tier of CI, which leaves older releases,
+// publishing and macOS to .ci/run release. It fails the test unless test/release-tier.txt lists it,
+// so that no test can drop out of both tiers.
+func InGate(t testing.TB) bool {
+	t.Helper()
+	dir, err := os.Getwd()
+	if err != nil {
+		t.Fatal(err)
+	}
+	test, _, _ := strings.Cut(t.Name(), "/")
+	entry := "." + filepath.ToSlash(strings.TrimPrefix(dir, checkout())) + " " + test
+	if !slices.Contains(linesOf(t, "test/release-tier.txt"), entry) {
+		t.Fatalf("this test leaves work to .ci/run release: add the line %q to test/release-tier.txt", entry)
+	}
+	return os.Getenv("TESTS_TIER") == "gate"
+}
+
+// SkipInGate leaves the rest of the test to .ci/run release. See [InGate].
+func SkipInGate(t testing.TB) {
+	t.Helper()
+	if InGate(t) {
+		t.Skip("runs in .ci/run release")
+	}
+}
+
+// gateBuilds reports whether .ci/released builds the released commit for the first tier too.
+func gateBuilds(t testing.TB, commit string) bool {
+	lines := linesOf(t, "test/compat/released.txt")
+	i := slices.IndexFunc(lines, func(line string) bool { return strings.HasPrefix(line, commit+" ") })
+	if i < 0 {
+		t.Fatalf("test/compat/released.txt does not list %s", commit)
+	}
+	return i == len(lines)-1 || strings.Contains(lines[i], " gate: ")
+}
+
+func linesOf(t testing.TB, name string) []string {
+	text, err := os.ReadFile(filepath.Join(checkout(), name))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return strings.FieldsFunc(string(text), func(r rune) bool { return r == '\n' || r == '\r' })
+}
