@@ -18,7 +18,7 @@ type position struct {
 }
 
 // overtakenInSilence reports whether the waiter has missed its turn since earlier, while its session
-// received nothing. Only the head of a queue is granted, so each grant moves all other waiters forward.
+// received nothing. A grant moves a waiter forward, unless it passes that waiter, which is then notified.
 func (p position) overtakenInSilence(earlier position) bool {
 	return earlier.place > 0 && p.lastToken > earlier.lastToken && p.place >= earlier.place && p.messages == earlier.messages
 }

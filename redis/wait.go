@@ -28,8 +28,8 @@ const (
 	// match prelude.lua.
 	callTime = time.Second
 
-	// While a key is free, the first nearFront waiters poll at most about once a second, in case
-	// the head of the queue has died. Those up to position farFromFront poll half as often.
+	// While only other waiters block them, the first nearFront waiters poll about once a second, in
+	// case the head of the queue has died. Those up to position farFromFront poll half as often.
 	nearFront    = 32
 	farFromFront = 512
 )

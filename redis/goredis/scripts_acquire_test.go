@@ -305,14 +305,14 @@ func lineTests() []scriptTest {
 			want: "[0 US+0 0 3000 7 2 it h 1 9 MS+8 8000 7 1 ch.it i]",
 		},
 		{
-			name: "acquire a share at the head calls the next, and the one after",
+			name: "acquire a share at the head calls all that fit",
 			before: []string{"SET fence 7::it PX 50000", "ZADD line US-3 me US-2 you US-1 it",
 				"HSET claims me 'c 1 9 MS+1 5000 0 0 ch.me m' you 'w 1 9 MS+8 8000 0 0 ch.you y' it 'w 1 9 MS+8 8000 0 0 ch.it i'", "PEXPIRE claims 9000", "PEXPIRE line 9000"},
 			call:  "acquire me 5000 1 9 0 1 1 8 ch.me m",
 			want:  "[1 US+0 8 1]",
-			heard: "ch.you: go you, ch.it: next it",
+			heard: "ch.you: go you, ch.it: go it, ch.you: go you, ch.it: next it",
 			after: []string{"lock: #shares, 5000", "line: you=US-2 it=US-1, 9000", "shares: me=MS+5, 6000",
-				"claims: #w=(1) it=(w 1 9 MS+8 8000 0 0 ch.it i) me=(h 1 9 MS+5 5000 8 1 ch.me m) you=(c 1 9 MS+1 8000 0 0 ch.you y), 9000", "fence: 8::me, 86400000"},
+				"claims: #g=(2 2 9 2 US-1 it) #w=(1) it=(c 1 9 MS+1 8000 0 0 ch.it i) me=(h 1 9 MS+5 5000 8 1 ch.me m) you=(c 1 9 MS+1 8000 0 0 ch.you y), 9000", "fence: 8::me, 86400000"},
 		},
 	}
 }

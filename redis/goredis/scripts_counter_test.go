@@ -32,6 +32,15 @@ func counterTests() []scriptTest {
 			call: "acquire me 10000 1 1 0 16 2000000 0 ch.me m", want: "[1 US+0 US+100 2000000]",
 			after: []string{"lock: me:US+100, 10000", "fence: US+102::me, 86400000", "counter: US+0::US+0, 86400000"},
 		},
+		{
+			name: "a share raises the counter", before: []string{behind}, call: "acquire me 5000 1 9 0 16 1 0 ch.me m", want: "[1 US+0 US+0 1]",
+			after: []string{"lock: #shares, 5000", "shares: me=MS+5, 6000", "claims: #w=(1) me=(h 1 9 MS+5 5000 US+0 1 ch.me m), 6000",
+				"fence: US+0::me, 86400000", "counter: US+0::US-9, 86400000"},
+		},
+		{
+			name: "take creates the counter", call: "take me 10000 0 16", want: "US+0",
+			after: []string{"lock: me:US+0, 10000", "fence: US+0::me, 86400000", "counter: US+0::US+0, 86400000"},
+		},
 		{name: "acquire with an unreadable counter", before: []string{"SET counter what"}, call: "acquire me 10000 1 1 0 0 1 0 ch.me m", want: "BADFENCE"},
 		{name: "renew what the counter has seen", before: []string{behind}, call: "renew me US-7 10000 0", want: "[-1 US+0 expired]"},
 		{name: "renew what is older than the counter", before: []string{behind}, call: "renew me US-20 10000 0", want: "[-1 US+0 deleted]"},
@@ -52,6 +61,7 @@ func counterTests() []scriptTest {
 		tests = append(tests, []scriptTest{
 			{name: name + " at the counter", before: []string{held, "SET fence US-5::me PX 90000", behind}, call: call, want: want, after: []string{"fence: US-5::me, 10000", asBehind}},
 			{name: name + " above the counter", before: []string{held, "SET fence US-4::me PX 90000", behind}, call: call, want: want, after: []string{"fence: US-4::me, 90000", asBehind}},
+			{name: name + " without a fence", before: []string{held, behind}, call: call, want: want, after: []string{asBehind}},
 			{name: name + " without a counter", before: []string{held, "SET fence US-5::me PX 90000"}, call: call, want: want, after: []string{"fence: US-5::me, 90000"}},
 		}...)
 	}

@@ -42,6 +42,16 @@ func quarantineTests() []scriptTest {
 			want:   "[-3 US+0 30000]",
 		},
 		{
+			name: "acquire during a quarantine that earlier clients have made longer", keys: scriptKeys, call: call,
+			before: []string{"SET node 'RUNID US+90 US-60 US-10 99000000 60000 1000 a b' PX 99000"},
+			want:   "[-3 US+0 90000]",
+		},
+		{
+			name: "a downgrade during the quarantine learns of its loss", keys: scriptKeys,
+			before: []string{"SET node 'RUNID US+30 US-60 US-10 61000000 60000 1000 a b' PX 99000"},
+			call:   "acquire me 10000 1 9 0 2 1 0 ch.me label 60000 1000 'a b'", want: "[-1 US+0 deleted]",
+		},
+		{
 			name: "acquire with a quarantine that a clock set back has made too long", keys: scriptKeys, call: call,
 			before: []string{"SET node 'RUNID US+3600 US+3602 US+3500 61000000 60000 1000 a b' PX 99000"},
 			want:   "[-3 US+0 61000]",

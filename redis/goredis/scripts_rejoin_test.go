@@ -7,6 +7,10 @@ func rejoinTests() []scriptTest {
 	return []scriptTest{
 		{name: "rejoin an empty server", call: call, want: "[1 US+0 7 1]", after: restored},
 		{
+			name: "rejoin after a release request", call: call, before: []string{"HSET claims !me 'a US-1 MS+9 3 bobwhy'"},
+			want: "[1 US+0 7 1]", after: []string{restored[0], "claims: !me=(a US-1 MS+9 3 bobwhy), -1", restored[1]},
+		},
+		{
 			name: "rejoin after an expiry", call: call, before: []string{"SET fence 7::me PX 50000"},
 			want: "[1 US+0 7 1]", after: restored,
 		},

@@ -29,6 +29,7 @@ type scriptTest struct {
 	name   string
 	keys   []string // by name; nil: the five of a lock
 	before []string // commands; a word in single quotes may have spaces
+	info   string   // if set, what INFO tells the script, with spaces for newlines
 	call   string   // a script, and its ARGV
 	want   string   // the answer, as fmt prints it; or the error
 	heard  string   // the message that is published
@@ -37,6 +38,8 @@ type scriptTest struct {
 
 // The keys of the tables, by the names that the scripts give them.
 var scriptKeys = []string{"lock", "line", "shares", "claims", "fence", "node", "counter"}
+
+var scriptKeysAndReceipt = slices.Concat(scriptKeys, []string{"receipt"})
 
 func keyOf(name string) string {
 	switch name {
@@ -67,10 +70,8 @@ func TestScripts(t *testing.T) {
 }
 
 func testScripts(t *testing.T, rdb *goredis.Client, reset func(), run string, mini bool) {
-	var tests []scriptTest
-	for _, some := range [][]scriptTest{takeTests(), leaveTests(), acquireTests(), sharesTests(), lineTests(), missedCallTests(), renewTests(), releaseTests(), revokeTests(), inspectTests(), counterTests(), rejoinTests()} {
-		tests = append(tests, some...)
-	}
+	tests := slices.Concat(takeTests(), leaveTests(), acquireTests(), sharesTests(), lineTests(), groupTests(), missedCallTests(), renewTests(), releaseTests(), revokeTests(),
+		inspectTests(), counterTests(), rejoinTests(), downgradeTests(), endedShareTests(), duplicateTests(), expiredEntryTests(), evictionTests())
 	if !mini { // it has no INFO in scripts
 		tests = slices.Concat(tests, quarantineTests(), counterQuarantineTests(), rejoinQuarantineTests())
 	}
@@ -125,7 +126,7 @@ func runScriptTest(t *testing.T, rdb *goredis.Client, published <-chan *goredis.
 	}
 	do := func(args ...any) *goredis.Cmd { return rdb.Do(ctx, args...) }
 	if !mini {
-		now = now.Add(1000 * time.Hour)
+		now = now.Truncate(time.Second).Add(1000*time.Hour + 12345*time.Microsecond) // take.lua must pad these microseconds
 		do = func(args ...any) *goredis.Cmd {
 			return rdb.Eval(ctx, stopped("\nreturn redis.call(unpack(ARGV))", now), nil, args...)
 		}
@@ -137,7 +138,7 @@ func runScriptTest(t *testing.T, rdb *goredis.Client, published <-chan *goredis.
 	}
 	for _, command := range test.before {
 		args := words(named.Replace(command), now)
-		for _, name := range scriptKeys {
+		for _, name := range scriptKeysAndReceipt {
 			if args[1] == name {
 				args[1] = keyOf(name)
 			}
@@ -158,6 +159,9 @@ func runScriptTest(t *testing.T, rdb *goredis.Client, published <-chan *goredis.
 		keys = append(keys, keyOf(name))
 	}
 	source := readScript(t, call[0].(string))
+	if test.info != "" {
+		source = infoCall.ReplaceAllLiteralString(source, strconv.Quote(strings.ReplaceAll(" "+test.info+" ", " ", "\r\n")))
+	}
 	if mini { // it knows no script flags
 		source = "--" + source
 	} else {
@@ -190,6 +194,8 @@ func runScriptTest(t *testing.T, rdb *goredis.Client, published <-chan *goredis.
 	}
 	return problems
 }
+
+var infoCall = regexp.MustCompile(`\bcall\('INFO', '\w+'\)`)
 
 // heardBy returns what has been published since it was asked last.
 func heardBy(t *testing.T, rdb *goredis.Client, published <-chan *goredis.Message) string {
@@ -279,7 +285,7 @@ func relative(s string, now time.Time) string {
 func dump(t *testing.T, rdb *goredis.Client, do func(...any) *goredis.Cmd, now time.Time, unnamed *strings.Replacer) string {
 	ctx := t.Context()
 	var lines []string
-	for _, name := range scriptKeys {
+	for _, name := range scriptKeysAndReceipt {
 		key := keyOf(name)
 		var text string
 		switch kind := rdb.Type(ctx, key).Val(); kind {

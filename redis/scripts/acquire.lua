@@ -1,6 +1,6 @@
 #!lua
 -- acquire.lua decides whether a claim (a lock request) is granted, and with which fencing token. A
--- new claim is granted if the holders leave room for it and no live waiter is ahead. Otherwise it
+-- new claim is granted if the holders and the waiters ahead of it leave room for it. Otherwise it
 -- may join the queue. The script has two more modes: a downgrade reduces a holder's weight, and a
 -- rejoin restores a held Redlock lock on a node that lacks it.
 --
@@ -23,6 +23,7 @@
 -- KEYS[4]  claims  hash, with these fields:
 --                    claimID           the record of a waiter or share (see below)
 --                    "#w"              the total weight of all shares
+--                    "#g"              a cache of the waiters that fit together: see prelude.lua
 --                    "!claimID", "#n"  notices to holders, and their index: see revoke.lua
 --                    "#f"              data for computing a holder's TTL: see release.lua
 -- KEYS[5]  fence   string: "token:incarnation:claimID", the last token issued and its claim. The
@@ -308,6 +309,12 @@ local waits = false
 if state and tonumber(expiry) > ms then
   if state == 'w' or state == 'c' then
     waits = true
+    local resized = w ~= ARGV[3] or c ~= ARGV[4]
+    if resized and not downgrade then -- the group must not count this waiter with its old size
+      own = record(state, weight, capacity, 0, 0)
+      redis.call('HSET', claims, id, own)
+      redis.call('HDEL', claims, '#g')
+    end
   elseif cur == '#shares' and redis.call('ZSCORE', shares, id) then
     if state == 'k' then return lost() end
     local less = downgrade and not exclusive and weight < tonumber(w)
@@ -402,8 +409,21 @@ if silent then
   end
 end
 
--- Grant the claim if no waiter is ahead of it, and the holders leave room.
-if not crowded and (not head or head == id) and fits(weight, capacity) then
+-- Grant the claim if the holders leave room, and it delays no waiter ahead of it. That is true for
+-- the head of the queue, for a member of the group (see prelude.lua), and for a new claim that fits
+-- beside the group, if nobody waits behind that.
+local room = not crowded and fits(weight, capacity)
+local turn = not head or head == id
+local followsgroup = false -- this is a new claim, and all waiters are members of the group
+if room and head and leavesroom(weight, capacity) then
+  local group, behind = growgroup()
+  if waits then
+    turn = leavegroup(group, weight, capacity) or turn
+  elseif not behind then
+    turn, followsgroup = fitsbeside(group, weight, capacity), true
+  end
+end
+if room and turn then
   if waits then
     redis.call('ZREM', line, id)
     redis.call('HDEL', claims, id)
@@ -440,15 +460,23 @@ end
 -- If a holder or waiter has expired, the first waiter may now be able to acquire, so wake it. Skip
 -- this if an exclusive holder blocks all waiters anyway, unless expired entries may remain.
 if crowded or not cur or cur == '#shares' then wake(false) end
+
+-- The reply names what blocks the claim. A client polls more often if that is a waiter, because only
+-- a request removes dead waiters. While shares are held, the reply therefore names the head of the
+-- queue in two cases: the head was woken over 300 ms ago, or this claim has just joined directly
+-- behind the group, and so has missed the message "next".
+local retryby = string.match(headrecord or '', '^c %d+ %d+ (%d+) ')
+local overdue = retryby and retryby - ms < 700
+local watcheshead = queue and head ~= id and (overdue or followsgroup)
 local reply
-if cur == '#shares' then
+if cur == '#shares' and not watcheshead then
   -- Report the time until the next expiry, either of a share or of the waiter at the head.
   local who, ends = unpack(redis.call('ZRANGE', shares, 0, 0, 'WITHSCORES'))
   local other = head ~= id and string.match(headrecord or '', '^%a %d+ %d+ (%d+) ')
   if other then ends = math.min(ends or ms, tonumber(other)) end
   local left = math.floor((ends or ms) - ms) -- without math.floor, Dragonfly would reply with a float
   reply = {0, now, place, math.max(0, left), last, 2, who or '', redis.call('HGET', claims, who or '') or ''}
-elseif cur then
+elseif cur and cur ~= '#shares' then
   reply = {0, now, place, redis.call('PTTL', lock), last, 1, cur, ''}
 else
   headrecord = head and redis.call('HGET', claims, head) or ''

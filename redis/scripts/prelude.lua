@@ -83,6 +83,11 @@ local function fits(w, c)
   return cur == '#shares' and w < c and units + w <= c
 end
 
+-- leavesroom reports whether such a claim fits, and leaves room for another.
+local function leavesroom(w, c)
+  return fits(w, c) and units + w < c
+end
+
 -- publish sends a message, and ignores errors. On Redis Cluster the channel name contains {}.
 -- publish inserts the lock's hash tag there, so that the sharded channel is in the same hash slot
 -- as the lock's keys.
@@ -100,16 +105,112 @@ local function alert(verb, who)
   if channel then publish(channel, verb .. ' ' .. who) end
 end
 
+-- The group is the waiters at the front of the queue, at most 256, that all fit beside the holders
+-- within the smallest of their capacities. None of them can delay another, so they are woken
+-- together, and are granted in any order. Granted one at a time, they would need a round trip each,
+-- and the queue would never empty if claims arrive faster than that.
+--
+-- So that a request need not read every member, the field "#g" caches these values:
+--   size      the number of members
+--   weight    their total weight
+--   capacity  the smallest of their capacities
+--   limiting  how many members have that capacity
+--   woken     the arrival time of the newest waiter that has been a member, and so has been woken
+--   last      the claim ID of the last member
+-- The cache only says who may pass whom. The function fits alone decides whether the holders leave
+-- room.
+local function savegroup(g)
+  redis.call('HSET', claims, '#g', string.format('%.0f %.0f %.0f %.0f %.0f %s', g.size, g.weight, g.capacity, g.limiting, g.woken, g.last))
+end
+
+-- waiterat returns the claim ID and the arrival time of the waiter at an index of the queue, from 0.
+local function waiterat(index)
+  local who, arrival = unpack(redis.call('ZRANGE', line, index, index, 'WITHSCORES'))
+  return who, tonumber(arrival or 0)
+end
+
+-- cachedgroup returns the group in the cache, or an empty group if the cache is stale. It is stale
+-- after a member has expired, or an older client, which does not know the cache, has removed one.
+-- Waiters only join at the end of the queue, so the group is unchanged if its last member is still
+-- in the same place, and has not left and joined again.
+local function cachedgroup()
+  local size, weight, capacity, limiting, woken, last = string.match(redis.call('HGET', claims, '#g') or '',
+    '^(%d+) (%d+) (%d+) (%d+) (%d+) (.+)$')
+  woken = tonumber(woken or 0)
+  if size and limiting ~= '0' then
+    local who, arrival = waiterat(size - 1)
+    if who == last and arrival <= woken then
+      return {size = tonumber(size), weight = tonumber(weight), capacity = tonumber(capacity), limiting = tonumber(limiting), woken = woken, last = last}
+    end
+  end
+  return {size = 0, weight = 0, capacity = math.huge, limiting = 0, woken = woken}
+end
+
+-- fitsbeside reports whether the holders, the group g and a claim with weight w and capacity c all
+-- fit together. Beside a member, an exclusive claim never does.
+local function fitsbeside(g, w, c)
+  return units + g.weight + w <= math.min(g.capacity, c)
+end
+
+-- growgroup adds the waiters that now fit to the group, and wakes them. It returns the group, and
+-- the first waiter behind it, if there is one.
+--
+-- The function wake is responsible for the head of the queue. Any other member is woken only once,
+-- because an older client's script grants only the head, and its retries would be wasted.
+local function growgroup()
+  local g = cachedgroup()
+  local cached = g.size
+  local who, arrival = waiterat(g.size)
+  while who and g.size < 256 do
+    local state, w, c, expiry, rest, channel = string.match(redis.call('HGET', claims, who) or '',
+      '^(%a) (%d+) (%d+) (%d+) (%d+ %d+ %d+ (%S+) .*)$')
+    if not state or not fitsbeside(g, tonumber(w), tonumber(c)) then break end
+    if state == 'w' and g.size > 0 and who ~= id and arrival > g.woken then
+      redis.call('HSET', claims, who, string.format('c %s %s %.0f %s', w, c, math.min(tonumber(expiry), ms + 1000), rest))
+      publish(channel, 'go ' .. who)
+    end
+    if tonumber(c) < g.capacity then g.capacity, g.limiting = tonumber(c), 0 end
+    if tonumber(c) == g.capacity then g.limiting = g.limiting + 1 end
+    g.size, g.weight, g.woken, g.last = g.size + 1, g.weight + w, math.max(g.woken, arrival), who
+    who, arrival = waiterat(g.size)
+  end
+  if g.size > cached and g.size > 1 then
+    savegroup(g)
+    alert('next', who) -- all members may be dead, and only a request would remove them
+  end
+  return g, who
+end
+
+-- leavegroup reports whether this claim, a waiter with weight w and capacity c, is a member of the
+-- group g. If so, it updates the cache, and the caller must then remove the claim from the queue.
+local function leavegroup(g, w, c)
+  local index = g.size > 0 and redis.call('ZRANK', line, id)
+  if not index or index >= g.size then return false end
+  if g.size == 1 then
+    redis.call('HDEL', claims, '#g')
+    return true
+  end
+  if g.last == id then g.last = waiterat(index - 1) end
+  if c == g.capacity then g.limiting = g.limiting - 1 end
+  g.size, g.weight = g.size - 1, g.weight - w
+  savegroup(g)
+  return true
+end
+
 -- wake removes expired waiters from the head of the queue, and wakes the first live waiter if the
--- holders do not block it. That waiter loses its place unless it retries within a second, so a
--- dead waiter delays the queue by a second instead of its TTL.
+-- holders do not block it, together with its group. A woken waiter loses its place unless it retries
+-- within a second, so a dead waiter delays the queue by a second instead of its TTL.
 --
 -- Set room to true if this request may have unblocked the first waiter, as a release does. If room
 -- is false, a waiter that was already woken is not woken again.
 local function wake(room)
   for _ = 1, 128 do
     local head = redis.call('ZRANGE', line, 0, room and 31 or 1)
-    if not head[1] then return end
+    if not head[1] then
+      -- A stale cache would keep the claims hash alive, and so keep a free key off the fast path.
+      if not cur then redis.call('HDEL', claims, '#g') end
+      return
+    end
     local state, w, c, expiry, rest, channel, label = string.match(redis.call('HGET', claims, head[1]) or '',
       '^(%a) (%d+) (%d+) (%d+) (%d+ %d+ %d+ (%S+) (.*))$')
     if state and tonumber(expiry) > ms then
@@ -124,6 +225,7 @@ local function wake(room)
         while head[other] and string.sub(head[other], 1, #prefix) == prefix do other = other + 1 end
         if other > 2 then alert('next', head[other]) end
       end
+      if head[2] and leavesroom(tonumber(w), tonumber(c)) then growgroup() end
       return
     end
     redis.call('ZREM', line, head[1])

@@ -123,6 +123,7 @@ end
 local state, w, c, expiry, rest = string.match(redis.call('HGET', claims, id) or '', '^(%a) (%d+) (%d+) (%d+) %d+ (.*)$')
 if state and not string.find(rest, '^' .. token .. ' ') then state = nil end -- a later claim has reused the ID
 if state == 'w' or state == 'c' then
+  if w ~= c then leavegroup(cachedgroup(), tonumber(w), tonumber(c)) end
   redis.call('ZREM', line, id)
   redis.call('HDEL', claims, id)
   wake(false)

@@ -39,6 +39,7 @@ const (
 func mutants() []mutant {
 	return slices.Concat(
 		protocolMutants(),
+		redisShareMutants(),
 		subscriptionMutants(),
 		etcdMutants(),
 		zooKeeperMutants(),
