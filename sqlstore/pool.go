@@ -29,6 +29,7 @@ type pool struct {
 
 	calls     calls
 	pinging   chan struct{} // a semaphore of size 1, so that only one closeDead at a time pings the idle connections
+	pinged    time.Time     // when the last closeDead began; guarded by pinging
 	keepsIdle atomic.Bool   // db has had an idle connection, which shows that it is not a wrapper around another pool such as pgxpool; see borrows
 }
 

@@ -91,6 +91,10 @@ func (p *pool) suspicion(left time.Duration) time.Duration {
 // maxPings limits the pings at a time to a pool whose size is unknown.
 const maxPings = 64
 
+// reconnectEvery is the interval between pings that fail to open a connection. PostgreSQL starts a
+// process even for an abandoned connection, so more of them can keep a busy server from recovering.
+const reconnectEvery = time.Second
+
 // closeDead pings until all connections answer within d, or the call of ctx has ended. If they
 // do, the server is there, and the calls from before are interrupted.
 func (p *pool) closeDead(ctx context.Context, d time.Duration) {
@@ -101,6 +105,10 @@ func (p *pool) closeDead(ctx context.Context, d time.Duration) {
 		return
 	}
 	began, most, silence := time.Now(), reads, false
+	// The first call to get stuck may renew a short lease, so its pings have no pauses.
+	lastAnswer, _ := p.calls.last()
+	newOutage := lastAnswer.After(p.pinged)
+	p.pinged = began
 	for guess := 4; ctx.Err() == nil; guess = min(4*guess, maxPings) {
 		stats := p.db.Stats()
 		idle, enough := stats.Idle, max(stats.Idle, 1)
@@ -127,6 +135,8 @@ func (p *pool) closeDead(ctx context.Context, d time.Duration) {
 		}
 		if idle > 0 {
 			most = acquires
+		} else if !newOutage {
+			time.Sleep(reconnectEvery - d) // even if the call ends, or the next call would ping at once
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"strings"
 	"sync"
@@ -236,6 +237,48 @@ func TestATryOutlivesAPoolOfDeadConnections(t *testing.T) {
 			s.set(func() { s.dead = s.dialed })
 			_, err := client.Mutex("k").TryAcquire(t.Context())
 			must(t, err)
+		})
+	}
+}
+
+func TestPingsOpenOneConnectionASecondToAFrozenServer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &server{rows: make(map[string][2]sqldriver.Value)}
+		db := sql.OpenDB(connector{s})
+		defer db.Close()
+		defer time.Sleep(time.Hour) // for the pings
+		b := sqlstore.New(db, sqlstore.PostgreSQL)
+		defer b.Close()
+		dialsOf := func(requests int) (n int) {
+			s.set(func() { n = -s.dialed })
+			for range requests {
+				ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+				_, _ = b.Inspect(ctx, "k", 0)
+				cancel()
+			}
+			s.set(func() { n += s.dialed })
+			return n
+		}
+		dialsOf(1)
+		s.set(func() { s.dead = math.MaxInt })
+		dialsOf(2)
+		if got := dialsOf(10); got != 30 {
+			t.Errorf("got %d connections for 10 requests in 20 s, want 30", got)
+		}
+	})
+}
+
+// A balancer may send several connections in a row to a frozen pooler.
+func TestAShortLeaseOutlivesAFewStuckConnects(t *testing.T) {
+	for stuck := range 5 {
+		synctest.Test(t, func(t *testing.T) {
+			s := new(server)
+			lease := acquire(t, s.open(t, 1, false, 3*time.Second), 1)[0]
+			s.set(func() { s.dead = s.dialed + stuck })
+			time.Sleep(time.Minute)
+			if err := lease.Check(0); err != nil {
+				t.Errorf("%d stuck connects: %v", stuck, err)
+			}
 		})
 	}
 }
