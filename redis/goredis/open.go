@@ -18,7 +18,11 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-const poolSize = 4 // requests are pipelined, so a few connections are enough
+// These are the default pool sizes for each server. A connection is opened only if all others are busy.
+const (
+	poolSize        = 4  // requests are pipelined, so a few connections are enough
+	clusterPoolSize = 64 // each request occupies a connection for its round trip
+)
 
 // Opener returns the opener for Redis and Valkey URLs: a single server, Sentinel, Cluster
 // or Redlock. Redlock nodes are checked as described at [Probe].
@@ -121,6 +125,15 @@ func tuning(u *storeurl.URL) (*goredis.Options, error) {
 	if sizes := []int{o.PoolSize, o.MinIdleConns, o.MaxIdleConns, o.MaxActiveConns}; slices.Min(sizes) < 0 || slices.Max(sizes) > 65535 {
 		return nil, errors.New("is not a number from 0 to 65535")
 	}
-	o.DialTimeout, o.PoolSize = cmp.Or(o.DialTimeout, opening.DialTimeout), cmp.Or(o.PoolSize, poolSize)
+	o.DialTimeout, o.PoolSize = cmp.Or(o.DialTimeout, opening.DialTimeout), cmp.Or(o.PoolSize, defaultPoolSize(u, o.MaxActiveConns))
 	return o, nil
+}
+
+// defaultPoolSize keeps a cluster's pool within maxActive, unless that is 0. In a larger pool,
+// go-redis would fail a request instead of letting it wait for a connection.
+func defaultPoolSize(u *storeurl.URL, maxActive int) int {
+	if u.Kind().Name != redisurl.Cluster {
+		return poolSize
+	}
+	return min(clusterPoolSize, cmp.Or(maxActive, clusterPoolSize))
 }

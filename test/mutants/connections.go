@@ -8,6 +8,7 @@ func connectionMutants() []mutant {
 	once := suite{"internal/coretest", "TestAForeignHolderIsForcedOutOnlyOnce"}
 	twice := suite{"internal/coretest", "TestARequestThatFailsTwiceShowsBothCauses"}
 	refused := suite{"serve", "TestARefusedRepeatRemainsAnUnknownOutcome"}
+	poolSize := suite{"redis/goredis", "TestOnlyAClusterGetsALargePool"}
 	const repeat = "internal/retry/disconnect.go"
 	return []mutant{
 		in("the server withdraws a claim that still waits", "serve/waiter.go", "last && w.ownsClaim() {", "w.ownsClaim() {", suite{"serve", "TestAWaiterIsNotWithdrawnAfterAClosedConnection"}),
@@ -31,6 +32,10 @@ func connectionMutants() []mutant {
 		in("Redlock forgets the first copy", "quorum/hold.go", "second, true", "second, false", suite{"quorum", "TestTheFirstCopyOfAResentAcquireIsWithdrawn"}),
 		in("go-redis keeps its closed connections", "redis/goredis/goredis.go", "n.dropClosedFor(ctx, key, err)", "", suite{"redis/goredis", "TestIdleConnectionsWereClosed"}),
 		in("rueidis keeps its closed connections", "redis/rueidis/rueidis.go", "n.dropClosed(ctx, c, r.answer.NonRedisError())", "", suite{"redis/rueidis", "TestIdleConnectionsWereClosed"}),
+		in("pool: a cluster gets four connections", "redis/goredis/open.go", "u.Kind().Name != redisurl.Cluster", "true", poolSize),
+		in("pool: a cluster exceeds max_active_conns", "redis/goredis/open.go", "(u, o.MaxActiveConns)", "(u, 0)", poolSize),
+		in("pool: SQL pings never pause", "sqlstore/silent.go", "p.pinged = began", "", suite{"sqlstore", "TestPingsOpenOneConnectionASecondToAFrozenServer"}),
+		in("pool: the first SQL pings pause", "sqlstore/silent.go", "if !newOutage", "if !newOutage || true", suite{"sqlstore", "TestAShortLeaseOutlivesAFewStuckConnects"}),
 		in("a wait that timed out keeps its channel", "redis/redis.go", "!held || !c.Queue", "!held", suite{"redis/goredis", "TestEndedWaitsLeaveNoSubscription"}),
 	}
 }
