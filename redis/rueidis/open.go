@@ -63,7 +63,7 @@ func dialURL(u *storeurl.URL) (redisurl.Client, error) {
 			connect = o.Dialer.DialContext
 		}
 	case redisurl.Sentinel:
-		follower = redisurl.NewFollower(u, redisurl.NewListed(u, o.TLSConfig, o.Dialer.Timeout))
+		follower = redisurl.NewFollower(u, redisurl.NewListed(withKeepAlive(*u, o.Dialer), o.TLSConfig, o.Dialer.Timeout))
 		connect = follower.Dial
 		o.Sentinel = rueidis.SentinelOption{MasterSet: u.Path, Dialer: o.Dialer, TLSConfig: toSentinel}
 	}
@@ -86,6 +86,19 @@ func dialURL(u *storeurl.URL) (redisurl.Client, error) {
 	l := &lazy{option: o}
 	n := newNode(l.get)
 	return follower.Wrap(redisurl.Client{Node: n, Info: n.info, Closer: l}), nil
+}
+
+// withKeepAlive returns a copy of u whose idle connections survive a network cut of less than 8 s,
+// and fail within 10 s. Rueidis learns of a failover from one sentinel, and asks another only when
+// that connection fails. A Dial function of the user's stays in place.
+//
+// Pings would also fail while a sentinel merely stalls, and each new lookup can reach a stale one.
+func withKeepAlive(u storeurl.URL, d net.Dialer) *storeurl.URL {
+	if u.Dial == nil {
+		d.KeepAliveConfig = net.KeepAliveConfig{Enable: true, Idle: time.Second, Interval: time.Second, Count: 9}
+		u.Dial = d.DialContext
+	}
+	return &u
 }
 
 // A sentinelConn is a connection to a sentinel. Rueidis calls the same credentials function for

@@ -18,7 +18,7 @@ import (
 //
 // A silent sentinel alone does not justify that. The library trusts the next sentinel that responds,
 // so a stale one could take it away from a healthy master. The connections are closed only after
-// requests have failed for a while, and only if the sentinels have abandoned the master.
+// READONLY or lasting failures, and only if the sentinels have abandoned the master.
 //
 // The zero value tracks nothing, and never asks for a vote.
 type Listening struct {
@@ -26,6 +26,7 @@ type Listening struct {
 	sentinels sync.Map                  // the open *listeningConn values, as keys
 	heard     atomic.Pointer[time.Time] // when a sentinel last accepted one of them, or sent data on it
 	failing   atomic.Pointer[time.Time] // when a request first failed since the master's last response, or nil
+	demoted   atomic.Pointer[time.Time] // when a request last got READONLY, or nil
 	lookup    atomic.Pointer[lookup]    // the last one, or nil
 }
 
@@ -43,6 +44,9 @@ const lookupTime = 10 * time.Second
 // minOutage is how long requests must fail before a vote. A caller's short timeout is no outage, and
 // a healthy sentinel announces a planned failover about a second after the others know of it.
 const minOutage = 5 * time.Second
+
+// demotionTime is how long READONLY counts as an outage. It outlasts the vote that the error starts.
+const demotionTime = 5 * time.Second
 
 // minSentinelSilence protects a lookup of the master that is in progress. rueidis first subscribes
 // to a sentinel, and then connects to the master. If its subscription is closed between the two
@@ -76,7 +80,9 @@ func (l *Listening) noteResult(ctx context.Context, err error) (wantsVote bool) 
 	if l.master.Load() == nil || errors.Is(ctx.Err(), context.Canceled) {
 		return false
 	}
-	if err == nil || failure.Code(err) != "" && !failure.ReadOnly(err) {
+	if failure.ReadOnly(err) {
+		l.demoted.Store(new(time.Now()))
+	} else if err == nil || failure.Code(err) != "" {
 		l.failing.Store(nil)
 		return false
 	}
@@ -84,7 +90,12 @@ func (l *Listening) noteResult(ctx context.Context, err error) (wantsVote bool) 
 	return l.inOutage()
 }
 
+// inOutage reports whether the master is demoted or unresponsive. A successful request does not
+// disprove a demotion: a replica runs any script that happens not to write, such as a try of a held key.
 func (l *Listening) inOutage() bool {
+	if at := l.demoted.Load(); at != nil && time.Since(*at) < demotionTime {
+		return true
+	}
 	since := l.failing.Load()
 	return since != nil && time.Since(*since) >= minOutage
 }

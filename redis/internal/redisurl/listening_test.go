@@ -35,6 +35,7 @@ func TestOnlyAnOutageStartsAVote(t *testing.T) {
 			{time.Minute, expired, expired.Err(), false},
 			{time.Minute, t.Context(), testserver.Error("NOSCRIPT no such script"), false},
 			{0, t.Context(), io.EOF, false},
+			{0, t.Context(), testserver.Error("READONLY this is a replica"), true},
 		} {
 			time.Sleep(step.after)
 			if got := l.noteResult(step.ctx, step.err); got != step.want {
@@ -89,6 +90,25 @@ func TestAResponseDuringTheVoteKeepsTheSentinel(t *testing.T) {
 		l.leaveAbandoned(votes{"b": {2, 1}, silent: {1, 0}})
 		if err := client.SetDeadline(time.Time{}); err != nil {
 			t.Errorf("got %v, want an open connection", err)
+		}
+	})
+}
+
+// A replica still tells a waiter that its key is held.
+func TestAResponseOfADemotedMasterDoesNotKeepTheSentinel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var l Listening
+		client, sentinel := net.Pipe()
+		defer sentinel.Close()
+		l.NoteSentinel(client)
+		l.NoteMaster("a")
+		time.Sleep(time.Minute)
+		l.noteResult(t.Context(), testserver.Error("READONLY this is a replica"))
+		l.noteResult(t.Context(), nil)
+		time.Sleep(voteTimeout)
+		l.leaveAbandoned(votes{"b": {2, 1}, silent: {1, 0}})
+		if client.SetDeadline(time.Time{}) == nil {
+			t.Error("got an open connection, want it closed")
 		}
 	})
 }
