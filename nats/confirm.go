@@ -52,8 +52,8 @@ func (s *store) Confirm(ctx context.Context, key, version string) (_ bool, err e
 }
 
 // writeConfirmation makes a conditional write that changes no lock.
-func writeConfirmation(ctx context.Context, js jetstream.JetStream, condition jetstream.PublishOpt) error {
+func writeConfirmation(ctx context.Context, js jetstream.JetStream, options ...jetstream.PublishOpt) error {
 	m := &nats.Msg{Subject: confirmations, Data: []byte(emptyRecord), Header: nats.Header{jetstream.MsgRollup: {jetstream.MsgRollupSubject}}}
-	_, err := js.PublishMsg(ctx, m, condition, jetstream.WithMsgTTL(time.Hour))
+	_, err := js.PublishMsg(ctx, m, append(options, jetstream.WithMsgTTL(time.Hour))...)
 	return err
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -15,6 +16,9 @@ import (
 
 // overdue is how long a request may take before its server is suspected of being cut off.
 const overdue = time.Second
+
+// electionTimeout is the longest time for which NATS waits before it replaces a lost leader.
+const electionTimeout = 9 * time.Second
 
 // A failover moves a connection away from a server that is cut off from the rest of its cluster.
 // Such a server still answers pings, so the NATS client would never leave it.
@@ -32,6 +36,7 @@ type failover struct {
 
 	checking       atomic.Bool               // a check is running, or has just ended
 	acknowledged   atomic.Uint64             // counts the successful writes on nc
+	worked         atomic.Bool               // nc has worked since the last check began, so the next check is the first of an outage
 	conflictsSince atomic.Pointer[time.Time] // the first write conflict since the last successful write
 	target         atomic.Pointer[string]    // the URL for the next reconnect
 }
@@ -55,6 +60,7 @@ func (f *failover) noteWrite(err error) {
 	case f == nil:
 	case err == nil:
 		f.acknowledged.Add(1)
+		f.worked.Store(true)
 		f.conflictsSince.Store(nil)
 	case otherVersion(err):
 		if since := f.conflictsSince.Load(); since == nil {
@@ -62,6 +68,14 @@ func (f *failover) noteWrite(err error) {
 		} else if time.Since(*since) >= overdue {
 			f.suspect()
 		}
+	}
+}
+
+// noteFirstRead lets a client that only reads wait for an election too. Later reads
+// don't count, because a leader that is cut off keeps serving reads.
+func (f *failover) noteFirstRead() {
+	if f != nil {
+		f.worked.Store(true)
 	}
 }
 
@@ -111,8 +125,10 @@ func (f *failover) check() {
 	}
 	ctx, cancel := context.WithCancel(f.ctx)
 	defer cancel()
+	newOutage := f.worked.Swap(false)
 	go func() {
 		if canWrite(ctx, f.nc) {
+			f.worked.Store(true)
 			cancel()
 		}
 	}()
@@ -121,7 +137,14 @@ func (f *failover) check() {
 	stuck := func() bool {
 		return ctx.Err() == nil && f.acknowledged.Load() == acknowledged && f.nc.IsConnected() && f.nc.Stats().Reconnects == reconnects
 	}
-	sleep(ctx, overdue)
+	// A leader's crash stalls all clients at once. Each probe costs a login, often with bcrypt, and
+	// together they can keep the servers from electing a successor. The first check of an outage
+	// therefore waits for the election. A new client does not, because its outage may be an old one.
+	probeAt := time.Now().Add(overdue)
+	if newOutage && leaderGone(ctx, f.nc) {
+		probeAt = time.Now().Add(electionTimeout + rand.N(probeTimeout))
+	}
+	sleep(ctx, time.Until(probeAt))
 	for _, server := range f.prober.candidates() {
 		if !stuck() {
 			return
@@ -136,6 +159,16 @@ func (f *failover) check() {
 		}
 		return
 	}
+}
+
+// leaderGone reports whether nc's server says that nobody takes the bucket's writes. It says so as
+// soon as its connection to the leader is closed. While its peers are only silent, it says nothing.
+func leaderGone(ctx context.Context, nc *nats.Conn) bool {
+	ctx, cancel := context.WithTimeout(ctx, overdue)
+	defer cancel()
+	js, _ := jetstream.New(nc) // fails only for an invalid option
+	err := writeConfirmation(ctx, js, jetstream.WithExpectStream(bucket), jetstream.WithRetryAttempts(0))
+	return errors.Is(err, jetstream.ErrNoStreamResponse)
 }
 
 // answersOnlyPings reports whether the connection's server answers a ping, and then fails to write.

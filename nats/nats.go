@@ -109,6 +109,7 @@ func (s *store) Load(ctx context.Context, key string) (record.Record, error) {
 	}
 	if err == nil {
 		s.loaded.Store(true)
+		s.failover.noteFirstRead()
 	}
 	return r, err
 }

@@ -6,6 +6,9 @@ func natsMutants() []mutant {
 		leaves     = "TestAClientLeavesAServerThatIsCutOffFromItsPeers"
 		stays      = "TestAClientStaysAlthoughAnotherServerCanWrite"
 		noMajority = "TestWithoutAMajorityNoKeyIsHeldAndNoClientMoves"
+		waits      = "TestOnlyTheFirstProbeAfterACrashWaitsForTheElection"
+		longOutage = "TestALongOutageCostsOneProbeAtATime"
+		learns     = "TestTheFailoverLearnsOfSwapsAndOfTheFirstRead"
 	)
 	partition := func(name, file, from, to, test string) mutant {
 		return mutant{"NATS partition: " + name, file, []change{{from, to}}, suite{"nats", test}}
@@ -22,6 +25,14 @@ func natsMutants() []mutant {
 		partition("a probe verifies an advertised address", "nats/probe.go", `p.tlsName != "" &&`, "false &&", leaves),
 		partition("a long list starts a probe", "nats/list.go", "guardWith(ctx, nil,", "guard(ctx,", "TestALongListOnAHealthyClusterStartsNoProbe"),
 		partition("a denied probe fails a write", "nats/errors.go", "f.probeDenied(err) &&", "false &&", "TestADeniedProbeDoesNotFailAPermittedWrite"),
+		partition("probes start in an election", "nats/failover.go", "electionTimeout + rand", "overdue + rand", "TestAnElectionCostsNoLogin"),
+		partition("probes wait in a silent cut", "nats/failover.go", " && leaderGone(ctx, f.nc)", "", waits),
+		partition("probes wait in every check", "nats/failover.go", "f.worked.Swap(false)", "f.worked.Load()", waits),
+		partition("probes wait in one outage only", "nats/failover.go", "f.worked.Store(true)\n\t\t\tcancel()", "cancel()", waits),
+		partition("probes stay open", "nats/probe.go", "defer other.Close()", "", longOutage),
+		partition("probes have no pause", "nats/failover.go", "sleep(f.ctx, overdue)", "", longOutage),
+		partition("probes ignore swaps", "nats/nats.go", "s.failover.noteWrite(err)", "", learns),
+		partition("probes ignore the first read", "nats/nats.go", "s.failover.noteFirstRead()", "", learns),
 		{"a deposed leader of NATS decides", "nats/confirm.go", []change{{
 			"Config.Replicas < 2 {",
 			"Config.Replicas < 9 {"}},

@@ -1,0 +1,158 @@
+package nats
+
+import (
+	"bufio"
+	"fmt"
+	"net"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/testkit/synctest"
+	"github.com/pawlock/pawl/internal/testkit/testserver"
+)
+
+// What the servers of a fakeCluster reply to a write. The arguments are the inbox and its subscription.
+const (
+	replyNothing      = ""
+	replyNoResponders = "HMSG %s %s 16 16\r\nNATS/1.0 503\r\n\r\n\r\n"
+	replyStored       = "MSG %s %s 20\r\n{\"stream\":\"KV_pawl\"}\r\n"
+)
+
+// A fakeCluster is as much of two NATS servers as a failover needs, on the clock of a test.
+type fakeCluster struct {
+	reply        atomic.Value
+	dialed, open atomic.Int64
+}
+
+func (c *fakeCluster) Dial(_, address string) (net.Conn, error) {
+	client, server := net.Pipe()
+	c.dialed.Add(1)
+	c.open.Add(1)
+	go func() {
+		defer c.open.Add(-1)
+		fmt.Fprintf(server, `INFO {"server_id":%q,"cluster":"c","headers":true,"max_payload":4096}`+"\r\n", address)
+		var subscription string
+		for lines := bufio.NewScanner(server); lines.Scan(); {
+			switch words := strings.Split(lines.Text(), " "); words[0] {
+			case "PING":
+				go fmt.Fprint(server, "PONG\r\n")
+			case "SUB":
+				subscription = words[len(words)-1]
+			case "HPUB":
+				if reply := c.reply.Load().(string); reply != replyNothing {
+					go fmt.Fprintf(server, reply, words[2], subscription)
+				}
+			}
+		}
+	}()
+	return client, nil
+}
+
+func (c *fakeCluster) probes() int64 { return c.dialed.Load() - 1 }
+
+func onFakeCluster(t *testing.T, reply string, test func(*testing.T, *fakeCluster, *failover)) {
+	synctest.Test(t, func(t *testing.T) {
+		c, f := new(fakeCluster), new(failover)
+		c.reply.Store(reply)
+		nc, err := nats.Connect("nats://127.0.0.1:1,nats://127.0.0.1:2", nats.SetCustomDialer(c))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer nc.Close()
+		f.attach(nc)
+		defer f.Close()
+		test(t, c, f)
+	})
+}
+
+func TestOnlyTheFirstProbeAfterACrashWaitsForTheElection(t *testing.T) {
+	const s = time.Second
+	for _, test := range []struct {
+		name             string
+		wrote            bool
+		earlier, reply   string // the replies in an earlier check, if any, and in this one
+		earliest, latest time.Duration
+	}{
+		{"a crash", true, "", replyNoResponders, 9 * s, 12 * s},
+		{"a silent cut", true, "", replyNothing, s, s},
+		{"a new client", false, "", replyNoResponders, s, s},
+		{"a lasting outage", true, replyNoResponders, replyNoResponders, s, s},
+		{"a second outage", true, replyStored, replyNoResponders, 9 * s, 12 * s},
+	} {
+		onFakeCluster(t, test.earlier, func(t *testing.T, c *fakeCluster, f *failover) {
+			if test.wrote {
+				f.noteWrite(nil)
+			}
+			if test.earlier != "" {
+				f.check()
+			}
+			c.reply.Store(test.reply)
+			before := c.probes()
+			go f.check()
+			time.Sleep(test.earliest - 1)
+			early := c.probes() - before
+			time.Sleep(test.latest - test.earliest + 2)
+			if all := c.probes() - before; early != 0 || all != 1 {
+				t.Errorf("%s: got %d probes before %v and %d after %v, want 0 and 1", test.name, early, test.earliest, all, test.latest)
+			}
+		})
+	}
+}
+
+func TestAnElectionCostsNoLogin(t *testing.T) {
+	onFakeCluster(t, replyNoResponders, func(t *testing.T, c *fakeCluster, f *failover) {
+		f.noteWrite(nil)
+		time.AfterFunc(8*time.Second, func() { c.reply.Store(replyStored) })
+		if f.check(); c.probes() != 0 {
+			t.Errorf("got %d probes, want none", c.probes())
+		}
+	})
+}
+
+func TestALongOutageCostsOneProbeAtATime(t *testing.T) {
+	onFakeCluster(t, replyNothing, func(t *testing.T, c *fakeCluster, f *failover) {
+		for range 600 {
+			f.suspect()
+			time.Sleep(100 * time.Millisecond)
+			synctest.Wait()
+			if n := c.open.Load(); n > 2 {
+				t.Fatalf("got %d open connections, want at most 2", n)
+			}
+		}
+		if c.probes() != 12 { // a check takes 4 s, and the pause after it 1 s
+			t.Errorf("got %d probes in a minute, want 12", c.probes())
+		}
+	})
+}
+
+func TestTheFailoverLearnsOfSwapsAndOfTheFirstRead(t *testing.T) {
+	t.Parallel()
+	addr := testserver.SharedNATS(t).Addr
+	s, err := connect(func(o ...nats.Option) (*nats.Conn, error) {
+		return nats.Connect(addr, append(o, nats.Timeout(time.Minute))...)
+	}, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.nc.Close()
+	defer s.failover.Close()
+	b, key := s.backend(), testserver.Unique()
+	defer b.Close()
+	_, err = b.Acquire(t.Context(), driver.Claim{Key: key, ID: "a", Weight: 1, Capacity: 1, TTL: time.Minute})
+	if n := s.failover.acknowledged.Load(); err != nil || n == 0 {
+		t.Errorf("got %d acknowledged writes, %v, want that of the grant", n, err)
+	}
+	s.loaded.Store(false) // as in a new client, now that the bucket exists
+	s.failover.worked.Store(false)
+	for i, want := range []bool{true, false} {
+		_, err := s.Load(t.Context(), key)
+		if got := s.failover.worked.Swap(false); err != nil || got != want {
+			t.Errorf("read %d: got worked = %t, %v, want %t", i, got, err, want)
+		}
+	}
+}
