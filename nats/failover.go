@@ -154,10 +154,29 @@ func (f *failover) check() {
 		}
 		// An election may have ended just now, so the connection's own server gets another chance.
 		if f.answersOnlyPings(ctx) && stuck() {
-			f.target.Store(&server)
-			_ = f.nc.ForceReconnect() // fails only if the connection is closed
+			f.moveTo(ctx, server)
 		}
 		return
+	}
+}
+
+// moveTo reconnects to the URL server. If that is a load balancer, it may lead back to the server
+// that is cut off. moveTo then tries again at once, because a lease has no time for more checks
+// after the wait for an election.
+func (f *failover) moveTo(ctx context.Context, server string) {
+	const tries, timeout = 5, 10 * time.Second
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	cutOff := f.nc.ConnectedServerId()
+	for range tries {
+		f.target.Store(&server)
+		_ = f.nc.ForceReconnect() // fails only if the connection is closed
+		for f.nc.IsReconnecting() && ctx.Err() == nil {
+			sleep(ctx, 20*time.Millisecond)
+		}
+		if ctx.Err() != nil || f.nc.ConnectedServerId() != cutOff {
+			return
+		}
 	}
 }
 

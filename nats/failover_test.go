@@ -130,6 +130,34 @@ func TestALongOutageCostsOneProbeAtATime(t *testing.T) {
 	})
 }
 
+// A fakeBalancer leads its first connections to one server, and the others to another.
+type fakeBalancer struct {
+	fakeCluster
+	first int64
+}
+
+func (b *fakeBalancer) Dial(network, _ string) (net.Conn, error) {
+	return b.fakeCluster.Dial(network, fmt.Sprint(b.dialed.Load() < b.first))
+}
+
+// This test needs the real clock, because a reconnect takes a timer from a pool that all tests share.
+func TestAMoveIsRepeatedIfABalancerLeadsBack(t *testing.T) {
+	t.Parallel()
+	for first, want := range map[int64]uint64{1: 1, 3: 3, 100: 5} {
+		f := new(failover)
+		nc, err := nats.Connect("nats://127.0.0.1:1", nats.SetCustomDialer(&fakeBalancer{first: first}), nats.Timeout(time.Minute), nats.ReconnectToServer(f.nextServer))
+		if err != nil {
+			t.Fatal(err)
+		}
+		f.attach(nc)
+		f.moveTo(t.Context(), nc.ConnectedUrl())
+		if got := nc.Stats().Reconnects; got != want {
+			t.Errorf("%d connections to the same server: got %d reconnects, want %d", first, got, want)
+		}
+		nc.Close()
+	}
+}
+
 func TestTheFailoverLearnsOfSwapsAndOfTheFirstRead(t *testing.T) {
 	t.Parallel()
 	addr := testserver.SharedNATS(t).Addr

@@ -33,6 +33,7 @@ func natsMutants() []mutant {
 		partition("probes have no pause", "nats/failover.go", "sleep(f.ctx, overdue)", "", longOutage),
 		partition("probes ignore swaps", "nats/nats.go", "s.failover.noteWrite(err)", "", learns),
 		partition("probes ignore the first read", "nats/nats.go", "s.failover.noteFirstRead()", "", learns),
+		partition("probes are wasted by a balancer", "nats/failover.go", "!= cutOff", `!= cutOff+"?"`, "TestAMoveIsRepeatedIfABalancerLeadsBack"),
 		{"a deposed leader of NATS decides", "nats/confirm.go", []change{{
 			"Config.Replicas < 2 {",
 			"Config.Replicas < 9 {"}},
