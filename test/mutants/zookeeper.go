@@ -10,7 +10,16 @@ func zooKeeperMutants() []mutant {
 	guard, sweep, pool := in("TestGuards"), in("TestSweep"), in("TestNoSessionOutgrowsATransaction")
 	listing, complete := in("TestACrowdSharesAListing"), in("TestAListingIsCompleteUntilANodeIsCreated")
 	travel, pipeline := in("TestAClaimTravels"), in("TestReadsFollowACreate")
+	try := in("TestATryWaitsOnlyForSharesThatLeaveRoom")
 	return []mutant{
+		try("try: a waiter's last attempt waits", "try.go", "hasNode && l.entries[i].Queue", "false"),
+		try("try: it waits for a dead waiter", "try.go", "w.readSent.After(stalls)", "false"),
+		try("try: the next waiter counts as dead too", "try.go", "w.path != path", `w.path == ""`),
+		try("try: it overlooks a writer", "try.go", "l.skipped == 0", "true"),
+		try("try: it ignores a waiter's capacity", "try.go", "case e.Queue:", "case false:"),
+		try("try: another try without room rejects it", "try.go", "case e.Queue:", "default:"),
+		try("try: it ignores its weight", "try.go", "units+int64(c.Weight)", "units+1"),
+
 		sweep("a sweep deletes any version of a record", "sweep.go", "Version: st.Version", "Version: -1"),
 
 		in("TestNoReadOvertakesASlowCreate")("the reads overtake the create", "pipeline.go", "p.next[path] = f", "go f()"),
