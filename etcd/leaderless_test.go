@@ -57,3 +57,17 @@ func TestWhichRequestsRequireALeader(t *testing.T) {
 		}
 	}
 }
+
+// A connection to a single member would reach that member with each retry, and so feign an election.
+func TestAConnectionToOneMemberRequiresNoLeader(t *testing.T) {
+	r := newRig(t)
+	r.client.SetEndpoints(r.addr, r.addr)
+	sent := 0
+	_, err := skipLeaderless(r.backend, true, func(context.Context, connection) (int, error) {
+		sent++
+		return 0, rpctypes.ErrNoLeader
+	})(t.Context(), r.extras.open(t.Context(), r.client, nil).connection)
+	if sent != 1 || r.electing.Load() {
+		t.Errorf("got %v after %d requests, and electing = %v, want 1 request and no election", err, sent, r.electing.Load())
+	}
+}

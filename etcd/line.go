@@ -26,8 +26,9 @@ type line struct {
 	floor    uint64  // the least token that is free, 0 if the next revision is
 	floorMod int64   // revision of its key, 0 if there is none
 
-	about   string // the key of the claim that was asked about; if set, entries may lack waiters
-	skipped int    // how many of those stand ahead of that claim
+	about     string             // the key of the claim that was asked about; if set, entries may lack waiters
+	skipped   int                // how many of those stand ahead of that claim
+	undecoded []*mvccpb.KeyValue // the keys that skipped counts, if they were read
 
 	notice      *driver.Notice   // for the claim that was asked about
 	noticeMod   int64            // revision of its key, 0 if there is none
@@ -65,7 +66,7 @@ func (b *backend) getLine(lock string, part ...clientv3.OpOption) clientv3.Op {
 // setEntries decodes the claims. If the line is about one claim, it decodes only the holders, the
 // first waiters, that claim and the one right ahead of it. Nobody overtakes, so the rest wait.
 func (l *line) setEntries(n names, kvs []*mvccpb.KeyValue) {
-	l.entries, l.skipped = nil, 0
+	l.entries, l.skipped, l.undecoded = nil, 0, nil
 	own := slices.IndexFunc(kvs, func(kv *mvccpb.KeyValue) bool { return string(kv.Key) == l.about })
 	if own < 0 {
 		own = len(kvs)
@@ -75,6 +76,7 @@ func (l *line) setEntries(n names, kvs []*mvccpb.KeyValue) {
 		if l.about != "" && waiters >= nearWaiters && i != own && i != own-1 {
 			if i < own {
 				l.skipped++
+				l.undecoded = append(l.undecoded, kv)
 			}
 			continue
 		}

@@ -77,7 +77,7 @@ func (m *mirror) follow(b *backend) {
 	m.noteTerm(resp.Header.RaftTerm)
 	m.apply(puts, resp.Header.Revision)
 	watcher := b.watcher.Load()
-	for w := range (*watcher).Watch(clientv3.WithRequireLeader(m.ctx), b.names.line(m.lock), clientv3.WithPrefix(), clientv3.WithRev(resp.Header.Revision+1)) {
+	for w := range (*watcher).Watch(clientv3.WithRequireLeader(withTicketReuse(m.ctx)), b.names.line(m.lock), clientv3.WithPrefix(), clientv3.WithRev(resp.Header.Revision+1)) {
 		if w.Err() != nil {
 			b.newWatcher(watcher, w.Err()) // for the next mirror
 			return

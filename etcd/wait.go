@@ -45,6 +45,7 @@ func (b *backend) Wait(ctx context.Context, c driver.Claim, _ *driver.HeldError)
 		if err != nil {
 			return err
 		}
+		l.undecoded = nil // or each waiter would keep a copy of the queue in memory
 		m := l.model()
 		own := l.index(c.ID)
 		if m.Ready(c, driver.Instant{Wall: time.Now()}) || own < 0 && c.Queue || l.notice != nil && l.notice.Force {
@@ -70,7 +71,7 @@ func (b *backend) watch(ctx context.Context, l *line, own int) error {
 func (b *backend) watchWith(ctx context.Context, w clientv3.Watcher, l *line, own int) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // ends the watches
-	ctx = clientv3.WithRequireLeader(ctx)
+	ctx = clientv3.WithRequireLeader(withTicketReuse(ctx))
 	from := clientv3.WithRev(l.revision + 1)
 	ahead := l.entries
 	exclusive := false

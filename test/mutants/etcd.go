@@ -12,6 +12,8 @@ func etcdMutants() []mutant {
 		everyFault = "TestEveryFaultAtEveryRequest"
 		when       = "TestWhenCopiesAreSent"
 		twice      = "TestEachRequestMayArriveTwice"
+		try        = "TestATryWaitsOnlyForSharesThatLeaveRoom"
+		logins     = "TestStreamsLogInOnlyAfterARejection"
 	)
 	in := func(file, name, from, to, test string) mutant {
 		return mutant{name, "etcd/" + file + ".go", []change{{from, to}}, suite{"etcd", test}}
@@ -30,6 +32,23 @@ func etcdMutants() []mutant {
 		in("leaderless", "leaderless: a cut-off member keeps requests", "members < 2", "members < 9", "TestALeaderIsCutOffFromItsPeers"),
 		in("leaderless", "leaderless: a write is repeated unnoticed", "repeatable && ", "", "TestWhichRequestsRequireALeader"),
 		in("leaderless", "leaderless: an election multiplies all requests", "b.electing.Store(true)", "", "TestWhichRequestsRequireALeader"),
+		in("leaderless", "leaderless: one member feigns an election", "rotates := c.grpc == b.client.ActiveConnection()", "rotates := true", "TestAConnectionToOneMemberRequiresNoLeader"),
+
+		in("login", "etcd login: each stream logs in", "mayReuse && ", "mayReuse && false && ", logins),
+		in("login", "etcd login: a rejected keep-alive keeps its ticket", "staleTicket(rpctypes.Error(err)) || ", "", logins),
+		in("login", "etcd login: a rejected watch keeps its ticket", "|| watchDenied(watch", "|| false && watchDenied(watch", logins),
+		in("leases", "etcd login: a rejected keep-alive is not retried", "if staleTicket(err)", "if false", logins),
+
+		in("try", "etcd try: a waiter's last attempt waits", "own != nil && !a.queuedTries.has(a.id)", "false", try),
+		in("try", "etcd try: it leaves the queue that it joined", "a.queuedTries.add(a.id)", "", try),
+		in("try", "etcd try: it always joins the queue", ".create > w.revision", ".create > 0", try),
+		in("try", "etcd try: it waits for a dead waiter", "case stalled >= ", "case false && stalled >= ", try),
+		in("try", "etcd try: a slow store counts as a dead waiter", "stallReads*w.slowestRead", "0", try),
+		in("try", "etcd try: the next waiter counts as dead too", "w.create != create", "w.create == 0", try),
+		in("try", "etcd try: it waits without end", "time.Since(w.began) > a.claim.TTL", "false", try),
+		in("try", "etcd try: it overlooks a writer", "rest.setEntries(n, l.undecoded)", "", try),
+		in("try", "etcd try: it ignores a waiter's capacity", "units > int64(e.Capacity)", "false", try),
+		in("try", "etcd try: it ignores its weight", "units+int64(c.Weight)", "units+1", try),
 
 		// A date ends only a kept claim, and only after an election.
 		in("kept", "a date ends a running job", "e.Kept && ", "", "TestADateEndsNoOtherClaim"),
