@@ -47,7 +47,7 @@ func (r *lastRead) readUpTo(ctx context.Context, b *backend, lock string, h *hin
 	if !found || r.entries[i].Held {
 		return nil, errChanged
 	}
-	return &line{lock: lock, about: own.key, revision: r.latest, entries: slices.Clone(r.entries[:i+1])}, nil
+	return &line{lock: lock, ownKey: own.key, revision: r.latest, entries: slices.Clone(r.entries[:i+1])}, nil
 }
 
 // changed returns the entries ahead of own, except the holders that h agrees with.

@@ -60,7 +60,7 @@ func TestAGrantWhoseAnswerWasLostIsFound(t *testing.T) {
 		for _, then := range []string{"asks again", "withdraws", "has given up"} {
 			for n, came := 0, true; came; n++ {
 				r := rigOn(t, shared.addr, fmt.Sprint(shared.names.prefix, queue, then, n, "/"))
-				r.must(r.vet(t.Context()))
+				r.must(r.checkVersion(t.Context()))
 				c := r.claim("k")
 				c.Queue = queue
 				ctx, cancel := context.WithCancel(t.Context())

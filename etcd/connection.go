@@ -28,22 +28,22 @@ func (b *backend) connection() connection {
 // An extra is a new connection to one member, for requests that get no answer. A balancer may
 // have forgotten the connections of the client. gRPC sends its first ping after 10 s at the
 // earliest, and by then a lease with the default TTL is lost.
-type extra struct {
+type spareConn struct {
 	connection
 	users int // guarded by extras.mu
 }
 
 // extras are the extra connections of a backend. Requests share the newest one, so that a slow
 // server does not get a connection for each.
-type extras struct {
+type spareConns struct {
 	mu     sync.Mutex
-	newest *extra // guarded by mu
-	member int    // of the next one; guarded by mu
+	newest *spareConn // guarded by mu
+	member int        // of the next one; guarded by mu
 }
 
 // open returns an extra connection other than silent, which stays open until ctx ends. It
 // returns nil if the client can't have one.
-func (s *extras) open(ctx context.Context, client *clientv3.Client, silent *extra) *extra {
+func (s *spareConns) open(ctx context.Context, client *clientv3.Client, silent *spareConn) *spareConn {
 	// The user may have replaced the KV, for instance with one that adds a namespace. A request
 	// that went around it would lock another key.
 	endpoints := client.Endpoints()
@@ -62,7 +62,7 @@ func (s *extras) open(ctx context.Context, client *clientv3.Client, silent *extr
 			return nil
 		}
 		kv := clientv3.NewKVFromKVClient(pb.NewKVClient(conn), client)
-		s.newest = &extra{connection: connection{kv, pb.NewLeaseClient(conn), conn}}
+		s.newest = &spareConn{connection: connection{kv, pb.NewLeaseClient(conn), conn}}
 	}
 	e := s.newest
 	e.users++
@@ -70,7 +70,7 @@ func (s *extras) open(ctx context.Context, client *clientv3.Client, silent *extr
 	return e
 }
 
-func (s *extras) leave(e *extra) {
+func (s *spareConns) leave(e *spareConn) {
 	s.mu.Lock()
 	e.users--
 	last := e.users == 0

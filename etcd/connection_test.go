@@ -18,7 +18,7 @@ func TestALeaseOutlivesASilentConnection(t *testing.T) {
 	r := newRig(t)
 	proxy := testserver.StartProxy(t, r.addr)
 	b := New(dial(t, proxy.Addr), &Options{Prefix: r.names.prefix}).(*backend)
-	b.share = func(_ context.Context, n int) time.Duration { return 10 * time.Millisecond << min(n, 8) }
+	b.hedgeDelay = func(_ context.Context, n int) time.Duration { return 10 * time.Millisecond << min(n, 8) }
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	c := r.claim("k")
@@ -38,8 +38,8 @@ func TestRequestsShareAnExtraConnection(t *testing.T) {
 	r := newRig(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	first := r.extras.open(ctx, r.client, nil)
-	same, next := r.extras.open(ctx, r.client, nil), r.extras.open(ctx, r.client, first)
+	first := r.spares.open(ctx, r.client, nil)
+	same, next := r.spares.open(ctx, r.client, nil), r.spares.open(ctx, r.client, first)
 	if first == nil || same != first || next == first {
 		t.Fatalf("got %p, %p, and %p after silence; want one connection twice, and then another", first, same, next)
 	}
@@ -52,7 +52,7 @@ func TestRequestsShareAnExtraConnection(t *testing.T) {
 func TestNoRequestGoesAroundANamespace(t *testing.T) {
 	r := newRig(t)
 	r.client.KV = namespace.NewKV(r.client.KV, "app/")
-	if r.extras.open(t.Context(), r.client, nil) != nil {
+	if r.spares.open(t.Context(), r.client, nil) != nil {
 		t.Error("got an extra connection, whose requests would lock other keys")
 	}
 }

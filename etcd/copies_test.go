@@ -71,7 +71,7 @@ func TestNoCopyOfAnAcquireEndsTheGrantOfAnother(t *testing.T) {
 		},
 		"the second copy has read the line before the grant, and is refused": func(teller, other, _ *rig) (held driver.Claim) {
 			c := teller.try("k")
-			other.must(other.vet(other.t.Context()))
+			other.must(other.checkVersion(other.t.Context()))
 			other.breakAt(0, func(read func() error) error {
 				err := read()
 				held = teller.take(c)
@@ -235,7 +235,7 @@ func TestARepeatElsewhereLeavesNothing(t *testing.T) {
 func TestABeatenTryNeedsNoMove(t *testing.T) {
 	r := newRig(t)
 	o := r.other()
-	r.must(r.vet(t.Context()))
+	r.must(r.checkVersion(t.Context()))
 	r.sent = nil
 	var other driver.Claim
 	r.beforeWrite(0, func() { other = o.take(reader(o.try("k"))) })

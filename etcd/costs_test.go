@@ -15,7 +15,7 @@ type cost struct{ Requests, Scans, Claims int }
 // The figures of docs/internals/fast-paths.md.
 func TestCosts(t *testing.T) {
 	r := newRig(t)
-	r.must(r.vet(t.Context()))
+	r.must(r.checkVersion(t.Context()))
 	var got cost // guarded by r.mu
 	r.intercept(func(_ context.Context, req, reply any, send func() error) error {
 		err := send()

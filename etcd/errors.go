@@ -84,7 +84,7 @@ func rejection(c clientv3.Config) error {
 		return err
 	}
 	defer client.Close()
-	if err := New(client, nil).(*backend).vet(ctx); errors.Is(err, fs.ErrPermission) {
+	if err := New(client, nil).(*backend).checkVersion(ctx); errors.Is(err, fs.ErrPermission) {
 		return err
 	}
 	return nil

@@ -37,27 +37,27 @@ func exchange[T any](ctx context.Context, b *backend, n int, send sender[T]) (v 
 	open, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var first sync.Once
-	var overdue, triedExtra atomic.Bool
+	var overdue, triedSpare atomic.Bool
 	answer := func(got T, failure error) {
 		first.Do(func() { v, err = got, failure })
 		cancel()
 	}
-	began, wait, calmEnd := time.Now(), b.share(ctx, n), b.calm.end(ctx)
+	began, wait, pauseEnd := time.Now(), b.hedgeDelay(ctx, n), b.hedgePause.end(ctx)
 	timer := time.AfterFunc(wait, func() {
 		overdue.Store(true)
-		var last *extra
+		var last *spareConn
 		for second := false; driver.Late(open) == nil; {
 			if why := cmp.Or(b.closed(), unreachable(open, b)); why != nil {
 				answer(*new(T), why)
 				return
 			}
-			if rest := time.Until(calmEnd); rest > 0 {
+			if rest := time.Until(pauseEnd); rest > 0 {
 				pause(open, min(rest, wait)) // meanwhile the caller still hears why there is no connection
 				continue
 			}
 			if second {
-				triedExtra.Store(true)
-				last = b.extras.open(open, b.client, last)
+				triedSpare.Store(true)
+				last = b.spares.open(open, b.client, last)
 			}
 			if e := last; second && e != nil {
 				go func() {
@@ -69,7 +69,7 @@ func exchange[T any](ctx context.Context, b *backend, n int, send sender[T]) (v 
 				go func() { answer(send(open, b.connection())) }()
 			}
 			n, second = n+1, !second
-			wait = max(wait, calmEnd.Sub(began), b.share(ctx, n))
+			wait = max(wait, pauseEnd.Sub(began), b.hedgeDelay(ctx, n))
 			pause(open, wait)
 		}
 	})
@@ -78,8 +78,8 @@ func exchange[T any](ctx context.Context, b *backend, n int, send sender[T]) (v 
 	timer.Stop()
 	// A timeout counts only after the second copy. Otherwise one calm could follow the other, and no
 	// request would ever leave a dead connection.
-	if answered(failure) || triedExtra.Load() && driver.Late(ctx) != nil {
-		b.calm.restart(time.Since(began))
+	if answered(failure) || triedSpare.Load() && driver.Late(ctx) != nil {
+		b.hedgePause.restart(time.Since(began))
 	}
 	return v, overdue.Load(), err
 }
@@ -94,7 +94,7 @@ func pause(ctx context.Context, d time.Duration) {
 
 // share returns how long to wait for the next answer, after n requests without one. At
 // first that is a fifth of the time left of ctx, and then more and more of it.
-func share(ctx context.Context, n int) time.Duration {
+func hedgeDelay(ctx context.Context, n int) time.Duration {
 	wait := time.Second << min(n, 6)
 	if d, ok := ctx.Deadline(); ok {
 		wait = min(wait, max(time.Until(d)/time.Duration(max(2, 5-n)), 20*time.Millisecond))

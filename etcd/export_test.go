@@ -13,7 +13,7 @@ import (
 
 // Patient makes b wait for each answer, and send no copy, even if the server stalls.
 func Patient(b driver.Backend) driver.Backend {
-	b.(*backend).share, b.(*backend).tidyTime = never, time.Hour
+	b.(*backend).hedgeDelay, b.(*backend).cleanupTimeout = never, time.Hour
 	return b
 }
 

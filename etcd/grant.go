@@ -29,12 +29,12 @@ import (
 
 // arrive acquires an uncontended lock without reading its queue first, which saves one of three round
 // trips. If the conditions of [attempt.free] fail, the same transaction reads the queue instead.
-func (a *attempt) arrive(ctx context.Context) (driver.Grant, error) {
+func (a *attempt) takeWithoutRead(ctx context.Context) (driver.Grant, error) {
 	lease, ttl, err := a.lease(ctx)
 	switch {
 	case err != nil:
 		return driver.Grant{}, err
-	case !a.alone(), a.over.has(a.id):
+	case !a.alone(), a.released.has(a.id):
 		// Another attempt shares the lease, or the claim was released meanwhile. Fall back to
 		// reading the queue.
 		return driver.Grant{}, errChanged
@@ -86,7 +86,7 @@ func (a *attempt) take(ctx context.Context, l *line) (driver.Grant, error) {
 	rec.Held = true
 	nobodyCame := clientv3.Compare(clientv3.CreateRevision(a.names.line(l.lock)).WithPrefix(), "<", l.revision+1)
 	rec, still, then := a.granting(l, rec, lease, nobodyCame)
-	if a.over.has(a.id) {
+	if a.released.has(a.id) {
 		return driver.Grant{}, l.lost(rec.ID, driver.Expired)
 	}
 	a.put = true
@@ -115,7 +115,7 @@ func (a *attempt) confirm(ctx context.Context, l *line, own *entry) (driver.Gran
 	rec := recordOf(a.claim)
 	rec.Held = true
 	rec, still, then := a.granting(l, rec, lease, unmodified(own))
-	if a.over.has(a.id) {
+	if a.released.has(a.id) {
 		a.endEmpty(ctx, lease)
 		return driver.Grant{}, l.lost(rec.ID, driver.Expired)
 	}
@@ -162,7 +162,7 @@ func (a *attempt) granted(l *line, rec record, revision int64, lease clientv3.Le
 
 // again handles a repeated Acquire of a claim that already holds. It restarts the TTL, and
 // returns a grant with the same token.
-func (a *attempt) again(ctx context.Context, l *line, own *entry) (driver.Grant, error) {
+func (a *attempt) regrant(ctx context.Context, l *line, own *entry) (driver.Grant, error) {
 	rec, ask := own.record, seconds(a.claim.TTL)
 	lease, ttl, err := a.move(ctx, own, rec, ask)
 	if err != nil {

@@ -118,7 +118,7 @@ func TestAClaimThatHasEndedIsNotGranted(t *testing.T) {
 		"released elsewhere": func(r, o *rig) { r.lost(r.Acquire(r.t.Context(), o.release(o.take(o.claim("k"))))) },
 		"released during the attempt": func(r, _ *rig) {
 			c := r.claim("k")
-			r.beforeWrite(0, func() { r.over.add(leaseID(c.Key, c.ID)) })
+			r.beforeWrite(0, func() { r.released.add(leaseID(c.Key, c.ID)) })
 			r.lost(r.Acquire(r.t.Context(), c))
 			r.absent(c)
 		},

@@ -44,10 +44,10 @@ func (a *attempt) refuse(ctx context.Context, h *hint, joined bool) error {
 		return err
 	}
 	switch refusal := cmp.Or(l.room(a.claim), errChanged); {
-	case !joined && a.over.has(a.id):
+	case !joined && a.released.has(a.id):
 		return l.lost(a.claim.ID, driver.Expired)
 	case !joined && errors.Is(refusal, driver.ErrHeld):
-		return a.stay(ctx, l, l.find(a.claim.ID), refusal)
+		return a.updateWaiter(ctx, l, l.find(a.claim.ID), refusal)
 	default:
 		return a.describe(ctx, l, refusal)
 	}

@@ -65,7 +65,7 @@ func (b *backend) List(ctx context.Context, prefix string) iter.Seq2[driver.Hold
 			if len(kvs) == 0 {
 				return true
 			}
-			ok := b.tell(ctx, l, kvs, yield)
+			ok := b.yieldHolders(ctx, l, kvs, yield)
 			kvs = nil
 			return ok
 		}
@@ -98,7 +98,7 @@ func (b *backend) List(ctx context.Context, prefix string) iter.Seq2[driver.Hold
 }
 
 // tell yields the holders of one lock.
-func (b *backend) tell(ctx context.Context, l *line, kvs []*mvccpb.KeyValue, yield func(driver.Holder, error) bool) bool {
+func (b *backend) yieldHolders(ctx context.Context, l *line, kvs []*mvccpb.KeyValue, yield func(driver.Holder, error) bool) bool {
 	sortByArrival(kvs)
 	l.setEntries(b.names, kvs)
 	now := time.Now()

@@ -45,7 +45,7 @@ func (l *line) capLeft(e *entry, most time.Duration) time.Duration {
 // It is nil if no date counts, or if another claim waits ahead.
 func (l *line) nextDate() <-chan time.Time {
 	first := time.Duration(-1)
-	for i := 0; i < len(l.entries) && l.entries[i].key != l.about; i++ {
+	for i := 0; i < len(l.entries) && l.entries[i].key != l.ownKey; i++ {
 		if !l.entries[i].Held {
 			return nil
 		}

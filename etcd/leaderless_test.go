@@ -66,7 +66,7 @@ func TestAConnectionToOneMemberRequiresNoLeader(t *testing.T) {
 	_, err := skipLeaderless(r.backend, true, func(context.Context, connection) (int, error) {
 		sent++
 		return 0, rpctypes.ErrNoLeader
-	})(t.Context(), r.extras.open(t.Context(), r.client, nil).connection)
+	})(t.Context(), r.spares.open(t.Context(), r.client, nil).connection)
 	if sent != 1 || r.electing.Load() {
 		t.Errorf("got %v after %d requests, and electing = %v, want 1 request and no election", err, sent, r.electing.Load())
 	}

@@ -26,7 +26,7 @@ type line struct {
 	floor    uint64  // the least token that is free, 0 if the next revision is
 	floorMod int64   // revision of its key, 0 if there is none
 
-	about     string             // the key of the claim that was asked about; if set, entries may lack waiters
+	ownKey    string             // the key of the claim that was asked about; if set, entries may lack waiters
 	skipped   int                // how many of those stand ahead of that claim
 	undecoded []*mvccpb.KeyValue // the keys that skipped counts, if they were read
 
@@ -50,7 +50,7 @@ func (b *backend) lineOps(lock, id string, part ...clientv3.OpOption) []clientv3
 }
 
 func (b *backend) lineOf(lock, id string, resp *clientv3.TxnResponse) *line {
-	l := &line{lock: lock, about: b.names.claim(lock, id), revision: resp.Header.Revision, raftTerm: resp.Header.RaftTerm}
+	l := &line{lock: lock, ownKey: b.names.claim(lock, id), revision: resp.Header.Revision, raftTerm: resp.Header.RaftTerm}
 	l.setEntries(b.names, resp.Responses[0].GetResponseRange().Kvs)
 	l.setFloor(resp.Responses[1].GetResponseRange().Kvs)
 	l.setNotice(resp.Responses[2].GetResponseRange().Kvs)
@@ -67,13 +67,13 @@ func (b *backend) getLine(lock string, part ...clientv3.OpOption) clientv3.Op {
 // first waiters, that claim and the one right ahead of it. Nobody overtakes, so the rest wait.
 func (l *line) setEntries(n names, kvs []*mvccpb.KeyValue) {
 	l.entries, l.skipped, l.undecoded = nil, 0, nil
-	own := slices.IndexFunc(kvs, func(kv *mvccpb.KeyValue) bool { return string(kv.Key) == l.about })
+	own := slices.IndexFunc(kvs, func(kv *mvccpb.KeyValue) bool { return string(kv.Key) == l.ownKey })
 	if own < 0 {
 		own = len(kvs)
 	}
 	waiters := 0
 	for i, kv := range kvs {
-		if l.about != "" && waiters >= nearWaiters && i != own && i != own-1 {
+		if l.ownKey != "" && waiters >= nearWaiters && i != own && i != own-1 {
 			if i < own {
 				l.skipped++
 				l.undecoded = append(l.undecoded, kv)

@@ -26,37 +26,37 @@ type mirror struct {
 
 	mu       sync.Mutex
 	revision int64                // guarded by mu
-	advanced bell                 // rings for each new revision; guarded by mu
+	advanced broadcast            // rings for each new revision; guarded by mu
 	claims   []*mirrored          // in order of arrival; guarded by mu
 	byKey    map[string]*mirrored // guarded by mu
 }
 
 type mirrored struct {
 	entry
-	stirred bell // rings when the claim has changed, or may have room
+	changed broadcast // rings when the claim has changed, or may have room
 }
 
 // A bell wakes all who listen.
-type bell struct{ rung chan struct{} }
+type broadcast struct{ notified chan struct{} }
 
-func (b *bell) listen() <-chan struct{} {
-	if b.rung == nil {
-		b.rung = make(chan struct{})
+func (b *broadcast) listen() <-chan struct{} {
+	if b.notified == nil {
+		b.notified = make(chan struct{})
 	}
-	return b.rung
+	return b.notified
 }
 
-func (b *bell) ring() {
-	if b.rung != nil {
-		close(b.rung)
-		b.rung = nil
+func (b *broadcast) notify() {
+	if b.notified != nil {
+		close(b.notified)
+		b.notified = nil
 	}
 }
 
 func (b *backend) newMirror(lock string) *mirror {
 	m := &mirror{names: b.names, lock: lock, byKey: make(map[string]*mirrored)}
 	m.ctx, m.stop = context.WithCancel(b.client.Ctx())
-	m.lag = b.share(m.ctx, 2)
+	m.lag = b.hedgeDelay(m.ctx, 2)
 	go m.follow(b)
 	return m
 }
@@ -107,16 +107,16 @@ func (m *mirror) apply(events []*clientv3.Event, revision int64) {
 			i := m.index(old)
 			m.claims = slices.Delete(m.claims, i, i+1)
 			delete(m.byKey, old.key)
-			old.stirred.ring()
+			old.changed.notify()
 		}
 		if ev.Type == clientv3.EventTypePut {
 			m.insert(ev.Kv)
 		}
 	}
 	m.revision = max(m.revision, revision)
-	m.advanced.ring()
+	m.advanced.notify()
 	if i := slices.IndexFunc(m.claims, func(e *mirrored) bool { return !e.Held }); i >= 0 {
-		m.claims[i].stirred.ring()
+		m.claims[i].changed.notify()
 	}
 }
 
@@ -140,13 +140,13 @@ func (m *mirror) index(e *mirrored) int {
 
 // hint returns what the mirror has about the claim id, or nil unless that claim waits there.
 func (m *mirror) hint(id string) *hint {
-	h, _ := m.look(id)
+	h, _ := m.hintAndSignal(id)
 	return h
 }
 
 // look is hint, with a channel that is closed when it is worth looking again. The hint has the
 // holders, the first waiter, the claim and the one right ahead of it.
-func (m *mirror) look(id string) (*hint, <-chan struct{}) {
+func (m *mirror) hintAndSignal(id string) (*hint, <-chan struct{}) {
 	if !m.live() {
 		return nil, nil
 	}
@@ -157,7 +157,7 @@ func (m *mirror) look(id string) (*hint, <-chan struct{}) {
 	if own == nil || own.Held || own.ID != id {
 		return nil, nil
 	}
-	l := line{lock: m.lock, about: key, revision: m.revision, raftTerm: m.raftTerm.Load()}
+	l := line{lock: m.lock, ownKey: key, revision: m.revision, raftTerm: m.raftTerm.Load()}
 	for i, place := 0, m.index(own); i <= place; i++ {
 		e := m.claims[i].entry
 		e.Held = e.Held || e.foreign && i == 0 // see setEntries
@@ -166,13 +166,13 @@ func (m *mirror) look(id string) (*hint, <-chan struct{}) {
 			l.skipped, i = place-2-i, place-2
 		}
 	}
-	return &hint{l}, own.stirred.listen()
+	return &hint{l}, own.changed.listen()
 }
 
 // wait returns true when c may have room, or ctx has ended. It returns false if the mirror can't tell.
 func (m *mirror) wait(ctx context.Context, c driver.Claim) bool {
 	for {
-		h, stirred := m.look(c.ID)
+		h, changed := m.hintAndSignal(c.ID)
 		if h == nil {
 			return false
 		}
@@ -182,7 +182,7 @@ func (m *mirror) wait(ctx context.Context, c driver.Claim) bool {
 		select {
 		case <-h.nextDate():
 			return true
-		case <-stirred:
+		case <-changed:
 		case <-m.ctx.Done():
 		case <-ctx.Done():
 			return true
@@ -229,7 +229,7 @@ func (m *mirror) expect(revision int64, l *line) {
 // waiter or a claim too many up to the claim that l is about. It would wake nobody in time.
 func (m *mirror) behind(l *line, revision int64) bool {
 	last, most := revision, len(l.entries)+1
-	if i := slices.IndexFunc(l.entries, func(e entry) bool { return e.key == l.about }); i >= 0 {
+	if i := slices.IndexFunc(l.entries, func(e entry) bool { return e.key == l.ownKey }); i >= 0 {
 		last, most = l.entries[i].create, i+1
 	}
 	m.mu.Lock()

@@ -118,10 +118,10 @@ func noticeOf(kvs []*mvccpb.KeyValue) *driver.Notice {
 	if len(kvs) == 0 || json.Unmarshal(kvs[0].Value, &n) != nil {
 		return nil
 	}
-	return n.told()
+	return n.toDriver()
 }
 
 // told is the notice as the core knows it.
-func (n notice) told() *driver.Notice {
+func (n notice) toDriver() *driver.Notice {
 	return &driver.Notice{Force: n.Force, By: n.By, Why: n.Why, At: time.UnixMicro(n.At)}
 }

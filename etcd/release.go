@@ -21,24 +21,24 @@ import (
 func (b *backend) Release(ctx context.Context, c driver.Claim) error {
 	id := leaseID(c.Key, c.ID)
 	if c.Grant.Token == 0 {
-		b.over.add(id)
+		b.released.add(id)
 	}
 	if err := b.connected(ctx); err != nil {
 		return refused(err)
 	}
 	err := b.release(ctx, c, id)
 	switch {
-	case errors.Is(err, errCameAgain):
+	case errors.Is(err, errIDReused):
 		return nil
 	case err == nil:
-		b.over.add(id)
+		b.released.add(id)
 		b.endUnsureFirst(ctx, id)
 	}
 	return err
 }
 
 // errCameAgain says that a release has ended its grant, and that the ID is in the line again.
-var errCameAgain = errors.New("etcd: the released ID is in the queue again")
+var errIDReused = errors.New("etcd: the released ID is in the queue again")
 
 // release ends the claim c, whose key ends with id.
 func (b *backend) release(ctx context.Context, c driver.Claim, id clientv3.LeaseID) error {
@@ -74,7 +74,7 @@ func (b *backend) release(ctx context.Context, c driver.Claim, id clientv3.Lease
 			return l.lost(c.ID, driver.Expired)
 		case c.Grant.Token != 0 && own.token() != c.Grant.Token:
 			if deleted {
-				return errCameAgain
+				return errIDReused
 			}
 			return l.lost(c.ID, driver.Expired)
 		case own.Kept:
@@ -102,7 +102,7 @@ func (b *backend) release(ctx context.Context, c driver.Claim, id clientv3.Lease
 // loss. It has a random value, because only the call that wrote it may end the lease: a
 // client before 0.4.0 puts its next claim on the lease that it has released.
 func (b *backend) releaseUnread(ctx context.Context, c driver.Claim, lease clientv3.LeaseID) (outcome, error) {
-	key, receipt, mine := b.names.claim(c.Key, c.ID), b.names.receipt(lease), hex(drawLease())
+	key, receipt, mine := b.names.claim(c.Key, c.ID), b.names.receipt(lease), hex(randomLeaseID())
 	resp, err := b.writeOrRead(ctx,
 		[]clientv3.Cmp{clientv3.Compare(clientv3.LeaseValue(key), "=", lease)},
 		[]clientv3.Op{clientv3.OpDelete(key), clientv3.OpPut(receipt, mine, clientv3.WithLease(lease))},

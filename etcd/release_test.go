@@ -26,7 +26,7 @@ func (r *rig) stallRevocations() (resume func(), passed *atomic.Int32) {
 
 func TestAFreeKeyTakesThreeTrips(t *testing.T) {
 	r := newRig(t)
-	r.must(r.vet(t.Context()))
+	r.must(r.checkVersion(t.Context()))
 	r.sent = nil
 	resume, passed := r.stallRevocations()
 	if r.must(r.Release(t.Context(), r.take(r.claim("k")))); passed.Load() != 0 {
@@ -60,7 +60,7 @@ func TestReleasesWaitWhileRevocationsPileUp(t *testing.T) {
 
 func TestAKeyIsFreeIfItsClientClosesBeforeTheRevocation(t *testing.T) {
 	r := newRig(t)
-	r.tidyTime = 2 * time.Second
+	r.cleanupTimeout = 2 * time.Second
 	o := r.other()
 	resume, _ := r.stallRevocations()
 	r.must(r.Release(t.Context(), o.take(o.claim("k"))))

@@ -64,7 +64,7 @@ func (r *renewal) try(ctx context.Context, l *line) (driver.Grant, error) {
 		}
 		return driver.Grant{}, l.lost(c.ID, reason)
 	}
-	if err := r.raise(ctx, l, own, c.Floor); err != nil {
+	if err := r.raiseFloor(ctx, l, own, c.Floor); err != nil {
 		return driver.Grant{}, err
 	}
 	lease, ttl, err := r.lease(ctx, own)
@@ -94,7 +94,7 @@ func (r *renewal) lease(ctx context.Context, own *entry) (clientv3.LeaseID, time
 
 // raise makes the tokens of a lock begin above floor from now on. Nothing is
 // written while the revision of the store is above it anyway.
-func (b *backend) raise(ctx context.Context, l *line, own *entry, floor uint64) error {
+func (b *backend) raiseFloor(ctx context.Context, l *line, own *entry, floor uint64) error {
 	if floor == 0 || floor < max(l.floor, uint64(l.revision)+1) {
 		return nil
 	}

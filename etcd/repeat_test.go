@@ -125,7 +125,7 @@ func TestARepeatedReleaseLeavesALeaseThatIsUsedAgain(t *testing.T) {
 
 func TestAFreeLockTakesFewRequests(t *testing.T) {
 	r := newRig(t)
-	r.must(r.vet(t.Context()))
+	r.must(r.checkVersion(t.Context()))
 	for c, want := range map[driver.Claim][]string{
 		r.claim("k"): {"LeaseGrant", "Txn", "Txn", "LeaseRevoke"},
 		r.try("k"):   {"Txn", "LeaseGrant", "Txn", "Txn", "LeaseRevoke"},

@@ -25,16 +25,16 @@ func (b *backend) Revoke(ctx context.Context, key, id string, n driver.Notice) e
 // A revocation is one call of Revoke.
 type revocation struct {
 	*backend
-	key    string
-	notice notice
-	doubt  []clientv3.LeaseID // of its notices that may have been left, though no answer said so
-	sent   bool               // the deletion of a foreign holder, which leaves no notice
-	create int64              // the revision that created that holder
+	key         string
+	notice      notice
+	unconfirmed []clientv3.LeaseID // of its notices that may have been left, though no answer said so
+	sent        bool               // the deletion of a foreign holder, which leaves no notice
+	create      int64              // the revision that created that holder
 }
 
 func (r *revocation) run(ctx context.Context) error {
 	for {
-		unsure := len(r.doubt) > 0
+		unsure := len(r.unconfirmed) > 0
 		switch err := r.once(ctx); {
 		case errors.Is(err, errChanged):
 		case unsure || r.sent:
@@ -53,7 +53,7 @@ func (r *revocation) once(ctx context.Context) error {
 	}
 	own := l.find(n.ID)
 	switch {
-	case own == nil && slices.Contains(r.doubt, l.noticeLease):
+	case own == nil && slices.Contains(r.unconfirmed, l.noticeLease):
 		return nil // nobody else's notice hangs on that, whatever it says
 	case own == nil && r.sent:
 		return nil
@@ -90,7 +90,7 @@ func (r *revocation) once(ctx context.Context) error {
 	_, was, err := b.attach(ctx, mine, lease, []clientv3.Cmp{unmodified(own)}, then...)
 	switch {
 	case was == unknown:
-		r.doubt = append(r.doubt, lease)
+		r.unconfirmed = append(r.unconfirmed, lease)
 	case was == notMade:
 		b.endNotice(ctx, lease)
 	case n.Force:

@@ -42,7 +42,7 @@ func TestForcingTwiceIsToldApart(t *testing.T) {
 func TestForcingWithoutAnAnswerIsNoLoss(t *testing.T) {
 	r := newRig(t)
 	c := r.take(r.claim("k"))
-	r.share = share
+	r.hedgeDelay = hedgeDelay
 	var lost atomic.Bool
 	r.intercept(func(ctx context.Context, req, _ any, send func() error) error {
 		first := writes(req) && lost.CompareAndSwap(false, true)

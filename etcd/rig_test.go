@@ -46,7 +46,7 @@ func rigOn(t *testing.T, addr, prefix string) *rig {
 	r := &rig{t: t, addr: addr, ids: driver.NewIdentity("t")}
 	client := dial(t, addr, grpc.WithChainUnaryInterceptor(r.unary), grpc.WithChainStreamInterceptor(r.stream))
 	r.backend = New(client, &Options{Prefix: prefix}).(*backend)
-	r.share, r.tidyTime = never, time.Hour
+	r.hedgeDelay, r.cleanupTimeout = never, time.Hour
 	t.Cleanup(r.settle)
 	return r
 }
@@ -245,8 +245,8 @@ func (r *rig) expire(c driver.Claim) {
 
 // mirrored gives key a mirror, as a crowd would.
 func (r *rig) mirrored(key string) *mirror {
-	for range crowd {
-		r.t.Cleanup(r.attend(key))
+	for range minGroupSize {
+		r.t.Cleanup(r.trackWaiter(key))
 	}
 	return r.mirror(key)
 }

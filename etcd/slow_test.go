@@ -22,7 +22,7 @@ func TestASlowAnswerCounts(t *testing.T) {
 		pause(ctx, 150*time.Millisecond)
 		return cmp.Or(ctx.Err(), err)
 	})
-	b.share = func(context.Context, int) time.Duration { return 100 * time.Millisecond }
+	b.hedgeDelay = func(context.Context, int) time.Duration { return 100 * time.Millisecond }
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	c := driver.Claim{Key: "k", ID: "slow", Weight: 2, Capacity: 2, TTL: time.Hour}

@@ -16,8 +16,8 @@ import (
 
 // vet reads a member's version before the first grant, and rejects an unsafe one. It accepts a
 // member that denies the request, because some versions of etcd allow it only for administrators.
-func (b *backend) vet(ctx context.Context) error {
-	if b.vetted.Load() {
+func (b *backend) checkVersion(ctx context.Context) error {
+	if b.versionChecked.Load() {
 		return nil
 	}
 	version, err := ask(ctx, b, func(ctx context.Context, c connection) (string, error) {
@@ -37,7 +37,7 @@ func (b *backend) vet(ctx context.Context) error {
 	case flaw(version) != "":
 		return fmt.Errorf("%w: etcd %s %s, so two clients could hold the same lock: upgrade to 3.5.23, 3.6.5 or later", driver.ErrUnsupported, version, flaw(version))
 	}
-	b.vetted.Store(true)
+	b.versionChecked.Store(true)
 	return nil
 }
 

@@ -27,7 +27,7 @@ import (
 // sections, that would limit 64 goroutines to 10 acquisitions a second in total, instead of a
 // hundred or more.
 func (b *backend) Wait(ctx context.Context, c driver.Claim, _ *driver.HeldError) error {
-	defer b.attend(c.Key)()
+	defer b.trackWaiter(c.Key)()
 	for {
 		if b.mirror(c.Key).wait(ctx, c) {
 			return context.Cause(ctx)
@@ -103,7 +103,7 @@ func (b *backend) watchWith(ctx context.Context, w clientv3.Watcher, l *line, ow
 			}
 		case resp, ok = <-others:
 			for _, e := range resp.Events {
-				if before := concerns[string(e.Kv.Key)]; before != nil && !before.goesOn(l.lock, e, exclusive) {
+				if before := concerns[string(e.Kv.Key)]; before != nil && !before.stillBlocks(l.lock, e, exclusive) {
 					return nil
 				}
 			}
@@ -124,7 +124,7 @@ func (b *backend) watchWith(ctx context.Context, w clientv3.Watcher, l *line, ow
 // goesOn reports whether ev, which has happened to e, gives room to nobody behind e. A
 // renewal never does. A grant or a downgrade may give room to a share, but not to an
 // exclusive claim.
-func (e *entry) goesOn(lock string, ev *clientv3.Event, exclusive bool) bool {
+func (e *entry) stillBlocks(lock string, ev *clientv3.Event, exclusive bool) bool {
 	if ev.Type != clientv3.EventTypePut {
 		return false
 	}

@@ -28,7 +28,7 @@ func (b *Backend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, er
 	if !c.Exclusive() {
 		return driver.Grant{}, fmt.Errorf("%w: a quorum supports only exclusive locks, not semaphores or read locks (the request has weight %d and capacity %d)", driver.ErrUnsupported, c.Weight, c.Capacity)
 	}
-	if b.crew.closing.Load() {
+	if b.runner.closing.Load() {
 		return driver.Grant{}, errClosed
 	}
 	if err := driver.Late(ctx); err != nil {
@@ -39,14 +39,14 @@ func (b *Backend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, er
 		return driver.Grant{}, err
 	}
 	defer e.leave()
-	if _, end, ended := b.book.find(c.ID); ended {
+	if _, end, ended := b.claims.find(c.ID); ended {
 		return driver.Grant{}, end.asLost()
 	}
-	if h := b.book.held(e); h != nil {
+	if h := b.claims.held(e); h != nil {
 		return b.renew(ctx, "acquire", h, c) // already granted: return the same grant, with its TTL restarted
 	}
 	for splits := 0; ; splits++ {
-		stuck := b.outlast(ctx, e, c)
+		stuck := b.awaitFailedAttempts(ctx, e, c)
 		if stuck != nil && ctx.Err() != nil {
 			return driver.Grant{}, fmt.Errorf("%w: %w", driver.ErrRefused, stuck)
 		}
@@ -88,42 +88,42 @@ func (b *Backend) try(ctx context.Context, e *entry, c driver.Claim) (g driver.G
 	votes := h.votes()
 	if outcome == ballot.Won && !h.trusted() {
 		h.feed(l, (*ballot.Attempt).Abandon)
-		h.tell("acquire", apart, votes, rounds, took)
-		b.book.lose(e, h, nil, b.now()+b.lingers(c))
-		return g, true, h.noMajority("acquire", apart, votes) // Acquire retries, and the next attempt knows the nodes' clocks, so it can discard skewed votes as they arrive
+		h.reportDecision("acquire", reasonClockSkew, votes, rounds, took)
+		b.claims.lose(e, h, nil, b.now()+b.retention(c))
+		return g, true, h.noMajority("acquire", reasonClockSkew, votes) // Acquire retries, and the next attempt knows the nodes' clocks, so it can discard skewed votes as they arrive
 	}
-	h.tell("acquire", outcome.String(), votes, rounds, took)
-	b.learn(h)
+	h.reportDecision("acquire", outcome.String(), votes, rounds, took)
+	b.recordLastToken(h)
 	switch outcome {
 	case ballot.Won:
-		b.book.win(c.ID, e, h, b.now(), c.TTL+b.traits.MaxTTL)
+		b.claims.win(c.ID, e, h, b.now(), c.TTL+b.traits.MaxTTL)
 		return h.grant(c), false, nil
 	case ballot.Contended:
 		// The nodes that did grant the claim are being released. Wait briefly for that, before the
 		// caller backs off or gets the error.
 		_ = h.wait(ctx, max(took, minPause), func() bool { return !h.granted() })
 		refusals := h.refusals()
-		if b.inOurWay(c, refusals, votes) {
-			b.book.lose(e, h, nil, b.now()+b.lingers(c))
+		if b.blockedByOwnAttempts(c, refusals, votes) {
+			b.claims.lose(e, h, nil, b.now()+b.retention(c))
 			return g, true, h.noMajority("acquire", "an earlier attempt is still being released", votes)
 		}
-		b.book.lose(e, h, refusals, b.now()+b.lingers(c))
+		b.claims.lose(e, h, refusals, b.now()+b.retention(c))
 		held := b.held(c, refusals, h.last())
 		return g, b.split(refusals, c.TTL), held
 	case ballot.Abandoned:
-		b.book.lose(e, h, nil, b.now()+b.lingers(c))
+		b.claims.lose(e, h, nil, b.now()+b.retention(c))
 		if ctx.Err() != nil {
 			return g, false, fmt.Errorf("acquire: %w", context.Cause(ctx))
 		}
 	default:
-		b.book.lose(e, h, nil, b.now()+b.lingers(c))
+		b.claims.lose(e, h, nil, b.now()+b.retention(c))
 	}
 	return g, h.misjudged(ctx, l), h.noMajority("acquire", outcome.String(), votes)
 }
 
 // lingers returns how long to remember a claim that was not granted, in case its caller calls Wait
 // or retries.
-func (b *Backend) lingers(c driver.Claim) time.Duration {
+func (b *Backend) retention(c driver.Claim) time.Duration {
 	if c.Queue {
 		return c.TTL
 	}
@@ -134,7 +134,7 @@ func (b *Backend) lingers(c driver.Claim) time.Duration {
 // delayed request or response is never mistaken for one of another attempt.
 func (b *Backend) begin(l call, c driver.Claim) (*attempt, []ballot.Request) {
 	clocks := b.clocks()
-	h := &attempt{quorum: b, known: clocks.known, claim: c, errs: make([]error, len(b.seats))}
+	h := &attempt{quorum: b, known: clocks.known, claim: c, errs: make([]error, len(b.nodes))}
 	h.number = b.nonces.Add(1)
 	h.nonce = c.ID + "~" + strconv.FormatUint(h.number, 10)
 	wall := b.time(clocks)
@@ -147,7 +147,7 @@ func (b *Backend) begin(l call, c driver.Claim) (*attempt, []ballot.Request) {
 	left := time.Until(l.deadline)
 	h.valid, h.until = sent+c.TTL, sent+left+lateSlack+c.TTL
 	var requests []ballot.Request
-	h.attempt, requests = ballot.Begin(len(b.seats), sent, sent+left, c.TTL)
+	h.attempt, requests = ballot.Begin(len(b.nodes), sent, sent+left, c.TTL)
 	if !c.Persist && b.canRejoin() {
 		h.attempt.AllowRejoins()
 	}
@@ -227,7 +227,7 @@ func (h *attempt) granted() bool {
 }
 
 // learn records the highest token that the nodes reported, for the next attempt's proposal.
-func (b *Backend) learn(h *attempt) {
+func (b *Backend) recordLastToken(h *attempt) {
 	if last := h.last(); last > 0 {
 		b.seen.note(h.claim.Key, last, b.time(b.clocks()))
 	}

@@ -10,16 +10,16 @@ import (
 
 // A consensus is the median of the nodes' clocks, as an offset from Backend.now. An even number of
 // clocks has two middle values, and a consensus keeps both. For an odd number they are equal.
-type consensus struct {
+type medianClock struct {
 	ahead time.Duration // the higher middle value
 	lower time.Duration // the lower middle value
 	known int           // nodes whose clock is known
 }
 
-func (b *Backend) clocks() consensus {
+func (b *Backend) clocks() medianClock {
 	var room [16]time.Duration
 	known := room[:0]
-	for _, s := range b.seats {
+	for _, s := range b.nodes {
 		s.mu.Lock()
 		lo, hi, ok := s.clock.Ahead()
 		s.mu.Unlock()
@@ -28,14 +28,14 @@ func (b *Backend) clocks() consensus {
 		}
 	}
 	if len(known) == 0 {
-		return consensus{}
+		return medianClock{}
 	}
 	slices.Sort(known)
-	return consensus{known[len(known)/2], known[(len(known)-1)/2], len(known)}
+	return medianClock{known[len(known)/2], known[(len(known)-1)/2], len(known)}
 }
 
 // time returns the nodes' median time, or the local time if no node has responded yet.
-func (b *Backend) time(c consensus) time.Time {
+func (b *Backend) time(c medianClock) time.Time {
 	if c.known == 0 {
 		return time.Now()
 	}
@@ -49,7 +49,7 @@ const maxSkew = 500 * time.Millisecond
 // skewed reports whether the node's clock is too far from the median. It reports false until a
 // majority of the clocks is known. If the clocks form two equal groups that disagree, both count as
 // skewed, because either may be wrong.
-func (s *seat) skewed(c consensus) bool {
+func (s *nodeState) skewed(c medianClock) bool {
 	s.mu.Lock()
 	lo, hi, ok := s.clock.Ahead()
 	s.mu.Unlock()
@@ -57,7 +57,7 @@ func (s *seat) skewed(c consensus) bool {
 }
 
 // apart is the failure reason of an attempt whose majority depended on a node with a skewed clock.
-const apart = "the nodes' clocks are too far apart"
+const reasonClockSkew = "the nodes' clocks are too far apart"
 
 // trusted reports whether the attempt still has a majority without the nodes whose clocks are
 // skewed. Their votes are unsafe, because a node whose clock was set forward may have expired
@@ -71,7 +71,7 @@ func (h *attempt) trusted() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	sound := 0
-	for i, s := range b.seats {
+	for i, s := range b.nodes {
 		switch {
 		case !h.attempt.Backs(i):
 		case s.skewed(c):
@@ -92,7 +92,7 @@ func (h *attempt) misjudged(ctx context.Context, l call) bool {
 	h.mu.Lock()
 	barred := h.barred
 	h.mu.Unlock()
-	if !barred || h.known == len(b.seats) {
+	if !barred || h.known == len(b.nodes) {
 		return false
 	}
 	_ = h.wait(ctx, time.Until(l.deadline), h.attempt.AllAnswered)
@@ -106,7 +106,7 @@ type steps struct {
 }
 
 type step struct {
-	seat *seat
+	node *nodeState
 	at   time.Duration
 	by   time.Duration
 }
@@ -121,15 +121,15 @@ const (
 // note records that the clock of s has jumped. If a majority of the clocks jumped by the same
 // amount, it was really our own clock that stopped, because this machine was suspended. Our leases
 // from that time are lost, but the nodes are healthy, so they may vote again.
-func (x *steps) note(b *Backend, s *seat, at, by time.Duration) {
+func (x *steps) note(b *Backend, s *nodeState, at, by time.Duration) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.recent = slices.DeleteFunc(x.recent, func(o step) bool { return o.seat == s || at-o.at > sameMoment })
+	x.recent = slices.DeleteFunc(x.recent, func(o step) bool { return o.node == s || at-o.at > sameMoment })
 	x.recent = append(x.recent, step{s, at, by})
-	var alike []*seat
+	var alike []*nodeState
 	for _, o := range x.recent {
 		if (o.by - by).Abs() <= sameStep {
-			alike = append(alike, o.seat)
+			alike = append(alike, o.node)
 		}
 	}
 	if len(alike) < b.majority() {

@@ -36,7 +36,7 @@ func rivals(refusals []*driver.HeldError) []rival {
 		if r == nil {
 			continue
 		}
-		id := public(r.Holder)
+		id := callerID(r.Holder)
 		i := slices.IndexFunc(all, func(x rival) bool { return x.id == id })
 		if i < 0 {
 			i = len(all)
@@ -50,13 +50,13 @@ func rivals(refusals []*driver.HeldError) []rival {
 
 // inOurWay reports whether c missed a majority only because its own earlier attempts are still on
 // some nodes. That must not be reported as contention.
-func (b *Backend) inOurWay(c driver.Claim, refusals []*driver.HeldError, votes []ballot.Verdict) bool {
+func (b *Backend) blockedByOwnAttempts(c driver.Claim, refusals []*driver.HeldError, votes []ballot.Verdict) bool {
 	granted, ours := 0, 0
 	for i, r := range refusals {
 		switch {
 		case votes[i] == ballot.Yes:
 			granted++
-		case r != nil && !r.Holder.Foreign && public(r.Holder) == c.ID:
+		case r != nil && !r.Holder.Foreign && callerID(r.Holder) == c.ID:
 			ours++
 		}
 	}
@@ -75,7 +75,7 @@ func (b *Backend) held(c driver.Claim, refusals []*driver.HeldError, last uint64
 	for i, r := range all[0].nodes {
 		merged.add(i, r.Holder)
 	}
-	e := &driver.HeldError{Last: last, Now: all[0].nodes[0].Now, Holder: merged.holder(len(b.seats))}
+	e := &driver.HeldError{Last: last, Now: all[0].nodes[0].Now, Holder: merged.holder(len(b.nodes))}
 	e.Holder.Key = c.Key
 	if t := e.Holder.Grant.Token; t > 0 && len(merged.seen) >= b.majority() {
 		// Report the holder's token as the key's last one. A single node may have a higher counter, but
@@ -88,7 +88,7 @@ func (b *Backend) held(c driver.Claim, refusals []*driver.HeldError, last uint64
 			left = append(left, r.Left)
 		}
 	}
-	e.Left = leftOf(left, len(left)-(len(b.seats)-b.majority()))
+	e.Left = leftOf(left, len(left)-(len(b.nodes)-b.majority()))
 	return e
 }
 
@@ -125,7 +125,7 @@ func (b *Backend) split(refusals []*driver.HeldError, ttl time.Duration) bool {
 
 // public returns the caller's claim ID for h, a holder on one node. The node stores that ID with
 // "~" and the attempt number appended, and public removes that suffix.
-func public(h driver.Holder) string {
+func callerID(h driver.Holder) string {
 	if h.Foreign {
 		return h.ID
 	}
@@ -159,7 +159,7 @@ func (m *merge) add(node int, h driver.Holder) {
 // nodes have.
 func (m *merge) holder(n int) driver.Holder {
 	h := m.seen[0]
-	h.ID = public(h)
+	h.ID = callerID(h)
 	var left []time.Duration
 	count := make(map[uint64]int)
 	for _, o := range m.seen {

@@ -17,7 +17,7 @@ type NodeStats struct {
 // Deprecated: Use an [Observer].
 func (b *Backend) Stats() map[string]NodeStats {
 	stats := make(map[string]NodeStats)
-	for _, s := range b.seats {
+	for _, s := range b.nodes {
 		s.mu.Lock()
 		stats[s.Name] = s.stats
 		s.mu.Unlock()

@@ -35,7 +35,7 @@ type attempt struct {
 	overdue  *time.Timer    // calls ballot.Attempt.Overdue at the acquire's deadline; guarded by mu
 	lastSeen uint64         // the highest token that any node reported; guarded by mu
 	nodeTime time.Time      // the node's time in the latest response; guarded by mu
-	owes     debt           // whether the release is still outstanding on no, few or many nodes, as last counted for Close; guarded by mu
+	pending  pendingNodes   // whether the release is still outstanding on no, few or many nodes, as last counted for Close; guarded by mu
 }
 
 // A call holds the context and the deadlines for the node requests of one backend call.
@@ -64,10 +64,10 @@ func (h *attempt) send(l call, requests []ballot.Request) {
 		if r.Op == ballot.Release && r.At > h.quorum.now() {
 			// The acquire may still reach this node until r.At. A release that arrived before it would
 			// have no effect, so queue the release until then.
-			h.quorum.seats[r.Node].release(h, r.At)
+			h.quorum.nodes[r.Node].release(h, r.At)
 			continue
 		}
-		h.quorum.crew.Start(func() { h.exchange(l, r) })
+		h.quorum.runner.Start(func() { h.exchange(l, r) })
 	}
 }
 
@@ -78,7 +78,7 @@ func (h *attempt) exchange(l call, r ballot.Request) {
 		return
 	}
 	b := h.quorum
-	s := b.seats[r.Node]
+	s := b.nodes[r.Node]
 	h.mu.Lock()
 	c := h.nodeClaim(r)
 	h.mu.Unlock()
@@ -90,7 +90,7 @@ func (h *attempt) exchange(l call, r ballot.Request) {
 		}
 	}
 	ctx, cancel := context.WithDeadline(l.ctx, deadline)
-	ans, grant, err := s.carryOut(ctx, r.Op, c)
+	ans, grant, err := s.execute(ctx, r.Op, c)
 	cancel()
 
 	h.mu.Lock()
@@ -99,7 +99,7 @@ func (h *attempt) exchange(l call, r ballot.Request) {
 	h.wake()
 	h.mu.Unlock()
 	if r.Op == ballot.Release && ans.Verdict != ballot.Yes && ans.Verdict != ballot.Gone {
-		s.release(h, b.now()+sweepPause)
+		s.release(h, b.now()+releaseBackoff)
 	}
 	h.send(l, next)
 }
@@ -114,12 +114,12 @@ func (h *attempt) feed(l call, event func(*ballot.Attempt, time.Duration) []ball
 }
 
 // carryOut asks the node to do op on c.
-func (s *seat) carryOut(ctx context.Context, op ballot.Op, c driver.Claim) (ans ballot.Answer, g driver.Grant, err error) {
+func (s *nodeState) execute(ctx context.Context, op ballot.Op, c driver.Claim) (ans ballot.Answer, g driver.Grant, err error) {
 	creates := op == ballot.Acquire || op == ballot.Rejoin
 	sent, resent := false, false
 	request := func() (time.Time, error) {
 		if creates {
-			if err := s.fit(ctx); err != nil {
+			if err := s.checkUsable(ctx); err != nil {
 				return time.Time{}, notAsked(err)
 			}
 		}
@@ -150,7 +150,7 @@ func (s *seat) carryOut(ctx context.Context, op ballot.Op, c driver.Claim) (ans 
 		s.refresh()
 	}
 	if ans.Verdict == ballot.Refused && creates {
-		s.remind()
+		s.startReseed()
 	}
 	ans.Value, ans.Unsent = g.Token, !sent
 	return ans, g, err
@@ -166,7 +166,7 @@ func notAsked(err error) error {
 }
 
 // find checks whether c holds the key on the node, and returns its token there.
-func (s *seat) find(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+func (s *nodeState) find(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 	st, err := s.Backend.Inspect(ctxvalue.RequireCurrent(ctx), c.Key, 1)
 	if err != nil {
 		return driver.Grant{}, err
@@ -245,24 +245,24 @@ func (h *attempt) wake() {
 		h.overdue.Stop()
 		h.overdue = nil
 	}
-	if owes := h.debt(); owes != h.owes {
-		h.quorum.crew.owe(h.owes, owes)
-		h.owes = owes
+	if pending := h.pendingNodes(); pending != h.pending {
+		h.quorum.runner.updatePending(h.pending, pending)
+		h.pending = pending
 	}
 	for _, w := range h.watches {
-		w.look()
+		w.signalIfMet()
 	}
 }
 
 // debt classifies the outstanding releases of h by whether they block other clients. mu is held.
-func (h *attempt) debt() debt {
+func (h *attempt) pendingNodes() pendingNodes {
 	switch {
 	case !h.attempt.Owing():
-		return nowhere
+		return pendingOnNone
 	case h.free():
-		return atFew
+		return pendingOnFew
 	}
-	return atMany
+	return pendingOnMany
 }
 
 // A watch waits for a condition on an attempt. The condition is evaluated after each state change,
@@ -280,12 +280,12 @@ func (h *attempt) watch(enough func() bool) *watch {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.watches = append(h.watches, w)
-	w.look()
+	w.signalIfMet()
 	return w
 }
 
 // look signals w.met if the condition is true. It is called with hold.mu held.
-func (w *watch) look() {
+func (w *watch) signalIfMet() {
 	if w.enough() {
 		select {
 		case w.met <- struct{}{}:
@@ -327,11 +327,11 @@ func (h *attempt) wait(ctx context.Context, d time.Duration, enough func() bool)
 // clear reports whether the attempt has ended, and has been released on enough nodes that another
 // attempt can win a majority. mu is held.
 func (h *attempt) clear() bool {
-	return h.attempt.Phase() == ballot.Ended && h.attempt.Left() <= len(h.quorum.seats)-h.quorum.majority()
+	return h.attempt.Phase() == ballot.Ended && h.attempt.Left() <= len(h.quorum.nodes)-h.quorum.majority()
 }
 
 // tell reports a decision to the observer.
-func (h *attempt) tell(op, outcome string, votes []ballot.Verdict, rounds int, took time.Duration) {
+func (h *attempt) reportDecision(op, outcome string, votes []ballot.Verdict, rounds int, took time.Duration) {
 	o := h.quorum.opts.Observer
 	if o.Decided == nil {
 		return

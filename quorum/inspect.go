@@ -25,14 +25,14 @@ func (b *Backend) Inspect(ctx context.Context, key string, limit int) (driver.St
 		return driver.State{}, err
 	}
 	var st driver.State
-	for i, n := range s.seen {
+	for i, n := range s.values {
 		if s.ok[i] {
 			st.Last = max(st.Last, n.Last)
 			st.Notices = mergeNotices(st.Notices, n.Notices)
 		}
 	}
 	for _, m := range b.holders(s) {
-		h := m.holder(len(b.seats))
+		h := m.holder(len(b.nodes))
 		if h.Grant.Token > 0 && len(m.seen) >= b.majority() {
 			// Report the holder's token as the key's last one. A single node may have a higher counter,
 			// but no majority granted that value, so no holder ever got it as a token.
@@ -43,9 +43,9 @@ func (b *Backend) Inspect(ctx context.Context, key string, limit int) (driver.St
 		}
 	}
 	if count := ctxvalue.ServerCountAsked(ctx); count != nil {
-		*count = ctxvalue.ServerCount{All: len(b.seats)}
+		*count = ctxvalue.ServerCount{All: len(b.nodes)}
 		for _, m := range b.holders(s) {
-			count.Holding = max(count.Holding, b.voters(m, s.seen))
+			count.Holding = max(count.Holding, b.voters(m, s.values))
 		}
 	}
 	return st, nil
@@ -73,10 +73,10 @@ func (b *Backend) voters(m *merge, states []driver.State) (n int) {
 	return n
 }
 
-func (b *Backend) inspect(ctx context.Context, key string) (*sight[driver.State], error) {
-	return look(ctx, b, "inspect", lookTimeout, unowed, func(ctx context.Context, s *seat) (driver.State, error) {
+func (b *Backend) inspect(ctx context.Context, key string) (*nodeResponses[driver.State], error) {
+	return queryNodes(ctx, b, "inspect", queryTimeout, runUntracked, func(ctx context.Context, s *nodeState) (driver.State, error) {
 		return retry.IfDisconnected(ctx, func() (driver.State, error) { return s.Backend.Inspect(ctx, key, 16) })
-	}, func(s *sight[driver.State]) bool {
+	}, func(s *nodeResponses[driver.State]) bool {
 		claims := merged(s, held)
 		counts := ctxvalue.ServerCountAsked(ctx) != nil && len(claims) > 0
 		return !counts && certain(b, s, claims)
@@ -84,7 +84,7 @@ func (b *Backend) inspect(ctx context.Context, key string) (*sight[driver.State]
 }
 
 // holders returns the claims that a majority of the nodes has, or may have.
-func (b *Backend) holders(s *sight[driver.State]) []*merge {
+func (b *Backend) holders(s *nodeResponses[driver.State]) []*merge {
 	return majorities(b, s, merged(s, held))
 }
 
@@ -101,11 +101,11 @@ func held(st driver.State) iter.Seq[driver.Holder] {
 
 // merged groups the nodes' responses by claim, and returns a merge for each claim that any node
 // has.
-func merged[T any](s *sight[T], claims func(T) iter.Seq[driver.Holder]) []*merge {
+func merged[T any](s *nodeResponses[T], claims func(T) iter.Seq[driver.Holder]) []*merge {
 	type name struct{ key, id string }
 	var all []*merge
 	byName := make(map[name]*merge)
-	for i, seen := range s.seen {
+	for i, seen := range s.values {
 		if !s.ok[i] {
 			continue
 		}
@@ -124,8 +124,8 @@ func merged[T any](s *sight[T], claims func(T) iter.Seq[driver.Holder]) []*merge
 
 // majorities drops the claims that would lack a majority even if every node that did not respond
 // had them.
-func majorities[T any](b *Backend, s *sight[T], all []*merge) []*merge {
-	silent := len(b.seats) - s.answers()
+func majorities[T any](b *Backend, s *nodeResponses[T], all []*merge) []*merge {
+	silent := len(b.nodes) - s.answers()
 	return slices.DeleteFunc(all, func(m *merge) bool { return len(m.seen)+silent < b.majority() })
 }
 
@@ -133,7 +133,7 @@ func majorities[T any](b *Backend, s *sight[T], all []*merge) []*merge {
 // responses can't change which claims count as holders. For example, a released claim may still be
 // on two of five nodes. If only those two and one other have responded, the claim may have a
 // majority, and certain returns false.
-func certain[T any](b *Backend, s *sight[T], all []*merge) bool {
+func certain[T any](b *Backend, s *nodeResponses[T], all []*merge) bool {
 	failures, pending := s.failures(), s.pending()
 	return !slices.ContainsFunc(all, func(m *merge) bool {
 		has := len(m.seen) + failures
@@ -165,7 +165,7 @@ func (b *Backend) Revoke(ctx context.Context, key, id string, n driver.Notice) e
 	}
 	var nonce string
 	for _, m := range b.holders(s) {
-		if h := m.seen[0]; public(h) == id || h.ID == id {
+		if h := m.seen[0]; callerID(h) == id || h.ID == id {
 			nonce = h.ID
 		}
 	}
@@ -173,8 +173,8 @@ func (b *Backend) Revoke(ctx context.Context, key, id string, n driver.Notice) e
 		return &driver.LostError{Reason: driver.Expired}
 	}
 	type done struct{ gone bool }
-	count := func(s *sight[done]) (did, gone int) {
-		for i, d := range s.seen {
+	count := func(s *nodeResponses[done]) (did, gone int) {
+		for i, d := range s.values {
 			switch {
 			case s.ok[i] && d.gone:
 				gone++
@@ -184,10 +184,10 @@ func (b *Backend) Revoke(ctx context.Context, key, id string, n driver.Notice) e
 		}
 		return did, gone
 	}
-	r, err := look(ctx, b, "revoke", lookTimeout, b.crew.finish, func(ctx context.Context, s *seat) (done, error) {
+	r, err := queryNodes(ctx, b, "revoke", queryTimeout, b.runner.runPending, func(ctx context.Context, s *nodeState) (done, error) {
 		// Ignore cancellation, so that slow nodes still get the request after a majority has
 		// confirmed.
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), max(lookTimeout, b.opts.Timeout))
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), max(queryTimeout, b.opts.Timeout))
 		defer cancel()
 		switch err := retry.RevokeIfDisconnected(ctx, s.Backend, key, nonce, n); {
 		case errors.Is(err, driver.ErrLost):
@@ -195,9 +195,9 @@ func (b *Backend) Revoke(ctx context.Context, key, id string, n driver.Notice) e
 		default:
 			return done{}, err
 		}
-	}, func(s *sight[done]) bool {
+	}, func(s *nodeResponses[done]) bool {
 		did, gone := count(s)
-		return did >= b.majority() || gone > len(b.seats)-b.majority()
+		return did >= b.majority() || gone > len(b.nodes)-b.majority()
 	})
 	if few, ok := errors.AsType[*NoMajorityError](err); ok && slices.ContainsFunc(few.Votes, func(v Vote) bool { return v.Said != said(ballot.Refused) }) {
 		return retry.Unknown(err) // the outcome is unknown: revoking the claim on even one node may have cost the holder its majority
@@ -208,7 +208,7 @@ func (b *Backend) Revoke(ctx context.Context, key, id string, n driver.Notice) e
 	switch did, gone := count(r); {
 	case did >= b.majority():
 		return nil
-	case gone > len(b.seats)-b.majority():
+	case gone > len(b.nodes)-b.majority():
 		return &driver.LostError{Reason: driver.Expired}
 	default:
 		return fmt.Errorf("revoke: only %d of the required %d nodes confirmed it", did, b.majority())
@@ -227,8 +227,8 @@ func (b *Backend) reconnect(ctx context.Context, key string) {
 		ctx, cancel = context.WithTimeout(ctx, time.Until(end)/3)
 		defer cancel()
 	}
-	read := func(ctx context.Context, s *seat) (driver.State, error) { return s.Backend.Inspect(ctx, key, 1) }
-	_, _ = look(ctx, b, "inspect", lookTimeout, unowed, read, func(*sight[driver.State]) bool { return false })
+	read := func(ctx context.Context, s *nodeState) (driver.State, error) { return s.Backend.Inspect(ctx, key, 1) }
+	_, _ = queryNodes(ctx, b, "inspect", queryTimeout, runUntracked, read, func(*nodeResponses[driver.State]) bool { return false })
 }
 
 // A nodeList is what a node has listed.
@@ -244,7 +244,7 @@ func (l nodeList) each() iter.Seq[driver.Holder] { return maps.Values(l.holders)
 // read a key, List yields an error for that key, even if the other nodes identify its holder.
 func (b *Backend) List(ctx context.Context, prefix string) iter.Seq2[driver.Holder, error] {
 	return func(yield func(driver.Holder, error) bool) {
-		s, err := look(ctx, b, "list", listTimeout, unowed, func(ctx context.Context, s *seat) (nodeList, error) {
+		s, err := queryNodes(ctx, b, "list", listTimeout, runUntracked, func(ctx context.Context, s *nodeState) (nodeList, error) {
 			l := nodeList{make(map[string]driver.Holder), make(map[string]error)}
 			for h, err := range s.Backend.List(ctx, prefix) {
 				switch {
@@ -257,14 +257,14 @@ func (b *Backend) List(ctx context.Context, prefix string) iter.Seq2[driver.Hold
 				}
 			}
 			return l, nil
-		}, func(s *sight[nodeList]) bool { return certain(b, s, merged(s, nodeList.each)) })
+		}, func(s *nodeResponses[nodeList]) bool { return certain(b, s, merged(s, nodeList.each)) })
 		if err != nil {
 			yield(driver.Holder{}, err)
 			return
 		}
 		var holders []driver.Holder
 		for _, m := range majorities(b, s, merged(s, nodeList.each)) {
-			holders = append(holders, m.holder(len(b.seats)))
+			holders = append(holders, m.holder(len(b.nodes)))
 		}
 		slices.SortFunc(holders, func(x, y driver.Holder) int { return cmp.Compare(x.Key, y.Key) })
 		for _, h := range holders {
@@ -273,7 +273,7 @@ func (b *Backend) List(ctx context.Context, prefix string) iter.Seq2[driver.Hold
 			}
 		}
 		bad := make(map[string]error)
-		for _, l := range s.seen { // l is empty for a node that has not responded
+		for _, l := range s.values { // l is empty for a node that has not responded
 			maps.Copy(bad, l.bad)
 		}
 		for _, key := range slices.Sorted(maps.Keys(bad)) {

@@ -128,7 +128,7 @@ func said(v ballot.Verdict) string {
 // votes converts the verdicts v to Votes, with each node's name and last error.
 func (b *Backend) votes(v []ballot.Verdict, errs []error) []Vote {
 	votes := make([]Vote, len(v))
-	for i, s := range b.seats {
+	for i, s := range b.nodes {
 		votes[i] = Vote{Node: s.Name, Said: said(v[i]), Err: errs[i]}
 		if v[i] != ballot.Yes {
 			s.mu.Lock()

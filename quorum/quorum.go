@@ -103,15 +103,15 @@ const probeTimeout = time.Second
 
 // A Backend is a quorum. All methods may be called concurrently.
 type Backend struct {
-	seats  []*seat
+	nodes  []*nodeState
 	opts   Options
 	traits driver.Traits
 	config string // hash of the node names and MaxTTL, on which all clients must agree
 	order  []int  // node indexes, sorted by name
 	epoch  time.Time
 	nonces atomic.Uint64
-	book   book
-	crew   *crew
+	claims claimTable
+	runner *requestRunner
 	seen   lastSeen
 	server servers
 	steps  steps
@@ -126,17 +126,17 @@ type Backend struct {
 // replica, is part of a cluster, or stores a different quorum configuration. If such a node
 // responds too late for New to reject it, it gets no vote.
 func New(nodes []Node, opts *Options) (*Backend, error) {
-	b := &Backend{epoch: time.Now(), crew: newCrew()}
+	b := &Backend{epoch: time.Now(), runner: newRequestRunner()}
 	if opts != nil {
 		b.opts = *opts
 	}
 	if b.opts.Observer == nil {
 		b.opts.Observer = new(Observer)
 	}
-	if err := b.seat(nodes); err != nil {
+	if err := b.addNodes(nodes); err != nil {
 		return nil, err
 	}
-	if err := b.promise(); err != nil {
+	if err := b.deriveTraits(); err != nil {
 		return nil, err
 	}
 	b.config = configuration(nodes, b.traits.MaxTTL)
@@ -150,7 +150,7 @@ func New(nodes []Node, opts *Options) (*Backend, error) {
 }
 
 // seat validates nodes, and fills b.seats.
-func (b *Backend) seat(nodes []Node) error {
+func (b *Backend) addNodes(nodes []Node) error {
 	invalid := func(format string, args ...any) error {
 		return &driver.FieldError{Field: "Nodes", Why: fmt.Sprintf(format, args...)}
 	}
@@ -176,18 +176,18 @@ func (b *Backend) seat(nodes []Node) error {
 		case slices.ContainsFunc(nodes[:i], func(o Node) bool { return o.Name == n.Name }):
 			return invalid("include %s twice: each vote must come from a different server", n.Name)
 		}
-		b.seats = append(b.seats, &seat{quorum: b, index: i, Node: n})
+		b.nodes = append(b.nodes, &nodeState{quorum: b, index: i, Node: n})
 	}
 	return nil
 }
 
 // promise derives the quorum's traits from those of its nodes, and validates the options.
-func (b *Backend) promise() error {
+func (b *Backend) deriveTraits() error {
 	t := driver.Traits{Name: "quorum", Fencing: true, Durable: true, MaxTTL: b.opts.MaxTTL, ConcurrentAttempts: 128}
 	if t.MaxTTL == 0 {
 		t.MaxTTL = defaultMaxTTL
 	}
-	for _, s := range b.seats {
+	for _, s := range b.nodes {
 		n := s.Backend.Traits()
 		t.Durable = t.Durable && n.Durable
 		t.MinTTL = max(t.MinTTL, n.MinTTL)
@@ -239,7 +239,7 @@ func (b *Backend) Traits() driver.Traits { return b.traits }
 // after its TTL. Claims that are still held also expire after their TTL. The nodes' backends stay
 // open.
 func (b *Backend) Close() error {
-	b.crew.close(closeTimeout)
+	b.runner.close(closeTimeout)
 	return nil
 }
 
@@ -247,7 +247,7 @@ func (b *Backend) Close() error {
 func (b *Backend) now() time.Duration { return time.Since(b.epoch) }
 
 // majority returns how many nodes form a majority.
-func (b *Backend) majority() int { return ballot.Majority(len(b.seats)) }
+func (b *Backend) majority() int { return ballot.Majority(len(b.nodes)) }
 
 // timeout returns the timeout of one request to a node, for a claim with the given TTL.
 func (b *Backend) timeout(ttl time.Duration) time.Duration {

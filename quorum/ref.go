@@ -66,26 +66,26 @@ func (b *Backend) resume(c driver.Claim) (*attempt, error) {
 		return nil, invalid("belongs to a quorum with different nodes or a different MaxTTL")
 	}
 	number, ok := attemptNumber(c.Grant.Ref)
-	seats := strings.Split(parts[3], ",")
-	if !ok || len(seats) != len(b.seats) {
+	fields := strings.Split(parts[3], ",")
+	if !ok || len(fields) != len(b.nodes) {
 		return nil, invalid(fmt.Sprintf("is damaged: %q", c.Grant.Ref))
 	}
-	states, values := make([]ballot.State, len(seats)), make([]uint64, len(seats))
+	states, values := make([]ballot.State, len(fields)), make([]uint64, len(fields))
 	for i, node := range b.order {
-		switch seats[i] {
+		switch fields[i] {
 		case "-":
 			states[node] = ballot.Never
 		case "?":
 			states[node] = ballot.Doubt
 		default:
-			below, err := strconv.ParseInt(seats[i], 10, 64)
+			below, err := strconv.ParseInt(fields[i], 10, 64)
 			if err != nil {
 				return nil, invalid(fmt.Sprintf("is damaged: %q", c.Grant.Ref))
 			}
 			states[node], values[node] = ballot.Ours, c.Grant.Token-uint64(below)
 		}
 	}
-	h := &attempt{quorum: b, number: number, claim: c, errs: make([]error, len(b.seats))}
+	h := &attempt{quorum: b, number: number, claim: c, errs: make([]error, len(b.nodes))}
 	h.nonce = c.ID + "~" + parts[2]
 	h.attempt = ballot.Resume(c.Grant.Token, states, values)
 	h.until = b.now() + b.traits.MaxTTL

@@ -22,7 +22,7 @@ type rejoiner interface {
 
 // canRejoin reports whether the backends of all nodes implement rejoiner.
 func (b *Backend) canRejoin() bool {
-	return !slices.ContainsFunc(b.seats, func(s *seat) bool {
+	return !slices.ContainsFunc(b.nodes, func(s *nodeState) bool {
 		_, ok := s.Backend.(rejoiner)
 		return !ok
 	})
@@ -55,7 +55,7 @@ func (h *attempt) rejoin(l call, r ballot.Request) {
 	h.mu.Unlock()
 	ctx, cancel := context.WithDeadline(l.ctx, b.epoch.Add(r.NotAfter))
 	defer cancel()
-	ans, _, err := b.seats[r.Node].carryOut(ctx, r.Op, c)
+	ans, _, err := b.nodes[r.Node].execute(ctx, r.Op, c)
 	h.feed(l, func(a *ballot.Attempt, now time.Duration) []ballot.Request {
 		if err == nil {
 			h.errs[r.Node] = nil // the node is up again, so clear its last error, or the next release would count the node as down

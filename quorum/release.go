@@ -15,7 +15,7 @@ import (
 // or once it can no longer grant. If c.Keep extends past the claim's current expiry, the release
 // succeeds only if a majority confirms it.
 func (b *Backend) Release(ctx context.Context, c driver.Claim) error {
-	e, end, ended := b.book.findGrant(c)
+	e, end, ended := b.claims.findGrant(c)
 	if ended {
 		if end.lost == nil || c.Grant.Token == 0 {
 			return nil
@@ -36,7 +36,7 @@ func (b *Backend) Release(ctx context.Context, c driver.Claim) error {
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
-		if h := b.book.held(e); h != nil {
+		if h := b.claims.held(e); h != nil {
 			if c.Grant.Token != 0 && c.Grant.Token != h.token() {
 				return &driver.LostError{Reason: driver.Expired}
 			}
@@ -45,7 +45,7 @@ func (b *Backend) Release(ctx context.Context, c driver.Claim) error {
 				// Wait until the claim's earlier, failed attempts remain on at most a minority of
 				// the nodes, so that nobody mistakes them for a holder. After a timeout, the
 				// withdrawal continues in the background.
-				_ = b.outlast(ctx, e, c)
+				_ = b.awaitFailedAttempts(ctx, e, c)
 			}
 			return err
 		}
@@ -65,7 +65,7 @@ func (b *Backend) release(ctx context.Context, h *attempt, c driver.Claim) error
 	began := b.now()
 	round, expired := b.sendRelease(ctx, h, c)
 	settled := func() bool { return round.Result() != ballot.Pending }
-	enough := func() bool { return settled() || h.attempt.Left() <= len(b.seats)-b.majority() }
+	enough := func() bool { return settled() || h.attempt.Left() <= len(b.nodes)-b.majority() }
 	// kept reports whether the key is sure to stay locked for c.Keep after the release. That is so if
 	// the claim's TTL already lasts that long, or if a majority has confirmed the release.
 	//
@@ -107,14 +107,14 @@ func (b *Backend) release(ctx context.Context, h *attempt, c driver.Claim) error
 	if result == ballot.Carried && unkept {
 		result = ballot.Failed
 	}
-	h.tell("release", resultWords(result), votes, 1, b.now()-began)
+	h.reportDecision("release", resultWords(result), votes, 1, b.now()-began)
 	switch {
 	case result == ballot.Carried:
-		b.book.end(c.ID, ending{nil, h.number})
+		b.claims.end(c.ID, ending{nil, h.number})
 		return nil
 	case result == ballot.Denied:
 		lost := h.lost()
-		b.book.end(c.ID, ending{lost, h.number})
+		b.claims.end(c.ID, ending{lost, h.number})
 		return lost
 	case ctx.Err() != nil:
 		return errors.Join(context.Cause(ctx), h.noMajority("release", "too few nodes responded in time", votes))
@@ -166,19 +166,19 @@ func (h *attempt) free() bool {
 // forget removes the entry of a claim that has only failed attempts. It first waits until those no
 // longer block another client's majority.
 func (b *Backend) forget(ctx context.Context, e *entry, c driver.Claim) error {
-	if err := b.outlast(ctx, e, c); err != nil {
+	if err := b.awaitFailedAttempts(ctx, e, c); err != nil {
 		return err
 	}
-	b.book.drop(c.ID)
+	b.claims.drop(c.ID)
 	return nil
 }
 
 // outlast waits until the claim's failed attempts are released on enough nodes that they can't
 // block a majority, either for other clients or for the claim's own next attempt.
-func (b *Backend) outlast(ctx context.Context, e *entry, c driver.Claim) error {
-	b.book.mu.Lock()
+func (b *Backend) awaitFailedAttempts(ctx context.Context, e *entry, c driver.Claim) error {
+	b.claims.mu.Lock()
 	past := e.past
-	b.book.mu.Unlock()
+	b.claims.mu.Unlock()
 	end := b.now() + b.timeout(c.TTL) + lateSlack
 	for _, h := range past {
 		if err := h.wait(ctx, end-b.now(), h.clear); err != nil {

@@ -26,12 +26,12 @@ func (b *Backend) Renew(ctx context.Context, c driver.Claim) (driver.Grant, erro
 
 // holdOf returns the attempt that won the grant of c, in this process or another.
 func (b *Backend) holdOf(c driver.Claim) (*attempt, error) {
-	e, end, ended := b.book.findGrant(c)
+	e, end, ended := b.claims.findGrant(c)
 	if ended {
 		return nil, end.asLost()
 	}
 	if e != nil {
-		if h := b.book.held(e); h != nil {
+		if h := b.claims.held(e); h != nil {
 			if h.token() != c.Grant.Token {
 				return nil, &driver.LostError{Reason: driver.Expired}
 			}
@@ -87,15 +87,15 @@ func (b *Backend) renew(ctx context.Context, op string, h *attempt, c driver.Cla
 		h.valid = began + c.TTL
 	}
 	h.mu.Unlock()
-	h.tell(op, resultWords(result), votes, 1, b.now()-began)
+	h.reportDecision(op, resultWords(result), votes, 1, b.now()-began)
 	switch result {
 	case ballot.Carried:
-		b.book.win(c.ID, nil, h, b.now(), c.TTL+b.traits.MaxTTL)
-		b.learn(h)
+		b.claims.win(c.ID, nil, h, b.now(), c.TTL+b.traits.MaxTTL)
+		b.recordLastToken(h)
 		return h.grant(c), nil
 	case ballot.Denied:
 		lost := h.lost()
-		b.book.end(c.ID, ending{lost, h.number})
+		b.claims.end(c.ID, ending{lost, h.number})
 		switch {
 		case !c.Persist:
 			h.feed(l, (*ballot.Attempt).Abandon) // release the minority of nodes that still has the claim

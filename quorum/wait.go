@@ -24,7 +24,7 @@ const maxGrowth = 5
 // All waiters for a key are woken at the same time, so Wait adds a random delay, which grows with
 // each attempt that another waiter won.
 func (b *Backend) Wait(ctx context.Context, c driver.Claim, held *driver.HeldError) error {
-	refusals, losses := b.book.refusals(c.ID, len(b.seats))
+	refusals, losses := b.claims.refusals(c.ID, len(b.nodes))
 	nodes := 0
 	for _, r := range refusals {
 		if r != nil {
@@ -33,15 +33,15 @@ func (b *Backend) Wait(ctx context.Context, c driver.Claim, held *driver.HeldErr
 	}
 	// need is how many of the nodes that blocked the last attempt must become free for a majority.
 	// The remaining nodes were free, or did not respond.
-	need := max(1, nodes-(len(b.seats)-b.majority()))
+	need := max(1, nodes-(len(b.nodes)-b.majority()))
 	inner, cancel := context.WithCancel(ctx)
 	defer cancel()
-	ready := make(chan struct{}, len(b.seats))
+	ready := make(chan struct{}, len(b.nodes))
 	for i, r := range refusals {
 		if r == nil {
 			continue
 		}
-		s := b.seats[i]
+		s := b.nodes[i]
 		go func() {
 			n := c
 			n.ID, n.Queue, n.Block = c.ID+"~0", false, 1
@@ -76,10 +76,10 @@ func (b *Backend) Wait(ctx context.Context, c driver.Claim, held *driver.HeldErr
 
 // refusals returns the HeldError that each node gave the claim's last attempt, and how many
 // consecutive attempts the claim has lost to others.
-func (k *book) refusals(id string, nodes int) (refuse []*driver.HeldError, losses int) {
+func (k *claimTable) refusals(id string, nodes int) (refuse []*driver.HeldError, losses int) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	e := k.claims[id]
+	e := k.byID[id]
 	if e == nil || e.refuse == nil {
 		return make([]*driver.HeldError, nodes), 0
 	}

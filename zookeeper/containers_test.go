@@ -58,7 +58,7 @@ func TestSweepsKeepPaceWithManyGoroutines(t *testing.T) {
 	}
 	all.Wait()
 	polltest.Until(t, "few records are left", func() bool {
-		names, _, err := r.conn.Children(RootOf(t) + "/" + memories)
+		names, _, err := r.conn.Children(RootOf(t) + "/" + recordsDir)
 		return err == nil && len(names) <= sweepEvery+2*goroutines
 	})
 }

@@ -62,7 +62,7 @@ func (b *backend) keep(path string, before *own, d data, st *zk.Stat) bool {
 	}
 	o.data = d
 	if d.Token != 0 {
-		b.trails.endWait(d.ID)
+		b.states.endWait(d.ID)
 	}
 	if st != nil {
 		o.version, o.written, o.stat = st.Version, now, nil
@@ -82,7 +82,7 @@ func (b *backend) keep(path string, before *own, d data, st *zk.Stat) bool {
 // asks restarts the local expiry timer of the waiter at path, without a write. Acquire calls it, so
 // that the waiter does not expire between two of its requests to ZooKeeper. It returns false if the
 // waiter has already expired.
-func (b *backend) asks(path string) bool {
+func (b *backend) touchWaiter(path string) bool {
 	o := b.kept(path)
 	return o == nil && !b.over(path) || o != nil && b.keep(path, o, o.data, nil)
 }
@@ -117,7 +117,7 @@ func (b *backend) kept(path string) *own {
 // remind fills in e from the local cache if this session owns the claim, and reports whether it
 // did. The cache is reliable, because no other client grants such a claim or changes its weight.
 // Goroutines that wait for the same key therefore need not read each other's nodes from ZooKeeper.
-func (b *backend) remind(e *entry) bool {
+func (b *backend) fillFromCache(e *entry) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	o := b.own[e.path]
@@ -139,7 +139,7 @@ func (b *backend) readOnce(e *entry) error {
 	}
 	o.reading.Lock()
 	defer o.reading.Unlock()
-	if b.remind(e) {
+	if b.fillFromCache(e) {
 		return nil
 	}
 	if err := b.readEntry(e); err != nil {
@@ -156,7 +156,7 @@ func (b *backend) readOnce(e *entry) error {
 
 // doubt invalidates the cached Stat of the node at path, so that it is read again. Call it when
 // another client has changed the node, or a write got no response.
-func (b *backend) doubt(path string) {
+func (b *backend) invalidate(path string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if o := b.own[path]; o != nil {
@@ -184,9 +184,9 @@ func (b *backend) end(o *own) {
 		o.over = true
 		switch {
 		case o.data.Kept:
-			b.bury(o.data.ID, released)
+			b.recordEnd(o.data.ID, released)
 		case o.data.Token != 0:
-			b.bury(o.data.ID, driver.Expired)
+			b.recordEnd(o.data.ID, driver.Expired)
 		}
 		b.mu.Unlock()
 		b.expire(o.path)
@@ -203,7 +203,7 @@ func (b *backend) end(o *own) {
 // The argument "relied" is how long a holder may still depend on the node. The search continues for
 // that long even if the backend is closed.
 func (b *backend) recover(key, id string, err error, relied time.Duration, free func()) {
-	if raced(err) || b.harmless(err) {
+	if raced(err) || b.hadNoEffect(err) {
 		free()
 		return
 	}
@@ -226,7 +226,7 @@ func (b *backend) recover(key, id string, err error, relied time.Duration, free 
 // further node can appear, because requests on an earlier connection have either failed or taken
 // effect by then.
 func (b *backend) adopt(key, id string) bool {
-	l, err := b.lookFor(key, id)
+	l, err := b.readOwnNodes(key, id)
 	if err != nil {
 		return false
 	}
@@ -251,12 +251,12 @@ func (b *backend) forget(path string) {
 		o.timer.Stop()
 		delete(b.own, path)
 		b.charge(o.data.ID, -1, len(path)+4)
-		b.trails.endWait(o.data.ID)
+		b.states.endWait(o.data.ID)
 	}
 	at := strings.LastIndexByte(path, '/')
 	// Remove the node from the cached list of the key's nodes, which this session's waiters share.
 	// Skip that after Close, when the node may still exist because expire gave up on deleting it.
-	if c := b.trails.crowds[path[:at]]; c != nil && !b.closed {
+	if c := b.states.groups[path[:at]]; c != nil && !b.closed {
 		c.listing.Load().drop(path[at+1:])
 	}
 	last := b.done()
@@ -268,26 +268,26 @@ func (b *backend) forget(path string) {
 
 // A sighting records when this process first saw a given version of another session's node. That
 // time is always after the version was written.
-type sighting struct {
+type firstSeen struct {
 	version int32
 	since   time.Time
 }
 
 // notice records a [sighting] for each new or changed claim of another session in l, and drops the
 // sightings of nodes that are gone. It also sets l.now to the server's estimated time.
-func (b *backend) notice(l *line) {
+func (b *backend) replaceFirstSeen(l *line) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	l.now = time.Now().Add(b.offset)
 	before := b.seen[l.key]
-	now := make(map[string]sighting)
+	now := make(map[string]firstSeen)
 	for _, e := range l.entries {
 		if e.foreign || b.own[e.path] != nil {
 			continue
 		}
 		s, ok := before[e.path]
 		if !ok || s.version != e.stat.Version {
-			s = sighting{e.stat.Version, e.read}
+			s = firstSeen{e.stat.Version, e.read}
 		}
 		now[e.path] = s
 	}
@@ -327,7 +327,7 @@ func (b *backend) now() time.Time {
 
 // see updates the sightings of other sessions' claims in list. Unlike [backend.notice], it keeps
 // the key's other sightings, so list may be only a part of the queue.
-func (b *backend) see(key string, list []*entry) {
+func (b *backend) updateFirstSeen(key string, list []*entry) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, e := range list {
@@ -336,11 +336,11 @@ func (b *backend) see(key string, list []*entry) {
 		}
 		seen := b.seen[key]
 		if seen == nil {
-			seen = make(map[string]sighting)
+			seen = make(map[string]firstSeen)
 			b.seen[key] = seen
 		}
 		if s, ok := seen[e.path]; !ok || s.version != e.stat.Version {
-			seen[e.path] = sighting{e.stat.Version, e.read}
+			seen[e.path] = firstSeen{e.stat.Version, e.read}
 		}
 	}
 }

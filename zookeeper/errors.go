@@ -33,13 +33,13 @@ func (b *backend) explain(err error) error {
 	case errors.Is(err, zk.ErrConnectionClosed):
 		return retry.Mark(err, retry.ErrDisconnected)
 	case errors.Is(err, zk.ErrNoServer):
-		if cause := b.link.rejections.byMost(b.servers); cause != nil {
+		if cause := b.dialer.rejections.byMost(b.servers); cause != nil {
 			return denied(b.certificateAdvice(cause), cause)
 		}
-		if server := b.link.hangUp.Load(); server != nil && b.link.agreed() > 0 {
+		if server := b.dialer.hangUp.Load(); server != nil && b.dialer.sessionTimeout() > 0 {
 			return fmt.Errorf("%w: no server can be reached: %s closes this client's connections. %s", driver.ErrRefused, *server, hangUpAdvice)
 		}
-		if cause := b.link.failure.Load(); cause != nil {
+		if cause := b.dialer.failure.Load(); cause != nil {
 			return fmt.Errorf("%w: no server can be reached: %w", driver.ErrRefused, *cause)
 		}
 		return fmt.Errorf("%w: no server can be reached: %w", driver.ErrRefused, err)
@@ -83,7 +83,7 @@ func denied(why string, err error) error {
 }
 
 // doubtful returns err as one that leaves open what was done.
-func (b *backend) doubtful(err error) error {
+func (b *backend) unknownOutcome(err error) error {
 	switch why := b.explain(err); {
 	case errors.Is(why, fs.ErrPermission):
 		return fmt.Errorf("%w after part of the request had taken effect: check the certificates, and the cdrw permissions under %s: %v", fs.ErrPermission, b.o.Root, err)
@@ -95,7 +95,7 @@ func (b *backend) doubtful(err error) error {
 }
 
 // harmless reports whether the request that failed with err has certainly done nothing.
-func (b *backend) harmless(err error) bool {
+func (b *backend) hadNoEffect(err error) bool {
 	err = b.explain(err)
 	return errors.Is(err, driver.ErrRefused) || errors.Is(err, driver.ErrUnsupported)
 }

@@ -112,7 +112,7 @@ func (i *injector) watch(events <-chan zk.Event) <-chan zk.Event {
 func (i *injector) snapshot(key string) {
 	conn, dir := i.observer.conn, i.observer.dir(key)
 	names, _, _ := conn.Children(dir)
-	paths := []string{dir, i.observer.memory(key)}
+	paths := []string{dir, i.observer.recordPath(key)}
 	for _, name := range names {
 		paths = append(paths, dir+"/"+name)
 	}

@@ -12,7 +12,7 @@ func (r *rig) loseSession() {
 	old := r.conn.SessionID()
 	closeSession := []byte{0, 0, 0, 8, 0x7f, 0, 0, 0, 0xff, 0xff, 0xff, 0xf5} // the length, an xid, and the operation -11
 	polltest.Until(r.t, "the server has ended the session", func() bool {
-		w := r.link.greeted.Load()
+		w := r.dialer.current.Load()
 		if r.conn.SessionID() != old {
 			return true
 		}

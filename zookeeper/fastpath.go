@@ -16,7 +16,7 @@ import (
 // claim to attempt.step. So it does in a crowd, because only step shares the names of the queue.
 
 // A trail is what this process remembers of a claim from one call to the next.
-type trail struct {
+type claimState struct {
 	nodes      int      // how many it may have made for the claim
 	own, ahead string   // if the claim waits: its node, and the one right ahead
 	blockers   []*entry // of a share, for its next Wait
@@ -24,27 +24,27 @@ type trail struct {
 }
 
 // trail returns the trail of the claim id, and whether it has one.
-func (b *backend) trail(id string) (trail, bool) {
+func (b *backend) claimState(id string) (claimState, bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.trails.get(id)
+	return b.states.get(id)
 }
 
 // countNodes adds n to the nodes that the claim id may have.
 func (b *backend) countNodes(id string, n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	t, _ := b.trails.get(id)
+	t, _ := b.states.get(id)
 	t.nodes += n
-	b.trails.set(id, t)
+	b.states.set(id, t)
 }
 
 // stand notes where the claim id waits, and returns its trail as it was.
-func (b *backend) stand(id, own, ahead string, blockers ...*entry) (trail, bool) {
+func (b *backend) setPosition(id, own, ahead string, blockers ...*entry) (claimState, bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	t, known := b.trails.get(id)
-	b.trails.set(id, trail{t.nodes, own, ahead, blockers, t.urgency})
+	t, known := b.states.get(id)
+	b.states.set(id, claimState{t.nodes, own, ahead, blockers, t.urgency})
 	return t, known
 }
 
@@ -57,12 +57,12 @@ const (
 )
 
 // urge adds n to the urgency of the claim id, within 0 and urgent.
-func (b *backend) urge(id string, n int) {
+func (b *backend) addUrgency(id string, n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if t, ok := b.trails.get(id); ok {
+	if t, ok := b.states.get(id); ok {
 		t.urgency = min(max(t.urgency+n, 0), urgent)
-		b.trails.set(id, t)
+		b.states.set(id, t)
 	}
 }
 
@@ -70,9 +70,9 @@ func (b *backend) urge(id string, n int) {
 func (b *backend) takeBlockers(id string) []*entry {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	t, _ := b.trails.get(id)
+	t, _ := b.states.get(id)
 	if t.blockers != nil {
-		b.trails.set(id, trail{t.nodes, t.own, t.ahead, nil, t.urgency})
+		b.states.set(id, claimState{t.nodes, t.own, t.ahead, nil, t.urgency})
 	}
 	return t.blockers
 }
@@ -83,12 +83,12 @@ func (b *backend) takeBlockers(id string) []*entry {
 // So a client that polls a taken key changes no node.
 func (a *attempt) begin() (g driver.Grant, err error) {
 	c := a.c
-	switch t, known := a.stand(c.ID, "", ""); {
+	switch t, known := a.setPosition(c.ID, "", ""); {
 	case c.Grant.Token != 0:
-	case a.buried(c.ID) != "": // its node here has run out, but it may have moved to another session before
-	case !known && (c.Queue || a.lucky.Load()):
-		return a.arrive()
-	case t.own != "" && c.Exclusive() && a.crowd(a.dir(c.Key)) == nil:
+	case a.endReason(c.ID) != "": // its node here has run out, but it may have moved to another session before
+	case !known && (c.Queue || a.lastGranted.Load()):
+		return a.createBeforeRead()
+	case t.own != "" && c.Exclusive() && a.waiterGroup(a.dir(c.Key)) == nil:
 		return a.advance(t.own)
 	}
 	return a.step(true)
@@ -96,8 +96,8 @@ func (a *attempt) begin() (g driver.Grant, err error) {
 
 // arrive makes the node of a new claim before it reads anything. A session reads its own
 // writes and all before them, so it needs no sync.
-func (a *attempt) arrive() (g driver.Grant, err error) {
-	if a.link.agreed() == 0 { // any answer tells how long the session is
+func (a *attempt) createBeforeRead() (g driver.Grant, err error) {
+	if a.dialer.sessionTimeout() == 0 { // any answer tells how long the session is
 		if _, _, err := a.conn.Exists(a.o.Root); err != nil && !errors.Is(err, zk.ErrNoAuth) {
 			return g, orAgain(err)
 		}
@@ -105,15 +105,15 @@ func (a *attempt) arrive() (g driver.Grant, err error) {
 	if err := cmp.Or(driver.Late(a.ctx), a.checkSession()); err != nil {
 		return g, orAgain(err)
 	}
-	var peek func() (*line, error)
-	if a.blind, peek, err = a.joinAndPeek(); err != nil {
+	var keyState func() (*line, error)
+	if a.earlyNode, keyState, err = a.joinAndRead(); err != nil {
 		return g, orAgain(err)
 	}
-	if a.crowd(a.dir(a.c.Key)) != nil {
-		a.urge(a.c.ID, urgent) // it has waited at the gate for arrivals
+	if a.waiterGroup(a.dir(a.c.Key)) != nil {
+		a.addUrgency(a.c.ID, urgent) // it has waited at the gate for arrivals
 		return g, errAgain
 	}
-	l, err := peek()
+	l, err := keyState()
 	if err == nil {
 		err = driver.Late(a.ctx)
 	}
@@ -122,20 +122,20 @@ func (a *attempt) arrive() (g driver.Grant, err error) {
 		return g, orAgain(err)
 	case l.stat.NumChildren == 1:
 		// If that one node is not ours, then ours is gone, and the transaction fails.
-		if g, err = a.confirmFirst(l, a.blind); err == nil && l.stat.NumChildren > 1 {
+		if g, err = a.confirmFirst(l, a.earlyNode); err == nil && l.stat.NumChildren > 1 {
 			a.removeLateRepeats(l)
 		}
 		return g, err
 	case a.c.Queue && a.c.Exclusive():
-		return a.lineUp(l)
+		return a.findPosition(l)
 	}
 	return g, errAgain
 }
 
 // lineUp finds the place of the exclusive claim that has just arrived. It reads only the first
 // node: if that is exclusive too, all others wait.
-func (a *attempt) lineUp(l *line) (g driver.Grant, err error) {
-	own := a.blind
+func (a *attempt) findPosition(l *line) (g driver.Grant, err error) {
+	own := a.earlyNode
 	names, _, err := a.conn.Children(l.dir)
 	if err != nil {
 		return g, orAgain(err)
@@ -152,11 +152,11 @@ func (a *attempt) lineUp(l *line) (g driver.Grant, err error) {
 			return g, orAgain(err)
 		}
 		l.entries, l.unread = []*entry{first}, ahead[i+1:]
-		a.notice(l)
-		if some, err := a.reap(l, l.entries); some || err != nil || !a.asks(own) {
+		a.replaceFirstSeen(l)
+		if some, err := a.reap(l, l.entries); some || err != nil || !a.touchWaiter(own) {
 			return g, orAgain(err)
 		}
-		a.stand(a.c.ID, own, l.dir+"/"+ahead[len(ahead)-1])
+		a.setPosition(a.c.ID, own, l.dir+"/"+ahead[len(ahead)-1])
 		l.skipped = len(l.unread)
 		return g, l.held(1)
 	}
@@ -173,7 +173,7 @@ func (a *attempt) advance(own string) (g driver.Grant, err error) {
 		names, _, err = a.conn.Children(a.dir(a.c.Key))
 		listed <- err
 	}()
-	l, err := a.peek(a.c.Key)
+	l, err := a.readKeyState(a.c.Key)
 	if err = cmp.Or(err, <-listed, driver.Late(a.ctx)); err != nil && !raced(err) {
 		return g, orAgain(err)
 	}
@@ -187,13 +187,13 @@ func (a *attempt) advance(own string) (g driver.Grant, err error) {
 // The key's pzxid stands for the node's czxid: it is the same, or that of a later change.
 func (a *attempt) confirmFirst(l *line, path string) (g driver.Grant, err error) {
 	o := a.kept(path)
-	if o == nil || o.data.Token != 0 || !a.asks(path) {
+	if o == nil || o.data.Token != 0 || !a.touchWaiter(path) {
 		return g, errAgain
 	}
 	a.joined = true
 	g, err = a.confirm(l, &entry{data: o.data, path: path, stat: zk.Stat{Czxid: l.stat.Pzxid, Version: o.version}}, a.c)
 	if err != nil {
-		a.doubt(path)
+		a.invalidate(path)
 		return g, orAgain(err)
 	}
 	return g, nil
@@ -201,21 +201,21 @@ func (a *attempt) confirmFirst(l *line, path string) (g driver.Grant, err error)
 
 // peek reads the node of a key and its record at the same time, and no claims. So the record
 // may be the older of the two.
-func (b *backend) peek(key string) (*line, error) {
+func (b *backend) readKeyState(key string) (*line, error) {
 	l := &line{key: key, dir: b.dir(key), now: b.now()}
-	recalled := make(chan error, 1)
-	go func() { recalled <- b.recall(l) }()
+	recordRead := make(chan error, 1)
+	go func() { recordRead <- b.readRecord(l) }()
 	err := b.readKey(l)
-	err = cmp.Or(err, <-recalled)
+	err = cmp.Or(err, <-recordRead)
 	l.Last = max(l.Last, l.record.Last)
 	return l, err
 }
 
 // mistaken reports whether arrive has made a node for a claim that was not new. Then the
 // claim has ended, or another process has made a node for it.
-func (a *attempt) mistaken(l *line) bool {
+func (a *attempt) createdInError(l *line) bool {
 	i := l.find(a.c.ID)
-	return a.blind != "" && (l.knows(a.c.ID) || i >= 0 && l.entries[i].path != a.blind)
+	return a.earlyNode != "" && (l.knows(a.c.ID) || i >= 0 && l.entries[i].path != a.earlyNode)
 }
 
 // namesAhead returns the names ahead of the node at path, in order. It returns false unless

@@ -216,7 +216,7 @@ func TestFastPath(t *testing.T) {
 			c := r.claim("polled", 1)
 			c.Queue = false
 			r.refuse(c)
-			l, err := r.peek("polled")
+			l, err := r.readKeyState("polled")
 			r.must(err)
 			return l.stat
 		}
@@ -230,7 +230,7 @@ func TestFastPath(t *testing.T) {
 		token := r.take(holds).Grant.Token
 		r.refuse(waits)
 		got, place := other.take(holds).Grant.Token, other.refuse(waits).Place
-		l, err := r.look("known", true)
+		l, err := r.readLine("known", true)
 		if r.must(err); got != token || place != 1 || len(l.entries) != 2 {
 			t.Errorf("got token %d, place %d and %d nodes, want %d, 1 and 2", got, place, len(l.entries), token)
 		}
@@ -257,7 +257,7 @@ func TestFastPath(t *testing.T) {
 		ahead, c := r.claim("stale", 1000), r.claim("stale", 1)
 		r.joined(ahead)
 		a, path := r.joined(c)
-		l, err := r.peek("stale")
+		l, err := r.readKeyState("stale")
 		r.must(err)
 		r.cycle(ahead) // between the two reads of peek
 		r.must(r.readKey(l))
@@ -278,7 +278,7 @@ func requestsOfATurn(t *testing.T, addr string, n int) float64 {
 	// settle returns when process i watches its node, and the one ahead as it is now.
 	settle := func(i int, version int32) {
 		r := rigs[i]
-		at, _ := r.trail(claims[i].ID)
+		at, _ := r.claimState(claims[i].ID)
 		polltest.Until(t, "the waiter watches", func() bool {
 			r.mu.Lock()
 			defer r.mu.Unlock()

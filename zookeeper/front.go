@@ -12,8 +12,8 @@ import (
 // It reports false if the claim's own node has vanished. Another node that vanishes may have
 // moved, but then the key has a new version, and no claim is confirmed on this line.
 func (b *backend) readFront(l *line, f *front) (whole bool, err error) {
-	size := min(l.about.Capacity/max(l.about.Weight, 1), 32) + 1
-	if l.survey {
+	size := min(l.requester.Capacity/max(l.requester.Weight, 1), 32) + 1
+	if l.fullRead {
 		size = math.MaxInt
 	}
 	for from, near := uint64(0), f.near; ; size, near = 2*size, nil {
@@ -29,7 +29,7 @@ func (b *backend) readFront(l *line, f *front) (whole bool, err error) {
 			}
 		}
 		if l.skipped == 0 || slices.ContainsFunc(read[:len(first)], func(e *entry) bool { return !e.vanished() && e.Token == 0 }) {
-			return f.near == nil || l.find(l.about.ID) >= 0, nil
+			return f.near == nil || l.find(l.requester.ID) >= 0, nil
 		}
 	}
 }
@@ -46,12 +46,12 @@ func unread(l *line, names []string) []string {
 // surveyDue reports whether the caller should read all nodes ahead of it. One claim of a
 // process does so a few times in a TTL. So the waiters of dead processes end together, and not
 // one TTL after the other.
-func (b *backend) surveyDue(key string, ttl time.Duration) bool {
+func (b *backend) fullReadDue(key string, ttl time.Duration) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if last, _ := b.surveys.Get(key); time.Since(last) < ttl/4 {
+	if last, _ := b.fullReads.Get(key); time.Since(last) < ttl/4 {
 		return false
 	}
-	b.surveys.Set(key, time.Now())
+	b.fullReads.Set(key, time.Now())
 	return true
 }

@@ -18,7 +18,7 @@ import (
 func (b *backend) confirm(l *line, e *entry, c driver.Claim) (driver.Grant, error) {
 	d := e.asked(c)
 	d.Token = max(uint64(e.stat.Czxid), l.Last+1)
-	if c.Floor <= d.Token+maxLift {
+	if c.Floor <= d.Token+maxFloorLead {
 		d.Token = max(d.Token, c.Floor)
 	}
 	d.More, d.Since = max(c.Block-1, 0), l.now.UnixMilli()
@@ -43,14 +43,14 @@ func (b *backend) confirm(l *line, e *entry, c driver.Claim) (driver.Grant, erro
 	if outruns {
 		r := l.record
 		r.Last = last
-		ops = append(ops, b.remember(l.key, l.record, r)...)
+		ops = append(ops, b.recordOps(l.key, l.record, r)...)
 	}
 	o := b.beforeWrite(e.path)
 	res, err := b.conn.Multi(ops...)
 	err = failed(res, err)
 	creates := outruns && l.record.stat == nil
 	if creates && errors.Is(err, zk.ErrNoNode) {
-		err = cmp.Or(b.makeParents(b.memory(l.key)), err) // so that the retry can create the record
+		err = cmp.Or(b.makeParents(b.recordPath(l.key)), err) // so that the retry can create the record
 	}
 	switch {
 	case errors.Is(err, zk.ErrNoAuth) && d.More > 0:
@@ -72,7 +72,7 @@ func (b *backend) confirm(l *line, e *entry, c driver.Claim) (driver.Grant, erro
 
 // again handles a repeated Acquire of a claim that already holds. It restarts the TTL, and
 // returns a grant with the same token.
-func (b *backend) again(l *line, e *entry, c driver.Claim) (driver.Grant, error) {
+func (b *backend) regrant(l *line, e *entry, c driver.Claim) (driver.Grant, error) {
 	if e.Kept {
 		return driver.Grant{}, l.lost(c.ID)
 	}
@@ -89,7 +89,7 @@ func (b *backend) renewKnown(c driver.Claim) (g driver.Grant, done bool, err err
 	d := o.data.restarted(c)
 	st, err := b.conn.Set(o.path, encode(d), o.version)
 	if err != nil {
-		b.doubt(o.path)
+		b.invalidate(o.path)
 	}
 	switch {
 	case raced(err):
@@ -111,7 +111,7 @@ func (b *backend) prolong(l *line, e *entry, d data) (driver.Grant, error) {
 	o := b.beforeWrite(e.path)
 	st, err := b.conn.Set(e.path, encode(d), e.stat.Version)
 	if err != nil {
-		b.doubt(e.path)
+		b.invalidate(e.path)
 		return driver.Grant{}, err
 	}
 	if !b.keep(e.path, o, d, st) {
@@ -171,12 +171,12 @@ func (b *backend) grant(path string, d data, st *zk.Stat) driver.Grant {
 // lifetime. If a session expired in the meantime, it returns errAgain. The node may have been
 // deleted with the old session, and the heartbeats of the new one say nothing about it.
 func (b *backend) inSession(sent time.Time, write func() (driver.Grant, error)) (driver.Grant, error) {
-	expiries := b.link.expiries.Load()
+	expiries := b.dialer.expiries.Load()
 	g, err := write()
 	if err != nil {
 		return g, err
 	}
-	if g = b.bounded(g, sent); b.link.expiries.Load() != expiries {
+	if g = b.bounded(g, sent); b.dialer.expiries.Load() != expiries {
 		return driver.Grant{}, errAgain
 	}
 	return g, nil
@@ -186,7 +186,7 @@ func (b *backend) inSession(sent time.Time, write func() (driver.Grant, error)) 
 // session timeout counts from the last heartbeat that the leader has certainly received. The TTL
 // counts from sent, the time at which the request was sent.
 func (b *backend) bounded(g driver.Grant, sent time.Time) driver.Grant {
-	age := min(sent.Sub(b.link.signs.told(sent, b.tick())), longest)
-	g.TTL = min(g.TTL, b.link.agreed()-age-age/50)
+	age := min(sent.Sub(b.dialer.heartbeats.lastSeenByLeader(sent, b.tick())), longest)
+	g.TTL = min(g.TTL, b.dialer.sessionTimeout()-age-age/50)
 	return g
 }

@@ -27,7 +27,7 @@ func (r *rig) share(key string) driver.Claim {
 
 func (r *rig) hasNodes(key string, want int) {
 	r.t.Helper()
-	l, err := r.look(key, true)
+	l, err := r.readLine(key, true)
 	if r.must(err); len(l.entries) != want {
 		r.t.Errorf("got %d nodes, want %d", len(l.entries), want)
 	}
@@ -65,7 +65,7 @@ func (r *rig) age(key string, d time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for path, s := range r.seen[key] {
-		r.seen[key][path] = sighting{s.version, s.since.Add(-d)}
+		r.seen[key][path] = firstSeen{s.version, s.since.Add(-d)}
 	}
 }
 
@@ -212,7 +212,7 @@ var guardCases = map[string]func(t *testing.T, r, other *rig, key string){
 	},
 	"a node that is overwritten is not confirmed": func(t *testing.T, r, other *rig, key string) {
 		r.before("multi-key", func() {
-			l, err := other.look(key, true)
+			l, err := other.readLine(key, true)
 			r.must(err)
 			_, err = other.conn.Set(l.entries[0].path, []byte("x"), -1)
 			r.must(err)
@@ -240,7 +240,7 @@ var guardCases = map[string]func(t *testing.T, r, other *rig, key string){
 	},
 	"a claim that is deleted behind its renewal is lost": func(t *testing.T, r, other *rig, key string) {
 		c := r.take(r.claim(key, 1))
-		l, err := r.look(key, true)
+		l, err := r.readLine(key, true)
 		r.must(err)
 		r.runOut()
 		r.after("set-claim", func() { r.expire(c.Grant.Ref) })
@@ -250,7 +250,7 @@ var guardCases = map[string]func(t *testing.T, r, other *rig, key string){
 	},
 	"a slow refusal deletes no grant of the same claim": func(t *testing.T, r, other *rig, key string) {
 		held, c := other.take(other.claim(key, 1)), r.try(key)
-		r.lucky.Store(true) // so it makes its node first
+		r.lastGranted.Store(true) // so it makes its node first
 		r.before("delete-claim", func() {
 			r.must(other.Release(t.Context(), held))
 			c = r.take(c)
@@ -262,8 +262,8 @@ var guardCases = map[string]func(t *testing.T, r, other *rig, key string){
 		c := r.claim(key, 1)
 		a, path := r.joined(c)
 		r.take(c)
-		a.blind = path
-		a.takeBack()
+		a.earlyNode = path
+		a.removeEarlyNode()
 		other.refuse(other.try(key))
 	},
 	"a claim is confirmed once": func(t *testing.T, r, other *rig, key string) {
@@ -274,7 +274,7 @@ var guardCases = map[string]func(t *testing.T, r, other *rig, key string){
 			t.Errorf("got the tokens %d and %d, want one", first.Grant.Token, second.Grant.Token)
 		}
 		a := &attempt{backend: r.backend, ctx: t.Context(), c: c}
-		l, err := r.peek(key)
+		l, err := r.readKeyState(key)
 		r.must(err)
 		if g, err := a.confirmFirst(l, first.Grant.Ref); err == nil {
 			t.Errorf("got a second token, %d", g.Token)
@@ -311,7 +311,7 @@ var guardCases = map[string]func(t *testing.T, r, other *rig, key string){
 				r.drop(key)
 				c := r.claim(key, 1)
 				c.Queue = !slow
-				r.lucky.Store(false)
+				r.lastGranted.Store(false)
 				r.rises(c, last)
 			}
 		}
@@ -363,7 +363,7 @@ var guardCases = map[string]func(t *testing.T, r, other *rig, key string){
 		r.loseAnswer("multi-key")
 		r.fails(r.Renew, moved, zk.ErrConnectionClosed)
 		polltest.Until(t, "both nodes end", func() bool {
-			l, err := other.look(key, true)
+			l, err := other.readLine(key, true)
 			return err == nil && len(l.entries) == 0
 		})
 	},

@@ -50,7 +50,7 @@ func (d data) restarted(c driver.Claim) data {
 }
 
 func (b *backend) renew(c driver.Claim) (driver.Grant, error) {
-	l, err := b.look(c.Key, true)
+	l, err := b.readLine(c.Key, true)
 	if err != nil {
 		return driver.Grant{}, err
 	}
@@ -62,7 +62,7 @@ func (b *backend) renew(c driver.Claim) (driver.Grant, error) {
 		return driver.Grant{}, l.lost(c.ID)
 	}
 	if c.Floor > l.Last {
-		if err := b.lift(l, c.Floor); err != nil {
+		if err := b.raiseFloor(l, c.Floor); err != nil {
 			return driver.Grant{}, err
 		}
 		c.Floor = 0
@@ -73,13 +73,13 @@ func (b *backend) renew(c driver.Claim) (driver.Grant, error) {
 
 // lift raises the last token of l's key to floor, which is remembered for longer
 // than the key's node may live.
-func (b *backend) lift(l *line, floor uint64) error {
-	if err := b.makeParents(b.memory(l.key)); err != nil {
+func (b *backend) raiseFloor(l *line, floor uint64) error {
+	if err := b.makeParents(b.recordPath(l.key)); err != nil {
 		return err
 	}
 	m, r := l.meta, l.record
 	m.Last, r.Last = floor, floor
-	res, err := b.conn.Multi(append(b.remember(l.key, l.record, r), &zk.SetDataRequest{Path: l.dir, Data: encode(m), Version: l.stat.Version})...)
+	res, err := b.conn.Multi(append(b.recordOps(l.key, l.record, r), &zk.SetDataRequest{Path: l.dir, Data: encode(m), Version: l.stat.Version})...)
 	if err != nil {
 		return failed(res, err)
 	}
@@ -101,7 +101,7 @@ func (b *backend) Revoke(ctx context.Context, key, id string, n driver.Notice) e
 }
 
 func (b *backend) revoke(key, id string, n driver.Notice) error {
-	l, err := b.look(key, true)
+	l, err := b.readLine(key, true)
 	if err != nil {
 		return err
 	}
@@ -123,13 +123,13 @@ func (b *backend) revoke(key, id string, n driver.Notice) error {
 		_, err := b.conn.Set(e.path, encode(d), e.stat.Version)
 		return err
 	}
-	if err := b.makeParents(b.memory(key)); err != nil {
+	if err := b.makeParents(b.recordPath(key)); err != nil {
 		return err
 	}
 	r := l.record.with(id, n)
 	r.Last = max(l.Last, e.last()) // the record may have been swept and made anew since we read it
-	res, err := b.conn.Multi(append(b.remember(key, l.record, r), deletion(e))...)
-	if err = failed(res, err); raced(err) && b.recall(l) == nil {
+	res, err := b.conn.Multi(append(b.recordOps(key, l.record, r), deletion(e))...)
+	if err = failed(res, err); raced(err) && b.readRecord(l) == nil {
 		if left := l.record.notice(id); left != nil && left.At.Equal(n.At) && left.By == n.By {
 			err = nil // the transaction was carried out twice
 		}

@@ -18,7 +18,7 @@ func (b *backend) Inspect(ctx context.Context, key string, limit int) (driver.St
 	if err := b.ready(ctx); err != nil {
 		return driver.State{}, err
 	}
-	l, err := b.look(key, true)
+	l, err := b.readLine(key, true)
 	if err != nil {
 		return driver.State{}, b.explain(err)
 	}
@@ -47,7 +47,7 @@ func (b *backend) List(ctx context.Context, prefix string) iter.Seq2[driver.Hold
 				yield(driver.Holder{}, context.Cause(ctx))
 				return
 			}
-			l, err := b.look(key, false)
+			l, err := b.readLine(key, false)
 			if errors.Is(err, zk.ErrNoAuth) { // on this node
 				if !yield(driver.Holder{Claim: driver.Claim{Key: key}}, b.explain(err)) {
 					return

@@ -32,7 +32,7 @@ func (r request) name() string {
 		return r.op + "-claim"
 	case strings.HasSuffix(r.path, "/%none"):
 		return r.op + "-none"
-	case strings.Contains(r.path, "/"+memories):
+	case strings.Contains(r.path, "/"+recordsDir):
 		return r.op + "-record"
 	case strings.Count(r.path, "/") == 1:
 		return r.op + "-root"

@@ -55,19 +55,19 @@ type entry struct {
 // A line is the state of one key as a server told it.
 type line struct {
 	meta
-	key, dir string
-	stat     zk.Stat // of the key's node
-	entries  []*entry
-	unread   []string // the names of nodes that were left out
-	vanished []string // the names of nodes that were listed, and gone when they were read
-	skipped  int      // how many of those wait ahead of the claim
-	record   record
-	now      time.Time     // the store's clock, as far as we know it
-	only     string        // not "": the claim whose nodes alone were read
-	about    *driver.Claim // not nil: the claim that wants room, see glance
-	survey   bool          // all nodes ahead of that claim are read
-	shared   bool          // the names are from the listing of a crowd, and unread is empty
-	someGone bool          // that listing has names whose nodes are gone, so memory does not prove that a node exists
+	key, dir  string
+	stat      zk.Stat // of the key's node
+	entries   []*entry
+	unread    []string // the names of nodes that were left out
+	vanished  []string // the names of nodes that were listed, and gone when they were read
+	skipped   int      // how many of those wait ahead of the claim
+	record    record
+	now       time.Time     // the store's clock, as far as we know it
+	only      string        // not "": the claim whose nodes alone were read
+	requester *driver.Claim // not nil: the claim that wants room, see glance
+	fullRead  bool          // all nodes ahead of that claim are read
+	shared    bool          // the names are from the listing of a crowd, and unread is empty
+	someGone  bool          // that listing has names whose nodes are gone, so memory does not prove that a node exists
 }
 
 // asked is what c asks for, as a claim that has not moved.
@@ -100,13 +100,13 @@ func encode(v any) []byte {
 }
 
 // look reads the line of key. With sync it shows all that was done before the call.
-func (b *backend) look(key string, sync bool) (*line, error) {
+func (b *backend) readLine(key string, sync bool) (*line, error) {
 	if sync {
 		if err := b.catchUp(); err != nil {
 			return nil, err
 		}
 	}
-	return b.lookAt(&line{key: key, dir: b.dir(key)})
+	return b.readWithRetries(&line{key: key, dir: b.dir(key)})
 }
 
 // catchUp returns when our server has all that was done before the call.
@@ -132,19 +132,19 @@ func (b *backend) syncWithLeader() error {
 
 // glance is look for those who want room: it reads only the front of the queue, and
 // not what this process has written itself.
-func (b *backend) glance(ctx context.Context, c driver.Claim, sync, survey bool) (*line, error) {
+func (b *backend) readAhead(ctx context.Context, c driver.Claim, sync, fullRead bool) (*line, error) {
 	entrance := &b.gate
-	t, _ := b.trail(c.ID)
+	t, _ := b.claimState(c.ID)
 	switch t.urgency {
 	case overdue:
-		entrance = &b.overdue
+		entrance = &b.overdueGate
 	case urgent:
-		entrance = &b.express
+		entrance = &b.urgentGate
 	}
 	leave, err := entrance.Enter(ctx, c.Key)
 	if err != nil {
 		if t.urgency < overdue {
-			b.urge(c.ID, 1)
+			b.addUrgency(c.ID, 1)
 		}
 		return nil, err
 	}
@@ -158,10 +158,10 @@ func (b *backend) glance(ctx context.Context, c driver.Claim, sync, survey bool)
 	if err != nil {
 		return nil, err
 	}
-	return b.lookAt(&line{key: c.Key, dir: b.dir(c.Key), about: &c, survey: survey})
+	return b.readWithRetries(&line{key: c.Key, dir: b.dir(c.Key), requester: &c, fullRead: fullRead})
 }
 
-func (b *backend) lookAt(l *line) (*line, error) {
+func (b *backend) readWithRetries(l *line) (*line, error) {
 	for range 5 { // a node that vanishes between two reads may have moved
 		if whole, err := b.read(l); err != nil {
 			return nil, err
@@ -171,9 +171,9 @@ func (b *backend) lookAt(l *line) (*line, error) {
 	}
 	if l.shared {
 		l.now = b.now()
-		b.see(l.key, l.entries)
+		b.updateFirstSeen(l.key, l.entries)
 	} else {
-		b.notice(l)
+		b.replaceFirstSeen(l)
 	}
 	return l, nil
 }
@@ -181,7 +181,7 @@ func (b *backend) lookAt(l *line) (*line, error) {
 // lookFor reads of key's line the nodes of id alone, which tell themselves by their
 // names. With many in the queue it would take long to read them all. If one vanishes
 // meanwhile it may have moved, and the error is zk.ErrNoNode.
-func (b *backend) lookFor(key, id string) (*line, error) {
+func (b *backend) readOwnNodes(key, id string) (*line, error) {
 	if err := b.catchUp(); err != nil {
 		return nil, err
 	}
@@ -224,10 +224,10 @@ func (b *backend) read(l *line) (whole bool, err error) {
 			return false, err
 		}
 	}
-	recalled := make(chan error, 1)
-	go func() { recalled <- b.recall(l) }()
+	recordRead := make(chan error, 1)
+	go func() { recordRead <- b.readRecord(l) }()
 	whole, err = b.readQueue(l, names, f)
-	err = cmp.Or(err, <-recalled)
+	err = cmp.Or(err, <-recordRead)
 	l.Last = max(l.Last, l.record.Last)
 	for _, e := range l.entries {
 		if e.vanished() {
@@ -267,13 +267,13 @@ func (b *backend) readNodes(l *line, names []string) ([]*entry, error) {
 		errs    = make([]error, len(names))
 		places  = make(chan struct{}, 32)
 	)
-	read, remembers := b.readEntry, l.about != nil && !l.someGone
-	if remembers {
+	read, useCache := b.readEntry, l.requester != nil && !l.someGone
+	if useCache {
 		read = b.readOnce
 	}
 	for i, name := range names {
 		entries[i] = &entry{name: name, path: l.dir + "/" + name}
-		if remembers && b.remind(entries[i]) {
+		if useCache && b.fillFromCache(entries[i]) {
 			continue
 		}
 		places <- struct{}{}
@@ -345,7 +345,7 @@ func (l *line) room(i int, c driver.Claim) bool {
 // passing returns the claim ahead of place i that has not confirmed and either
 // may, or will not stay in the queue: it is soon gone, or holds. Nil if there is none, or if
 // the holders leave c no room anyway.
-func (l *line) passing(i int, c driver.Claim) *entry {
+func (l *line) transientWaiter(i int, c driver.Claim) *entry {
 	for j, e := range l.entries[:i] {
 		if e.Token == 0 {
 			if !e.foreign && l.room(j, c) && (!e.Queue || l.room(j, e.claim(l.key))) {

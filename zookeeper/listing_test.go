@@ -50,7 +50,7 @@ func TestACrowdSharesAListing(t *testing.T) {
 // may list the names again.
 func listsOnce(capacity int) func(t *testing.T, r, other *rig, key string) {
 	return func(t *testing.T, r, _ *rig, key string) {
-		claims := r.arriveTogether(key, crowdSize+capacity, capacity)
+		claims := r.arriveTogether(key, minGroupSize+capacity, capacity)
 		for i := range capacity {
 			claims[i] = r.take(claims[i])
 		}
@@ -64,7 +64,7 @@ func listsOnce(capacity int) func(t *testing.T, r, other *rig, key string) {
 			r.hasPlace(c, i+1)
 		}
 		for i := capacity; i < len(claims); i++ {
-			if i == len(claims)-crowdSize {
+			if i == len(claims)-minGroupSize {
 				if got := r.count("children-key"); got != 1 {
 					t.Errorf("got %d listings, want 1", got)
 				}
@@ -80,8 +80,8 @@ func listsOnce(capacity int) func(t *testing.T, r, other *rig, key string) {
 		}
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		if len(r.trails.crowds) > 0 || len(r.trails.waiting) > 0 {
-			t.Errorf("got %d crowds and %d waiters after the last grant, want none", len(r.trails.crowds), len(r.trails.waiting))
+		if len(r.states.groups) > 0 || len(r.states.waiting) > 0 {
+			t.Errorf("got %d crowds and %d waiters after the last grant, want none", len(r.states.groups), len(r.states.waiting))
 		}
 	}
 }
@@ -98,14 +98,14 @@ var listingCases = map[string]func(t *testing.T, r, other *rig, key string){
 	},
 	"a holder that has moved still holds": func(t *testing.T, r, other *rig, key string) {
 		held := other.take(other.claim(key, 1))
-		claims := r.arriveTogether(key, crowdSize, driver.Unlimited)
+		claims := r.arriveTogether(key, minGroupSize, driver.Unlimited)
 		r.refuse(claims[0])
 		newRig(t, SharedServer(t)).renews(held)
 		r.refuse(claims[0])
 	},
 	"a new node of the crowd does not hide a move": func(t *testing.T, r, other *rig, key string) {
 		held := other.take(other.claim(key, 1))
-		claims := r.arriveTogether(key, crowdSize, driver.Unlimited)
+		claims := r.arriveTogether(key, minGroupSize, driver.Unlimited)
 		r.refuse(claims[0])
 		newRig(t, SharedServer(t)).renews(held)
 		r.after("get-key", func() { r.joined(r.share(key)) }) // one more node, as the key has shown
@@ -113,15 +113,15 @@ var listingCases = map[string]func(t *testing.T, r, other *rig, key string){
 	},
 	"a waiter of another process keeps its place": func(t *testing.T, r, other *rig, key string) {
 		other.take(other.claim(key, 1))
-		r.refuse(r.arriveTogether(key, crowdSize, 2)[0])
+		r.refuse(r.arriveTogether(key, minGroupSize, 2)[0])
 		other.refuse(other.claim(key, 1))
-		r.hasPlace(r.share(key), crowdSize+2)
+		r.hasPlace(r.share(key), minGroupSize+2)
 	},
 	"a claim that arrives twice is released without a listing": func(t *testing.T, r, other *rig, key string) {
 		c := r.claim(key, 1)
 		a, path := r.joined(c)
-		a.blind = path
-		r.must(a.takeBack())
+		a.earlyNode = path
+		r.must(a.removeEarlyNode())
 		c = r.take(c)
 		r.count("children-key")
 		if r.must(r.Release(t.Context(), c)); r.count("children-key") > 0 {
@@ -130,7 +130,7 @@ var listingCases = map[string]func(t *testing.T, r, other *rig, key string){
 	},
 	"a holder that moves after the key was read still holds": func(t *testing.T, r, other *rig, key string) {
 		held := other.take(other.claim(key, 1))
-		claims := r.arriveTogether(key, crowdSize, driver.Unlimited)
+		claims := r.arriveTogether(key, minGroupSize, driver.Unlimited)
 		r.refuse(claims[0])
 		third := newRig(t, SharedServer(t))
 		r.after("get-key", func() { third.renews(held) })
@@ -138,19 +138,19 @@ var listingCases = map[string]func(t *testing.T, r, other *rig, key string){
 	},
 	"a waiter that moves after the key was read keeps its one node": func(t *testing.T, r, other *rig, key string) {
 		other.take(other.claim(key, 1))
-		c := r.arriveTogether(key, crowdSize, 2)[0]
+		c := r.arriveTogether(key, minGroupSize, 2)[0]
 		r.refuse(c)
-		at, _ := r.trail(c.ID)
+		at, _ := r.claimState(c.ID)
 		r.after("get-key", func() {
 			other.refuse(c)
-			r.crowd(r.dir(key)).listing.Load().drop(path.Base(at.own)) // as any claim does that finds the node gone
+			r.waiterGroup(r.dir(key)).listing.Load().drop(path.Base(at.own)) // as any claim does that finds the node gone
 		})
 		r.hasPlace(c, 1)
-		r.hasNodes(key, 1+crowdSize)
+		r.hasNodes(key, 1+minGroupSize)
 	},
 	"all holders count, however many they are": func(t *testing.T, r, other *rig, key string) {
 		const capacity = 40
-		claims := r.arriveTogether(key, capacity+crowdSize, capacity)
+		claims := r.arriveTogether(key, capacity+minGroupSize, capacity)
 		for _, c := range claims[:capacity] {
 			r.take(c)
 		}
@@ -162,10 +162,10 @@ var listingCases = map[string]func(t *testing.T, r, other *rig, key string){
 			defer q.do()
 			return q.do()
 		})
-		claims := r.arriveTogether(key, crowdSize, 2)
+		claims := r.arriveTogether(key, minGroupSize, 2)
 		r.refuse(claims[1])
 		r.refuse(claims[0])
-		r.hasNodes(key, 1+crowdSize)
+		r.hasNodes(key, 1+minGroupSize)
 	},
 	"waiters that have left don't count": func(t *testing.T, r, other *rig, key string) {
 		other.take(other.claim(key, 1))
@@ -183,7 +183,7 @@ var listingCases = map[string]func(t *testing.T, r, other *rig, key string){
 	},
 	"a dead holder ends a TTL after its last renewal": func(t *testing.T, r, other *rig, key string) {
 		held := other.take(other.claim(key, 1))
-		c := r.arriveTogether(key, crowdSize, 2)[0]
+		c := r.arriveTogether(key, minGroupSize, 2)[0]
 		r.refuse(c)
 		r.age(key, 2*held.TTL)
 		other.renews(held)
@@ -201,7 +201,7 @@ func TestAClaimWithRoomPassesTheWaiters(t *testing.T) {
 	r.refuse(next)
 	r.refuse(last)
 	fill := func(g *gate.Gate) {
-		for range crowdSize { // as many as pass at a time
+		for range minGroupSize { // as many as pass at a time
 			leave, err := g.Enter(t.Context(), "k")
 			r.must(err)
 			t.Cleanup(leave)
@@ -210,7 +210,7 @@ func TestAClaimWithRoomPassesTheWaiters(t *testing.T) {
 	turnAway := func(c driver.Claim) {
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
-		if _, err := r.glance(ctx, c, true, false); err == nil {
+		if _, err := r.readAhead(ctx, c, true, false); err == nil {
 			t.Fatal("a claim has passed a full gate")
 		}
 	}
@@ -219,9 +219,9 @@ func TestAClaimWithRoomPassesTheWaiters(t *testing.T) {
 		turnAway(last)
 	}
 	r.hasPlace(last, 2)
-	fill(&r.overdue)
+	fill(&r.overdueGate)
 	turnAway(last)
-	if at, _ := r.trail(last.ID); at.urgency == urgent {
+	if at, _ := r.claimState(last.ID); at.urgency == urgent {
 		t.Error("a claim without room is urgent")
 	}
 	r.must(r.Release(t.Context(), held))
@@ -255,11 +255,11 @@ func TestAListingIsCompleteUntilANodeIsCreated(t *testing.T) {
 
 // A waiter without its trail would make a second node, and so all would list the names again.
 func TestAWaiterKeepsItsTrail(t *testing.T) {
-	var s trails
+	var s claimStates
 	const waiters = 10_000
 	for i := range waiters {
 		s.beginWait(fmt.Sprint(i), "/k")
-		s.set(fmt.Sprint(i), trail{nodes: 1})
+		s.set(fmt.Sprint(i), claimState{nodes: 1})
 	}
 	for i := range waiters {
 		waiting, _ := s.get(fmt.Sprint(i))

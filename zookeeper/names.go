@@ -85,13 +85,15 @@ func unescape(name string) (string, bool) {
 func (b *backend) dir(key string) string { return b.o.Root + "/" + escape(key) }
 
 // Below memories are the data of a key that must outlive its node. No key has that name.
-const memories = "%kept"
+const recordsDir = "%kept"
 
-func (b *backend) memory(key string) string { return b.o.Root + "/" + memories + "/" + escape(key) }
+func (b *backend) recordPath(key string) string {
+	return b.o.Root + "/" + recordsDir + "/" + escape(key)
+}
 
 // anchor is an empty child of a key's record. Older releases of pawl sweep records without the
 // guards that blocks need, but they can't delete a node that has a child.
-func (b *backend) anchor(key string) string { return b.memory(key) + "/anchor" }
+func (b *backend) anchor(key string) string { return b.recordPath(key) + "/anchor" }
 
 // validRoot reports whether root can be a path of ZooKeeper's that we may use.
 func validRoot(root string) bool {

@@ -42,7 +42,7 @@ func (b *backend) withNewestPassword(do func() error) error {
 		return denial
 	}
 	b.newPassword.Store(&password)
-	if err = do(); b.harmless(err) {
+	if err = do(); b.hadNoEffect(err) {
 		return denial // the first call may have done a part
 	}
 	return err

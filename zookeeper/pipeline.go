@@ -23,15 +23,15 @@ import (
 // If the create was carried out twice, the reads may be from between the two copies. Their content
 // can't show that, because a key that is made anew counts its versions and children from 0. So
 // the reads count only if the wire has seen nothing out of order.
-func (a *attempt) joinAndPeek() (own string, peek func() (*line, error), err error) {
+func (a *attempt) joinAndRead() (own string, keyState func() (*line, error), err error) {
 	var early func() (*line, error) // of the last create; on a new key the first one fails
-	disorders := a.link.pipeline.disorders.Load()
+	disorders := a.dialer.pipeline.disorders.Load()
 	own, err = a.join(func(dir, stem string, d data) (string, error) {
-		read := sync.OnceValues(func() (*line, error) { return a.peek(a.c.Key) })
-		if early = read; a.crowd(dir) != nil { // a crowd needs no peek
+		read := sync.OnceValues(func() (*line, error) { return a.readKeyState(a.c.Key) })
+		if early = read; a.waiterGroup(dir) != nil { // a crowd needs no peek
 			return a.create(dir, stem, d)
 		}
-		defer a.link.pipeline.afterCreate(dir+"/"+stem, func() { read() })()
+		defer a.dialer.pipeline.afterCreate(dir+"/"+stem, func() { read() })()
 		made, err := a.create(dir, stem, d)
 		if errors.Is(err, zk.ErrNoNode) {
 			read() // its answers are right behind, and the next create has reads of its own
@@ -40,12 +40,12 @@ func (a *attempt) joinAndPeek() (own string, peek func() (*line, error), err err
 	})
 	return own, func() (*line, error) {
 		l, err := early()
-		if a.link.pipeline.disorders.Load() != disorders {
+		if a.dialer.pipeline.disorders.Load() != disorders {
 			// The client reconnects with the zxid of its last answer, which may be older than the node.
 			if err := a.catchUp(); err != nil {
 				return nil, err
 			}
-			return a.peek(a.c.Key)
+			return a.readKeyState(a.c.Key)
 		}
 		return l, err
 	}, err
@@ -56,7 +56,7 @@ func (a *attempt) joinAndPeek() (own string, peek func() (*line, error), err err
 func (a *attempt) removeLateRepeats(l *line) {
 	var err error
 	if l.unread, _, err = a.conn.Children(l.dir); err == nil {
-		_, err = a.removeRepeats(l, &entry{name: path.Base(a.blind)})
+		_, err = a.removeRepeats(l, &entry{name: path.Base(a.earlyNode)})
 	}
 	if err != nil {
 		a.countNodes(a.c.ID, 1)

@@ -29,16 +29,16 @@ func (r *rig) afterEarlyReads(f func(create request, first reply) (reply, error)
 
 // copyUnseen repeats a create as a proxy would, where the wire can't see it.
 func (r *rig) copyUnseen(create request) error {
-	defer r.link.pipeline.disorders.Store(r.link.pipeline.disorders.Load())
+	defer r.dialer.pipeline.disorders.Store(r.dialer.pipeline.disorders.Load())
 	_, err := create.do()
 	return err
 }
 
 // reconnect breaks the connection, and returns when the session has a new one.
 func (r *rig) reconnect() {
-	old := r.link.greeted.Load()
+	old := r.dialer.current.Load()
 	old.Conn.Close()
-	polltest.Until(r.t, "the session has a new connection", func() bool { return r.link.greeted.Load() != old })
+	polltest.Until(r.t, "the session has a new connection", func() bool { return r.dialer.current.Load() != old })
 }
 
 func TestReadsFollowACreate(t *testing.T) { runCases(t, pipelineCases) }
@@ -146,10 +146,10 @@ func TestAGreetingIsNoCreate(t *testing.T) {
 	client, server := net.Pipe()
 	defer client.Close()
 	go io.Copy(io.Discard, server)
-	w := &wire{Conn: client, link: new(link), alarm: time.NewTimer(time.Hour)}
-	w.link.pipeline.afterCreate("/k", func() {})
+	w := &monitoredConn{Conn: client, dialer: new(sessionDialer), silenceTimer: time.NewTimer(time.Hour)}
+	w.dialer.pipeline.afterCreate("/k", func() {})
 	w.Write(append(binary.BigEndian.AppendUint64(make([]byte, 8), 1<<32|2), "/k"...))
-	if w.link.pipeline.next["/k"] == nil {
+	if w.dialer.pipeline.next["/k"] == nil {
 		t.Error("the greeting has started the reads of a create")
 	}
 }
@@ -169,14 +169,14 @@ func TestAnswersOutOfOrderAreCounted(t *testing.T) {
 		"overtaken":               {[][]byte{packet(2, 7), packet(1, 9), packet(3, 9)}, 1},
 		"from a later state":      {[][]byte{packet(1, 9), packet(2, 7), packet(3, 9)}, 1},
 	} {
-		w := &wire{link: new(link), greeted: true}
+		w := &monitoredConn{dialer: new(sessionDialer), connected: true}
 		for xid := range int32(3) {
 			w.order.sent(packet(xid+1, 0))
 		}
 		for _, p := range c.answers {
-			w.follow(p)
+			w.parsePackets(p)
 		}
-		if got := w.link.pipeline.disorders.Load(); got != c.want || len(w.order.xids) > 0 {
+		if got := w.dialer.pipeline.disorders.Load(); got != c.want || len(w.order.xids) > 0 {
 			t.Errorf("%s: got %d, want %d; unanswered: %v", name, got, c.want, w.order.xids)
 		}
 	}

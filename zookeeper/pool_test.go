@@ -47,7 +47,7 @@ func (r *rig) largestSession(keys ...string) (most int) {
 	r.t.Helper()
 	sizes := make(map[int64]int)
 	for _, key := range keys {
-		l, err := r.look(key, true)
+		l, err := r.readLine(key, true)
 		r.must(err)
 		for _, e := range l.entries {
 			sizes[e.stat.EphemeralOwner] += 4 + len(e.path)

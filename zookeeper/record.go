@@ -26,9 +26,9 @@ type leftNotice struct {
 }
 
 // recall reads the record of l's key.
-func (b *backend) recall(l *line) error {
+func (b *backend) readRecord(l *line) error {
 	l.record = record{}
-	raw, st, err := b.conn.Get(b.memory(l.key))
+	raw, st, err := b.conn.Get(b.recordPath(l.key))
 	if errors.Is(err, zk.ErrNoNode) {
 		return nil
 	} else if err != nil {
@@ -41,15 +41,15 @@ func (b *backend) recall(l *line) error {
 
 // remember returns the operations of a transaction that make r the record of
 // key, which was old. Afterwards the record has its anchor.
-func (b *backend) remember(key string, old, r record) []any {
+func (b *backend) recordOps(key string, old, r record) []any {
 	var anchor any = &zk.CreateRequest{Path: b.anchor(key), Acl: b.acl()}
 	if old.stat == nil {
-		return []any{&zk.CreateRequest{Path: b.memory(key), Data: encode(r), Acl: b.acl()}, anchor}
+		return []any{&zk.CreateRequest{Path: b.recordPath(key), Data: encode(r), Acl: b.acl()}, anchor}
 	}
 	if old.stat.NumChildren > 0 {
 		anchor = &zk.CheckVersionRequest{Path: b.anchor(key), Version: -1}
 	}
-	return []any{&zk.SetDataRequest{Path: b.memory(key), Data: encode(r), Version: old.stat.Version}, anchor}
+	return []any{&zk.SetDataRequest{Path: b.recordPath(key), Data: encode(r), Version: old.stat.Version}, anchor}
 }
 
 // with returns r with n for id, without notices that are too old or too many.
@@ -118,14 +118,14 @@ func (b *backend) createDir(dir string) error {
 const released = "released"
 
 // bury remembers how the claim id ended.
-func (b *backend) bury(id, how string) {
+func (b *backend) recordEnd(id, how string) {
 	b.pool.mu.Lock()
 	defer b.pool.mu.Unlock()
 	b.pool.ended.Set(id, how)
 }
 
 // buried returns how id ended if this process has seen to it, or "".
-func (b *backend) buried(id string) string {
+func (b *backend) endReason(id string) string {
 	b.pool.mu.Lock()
 	defer b.pool.mu.Unlock()
 	how, _ := b.pool.ended.Get(id)

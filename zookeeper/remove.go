@@ -30,8 +30,8 @@ func (b *backend) Release(ctx context.Context, c driver.Claim) error {
 		switch err := b.conn.Delete(o.path, o.version); {
 		case err == nil:
 			b.forget(o.path)
-			b.bury(c.ID, released)
-			if t, _ := b.trail(c.ID); t.nodes == 1 {
+			b.recordEnd(c.ID, released)
+			if t, _ := b.claimState(c.ID); t.nodes == 1 {
 				return nil
 			}
 		case !raced(err):
@@ -44,7 +44,7 @@ func (b *backend) Release(ctx context.Context, c driver.Claim) error {
 	for range maxTries {
 		switch err := b.release(c); {
 		case raced(err):
-		case b.buried(c.ID) == released:
+		case b.endReason(c.ID) == released:
 			// The claim's node has been deleted, so any error comes from the later search for a
 			// duplicate node. It must not say that nothing was done.
 			return retry.Unknown(b.explain(err))
@@ -58,7 +58,7 @@ func (b *backend) Release(ctx context.Context, c driver.Claim) error {
 // leaveQueue withdraws a waiter without reading the queue. It returns errAgain unless the waiter
 // has exactly one node, and this session has it cached.
 func (b *backend) leaveQueue(c driver.Claim) error {
-	t, _ := b.stand(c.ID, "", "")
+	t, _ := b.setPosition(c.ID, "", "")
 	o := b.kept(t.own)
 	if o == nil || t.nodes != 1 || o.data.Token != 0 || c.Grant.Token != 0 {
 		return errAgain
@@ -71,20 +71,20 @@ func (b *backend) leaveQueue(c driver.Claim) error {
 }
 
 func (b *backend) release(c driver.Claim) error {
-	l, err := b.lookFor(c.Key, c.ID)
+	l, err := b.readOwnNodes(c.Key, c.ID)
 	if err != nil {
 		return err
 	}
 	i := l.find(c.ID)
 	if i < 0 {
-		if c.Grant.Token == 0 || b.buried(c.ID) == released {
+		if c.Grant.Token == 0 || b.endReason(c.ID) == released {
 			return nil
 		}
 		return b.lostTo(c)
 	}
 	e := l.entries[i]
 	switch outdated := c.Grant.Token != 0 && e.Token != c.Grant.Token; {
-	case outdated && b.buried(c.ID) != released:
+	case outdated && b.endReason(c.ID) != released:
 		return b.lostTo(c) // c.Grant has ended, and the node belongs to a later Acquire with the same ID
 	case outdated && e.Token != 0, e.Kept:
 		return nil
@@ -97,7 +97,7 @@ func (b *backend) release(c driver.Claim) error {
 		}
 		b.forget(e.path)
 		if e.Token != 0 {
-			b.bury(c.ID, released)
+			b.recordEnd(c.ID, released)
 		}
 		// Search again, because the claim has a second node if its Create was executed twice.
 		return errAgain
@@ -110,7 +110,7 @@ func (b *backend) release(c driver.Claim) error {
 
 // lostTo reads all claims on the key, and returns an error that says why c no longer holds it.
 func (b *backend) lostTo(c driver.Claim) error {
-	l, err := b.look(c.Key, true)
+	l, err := b.readLine(c.Key, true)
 	if err != nil {
 		return err
 	}
@@ -119,9 +119,9 @@ func (b *backend) lostTo(c driver.Claim) error {
 
 // takeBack deletes the node that this attempt created without reading the queue first (see
 // [attempt.arrive]). The deletion fails if another attempt has written to the node since.
-func (a *attempt) takeBack() error {
-	path := a.blind
-	a.blind = ""
+func (a *attempt) removeEarlyNode() error {
+	path := a.earlyNode
+	a.earlyNode = ""
 	err := a.conn.Delete(path, 0)
 	if err == nil || errors.Is(err, zk.ErrNoNode) {
 		a.forget(path)

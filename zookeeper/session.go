@@ -62,7 +62,7 @@ func (b *backend) ready(ctx context.Context) error {
 
 // checkSession returns an error if the session is too short to keep any claim.
 func (b *backend) checkSession() error {
-	if agreed := b.link.agreed(); agreed > 0 && agreed < 2*b.o.TickTime {
+	if agreed := b.dialer.sessionTimeout(); agreed > 0 && agreed < 2*b.o.TickTime {
 		return fmt.Errorf("%w: the servers granted a session timeout of %v, less than two ticks of %v each; "+
 			"set ?tick= or Options.TickTime to their tickTime, or raise their maxSessionTimeout", driver.ErrUnsupported, agreed, b.o.TickTime)
 	}
@@ -137,6 +137,6 @@ func (h *hosts) Connected() {
 	h.tried = 0
 }
 
-type silence struct{}
+type discardLogger struct{}
 
-func (silence) Printf(string, ...any) {}
+func (discardLogger) Printf(string, ...any) {}

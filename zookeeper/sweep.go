@@ -54,7 +54,7 @@ func (b *backend) sweep(size int) {
 	if err != nil {
 		return
 	}
-	names, _, err := b.conn.Children(b.o.Root + "/" + memories)
+	names, _, err := b.conn.Children(b.o.Root + "/" + recordsDir)
 	if err != nil {
 		return
 	}
@@ -79,7 +79,7 @@ func (b *backend) sweep(size int) {
 
 // beginSweep writes the parent of the records. The answer has the store's zxid and time.
 func (b *backend) beginSweep() (*zk.Stat, error) {
-	return b.conn.Set(b.o.Root+"/"+memories, nil, -1)
+	return b.conn.Set(b.o.Root+"/"+recordsDir, nil, -1)
 }
 
 // obsolete reports whether the record of key can go, and in which state.
@@ -87,7 +87,7 @@ func (b *backend) beginSweep() (*zk.Stat, error) {
 // The zxid must have passed its last token, and the key must have had no claim at some moment
 // after that. An older claim would take its token from an older zxid.
 func (b *backend) obsolete(key string, began *zk.Stat) (st *zk.Stat, ok bool) {
-	raw, st, err := b.conn.Get(b.memory(key))
+	raw, st, err := b.conn.Get(b.recordPath(key))
 	var r record
 	if err != nil || json.Unmarshal(raw, &r) != nil || r.Last > uint64(began.Mzxid) {
 		return nil, false
@@ -102,10 +102,10 @@ func (b *backend) obsolete(key string, began *zk.Stat) (st *zk.Stat, ok bool) {
 // discard deletes the record of key, unless another sweep has begun. That sweep may have deleted
 // the record, and a grant may have made a new one with the same version.
 func (b *backend) discard(key string, st, began *zk.Stat) error {
-	ops := []any{&zk.CheckVersionRequest{Path: b.o.Root + "/" + memories, Version: began.Version}}
+	ops := []any{&zk.CheckVersionRequest{Path: b.o.Root + "/" + recordsDir, Version: began.Version}}
 	if st.NumChildren > 0 {
 		ops = append(ops, &zk.DeleteRequest{Path: b.anchor(key), Version: -1})
 	}
-	_, err := b.conn.Multi(append(ops, &zk.DeleteRequest{Path: b.memory(key), Version: st.Version})...)
+	_, err := b.conn.Multi(append(ops, &zk.DeleteRequest{Path: b.recordPath(key), Version: st.Version})...)
 	return err
 }

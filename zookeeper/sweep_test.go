@@ -20,7 +20,7 @@ func TestSweep(t *testing.T) {
 			r.cycle(r.claim(fmt.Sprint("key", i), 16))
 		}
 		polltest.Until(t, "few records are left", func() bool {
-			names, _, err := r.conn.Children(RootOf(t) + "/" + memories)
+			names, _, err := r.conn.Children(RootOf(t) + "/" + recordsDir)
 			return err == nil && len(names) <= sweepEvery
 		})
 	})
@@ -72,12 +72,12 @@ func TestSweep(t *testing.T) {
 	})
 	t.Run("the sweep of an older release takes no block", func(t *testing.T) {
 		r := newRig(t, addr)
-		r.must(r.makeParents(r.memory("theirs")))
-		_, err := r.conn.Create(r.memory("theirs"), encode(record{Last: 1}), 0, r.o.ACL)
+		r.must(r.makeParents(r.recordPath("theirs")))
+		_, err := r.conn.Create(r.recordPath("theirs"), encode(record{Last: 1}), 0, r.o.ACL)
 		r.must(err)
 		for _, key := range []string{"ours", "theirs"} {
 			last := r.cycle(r.claim(key, driver.MaxBlock))
-			if err := r.conn.Delete(r.memory(key), -1); !errors.Is(err, zk.ErrNotEmpty) { // as 7d17174 deletes
+			if err := r.conn.Delete(r.recordPath(key), -1); !errors.Is(err, zk.ErrNotEmpty) { // as 7d17174 deletes
 				t.Errorf("%s: got %v, want that the record stays", key, err)
 			}
 			r.drop(key)
@@ -97,8 +97,8 @@ func TestSweep(t *testing.T) {
 	})
 	t.Run("a user who may make no record gets one token", func(t *testing.T) {
 		r := newRig(t, addr)
-		r.must(r.makeParents(r.memory("denied")))
-		_, err := r.conn.(intercepted).client.(*zk.Conn).SetACL(RootOf(t)+"/"+memories, zk.DigestACL(zk.PermAll, "alice", "secret"), -1)
+		r.must(r.makeParents(r.recordPath("denied")))
+		_, err := r.conn.(intercepted).client.(*zk.Conn).SetACL(RootOf(t)+"/"+recordsDir, zk.DigestACL(zk.PermAll, "alice", "secret"), -1)
 		r.must(err)
 		if got := r.take(r.claim("denied", 16)).Grant.Block; got != 1 {
 			t.Errorf("Block: got %d, want 1", got)

@@ -14,17 +14,17 @@ import (
 func (b *backend) tick() time.Duration {
 	theirs := time.Duration(b.theirTick.Load())
 	if theirs == 0 {
-		theirs = b.link.agreed() / 2
+		theirs = b.dialer.sessionTimeout() / 2
 	}
-	return max(b.o.TickTime, min(theirs, useful/2))
+	return max(b.o.TickTime, min(theirs, heartbeatRetention/2))
 }
 
 // learnTicks asks the server of each connection for its tick. It begins with a pause, so that a
 // process which soon ends makes no second connection.
 func (b *backend) learnTicks() {
-	var asked *wire
-	for b.rest(useful / 10) {
-		if w := b.link.greeted.Load(); w != asked && b.learnTick(w.address) == nil {
+	var asked *monitoredConn
+	for b.sleep(heartbeatRetention / 10) {
+		if w := b.dialer.current.Load(); w != asked && b.learnTick(w.address) == nil {
 			asked = w
 		}
 	}
@@ -40,7 +40,7 @@ func (b *backend) learnTick(address string) error {
 		case <-ctx.Done():
 		}
 	}()
-	server := zkprobe.Server(func(ctx context.Context) (net.Conn, error) { return b.link.open(ctx, "tcp", address, handshake) })
+	server := zkprobe.Server(func(ctx context.Context) (net.Conn, error) { return b.dialer.open(ctx, "tcp", address, handshake) })
 	tick := server.Tick(ctx)
 	if tick == 0 {
 		shortest, err := server.Agree(ctx, time.Millisecond)

@@ -51,7 +51,7 @@ func (a *attempt) blockedTry(l *line, i int) tryAction {
 	first := l.firstOfShares(i, a.c)
 	if w.noRoom = w.noRoom || first == nil; w.noRoom || wasWaiter {
 		w.readAll = false
-		if a.awaits(l, i) {
+		if a.awaitTransient(l, i) {
 			return tryReread
 		}
 		return tryReject

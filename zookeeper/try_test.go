@@ -18,7 +18,7 @@ func sized(c driver.Claim, size [2]int) driver.Claim {
 // decides checks what a new try of that weight and capacity does, once it has read enough.
 func (r *rig) decides(key string, size [2]int, want tryAction) {
 	r.t.Helper()
-	r.surveyDue(key, time.Hour) // so that only the try asks for all nodes
+	r.fullReadDue(key, time.Hour) // so that only the try asks for all nodes
 	c := sized(r.try(key), size)
 	a := &attempt{backend: r.backend, ctx: r.t.Context(), c: c}
 	got := tryReread

@@ -16,10 +16,10 @@ import (
 // that a release wakes only one waiter. The exception is a shared claim that is the first waiter: it
 // watches all holders, because any of them can free enough capacity.
 func (b *backend) Wait(ctx context.Context, c driver.Claim, _ *driver.HeldError) error {
-	b.urge(c.ID, -urgent)
+	b.addUrgency(c.ID, -urgent)
 	err := b.wait(ctx, c)
 	if err == nil {
-		b.urge(c.ID, urgent)
+		b.addUrgency(c.ID, urgent)
 	}
 	return err
 }
@@ -28,7 +28,7 @@ func (b *backend) wait(ctx context.Context, c driver.Claim) error {
 	if err := b.ready(ctx); err != nil {
 		return err
 	}
-	if t, _ := b.trail(c.ID); t.own != "" && c.Queue && c.Exclusive() {
+	if t, _ := b.claimState(c.ID); t.own != "" && c.Queue && c.Exclusive() {
 		ahead, own := &entry{name: path.Base(t.ahead), path: t.ahead}, &entry{name: path.Base(t.own), path: t.own, data: asked(c)}
 		return b.explain(b.changed(ctx, c.Key, []*entry{ahead, own}, ahead))
 	}
@@ -36,7 +36,7 @@ func (b *backend) wait(ctx context.Context, c driver.Claim) error {
 		return b.explain(b.changed(ctx, c.Key, list, nil))
 	}
 	for first := true; ; first = false {
-		l, err := b.glance(ctx, c, first, false)
+		l, err := b.readAhead(ctx, c, first, false)
 		if err != nil {
 			return b.explain(err)
 		}
@@ -105,7 +105,7 @@ func (b *backend) changed(ctx context.Context, key string, list []*entry, inTheW
 			return true, nil
 		}
 		if e.Weight != before.Weight || e.Capacity != before.Capacity {
-			b.doubt(e.path) // if it is ours, the answer to its downgrade may be lost
+			b.invalidate(e.path) // if it is ours, the answer to its downgrade may be lost
 			return false, nil
 		}
 		return e.Token == before.Token && e.ID == before.ID, nil
@@ -116,7 +116,7 @@ func (b *backend) changed(ctx context.Context, key string, list []*entry, inTheW
 		}
 	}
 	for {
-		b.see(key, list)
+		b.updateFirstSeen(key, list)
 		next := time.Now().Add(b.recheck)
 		for _, e := range list {
 			if at, ok := b.due(key, e); ok && at.Before(next) {

@@ -20,7 +20,7 @@ func etcdMutants() []mutant {
 	}
 	return []mutant{
 		// The suite of every fault must find these without knowing of them.
-		in("crowd", "a mirror grants",
+		in("waitergroup", "a mirror grants",
 			"l, err := q.read.readUpTo(ctx, a.backend, a.claim.Key, h)", "l, err := &h.guess, error(nil)", everyFault),
 		in("release", "a refused copy refuses the release",
 			"b.checkRefusal(ctx, err, receipt, hasMine)", "err", everyFault),
@@ -104,12 +104,12 @@ func etcdMutants() []mutant {
 			"{room, a.unforced(l), ", "{room, ", ended),
 		in("acquire", "a forced claim queues",
 			`"=", 0), a.unforced(l)}`, `"=", 0)}`, ended),
-		in("crowd", "a forced claim joins a crowd",
+		in("waitergroup", "a forced claim joins a crowd",
 			", a.unforced(&line{lock: m.lock})", "", ended),
 		in("acquire", "a claim that has ended is granted again",
-			"own == nil && a.known, ", "", ended),
+			"own == nil && a.wasGranted, ", "", ended),
 		in("acquire", "a grant outlives the release that overtook it",
-			"case err == nil && b.over.has(a.id):", "case false:", ended),
+			"case err == nil && b.released.has(a.id):", "case false:", ended),
 		in("acquire", "a kept claim is granted again",
 			", own != nil && own.Kept:", ":", ended),
 		in("renew", "a kept claim is renewed",
@@ -142,12 +142,12 @@ func etcdMutants() []mutant {
 			"\trec.Token = own.token()\n", "", tokens),
 		in("acquire", "a holder queues again",
 			`clientv3.Compare(clientv3.CreateRevision(a.key), "=", 0), a.unforced(l)`, "a.unforced(l)", tokens),
-		in("crowd", "a holder joins a crowd again",
+		in("waitergroup", "a holder joins a crowd again",
 			`clientv3.Compare(clientv3.CreateRevision(a.key), "=", 0), `, "", tokens),
 
 		// Leases.
 		in("acquire", "a put that nobody was told of can be lost",
-			"a.known || !a.made && !a.holder || own.lease != a.first", "true", "TestALateRevocationOfAPlaceIsNoLoss"),
+			"a.wasGranted || !a.made && !a.holder || own.lease != a.first", "true", "TestALateRevocationOfAPlaceIsNoLoss"),
 		in("grant", "a try holds by an old lease",
 			"case !a.alone():\n\t\treturn driver.Grant{}, errChanged\n\t}\n\treturn a.granted(", "}\nreturn a.granted(", oldLease),
 		in("grant", "a new claim holds by a lease that another copy has asked for",
@@ -157,7 +157,7 @@ func etcdMutants() []mutant {
 		in("leases", "a claim holds by a lease that was asked for twice",
 			"f.id == a.first && f.asked == 1\n", "f.id == a.first\n", copies),
 		in("leases", "two backends have the same first lease",
-			"f.id = drawLease()", "f.id = a.id", copies),
+			"f.id = randomLeaseID()", "f.id = a.id", copies),
 		in("leases", "a refused copy revokes the lease of another",
 			"case a.made && (", "case (", copies),
 		in("leases", "a beaten try keeps its lease",
@@ -176,11 +176,11 @@ func etcdMutants() []mutant {
 			`case flaw(version) != "":`, "case false:", "TestAnUnsafeReleaseIsRefused"),
 
 		// Copies feed no overload.
-		in("exchange", "the pauses between copies shrink", "max(wait, calmEnd", "max(calmEnd", when),
+		in("exchange", "the pauses between copies shrink", "max(wait, pauseEnd", "max(pauseEnd", when),
 		in("exchange", "a slow answer begins no calm", "answered(failure) || tried", "tried", when),
-		in("exchange", "each timeout begins a calm", "triedExtra.Load() && ", "", when),
+		in("exchange", "each timeout begins a calm", "triedSpare.Load() && ", "", when),
 		in("exchange", "a quicker copy begins a calm", " && driver.Late(ctx) != nil", "", when),
-		in("calm", "a calm has no limit", "min(2*took, longestCalm)", "2*took", when),
+		in("hedgepause", "a calm has no limit", "min(2*took, maxHedgePause)", "2*took", when),
 		in("renew", "a renewal waits for the end of a calm",
 			"withUrgency(ctx, true)", "withUrgency(ctx, false)", "TestAHolderGetsPastAFrozenMemberInACalm"),
 

@@ -162,11 +162,11 @@ local exclusive = cur`}},
 			"; ok && slices.ContainsFunc(few.Votes",
 			"; ok && false && slices.ContainsFunc(few.Votes"}},
 			suite{"quorum", "TestAForceIsRefusedOnlyIfNoNodeHasMadeIt"}},
-		{"a quorum takes two grants of an ID for one hold", "quorum/book.go", []change{{
+		{"a quorum takes two grants of an ID for one hold", "quorum/claimtable.go", []change{{
 			"h != nil && h.number != number",
 			"h != nil && false"}},
 			suite{"quorum", "TestTwoGrantsOfOneIDAreTwoHolds"}},
-		{"the end of an old grant ends the new one in a quorum's book", "quorum/book.go", []change{{
+		{"the end of an old grant ends the new one in a quorum's book", "quorum/claimtable.go", []change{{
 			"e.hold.number != how.number",
 			"false"}},
 			suite{"quorum", "TestTwoGrantsOfOneIDAreTwoHolds"}},
@@ -237,7 +237,7 @@ local exclusive = cur`}},
 			" || len(ahead) < 0 {"}},
 			suite{"zookeeper", "TestFastPath"}},
 		{"a claim that was not new keeps its second node", "zookeeper/acquire.go", []change{{
-			"if a.mistaken(l) {",
+			"if a.createdInError(l) {",
 			"if false {"}},
 			suite{"zookeeper", "TestFastPath"}},
 		{"a release never looks for a second node", "zookeeper/remove.go", []change{{

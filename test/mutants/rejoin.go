@@ -29,7 +29,7 @@ func rejoinMutants() []mutant {
 	)
 	script := in("redis/scripts/acquire.lua", "redis/goredis", "TestScripts")
 	return []mutant{
-		in("quorum/book.go", "quorum", "TestALockStillRejoinsAfterManyResumes")("a resume removes live entries", "k.add(id, now)", "k.add(id, now+keepFor)"),
+		in("quorum/claimtable.go", "quorum", "TestALockStillRejoinsAfterManyResumes")("a resume removes live entries", "k.add(id, now)", "k.add(id, now+keepFor)"),
 		ballot(stored, "the majority gets no floor", "rejoin.go", "a.Renew(max(floor, fresh), now)", "a.Renew(floor, now)"),
 		ballot(stored, "before a majority", "round.go", "case result == Carried:", "case result == Carried || result == Pending:"),
 		ballot(votes, "a floor counts before it is stored", "round.go", "a.highestVote())", "max(a.highestVote(), r.rejoinFloor))"),

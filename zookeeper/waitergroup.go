@@ -9,10 +9,10 @@ import (
 )
 
 // crowdSize is how many claims of a session must wait for one key to share a listing.
-const crowdSize = 8
+const minGroupSize = 8
 
 // A crowd is the claims of a session that wait for one key. A nil crowd shares nothing.
-type crowd struct {
+type waiterGroup struct {
 	dir     string // the node of the key
 	size    int    // guarded by backend.mu
 	listing atomic.Pointer[listing]
@@ -23,10 +23,10 @@ type crowd struct {
 }
 
 // crowd returns the claims that wait below dir, or nil if they are few.
-func (b *backend) crowd(dir string) *crowd {
+func (b *backend) waiterGroup(dir string) *waiterGroup {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if c := b.trails.crowds[dir]; c != nil && c.size >= crowdSize {
+	if c := b.states.groups[dir]; c != nil && c.size >= minGroupSize {
 		return c
 	}
 	return nil
@@ -34,7 +34,7 @@ func (b *backend) crowd(dir string) *crowd {
 
 // create makes the next node below dir, with a name that begins with stem. It returns its path.
 func (b *backend) create(dir, stem string, d data) (string, error) {
-	c := b.crowd(dir)
+	c := b.waiterGroup(dir)
 	if c != nil {
 		c.asking.RLock()
 		defer c.asking.RUnlock()
@@ -50,11 +50,11 @@ func (b *backend) create(dir, stem string, d data) (string, error) {
 // and the names tell the order, it returns the front of that claim too. If the listing of a crowd
 // will do, it returns only the front, and sets l.shared.
 func (b *backend) list(l *line) ([]string, *front, error) {
-	if l.about == nil {
+	if l.requester == nil {
 		names, _, err := b.conn.Children(l.dir)
 		return names, nil, err
 	}
-	c := b.crowd(l.dir)
+	c := b.waiterGroup(l.dir)
 	if c != nil {
 		f := c.front(l)
 		if f == nil {
@@ -74,7 +74,7 @@ func (b *backend) list(l *line) ([]string, *front, error) {
 	if s == nil {
 		return names, nil, nil
 	}
-	f := s.front(l.about.ID) // before others can drop names
+	f := s.front(l.requester.ID) // before others can drop names
 	if c != nil {
 		c.listing.Store(s)
 	}
@@ -82,7 +82,7 @@ func (b *backend) list(l *line) ([]string, *front, error) {
 }
 
 // front returns the front of l.about in the listing of c, or nil if the names must be read again.
-func (c *crowd) front(l *line) *front {
+func (c *waiterGroup) front(l *line) *front {
 	s := c.listing.Load()
 	switch {
 	case s == nil || !s.complete(&l.stat):
@@ -92,7 +92,7 @@ func (c *crowd) front(l *line) *front {
 	}
 	// A claim without a node may have moved since the key's node was read. A claim with two must
 	// find the second.
-	if f := s.front(l.about.ID); f.near != nil && !f.repeated {
+	if f := s.front(l.requester.ID); f.near != nil && !f.repeated {
 		return f
 	}
 	return nil

@@ -10,15 +10,15 @@ import (
 // These limit the wait for a majority of the nodes. The caller's context can shorten the wait, and
 // Options.Timeout can lengthen it.
 const (
-	lookTimeout = time.Second
-	listTimeout = time.Minute
+	queryTimeout = time.Second
+	listTimeout  = time.Minute
 )
 
 // A sight holds the nodes' responses to one request, indexed by node. The function look fills it.
-type sight[T any] struct {
-	seen []T
-	ok   []bool
-	errs []error
+type nodeResponses[T any] struct {
+	values []T
+	ok     []bool
+	errs   []error
 }
 
 // look sends a request to all nodes concurrently, and collects the results. The callback ask sends
@@ -28,17 +28,17 @@ type sight[T any] struct {
 // After a majority has responded, look gives the other nodes as much time again as the majority
 // took. From then on it returns as soon as the callback clear reports that the missing responses
 // can't change the result, or after another lookTimeout (or Options.Timeout, if that is longer).
-func look[T any](ctx context.Context, b *Backend, op string, limit time.Duration, start func(func()), ask func(context.Context, *seat) (T, error), clear func(*sight[T]) bool) (*sight[T], error) {
+func queryNodes[T any](ctx context.Context, b *Backend, op string, limit time.Duration, start func(func()), ask func(context.Context, *nodeState) (T, error), clear func(*nodeResponses[T]) bool) (*nodeResponses[T], error) {
 	type answer struct {
 		node int
 		seen T
 		err  error
 	}
 	began, limit := b.now(), max(limit, b.opts.Timeout)
-	answers := make(chan answer, len(b.seats))
+	answers := make(chan answer, len(b.nodes))
 	inner, cancel := context.WithCancel(ctx)
 	defer cancel()
-	for i, s := range b.seats {
+	for i, s := range b.nodes {
 		start(func() {
 			a := answer{node: i}
 			_, a.err = s.ask(ballot.Find, func() (t time.Time, err error) {
@@ -48,26 +48,26 @@ func look[T any](ctx context.Context, b *Backend, op string, limit time.Duration
 			answers <- a
 		})
 	}
-	s := &sight[T]{seen: make([]T, len(b.seats)), ok: make([]bool, len(b.seats)), errs: make([]error, len(b.seats))}
+	s := &nodeResponses[T]{values: make([]T, len(b.nodes)), ok: make([]bool, len(b.nodes)), errs: make([]error, len(b.nodes))}
 	end, patience := time.NewTimer(limit), time.NewTimer(limit)
 	defer end.Stop()
 	defer patience.Stop()
-	verdicts := make([]ballot.Verdict, len(b.seats))
+	verdicts := make([]ballot.Verdict, len(b.nodes))
 	for over, hurried := false, false; !over; {
 		select {
 		case a := <-answers:
-			s.seen[a.node], s.ok[a.node], s.errs[a.node] = a.seen, a.err == nil, a.err
+			s.values[a.node], s.ok[a.node], s.errs[a.node] = a.seen, a.err == nil, a.err
 			if verdicts[a.node] = verdict(ballot.Find, a.err); a.err == nil && s.answers() == b.majority() {
 				patience.Reset(max(b.now()-began, minPause))
 			}
-			if a.err != nil && s.failures() == len(b.seats)-b.majority()+1 {
+			if a.err != nil && s.failures() == len(b.nodes)-b.majority()+1 {
 				// A majority is now impossible. Wait briefly, so that the error can include the other
 				// nodes' failures.
 				end.Reset(min(max(b.now()-began, lateProbe), began+limit-b.now()))
 			}
 		case <-patience.C:
 			hurried = true
-			end.Reset(min(max(lookTimeout, b.opts.Timeout), began+limit-b.now()))
+			end.Reset(min(max(queryTimeout, b.opts.Timeout), began+limit-b.now()))
 		case <-end.C:
 			over = true
 		case <-ctx.Done():
@@ -85,7 +85,7 @@ func look[T any](ctx context.Context, b *Backend, op string, limit time.Duration
 }
 
 // answers returns how many nodes answered.
-func (s *sight[T]) answers() int {
+func (s *nodeResponses[T]) answers() int {
 	n := 0
 	for _, ok := range s.ok {
 		if ok {
@@ -96,7 +96,7 @@ func (s *sight[T]) answers() int {
 }
 
 // failures returns how many nodes could not answer.
-func (s *sight[T]) failures() int {
+func (s *nodeResponses[T]) failures() int {
 	n := 0
 	for _, err := range s.errs {
 		if err != nil {
@@ -107,7 +107,7 @@ func (s *sight[T]) failures() int {
 }
 
 // pending returns how many nodes have said nothing yet.
-func (s *sight[T]) pending() int { return len(s.ok) - s.answers() - s.failures() }
+func (s *nodeResponses[T]) pending() int { return len(s.ok) - s.answers() - s.failures() }
 
 // unowed runs f on a goroutine that Close does not wait for.
-func unowed(f func()) { go f() }
+func runUntracked(f func()) { go f() }

@@ -8,18 +8,18 @@ import (
 
 // A calm is a time in which new requests get no copies. A copy helps if one member is silent. If
 // all are slow, copies multiply their load, and keep them slow.
-type calm struct{ until atomic.Pointer[time.Time] }
+type hedgePause struct{ until atomic.Pointer[time.Time] }
 
-const longestCalm = 10 * time.Second
+const maxHedgePause = 10 * time.Second
 
 // restart notes how long a request took, if no copy was quicker. The latest such request counts,
 // so a quick answer ends a calm.
-func (c *calm) restart(took time.Duration) {
-	c.until.Store(new(time.Now().Add(min(2*took, longestCalm))))
+func (c *hedgePause) restart(took time.Duration) {
+	c.until.Store(new(time.Now().Add(min(2*took, maxHedgePause))))
 }
 
 // end returns the time before which a request that begins now gets no copy.
-func (c *calm) end(ctx context.Context) time.Time {
+func (c *hedgePause) end(ctx context.Context) time.Time {
 	if until := c.until.Load(); until != nil && ctx.Value(urgentKey{}) != true {
 		return *until
 	}

@@ -9,7 +9,7 @@ import (
 
 // crowd is how many claims of a backend must want one lock at a time to get a mirror. etcd scans
 // the whole queue for each read, so without one the cost of a crowd grows with its square.
-const crowd = 8
+const minGroupSize = 8
 
 // A sharedQueue is what the claims of a crowd share of their queue.
 type sharedQueue struct {
@@ -28,14 +28,14 @@ type mirrors struct {
 
 // attend counts a call for a claim that may wait, until leave is called. A mirror begins with
 // a crowd, and ends with the last call.
-func (b *backend) attend(lock string) (leave func()) {
+func (b *backend) trackWaiter(lock string) (leave func()) {
 	s := &b.mirrors
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.calls == nil {
 		s.calls, s.byLock = make(map[string]int), make(map[string]*sharedQueue)
 	}
-	if s.calls[lock]++; s.calls[lock] >= crowd && !s.byLock[lock].live() {
+	if s.calls[lock]++; s.calls[lock] >= minGroupSize && !s.byLock[lock].live() {
 		s.byLock[lock] = &sharedQueue{mirror: b.newMirror(lock)}
 	}
 	return func() {
@@ -73,7 +73,7 @@ func (b *backend) mirror(lock string) *mirror {
 // inCrowd returns the line up to the claim if that has room, and otherwise the refusal. It mostly
 // does not read the whole queue. The line lacks the floor and the notice, so the grant checks that
 // there are none.
-func (a *attempt) inCrowd(ctx context.Context, q *sharedQueue, isNew bool) (*line, error) {
+func (a *attempt) readInGroup(ctx context.Context, q *sharedQueue, isNew bool) (*line, error) {
 	joins := isNew && q.mirror.hint(a.claim.ID) == nil
 	if joins {
 		if err := a.join(ctx, q.mirror); err != nil {
@@ -111,7 +111,7 @@ func (a *attempt) join(ctx context.Context, m *mirror) error {
 	}
 	a.places.set(a.id, resp.Header.Revision)
 	m.expect(resp.Header.Revision, nil)
-	ctx, cancel := context.WithTimeout(ctx, a.share(ctx, 0))
+	ctx, cancel := context.WithTimeout(ctx, a.hedgeDelay(ctx, 0))
 	defer cancel()
 	m.reach(ctx, resp.Header.Revision)
 	return nil

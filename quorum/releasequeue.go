@@ -13,37 +13,37 @@ import (
 // A sweep is one node's queue of background releases: those that are delayed because the node may
 // still grant the acquire, and retries of those that it has not confirmed. One goroutine runs while
 // the queue is not empty. Claims that have expired in the meantime are dropped.
-type sweep struct {
-	due     sweepQueue    // guarded by seat.mu
+type releaseQueue struct {
+	due     releaseHeap   // guarded by seat.mu
 	running bool          // guarded by seat.mu
 	pause   time.Duration // the backoff after the next failure; guarded by seat.mu
 	earlier chan struct{} // wakes the goroutine when a release is queued, which may be due before its sleep ends
 }
 
 // A sweepItem is one queued release of an attempt's claim on the node.
-type sweepItem struct {
+type queuedRelease struct {
 	hold *attempt
 	at   time.Duration // the earliest time to send the release
 }
 
 const (
-	sweepPause    = 10 * time.Millisecond
-	maxSweepPause = time.Second
-	maxSweepBatch = 32
+	releaseBackoff    = 10 * time.Millisecond
+	maxReleaseBackoff = time.Second
+	maxReleaseBatch   = 32
 )
 
 // release queues a background release of h on this node, to be sent no earlier than the given time.
-func (s *seat) release(h *attempt, at time.Duration) {
+func (s *nodeState) release(h *attempt, at time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	w := &s.sweep
+	w := &s.releases
 	if w.earlier == nil {
 		w.earlier = make(chan struct{}, 1)
 	}
-	heap.Push(&w.due, sweepItem{h, at})
+	heap.Push(&w.due, queuedRelease{h, at})
 	if !w.running {
-		w.running, w.pause = true, sweepPause
-		go s.sweepUp()
+		w.running, w.pause = true, releaseBackoff
+		go s.drainReleases()
 		return
 	}
 	select {
@@ -54,7 +54,7 @@ func (s *seat) release(h *attempt, at time.Duration) {
 
 // seen discards a pending wake-up signal, so that it does not cut the next sleep short. seat.mu is
 // held.
-func (w *sweep) seen() {
+func (w *releaseQueue) discardWakeup() {
 	select {
 	case <-w.earlier:
 	default:
@@ -63,23 +63,23 @@ func (w *sweep) seen() {
 
 // sweepUp sends the queued releases until none is left. It sends one at a time while the node is
 // failing, and doubles the concurrency after each success.
-func (s *seat) sweepUp() {
+func (s *nodeState) drainReleases() {
 	batch := 1
 	for {
 		due, wait := s.due(batch)
 		switch {
 		case len(due) > 0:
 			var pause time.Duration
-			if s.sweepAll(due) {
-				batch = min(2*batch, maxSweepBatch)
+			if s.releaseBatch(due) {
+				batch = min(2*batch, maxReleaseBatch)
 			} else {
 				batch, pause = 1, s.backOff()
 			}
-			if !s.rest(pause) {
+			if !s.sleep(pause) {
 				return
 			}
 		case wait > 0:
-			if !s.rest(wait) {
+			if !s.sleep(wait) {
 				return
 			}
 		default:
@@ -90,14 +90,14 @@ func (s *seat) sweepUp() {
 
 // due dequeues up to n releases that are due. If none is, it returns the time until the next one.
 // If the queue is empty, it marks the sweep as stopped.
-func (s *seat) due(n int) (due []*attempt, wait time.Duration) {
+func (s *nodeState) due(n int) (due []*attempt, wait time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	w := &s.sweep
-	w.seen()
+	w := &s.releases
+	w.discardWakeup()
 	now := s.quorum.now()
 	for len(w.due) > 0 && len(due) < n && w.due[0].at <= now {
-		due = append(due, heap.Pop(&w.due).(sweepItem).hold)
+		due = append(due, heap.Pop(&w.due).(queuedRelease).hold)
 	}
 	switch {
 	case len(due) > 0:
@@ -111,15 +111,15 @@ func (s *seat) due(n int) (due []*attempt, wait time.Duration) {
 
 // sweepAll releases the attempts on the node concurrently, and reports whether at least one of them
 // needs no retry.
-func (s *seat) sweepAll(due []*attempt) bool {
+func (s *nodeState) releaseBatch(due []*attempt) bool {
 	if len(due) == 1 {
-		return s.sweepOne(due[0])
+		return s.releaseOne(due[0])
 	}
 	var all sync.WaitGroup
 	var did atomic.Bool
 	for _, h := range due {
 		all.Go(func() {
-			if s.sweepOne(h) {
+			if s.releaseOne(h) {
 				did.Store(true)
 			}
 		})
@@ -130,7 +130,7 @@ func (s *seat) sweepAll(due []*attempt) bool {
 
 // sweepOne releases h on the node. It reports true if the claim is gone or has expired, and
 // otherwise queues a retry.
-func (s *seat) sweepOne(h *attempt) bool {
+func (s *nodeState) releaseOne(h *attempt) bool {
 	b := s.quorum
 	h.mu.Lock()
 	if b.now() > h.until {
@@ -145,7 +145,7 @@ func (s *seat) sweepOne(h *attempt) bool {
 
 	ctx, cancel := context.WithTimeout(context.Background(), b.timeout(c.TTL))
 	defer cancel()
-	ans, _, err := s.carryOut(ctx, ballot.Release, c)
+	ans, _, err := s.execute(ctx, ballot.Release, c)
 
 	h.mu.Lock()
 	h.errs[s.index] = err
@@ -155,33 +155,33 @@ func (s *seat) sweepOne(h *attempt) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if ans.Verdict == ballot.Yes || ans.Verdict == ballot.Gone {
-		s.sweep.pause = sweepPause
+		s.releases.pause = releaseBackoff
 		return true
 	}
-	heap.Push(&s.sweep.due, sweepItem{h, b.now()})
+	heap.Push(&s.releases.due, queuedRelease{h, b.now()})
 	return false
 }
 
 // backOff returns the delay before the next retry, and doubles the following one.
-func (s *seat) backOff() time.Duration {
+func (s *nodeState) backOff() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.sweep.seen() // releases queued during the failed request must not cut the backoff short
-	d := s.sweep.pause
-	s.sweep.pause = min(2*d, maxSweepPause)
+	s.releases.discardWakeup() // releases queued during the failed request must not cut the backoff short
+	d := s.releases.pause
+	s.releases.pause = min(2*d, maxReleaseBackoff)
 	return d
 }
 
 // rest sleeps for d, or until a new release is queued. It reports false if the backend has been
 // closed.
-func (s *seat) rest(d time.Duration) bool {
-	stopped := s.quorum.crew.stopped
+func (s *nodeState) sleep(d time.Duration) bool {
+	stopped := s.quorum.runner.stopped
 	if d > 0 {
 		timer := time.NewTimer(d)
 		defer timer.Stop()
 		select {
 		case <-timer.C:
-		case <-s.sweep.earlier:
+		case <-s.releases.earlier:
 		case <-stopped:
 		}
 	}
@@ -189,7 +189,7 @@ func (s *seat) rest(d time.Duration) bool {
 	case <-stopped:
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.sweep.running, s.sweep.due = false, nil
+		s.releases.running, s.releases.due = false, nil
 		return false
 	default:
 		return true
@@ -197,16 +197,16 @@ func (s *seat) rest(d time.Duration) bool {
 }
 
 // A sweepQueue is a min-heap, ordered by due time and then by attempt number.
-type sweepQueue []sweepItem
+type releaseHeap []queuedRelease
 
-func (q sweepQueue) Len() int { return len(q) }
-func (q sweepQueue) Less(i, j int) bool {
+func (q releaseHeap) Len() int { return len(q) }
+func (q releaseHeap) Less(i, j int) bool {
 	return q[i].at < q[j].at || q[i].at == q[j].at && q[i].hold.number < q[j].hold.number
 }
-func (q sweepQueue) Swap(i, j int) { q[i], q[j] = q[j], q[i] }
-func (q *sweepQueue) Push(x any)   { *q = append(*q, x.(sweepItem)) }
+func (q releaseHeap) Swap(i, j int) { q[i], q[j] = q[j], q[i] }
+func (q *releaseHeap) Push(x any)   { *q = append(*q, x.(queuedRelease)) }
 
-func (q *sweepQueue) Pop() any {
+func (q *releaseHeap) Pop() any {
 	old := *q
 	x := old[len(old)-1]
 	*q = old[:len(old)-1]

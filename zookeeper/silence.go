@@ -10,13 +10,13 @@ import (
 
 const (
 	// firstGreeting is how long the first of several servers may take to give a new client a session.
-	firstGreeting = 500 * time.Millisecond
+	firstConnectTimeout = 500 * time.Millisecond
 
 	// leastPatience is how long any server may be silent once it has greeted.
-	leastPatience = time.Second
+	minSilenceLimit = time.Second
 
 	// headStart is how much sooner than a silent connection a new one must have had an answer.
-	headStart = leastPatience / 2
+	headStart = minSilenceLimit / 2
 
 	// silenceStep is the unit in which a wire counts silence. If this process was paused, the pause
 	// counts as one step, because the answer may have come meanwhile.
@@ -26,25 +26,25 @@ const (
 // patience is how long a connection may be silent. That is a part of the shortest TTL that is in
 // use, so that a new connection comes in time. It is longer if the next connection would be to the
 // same address.
-func (b *backend) patience() time.Duration {
+func (b *backend) silenceLimit() time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	shortest := b.o.SessionTimeout
 	for _, o := range b.own {
-		if b.servers > 1 || o.data.TTL > leastPatience*3/2 { // a shorter one ends before any new connection
+		if b.servers > 1 || o.data.TTL > minSilenceLimit*3/2 { // a shorter one ends before any new connection
 			shortest = min(shortest, o.data.TTL)
 		}
 	}
 	if b.servers == 1 {
-		return max(min(shortest/3, b.o.SessionTimeout/6), leastPatience)
+		return max(min(shortest/3, b.o.SessionTimeout/6), minSilenceLimit)
 	}
-	return min(max(shortest/4, leastPatience), 3*time.Second)
+	return min(max(shortest/4, minSilenceLimit), 3*time.Second)
 }
 
 // briefly returns how long to wait for a server while others are yet to be tried. A frozen server
 // takes connections too, and a short command has no time for it. The first server gets short, each
 // further one twice as long, and the last one full. So a slow ensemble is still reached.
-func (l *link) briefly(short, full time.Duration) time.Duration {
+func (l *sessionDialer) connectTimeout(short, full time.Duration) time.Duration {
 	n := int(l.silences.Load())
 	if n >= l.servers-1 {
 		return full
@@ -67,46 +67,46 @@ func (u *unanswered) end() {
 }
 
 // countSilence is called by the alarm. It closes the connection when the patience is over.
-func (w *wire) countSilence() {
+func (w *monitoredConn) countSilence() {
 	if w.silentTooLong() {
-		w.link.silences.Add(1)
+		w.dialer.silences.Add(1)
 		w.Close()
 	}
 }
 
-func (w *wire) silentTooLong() bool {
+func (w *monitoredConn) silentTooLong() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if len(w.unsure) == 0 {
+	if len(w.sendTimes) == 0 {
 		return false
 	}
-	w.alarm.Reset(silenceStep)
-	u := &w.owed
+	w.silenceTimer.Reset(silenceStep)
+	u := &w.silence
 	u.length += silenceStep
 	switch {
-	case w.first > 0:
-		return u.length >= w.first
-	case u.length < leastPatience-headStart:
+	case w.connectLimit > 0:
+		return u.length >= w.connectLimit
+	case u.length < minSilenceLimit-headStart:
 		return false
 	}
-	patience := w.link.patience()
-	if w.link.servers > 1 {
-		return u.length >= patience
+	limit := w.dialer.silenceLimit()
+	if w.dialer.servers > 1 {
+		return u.length >= limit
 	}
 	// With one address, a new connection helps only if the fault is in the old one, as when a balancer
 	// has forgotten it. If the server is paused, the requests are better left where they are.
-	if u.stopProbe == nil && u.length >= patience-headStart {
+	if u.stopProbe == nil && u.length >= limit-headStart {
 		var ctx context.Context
 		ctx, u.stopProbe = context.WithCancel(context.Background())
 		go w.probe(ctx)
 	}
-	return u.reached > 0 && u.length >= u.reached+headStart || u.length >= max(w.link.session/6, leastPatience)
+	return u.reached > 0 && u.length >= u.reached+headStart || u.length >= max(w.dialer.session/6, minSilenceLimit)
 }
 
 // probe notes when the address of w answers on a new connection. A server answers a command of four
 // letters even if that is not in its whitelist.
-func (w *wire) probe(ctx context.Context) {
-	server := zkprobe.Server(func(ctx context.Context) (net.Conn, error) { return w.link.open(ctx, "tcp", w.address, handshake) })
+func (w *monitoredConn) probe(ctx context.Context) {
+	server := zkprobe.Server(func(ctx context.Context) (net.Conn, error) { return w.dialer.open(ctx, "tcp", w.address, handshake) })
 	for {
 		if text, _ := server.Word(ctx, "ruok"); text != "" {
 			break
@@ -120,6 +120,6 @@ func (w *wire) probe(ctx context.Context) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if ctx.Err() == nil {
-		w.owed.reached = w.owed.length
+		w.silence.reached = w.silence.length
 	}
 }

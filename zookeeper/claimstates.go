@@ -4,58 +4,58 @@ import "github.com/pawlock/pawl/internal/recent"
 
 // trails has the trail of each claim that waits, however many they are, and those of the last
 // few other claims. It is not safe for concurrent use.
-type trails struct {
-	waiting map[string]waitingTrail // by ID
-	crowds  map[string]*crowd       // by dir
-	others  recent.Map[string, trail]
+type claimStates struct {
+	waiting map[string]waiterState  // by ID
+	groups  map[string]*waiterGroup // by dir
+	others  recent.Map[string, claimState]
 }
 
-type waitingTrail struct {
-	trail
-	crowd *crowd
+type waiterState struct {
+	claimState
+	group *waiterGroup
 }
 
-func (s *trails) get(id string) (trail, bool) {
+func (s *claimStates) get(id string) (claimState, bool) {
 	if w, ok := s.waiting[id]; ok {
-		return w.trail, true
+		return w.claimState, true
 	}
 	return s.others.Get(id)
 }
 
-func (s *trails) set(id string, t trail) {
+func (s *claimStates) set(id string, t claimState) {
 	if w, ok := s.waiting[id]; ok {
-		s.waiting[id] = waitingTrail{t, w.crowd}
+		s.waiting[id] = waiterState{t, w.group}
 		return
 	}
 	s.others.Set(id, t)
 }
 
 // beginWait adds the claim id to the crowd below dir.
-func (s *trails) beginWait(id, dir string) {
+func (s *claimStates) beginWait(id, dir string) {
 	if _, ok := s.waiting[id]; ok {
 		return
 	}
 	if s.waiting == nil {
-		s.waiting, s.crowds = make(map[string]waitingTrail), make(map[string]*crowd)
+		s.waiting, s.groups = make(map[string]waiterState), make(map[string]*waiterGroup)
 	}
-	if s.crowds[dir] == nil {
-		s.crowds[dir] = &crowd{dir: dir}
+	if s.groups[dir] == nil {
+		s.groups[dir] = &waiterGroup{dir: dir}
 	}
 	t, _ := s.others.Get(id)
-	s.waiting[id] = waitingTrail{t, s.crowds[dir]}
-	s.crowds[dir].size++
+	s.waiting[id] = waiterState{t, s.groups[dir]}
+	s.groups[dir].size++
 }
 
 // endWait takes the claim id out of its crowd. A crowd ends with its last claim.
-func (s *trails) endWait(id string) {
+func (s *claimStates) endWait(id string) {
 	w, ok := s.waiting[id]
 	if !ok {
 		return
 	}
 	delete(s.waiting, id)
-	s.others.Set(id, w.trail)
-	if w.crowd.size--; w.crowd.size == 0 {
-		delete(s.crowds, w.crowd.dir)
+	s.others.Set(id, w.claimState)
+	if w.group.size--; w.group.size == 0 {
+		delete(s.groups, w.group.dir)
 	}
 }
 
@@ -63,12 +63,12 @@ func (s *trails) endWait(id string) {
 func (b *backend) beginWait(id, dir string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.trails.beginWait(id, dir)
+	b.states.beginWait(id, dir)
 }
 
 // endWait takes back beginWait for a claim that got no node.
 func (b *backend) endWait(id string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.trails.endWait(id)
+	b.states.endWait(id)
 }

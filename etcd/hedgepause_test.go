@@ -75,9 +75,9 @@ func TestWhenCopiesAreSent(t *testing.T) {
 func TestAHolderGetsPastAFrozenMemberInACalm(t *testing.T) {
 	r := newRig(t)
 	c := r.take(r.claim("k"))
-	r.share = func(_ context.Context, n int) time.Duration { return 10 * time.Millisecond << min(n, 8) }
-	r.tidyTime = 100 * time.Millisecond
-	r.calm.until.Store(new(time.Now().Add(time.Hour)))
+	r.hedgeDelay = func(_ context.Context, n int) time.Duration { return 10 * time.Millisecond << min(n, 8) }
+	r.cleanupTimeout = 100 * time.Millisecond
+	r.hedgePause.until.Store(new(time.Now().Add(time.Hour)))
 	var seen sync.Map
 	old := parseRef(c.Grant.Ref).lease
 	r.intercept(func(ctx context.Context, req, _ any, send func() error) error {
@@ -100,8 +100,8 @@ func TestACalmHidesNoRefusedConnection(t *testing.T) {
 	proxy := testserver.StartProxy(t, r.addr)
 	proxy.Refuse()
 	b := New(dial(t, proxy.Addr), nil).(*backend)
-	b.share = func(context.Context, int) time.Duration { return 10 * time.Millisecond }
-	b.calm.until.Store(new(time.Now().Add(time.Hour)))
+	b.hedgeDelay = func(context.Context, int) time.Duration { return 10 * time.Millisecond }
+	b.hedgePause.until.Store(new(time.Now().Add(time.Hour)))
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	_, err := b.Acquire(ctx, r.claim("k"))

@@ -217,7 +217,7 @@ func TestWaitersAtTheGateUseANewMirror(t *testing.T) {
 	r := newRig(t)
 	holder, waiter := r.take(r.claim("k")), r.refuse(r.claim("k"), 1)
 	var leaves []func()
-	for range crowd { // as many as pass at a time
+	for range minGroupSize { // as many as pass at a time
 		leave, err := r.gate.Enter(t.Context(), "k")
 		r.must(err)
 		leaves = append(leaves, leave)

@@ -14,37 +14,37 @@ import (
 )
 
 // A seat is one node of the quorum, with its clock estimate, health and pending releases.
-type seat struct {
+type nodeState struct {
 	Node
 	quorum *Backend
 	index  int
 
-	mu       sync.Mutex // never held across I/O
-	clock    ballot.Clock
-	waiting  int           // number of requests in flight
-	answered time.Duration // when the node last responded, or when it was first sent a request after being idle; its silence counts from here
-	stats    NodeStats
-	probed   bool          // the last probe succeeded, and the node has stayed reachable since
-	unfit    error         // why the last probe rejected the server, or nil
-	again    time.Duration // when the next probe is due
-	probing  bool          // a background probe is running
-	reseed   time.Duration // the earliest time for the next call of Node.Reseed
-	sweep    sweep
+	mu        sync.Mutex // never held across I/O
+	clock     ballot.Clock
+	waiting   int           // number of requests in flight
+	answered  time.Duration // when the node last responded, or when it was first sent a request after being idle; its silence counts from here
+	stats     NodeStats
+	probed    bool          // the last probe succeeded, and the node has stayed reachable since
+	unfit     error         // why the last probe rejected the server, or nil
+	nextProbe time.Duration // when the next probe is due
+	probing   bool          // a background probe is running
+	reseed    time.Duration // the earliest time for the next call of Node.Reseed
+	releases  releaseQueue
 }
 
 // A node is skipped if it has many requests in flight (patienceRequests) and has not responded for
 // a while (patienceTime), provided that the healthy nodes form a majority. Further requests would
 // only pile up waiting for its connections.
 const (
-	patienceRequests = 8
-	patienceTime     = 250 * time.Millisecond
+	unresponsiveRequests = 8
+	unresponsiveTime     = 250 * time.Millisecond
 )
 
 var errSilent = fmt.Errorf("%w: skipped, because it has not responded to other requests", driver.ErrRefused)
 
 // ask calls f, which sends one request to the node and returns the node's time. It updates the
 // node's health and clock estimate, and returns the result as a vote.
-func (s *seat) ask(op ballot.Op, f func() (time.Time, error)) (ans ballot.Answer, err error) {
+func (s *nodeState) ask(op ballot.Op, f func() (time.Time, error)) (ans ballot.Answer, err error) {
 	b := s.quorum
 	sent := b.now()
 	if silent, _ := s.health(sent); silent && b.answering(sent) >= b.majority() {
@@ -90,17 +90,17 @@ func (s *seat) ask(op ballot.Op, f func() (time.Time, error)) (ans ballot.Answer
 
 // health reports whether the node is unresponsive, with many requests in flight, and whether its
 // last request failed.
-func (s *seat) health(now time.Duration) (silent, failing bool) {
+func (s *nodeState) health(now time.Duration) (silent, failing bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.waiting >= patienceRequests && now-s.answered > patienceTime, s.stats.InARow > 0
+	return s.waiting >= unresponsiveRequests && now-s.answered > unresponsiveTime, s.stats.InARow > 0
 }
 
 // answering counts the healthy nodes. An unresponsive node is skipped only if those form a
 // majority. On a slow network, or after this process was paused, all nodes look unresponsive, and
 // skipping them all would turn a delay into an outage.
 func (b *Backend) answering(now time.Duration) (n int) {
-	for _, s := range b.seats {
+	for _, s := range b.nodes {
 		if silent, failing := s.health(now); !silent && !failing {
 			n++
 		}
@@ -114,7 +114,7 @@ var (
 )
 
 // note records a request's result in the node's statistics. mu is held.
-func (s *seat) note(v ballot.Verdict, err error, took time.Duration) {
+func (s *nodeState) note(v ballot.Verdict, err error, took time.Duration) {
 	s.stats.Asked++
 	s.stats.LastTook = took
 	switch v {
@@ -147,12 +147,12 @@ func verdict(op ballot.Op, err error) ballot.Verdict {
 
 // fit returns nil if the node may vote on new claims. It probes the node first, unless the last
 // probe succeeded and the node has stayed reachable since, or a recent probe rejected it.
-func (s *seat) fit(ctx context.Context) error {
+func (s *nodeState) checkUsable(ctx context.Context) error {
 	if s.Probe == nil {
 		return nil
 	}
 	s.mu.Lock()
-	probed, unfit, again := s.probed, s.unfit, s.again
+	probed, unfit, again := s.probed, s.unfit, s.nextProbe
 	s.mu.Unlock()
 	switch {
 	case unfit != nil && s.quorum.now() < again:
@@ -171,7 +171,7 @@ const (
 )
 
 // probe fetches the server's facts, and records whether it is suitable as a node.
-func (s *seat) probe(ctx context.Context) error {
+func (s *nodeState) probe(ctx context.Context) error {
 	b := s.quorum
 	facts, err := s.Probe(ctx, b.config)
 	if err == nil {
@@ -181,18 +181,18 @@ func (s *seat) probe(ctx context.Context) error {
 	defer s.mu.Unlock()
 	s.probed = err == nil
 	s.unfit = nil
-	s.again = b.now() + probeEvery
+	s.nextProbe = b.now() + probeEvery
 	if errors.Is(err, errUnfit) {
-		s.unfit, s.again = err, b.now()+probeUnfit
+		s.unfit, s.nextProbe = err, b.now()+probeUnfit
 	}
 	return err
 }
 
 // refresh probes a suitable node again in the background, if its next probe is due.
-func (s *seat) refresh() {
+func (s *nodeState) refresh() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.Probe == nil || !s.probed || s.probing || s.quorum.now() < s.again {
+	if s.Probe == nil || !s.probed || s.probing || s.quorum.now() < s.nextProbe {
 		return
 	}
 	s.probing = true
@@ -218,7 +218,7 @@ const (
 
 // remind is called after the node has refused a claim. A node that has lost its data may refuse all
 // claims until it gets the other nodes' tokens, so remind calls Node.Reseed in the background.
-func (s *seat) remind() {
+func (s *nodeState) startReseed() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := s.quorum.now()
@@ -236,7 +236,7 @@ func (s *seat) remind() {
 			if err != nil {
 				s.quorum.opts.Observer.trouble(s.Name, "reseed", err)
 			}
-		case <-s.quorum.crew.stopped:
+		case <-s.quorum.runner.stopped:
 		}
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -250,11 +250,11 @@ var errUnfit = fmt.Errorf("%w: not usable as a quorum node", driver.ErrRefused)
 // servers maps server IDs to nodes, to detect one server that is listed under two names.
 type servers struct {
 	mu   sync.Mutex
-	name map[string]*seat // by Facts.Server; guarded by mu
+	name map[string]*nodeState // by Facts.Server; guarded by mu
 }
 
 // check returns an error if the facts f show that the server of s can't be a node of this quorum.
-func (v *servers) check(s *seat, f Facts) error {
+func (v *servers) check(s *nodeState, f Facts) error {
 	switch {
 	case f.Replica:
 		return fmt.Errorf("%w: it is a replica, which may still have locks that its master has lost", errUnfit)
@@ -270,7 +270,7 @@ func (v *servers) check(s *seat, f Facts) error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if v.name == nil {
-		v.name = make(map[string]*seat)
+		v.name = make(map[string]*nodeState)
 	}
 	if other := v.name[f.Server]; other != nil && other != s {
 		return fmt.Errorf("%w: it is the same server as %s", errUnfit, other.Name)
@@ -294,14 +294,14 @@ const lateProbe = 20 * time.Millisecond
 func (b *Backend) probeAll() error {
 	ctx, cancel := context.WithTimeout(context.Background(), probeTimeout)
 	type result struct {
-		seat *seat
+		node *nodeState
 		err  error
 	}
-	results := make(chan result, len(b.seats))
+	results := make(chan result, len(b.nodes))
 	var all sync.WaitGroup
 	began := b.now()
 	asked := 0
-	for _, s := range b.seats {
+	for _, s := range b.nodes {
 		if s.Probe == nil {
 			continue
 		}
@@ -309,7 +309,7 @@ func (b *Backend) probeAll() error {
 		all.Add(1)
 		go func() {
 			defer all.Done()
-			results <- result{s, s.fit(ctx)}
+			results <- result{s, s.checkUsable(ctx)}
 		}()
 	}
 	go func() {
@@ -318,13 +318,13 @@ func (b *Backend) probeAll() error {
 	}()
 	timer := time.NewTimer(probeTimeout)
 	defer timer.Stop()
-	for fit := len(b.seats) - asked; asked > 0; asked-- {
+	for fit := len(b.nodes) - asked; asked > 0; asked-- {
 		select {
 		case r := <-results:
 			if errors.Is(r.err, errUnfit) {
-				b.crew.close(0)
+				b.runner.close(0)
 				why := strings.TrimPrefix(r.err.Error(), driver.ErrRefused.Error()+": ")
-				return &driver.FieldError{Field: "Nodes", Why: "include " + r.seat.Name + ", which is " + why}
+				return &driver.FieldError{Field: "Nodes", Why: "include " + r.node.Name + ", which is " + why}
 			}
 			if r.err == nil {
 				fit++

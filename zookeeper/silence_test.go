@@ -133,8 +133,8 @@ func TestASilentConnectionIsReplacedInTime(t *testing.T) {
 func TestASilenceAfterOneAnswerCounts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ours, theirs := net.Pipe()
-		l := &link{
-			servers: 3, patience: func() time.Duration { return 2 * time.Second }, watching: func() bool { return false },
+		l := &sessionDialer{
+			servers: 3, silenceLimit: func() time.Duration { return 2 * time.Second }, watching: func() bool { return false },
 			connect: func(context.Context, string, string) (net.Conn, error) { return ours, nil },
 		}
 		c, _ := l.dial("tcp", "a:1", time.Second)

@@ -28,7 +28,7 @@ func TestWhatTheLeaderWasTold(t *testing.T) {
 		"those of old are forgotten":    {0, [][2]float64{{10, 10}, {20, 20}, {90, 90}, {100, 100}}, 91, 20},
 		"a request before them":         {0, [][2]float64{{10, 10}, {20, 20}, {90, 90}, {100, 100}}, 15, -1},
 	} {
-		var s signs
+		var s heartbeats
 		s.answered(at(-5), at(-5)) // on the connection before
 		s.connected(at(test.connected))
 		for _, g := range test.answered {
@@ -38,7 +38,7 @@ func TestWhatTheLeaderWasTold(t *testing.T) {
 		if test.want < 0 {
 			want = time.Time{}
 		}
-		if got := s.told(at(test.sent), tick); !got.Equal(want) {
+		if got := s.lastSeenByLeader(at(test.sent), tick); !got.Equal(want) {
 			t.Errorf("%s: got %v, want %v after the start", name, got.Sub(start), want.Sub(start))
 		}
 	}

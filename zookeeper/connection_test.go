@@ -41,7 +41,7 @@ func TestAWriteThatFailsStopsNoReconnection(t *testing.T) {
 	}
 	r := &rig{backend: b.(*pool).first, t: t, ids: driver.NewIdentity("t")}
 	c := r.take(r.claim("k", 1))
-	if _, _, err := r.conn.Exists("/break"); err == nil || r.harmless(err) {
+	if _, _, err := r.conn.Exists("/break"); err == nil || r.hadNoEffect(err) {
 		t.Errorf("a request whose write has failed: got %v, want an error that leaves its effect open", err)
 	}
 	polltest.Until(t, "the client logs in a third time", func() bool { return logins.Load() >= 3 })

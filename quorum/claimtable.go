@@ -11,11 +11,11 @@ import (
 )
 
 // A book tracks the claims that this backend is acquiring or holding, by ID.
-type book struct {
-	mu     sync.Mutex
-	claims map[string]*entry          // guarded by mu
-	swept  int                        // the size of claims at which add next removes stale entries; guarded by mu
-	ended  recent.Map[string, ending] // the most recently ended claims; guarded by mu
+type claimTable struct {
+	mu      sync.Mutex
+	byID    map[string]*entry          // guarded by mu
+	pruneAt int                        // the size of claims at which add next removes stale entries; guarded by mu
+	ended   recent.Map[string, ending] // the most recently ended claims; guarded by mu
 }
 
 // An entry is the state of one claim: its successful attempt, and its failed ones.
@@ -36,14 +36,14 @@ type ending struct {
 	number uint64            // the number of the attempt that was granted
 }
 
-const minSwept = 1024
+const minPruneAt = 1024
 
 // enter waits until no other Acquire or Release of the claim id is running, and returns the claim's
 // entry. The caller must call leave on it.
 func (b *Backend) enter(ctx context.Context, id string) (*entry, error) {
-	k := &b.book
+	k := &b.claims
 	k.mu.Lock()
-	e := k.claims[id]
+	e := k.byID[id]
 	if e == nil {
 		e = k.add(id, b.now())
 	}
@@ -61,37 +61,37 @@ func (e *entry) leave() { <-e.turn }
 
 // add creates an entry. It first removes stale entries, if the map has doubled in size since that
 // was last done. mu is held.
-func (k *book) add(id string, now time.Duration) *entry {
-	if k.claims == nil {
-		k.claims = make(map[string]*entry)
-		k.swept = minSwept
+func (k *claimTable) add(id string, now time.Duration) *entry {
+	if k.byID == nil {
+		k.byID = make(map[string]*entry)
+		k.pruneAt = minPruneAt
 	}
-	if len(k.claims) >= k.swept {
-		for id, e := range k.claims {
+	if len(k.byID) >= k.pruneAt {
+		for id, e := range k.byID {
 			if len(e.turn) == 0 && now > e.until {
-				delete(k.claims, id)
+				delete(k.byID, id)
 			}
 		}
-		k.swept = max(minSwept, 2*len(k.claims))
+		k.pruneAt = max(minPruneAt, 2*len(k.byID))
 	}
 	e := &entry{turn: make(chan struct{}, 1), until: now + time.Minute}
-	k.claims[id] = e
+	k.byID[id] = e
 	return e
 }
 
 // find returns the entry of id and how the claim ended, if it did.
-func (k *book) find(id string) (*entry, ending, bool) {
+func (k *claimTable) find(id string) (*entry, ending, bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	end, ended := k.ended.Get(id)
-	e := k.claims[id]
+	e := k.byID[id]
 	return e, end, ended && (e == nil || e.hold == nil) // a recorded ending does not apply if the ID has been granted again
 }
 
 // findGrant is like find, but only for the grant that c carries. One claim ID can have several
 // grants: after the first has expired, the ID can be granted again through another backend.
 // findGrant ignores an entry or an ending that belongs to such another grant.
-func (k *book) findGrant(c driver.Claim) (*entry, ending, bool) {
+func (k *claimTable) findGrant(c driver.Claim) (*entry, ending, bool) {
 	e, end, ended := k.find(c.ID)
 	number, granted := attemptNumber(c.Grant.Ref)
 	if !granted {
@@ -106,17 +106,17 @@ func (k *book) findGrant(c driver.Claim) (*entry, ending, bool) {
 }
 
 // win records h as the claim's successful attempt. The entry becomes stale after keepFor.
-func (k *book) win(id string, e *entry, h *attempt, now, keepFor time.Duration) {
+func (k *claimTable) win(id string, e *entry, h *attempt, now, keepFor time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if end, ended := k.ended.Get(id); ended && end.number == h.number {
 		return // a concurrent release has already ended this grant, so don't record it as held again
 	}
 	switch {
-	case k.claims[id] != nil:
-		e = k.claims[id]
+	case k.byID[id] != nil:
+		e = k.byID[id]
 	case e != nil:
-		k.claims[id] = e
+		k.byID[id] = e
 	default:
 		e = k.add(id, now)
 	}
@@ -125,7 +125,7 @@ func (k *book) win(id string, e *entry, h *attempt, now, keepFor time.Duration) 
 
 // lose records that the attempt h failed. The argument refuse has the HeldError of each node on
 // which another claim blocked h.
-func (k *book) lose(e *entry, h *attempt, refuse []*driver.HeldError, until time.Duration) {
+func (k *claimTable) lose(e *entry, h *attempt, refuse []*driver.HeldError, until time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	e.past = slices.DeleteFunc(append(e.past, h), (*attempt).settled)
@@ -136,28 +136,28 @@ func (k *book) lose(e *entry, h *attempt, refuse []*driver.HeldError, until time
 }
 
 // held returns the entry's successful attempt, or nil.
-func (k *book) held(e *entry) *attempt {
+func (k *claimTable) held(e *entry) *attempt {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return e.hold
 }
 
 // end notes that a grant of the claim has ended, and how. Only the first call for a grant counts.
-func (k *book) end(id string, how ending) {
+func (k *claimTable) end(id string, how ending) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if e := k.claims[id]; e != nil && e.hold != nil && e.hold.number != how.number {
+	if e := k.byID[id]; e != nil && e.hold != nil && e.hold.number != how.number {
 		return
 	}
-	delete(k.claims, id)
+	delete(k.byID, id)
 	if end, ok := k.ended.Get(id); !ok || end.number != how.number {
 		k.ended.Set(id, how)
 	}
 }
 
 // drop removes the entry of a claim that has no successful attempt.
-func (k *book) drop(id string) {
+func (k *claimTable) drop(id string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	delete(k.claims, id)
+	delete(k.byID, id)
 }
