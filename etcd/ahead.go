@@ -9,26 +9,29 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// A lastRead is the queue of a lock as linearizable reads have shown it. No watch changes it.
+// A lastRead caches a lock's queue for a group of waiters. Only linearizable reads update it, and
+// never a watch, so a grant may rely on it.
 //
-// Nobody comes in ahead of a claim, and a holder never grows. So one read of the whole queue
-// tells each claim in it the most that can be ahead of it, however old that read is. When the
-// turn of a claim comes, it reads again only the keys ahead that have changed.
+// No claim is ever inserted ahead of another, and a holder's weight never increases. However old a
+// read of the whole queue is, it therefore gives each claim in it an upper bound on what is ahead.
+// When a claim's turn comes, it needs to reread only the keys ahead of it that have changed.
 type lastRead struct {
 	mu       sync.Mutex // held during the reads
-	revision int64      // of the last read of the whole queue; guarded by mu
-	latest   int64      // of the last read of any part; guarded by mu
+	revision int64      // etcd's revision at the last read of the whole queue; guarded by mu
+	latest   int64      // etcd's revision at the last read, whole or partial; guarded by mu
 	entries  []entry    // in order of arrival; guarded by mu
 }
 
-// maxOps is how many operations a transaction may have on any server that we work with.
+// maxOps is the most operations that we put in a transaction: the lowest --max-txn-ops that pawl
+// supports.
 const maxOps = 3
 
-// readUpTo returns the waiter of h, and all claims that may still be ahead of it. The hint
-// only says which keys are worth reading. It returns errChanged if it can't tell.
+// readUpTo returns the queue up to and including the waiter that h describes, with every claim that
+// may still be ahead of it. h only selects the keys to reread. If the cache is busy, or does not have
+// the claim as a waiter, the error is errChanged.
 func (r *lastRead) readUpTo(ctx context.Context, b *backend, lock string, h *hint) (*line, error) {
 	if !r.mu.TryLock() {
-		return nil, errChanged // its read may hang
+		return nil, errChanged // don't wait for another goroutine's read, which may hang
 	}
 	defer r.mu.Unlock()
 	own := new(entry)
@@ -50,7 +53,8 @@ func (r *lastRead) readUpTo(ctx context.Context, b *backend, lock string, h *hin
 	return &line{lock: lock, ownKey: own.key, revision: r.latest, entries: slices.Clone(r.entries[:i+1])}, nil
 }
 
-// changed returns the entries ahead of own, except the holders that h agrees with.
+// changed returns the cached entries ahead of own that must be reread: all waiters, and the holders
+// that h lacks or shows with a different size.
 func (r *lastRead) changed(h *hint, own *entry) []entry {
 	var changed []entry
 	ahead, _ := r.index(own)
@@ -89,8 +93,8 @@ func (r *lastRead) readKeys(ctx context.Context, b *backend, lock string, entrie
 			now.setEntries(b.names, resp.Responses[n].GetResponseRange().Kvs)
 			if i, _ := r.index(&e); len(now.entries) == 1 && now.entries[0].create == e.create {
 				r.entries[i] = now.entries[0]
-			} else { // it has gone, or has joined the end of the queue again
-				copy(r.entries[1:], r.entries[:i]) // the part ahead is the short one
+			} else { // the claim has left, or has rejoined at the end of the queue
+				copy(r.entries[1:], r.entries[:i]) // delete entry i by shifting those ahead, which are fewer than those behind
 				r.entries = r.entries[1:]
 			}
 		}

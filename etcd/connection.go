@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 )
 
-// A connection carries a request: it is that of the user's client, or an extra one.
+// A connection carries a request. It is either the etcd client's own connection, or a [spareConn].
 type connection struct {
 	clientv3.KV
 	leases pb.LeaseClient // lets us choose the ID of a lease
@@ -25,23 +25,23 @@ func (b *backend) connection() connection {
 	return connection{b.client.KV, clientv3.RetryLeaseClient(b.client), b.client.ActiveConnection()}
 }
 
-// An extra is a new connection to one member, for requests that get no answer. A balancer may
+// A spareConn is a new connection to one member, for requests that get no answer. A balancer may
 // have forgotten the connections of the client. gRPC sends its first ping after 10 s at the
 // earliest, and by then a lease with the default TTL is lost.
 type spareConn struct {
 	connection
-	users int // guarded by extras.mu
+	users int // guarded by spareConns.mu
 }
 
-// extras are the extra connections of a backend. Requests share the newest one, so that a slow
+// spareConns manages a backend's spare connections. Requests share the newest one, so that a slow
 // server does not get a connection for each.
 type spareConns struct {
 	mu     sync.Mutex
 	newest *spareConn // guarded by mu
-	member int        // of the next one; guarded by mu
+	member int        // selects the endpoint of the next connection; guarded by mu
 }
 
-// open returns an extra connection other than silent, which stays open until ctx ends. It
+// open returns a spare connection other than silent, which stays open until ctx ends. It
 // returns nil if the client can't have one.
 func (s *spareConns) open(ctx context.Context, client *clientv3.Client, silent *spareConn) *spareConn {
 	// The user may have replaced the KV, for instance with one that adds a namespace. A request
@@ -84,7 +84,7 @@ func (s *spareConns) leave(e *spareConn) {
 }
 
 // answered reports whether err is nil, or the answer of a member that works. Any other error of
-// an extra connection says nothing about the other members.
+// a spare connection says nothing about the other members.
 func answered(err error) bool {
 	refusal, ok := errors.AsType[rpctypes.EtcdError](err)
 	return err == nil || ok && refusal.Code() != codes.Unavailable

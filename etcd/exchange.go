@@ -14,22 +14,23 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// errChanged: what a request was based on is not so any more, so the line has to be read
-// again. The request itself may have changed it, if it was carried out twice.
+// errChanged means that the state on which a request was based has changed, so the queue must be read
+// again. The request itself may have changed it, if it was executed twice.
 var errChanged = errors.New("etcd: the key's queue changed during the request")
 
-// ask makes one exchange. The request must do no harm if it is carried out twice.
+// ask sends a request through [exchange]. The request must be safe to execute twice.
 func ask[T any](ctx context.Context, b *backend, send sender[T]) (T, error) {
 	v, _, err := exchange(ctx, b, 0, skipLeaderless(b, true, send))
 	return v, wrap(err)
 }
 
-// exchange sends a request, and returns the first answer. While there is none it sends further
-// copies, the first after share(ctx, n). Each goes to another member, so one silent member costs
-// only its share of the time. Every second copy takes an [extra] connection. The earlier copies
-// stay open, because all members may be slow.
+// exchange sends a request, and returns the first response. Until one arrives it sends duplicates
+// (hedged requests), the first after hedgeDelay(ctx, n). Each goes to another member, so an
+// unresponsive member uses up only a part of the timeout. Every second duplicate uses a [spareConn].
+// Earlier ones are not cancelled, because all members may be slow.
 //
-// Copies make a slow store slower. So the pauses between them never shrink, and a [calm] puts off the first.
+// Duplicates make a slow store slower, so the delays between them never shrink, and a [hedgePause]
+// postpones the first.
 func exchange[T any](ctx context.Context, b *backend, n int, send sender[T]) (v T, repeated bool, err error) {
 	if err := b.closed(); err != nil {
 		return v, false, err
@@ -52,7 +53,7 @@ func exchange[T any](ctx context.Context, b *backend, n int, send sender[T]) (v 
 				return
 			}
 			if rest := time.Until(pauseEnd); rest > 0 {
-				pause(open, min(rest, wait)) // meanwhile the caller still hears why there is no connection
+				pause(open, min(rest, wait)) // wake up in between, to report a connection failure
 				continue
 			}
 			if second {
@@ -76,8 +77,8 @@ func exchange[T any](ctx context.Context, b *backend, n int, send sender[T]) (v 
 	got, failure := send(open, b.connection())
 	answer(got, failure)
 	timer.Stop()
-	// A timeout counts only after the second copy. Otherwise one calm could follow the other, and no
-	// request would ever leave a dead connection.
+	// A timeout pauses hedging only if a spare connection was tried. Otherwise one pause could follow
+	// another, and no request would ever leave a dead connection.
 	if answered(failure) || triedSpare.Load() && driver.Late(ctx) != nil {
 		b.hedgePause.restart(time.Since(began))
 	}
@@ -92,8 +93,8 @@ func pause(ctx context.Context, d time.Duration) {
 	}
 }
 
-// share returns how long to wait for the next answer, after n requests without one. At
-// first that is a fifth of the time left of ctx, and then more and more of it.
+// hedgeDelay returns how long to wait before the next duplicate, after n unanswered requests. It is at
+// most a fifth of the time that ctx has left at first, and a larger part later.
 func hedgeDelay(ctx context.Context, n int) time.Duration {
 	wait := time.Second << min(n, 6)
 	if d, ok := ctx.Deadline(); ok {
@@ -102,11 +103,11 @@ func hedgeDelay(ctx context.Context, n int) time.Duration {
 	return wait
 }
 
-// write makes one transaction. If its conditions are false, the error is errChanged.
+// write runs one transaction. If its conditions are false, the error is errChanged.
 //
-// Any transaction may arrive twice, because exchange, the client of etcd and proxies all repeat
-// requests. Its first copy makes its conditions false, so nothing happens twice. But the answer
-// may be that of the second copy. So errChanged never proves that nothing was done.
+// Any transaction may arrive twice, because exchange, the etcd client and proxies all retry requests.
+// The first execution makes the conditions false, so nothing is applied twice. But the response may be
+// the duplicate's, so errChanged never proves that nothing was written.
 func (b *backend) write(ctx context.Context, still []clientv3.Cmp, then ...clientv3.Op) (*clientv3.TxnResponse, error) {
 	return b.writeOrRead(ctx, still, then, nil)
 }
@@ -128,7 +129,7 @@ func (b *backend) writeOrRead(ctx context.Context, still []clientv3.Cmp, then, o
 	return resp, nil
 }
 
-// An outcome is what the store says about a transaction.
+// An outcome says whether etcd has applied a transaction.
 type outcome int
 
 const (
@@ -137,9 +138,9 @@ const (
 	notMade
 )
 
-// attach is write for a transaction that puts key on a lease that was made for it alone. If the
-// conditions are false, the lease of the key shows whether an earlier copy was made. It returns
-// the revision of the put. The error is nil if the transaction was made.
+// attach is like write, for a transaction that attaches key to a lease created only for it. If the
+// conditions are false, the key's lease shows whether a duplicate was applied earlier. attach returns
+// the revision of the put. The error is nil if the transaction was applied.
 func (b *backend) attach(ctx context.Context, key string, lease clientv3.LeaseID, still []clientv3.Cmp, then ...clientv3.Op) (int64, outcome, error) {
 	resp, err := b.writeOrRead(ctx, still, then, []clientv3.Op{clientv3.OpGet(key)})
 	switch {

@@ -14,21 +14,21 @@ import (
 	"github.com/pawlock/pawl/internal/units"
 )
 
-// This file has every transaction that writes a holder. Whenever it acts on a [line] (a lock's
-// holders and waiters), that line comes from a linearizable read.
+// This file has every transaction that writes a holder. Whenever it acts on a [line] (a lock's holders
+// and waiters), that line comes from a linearizable read.
 //
 // A grant is returned to the caller only if the claim's key is attached to an etcd lease that this
-// call created, and that no other call has tried to create or refresh. Any other lease may end
-// early, for two reasons. Another call may have sent a revocation of it that is still in flight. Or
-// an etcd leader that was frozen may wake up, consider the lease expired, and revoke it (see
-// [backend.Renew]).
+// call created, and that no other call has tried to create or refresh. Any other lease may end early,
+// for two reasons. Another call may have sent a revocation of it that is still in flight. Or an etcd
+// leader that was frozen may wake up, consider the lease expired, and revoke it (see [backend.Renew]).
 //
-// [attempt.arrive] and [attempt.take] attach the key to the claim's [firstLease], which other calls
-// can share, so they check [attempt.alone] after their write. The other paths ([attempt.confirm],
-// [attempt.again] and renewals) move the key to a new lease.
+// [attempt.takeWithoutRead] and [attempt.take] attach the key to the claim's [firstLease], which other
+// calls can share, so they check [attempt.alone] after their write. The other paths
+// ([attempt.confirm], [attempt.regrant] and renewals) move the key to a new lease.
 
-// arrive acquires an uncontended lock without reading its queue first, which saves one of three round
-// trips. If the conditions of [attempt.free] fail, the same transaction reads the queue instead.
+// takeWithoutRead acquires an uncontended lock without reading its queue first, which saves one of
+// three round trips. If the conditions of [attempt.free] fail, the same transaction reads the queue
+// instead.
 func (a *attempt) takeWithoutRead(ctx context.Context) (driver.Grant, error) {
 	lease, ttl, err := a.lease(ctx)
 	switch {
@@ -160,7 +160,7 @@ func (a *attempt) granted(l *line, rec record, revision int64, lease clientv3.Le
 	return grantOf(rec, cmp.Or(rec.Token, uint64(revision)), lease, ttl, nil)
 }
 
-// again handles a repeated Acquire of a claim that already holds. It restarts the TTL, and
+// regrant handles a repeated Acquire of a claim that already holds. It restarts the TTL, and
 // returns a grant with the same token.
 func (a *attempt) regrant(ctx context.Context, l *line, own *entry) (driver.Grant, error) {
 	rec, ask := own.record, seconds(a.claim.TTL)

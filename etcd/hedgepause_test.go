@@ -28,7 +28,7 @@ func TestWhenCopiesAreSent(t *testing.T) {
 	}
 	const all, none = "[1s 2s 3s 4s]", "[]"
 	r := newRig(t)
-	r.client.KV = namespace.NewKV(r.client.KV, "") // so no extra connection is made in virtual time
+	r.client.KV = namespace.NewKV(r.client.KV, "") // so no spare connection is made in virtual time
 	for name, requests := range map[string][]request{
 		"the pauses never shrink":                     {lost(5*s, all)},
 		"pauses that have grown never shrink":         {lost(30*s, "[1s 3s 7s 15s 23s]")},

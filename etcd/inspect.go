@@ -97,7 +97,7 @@ func (b *backend) List(ctx context.Context, prefix string) iter.Seq2[driver.Hold
 	}
 }
 
-// tell yields the holders of one lock.
+// yieldHolders yields the holders of one lock.
 func (b *backend) yieldHolders(ctx context.Context, l *line, kvs []*mvccpb.KeyValue, yield func(driver.Holder, error) bool) bool {
 	sortByArrival(kvs)
 	l.setEntries(b.names, kvs)

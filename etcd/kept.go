@@ -11,19 +11,19 @@ import "time"
 // a kept claim's holder has finished, and nobody can renew the claim. A date must never expire any
 // other claim, because a running job that can't reach etcd relies on its full period.
 
-// kept returns the record of own after a release that keeps the key for keep.
+// kept returns the record of own after a release that keeps the lock for the duration keep.
 func (l *line) kept(own *entry, keep time.Duration) record {
 	rec := own.record
 	rec.Kept, rec.Until, rec.RaftTerm = true, time.Now().Add(keep).UnixMicro(), l.raftTerm
 	return rec
 }
 
-// leftByDate returns the time until the date of e, and whether that date counts.
+// leftByDate returns the time until e's wall-clock expiry, and whether that expiry applies.
 func (l *line) leftByDate(e *entry) (left time.Duration, counts bool) {
 	return time.Until(time.UnixMicro(e.Until)), e.Kept && e.RaftTerm != 0 && l.raftTerm != 0 && l.raftTerm != e.RaftTerm
 }
 
-// overdue returns a claim whose date counts and has passed, or nil.
+// overdue returns a claim whose wall-clock expiry applies and has passed, or nil.
 func (l *line) overdue() *entry {
 	for i := range l.entries {
 		if left, counts := l.leftByDate(&l.entries[i]); counts && left <= 0 {
@@ -33,16 +33,17 @@ func (l *line) overdue() *entry {
 	return nil
 }
 
-// capLeft lowers most to the time until the date of e, if that counts. A negative most is no limit.
+// capLeft returns the argument most, or the time until e's wall-clock expiry if that applies and is
+// shorter. A negative most means no limit.
 func (l *line) capLeft(e *entry, most time.Duration) time.Duration {
 	if left, counts := l.leftByDate(e); counts && (most < 0 || left < most) {
-		return max(left, time.Millisecond) // it is there until an acquire deletes it
+		return max(left, time.Millisecond) // never 0: the key exists until an Acquire deletes it
 	}
 	return most
 }
 
-// nextDate returns a channel that is ready when a date may give room to the claim that l is about.
-// It is nil if no date counts, or if another claim waits ahead.
+// nextDate returns a channel that fires at the earliest wall-clock expiry of a holder ahead of
+// l.ownKey. It returns nil if no such expiry applies, or if another waiter is ahead.
 func (l *line) nextDate() <-chan time.Time {
 	first := time.Duration(-1)
 	for i := 0; i < len(l.entries) && l.entries[i].key != l.ownKey; i++ {

@@ -33,7 +33,7 @@ func skipLeaderless[T any](b *backend, repeatable bool, send sender[T]) sender[T
 		return send
 	}
 	return func(ctx context.Context, c connection) (T, error) {
-		rotates := c.grpc == b.client.ActiveConnection() // an extra connection has only one member
+		rotates := c.grpc == b.client.ActiveConnection() // a spare connection has only one member
 		once := c
 		once.leases = pb.NewLeaseClient(c.grpc) // c.leases would retry each rejection 100 times
 		for try := 1; rotates && !b.electing.Load(); try++ {

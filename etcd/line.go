@@ -17,21 +17,22 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// A line is what stands below a lock at one revision.
+// A line is the state of one lock at one etcd revision: its holders and waiters, and its minimum
+// token.
 type line struct {
 	lock     string
 	revision int64
 	raftTerm uint64  // 0 if unknown
 	entries  []entry // in order of arrival
-	floor    uint64  // the least token that is free, 0 if the next revision is
-	floorMod int64   // revision of its key, 0 if there is none
+	floor    uint64  // the minimum for the next token; 0 if none is stored, and the next revision will do
+	floorMod int64   // the ModRevision of the floor key, 0 if it does not exist
 
-	ownKey    string             // the key of the claim that was asked about; if set, entries may lack waiters
-	skipped   int                // how many of those stand ahead of that claim
+	ownKey    string             // the etcd key of the claim for which the line was read; if set, entries may omit waiters
+	skipped   int                // how many omitted waiters are ahead of that claim
 	undecoded []*mvccpb.KeyValue // the keys that skipped counts, if they were read
 
-	notice      *driver.Notice   // for the claim that was asked about
-	noticeMod   int64            // revision of its key, 0 if there is none
+	notice      *driver.Notice   // the notice of a requested or forced release of the claim at ownKey, or nil
+	noticeMod   int64            // the ModRevision of the notice key, 0 if it does not exist
 	noticeLease clientv3.LeaseID // the lease of the notice
 }
 
@@ -44,7 +45,8 @@ func (b *backend) read(ctx context.Context, lock, id string) (*line, error) {
 	return b.lineOf(lock, id, resp), nil
 }
 
-// lineOps read what lineOf returns.
+// lineOps returns the reads of a lock's queue, its floor key and the notice for the claim id.
+// [backend.lineOf] decodes their responses.
 func (b *backend) lineOps(lock, id string, part ...clientv3.OpOption) []clientv3.Op {
 	return []clientv3.Op{b.getLine(lock, part...), clientv3.OpGet(b.names.floor(lock)), clientv3.OpGet(b.names.notice(lock, id))}
 }
@@ -57,14 +59,16 @@ func (b *backend) lineOf(lock, id string, resp *clientv3.TxnResponse) *line {
 	return l
 }
 
-// getLine reads the claims on a lock in order of arrival: all, or a part.
+// getLine returns the operation that reads a lock's claims in order of arrival. The options in part
+// can narrow the range.
 func (b *backend) getLine(lock string, part ...clientv3.OpOption) clientv3.Op {
 	return clientv3.OpGet(b.names.line(lock), append(part, clientv3.WithPrefix(),
 		clientv3.WithSort(clientv3.SortByCreateRevision, clientv3.SortAscend))...)
 }
 
-// setEntries decodes the claims. If the line is about one claim, it decodes only the holders, the
-// first waiters, that claim and the one right ahead of it. Nobody overtakes, so the rest wait.
+// setEntries decodes kvs into l.entries. If l.ownKey is set, it decodes only the holders, the first
+// waiters, that claim and the one directly ahead of it. Grants follow queue order, so all the other
+// claims are waiters.
 func (l *line) setEntries(n names, kvs []*mvccpb.KeyValue) {
 	l.entries, l.skipped, l.undecoded = nil, 0, nil
 	own := slices.IndexFunc(kvs, func(kv *mvccpb.KeyValue) bool { return string(kv.Key) == l.ownKey })
@@ -82,11 +86,11 @@ func (l *line) setEntries(n names, kvs []*mvccpb.KeyValue) {
 		}
 		lock, last, ok := n.parse(string(kv.Key))
 		if !ok || lock != l.lock {
-			continue // below a name with a slash that another program uses
+			continue // the key belongs to another program's lock with a longer name, such as "LOCK/x"
 		}
 		if e, ok := entryOf(kv, lock, last); ok {
-			// The concurrency package writes nothing when it is granted:
-			// whoever has nobody ahead holds.
+			// etcd's concurrency package does not record its grants: its claim holds the lock whenever
+			// it is first in the queue.
 			e.Held = e.Held || e.foreign && len(l.entries) == 0
 			l.entries = append(l.entries, e)
 			if !e.Held {
@@ -136,8 +140,8 @@ func (l *line) last() uint64 {
 	return last
 }
 
-// model is the line as the one rule takes it. It stands still, so that nothing
-// in it ends; a claim's Expires is how long its lease lasts from its renewal.
+// model converts l to a [driver.Line], which implements the granting rule. Callers evaluate it at time
+// 0, so no claim expires in it. Each claim's Expires is its full TTL.
 func (l *line) model() driver.Line {
 	m := driver.Line{Last: l.last()}
 	for _, e := range l.entries {
@@ -148,15 +152,15 @@ func (l *line) model() driver.Line {
 	return m
 }
 
-// room tells whether an Acquire of c finds room: nil if so, a [*driver.HeldError]
-// if not, driver.ErrRefused if there is no token left for it.
+// room returns nil if c can be granted now, a [*driver.HeldError] if other claims block it, and
+// driver.ErrRefused if the lock has run out of tokens.
 func (l *line) room(c driver.Claim) error {
 	m := l.model()
 	_, err := m.Acquire(c, driver.Instant{Wall: time.Now()})
 	return err
 }
 
-// claim returns e as it is told to others.
+// claim converts e to the [driver.Claim] that other clients see.
 func (e entry) claim(lock string) driver.Claim {
 	return driver.Claim{
 		Key: lock, ID: e.ID, Label: e.Label, Weight: e.Weight, Capacity: e.Capacity,
@@ -165,8 +169,8 @@ func (e entry) claim(lock string) driver.Claim {
 	}
 }
 
-// lasts returns an upper bound for how long e goes on without a renewal, as far
-// as its record tells.
+// lasts returns the TTL in e's record, an upper bound on how long e lives without a renewal. If the
+// record has no usable TTL, it returns the longest duration.
 func (e entry) lasts() time.Duration {
 	if e.TTL <= 0 || e.TTL > math.MaxInt64/int64(time.Second) {
 		return math.MaxInt64
@@ -174,9 +178,8 @@ func (e entry) lasts() time.Duration {
 	return time.Duration(e.TTL) * time.Second
 }
 
-// left asks how long e goes on unless it is renewed: an upper bound by less than
-// a second, since that is what servers count in. It is negative if they don't
-// answer, or if e never ends.
+// left asks etcd for the remaining TTL of e's lease. etcd counts whole seconds, so the result is
+// rounded up, by less than a second. It is negative if the request fails, or if e never expires.
 func (b *backend) left(ctx context.Context, e *entry) time.Duration {
 	if e == nil || e.lease == clientv3.NoLease {
 		return -1
@@ -188,10 +191,11 @@ func (b *backend) left(ctx context.Context, e *entry) time.Duration {
 	if err != nil {
 		return -1
 	}
-	return time.Duration(min(max(resp.TTL, 0)+1, max(resp.GrantedTTL, 1))) * time.Second // TTL is -1 for one that has ended
+	return time.Duration(min(max(resp.TTL, 0)+1, max(resp.GrantedTTL, 1))) * time.Second // resp.TTL is -1 if the lease no longer exists
 }
 
-// lost says why the claim id, which was granted, does not hold.
+// lost returns the error for the claim id, which was granted and no longer holds. Its reason is the
+// argument otherwise, unless l shows a forced release or another exclusive holder.
 func (l *line) lost(id, otherwise string) *driver.LostError {
 	if l.notice != nil && l.notice.Force {
 		return &driver.LostError{Reason: driver.Forced, Notice: l.notice}

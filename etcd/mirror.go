@@ -26,17 +26,17 @@ type mirror struct {
 
 	mu       sync.Mutex
 	revision int64                // guarded by mu
-	advanced broadcast            // rings for each new revision; guarded by mu
+	advanced broadcast            // notified at each new revision; guarded by mu
 	claims   []*mirrored          // in order of arrival; guarded by mu
 	byKey    map[string]*mirrored // guarded by mu
 }
 
 type mirrored struct {
 	entry
-	changed broadcast // rings when the claim has changed, or may have room
+	changed broadcast // notified when the claim has changed, or may have room
 }
 
-// A bell wakes all who listen.
+// A broadcast wakes all goroutines that have called listen.
 type broadcast struct{ notified chan struct{} }
 
 func (b *broadcast) listen() <-chan struct{} {
@@ -144,7 +144,7 @@ func (m *mirror) hint(id string) *hint {
 	return h
 }
 
-// look is hint, with a channel that is closed when it is worth looking again. The hint has the
+// hintAndSignal is hint, with a channel that is closed when it is worth looking again. The hint has the
 // holders, the first waiter, the claim and the one right ahead of it.
 func (m *mirror) hintAndSignal(id string) (*hint, <-chan struct{}) {
 	if !m.live() {

@@ -8,8 +8,8 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// readAhead is read without the claims behind c, if c still waits in its place. They can't hold,
-// and when it is the turn of c they are nearly the whole queue.
+// readAhead is like [backend.read], but omits the claims behind c if c is still waiting where it
+// joined the queue. Those claims can't be holders, and by c's turn they are nearly the whole queue.
 func (b *backend) readAhead(ctx context.Context, c driver.Claim) (*line, error) {
 	if place, ok := b.places.get(leaseID(c.Key, c.ID)); ok {
 		resp, err := b.query(ctx, b.lineOps(c.Key, c.ID, clientv3.WithMaxCreateRev(place))...)
@@ -24,7 +24,8 @@ func (b *backend) readAhead(ctx context.Context, c driver.Claim) (*line, error) 
 	return b.read(ctx, c.Key, c.ID)
 }
 
-// readOwn is read without the other claims, if c is there. Otherwise they may tell why it is not.
+// readOwn is like [backend.read], but omits the other claims. If c was granted and its key is gone, it
+// reads the whole queue after all, because the other claims may show why c was lost.
 func (b *backend) readOwn(ctx context.Context, c driver.Claim) (*line, error) {
 	ops := b.lineOps(c.Key, c.ID)
 	ops[0] = clientv3.OpGet(b.names.claim(c.Key, c.ID))

@@ -121,7 +121,7 @@ func noticeOf(kvs []*mvccpb.KeyValue) *driver.Notice {
 	return n.toDriver()
 }
 
-// told is the notice as the core knows it.
+// toDriver converts n to a [driver.Notice].
 func (n notice) toDriver() *driver.Notice {
 	return &driver.Notice{Force: n.Force, By: n.By, Why: n.Why, At: time.UnixMicro(n.At)}
 }

@@ -37,10 +37,11 @@ func (b *backend) Release(ctx context.Context, c driver.Claim) error {
 	return err
 }
 
-// errCameAgain says that a release has ended its grant, and that the ID is in the line again.
+// errIDReused means that the released grant is gone, and a later Acquire has stored the same claim ID
+// again.
 var errIDReused = errors.New("etcd: the released ID is in the queue again")
 
-// release ends the claim c, whose key ends with id.
+// release deletes the key of c, or keeps it for c.Keep. The argument id is the claim's [leaseID].
 func (b *backend) release(ctx context.Context, c driver.Claim, id clientv3.LeaseID) error {
 	deleted := false // a request of ours may have deleted the key
 	if lease := parseRef(c.Grant.Ref).lease; lease != clientv3.NoLease && c.Grant.Token != 0 && c.Keep <= 0 {
@@ -62,7 +63,7 @@ func (b *backend) release(ctx context.Context, c driver.Claim, id clientv3.Lease
 		}
 		switch {
 		case err != nil && !deleted:
-			return refused(err) // after an unknown outcome, the caller would take a loss for its own release
+			return refused(err) // nothing was deleted; after "outcome unknown", the caller would mistake a lost lock for its own release
 		case err != nil:
 			return afterChange(err)
 		}
@@ -82,7 +83,8 @@ func (b *backend) release(ctx context.Context, c driver.Claim, id clientv3.Lease
 		case own.Held && c.Keep > 0:
 			_, _, err = b.move(ctx, own, l.kept(own, c.Keep), seconds(c.Keep))
 		default:
-			// The claim was there after its holder had stopped. So it was not lost, whoever ends it.
+			// The claim still existed after its holder had stopped working. The lock was therefore not
+			// lost, even if something else deletes the key before this write does.
 			deleted = true
 			if _, err = b.write(ctx, []clientv3.Cmp{unmodified(own)}, clientv3.OpDelete(own.key)); err == nil {
 				b.endDeleted(ctx, own.lease)
@@ -95,12 +97,12 @@ func (b *backend) release(ctx context.Context, c driver.Claim, id clientv3.Lease
 	}
 }
 
-// releaseUnread deletes the key of c if it still hangs on the lease of its grant, as it mostly
-// does. It leaves a receipt on that lease.
+// releaseUnread deletes c's key without reading it first, if the key is still attached to the etcd
+// lease of c's grant, as it usually is. The same transaction attaches a receipt key to that lease.
 //
-// If the request arrives twice, the second copy finds no key. The receipt tells that from a
-// loss. It has a random value, because only the call that wrote it may end the lease: a
-// client before 0.4.0 puts its next claim on the lease that it has released.
+// If the request is executed twice, the duplicate finds the claim's key gone, and the receipt shows
+// that the lock was released and not lost. The receipt has a random value, because only the call that
+// wrote it may revoke the lease: a client before 0.4.0 reuses a released lease for its next claim.
 func (b *backend) releaseUnread(ctx context.Context, c driver.Claim, lease clientv3.LeaseID) (outcome, error) {
 	key, receipt, mine := b.names.claim(c.Key, c.ID), b.names.receipt(lease), hex(randomLeaseID())
 	resp, err := b.writeOrRead(ctx,
@@ -112,7 +114,8 @@ func (b *backend) releaseUnread(ctx context.Context, c driver.Claim, lease clien
 	var kvs []*mvccpb.KeyValue
 	switch {
 	case errors.Is(err, rpctypes.ErrNoSpace):
-		// A full store takes no receipt. But it gives that answer also to the write that has filled it.
+		// An etcd that is out of space rejects the receipt's put. But it returns the same error for
+		// the write that exceeded the quota, which it did apply, so check whether the receipt exists.
 		if kvs, err = b.get(ctx, receipt); err != nil {
 			return unknown, errChanged
 		}

@@ -28,16 +28,16 @@ func (b *backend) Renew(ctx context.Context, c driver.Claim) (driver.Grant, erro
 type renewal struct {
 	*backend
 	claim driver.Claim
-	early clientv3.LeaseID // asked for beside the first read; NoLease once it is used
-	ttl   time.Duration    // of that lease
+	early clientv3.LeaseID // the new etcd lease, requested concurrently with the first read; NoLease once it is used
+	ttl   time.Duration    // the TTL of early
 }
 
 // renew takes two round trips, because it asks for the new lease while it reads the claim.
 func (b *backend) renew(ctx context.Context, c driver.Claim) (driver.Grant, error) {
-	ctx = withUrgency(ctx, true) // after a slow election, a holder must still get past a frozen member
+	ctx = withUrgency(ctx, true) // always hedge: even just after a slow election, a renewal must get past a frozen member
 	r := &renewal{backend: b, claim: c}
 	var asking sync.WaitGroup
-	asking.Go(func() { r.early, r.ttl, _ = b.grant(ctx, clientv3.NoLease, seconds(c.TTL)) }) // after an error, lease asks again
+	asking.Go(func() { r.early, r.ttl, _ = b.grant(ctx, clientv3.NoLease, seconds(c.TTL)) }) // if this fails, renewal.lease requests another
 	l, err := b.readOwn(ctx, c)
 	asking.Wait()
 	defer func() {
@@ -53,14 +53,14 @@ func (b *backend) renew(ctx context.Context, c driver.Claim) (driver.Grant, erro
 	return driver.Grant{}, err
 }
 
-// try renews the claim on the condition that it is still as l has it.
+// try renews the claim, unless it has changed since l was read. In that case it returns errChanged.
 func (r *renewal) try(ctx context.Context, l *line) (driver.Grant, error) {
 	c := r.claim
 	own := l.find(c.ID)
 	if own == nil || !own.Held || own.Kept || !c.Downgrade && own.token() != c.Grant.Token {
 		reason := driver.Expired
 		if old := (entry{lease: parseRef(c.Grant.Ref).lease}); own == nil && r.left(ctx, &old) > time.Second {
-			reason = driver.Deleted // its lease lives
+			reason = driver.Deleted // the etcd lease has not expired, so somebody deleted the key
 		}
 		return driver.Grant{}, l.lost(c.ID, reason)
 	}
@@ -82,8 +82,9 @@ func (r *renewal) try(ctx context.Context, l *line) (driver.Grant, error) {
 	return units.Tell(grantOf(rec, own.token(), lease, ttl, l.notice), rec.units(), c), nil
 }
 
-// lease returns the next lease for own. The early one will do only if own has not moved since
-// the caller's grant. Otherwise it may end before the one that own has, on which somebody relies.
+// lease returns the etcd lease to which own will move. It uses r.early only if own is still on the
+// lease of the caller's grant. Otherwise another call has renewed the claim, and relies on a lease
+// that may outlive r.early, so a new one is created.
 func (r *renewal) lease(ctx context.Context, own *entry) (clientv3.LeaseID, time.Duration, error) {
 	if early := r.early; early != clientv3.NoLease && own.lease == parseRef(r.claim.Grant.Ref).lease {
 		r.early = clientv3.NoLease
@@ -92,8 +93,8 @@ func (r *renewal) lease(ctx context.Context, own *entry) (clientv3.LeaseID, time
 	return r.grant(ctx, clientv3.NoLease, seconds(r.claim.TTL))
 }
 
-// raise makes the tokens of a lock begin above floor from now on. Nothing is
-// written while the revision of the store is above it anyway.
+// raiseFloor ensures that the lock's future tokens are greater than floor. It writes nothing if etcd's
+// revision or the stored minimum already guarantees that.
 func (b *backend) raiseFloor(ctx context.Context, l *line, own *entry, floor uint64) error {
 	if floor == 0 || floor < max(l.floor, uint64(l.revision)+1) {
 		return nil

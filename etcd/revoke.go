@@ -27,8 +27,8 @@ type revocation struct {
 	*backend
 	key         string
 	notice      notice
-	unconfirmed []clientv3.LeaseID // of its notices that may have been left, though no answer said so
-	sent        bool               // the deletion of a foreign holder, which leaves no notice
+	unconfirmed []clientv3.LeaseID // the leases of this call's notices whose writes had an unknown outcome
+	sent        bool               // this call has sent the deletion of another program's holder, which leaves no notice
 	create      int64              // the revision that created that holder
 }
 
@@ -54,18 +54,18 @@ func (r *revocation) once(ctx context.Context) error {
 	own := l.find(n.ID)
 	switch {
 	case own == nil && slices.Contains(r.unconfirmed, l.noticeLease):
-		return nil // nobody else's notice hangs on that, whatever it says
+		return nil // our earlier write succeeded: only this call attaches a notice to that lease
 	case own == nil && r.sent:
 		return nil
 	case r.sent && own.create != r.create:
-		return nil // a session of the concurrency package uses one ID for all its locks
+		return nil // our target is gone, and this is a newer lock: a concurrency.Session uses one ID for all its locks
 	case own == nil || !own.Held:
 		return l.lost(n.ID, driver.Expired)
 	case own.foreign && !n.Force:
 		return fmt.Errorf("%w: the holder is another program, which can't be asked to release the lock; only a forced release works", driver.ErrUnsupported)
 	case own.foreign:
 		r.sent, r.create = true, own.create
-		_, err := b.write(ctx, []clientv3.Cmp{unmodified(own)}, clientv3.OpDelete(own.key)) // its lease may bear more
+		_, err := b.write(ctx, []clientv3.Cmp{unmodified(own)}, clientv3.OpDelete(own.key)) // delete only the key: the other program may have more keys on that lease
 		return err
 	}
 	old, err := ask(ctx, b, func(ctx context.Context, c connection) (*clientv3.GetResponse, error) {
@@ -102,7 +102,7 @@ func (r *revocation) once(ctx context.Context) error {
 	kept := 1
 	for _, kv := range old.Kvs {
 		if kept++; string(kv.Key) == mine || kept > driver.MaxNotices {
-			b.endNotice(ctx, clientv3.LeaseID(kv.Lease)) // and the notice with it, unless it has just been replaced
+			b.endNotice(ctx, clientv3.LeaseID(kv.Lease)) // this deletes the old notice too, unless the write above has replaced it
 		}
 	}
 	return nil

@@ -14,7 +14,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// vet reads a member's version before the first grant, and rejects an unsafe one. It accepts a
+// checkVersion reads a member's version before the first grant, and rejects an unsafe one. It accepts a
 // member that denies the request, because some versions of etcd allow it only for administrators.
 func (b *backend) checkVersion(ctx context.Context) error {
 	if b.versionChecked.Load() {

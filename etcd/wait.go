@@ -121,9 +121,8 @@ func (b *backend) watchWith(ctx context.Context, w clientv3.Watcher, l *line, ow
 	}
 }
 
-// goesOn reports whether ev, which has happened to e, gives room to nobody behind e. A
-// renewal never does. A grant or a downgrade may give room to a share, but not to an
-// exclusive claim.
+// stillBlocks reports whether the event ev on e's key frees no room for the claims behind e. A renewal
+// never frees any. A grant or a downgrade may let a share in, but not an exclusive claim.
 func (e *entry) stillBlocks(lock string, ev *clientv3.Event, exclusive bool) bool {
 	if ev.Type != clientv3.EventTypePut {
 		return false

@@ -7,27 +7,27 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// crowd is how many claims of a backend must want one lock at a time to get a mirror. etcd scans
-// the whole queue for each read, so without one the cost of a crowd grows with its square.
+// minGroupSize is how many claims of a backend must wait for one lock to form a waiter group, which
+// shares a mirror. etcd scans the whole queue for each read, so the cost would otherwise be quadratic.
 const minGroupSize = 8
 
-// A sharedQueue is what the claims of a crowd share of their queue.
+// A sharedQueue is the queue state that a waiter group shares.
 type sharedQueue struct {
-	mirror *mirror  // says when to ask
-	read   lastRead // says who is ahead
+	mirror *mirror  // wakes a waiter when it may have room
+	read   lastRead // the claims ahead, on which a grant may rely
 }
 
 func (q *sharedQueue) live() bool { return q != nil && q.mirror.live() }
 
-// mirrors are those of a backend, by lock.
+// mirrors holds the sharedQueue of each lock that has a waiter group.
 type mirrors struct {
 	mu     sync.Mutex
-	calls  map[string]int          // of Acquire and Wait; guarded by mu
+	calls  map[string]int          // the running calls of Acquire and Wait, by lock; guarded by mu
 	byLock map[string]*sharedQueue // guarded by mu
 }
 
-// attend counts a call for a claim that may wait, until leave is called. A mirror begins with
-// a crowd, and ends with the last call.
+// trackWaiter counts a call for a claim that may wait, until leave is called. The lock's mirror starts
+// at minGroupSize concurrent calls, and stops when the last call leaves.
 func (b *backend) trackWaiter(lock string) (leave func()) {
 	s := &b.mirrors
 	s.mu.Lock()
@@ -52,7 +52,7 @@ func (b *backend) trackWaiter(lock string) (leave func()) {
 	}
 }
 
-// sharedQueue returns that of the crowd on a lock, or nil.
+// sharedQueue returns the state of the lock's waiter group, or nil.
 func (b *backend) sharedQueue(lock string) *sharedQueue {
 	b.mirrors.mu.Lock()
 	defer b.mirrors.mu.Unlock()
@@ -70,9 +70,9 @@ func (b *backend) mirror(lock string) *mirror {
 	return nil
 }
 
-// inCrowd returns the line up to the claim if that has room, and otherwise the refusal. It mostly
-// does not read the whole queue. The line lacks the floor and the notice, so the grant checks that
-// there are none.
+// readInGroup returns the queue up to the claim if the claim has room, and otherwise the error for
+// Acquire. It usually avoids reading the whole queue. It reads neither the floor key nor the notice
+// key, so the grant's transaction checks that they don't exist.
 func (a *attempt) readInGroup(ctx context.Context, q *sharedQueue, isNew bool) (*line, error) {
 	joins := isNew && q.mirror.hint(a.claim.ID) == nil
 	if joins {
@@ -89,7 +89,7 @@ func (a *attempt) readInGroup(ctx context.Context, q *sharedQueue, isNew bool) (
 	}
 	l, err := q.read.readUpTo(ctx, a.backend, a.claim.Key, h)
 	if err == nil && l.room(a.claim) != nil {
-		q.mirror.stop() // it has missed a claim, and would wake us again and again
+		q.mirror.stop() // the mirror has missed a claim, and would keep waking this waiter
 		return nil, errChanged
 	}
 	return l, err

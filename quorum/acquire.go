@@ -121,7 +121,7 @@ func (b *Backend) try(ctx context.Context, e *entry, c driver.Claim) (g driver.G
 	return g, h.misjudged(ctx, l), h.noMajority("acquire", outcome.String(), votes)
 }
 
-// lingers returns how long to remember a claim that was not granted, in case its caller calls Wait
+// retention returns how long to remember a claim that was not granted, in case its caller calls Wait
 // or retries.
 func (b *Backend) retention(c driver.Claim) time.Duration {
 	if c.Queue {
@@ -226,7 +226,7 @@ func (h *attempt) granted() bool {
 	return false
 }
 
-// learn records the highest token that the nodes reported, for the next attempt's proposal.
+// recordLastToken records the highest token that the nodes reported, for the next attempt's proposal.
 func (b *Backend) recordLastToken(h *attempt) {
 	if last := h.last(); last > 0 {
 		b.seen.note(h.claim.Key, last, b.time(b.clocks()))

@@ -10,11 +10,11 @@ import (
 	"github.com/pawlock/pawl/internal/recent"
 )
 
-// A book tracks the claims that this backend is acquiring or holding, by ID.
+// A claimTable tracks the claims that this backend is acquiring or holding, by ID.
 type claimTable struct {
 	mu      sync.Mutex
 	byID    map[string]*entry          // guarded by mu
-	pruneAt int                        // the size of claims at which add next removes stale entries; guarded by mu
+	pruneAt int                        // the size of byID at which add next removes stale entries; guarded by mu
 	ended   recent.Map[string, ending] // the most recently ended claims; guarded by mu
 }
 
@@ -22,7 +22,7 @@ type claimTable struct {
 type entry struct {
 	turn chan struct{} // a semaphore of 1, held during an Acquire or a Release of the claim
 
-	// The rest is guarded by book.mu.
+	// The rest is guarded by claimTable.mu.
 	hold   *attempt            // the attempt that won a majority, or nil
 	past   []*attempt          // failed attempts that may still have claims on some nodes
 	refuse []*driver.HeldError // by node: what blocked the last attempt, or nil if nothing did

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// A consensus is the median of the nodes' clocks, as an offset from Backend.now. An even number of
-// clocks has two middle values, and a consensus keeps both. For an odd number they are equal.
+// A medianClock is the median of the nodes' clocks, as an offset from Backend.now. An even number of
+// clocks has two middle values, and a medianClock keeps both. For an odd number they are equal.
 type medianClock struct {
 	ahead time.Duration // the higher middle value
 	lower time.Duration // the lower middle value
@@ -56,7 +56,8 @@ func (s *nodeState) skewed(c medianClock) bool {
 	return ok && c.known >= s.quorum.majority() && max(lo-c.lower, c.ahead-hi) > cmp.Or(s.quorum.opts.MaxSkew, maxSkew)
 }
 
-// apart is the failure reason of an attempt whose majority depended on a node with a skewed clock.
+// reasonClockSkew is the failure reason of an attempt whose majority depended on a node with a skewed
+// clock.
 const reasonClockSkew = "the nodes' clocks are too far apart"
 
 // trusted reports whether the attempt still has a majority without the nodes whose clocks are

@@ -48,8 +48,8 @@ func rivals(refusals []*driver.HeldError) []rival {
 	return all
 }
 
-// inOurWay reports whether c missed a majority only because its own earlier attempts are still on
-// some nodes. That must not be reported as contention.
+// blockedByOwnAttempts reports whether c missed a majority only because its own earlier attempts are
+// still on some nodes. That must not be reported as contention.
 func (b *Backend) blockedByOwnAttempts(c driver.Claim, refusals []*driver.HeldError, votes []ballot.Verdict) bool {
 	granted, ours := 0, 0
 	for i, r := range refusals {
@@ -123,8 +123,8 @@ func (b *Backend) split(refusals []*driver.HeldError, ttl time.Duration) bool {
 	return true
 }
 
-// public returns the caller's claim ID for h, a holder on one node. The node stores that ID with
-// "~" and the attempt number appended, and public removes that suffix.
+// callerID returns the caller's claim ID for h, a holder on one node. The node stores that ID with
+// "~" and the attempt number appended, and callerID removes that suffix.
 func callerID(h driver.Holder) string {
 	if h.Foreign {
 		return h.ID

@@ -113,7 +113,7 @@ func (h *attempt) feed(l call, event func(*ballot.Attempt, time.Duration) []ball
 	h.send(l, next)
 }
 
-// carryOut asks the node to do op on c.
+// execute asks the node to do op on c.
 func (s *nodeState) execute(ctx context.Context, op ballot.Op, c driver.Claim) (ans ballot.Answer, g driver.Grant, err error) {
 	creates := op == ballot.Acquire || op == ballot.Rejoin
 	sent, resent := false, false
@@ -254,7 +254,7 @@ func (h *attempt) wake() {
 	}
 }
 
-// debt classifies the outstanding releases of h by whether they block other clients. mu is held.
+// pendingNodes classifies the outstanding releases of h by whether they block other clients. mu is held.
 func (h *attempt) pendingNodes() pendingNodes {
 	switch {
 	case !h.attempt.Owing():
@@ -284,7 +284,7 @@ func (h *attempt) watch(enough func() bool) *watch {
 	return w
 }
 
-// look signals w.met if the condition is true. It is called with hold.mu held.
+// signalIfMet signals w.met if the condition is true. It is called with hold.mu held.
 func (w *watch) signalIfMet() {
 	if w.enough() {
 		select {
@@ -330,7 +330,7 @@ func (h *attempt) clear() bool {
 	return h.attempt.Phase() == ballot.Ended && h.attempt.Left() <= len(h.quorum.nodes)-h.quorum.majority()
 }
 
-// tell reports a decision to the observer.
+// reportDecision reports a decision to the observer.
 func (h *attempt) reportDecision(op, outcome string, votes []ballot.Verdict, rounds int, took time.Duration) {
 	o := h.quorum.opts.Observer
 	if o.Decided == nil {

@@ -219,7 +219,7 @@ func (b *Backend) Revoke(ctx context.Context, key, id string, n driver.Notice) e
 // closed while idle. Revoke calls it before it revokes another program's lock. That request is
 // never retried, so a node with a closed connection would keep the lock.
 //
-// reconnect waits for all nodes. A frozen one delays it by lookTimeout, or by a third of the time
+// reconnect waits for all nodes. A frozen one delays it by queryTimeout, or by a third of the time
 // until the deadline of ctx if that is shorter.
 func (b *Backend) reconnect(ctx context.Context, key string) {
 	if end, ok := ctx.Deadline(); ok {

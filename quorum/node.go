@@ -13,7 +13,7 @@ import (
 	"github.com/pawlock/pawl/internal/ballot"
 )
 
-// A seat is one node of the quorum, with its clock estimate, health and pending releases.
+// A nodeState is one node of the quorum, with its clock estimate, health and pending releases.
 type nodeState struct {
 	Node
 	quorum *Backend
@@ -32,8 +32,8 @@ type nodeState struct {
 	releases  releaseQueue
 }
 
-// A node is skipped if it has many requests in flight (patienceRequests) and has not responded for
-// a while (patienceTime), provided that the healthy nodes form a majority. Further requests would
+// A node is skipped if it has many requests in flight (unresponsiveRequests) and has not responded for
+// a while (unresponsiveTime), provided that the healthy nodes form a majority. Further requests would
 // only pile up waiting for its connections.
 const (
 	unresponsiveRequests = 8
@@ -145,7 +145,7 @@ func verdict(op ballot.Op, err error) ballot.Verdict {
 	return ballot.Unknown
 }
 
-// fit returns nil if the node may vote on new claims. It probes the node first, unless the last
+// checkUsable returns nil if the node may vote on new claims. It probes the node first, unless the last
 // probe succeeded and the node has stayed reachable since, or a recent probe rejected it.
 func (s *nodeState) checkUsable(ctx context.Context) error {
 	if s.Probe == nil {
@@ -216,8 +216,8 @@ const (
 	reseedTimeout = 30 * time.Second
 )
 
-// remind is called after the node has refused a claim. A node that has lost its data may refuse all
-// claims until it gets the other nodes' tokens, so remind calls Node.Reseed in the background.
+// startReseed is called after the node has refused a claim. A node that has lost its data may refuse all
+// claims until it gets the other nodes' tokens, so startReseed calls Node.Reseed in the background.
 func (s *nodeState) startReseed() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -14,20 +14,21 @@ const (
 	listTimeout  = time.Minute
 )
 
-// A sight holds the nodes' responses to one request, indexed by node. The function look fills it.
+// A nodeResponses holds the nodes' responses to one request, indexed by node. The function queryNodes
+// fills it.
 type nodeResponses[T any] struct {
 	values []T
 	ok     []bool
 	errs   []error
 }
 
-// look sends a request to all nodes concurrently, and collects the results. The callback ask sends
-// the request to one node, and the callback start runs each such call on a goroutine. look fails
+// queryNodes sends a request to all nodes concurrently, and collects the results. The callback ask sends
+// the request to one node, and the callback start runs each such call on a goroutine. queryNodes fails
 // unless a majority responds within limit.
 //
-// After a majority has responded, look gives the other nodes as much time again as the majority
+// After a majority has responded, queryNodes gives the other nodes as much time again as the majority
 // took. From then on it returns as soon as the callback clear reports that the missing responses
-// can't change the result, or after another lookTimeout (or Options.Timeout, if that is longer).
+// can't change the result, or after another queryTimeout (or Options.Timeout, if that is longer).
 func queryNodes[T any](ctx context.Context, b *Backend, op string, limit time.Duration, start func(func()), ask func(context.Context, *nodeState) (T, error), clear func(*nodeResponses[T]) bool) (*nodeResponses[T], error) {
 	type answer struct {
 		node int
@@ -109,5 +110,5 @@ func (s *nodeResponses[T]) failures() int {
 // pending returns how many nodes have said nothing yet.
 func (s *nodeResponses[T]) pending() int { return len(s.ok) - s.answers() - s.failures() }
 
-// unowed runs f on a goroutine that Close does not wait for.
+// runUntracked runs f on a goroutine that Close does not wait for.
 func runUntracked(f func()) { go f() }

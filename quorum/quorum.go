@@ -149,7 +149,7 @@ func New(nodes []Node, opts *Options) (*Backend, error) {
 	return b, b.probeAll()
 }
 
-// seat validates nodes, and fills b.seats.
+// addNodes validates nodes, and fills b.nodes.
 func (b *Backend) addNodes(nodes []Node) error {
 	invalid := func(format string, args ...any) error {
 		return &driver.FieldError{Field: "Nodes", Why: fmt.Sprintf(format, args...)}
@@ -181,7 +181,7 @@ func (b *Backend) addNodes(nodes []Node) error {
 	return nil
 }
 
-// promise derives the quorum's traits from those of its nodes, and validates the options.
+// deriveTraits derives the quorum's traits from those of its nodes, and validates the options.
 func (b *Backend) deriveTraits() error {
 	t := driver.Traits{Name: "quorum", Fencing: true, Durable: true, MaxTTL: b.opts.MaxTTL, ConcurrentAttempts: 128}
 	if t.MaxTTL == 0 {

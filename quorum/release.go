@@ -173,8 +173,8 @@ func (b *Backend) forget(ctx context.Context, e *entry, c driver.Claim) error {
 	return nil
 }
 
-// outlast waits until the claim's failed attempts are released on enough nodes that they can't
-// block a majority, either for other clients or for the claim's own next attempt.
+// awaitFailedAttempts waits until the claim's failed attempts are released on enough nodes that they
+// can't block a majority, either for other clients or for the claim's own next attempt.
 func (b *Backend) awaitFailedAttempts(ctx context.Context, e *entry, c driver.Claim) error {
 	b.claims.mu.Lock()
 	past := e.past

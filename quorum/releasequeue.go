@@ -10,17 +10,17 @@ import (
 	"github.com/pawlock/pawl/internal/ballot"
 )
 
-// A sweep is one node's queue of background releases: those that are delayed because the node may
+// A releaseQueue is one node's queue of background releases: those that are delayed because the node may
 // still grant the acquire, and retries of those that it has not confirmed. One goroutine runs while
 // the queue is not empty. Claims that have expired in the meantime are dropped.
 type releaseQueue struct {
-	due     releaseHeap   // guarded by seat.mu
-	running bool          // guarded by seat.mu
-	pause   time.Duration // the backoff after the next failure; guarded by seat.mu
+	due     releaseHeap   // guarded by nodeState.mu
+	running bool          // guarded by nodeState.mu
+	pause   time.Duration // the backoff after the next failure; guarded by nodeState.mu
 	earlier chan struct{} // wakes the goroutine when a release is queued, which may be due before its sleep ends
 }
 
-// A sweepItem is one queued release of an attempt's claim on the node.
+// A queuedRelease is one queued release of an attempt's claim on the node.
 type queuedRelease struct {
 	hold *attempt
 	at   time.Duration // the earliest time to send the release
@@ -52,8 +52,8 @@ func (s *nodeState) release(h *attempt, at time.Duration) {
 	}
 }
 
-// seen discards a pending wake-up signal, so that it does not cut the next sleep short. seat.mu is
-// held.
+// discardWakeup discards a pending wake-up signal, so that it does not cut the next sleep short.
+// nodeState.mu is held.
 func (w *releaseQueue) discardWakeup() {
 	select {
 	case <-w.earlier:
@@ -61,7 +61,7 @@ func (w *releaseQueue) discardWakeup() {
 	}
 }
 
-// sweepUp sends the queued releases until none is left. It sends one at a time while the node is
+// drainReleases sends the queued releases until none is left. It sends one at a time while the node is
 // failing, and doubles the concurrency after each success.
 func (s *nodeState) drainReleases() {
 	batch := 1
@@ -89,7 +89,7 @@ func (s *nodeState) drainReleases() {
 }
 
 // due dequeues up to n releases that are due. If none is, it returns the time until the next one.
-// If the queue is empty, it marks the sweep as stopped.
+// If the queue is empty, it marks the queue as stopped.
 func (s *nodeState) due(n int) (due []*attempt, wait time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -109,7 +109,7 @@ func (s *nodeState) due(n int) (due []*attempt, wait time.Duration) {
 	return due, wait
 }
 
-// sweepAll releases the attempts on the node concurrently, and reports whether at least one of them
+// releaseBatch releases the attempts on the node concurrently, and reports whether at least one of them
 // needs no retry.
 func (s *nodeState) releaseBatch(due []*attempt) bool {
 	if len(due) == 1 {
@@ -128,7 +128,7 @@ func (s *nodeState) releaseBatch(due []*attempt) bool {
 	return did.Load()
 }
 
-// sweepOne releases h on the node. It reports true if the claim is gone or has expired, and
+// releaseOne releases h on the node. It reports true if the claim is gone or has expired, and
 // otherwise queues a retry.
 func (s *nodeState) releaseOne(h *attempt) bool {
 	b := s.quorum
@@ -172,7 +172,7 @@ func (s *nodeState) backOff() time.Duration {
 	return d
 }
 
-// rest sleeps for d, or until a new release is queued. It reports false if the backend has been
+// sleep sleeps for d, or until a new release is queued. It reports false if the backend has been
 // closed.
 func (s *nodeState) sleep(d time.Duration) bool {
 	stopped := s.quorum.runner.stopped
@@ -196,7 +196,7 @@ func (s *nodeState) sleep(d time.Duration) bool {
 	}
 }
 
-// A sweepQueue is a min-heap, ordered by due time and then by attempt number.
+// A releaseHeap is a min-heap, ordered by due time and then by attempt number.
 type releaseHeap []queuedRelease
 
 func (q releaseHeap) Len() int { return len(q) }

@@ -8,19 +8,19 @@ import (
 	"github.com/pawlock/pawl/internal/workers"
 )
 
-// A crew runs the goroutines that send requests to the nodes, and counts the outstanding releases
-// and revocations. Close waits for those, but not for other requests.
+// A requestRunner runs the goroutines that send requests to the nodes, and counts the outstanding
+// releases and revocations. Close waits for those, but not for other requests.
 type requestRunner struct {
 	*workers.Workers
 
 	mu         sync.Mutex
-	pending    [pendingOnMany + 1]int // counts the unfinished releases and revocations, indexed by whether they are outstanding on few or many nodes (see debt); guarded by mu
+	pending    [pendingOnMany + 1]int // the number of unfinished releases and revocations, indexed by pendingNodes; guarded by mu
 	progressed chan struct{}          // wakes Close when a release or revocation finishes, or no longer blocks a majority; capacity 1
 	stopped    chan struct{}          // closed when Close stops waiting
 	closing    atomic.Bool
 }
 
-// A debt says on how many nodes a release or revocation is still outstanding. It determines how
+// pendingNodes says on how many nodes a release or revocation is still outstanding. It determines how
 // long Close waits.
 type pendingNodes int
 
@@ -30,8 +30,8 @@ const (
 	pendingOnMany
 )
 
-// parting is how long Close waits for releases that are outstanding on only a few nodes (atFew).
-// Those block no other client.
+// closeGrace is how long Close waits for releases that are outstanding on only a few nodes
+// (pendingOnFew). Those block no other client.
 const closeGrace = 50 * time.Millisecond
 
 func newRequestRunner() *requestRunner {
@@ -39,7 +39,7 @@ func newRequestRunner() *requestRunner {
 	return &requestRunner{Workers: workers.New(stopped, 0), progressed: make(chan struct{}, 1), stopped: stopped}
 }
 
-// finish runs f, which sends a revocation to one node, in the background. Revoke itself waits for a
+// runPending runs f, which sends a revocation to one node, in the background. Revoke itself waits for a
 // majority of the nodes, so Close needs to wait for f only briefly.
 func (c *requestRunner) runPending(f func()) {
 	c.updatePending(pendingOnNone, pendingOnFew)
@@ -49,9 +49,8 @@ func (c *requestRunner) runPending(f func()) {
 	}()
 }
 
-// owe updates the counts of unfinished releases and revocations that Close waits for: the debt of
-// one of them has changed from old to new. The debt named nowhere stands for work that has not
-// started yet, or has finished.
+// updatePending moves one release or revocation from the count old to the count new, and wakes Close
+// if that is progress. pendingOnNone stands for work that has not started yet, or has finished.
 func (c *requestRunner) updatePending(old, new pendingNodes) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -66,7 +65,7 @@ func (c *requestRunner) updatePending(old, new pendingNodes) {
 }
 
 // close waits until the outstanding releases no longer block other clients' majorities, and then
-// briefly (see parting) for them to reach the remaining nodes. It waits at most d in total. A dead
+// briefly (see closeGrace) for them to reach the remaining nodes. It waits at most d in total. A dead
 // or frozen node does not hold it up: claims on that node expire after their TTL.
 func (c *requestRunner) close(d time.Duration) {
 	if c.closing.Swap(true) {

@@ -2,8 +2,8 @@ package zookeeper
 
 import "github.com/pawlock/pawl/internal/recent"
 
-// trails has the trail of each claim that waits, however many they are, and those of the last
-// few other claims. It is not safe for concurrent use.
+// claimStates holds the state of every waiting claim, without a limit, and of the most recent other
+// claims. It is not safe for concurrent use.
 type claimStates struct {
 	waiting map[string]waiterState  // by ID
 	groups  map[string]*waiterGroup // by dir
@@ -30,7 +30,7 @@ func (s *claimStates) set(id string, t claimState) {
 	s.others.Set(id, t)
 }
 
-// beginWait adds the claim id to the crowd below dir.
+// beginWait adds the claim id to the waiter group below dir.
 func (s *claimStates) beginWait(id, dir string) {
 	if _, ok := s.waiting[id]; ok {
 		return
@@ -46,7 +46,7 @@ func (s *claimStates) beginWait(id, dir string) {
 	s.groups[dir].size++
 }
 
-// endWait takes the claim id out of its crowd. A crowd ends with its last claim.
+// endWait takes the claim id out of its waiter group. A waiter group ends with its last claim.
 func (s *claimStates) endWait(id string) {
 	w, ok := s.waiting[id]
 	if !ok {

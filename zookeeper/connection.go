@@ -16,40 +16,42 @@ import (
 	"github.com/pawlock/pawl/internal/opening"
 )
 
-// A link dials, and reads along what the client keeps to itself: what session
-// timeout the servers agreed to, and when they have heard of us. It gives up a
-// connection that is silent for so long that a lease would end: the client waits
-// for two thirds of the session. That is soon if the server does not even greet a
-// session that it had: one that is starting takes connections that it never answers.
+// A sessionDialer dials the servers and inspects the traffic, because the zk library exposes neither
+// the negotiated session timeout nor its heartbeats.
+//
+// It also closes a connection that stays unresponsive for long enough to endanger a lease, whereas the
+// library would wait for two thirds of the session timeout. The limit is shorter for the connect
+// request that resumes a session, because a server that is starting accepts connections and never
+// responds on them.
 type sessionDialer struct {
 	tls          *tls.Config
 	ca           *opening.CAFile
 	connect      func(ctx context.Context, network, address string) (net.Conn, error)
-	servers      int           // how many
-	session      time.Duration // that was asked for
+	servers      int           // the number of servers
+	session      time.Duration // the requested session timeout
 	silenceLimit func() time.Duration
 	watching     func() bool
-	timeout      atomic.Int32                  // milliseconds
-	failure      atomic.Pointer[error]         // the last one of a dial
-	hangUp       atomic.Pointer[string]        // the last server that hung up on a greeting, while it listens and none has answered one
-	silences     atomic.Int32                  // connections given up for that since a greeting was answered
-	current      atomic.Pointer[monitoredConn] // the last one that a server gave a session
-	expiries     atomic.Uint64                 // greetings whose answer was that the session has expired
+	timeout      atomic.Int32                  // the negotiated session timeout, in milliseconds
+	failure      atomic.Pointer[error]         // the error of the last failed dial
+	hangUp       atomic.Pointer[string]        // the last server that closed the connection on a connect request; cleared if dialing it fails, or any server responds
+	silences     atomic.Int32                  // how many connections have timed out since the last connect response
+	current      atomic.Pointer[monitoredConn] // the latest connection on which a session was established
+	expiries     atomic.Uint64                 // how many connect responses have reported an expired session
 	heartbeats   heartbeats
-	last         net.Conn // the one that was dialled last, by one goroutine
+	last         net.Conn // the latest connection; used only by the goroutine that dials
 
 	rejections rejections
 	pipeline   pipeline
 }
 
-// agreed returns the negotiated session timeout, 0 before there is one.
+// sessionTimeout returns the negotiated session timeout, 0 before there is one.
 func (l *sessionDialer) sessionTimeout() time.Duration {
 	return time.Duration(l.timeout.Load()) * time.Millisecond
 }
 
 func (l *sessionDialer) dial(network, address string, timeout time.Duration) (net.Conn, error) {
 	if l.last != nil {
-		l.last.Close() // the client forgets it where the session has expired
+		l.last.Close() // the zk library does not close it if the session has expired
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
@@ -71,7 +73,7 @@ func (l *sessionDialer) dial(network, address string, timeout time.Duration) (ne
 		w.rewatch.done = make(chan struct{})
 	}
 	w.connectLimit = l.connectTimeout(firstConnectTimeout, l.silenceLimit())
-	if l.sessionTimeout() > 0 { // there is a session, and it may keep leases
+	if l.sessionTimeout() > 0 { // this resumes a session, which may hold locks
 		w.connectLimit = min(2*time.Second<<min(l.silences.Load(), 10), l.silenceLimit())
 	}
 	w.mu.Lock()
@@ -80,7 +82,7 @@ func (l *sessionDialer) dial(network, address string, timeout time.Duration) (ne
 	return w, nil
 }
 
-// open connects to a server, with TLS if there is any. The server has limit to agree to TLS.
+// open connects to a server, with TLS if it is configured. limit is the timeout of the TLS handshake.
 func (l *sessionDialer) open(ctx context.Context, network, address string, limit time.Duration) (net.Conn, error) {
 	c, err := l.connect(ctx, network, address)
 	if err != nil || l.tls == nil {
@@ -89,8 +91,8 @@ func (l *sessionDialer) open(ctx context.Context, network, address string, limit
 	return l.secure(c, address, limit)
 }
 
-// handshake bounds what a server may take to agree to TLS: a busy one needs longer
-// for that than to accept a connection.
+// handshake is the longest timeout of a TLS handshake, which takes a busy server longer than accepting
+// a connection.
 const handshake = 5 * time.Second
 
 func (l *sessionDialer) secure(c net.Conn, address string, limit time.Duration) (net.Conn, error) {
@@ -112,8 +114,9 @@ func (l *sessionDialer) secure(c net.Conn, address string, limit time.Duration) 
 	return s, nil
 }
 
-// A wire is a connection on which every request has an answer, in order, and which
-// brings events besides.
+// A monitoredConn is a server connection that matches responses to requests, to record heartbeats and
+// detect an unresponsive server. ZooKeeper responds to every request in order, and sends watch events
+// in between.
 type monitoredConn struct {
 	net.Conn
 	dialer  *sessionDialer
@@ -121,16 +124,16 @@ type monitoredConn struct {
 	rewatch rewatch
 
 	// The state of the packet that is being read, by one goroutine at a time.
-	connected bool // the first packet has been read
+	connected bool // the first packet, the connect response, has been read
 	head      []byte
-	rest      int // bytes of it behind the head
+	rest      int // how many bytes of the packet remain after its header
 
 	mu           sync.Mutex
 	silenceTimer *time.Timer
-	connectLimit time.Duration // the patience with the greeting, 0 once that was answered; guarded by mu
-	order        order         // of what follows the greeting; guarded by mu
+	connectLimit time.Duration // the timeout of the connect request, 0 once the server has responded; guarded by mu
+	order        order         // checks the requests after the connect request; guarded by mu
 	silence      unanswered    // guarded by mu
-	sendTimes    []time.Time   // when what has no answer yet was sent; guarded by mu
+	sendTimes    []time.Time   // when each request in flight was sent, oldest first; guarded by mu
 }
 
 // Write implements net.Conn. Each call is one request.
@@ -187,20 +190,22 @@ func (w *monitoredConn) Read(p []byte) (int, error) {
 // Close implements net.Conn.
 func (w *monitoredConn) Close() error {
 	w.mu.Lock()
-	w.sendTimes = nil // so the alarm stops
+	w.sendTimes = nil // with no request in flight, silenceTimer is not restarted
 	w.silence.end()
 	w.mu.Unlock()
 	return w.Conn.Close()
 }
 
-// headSize is the part of a packet that tells what it is: its length, and two
-// numbers more. None is shorter.
+// headSize is the size of the header that identifies a packet: its length and two more 32-bit fields.
+// No packet is shorter.
 const headSize = 12
 
-// answerHeadSize also has all of the zxid, which only the packets of a server have.
+// answerHeadSize is the header size of a packet from the server: its length, the request ID (xid) and
+// the 64-bit zxid.
 const answerHeadSize = 16
 
-// follow reads along what came.
+// parsePackets splits the received bytes p into packets, and calls handlePacket for each complete
+// header.
 func (w *monitoredConn) parsePackets(p []byte) {
 	for len(p) > 0 {
 		if n := min(len(p), answerHeadSize-len(w.head)); n > 0 {
@@ -218,9 +223,9 @@ func (w *monitoredConn) parsePackets(p []byte) {
 	}
 }
 
-// came is called for each packet. The first has the protocol's version and the timeout.
-// Events have the number -1. The others are answers. Each answer shows that the server
-// had the oldest request without one.
+// handlePacket processes the header in w.head. The first packet is the connect response, with the
+// protocol version and the session timeout. Watch events have the xid -1. Every other packet is a
+// response, which proves that the server has received the oldest request in flight.
 func (w *monitoredConn) handlePacket() {
 	now := time.Now()
 	if w.connected && int32(binary.BigEndian.Uint32(w.head[4:])) == -1 {

@@ -79,9 +79,9 @@ func (b *backend) keep(path string, before *own, d data, st *zk.Stat) bool {
 	return true
 }
 
-// asks restarts the local expiry timer of the waiter at path, without a write. Acquire calls it, so
-// that the waiter does not expire between two of its requests to ZooKeeper. It returns false if the
-// waiter has already expired.
+// touchWaiter restarts the local expiry timer of the waiter at path, without a write. Acquire calls
+// it, so that the waiter does not expire between two of its requests to ZooKeeper. It returns false if
+// the waiter has already expired.
 func (b *backend) touchWaiter(path string) bool {
 	o := b.kept(path)
 	return o == nil && !b.over(path) || o != nil && b.keep(path, o, o.data, nil)
@@ -114,7 +114,7 @@ func (b *backend) kept(path string) *own {
 	return &known
 }
 
-// remind fills in e from the local cache if this session owns the claim, and reports whether it
+// fillFromCache fills in e from the local cache if this session owns the claim, and reports whether it
 // did. The cache is reliable, because no other client grants such a claim or changes its weight.
 // Goroutines that wait for the same key therefore need not read each other's nodes from ZooKeeper.
 func (b *backend) fillFromCache(e *entry) bool {
@@ -154,7 +154,7 @@ func (b *backend) readOnce(e *entry) error {
 	return nil
 }
 
-// doubt invalidates the cached Stat of the node at path, so that it is read again. Call it when
+// invalidate drops the cached Stat of the node at path, so that it is read again. Call it when
 // another client has changed the node, or a write got no response.
 func (b *backend) invalidate(path string) {
 	b.mu.Lock()
@@ -266,15 +266,16 @@ func (b *backend) forget(path string) {
 	}
 }
 
-// A sighting records when this process first saw a given version of another session's node. That
+// A firstSeen records when this process first saw a given version of another session's node. That
 // time is always after the version was written.
 type firstSeen struct {
 	version int32
 	since   time.Time
 }
 
-// notice records a [sighting] for each new or changed claim of another session in l, and drops the
-// sightings of nodes that are gone. It also sets l.now to the server's estimated time.
+// replaceFirstSeen records a [firstSeen] for each new or changed claim of another session in l, and
+// drops the firstSeen entries of nodes that are gone. It also sets l.now to the server's estimated
+// time.
 func (b *backend) replaceFirstSeen(l *line) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -305,7 +306,7 @@ func (b *backend) replaceFirstSeen(l *line) {
 		return
 	}
 	b.seen[l.key] = now
-	for key := range b.seen { // limit memory use by dropping the sightings of arbitrary other keys
+	for key := range b.seen { // limit memory use by dropping the firstSeen entries of arbitrary other keys
 		if len(b.seen) <= maxSeen {
 			break
 		}
@@ -325,8 +326,9 @@ func (b *backend) now() time.Time {
 	return time.Now().Add(b.offset)
 }
 
-// see updates the sightings of other sessions' claims in list. Unlike [backend.notice], it keeps
-// the key's other sightings, so list may be only a part of the queue.
+// updateFirstSeen updates the firstSeen entries of other sessions' claims in list. Unlike
+// [backend.replaceFirstSeen], it keeps the key's other firstSeen entries, so list may be only a part
+// of the queue.
 func (b *backend) updateFirstSeen(key string, list []*entry) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -82,7 +82,7 @@ func denied(why string, err error) error {
 	return fmt.Errorf("%w: %w: %s: %w", driver.ErrRefused, fs.ErrPermission, why, err)
 }
 
-// doubtful returns err as one that leaves open what was done.
+// unknownOutcome converts err to an error that does not claim that the request had no effect.
 func (b *backend) unknownOutcome(err error) error {
 	switch why := b.explain(err); {
 	case errors.Is(why, fs.ErrPermission):
@@ -94,7 +94,7 @@ func (b *backend) unknownOutcome(err error) error {
 	}
 }
 
-// harmless reports whether the request that failed with err has certainly done nothing.
+// hadNoEffect reports whether the request that failed with err has certainly done nothing.
 func (b *backend) hadNoEffect(err error) bool {
 	err = b.explain(err)
 	return errors.Is(err, driver.ErrRefused) || errors.Is(err, driver.ErrUnsupported)

@@ -80,7 +80,7 @@ func (i *injector) send(r request) (reply, error) {
 	if r.op == "get" || r.op == "children" || r.op == "sync" { // a leader that is cut off answers a sync
 		q.Replica = func(ctx context.Context) (reply, error) { return i.replica(ctx, r, q.Do) }
 	}
-	// Only a silence waits for ctx. It stands for the wire, which gives up a silent connection.
+	// Only a silence waits for ctx. It stands for monitoredConn, which gives up a silent connection.
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Millisecond)
 	defer cancel()
 	a, err := faulttest.Send(ctx, i.in, q)

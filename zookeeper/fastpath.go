@@ -11,26 +11,27 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// The fast path takes a free key, joins a queue and leaves its head, each in a number of
-// requests that does not depend on the length of the queue. In any other case it leaves the
-// claim to attempt.step. So it does in a crowd, because only step shares the names of the queue.
+// The fast path covers three cases: acquiring an uncontended key, joining a queue, and granting the
+// first waiter. Each takes a number of requests that does not depend on the queue's length. All other
+// cases fall back to [attempt.step]. So do the claims of a [waiterGroup], because only step uses the
+// group's shared listing.
 
-// A trail is what this process remembers of a claim from one call to the next.
+// A claimState is what this session remembers about a claim between calls.
 type claimState struct {
-	nodes      int      // how many it may have made for the claim
-	own, ahead string   // if the claim waits: its node, and the one right ahead
-	blockers   []*entry // of a share, for its next Wait
-	urgency    int      // up to urgent; it chooses the gate
+	nodes      int      // how many nodes may have been created for the claim
+	own, ahead string   // for a waiter: the paths of its node, and of the node directly ahead
+	blockers   []*entry // for a waiting share: the nodes that its next Wait watches
+	urgency    int      // from 0 to urgent; selects the gate in readAhead
 }
 
-// trail returns the trail of the claim id, and whether it has one.
+// claimState returns the state of the claim id, and whether this session has any.
 func (b *backend) claimState(id string) (claimState, bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.states.get(id)
 }
 
-// countNodes adds n to the nodes that the claim id may have.
+// countNodes adds n to the number of nodes that the claim id may have.
 func (b *backend) countNodes(id string, n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -39,7 +40,8 @@ func (b *backend) countNodes(id string, n int) {
 	b.states.set(id, t)
 }
 
-// stand notes where the claim id waits, and returns its trail as it was.
+// setPosition records where the claim id waits. It returns the claim's previous state, and whether it
+// had one.
 func (b *backend) setPosition(id, own, ahead string, blockers ...*entry) (claimState, bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -48,15 +50,16 @@ func (b *backend) setPosition(id, own, ahead string, blockers ...*entry) (claimS
 	return t, known
 }
 
-// A claim is overdue when the gate has turned it away so often. It is urgent when it may have room,
-// or has just joined a crowd. Each kind has a gate of its own. In a queue that is too long for the
-// store most waiters are overdue, and the queue gets shorter only if the urgent ones pass them.
+// A gate limits how many claims read a queue concurrently. Normal, overdue and urgent claims each have
+// their own gate. A claim is overdue once it has timed out at the normal gate three times. It is
+// urgent if it may have room, or has just joined a waiter group. If a queue is too long for the store,
+// most waiters are overdue, and the queue shrinks only if the urgent ones can bypass them.
 const (
 	overdue = 3
 	urgent  = overdue + 1
 )
 
-// urge adds n to the urgency of the claim id, within 0 and urgent.
+// addUrgency adds n to the urgency of the claim id, and clamps the result between 0 and urgent.
 func (b *backend) addUrgency(id string, n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -66,7 +69,7 @@ func (b *backend) addUrgency(id string, n int) {
 	}
 }
 
-// takeBlockers returns the blockers of the claim id, once.
+// takeBlockers returns the nodes that the claim id should watch, and clears them from its state.
 func (b *backend) takeBlockers(id string) []*entry {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -77,15 +80,15 @@ func (b *backend) takeBlockers(id string) []*entry {
 	return t.blockers
 }
 
-// begin is the first step of an attempt.
+// begin is the first step of an attempt, and chooses between the fast path and [attempt.step].
 //
-// A claim that does not wait makes its node first only if the attempt before it was granted.
-// So a client that polls a taken key changes no node.
+// A try creates its node before reading only if this session's previous attempt was granted. A client
+// that polls a held key therefore changes no node.
 func (a *attempt) begin() (g driver.Grant, err error) {
 	c := a.c
 	switch t, known := a.setPosition(c.ID, "", ""); {
 	case c.Grant.Token != 0:
-	case a.endReason(c.ID) != "": // its node here has run out, but it may have moved to another session before
+	case a.endReason(c.ID) != "": // the claim's node in this session has expired, but the claim may have moved to another session first
 	case !known && (c.Queue || a.lastGranted.Load()):
 		return a.createBeforeRead()
 	case t.own != "" && c.Exclusive() && a.waiterGroup(a.dir(c.Key)) == nil:
@@ -94,10 +97,10 @@ func (a *attempt) begin() (g driver.Grant, err error) {
 	return a.step(true)
 }
 
-// arrive makes the node of a new claim before it reads anything. A session reads its own
-// writes and all before them, so it needs no sync.
+// createBeforeRead creates the node of a new claim, and only then reads the key. It needs no sync,
+// because a session always sees its own writes and all earlier ones.
 func (a *attempt) createBeforeRead() (g driver.Grant, err error) {
-	if a.dialer.sessionTimeout() == 0 { // any answer tells how long the session is
+	if a.dialer.sessionTimeout() == 0 { // not connected yet: after any response, the negotiated session timeout is known
 		if _, _, err := a.conn.Exists(a.o.Root); err != nil && !errors.Is(err, zk.ErrNoAuth) {
 			return g, orAgain(err)
 		}
@@ -110,7 +113,7 @@ func (a *attempt) createBeforeRead() (g driver.Grant, err error) {
 		return g, orAgain(err)
 	}
 	if a.waiterGroup(a.dir(a.c.Key)) != nil {
-		a.addUrgency(a.c.ID, urgent) // it has waited at the gate for arrivals
+		a.addUrgency(a.c.ID, urgent) // the claim has already waited at the arrivals gate
 		return g, errAgain
 	}
 	l, err := keyState()
@@ -121,7 +124,8 @@ func (a *attempt) createBeforeRead() (g driver.Grant, err error) {
 	case err != nil, l.knows(a.c.ID):
 		return g, orAgain(err)
 	case l.stat.NumChildren == 1:
-		// If that one node is not ours, then ours is gone, and the transaction fails.
+		// The only child should be our node. If it is another, ours was deleted, and the grant's
+		// transaction fails.
 		if g, err = a.confirmFirst(l, a.earlyNode); err == nil && l.stat.NumChildren > 1 {
 			a.removeLateRepeats(l)
 		}
@@ -132,8 +136,8 @@ func (a *attempt) createBeforeRead() (g driver.Grant, err error) {
 	return g, errAgain
 }
 
-// lineUp finds the place of the exclusive claim that has just arrived. It reads only the first
-// node: if that is exclusive too, all others wait.
+// findPosition finds the queue position of an exclusive claim whose node was just created. It reads
+// only the first node: if that is exclusive too, all the others must be waiters.
 func (a *attempt) findPosition(l *line) (g driver.Grant, err error) {
 	own := a.earlyNode
 	names, _, err := a.conn.Children(l.dir)
@@ -160,11 +164,11 @@ func (a *attempt) findPosition(l *line) (g driver.Grant, err error) {
 		l.skipped = len(l.unread)
 		return g, l.held(1)
 	}
-	return a.advance(own) // they have gone, or moved to other names
+	return a.advance(own) // all nodes ahead were deleted, or replaced by a move to another session
 }
 
-// advance confirms a claim that has waited at the node own, if the names show that it is the
-// first. Nobody can come in ahead of it.
+// advance grants the waiter whose node is at the path own, if the key's child names show that it is
+// first. It stays first, because no claim can be inserted ahead of it.
 func (a *attempt) advance(own string) (g driver.Grant, err error) {
 	var names []string
 	listed := make(chan error, 1)
@@ -183,8 +187,9 @@ func (a *attempt) advance(own string) (g driver.Grant, err error) {
 	return a.confirmFirst(l, own)
 }
 
-// confirmFirst confirms the claim at path, which has no node ahead, without reading its node.
-// The key's pzxid stands for the node's czxid: it is the same, or that of a later change.
+// confirmFirst grants the claim at path, which is first in the queue, without reading its node. The
+// token needs the node's czxid (the zxid of its creation). The parent's pzxid (the zxid of the last
+// change to its children) is used instead, because it is the same or later.
 func (a *attempt) confirmFirst(l *line, path string) (g driver.Grant, err error) {
 	o := a.kept(path)
 	if o == nil || o.data.Token != 0 || !a.touchWaiter(path) {
@@ -199,8 +204,8 @@ func (a *attempt) confirmFirst(l *line, path string) (g driver.Grant, err error)
 	return g, nil
 }
 
-// peek reads the node of a key and its record at the same time, and no claims. So the record
-// may be the older of the two.
+// readKeyState reads the key's container node and its [record], but no claims. The two reads are
+// concurrent, so the record may reflect an older state than the container node.
 func (b *backend) readKeyState(key string) (*line, error) {
 	l := &line{key: key, dir: b.dir(key), now: b.now()}
 	recordRead := make(chan error, 1)
@@ -211,15 +216,15 @@ func (b *backend) readKeyState(key string) (*line, error) {
 	return l, err
 }
 
-// mistaken reports whether arrive has made a node for a claim that was not new. Then the
-// claim has ended, or another process has made a node for it.
+// createdInError reports whether createBeforeRead created a node for a claim that turns out not to be
+// new: the claim has already ended, or another process has created a node for it.
 func (a *attempt) createdInError(l *line) bool {
 	i := l.find(a.c.ID)
 	return a.earlyNode != "" && (l.knows(a.c.ID) || i >= 0 && l.entries[i].path != a.earlyNode)
 }
 
-// namesAhead returns the names ahead of the node at path, in order. It returns false unless
-// that is the one node of the claim id, and the names tell the order.
+// namesAhead returns the names ahead of the node at path, in queue order. It returns false unless that
+// is the only node of the claim id, and the names can be sorted (see [inOrder]).
 func namesAhead(names []string, id, path string) ([]string, bool) {
 	own, prefix := path[strings.LastIndexByte(path, '/')+1:], namePrefix(id)
 	list, _ := inOrder(names)

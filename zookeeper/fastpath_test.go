@@ -33,7 +33,7 @@ type counted struct {
 	root     string
 }
 
-// Write counts syncs, and requests for nodes below the root. The rest are signs of life.
+// Write counts syncs, and requests for nodes below the root. The rest are heartbeats.
 func (c counted) Write(p []byte) (int, error) {
 	const opSync, opMulti = 9, 14
 	if bytes.Contains(p, []byte(c.root+"/")) || len(p) > 11 && (p[11] == opSync || p[11] == opMulti) {

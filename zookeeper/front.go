@@ -6,11 +6,13 @@ import (
 	"time"
 )
 
-// readFront reads the nodes that decide on l.about: its own, the one right ahead, and those up
-// to the first waiter. Nobody overtakes, so the rest wait too.
+// readFront reads the nodes that determine whether l.requester has room: its own, the one directly
+// ahead, and all from the head of the queue to the first waiter. Grants follow queue order, so the
+// remaining nodes are waiters too.
 //
-// It reports false if the claim's own node has vanished. Another node that vanishes may have
-// moved, but then the key has a new version, and no claim is confirmed on this line.
+// whole is false if the claim's own node was deleted before it could be read. Another missing node may
+// belong to a claim that moved to a different session. That is safe, because a move changes the
+// version of the key's container node, so any grant based on l fails.
 func (b *backend) readFront(l *line, f *front) (whole bool, err error) {
 	size := min(l.requester.Capacity/max(l.requester.Weight, 1), 32) + 1
 	if l.fullRead {
@@ -34,7 +36,7 @@ func (b *backend) readFront(l *line, f *front) (whole bool, err error) {
 	}
 }
 
-// unread returns those of names that l has no entry for.
+// unread returns the names for which l has no entry.
 func unread(l *line, names []string) []string {
 	read := make(map[string]bool, len(l.entries))
 	for _, e := range l.entries {
@@ -43,9 +45,9 @@ func unread(l *line, names []string) []string {
 	return slices.DeleteFunc(names, func(name string) bool { return read[name] })
 }
 
-// surveyDue reports whether the caller should read all nodes ahead of it. One claim of a
-// process does so a few times in a TTL. So the waiters of dead processes end together, and not
-// one TTL after the other.
+// fullReadDue reports whether the caller should read all nodes ahead of it, which one claim per key
+// does a few times per TTL. Another session's claim can be deleted only a TTL after it was first read.
+// Without these reads, dead waiters would expire one TTL after another, and not together.
 func (b *backend) fullReadDue(key string, ttl time.Duration) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -70,7 +70,7 @@ func (b *backend) confirm(l *line, e *entry, c driver.Claim) (driver.Grant, erro
 	return b.grant(e.path, d, res[1].Stat), nil
 }
 
-// again handles a repeated Acquire of a claim that already holds. It restarts the TTL, and
+// regrant handles a repeated Acquire of a claim that already holds. It restarts the TTL, and
 // returns a grant with the same token.
 func (b *backend) regrant(l *line, e *entry, c driver.Claim) (driver.Grant, error) {
 	if e.Kept {

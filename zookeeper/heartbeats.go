@@ -5,40 +5,39 @@ import (
 	"time"
 )
 
-// signs are the signs of life that a session has given to the server it is
-// connected to, those of the last minute at least.
+// heartbeats records when the connected server heard from this session, for at least the last minute.
+// Every request that gets a response counts as a heartbeat.
 //
-// Sessions end on the clock of the leader. A follower reports the signs of life of its
-// clients only when the leader asks, twice in a tick. It does not do so when it passes on
-// a request. So if a follower is lost, its last signs are lost with it. Then the session
-// may end one timeout after the sign before.
+// The leader expires sessions, by its own clock. A follower reports its clients' heartbeats only when
+// the leader polls it, twice per tick, and not when it forwards a request. If a follower fails, its
+// unreported heartbeats are lost, and the session may expire one timeout after the last reported one.
 type heartbeats struct {
 	mu   sync.Mutex
-	list []heartbeat // of this connection, oldest first; guarded by mu
+	list []heartbeat // the heartbeats of the current connection, oldest first; guarded by mu
 }
 
-// A sign was sent, and the server had it when it answered.
+// A heartbeat is a request that the server received at some time between sent and answered.
 type heartbeat struct {
 	sent, answered time.Time
-	viaLeader      bool // it went through the leader: that one began or moved the session
+	viaLeader      bool // a connect request, which the leader itself has handled by creating or moving the session
 }
 
-// apart is the least time between two signs of the list, and useful for how long
-// they are of use, which is longer than anybody waits for a grant.
+// heartbeatSpacing is the minimum interval between recorded heartbeats. heartbeatRetention is how long
+// they are kept, which is longer than any caller waits for a grant's response.
 const (
 	heartbeatSpacing   = 250 * time.Millisecond
 	heartbeatRetention = time.Minute
 )
 
-// connected notes that the session has a new connection, which was requested at sent. The
-// signs on the old connection may never have reached the leader.
+// connected records a new connection, whose connect request was sent at the given time. It discards
+// the old connection's heartbeats, which may never have reached the leader.
 func (s *heartbeats) connected(sent time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.list = []heartbeat{{sent: sent, viaLeader: true}}
 }
 
-// answered notes the answer to what was sent at sent.
+// answered records a heartbeat, given the times of its request and its response.
 func (s *heartbeats) answered(sent, at time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -51,9 +50,12 @@ func (s *heartbeats) answered(sent, at time.Time) {
 	}
 }
 
-// told returns when the last sign was sent that the leader certainly knew. The leader has
-// just had a request on this connection, sent at sent or later. Its followers report once
-// in a tick at the latest. If no sign is known, the result is zero.
+// lastSeenByLeader returns the send time of the latest heartbeat that has certainly reached the
+// leader, or the zero time if there is none.
+//
+// The leader must just have handled a request on this connection, sent no earlier than the argument
+// sent. Followers report at least once per tick, so the leader then also knows of every heartbeat that
+// was answered a tick before that.
 func (s *heartbeats) lastSeenByLeader(sent time.Time, tick time.Duration) time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()

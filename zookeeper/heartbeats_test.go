@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// The test has the times at which signs of life were sent and answered. From them follows
+// The test has the times at which heartbeats were sent and answered. From them follows
 // what the leader knows of a session when it gets a request.
 func TestWhatTheLeaderWasTold(t *testing.T) {
 	const tick = 2 * time.Second

@@ -40,7 +40,8 @@ func (b *backend) restart(ctx context.Context, c driver.Claim) (driver.Grant, er
 	return driver.Grant{}, fmt.Errorf("%d attempts to renew %.40q conflicted with other writers", maxTries, c.Key)
 }
 
-// restarted returns d with the TTL of c. A downgrade makes it smaller.
+// restarted returns d with the TTL of c. If c is a downgrade to fewer units, the result also has c's
+// weight and capacity.
 func (d data) restarted(c driver.Claim) data {
 	d.TTL = c.TTL
 	if c.Downgrade && c.Units() < d.units() {
@@ -71,8 +72,8 @@ func (b *backend) renew(c driver.Claim) (driver.Grant, error) {
 	return b.prolong(l, l.entries[i], l.entries[i].restarted(c))
 }
 
-// lift raises the last token of l's key to floor, which is remembered for longer
-// than the key's node may live.
+// raiseFloor raises the last token of l's key to floor. It also saves the value in the key's [record],
+// because ZooKeeper may delete the container node.
 func (b *backend) raiseFloor(l *line, floor uint64) error {
 	if err := b.makeParents(b.recordPath(l.key)); err != nil {
 		return err
@@ -127,11 +128,11 @@ func (b *backend) revoke(key, id string, n driver.Notice) error {
 		return err
 	}
 	r := l.record.with(id, n)
-	r.Last = max(l.Last, e.last()) // the record may have been swept and made anew since we read it
+	r.Last = max(l.Last, e.last()) // include e's tokens: a sweep may have deleted the record since we read it, and a grant recreated it
 	res, err := b.conn.Multi(append(b.recordOps(key, l.record, r), deletion(e))...)
 	if err = failed(res, err); raced(err) && b.readRecord(l) == nil {
 		if left := l.record.notice(id); left != nil && left.At.Equal(n.At) && left.By == n.By {
-			err = nil // the transaction was carried out twice
+			err = nil // our notice is stored, so the conflict came from a duplicate of our own transaction
 		}
 	}
 	if err != nil {

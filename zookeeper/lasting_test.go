@@ -202,7 +202,7 @@ func TestTheDeadEndWithTheirTTL(t *testing.T) {
 	}
 	next.TTL = long
 	next = alive.take(next)
-	proxy.Cut() // or the greeting of a connection that it gave up could take the session from its new one
+	proxy.Cut() // or the connect request of a connection that it gave up could take the session from its new one
 	proxy.Heal()
 	dead.lost(held)
 	if _, err := alive.Renew(t.Context(), next); err != nil {

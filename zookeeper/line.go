@@ -15,75 +15,76 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// meta is what the node of a key has, as JSON.
+// meta is the JSON content of a key's container node.
 type meta struct {
 	Last   uint64 `json:"last,omitempty"`    // the last token, or the floor it was raised to
-	LastID string `json:"last_id,omitempty"` // to whom
+	LastID string `json:"last_id,omitempty"` // the ID of the claim that was granted last
 }
 
-// data is what the node of a claim says of it, as JSON.
+// data is the JSON content of a claim's node.
 type data struct {
 	ID       string         `json:"id"`
 	Label    string         `json:"label,omitempty"`
 	Weight   int            `json:"weight"`
 	Capacity int            `json:"capacity"`
-	TTL      time.Duration  `json:"ttl"` // in nanoseconds; of the Keep once it is kept
+	TTL      time.Duration  `json:"ttl"` // in nanoseconds; if Kept is set, the Keep period of the release
 	Queue    bool           `json:"queue,omitempty"`
-	Token    uint64         `json:"token,omitempty"` // not 0: it holds
-	More     int            `json:"more,omitempty"`  // tokens of its block after the first
+	Token    uint64         `json:"token,omitempty"` // the fencing token of a holder; 0 for a waiter
+	More     int            `json:"more,omitempty"`  // how many further tokens the grant reserved after Token
 	Since    int64          `json:"since,omitempty"` // when it was granted, in milliseconds on the store's clock
 	Kept     bool           `json:"kept,omitempty"`
-	Notice   *driver.Notice `json:"notice,omitempty"` // it was asked back
-	Place    int64          `json:"place,omitempty"`  // the czxid of its first node, if it has moved
+	Notice   *driver.Notice `json:"notice,omitempty"` // set if somebody has requested the claim's release
+	Place    int64          `json:"place,omitempty"`  // if the claim has moved to another session: the czxid of its original node
 }
 
-// last returns the last token of the block.
+// last returns the last token that the claim's grant reserved.
 func (d data) last() uint64 { return d.Token + uint64(d.More) }
 
-// units returns what the claim takes for the others.
+// units returns how much of the key's capacity the claim occupies: see [driver.Claim.Units].
 func (d data) units() int { return driver.Claim{Weight: d.Weight, Capacity: d.Capacity}.Units() }
 
 // An entry is a node in the queue.
 type entry struct {
 	data
 	name, path string
-	foreign    bool // another program's: exclusive
+	foreign    bool // the node was written by another program, and counts as an exclusive claim
 	stat       zk.Stat
-	read       time.Time // after the answer that told this
+	read       time.Time // a local time after the response with this state arrived; zero if the node was not found
 }
 
-// A line is the state of one key as a server told it.
+// A line is the state of one key as read from a server: its holders, waiters and last token.
 type line struct {
 	meta
 	key, dir  string
-	stat      zk.Stat // of the key's node
+	stat      zk.Stat // the Stat of the key's container node
 	entries   []*entry
-	unread    []string // the names of nodes that were left out
+	unread    []string // the names of nodes that were listed, but not read
 	vanished  []string // the names of nodes that were listed, and gone when they were read
-	skipped   int      // how many of those wait ahead of the claim
+	skipped   int      // how many unread nodes are waiting ahead of requester
 	record    record
-	now       time.Time     // the store's clock, as far as we know it
-	only      string        // not "": the claim whose nodes alone were read
-	requester *driver.Claim // not nil: the claim that wants room, see glance
-	fullRead  bool          // all nodes ahead of that claim are read
-	shared    bool          // the names are from the listing of a crowd, and unread is empty
-	someGone  bool          // that listing has names whose nodes are gone, so memory does not prove that a node exists
+	now       time.Time     // an estimate of the server's time
+	only      string        // if set, only the nodes of the claim with this ID are read
+	requester *driver.Claim // if set, only the nodes that can block this claim are read: see readAhead
+	fullRead  bool          // read all nodes ahead of requester, and not only the front of the queue
+	shared    bool          // the names came from a waiter group's cached listing, and unread is empty
+	someGone  bool          // that listing includes deleted nodes, so a cached node must be read to prove that it exists
 }
 
-// asked is what c asks for, as a claim that has not moved.
+// asked returns the node content for c as a new waiter.
 func asked(c driver.Claim) data {
 	return data{ID: c.ID, Label: c.Label, Weight: c.Weight, Capacity: c.Capacity, TTL: c.TTL, Queue: c.Queue}
 }
 
-// asked is what c, whose node e is, asks for in the place that it has.
+// asked returns the node content for c as a waiter that keeps the queue position of its node e.
 func (e *entry) asked(c driver.Claim) data {
 	d := asked(c)
 	d.Place = e.Place
 	return d
 }
 
-// place is where e stands in the queue. The sequence numbers tell the same, but for two
-// claims of one number: a server's counter stays at its end when it gets there.
+// place returns the value by which the queue is sorted: the czxid of the claim's original node.
+// Sequence numbers give the same order, but can repeat, because the server's counter stops at its
+// maximum.
 func (e *entry) place() int64 {
 	if e.Place != 0 {
 		return e.Place
@@ -94,12 +95,13 @@ func (e *entry) place() int64 {
 func encode(v any) []byte {
 	b, err := json.Marshal(v)
 	if err != nil {
-		panic(err) // strings and numbers always can be
+		panic(err) // unreachable: strings and numbers can always be encoded
 	}
 	return b
 }
 
-// look reads the line of key. With sync it shows all that was done before the call.
+// readLine reads all claims on key. With sync, the result includes every write that completed before
+// the call.
 func (b *backend) readLine(key string, sync bool) (*line, error) {
 	if sync {
 		if err := b.catchUp(); err != nil {
@@ -109,11 +111,12 @@ func (b *backend) readLine(key string, sync bool) (*line, error) {
 	return b.readWithRetries(&line{key: key, dir: b.dir(key)})
 }
 
-// catchUp returns when our server has all that was done before the call.
+// catchUp returns once the connected server has applied every write that completed before the call.
 //
-// ZooKeeper's sync does not promise that, because the leader answers it alone. A leader that is
-// cut off goes on for syncLimit ticks, while the others may have elected a new one. A transaction
-// needs a majority, even one that only checks, and even if the check fails.
+// ZooKeeper's sync does not guarantee that, because the leader responds to it without a quorum. A
+// partitioned leader keeps responding for syncLimit ticks, while the other servers may have elected a
+// new one. catchUp therefore sends a transaction, which needs a majority even if it only contains a
+// check, and even if that check fails.
 func (b *backend) catchUp() error {
 	res, err := b.conn.Multi(&zk.CheckVersionRequest{Path: b.o.Root, Version: -1})
 	if err = failed(res, err); errors.Is(err, zk.ErrNoNode) || errors.Is(err, zk.ErrNoAuth) {
@@ -122,7 +125,8 @@ func (b *backend) catchUp() error {
 	return err
 }
 
-// syncWithLeader is catchUp without a transaction, for a read that decides nothing.
+// syncWithLeader is a cheaper catchUp that uses ZooKeeper's sync. Use it only where a stale read is
+// harmless.
 func (b *backend) syncWithLeader() error {
 	if _, err := b.conn.Sync(b.o.Root); !errors.Is(err, zk.ErrNoNode) {
 		return err
@@ -130,8 +134,8 @@ func (b *backend) syncWithLeader() error {
 	return nil
 }
 
-// glance is look for those who want room: it reads only the front of the queue, and
-// not what this process has written itself.
+// readAhead is like readLine, for a claim that wants to be granted. It reads only the front of the
+// queue, unless fullRead is set, and takes this session's own nodes from the cache.
 func (b *backend) readAhead(ctx context.Context, c driver.Claim, sync, fullRead bool) (*line, error) {
 	entrance := &b.gate
 	t, _ := b.claimState(c.ID)
@@ -150,7 +154,7 @@ func (b *backend) readAhead(ctx context.Context, c driver.Claim, sync, fullRead 
 	}
 	defer leave()
 	switch {
-	case sync && c.Queue && c.Grant.Token == 0: // if it reads an older state, it waits for the newer one
+	case sync && c.Queue && c.Grant.Token == 0: // a stale read only makes a waiter wait until the newer state arrives
 		err = b.syncWithLeader()
 	case sync:
 		err = b.catchUp()
@@ -162,7 +166,7 @@ func (b *backend) readAhead(ctx context.Context, c driver.Claim, sync, fullRead 
 }
 
 func (b *backend) readWithRetries(l *line) (*line, error) {
-	for range 5 { // a node that vanishes between two reads may have moved
+	for range 5 { // retry if a listed node was gone when it was read: its claim may have moved to a new node
 		if whole, err := b.read(l); err != nil {
 			return nil, err
 		} else if whole {
@@ -178,9 +182,9 @@ func (b *backend) readWithRetries(l *line) (*line, error) {
 	return l, nil
 }
 
-// lookFor reads of key's line the nodes of id alone, which tell themselves by their
-// names. With many in the queue it would take long to read them all. If one vanishes
-// meanwhile it may have moved, and the error is zk.ErrNoNode.
+// readOwnNodes reads only the nodes of the claim id, which it recognizes by their names, because
+// reading a long queue would be slow. If one of them is deleted during the read, the claim may have
+// moved to another session, and the error is zk.ErrNoNode.
 func (b *backend) readOwnNodes(key, id string) (*line, error) {
 	if err := b.catchUp(); err != nil {
 		return nil, err
@@ -199,15 +203,16 @@ func (l *line) missed(id string) bool {
 	return slices.ContainsFunc(l.vanished, func(name string) bool { return ofClaim(name, id) }) && l.find(id) < 0
 }
 
-// overwritten reports whether another program has written a node of the claim id. The claim would
-// never find a further node behind that one.
+// overwritten reports whether another program has overwritten a node of the claim id. The claim must
+// then not create a second node, because lookups by name would only ever find the first.
 func (l *line) overwritten(id string) bool {
 	return slices.ContainsFunc(l.entries, func(e *entry) bool { return e.foreign && ofClaim(e.name, id) })
 }
 
-// read reads l, and reports whether nothing vanished meanwhile. The key's node is
-// read before what is below it: whoever confirms or moves after that changes its
-// version.
+// read fills l from the server. whole is false if a required node was deleted during the read.
+//
+// The key's container node is read before its children. Any later grant or move changes that node's
+// version, so a grant based on an outdated l fails.
 func (b *backend) read(l *line) (whole bool, err error) {
 	l.meta, l.stat, l.entries, l.unread, l.vanished, l.skipped, l.shared, l.someGone = meta{}, zk.Stat{}, nil, nil, nil, 0, false, false
 	err = b.readKey(l)
@@ -247,7 +252,7 @@ func (b *backend) readQueue(l *line, names []string, f *front) (whole bool, err 
 		l.someGone = l.shared && f.surplus(&l.stat) > 0
 		whole, err = b.readFront(l, f)
 		if l.unread = unread(l, names); l.shared {
-			l.skipped = max(l.skipped-f.surplus(&l.stat), 0) // some of them may have left
+			l.skipped = max(l.skipped-f.surplus(&l.stat), 0) // don't count the cached names whose nodes are gone
 		}
 		return whole, err
 	}
@@ -259,7 +264,8 @@ func (b *backend) readQueue(l *line, names []string, f *front) (whole bool, err 
 	return !slices.ContainsFunc(read, (*entry).vanished), err
 }
 
-// readNodes reads nodes at the same time. It adds an entry for each name to l, and returns those.
+// readNodes reads the named nodes concurrently. It adds an entry for each to l, and returns the new
+// entries.
 func (b *backend) readNodes(l *line, names []string) ([]*entry, error) {
 	var (
 		all     sync.WaitGroup
@@ -327,10 +333,11 @@ func (e *entry) claim(key string) driver.Claim {
 	return driver.Claim{Key: key, ID: e.ID, Label: e.Label, Weight: e.Weight, Capacity: e.Capacity, TTL: e.TTL}
 }
 
-// room asks the one rule whether c, at place i, may hold. A claim that has not confirmed
-// blocks those behind it, also where there is room for all: so grants come in order of
-// creation. The rest of driver.Line is of no use here: it drops claims by their time,
-// and a foreign holder has none.
+// room reports whether c, at position i, can be granted now. A waiter blocks all claims behind it,
+// even if they would all fit, so grants follow the order of creation.
+//
+// Only the granting rule of [driver.Line] is used. Its expiry does not apply, because another
+// program's holder has no TTL.
 func (l *line) room(i int, c driver.Claim) bool {
 	var ahead driver.Line
 	for _, e := range l.entries[:i] {
@@ -342,9 +349,9 @@ func (l *line) room(i int, c driver.Claim) bool {
 	return ahead.Ready(c, driver.Instant{})
 }
 
-// passing returns the claim ahead of place i that has not confirmed and either
-// may, or will not stay in the queue: it is soon gone, or holds. Nil if there is none, or if
-// the holders leave c no room anyway.
+// transientWaiter returns the first waiter ahead of position i, if it will soon stop waiting: it
+// either has room, or is a try, which leaves if it has none. The result is nil if there is no such
+// waiter, or if the holders alone leave c no room.
 func (l *line) transientWaiter(i int, c driver.Claim) *entry {
 	for j, e := range l.entries[:i] {
 		if e.Token == 0 {
@@ -357,11 +364,12 @@ func (l *line) transientWaiter(i int, c driver.Claim) *entry {
 	return nil
 }
 
-// holds reports whether e, at place i, holds. A foreign claim does when it is first.
+// holds reports whether the claim at position i is a holder. Another program's claim holds if it is
+// first.
 func (l *line) holds(i int) bool { return l.entries[i].Token != 0 || l.entries[i].foreign && i == 0 }
 
-// held says what is in the way of a claim at place i, or of one behind all if i
-// is negative.
+// held returns the HeldError for the claim at position i. A negative i stands for a claim that is not
+// queued, and is therefore behind all entries.
 func (l *line) held(i int) *driver.HeldError {
 	h := &driver.HeldError{Last: l.Last, Now: l.now, Left: -1}
 	ahead := l.entries
@@ -384,8 +392,8 @@ func (l *line) held(i int) *driver.HeldError {
 	return h
 }
 
-// holder is place i as others see it. How much is left is reckoned from the time
-// of its last renewal on the store's clock.
+// holder converts the claim at position i to a [driver.Holder]. Its remaining TTL is estimated from
+// the time of its last renewal on the server's clock.
 func (l *line) holder(i int) driver.Holder {
 	e := l.entries[i]
 	h := driver.Holder{Claim: e.claim(l.key), Held: l.holds(i), Done: e.Kept, Foreign: e.foreign, Left: -1}

@@ -11,24 +11,24 @@ import (
 	"github.com/go-zookeeper/zk"
 )
 
-// A listing is the names below a key in order of arrival, as one read has shown them. After that
-// only the store's answers add or drop a name. No watch changes a listing.
+// A listing caches the names of a key's child nodes in queue order. It starts from one read. After
+// that, only responses to requests add or remove a name, and never a watch event.
 //
-// A server sends all names or none. If each claim of a crowd asked for them, the cost of the crowd
-// would grow with its square. So they share a listing for as long as the key's node shows that
-// nobody else has created a node since.
+// ZooKeeper can only list all children of a node. If each claim of a [waiterGroup] did that, the cost
+// would be quadratic. The group therefore shares one listing, for as long as the container node's Stat
+// shows that nobody else has created a child.
 //
-// An old listing alone is not enough, although nobody joins ahead of a claim. A holder that moves
-// to another process gets a new name, and would look as if it had left.
+// That check is needed although no claim is inserted ahead of another. A holder that moves to another
+// session gets a new node name, so in an outdated listing it would seem to have left.
 type listing struct {
-	czxid int64 // of the key's node
+	czxid int64 // the czxid of the key's container node, which changes if that node is recreated
 
-	mu      sync.Mutex        // guards the rest; is taken after that of the backend
-	created uint32            // how many children that node had ever had, and so the next number
-	names   []numbered        // in order
-	numbers map[string]uint64 // of the first node of each claim, by namePrefix
+	mu      sync.Mutex        // guards the fields below; lock backend.mu first if both are needed
+	created uint32            // how many children the container node has ever had, which is the next sequence number
+	names   []numbered        // sorted by sequence number
+	numbers map[string]uint64 // the sequence number of each claim's first node, by namePrefix
 	repeats map[string]bool   // the claims with more than one node, by namePrefix
-	early   map[uint64]string // added before a name with a lower number
+	early   map[uint64]string // names that add holds back until all lower sequence numbers have been added
 }
 
 type numbered struct {
@@ -36,10 +36,12 @@ type numbered struct {
 	name   string
 }
 
-// lastNumber is where the counter of a key is near its end. At its end it stops counting.
+// lastNumber is the limit from which sequence numbers are not trusted. It is near the maximum of the
+// server's counter, where the numbers stop increasing.
 const lastNumber = 2e9
 
-// newListing returns nil if the names don't tell the order. st is that of the key, from the same answer.
+// newListing returns a listing of names, or nil if they can't be sorted (see [inOrder]). st is the
+// container node's Stat from the same response.
 func newListing(names []string, st *zk.Stat) *listing {
 	list, ok := inOrder(names)
 	if !ok {
@@ -70,18 +72,19 @@ func (s *listing) push(n numbered) {
 // deletions, and NumChildren the creations minus the deletions.
 func created(st *zk.Stat) uint32 { return (uint32(st.Cversion) + uint32(st.NumChildren)) / 2 }
 
-// complete reports whether s has the name of each node that was below the key when that had st,
-// unless the node is gone now. Then s is as good as a listing that is asked for after st.
+// complete reports whether s includes every child that existed when the container node's Stat was st,
+// except those deleted since. If so, s can replace a new request for the children.
 //
-// That must include a claim that has moved to another session, because its old name is gone. A
-// move creates a node, so it counts.
+// This also covers a claim that has moved to another session, and whose old name is gone: the move
+// creates a node, which st counts.
 func (s *listing) complete(st *zk.Stat) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.czxid == st.Czxid && created(st) <= s.created && s.created < lastNumber
 }
 
-// surplus returns how many of the names were gone when the key had st.
+// surplus returns how many names in s belong to nodes that were already deleted when the container
+// node's Stat was st.
 func (s *listing) surplus(st *zk.Stat) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -89,15 +92,16 @@ func (s *listing) surplus(st *zk.Stat) int {
 	return max(len(s.names)-later-int(st.NumChildren), 0)
 }
 
-// A front is the nodes of a listing that decide on a claim.
+// A front locates one claim in a listing, so that [backend.readFront] can read the nodes that may
+// block it.
 type front struct {
 	*listing
-	near     []string // the first node of the claim, after the one right ahead; nil if it has none
-	end      uint64   // the number at which those begin
-	repeated bool     // the claim has further nodes
+	near     []string // the node directly ahead, if any, and then the claim's first node; nil if the claim has no node
+	end      uint64   // the sequence number of near[0]
+	repeated bool     // the claim has more than one node
 }
 
-// front returns the front of the claim id. A claim without a node is behind all.
+// front locates the claim id in s. A claim without a node counts as last in the queue.
 func (s *listing) front(id string) *front {
 	prefix := namePrefix(id)
 	s.mu.Lock()
@@ -111,8 +115,8 @@ func (s *listing) front(id string) *front {
 	return &front{s, namesOf(near), near[0].number, s.repeats[prefix]}
 }
 
-// between returns the first size names with a number of at least from, and below to. It also
-// returns the from of the next call, and how many names are left for that.
+// between returns up to size names whose sequence numbers are in the range [from, to). next is where
+// the following page starts, and left is how many names of the range remain.
 func (s *listing) between(from, to uint64, size int) (names []string, next uint64, left int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -124,10 +128,11 @@ func (s *listing) between(from, to uint64, size int) (names []string, next uint6
 	return namesOf(s.names[first : first+size]), s.names[first+size].number, end - first - size
 }
 
-// add is called when a Create has made the node called name. s may be nil.
+// add records a node that this session has created. s may be nil.
 //
-// The number of a node is how many children the key had ever had before it. So a name counts only
-// when all lower numbers do. A gap is a node of another session, and then s is never complete again.
+// A node's sequence number is the count of children created before it, so the name is held back until
+// s has all lower numbers. A lasting gap means that another session has created a node, and
+// [listing.complete] is false from then on.
 func (s *listing) add(name string) {
 	number, ok := numberOf(name)
 	if s == nil || !ok {
@@ -143,7 +148,7 @@ func (s *listing) add(name string) {
 	}
 }
 
-// drop is called when the store has said that the node called name is gone. s may be nil.
+// drop removes name, after a response has shown that its node is gone. s may be nil.
 func (s *listing) drop(name string) {
 	number, ok := numberOf(name)
 	if s == nil || !ok {
@@ -151,8 +156,8 @@ func (s *listing) drop(name string) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if i, found := s.index(number); found && s.names[i].name == name { // a claim that moves keeps its number
-		copy(s.names[1:], s.names[:i]) // the part ahead is mostly the short one
+	if i, found := s.index(number); found && s.names[i].name == name { // compare the name too: a moved claim has a new name with the same number
+		copy(s.names[1:], s.names[:i]) // delete name i by shifting those ahead, which are usually fewer than those behind
 		s.names = s.names[1:]
 		delete(s.numbers, prefixOf(name))
 	}
@@ -163,8 +168,8 @@ func (s *listing) index(number uint64) (int, bool) {
 	return slices.BinarySearchFunc(s.names, number, func(n numbered, number uint64) int { return cmp.Compare(n.number, number) })
 }
 
-// inOrder returns names in order of arrival, or false if they don't tell it. They don't if
-// another library has made one, or if the counter of the key is near its end.
+// inOrder sorts names by sequence number, which is their order of arrival. It returns false if that
+// order is unreliable: a name has another library's format, or the key's counter is near its maximum.
 func inOrder(names []string) ([]numbered, bool) {
 	list := make([]numbered, len(names))
 	for i, name := range names {

@@ -46,7 +46,7 @@ func TestACrowdSharesAListing(t *testing.T) {
 	}
 }
 
-// listsOnce lets a crowd grow, ask again, and get the key. When fewer than crowdSize are left, they
+// listsOnce lets a crowd grow, ask again, and get the key. When fewer than minGroupSize are left, they
 // may list the names again.
 func listsOnce(capacity int) func(t *testing.T, r, other *rig, key string) {
 	return func(t *testing.T, r, _ *rig, key string) {
@@ -253,7 +253,7 @@ func TestAListingIsCompleteUntilANodeIsCreated(t *testing.T) {
 	}
 }
 
-// A waiter without its trail would make a second node, and so all would list the names again.
+// A waiter without its claimState would make a second node, and so all would list the names again.
 func TestAWaiterKeepsItsTrail(t *testing.T) {
 	var s claimStates
 	const waiters = 10_000

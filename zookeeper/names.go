@@ -84,7 +84,7 @@ func unescape(name string) (string, bool) {
 // dir is the node of a key.
 func (b *backend) dir(key string) string { return b.o.Root + "/" + escape(key) }
 
-// Below memories are the data of a key that must outlive its node. No key has that name.
+// recordsDir is the parent node of all records: see [record]. No escaped key has that name.
 const recordsDir = "%kept"
 
 func (b *backend) recordPath(key string) string {

@@ -13,35 +13,38 @@ import (
 
 // This file lets the create of a new claim and its first reads share a round trip.
 
-// joinAndPeek is join, and also returns a function for a peek that includes the new node.
+// joinAndRead is like [attempt.join], and also reads the key's state in the same round trip. The
+// returned function waits for that state, which includes the new node.
 //
-// The reads leave as soon as the create is on the wire, because a server keeps the order of a
-// session's requests. They must not leave earlier: the key's one child could then be a holder. If
-// the connection breaks between the create and the reads, then either the create fails, or the
-// session has seen its answer. No server shows that session an older state.
+// The reads are sent as soon as the create has been written to the connection, because a server
+// executes a session's requests in order. If they were sent earlier, the key's only child could be a
+// holder, and be mistaken for our node. If the connection breaks between the create and the reads,
+// then either the create fails, or the session has seen its response, after which no server shows it
+// an older state.
 //
-// If the create was carried out twice, the reads may be from between the two copies. Their content
-// can't show that, because a key that is made anew counts its versions and children from 0. So
-// the reads count only if the wire has seen nothing out of order.
+// If the create is executed twice, the reads may run between the two executions. Their results can't
+// reveal that, because a recreated container node counts its versions and children from 0 again. The
+// reads are therefore repeated if the connection saw a duplicate create, or a response out of order.
 func (a *attempt) joinAndRead() (own string, keyState func() (*line, error), err error) {
-	var early func() (*line, error) // of the last create; on a new key the first one fails
+	var early func() (*line, error) // the reads that follow the latest create; on a new key, the first create fails
 	disorders := a.dialer.pipeline.disorders.Load()
 	own, err = a.join(func(dir, stem string, d data) (string, error) {
 		read := sync.OnceValues(func() (*line, error) { return a.readKeyState(a.c.Key) })
-		if early = read; a.waiterGroup(dir) != nil { // a crowd needs no peek
+		if early = read; a.waiterGroup(dir) != nil { // a waiter group reads the queue through its shared listing instead
 			return a.create(dir, stem, d)
 		}
 		defer a.dialer.pipeline.afterCreate(dir+"/"+stem, func() { read() })()
 		made, err := a.create(dir, stem, d)
 		if errors.Is(err, zk.ErrNoNode) {
-			read() // its answers are right behind, and the next create has reads of its own
+			read() // let these reads finish, which is quick; the retried create sends new ones
 		}
 		return made, err
 	})
 	return own, func() (*line, error) {
 		l, err := early()
 		if a.dialer.pipeline.disorders.Load() != disorders {
-			// The client reconnects with the zxid of its last answer, which may be older than the node.
+			// After a reconnect, the server is only known to have reached the zxid of the client's
+			// last response, which may be from before our node was created.
 			if err := a.catchUp(); err != nil {
 				return nil, err
 			}
@@ -51,8 +54,9 @@ func (a *attempt) joinAndRead() (own string, keyState func() (*line, error), err
 	}, err
 }
 
-// removeLateRepeats looks at the nodes that came between the peek and the grant. One may be from a
-// second copy of the create. The grant stands in any case, so after an error the release looks again.
+// removeLateRepeats checks the nodes that were created between the read and the grant, and deletes any
+// that came from a duplicate of our create. A failure does not affect the grant: it only makes the
+// release search for duplicates again.
 func (a *attempt) removeLateRepeats(l *line) {
 	var err error
 	if l.unread, _, err = a.conn.Children(l.dir); err == nil {
@@ -63,12 +67,13 @@ func (a *attempt) removeLateRepeats(l *line) {
 	}
 }
 
-// A pipeline tells when a create has been written. The client itself tells only of the answer.
+// A pipeline runs a callback when a create request has been written to the connection. The zk library
+// itself only reports the response.
 type pipeline struct {
-	disorders atomic.Uint64 // creates that were written twice, and answers out of order
+	disorders atomic.Uint64 // counts the creates that were written twice, and the responses that were out of order
 
 	mu   sync.Mutex
-	next map[string]func() // by path; nil once the create was written. Guarded by mu
+	next map[string]func() // the callback of each create, by path; nil once the create was written. Guarded by mu
 }
 
 // afterCreate starts f in a goroutine when the create of path has been written, unless stop comes first.
@@ -86,8 +91,9 @@ func (p *pipeline) afterCreate(path string, f func()) (stop func()) {
 	}
 }
 
-// take notes a request that is about to be written, and returns what to start behind it, or nil.
-// The request must follow the greeting, because the greeting itself can look like a create.
+// take inspects a request that is about to be written. If it is a create with a callback, take returns
+// the callback, to be run after the write. Don't pass it the connect request, whose bytes can look
+// like a create.
 func (p *pipeline) take(request []byte) func() {
 	const opCreate, pathAt = 1, headSize + 4
 	if len(request) < pathAt || binary.BigEndian.Uint32(request[8:]) != opCreate {
@@ -105,16 +111,16 @@ func (p *pipeline) take(request []byte) func() {
 	return f
 }
 
-// An order checks that a connection answers its requests in order, each from a state that is no
-// older than the one before.
+// An order checks that a connection's responses arrive in the order of their requests, and that their
+// zxids never go backwards.
 type order struct {
-	xids []uint32 // of the requests without an answer
-	zxid int64    // the highest in an answer
+	xids []uint32 // the IDs of the requests in flight, oldest first
+	zxid int64    // the highest zxid of any response so far
 }
 
 func (o *order) sent(request []byte) { o.xids = append(o.xids, binary.BigEndian.Uint32(request[4:])) }
 
-// answered reports whether the answer that begins with head is in order.
+// answered records the response with the header head, and reports whether it is in order.
 func (o *order) answered(head []byte) bool {
 	i := slices.Index(o.xids, binary.BigEndian.Uint32(head[4:]))
 	if i == 0 {

@@ -27,7 +27,7 @@ func (r *rig) afterEarlyReads(f func(create request, first reply) (reply, error)
 	})
 }
 
-// copyUnseen repeats a create as a proxy would, where the wire can't see it.
+// copyUnseen repeats a create as a proxy would, where monitoredConn can't see it.
 func (r *rig) copyUnseen(create request) error {
 	defer r.dialer.pipeline.disorders.Store(r.dialer.pipeline.disorders.Load())
 	_, err := create.do()

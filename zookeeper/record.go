@@ -10,14 +10,14 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// A record is the data of a key that must outlive its node. The node is a container,
-// which the store deletes when it is empty. Few keys need a record.
-// Some had a claim that was ended by force in the last hour. Others have a last token
-// above the store's zxid, because of a block or a floor.
+// A record is a persistent node with the data that must outlive a key's container node, which
+// ZooKeeper deletes when it is empty. Only two kinds of key need one: those with a forced release in
+// the last hour, and those whose last token is above ZooKeeper's zxid, because of a token block or a
+// Floor.
 type record struct {
 	Last    uint64       `json:"last,omitempty"`
-	Notices []leftNotice `json:"notices,omitempty"` // of claims ended by force, oldest first
-	stat    *zk.Stat     // nil: there is none
+	Notices []leftNotice `json:"notices,omitempty"` // the notices of forced releases, oldest first
+	stat    *zk.Stat     // nil if the key has no record
 }
 
 type leftNotice struct {
@@ -25,7 +25,7 @@ type leftNotice struct {
 	Notice driver.Notice `json:"notice"`
 }
 
-// recall reads the record of l's key.
+// readRecord reads the key's [record] into l.record, which is empty if there is none.
 func (b *backend) readRecord(l *line) error {
 	l.record = record{}
 	raw, st, err := b.conn.Get(b.recordPath(l.key))
@@ -39,8 +39,8 @@ func (b *backend) readRecord(l *line) error {
 	return nil
 }
 
-// remember returns the operations of a transaction that make r the record of
-// key, which was old. Afterwards the record has its anchor.
+// recordOps returns the transaction operations that replace old, the key's record as it was read, with
+// r. They also ensure that the record has its anchor child: see [backend.anchor].
 func (b *backend) recordOps(key string, old, r record) []any {
 	var anchor any = &zk.CreateRequest{Path: b.anchor(key), Acl: b.acl()}
 	if old.stat == nil {
@@ -52,7 +52,8 @@ func (b *backend) recordOps(key string, old, r record) []any {
 	return []any{&zk.SetDataRequest{Path: b.recordPath(key), Data: encode(r), Version: old.stat.Version}, anchor}
 }
 
-// with returns r with n for id, without notices that are too old or too many.
+// with returns a copy of r that has the notice n for the claim id. It drops expired notices, and the
+// oldest ones beyond driver.MaxNotices.
 func (r record) with(id string, n driver.Notice) record {
 	r.Notices = slices.DeleteFunc(slices.Clone(r.Notices), func(o leftNotice) bool {
 		return o.ID == id || n.At.Sub(o.Notice.At) > driver.Linger
@@ -74,14 +75,14 @@ func (r record) notice(id string) *driver.Notice {
 	return nil
 }
 
-// makeParents makes the nodes above path, but not path.
+// makeParents creates the missing ancestors of path.
 func (b *backend) makeParents(path string) error {
 	for i := 1; i < len(path); i++ {
 		if path[i] != '/' {
 			continue
 		}
 		if _, err := b.conn.Create(path[:i], nil, 0, b.acl()); err != nil && !errors.Is(err, zk.ErrNodeExists) {
-			// A user may have rights in the chroot, and none above it.
+			// Ignore the error if the node exists: the user may have permissions only below the root.
 			if there, _, e := b.conn.Exists(path[:i]); e != nil || !there {
 				return err
 			}
@@ -90,8 +91,8 @@ func (b *backend) makeParents(path string) error {
 	return nil
 }
 
-// makeDir makes the node of a key: a container, which the store drops when it
-// has been empty for a while.
+// makeDir creates a key's container node. ZooKeeper deletes that node after it has been empty for a
+// while.
 func (b *backend) makeDir(dir string) error {
 	err := b.createDir(dir)
 	if errors.Is(err, zk.ErrNoNode) {
@@ -113,18 +114,19 @@ func (b *backend) createDir(dir string) error {
 	return err
 }
 
-// released is how a claim ended that was given back. Claims that were lost have a reason of
-// driver.LostError.
+// released is the end reason of a claim that its holder released. A lost claim has one of the reasons
+// of driver.LostError instead.
 const released = "released"
 
-// bury remembers how the claim id ended.
+// recordEnd remembers in memory why the claim id ended: see [backend.endReason].
 func (b *backend) recordEnd(id, how string) {
 	b.pool.mu.Lock()
 	defer b.pool.mu.Unlock()
 	b.pool.ended.Set(id, how)
 }
 
-// buried returns how id ended if this process has seen to it, or "".
+// endReason returns why the claim id ended, if this process recently released or expired it. Otherwise
+// it returns "".
 func (b *backend) endReason(id string) string {
 	b.pool.mu.Lock()
 	defer b.pool.mu.Unlock()
@@ -132,10 +134,11 @@ func (b *backend) endReason(id string) string {
 	return how
 }
 
-// knows reports whether the key remembers a grant to id: the last, or one ended by force.
+// knows reports whether the key's stored state shows an earlier grant to the claim id. Only the latest
+// grant and forced releases are stored.
 func (l *line) knows(id string) bool { return l.LastID == id || l.record.notice(id) != nil }
 
-// lost says why id does not hold.
+// lost returns the error that explains why the claim id no longer holds the key.
 func (l *line) lost(id string) *driver.LostError {
 	if n := l.record.notice(id); n != nil {
 		return &driver.LostError{Reason: driver.Forced, Notice: n}
@@ -160,7 +163,7 @@ func failed(res []zk.MultiResponse, err error) error {
 	return err
 }
 
-// raced reports an error by which somebody else was faster, or errAgain.
+// raced reports whether err is a conflict with a concurrent write, or errAgain.
 func raced(err error) bool {
 	return errors.Is(err, errAgain) || errors.Is(err, zk.ErrBadVersion) || errors.Is(err, zk.ErrNoNode) || errors.Is(err, zk.ErrNodeExists)
 }

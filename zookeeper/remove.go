@@ -117,8 +117,8 @@ func (b *backend) lostTo(c driver.Claim) error {
 	return l.lost(c.ID)
 }
 
-// takeBack deletes the node that this attempt created without reading the queue first (see
-// [attempt.arrive]). The deletion fails if another attempt has written to the node since.
+// removeEarlyNode deletes the node that this attempt created without reading the queue first (see
+// [attempt.createBeforeRead]). The deletion fails if another attempt has written to the node since.
 func (a *attempt) removeEarlyNode() error {
 	path := a.earlyNode
 	a.earlyNode = ""
@@ -177,7 +177,7 @@ func (b *backend) reap(l *line, entries []*entry) (bool, error) {
 
 // due returns when this process may delete e, a claim of another session. That is once it has seen
 // the node unchanged for a whole TTL, plus 2% for clock drift. due returns false if this version of
-// the node has no [sighting]. That is always so for this session's own claims, and for other
+// the node has no [firstSeen]. That is always so for this session's own claims, and for other
 // programs' locks.
 //
 // This is safe because the holder counts its TTL from before it sent the write, while we count

@@ -16,7 +16,7 @@ type rewatch struct {
 	done  chan struct{} // nil if the client has no watches
 }
 
-// sent notes a request that follows the greeting.
+// sent notes a request that follows the connect request.
 func (r *rewatch) sent(request []byte) {
 	const opAuth, opSetWatches = 100, 101
 	if r.done == nil || len(request) < headSize {

@@ -9,21 +9,21 @@ import (
 )
 
 const (
-	// firstGreeting is how long the first of several servers may take to give a new client a session.
+	// firstConnectTimeout is how long the first of several servers may take to give a new client a session.
 	firstConnectTimeout = 500 * time.Millisecond
 
-	// leastPatience is how long any server may be silent once it has greeted.
+	// minSilenceLimit is how long any server may be unresponsive after its connect response.
 	minSilenceLimit = time.Second
 
 	// headStart is how much sooner than a silent connection a new one must have had an answer.
 	headStart = minSilenceLimit / 2
 
-	// silenceStep is the unit in which a wire counts silence. If this process was paused, the pause
+	// silenceStep is the unit in which a monitoredConn counts silence. If this process was paused, the pause
 	// counts as one step, because the answer may have come meanwhile.
 	silenceStep = 125 * time.Millisecond
 )
 
-// patience is how long a connection may be silent. That is a part of the shortest TTL that is in
+// silenceLimit is how long a connection may be silent. That is a part of the shortest TTL that is in
 // use, so that a new connection comes in time. It is longer if the next connection would be to the
 // same address.
 func (b *backend) silenceLimit() time.Duration {
@@ -41,7 +41,7 @@ func (b *backend) silenceLimit() time.Duration {
 	return min(max(shortest/4, minSilenceLimit), 3*time.Second)
 }
 
-// briefly returns how long to wait for a server while others are yet to be tried. A frozen server
+// connectTimeout returns how long to wait for a server while others are yet to be tried. A frozen server
 // takes connections too, and a short command has no time for it. The first server gets short, each
 // further one twice as long, and the last one full. So a slow ensemble is still reached.
 func (l *sessionDialer) connectTimeout(short, full time.Duration) time.Duration {
@@ -52,7 +52,7 @@ func (l *sessionDialer) connectTimeout(short, full time.Duration) time.Duration 
 	return min(short<<min(n, 10), full)
 }
 
-// An unanswered is the time in which a server owes an answer, and sends nothing.
+// An unanswered is a period in which a request is in flight, and the server sends nothing.
 type unanswered struct {
 	length    time.Duration
 	reached   time.Duration      // the length when a new connection had an answer, 0 before
@@ -66,7 +66,8 @@ func (u *unanswered) end() {
 	*u = unanswered{}
 }
 
-// countSilence is called by the alarm. It closes the connection when the patience is over.
+// countSilence runs when silenceTimer fires. It closes the connection if the server has been
+// unresponsive for too long.
 func (w *monitoredConn) countSilence() {
 	if w.silentTooLong() {
 		w.dialer.silences.Add(1)

@@ -14,13 +14,13 @@ import (
 )
 
 const (
-	sweepEvery      = 32             // records that a backend makes from one sweep to the next
-	sweepSize       = 8 * sweepEvery // records that a sweep looks at
-	sweepAfterForce = 8              // the same after a forced release, whose caller waits for it
+	sweepEvery      = 32             // a backend starts a sweep each time it has created this many records
+	sweepSize       = 8 * sweepEvery // how many records a sweep examines
+	sweepAfterForce = 8              // how many it examines after a forced release, whose caller waits for the sweep
 )
 
-// madeRecord counts a new record, and starts a sweep now and then. The first record starts
-// one, because a process may never make a second.
+// madeRecord counts a new record, and periodically starts a sweep, which deletes obsolete records. The
+// first record starts one too, because a process may never create a second.
 func (b *backend) madeRecord() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -31,13 +31,14 @@ func (b *backend) madeRecord() {
 	b.records++
 }
 
-// sweeps lets the sweeps of a client take turns, because each would end the one before it.
+// sweeps runs a client's sweeps one at a time, because starting a sweep makes the deletions of the
+// previous one fail: see [backend.discard].
 type sweeps struct {
 	turn sync.Mutex // taken before all other mutexes
 	due  atomic.Int64
 }
 
-// sweepInTurn does the work of all sweeps that have become due.
+// sweepInTurn waits for any running sweep, and then combines all requested sweeps into one.
 func (b *backend) sweepInTurn() {
 	s := &b.pool.sweeps
 	s.turn.Lock()
@@ -47,8 +48,8 @@ func (b *backend) sweepInTurn() {
 	}
 }
 
-// sweep looks at size records, and deletes those that nobody needs any more. After an error it leaves them to the
-// next sweep.
+// sweep examines up to size random records, and deletes the obsolete ones. After an error, it leaves
+// the rest to the next sweep.
 func (b *backend) sweep(size int) {
 	began, err := b.beginSweep()
 	if err != nil {
@@ -59,7 +60,8 @@ func (b *backend) sweep(size int) {
 		return
 	}
 	var failed atomic.Bool
-	// Many goroutines make records at once, so a sweep that took one after the other would fall behind.
+	// Examine records concurrently. Many goroutines create them, so a sequential sweep would fall
+	// behind.
 	for some := range slices.Chunk(rand.Perm(len(names))[:min(len(names), size)], max(1, size/8)) {
 		var all sync.WaitGroup
 		for _, i := range some {
@@ -77,15 +79,17 @@ func (b *backend) sweep(size int) {
 	}
 }
 
-// beginSweep writes the parent of the records. The answer has the store's zxid and time.
+// beginSweep writes the parent node of all records. The returned Stat has ZooKeeper's current zxid and
+// time, and a version that identifies this sweep.
 func (b *backend) beginSweep() (*zk.Stat, error) {
 	return b.conn.Set(b.o.Root+"/"+recordsDir, nil, -1)
 }
 
-// obsolete reports whether the record of key can go, and in which state.
+// obsolete reports whether the key's record can be deleted, and returns the Stat that it read.
 //
-// The zxid must have passed its last token, and the key must have had no claim at some moment
-// after that. An older claim would take its token from an older zxid.
+// Without the record, a token comes from the zxid at which its claim's node was created. The zxid must
+// therefore have passed the record's last token, and the key must have had no claims at some moment
+// after that. An older claim could otherwise get a token that is too low.
 func (b *backend) obsolete(key string, began *zk.Stat) (st *zk.Stat, ok bool) {
 	raw, st, err := b.conn.Get(b.recordPath(key))
 	var r record
@@ -99,8 +103,9 @@ func (b *backend) obsolete(key string, began *zk.Stat) (st *zk.Stat, ok bool) {
 	return st, err == nil && (!there || dir.NumChildren == 0)
 }
 
-// discard deletes the record of key, unless another sweep has begun. That sweep may have deleted
-// the record, and a grant may have made a new one with the same version.
+// discard deletes the key's record, unless another sweep has begun. Checking the record's version is
+// not enough: the other sweep may have deleted the record, and a grant may have recreated it with the
+// same version.
 func (b *backend) discard(key string, st, began *zk.Stat) error {
 	ops := []any{&zk.CheckVersionRequest{Path: b.o.Root + "/" + recordsDir, Version: began.Version}}
 	if st.NumChildren > 0 {

@@ -8,9 +8,10 @@ import (
 	"github.com/pawlock/pawl/internal/zkprobe"
 )
 
-// tick returns how late the leader may hear of a sign of life. Options.TickTime may be too
-// small, so the servers have a say. Until they have told, it is the longest tick that fits the
-// session. That costs a new connection nothing, because the leader knows of its beginning.
+// tick returns how late the leader may learn of a heartbeat. Options.TickTime may be too small, so the
+// servers' value counts too. Until that is known, tick assumes the longest one that the session
+// timeout allows. That does not shorten the grants on a new connection, because the leader has handled
+// its connect request.
 func (b *backend) tick() time.Duration {
 	theirs := time.Duration(b.theirTick.Load())
 	if theirs == 0 {
@@ -19,8 +20,8 @@ func (b *backend) tick() time.Duration {
 	return max(b.o.TickTime, min(theirs, heartbeatRetention/2))
 }
 
-// learnTicks asks the server of each connection for its tick. It begins with a pause, so that a
-// process which soon ends makes no second connection.
+// learnTicks asks each newly connected server for its tickTime. That needs a second connection, so it
+// sleeps first, and a short-lived process never opens one.
 func (b *backend) learnTicks() {
 	var asked *monitoredConn
 	for b.sleep(heartbeatRetention / 10) {
@@ -47,7 +48,7 @@ func (b *backend) learnTick(address string) error {
 		if err != nil {
 			return err
 		}
-		tick = shortest / 2 // the default of minSessionTimeout
+		tick = shortest / 2 // by default, minSessionTimeout is two ticks
 	}
 	b.theirTick.Store(int64(tick))
 	return nil

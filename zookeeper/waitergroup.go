@@ -8,21 +8,23 @@ import (
 	"github.com/go-zookeeper/zk"
 )
 
-// crowdSize is how many claims of a session must wait for one key to share a listing.
+// minGroupSize is how many claims of a session must wait for one key to share a listing.
 const minGroupSize = 8
 
-// A crowd is the claims of a session that wait for one key. A nil crowd shares nothing.
+// A waiterGroup is the claims of one session that wait for the same key. They share a listing. A nil
+// group shares nothing.
 type waiterGroup struct {
 	dir     string // the node of the key
 	size    int    // guarded by backend.mu
 	listing atomic.Pointer[listing]
 
-	// asking is held for reading from a Create until its name is in the listing, and for writing
-	// while the names are read. So the listing misses no node that the crowd has made.
+	// asking is read-locked from a Create until its name is in the listing, and write-locked while the
+	// children are listed. The listing therefore misses no node that the group has created.
 	asking sync.RWMutex
 }
 
-// crowd returns the claims that wait below dir, or nil if they are few.
+// waiterGroup returns the group that waits for the key at dir, or nil if it has fewer than
+// minGroupSize claims.
 func (b *backend) waiterGroup(dir string) *waiterGroup {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -46,9 +48,9 @@ func (b *backend) create(dir, stem string, d data) (string, error) {
 	return made, err
 }
 
-// list returns the names below the key of l, whose node was read just before. If l is about a claim
-// and the names tell the order, it returns the front of that claim too. If the listing of a crowd
-// will do, it returns only the front, and sets l.shared.
+// list returns the child names of l's container node, which the caller has just read. If l.requester
+// is set and the names can be sorted, it also returns that claim's [front]. If a waiter group's
+// listing is up to date, it returns only the front, and sets l.shared.
 func (b *backend) list(l *line) ([]string, *front, error) {
 	if l.requester == nil {
 		names, _, err := b.conn.Children(l.dir)
@@ -60,7 +62,7 @@ func (b *backend) list(l *line) ([]string, *front, error) {
 		if f == nil {
 			c.asking.Lock()
 			defer c.asking.Unlock()
-			f = c.front(l) // another claim may have brought the listing up to date
+			f = c.front(l) // another claim may have updated the listing while we waited for the mutex
 		}
 		if l.shared = f != nil; l.shared {
 			return nil, f, nil
@@ -74,24 +76,25 @@ func (b *backend) list(l *line) ([]string, *front, error) {
 	if s == nil {
 		return names, nil, nil
 	}
-	f := s.front(l.requester.ID) // before others can drop names
+	f := s.front(l.requester.ID) // before s is shared, and other goroutines can remove names from it
 	if c != nil {
 		c.listing.Store(s)
 	}
 	return names, f, nil
 }
 
-// front returns the front of l.about in the listing of c, or nil if the names must be read again.
+// front locates l.requester in the group's listing. It returns nil if the children must be listed
+// again.
 func (c *waiterGroup) front(l *line) *front {
 	s := c.listing.Load()
 	switch {
 	case s == nil || !s.complete(&l.stat):
 		return nil
-	case s.surplus(&l.stat) > int(l.stat.NumChildren)/16: // each name too many may cost a request
+	case s.surplus(&l.stat) > int(l.stat.NumChildren)/16: // each name of a deleted node may cost a request
 		return nil
 	}
-	// A claim without a node may have moved since the key's node was read. A claim with two must
-	// find the second.
+	// The listing is not enough in two cases. A claim that has no node in it may have moved since the
+	// container node was read, and a claim with two nodes needs all names to find its duplicate.
 	if f := s.front(l.requester.ID); f.near != nil && !f.repeated {
 		return f
 	}
