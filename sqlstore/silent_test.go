@@ -270,7 +270,7 @@ func TestPingsOpenOneConnectionASecondToAFrozenServer(t *testing.T) {
 
 // A balancer may send several connections in a row to a frozen pooler.
 func TestAShortLeaseOutlivesAFewStuckConnects(t *testing.T) {
-	for stuck := range 5 {
+	for stuck := range 8 {
 		synctest.Test(t, func(t *testing.T) {
 			s := new(server)
 			lease := acquire(t, s.open(t, 1, false, 3*time.Second), 1)[0]
